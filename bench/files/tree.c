@@ -14,7 +14,7 @@
 #include "common/base/hash.h"
 #include "common/base/mem.h"
 
-enum { BUFFER_BYTES = 1 << 20 };
+enum { BUFFER_BYTES = 1 << 20, PAGE = 4096 };
 
 struct run {
 	const struct tree_config *config;
@@ -27,6 +27,9 @@ struct run {
 struct job {
 	struct run *run;
 	pthread_t thread;
+	uint8_t *memory; /* owned */
+	/* In it, at the beginning of a page. To 16 bytes behind that, where malloc() puts it, AMD's Zen 3 copies several times
+	 * slower, and that would be all that is measured. */
 	uint8_t *buffer;
 	struct tree_result result;
 };
@@ -115,9 +118,10 @@ static int run_jobs(struct run *r, struct job *jobs, struct tree_result *ret)
 
 	for (uint32_t i = 0; i < r->config->jobs; i++) {
 		jobs[i].run = r;
-		jobs[i].buffer = mem_alloc(BUFFER_BYTES);
-		if (!jobs[i].buffer)
+		jobs[i].memory = mem_alloc(BUFFER_BYTES + PAGE);
+		if (!jobs[i].memory)
 			return -ENOMEM;
+		jobs[i].buffer = jobs[i].memory + PAGE - (uintptr_t)jobs[i].memory % PAGE;
 	}
 	ret->start_ns = clock_mono_ns();
 	while (started < r->config->jobs &&
@@ -149,7 +153,7 @@ int tree_read(const struct tree_config *config, struct tree_result *ret)
 	if (rc == 0)
 		rc = run_jobs(&r, jobs, ret);
 	for (uint32_t i = 0; jobs && i < config->jobs; i++)
-		(void)mem_free(jobs[i].buffer);
+		(void)mem_free(jobs[i].memory);
 	for (size_t i = 0; i < r.count; i++)
 		(void)mem_free(r.paths[i]);
 	(void)mem_free(r.paths);
