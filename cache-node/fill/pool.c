@@ -5,10 +5,21 @@
 
 #define HUGE_PAGE POOL_STRETCH_BYTES
 
-/* Whether two buffers make a huge page; then they are mapped and unmapped together. */
-static bool in_pairs(const struct pool *p)
+/* Whether some buffers make a huge page; then they are mapped and unmapped together. */
+static bool in_huge_pages(const struct pool *p)
 {
-	return 2 * p->bytes == HUGE_PAGE;
+	return HUGE_PAGE % p->bytes == 0;
+}
+
+static size_t mapping_bytes(const struct pool *p)
+{
+	return in_huge_pages(p) ? HUGE_PAGE : p->bytes;
+}
+
+/* Where @buf stands in its mapping. */
+static size_t offset_of(const struct pool *p, const void *buf)
+{
+	return in_huge_pages(p) ? (uintptr_t)buf % HUGE_PAGE : 0;
 }
 
 static void *next_of(const void *buf)
@@ -25,41 +36,42 @@ static void keep(struct pool *p, void *buf)
 	p->warm++;
 }
 
-/* Takes @buf off those that are kept. False: it is in use. */
-static bool take_off(struct pool *p, const void *buf)
+/* Moves the buffers of one mapping from the list *@from to those that are kept; how many. */
+static size_t keep_those_of(struct pool *p, const uint8_t *mapping, void **from)
 {
-	void *before = NULL, *at = p->first_warm;
-	for (; at && at != buf; at = next_of(at))
-		before = at;
-	if (!at)
-		return false;
-	void *next = next_of(at);
-	if (before)
-		memcpy(before, &next, sizeof next);
-	else
-		p->first_warm = next;
-	p->warm--;
-	return true;
+	size_t count = 0;
+	void *link = from;
+	for (uint8_t *at; (at = next_of(link));) {
+		if (at - offset_of(p, at) != mapping) {
+			link = at;
+			continue;
+		}
+		memcpy(link, at, sizeof(void *));
+		keep(p, at);
+		count++;
+	}
+	return count;
 }
 
-/* Unmaps up to @count buffers that are kept, pairs only where both are. */
+/* Unmaps up to @count buffers that are kept, those of a huge page only where all of them are. */
 static void unmap_warm(struct pool *p, size_t count)
 {
-	for (uint8_t *at = p->first_warm, *next; at && count; at = next) {
-		uint8_t *buddy = !in_pairs(p)               ? NULL
-				 : (uintptr_t)at & p->bytes ? at - p->bytes
-							    : at + p->bytes;
-		next = next_of(at);
-		if (buddy && (count < 2 || !take_off(p, buddy)))
+	size_t together = mapping_bytes(p) / p->bytes;
+	if (count < together)
+		return;
+	void *unseen = TAKE(p->first_warm);
+	p->warm = 0;
+	while (unseen) {
+		uint8_t *mapping = (uint8_t *)unseen - offset_of(p, unseen);
+		void *others = p->first_warm;
+		if (keep_those_of(p, mapping, &unseen) < together || count < together)
 			continue;
-		if (next == buddy && buddy)
-			next = next_of(buddy);
-		CHECK(take_off(p, at));
-		if (buddy && p->gone)
-			p->gone(p->ctx, MIN(at, buddy));
-		/* Our own mapping: cannot fail. */
-		(void)munmap(buddy ? MIN(at, buddy) : at, buddy ? HUGE_PAGE : p->bytes);
-		count -= buddy ? 2 : 1;
+		p->first_warm = others;
+		p->warm -= together;
+		count -= together;
+		if (pool_stretch(p, mapping))
+			p->gone(p->ctx, mapping);
+		(void)munmap(mapping, mapping_bytes(p)); /* our own: cannot fail */
 	}
 }
 
@@ -76,8 +88,8 @@ static void *map(size_t bytes)
 	return at == MAP_FAILED ? NULL : at;
 }
 
-/* A huge page, where the kernel gives one. A disk takes a buffer of it as one piece instead of 256, which is four times cheaper. */
-static uint8_t *map_pair(void)
+/* A huge page, where the kernel gives one. A disk takes a buffer of it as one piece, not page by page: four times cheaper. */
+static uint8_t *map_huge(void)
 {
 	uint8_t *all = map(2 * HUGE_PAGE);
 	if (!all)
@@ -100,11 +112,11 @@ uint8_t *pool_take(struct pool *p, size_t limit)
 		p->warm--;
 		p->warm_least = MIN(p->warm_least, p->warm);
 	} else {
-		buf = in_pairs(p) ? map_pair() : map(p->bytes);
+		buf = in_huge_pages(p) ? map_huge() : map(p->bytes);
 		if (!buf)
 			return NULL;
-		if (in_pairs(p))
-			keep(p, buf + p->bytes);
+		for (size_t at = p->bytes; at < mapping_bytes(p); at += p->bytes)
+			keep(p, buf + at);
 	}
 	p->used++;
 	return buf;
@@ -119,7 +131,7 @@ void pool_give(struct pool *p, uint8_t *buf)
 
 const void *pool_stretch(const struct pool *p, const uint8_t *buf)
 {
-	return in_pairs(p) ? buf - (uintptr_t)buf % HUGE_PAGE : NULL;
+	return in_huge_pages(p) && p->gone ? buf - offset_of(p, buf) : NULL;
 }
 
 bool pool_trim(struct pool *p)

@@ -1,8 +1,8 @@
 /*
  * pool - equal buffers, mapped when first needed, reused while warm, given back to the kernel when idle.
  *
- * They are mappings of their own, not memory of the allocator, because that keeps freed megabytes; buffers of 1 MiB are halves of
- * huge pages. Threads: the owner's lock.
+ * They are mappings of their own, not memory of the allocator, because that keeps freed megabytes; those whose size divides a
+ * huge page are parts of one. Threads: the owner's lock.
  */
 #ifndef CACHE_NODE_FILL_POOL_H
 #define CACHE_NODE_FILL_POOL_H
@@ -41,7 +41,7 @@ MUST_CHECK uint8_t *pool_take(struct pool *p, size_t limit);
 void pool_give(struct pool *p, uint8_t *buf);
 
 #define POOL_STRETCH_BYTES ((size_t)2 << 20)
-/* The huge page that a buffer is half of, mapped until gone() was called; NULL: it is none. */
+/* The huge page that a buffer is part of, mapped until gone() was called; NULL: it is none, or there is no gone(). */
 const void *pool_stretch(const struct pool *p, const uint8_t *buf);
 
 /* Unmaps the buffers that nobody needed since the last call. True when some are still kept or out. */

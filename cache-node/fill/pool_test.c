@@ -68,6 +68,7 @@ static void run(size_t bytes)
 static void buffers_are_nobody_elses_and_go_back_when_idle(void **state)
 {
 	run(1 << 20); /* halves of huge pages */
+	run(1 << 18); /* eighths */
 	run(3 << 19);
 }
 
