@@ -12,10 +12,9 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
-#define HUNG_PAUSE_NS  (10 * NS_PER_S)       /* after it did not answer in time */
-#define ERROR_PAUSE_NS (1 * NS_PER_S)        /* after it was not there, or refused */
-#define LEAST          (UINT64_C(128) << 10) /* a smaller file is here with one READ, and stays */
-#define AGAIN_S        1                     /* so often it is asked for a file that it cannot judge yet */
+#define HUNG_PAUSE_NS  (10 * NS_PER_S) /* after it did not answer in time */
+#define ERROR_PAUSE_NS (1 * NS_PER_S)  /* after it was not there, or refused */
+#define AGAIN_S        1               /* so often it is asked for a file that it cannot judge yet */
 
 /* Whether an error of BACKING_OPEN is about that one file: it lies on an overlay, or is not the node's own, or a mounter that was
  * started anew does not know that yet. */
@@ -66,7 +65,7 @@ static bool may_ask_for(const struct shm_node *node)
 
 bool backing_is_worth_it(const struct session *s, const struct open_file *f)
 {
-	return s->passthrough && f->object && f->size >= LEAST;
+	return s->passthrough && f->object && f->size >= BACKING_LEAST;
 }
 
 bool backing_is_wanted(struct session *s, struct shm_node *node, struct open_file *f)

@@ -59,20 +59,15 @@ static int32_t forget_open(struct session *s, struct shm_node *node, struct open
 	return atomic_exchange(&node->backing_id, 0);
 }
 
-/* opens.lock is held. The backing id that nobody needs any more, or 0. */
-static int32_t open_locked(struct session *s, fuse_req_t req, struct shm_node *node, struct open_file *f,
-			   struct fuse_file_info *fi)
+/* Counts an open and answers it; @id: its backing id, or 0. False: it does not count after all. opens.lock is held. */
+static bool answer_open(struct session *s, fuse_req_t req, struct shm_node *node, int32_t id,
+			struct fuse_file_info *fi)
 {
 	struct shm_slot *slot = session_current_slot(s);
-	int32_t id = choose_mode(s, node, f);
 	_Atomic uint32_t *opens = id > 0 ? &node->opens_passthrough : &node->opens_cached;
 	uint64_t fh = atomic_fetch_add(&s->shm.h->next_handle, 1) << 2 |
 		      (id > 0 ? HANDLE_PASSTHROUGH : HANDLE_CACHED);
 
-	if (id <= 0)
-		node->flags |= SHM_NODE_PAGES;
-	closed_reopen(s, f);
-	open_file_hold(f);
 	bool fresh = atomic_load(&slot->effect) == SHM_EFFECT_NONE;
 	if (fresh)
 		atomic_fetch_add(opens, 1);
@@ -82,9 +77,22 @@ static int32_t open_locked(struct session *s, fuse_req_t req, struct shm_node *n
 	/* Nobody waits: no RELEASE will come for this reply. What a killed predecessor counted it had answered, though: its
 	 * opener will release it. */
 	if (r != -ENOENT || !fresh)
-		return 0;
+		return true;
 	atomic_fetch_sub(opens, 1);
-	return forget_open(s, node, f);
+	return false;
+}
+
+/* opens.lock is held. The backing id that nobody needs any more, or 0. */
+static int32_t open_locked(struct session *s, fuse_req_t req, struct shm_node *node, struct open_file *f,
+			   struct fuse_file_info *fi)
+{
+	int32_t id = choose_mode(s, node, f);
+
+	if (id <= 0)
+		node->flags |= SHM_NODE_PAGES | (f->size < BACKING_LEAST ? SHM_NODE_SMALL : 0);
+	closed_reopen(s, f);
+	open_file_hold(f);
+	return answer_open(s, req, node, id, fi) ? 0 : forget_open(s, node, f);
 }
 
 void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
@@ -116,6 +124,36 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	ahead_opened(s, version, ordinal);
 }
 
+/* The answer for a small file that was open before does not depend on its tier, and the kernel may well have its pages: the opener
+ * does not wait until the object is found. False: it is no such file. */
+static bool answer_small(struct session *s, fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
+{
+	(void)pthread_mutex_lock(&s->opens.lock);
+	struct shm_node *node = nodes_get(s->nodes, id);
+	bool small = node && node->flags & SHM_NODE_SMALL && atomic_load(&node->backing_id) <= 0;
+	if (small)
+		(void)answer_open(s, req, node, 0, fi); /* hold_small() goes by the count */
+	(void)pthread_mutex_unlock(&s->opens.lock);
+	return small;
+}
+
+/* Tells the cache of an open that was answered. It is a use even where the file is closed by now. */
+static void hold_small(struct session *s, fuse_ino_t id)
+{
+	struct open_file *f;
+
+	if (open_file_get(s, id, &f))
+		return; /* its reads will say why */
+	(void)pthread_mutex_lock(&s->opens.lock);
+	const struct shm_node *node = nodes_get(s->nodes, id);
+	open_file_hold(f);
+	if (!node || !atomic_load(&node->opens_cached))
+		open_file_let_go(s, f);
+	(void)pthread_mutex_unlock(&s->opens.lock);
+	ahead_opened(s, f->version, f->ordinal);
+	open_file_put(s, f);
+}
+
 void op_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
 	struct session *s = session_of(req);
@@ -123,6 +161,10 @@ void op_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 	if (s->no_open) { /* the kernel asks no more, and opens every file by itself */
 		(void)fuse_reply_err(req, ENOSYS);
+		return;
+	}
+	if (answer_small(s, req, id, fi)) {
+		hold_small(s, id);
 		return;
 	}
 	int r = open_file_get(s, id, &f);
@@ -151,16 +193,15 @@ static int32_t release_locked(struct session *s, struct shm_node *node, struct o
 void op_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 {
 	struct session *s = session_of(req);
-	struct open_file *f = NULL;
 	int32_t backing = 0;
 
-	bool known = open_file_get(s, id, &f) == 0;
 	(void)pthread_mutex_lock(&s->opens.lock);
+	struct open_file *f = open_file_find(s, id);
 	struct shm_node *node = nodes_get(s->nodes, id);
 	bool fresh = atomic_exchange(&session_current_slot(s)->effect, SHM_EFFECT_COUNTED) == SHM_EFFECT_NONE;
 	if (node && fresh)
-		backing = release_locked(s, node, known ? f : NULL, fi->fh);
-	bool last = known && open_file_drop(f);
+		backing = release_locked(s, node, f, fi->fh);
+	bool last = f && open_file_drop(f);
 	(void)pthread_mutex_unlock(&s->opens.lock);
 	if (last)
 		open_file_free(f);

@@ -29,13 +29,14 @@ static void file_add(struct session *s, struct open_file *f)
 		list_push_back(bucket_of_object(s, cache_object_hash(f->object)), &f->same_hash);
 }
 
-/* opens.lock is held. */
-static struct open_file *file_find(struct session *s, uint64_t node_id)
+struct open_file *open_file_find(struct session *s, uint64_t node_id)
 {
 	list_for_each (l, bucket_of(s, node_id)) {
 		struct open_file *f = LIST_ENTRY(l, struct open_file, link);
-		if (f->node_id == node_id)
+		if (f->node_id == node_id) {
+			f->refs++;
 			return f;
+		}
 	}
 	return NULL;
 }
@@ -97,9 +98,7 @@ void open_file_put(struct session *s, struct open_file *f)
 int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
 {
 	(void)pthread_mutex_lock(&s->opens.lock);
-	struct open_file *f = file_find(s, id), *fresh = NULL;
-	if (f)
-		f->refs++;
+	struct open_file *f = open_file_find(s, id), *fresh = NULL;
 	(void)pthread_mutex_unlock(&s->opens.lock);
 	if (f) {
 		*ret = f;
@@ -123,12 +122,12 @@ int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
 	if (r)
 		return r;
 	(void)pthread_mutex_lock(&s->opens.lock);
-	f = file_find(s, id); /* another thread may have been faster */
+	f = open_file_find(s, id); /* another thread may have been faster */
 	if (!f) {
 		f = TAKE(fresh);
+		f->refs = 1;
 		file_add(s, f);
 	}
-	f->refs++;
 	(void)pthread_mutex_unlock(&s->opens.lock);
 	if (fresh)
 		open_file_free(fresh);

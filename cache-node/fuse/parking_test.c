@@ -8,9 +8,19 @@
 
 static const char *const files[] = {"a=1", "big=2:67108864", "small=3:5"};
 
+static pthread_mutex_t tier_hangs = PTHREAD_MUTEX_INITIALIZER;
+
+static int object_of_slow_tier(struct kernel *k, const struct manifest_found *entry,
+			       struct cache_object **ret)
+{
+	pthread_mutex_lock(&tier_hangs);
+	pthread_mutex_unlock(&tier_hangs);
+	return rig_object(k, entry, ret);
+}
+
 static int setup(void **state)
 {
-	struct kernel_config c = {.object = rig_object, .ctx = rig_new()};
+	struct kernel_config c = {.object = object_of_slow_tier, .ctx = rig_new()};
 	struct kernel *k = kernel_new(files, LENGTH(files), &c);
 	const struct timeval patience = {.tv_sec = 20}; /* well below the deadline of a read */
 
@@ -173,6 +183,27 @@ static void a_memory_whose_parking_contradicts_itself_is_refused(void **state)
 	shm_unmap(&shm);
 }
 
+static void a_small_file_is_opened_again_and_closed_without_waiting_for_its_tier(void **state)
+{
+	struct kernel *k = *state;
+	struct fuse_release_in in = {0};
+	struct session_stats stats;
+	uint8_t reply[8192];
+	uint64_t node;
+	size_t len;
+
+	in.fh = open_file(k, "small", &node);
+	assert_int_equal(ask(k, FUSE_RELEASE, node, &in, sizeof in, reply, &len), 0);
+	pthread_mutex_lock(&tier_hangs);
+	in.fh = open_file(k, "small", &node);
+	session_stats_get(k->session, &stats);
+	assert_int_equal(stats.opens, 1);
+	assert_int_equal(ask(k, FUSE_RELEASE, node, &in, sizeof in, reply, &len), 0);
+	pthread_mutex_unlock(&tier_hangs);
+	session_stats_get(k->session, &stats);
+	assert_int_equal(stats.opens, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -181,6 +212,7 @@ int main(void)
 		T(an_interrupted_read_gives_its_parking_place_back),
 		T(a_successor_answers_the_parked_reads_of_a_killed_worker),
 		T(a_memory_whose_parking_contradicts_itself_is_refused),
+		T(a_small_file_is_opened_again_and_closed_without_waiting_for_its_tier),
 #undef T
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

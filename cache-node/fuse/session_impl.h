@@ -272,6 +272,8 @@ void opens_done(struct session *s);
 
 /* The file of a node, with one reference more. 0, -ESTALE, -EISDIR, what the view says. */
 MUST_CHECK int open_file_get(struct session *s, uint64_t id, struct open_file **ret);
+/* The same of one that is there already; NULL: none is. opens.lock is held. */
+struct open_file *open_file_find(struct session *s, uint64_t node_id);
 void open_file_put(struct session *s, struct open_file *f);
 
 /* opens.lock is held for these. True: it was the last one, and the caller frees the file without the lock. */
@@ -327,6 +329,8 @@ struct ahead *ahead_unref(struct ahead *a); /* NULL is fine; returns NULL */
 void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal);
 
 /* ---- backing.c ---- */
+
+#define BACKING_LEAST (UINT64_C(128) << 10) /* bytes; a smaller file is here with one READ, and stays */
 
 /* Whether its opens pass through once it is complete, rather than that the kernel keeps its pages (docs/decisions/0098). */
 bool backing_is_worth_it(const struct session *s, const struct open_file *f);

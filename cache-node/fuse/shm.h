@@ -75,6 +75,7 @@ enum shm_node_flags {
 	SHM_NODE_PAGES = 2,   /* was open in cached mode: the kernel may hold pages of it */
 	SHM_NODE_STORED = 4,  /* was given all pages that it is to get (store.c) */
 	SHM_NODE_REFUSED = 8, /* the kernel does not pass its file through */
+	SHM_NODE_SMALL = 16,  /* was open, and is too small to be passed through */
 };
 struct shm_node {
 	_Atomic uint64_t id;      /* 0: free; the kernel's node id otherwise, written last */
