@@ -25,17 +25,26 @@ static int ask_cachestat(int fd, uint64_t offset, uint64_t length, uint64_t *ret
 	return 0;
 }
 
-static int ask_mincore(int fd, uint64_t offset, uint64_t length, uint64_t *ret)
+/* @length: a window at most. */
+static int ask_map(void *map, uint64_t length, uint64_t *ret)
 {
 	uint8_t pages[RESIDENCY_WINDOW / PAGE];
+	if (mincore(map, length, pages) != 0)
+		return -errno;
+	uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE), count = (length + page - 1) / page, cached = 0;
+	for (uint64_t i = 0; i < count; i++)
+		cached += pages[i] & 1;
+	*ret += cached * (page / PAGE);
+	return 0;
+}
+
+static int ask_mincore(int fd, uint64_t offset, uint64_t length, uint64_t *ret)
+{
 	void *map = mmap(NULL, length, PROT_READ, MAP_SHARED, fd, (off_t)offset);
 	if (map == MAP_FAILED)
 		return -errno;
-	int r = mincore(map, length, pages) == 0 ? 0 : -errno;
+	int r = ask_map(map, length, ret);
 	(void)munmap(map, length); /* our own mapping: cannot fail */
-	uint64_t page = (uint64_t)sysconf(_SC_PAGESIZE);
-	for (uint64_t i = 0; r == 0 && i < (length + page - 1) / page; i++)
-		*ret += (pages[i] & 1) * page / PAGE;
 	return r;
 }
 
@@ -63,9 +72,12 @@ int residency_of(int fd, uint64_t size, bool by_cachestat, uint32_t *ret)
 	return 0;
 }
 
-bool residency_whole(int fd, uint64_t offset, uint64_t length)
+bool residency_whole(void *map, size_t length)
 {
-	uint64_t pages = 0, from = offset / PAGE;
-	return ask_cachestat(fd, offset, length, &pages) == 0 &&
-	       pages >= (offset + length + PAGE - 1) / PAGE - from;
+	for (size_t at = 0; at < length; at += RESIDENCY_WINDOW) {
+		uint64_t part = MIN(length - at, RESIDENCY_WINDOW), cached = 0;
+		if (ask_map((uint8_t *)map + at, part, &cached) != 0 || cached * PAGE < part)
+			return false;
+	}
+	return true;
 }

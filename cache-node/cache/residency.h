@@ -1,5 +1,5 @@
 /*
- * residency - how much of a file lies in the page cache, by cachestat(2), before Linux 6.5 by mincore(2).
+ * residency - how much of a file lies in the page cache, by cachestat(2) (Linux 6.5) or mincore(2).
  *
  * Threads: any. No page is read, so a disk that fails is no signal.
  */
@@ -7,6 +7,7 @@
 #define CACHE_NODE_CACHE_RESIDENCY_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"
@@ -22,7 +23,8 @@ bool residency_has_cachestat(void);
  * -errno. */
 MUST_CHECK int residency_of(int fd, uint64_t size, bool by_cachestat, uint32_t *ret);
 
-/* Whether all of these bytes are in memory; false where there is no cachestat(2) to tell at once. */
-bool residency_whole(int fd, uint64_t offset, uint64_t length);
+/* Whether all of @length bytes of a map of a file of this user's are in memory; @map is the beginning of a page. Of pages that were
+ * touched through the map the kernel knows it by its tables, many times faster than cachestat(2) does. */
+bool residency_whole(void *map, size_t length);
 
 #endif

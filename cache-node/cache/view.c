@@ -53,16 +53,17 @@ int view_begin(struct body *b, uint64_t offset, size_t len, struct view *ret, st
 	uint64_t from = offset / PAGE * PAGE;
 	size_t map_len = (size_t)(offset + len - from);
 
-	/* What is in memory needs no disk to be found: a disk that fails does so where bytes are read, and is dealt with there. */
-	if (len < LEAST || b->fd < 0 || !body_checked(b, offset, len) ||
-	    !residency_whole(b->fd, from, map_len))
+	if (len < LEAST || b->fd < 0 || !body_checked(b, offset, len))
 		return -ENODATA;
 	uint8_t *map = own_map(b);
 	*ret = (struct view){.map = map ? NULL : map_pages(b->fd, from, map_len), .map_len = map_len};
-	if (!map && !ret->map)
+	uint8_t *pages = map ? map + from : ret->map;
+	/* What is in memory needs no disk to be found: a disk that fails does so where bytes are read, and is dealt with there. */
+	if (!pages || !residency_whole(pages, map_len)) {
+		view_end(ret);
 		return -ENODATA;
-	*ret_bytes = (struct iovec){.iov_base = map ? map + offset : (uint8_t *)ret->map + (offset - from),
-				    .iov_len = len};
+	}
+	*ret_bytes = (struct iovec){.iov_base = pages + (offset - from), .iov_len = len};
 	return 0;
 }
 

@@ -9,7 +9,6 @@
 #include <unistd.h>
 #include <cmocka.h>
 
-#include "cache-node/cache/residency.h"
 #include "cache-node/cache/test_dir.h"
 #include "cache-node/cache/view.h"
 
@@ -86,8 +85,6 @@ static void only_bytes_that_were_read_and_right_are_lent(void **state)
 {
 	struct place *p = *state;
 
-	if (!residency_has_cachestat())
-		skip();
 	assert_int_equal(lend(p, 0, 4 * BLOCK), -ENODATA);
 	read_blocks(p, 0, 4);
 	assert_int_equal(lend(p, 0, 4 * BLOCK), 0);
@@ -114,8 +111,6 @@ static void where_much_is_mapped_each_reply_has_a_map_of_its_own(void **state)
 {
 	struct place *p = *state;
 
-	if (!residency_has_cachestat())
-		skip();
 	read_blocks(p, 0, 8);
 	atomic_store(&p->tier.viewed, UINT64_C(1) << 40);
 	assert_int_equal(lend(p, 777, 4 * BLOCK), 0);
