@@ -237,6 +237,7 @@ struct cache_tier_stats {
 	char name[256];
 	uint64_t bytes_used, bytes_max, objects, sealed, evicted, evicted_bytes;
 	uint64_t lingering; /* of bytes_used: files of objects that left, which somebody still has open */
+	uint64_t behind;    /* bytes that went through the page cache, and may not be on the disk yet */
 	uint64_t claimed;   /* objects that were known at the start, from the log of the process before */
 	uint64_t bytes_high, bytes_low; /* eviction starts above the one and ends at the other */
 	/* Of the policy: objects that are new, that stay, that are held open or pinned; names of objects that left, and how many

@@ -98,6 +98,9 @@ static void put_tiers(struct page *p, const struct cache_stats *s)
 	tier_rows(p, s, "tier_lingering_bytes", "gauge",
 		  "Of the used bytes, files of objects that left the tier, which somebody still has open.",
 		  offsetof(struct cache_tier_stats, lingering));
+	tier_rows(p, s, "tier_write_behind_bytes", "gauge",
+		  "Bytes written through the page cache for which the disk was not waited for yet.",
+		  offsetof(struct cache_tier_stats, behind));
 	tier_rows(p, s, "tier_objects", "gauge", "Objects in a tier.",
 		  offsetof(struct cache_tier_stats, objects));
 	tier_rows(p, s, "tier_claimed_objects", "gauge",

@@ -653,6 +653,7 @@ static void tier_stats_get(struct tier *t, struct cache_tier_stats *ret)
 	ret->bytes_max = t->bytes_max;
 	ret->objects = atomic_load(&t->objects);
 	ret->claimed = atomic_load(&t->claimed);
+	ret->behind = behind_bytes(&t->behind);
 	ret->lingering = atomic_load(&t->lingering);
 	ret->sealed = atomic_load(&t->sealed);
 	ret->evicted = atomic_load(&t->evicted);
