@@ -75,13 +75,9 @@ def processor_time(ctx):
 
 
 def switches_of(pid):
-    """Context switches of all its threads so far, wanted or not."""
-    total = 0
-    for task in os.listdir(f"/proc/{pid}/task"):
-        for line in machine.read(f"/proc/{pid}/task/{task}/status").splitlines():
-            if "ctxt_switches" in line:
-                total += int(line.split()[1])
-    return total
+    """Context switches so far, wanted or not, of each of its threads: those of io_uring come and go."""
+    return {task: sum(int(line.split()[1]) for line in machine.read(f"/proc/{pid}/task/{task}/status").splitlines() if "ctxt_switches" in line)
+            for task in os.listdir(f"/proc/{pid}/task")}
 
 
 def switches(ctx):
@@ -89,9 +85,11 @@ def switches(ctx):
     worker = ctx.hot().of("larder-node-w")[0]
 
     def during(what):
+        """None: a thread ended, and its count with it."""
         before = switches_of(worker)
         what()
-        return switches_of(worker) - before
+        after = switches_of(worker)
+        return sum(after.values()) - sum(before.values()) if before.keys() <= after.keys() else None
 
     def read():
         """Through a file that is open already: opening it is a request."""
@@ -100,7 +98,14 @@ def switches(ctx):
         reader.end()
         return counted
 
-    rows = [(during(lambda: time.sleep(2)), read(), during(lambda: time.sleep(2))) for _ in range(ctx.rounds)]
+    def one_round():
+        for _ in range(rounds.TRIES):
+            counts = during(lambda: time.sleep(2)), read(), during(lambda: time.sleep(2))
+            if None not in counts:
+                return counts
+        raise RuntimeError("threads of the worker end all the time")
+
+    rows = [one_round() for _ in range(ctx.rounds)]
     return Figure([max(0, reading - max(idle, later)) for idle, reading, later in rows],
                   [f"in 2 s: {', '.join(f'{reading} ({idle} and {later} idle)' for idle, reading, later in rows)}"])
 

@@ -11,7 +11,7 @@ from rounds import Figure
 KEY, COUNT, BYTES = "model/shard", 16, 512 << 20
 TOTAL = COUNT * BYTES
 TENSOR = 16 << 20
-AGAIN = 3  # rounds for each cold pass: they take seconds, it takes a minute
+AGAIN = 2  # rounds for each cold pass: they take seconds, it takes a minute
 WAITS = "  volume: {profile: LargeFiles, openWait: 60s}\n"
 
 
@@ -54,7 +54,7 @@ def figures(ctx):
 
     try:
         with machine.BackedMemory(TOTAL + GIB):
-            done = rounds.run(min(3, ctx.rounds), lambda: filled(ctx, origin), cold)
+            done = rounds.run(ctx.rounds, lambda: filled(ctx, origin), cold)
     finally:
         origin.stop()
     return Figure.of_rounds(done, "MB/s", 1e6), Figure.of_rounds(again, "GiB/s", GIB)
