@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from harness import Origin, Instance, build_dir, leftovers, free_port, own_folder
+from harness import WITHOUT, Origin, Instance, build_dir, leftovers, free_port, own_folder
 
 
 # Libraries of hundreds of MiB, which only the long proofs install (mk/programs.sh).
@@ -21,7 +21,12 @@ def why_not():
     return None
 
 
+def pytest_configure(config):
+    config.addinivalue_line("markers", "needs(switch): is about what that switch turns off")
+
+
 def pytest_collection_modifyitems(items):
+    items[:] = [item for item in items if not any(mark.args[0] in WITHOUT for mark in item.iter_markers("needs"))]
     reason = why_not()
     if reason and os.environ.get("CI") == "true":
         pytest.exit(f"end-to-end tests cannot be skipped in CI: {reason}", returncode=1)

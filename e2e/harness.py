@@ -23,6 +23,9 @@ NODE_UID = 65532
 NAMES = f"e2e-{os.getpid()}-"  # how the names of this run's instances begin
 
 
+# Switches that are off in every instance (mk/mount-suite.sh). A test that is about one of them says so: @pytest.mark.needs("no-open").
+WITHOUT = [word for word in os.environ.get("LARDER_WITHOUT", "").split(",") if word]
+
 # A test runs with each of the two, for what its documents mount.
 both_profiles = pytest.mark.parametrize("instance", ["LargeFiles", "SmallFiles"], indirect=True)
 
@@ -187,6 +190,10 @@ class Instance:
         if self.profile:
             yaml = yaml.replace("\nspec:\n", f"\nspec:\n  volume: {{profile: {self.profile}}}\n")
         spec.write_text(yaml)
+        if WITHOUT:
+            own = [word for word in options if str(word).startswith("--without=")]
+            off = WITHOUT + [word.removeprefix("--without=") for word in own]
+            options = [*(word for word in options if word not in own), f"--without={','.join(off)}"]
         disks = ["--disk", f"{self.tier}:{disk}"] if disk else []
         return [*self.before, build_dir() / "bin/larder", "up", "-f", spec, "--mount", self.mount, "--name", self.name, "--state",
                 self.state, *disks, "--metrics", f"127.0.0.1:{self.metrics_port}", *options]

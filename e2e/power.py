@@ -87,14 +87,15 @@ class Machine:
         subprocess.run(["mount", "-o", "loop", self.image, self.disk], check=True)
         another_boot(self.boot)
 
-    def cut(self, instance):
-        """The power goes, and comes back."""
+    def cut(self, instance, meanwhile=lambda: None):
+        """The power goes, and comes back; @meanwhile ends those who still have files open."""
         shut_down(self.disk)
         for pid in pids_of(instance):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
         instance.up_process.wait()
         wait_for("the processes to be gone", lambda: not pids_of(instance))
+        meanwhile()
         for line in reversed(pathlib.Path("/proc/self/mounts").read_text().splitlines()):
             where = line.split()[1]
             if where.startswith((f"{instance.mount}", f"{instance.run}")):

@@ -2,6 +2,7 @@
 
 import collections
 import os
+import random
 import signal
 import time
 
@@ -26,10 +27,9 @@ def kill_node(instance):
     wait_for("the next node", lambda: instance.supervisor_pid() != supervisor and instance.worker_pid())
 
 
-def read_some(rng, files, mount):
+def read_some(rng, files, mount, hot):
     """Of the hot ones most: those go to memory."""
-    hot = rng.randrange(4)
-    files.check(mount, files.names[rng.randrange(HOT if hot else FILES)])
+    files.check(mount, rng.choice(hot if rng.randrange(4) else files.names))
 
 
 def work_done(instance):
@@ -54,10 +54,12 @@ def test_a_node_killed_while_it_fills_evicts_and_moves_gives_right_bytes(origin,
     instance.start(s3_dataset(origin.endpoint, extra=f"  cache: {{tiers: [{', '.join(tiers)}]}}\n"),
                    options=["--dram", "16Mi"] if "DRAM" in tiers else [], disk="32Mi" if "DRAM" in tiers else "3Mi")
     done = collections.Counter()
+    rng, hot = random.Random(SEED), files.names[:HOT]
     with crowd(SEED) as readers:
         for _ in range(4):
-            readers.add(read_some, files, instance.mount)
+            readers.add(read_some, files, instance.mount, hot)
         for kill in range(KILLS):
+            hot[:] = rng.sample(files.names, HOT)  # so that each worker has some to move
             readers.wait_for_turns(20)
             # Not sleeping for luck: the moment of the kill is what varies, and it is chosen by the seed.
             time.sleep(0.2 * ((SEED * 31 + kill * 17) % 100) / 100)
@@ -69,7 +71,7 @@ def test_a_node_killed_while_it_fills_evicts_and_moves_gives_right_bytes(origin,
     files.check_all(instance.mount)
     done += work_done(instance)
     print(f"{KILLS} kills, a quarter of them of the whole node; {readers.turns} files read; {dict(done)}")
-    assert all(done[name] for name in wanted), done
+    assert all(done[name] >= KILLS // 4 for name in wanted), done
     assert bool(packs_of(instance.tier)) == (profile == "SmallFiles")
     assert instance.metric("larder_corrupt_blocks_total") == 0
     wait_for_true_accounts(instance, [instance.tier, instance.run / "dram"][:len(tiers)])

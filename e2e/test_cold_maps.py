@@ -2,12 +2,12 @@
 
 import ctypes
 import mmap
-import threading
 
 import pytest
 
 from cgroup import memory_group
 from harness import random_bytes, s3_dataset, wait_for
+from truth import crowd
 
 LARGE = "  volume: {profile: LargeFiles}\n"
 SIZE = (24 << 20) + 12345
@@ -86,17 +86,12 @@ def test_a_map_born_cold_has_the_right_bytes_whatever_happens(origin, instance):
     path = instance.mount / "model"
     origin.put("model", old)
     instance.start(s3_dataset(origin.endpoint, extra=LARGE))
-    wrong, stop = [], threading.Event()
     with ColdMap(path) as mapped:
-        def look():
-            at = 0
-            while not stop.is_set():
-                at = (at * 1103515245 + 12345) % SIZE
-                if mapped[at:at + 64] != old[at:at + 64]:
-                    wrong.append(at)
-        reader = threading.Thread(target=look)
-        reader.start()
-        try:
+        def look(rng):
+            at = rng.randrange(SIZE)
+            assert mapped[at:at + 64] == old[at:at + 64], at
+        with crowd(0) as readers:
+            readers.add(look)
             instance.kill_worker()
             wait_for("the next worker to load it", lambda: instance.cli("load", "data").returncode == 0)
             assert path.read_bytes() == old
@@ -109,7 +104,3 @@ def test_a_map_born_cold_has_the_right_bytes_whatever_happens(origin, instance):
             wait_for("the kernel to have all of it", lambda: is_in_memory(mapped))
             assert mapped[:] == old
             assert path.read_bytes() == new
-        finally:
-            stop.set()
-            reader.join(60)
-    assert wrong == []

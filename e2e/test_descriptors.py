@@ -13,6 +13,7 @@ from truth import PASSED_FROM, Files, assert_fetched, wait_for_true_accounts
 
 LIMIT = int(os.environ.get("LARDER_DESCRIPTORS", "1600"))  # above 1,024, where select(2) ends
 OPEN_FILES = int(os.environ.get("LARDER_OPEN_FILES", str(3 * LIMIT // 2)))
+BACKINGS = int(os.environ.get("LARDER_BACKINGS", "600"))
 SEED = int(os.environ.get("SEED", "20261217"))
 KIB = 1 << 10
 HOLDERS = 4 + OPEN_FILES // 15000  # one process would run into the limit itself
@@ -46,9 +47,9 @@ class Holder:
 
 
 @contextlib.contextmanager
-def all_open(files, mount):
-    """Every file is open; yields what reads them all again."""
-    holders = [Holder(files, files.names[i::HOLDERS], mount) for i in range(HOLDERS)]
+def all_open(files, *mounts):
+    """Every file is open in each of the folders; yields what reads them all again."""
+    holders = [Holder(files, files.names[i::HOLDERS], mount) for mount in mounts for i in range(HOLDERS)]
     for holder in holders:
         holder.check()
 
@@ -64,8 +65,13 @@ def all_open(files, mount):
             holder.process.communicate(timeout=60)
 
 
+def descriptors_of_worker(instance):
+    return len(os.listdir(f"/proc/{instance.worker_pid()}/fd"))
+
+
 @pytest.mark.parametrize("profile, count, sizes", [("LargeFiles", min(OPEN_FILES, 3 * LIMIT // 2), (PASSED_FROM, PASSED_FROM + KIB)),
-                                                   ("SmallFiles", OPEN_FILES, (1, 16 * KIB))], ids=["passed through", "cached"])
+                                                   ("LargeFiles", OPEN_FILES, (1, 4 * KIB)), ("SmallFiles", OPEN_FILES, (1, 16 * KIB))],
+                         ids=["passed through", "cached", "unopened"])
 def test_more_open_files_than_descriptors_cost_no_read_and_no_fetch(origin, instance, profile, count, sizes):
     files = Files(origin.root / "bucket", count, sizes, SEED)
     instance.before = ["prlimit", f"--nofile={LIMIT}:{LIMIT}"]
@@ -73,6 +79,7 @@ def test_more_open_files_than_descriptors_cost_no_read_and_no_fetch(origin, inst
     instance.start(s3_dataset(origin.endpoint), disk="8Gi")
     with all_open(files, instance.mount) as check_again:
         instance.cli("load", "data", check=0)  # all of it stands on the tier
+        first = descriptors_of_worker(instance)
         instance.kill_worker()
         check_again()
         files.check_all(instance.mount)
@@ -82,7 +89,22 @@ def test_more_open_files_than_descriptors_cost_no_read_and_no_fetch(origin, inst
         wait_for("the new file", (instance.mount / "new").exists)
         assert (instance.mount / "new").read_bytes() == b"new"
         assert_fetched(instance, len(b"new"))
-        held = len(os.listdir(f"/proc/{instance.worker_pid()}/fd"))
+        held = max(first, descriptors_of_worker(instance))
         print(f"{len(files.names)} files open, {LIMIT} descriptors, of which the worker has {held}")
         assert held <= LIMIT // 2
     wait_for_true_accounts(instance, [instance.tier])
+
+
+def test_as_many_files_as_are_open_are_passed_through(origin, instance):
+    """One bucket stands at several places of the tree, so that its bytes are needed once: each name has a backing id of its own."""
+    places = max(2, BACKINGS // 10000)
+    files = Files(origin.root / "bucket", BACKINGS // places, (PASSED_FROM, PASSED_FROM + 1), SEED)
+    head, source = s3_dataset(origin.endpoint).split("  sources:\n")
+    instance.profile = "LargeFiles"
+    instance.start(f"{head}  sources:\n" + "".join(source.replace("mountPath: /", f"mountPath: /{i}") for i in range(places)))
+    instance.cli("load", "data", check=0, timeout=600)
+    with all_open(files, *(instance.mount / str(i) for i in range(places))) as check_again:
+        assert instance.metric("larder_opens_total", mode="passthrough") == BACKINGS
+        print(f"{BACKINGS} files open and passed through; the worker has {descriptors_of_worker(instance)} descriptors")
+        instance.kill_worker()
+        check_again()

@@ -7,9 +7,9 @@ import subprocess
 
 import pytest
 
-from harness import random_bytes, s3_dataset, wait_for
+from harness import both_profiles, random_bytes, s3_dataset, wait_for
 from power import made_disk, shut_down
-from truth import wait_for_true_accounts
+from truth import Files, crowd, packs_of, wait_for_true_accounts
 
 FILES, SIZE = 6, 3 << 20
 
@@ -87,6 +87,30 @@ def test_a_disk_that_gives_errors_costs_itself_alone(loaded, disk, below):
     read_all(loaded)
     wait_for("the node to answer", lambda: loaded.cli("status").returncode == 0)
     assert (loaded.folder / "up.log").read_text().count("a cache tier failed") == 3  # once a process
+
+
+@both_profiles
+@pytest.mark.parametrize("fault", ["errors", "read-only", "full"])
+def test_no_read_that_the_node_answers_fails_with_its_disk(origin, instance, disk, below, fault):
+    files = Files(origin.root / "bucket", 200, (1, 250 << 10), 7)  # more than the tier holds: it is read and written all the time
+    instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:16Mi", "--without=passthrough"], disk=None)
+    with crowd(7) as readers:
+        for _ in range(4):
+            readers.add(lambda rng: files.check(instance.mount, rng.choice(files.names)))
+        readers.wait_for_turns(50)
+        wait_for("objects on the disk", lambda: tier(instance)["objects"])
+        assert bool(packs_of(disk)) == (instance.profile == "SmallFiles")
+        if fault == "errors":
+            shut_down(below)
+        elif fault == "read-only":
+            make_read_only(disk)
+        else:
+            with pytest.raises(OSError, match="No space left"):
+                (disk / "others").write_bytes(bytes(96 << 20))
+        wait_for("the node to know", lambda: fault == "full" or tier(instance)["failed"] or tier(instance)["read_only"])
+        readers.wait_for_turns(400)
+    files.check_all(instance.mount)
+    assert instance.json("status")["node"]["worker_restarts"] == 0
 
 
 def test_who_has_a_file_open_on_a_failed_disk_opens_it_again(loaded, disk, below):

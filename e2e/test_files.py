@@ -54,6 +54,7 @@ def test_links_are_left_out_and_counted(tree, instance):
         "status", lambda: instance.json("status")["datasets"][0]["warnings"])
 
 
+@pytest.mark.needs("readdirplus")
 def test_the_names_of_a_folder_bring_their_attributes_so_that_nobody_is_asked_for_them(folder, instance):
     root = folder / "many"
     root.mkdir()

@@ -20,6 +20,7 @@ SEED = int(os.environ.get("SEED", "20261217"))
 MIB = 1 << 20
 FIXED, MOVING = 40, 40
 MEMORY_MAX = 160 * MIB  # of the worker, its buffers of 64 MiB among it
+IDLE_MAX = 32 * MIB  # once it has given them back, however long it worked
 
 
 class Load:
@@ -89,8 +90,8 @@ def size_of(pid):
 
 
 def those_that_live_on(instance):
-    """Programs that nobody kills here: larder up and what it started but the node."""
-    names = {int((instance.run / "mounter.pid").read_text()), instance.up_process.pid}
+    """larder up and what it started, but the worker."""
+    names = {int((instance.run / "mounter.pid").read_text()), instance.up_process.pid, instance.supervisor_pid()}
     return {pid: size_of(pid) for pid in names}
 
 
@@ -125,9 +126,11 @@ def test_a_mix_of_everything_leaves_right_bytes_and_nothing_grows(origin, instan
         print(report["counts"])
     print(f"{SECONDS} s: {load.counts}; worker (bytes, descriptors) {worker}, later {later}; others {before}, later {after}")
     assert [report["errors"] for report in reports] == [[]] * len(reports)
-    assert later[0] <= max(worker[0] * 5 // 4, MEMORY_MAX // 2) and later[0] <= MEMORY_MAX
+    assert max(worker[0], later[0]) <= MEMORY_MAX
     assert later[1] <= worker[1] + 50  # files that readers have open
     for pid, (memory, descriptors) in after.items():
         assert memory <= before[pid][0] + MIB and descriptors <= before[pid][1] + 2, pid
     wait_for("the readers' files to be closed", lambda: " 0 files open" in instance.cli("status", check=0).stdout)
+    wait_for("the worker to give its memory back", lambda: size_of(instance.worker_pid())[0] <= IDLE_MAX)
+    print(f"idle worker {size_of(instance.worker_pid())}")
     wait_for_true_accounts(instance, [instance.tier, instance.run / "dram"])

@@ -15,6 +15,7 @@ ENTRIES = int(os.environ.get("LARDER_ENTRIES", "1000000"))
 LOOKUPS = int(os.environ.get("LARDER_LOOKUPS", "50000"))
 STORMS = 5  # the lookups are of a fifth as many names, each time forgotten
 MIB = 1 << 20
+NAMES_MEMORY = 384 * MIB  # of a worker, however many names were looked up: its node table is full at 4 M
 
 
 def own_memory(instance):
@@ -76,6 +77,7 @@ def test_a_folder_of_a_million_files_is_listed_in_order_and_each_of_them_is_ther
     listed = names("list", many)
     assert (listed["entries"], listed["bytes"]) == (ENTRIES, ENTRIES * 4096)
     print(f"{ENTRIES} entries listed with their sizes in {listed['seconds']:.1f} s; own memory {own_memory(crowded)}")
+    assert own_memory(crowded)["worker"] <= NAMES_MEMORY
     with open(many / f"f-{ENTRIES - 1:07d}", "rb") as last:
         assert len(last.read()) == 4096
 

@@ -1,6 +1,7 @@
 """Names of several sources in one tree, where their keys are told, and what status tells of them."""
 
 import os
+import subprocess
 
 from harness import file_dataset, wait_for
 from test_sync import sync, write
@@ -122,6 +123,8 @@ def test_the_key_of_a_file_is_an_attribute(folder, instance):
     beside = instance.mount / "sub/deep%~f"
     assert os.getxattr(beside, "user.larder.key") == b"deep"
     assert os.listxattr(beside) == ["user.larder.key"]
+    subprocess.run(["cp", "-a", beside, folder / "copy"], check=True)
+    assert os.getxattr(folder / "copy", "user.larder.key") == b"deep"
     assert os.getxattr(instance.mount / "sub/only", "user.larder.key") == b"sub/only"
     assert os.getxattr(instance.mount / "sub/x", "user.larder.key") == b"x"
     assert os.listxattr(instance.mount / "sub/x") == []  # its key is its path below the mount path

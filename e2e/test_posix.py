@@ -66,6 +66,20 @@ def test_a_program_can_hardly_tell_a_mount_from_a_local_read_only_file_system(fo
         assert not [p for p in patterns if not any(fnmatch.fnmatchcase(name, escaped[p]) for name in differences)], "not needed any more"
 
 
+@both_profiles
+def test_files_are_read_by_the_owner_and_the_group_of_their_dataset_alone(origin, instance):
+    origin.put("a", b"a")
+    instance.start(s3_dataset(origin.endpoint, extra='  access: {uid: 1234, gid: 5678, mode: "0440"}\n'))
+    shown = [(st.st_uid, st.st_gid, st.st_mode & 0o7777) for st in map(os.stat, (instance.mount, instance.mount / "a"))]
+    assert shown == [(1234, 5678, 0o550), (1234, 5678, 0o440)]
+
+    def cat(user, group):
+        return subprocess.run(["cat", instance.mount / "a"], user=user, group=group, extra_groups=[], capture_output=True, timeout=60,
+                              check=False, env={**os.environ, "LC_ALL": "C"})
+    assert cat(1234, 1).stdout == cat(1, 5678).stdout == b"a"
+    assert b"Permission denied" in cat(1, 1).stderr
+
+
 def test_programs_of_a_mount_run_unless_its_dataset_says_noexec(folder, instance):
     program = folder / "src/program"
     program.parent.mkdir()
@@ -155,7 +169,8 @@ def test_real_programs_read_a_mount_as_they_read_a_folder(folder, instance):
     output("diff", "-r", source, mount)
     names = ["tar", "--sort=name", "--owner=0", "--group=0", "--mode=444", "--mtime=@0", "-c", "."]
     assert output(*names, cwd=mount) == output(*names, cwd=source)
-    assert output("find", ".", "-type", "f", "-size", "+100k", cwd=mount) != b""
+    found = [sorted(output("find", ".", "-type", "f", "-printf", r"%p %s %Ts\n", cwd=where).splitlines()) for where in (mount, source)]
+    assert found[0] == found[1] != []
 
     output(mount / "true")
     loader = ("import hashlib, mmap, multiprocessing, sys\n"

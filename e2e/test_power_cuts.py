@@ -4,6 +4,7 @@ import contextlib
 import os
 import random
 import subprocess
+import threading
 
 import pytest
 
@@ -17,8 +18,12 @@ KIB, MIB = 1 << 10, 1 << 20
 FILES = 40
 
 
-def read_some(rng, files, mount):
-    files.check(mount, rng.choice(files.names))
+def read_some(rng, files, mount, dark):
+    try:
+        files.check(mount, rng.choice(files.names))
+    except OSError:  # on a real machine readers go with the power
+        if not dark.is_set():
+            raise
 
 
 def let_some_reach_the_disk(rng, tier):
@@ -93,13 +98,15 @@ def test_power_cuts_cost_fetches_and_no_wrong_byte(power, origin, instance, prof
     held = torn = again = 0
     for cut in range(CUTS):
         instance.start(s3_dataset(origin.endpoint), disk=disk)
+        dark = threading.Event()
         with crowd(f"{SEED} {cut}") as readers:
             for _ in range(3):
-                readers.add(read_some, files, instance.mount)
+                readers.add(read_some, files, instance.mount, dark)
             readers.wait_for_turns(30)
             let_some_reach_the_disk(rng, instance.tier)
             readers.wait_for_turns(rng.randrange(1, 30))
-        power.cut(instance)
+            dark.set()
+            power.cut(instance, readers.end)
         torn += tear_some(rng, instance.tier)
         instance.start(s3_dataset(origin.endpoint), disk=disk)
         held += sum(t["objects"] for t in instance.json("status")["tiers"])
@@ -111,4 +118,4 @@ def test_power_cuts_cost_fetches_and_no_wrong_byte(power, origin, instance, prof
         instance.up_process.wait(30)
     print(f"{CUTS} power cuts: {held} whole objects were found afterwards, {torn} sidecars torn; "
           f"{again >> 20} MiB fetched again of {CUTS * sum(f.stat().st_size for f in files.folder.iterdir()) >> 20}")
-    assert held
+    assert held and again

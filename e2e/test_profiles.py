@@ -31,6 +31,7 @@ def mount_of(instance):
 
 
 @pytest.mark.parametrize("instance", [SMALL], indirect=True)
+@pytest.mark.needs("no-open")
 def test_small_files_that_were_read_are_opened_and_read_while_all_processes_are_stopped(folder, instance):
     make_files(folder / "src", 100)
     instance.start(file_dataset(folder / "src"))
@@ -52,6 +53,7 @@ def test_small_files_that_were_read_are_opened_and_read_while_all_processes_are_
     assert instance.metric("larder_fuse_reads_total") == reads
 
 
+@pytest.mark.needs("no-open")
 def test_a_mount_is_made_for_the_files_of_its_tree_and_says_when_that_has_changed(folder, instance):
     make_files(folder / "src", 1000)
     instance.start(file_dataset(folder / "src"))

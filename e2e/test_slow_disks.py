@@ -40,8 +40,10 @@ def disk(place):
         yield where
 
 
-def test_a_disk_that_is_too_slow_for_its_readers_is_passed_by(disk, origin, instance):
-    files = Files(origin.root / "bucket", 8, (8 * MIB, 12 * MIB), 5)
+@pytest.mark.parametrize("instance, count, sizes", [("LargeFiles", 8, (8 * MIB, 12 * MIB)), ("SmallFiles", 300, (MIB // 8, MIB // 4))],
+                         indirect=["instance"], ids=["a file each", "packs"])
+def test_a_disk_that_is_too_slow_for_its_readers_is_passed_by(disk, origin, instance, count, sizes):
+    files = Files(origin.root / "bucket", count, sizes, 5)
     instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:400Mi", "--memory", "16Mi"], disk=None)
     with slowed(disk):
         with concurrent.futures.ThreadPoolExecutor(4) as readers:

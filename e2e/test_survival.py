@@ -49,9 +49,10 @@ class Readers:
 
 
 def stalls_at(kills, reports, owners):
-    """For each kill, and each reader of the mount it hit, how long that reader's operation took, in seconds."""
-    return sorted(max((end - begin for begin, end in report["slow"] if begin <= moment <= end), default=0.0)
-                  for one, moment in kills for report, owner in zip(reports, owners) if owner is one)
+    """For each kill, and each reader of the mount it hit, how long the slowest operation took that it was in, or began before the
+    next worker was there, in seconds."""
+    return sorted(max((end - begin for begin, end in report["slow"] if begin <= back and moment <= end), default=0.0)
+                  for one, moment, back in kills for report, owner in zip(reports, owners) if owner is one)
 
 
 def make_files(folder):
@@ -75,7 +76,8 @@ def start_three(folder, origin, without):
     small.profile = "SmallFiles"
     for one in everyone:
         words = [*filter(None, without.split(",")), *["passthrough"] * (one is cached and "passthrough" not in without)]
-        one.start(s3_dataset(origin.endpoint), options=[f"--without={','.join(words)}"] if words else [])
+        options = [f"--without={','.join(words)}"] if words else []
+        one.start(s3_dataset(origin.endpoint), options=options + ["--dram=256Mi"] * ("huge" in words))
         one.cli("load", "data:/whole.bin", check=0)
         one.cli("load", "data:/names/*", check=0)
     return everyone
@@ -98,16 +100,17 @@ def start_readers(readers, through, cached, small, bucket):
     return [one for one, _, _ in everywhere]
 
 
-def change_something(rng, one, origin):
+def change_something(rng, one, origin, done):
     """A file that is read is evicted and comes again, so that it is answered, then passed through; or there is another version."""
     what = rng.choice(["evict", "load", "load", "sync"])
     if what == "sync":
         origin.put(f"others/{rng.randrange(20)}", rng.randbytes(1000))
-    one.cli(what, "data" if what == "sync" else f"data:/{rng.choice(['whole.bin', 'names/*'])}")
+    if one.cli(what, "data" if what == "sync" else f"data:/{rng.choice(['whole.bin', 'names/*'])}").returncode == 0:  # or a kill met it
+        done.append(what)
 
 
 def kill_again_and_again(everyone, rng):
-    """[(instance, when)]"""
+    """[(instance, when, when its next worker was there)]"""
     kills = []
     for i in range(KILLS):
         if i % FRESH_FOR == 0:
@@ -117,9 +120,10 @@ def kill_again_and_again(everyone, rng):
         time.sleep(rng.uniform(0.1, 0.4))
         for one in everyone:
             pid = wait_for("a worker", one.worker_pid)
-            kills.append((one, time.monotonic()))
+            moment = time.monotonic()
             os.kill(pid, signal.SIGKILL)
             wait_for("the next worker", lambda o=one, p=pid: o.worker_pid() not in (0, p))
+            kills.append((one, moment, time.monotonic()))
     time.sleep(0.5)  # the readers go on for a moment after the last kill
     return kills
 
@@ -130,7 +134,7 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
     print(f"seed {SEED} (repeat: SEED={SEED} pytest e2e/test_survival.py)")
     make_files(folder)
     origin = Origin(folder / "s3", "--first-byte-ms", "20")
-    readers, everyone = Readers(), []
+    readers, everyone, changed = Readers(), [], []
     try:
         everyone = start_three(folder, origin, without)
         for one in everyone:
@@ -138,7 +142,7 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
         owners = start_readers(readers, *everyone, folder / "s3/bucket")
         with crowd(SEED) as changers:
             for one in everyone if changes else []:
-                changers.add(change_something, one, origin)
+                changers.add(change_something, one, origin, changed)
             kills = kill_again_and_again(everyone, random.Random(SEED))
         reports = readers.end()
         for report in reports:
@@ -151,10 +155,11 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
         status = {one.name: one.json("status")["node"] for one in everyone}
         with_read = [status[one.name]["kills_with_read"] for one in everyone]
         print(f"without {without or 'nothing'}{', with changes' if changes else ''}: {len(kills)} kills, {with_read} of {KILLS} each with a "
-              f"READ in flight; {changers.turns} changes; stall p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, p99 {p99 * 1000:.0f} ms, max "
+              f"READ in flight; {len(changed)} changes; stall p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, p99 {p99 * 1000:.0f} ms, max "
               f"{stalls[-1] * 1000:.0f} ms")
         assert sum(node["worker_restarts"] for node in status.values()) == len(everyone) * KILLS
         assert with_read[0] >= KILLS * 2 / 3
+        assert not changes or {"load", "sync"} <= set(changed)
         assert p99 < STALL_MAX
     finally:
         if readers.processes:

@@ -3,11 +3,11 @@
 import json
 import os
 import subprocess
-import threading
 
 import pytest
 
-from harness import build_dir, random_bytes, s3_dataset, sha256
+from harness import build_dir, random_bytes, s3_dataset
+from truth import crowd
 
 SWITCHES = [row["name"].removeprefix("--without=") for row in
             json.loads(subprocess.run([build_dir() / "bin/larder", "doctor", "--output", "json"], capture_output=True, check=False,
@@ -26,28 +26,19 @@ def test_a_mount_without_a_switch(instance, origin, profile, without):
                    options=["--dram=64Mi", f"--without={without}"])
     off = instance.json("status")["node"]["without"]
     assert set(without.split(",")) <= set(off)
-    wrong, stop = [], threading.Event()
 
-    def read_on():
-        while not stop.is_set():
-            if any((instance.mount / name).read_bytes() != data for name, data in SMALL.items()):
-                wrong.append("small")
-            with open(instance.mount / "large", "rb") as file:
-                if file.read() != LARGE:
-                    wrong.append("large")
-    readers = [threading.Thread(target=read_on) for _ in range(2)]
-    for reader in readers:
-        reader.start()
-    try:
+    def read_all(_):
+        assert all((instance.mount / name).read_bytes() == data for name, data in SMALL.items())
+        assert (instance.mount / "large").read_bytes() == LARGE
+    with crowd(0) as readers:
+        readers.add(read_all)
+        readers.add(read_all)
         assert sorted(os.listdir(instance.mount / "small")) == sorted(name[6:] for name in SMALL)
         for _ in range(3):
             instance.kill_worker()
-            assert sha256(instance.mount / "large")
-    finally:
-        stop.set()
-        for reader in readers:
-            reader.join(60)
-    assert wrong == []
+            readers.wait_for_turns(3)
+    instance.cli("load", "data", check=0)
+    read_all(None)
     passed = instance.metric("larder_opens_total", mode="passthrough")
     assert (passed > 0) == (("no-open" in without or profile == "LargeFiles") and "passthrough" not in without)
     if "huge" in without:

@@ -4,6 +4,8 @@ import errno
 import os
 import subprocess
 
+import pytest
+
 from harness import both_profiles, file_dataset, random_bytes, s3_dataset, wait_for
 
 
@@ -63,6 +65,7 @@ def test_a_changed_file_keeps_its_inode_number_and_gets_its_new_size(origin, ins
     assert (instance.mount / "f").read_bytes() == b"2" * 5000
 
 
+@pytest.mark.needs("passthrough")
 def test_a_file_completed_while_open_is_passed_through_at_the_next_open(origin, instance):
     data = random_bytes(4 << 20, 3)
     origin.put("f", data)

@@ -4,7 +4,8 @@
 # BARE_COMMANDS. Nothing is left behind but the cache: ${XDG_CACHE_HOME:-~/.cache}/larder-bare.
 set -eu
 commands=${BARE_COMMANDS:-"make run RUN_ONCE=1
-make test"}
+make test
+make mount-suite WITHOUT=all"}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder-bare
 
 die() {

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^without |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -61,7 +61,8 @@ step mixed "all kinds of readers, loads, evictions, changes and kills at once, $
 step kills "kill -9 of the worker, 300 times an instance, three instances, fourteen readers, at rest and with changes" \
 	proof kill_9_under LARDER_KILLS=300
 step switches "the same 100 times with each switch alone and with all of them off" \
-	proof "kill_9_under and at_rest" LARDER_KILLS=100 LARDER_SWITCH_SETS=1
+	proof kill_9_under LARDER_KILLS=100 LARDER_SWITCH_SETS=1
+step mount-suite "what a mount shows and answers, with each switch alone and with all of them off" run_make mount-suite B="$build"
 step upgrades "200 upgrades in place under seven readers" proof test_upgrade LARDER_UPGRADES=200
 step survival "worker, supervisor, mounter and keeper killed in all combinations, 10 times; each stopped for 60 s" \
 	proof test_survival_table LARDER_SURVIVAL_ROUNDS=10 LARDER_STOPPED_SECONDS=60
@@ -71,13 +72,13 @@ step power-cuts "the power cut, 100 times on ext4 and on xfs, sidecars and logs 
 step rot "one flipped bit each in bytes, marks, checksums, headers and logs of a tier" proof test_rot.py LARDER_ROT_ROUNDS=100
 step memory "10 GiB filled in a memory control group of 256 MiB, half of it a tier, 20 kills" \
 	proof test_memory LARDER_FILLED_MIB=10240
-step multitudes "200 mounts at once, five times; 5 M files in a folder; 10 M lookups, forgotten in between" \
-	proof test_multitudes LARDER_MOUNTS=200 LARDER_MOUNT_ROUNDS=5 LARDER_ENTRIES=5000000 LARDER_LOOKUPS=10000000
+step multitudes "200 mounts at once, five times; 10 M files in a folder; 10 M lookups, forgotten in between" \
+	proof test_multitudes LARDER_MOUNTS=200 LARDER_MOUNT_ROUNDS=5 LARDER_ENTRIES=10000000 LARDER_LOOKUPS=10000000
 step open-files "100,000 small files open, and 30,000 that are passed through, where a process may have 20,000 descriptors" \
-	proof test_descriptors LARDER_DESCRIPTORS=20000 LARDER_OPEN_FILES=100000
+	proof more_open_files LARDER_DESCRIPTORS=20000 LARDER_OPEN_FILES=100000
 step programs "pyarrow, safetensors, PyTorch, NumPy, Java, ffmpeg" programs
 step few-means "30,000 files open where a process may have 20,000 descriptors; a disk of 1 MiB/s" \
-	proof "test_descriptors or test_slow_disks" LARDER_DESCRIPTORS=20000
+	proof "more_open_files or test_slow_disks" LARDER_DESCRIPTORS=20000
 step backings "300,000 files passed through at once" proof as_many_files LARDER_BACKINGS=300000
 step floors "a floor of the cache beside scans of five tiers, 100,000 reads" proof test_floors LARDER_FLOOR_READS=100000
 step cycles "1,000 cycles of up and down" proof cycles LARDER_CYCLES=1000

@@ -1,4 +1,4 @@
-.PHONY: sim mutants coverage planted help deps build run test check tidy crds bench fuzz fuzzers e2e bare install uninstall clean FORCE
+.PHONY: sim mutants coverage planted help deps build run test check tidy crds bench fuzz fuzzers e2e mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -14,6 +14,7 @@ help:
 	@echo 'make sim        simulates groups of masters that fail; SIM_SECONDS=$(SIM_SECONDS) SEED=$(SEED) PROFILE=$(PROFILE)'
 	@echo 'make mutants    plants defects in the consensus; the simulator must find each; MUTANT_STEPS=$(MUTANT_STEPS)'
 	@echo 'make bench      the benchmarks (root), into docs/benchmarks.md; ROW="hot-seq ..." only these, ROUNDS=$(ROUNDS)'
+	@echo 'make mount-suite  the tests of a mount without each switch; WITHOUT=all: without all at once'
 	@echo 'make soak       the long proofs: kills, cycles, fuzzing (SECONDS=600 a target), ...; STEP="fuzz planted ..."'
 	@echo 'make planted    off-by-ones in decoders that must be found: SANITIZE=address B=build/asan'
 	@echo 'make bare       run and test in bare Debian trees (root); SUITES="$(SUITES)" BARE_COMMANDS='
@@ -52,6 +53,11 @@ crds:
 ARGS ?=
 e2e: build
 	@sh mk/e2e.sh $(B) $(ARGS)
+
+# WITHOUT: lists of switches, or "all"; by default each alone, then all.
+WITHOUT ?=
+mount-suite: build
+	@sh mk/mount-suite.sh $(B) $(WITHOUT)
 
 # libFuzzer needs objects of its own, so they are made by clang in a folder of their own.
 SECONDS ?= 60
