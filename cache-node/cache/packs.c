@@ -137,6 +137,25 @@ static void forget(struct look *l, const struct packed *p)
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
+/* Where an object lies cannot be told while it is being looked for, or evicted. True: that was so, and is over; cache.lock, which is
+ * held, was let go meanwhile. */
+static bool waited_for(struct cache *c, const struct hash256 *id)
+{
+	struct cache_object *o = cache_find(c, id);
+	if (!o && c->evicting && hash256_compare(&c->evicting_id, id) == 0) {
+		(void)pthread_cond_wait(&c->evicted, &c->lock);
+		return true;
+	}
+	if (!o || atomic_load(&o->opened))
+		return false;
+	(void)cache_ref(o);
+	(void)pthread_mutex_unlock(&c->lock);
+	object_lookup(o);
+	(void)cache_put(o);
+	(void)pthread_mutex_lock(&c->lock);
+	return true;
+}
+
 /* A record that nobody noted becomes an object of the tier, unless that is known to lie elsewhere. False: the record is of no use.
  * Under cache.lock. */
 static bool take_over(struct look *l, const struct sidecar_header *h, pack_place place)
@@ -146,11 +165,7 @@ static bool take_over(struct look *l, const struct sidecar_header *h, pack_place
 	struct stat st;
 	const struct cache_object *o = cache_find(c, &h->id);
 	const struct whereabouts w = cache_where(c, &h->id);
-	if (o && !atomic_load(&o->opened))
-		return true; /* it is just being looked for */
-	if (!o && c->evicting && hash256_compare(&c->evicting_id, &h->id) == 0)
-		return true; /* it goes at this moment */
-	if (o || w.tier)     /* elsewhere it was fetched anew by now */
+	if (o || w.tier) /* elsewhere it was fetched anew by now */
 		return w.tier == t && w.place == place;
 	struct index_entry e = {.id = h->id,
 				.bytes = pack_record_bytes(h->size),
@@ -189,7 +204,7 @@ static uint64_t without_record(const struct look *l, uint64_t at, uint64_t bytes
 	return MIN(n, bytes);
 }
 
-/* @bytes from @at on that nobody knows of. How many of them were dealt with. */
+/* @bytes from @at on that nobody knows of. How many of them were dealt with; 0: they are to be looked at again. */
 static uint64_t look_at_stretch(struct look *l, uint64_t at, uint64_t bytes)
 {
 	struct cache *c = l->c;
@@ -202,8 +217,11 @@ static uint64_t look_at_stretch(struct look *l, uint64_t at, uint64_t bytes)
 	bool stays = r == 0 && packs_has(c, l->tier, &(struct packed){.place = place, .id = h.id});
 	if (r == 0 && !stays && record <= bytes && (l->fixed || distrust(l, &h, place) == 0)) {
 		(void)pthread_mutex_lock(&c->lock);
-		stays = take_over(l, &h, place);
+		bool again = waited_for(c, &h.id);
+		stays = !again && take_over(l, &h, place);
 		(void)pthread_mutex_unlock(&c->lock);
+		if (again)
+			return 0;
 	}
 	record = MIN(record, bytes);
 	if (!stays && !l->fixed)
@@ -255,18 +273,6 @@ static int look_through(struct look *l)
 	return r;
 }
 
-/* Whether the file has just the bytes of what is known of it: 1, 0, -errno. */
-static int fits(const struct look *l)
-{
-	uint64_t known = 0, there = 0;
-	int r;
-	for (size_t i = 0; i < l->count; i++)
-		known += l->known[i].bytes;
-	for (off_t at = 0, end = 0; (r = next_bytes(l->fd, &at, &end)) > 0; at = end)
-		there += (uint64_t)(end - at);
-	return r ? r : known == there;
-}
-
 static bool look_at_pack(struct look *l)
 {
 	struct tier *t = &l->c->tiers[l->tier];
@@ -282,12 +288,10 @@ static bool look_at_pack(struct look *l)
 	if (fd < 0)
 		return tier_judge(t, fd) == -ENOENT;
 	l->fd = fd;
-	int r = fits(l);
-	if (r == 0)
-		r = look_through(l);
-	if (r >= 0 && !l->fixed && pack_is_empty(fd)) /* whose process ended before it was removed */
+	int r = look_through(l);
+	if (r == 0 && !l->fixed && pack_is_empty(fd)) /* whose process ended before it was removed */
 		pack_release(t, pack_place_of(l->number, 0), PACK_BLOCK);
-	return tier_judge(t, MIN(r, 0)) == 0;
+	return tier_judge(t, r) == 0;
 }
 
 static int by_number(const void *a, const void *b)

@@ -262,6 +262,45 @@ static void what_a_killed_process_wrote_and_did_not_note_is_verified_or_goes(voi
 	assert_int_equal(fetched(rig), 0);
 }
 
+/* Appends a record of a block, of which the cache is not told. */
+static void append_unnoted(struct tier *t, size_t end, const struct hash256 *id)
+{
+	_Alignas(PACK_BLOCK) static uint8_t head[PACK_BLOCK], bytes[PACK_BLOCK];
+	struct body_spec spec = {.id = *id, .size = sizeof bytes, .key = "unnoted"};
+	body_encode_packed(t, &spec, crc32c(0, bytes, sizeof bytes), head);
+	struct pack_record r = {.head = head, .bytes = bytes, .size = sizeof bytes};
+	assert_int_equal(pack_append(t, &t->ends[end], &r, 1), 0);
+}
+
+static void a_lost_record_does_not_hide_an_unknown_one_of_its_size(void **state)
+{
+	struct rig *rig = *state;
+	struct tier *t = &rig->cache->tiers[0];
+	cache_settle(rig->cache);
+	fill(rig, 1);
+	struct cache_object *o = get(rig, 0);
+	append_unnoted(t, cache_writer_number(o), &(struct hash256){{1}});
+	pack_release(t, o->body->place, pack_record_bytes(o->size));
+	cache_put(o);
+	reopen(rig);
+	cache_put(get(rig, 0));
+	assert_int_equal(packs_of(rig).bytes, tier_of(rig).bytes_used);
+}
+
+static void an_unknown_record_whose_object_is_being_looked_for_does_not_stay_uncounted(void **state)
+{
+	struct rig *rig = *state;
+	struct tier *t = &rig->cache->tiers[0];
+	cache_settle(rig->cache);
+	struct cache_object *o = get(rig, 0);
+	append_unnoted(t, 0, &o->id);
+	pack_disown(t);
+	atomic_store(&o->opened, false);
+	assert_true(packs_look(rig->cache, 0));
+	assert_int_equal(packs_of(rig).bytes, tier_of(rig).bytes_used);
+	cache_put(o);
+}
+
 /* Objects are other people's bytes: one may hold what looks like the record of somebody else's. */
 static void bytes_that_look_like_a_record_are_not_taken_for_one(void **state)
 {
@@ -391,6 +430,8 @@ int main(void)
 		TEST(a_flipped_bit_is_found_by_the_scrubber),
 		TEST(what_a_log_claims_and_no_pack_has_is_forgotten),
 		TEST(what_a_killed_process_wrote_and_did_not_note_is_verified_or_goes),
+		TEST(a_lost_record_does_not_hide_an_unknown_one_of_its_size),
+		TEST(an_unknown_record_whose_object_is_being_looked_for_does_not_stay_uncounted),
 		TEST(bytes_that_look_like_a_record_are_not_taken_for_one),
 		TEST(records_that_are_being_written_are_not_taken_for_those_of_a_former_process),
 		TEST(files_from_before_an_object_came_to_a_pack_are_removed),
