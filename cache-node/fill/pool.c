@@ -46,7 +46,8 @@ static size_t keep_those_of(struct pool *p, const uint8_t *mapping, void **from)
 			link = at;
 			continue;
 		}
-		memcpy(link, at, sizeof(void *));
+		void *next = next_of(at);
+		memcpy(link, &next, sizeof next);
 		keep(p, at);
 		count++;
 	}
