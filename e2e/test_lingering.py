@@ -99,7 +99,15 @@ def test_a_folder_that_is_listed_while_all_who_hold_its_mount_die(instance, orig
     listing.join(30)
     assert listed == [errno.ECONNABORTED]
     os.close(folder)
-    assert sorted(os.listdir(instance.mount / "names")) == ["a", "b"]
+
+    def is_made_anew():
+        try:
+            assert sorted(os.listdir(instance.mount / "names")) == ["a", "b"]
+        except OSError as e:  # the dead one is aborted first
+            assert e.errno == errno.ENOTCONN
+            return False
+        return True
+    wait_for("the next mount", is_made_anew)
 
 
 def test_a_folder_that_is_listed_while_its_mount_is_forced_down(instance, origin):

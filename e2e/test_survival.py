@@ -160,7 +160,7 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
         assert sum(node["worker_restarts"] for node in status.values()) == len(everyone) * KILLS
         assert with_read[0] >= KILLS * 2 / 3
         assert not changes or {"load", "sync"} <= set(changed)
-        assert p99 < STALL_MAX
+        assert p99 < STALL_MAX, [(r["kind"], [s for s in r["slow"] if s[1] - s[0] >= STALL_MAX]) for r in reports]
     finally:
         if readers.processes:
             readers.end()
