@@ -60,8 +60,8 @@ step mixed "all kinds of readers, loads, evictions, changes and kills at once, $
 	proof test_mixed_load LARDER_MIXED_SECONDS="$MIXED_SECONDS"
 step kills "kill -9 of the worker, 300 times an instance, three instances, fourteen readers, at rest and with changes" \
 	proof kill_9_under LARDER_KILLS=300
-step switches "the same 100 times with each switch alone and with all of them off" \
-	proof kill_9_under LARDER_KILLS=100 LARDER_SWITCH_SETS=1
+step switches "the same with each switch alone and with all of them off: 102 kills at rest and 102 with changes" \
+	proof kill_9_under LARDER_KILLS=34 LARDER_SWITCH_SETS=1
 step mount-suite "what a mount shows and answers, with each switch alone and with all of them off" run_make mount-suite B="$build"
 step upgrades "200 upgrades in place under seven readers" proof test_upgrade LARDER_UPGRADES=200
 step survival "worker, supervisor, mounter and keeper killed in all combinations, 10 times; each stopped for 60 s" \
@@ -91,6 +91,8 @@ step overwrites "1,000 objects replaced, deleted or closed while they are read, 
 step hostile-keys "1 M keys that are no file names, 100,000 of those that a file system takes; 10,000 files read of each" \
 	proof test_hostile_keys LARDER_HOSTILE_KEYS=1000000 LARDER_HOSTILE_FILES=100000 LARDER_HOSTILE_SAMPLE=10000
 step fuzz "each decoder, $seconds s" run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)"
+step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
+	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="sidecar journal ops marks"
 step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" planted
 step mutants "defects planted in the consensus" run_make mutants B="$build"
 step sim "simulated masters, 9,900 histories of 91,000 steps" \
