@@ -5,6 +5,7 @@ import shutil
 import threading
 import time
 
+import machine
 import programs
 import rounds
 from rounds import Figure
@@ -72,6 +73,7 @@ def small(ctx):
         origin.stop()
     figure = Figure.of_rounds(done, "files/s", 1)
     figure.notes.insert(0, f"read in the order of their paths; once in a random one: {shuffled:.0f} files/s; {bound}")
+    figure.notes.insert(1, f"the disk takes the bytes of {machine.disk_rate(ctx.work) / SMALL_BYTES:.0f} files a second")
     return figure
 
 

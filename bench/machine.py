@@ -110,6 +110,22 @@ def bytes_written(folder):
     return int(read(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").split()[6]) * 512
 
 
+def disk_rate(folder, size=2 << 30, piece=16 << 20):
+    """Bytes a second that the disk below @folder takes. Bare clients leave theirs in the page cache; a cache has to put them there."""
+    path = folder / "disk-rate.tmp"
+    fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_DIRECT, 0o600)
+    try:
+        with mmap.mmap(-1, piece, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS) as memory:
+            memory.madvise(mmap.MADV_HUGEPAGE)
+            memory.write(os.urandom(piece))
+            start = time.monotonic()
+            written = sum(os.write(fd, memory) for _ in range(size // piece))
+            return written / (time.monotonic() - start)
+    finally:
+        os.close(fd)
+        path.unlink()
+
+
 class BackedMemory:
     """Free memory that the hypervisor backs and cannot take back while this is held.
 

@@ -344,6 +344,7 @@ def cold_uncapped(ctx):
     swept = ", ".join(f"{n}: {rate / 1e6:.0f}" for n, rate in rates.items())
     node = statistics.median(c.cpu.get("larder-node", 0) for c in ctx.costs["ours"])
     figure.notes.insert(0, f"larder-node takes {node / (COLD_BYTES >> 30):.2f} s of processor time a GiB")
+    figure.notes.insert(1, f"the disk takes {machine.disk_rate(ctx.work) / 1e6:.0f} MB/s")
     figure.notes.insert(0, f"connections and their MB/s when swept: {swept}; the better of the best two in each pass")
     return figure
 
