@@ -81,6 +81,8 @@ def test_more_open_files_than_descriptors_cost_no_read_and_no_fetch(origin, inst
         instance.cli("load", "data", check=0)  # all of it stands on the tier
         first = descriptors_of_worker(instance)
         instance.kill_worker()
+        # What lies in a pack has no name: until the tier's log is read, it is fetched rather than waited for.
+        wait_for("the tier to be known", lambda: instance.cli("status").returncode == 0 and instance.metric("larder_tier_objects") == count)
         check_again()
         files.check_all(instance.mount)
         # There is room for those who ask, and for connections to the store.
