@@ -1,5 +1,6 @@
 """larder upgrade: other programs take over while the mounts are read. Nobody notices, or nothing changes and the reason is told."""
 
+import concurrent.futures
 import errno
 import os
 import pathlib
@@ -8,12 +9,14 @@ import shutil
 import signal
 import struct
 import subprocess
+import threading
 import time
 
 import pytest
 
 from harness import Origin, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from test_cache_kills import kill_node
+from test_lingering import waits_in
 from test_survival import Readers, make_files
 from test_survival_table import holds_all, pid_of, session_of
 
@@ -221,6 +224,22 @@ def test_a_node_that_is_killed_right_after_an_upgrade_takes_no_mount_with_it(fol
         assert holders == {"mounter": True, "keeper": True}
         assert held.read() == random_bytes(1 << 20, SEED) and goes_on(up)
     assert session_of(up) == session and "a mount was lost" not in up.output()
+
+
+def test_a_folder_gives_no_eio_when_its_worker_starts_between_two_mounters(up):
+    """It is the mounter who opens the folder of a source."""
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        os.kill(up.up_process.pid, signal.SIGSTOP)  # it would start the next one
+        try:
+            os.kill(pid_of(up, "mounter"), signal.SIGKILL)
+            up.kill_worker()
+            wait_for("the worker to miss the mounter", lambda: "nobody answers" in up.cli("status").stdout)
+            thread = pool.submit(threading.get_native_id).result()
+            reading = pool.submit(goes_on, up)
+            wait_for("the reader to ask", lambda: reading.done() or waits_in(f"/proc/self/task/{thread}", "request_wait_answer"))
+        finally:
+            os.kill(up.up_process.pid, signal.SIGCONT)
+        assert reading.result(60)
 
 
 def connections_to(path):

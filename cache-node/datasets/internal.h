@@ -60,6 +60,7 @@ struct node_dataset {
 	int64_t retain_ns; /* when versions are looked at again; 0: not by itself */
 	int64_t due_ns;    /* next sync by itself; 0: none */
 	int64_t retry_ns;
+	int64_t mounter_due_ns; /* a source lacks only the mounter: until when readers wait for that; 0: none does */
 	int64_t source_retry_ns; /* when to try again to make the sources; 0: not needed */
 	pthread_t thread;
 };

@@ -12,7 +12,8 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define SOURCE_RETRY_NS (2 * NS_PER_S) /* after a source could not be made: the mounter may be on its way */
+#define SOURCE_RETRY_NS  (2 * NS_PER_S)   /* after a source could not be made */
+#define MOUNTER_RETRY_NS (20 * NS_PER_MS) /* while readers wait for the next mounter */
 
 /* Of a bucket, unless the user says how many: a page of 1,000 keys is small, and nearly all of its time is waiting. */
 enum { LISTING_CONNECTIONS = 128 };
@@ -106,6 +107,19 @@ int sources_credential(struct datasets *all, const struct source_set *set, size_
 	return 0;
 }
 
+/* Says when a source that could not be made is tried again. A mounter is away for a moment at each upgrade and after its death,
+ * which no reader is to notice. */
+static void plan_retry(struct node_dataset *d, const struct dataset_source *s, int r)
+{
+	int64_t now = clock_mono_ns();
+
+	if (s->kind != SOURCE_FILE || (r != -ENOTCONN && r != -ECONNRESET))
+		d->mounter_due_ns = 0;
+	else if (!d->mounter_due_ns)
+		d->mounter_due_ns = now + s->timeout_ns;
+	d->source_retry_ns = now + (now < d->mounter_due_ns ? MOUNTER_RETRY_NS : SOURCE_RETRY_NS);
+}
+
 /* Makes the sources that are missing, as far as their credentials are known. Both locks are held. */
 void sources_make(struct node_dataset *d)
 {
@@ -126,12 +140,13 @@ void sources_make(struct node_dataset *d)
 			(void)snprintf(d->message_text, sizeof d->message_text, "%s", err_words(&err, r));
 			d->last_error = r;
 			d->phase = LARDER__V1__DATASET_STATUS__PHASE__FAILED;
-			d->source_retry_ns = clock_mono_ns() + SOURCE_RETRY_NS;
+			plan_retry(d, &set->spec->sources[i], r);
 			(void)pthread_cond_broadcast(&d->changed);
 			return;
 		}
 	}
 	d->sources_ready = true;
+	d->mounter_due_ns = 0;
 	d->last_error = 0;
 	d->message_text[0] = 0;
 	if (d->head.version)

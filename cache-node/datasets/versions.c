@@ -290,7 +290,7 @@ int node_dataset_object_id(struct node_dataset *d, uint64_t config, const struct
 {
 	(void)pthread_mutex_lock(&d->lock);
 	const struct source_set *set = sources_of_config(d, config);
-	bool known = set && entry->e.source < set->spec->source_count;
+	bool known = set && entry->e.source < set->spec->source_count && set->domains[entry->e.source];
 	if (known)
 		*ret = id_of(set, entry);
 	(void)pthread_mutex_unlock(&d->lock);
@@ -317,6 +317,13 @@ static int object_of(struct node_dataset *d, const struct source_set *set, const
 	return cache_get(d->all->config.cache, &spec, ret);
 }
 
+/* Until source @i is there, if the mounter is all that is missing. The lock is held. */
+static void wait_for_mounter(struct node_dataset *d, const struct source_set *set, size_t i)
+{
+	for (int64_t left; !set->read[i] && !d->stop && (left = d->mounter_due_ns - clock_mono_ns()) > 0;)
+		clock_cond_wait(&d->changed, &d->lock, left);
+}
+
 int node_dataset_object(struct node_dataset *d, uint64_t config, const struct manifest_found *entry,
 			struct cache_object **ret, struct err *err)
 {
@@ -325,6 +332,8 @@ int node_dataset_object(struct node_dataset *d, uint64_t config, const struct ma
 
 	(void)pthread_mutex_lock(&d->lock);
 	struct source_set *set = sources_of_config(d, config); /* sets live as long as the dataset */
+	if (set && i < set->spec->source_count)
+		wait_for_mounter(d, set, i);
 	if (set && i < set->spec->source_count && !set->read[i] && set != d->set) {
 		(void)pthread_mutex_unlock(&d->lock);
 		r = sources_make_older(d, set, i, err);
