@@ -62,7 +62,7 @@ static void unescape(char *text)
 bool mark_read(char *line, struct marked_mount *ret)
 {
 	static const char type[] = " - fuse.larder ";
-	char *source = strstr(line, type), *options = source ? strchr(source + sizeof type, ' ') : NULL;
+	char *source = strstr(line, type), *options = source ? strchr(source + sizeof type - 1, ' ') : NULL;
 	char *fields[5], *rest = line, *end;
 
 	/* A setuid helper lets anybody mount a FUSE file system of any source, but only as what they are. */
