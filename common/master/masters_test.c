@@ -154,16 +154,20 @@ static int begin(void **state)
 						    .tls = m->tls};
 		assert_int_equal(rpc_server_new(&c, &m->server, NULL), 0);
 	}
+	(void)pthread_mutex_lock(&lock);
 	leader = ONE;
 	session = number = job = jobs = asked = 0;
+	(void)pthread_mutex_unlock(&lock);
 	return 0;
 }
 
 static int end(void **state)
 {
-	if (parked)
-		rpc_finish(parked, -ECANCELED, NULL);
-	parked = NULL;
+	(void)pthread_mutex_lock(&lock);
+	struct rpc_call *call = TAKE(parked);
+	(void)pthread_mutex_unlock(&lock);
+	if (call)
+		rpc_finish(call, -ECANCELED, NULL);
 	for (uint32_t i = ONE; i <= TWO; i++) {
 		masters[i].server = rpc_server_free(masters[i].server, NS_PER_S);
 		(void)tls_free(masters[i].tls);
@@ -242,7 +246,9 @@ static void what_is_done_without_an_answer_is_not_done_again(void **state)
 	CLEANUP(masters_free) struct masters *m = client();
 
 	assert_int_equal(ask_job(m, LONG_NS), 1);
+	(void)pthread_mutex_lock(&lock);
 	swallow = true;
+	(void)pthread_mutex_unlock(&lock);
 	assert_int_equal(ask_job(m, LONG_NS), 2);
 	assert_int_equal(count(&jobs), 2);
 	assert_true(count(&asked) >= 3);
