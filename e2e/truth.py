@@ -118,7 +118,7 @@ def fetched(instance):
 
 
 def assert_fetched(instance, size, since=0):
-    """Exactly so many. A reader has its bytes a moment before they are counted."""
+    """Exactly so many, once those that nobody waits for have come too."""
     wait_for(f"{size} bytes", lambda: fetched(instance) - since >= size)
     got = fetched(instance) - since
     assert got == size, f"{got} bytes were fetched, not {size}"

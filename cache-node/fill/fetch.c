@@ -243,6 +243,9 @@ static void op_filled(void *ctx, size_t len)
 	CHECK(s);
 	CHECK(len <= s->length - s->filled);
 	segment_sum(s, len);
+	/* First: who has got the bytes finds them counted. */
+	(void)atomic_fetch_add(&o->cache->counters.fetched_bytes, len);
+	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].source_bytes, len);
 	(void)pthread_mutex_lock(&o->lock);
 	s->filled += (uint32_t)len;
 	op->at += len;
@@ -252,8 +255,6 @@ static void op_filled(void *ctx, size_t len)
 		segment_to_writer(op, s);
 	}
 	(void)pthread_mutex_unlock(&o->lock);
-	(void)atomic_fetch_add(&o->cache->counters.fetched_bytes, len);
-	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].source_bytes, len);
 }
 
 /* The transfer ended within a segment: what is whole of it is kept. */
