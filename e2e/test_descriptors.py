@@ -106,7 +106,7 @@ def test_as_many_files_as_are_open_are_passed_through(origin, instance):
     instance.start(f"{head}  sources:\n" + "".join(source.replace("mountPath: /", f"mountPath: /{i}") for i in range(places)))
     instance.cli("load", "data", check=0, timeout=600)
     with all_open(files, *(instance.mount / str(i) for i in range(places))) as check_again:
-        assert instance.metric("larder_opens_total", mode="passthrough") == BACKINGS
+        assert instance.metric("larder_opens_total", mode="passthrough") == BACKINGS, instance.last_words()
         print(f"{BACKINGS} files open and passed through; the worker has {descriptors_of_worker(instance)} descriptors")
         instance.kill_worker()
         check_again()

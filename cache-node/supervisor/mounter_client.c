@@ -12,10 +12,14 @@
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/list.h"
 #include "common/base/mem.h"
 
 struct mounter_client {
 	char *socket;
+	pthread_mutex_t queue_lock; /* guards queue */
+	struct list
+		queue; /* of struct waiter: who cannot wait long for the lock, in the order in which they came */
 	pthread_mutex_t lock; /* guards all below */
 	int fd;               /* -1: not connected */
 	uint64_t sequence, connections;
@@ -37,6 +41,8 @@ int mounter_client_new(const char *socket_path, struct mounter_client **ret)
 	}
 	c->fd = -1;
 	(void)pthread_mutex_init(&c->lock, NULL); /* cannot fail with default attributes on Linux */
+	(void)pthread_mutex_init(&c->queue_lock, NULL);
+	list_init(&c->queue);
 	*ret = c;
 	return 0;
 }
@@ -47,8 +53,36 @@ struct mounter_client *mounter_client_free(struct mounter_client *c)
 		return NULL;
 	(void)fd_close(c->fd);
 	(void)pthread_mutex_destroy(&c->lock);
+	(void)pthread_mutex_destroy(&c->queue_lock);
 	(void)mem_free(c->socket);
 	return mem_free(c);
+}
+
+struct waiter {
+	struct list link;
+	pthread_cond_t first;
+};
+
+/* Takes the lock after all who came before. A mutex alone goes to who has just let it go, again and again, and the others would
+ * take a busy mounter for one that hangs. Those before give up first, so nobody waits much beyond @until. False: that has come. */
+static bool lock_in_turn(struct mounter_client *c, const struct timespec *until)
+{
+	struct waiter w = {.first = PTHREAD_COND_INITIALIZER};
+
+	(void)pthread_mutex_lock(&c->queue_lock);
+	list_init(&w.link);
+	list_push_back(&c->queue, &w.link);
+	while (c->queue.next != &w.link)
+		(void)pthread_cond_wait(&w.first, &c->queue_lock);
+	(void)pthread_mutex_unlock(&c->queue_lock);
+	bool locked = pthread_mutex_timedlock(&c->lock, until) == 0;
+	(void)pthread_mutex_lock(&c->queue_lock);
+	list_remove(&w.link);
+	if (!list_empty(&c->queue))
+		(void)pthread_cond_signal(&LIST_ENTRY(c->queue.next, struct waiter, link)->first);
+	(void)pthread_mutex_unlock(&c->queue_lock);
+	(void)pthread_cond_destroy(&w.first);
+	return locked;
 }
 
 static int connect_to(const char *path)
@@ -176,7 +210,7 @@ static int begin_soon(struct mounter_client *c, enum mounter_op op, const uint8_
 	int64_t start = clock_mono_ns(), wall = clock_wall_ns() + MOUNTER_BACKING_TIMEOUT_MS * NS_PER_MS;
 	struct timespec until = {.tv_sec = wall / NS_PER_S, .tv_nsec = wall % NS_PER_S};
 
-	if (pthread_mutex_timedlock(&c->lock, &until))
+	if (!lock_in_turn(c, &until))
 		return err_set(err, -ETIMEDOUT, "another call on %s is not answered", c->socket);
 	(void)fill(c, op, session, start + MOUNTER_BACKING_TIMEOUT_MS * NS_PER_MS);
 	return 0;
