@@ -275,9 +275,15 @@ static void no_more_connections_than_allowed_are_used(void **state)
 	enum { READS = 24 };
 	struct waiter w[READS];
 	struct source_config c = config_of();
+	char endpoint[64];
+	unsigned port;
+	pid_t pid;
 
+	/* Its own: the other may still be at requests that a former test gave up. */
+	start_origin("--first-byte-ms", "20", &pid, &port);
+	snprintf(endpoint, sizeof endpoint, "http://127.0.0.1:%u", port);
+	c.s3.endpoint = endpoint;
 	c.connections_max = 3;
-	fault("{\"match\": \"data/big\", \"delay_ms\": 10}");
 	struct source *s = make_source(&c);
 	for (size_t i = 0; i < READS; i++) {
 		struct source_read_request r = read_of(i << 20, 1 << 20);
@@ -289,8 +295,9 @@ static void no_more_connections_than_allowed_are_used(void **state)
 		assert_bytes(&w[i], i << 20);
 		waiter_clear(&w[i]);
 	}
-	assert_int_equal(stat_of_origin("inflight_max"), 3);
+	assert_int_equal(origin_stat(port, "inflight_max"), 3);
 	source_free(s);
+	origin_stop(pid);
 }
 
 static void requests_and_bytes_a_second_are_limited(void **state)
