@@ -137,8 +137,8 @@ static void forget(struct look *l, const struct packed *p)
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
-/* Where an object lies cannot be told while it is being looked for, or evicted. True: that was so, and is over; cache.lock, which is
- * held, was let go meanwhile. */
+/* Where an object lies cannot be told while it is being looked for, or evicted. True: that was so, and is over; cache.lock, which
+ * is held, was let go meanwhile. */
 static bool waited_for(struct cache *c, const struct hash256 *id)
 {
 	struct cache_object *o = cache_find(c, id);
