@@ -1,8 +1,8 @@
 """A reader process for the survival tests: reads without end, checks every byte, and reports as JSON when told to stop.
 
-usage: readers.py KIND FILE REFERENCE SEED    KIND: pread, direct, mmap, names, storm
+usage: readers.py KIND FILE REFERENCE SEED    KIND: pread, direct, mmap, names, storm, disk
 "names" lists and opens the folder FILE, whose files hold their own names, instead; "storm" asks there for names, attributes and opens
-as fast as it can.
+as fast as it can. "disk" is for a FILE outside any mount: it asks its disk for a block every few milliseconds, to tell when that stood still.
 SIGTERM ends it. The report: operations, errors, wrong (bytes that differ), and slow: [begin, end] of operations over 20 ms
 (CLOCK_MONOTONIC, the same in all processes).
 """
@@ -16,6 +16,7 @@ import sys
 import time
 
 SLOW = 0.02
+DISK_EVERY = 0.01
 
 
 class Report:
@@ -59,6 +60,16 @@ def read_some(report, path, reference, size, rng, direct):
                 return
     finally:
         os.close(fd)
+
+
+def ask_disk(report, path):
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECT)
+    try:
+        with mmap.mmap(-1, 4096) as buffer:
+            report.timed(lambda: os.preadv(fd, [buffer], 0))
+    finally:
+        os.close(fd)
+    time.sleep(DISK_EVERY)
 
 
 def map_some(report, path, reference, size, rng):
@@ -115,6 +126,8 @@ def main():
         try:
             if by_name:
                 by_name(report, path, expected, rng)
+            elif kind == "disk":
+                ask_disk(report, path)
             elif kind == "mmap":
                 map_some(report, path, reference, size, rng)
             else:

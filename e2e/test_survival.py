@@ -21,6 +21,7 @@ from truth import crowd
 KILLS = int(os.environ.get("LARDER_KILLS", "15"))
 SEED = int(os.environ.get("SEED", "20261122"))
 STALL_MAX = 0.5
+DISK_STILL = 0.1  # seconds for one block
 # Every switch by itself, and all of them: in full only where there is time. test_switches.py kills a few times with each.
 SETS = ["", *SWITCHES, ",".join(SWITCHES)] if os.environ.get("LARDER_SWITCH_SETS") else [""]
 FRESH_FOR = 15  # kills: some thirty later, who reads a file that is here in part has fetched all of it, and asks no worker any more
@@ -37,6 +38,10 @@ class Readers:
         self.processes.append(process)
         assert process.stdout.readline() == "reading\n"
 
+    def watch_disk(self, path):
+        """Its report is for longest_wait()."""
+        self.start("disk", path, path, 0)
+
     def end(self):
         reports = []
         for process in self.processes:
@@ -48,10 +53,18 @@ class Readers:
         return reports
 
 
-def stalls_at(kills, reports, owners):
+def longest_wait(report, first, last, disk=()):
+    """Seconds of a reader's slowest operation between two moments. With the slow operations of Readers.watch_disk(): less the time in
+    which the disk answered nobody. A shared one does that for a second now and then, which outweighs all kills of a short run."""
+    def still(begin, end):
+        return sum(max(0, min(end, to) - max(begin, since)) for since, to in disk if to - since > DISK_STILL)
+    return max((end - begin - still(begin, end) for begin, end in report["slow"] if begin <= last and first <= end), default=0.0)
+
+
+def stalls_at(kills, reports, owners, disk=()):
     """For each kill, and each reader of the mount it hit, how long the slowest operation took that it was in, or began before the
     next worker was there, in seconds."""
-    return sorted(max((end - begin for begin, end in report["slow"] if begin <= back and moment <= end), default=0.0)
+    return sorted(longest_wait(report, moment, back, disk)
                   for one, moment, back in kills for report, owner in zip(reports, owners) if owner is one)
 
 
@@ -66,6 +79,7 @@ def make_files(folder):
             f.write(random.Random(SEED + i).randbytes(64 << 20))
     for i in range(0, KILLS, FRESH_FOR):
         os.link(folder / "s3/bucket/partial.bin", folder / f"s3/bucket/partial-{i}.bin")
+    os.sync()  # or the disk is busy with these while stalls are measured
 
 
 def start_three(folder, origin, without):
@@ -140,27 +154,29 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
         for one in everyone:
             show_partial(one, 0)
         owners = start_readers(readers, *everyone, folder / "s3/bucket")
+        readers.watch_disk(folder / "s3/bucket/whole.bin")
         with crowd(SEED) as changers:
             for one in everyone if changes else []:
                 changers.add(change_something, one, origin, changed)
             kills = kill_again_and_again(everyone, random.Random(SEED))
-        reports = readers.end()
+        *reports, disk = readers.end()
         for report in reports:
             print({k: v for k, v in report.items() if k != "slow"})
             assert report["errors"] == []
             assert report["wrong"] == []
             assert report["operations"] > KILLS
         stalls = stalls_at(kills, reports, owners)
-        p99 = stalls[min(len(stalls) - 1, int(len(stalls) * 0.99))]
+        at = int(len(stalls) * 0.99)
+        p99, own = stalls[at], stalls_at(kills, reports, owners, disk["slow"])[at]
         status = {one.name: one.json("status")["node"] for one in everyone}
         with_read = [status[one.name]["kills_with_read"] for one in everyone]
         print(f"without {without or 'nothing'}{', with changes' if changes else ''}: {len(kills)} kills, {with_read} of {KILLS} each with a "
               f"READ in flight; {len(changed)} changes; stall p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, p99 {p99 * 1000:.0f} ms, max "
-              f"{stalls[-1] * 1000:.0f} ms")
+              f"{stalls[-1] * 1000:.0f} ms; p99 without the disk's own {own * 1000:.0f} ms")
         assert sum(node["worker_restarts"] for node in status.values()) == len(everyone) * KILLS
         assert with_read[0] >= KILLS * 2 / 3
         assert not changes or {"load", "sync"} <= set(changed)
-        assert p99 < STALL_MAX, [(r["kind"], [s for s in r["slow"] if s[1] - s[0] >= STALL_MAX]) for r in reports]
+        assert own < STALL_MAX, [(r["kind"], [s for s in r["slow"] if s[1] - s[0] >= STALL_MAX]) for r in reports]
     finally:
         if readers.processes:
             readers.end()

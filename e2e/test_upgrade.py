@@ -17,7 +17,7 @@ import pytest
 from harness import Origin, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from test_cache_kills import kill_node
 from test_lingering import waits_in
-from test_survival import Readers, make_files
+from test_survival import Readers, longest_wait, make_files
 from test_survival_table import holds_all, pid_of, session_of
 
 UPGRADES = int(os.environ.get("LARDER_UPGRADES", "3"))
@@ -58,6 +58,7 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
         for seed, (kind, name) in enumerate([("pread", "whole.bin"), ("mmap", "whole.bin"), ("names", "names"), ("names", "names"),
                                              ("pread", "partial.bin"), ("direct", "partial.bin"), ("mmap", "partial.bin")]):
             readers.start(kind, instance.mount / name, bucket / name, SEED + seed)
+        readers.watch_disk(bucket / "whole.bin")
         for i in range(UPGRADES):
             version, before = versions[i % 2], programs_of(instance)
             time.sleep(rng.uniform(0, 0.3))  # the moment is what varies
@@ -68,7 +69,7 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
             after = programs_of(instance)
             assert not set(before) & set(after)
             assert all(path.startswith(str(version)) for path in after.values()), after
-        reports = readers.end()
+        *reports, disk = readers.end()
     finally:
         if readers.processes:
             readers.end()
@@ -78,10 +79,9 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
         print({k: v for k, v in report.items() if k != "slow"})
         assert report["errors"] == [] and report["wrong"] == []
         assert report["operations"] > UPGRADES
-    stalls = sorted(max((end - begin for begin, end in report["slow"] if begin <= last and end >= first), default=0.0)
-                    for first, last in upgrades for report in reports)
+    stalls, own = (sorted(longest_wait(report, *during, still) for during in upgrades for report in reports) for still in ((), disk["slow"]))
     print(f"{UPGRADES} upgrades, longest read p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, max {stalls[-1] * 1000:.0f} ms")
-    assert stalls[int(len(stalls) * 0.99) - 1] < STALL_MAX
+    assert own[int(len(own) * 0.99) - 1] < STALL_MAX
 
 
 @pytest.fixture
