@@ -16,8 +16,8 @@ RATE = MIB  # bytes a second
 
 
 @contextlib.contextmanager
-def slowed(where):
-    """The device below a mount takes and gives RATE, and few bytes may wait in memory for it."""
+def slowed(where, rate=RATE, waiting=8 * MIB):
+    """The device below a mount takes and gives @rate, and @waiting bytes may wait in memory for it; None: as many as ever."""
     blkio = pathlib.Path("/sys/fs/cgroup/blkio")
     number = os.stat(where).st_dev
     device = f"{os.major(number)}:{os.minor(number)}"
@@ -25,13 +25,18 @@ def slowed(where):
     if not limits[0].exists():
         pytest.skip(f"no {limits[0]}: mount the blkio hierarchy of control groups of version 1 to try slow disks")
     bdi = pathlib.Path("/sys/class/bdi") / device
-    (bdi / "strict_limit").write_text("1")
-    (bdi / "max_bytes").write_text(str(8 * MIB))
+    if waiting:
+        (bdi / "strict_limit").write_text("1")
+        (bdi / "max_bytes").write_text(str(waiting))
     for limit in limits:
-        limit.write_text(f"{device} {RATE}")
-    yield
-    for limit in limits:
-        limit.write_text(f"{device} 0")
+        limit.write_text(f"{device} {rate}")
+    try:
+        yield
+    finally:  # a loop device keeps all this for its next user
+        for limit in limits:
+            limit.write_text(f"{device} 0")
+        (bdi / "strict_limit").write_text("0")
+        (bdi / "max_ratio").write_text("100")
 
 
 @pytest.fixture
@@ -51,3 +56,11 @@ def test_a_disk_that_is_too_slow_for_its_readers_is_passed_by(disk, origin, inst
         assert instance.metric("larder_passed_by_bytes_total") > 0
     instance.cli("load", "data", check=0)
     wait_for_true_accounts(instance, [disk])
+
+
+def test_a_fill_by_io_uring_is_not_held_to_the_pace_of_the_disk(disk, origin, instance):
+    Files(origin.root / "bucket", 1, (128 * MIB, 129 * MIB), 5)
+    instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:400Mi", "--memory", "64Mi"], disk=None)
+    with slowed(disk, 32 * MIB, None):
+        instance.cli("load", "data", check=0)
+        assert instance.metric("larder_tier_write_behind_bytes") > 8 * MIB

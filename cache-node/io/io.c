@@ -38,3 +38,9 @@ void io_write(struct io *io, struct io_write *w)
 	w->written = 0;
 	io->write(io, w);
 }
+
+void io_drain(struct io *io)
+{
+	if (io->drain)
+		io->drain(io);
+}

@@ -5,7 +5,7 @@
  * thread writes by itself. Either way a write ends in the thread that began it, so nothing is handed over. Which engine a process
  * gets: common/base/uring_offer.h; why only writes past the page cache use the ring: docs/decisions/0072.
  *
- * Threads: io_add(), io_take_back() and io_forget() from any, io_write() from the io's own.
+ * Threads: io_add(), io_take_back() and io_forget() from any, io_write() and io_drain() from the io's own.
  */
 #ifndef CACHE_NODE_IO_IO_H
 #define CACHE_NODE_IO_IO_H
@@ -59,5 +59,8 @@ int io_holds(const struct io *io);
 
 /* Writes; done() is called once, in the io's thread, maybe before this returns. Only in a job, or in a done(). */
 void io_write(struct io *io, struct io_write *w);
+
+/* Waits until no write is on its way: the done() of each was called. Only in a job. */
+void io_drain(struct io *io);
 
 #endif

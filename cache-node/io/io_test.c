@@ -142,6 +142,30 @@ static void every_write_arrives_once_and_ends_in_the_thread_that_began_it(void *
 	free(tasks);
 }
 
+static void write_and_drain(struct job *job)
+{
+	struct task *t = LIST_ENTRY(job, struct task, job);
+	task_run(job);
+	io_drain(t->place->io);
+	t->order = t->calls;
+}
+
+static void a_drain_returns_when_the_writes_have_ended(void **state)
+{
+	struct place *p = *state;
+	uint8_t *bytes = memset(aligned_alloc(4096, 4096), 1, 4096);
+	struct task t = {
+		.job = {.run = write_and_drain},
+		.place = p,
+		.write = {
+			.fd = p->direct_fd, .direct = true, .bytes = bytes, .len = 4096, .done = task_done}};
+	io_add(p->io, &t.job);
+	p->io = io_free(p->io);
+	assert_int_equal(t.order, 1);
+	assert_int_equal(t.result, 0);
+	free(bytes);
+}
+
 static void what_is_queued_at_the_end_is_written_before_it_ends(void **state)
 {
 	enum { N = 40, PART = 4096 };
@@ -344,6 +368,7 @@ int main(void)
 		cmocka_unit_test(where_a_seccomp_filter_forbids_io_uring_a_cache_writes_by_threads),
 		BOTH(every_write_arrives_once_and_ends_in_the_thread_that_began_it),
 		BOTH(what_is_queued_at_the_end_is_written_before_it_ends),
+		BOTH(a_drain_returns_when_the_writes_have_ended),
 		BOTH(errors_are_told_to_who_writes),
 		BOTH(a_short_write_goes_on_where_it_ended),
 		BOTH(with_io_uring_a_write_that_hangs_keeps_no_job_waiting),

@@ -164,6 +164,15 @@ static void write_by_ring(struct io *io, struct io_write *w)
 		io_write_here(io, w);
 }
 
+static void drain(struct io *io)
+{
+	struct ring *r = (struct ring *)io;
+	while (r->in_flight) {
+		(void)io_uring_submit_and_wait(&r->uring, 1); /* a signal: we look again */
+		reap(r);
+	}
+}
+
 static void forget(struct io *io, const void *stretch)
 {
 	held_forget(&((struct ring *)io)->held, stretch);
@@ -215,8 +224,12 @@ int io_uring_new(const char *name, struct io **ret)
 		(void)mem_free(r);
 		return code;
 	}
-	r->io = (struct io){
-		.add = add, .take_back = take_back, .write = write_by_ring, .forget = forget, .free = end};
+	r->io = (struct io){.add = add,
+			    .take_back = take_back,
+			    .write = write_by_ring,
+			    .drain = drain,
+			    .forget = forget,
+			    .free = end};
 	r->io.holds = held_init(&r->held, &r->uring, uring_buffers_max() / IO_STRETCH_BYTES);
 	(void)pthread_mutex_init(&r->lock, NULL); /* cannot fail without attributes */
 	list_init(&r->jobs);
