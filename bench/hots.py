@@ -8,10 +8,11 @@ import time
 import machine
 import programs
 import rounds
-from context import GIB, HOT, SECTION_S
+from context import GIB, HOT, SECTION_S, op_rate
 from rounds import Figure
 
 JOBS = (2, 4)  # beside one reader
+TURNS, TURN_S = 8, 0.2  # for each round: many short ones tell a hundredth from the noise
 OPENS, KILLS = 2000, 11
 LIVED_S = 0.3  # a worker that dies sooner is taken to be in a crash loop, and its successor waits
 
@@ -42,6 +43,18 @@ def figure(ctx, files, words, rate, unit, scale):
     several = {jobs: rounds.run(ctx.rounds, lambda j=jobs: limit(j), lambda j=jobs: ours(j)) for jobs in JOBS}
     more = ", ".join(f"{jobs} readers {Figure([r.ratio for r in those]).value:.3g}" for jobs, those in several.items())
     result.notes.insert(0, f"one reader; {more}")
+    return result
+
+
+def small_reads(ctx, *words):
+    """Random reads of 4 KiB, where the kernel's way from a mount to the file below it counts: so also beside a server that has only that."""
+    words = ("--mode", "rand", *words)
+    result = figure(ctx, ctx.hot_files, words, op_rate, "k reads/s", 1e3)
+    mounted, native = ctx.hot_files()
+    with programs.file_passed_through(ctx, native) as bare:
+        turns = [[op_rate(ctx.read(path, *words, "--seconds", TURN_S)) for path in (mounted, native, bare)] for _ in range(TURNS * ctx.rounds)]
+    ours, most = (statistics.median(turn[i] / turn[1] for turn in turns) for i in (0, 2))
+    result.notes.append(f"in {len(turns)} turns of all three, a server that only passes the same file through comes to {most:.3g} of native, ours to {ours:.3g}")
     return result
 
 

@@ -8,17 +8,26 @@ from rounds import Figure
 HALF = COLD_BYTES // 2
 
 
-def figure(ctx, *words):
-    ctx.drop_hot()
-    words = ("--bytes", HALF, "--drop", *words)
-    with (programs.Larder(ctx, ctx.store(COLD)) as larder, programs.file_of_memory(ctx, ctx.copy(COLD)) as mapped,
-          open(larder.mount / COLD, "rb")):  # whoever opens it first has its blocks verified
-        mounted = larder.mount / COLD
-        sums = {tuple(ctx.read(path, *words, "--crc")["crc"]) for path in (mounted, mapped) for _ in range(2)}
+def beside_map(ctx, mounted, path, words):
+    """Rounds of the mounted file and of a server that maps @path."""
+    with programs.file_of_memory(ctx, path) as mapped:
+        sums = {tuple(ctx.read(one, *words, "--crc")["crc"]) for one in (mounted, mapped) for _ in range(2)}
         if len(sums) != 1:
             raise RuntimeError(f"halves of one file sum to {sums}")
         done = rounds.run(ctx.rounds, lambda: byte_rate(ctx.theirs(lambda: ctx.read(mapped, *words))),
                           lambda: byte_rate(ctx.ours(lambda: ctx.read(mounted, *words))))
+    return Figure.of_rounds(done, "GiB/s", GIB)
+
+
+def figure(ctx, *words):
+    ctx.drop_hot()
+    words = ("--bytes", HALF, "--drop", *words)
+    with programs.Larder(ctx, ctx.store(COLD)) as larder, open(larder.mount / COLD, "rb"):  # whoever opens it first has its blocks verified
+        # The copy first: the pages of the tier's file are to be those that the node read, not those of the other's map.
+        copy = beside_map(ctx, larder.mount / COLD, ctx.copy(COLD), words)
+        (part,) = larder.state.glob("tier/larder/objects/*/*.part")
+        result = beside_map(ctx, larder.mount / COLD, part, words)
         if larder.tier_files(COLD_BYTES):
             raise RuntimeError("the file was completed meanwhile")
-    return Figure.of_rounds(done, "GiB/s", GIB)
+    result.notes.insert(0, f"beside a map of a copy, which lies in other and larger pages: {copy.value:.3g}")
+    return result

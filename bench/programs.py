@@ -347,13 +347,24 @@ def file_of_memory(ctx, path):
 
 
 @contextlib.contextmanager
+def file_passed_through(ctx, path):
+    """A file that a FUSE server has the kernel pass through to @path, doing nothing else."""
+    with _bare_mount(ctx, "larder-through", path) as folder:
+        yield folder / path.name
+
+
 def _memory(ctx, *words):
-    folder = ctx.work / "memory"
+    return _bare_mount(ctx, "larder-memory", *words, "--mount")
+
+
+@contextlib.contextmanager
+def _bare_mount(ctx, program, *words):
+    """The folder is the last of the program's words."""
+    folder = ctx.work / program
     folder.mkdir()
-    words = ["--mount", folder, *words]
-    process = subprocess.Popen([str(ctx.build / "bench/larder-memory"), *map(str, words)])
+    process = subprocess.Popen([ctx.build / "bench" / program, *map(str, words), folder])
     try:
-        wait_until("larder-memory", lambda: is_mounted(folder), process=process)
+        wait_until(program, lambda: is_mounted(folder), process=process)
         yield folder
     finally:
         unmount(folder)

@@ -19,7 +19,8 @@ METHOD = """\
 - **A folder of a million files**: before each round the kernel forgets all names, and each side is listed first in turn, for what it
   keeps of them lies where memory was free then, which moves these ratios by half. Listed again means for the third time.
 - **Files of which half is here**: the other half is never read, so the file is not complete; it is open meanwhile, its blocks were read
-  before, and each pass starts without pages of the mount. The server beside it (`larder-memory`) maps a copy and does nothing else.
+  before, and each pass starts without pages of the mount. The server beside it (`larder-memory`) maps the tier's own file, so that both
+  reply from the same pages, and does nothing else; the figure beside a map of a copy is in the notes.
 - **Cold**: `larder up` with a new state folder and mount for every pass, so cache and page cache of the mount are empty; the
   server's own file stays in the page cache. Time runs from the first read to the last byte. For the two sequential rows as much
   memory as a pass fills is touched first and freed but for one page in each 2 MiB, so that a hypervisor that takes free

@@ -63,7 +63,7 @@ def hot_seq128k(ctx):
 
 @row("hot-rand4k", "hot, complete: random 4 KiB, one at a time", "native ext4", 0.88, 0.97)
 def hot_rand4k(ctx):
-    return hots.figure(ctx, ctx.hot_files, ("--mode", "rand"), op_rate, "k reads/s", 1e3)
+    return hots.small_reads(ctx)
 
 
 @row("hot-rand4k-p99", "the same: p99 of a read", "native ext4", 1.3, 1.1, False)
@@ -73,7 +73,7 @@ def hot_rand4k_p99(ctx):
 
 @row("hot-uring4k", "hot, complete: random 4 KiB, 32 at once by io_uring", "native ext4", 0.80, 0.92)
 def hot_uring4k(ctx):
-    return hots.figure(ctx, ctx.hot_files, ("--mode", "rand", "--depth", 32), op_rate, "k reads/s", 1e3)
+    return hots.small_reads(ctx, "--depth", 32)
 
 
 @row("hot-mmapseq", "hot, complete: a map from its beginning to its end", "native ext4", 0.85, 0.97)
@@ -292,7 +292,8 @@ def capped_row(ctx, cap, **origin_words):
     finally:
         origin.stop()
     rate = sorted(rates)[len(rates) // 2]
-    return Figure([r / cap for r in rates], ours=f"{rate / 1e6:.4g} MB/s", limit=f"{cap / 1e6:.4g} MB/s")
+    return Figure([r / cap for r in rates], [f"the disk takes {machine.disk_rate(ctx.work) / 1e6:.0f} MB/s"],
+                  ours=f"{rate / 1e6:.4g} MB/s", limit=f"{cap / 1e6:.4g} MB/s")
 
 
 @row("cold-capped", f"{COLD_TITLE}, origin capped at 500 MB/s", "the cap", 0.95, 0.99)

@@ -32,7 +32,7 @@ LIBS = -Wl,--as-needed $(call pkg,libs,$(PKGS)) -lgrpc -lgpr
 LIBEXEC := $(B)/libexec/larder
 PROGRAMS := $(B)/bin/larder $(LIBEXEC)/larder-node $(LIBEXEC)/larder-operator $(LIBEXEC)/larder-mounter \
 	$(LIBEXEC)/larder-keeper $(LIBEXEC)/larder-master
-BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory names lister tables policy)
+BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory through names lister tables policy)
 
 define link
 	@mkdir -p $(@D)
