@@ -101,6 +101,13 @@ def test_files_of_memory_are_there_until_they_are_not_wanted(tmp_path):
     assert not folder.exists()
 
 
+def test_a_file_that_is_passed_through_has_the_bytes_of_the_one_below(folder):
+    (folder / "below").write_bytes(os.urandom(100_000))
+    with programs.file_passed_through(types.SimpleNamespace(work=folder, build=build_dir()), folder / "below") as path:
+        assert path.read_bytes() == (folder / "below").read_bytes()
+    assert not path.parent.exists()
+
+
 def test_a_refused_upload_is_an_error_with_the_servers_words():
     with socket.create_server(("127.0.0.1", 0)) as server:
 

@@ -99,6 +99,7 @@ EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "cache-node/test_node.h",
 # Folders without a unit test of their own, and what tests them.
 TESTED_ELSEWHERE = {
     "bench/memory": "e2e/test_bench.py: it is a mount",
+    "bench/through": "e2e/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     "cache-node/sync": "e2e: sync writes a real catalog",
     "metadata": "e2e/test_masters.py: it is a program around metadata/master",

@@ -112,8 +112,8 @@ void segment_write_alone(struct segment *s)
 	const struct body_whole whole = {.bytes = s->data, .crcs = s->crcs};
 	int r = stale ? -ENOENT : object_body_to_fill(o, s->length == o->size ? &whole : NULL, &s->body);
 	s->sealed = s->body && atomic_load(&s->body->sealed);
-	/* A disk that does not keep up is helped by memory. That takes an end of the file's direct writes, and a ring that is filled
-	 * again as each one ends would never come to one. */
+	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
+	 * which they never have in a ring that is filled again as each one ends. */
 	bool direct = atomic_load(&c->unwritten) <= c->pool.used_max / 4;
 	if (!direct && s->body && atomic_load(&s->body->writing))
 		io_drain(cache_writer(o));
