@@ -131,7 +131,7 @@ MUST_CHECK int node_dataset_open(struct node_dataset *d, const struct hash256 *r
 
 /* The cache object of a file entry (size at least 1) of a version that was listed by the spec of @config (catalog_head). The
  * caller puts it. -ESTALE when no such spec is known, -EIO when its source cannot be made now, -ENOMEM; with words. For a
- * mounter that is being replaced it waits, as long as a read would for the source. */
+ * mounter that is being replaced it waits some seconds. */
 MUST_CHECK int node_dataset_object(struct node_dataset *d, uint64_t config,
 				   const struct manifest_found *entry, struct cache_object **ret,
 				   struct err *err);

@@ -25,6 +25,7 @@ struct source_set {
 	uint64_t config;              /* hash that versions listed by it carry */
 	struct source *read[DATASET_SOURCES_MAX], *list[DATASET_SOURCES_MAX];
 	char *domains[DATASET_SOURCES_MAX]; /* trust domains */
+	int64_t mounter_due_ns; /* a source lacks only the mounter: until when readers wait for that; 0: none does */
 };
 
 struct node_dataset {
@@ -60,7 +61,6 @@ struct node_dataset {
 	int64_t retain_ns; /* when versions are looked at again; 0: not by itself */
 	int64_t due_ns;    /* next sync by itself; 0: none */
 	int64_t retry_ns;
-	int64_t mounter_due_ns; /* a source lacks only the mounter: until when readers wait for that; 0: none does */
 	int64_t source_retry_ns; /* when to try again to make the sources; 0: not needed */
 	pthread_t thread;
 };

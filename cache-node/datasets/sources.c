@@ -3,6 +3,7 @@
  * point to them.
  */
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -14,6 +15,9 @@
 
 #define SOURCE_RETRY_NS  (2 * NS_PER_S)   /* after a source could not be made */
 #define MOUNTER_RETRY_NS (20 * NS_PER_MS) /* while readers wait for the next mounter */
+#define MOUNTER_WAIT_NS \
+	(6 *            \
+	 NS_PER_S) /* for that long: a worker that takes over open files serves no later mount meanwhile */
 
 /* Of a bucket, unless the user says how many: a page of 1,000 keys is small, and nearly all of its time is waiting. */
 enum { LISTING_CONNECTIONS = 128 };
@@ -68,10 +72,6 @@ static int make_source(struct node_dataset *d, struct source_set *set, size_t i,
 	if (r)
 		return err_wrap(err, r, "%s", label);
 	c.label = label;
-	if (!set->domains[i])
-		set->domains[i] = dataset_trust_domain(set->spec, i);
-	if (!set->domains[i])
-		return err_set(err, -ENOMEM, "out of memory");
 	r = set->read[i] ? 0 : source_new(d->all->config.read_loop, &c, &set->read[i], err);
 	if (c.kind == SOURCE_S3 && !c.connections_max)
 		c.connections_max = LISTING_CONNECTIONS;
@@ -107,17 +107,18 @@ int sources_credential(struct datasets *all, const struct source_set *set, size_
 	return 0;
 }
 
-/* Says when a source that could not be made is tried again. A mounter is away for a moment at each upgrade and after its death,
- * which no reader is to notice. */
-static void plan_retry(struct node_dataset *d, const struct dataset_source *s, int r)
+/* Whether source @i, whose making came to @r, lacks only the mounter, and not for too long. A mounter is away for a moment at each
+ * upgrade and after its death, which no reader is to notice. */
+static bool awaits_mounter(struct source_set *set, size_t i, int r)
 {
+	const struct dataset_source *s = &set->spec->sources[i];
 	int64_t now = clock_mono_ns();
 
 	if (s->kind != SOURCE_FILE || (r != -ENOTCONN && r != -ECONNRESET))
-		d->mounter_due_ns = 0;
-	else if (!d->mounter_due_ns)
-		d->mounter_due_ns = now + s->timeout_ns;
-	d->source_retry_ns = now + (now < d->mounter_due_ns ? MOUNTER_RETRY_NS : SOURCE_RETRY_NS);
+		set->mounter_due_ns = 0;
+	else if (!set->mounter_due_ns)
+		set->mounter_due_ns = now + MIN(s->timeout_ns, MOUNTER_WAIT_NS);
+	return now < set->mounter_due_ns;
 }
 
 /* Makes the sources that are missing, as far as their credentials are known. Both locks are held. */
@@ -131,6 +132,8 @@ void sources_make(struct node_dataset *d)
 		struct source_credential credential;
 		if (sources_credential(d->all, set, i, &credential, &err)) {
 			(void)snprintf(d->message_text, sizeof d->message_text, "%s", err.text);
+			set->mounter_due_ns = 0;
+			(void)pthread_cond_broadcast(&d->changed);
 			return;
 		}
 		if (set->list[i])
@@ -140,13 +143,14 @@ void sources_make(struct node_dataset *d)
 			(void)snprintf(d->message_text, sizeof d->message_text, "%s", err_words(&err, r));
 			d->last_error = r;
 			d->phase = LARDER__V1__DATASET_STATUS__PHASE__FAILED;
-			plan_retry(d, &set->spec->sources[i], r);
+			d->source_retry_ns = clock_mono_ns() +
+					     (awaits_mounter(set, i, r) ? MOUNTER_RETRY_NS : SOURCE_RETRY_NS);
 			(void)pthread_cond_broadcast(&d->changed);
 			return;
 		}
 	}
 	d->sources_ready = true;
-	d->mounter_due_ns = 0;
+	set->mounter_due_ns = 0;
 	d->last_error = 0;
 	d->message_text[0] = 0;
 	if (d->head.version)
@@ -164,6 +168,15 @@ int source_set_new(struct dataset *spec, Larder__V1__Dataset *message, struct so
 
 	if (!set)
 		return -ENOMEM;
+	for (size_t i = 0; i < spec->source_count; i++) {
+		set->domains[i] = dataset_trust_domain(spec, i);
+		if (set->domains[i])
+			continue;
+		while (i > 0)
+			(void)mem_free(set->domains[--i]);
+		(void)mem_free(set);
+		return -ENOMEM;
+	}
 	set->spec = spec;
 	set->message = message;
 	set->config = dataset_config_hash(spec);
@@ -180,7 +193,9 @@ struct source_set *sources_of_config(struct node_dataset *d, uint64_t config)
 	return set;
 }
 
-int sources_make_older(struct node_dataset *d, struct source_set *set, size_t i, struct err *err)
+/* As sources_make_older(), once. *ret_again: the mounter is still waited for. */
+static int try_older(struct node_dataset *d, struct source_set *set, size_t i, bool *ret_again,
+		     struct err *err)
 {
 	struct source_credential credential;
 
@@ -189,9 +204,21 @@ int sources_make_older(struct node_dataset *d, struct source_set *set, size_t i,
 	int r = sources_credential(d->all, set, i, &credential, err);
 	if (!r && !set->read[i])
 		r = make_source(d, set, i, &credential, err);
+	*ret_again = awaits_mounter(set, i, r) && !d->stop;
 	(void)pthread_mutex_unlock(&d->lock);
 	(void)pthread_mutex_unlock(&d->all->lock);
 	return r;
+}
+
+int sources_make_older(struct node_dataset *d, struct source_set *set, size_t i, struct err *err)
+{
+	for (;;) {
+		bool again;
+		int r = try_older(d, set, i, &again, err);
+		if (!again)
+			return r;
+		(void)poll(NULL, 0, MOUNTER_RETRY_NS / NS_PER_MS);
+	}
 }
 
 static int add_older_locked(struct datasets *all, struct source_set *set)

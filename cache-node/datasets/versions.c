@@ -290,7 +290,7 @@ int node_dataset_object_id(struct node_dataset *d, uint64_t config, const struct
 {
 	(void)pthread_mutex_lock(&d->lock);
 	const struct source_set *set = sources_of_config(d, config);
-	bool known = set && entry->e.source < set->spec->source_count && set->domains[entry->e.source];
+	bool known = set && entry->e.source < set->spec->source_count;
 	if (known)
 		*ret = id_of(set, entry);
 	(void)pthread_mutex_unlock(&d->lock);
@@ -317,10 +317,11 @@ static int object_of(struct node_dataset *d, const struct source_set *set, const
 	return cache_get(d->all->config.cache, &spec, ret);
 }
 
-/* Until source @i is there, if the mounter is all that is missing. The lock is held. */
+/* Until source @i of the newest spec is there, if the mounter is all that is missing. The lock is held. */
 static void wait_for_mounter(struct node_dataset *d, const struct source_set *set, size_t i)
 {
-	for (int64_t left; !set->read[i] && !d->stop && (left = d->mounter_due_ns - clock_mono_ns()) > 0;)
+	for (int64_t left; set == d->set && !set->read[i] && !d->stop &&
+			   (left = set->mounter_due_ns - clock_mono_ns()) > 0;)
 		clock_cond_wait(&d->changed, &d->lock, left);
 }
 
