@@ -193,6 +193,18 @@ struct shm_node *nodes_get(struct nodes *n, uint64_t id)
 	return atomic_load(&node->id) == id ? node : NULL;
 }
 
+bool nodes_peek(struct nodes *n, uint64_t id, struct shm_node *ret)
+{
+	(void)pthread_mutex_lock(&n->lock);
+	const struct shm_node *node = nodes_get(n, id);
+	if (node) {
+		ret->version = node->version;
+		ret->ordinal = node->ordinal;
+	}
+	(void)pthread_mutex_unlock(&n->lock);
+	return node != NULL;
+}
+
 struct shm_node *nodes_root(struct nodes *n)
 {
 	return place_node(n, ROOT_PLACE);

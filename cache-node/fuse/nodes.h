@@ -33,6 +33,9 @@ uint64_t nodes_ino(const struct nodes *n, const char *path, size_t len);
 /* The record of a node id, or NULL when this session never gave it out or the kernel forgot it. */
 struct shm_node *nodes_get(struct nodes *n, uint64_t id);
 
+/* Copies version and ordinal of a record that the kernel may forget at any moment, for no request is about it. False: as NULL. */
+MUST_CHECK bool nodes_peek(struct nodes *n, uint64_t id, struct shm_node *ret);
+
 /* The root's record; made by nodes_new(). */
 struct shm_node *nodes_root(struct nodes *n);
 

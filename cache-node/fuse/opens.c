@@ -108,12 +108,12 @@ int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
 	uint64_t config = 0;
 	uint16_t version = 0;
 	(void)pthread_rwlock_rdlock(&s->tree);
-	struct shm_node *node = nodes_get(s->nodes, id);
-	int r = node ? session_entry(s, node, &entry) : -ESTALE;
+	struct shm_node node = {0};
+	int r = nodes_peek(s->nodes, id, &node) ? session_entry(s, &node, &entry) : -ESTALE;
 	if (!r && entry.e.type != MANIFEST_FILE)
 		r = -EISDIR;
 	if (!r) {
-		version = node->version;
+		version = node.version;
 		config = s->shm.h->versions[version].config;
 	}
 	(void)pthread_rwlock_unlock(&s->tree);
