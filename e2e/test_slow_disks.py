@@ -58,7 +58,8 @@ def test_a_disk_that_is_too_slow_for_its_readers_is_passed_by(disk, origin, inst
     wait_for_true_accounts(instance, [disk])
 
 
-def test_a_fill_by_io_uring_is_not_held_to_the_pace_of_the_disk(disk, origin, instance):
+def test_a_fill_is_not_held_to_the_pace_of_the_disk(disk, origin, instance):
+    """With whichever engine the machine has; it was so with io_uring."""
     Files(origin.root / "bucket", 1, (128 * MIB, 129 * MIB), 5)
     instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:400Mi", "--memory", "64Mi"], disk=None)
     with slowed(disk, 32 * MIB, None):

@@ -21,6 +21,7 @@ from truth import crowd
 KILLS = int(os.environ.get("LARDER_KILLS", "15"))
 SEED = int(os.environ.get("SEED", "20261122"))
 STALL_MAX = 0.5
+WAIT_MAX = 5  # whatever the disk does
 DISK_STILL = 0.1  # seconds for one block
 # Every switch by itself, and all of them: in full only where there is time. test_switches.py kills a few times with each.
 SETS = ["", *SWITCHES, ",".join(SWITCHES)] if os.environ.get("LARDER_SWITCH_SETS") else [""]
@@ -176,6 +177,7 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
         assert sum(node["worker_restarts"] for node in status.values()) == len(everyone) * KILLS
         assert with_read[0] >= KILLS * 2 / 3
         assert not changes or {"load", "sync"} <= set(changed)
+        assert p99 < (STALL_MAX if KILLS >= 100 else WAIT_MAX)
         assert own < STALL_MAX, [(r["kind"], [s for s in r["slow"] if s[1] - s[0] >= STALL_MAX]) for r in reports]
     finally:
         if readers.processes:

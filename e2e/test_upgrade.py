@@ -17,7 +17,7 @@ import pytest
 from harness import Origin, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from test_cache_kills import kill_node
 from test_lingering import waits_in
-from test_survival import Readers, longest_wait, make_files
+from test_survival import WAIT_MAX, Readers, longest_wait, make_files
 from test_survival_table import holds_all, pid_of, session_of
 
 UPGRADES = int(os.environ.get("LARDER_UPGRADES", "3"))
@@ -81,6 +81,7 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
         assert report["operations"] > UPGRADES
     stalls, own = (sorted(longest_wait(report, *during, still) for during in upgrades for report in reports) for still in ((), disk["slow"]))
     print(f"{UPGRADES} upgrades, longest read p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, max {stalls[-1] * 1000:.0f} ms")
+    assert stalls[-1] < WAIT_MAX
     assert own[int(len(own) * 0.99) - 1] < STALL_MAX
 
 
