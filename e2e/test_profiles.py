@@ -1,7 +1,9 @@
 """Mounts for small files: the kernel opens files by itself. What is the same in both profiles is tested in both, where it belongs."""
 
+import contextlib
 import ctypes
 import os
+import sys
 import signal
 
 import pytest
@@ -117,9 +119,51 @@ def test_a_place_in_a_listing_is_found_again_after_its_folder_changed(instance, 
     wait_for("the next version", lambda: (instance.mount / "d/0000-new").exists())
     libc.seekdir(opened, place)
     assert rest() == behind
-    libc.rewinddir(opened)
-    assert b"0000-new" in rest()
+
+    def anew():
+        libc.rewinddir(opened)
+        return rest()
+    wait_for("the kernel to be told of the listing too", lambda: b"0000-new" in anew())
     libc.closedir(opened)
+
+
+def names_by_pieces(folder):
+    """Asks the kernel for some ten at a time, where readdir(3) takes thousands."""
+    libc, piece = ctypes.CDLL(None, use_errno=True), ctypes.create_string_buffer(256)
+    fd = os.open(folder, os.O_RDONLY)
+    try:
+        while length := libc.getdents64(fd, piece, ctypes.c_size_t(len(piece))):
+            assert length > 0, os.strerror(ctypes.get_errno())
+            rest = piece.raw[:length]
+            while rest:
+                yield rest[19:].split(b"\0")[0].decode()  # d_name
+                rest = rest[int.from_bytes(rest[16:18], sys.byteorder):]  # d_reclen
+    finally:
+        os.close(fd)
+
+
+@both_profiles
+@pytest.mark.parametrize("count, width, versions_before", [(253, 4, 0), (94, 104, 0), (300, 4, 34)],
+                         ids=["the next one fills its last page", "behind a page with a gap", "kept for many versions"])
+def test_a_listing_from_the_kernels_memory_does_not_break_off_when_its_folder_changes(instance, origin, count, width, versions_before):
+    def add(folder, name):
+        origin.put(f"{folder}/{name}", b"2")
+        instance.cli("sync", "data", check=0)
+        wait_for("the next version", lambda: name in os.listdir(instance.mount / folder))
+
+    names = [f"{i:0{width}}" for i in range(count)]
+    for key in (*(f"d/{name}" for name in names), "other/first"):
+        origin.put(key, b"1")
+    instance.start(s3_dataset(origin.endpoint))
+    assert os.listdir(instance.mount / "d") == names
+    for i in range(versions_before):
+        add("other", str(i))
+    with contextlib.closing(names_by_pieces(instance.mount / "d")) as begun:
+        first = [next(begun) for _ in range(3)]
+        add("d", "n" * width)
+        for _ in range(20):  # the kernel keeps the new one, though it is told more than once of the change
+            assert os.listdir(instance.mount / "d") == [*names, "n" * width]
+        assert [*first, *begun] == [".", "..", *names]
 
 
 @both_profiles

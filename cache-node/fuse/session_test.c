@@ -246,6 +246,9 @@ static void a_new_version_moves_what_is_the_same_and_invalidates_what_is_not(voi
 		seen_dir |= strcmp(text, want) == 0;
 	}
 	assert_true(seen_b && seen_c && seen_new);
+	char again[300];
+	notification(k, again);
+	assert_string_equal(again, text); /* as of every folder that was listed */
 	assert_int_equal(lookup(k, 1, "a", &e), 0);
 	assert_int_equal(e.nodeid, a.nodeid); /* unchanged: the same node */
 	assert_int_equal(lookup(k, dir.nodeid, "b", &e), 0);

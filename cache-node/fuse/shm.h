@@ -76,6 +76,7 @@ enum shm_node_flags {
 	SHM_NODE_STORED = 4,  /* was given all pages that it is to get (store.c) */
 	SHM_NODE_REFUSED = 8, /* the kernel does not pass its file through */
 	SHM_NODE_SMALL = 16,  /* was open, and is too small to be passed through */
+	SHM_NODE_LISTED = 32, /* since the last change of version: the kernel may hold cookies of it */
 };
 struct shm_node {
 	_Atomic uint64_t id;      /* 0: free; the kernel's node id otherwise, written last */

@@ -205,6 +205,25 @@ static int tell_changes(struct session *s, uint32_t from, uint32_t to, struct er
 	return r;
 }
 
+struct retiring {
+	struct session *s;
+	struct shm_version *from;
+};
+
+/* The kernel must not hand out cookies of a version that may be dropped, even where the names stay the same. Who has one of them
+ * already, and no handle, was listing until now for all we know. */
+static void retire_listing(void *ctx, struct shm_node *node)
+{
+	const struct retiring *r = ctx;
+
+	if (!(node->flags & SHM_NODE_LISTED))
+		return;
+	node->flags &= (uint16_t)~SHM_NODE_LISTED;
+	if (r->s->no_open)
+		atomic_store(&r->from->listed_s, (uint32_t)(clock_mono_ns() / NS_PER_S));
+	notify_inode(r->s, atomic_load(&node->id));
+}
+
 /* ---- the change ---- */
 
 static int switch_locked(struct session *s, const struct session_version *version, struct manifest **manifest,
@@ -229,6 +248,7 @@ static int switch_locked(struct session *s, const struct session_version *versio
 	if (r) /* nodes that did not move answer from the old version until they are forgotten */
 		return err_set(err, r, "moving the node table: %s", err_text(r));
 	r = tell_changes(s, from, to, err);
+	nodes_each(s->nodes, retire_listing, &(struct retiring){.s = s, .from = &h->versions[from]});
 	if (!r)
 		notify_end(s);
 	return r;

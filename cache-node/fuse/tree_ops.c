@@ -10,8 +10,11 @@
 #include "common/base/mem.h"
 
 /* Cookies of a listing. "." and ".." come first; a child's is its end ordinal plus 2, and above that the number of the version: a
- * listing goes on in the version that it began in, also where the kernel opens no folder and so holds nothing of ours. */
+ * listing goes on in the version that it began in, also where the kernel opens no folder and so holds nothing of ours.
+ * Between the two stands how far the kernel's copy of the listing fills its last page by then, in eights of bytes. */
 #define DOT_COOKIES         2
+#define COOKIE_FILL_BIT     39
+#define KEPT_PAGE           4096u
 #define COOKIE_VERSION_BIT  48
 #define COOKIE_VERSION_MASK 0x7fffULL
 
@@ -269,12 +272,21 @@ struct listing {
 	struct shm_node *dir;
 	uint16_t version;      /* its place */
 	uint64_t version_bits; /* of its cookies */
+	size_t fill;           /* bytes in the last page of the kernel's copy; 0: it is full */
 	bool plus;             /* with attributes */
 	bool nodes; /* and with nodes; not from an older version than its directory's: a name must not lead to an old file
 		     * after the change of version was told */
 	char *buf;
 	size_t size, used;
 };
+
+/* As fuse_add_dirent_to_cache() in the kernel's fs/fuse/readdir.c: no entry lies in two pages. */
+static size_t fill_after(size_t fill, const char *name)
+{
+	size_t len = FUSE_DIRENT_ALIGN(FUSE_NAME_OFFSET + strlen(name));
+
+	return fill + len > KEPT_PAGE ? len : (fill + len) % KEPT_PAGE;
+}
 
 /* Adds a name without a node of ours: "." and "..". False: full. */
 static bool add_dot(struct listing *l, const char *name, off_t next)
@@ -313,7 +325,9 @@ static bool add_child(struct listing *l, const struct manifest_found *f)
 {
 	size_t left = l->size - l->used, need;
 	const char *slash = strrchr(f->e.path, '/'), *name = slash ? slash + 1 : f->e.path;
-	off_t next = (off_t)(l->version_bits | (f->e.end + DOT_COOKIES));
+	l->fill = fill_after(l->fill, name);
+	off_t next = (off_t)(l->version_bits | (uint64_t)l->fill / 8 << COOKIE_FILL_BIT |
+			     (f->e.end + DOT_COOKIES));
 
 	if (l->plus) {
 		need = put_child_plus(l, f, name, next);
@@ -334,7 +348,9 @@ static int fill_listing(struct listing *l, struct manifest *m, uint64_t ordinal,
 		return 0;
 	if (off <= 1 && !add_dot(l, "..", DOT_COOKIES))
 		return 0;
-	uint64_t at = (uint64_t)off & ((1ULL << COOKIE_VERSION_BIT) - 1);
+	l->fill = off > DOT_COOKIES ? ((uint64_t)off >> COOKIE_FILL_BIT) * 8 % KEPT_PAGE
+				    : fill_after(fill_after(0, "."), "..");
+	uint64_t at = (uint64_t)off & ((1ULL << COOKIE_FILL_BIT) - 1);
 	uint64_t from = off > DOT_COOKIES ? at - DOT_COOKIES : ordinal + 1;
 	for (;;) {
 		int r = manifest_next_child(m, ordinal, from, &f);
@@ -382,6 +398,20 @@ static int find_listed(const struct listing *l, uint64_t *ret)
 	return r == -ENOENT ? -ESTALE : r;
 }
 
+/* The kernel is about to take its copy of a listing for complete. It asks us about a cookie that it does not find there, one of
+ * another version, unless the last page is full: then it tells the reader that the folder ends (fuse_readdir_cached()). So such a
+ * copy loses its first page, which makes it void. Not by the teller: it has to be so before the answer, and takes no lock that a
+ * listing holds while it waits for us. */
+static void void_full_copy(const struct listing *l)
+{
+	unsigned versions = 0;
+
+	for (size_t i = 0; i < SHM_VERSIONS_MAX; i++)
+		versions += l->s->shm.h->versions[i].number != 0;
+	if (versions > 1) /* fails where the kernel has no copy */
+		(void)fuse_lowlevel_notify_inval_inode(l->s->fuse, atomic_load(&l->dir->id), 0, 1);
+}
+
 static int list_locked(struct listing *l, off_t off, const struct fuse_file_info *fi)
 {
 	uint64_t ordinal = 0;
@@ -394,7 +424,11 @@ static int list_locked(struct listing *l, off_t off, const struct fuse_file_info
 	if (l->s->no_open || handle_version(fi->fh) != l->version) /* no handle holds it */
 		atomic_store(&l->s->shm.h->versions[l->version].listed_s,
 			     (uint32_t)(clock_mono_ns() / NS_PER_S));
-	return fill_listing(l, l->s->manifests[l->version], ordinal, off);
+	l->dir->flags |= SHM_NODE_LISTED;
+	r = fill_listing(l, l->s->manifests[l->version], ordinal, off);
+	if (!r && !l->used && !l->fill)
+		void_full_copy(l);
+	return r;
 }
 
 static void list_dir(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, const struct fuse_file_info *fi,

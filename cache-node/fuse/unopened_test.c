@@ -136,6 +136,9 @@ static void a_listing_of_a_version_that_had_to_go_ends_with_an_error(void **stat
 	for (v.number = 2; v.number <= SHM_VERSIONS_MAX + 1; v.number++) {
 		uint64_t before = last ? last : first;
 		assert_int_equal(session_switch(f.k->session, &v, NULL), 0);
+		char told[300];
+		notification(f.k, told);
+		assert_string_equal(told, "inode 1"); /* its copy has cookies of the version before */
 		read_dir(f.k, 1, 0, before, 4096, names, &last); /* of the version before */
 		assert_string_equal(names, "large small");
 		read_dir(f.k, 1, 0, 0, 100, names, &last);
