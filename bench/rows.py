@@ -405,7 +405,7 @@ def single_flight(ctx):
     shares, seconds = [], []
     origin = programs.Origin(ctx, {HOT: HOT_BYTES})
     try:
-        for _ in range(min(3, ctx.rounds)):
+        for _ in range(ctx.rounds):
             with programs.Larder(ctx, origin) as larder:
                 origin.control("reset", "POST")
                 result = ctx.ours(lambda: ctx.read(larder.mount / HOT, "--jobs", SINGLE_FLIGHT_READERS, "--crc"))
@@ -416,7 +416,7 @@ def single_flight(ctx):
                 seconds.append(result["seconds"])
     finally:
         origin.stop()
-    return Figure(shares, [f"{SINGLE_FLIGHT_READERS} readers done in {sorted(seconds)[len(seconds) // 2]:.3g} s"])
+    return Figure(shares, [f"{SINGLE_FLIGHT_READERS} readers done in {sorted(seconds)[len(seconds) // 2]:.3g} s; at most {max(shares):.4f}"])
 
 
 @row("cold-small", f"{colds.SMALL_COUNT} files of 100 KiB, cold, {colds.SMALL_JOBS} readers",

@@ -404,6 +404,26 @@ static void a_slow_answer_gets_a_second_request_within_the_budget(void **state)
 	source_free(s);
 }
 
+static void long_reads_earn_fewer_second_requests(void **state)
+{
+	const struct source_config c = config_of();
+	struct source *s = make_source(&c);
+	struct source_stats stats;
+
+	for (uint64_t i = 0; i <= 150; i++) { /* short ones would earn three */
+		struct waiter w;
+		const struct source_read_request r = read_of(i, 1 << 20);
+		if (i == 150)
+			fault("{\"match\": \"data/big\", \"delay_ms\": 200, \"times\": 1}");
+		waiter_init(&w);
+		assert_int_equal(read_and_wait(s, &r, &w), 0);
+		waiter_clear(&w);
+	}
+	source_stats_get(s, &stats);
+	assert_int_equal(stats.hedges, 0);
+	source_free(s);
+}
+
 static void without_hedging_a_slow_answer_is_waited_for(void **state)
 {
 	struct source_config c = config_of();
@@ -893,6 +913,7 @@ int main(int argc, char **argv)
 		TEST(requests_and_bytes_a_second_are_limited),
 		TEST(a_store_that_says_slow_down_gets_fewer_requests_at_once),
 		TEST(a_slow_answer_gets_a_second_request_within_the_budget),
+		TEST(long_reads_earn_fewer_second_requests),
 		TEST(without_hedging_a_slow_answer_is_waited_for),
 		TEST(a_store_that_moves_to_another_address_is_found),
 		TEST(a_bucket_of_another_region_is_followed_there),

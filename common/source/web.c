@@ -9,6 +9,9 @@
 enum { CONNECTIONS_DEFAULT = 16 };
 /* Retries: a fifth of the requests, and ten a second in any case. Second requests: one in fifty, ten saved up at most. */
 enum { RETRY_SHARE_MILLI = 200, RETRY_FLOOR = 10, RETRY_CAP = 100, HEDGE_SHARE_MILLI = 20, HEDGE_CAP = 10 };
+/* The store has sent megabytes of the answer that loses before it hears of that. So of long reads only one in four counts
+ * towards second requests, and a file costs the store less than a hundredth more than its size. */
+enum { LONG_READ_BYTES = 1 << 20, LONG_READS_AS_ONE = 4 };
 #define BURST_NS           (100 * NS_PER_MS)
 #define CONNECT_TIMEOUT_NS (5 * NS_PER_S)
 
@@ -112,6 +115,14 @@ static int add_read_headers(struct web_op *op, struct web_fetch *f)
 static struct web_fetch *other_of(struct web_op *op, const struct web_fetch *f)
 {
 	return f == op->second ? &op->fetch : op->second;
+}
+
+static void earn_hedge(struct web_op *op)
+{
+	struct web_source *s = web_source_of(op);
+
+	if (op->want.read.length < LONG_READ_BYTES || ++s->long_reads % LONG_READS_AS_ONE == 0)
+		budget_request(&s->hedge_budget);
 }
 
 static void plan_hedge(struct web_op *op, const struct web_fetch *f)
@@ -363,7 +374,7 @@ static void start(struct web_op *op)
 		break;
 	case WEB_READ:
 		op->fetch.transfer.behind = op->want.read.behind;
-		budget_request(&web_source_of(op)->hedge_budget);
+		earn_hedge(op);
 		web_read_restart(op);
 		break;
 	case WEB_STREAM:

@@ -43,6 +43,7 @@ struct web_source {
 	struct bucket request_rate, byte_rate;
 	struct throttle throttle;
 	struct budget retry_budget, hedge_budget;
+	unsigned long_reads; /* so far; wraps */
 	struct latency latency;
 	struct source_refusal refusal; /* the last one; guarded by base.lock */
 };
