@@ -3,8 +3,8 @@
 import contextlib
 import ctypes
 import os
-import sys
 import signal
+import sys
 
 import pytest
 

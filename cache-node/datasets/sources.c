@@ -15,9 +15,8 @@
 
 #define SOURCE_RETRY_NS  (2 * NS_PER_S)   /* after a source could not be made */
 #define MOUNTER_RETRY_NS (20 * NS_PER_MS) /* while readers wait for the next mounter */
-#define MOUNTER_WAIT_NS \
-	(6 *            \
-	 NS_PER_S) /* for that long: a worker that takes over open files serves no later mount meanwhile */
+/* How long they do: a worker that takes over open files serves no later mount meanwhile. */
+#define MOUNTER_WAIT_NS (6 * NS_PER_S)
 
 /* Of a bucket, unless the user says how many: a page of 1,000 keys is small, and nearly all of its time is waiting. */
 enum { LISTING_CONNECTIONS = 128 };

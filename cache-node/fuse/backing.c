@@ -53,14 +53,10 @@ static void note_failure(struct session *s, int r, const struct err *err)
 		     clock_mono_ns() + (r == -ETIMEDOUT ? HUNG_PAUSE_NS : ERROR_PAUSE_NS));
 }
 
-static uint32_t now_s(void)
-{
-	return (uint32_t)(clock_mono_ns() / NS_PER_S);
-}
-
 static bool may_ask_for(const struct shm_node *node)
 {
-	return !(node->flags & SHM_NODE_REFUSED) && (!node->put_off_s || now_s() - node->put_off_s > AGAIN_S);
+	return !(node->flags & SHM_NODE_REFUSED) &&
+	       (!node->put_off_s || shm_now_s() - node->put_off_s > AGAIN_S);
 }
 
 bool backing_is_worth_it(const struct session *s, const struct open_file *f)
@@ -150,7 +146,7 @@ int32_t backing_install(struct session *s, struct shm_node *node, int32_t id)
 	if (id == BACKING_REFUSED && node)
 		node->flags |= SHM_NODE_REFUSED;
 	if (id == BACKING_PUT_OFF && node)
-		node->put_off_s = MAX(now_s(), 1u);
+		node->put_off_s = MAX(shm_now_s(), 1u);
 	if (id <= 0)
 		return 0;
 	if (!node || atomic_load(&node->opens_cached) || atomic_load(&node->backing_id) > 0)

@@ -21,6 +21,7 @@
 #include <stdint.h>
 
 #include "common/base/attr.h"
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
 
@@ -99,6 +100,12 @@ struct shm_version {
 	_Atomic uint32_t dir_handles;
 	_Atomic uint32_t listed_s; /* CLOCK_MONOTONIC when a folder of it was last listed; 0: never */
 };
+
+/* The time as put_off_s and listed_s hold it. */
+static inline uint32_t shm_now_s(void)
+{
+	return (uint32_t)(clock_mono_ns() / NS_PER_S);
+}
 
 struct shm_header {
 	uint64_t magic;

@@ -9,7 +9,6 @@
 #include <string.h>
 
 #include "cache-node/fuse/session_impl.h"
-#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
@@ -49,7 +48,7 @@ static uint32_t unlisted_s(const struct shm_version *v)
 {
 	uint32_t then = atomic_load(&v->listed_s);
 
-	return then ? (uint32_t)(clock_mono_ns() / NS_PER_S) - then : UINT32_MAX;
+	return then ? shm_now_s() - then : UINT32_MAX;
 }
 
 /* Gives back the places that no node and no directory handle uses, and no listing; the last one of these, too, when there are no
@@ -220,7 +219,7 @@ static void retire_listing(void *ctx, struct shm_node *node)
 		return;
 	node->flags &= (uint16_t)~SHM_NODE_LISTED;
 	if (r->s->no_open)
-		atomic_store(&r->from->listed_s, (uint32_t)(clock_mono_ns() / NS_PER_S));
+		atomic_store(&r->from->listed_s, shm_now_s());
 	notify_inode(r->s, atomic_load(&node->id));
 }
 

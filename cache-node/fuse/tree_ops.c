@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 
 #include "cache-node/fuse/session_impl.h"
-#include "common/base/clock.h"
 #include "common/base/mem.h"
 
 /* Cookies of a listing. "." and ".." come first; a child's is its end ordinal plus 2, and above that the number of the version: a
@@ -422,8 +421,7 @@ static int list_locked(struct listing *l, off_t off, const struct fuse_file_info
 	if (r)
 		return r;
 	if (l->s->no_open || handle_version(fi->fh) != l->version) /* no handle holds it */
-		atomic_store(&l->s->shm.h->versions[l->version].listed_s,
-			     (uint32_t)(clock_mono_ns() / NS_PER_S));
+		atomic_store(&l->s->shm.h->versions[l->version].listed_s, shm_now_s());
 	l->dir->flags |= SHM_NODE_LISTED;
 	r = fill_listing(l, l->s->manifests[l->version], ordinal, off);
 	if (!r && !l->used && !l->fill)
