@@ -136,29 +136,17 @@ def pieces_of(f, most):
     return count, [struct.unpack_from("=Q", said, 32 + 56 * i + 16)[0] for i in range(min(count, most))]
 
 
-def bytes_for_its_list(path):
-    """Of a file in many pieces ext4 counts the blocks, too, in which it lists more than four of them."""
-    with open(path, "rb") as f:
-        try:
-            pieces, _ = pieces_of(f, 0)
-        except OSError:  # a tmpfs has no list
-            return 0
-    return -(-pieces // 340) * 4096 if pieces > 4 else 0
-
-
-def bytes_of_pack(path):
-    """What its list says: one from which pieces were taken may stay longer than it has to be."""
-    with open(path, "rb") as f:
-        return sum(pieces_of(f, pieces_of(f, 0)[0])[1])
-
-
 def bytes_of(path):
-    if os.path.dirname(path).endswith("/packs"):
-        return bytes_of_pack(path)
-    st = os.stat(path)
-    held = st.st_blocks * 512
-    whole = path.endswith(".data") and held <= -(-st.st_size // 4096) * 4096
-    return held if whole else held - bytes_for_its_list(path)
+    """What the pieces of a file take. st_blocks counts the blocks, too, in which ext4 lists more than four of them, or once did."""
+    with open(path, "rb") as f:
+        st = os.fstat(f.fileno())
+        held = st.st_blocks * 512
+        if path.endswith((".data", ".side")) and held <= -(-st.st_size // 4096) * 4096:
+            return held
+        try:
+            return sum(pieces_of(f, pieces_of(f, 0)[0])[1])
+        except OSError:  # a tmpfs has no list
+            return held
 
 
 def physical(tier):
@@ -183,4 +171,6 @@ def wait_for_true_accounts(instance, tiers):
     try:
         wait_for("the accounts of the tiers to be true", agree)
     except AssertionError as error:
-        raise AssertionError(f"the node says {last[0]}, the files have {last[1]}") from error
+        odd = {str(path): bytes_of(str(path)) for tier in tiers for path in pathlib.Path(tier).glob("larder/objects/*/*")
+               if not (path.suffix in (".data", ".side") and path.with_suffix(".data").exists())}
+        raise AssertionError(f"the node says {last[0]}, the files have {last[1]}; those of no sealed object: {odd}") from error

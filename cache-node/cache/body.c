@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cache-node/cache/holes.h"
 #include "cache-node/cache/linger.h"
 #include "cache-node/cache/view.h"
 #include "common/base/clock.h"
@@ -388,7 +389,7 @@ static int open_packed(struct body *b)
 }
 
 /* Opens the files as named. *ret_sealed by the name. 0, -ENOENT: no data file, -ERR_CORRUPT: it does not fit. */
-static int open_files(struct body *b, bool *ret_sealed, uint64_t *ret_physical)
+static int open_files(struct body *b, bool *ret_sealed)
 {
 	struct stat data, side;
 	*ret_sealed = true;
@@ -405,7 +406,6 @@ static int open_files(struct body *b, bool *ret_sealed, uint64_t *ret_physical)
 	if (!file_fits(b->fd, b->size, &data) || !file_fits(b->side_fd, b->side_len, &side))
 		return -ERR_CORRUPT;
 	b->found_ns = tier_time(&data);
-	*ret_physical = ((uint64_t)data.st_blocks + (uint64_t)side.st_blocks) * 512;
 	/* The process may have died between name and mode. */
 	if (*ret_sealed && (data.st_mode & 07777) != 0400 && fchmod(b->fd, 0400) != 0)
 		return -errno;
@@ -449,6 +449,46 @@ static void drop_log(const struct body *b, const char *why)
 		  LOG_STR("object", name), LOG_STR("reason", why), NULL);
 }
 
+static uint64_t block_charge(const struct body *b, uint64_t block)
+{
+	return tier_round(MIN(SIDECAR_BLOCK_BYTES, b->size - block * SIDECAR_BLOCK_BYTES));
+}
+
+/* Bytes of its sidecar and of the blocks that are marked there. */
+static uint64_t marked_bytes(const struct body *b)
+{
+	uint64_t bytes = tier_round(b->side_len) + atomic_load(&b->have) * SIDECAR_BLOCK_BYTES;
+	if (b->blocks && body_has(b, b->blocks - 1))
+		bytes -= SIDECAR_BLOCK_BYTES - block_charge(b, b->blocks - 1);
+	return bytes;
+}
+
+/* A process that is killed leaves bytes that it did not come to mark. Where they cannot go, they are written over in time. */
+static void drop_unmarked(struct body *b)
+{
+	for (uint64_t block = 0; block < b->blocks; block++) {
+		uint64_t from = block * SIDECAR_BLOCK_BYTES;
+		while (block < b->blocks && !body_has(b, block))
+			block++;
+		uint64_t to = block * SIDECAR_BLOCK_BYTES;
+		if (holes_data_bytes(b->fd, from, to) && holes_punch(b->fd, from, to) != 0)
+			return;
+	}
+}
+
+/* Each block is charged when it is written, so one that was found is charged with what is marked, whatever it was @charged with
+ * by now. That holds even beyond the limit: eviction then brings the tier back below it. */
+static void charge_found(struct body *b, uint64_t charged)
+{
+	b->charged = b->place ? charged : marked_bytes(b);
+	if (b->charged != charged && !atomic_load(&b->sealed))
+		drop_unmarked(b);
+	if (b->charged > charged)
+		tier_add(b->tier, b->share, b->charged - charged);
+	else if (b->charged < charged)
+		tier_give(b->tier, b->share, charged - b->charged);
+}
+
 int body_open(struct tier *t, const struct body_spec *spec, uint64_t charged, bool charged_sealed,
 	      struct body **ret)
 {
@@ -456,11 +496,8 @@ int body_open(struct tier *t, const struct body_spec *spec, uint64_t charged, bo
 	if (!b)
 		return -ENOMEM;
 	bool sealed = false;
-	uint64_t physical = 0;
 	const char *why = NULL;
-	int r = tier_state(t) == TIER_FAILED ? -EIO
-		: spec->place                ? open_packed(b)
-					     : open_files(b, &sealed, &physical);
+	int r = tier_state(t) == TIER_FAILED ? -EIO : spec->place ? open_packed(b) : open_files(b, &sealed);
 	sealed |= spec->place != 0;
 	if (r == 0)
 		why = judge_sidecar(b, sealed, !charged);
@@ -477,16 +514,13 @@ int body_open(struct tier *t, const struct body_spec *spec, uint64_t charged, bo
 	}
 	if (why || r)
 		return why ? -ENOENT : tier_judge(t, r);
-	if (!charged) {
-		/* Old files are charged even beyond the limit: eviction then brings the tier back below it. */
-		tier_add(t, b->share, physical);
+	charge_found(b, charged);
+	if (!charged)
 		tier_came(t, b->share, sealed);
-	}
 	if (charged && sealed && !charged_sealed)
 		(void)atomic_fetch_add(&t->sealed, 1);
 	if (charged && !sealed && charged_sealed)
 		(void)atomic_fetch_sub(&t->sealed, 1);
-	b->charged = charged ? charged : physical;
 	keep_files(b);
 	if (!sealed)
 		note(b, JOURNAL_OPEN);
@@ -543,11 +577,6 @@ uint64_t body_charged(struct body *b)
 	uint64_t bytes = b->charged;
 	(void)pthread_mutex_unlock(&b->lock);
 	return bytes;
-}
-
-static uint64_t block_charge(const struct body *b, uint64_t block)
-{
-	return tier_round(MIN(SIDECAR_BLOCK_BYTES, b->size - block * SIDECAR_BLOCK_BYTES));
 }
 
 static void set_checked(struct body *b, uint64_t block, bool checked)

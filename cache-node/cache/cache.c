@@ -413,7 +413,6 @@ struct whereabouts cache_where(struct cache *c, const struct hash256 *id)
 		(void)pthread_mutex_lock(&o->lock);
 		w.tier = o->body ? o->body->tier : NULL;
 		w.place = o->body ? o->body->place : 0;
-		w.moves = o->moves;
 		(void)pthread_mutex_unlock(&o->lock);
 	} else if (e) {
 		w.tier = &c->tiers[e->tier];

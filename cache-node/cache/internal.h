@@ -213,7 +213,6 @@ struct cache_object {
 
 	pthread_mutex_t file_lock; /* opening, making, sealing and dropping the body */
 	atomic_bool opened;        /* what the tiers hold was looked up */
-	bool moves;                /* cache.lock: a copy on another tier gets its name */
 
 	pthread_mutex_t lock;  /* of the following */
 	struct source *source; /* NULL: gone */
@@ -255,7 +254,6 @@ struct cache_object *cache_find_key(struct cache *c, uint64_t key);         /* t
 /* Where an object lies. */
 struct whereabouts {
 	bool live;               /* somebody uses it; else the rest is what the index says */
-	bool moves;              /* to another tier */
 	const struct tier *tier; /* NULL: nowhere, or of a live one nobody looked yet */
 	pack_place place;        /* in a pack of that tier; 0: it has files of its own */
 };
@@ -289,6 +287,8 @@ void object_sealed(struct cache_object *o);
 void object_bad_block(struct cache_object *o, struct body *b, uint64_t block, int code);
 /* The tier @t gives errors: a body there goes, and what is wanted of the object is fetched again, for another. Under no lock. */
 void object_lose(struct cache_object *o, const struct tier *t);
+/* Removes its files from @t unless they are its body's: what a kill left, or a time when @t could not be used. Under no lock. */
+void object_drop_strays(struct cache_object *o, struct tier *t);
 /* The same when a write to its body @b ended with @code, if that speaks against the device. False: it does not, or did so too
  * often: the object is passed by. */
 MUST_CHECK bool object_leaves(struct cache_object *o, const struct body *b, int code);

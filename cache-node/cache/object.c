@@ -386,12 +386,20 @@ void object_lose(struct cache_object *o, const struct tier *t)
 		c->spoiled(c->ctx, &o->id);
 }
 
+void object_drop_strays(struct cache_object *o, struct tier *t)
+{
+	object_lookup(o); /* who made it live may not have come to that */
+	(void)pthread_mutex_lock(&o->file_lock);
+	if (!o->body || o->body->tier != t)
+		tier_unlink(t, &o->id);
+	else if (o->body->place)
+		tier_unlink_files(t, &o->id);
+	(void)pthread_mutex_unlock(&o->file_lock);
+}
+
 /* The body that the copy on @to is now; NULL: it is not used after all. Under file_lock. */
 static struct body *open_copy(struct cache_object *o, struct tier *to, uint16_t share, uint64_t charged)
 {
-	(void)pthread_mutex_lock(&o->cache->lock);
-	o->moves = true; /* else a scan that comes by takes the copy for one that is left over */
-	(void)pthread_mutex_unlock(&o->cache->lock);
 	struct body_spec spec = body_spec_of(o);
 	struct body *b = NULL;
 	if (!tier_take_copy(to, &o->id, share, charged, atomic_load(&o->used_ns)))
@@ -421,7 +429,6 @@ bool object_move(struct cache_object *o, const struct tier *from, struct tier *t
 		o->body = b;
 		(void)pthread_mutex_unlock(&o->lock);
 	}
-	o->moves = false;
 	(void)pthread_mutex_unlock(&c->lock);
 	if (b) {
 		(void)body_unlink(old);

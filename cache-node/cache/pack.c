@@ -16,6 +16,7 @@
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "cache-node/cache/holes.h"
 #include "common/base/fd.h"
 
 #define MAGIC       "LDRPACK\1" /* the version is its last byte */
@@ -86,7 +87,7 @@ static int try_punch(int fd)
 		return -errno;
 	if (st.f_bsize > PACK_BLOCK || sysconf(_SC_PAGESIZE) > PACK_BLOCK)
 		return -EOPNOTSUPP;
-	return fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, 0, PACK_BLOCK) == 0 ? 0 : -errno;
+	return holes_punch(fd, 0, PACK_BLOCK);
 }
 
 static int read_mark(int dir_fd, uint8_t ret[PACK_MARK_BYTES])
@@ -256,10 +257,7 @@ void pack_release(struct tier *t, pack_place at, uint64_t bytes)
 	if (tier_state(t) == TIER_FAILED) /* it is found when the device works again */
 		return;
 	CLEANUP(fd_close) int fd = pack_open(t, pack_number(at), O_RDWR);
-	int r = MIN(fd, 0);
-	if (r == 0 && fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)pack_offset(at),
-				(off_t)bytes) != 0)
-		r = -errno;
+	int r = fd < 0 ? fd : holes_punch(fd, pack_offset(at), pack_offset(at) + bytes);
 	if (r && r != -ENOENT)
 		(void)tier_judge(t, r); /* its room is found by the next process */
 	if (r == 0 && !grows(t, pack_number(at)) && pack_is_empty(fd))

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cache-node/cache/holes.h"
 #include "cache-node/cache/ledger.h"
 #include "cache-node/cache/linger.h"
 #include "cache-node/cache/packs.h"
@@ -54,10 +55,25 @@ static bool stat_file(struct tier *t, const struct hash256 *id, enum tier_file f
 	return fstatat(t->objects_fd, path, ret, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(ret->st_mode);
 }
 
-/* Bytes of the file and the sidecar of an object, above 0. */
-static uint64_t physical(const struct stat *data, const struct stat *side)
+/* One file of the scan, and what was read of it before cache.lock was taken. */
+struct sighting {
+	struct hash256 id;
+	enum tier_file file;
+	const struct sidecar_header *header; /* NULL: there is none, or the object is known */
+	uint64_t filled;                     /* bytes of the file that are no hole, at most */
+};
+
+static uint64_t filled_of(struct tier *t, const struct hash256 *id, enum tier_file file)
 {
-	return MAX(((uint64_t)data->st_blocks + (uint64_t)side->st_blocks) * 512, 1);
+	CLEANUP(fd_close) int fd = file == TIER_PART ? tier_open(t, id, file, O_RDONLY | O_NONBLOCK) : -1;
+	return fd < 0 ? SIDECAR_SIZE_MAX : holes_data_bytes(fd, 0, SIDECAR_SIZE_MAX);
+}
+
+/* Bytes of the file and the sidecar of an object, above 0: what they were charged with when they were written. */
+static uint64_t physical(const struct sighting *s, const struct stat *data, const struct stat *side)
+{
+	return MAX(tier_round(MIN((uint64_t)data->st_size, s->filled)) + tier_round((uint64_t)side->st_size),
+		   1);
 }
 
 /* As a log notes it. */
@@ -98,8 +114,10 @@ static void confirm(struct cache *c, const struct index_entry *e, uint64_t bytes
 }
 
 /* Whether the object is known; what is claimed is held against its files. */
-static bool settle_known(struct cache *c, size_t tier, const struct hash256 *id, enum tier_file file)
+static bool settle_known(struct cache *c, size_t tier, const struct sighting *s)
 {
+	const struct hash256 *id = &s->id;
+	const enum tier_file file = s->file;
 	const struct index_entry *found = index_find(&c->index, id);
 	struct stat data, side;
 	if (!found || !found->claimed || found->tier != tier || file == TIER_SIDE)
@@ -110,15 +128,16 @@ static bool settle_known(struct cache *c, size_t tier, const struct hash256 *id,
 		return false;
 	}
 	if (stat_file(&c->tiers[tier], id, file, &data) && stat_file(&c->tiers[tier], id, TIER_SIDE, &side))
-		confirm(c, &e, physical(&data, &side));
+		confirm(c, &e, physical(s, &data, &side));
 	return true;
 }
 
-/* One file of the scan, and the header of its sidecar, NULL without one. Under cache.lock, so that no object comes to life
- * meanwhile. */
-static void scan_file(struct cache *c, size_t tier, const struct hash256 *id, enum tier_file file,
-		      const struct sidecar_header *h, struct found_list *found)
+/* A file of an object that is not live. Under cache.lock, so that it does not come to life meanwhile. */
+static void scan_file(struct cache *c, size_t tier, const struct sighting *s, struct found_list *found)
 {
+	const struct hash256 *id = &s->id;
+	const struct sidecar_header *h = s->header;
+	const enum tier_file file = s->file;
 	struct tier *t = &c->tiers[tier];
 	struct stat data, side;
 	uint8_t mark[SIDECAR_BOOT_BYTES];
@@ -130,11 +149,11 @@ static void scan_file(struct cache *c, size_t tier, const struct hash256 *id, en
 		tier_unlink_files(t, id);
 		return;
 	}
-	if (w.tier && w.tier != t && !w.moves) { /* it was fetched again while this tier could not be used */
+	if (w.tier && w.tier != t) { /* it was fetched again while this tier could not be used */
 		tier_unlink(t, id);
 		return;
 	}
-	if (w.live || settle_known(c, tier, id, file))
+	if (settle_known(c, tier, s))
 		return;
 	if (c->evicting && hash256_compare(&c->evicting_id, id) == 0)
 		return; /* it goes at this moment */
@@ -148,7 +167,7 @@ static void scan_file(struct cache *c, size_t tier, const struct hash256 *id, en
 		      (file == TIER_DATA || (h && memcmp(h->boot, mark, SIDECAR_BOOT_BYTES) == 0));
 	struct index_entry e = {.id = *id, .tier = (uint8_t)tier, .sealed = file == TIER_DATA};
 	if (usable) {
-		e.bytes = physical(&data, &side);
+		e.bytes = physical(s, &data, &side);
 		e.share = h ? share_of_owners(&c->shares, &h->owners) : SHARE_NOBODYS;
 		e.used_ns = tier_time(&data);
 		usable = index_put(&c->index, &e) == 0;
@@ -178,9 +197,20 @@ static void look_at(struct cache *c, size_t tier, const struct hash256 *id, enum
 {
 	struct sidecar_header h;
 	bool read = file != TIER_SIDE && !is_known(c, id) && tier_header(&c->tiers[tier], id, 0, &h);
+	const struct sighting s = {.id = *id,
+				   .file = file,
+				   .header = read ? &h : NULL,
+				   .filled = filled_of(&c->tiers[tier], id, file)};
 	(void)pthread_mutex_lock(&c->lock);
-	scan_file(c, tier, id, file, read ? &h : NULL, found);
+	struct cache_object *o = cache_find(c, id);
+	if (o)
+		(void)cache_ref(o);
+	else
+		scan_file(c, tier, &s, found);
 	(void)pthread_mutex_unlock(&c->lock);
+	if (o)
+		object_drop_strays(o, &c->tiers[tier]);
+	(void)cache_put(o);
 }
 
 /* False: it could not be read. */

@@ -140,6 +140,61 @@ static void what_was_deleted_behind_its_back_is_not_thought_to_be_there(void **s
 	(void)assert_same_without_log(rig);
 }
 
+/* What a process leaves that is killed between a write and its marks. */
+static void write_unmarked(const char *path, uint64_t offset)
+{
+	static const uint8_t bytes[SIDECAR_BLOCK_BYTES] = {1};
+	int fd = open(path, O_WRONLY | O_CLOEXEC);
+	assert_int_equal(pwrite(fd, bytes, sizeof bytes, (off_t)offset), sizeof bytes);
+	assert_int_equal(fsync(fd), 0); /* the list of its pieces is made */
+	close(fd);
+}
+
+static void bytes_written_just_before_a_kill_are_not_counted_twice(void **state)
+{
+	enum { PIECES = 8 }; /* more than an inode of ext4 lists in itself */
+	struct rig *rig = *state;
+	const uint64_t size = 30 * MB;
+	struct cache_object *o = rig_get(rig, "part", size);
+	rig_read(o, "part", 29 * MB, MB);
+	cache_put(o);
+	rig_wait_for_nobody(rig);
+	uint64_t marked = tier_of(rig).bytes_used;
+	rig_close(rig);
+	for (uint64_t i = 0; i < PIECES; i++)
+		write_unmarked(rig_path(rig, "part", size, TIER_PART), 2 * i * SIDECAR_BLOCK_BYTES);
+	rig_open(rig);
+	cache_settle(rig->cache);
+	uint64_t found = tier_of(rig).bytes_used;
+
+	cache_put(rig_get(rig, "part", size));
+	assert_int_equal(tier_of(rig).bytes_used, marked);
+	assert_int_equal(found, marked + (uint64_t)PIECES * SIDECAR_BLOCK_BYTES);
+	(void)assert_same_without_log(rig);
+	assert_int_equal(tier_of(rig).bytes_used, marked);
+	o = rig_get(rig, "part", size);
+	assert_int_equal(rig_load(o), 0);
+	rig_read(o, "part", 29 * MB, MB);
+	cache_put(o);
+	assert_int_equal(tier_of(rig).bytes_used, tier_round(size) + tier_round(sidecar_bytes(size)));
+}
+
+static void a_sidecar_alone_does_not_stay_because_its_object_is_in_use(void **state)
+{
+	struct rig *rig = *state;
+	uint64_t freed;
+	cache_settle(rig->cache);
+	struct cache_object *o = rig_get(rig, "o", 1000);
+	assert_int_equal(rig_load(o), 0);
+	assert_int_equal(cache_evict(o, false, &freed), 0);
+	assert_int_equal(mknod(rig_path(rig, "o", 1000, TIER_SIDE), S_IFREG | 0600, 0), 0);
+	atomic_store(&rig->cache->tiers[0].look, true);
+	keeper_poke(rig->cache);
+	cache_settle(rig->cache);
+	cache_put(o);
+	assert_int_equal(access(rig_path(rig, "o", 1000, TIER_SIDE), F_OK), -1);
+}
+
 /* ---- killed, and at work while the log is made anew ---- */
 
 /* Gets, fills in whole or in part, evicts and lets go of objects; tells of each step by a byte to @fd, if that is not -1. */
@@ -342,6 +397,8 @@ int main(void)
 		T(a_log_that_is_damaged_costs_a_look_at_all_files_and_no_more),
 		T(limits_hold_from_the_first_byte_on_after_a_reboot),
 		T(what_was_deleted_behind_its_back_is_not_thought_to_be_there),
+		T(bytes_written_just_before_a_kill_are_not_counted_twice),
+		T(a_sidecar_alone_does_not_stay_because_its_object_is_in_use),
 		T(after_kill_9_at_any_step_the_log_says_what_the_files_say),
 		T(a_log_that_is_made_anew_while_objects_come_and_go_misses_none),
 		T(a_million_objects_are_usable_within_two_seconds),
