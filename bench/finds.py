@@ -65,8 +65,9 @@ def drop_names(watch):
 class Mounts:
     """Ours and the peers, mounted, each of them looked through once. @look goes through a mount and answers its seconds and cpu_seconds."""
 
-    def __init__(self, ctx, ours, peers, look):
+    def __init__(self, ctx, ours, peers, look, native):
         self.ctx, self.ours, self.peers, self.look = ctx, ours, peers, look
+        self.native = native  # the folder in which the store has the same files
         self.first = [(name, look(mount)["seconds"]) for name, mount in (("ours", ours.mount), *((p.name, p.mount) for p in peers))]
         self.seconds = {peer.name: [] for peer in peers}
 
@@ -98,7 +99,7 @@ def mounted(ctx, sizes, look, kinds=PEERS):
         stack.callback(store.stop)
         fill(store.folder / programs.BUCKET, sizes)
         ours = stack.enter_context(programs.Larder(ctx, store))
-        yield Mounts(ctx, ours, [stack.enter_context(kind(ctx, store)) for kind in kinds], look)
+        yield Mounts(ctx, ours, [stack.enter_context(kind(ctx, store)) for kind in kinds], look, store.folder / programs.BUCKET)
 
 
 def figure(ctx):
@@ -122,5 +123,13 @@ def hot_files(ctx, kinds=PEERS):
 
     with mounted(ctx, [HOT_BYTES] * HOT_COUNT, read, kinds) as m:
         ours = lambda: HOT_COUNT * HOT_TIMES / sum(m.ours_pass() for _ in range(HOT_TIMES))
-        done = rounds.run(ctx.rounds, ours, lambda: HOT_COUNT / m.peers_pass())
-        return Figure.beside(done, "k files/s", 1e3, m.notes("read"))
+        most = []
+
+        def peers():
+            seconds = m.peers_pass()
+            most.append(seconds / statistics.mean(read(m.native)["seconds"] for _ in range(HOT_TIMES)))
+            return HOT_COUNT / seconds
+
+        done = rounds.run(ctx.rounds, ours, peers)
+        limit = f"the same files on ext4, without any mount, come to {statistics.median(most):.3g}x"
+        return Figure.beside(done, "k files/s", 1e3, [limit, *m.notes("read")])

@@ -386,7 +386,7 @@ def alluxio_hot(ctx):
     return beside_alluxio(ctx, alluxio.AlluxioAfresh)
 
 
-@row("alluxio-kept", "the same where the kernel keeps the pages of its files, too", "Alluxio", None, None, unit="x", by_name=True)
+@row("alluxio-kept", "the same where the kernel keeps the pages of its files, too", "Alluxio", 10.0, 20.0, unit="x", by_name=True)
 def alluxio_kept(ctx):
     return beside_alluxio(ctx, alluxio.Alluxio)
 

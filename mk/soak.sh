@@ -84,7 +84,7 @@ step floors "a floor of the cache beside scans of five tiers, 100,000 reads" pro
 step cycles "1,000 cycles of up and down" proof cycles LARDER_CYCLES=1000
 step sync-kills "kill -9 during a sync, 200 times" proof killed_at_any_point LARDER_SYNC_KILLS=200
 step many-keys "10 M keys, 1,000 changes among them" proof many_keys LARDER_KEYS=10000000
-step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; rounds: ${PEER_ROUNDS:=3}" \
+step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; rounds: ${PEER_ROUNDS:=5}" \
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
 step hedging "what second requests gain, and what they cost the store" run_make bench B="$build" ROW="single-flight cold-slow cold-far"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart
