@@ -26,6 +26,8 @@ static int setup(void **state)
 	p->rig->first.kind = CACHE_TIER_DRAM;
 	p->rig->first.bytes_max = ROOM;
 	rig_open(p->rig);
+	cache_settle(
+		p->rig->cache); /* the first scan takes a copy that is being made for one that was left */
 	*state = p;
 	return 0;
 }
@@ -117,11 +119,11 @@ static void who_has_it_open_reads_on_and_later_openers_get_the_copy(void **state
 	int fd = cache_object_file(o);
 	atomic_store(&rig->spoiled, 0);
 	for (int i = 0; i < 4; i++) {
-		cache_open(o);
-		if (i < 3)
+		if (i > 0)
 			cache_close(o);
+		cache_open(o);
+		mover_settle(rig->cache); /* whichever use it is that moves it: it is open then */
 	}
-	mover_settle(rig->cache);
 	assert_string_equal(cache_object_tier(o), "first");
 	assert_int_equal(atomic_load(&rig->spoiled), 1); /* who opens its path gets another node */
 	assert_int_equal(pread(fd, buf, sizeof buf, 5000), sizeof buf);
