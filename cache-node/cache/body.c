@@ -243,14 +243,9 @@ static int create_files(struct body *b)
 /* The data gets its final name at once: without its sidecar, which is written behind it and as a whole, that is worth nothing. */
 static int create_sealed_files(struct body *b, const struct body_whole *whole)
 {
-	char part[TIER_PATH_BYTES];
 	b->side = mem_calloc(1, b->side_len);
 	if (!b->side)
 		return -ENOMEM;
-	/* A tier that did not work for a while may have kept files of former bodies: then nobody knows what is there. */
-	tier_path(&b->id, TIER_PART, part);
-	if (!atomic_load(&b->tier->known))
-		(void)unlinkat(b->tier->objects_fd, part, 0);
 	b->fd = tier_open(b->tier, &b->id, TIER_DATA, O_RDWR | O_CREAT | O_EXCL);
 	if (b->fd == -EEXIST) {
 		tier_unlink(b->tier, &b->id);
@@ -296,6 +291,9 @@ static int create(struct tier *t, const struct body_spec *spec, const struct bod
 	int r = tier_take(t, b->share, charge);
 	if (r)
 		return r;
+	if (!atomic_load(
+		    &t->known)) /* a kill, or a time when it did not work, may have left files of former bodies */
+		tier_unlink_files(t, &b->id);
 	note(b, JOURNAL_OPEN); /* before there is a file that nobody knows */
 	r = tier_judge(t, whole ? create_sealed_files(b, whole) : create_files(b));
 	if (r) {

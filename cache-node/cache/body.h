@@ -94,7 +94,8 @@ MUST_CHECK int body_new_packed(struct tier *t, const struct body_spec *spec, con
 			       struct body **ret);
 
 /* Opens what the tier holds of an object. @charged: bytes that spec->share was charged with before, 0: measured and charged now,
- * to the share that its sidecar names; @charged_sealed: it was counted as sealed then.
+ * to the share that its sidecar names; @charged_sealed: it was counted as sealed then. Afterwards it is charged with what its
+ * sidecar marks, and bytes beyond that are gone.
  * 0, -ENOENT when there is nothing, or nothing that is valid (removed then, one log line), -errno. */
 MUST_CHECK int body_open(struct tier *t, const struct body_spec *spec, uint64_t charged, bool charged_sealed,
 			 struct body **ret);

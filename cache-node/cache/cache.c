@@ -395,6 +395,13 @@ struct cache_object *cache_find(struct cache *c, const struct hash256 *id)
 	return o;
 }
 
+struct cache_object *cache_find_settled(struct cache *c, const struct hash256 *id)
+{
+	while (c->evicting && hash256_compare(&c->evicting_id, id) == 0)
+		(void)pthread_cond_wait(&c->evicted, &c->lock);
+	return cache_find(c, id);
+}
+
 struct cache_object *cache_find_key(struct cache *c, uint64_t key)
 {
 	struct cache_object *o = c->buckets[key & (c->bucket_count - 1)];
@@ -487,9 +494,7 @@ static struct cache_object *object_new(struct cache *c, const struct cache_objec
 static struct cache_object *find_or_add(struct cache *c, const struct hash256 *id, struct cache_object *fresh)
 {
 	(void)pthread_mutex_lock(&c->lock);
-	while (c->evicting && hash256_compare(&c->evicting_id, id) == 0)
-		(void)pthread_cond_wait(&c->evicted, &c->lock);
-	struct cache_object *o = cache_find(c, id);
+	struct cache_object *o = cache_find_settled(c, id);
 	if (o) {
 		(void)atomic_fetch_add(&o->refs, 1);
 	} else if (fresh) {

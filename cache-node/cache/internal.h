@@ -250,6 +250,8 @@ void histogram_add(struct histogram *h, int64_t ns);
 MUST_CHECK int cache_live_objects(struct cache *c, struct cache_object ***ret, size_t *ret_count);
 struct cache_object *cache_find(struct cache *c, const struct hash256 *id); /* borrowed; under cache.lock */
 struct cache_object *cache_find_key(struct cache *c, uint64_t key);         /* the same by index_key() */
+/* As cache_find(), but waits, without the lock, while the object is evicted or moved: then it is neither live nor indexed. */
+struct cache_object *cache_find_settled(struct cache *c, const struct hash256 *id);
 
 /* Where an object lies. */
 struct whereabouts {

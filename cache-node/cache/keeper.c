@@ -191,6 +191,8 @@ void cache_settle(struct cache *c)
 
 int keeper_start(struct cache *c)
 {
+	for (size_t i = 0; i < c->tier_count; i++) /* before anybody can add to them */
+		linger_find(&c->tiers[i]);
 	int r = pthread_create(&c->keeper, NULL, run, c);
 	c->keeper_runs = r == 0;
 	if (c->keeper_runs)

@@ -12,11 +12,11 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "cache-node/cache/holes.h"
 #include "cache-node/cache/tier.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "cache-node/cache/holes.h"
 #include "common/base/fd.h"
 
 #define MAGIC       "LDRPACK\1" /* the version is its last byte */

@@ -11,7 +11,6 @@
 
 #include "cache-node/cache/holes.h"
 #include "cache-node/cache/ledger.h"
-#include "cache-node/cache/linger.h"
 #include "cache-node/cache/packs.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -70,7 +69,7 @@ static uint64_t filled_of(struct tier *t, const struct hash256 *id, enum tier_fi
 }
 
 /* Bytes of the file and the sidecar of an object, above 0: what they were charged with when they were written. */
-static uint64_t physical(const struct sighting *s, const struct stat *data, const struct stat *side)
+static uint64_t charge_of(const struct sighting *s, const struct stat *data, const struct stat *side)
 {
 	return MAX(tier_round(MIN((uint64_t)data->st_size, s->filled)) + tier_round((uint64_t)side->st_size),
 		   1);
@@ -128,7 +127,7 @@ static bool settle_known(struct cache *c, size_t tier, const struct sighting *s)
 		return false;
 	}
 	if (stat_file(&c->tiers[tier], id, file, &data) && stat_file(&c->tiers[tier], id, TIER_SIDE, &side))
-		confirm(c, &e, physical(s, &data, &side));
+		confirm(c, &e, charge_of(s, &data, &side));
 	return true;
 }
 
@@ -155,8 +154,6 @@ static void scan_file(struct cache *c, size_t tier, const struct sighting *s, st
 	}
 	if (settle_known(c, tier, s))
 		return;
-	if (c->evicting && hash256_compare(&c->evicting_id, id) == 0)
-		return; /* it goes at this moment */
 	bool has_data = stat_file(t, id, file == TIER_PART ? TIER_PART : TIER_DATA, &data);
 	bool has_part = file == TIER_SIDE && !has_data && stat_file(t, id, TIER_PART, &data);
 	bool has_side = stat_file(t, id, TIER_SIDE, &side);
@@ -167,7 +164,7 @@ static void scan_file(struct cache *c, size_t tier, const struct sighting *s, st
 		      (file == TIER_DATA || (h && memcmp(h->boot, mark, SIDECAR_BOOT_BYTES) == 0));
 	struct index_entry e = {.id = *id, .tier = (uint8_t)tier, .sealed = file == TIER_DATA};
 	if (usable) {
-		e.bytes = physical(s, &data, &side);
+		e.bytes = charge_of(s, &data, &side);
 		e.share = h ? share_of_owners(&c->shares, &h->owners) : SHARE_NOBODYS;
 		e.used_ns = tier_time(&data);
 		usable = index_put(&c->index, &e) == 0;
@@ -202,7 +199,7 @@ static void look_at(struct cache *c, size_t tier, const struct hash256 *id, enum
 				   .header = read ? &h : NULL,
 				   .filled = filled_of(&c->tiers[tier], id, file)};
 	(void)pthread_mutex_lock(&c->lock);
-	struct cache_object *o = cache_find(c, id);
+	struct cache_object *o = cache_find_settled(c, id);
 	if (o)
 		(void)cache_ref(o);
 	else
@@ -265,9 +262,9 @@ static void restore(struct cache *c, size_t tier, struct found_list *found)
 	}
 }
 
-/* What the log claims and no file shows is not there. Entries may change their slots meanwhile: a false claim that is missed is
- * found when it is used, or at the next start. */
-static void drop_claims(struct cache *c, size_t tier)
+/* What the log claims and no file shows is not there. How many were dropped; others may have changed their slots meanwhile,
+ * and been missed. */
+static uint64_t drop_claims(struct cache *c, size_t tier)
 {
 	struct tier *t = &c->tiers[tier];
 	struct hash256 ids[DROPS_AT_ONCE];
@@ -292,6 +289,7 @@ static void drop_claims(struct cache *c, size_t tier)
 	if (count)
 		log_write(LOG_WARN, "objects that a tier was thought to hold are not there",
 			  LOG_STR("tier", t->name), LOG_INT("objects", count), NULL);
+	return count;
 }
 
 /* Looks at all files of a tier: what is there and not known comes to be known, what is known and not there does not. */
@@ -310,7 +308,8 @@ static void scan_tier(struct cache *c, size_t tier)
 	whole = packs_look(c, tier) && whole;
 	if (!whole || atomic_load(&c->quit))
 		return;
-	drop_claims(c, tier);
+	while (drop_claims(c, tier) > 0)
+		;
 	atomic_store(&c->tiers[tier].known,
 		     tier_state(&c->tiers[tier]) == TIER_WORKS && !atomic_load(&c->tiers[tier].look));
 }
@@ -408,7 +407,7 @@ static void believe(struct claims *l, const struct index_entry *claim)
 	struct index_entry now = *claim, *e = &now;
 	struct cache *c = l->c;
 	struct tier *t = &c->tiers[e->tier];
-	if (tier_state(t) == TIER_FAILED || cache_find(c, &e->id) || index_find(&c->index, &e->id))
+	if (cache_find_settled(c, &e->id) || tier_state(t) == TIER_FAILED || index_find(&c->index, &e->id))
 		return;
 	e->share = share_of_owners(&c->shares, &l->names[e->share]);
 	if (index_put(&c->index, e) != 0)
@@ -618,10 +617,8 @@ void restore_wait(struct cache *c)
 
 void restore_run(struct cache *c)
 {
-	for (size_t i = 0; i < c->tier_count; i++) {
-		linger_find(&c->tiers[i]);
+	for (size_t i = 0; i < c->tier_count; i++)
 		load_tier(c, i);
-	}
 	say_taken_over(c);
 	for (size_t i = 0; i < c->tier_count && !atomic_load(&c->quit); i++)
 		scan_tier(c, i);

@@ -195,6 +195,18 @@ static void a_sidecar_alone_does_not_stay_because_its_object_is_in_use(void **st
 	assert_int_equal(access(rig_path(rig, "o", 1000, TIER_SIDE), F_OK), -1);
 }
 
+static void a_copy_of_which_the_scan_took_a_half_leaves_no_sidecar(void **state)
+{
+	struct rig *rig = *state;
+	struct tier *t = &rig->cache->tiers[0];
+	cache_settle(rig->cache);
+	struct cache_object *o = rig_get(rig, "o", 1000);
+	assert_int_equal(close(tier_open(t, &o->id, TIER_COPY_SIDE, O_WRONLY | O_CREAT)), 0);
+	assert_false(tier_take_copy(t, &o->id, SHARE_NOBODYS, 0, 0));
+	cache_put(o);
+	assert_int_equal(access(rig_path(rig, "o", 1000, TIER_SIDE), F_OK), -1);
+}
+
 /* ---- killed, and at work while the log is made anew ---- */
 
 /* Gets, fills in whole or in part, evicts and lets go of objects; tells of each step by a byte to @fd, if that is not -1. */
@@ -399,6 +411,7 @@ int main(void)
 		T(what_was_deleted_behind_its_back_is_not_thought_to_be_there),
 		T(bytes_written_just_before_a_kill_are_not_counted_twice),
 		T(a_sidecar_alone_does_not_stay_because_its_object_is_in_use),
+		T(a_copy_of_which_the_scan_took_a_half_leaves_no_sidecar),
 		T(after_kill_9_at_any_step_the_log_says_what_the_files_say),
 		T(a_log_that_is_made_anew_while_objects_come_and_go_misses_none),
 		T(a_million_objects_are_usable_within_two_seconds),

@@ -335,7 +335,8 @@ bool tier_take_copy(struct tier *t, const struct hash256 *id, uint16_t share, ui
 	int r = tier_rename(t, id, TIER_COPY_SIDE, TIER_SIDE);
 	if (r == 0)
 		r = tier_rename(t, id, TIER_COPY, TIER_DATA);
-	if (r) {
+	if (r) { /* a scan may have removed a half of the copy, and the other has its name by now */
+		tier_unlink_files(t, id);
 		tier_drop_copy(t, id, share, bytes);
 		return false;
 	}
