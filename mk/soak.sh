@@ -86,7 +86,8 @@ step sync-kills "kill -9 during a sync, 200 times" proof killed_at_any_point LAR
 step many-keys "10 M keys, 1,000 changes among them" proof many_keys LARDER_KEYS=10000000
 step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; rounds: ${PEER_ROUNDS:=5}" \
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
-step hedging "what second requests gain, and what they cost the store" run_make bench B="$build" ROW="single-flight cold-slow cold-far"
+step hedging "what second requests gain, and what they cost the store and the rows that fetch" run_make bench B="$build" \
+	ROW="single-flight cold-slow cold-far cold-ramp cold-capped cold-small cold-first-byte cold-rand4k cold-crowd disk-written disk-used"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart
 step overwrites "1,000 objects replaced, deleted or closed while they are read, four stores" proof test_overwrites LARDER_OVERWRITES=1000
 step hostile-keys "1 M keys that are no file names, 100,000 of those that a file system takes; 10,000 files read of each" \
