@@ -7,6 +7,7 @@
 #include "common/base/mem.h"
 
 #define SLOTS_FIRST 64
+#define PREFETCHED  3 /* slots: most searches end within so many */
 
 void index_done(struct index *x)
 {
@@ -41,8 +42,8 @@ static int grow(struct index *x, size_t slot_count)
 
 void index_prefetch(const struct index *x, const struct hash256 *id)
 {
-	if (x->slot_count)
-		__builtin_prefetch(&x->slots[(size_t)index_key(id) & (x->slot_count - 1)]);
+	for (size_t i = 0; x->slot_count && i < PREFETCHED; i++)
+		__builtin_prefetch(&x->slots[((size_t)index_key(id) + i) & (x->slot_count - 1)]);
 }
 
 int index_reserve(struct index *x, size_t count)

@@ -192,6 +192,11 @@ void ledger_restore_indexed(struct cache *c, const struct index_entry *e)
 	(void)!policy_restore(policy_at(c, e->share, e->tier), index_key(&e->id), e->bytes); /* as above */
 }
 
+void ledger_prefetch(const struct cache *c, size_t tier, const uint64_t *keys, size_t count)
+{
+	policy_prefetch(policy_at(c, SHARE_NOBODYS, tier), keys, count);
+}
+
 void ledger_remove_indexed(struct cache *c, const struct index_entry *e)
 {
 	policy_remove(policy_at(c, e->share, e->tier), index_key(&e->id));

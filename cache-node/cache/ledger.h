@@ -23,6 +23,8 @@ void ledger_restore(struct cache_object *o, struct tier *t, uint64_t bytes);
 /* The same of one that nobody refers to; it stays where it is if its policy knows it. */
 void ledger_restore_indexed(struct cache *c, const struct index_entry *e);
 void ledger_remove_indexed(struct cache *c, const struct index_entry *e);
+/* policy_prefetch() in the pool of all shares that have none of their own. */
+void ledger_prefetch(const struct cache *c, size_t tier, const uint64_t *keys, size_t count);
 /* It belongs to share @share now. */
 void ledger_move(struct cache_object *o, uint16_t share, uint64_t bytes);
 /* A victim stays after all, as one that came back. False: it is not there any more. */

@@ -57,6 +57,19 @@ static uint32_t find(const struct policy *p, uint64_t key)
 	return i;
 }
 
+void policy_prefetch(const struct policy *p, const uint64_t *keys, size_t count)
+{
+	for (size_t n = 0; p->room && n < count; n++)
+		__builtin_prefetch(bucket_of(p, keys[n]));
+	for (size_t n = 0; p->room && n < count; n++) {
+		uint32_t i = *bucket_of(p, keys[n]);
+		if (i != NONE) {
+			__builtin_prefetch(&p->entries[i].key);
+			__builtin_prefetch(&p->entries[i].chain);
+		}
+	}
+}
+
 static void unlink_entry(struct policy *p, uint32_t i)
 {
 	struct entry *e = &p->entries[i];

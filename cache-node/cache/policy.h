@@ -53,6 +53,9 @@ MUST_CHECK int policy_put(struct policy *p, uint64_t key, uint64_t bytes);
  * in the order they came. One that is there already stays where it is. 0, -ENOMEM, -EBUSY. */
 MUST_CHECK int policy_restore(struct policy *p, uint64_t key, uint64_t bytes);
 
+/* It will be told of these in a moment: memory is slow, and many can be on their way at once. Changes nothing. */
+void policy_prefetch(const struct policy *p, const uint64_t *keys, size_t count);
+
 /* It was used again. False: there is no such object (a ghost is none). */
 bool policy_touch(struct policy *p, uint64_t key);
 

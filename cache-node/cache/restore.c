@@ -4,11 +4,11 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cache-node/cache/by_age.h"
 #include "cache-node/cache/holes.h"
 #include "cache-node/cache/ledger.h"
 #include "cache-node/cache/packs.h"
@@ -24,12 +24,8 @@
 /* ---- what the files show ---- */
 
 /* What the scan found of a tier, to be told to its policy in order. */
-struct found {
-	uint64_t key;
-	int64_t used_ns;
-};
 struct found_list {
-	struct found *items;
+	struct aged *items;
 	size_t count, room;
 };
 
@@ -38,13 +34,13 @@ static void found_add(struct found_list *l, uint64_t key, int64_t used_ns)
 {
 	if (l->count == l->room) {
 		size_t room = MAX(2 * l->room, 1024);
-		struct found *more = mem_resize(l->items, room, sizeof *more);
+		struct aged *more = mem_resize(l->items, room, sizeof *more);
 		if (!more)
 			return;
 		l->items = more;
 		l->room = room;
 	}
-	l->items[l->count++] = (struct found){.key = key, .used_ns = used_ns};
+	l->items[l->count++] = (struct aged){.key = key, .used_ns = used_ns};
 }
 
 static bool stat_file(struct tier *t, const struct hash256 *id, enum tier_file file, struct stat *ret)
@@ -239,17 +235,10 @@ static bool scan_folder(struct cache *c, size_t tier, const char *folder, struct
 	return whole;
 }
 
-static int younger_first(const void *a, const void *b)
-{
-	const struct found *x = a, *y = b;
-	return x->used_ns > y->used_ns ? -1 : x->used_ns < y->used_ns;
-}
-
 /* The old objects of a tier enter its policy, the youngest first; many are told of under one lock. */
 static void restore(struct cache *c, size_t tier, struct found_list *found)
 {
-	if (found->count)
-		qsort(found->items, found->count, sizeof *found->items, younger_first);
+	by_age_sort(found->items, found->count);
 	for (size_t i = 0; i < found->count && !atomic_load(&c->quit);) {
 		(void)pthread_mutex_lock(&c->lock);
 		for (size_t end = MIN(i + BATCH, found->count); i < end; i++) {
@@ -418,6 +407,25 @@ static void believe(struct claims *l, const struct index_entry *claim)
 	(void)atomic_fetch_add(&t->claimed, 1);
 }
 
+/* Up to BATCH of them, by their slots. Each lies anywhere in three large tables: all are asked of memory before one is needed. */
+static void believe_some(struct claims *l, const struct aged *slots, size_t count)
+{
+	struct cache *c = l->c;
+	struct index_entry claims[BATCH];
+	uint64_t keys[BATCH] = {0};
+	for (size_t i = 0; i < count; i++)
+		claims[i] = l->entries.slots[slots[i].key];
+	(void)pthread_mutex_lock(&c->lock);
+	for (size_t i = 0; i < count; i++) {
+		index_prefetch(&c->index, &claims[i].id);
+		keys[i] = index_key(&claims[i].id);
+	}
+	ledger_prefetch(c, l->tier, keys, count);
+	for (size_t i = 0; i < count; i++)
+		believe(l, &claims[i]);
+	(void)pthread_mutex_unlock(&c->lock);
+}
+
 /* The claims come to be known, the youngest first. */
 static int believe_all(struct claims *l)
 {
@@ -428,21 +436,13 @@ static int believe_all(struct claims *l)
 		return -ENOMEM;
 	for (size_t i = 0; i < l->entries.slot_count; i++)
 		if (slots[i].bytes && slots[i].claimed)
-			order.items[order.count++] = (struct found){.key = i, .used_ns = slots[i].used_ns};
-	if (order.count)
-		qsort(order.items, order.count, sizeof *order.items, younger_first);
+			order.items[order.count++] = (struct aged){.key = i, .used_ns = slots[i].used_ns};
+	by_age_sort(order.items, order.count);
 	(void)pthread_mutex_lock(&c->lock);
 	(void)!index_reserve(&c->index, c->index.count + order.count); /* else it grows as they come */
 	(void)pthread_mutex_unlock(&c->lock);
-	for (size_t i = 0; i < order.count && !atomic_load(&c->quit);) {
-		(void)pthread_mutex_lock(&c->lock);
-		size_t end = MIN(i + BATCH, order.count);
-		for (size_t n = i; n < end; n++)
-			index_prefetch(&c->index, &slots[order.items[n].key].id);
-		for (; i < end; i++)
-			believe(l, &slots[order.items[i].key]);
-		(void)pthread_mutex_unlock(&c->lock);
-	}
+	for (size_t i = 0; i < order.count && !atomic_load(&c->quit); i += BATCH)
+		believe_some(l, order.items + i, MIN(order.count - i, (size_t)BATCH));
 	(void)mem_free(order.items);
 	return 0;
 }
