@@ -289,7 +289,6 @@ static void a_file_whose_sidecar_is_still_to_come_is_not_bad(void **state)
 {
 	struct rig *rig = *state;
 	struct watched w = {.code = 0};
-	cache_settle(rig->cache); /* the first scan would see that nobody is making it */
 	struct cache_object *o = rig_get(rig, "made", SIZE);
 	const char *path = rig_path(rig, "made", SIZE, TIER_DATA);
 	char folder[200];
