@@ -306,7 +306,10 @@ static inline int rig_load(struct cache_object *o)
 {
 	struct test_load t;
 	test_load_start(&t, o);
-	return test_load_wait(&t);
+	int r = test_load_wait(&t);
+	pthread_mutex_lock(&o->file_lock); /* who seals it puts the mark before the name and the counts */
+	pthread_mutex_unlock(&o->file_lock);
+	return r;
 }
 
 static inline struct cache_stats rig_stats(struct rig *rig)
