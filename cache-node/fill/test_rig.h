@@ -117,7 +117,8 @@ static inline int rig_setup(void **state)
 	rig->boot = 1;
 	rig->source = fake_new(4711);
 	rig_open(rig);
-	cache_settle(rig->cache); /* until then the tier has no log, and the scan removes what a test plants */
+	/* Until its first scan is over the tier has no log, and what a test plants there is removed. */
+	cache_settle(rig->cache);
 	*state = rig;
 	return 0;
 }
