@@ -138,11 +138,11 @@ def pieces_of(f, most):
 
 def bytes_of(path):
     """What the pieces of a file take. st_blocks counts the blocks, too, in which ext4 lists more than four of them, or once did."""
+    st = os.stat(path)
+    held = st.st_blocks * 512
+    if path.endswith((".data", ".side")) and held <= -(-st.st_size // 4096) * 4096:
+        return held
     with open(path, "rb") as f:
-        st = os.fstat(f.fileno())
-        held = st.st_blocks * 512
-        if path.endswith((".data", ".side")) and held <= -(-st.st_size // 4096) * 4096:
-            return held
         try:
             return sum(pieces_of(f, pieces_of(f, 0)[0])[1])
         except OSError:  # a tmpfs has no list

@@ -291,8 +291,8 @@ static int create(struct tier *t, const struct body_spec *spec, const struct bod
 	int r = tier_take(t, b->share, charge);
 	if (r)
 		return r;
-	if (!atomic_load(
-		    &t->known)) /* a kill, or a time when it did not work, may have left files of former bodies */
+	/* A kill, or a time when the tier did not work, may have left files of former bodies. */
+	if (!atomic_load(&t->known))
 		tier_unlink_files(t, &b->id);
 	note(b, JOURNAL_OPEN); /* before there is a file that nobody knows */
 	r = tier_judge(t, whole ? create_sealed_files(b, whole) : create_files(b));

@@ -26,8 +26,8 @@ static int setup(void **state)
 	p->rig->first.kind = CACHE_TIER_DRAM;
 	p->rig->first.bytes_max = ROOM;
 	rig_open(p->rig);
-	cache_settle(
-		p->rig->cache); /* the first scan takes a copy that is being made for one that was left */
+	/* The first scan takes a copy that is being made for one that was left. */
+	cache_settle(p->rig->cache);
 	*state = p;
 	return 0;
 }

@@ -62,7 +62,6 @@ static void what_a_process_held_is_known_to_the_next_before_it_looks_at_a_file(v
 	enum { N = 300 };
 	struct rig *rig = *state;
 	uint64_t freed;
-	cache_settle(rig->cache);
 	fill(rig, "o", N);
 	struct cache_object *part = rig_get(rig, "part", 30 * MB), *gone = rig_get(rig, "o/7", 1007);
 	rig_read(part, "part", 7 * MB, MB);
@@ -103,7 +102,6 @@ static void a_log_that_is_damaged_costs_a_look_at_all_files_and_no_more(void **s
 static void limits_hold_from_the_first_byte_on_after_a_reboot(void **state)
 {
 	struct rig *rig = *state;
-	cache_settle(rig->cache);
 	fill(rig, "o", 100);
 	struct cache_object *big = rig_get(rig, "big", 30 * MB);
 	assert_int_equal(rig_load(big), 0);
@@ -125,7 +123,6 @@ static void limits_hold_from_the_first_byte_on_after_a_reboot(void **state)
 static void what_was_deleted_behind_its_back_is_not_thought_to_be_there(void **state)
 {
 	struct rig *rig = *state;
-	cache_settle(rig->cache);
 	fill(rig, "o", 20);
 	rig_wait_for_nobody(rig);
 	rig_close(rig);
@@ -183,7 +180,6 @@ static void a_sidecar_alone_does_not_stay_because_its_object_is_in_use(void **st
 {
 	struct rig *rig = *state;
 	uint64_t freed;
-	cache_settle(rig->cache);
 	struct cache_object *o = rig_get(rig, "o", 1000);
 	assert_int_equal(rig_load(o), 0);
 	assert_int_equal(cache_evict(o, false, &freed), 0);
@@ -199,7 +195,6 @@ static void a_copy_of_which_the_scan_took_a_half_leaves_no_sidecar(void **state)
 {
 	struct rig *rig = *state;
 	struct tier *t = &rig->cache->tiers[0];
-	cache_settle(rig->cache);
 	struct cache_object *o = rig_get(rig, "o", 1000);
 	assert_int_equal(close(tier_open(t, &o->id, TIER_COPY_SIDE, O_WRONLY | O_CREAT)), 0);
 	assert_false(tier_take_copy(t, &o->id, SHARE_NOBODYS, 0, 0));
@@ -294,7 +289,6 @@ static void a_log_that_is_made_anew_while_objects_come_and_go_misses_none(void *
 {
 	struct rig *rig = *state;
 	struct worker workers[3];
-	cache_settle(rig->cache);
 	fill(rig, "o", 500);
 	atomic_store(&rig->cache->tiers[0].slack, 0);
 	for (size_t i = 0; i < LENGTH(workers); i++) {
