@@ -53,6 +53,7 @@ static void *run(void *arg)
 	return r ? arg : NULL;
 }
 
+/* Its socket stays bound until the process ends, so that the port is not given out again before the master listens there. */
 static void free_address(char out[32])
 {
 	struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -61,7 +62,7 @@ static void free_address(char out[32])
 
 	CHECK(bind(fd, (struct sockaddr *)&at, len) == 0 &&
 	      getsockname(fd, (struct sockaddr *)&at, &len) == 0);
-	(void)fd_close(fd);
+	CHECK(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0);
 	(void)snprintf(out, 32, "127.0.0.1:%u", ntohs(at.sin_port));
 }
 
