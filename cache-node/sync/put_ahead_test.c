@@ -19,7 +19,7 @@ struct notes {
 	bool shut;
 	size_t inside, inside_most, count;
 	bool got[CHUNKS];
-	size_t fail_at; /* the chunk that cannot be stored */
+	size_t room; /* chunks from this one on cannot be stored */
 };
 
 static int note(void *ctx, const struct hash256 *hash, const void *bytes, size_t len, struct err *err)
@@ -40,14 +40,14 @@ static int note(void *ctx, const struct hash256 *hash, const void *bytes, size_t
 	n->count++;
 	n->got[which] = true;
 	pthread_mutex_unlock(&n->lock);
-	return which == n->fail_at ? err_set(err, -ENOSPC, "chunk %u: no space", which) : 0;
+	return which >= n->room ? err_set(err, -ENOSPC, "chunk %u: no space", which) : 0;
 }
 
 static void start(struct notes *n, struct put_ahead **ret)
 {
 	const struct manifest_sink sink = {.put = note, .ctx = n};
 
-	*n = (struct notes){.fail_at = SIZE_MAX};
+	*n = (struct notes){.room = SIZE_MAX};
 	pthread_mutex_init(&n->lock, NULL);
 	pthread_cond_init(&n->change, NULL);
 	assert_int_equal(put_ahead_new(&sink, ret), 0);
@@ -124,27 +124,34 @@ static void the_first_error_is_told_by_puts_and_by_the_wait(void **state)
 {
 	struct put_ahead *p;
 	struct notes n;
-	struct err err = {0};
+	struct err of_wait = {0}, of_put = {0};
+
+	start(&n, &p);
+	n.room = 3;
+	for (uint32_t i = 0; i <= n.room; i++)
+		assert_int_equal(put_one(p, i, NULL), 0);
+	assert_int_equal(put_ahead_wait(p, &of_wait), -ENOSPC); /* of the last one nobody else would tell */
+	assert_string_equal(of_wait.text, "chunk 3: no space");
+	assert_int_equal(put_one(p, 4, &of_put), -ENOSPC);
+	assert_string_equal(of_put.text, "chunk 3: no space");
+	assert_int_equal(put_ahead_wait(p, NULL), -ENOSPC);
+	assert_int_equal(n.count, 4);
+	stop(&n, p);
+}
+
+static void a_full_sink_is_asked_once_by_each_thread_at_most(void **state)
+{
+	struct put_ahead *p;
+	struct notes n;
 	int r = 0;
 
 	start(&n, &p);
-	n.fail_at = 3;
+	n.room = 3;
 	for (uint32_t i = 0; i < CHUNKS && r == 0; i++)
-		r = put_one(p, i, &err);
+		r = put_one(p, i, NULL);
 	assert_int_equal(r, -ENOSPC);
-	assert_string_equal(err.text, "chunk 3: no space");
-	pthread_mutex_lock(&n.lock); /* others may still be on their way */
-	size_t count = n.count;
-	pthread_mutex_unlock(&n.lock);
-	assert_in_range(count, 4, 4 + PUT_AHEAD_THREADS);
-	err = (struct err){0};
-	assert_int_equal(put_ahead_wait(p, &err), -ENOSPC);
-	assert_string_equal(err.text, "chunk 3: no space");
-	stop(&n, p);
-	start(&n, &p);
-	n.fail_at = 0;
-	assert_int_equal(put_one(p, 0, NULL), 0);
-	assert_int_equal(put_ahead_wait(p, NULL), -ENOSPC); /* of the last one nobody else would tell */
+	assert_int_equal(put_ahead_wait(p, NULL), -ENOSPC);
+	assert_in_range(n.count, n.room + 1, n.room + PUT_AHEAD_THREADS);
 	stop(&n, p);
 }
 
@@ -166,6 +173,7 @@ int main(void)
 		cmocka_unit_test(all_that_was_put_is_stored_after_the_wait),
 		cmocka_unit_test(chunks_are_stored_beside_each_other),
 		cmocka_unit_test(the_first_error_is_told_by_puts_and_by_the_wait),
+		cmocka_unit_test(a_full_sink_is_asked_once_by_each_thread_at_most),
 		cmocka_unit_test(it_can_be_left_at_any_time),
 	};
 	return cmocka_run_group_tests_name("put_ahead", tests, NULL, NULL);
