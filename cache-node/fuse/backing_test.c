@@ -301,19 +301,21 @@ static void wait_asked(struct fake *f, int opens)
 	pthread_mutex_unlock(&f->lock);
 }
 
-static struct fuse_open_reply receive_open(struct kernel *k)
+/* Takes the next reply. Whether it is one to an OPEN, which is in @ret then, and not to a RELEASE. */
+static bool receive_open(struct kernel *k, struct fuse_open_reply *ret)
 {
 	uint8_t buf[8192];
 	struct fuse_out_header h;
-	struct fuse_open_reply out;
 
 	do {
 		assert_true(receive(k->kernel, buf, sizeof buf) > 0);
 		memcpy(&h, buf, sizeof h);
 	} while (!h.unique);
 	assert_int_equal(h.error, 0);
-	memcpy(&out, buf + sizeof h, sizeof out);
-	return out;
+	if (h.len == sizeof h)
+		return false;
+	memcpy(ret, buf + sizeof h, sizeof *ret);
+	return true;
 }
 
 /* Two open the file at once, and the one has closed it when the mounter answers the other. Whether the second asked, too, before
@@ -335,10 +337,14 @@ static void of_two_that_open_a_file_at_once_both_may_close_it_at_once(void **sta
 	}
 	wait_asked(f, 1);
 	hold(f, 2);
-	struct fuse_open_reply first = receive_open(k);
-	release(k, e.nodeid, first.fh);
+	struct fuse_open_reply first = {0}, second = {0};
+	assert_true(receive_open(k, &first));
+	struct fuse_release_in closing = {.fh = first.fh};
+	size_t len = make_request(k, buf, FUSE_RELEASE, e.nodeid, &closing, sizeof closing);
+	assert_int_equal(send(k->kernel, buf, len, 0), len);
+	bool needed_no_mounter = receive_open(k, &second);
 	hold(f, 0);
-	struct fuse_open_reply second = receive_open(k);
+	assert_int_equal(receive_open(k, &second), !needed_no_mounter);
 	assert_int_equal(open_small(k, &node, &fh), second.backing_id); /* else the kernel says EIO */
 	release(k, node, fh);
 	release(k, node, second.fh);
