@@ -20,6 +20,7 @@
 #include "cache-node/cache/boot.h"
 #include "cache-node/cache/internal.h"
 #include "cache-node/cache/test_dir.h"
+#include "cache-node/fill/fetch.h"
 #include "cache-node/fill/source_fake.h"
 
 #define KB    1024ull
@@ -303,6 +304,17 @@ static inline int test_load_wait(struct test_load *t)
 	return t->status;
 }
 
+static inline bool rig_is_writing(struct cache_object *o)
+{
+	bool held = false;
+	pthread_mutex_lock(&o->lock);
+	list_for_each (l, &o->segments)
+		held |= LIST_ENTRY(l, struct segment, link)->refs > 0;
+	pthread_mutex_unlock(&o->lock);
+	return held;
+}
+
+/* A load is told its end before its writers have let go; this waits for them too. */
 static inline int rig_load(struct cache_object *o)
 {
 	struct test_load t;
@@ -310,6 +322,8 @@ static inline int rig_load(struct cache_object *o)
 	int r = test_load_wait(&t);
 	pthread_mutex_lock(&o->file_lock); /* who seals it puts the mark before the name and the counts */
 	pthread_mutex_unlock(&o->file_lock);
+	while (r == 0 && rig_is_writing(o))
+		sched_yield();
 	return r;
 }
 
