@@ -281,8 +281,14 @@ static void a_call_ends_at_its_time_though_nobody_leads(void **state)
 	int64_t began_ns = clock_mono_ns();
 
 	set_leader(NOBODY);
-	assert_int_equal(ask_job(m, NS_PER_S / 2), -ERR_NOT_LEADER);
-	assert_true(clock_mono_ns() - began_ns < 20 * NS_PER_S);
+	int64_t r = ask_job(m, NS_PER_S / 2);
+	int64_t took_ns = clock_mono_ns() - began_ns;
+	/* The time may run out during the last try; gRPC counts it in milliseconds. */
+	if (r == -ETIMEDOUT)
+		assert_true(took_ns >= NS_PER_S / 2 - NS_PER_MS);
+	else
+		assert_int_equal(r, -ERR_NOT_LEADER);
+	assert_true(took_ns < 20 * NS_PER_S);
 }
 
 static void what_is_refused_is_asked_once(void **state)
