@@ -34,10 +34,16 @@ def build_dir():
     return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
 
 
+# Below those that Linux gives to connections, any of which could take one before its server listens; each is given out once.
+PORTS = iter(random.sample(range(10000, 30000), 20000))
+
+
 def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+    for port in PORTS:
+        with socket.socket() as s, contextlib.suppress(OSError):
+            s.bind(("127.0.0.1", port))
+            return port
+    raise RuntimeError("no port is left")
 
 
 def wait_for(what, condition, timeout=30.0):
