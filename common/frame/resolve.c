@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/un.h>
 
 #include "common/base/mem.h"
 
@@ -39,6 +40,24 @@ static char *cut_port(char *address, char **ret_host)
 	return colon + 1;
 }
 
+static int socket_at(const char *path, struct sockaddr_storage *ret, socklen_t *ret_len, struct err *err)
+{
+	struct sockaddr_un to = {.sun_family = AF_UNIX};
+
+	if (path[0] != '/' || strlen(path) >= sizeof to.sun_path)
+		return err_set(err, -EINVAL, "\"%.150s\": the path of a socket is absolute, and has less than %zu bytes",
+			       path, sizeof to.sun_path);
+	memcpy(to.sun_path, path, strlen(path));
+	memcpy(ret, &to, sizeof to);
+	*ret_len = sizeof to;
+	return 0;
+}
+
+const char *resolve_socket_path(const char *address)
+{
+	return strncmp(address, "unix:", 5) == 0 ? address + 5 : NULL;
+}
+
 static int look_up(const char *address, uint32_t turn, int flags, struct sockaddr_storage *ret,
 		   socklen_t *ret_len, struct err *err)
 {
@@ -46,6 +65,8 @@ static int look_up(const char *address, uint32_t turn, int flags, struct sockadd
 			*list = NULL;
 	char copy[RESOLVE_ADDRESS_MAX], *host = NULL;
 
+	if (resolve_socket_path(address))
+		return socket_at(resolve_socket_path(address), ret, ret_len, err);
 	(void)snprintf(copy, sizeof copy, "%s", address);
 	const char *port = strlen(address) < sizeof copy ? cut_port(copy, &host) : NULL;
 	if (!port)

@@ -1,5 +1,5 @@
 /*
- * resolve - the socket address of "HOST:PORT". HOST is a numeric address ("[::1]:7069" for IPv6) or a name, which a
+ * resolve - the socket address of "HOST:PORT" or "unix:/path". HOST is a numeric address ("[::1]:7069" for IPv6) or a name, which a
  * thread of its own looks up, since a name server may take seconds to say nothing.
  */
 #ifndef COMMON_FRAME_RESOLVE_H
@@ -45,7 +45,10 @@ void resolve_start(struct resolver *r, struct resolve *q, const char *address);
 void resolve_init(struct resolve *q, void (*done)(struct resolve *r, int status, const struct err *err));
 void resolve_cancel(struct resolver *r, struct resolve *q);
 
-/* At once, for numeric addresses alone. 0; -EINVAL with words. */
+/* The path of "unix:/path", borrowed from @address; NULL: it is another kind of address. */
+const char *resolve_socket_path(const char *address);
+
+/* At once, for numeric addresses and sockets alone. 0; -EINVAL with words. */
 MUST_CHECK int resolve_numeric(const char *address, struct sockaddr_storage *ret, socklen_t *ret_len,
 			       struct err *err);
 

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/quantity.h"
 #include "metadata/master/master.h"
 
 static const char usage[] =
@@ -16,9 +17,13 @@ static const char usage[] =
 	"  --api ADDRESS:PORT      gRPC for nodes, the operator and people; the same port on all masters (0.0.0.0:7070)\n"
 	"  --ca DIR                gives out certificates of the authority there (larder-master ca init)\n"
 	"  --certify ADDRESS:PORT  for nodes that have no certificate yet; with --ca (0.0.0.0:7068)\n"
+	"  --segment SIZE          of each file of the log, 4Mi to 64Mi; the same for all of DIR's life (8Mi)\n"
 	"  --log-format text|json  (text)\n"
 	"  --log-level LEVEL       debug, info, warn, error (info)\n"
-	"  --version, --help\n";
+	"  --version, --help\n"
+	"A master that stays alone may have unix:/path for each address.\n";
+
+#define MIB (UINT64_C(1) << 20)
 
 static int complain(const char *option, const char *value, const char *right)
 {
@@ -68,6 +73,11 @@ static int take(struct master_config *c, int option, const char *value)
 		return take_address("certify", value, &c->certify);
 	case 'j':
 		return take_join(c, value);
+	case 'S':
+		return bytes_parse(value, &c->segment_bytes) == 0 && c->segment_bytes % MIB == 0 &&
+				       c->segment_bytes >= 4 * MIB && c->segment_bytes <= 64 * MIB
+			       ? 0
+			       : complain("segment", value, "must be whole mebibytes from 4Mi to 64Mi");
 	case 'f':
 		c->found = true;
 		return 0;
@@ -94,12 +104,13 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 		{"found", no_argument, NULL, 'f'},           {"log-format", required_argument, NULL, 'F'},
 		{"ca", required_argument, NULL, 'c'},        {"certify", required_argument, NULL, 'C'},
 		{"log-level", required_argument, NULL, 'L'}, {"help", no_argument, NULL, 'h'},
-		{"version", no_argument, NULL, 'v'},         {0}};
+		{"version", no_argument, NULL, 'v'}, {"segment", required_argument, NULL, 'S'}, {0}};
 
 	*ret = (struct master_config){.listen = "0.0.0.0:7069",
 				      .api = "0.0.0.0:7070",
 				      .certify = "0.0.0.0:7068",
-				      .level = LOG_INFO};
+				      .segment_bytes = MASTER_SEGMENT_BYTES,
+.level = LOG_INFO};
 	optind = 1;
 	for (int c; (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
 		if (c == 'h' || c == 'v')

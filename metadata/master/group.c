@@ -5,6 +5,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/frame/resolve.h"
 #include "metadata/ca/desk.h"
 #include "metadata/master/internal.h"
 
@@ -14,6 +15,13 @@ void api_address(const struct service *s, const char *raft_address, char out[ADD
 {
 	const char *colon = strrchr(raft_address, ':'), *port = strrchr(s->c.listen, ':');
 
+	if (resolve_socket_path(s->c.listen) || resolve_socket_path(raft_address)) { /* only its own is known */
+		(void)snprintf(out, ADDRESS_MAX, "%s",
+			       strcmp(raft_address, node_address(s->c.node, node_status(s->c.node).raft.id)) == 0
+				       ? s->c.listen
+				       : "");
+		return;
+	}
 	(void)snprintf(out, ADDRESS_MAX, "%.*s%s", colon ? (int)(colon - raft_address) : 0, raft_address,
 		       port ? port : "");
 }

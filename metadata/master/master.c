@@ -244,7 +244,7 @@ static int start_node(struct master *m, struct err *err)
 			 .message_bytes_max = 256u << 10,
 			 .inflight_max = RAFT_INFLIGHT_MAX,
 			 .inflight_bytes_max = 4u << 20},
-		.segment_bytes = 8u << 20,
+		.segment_bytes = m->c->segment_bytes ? m->c->segment_bytes : MASTER_SEGMENT_BYTES,
 		.snapshot_entries = 1u << 14,
 		.snapshot_bytes = 8u << 20,
 		.bytes_a_second = 64u << 20,

@@ -8,12 +8,14 @@
 #define METADATA_MASTER_MASTER_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
 
 #define MASTER_JOIN_MAX 16
+#define MASTER_SEGMENT_BYTES (8u << 20)
 
 struct master_config {
 	const char *state;    /* folder of the member */
@@ -24,6 +26,7 @@ struct master_config {
 	const char *
 		ca; /* folder of the authority (metadata/ca/store.h); NULL: this master gives out no certificates */
 	const char *certify; /* "ADDRESS:PORT" for nodes without one */
+	uint64_t segment_bytes; /* of the log; 0: MASTER_SEGMENT_BYTES */
 	bool found;
 	const char *join[MASTER_JOIN_MAX +
 			 1]; /* "HOST:PORT" of the API of masters that are there; ended by NULL */

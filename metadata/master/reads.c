@@ -36,6 +36,9 @@ static int read_datasets(struct ask *a, const struct state_view *v, struct err *
 	if (!reply)
 		return -ENOMEM;
 	larder__v1__datasets_reply__init(reply);
+	struct record quotas = {.kind = RECORD_QUOTAS};
+	if (query_get(v, &quotas))
+		reply->quotas_generation = quotas.quotas.generation;
 	bool found = one ? query_get(v, &r) : next_of_all(v, &first, &r);
 	if (one && !found) {
 		larder__v1__datasets_reply__free_unpacked(reply, NULL);
@@ -58,14 +61,35 @@ static int read_datasets(struct ask *a, const struct state_view *v, struct err *
 
 const struct method datasets = {.read = read_datasets};
 
+/* What the node that asks has of the dataset: its pins and its lease. False: out of memory. */
+static bool tell_own(const struct ask *a, const struct state_view *v, const struct record *head,
+		     Larder__V1__KeptVersionsReply *reply)
+{
+	const struct tls_name *who = rpc_peer(a->call);
+	struct record pin = {.kind = RECORD_PIN, .name = head->name, .second = slice_of(who->name)};
+
+	if (who->role != TLS_NODE)
+		return true;
+	if (head->head.token && slice_compare(head->head.holder, pin.second) == 0)
+		reply->lease = head->head.token;
+	reply->pinned = mem_calloc(reply->n_versions + 1, sizeof *reply->pinned);
+	for (size_t i = 0; reply->pinned && i < reply->n_versions; i++) {
+		pin.number = reply->versions[i]->version;
+		if (query_get(v, &pin))
+			reply->pinned[reply->n_pinned++] = pin.number;
+	}
+	return reply->pinned != NULL;
+}
+
 static int read_versions(struct ask *a, const struct state_view *v, struct err *err)
 {
 	const Larder__V1__KeptVersionsRequest *q = a->request;
 	struct record head = {.kind = RECORD_HEAD, .name = slice_of(q->dataset)},
-		      r = {.kind = RECORD_VERSION, .name = head.name};
+		      r = {.kind = RECORD_VERSION, .name = head.name},
+		      dataset = {.kind = RECORD_DATASET, .name = head.name};
 	bool good = true;
 
-	if (!query_get(v, &head))
+	if (!query_get(v, &head) || !query_get(v, &dataset))
 		return err_set(err, -ENOENT, "there is no dataset %.140s", q->dataset);
 	Larder__V1__KeptVersionsReply *reply = mem_alloc(sizeof *reply);
 	if (!reply)
@@ -82,6 +106,10 @@ static int read_versions(struct ask *a, const struct state_view *v, struct err *
 		reply->versions[i] = reply->versions[--j];
 		reply->versions[j] = m;
 	}
+	reply->cluster = node_status(a->service->c.node).cluster;
+	reply->dataset = dataset.dataset.id;
+	reply->generation = dataset.dataset.generation;
+	good = good && tell_own(a, v, &head, reply);
 	return ask_answer(a, &reply->base, good, err);
 }
 

@@ -66,14 +66,14 @@ static struct moment *moment_of(struct service *s)
 
 /* ---- what is news ---- */
 
-/* A lease that is taken and renewed moves no head. */
+/* A lease that is taken and renewed moves no head, and ends no version. */
 static bool is_news(const struct record *was, const struct record *is)
 {
 	const struct record *r = is ? is : was;
 
 	switch (r->kind) {
 	case RECORD_HEAD:
-		return was && is && was->head.version != is->head.version;
+		return was && is && (was->head.version != is->head.version || was->head.kept != is->head.kept);
 	case RECORD_DATASET:
 	case RECORD_MEMBER:
 	case RECORD_JOB:

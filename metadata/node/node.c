@@ -259,7 +259,10 @@ static int start_core(struct node *n, const struct raft_snapshot *s, struct err 
 	n->recovered = log.last;
 	n->c.raft.id = n->id;
 	n->c.raft.seed = n->c.seed;
-	int r = raft_new(&n->c.raft, &start, loop_now_ns(n->c.loop), &n->core);
+	/* Who was alone has no leader to wait for: it is as if it had waited. Were others added since, it only asks them early. */
+	bool alone = s->members.count == 1 && s->members.m[0].id == n->id;
+	int64_t since_ns = MAX(loop_now_ns(n->c.loop) - (alone ? 2 * n->c.raft.election_ns : 0), 0);
+	int r = raft_new(&n->c.raft, &start, since_ns, &n->core);
 	for (uint64_t i = s->index + 1; r == 0 && i <= log.last; i++)
 		r = raft_load(n->core, wal_entry(n->wal, 0, i));
 	if (r == 0)

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
+#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -468,6 +469,9 @@ static int open_listener(struct transport *t, struct err *err)
 
 	if (r)
 		return r;
+	/* That of a master that was killed; one that lives would have the log, which is this one's by now. */
+	if (at.ss_family == AF_UNIX)
+		(void)unlink(resolve_socket_path(t->c.listen));
 	t->listener = socket(at.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 	if (t->listener < 0 || setsockopt(t->listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) < 0 ||
 	    bind(t->listener, (const struct sockaddr *)&at, len) < 0 || listen(t->listener, BACKLOG) < 0)
