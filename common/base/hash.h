@@ -40,6 +40,12 @@ DEFINE_CLEANUP(struct hash256_sum *, hash256_sum_free)
 int hash256_compare(const struct hash256 *a, const struct hash256 *b);
 void hash256_hex(const struct hash256 *h, char out[HASH256_HEX]);
 
+/* Whether all its bytes are 0, which stands for none. */
+static inline bool hash256_is_zero(const struct hash256 *h)
+{
+	return hash256_compare(h, &(const struct hash256){{0}}) == 0;
+}
+
 /* SipHash-2-4 (Aumasson, Bernstein 2012) under a 128-bit key: no input can be made to collide without the key. */
 uint64_t siphash24(const uint8_t key[16], const void *p, size_t len);
 

@@ -5,6 +5,7 @@
  * the time may have come, for every entry attends to what fell due, and what it did not get to is looked at here.
  */
 #include <errno.h>
+#include <string.h>
 
 #include "metadata/state/internal.h"
 
@@ -92,6 +93,14 @@ static int replace(struct state *s, const struct record *head)
 	return store_put(s, &old);
 }
 
+static int set_note(struct state *s, const struct record *version, const struct hash256 *chunk)
+{
+	const struct record note = {
+		.kind = RECORD_NOTE, .name = version->name, .number = version->number, .note = {*chunk}};
+
+	return hash256_is_zero(chunk) ? store_delete(s, &note) : store_put(s, &note);
+}
+
 int do_head_move(struct state *s, const struct command *c, uint64_t *ret_value)
 {
 	struct record head, v = {.kind = RECORD_VERSION, .name = c->head_move.dataset};
@@ -111,8 +120,58 @@ int do_head_move(struct state *s, const struct command *c, uint64_t *ret_value)
 	int rc = replace(s, &head);
 	if (rc == 0)
 		rc = store_put(s, &v);
+	if (rc == 0 && c->kind == COMMAND_HEAD_MOVE_NOTED)
+		rc = set_note(s, &v, &c->head_move.note);
 	head.head.version = v.number;
 	head.head.kept++;
 	head.head.build = 0;
 	return rc == 0 ? head_settle(s, &head) : rc;
+}
+
+int do_version_note(struct state *s, const struct command *c, uint64_t *ret_value)
+{
+	struct record head, v = {.kind = RECORD_VERSION,
+				 .name = c->version_note.dataset,
+				 .number = c->version_note.version};
+
+	(void)ret_value;
+	if (!head_get(s, c->version_note.dataset, &head) ||
+	    !build_runs(&head, c->version_note.build, s->facts.time_ns))
+		return -ERR_LEASE_LOST;
+	return store_get(kv_now(s->kv), &v) ? set_note(s, &v, &c->version_note.note) : -ENOENT;
+}
+
+/* ---- garbage ---- */
+
+/* A build has a lease and so its head a timer: those are few where datasets are many. */
+uint64_t build_horizon(const struct kv_view *v, const struct facts *f)
+{
+	uint64_t horizon = f->last_id + 1, due_ns;
+	struct key prefix, of;
+	struct record head;
+	struct slice value;
+
+	timer_prefix(RECORD_HEAD, &prefix);
+	struct kv_record at = {.key = key_slice(&prefix)};
+	while (kv_next(v, at.key, true, &at) == 0 && at.key.len > prefix.len &&
+	       memcmp(at.key.p, prefix.bytes, prefix.len) == 0) {
+		bool is_there = timer_decode(at.key, &due_ns, &of) &&
+				kv_get(v, key_slice(&of), &value) == 0 &&
+				record_decode(key_slice(&of), value, &head);
+		CHECK(is_there);
+		if (head.head.build && build_runs(&head, head.head.build, f->time_ns))
+			horizon = MIN(horizon, head.head.build);
+	}
+	return horizon;
+}
+
+int do_collect(struct state *s, const struct command *c, uint64_t *ret_value)
+{
+	struct record r = {.kind = RECORD_COLLECTION};
+
+	(void)c;
+	uint64_t count = store_get(kv_now(s->kv), &r) ? r.collection.count : 0;
+	r.collection.count = count % STATE_ID_MAX + 1;
+	r.collection.horizon = *ret_value = build_horizon(kv_now(s->kv), &s->facts);
+	return store_put(s, &r);
 }

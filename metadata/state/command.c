@@ -45,6 +45,11 @@ static const struct field build_end[] = {DATASET(build_end.dataset), ID(build_en
 static const struct field head_move[] = {DATASET(head_move.dataset), ID(head_move.build),
 					 COUNT(head_move.expected), F(HASH, head_move.root, 0, 0),
 					 COUNT(head_move.config)};
+static const struct field head_move_noted[] = {DATASET(head_move.dataset), ID(head_move.build),
+					       COUNT(head_move.expected),  F(HASH, head_move.root, 0, 0),
+					       COUNT(head_move.config),    F(HASH, head_move.note, 0, 0)};
+static const struct field version_note[] = {DATASET(version_note.dataset), ID(version_note.build),
+					    ID(version_note.version), F(HASH, version_note.note, 0, 0)};
 static const struct field member_join[] = {NAMED(member_join.name), COUNT(member_join.instance),
 					   COUNT(member_join.capacity_bytes), SPEC(member_join.info)};
 static const struct field member_lost[] = {NAMED(member_lost.name), ID(member_lost.incarnation)};
@@ -103,6 +108,9 @@ static const struct row rows[] = {
 	ROW(BUILD_BEGIN, 1, false, build_begin),
 	ROW(BUILD_END, 1, false, build_end),
 	ROW(HEAD_MOVE, 1, true, head_move),
+	ROW(HEAD_MOVE_NOTED, 1, true, head_move_noted),
+	ROW(VERSION_NOTE, 1, true, version_note),
+	{COMMAND_COLLECT, 1, false, {NULL, 0}},
 	ROW(MEMBER_JOIN, 1, true, member_join),
 	ROW(MEMBER_LOST, 1, false, member_lost),
 	ROW(MEMBER_REMOVE, 1, false, member),

@@ -49,7 +49,10 @@ enum command_kind {
 	COMMAND_LEASE_DROP = 22,
 	COMMAND_BUILD_BEGIN = 23,
 	COMMAND_BUILD_END = 24,
-	COMMAND_HEAD_MOVE = 25,   /* + */
+	COMMAND_HEAD_MOVE = 25,       /* + */
+	COMMAND_HEAD_MOVE_NOTED = 26, /* + */
+	COMMAND_VERSION_NOTE = 27,    /* + */
+	COMMAND_COLLECT = 28,
 	COMMAND_MEMBER_JOIN = 30, /* + */
 	COMMAND_MEMBER_LOST = 31,
 	COMMAND_MEMBER_REMOVE = 32,
@@ -152,8 +155,20 @@ struct command {
 			struct slice dataset;
 			uint64_t build, expected;
 			struct hash256 root;
-			uint64_t config; /* hash of the sources that it was built from */
+			uint64_t config;     /* hash of the sources that it was built from */
+			struct hash256 note; /* HEAD_MOVE_NOTED: a chunk that tells more about the version */
 		} head_move;
+
+		/* Another note for a version, which the build has put; all zero: none. -ERR_LEASE_LOST: the build has ended;
+		 * -ENOENT: there is no such version. */
+		struct {
+			struct slice dataset;
+			uint64_t build, version;
+			struct hash256 note;
+		} version_note;
+
+		/* COLLECT: from here on, chunks that no version names and only builds that have ended put are garbage. The
+		 * answer is the horizon (query.h). */
 
 		/* A node begins to serve. @instance is of its process, drawn by chance. The answer is the incarnation: rising, the
 		 * same for the same process until it is lost. -EEXIST: another process lives under that name; the answer is

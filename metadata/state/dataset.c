@@ -21,6 +21,15 @@ static bool is_held(const struct state *s, const struct record *dataset, const s
 	       store_next(kv_now(s->kv), RECORD_NUMBER, true, &pin);
 }
 
+/* The version goes, with its note. */
+static int end_version(struct state *s, const struct record *v)
+{
+	const struct record note = {.kind = RECORD_NOTE, .name = v->name, .number = v->number};
+	int rc = store_delete(s, &note);
+
+	return rc == 0 ? store_delete(s, v) : rc;
+}
+
 /* Ends what has too many newer ones or is too old, the oldest first; says when the next one will be too old. */
 static int retire(struct state *s, const struct record *dataset, struct record *head, uint64_t *ret_due_ns)
 {
@@ -41,7 +50,7 @@ static int retire(struct state *s, const struct record *dataset, struct record *
 			*ret_due_ns = keep_ns ? old_ns : 0;
 			break;
 		}
-		rc = store_delete(s, &v);
+		rc = end_version(s, &v);
 		head->head.kept--;
 	}
 	return rc;
@@ -88,7 +97,7 @@ int do_version_drop(struct state *s, const struct command *c, uint64_t *ret_valu
 		return -ENOENT;
 	if (v.number == head.head.version || is_held(s, &dataset, &head, v.number))
 		return -EBUSY;
-	int rc = store_delete(s, &v);
+	int rc = end_version(s, &v);
 	head.head.kept--;
 	return rc == 0 ? head_settle(s, &head) : rc;
 }
@@ -163,8 +172,8 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 
 int do_dataset_delete(struct state *s, const struct command *c, uint64_t *ret_value)
 {
-	static const enum record_kind kinds[] = {RECORD_VERSION, RECORD_JOB, RECORD_SCHEDULE, RECORD_HEAD,
-						 RECORD_DATASET};
+	static const enum record_kind kinds[] = {RECORD_NOTE,     RECORD_VERSION, RECORD_JOB,
+						 RECORD_SCHEDULE, RECORD_HEAD,    RECORD_DATASET};
 	struct record pin = {.kind = RECORD_PIN, .name = c->dataset.dataset}, head;
 	int rc = 0;
 

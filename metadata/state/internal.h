@@ -106,7 +106,8 @@ typedef int command_handler(struct state *s, const struct command *c, uint64_t *
 /* dataset.c */
 command_handler do_dataset_put, do_dataset_delete, do_version_drop, do_pin, do_unpin;
 /* build.c */
-command_handler do_lease_take, do_lease_renew, do_lease_drop, do_build_begin, do_build_end, do_head_move;
+command_handler do_lease_take, do_lease_renew, do_lease_drop, do_build_begin, do_build_end, do_head_move,
+	do_version_note, do_collect;
 /* member.c */
 command_handler do_member_join, do_member_lost, do_member_remove;
 /* job.c */
@@ -130,6 +131,9 @@ static inline bool build_runs(const struct record *head, uint64_t build, uint64_
 {
 	return head->head.token && head->head.lease_end_ns > time_ns && head->head.build == build;
 }
+
+/* As query_horizon(). */
+uint64_t build_horizon(const struct kv_view *v, const struct facts *f);
 
 /* Writes the head after a change: a lease that ran out ends, and so do versions that nothing keeps. 0 or -ENOMEM. */
 MUST_CHECK int head_settle(struct state *s, struct record *head);

@@ -21,6 +21,16 @@ bool query_build_runs(const struct state_view *v, struct slice dataset, uint64_t
 	return build && store_get(v->map, &head) && build_runs(&head, build, v->facts.time_ns);
 }
 
+uint64_t query_next_id(const struct state_view *v)
+{
+	return v->facts.last_id + 1;
+}
+
+uint64_t query_horizon(const struct state_view *v)
+{
+	return build_horizon(v->map, &v->facts);
+}
+
 /* ---- what has changed ---- */
 
 struct walk {

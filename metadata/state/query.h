@@ -5,7 +5,7 @@
  * versions of a dataset are found by a record of that kind with the dataset's name, query_next() with RECORD_NAME and first, then
  * again without first.
  *
- * The versions that there are name all roots whose chunks are live; a running build's base is among them. The chunks that a build
+ * The versions that there are name all roots whose chunks are live, and their notes; a running build's base is among them. The chunks that a build
  * has put are live as long as query_build_runs().
  */
 #ifndef METADATA_STATE_QUERY_H
@@ -36,6 +36,12 @@ MUST_CHECK bool query_diff(const struct state_view *from, const struct state_vie
 
 /* Whether that build of the dataset runs: its lease holds, and its head has not moved. */
 bool query_build_runs(const struct state_view *v, struct slice dataset, uint64_t build);
+
+/* The id that is given next: a build of this number or a higher one has not begun, as far as this view knows. */
+uint64_t query_next_id(const struct state_view *v);
+
+/* The lowest number that a build can have which runs now or will ever run: all below it have ended. */
+uint64_t query_horizon(const struct state_view *v);
 
 /* Whether pods of a service account may read the dataset ("namespace/name"): those of its own namespace, and those it is granted
  * to. */

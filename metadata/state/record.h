@@ -16,18 +16,20 @@
 
 /* The first byte of the key. */
 enum record_kind {
-	RECORD_DATASET = 'd',  /* name */
-	RECORD_HEAD = 'h',     /* name of the dataset */
-	RECORD_VERSION = 'v',  /* name of the dataset, number */
-	RECORD_PIN = 'p',      /* name of the dataset, number of the version, holder */
-	RECORD_JOB = 'j',      /* name of the dataset, id */
-	RECORD_SCHEDULE = 's', /* name of the dataset, name */
-	RECORD_MEMBER = 'm',   /* name */
-	RECORD_QUOTAS = 'Q',   /* one for all */
-	RECORD_QUOTA = 'q',    /* name */
-	RECORD_OWNER = 'n',    /* name of a namespace */
-	RECORD_GRANT = 'g',    /* name of the namespace, name */
-	RECORD_CLIENT = 'c',   /* id */
+	RECORD_DATASET = 'd',    /* name */
+	RECORD_HEAD = 'h',       /* name of the dataset */
+	RECORD_VERSION = 'v',    /* name of the dataset, number */
+	RECORD_PIN = 'p',        /* name of the dataset, number of the version, holder */
+	RECORD_NOTE = 'o',       /* name of the dataset, number of the version */
+	RECORD_COLLECTION = 'C', /* the latest one */
+	RECORD_JOB = 'j',        /* name of the dataset, id */
+	RECORD_SCHEDULE = 's',   /* name of the dataset, name */
+	RECORD_MEMBER = 'm',     /* name */
+	RECORD_QUOTAS = 'Q',     /* one for all */
+	RECORD_QUOTA = 'q',      /* name */
+	RECORD_OWNER = 'n',      /* name of a namespace */
+	RECORD_GRANT = 'g',      /* name of the namespace, name */
+	RECORD_CLIENT = 'c',     /* id */
 };
 #define RECORD_TIMER 't' /* then the kind, the time and the rest of the key whose timer it is */
 
@@ -57,6 +59,13 @@ struct record {
 		struct {
 			uint64_t end_ns; /* 0: none */
 		} pin;
+		struct {
+			struct hash256 chunk;
+		} note;
+		struct {
+			uint64_t count;   /* of all there were */
+			uint64_t horizon; /* builds below it had ended */
+		} collection;
 		struct {
 			uint64_t kind, phase; /* enum job_kind, enum job_phase */
 			uint64_t began_ns, ended_ns;

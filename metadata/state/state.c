@@ -115,7 +115,12 @@ static command_handler *handler_of(enum command_kind kind)
 	case COMMAND_BUILD_END:
 		return do_build_end;
 	case COMMAND_HEAD_MOVE:
+	case COMMAND_HEAD_MOVE_NOTED:
 		return do_head_move;
+	case COMMAND_VERSION_NOTE:
+		return do_version_note;
+	case COMMAND_COLLECT:
+		return do_collect;
 	case COMMAND_MEMBER_JOIN:
 		return do_member_join;
 	case COMMAND_MEMBER_LOST:

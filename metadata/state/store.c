@@ -230,6 +230,8 @@ static bool ids_valid(const struct record *r, uint64_t last_id)
 		return r->dataset.id <= last_id;
 	case RECORD_HEAD:
 		return r->head.token <= last_id && r->head.build <= last_id;
+	case RECORD_COLLECTION:
+		return r->collection.horizon - 1 <= last_id;
 	case RECORD_MEMBER:
 		return r->member.id <= last_id && r->member.incarnation <= last_id;
 	case RECORD_JOB:
@@ -250,6 +252,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_HEAD:
 		return head_valid(v, r);
 	case RECORD_PIN:
+	case RECORD_NOTE:
 		owner.kind = RECORD_VERSION;
 		return store_get(v, &owner);
 	case RECORD_DATASET:
@@ -264,6 +267,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_QUOTAS:
 	case RECORD_QUOTA:
 	case RECORD_GRANT:
+	case RECORD_COLLECTION:
 		return true;
 	case RECORD_CLIENT:
 		return !r->client.number ||
