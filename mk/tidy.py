@@ -60,6 +60,7 @@ CORES = [
     "cache-node/fill/plan.c", "cache-node/fill/fair.c", "cache-node/cache/policy.c", "cache-node/cache/sidecar.c", "cache-node/job/job_record.c",
     "csi-driver/mounter/checks.c", "csi-driver/mounter/marks.c", "operator-shim/reconcile.c",
     "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "metadata/kv/kv.c", "metadata/state/*.c",
+    "metadata/chunk/[!df]*.c", "metadata/chunk/demand.c", "common/master/chunk_wire.c",  # all but depot.c and folder.c
     "metadata/master/draft.c", "metadata/master/roster.c", "metadata/master/tally.c", "metadata/sim/[!m]*.c",  # all but the simulator's main.c
 ]
 CORE_HEADERS = re.compile(

@@ -487,6 +487,12 @@ void link_hand_over(struct link *l, const struct link_ops *ops, void *owner)
 	l->c.owner = owner;
 }
 
+void link_narrow(struct link *l, const struct link_limits *limits)
+{
+	CHECK(l->state == LINK_GREETS && limits->queue_bytes_max <= l->c.limits->queue_bytes_max);
+	l->c.limits = limits;
+}
+
 void *link_owner(const struct link *l)
 {
 	return l->c.owner;

@@ -78,6 +78,9 @@ void link_open(struct link *l);
 /* From here on another owner gets all that @l tells; in a callback of frames too, which then still speaks to the old one. */
 void link_hand_over(struct link *l, const struct link_ops *ops, void *owner);
 
+/* In greet(): @limits, which are borrowed and allow no longer queue, hold from here on. */
+void link_narrow(struct link *l, const struct link_limits *limits);
+
 /* Room for a frame of @bytes, header included, at the end of the queue; NULL: it is full, or the link has ended. What
  * is written there is sent by link_commit(), which must follow before any other call. */
 MUST_CHECK uint8_t *link_reserve(struct link *l, size_t bytes);

@@ -1,9 +1,9 @@
 /*
  * chunks - a client of the masters' chunk store (docs/chunks.md): bytes that are named by their SHA-256.
  *
- * A build puts the chunks of its manifest, the root and its note, then asks for MoveHead: that makes them durable on a majority of the
- * masters, or is refused with -ENODATA. What a kept version names need not be put again. A chunk stays while the build that put it
- * runs, or a kept version names it; so who reads a version that may be dropped pins it.
+ * A build puts the chunks of its manifest, the root and its note, then asks for MoveHead: that makes them durable on a majority of
+ * the masters, or is refused with -ENODATA. What a kept version names need not be put again. A chunk stays while the build that put
+ * it runs, or a kept version names it; so who reads a version that may be dropped pins it.
  *
  * Threads: all calls from any thread; each blocks its caller.
  */
@@ -16,9 +16,8 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"
+#include "common/master/chunk_wire.h"
 #include "common/master/masters.h"
-
-#define CHUNK_BYTES_MAX (256u << 20) /* of one: the longest root that a manifest may have */
 
 struct chunks;
 
@@ -36,14 +35,14 @@ struct chunks_build {
 	uint64_t build;
 };
 
-/* Gives @len bytes (1 to CHUNK_BYTES_MAX), whose SHA-256 is @hash, to the masters; returns when a majority has them. Those that have
- * them already are sent nothing. 0; with words: -ERR_LEASE_LOST (the build has ended), -EACCES (only its node may), -ERR_CORRUPT (that is
- * not their hash), -ENOSPC, -EINVAL, -ETIMEDOUT (no majority in @timeout_ns), -ECANCELED, -ENOMEM. */
+/* Gives @len bytes (1 to CHUNK_BYTES_MAX), whose SHA-256 is @hash, to the masters; returns when a majority has them. Those that
+ * have them already are sent nothing. 0; with words: -ERR_LEASE_LOST (the build has ended), -EACCES (only its node may),
+ * -ERR_CORRUPT (that is not their hash), -ENOSPC, -EINVAL, -ETIMEDOUT (no majority in @timeout_ns), -ECANCELED, -ENOMEM. */
 MUST_CHECK int chunks_put(struct chunks *c, const struct chunks_build *b, const struct hash256 *hash,
 			  const void *bytes, size_t len, int64_t timeout_ns, struct err *err);
 
-/* The chunk, from any master that has it; no master need lead. Its hash is checked. 0 with *ret owned by the caller (mem_free()); with
- * words: -ENOENT (every master says that it has none), -ETIMEDOUT, -ECANCELED, -ENOMEM. */
+/* The chunk, from any master that has it; no master need lead. Its hash is checked. 0 with *ret owned by the caller (mem_free());
+ * with words: -ENOENT (every master says that it has none), -ERR_CORRUPT (or a damaged one), -ETIMEDOUT, -ECANCELED, -ENOMEM. */
 MUST_CHECK int chunks_get(struct chunks *c, const struct hash256 *hash, int64_t timeout_ns, uint8_t **ret,
 			  size_t *ret_len, struct err *err);
 

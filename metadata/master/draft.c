@@ -239,23 +239,46 @@ int draft_end_build(struct draft *d, struct err *err)
 	return take_dataset(q->dataset, &d->c.build_end.dataset, err);
 }
 
+/* All zero stands for none further on, so it is nothing's hash. */
+static int take_hash(const char *what, ProtobufCBinaryData given, struct hash256 *ret, struct err *err)
+{
+	if (given.len != HASH256_BYTES)
+		return err_set(err, -EINVAL, "the %s has %zu bytes; a SHA-256 has %d", what, given.len,
+			       HASH256_BYTES);
+	memcpy(ret->bytes, given.data, HASH256_BYTES);
+	return hash256_is_zero(ret)
+		       ? err_set(err, -EINVAL, "the %s is all zero; it must be the SHA-256 of a chunk", what)
+		       : 0;
+}
+
 int draft_move_head(struct draft *d, struct err *err)
 {
 	const Larder__V1__MoveHeadRequest *q = d->request;
+	int r = take_hash("root", q->root, &d->c.head_move.root, err);
 
-	if (q->root.len != HASH256_BYTES)
-		return err_set(err, -EINVAL, "the root has %zu bytes; a SHA-256 has %d", q->root.len,
-			       HASH256_BYTES);
+	if (!r && q->note.len)
+		r = take_hash("note", q->note, &d->c.head_move.note, err);
 	take_id(q->id, &d->c);
-	d->c.kind = COMMAND_HEAD_MOVE;
+	d->c.kind = q->note.len ? COMMAND_HEAD_MOVE_NOTED : COMMAND_HEAD_MOVE;
 	d->c.head_move.build = q->build;
 	d->c.head_move.expected = q->expected;
 	d->c.head_move.config = q->config;
-	memcpy(d->c.head_move.root.bytes, q->root.data, HASH256_BYTES);
-	return take_dataset(q->dataset, &d->c.head_move.dataset, err);
+	return r ? r : take_dataset(q->dataset, &d->c.head_move.dataset, err);
 }
 
 /* ---- versions ---- */
+
+int draft_note_version(struct draft *d, struct err *err)
+{
+	const Larder__V1__NoteVersionRequest *q = d->request;
+	int r = q->note.len ? take_hash("note", q->note, &d->c.version_note.note, err) : 0;
+
+	take_id(q->id, &d->c);
+	d->c.kind = COMMAND_VERSION_NOTE;
+	d->c.version_note.build = q->build;
+	d->c.version_note.version = q->version;
+	return r ? r : take_dataset(q->dataset, &d->c.version_note.dataset, err);
+}
 
 int draft_pin_version(struct draft *d, struct err *err)
 {

@@ -46,6 +46,7 @@ static const struct {
 	ROW(end_job, end_job_request),
 	ROW(put_schedule, put_schedule_request),
 	ROW(delete_schedule, delete_schedule_request),
+	ROW(note_version, note_version_request),
 };
 
 /* The entry is applied to an empty state, which must neither refuse its form nor stop. */

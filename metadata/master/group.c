@@ -15,11 +15,13 @@ void api_address(const struct service *s, const char *raft_address, char out[ADD
 {
 	const char *colon = strrchr(raft_address, ':'), *port = strrchr(s->c.listen, ':');
 
-	if (resolve_socket_path(s->c.listen) || resolve_socket_path(raft_address)) { /* only its own is known */
-		(void)snprintf(out, ADDRESS_MAX, "%s",
-			       strcmp(raft_address, node_address(s->c.node, node_status(s->c.node).raft.id)) == 0
-				       ? s->c.listen
-				       : "");
+	if (resolve_socket_path(s->c.listen) ||
+	    resolve_socket_path(raft_address)) { /* only its own is known */
+		(void)snprintf(
+			out, ADDRESS_MAX, "%s",
+			strcmp(raft_address, node_address(s->c.node, node_status(s->c.node).raft.id)) == 0
+				? s->c.listen
+				: "");
 		return;
 	}
 	(void)snprintf(out, ADDRESS_MAX, "%.*s%s", colon ? (int)(colon - raft_address) : 0, raft_address,
@@ -50,6 +52,23 @@ static Larder__V1__Member *tell_member(const struct service *s, const struct raf
 		return ret;
 	larder__v1__member__free_unpacked(ret, NULL);
 	return NULL;
+}
+
+static Larder__V1__ChunkStore *tell_chunks(const struct service *s)
+{
+	const struct keeper_counts counts = keeper_counts(s->c.keeper);
+	Larder__V1__ChunkStore *ret = mem_alloc(sizeof *ret);
+
+	if (!ret)
+		return NULL;
+	larder__v1__chunk_store__init(ret);
+	ret->held = counts.held;
+	ret->bytes = counts.bytes;
+	ret->lacking = counts.lacking;
+	ret->fetched = counts.fetched;
+	ret->rotten = counts.rotten;
+	ret->collected = counts.collected;
+	return ret;
 }
 
 static int tell_group(struct ask *a, struct err *err)
@@ -83,7 +102,8 @@ static int tell_group(struct ask *a, struct err *err)
 	reply->version = mem_strdup(LARDER_VERSION);
 	for (uint32_t i = 0; good && i < is.members.count; i++)
 		good = tell_add(&reply->members, &reply->n_members, tell_member(s, &is.members.m[i]));
-	good = good && reply->version;
+	reply->chunks = tell_chunks(s);
+	good = good && reply->version && reply->chunks;
 	if (good)
 		ask_reply(a, &reply->base);
 	larder__v1__group_reply__free_unpacked(reply, NULL);
@@ -183,6 +203,9 @@ static int do_change(struct ask *a, struct err *err)
 				      .member = q->member,
 				      .context = q->raft_address,
 				      .context_len = (uint32_t)strlen(q->raft_address)};
+	r = keeper_admits(a->service->c.keeper, &c, loop_now_ns(a->service->c.loop), err);
+	if (r)
+		return r;
 	r = node_change(a->service->c.node, &c);
 	a->mark = r == 0;
 	/* Another change is under way, or the leader is new: it is tried again. */

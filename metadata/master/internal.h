@@ -4,6 +4,7 @@
  *   methods.c   all calls there are
  *   draft.c     requests that become commands
  *   writes.c    what those are answered
+ *   heads.c     those that name chunks, and wait for a majority to hold them
  *   reads.c     questions about the state
  *   jobs.c      both, about jobs and schedules
  *   tell.c      records as messages
@@ -22,6 +23,7 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/rpc.h"
+#include "metadata/chunk/keeper.h"
 #include "metadata/master/draft.h"
 #include "metadata/master/roster.h"
 #include "metadata/master/service.h"
@@ -31,6 +33,7 @@
 #include "metadata/state/query.h"
 
 struct ask;
+struct named;
 
 /* Why a command was refused, in words; the answer's value follows them where it says more. */
 struct refusal {
@@ -46,6 +49,7 @@ struct method {
 	/* The command was carried out: answers the call. NULL: by Empty. */
 	void (*done)(struct ask *a, uint64_t value);
 	const struct refusal *refusals; /* ended by code 0; NULL: none of its own */
+	bool names_chunks;              /* the command is proposed when a majority holds them */
 
 	/* On the loop, when @v is as new as the question: answers the call and returns 0, or a negative code with words. */
 	int (*read)(struct ask *a, const struct state_view *v, struct err *err);
@@ -68,6 +72,7 @@ struct ask {
 	int64_t came_ns;          /* since 1970 */
 	int64_t until_ns;         /* on the loop's clock: then nobody waits any more */
 	uint64_t mark;            /* of an act, for its next call */
+	struct named *named;      /* of a command that names chunks; else NULL */
 };
 
 /* A state that watchers know, or are being told. */
@@ -124,6 +129,9 @@ void ask_fail(struct ask *a, int status, const struct err *err);
 /* Ends @a; its call goes on as somebody else's. */
 struct rpc_call *ask_release(struct ask *a);
 
+/* Proposes the command of @a, which is among the asks. */
+void ask_propose(struct ask *a);
+
 /* Says who leads. Returns -ERR_NOT_LEADER. */
 int not_leader(const struct service *s, struct err *err);
 
@@ -154,8 +162,19 @@ extern const size_t service_method_count;
 	}
 
 extern const struct method open_session, put_dataset, delete_dataset, put_quotas, take_lease, renew_lease,
-	drop_lease, begin_build, end_build, move_head, pin_version, unpin_version, drop_version,
+	drop_lease, begin_build, end_build, move_head, note_version, pin_version, unpin_version, drop_version,
 	register_node, leave, remove_node;
+
+/* ---- heads.c ---- */
+
+/* Proposes the command of @a, which is among the asks, when a majority holds the chunks that it names; or fails it. */
+void heads_begin(struct ask *a);
+
+/* Frees what that took (NULL is fine), returns NULL. */
+struct named *named_free(struct named *n);
+
+/* After each turn of the loop: goes on with those that are decided, and proposes a collection of garbage if one is wished for. */
+void heads_turn(struct service *s);
 
 /* ---- jobs.c ---- */
 
@@ -180,6 +199,9 @@ void node_registered(struct service *s, struct slice name, uint64_t incarnation)
 
 /* Tells the state of nodes that were not heard for too long, and of jobs that all nodes are done with. About once a second. */
 void nodes_second(struct service *s);
+
+/* Proposes a command that this master finds necessary. Nobody hears whether it was done. */
+void propose_own(struct service *s, const struct command *c);
 
 /* Lets go of what is on its way. */
 void forget_own(struct service *s);
@@ -215,7 +237,7 @@ void api_address(const struct service *s, const char *raft_address, char out[ADD
 /* ---- tell.c ---- */
 
 /* Messages wholly on the heap, for protobuf_c_message_free_unpacked(); NULL: out of memory. */
-Larder__V1__KeptVersion *tell_version(const struct record *version);
+Larder__V1__KeptVersion *tell_version(const struct state_view *v, const struct record *version);
 Larder__V1__KeptDataset *tell_dataset(const struct state_view *v, const struct record *dataset);
 Larder__V1__ClusterNode *tell_node(const struct service *s, const struct record *member);
 Larder__V1__ClusterJob *tell_job(const struct service *s, const struct record *job);

@@ -15,6 +15,7 @@
 #include "common/master/masters.h"
 #include "metadata/ca/desk.h"
 #include "metadata/ca/store.h"
+#include "metadata/chunk/depot.h"
 #include "metadata/master/service.h"
 #include "metadata/node/group0.h"
 #include "metadata/node/member.h"
@@ -41,6 +42,7 @@ struct master {
 	struct resolver *resolver;
 	struct node *node;
 	struct group0_ticker *ticker;
+	struct depot *depot;
 	struct desk *desk; /* NULL: no authority */
 	struct service *service;
 
@@ -258,6 +260,18 @@ static int start_node(struct master *m, struct err *err)
 	return node_new(&c, &m->node, err);
 }
 
+static int start_depot(struct master *m, struct err *err)
+{
+	const struct depot_config c = {.loop = m->loop,
+				       .node = m->node,
+				       .dir_fd = m->dir_fd,
+				       .seed = draw(),
+				       .failed = on_failed,
+				       .owner = m};
+
+	return depot_new(&c, &m->depot, err);
+}
+
 static int64_t read_wall(void *arg)
 {
 	(void)arg;
@@ -299,6 +313,8 @@ static int start(struct master *m, int end_fd, struct err *err)
 		r = prepare_disk(m, err);
 	if (!r)
 		r = start_node(m, err);
+	if (!r)
+		r = start_depot(m, err);
 	if (!r && group0_ticker_new(m->loop, m->node, read_wall, NULL, &m->ticker) != 0)
 		r = err_set(err, -ENOMEM, "out of memory");
 	const struct desk_config d = {.dir = m->c->ca,
@@ -308,8 +324,12 @@ static int start(struct master *m, int end_fd, struct err *err)
 				      .a_second = TOKENS_A_S};
 	if (!r && m->c->ca)
 		r = desk_new(&d, &m->desk, err);
-	const struct service_config c = {
-		.loop = m->loop, .node = m->node, .tls = m->tls, .desk = m->desk, .listen = m->c->api};
+	const struct service_config c = {.loop = m->loop,
+					 .node = m->node,
+					 .keeper = m->depot ? depot_keeper(m->depot) : NULL,
+					 .tls = m->tls,
+					 .desk = m->desk,
+					 .listen = m->c->api};
 	if (!r)
 		r = service_new(&c, &m->service, err);
 	if (!r)
@@ -321,6 +341,7 @@ static void stop(struct master *m)
 {
 	m->service = service_free(m->service);
 	m->desk = desk_free(m->desk);
+	m->depot = depot_free(m->depot);
 	m->ticker = group0_ticker_free(m->ticker);
 	m->node = node_free(m->node);
 	m->resolver = resolver_free(m->resolver);

@@ -15,10 +15,11 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
-#include "common/master/masters.h"
+#include "common/master/chunks.h"
 #include "common/placement.h"
 #include "common/rpc.h"
 #include "common/tls/test_certs.h"
+#include "metadata/chunk/test_roots.h"
 #include "metadata/master/master.h"
 
 #define CALL_NS (30 * NS_PER_S)
@@ -34,6 +35,7 @@ static struct err why; /* of the last refusal */
 struct caller {
 	struct tls *tls;
 	struct masters *masters;
+	struct chunks *chunks;
 };
 static struct caller operator_, n1, n2;
 
@@ -73,11 +75,13 @@ static struct caller caller_new(const char *uri)
 	const struct masters_config config = {.addresses = addresses, .tls = c.tls};
 
 	CHECK(masters_new(&config, &c.masters, NULL) == 0);
+	CHECK(chunks_new(c.masters, c.tls, &c.chunks) == 0);
 	return c;
 }
 
 static void caller_free(struct caller *c)
 {
+	(void)chunks_free(c->chunks);
 	(void)masters_free(c->masters);
 	(void)tls_free(c->tls);
 }
@@ -111,7 +115,8 @@ static int stop(void **state)
 	CHECK(pthread_join(thread, &failed) == 0);
 	(void)fd_close(end_fd);
 	folder_free(identity);
-	for (const char *const *sub = (const char *const[]){"log", "snapshots", NULL}; *sub; sub++) {
+	for (const char *const *sub = (const char *const[]){"log", "snapshots", "chunks", NULL}; *sub;
+	     sub++) {
 		char path[256];
 		(void)snprintf(path, sizeof path, "%s/%s", state_dir, *sub);
 		(void)folder_each(path, "", true);
@@ -164,6 +169,22 @@ static int put_dataset(const char *name, uint64_t generation, uint64_t *ret_id)
 	return 0;
 }
 
+/* The root of the version behind @expected, which names one chunk. Both are put, if there is a build @b. */
+static struct hash256 root_of(const struct caller *c, const struct chunks_build *b, uint64_t expected)
+{
+	const struct hash256 name = hash256_of(&expected, sizeof expected);
+	uint8_t bytes[TEST_ROOT_MAX(1)];
+	size_t len = test_root(&name, 1, bytes);
+	const struct hash256 root = hash256_of(bytes, len);
+
+	if (b) {
+		assert_int_equal(chunks_put(c->chunks, b, &name, &expected, sizeof expected, CALL_NS, &why),
+				 0);
+		assert_int_equal(chunks_put(c->chunks, b, &root, bytes, len, CALL_NS, &why), 0);
+	}
+	return root;
+}
+
 /* Makes the next version of a dataset, behind @expected; its number, or a negative code. */
 static int64_t build(const struct caller *c, char *dataset, uint64_t expected)
 {
@@ -175,7 +196,6 @@ static int64_t build(const struct caller *c, char *dataset, uint64_t expected)
 	Larder__V1__BeginBuildReply *began;
 	Larder__V1__MoveHeadReply *moved;
 	Larder__V1__Empty *dropped;
-	uint8_t root[32] = {(uint8_t)expected};
 
 	take.dataset = begin.dataset = move.dataset = drop.dataset = dataset;
 	take.ttl_ns = 60 * NS_PER_S;
@@ -188,7 +208,8 @@ static int64_t build(const struct caller *c, char *dataset, uint64_t expected)
 	move.build = began->build;
 	FREE(began);
 	move.expected = expected;
-	move.root = (ProtobufCBinaryData){sizeof root, root};
+	struct hash256 root = root_of(c, &(struct chunks_build){dataset, move.build}, expected);
+	move.root = (ProtobufCBinaryData){sizeof root, root.bytes};
 	int64_t version = ASK(c, "MoveHead", move_head_reply, &move, &moved);
 	if (version == 0) {
 		version = (int64_t)moved->version;
@@ -219,7 +240,8 @@ static void heads_move_by_compare_and_set(void **state)
 	assert_int_equal(ASK(&operator_, "KeptVersions", kept_versions_reply, &q, &kept), 0);
 	assert_int_equal(kept->n_versions, 2);
 	assert_int_equal(kept->versions[0]->version, 2);
-	assert_int_equal(kept->versions[0]->root.data[0], 1);
+	const struct hash256 root = root_of(NULL, NULL, 1);
+	assert_memory_equal(kept->versions[0]->root.data, root.bytes, sizeof root);
 	assert_int_equal(kept->versions[0]->replaced_ns, 0);
 	assert_true(kept->versions[1]->replaced_ns > 0);
 	FREE(kept);

@@ -39,6 +39,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("BeginBuild", begin_build_request, begin_build_reply, TLS_NODE, begin_build),
 	METHOD("EndBuild", end_build_request, empty, TLS_NODE, end_build),
 	METHOD("MoveHead", move_head_request, move_head_reply, TLS_NODE, move_head),
+	METHOD("NoteVersion", note_version_request, empty, TLS_NODE, note_version),
 	METHOD("KeptVersions", kept_versions_request, kept_versions_reply, ALL, kept_versions),
 	METHOD("PinVersion", pin_version_request, pin_version_reply, TLS_NODE, pin_version),
 	METHOD("UnpinVersion", unpin_version_request, empty, TLS_NODE, unpin_version),

@@ -108,7 +108,7 @@ static void on_told(struct node_request *r, int status, const struct machine_ans
 	(void)mem_free(o);
 }
 
-static void propose_own(struct service *s, const struct command *c)
+void propose_own(struct service *s, const struct command *c)
 {
 	struct own_command *o = mem_alloc(sizeof *o + OWN_MAX);
 	size_t len;

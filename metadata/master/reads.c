@@ -96,7 +96,7 @@ static int read_versions(struct ask *a, const struct state_view *v, struct err *
 		return -ENOMEM;
 	larder__v1__kept_versions_reply__init(reply);
 	for (bool first = true; good && query_next(v, RECORD_NAME, first, &r); first = false) {
-		Larder__V1__KeptVersion *m = tell_version(&r);
+		Larder__V1__KeptVersion *m = tell_version(v, &r);
 		good = tell_add(&reply->versions, &reply->n_versions, m);
 		if (!good && m)
 			larder__v1__kept_version__free_unpacked(m, NULL);

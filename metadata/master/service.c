@@ -33,6 +33,7 @@ struct rpc_call *ask_release(struct ask *a)
 	s->waiting--;
 	s->bytes -= a->len;
 	(void)pthread_mutex_unlock(&s->lock);
+	(void)named_free(a->named);
 	(void)mem_free(a->entry);
 	(void)mem_free(a);
 	return call;
@@ -124,12 +125,11 @@ static void on_carried_out(struct node_request *r, int status, const struct mach
 		ask_reply(a, &empty.base);
 }
 
-static void propose(struct ask *a)
+void ask_propose(struct ask *a)
 {
 	struct service *s = a->service;
 	struct err err = {0};
 
-	list_push_back(&s->asks, &a->node);
 	a->r.done = on_carried_out;
 	int r = group0_propose(s->c.node, &a->r, a->entry, a->len, clock_wall_ns());
 	if (r)
@@ -183,7 +183,9 @@ static void begin(struct ask *a)
 
 	a->until_ns = loop_now_ns(s->c.loop) + ASK_MAX_NS;
 	if (a->entry) {
-		propose(a);
+		list_push_back(&s->asks, &a->node);
+		list_init(&a->r.node);
+		(a->method->names_chunks ? heads_begin : ask_propose)(a);
 	} else if (a->method->read) {
 		list_push_back(&s->asks, &a->node);
 		a->r.done = on_fresh;
@@ -352,6 +354,7 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 
 void service_turn(struct service *s)
 {
+	heads_turn(s);
 	feed_turn(s);
 }
 

@@ -18,11 +18,13 @@
 #include "metadata/node/node.h"
 
 struct desk;
+struct keeper;
 struct service;
 
 struct service_config {
-	struct loop *loop; /* as all of these, the owner's, for the service's life */
-	struct node *node; /* whose machine is group0_machine */
+	struct loop *loop;     /* as all of these, the owner's, for the service's life */
+	struct node *node;     /* whose machine is group0_machine */
+	struct keeper *keeper; /* of its chunks */
 	struct tls *tls;
 	struct desk *desk;  /* gives out certificates; NULL: this master has no authority */
 	const char *listen; /* "ADDRESS:PORT"; all masters of a group serve at one port */
@@ -31,7 +33,7 @@ struct service_config {
 /* Serves. 0 and hands *ret to the caller; with words: -EINVAL, -EADDRINUSE, -ENOMEM... */
 MUST_CHECK int service_new(const struct service_config *c, struct service **ret, struct err *err);
 
-/* After each turn of the loop: tells watchers what has changed. */
+/* After each turn of the loop: tells watchers what has changed, and lets heads move whose chunks are safe. */
 void service_turn(struct service *s);
 
 /* Lets the member that has most lead, if this one does and another can. Its number, or 0. */

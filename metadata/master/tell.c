@@ -39,8 +39,9 @@ static void *unpack(const ProtobufCMessageDescriptor *type, struct slice bytes)
 	return protobuf_c_message_unpack(type, NULL, bytes.len, bytes.len ? bytes.p : (const uint8_t *)"");
 }
 
-Larder__V1__KeptVersion *tell_version(const struct record *version)
+Larder__V1__KeptVersion *tell_version(const struct state_view *v, const struct record *version)
 {
+	struct record note = {.kind = RECORD_NOTE, .name = version->name, .number = version->number};
 	Larder__V1__KeptVersion *m = mem_alloc(sizeof *m);
 
 	if (!m)
@@ -52,7 +53,11 @@ Larder__V1__KeptVersion *tell_version(const struct record *version)
 	m->replaced_ns = (int64_t)version->version.replaced_ns;
 	m->root.data = mem_dup(version->version.root.bytes, HASH256_BYTES);
 	m->root.len = m->root.data ? HASH256_BYTES : 0;
-	return whole(&m->base, m->root.len > 0);
+	if (!query_get(v, &note))
+		return whole(&m->base, m->root.len > 0);
+	m->note.data = mem_dup(note.note.chunk.bytes, HASH256_BYTES);
+	m->note.len = m->note.data ? HASH256_BYTES : 0;
+	return whole(&m->base, m->root.len > 0 && m->note.len > 0);
 }
 
 /* Version @number if it is kept. False: out of memory. */
@@ -63,7 +68,7 @@ static bool add_version(const struct state_view *v, struct slice dataset, uint64
 
 	if (!number || !query_get(v, &r))
 		return true;
-	*ret = tell_version(&r);
+	*ret = tell_version(v, &r);
 	return *ret != NULL;
 }
 

@@ -73,8 +73,10 @@ static bool is_news(const struct record *was, const struct record *is)
 
 	switch (r->kind) {
 	case RECORD_HEAD:
-		return was && is && (was->head.version != is->head.version || was->head.kept != is->head.kept);
+		return was && is &&
+		       (was->head.version != is->head.version || was->head.kept != is->head.kept);
 	case RECORD_DATASET:
+	case RECORD_NOTE:
 	case RECORD_MEMBER:
 	case RECORD_JOB:
 	case RECORD_QUOTAS:
@@ -170,7 +172,8 @@ static void note_change(struct draft_changes *d, const struct record *was, const
 
 	if (r->kind == RECORD_DATASET && wants->datasets && !is)
 		note_name(d, &d->m->datasets_gone, &d->m->n_datasets_gone, r->name);
-	else if ((r->kind == RECORD_DATASET || r->kind == RECORD_HEAD) && wants->datasets)
+	else if ((r->kind == RECORD_DATASET || r->kind == RECORD_HEAD || r->kind == RECORD_NOTE) &&
+		 wants->datasets)
 		note_dataset(d, r->name);
 	else if (r->kind == RECORD_MEMBER && wants->nodes && is)
 		note_node(d, r);

@@ -105,12 +105,20 @@ static void head_moved(struct ask *a, uint64_t value)
 const struct method move_head = {
 	.draft = draft_move_head,
 	.done = head_moved,
+	.names_chunks = true,
 	.refusals = REFUSALS(NO_DATASET,
 			     {-ERR_LEASE_LOST, "the build has ended, or its lease has run out", false},
 			     {-ERR_CONFLICT, "somebody else moved the head: the newest version is", true}),
 };
 
 /* ---- versions ---- */
+
+const struct method note_version = {
+	.draft = draft_note_version,
+	.names_chunks = true,
+	.refusals = REFUSALS({-ENOENT, "that version is not kept", false},
+			     {-ERR_LEASE_LOST, "the build has ended, or its lease has run out", false}),
+};
 
 static void version_pinned(struct ask *a, uint64_t value)
 {

@@ -408,6 +408,11 @@ bool node_reaches(const struct node *n, uint64_t id)
 	return id == n->id || transport_reaches(n->transport, id);
 }
 
+struct transport *node_transport(const struct node *n)
+{
+	return n->transport;
+}
+
 /* ---- the group ---- */
 
 int node_set_address(struct node *n, uint64_t id, const char *address)

@@ -24,6 +24,7 @@
 #include "metadata/raft/raft.h"
 
 struct node;
+struct transport;
 
 struct node_config {
 	struct loop *loop; /* as all of these but .listen, the owner's, for the node's life */
@@ -70,6 +71,9 @@ const char *node_address(const struct node *n, uint64_t id);
 
 /* Whether there is a connection to it; a member reaches itself. */
 bool node_reaches(const struct node *n, uint64_t id);
+
+/* Its connections, which the chunk store shares. Borrowed. */
+struct transport *node_transport(const struct node *n);
 
 /* ---- requests ---- */
 

@@ -12,6 +12,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/master/chunk_wire.h"
 #include "metadata/node/backoff.h"
 #include "metadata/node/hello.h"
 
@@ -56,6 +57,7 @@ struct transport {
 	uint32_t unlogged;
 	struct peer *peers; /* TRANSPORT_PEERS_MAX of them */
 	struct wire_message in;
+	struct transport_chunks chunks; /* all zero: none are served */
 };
 
 static int64_t now_ns(const struct transport *t)
@@ -192,12 +194,14 @@ static const struct link_ops conn_ops;
 
 static struct link_config conn_config(struct transport *t, struct conn *c, const char *name)
 {
+	unsigned guests = !name && t->chunks.guest ? TLS_NODE | TLS_OPERATOR : 0;
+
 	return (struct link_config){.loop = t->c.loop,
 				    .tls = t->c.tls,
 				    .limits = t->c.limits,
 				    .ops = &conn_ops,
 				    .owner = c,
-				    .wanted = {.roles = TLS_MASTER, .name = name}};
+				    .wanted = {.roles = TLS_MASTER | guests, .name = name}};
 }
 
 static struct conn *conn_new(struct transport *t, struct peer *p)
@@ -234,12 +238,31 @@ static void on_resolved(struct resolve *r, int status, const struct err *err)
 
 /* ---- connections ---- */
 
+/* Who is no master never gets to say anything here: the connection becomes the chunk store's, or ends. */
+static void give_guest(struct conn *c)
+{
+	struct transport *t = c->t;
+	struct err err = {0};
+	int r = t->chunks.guest ? t->chunks.guest(t->chunks.owner, c->link, &err)
+				: err_set(&err, -ESHUTDOWN, "this master ends");
+
+	if (r) {
+		link_end(c->link, r, &err);
+		return;
+	}
+	c->link = NULL;
+	t->pending_count--;
+	conn_free(c);
+}
+
 static void on_greet(struct link *l)
 {
-	const struct conn *c = link_owner(l);
+	struct conn *c = link_owner(l);
 	const struct wire_hello hello = own_hello(c->t, RAFT_NOBODY);
 
-	if (link_was_accepted(l))
+	if (link_peer(l)->role != TLS_MASTER)
+		give_guest(c);
+	else if (link_was_accepted(l))
 		hello_send(l, &hello);
 }
 
@@ -333,6 +356,8 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 
 	if (!c->open)
 		return take_greeting(c, f, err);
+	if (f->type == CHUNK_FRAME && t->chunks.frame)
+		return t->chunks.frame(t->chunks.owner, c->peer->id, f, err);
 	if (f->type != WIRE_RAFT || wire_message_decode(f->body, f->len, &t->in) != 0)
 		return err_set(err, -EBADMSG, "it sends what is no message, of type %u", f->type);
 	if (t->in.m.from != c->peer->id || t->in.m.to != t->c.id)
@@ -587,13 +612,24 @@ bool transport_reaches(const struct transport *t, uint64_t peer)
 	return p && !list_empty(&p->conns);
 }
 
+void transport_serve_chunks(struct transport *t, const struct transport_chunks *c)
+{
+	t->chunks = c ? *c : (struct transport_chunks){.owner = NULL};
+}
+
+struct link *transport_link(const struct transport *t, uint64_t peer)
+{
+	const struct peer *p = find_peer(t, peer);
+
+	return p && !list_empty(&p->conns) ? LIST_ENTRY(p->conns.next, struct conn, node)->link : NULL;
+}
+
 int transport_send(struct transport *t, uint32_t group, const struct raft_message *m)
 {
-	struct peer *p = find_peer(t, m->to);
+	struct link *l = transport_link(t, m->to);
 
-	if (!p || list_empty(&p->conns))
+	if (!l)
 		return -ENOTCONN;
-	struct link *l = LIST_ENTRY(p->conns.next, struct conn, node)->link;
 	uint8_t *out = link_reserve(l, wire_message_bytes(m));
 	if (!out)
 		return link_is_open(l) ? -EBUSY : -ENOTCONN;

@@ -69,6 +69,22 @@ MUST_CHECK int transport_set_peer(struct transport *t, uint64_t peer, const char
 /* Sends @m of @group to m->to. 0: it is on its way; -EBUSY: the queue is full; -ENOTCONN: there is no connection now. */
 MUST_CHECK int transport_send(struct transport *t, uint32_t group, const struct raft_message *m);
 
+/* The chunk store shares the port and the connections (docs/chunks.md). */
+struct transport_chunks {
+	/* A frame of type CHUNK_FRAME came from @peer. 0; a negative code with words ends the connection. */
+	int (*frame)(void *owner, uint64_t peer, const struct frame *f, struct err *err);
+	/* A node or an operator has called, and @l is in its greet(). 0 takes it, after link_hand_over(); else, with words, it
+	 * ends. */
+	int (*guest)(void *owner, struct link *l, struct err *err);
+	void *owner;
+};
+
+/* From now on those go to @c, which is copied; NULL: nowhere, and only masters are let in. */
+void transport_serve_chunks(struct transport *t, const struct transport_chunks *c);
+
+/* The connection to send frames to @peer by, NULL: there is none. Borrowed until the loop goes on. */
+struct link *transport_link(const struct transport *t, uint64_t peer);
+
 /* Where @peer is, NULL: unknown. Borrowed until the next transport_set_peer(). */
 const char *transport_address(const struct transport *t, uint64_t peer);
 

@@ -23,6 +23,7 @@ enum wire_type {
 	WIRE_WANT = 4,  /* a number: the receiver has the bytes before this one */
 	WIRE_PIECE = 5, /* a number, where the bytes behind it belong */
 	WIRE_TAKEN = 6, /* a number: 0, the receiver has it durably; else it could not take it */
+			/* 7 is CHUNK_FRAME (common/master/chunk_wire.h). */
 };
 
 /* What a connection is for. */

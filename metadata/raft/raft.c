@@ -377,6 +377,8 @@ struct raft_status raft_status(const struct raft *r)
 		.snapshot_index = r->snap.index,
 		.members_index = r->members_index,
 		.repairing = r->lost_to != 0,
+		.settled =
+			r->role == RAFT_LEADER && raft_term_is_committed(r) && r->pending_change <= l->commit,
 		.transferee = r->transferee,
 	};
 }

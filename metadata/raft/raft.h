@@ -267,6 +267,7 @@ struct raft_status {
 	uint64_t
 		members_index; /* the entry that made the membership, 0: the first one, or that of the snapshot */
 	bool repairing;        /* see lost_to */
+	bool settled; /* it leads, and all of earlier terms and every change of the membership is committed */
 	uint64_t transferee; /* a transfer is under way to it */
 };
 

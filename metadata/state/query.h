@@ -5,8 +5,8 @@
  * versions of a dataset are found by a record of that kind with the dataset's name, query_next() with RECORD_NAME and first, then
  * again without first.
  *
- * The versions that there are name all roots whose chunks are live, and their notes; a running build's base is among them. The chunks that a build
- * has put are live as long as query_build_runs().
+ * The versions that there are name all roots whose chunks are live, and their notes; a running build's base is among them. The
+ * chunks that a build has put are live as long as query_build_runs().
  */
 #ifndef METADATA_STATE_QUERY_H
 #define METADATA_STATE_QUERY_H
