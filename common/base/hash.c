@@ -2,16 +2,34 @@
 
 #include <errno.h>
 #include <openssl/evp.h>
+#include <pthread.h>
 #include <string.h>
 
 #include "common/base/attr.h"
 #include "common/base/bytes.h"
 
+static EVP_MD *fetched_sha256;
+
+static void fetch_sha256(void)
+{
+	fetched_sha256 = EVP_MD_fetch(NULL, "SHA256", NULL);
+}
+
+/* With EVP_sha256() every sum looks its implementation up by name, under a lock of the process: that takes longer than to sum up
+ * a name (crypto(7), "Performance"). */
+static const EVP_MD *sha256(void)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	(void)pthread_once(&once, fetch_sha256);
+	return fetched_sha256 ? fetched_sha256 : EVP_sha256();
+}
+
 struct hash256 hash256_of(const void *p, size_t len)
 {
 	struct hash256 h;
 
-	CHECK(EVP_Digest(p, len, h.bytes, NULL, EVP_sha256(), NULL) == 1);
+	CHECK(EVP_Digest(p, len, h.bytes, NULL, sha256(), NULL) == 1);
 	return h;
 }
 
@@ -21,7 +39,7 @@ struct hash256 hash256_of_parts(const struct hash_part *parts, size_t count)
 	EVP_MD_CTX *ctx = EVP_MD_CTX_new();
 
 	CHECK(ctx != NULL);
-	CHECK(EVP_DigestInit_ex(ctx, EVP_sha256(), NULL) == 1);
+	CHECK(EVP_DigestInit_ex(ctx, sha256(), NULL) == 1);
 	for (size_t i = 0; i < count; i++) {
 		uint8_t len[8];
 		put_le64(len, parts[i].len);
@@ -43,7 +61,7 @@ int hash256_sum_new(struct hash256_sum **ret)
 {
 	EVP_MD_CTX *ctx = EVP_MD_CTX_new();
 
-	if (!ctx || EVP_DigestInit_ex(ctx, EVP_sha256(), NULL) != 1) {
+	if (!ctx || EVP_DigestInit_ex(ctx, sha256(), NULL) != 1) {
 		EVP_MD_CTX_free(ctx);
 		return -ENOMEM;
 	}
