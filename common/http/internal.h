@@ -16,8 +16,9 @@ struct http_loop {
 	CURLM *multi;
 	pthread_t thread;
 	char name[16];
-	pthread_mutex_t lock; /* guards tasks and stop */
+	pthread_mutex_t lock; /* guards tasks, asleep and stop */
 	struct list tasks;
+	bool asleep; /* or about to be: a task has to wake the thread */
 	bool stop;
 	int epoll, wake; /* wake: an eventfd */
 	/* The loop's thread only. */

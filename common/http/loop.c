@@ -3,7 +3,8 @@
  *
  * Sockets are handed to curl one by one (curl_multi_socket_action), and what ended is told after each: what a transfer that ended
  * starts is on its way while the next socket's bytes are worked on, which may take a while. With curl_multi_perform a hundred
- * pages of a listing came, were parsed, and were asked for in waves, and the store had nothing to do in between.
+ * pages of a listing came, were parsed, and were asked for in waves, and the store had nothing to do in between. For the same reason
+ * what other threads posted meanwhile is done after each socket.
  */
 #include "common/http/internal.h"
 
@@ -43,11 +44,12 @@ void http_task_init(struct http_task *task, void (*run)(struct http_task *task))
 void http_post(struct http_loop *loop, struct http_task *task)
 {
 	pthread_mutex_lock(&loop->lock);
-	bool first = list_empty(&loop->tasks);
+	bool asleep = loop->asleep;
+	loop->asleep = false;
 	if (list_empty(&task->node))
 		list_push_back(&loop->tasks, &task->node);
 	pthread_mutex_unlock(&loop->lock);
-	if (first && !pthread_equal(pthread_self(), loop->thread))
+	if (asleep)
 		wake(loop);
 }
 
@@ -63,6 +65,7 @@ static struct http_task *next_task(struct http_loop *loop)
 	struct http_task *task = NULL;
 
 	pthread_mutex_lock(&loop->lock);
+	loop->asleep = false;
 	if (!list_empty(&loop->tasks)) {
 		task = LIST_ENTRY(loop->tasks.next, struct http_task, node);
 		list_remove(&task->node);
@@ -194,6 +197,7 @@ static void run_sockets(struct http_loop *loop, const struct epoll_event *events
 			http_wire_ready(events[i].data.ptr);
 			loop->now_ns = clock_mono_ns();
 		}
+		run_tasks(loop);
 		run_curl_timer(loop);
 	}
 	http_wires_bury(loop);
@@ -204,6 +208,7 @@ static int sleep_ms(struct http_loop *loop)
 {
 	pthread_mutex_lock(&loop->lock);
 	bool busy = !list_empty(&loop->tasks), stop = loop->stop;
+	loop->asleep = !busy;
 	pthread_mutex_unlock(&loop->lock);
 	if (busy)
 		return 0;
@@ -305,12 +310,8 @@ int http_loop_new(const char *name, struct http_loop **ret)
 	(void)strncpy(loop->name, name, sizeof loop->name - 1);
 	(void)pthread_mutex_init(&loop->lock, NULL);
 	int rc = set_up(loop);
-	if (rc == 0) {
-		/* The lock keeps the thread from posting to itself before loop->thread is written. */
-		pthread_mutex_lock(&loop->lock);
+	if (rc == 0)
 		rc = -pthread_create(&loop->thread, NULL, loop_main, loop);
-		pthread_mutex_unlock(&loop->lock);
-	}
 	if (rc < 0) {
 		tear_down(loop);
 		return rc;
