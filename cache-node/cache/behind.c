@@ -32,13 +32,13 @@ static struct behind_part *part_at(struct behind *b, uint32_t number)
 }
 
 /* Whether the youngest part is the same stretch of the same file, and may become longer. Under the lock. */
-static bool grows(struct behind *b, const struct hash256 *id, uint64_t offset, uint64_t len)
+static bool grows(struct behind *b, const struct behind_part *p)
 {
 	struct behind_part *last = b->count > b->begun ? part_at(b, b->count - 1) : NULL;
-	if (!last || last->to != offset || last->to - last->from + len > PART_BYTES ||
-	    hash256_compare(&last->id, id) != 0)
+	if (!last || last->to != p->from || p->to - last->from > PART_BYTES || last->pack != p->pack ||
+	    hash256_compare(&last->id, &p->id) != 0)
 		return false;
-	last->to += len;
+	last->to = p->to;
 	return true;
 }
 
@@ -66,11 +66,17 @@ static unsigned next_step(struct behind *b, struct behind_part *ret)
 	return flags;
 }
 
+static int open_file(struct tier *t, const struct behind_part *p)
+{
+	if (p->pack)
+		return pack_open(t, p->pack, O_RDONLY);
+	int fd = tier_open(t, &p->id, TIER_DATA, O_RDONLY);
+	return fd == -ENOENT ? tier_open(t, &p->id, TIER_PART, O_RDONLY) : fd;
+}
+
 static void flush(struct tier *t, const struct behind_part *p, unsigned flags)
 {
-	int fd = tier_open(t, &p->id, TIER_DATA, O_RDONLY);
-	if (fd == -ENOENT)
-		fd = tier_open(t, &p->id, TIER_PART, O_RDONLY);
+	int fd = open_file(t, p);
 	if (fd < 0)
 		return; /* it left */
 	if (sync_file_range(fd, (off_t)p->from, (off_t)(p->to - p->from), flags) != 0)
@@ -78,15 +84,15 @@ static void flush(struct tier *t, const struct behind_part *p, unsigned flags)
 	(void)fd_close(fd);
 }
 
-void behind_wrote(struct tier *t, const struct hash256 *id, uint64_t offset, uint64_t len)
+void behind_wrote(struct tier *t, const struct behind_part *part)
 {
 	struct behind *b = &t->behind;
 	struct behind_part p;
 	(void)pthread_mutex_lock(&b->lock);
-	bool grown = grows(b, id, offset, len), full = b->count == BEHIND_PARTS;
+	bool grown = grows(b, part), full = b->count == BEHIND_PARTS;
 	if (!grown && !full) /* full: others are about to make room, and this one goes uncounted */
-		*part_at(b, b->count++) = (struct behind_part){*id, offset, offset + len};
-	b->bytes += grown || !full ? len : 0;
+		*part_at(b, b->count++) = *part;
+	b->bytes += grown || !full ? part->to - part->from : 0;
 	(void)pthread_mutex_unlock(&b->lock);
 	for (unsigned flags; (flags = next_step(b, &p));)
 		flush(t, &p, flags);

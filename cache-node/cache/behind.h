@@ -21,9 +21,10 @@
 
 struct tier;
 
-/* A stretch of an object's file. */
+/* A stretch of an object's file, or of a pack. */
 struct behind_part {
-	struct hash256 id;
+	struct hash256 id; /* of the object */
+	uint64_t pack;     /* its number (pack.h); 0: it is none */
 	uint64_t from, to;
 };
 
@@ -39,8 +40,8 @@ struct behind {
 MUST_CHECK int behind_init(struct behind *b);
 void behind_done(struct behind *b); /* also of an all-zero one */
 
-/* Bytes of an object were written into the page cache. May wait for the disk; what older writes come to is told to tier_judge(). */
-void behind_wrote(struct tier *t, const struct hash256 *id, uint64_t offset, uint64_t len);
+/* Bytes were written into the page cache. May wait for the disk; what older writes come to is told to tier_judge(). */
+void behind_wrote(struct tier *t, const struct behind_part *part);
 
 /* Bytes that are under way, at most: some may have reached the disk by themselves. */
 uint64_t behind_bytes(struct behind *b);

@@ -255,7 +255,7 @@ static int create_sealed_files(struct body *b, const struct body_whole *whole)
 	if (r)
 		return r;
 	if (b->tier->kind == CACHE_TIER_DISK)
-		behind_wrote(b->tier, &b->id, 0, b->size);
+		behind_wrote(b->tier, &(struct behind_part){.id = b->id, .to = b->size});
 	encode_header(b, true, b->side);
 	for (uint64_t i = 0; i < b->blocks; i++)
 		sidecar_set(b->side, b->size, i, whole->crcs[i]);
@@ -657,7 +657,8 @@ int body_write_end(struct body *b, const struct io_write *w, size_t len, const u
 		(void)close(w->fd);
 	size_t past = w->direct ? done : 0;
 	if (r == 0 && past < len && b->tier->kind == CACHE_TIER_DISK)
-		behind_wrote(b->tier, &b->id, w->offset + past, len - past);
+		behind_wrote(b->tier, &(struct behind_part){
+					      .id = b->id, .from = w->offset + past, .to = w->offset + len});
 	if (r)
 		body_discharge(b, tier_round(len));
 	else

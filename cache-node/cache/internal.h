@@ -87,8 +87,9 @@ struct packing {
 	bool queued;
 	struct list staged; /* segments */
 	size_t count;
-	struct tier *tier; /* of all of them */
-	struct pack_end *end;
+	struct tier *tier;     /* of all of them */
+	struct pack_end *ends; /* its two: past the page cache, and through it */
+	int64_t written_ns;    /* when the last batch was */
 	struct cache *cache;
 };
 
@@ -241,7 +242,7 @@ static inline struct io *cache_writer(struct cache_object *o)
 	return o->cache->writers[cache_writer_number(o)];
 }
 /* So that nobody else appends to it. */
-_Static_assert(WRITERS == PACK_ENDS, "each writer has a pack that grows");
+_Static_assert(2 * WRITERS == PACK_ENDS, "each writer has two packs that grow");
 
 /* cache.c */
 void histogram_add(struct histogram *h, int64_t ns);

@@ -55,10 +55,9 @@ static void remove_pack(struct tier *t, uint64_t number)
 		(void)tier_judge(t, -errno);
 }
 
-/* Past the page cache, or not at all: what goes through it would have to be held back (behind.h). */
-static int create(struct tier *t, uint64_t number)
+static int create(struct tier *t, uint64_t number, bool buffered)
 {
-	int fd = pack_open(t, number, O_RDWR | O_CREAT | O_EXCL | O_DIRECT);
+	int fd = pack_open(t, number, O_RDWR | O_CREAT | O_EXCL | (buffered ? 0 : O_DIRECT));
 	if (fd == -EINVAL) {
 		remove_pack(t, number); /* it was made all the same */
 		return -EOPNOTSUPP;
@@ -67,14 +66,14 @@ static int create(struct tier *t, uint64_t number)
 }
 
 /* A new pack under a number that none had: a log may still tell of records in one that is gone. */
-static int make(struct tier *t, uint64_t *ret)
+static int make(struct tier *t, bool buffered, uint64_t *ret)
 {
 	int fd;
 	do {
 		*ret = atomic_fetch_add(&t->next_pack, 1);
-		fd = create(t, *ret);
+		fd = create(t, *ret, buffered);
 		if (fd == -ENOENT && (mkdirat(t->objects_fd, PACK_FOLDER, 0700) == 0 || errno == EEXIST))
-			fd = create(t, *ret);
+			fd = create(t, *ret, buffered);
 	} while (fd == -EEXIST);
 	return fd;
 }
@@ -208,8 +207,11 @@ static int make_room(struct tier *t, struct pack_end *end, uint64_t bytes)
 	if (end->fd >= 0 && end->bytes + bytes <= PACK_BYTES_MAX && pack_is_own(t, atomic_load(&end->number)))
 		return 0;
 	pack_close(t, end);
-	CLEANUP(fd_close) int fd = make(t, &number);
+	CLEANUP(fd_close) int fd = make(t, end->buffered, &number);
 	int r = fd < 0 ? fd : try_punch(fd);
+	/* Behind the end of a file that grows through the page cache xfs keeps as many blocks again, which nobody would count. */
+	if (r == 0 && end->buffered && ftruncate(fd, (off_t)PACK_BYTES_MAX) != 0)
+		r = -errno;
 	if (r) {
 		if (fd >= 0)
 			remove_pack(t, number);
@@ -248,7 +250,10 @@ int pack_append(struct tier *t, struct pack_end *end, struct pack_record *record
 		pack_close(t, end);
 		return tier_judge(t, r);
 	}
+	const struct behind_part part = {.pack = atomic_load(&end->number), .from = end->bytes, .to = bytes};
 	end->bytes = bytes;
+	if (end->buffered)
+		behind_wrote(t, &part);
 	return 0;
 }
 

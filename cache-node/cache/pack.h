@@ -1,9 +1,10 @@
 /*
  * pack - small objects of a disk tier that share a file, since making a file costs more than writing one of theirs.
  *
- * A pack only grows, by whole batches that its one writer appends past the page cache. What is in it are records: an object's
- * sidecar in a block of its own, then its bytes. Who leaves is punched out, and a pack without records is removed. The layout is
- * docs/formats/pack.md; why: docs/decisions/0068.
+ * A pack only grows, by whole batches that its one writer appends: past the page cache or, where the disk does not keep up, through
+ * it (behind.h). No pack is written both ways. What is in it are records: an object's sidecar in a block of its own, then its
+ * bytes. Who leaves is punched out, and a pack without records is removed. The layout is docs/formats/pack.md; why:
+ * docs/decisions/0068.
  *
  * Threads: pack_append() and pack_close() of one end from one thread; all else from any.
  */
@@ -21,7 +22,7 @@
 #define PACK_BLOCK      4096u               /* records begin and end at multiples of it */
 #define PACK_BYTES_MAX  (UINT64_C(1) << 28) /* of a pack */
 #define PACK_OBJECT_MAX SIDECAR_BLOCK_BYTES /* larger objects have files of their own */
-#define PACK_ENDS       2                   /* packs that grow at once */
+#define PACK_ENDS       4                   /* packs that grow at once */
 
 struct tier;
 
@@ -66,9 +67,10 @@ MUST_CHECK int pack_start(struct tier *t);
 void pack_disown(struct tier *t);
 bool pack_is_own(const struct tier *t, uint64_t number);
 
-/* The pack that grows by a writer. All zero but for fd, -1, at first. */
+/* A pack that grows by a writer. At first fd is -1, and number and bytes are 0. */
 struct pack_end {
 	int fd;
+	bool buffered;           /* its packs are written through the page cache; set for good */
 	_Atomic uint64_t number; /* 0: none */
 	uint64_t bytes;
 };

@@ -74,7 +74,8 @@ static const char *folder(const struct rig *rig)
 
 struct packs {
 	size_t count;
-	uint64_t bytes; /* of their records, on the disk */
+	uint64_t bytes;  /* of their records, on the disk */
+	uint64_t blocks; /* bytes that the file system has given them */
 	char last[4096];
 };
 
@@ -93,6 +94,9 @@ static struct packs packs_of(const struct rig *rig)
 			end = lseek(fd, at, SEEK_HOLE);
 			ret.bytes += (uint64_t)(end - at);
 		}
+		struct stat st;
+		assert_int_equal(fstat(fd, &st), 0);
+		ret.blocks += (uint64_t)st.st_blocks * 512;
 		close(fd);
 		ret.count++;
 		(void)snprintf(ret.last, sizeof ret.last, "%s/%s", folder(rig), e->d_name);
@@ -418,6 +422,26 @@ static void a_full_tier_makes_room_by_punching_them_out(void **state)
 			tier_of(rig).bytes_used); /* who found no room at once has its own files */
 }
 
+static void where_the_disk_does_not_keep_up_packs_go_through_the_page_cache(void **state)
+{
+	enum { WAITING = 1000 }; /* for the disk, the writers are told */
+	struct rig *rig = *state;
+	struct behind *b = &rig->cache->tiers[0].behind;
+	b->bytes_max = 8 * MB;
+	(void)atomic_fetch_add(&rig->cache->unwritten, WAITING);
+	fill(rig, N);
+	(void)atomic_fetch_sub(&rig->cache->unwritten, WAITING);
+	assert_true(tier_of(rig).bytes_used > b->bytes_max);
+	assert_in_range(behind_bytes(b), 1, b->bytes_max);
+	assert_int_equal(packs_of(rig).bytes, tier_of(rig).bytes_used);
+	assert_true(packs_of(rig).blocks <= tier_of(rig).bytes_used + 256 * KB); /* lists of their pieces */
+	uint64_t used = tier_of(rig).bytes_used;
+	reopen(rig);
+	assert_all_right(rig, N);
+	assert_int_equal(fetched(rig), 0);
+	assert_int_equal(tier_of(rig).bytes_used, used);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, rig_setup, rig_teardown)
@@ -437,6 +461,7 @@ int main(void)
 		TEST(files_from_before_an_object_came_to_a_pack_are_removed),
 		TEST(larger_objects_and_those_whose_file_is_wanted_have_their_own),
 		TEST(a_full_tier_makes_room_by_punching_them_out),
+		TEST(where_the_disk_does_not_keep_up_packs_go_through_the_page_cache),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -28,7 +28,7 @@ int tier_init(struct tier *t, const struct cache_tier_config *config, struct err
 			   .usual = RESIDENCY_ALL};
 	(void)pthread_mutex_init(&t->lingerers_lock, NULL); /* cannot fail without attributes */
 	for (size_t i = 0; i < PACK_ENDS; i++)
-		t->ends[i].fd = -1;
+		t->ends[i] = (struct pack_end){.fd = -1, .buffered = i % 2};
 	(void)snprintf(t->name, sizeof t->name, "%s", config->name ? config->name : "");
 	if (behind_init(&t->behind) != 0)
 		return err_set(err, -ENOMEM, "out of memory");

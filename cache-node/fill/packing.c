@@ -1,11 +1,16 @@
 /*
  * Small objects on their way to a pack (cache/pack.h): their writer takes what is queued behind the first as one batch, so that a
- * busy disk gets larger ones. What cannot go there, for want of room or of a file system that can punch holes, gets files of its
+ * busy disk gets larger ones, and so does a steady stream. What cannot go there, for want of room or of a file system that can punch holes, gets files of its
  * own.
  */
 #include <errno.h>
 
 #include "cache-node/fill/fetch.h"
+#include "common/base/clock.h"
+
+/* Between two batches that are not full. A write costs several times what a record in it does, and so does waking the writer
+ * for each: it sleeps meanwhile, and is not woken. Nobody waits for it, readers are answered from the segments. */
+#define GATHER_NS (4 * NS_PER_MS)
 
 /* What became of the record of one; without it, it is tried alone. */
 static void packed(struct packing *p, struct segment *s, const struct pack_record *record, int result)
@@ -25,11 +30,12 @@ static void packed(struct packing *p, struct segment *s, const struct pack_recor
 static int append(struct packing *p, struct segment *const *segments, struct pack_record *records, int count,
 		  uint8_t *heads)
 {
+	CHECK(count > 0);
 	for (int i = 0; i < count; i++) {
 		records[i].head = heads + (size_t)i * PACK_BLOCK;
 		body_encode_packed(p->tier, &segments[i]->spec, segments[i]->crcs[0], records[i].head);
 	}
-	return pack_append(p->tier, p->end, records, count);
+	return pack_append(p->tier, &p->ends[writers_are_behind(segments[0])], records, count);
 }
 
 /* Writes what is staged as one batch. */
@@ -56,11 +62,19 @@ static void pack_staged(struct packing *p)
 	tier_noted(p->tier);
 	if (heads)
 		scratch_give(p->cache, heads);
+	p->written_ns = clock_mono_ns();
 }
 
 static void run_packing(struct job *job)
 {
 	struct packing *p = LIST_ENTRY(job, struct packing, job);
+	int64_t left_ns = p->written_ns + GATHER_NS - clock_mono_ns();
+	if (p->count && left_ns > 0) {
+		(void)nanosleep(&(struct timespec){.tv_nsec = left_ns},
+				NULL); /* early: it comes here again */
+		io_add(p->cache->writers[p - p->cache->packings], job);
+		return;
+	}
 	p->queued = false;
 	if (p->count)
 		pack_staged(p);
@@ -78,7 +92,7 @@ bool packing_takes(struct segment *s)
 	if (p->count && p->tier != t)
 		pack_staged(p);
 	p->tier = t;
-	p->end = &t->ends[writer];
+	p->ends = &t->ends[2 * writer];
 	list_push_back(&p->staged, &s->queued);
 	if (++p->count == PACK_BATCH) {
 		pack_staged(p);
