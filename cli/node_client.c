@@ -5,7 +5,19 @@
 #include <unistd.h>
 
 #include "cli/instance.h"
+#include "common/base/clock.h"
 #include "common/base/fd.h"
+
+#define SUCCESSOR_NS (3 * NS_PER_S)
+
+/* One that takes a dead one's place answers readers before it listens for commands. If none comes, the call that follows says so. */
+static void wait_for_worker(struct rpc_client *c)
+{
+	int64_t end_ns = clock_mono_ns() + SUCCESSOR_NS, left_ns = SUCCESSOR_NS;
+
+	while (left_ns > 0 && node_ping(c, left_ns, NULL) == -ERR_UNREACHABLE) /* it died in the call */
+		left_ns = end_ns - clock_mono_ns();
+}
 
 int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct rpc_client **ret,
 		 struct err *err)
@@ -33,7 +45,10 @@ int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct
 						 : "instance %s is starting or stopping",
 					 ret_name, ret_name);
 	(void)snprintf(address, sizeof address, "unix:%s", socket);
-	return rpc_client_new(address, ret, err);
+	r = rpc_client_new(address, ret, err);
+	if (!r && state == INSTANCE_RUNNING)
+		wait_for_worker(*ret);
+	return r;
 }
 
 int node_status(struct rpc_client *c, const struct dataset_ref *only, struct node_status_more more,

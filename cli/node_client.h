@@ -12,8 +12,9 @@
 #define NODE_CALL_NS    (30 * NS_PER_S)
 #define NODE_UNMOUNT_NS (5 * NS_PER_S) /* also waits for a worker that is just being restarted */
 
-/* Connects to the instance chosen by @instance (NULL: see instance_choose()). rpc_init() was called. 0 with *ret owned by the
- * caller (rpc_client_free()) and its name in @ret_name; -ENOENT, -EACCES, -EINVAL with words. */
+/* Connects to the instance chosen by @instance (NULL: see instance_choose()). rpc_init() was called. Waits some seconds
+ * for a worker that is being replaced. 0 with *ret owned by the caller (rpc_client_free()) and its name in @ret_name;
+ * -ENOENT, -EACCES, -EINVAL with words. */
 MUST_CHECK int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct rpc_client **ret,
 			    struct err *err);
 

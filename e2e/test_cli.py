@@ -2,7 +2,10 @@
 
 import http.client
 import json
+import os
+import signal
 import subprocess
+import threading
 
 import pytest
 
@@ -72,6 +75,19 @@ def test_what_is_not_there_is_told_in_one_sentence(up, args, code, phrase):
     done = up.cli(*args, check=code)
     assert phrase in done.stderr
     assert len(done.stderr.strip().splitlines()) == 1
+
+
+def test_a_command_given_while_the_worker_is_replaced_waits_for_the_next_one(up):
+    supervisor = up.supervisor_pid()
+    worker = up.worker_pid()
+    os.kill(supervisor, signal.SIGSTOP)
+    os.kill(worker, signal.SIGKILL)
+    going_on = threading.Timer(0.5, os.kill, (supervisor, signal.SIGCONT))
+    going_on.start()
+    try:
+        assert up.json("status")["datasets"]
+    finally:
+        going_on.join()
 
 
 def test_fields_not_acted_on_are_named_at_up_and_in_status(folder, instance):
