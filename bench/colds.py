@@ -11,6 +11,7 @@ import rounds
 from rounds import Figure
 
 SMALL, SMALL_COUNT, SMALL_BYTES, SMALL_JOBS = "small/f", 20_000, 100 << 10, 32
+SMALL_MEMORY = 2 * SMALL_COUNT * SMALL_BYTES + (1 << 30)  # page cache that a pass may fill (the tier's, the mount's), and some
 FAR_MS, SPOTS, SPOTS_BYTES, SPOTS_BLOCK = 20, 200, 1 << 30, 4096
 
 IN_ORDER = 2000  # files
@@ -66,9 +67,10 @@ def small(ctx):
     ctx.drop_hot()
     origin = programs.Origin(ctx, {SMALL: f"{SMALL_BYTES}x{SMALL_COUNT}"})
     try:
-        done = rounds.run(ctx.rounds, lambda: bare_small(ctx, origin), lambda: mounted_small(ctx, origin, 0))
-        shuffled = mounted_small(ctx, origin, 1)
-        bound = small_bound(ctx, origin)
+        with machine.BackedMemory(SMALL_MEMORY):
+            done = rounds.run(ctx.rounds, lambda: bare_small(ctx, origin), lambda: mounted_small(ctx, origin, 0))
+            shuffled = mounted_small(ctx, origin, 1)
+            bound = small_bound(ctx, origin)
     finally:
         origin.stop()
     figure = Figure.of_rounds(done, "files/s", 1)

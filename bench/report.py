@@ -22,7 +22,7 @@ METHOD = """\
   before, and each pass starts without pages of the mount. The server beside it (`larder-memory`) maps the tier's own file, so that both
   reply from the same pages, and does nothing else; the figure beside a map of a copy is in the notes.
 - **Cold**: `larder up` with a new state folder and mount for every pass, so cache and page cache of the mount are empty; the
-  server's own file stays in the page cache. Time runs from the first read to the last byte. For the two sequential rows as much
+  server's own file stays in the page cache. Time runs from the first read to the last byte. For the sequential rows and `cold-small` as much
   memory as a pass fills is touched first and freed but for one page in each 2 MiB, so that a hypervisor that takes free
   memory back keeps its hands off: there the first touch of a page costs more than all else, for whoever comes first.
 - **Peers, hot**: complete caches, their files dropped and read once sequentially, the mounted file opened afresh without pages of
