@@ -12,7 +12,7 @@ from context import GIB, HOT, SECTION_S, op_rate
 from rounds import Figure
 
 JOBS = (2, 4)  # beside one reader
-TURNS, TURN_S = 8, 0.2  # for each round: many short ones tell a hundredth from the noise
+TURNS, TURN_S = 4, 0.2  # for each round: many short ones tell a hundredth from the noise
 OPENS, KILLS = 2000, 11
 LIVED_S = 0.3  # a worker that dies sooner is taken to be in a crash loop, and its successor waits
 
@@ -46,15 +46,20 @@ def figure(ctx, files, words, rate, unit, scale):
     return result
 
 
-def small_reads(ctx, *words):
+def small_reads(ctx, files, *words):
     """Random reads of 4 KiB, where the kernel's way from a mount to the file below it counts: so also beside a server that has only that."""
     words = ("--mode", "rand", *words)
-    result = figure(ctx, ctx.hot_files, words, op_rate, "k reads/s", 1e3)
-    mounted, native = ctx.hot_files()
+    result = figure(ctx, files, words, op_rate, "k reads/s", 1e3)
+    mounted, native = files()
+    count = TURNS * ctx.rounds
+    said = []
     with programs.file_passed_through(ctx, native) as bare:
-        turns = [[op_rate(ctx.read(path, *words, "--seconds", TURN_S)) for path in (mounted, native, bare)] for _ in range(TURNS * ctx.rounds)]
-    ours, most = (statistics.median(turn[i] / turn[1] for turn in turns) for i in (0, 2))
-    result.notes.append(f"in {len(turns)} turns of all three, a server that only passes the same file through comes to {most:.3g} of native, ours to {ours:.3g}")
+        for jobs in (1, *JOBS):
+            turns = [[op_rate(ctx.read(path, *words, "--seconds", TURN_S, "--jobs", jobs)) for path in (mounted, native, bare)]
+                     for _ in range(count)]
+            ours, most = (statistics.median(turn[i] / turn[1] for turn in turns) for i in (0, 2))
+            said.append(f"{jobs} reading {most:.3g} ({ours:.3g})")
+    result.notes.append(f"in {count} turns of all three, a server that only passes the native file through (and ours), of native: {', '.join(said)}")
     return result
 
 

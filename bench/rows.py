@@ -63,7 +63,7 @@ def hot_seq128k(ctx):
 
 @row("hot-rand4k", "hot, complete: random 4 KiB, one at a time", "native ext4", 0.88, 0.97)
 def hot_rand4k(ctx):
-    return hots.small_reads(ctx)
+    return hots.small_reads(ctx, ctx.hot_files)
 
 
 @row("hot-rand4k-p99", "the same: p99 of a read", "native ext4", 1.3, 1.1, False)
@@ -73,7 +73,7 @@ def hot_rand4k_p99(ctx):
 
 @row("hot-uring4k", "hot, complete: random 4 KiB, 32 at once by io_uring", "native ext4", 0.80, 0.92)
 def hot_uring4k(ctx):
-    return hots.small_reads(ctx, "--depth", 32)
+    return hots.small_reads(ctx, ctx.hot_files, "--depth", 32)
 
 
 @row("hot-mmapseq", "hot, complete: a map from its beginning to its end", "native ext4", 0.85, 0.97)
@@ -108,7 +108,7 @@ def dram_seq(ctx):
 
 @row("dram-rand4k", "DRAM tier: random 4 KiB, one at a time", "tmpfs with huge pages", 0.85, 1.0)
 def dram_rand4k(ctx):
-    return hots.figure(ctx, ctx.dram_files, ("--mode", "rand"), op_rate, "k reads/s", 1e3)
+    return hots.small_reads(ctx, ctx.dram_files)
 
 
 @row("dram-mmapseq", "DRAM tier: a map from its beginning to its end", "tmpfs with huge pages", 0.85, 1.0)
