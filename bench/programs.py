@@ -15,6 +15,7 @@ import time
 import urllib.request
 
 import machine
+from ports import free_port
 
 BUCKET = "bench"
 KEYS = ("benchkey", "benchsecret")  # of a store on loopback that lives as long as the benchmark
@@ -44,12 +45,6 @@ def wait_until(what, true, seconds=30.0, process=None):
         if time.monotonic() > end:
             raise RuntimeError(f"{what}: nothing after {seconds:.0f} s")
         time.sleep(0.02)
-
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
 
 
 def answers(port):

@@ -9,14 +9,17 @@ import pathlib
 import random
 import shutil
 import signal
-import socket
 import subprocess
+import sys
 import tempfile
 import time
 
 import pytest
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+sys.path.append(str(ROOT / "bench"))
+from ports import free_port  # noqa: E402,F401  tests take it from here
+
 NODE_UID = 65532
 
 
@@ -32,18 +35,6 @@ both_profiles = pytest.mark.parametrize("instance", ["LargeFiles", "SmallFiles"]
 
 def build_dir():
     return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
-
-
-# Below those that Linux gives to connections, any of which could take one before its server listens; each is given out once.
-PORTS = iter(random.sample(range(10000, 30000), 20000))
-
-
-def free_port():
-    for port in PORTS:
-        with socket.socket() as s, contextlib.suppress(OSError):
-            s.bind(("127.0.0.1", port))
-            return port
-    raise RuntimeError("no port is left")
 
 
 def wait_for(what, condition, timeout=30.0):

@@ -16,11 +16,10 @@ import time
 
 import pytest
 
-from harness import ROOT, Origin, free_port, random_bytes, wait_for
+from harness import Origin, free_port, random_bytes, wait_for
 from web import Web
 
-sys.path.insert(0, str(ROOT / "bench"))
-import programs  # noqa: E402  the benchmarks' way to get versitygw
+import programs  # found by way of harness: the benchmarks' way to get versitygw
 
 KEYS = ("larder-e2e", "larder-e2e-secret")
 

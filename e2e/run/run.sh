@@ -47,7 +47,7 @@ start_server() { # a real S3 server that installs in seconds, with the example's
 	fi
 	python3 e2e/run/objects.py make "$work/objects"
 	local port
-	port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
+	port=$(PYTHONPATH=bench python3 -B -c 'import ports; print(ports.free_port())')
 	mkdir "$work/store" "$work/store/example"
 	"$venv/bin/rclone" serve s3 --addr "127.0.0.1:$port" --auth-key larder-demo,larder-demo-secret "$work/store" \
 		>"$work/server.log" 2>&1 &
