@@ -102,10 +102,10 @@ static void segment_written(struct io_write *w, int result)
 	segment_end(s, body_write_end(s->body, w, s->length, s->crcs, result));
 }
 
-bool writers_are_behind(const struct segment *s)
+bool writers_are_behind(const struct segment *s, unsigned quarters)
 {
 	const struct cache *c = s->object->cache;
-	return atomic_load(&c->unwritten) * s->pool->bytes > c->pool.used_max * SEGMENT_BYTES / 4;
+	return atomic_load(&c->unwritten) * s->pool->bytes > c->pool.used_max * SEGMENT_BYTES / 4 * quarters;
 }
 
 void segment_write_alone(struct segment *s)
@@ -119,7 +119,7 @@ void segment_write_alone(struct segment *s)
 	s->sealed = s->body && atomic_load(&s->body->sealed);
 	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
 	 * which they never have in a ring that is filled again as each one ends. */
-	bool direct = !writers_are_behind(s);
+	bool direct = !writers_are_behind(s, 1);
 	if (!direct && s->body && atomic_load(&s->body->writing))
 		io_drain(cache_writer(o));
 	if (s->body && !s->sealed)

@@ -35,7 +35,9 @@ static int append(struct packing *p, struct segment *const *segments, struct pac
 		records[i].head = heads + (size_t)i * PACK_BLOCK;
 		body_encode_packed(p->tier, &segments[i]->spec, segments[i]->crcs[0], records[i].head);
 	}
-	return pack_append(p->tier, &p->ends[writers_are_behind(segments[0])], records, count);
+	/* Not before readers are about to wait for buffers: until then the copies would take the processors from them. */
+	bool buffered = writers_are_behind(segments[0], 3);
+	return pack_append(p->tier, &p->ends[buffered], records, count);
 }
 
 /* Writes what is staged as one batch. */
