@@ -80,13 +80,15 @@ static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupRep
 	}
 	int64_t seconds = (g->certificate_ends_ns - clock_wall_ns()) / NS_PER_S;
 	bytes_format(g->state_bytes, bytes);
-	(void)printf("%s, version %s, entry %s, %s records, %s, state %016llx, certificate for %s\n",
+	(void)printf("%s, version %s, entry %s, %s records, %s, state %016llx, certificate for %s%s%s\n",
 		     g->leader == m->id ? "leads"
 		     : !g->leader       ? "knows no leader"
 		     : m->learner       ? "learns, has no vote yet"
 					: "follows",
 		     g->version, human_count(g->applied, entries), human_count(g->records, records), bytes,
-		     (unsigned long long)g->hash, human_seconds(seconds > 0 ? (uint64_t)seconds : 0, left));
+		     (unsigned long long)g->hash, human_seconds(seconds > 0 ? (uint64_t)seconds : 0, left),
+		     g->disk_full ? "; ITS DISK IS FULL" : "",
+		     g->repairing ? "; ITS LOG IS DAMAGED, it has no vote until a leader has mended it" : "");
 }
 
 /* Each master answers for itself: what one says of another may be old. */

@@ -93,6 +93,10 @@ static int tell_group(struct ask *a, struct err *err)
 	reply->state_bytes = state.bytes;
 	reply->hash = state.hash;
 	reply->format = state.format;
+	reply->format_known = group0_machine.format;
+	reply->disk_full = is.disk_full;
+	reply->sync_ns = is.sync_ns;
+	reply->repairing = is.raft.repairing;
 	reply->certificate_ends_ns = tls_expiry_s(s->c.tls) * NS_PER_S;
 	if (s->c.desk) {
 		const struct desk_counts counts = desk_counts(s->c.desk);

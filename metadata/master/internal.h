@@ -109,6 +109,7 @@ struct service {
 	struct list sent;     /* watchers whose message was taken */
 	uint32_t waiting;     /* asks that are not answered */
 	uint64_t bytes;       /* of their entries */
+	uint64_t refused;     /* for those two, and not logged yet */
 	bool closed;          /* nothing comes in any more */
 	bool feed_ended;
 

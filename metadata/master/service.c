@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "metadata/master/internal.h"
 #include "metadata/state/fields.h"
@@ -97,6 +98,11 @@ static int say_status(const struct service *s, int status, struct err *err)
 		return not_leader(s, err);
 	case -EBUSY:
 		return err_set(err, -EAGAIN, "the masters have too much to do; ask again");
+	case -ENOSPC:
+		return err_set(
+			err, -ENOSPC,
+			"the disks of most masters are full, and nothing can be changed until they get space; "
+			"larder master status tells which");
 	case -ECANCELED:
 		return err_set(err, -ETIMEDOUT,
 			       "whether this was done is not known; ask again with the same id");
@@ -244,6 +250,7 @@ static int post(struct ask *a, struct err *err)
 		r = err_set(err, -ERR_NOT_LEADER, "this master ends; ask another");
 	} else if (s->waiting >= WAITING_MAX || s->bytes + a->len > BYTES_MAX) {
 		r = err_set(err, -EAGAIN, "the masters have too much to do; ask again");
+		s->refused++;
 	} else {
 		s->waiting++;
 		s->bytes += a->len;
@@ -296,6 +303,16 @@ static void drop_late(struct service *s, struct list *asks)
 	}
 }
 
+static void tell_refused(struct service *s)
+{
+	(void)pthread_mutex_lock(&s->lock);
+	uint64_t count = s->refused;
+	s->refused = 0;
+	(void)pthread_mutex_unlock(&s->lock);
+	if (count)
+		log_write(LOG_WARN, "calls are refused, for too many wait", LOG_INT("count", count), NULL);
+}
+
 static void on_second(struct loop_timer *t)
 {
 	struct service *s = CONTAINER_OF(t, struct service, second);
@@ -303,6 +320,7 @@ static void on_second(struct loop_timer *t)
 	loop_timer_set(s->c.loop, t, loop_now_ns(s->c.loop) + NS_PER_S);
 	drop_late(s, &s->asks);
 	drop_late(s, &s->acts);
+	tell_refused(s);
 	feed_second(s);
 	nodes_second(s);
 }

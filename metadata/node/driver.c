@@ -51,6 +51,7 @@ static void start_sync(struct node *n)
 	if (n->syncing || !wal_sync_begin(n->wal, &what))
 		return;
 	n->syncing = true;
+	n->condition.sync_began_ns = loop_now_ns(n->c.loop);
 	n->covered = n->written;
 	wal_syncer_start(n->syncer, &what);
 }
@@ -97,6 +98,7 @@ void driver_on_synced(struct loop_watch *w, uint32_t events)
 	}
 	FAILPOINT(LOG_SYNCED);
 	n->syncing = false;
+	node_synced(n);
 	struct raft_event e = {.kind = RAFT_PERSISTED, .batch = n->covered};
 	(void)driver_step(n, &e); /* a batch of its own is never refused */
 	start_sync(n);
@@ -145,7 +147,10 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		int r = n->c.machine->apply(n->state, i, is_command ? e->data : NULL, is_command ? e->len : 0,
 					    &a);
 		if (r) {
-			driver_fail(n, r, "applying an entry");
+			driver_fail(n, r,
+				    r == -ERR_UNSUPPORTED
+					    ? "the group uses a format for which a newer program is needed"
+					    : "applying an entry");
 			return;
 		}
 		FAILPOINT(APPLIED);

@@ -25,8 +25,8 @@ MUST_CHECK int group0_propose(struct node *n, struct node_request *r, void *entr
 
 struct group0_ticker;
 
-/* Lets @n, while it leads, propose what is due by time. @wall_ns tells the time since 1970, as this machine
- * has it. 0 and hands *ret to the caller; -ENOMEM. */
+/* Lets @n, while it leads, propose what is due by time, and the newest format that all members know. @wall_ns tells the
+ * time since 1970, as this machine has it. 0 and hands *ret to the caller; -ENOMEM. */
 MUST_CHECK int group0_ticker_new(struct loop *l, struct node *n, int64_t (*wall_ns)(void *arg), void *arg,
 				 struct group0_ticker **ret);
 

@@ -4,6 +4,7 @@
  *   driver.c   one step of the core, and what it says must be done; the log
  *   request.c  proposals and reads
  *   handing.c  snapshots: when to take one, to and from other members
+ *   condition.c  disks that are full or slow, formats that programs know
  */
 #ifndef METADATA_NODE_INTERNAL_H
 #define METADATA_NODE_INTERNAL_H
@@ -32,6 +33,18 @@ struct handing {
 	int fd;
 };
 
+struct condition {
+	struct loop_timer timer;
+	struct wire_condition own;
+	int64_t sync_began_ns;
+	int64_t fastest_ns; /* of the last .syncs, which were not judged yet */
+	uint32_t syncs;
+	uint32_t slow_times;  /* judgements in a row */
+	bool most_are_full;   /* as of the last look */
+	bool stands_still;    /* entries found no space: no read would be answered here */
+	int64_t hand_over_ns; /* not before */
+};
+
 struct node {
 	struct node_config c;
 	uint64_t id, cluster;
@@ -55,6 +68,8 @@ struct node {
 	bool syncing;
 	struct raft_batch written,
 		covered; /* the newest one; the newest that the sync under way makes durable */
+
+	struct condition condition;
 
 	/* Requests. */
 	struct list asked;   /* proposals that the core has not seen */
@@ -137,6 +152,20 @@ void node_on_patience(struct loop_timer *t);
 
 /* Forgets them all. */
 void node_requests_done(struct node *n);
+
+/* ---- condition.c ---- */
+
+/* The sync under way has ended. */
+void node_synced(struct node *n);
+
+/* Whether the log's disk has space for these. */
+bool node_log_takes(struct node *n, const struct raft_entry *entries, uint32_t count);
+
+/* Whether these may be proposed, as the disks are: 0; -ENOSPC; -EBUSY: not here, but another member will lead soon. */
+int node_admits(struct node *n, const struct raft_entry *entries, uint32_t count);
+
+/* Looks at the own disk, tells the others, and hands the leadership to one that is fitter. */
+void node_on_condition(struct loop_timer *t);
 
 /* ---- handing.c ---- */
 

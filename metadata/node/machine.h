@@ -18,6 +18,8 @@ struct machine_answer {
 };
 
 struct machine {
+	uint32_t format; /* the newest one of entries that it knows */
+
 	/* ---- on the thread that applies ---- */
 
 	/* An empty state, as a group is born with. 0 or -ENOMEM. */

@@ -157,6 +157,10 @@ static void on_message(void *owner, const struct wire_message *m)
 	/* A snapshot's message comes with the snapshot, never alone. */
 	if (m->group != 0 || m->m.kind == RAFT_MSG_SNAPSHOT)
 		return;
+	if (m->m.kind == RAFT_MSG_APPEND && !node_log_takes(n, m->m.entries, m->m.count)) {
+		n->condition.stands_still = true;
+		return; /* as if it was lost: it comes again */
+	}
 	int r = driver_step(n, &e);
 	if (r == -EINVAL || r == -EPROTO)
 		log_write(LOG_ERROR, "a message of another master makes no sense",
@@ -257,6 +261,13 @@ static int start_core(struct node *n, const struct raft_snapshot *s, struct err 
 		start.hard = (struct raft_hard){
 			.term = s->term, .vote = RAFT_NOBODY, .commit = MAX(log.hard.commit, s->index)};
 	n->recovered = log.last;
+	if (log.lost_to)
+		log_write(
+			LOG_ERROR,
+			"entries of the log are lost: this master has no vote until a leader has made them good",
+			LOG_INT("after", log.last), LOG_INT("to", log.lost_to),
+			LOG_INT("segment", wal_hole(n->wal).segment),
+			LOG_INT("byte", wal_hole(n->wal).offset), NULL);
 	n->c.raft.id = n->id;
 	n->c.raft.seed = n->c.seed;
 	/* Who was alone has no leader to wait for: it is as if it had waited. Were others added since, it only asks them early. */
@@ -323,6 +334,8 @@ static struct node *allocate(const struct node_config *c)
 	loop_timer_init(&n->deadline, on_deadline);
 	loop_timer_init(&n->work, on_work);
 	loop_timer_init(&n->patience, node_on_patience);
+	loop_timer_init(&n->condition.timer, node_on_condition);
+	n->condition.own.format = c->machine->format;
 	return n;
 }
 
@@ -372,6 +385,7 @@ int node_new(const struct node_config *c, struct node **ret, struct err *err)
 	if (r)
 		return r;
 	loop_timer_set(c->loop, &n->deadline, raft_deadline(n->core));
+	loop_timer_set(c->loop, &n->condition.timer, loop_now_ns(c->loop));
 	*ret = TAKE(n);
 	return 0;
 }
@@ -391,6 +405,7 @@ struct node *node_free(struct node *n)
 	loop_timer_set(n->c.loop, &n->deadline, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->work, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->patience, LOOP_NEVER);
+	loop_timer_set(n->c.loop, &n->condition.timer, LOOP_NEVER);
 	node_requests_done(n);
 	n->core = raft_free(n->core);
 	(void)n->c.machine->free(n->state);
@@ -463,7 +478,9 @@ struct node_status node_status(const struct node *n)
 	struct node_status s = {.raft = raft_status(n->core),
 				.applied = n->applied,
 				.cluster = n->cluster,
-				.port = transport_port(n->transport)};
+				.port = transport_port(n->transport),
+				.disk_full = n->condition.own.full,
+				.sync_ns = n->condition.own.sync_ns};
 
 	raft_members(n->core, &s.members);
 	return s;

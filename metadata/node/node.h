@@ -85,8 +85,8 @@ struct node_request {
 	const void *entry; /* a proposal's; borrowed until done() */
 	uint32_t len;
 	/* 0; or -EAGAIN (this member does not lead, or no longer: it was not applied, ask the leader), -EBUSY (a limit
-	 * is reached), -EINVAL (too long), -ECANCELED (nobody knows any more whether it was applied). @a: what the
-	 * state machine answers. */
+	 * is reached), -ENOSPC (most disks are full), -EINVAL (too long), -ECANCELED (nobody knows any more whether it was
+	 * applied). @a: what the state machine answers. */
 	void (*done)(struct node_request *r, int status, const struct machine_answer *a);
 };
 
@@ -112,6 +112,9 @@ MUST_CHECK int node_transfer(struct node *n, uint64_t peer);
 /* The last entry that a member has acknowledged, as the leader knows. 0; or as raft_progress() says. */
 MUST_CHECK int node_progress(const struct node *n, uint64_t id, uint64_t *ret_index);
 
+/* The newest format of entries (machine.format) that the programs of all members know; 0 while one of them has not said. */
+uint32_t node_common_format(const struct node *n);
+
 /* Takes a snapshot now, unless one is being taken, or the newest is of this very state. */
 void node_snapshot(struct node *n);
 
@@ -124,6 +127,8 @@ struct node_status {
 	uint64_t applied;
 	uint64_t cluster;
 	uint16_t port; /* that it listens on */
+	bool disk_full;
+	uint64_t sync_ns; /* that its disk takes at best, lately; 0: not known yet */
 };
 /* How it stands. */
 struct node_status node_status(const struct node *n);

@@ -88,7 +88,9 @@ static int propose_some(struct node *n, uint32_t count)
 		list_remove(&r->node);
 		list_push_back(&batch, &r->node);
 	}
-	int rc = driver_step(n, &e);
+	int rc = node_admits(n, entries, count);
+	if (!rc)
+		rc = driver_step(n, &e);
 	list_for_each (at, &batch) {
 		struct node_request *r = LIST_ENTRY(at, struct node_request, node);
 		r->index += n->proposed;
@@ -125,7 +127,7 @@ static void propose_all(struct node *n)
 			count = MIN(count / 2, count_asked(n));
 			rc = count ? propose_some(n, count) : 0;
 		}
-		if (rc == -EPERM || rc == -EBUSY)
+		if (rc == -EPERM || rc == -EBUSY || rc == -ENOSPC)
 			finish_all(&n->taken, rc == -EPERM ? -EAGAIN : rc);
 		else if (rc && !list_empty(&n->taken))
 			finish(first_of(&n->taken), rc, NULL);
@@ -163,8 +165,11 @@ static void finish_group(struct read_group *g, int status)
 
 static void read_all(struct node *n)
 {
+	if (n->condition.stands_still && !n->leads) {
+		finish_all(&n->reads, -EAGAIN);
+		return;
+	}
 	struct read_group *g = mem_calloc(1, sizeof *g);
-
 	if (!g) {
 		finish_all(&n->reads, -EBUSY);
 		return;

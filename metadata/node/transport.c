@@ -33,6 +33,8 @@ struct peer {
 	struct backoff backoff;
 	int64_t seen_ns;   /* when it became known, or its last connection ended */
 	char trouble[128]; /* as logged last, so that each is logged once */
+	struct wire_condition condition;
+	bool has_told; /* that, since its newest connection was made: it may be another program now */
 };
 
 /* A connection: dialed and not open (peer->dialing), accepted and not open (transport->pending), or open (peer->conns). */
@@ -291,6 +293,7 @@ static void conn_open(struct conn *c, struct peer *p)
 	loop_timer_set(c->t->c.loop, &p->retry, LOOP_NEVER);
 	link_open(c->link);
 	p->trouble[0] = 0;
+	p->has_told = false;
 	log_write(LOG_INFO, "a master is connected", LOG_INT("member", p->id),
 		  LOG_STR("address", link_address(c->link)), NULL);
 	if (lost)
@@ -358,6 +361,10 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 		return take_greeting(c, f, err);
 	if (f->type == CHUNK_FRAME && t->chunks.frame)
 		return t->chunks.frame(t->chunks.owner, c->peer->id, f, err);
+	if (f->type == WIRE_CONDITION && wire_condition_decode(f->body, f->len, &c->peer->condition) == 0) {
+		c->peer->has_told = true;
+		return 0;
+	}
 	if (f->type != WIRE_RAFT || wire_message_decode(f->body, f->len, &t->in) != 0)
 		return err_set(err, -EBADMSG, "it sends what is no message, of type %u", f->type);
 	if (t->in.m.from != c->peer->id || t->in.m.to != t->c.id)
@@ -636,4 +643,22 @@ int transport_send(struct transport *t, uint32_t group, const struct raft_messag
 	wire_message_encode(group, m, out);
 	link_commit(l);
 	return 0;
+}
+
+void transport_tell(struct transport *t, uint64_t peer, const struct wire_condition *c)
+{
+	struct link *l = transport_link(t, peer);
+	uint8_t *out = l ? link_reserve(l, WIRE_CONDITION_BYTES) : NULL;
+
+	if (!out)
+		return;
+	wire_condition_encode(c, out);
+	link_commit(l);
+}
+
+const struct wire_condition *transport_condition(const struct transport *t, uint64_t peer)
+{
+	const struct peer *p = find_peer(t, peer);
+
+	return p && p->has_told && !list_empty(&p->conns) ? &p->condition : NULL;
 }

@@ -85,6 +85,12 @@ void transport_serve_chunks(struct transport *t, const struct transport_chunks *
 /* The connection to send frames to @peer by, NULL: there is none. Borrowed until the loop goes on. */
 struct link *transport_link(const struct transport *t, uint64_t peer);
 
+/* Tells @peer how this member is, if that can be done now. */
+void transport_tell(struct transport *t, uint64_t peer, const struct wire_condition *c);
+
+/* What @peer told last; NULL: nothing since it connected, or it is not reached. Borrowed until the loop's next turn. */
+const struct wire_condition *transport_condition(const struct transport *t, uint64_t peer);
+
 /* Where @peer is, NULL: unknown. Borrowed until the next transport_set_peer(). */
 const char *transport_address(const struct transport *t, uint64_t peer);
 

@@ -51,6 +51,22 @@ int wire_hello_decode(const uint8_t *body, size_t len, struct wire_hello *ret)
 	return 0;
 }
 
+void wire_condition_encode(const struct wire_condition *c, uint8_t out[WIRE_CONDITION_BYTES])
+{
+	put_le64(out + FRAME_HEADER_BYTES, c->sync_ns);
+	put_le32(out + FRAME_HEADER_BYTES + 8, c->format);
+	put_le32(out + FRAME_HEADER_BYTES + 12, c->full);
+	frame_encode(WIRE_CONDITION, WIRE_CONDITION_BYTES - FRAME_HEADER_BYTES, out);
+}
+
+int wire_condition_decode(const uint8_t *body, size_t len, struct wire_condition *ret)
+{
+	if (len < WIRE_CONDITION_BYTES - FRAME_HEADER_BYTES)
+		return -EBADMSG;
+	*ret = (struct wire_condition){get_le64(body), get_le32(body + 8), get_le32(body + 12) & 1};
+	return 0;
+}
+
 size_t wire_message_bytes(const struct raft_message *m)
 {
 	size_t bytes = FRAME_HEADER_BYTES + MESSAGE_BYTES;

@@ -23,7 +23,8 @@ enum wire_type {
 	WIRE_WANT = 4,  /* a number: the receiver has the bytes before this one */
 	WIRE_PIECE = 5, /* a number, where the bytes behind it belong */
 	WIRE_TAKEN = 6, /* a number: 0, the receiver has it durably; else it could not take it */
-			/* 7 is CHUNK_FRAME (common/master/chunk_wire.h). */
+	/* Between members. 7 is CHUNK_FRAME (common/master/chunk_wire.h). */
+	WIRE_CONDITION = 32,
 };
 
 /* What a connection is for. */
@@ -38,6 +39,14 @@ struct wire_hello {
 	char address[WIRE_ADDRESS_MAX]; /* where others find the speaker; "": it does not say */
 };
 #define WIRE_HELLO_MAX (FRAME_HEADER_BYTES + 28u + WIRE_ADDRESS_MAX)
+
+/* How a member is. */
+struct wire_condition {
+	uint64_t sync_ns; /* that its disk takes at best, lately; 0: not known yet */
+	uint32_t format;  /* the newest one of entries that its program knows */
+	bool full;        /* its disk has no space for the next segment of the log */
+};
+#define WIRE_CONDITION_BYTES (FRAME_HEADER_BYTES + 16u)
 
 /* A message as it came, for one group. It points into itself and into the frame, so it stays where it is. */
 struct wire_message {
@@ -67,6 +76,10 @@ void wire_number_encode(enum wire_type type, uint64_t n, uint32_t len, uint8_t *
 /* A greeting as a whole frame; returns its bytes. Back from the body of one: 0 or -EBADMSG. */
 size_t wire_hello_encode(const struct wire_hello *h, uint8_t out[WIRE_HELLO_MAX]);
 MUST_CHECK int wire_hello_decode(const uint8_t *body, size_t len, struct wire_hello *ret);
+
+/* A condition as a whole frame. Back from the body of one, of which later versions may say more: 0 or -EBADMSG. */
+void wire_condition_encode(const struct wire_condition *c, uint8_t out[WIRE_CONDITION_BYTES]);
+MUST_CHECK int wire_condition_decode(const uint8_t *body, size_t len, struct wire_condition *ret);
 
 /* The bytes that @m takes as a whole frame. */
 size_t wire_message_bytes(const struct raft_message *m);

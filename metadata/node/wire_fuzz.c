@@ -67,11 +67,16 @@ static void try_offer(const uint8_t *data, size_t size)
 static void try_short_ones(const uint8_t *data, size_t size)
 {
 	uint8_t out[WIRE_HELLO_MAX];
+	struct wire_condition c;
 	struct wire_hello h;
 
 	if (wire_hello_decode(data, size, &h) == 0) {
 		CHECK(wire_hello_encode(&h, out) == FRAME_HEADER_BYTES + size);
 		CHECK(memcmp(out + FRAME_HEADER_BYTES, data, size) == 0);
+	}
+	if (wire_condition_decode(data, size, &c) == 0) {
+		wire_condition_encode(&c, out);
+		CHECK(memcmp(out + FRAME_HEADER_BYTES, data, 12) == 0);
 	}
 	if (size == 8) {
 		wire_number_encode(WIRE_WANT, get_le64(data), 0, out);

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "common/base/fd.h"
@@ -248,16 +249,31 @@ static int take_spare(struct wal_files *f, const char *name)
 	return r;
 }
 
+static bool has_spare(struct wal_files *f)
+{
+	(void)pthread_mutex_lock(&f->lock);
+	bool has = f->spares > 0;
+	(void)pthread_mutex_unlock(&f->lock);
+	return has;
+}
+
+bool wal_files_has_room(struct wal_files *f)
+{
+	struct statvfs fs;
+
+	/* A file system that does not say is tried. */
+	return has_spare(f) || fstatvfs(f->dir_fd, &fs) < 0 || !fs.f_blocks ||
+	       (uint64_t)fs.f_bavail * fs.f_frsize > f->segment_bytes + ZERO_BYTES;
+}
+
 int wal_files_prepare(struct wal_files *f)
 {
 	char name[NAME_BYTES];
 
-	(void)pthread_mutex_lock(&f->lock);
-	bool enough = f->spares > 0;
-	(void)pthread_mutex_unlock(&f->lock);
-	if (enough)
+	if (has_spare(f))
 		return 0;
-	int r = make_file(f, SPARE_NEW);
+	/* A try would take all that is left for a moment, after each sync. */
+	int r = wal_files_has_room(f) ? make_file(f, SPARE_NEW) : -ENOSPC;
 	if (r)
 		return r;
 	(void)pthread_mutex_lock(&f->lock);

@@ -45,7 +45,8 @@ struct wal {
 	struct wal_segment segments[WAL_SEGMENTS_MAX]; /* by number; the last is written to */
 	uint32_t segment_count;
 	struct wal_position end, durable, syncing;
-	uint64_t unsynced; /* the oldest segment with writes that no sync covers */
+	struct wal_position hole; /* the first that recovery found */
+	uint64_t unsynced;        /* the oldest segment with writes that no sync covers */
 	uint32_t chain;
 	uint8_t *buf; /* one batch, encoded; segment_bytes / 2 */
 };

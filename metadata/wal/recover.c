@@ -318,6 +318,7 @@ int wal_recover(struct wal *w, struct err *err)
 		rc = walk_all(&second);
 	for (uint32_t i = 0; i < w->c.groups && rc == 0; i++)
 		rc = judge_group(&second, i, err);
+	w->hole = second.hole;
 	w->end = second.content;
 	w->chain = second.content_chain;
 	/* Segments without entries, which a process that ends again and again leaves, go at once. */

@@ -66,6 +66,11 @@ const struct raft_entry *wal_entry(const struct wal *w, uint32_t group, uint64_t
 								      : NULL;
 }
 
+struct wal_position wal_hole(const struct wal *w)
+{
+	return w->hole;
+}
+
 struct wal_position wal_end(const struct wal *w)
 {
 	return w->end;

@@ -109,6 +109,9 @@ MUST_CHECK int wal_sync_end(struct wal *w);
 /* Entries of @group up to @index are in a durable snapshot: segments that hold nothing else go. 0 or -errno. */
 MUST_CHECK int wal_drop(struct wal *w, uint32_t group, uint64_t index);
 
+/* Where wal_open() found the first bytes damaged that had been durable; all zero: nowhere. */
+struct wal_position wal_hole(const struct wal *w);
+
 /* Where the next batch goes, and up to where all is durable. For status and tests. */
 struct wal_position wal_end(const struct wal *w);
 struct wal_position wal_durable(const struct wal *w);

@@ -1,0 +1,156 @@
+/*
+ * How members are, beside what the consensus knows: whether a disk is full or slow, and which format a program knows. Each tells
+ * the others, and a leader acts on it (docs/decisions/0150-masters-tell-how-they-are.md).
+ */
+#include <errno.h>
+
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "metadata/node/internal.h"
+
+#define SYNCS        8u /* are judged together, by the fastest: any disk stumbles */
+#define SLOW_NS      (20 * NS_PER_MS)
+#define SLOW_TIMES   3u /* so many judgements in a row make a disk slow */
+#define SLOWER       8  /* than another's; then that one shall lead */
+#define RESERVE_PART 8u /* of a segment, kept for votes and the first entries of terms */
+
+/* ---- the own disk ---- */
+
+void node_synced(struct node *n)
+{
+	struct condition *c = &n->condition;
+	int64_t took_ns = loop_now_ns(n->c.loop) - c->sync_began_ns;
+
+	c->fastest_ns = c->syncs ? MIN(c->fastest_ns, took_ns) : took_ns;
+	if (took_ns < SLOW_NS)
+		c->slow_times = 0;
+	if (++c->syncs < SYNCS)
+		return;
+	c->syncs = 0;
+	c->own.sync_ns = (uint64_t)c->fastest_ns;
+	c->slow_times += c->fastest_ns >= SLOW_NS;
+}
+
+/* How long a sync takes where that is too long, else 0. */
+static uint64_t slowness_ns(const struct node *n)
+{
+	const struct condition *c = &n->condition;
+	int64_t hangs_ns = n->syncing ? loop_now_ns(n->c.loop) - c->sync_began_ns : 0;
+
+	if (hangs_ns > 2 * n->c.raft.election_ns)
+		return (uint64_t)hangs_ns;
+	return c->slow_times >= SLOW_TIMES ? c->own.sync_ns : 0;
+}
+
+bool node_log_takes(struct node *n, const struct raft_entry *entries, uint32_t count)
+{
+	uint64_t bytes = 0;
+
+	for (uint32_t i = 0; i < count; i++)
+		bytes += entries[i].len ? wal_record_bytes(entries[i].len) : 0;
+	return !bytes ||
+	       wal_end(n->wal).offset + bytes <= n->c.segment_bytes - n->c.segment_bytes / RESERVE_PART ||
+	       wal_files_has_room(n->files);
+}
+
+static void look_at_disk(struct node *n)
+{
+	bool full = !wal_files_has_room(n->files);
+
+	if (full != n->condition.own.full)
+		log_write(full ? LOG_ERROR : LOG_INFO,
+			  full ? "the disk is full: this master takes no more entries soon; give it space"
+			       : "the disk has space again",
+			  LOG_INT("bytes-needed", n->c.segment_bytes), NULL);
+	n->condition.own.full = full;
+	n->condition.stands_still = n->condition.stands_still && full;
+}
+
+/* ---- the group ---- */
+
+/* NULL: it has not said, on the connection that there is. */
+static const struct wire_condition *condition_of(const struct node *n, uint64_t id)
+{
+	return id == n->id ? &n->condition.own : transport_condition(n->transport, id);
+}
+
+/* Whether those with space are no majority, whoever of the others may come back. */
+static bool most_are_full(const struct node *n, const struct raft_members *all)
+{
+	uint32_t voters = 0, full = 0;
+
+	for (uint32_t i = 0; i < all->count; i++) {
+		const struct wire_condition *c = condition_of(n, all->m[i].id);
+		voters += !all->m[i].learner;
+		full += !all->m[i].learner && c && c->full;
+	}
+	return 2 * full >= voters;
+}
+
+int node_admits(struct node *n, const struct raft_entry *entries, uint32_t count)
+{
+	if (!n->leads)
+		return 0; /* the core says so */
+	if (n->condition.most_are_full)
+		return -ENOSPC;
+	return node_log_takes(n, entries, count) ? 0 : -EBUSY;
+}
+
+uint32_t node_common_format(const struct node *n)
+{
+	uint32_t format = UINT32_MAX;
+	struct raft_members all;
+
+	raft_members(n->core, &all);
+	for (uint32_t i = 0; i < all.count; i++) {
+		const struct wire_condition *c = condition_of(n, all.m[i].id);
+		format = c ? MIN(format, c->format) : 0;
+	}
+	return all.count ? format : 0;
+}
+
+/* Whether @m would serve better than this leader. It must have more on its disk than this one, which a disk that only has not told
+ * yet that it is slow too has not. */
+static bool is_fitter(const struct node *n, const struct raft_member *m)
+{
+	const struct wire_condition *c = m->learner || m->id == n->id ? NULL : condition_of(n, m->id);
+	const struct raft_status is = raft_status(n->core);
+	uint64_t has = 0, slow_ns = slowness_ns(n);
+
+	if (!c || c->full || raft_progress(n->core, m->id, &has) != 0)
+		return false;
+	return n->condition.own.full ? has >= is.commit
+				     : slow_ns && slow_ns / SLOWER >= c->sync_ns && has > is.stable;
+}
+
+/* Nothing is taken while the leadership moves, so one that did not is not tried again at once. */
+static void hand_over_if_unfit(struct node *n, const struct raft_members *all)
+{
+	int64_t now = loop_now_ns(n->c.loop);
+
+	for (uint32_t i = 0; i < all->count && now >= n->condition.hand_over_ns; i++) {
+		if (!is_fitter(n, &all->m[i]) || node_transfer(n, all->m[i].id) != 0)
+			continue;
+		n->condition.hand_over_ns = now + 5 * n->c.raft.election_ns;
+		log_write(LOG_WARN, "another master shall lead", LOG_INT("master", all->m[i].id),
+			  LOG_STR("why", n->condition.own.full ? "this disk is full" : "this disk is slow"),
+			  NULL);
+	}
+}
+
+void node_on_condition(struct loop_timer *t)
+{
+	struct node *n = CONTAINER_OF(t, struct node, condition.timer);
+	struct raft_members all;
+
+	if (n->failed)
+		return;
+	loop_timer_set(n->c.loop, t, loop_now_ns(n->c.loop) + 2 * n->c.raft.heartbeat_ns);
+	look_at_disk(n);
+	raft_members(n->core, &all);
+	for (uint32_t i = 0; i < all.count; i++)
+		transport_tell(n->transport, all.m[i].id, &n->condition.own);
+	n->condition.most_are_full = all.count && most_are_full(n, &all);
+	if (n->leads)
+		hand_over_if_unfit(n, &all);
+}
