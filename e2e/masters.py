@@ -14,14 +14,15 @@ DOMAIN = "larder.example"
 class Authority:
     """Gives out certificates, each in a folder as the programs want it."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, before=()):
         self.folder = folder
+        self.before = before  # words of a command that starts openssl
         folder.mkdir()
         self._openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
                       "-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.crt")
 
     def _openssl(self, *words):
-        subprocess.run(["openssl", *words], cwd=self.folder, check=True, capture_output=True)
+        subprocess.run([*self.before, "openssl", *words], cwd=self.folder, check=True, capture_output=True)
 
     def words(self, number):
         """What master @number is told about the authority."""
@@ -50,19 +51,21 @@ class Authority:
 class Master:
     """One larder-master. Master N is at 127.0.0.N, since all serve at the same port."""
 
-    def __init__(self, group, number):
+    def __init__(self, group, number, host=None):
         self.group = group
         self.number = number
         self.state = group.folder / f"master-{number}"
         self.log = group.folder / f"master-{number}.log"
-        self.raft = f"127.0.0.{number}:{group.raft_port}"
-        self.address = f"127.0.0.{number}:{group.port}"
+        self.raft = f"{host or f'127.0.0.{number}'}:{group.raft_port}"
+        self.address = f"{host or f'127.0.0.{number}'}:{group.port}"
+        self.before = []  # words of a command that starts it
+        self.program = build_dir() / "libexec/larder/larder-master"
         self.process = None
 
     def start(self, *words):
         with self.log.open("a") as log:
             self.process = subprocess.Popen(
-                [build_dir() / "libexec/larder/larder-master", "--state", self.state,
+                [*self.before, self.program, "--state", self.state,
                  "--identity", self.group.authority.identity("master", self.number), "--address", self.raft,
                  "--listen", self.raft, "--api", self.address, *self.group.authority.words(self.number), *words], stderr=log)
         return self
@@ -79,30 +82,51 @@ class Master:
 class Group:
     """Masters 1 to @count of a new group, all with a vote."""
 
-    def __init__(self, folder, count=3, authority=None):
+    def __init__(self, folder, count=3, authority=None, kind=Master):
         self.folder = folder
         self.port, self.raft_port = free_port(), free_port()
         self.authority = authority or Authority(folder / "authority")
-        self.masters = {n: Master(self, n) for n in range(1, count + 1)}
-        self.masters[1].start("--found")
-        for n in range(2, count + 1):
-            self.masters[n].start("--join", self.masters[1].address)
-            self.run("add", str(n), self.masters[n].raft)
+        self.masters = {n: kind(self, n) for n in range(1, count + 1)}
+        try:
+            self.masters[1].start("--found")
+            for n in range(2, count + 1):
+                self.masters[n].start("--join", self.masters[1].address)
+            for n in range(2, count + 1):
+                self.run("add", str(n), self.masters[n].raft)
+        except BaseException:
+            self.end()
+            raise
 
     def logs(self):
         """What the masters said last."""
         return "".join(f"-- master {m.number}\n{m.log.read_text()[-2000:]}" for m in self.masters.values() if m.log.exists())
 
-    def run(self, *words, check=True, role="operator"):
-        """larder master WORDS as an operator. Its output."""
+    def run(self, *words, check=True, role="operator", at=None):
+        """larder master WORDS as an operator, first to the master @at. Its output."""
+        addresses = [m.address for m in ([at] if at else self.masters.values())]
         done = subprocess.run(
-            [build_dir() / "bin/larder", "master", *words, "--masters", ",".join(m.address for m in self.masters.values()),
+            [build_dir() / "bin/larder", "master", *words, "--masters", ",".join(addresses),
              "--identity", self.authority.identity(role, "test")], capture_output=True, text=True, timeout=60)
         assert not check or done.returncode == 0, done.stderr + self.logs()
         return done if not check else done.stdout
 
     def status(self):
         return json.loads(self.run("status", "--output", "json"))
+
+    def standing(self):
+        """What each that answers says of itself, by its number."""
+        return {m["self"]: m for m in self.status()["masters"] if m["version"]}
+
+    def term(self):
+        return max(m["term"] for m in self.standing().values())
+
+    def settle(self):
+        """Until all members run, are whole, and have the same state."""
+        def equal():
+            all_ = self.status()["masters"]
+            return len({(m["applied"], m["hash"], m["leader"]) for m in all_}) == 1 and \
+                all(m["leader"] and not m["repairing"] for m in all_)
+        wait_for("equal states", equal, 90)
 
     def leader(self):
         """Its number, once all that run agree on it."""

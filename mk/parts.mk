@@ -24,7 +24,7 @@ $(B)/metadata.a: $(METADATA_OBJS)
 $(B)/bench.a: $(BENCH_OBJS)
 
 # gRPC's own pkg-config file names some 60 libraries that shared linking does not need.
-PKGS := liburing libcurl libcjson fuse3 openssl zlib yaml-0.1 expat libprotobuf-c libmicrohttpd
+PKGS := liburing libcurl libcjson fuse3 openssl zlib yaml-0.1 expat libprotobuf-c libmicrohttpd libnghttp2
 # Headers of others are not ours to warn about (those of libfuse 3.17 fail -Wpedantic).
 PKG_CFLAGS := $(patsubst -I%,-isystem %,$(call pkg,cflags,$(PKGS)))
 LIBS = -Wl,--as-needed $(call pkg,libs,$(PKGS)) -lgrpc -lgpr
@@ -32,7 +32,7 @@ LIBS = -Wl,--as-needed $(call pkg,libs,$(PKGS)) -lgrpc -lgpr
 LIBEXEC := $(B)/libexec/larder
 PROGRAMS := $(B)/bin/larder $(LIBEXEC)/larder-node $(LIBEXEC)/larder-operator $(LIBEXEC)/larder-mounter \
 	$(LIBEXEC)/larder-keeper $(LIBEXEC)/larder-master
-BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory through names lister tables policy)
+BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory through names lister tables policy load)
 
 define link
 	@mkdir -p $(@D)
@@ -79,6 +79,31 @@ $(FAILPOINT_OBJS): $(B)/failpoints/%.o: %.c $(B)/flags | $(PB_HEADERS)
 	$(call say,CC,$< (failpoints))
 	$(Q)$(CC) $(CPPFLAGS) -DLARDER_FAILPOINTS $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS) -MD -MP -c -o $@ $<
 $(B)/metadata/node/kill_test: $(FAILPOINT_OBJS)
+
+# What the live proofs of the masters need (e2e/live.py): our checker of histories, a disk with faults, a master that answers
+# reads when it has stepped down, and one that knows the next format of entries.
+LIVE := $(B)/live
+LIVE_TOOLS := $(addprefix $(LIVE)/,larder-judge disk_faults.so master-stale master-next)
+FORMAT_NOW := $(shell sed -n 's/^.define STATE_FORMAT \([0-9]*\)u.*/\1/p' metadata/state/state.h)
+STALE_OBJS := $(LIVE)/stale/metadata/raft/reads.o
+NEXT_OBJS := $(patsubst %.c,$(LIVE)/next/%.o,$(shell grep -lw STATE_FORMAT $(call sources,metadata/*)))
+$(STALE_OBJS): OTHERWISE := -DLARDER_MUTANT=MUTANT_READ_AFTER_STEP_DOWN
+$(NEXT_OBJS): OTHERWISE := '-DSTATE_FORMAT=($(FORMAT_NOW)u + 1)'
+$(STALE_OBJS): $(LIVE)/stale/%.o: %.c
+$(NEXT_OBJS): $(LIVE)/next/%.o: %.c
+$(STALE_OBJS) $(NEXT_OBJS): $(B)/flags | $(PB_HEADERS)
+	@mkdir -p $(@D)
+	$(call say,CC,$@)
+	$(Q)$(CC) $(CPPFLAGS) $(OTHERWISE) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS) -MD -MP -c -o $@ $(filter %.c,$^)
+$(LIVE)/larder-judge: $(B)/metadata/judge/main.o
+$(LIVE)/master-stale: $(B)/metadata/main.o $(STALE_OBJS)
+$(LIVE)/master-next: $(B)/metadata/main.o $(NEXT_OBJS)
+$(filter-out %.so,$(LIVE_TOOLS)): $(B)/metadata.a $(B)/common.a
+	$(call link)
+$(LIVE)/disk_faults.so: e2e/disk_faults.c $(B)/flags
+	@mkdir -p $(@D)
+	$(call say,CC,$<)
+	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) $(WARNINGS) -fPIC -shared -o $@ $<
 
 # Fuzz targets: under libFuzzer by `make fuzz`, and as replay programs over their corpora in the tests.
 FUZZ_SRCS := $(wildcard common/*/*_fuzz.c cache-node/*/*_fuzz.c csi-driver/*/*_fuzz.c metadata/*/*_fuzz.c)

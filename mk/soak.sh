@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^without |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -44,6 +44,10 @@ planted() {
 restart() {
 	run_make B="$build" "$build/cache-node/cache/restore_test" &&
 		LARDER_OBJECTS=1000000 "$build/cache-node/cache/restore_test"
+}
+
+failpoints() {
+	run_make B="$build" "$build/metadata/node/kill_test" && LARDER_FAILPOINT_ROUNDS=50 "$build/metadata/node/kill_test"
 }
 
 programs() {
@@ -92,6 +96,9 @@ step restart "a million objects on a disk, used by the next process and in the n
 step overwrites "1,000 objects replaced, deleted or closed while they are read, four stores" proof test_overwrites LARDER_OVERWRITES=1000
 step hostile-keys "1 M keys that are no file names, 100,000 of those that a file system takes; 10,000 files read of each" \
 	proof test_hostile_keys LARDER_HOSTILE_KEYS=1000000 LARDER_HOSTILE_FILES=100000 LARDER_HOSTILE_SAMPLE=10000
+step master-faults "three masters under load while processes, wires, disks and clocks fail: docs/proofs/masters.md" \
+	proof "test_master_faults or test_master_changes" LARDER_FULL_FAULTS=1
+step failpoints "masters that die at each point where a disk is between two states, 50 times" failpoints
 step fuzz "each decoder, $seconds s" run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)"
 step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
 	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="sidecar journal ops marks"

@@ -51,7 +51,7 @@ crds:
 	@CC='$(CC)' python3 mk/crds.py
 
 ARGS ?=
-e2e: build
+e2e: build $(LIVE_TOOLS)
 	@sh mk/e2e.sh $(B) $(ARGS)
 
 # WITHOUT: lists of switches, or "all"; by default each alone, then all.

@@ -40,8 +40,9 @@ ONLY_IN = [
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),
     (r"microhttpd\.h", ("cache-node/metrics.c", "bench/origin/*", "*_test.c")),
-    (r"openssl/(ssl|x509|pem)", ("common/tls/*",)),
-    (r"openssl/", ("common/*",)),
+    (r"openssl/(ssl|x509|pem)", ("common/tls/*", "bench/load/*")),  # it speaks with etcd too
+    (r"openssl/", ("common/*", "bench/load/*")),
+    (r"nghttp2/", ("bench/load/*",)),
     (r"liburing", ("cache-node/*", "bench/reader/*")),  # what to compare with
 ]
 
@@ -103,6 +104,8 @@ TESTED_ELSEWHERE = {
     "bench/through": "e2e/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     "cache-node/sync": "e2e: sync writes a real catalog",
+    "e2e": "e2e/test_master_faults.py: it is their disk",
+    "metadata/judge": "e2e/test_master_faults.py: it must refute a master that is wrong",
     "metadata": "e2e/test_masters.py: it is a program around metadata/master",
     "mk": "the tests themselves run it",
 }

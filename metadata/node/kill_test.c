@@ -134,7 +134,8 @@ static uint64_t hear(pid_t pid, int fd, int *ret_status)
 
 static void nothing_acknowledged_is_lost_wherever_all_members_die(void **state)
 {
-	uint64_t seed = 20261220, acked = 0;
+	const char *wanted = getenv("LARDER_FAILPOINT_ROUNDS");
+	uint64_t seed = 20261220, acked = 0, rounds = wanted ? strtoull(wanted, NULL, 10) : 1;
 	struct rng rng = rng_seeded(seed);
 	char *dirs[3];
 	int fd, status;
@@ -146,7 +147,8 @@ static void nothing_acknowledged_is_lost_wherever_all_members_die(void **state)
 		(void)fd_close(dir_fd);
 	}
 	print_message("seed %llu\n", (unsigned long long)seed);
-	for (enum failpoint p = 0; p < FAILPOINTS; p++) {
+	for (uint64_t turn = 0; turn < rounds * FAILPOINTS; turn++) {
+		enum failpoint p = (enum failpoint)(turn % FAILPOINTS);
 		bool is_often = p <= FAILPOINT_APPLIED, is_rare = p >= FAILPOINT_STATE_SWAP;
 		uint64_t times = 1 + rng_below(&rng, is_often ? 200 : is_rare ? 1 : 3);
 		pid_t pid = again(dirs, "run", p, times, &fd);
@@ -161,6 +163,7 @@ static void nothing_acknowledged_is_lost_wherever_all_members_die(void **state)
 		print_message("killed %s, pass %u: %llu are there\n", failpoint_words(p), (unsigned)times,
 			      (unsigned long long)acked);
 	}
+	print_message("masters: killed %u times at each of %d points\n", (unsigned)rounds, FAILPOINTS);
 	for (int i = 0; i < 3; i++)
 		folder_of_member_free(dirs[i]);
 }

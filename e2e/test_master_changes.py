@@ -1,0 +1,312 @@
+"""As test_master_faults.py, while the masters themselves change: their disks, their number, their programs, their certificates."""
+
+import concurrent.futures
+import contextlib
+import json
+import pathlib
+import re
+import shutil
+import signal
+import subprocess
+import time
+
+import pytest
+
+from harness import build_dir, wait_for
+from live import FULL, PATIENCE_S, Host, judged, kill, load_command, own, run_load, size
+from masters import Authority, Group, Master
+from test_master_faults import MIB, group  # noqa: F401
+from test_masters import Client, api, dataset, grpc  # noqa: F401
+
+FAKETIME = f"LD_PRELOAD={next(pathlib.Path('/usr/lib').glob('*/faketime/libfaketimeMT.so.1'), 'libfaketime is missing')}"
+
+
+def ago(seconds):
+    """Words before a command that shall think it earlier."""
+    return ["env", FAKETIME, f"FAKETIME=-{seconds}"]
+
+
+def voters(masters):
+    return [m["id"] for m in json.loads(masters.run("members", "-o", "json"))["members"] if not m["learner"]]
+
+
+# ---- members ----
+
+
+def test_m15_an_empty_disk_comes_back_under_the_old_name(group):  # noqa: F811
+    """The host and its addresses stay. The number does not, for that has given votes which nobody remembers."""
+    with judged(group) as load:
+        for number in range(4, 4 + size(1, 10)):
+            lost, other, _ = group.roles()
+            kill(lost)
+            shutil.rmtree(lost.state)
+            assert lost.start("--join", other.address).died() == 1
+            command = re.findall(r"\(larder master (remove \d+)\)", lost.log.read_text())[-1]
+            load.goes_on()
+            group.run(*command.split())
+            del group.masters[lost.number]
+            lost.number = number
+            group.masters[number] = lost.start("--join", other.address)
+            group.run("add", str(number), lost.raft)
+            assert voters(group) == sorted(group.masters)
+            kill(other)  # now the new one is needed
+            load.goes_on()
+            group.caught_up(other.start())
+
+
+def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
+    def until_done(*words):
+        wait_for(" ".join(words), lambda: group.run(*words, check=False).returncode == 0, PATIENCE_S)
+
+    def disturbed(*commands):
+        """All at once, and the leader dies somewhere in them."""
+        leader = group.masters[group.leader()]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            running = [pool.submit(until_done, *words) for words in commands]
+            time.sleep(group.rng.uniform(0.02, 0.15))
+            kill(leader)
+            leader.start()
+            for one in running:
+                one.result()
+
+    with judged(group) as load:
+        for turn in range(size(1, 20)):
+            leader, old, _ = group.roles()
+            new = [Host(group, 4 + 2 * turn + i).start("--join", leader.address) for i in range(2)]
+            for master in new:
+                wait_for("it to wait", lambda: master.said("waits to be added"), PATIENCE_S)
+                group.masters[master.number] = master
+            disturbed(*(("add", str(m.number), m.raft) for m in new))
+            wait_for("five voters", lambda: voters(group) == sorted(group.masters), PATIENCE_S)
+            group.network.isolate(old.number)  # it never hears of it
+            disturbed(*(("remove", str(m.number)) for m in new))
+            gone = [group.masters.pop(m.number) for m in new]
+            group.network.heal()
+            group.caught_up(old)
+            load.goes_on()
+            term = group.term()
+            load.goes_on(size(20, 1000))
+            assert voters(group) == [1, 2, 3] and group.term() <= term + size(1, 0)
+            kill(*gone)
+
+
+def test_m16_a_master_that_never_heard_of_its_removal_disturbs_nobody(group):  # noqa: F811
+    with judged(group) as load:
+        leader, old, _ = group.roles()
+        group.network.isolate(old.number)
+        group.run("remove", str(old.number), at=leader)
+        del group.masters[old.number]
+        try:
+            wait_for("it to look for votes", lambda: old.said("no master leads"), PATIENCE_S)
+            term = group.term()
+            group.network.heal()
+            load.goes_on(size(500, 5000))
+            assert group.term() <= term + size(1, 0)
+        finally:
+            kill(old)
+
+
+def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
+    """Receiver, sender and receiver again are killed on the way; the second changes the leader, whose snapshot may be another."""
+    run_load(group, "--space", "big", "--in-order", "--cold", size(1000, 8000), "--count", size(1000, 8000), "--bytes", 4000,
+             "--clients", 32)
+    with judged(group, "--rate", 100, "--try-ms", 300) as load:
+        for victim, share in [(v, s) for v in ("receiver", "sender") for s in (0.1, 0.5, 0.99)][size(1, 0)::size(3, 1)]:
+            leader, late, other = group.roles()
+            kill(late)
+            for _ in range(3):  # the log reaches back two snapshots
+                load.goes_on(3)
+                for master in (leader, other):
+                    group.run("snapshot", at=master)
+            whole = max((leader.state / "snapshots").glob("*.snap")).stat().st_size
+            group.network.narrow(late.number, size(4, 8) * MIB)
+
+            def come():
+                with contextlib.suppress(FileNotFoundError):
+                    return sum(p.stat().st_size for p in (late.state / "snapshots").glob("*.part"))
+                return 0
+
+            term, sent, old = group.term(), group.network.sent_to(late.number), max((late.state / "snapshots").glob("*.snap"))
+            late.start()
+            wait_for("a part of it", lambda: come() >= share * whole or max((late.state / "snapshots").glob("*.snap")) != old,
+                     PATIENCE_S)
+            kill(late if victim == "receiver" else leader)
+            had = come()
+            (late if victim == "receiver" else leader).start()
+            group.caught_up(late)
+            group.caught_up(leader)
+            sent = group.network.sent_to(late.number) - sent
+            print(f"masters: M17, {victim} killed at {had / whole:.0%} of {whole / MIB:.0f} MiB: {sent / whole:.2f} times that were sent")
+            if victim == "receiver" and group.term() == term:
+                assert sent < 1.15 * whole + had / 2 + MIB / 2
+            assert not FULL or victim == "sender" or group.term() == term
+
+
+# ---- programs ----
+
+
+def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
+    def restart(master, program):
+        assert master.end() == 0
+        master.program = program
+        group.caught_up(master.start())
+
+    def formats():
+        return {m["format"] for m in group.standing().values()}
+
+    one, two, three = group.masters.values()
+    old, new, now = one.program, build_dir() / "live/master-next", group.standing()[1]["format_known"]
+    with judged(group) as load:
+        wait_for("this format", lambda: formats() == {now}, PATIENCE_S)
+        restart(one, new)
+        restart(two, new)
+        wait_for("a new one to lead", lambda: group.run("transfer", "1", check=False).returncode == 0, PATIENCE_S)
+        load.goes_on(400)  # the leader looks once a second
+        three.end()  # who says nothing may be old
+        load.goes_on(size(100, 1000))
+        group.caught_up(three.start())
+        restart(two, old)
+        assert formats() == {now} and group.standing()[1]["format_known"] == now + 1
+        restart(two, new)
+        restart(three, new)
+        wait_for("the next format", lambda: formats() == {now + 1}, PATIENCE_S)
+        three.end()
+        three.program = old
+        assert three.start().died() == 1 and "a newer program" in three.log.read_text().splitlines()[-1]
+        three.program = new
+        three.start()
+
+
+# ---- too much ----
+
+
+def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
+    """The disks take 0.3 s, and more clients ask than may wait."""
+    with judged(group, "--try-ms", 10000):
+        term, most = group.term(), 0
+        leader, *others = group.roles()
+        for master in group.masters.values():
+            master.disk(delay_s=0.3)
+        words = ("--clients", size(12000, 40000), "--connections", 8, "--try-ms", 30000)
+        with subprocess.Popen(load_command(group, *words, addresses=[m.address for m in (leader, *others)]),
+                              stdout=subprocess.PIPE) as crowd:
+            try:
+                began = time.monotonic()
+                while time.monotonic() < began + size(0, 60) or not leader.said("calls are refused"):
+                    assert time.monotonic() < began + 60 + PATIENCE_S
+                    most = max(most, own(leader)[0])
+                    time.sleep(0.1)
+                terms = group.term() - term
+            finally:
+                for master in group.masters.values():
+                    master.disk()
+                crowd.terminate()
+            counts = json.loads(crowd.stdout.read())
+    print(f"masters: M20, {counts['writes']} commits, {counts['too_much']} told to come again, {most / MIB:.0f} MiB, {terms} new terms")
+    assert counts["too_much"] and most < 768 * MIB and terms <= size(2, 0)
+
+
+# ---- clocks ----
+
+
+class Bent(Master):
+    """Its wall clock is what its file says, and all its clocks run at the rate."""
+
+    def __init__(self, masters, number):
+        super().__init__(masters, number)
+        self.clock = masters.folder / f"master-{number}.clock"
+        self.bend("+0")
+
+    def bend(self, how, all_clocks=False):
+        self.clock.with_suffix(".new").write_text(how)
+        self.clock.with_suffix(".new").replace(self.clock)
+        self.before = ["env", FAKETIME, f"FAKETIME_TIMESTAMP_FILE={self.clock}", "FAKETIME_CACHE_DURATION=1",
+                       f"FAKETIME_DONT_FAKE_MONOTONIC={int(not all_clocks)}", "FAKETIME_FORCE_MONOTONIC_FIX=0",
+                       "ASAN_OPTIONS=verify_asan_link_order=0"]
+
+
+@pytest.mark.parametrize("fault", ["jumps", "rates", "sleep"][:size(1, 3)])
+def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  # noqa: F811
+    """The time of the group may near a wall clock by a tenth of what passes (docs/decisions/0028-the-time-of-a-group.md)."""
+    authority = Authority(folder / "authority", ago(2 * 3600))  # or a master that is an hour behind takes none of its certificates
+    masters, ttl_s = Group(folder, kind=Bent, authority=authority), size(6, 20)
+
+    def take(node):
+        try:
+            return node.ask("TakeLease", api[0].TakeLeaseRequest(dataset="vision/set", ttl_ns=ttl_s * 10**9), PATIENCE_S).token
+        except grpc.RpcError as e:
+            assert "somebody else has the lease" in e.details()
+            return 0
+
+    def ahead_s(master):
+        clock = Client(masters, api, "node", f"clock-{time.time_ns()}")
+        clock.at = master.number - 1
+        return -clock.ask("RegisterNode", api[0].RegisterRequest(instance=1, clock_ns=time.time_ns())).clock_off_ns / 1e9
+
+    with contextlib.ExitStack() as stack:
+        stack.callback(masters.end)
+        if fault == "rates":
+            for master, rate in zip(masters.masters.values(), (1.05, 0.95, 1.05)):
+                master.end()
+                master.bend(f"+0 x{rate}", all_clocks=True)
+                master.start()
+        first, second = (Client(masters, api, "node", name) for name in "ab")
+        Client(masters, api, "operator", "o").change("PutDataset", dataset(api, "set"))
+        with judged(masters, "--rate", 100):
+            leader = masters.masters[masters.leader()]
+            asked = time.monotonic()
+            assert take(first)
+            got = time.monotonic()
+            if fault == "jumps":
+                for master in masters.masters.values():
+                    master.bend("+1h" if master is leader else "-1h")
+                wait_for("the jump", lambda: ahead_s(leader) > 3000, PATIENCE_S)
+            elif fault == "sleep":
+                leader.process.send_signal(signal.SIGSTOP)
+                time.sleep(ttl_s / 2)
+                leader.process.send_signal(signal.SIGCONT)
+            masters.run("transfer")
+            wait_for("the lease to end", lambda: take(second), PATIENCE_S)
+            ended = time.monotonic()
+    print(f"masters: M18, {fault}: a lease of {ttl_s} s ended after {ended - got:.2f} s")
+    assert ended - asked > ttl_s / 1.16 and (not FULL or ended - got < ttl_s * 1.17 + 1)
+
+
+# ---- certificates ----
+
+
+def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
+    def ends():
+        return {number: m["certificate_ends_ns"] for number, m in group.standing().items()}
+
+    def replace_all(days):
+        old = ends()
+        for number in group.masters:
+            group.authority.renew("master", number, days=days)
+        wait_for("new certificates", lambda: len(ends()) == 3 and all(ns > old.get(n, 0) for n, ns in ends().items()), PATIENCE_S)
+
+    with judged(group) as load:
+        _, late, _ = group.roles()
+        late.end()
+        group.authority.before = ago(24 * 3600 - size(6, 12))
+        group.authority.renew("master", late.number)
+        group.authority.before = ()
+        late.start()
+        wait_for("the others to refuse it", lambda: any(m.said("has expired") for m in group.masters.values() if m is not late),
+                 PATIENCE_S)
+        load.goes_on()
+        if FULL:
+            wait_for("its alarm", lambda: late.said("the certificate must be replaced"), PATIENCE_S)
+        replace_all(2)
+    if FULL:
+        with judged(group, name="again") as load:
+            term = group.term()
+            for turn in range(10):
+                began = time.monotonic()
+                replace_all(3 + turn)
+                load.goes_on()
+                time.sleep(max(0, began + 30 - time.monotonic()))
+            assert group.term() == term
+            counts = run_load(group, "--count", 10)
+        print(f"masters: M24, certificates replaced every 30 s: {load.counts['writes']} writes, {load.counts['late']} tries late")
+        assert counts["writes"] == 10 and not load.counts["late"]

@@ -1,0 +1,335 @@
+"""Three masters on hosts of their own, under load, while processes, wires and disks fail. Every history is judged twice (live.py);
+docs/proofs/masters.md has the list, with the numbers that the tests have here."""
+
+import contextlib
+import errno
+import os
+import re
+import signal
+import subprocess
+import time
+
+import pytest
+
+from harness import build_dir, wait_for
+from live import FULL, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, own, percentile, run_load, size, within
+from power import made_disk, shut_down
+
+MIB = 1 << 20
+
+
+@pytest.fixture
+def group(folder):
+    with hosts(folder) as masters:
+        yield masters
+
+
+@pytest.fixture
+def on_disks(folder, place):
+    """Each master has a small ext4 of its own."""
+    with contextlib.ExitStack() as stack:
+        disks = {n: stack.enter_context(made_disk(place / f"{n}.img", place / str(n), 128 * MIB)) for n in (1, 2, 3)}
+        yield stack.enter_context(hosts(folder, disks=disks))
+
+
+# ---- processes ----
+
+
+def test_m1_the_leader_is_killed(group):
+    """Master 3 is spared, so that it shows what all those leaders and connections leave behind."""
+    gaps, had = [], []
+    with judged(group, "--try-ms", 500) as load:
+        for _ in range(size(2, 100)):
+            wait_for("1 or 2 to lead", lambda: group.leader() != 3 or not group.run("transfer", check=False), PATIENCE_S)
+            leader = group.masters[group.leader()]
+            had.append(own(group.masters[3]))
+            gaps.append(load.goes_on(moment=kill(leader)))
+            group.caught_up(leader.start())
+    within(f"M1, from the kill to the next commit, p50 of {len(gaps)}", percentile(gaps, 50), 2)
+    within("M1, p99", percentile(gaps, 99), 3)
+    (bytes_then, fds_then), (bytes_now, fds_now) = had[len(had) // 4], had[-1]
+    print(f"masters: M1, a master that lives through it: {bytes_then / MIB:.0f} then {bytes_now / MIB:.0f} MiB, "
+          f"{fds_then} then {fds_now} descriptors")
+    assert bytes_now < bytes_then + 32 * MIB and fds_now < fds_then + 16  # its log in memory is a ring that fills
+
+
+def test_m2_all_are_killed(group):
+    gaps = []
+    with judged(group) as load:
+        for _ in range(size(1, 20)):
+            kill(*group.masters.values())
+            for master in group.rng.sample(list(group.masters.values()), 3):
+                master.start()
+            gaps.append(load.goes_on())
+    within(f"M2, from the start to the next commit, the longest of {len(gaps)}", max(gaps), 5)
+
+
+def test_m3_the_power_is_cut(on_disks):
+    group, gaps = on_disks, []
+    with judged(group, "--rate", 1000) as load:
+        for turn in range(size(2, 40)):
+            victims = list(group.masters.values()) if turn % 2 else [group.roles()[turn // 2 % 3]]
+            load.goes_on(group.rng.randrange(20, 200))
+            for master in victims:
+                shut_down(master.state.parent)
+            kill(*victims)
+            for master in victims:
+                disk = master.state.parent
+                subprocess.run(["umount", disk], check=True)
+                subprocess.run(["mount", "-o", "loop", f"{disk}.img", disk], check=True)
+                master.start()
+            gaps.append(load.goes_on())
+    assert not any(m.said("entries of the log are lost") for m in group.masters.values())
+    within(f"M3, from the start to the next commit, the longest of {len(gaps)}", max(gaps), 5)
+
+
+def stop_the_leader(group, load, seconds, cut_off):
+    """It wakes with reads waiting that were asked after its successor had taken writes."""
+    leader = group.masters[group.leader()]
+    leader.process.send_signal(signal.SIGSTOP)
+    stopped = time.monotonic()
+    if cut_off:
+        group.network.isolate(leader.number)
+    load.goes_on(60)
+    time.sleep(max(0, stopped + seconds - time.monotonic()))
+    leader.process.send_signal(signal.SIGCONT)
+    wait_for("it to step down", lambda: group.standing()[leader.number]["leader"] != leader.number, PATIENCE_S)
+    group.network.heal()
+    group.caught_up(leader)
+
+
+def test_m10_the_leader_is_stopped(group):
+    with judged(group, "--clients", 32) as load:
+        for turn in range(size(1, 10)):
+            stop_the_leader(group, load, size(0, 10), cut_off=turn % 2 == 0)
+
+
+def test_a_master_that_answers_reads_after_it_has_stepped_down_is_refuted_by_both(folder):
+    with hosts(folder, program=build_dir() / "live/master-stale") as group:
+        for turn in range(20):  # it may step down before it has seen a read
+            with contextlib.closing(Load(group, "--clients", 32, name=f"turn-{turn}")) as load:
+                load.goes_on()
+                stop_the_leader(group, load, 0, cut_off=True)
+                load.finish()
+            ours, porcupine = objections(load.history)
+            assert bool(ours) == bool(porcupine)
+            if ours:
+                break
+    assert ours and sorted(line.split()[1].rstrip(":") for line in ours.splitlines()) == \
+        sorted(line.split()[1] for line in porcupine.splitlines())
+    print(f"masters: stale reads are refuted by both in history {turn + 1}; {ours.splitlines()[0]}")
+
+
+# ---- wires ----
+
+
+def test_m5_the_leader_is_cut_off(group):
+    times = []
+    with judged(group) as load:
+        for _ in range(size(1, 20)):
+            leader = group.masters[group.leader()]
+            before = leader.log.read_text().count("no master leads")
+            group.network.isolate(leader.number)
+            cut = time.monotonic()
+            wait_for("it to step down", lambda: leader.log.read_text().count("no master leads") > before, PATIENCE_S)
+            times.append(time.monotonic() - cut)
+            load.goes_on()
+            group.network.heal()
+            group.caught_up(leader)
+    within(f"M5, until it has stepped down, the longest of {len(times)}", max(times), 2.1)
+
+
+def test_m6_m7_a_follower_is_cut_off_from_the_leader_one_way_and_both(group):
+    """It still reaches the other follower, and would depose the leader if it could."""
+    with judged(group, "--try-ms", 500) as load:
+        for turn in range(size(3, 15)):
+            leader, follower, _ = group.roles()
+            there, back, term = (leader.number, follower.number), (follower.number, leader.number), group.term()
+            group.network.cut(*([there], [back], [there, back])[turn % 3])
+            wait_for("it to look for votes", lambda: not group.standing()[follower.number]["leader"], PATIENCE_S)
+            load.goes_on(size(20, 500))
+            group.network.heal()
+            group.caught_up(follower)
+            assert group.term() <= term + size(1, 0)
+            assert not FULL or group.leader() == leader.number
+
+
+def test_m8_links_flap(group):
+    """Half of each second some of them are away."""
+    seconds = size(4, 600)
+    with judged(group) as load:
+        began = time.monotonic()
+        for _ in range(seconds):
+            pairs = group.rng.sample([(1, 2), (1, 3), (2, 3)], group.rng.randint(1, 3))
+            group.network.cut(*pairs, *(pair[::-1] for pair in pairs))
+            time.sleep(0.5)
+            group.network.heal()
+            time.sleep(0.5)
+        share = len({int(10 * deed.end) for deed in load.since(began)}) / (10 * (time.monotonic() - began))
+    print(f"masters: M8, commits in {share:.0%} of the tenths of {seconds} s")
+    assert not FULL or share >= 0.2
+
+
+def test_m9_packets_are_lost_late_and_out_of_order(group):
+    with judged(group) as load:
+        term, began = group.term(), time.monotonic()
+        with group.network.bad(0.3, 0.2, SEED) as counts:
+            load.goes_on(size(8, 100))
+            time.sleep(max(0, began + size(4, 120) - time.monotonic()))
+            commits, seconds, terms = len(load.since(began)), time.monotonic() - began, group.term() - term
+    print(f"masters: M9, {counts[1]} of {counts[0]} packets lost in {seconds:.0f} s: {commits} commits, {terms} new terms")
+    assert counts[1] and terms <= 3 + seconds / 10
+
+
+# ---- disks ----
+
+
+def fill(master):
+    """Returns what takes the space."""
+    ballast = master.state.parent / "ballast"
+    with ballast.open("ab", buffering=0) as file:
+        for piece in (4 * MIB, 64 << 10, 4096):
+            with contextlib.suppress(OSError):
+                while True:
+                    os.posix_fallocate(file.fileno(), ballast.stat().st_size, piece)
+    return ballast
+
+
+def test_m11_disks_are_full(on_disks):
+    group = on_disks
+
+    def is_full(master):
+        return group.standing()[master.number]["disk_full"]
+
+    def use_up(master):
+        """Its log has segments in store."""
+        ballast = fill(master)
+        wait_for("its alarm", lambda: run_load(group, "--count", 64, "--clients", 32, "--bytes", 4000) and is_full(master), PATIENCE_S)
+        return ballast
+
+    def reads_alone():
+        before = max(m["committed"] for m in group.standing().values())
+        reads = run_load(group, "--reads", 100, "--rate", 100, "--ms", 500)["reads"]
+        return reads and max(m["committed"] for m in group.standing().values()) == before
+
+    with judged(group):
+        first, second, third = group.roles()
+        ballasts = [use_up(first)]
+        wait_for("another to lead", lambda: group.leader() != first.number, PATIENCE_S)
+        assert first.said("the disk is full") and "ITS DISK IS FULL" in group.run("status")
+        run_load(group, "--count", 2500, "--clients", 32, "--bytes", 4000)  # more than its last segment takes
+        assert group.standing()[first.number]["applied"] < group.standing()[third.number]["applied"] - 100
+
+        with contextlib.closing(Load(group, "--reads", 0, "--clients", 32, "--rate", 0, "--bytes", 4000, name="big")) as big:
+            ballasts.append(fill(second))
+            wait_for("its alarm", lambda: is_full(second), PATIENCE_S)
+            wait_for("reads and nothing else", reads_alone, PATIENCE_S)
+            for ballast in ballasts:
+                ballast.unlink()
+            big.goes_on()
+            counts = big.finish()
+        assert counts["no_space"] and objections(big.history) == ["", ""]
+    assert not is_full(first) and not is_full(second) and first.said("the disk has space again")
+
+
+def test_m12_a_sync_fails(group):
+    with judged(group) as load:
+        for turn in range(size(1, 20)):
+            master = group.roles()[turn % 3]
+            master.disk(error=errno.EIO)
+            assert master.died() == 1 and "Input/output error" in master.log.read_text().splitlines()[-1]
+            load.goes_on()
+            master.disk()
+            group.caught_up(master.start())
+
+
+def test_m13_a_disk_is_slow(group):
+    def p99():
+        began = time.monotonic()
+        load.goes_on(size(50, 3000))
+        return percentile([deed.end - deed.begin for deed in load.since(began)], 99)
+
+    with judged(group, "--try-ms", 200, "--clients", 16) as load:
+        well = p99()
+        for delay_s in (max(0.05, 100e-9 * max(m["sync_ns"] for m in group.standing().values())), 6)[:size(1, 2)]:
+            slow = group.masters[group.leader()]
+            slow.disk(delay_s=min(delay_s, size(0.3, 6)))
+            wait_for("another to lead", lambda: group.leader() != slow.number, PATIENCE_S)
+            load.goes_on()
+            within(f"M13, p99 of commits with a disk that takes {delay_s:.2f} s more", p99(), 3 * well)
+            slow.disk()
+            group.caught_up(slow)
+        assert not FULL or slow.said("this disk is slow")
+
+
+def flip(path, at):
+    with path.open("r+b") as file:
+        file.seek(at)
+        byte = file.read(1)[0]
+        file.seek(at)
+        file.write(bytes([byte ^ 0x10]))
+
+
+def segments(master):
+    """Those that hold entries of the load, the oldest first."""
+    return [path for path in sorted((master.state / "log").glob("0*.wal")) if b"xxxxxxxx" in path.read_bytes()]
+
+
+def flip_an_entry(path, which):
+    """The first, or the last."""
+    flip(path, which(path.read_bytes(), b"xxxxxxxx"))
+
+
+def test_m14_bits_flip(group):
+    """Term and vote stand in the log, at the beginning of each batch; the state has no pages on a disk but its snapshot."""
+    def newest_snapshot(master):
+        return max((master.state / "snapshots").glob("*.snap"))
+
+    def last_batch(master):
+        path = segments(master)[-1]
+        flip(path, path.read_bytes().rfind(b"xxxxxxxx") // 512 * 512 + 20)
+
+    lost = "entries of the log are lost"
+    damages = [(lambda m: flip_an_entry(segments(m)[-1], bytes.rfind), lost),
+               (lambda m: flip_an_entry(segments(m)[-2], bytes.rfind), lost),
+               (last_batch, None),
+               (lambda m: flip(newest_snapshot(m), group.rng.randrange(newest_snapshot(m).stat().st_size)), "a snapshot is damaged")]
+    with judged(group) as load:
+        for damage, words in damages * size(1, 5):
+            leader, master, _ = group.roles()
+            if words and "snapshot" in words:
+                group.run("snapshot", at=master)
+            for _ in range(2):  # each start begins a segment
+                group.caught_up(master)
+                load.goes_on(5)
+                assert master.end() == 0
+                master.start()
+            group.caught_up(master)
+            master.end()
+            damage(master)
+            master.log.write_text("")
+            group.caught_up(master.start())
+            wait_for("its repair", lambda: not group.standing()[master.number]["repairing"], PATIENCE_S)
+            assert not words or master.said(words)
+    kill(*group.masters.values())
+    flip(master.state / "member", 9)
+    assert master.start().died() == 1 and master.said("the file member is damaged")
+
+
+def test_m14_the_same_bit_flips_on_all(group):
+    """Nobody can mend it, so nobody leads, and each says what it lacks."""
+    group.settle()
+    for master in group.masters.values():
+        group.run("snapshot", at=master)  # with who belongs to the group
+    run_load(group, "--count", 100)
+    group.settle()
+    kill(*group.masters.values())
+    for master in group.masters.values():
+        flip_an_entry(segments(master)[0], bytes.find)
+        master.start()
+    wait_for("all to answer", lambda: len(group.standing()) == 3, PATIENCE_S)
+    time.sleep(size(2.5, 10))  # all would have stood for election
+    assert all(m["repairing"] and not m["leader"] for m in group.standing().values())
+    assert all(re.search(r"entries of the log are lost.* after=\d+ to=\d+ segment=\d+ byte=[1-9]", m.log.read_text())
+               for m in group.masters.values())
+    assert group.run("status").count("ITS LOG IS DAMAGED") == 3
