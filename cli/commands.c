@@ -26,7 +26,8 @@ enum {
 	OPTION_DETACH,
 	OPTION_CANCEL,
 	OPTION_MASTERS,
-	OPTION_IDENTITY
+	OPTION_IDENTITY,
+	OPTION_STATE
 };
 
 #define MASTERS_DEFAULT  "127.0.0.1:7070"
@@ -118,6 +119,8 @@ const struct option_spec jobs_option_specs[] = {
 const struct option_spec master_option_specs[] = {
 	{OPTION_MASTERS, 0, "masters", "HOST:PORT,...", "one or more of them (" MASTERS_DEFAULT ")"},
 	{OPTION_IDENTITY, 0, "identity", "DIR", "tls.crt, tls.key and ca.crt (" IDENTITY_DEFAULT ")"},
+	{OPTION_STATE, 0, "state", "DIR",
+	 "backup: of this disk of a master that does not run; restore: into this one"},
 	OUTPUT_SPEC,
 	HELP_SPEC,
 };
@@ -196,6 +199,9 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		return 0;
 	case OPTION_IDENTITY:
 		o->identity = value;
+		return 0;
+	case OPTION_STATE:
+		o->state = value;
 		return 0;
 	case OPTION_OBJECTS:
 		o->objects = true;

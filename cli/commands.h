@@ -60,6 +60,7 @@ struct common_options {
 	const char *cancel;   /* id of a job; NULL: none */
 	const char *masters;  /* "HOST:PORT,..." */
 	const char *identity; /* folder of certificate and key */
+	const char *state;    /* folder of a master; NULL: none */
 	bool detach, json, long_form, recursive, force, objects, conflicts, help;
 	const char *operand;                       /* NULL: none */
 	const char *more[COMMON_OPERANDS_MAX - 1]; /* those after it */
@@ -74,7 +75,7 @@ enum { DOWN_OPTIONS = 3, STATUS_OPTIONS = 5, SCRUB_OPTIONS = 4 };
 extern const struct option_spec load_option_specs[], evict_option_specs[], jobs_option_specs[];
 enum { LOAD_OPTIONS = 7, EVICT_OPTIONS = 5, JOBS_OPTIONS = 4 };
 extern const struct option_spec upgrade_option_specs[], master_option_specs[];
-enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 4 };
+enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 5 };
 extern const struct option_spec doctor_option_specs[];
 enum { DOCTOR_OPTIONS = 5 };
 

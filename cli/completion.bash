@@ -17,6 +17,10 @@ _larder() {
 		words="text json"
 	elif [[ ${COMP_WORDS[1]} == master && $word != -* && $before != -* ]]; then
 		((COMP_CWORD == 2)) && words=$("$larder" master --help 2>/dev/null | sed -n 's/^the masters of a cluster: //p' | tr -d ,)
+		if ((COMP_CWORD == 3)) && [[ $before =~ ^(backup|verify|restore)$ ]]; then
+			mapfile -t COMPREPLY < <(compgen -f -- "$word")
+			return
+		fi
 	elif [[ ${COMP_WORDS[1]} == jobs && $word != -* ]]; then
 		words=$("$larder" jobs 2>/dev/null | sed -n 's/^\([0-9]*\): .*/\1/p')
 	elif [[ $before == -* ]] && _larder_takes_value "$larder" "${COMP_WORDS[1]}" "$before"; then

@@ -13,6 +13,7 @@
 #include "cli/commands.h"
 #include "cli/human.h"
 #include "cli/json.h"
+#include "cli/master_backup.h"
 #include "cli/nearest.h"
 #include "cli/terminal.h"
 #include "common/base/clock.h"
@@ -30,6 +31,7 @@
 
 struct work {
 	const struct common_options *o;
+	struct tls *tls;
 	struct masters *masters;
 	uint64_t number; /* the operand of most actions; 0: none */
 };
@@ -95,6 +97,7 @@ static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupRep
 static int status(struct work *w, struct err *err)
 {
 	Larder__V1__GroupReply *any;
+	size_t whole = 0;
 	int r = look(w, &any, err);
 
 	if (r)
@@ -107,6 +110,7 @@ static int status(struct work *w, struct err *err)
 		struct err why = {0};
 		Larder__V1__GroupReply *g = look_at(w, m->address, &why);
 		silent.self = m->id;
+		whole += g && !g->repairing;
 		if (w->o->json) {
 			(void)fputs(i ? ", " : "", stdout);
 			json_message(stdout, g ? &g->base : &silent.base);
@@ -118,6 +122,8 @@ static int status(struct work *w, struct err *err)
 	}
 	if (w->o->json)
 		(void)fputs("]}\n", stdout);
+	else if (!any->leader && 2 * whole <= any->n_members)
+		(void)puts("too few masters can vote; " MASTERS_LOST_WORDS);
 	larder__v1__group_reply__free_unpacked(any, NULL);
 	return 0;
 }
@@ -254,15 +260,42 @@ static int snapshot(struct work *w, struct err *err)
 	return 0;
 }
 
+/* Any master can give one, as long as one of them leads. */
+static int backup(struct work *w, struct err *err)
+{
+	Larder__V1__GroupReply *g;
+	int64_t end_ns = clock_mono_ns() + ASK_NS;
+	int r = look(w, &g, err);
+
+	if (r)
+		return r;
+	do {
+		if (r)
+			(void)nanosleep(&(struct timespec){.tv_nsec = 200 * NS_PER_MS}, NULL);
+		r = master_backup_fetch(g, w->tls, w->o, err);
+	} while ((r == -ERR_NOT_LEADER || r == -ERR_UNREACHABLE || r == -EAGAIN) && clock_mono_ns() < end_ns);
+	larder__v1__group_reply__free_unpacked(g, NULL);
+	return r;
+}
+
 /* ---- words ---- */
 
 static const struct action {
 	const char *name;
-	int (*run)(struct work *w, struct err *err);
-	int least, most; /* operands after the name */
+	int (*run)(struct work *w, struct err *err); /* with the masters; NULL: it needs none */
+	int least, most;                             /* operands after the name */
+	bool has_file;                               /* as the first of them */
+	const char *takes;
 } actions[] = {
-	{"status", status, 0, 0}, {"members", members, 0, 0},      {"transfer", transfer, 0, 1},
-	{"add", add, 2, 2},       {"remove", remove_master, 1, 1}, {"snapshot", snapshot, 0, 0},
+	{"status", status, 0, 0, false, "no more words"},
+	{"members", members, 0, 0, false, "no more words"},
+	{"transfer", transfer, 0, 1, false, "a number"},
+	{"add", add, 2, 2, false, "a number and HOST:PORT"},
+	{"remove", remove_master, 1, 1, false, "a number"},
+	{"snapshot", snapshot, 0, 0, false, "no more words"},
+	{"backup", backup, 1, 1, true, "a file"},
+	{"verify", NULL, 1, 1, true, "a file"},
+	{"restore", NULL, 2, 2, true, "a file, the number of a master and --state DIR"},
 };
 
 static const struct action *find(const char *name, struct err *err)
@@ -302,15 +335,14 @@ static int read_words(struct common_options *o, const struct action **ret, uint6
 
 	if (!a)
 		return -EINVAL;
-	if (count < a->least || count > a->most)
-		return err_set(err, -EINVAL, "%s takes %s; see: larder master --help", a->name,
-			       a->most == 2 ? "a number and HOST:PORT"
-			       : a->most    ? "a number"
-					    : "no more words");
+	bool needs_state = a->has_file && a->most == 2;
+	if (count < a->least || count > a->most || (a->run != backup && needs_state != (o->state != NULL)))
+		return err_set(err, -EINVAL, "%s takes %s%s; see: larder master --help", a->name, a->takes,
+			       o->state && !needs_state && a->run != backup ? ", and no --state" : "");
 	*ret = a;
 	o->operand = o->more[0];
 	o->more[0] = o->more[1];
-	return count ? read_number(o->operand, ret_number, err) : 0;
+	return count > a->has_file ? read_number(a->has_file ? o->more[0] : o->operand, ret_number, err) : 0;
 }
 
 /* Cuts "A,B" in @text into @ret. */
@@ -342,6 +374,7 @@ static int run(const struct action *a, struct work *w, struct err *err)
 		return err_wrap(err, r, "--identity %s", w->o->identity);
 	split(list, addresses);
 	const struct masters_config c = {.addresses = addresses, .tls = tls};
+	w->tls = tls;
 	r = masters_new(&c, &w->masters, err);
 	if (!r)
 		r = a->run(w, err);
@@ -362,10 +395,14 @@ int master_command(const struct command *self, int argc, char **argv)
 	int r = read_words(&o, &a, &w.number, &err);
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
-	rpc_init();
-	r = run(a, &w, &err);
-	rpc_done();
-	if (!r && fflush(stdout) != 0)
+	if (a->run && !o.state) {
+		rpc_init();
+		r = run(a, &w, &err);
+		rpc_done();
+	} else {
+		r = master_backup_locally(a->name, &o, &err);
+	}
+	if (r >= 0 && fflush(stdout) != 0)
 		r = err_set(&err, -errno, "writing: %s", err_text(-errno));
-	return r ? command_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+	return r < 0 ? command_fail(EXIT_FAILED, &err, r) : r;
 }

@@ -10,15 +10,12 @@ import random
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 
 import pytest
 
-ROOT = pathlib.Path(__file__).resolve().parent.parent
-sys.path.append(str(ROOT / "bench"))
-from ports import free_port  # noqa: E402,F401  tests take it from here
+from basics import ROOT, build_dir, free_port, wait_for  # noqa: F401
 
 NODE_UID = 65532
 
@@ -31,21 +28,6 @@ WITHOUT = [word for word in os.environ.get("LARDER_WITHOUT", "").split(",") if w
 
 # A test runs with each of the two, for what its documents mount.
 both_profiles = pytest.mark.parametrize("instance", ["LargeFiles", "SmallFiles"], indirect=True)
-
-
-def build_dir():
-    return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
-
-
-def wait_for(what, condition, timeout=30.0):
-    """Polls until condition() is true; its value is returned."""
-    deadline = time.monotonic() + timeout
-    while True:
-        value = condition()
-        if value:
-            return value
-        assert time.monotonic() < deadline, f"waited {timeout} s for {what}"
-        time.sleep(0.01)
 
 
 @contextlib.contextmanager

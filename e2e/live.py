@@ -5,23 +5,22 @@ import contextlib
 import functools
 import json
 import os
-import pathlib
 import random
 import signal
 import subprocess
-import sys
 import time
 
 from harness import ROOT, build_dir, wait_for
+from loads import load_command
 from masters import Group, Master
 from network import Network
 
-sys.path.insert(0, str(ROOT / "bench"))
-import programs  # noqa: E402 # pylint: disable=wrong-import-position
+import programs  # of bench/, which the harness has put on the path
 
 SEED = int(os.environ.get("SEED", "20261225"))
 FULL = bool(os.environ.get("LARDER_FULL_FAULTS"))  # the long forms, with bounds of time that a busy machine would miss
 PATIENCE_S = int(os.environ.get("LARDER_PATIENCE_S", "90"))
+MIB = 1 << 20
 
 Deed = collections.namedtuple("Deed", "key writes value begin end")  # times as time.monotonic()
 
@@ -117,16 +116,6 @@ def hosts(folder, **more):
             raise
 
 
-def load_command(group, *words, addresses=None):
-    return [build_dir() / "bench/larder-load", "--identity", group.authority.identity("operator", "load"), *map(str, words),
-            *(addresses or [m.address for m in group.masters.values()])]
-
-
-def run_load(group, *words):
-    """One that ends by itself, without a history. What it found."""
-    return json.loads(subprocess.run(load_command(group, *words), stdout=subprocess.PIPE, check=True, timeout=600).stdout)
-
-
 class Load:
     """Eight clients, five hot keys and 500 cold ones; three of ten read, at any master."""
 
@@ -191,12 +180,6 @@ def judged(group, *words, **more):
     group.settle()
     assert group.term() > term
     assert all(m.process.poll() is None for m in group.masters.values())
-
-
-def own(master):
-    """(RssAnon in bytes, descriptors)"""
-    status = pathlib.Path(f"/proc/{master.process.pid}/status").read_text()
-    return int(status.split("RssAnon:")[1].split()[0]) << 10, len(os.listdir(f"/proc/{master.process.pid}/fd"))
 
 
 def kill(*masters):

@@ -6,7 +6,7 @@ import os
 import signal
 import subprocess
 
-from harness import build_dir, free_port, wait_for
+from basics import build_dir, free_port, wait_for
 
 DOMAIN = "larder.example"
 

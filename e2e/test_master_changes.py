@@ -13,9 +13,10 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import FULL, PATIENCE_S, Host, judged, kill, load_command, own, run_load, size
+from live import FULL, MIB, PATIENCE_S, Host, judged, kill, size
+from loads import fill, load_command, own, run_load
 from masters import Authority, Group, Master
-from test_master_faults import MIB, group  # noqa: F401
+from test_master_faults import group  # noqa: F401
 from test_masters import Client, api, dataset, grpc  # noqa: F401
 
 FAKETIME = f"LD_PRELOAD={next(pathlib.Path('/usr/lib').glob('*/faketime/libfaketimeMT.so.1'), 'libfaketime is missing')}"
@@ -108,8 +109,7 @@ def test_m16_a_master_that_never_heard_of_its_removal_disturbs_nobody(group):  #
 
 def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
     """Receiver, sender and receiver again are killed on the way; the second changes the leader, whose snapshot may be another."""
-    run_load(group, "--space", "big", "--in-order", "--cold", size(1000, 8000), "--count", size(1000, 8000), "--bytes", 4000,
-             "--clients", 32)
+    fill(group, "big", size(1000, 8000), "--bytes", 4000)
     with judged(group, "--rate", 100, "--try-ms", 300) as load:
         for victim, share in [(v, s) for v in ("receiver", "sender") for s in (0.1, 0.5, 0.99)][size(1, 0)::size(3, 1)]:
             leader, late, other = group.roles()

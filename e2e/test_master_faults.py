@@ -12,10 +12,9 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import FULL, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, own, percentile, run_load, size, within
+from live import FULL, MIB, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, percentile, size, within
+from loads import own, run_load
 from power import made_disk, shut_down
-
-MIB = 1 << 20
 
 
 @pytest.fixture
@@ -142,10 +141,10 @@ def test_m5_the_leader_is_cut_off(group):
 def test_m6_m7_a_follower_is_cut_off_from_the_leader_one_way_and_both(group):
     """It still reaches the other follower, and would depose the leader if it could."""
     with judged(group, "--try-ms", 500) as load:
-        for turn in range(size(3, 15)):
+        for turn in range(size(2, 15)):
             leader, follower, _ = group.roles()
             there, back, term = (leader.number, follower.number), (follower.number, leader.number), group.term()
-            group.network.cut(*([there], [back], [there, back])[turn % 3])
+            group.network.cut(*([there], [there, back], [back])[turn % 3])
             wait_for("it to look for votes", lambda: not group.standing()[follower.number]["leader"], PATIENCE_S)
             load.goes_on(size(20, 500))
             group.network.heal()

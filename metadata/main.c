@@ -10,6 +10,7 @@
 
 #include "common/base/fd.h"
 #include "common/rpc.h"
+#include "metadata/backup/command.h"
 #include "metadata/ca/command.h"
 #include "metadata/master/master.h"
 
@@ -47,6 +48,8 @@ int main(int argc, char **argv)
 		limit();
 		return ca_command(argc - 1, argv + 1);
 	}
+	if (argc > 1 && backup_is_command(argv[1]))
+		return backup_command(argc - 1, argv + 1);
 	int r = master_config_parse(argc, argv, &config);
 	if (r)
 		return r == 1 ? 0 : 2;

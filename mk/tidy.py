@@ -27,6 +27,7 @@ LAYER_EXCEPTIONS = {
     ("cache-node/*", "csi-driver/mounter.h"): "the wire contract between node and mounter",
     ("cli/*", "csi-driver/mounter.h"): "the wire contract with the mounter",
     ("bench/policy/*", "cache-node/cache/policy.h"): "the simulator runs the node's own policy",
+    ("bench/load/heads.c", "metadata/chunk/test_roots.h"): "the smallest manifests that masters take",
     ("common/source/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
     ("common/http/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
 }

@@ -1,5 +1,5 @@
 /*
- * load - clients that read and write registers (clients.c), and nodes that beat and watch (fleet.c), all on one thread.
+ * load - clients that read and write registers (clients.c), nodes that beat and watch (fleet.c), a builder (heads.c).
  * What they find is printed as JSON. Times are those of CLOCK_MONOTONIC, which all processes of a machine share.
  */
 #ifndef BENCH_LOAD_LOAD_H
@@ -22,8 +22,9 @@
 
 struct load {
 	struct wires wires;
-	const volatile sig_atomic_t *ends; /* set when it shall come to its end */
-	const char *servers[SERVERS_MAX];  /* who leads should be the first */
+	const volatile sig_atomic_t *ends;    /* set when it shall come to its end */
+	const char *servers[SERVERS_MAX + 1]; /* who leads should be the first; ended by NULL */
+	const char *identity;
 	uint32_t server_count;
 	uint64_t seed;
 	uint64_t try_ms; /* for one answer */
@@ -38,9 +39,9 @@ struct load {
 	uint64_t ms, count;            /* it ends after so long, or so many; 0: no limit */
 	bool in_order;                 /* cold keys one after the other */
 	bool anywhere;                 /* reads go to any server */
-	const char *history;           /* a file for it (docs/proofs/README.md); NULL: none */
+	const char *history;           /* a file for it (docs/proofs/masters.md); NULL: none */
 
-	uint64_t nodes;
+	uint64_t nodes, heads;
 	const char *authority, *domain; /* as identity_of_nodes() takes them */
 };
 
@@ -51,5 +52,8 @@ MUST_CHECK int clients_run(struct load *l, struct err *err);
 /* Each node has its own certificate and connections; it registers, beats, and watches datasets, jobs and quotas. A version whose
  * `config` is the time at which it was asked for tells how long it took to come. Prints a line four times a second. As above. */
 MUST_CHECK int fleet_run(struct load *l, struct err *err);
+
+/* Makes the first versions of the dataset k0, as a node; their `config` is as the nodes above want it. As above. */
+MUST_CHECK int heads_run(const struct load *l, struct err *err);
 
 #endif

@@ -17,7 +17,8 @@ static const char usage[] =
 	"  --reads PERCENT (0)  --anywhere                  how many read, and that they ask any server\n"
 	"  --rate N  --ms N  --count N                      at most so many a second, so long, so many\n"
 	"  --history FILE  --seed N (1)  --try-ms N (2000)\n"
-	"  --nodes N --authority DIR --domain NAME          nodes in the place of clients; DIR/ca.key signs for them\n";
+	"  --nodes N --authority DIR --domain NAME          nodes in the place of clients; DIR/ca.key signs for them\n"
+	"  --heads N                                        a builder in their place: so many versions of the key 0\n";
 
 static volatile sig_atomic_t ends;
 
@@ -59,6 +60,8 @@ static const struct word {
 	NUMBER("seed", seed, 0, UINT64_MAX),
 	NUMBER("try-ms", try_ms, 1, UINT32_MAX),
 	NUMBER("nodes", nodes, 0, 1000000),
+	NUMBER("heads", heads, 0, UINT32_MAX),
+	TEXT("identity", identity),
 	TEXT("space", space),
 	TEXT("history", history),
 	TEXT("authority", authority),
@@ -83,25 +86,21 @@ static bool take(struct load *l, const struct word *w, const char *value)
 	return true;
 }
 
-static bool parse(int argc, char **argv, struct load *l, const char **ret_identity)
+static bool parse(int argc, char **argv, struct load *l)
 {
-	struct option options[LENGTH(words) + 3] = {
-		[LENGTH(words)] = {"identity", required_argument, NULL, 'i'},
-		{"etcd", no_argument, NULL, 'e'}};
+	struct option options[LENGTH(words) + 2] = {[LENGTH(words)] = {"etcd", no_argument, NULL, 'e'}};
 
 	for (size_t i = 0; i < LENGTH(words); i++)
 		options[i] = (struct option){words[i].name, words[i].has_value, NULL, 'w'};
 	for (int c, i = 0; (c = getopt_long(argc, argv, "", options, &i)) != -1;) {
-		if (c == 'i')
-			*ret_identity = optarg;
-		else if (c == 'e')
+		if (c == 'e')
 			l->dialect = &dialect_etcd;
 		else if (c != 'w' || !take(l, &words[i], optarg))
 			return false;
 	}
 	while (optind < argc && l->server_count < SERVERS_MAX)
 		l->servers[l->server_count++] = argv[optind++];
-	return *ret_identity && l->server_count && optind == argc && strlen(l->space) <= SPACE_BYTES_MAX &&
+	return l->identity && l->server_count && optind == argc && strlen(l->space) <= SPACE_BYTES_MAX &&
 	       (!l->nodes || (l->authority && l->domain));
 }
 
@@ -116,11 +115,10 @@ int main(int argc, char **argv)
 			 .connections = 1,
 			 .cold = 1000,
 			 .bytes = 200};
-	const char *identity = NULL;
 	struct err err = {0};
 	struct rlimit files;
 
-	if (!parse(argc, argv, &l, &identity)) {
+	if (!parse(argc, argv, &l)) {
 		(void)fputs(usage, stderr);
 		return 2;
 	}
@@ -133,9 +131,9 @@ int main(int argc, char **argv)
 	list_init(&l.wires.due);
 	int r = loop_new(NULL, &l.wires.loop);
 	if (!r)
-		r = identity_read(identity, &l.wires.tls, &err);
+		r = identity_read(l.identity, &l.wires.tls, &err);
 	if (!r)
-		r = l.nodes ? fleet_run(&l, &err) : clients_run(&l, &err);
+		r = l.heads ? heads_run(&l, &err) : l.nodes ? fleet_run(&l, &err) : clients_run(&l, &err);
 	SSL_CTX_free(l.wires.tls);
 	(void)loop_free(l.wires.loop);
 	if (r)

@@ -16,6 +16,11 @@
 #include "common/base/err.h"
 #include "common/tls/tls.h"
 
+/* For people whose masters have no majority any more. */
+#define MASTERS_LOST_WORDS                                                                                 \
+	"if most of their disks are lost for good, end a master that has its own, and found a new group: " \
+	"larder master backup FILE --state DIR; larder master restore FILE N --state NEW-DIR"
+
 struct masters;
 
 struct masters_config {

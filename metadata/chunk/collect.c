@@ -34,7 +34,8 @@ void collect_tick(struct keeper *k)
 	const struct chunk_message wish = {.kind = CHUNK_WISH};
 	struct keeper_group g;
 
-	if (k->now_ns < k->wish_not_before_ns || !knows_uses(k) || !ledger_first(&k->ledger, PLACE_LOOSE))
+	if (k->now_ns < k->wish_not_before_ns || k->keeps_all || !knows_uses(k) ||
+	    !ledger_first(&k->ledger, PLACE_LOOSE))
 		return;
 	k->wish_not_before_ns = k->now_ns + WISH_NS;
 	k->c.ops->group(k->c.owner, &g);
@@ -49,6 +50,11 @@ bool keeper_wants_collection(struct keeper *k, int64_t now_ns)
 	k->is_wished = false;
 	k->collect_not_before_ns = now_ns + COLLECT_NS;
 	return true;
+}
+
+void keeper_keep_all(struct keeper *k, bool on)
+{
+	k->keeps_all = on;
 }
 
 static void begin_sweep(struct keeper *k)
@@ -66,7 +72,7 @@ void collect_go_on(struct keeper *k)
 {
 	struct keeper_job *j = NULL;
 
-	if (k->removes || !knows_uses(k))
+	if (k->removes || k->keeps_all || !knows_uses(k))
 		return;
 	begin_sweep(k);
 	while (!list_empty(&k->doomed) && (!j || j->shelf.count < SHELF_BATCH)) {

@@ -110,7 +110,7 @@ struct keeper {
 	uint64_t collection; /* the last one that was begun here */
 	uint64_t horizon;    /* its */
 	struct list doomed;  /* loose chunks that it has yet to look at */
-	bool removes, is_wished;
+	bool removes, is_wished, keeps_all;
 	int64_t wish_not_before_ns, collect_not_before_ns;
 };
 

@@ -99,6 +99,9 @@ MUST_CHECK int keeper_tick(struct keeper *k, int64_t now_ns);
  * what an earlier process promised to builds is written nowhere. */
 void keeper_caught_up(struct keeper *k);
 
+/* While @on, nothing is collected: somebody reads the chunks of an older state. */
+void keeper_keep_all(struct keeper *k, bool on);
+
 /* ---- for a leader ---- */
 
 /* An entry that names chunks, and waits for a majority to have them. In its asker's memory, which stays until keeper_forget(). */

@@ -1,5 +1,6 @@
 #include <getopt.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/quantity.h"
@@ -8,6 +9,7 @@
 static const char usage[] =
 	"usage: larder-master --state DIR --identity DIR --address HOST:PORT [options]\n"
 	"       larder-master ca init|issue|token|rotate|show ...\n"
+	"       larder-master backup|verify|restore FILE ...\n"
 	"  --state DIR             the disk of this master: its log and snapshots\n"
 	"  --identity DIR          tls.crt, tls.key and ca.crt; the certificate names the master's number\n"
 	"  --address HOST:PORT     where the other masters find this one\n"
@@ -18,6 +20,7 @@ static const char usage[] =
 	"  --ca DIR                gives out certificates of the authority there (larder-master ca init)\n"
 	"  --certify ADDRESS:PORT  for nodes that have no certificate yet; with --ca (0.0.0.0:7068)\n"
 	"  --segment SIZE          of each file of the log, 4Mi to 64Mi; the same for all of DIR's life (8Mi)\n"
+	"  --snapshot-entries N    between two snapshots, a power of two; the same on all, and never less later (16384)\n"
 	"  --log-format text|json  (text)\n"
 	"  --log-level LEVEL       debug, info, warn, error (info)\n"
 	"  --version, --help\n"
@@ -51,6 +54,16 @@ static int take_join(struct master_config *c, const char *value)
 	return take_address("join", value, &c->join[count]);
 }
 
+static int take_entries(const char *value, uint64_t *ret)
+{
+	char *end;
+
+	*ret = strtoull(value, &end, 10);
+	return !*end && *ret >= MASTER_SNAPSHOT_ENTRIES && *ret <= 1u << 20 && (*ret & (*ret - 1)) == 0
+		       ? 0
+		       : complain("snapshot-entries", value, "must be a power of two from 16384 to 1048576");
+}
+
 static int take(struct master_config *c, int option, const char *value)
 {
 	switch (option) {
@@ -78,6 +91,8 @@ static int take(struct master_config *c, int option, const char *value)
 				       c->segment_bytes >= 4 * MIB && c->segment_bytes <= 64 * MIB
 			       ? 0
 			       : complain("segment", value, "must be whole mebibytes from 4Mi to 64Mi");
+	case 'N':
+		return take_entries(value, &c->snapshot_entries);
 	case 'f':
 		c->found = true;
 		return 0;
@@ -97,20 +112,28 @@ static int take(struct master_config *c, int option, const char *value)
 
 int master_config_parse(int argc, char **argv, struct master_config *ret)
 {
-	static const struct option options[] = {
-		{"state", required_argument, NULL, 's'},     {"identity", required_argument, NULL, 'i'},
-		{"address", required_argument, NULL, 'a'},   {"listen", required_argument, NULL, 'l'},
-		{"api", required_argument, NULL, 'p'},       {"join", required_argument, NULL, 'j'},
-		{"found", no_argument, NULL, 'f'},           {"log-format", required_argument, NULL, 'F'},
-		{"ca", required_argument, NULL, 'c'},        {"certify", required_argument, NULL, 'C'},
-		{"log-level", required_argument, NULL, 'L'}, {"help", no_argument, NULL, 'h'},
-		{"version", no_argument, NULL, 'v'}, {"segment", required_argument, NULL, 'S'}, {0}};
+	static const struct option options[] = {{"state", required_argument, NULL, 's'},
+						{"identity", required_argument, NULL, 'i'},
+						{"address", required_argument, NULL, 'a'},
+						{"listen", required_argument, NULL, 'l'},
+						{"api", required_argument, NULL, 'p'},
+						{"join", required_argument, NULL, 'j'},
+						{"found", no_argument, NULL, 'f'},
+						{"log-format", required_argument, NULL, 'F'},
+						{"ca", required_argument, NULL, 'c'},
+						{"certify", required_argument, NULL, 'C'},
+						{"log-level", required_argument, NULL, 'L'},
+						{"help", no_argument, NULL, 'h'},
+						{"version", no_argument, NULL, 'v'},
+						{"snapshot-entries", required_argument, NULL, 'N'},
+						{"segment", required_argument, NULL, 'S'},
+						{0}};
 
 	*ret = (struct master_config){.listen = "0.0.0.0:7069",
 				      .api = "0.0.0.0:7070",
 				      .certify = "0.0.0.0:7068",
 				      .segment_bytes = MASTER_SEGMENT_BYTES,
-.level = LOG_INFO};
+				      .level = LOG_INFO};
 	optind = 1;
 	for (int c; (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
 		if (c == 'h' || c == 'v')

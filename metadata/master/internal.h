@@ -13,6 +13,7 @@
  *   nodes.c     heartbeats, and nodes that are lost
  *   watch.c     who is told what changes
  *   group.c     the masters themselves
+ *   backups.c   all they hold, as a stream
  */
 #ifndef METADATA_MASTER_INTERNAL_H
 #define METADATA_MASTER_INTERNAL_H
@@ -96,6 +97,16 @@ struct feed {
 	uint32_t count;
 };
 
+/* A backup under way. */
+struct backing {
+	struct rpc_call *call; /* NULL: there is none, and the rest says nothing */
+	struct state_view *view;
+	uint64_t cluster;
+	int chunks_fd;
+	pthread_t thread;
+	struct loop_task ended;
+};
+
 struct service {
 	struct service_config c;
 	char *address; /* as the config has it */
@@ -119,6 +130,7 @@ struct service {
 	struct tally *tally;
 	struct list own; /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
+	struct backing backing;
 };
 
 /* ---- service.c ---- */
@@ -234,6 +246,13 @@ extern const struct method group, change_member, move_leadership, take_snapshot;
 /* Where the API of the master at @raft_address ("HOST:PORT") is served: at this one's port. */
 #define ADDRESS_MAX 272
 void api_address(const struct service *s, const char *raft_address, char out[ADDRESS_MAX]);
+
+/* ---- backups.c ---- */
+
+extern const struct method backup;
+
+/* Waits for the thread of a backup, if there is one. Its call has ended, or is about to. */
+void backing_done(struct service *s);
 
 /* ---- tell.c ---- */
 

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -58,16 +57,6 @@ struct master {
 
 /* ---- the disk ---- */
 
-static uint64_t draw(void)
-{
-	uint64_t n = 0;
-
-	while (!n)
-		if (getrandom(&n, sizeof n, 0) != sizeof n)
-			n = 0;
-	return n;
-}
-
 static int open_state(struct master *m, struct err *err)
 {
 	if (mkdir(m->c->state, 0700) < 0 && errno != EEXIST)
@@ -79,7 +68,7 @@ static int open_state(struct master *m, struct err *err)
 static int found(struct master *m, struct err *err)
 {
 	const struct raft_members alone = {.count = 1, .m = {{.id = m->id, .learner = false}}};
-	uint64_t cluster = draw();
+	uint64_t cluster = member_draw();
 	int r = node_format(m->dir_fd, &group0_machine, m->id, cluster, &alone, err);
 
 	if (!r)
@@ -131,6 +120,8 @@ static int join(struct master *m, struct err *err)
 		return r;
 	const Larder__V1__GroupReply *g = (const void *)reply;
 	r = check_number(m, g, err);
+	if (r && !g->leader)
+		log_write(LOG_WARN, "no master leads; " MASTERS_LOST_WORDS, NULL);
 	if (!r)
 		r = node_format(m->dir_fd, &group0_machine, m->id, g->cluster, NULL, err);
 	protobuf_c_message_free_unpacked(reply, NULL);
@@ -228,6 +219,8 @@ static void on_failed(void *owner, int why, const struct err *err)
 
 static int start_node(struct master *m, struct err *err)
 {
+	uint64_t times =
+		MAX(m->c->snapshot_entries / MASTER_SNAPSHOT_ENTRIES, 1); /* the log grows with them */
 	const struct node_config c = {
 		.loop = m->loop,
 		.tls = m->tls,
@@ -239,20 +232,20 @@ static int start_node(struct master *m, struct err *err)
 		.listen = m->c->listen,
 		.raft = {.election_ns = NS_PER_S,
 			 .heartbeat_ns = 100 * NS_PER_MS,
-			 .log_entries_max = 1u << 17,
+			 .log_entries_max = (uint32_t)times << 17,
 			 .entry_bytes_max = STATE_ENTRY_MAX,
-			 .log_bytes_max = 64u << 20,
+			 .log_bytes_max = times * (64u << 20),
 			 .uncommitted_bytes_max = 16u << 20,
 			 .message_bytes_max = 256u << 10,
 			 .inflight_max = RAFT_INFLIGHT_MAX,
 			 .inflight_bytes_max = 4u << 20},
 		.segment_bytes = m->c->segment_bytes ? m->c->segment_bytes : MASTER_SEGMENT_BYTES,
-		.snapshot_entries = 1u << 14,
-		.snapshot_bytes = 8u << 20,
+		.snapshot_entries = times * MASTER_SNAPSHOT_ENTRIES,
+		.snapshot_bytes = times * (8u << 20),
 		.bytes_a_second = 64u << 20,
 		.retry_min_ns = 50 * NS_PER_MS,
 		.retry_max_ns = NS_PER_S,
-		.seed = draw(),
+		.seed = member_draw(),
 		.failed = on_failed,
 		.owner = m,
 	};
@@ -265,7 +258,7 @@ static int start_depot(struct master *m, struct err *err)
 	const struct depot_config c = {.loop = m->loop,
 				       .node = m->node,
 				       .dir_fd = m->dir_fd,
-				       .seed = draw(),
+				       .seed = member_draw(),
 				       .failed = on_failed,
 				       .owner = m};
 
@@ -327,6 +320,7 @@ static int start(struct master *m, int end_fd, struct err *err)
 	const struct service_config c = {.loop = m->loop,
 					 .node = m->node,
 					 .keeper = m->depot ? depot_keeper(m->depot) : NULL,
+					 .dir_fd = m->dir_fd,
 					 .tls = m->tls,
 					 .desk = m->desk,
 					 .listen = m->c->api};

@@ -62,6 +62,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("MoveLeadership", move_leadership_request, move_leadership_reply, TLS_OPERATOR,
 	       move_leadership),
 	METHOD("TakeSnapshot", empty, take_snapshot_reply, TLS_OPERATOR, take_snapshot),
+	METHOD("Backup", empty, backup_piece, TLS_OPERATOR, backup),
 	{.path = "/larder.v1.Master/RenewCertificate",
 	 .request = &larder__v1__certificate_request__descriptor,
 	 .reply = &larder__v1__certificate_reply__descriptor,

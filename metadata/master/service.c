@@ -413,6 +413,7 @@ struct service *service_free(struct service *s)
 	feed_done(s);
 	loop_unpost(s->c.loop, &s->mail_task); /* nobody posts it any more */
 	s->server = rpc_server_free(s->server, NS_PER_S);
+	backing_done(s);
 	s->roster = roster_free(s->roster);
 	s->tally = tally_free(s->tally);
 	(void)pthread_mutex_destroy(&s->lock);

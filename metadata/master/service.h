@@ -25,6 +25,7 @@ struct service_config {
 	struct loop *loop;     /* as all of these, the owner's, for the service's life */
 	struct node *node;     /* whose machine is group0_machine */
 	struct keeper *keeper; /* of its chunks */
+	int dir_fd;            /* of the master's folder */
 	struct tls *tls;
 	struct desk *desk;  /* gives out certificates; NULL: this master has no authority */
 	const char *listen; /* "ADDRESS:PORT"; all masters of a group serve at one port */

@@ -1,6 +1,7 @@
 #include "metadata/node/member.h"
 
 #include <errno.h>
+#include <sys/random.h>
 
 #include "common/base/bytes.h"
 #include "common/base/fd.h"
@@ -10,6 +11,16 @@
 #define MAGIC   0x52424d4cu /* "LMBR" */
 #define VERSION 1u
 #define BYTES   28u
+
+uint64_t member_draw(void)
+{
+	uint64_t n = 0;
+
+	while (!n)
+		if (getrandom(&n, sizeof n, 0) != sizeof n)
+			n = 0;
+	return n;
+}
 
 int member_write(int dir_fd, const struct member *m, struct err *err)
 {

@@ -11,6 +11,9 @@ struct member {
 	uint64_t id, cluster;
 };
 
+/* A number by chance, not 0: for a new group. */
+uint64_t member_draw(void);
+
 /* Writes it, durably. 0 or -errno with words. */
 MUST_CHECK int member_write(int dir_fd, const struct member *m, struct err *err);
 

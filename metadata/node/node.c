@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -25,6 +26,7 @@
 
 #define LOG_NEW             "log.new"
 #define FIRST_SEGMENT_BYTES (16u << 10) /* those that follow are as node_config says */
+#define ANY_SEGMENT_BYTES   (64u << 20) /* for who only reads: the longest that a master makes */
 
 /* ---- making a folder ---- */
 
@@ -52,9 +54,9 @@ static int clear_folder(int dir_fd)
 	return r;
 }
 
-static int write_first(int dir_fd, const struct machine *m, const struct raft_members *first, struct err *err)
+static int write_first(int dir_fd, const struct machine *m, const struct node_birth *b, struct err *err)
 {
-	const struct raft_snapshot birth = {.index = 1, .term = 1, .members = *first};
+	const struct raft_snapshot birth = {.index = MAX(b->index, 1), .term = 1, .members = *b->members};
 	struct snapshots *s = NULL;
 	struct loop *l = NULL;
 	int r = loop_new(NULL, &l);
@@ -63,7 +65,7 @@ static int write_first(int dir_fd, const struct machine *m, const struct raft_me
 		return err_set(err, r, "%s", err_text(r));
 	r = snapshots_open(dir_fd, l, m, &node_snapshots_ops, NULL, &s, err);
 	if (r == 0)
-		r = snapshots_begin(s, &birth, err);
+		r = snapshots_begin(s, &birth, b->state, err);
 	(void)snapshots_free(s);
 	(void)loop_free(l);
 	return r;
@@ -92,6 +94,12 @@ static int write_log(int dir_fd, const struct raft_members *first, struct err *e
 int node_format(int dir_fd, const struct machine *m, uint64_t id, uint64_t cluster,
 		const struct raft_members *first, struct err *err)
 {
+	return node_format_from(dir_fd, m, id, cluster, &(struct node_birth){.members = first}, err);
+}
+
+int node_format_from(int dir_fd, const struct machine *m, uint64_t id, uint64_t cluster,
+		     const struct node_birth *birth, struct err *err)
+{
 	const struct member new = {id, cluster};
 	struct member old;
 	int r = member_read(dir_fd, &old, NULL);
@@ -103,9 +111,9 @@ int node_format(int dir_fd, const struct machine *m, uint64_t id, uint64_t clust
 	r = snapshots < 0 ? snapshots : clear_folder(snapshots);
 	if (r)
 		return err_set(err, r, "making a folder: %s", err_text(r));
-	r = first ? write_first(snapshots, m, first, err) : 0;
+	r = birth->members ? write_first(snapshots, m, birth, err) : 0;
 	if (r == 0)
-		r = write_log(dir_fd, first, err);
+		r = write_log(dir_fd, birth->members, err);
 	return r ? r : member_write(dir_fd, &new, err);
 }
 
@@ -250,6 +258,16 @@ static int open_log(struct node *n, const struct raft_snapshot *s, struct err *e
 	return r && !(err && err->text[0]) ? err_set(err, r, "the log: %s", err_text(r)) : r;
 }
 
+static void tell_hole(const struct node *n, const char *words)
+{
+	const struct wal_state log = wal_state(n->wal, 0);
+
+	if (log.lost_to)
+		log_write(LOG_ERROR, words, LOG_INT("after", log.last), LOG_INT("to", log.lost_to),
+			  LOG_INT("segment", wal_hole(n->wal).segment),
+			  LOG_INT("byte", wal_hole(n->wal).offset), NULL);
+}
+
 static int start_core(struct node *n, const struct raft_snapshot *s, struct err *err)
 {
 	const struct wal_state log = wal_state(n->wal, 0);
@@ -261,13 +279,8 @@ static int start_core(struct node *n, const struct raft_snapshot *s, struct err 
 		start.hard = (struct raft_hard){
 			.term = s->term, .vote = RAFT_NOBODY, .commit = MAX(log.hard.commit, s->index)};
 	n->recovered = log.last;
-	if (log.lost_to)
-		log_write(
-			LOG_ERROR,
-			"entries of the log are lost: this master has no vote until a leader has made them good",
-			LOG_INT("after", log.last), LOG_INT("to", log.lost_to),
-			LOG_INT("segment", wal_hole(n->wal).segment),
-			LOG_INT("byte", wal_hole(n->wal).offset), NULL);
+	tell_hole(n,
+		  "entries of the log are lost: this master has no vote until a leader has made them good");
 	n->c.raft.id = n->id;
 	n->c.raft.seed = n->c.seed;
 	/* Who was alone has no leader to wait for: it is as if it had waited. Were others added since, it only asks them early. */
@@ -353,16 +366,12 @@ static int check_links(const struct node_config *c, struct err *err)
 		       c->links->body_max, c->links->queue_bytes_max, body, frame);
 }
 
-int node_new(const struct node_config *c, struct node **ret, struct err *err)
+/* Reads the folder. 0 and hands *ret to the caller; with words. */
+static int open_disk(const struct node_config *c, struct raft_snapshot *s, struct node **ret, struct err *err)
 {
-	struct raft_snapshot s;
 	struct member is;
-	int r = check_links(c, err);
+	int r = member_read(c->dir_fd, &is, err);
 
-	CHECK(c->snapshot_entries <= c->raft.log_entries_max / 8 &&
-	      c->snapshot_bytes <= c->raft.log_bytes_max / 8);
-	if (r == 0)
-		r = member_read(c->dir_fd, &is, err);
 	if (r)
 		return r;
 	CLEANUP(node_free) struct node *n = allocate(c);
@@ -373,9 +382,67 @@ int node_new(const struct node_config *c, struct node **ret, struct err *err)
 	n->dir_fd = fcntl(c->dir_fd, F_DUPFD_CLOEXEC, 0);
 	if (n->dir_fd < 0)
 		return err_set(err, -errno, "%s", err_text(-errno));
-	r = open_snapshots(n, &s, err);
+	r = open_snapshots(n, s, err);
 	if (r == 0)
-		r = open_log(n, &s, err);
+		r = open_log(n, s, err);
+	if (r == 0)
+		*ret = TAKE(n);
+	return r;
+}
+
+/* Nothing of a folder is touched while a master has it. */
+static int check_unused(int dir_fd, struct err *err)
+{
+	CLEANUP(fd_close) int fd = openat(dir_fd, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK)
+		return err_set(err, -EBUSY,
+			       "its master runs; end it first, or ask the group: larder master backup FILE");
+	return 0;
+}
+
+int node_salvage(int dir_fd, const struct machine *m, uint64_t *ret_cluster, void **ret_state,
+		 struct err *err)
+{
+	CLEANUP(loop_free) struct loop *l = NULL;
+	CLEANUP(node_free) struct node *n = NULL;
+	struct raft_snapshot s = {0};
+	int r = loop_new(NULL, &l);
+	const struct node_config c = {.loop = l,
+				      .machine = m,
+				      .dir_fd = dir_fd,
+				      .raft.log_entries_max = UINT32_MAX,
+				      .segment_bytes = ANY_SEGMENT_BYTES};
+
+	if (r == 0)
+		r = check_unused(dir_fd, err);
+	if (r == 0)
+		r = open_disk(&c, &s, &n, err);
+	if (r)
+		return r;
+	tell_hole(n, "entries of the log are lost, and so is all behind them");
+	for (uint64_t i = s.index + 1; r == 0 && i <= wal_state(n->wal, 0).last; i++) {
+		const struct raft_entry *e = wal_entry(n->wal, 0, i);
+		struct machine_answer a;
+		r = m->apply(n->state, i, e->data, e->kind == RAFT_NORMAL ? e->len : 0, &a);
+	}
+	if (r)
+		return err_set(err, r, "applying an entry: %s", err_text(r));
+	*ret_cluster = n->cluster;
+	*ret_state = TAKE(n->state);
+	return 0;
+}
+
+int node_new(const struct node_config *c, struct node **ret, struct err *err)
+{
+	CLEANUP(node_free) struct node *n = NULL;
+	struct raft_snapshot s = {0};
+	int r = check_links(c, err);
+
+	CHECK(c->snapshot_entries <= c->raft.log_entries_max / 8 &&
+	      c->snapshot_bytes <= c->raft.log_bytes_max / 8);
+	if (r == 0)
+		r = open_disk(c, &s, &n, err);
 	if (r == 0)
 		r = start_core(n, &s, err);
 	if (r == 0)

@@ -53,6 +53,20 @@ struct node_config {
 MUST_CHECK int node_format(int dir_fd, const struct machine *m, uint64_t id, uint64_t cluster,
 			   const struct raft_members *first, struct err *err);
 
+/* The same for a group that is born with a state: one that has applied all up to .index, borrowed until return. */
+struct node_birth {
+	const struct raft_members *members;
+	void *state; /* NULL: an empty one */
+	uint64_t index;
+};
+MUST_CHECK int node_format_from(int dir_fd, const struct machine *m, uint64_t id, uint64_t cluster,
+				const struct node_birth *birth, struct err *err);
+
+/* The newest state that the folder of a member which does not run can give, for a group that has no majority any more: with all
+ * entries of its log, for any of them may have been acknowledged. 0 and hands *ret_state to the caller; or as node_new(). */
+MUST_CHECK int node_salvage(int dir_fd, const struct machine *m, uint64_t *ret_cluster, void **ret_state,
+			    struct err *err);
+
 /* Reads the folder and takes part. 0 and hands *ret to the caller; with words: -ENOENT (the disk is nobody's),
  * -ERR_CORRUPT (its log is gone or damaged: it must come back under a new id), -EBUSY (another process has it), -EINVAL
  * (the certificate, the address, links too narrow for an append or a piece of a snapshot), or an error of the disk. */

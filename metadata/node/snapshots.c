@@ -313,18 +313,18 @@ int snapshots_load(struct snapshots *s, struct raft_snapshot *ret, void **ret_st
 	return r && count ? err_wrap(err, r, "snapshot %s", names[0]) : r;
 }
 
-int snapshots_begin(struct snapshots *s, const struct raft_snapshot *first, struct err *err)
+int snapshots_begin(struct snapshots *s, const struct raft_snapshot *first, void *state, struct err *err)
 {
-	void *state = NULL, *view = NULL;
-	int r = s->machine->make(&state);
+	void *empty = NULL, *view = NULL;
+	int r = state ? 0 : s->machine->make(&empty);
 
 	if (r == 0)
-		r = s->machine->view(state, &view);
+		r = s->machine->view(state ? state : empty, &view);
 	if (r)
 		r = err_set(err, r, "%s", err_text(r));
 	else
 		r = save(s, first, view, err);
-	(void)s->machine->free(state);
+	(void)s->machine->free(empty);
 	return r;
 }
 

@@ -42,8 +42,9 @@ DEFINE_CLEANUP(struct snapshots *, snapshots_free)
 MUST_CHECK int snapshots_load(struct snapshots *s, struct raft_snapshot *ret, void **ret_state,
 			      struct err *err);
 
-/* At birth: writes the first one, of an empty state, and waits for it. 0 or -errno with words. */
-MUST_CHECK int snapshots_begin(struct snapshots *s, const struct raft_snapshot *first, struct err *err);
+/* At birth: writes the first one, of @state (borrowed; NULL: an empty one), and waits for it. 0 or -errno with words. */
+MUST_CHECK int snapshots_begin(struct snapshots *s, const struct raft_snapshot *first, void *state,
+			       struct err *err);
 
 /* Begins to write @view, which it takes in any case, as @what. 0; -EBUSY: one is being written. */
 MUST_CHECK int snapshots_save(struct snapshots *s, const struct raft_snapshot *what, void *view);

@@ -161,7 +161,7 @@ static void a_first_snapshot_is_of_an_empty_state(void **state)
 	struct rig g;
 
 	rig_open(&g, dir);
-	assert_int_equal(snapshots_begin(g.s, &first, &err), 0);
+	assert_int_equal(snapshots_begin(g.s, &first, NULL, &err), 0);
 	assert_int_equal(snapshots_load(g.s, &is, &loaded, &err), 0);
 	assert_int_equal(is.index, 1);
 	assert_int_equal(is.members.m[0].id, 7);

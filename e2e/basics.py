@@ -1,0 +1,25 @@
+"""Where the programs are, ports, and waiting: what the benchmarks share with the tests, without pytest."""
+
+import os
+import pathlib
+import sys
+import time
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+sys.path.append(str(ROOT / "bench"))
+from ports import free_port  # noqa: E402,F401  tests take it from here
+
+
+def build_dir():
+    return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
+
+
+def wait_for(what, condition, timeout=30.0):
+    """Polls until condition() is true; its value is returned."""
+    deadline = time.monotonic() + timeout
+    while True:
+        value = condition()
+        if value:
+            return value
+        assert time.monotonic() < deadline, f"waited {timeout} s for {what}"
+        time.sleep(0.01)

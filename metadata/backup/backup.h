@@ -1,0 +1,41 @@
+/*
+ * backup - all that a group of masters holds, as one stream of bytes (docs/formats/backup.md): a state, and the chunks that its
+ * versions name.
+ *
+ * These calls take as long as the disk takes, and hold one chunk in memory at a time. Threads: any.
+ */
+#ifndef METADATA_BACKUP_BACKUP_H
+#define METADATA_BACKUP_BACKUP_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/base/attr.h"
+#include "common/base/err.h"
+#include "common/dataset.h"
+#include "metadata/state/state.h"
+
+#define BACKUP_PIECE_MAX (1u << 20) /* bytes that a sink is given at once */
+
+/* Takes the next bytes. 0, or a negative code that ends it all. */
+typedef int backup_sink(void *arg, const void *bytes, size_t len);
+
+/* Writes @v, which it takes in any case, as of the group @cluster, with chunks from the folder @chunks_fd. Those that are not
+ * there, or damaged, are left out: a reader tells. 0, or a negative code with words. */
+MUST_CHECK int backup_write(struct state_view *v, uint64_t cluster, int chunks_fd, backup_sink *sink,
+			    void *arg, struct err *err);
+
+struct backup_summary {
+	uint64_t cluster;
+	struct state_status state;
+	uint64_t versions, chunks, chunk_bytes;
+	uint64_t incomplete;          /* versions that name a chunk which is not there */
+	char first[DATASET_FULL_MAX]; /* the dataset of the first of them */
+};
+
+/* Reads the file @fd from its beginning and checks every byte. Chunks go durably into the folder @chunks_fd; -1: nowhere. 0 and
+ * hands *ret_state to the caller; with words: -ERR_CORRUPT, -ERR_UNSUPPORTED, -ENOMEM, or an error of a disk. */
+MUST_CHECK int backup_read(int fd, int chunks_fd, struct backup_summary *ret, struct state **ret_state,
+			   struct err *err);
+
+#endif

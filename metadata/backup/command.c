@@ -1,0 +1,226 @@
+#include "metadata/backup/command.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <getopt.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/fd.h"
+#include "common/base/log.h"
+#include "common/base/quantity.h"
+#include "metadata/backup/backup.h"
+#include "metadata/chunk/folder.h"
+#include "metadata/node/group0.h"
+#include "metadata/node/member.h"
+
+static const char usage[] =
+	"usage: larder-master backup FILE --state DIR      of the disk of a master that does not run, into a new FILE\n"
+	"       larder-master verify FILE                  checks every byte, and tells what it holds\n"
+	"       larder-master restore FILE N --state DIR   makes the empty DIR that of master N, alone in a new group\n"
+	"  --output text|json (text)\n";
+
+struct words {
+	const char *file, *state;
+	uint64_t number;
+	bool json;
+};
+
+static int open_path(const char *path, int flags, struct err *err)
+{
+	int fd = open(path, flags | O_CLOEXEC, 0600);
+
+	return fd < 0 ? err_set(err, -errno, "%s: %s", path, err_text(-errno)) : fd;
+}
+
+/* @ret_state NULL: it is of no interest. */
+static int read_file(const struct words *w, int chunks_fd, struct backup_summary *ret,
+		     struct state **ret_state, struct err *err)
+{
+	CLEANUP(fd_close) int fd = open_path(w->file, O_RDONLY, err);
+	CLEANUP(state_free) struct state *s = NULL;
+
+	if (fd < 0)
+		return fd;
+	int r = backup_read(fd, chunks_fd, ret, &s, err);
+	if (!r && ret_state)
+		*ret_state = TAKE(s);
+	return r ? err_wrap(err, r, "%s", w->file) : 0;
+}
+
+/* ---- what there is to do ---- */
+
+static int verify(const struct words *w, struct backup_summary *ret, struct err *err)
+{
+	return read_file(w, -1, ret, NULL, err);
+}
+
+static int to_file(void *fd, const void *bytes, size_t len)
+{
+	return fd_write_full(*(const int *)fd, bytes, len);
+}
+
+static int write_file(const struct words *w, struct state *s, uint64_t cluster, int chunks_fd,
+		      struct err *err)
+{
+	CLEANUP(fd_close) int fd = open_path(w->file, O_WRONLY | O_CREAT | O_EXCL, err);
+	struct state_view *v = NULL;
+
+	if (fd < 0)
+		return fd;
+	int r = state_view_new(s, &v) == 0 ? backup_write(v, cluster, chunks_fd, to_file, &fd, err) : -ENOMEM;
+	if (!r && fsync(fd) < 0)
+		r = err_set(err, -errno, "%s: %s", w->file, err_text(-errno));
+	if (r)
+		(void)unlink(w->file);
+	return r;
+}
+
+static int backup(const struct words *w, struct backup_summary *ret, struct err *err)
+{
+	CLEANUP(fd_close) int dir = open_path(w->state, O_RDONLY | O_DIRECTORY, err);
+	uint64_t cluster = 0;
+	void *found = NULL;
+
+	if (dir < 0)
+		return dir;
+	int r = node_salvage(dir, &group0_machine, &cluster, &found, err);
+	if (r)
+		return err_wrap(err, r, "%s", w->state);
+	CLEANUP(fd_close) int chunks = chunk_folder_open(dir, err);
+	r = chunks < 0 ? chunks : write_file(w, found, cluster, chunks, err);
+	(void)state_free(found);
+	return r ? r : verify(w, ret, err);
+}
+
+/* The file `member` is written last: until then the folder is nobody's, and this may be done again. */
+static int restore(const struct words *w, struct backup_summary *ret, struct err *err)
+{
+	const struct raft_members alone = {.count = 1, .m = {{.id = w->number, .learner = false}}};
+	CLEANUP(state_free) struct state *s = NULL;
+	struct member is;
+
+	(void)mkdir(w->state, 0700); /* if it is not there afterwards, that is told */
+	CLEANUP(fd_close) int dir = open_path(w->state, O_RDONLY | O_DIRECTORY, err);
+	if (dir < 0)
+		return dir;
+	if (member_read(dir, &is, NULL) != -ENOENT)
+		return err_set(err, -EEXIST,
+			       "%s is a master's already; a backup is restored into an empty folder",
+			       w->state);
+	CLEANUP(fd_close) int chunks = chunk_folder_open(dir, err);
+	int r = chunks < 0 ? chunks : read_file(w, chunks, ret, &s, err);
+	if (r)
+		return r;
+	const struct node_birth birth = {.members = &alone, .state = s, .index = ret->state.index};
+	return node_format_from(dir, &group0_machine, w->number, member_draw(), &birth, err);
+}
+
+static const struct action {
+	const char *name;
+	int (*run)(const struct words *w, struct backup_summary *ret, struct err *err);
+	int operands;
+	bool has_state;
+} actions[] = {{"backup", backup, 1, true}, {"verify", verify, 1, false}, {"restore", restore, 2, true}};
+
+/* ---- words ---- */
+
+static void print(const struct words *w, const struct backup_summary *s)
+{
+	time_t then = (time_t)(s->state.time_ns / NS_PER_S);
+	char when[32], bytes[16];
+	struct tm tm = {0};
+
+	if (w->json) {
+		(void)printf("{\"cluster\": %" PRIu64 ", \"entry\": %" PRIu64 ", \"time_ns\": %" PRId64
+			     ", \"hash\": %" PRIu64 ", \"records\": %" PRIu64 ", \"versions\": %" PRIu64
+			     ", \"chunks\": %" PRIu64 ", \"chunk_bytes\": %" PRIu64
+			     ", \"incomplete\": %" PRIu64 "}\n",
+			     s->cluster, s->state.index, s->state.time_ns, s->state.hash, s->state.records,
+			     s->versions, s->chunks, s->chunk_bytes, s->incomplete);
+		return;
+	}
+	(void)gmtime_r(&then, &tm);
+	(void)strftime(when, sizeof when, "%Y-%m-%d %H:%M:%S UTC", &tm);
+	bytes_format(s->chunk_bytes, bytes);
+	(void)printf("entry %" PRIu64 " of %s, state %016" PRIx64 ": %" PRIu64 " records, %" PRIu64
+		     " versions, %" PRIu64 " chunks of %s\n",
+		     s->state.index, when, s->state.hash, s->state.records, s->versions, s->chunks, bytes);
+	if (s->incomplete)
+		(void)printf("%" PRIu64 " of the versions lack chunks and cannot be read, the first of %s: "
+			     "delete such datasets and declare them again\n",
+			     s->incomplete, s->first);
+	if (w->number)
+		(void)printf("next: start master %" PRIu64
+			     " with --state %s, others with empty folders and --join; "
+			     "then larder master add\n",
+			     w->number, w->state);
+}
+
+static const struct action *find(const char *word)
+{
+	for (size_t i = 0; i < LENGTH(actions); i++)
+		if (strcmp(word, actions[i].name) == 0)
+			return &actions[i];
+	return NULL;
+}
+
+bool backup_is_command(const char *word)
+{
+	return find(word) != NULL;
+}
+
+/* 0; 1: help is wanted; 2: they are wrong. */
+static int parse(const struct action *a, int argc, char **argv, struct words *w)
+{
+	static const struct option options[] = {{"state", required_argument, NULL, 's'},
+						{"output", required_argument, NULL, 'o'},
+						{"help", no_argument, NULL, 'h'},
+						{0}};
+	char *end = NULL;
+
+	optind = 1;
+	for (int c; (c = getopt_long(argc, argv, "o:", options, NULL)) != -1;) {
+		if (c == 's')
+			w->state = optarg;
+		else if (c == 'o' && (strcmp(optarg, "json") == 0 || strcmp(optarg, "text") == 0))
+			w->json = optarg[0] == 'j';
+		else
+			return c == 'h' ? 1 : 2;
+	}
+	if (argc - optind != a->operands || a->has_state != (w->state != NULL))
+		return 2;
+	w->file = argv[optind];
+	if (a->operands == 2)
+		w->number = strtoull(argv[optind + 1], &end, 10);
+	return end && (*end || !w->number) ? 2 : 0;
+}
+
+int backup_command(int argc, char **argv)
+{
+	const struct action *a = find(argv[0]);
+	struct backup_summary s = {0};
+	struct words w = {0};
+	struct err err = {0};
+
+	CHECK(a);
+	int r = parse(a, argc, argv, &w);
+	if (r) {
+		(void)fputs(usage, r == 1 ? stdout : stderr);
+		return r == 1 ? 0 : 2;
+	}
+	log_setup("larder-master", LOG_WARN, false);
+	r = a->run(&w, &s, &err);
+	if (r) {
+		(void)fprintf(stderr, "larder-master: %s\n", err_words(&err, r));
+		return 1;
+	}
+	print(&w, &s);
+	return s.incomplete ? 3 : 0;
+}
