@@ -39,6 +39,7 @@ class Context:
         self.tables = []  # of tables_runs()
         self.folders = {}  # of folders.figures()
         self.models = None  # of models.figures()
+        self.failovers = []  # of groups.failovers()
         self._store = self._hot = None
         self._stored = set()
         self.copies = work / "copies"

@@ -145,6 +145,19 @@ def public_trace():
     return str(target)
 
 
+def etcd():
+    """Debian's, unpacked and not installed: its package would start a service."""
+    target = cache_folder() / "etcd/usr/bin/etcd"
+    if not target.exists():
+        if not shutil.which("apt-get") or \
+                subprocess.run(["apt-get", "-qq", "download", "etcd-server"], cwd=cache_folder(), check=False).returncode:
+            raise Missing("Debian's etcd-server could not be fetched (it needs apt-get update and a Debian mirror)")
+        package = next(cache_folder().glob("etcd-server_*.deb"))
+        subprocess.run(["dpkg-deb", "-x", package, cache_folder() / "etcd"], check=True)
+        package.unlink()
+    return str(target)
+
+
 def debian_contents():
     """A file with the path of every file in Debian's packages, a line each: what apt-file reads, fetched once by mk/contents.sh."""
     target = cache_folder() / "contents"

@@ -13,6 +13,7 @@ import colds
 import disks
 import finds
 import folders
+import groups
 import hots
 import machine
 import models
@@ -701,6 +702,30 @@ def tables_lookup(ctx):
              f"built by {result['files'] / result['build_s'] / 1e6:.2g} M/s, decoded by "
              f"{result['entries'] / result['decode_s'] / 1e6:.3g} M/s, {build_costs([result])}"]
     return Figure([result["lookup_p50_us"]], notes)
+
+
+# ---- masters ----
+
+row("master-commits", "three masters: durable commits of 200 bytes a second, 256 clients", "etcd", 3, 10, unit="x")(groups.commits)
+row("master-sync", "one client: p50 of a commit", "fdatasync, three writers", 3, 2, False, "x")(groups.one_client_beside_the_disk)
+row("master-one", "the same", "etcd", 0.7, 0.4, False, "x")(groups.one_client)
+row("master-reads", "linearizable reads a second, 256 clients", "etcd", 3, 10, unit="x")(groups.reads)
+row("master-heads", "a head to 500 watchers: p99", "own figure", 0.5, 0.1, False, "s")(lambda ctx: groups.heads(ctx, 500, 5))
+row("master-heads5k", "the same to 5,000", "own figure", 2, 0.5, False, "s", by_name=True)(lambda ctx: groups.heads(ctx, 5000, 1))
+row("master-sim", "steps of the simulator a second, one core", "own figure", 100, 400, unit="k/s")(groups.simulator)
+row("master-empty", "a master that holds nothing", "RssAnon", 32, 16, False, "MiB")(lambda ctx: groups.memory(ctx, 0))
+row("master-full", "one with 100,000 datasets", "RssAnon", 256, 96, False, "MiB")(lambda ctx: groups.memory(ctx, 100_000))
+row("master-restart", "a start with 1 M entries since the snapshot", "own figure", 5, 1, False, "s")(groups.restart)
+
+
+@row("master-fail", "from the kill of the leader to the next commit: p50 of 100", "own figure", 2, 0.5, False, "s")
+def master_fail(ctx):
+    return Figure([statistics.median(groups.failovers(ctx))], ["of a client that starts then"])
+
+
+@row("master-fail-p99", "the same: p99", "own figure", 3, 1, False, "s")
+def master_fail_p99(ctx):
+    return Figure([groups.failovers(ctx)[-2]])
 
 
 # ---- memory ----

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -98,6 +98,11 @@ step hostile-keys "1 M keys that are no file names, 100,000 of those that a file
 	proof test_hostile_keys LARDER_HOSTILE_KEYS=1000000 LARDER_HOSTILE_FILES=100000 LARDER_HOSTILE_SAMPLE=10000
 step master-faults "three masters under load while processes, wires, disks and clocks fail: docs/proofs/masters.md" \
 	proof "test_master_faults or test_master_changes" LARDER_FULL_FAULTS=1
+step master-scale "100,000 datasets, 5,000 nodes, backups under load" proof "test_master_scale or test_master_backups" LARDER_FULL_FAULTS=1
+step master-speed "three masters beside etcd; rounds: ${PEER_ROUNDS:=5}" run_make bench B="$build" ROUNDS="$PEER_ROUNDS" \
+	ROW="master-commits master-sync master-one master-reads master-heads master-sim"
+step master-means "what masters take: memory, a start, 5,000 watchers, 100 leaders killed" run_make bench B="$build" ROUNDS=3 \
+	ROW="master-heads5k master-empty master-full master-restart master-fail master-fail-p99"
 step failpoints "masters that die at each point where a disk is between two states, 50 times" failpoints
 step fuzz "each decoder, $seconds s" run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)"
 step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \

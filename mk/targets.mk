@@ -74,7 +74,7 @@ ROW ?=
 ROUNDS ?= 5
 bench:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(BENCH_PACKAGES)
-	@$(MAKE) --no-print-directory build
+	@$(MAKE) --no-print-directory build $(SIM_PROGRAM)
 	@python3 bench/run.py --build $(B) --rounds $(ROUNDS) $(ROW:%=--row %)
 
 # SUITES and BARE_COMMANDS narrow it; git and make are all the trees get before `make run`.
