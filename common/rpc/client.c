@@ -1,12 +1,14 @@
 /*
  * The client: a channel, and for every call a small queue of its own that the calling thread sits in.
  */
+#include <dlfcn.h>
 #include <errno.h>
 #include <grpc/grpc.h>
 #include <grpc/grpc_security.h>
 #include <grpc/support/alloc.h>
 #include <grpc/support/log.h>
 #include <grpc/support/time.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/log.h"
@@ -43,8 +45,26 @@ static void quiet_log(gpr_log_func_args *args)
 	log_write(LOG_DEBUG, "grpc", LOG_STR("message", args->message), NULL);
 }
 
+/* Debian builds the locks of gRPC with a search for deadlocks, which keeps a graph of all of them behind one lock. The switch is
+ * C++, and has the package's generation in its name. Where it is not found, calls are slower. */
+static void stop_deadlock_search(void)
+{
+	for (int generation = 1; generation <= 9; generation++) {
+		char name[96];
+		void (*set_mode)(int mode);
+		(void)snprintf(name, sizeof name,
+			       "_ZN4absl7debian%d29SetMutexDeadlockDetectionModeENS0_15OnDeadlockCycleE",
+			       generation);
+		void *found = dlsym(RTLD_DEFAULT, name);
+		memcpy(&set_mode, &found, sizeof set_mode);
+		if (found)
+			set_mode(0); /* ignore */
+	}
+}
+
 void rpc_init(void)
 {
+	stop_deadlock_search();
 	gpr_set_log_function(quiet_log);
 	grpc_init();
 }

@@ -59,7 +59,7 @@ struct rpc_call {
 	grpc_byte_buffer *out;
 	struct wire_code code;
 	int pending;
-	bool cancelled, ending, ended, sending, send_ok;
+	bool has_spoken, cancelled, ending, ended, sending, send_ok;
 	void (*on_sent)(void *arg, bool ok); /* NULL: somebody waits for .sent */
 	void *on_sent_arg;
 };
@@ -146,18 +146,26 @@ static void arm(struct rpc_server *s)
 		call_free(c);
 }
 
+/* The headers go with whatever is sent first: by themselves they would be a write, and wake the client for nothing. Returns
+ * how many of @ops that takes. The lock is held. */
+static size_t add_headers(struct rpc_call *c, grpc_op *ops)
+{
+	if (c->has_spoken)
+		return 0;
+	c->has_spoken = true;
+	ops[0] = (grpc_op){.op = GRPC_OP_SEND_INITIAL_METADATA};
+	return 1;
+}
+
 /* Ends the call. @reply NULL: status alone. The lock is held. */
-static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, const char *words,
-		bool headers)
+static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, const char *words)
 {
 	grpc_op ops[3];
-	size_t n = 0;
+	size_t n = add_headers(c, ops);
 	grpc_slice text = grpc_slice_from_copied_string(words);
 
 	CHECK(!c->ending);
 	c->ending = true;
-	if (headers)
-		ops[n++] = (grpc_op){.op = GRPC_OP_SEND_INITIAL_METADATA};
 	if (reply) {
 		grpc_byte_buffer_destroy(c->out);
 		c->out = wire_encode(reply);
@@ -179,21 +187,21 @@ static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, c
 void rpc_reply(struct rpc_call *c, const ProtobufCMessage *reply)
 {
 	(void)pthread_mutex_lock(&c->lock);
-	end(c, reply, 0, "", false);
+	end(c, reply, 0, "");
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
 void rpc_finish(struct rpc_call *c, int status, const struct err *err)
 {
 	(void)pthread_mutex_lock(&c->lock);
-	end(c, NULL, status, status ? err_words(err, status) : "", false);
+	end(c, NULL, status, status ? err_words(err, status) : "");
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
 /* Gives a message to the library, which tells STEP_SENT. The lock is held. 0; -ENOMEM, -ECANCELED. */
 static int send_message(struct rpc_call *c, const ProtobufCMessage *message)
 {
-	grpc_op op = {.op = GRPC_OP_SEND_MESSAGE};
+	grpc_op ops[2];
 
 	CHECK(!c->sending && !c->ending);
 	if (c->cancelled)
@@ -203,9 +211,11 @@ static int send_message(struct rpc_call *c, const ProtobufCMessage *message)
 		return -ENOMEM;
 	grpc_byte_buffer_destroy(c->out);
 	c->out = bytes;
-	op.data.send_message.send_message = bytes;
+	size_t n = add_headers(c, ops);
+	ops[n] = (grpc_op){.op = GRPC_OP_SEND_MESSAGE};
+	ops[n].data.send_message.send_message = bytes;
 	c->sending = true;
-	start(c, STEP_SENT, &op, 1);
+	start(c, STEP_SENT, ops, n + 1);
 	return 0;
 }
 
@@ -280,7 +290,7 @@ static void on_new_call(struct rpc_call *c)
 {
 	struct err err = {0};
 	grpc_op close = {.op = GRPC_OP_RECV_CLOSE_ON_SERVER};
-	grpc_op ops[2] = {{.op = GRPC_OP_SEND_INITIAL_METADATA}, {.op = GRPC_OP_RECV_MESSAGE}};
+	grpc_op request = {.op = GRPC_OP_RECV_MESSAGE};
 
 	arm(c->server);
 	(void)pthread_mutex_lock(&c->lock);
@@ -288,10 +298,10 @@ static void on_new_call(struct rpc_call *c)
 	start(c, STEP_CLOSED, &close, 1); /* alone and first: it completes only at the end of the call */
 	int r = admit(c, &err);
 	if (r) {
-		end(c, NULL, r, err.text, true);
+		end(c, NULL, r, err.text);
 	} else {
-		ops[1].data.recv_message.recv_message = &c->in;
-		start(c, STEP_REQUEST, ops, 2);
+		request.data.recv_message.recv_message = &c->in;
+		start(c, STEP_REQUEST, &request, 1);
 	}
 	(void)pthread_mutex_unlock(&c->lock);
 }
@@ -304,7 +314,7 @@ static void on_request(struct rpc_call *c)
 		return;
 	}
 	(void)pthread_mutex_lock(&c->lock);
-	end(c, NULL, -EINVAL, "the request does not parse", false);
+	end(c, NULL, -EINVAL, "the request does not parse");
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
@@ -430,6 +440,8 @@ static grpc_server *make_server(bool secure, bool open)
 {
 	grpc_arg args[] = {
 		integer(GRPC_ARG_ALLOW_REUSEPORT, 0),
+		integer(GRPC_ARG_ENABLE_CHANNELZ, 0), /* counts for a service that is not there */
+		integer(GRPC_ARG_HTTP2_BDP_PROBE, 0), /* pings, to learn how large requests may get */
 		integer(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, open ? OPEN_MESSAGE_MAX : RPC_MESSAGE_MAX),
 		integer(GRPC_ARG_MAX_CONNECTION_AGE_MS, open ? OPEN_AGE_MAX_MS : AGE_MAX_MS),
 		integer(GRPC_ARG_MAX_CONNECTION_AGE_GRACE_MS, open ? OPEN_AGE_MAX_MS : AGE_GRACE_MS),
@@ -438,7 +450,7 @@ static grpc_server *make_server(bool secure, bool open)
 	};
 	grpc_channel_args channel = {.num_args = open     ? LENGTH(args)
 						 : secure ? LENGTH(args) - 1
-							  : 2,
+							  : 4,
 				     .args = args};
 
 	return grpc_server_create(&channel, NULL);
