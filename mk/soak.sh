@@ -101,8 +101,9 @@ step master-faults "three masters under load while processes, wires, disks and c
 step master-scale "100,000 datasets, 5,000 nodes, backups under load" proof "test_master_scale or test_master_backups" LARDER_FULL_FAULTS=1
 step master-speed "three masters beside etcd; rounds: ${PEER_ROUNDS:=5}" run_make bench B="$build" ROUNDS="$PEER_ROUNDS" \
 	ROW="master-commits master-sync master-one master-reads master-heads master-sim"
-step master-means "what masters take: memory, a start, 5,000 watchers, 100 leaders killed" run_make bench B="$build" ROUNDS=3 \
-	ROW="master-heads5k master-empty master-full master-restart master-fail master-fail-p99"
+step master-means "what masters take: memory, a start, 5,000 watchers" run_make bench B="$build" ROUNDS=3 \
+	ROW="master-heads5k master-empty master-full master-restart"
+step master-failover "100 leaders killed" run_make bench B="$build" ROW="master-fail master-fail-p99"
 step failpoints "masters that die at each point where a disk is between two states, 50 times" failpoints
 step fuzz "each decoder, $seconds s" run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)"
 step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
