@@ -249,7 +249,7 @@ static int take_spare(struct wal_files *f, const char *name)
 	return r;
 }
 
-static bool has_spare(struct wal_files *f)
+bool wal_files_has_spare(struct wal_files *f)
 {
 	(void)pthread_mutex_lock(&f->lock);
 	bool has = f->spares > 0;
@@ -262,7 +262,7 @@ bool wal_files_has_room(struct wal_files *f)
 	struct statvfs fs;
 
 	/* A file system that does not say is tried. */
-	return has_spare(f) || fstatvfs(f->dir_fd, &fs) < 0 || !fs.f_blocks ||
+	return wal_files_has_spare(f) || fstatvfs(f->dir_fd, &fs) < 0 || !fs.f_blocks ||
 	       (uint64_t)fs.f_bavail * fs.f_frsize > f->segment_bytes + ZERO_BYTES;
 }
 
@@ -270,7 +270,7 @@ int wal_files_prepare(struct wal_files *f)
 {
 	char name[NAME_BYTES];
 
-	if (has_spare(f))
+	if (wal_files_has_spare(f))
 		return 0;
 	/* A try would take all that is left for a moment, after each sync. */
 	int r = wal_files_has_room(f) ? make_file(f, SPARE_NEW) : -ENOSPC;

@@ -39,7 +39,8 @@ extern const struct wal_ops wal_files_ops;
 /* Makes the writes to segments @first to @last durable. 0 or -errno; those removed meanwhile are passed over. */
 MUST_CHECK int wal_files_sync(struct wal_files *f, uint64_t first, uint64_t last);
 
-/* Whether the next segment can be had: there is a spare, or space for one. */
+/* Whether there is a spare; whether the next segment can be had: there is one, or space for one. */
+bool wal_files_has_spare(struct wal_files *f);
 bool wal_files_has_room(struct wal_files *f);
 
 /* Makes a spare if there is none. 0 or -errno, after which the next segment is tried in place; nothing stays behind. */

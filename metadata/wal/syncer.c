@@ -14,7 +14,7 @@ struct wal_syncer {
 	pthread_t syncer, maker;
 
 	pthread_mutex_t lock; /* of the following */
-	pthread_cond_t wake;
+	pthread_cond_t wake, wake_maker;
 	enum sync_state state;
 	struct wal_sync what;
 	int status;   /* of the sync that ended */
@@ -31,12 +31,17 @@ static void sync_one(struct wal_syncer *s)
 	s->state = RUNNING;
 	(void)pthread_mutex_unlock(&s->lock);
 	int r = wal_files_sync(s->files, what.first, what.last);
+	bool has_spare = wal_files_has_spare(s->files);
 	(void)pthread_mutex_lock(&s->lock);
 	s->status = r;
 	s->state = ENDED;
-	s->look = true;
-	(void)pthread_cond_broadcast(&s->wake);
+	if (!has_spare) {
+		s->look = true;
+		(void)pthread_cond_signal(&s->wake_maker);
+	}
+	(void)pthread_mutex_unlock(&s->lock); /* who is woken wants it at once */
 	(void)eventfd_write(s->event_fd, 1);
+	(void)pthread_mutex_lock(&s->lock);
 }
 
 static void *syncer_main(void *arg)
@@ -62,7 +67,7 @@ static void *maker_main(void *arg)
 	(void)pthread_mutex_lock(&s->lock);
 	while (!s->stop) {
 		if (!s->look) {
-			(void)pthread_cond_wait(&s->wake, &s->lock);
+			(void)pthread_cond_wait(&s->wake_maker, &s->lock);
 			continue;
 		}
 		s->look = false;
@@ -79,13 +84,15 @@ static void stop(struct wal_syncer *s)
 {
 	(void)pthread_mutex_lock(&s->lock);
 	s->stop = true;
-	(void)pthread_cond_broadcast(&s->wake);
+	(void)pthread_cond_signal(&s->wake);
+	(void)pthread_cond_signal(&s->wake_maker);
 	(void)pthread_mutex_unlock(&s->lock);
 }
 
 static struct wal_syncer *forget(struct wal_syncer *s)
 {
 	(void)pthread_cond_destroy(&s->wake);
+	(void)pthread_cond_destroy(&s->wake_maker);
 	(void)pthread_mutex_destroy(&s->lock);
 	return mem_free(s);
 }
@@ -100,6 +107,7 @@ int wal_syncer_new(struct wal_files *f, int event_fd, struct wal_syncer **ret)
 	s->event_fd = event_fd;
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->wake, NULL);
+	(void)pthread_cond_init(&s->wake_maker, NULL);
 	s->look = true;
 	int r = pthread_create(&s->syncer, NULL, syncer_main, s);
 	if (r) {
@@ -133,8 +141,8 @@ void wal_syncer_start(struct wal_syncer *s, const struct wal_sync *what)
 	CHECK(s->state == IDLE);
 	s->what = *what;
 	s->state = ASKED;
-	(void)pthread_cond_broadcast(&s->wake);
 	(void)pthread_mutex_unlock(&s->lock);
+	(void)pthread_cond_signal(&s->wake);
 }
 
 bool wal_syncer_take(struct wal_syncer *s, int *ret)
