@@ -10,7 +10,7 @@
 
 #define SUCCESSOR_NS (3 * NS_PER_S)
 
-/* One that takes a dead one's place answers readers before it listens for commands. If none comes, the call that follows says so. */
+/* One that takes a dead one's place answers readers before it listens for commands. If none comes, the next call says so. */
 static void wait_for_worker(struct rpc_client *c)
 {
 	int64_t end_ns = clock_mono_ns() + SUCCESSOR_NS, left_ns = SUCCESSOR_NS;

@@ -1,7 +1,7 @@
 /*
  * Small objects on their way to a pack (cache/pack.h): their writer takes what is queued behind the first as one batch, so that a
- * busy disk gets larger ones, and so does a steady stream. What cannot go there, for want of room or of a file system that can punch holes, gets files of its
- * own.
+ * busy disk gets larger ones, and so does a steady stream. What cannot go there, for want of room or of a file system that can
+ * punch holes, gets files of its own.
  */
 #include <errno.h>
 

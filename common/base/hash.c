@@ -2,27 +2,25 @@
 
 #include <errno.h>
 #include <openssl/evp.h>
-#include <pthread.h>
+#include <stdatomic.h>
 #include <string.h>
 
 #include "common/base/attr.h"
 #include "common/base/bytes.h"
 
-static EVP_MD *fetched_sha256;
-
-static void fetch_sha256(void)
-{
-	fetched_sha256 = EVP_MD_fetch(NULL, "SHA256", NULL);
-}
-
 /* With EVP_sha256() every sum looks its implementation up by name, under a lock of the process: that takes longer than to sum up
  * a name (crypto(7), "Performance"). */
 static const EVP_MD *sha256(void)
 {
-	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	static EVP_MD *_Atomic kept;
+	EVP_MD *first = atomic_load(&kept);
 
-	(void)pthread_once(&once, fetch_sha256);
-	return fetched_sha256 ? fetched_sha256 : EVP_sha256();
+	if (first)
+		return first;
+	EVP_MD *fetched = EVP_MD_fetch(NULL, "SHA256", NULL);
+	if (!atomic_compare_exchange_strong(&kept, &first, fetched))
+		EVP_MD_free(fetched); /* another thread was faster */
+	return EVP_sha256();
 }
 
 struct hash256 hash256_of(const void *p, size_t len)

@@ -3,8 +3,8 @@
  *
  * Sockets are handed to curl one by one (curl_multi_socket_action), and what ended is told after each: what a transfer that ended
  * starts is on its way while the next socket's bytes are worked on, which may take a while. With curl_multi_perform a hundred
- * pages of a listing came, were parsed, and were asked for in waves, and the store had nothing to do in between. For the same reason
- * what other threads posted meanwhile is done after each socket.
+ * pages of a listing came, were parsed, and were asked for in waves, and the store had nothing to do in between. For the same
+ * reason what other threads posted meanwhile is done after each socket.
  */
 #include "common/http/internal.h"
 
