@@ -110,6 +110,8 @@ step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
 	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="sidecar journal ops marks"
 step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" planted
 step mutants "defects planted in the consensus" run_make mutants B="$build"
+step referee "our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \
+	run_make referee B="$build" SEED="$seed" REFEREE_SEEDS=30
 step sim "simulated masters, 9,900 histories of 91,000 steps" \
 	"$build/metadata/larder-sim" --seed "$seed" --seeds 9900 --steps 91000
 step sim-long "simulated masters, 100 histories of 1,000,000 steps" \

@@ -56,6 +56,7 @@ part tsan run_make check B="$build/tsan" SANITIZE=thread
 part clang run_make check B="$build/clang" CC=clang
 part sim run_make sim B="$build"
 part mutants run_make mutants B="$build"
+part referee run_make referee B="$build"
 part tidy run_make tidy B="$build"
 echo "== mixed"
 wait "$beside"
