@@ -242,6 +242,7 @@ static int start_node(struct master *m, struct err *err)
 		.segment_bytes = m->c->segment_bytes ? m->c->segment_bytes : MASTER_SEGMENT_BYTES,
 		.snapshot_entries = times * MASTER_SNAPSHOT_ENTRIES,
 		.snapshot_bytes = times * (8u << 20),
+		.snapshot_segments = 2,
 		.bytes_a_second = 64u << 20,
 		.retry_min_ns = 50 * NS_PER_MS,
 		.retry_max_ns = NS_PER_S,

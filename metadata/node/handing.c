@@ -24,6 +24,10 @@ void node_save_if_due(struct node *n)
 	struct raft_snapshot s = {.index = n->applied};
 	void *view = NULL;
 
+	if (n->has_segments && n->applied > n->recovered) {
+		n->has_segments = false;
+		n->since_bytes = n->c.snapshot_bytes;
+	}
 	if (n->saving || n->failed || loop_now_ns(n->c.loop) < n->save_not_before_ns ||
 	    (n->applied - n->saved_index < n->c.snapshot_entries && n->since_bytes < n->c.snapshot_bytes))
 		return;

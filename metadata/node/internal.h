@@ -95,6 +95,7 @@ struct node {
 	/* Snapshots. */
 	struct snapshots *snapshots;
 	uint64_t saved_index; /* of the newest one */
+	bool has_segments;    /* too many, at its start: a snapshot is due behind .recovered */
 	uint64_t since_bytes; /* applied since the newest */
 	bool saving;
 	int64_t save_not_before_ns; /* after one that failed */

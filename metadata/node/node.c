@@ -232,14 +232,15 @@ static int open_log_folder(int dir_fd, struct err *err)
 			       : err_set(err, -errno, "the folder log: %s", err_text(errno));
 }
 
-static int check_segments(struct wal_files *f, struct err *err)
+static int check_segments(struct node *n, struct err *err)
 {
-	uint64_t any;
+	uint64_t numbers[WAL_SEGMENTS_MAX];
 	uint32_t count = 0;
-	int r = wal_files_ops.list(f, &any, 1, &count);
+	int r = wal_files_ops.list(n->files, numbers, WAL_SEGMENTS_MAX, &count);
 
 	if (r && r != -E2BIG)
 		return err_set(err, r, "the folder log: %s", err_text(r));
+	n->has_segments = n->c.snapshot_segments && count > n->c.snapshot_segments;
 	return count ? 0 : log_is_gone(err);
 }
 
@@ -252,7 +253,7 @@ static int open_log(struct node *n, const struct raft_snapshot *s, struct err *e
 	int r = fd < 0 ? fd : wal_files_open(fd, n->c.segment_bytes, &n->files, err);
 
 	if (r == 0)
-		r = check_segments(n->files, err);
+		r = check_segments(n, err);
 	if (r == 0)
 		r = wal_open(&c, &wal_files_ops, n->files, &at, &n->wal, err);
 	return r && !(err && err->text[0]) ? err_set(err, r, "the log: %s", err_text(r)) : r;

@@ -39,7 +39,9 @@ struct node_config {
 	uint64_t segment_bytes;    /* of the log; see struct wal_config */
 	uint64_t snapshot_entries; /* a snapshot after so many; at most an eighth of raft.log_entries_max */
 	uint64_t snapshot_bytes;   /* ... or so many bytes of them; at most an eighth of raft.log_bytes_max */
-	uint64_t bytes_a_second;   /* of a snapshot to another member */
+	uint32_t
+		snapshot_segments; /* ... or when it starts with more segments, as each start makes one; 0: not */
+	uint64_t bytes_a_second;            /* of a snapshot to another member */
 	int64_t retry_min_ns, retry_max_ns; /* between two tries to reach a member */
 	uint64_t seed;
 	/* The disk or the state machine failed: nothing is done any more, and the process must end. With words. */
