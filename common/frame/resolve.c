@@ -45,7 +45,8 @@ static int socket_at(const char *path, struct sockaddr_storage *ret, socklen_t *
 	struct sockaddr_un to = {.sun_family = AF_UNIX};
 
 	if (path[0] != '/' || strlen(path) >= sizeof to.sun_path)
-		return err_set(err, -EINVAL, "\"%.150s\": the path of a socket is absolute, and has less than %zu bytes",
+		return err_set(err, -EINVAL,
+			       "\"%.150s\": the path of a socket is absolute, and has less than %zu bytes",
 			       path, sizeof to.sun_path);
 	memcpy(to.sun_path, path, strlen(path));
 	memcpy(ret, &to, sizeof to);

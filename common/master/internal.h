@@ -19,6 +19,10 @@ MUST_CHECK int channel_get(struct masters *m, uint32_t i, struct channel **ret, 
 void channel_drop(struct masters *m, struct channel *c);
 struct rpc_client *channel_client(const struct channel *c);
 
+/* Works at the connection to it for CONNECT_NS: who only asks and sleeps may not be connected for seconds. */
+#define CONNECT_NS (20 * NS_PER_MS)
+void channel_connect(struct masters *m, uint32_t i);
+
 /* The master at place @i has answered: the first time it is asked who the others are, for it may be gone when they are needed. */
 void learn_others(struct masters *m, uint32_t i);
 

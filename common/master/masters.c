@@ -11,7 +11,7 @@
 #include "common/base/mem.h"
 #include "common/master/internal.h"
 
-#define PEERS_MAX       32u
+#define PEERS_MAX       MASTERS_KNOWN_MAX
 #define TRY_NS          (2 * NS_PER_S) /* for one answer: a master that is cut off does not say so */
 #define METHOD_PATH_MAX 64
 
@@ -30,6 +30,7 @@ struct peer {
 struct session {
 	struct list node;
 	uint64_t id, number;
+	uint32_t era; /* that it was opened in */
 };
 
 struct masters {
@@ -39,6 +40,8 @@ struct masters {
 	uint32_t peer_count;
 	uint32_t leader;      /* whom to ask first */
 	bool learnt;          /* one of them said who the others are */
+	uint64_t cluster;     /* as they said last; 0: not known */
+	uint32_t era;         /* counts changes of that */
 	struct list sessions; /* that nobody uses */
 };
 
@@ -101,6 +104,16 @@ int channel_get(struct masters *m, uint32_t i, struct channel **ret, struct err 
 	return r;
 }
 
+void channel_connect(struct masters *m, uint32_t i)
+{
+	struct channel *c;
+
+	if (channel_get(m, i, &c, NULL) != 0)
+		return;
+	rpc_client_pause(c->client, CONNECT_NS);
+	channel_drop(m, c);
+}
+
 /* The place of the master at @address, where it is put if it is new. Where there is no room: that of the first. */
 static uint32_t place_of(struct masters *m, const char *address)
 {
@@ -151,6 +164,11 @@ bool is_worth_a_try(int r)
 {
 	return r == -ERR_NOT_LEADER || r == -ERR_UNREACHABLE || r == -ETIMEDOUT || r == -EAGAIN ||
 	       r == -ESHUTDOWN || r == -ECANCELED;
+}
+
+bool masters_gave_no_answer(int r)
+{
+	return is_worth_a_try(r) || r == -ERR_SESSION_ENDED;
 }
 
 /* ---- who leads ---- */
@@ -260,6 +278,7 @@ static int session_take(struct masters *m, int64_t end_ns, struct session **ret,
 	bool unsure = false;
 
 	(void)pthread_mutex_lock(&m->lock);
+	uint32_t era = m->era;
 	struct session *s =
 		list_empty(&m->sessions) ? NULL : LIST_ENTRY(m->sessions.next, struct session, node);
 	if (s)
@@ -273,6 +292,7 @@ static int session_take(struct masters *m, int64_t end_ns, struct session **ret,
 		s = mem_calloc(1, sizeof *s);
 		if (s) {
 			list_init(&s->node);
+			s->era = era;
 			s->id = ((const Larder__V1__OpenSessionReply *)(const void *)reply)->session;
 		}
 		protobuf_c_message_free_unpacked(reply, NULL);
@@ -286,7 +306,28 @@ static int session_take(struct masters *m, int64_t end_ns, struct session **ret,
 static void session_give(struct masters *m, struct session *s)
 {
 	(void)pthread_mutex_lock(&m->lock);
-	list_push_front(&m->sessions, &s->node);
+	if (s->era == m->era)
+		list_push_front(&m->sessions, &s->node);
+	else
+		(void)mem_free(s);
+	(void)pthread_mutex_unlock(&m->lock);
+}
+
+static void forget_sessions(struct masters *m)
+{
+	list_for_each_safe (at, next, &m->sessions)
+		(void)mem_free(LIST_ENTRY(at, struct session, node));
+	list_init(&m->sessions);
+}
+
+void masters_are_of(struct masters *m, uint64_t cluster)
+{
+	(void)pthread_mutex_lock(&m->lock);
+	if (m->cluster && m->cluster != cluster) {
+		m->era++;
+		forget_sessions(m);
+	}
+	m->cluster = cluster;
 	(void)pthread_mutex_unlock(&m->lock);
 }
 
@@ -332,7 +373,37 @@ int masters_ask(struct masters *m, const char *method, ProtobufCMessage *request
 	}
 }
 
+int masters_tell(struct masters *m, const char *method, ProtobufCMessage *request, int64_t timeout_ns,
+		 struct err *err)
+{
+	ProtobufCMessage *reply = NULL;
+	int r = masters_ask(m, method, request, &larder__v1__empty__descriptor, timeout_ns, &reply, err);
+
+	if (!r)
+		protobuf_c_message_free_unpacked(reply, NULL);
+	return r;
+}
+
 /* ---- life ---- */
+
+uint32_t masters_count(struct masters *m)
+{
+	(void)pthread_mutex_lock(&m->lock);
+	uint32_t count = m->peer_count;
+	(void)pthread_mutex_unlock(&m->lock);
+	return count;
+}
+
+int masters_split(char *text, const char *ret[MASTERS_KNOWN_MAX + 1])
+{
+	uint32_t count = 0;
+
+	for (char *one; (one = strsep(&text, ",")) != NULL; ret[count++] = one)
+		if (!one[0] || count == MASTERS_KNOWN_MAX)
+			return -EINVAL;
+	ret[count] = NULL;
+	return 0;
+}
 
 int masters_new(const struct masters_config *c, struct masters **ret, struct err *err)
 {
@@ -362,11 +433,7 @@ struct masters *masters_free(struct masters *m)
 		drop_locked(m->peers[i].channel);
 		(void)mem_free(m->peers[i].address);
 	}
-	while (!list_empty(&m->sessions)) {
-		struct session *s = LIST_ENTRY(m->sessions.next, struct session, node);
-		list_remove(&s->node);
-		(void)mem_free(s);
-	}
+	forget_sessions(m);
 	(void)pthread_mutex_destroy(&m->lock);
 	return mem_free(m);
 }

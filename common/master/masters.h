@@ -9,6 +9,7 @@
 #ifndef COMMON_MASTER_MASTERS_H
 #define COMMON_MASTER_MASTERS_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "api/larder/v1/master.pb-c.h"
@@ -47,6 +48,25 @@ MUST_CHECK int masters_ask(struct masters *m, const char *method, ProtobufCMessa
 MUST_CHECK int masters_ask_one(struct masters *m, const char *address, const char *method,
 			       const ProtobufCMessage *request, const ProtobufCMessageDescriptor *reply_type,
 			       int64_t timeout_ns, ProtobufCMessage **ret, struct err *err);
+
+#define MASTERS_KNOWN_MAX 32u
+
+/* How many masters are known. Each keeps its place, from 0 on; those that are learnt come behind. */
+uint32_t masters_count(struct masters *m);
+
+/* They have said which cluster they are. Where that is another than before, no session of the former is used again: its number
+ * may be somebody else's there. A watch does this by itself. */
+void masters_are_of(struct masters *m, uint64_t cluster);
+
+/* Cuts "A,B,..." in @text into @ret, which ends with NULL. 0; -EINVAL: one is empty, or there are too many. */
+MUST_CHECK int masters_split(char *text, const char *ret[MASTERS_KNOWN_MAX + 1]);
+
+/* Whether @r, of masters_ask(), is that no answer came, and not what they said. */
+bool masters_gave_no_answer(int r);
+
+/* As masters_ask() where the answer says nothing. */
+MUST_CHECK int masters_tell(struct masters *m, const char *method, ProtobufCMessage *request,
+			    int64_t timeout_ns, struct err *err);
 
 /* ---- watching ---- */
 

@@ -77,6 +77,8 @@ static bool rest(struct masters_watch *w)
 		clock_cond_wait_until(&w->wake, &w->lock, until_ns);
 	bool cancelled = w->cancelled;
 	(void)pthread_mutex_unlock(&w->lock);
+	if (!cancelled)
+		channel_connect(w->masters, w->at);
 	return cancelled;
 }
 
@@ -91,6 +93,7 @@ int masters_watch_next(struct masters_watch *w, Larder__V1__Changes **ret, struc
 		if (r == 1 && m) {
 			*ret = (Larder__V1__Changes *)(void *)m;
 			w->pause_ns = PAUSE_MIN_NS;
+			masters_are_of(w->masters, (*ret)->cluster);
 			learn_others(w->masters, w->at - 1);
 			if ((*ret)->revision) {
 				w->wants.cluster = (*ret)->cluster;

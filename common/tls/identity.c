@@ -193,6 +193,14 @@ int tls_new(int dir_fd, struct tls **ret, struct err *err)
 	return 0;
 }
 
+int tls_open(const char *path, struct tls **ret, struct err *err)
+{
+	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	int r = fd < 0 ? err_set(err, -errno, "%s", err_text(-errno)) : tls_new(fd, ret, err);
+
+	return r ? err_wrap(err, r, "--identity %s", path) : 0;
+}
+
 struct tls *tls_free(struct tls *t)
 {
 	if (!t)

@@ -82,3 +82,20 @@ int tls_request_done(int dir_fd, const char *certificates, const char *authoriti
 		r = fd_write_file(dir_fd, "tls.crt", certificates, strlen(certificates), 0644);
 	return r ? err_set(err, r, "the certificate cannot be written: %s", err_text(r)) : 0;
 }
+
+int tls_request_here(const struct authority *a, int dir_fd, const struct authority_wish *w, struct err *err)
+{
+	CLEANUP(free_str) char *certificates = NULL;
+	uint8_t *request = NULL;
+	size_t len = 0;
+	int r = tls_request_new(dir_fd, &request, &len, err);
+
+	if (!r)
+		r = authority_certify(a, request, len, w, &certificates, err);
+	(void)mem_free(request);
+	if (r)
+		return r;
+	CLEANUP(free_str) char *bundle = authority_bundle(a, w->now_s);
+	return bundle ? tls_request_done(dir_fd, certificates, bundle, err)
+		      : err_set(err, -ENOMEM, "out of memory");
+}

@@ -32,6 +32,9 @@ struct tls;
  * authority), -ENOMEM, or an error of reading. */
 MUST_CHECK int tls_new(int dir_fd, struct tls **ret, struct err *err);
 
+/* The same of the folder at @path, which the words name. */
+MUST_CHECK int tls_open(const char *path, struct tls **ret, struct err *err);
+
 /* Frees @t (NULL is fine), returns NULL. Its connections may live on. */
 struct tls *tls_free(struct tls *t);
 DEFINE_CLEANUP(struct tls *, tls_free)

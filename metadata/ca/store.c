@@ -170,27 +170,15 @@ int store_rotate(const char *dir, int64_t now_s, int64_t *ret_until_s, struct er
 int store_issue(const char *dir, int identity_fd, const struct authority_wish *w, struct err *err)
 {
 	CLEANUP(authority_free) struct authority *a = NULL;
-	CLEANUP(free_str) char *certificates = NULL;
 	CLEANUP(fd_close) int fd = -1;
-	uint8_t *request = NULL;
-	size_t len = 0;
 	/* Whoever makes certificates for a day at most changes nothing: a Secret is read-only. */
 	int r = open_folder(dir, w->life_s > STORE_LIFE_S, &fd, err);
 
 	if (!r)
 		r = read_at(fd, dir, &a, err);
 	if (!r)
-		r = tls_request_new(identity_fd, &request, &len, err);
-	if (!r)
 		r = note_end(fd, w, err);
-	if (!r)
-		r = authority_certify(a, request, len, w, &certificates, err);
-	(void)mem_free(request);
-	if (r)
-		return r;
-	CLEANUP(free_str) char *bundle = authority_bundle(a, w->now_s);
-	return bundle ? tls_request_done(identity_fd, certificates, bundle, err)
-		      : err_set(err, -ENOMEM, "out of memory");
+	return r ? r : tls_request_here(a, identity_fd, w, err);
 }
 
 int store_renew(const char *dir, int identity_fd, int64_t now_s, struct err *err)

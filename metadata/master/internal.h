@@ -12,6 +12,7 @@
  *   tally.c     how far nodes are with their shares of jobs
  *   nodes.c     heartbeats, and nodes that are lost
  *   watch.c     who is told what changes
+ *   vault.c     credentials
  *   group.c     the masters themselves
  *   backups.c   all they hold, as a stream
  */
@@ -23,6 +24,7 @@
 #include "api/larder/v1/master.pb-c.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "common/dataset/keyring.h"
 #include "common/rpc.h"
 #include "metadata/chunk/keeper.h"
 #include "metadata/master/draft.h"
@@ -107,6 +109,16 @@ struct backing {
 	struct loop_task ended;
 };
 
+struct vault {
+	uint64_t life, turn; /* of this process; rises when more is lacking */
+	struct keyring held;
+	struct keyring lacking; /* names and generations */
+	struct list pulls, needs;
+	uint32_t waiters, seconds;
+	bool look;   /* those who pull may get something now */
+	bool unsure; /* one of them named a spec that is not known here, or not yet */
+};
+
 struct service {
 	struct service_config c;
 	char *address; /* as the config has it */
@@ -128,9 +140,12 @@ struct service {
 	bool leads;
 	struct roster *roster;
 	struct tally *tally;
-	struct list own; /* commands that this master found necessary, on their way into the log */
+	uint32_t tallied_nodes;  /* that lived at the last look */
+	uint64_t tallied_newest; /* of their incarnations, which only rise */
+	struct list own;         /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
 	struct backing backing;
+	struct vault vault;
 };
 
 /* ---- service.c ---- */
@@ -238,6 +253,20 @@ void feed_sent(struct service *s, struct list *watcher);
 
 /* Lets go of watchers whose clients are gone; shows the others that somebody is here. */
 void feed_second(struct service *s);
+
+/* ---- vault.c ---- */
+
+extern const struct method vault_put, vault_need, vault_pull;
+
+/* An empty one, whose @life no other process of this master had; and the end of all that it holds and of who waits. */
+void vault_init(struct vault *v, uint64_t life);
+void vault_done(struct vault *v);
+
+/* Answers those who wait, where there is news. */
+void vault_turn(struct service *s);
+
+/* Lets go of those whose clients are gone. */
+void vault_second(struct vault *v);
 
 /* ---- group.c ---- */
 

@@ -12,6 +12,13 @@
 		.handle = service_on_call                                                      \
 	}
 
+#define VAULT(name, in, out, is_stream, who, how)                                                  \
+	{                                                                                          \
+		.path = "/larder.v1.Vault/" name, .request = &larder__v1__##in##__descriptor,      \
+		.reply = &larder__v1__##out##__descriptor, .streams = (is_stream), .roles = (who), \
+		.more = &(how), .handle = service_on_call                                          \
+	}
+
 /* Needs nothing of the group, and so not its loop. */
 static void renew_certificate(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
@@ -63,6 +70,9 @@ const struct rpc_method service_methods[] = {
 	       move_leadership),
 	METHOD("TakeSnapshot", empty, take_snapshot_reply, TLS_OPERATOR, take_snapshot),
 	METHOD("Backup", empty, backup_piece, TLS_OPERATOR, backup),
+	VAULT("Put", vault_put_request, empty, false, TLS_OPERATOR, vault_put),
+	VAULT("Need", need_request, needs, true, TLS_OPERATOR, vault_need),
+	VAULT("Pull", vault_pull_request, pulled, true, TLS_NODE, vault_pull),
 	{.path = "/larder.v1.Master/RenewCertificate",
 	 .request = &larder__v1__certificate_request__descriptor,
 	 .reply = &larder__v1__certificate_reply__descriptor,

@@ -146,6 +146,29 @@ static void lose(struct service *s, const struct record *member)
 		  LOG_INT("incarnation", member->member.incarnation), NULL);
 }
 
+/* Shares are cut by who lives: what was told of them before a node went counts no more, and all tell again. */
+static void forget_other_shares(struct service *s, const struct state_view *v)
+{
+	struct record m = {.kind = RECORD_MEMBER};
+	struct tally *t = NULL;
+	uint64_t newest = s->tallied_newest;
+	uint32_t live = 0, stayed = 0;
+
+	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false) {
+		live += m.member.live != 0;
+		stayed += m.member.live && m.member.incarnation <= s->tallied_newest;
+		newest = MAX(newest, m.member.incarnation);
+	}
+	if (stayed < s->tallied_nodes) {
+		if (tally_new(&t) != 0)
+			return;
+		(void)tally_free(s->tally);
+		s->tally = t;
+	}
+	s->tallied_nodes = live;
+	s->tallied_newest = newest;
+}
+
 /* Returns how many live. */
 static uint32_t lose_silent(struct service *s, const struct state_view *v)
 {
@@ -210,6 +233,8 @@ void nodes_second(struct service *s)
 {
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 
-	if (leads(s) && list_empty(&s->own) && state_view_new(node_state(s->c.node), &v) == 0)
-		end_jobs(s, v, lose_silent(s, v));
+	if (!leads(s) || !list_empty(&s->own) || state_view_new(node_state(s->c.node), &v) != 0)
+		return;
+	forget_other_shares(s, v);
+	end_jobs(s, v, lose_silent(s, v));
 }

@@ -322,6 +322,7 @@ static void on_second(struct loop_timer *t)
 	drop_late(s, &s->acts);
 	tell_refused(s);
 	feed_second(s);
+	vault_second(&s->vault);
 	nodes_second(s);
 }
 
@@ -355,6 +356,7 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 	list_init(&s->acts);
 	list_init(&s->own);
 	feed_init(&s->feed);
+	vault_init(&s->vault, (uint64_t)clock_wall_ns());
 	loop_task_init(&s->mail_task, on_mail);
 	loop_timer_init(&s->second, on_second);
 	loop_timer_init(&s->look, on_look);
@@ -374,6 +376,7 @@ void service_turn(struct service *s)
 {
 	heads_turn(s);
 	feed_turn(s);
+	vault_turn(s);
 }
 
 bool service_is_busy(struct service *s)
@@ -411,6 +414,7 @@ struct service *service_free(struct service *s)
 	refuse_all(s, &s->acts);
 	forget_own(s);
 	feed_done(s);
+	vault_done(&s->vault);
 	loop_unpost(s->c.loop, &s->mail_task); /* nobody posts it any more */
 	s->server = rpc_server_free(s->server, NS_PER_S);
 	backing_done(s);
