@@ -1,9 +1,9 @@
 /*
- * Chunks of the local catalog: files named by the hash of their bytes.
+ * Chunks that this node holds: files named by the hash of their bytes.
  *
  * A chunk goes when nothing has a use for it: no version names it (its root does, and the version the root), no open manifest
- * has it (the roots that are mapped are known, and a manifest keeps its root mapped for its life), and no build that runs put it
- * (or found it there and wrote nothing). The last is why a put is noted before the file is looked for.
+ * has it (the roots that are mapped are known, and a manifest keeps its root mapped for its life), and no build or fetch that
+ * runs put it (or found it there and wrote nothing). The last is why a put is noted before the file is looked for.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -27,6 +27,7 @@ struct mapped_root {
 	const uint8_t *bytes;
 	size_t len;
 	struct hash256 hash;
+	const struct catalog_row *row; /* whose it is */
 };
 
 /* ---- sets of hashes ---- */
@@ -97,20 +98,31 @@ void catalog_chunks_done(struct catalog *c)
 	(void)pthread_mutex_destroy(&c->chunk_lock);
 }
 
-void catalog_builds_ended(struct catalog *c)
+void catalog_puts_begin(struct catalog *c)
 {
 	(void)pthread_mutex_lock(&c->chunk_lock);
-	hash_set_done(&c->building);
+	c->putting++;
 	(void)pthread_mutex_unlock(&c->chunk_lock);
 }
 
-bool catalog_root_is_open(struct catalog *c, const struct hash256 *root)
+void catalog_puts_end(struct catalog *c)
+{
+	(void)pthread_mutex_lock(&c->chunk_lock);
+	CHECK(c->putting > 0);
+	if (--c->putting == 0)
+		hash_set_done(&c->building);
+	(void)pthread_mutex_unlock(&c->chunk_lock);
+}
+
+bool catalog_root_is_open(struct catalog *c, const char *dataset, const struct hash256 *root)
 {
 	bool found = false;
 
 	(void)pthread_mutex_lock(&c->chunk_lock);
-	list_for_each (l, &c->mapped)
-		found |= hash256_compare(&LIST_ENTRY(l, struct mapped_root, link)->hash, root) == 0;
+	list_for_each (l, &c->mapped) {
+		const struct mapped_root *m = LIST_ENTRY(l, struct mapped_root, link);
+		found |= hash256_compare(&m->hash, root) == 0 && strcmp(m->row->dataset, dataset) == 0;
+	}
 	(void)pthread_mutex_unlock(&c->chunk_lock);
 	return found;
 }
@@ -134,15 +146,21 @@ static int keep_name(const struct catalog *c, const char *folder)
 	return dir < 0 || fsync(dir) < 0 ? -errno : 0;
 }
 
+static int note_put(struct catalog *c, const struct hash256 *hash)
+{
+	(void)pthread_mutex_lock(&c->chunk_lock);
+	int r = hash_set_add(&c->building, hash);
+	(void)pthread_mutex_unlock(&c->chunk_lock);
+	return r;
+}
+
 static int chunk_put(void *ctx, const struct hash256 *hash, const void *bytes, size_t len, struct err *err)
 {
 	struct catalog *c = ctx;
 	char path[HASH256_HEX + 1], folder[3];
 	struct stat st;
 
-	(void)pthread_mutex_lock(&c->chunk_lock);
-	int r = hash_set_add(&c->building, hash);
-	(void)pthread_mutex_unlock(&c->chunk_lock);
+	int r = note_put(c, hash);
 	if (r)
 		return err_set(err, r, "out of memory");
 	chunk_path(hash, path);
@@ -174,13 +192,15 @@ static int map_file(struct catalog *c, const char *path, const uint8_t **ret, si
 }
 
 /* Notes a root before its file is opened, so that what it names does not go in between. */
-static struct mapped_root *note_root(struct catalog *c, const struct hash256 *hash)
+static struct mapped_root *note_root(const struct catalog_row *row, const struct hash256 *hash)
 {
+	struct catalog *c = row->catalog;
 	struct mapped_root *m = mem_calloc(1, sizeof *m);
 
 	if (!m)
 		return NULL;
 	m->hash = *hash;
+	m->row = row;
 	(void)pthread_mutex_lock(&c->chunk_lock);
 	list_push_back(&c->mapped, &m->link);
 	(void)pthread_mutex_unlock(&c->chunk_lock);
@@ -199,9 +219,10 @@ static void forget_root(struct catalog *c, struct mapped_root *m)
 static int chunk_map(void *ctx, const struct hash256 *hash, const uint8_t **ret, size_t *ret_len,
 		     struct err *err)
 {
-	struct catalog *c = ctx;
+	struct catalog_row *row = ctx;
+	struct catalog *c = row->catalog;
 	char path[HASH256_HEX + 1];
-	struct mapped_root *m = note_root(c, hash);
+	struct mapped_root *m = note_root(row, hash);
 
 	if (!m)
 		return err_set(err, -ENOMEM, "out of memory");
@@ -215,12 +236,14 @@ static int chunk_map(void *ctx, const struct hash256 *hash, const uint8_t **ret,
 	m->bytes = *ret;
 	m->len = *ret_len;
 	(void)pthread_mutex_unlock(&c->chunk_lock);
+	catalog_pins_due(row);
 	return 0;
 }
 
 static void chunk_unmap(void *ctx, const uint8_t *bytes, size_t len)
 {
-	struct catalog *c = ctx;
+	struct catalog_row *row = ctx;
+	struct catalog *c = row->catalog;
 	struct mapped_root *gone = NULL;
 
 	if (manifest_is_root(bytes, len)) {
@@ -230,8 +253,10 @@ static void chunk_unmap(void *ctx, const uint8_t *bytes, size_t len)
 				gone = LIST_ENTRY(l, struct mapped_root, link);
 		(void)pthread_mutex_unlock(&c->chunk_lock);
 	}
-	if (gone)
+	if (gone) {
 		forget_root(c, gone);
+		catalog_pins_due(row);
+	}
 	(void)munmap((void *)(uintptr_t)bytes, len);
 }
 
@@ -240,9 +265,111 @@ struct manifest_sink catalog_chunk_sink(struct catalog *c)
 	return (struct manifest_sink){.put = chunk_put, .ctx = c};
 }
 
-struct manifest_chunks catalog_chunks(struct catalog *c)
+int catalog_open(struct catalog *c, const char *dataset, const struct hash256 *root, struct manifest **ret,
+		 struct err *err)
 {
-	return (struct manifest_chunks){.map = chunk_map, .unmap = chunk_unmap, .ctx = c};
+	const struct manifest_chunks chunks = {
+		.map = chunk_map, .unmap = chunk_unmap, .ctx = catalog_row_of(c, dataset)};
+
+	return chunks.ctx ? manifest_open(root, &chunks, ret, err) : err_set(err, -ENOMEM, "out of memory");
+}
+
+/* Calls @visit with each hash that a root names. As map_file() and manifest_root_names(). */
+static int each_named(struct catalog *c, const struct hash256 *root,
+		      int (*visit)(void *ctx, const struct hash256 *hash), void *ctx)
+{
+	const uint8_t *bytes = NULL;
+	size_t len = 0;
+	char path[HASH256_HEX + 1];
+
+	chunk_path(root, path);
+	int r = map_file(c, path, &bytes, &len);
+	if (r)
+		return r;
+	r = manifest_is_root(bytes, len) ? manifest_root_names(bytes, len, visit, ctx) : 0;
+	(void)munmap((void *)(uintptr_t)bytes, len);
+	return r;
+}
+
+/* ---- from and to the masters ---- */
+
+struct transfer {
+	struct catalog *catalog;
+	const struct chunks_build *build;
+	struct hash_set known; /* that they have */
+	struct err *err;
+};
+
+static int fetch_one(void *ctx, const struct hash256 *hash)
+{
+	const struct transfer *t = ctx;
+	char path[HASH256_HEX + 1];
+	uint8_t *bytes;
+	size_t len;
+	int r = note_put(t->catalog, hash);
+
+	chunk_path(hash, path);
+	if (r)
+		return r;
+	if (faccessat(t->catalog->chunks, path, F_OK, 0) == 0) {
+		path[2] = 0;
+		return keep_name(t->catalog, path);
+	}
+	r = chunks_get(t->catalog->store, hash, CATALOG_CHUNK_NS, &bytes, &len, t->err);
+	if (r)
+		return r;
+	r = chunk_put(t->catalog, hash, bytes, len, t->err);
+	(void)mem_free(bytes);
+	return r;
+}
+
+int catalog_chunks_fetch(struct catalog *c, const struct hash256 *root, struct err *err)
+{
+	struct err said = {0};
+	struct transfer t = {.catalog = c, .err = &said};
+	int r = fetch_one(&t, root);
+
+	if (!r)
+		r = each_named(c, root, fetch_one, &t);
+	return r ? err_set(err, r, "fetching a manifest: %s", err_words(&said, r)) : 0;
+}
+
+static int know(void *ctx, const struct hash256 *hash)
+{
+	return hash_set_add(ctx, hash);
+}
+
+static int give_one(void *ctx, const struct hash256 *hash)
+{
+	const struct transfer *t = ctx;
+	const uint8_t *bytes = NULL;
+	char path[HASH256_HEX + 1];
+	size_t len = 0;
+
+	if (hash_set_has(&t->known, hash))
+		return 0;
+	chunk_path(hash, path);
+	int r = map_file(t->catalog, path, &bytes, &len);
+	if (r)
+		return r;
+	r = chunks_put(t->catalog->store, t->build, hash, bytes, len, CATALOG_CHUNK_NS, t->err);
+	(void)munmap((void *)(uintptr_t)bytes, len);
+	return r;
+}
+
+int catalog_chunks_give(struct catalog *c, const struct chunks_build *b, const struct hash256 *root,
+			const struct hash256 *known, struct err *err)
+{
+	struct err said = {0};
+	struct transfer t = {.catalog = c, .build = b, .err = &said};
+
+	if (known)
+		(void)each_named(c, known, know, &t.known); /* what is not known is given */
+	int r = each_named(c, root, give_one, &t);
+	if (!r)
+		r = give_one(&t, root);
+	hash_set_done(&t.known);
+	return r ? err_set(err, r, "giving a manifest to the masters: %s", err_words(&said, r)) : 0;
 }
 
 /* ---- collecting ---- */
@@ -260,20 +387,11 @@ static int mark(void *ctx, const struct hash256 *hash)
 
 static int mark_root(struct collection *k, const struct hash256 *root)
 {
-	const uint8_t *bytes = NULL;
-	size_t len = 0;
-	char path[HASH256_HEX + 1];
-
 	if (hash_set_has(&k->used, root))
 		return 0; /* with all that it names, also where several versions share it */
-	chunk_path(root, path);
-	int r = map_file(k->catalog, path, &bytes, &len);
+	int r = each_named(k->catalog, root, mark, k);
 	if (r == -ENOENT)
 		return 0; /* a version that cannot be opened names nothing */
-	if (r)
-		return r;
-	r = manifest_is_root(bytes, len) ? manifest_root_names(bytes, len, mark, k) : 0;
-	(void)munmap((void *)(uintptr_t)bytes, len);
 	return r ? r : mark(k, root);
 }
 

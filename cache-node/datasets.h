@@ -1,7 +1,8 @@
 /*
- * datasets - what this node was told of: datasets, their credentials, their sources, and the syncs that give them versions.
+ * datasets - what the masters told this node of: datasets, their credentials, their sources, and the syncs that give them versions.
  *
- * A dataset is found by name and counted; each has a thread that syncs it when it is new, changed, asked for, or due. What
+ * A dataset is found by name and counted; each has a thread that syncs it when it is new, changed, asked for, or due, and
+ * follows the versions that other nodes build. What
  * was told is saved in the node memory, so a new worker knows it without asking.
  */
 #ifndef CACHE_NODE_DATASETS_H
@@ -11,6 +12,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "api/larder/v1/master.pb-c.h"
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/cache.h"
 #include "cache-node/catalog.h"
@@ -20,6 +22,7 @@
 #include "common/base/err.h"
 #include "common/dataset.h"
 #include "common/manifest.h"
+#include "common/placement.h"
 
 struct datasets;
 struct node_dataset; /* a counted reference to one */
@@ -54,6 +57,27 @@ MUST_CHECK int datasets_put(struct datasets *all, const Larder__V1__Dataset *mes
 MUST_CHECK int datasets_put_credential(struct datasets *all, const Larder__V1__Credential *message,
 				       struct err *err);
 
+/* What to ask the vault for: the credentials that @spec names, or with NULL those of all datasets, and which generations are here.
+ * 0 with *ret owned by the caller (larder__v1__vault_pull_request__free_unpacked()); -ENOMEM. */
+MUST_CHECK int datasets_wants(struct datasets *all, const Larder__V1__Dataset *spec,
+			      Larder__V1__VaultPullRequest **ret);
+
+/* What the watch of the masters of @cluster tells, from one thread. A dataset is so now: its spec is taken over and its versions
+ * are followed; as datasets_put(). Whether it has that spec already. */
+MUST_CHECK int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__KeptDataset *kept,
+			     struct err *err);
+bool datasets_have(struct datasets *all, uint64_t cluster, const Larder__V1__KeptDataset *kept);
+
+/* They do not have it, or with NULL any, unless they tell of it again. */
+void datasets_untold(struct datasets *all, const char *full_name);
+
+/* They have told all: deletes what they had and have no more, as soon as it is not mounted. */
+void datasets_sweep(struct datasets *all, uint64_t cluster);
+
+/* The nodes that live, with their capacities; copied. This one is at @self. 0 or -ENOMEM. */
+MUST_CHECK int datasets_put_members(struct datasets *all, const struct placement_node *nodes, size_t count,
+				    uint32_t self);
+
 /* All quotas of namespaces that there are from now on; those of before end. An older generation is ignored. 0, -EINVAL, -EEXIST and
  * the like with words; -ENOMEM. */
 MUST_CHECK int datasets_put_quotas(struct datasets *all, const Larder__V1__Quotas *message, struct err *err);
@@ -73,8 +97,8 @@ struct node_dataset *datasets_find(struct datasets *all, const char *full_name);
 struct node_dataset *datasets_unref(struct node_dataset *d);
 DEFINE_CLEANUP(struct node_dataset *, datasets_unref)
 
-/* From here on versions that the specs keep no longer leave, and others are loaded ahead: all mounts of a former worker have opened
- * theirs. */
+/* From here on versions that the masters keep no longer leave, and others are loaded ahead: all mounts of a former worker have
+ * opened theirs. */
 void datasets_retain(struct datasets *all);
 
 /* Calls @visit with each dataset, in the order they came. */
@@ -112,6 +136,14 @@ MUST_CHECK int node_dataset_wait_sources(struct node_dataset *d, int64_t deadlin
 /* The load that spec.preload asks for, of the version that mounts show. 0 with *ret owned by the caller
  * (larder__v1__job_spec__free_unpacked()), NULL: nothing is asked for; -ENOENT while there is no version, -ENOMEM. */
 MUST_CHECK int node_dataset_preload(struct node_dataset *d, Larder__V1__JobSpec **ret);
+
+/* The nodes that live, with what each gives the dataset, owned by the caller (mem_free()); NULL: none is known but this one. 0 or
+ * -ENOMEM. */
+MUST_CHECK int node_dataset_members(struct node_dataset *d, struct placement_node **ret, size_t *ret_count,
+				    uint32_t *ret_self);
+
+/* Whether this is the node that lists it when nobody asks a certain one. */
+bool node_dataset_is_builder(struct node_dataset *d);
 
 /* About how many bytes of it the cache can hold at once. */
 uint64_t node_dataset_room(struct node_dataset *d);

@@ -15,11 +15,15 @@
 #define RUN_AS_DEFAULT     65532u
 
 static const char usage[] =
-	"usage: larder-node --mounter SOCKET --state DIR --listen ADDRESS [options]\n"
+	"usage: larder-node --mounter SOCKET --state DIR --listen ADDRESS --masters LIST --identity DIR [options]\n"
 	"  --mounter SOCKET        of larder-mounter\n"
 	"  --keeper SOCKET         of larder-keeper, which holds the mounts too\n"
 	"  --state DIR             heads and chunks of datasets\n"
 	"  --listen ADDRESS        gRPC: unix:/path, 127.0.0.1:port or [::1]:port (repeatable)\n"
+	"  --masters LIST          one or more of them, by commas: HOST:PORT or unix:/path\n"
+	"  --identity DIR          tls.crt, tls.key and ca.crt of a node; read again when they change\n"
+	"  --certify LIST          where masters give out certificates: DIR needs only ca.crt, and is kept fresh\n"
+	"  --token FILE            with it: what this node proves itself by (larder-master ca token)\n"
 	"  --disk DIR:SIZE         a disk tier (repeatable)\n"
 	"  --dram SIZE             a DRAM tier\n"
 	"  --memory SIZE           buffers for bytes on their way (64Mi)\n"
@@ -133,6 +137,20 @@ static int parse_option(struct node_config *c, int option, char *value)
 			return complain("listen", value, "8 addresses are the limit");
 		c->addresses[c->address_count++] = value;
 		return 0;
+	case 'a':
+		return masters_split(value, c->masters)
+			       ? complain("masters", value, "must be 1 to 32 addresses")
+			       : 0;
+	case 'c':
+		return masters_split(value, c->desks)
+			       ? complain("certify", value, "must be 1 to 32 addresses")
+			       : 0;
+	case 't':
+		c->token = value;
+		return 0;
+	case 'i':
+		c->identity = value;
+		return 0;
 	case 'd':
 		return parse_disk(c, value);
 	case 'D':
@@ -178,6 +196,8 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		{"run-as", required_argument, NULL, 'u'},     {"succeed", required_argument, NULL, 'F'},
 		{"log-format", required_argument, NULL, 'f'}, {"drained", no_argument, NULL, 'R'},
 		{"log-level", required_argument, NULL, 'L'},  {"help", no_argument, NULL, 'h'},
+		{"masters", required_argument, NULL, 'a'},    {"identity", required_argument, NULL, 'i'},
+		{"certify", required_argument, NULL, 'c'},    {"token", required_argument, NULL, 't'},
 		{"version", no_argument, NULL, 'v'},          {0}};
 
 	*ret = (struct node_config){.memory_bytes = MEMORY_DEFAULT,
@@ -193,7 +213,8 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		if (parse_option(ret, c, optarg))
 			return 2;
 	}
-	if (optind == argc && ret->mounter && ret->state && ret->address_count)
+	if (optind == argc && ret->mounter && ret->state && ret->address_count && ret->masters[0] &&
+	    ret->identity && !ret->token == !ret->desks[0])
 		return 0;
 	(void)fputs(usage, stderr);
 	return 2;

@@ -11,6 +11,7 @@
 #include "api/switches.h"
 #include "common/base/attr.h"
 #include "common/base/log.h"
+#include "common/master/masters.h"
 
 #define NODE_DISKS_MAX     31
 #define NODE_ADDRESSES_MAX 8
@@ -31,6 +32,10 @@ struct node_config {
 	const char *state;                             /* directory of heads and chunks */
 	const char *addresses[NODE_ADDRESSES_MAX + 1]; /* gRPC; NULL-ended */
 	size_t address_count;
+	const char *masters[MASTERS_KNOWN_MAX + 1]; /* gRPC; NULL-ended */
+	const char *identity;                       /* directory of its certificate */
+	const char *desks[MASTERS_KNOWN_MAX + 1];   /* where it gets one; NULL-ended */
+	const char *token;   /* file of what it gets the first one by; NULL: it asks for none */
 	const char *metrics; /* ADDR:PORT, or NULL */
 	struct {
 		char *path;

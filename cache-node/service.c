@@ -110,64 +110,6 @@ static struct node_dataset *find(struct service *s, const Larder__V1__DatasetNam
 	return d;
 }
 
-/* ---- the set of datasets ---- */
-
-/* Opening a file source asks the mounter, deleting waits for a sync: not on the queue's thread. */
-static void run_put_dataset(struct task *t)
-{
-	struct err err = {0};
-	int r = datasets_put(t->service->config.datasets, (const Larder__V1__Dataset *)t->request, &err);
-
-	reply_empty(t->call, r, &err);
-}
-
-static void put_dataset(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_put_dataset);
-}
-
-static void run_delete_dataset(struct task *t)
-{
-	const Larder__V1__DatasetName *q = (const void *)t->request;
-	struct err err = {0};
-	int r = datasets_delete(t->service->config.datasets, q->namespace_, q->name, &err);
-
-	reply_empty(t->call, r, &err);
-}
-
-static void delete_dataset(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_delete_dataset);
-}
-
-static void run_put_credential(struct task *t)
-{
-	struct err err = {0};
-	int r = datasets_put_credential(t->service->config.datasets,
-					(const Larder__V1__Credential *)t->request, &err);
-
-	reply_empty(t->call, r, &err);
-}
-
-static void put_credential(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_put_credential);
-}
-
-static void run_put_quotas(struct task *t)
-{
-	struct err err = {0};
-	int r = datasets_put_quotas(t->service->config.datasets, (const Larder__V1__Quotas *)t->request,
-				    &err);
-
-	reply_empty(t->call, r, &err);
-}
-
-static void put_quotas(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	spawn(ctx, call, request, run_put_quotas);
-}
-
 static void incarnation(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
 	struct service *s = ctx;
@@ -342,6 +284,8 @@ static void add_node(struct status_work *w, const struct service_config *c)
 	}
 	larder__v1__node_status__init(n);
 	n->version = text_or_empty(LARDER_VERSION);
+	const struct err trouble = member_trouble(c->member);
+	n->masters = text_or_empty(trouble.text);
 	n->started_ns = c->started_ns;
 	n->worker_pid = (uint32_t)getpid();
 	n->supervisor_pid = (uint32_t)getppid();
@@ -543,7 +487,8 @@ static void run_job(struct task *t)
 		r = err.code;
 	}
 	if (!r)
-		r = jobs_run(t->service->config.jobs, q, send_progress, t->call, &err);
+		r = q->cluster ? member_run(t->service->config.member, q, send_progress, t->call, &err)
+			       : jobs_run(t->service->config.jobs, q, send_progress, t->call, &err);
 	rpc_finish(t->call, r, &err);
 }
 
@@ -599,10 +544,6 @@ static void cancel_job(void *ctx, struct rpc_call *call, const ProtobufCMessage 
 	}
 
 static const struct rpc_method methods[] = {
-	METHOD("PutDataset", dataset, empty, false, put_dataset),
-	METHOD("DeleteDataset", dataset_name, empty, false, delete_dataset),
-	METHOD("PutCredential", credential, empty, false, put_credential),
-	METHOD("PutQuotas", quotas, empty, false, put_quotas),
 	METHOD("Incarnation", empty, incarnation_reply, false, incarnation),
 	METHOD("Publish", publish_request, publish_reply, false, publish),
 	METHOD("Unpublish", unpublish_request, empty, false, unpublish),

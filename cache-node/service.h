@@ -1,5 +1,5 @@
 /*
- * service - larder.v1.Node: what the operator and the CLI may ask of a node. Calls that wait or stream run on threads of
+ * service - larder.v1.Node: what the CLI and the CSI driver may ask of a node. Calls that wait or stream run on threads of
  * their own, a bounded number at once.
  */
 #ifndef CACHE_NODE_SERVICE_H
@@ -10,6 +10,7 @@
 #include "cache-node/cache.h"
 #include "cache-node/datasets.h"
 #include "cache-node/job/jobs.h"
+#include "cache-node/member/member.h"
 #include "cache-node/mounts.h"
 #include "cache-node/node_config.h"
 #include "cache-node/supervisor/node_memory.h"
@@ -24,6 +25,7 @@ struct service_config {
 	struct mounts *mounts;
 	struct cache *cache;
 	struct jobs *jobs;
+	struct member *member;
 	struct node_memory *memory;
 	int64_t started_ns; /* wall clock */
 };

@@ -1,4 +1,4 @@
-/* The node's service, called over a unix socket as the operator and the CLI do. */
+/* The node's service, called over a unix socket as the CLI does; what it serves it hears from a master. */
 #include "cache-node/service.h"
 #include "cache-node/test_supervisor.h"
 #include "common/rpc.h"
@@ -12,6 +12,7 @@ struct fixture {
 	struct node_config config;
 	char address[PATH_MAX];
 	struct jobs *jobs;
+	struct member *member;
 	struct service *service;
 	struct rpc_client *client;
 };
@@ -20,7 +21,7 @@ static int setup(void **state)
 {
 	struct fixture *f = calloc(1, sizeof *f);
 
-	f->node = test_node_new();
+	f->node = test_node_new_unattached();
 	f->supervisor = test_supervisor_new();
 	struct mounts_config m = {.control = &f->supervisor->control, .mounter = f->node->client};
 	assert_int_equal(mounts_new(&m, &f->mounts), 0);
@@ -29,7 +30,18 @@ static int setup(void **state)
 	snprintf(f->address, sizeof f->address, "unix:%s/node.sock", f->node->dir);
 	f->config.addresses[0] = f->address;
 	assert_int_equal(jobs_new(f->node->datasets, f->node->cache, f->node->state_fd, false, &f->jobs), 0);
-	struct service_config c = {.node = &f->config,
+	const struct member_config as = {.masters = f->node->master.addresses,
+					 .identity = f->node->self.identity,
+					 .address = f->address,
+					 .instance = 1,
+					 .catalog = f->node->catalog,
+					 .datasets = f->node->datasets,
+					 .cache = f->node->cache,
+					 .jobs = f->jobs};
+	assert_int_equal(member_new(&as, &f->member), 0);
+	datasets_retain(f->node->datasets);
+	struct service_config c = {.member = f->member,
+				   .node = &f->config,
 				   .datasets = f->node->datasets,
 				   .mounts = f->mounts,
 				   .cache = f->node->cache,
@@ -50,10 +62,12 @@ static int teardown(void **state)
 
 	rpc_client_free(f->client);
 	service_free(f->service, 0);
+	member_stop(f->member);
 	jobs_free(f->jobs);
 	f->node->datasets = datasets_free(f->node->datasets); /* no sync tells of a version any more */
 	mounts_free(f->mounts);
 	test_node_free(f->node);
+	member_free(f->member);
 	test_supervisor_free(f->supervisor);
 	free(f);
 	return 0;
@@ -105,6 +119,15 @@ static Larder__V1__DatasetName name_of(const char *name)
 	return n;
 }
 
+static bool knows(struct fixture *f, const char *name)
+{
+	char full[DATASET_FULL_MAX];
+
+	snprintf(full, sizeof full, "default/%s", name);
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(f->node->datasets, full);
+	return d != NULL;
+}
+
 static int put(struct fixture *f, const char *name, const char *folder, struct err *err)
 {
 	Larder__V1__Dataset m = LARDER__V1__DATASET__INIT;
@@ -122,7 +145,9 @@ static int put(struct fixture *f, const char *name, const char *folder, struct e
 	m.generation = 1;
 	m.sources = sources;
 	m.n_sources = 1;
-	return try_call(f, "PutDataset", &m.base, &larder__v1__empty__descriptor, err);
+	int r = test_master_put(&f->node->master, &m, err);
+	TEST_UNTIL(r || knows(f, name));
+	return r;
 }
 
 static void fill_publish(Larder__V1__PublishRequest *q, Larder__V1__DatasetName *name, const char *target)
@@ -159,11 +184,18 @@ static int unpublish(struct fixture *f, const char *target)
 	return try_call(f, "Unpublish", &q.base, &larder__v1__empty__descriptor, NULL);
 }
 
-static int delete (struct fixture *f, const char *name, struct err *err)
+/* Whether the master has a pin of this node. */
+static bool is_pinned(struct fixture *f)
 {
-	Larder__V1__DatasetName n = name_of(name);
+	Larder__V1__KeptVersionsRequest q = LARDER__V1__KEPT_VERSIONS_REQUEST__INIT;
+	ProtobufCMessage *reply = NULL;
 
-	return try_call(f, "DeleteDataset", &n.base, &larder__v1__empty__descriptor, err);
+	q.dataset = (char[]){"default/x"};
+	CHECK(masters_ask(f->node->self.masters, "KeptVersions", &q.base,
+			  &larder__v1__kept_versions_reply__descriptor, CALL_NS, &reply, NULL) == 0);
+	bool is = ((const Larder__V1__KeptVersionsReply *)(const void *)reply)->n_pinned == 1;
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return is;
 }
 
 static Larder__V1__StatusReply *status(struct fixture *f)
@@ -219,12 +251,15 @@ static void a_dataset_is_put_published_seen_and_deleted(void **state)
 	assert_int_equal(s->node->started_ns, 5);
 	assert_int_equal(s->node->worker_pid, getpid());
 	larder__v1__status_reply__free_unpacked(s, NULL);
-	assert_int_equal(delete (f, "x", &err), -EBUSY);
+	TEST_UNTIL(is_pinned(f));
+	assert_int_equal(test_master_delete(&f->node->master, "default/x"), -EBUSY);
+	assert_int_equal(datasets_delete(f->node->datasets, "default", "x", &err), -EBUSY);
 	assert_non_null(strstr(err.text, "unmount it first"));
 	assert_int_equal(unpublish(f, "/mnt/a"), 0);
 	assert_int_equal(unpublish(f, "/mnt/a"), -ENOENT);
-	assert_int_equal(delete (f, "x", NULL), 0);
-	assert_int_equal(delete (f, "x", &err), -ENOENT);
+	TEST_UNTIL(test_master_delete(&f->node->master, "default/x") == 0);
+	assert_int_equal(test_master_delete(&f->node->master, "default/x"), -ENOENT);
+	TEST_UNTIL(!knows(f, "x"));
 }
 
 static void what_is_not_there_is_named(void **state)

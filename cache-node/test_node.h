@@ -1,6 +1,7 @@
 /*
- * test_node - the parts of a node for a test, all real: folders of their own, the local catalog, a cache on a tier, and
- * larder-mounter as a process, which opens the roots of `file` sources (that needs no privilege). Included by tests only.
+ * test_node - the parts of a node for a test, all real: folders of their own, the catalog, a cache on a tier, and as
+ * processes larder-master and larder-mounter, which opens the roots of `file` sources (that needs no privilege). Included by
+ * tests only.
  */
 #ifndef CACHE_NODE_TEST_NODE_H
 #define CACHE_NODE_TEST_NODE_H
@@ -27,6 +28,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/master/test_master.h"
 
 #define TEST_WAIT_NS \
 	(60 * NS_PER_S) /* for what must come: a busy machine under a sanitizer is slow, not wrong */
@@ -38,6 +40,8 @@ struct test_node {
 	int state_fd, memory_fd;
 	struct node_memory *memory;
 	struct mounter_client *client;
+	struct test_master master;
+	struct test_caller self; /* of the catalog, unless a member attaches it */
 	struct catalog *catalog;
 	struct source_loop *read_loop, *sync_loop;
 	struct cache *cache;
@@ -169,8 +173,8 @@ static inline int test_open_folder(const struct test_node *t, const char *name)
 	return fd;
 }
 
-/* All but the datasets. */
-static inline struct test_node *test_node_new(void)
+/* All but the datasets, with a catalog that a member is to attach. */
+static inline struct test_node *test_node_new_unattached(void)
 {
 	struct test_node *t = calloc(1, sizeof *t);
 	char path[PATH_MAX];
@@ -181,12 +185,14 @@ static inline struct test_node *test_node_new(void)
 	test_make_folder(t, "state");
 	test_make_folder(t, "tier");
 	test_mounter_start(t); /* first: a fork with threads copies their locks */
+	test_master_init(&t->master, t->dir);
+	test_caller_init(&t->master, TLS_NODE, "n1", &t->self);
 	t->state_fd = test_open_folder(t, "state");
 	assert_int_equal(node_memory_create(&t->memory_fd), 0);
 	assert_int_equal(node_memory_map(t->memory_fd, &t->memory, NULL), 0);
 	snprintf(path, sizeof path, "%s/mounter.sock", t->dir);
 	assert_int_equal(mounter_client_new(path, &t->client), 0);
-	assert_int_equal(catalog_local_new(t->state_fd, &t->catalog, NULL), 0);
+	assert_int_equal(catalog_new(t->state_fd, &t->catalog, NULL), 0);
 	assert_int_equal(source_loop_new("read", &t->read_loop), 0);
 	assert_int_equal(source_loop_new("sync", &t->sync_loop), 0);
 	CLEANUP(fd_close) int tier_fd = test_open_folder(t, "tier");
@@ -198,6 +204,15 @@ static inline struct test_node *test_node_new(void)
 	return t;
 }
 
+/* The same where the test tells the datasets itself. */
+static inline struct test_node *test_node_new(void)
+{
+	struct test_node *t = test_node_new_unattached();
+
+	assert_int_equal(catalog_attach(t->catalog, t->self.masters, t->self.tls), 0);
+	return t;
+}
+
 static inline void test_node_free(struct test_node *t)
 {
 	t->datasets = datasets_free(t->datasets);
@@ -205,6 +220,8 @@ static inline void test_node_free(struct test_node *t)
 	source_loop_free(t->read_loop);
 	source_loop_free(t->sync_loop);
 	catalog_free(t->catalog);
+	test_caller_done(&t->self);
+	test_master_done(&t->master);
 	mounter_client_free(t->client);
 	node_memory_unmap(t->memory);
 	fd_close(t->memory_fd);
@@ -214,7 +231,8 @@ static inline void test_node_free(struct test_node *t)
 	free(t);
 }
 
-/* Parses @yaml and sends its messages to the node; Datasets and quotas get @generation. What the put said. */
+/* Parses @yaml and sends its messages to the node, Datasets to the master first; Datasets and quotas get @generation. What the
+ * put said. */
 PRINTF(4, 5)
 static inline int test_put(struct test_node *t, uint64_t generation, struct err *err, const char *yaml, ...)
 {
@@ -249,7 +267,9 @@ static inline int test_put(struct test_node *t, uint64_t generation, struct err 
 		Larder__V1__Dataset *m;
 		f->datasets[i]->generation = generation;
 		assert_int_equal(dataset_to_message(f->datasets[i], &m), 0);
-		r = datasets_put(t->datasets, m, err);
+		r = test_master_put(&t->master, m, err);
+		if (!r || r == -ESTALE)
+			r = datasets_put(t->datasets, m, err);
 		larder__v1__dataset__free_unpacked(m, NULL);
 	}
 	dataset_file_free(f);

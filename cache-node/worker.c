@@ -15,6 +15,7 @@
 #include "cache-node/catalog.h"
 #include "cache-node/datasets.h"
 #include "cache-node/job/jobs.h"
+#include "cache-node/member/member.h"
 #include "cache-node/metrics.h"
 #include "cache-node/mounts.h"
 #include "cache-node/service.h"
@@ -28,6 +29,8 @@
 #define GRACE_NS \
 	(300 * NS_PER_MS) /* an idle client closes its connection late; calls that matter are short */
 
+#define LEAVE_NS (400 * NS_PER_MS) /* for masters that may be gone */
+
 struct worker {
 	const struct worker_start *start;
 	struct control control;
@@ -40,6 +43,7 @@ struct worker {
 	struct mounts *mounts;
 	struct datasets *datasets;
 	struct jobs *jobs;
+	struct member *member;
 	struct service *service;
 	struct metrics *metrics;
 };
@@ -97,7 +101,7 @@ static int open_state(struct worker *w, struct err *err)
 	w->state_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (w->state_fd < 0)
 		return err_set(err, -errno, "state folder %s: %s", path, err_text(errno));
-	return catalog_local_new(w->state_fd, &w->catalog, err);
+	return catalog_new(w->state_fd, &w->catalog, err);
 }
 
 static int open_cache(struct worker *w, struct err *err)
@@ -190,6 +194,24 @@ static int start_datasets(struct worker *w, struct err *err)
 	return 0;
 }
 
+/* When the mounts are served: none of them waits for a master. */
+static int start_member(struct worker *w)
+{
+	const struct node_config *n = w->start->config;
+	const struct member_config c = {.masters = n->masters,
+					.identity = n->identity,
+					.desks = n->token ? n->desks : NULL,
+					.token = n->token,
+					.address = n->addresses[n->address_count - 1],
+					.instance = w->memory->incarnation,
+					.catalog = w->catalog,
+					.datasets = w->datasets,
+					.cache = w->cache,
+					.jobs = w->jobs};
+
+	return member_new(&c, &w->member);
+}
+
 static int start_service(struct worker *w, struct err *err)
 {
 	struct service_config c = {.node = w->start->config,
@@ -197,6 +219,7 @@ static int start_service(struct worker *w, struct err *err)
 				   .mounts = w->mounts,
 				   .cache = w->cache,
 				   .jobs = w->jobs,
+				   .member = w->member,
 				   .memory = w->memory,
 				   .started_ns = clock_wall_ns()};
 	int r;
@@ -216,10 +239,21 @@ static int start_service(struct worker *w, struct err *err)
 	return metrics_new(&m, &w->metrics, err);
 }
 
+static void count_mount(void *ctx, const struct session_stats *stats)
+{
+	(void)stats;
+	++*(size_t *)ctx;
+}
+
 /* The mounts stay: sessions are left as they are and end with the process, for the next one to take over. So what they use
  * is not taken apart either; only files are brought to rest. */
 static void stop(struct worker *w)
 {
+	size_t mounts = 0;
+
+	mounts_each(w->mounts, count_mount, &mounts);
+	if (!mounts) /* else a successor is coming, which is the same node to the masters */
+		member_leave(w->member, LEAVE_NS);
 	(void)metrics_free(w->metrics);
 	(void)service_free(w->service, GRACE_NS);
 	cache_write_notes(w->cache);
@@ -237,6 +271,8 @@ int worker_main(const struct worker_start *start)
 	int r = start_core(w, &err);
 	if (!r)
 		r = start_datasets(w, &err);
+	if (!r)
+		r = start_member(w);
 	if (!r)
 		r = start_service(w, &err);
 	if (r) {

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -59,6 +60,8 @@ NORETURN static void become(const struct child *c)
 	if (c->error_fd >= 0 && dup2(c->error_fd, STDERR_FILENO) < 0)
 		_exit(126);
 	if (null < 0 || dup2(null, STDIN_FILENO) < 0 || dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
+		_exit(126);
+	if (c->net_fd > 0 && syscall(SYS_setns, c->net_fd, CLONE_NEWNET) < 0)
 		_exit(126);
 	if (c->precious)
 		spare_from_oom();

@@ -31,6 +31,7 @@ struct child {
 	bool precious;  /* when memory runs out, others go first */
 	uid_t uid;      /* 0: stays root */
 	gid_t gid;
+	int net_fd;         /* above 0: the network namespace that it runs in; borrowed */
 	int error_fd;       /* standard error of the program; -1: ours */
 	pid_t pid;          /* 0: does not run */
 	int64_t started_ns; /* CLOCK_MONOTONIC */

@@ -24,14 +24,12 @@ enum {
 	OPTION_CONCURRENCY,
 	OPTION_LIST,
 	OPTION_DETACH,
+	OPTION_CLUSTER,
 	OPTION_CANCEL,
 	OPTION_MASTERS,
 	OPTION_IDENTITY,
 	OPTION_STATE
 };
-
-#define MASTERS_DEFAULT  "127.0.0.1:7070"
-#define IDENTITY_DEFAULT "/etc/larder/identity"
 
 #define INSTANCE_SPEC                                                                                        \
 	{                                                                                                    \
@@ -58,6 +56,12 @@ enum {
 	{                                                                                        \
 		OPTION_DETACH, 0, "detach", NULL,                                                \
 			"goes on by itself, also after a restart; prints its id for larder jobs" \
+	}
+
+#define CLUSTER_SPEC                                                                    \
+	{                                                                               \
+		OPTION_CLUSTER, 0, "cluster", NULL,                                     \
+			"a job of all nodes, each doing its share; the masters keep it" \
 	}
 
 const struct option_spec common_option_specs[] = {
@@ -101,12 +105,19 @@ const struct option_spec scrub_option_specs[] = {
 
 const struct option_spec load_option_specs[] = {
 	LIST_SPEC,   BANDWIDTH_SPEC, {OPTION_CONCURRENCY, 0, "concurrency", "N", "files at once (8)"},
-	DETACH_SPEC, INSTANCE_SPEC,  OUTPUT_SPEC,
-	HELP_SPEC,
+	DETACH_SPEC, CLUSTER_SPEC,   INSTANCE_SPEC,
+	OUTPUT_SPEC, HELP_SPEC,
 };
 
 const struct option_spec evict_option_specs[] = {
-	LIST_SPEC, DETACH_SPEC, INSTANCE_SPEC, OUTPUT_SPEC, HELP_SPEC,
+	LIST_SPEC, DETACH_SPEC, CLUSTER_SPEC, INSTANCE_SPEC, OUTPUT_SPEC, HELP_SPEC,
+};
+
+const struct option_spec sync_option_specs[] = {
+	CLUSTER_SPEC,
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
 };
 
 const struct option_spec jobs_option_specs[] = {
@@ -121,6 +132,8 @@ const struct option_spec master_option_specs[] = {
 	{OPTION_IDENTITY, 0, "identity", "DIR", "tls.crt, tls.key and ca.crt (" IDENTITY_DEFAULT ")"},
 	{OPTION_STATE, 0, "state", "DIR",
 	 "backup: of this disk of a master that does not run; restore: into this one"},
+	{OPTION_INSTANCE, 0, "instance", "NAME",
+	 "without those two: the masters of this larder up (the one that runs)"},
 	OUTPUT_SPEC,
 	HELP_SPEC,
 };
@@ -191,6 +204,9 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 	case OPTION_DETACH:
 		o->detach = true;
 		return 0;
+	case OPTION_CLUSTER:
+		o->cluster = true;
+		return 0;
 	case OPTION_CANCEL:
 		o->cancel = value;
 		return 0;
@@ -231,7 +247,7 @@ int common_options_read(const struct command *self, int argc, char **argv, int l
 	struct err err = {0};
 	int r = 0;
 
-	*ret = (struct common_options){.masters = MASTERS_DEFAULT, .identity = IDENTITY_DEFAULT};
+	*ret = (struct common_options){.operand = NULL};
 	for (int id; !r && (id = options_next(&words, &err)) != OPTIONS_END;)
 		r = id < 0 ? id : take(ret, id, words.value, most, &err);
 	if (!r && ret->help) {

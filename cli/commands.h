@@ -51,6 +51,9 @@ MUST_CHECK bool command_is_root(const struct command *self, const char *does);
 
 enum { COMMON_OPERANDS_MAX = 3 };
 
+#define MASTERS_DEFAULT  "127.0.0.1:7070"
+#define IDENTITY_DEFAULT "/etc/larder/identity"
+
 /* What most commands take. */
 struct common_options {
 	const char *instance; /* NULL: choose */
@@ -58,10 +61,10 @@ struct common_options {
 	uint32_t concurrency; /* files at once; 0: default */
 	const char *list;     /* file of paths, "-": standard input; NULL: none */
 	const char *cancel;   /* id of a job; NULL: none */
-	const char *masters;  /* "HOST:PORT,..." */
+	const char *masters;  /* "HOST:PORT,..."; NULL, as the next: not given */
 	const char *identity; /* folder of certificate and key */
 	const char *state;    /* folder of a master; NULL: none */
-	bool detach, json, long_form, recursive, force, objects, conflicts, help;
+	bool cluster, detach, json, long_form, recursive, force, objects, conflicts, help;
 	const char *operand;                       /* NULL: none */
 	const char *more[COMMON_OPERANDS_MAX - 1]; /* those after it */
 	int operand_count;
@@ -72,10 +75,11 @@ extern const struct option_spec
 enum { COMMON_BASIC = 3, COMMON_LIST = 5 };
 extern const struct option_spec down_option_specs[], status_option_specs[], scrub_option_specs[];
 enum { DOWN_OPTIONS = 3, STATUS_OPTIONS = 5, SCRUB_OPTIONS = 4 };
-extern const struct option_spec load_option_specs[], evict_option_specs[], jobs_option_specs[];
-enum { LOAD_OPTIONS = 7, EVICT_OPTIONS = 5, JOBS_OPTIONS = 4 };
+extern const struct option_spec load_option_specs[], evict_option_specs[], sync_option_specs[],
+	jobs_option_specs[];
+enum { LOAD_OPTIONS = 8, EVICT_OPTIONS = 6, SYNC_OPTIONS = 4, JOBS_OPTIONS = 4 };
 extern const struct option_spec upgrade_option_specs[], master_option_specs[];
-enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 5 };
+enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
 extern const struct option_spec doctor_option_specs[];
 enum { DOCTOR_OPTIONS = 5 };
 

@@ -16,6 +16,7 @@
 #include "cli/up.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/mem.h"
 #include "common/base/process.h"
 
 #define STOP_WAIT_MS 60000
@@ -91,6 +92,26 @@ static void remove_folders(const struct down *d)
 	}
 }
 
+/* The nodes of a cluster are instances of their own, which outlive it. */
+static void end_members(const struct down *d)
+{
+	for (int number = '1'; number <= '0' + UP_NODES_MAX; number++) {
+		char file[16], name[NAME_LABEL_MAX + 1], folder[PATH_MAX + 8], *text = NULL;
+		char program[] = "/proc/self/exe", word[] = "down", force[] = "--force";
+		char *const args[] = {program, word, name, force, NULL};
+		int status;
+		(void)snprintf(file, sizeof file, "member-%c.pid", number);
+		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
+			return;
+		(void)snprintf(name, sizeof name, "%.61s-%c", d->name, number);
+		if (instance_look(d->root_fd, name) != INSTANCE_ABSENT)
+			(void)!child_output(args, 0, &text, &status); /* it says itself what stays */
+		(void)mem_free(text);
+		(void)snprintf(folder, sizeof folder, "%s/%c", d->record.mount, number);
+		(void)rmdir(folder);
+	}
+}
+
 static int clean_up(const struct down *d, struct err *err)
 {
 	static const struct {
@@ -99,13 +120,20 @@ static int clean_up(const struct down *d, struct err *err)
 			{"successor.pid", "larder-node"}, /* of an upgrade that was on its way */
 			{"node.pid", "larder-node"},
 			{"mounter.pid", "larder-mounter"},
-			{"keeper.pid", "larder-keeper"}};
+			{"keeper.pid", "larder-keeper"},
+			{"master.pid", "larder-master"},
+			{"master-1.pid", "larder-master"},
+			{"master-2.pid", "larder-master"},
+			{"master-3.pid", "larder-master"},
+			{"master-4.pid", "larder-master"},
+			{"master-5.pid", "larder-master"}};
 	char dram[INSTANCE_PATH_MAX], argument[INSTANCE_PATH_MAX + 2];
 	struct mount_entry m;
 	int r = 0;
 
 	(void)fprintf(stderr, "larder: the larder up of instance %s was killed; cleaning up after it\n",
 		      d->name);
+	end_members(d);
 	for (size_t i = 0; !r && i < d->record.target_count; i++)
 		r = unmount_here(d->proc_fd, d->record.targets[i].target, true);
 	if (r)

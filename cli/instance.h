@@ -3,7 +3,8 @@
  *
  *   lock           held by `larder up` as long as it lives (an open-file-description lock, fcntl(2))
  *   instance.json  mount points, state folder, tiers: what `down` needs when `up` was killed
- *   mounter/ keeper/ node/ sockets; files/ the Datasets as given; dram/ the DRAM tier; *.pid; log with --daemon
+ *   masters        their addresses, by commas; identity/ROLE/ certificates and keys, made for this run
+ *   mounter/ keeper/ node/ master/ sockets; files/ the Datasets as given; dram/ the DRAM tier; *.pid; log with --daemon
  */
 #ifndef CLI_INSTANCE_H
 #define CLI_INSTANCE_H
@@ -19,6 +20,8 @@
 #define INSTANCE_ROOT     "/run/larder"
 #define INSTANCE_PATH_MAX 108 /* of a socket's path, sun_path */
 #define INSTANCES_MAX     64
+#define INSTANCE_MASTERS  "masters"
+#define INSTANCE_OPERATOR "identity/operator"
 #define INSTANCE_DEFAULT  "default"
 
 enum instance_state {

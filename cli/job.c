@@ -17,7 +17,7 @@
 
 struct job_watch {
 	struct progress_line line;
-	bool json, detached;
+	bool json, detached, cluster;
 	Larder__V1__JobSpec__Kind kind;
 	int64_t started_ns;
 };
@@ -75,6 +75,8 @@ static int end_detached(const struct job_watch *w, const Larder__V1__JobProgress
 	if (w->json) {
 		json_message(stdout, &p->base);
 		(void)fputc('\n', stdout);
+	} else if (w->cluster) {
+		(void)printf("job %s of the cluster; larder jobs tells how far a node's share is\n", p->id);
 	} else {
 		(void)printf("job %s; larder jobs tells how far it is\n", p->id);
 	}
@@ -151,6 +153,7 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 	struct job_watch w = {.line = progress_line_on(stderr),
 			      .json = o->json,
 			      .detached = o->detach,
+			      .cluster = o->cluster,
 			      .kind = kind,
 			      .started_ns = clock_mono_ns()};
 	char name[NAME_LABEL_MAX + 1], below[PATH_MAX + 8], *globs[2];
@@ -163,6 +166,7 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 	q.bandwidth = o->bandwidth;
 	q.concurrency = o->concurrency;
 	q.detached = o->detach;
+	q.cluster = o->cluster;
 	q.paths = list->paths;
 	q.n_paths = list->count;
 	if (ref) {

@@ -38,7 +38,7 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 "loads, evictions, syncs and scrubs: those that run, and the last that ended", jobs_command,
 		 jobs_option_specs, JOBS_OPTIONS},
 		{"sync", "DATASET[:/PATH|GLOB]", "list the sources anew, all or a part of the tree",
-		 job_command, common_option_specs, COMMON_BASIC},
+		 job_command, sync_option_specs, SYNC_OPTIONS},
 		{"scrub", "", "read all that the cache holds and verify it", scrub_command,
 		 scrub_option_specs, SCRUB_OPTIONS},
 		{"upgrade", "[INSTANCE]",

@@ -12,6 +12,7 @@
 
 #include "cli/commands.h"
 #include "cli/human.h"
+#include "cli/instance.h"
 #include "cli/json.h"
 #include "cli/master_backup.h"
 #include "cli/nearest.h"
@@ -23,7 +24,6 @@
 #include "common/master/masters.h"
 #include "common/rpc.h"
 
-#define MASTERS_MAX 16
 #define LOOK_NS     (2 * NS_PER_S)   /* for one master that may be gone */
 #define ASK_NS      (20 * NS_PER_S)  /* an election and more */
 #define SNAPSHOT_NS (120 * NS_PER_S) /* to write all that the masters hold */
@@ -345,37 +345,50 @@ static int read_words(struct common_options *o, const struct action **ret, uint6
 	return count > a->has_file ? read_number(a->has_file ? o->more[0] : o->operand, ret_number, err) : 0;
 }
 
-/* Cuts "A,B" in @text into @ret. */
-static void split(char *text, const char *ret[MASTERS_MAX + 1])
+/* The masters of an instance, and its operator's identity. 0; -ENOENT: it has none, or does not run. */
+static int of_instance(const struct common_options *o, char **ret_list, char ret_identity[INSTANCE_PATH_MAX],
+		       struct err *err)
 {
-	int count = 0;
+	CLEANUP(fd_close) int root = instance_root_open();
+	char name[NAME_LABEL_MAX + 1], path[INSTANCE_PATH_MAX];
+	size_t len;
+	int r = instance_choose(root, o->instance, name, err);
 
-	while (count < MASTERS_MAX) {
-		ret[count++] = text;
-		text = strchr(text, ',');
-		if (!text)
-			break;
-		*text++ = 0;
-	}
-	ret[count] = NULL;
+	if (r)
+		return r;
+	instance_path(name, INSTANCE_MASTERS, path);
+	instance_path(name, INSTANCE_OPERATOR, ret_identity);
+	r = fd_read_file(AT_FDCWD, path, PATH_MAX, ret_list, &len);
+	if (r == -ENOENT)
+		return err_set(err, r, "instance %s is not running, or has no masters of its own", name);
+	return r ? err_set(err, r, "%s: %s", path, err_text(r)) : 0;
 }
 
 static int run(const struct action *a, struct work *w, struct err *err)
 {
-	CLEANUP(fd_close) int dir = open(w->o->identity, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	CLEANUP(free_str) char *list = mem_strdup(w->o->masters);
+	const struct common_options *o = w->o;
+	CLEANUP(free_str) char *list = NULL;
 	CLEANUP(tls_free) struct tls *tls = NULL;
-	const char *addresses[MASTERS_MAX + 1];
+	const char *addresses[MASTERS_KNOWN_MAX + 1];
+	char own[INSTANCE_PATH_MAX];
+	int r = o->masters || o->identity ? -ENOENT : of_instance(o, &list, own, err);
 
-	if (dir < 0 || !list)
-		return err_set(err, -errno, "--identity %s: %s", w->o->identity, err_text(-errno));
-	int r = tls_new(dir, &tls, err);
+	if (r && (r != -ENOENT || (o->instance && !o->masters && !o->identity)))
+		return r;
+	const char *identity = !r ? own : o->identity ? o->identity : IDENTITY_DEFAULT;
 	if (r)
-		return err_wrap(err, r, "--identity %s", w->o->identity);
-	split(list, addresses);
-	const struct masters_config c = {.addresses = addresses, .tls = tls};
+		list = mem_strdup(o->masters ? o->masters : MASTERS_DEFAULT);
+	*err = (struct err){0};
+	if (!list)
+		return -ENOMEM;
+	if (masters_split(list, addresses))
+		return err_set(err, -EINVAL, "--masters must be 1 to %u addresses, by commas",
+			       MASTERS_KNOWN_MAX);
+	r = tls_open(identity, &tls, err);
+	if (!r)
+		r = masters_new(&(struct masters_config){.addresses = addresses, .tls = tls}, &w->masters,
+				err);
 	w->tls = tls;
-	r = masters_new(&c, &w->masters, err);
 	if (!r)
 		r = a->run(w, err);
 	w->masters = masters_free(w->masters);

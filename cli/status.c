@@ -196,6 +196,11 @@ static void print_node(const Larder__V1__NodeStatus *n)
 	for (size_t i = 0; i < n->n_without; i++)
 		(void)printf("%s%s", i ? ", " : "; without ", n->without[i]);
 	(void)fputc('\n', stdout);
+	if (!n->masters[0])
+		return;
+	(void)fputs("  warning: the masters do not hear this node, which serves what it holds: ", stdout);
+	term_text(stdout, n->masters, strlen(n->masters));
+	(void)fputc('\n', stdout);
 }
 
 static void print_mount(const Larder__V1__Mount *m)

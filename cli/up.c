@@ -39,26 +39,45 @@ static int open_signals(struct up *u, struct err *err)
 	return u->signal_fd < 0 ? err_set(err, -errno, "signalfd: %s", err_text(-errno)) : 0;
 }
 
+static int set_program(struct up *u, size_t which, const char *folder, const char *name, struct err *err)
+{
+	struct child *c = &u->children[which];
+	const char *role = which >= UP_MEMBER ? "member" : name + strlen("larder-");
+
+	if (u->o->nodes && which >= UP_MASTER)
+		(void)snprintf(u->pid_files[which], sizeof u->pid_files[which], "%.8s-%c.pid", role,
+			       (char)('1' + which - (which >= UP_MEMBER ? UP_MEMBER : UP_MASTER)));
+	else
+		(void)snprintf(u->pid_files[which], sizeof u->pid_files[which], "%.8s.pid", role);
+	*c = (struct child){.name = name, .pid_file = u->pid_files[which], .error_fd = -1};
+	if (snprintf(c->program, sizeof c->program, "%s/%s", folder, name) >= (int)sizeof c->program)
+		return err_set(err, -ENAMETOOLONG, "the path of this program is too long");
+	child_arg(c, "%s", c->program);
+	return 0;
+}
+
 static int set_programs(struct up *u, struct err *err)
 {
-	static const struct {
-		const char *name, *pid_file;
-	} programs[UP_CHILDREN] = {[UP_MOUNTER] = {"larder-mounter", "mounter.pid"},
-				   [UP_KEEPER] = {"larder-keeper", "keeper.pid"},
-				   [UP_NODE] = {"larder-node", "node.pid"},
-				   [UP_OPERATOR] = {"larder-operator", "operator.pid"}};
-	char folder[PATH_MAX];
+	static const char *const names[] = {
+		[UP_MOUNTER] = "larder-mounter", [UP_KEEPER] = "larder-keeper", [UP_NODE] = "larder-node"};
+	const struct up_options *o = u->o;
+	char folder[PATH_MAX], own[PATH_MAX] = "";
 	int r = libexec_folder(folder, err);
 
-	for (size_t i = 0; !r && i < UP_CHILDREN; i++) {
-		struct child *c = &u->children[i];
-		*c = (struct child){
-			.name = programs[i].name, .pid_file = programs[i].pid_file, .error_fd = -1};
-		if (snprintf(c->program, sizeof c->program, "%s/%s", folder, c->name) >=
-		    (int)sizeof c->program)
-			return err_set(err, -ENAMETOOLONG, "the path of this program is too long");
-		child_arg(c, "%s", c->program);
-	}
+	for (size_t i = 0; !r && !o->nodes && i < LENGTH(names); i++)
+		r = set_program(u, i, folder, names[i], err);
+	if (!r) /* of a member too: it checks the files */
+		r = set_program(u, UP_OPERATOR, folder, "larder-operator", err);
+	for (size_t i = 0; !r && !o->join && i < MAX(o->masters, 1u); i++)
+		r = set_program(u, UP_MASTER + i, folder, "larder-master", err);
+	if (r || !o->nodes)
+		return r;
+	char *slash = readlink("/proc/self/exe", own, sizeof own - 1) > 0 ? strrchr(own, '/') : NULL;
+	if (!slash)
+		return err_set(err, -ENOENT, "/proc/self/exe does not say where this program is");
+	*slash = 0;
+	for (size_t i = 0; !r && i < o->nodes; i++)
+		r = set_program(u, UP_MEMBER + i, own, "larder", err);
 	return r;
 }
 
@@ -79,15 +98,16 @@ static int begin(struct up *u, struct err *err)
 		r = up_prepare(u, err);
 	if (!r)
 		r = up_read_datasets(u, err);
+	if (!r && u->o->nodes)
+		r = up_plan_members(u, err);
 	if (r)
 		return r;
 	u->published = mem_calloc(u->record.target_count, sizeof *u->published);
 	r = u->published ? record_write(&u->record, u->run_fd) : -ENOMEM;
 	if (r)
 		return err_set(err, r, "writing %s/instance.json: %s", u->run, err_text(r));
-	rpc_init();
 	r = up_start(u, err);
-	if (!r)
+	if (!r && !u->o->nodes)
 		r = up_mount_all(u, err);
 	return r ? r : up_listen(u, err);
 }
@@ -95,11 +115,12 @@ static int begin(struct up *u, struct err *err)
 static void undo(struct up *u, bool lazy)
 {
 	up_unmount_all(u, lazy);
+	up_stop_members(u, lazy);
 	up_stop(u);
-	if (u->node) {
-		u->node = rpc_client_free(u->node);
+	up_net_done(u);
+	u->node = rpc_client_free(u->node);
+	if (u->has_rpc)
 		rpc_done();
-	}
 	for (size_t i = 0; i < u->record.target_count; i++)
 		if (unmount_here(u->proc_fd, u->record.targets[i].target,
 				 true)) /* of a node that died early */

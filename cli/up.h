@@ -4,6 +4,9 @@
  *   up.c          the order of things, and the daemon's two processes
  *   up_setup.c    folders, Secrets, the operator's check of the files
  *   up_stack.c    the programs: command lines, readiness, death and restart
+ *   up_masters.c  certificates, the masters, the operator
+ *   up_cluster.c  --nodes: a `larder up --join` for each
+ *   up_net.c      their network
  *   up_mount.c    waiting for datasets, publishing, unmounting
  *   up_upgrade.c  other programs in the place of those that run
  *   up_holders.c  whether mounter and keeper have what the mounts live on
@@ -20,7 +23,25 @@
 #include "cli/up_options.h"
 #include "common/rpc.h"
 
-enum { UP_MOUNTER, UP_KEEPER, UP_NODE, UP_OPERATOR, UP_CHILDREN };
+/* Those without a name are not of this instance: a cluster has members in the place of the first three, and a member only those. */
+enum {
+	UP_MOUNTER,
+	UP_KEEPER,
+	UP_NODE,
+	UP_OPERATOR,
+	UP_MASTER,
+	UP_MEMBER = UP_MASTER + UP_MASTERS_MAX,
+	UP_CHILDREN = UP_MEMBER + UP_NODES_MAX
+};
+
+#define UP_ADDRESS_MAX (INSTANCE_PATH_MAX + 8)
+
+/* Of a cluster. */
+struct up_net {
+	int hub_fd, fds[UP_CHILDREN]; /* network namespaces; 0: none */
+	uint32_t number;              /* of its subnet */
+	bool linked;                  /* to the namespace of `larder up` */
+};
 
 struct up {
 	struct up_options *o; /* owned */
@@ -28,8 +49,13 @@ struct up {
 	int root_fd, run_fd, lock_fd, proc_fd, signal_fd,
 		log_fd;    /* -1: not open; log_fd: of a daemon's programs */
 	bool made_run;     /* the folder below /run/larder is ours to remove */
+	bool made_state;   /* there is nothing of a former run */
 	bool disk_default; /* the tier below the state folder was chosen */
 	struct child children[UP_CHILDREN];
+	char pid_files[UP_CHILDREN][16];
+	char masters[UP_MASTERS_MAX * UP_ADDRESS_MAX]; /* their addresses, by commas */
+	struct up_net net;
+	bool has_rpc;
 	int listen_fd; /* where `larder upgrade` asks (upgrade.h); -1: not open */
 	bool renewing; /* one of them is being served */
 	bool restore;  /* a program died: mounts may have gone with it */
@@ -49,6 +75,10 @@ MUST_CHECK int up_prepare(struct up *u, struct err *err);
 /* Runs `larder-operator --check`, prints its notes, plans the mounts. -EINVAL with no words when its own messages said it. */
 MUST_CHECK int up_read_datasets(struct up *u, struct err *err);
 
+/* Makes a folder below the run folder; @for_node: for who serves. */
+MUST_CHECK int up_make_folder(const struct up *u, const char *name, mode_t mode, bool for_node,
+			      struct err *err);
+
 /* Removes the run folder. */
 void up_clean(struct up *u);
 
@@ -61,9 +91,19 @@ MUST_CHECK int up_start(struct up *u, struct err *err);
  * -ECHILD with words while starting and a program died. */
 MUST_CHECK int up_turn(struct up *u, int timeout_ms, struct err *err);
 
-/* Whether the program answers now. Of mounter and keeper it is known by their sockets; of the operator, which has none, never
- * not. */
-bool up_holder_answers(const struct up *u, size_t which);
+/* Turns until @is says so of that program, at most for half a minute. */
+MUST_CHECK int up_wait(struct up *u, size_t which, bool (*is)(struct up *u, size_t which), const char *what,
+		       struct err *err);
+
+/* Starts it, as it is described. */
+MUST_CHECK int up_start_child(struct up *u, size_t which, struct err *err);
+
+/* How all programs log. */
+void up_log_args(const struct up *u, struct child *c);
+
+/* Whether the program answers now. Of mounter, keeper and masters it is known by their sockets; of the operator, which has none,
+ * never not. */
+bool up_holder_answers(struct up *u, size_t which);
 bool up_node_answers(struct up *u);
 
 /* Connects to a socket of the instance, of SOCK_STREAM or SOCK_SEQPACKET; no call on it waits longer than a second. The descriptor
@@ -72,6 +112,41 @@ MUST_CHECK int up_connect(const struct up *u, const char *socket_path, int type)
 
 /* Ends the programs in the reverse order. */
 void up_stop(struct up *u);
+
+/* ---- up_masters.c ---- */
+
+/* Makes an authority, and of it the identities of all programs; then forgets its key. */
+MUST_CHECK int up_certify(struct up *u, struct err *err);
+
+/* Starts the masters, which need the identities; and, once they are a group, the operator. */
+MUST_CHECK int up_start_masters(struct up *u, struct err *err);
+MUST_CHECK int up_start_operator(struct up *u, struct err *err);
+
+/* Until the operator has told them all. */
+MUST_CHECK int up_wait_told(struct up *u, struct err *err);
+
+/* Whether master @which takes connections. */
+bool up_master_listens(const struct up *u, size_t which);
+
+/* ---- up_cluster.c ---- */
+
+/* Makes the targets that were planned for one node those of all. */
+MUST_CHECK int up_plan_members(struct up *u, struct err *err);
+
+/* Starts them, and waits until all have mounted. */
+MUST_CHECK int up_start_members(struct up *u, struct err *err);
+
+/* Ends them as up_unmount_all() does, and takes their folders away. */
+void up_stop_members(struct up *u, bool lazy);
+
+/* ---- up_net.c ---- */
+
+/* A namespace for each master and member, all on one bridge with that of this process. */
+MUST_CHECK int up_net_make(struct up *u, struct err *err);
+void up_net_done(struct up *u);
+
+/* The address of a master or member there; of UP_OPERATOR that of this process. */
+void up_net_host(const struct up *u, size_t which, char ret[16]);
 
 /* ---- up_mount.c ---- */
 

@@ -14,7 +14,7 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-#define TOLD_NS (30 * NS_PER_S) /* the operator tells a node within a second; its own retries take some */
+#define TOLD_NS (30 * NS_PER_S) /* a node hears from the masters within a second, or after an election */
 #define POLL_MS 20
 #define BUSY_MS 1000 /* between two attempts to unmount */
 
@@ -181,7 +181,7 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 			return r < 0 ? r : 0;
 		if (late)
 			return err_set(err, -ETIMEDOUT,
-				       "larder-operator could not tell larder-node of %s within %d s", name,
+				       "larder-node has not heard of %s from the masters within %d s", name,
 				       (int)(TOLD_NS / NS_PER_S));
 	}
 }
@@ -227,6 +227,8 @@ bool up_restore_mounts(struct up *u)
 	struct err err = {0};
 	bool all = true;
 
+	if (u->o->nodes) /* its members see to theirs */
+		return true;
 	if (u->children[UP_NODE].pid <= 0 || !up_node_answers(u))
 		return false;
 	for (size_t i = 0; i < u->record.target_count; i++) {

@@ -30,6 +30,12 @@ enum {
 	UP_WITHOUT,
 	UP_RUN_AS_ID,
 	UP_LOG_FORMAT,
+	UP_MASTER_COUNT,
+	UP_NODE_COUNT,
+	UP_JOIN,
+	UP_IDENTITY,
+	UP_CERTIFY,
+	UP_TOKEN,
 	UP_DAEMON,
 	UP_HELP,
 };
@@ -50,6 +56,16 @@ const struct option_spec up_option_specs[] = {
 	{UP_WITHOUT, 0, "without", "LIST", "switch off, by commas:" SWITCH_WORDS},
 	{UP_RUN_AS_ID, 0, "run-as", "UID[:GID]", "who serves (65532)"},
 	{UP_LOG_FORMAT, 0, "log-format", "text|json", "of messages (text)"},
+	{UP_MASTER_COUNT, 0, "masters", "N",
+	 "a cluster to try things on: 1, 3 or 5 masters, in network namespaces"},
+	{UP_NODE_COUNT, 0, "nodes", "N",
+	 "and 1 to 9 nodes; node I is instance INSTANCE-I, and mounts at DIR/I"},
+	{UP_JOIN, 0, "join", "HOST:PORT,...",
+	 "be a node of these masters, whose operator has told them the Datasets"},
+	{UP_IDENTITY, 0, "identity", "DIR", "with --join: tls.crt, tls.key and ca.crt of this node"},
+	{UP_CERTIFY, 0, "certify", "HOST:PORT,...",
+	 "with --join: get and renew the certificate there; --identity needs only ca.crt"},
+	{UP_TOKEN, 0, "token", "FILE", "with --certify: of larder-master ca token"},
 	{UP_DAEMON, 0, "daemon", NULL, "go to the background once all is mounted"},
 	{UP_HELP, 'h', "help", NULL, "this text"},
 };
@@ -191,6 +207,25 @@ static int check_days(const char *value, struct err *err)
 	return 0;
 }
 
+static int set_masters(struct up_options *o, const char *value, struct err *err)
+{
+	if (strlen(value) != 1 || !strchr("135", value[0]))
+		return err_set(
+			err, -EINVAL,
+			"--masters \"%.80s\" must be 1, 3 or 5; masters that run are given with --join",
+			value);
+	o->masters = (uint32_t)(value[0] - '0');
+	return 0;
+}
+
+static int set_nodes(struct up_options *o, const char *value, struct err *err)
+{
+	if (value[0] < '1' || value[0] > '0' + UP_NODES_MAX || value[1])
+		return err_set(err, -EINVAL, "--nodes \"%.80s\" must be 1 to %d", value, UP_NODES_MAX);
+	o->nodes = (uint32_t)(value[0] - '0');
+	return 0;
+}
+
 static int take(struct up_options *o, int id, const char *value, struct err *err)
 {
 	uint64_t bytes;
@@ -227,6 +262,20 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return up_run_as_parse(value, &o->uid, &o->gid, err);
 	case UP_LOG_FORMAT:
 		return set_log_format(o, value, err);
+	case UP_MASTER_COUNT:
+		return set_masters(o, value, err);
+	case UP_NODE_COUNT:
+		return set_nodes(o, value, err);
+	case UP_JOIN:
+		o->join = value;
+		return 0;
+	case UP_IDENTITY:
+		return path_absolute(value, o->identity, err);
+	case UP_CERTIFY:
+		o->certify = value;
+		return 0;
+	case UP_TOKEN:
+		return path_absolute(value, o->token, err);
 	case UP_DAEMON:
 		o->daemon = true;
 		return 0;
@@ -239,6 +288,25 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 	}
 }
 
+static int complete_cluster(struct up_options *o, struct err *err)
+{
+	if (!o->join != !o->identity[0])
+		return err_set(err, -EINVAL, "--join and --identity belong together");
+	if (!o->certify != !o->token[0] || (o->certify && !o->join))
+		return err_set(err, -EINVAL, "--certify and --token belong together, and to --join");
+	if (!o->masters && !o->nodes)
+		return 0;
+	if (o->join || o->port_base)
+		return err_set(err, -EINVAL, "--%s is for a single node, not for --masters or --nodes",
+			       o->join ? "join" : "port-base");
+	if (strlen(o->name) > NAME_LABEL_MAX - 2)
+		return err_set(err, -EINVAL, "--name of a cluster has at most %d characters",
+			       NAME_LABEL_MAX - 2);
+	o->masters = MAX(o->masters, 1u);
+	o->nodes = MAX(o->nodes, 1u);
+	return 0;
+}
+
 static int complete(struct up_options *o, struct err *err)
 {
 	if (o->help)
@@ -249,7 +317,7 @@ static int complete(struct up_options *o, struct err *err)
 		return err_set(err, -EINVAL, "up needs a folder to mount on: --mount DIR");
 	if (!o->state[0])
 		(void)snprintf(o->state, sizeof o->state, "/var/lib/larder/%s", o->name);
-	return 0;
+	return complete_cluster(o, err);
 }
 
 int up_options_parse(int argc, char **argv, struct up_options **ret, struct err *err)

@@ -17,6 +17,8 @@
 #define UP_FILES_MAX   64
 #define UP_DISKS_MAX   31
 #define UP_SECRETS_MAX 64
+#define UP_MASTERS_MAX 5
+#define UP_NODES_MAX   9
 #define UP_RUN_AS      65532u
 
 extern const struct option_spec up_option_specs[];
@@ -49,6 +51,11 @@ struct up_options {
 	const char *without;
 	struct up_secret secrets[UP_SECRETS_MAX];
 	size_t secret_count;
+	uint32_t masters, nodes; /* of a cluster on this machine; both 0: it is none */
+	const char *join; /* addresses of masters that run elsewhere, by commas; NULL: it has its own */
+	char identity[PATH_MAX]; /* of the node, with that */
+	const char *certify;     /* addresses where it gets its certificate; NULL: it has one */
+	char token[PATH_MAX];    /* with that */
 	uid_t uid;
 	gid_t gid;
 	bool json_log, daemon, help;

@@ -42,7 +42,7 @@ static int make_folders(const char *path, mode_t mode, uid_t uid, gid_t gid, str
 	return 0;
 }
 
-static int make_in_run(const struct up *u, const char *name, mode_t mode, bool for_node, struct err *err)
+int up_make_folder(const struct up *u, const char *name, mode_t mode, bool for_node, struct err *err)
 {
 	if (mkdirat(u->run_fd, name, mode) < 0 || fchmodat(u->run_fd, name, mode, 0) < 0 ||
 	    (for_node && fchownat(u->run_fd, name, u->o->uid, u->o->gid, AT_SYMLINK_NOFOLLOW) < 0))
@@ -89,7 +89,7 @@ static int choose_default_disk(struct up *u, struct err *err)
 	struct up_disk *d = &u->o->disks[0];
 	struct statvfs fs;
 
-	if (u->o->disk_count || u->o->dram_bytes)
+	if (u->o->disk_count || u->o->dram_bytes || u->o->nodes)
 		return 0;
 	if (snprintf(d->path, sizeof d->path, "%s/tier", u->o->state) >= (int)sizeof d->path)
 		return err_set(err, -ENAMETOOLONG, "--state: the path is too long");
@@ -113,7 +113,7 @@ static int check_outside(const struct up *u, struct err *err)
 		r = check_mount_point(u->proc_fd, u->o->mount, err);
 	for (size_t i = 0; !r && i < u->o->disk_count; i++)
 		r = check_disk(u->o->disks[i].path, err);
-	if (!r && u->o->metrics)
+	if (!r && u->o->metrics && !u->o->nodes)
 		r = check_port("metrics", u->o->metrics, err);
 	(void)snprintf(address, sizeof address, "127.0.0.1:%u", u->o->port_base + 1);
 	return !r && u->o->port_base ? check_port("port-base", address, err) : r;
@@ -178,21 +178,24 @@ int up_prepare(struct up *u, struct err *err)
 	if (!r)
 		r = claim_name(u, err);
 	if (!r)
-		r = make_in_run(u, "mounter", 0700, true, err);
+		r = up_make_folder(u, "mounter", 0700, true, err);
 	if (!r)
-		r = make_in_run(u, "keeper", 0700, true, err);
+		r = up_make_folder(u, "keeper", 0700, true, err);
 	if (!r)
-		r = make_in_run(u, "node", 0700, true, err);
+		r = up_make_folder(u, "node", 0700, true, err);
+	if (!r && !o->join)
+		r = up_make_folder(u, "master", 0700, true, err);
 	if (!r)
-		r = make_in_run(u, "files", 0700, true, err);
+		r = up_make_folder(u, "files", 0700, true, err);
 	if (!r)
-		r = make_in_run(u, "dram", 0755, false, err);
+		r = up_make_folder(u, "dram", 0755, false, err);
 	if (!r)
 		r = make_log(u, err);
 	for (size_t i = 0; !r && i < o->file_count; i++)
 		r = copy_file(u, i, err);
 	for (size_t i = 0; !r && i < o->secret_count; i++)
 		r = copy_secret(u, i, err);
+	u->made_state = access(o->state, F_OK) < 0;
 	if (!r)
 		r = make_folders(o->state, 0700, o->uid, o->gid, err);
 	if (!r)

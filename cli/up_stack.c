@@ -24,7 +24,7 @@
 
 /* ---- command lines ---- */
 
-static void log_args(const struct up *u, struct child *c)
+void up_log_args(const struct up *u, struct child *c)
 {
 	if (u->o->json_log)
 		child_arg(c, "--log-format=json");
@@ -44,7 +44,7 @@ static void describe_mounter(struct up *u, struct child *c)
 	if (o->dram_bytes)
 		child_arg(c, "--dram=%s/dram", u->run);
 	child_arg(c, "--file-root=/");
-	log_args(u, c);
+	up_log_args(u, c);
 }
 
 static void describe_keeper(struct up *u, struct child *c)
@@ -53,7 +53,7 @@ static void describe_keeper(struct up *u, struct child *c)
 	c->gid = u->o->gid;
 	c->precious = true;
 	child_arg(c, "--socket=%s/keeper/keeper.sock", u->run);
-	log_args(u, c);
+	up_log_args(u, c);
 }
 
 static void describe_node(struct up *u, struct child *c)
@@ -64,6 +64,15 @@ static void describe_node(struct up *u, struct child *c)
 	child_arg(c, "--keeper=%s/keeper/keeper.sock", u->run);
 	child_arg(c, "--state=%s", o->state);
 	child_arg(c, "--listen=unix:%s/node/node.sock", u->run);
+	child_arg(c, "--masters=%s", o->join ? o->join : u->masters);
+	if (o->join)
+		child_arg(c, "--identity=%s", o->identity);
+	else
+		child_arg(c, "--identity=%s/identity/node-1", u->run);
+	if (o->certify) {
+		child_arg(c, "--certify=%s", o->certify);
+		child_arg(c, "--token=%s", o->token);
+	}
 	if (o->port_base)
 		child_arg(c, "--listen=127.0.0.1:%u", o->port_base + 1);
 	for (size_t i = 0; i < o->disk_count; i++)
@@ -79,16 +88,7 @@ static void describe_node(struct up *u, struct child *c)
 	if (o->without)
 		child_arg(c, "--without=%s", o->without);
 	child_arg(c, "--run-as=%u:%u", o->uid, o->gid); /* it drops to them itself */
-	log_args(u, c);
-}
-
-static void describe_operator(struct up *u, struct child *c)
-{
-	c->uid = u->o->uid;
-	c->gid = u->o->gid;
-	child_arg(c, "--files=%s/files", u->run);
-	child_arg(c, "--node=unix:%s/node/node.sock", u->run);
-	log_args(u, c);
+	up_log_args(u, c);
 }
 
 /* ---- readiness ---- */
@@ -115,10 +115,11 @@ static bool listens(const struct up *u, const char *socket_path, int type)
 	return fd >= 0;
 }
 
-bool up_holder_answers(const struct up *u, size_t which)
+bool up_holder_answers(struct up *u, size_t which)
 {
 	return which == UP_MOUNTER  ? listens(u, "mounter/mounter.sock", SOCK_SEQPACKET)
 	       : which == UP_KEEPER ? listens(u, "keeper/keeper.sock", SOCK_SEQPACKET)
+	       : which >= UP_MASTER ? up_master_listens(u, which)
 				    : true;
 }
 
@@ -128,61 +129,78 @@ bool up_node_answers(struct up *u)
 	return listens(u, "node/node.sock", SOCK_STREAM) && node_ping(u->node, PING_NS, NULL) == 0;
 }
 
-static int wait_mounter(struct up *u, struct err *err)
+int up_wait(struct up *u, size_t which, bool (*is)(struct up *u, size_t which), const char *what,
+	    struct err *err)
 {
 	int64_t deadline = clock_mono_ns() + READY_NS;
 
-	while (!up_holder_answers(u, UP_MOUNTER)) {
+	while (!is(u, which)) {
 		int r = up_turn(u, READY_POLL_MS, err);
 		if (r)
 			return r;
 		if (clock_mono_ns() > deadline)
-			return err_set(err, -ETIMEDOUT, "larder-mounter does not answer");
+			return err_set(err, -ETIMEDOUT, "%s does not %s within %d s", u->children[which].name,
+				       what, (int)(READY_NS / NS_PER_S));
 	}
 	return 0;
 }
 
-static int wait_node(struct up *u, struct err *err)
+int up_start_child(struct up *u, size_t which, struct err *err)
 {
-	int64_t deadline = clock_mono_ns() + READY_NS;
-	char address[INSTANCE_PATH_MAX + 32];
-	int r;
-
-	(void)snprintf(address, sizeof address, "unix:%s/node/node.sock", u->run);
-	if (!u->node) {
-		r = rpc_client_new(address, &u->node, err);
-		if (r)
-			return r;
-	}
-	while (!up_node_answers(u)) {
-		r = up_turn(u, READY_POLL_MS, err);
-		if (r)
-			return r;
-		if (clock_mono_ns() > deadline)
-			return err_set(err, -ETIMEDOUT, "larder-node does not answer within %d s",
-				       (int)(READY_NS / NS_PER_S));
-	}
-	return 0;
+	u->children[which].error_fd = u->log_fd;
+	u->children[which].net_fd = u->net.fds[which];
+	return child_start(&u->children[which], u->run_fd, err);
 }
 
-int up_start(struct up *u, struct err *err)
+static bool node_answers(struct up *u, size_t which)
+{
+	(void)which;
+	return up_node_answers(u);
+}
+
+static int start_holders(struct up *u, struct err *err)
 {
 	describe_mounter(u, &u->children[UP_MOUNTER]);
 	describe_keeper(u, &u->children[UP_KEEPER]);
+	int r = up_start_child(u, UP_MOUNTER, err);
+	if (!r)
+		r = up_wait(u, UP_MOUNTER, up_holder_answers, "answer", err);
+	return r ? r : up_start_child(u, UP_KEEPER, err);
+}
+
+static int start_node(struct up *u, struct err *err)
+{
+	char address[UP_ADDRESS_MAX + 24];
+
 	describe_node(u, &u->children[UP_NODE]);
-	describe_operator(u, &u->children[UP_OPERATOR]);
-	for (size_t i = 0; i < UP_CHILDREN; i++)
-		u->children[i].error_fd = u->log_fd;
-	int r = child_start(&u->children[UP_MOUNTER], u->run_fd, err);
+	(void)snprintf(address, sizeof address, "unix:%s/node/node.sock", u->run);
+	int r = up_start_child(u, UP_NODE, err);
 	if (!r)
-		r = wait_mounter(u, err);
-	if (!r)
-		r = child_start(&u->children[UP_KEEPER], u->run_fd, err);
-	if (!r)
-		r = child_start(&u->children[UP_NODE], u->run_fd, err);
-	if (!r)
-		r = wait_node(u, err);
-	return r ? r : child_start(&u->children[UP_OPERATOR], u->run_fd, err);
+		r = rpc_client_new(address, &u->node, err);
+	return r ? r : up_wait(u, UP_NODE, node_answers, "answer", err);
+}
+
+/* Nodes come last: until the operator has spoken the masters have the Datasets of the run before, which no mount may show. */
+int up_start(struct up *u, struct err *err)
+{
+	const struct up_options *o = u->o;
+	int r = o->nodes ? up_net_make(u, err) : 0;
+
+	if (!r && !o->join)
+		r = up_certify(u, err);
+	if (!r && !o->join)
+		r = up_start_masters(u, err);
+	if (r)
+		return r;
+	rpc_init();
+	u->has_rpc = true;
+	if (!o->nodes)
+		r = start_holders(u, err);
+	if (!r && !o->join)
+		r = up_start_operator(u, err);
+	if (!r && !o->join && (o->nodes || !u->made_state))
+		r = up_wait_told(u, err);
+	return r ? r : o->nodes ? up_start_members(u, err) : start_node(u, err);
 }
 
 /* ---- life ---- */
@@ -197,6 +215,12 @@ static int reap(struct up *u, struct err *err)
 		if (c->pid <= 0 || waitpid(c->pid, &status, WNOHANG) != c->pid)
 			continue;
 		if (c->leaving) {
+			c->pid = 0;
+			continue;
+		}
+		if (i >= UP_MEMBER && !u->starting) { /* it was ended, or its programs go on without it */
+			log_write(LOG_WARN, "the larder up of a node has ended",
+				  LOG_INT("node", i - UP_MEMBER + 1), NULL);
 			c->pid = 0;
 			continue;
 		}
@@ -277,4 +301,10 @@ void up_stop(struct up *u)
 	child_stop(&u->children[UP_NODE], STOP_MS);
 	child_stop(&u->children[UP_MOUNTER], STOP_MS);
 	child_stop(&u->children[UP_KEEPER], STOP_MS);
+	/* All at once, and without handing over to each other: signals of one kind would merge. */
+	for (size_t i = UP_MASTER; u->o->masters > 1 && i < UP_MEMBER; i++)
+		if (u->children[i].pid > 0)
+			(void)kill(u->children[i].pid, SIGINT);
+	for (size_t i = UP_MASTER; i < UP_MEMBER; i++)
+		child_stop(&u->children[i], STOP_MS);
 }

@@ -106,7 +106,7 @@ static bool is_whole(struct up *u)
 {
 	if (u->restore)
 		u->restore = !up_restore_mounts(u);
-	return !u->restore && up_holders_are_whole(u);
+	return !u->restore && (u->o->nodes || up_holders_are_whole(u));
 }
 
 /* The new node takes over what there is. Where a program has just died, that may be less than there is in a moment. Where it dies
@@ -244,14 +244,20 @@ static int renew_other(struct up *u, size_t which, const char *program, struct e
 
 static int renew_all(struct up *u, int peer, const struct upgrade_request *q, struct err *err)
 {
-	/* The operator before those who hold mounts: a node that could not take over mounts makes them anew when it was told. */
-	static const size_t order[] = {UP_NODE, UP_OPERATOR, UP_KEEPER, UP_MOUNTER};
+	/* Masters and operator before those who hold mounts: a node that could not take over mounts makes them anew when it was
+	 * told. Masters one after the other, so that a majority stays. */
+	static const size_t order[] = {UP_NODE,       UP_MASTER,     UP_MASTER + 1,
+				       UP_MASTER + 2, UP_MASTER + 3, UP_MASTER + 4,
+				       UP_OPERATOR,   UP_KEEPER,     UP_MOUNTER};
+	_Static_assert(UP_MASTERS_MAX == 5, "all are in the order");
 	char program[PATH_MAX + 32];
 
 	wait_settled(u);
 	for (size_t i = 0; i < LENGTH(order); i++) {
 		const struct child *c = &u->children[order[i]];
 		pid_t before = c->pid;
+		if (!c->started_ns) /* it is not of this instance */
+			continue;
 		(void)snprintf(program, sizeof program, "%s/%s", q->folder, c->name);
 		int r = order[i] == UP_NODE ? renew_node(u, program, q->flags & UPGRADE_DRAINED, err)
 					    : renew_other(u, order[i], program, err);

@@ -48,7 +48,7 @@ static int try_program(const char *folder, const char *name, struct err *err)
 static int try_programs(const char *folder, struct err *err)
 {
 	static const char *const names[] = {"larder-node", "larder-keeper", "larder-mounter",
-					    "larder-operator"};
+					    "larder-operator", "larder-master"};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(names); i++)

@@ -47,6 +47,7 @@ def test_fifty_cycles_of_up_and_down_leave_nothing(folder, instance):
                 left.remove(known)
         assert left == [], kind
     assert len(os.listdir("/proc/self/fd")) <= descriptors + 1
+    assert len(os.listdir(instance.state / "master/log")) <= 12  # each start begins a segment, and old ones go
 
 
 def test_two_instances_run_side_by_side(folder):

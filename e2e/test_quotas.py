@@ -55,13 +55,13 @@ def test_a_quota_of_namespaces_bounds_their_datasets_and_a_neighbour_keeps_its_o
         for name in ("cats", "books", "dogs"):
             read(name)
     assert cached()["kept"] == kept
-    assert {"name": "team", "namespaces": ["vision", "nlp"], "floor_bytes": 4 << 20,
+    assert {"name": "team", "namespaces": ["nlp", "vision"], "floor_bytes": 4 << 20,
             "limit_bytes": LIMIT}.items() <= team().items()
     assert team()["used_bytes"] == sum(cached()[name] for name in ("cats", "dogs", "books"))
     assert team()["used_bytes"] >= LIMIT // 2
     assert instance.metric("larder_quota_limit_bytes", quota="team") == LIMIT
     text = instance.cli("status", check=0).stdout
-    assert "\nquota team (vision, nlp): " in text and " of 16.0 MiB (" in text and ", floor 4.0 MiB\n" in text
+    assert "\nquota team (nlp, vision): " in text and " of 16.0 MiB (" in text and ", floor 4.0 MiB\n" in text
     assert {entry["cause"] for entry in instance.json("status", "--objects")["left"]} == {"quota"}
 
     instance.kill_worker()

@@ -40,7 +40,7 @@ def upgrade(instance, version, *options):
 
 def programs_of(instance):
     """{pid: its program} of what the instance runs."""
-    pids = [int((instance.run / f"{name}.pid").read_text()) for name in ("node", "mounter", "keeper", "operator")]
+    pids = [int((instance.run / f"{name}.pid").read_text()) for name in ("node", "mounter", "keeper", "operator", "master")]
     return {pid: os.readlink(f"/proc/{pid}/exe") for pid in pids}
 
 

@@ -112,5 +112,7 @@ $(FUZZ_REPLAYS): $(B)/%: $(B)/%.o $(if $(FUZZER),,$(B)/mk/fuzz_main.o) $$(call p
 	$(call link)
 # The S3 source is tested against our own origin, which the test starts.
 $(B)/common/source/s3_test $(B)/common/source/s3_listing_test $(B)/bench/files/objects_test: | $(B)/bench/larder-origin
-# Tests of the node's parts start the mounter, which opens the roots of their file sources.
-$(filter $(B)/cache-node/datasets/% $(B)/cache-node/job/% $(B)/cache-node/mounts_test $(B)/cache-node/service_test,$(TESTS)): | $(LIBEXEC)/larder-mounter
+# Tests of the node's parts start the mounter, which opens the roots of their file sources, and a master.
+$(filter $(addprefix $(B)/cache-node/,datasets/% job/% member/% mounts_test service_test),$(TESTS)): \
+	| $(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-master
+$(B)/cache-node/catalog_test $(B)/operator-shim/teller_test: | $(LIBEXEC)/larder-master

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -87,6 +87,8 @@ step backings "300,000 files passed through at once" proof as_many_files LARDER_
 step floors "a floor of the cache beside scans of five tiers, 100,000 reads" proof test_floors LARDER_FLOOR_READS=100000
 step cycles "1,000 cycles of up and down" proof cycles LARDER_CYCLES=1000
 step sync-kills "kill -9 during a sync, 200 times" proof killed_at_any_point LARDER_SYNC_KILLS=200
+step cluster "three masters and three nodes; credentials back within 10 s of all masters' return" \
+	proof test_cluster.py LARDER_CREDENTIALS_BACK_S=10
 step many-keys "10 M keys, 1,000 changes among them" proof many_keys LARDER_KEYS=10000000
 step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; rounds: ${PEER_ROUNDS:=5}" \
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"

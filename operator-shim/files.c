@@ -23,6 +23,7 @@ struct files {
 	struct reconcile *reconcile;
 	struct known *known;
 	size_t count;
+	bool all_seen; /* each file of the folder is among them */
 };
 
 int files_new(int dir_fd, struct reconcile *reconcile, struct files **ret)
@@ -157,6 +158,14 @@ static void forget_gone(struct files *f, uint64_t now)
 	f->count = kept;
 }
 
+bool files_are_whole(const struct files *f)
+{
+	for (size_t i = 0; i < f->count; i++)
+		if (!f->known[i].good)
+			return false;
+	return f->all_seen;
+}
+
 int files_scan(struct files *f, uint64_t now)
 {
 	struct dirent **names;
@@ -172,6 +181,7 @@ int files_scan(struct files *f, uint64_t now)
 	}
 	/* Files that are gone first: what they named may stand in another now. */
 	forget_gone(f, now);
+	f->all_seen = f->count == (size_t)count;
 	for (size_t i = 0; i < f->count; i++)
 		read_one(f, &f->known[i], now);
 	if (count > FILES_MAX)

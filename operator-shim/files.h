@@ -23,4 +23,7 @@ MUST_CHECK int files_scan(struct files *f, uint64_t now);
 /* Files whose last content was refused. */
 size_t files_bad(const struct files *f);
 
+/* Whether each file of the folder was read, once at least: then a dataset that none of them names is named nowhere. */
+bool files_are_whole(const struct files *f);
+
 #endif

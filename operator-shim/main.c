@@ -1,5 +1,5 @@
 /*
- * larder-operator - reads Datasets, Secrets and CacheQuotas from a folder and keeps a node told of them.
+ * larder-operator - reads Datasets, Secrets and CacheQuotas from a folder and keeps the masters told of them.
  */
 #include <getopt.h>
 #include <signal.h>
@@ -7,17 +7,20 @@
 #include <string.h>
 
 #include "common/base/log.h"
+#include "common/master/masters.h"
 #include "common/rpc.h"
 #include "operator-shim/check.h"
 #include "operator-shim/doctor.h"
 #include "operator-shim/operator.h"
 
 static const char usage[] =
-	"usage: larder-operator --files DIR --node ADDRESS [--log-format text|json] [--log-level LEVEL]\n"
+	"usage: larder-operator --files DIR --masters LIST --identity DIR [options]\n"
 	"       larder-operator --check FILE...\n"
 	"       larder-operator --probe [--run-as UID:GID] [--output text|json] FILE...\n"
 	"  --files DIR      folder of *.yaml, *.yml and *.json with Datasets, Secrets and CacheQuotas; watched\n"
-	"  --node ADDRESS   of the node: unix:/path or 127.0.0.1:port\n"
+	"  --masters LIST   one or more of them, by commas: HOST:PORT or unix:/path\n"
+	"  --identity DIR   tls.crt, tls.key and ca.crt of an operator\n"
+	"  --ready FILE     is made when the masters have been told what the files say\n"
 	"  --check          only say whether the files are right\n"
 	"  --probe          try each source of the files, step by step\n"
 	"  --run-as UID:GID whom to be meanwhile\n"
@@ -43,7 +46,7 @@ static bool parse_run_as(const char *text, struct doctor_options *ret)
 	return true;
 }
 
-static int serve(const char *dir, const char *node)
+static int serve(const struct operator_config *c)
 {
 	struct err err = {0};
 	sigset_t set;
@@ -53,7 +56,7 @@ static int serve(const char *dir, const char *node)
 	(void)sigaddset(&set, SIGINT);
 	(void)sigprocmask(SIG_BLOCK, &set, NULL); /* before any thread is made */
 	rpc_init();
-	int r = operator_run(dir, node, &err);
+	int r = operator_run(c, &err);
 	rpc_done();
 	if (r != 0)
 		log_write(LOG_ERROR, "cannot go on", LOG_STR("error", err_words(&err, r)), NULL);
@@ -61,7 +64,9 @@ static int serve(const char *dir, const char *node)
 }
 
 struct words {
-	const char *dir, *node, *format;
+	struct operator_config config;
+	const char *masters[MASTERS_KNOWN_MAX + 1];
+	const char *format;
 	enum log_level level;
 	struct doctor_options probe;
 	bool check, try;
@@ -72,10 +77,18 @@ static int take(struct words *w, int c)
 {
 	switch (c) {
 	case 'f':
-		w->dir = optarg;
+		w->config.dir = optarg;
 		break;
-	case 'n':
-		w->node = optarg;
+	case 'm':
+		if (masters_split(optarg, w->masters) != 0)
+			return misuse("--masters takes 1 to 32 addresses, by commas", "");
+		w->config.masters = w->masters;
+		break;
+	case 'i':
+		w->config.identity = optarg;
+		break;
+	case 'r':
+		w->config.ready = optarg;
 		break;
 	case 'F':
 		w->format = optarg;
@@ -116,7 +129,9 @@ int main(int argc, char **argv)
 {
 	static const struct option options[] = {
 		{"files", required_argument, NULL, 'f'},
-		{"node", required_argument, NULL, 'n'},
+		{"masters", required_argument, NULL, 'm'},
+		{"identity", required_argument, NULL, 'i'},
+		{"ready", required_argument, NULL, 'r'},
 		{"log-format", required_argument, NULL, 'F'},
 		{"log-level", required_argument, NULL, 'L'},
 		{"check", no_argument, NULL, 'c'},
@@ -143,9 +158,10 @@ int main(int argc, char **argv)
 		return doctor_run(&w.probe, stdout, stderr);
 	if (w.check && optind < argc)
 		return check_files(w.probe.paths, w.probe.path_count, stdout, stderr);
-	if (w.check || w.try || !w.dir || !w.node || optind < argc)
-		return misuse(w.check || w.try ? "--check and --probe need files"
-					       : "--files and --node are needed, and nothing else",
+	if (w.check || w.try || !w.config.dir || !w.config.masters || !w.config.identity || optind < argc)
+		return misuse(w.check || w.try
+				      ? "--check and --probe need files"
+				      : "--files, --masters and --identity are needed, and nothing else",
 			      "");
-	return serve(w.dir, w.node);
+	return serve(&w.config);
 }

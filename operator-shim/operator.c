@@ -11,7 +11,6 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
-#include "common/rpc.h"
 #include "operator-shim/files.h"
 #include "operator-shim/teller.h"
 
@@ -24,6 +23,8 @@ struct loop {
 	int dir_fd, watch_fd, signal_fd;
 	struct files *files;
 	struct teller *teller;
+	struct tls *tls;
+	const char *ready;        /* NULL once it is made */
 	int64_t scan_ns, tell_ns; /* when each is due, CLOCK_MONOTONIC */
 };
 
@@ -62,12 +63,27 @@ static void drain(int fd)
 
 static void scan(struct loop *l, int64_t now)
 {
+	struct err err = {0};
 	int r = files_scan(l->files, (uint64_t)(clock_wall_ns() / NS_PER_MS));
 
 	if (r != 0)
 		log_write(LOG_ERROR, "folder cannot be read", LOG_STR("error", err_text(r)), NULL);
+	if (tls_refresh(l->tls, &err) < 0)
+		log_write(LOG_WARN, "the files of the identity are not taken", LOG_STR("why", err.text),
+			  NULL);
 	l->scan_ns = now + RESCAN_NS;
 	l->tell_ns = now;
+}
+
+static void tell(struct loop *l, int64_t now)
+{
+	l->tell_ns = teller_run(l->teller, files_are_whole(l->files), now);
+	if (!l->ready || !teller_has_told(l->teller))
+		return;
+	CLEANUP(fd_close) int fd = open(l->ready, O_WRONLY | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0)
+		log_write(LOG_ERROR, "--ready cannot be made", LOG_STR("error", err_text(-errno)), NULL);
+	l->ready = NULL;
 }
 
 static int wait_for_events(struct loop *l, int64_t now)
@@ -95,16 +111,18 @@ static int run(struct loop *l)
 		if (now >= l->scan_ns)
 			scan(l, now);
 		if (now >= l->tell_ns)
-			l->tell_ns = teller_run(l->teller, now);
+			tell(l, now);
 		r = wait_for_events(l, clock_mono_ns());
 	}
 	return r < 0 ? r : 0;
 }
 
-int operator_run(const char *dir, const char *node_address, struct err *err)
+int operator_run(const struct operator_config *c, struct err *err)
 {
+	const char *dir = c->dir;
 	CLEANUP(reconcile_free) struct reconcile *reconcile = NULL;
-	CLEANUP(rpc_client_free) struct rpc_client *client = NULL;
+	CLEANUP(tls_free) struct tls *tls = NULL;
+	CLEANUP(masters_free) struct masters *masters = NULL;
 	CLEANUP(files_free) struct files *files = NULL;
 	CLEANUP(teller_free) struct teller *teller = NULL;
 	CLEANUP(fd_close) int signals = open_signals();
@@ -115,18 +133,25 @@ int operator_run(const char *dir, const char *node_address, struct err *err)
 	if (watch < 0 || signals < 0)
 		return err_set(err, MIN(watch, signals), "cannot watch %s: %s", dir,
 			       err_text(MIN(watch, signals)));
-	int r = rpc_client_new(node_address, &client, err);
+	int r = tls_open(c->identity, &tls, err);
+	if (r == 0)
+		r = masters_new(&(struct masters_config){.addresses = c->masters, .tls = tls}, &masters, err);
 	if (r != 0)
-		return err_wrap(err, r, "--node %s", node_address);
+		return r;
 	r = reconcile_new(&reconcile);
 	if (r == 0)
 		r = files_new(dir_fd, reconcile, &files);
 	if (r == 0)
-		r = teller_new(client, reconcile, (uint64_t)clock_wall_ns(), &teller);
+		r = teller_new(masters, reconcile, (uint64_t)clock_wall_ns(), &teller);
 	if (r != 0)
 		return err_set(err, r, "out of memory");
-	struct loop l = {
-		.dir_fd = dir_fd, .watch_fd = watch, .signal_fd = signals, .files = files, .teller = teller};
+	struct loop l = {.dir_fd = dir_fd,
+			 .watch_fd = watch,
+			 .signal_fd = signals,
+			 .files = files,
+			 .teller = teller,
+			 .tls = tls,
+			 .ready = c->ready};
 	r = run(&l);
 	return r == 0 ? 0 : err_set(err, r, "cannot wait for events: %s", err_text(r));
 }

@@ -1,5 +1,5 @@
 /*
- * quota_set - the CacheQuotas of all files together: a node is told of all of them at once.
+ * quota_set - the CacheQuotas of all files together: the masters are told of all of them at once.
  *
  * The quotas are borrowed from the files that name them. A change is made in two steps, so that running out of memory changes
  * nothing. Pure; one thread.
@@ -13,7 +13,7 @@ struct quota_set {
 	const struct quota **quotas; /* owned array */
 	size_t count;
 	uint64_t generation; /* the last one given; 0: none yet */
-	bool told, tried;    /* the node knows this generation; it was tried in this round */
+	bool told, tried;    /* the masters know this generation; it was tried in this round */
 };
 
 /* Frees the array; the quotas are the files'. */

@@ -1,6 +1,6 @@
 /*
- * An item is a dataset or a secret that a file names or that the node knows. It goes when neither is so any more; a secret
- * that no file names is forgotten at once, since the node lets it go with its last dataset.
+ * An item is a dataset or a secret that a file names or that the masters know. It goes when neither is so any more; a secret
+ * that no file names is forgotten at once, and the feeder asks which are left.
  */
 #include "operator-shim/reconcile.h"
 
@@ -17,7 +17,7 @@ struct item {
 	struct dataset *dataset;
 	struct secret *secret;
 	struct hash256 wanted, told_hash; /* of the content */
-	bool told;                        /* told_hash counts: the node knows it */
+	bool told;                        /* told_hash counts: the masters know it */
 	bool tried;                       /* in this round */
 	uint64_t generation;              /* the last one given */
 };
@@ -195,7 +195,7 @@ static int check_owners(struct reconcile *r, const struct dataset_file *content,
 	return s == 0 ? check_quotas(r, content, own, err) : s;
 }
 
-/* Drops items that neither a file nor the node knows. */
+/* Drops items that neither a file nor the masters know. */
 static void sweep(struct reconcile *r)
 {
 	size_t kept = 0;
@@ -334,6 +334,45 @@ void reconcile_forget(struct reconcile *r)
 	sweep(r);
 }
 
+int reconcile_found(struct reconcile *r, const char *namespace_, const char *name, uint64_t generation,
+		    bool goes)
+{
+	struct item *it = find_item(r, false, namespace_, name);
+
+	if (!it && goes) {
+		if (r->item_count == RECONCILE_ITEMS_MAX)
+			return -EFBIG;
+		struct item *items = mem_resize(r->items, r->item_count + 1, sizeof *items);
+		if (!items)
+			return -ENOMEM;
+		r->items = items;
+		it = need_item(r, false, namespace_, name);
+		if (!it)
+			return -ENOMEM;
+	}
+	if (!it || (it->told && it->generation >= generation))
+		return 0;
+	it->told = true;
+	it->told_hash = (struct hash256){{0}};
+	it->generation = MAX(it->generation, generation + 1);
+	if (it->dataset)
+		it->dataset->generation = it->generation;
+	return 0;
+}
+
+void reconcile_found_quotas(struct reconcile *r, uint64_t generation)
+{
+	if (r->quotas.told && r->quotas.generation >= generation)
+		return;
+	r->quotas.told = false;
+	r->quotas.generation = MAX(r->quotas.generation, generation + 1);
+}
+
+bool reconcile_has_secret(struct reconcile *r, const char *namespace_, const char *name)
+{
+	return find_item(r, true, namespace_, name) != NULL;
+}
+
 void reconcile_round(struct reconcile *r)
 {
 	for (size_t i = 0; i < r->item_count; i++)
@@ -345,7 +384,7 @@ void reconcile_round(struct reconcile *r)
 static int kind_of(const struct item *it)
 {
 	if (!it->dataset && !it->secret)
-		return RECONCILE_DELETE_DATASET; /* sweep() keeps only those that the node knows */
+		return RECONCILE_DELETE_DATASET; /* sweep() keeps only those that the masters know */
 	if (it->told && hash256_compare(&it->told_hash, &it->wanted) == 0)
 		return 0;
 	return it->is_secret ? RECONCILE_PUT_SECRET : RECONCILE_PUT_DATASET;

@@ -1,5 +1,5 @@
 /*
- * reconcile - what the node must still be told, from what the files say and what it was told already.
+ * reconcile - what the masters must still be told, from what the files say and what they were told already.
  *
  * Pure: no clock, file or socket. The caller hands in parsed files, takes actions, carries them out and says how they went.
  * Credentials come before datasets, so that a node never tries a source without its secret; quotas of namespaces before both, so
@@ -25,8 +25,19 @@ DEFINE_CLEANUP(struct reconcile *, reconcile_free)
 MUST_CHECK int reconcile_file(struct reconcile *r, const char *name, struct dataset_file *content,
 			      uint64_t now, struct err *err);
 
-/* The node has lost what it was told. */
+/* The masters have lost what they were told. */
 void reconcile_forget(struct reconcile *r);
+
+/* They hold a dataset of that @generation: the one that a file names gets a later one, unless this very one was told. @goes: if no
+ * file names it, it is to be deleted. 0, -EFBIG, -ENOMEM. */
+MUST_CHECK int reconcile_found(struct reconcile *r, const char *namespace_, const char *name,
+			       uint64_t generation, bool goes);
+
+/* The same of their quotas. */
+void reconcile_found_quotas(struct reconcile *r, uint64_t generation);
+
+/* Whether a file has that Secret. */
+bool reconcile_has_secret(struct reconcile *r, const char *namespace_, const char *name);
 
 enum reconcile_kind {
 	RECONCILE_PUT_QUOTAS =

@@ -2,32 +2,40 @@
 
 #include <errno.h>
 
-#include "api/larder/v1/node.pb-c.h"
+#include <stdio.h>
+
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
+#include "operator-shim/feeder.h"
 
 #define ASK_EVERY_NS   (2 * NS_PER_S)
+#define LOOK_NS        NS_PER_S /* for anybody to answer; the loop hears no signal meanwhile */
 #define CALL_NS        (5 * NS_PER_S)
+#define FEED_NS        (2 * NS_PER_S) /* that datasets wait for their credentials to be with all masters */
 #define BACKOFF_MIN_NS (250 * NS_PER_MS)
-#define BACKOFF_MAX_NS (2 * NS_PER_S) /* a node that came back knows nothing until it is told */
+#define BACKOFF_MAX_NS (2 * NS_PER_S)
 
 struct teller {
-	struct rpc_client *client;
+	struct masters *masters;
 	struct reconcile *reconcile;
+	struct feeder *feeder;
 	struct rng rng;
-	bool reached, complained;
-	uint64_t incarnation;
+	bool complained, has_told;
+	bool looked_whole;  /* at what the masters hold, while all files could be read */
+	uint64_t cluster;   /* 0: none was looked at yet */
 	int64_t backoff_ns; /* 0: all goes well */
 };
 
-int teller_new(struct rpc_client *client, struct reconcile *reconcile, uint64_t seed, struct teller **ret)
+int teller_new(struct masters *masters, struct reconcile *reconcile, uint64_t seed, struct teller **ret)
 {
 	struct teller *t = mem_calloc(1, sizeof *t);
-	if (!t)
+	if (!t || feeder_new(masters, &t->feeder) != 0) {
+		(void)mem_free(t);
 		return -ENOMEM;
-	t->client = client;
+	}
+	t->masters = masters;
 	t->reconcile = reconcile;
 	t->rng = rng_seeded(seed);
 	*ret = t;
@@ -36,91 +44,116 @@ int teller_new(struct rpc_client *client, struct reconcile *reconcile, uint64_t 
 
 struct teller *teller_free(struct teller *t)
 {
+	if (t)
+		(void)feeder_free(t->feeder);
 	return mem_free(t);
 }
 
-/* A call whose reply says nothing. */
-static int call(struct teller *t, const char *path, const ProtobufCMessage *request, struct err *err)
+/* ---- what the masters hold ---- */
+
+/* They outlive operators: what a former one told may be in no file any more, or of a clock that was ahead. */
+static int look_at_datasets(struct teller *t, bool whole, struct err *err)
 {
-	ProtobufCMessage *reply = NULL;
-	int r = rpc_unary(t->client, path, request, &larder__v1__empty__descriptor, CALL_NS, false, &reply,
-			  err);
-	if (r == 0)
+	Larder__V1__DatasetsRequest q = LARDER__V1__DATASETS_REQUEST__INIT;
+	char after[DATASET_FULL_MAX] = "";
+	int r = 0;
+
+	q.after = after;
+	for (bool more = true; more && !r;) {
+		ProtobufCMessage *reply = NULL;
+		r = masters_ask(t->masters, "Datasets", &q.base, &larder__v1__datasets_reply__descriptor,
+				CALL_NS, &reply, err);
+		if (r)
+			break;
+		const Larder__V1__DatasetsReply *page = (const void *)reply;
+		reconcile_found_quotas(t->reconcile, page->quotas_generation);
+		for (size_t i = 0; !r && i < page->n_datasets; i++) {
+			const Larder__V1__Dataset *d = page->datasets[i]->spec;
+			(void)snprintf(after, sizeof after, "%s", page->datasets[i]->name);
+			r = d ? reconcile_found(t->reconcile, d->namespace_, d->name, d->generation, whole)
+			      : 0;
+		}
+		more = page->more && page->n_datasets;
 		protobuf_c_message_free_unpacked(reply, NULL);
+	}
 	return r;
 }
 
-/* Whether the node answers; when it is another life of it, all is to be told again. */
-static bool ask(struct teller *t)
+/* When they are another cluster, all is to be told again. */
+static int look(struct teller *t, bool whole, struct err *err)
 {
-	Larder__V1__Empty request = LARDER__V1__EMPTY__INIT;
-	struct err err = {0};
+	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
 	ProtobufCMessage *reply = NULL;
-	int r = rpc_unary(t->client, "/larder.v1.Node/Incarnation", &request.base,
-			  &larder__v1__incarnation_reply__descriptor, CALL_NS, false, &reply, &err);
-	if (r != 0) {
-		if (!t->complained)
-			log_write(LOG_WARN, "node does not answer", LOG_STR("error", err_words(&err, r)),
-				  NULL);
-		t->complained = true;
-		return false;
-	}
-	const Larder__V1__IncarnationReply *life = (const Larder__V1__IncarnationReply *)(const void *)reply;
-	if (!t->reached || life->incarnation != t->incarnation) {
-		log_write(LOG_INFO, "node reached", LOG_STR("version", life->version), NULL);
-		reconcile_forget(t->reconcile);
-	}
-	t->incarnation = life->incarnation;
-	t->reached = true;
-	t->complained = false;
+	int r = masters_ask(t->masters, "Group", &q.base, &larder__v1__group_reply__descriptor, LOOK_NS,
+			    &reply, err);
+
+	if (r)
+		return r;
+	uint64_t cluster = ((const Larder__V1__GroupReply *)(const void *)reply)->cluster;
 	protobuf_c_message_free_unpacked(reply, NULL);
-	return true;
+	masters_are_of(t->masters, cluster);
+	if (cluster == t->cluster && (t->looked_whole || !whole))
+		return 0;
+	if (cluster != t->cluster)
+		reconcile_forget(t->reconcile);
+	r = look_at_datasets(t, whole, err);
+	if (r)
+		return r;
+	log_write(LOG_INFO, "masters reached", NULL);
+	t->cluster = cluster;
+	t->looked_whole = whole;
+	return 0;
 }
 
-static int put_secret(struct teller *t, const struct secret *s, struct err *err)
+static bool ask(struct teller *t, bool whole)
 {
-	Larder__V1__Credential *m;
-	int r = secret_to_message(s, &m);
-	if (r != 0)
-		return err_set(err, r, "out of memory");
-	r = call(t, "/larder.v1.Node/PutCredential", &m->base, err);
-	(void)secret_message_free(m);
-	return r;
+	struct err err = {0};
+	int r = look(t, whole, &err);
+
+	if (r && !t->complained)
+		log_write(LOG_WARN, "masters do not answer", LOG_STR("error", err_words(&err, r)), NULL);
+	t->complained = r != 0;
+	return r == 0;
 }
+
+/* ---- telling ---- */
 
 static int put_dataset(struct teller *t, const struct dataset *d, struct err *err)
 {
-	Larder__V1__Dataset *m;
-	int r = dataset_to_message(d, &m);
+	Larder__V1__PutDatasetRequest q = LARDER__V1__PUT_DATASET_REQUEST__INIT;
+	ProtobufCMessage *reply = NULL;
+	int r = dataset_to_message(d, &q.dataset);
 	if (r != 0)
 		return err_set(err, r, "out of memory");
-	r = call(t, "/larder.v1.Node/PutDataset", &m->base, err);
-	larder__v1__dataset__free_unpacked(m, NULL);
+	r = masters_ask(t->masters, "PutDataset", &q.base, &larder__v1__put_dataset_reply__descriptor,
+			CALL_NS, &reply, err);
+	if (r == 0)
+		protobuf_c_message_free_unpacked(reply, NULL);
+	larder__v1__dataset__free_unpacked(q.dataset, NULL);
 	return r;
 }
 
 static int delete_dataset(struct teller *t, const struct reconcile_action *a, struct err *err)
 {
-	CLEANUP(free_str) char *namespace_ = mem_strdup(a->namespace_), *name = mem_strdup(a->name);
-	Larder__V1__DatasetName m;
+	Larder__V1__DeleteDatasetRequest q = LARDER__V1__DELETE_DATASET_REQUEST__INIT;
+	char name[DATASET_FULL_MAX];
 
-	if (!namespace_ || !name)
-		return err_set(err, -ENOMEM, "out of memory");
-	larder__v1__dataset_name__init(&m);
-	m.namespace_ = namespace_;
-	m.name = name;
-	int r = call(t, "/larder.v1.Node/DeleteDataset", &m.base, err);
+	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
+	q.dataset = name;
+	int r = masters_tell(t->masters, "DeleteDataset", &q.base, CALL_NS, err);
+	if (r == -EBUSY)
+		return err_set(err, r, "%s is mounted or open on a node; unmount it first", name);
 	return r == -ENOENT ? 0 : r; /* gone is gone */
 }
 
 static int put_quotas(struct teller *t, const struct reconcile_action *a, struct err *err)
 {
-	Larder__V1__Quotas *m;
-	int r = quotas_to_message(a->quotas, a->quota_count, a->generation, &m);
+	Larder__V1__PutQuotasRequest q = LARDER__V1__PUT_QUOTAS_REQUEST__INIT;
+	int r = quotas_to_message(a->quotas, a->quota_count, a->generation, &q.quotas);
 	if (r != 0)
 		return err_set(err, r, "out of memory");
-	r = call(t, "/larder.v1.Node/PutQuotas", &m->base, err);
-	larder__v1__quotas__free_unpacked(m, NULL);
+	r = masters_tell(t->masters, "PutQuotas", &q.base, CALL_NS, err);
+	larder__v1__quotas__free_unpacked(q.quotas, NULL);
 	return r;
 }
 
@@ -130,7 +163,7 @@ static int carry_out(struct teller *t, const struct reconcile_action *a, struct 
 	case RECONCILE_PUT_QUOTAS:
 		return put_quotas(t, a, err);
 	case RECONCILE_PUT_SECRET:
-		return put_secret(t, a->secret, err);
+		return feeder_put(t->feeder, a->secret, (uint64_t)(clock_wall_ns() / NS_PER_MS));
 	case RECONCILE_PUT_DATASET:
 		return put_dataset(t, a->dataset, err);
 	case RECONCILE_DELETE_DATASET:
@@ -139,7 +172,7 @@ static int carry_out(struct teller *t, const struct reconcile_action *a, struct 
 	return delete_dataset(t, a, err);
 }
 
-static bool tell(struct teller *t, const struct reconcile_action *a)
+static int tell(struct teller *t, const struct reconcile_action *a)
 {
 	static const char *const said[] = {"", "quotas told", "credential told", "dataset deleted",
 					   "dataset told"};
@@ -150,11 +183,11 @@ static bool tell(struct teller *t, const struct reconcile_action *a)
 		log_write(LOG_INFO, said[a->kind], LOG_STR("namespace", a->namespace_),
 			  LOG_STR("name", a->name), NULL);
 	else
-		log_write(LOG_WARN, "node refuses", LOG_STR("call", said[a->kind]),
+		log_write(LOG_WARN, "masters refuse", LOG_STR("call", said[a->kind]),
 			  LOG_STR("namespace", a->namespace_), LOG_STR("name", a->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);
 	reconcile_told(t->reconcile, a, r == 0);
-	return r == 0;
+	return r;
 }
 
 /* Full jitter between the least wait and twice the last. */
@@ -164,17 +197,48 @@ static int64_t back_off(struct teller *t)
 	return BACKOFF_MIN_NS + (int64_t)rng_below(&t->rng, (uint64_t)t->backoff_ns);
 }
 
-int64_t teller_run(struct teller *t, int64_t now_ns)
+static bool is_in_a_file(void *ctx, const char *namespace_, const char *name)
+{
+	return reconcile_has_secret(ctx, namespace_, name);
+}
+
+/* One that is refused does not hold up the others; masters that do not answer do. Whether all went well. */
+static bool tell_all(struct teller *t)
 {
 	struct reconcile_action a;
-	bool answers = ask(t), well = answers;
+	bool well = true, fed = false, all_put = true;
 
 	reconcile_round(t->reconcile);
-	while (answers &&
-	       reconcile_next(t->reconcile, &a)) /* one that is refused does not hold up the others */
-		well = tell(t, &a) && well;
+	while (reconcile_next(t->reconcile, &a)) {
+		if (a.kind == RECONCILE_PUT_DATASET && !fed) {
+			feeder_flush(t->feeder, FEED_NS);
+			fed = true;
+		}
+		int r = tell(t, &a);
+		if (masters_gave_no_answer(r))
+			return false;
+		if (r == -ESTALE) /* somebody else told them since they were looked at */
+			t->cluster = 0;
+		well = well && !r;
+		all_put = all_put && (!r || a.kind == RECONCILE_DELETE_DATASET);
+	}
+	t->has_told = t->has_told || all_put;
+	return well;
+}
+
+int64_t teller_run(struct teller *t, bool whole, int64_t now_ns)
+{
+	bool well = ask(t, whole) && tell_all(t);
+
+	feeder_keep(t->feeder, is_in_a_file, t->reconcile);
+	feeder_flush(t->feeder, 0);
 	if (!well)
-		return now_ns + back_off(t);
+		return clock_mono_ns() + back_off(t);
 	t->backoff_ns = 0;
 	return now_ns + ASK_EVERY_NS;
+}
+
+bool teller_has_told(const struct teller *t)
+{
+	return t->has_told;
 }

@@ -1,22 +1,25 @@
 /*
- * teller - tells a node over gRPC what a struct reconcile wants it to know, and notices when the node forgot.
+ * teller - tells the masters what a struct reconcile wants them to know, and notices when they are others than before.
  */
 #ifndef OPERATOR_SHIM_TELLER_H
 #define OPERATOR_SHIM_TELLER_H
 
-#include "common/rpc.h"
+#include "common/master/masters.h"
 #include "operator-shim/reconcile.h"
 
 struct teller;
 
-/* @client and @reconcile are borrowed for the life of the result. @seed: of the jitter. 0, -ENOMEM. */
-MUST_CHECK int teller_new(struct rpc_client *client, struct reconcile *reconcile, uint64_t seed,
+/* @masters and @reconcile are borrowed for the life of the result. @seed: of the jitter. 0, -ENOMEM. */
+MUST_CHECK int teller_new(struct masters *masters, struct reconcile *reconcile, uint64_t seed,
 			  struct teller **ret);
 struct teller *teller_free(struct teller *t);
 DEFINE_CLEANUP(struct teller *, teller_free)
 
-/* Asks the node who it is if that is due, tells it what is left, within a few seconds. Returns the time of CLOCK_MONOTONIC at
- * which it wants to be called again. */
-int64_t teller_run(struct teller *t, int64_t now_ns);
+/* Asks the masters who they are, and tells them what is left. @whole: all files could be read, so that a dataset of the masters
+ * which none names is to go. Returns the time of CLOCK_MONOTONIC at which it wants to be called again. */
+int64_t teller_run(struct teller *t, bool whole, int64_t now_ns);
+
+/* Whether the masters have had all that there was to put in a round. */
+bool teller_has_told(const struct teller *t);
 
 #endif

@@ -1,6 +1,7 @@
 /*
  * internal - what the files behind datasets.h share: registry.c (the list, by name), versions.c (head, manifests, objects),
- * retention.c (which versions are kept), sources.c (the sources of a spec), secrets.c (credentials), quotas.c (of
+ * told.c (what the masters say), following.c (their versions), members.c (the other nodes),
+ * sources.c (the sources of a spec), secrets.c (credentials), quotas.c (of
  * namespaces), syncing.c (the thread of a dataset), saved.c (the node memory), status.c. Not for others.
  *
  * Locks: datasets.lock guards the list, the secrets, the quotas and the saving; node_dataset.lock guards one dataset. The first is
@@ -32,11 +33,13 @@ struct node_dataset {
 	struct list link;
 	struct datasets *all;
 	char name[DATASET_FULL_MAX];
-	uint32_t number; /* for the cache's statistics */
-	uint32_t refs;   /* guarded by datasets.lock */
-	int mounts;      /* guarded by datasets.lock */
-	bool deleted;    /* guarded by datasets.lock: found by nobody */
-	bool deleting;   /* guarded by datasets.lock: its head is still there */
+	uint32_t number;  /* for the cache's statistics */
+	uint32_t refs;    /* guarded by datasets.lock */
+	int mounts;       /* guarded by datasets.lock */
+	bool deleted;     /* guarded by datasets.lock: found by nobody */
+	bool deleting;    /* guarded by datasets.lock: its head is still there */
+	bool unnamed;     /* guarded by datasets.lock: the masters do not have it, as far as they told */
+	int follow_error; /* its thread's: as logged last */
 
 	pthread_mutex_t lock; /* guards all below */
 	pthread_cond_t changed;
@@ -58,7 +61,10 @@ struct node_dataset {
 	bool stop, thread_started;
 	bool ahead;        /* what is loaded ahead may have to change */
 	bool announce;     /* mounts are to be told of the version that they show */
-	int64_t retain_ns; /* when versions are looked at again; 0: not by itself */
+	bool by_hand;      /* somebody waits for the next sync: it is this node's to do */
+	bool deferred;     /* the next sync was left to another node once already */
+	int64_t follow_ns; /* when the masters are asked for its versions; 0: not by itself */
+	int64_t turn_ns;   /* no sync begins before: another node is at it */
 	int64_t due_ns;    /* next sync by itself; 0: none */
 	int64_t retry_ns;
 	int64_t source_retry_ns; /* when to try again to make the sources; 0: not needed */
@@ -80,14 +86,23 @@ struct datasets {
 	struct quota
 		*quotas[QUOTAS_MAX + 1]; /* of namespaces, by the number of their group; the first is none */
 	uint64_t quotas_generation;
-	bool loading;         /* what is put comes from a former worker's memory */
-	_Atomic bool retains; /* versions may leave */
+	struct placement_node *members; /* the nodes that live; NULL: this one alone, as far as is known */
+	size_t member_count;
+	uint32_t self;                 /* among them */
+	_Atomic uint64_t others_share; /* of all their capacity, in 2^32 */
+	bool strays;                   /* of who tells: versions may be held of datasets that are not known */
+	bool loading;                  /* what is put comes from a former worker's memory */
+	_Atomic bool retains;          /* versions may leave */
 };
 
 /* ---- registry.c ---- */
 
 /* The dataset of that name, or NULL. datasets.lock is held. */
 struct node_dataset *registry_find(struct datasets *all, const char *name);
+
+/* datasets_put(); @anew: whatever its generation, as it is of another life. */
+MUST_CHECK int registry_put(struct datasets *all, const Larder__V1__Dataset *message, bool anew,
+			    struct err *err);
 
 /* Tells the cache what @d may hold by @spec and the quota of its namespace. datasets.lock is held. */
 void registry_tell_cache(struct node_dataset *d, const struct dataset *spec);
@@ -100,28 +115,37 @@ uint32_t quotas_group_of(const struct datasets *all, const char *namespace_);
 /* All of them, for saving. datasets.lock is held. 0 or -ENOMEM. */
 MUST_CHECK int quotas_message(const struct datasets *all, Larder__V1__Quotas **ret);
 
+/* Tells the cache the limits of all datasets and quotas. datasets.lock is held. */
+void quotas_tell_cache(struct datasets *all);
+
 /* Frees them. */
 void quotas_done(struct datasets *all);
 
 /* ---- versions.c ---- */
 
-/* The head a former process left counts at once: a mount need not wait for a new listing. node_dataset.lock is held. */
+/* The newest version that is held counts, if its sources are known: a mount need not wait for a listing.
+ * node_dataset.lock is held. */
 void versions_adopt_head(struct node_dataset *d);
 
 /* Drops what the cache holds of any version. */
 void versions_evict(struct node_dataset *d);
 
-/* Keeps what was found of a version for the next process. A failure is told in the log. The lock need not be held. */
-void versions_keep_conflicts(const struct node_dataset *d, uint64_t version, const struct conflicts *c);
-
 /* The version that mounts show. node_dataset.lock is held. 0, -ENOENT with words. */
 MUST_CHECK int versions_shown(struct node_dataset *d, struct catalog_head *ret, struct err *err);
 
-/* ---- retention.c ---- */
+/* ---- following.c ---- */
 
-/* Drops the versions that the spec keeps no longer, and what only they named. Sets when to look again. node_dataset.lock is held
- * and given up meanwhile. */
-void retention_run(struct node_dataset *d);
+/* Holds what the masters keep, and lets go of the rest. Sets when to look again. node_dataset.lock is held and given up
+ * meanwhile. */
+void following_run(struct node_dataset *d);
+
+/* The catalog has followed them. node_dataset.lock is held. */
+void following_note(struct node_dataset *d, const struct catalog_followed *done);
+
+/* ---- members.c ---- */
+
+/* This node's part of @bytes that are for all nodes together; 0 stays 0. No lock is needed. */
+uint64_t members_share(const struct datasets *all, uint64_t bytes);
 
 /* ---- sources.c ---- */
 

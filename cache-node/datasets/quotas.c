@@ -55,7 +55,7 @@ static void replace_all(struct datasets *all, struct quota *const *fresh, size_t
 }
 
 /* Members first: a limit never meets those that left its group. datasets.lock is held. */
-static void tell_cache(struct datasets *all)
+void quotas_tell_cache(struct datasets *all)
 {
 	list_for_each (l, &all->list) {
 		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
@@ -64,7 +64,8 @@ static void tell_cache(struct datasets *all)
 	}
 	for (uint32_t g = 1; g <= QUOTAS_MAX; g++) {
 		const struct quota *q = all->quotas[g];
-		cache_group_limit(all->config.cache, g, q ? q->floor_bytes : 0, q ? q->limit_bytes : 0);
+		cache_group_limit(all->config.cache, g, members_share(all, q ? q->floor_bytes : 0),
+				  members_share(all, q ? q->limit_bytes : 0));
 	}
 }
 
@@ -81,7 +82,7 @@ int datasets_put_quotas(struct datasets *all, const Larder__V1__Quotas *message,
 	if (newer) {
 		replace_all(all, fresh, count);
 		all->quotas_generation = message->generation;
-		tell_cache(all);
+		quotas_tell_cache(all);
 		if (!all->loading)
 			saved_write(all);
 	}

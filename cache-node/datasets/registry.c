@@ -15,8 +15,8 @@
 
 static int tell_cache(struct node_dataset *d, const struct dataset *spec)
 {
-	const struct cache_limits limits = {.floor = spec->cache.floor_bytes,
-					    .quota = spec->cache.quota_bytes,
+	const struct cache_limits limits = {.floor = members_share(d->all, spec->cache.floor_bytes),
+					    .quota = members_share(d->all, spec->cache.quota_bytes),
 					    .group = quotas_group_of(d->all, spec->namespace_),
 					    .pin = spec->cache.pin,
 					    .ttl_ns = spec->cache.ttl_ns,
@@ -123,7 +123,8 @@ static void replace(struct node_dataset *d, struct source_set *set)
 	d->set = set;
 	d->announce = d->announce || set->spec->version != set->older->spec->version;
 	d->ahead = true;
-	d->retain_ns = 1; /* at once */
+	d->deferred = false;
+	d->turn_ns = 0;
 	d->sources_ready = false;
 	d->retry_ns = 0;
 	sources_make(d);
@@ -143,7 +144,8 @@ static bool is_being_deleted(struct datasets *all, const char *name)
 }
 
 /* Takes @set on success, unless it is older than what is known: *ret_known. datasets.lock is held. */
-static int put_locked(struct datasets *all, struct source_set *set, bool *ret_known, struct err *err)
+static int put_locked(struct datasets *all, struct source_set *set, bool anew, bool *ret_known,
+		      struct err *err)
 {
 	char name[DATASET_FULL_MAX];
 
@@ -151,7 +153,7 @@ static int put_locked(struct datasets *all, struct source_set *set, bool *ret_kn
 	struct node_dataset *d = registry_find(all, name);
 	if (!d && is_being_deleted(all, name)) /* its head would be taken for ours, and ours be removed */
 		return err_set(err, -EAGAIN, "%s is just being deleted; try again", name);
-	*ret_known = d && d->set->spec->generation >= set->spec->generation;
+	*ret_known = d && !anew && d->set->spec->generation >= set->spec->generation;
 	if (!d)
 		return add(all, set, err);
 	if (!*ret_known)
@@ -160,6 +162,11 @@ static int put_locked(struct datasets *all, struct source_set *set, bool *ret_kn
 }
 
 int datasets_put(struct datasets *all, const Larder__V1__Dataset *message, struct err *err)
+{
+	return registry_put(all, message, false, err);
+}
+
+int registry_put(struct datasets *all, const Larder__V1__Dataset *message, bool anew, struct err *err)
 {
 	CLEANUP(dataset_free) struct dataset *spec = NULL;
 	struct source_set *set = NULL;
@@ -177,7 +184,7 @@ int datasets_put(struct datasets *all, const Larder__V1__Dataset *message, struc
 	}
 	spec = NULL; /* the set's now */
 	(void)pthread_mutex_lock(&all->lock);
-	r = put_locked(all, set, &known, err);
+	r = put_locked(all, set, anew, &known, err);
 	/* Half loaded, it would replace the whole: a kill now would lose the rest. */
 	if (!known && !r && !all->loading)
 		saved_write(all);
@@ -229,7 +236,6 @@ void datasets_retain(struct datasets *all)
 	list_for_each (l, &all->list) {
 		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
 		(void)pthread_mutex_lock(&d->lock);
-		d->retain_ns = 1;
 		(void)pthread_cond_broadcast(&d->changed);
 		(void)pthread_mutex_unlock(&d->lock);
 	}
@@ -337,6 +343,7 @@ struct datasets *datasets_free(struct datasets *all)
 	list_for_each_safe (l, next, &all->secrets)
 		told_secret_free(LIST_ENTRY(l, struct told_secret, link));
 	quotas_done(all);
+	(void)mem_free(all->members);
 	(void)pthread_mutex_destroy(&all->lock);
 	(void)pthread_cond_destroy(&all->returned);
 	return mem_free(all);

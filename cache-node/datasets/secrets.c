@@ -2,11 +2,14 @@
  * Credentials as told. A new one is given to the sources that use it, of replaced specs too.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/dataset/keyring.h"
+#include "common/message.h"
 
 /* datasets.lock is held. */
 struct told_secret *secrets_find(struct datasets *all, const char *namespace_, const char *name)
@@ -17,20 +20,6 @@ struct told_secret *secrets_find(struct datasets *all, const char *namespace_, c
 			return s;
 	}
 	return NULL;
-}
-
-static Larder__V1__Credential *copy_credential(const Larder__V1__Credential *m)
-{
-	size_t len = larder__v1__credential__get_packed_size(m);
-	uint8_t *bytes = mem_alloc(len);
-
-	if (!bytes)
-		return NULL;
-	(void)larder__v1__credential__pack(m, bytes);
-	Larder__V1__Credential *copy = larder__v1__credential__unpack(NULL, len, bytes);
-	explicit_bzero(bytes, len);
-	(void)mem_free(bytes);
-	return copy;
 }
 
 static bool is_named(const char *name, const struct source_set *set, const struct secret *secret)
@@ -93,7 +82,7 @@ int datasets_put_credential(struct datasets *all, const Larder__V1__Credential *
 		return err_set(err, -ENOMEM, "out of memory");
 	int r = secret_from_message(message, &t->secret, err);
 	if (!r) {
-		t->message = copy_credential(message);
+		t->message = credential_copy(message);
 		r = t->message ? 0 : err_set(err, -ENOMEM, "out of memory");
 	}
 	if (r) {
@@ -102,6 +91,11 @@ int datasets_put_credential(struct datasets *all, const Larder__V1__Credential *
 	}
 	(void)pthread_mutex_lock(&all->lock);
 	struct told_secret *old = secrets_find(all, t->secret->namespace_, t->secret->name);
+	if (old && old->message->generation > message->generation) {
+		(void)pthread_mutex_unlock(&all->lock);
+		told_secret_free(t);
+		return 0;
+	}
 	if (old) {
 		list_remove(&old->link);
 		told_secret_free(old);
@@ -112,4 +106,70 @@ int datasets_put_credential(struct datasets *all, const Larder__V1__Credential *
 		saved_write(all);
 	(void)pthread_mutex_unlock(&all->lock);
 	return 0;
+}
+
+/* ---- what to ask for ---- */
+
+/* datasets.lock is held. */
+static int want(struct datasets *all, Larder__V1__VaultPullRequest *q, const Larder__V1__Dataset *spec,
+		char *secret)
+{
+	Larder__V1__Want w = LARDER__V1__WANT__INIT;
+	char name[DATASET_FULL_MAX];
+
+	(void)snprintf(name, sizeof name, "%s/%s", spec->namespace_, spec->name);
+	/* Each dataset asks for itself, as another that names the same may be one that the masters have no more. */
+	for (size_t i = q->n_wants; i-- > 0 && strcmp(q->wants[i]->dataset, name) == 0;)
+		if (strcmp(q->wants[i]->secret, secret) == 0)
+			return 0;
+	const struct told_secret *told = secrets_find(all, spec->namespace_, secret);
+	w.dataset = name;
+	w.secret = secret;
+	w.generation = told ? told->message->generation : 0;
+	Larder__V1__Want **more = mem_resize(q->wants, q->n_wants + 1, sizeof(Larder__V1__Want *));
+	if (!more)
+		return -ENOMEM;
+	q->wants = more;
+	more[q->n_wants] = message_copy(&w.base);
+	if (!more[q->n_wants])
+		return -ENOMEM;
+	q->n_wants++;
+	return 0;
+}
+
+/* datasets.lock is held. */
+static int want_all(struct datasets *all, Larder__V1__VaultPullRequest *q, const Larder__V1__Dataset *spec)
+{
+	int r = 0;
+
+	for (size_t i = 0; !r && i < spec->n_sources; i++) {
+		const Larder__V1__Source *s = spec->sources[i];
+		if (s->secret[0])
+			r = want(all, q, spec, s->secret);
+		if (!r && s->store_case == LARDER__V1__SOURCE__STORE_S3 && s->s3->ca_secret[0])
+			r = want(all, q, spec, s->s3->ca_secret);
+	}
+	return r;
+}
+
+int datasets_wants(struct datasets *all, const Larder__V1__Dataset *spec, Larder__V1__VaultPullRequest **ret)
+{
+	Larder__V1__VaultPullRequest *q = mem_alloc(sizeof *q);
+
+	if (!q)
+		return -ENOMEM;
+	larder__v1__vault_pull_request__init(q);
+	(void)pthread_mutex_lock(&all->lock);
+	int r = spec ? want_all(all, q, spec) : 0;
+	for (struct list *l = all->list.next; !spec && !r && l != &all->list; l = l->next) {
+		const struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+		if (!d->deleted && !d->unnamed)
+			r = want_all(all, q, d->set->message);
+	}
+	(void)pthread_mutex_unlock(&all->lock);
+	if (r)
+		larder__v1__vault_pull_request__free_unpacked(q, NULL);
+	else
+		*ret = q;
+	return r;
 }

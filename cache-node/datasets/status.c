@@ -82,7 +82,7 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 static void warn_floor(Larder__V1__DatasetStatus *s, const struct node_dataset *d,
 		       const struct cache_dataset_stats *c)
 {
-	uint64_t wanted = d->set->spec->cache.floor_bytes;
+	uint64_t wanted = members_share(d->all, d->set->spec->cache.floor_bytes);
 
 	if (c->floor < wanted)
 		warn(s,
@@ -164,7 +164,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	s->source_bytes = c.source_bytes;
 	s->served_bytes = c.served_bytes;
 	s->floor_bytes = c.floor;
-	s->quota_bytes = d->set->spec->cache.quota_bytes;
+	s->quota_bytes = members_share(d->all, d->set->spec->cache.quota_bytes);
 	s->reading_bytes = c.reading_bytes;
 	s->loading_bytes = c.loading_bytes;
 	s->sync_objects = atomic_load(&d->progress.objects);

@@ -1,5 +1,9 @@
 /*
- * The thread of a dataset: it syncs it when it is new, changed, asked for, or due, and makes sources that could not be made.
+ * The thread of a dataset: it syncs it when it is new, changed, asked for, or due, follows the masters, and makes sources
+ * that could not be made.
+ *
+ * A sync that nobody waits for is of one node, the first in the dataset's order. The others step in where no version of the spec
+ * has come after a while: that node may be gone, or unable, and then each has its own reason to show.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -16,6 +20,8 @@
 #define SYNC_MEMORY    (32ULL << 20)
 #define RETRY_FIRST_NS (1 * NS_PER_S) /* after a failed sync; doubles */
 #define RETRY_LAST_NS  (60 * NS_PER_S)
+#define DEFER_NS       (5 * NS_PER_S)    /* for the node whose turn it is to begin */
+#define LEASE_LOOK_NS  (500 * NS_PER_MS) /* while another node has the lease */
 
 void syncing_want(struct node_dataset *d)
 {
@@ -40,6 +46,8 @@ static void want_globs(struct node_dataset *d, char *const *globs, size_t count)
 	if (count && all <= WANT_MAX)
 		more = mem_resize(d->want.items, all, sizeof(char *));
 	d->wanted++;
+	d->by_hand = true;
+	d->turn_ns = 0;
 	if (more)
 		d->want.items = more;
 	d->want_all |= !more;
@@ -61,7 +69,7 @@ static bool take_wanted(struct node_dataset *d, struct sync_scope *ret, struct d
 	const struct dataset_list *from = asked ? ret_taken : paths;
 	*ret = (struct sync_scope){.globs = from->items, .count = all ? 0 : from->count};
 	d->want = (struct dataset_list){.items = NULL};
-	d->want_all = false;
+	d->want_all = d->by_hand = d->deferred = false;
 	return all;
 }
 
@@ -85,24 +93,29 @@ static void note_failure(struct node_dataset *d, int r, const struct err *err)
 	(void)snprintf(d->message_text, sizeof d->message_text, "sync: %s", err_words(err, r));
 	d->phase = d->head.version ? LARDER__V1__DATASET_STATUS__PHASE__READY
 				   : LARDER__V1__DATASET_STATUS__PHASE__FAILED;
-	d->retry_ns = d->retry_ns ? MIN(2 * d->retry_ns, RETRY_LAST_NS) : RETRY_FIRST_NS;
+	/* Masters that were asked in vain have taken their time, and no store was troubled. */
+	d->retry_ns =
+		d->retry_ns && r != -ERR_NOT_LEADER ? MIN(2 * d->retry_ns, RETRY_LAST_NS) : RETRY_FIRST_NS;
 }
 
-/* One sync. node_dataset.lock is held and given up meanwhile. */
-static void sync_once(struct node_dataset *d)
+/* One sync with @lease, which it drops; or, with NULL, one that fails as @why says, which else is empty. node_dataset.lock is
+ * held and given up meanwhile. */
+static void sync_once(struct node_dataset *d, const struct catalog_lease *lease, const struct err *why)
 {
 	struct source_set *set = d->set;
 	uint64_t ticket = d->wanted;
 	struct sync_request q = {.catalog = d->all->config.catalog,
+				 .lease = lease,
 				 .dataset = set->spec,
 				 .sources = set->list,
-				 .conflicts = d->conflicts,
+				 .conflicts = lease && lease->newest.version == d->head.version ? d->conflicts
+												: NULL,
 				 .temp_dir_fd = d->all->config.temp_dir_fd,
 				 .memory_max = SYNC_MEMORY,
 				 .progress = &d->progress};
 	struct dataset_list taken;
-	struct sync_result result;
-	struct err err = {0};
+	struct sync_result result = {.moved = false};
+	struct err err = *why;
 	bool all = take_wanted(d, &q.scope, &taken);
 
 	atomic_store(&d->progress.objects, 0);
@@ -111,9 +124,9 @@ static void sync_once(struct node_dataset *d)
 	if (!d->head.version)
 		d->phase = LARDER__V1__DATASET_STATUS__PHASE__SYNCING;
 	(void)pthread_mutex_unlock(&d->lock);
-	int r = sync_run(&q, &result, &err);
-	if (!r)
-		versions_keep_conflicts(d, result.head.version, result.conflicts); /* waits for a disk */
+	int r = lease ? sync_run(&q, &result, &err) : why->code;
+	if (lease)
+		catalog_lease_drop(q.catalog, lease);
 	syncing_forget(&taken);
 	(void)pthread_mutex_lock(&d->lock);
 	if (r == -ECANCELED)
@@ -135,9 +148,59 @@ static void sync_once(struct node_dataset *d)
 	d->finished = ticket;
 	if (!r && result.moved) {
 		d->announce = d->ahead = true;
-		d->retain_ns = 1;
+		d->follow_ns = 1;
 	}
 	(void)pthread_cond_broadcast(&d->changed);
+}
+
+/* Whether the sync that is due is left to another node, for now or for good. The lock is held, and given up meanwhile. */
+static bool leave_to_another(struct node_dataset *d)
+{
+	(void)pthread_mutex_unlock(&d->lock);
+	bool is_builder = node_dataset_is_builder(d);
+	(void)pthread_mutex_lock(&d->lock);
+	if (is_builder || d->by_hand || !d->sources_ready)
+		return !d->sources_ready;
+	if (d->head.version && d->head.config == d->set->config) {
+		int64_t every_ns = d->set->spec->sync.interval_ns;
+		d->finished = d->wanted;
+		d->want_all = d->deferred = false;
+		d->due_ns = every_ns ? clock_mono_ns() + every_ns : 0;
+		(void)pthread_cond_broadcast(&d->changed);
+		return true;
+	}
+	if (d->deferred)
+		return false;
+	d->deferred = true;
+	d->turn_ns = clock_mono_ns() + DEFER_NS;
+	return true;
+}
+
+/* Syncs if it is this node's turn. The lock is held, and given up meanwhile. */
+static void sync_in_turn(struct node_dataset *d)
+{
+	struct catalog *c = d->all->config.catalog;
+	struct catalog_followed followed;
+	struct catalog_lease lease = {.token = 0};
+	struct err err = {0};
+
+	if (leave_to_another(d))
+		return;
+	(void)pthread_mutex_unlock(&d->lock);
+	int r = catalog_lease_take(c, d->name, &lease, &followed, &err);
+	(void)pthread_mutex_lock(&d->lock);
+	if (followed.anew || followed.added)
+		following_note(d, &followed);
+	/* With a spec that is replaced, here or only at the masters, a version of the new one could be undone. */
+	if (r != -EBUSY && d->sources_ready && (r || lease.generation <= d->set->spec->generation)) {
+		sync_once(d, r ? NULL : &lease, &err);
+		return;
+	}
+	d->turn_ns = clock_mono_ns() + LEASE_LOOK_NS;
+	(void)pthread_mutex_unlock(&d->lock);
+	if (!r)
+		catalog_lease_drop(c, &lease);
+	(void)pthread_mutex_lock(&d->lock);
 }
 
 /* Tells mounts of the version that they show now. node_dataset.lock is held and given up meanwhile. */
@@ -179,14 +242,26 @@ static void sources_again(struct node_dataset *d)
 	(void)pthread_mutex_unlock(&d->all->lock);
 }
 
+/* When the next sync is due; 0: none is. node_dataset.lock is held. */
+static int64_t sync_due(const struct node_dataset *d)
+{
+	int64_t at = d->wanted > d->finished ? 1 : d->due_ns;
+
+	return at && d->sources_ready ? MAX(at, d->turn_ns) : 0;
+}
+
+/* The same of following. Readers that wait for the mounter must not wait for masters too. */
+static int64_t follow_due(const struct node_dataset *d)
+{
+	return d->follow_ns && atomic_load(&d->all->retains) ? MAX(d->follow_ns, d->set->mounter_due_ns) : 0;
+}
+
 /* The earliest of what is waited for; 0: nothing. node_dataset.lock is held. */
 static int64_t next_event(const struct node_dataset *d)
 {
-	int64_t at = d->sources_ready ? d->due_ns : d->source_retry_ns;
+	int64_t at = d->sources_ready ? sync_due(d) : d->source_retry_ns, follow = follow_due(d);
 
-	if (d->retain_ns && atomic_load(&d->all->retains))
-		at = at ? MIN(at, d->retain_ns) : d->retain_ns;
-	return at;
+	return at && follow ? MIN(at, follow) : MAX(at, follow);
 }
 
 /* One thing that is due. False: nothing is. node_dataset.lock is held, and given up meanwhile. */
@@ -198,12 +273,12 @@ static bool step(struct node_dataset *d)
 		announce(d);
 	else if (d->ahead && atomic_load(&d->all->retains))
 		look_ahead(d);
-	else if (d->sources_ready && (d->wanted > d->finished || (d->due_ns && now >= d->due_ns)))
-		sync_once(d);
 	else if (!d->sources_ready && d->source_retry_ns && now >= d->source_retry_ns)
 		sources_again(d);
-	else if (d->retain_ns && now >= d->retain_ns && atomic_load(&d->all->retains))
-		retention_run(d);
+	else if (follow_due(d) && now >= follow_due(d))
+		following_run(d);
+	else if (sync_due(d) && now >= sync_due(d))
+		sync_in_turn(d);
 	else
 		return false;
 	return true;

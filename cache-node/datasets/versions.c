@@ -11,63 +11,42 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-_Static_assert(CONFLICTS_ENCODED_MAX <= CATALOG_NOTE_MAX, "any conflicts fit a note");
-
-static void read_conflicts(struct node_dataset *d)
+static struct conflicts *read_conflicts(struct node_dataset *d, uint64_t version)
 {
+	struct conflicts *c = NULL;
 	uint8_t *bytes;
 	size_t len;
 
-	if (catalog_note_get(d->all->config.catalog, d->name, d->head.version, &bytes, &len))
-		return;
-	(void)!conflicts_decode(bytes, len, &d->conflicts); /* the next sync knows them again */
+	if (catalog_note_get(d->all->config.catalog, d->name, version, &bytes, &len))
+		return NULL;
+	(void)!conflicts_decode(bytes, len, &c); /* the next sync knows them again */
 	(void)mem_free(bytes);
+	return c;
 }
 
-/* Most syncs find what the one before found. */
-static bool is_kept(const struct node_dataset *d, uint64_t version, const uint8_t *bytes, size_t len)
-{
-	uint8_t *kept;
-	size_t kept_len;
-
-	if (catalog_note_get(d->all->config.catalog, d->name, version, &kept, &kept_len))
-		return false;
-	bool same = kept_len == len && memcmp(kept, bytes, len) == 0;
-	(void)mem_free(kept);
-	return same;
-}
-
-void versions_keep_conflicts(const struct node_dataset *d, uint64_t version, const struct conflicts *c)
-{
-	uint8_t *bytes = NULL;
-	size_t len;
-	int r = conflicts_encode(c, &bytes, &len);
-
-	if (!r && !is_kept(d, version, bytes, len))
-		r = catalog_note_put(d->all->config.catalog, d->name, version, bytes, len);
-	(void)mem_free(bytes);
-	if (r)
-		log_write(LOG_WARN, "conflicts of a version are not kept", LOG_STR("dataset", d->name),
-			  LOG_STR("error", err_text(r)), NULL);
-}
-
-/* The head a former process left counts at once: a mount need not wait for a new listing. */
 void versions_adopt_head(struct node_dataset *d)
 {
-	struct manifest *m;
-	struct manifest_chunks chunks = catalog_chunks(d->all->config.catalog);
+	CLEANUP(manifest_free) struct manifest *m = NULL;
+	struct catalog_head head;
 
-	if (catalog_head_get(d->all->config.catalog, d->name, &d->head))
+	/* Of other sources, or unreadable: a sync makes the next one. */
+	if (catalog_head_get(d->all->config.catalog, d->name, &head) || !sources_of_config(d, head.config) ||
+	    node_dataset_open(d, &head.root, &m, NULL))
 		return;
-	if (!sources_of_config(d, d->head.config) || manifest_open(&d->head.root, &chunks, &m, NULL)) {
-		d->head = (struct catalog_head){
-			0}; /* of other sources, or unreadable: a sync makes the next one */
-		return;
+	if (head.version != d->head.version && d->sources_ready && head.config == d->set->config) {
+		d->last_error = 0; /* another node could list what this one could not */
+		d->message_text[0] = 0;
 	}
-	manifest_stats_get(m, &d->stats);
-	(void)manifest_free(m);
-	read_conflicts(d);
-	d->phase = LARDER__V1__DATASET_STATUS__PHASE__READY;
+	struct conflicts *conflicts = read_conflicts(d, head.version);
+	if (conflicts || head.version != d->head.version) {
+		(void)conflicts_free(d->conflicts);
+		d->conflicts = conflicts;
+	}
+	if (head.version != d->head.version)
+		manifest_stats_get(m, &d->stats);
+	d->head = head;
+	if (d->sources_ready || !d->last_error)
+		d->phase = LARDER__V1__DATASET_STATUS__PHASE__READY;
 }
 
 struct eviction {
@@ -176,7 +155,7 @@ int node_dataset_head(struct node_dataset *d, struct catalog_head *ret, struct e
 static bool is_lasting(int r)
 {
 	return r && r != -ERR_UNREACHABLE && r != -ETIMEDOUT && r != -EAGAIN && r != -ERR_CONFLICT &&
-	       r != -ERR_LEASE_LOST;
+	       r != -ERR_LEASE_LOST && r != -ERR_NOT_LEADER;
 }
 
 int node_dataset_wait(struct node_dataset *d, int64_t deadline_ns, bool (*stop)(void *ctx), void *ctx,
@@ -258,7 +237,7 @@ uint64_t node_dataset_room(struct node_dataset *d)
 	for (size_t i = 0; i < stats.tier_count; i++)
 		room += stats.tiers[i].failed ? 0 : stats.tiers[i].bytes_low;
 	(void)pthread_mutex_lock(&d->lock);
-	uint64_t quota = d->set->spec->cache.quota_bytes;
+	uint64_t quota = members_share(d->all, d->set->spec->cache.quota_bytes);
 	(void)pthread_mutex_unlock(&d->lock);
 	return quota ? MIN(quota, room) : room;
 }
@@ -266,9 +245,7 @@ uint64_t node_dataset_room(struct node_dataset *d)
 int node_dataset_open(struct node_dataset *d, const struct hash256 *root, struct manifest **ret,
 		      struct err *err)
 {
-	struct manifest_chunks chunks = catalog_chunks(d->all->config.catalog);
-
-	return manifest_open(root, &chunks, ret, err);
+	return catalog_open(d->all->config.catalog, d->name, root, ret, err);
 }
 
 static void choose_tiers(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KINDS + 1])

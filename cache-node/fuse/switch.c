@@ -262,7 +262,10 @@ int session_switch(struct session *s, const struct session_version *version, str
 	if (r)
 		return r;
 	(void)pthread_rwlock_wrlock(&s->tree);
-	if (h->versions[atomic_load(&h->current)].number != version->number)
+	const struct shm_version *shown = &h->versions[atomic_load(&h->current)];
+	/* Masters that began anew give the same numbers to other trees. */
+	if (shown->number != version->number || hash256_compare(&shown->root, &version->root) != 0 ||
+	    shown->config != version->config)
 		r = switch_locked(s, version, &manifest, err);
 	(void)pthread_rwlock_unlock(&s->tree);
 	return r;

@@ -369,9 +369,13 @@ static int choose_version(struct listing *l, off_t off)
 	uint64_t bits = (uint64_t)off >> COOKIE_VERSION_BIT;
 
 	l->version = l->dir->version;
-	for (uint16_t i = 0; off > DOT_COOKIES && i < SHM_VERSIONS_MAX; i++)
-		if (versions[i].number && (versions[i].number & COOKIE_VERSION_MASK) == bits)
-			l->version = i;
+	for (uint16_t i = 0; off > DOT_COOKIES && i < SHM_VERSIONS_MAX; i++) {
+		if (!versions[i].number || (versions[i].number & COOKIE_VERSION_MASK) != bits)
+			continue;
+		l->version = i;
+		if (i == l->dir->version) /* one of a dataset's former life may have the same number */
+			break;
+	}
 	if (l->version >= SHM_VERSIONS_MAX || !l->s->manifests[l->version])
 		return -ESTALE;
 	l->version_bits = (versions[l->version].number & COOKIE_VERSION_MASK) << COOKIE_VERSION_BIT;

@@ -130,7 +130,7 @@ static int wait_for_turn(struct entry *e, struct err *err)
 static struct node_dataset *wait_for_dataset(struct entry *e, struct err *err)
 {
 	const Larder__V1__JobSpec *spec = e->job->spec;
-	int64_t until = clock_mono_ns() + (spec->detached ? RETURN_NS : 0);
+	int64_t until = clock_mono_ns() + (spec->detached || spec->cluster ? RETURN_NS : 0);
 	char name[DATASET_FULL_MAX];
 	struct node_dataset *d;
 
@@ -142,7 +142,7 @@ static struct node_dataset *wait_for_dataset(struct entry *e, struct err *err)
 	}
 	if (!d)
 		(void)err_set(err, -ENOENT, "there is no dataset %s on this node", name);
-	else if (spec->detached && node_dataset_wait_sources(d, until, is_over, e, err))
+	else if ((spec->detached || spec->cluster) && node_dataset_wait_sources(d, until, is_over, e, err))
 		d = datasets_unref(d);
 	return d;
 }
@@ -193,6 +193,21 @@ static void note_end(struct entry *e, int r, const struct err *err)
 	drop_paths(e->job->spec);
 }
 
+/* Of a load the files whose home this node is. An eviction is of all that is here, whoever brought it. */
+static int run_share(struct entry *e, struct node_dataset *d, struct err *err)
+{
+	struct job_members members = {.replicas = 1};
+	struct placement_node *nodes = NULL;
+
+	if (e->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD &&
+	    node_dataset_members(d, &nodes, &members.count, &members.self))
+		return err_set(err, -ENOMEM, "out of memory");
+	members.nodes = nodes;
+	int r = job_run(d, e->job->spec, nodes ? &members : NULL, on_progress, e, err);
+	(void)mem_free(nodes);
+	return r;
+}
+
 /* 0, -errno with words. */
 static int run(struct entry *e, struct err *err)
 {
@@ -203,8 +218,9 @@ static int run(struct entry *e, struct err *err)
 	CLEANUP(datasets_unref) struct node_dataset *d = wait_for_dataset(e, err);
 	if (!d)
 		return err->code;
-	return spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC ? sync_job_run(d, spec, on_progress, e, err)
-							      : job_run(d, spec, NULL, on_progress, e, err);
+	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
+		return sync_job_run(d, spec, on_progress, e, err);
+	return spec->cluster ? run_share(e, d, err) : job_run(d, spec, NULL, on_progress, e, err);
 }
 
 static void *job_main(void *arg)
@@ -373,6 +389,27 @@ int jobs_run(struct jobs *all, const Larder__V1__JobSpec *spec, job_progress_fn 
 	return r;
 }
 
+int jobs_share(struct jobs *all, const Larder__V1__JobSpec *of_all, char ret_id[JOB_ID_BYTES],
+	       struct err *err)
+{
+	Larder__V1__JobSpec spec = *of_all;
+	struct entry *e;
+
+	spec.cluster = true;
+	spec.detached = false; /* the masters keep it */
+	spec.preload = 0;
+	int r = job_spec_check(&spec, err);
+	if (!r)
+		r = jobs_begin(all, &spec, &e, err);
+	if (r)
+		return r;
+	(void)pthread_mutex_lock(&all->lock);
+	job_id(e->number, ret_id);
+	jobs_give_up_use(e);
+	(void)pthread_mutex_unlock(&all->lock);
+	return 0;
+}
+
 /* ---- looking ---- */
 
 Larder__V1__Job *jobs_view(const struct entry *e, bool alone)
@@ -463,6 +500,16 @@ int jobs_cancel(struct jobs *all, const char *id, struct err *err)
 		cancel(e);
 	(void)pthread_mutex_unlock(&all->lock);
 	return e ? 0 : -ENOENT;
+}
+
+void jobs_abandon(struct jobs *all, const char *id)
+{
+	(void)pthread_mutex_lock(&all->lock);
+	struct entry *e = find(all, id, NULL);
+	if (e)
+		e->cancelled = e->cancelled || !e->ended;
+	(void)pthread_cond_broadcast(&all->changed);
+	(void)pthread_mutex_unlock(&all->lock);
 }
 
 bool jobs_is_of(const struct entry *e, const char *dataset)

@@ -15,6 +15,7 @@
 #include "common/base/err.h"
 
 #define JOBS_ENDED_MAX 50 /* are remembered, and the last that each dataset's spec asked for */
+#define JOB_ID_BYTES   24 /* a number */
 
 struct jobs;
 
@@ -31,6 +32,13 @@ DEFINE_CLEANUP(struct jobs *, jobs_free)
  * when @progress answers false the job is cancelled. -EAGAIN: too many run. */
 MUST_CHECK int jobs_run(struct jobs *all, const Larder__V1__JobSpec *spec, job_progress_fn progress,
 			void *ctx, struct err *err);
+
+/* Starts this node's share of a job of the cluster, which nobody follows and no restart keeps. 0 with its id; as above. */
+MUST_CHECK int jobs_share(struct jobs *all, const Larder__V1__JobSpec *of_all, char ret_id[JOB_ID_BYTES],
+			  struct err *err);
+
+/* Cancels a job, if there is one, and does not wait. */
+void jobs_abandon(struct jobs *all, const char *id);
 
 /* The jobs, the youngest first; with an @id that is not "" this one, and its failures. 0 with *ret owned by the caller
  * (larder__v1__jobs_reply__free_unpacked()); -ENOENT with words, -ENOMEM. */

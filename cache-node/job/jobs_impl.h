@@ -10,8 +10,6 @@
 #include "cache-node/job/jobs.h"
 #include "common/base/list.h"
 
-#define JOB_ID_BYTES 24 /* a number */
-
 struct jobs {
 	struct datasets *datasets;
 	struct cache *cache;

@@ -1,8 +1,8 @@
 /*
  * part - which files of a job this node works on, where several do it together (common/placement.h).
  *
- * Each of them takes the files whose home it is. All compute that alike, from the same members: nobody hands anything out. A node
- * alone, as every one is until masters tell it of others, takes all.
+ * Each of them takes the files whose home it is. All compute that alike, from the same members: nobody hands anything out. A job
+ * that one node was asked for is all its own.
  */
 #ifndef CACHE_NODE_JOB_PART_H
 #define CACHE_NODE_JOB_PART_H

@@ -17,7 +17,6 @@
 /* A tree while it is built. */
 struct build {
 	const struct sync_request *request;
-	const char *name; /* of the dataset */
 	struct manifest_builder *builder;
 	struct sync_scope scope; /* what is listed; all: count 0 */
 	bool whole;              /* else of a part */
@@ -435,13 +434,12 @@ static int list_part(const struct build *b, size_t index, struct err *err)
 static int open_before(struct build *b, struct err *err)
 {
 	const struct sync_request *q = b->request;
-	struct manifest_chunks chunks = catalog_chunks(q->catalog);
-	struct catalog_head head = {0};
-	int r = catalog_head_get(q->catalog, b->name, &head);
+	const struct catalog_lease *l = q->lease;
+	int r = l->is_held ? catalog_open(q->catalog, l->dataset, &l->newest.root, &b->before, NULL)
+			   : -ENOENT;
 
-	if (!r)
-		r = manifest_open(&head.root, &chunks, &b->before, NULL);
-	b->whole = r || !q->scope.count || !q->conflicts || head.config != dataset_config_hash(q->dataset);
+	b->whole =
+		r || !q->scope.count || !q->conflicts || l->newest.config != dataset_config_hash(q->dataset);
 	if (b->whole)
 		return 0;
 	b->roots = mem_calloc(q->scope.count, sizeof *b->roots);
@@ -513,10 +511,10 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 	return r ? r : finish(b, ret, root, err);
 }
 
-static int build_once(const struct sync_request *q, const char *name, struct sync_result *ret,
-		      struct hash256 *root, struct err *err)
+static int build_once(const struct sync_request *q, struct sync_result *ret, struct hash256 *root,
+		      struct err *err)
 {
-	struct build b = {.request = q, .name = name};
+	struct build b = {.request = q};
 
 	atomic_store(&q->progress->objects, 0);
 	atomic_store(&q->progress->bytes, 0);
@@ -529,53 +527,53 @@ static int build_once(const struct sync_request *q, const char *name, struct syn
 }
 
 /* Anew where a source said that what it gave cannot be relied on: each does so once. */
-static int build(const struct sync_request *q, const char *name, struct sync_result *ret,
-		 struct hash256 *root, struct err *err)
+static int build(const struct sync_request *q, struct sync_result *ret, struct hash256 *root, struct err *err)
 {
-	int r = build_once(q, name, ret, root, err);
+	int r = build_once(q, ret, root, err);
 
 	for (size_t i = 0; i < q->dataset->source_count && r == -EAGAIN; i++) {
 		*err = (struct err){0};
-		r = build_once(q, name, ret, root, err);
+		r = build_once(q, ret, root, err);
 	}
 	return r;
 }
 
-static int move(const struct sync_request *q, const char *name, const struct hash256 *root,
-		struct catalog_lease lease, struct sync_result *ret, struct err *err)
-{
-	struct catalog_head old = {0};
-	int r = catalog_head_get(q->catalog, name, &old);
+_Static_assert(CONFLICTS_ENCODED_MAX <= CATALOG_NOTE_MAX, "any conflicts fit a note");
 
-	if (r && r != -ENOENT)
-		return err_set(err, r, "head of %s: %s", name, err_text(r));
-	ret->head = (struct catalog_head){.version = old.version + 1,
-					  .root = *root,
-					  .committed_ns = clock_wall_ns(),
-					  .config = dataset_config_hash(q->dataset)};
-	ret->moved = !old.version || hash256_compare(&old.root, root) != 0 || old.config != ret->head.config;
-	if (ret->moved)
-		return catalog_head_move(q->catalog, name, old.version, &ret->head, lease, err);
-	ret->head = old;
-	return 0;
+/* Conflicts are the note of a version: they may be others although the tree is the same. */
+static int move(const struct sync_request *q, const struct hash256 *root, struct sync_result *ret,
+		struct err *err)
+{
+	const struct catalog_head *old = &q->lease->newest;
+	uint8_t *bytes;
+	size_t len;
+	int r = conflicts_encode(ret->conflicts, &bytes, &len);
+
+	if (r)
+		return err_set(err, r, "conflicts of a version: %s", err_text(r));
+	ret->head = (struct catalog_head){.root = *root, .config = dataset_config_hash(q->dataset)};
+	ret->moved = !q->lease->is_held || hash256_compare(&old->root, root) != 0 ||
+		     old->config != ret->head.config;
+	if (ret->moved) {
+		r = catalog_head_move(q->catalog, q->lease, &ret->head, (struct catalog_note){bytes, len},
+				      err);
+	} else {
+		ret->head = *old;
+		r = catalog_note_move(q->catalog, q->lease, (struct catalog_note){bytes, len}, err);
+	}
+	(void)mem_free(bytes);
+	return r;
 }
 
 int sync_run(const struct sync_request *request, struct sync_result *ret, struct err *err)
 {
-	char name[DATASET_FULL_MAX];
-	struct catalog_lease lease;
 	struct hash256 root;
 
-	dataset_full_name(request->dataset, name);
 	*ret = (struct sync_result){.moved = false};
-	int r = catalog_lease_take(request->catalog, name, &lease, err);
-	if (r)
-		return r;
-	r = build(request, name, ret, &root, err);
+	int r = build(request, ret, &root, err);
 	if (!r)
-		r = move(request, name, &root, lease, ret, err);
+		r = move(request, &root, ret, err);
 	if (r)
 		ret->conflicts = conflicts_free(ret->conflicts);
-	catalog_lease_drop(request->catalog, name, lease);
 	return r;
 }

@@ -5,8 +5,8 @@
  * sync would give if the rest had not changed. Only the part is asked of the stores. Without a version listed from the same
  * sources it is of the whole.
  *
- * One builder at a time holds the dataset's lease; a head that moved meanwhile makes this build a loser and changes
- * nothing. Killed at any point, the old head stands.
+ * The caller holds the dataset's lease; if that is lost meanwhile, this build changes nothing.
+ * Killed at any point, the old head stands.
  */
 #ifndef CACHE_NODE_SYNC_SYNC_H
 #define CACHE_NODE_SYNC_SYNC_H
@@ -33,6 +33,7 @@ struct sync_progress {
 
 struct sync_request {
 	struct catalog *catalog;
+	const struct catalog_lease *lease;
 	const struct dataset *dataset;
 	struct source *const *sources; /* one for each of the dataset's */
 	struct sync_scope scope;

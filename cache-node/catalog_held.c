@@ -1,12 +1,13 @@
 /*
- * The catalog on one machine's disk, until masters hold it:
+ * What this node holds, in its state folder (docs/formats/head.md):
  *
- *   heads/NAMESPACE/NAME             a head (docs/formats/head.md): fixed size, CRC, replaced whole
- *   versions/NAMESPACE/NAME/NUMBER   the same bytes for each version that is kept, the head's too
+ *   heads/NAMESPACE/NAME             the newest version: fixed size, CRC, replaced whole
+ *   versions/NAMESPACE/NAME/NUMBER   the same bytes for each version, the head's too
+ *   lives/NAMESPACE/NAME             whose numbers those are
  *   chunks/ab/cdef...                chunks and roots of manifests by SHA-256, written once (catalog_chunks.c)
  *
- * A chunk is fsynced before the head that names it moves, and a version is written before the head moves to it: one that is
- * newer than the head is of a move that never ended, and does not count.
+ * A chunk is fsynced before a version that names it is written, and a version before the head moves to it: one that is newer than
+ * the head is of a move that never ended, and does not count.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -21,17 +22,16 @@
 #include "cache-node/catalog_impl.h"
 #include "common/base/bytes.h"
 #include "common/base/fd.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 
 #define HEAD_MAGIC   0x4448524cU /* "LRHD" */
 #define HEAD_VERSION 1u
 #define HEAD_BYTES   68u /* magic 4, version 4, number 8, root 32, committed 8, config 8, crc 4 */
 
-struct lease_row {
-	struct list link;
-	char dataset[CATALOG_NAME_MAX];
-	uint64_t token; /* of the lease that counts; 0: dropped */
-};
+#define LIFE_MAGIC   0x464c524cU /* "LRLF" */
+#define LIFE_VERSION 1u
+#define LIFE_BYTES   28u /* magic 4, version 4, cluster 8, dataset 8, crc 4 */
 
 /* ---- opening ---- */
 
@@ -43,7 +43,7 @@ static int make_dir(int at, const char *name, struct err *err)
 	return fd < 0 ? err_set(err, -errno, "state folder: opening %s: %s", name, err_text(errno)) : fd;
 }
 
-static int open_dirs(struct catalog *c, int dir_fd, struct err *err)
+int catalog_open_folders(struct catalog *c, int dir_fd, struct err *err)
 {
 	c->dir = fcntl(dir_fd, F_DUPFD_CLOEXEC, 3);
 	if (c->dir < 0)
@@ -59,42 +59,11 @@ static int open_dirs(struct catalog *c, int dir_fd, struct err *err)
 	c->versions = make_dir(c->dir, "versions", err);
 	if (c->versions < 0)
 		return c->versions;
+	c->lives = make_dir(c->dir, "lives", err);
+	if (c->lives < 0)
+		return c->lives;
 	c->chunks = make_dir(c->dir, "chunks", err);
 	return c->chunks < 0 ? c->chunks : 0;
-}
-
-int catalog_local_new(int dir_fd, struct catalog **ret, struct err *err)
-{
-	CLEANUP(catalog_free) struct catalog *c = mem_calloc(1, sizeof *c);
-	if (!c)
-		return err_set(err, -ENOMEM, "out of memory");
-	c->dir = c->heads = c->versions = c->chunks = c->lock_fd = -1;
-	list_init(&c->leases);
-	(void)pthread_mutex_init(&c->lock, NULL);
-	(void)pthread_mutex_init(&c->watch_lock, NULL);
-	catalog_chunks_init(c);
-	int r = open_dirs(c, dir_fd, err);
-	if (r)
-		return r;
-	*ret = TAKE(c);
-	return 0;
-}
-
-struct catalog *catalog_free(struct catalog *c)
-{
-	if (!c)
-		return NULL;
-	list_for_each_safe (l, next, &c->leases)
-		(void)mem_free(LIST_ENTRY(l, struct lease_row, link));
-	catalog_chunks_done(c);
-	(void)fd_close(c->chunks);
-	(void)fd_close(c->versions);
-	(void)fd_close(c->heads);
-	(void)fd_close(c->lock_fd);
-	(void)fd_close(c->dir);
-	(void)pthread_mutex_destroy(&c->lock);
-	(void)pthread_mutex_destroy(&c->watch_lock);
-	return mem_free(c);
 }
 
 /* ---- heads ---- */
@@ -172,23 +141,31 @@ static int make_folder(int dir, const char *path)
 	return fd < 0 || fsync(fd) < 0 ? -errno : 0;
 }
 
-static int head_write(struct catalog *c, const char *dataset, const struct catalog_head *head,
-		      struct err *err)
+/* The lock is held. */
+static int hold_locked(struct catalog *c, const char *dataset, const struct catalog_head *head)
 {
+	struct catalog_head now;
 	uint8_t bytes[HEAD_BYTES];
 	char path[VERSION_PATH_MAX];
 
 	head_encode(head, bytes);
 	version_path(dataset, head->version, path);
-	int r = make_folder(c->versions, dataset);
+	int r = fsync(c->chunks) < 0 ? -errno : make_folder(c->versions, dataset); /* folders of its chunks */
 	if (!r)
 		r = make_folder(c->versions, path);
 	if (!r)
 		r = fd_write_file(c->versions, path, bytes, sizeof bytes, 0600);
-	if (!r)
-		r = make_folder(c->heads, dataset);
-	if (!r)
-		r = fd_write_file(c->heads, dataset, bytes, sizeof bytes, 0600);
+	if (r || (catalog_head_get(c, dataset, &now) == 0 && now.version > head->version))
+		return r;
+	r = make_folder(c->heads, dataset);
+	return r ? r : fd_write_file(c->heads, dataset, bytes, sizeof bytes, 0600);
+}
+
+int catalog_hold(struct catalog *c, const char *dataset, const struct catalog_head *head, struct err *err)
+{
+	(void)pthread_mutex_lock(&c->lock);
+	int r = is_name(dataset) ? hold_locked(c, dataset, head) : -EINVAL;
+	(void)pthread_mutex_unlock(&c->lock);
 	return r ? err_set(err, r, "head of %s: %s", dataset, err_text(r)) : 0;
 }
 
@@ -335,15 +312,12 @@ static void drop_note(struct catalog *c, const char *dataset, uint64_t version)
 int catalog_note_put(struct catalog *c, const char *dataset, uint64_t version, const void *bytes, size_t len)
 {
 	char path[NOTE_PATH_MAX];
-	struct catalog_head head;
 
 	if (!is_name(dataset) || len > CATALOG_NOTE_MAX)
 		return -EINVAL;
 	note_path(dataset, version, path);
 	(void)pthread_mutex_lock(&c->lock);
-	int r = catalog_version_get(c, dataset, version, &head);
-	if (!r)
-		r = make_folder(c->versions, dataset);
+	int r = make_folder(c->versions, dataset);
 	if (!r)
 		r = make_folder(c->versions, path);
 	if (!r)
@@ -366,6 +340,18 @@ int catalog_note_get(struct catalog *c, const char *dataset, uint64_t version, u
 	return r;
 }
 
+bool catalog_note_is(struct catalog *c, const char *dataset, uint64_t version, const struct hash256 *hash)
+{
+	uint8_t *bytes;
+	size_t len;
+
+	if (catalog_note_get(c, dataset, version, &bytes, &len))
+		return false;
+	const struct hash256 is = hash256_of(bytes, len);
+	(void)mem_free(bytes);
+	return hash256_compare(&is, hash) == 0;
+}
+
 /* The lock is held. */
 static int drop_locked(struct catalog *c, const char *dataset, uint64_t version)
 {
@@ -377,7 +363,7 @@ static int drop_locked(struct catalog *c, const char *dataset, uint64_t version)
 		r = catalog_version_get(c, dataset, version, &gone);
 	if (r)
 		return r;
-	if (version == head.version || catalog_root_is_open(c, &gone.root))
+	if (version == head.version || catalog_root_is_open(c, dataset, &gone.root))
 		return -EBUSY;
 	drop_note(c, dataset, version);
 	version_path(dataset, version, path);
@@ -398,30 +384,28 @@ int catalog_version_drop(struct catalog *c, const char *dataset, uint64_t versio
 	return r;
 }
 
+/* ---- all datasets ---- */
+
 struct visit {
 	struct catalog *catalog;
 	const char *namespace_;
+	int (*dataset)(const struct visit *v, const char *dataset);
 	int (*version)(void *ctx, const struct catalog_head *head);
+	bool (*stays)(void *ctx, const char *dataset);
 	void *ctx;
 };
 
-/* Names that are no head's (of a write that was killed) have a dot. */
-static int visit_dataset(void *ctx, int dir, const char *name)
+/* Names that are no dataset's (of a write that was killed) have a dot. */
+static int visit_name(void *ctx, int dir, const char *name)
 {
 	const struct visit *v = ctx;
 	char dataset[CATALOG_NAME_MAX];
-	struct catalog_head *list;
-	size_t count;
 
 	(void)dir;
 	if (strchr(name, '.'))
 		return 0;
 	(void)snprintf(dataset, sizeof dataset, "%s/%.255s", v->namespace_, name);
-	int r = catalog_versions(v->catalog, dataset, &list, &count);
-	for (size_t i = 0; !r && i < count; i++)
-		r = v->version(v->ctx, &list[i]);
-	(void)mem_free(list);
-	return r;
+	return v->dataset(v, dataset);
 }
 
 static int visit_namespace(void *ctx, int dir, const char *name)
@@ -429,121 +413,60 @@ static int visit_namespace(void *ctx, int dir, const char *name)
 	struct visit v = *(const struct visit *)ctx;
 
 	v.namespace_ = name;
-	return name[0] == '.' ? 0 : each_name(dir, name, visit_dataset, &v);
+	return name[0] == '.' ? 0 : each_name(dir, name, visit_name, &v);
+}
+
+static int visit_versions(const struct visit *v, const char *dataset)
+{
+	struct catalog_head *list;
+	size_t count;
+	int r = catalog_versions(v->catalog, dataset, &list, &count);
+
+	for (size_t i = 0; !r && i < count; i++)
+		r = v->version(v->ctx, &list[i]);
+	(void)mem_free(list);
+	return r;
 }
 
 int catalog_each_version(struct catalog *c, int (*visit)(void *ctx, const struct catalog_head *head),
 			 void *ctx)
 {
-	struct visit v = {.catalog = c, .version = visit, .ctx = ctx};
+	struct visit v = {.catalog = c, .dataset = visit_versions, .version = visit, .ctx = ctx};
 
 	return each_name(c->heads, ".", visit_namespace, &v);
 }
 
-/* ---- leases ---- */
+/* ---- ends ---- */
 
-/* The lock is held. */
-static struct lease_row *find_lease(struct catalog *c, const char *dataset)
+static int remove_name(void *ctx, int dir, const char *name)
 {
-	list_for_each (l, &c->leases)
-		if (strcmp(LIST_ENTRY(l, struct lease_row, link)->dataset, dataset) == 0)
-			return LIST_ENTRY(l, struct lease_row, link);
-	return NULL;
+	(void)ctx;
+	return unlinkat(dir, name, 0) < 0 && errno != ENOENT ? -errno : 0;
 }
 
-int catalog_lease_take(struct catalog *c, const char *dataset, struct catalog_lease *ret, struct err *err)
+/* On the disk before another life begins: a version that came back would be taken for one of that. The lock is held. */
+static int remove_all(int at, const char *folder)
 {
-	if (!is_name(dataset))
-		return err_set(err, -EINVAL, "\"%s\" is not namespace/name", dataset);
-	(void)pthread_mutex_lock(&c->lock);
-	struct lease_row *row = find_lease(c, dataset);
-	if (!row) {
-		row = mem_calloc(1, sizeof *row);
-		if (row) {
-			(void)snprintf(row->dataset, sizeof row->dataset, "%s", dataset);
-			list_push_back(&c->leases, &row->link);
-		}
-	}
-	if (row)
-		ret->token = row->token = ++c->last_token;
-	(void)pthread_mutex_unlock(&c->lock);
-	return row ? 0 : err_set(err, -ENOMEM, "out of memory");
-}
+	CLEANUP(fd_close) int fd = openat(at, folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+	int r = fd < 0 ? -errno : each_name(fd, ".", remove_name, NULL);
 
-void catalog_lease_drop(struct catalog *c, const char *dataset, struct catalog_lease lease)
-{
-	(void)pthread_mutex_lock(&c->lock);
-	struct lease_row *row = find_lease(c, dataset);
-	if (row && row->token == lease.token) {
-		list_remove(&row->link);
-		(void)mem_free(row);
-	}
-	if (list_empty(&c->leases))
-		catalog_builds_ended(c);
-	(void)pthread_mutex_unlock(&c->lock);
-}
-
-/* ---- moving ---- */
-
-static void tell(struct catalog *c, const char *dataset, const struct catalog_head *head)
-{
-	(void)pthread_mutex_lock(&c->watch_lock);
-	if (c->moved)
-		c->moved(c->moved_ctx, dataset, head);
-	(void)pthread_mutex_unlock(&c->watch_lock);
-}
-
-/* The lock is held. */
-static int move_locked(struct catalog *c, const char *dataset, uint64_t expected,
-		       const struct catalog_head *head, struct catalog_lease lease, struct err *err)
-{
-	struct catalog_head now = {0};
-	struct lease_row *row = find_lease(c, dataset);
-
-	if (!row || row->token != lease.token)
-		return err_set(err, -ERR_LEASE_LOST, "another sync of %s took over", dataset);
-	int r = catalog_head_get(c, dataset, &now);
-	if (r && r != -ENOENT)
-		return err_set(err, r, "head of %s: %s", dataset, err_text(r));
-	if (now.version != expected || head->version != expected + 1)
-		return err_set(err, -ERR_CONFLICT, "the head of %s is version %llu, not %llu", dataset,
-			       (unsigned long long)now.version, (unsigned long long)expected);
-	if (fsync(c->chunks) < 0) /* folders of chunks made by this build */
-		return err_set(err, -errno, "chunks of %s: %s", dataset, err_text(errno));
-	return head_write(c, dataset, head, err);
-}
-
-int catalog_head_move(struct catalog *c, const char *dataset, uint64_t expected,
-		      const struct catalog_head *head, struct catalog_lease lease, struct err *err)
-{
-	if (!is_name(dataset))
-		return err_set(err, -EINVAL, "\"%s\" is not namespace/name", dataset);
-	(void)pthread_mutex_lock(&c->lock);
-	int r = move_locked(c, dataset, expected, head, lease, err);
-	(void)pthread_mutex_unlock(&c->lock);
-	if (!r)
-		tell(c, dataset, head);
-	return r;
+	if (!r && fsync(fd) < 0)
+		r = -errno;
+	(void)unlinkat(at, folder, AT_REMOVEDIR);
+	return r == -ENOENT ? 0 : r;
 }
 
 /* The lock is held. */
 static int delete_locked(struct catalog *c, const char *dataset)
 {
-	struct catalog_head *list = NULL;
-	char path[VERSION_PATH_MAX];
-	size_t count = 0;
-	int r = unlinkat(c->heads, dataset, 0) < 0 && errno != ENOENT ? -errno : 0;
+	char folder[CATALOG_NAME_MAX];
 
-	if (!r)
-		r = version_files(c, dataset, &list, &count);
-	for (size_t i = 0; i < count; i++) {
-		drop_note(c, dataset, list[i].version);
-		version_path(dataset, list[i].version, path);
-		(void)unlinkat(c->versions, path, 0);
-	}
-	(void)unlinkat(c->versions, dataset, AT_REMOVEDIR); /* stays where it holds what is not ours */
-	(void)mem_free(list);
-	return r;
+	(void)snprintf(folder, sizeof folder, "%.*s", (int)strcspn(dataset, "/"), dataset);
+	CLEANUP(fd_close) int fd = openat(c->heads, folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if ((unlinkat(c->heads, dataset, 0) < 0 || fsync(fd) < 0) && errno != ENOENT)
+		return -errno;
+	int r = remove_all(c->versions, dataset);
+	return r ? r : remove_name(NULL, c->lives, dataset);
 }
 
 int catalog_dataset_delete(struct catalog *c, const char *dataset, struct err *err)
@@ -553,17 +476,90 @@ int catalog_dataset_delete(struct catalog *c, const char *dataset, struct err *e
 	(void)pthread_mutex_lock(&c->lock);
 	int r = delete_locked(c, dataset);
 	(void)pthread_mutex_unlock(&c->lock);
-	if (r)
-		return err_set(err, r, "head of %s: %s", dataset, err_text(r));
-	tell(c, dataset, NULL);
+	return r ? err_set(err, r, "head of %s: %s", dataset, err_text(r)) : 0;
+}
+
+static int delete_unless_it_stays(const struct visit *v, const char *dataset)
+{
+	if (v->stays(v->ctx, dataset))
+		return 0;
+	log_write(LOG_INFO, "versions of a dataset that the masters do not know are dropped",
+		  LOG_STR("dataset", dataset), NULL);
+	return catalog_dataset_delete(v->catalog, dataset, NULL);
+}
+
+int catalog_keep(struct catalog *c, bool (*stays)(void *ctx, const char *dataset), void *ctx)
+{
+	struct visit v = {.catalog = c, .dataset = delete_unless_it_stays, .stays = stays, .ctx = ctx};
+	int r = each_name(c->heads, ".", visit_namespace, &v);
+
+	return r ? r : each_name(c->lives, ".", visit_namespace, &v);
+}
+
+/* ---- lives ---- */
+
+static void life_encode(struct catalog_life life, uint8_t out[LIFE_BYTES])
+{
+	put_le32(out, LIFE_MAGIC);
+	put_le32(out + 4, LIFE_VERSION);
+	put_le64(out + 8, life.cluster);
+	put_le64(out + 16, life.dataset);
+	put_le32(out + 24, crc32c(0, out, LIFE_BYTES - 4));
+}
+
+/* None where the file is not there, or is none; an error of reading is one, as it must drop nothing. */
+static int read_life(struct catalog *c, const char *dataset, struct catalog_life *ret)
+{
+	CLEANUP(free_str) char *text = NULL;
+	uint8_t good[LIFE_BYTES];
+	size_t len = 0;
+	int r = is_name(dataset) ? fd_read_file(c->lives, dataset, LIFE_BYTES, &text, &len) : -EINVAL;
+
+	*ret = (struct catalog_life){0, 0};
+	if (r || len != LIFE_BYTES)
+		return r == -ENOENT || r == -EFBIG ? 0 : r;
+	const struct catalog_life life = {get_le64((const uint8_t *)text + 8),
+					  get_le64((const uint8_t *)text + 16)};
+	life_encode(life, good);
+	if (memcmp(good, text, LIFE_BYTES) == 0)
+		*ret = life;
 	return 0;
 }
 
-void catalog_watch(struct catalog *c,
-		   void (*moved)(void *ctx, const char *dataset, const struct catalog_head *head), void *ctx)
+struct catalog_life catalog_life_get(struct catalog *c, const char *dataset)
 {
-	(void)pthread_mutex_lock(&c->watch_lock);
-	c->moved = moved;
-	c->moved_ctx = ctx;
-	(void)pthread_mutex_unlock(&c->watch_lock);
+	struct catalog_life life;
+
+	(void)read_life(c, dataset, &life); /* not known, then */
+	return life;
+}
+
+/* The lock is held. */
+static int set_life_locked(struct catalog *c, const char *dataset, struct catalog_life life)
+{
+	struct catalog_life was;
+	struct catalog_head head;
+	uint8_t bytes[LIFE_BYTES];
+	int r = read_life(c, dataset, &was);
+
+	if (r || (was.cluster == life.cluster && was.dataset == life.dataset))
+		return r;
+	if (catalog_head_get(c, dataset, &head) == 0)
+		log_write(LOG_WARN, "versions that the masters never had are dropped; cached bytes stay",
+			  LOG_STR("dataset", dataset), LOG_INT("newest", head.version), NULL);
+	life_encode(life, bytes);
+	r = delete_locked(c, dataset);
+	if (!r)
+		r = make_folder(c->lives, dataset);
+	if (!r)
+		r = fd_write_file(c->lives, dataset, bytes, sizeof bytes, 0600);
+	return r ? r : 1;
+}
+
+int catalog_life_set(struct catalog *c, const char *dataset, struct catalog_life life)
+{
+	(void)pthread_mutex_lock(&c->lock);
+	int r = set_life_locked(c, dataset, life);
+	(void)pthread_mutex_unlock(&c->lock);
+	return r;
 }

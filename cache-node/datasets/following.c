@@ -1,0 +1,64 @@
+/*
+ * A dataset follows the masters: it holds the versions that they keep, whichever node built them, and its mounts show the newest.
+ * Nothing is asked unless they said that there is news, so that a node without them never waits for them.
+ */
+#include <errno.h>
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+
+#define IN_USE_RETRY_NS (10 * NS_PER_S) /* one that leaves as soon as its mount has moved on */
+#define FAILED_RETRY_NS (2 * NS_PER_S)
+
+void following_note(struct node_dataset *d, const struct catalog_followed *done)
+{
+	uint64_t before = d->head.version;
+
+	if (done->anew && before) { /* mounts stay as they are until the new life has a version */
+		d->head = (struct catalog_head){0};
+		d->stats = (struct manifest_stats){0};
+		d->conflicts = conflicts_free(d->conflicts);
+		d->phase = LARDER__V1__DATASET_STATUS__PHASE__PENDING;
+		syncing_want(d);
+	}
+	versions_adopt_head(d);
+	if (done->added || done->anew || d->head.version != before)
+		d->announce = d->ahead = true;
+	(void)pthread_cond_broadcast(&d->changed);
+}
+
+/* Also without a drop: a build that was killed leaves chunks that nothing names. */
+static void collect(const struct node_dataset *d, uint64_t dropped)
+{
+	struct catalog_collected gone = {0};
+	struct err err = {0};
+
+	if (catalog_collect(d->all->config.catalog, &gone, &err))
+		log_write(LOG_WARN, "manifest chunks stay", LOG_STR("error", err.text), NULL);
+	if (dropped || gone.chunks)
+		log_write(LOG_INFO, "old versions left", LOG_STR("dataset", d->name),
+			  LOG_INT("versions", dropped), LOG_INT("chunks", gone.chunks),
+			  LOG_INT("bytes", gone.bytes), NULL);
+}
+
+void following_run(struct node_dataset *d)
+{
+	struct catalog_followed done;
+	struct err err = {0};
+
+	d->follow_ns = 0;
+	(void)pthread_mutex_unlock(&d->lock);
+	int r = catalog_follow(d->all->config.catalog, d->name, &done, &err);
+	collect(d, done.dropped);
+	if (r == -ENOENT) /* it is being deleted, or they are another cluster that was not told yet */
+		r = 0;
+	if (r && r != d->follow_error)
+		log_write(LOG_WARN, "not all versions that the masters keep are held",
+			  LOG_STR("dataset", d->name), LOG_STR("error", err_words(&err, r)), NULL);
+	d->follow_error = r;
+	(void)pthread_mutex_lock(&d->lock);
+	following_note(d, &done);
+	if (!d->follow_ns && (r || done.open))
+		d->follow_ns = clock_mono_ns() + (r && r != -ENODATA ? FAILED_RETRY_NS : IN_USE_RETRY_NS);
+}

@@ -1,0 +1,93 @@
+/*
+ * The nodes that live, and what follows from them for this one: which datasets it lists, and its share of what is promised and
+ * allowed on all together. Each computes that alike, by common/placement.h and the nodes' capacities.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/mem.h"
+
+#define WHOLE (UINT64_C(1) << 32)
+
+uint64_t members_share(const struct datasets *all, uint64_t bytes)
+{
+	uint64_t mine = WHOLE - atomic_load(&all->others_share);
+
+	/* 0 says that there is no limit, so a share of one is never that. */
+	return bytes ? MAX((bytes >> 32) * mine + ((bytes & (WHOLE - 1)) * mine >> 32), UINT64_C(1)) : 0;
+}
+
+static uint64_t total_of(const struct placement_node *nodes, size_t count)
+{
+	uint64_t total = 0;
+
+	for (size_t i = 0; i < count; i++)
+		total += MIN(nodes[i].share_bytes, UINT64_MAX - total);
+	return total;
+}
+
+static uint64_t share_of_others(const struct placement_node *nodes, size_t count, uint32_t self)
+{
+	uint64_t total = total_of(nodes, count);
+
+	return total ? (uint64_t)((double)(total - nodes[self].share_bytes) / (double)total * (double)WHOLE)
+		     : 0;
+}
+
+int datasets_put_members(struct datasets *all, const struct placement_node *nodes, size_t count,
+			 uint32_t self)
+{
+	CHECK(self < count);
+	struct placement_node *copy = mem_dup(nodes, count * sizeof *nodes);
+	uint64_t others = share_of_others(nodes, count, self);
+
+	if (!copy)
+		return -ENOMEM;
+	(void)pthread_mutex_lock(&all->lock);
+	(void)mem_free(all->members);
+	all->members = copy;
+	all->member_count = count;
+	all->self = self;
+	if (atomic_exchange(&all->others_share, others) != others)
+		quotas_tell_cache(all);
+	(void)pthread_mutex_unlock(&all->lock);
+	return 0;
+}
+
+int node_dataset_members(struct node_dataset *d, struct placement_node **ret, size_t *ret_count,
+			 uint32_t *ret_self)
+{
+	struct datasets *all = d->all;
+
+	(void)pthread_mutex_lock(&all->lock);
+	size_t count = all->member_count;
+	struct placement_node *nodes = count ? mem_dup(all->members, count * sizeof *nodes) : NULL;
+	uint64_t quota = d->set->spec->cache.quota_bytes;
+	*ret_self = all->self;
+	(void)pthread_mutex_unlock(&all->lock);
+	if (count && !nodes)
+		return -ENOMEM;
+	uint64_t total = total_of(nodes, count);
+	for (size_t i = 0; quota && quota < total && i < count; i++)
+		nodes[i].share_bytes =
+			(uint64_t)((double)nodes[i].share_bytes * ((double)quota / (double)total));
+	*ret = nodes;
+	*ret_count = count;
+	return 0;
+}
+
+bool node_dataset_is_builder(struct node_dataset *d)
+{
+	const struct hash256 key = hash256_of(d->name, strlen(d->name));
+	struct datasets *all = d->all;
+
+	(void)pthread_mutex_lock(&all->lock);
+	struct placement_rank *ranks =
+		all->member_count > 1 ? mem_calloc(all->member_count, sizeof *ranks) : NULL;
+	bool is = !ranks || !placement_order(&key, all->members, all->member_count, ranks) ||
+		  ranks[0].node == all->self;
+	(void)pthread_mutex_unlock(&all->lock);
+	(void)mem_free(ranks);
+	return is;
+}

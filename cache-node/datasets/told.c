@@ -1,0 +1,125 @@
+/*
+ * What the masters say there is, as it comes from their watch. From one thread.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/log.h"
+
+static bool is_of_life(struct datasets *all, const char *name, struct catalog_life life)
+{
+	const struct catalog_life held = catalog_life_get(all->config.catalog, name);
+
+	return held.cluster == life.cluster && held.dataset == life.dataset;
+}
+
+bool datasets_have(struct datasets *all, uint64_t cluster, const Larder__V1__KeptDataset *kept)
+{
+	(void)pthread_mutex_lock(&all->lock);
+	const struct node_dataset *d = registry_find(all, kept->name);
+	bool have = d && kept->spec && d->set->spec->generation >= kept->spec->generation;
+	(void)pthread_mutex_unlock(&all->lock);
+	return have && is_of_life(all, kept->name, (struct catalog_life){cluster, kept->id});
+}
+
+int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__KeptDataset *kept,
+		  struct err *err)
+{
+	const struct catalog_life life = {cluster, kept->id};
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all, kept->name);
+	/* One that is there has a thread, which sees to its versions itself. */
+	int r = d ? 0 : catalog_life_set(all->config.catalog, kept->name, life);
+
+	if (r < 0) /* a full disk: its thread tries again, and what is held is shown meanwhile */
+		log_write(LOG_WARN, "the state folder takes nothing", LOG_STR("dataset", kept->name),
+			  LOG_STR("error", err_text(r)), NULL);
+	r = kept->spec ? registry_put(all, kept->spec, d && !is_of_life(all, kept->name, life), err)
+		       : err_set(err, -EPROTO, "it has no spec");
+	if (!d)
+		d = datasets_find(all, kept->name);
+	if (!d)
+		return r;
+	(void)pthread_mutex_lock(&all->lock);
+	d->unnamed = false;
+	(void)pthread_mutex_lock(&d->lock);
+	d->follow_ns = 1; /* at once */
+	(void)pthread_cond_broadcast(&d->changed);
+	(void)pthread_mutex_unlock(&d->lock);
+	(void)pthread_mutex_unlock(&all->lock);
+	return r;
+}
+
+void datasets_untold(struct datasets *all, const char *full_name)
+{
+	(void)pthread_mutex_lock(&all->lock);
+	list_for_each (l, &all->list) {
+		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+		d->unnamed = d->unnamed || !full_name || strcmp(d->name, full_name) == 0;
+	}
+	all->strays = all->strays || !full_name;
+	(void)pthread_mutex_unlock(&all->lock);
+}
+
+/* The name of one that is to go and can. Masters that never had it may be new ones that were not told yet. */
+static bool find_gone(struct datasets *all, uint64_t cluster, char ret[DATASET_FULL_MAX])
+{
+	bool found = false;
+
+	(void)pthread_mutex_lock(&all->lock);
+	for (struct list *l = all->list.next; !found && l != &all->list; l = l->next) {
+		const struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+		found = d->unnamed && !d->deleted && !d->mounts &&
+			catalog_life_get(all->config.catalog, d->name).cluster == cluster;
+		if (found)
+			memcpy(ret, d->name, DATASET_FULL_MAX);
+	}
+	(void)pthread_mutex_unlock(&all->lock);
+	return found;
+}
+
+static bool is_known(void *ctx, const char *name)
+{
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(ctx, name);
+
+	return d != NULL;
+}
+
+/* What is held of datasets that were deleted while this node was away. */
+static void drop_strays(struct datasets *all)
+{
+	struct catalog_collected gone;
+	int r = catalog_keep(all->config.catalog, is_known, all);
+
+	if (!r && !all->count) /* else the threads of the others do */
+		r = catalog_collect(all->config.catalog, &gone, NULL);
+	if (r)
+		log_write(LOG_WARN, "versions of deleted datasets stay", LOG_STR("error", err_text(r)), NULL);
+}
+
+static void delete_one(struct datasets *all, const char *name)
+{
+	char namespace_[DATASET_FULL_MAX];
+	struct err err = {0};
+	size_t len = strcspn(name, "/");
+
+	(void)snprintf(namespace_, sizeof namespace_, "%.*s", (int)len, name);
+	int r = datasets_delete(all, namespace_, name + len + 1, &err);
+	if (r)
+		log_write(LOG_WARN, "a deleted dataset is not gone", LOG_STR("dataset", name),
+			  LOG_STR("error", err_words(&err, r)), NULL);
+	else
+		log_write(LOG_INFO, "dataset deleted", LOG_STR("dataset", name), NULL);
+}
+
+void datasets_sweep(struct datasets *all, uint64_t cluster)
+{
+	char name[DATASET_FULL_MAX];
+
+	while (find_gone(all, cluster, name))
+		delete_one(all, name);
+	if (all->strays)
+		drop_strays(all);
+	all->strays = false;
+}

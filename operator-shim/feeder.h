@@ -1,0 +1,36 @@
+/*
+ * feeder - keeps the vault of every master filled with the operator's credentials (docs/masters.md, "Credentials").
+ *
+ * A thread for each master asks what it needs: one that was started again gets all, and what changes goes to all that answer.
+ *
+ * Threads: calls from one.
+ */
+#ifndef OPERATOR_SHIM_FEEDER_H
+#define OPERATOR_SHIM_FEEDER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/dataset.h"
+#include "common/master/masters.h"
+
+struct feeder;
+
+/* @m is borrowed for its life. 0 and hands *ret to the caller; -ENOMEM. */
+MUST_CHECK int feeder_new(struct masters *m, struct feeder **ret);
+
+/* Ends the threads, wipes what it holds, frees @f (NULL is fine), returns NULL. The masters keep theirs. */
+struct feeder *feeder_free(struct feeder *f);
+DEFINE_CLEANUP(struct feeder *, feeder_free)
+
+/* From now on masters are to hold @s, with a generation above all it had and at least @now. 0; -ENOSPC, -ENOMEM. */
+MUST_CHECK int feeder_put(struct feeder *f, const struct secret *s, uint64_t now);
+
+/* And to forget those of which @stays says no. */
+void feeder_keep(struct feeder *f, bool (*stays)(void *ctx, const char *namespace_, const char *name),
+		 void *ctx);
+
+/* Begins to feed masters that were learnt meanwhile, and waits until each holds all or does not answer, at most @timeout_ns. */
+void feeder_flush(struct feeder *f, int64_t timeout_ns);
+
+#endif

@@ -1,0 +1,199 @@
+/* What the operator tells a real master, and what a node then gets from its vault. */
+#include <ftw.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <cmocka.h>
+
+#include "common/master/errand.h"
+#include "common/master/test_master.h"
+#include "operator-shim/teller.h"
+
+#define DATASET(name, secret)                                                               \
+	"---\napiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: " name "}\n" \
+	"spec: {sources: [{http: {url: \"https://example.org/\"}, secretRef: {name: " secret "}}]}\n"
+#define SECRET(name, token) \
+	"---\napiVersion: v1\nkind: Secret\nmetadata: {name: " name "}\nstringData: {token: " token "}\n"
+
+static char dir[64];
+static struct test_master master;
+static struct test_caller node;
+static struct reconcile *reconcile;
+static struct teller *teller;
+
+/* Another process of the operator. */
+static void start_operator(void)
+{
+	teller = teller_free(teller);
+	reconcile = reconcile_free(reconcile);
+	assert_int_equal(reconcile_new(&reconcile), 0);
+	assert_int_equal(teller_new(master.operator_.masters, reconcile, 1, &teller), 0);
+}
+
+static int setup(void **state)
+{
+	(void)snprintf(dir, sizeof dir, "/tmp/larder-test-XXXXXX");
+	CHECK(mkdtemp(dir));
+	test_master_init(&master, dir);
+	test_caller_init(&master, TLS_NODE, "n1", &node);
+	start_operator();
+	return 0;
+}
+
+static int remove_one(const char *path, const struct stat *st, int type, struct FTW *ftw)
+{
+	return remove(path);
+}
+
+static int teardown(void **state)
+{
+	teller = teller_free(teller);
+	reconcile = reconcile_free(reconcile);
+	test_caller_done(&node);
+	test_master_done(&master);
+	return nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+}
+
+static void file_says(const char *text, uint64_t now)
+{
+	struct dataset_file *f;
+
+	assert_int_equal(dataset_file_parse("f", text, strlen(text), &f, NULL), 0);
+	assert_int_equal(reconcile_file(reconcile, "f", f, now, NULL), 0);
+}
+
+/* After a round of the operator: the master's datasets, with their generations. */
+static const char *told(bool whole)
+{
+	Larder__V1__DatasetsRequest q = LARDER__V1__DATASETS_REQUEST__INIT;
+	ProtobufCMessage *reply = NULL;
+	static char text[128];
+
+	(void)teller_run(teller, whole, clock_mono_ns());
+	CHECK(masters_ask(node.masters, "Datasets", &q.base, &larder__v1__datasets_reply__descriptor,
+			  TEST_MASTER_NS, &reply, NULL) == 0);
+	const Larder__V1__DatasetsReply *all = (const void *)reply;
+	text[0] = 0;
+	for (size_t i = 0; i < all->n_datasets; i++)
+		(void)snprintf(text + strlen(text), sizeof text - strlen(text), "%.8s=%u ",
+			       all->datasets[i]->spec->name, (unsigned)all->datasets[i]->spec->generation);
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return text;
+}
+
+/* The token that the vault gives @who, who has *generation; "": none; "refused". */
+static const char *pulled(struct test_caller *who, const char *dataset, const char *secret,
+			  uint64_t *generation, bool wait)
+{
+	Larder__V1__VaultPullRequest q = LARDER__V1__VAULT_PULL_REQUEST__INIT;
+	Larder__V1__Want w = LARDER__V1__WANT__INIT, *wants[] = {&w};
+	const struct errand_call c = {0, "/larder.v1.Vault/Pull", &q.base, &larder__v1__pulled__descriptor,
+				      TEST_MASTER_NS};
+	CLEANUP(errand_free) struct errand *errand = NULL;
+	ProtobufCMessage *reply = NULL;
+	static char text[32];
+	int r = 0;
+
+	w.dataset = (char *)(uintptr_t)dataset;
+	w.secret = (char *)(uintptr_t)secret;
+	w.generation = *generation;
+	q.wants = wants;
+	q.n_wants = 1;
+	q.wait = wait;
+	CHECK(errand_new(who->masters, &errand) == 0);
+	TEST_UNTIL((r = errand_ask(errand, &c, &reply, NULL)) != -ERR_UNREACHABLE ||
+		   !errand_rest(errand, 0, 0));
+	if (r)
+		return r == -EACCES ? "refused" : err_text(r);
+	const Larder__V1__Pulled *got = (const void *)reply;
+	text[0] = 0;
+	if (got->n_credentials) {
+		const ProtobufCBinaryData *token = &got->credentials[0]->data[0]->value;
+		(void)snprintf(text, sizeof text, "%.*s", (int)token->len, (const char *)token->data);
+		*generation = got->credentials[0]->generation;
+	}
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return text;
+}
+
+#define UNTIL_TOLD(whole, text) TEST_UNTIL(strcmp(told(whole), text) == 0)
+
+static void a_new_operator_corrects_what_a_former_one_told_whatever_its_clock_says(void **state)
+{
+	file_says(DATASET("a", "s") DATASET("b", "s"), 500);
+	UNTIL_TOLD(true, "a=500 b=500 ");
+	assert_true(teller_has_told(teller));
+	start_operator();
+	file_says(DATASET("a", "other"), 7);
+	UNTIL_TOLD(false, "a=501 b=500 "); /* b may stand in a file that cannot be read */
+	UNTIL_TOLD(true, "a=501 ");
+}
+
+static void another_cluster_is_told_everything(void **state)
+{
+	uint64_t generation = 0;
+
+	file_says(DATASET("a", "s") SECRET("s", "one"), 5);
+	UNTIL_TOLD(true, "a=5 ");
+	test_master_kill(&master);
+	master.life++;
+	test_master_start(&master);
+	UNTIL_TOLD(true, "a=5 ");
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, true), "one");
+}
+
+static void a_node_gets_the_credentials_that_a_dataset_names_and_nobody_else_any(void **state)
+{
+	uint64_t generation = 0, none = 0;
+
+	file_says(DATASET("a", "s") SECRET("s", "one") SECRET("unused", "x"), 5);
+	UNTIL_TOLD(true, "a=5 ");
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, true), "one");
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, false), "");
+	assert_string_equal(pulled(&node, "default/a", "unused", &none, false), "");
+	assert_string_equal(pulled(&node, "default/none", "s", &none, false), "");
+	assert_string_equal(pulled(&master.operator_, "default/a", "s", &none, false), "refused");
+	file_says(DATASET("a", "s") SECRET("s", "two"), 6);
+	UNTIL_TOLD(true, "a=5 ");
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, true), "two");
+	file_says(DATASET("a", "s"), 7);
+	UNTIL_TOLD(true, "a=5 ");
+	TEST_UNTIL(!pulled(&node, "default/a", "s", &(uint64_t){0}, false)[0]);
+}
+
+static void a_master_that_was_killed_is_given_all_again_without_a_round(void **state)
+{
+	uint64_t generation = 0;
+
+	file_says(DATASET("a", "s") SECRET("s", "one"), 5);
+	UNTIL_TOLD(true, "a=5 ");
+	test_master_kill(&master);
+	test_master_start(&master);
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, true), "one");
+}
+
+static void a_node_with_a_generation_of_the_future_still_gets_what_the_files_say(void **state)
+{
+	uint64_t generation = UINT64_C(1) << 60;
+
+	file_says(DATASET("a", "s") SECRET("s", "now"), 5);
+	UNTIL_TOLD(true, "a=5 ");
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, true), "now");
+	assert_true(generation > UINT64_C(1) << 60);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(a_new_operator_corrects_what_a_former_one_told_whatever_its_clock_says),
+		TEST(another_cluster_is_told_everything),
+		TEST(a_node_gets_the_credentials_that_a_dataset_names_and_nobody_else_any),
+		TEST(a_master_that_was_killed_is_given_all_again_without_a_round),
+		TEST(a_node_with_a_generation_of_the_future_still_gets_what_the_files_say),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
