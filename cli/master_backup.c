@@ -13,6 +13,7 @@
 #include "common/base/mem.h"
 #include "common/rpc.h"
 
+#define ROUNDS 3u
 #define FETCH_NS (3600 * NS_PER_S) /* as long as a connection lives */
 
 /* Its exit status, and in *ret what it printed, the caller's. What went wrong it has said itself. */
@@ -96,9 +97,10 @@ int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const 
 	CLEANUP(free_str) char *kept = NULL; /* what was said of the one that has the name */
 	int r = err_set(err, -ENOMEM, "out of memory");
 
-	for (size_t i = 0; part && r && i < g->n_members; i++) {
+	/* Each may lack a chunk of another version for a moment. */
+	for (size_t i = 0; part && r && i < (kept ? ROUNDS : 1) * g->n_members; i++) {
 		CLEANUP(free_str) char *said = NULL;
-		r = fetch(g->members[i]->address, tls, part, err);
+		r = fetch(g->members[i % g->n_members]->address, tls, part, err);
 		if (!r)
 			r = run_master("verify", part, o, &said, err);
 		int named = r == EXIT_GOOD || r == EXIT_PARTLY ? give_name(part, o->operand, err) : 1;

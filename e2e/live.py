@@ -19,7 +19,7 @@ import programs  # of bench/, which the harness has put on the path
 
 SEED = int(os.environ.get("SEED", "20261225"))
 FULL = bool(os.environ.get("LARDER_FULL_FAULTS"))  # the long forms, with bounds of time that a busy machine would miss
-PATIENCE_S = int(os.environ.get("LARDER_PATIENCE_S", "90"))
+PATIENCE_S = 90
 MIB = 1 << 20
 
 Deed = collections.namedtuple("Deed", "key writes value begin end")  # times as time.monotonic()
@@ -95,9 +95,8 @@ class Hosts(Group):
         return leader, *self.rng.sample(others, len(others))
 
     def caught_up(self, master):
-        goal = max(m["committed"] for m in self.standing().values())
-        wait_for(f"master {master.number} to catch up", lambda: self.standing().get(master.number, {}).get("applied", -1) >= goal,
-                 PATIENCE_S)
+        goal = max(m["committed"] for m in wait_for("an answer", self.standing, PATIENCE_S).values())
+        wait_for(f"master {master.number} to catch up", lambda: self.of(master.number)["applied"] >= goal, PATIENCE_S)
 
 
 @contextlib.contextmanager

@@ -117,8 +117,12 @@ class Group:
         """What each that answers says of itself, by its number."""
         return {m["self"]: m for m in self.status()["masters"] if m["version"]}
 
+    def of(self, number):
+        """What that one says, as soon as it answers."""
+        return wait_for(f"master {number} to answer", lambda: self.standing().get(number), 90)
+
     def term(self):
-        return max(m["term"] for m in self.standing().values())
+        return max(m["term"] for m in wait_for("an answer", self.standing, 90).values())
 
     def settle(self):
         """Until all members run, are whole, and have the same state."""

@@ -86,11 +86,11 @@ def test_two_of_three_disks_are_lost(group, folder):  # noqa: F811
     with contextlib.closing(Load(group)) as load:
         load.goes_on(200)
         left, *lost = group.roles()
-        wait_for("its chunks", lambda: not group.standing()[left.number]["chunks"]["lacking"], PATIENCE_S)
+        wait_for("its chunks", lambda: not group.of(left.number)["chunks"]["lacking"], PATIENCE_S)
         kill(*lost)
         for master in lost:
             shutil.rmtree(master.state)
-        wait_for("it to step down", lambda: not group.standing()[left.number]["leader"], PATIENCE_S)
+        wait_for("it to step down", lambda: not group.of(left.number)["leader"], PATIENCE_S)
         advice = "larder master backup FILE --state DIR; larder master restore FILE N --state NEW-DIR"
         assert advice in group.run("status")
         assert lost[0].start("--join", left.address).died() == 1 and lost[0].said(advice)

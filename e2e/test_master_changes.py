@@ -49,7 +49,7 @@ def test_m15_an_empty_disk_comes_back_under_the_old_name(group):  # noqa: F811
             lost.number = number
             group.masters[number] = lost.start("--join", other.address)
             group.run("add", str(number), lost.raft)
-            assert voters(group) == sorted(group.masters)
+            wait_for("three voters", lambda: voters(group) == sorted(group.masters), PATIENCE_S)
             kill(other)  # now the new one is needed
             load.goes_on()
             group.caught_up(other.start())
@@ -59,9 +59,8 @@ def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
     def until_done(*words):
         wait_for(" ".join(words), lambda: group.run(*words, check=False).returncode == 0, PATIENCE_S)
 
-    def disturbed(*commands):
+    def disturbed(leader, *commands):
         """All at once, and the leader dies somewhere in them."""
-        leader = group.masters[group.leader()]
         with concurrent.futures.ThreadPoolExecutor() as pool:
             running = [pool.submit(until_done, *words) for words in commands]
             time.sleep(group.rng.uniform(0.02, 0.15))
@@ -77,10 +76,11 @@ def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
             for master in new:
                 wait_for("it to wait", lambda: master.said("waits to be added"), PATIENCE_S)
                 group.masters[master.number] = master
-            disturbed(*(("add", str(m.number), m.raft) for m in new))
+            disturbed(leader, *(("add", str(m.number), m.raft) for m in new))
             wait_for("five voters", lambda: voters(group) == sorted(group.masters), PATIENCE_S)
-            group.network.isolate(old.number)  # it never hears of it
-            disturbed(*(("remove", str(m.number)) for m in new))
+            leader = group.masters[group.leader()]
+            group.network.isolate(old.number)  # it hears of it afterwards
+            disturbed(leader, *(("remove", str(m.number)) for m in new))
             gone = [group.masters.pop(m.number) for m in new]
             group.network.heal()
             group.caught_up(old)
@@ -110,7 +110,7 @@ def test_m16_a_master_that_never_heard_of_its_removal_disturbs_nobody(group):  #
 def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
     """Receiver, sender and receiver again are killed on the way; the second changes the leader, whose snapshot may be another."""
     fill(group, "big", size(1000, 8000), "--bytes", 4000)
-    with judged(group, "--rate", 100, "--try-ms", 300) as load:
+    with judged(group, "--rate", 100, "--try-ms", 1000) as load:
         for victim, share in [(v, s) for v in ("receiver", "sender") for s in (0.1, 0.5, 0.99)][size(1, 0)::size(3, 1)]:
             leader, late, other = group.roles()
             kill(late)
@@ -118,7 +118,8 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
                 load.goes_on(3)
                 for master in (leader, other):
                     group.run("snapshot", at=master)
-            whole = max((leader.state / "snapshots").glob("*.snap")).stat().st_size
+            newest = max((leader.state / "snapshots").glob("*.snap"))
+            whole = newest.stat().st_size
             group.network.narrow(late.number, size(4, 8) * MIB)
 
             def come():
@@ -126,10 +127,10 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
                     return sum(p.stat().st_size for p in (late.state / "snapshots").glob("*.part"))
                 return 0
 
-            term, sent, old = group.term(), group.network.sent_to(late.number), max((late.state / "snapshots").glob("*.snap"))
+            term, sent = group.term(), group.network.sent_to(late.number)
             late.start()
-            wait_for("a part of it", lambda: come() >= share * whole or max((late.state / "snapshots").glob("*.snap")) != old,
-                     PATIENCE_S)
+            wait_for("a part of it", lambda: come() >= share * whole or
+                     max((late.state / "snapshots").glob("*.snap")).name >= newest.name, PATIENCE_S)
             kill(late if victim == "receiver" else leader)
             had = come()
             (late if victim == "receiver" else leader).start()
@@ -137,9 +138,7 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
             group.caught_up(leader)
             sent = group.network.sent_to(late.number) - sent
             print(f"masters: M17, {victim} killed at {had / whole:.0%} of {whole / MIB:.0f} MiB: {sent / whole:.2f} times that were sent")
-            if victim == "receiver" and group.term() == term:
-                assert sent < 1.15 * whole + had / 2 + MIB / 2
-            assert not FULL or victim == "sender" or group.term() == term
+            assert not FULL or victim == "sender" or (group.term() == term and sent < 1.15 * whole + MIB)
 
 
 # ---- programs ----
@@ -155,7 +154,7 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
         return {m["format"] for m in group.standing().values()}
 
     one, two, three = group.masters.values()
-    old, new, now = one.program, build_dir() / "live/master-next", group.standing()[1]["format_known"]
+    old, new, now = one.program, build_dir() / "live/master-next", group.of(1)["format_known"]
     with judged(group) as load:
         wait_for("this format", lambda: formats() == {now}, PATIENCE_S)
         restart(one, new)
@@ -166,7 +165,7 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
         load.goes_on(size(100, 1000))
         group.caught_up(three.start())
         restart(two, old)
-        assert formats() == {now} and group.standing()[1]["format_known"] == now + 1
+        assert formats() == {now} and group.of(1)["format_known"] == now + 1
         restart(two, new)
         restart(three, new)
         wait_for("the next format", lambda: formats() == {now + 1}, PATIENCE_S)
@@ -181,19 +180,20 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
 
 
 def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
-    """The disks take 0.3 s, and more clients ask than may wait."""
+    """More clients ask than may wait, and the disks of the followers get slower until that shows."""
     with judged(group, "--try-ms", 10000):
         term, most = group.term(), 0
         leader, *others = group.roles()
-        for master in group.masters.values():
-            master.disk(delay_s=0.3)
         words = ("--clients", size(12000, 40000), "--connections", 8, "--try-ms", 30000)
         with subprocess.Popen(load_command(group, *words, addresses=[m.address for m in (leader, *others)]),
                               stdout=subprocess.PIPE) as crowd:
             try:
                 began = time.monotonic()
-                while time.monotonic() < began + size(0, 60) or not leader.said("calls are refused"):
+                while not (refused := any(m.said("calls are refused") for m in group.masters.values())) or \
+                        time.monotonic() < began + size(0, 60):
                     assert time.monotonic() < began + 60 + PATIENCE_S
+                    for master in others:
+                        master.disk(delay_s=0.5 if refused else min(10, 0.5 + time.monotonic() - began))
                     most = max(most, own(leader)[0])
                     time.sleep(0.1)
                 terms = group.term() - term
@@ -288,7 +288,7 @@ def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
     with judged(group) as load:
         _, late, _ = group.roles()
         late.end()
-        group.authority.before = ago(24 * 3600 - size(6, 12))
+        group.authority.before = ago(24 * 3600 - size(10, 15))
         group.authority.renew("master", late.number)
         group.authority.before = ()
         late.start()

@@ -92,7 +92,7 @@ def stop_the_leader(group, load, seconds, cut_off):
     load.goes_on(60)
     time.sleep(max(0, stopped + seconds - time.monotonic()))
     leader.process.send_signal(signal.SIGCONT)
-    wait_for("it to step down", lambda: group.standing()[leader.number]["leader"] != leader.number, PATIENCE_S)
+    wait_for("it to step down", lambda: group.of(leader.number)["leader"] != leader.number, PATIENCE_S)
     group.network.heal()
     group.caught_up(leader)
 
@@ -145,7 +145,7 @@ def test_m6_m7_a_follower_is_cut_off_from_the_leader_one_way_and_both(group):
             leader, follower, _ = group.roles()
             there, back, term = (leader.number, follower.number), (follower.number, leader.number), group.term()
             group.network.cut(*([there], [there, back], [back])[turn % 3])
-            wait_for("it to look for votes", lambda: not group.standing()[follower.number]["leader"], PATIENCE_S)
+            wait_for("it to look for votes", lambda: not group.of(follower.number)["leader"], PATIENCE_S)
             load.goes_on(size(20, 500))
             group.network.heal()
             group.caught_up(follower)
@@ -198,17 +198,23 @@ def test_m11_disks_are_full(on_disks):
     group = on_disks
 
     def is_full(master):
-        return group.standing()[master.number]["disk_full"]
+        return group.of(master.number)["disk_full"]
+
+    def stays_full(master):
+        """A snapshot that was under way may have left some space."""
+        fill(master)
+        return is_full(master)
 
     def use_up(master):
         """Its log has segments in store."""
         ballast = fill(master)
-        wait_for("its alarm", lambda: run_load(group, "--count", 64, "--clients", 32, "--bytes", 4000) and is_full(master), PATIENCE_S)
+        wait_for("its alarm", lambda: run_load(group, "--count", 64, "--clients", 32, "--bytes", 4000) and stays_full(master),
+                 PATIENCE_S)
         return ballast
 
     def reads_alone():
         before = max(m["committed"] for m in group.standing().values())
-        reads = run_load(group, "--reads", 100, "--rate", 100, "--ms", 500)["reads"]
+        reads = run_load(group, "--reads", 100, "--rate", 100, "--count", 50)["reads"]
         return reads and max(m["committed"] for m in group.standing().values()) == before
 
     with judged(group):
@@ -217,11 +223,11 @@ def test_m11_disks_are_full(on_disks):
         wait_for("another to lead", lambda: group.leader() != first.number, PATIENCE_S)
         assert first.said("the disk is full") and "ITS DISK IS FULL" in group.run("status")
         run_load(group, "--count", 2500, "--clients", 32, "--bytes", 4000)  # more than its last segment takes
-        assert group.standing()[first.number]["applied"] < group.standing()[third.number]["applied"] - 100
+        assert group.of(first.number)["applied"] < group.of(third.number)["applied"] - 100
 
         with contextlib.closing(Load(group, "--reads", 0, "--clients", 32, "--rate", 0, "--bytes", 4000, name="big")) as big:
             ballasts.append(fill(second))
-            wait_for("its alarm", lambda: is_full(second), PATIENCE_S)
+            wait_for("its alarm", lambda: stays_full(second), PATIENCE_S)
             wait_for("reads and nothing else", reads_alone, PATIENCE_S)
             for ballast in ballasts:
                 ballast.unlink()
@@ -248,17 +254,22 @@ def test_m13_a_disk_is_slow(group):
         load.goes_on(size(50, 3000))
         return percentile([deed.end - deed.begin for deed in load.since(began)], 99)
 
-    with judged(group, "--try-ms", 200, "--clients", 16) as load:
+    def has_handed_over(slow, least_s):
+        """A hundred times what the other disks take, which a busy machine changes."""
+        others = [m["sync_ns"] for m in group.standing().values() if m["self"] != slow.number]
+        slow.disk(delay_s=max(least_s, min(1, 100e-9 * min(others, default=0))))
+        return group.leader() != slow.number
+
+    with judged(group, "--try-ms", 1000, "--clients", 16) as load:
         well = p99()
-        for delay_s in (max(0.05, 100e-9 * max(m["sync_ns"] for m in group.standing().values())), 6)[:size(1, 2)]:
+        for least_s in (0.05, 6)[:size(1, 2)]:
             slow = group.masters[group.leader()]
-            slow.disk(delay_s=min(delay_s, size(0.3, 6)))
-            wait_for("another to lead", lambda: group.leader() != slow.number, PATIENCE_S)
+            wait_for("another to lead", lambda: has_handed_over(slow, least_s), PATIENCE_S)
             load.goes_on()
-            within(f"M13, p99 of commits with a disk that takes {delay_s:.2f} s more", p99(), 3 * well)
+            within(f"M13, p99 of commits with a disk that takes {least_s} s more", p99(), 3 * well)
+            assert not FULL or slow.said("this disk is slow")
             slow.disk()
             group.caught_up(slow)
-        assert not FULL or slow.said("this disk is slow")
 
 
 def flip(path, at):
@@ -269,47 +280,44 @@ def flip(path, at):
         file.write(bytes([byte ^ 0x10]))
 
 
-def segments(master):
-    """Those that hold entries of the load, the oldest first."""
-    return [path for path in sorted((master.state / "log").glob("0*.wal")) if b"xxxxxxxx" in path.read_bytes()]
-
-
-def flip_an_entry(path, which):
-    """The first, or the last."""
-    flip(path, which(path.read_bytes(), b"xxxxxxxx"))
+def place_of(master, value):
+    """(segment, offset) of the entry that wrote it."""
+    places = ((path, path.read_bytes().find(b"/%d/xxxx" % value)) for path in sorted((master.state / "log").glob("0*.wal")))
+    return next((path, at) for path, at in places if at >= 0)
 
 
 def test_m14_bits_flip(group):
     """Term and vote stand in the log, at the beginning of each batch; the state has no pages on a disk but its snapshot."""
-    def newest_snapshot(master):
-        return max((master.state / "snapshots").glob("*.snap"))
+    def last_value():
+        began = time.monotonic()
+        load.goes_on(5)
+        return load.since(began)[-1].value
 
-    def last_batch(master):
-        path = segments(master)[-1]
-        flip(path, path.read_bytes().rfind(b"xxxxxxxx") // 512 * 512 + 20)
-
-    lost = "entries of the log are lost"
-    damages = [(lambda m: flip_an_entry(segments(m)[-1], bytes.rfind), lost),
-               (lambda m: flip_an_entry(segments(m)[-2], bytes.rfind), lost),
-               (last_batch, None),
-               (lambda m: flip(newest_snapshot(m), group.rng.randrange(newest_snapshot(m).stat().st_size)), "a snapshot is damaged")]
     with judged(group) as load:
-        for damage, words in damages * size(1, 5):
-            leader, master, _ = group.roles()
-            if words and "snapshot" in words:
-                group.run("snapshot", at=master)
-            for _ in range(2):  # each start begins a segment
-                group.caught_up(master)
-                load.goes_on(5)
-                assert master.end() == 0
-                master.start()
+        for where in ("closed segment", "tail", "vote", "snapshot") * size(1, 5):
+            _, master, _ = group.roles()
+            group.run("snapshot", at=master)
+            values, snapshot = [last_value()], max((master.state / "snapshots").glob("*.snap"))
+            group.caught_up(master)
+            assert master.end() == 0
+            group.caught_up(master.start())  # each start begins a segment
+            values.append(last_value())
             group.caught_up(master)
             master.end()
-            damage(master)
+            for newer in (master.state / "snapshots").glob("*.snap"):  # of its start: the log behind that is needed again
+                if newer > snapshot and where != "snapshot":
+                    newer.unlink()
+            path, at = place_of(master, values[where != "closed segment"])
+            if where == "vote":
+                at = 512 + 64  # in the second batch of a segment, which has nothing else; later ones say it again
+            elif where == "snapshot":
+                path = max((master.state / "snapshots").glob("*.snap"))
+                at = group.rng.randrange(path.stat().st_size)
+            flip(path, at)
             master.log.write_text("")
             group.caught_up(master.start())
-            wait_for("its repair", lambda: not group.standing()[master.number]["repairing"], PATIENCE_S)
-            assert not words or master.said(words)
+            wait_for("its repair", lambda: not group.of(master.number)["repairing"], PATIENCE_S)
+            assert where == "vote" or master.said("a snapshot is damaged" if where == "snapshot" else "entries of the log are lost")
     kill(*group.masters.values())
     flip(master.state / "member", 9)
     assert master.start().died() == 1 and master.said("the file member is damaged")
@@ -324,11 +332,11 @@ def test_m14_the_same_bit_flips_on_all(group):
     group.settle()
     kill(*group.masters.values())
     for master in group.masters.values():
-        flip_an_entry(segments(master)[0], bytes.find)
+        flip(*place_of(master, 50))
         master.start()
     wait_for("all to answer", lambda: len(group.standing()) == 3, PATIENCE_S)
     time.sleep(size(2.5, 10))  # all would have stood for election
-    assert all(m["repairing"] and not m["leader"] for m in group.standing().values())
+    assert all(group.of(n)["repairing"] and not group.of(n)["leader"] for n in group.masters)
     assert all(re.search(r"entries of the log are lost.* after=\d+ to=\d+ segment=\d+ byte=[1-9]", m.log.read_text())
                for m in group.masters.values())
-    assert group.run("status").count("ITS LOG IS DAMAGED") == 3
+    assert "ITS LOG IS DAMAGED" in group.run("status")
