@@ -160,7 +160,7 @@ func (w *world) deliver(m pb.Message) {
 		to.receive(m)
 		w.stepped(to)
 	}
-	if from = w.up(m.From); from == nil || from.leads() != m.Term || m.Term == 0 {
+	if from == nil || from.leads() != m.Term || m.Term == 0 {
 		return
 	}
 	if m.Type == pb.MsgSnap {
@@ -201,9 +201,10 @@ func (w *world) persistSome() (some bool) {
 	return some
 }
 
-// tick lets the time of a heartbeat pass.
+// tick lets the time of a heartbeat pass. Clients come first: who was stopped meets them before it hears any news.
 func (w *world) tick() {
 	w.now++
+	w.clients()
 	for _, h := range w.running() {
 		if w.calm || !w.oneIn(10) { // clocks differ
 			h.tick()
@@ -305,7 +306,6 @@ func (w *world) storm() {
 		if w.oneIn(20) {
 			w.mendWires()
 		}
-		w.clients()
 		w.people()
 		w.tick()
 	}
@@ -317,7 +317,6 @@ func (w *world) heal() {
 	w.mendWires()
 	before := w.oracle.last()
 	for range healedTicks {
-		w.clients()
 		w.tick()
 		if !slices.ContainsFunc(idsOf(w.oracle.group()), func(id uint64) bool { return w.hosts[id-1].state().index <= before+snapshotEvery }) {
 			w.bury()
