@@ -13,7 +13,7 @@
 #include "common/base/mem.h"
 #include "common/rpc.h"
 
-#define ROUNDS 3u
+#define ROUNDS   3u
 #define FETCH_NS (3600 * NS_PER_S) /* as long as a connection lives */
 
 /* Its exit status, and in *ret what it printed, the caller's. What went wrong it has said itself. */

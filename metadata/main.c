@@ -1,7 +1,6 @@
 /*
  * larder-master - one of the masters, which agree on what a cluster serves.
  */
-#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -56,8 +55,6 @@ int main(int argc, char **argv)
 		return r == 1 ? 0 : 2;
 	log_setup("larder-master", config.level, config.json);
 	limit();
-	(void)mallopt(M_MXFAST,
-		      0); /* or the small blocks of the map are gathered up before each large one of gRPC */
 	CLEANUP(fd_close) int end = end_signals();
 	rpc_init();
 	r = master_run(&config, end, &err);

@@ -1,6 +1,6 @@
 /*
- * The server: one completion queue, a few threads on it. Life of a call: armed -> came (its close is watched, its request
- * read) -> with its handler -> ended (status on its way) -> freed when no batch of it is outstanding.
+ * The server: one completion queue, a few threads on it. Life of a call: armed -> came with its request (its
+ * close is watched) -> with its handler -> ended (status on its way) -> freed when no batch of it is outstanding.
  *
  * Any thread may send on a call, so each has a lock; rpc_call.pending counts its batches.
  */
@@ -23,7 +23,7 @@
 #include "common/rpc/secure.h"
 #include "common/rpc/wire.h"
 
-#define ARMED_PER_THREAD 8
+#define ARMED_PER_THREAD 2 /* of each method */
 #define THREADS_MAX      8
 #define ADDRESSES_MAX    16
 /* A peer proves itself when it connects: connections of a server with an identity end after a while, streams a bit later. */
@@ -35,7 +35,7 @@
 #define OPEN_CALLS_MAX   4
 #define OPEN_AGE_MAX_MS  (10 * 1000)
 
-enum step { STEP_NEW, STEP_CLOSED, STEP_REQUEST, STEP_SENT, STEP_ENDED, STEPS };
+enum step { STEP_NEW, STEP_CLOSED, STEP_SENT, STEP_ENDED, STEPS };
 
 struct tag {
 	struct rpc_call *call;
@@ -70,6 +70,7 @@ struct rpc_server {
 	grpc_completion_queue *queue, *stop;
 	pthread_t threads[THREADS_MAX];
 	uint32_t thread_count;
+	void **handles; /* of config.methods, the library's */
 	int lock_fds[ADDRESSES_MAX];
 	char *sockets[ADDRESSES_MAX]; /* paths of unix sockets */
 	struct secure_port ports[ADDRESSES_MAX];
@@ -134,15 +135,23 @@ static struct rpc_call *call_new(struct rpc_server *s)
 	return c;
 }
 
-/* Asks the library for one more call. Without memory there is one less in advance. */
-static void arm(struct rpc_server *s)
+/* Asks the library for one more call of @method, NULL: of any that is unknown. Without memory there is one less in advance. */
+static void arm(struct rpc_server *s, const struct rpc_method *method)
 {
 	struct rpc_call *c = call_new(s);
 
-	if (c)
-		handover_give(&c->tags[STEP_NEW]);
-	if (c && grpc_server_request_call(s->server, &c->call, &c->details, &c->metadata, s->queue, s->queue,
-					  &c->tags[STEP_NEW]) != GRPC_CALL_OK)
+	if (!c)
+		return;
+	void *tag = &c->tags[STEP_NEW];
+	c->method = method;
+	handover_give(tag);
+	grpc_call_error r =
+		method ? grpc_server_request_registered_call(
+				 s->server, s->handles[method - s->config.methods], &c->call,
+				 &c->details.deadline, &c->metadata, &c->in, s->queue, s->queue, tag)
+		       : grpc_server_request_call(s->server, &c->call, &c->details, &c->metadata, s->queue,
+						  s->queue, tag);
+	if (r != GRPC_CALL_OK)
 		call_free(c);
 }
 
@@ -266,20 +275,11 @@ const struct tls_name *rpc_peer(const struct rpc_call *c)
 
 /* ---- events ---- */
 
-static const struct rpc_method *find_method(const struct rpc_server *s, grpc_slice path)
-{
-	for (size_t i = 0; i < s->config.method_count; i++)
-		if (grpc_slice_str_cmp(path, s->config.methods[i].path) == 0)
-			return &s->config.methods[i];
-	return NULL;
-}
-
 /* Whether there is such a method, and the caller may call it. */
 static int admit(struct rpc_call *c, struct err *err)
 {
 	struct tls *own = c->server->config.tls;
 
-	c->method = find_method(c->server, c->details.method);
 	if (!c->method)
 		return err_set(err, -ENOSYS, "there is no such method in this version");
 	return own && !c->server->config.open ? secure_peer(c->call, own, c->method->roles, &c->peer, err)
@@ -290,32 +290,19 @@ static void on_new_call(struct rpc_call *c)
 {
 	struct err err = {0};
 	grpc_op close = {.op = GRPC_OP_RECV_CLOSE_ON_SERVER};
-	grpc_op request = {.op = GRPC_OP_RECV_MESSAGE};
 
-	arm(c->server);
+	arm(c->server, c->method);
 	(void)pthread_mutex_lock(&c->lock);
 	close.data.recv_close_on_server.cancelled = &c->close_flag;
 	start(c, STEP_CLOSED, &close, 1); /* alone and first: it completes only at the end of the call */
+	(void)pthread_mutex_unlock(&c->lock);
 	int r = admit(c, &err);
-	if (r) {
-		end(c, NULL, r, err.text);
-	} else {
-		request.data.recv_message.recv_message = &c->in;
-		start(c, STEP_REQUEST, &request, 1);
-	}
-	(void)pthread_mutex_unlock(&c->lock);
-}
-
-static void on_request(struct rpc_call *c)
-{
-	c->request = wire_decode(c->method->request, c->in);
-	if (c->request) {
+	if (!r && !(c->request = wire_decode(c->method->request, c->in)))
+		r = err_set(&err, -EINVAL, "the request does not parse");
+	if (r)
+		rpc_finish(c, r, &err);
+	else
 		c->method->handle(c->server->config.ctx, c, c->request);
-		return;
-	}
-	(void)pthread_mutex_lock(&c->lock);
-	end(c, NULL, -EINVAL, "the request does not parse");
-	(void)pthread_mutex_unlock(&c->lock);
 }
 
 /* Returns whether this was the last event of the call. */
@@ -352,8 +339,6 @@ static void on_event(struct rpc_call *c, enum step step, bool ok)
 		call_free(c);
 	else if (step == STEP_NEW)
 		on_new_call(c);
-	else if (step == STEP_REQUEST)
-		on_request(c);
 }
 
 static void *queue_main(void *arg)
@@ -470,6 +455,20 @@ static int start_threads(struct rpc_server *s, struct err *err)
 	return 0;
 }
 
+/* The library then finds a call's method itself, and tells of the call when its request has come: one event less for each. */
+static int register_methods(struct rpc_server *s, struct err *err)
+{
+	s->handles = mem_calloc(s->config.method_count + 1, sizeof *s->handles);
+	if (!s->handles)
+		return err_set(err, -ENOMEM, "out of memory");
+	for (size_t i = 0; i < s->config.method_count; i++) {
+		s->handles[i] = grpc_server_register_method(s->server, s->config.methods[i].path, NULL,
+							    GRPC_SRM_PAYLOAD_READ_INITIAL_BYTE_BUFFER, 0);
+		CHECK(s->handles[i]); /* no path stands twice */
+	}
+	return 0;
+}
+
 int rpc_server_new(const struct rpc_server_config *config, struct rpc_server **ret, struct err *err)
 {
 	struct rpc_server *s = mem_calloc(1, sizeof *s);
@@ -486,7 +485,9 @@ int rpc_server_new(const struct rpc_server_config *config, struct rpc_server **r
 	s->stop = grpc_completion_queue_create_for_pluck(NULL);
 	grpc_server_register_completion_queue(s->server, s->queue, NULL);
 	grpc_server_register_completion_queue(s->server, s->stop, NULL);
-	int r = listen_all(s, err);
+	int r = register_methods(s, err);
+	if (!r)
+		r = listen_all(s, err);
 	grpc_server_start(s->server); /* also after an error: only a started server can be shut down */
 	if (!r)
 		r = start_threads(s, err);
@@ -494,8 +495,11 @@ int rpc_server_new(const struct rpc_server_config *config, struct rpc_server **r
 		(void)rpc_server_free(s, 0);
 		return r;
 	}
-	for (uint32_t i = 0; i < s->thread_count * ARMED_PER_THREAD; i++)
-		arm(s);
+	for (uint32_t i = 0; i < s->thread_count * ARMED_PER_THREAD; i++) {
+		arm(s, NULL);
+		for (size_t k = 0; k < config->method_count; k++)
+			arm(s, &config->methods[k]);
+	}
 	*ret = s;
 	return 0;
 }
@@ -533,6 +537,7 @@ struct rpc_server *rpc_server_free(struct rpc_server *s, int64_t grace_ns)
 	grpc_completion_queue_destroy(s->queue);
 	grpc_completion_queue_destroy(s->stop);
 	grpc_server_destroy(s->server);
+	(void)mem_free(s->handles);
 	for (size_t i = 0; i < s->address_count; i++) {
 		(void)fd_close(
 			s->lock_fds[i]); /* the lock file stays: removing it would race with its next owner */

@@ -6,6 +6,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "metadata/kv/kv.h"
 
@@ -150,11 +151,21 @@ static struct node *balance(struct node *left, struct item *item, struct node *r
 
 /* ---- finding ---- */
 
-static int compare(struct slice key, const struct item *i)
+/* As memcmp(), a call of which takes longer than keys are long. */
+static inline int compare(struct slice key, const struct item *i)
 {
-	int order = memcmp(key.p, i->bytes, MIN(key.len, i->key_len));
+	const uint8_t *p = key.p;
+	size_t len = MIN(key.len, i->key_len), at = 0;
 
-	return order ? order : (key.len > i->key_len) - (key.len < i->key_len);
+	for (; at + 8 <= len; at += 8) {
+		uint64_t a = get_le64(p + at), b = get_le64(i->bytes + at);
+		if (a != b)
+			return __builtin_bswap64(a) < __builtin_bswap64(b) ? -1 : 1;
+	}
+	for (; at < len; at++)
+		if (p[at] != i->bytes[at])
+			return p[at] - i->bytes[at];
+	return (key.len > i->key_len) - (key.len < i->key_len);
 }
 
 static struct slice value_of(const struct item *i)

@@ -3,9 +3,12 @@
 #include <stdio.h>
 #include <sys/eventfd.h>
 
+#include "common/base/clock.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
+
+#define HOLD_NS (2 * NS_PER_MS)
 
 void driver_work_soon(struct node *n)
 {
@@ -106,14 +109,49 @@ void driver_on_synced(struct loop_watch *w, uint32_t events)
 
 /* ---- carrying out ---- */
 
+static void send_one(struct node *n, const struct raft_message *m)
+{
+	if (transport_send(n->transport, 0, m) != 0 && m->kind == RAFT_MSG_APPEND)
+		driver_note_lost(n, m->to);
+}
+
+static void send_held(struct node *n)
+{
+	while (n->held_count > 0)
+		send_one(n, &n->held[--n->held_count]);
+}
+
+void driver_on_holding(struct loop_timer *t)
+{
+	struct node *n = CONTAINER_OF(t, struct node, holding);
+
+	if (!n->failed)
+		send_held(n);
+}
+
+/* An append without entries mostly tells of a commit, and so does the next one with entries: where that follows at once, half of all
+ * messages are saved. To the core the first is then late, or lost. Returns whether @m waits. */
+static bool hold(struct node *n, const struct raft_message *m)
+{
+	for (uint32_t i = 0; i < n->held_count; i++)
+		if (n->held[i].to == m->to)
+			n->held[i] = n->held[--n->held_count];
+	if (m->count || n->held_count == RAFT_MEMBERS_MAX)
+		return false;
+	n->held[n->held_count++] = *m;
+	if (n->holding.at_ns == LOOP_NEVER)
+		loop_timer_set(n->c.loop, &n->holding, loop_now_ns(n->c.loop) + HOLD_NS);
+	return true;
+}
+
 static void send_messages(struct node *n, const struct raft_ready *d)
 {
 	for (uint32_t i = 0; i < d->message_count; i++) {
 		const struct raft_message *m = &d->messages[i];
 		if (m->kind == RAFT_MSG_SNAPSHOT)
 			node_hand_over(n, m);
-		else if (transport_send(n->transport, 0, m) != 0 && m->kind == RAFT_MSG_APPEND)
-			driver_note_lost(n, m->to);
+		else if (m->kind != RAFT_MSG_APPEND || !hold(n, m))
+			send_one(n, m);
 	}
 }
 
@@ -158,8 +196,10 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		if (is_command && e->len && i > n->recovered)
 			n->heard_ns = loop_now_ns(n->c.loop);
 		n->since_bytes += e->len;
-		if (!is_command)
+		if (!is_command) {
+			send_held(n); /* who is removed hears of it before its connection ends */
 			note_change(n, e);
+		}
 		node_answer(n, e, &a);
 	}
 	if (first <= last)

@@ -88,6 +88,11 @@ struct node {
 	uint64_t recovered; /* the log's last entry at start: when those were stamped, nobody knows */
 	int64_t heard_ns;   /* when the last command behind it was applied; 0: none was */
 
+	/* Appends without entries, which wait a moment for one with entries to take their place. */
+	struct raft_message held[RAFT_MEMBERS_MAX];
+	uint32_t held_count;
+	struct loop_timer holding;
+
 	/* To tell the core: what was sent to them may be lost. */
 	uint64_t lost[RAFT_MEMBERS_MAX];
 	uint32_t lost_count;
@@ -129,6 +134,9 @@ void driver_work_soon(struct node *n);
 
 /* A sync has ended. */
 void driver_on_synced(struct loop_watch *w, uint32_t events);
+
+/* Sends the appends that were held back. */
+void driver_on_holding(struct loop_timer *t);
 
 /* Adds @peer to a list, once. */
 void driver_note(uint64_t list[RAFT_MEMBERS_MAX], uint32_t *count, uint64_t peer);

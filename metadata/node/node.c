@@ -347,6 +347,7 @@ static struct node *allocate(const struct node_config *c)
 	loop_watch_init(&n->synced, driver_on_synced);
 	loop_timer_init(&n->deadline, on_deadline);
 	loop_timer_init(&n->work, on_work);
+	loop_timer_init(&n->holding, driver_on_holding);
 	loop_timer_init(&n->patience, node_on_patience);
 	loop_timer_init(&n->condition.timer, node_on_condition);
 	n->condition.own.format = c->machine->format;
@@ -472,6 +473,7 @@ struct node *node_free(struct node *n)
 	n->snapshots = snapshots_free(n->snapshots);
 	loop_timer_set(n->c.loop, &n->deadline, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->work, LOOP_NEVER);
+	loop_timer_set(n->c.loop, &n->holding, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->patience, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->condition.timer, LOOP_NEVER);
 	node_requests_done(n);
