@@ -140,3 +140,12 @@ bool placement_is_mine(const struct hash256 *object, uint64_t span, const struct
 			return true;
 	return home_count == 0;
 }
+
+uint64_t placement_mark(uint64_t id)
+{
+	uint8_t bytes[8];
+
+	put_le64(bytes, id);
+	const struct hash256 hash = hash256_of(bytes, sizeof bytes);
+	return get_le64(hash.bytes);
+}

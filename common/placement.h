@@ -44,6 +44,9 @@ size_t placement_order(const struct hash256 *key, const struct placement_node *n
 size_t placement_home_count(const struct placement_node *nodes, const struct placement_rank *ranks,
 			    size_t rank_count, uint64_t bytes, uint32_t replicas);
 
+/* The sum of this over a set of nodes tells it from other sets. */
+uint64_t placement_mark(uint64_t id);
+
 /* Whether an object is spread in spans over the home set rather than kept whole: over an eighth of a tier. */
 static inline bool placement_is_spread(uint64_t object_bytes, uint64_t tier_bytes)
 {

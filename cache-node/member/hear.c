@@ -50,6 +50,15 @@ static int others_add(struct others *o, const char *name, struct placement_node 
 	return 0;
 }
 
+static uint64_t mark_of(const struct others *o)
+{
+	uint64_t sum = 0;
+
+	for (size_t i = 0; i < o->count; i++)
+		sum += placement_mark(o->nodes[i].id);
+	return sum;
+}
+
 static int hear_nodes(struct member *m, struct others *o, const Larder__V1__Changes *c)
 {
 	const struct tls_name self = tls_self(m->tls);
@@ -110,7 +119,7 @@ static int hear(struct member *m, struct others *o, bool *wants, const Larder__V
 	*wants = *wants || c->everything || c->n_datasets_gone;
 	for (size_t i = 0; i < c->n_datasets; i++)
 		*wants = hear_dataset(m, c->cluster, c->datasets[i]) || *wants;
-	r = member_shares_hear(m, c, o->changed && c->revision);
+	r = member_shares_hear(m, c, o->changed && c->revision ? mark_of(o) : 0);
 	if (r)
 		log_write(LOG_ERROR, "a job of the cluster is not taken", LOG_STR("error", err_text(r)),
 			  NULL);

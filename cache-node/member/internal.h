@@ -37,8 +37,9 @@ struct member {
 	struct err trouble;
 	struct list shares; /* the thread that hears adds them, the member's own frees them */
 	uint32_t share_count;
-	uint64_t turn; /* counts changes of the nodes that live */
-	bool news;     /* of shares: the next heartbeat is due */
+	uint64_t turn;    /* counts changes of the nodes that live */
+	uint64_t cut_for; /* those, as JobShare.cut_for */
+	bool news;        /* of shares: the next heartbeat is due */
 	bool connected, left, ends;
 };
 
@@ -62,10 +63,11 @@ void member_pull_for(struct member *m, const Larder__V1__Dataset *spec);
 
 /* ---- shares.c ---- */
 
-/* Takes what the watch tells of jobs; @other_nodes: and those that live have changed. 0; -EBUSY (too many run), -ENOMEM. */
-MUST_CHECK int member_shares_hear(struct member *m, const Larder__V1__Changes *c, bool other_nodes);
+/* Takes what the watch tells of jobs; @cut_for: the nodes that live, where they have changed, else 0. 0; -EBUSY (too many run),
+ * -ENOMEM. */
+MUST_CHECK int member_shares_hear(struct member *m, const Larder__V1__Changes *c, uint64_t cut_for);
 
-/* Begins and ends shares, and puts how far they are into @q, whose .jobs are the caller's. Whether any runs. */
+/* Begins and ends shares, and puts how far they are into @q, whose .jobs are the caller's. Whether any job runs. */
 bool member_shares_tell(struct member *m, Larder__V1__HeartbeatRequest *q);
 
 /* Cancels all, when the threads have ended. */

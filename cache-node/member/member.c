@@ -12,7 +12,7 @@
 	(500 * NS_PER_MS) /* to register before the watch begins, so that it tells of this node too */
 #define ASK_NS      (3 * NS_PER_S)
 #define AGAIN_NS    NS_PER_S
-#define SHARES_NS   (500 * NS_PER_MS) /* between two heartbeats while a share of a job runs */
+#define SHARES_NS   (500 * NS_PER_MS) /* between two heartbeats while a job of the cluster runs */
 #define BEAT_MAX_NS (60 * NS_PER_S)
 #define QUIET_NS \
 	(30 * NS_PER_S) /* of trouble that is no news: an election, a former process that is not lost yet */

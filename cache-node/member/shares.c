@@ -89,7 +89,7 @@ static int add(struct member *m, const Larder__V1__ClusterJob *job)
 	return 0;
 }
 
-int member_shares_hear(struct member *m, const Larder__V1__Changes *c, bool other_nodes)
+int member_shares_hear(struct member *m, const Larder__V1__Changes *c, uint64_t cut_for)
 {
 	int r = 0;
 
@@ -108,7 +108,8 @@ int member_shares_hear(struct member *m, const Larder__V1__Changes *c, bool othe
 		else if (!has_ended(c->jobs[i]->state) && c->jobs[i]->spec && !r)
 			r = add(m, c->jobs[i]);
 	}
-	m->turn += other_nodes;
+	m->turn += cut_for != 0;
+	m->cut_for = cut_for ? cut_for : m->cut_for;
 	m->news = m->news || (m->share_count && c->revision);
 	(void)pthread_cond_broadcast(&m->wake);
 	(void)pthread_mutex_unlock(&m->lock);
@@ -179,7 +180,8 @@ static int end_job(struct member *m, char *dataset, uint64_t job, Larder__V1__Jo
 	return masters_tell(m->masters, "EndJob", &q.base, END_NS, NULL);
 }
 
-static void tell(struct member *m, struct share *s, uint64_t turn, Larder__V1__HeartbeatRequest *q)
+static void tell(struct member *m, struct share *s, uint64_t turn, uint64_t cut_for,
+		 Larder__V1__HeartbeatRequest *q)
 {
 	if (s->turn != turn && s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
 		share_stop(m, s);
@@ -189,6 +191,7 @@ static void tell(struct member *m, struct share *s, uint64_t turn, Larder__V1__H
 	Larder__V1__JobShare one = LARDER__V1__JOB_SHARE__INIT;
 	one.dataset = s->job->dataset;
 	one.job = s->job->job;
+	one.cut_for = cut_for;
 	one.progress = progress_of(m, s);
 	if (!one.progress)
 		return;
@@ -203,10 +206,9 @@ bool member_shares_tell(struct member *m, Larder__V1__HeartbeatRequest *q)
 {
 	struct share *live[SHARES_MAX];
 	size_t count = 0;
-	bool run = false;
 
 	(void)pthread_mutex_lock(&m->lock);
-	uint64_t turn = m->turn;
+	uint64_t turn = m->turn, cut_for = m->cut_for;
 	list_for_each_safe (l, next, &m->shares) {
 		if (LIST_ENTRY(l, struct share, link)->over)
 			share_free(m, LIST_ENTRY(l, struct share, link));
@@ -215,11 +217,9 @@ bool member_shares_tell(struct member *m, Larder__V1__HeartbeatRequest *q)
 	}
 	(void)pthread_mutex_unlock(&m->lock);
 	q->jobs = count ? mem_calloc(count, sizeof(Larder__V1__JobShare *)) : NULL;
-	for (size_t i = 0; q->jobs && i < count; i++) {
-		tell(m, live[i], turn, q);
-		run = run || (live[i]->id[0] && !live[i]->end);
-	}
-	return run;
+	for (size_t i = 0; q->jobs && i < count; i++)
+		tell(m, live[i], turn, cut_for, q);
+	return count > 0;
 }
 
 /* ---- asked of this node ---- */

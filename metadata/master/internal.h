@@ -140,9 +140,9 @@ struct service {
 	bool leads;
 	struct roster *roster;
 	struct tally *tally;
-	uint32_t tallied_nodes;  /* that lived at the last look */
-	uint64_t tallied_newest; /* of their incarnations, which only rise */
-	struct list own;         /* commands that this master found necessary, on their way into the log */
+	uint64_t cut_for; /* the nodes that lived at the last look, as JobShare.cut_for */
+	bool has_cuts;    /* the tally has shares that were cut for them */
+	struct list own;  /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
 	struct backing backing;
 	struct vault vault;

@@ -59,8 +59,11 @@ static int hear_jobs(struct service *s, const struct state_view *v, struct slice
 		const Larder__V1__JobShare *share = q->jobs[i];
 		struct record job = {
 			.kind = RECORD_JOB, .name = slice_of(share->dataset), .number = share->job};
-		if (share->progress && query_get(v, &job) && job.job.phase == JOB_RUNS)
-			r = tally_hear(s->tally, share->job, job.name, name, share->progress);
+		if (!share->progress || (share->cut_for && share->cut_for != s->cut_for) ||
+		    !query_get(v, &job) || job.job.phase != JOB_RUNS)
+			continue;
+		s->has_cuts = s->has_cuts || share->cut_for;
+		r = tally_hear(s->tally, share->job, job.name, name, share->progress);
 	}
 	return r;
 }
@@ -146,27 +149,25 @@ static void lose(struct service *s, const struct record *member)
 		  LOG_INT("incarnation", member->member.incarnation), NULL);
 }
 
-/* Shares are cut by who lives: what was told of them before a node went counts no more, and all tell again. */
-static void forget_other_shares(struct service *s, const struct state_view *v)
+/* Shares are cut by who lives: what was told of them for other nodes counts no more, and all tell again.
+ * False: out of memory. */
+static bool forget_other_shares(struct service *s, const struct state_view *v)
 {
 	struct record m = {.kind = RECORD_MEMBER};
 	struct tally *t = NULL;
-	uint64_t newest = s->tallied_newest;
-	uint32_t live = 0, stayed = 0;
+	uint64_t cut_for = 0;
 
-	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false) {
-		live += m.member.live != 0;
-		stayed += m.member.live && m.member.incarnation <= s->tallied_newest;
-		newest = MAX(newest, m.member.incarnation);
-	}
-	if (stayed < s->tallied_nodes) {
+	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false)
+		cut_for += m.member.live ? placement_mark(m.member.id) : 0;
+	if (cut_for != s->cut_for && s->has_cuts) {
 		if (tally_new(&t) != 0)
-			return;
+			return false;
 		(void)tally_free(s->tally);
 		s->tally = t;
+		s->has_cuts = false;
 	}
-	s->tallied_nodes = live;
-	s->tallied_newest = newest;
+	s->cut_for = cut_for;
+	return true;
 }
 
 /* Returns how many live. */
@@ -235,6 +236,7 @@ void nodes_second(struct service *s)
 
 	if (!leads(s) || !list_empty(&s->own) || state_view_new(node_state(s->c.node), &v) != 0)
 		return;
-	forget_other_shares(s, v);
-	end_jobs(s, v, lose_silent(s, v));
+	uint32_t live = lose_silent(s, v);
+	if (forget_other_shares(s, v))
+		end_jobs(s, v, live);
 }
