@@ -5,7 +5,7 @@
  * the masters, or is refused with -ENODATA. What a kept version names need not be put again. A chunk stays while the build that put
  * it runs, or a kept version names it; so who reads a version that may be dropped pins it.
  *
- * Threads: all calls from any thread; each blocks its caller.
+ * Threads: all calls from any thread; each blocks its caller. The process ignores SIGPIPE.
  */
 #ifndef COMMON_MASTER_CHUNKS_H
 #define COMMON_MASTER_CHUNKS_H

@@ -189,12 +189,12 @@ void demand_go_on(struct keeper *k)
 void demand_on_check(struct keeper *k, uint64_t from)
 {
 	struct chunk_message m = {.kind = CHUNK_STANDING, .length = keeper_counts(k).lacking};
-	const struct chunk *example = ledger_first(&k->ledger, PLACE_RESTING);
+	const struct chunk *example = ledger_find(&k->ledger, &k->missed);
 
 	if (k->is_lost)
 		return;
 	m.offset = state_view_status(k->view).index;
-	if (example && example->why != -EAGAIN)
+	if (example && example->state == CHUNK_LACKING)
 		m.hash = example->hash;
 	intake_seal(k);
 	keeper_answer(k, (struct keeper_party){.id = from}, &m);

@@ -94,6 +94,7 @@ struct keeper {
 	struct fetch fetches[FETCHES_MAX];
 	uint64_t fetch_count;
 	int64_t rest_until_ns;
+	struct hash256 missed; /* the last one that was not to be had, and may never be */
 
 	bool reads_root;
 	int64_t root_not_before_ns;

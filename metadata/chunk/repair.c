@@ -22,6 +22,8 @@ static void end_fetch(struct keeper *k, struct fetch *f, int status)
 			      status == -ENODATA ? "no master that answers has it" : err_text(status));
 		if (status != -EAGAIN && (!c->missed || c->why == -EAGAIN))
 			k->c.ops->trouble(k->c.owner, &err);
+		if (status != -EAGAIN)
+			k->missed = c->hash;
 		c->missed = f->number;
 		c->why = status;
 		c->is_resting = true;
