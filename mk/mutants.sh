@@ -21,7 +21,7 @@ hunt() { # PROGRAM
 	found=0
 	: >"$1.steps"
 	for seed in 1 2 3 4 5; do
-		if ! timeout 120 "$1" --seed "$seed" --steps "$steps" >"$1-$seed.log" 2>&1; then
+		if ! timeout 600 "$1" --seed "$seed" --steps "$steps" >"$1-$seed.log" 2>&1; then
 			grep -q '^FAILED  repeat' "$1-$seed.log" || continue # it ran out of time, or could not run
 			found=$((found + 1))
 			sed -n 's/^step 0*\([0-9][0-9]*\).*/\1/p' "$1-$seed.log" | head -n 1 >>"$1.steps"
@@ -32,7 +32,7 @@ hunt() { # PROGRAM
 
 one() { # NAME
 	objects=''
-	files=$(grep -l "MUTANT($1)" metadata/raft/*.c metadata/wal/*.c)
+	files=$(grep -l "MUTANT($1)" metadata/raft/*.c metadata/wal/*.c metadata/state/*.c metadata/node/*.c metadata/chunk/*.c)
 	for file in $files; do
 		object=$dir/$1-$(basename "$file" .c).o
 		eval "$compile -DLARDER_MUTANT=MUTANT_$1 -c -o $object $file" || return 1

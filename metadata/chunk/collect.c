@@ -4,6 +4,7 @@
  * chunks wishes for an entry; so a group without garbage writes none.
  */
 #include "metadata/chunk/internal.h"
+#include "metadata/raft/mutant.h"
 
 #define WISH_NS    (2 * NS_PER_S)
 #define COLLECT_NS NS_PER_S /* between two entries */
@@ -16,7 +17,8 @@ static bool knows_uses(const struct keeper *k)
 
 static bool is_garbage(const struct keeper *k, const struct chunk *c, uint64_t horizon)
 {
-	return c->state == CHUNK_HELD && c->claim < horizon && k->inherited <= horizon;
+	return c->state == CHUNK_HELD && (c->claim < horizon || MUTANT(COLLECT_BUILDING)) &&
+	       (k->inherited <= horizon || MUTANT(COLLECT_INHERITED));
 }
 
 static bool has_garbage(const struct keeper *k)

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "metadata/chunk/internal.h"
+#include "metadata/raft/mutant.h"
 
 #define AGAIN_NS    (200 * NS_PER_MS) /* between two questions about a head */
 #define CHECK_NS    (15 * NS_PER_MS)  /* between two about members */
@@ -110,7 +111,7 @@ static int decide(const struct keeper *k, const struct keeper_head *h, const str
 		secured += has(h->secured, id);
 		may += has(h->secured, id) || !(has(h->refused, id) || has(h->away, id));
 	}
-	if (secured > voters / 2)
+	if (secured > (MUTANT(HEAD_WITHOUT_QUORUM) ? 0 : voters / 2))
 		return g->raft.settled && !holds_heads(k) ? 0 : -EINPROGRESS;
 	if (may > voters / 2 || !h->why.code)
 		return -EINPROGRESS;
@@ -245,11 +246,11 @@ int keeper_admits(struct keeper *k, const struct raft_change *c, int64_t now_ns,
 
 	k->now_ns = now_ns;
 	k->c.ops->group(k->c.owner, &g);
+	uint32_t needed = who_counts(&g.members, c, &who);
+	if (!needed || MUTANT(CHANGE_INCOMPLETE))
+		return 0; /* if the voters are about to be others, the core refuses it */
 	if (!g.raft.settled)
 		return -EINPROGRESS;
-	uint32_t needed = who_counts(&g.members, c, &who);
-	if (!needed)
-		return 0;
 	if (ch->term != g.raft.term || ch->until_ns <= now_ns || (ch->hold_until_ns && !holds_heads(k)))
 		*ch = (struct change){.term = g.raft.term,
 				      .near = g.raft.commit,

@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/manifest.h"
 #include "common/master/chunk_wire.h"
+#include "metadata/raft/mutant.h"
 
 #define TEMPORARY "part-"
 
@@ -106,7 +107,7 @@ static int seal(const struct shelf *s, const struct shelf_job *j)
 		const struct name from = temporary_name(&j->files[i]), to = own_name(&j->files[i]);
 		r = s->ops->rename(s->folder, from.text, to.text);
 	}
-	if (!r)
+	if (!r && !MUTANT(NO_FOLDER_SYNC))
 		r = s->ops->sync_names(s->folder);
 	for (uint32_t i = 0; i < j->count && r; i++) {
 		remove_file(s, temporary_name(&j->files[i]));

@@ -76,17 +76,18 @@ static int found(struct master *m, struct err *err)
 	return r;
 }
 
-/* A number belongs to one disk: who had a vote and comes back without his log could help to undo what he once acknowledged. */
 static int check_number(const struct master *m, const Larder__V1__GroupReply *g, struct err *err)
 {
-	for (size_t i = 0; i < g->n_members; i++)
-		if (g->members[i]->id == m->id && !g->members[i]->learner)
-			return err_set(
-				err, -EEXIST,
-				"master %llu belongs to the group, and this is not its disk: remove it (larder master "
-				"remove %llu), and come back with a certificate for a new number",
-				(unsigned long long)m->id, (unsigned long long)m->id);
-	return 0;
+	struct raft_members group = {.count = (uint32_t)MIN(g->n_members, RAFT_MEMBERS_MAX)};
+
+	for (uint32_t i = 0; i < group.count; i++)
+		group.m[i] = (struct raft_member){g->members[i]->id, g->members[i]->learner};
+	if (member_may_join(&group, m->id))
+		return 0;
+	return err_set(err, -EEXIST,
+		       "master %llu belongs to the group, and this is not its disk: remove it (larder master "
+		       "remove %llu), and come back with a certificate for a new number",
+		       (unsigned long long)m->id, (unsigned long long)m->id);
 }
 
 static bool is_asked_to_end(const struct master *m)

@@ -7,6 +7,7 @@
 #include "common/base/fd.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
+#include "metadata/raft/mutant.h"
 
 #define MAGIC   0x52424d4cu /* "LMBR" */
 #define VERSION 1u
@@ -52,4 +53,12 @@ int member_read(int dir_fd, struct member *ret, struct err *err)
 		return err_set(err, -ERR_UNSUPPORTED, "the file member is of another version");
 	*ret = (struct member){get_le64(in + 8), get_le64(in + 16)};
 	return 0;
+}
+
+bool member_may_join(const struct raft_members *group, uint64_t id)
+{
+	for (uint32_t i = 0; i < group->count; i++)
+		if (group->m[i].id == id && !group->m[i].learner)
+			return MUTANT(REUSE_ID);
+	return true;
 }

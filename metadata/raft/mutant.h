@@ -5,6 +5,8 @@
 #ifndef METADATA_RAFT_MUTANT_H
 #define METADATA_RAFT_MUTANT_H
 
+#include "common/base/clock.h"
+
 /* name, what is done wrong */
 #define MUTANT_TABLE(X)                                                                  \
 	X(NONE, "nothing")                                                               \
@@ -23,7 +25,14 @@
 	X(READ_UNCONFIRMED, "answers reads without asking a majority")                   \
 	X(CUT_DURABLE, "takes corruption in the log on disk for a torn tail")            \
 	X(SEAL_MOVES_END, "takes a seal for a part of the log, not for a word on it")    \
-	X(VOTE_WITH_HOLE, "votes while entries it acknowledged are lost")
+	X(VOTE_WITH_HOLE, "votes while entries it acknowledged are lost")                \
+	X(REUSE_ID, "lets an empty disk join under the number of a voter")               \
+	X(LOCAL_CLOCK, "judges a lease by the own clock when it applies")                \
+	X(NO_FOLDER_SYNC, "does not sync the folder after a chunk got its name")         \
+	X(HEAD_WITHOUT_QUORUM, "lets a head move when one master has its chunks")        \
+	X(COLLECT_BUILDING, "takes the chunks of a build that runs for garbage")         \
+	X(COLLECT_INHERITED, "forgets at a restart that builds may run")                 \
+	X(CHANGE_INCOMPLETE, "changes the voters without asking for their chunks")
 
 enum mutant {
 #define X(name, words) MUTANT_##name,
@@ -36,5 +45,8 @@ enum mutant {
 #endif
 
 #define MUTANT(name) (LARDER_MUTANT == MUTANT_##name)
+
+/* @time_ns, unless that mutant takes the wall clock for it: what it stands in knows none. */
+#define MUTANT_TIME(is_planted, time_ns) ((is_planted) ? (uint64_t)clock_wall_ns() : (time_ns))
 
 #endif

@@ -5,9 +5,11 @@
 #include <errno.h>
 #include <string.h>
 
+#include "metadata/node/member.h"
 #include "metadata/sim/sim.h"
 
-#define TICK (20 * SIM_MS)
+#define TICK   (20 * SIM_MS)
+#define DOZING (-700) /* the rate of such a clock */
 
 /* ---- who is there ---- */
 
@@ -40,7 +42,7 @@ static bool any_is_wounded(const struct sim *s)
 	for (uint32_t i = 0; i < SIM_NODES; i++)
 		if (s->nodes[i].id && s->nodes[i].wounded)
 			return true;
-	return false;
+	return s->census.is_rotten;
 }
 
 /* A member without a disk: it was destroyed, and its id is still to be removed. */
@@ -106,20 +108,38 @@ static void crash_some(struct sim *s)
 				node_crash(s, &s->nodes[i], true);
 }
 
+/* The disk is gone; a voter comes back with an empty one, under its old number if the masters let it. */
+static void replace_disk(struct sim *s, struct node *n)
+{
+	uint64_t id = n->id;
+	struct raft_members m;
+
+	raft_members(n->core, &m);
+	node_destroy(s, n);
+	const struct raft_member *was = member(&m, id);
+	if (was && !was->learner && member_may_join(&m, id))
+		node_make(s, n->slot, id, NULL);
+}
+
 static void wound_some(struct sim *s)
 {
 	struct node *n = random_node(s);
 
 	if (!n || !sim_chance(s, s->p.wound) || !fate_may_wound(s, n))
 		return;
+	if (sim_chance(s, 80)) {
+		census_rot(s, n);
+		return;
+	}
 	n->wounded = true;
 	n->wound_is_old = false;
 	s->wounds++;
-	switch (rng_below(&s->rng, 4)) {
+	switch (rng_below(&s->rng, 5)) {
 	case 0:
-		node_destroy(s, n);
+		replace_disk(s, n);
 		break;
 	case 1:
+	case 2:
 		trace_word(s, n, "will write astray");
 		n->disk.astray = 1; /* found out when it starts again */
 		break;
@@ -134,6 +154,12 @@ static bool is_healed(const struct node *n)
 {
 	return n->wound_is_old && !raft_status(n->core).repairing && wal_state(n->wal, 0).lost_to == 0 &&
 	       !n->syncing && n->covered.number == n->written.number;
+}
+
+void fate_on_synced(struct sim *s, struct node *n)
+{
+	if (n->wounded && !n->wound_is_old && n->disk.astray == 0 && sim_chance(s, 400))
+		node_crash(s, n, false);
 }
 
 static void heal_wounds(struct sim *s)
@@ -163,8 +189,31 @@ static void disturb_disks(struct sim *s)
 			s->nodes[i].disk.full = false;
 }
 
+static void set_rate(struct sim *s, struct node *n, int64_t rate)
+{
+	n->local0 = node_time(s, n);
+	n->t0 = s->now;
+	n->rate = rate;
+	n->timer_at = 0;
+	if (n->up)
+		sim_schedule(s, 1,
+			     &(struct sim_event){.kind = SIM_TIMER, .slot = n->slot, .epoch = n->epoch});
+}
+
+/* The leader is cut off and its clock crawls, as in a machine that is being moved: it still leads when the others have gone on. */
+static void let_doze(struct sim *s, struct node *n)
+{
+	for (uint32_t i = 0; i < SIM_NODES; i++)
+		s->cut[n->slot][i] = s->cut[i][n->slot] = true;
+	s->is_cut = true;
+	set_rate(s, n, DOZING);
+}
+
 static void mend_links(struct sim *s)
 {
+	for (uint32_t i = 0; i < SIM_NODES; i++)
+		if (s->nodes[i].rate == DOZING)
+			set_rate(s, &s->nodes[i], 0);
 	memset(s->cut, 0, sizeof s->cut);
 	s->is_cut = false;
 }
@@ -176,7 +225,10 @@ static void cut_links(struct sim *s)
 	if (s->is_cut)
 		return;
 	s->cut_until = s->now + sim_between(s, 100, 3000) * SIM_MS;
-	if (sim_chance(s, s->p.partition)) {
+	struct node *leader = sim_chance(s, s->p.clock / 8) ? sim_leader(s) : NULL;
+	if (leader) {
+		let_doze(s, leader);
+	} else if (sim_chance(s, s->p.partition)) {
 		uint64_t side = rng_next(&s->rng);
 		for (uint32_t a = 0; a < SIM_NODES; a++)
 			for (uint32_t b = 0; b < SIM_NODES; b++)
@@ -224,22 +276,22 @@ static void disturb_clocks(struct sim *s)
 
 	if (!n || !sim_chance(s, s->p.clock))
 		return;
-	n->local0 += (s->now - n->t0) * (1000 + n->rate) / 1000;
-	n->t0 = s->now;
-	n->rate = sim_between(s, -100, 100);
+	set_rate(s, n, sim_between(s, -100, 100));
 	if (sim_chance(s, 300))
 		n->local0 += sim_between(s, 0, 20000) * SIM_MS; /* it was asleep */
-	n->timer_at = 0;
-	sim_schedule(s, 1, &(struct sim_event){.kind = SIM_TIMER, .slot = n->slot, .epoch = n->epoch});
 }
 
 /* ---- the person ---- */
 
+/* What the chunk store has not admitted yet is asked for again at the next tick. */
 static int ask_change(struct sim *s, struct node *leader, enum raft_change_kind kind, uint64_t id)
 {
 	struct raft_event e = {.kind = RAFT_CHANGE, .change = {.kind = kind, .member = id}};
-	int rc = node_step(s, leader, &e);
+	int rc = keeper_admits(leader->keeper, &e.change, node_time(s, leader), NULL);
 
+	s->wanted = rc == -EINPROGRESS ? e.change : (struct raft_change){.member = RAFT_NOBODY};
+	if (rc == 0)
+		rc = node_step(s, leader, &e);
 	s->changes += rc == 0;
 	return rc;
 }
@@ -278,11 +330,17 @@ static void change_members(struct sim *s)
 	raft_members(leader->core, &m);
 	uint32_t voters = count_voters(&m);
 	const struct raft_member *any = &m.m[rng_below(&s->rng, m.count)];
+	bool may_shrink = !s->calm && voters > 2 && !any_is_wounded(s);
 	if (dead != RAFT_NOBODY && member(&m, dead)) {
-		if (sim_chance(s, 200) && voters > 1)
+		if ((s->wanted.member == dead || sim_chance(s, 200)) && voters > 1)
 			(void)ask_change(s, leader, RAFT_REMOVE, dead);
 		return;
 	}
+	if (member(&m, s->wanted.member) && (s->wanted.kind == RAFT_ADD_VOTER || may_shrink)) {
+		(void)ask_change(s, leader, s->wanted.kind, s->wanted.member);
+		return;
+	}
+	s->wanted.member = RAFT_NOBODY;
 	if (any->learner && sim_chance(s, s->calm ? 500 : MAX(s->p.churn, 50))) {
 		(void)ask_change(s, leader, RAFT_ADD_VOTER, any->id);
 		return;
@@ -293,7 +351,7 @@ static void change_members(struct sim *s)
 			node_destroy(s, sim_node(s, id));
 		return;
 	}
-	if (!s->calm && voters > 2 && !any_is_wounded(s) && sim_chance(s, s->p.churn))
+	if (may_shrink && sim_chance(s, s->p.churn))
 		(void)ask_change(s, leader,
 				 any->learner || sim_chance(s, 700) ? RAFT_REMOVE : RAFT_ADD_LEARNER,
 				 any->id);

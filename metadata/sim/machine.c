@@ -23,7 +23,7 @@ static struct slice name_of(uint32_t key, char out[16])
 
 /* ---- entries ---- */
 
-static uint32_t encode(const struct command *c, int64_t now_ns, uint8_t out[MACHINE_ENTRY_MAX])
+uint32_t machine_encode(const struct command *c, int64_t now_ns, uint8_t out[MACHINE_ENTRY_MAX])
 {
 	size_t len = 0;
 	int rc = command_encode(c, out, MACHINE_ENTRY_MAX, &len);
@@ -43,7 +43,7 @@ uint32_t machine_write(uint32_t key, uint64_t value, int64_t now_ns, uint8_t out
 	c.dataset_put.dataset = name_of(key, name);
 	c.dataset_put.keep_versions = 1;
 	c.dataset_put.spec = (struct slice){spec, sizeof spec};
-	return encode(&c, now_ns, out);
+	return machine_encode(&c, now_ns, out);
 }
 
 uint32_t machine_trouble(uint32_t key, uint64_t what, int64_t now_ns, uint8_t out[MACHINE_ENTRY_MAX])
@@ -56,7 +56,7 @@ uint32_t machine_trouble(uint32_t key, uint64_t what, int64_t now_ns, uint8_t ou
 	if (what % 2)
 		c = (struct command){.kind = COMMAND_SCHEDULE_PUT,
 				     .schedule_put = {dataset, who, JOB_SYNC, span_ns, 0, {NULL, 0}}};
-	return encode(&c, now_ns, out);
+	return machine_encode(&c, now_ns, out);
 }
 
 int machine_read(struct state *m, uint32_t key, uint64_t *ret)

@@ -10,8 +10,13 @@
 #include "common/base/attr.h"
 #include "metadata/state/state.h"
 
-#define MACHINE_ENTRY_MAX 96u
+#define MACHINE_ENTRY_MAX 128u
 #define MACHINE_IMAGE_MAX (64u << 10)
+
+struct command;
+
+/* The entry of @c, of a leader whose clock says @now_ns; returns its bytes. */
+uint32_t machine_encode(const struct command *c, int64_t now_ns, uint8_t out[MACHINE_ENTRY_MAX]);
 
 /* An entry that writes a register, of a leader whose clock says @now_ns; returns its bytes. */
 uint32_t machine_write(uint32_t key, uint64_t value, int64_t now_ns, uint8_t out[MACHINE_ENTRY_MAX]);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
@@ -34,6 +35,17 @@ static void on_abort(int sig)
 	ssize_t done = write(STDOUT_FILENO, text, len);
 	done += write(STDOUT_FILENO, repeat, strlen(repeat));
 	_exit(done < 0 ? 2 : 1);
+}
+
+/* Takes the place of libc's: code that looks at the wall clock while a member applies sees that member's. */
+int clock_gettime(clockid_t id,
+		  struct timespec *ret) /* NOLINT(readability-inconsistent-declaration-parameter-name) */
+{
+	if (id != CLOCK_REALTIME || !running || !running->applying)
+		return (int)syscall(SYS_clock_gettime, id, ret);
+	int64_t ns = node_time(running, running->applying);
+	*ret = (struct timespec){.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
+	return 0;
 }
 
 static int parse(int argc, char **argv, struct options *o)
@@ -92,7 +104,7 @@ int main(int argc, char **argv)
 	(void)signal(SIGABRT, on_abort);
 	int64_t started = clock_mono_ns();
 	uint64_t steps = 0, seeds = 0, writes = 0, reads = 0, elections = 0, changes = 0, wounds = 0,
-		 crashes = 0, snapshots = 0;
+		 crashes = 0, snapshots = 0, heads = 0, refusals = 0, rots = 0;
 	bool well = true;
 	for (uint64_t seed = o.seed; well; seed++) {
 		double passed = (double)(clock_mono_ns() - started) / 1e9;
@@ -108,15 +120,19 @@ int main(int argc, char **argv)
 		wounds += s->wounds;
 		crashes += s->crashes;
 		snapshots += s->snapshots_sent;
+		heads += s->heads;
+		refusals += s->refusals;
+		rots += s->rots;
 		sim_done(s);
 	}
 	double took = (double)(clock_mono_ns() - started) / 1e9;
 	(void)printf("seeds %" PRIu64 "-%" PRIu64 " profile %s: %" PRIu64
 		     " steps in %.1f s, %.0f steps/s; %" PRIu64 " writes, %" PRIu64 " reads, %" PRIu64
 		     " elections, %" PRIu64 " changes, %" PRIu64 " snapshots sent, %" PRIu64
-		     " crashes, %" PRIu64 " damaged disks\n",
+		     " crashes, %" PRIu64 " damaged disks; %" PRIu64 " heads, %" PRIu64 " refused, %" PRIu64
+		     " rotten chunks\n",
 		     o.seed, o.seed + seeds - 1, o.profile, steps, took, (double)steps / took, writes, reads,
-		     elections, changes, snapshots, crashes, wounds);
+		     elections, changes, snapshots, crashes, wounds, heads, refusals, rots);
 	(void)mem_free(s);
 	return well ? 0 : 1;
 }

@@ -17,6 +17,7 @@ static struct parcel *pack(const struct node *n, const struct raft_message *m)
 		return NULL;
 	p->state = m->snapshot ? n->snapshot.state : (struct applied){0};
 	p->sender_epoch = n->epoch;
+	p->from = p->to = 0;
 	p->image = m->snapshot ? image_ref(n->snapshot.image) : NULL;
 	p->len = len;
 	wire_message_encode(0, &sent, p->frame);
@@ -42,11 +43,11 @@ static const struct raft_message *unpack(struct sim *s, const struct parcel *p)
 	return &s->received.m;
 }
 
-static int64_t delay(struct sim *s, const struct raft_message *m)
+static int64_t delay(struct sim *s, bool is_snapshot)
 {
 	int64_t us = sim_between(s, 100, 1500);
 
-	if (m->kind == RAFT_MSG_SNAPSHOT)
+	if (is_snapshot)
 		us += sim_between(s, 1000, 400000);
 	if (!s->calm && sim_chance(s, s->p.slow))
 		us += sim_between(s, 1000, 300000);
@@ -79,9 +80,45 @@ void net_send(struct sim *s, struct node *n, const struct raft_message *m)
 			sim_fail(s, "out of memory");
 			return;
 		}
-		sim_schedule(s, delay(s, m),
+		sim_schedule(s, delay(s, m->kind == RAFT_MSG_SNAPSHOT),
 			     &(struct sim_event){.kind = SIM_DELIVER, .slot = to->slot, .parcel = p});
 	}
+}
+
+/* That the other side is gone is known, or not yet. */
+int net_send_chunks(struct sim *s, const struct node *n, uint64_t to, const struct chunk_message *m)
+{
+	const struct node *other = sim_node(s, to);
+	size_t len = chunk_wire_bytes(m);
+
+	if (!other || !other->up || s->cut[n->slot][other->slot])
+		return sim_chance(s, 800) ? -ENOTCONN : 0;
+	if (!s->calm && sim_chance(s, s->p.drop))
+		return sim_chance(s, 800) ? -EBUSY : 0;
+	for (uint32_t copies = !s->calm && sim_chance(s, s->p.dup) ? 2 : 1; copies > 0; copies--) {
+		struct parcel *p = mem_calloc(1, sizeof *p + len);
+		if (!p)
+			return -EBUSY;
+		p->from = n->id;
+		p->to = to;
+		p->len = len;
+		chunk_wire_encode(m, p->frame);
+		sim_schedule(s, delay(s, false),
+			     &(struct sim_event){.kind = SIM_DELIVER, .slot = other->slot, .parcel = p});
+	}
+	return 0;
+}
+
+static void deliver_chunks(struct sim *s, const struct parcel *p)
+{
+	struct node *n = sim_node(s, p->to);
+	struct chunk_message m;
+	struct frame f;
+
+	if (frame_decode(p->frame, p->len, UINT32_MAX, &f) != 0 || chunk_wire_decode(&f, &m) != 0)
+		sim_fail(s, "a frame about chunks does not survive its way");
+	else if (n && n->up)
+		store_hear(s, n, (struct keeper_party){.id = p->from}, NULL, &m);
 }
 
 static void deliver(struct sim *s, const struct parcel *p, const struct raft_message *m)
@@ -104,8 +141,10 @@ static void deliver(struct sim *s, const struct parcel *p, const struct raft_mes
 
 void net_deliver(struct sim *s, struct parcel *p)
 {
-	const struct raft_message *m = unpack(s, p);
+	const struct raft_message *m = p->from ? NULL : unpack(s, p);
 
+	if (p->from)
+		deliver_chunks(s, p);
 	if (m)
 		deliver(s, p, m);
 	parcel_free(p);

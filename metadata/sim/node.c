@@ -72,8 +72,10 @@ static void apply(struct sim *s, struct node *n, const struct raft_entry *e)
 {
 	struct applied *st = &n->state;
 	struct state_answer answer;
-	int rc = state_apply(n->machine, e->index, e->data, e->kind == RAFT_NORMAL ? e->len : 0, &answer);
 
+	s->applying = n;
+	int rc = state_apply(n->machine, e->index, e->data, e->kind == RAFT_NORMAL ? e->len : 0, &answer);
+	s->applying = NULL;
 	if (rc != 0)
 		sim_fail(s, "node %" PRIu64 " cannot apply %" PRIu64 ": %d", n->id, e->index, rc);
 	st->hash = (st->hash ^ oracle_hash(e) ^ e->term) * 0x9e3779b97f4a7c15ULL + e->index;
@@ -88,6 +90,7 @@ static void apply_all(struct sim *s, struct node *n, uint64_t first, uint64_t la
 		const struct raft_entry *e = raft_entry(n->core, i);
 		apply(s, n, e);
 		oracle_applied(s, n, e);
+		census_applied(s, n);
 		client_applied(s, n, e);
 	}
 	if (first <= last)
@@ -208,6 +211,8 @@ void node_on_synced(struct sim *s, struct node *n)
 	uint64_t epoch = n->epoch;
 	(void)node_step(s, n, &(struct raft_event){.kind = RAFT_PERSISTED, .batch = batch});
 	if (n->up && n->epoch == epoch)
+		fate_on_synced(s, n);
+	if (n->up && n->epoch == epoch)
 		start_sync(s, n);
 }
 
@@ -242,7 +247,10 @@ int node_step(struct sim *s, struct node *n, struct raft_event *e)
 		net_send(s, n, &d.messages[i]);
 	apply_all(s, n, d.apply_first, d.apply_last);
 	for (uint32_t i = 0; i < d.read_count; i++)
-		client_read_done(s, n, &d.reads[i]);
+		if ((d.reads[i].read & 255) == SIM_STORE_READ)
+			store_read_done(n, &d.reads[i]);
+		else
+			client_read_done(s, n, &d.reads[i]);
 	if (d.batch.number)
 		write_batch(s, n, &d);
 	if (!n->up || n->epoch != epoch)
@@ -254,6 +262,15 @@ int node_step(struct sim *s, struct node *n, struct raft_event *e)
 	return rc;
 }
 
+void node_propose_command(struct sim *s, struct node *n, const struct command *c)
+{
+	uint8_t data[MACHINE_ENTRY_MAX];
+	const struct raft_entry e = {
+		.kind = RAFT_NORMAL, .len = machine_encode(c, node_time(s, n), data), .data = data};
+
+	(void)node_step(s, n, &(struct raft_event){.kind = RAFT_PROPOSE, .propose = {&e, 1}});
+}
+
 /* ---- life ---- */
 
 void node_make(struct sim *s, uint32_t slot, uint64_t id, const struct raft_members *first)
@@ -262,6 +279,7 @@ void node_make(struct sim *s, uint32_t slot, uint64_t id, const struct raft_memb
 	uint64_t epoch = n->epoch;
 
 	memset(n, 0, sizeof *n);
+	n->sim = s;
 	n->slot = slot;
 	n->id = id;
 	n->epoch = epoch + 1;
@@ -332,6 +350,8 @@ void node_start(struct sim *s, struct node *n)
 	int rc = wal_open(&c, &disk_ops, &n->disk, &snapshot, &n->wal, &err);
 	if (rc == 0)
 		rc = start_core(s, n);
+	if (rc == 0)
+		rc = store_start(s, n);
 	if (rc == 0) {
 		n->up = true;
 		trace_word(s, n, raft_status(n->core).repairing ? "starts, entries are lost" : "starts");
@@ -352,8 +372,9 @@ void node_start(struct sim *s, struct node *n)
 	set_timer(s, n);
 }
 
-static void stop(struct node *n)
+static void stop(struct sim *s, struct node *n)
 {
+	store_stop(s, n);
 	n->up = false;
 	n->epoch++;
 	n->core = raft_free(n->core);
@@ -366,17 +387,20 @@ void node_crash(struct sim *s, struct node *n, bool power_cut)
 {
 	s->crashes++;
 	trace_word(s, n, power_cut ? "loses its power" : "ends");
-	stop(n);
-	if (power_cut)
+	stop(s, n);
+	if (power_cut) {
 		disk_power_cut(&n->disk, (uint32_t)rng_below(&s->rng, 101));
+		folder_power_cut(&n->folder, &s->rng);
+	}
 	start_later(s, n);
 }
 
 void node_destroy(struct sim *s, struct node *n)
 {
 	trace_word(s, n, "loses its disk");
-	stop(n);
+	stop(s, n);
 	disk_done(&n->disk);
+	folder_done(&n->folder);
 	n->snapshot.image = image_drop(n->snapshot.image);
 	n->id = 0;
 }

@@ -98,6 +98,12 @@ static void node_event(struct sim *s, const struct sim_event *e)
 	case SIM_AMBUSH:
 		fate_ambush(s, n);
 		break;
+	case SIM_JOB:
+		store_on_job(s, n);
+		break;
+	case SIM_TICK:
+		store_on_tick(s, n);
+		break;
 	default: {
 		struct raft_event sent = {.kind = RAFT_SNAPSHOT_SENT, .sent = {e->sent.peer, e->sent.failed}};
 		(void)node_step(s, n, &sent);
@@ -118,6 +124,9 @@ static void one_event(struct sim *s)
 		if (s->clients[e.slot].number == e.epoch)
 			client_wake(s, e.slot);
 		break;
+	case SIM_BUILDER:
+		builder_wake(s, e.slot);
+		break;
 	case SIM_FATE:
 		fate_tick(s);
 		break;
@@ -127,8 +136,12 @@ static void one_event(struct sim *s)
 	case SIM_SENT:
 	case SIM_START:
 	case SIM_AMBUSH:
+	case SIM_JOB:
+	case SIM_TICK:
 		node_event(s, &e);
 	}
+	builder_turn(s);
+	census_check(s);
 }
 
 /* ---- storm and calm ---- */
@@ -159,6 +172,8 @@ static const char *what_is_not_well(struct sim *s)
 			return "a member lags";
 		if (m->m[i].learner)
 			return "a learner is not promoted";
+		if (census_not_well(s, n))
+			return census_not_well(s, n);
 	}
 	return NULL;
 }
@@ -195,6 +210,7 @@ void sim_run(struct sim *s, uint64_t seed, const struct profile *profile, uint64
 		if (history_restart(&s->history[k], 0) != 0)
 			sim_fail(s, "out of memory");
 	client_begin(s);
+	builder_begin(s);
 	while (s->steps < steps && !sim_failed(s)) {
 		s->p = profile_draw(profile, &s->rng);
 		s->reads = (uint32_t)sim_between(s, 100, 800);
@@ -219,4 +235,5 @@ void sim_done(struct sim *s)
 	for (uint32_t k = 0; k < SIM_KEYS; k++)
 		history_done(&s->history[k]);
 	oracle_done(&s->oracle);
+	census_done(&s->census);
 }

@@ -1,6 +1,6 @@
 /*
- * sim - a whole group of masters in one thread, in virtual time: the core, the log on disk and the state machine of each
- * member, run by a shell as the server's is, over a network, disks and clocks that fail as a seed says. One seed gives one
+ * sim - a whole group of masters in one thread, in virtual time: the core, the log on disk, the state machine and the chunk store
+ * of each member, run by a shell as the server's is, over a network, disks and clocks that fail as a seed says. One seed gives one
  * history, step for step.
  *
  *   main.c     options, one run after the other
@@ -10,6 +10,9 @@
  *   fate.c     what fails, and when; who joins and leaves
  *   machine.c  the server's state machine, as members and clients use it
  *   client.c   reads and writes, and what they were told
+ *   store.c    the shell of the chunk store
+ *   builder.c  who puts chunks and moves heads
+ *   census.c   what must hold of chunks, after every step
  *   history.c  whether that is linearizable
  *   oracle.c   what must hold between members, after every step
  */
@@ -21,20 +24,27 @@
 
 #include "common/base/attr.h"
 #include "common/base/rng.h"
+#include "metadata/chunk/keeper.h"
 #include "metadata/node/wire.h"
 #include "metadata/raft/raft.h"
+#include "metadata/sim/census.h"
 #include "metadata/sim/disk.h"
+#include "metadata/sim/folder.h"
 #include "metadata/sim/history.h"
 #include "metadata/sim/machine.h"
 #include "metadata/sim/oracle.h"
+#include "metadata/state/command.h"
 #include "metadata/wal/wal.h"
 
-#define SIM_NODES   8u /* disks at a time; ids are many more */
-#define SIM_KEYS    4u
-#define SIM_CLIENTS 16u
-#define SIM_BATCH   3u /* writes of one proposal */
-#define SIM_MS      1000000LL
-#define SIM_NOBODY  UINT32_MAX
+#define SIM_NODES      8u /* disks at a time; ids are many more */
+#define SIM_KEYS       4u
+#define SIM_CLIENTS    16u
+#define SIM_BATCH      3u /* writes of one proposal */
+#define SIM_BUILDERS   3u
+#define SIM_PIECE      64   /* bytes of a chunk in one message */
+#define SIM_STORE_READ 255u /* in the place of a client's number in that of a read */
+#define SIM_MS         1000000LL
+#define SIM_NOBODY     UINT32_MAX
 
 /* How often what goes wrong; of 1000 messages, or of 1000 ticks of fate (one every 20 ms). */
 struct profile {
@@ -58,11 +68,13 @@ struct parcel {
 	struct applied state; /* with SNAPSHOT */
 	struct image *image;  /* owned */
 	uint64_t sender_epoch;
+	uint64_t from, to; /* of a message about chunks, which does not say it; else 0 */
 	size_t len;
 	uint8_t frame[];
 };
 
 struct node {
+	struct sim *sim;
 	uint32_t slot;
 	uint64_t id; /* 0: no disk here */
 	bool up;
@@ -74,6 +86,13 @@ struct node {
 	bool is_taking;
 	struct applied state;
 	struct state *machine;
+
+	/* Its chunks. */
+	struct folder folder;
+	struct keeper *keeper;
+	struct list jobs;     /* the first one runs */
+	uint64_t fresh_index; /* from which on its state is newer than its start; 0: not known */
+	bool has_litter;      /* files that it could not remove */
 
 	/* The sync in progress and what it covers. */
 	bool syncing;
@@ -97,7 +116,10 @@ enum sim_event_kind {
 	SIM_SENT,
 	SIM_START,
 	SIM_AMBUSH,
+	SIM_JOB,
+	SIM_TICK,
 	SIM_CLIENT,
+	SIM_BUILDER,
 	SIM_FATE
 };
 
@@ -132,6 +154,27 @@ struct client {
 	int64_t started;
 };
 
+/* A chunk of a build. */
+struct planned {
+	struct hash256 hash;
+	uint8_t bytes[FOLDER_FILE_MAX];
+	uint32_t len;
+	bool taken_by[SIM_NODES];    /* that process has said that it has it */
+	uint64_t kept_by[SIM_NODES]; /* ... and the disk of this member was seen to have it */
+};
+
+struct builder {
+	uint32_t dataset;
+	uint64_t build; /* that the plan is for */
+	struct planned plan[SIM_PLAN];
+	uint32_t count, next;      /* of its chunks; the one to put */
+	uint64_t calls[SIM_NODES]; /* its last put at each */
+	struct node *asked;        /* to move the head; NULL: it waits for nobody */
+	uint64_t epoch, newest;
+	int64_t until;
+	struct keeper_head head;
+};
+
 struct sim {
 	uint64_t seed;
 	struct profile p;
@@ -156,7 +199,13 @@ struct sim {
 	struct history history[SIM_KEYS];
 	uint64_t next_value, next_request;
 	uint64_t acked_writes, answered_reads, elections, snapshots_sent, changes, wounds, crashes;
+	uint64_t heads, refusals,
+		rots; /* changes of what versions name; heads without their chunks; damaged chunks */
+	struct builder builders[SIM_BUILDERS];
+	struct raft_change wanted;   /* by the person, and not admitted yet; member 0: none */
+	const struct node *applying; /* whose clock is the wall clock now */
 	struct oracle oracle;
+	struct census census;
 	char failure[512]; /* empty: all is well */
 };
 
@@ -226,6 +275,9 @@ void node_destroy(struct sim *s, struct node *n);
 /* Steps the core and carries out what comes back. 0 or what the core said; the process may have crashed meanwhile. */
 int node_step(struct sim *s, struct node *n, struct raft_event *e);
 
+/* Proposes @c at @n, whatever becomes of it. */
+void node_propose_command(struct sim *s, struct node *n, const struct command *c);
+
 /* Its clock, in ns. */
 int64_t node_time(const struct sim *s, const struct node *n);
 
@@ -234,7 +286,38 @@ void node_on_timer(struct sim *s, struct node *n);
 void node_on_synced(struct sim *s, struct node *n);
 void node_on_snapshot(struct sim *s, struct node *n);
 
+/* ---- store.c ---- */
+
+/* With the process. 0, or why it cannot start. */
+MUST_CHECK int store_start(struct sim *s, struct node *n);
+void store_stop(struct sim *s, struct node *n);
+
+/* Events; a message, as keeper_hear() takes it; the answer to its read. */
+void store_on_job(struct sim *s, struct node *n);
+void store_on_tick(struct sim *s, struct node *n);
+void store_hear(struct sim *s, struct node *n, struct keeper_party from, const char *node,
+		const struct chunk_message *m);
+void store_read_done(struct node *n, const struct raft_read *r);
+
+/* ---- builder.c ---- */
+
+/* The name of one of SIM_SETS. */
+struct slice builder_dataset(uint32_t i);
+
+/* All begin; one has something to do; after each event, heads that may move are proposed. */
+void builder_begin(struct sim *s);
+void builder_wake(struct sim *s, uint32_t slot);
+void builder_turn(struct sim *s);
+
+/* @n answers; it may have lost what was not durable yet. */
+void builder_hear(struct sim *s, struct builder *b, const struct node *n, const struct chunk_message *m);
+void builder_forget(struct sim *s, const struct node *n);
+
 /* ---- net.c ---- */
+
+/* As send() of struct keeper_ops, from @n to member @to. */
+MUST_CHECK int net_send_chunks(struct sim *s, const struct node *n, uint64_t to,
+			       const struct chunk_message *m);
 
 /* @n sends a copy of @m, if fate wills; a parcel arrived, and is freed. */
 void net_send(struct sim *s, struct node *n, const struct raft_message *m);
@@ -251,6 +334,9 @@ void fate_tick(struct sim *s);
 
 /* Whether the power goes, or the disk fails, at this very moment between two steps of @n's I/O. */
 bool fate_strikes(struct sim *s, const struct node *n);
+
+/* A sync of @n has ended. If a write went astray, the process may end before it has written much behind that. */
+void fate_on_synced(struct sim *s, struct node *n);
 
 /* @n came to power, and may not enjoy it long: the ambush comes some milliseconds later. */
 void fate_on_election(struct sim *s, const struct node *n);

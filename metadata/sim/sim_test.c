@@ -102,13 +102,16 @@ static void storms(void **state)
 {
 	static const char *const names[] = {"calm", "network", "crash", "disk", "churn", "clock", "mixed"};
 	struct sim *s = calloc(1, sizeof *s);
+	uint64_t heads = 0;
 	for (size_t i = 0; i < LENGTH(names); i++) {
 		sim_run(s, 1, profile_find(names[i]), 20000, UINT64_MAX);
 		if (sim_failed(s))
 			fail_msg("%s: %s", names[i], s->failure);
 		assert_true(s->acked_writes > 0 && s->answered_reads > 0);
+		heads += s->heads;
 		sim_done(s);
 	}
+	assert_true(heads >= LENGTH(names));
 	assert_null(profile_find("none"));
 	free(s);
 }

@@ -7,13 +7,14 @@
 #include <errno.h>
 #include <string.h>
 
+#include "metadata/raft/mutant.h"
 #include "metadata/state/internal.h"
 
 /* Whether a lease runs, that of @token if one is given. */
 static bool lease_runs(const struct state *s, const struct record *head, uint64_t token)
 {
 	return head->head.token && (!token || head->head.token == token) &&
-	       head->head.lease_end_ns > s->facts.time_ns;
+	       head->head.lease_end_ns > MUTANT_TIME(MUTANT(LOCAL_CLOCK), s->facts.time_ns);
 }
 
 int do_lease_take(struct state *s, const struct command *c, uint64_t *ret_value)
