@@ -1,4 +1,4 @@
-.PHONY: sim referee mutants coverage planted help deps build run test check tidy crds bench fuzz fuzzers e2e mount-suite bare install uninstall clean FORCE
+.PHONY: sim referee mutants branches coverage planted help deps build run test check tidy crds bench fuzz fuzzers e2e mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -14,6 +14,7 @@ help:
 	@echo 'make sim        simulates groups of masters that fail; SIM_SECONDS=$(SIM_SECONDS) SEED=$(SEED) PROFILE=$(PROFILE)'
 	@echo 'make mutants    plants defects in the consensus; the simulator must find each; MUTANT_STEPS=$(MUTANT_STEPS)'
 	@echo 'make referee    groups of our consensus core and that of etcd must agree; SEED=$(SEED) REFEREE_SEEDS=$(REFEREE_SEEDS)'
+	@echo 'make branches   unit tests and simulator together must take every branch of the consensus core'
 	@echo 'make bench      the benchmarks (root), into docs/benchmarks.md; ROW="hot-seq ..." only these, ROUNDS=$(ROUNDS)'
 	@echo 'make mount-suite  the tests of a mount without each switch; WITHOUT=all: without all at once'
 	@echo 'make soak       the long proofs: kills, cycles, fuzzing (SECONDS=600 a target), ...; STEP="fuzz planted ..."'
@@ -128,6 +129,10 @@ mutants: $(SIM_PROGRAM)
 REFEREE_SEEDS ?= 3
 referee: $(B)/metadata.a $(B)/common.a
 	@sh mk/referee.sh $(B) $(SEED) $(REFEREE_SEEDS) $(call quoted,$(CC) $(CPPFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS))
+
+branches: $(SIM_PROGRAM) $(filter $(B)/metadata/raft/%,$(TESTS))
+	@sh mk/branches.sh $(B) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS)) \
+		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS)) $(call quoted,$(LIBS))
 
 # The long proofs, all or those of STEP; SECONDS is for each fuzz target, MIXED_SECONDS for the step "mixed". The last log of each is kept in docs/proofs/.
 STEP ?=

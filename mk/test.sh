@@ -57,6 +57,7 @@ part clang run_make check B="$build/clang" CC=clang
 part sim run_make sim B="$build"
 part mutants run_make mutants B="$build"
 part referee run_make referee B="$build"
+part branches run_make branches B="$build"
 part tidy run_make tidy B="$build"
 echo "== mixed"
 wait "$beside"

@@ -482,10 +482,74 @@ static void lost_entries_behind_the_leaders_log(void **state)
 	rig_free(g);
 }
 
+/* Its log is as long as the one that was lost, but ends in an older term. */
+static void an_older_term_does_not_end_a_repair(void **state)
+{
+	struct rig *g = rig_new(2);
+	const struct raft_start s = {
+		{3, 0, 1}, .snapshot = {1, 1, {2, {{1, false}, {2, false}}}}, .lost_to = 2, .lost_term = 3};
+	const struct raft_entry entries[] = {{2, 2, RAFT_NORMAL, 0, NULL}, {3, 3, RAFT_NORMAL, 0, NULL}};
+	struct raft_message m = {.kind = RAFT_MSG_APPEND,
+				 .from = 1,
+				 .to = 2,
+				 .term = 3,
+				 .index = 1,
+				 .log_term = 1,
+				 .entries = entries};
+	g->m[2] = raft_free(g->m[2]);
+	rig_start(g, 2, &s);
+	for (m.count = 1; m.count <= 2; m.count++) {
+		assert_int_equal(rig_deliver(g, &m), 0);
+		assert_int_equal(raft_status(g->m[2]).repairing, m.count == 1);
+	}
+	rig_free(g);
+}
+
+static void a_transfer_ends_only_when_its_member_goes(void **state)
+{
+	for (uint64_t goes = 2; goes <= 3; goes++) {
+		struct rig *g = rig_new(4);
+		rig_elect(g, 1);
+		rig_isolate(g, 3, true);
+		assert_int_equal(rig_change(g, 1, RAFT_REMOVE, goes), 0);
+		assert_int_equal(rig_step(g, 1, &(struct raft_event){.kind = RAFT_TRANSFER, .peer = 3}), 0);
+		assert_false(raft_status(g->m[1]).settled);
+		rig_flush(g);
+		assert_true(raft_status(g->m[1]).settled);
+		assert_int_equal(raft_status(g->m[1]).transferee, goes == 3 ? RAFT_NOBODY : 3);
+		rig_free(g);
+	}
+}
+
+static void a_snapshot_of_what_the_log_has_only_commits(void **state)
+{
+	struct rig *g = rig_new(2);
+	const struct raft_snapshot s = {2, 2, {2, {{1, false}, {2, false}}}};
+	const struct raft_entry entries[] = {{2, 2, RAFT_NORMAL, 1, "a"}, {3, 2, RAFT_NORMAL, 1, "b"}};
+	const struct raft_message append = {.kind = RAFT_MSG_APPEND,
+					    .from = 1,
+					    .to = 2,
+					    .term = 2,
+					    .index = 1,
+					    .log_term = 1,
+					    .entries = entries,
+					    .count = 2};
+	const struct raft_message snapshot = {
+		.kind = RAFT_MSG_SNAPSHOT, .from = 1, .to = 2, .term = 2, .snapshot = &s};
+	assert_int_equal(rig_deliver(g, &append), 0);
+	assert_int_equal(rig_deliver(g, &snapshot), 0);
+	assert_string_equal(g->applied[2], "a ");
+	assert_int_equal(raft_status(g->m[2]).last, 3);
+	rig_free(g);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(first_election),
+		cmocka_unit_test(an_older_term_does_not_end_a_repair),
+		cmocka_unit_test(a_transfer_ends_only_when_its_member_goes),
+		cmocka_unit_test(a_snapshot_of_what_the_log_has_only_commits),
 		cmocka_unit_test(durable_before_said),
 		cmocka_unit_test(applied_only_when_durable),
 		cmocka_unit_test(pre_vote_keeps_the_leader),
