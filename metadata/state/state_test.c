@@ -107,6 +107,69 @@ static void test_a_head_moves_from_what_was_expected(void **state)
 	assert_int_equal(ASK(r, HEAD_MOVE, head_move, S(DATASET), id, 1, root, 7), 0);
 }
 
+static bool has_note(struct rig *r, uint64_t version, uint8_t first_byte)
+{
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct record record = {.kind = RECORD_NOTE, .name = S(DATASET), .number = version};
+
+	assert_int_equal(state_view_new(r->state, &v), 0);
+	return query_get(v, &record) && record.note.chunk.bytes[0] == first_byte;
+}
+
+static void test_a_note_lives_as_long_as_its_version(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+	const struct hash256 root = {{1}}, note = {{2}}, other = {{3}}, none = {{0}};
+
+	assert_int_equal(put_dataset(r, DATASET, 1, 2, 0), 0);
+	assert_int_equal(ASK(r, LEASE_TAKE, lease_take, S(DATASET), S("a"), SECOND), 0);
+	uint64_t token = r->value, id = 0;
+	for (uint64_t version = 0; version < 3; version++) {
+		assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(DATASET), token, 0), 0);
+		id = r->value;
+		assert_int_equal(ASK(r, HEAD_MOVE_NOTED, head_move, S(DATASET), id, version, root, 7, note),
+				 0);
+	}
+	assert_true(!has_note(r, 1, 2) && has_note(r, 2, 2) && has_note(r, 3, 2));
+	assert_int_equal(ASK(r, VERSION_NOTE, version_note, S(DATASET), id, 3, other), -ERR_LEASE_LOST);
+	assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(DATASET), token, 0), 0);
+	id = r->value;
+	assert_int_equal(ASK(r, VERSION_NOTE, version_note, S(DATASET), id, 1, other), -ENOENT);
+	assert_int_equal(ASK(r, VERSION_NOTE, version_note, S(DATASET), id, 3, none), 0);
+	assert_true(!has_note(r, 3, 2) && !has_note(r, 3, 0));
+	assert_int_equal(ASK(r, VERSION_NOTE, version_note, S(DATASET), id, 3, other), 0);
+	assert_int_equal(ASK(r, VERSION_DROP, version, S(DATASET), 2), 0);
+	assert_true(!has_note(r, 2, 2) && has_note(r, 3, 3));
+	assert_int_equal(ASK(r, DATASET_DELETE, dataset, S(DATASET)), 0);
+	assert_int_equal(state_status(r->state).records, 0);
+}
+
+static uint64_t collect(struct rig *r)
+{
+	assert_int_equal(ask(r, &(struct command){.kind = COMMAND_COLLECT}), 0);
+	return r->value;
+}
+
+static void test_a_collection_stops_at_the_oldest_build_that_runs(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+	static const char *const names[] = {"a/long", "a/short", "a/none"};
+	uint64_t builds[LENGTH(names)];
+
+	for (size_t i = 0; i < LENGTH(names); i++) {
+		assert_int_equal(put_dataset(r, names[i], 1, 1, 0), 0);
+		assert_int_equal(ASK(r, LEASE_TAKE, lease_take, S(names[i]), S("a"), (9 - i) * SECOND), 0);
+		assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(names[i]), r->value, 0), 0);
+		builds[i] = r->value;
+	}
+	assert_int_equal(ASK(r, BUILD_END, build_end, S(names[2]), builds[2]), 0);
+	assert_int_equal(collect(r), builds[0]);
+	assert_int_equal(ASK(r, BUILD_END, build_end, S(names[0]), builds[0]), 0);
+	assert_int_equal(collect(r), builds[1]);
+	r->now_ns += 8 * SECOND;
+	assert_int_equal(collect(r), builds[2] + 1);
+}
+
 static void test_a_build_lives_until_it_ends(void **state)
 {
 	CLEANUP(rig_free) struct rig *r = rig_new();
@@ -702,6 +765,8 @@ int main(void)
 		cmocka_unit_test(test_a_dataset_comes_and_goes),
 		cmocka_unit_test(test_one_builder_at_a_time),
 		cmocka_unit_test(test_a_head_moves_from_what_was_expected),
+		cmocka_unit_test(test_a_note_lives_as_long_as_its_version),
+		cmocka_unit_test(test_a_collection_stops_at_the_oldest_build_that_runs),
 		cmocka_unit_test(test_a_build_lives_until_it_ends),
 		cmocka_unit_test(test_a_pin_that_outlived_its_dataset_is_told_so),
 		cmocka_unit_test(test_versions_that_nobody_needs_go),
