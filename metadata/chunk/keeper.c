@@ -148,7 +148,7 @@ void keeper_lose(struct keeper *k, struct chunk *c)
 
 struct short_hash short_hash(const struct hash256 *h)
 {
-	struct short_hash s;
+	struct short_hash s = {""};
 
 	hex_encode(h->bytes, sizeof s.text / 2, s.text);
 	return s;

@@ -71,14 +71,13 @@ struct chunk *ledger_get(struct ledger *l, const struct hash256 *hash)
 	if (l->count > l->size)
 		grow(l);
 	struct chunk **at = slot_of(l, hash);
-	if (*at)
-		return *at;
-	*at = mem_calloc(1, sizeof **at);
-	if (!*at)
-		return NULL;
-	list_init(&(*at)->node);
-	(*at)->hash = *hash;
-	l->count++;
+	struct chunk *new = *at ? NULL : mem_calloc(1, sizeof *new);
+	if (new) {
+		list_init(&new->node);
+		new->hash = *hash;
+		l->count++;
+		*at = new;
+	}
 	return *at;
 }
 

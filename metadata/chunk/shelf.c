@@ -19,7 +19,7 @@ struct name {
 
 static struct name own_name(const struct shelf_file *f)
 {
-	struct name n;
+	struct name n = {""};
 
 	hash256_hex(&f->hash, n.text);
 	return n;
@@ -27,7 +27,7 @@ static struct name own_name(const struct shelf_file *f)
 
 static struct name temporary_name(const struct shelf_file *f)
 {
-	struct name n;
+	struct name n = {""};
 
 	(void)snprintf(n.text, sizeof n.text, TEMPORARY "%" PRIu64, f->life);
 	return n;

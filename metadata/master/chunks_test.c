@@ -270,8 +270,9 @@ static void wait_for_copy(const struct one *o, const struct blob *b)
 static void rot(const struct one *o, const struct blob *b)
 {
 	CLEANUP(fd_close) int fd = open_copy(o, b);
+	uint8_t other = ~b->bytes[b->len - 1];
 
-	assert_int_equal(fd_pwrite_full(fd, &(uint8_t){~b->bytes[b->len - 1]}, 1, b->len - 1), 0);
+	assert_int_equal(fd_pwrite_full(fd, &other, 1, b->len - 1), 0);
 }
 
 /* ---- one master ---- */
