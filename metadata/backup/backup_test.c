@@ -40,12 +40,15 @@ static struct hash256 add_version(struct world *w, const char *dataset, uint32_t
 		put_chunk(w, bytes, test_root((struct hash256[]){w->shared, w->own}, names, bytes));
 	struct rig *r = w->rig;
 
-	assert_int_equal(ASK(r, DATASET_PUT, dataset_put, S(dataset), 1, 0, 3), 0);
+	assert_int_equal(
+		ASK(r, DATASET_PUT, dataset_put, .dataset = S(dataset), .generation = 1, .keep_versions = 3),
+		0);
 	assert_int_equal(ASK(r, LEASE_TAKE, lease_take, S(dataset), S("n"), SECOND), 0);
-	assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(dataset), r->value), 0);
-	assert_int_equal(noted ? ASK(r, HEAD_MOVE_NOTED, head_move, S(dataset), r->value, 0, root, 1, w->note)
-			       : ASK(r, HEAD_MOVE, head_move, S(dataset), r->value, 0, root, 1),
-			 0);
+	assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(dataset), r->value, 0), 0);
+	const struct command move = {.kind = noted ? COMMAND_HEAD_MOVE_NOTED : COMMAND_HEAD_MOVE,
+				     .note = w->note,
+				     .head_move = {S(dataset), r->value, 0, root, 1}};
+	assert_int_equal(ask(r, &move), 0);
 	return root;
 }
 

@@ -221,9 +221,10 @@ static inline int rig_ticks(struct rig *r, uint32_t count)
 /* The build ends by moving the head, whoever has its chunks; another one begins. */
 static inline void rig_move_head(struct rig *r, const struct hash256 *root, const struct hash256 *note)
 {
-	r->version = rig_apply(r, (struct command){.kind = COMMAND_HEAD_MOVE_NOTED,
-						   .head_move = {slice_of(RIG_DATASET), r->build, r->version,
-								 *root, 0, *note}});
+	r->version = rig_apply(
+		r, (struct command){.kind = COMMAND_HEAD_MOVE_NOTED,
+				    .head_move = {slice_of(RIG_DATASET), r->build, r->version, *root, 0},
+				    .note = *note});
 	rig_begin_build(r);
 }
 

@@ -257,7 +257,7 @@ int draft_move_head(struct draft *d, struct err *err)
 	int r = take_hash("root", q->root, &d->c.head_move.root, err);
 
 	if (!r && q->note.len)
-		r = take_hash("note", q->note, &d->c.head_move.note, err);
+		r = take_hash("note", q->note, &d->c.note, err);
 	take_id(q->id, &d->c);
 	d->c.kind = q->note.len ? COMMAND_HEAD_MOVE_NOTED : COMMAND_HEAD_MOVE;
 	d->c.head_move.build = q->build;

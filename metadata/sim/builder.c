@@ -136,9 +136,9 @@ static void ask_move(struct sim *s, struct builder *b, struct node *n, uint64_t 
 static void propose_move(struct sim *s, const struct builder *b, struct node *n)
 {
 	const struct keeper_head *h = &b->head;
-	struct command c = {
-		.kind = COMMAND_HEAD_MOVE_NOTED,
-		.head_move = {builder_dataset(b->dataset), h->build, b->newest, h->root, 0, h->note}};
+	struct command c = {.kind = COMMAND_HEAD_MOVE_NOTED,
+			    .head_move = {builder_dataset(b->dataset), h->build, b->newest, h->root, 0},
+			    .note = h->note};
 
 	if (hash256_is_zero(&h->root))
 		c = (struct command){

@@ -122,7 +122,7 @@ int do_head_move(struct state *s, const struct command *c, uint64_t *ret_value)
 	if (rc == 0)
 		rc = store_put(s, &v);
 	if (rc == 0 && c->kind == COMMAND_HEAD_MOVE_NOTED)
-		rc = set_note(s, &v, &c->head_move.note);
+		rc = set_note(s, &v, &c->note);
 	head.head.version = v.number;
 	head.head.kept++;
 	head.head.build = 0;

@@ -47,7 +47,7 @@ static const struct field head_move[] = {DATASET(head_move.dataset), ID(head_mov
 					 COUNT(head_move.config)};
 static const struct field head_move_noted[] = {DATASET(head_move.dataset), ID(head_move.build),
 					       COUNT(head_move.expected),  F(HASH, head_move.root, 0, 0),
-					       COUNT(head_move.config),    F(HASH, head_move.note, 0, 0)};
+					       COUNT(head_move.config),    F(HASH, note, 0, 0)};
 static const struct field version_note[] = {DATASET(version_note.dataset), ID(version_note.build),
 					    ID(version_note.version), F(HASH, version_note.note, 0, 0)};
 static const struct field member_join[] = {NAMED(member_join.name), COUNT(member_join.instance),

@@ -74,6 +74,8 @@ struct command {
 	int64_t time_ns; /* since 1970; state_stamp() sets it */
 	uint64_t client,
 		number; /* of its session, and of this request: from 1, rising. client 0: a retry may double it */
+	struct hash256
+		note; /* HEAD_MOVE_NOTED: beside .head_move, a chunk that tells more about the version */
 	union {
 		/* TICK: does what is due, which every entry does. FORMAT: -ERR_CONFLICT: it is used, or a later one. */
 
@@ -155,8 +157,7 @@ struct command {
 			struct slice dataset;
 			uint64_t build, expected;
 			struct hash256 root;
-			uint64_t config;     /* hash of the sources that it was built from */
-			struct hash256 note; /* HEAD_MOVE_NOTED: a chunk that tells more about the version */
+			uint64_t config; /* hash of the sources that it was built from */
 		} head_move;
 
 		/* Another note for a version, which the build has put; all zero: none. -ERR_LEASE_LOST: the build has ended;

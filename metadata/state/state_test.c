@@ -127,8 +127,10 @@ static void test_a_note_lives_as_long_as_its_version(void **state)
 	for (uint64_t version = 0; version < 3; version++) {
 		assert_int_equal(ASK(r, BUILD_BEGIN, build_begin, S(DATASET), token, 0), 0);
 		id = r->value;
-		assert_int_equal(ASK(r, HEAD_MOVE_NOTED, head_move, S(DATASET), id, version, root, 7, note),
-				 0);
+		const struct command c = {.kind = COMMAND_HEAD_MOVE_NOTED,
+					  .note = note,
+					  .head_move = {S(DATASET), id, version, root, 7}};
+		assert_int_equal(ask(r, &c), 0);
 	}
 	assert_true(!has_note(r, 1, 2) && has_note(r, 2, 2) && has_note(r, 3, 2));
 	assert_int_equal(ASK(r, VERSION_NOTE, version_note, S(DATASET), id, 3, other), -ERR_LEASE_LOST);
