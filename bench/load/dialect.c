@@ -57,8 +57,9 @@ static size_t put_field(uint8_t *out, uint8_t number, const char *text, size_t l
 static size_t read_request(const struct wish *w, uint8_t *out)
 {
 	char key[KEY_MAX];
+	int len = snprintf(key, sizeof key, "%s/k%" PRIu64, w->space, w->key);
 
-	return put_field(out, 1, key, (size_t)snprintf(key, sizeof key, "%s/k%" PRIu64, w->space, w->key));
+	return put_field(out, 1, key, (size_t)len);
 }
 
 /* ---- the masters ---- */

@@ -129,8 +129,8 @@ void driver_on_holding(struct loop_timer *t)
 		send_held(n);
 }
 
-/* An append without entries mostly tells of a commit, and so does the next one with entries: where that follows at once, half of all
- * messages are saved. To the core the first is then late, or lost. Returns whether @m waits. */
+/* An append without entries mostly tells of a commit, and so does the next one with entries: where that follows at once, half of
+ * all messages are saved. To the core the first is then late, or lost. Returns whether @m waits. */
 static bool hold(struct node *n, const struct raft_message *m)
 {
 	for (uint32_t i = 0; i < n->held_count; i++)

@@ -422,6 +422,7 @@ int node_salvage(int dir_fd, const struct machine *m, uint64_t *ret_cluster, voi
 		r = open_disk(&c, &s, &n, err);
 	if (r)
 		return r;
+	CHECK(n);
 	tell_hole(n, "entries of the log are lost, and so is all behind them");
 	for (uint64_t i = s.index + 1; r == 0 && i <= wal_state(n->wal, 0).last; i++) {
 		const struct raft_entry *e = wal_entry(n->wal, 0, i);
@@ -445,8 +446,10 @@ int node_new(const struct node_config *c, struct node **ret, struct err *err)
 	      c->snapshot_bytes <= c->raft.log_bytes_max / 8);
 	if (r == 0)
 		r = open_disk(c, &s, &n, err);
-	if (r == 0)
-		r = start_core(n, &s, err);
+	if (r)
+		return r;
+	CHECK(n);
+	r = start_core(n, &s, err);
 	if (r == 0)
 		r = start_syncer(n, err);
 	if (r == 0)
