@@ -172,6 +172,7 @@ def test_garbage_goes_but_not_what_a_running_build_has_put(group, api, builder):
     for master in masters:
         master.end(signal.SIGKILL)
         master.start()
+    wait_for("all masters", lambda: len(group.standing()) == 3)
     third = builder.version(masters)
     assert slow.move(chunks[-1]) == 1
     wait_for("the second version to go", lambda: all(on_disk(m) == third | building for m in masters))
@@ -262,7 +263,7 @@ class Trial:
             put_dataset(self.operator, api, name, versions=3)
 
     def build_once(self, b, old):
-        b.begin(f"vision/{b.rng.choice('ab')}", ttl_s=b.rng.choice((1, 2)))
+        b.begin(f"vision/{b.rng.choice('ab')}", ttl_s=b.rng.choice((1, 2, 10)))
         chunks = b.noise(b.rng.randint(1, 4))[:-1] + b.rng.sample(old, min(len(old), 2))
         root, note = root_of([name_of(c) for c in chunks]), b.rng.choice((b"", b.rng.randbytes(50)))
         self.named[name_of(root)] = {name_of(c) for c in chunks + [root]}

@@ -22,6 +22,12 @@ struct guest {
 	int64_t active_ns;
 };
 
+/* Lines of one kind in the log. */
+struct complaints {
+	int64_t logged_ns;
+	uint32_t unlogged;
+};
+
 struct depot {
 	struct depot_config c;
 	int fd;
@@ -31,9 +37,8 @@ struct depot {
 	struct node_request read; /* that shows when the state has caught up */
 	bool reads, has_caught_up;
 	struct guest guests[KEEPER_GUESTS_MAX];
-	uint64_t guest_count; /* of all there were */
-	int64_t logged_ns;
-	uint32_t unlogged;
+	uint64_t guest_count;                            /* of all there were */
+	struct complaints of_guests, of_damage, of_lack; /* so that none drowns another */
 
 	pthread_t thread;
 	bool has_thread;
@@ -49,16 +54,17 @@ static int64_t now_ns(const struct depot *d)
 	return loop_now_ns(d->c.loop);
 }
 
-static void warn(struct depot *d, const char *event, const char *who, const char *why)
+static void warn(const struct depot *d, struct complaints *c, const char *event, const char *who,
+		 const char *why)
 {
-	if (d->logged_ns && now_ns(d) - d->logged_ns < LOG_NS) {
-		d->unlogged++;
+	if (c->logged_ns && now_ns(d) - c->logged_ns < LOG_NS) {
+		c->unlogged++;
 		return;
 	}
-	log_write(LOG_WARN, event, LOG_STR("why", why), LOG_INT("more", d->unlogged),
+	log_write(LOG_WARN, event, LOG_STR("why", why), LOG_INT("more", c->unlogged),
 		  who ? LOG_STR("guest", who) : NULL, NULL);
-	d->logged_ns = now_ns(d);
-	d->unlogged = 0;
+	c->logged_ns = now_ns(d);
+	c->unlogged = 0;
 }
 
 /* ---- the disk ---- */
@@ -148,7 +154,8 @@ static void on_guest_closed(struct link *l, int why, const struct err *err)
 	struct guest *g = link_owner(l);
 
 	if (why == -EBADMSG || why == -EPROTO || why == -EMSGSIZE)
-		warn(g->depot, "a guest of the chunk store was sent away", link_peer(l)->name, err->text);
+		warn(g->depot, &g->depot->of_guests, "a guest of the chunk store was sent away",
+		     link_peer(l)->name, err->text);
 	guest_leave(g);
 }
 
@@ -218,7 +225,10 @@ static void op_group(void *owner, struct keeper_group *ret)
 
 static void op_trouble(void *owner, const struct err *err)
 {
-	warn(owner, "trouble with a chunk", NULL, err->text);
+	struct depot *d = owner;
+
+	warn(d, err->code == -ERR_CORRUPT ? &d->of_damage : &d->of_lack, "trouble with a chunk", NULL,
+	     err->text);
 }
 
 static const struct keeper_ops keeper_ops = {op_send, op_run, op_state, op_group, op_trouble};

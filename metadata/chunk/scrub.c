@@ -13,7 +13,7 @@ void scrub_judge(struct keeper *k, const struct shelf_file *f, int status)
 
 	if (!c || !shelf_is_damage(status))
 		return;
-	(void)err_set(&err, status, "chunk %s is damaged, and will be fetched again: %s", name.text,
+	(void)err_set(&err, -ERR_CORRUPT, "chunk %s is damaged, and will be fetched again: %s", name.text,
 		      err_text(status));
 	k->c.ops->trouble(k->c.owner, &err);
 	k->counts.rotten++;
