@@ -28,7 +28,7 @@ run() { # OBJECT WORDS...
 for test in metadata/raft/*_test.c; do
 	run "$build/${test%.c}.o"
 done
-run "$build/metadata/sim/main.o" --seed 1 --seeds 10 --steps 50000
+run "$build/metadata/sim/main.o" --seed 1 --seeds 20 --steps 50000
 
 for file in $files; do
 	gcov -t -b -c -s "$PWD" -r -o "$dir/$(basename "$file" .c).o" "$file" 2>/dev/null

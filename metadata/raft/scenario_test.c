@@ -521,6 +521,19 @@ static void a_transfer_ends_only_when_its_member_goes(void **state)
 	}
 }
 
+static void a_member_commits_its_own_removal(void **state)
+{
+	struct rig *g = rig_new(3);
+	uint64_t match;
+	rig_elect(g, 1);
+	rig_isolate(g, 2, true);
+	assert_int_equal(rig_change(g, 1, RAFT_REMOVE, 3), 0);
+	rig_flush(g);
+	assert_true(raft_status(g->m[1]).settled);
+	assert_int_equal(raft_progress(g->m[1], 3, &match), -EINVAL);
+	rig_free(g);
+}
+
 static void a_snapshot_of_what_the_log_has_only_commits(void **state)
 {
 	struct rig *g = rig_new(2);
@@ -549,6 +562,7 @@ int main(void)
 		cmocka_unit_test(first_election),
 		cmocka_unit_test(an_older_term_does_not_end_a_repair),
 		cmocka_unit_test(a_transfer_ends_only_when_its_member_goes),
+		cmocka_unit_test(a_member_commits_its_own_removal),
 		cmocka_unit_test(a_snapshot_of_what_the_log_has_only_commits),
 		cmocka_unit_test(durable_before_said),
 		cmocka_unit_test(applied_only_when_durable),
