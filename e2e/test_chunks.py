@@ -15,7 +15,7 @@ from chunks import SECURE, Guest, Refused, name_of, root_of
 from harness import wait_for
 from masters import Master
 import test_masters
-from test_masters import api, dataset, group  # noqa: F401 (fixtures)
+from test_masters import api, code_of, dataset, group  # noqa: F401 (fixtures)
 
 grpc = pytest.importorskip("grpc")
 
@@ -26,35 +26,13 @@ LEASE_LOST, NOT_LEADER = 4099, 4102
 
 
 class Client(test_masters.Client):
-    """Follows the members of the group, and connects anew where a connection has failed: grpcio may take long to do that."""
+    """Has more patience, and tells refusals from what passes by the masters' own code."""
 
-    def __init__(self, group, api, role, name):
-        super().__init__(group, api, role, name)
-        identity = group.authority.identity(role, name)
-        self.credentials = grpc.ssl_channel_credentials(*((identity / f).read_bytes() for f in ("ca.crt", "tls.key", "tls.crt")))
-        self.group, self.channels = group, {}
+    ASK_S, TRY_S = 60, 5
 
-    def ask(self, method, request, timeout=60):
-        options = [("grpc.ssl_target_name_override", "localhost"), ("grpc.use_local_subchannel_pool", 1)]
-        deadline = time.monotonic() + timeout
-        while True:
-            masters = list(self.group.masters.values())
-            address = masters[self.at % len(masters)].address
-            if address not in self.channels:
-                self.channels[address] = grpc.secure_channel(address, self.credentials, options)
-            try:
-                return getattr(self.grpc.MasterStub(self.channels[address]), method)(request, timeout=5)
-            except grpc.RpcError as e:
-                if not code_of(e):
-                    self.channels.pop(address).close()
-                if code_of(e) not in (0, errno.EAGAIN, errno.ETIMEDOUT, NOT_LEADER) or time.monotonic() > deadline:
-                    raise
-            self.at += 1
-            time.sleep(0.02)
-
-
-def code_of(error):
-    return -int(dict(error.trailing_metadata() or ()).get("larder-code", 0))
+    @staticmethod
+    def may_pass(error):
+        return code_of(error) in (0, errno.EAGAIN, errno.ETIMEDOUT, NOT_LEADER)
 
 
 def on_disk(master):

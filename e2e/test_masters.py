@@ -38,30 +38,48 @@ def group(folder):
     masters.end()
 
 
+def code_of(error):
+    """That a master gave; 0: none has answered."""
+    return -int(dict(error.trailing_metadata() or ()).get("larder-code", 0))
+
+
 class Client:
     """What the C library does, in few lines of Python: asks until somebody who leads answers, with the same id."""
+
+    ASK_S, TRY_S = 20, 2
+    # grpcio looks at host names, which say nothing here: those in the certificates are all the same.
+    OPTIONS = [("grpc.ssl_target_name_override", "localhost"), ("grpc.use_local_subchannel_pool", 1)]
 
     def __init__(self, group, api, role, name):
         self.messages, self.grpc, _ = api
         identity = group.authority.identity(role, name)
-        credentials = grpc.ssl_channel_credentials(*((identity / f).read_bytes() for f in ("ca.crt", "tls.key", "tls.crt")))
-        # grpcio looks at host names, which say nothing here: those in the certificates are all the same.
-        options = [("grpc.ssl_target_name_override", "localhost"), ("grpc.initial_reconnect_backoff_ms", 50),
-                   ("grpc.max_reconnect_backoff_ms", 200)]
-        self.stubs = [self.grpc.MasterStub(grpc.secure_channel(m.address, credentials, options)) for m in group.masters.values()]
+        self.credentials = grpc.ssl_channel_credentials(*((identity / f).read_bytes() for f in ("ca.crt", "tls.key", "tls.crt")))
+        self.group, self.channels = group, {}
         self.at = 0
         self.session = self.number = 0
 
-    def ask(self, method, request, timeout=20):
-        deadline = time.monotonic() + timeout
+    def stub(self, master):
+        if master.address not in self.channels:
+            self.channels[master.address] = grpc.secure_channel(master.address, self.credentials, self.OPTIONS)
+        return self.grpc.MasterStub(self.channels[master.address])
+
+    @staticmethod
+    def may_pass(error):
+        return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED)
+
+    def ask(self, method, request, timeout=None):
+        deadline = time.monotonic() + (timeout or self.ASK_S)
         while True:
+            masters = list(self.group.masters.values())
+            master = masters[self.at % len(masters)]
             try:
-                return getattr(self.stubs[self.at], method)(request, timeout=2)
+                return getattr(self.stub(master), method)(request, timeout=self.TRY_S)
             except grpc.RpcError as e:
-                again = e.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED)
-                if not again or time.monotonic() > deadline:
+                if e.code() == grpc.StatusCode.UNAVAILABLE and not code_of(e):  # grpcio may take 20 s to connect anew by itself
+                    del self.channels[master.address]
+                if not self.may_pass(e) or time.monotonic() > deadline:
                     raise
-            self.at = (self.at + 1) % len(self.stubs)
+            self.at += 1
             time.sleep(0.02)
 
     def change(self, method, request):
@@ -140,7 +158,7 @@ def test_a_watcher_goes_on_at_another_master(group, api):
     operator.change("PutDataset", dataset(api, "first"))
     known, seen, everything = api[0].WatchRequest(datasets=True), [], 0
     for number, master in group.masters.items():
-        stream = operator.stubs[number - 1].Watch(known, timeout=60)
+        stream = operator.stub(master).Watch(known, timeout=60)
         for changes in stream:
             everything += changes.everything
             seen += [d.name for d in changes.datasets]
