@@ -19,6 +19,7 @@
 #define LONG_NS (30 * NS_PER_S)
 
 enum { NOBODY, ONE, TWO };
+enum { BREAKS_AT = 100 }; /* a revision that the masters do not remember */
 
 struct master {
 	uint32_t id;
@@ -119,7 +120,11 @@ static void watch(void *ctx, struct rpc_call *call, const ProtobufCMessage *requ
 
 	m.cluster = 7;
 	m.revision = q->revision + 1;
-	m.everything = q->cluster != 7;
+	m.everything = !q->revision;
+	if (q->revision == BREAKS_AT) { /* the first part of everything */
+		m.everything = true;
+		m.revision = 0;
+	}
 	rpc_reply(call, &m.base);
 }
 
@@ -323,6 +328,24 @@ static void a_watch_goes_on_at_another_master(void **state)
 	(void)masters_watch_free(w);
 }
 
+static void a_watch_that_breaks_in_the_middle_of_everything_hears_everything_again(void **state)
+{
+	CLEANUP(masters_free) struct masters *m = client();
+	CLEANUP(masters_watch_free) struct masters_watch *w = NULL;
+	Larder__V1__WatchRequest wants = LARDER__V1__WATCH_REQUEST__INIT;
+	Larder__V1__Changes *c;
+
+	wants.cluster = 7;
+	wants.revision = BREAKS_AT;
+	assert_int_equal(masters_watch_new(m, &wants, &w), 0);
+	for (uint64_t revision = 0; revision <= 1; revision++) {
+		assert_int_equal(masters_watch_next(w, &c, NULL), 0);
+		assert_int_equal(c->revision, revision);
+		assert_true(c->everything);
+		larder__v1__changes__free_unpacked(c, NULL);
+	}
+}
+
 static void a_new_certificate_is_used(void **state)
 {
 	char *identity = folder_new();
@@ -356,6 +379,7 @@ int main(void)
 		TEST(a_call_ends_at_its_time_though_nobody_leads),
 		TEST(what_is_refused_is_asked_once),
 		TEST(a_watch_goes_on_at_another_master),
+		TEST(a_watch_that_breaks_in_the_middle_of_everything_hears_everything_again),
 		TEST(a_new_certificate_is_used),
 	};
 

@@ -95,7 +95,8 @@ int masters_watch_next(struct masters_watch *w, Larder__V1__Changes **ret, struc
 			w->pause_ns = PAUSE_MIN_NS;
 			masters_are_of(w->masters, (*ret)->cluster);
 			learn_others(w->masters, w->at - 1);
-			if ((*ret)->revision) {
+			if ((*ret)->revision ||
+			    (*ret)->everything) { /* then nothing is known until its end */
 				w->wants.cluster = (*ret)->cluster;
 				w->wants.revision = (*ret)->revision;
 			}
