@@ -153,13 +153,14 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 	(void)pthread_cond_broadcast(&d->changed);
 }
 
-/* Whether the sync that is due is left to another node, for now or for good. The lock is held, and given up meanwhile. */
+/* Whether the sync that is due is left to another node, for now or for good: not one that failed here, of which the other knows
+ * nothing. The lock is held, and given up meanwhile. */
 static bool leave_to_another(struct node_dataset *d)
 {
 	(void)pthread_mutex_unlock(&d->lock);
 	bool is_builder = node_dataset_is_builder(d);
 	(void)pthread_mutex_lock(&d->lock);
-	if (is_builder || d->by_hand || !d->sources_ready)
+	if (is_builder || d->by_hand || d->last_error || !d->sources_ready)
 		return !d->sources_ready;
 	if (d->head.version && d->head.config == d->set->config) {
 		int64_t every_ns = d->set->spec->sync.interval_ns;
