@@ -33,12 +33,14 @@ struct node_dataset {
 	struct list link;
 	struct datasets *all;
 	char name[DATASET_FULL_MAX];
-	uint32_t number;  /* for the cache's statistics */
-	uint32_t refs;    /* guarded by datasets.lock */
-	int mounts;       /* guarded by datasets.lock */
-	bool deleted;     /* guarded by datasets.lock: found by nobody */
-	bool deleting;    /* guarded by datasets.lock: its head is still there */
-	bool unnamed;     /* guarded by datasets.lock: the masters do not have it, as far as they told */
+	uint32_t number; /* for the cache's statistics */
+	uint32_t refs;   /* guarded by datasets.lock */
+	int mounts;      /* guarded by datasets.lock */
+	bool deleted;    /* guarded by datasets.lock: found by nobody */
+	bool deleting;   /* guarded by datasets.lock: its head is still there */
+	bool unnamed;    /* guarded by datasets.lock: the masters do not have it, as far as they told */
+	struct catalog_life
+		told;     /* guarded by datasets.lock: whose spec it has; its versions may be further */
 	int follow_error; /* its thread's: as logged last */
 
 	pthread_mutex_t lock; /* guards all below */

@@ -93,6 +93,7 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 	dataset_full_name(set->spec, d->name);
 	d->number = all->next_number++ % CACHE_DATASETS_MAX;
 	d->set = set;
+	d->told = catalog_life_get(all->config.catalog, d->name);
 	(void)pthread_mutex_init(&d->lock, NULL);
 	(void)pthread_cond_init(&d->changed, NULL);
 	int r = tell_cache(d, set->spec);

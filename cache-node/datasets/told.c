@@ -8,20 +8,20 @@
 #include "cache-node/datasets/internal.h"
 #include "common/base/log.h"
 
-static bool is_of_life(struct datasets *all, const char *name, struct catalog_life life)
+/* Only this thread changes it. */
+static bool is_of_life(const struct node_dataset *d, struct catalog_life life)
 {
-	const struct catalog_life held = catalog_life_get(all->config.catalog, name);
-
-	return held.cluster == life.cluster && held.dataset == life.dataset;
+	return d->told.cluster == life.cluster && d->told.dataset == life.dataset;
 }
 
 bool datasets_have(struct datasets *all, uint64_t cluster, const Larder__V1__KeptDataset *kept)
 {
 	(void)pthread_mutex_lock(&all->lock);
 	const struct node_dataset *d = registry_find(all, kept->name);
-	bool have = d && kept->spec && d->set->spec->generation >= kept->spec->generation;
+	bool have = d && kept->spec && d->set->spec->generation >= kept->spec->generation &&
+		    is_of_life(d, (struct catalog_life){cluster, kept->id});
 	(void)pthread_mutex_unlock(&all->lock);
-	return have && is_of_life(all, kept->name, (struct catalog_life){cluster, kept->id});
+	return have;
 }
 
 int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__KeptDataset *kept,
@@ -35,7 +35,7 @@ int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__Kept
 	if (r < 0) /* a full disk: its thread tries again, and what is held is shown meanwhile */
 		log_write(LOG_WARN, "the state folder takes nothing", LOG_STR("dataset", kept->name),
 			  LOG_STR("error", err_text(r)), NULL);
-	r = kept->spec ? registry_put(all, kept->spec, d && !is_of_life(all, kept->name, life), err)
+	r = kept->spec ? registry_put(all, kept->spec, d && !is_of_life(d, life), err)
 		       : err_set(err, -EPROTO, "it has no spec");
 	if (!d)
 		d = datasets_find(all, kept->name);
@@ -43,6 +43,8 @@ int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__Kept
 		return r;
 	(void)pthread_mutex_lock(&all->lock);
 	d->unnamed = false;
+	if (!r)
+		d->told = life;
 	(void)pthread_mutex_lock(&d->lock);
 	d->follow_ns = 1; /* at once */
 	(void)pthread_cond_broadcast(&d->changed);
