@@ -159,6 +159,11 @@ static int run(const struct common_options *o, struct err *err)
 	}
 	if (r)
 		return r;
+	if (word.version != UPGRADE_VERSION)
+		return err_set(
+			err, -EPROTO,
+			"the larder up of instance %s cannot run the programs of this version; larder down %s, then larder up",
+			name, name);
 	if (word.state != UPGRADE_DONE)
 		return err_set(err, -ECHILD, "%s; what ran before goes on", word.text);
 	if (o->json) {

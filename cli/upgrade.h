@@ -9,8 +9,9 @@
 #include <limits.h>
 #include <stdint.h>
 
-#define UPGRADE_SOCKET  "up.sock"
-#define UPGRADE_VERSION 1
+#define UPGRADE_SOCKET "up.sock"
+#define UPGRADE_VERSION \
+	2 /* raised also when programs need other words than an older `larder up` gives them */
 
 /* Exit status of `larder-node --succeed` when it cannot read the memory of the mounts (cache-node/supervisor/supervisor.h). */
 #define UPGRADE_STATUS_OTHER_LAYOUT 4
