@@ -42,12 +42,17 @@ static void address_of(const struct up *u, size_t which, bool api, char ret[UP_A
 
 /* ---- identities ---- */
 
+/* From when they hold. A clock that was ahead when the machine started is set back later, and nobody could make others then. */
+static int64_t long_ago_s(void)
+{
+	return MAX(clock_wall_ns() / NS_PER_S - 365 * 86400LL, 86400LL);
+}
+
 static int certify(const struct up *u, const struct authority *a, enum tls_role role, const char *name,
 		   const char *folder, struct err *err)
 {
 	static const char *const files[] = {"tls.key", "tls.crt", "ca.crt"};
-	const struct authority_wish w = {
-		.role = role, .name = name, .now_s = clock_wall_ns() / NS_PER_S, .life_s = LIFE_S};
+	const struct authority_wish w = {.role = role, .name = name, .now_s = long_ago_s(), .life_s = LIFE_S};
 	int r = up_make_folder(u, folder, 0700, false, err);
 
 	if (r)
@@ -68,7 +73,7 @@ int up_certify(struct up *u, struct err *err)
 	int r = up_make_folder(u, "identity", 0755, false, err);
 
 	if (!r)
-		r = authority_new(DOMAIN, clock_wall_ns() / NS_PER_S, &a, err);
+		r = authority_new(DOMAIN, long_ago_s(), &a, err);
 	if (!r)
 		r = certify(u, a, TLS_OPERATOR, "up", INSTANCE_OPERATOR, err);
 	for (uint32_t i = 1; !r && i <= count_of(u); i++) {
