@@ -36,9 +36,13 @@ class Network:
         checked(LIBC.unshare(NEWNET))
         self.middle = here()
         self.hosts = {}
-        for name, value in (("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0)):
-            pathlib.Path("/proc/sys/net/ipv4", name).write_text(str(value))
-        ip("link set lo up")
+        try:
+            for name, value in (("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0)):
+                pathlib.Path("/proc/sys/net/ipv4", name).write_text(str(value))
+            ip("link set lo up")
+        except BaseException:
+            self.end()  # or all later tests run without a loopback
+            raise
 
     def end(self):
         checked(LIBC.setns(self.outside, NEWNET))

@@ -57,6 +57,8 @@ def cluster(folder, instance):
     instance.start(instance.yaml, THREE, disk="256Mi", wait=False)
     wait_ready(instance)
     instance.nodes = nodes_of(instance)
+    for node in instance.nodes:  # the first sync of one who found the lease taken is yet to come, and would meet what a test writes
+        node.cli("sync", "data", check=0)
     yield instance
     instance.end()
     assert [leftovers(node) for node in instance.nodes] == [[], [], []]
