@@ -100,7 +100,7 @@ static int take_chunk(struct input *in, const uint8_t *bytes, size_t len, struct
 static int read_end(struct input *in, struct err *err)
 {
 	const struct hash256 is = hash256_sum_end(in->sum);
-	struct hash256 was;
+	struct hash256 was = {{0}};
 	uint8_t more;
 	int r = get(in, was.bytes, HASH256_BYTES, err);
 
