@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^- hot-|^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -94,6 +94,10 @@ step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; round
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
 step hedging "what second requests gain, and what they cost the store and the rows that fetch" run_make bench B="$build" \
 	ROW="single-flight cold-slow cold-far cold-ramp cold-capped cold-small cold-first-byte cold-rand4k cold-crowd disk-written disk-used"
+step small-reads "random 4 KiB by 1, 2 and 4 readers beside bare passthrough; what the worker does meanwhile, and its restart" \
+	run_make bench B="$build" ROW="hot-rand4k hot-uring4k dram-rand4k hot-switches restart"
+step small-cold "many cold small files, the first byte of one, and the memory of an idle node" \
+	run_make bench B="$build" ROW="cold-small cold-first-byte memory-idle"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart
 step overwrites "1,000 objects replaced, deleted or closed while they are read, four stores" proof test_overwrites LARDER_OVERWRITES=1000
 step hostile-keys "1 M keys that are no file names, 100,000 of those that a file system takes; 10,000 files read of each" \
