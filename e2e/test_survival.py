@@ -226,6 +226,34 @@ def test_reads_of_a_passed_through_file_need_no_process_of_ours(folder, instance
     assert instance.metric("larder_fuse_reads_total") == 0
 
 
+def test_a_direct_read_gets_no_eio_when_the_worker_dies_in_a_reply_from_pages_it_has_not_mapped(folder, instance):
+    """The second read of a piece is the first that is answered from the page cache, through a map that is new in each worker."""
+    piece, pieces = 1 << 20, 128
+    data = random.Random(SEED).randbytes(piece)
+    (folder / "src").mkdir()
+    (folder / "src/a").write_bytes(data * pieces)
+    (folder / "src/a").chmod(0o644)
+    instance.start(file_dataset(folder / "src"), options=["--without=passthrough"])
+    instance.cli("load", "data", check=0)
+    fd, reads, buffer = os.open(instance.mount / "a", os.O_RDONLY | os.O_DIRECT), [], mmap.mmap(-1, piece)
+
+    def read_twice(_):
+        at = len(reads) // 2 % pieces * piece
+        try:
+            reads.append(os.preadv(fd, [buffer], at) == piece and buffer[:64] == data[:64])
+        except OSError as error:
+            reads.append(error)
+    try:
+        with crowd(SEED) as readers:
+            readers.add(read_twice)
+            for _ in range(60):
+                readers.wait_for_turns(4)
+                instance.kill_worker()
+    finally:
+        os.close(fd)
+    assert set(reads) == {True}
+
+
 def test_names_and_hits_go_on_while_hundreds_of_reads_hang_and_a_kill_loses_none_of_them(folder, instance, origin):
     count, piece = 300, 1 << 16
     data = random.Random(SEED).randbytes(count * piece)
