@@ -7,6 +7,7 @@ SIGTERM ends it. The report: operations, errors, wrong (bytes that differ), and 
 (CLOCK_MONOTONIC, the same in all processes).
 """
 
+import datetime
 import json
 import mmap
 import os
@@ -14,6 +15,7 @@ import random
 import signal
 import sys
 import time
+import traceback
 
 SLOW = 0.02
 DISK_EVERY = 0.01
@@ -133,7 +135,8 @@ def main():
             else:
                 read_some(report, path, reference, size, rng, kind == "direct")
         except OSError as error:
-            report.errors.append(str(error))
+            call = traceback.extract_tb(error.__traceback__)[-1].line
+            report.errors.append(f"{datetime.datetime.now(datetime.UTC):%H:%M:%S.%f}: {error} in {call}")
     print(json.dumps({"kind": kind, "operations": report.operations, "errors": report.errors[:10], "wrong": report.wrong[:10],
                       "slow": report.slow}))
 

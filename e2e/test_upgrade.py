@@ -70,6 +70,7 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
             assert not set(before) & set(after)
             assert all(path.startswith(str(version)) for path in after.values()), after
         *reports, disk = readers.end()
+        warnings = "\n".join(line for line in instance.output().splitlines() if " INFO " not in line)[-4000:]
     finally:
         if readers.processes:
             readers.end()
@@ -77,7 +78,7 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
         origin.stop()
     for report in reports:
         print({k: v for k, v in report.items() if k != "slow"})
-        assert report["errors"] == [] and report["wrong"] == []
+        assert report["errors"] == [] and report["wrong"] == [], warnings
         assert report["operations"] > UPGRADES
     stalls, own = (sorted(longest_wait(report, *during, still) for during in upgrades for report in reports) for still in ((), disk["slow"]))
     print(f"{UPGRADES} upgrades, longest read p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, max {stalls[-1] * 1000:.0f} ms")
