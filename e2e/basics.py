@@ -14,12 +14,12 @@ def build_dir():
     return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
 
 
-def wait_for(what, condition, timeout=30.0):
-    """Polls until condition() is true; its value is returned."""
+def wait_for(what, condition, timeout=30.0, holds=bool):
+    """Polls until holds(condition()); that value is returned, or told when the time is over."""
     deadline = time.monotonic() + timeout
     while True:
         value = condition()
-        if value:
+        if holds(value):
             return value
-        assert time.monotonic() < deadline, f"waited {timeout} s for {what}"
+        assert time.monotonic() < deadline, f"waited {timeout} s for {what}; last seen: {value!r}"
         time.sleep(0.01)

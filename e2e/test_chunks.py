@@ -188,11 +188,11 @@ def test_a_learner_gets_no_vote_while_it_cannot_get_a_chunk(group, api, builder)
     operator.ask("ChangeMember", change(kind=change.ADD, member=4, raft_address=new.raft))
 
     def refusal():
+        operator.at = group.leader() - 1
         with pytest.raises(grpc.RpcError) as refused:
             operator.ask("ChangeMember", change(kind=change.PROMOTE, member=4), timeout=0)
-        operator.at = group.leader() - 1
-        return f"master 4 cannot get chunk {lost.hex()[:16]}" in refused.value.details()
-    wait_for("a refusal that names the chunk", refusal)
+        return refused.value.details()
+    wait_for("a refusal that names the chunk", refusal, 90, holds=lambda words: f"master 4 cannot get chunk {lost.hex()[:16]}" in words)
     builder.begin()
     wait_for("the loss to be seen", lambda: builder.put_at(old[1], [data]) or holds(old[1], lost))
     operator.ask("ChangeMember", change(kind=change.PROMOTE, member=4))

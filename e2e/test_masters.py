@@ -68,7 +68,8 @@ class Client:
         return error.code() in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.ABORTED)
 
     def ask(self, method, request, timeout=None):
-        deadline = time.monotonic() + (timeout or self.ASK_S)
+        """With a @timeout of 0 it asks once. When the time is over it raises what the last one said, whoever that was."""
+        deadline = time.monotonic() + (self.ASK_S if timeout is None else timeout)
         while True:
             masters = list(self.group.masters.values())
             master = masters[self.at % len(masters)]
