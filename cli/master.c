@@ -211,7 +211,7 @@ static int add(struct work *w, struct err *err)
 		r = change(w, LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__PROMOTE, NULL, NS_PER_S, err);
 		if (r)
 			progress_line_show(&line, err->text, clock_mono_ns());
-	} while ((r == -EAGAIN || r == -ERR_NOT_LEADER || r == -ETIMEDOUT) && clock_mono_ns() < end_ns);
+	} while (masters_gave_no_answer(r) && clock_mono_ns() < end_ns);
 	progress_line_clear(&line);
 	if (!r)
 		say_done(w, "votes");
