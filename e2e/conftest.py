@@ -35,6 +35,15 @@ def pytest_collection_modifyitems(items):
             item.add_marker(pytest.mark.skip(reason=reason))
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item):
+    """A test of a group of masters that fails shows their logs, which go with its folder."""
+    report = (yield).get_result()
+    group = getattr(item, "funcargs", {}).get("group") or getattr(item, "funcargs", {}).get("on_disks")
+    if report.failed and report.when == "call" and hasattr(group, "logs"):
+        report.sections.append(("the masters' logs", group.logs()))
+
+
 @pytest.fixture
 def folder():
     with own_folder() as path:

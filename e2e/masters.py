@@ -126,19 +126,17 @@ class Group:
 
     def settle(self):
         """Until all members run, are whole, and have the same state."""
-        def equal():
-            all_ = self.status()["masters"]
+        def equal(all_):
             return len({(m["applied"], m["hash"], m["leader"]) for m in all_}) == 1 and \
                 all(m["leader"] and not m["repairing"] for m in all_)
-        wait_for("equal states", equal, 90)
+        wait_for("equal states", lambda: self.status()["masters"], 90, holds=equal)
 
     def leader(self):
-        """Its number, once all that run agree on it."""
-        def look():
-            status = self.status()
-            leaders = {m["leader"] for m in status["masters"] if m["version"]}
-            return leaders.pop() if len(leaders) == 1 else 0
-        return wait_for("a leader", look)
+        """Its number, once all that run agree on it, and it is one of them: a dead one is believed in for a second."""
+        def is_agreed(leaders):
+            return len(set(leaders.values())) == 1 and set(leaders.values()) <= set(leaders)
+        leaders = wait_for("a leader", lambda: {n: m["leader"] for n, m in self.standing().items()}, 90, holds=is_agreed)
+        return next(iter(leaders.values()))
 
     def end(self):
         for master in self.masters.values():

@@ -170,7 +170,7 @@ def test_chunks_that_rot_or_vanish_are_fetched_again(group, builder):
     paths[3].write_bytes(paths[3].read_bytes()[:-1])
     master.start()
     wait_for("the repair", lambda: all(holds(master, name) for name in names))
-    counts = next(m["chunks"] for m in group.status()["masters"] if m["self"] == 2)
+    counts = group.of(2)["chunks"]
     assert (counts["rotten"], counts["fetched"]) == (3, 4)
     assert "is damaged, and will be fetched again" in master.log.read_text()
 

@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import re
+import select
 import shutil
 import signal
 import subprocess
@@ -97,8 +98,15 @@ def tell(instance, yaml):
 def without_masters(instance, names=("master-1", "master-2", "master-3")):
     os.kill(instance.up_process.pid, signal.SIGSTOP)  # it would start them again
     try:
-        for name in names:
-            os.kill(pid_in(instance, name), signal.SIGKILL)
+        with contextlib.ExitStack() as stack:
+            ends = [os.pidfd_open(pid_in(instance, name)) for name in names]
+            for end in ends:
+                stack.callback(os.close, end)
+                signal.pidfd_send_signal(end, signal.SIGKILL)
+            for end in ends:  # a thread may still be making a file
+                poll = select.poll()
+                poll.register(end)
+                assert poll.poll(60_000)
         yield
     finally:
         os.kill(instance.up_process.pid, signal.SIGCONT)

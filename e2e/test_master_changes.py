@@ -151,7 +151,7 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
         group.caught_up(master.start())
 
     def formats():
-        return {m["format"] for m in group.standing().values()}
+        return {group.of(number)["format"] for number in group.masters}
 
     one, two, three = group.masters.values()
     old, new, now = one.program, build_dir() / "live/master-next", group.of(1)["format_known"]

@@ -36,11 +36,16 @@ def on_disks(folder, place):
 
 def test_m1_the_leader_is_killed(group):
     """Master 3 is spared, so that it shows what all those leaders and connections leave behind."""
+    def another_than_3():
+        if (leader := group.leader()) != 3:
+            return leader
+        group.run("transfer", check=False)
+        return 0
+
     gaps, had = [], []
     with judged(group, "--try-ms", 500) as load:
         for _ in range(size(2, 100)):
-            wait_for("1 or 2 to lead", lambda: group.leader() != 3 or not group.run("transfer", check=False), PATIENCE_S)
-            leader = group.masters[group.leader()]
+            leader = group.masters[wait_for("1 or 2 to lead", another_than_3, PATIENCE_S)]
             had.append(own(group.masters[3]))
             gaps.append(load.goes_on(moment=kill(leader)))
             group.caught_up(leader.start())

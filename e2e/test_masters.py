@@ -1,6 +1,7 @@
 """Three masters as processes: what they acknowledged survives them, and programs in other languages can ask them."""
 
 import concurrent.futures
+import itertools
 import json
 import random
 import shutil
@@ -46,7 +47,7 @@ def code_of(error):
 class Client:
     """What the C library does, in few lines of Python: asks until somebody who leads answers, with the same id."""
 
-    ASK_S, TRY_S = 20, 2
+    ASK_S, TRY_S = 60, 2
     # grpcio looks at host names, which say nothing here: those in the certificates are all the same.
     OPTIONS = [("grpc.ssl_target_name_override", "localhost"), ("grpc.use_local_subchannel_pool", 1)]
 
@@ -158,9 +159,18 @@ def test_a_watcher_goes_on_at_another_master(group, api):
     operator = Client(group, api, "operator", "o")
     operator.change("PutDataset", dataset(api, "first"))
     known, seen, everything = api[0].WatchRequest(datasets=True), [], 0
-    for number, master in group.masters.items():
+
+    def begun(master):
+        """One that has not heard of the new leader yet refuses."""
         stream = operator.stub(master).Watch(known, timeout=60)
-        for changes in stream:
+        try:
+            return itertools.chain([next(stream)], stream)
+        except grpc.RpcError as e:
+            assert operator.may_pass(e)
+            return None
+
+    for number, master in group.masters.items():
+        for changes in wait_for("a watch", lambda: begun(master), 90):
             everything += changes.everything
             seen += [d.name for d in changes.datasets]
             if changes.revision:
@@ -195,13 +205,13 @@ def test_new_certificates_are_taken_while_clients_commit(group, api):
     operator, count = Client(group, api, "operator", "o"), 0
 
     def ends():
-        return {m["self"]: m["certificate_ends_ns"] for m in group.status()["masters"]}
+        return {number: group.of(number)["certificate_ends_ns"] for number in group.masters}
 
     old = ends()
     for number in group.masters:
         group.authority.renew("master", number, days=2)
     deadline = time.monotonic() + 60
-    while not all(new > old[number] for number, new in ends().items()):
+    while not count or not all(new > old[number] for number, new in ends().items()):
         assert time.monotonic() < deadline, "the new certificates are not used"
         operator.change("PutDataset", dataset(api, "set", generation=count))
         count += 1
@@ -241,7 +251,7 @@ def test_people_change_who_belongs_to_the_masters(group, folder):
     assert json.loads(group.run("add", "4", fourth.raft, "-o", "json")) == {"master": 4, "state": "votes"}
     assert group.run("transfer", "4") == "master 4 leads\n"
     assert group.run("remove", "1") == "master 1 is removed\n"
-    assert [m["id"] for m in json.loads(group.run("members", "-o", "json"))["members"]] == [2, 3, 4]
+    assert [m["id"] for m in json.loads(group.run("members", "-o", "json", at=fourth))["members"]] == [2, 3, 4]
     assert "a snapshot holds all up to entry" in group.run("snapshot")
     refused = group.run("remove", "2", check=False, role="client")
     assert refused.returncode == 1 and "only a certificate for operator may ask this" in refused.stderr
