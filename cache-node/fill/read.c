@@ -191,7 +191,12 @@ static void wait_settle(struct wait *w)
 	timer_remove(w);
 	w->job.run = wait_reply;
 	segments_sweep(w->object);
-	workers_add(&w->object->cache->repliers, &w->job);
+	struct cache *c = w->object->cache;
+	if (!w->status && !w->answer.body && w->object->size <= c->small.bytes)
+		workers_add_soon(&c->repliers,
+				 &w->job); /* a wake would cost a third of what the reply does */
+	else
+		workers_add(&c->repliers, &w->job);
 }
 
 /* Moves the cursor over what is here; true when all of it is, and the wait was taken off. */

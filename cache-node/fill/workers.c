@@ -1,11 +1,15 @@
 #include "cache-node/fill/workers.h"
 
+#include <errno.h>
+
+#include "common/base/plug.h"
+
 static void *work(void *arg)
 {
 	struct workers *w = arg;
 	(void)pthread_mutex_lock(&w->lock);
 	for (;;) {
-		while (list_empty(&w->jobs) && !w->stopping)
+		while (list_empty(&w->jobs) && (!w->stopping || w->owed))
 			(void)pthread_cond_wait(&w->wake, &w->lock);
 		if (list_empty(&w->jobs))
 			break;
@@ -56,6 +60,30 @@ void workers_add(struct workers *w, struct job *job)
 	(void)pthread_mutex_lock(&w->lock);
 	list_push_back(&w->jobs, &job->link);
 	(void)pthread_cond_signal(&w->wake);
+	(void)pthread_mutex_unlock(&w->lock);
+}
+
+static void wake_owed(void *arg)
+{
+	struct workers *w = arg;
+	(void)pthread_cond_signal(
+		&w->wake); /* before the lock, which is the first that the woken one wants */
+	(void)pthread_mutex_lock(&w->lock);
+	if (--w->owed == 0 && w->stopping)
+		(void)pthread_cond_broadcast(&w->wake);
+	(void)pthread_mutex_unlock(&w->lock);
+}
+
+void workers_add_soon(struct workers *w, struct job *job)
+{
+	int r = plug_defer(wake_owed, w);
+	if (r == -EBUSY) {
+		workers_add(w, job);
+		return;
+	}
+	(void)pthread_mutex_lock(&w->lock);
+	list_push_back(&w->jobs, &job->link);
+	w->owed += r == 0;
 	(void)pthread_mutex_unlock(&w->lock);
 }
 

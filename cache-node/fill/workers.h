@@ -9,6 +9,7 @@
 
 #include <pthread.h>
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "common/base/attr.h"
 #include "common/base/list.h"
@@ -25,6 +26,7 @@ struct workers {
 	pthread_cond_t wake;
 	struct list jobs; /* lock */
 	bool stopping;    /* lock */
+	uint32_t owed;    /* lock: wakes that threads have put off */
 	pthread_t threads[WORKERS_MAX];
 	int thread_count;
 };
@@ -37,6 +39,9 @@ void workers_done(struct workers *w);
 
 /* Queues @job behind the others; any thread. It runs once; its owner keeps it until then. */
 void workers_add(struct workers *w, struct job *job);
+
+/* The same for a job that is short and waits for nothing: a thread that is plugged (plug.h) wakes one worker for all of these. */
+void workers_add_soon(struct workers *w, struct job *job);
 
 /* Takes @job, whose link was initialized, out of the queue. False: it is not there, or not any more. */
 MUST_CHECK bool workers_take_back(struct workers *w, struct job *job);

@@ -18,9 +18,11 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/plug.h"
 #include "common/http/wire.h"
 
 enum { CONNECTIONS_KEPT = 512, SLEEP_MAX_MS = 60000, TASKS_A_STEP = 256, SOCKETS_A_STEP = 64 };
+#define PLUGGED_NS NS_PER_MS /* while more sockets are ready, a wake may be put off so long (plug.h) */
 
 /* What epoll says of a socket of curl's, or of the eventfd; of a wire it says the wire, whose address is even. */
 static uint64_t tag_of(int fd)
@@ -184,6 +186,9 @@ static void run_curl_timer(struct http_loop *loop)
 
 static void run_sockets(struct http_loop *loop, const struct epoll_event *events, int count)
 {
+	int64_t plugged_ns = loop->now_ns;
+
+	plug_begin();
 	for (int i = 0; i < count; i++) {
 		uint32_t e = events[i].events;
 		uint64_t tag = events[i].data.u64;
@@ -199,7 +204,13 @@ static void run_sockets(struct http_loop *loop, const struct epoll_event *events
 		}
 		run_tasks(loop);
 		run_curl_timer(loop);
+		if (loop->now_ns - plugged_ns >= PLUGGED_NS) {
+			plug_end();
+			plug_begin();
+			plugged_ns = clock_mono_ns();
+		}
 	}
+	plug_end();
 	http_wires_bury(loop);
 }
 
