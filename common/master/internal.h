@@ -23,7 +23,7 @@ struct rpc_client *channel_client(const struct channel *c);
 #define CONNECT_NS (20 * NS_PER_MS)
 void channel_connect(struct masters *m, uint32_t i);
 
-/* The master at place @i has answered: the first time it is asked who the others are, for it may be gone when they are needed. */
+/* The master at place @i has answered: now and then it is asked who the others are, for it may be gone when they are needed. */
 void learn_others(struct masters *m, uint32_t i);
 
 /* Whether another master, or the same one later, may answer otherwise than by @r. */

@@ -13,6 +13,7 @@
 
 #define PEERS_MAX       MASTERS_KNOWN_MAX
 #define TRY_NS          (2 * NS_PER_S) /* for one answer: a master that is cut off does not say so */
+#define LEARN_NS        (30 * NS_PER_S)
 #define METHOD_PATH_MAX 64
 
 struct channel {
@@ -24,6 +25,8 @@ struct channel {
 struct peer {
 	char *address;
 	struct channel *channel; /* NULL: none yet */
+	bool is_given;           /* by the owner: it stays for ever */
+	bool has_left;           /* the group, as was said last: the next new one gets its place */
 };
 
 /* One request of a session is on its way at a time. */
@@ -35,11 +38,12 @@ struct session {
 
 struct masters {
 	struct tls *tls;
+	int64_t learn_ns;
 	pthread_mutex_t lock; /* of the following */
 	struct peer peers[PEERS_MAX];
 	uint32_t peer_count;
 	uint32_t leader;      /* whom to ask first */
-	bool learnt;          /* one of them said who the others are */
+	int64_t learn_at_ns;  /* from then on, who answers is asked who the others are */
 	uint64_t cluster;     /* as they said last; 0: not known */
 	uint32_t era;         /* counts changes of that */
 	struct list sessions; /* that nobody uses */
@@ -83,12 +87,10 @@ static int channel_new(const struct masters *m, const char *address, struct chan
 	return r;
 }
 
-int channel_get(struct masters *m, uint32_t i, struct channel **ret, struct err *err)
+static int get_locked(const struct masters *m, struct peer *p, struct channel **ret, struct err *err)
 {
 	int r = 0;
 
-	(void)pthread_mutex_lock(&m->lock);
-	struct peer *p = &m->peers[i % m->peer_count];
 	if (p->channel && p->channel->turn != tls_turn(m->tls)) { /* those who use it end in peace */
 		drop_locked(p->channel);
 		p->channel = NULL;
@@ -100,6 +102,13 @@ int channel_get(struct masters *m, uint32_t i, struct channel **ret, struct err 
 		p->channel->refs++;
 		*ret = p->channel;
 	}
+	return r;
+}
+
+int channel_get(struct masters *m, uint32_t i, struct channel **ret, struct err *err)
+{
+	(void)pthread_mutex_lock(&m->lock);
+	int r = get_locked(m, &m->peers[i % m->peer_count], ret, err);
 	(void)pthread_mutex_unlock(&m->lock);
 	return r;
 }
@@ -114,50 +123,63 @@ void channel_connect(struct masters *m, uint32_t i)
 	channel_drop(m, c);
 }
 
-/* The place of the master at @address, where it is put if it is new. Where there is no room: that of the first. */
-static uint32_t place_of(struct masters *m, const char *address)
+/* The master at @address, which gets a place if it is new. NULL: there is no room, or no memory. */
+static struct peer *peer_at(struct masters *m, const char *address)
 {
-	uint32_t i = 0;
+	struct peer *end = m->peers + m->peer_count, *place = end;
 
-	while (i < m->peer_count && strcmp(m->peers[i].address, address) != 0)
-		i++;
-	if (i < m->peer_count)
-		return i;
-	char *copy = i < PEERS_MAX ? mem_strdup(address) : NULL;
+	for (struct peer *p = m->peers; p < end; p++) {
+		if (strcmp(p->address, address) == 0)
+			return p;
+		if (p->has_left && place == end)
+			place = p;
+	}
+	char *copy = place < m->peers + PEERS_MAX ? mem_strdup(address) : NULL;
 	if (!copy)
-		return 0;
-	m->peers[m->peer_count++] = (struct peer){.address = copy};
-	return i;
+		return NULL;
+	drop_locked(place->channel);
+	(void)mem_free(place->address);
+	*place = (struct peer){.address = copy};
+	m->peer_count += place == end;
+	return place;
 }
 
 /* ---- one try ---- */
+
+/* Drops @c. */
+static int ask_by(struct masters *m, struct channel *c, const char *method, const ProtobufCMessage *request,
+		  const ProtobufCMessageDescriptor *reply_type, int64_t timeout_ns, ProtobufCMessage **ret,
+		  struct err *err)
+{
+	char path[METHOD_PATH_MAX];
+
+	(void)snprintf(path, sizeof path, "/larder.v1.Master/%s", method);
+	int r = rpc_unary(c->client, path, request, reply_type, timeout_ns, false, ret, err);
+	channel_drop(m, c);
+	return r;
+}
 
 static int ask_at(struct masters *m, uint32_t i, const char *method, const ProtobufCMessage *request,
 		  const ProtobufCMessageDescriptor *reply_type, int64_t timeout_ns, ProtobufCMessage **ret,
 		  struct err *err)
 {
-	char path[METHOD_PATH_MAX];
 	struct channel *c;
 	int r = channel_get(m, i, &c, err);
 
-	if (r)
-		return r;
-	(void)snprintf(path, sizeof path, "/larder.v1.Master/%s", method);
-	r = rpc_unary(c->client, path, request, reply_type, timeout_ns, false, ret, err);
-	channel_drop(m, c);
-	return r;
+	return r ? r : ask_by(m, c, method, request, reply_type, timeout_ns, ret, err);
 }
 
 int masters_ask_one(struct masters *m, const char *address, const char *method,
 		    const ProtobufCMessage *request, const ProtobufCMessageDescriptor *reply_type,
 		    int64_t timeout_ns, ProtobufCMessage **ret, struct err *err)
 {
+	struct channel *c = NULL;
+
 	(void)pthread_mutex_lock(&m->lock);
-	uint32_t i = place_of(m, address);
-	bool is_it = strcmp(m->peers[i].address, address) == 0;
+	struct peer *p = peer_at(m, address);
+	int r = p ? get_locked(m, p, &c, err) : err_set(err, -ENOMEM, "out of memory");
 	(void)pthread_mutex_unlock(&m->lock);
-	return is_it ? ask_at(m, i, method, request, reply_type, timeout_ns, ret, err)
-		     : err_set(err, -ENOMEM, "out of memory");
+	return c ? ask_by(m, c, method, request, reply_type, timeout_ns, ret, err) : r;
 }
 
 bool is_worth_a_try(int r)
@@ -171,40 +193,61 @@ bool masters_gave_no_answer(int r)
 	return is_worth_a_try(r) || r == -ERR_SESSION_ENDED;
 }
 
-/* ---- who leads ---- */
+/* ---- who they are, and who leads ---- */
 
-/* Asks the master at place @i who does. Whether another one is to be asked now. */
+static bool names(const Larder__V1__GroupReply *g, const char *address)
+{
+	for (size_t k = 0; k < g->n_members; k++)
+		if (strcmp(g->members[k]->address, address) == 0)
+			return true;
+	return false;
+}
+
+/* Believes the master at place @i. Whether another one leads. One that knows no leader may be far behind, and one that waits to be
+ * added knows nobody: their silence about a master says nothing. */
+static bool note_group(struct masters *m, uint32_t i, const Larder__V1__GroupReply *g)
+{
+	bool found = false;
+
+	(void)pthread_mutex_lock(&m->lock);
+	for (struct peer *p = m->peers; p < m->peers + m->peer_count; p++)
+		p->has_left = !p->is_given && !names(g, p->address) && (g->leader || p->has_left);
+	for (size_t k = 0; k < g->n_members; k++) {
+		const struct peer *p = g->members[k]->address[0] ? peer_at(m, g->members[k]->address) : NULL;
+		if (!p || g->members[k]->id != g->leader || p == &m->peers[i % m->peer_count])
+			continue;
+		m->leader = (uint32_t)(p - m->peers);
+		found = true;
+	}
+	if (g->n_members)
+		m->learn_at_ns = clock_mono_ns() + m->learn_ns;
+	(void)pthread_mutex_unlock(&m->lock);
+	return found;
+}
+
+/* Asks the master at place @i who leads. Whether another one is to be asked now. */
 static bool learn_leader(struct masters *m, uint32_t i)
 {
 	const Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
 	ProtobufCMessage *reply;
-	bool found = false;
 
 	if (ask_at(m, i, "Group", &q.base, &larder__v1__group_reply__descriptor, TRY_NS, &reply, NULL) != 0)
 		return false;
-	const Larder__V1__GroupReply *g = (const void *)reply;
-	(void)pthread_mutex_lock(&m->lock);
-	for (size_t k = 0; k < g->n_members; k++) {
-		if (!g->members[k]->address[0])
-			continue;
-		uint32_t at = place_of(m, g->members[k]->address);
-		if (g->members[k]->id != g->leader || at == i)
-			continue;
-		m->leader = at;
-		found = true;
-	}
-	m->learnt = true;
-	(void)pthread_mutex_unlock(&m->lock);
+	bool found = note_group(m, i, (const void *)reply);
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return found;
 }
 
 void learn_others(struct masters *m, uint32_t i)
 {
+	int64_t now_ns = clock_mono_ns();
+
 	(void)pthread_mutex_lock(&m->lock);
-	bool learnt = m->learnt;
+	bool is_due = now_ns >= m->learn_at_ns;
+	if (is_due && m->learn_at_ns) /* one thread asks; until one was told, all do */
+		m->learn_at_ns = now_ns + MIN(TRY_NS, m->learn_ns);
 	(void)pthread_mutex_unlock(&m->lock);
-	if (!learnt)
+	if (is_due)
 		(void)learn_leader(m, i);
 }
 
@@ -252,6 +295,10 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 		uint32_t i = leader_of(m);
 		int64_t left_ns = MAX(end_ns - clock_mono_ns(), NS_PER_MS);
 		int r = ask_at(m, i, method, request, reply_type, MIN(left_ns, TRY_NS), ret, err);
+		if (!r && reply_type == &larder__v1__group_reply__descriptor) {
+			(void)note_group(m, i, (const void *)*ret);
+			return 0;
+		}
 		if (!is_worth_a_try(r)) {
 			learn_others(m, i);
 			return r;
@@ -412,10 +459,14 @@ int masters_new(const struct masters_config *c, struct masters **ret, struct err
 	if (!m)
 		return err_set(err, -ENOMEM, "out of memory");
 	m->tls = c->tls;
+	m->learn_ns = c->learn_ns ? c->learn_ns : LEARN_NS;
 	list_init(&m->sessions);
 	(void)pthread_mutex_init(&m->lock, NULL);
-	for (const char *const *a = c->addresses; *a; a++)
-		(void)place_of(m, *a);
+	for (const char *const *a = c->addresses; *a; a++) {
+		struct peer *p = peer_at(m, *a);
+		if (p)
+			p->is_given = true;
+	}
 	if (!m->peer_count) {
 		(void)masters_free(m);
 		return err_set(err, -EINVAL, "no address of a master is given");

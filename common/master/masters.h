@@ -28,6 +28,7 @@ struct masters_config {
 	const char *const *
 		addresses; /* "HOST:PORT" of gRPC, ended by NULL; at least one, the others are learnt. Copied */
 	struct tls *tls;   /* the own identity; borrowed for the client's life */
+	int64_t learn_ns; /* after so long, the next one that answers is asked again who they are; 0: 30 s */
 };
 
 /* Connects when it is asked. 0 and hands *ret to the caller; -EINVAL (no address), -ENOMEM with words. */
@@ -51,7 +52,8 @@ MUST_CHECK int masters_ask_one(struct masters *m, const char *address, const cha
 
 #define MASTERS_KNOWN_MAX 32u
 
-/* How many masters are known. Each keeps its place, from 0 on; those that are learnt come behind. */
+/* How many masters are known. Each keeps its place, from 0 on; one that is learnt comes behind, or takes that of a
+ * learnt one that has left the group. */
 uint32_t masters_count(struct masters *m);
 
 /* They have said which cluster they are. Where that is another than before, no session of the former is used again: its number

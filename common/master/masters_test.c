@@ -38,6 +38,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of the following */
 static uint32_t leader;
 static uint64_t session, number, job; /* the only session, its last request, and what that was answered */
 static uint32_t jobs, asked;
+static char of_two[128];        /* where they say that master two is; "": it is no member */
 static bool swallow;            /* the next answer */
 static struct rpc_call *parked; /* whose answer was swallowed */
 
@@ -98,16 +99,18 @@ static void group(void *ctx, struct rpc_call *call, const ProtobufCMessage *requ
 {
 	Larder__V1__GroupReply reply = LARDER__V1__GROUP_REPLY__INIT;
 	Larder__V1__Member members[2], *list[2] = {&members[0], &members[1]};
+	char address[sizeof of_two];
 
 	for (uint32_t i = 0; i < 2; i++) {
 		larder__v1__member__init(&members[i]);
 		members[i].id = i + 1;
-		members[i].address = masters[i + 1].address;
+		members[i].address = i ? address : masters[ONE].address;
 	}
 	(void)pthread_mutex_lock(&lock);
 	reply.leader = leader;
+	memcpy(address, of_two, sizeof of_two);
 	(void)pthread_mutex_unlock(&lock);
-	reply.n_members = 2;
+	reply.n_members = address[0] ? 2 : 1;
 	reply.members = list;
 	rpc_reply(call, &reply.base);
 }
@@ -142,6 +145,13 @@ static const struct rpc_method methods[] = {
 	METHOD("Watch", watch_request, changes, true, watch),
 };
 
+static void set_second(const char *address)
+{
+	(void)pthread_mutex_lock(&lock);
+	(void)snprintf(of_two, sizeof of_two, "%s", address);
+	(void)pthread_mutex_unlock(&lock);
+}
+
 static int begin(void **state)
 {
 	dir = folder_new();
@@ -163,6 +173,7 @@ static int begin(void **state)
 	leader = ONE;
 	session = number = job = jobs = asked = 0;
 	(void)pthread_mutex_unlock(&lock);
+	set_second(masters[TWO].address);
 	return 0;
 }
 
@@ -205,14 +216,19 @@ static uint32_t count(const uint32_t *counter)
 	return n;
 }
 
-static struct masters *client(void)
+static struct masters *client_that_learns(int64_t every_ns)
 {
 	const char *addresses[] = {masters[ONE].address, NULL};
-	const struct masters_config c = {.addresses = addresses, .tls = own};
+	const struct masters_config c = {.addresses = addresses, .tls = own, .learn_ns = every_ns};
 	struct masters *m = NULL;
 
 	assert_int_equal(masters_new(&c, &m, NULL), 0);
 	return m;
+}
+
+static struct masters *client(void)
+{
+	return client_that_learns(0);
 }
 
 /* The job's number, or a negative code. */
@@ -244,6 +260,41 @@ static void a_call_follows_the_leader(void **state)
 	set_leader(ONE);
 	assert_int_equal(ask_job(m, LONG_NS), 3);
 	assert_int_equal(count(&jobs), 3);
+}
+
+static void a_master_that_came_later_is_found_when_the_first_is_gone(void **state)
+{
+	CLEANUP(masters_free) struct masters *m = client_that_learns(1);
+
+	set_second("");
+	assert_int_equal(ask_job(m, LONG_NS), 1);
+	assert_int_equal(masters_count(m), 1);
+	set_second(masters[TWO].address);
+	assert_int_equal(ask_job(m, LONG_NS), 2);
+	masters[ONE].server = rpc_server_free(masters[ONE].server, 0);
+	set_leader(TWO);
+	assert_int_equal(ask_job(m, LONG_NS), 3);
+}
+
+static void masters_that_have_left_leave_their_places_to_new_ones(void **state)
+{
+	CLEANUP(masters_free) struct masters *m = client();
+	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
+	ProtobufCMessage *reply;
+	char address[32];
+
+	for (uint32_t i = 0; i < 2 * MASTERS_KNOWN_MAX; i++) {
+		(void)snprintf(address, sizeof address, "unix:/nowhere/%u", i);
+		set_second(address);
+		assert_int_equal(masters_ask(m, "Group", &q.base, &larder__v1__group_reply__descriptor,
+					     LONG_NS, &reply, NULL),
+				 0);
+		protobuf_c_message_free_unpacked(reply, NULL);
+		assert_int_equal(masters_count(m), 2);
+	}
+	set_second(masters[TWO].address);
+	set_leader(TWO);
+	assert_int_equal(ask_job(m, LONG_NS), 1);
 }
 
 static void what_is_done_without_an_answer_is_not_done_again(void **state)
@@ -373,6 +424,8 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, begin, end)
 	const struct CMUnitTest tests[] = {
 		TEST(a_call_follows_the_leader),
+		TEST(a_master_that_came_later_is_found_when_the_first_is_gone),
+		TEST(masters_that_have_left_leave_their_places_to_new_ones),
 		TEST(what_is_done_without_an_answer_is_not_done_again),
 		TEST(a_session_that_was_not_used_for_long_is_replaced),
 		TEST(who_cannot_know_whether_it_was_done_says_so),
