@@ -278,6 +278,28 @@ def test_an_empty_disk_does_not_pass_for_the_old_one(group, folder):
     assert "larder master remove 2" in second.log.read_text()
 
 
+def test_a_learner_that_comes_back_with_an_empty_disk_is_not_let_in_to_stall(group, api, folder):
+    """It may be added before it starts. It asks a follower, who does not know how far learners are."""
+    def acknowledged():
+        return next(m["acknowledged"] for m in json.loads(group.run("members", "-o", "json"))["members"] if m["id"] == 4)
+
+    operator, change, fourth = Client(group, api, "operator", "o"), api[0].ChangeMemberRequest, Master(group, 4)
+    follower = group.masters[group.leader() % 3 + 1]
+    operator.ask("ChangeMember", change(kind=change.ADD, member=4, raft_address=fourth.raft))
+    group.masters[4] = fourth.start("--join", follower.address)
+    wait_for("it to learn", acknowledged, 90)
+    term = group.term()
+    fourth.end(signal.SIGKILL)
+    fourth.state.rename(folder / "lost")
+    fourth.start("--join", follower.address)
+    wait_for("it to end or to serve", lambda: fourth.process.poll() is not None or 4 in group.standing(), 90)
+    if fourth.process.poll() is None:  # a new leader has heard nothing of it, and gives it all
+        assert group.term() > term
+        group.settle()
+    else:
+        assert fourth.process.returncode == 1 and "larder master remove 4" in fourth.log.read_text()
+
+
 def test_a_master_that_waits_to_join_can_be_ended(folder):
     identity = Authority(folder / "authority").identity("master", "7")
     with (folder / "log").open("w") as log:

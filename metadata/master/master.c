@@ -23,8 +23,9 @@
 #define REFRESH_NS   (10 * NS_PER_S) /* between two looks at the files of the identity */
 #define HAND_OVER_NS (3 * NS_PER_S)  /* for another master to take over; more than an election takes */
 #define ASK_NS       (2 * NS_PER_S)  /* for an answer of a master that is to be joined */
-#define EXPIRES_S    3600            /* then a certificate that nobody replaced is worth a warning */
-#define TOKENS_A_S   100             /* nodes that join by tokens */
+#define ASK_AGAIN_MS 250
+#define EXPIRES_S    3600 /* then a certificate that nobody replaced is worth a warning */
+#define TOKENS_A_S   100  /* nodes that join by tokens */
 
 static const struct link_limits links = {.body_max = 4u << 20,
 					 .queue_bytes_max = 16u << 20,
@@ -76,56 +77,101 @@ static int found(struct master *m, struct err *err)
 	return r;
 }
 
+/* NULL: there is none of that number. */
+static const Larder__V1__Member *member_of(const Larder__V1__GroupReply *g, uint64_t id)
+{
+	for (size_t i = 0; i < g->n_members; i++)
+		if (g->members[i]->id == id)
+			return g->members[i];
+	return NULL;
+}
+
+/* A learner may be added before it starts. But a leader never sends again what it has acknowledged, and would count on that
+ * after a promotion. */
 static int check_number(const struct master *m, const Larder__V1__GroupReply *g, struct err *err)
 {
-	struct raft_members group = {.count = (uint32_t)MIN(g->n_members, RAFT_MEMBERS_MAX)};
+	const Larder__V1__Member *self = member_of(g, m->id);
 
-	for (uint32_t i = 0; i < group.count; i++)
-		group.m[i] = (struct raft_member){g->members[i]->id, g->members[i]->learner};
-	if (member_may_join(&group, m->id))
+	if (!self || (member_may_join(&(struct raft_members){1, {{m->id, self->learner}}}, m->id) &&
+		      !self->acknowledged))
 		return 0;
+	if (!g->leader)
+		log_write(LOG_WARN, "no master leads; " MASTERS_LOST_WORDS, NULL);
 	return err_set(err, -EEXIST,
 		       "master %llu belongs to the group, and this is not its disk: remove it (larder master "
 		       "remove %llu), and come back with a certificate for a new number",
 		       (unsigned long long)m->id, (unsigned long long)m->id);
 }
 
+/* Asks the master at @address, NULL: any, whether this one may join. 0 with *ret owned by the caller. */
+static int ask_group(const struct master *m, struct masters *others, const char *address,
+		     Larder__V1__GroupReply **ret, struct err *err)
+{
+	const ProtobufCMessageDescriptor *type = &larder__v1__group_reply__descriptor;
+	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
+	ProtobufCMessage *reply = NULL;
+	int r = address ? masters_ask_one(others, address, "Group", &q.base, type, ASK_NS, &reply, err)
+			: masters_ask(others, "Group", &q.base, type, ASK_NS, &reply, err);
+
+	if (r)
+		return r;
+	r = check_number(m, (const void *)reply, err);
+	if (r)
+		protobuf_c_message_free_unpacked(reply, NULL);
+	else
+		*ret = (void *)reply;
+	return r;
+}
+
+/* Which group it is, if this master may join it. Only a leader knows what a learner has acknowledged, and what others say of
+ * the members may be old. */
+static int ask_to_join(const struct master *m, struct masters *others, uint64_t *ret_cluster, struct err *err)
+{
+	Larder__V1__GroupReply *any = NULL, *g = NULL;
+	int r = ask_group(m, others, NULL, &any, err);
+
+	if (r)
+		return r;
+	const Larder__V1__Member *leader = any->leader == any->self ? NULL : member_of(any, any->leader);
+	if (leader)
+		r = ask_group(m, others, leader->address, &g, err);
+	const Larder__V1__GroupReply *last = g ? g : any;
+	if (!r && last->leader != last->self && member_of(last, m->id))
+		r = err_set(err, -ERR_NOT_LEADER, "master %llu is a learner already, and no leader is known",
+			    (unsigned long long)m->id);
+	if (!r)
+		*ret_cluster = last->cluster;
+	larder__v1__group_reply__free_unpacked(any, NULL);
+	if (g)
+		larder__v1__group_reply__free_unpacked(g, NULL);
+	return r;
+}
+
+/* Waits a moment for that. */
 static bool is_asked_to_end(const struct master *m)
 {
 	struct pollfd p = {.fd = m->end.fd, .events = POLLIN};
 
-	return poll(&p, 1, 0) == 1;
+	return poll(&p, 1, ASK_AGAIN_MS) == 1;
 }
 
 /* Waits for a master of the group that can say which one it is. */
 static int join(struct master *m, struct err *err)
 {
 	const struct masters_config c = {.addresses = m->c->join, .tls = m->tls};
-	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
 	CLEANUP(masters_free) struct masters *others = NULL;
-	ProtobufCMessage *reply = NULL;
+	uint64_t cluster = 0;
 	int r = masters_new(&c, &others, err);
 
-	while (!r && !reply) {
-		int said = masters_ask(others, "Group", &q.base, &larder__v1__group_reply__descriptor, ASK_NS,
-				       &reply, err);
-		if (said && said != -ERR_UNREACHABLE && said != -ETIMEDOUT)
-			r = said;
-		else if (said && is_asked_to_end(m))
-			r = err_set(err, -ECANCELED, "nobody answered at %s until the end", m->c->join[0]);
-		else if (said)
-			log_write(LOG_WARN, "no master of the group answers yet", LOG_STR("why", err->text),
-				  NULL);
-	}
 	if (r)
 		return r;
-	const Larder__V1__GroupReply *g = (const void *)reply;
-	r = check_number(m, g, err);
-	if (r && !g->leader)
-		log_write(LOG_WARN, "no master leads; " MASTERS_LOST_WORDS, NULL);
+	while (masters_gave_no_answer(r = ask_to_join(m, others, &cluster, err))) {
+		log_write(LOG_WARN, "no master of the group answers yet", LOG_STR("why", err->text), NULL);
+		if (is_asked_to_end(m))
+			return err_set(err, -ECANCELED, "nobody answered at %s until the end", m->c->join[0]);
+	}
 	if (!r)
-		r = node_format(m->dir_fd, &group0_machine, m->id, g->cluster, NULL, err);
-	protobuf_c_message_free_unpacked(reply, NULL);
+		r = node_format(m->dir_fd, &group0_machine, m->id, cluster, NULL, err);
 	if (!r)
 		log_write(LOG_INFO, "waits to be added to the group: larder master add",
 			  LOG_INT("master", m->id), LOG_STR("address", m->c->address), NULL);
