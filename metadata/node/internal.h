@@ -99,9 +99,10 @@ struct node {
 
 	/* Snapshots. */
 	struct snapshots *snapshots;
-	uint64_t saved_index; /* of the newest one */
-	bool has_segments;    /* too many, at its start: a snapshot is due behind .recovered */
-	uint64_t since_bytes; /* applied since the newest */
+	uint64_t saved_index;    /* of the newest one */
+	uint32_t segments_found; /* at its start */
+	bool has_segments;       /* too many, at its start: a snapshot is due behind .recovered */
+	uint64_t since_bytes;    /* applied since the newest */
 	bool saving;
 	int64_t save_not_before_ns; /* after one that failed */
 	int64_t renewed_ns;         /* when one was taken last because a member refused the newest */
@@ -175,6 +176,18 @@ int node_admits(struct node *n, const struct raft_entry *entries, uint32_t count
 
 /* Looks at the own disk, tells the others, and hands the leadership to one that is fitter. */
 void node_on_condition(struct loop_timer *t);
+
+/* ---- pack.c ---- */
+
+/* Opens the folder @name of the folder @dir_fd, made if it is not there. The descriptor, or -errno. */
+MUST_CHECK int node_open_folder(int dir_fd, const char *name);
+
+/* Removes the files in it. 0 or -errno. */
+MUST_CHECK int node_clear_folder(int dir_fd);
+
+/* Between wal_open() and wal_begin(), where @s is the snapshot: puts a log of few segments in the place of one that has many
+ * with little in them. 1: it did, and the log must be opened anew; 0: it is as it was; -errno with words. */
+MUST_CHECK int node_pack_log(struct node *n, const struct raft_snapshot *s, struct err *err);
 
 /* ---- handing.c ---- */
 

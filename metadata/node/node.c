@@ -5,7 +5,6 @@
  */
 #include "metadata/node/node.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -13,7 +12,6 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/file.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
@@ -29,30 +27,6 @@
 #define ANY_SEGMENT_BYTES   (64u << 20) /* for who only reads: the longest that a master makes */
 
 /* ---- making a folder ---- */
-
-/* Opens the folder @name of the folder @dir_fd, made if it is not there. The descriptor, or -errno. */
-static int open_folder(int dir_fd, const char *name)
-{
-	if (mkdirat(dir_fd, name, 0700) < 0 && errno != EEXIST)
-		return -errno;
-	int fd = openat(dir_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return fd < 0 ? -errno : fd;
-}
-
-/* What an earlier try left: it could make a member that joins take itself for one of the first. */
-static int clear_folder(int dir_fd)
-{
-	int fd = openat(dir_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC), r = 0;
-	DIR *d = fd < 0 ? NULL : fdopendir(fd);
-
-	if (!d)
-		return -errno;
-	for (const struct dirent *e; (e = readdir(d));)
-		if (e->d_name[0] != '.' && unlinkat(dir_fd, e->d_name, 0) < 0)
-			r = -errno;
-	(void)closedir(d);
-	return r;
-}
 
 static int write_first(int dir_fd, const struct machine *m, const struct node_birth *b, struct err *err)
 {
@@ -77,10 +51,10 @@ static int write_log(int dir_fd, const struct raft_members *first, struct err *e
 {
 	const struct wal_config c = {.groups = 1, .segment_bytes = FIRST_SEGMENT_BYTES, .entries_max = 1};
 	const struct wal_position at = {first ? 1 : 0, first ? 1 : 0};
-	CLEANUP(fd_close) int fd = open_folder(dir_fd, LOG_NEW);
+	CLEANUP(fd_close) int fd = node_open_folder(dir_fd, LOG_NEW);
 	CLEANUP(wal_files_free) struct wal_files *files = NULL;
 	CLEANUP(wal_free) struct wal *w = NULL;
-	int r = fd < 0 ? fd : clear_folder(fd);
+	int r = fd < 0 ? fd : node_clear_folder(fd);
 
 	if (r == 0)
 		r = wal_files_open(fd, c.segment_bytes, &files, err);
@@ -107,8 +81,9 @@ int node_format_from(int dir_fd, const struct machine *m, uint64_t id, uint64_t 
 	CHECK(id != RAFT_NOBODY);
 	if (r != -ENOENT || faccessat(dir_fd, "log", F_OK, 0) == 0)
 		return err_set(err, -EEXIST, "the folder is a member's already");
-	CLEANUP(fd_close) int snapshots = open_folder(dir_fd, "snapshots");
-	r = snapshots < 0 ? snapshots : clear_folder(snapshots);
+	/* What an earlier try left could make a member that joins take itself for one of the first. */
+	CLEANUP(fd_close) int snapshots = node_open_folder(dir_fd, "snapshots");
+	r = snapshots < 0 ? snapshots : node_clear_folder(snapshots);
 	if (r)
 		return err_set(err, r, "making a folder: %s", err_text(r));
 	r = birth->members ? write_first(snapshots, m, birth, err) : 0;
@@ -194,7 +169,7 @@ static const struct transport_ops transport_ops = {on_message, on_lost, on_moved
 
 static int open_snapshots(struct node *n, struct raft_snapshot *ret, struct err *err)
 {
-	CLEANUP(fd_close) int fd = open_folder(n->dir_fd, "snapshots");
+	CLEANUP(fd_close) int fd = node_open_folder(n->dir_fd, "snapshots");
 	int r = fd < 0 ? err_set(err, fd, "the folder snapshots: %s", err_text(fd)) : 0;
 
 	if (r == 0)
@@ -240,6 +215,7 @@ static int check_segments(struct node *n, struct err *err)
 
 	if (r && r != -E2BIG)
 		return err_set(err, r, "the folder log: %s", err_text(r));
+	n->segments_found = count;
 	n->has_segments = n->c.snapshot_segments && count > n->c.snapshot_segments;
 	return count ? 0 : log_is_gone(err);
 }
@@ -257,6 +233,17 @@ static int open_log(struct node *n, const struct raft_snapshot *s, struct err *e
 	if (r == 0)
 		r = wal_open(&c, &wal_files_ops, n->files, &at, &n->wal, err);
 	return r && !(err && err->text[0]) ? err_set(err, r, "the log: %s", err_text(r)) : r;
+}
+
+static int pack_log(struct node *n, const struct raft_snapshot *s, struct err *err)
+{
+	int r = node_pack_log(n, s, err);
+
+	if (r <= 0)
+		return r;
+	n->wal = wal_free(n->wal);
+	n->files = wal_files_free(n->files);
+	return open_log(n, s, err);
 }
 
 static void tell_hole(const struct node *n, const char *words)
@@ -449,7 +436,9 @@ int node_new(const struct node_config *c, struct node **ret, struct err *err)
 	if (r)
 		return r;
 	CHECK(n);
-	r = start_core(n, &s, err);
+	r = pack_log(n, &s, err);
+	if (r == 0)
+		r = start_core(n, &s, err);
 	if (r == 0)
 		r = start_syncer(n, err);
 	if (r == 0)

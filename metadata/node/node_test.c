@@ -289,6 +289,31 @@ static void a_full_disk_is_not_written_to_again_at_each_step(void **state)
 	group_machine = &test_machine;
 }
 
+/* Nothing lets the others of a group make up for what it would lose: it is alone. */
+static void a_member_that_ends_before_each_snapshot_does_not_pile_up_segments(void **state)
+{
+	char log[512], other[512];
+
+	assert_int_equal(end(state), 0);
+	make(1, &(struct raft_members){1, {{1, false}}});
+	(void)snprintf(log, sizeof log, "%s/log", places[1].dir);
+	(void)snprintf(other, sizeof other, "%s/log.other", places[1].dir);
+	for (uint64_t i = 1, term = 0; i <= 20; i++) {
+		start(1);
+		assert_true(node_status(places[1].node).raft.term >= term);
+		assert_int_equal(set(1, i), i - 1);
+		assert_int_equal(node_status(places[1].node).applied, 1 + 2 * i);
+		assert_int_equal(node_status(places[1].node).raft.snapshot_index, 1);
+		term = node_status(places[1].node).raft.term;
+		stop(1);
+		assert_in_range(folder_count(log, "0000"), 1, 9);
+		assert_int_equal(mkdir(other, 0700), 0); /* as if it had ended while it wrote the log anew */
+		folder_write(other, "0000000000000001.wal", "half");
+	}
+	start(1);
+	assert_int_equal(access(other, F_OK), -1);
+}
+
 static void reads_see_what_was_written_before_them_on_every_member(void **state)
 {
 	for (uint64_t i = 1; i <= 30; i++) {
@@ -600,6 +625,8 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_leader_whose_snapshot_rots_gives_a_new_member_another,
 						begin, end),
 		cmocka_unit_test_setup_teardown(a_full_disk_is_not_written_to_again_at_each_step, begin, end),
+		cmocka_unit_test_setup_teardown(
+			a_member_that_ends_before_each_snapshot_does_not_pile_up_segments, begin, end),
 		cmocka_unit_test_setup_teardown(reads_see_what_was_written_before_them_on_every_member, begin,
 						end),
 		cmocka_unit_test_setup_teardown(reads_that_wait_are_answered_from_a_snapshot_that_comes,
