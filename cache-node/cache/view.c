@@ -48,14 +48,6 @@ void view_forget(struct body *b)
 	b->map = NULL;
 }
 
-/* The kernel takes no page fault for a process that is being killed, and ends the request whose reply needed one with EIO
- * (fuse_dev_do_write). A fault here comes before the reply: if it is our end, the next worker answers. */
-static void fault_in(const volatile uint8_t *pages, size_t len)
-{
-	for (size_t at = 0; at < len; at += PAGE)
-		(void)pages[at];
-}
-
 int view_begin(struct body *b, uint64_t offset, size_t len, struct view *ret, struct iovec *ret_bytes)
 {
 	uint64_t from = offset / PAGE * PAGE;
@@ -71,7 +63,6 @@ int view_begin(struct body *b, uint64_t offset, size_t len, struct view *ret, st
 		view_end(ret);
 		return -ENODATA;
 	}
-	fault_in(pages, map_len);
 	*ret_bytes = (struct iovec){.iov_base = pages + (offset - from), .iov_len = len};
 	return 0;
 }

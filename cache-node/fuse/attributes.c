@@ -93,6 +93,7 @@ static const struct attribute *find(const char *name)
 /* A value, or a list: its length where the caller asks for that with size 0. */
 static void reply_text(fuse_req_t req, const char *text, size_t len, size_t size)
 {
+	session_fault_in(text, len); /* it may be a constant that nothing has looked at yet */
 	if (size == 0)
 		(void)fuse_reply_xattr(req, len);
 	else if (len > size)

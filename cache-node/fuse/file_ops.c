@@ -229,6 +229,8 @@ static void read_done(struct cache_read *r, int status, const struct iovec *iov,
 	fuse_req_interrupt_func(op->req, NULL, NULL);
 	if (!status) {
 		store_asked(op->file, r->offset, r->length);
+		for (int i = 0; i < iov_count; i++)
+			session_fault_in(iov[i].iov_base, iov[i].iov_len);
 		(void)fuse_reply_iov(op->req, iov, iov_count);
 	} else {
 		if (status != -ECANCELED)

@@ -28,6 +28,15 @@ void session_reply_error(struct session *s, fuse_req_t req, int code)
 	(void)fuse_reply_err(req, err_to_errno(code));
 }
 
+void session_fault_in(const void *bytes, size_t len)
+{
+	enum { PAGE = 4096 }; /* the least */
+	const volatile uint8_t *p = bytes;
+
+	for (size_t at = 0; at < len; at += PAGE - (uintptr_t)(p + at) % PAGE)
+		(void)p[at];
+}
+
 /* ---- threads ---- */
 
 /* False when the mount is gone. */

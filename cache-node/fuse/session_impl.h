@@ -179,6 +179,11 @@ static inline struct session *session_of(fuse_req_t req)
 /* Answers with an errno made from a negative code, and counts it. */
 void session_reply_error(struct session *s, fuse_req_t req, int code);
 
+/* Before a reply from @bytes that this thread has not just written. The kernel takes no page fault for a process that is being
+ * killed, and ends the request whose reply needed one with EIO (fuse_dev_do_write). Here the fault comes before the reply: if the
+ * process ends in it, the next one answers. */
+void session_fault_in(const void *bytes, size_t len);
+
 /* ---- slots.c ---- */
 
 /* Slots and parking places that hold nothing. 0 or -ENOMEM; slots_done() ends it in either case. */
