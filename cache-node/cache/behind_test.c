@@ -96,7 +96,7 @@ static void a_large_file_is_written_past_the_page_cache_and_is_in_memory_when_co
 static void where_the_disk_does_not_keep_up_memory_takes_the_bytes(void **state)
 {
 	struct rig *rig = *state;
-	atomic_store(&rig->cache->unwritten, rig->cache->pool.used_max); /* as many segments wait for it */
+	atomic_store(&rig->cache->unwritten, rig->cache->pool.used_max * SEGMENT_BYTES); /* all wait for it */
 	struct cache_object *o = rig_get(rig, "fast", 12 * MB);
 	assert_int_equal(rig_load(o), 0);
 	assert_int_equal(behind_bytes(&rig->cache->tiers[0].behind), 12 * MB);
@@ -158,9 +158,9 @@ static void a_file_written_both_ways_while_it_is_read_has_the_right_bytes(void *
 			assert_int_equal(pthread_create(&readers[k].thread, NULL, pry, &readers[k]), 0);
 		}
 		while (cache_object_state(o) != CACHE_COMPLETE) { /* the disk keeps up, and does not */
-			(void)atomic_fetch_add(&rig->cache->unwritten, 1000);
+			(void)atomic_fetch_add(&rig->cache->unwritten, 1000 * MB);
 			sched_yield();
-			(void)atomic_fetch_sub(&rig->cache->unwritten, 1000);
+			(void)atomic_fetch_sub(&rig->cache->unwritten, 1000 * MB);
 			sched_yield();
 		}
 		for (size_t k = 0; k < LENGTH(readers); k++)

@@ -131,7 +131,7 @@ struct cache {
 	/* Each writer has its own queue, and an object always the same writer: a file system writes to one file under one lock. */
 	struct io *writers[WRITERS];
 	struct packing packings[WRITERS]; /* each its writer's */
-	atomic_size_t unwritten; /* segments that they were given, and that do not stand on a tier yet */
+	atomic_size_t unwritten; /* bytes of the buffers that they were given and have not written yet */
 	struct workers repliers;
 	struct workers warmer; /* warm.h */
 	atomic_uint warming;   /* objects that it was given */

@@ -424,7 +424,7 @@ static void a_full_tier_makes_room_by_punching_them_out(void **state)
 
 static void where_the_disk_does_not_keep_up_packs_go_through_the_page_cache(void **state)
 {
-	enum { WAITING = 1000 }; /* for the disk, the writers are told */
+	enum { WAITING = 1 << 30 }; /* bytes, for the disk, the writers are told */
 	struct rig *rig = *state;
 	struct behind *b = &rig->cache->tiers[0].behind;
 	b->bytes_max = 8 * MB;

@@ -61,7 +61,7 @@ void segment_end(struct segment *s, int r)
 	if (b && object_leaves(o, b, r))
 		r = -ENOENT;
 
-	(void)atomic_fetch_sub(&c->unwritten, 1);
+	(void)atomic_fetch_sub(&c->unwritten, s->pool->bytes);
 	(void)pthread_mutex_lock(&o->lock);
 	bool postponed = !list_empty(&o->loads) &&
 			 (r == -EBUSY || (r == -ENOSPC && berth_lost(o))); /* a load has the time */
@@ -102,10 +102,9 @@ static void segment_written(struct io_write *w, int result)
 	segment_end(s, body_write_end(s->body, w, s->length, s->crcs, result));
 }
 
-bool writers_are_behind(const struct segment *s, unsigned quarters)
+bool writers_are_behind(const struct cache *c, unsigned quarters)
 {
-	const struct cache *c = s->object->cache;
-	return atomic_load(&c->unwritten) * s->pool->bytes > c->pool.used_max * SEGMENT_BYTES / 4 * quarters;
+	return atomic_load(&c->unwritten) > c->pool.used_max * SEGMENT_BYTES / 4 * quarters;
 }
 
 void segment_write_alone(struct segment *s)
@@ -119,7 +118,7 @@ void segment_write_alone(struct segment *s)
 	s->sealed = s->body && atomic_load(&s->body->sealed);
 	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
 	 * which they never have in a ring that is filled again as each one ends. */
-	bool direct = !writers_are_behind(s, 1);
+	bool direct = !writers_are_behind(o->cache, 1);
 	if (!direct && s->body && atomic_load(&s->body->writing))
 		io_drain(cache_writer(o));
 	if (s->body && !s->sealed)
@@ -195,7 +194,7 @@ static void segment_to_writer(struct op *op, struct segment *s)
 	(void)pthread_mutex_unlock(&c->fetch_lock);
 	plan_here(o->plan, s->offset / SIDECAR_BLOCK_BYTES, segment_blocks(s));
 	segment_arrived(s);
-	(void)atomic_fetch_add(&c->unwritten, 1);
+	(void)atomic_fetch_add(&c->unwritten, s->pool->bytes);
 	s->job.run = segment_write;
 	io_add(cache_writer(o), &s->job);
 }

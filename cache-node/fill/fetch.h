@@ -114,8 +114,8 @@ int64_t segments_expire(struct cache *c, int64_t now_ns);
 
 /* Under no lock, the writer's thread: the bytes stand on the tier, or @r says why not. */
 void segment_end(struct segment *s, int r);
-/* Whether those like it that wait to be written take more than so many @quarters of the buffers: the disk does not keep up. */
-bool writers_are_behind(const struct segment *s, unsigned quarters);
+/* Whether the segments that wait to be written take more than so many @quarters of the buffers: the disk does not keep up. */
+bool writers_are_behind(const struct cache *c, unsigned quarters);
 /* Writes it to files of its object's own. The same thread. */
 void segment_write_alone(struct segment *s);
 

@@ -36,7 +36,7 @@ static int append(struct packing *p, struct segment *const *segments, struct pac
 		body_encode_packed(p->tier, &segments[i]->spec, segments[i]->crcs[0], records[i].head);
 	}
 	/* Not before readers are about to wait for buffers: until then the copies would take the processors from them. */
-	bool buffered = writers_are_behind(segments[0], 3);
+	bool buffered = writers_are_behind(p->cache, 3);
 	return pack_append(p->tier, &p->ends[buffered], records, count);
 }
 

@@ -192,9 +192,9 @@ static void wait_settle(struct wait *w)
 	w->job.run = wait_reply;
 	segments_sweep(w->object);
 	struct cache *c = w->object->cache;
+	/* For a small one in memory a wake costs a third of what the reply does. */
 	if (!w->status && !w->answer.body && w->object->size <= c->small.bytes)
-		workers_add_soon(&c->repliers,
-				 &w->job); /* a wake would cost a third of what the reply does */
+		workers_add_soon(&c->repliers, &w->job);
 	else
 		workers_add(&c->repliers, &w->job);
 }

@@ -66,8 +66,8 @@ void workers_add(struct workers *w, struct job *job)
 static void wake_owed(void *arg)
 {
 	struct workers *w = arg;
-	(void)pthread_cond_signal(
-		&w->wake); /* before the lock, which is the first that the woken one wants */
+	/* Before the lock, which is the first that the woken one wants. */
+	(void)pthread_cond_signal(&w->wake);
 	(void)pthread_mutex_lock(&w->lock);
 	if (--w->owed == 0 && w->stopping)
 		(void)pthread_cond_broadcast(&w->wake);
