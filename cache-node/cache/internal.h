@@ -87,6 +87,7 @@ struct packing {
 	bool queued;
 	struct list staged; /* segments */
 	size_t count;
+	bool awaited;          /* a job goes on when one of them is written */
 	struct tier *tier;     /* of all of them */
 	struct pack_end *ends; /* its two: past the page cache, and through it */
 	int64_t written_ns;    /* when the last batch was */

@@ -442,6 +442,14 @@ static void where_the_disk_does_not_keep_up_packs_go_through_the_page_cache(void
 	assert_int_equal(tier_of(rig).bytes_used, used);
 }
 
+static void a_load_of_small_objects_does_not_wait_for_their_batch_to_fill(void **state)
+{
+	struct rig *rig = *state;
+	for (size_t i = 0; i < WRITERS; i++) /* who waited would do so for ever */
+		rig->cache->packings[i].written_ns = INT64_MAX / 2;
+	fill(rig, 1);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, rig_setup, rig_teardown)
@@ -462,6 +470,7 @@ int main(void)
 		TEST(larger_objects_and_those_whose_file_is_wanted_have_their_own),
 		TEST(a_full_tier_makes_room_by_punching_them_out),
 		TEST(where_the_disk_does_not_keep_up_packs_go_through_the_page_cache),
+		TEST(a_load_of_small_objects_does_not_wait_for_their_batch_to_fill),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,7 +9,8 @@
 #include "common/base/clock.h"
 
 /* Between two batches that are not full. A write costs several times what a record in it does, and so does waking the writer
- * for each: it sleeps meanwhile, and is not woken. Nobody waits for it, readers are answered from the segments. */
+ * for each: it sleeps meanwhile, and is not woken. Readers do not wait for it, they are answered from the segments.
+ * A job does, with a few objects at a time, so nothing of a job is held back. */
 #define GATHER_NS (4 * NS_PER_MS)
 
 /* What became of the record of one; without it, it is tried alone. */
@@ -56,6 +57,7 @@ static void pack_staged(struct packing *p)
 		records[count++] = (struct pack_record){.bytes = s->data, .size = s->length};
 	}
 	p->count = 0;
+	p->awaited = false;
 	int r = heads ? append(p, segments, records, count, heads) : -ENOMEM;
 	if (r == -EOPNOTSUPP)
 		atomic_store(&p->tier->without_packs, true);
@@ -71,7 +73,7 @@ static void run_packing(struct job *job)
 {
 	struct packing *p = LIST_ENTRY(job, struct packing, job);
 	int64_t left_ns = p->written_ns + GATHER_NS - clock_mono_ns();
-	if (p->count && left_ns > 0) {
+	if (p->count && !p->awaited && left_ns > 0) {
 		(void)nanosleep(&(struct timespec){.tv_nsec = left_ns},
 				NULL); /* early: it comes here again */
 		io_add(p->cache->writers[p - p->cache->packings], job);
@@ -96,6 +98,9 @@ bool packing_takes(struct segment *s)
 	p->tier = t;
 	p->ends = &t->ends[2 * writer];
 	list_push_back(&p->staged, &s->queued);
+	(void)pthread_mutex_lock(&o->lock);
+	p->awaited |= loads_are_of_jobs(o);
+	(void)pthread_mutex_unlock(&o->lock);
 	if (++p->count == PACK_BATCH) {
 		pack_staged(p);
 	} else if (!p->queued) {
