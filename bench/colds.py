@@ -197,7 +197,8 @@ def ramp(ctx, cap, **origin_words):
 
 
 def slow_ones(ctx):
-    """How long the slowest reads take where one of a hundred requests takes ten times as long, beside the same without hedging."""
+    """How long the slowest reads take where one of a hundred requests takes ten times as long, beside the same without hedging.
+    The 99th percentile is the border between the slow ones and the others, and says nothing of the slow: so it is the 99.5th."""
     ctx.drop_hot()
     origin = programs.Origin(ctx, {TINY: f"{TINY_BYTES}x{TINY_COUNT}"}, first_byte_ms=FAR_MS)
 

@@ -1,5 +1,7 @@
 """Reads of files that are complete: a mount beside the file system under it, one, two and four readers; and what opens and restarts take."""
 
+import concurrent.futures
+import multiprocessing
 import os
 import signal
 import statistics
@@ -21,29 +23,37 @@ def middle(results, name):
     return statistics.median(result[name] for result in results)
 
 
+def with_several(measure):
+    """The figure of @measure(jobs) for one reader, with those for more in a note."""
+    result = measure(1)
+    result.notes.insert(0, "one reader; " + ", ".join(f"{jobs} readers {measure(jobs).value:.3g}" for jobs in JOBS))
+    return result
+
+
 def figure(ctx, files, words, rate, unit, scale):
     """The files that @files makes, read as @words say."""
     mounted, native = files()
     words = (*words, "--seconds", SECTION_S)
     for path in (mounted, native):  # once untimed, so that the first round is like the others
         ctx.read(path, *words)
-    mine, theirs = [], []
 
-    def ours(jobs=1):
-        mine.append(ctx.ours(lambda: ctx.read(mounted, *words, "--jobs", jobs)))
-        return rate(mine[-1])
+    def measure(jobs):
+        mine, theirs = [], []
 
-    def limit(jobs=1):
-        theirs.append(ctx.theirs(lambda: ctx.read(native, *words, "--jobs", jobs)))
-        return rate(theirs[-1])
+        def ours():
+            mine.append(ctx.ours(lambda: ctx.read(mounted, *words, "--jobs", jobs)))
+            return rate(mine[-1])
 
-    result = Figure.of_rounds(rounds.run(ctx.rounds, limit, ours), unit, scale)
-    result.notes.insert(0, f"p50 {middle(mine, 'p50_us'):.4g} us (native {middle(theirs, 'p50_us'):.4g}), "
-                           f"p99 {middle(mine, 'p99_us'):.4g} us ({middle(theirs, 'p99_us'):.4g})")
-    several = {jobs: rounds.run(ctx.rounds, lambda j=jobs: limit(j), lambda j=jobs: ours(j)) for jobs in JOBS}
-    more = ", ".join(f"{jobs} readers {Figure([r.ratio for r in those]).value:.3g}" for jobs, those in several.items())
-    result.notes.insert(0, f"one reader; {more}")
-    return result
+        def limit():
+            theirs.append(ctx.theirs(lambda: ctx.read(native, *words, "--jobs", jobs)))
+            return rate(theirs[-1])
+
+        result = Figure.of_rounds(rounds.run(ctx.rounds, limit, ours), unit, scale)
+        result.notes.insert(0, f"p50 {middle(mine, 'p50_us'):.4g} us (native {middle(theirs, 'p50_us'):.4g}), "
+                               f"p99 {middle(mine, 'p99_us'):.4g} us ({middle(theirs, 'p99_us'):.4g})")
+        return result
+
+    return with_several(measure)
 
 
 def small_reads(ctx, files, *words):
@@ -63,10 +73,10 @@ def small_reads(ctx, files, *words):
     return result
 
 
-def slowest(ctx):
+def slowest(ctx, jobs):
     """p99 of random reads, ours over native."""
     mounted, native = ctx.hot_files()
-    words = ("--mode", "rand", "--seconds", SECTION_S)
+    words = ("--mode", "rand", "--seconds", SECTION_S, "--jobs", jobs)
     done = rounds.run(ctx.rounds, lambda: 1 / ctx.theirs(lambda: ctx.read(native, *words))["p99_us"],
                       lambda: 1 / ctx.ours(lambda: ctx.read(mounted, *words))["p99_us"])
     turned = Figure.of_rounds(done, "", 1)
@@ -76,11 +86,11 @@ def slowest(ctx):
     return result
 
 
-def processor_time(ctx):
+def processor_time(ctx, jobs):
     """Seconds a GiB of the reader and all of the node's processes, ours over native."""
     mounted, native = ctx.hot_files()
     node = ctx.hot().of("larder-node")
-    words = ("--mode", "seq", "--seconds", SECTION_S)
+    words = ("--mode", "seq", "--seconds", SECTION_S, "--jobs", jobs)
 
     def cost(path, run):
         before = machine.cpu_seconds(node)
@@ -128,20 +138,22 @@ def switches(ctx):
                   [f"in 2 s: {', '.join(f'{reading} ({idle} and {later} idle)' for idle, reading, later in rows)}"])
 
 
-def opens(ctx):
+def open_often(path):
+    """Median microseconds."""
+    took = []
+    for _ in range(OPENS):
+        start = time.perf_counter_ns()
+        fd = os.open(path, os.O_RDONLY)
+        took.append(time.perf_counter_ns() - start)
+        os.close(fd)
+    return statistics.median(took) / 1e3
+
+
+def opens(ctx, jobs):
     """Microseconds of open(2)."""
-    mounted, native = ctx.hot_files()
-
-    def once(path):
-        took = []
-        for _ in range(OPENS):
-            start = time.perf_counter_ns()
-            fd = os.open(path, os.O_RDONLY)
-            took.append(time.perf_counter_ns() - start)
-            os.close(fd)
-        return statistics.median(took) / 1e3
-
-    pairs = [(once(mounted), once(native)) for _ in range(ctx.rounds)]
+    files = ctx.hot_files()
+    with concurrent.futures.ProcessPoolExecutor(jobs, multiprocessing.get_context("spawn")) as pool:
+        pairs = [[statistics.median(pool.map(open_often, [path] * jobs)) for path in files] for _ in range(ctx.rounds)]
     return Figure([ours for ours, _ in pairs], [f"{OPENS} times a round; native {statistics.median(p[1] for p in pairs):.3g} us"])
 
 

@@ -69,7 +69,7 @@ def hot_rand4k(ctx):
 
 @row("hot-rand4k-p99", "the same: p99 of a read", "native ext4", 1.3, 1.1, False)
 def hot_rand4k_p99(ctx):
-    return hots.slowest(ctx)
+    return hots.with_several(lambda jobs: hots.slowest(ctx, jobs))
 
 
 @row("hot-uring4k", "hot, complete: random 4 KiB, 32 at once by io_uring", "native ext4", 0.80, 0.92)
@@ -89,7 +89,7 @@ def hot_mmaprand(ctx):
 
 @row("hot-cpu", "hot, complete: CPU time a GiB, reader and node", "native ext4", 1.3, 1.05, False)
 def hot_cpu(ctx):
-    return hots.processor_time(ctx)
+    return hots.with_several(lambda jobs: hots.processor_time(ctx, jobs))
 
 
 @row("hot-switches", "context switches of the worker meanwhile, above those of an idle one", "none", 0, 0, False)
@@ -99,7 +99,7 @@ def hot_switches(ctx):
 
 @row("hot-open", "opening a complete file that is open nowhere: p50", "own figure", 80, 40, False, "us")
 def hot_open(ctx):
-    return hots.opens(ctx)
+    return hots.with_several(lambda jobs: hots.opens(ctx, jobs))
 
 
 @row("dram-seq", "DRAM tier: sequential 1 MiB", "tmpfs with huge pages", 0.85, 1.0)
