@@ -1,6 +1,6 @@
 #!/bin/sh
 # mount-suite.sh BUILD [SWITCHES...] - the tests of what a mount shows and answers, once without each list of SWITCHES ("all": without
-# any of them); by default without each switch alone, then without all. With all of them on they are part of `make test`.
+# any of them; "none": with all); by default without each switch alone, then without all. With all of them on they are part of `make test`.
 set -u
 build=$1
 shift
@@ -11,7 +11,8 @@ switches=$("$build/bin/larder" doctor --output json |
 status=0
 for without; do
 	[ "$without" != all ] || without=$(echo "$switches" | tr ' ' ,)
-	echo "without $without"
+	[ "$without" != none ] || without=
+	echo "without ${without:-nothing}"
 	LARDER_WITHOUT=$without sh mk/e2e.sh "$build" \
 		-k 'test_posix.py or test_profiles.py or test_versions.py or test_files.py or test_hung_source.py' || status=1
 done

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^bare: |^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -67,6 +67,8 @@ step kills "kill -9 of the worker, 300 times an instance, three instances, fourt
 step switches "the same with each switch alone and with all of them off: 102 kills at rest and 102 with changes" \
 	proof kill_9_under LARDER_KILLS=34 LARDER_SWITCH_SETS=1
 step mount-suite "what a mount shows and answers, with each switch alone and with all of them off" run_make mount-suite B="$build"
+step debian13 "a bare Debian 13 (libfuse 3.17): make run, and the tests of a mount with all switches on and all off" \
+	run_make bare SUITES=trixie BARE_COMMANDS="$(printf '%s\n' 'make run RUN_ONCE=1' 'make deps' 'make mount-suite WITHOUT="none all"')"
 step upgrades "200 upgrades in place under seven readers" proof test_upgrade LARDER_UPGRADES=200
 step survival "worker, supervisor, mounter and keeper killed in all combinations, 10 times; each stopped for 60 s" \
 	proof test_survival_table LARDER_SURVIVAL_ROUNDS=10 LARDER_STOPPED_SECONDS=60
@@ -96,6 +98,8 @@ step hedging "what second requests gain, and what they cost the store and the ro
 	ROW="single-flight cold-slow cold-far cold-ramp cold-capped cold-small cold-first-byte cold-rand4k cold-crowd disk-written disk-used"
 step small-reads "random 4 KiB by 1, 2 and 4 readers beside bare passthrough; what the worker does meanwhile, and its restart" \
 	run_make bench B="$build" ROW="hot-rand4k hot-uring4k dram-rand4k hot-switches restart"
+step more-readers "the slowest reads, processor time, opens and files that are not complete, by 1, 2 and 4 readers" \
+	run_make bench B="$build" ROW="hot-rand4k-p99 hot-cpu hot-open partial-seq partial-direct"
 step small-cold "many cold small files, the first byte of one, and the memory of an idle node" \
 	run_make bench B="$build" ROW="cold-small cold-first-byte memory-idle"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart
