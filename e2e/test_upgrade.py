@@ -20,7 +20,7 @@ from test_lingering import waits_in
 from test_survival import WAIT_MAX, Readers, longest_wait, make_files
 from test_survival_table import holds_all, pid_of, session_of
 
-UPGRADES = int(os.environ.get("LARDER_UPGRADES", "3"))
+UPGRADES = int(os.environ.get("LARDER_UPGRADES", "20"))
 SEED = int(os.environ.get("SEED", "20261217"))
 STALL_MAX = 0.5
 LAYOUT_AT = 8  # of the version in the session memory: docs/formats/session-memory.md
