@@ -1,6 +1,9 @@
 /*
- * An AVL tree [Adelson-Velsky, Landis 1962] of nodes that never change. A node belongs to all trees that reach it and goes with the
- * last of them; so does an item, which nodes of several trees share.
+ * An AVL tree [Adelson-Velsky, Landis 1962] of nodes that never change while a view reaches them. A node belongs to all trees that
+ * reach it and goes with the last of them; so does an item, which nodes of several trees share.
+ *
+ * Most transactions read a few records, some of them several times, and give them other values. For those the map remembers the
+ * nodes that it found last, and puts a new item into a node that no view reaches; the old one is kept for an abort.
  */
 #include <errno.h>
 #include <stdatomic.h>
@@ -11,6 +14,8 @@
 #include "metadata/kv/kv.h"
 
 #define HEIGHT_MAX 64u /* of 1.44 log2 records */
+#define RECENT_MAX 4u
+#define SWAPS_MAX  8u
 
 struct item {
 	atomic_uint refs;
@@ -25,13 +30,33 @@ struct node {
 	struct item *item;
 };
 
+struct place {
+	struct node *node; /* NULL: there is none */
+	bool is_own;       /* below the root, one way alone leads to it */
+};
+
+/* Forgotten whenever nodes are made, or get another owner. */
+struct recent {
+	struct place places[RECENT_MAX];
+	uint32_t count; /* of all that were noted since */
+};
+
 struct kv_view {
 	struct node *root; /* NULL: empty */
 	uint64_t count, bytes;
+	struct recent *recent; /* of kv.now; NULL in all others */
+};
+
+struct swap {
+	struct node *node; /* of kv.committed */
+	struct item *was;
 };
 
 struct kv {
 	struct kv_view committed, now;
+	struct recent recent;
+	struct swap swaps[SWAPS_MAX]; /* of the open transaction */
+	uint32_t swap_count;
 };
 
 /* ---- references ---- */
@@ -157,8 +182,8 @@ static inline int compare(struct slice key, const struct item *i)
 	const uint8_t *p = key.p;
 	size_t len = MIN(key.len, i->key_len), at = 0;
 
-	for (; at + 8 <= len; at += 8) {
-		uint64_t a = get_le64(p + at), b = get_le64(i->bytes + at);
+	for (; len >= 8 && at < len; at += 8) { /* the last eight may overlap those before */
+		uint64_t a = get_le64(p + MIN(at, len - 8)), b = get_le64(i->bytes + MIN(at, len - 8));
 		if (a != b)
 			return __builtin_bswap64(a) < __builtin_bswap64(b) ? -1 : 1;
 	}
@@ -171,6 +196,36 @@ static inline int compare(struct slice key, const struct item *i)
 static struct slice value_of(const struct item *i)
 {
 	return (struct slice){i->bytes + i->key_len, i->value_len};
+}
+
+/* The load acquires what a thread did before it let go of the node. */
+static uint32_t refs_of(const struct node *n)
+{
+	return atomic_load_explicit(&n->refs, memory_order_acquire);
+}
+
+static struct place descend(struct node *n, struct slice key)
+{
+	bool is_own = true;
+
+	for (int order; n && (order = compare(key, n->item)) != 0;) {
+		n = order < 0 ? n->left : n->right;
+		is_own &= n && refs_of(n) == 1;
+	}
+	return (struct place){n, is_own};
+}
+
+static struct place place_of(const struct kv_view *v, struct slice key)
+{
+	struct recent *r = v->recent;
+
+	for (uint32_t i = 0; r && i < MIN(r->count, RECENT_MAX); i++)
+		if (key.len == r->places[i].node->item->key_len && compare(key, r->places[i].node->item) == 0)
+			return r->places[i];
+	const struct place p = descend(v->root, key);
+	if (r && p.node)
+		r->places[r->count++ % RECENT_MAX] = p;
+	return p;
 }
 
 /* The way from the root to a key's place. */
@@ -218,6 +273,8 @@ static int plant(struct kv_view *v, const struct way *w, struct node *n, bool fa
 	}
 	node_drop(v->root);
 	v->root = n;
+	if (v->recent)
+		v->recent->count = 0;
 	return 0;
 }
 
@@ -229,6 +286,7 @@ int kv_new(struct kv **ret)
 
 	if (!kv)
 		return -ENOMEM;
+	kv->now.recent = &kv->recent;
 	*ret = kv;
 	return 0;
 }
@@ -236,6 +294,7 @@ int kv_new(struct kv **ret)
 struct kv *kv_free(struct kv *kv)
 {
 	if (kv) {
+		kv_abort(kv);
 		node_drop(kv->committed.root);
 		node_drop(kv->now.root);
 	}
@@ -262,6 +321,22 @@ static struct item *make_item(struct slice key, struct slice value)
 	return i;
 }
 
+/* Takes @item, if there is a node with its key that nobody reaches but the map's own two roots. */
+static bool swap_in(struct kv *kv, struct slice key, struct item *item)
+{
+	const struct node *root = kv->now.root;
+
+	if (!root || root != kv->committed.root || refs_of(root) != 2 || kv->swap_count == SWAPS_MAX)
+		return false;
+	const struct place p = place_of(&kv->now, key);
+	if (!p.node || !p.is_own)
+		return false;
+	kv->swaps[kv->swap_count++] = (struct swap){p.node, p.node->item};
+	kv->now.bytes += counted(item) - counted(p.node->item);
+	p.node->item = item;
+	return true;
+}
+
 int kv_put(struct kv *kv, struct slice key, struct slice value)
 {
 	struct way w;
@@ -271,6 +346,8 @@ int kv_put(struct kv *kv, struct slice key, struct slice value)
 	struct item *item = make_item(key, value);
 	if (!item)
 		return -ENOMEM;
+	if (swap_in(kv, key, item))
+		return 0;
 	const struct node *old = find(&kv->now, key, &w);
 	uint64_t more = counted(item), less = old ? counted(old->item) : 0;
 	struct node *n = old ? join(node_ref(old->left), item, node_ref(old->right), &failed)
@@ -286,7 +363,7 @@ int kv_put(struct kv *kv, struct slice key, struct slice value)
 /* The tree below @n without its top. With two sides the next item takes the place, and its own place is closed. */
 static struct node *behead(const struct node *n, bool *failed)
 {
-	struct kv_view right = {node_ref(n->right), 0, 0};
+	struct kv_view right = {.root = node_ref(n->right)};
 	struct way w = {.count = 0};
 	struct node *next = n->right;
 
@@ -322,20 +399,31 @@ static void become(struct kv_view *v, const struct kv_view *other)
 {
 	struct node *old = v->root;
 
-	*v = *other;
+	*v = (struct kv_view){other->root, other->count, other->bytes, v->recent};
+	if (v->root == old)
+		return;
 	(void)node_ref(v->root);
 	node_drop(old);
 }
 
 int kv_commit(struct kv *kv)
 {
+	while (kv->swap_count)
+		item_drop(kv->swaps[--kv->swap_count].was);
 	become(&kv->committed, &kv->now);
+	kv->recent.count = 0;
 	return 0;
 }
 
 void kv_abort(struct kv *kv)
 {
+	while (kv->swap_count) {
+		const struct swap *s = &kv->swaps[--kv->swap_count];
+		item_drop(s->node->item);
+		s->node->item = s->was;
+	}
 	become(&kv->now, &kv->committed);
+	kv->recent.count = 0;
 }
 
 /* ---- reading ---- */
@@ -345,13 +433,15 @@ const struct kv_view *kv_now(const struct kv *kv)
 	return &kv->now;
 }
 
-int kv_view_new(const struct kv *kv, struct kv_view **ret)
+int kv_view_new(struct kv *kv, struct kv_view **ret)
 {
 	struct kv_view *v = mem_calloc(1, sizeof *v);
 
 	if (!v)
 		return -ENOMEM;
+	CHECK(!kv->swap_count && kv->now.root == kv->committed.root);
 	become(v, &kv->committed);
+	kv->recent.count = 0;
 	*ret = v;
 	return 0;
 }
@@ -365,15 +455,12 @@ struct kv_view *kv_view_free(struct kv_view *v)
 
 int kv_get(const struct kv_view *v, struct slice key, struct slice *ret)
 {
-	for (const struct node *n = v->root; n;) {
-		int order = compare(key, n->item);
-		if (order == 0) {
-			*ret = value_of(n->item);
-			return 0;
-		}
-		n = order < 0 ? n->left : n->right;
-	}
-	return -ENOENT;
+	const struct node *n = place_of(v, key).node;
+
+	if (!n)
+		return -ENOENT;
+	*ret = value_of(n->item);
+	return 0;
 }
 
 int kv_next(const struct kv_view *v, struct slice from, bool after, struct kv_record *ret)

@@ -1,9 +1,10 @@
 /*
  * kv - an ordered map from bytes to bytes, with transactions and with views that do not change.
  *
- * What the masters agree on lives behind this header. This one is in memory: a balanced tree whose nodes never change, so
- * that a change makes new nodes on the way to its place and a view is a second reference to an old root. Snapshots and
- * queries therefore cost the writer nothing. A store on disk can take its place; so keys are short, and reads may fail.
+ * What the masters agree on lives behind this header. This one is in memory: a balanced tree whose nodes never change
+ * under a view, so that a change makes new nodes on the way to its place and a view is a second reference to an old root.
+ * Snapshots and queries therefore cost the writer little. A store on disk can take its place; so keys are short, and reads
+ * may fail.
  *
  * Threads: one thread owns a struct kv. A struct kv_view may be read and freed by any thread meanwhile.
  */
@@ -56,12 +57,13 @@ void kv_abort(struct kv *kv);
 
 /* ---- reading ---- */
 
-/* The map as its owner sees it, with the changes of the open transaction: borrowed as long as the map lives. */
+/* The map as its owner sees it, with the changes of the open transaction: borrowed as long as the map lives, and for its
+ * owner's thread alone, since reading it leaves hints. */
 const struct kv_view *kv_now(const struct kv *kv);
 
-/* The map as the last commit left it, for as long as the view lives. O(1). 0 and hands *ret to the caller, who ends it with
- * kv_view_free(); -ENOMEM. */
-MUST_CHECK int kv_view_new(const struct kv *kv, struct kv_view **ret);
+/* Between two transactions: the map as it is, for as long as the view lives. O(1). 0 and hands *ret to the caller, who ends it
+ * with kv_view_free(); -ENOMEM. */
+MUST_CHECK int kv_view_new(struct kv *kv, struct kv_view **ret);
 struct kv_view *kv_view_free(struct kv_view *v);
 DEFINE_CLEANUP(struct kv_view *, kv_view_free)
 

@@ -111,6 +111,67 @@ static void test_random_changes_and_views(void **state)
 	}
 }
 
+/* Most changes here are new values while no view is near, which the map makes in place. */
+static void test_values_that_are_replaced_come_back_by_an_abort_and_stay_in_views(void **state)
+{
+	struct rng rng = rng_seeded(11);
+	struct model committed = {{0}}, now = {{0}}, old = {{0}};
+	CLEANUP(kv_view_free) struct kv_view *view = NULL;
+	CLEANUP(kv_free) struct kv *kv = NULL;
+
+	assert_int_equal(kv_new(&kv), 0);
+	for (uint32_t round = 0; round < 3000; round++) {
+		uint32_t k = (uint32_t)rng_below(&rng, 40);
+		struct slice value;
+		uint8_t b[2];
+		if (rng_below(&rng, 20) == 0) { /* between a look and a change of the same record */
+			assert_int_equal(kv_get(kv_now(kv), key_of(k, b), &value),
+					 now.value[k] ? 0 : -ENOENT);
+			view = kv_view_free(view);
+			assert_int_equal(kv_view_new(kv, &view), 0);
+			old = now;
+		}
+		for (uint64_t n = rng_below(&rng, 12); n > 0;
+		     n--, k = (k + (uint32_t)rng_below(&rng, 3)) % 40) {
+			if (rng_below(&rng, 20) == 0)
+				change(kv, &now, &rng);
+			now.value[k] = 1 + (uint32_t)rng_below(&rng, 1000000);
+			assert_int_equal(kv_put(kv, key_of(k, b), (struct slice){&now.value[k], 4}), 0);
+		}
+		if (rng_below(&rng, 3) > 0) {
+			assert_int_equal(kv_commit(kv), 0);
+			committed = now;
+		} else {
+			kv_abort(kv);
+			now = committed;
+		}
+		if (round % 8 == 0)
+			compare(kv_now(kv), &now);
+		if (round % 8 == 0 && view)
+			compare(view, &old);
+	}
+}
+
+static void test_keys_sort_as_bytes_wherever_they_differ(void **state)
+{
+	CLEANUP(kv_free) struct kv *kv = NULL;
+	struct kv_record r = {{"", 0}, {NULL, 0}};
+	uint32_t count = 0;
+
+	assert_int_equal(kv_new(&kv), 0);
+	for (uint32_t len = 1; len <= 25; len++)
+		for (uint32_t at = 0; at < len; at++, count++) {
+			uint8_t key[25] = {0};
+			key[at] = 0x80;
+			assert_int_equal(kv_put(kv, (struct slice){key, len}, (struct slice){NULL, 0}), 0);
+		}
+	for (struct slice last = r.key; kv_next(kv_now(kv), last, true, &r) == 0; last = r.key, count--) {
+		int order = memcmp(last.p, r.key.p, MIN(last.len, r.key.len));
+		assert_true(order < 0 || (order == 0 && last.len < r.key.len));
+	}
+	assert_int_equal(count, 0);
+}
+
 struct differences {
 	const struct model *from, *to;
 	uint32_t next; /* key that was not looked at yet */
@@ -283,6 +344,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_random_changes_and_views),
+		cmocka_unit_test(test_values_that_are_replaced_come_back_by_an_abort_and_stay_in_views),
+		cmocka_unit_test(test_keys_sort_as_bytes_wherever_they_differ),
 		cmocka_unit_test(test_differences_of_views_are_told_in_order),
 		cmocka_unit_test(test_a_walk_can_begin_anywhere),
 		cmocka_unit_test(test_nothing_changes_without_memory),
