@@ -77,6 +77,11 @@ static void siphash_matches_the_papers_vector(void **state)
 	for (size_t i = 0; i < 15; i++)
 		in[i] = (uint8_t)i;
 	assert_true(siphash24(key, in, 15) == 0xa129ca6149be45e5ULL);
+	/* Of its reference code: each way in which the last bytes are taken. */
+	assert_true(siphash24(key, in, 0) == 0x726fdb47dd0e0e31ULL);
+	assert_true(siphash24(key, in, 7) == 0xab0200f58b01d137ULL);
+	assert_true(siphash24(key, in, 8) == 0x93f5f5799a932462ULL);
+	assert_true(siphash24(key, in, 9) == 0x9e0082df0ba9e4b0ULL);
 }
 
 static void a_sum_of_pieces_is_that_of_the_whole(void **state)

@@ -122,7 +122,6 @@ uint64_t siphash24(const uint8_t key[16], const void *p, size_t len)
 			 k1 ^ 0x7465646279746573ULL};
 	const uint8_t *in = p;
 	size_t whole = len & ~(size_t)7;
-	uint8_t tail[8] = {0};
 
 	for (size_t i = 0; i < whole; i += 8) {
 		uint64_t m = get_le64(in + i);
@@ -131,10 +130,11 @@ uint64_t siphash24(const uint8_t key[16], const void *p, size_t len)
 		sip_round(v);
 		v[0] ^= m;
 	}
-	if (len > whole)
-		memcpy(tail, in + whole, len - whole);
-	tail[7] = (uint8_t)len;
-	uint64_t m = get_le64(tail);
+	uint64_t m = (uint64_t)len << 56;
+	if (len > whole && whole) /* the last eight bytes, without those that were taken */
+		m |= get_le64(in + len - 8) >> (64 - 8 * (len - whole));
+	for (size_t i = 0; !whole && i < len; i++)
+		m |= (uint64_t)in[i] << 8 * i;
 	v[3] ^= m;
 	sip_round(v);
 	sip_round(v);

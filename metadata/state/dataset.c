@@ -38,6 +38,8 @@ static int retire(struct state *s, const struct record *dataset, struct record *
 	int rc = 0;
 
 	*ret_due_ns = 0;
+	if (head->head.kept <= 1)
+		return 0; /* the newest stays */
 	for (bool first = true; rc == 0 && store_next(kv_now(s->kv), RECORD_NAME, first, &v); first = false) {
 		if (v.number == head->head.version)
 			break;

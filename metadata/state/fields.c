@@ -86,7 +86,7 @@ static struct slice slice_at(const struct field *f, const void *from)
 	return s;
 }
 
-static bool field_valid(const struct field *f, const void *from)
+static inline bool field_valid(const struct field *f, const void *from)
 {
 	if (f->kind == FIELD_HASH)
 		return true;
@@ -106,9 +106,13 @@ bool fields_valid(const struct layout *l, const void *from)
 	return true;
 }
 
+static size_t varint_bytes(uint64_t v)
+{
+	return (size_t)(70 - __builtin_clzll(v | 1)) / 7;
+}
+
 size_t fields_size(const struct layout *l, const void *from)
 {
-	uint8_t varint[VARINT_MAX];
 	size_t size = 0;
 
 	for (uint32_t i = 0; i < l->count; i++) {
@@ -116,9 +120,9 @@ size_t fields_size(const struct layout *l, const void *from)
 		if (f->kind == FIELD_HASH)
 			size += HASH256_BYTES;
 		else if (f->kind == FIELD_NUMBER)
-			size += put_varint(varint, number_at(f, from));
+			size += varint_bytes(number_at(f, from));
 		else
-			size += put_varint(varint, slice_at(f, from).len) + slice_at(f, from).len;
+			size += varint_bytes(slice_at(f, from).len) + slice_at(f, from).len;
 	}
 	return size;
 }
@@ -142,7 +146,7 @@ size_t fields_encode(const struct layout *l, const void *from, uint8_t *out)
 	return n;
 }
 
-static void read_field(const struct field *f, struct reader *r, uint8_t *to)
+static inline void read_field(const struct field *f, struct reader *r, uint8_t *to)
 {
 	if (f->kind == FIELD_HASH) {
 		const uint8_t *p = read_bytes(r, HASH256_BYTES);

@@ -39,7 +39,8 @@ struct state {
 	struct kv *kv;
 	struct facts facts;
 	uint64_t index;
-	uint64_t writes; /* since it was made: who refuses a command must not have moved it */
+	uint64_t writes;   /* since it was made: who refuses a command must not have moved it */
+	uint64_t quiet_ns; /* no timer is due before; there need not be one then */
 	uint8_t answer[STATE_ANSWER_MAX];
 	uint8_t *value; /* a record on its way into the map */
 };
@@ -65,7 +66,7 @@ MUST_CHECK bool store_next(const struct kv_view *v, enum record_depth depth, boo
 /* Ends all records that share so much of the key of @r. 0 or -ENOMEM. */
 MUST_CHECK int store_delete_all(struct state *s, enum record_depth depth, const struct record *r);
 
-/* The first timer of all, or of a kind. False: there is none. */
+/* The first timer of all, or of a kind. False: there is none; the second then says UINT64_MAX. */
 MUST_CHECK bool timer_first(const struct kv_view *v, enum record_kind kind, uint64_t *ret_due_ns,
 			    struct key *ret_of);
 MUST_CHECK bool timer_first_of_all(const struct kv_view *v, uint64_t *ret_due_ns, struct key *ret_of);

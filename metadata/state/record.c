@@ -121,7 +121,7 @@ static const struct shape *shape_known(enum record_kind kind)
 
 /* ---- keys: kind, name and NUL, big-endian number, second name ---- */
 
-static void add(struct key *k, const void *bytes, size_t len)
+static inline void add(struct key *k, const void *bytes, size_t len)
 {
 	CHECK(k->len + len <= sizeof k->bytes);
 	memcpy(k->bytes + k->len, bytes, len);
@@ -132,19 +132,15 @@ static void add_number(struct key *k, uint64_t v)
 {
 	uint8_t bytes[8];
 
-	for (uint32_t i = 0; i < 8; i++)
-		bytes[i] = (uint8_t)(v >> (56 - 8 * i));
+	put_le64(bytes, __builtin_bswap64(v));
 	add(k, bytes, sizeof bytes);
 }
 
 static uint64_t read_number(struct reader *r)
 {
 	const uint8_t *p = read_bytes(r, 8);
-	uint64_t v = 0;
 
-	for (uint32_t i = 0; p && i < 8; i++)
-		v = v << 8 | p[i];
-	return v;
+	return p ? __builtin_bswap64(get_le64(p)) : 0;
 }
 
 void record_prefix(const struct record *r, enum record_depth depth, struct key *ret)

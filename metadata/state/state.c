@@ -55,14 +55,11 @@ static int attend(struct state *s, const struct key *of)
 static int attend_all(struct state *s)
 {
 	struct key of;
-	uint64_t due_ns;
 	int rc = 0;
 
-	for (uint32_t i = 0; rc == 0 && i < STATE_DUE_MAX; i++) {
-		if (!timer_first_of_all(kv_now(s->kv), &due_ns, &of) || due_ns > s->facts.time_ns)
-			break;
-		rc = attend(s, &of);
-	}
+	for (uint32_t i = 0; rc == 0 && i < STATE_DUE_MAX && s->quiet_ns <= s->facts.time_ns; i++)
+		if (timer_first_of_all(kv_now(s->kv), &s->quiet_ns, &of) && s->quiet_ns <= s->facts.time_ns)
+			rc = attend(s, &of);
 	return rc;
 }
 
@@ -203,6 +200,7 @@ int state_apply(struct state *s, uint64_t index, const void *entry, size_t len, 
 	if (rc != 0) {
 		kv_abort(s->kv);
 		s->facts = before;
+		s->quiet_ns = 0;
 		return rc;
 	}
 	s->index = index;

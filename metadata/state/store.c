@@ -12,14 +12,18 @@
 /* Known to all: it tells accidents and bugs, not enemies. */
 static const uint8_t hash_key[16] = "larder state 1..";
 
-uint64_t store_hash(struct slice key, struct slice value)
+static uint64_t hash_with(uint64_t of_key, struct slice value)
 {
-	uint64_t both[2] = {siphash24(hash_key, key.p, key.len), siphash24(hash_key, value.p, value.len)};
 	uint8_t bytes[16];
 
-	put_le64(bytes, both[0]);
-	put_le64(bytes + 8, both[1]);
+	put_le64(bytes, of_key);
+	put_le64(bytes + 8, siphash24(hash_key, value.p, value.len));
 	return siphash24(hash_key, bytes, sizeof bytes);
+}
+
+uint64_t store_hash(struct slice key, struct slice value)
+{
+	return hash_with(siphash24(hash_key, key.p, key.len), value);
 }
 
 uint64_t facts_hash(const struct facts *f)
@@ -49,6 +53,7 @@ static int timer_move(struct state *s, struct slice key, uint64_t old_ns, uint64
 		CHECK(rc != -ENOENT);
 	}
 	if (new_ns && rc == 0) {
+		s->quiet_ns = MIN(s->quiet_ns, new_ns);
 		timer_key(key, new_ns, &timer);
 		rc = kv_put(s->kv, key_slice(&timer), (struct slice){NULL, 0});
 	}
@@ -61,16 +66,17 @@ int store_put_bytes(struct state *s, struct slice key, struct slice value)
 	uint64_t old_ns = 0, new_ns = record_due_ns(key, value), sum = s->facts.sum;
 	bool is_new = kv_get(kv_now(s->kv), key, &old) != 0;
 
+	if (!is_new && slice_equal(old, value))
+		return 0; /* most heads after most commands */
+	uint64_t of_key = siphash24(hash_key, key.p, key.len);
 	if (!is_new) {
-		if (slice_equal(old, value))
-			return 0; /* most heads after most commands */
 		old_ns = record_due_ns(key, old);
-		sum -= store_hash(key, old);
+		sum -= hash_with(of_key, old);
 	}
 	int rc = kv_put(s->kv, key, value);
 	if (rc != 0)
 		return rc;
-	s->facts.sum = sum + store_hash(key, value);
+	s->facts.sum = sum + hash_with(of_key, value);
 	s->facts.clients += is_new && *(const uint8_t *)key.p == RECORD_CLIENT;
 	s->writes++;
 	return timer_move(s, key, old_ns, new_ns);

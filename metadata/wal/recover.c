@@ -53,7 +53,7 @@ static int read_segment(struct wal *w, uint64_t number, struct err *err)
 	if (rc != 0)
 		return err_set(err, rc, "segment %" PRIu64 " of the log: size", number);
 	s->size = MIN(s->size, w->c.segment_bytes);
-	s->bytes = mem_calloc(1, s->size + 1);
+	s->bytes = mem_calloc_huge(1, s->size + 1);
 	if (!s->bytes)
 		return -ENOMEM;
 	w->segment_count++;
