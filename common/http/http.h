@@ -1,5 +1,5 @@
 /*
- * http - one thread with one libcurl multi handle: tasks, timers and GET or HEAD transfers run on it.
+ * http - one thread with one libcurl multi handle: tasks, timers and GET, HEAD or POST transfers run on it.
  *
  * Other threads only post tasks; everything else here is called on the loop's thread, and all callbacks come on it. That
  * is why nothing in a transfer needs a lock. libcurl stays behind this header; plain requests for objects go past it (wire.h).
@@ -87,12 +87,14 @@ void http_pool_limit(struct http_pool *pool, uint32_t at_once);
 
 /* What is sent. Strings are borrowed until the transfer has ended. */
 struct http_request {
-	bool head; /* HEAD instead of GET */
+	bool head;        /* HEAD instead of GET */
+	const char *post; /* POST of this text instead of GET; not of a plain one. NULL: none */
 	const char *url;
 	const char *const *headers; /* "Name: value" */
 	size_t header_count;
-	const char *proxy;  /* URL; NULL: as the environment says */
+	const char *proxy;  /* URL; "": none; NULL: as the environment says */
 	const char *ca_pem; /* certificates trusted besides the system's; NULL: none */
+	bool ca_alone;      /* and the system's are not */
 	size_t piece_bytes; /* that body() gets at once, at most; 0: as many as are good for objects */
 	bool plain; /* the answer will be as simple as that of an object (http/head.h): libcurl is not needed for it */
 };

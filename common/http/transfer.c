@@ -181,7 +181,10 @@ static CURLcode set_tls(CURL *e, const struct http_request *r)
 	/* Replaces the bundle file, not the system's folder of certificates. */
 	struct curl_blob blob = {
 		.data = (void *)(uintptr_t)r->ca_pem, .len = strlen(r->ca_pem), .flags = CURL_BLOB_COPY};
-	return curl_easy_setopt(e, CURLOPT_CAINFO_BLOB, &blob);
+	CURLcode rc = curl_easy_setopt(e, CURLOPT_CAINFO_BLOB, &blob);
+	if (rc == CURLE_OK && r->ca_alone)
+		rc = curl_easy_setopt(e, CURLOPT_CAINFO, NULL);
+	return rc == CURLE_OK && r->ca_alone ? curl_easy_setopt(e, CURLOPT_CAPATH, NULL) : rc;
 }
 
 static int set_options(struct http_transfer *t, const struct http_request *r)
@@ -212,6 +215,8 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	(void)curl_easy_setopt(e, CURLOPT_WRITEDATA, t);
 	(void)curl_easy_setopt(e, CURLOPT_HTTPHEADER, t->header_list);
 	(void)curl_easy_setopt(e, CURLOPT_NOBODY, r->head ? 1L : 0L);
+	if (r->post)
+		(void)curl_easy_setopt(e, CURLOPT_POSTFIELDS, r->post);
 #if LIBCURL_VERSION_NUM >= 0x075500
 	CURLcode rc = curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
 #else
