@@ -10,7 +10,7 @@ fi
 sh mk/venv.sh "$build"
 as_root=
 if [ "$(id -u)" != 0 ] && sudo -n true 2>/dev/null; then
-	as_root="sudo --preserve-env=CI$(env | sed -n 's/^\(SEED\|LARDER_[A-Z0-9_]*\)=.*/,\1/p' | tr -d '\n')"
+	as_root="sudo --preserve-env=CI$(env | sed -n 's/^\(SEED\|KCACHE\|KFROM\|LARDER_[A-Z0-9_]*\)=.*/,\1/p' | tr -d '\n')"
 fi
 status=0
 # shellcheck disable=SC2086 # two words

@@ -1,6 +1,7 @@
 #!/bin/sh
 # test.sh MAKE BUILD - `make test`: every part, one after the other, whatever the one before said, and beside them one that takes
-# minutes whatever the machine can do; then a summary with times, and a last line that counts all. In CI (CI=true) nothing may be skipped.
+# minutes whatever the machine can do, and the build of an API server; then a summary with times, and a last line that counts all.
+# In CI (CI=true) nothing may be skipped.
 set -u
 make=$1
 build=$2
@@ -46,9 +47,24 @@ mixed() {
 	LARDER_MIXED_SECONDS=180 nice -n 10 sh mk/e2e.sh "$build" -s -k test_mixed_load
 }
 
+# Only the first time it is more than a look, and then it takes what the other parts leave of the processors.
+export KCACHE="${KCACHE:-${XDG_CACHE_HOME:-$(cd ~ && pwd)/.cache}/larder-e2e}"
+cluster() {
+	nice -n 19 e2e/cluster/build && echo "cluster: 1 passed, 0 failed, 0 skipped"
+}
+
+collect() { # NAME PID: of a part that ran beside the others
+	echo "== $1"
+	wait "$2"
+	cat "$logs/$1.log"
+	count "$1"
+}
+
 part unit run_make check B="$build"
 run mixed mixed >"$logs/mixed.log" &
-beside=$!
+mixed_pid=$!
+run cluster cluster >"$logs/cluster.log" &
+cluster_pid=$!
 part coverage run_make coverage B="$build"
 part asan run_make check B="$build/asan" SANITIZE=address
 part planted run_make planted B="$build/asan" SANITIZE=address
@@ -59,10 +75,8 @@ part mutants run_make mutants B="$build"
 part referee run_make referee B="$build"
 part branches run_make branches B="$build"
 part tidy run_make tidy B="$build"
-echo "== mixed"
-wait "$beside"
-cat "$logs/mixed.log"
-count mixed
+collect mixed "$mixed_pid"
+collect cluster "$cluster_pid"
 part e2e run_make e2e B="$build" ARGS="--ignore=e2e/test_mixed_load.py"
 
 echo
