@@ -98,7 +98,7 @@ static inline bool run_quietly(const char *const argv[])
 	CHECK(posix_spawn_file_actions_init(&quiet) == 0);
 	CHECK(posix_spawn_file_actions_addopen(&quiet, STDOUT_FILENO, "/dev/null", O_WRONLY, 0) == 0);
 	CHECK(posix_spawn_file_actions_adddup2(&quiet, STDOUT_FILENO, STDERR_FILENO) == 0);
-	CHECK(posix_spawnp(&pid, argv[0], &quiet, NULL, (char *const *)argv, environ) == 0);
+	CHECK(posix_spawnp(&pid, argv[0], &quiet, NULL, (char *const *)(uintptr_t)argv, environ) == 0);
 	CHECK(posix_spawn_file_actions_destroy(&quiet) == 0);
 	CHECK(waitpid(pid, &status, 0) == pid);
 	return WIFEXITED(status) && WEXITSTATUS(status) == 0;
