@@ -230,4 +230,7 @@ MUST_CHECK int quotas_from_message(const Larder__V1__Quotas *m, struct quota **r
 /* Whether @text is a DNS label (RFC 1123: 1 to 63 of a-z, 0-9 and '-', alphanumeric at both ends). */
 bool dataset_label_valid(const char *text);
 
+/* Whether it is a DNS subdomain: labels with dots between them, at most 253 bytes. Most objects of Kubernetes are named so. */
+bool dataset_subdomain_valid(const char *text);
+
 #endif

@@ -35,7 +35,7 @@ run:
 	@B=$(B) bash e2e/run/run.sh
 
 # The thread sanitizer looks at what has threads; the decoders, replayed from their corpora, have none.
-THREADED := common/frame/% common/rpc/% common/http/% common/source/% cache-node/% common/master/% metadata/ca/% metadata/chunk/% metadata/kv/% metadata/node/% metadata/master/% operator-shim/%
+THREADED := common/frame/% common/kube/% common/rpc/% common/http/% common/source/% cache-node/% common/master/% metadata/ca/% metadata/chunk/% metadata/kv/% metadata/node/% metadata/master/% operator-shim/%
 CHECKED := $(if $(filter thread,$(SANITIZE)),$(filter $(THREADED:%=$(B)/%),$(TESTS)),$(TESTS))
 REPLAYED := $(if $(filter thread,$(SANITIZE)),,$(FUZZ_REPLAYS))
 check: build $(CHECKED) $(REPLAYED)

@@ -55,7 +55,7 @@ CORES = [
     "common/base/bytes.c", "common/base/crc32c.c", "common/base/err.c", "common/base/hash.c",
     "common/base/quantity.c", "common/base/rng.c",
     "common/manifest/chunk*.c", "common/manifest/root.c", "common/manifest/name.c", "common/manifest/conflicts.c", "common/manifest/diff.c", "common/manifest/reader.c",
-    "common/dataset/*.c",
+    "common/dataset/*.c", "common/capability/codec.c", "common/kube/objects.c",
     "common/source/s3_sign.c", "common/source/s3_place.c", "common/source/s3_list.c", "common/source/response.c", "common/source/s3_error.c",
     "common/source/http_url.c", "common/source/http_index.c", "common/source/http_list.c", "common/source/checksum.c",
     "common/source/retry.c", "common/source/pace.c", "common/tls/name.c", "common/frame/frame.c", "metadata/node/wire.c",

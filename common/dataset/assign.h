@@ -45,7 +45,4 @@ MUST_CHECK int field_text(enum field_id id, const char *text, struct err *err);
 MUST_CHECK int dataset_list_add(struct dataset_list *l, const char *text, size_t max);
 void dataset_list_done(struct dataset_list *l); /* frees what it holds */
 
-/* Whether @text is a DNS subdomain (labels joined by dots, at most 253 bytes), as names of Secrets are. */
-bool dataset_subdomain_valid(const char *text);
-
 #endif

@@ -1,0 +1,43 @@
+/*
+ * objects - what is said to the API server and what it answers, as JSON and back. Pure.
+ */
+#ifndef COMMON_KUBE_OBJECTS_H
+#define COMMON_KUBE_OBJECTS_H
+
+#include <stddef.h>
+
+#include "common/dataset.h"
+#include "common/kube.h"
+
+/* An answer of HTTP @status with @len bytes of body: as kube_done has it. 0 hands *ret to the caller. */
+MUST_CHECK int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, struct err *err);
+
+/* ---- TokenReview ---- */
+
+#define KUBE_REVIEWS   "/apis/authentication.k8s.io/v1/tokenreviews"
+#define KUBE_AUDIENCE  "larder" /* of tokens that are shown to Larder */
+#define KUBE_TOKEN_MAX 16384u   /* bytes */
+#define KUBE_NAME_MAX  253
+
+/* Whose a token is. */
+struct kube_pod {
+	char namespace_[DATASET_LABEL_MAX + 1], account[KUBE_NAME_MAX + 1], name[KUBE_NAME_MAX + 1];
+};
+
+/* The question who has @token, from anybody. 0 and hands *ret to the caller; with words: -EKEYREJECTED (that is no token),
+ * -ENOMEM. */
+MUST_CHECK int kube_review_new(const char *token, cJSON **ret, struct err *err);
+
+/* The @answer to it. 0 where it is a token for KUBE_AUDIENCE that is bound to a pod; else -EKEYREJECTED with words, which are
+ * without the token. */
+MUST_CHECK int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *ret,
+				struct err *err);
+
+/* ---- Secrets ---- */
+
+#define KUBE_CREDENTIALS_LABEL "larder.dev/credentials"
+
+/* 0 and hands *ret to the caller; with words, which hold no value: -EPERM (it lacks that label), -EINVAL, -ENOMEM. */
+MUST_CHECK int kube_secret_read(const cJSON *answer, struct secret **ret, struct err *err);
+
+#endif
