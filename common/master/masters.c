@@ -289,12 +289,13 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 		     const ProtobufCMessageDescriptor *reply_type, int64_t end_ns, bool *ret_unsure,
 		     ProtobufCMessage **ret, struct err *err)
 {
+	int64_t try_ns = TRY_NS + (strcmp(method, "Authorize") == 0 ? MASTERS_REVIEW_NS : 0);
 	int64_t pause_ns = PAUSE_MIN_NS;
 
 	for (;;) {
 		uint32_t i = leader_of(m);
 		int64_t left_ns = MAX(end_ns - clock_mono_ns(), NS_PER_MS);
-		int r = ask_at(m, i, method, request, reply_type, MIN(left_ns, TRY_NS), ret, err);
+		int r = ask_at(m, i, method, request, reply_type, MIN(left_ns, try_ns), ret, err);
 		if (!r && reply_type == &larder__v1__group_reply__descriptor) {
 			(void)note_group(m, i, (const void *)*ret);
 			return 0;

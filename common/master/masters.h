@@ -22,6 +22,9 @@
 	"if most of their disks are lost for good, end a master that has its own, and found a new group: " \
 	"larder master backup FILE --state DIR; larder master restore FILE N --state NEW-DIR"
 
+/* That a master waits for Kubernetes' API server, when it is asked to Authorize. */
+#define MASTERS_REVIEW_NS INT64_C(5000000000)
+
 struct masters;
 
 struct masters_config {

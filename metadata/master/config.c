@@ -19,6 +19,8 @@ static const char usage[] =
 	"  --api ADDRESS:PORT      gRPC for nodes, the operator and people; the same port on all masters (0.0.0.0:7070)\n"
 	"  --ca DIR                gives out certificates of the authority there (larder-master ca init)\n"
 	"  --certify ADDRESS:PORT  for nodes that have no certificate yet; with --ca (0.0.0.0:7068)\n"
+	"  --kubernetes URL        the API server that reviews the tokens of pods: https://HOST[:PORT]\n"
+	"  --account DIR           with it: token and ca.crt of this master's service account (those of its pod)\n"
 	"  --segment SIZE          of each file of the log, 4Mi to 64Mi; the same for all of DIR's life (8Mi)\n"
 	"  --snapshot-entries N    between two snapshots, a power of two; the same on all, and never less later (16384)\n"
 	"  --log-format text|json  (text)\n"
@@ -84,6 +86,12 @@ static int take(struct master_config *c, int option, const char *value)
 		return 0;
 	case 'C':
 		return take_address("certify", value, &c->certify);
+	case 'k':
+		c->kubernetes.server = value;
+		return 0;
+	case 'A':
+		c->kubernetes.account = value;
+		return 0;
 	case 'j':
 		return take_join(c, value);
 	case 'S':
@@ -127,6 +135,8 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 						{"version", no_argument, NULL, 'v'},
 						{"snapshot-entries", required_argument, NULL, 'N'},
 						{"segment", required_argument, NULL, 'S'},
+						{"kubernetes", required_argument, NULL, 'k'},
+						{"account", required_argument, NULL, 'A'},
 						{0}};
 
 	*ret = (struct master_config){.listen = "0.0.0.0:7069",
@@ -146,6 +156,8 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 		(void)fputs("larder-master: --found and --join exclude each other\n", stderr);
 		return 2;
 	}
+	if (ret->kubernetes.account && !ret->kubernetes.server)
+		return complain("account", ret->kubernetes.account, "needs --kubernetes");
 	if (optind == argc && ret->state && ret->identity && ret->address)
 		return 0;
 	(void)fputs(usage, stderr);

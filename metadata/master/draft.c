@@ -20,8 +20,7 @@ static void take_id(const Larder__V1__RequestId *id, struct command *c)
 	c->number = id->number;
 }
 
-/* "namespace/name" of two labels. */
-static int take_dataset(const char *name, struct slice *ret, struct err *err)
+int draft_dataset_name(const char *name, struct slice *ret, struct err *err)
 {
 	char copy[DATASET_FULL_MAX];
 
@@ -105,7 +104,7 @@ int draft_delete_dataset(struct draft *d, struct err *err)
 
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_DATASET_DELETE;
-	return take_dataset(q->dataset, &d->c.dataset.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.dataset.dataset, err);
 }
 
 /* ---- quotas ---- */
@@ -184,6 +183,77 @@ int draft_put_quotas(struct draft *d, struct err *err)
 	return r ? err_set(err, r, "%s", err_text(r)) : 0;
 }
 
+/* ---- grants ---- */
+
+static int check_grant_name(const char *namespace_, const char *name, struct err *err)
+{
+	if (dataset_label_valid(namespace_) && dataset_subdomain_valid(name))
+		return 0;
+	return err_set(err, -EINVAL,
+		       "\"%.64s/%.200s\" is no grant; its namespace is a DNS label, its name a DNS subdomain",
+		       namespace_, name);
+}
+
+static bool is_grantee(const char *to)
+{
+	char namespace_[DATASET_LABEL_MAX + 1];
+	size_t len = strcspn(to, "/");
+
+	(void)snprintf(namespace_, sizeof namespace_, "%.*s", (int)len, to);
+	return len <= DATASET_LABEL_MAX && dataset_label_valid(namespace_) &&
+	       (!to[len] || dataset_subdomain_valid(to + len + 1));
+}
+
+static int take_grantees(const Larder__V1__Grant *g, struct draft *d, struct err *err)
+{
+	size_t room = 1, len = 0;
+
+	for (size_t i = 0; i < g->n_to; i++) {
+		if (!is_grantee(g->to[i]))
+			return err_set(
+				err, -EINVAL,
+				"a grant is to NAMESPACE or NAMESPACE/SERVICEACCOUNT, not to \"%.320s\"",
+				g->to[i]);
+		room += strlen(g->to[i]) + VARINT_MAX;
+	}
+	d->first = mem_alloc(room);
+	if (!d->first)
+		return err_set(err, -ENOMEM, "out of memory");
+	for (size_t i = 0; i < g->n_to; i++)
+		len = list_add(d->first, len, slice_of(g->to[i]));
+	d->c.grant_put.to = (struct slice){d->first, len};
+	return 0;
+}
+
+int draft_put_grant(struct draft *d, struct err *err)
+{
+	const Larder__V1__PutGrantRequest *q = d->request;
+	const Larder__V1__Grant *g = q->grant;
+
+	if (!g || !dataset_label_valid(g->dataset))
+		return err_set(err, -EINVAL,
+			       "the request has no grant, or that names no dataset of its namespace");
+	take_id(q->id, &d->c);
+	d->c.kind = COMMAND_GRANT_PUT;
+	d->c.grant_put.namespace_ = slice_of(g->namespace_);
+	d->c.grant_put.name = slice_of(g->name);
+	d->c.grant_put.generation = g->generation;
+	d->c.grant_put.dataset = slice_of(g->dataset);
+	int r = check_grant_name(g->namespace_, g->name, err);
+	return r ? r : take_grantees(g, d, err);
+}
+
+int draft_delete_grant(struct draft *d, struct err *err)
+{
+	const Larder__V1__DeleteGrantRequest *q = d->request;
+
+	take_id(q->id, &d->c);
+	d->c.kind = COMMAND_GRANT_DELETE;
+	d->c.grant.namespace_ = slice_of(q->namespace_);
+	d->c.grant.name = slice_of(q->name);
+	return check_grant_name(q->namespace_, q->name, err);
+}
+
 /* ---- leases and builds ---- */
 
 int draft_take_lease(struct draft *d, struct err *err)
@@ -194,7 +264,7 @@ int draft_take_lease(struct draft *d, struct err *err)
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_LEASE_TAKE;
 	d->c.lease_take.holder = d->caller;
-	return r ? r : take_dataset(q->dataset, &d->c.lease_take.dataset, err);
+	return r ? r : draft_dataset_name(q->dataset, &d->c.lease_take.dataset, err);
 }
 
 int draft_renew_lease(struct draft *d, struct err *err)
@@ -205,7 +275,7 @@ int draft_renew_lease(struct draft *d, struct err *err)
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_LEASE_RENEW;
 	d->c.lease_renew.token = q->token;
-	return r ? r : take_dataset(q->dataset, &d->c.lease_renew.dataset, err);
+	return r ? r : draft_dataset_name(q->dataset, &d->c.lease_renew.dataset, err);
 }
 
 int draft_drop_lease(struct draft *d, struct err *err)
@@ -215,7 +285,7 @@ int draft_drop_lease(struct draft *d, struct err *err)
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_LEASE_DROP;
 	d->c.lease_drop.token = q->token;
-	return take_dataset(q->dataset, &d->c.lease_drop.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.lease_drop.dataset, err);
 }
 
 int draft_begin_build(struct draft *d, struct err *err)
@@ -226,7 +296,7 @@ int draft_begin_build(struct draft *d, struct err *err)
 	d->c.kind = COMMAND_BUILD_BEGIN;
 	d->c.build_begin.token = q->token;
 	d->c.build_begin.base = q->stands_on;
-	return take_dataset(q->dataset, &d->c.build_begin.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.build_begin.dataset, err);
 }
 
 int draft_end_build(struct draft *d, struct err *err)
@@ -236,7 +306,7 @@ int draft_end_build(struct draft *d, struct err *err)
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_BUILD_END;
 	d->c.build_end.build = q->build;
-	return take_dataset(q->dataset, &d->c.build_end.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.build_end.dataset, err);
 }
 
 /* All zero stands for none further on, so it is nothing's hash. */
@@ -263,7 +333,7 @@ int draft_move_head(struct draft *d, struct err *err)
 	d->c.head_move.build = q->build;
 	d->c.head_move.expected = q->expected;
 	d->c.head_move.config = q->config;
-	return r ? r : take_dataset(q->dataset, &d->c.head_move.dataset, err);
+	return r ? r : draft_dataset_name(q->dataset, &d->c.head_move.dataset, err);
 }
 
 /* ---- versions ---- */
@@ -277,7 +347,7 @@ int draft_note_version(struct draft *d, struct err *err)
 	d->c.kind = COMMAND_VERSION_NOTE;
 	d->c.version_note.build = q->build;
 	d->c.version_note.version = q->version;
-	return r ? r : take_dataset(q->dataset, &d->c.version_note.dataset, err);
+	return r ? r : draft_dataset_name(q->dataset, &d->c.version_note.dataset, err);
 }
 
 int draft_pin_version(struct draft *d, struct err *err)
@@ -289,7 +359,7 @@ int draft_pin_version(struct draft *d, struct err *err)
 	d->c.kind = COMMAND_PIN;
 	d->c.pin.version = q->version;
 	d->c.pin.holder = d->caller;
-	return r ? r : take_dataset(q->dataset, &d->c.pin.dataset, err);
+	return r ? r : draft_dataset_name(q->dataset, &d->c.pin.dataset, err);
 }
 
 int draft_unpin_version(struct draft *d, struct err *err)
@@ -300,7 +370,7 @@ int draft_unpin_version(struct draft *d, struct err *err)
 	d->c.kind = COMMAND_UNPIN;
 	d->c.unpin.version = q->version;
 	d->c.unpin.holder = d->caller;
-	return take_dataset(q->dataset, &d->c.unpin.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.unpin.dataset, err);
 }
 
 int draft_drop_version(struct draft *d, struct err *err)
@@ -310,7 +380,7 @@ int draft_drop_version(struct draft *d, struct err *err)
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_VERSION_DROP;
 	d->c.version.version = q->version;
-	return take_dataset(q->dataset, &d->c.version.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.version.dataset, err);
 }
 
 /* ---- nodes ---- */
@@ -365,7 +435,7 @@ static int take_spec(const Larder__V1__JobSpec *spec, struct draft *d, struct sl
 	if (!d->second)
 		return err_set(err, -ENOMEM, "out of memory");
 	*ret_kind = (uint64_t)spec->kind; /* enum job_kind has the same numbers */
-	int r = take_dataset((const char *)d->second, ret_dataset, err);
+	int r = draft_dataset_name((const char *)d->second, ret_dataset, err);
 	return r ? r : pack(&spec->base, &d->first, ret, err);
 }
 
@@ -389,7 +459,7 @@ int draft_end_job(struct draft *d, struct err *err)
 	d->c.kind = COMMAND_JOB_END;
 	d->c.job_end.job = q->job;
 	d->c.job_end.phase = (uint64_t)q->result->state; /* enum job_phase has the same numbers */
-	int r = take_dataset(q->dataset, &d->c.job_end.dataset, err);
+	int r = draft_dataset_name(q->dataset, &d->c.job_end.dataset, err);
 	return r ? r : pack(&q->result->base, &d->first, &d->c.job_end.report, err);
 }
 
@@ -416,7 +486,7 @@ int draft_delete_schedule(struct draft *d, struct err *err)
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_SCHEDULE_DELETE;
 	d->c.schedule.name = slice_of(q->name);
-	return take_dataset(q->dataset, &d->c.schedule.dataset, err);
+	return draft_dataset_name(q->dataset, &d->c.schedule.dataset, err);
 }
 
 /* ---- entries ---- */

@@ -47,6 +47,8 @@ static const struct {
 	ROW(put_schedule, put_schedule_request),
 	ROW(delete_schedule, delete_schedule_request),
 	ROW(note_version, note_version_request),
+	ROW(put_grant, put_grant_request),
+	ROW(delete_grant, delete_grant_request),
 };
 
 /* The entry is applied to an empty state, which must neither refuse its form nor stop. */

@@ -7,6 +7,8 @@
  *   heads.c     those that name chunks, and wait for a majority to hold them
  *   reads.c     questions about the state
  *   jobs.c      both, about jobs and schedules
+ *   grants.c    both, about grants
+ *   authorize.c whether a pod may read a dataset
  *   tell.c      records as messages
  *   roster.c    who was heard lately
  *   tally.c     how far nodes are with their shares of jobs
@@ -24,6 +26,7 @@
 #include "api/larder/v1/master.pb-c.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "common/capability.h"
 #include "common/dataset/keyring.h"
 #include "common/rpc.h"
 #include "metadata/chunk/keeper.h"
@@ -36,6 +39,7 @@
 #include "metadata/state/query.h"
 
 struct ask;
+struct kube_pod;
 struct named;
 
 /* Why a command was refused, in words; the answer's value follows them where it says more. */
@@ -76,6 +80,7 @@ struct ask {
 	int64_t until_ns;         /* on the loop's clock: then nobody waits any more */
 	uint64_t mark;            /* of an act, for its next call */
 	struct named *named;      /* of a command that names chunks; else NULL */
+	struct kube_pod *pod;     /* whose token the request has, once that is known; else NULL */
 };
 
 /* A state that watchers know, or are being told. */
@@ -146,6 +151,8 @@ struct service {
 	struct feed feed;
 	struct backing backing;
 	struct vault vault;
+	struct kube *kube; /* NULL: there is no API server */
+	struct capability_signer *signer;
 };
 
 /* ---- service.c ---- */
@@ -168,6 +175,10 @@ bool is_leader(const struct service *s);
 
 /* The method of a call, as rpc.h wants it. */
 void service_on_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request);
+
+/* Has the loop serve @call by @method, or ends it. @pod (may be NULL) is copied. Any thread. */
+void service_ask(struct service *s, struct rpc_call *call, const void *request, const struct method *method,
+		 const struct kube_pod *pod);
 
 /* ---- methods.c ---- */
 
@@ -207,6 +218,10 @@ void heads_turn(struct service *s);
 /* ---- jobs.c ---- */
 
 extern const struct method add_job, end_job, list_jobs, put_schedule, delete_schedule, schedules;
+
+/* ---- grants.c, authorize.c ---- */
+
+extern const struct method put_grant, delete_grant, grants, authorize;
 
 /* ---- reads.c ---- */
 
@@ -291,6 +306,7 @@ Larder__V1__KeptDataset *tell_dataset(const struct state_view *v, const struct r
 Larder__V1__ClusterNode *tell_node(const struct service *s, const struct record *member);
 Larder__V1__ClusterJob *tell_job(const struct service *s, const struct record *job);
 Larder__V1__Schedule *tell_schedule(const struct record *schedule);
+Larder__V1__Grant *tell_grant(const struct record *grant);
 Larder__V1__Quotas *tell_quotas(const struct state_view *v);
 
 /* A copy as a string; NULL: out of memory. */

@@ -371,7 +371,8 @@ static int start(struct master *m, int end_fd, struct err *err)
 					 .dir_fd = m->dir_fd,
 					 .tls = m->tls,
 					 .desk = m->desk,
-					 .listen = m->c->api};
+					 .listen = m->c->api,
+					 .kubernetes = m->c->kubernetes};
 	if (!r)
 		r = service_new(&c, &m->service, err);
 	if (!r)

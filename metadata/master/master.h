@@ -13,6 +13,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/kube.h"
 
 #define MASTER_JOIN_MAX         16
 #define MASTER_SNAPSHOT_ENTRIES (1u << 14)
@@ -26,9 +27,10 @@ struct master_config {
 	const char *api;      /* "ADDRESS:PORT" of gRPC */
 	const char *
 		ca; /* folder of the authority (metadata/ca/store.h); NULL: this master gives out no certificates */
-	const char *certify;       /* "ADDRESS:PORT" for nodes without one */
-	uint64_t segment_bytes;    /* of the log; 0: MASTER_SEGMENT_BYTES */
-	uint64_t snapshot_entries; /* a power of two; 0: MASTER_SNAPSHOT_ENTRIES */
+	const char *certify;           /* "ADDRESS:PORT" for nodes without one */
+	uint64_t segment_bytes;        /* of the log; 0: MASTER_SEGMENT_BYTES */
+	uint64_t snapshot_entries;     /* a power of two; 0: MASTER_SNAPSHOT_ENTRIES */
+	struct kube_config kubernetes; /* who reviews the tokens of pods; .server NULL: nobody */
 	bool found;
 	const char *join[MASTER_JOIN_MAX +
 			 1]; /* "HOST:PORT" of the API of masters that are there; ended by NULL */

@@ -9,12 +9,14 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <pthread.h>
 #include <signal.h>
 #include <sys/eventfd.h>
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/kube/test_silent.h"
 #include "common/master/chunks.h"
 #include "common/placement.h"
 #include "common/rpc.h"
@@ -30,6 +32,7 @@ static char *state_dir, *identity;
 static char api[32], raft[32];
 static pthread_t thread;
 static int end_fd;
+static struct test_silent api_server;
 static struct err why; /* of the last refusal */
 
 struct caller {
@@ -46,6 +49,7 @@ static void *run(void *arg)
 					.listen = raft,
 					.address = raft,
 					.api = api,
+					.kubernetes = {api_server.url, api_server.account},
 					.found = true};
 	struct err err = {0};
 	int r = master_run(&c, end_fd, &err);
@@ -94,6 +98,7 @@ static int start(void **state)
 	identity = folder_new();
 	test_identity_write(identity, &own, &authority);
 	test_cert_free(&own);
+	api_server = test_silent_new();
 	free_address(api);
 	free_address(raft);
 	end_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -114,6 +119,7 @@ static int stop(void **state)
 	CHECK(eventfd_write(end_fd, 1) == 0);
 	CHECK(pthread_join(thread, &failed) == 0);
 	(void)fd_close(end_fd);
+	test_silent_done(&api_server);
 	folder_free(identity);
 	for (const char *const *sub = (const char *const[]){"log", "snapshots", "chunks", NULL}; *sub;
 	     sub++) {
@@ -714,6 +720,77 @@ static void long_lists_come_in_pages(void **state)
 	assert_true(pages > 1);
 }
 
+static int put_grant(const struct caller *c, unsigned number, uint64_t generation, char *to)
+{
+	Larder__V1__PutGrantRequest q = LARDER__V1__PUT_GRANT_REQUEST__INIT;
+	Larder__V1__Grant g = LARDER__V1__GRANT__INIT;
+	char namespace_[16], name[16], *all[200];
+
+	(void)snprintf(namespace_, sizeof namespace_, "ns-%u", number / 10);
+	(void)snprintf(name, sizeof name, "g.%u", number % 10);
+	for (size_t i = 0; i < LENGTH(all); i++)
+		all[i] = to;
+	g.namespace_ = namespace_;
+	g.name = name;
+	g.generation = generation;
+	g.dataset = (char[]){"set"};
+	g.to = all;
+	g.n_to = LENGTH(all);
+	q.grant = &g;
+	return masters_tell(c->masters, "PutGrant", &q.base, CALL_NS, &why);
+}
+
+static void grants_come_back_in_pages_as_they_were_put(void **state)
+{
+	Larder__V1__GrantsRequest q = LARDER__V1__GRANTS_REQUEST__INIT;
+	Larder__V1__DeleteGrantRequest gone = LARDER__V1__DELETE_GRANT_REQUEST__INIT;
+	Larder__V1__GrantsReply *first, *second;
+	char to[256];
+
+	(void)snprintf(to, sizeof to, "other/%060d.%060d.%060d.%060d", 1, 2, 3, 4);
+	for (unsigned i = 0; i < 25; i++)
+		assert_int_equal(put_grant(&operator_, i, 2, to), 0);
+	assert_int_equal(put_grant(&operator_, 0, 1, to), -ESTALE);
+	assert_int_equal(put_grant(&operator_, 0, 3, (char[]){"other/"}), -EINVAL);
+	assert_int_equal(put_grant(&n1, 0, 3, to), -EACCES);
+	gone.namespace_ = (char[]){"ns-0"};
+	gone.name = (char[]){"g.0"};
+	assert_int_equal(masters_tell(n1.masters, "DeleteGrant", &gone.base, CALL_NS, NULL), -EACCES);
+	assert_int_equal(masters_tell(operator_.masters, "DeleteGrant", &gone.base, CALL_NS, NULL), 0);
+	assert_int_equal(masters_tell(operator_.masters, "DeleteGrant", &gone.base, CALL_NS, NULL), -ENOENT);
+	assert_int_equal(ASK(&operator_, "Grants", grants_reply, &q, &first), 0);
+	const Larder__V1__Grant *g = first->grants[0];
+	assert_true(first->more && g->generation == 2 && g->n_to == 200);
+	assert_string_equal(g->name, "g.1");
+	assert_string_equal(g->dataset, "set");
+	assert_string_equal(g->to[199], to);
+	q.after_namespace = first->grants[first->n_grants - 1]->namespace_;
+	q.after_name = first->grants[first->n_grants - 1]->name;
+	assert_int_equal(ASK(&operator_, "Grants", grants_reply, &q, &second), 0);
+	assert_true(!second->more && first->n_grants + second->n_grants == 24);
+	FREE(first);
+	FREE(second);
+}
+
+/* The last one: its review is still under way when the master ends. */
+static void the_client_leaves_a_master_its_time_for_a_review(void **state)
+{
+	Larder__V1__AuthorizeRequest q = LARDER__V1__AUTHORIZE_REQUEST__INIT;
+	ProtobufCMessage *reply;
+	struct tcp_info info;
+
+	q.dataset = (char[]){"vision/set"};
+	q.token = (char[]){"a.b.c"};
+	assert_int_equal(masters_ask(n1.masters, "Authorize", &q.base,
+				     &larder__v1__authorize_reply__descriptor, 5 * NS_PER_S / 2, &reply,
+				     NULL),
+			 -ETIMEDOUT);
+	/* Of a socket that listens, these are the connections that wait. */
+	assert_int_equal(getsockopt(api_server.fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info}),
+			 0);
+	assert_true(info.tcpi_unacked <= 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -730,6 +807,8 @@ int main(void)
 		cmocka_unit_test(hundreds_of_watchers_hear_at_once),
 		cmocka_unit_test(quotas_come_back_as_they_were_put),
 		cmocka_unit_test(long_lists_come_in_pages),
+		cmocka_unit_test(grants_come_back_in_pages_as_they_were_put),
+		cmocka_unit_test(the_client_leaves_a_master_its_time_for_a_review),
 	};
 
 	(void)signal(SIGPIPE, SIG_IGN);

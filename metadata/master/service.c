@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/kube/objects.h"
 #include "metadata/master/internal.h"
 #include "metadata/state/fields.h"
 
@@ -35,6 +36,7 @@ struct rpc_call *ask_release(struct ask *a)
 	s->bytes -= a->len;
 	(void)pthread_mutex_unlock(&s->lock);
 	(void)named_free(a->named);
+	(void)mem_free(a->pod);
 	(void)mem_free(a->entry);
 	(void)mem_free(a);
 	return call;
@@ -261,7 +263,8 @@ static int post(struct ask *a, struct err *err)
 	return r;
 }
 
-void service_on_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+void service_ask(struct service *s, struct rpc_call *call, const void *request, const struct method *method,
+		 const struct kube_pod *pod)
 {
 	struct ask *a = mem_calloc(1, sizeof *a);
 	struct err err = {0};
@@ -270,19 +273,28 @@ void service_on_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *r
 		rpc_finish(call, -ENOMEM, NULL);
 		return;
 	}
-	a->service = ctx;
+	a->service = s;
 	a->call = call;
 	a->request = request;
-	a->method = rpc_method(call)->more;
+	a->method = method;
 	a->came_ns = clock_wall_ns();
-	int r = a->method->draft ? draft(a, &err) : 0;
+	a->pod = pod ? mem_dup(pod, sizeof *pod) : NULL;
+	int r = pod && !a->pod ? -ENOMEM : 0;
+	if (!r && method->draft)
+		r = draft(a, &err);
 	if (!r)
 		r = post(a, &err);
 	if (!r)
 		return;
+	(void)mem_free(a->pod);
 	(void)mem_free(a->entry);
 	(void)mem_free(a);
 	rpc_finish(call, r, &err);
+}
+
+void service_on_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	service_ask(ctx, call, request, rpc_method(call)->more, NULL);
 }
 
 /* ---- once a second ---- */
@@ -341,6 +353,14 @@ static int start_server(struct service *s, struct err *err)
 	return rpc_server_new(&c, &s->server, err);
 }
 
+static int meet_kubernetes(struct service *s, struct err *err)
+{
+	if (!s->c.kubernetes.server)
+		return 0;
+	return capability_signer_new(s->c.tls, &s->signer) == 0 ? kube_new(&s->c.kubernetes, &s->kube, err)
+								: err_set(err, -ENOMEM, "out of memory");
+}
+
 int service_new(const struct service_config *c, struct service **ret, struct err *err)
 {
 	struct service *s = mem_calloc(1, sizeof *s);
@@ -361,8 +381,10 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 	loop_timer_init(&s->second, on_second);
 	loop_timer_init(&s->look, on_look);
 	int r = s->address && roster_new(&s->roster) == 0 && tally_new(&s->tally) == 0
-			? start_server(s, err)
+			? meet_kubernetes(s, err)
 			: err_set(err, -ENOMEM, "out of memory");
+	if (!r)
+		r = start_server(s, err);
 	if (r) {
 		(void)service_free(s);
 		return r;
@@ -415,6 +437,8 @@ struct service *service_free(struct service *s)
 	forget_own(s);
 	feed_done(s);
 	vault_done(&s->vault);
+	s->kube = kube_free(s->kube);
+	s->signer = capability_signer_free(s->signer);
 	loop_unpost(s->c.loop, &s->mail_task); /* nobody posts it any more */
 	s->server = rpc_server_free(s->server, NS_PER_S);
 	backing_done(s);

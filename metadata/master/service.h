@@ -14,6 +14,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/frame/loop.h"
+#include "common/kube.h"
 #include "common/tls/tls.h"
 #include "metadata/node/node.h"
 
@@ -27,8 +28,9 @@ struct service_config {
 	struct keeper *keeper; /* of its chunks */
 	int dir_fd;            /* of the master's folder */
 	struct tls *tls;
-	struct desk *desk;  /* gives out certificates; NULL: this master has no authority */
-	const char *listen; /* "ADDRESS:PORT"; all masters of a group serve at one port */
+	struct desk *desk;             /* gives out certificates; NULL: this master has no authority */
+	const char *listen;            /* "ADDRESS:PORT"; all masters of a group serve at one port */
+	struct kube_config kubernetes; /* who reviews tokens; .server NULL: nobody */
 };
 
 /* Serves. 0 and hands *ret to the caller; with words: -EINVAL, -EADDRINUSE, -ENOMEM... */

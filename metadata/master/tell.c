@@ -3,6 +3,7 @@
 
 #include "common/base/mem.h"
 #include "metadata/master/internal.h"
+#include "metadata/state/fields.h"
 
 char *tell_text(struct slice text)
 {
@@ -189,6 +190,28 @@ Larder__V1__Quotas *tell_quotas(const struct state_view *v)
 		good = tell_add(&m->quotas, &m->n_quotas, one);
 		if (!good && one)
 			larder__v1__quota__free_unpacked(one, NULL);
+	}
+	return whole(&m->base, good);
+}
+
+Larder__V1__Grant *tell_grant(const struct record *grant)
+{
+	Larder__V1__Grant *m = mem_alloc(sizeof *m);
+	struct slice list = grant->grant.to, to;
+
+	if (!m)
+		return NULL;
+	larder__v1__grant__init(m);
+	m->generation = grant->grant.generation;
+	m->namespace_ = tell_text(grant->name);
+	m->name = tell_text(grant->second);
+	m->dataset = tell_text(grant->grant.dataset);
+	bool good = m->namespace_ && m->name && m->dataset;
+	while (good && list_next(&list, &to)) {
+		char *text = tell_text(to);
+		good = tell_add(&m->to, &m->n_to, text);
+		if (!good)
+			(void)mem_free(text);
 	}
 	return whole(&m->base, good);
 }
