@@ -48,8 +48,9 @@ struct node_config {
 	uint32_t without;      /* enum node_without */
 	uid_t uid;             /* who serves when started as root */
 	gid_t gid;
-	pid_t former; /* the supervisor to succeed, which still runs; 0: none */
-	bool drained; /* nobody uses mounts whose memory the former one laid out differently */
+	pid_t former;      /* the supervisor to succeed, which still runs; 0: none */
+	bool drained;      /* nobody uses mounts whose memory the former one laid out differently */
+	bool capabilities; /* nothing is published without one */
 	bool json;
 	enum log_level level;
 };

@@ -11,7 +11,9 @@
 #include "cache-node/listing.h"
 #include "cache-node/tier_status.h"
 #include "common/base/clock.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/capability.h"
 #include "common/rpc.h"
 
 #define TASKS_MAX       64
@@ -94,16 +96,22 @@ static void reply_empty(struct rpc_call *call, int r, const struct err *err)
 		rpc_reply(call, &empty.base);
 }
 
+static int full_name(const Larder__V1__DatasetName *name, char out[DATASET_FULL_MAX], struct err *err)
+{
+	if (!name || !dataset_label_valid(name->namespace_) || !dataset_label_valid(name->name))
+		return err_set(
+			err, -EINVAL,
+			"a dataset is named [NAMESPACE/]NAME, in lower-case letters, digits and \"-\"");
+	(void)snprintf(out, DATASET_FULL_MAX, "%s/%s", name->namespace_, name->name);
+	return 0;
+}
+
 static struct node_dataset *find(struct service *s, const Larder__V1__DatasetName *name, struct err *err)
 {
 	char full[DATASET_FULL_MAX];
 
-	if (!name || !dataset_label_valid(name->namespace_) || !dataset_label_valid(name->name)) {
-		(void)err_set(err, -EINVAL,
-			      "a dataset is named [NAMESPACE/]NAME, in lower-case letters, digits and \"-\"");
+	if (full_name(name, full, err) != 0)
 		return NULL;
-	}
-	(void)snprintf(full, sizeof full, "%s/%s", name->namespace_, name->name);
 	struct node_dataset *d = datasets_find(s->config.datasets, full);
 	if (!d)
 		(void)err_set(err, -ENOENT, "there is no dataset %s on this node", full);
@@ -129,13 +137,50 @@ static bool call_is_gone(void *ctx)
 	return rpc_cancelled(ctx);
 }
 
+static int check_capability(const struct service *s, const Larder__V1__PublishRequest *q, const char *dataset,
+			    uint64_t version, struct err *err)
+{
+	struct tls *tls = member_identity(s->config.member);
+	int64_t now_s = clock_wall_ns() / NS_PER_S;
+	struct capability c;
+
+	if (!q->capability.len)
+		return err_set(
+			err, -EKEYREJECTED,
+			"this node publishes nothing without a capability; the masters give one for a pod's token");
+	if (!tls)
+		return err_set(err, -EAGAIN,
+			       "this node has no certificate yet to check a capability by; try again");
+	int r = capability_open(tls, q->capability.data, q->capability.len, now_s, &c, err);
+	return r ? r : capability_allows(&c, dataset, version, now_s, err);
+}
+
+/* Whether @version (0: some) may be published. A capability that is shown must be good, also where none is needed. */
+static int admit(const struct service *s, const Larder__V1__PublishRequest *q, uint64_t version,
+		 struct err *err)
+{
+	char full[DATASET_FULL_MAX];
+
+	if (!s->config.node->capabilities && !q->capability.len)
+		return 0;
+	int r = full_name(q->dataset, full, err);
+	if (!r)
+		r = check_capability(s, q, full, version, err);
+	if (r)
+		log_write(LOG_WARN, "a publish is refused", LOG_STR("target", q->target),
+			  LOG_STR("why", err->text), NULL);
+	return r;
+}
+
 static void run_publish(struct task *t)
 {
 	const Larder__V1__PublishRequest *q = (const void *)t->request;
 	Larder__V1__PublishReply reply = LARDER__V1__PUBLISH_REPLY__INIT;
 	struct catalog_head head = {0};
 	struct err err = {0};
-	CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q->dataset, &err);
+	CLEANUP(datasets_unref)
+	struct node_dataset *d =
+		admit(t->service, q, 0, &err) == 0 ? find(t->service, q->dataset, &err) : NULL;
 	CLEANUP(manifest_free) struct manifest *m = NULL;
 	struct manifest_stats stats;
 
@@ -143,6 +188,8 @@ static void run_publish(struct task *t)
 		: q->wait_ready ? node_dataset_wait(d, clock_mono_ns() + PUBLISH_WAIT_NS, call_is_gone,
 						    t->call, &head, &err)
 				: node_dataset_head(d, &head, &err);
+	if (!r) /* again: now the version is known, and the wait may have been long */
+		r = admit(t->service, q, head.version, &err);
 	/* Nothing is published that was not read through first: the root and its statistics at least. */
 	if (!r)
 		r = node_dataset_open(d, &head.root, &m, &err);

@@ -246,6 +246,14 @@ int member_new(const struct member_config *c, struct member **ret)
 	return 0;
 }
 
+struct tls *member_identity(struct member *m)
+{
+	(void)pthread_mutex_lock(&m->lock);
+	struct tls *tls = m->connected ? m->tls : NULL;
+	(void)pthread_mutex_unlock(&m->lock);
+	return tls;
+}
+
 struct err member_trouble(struct member *m)
 {
 	(void)pthread_mutex_lock(&m->lock);

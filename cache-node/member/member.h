@@ -17,6 +17,7 @@
 #include "common/base/err.h"
 
 struct member;
+struct tls;
 
 /* All of it is borrowed for the member's life. */
 struct member_config {
@@ -49,6 +50,9 @@ struct member *member_free(struct member *m);
 /* Has the masters give a job to all nodes. As jobs_run(), with the progress of all together; what the masters say, with words. */
 MUST_CHECK int member_run(struct member *m, const Larder__V1__JobSpec *spec, job_progress_fn progress,
 			  void *ctx, struct err *err);
+
+/* Who this node is and whom it trusts, borrowed for the member's life; NULL: it has no certificate yet. */
+struct tls *member_identity(struct member *m);
 
 /* Why the masters have not heard this node when it tried last; "" where they have. */
 struct err member_trouble(struct member *m);
