@@ -103,7 +103,7 @@ static void note_need(struct spoon *s, const Larder__V1__Credential *need)
 	const Larder__V1__Credential *have = keyring_get(&f->all, need->namespace_, need->secret);
 
 	if (!have) {
-		log_write(LOG_WARN, "a dataset names a Secret that no file has",
+		log_write(LOG_WARN, "a dataset names a Secret that the operator does not have",
 			  LOG_STR("namespace", need->namespace_), LOG_STR("name", need->secret), NULL);
 		return;
 	}

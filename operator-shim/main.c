@@ -20,6 +20,8 @@ static const char usage[] =
 	"  --files DIR      folder of *.yaml, *.yml and *.json with Datasets, Secrets and CacheQuotas; watched\n"
 	"  --masters LIST   one or more of them, by commas: HOST:PORT or unix:/path\n"
 	"  --identity DIR   tls.crt, tls.key and ca.crt of an operator\n"
+	"  --kubernetes URL the API server, https://HOST[:PORT]: has the Secrets that no file has\n"
+	"  --account DIR    with it: token and ca.crt of the operator's service account (those of its pod)\n"
 	"  --ready FILE     is made when the masters have been told what the files say\n"
 	"  --check          only say whether the files are right\n"
 	"  --probe          try each source of the files, step by step\n"
@@ -90,6 +92,12 @@ static int take(struct words *w, int c)
 	case 'r':
 		w->config.ready = optarg;
 		break;
+	case 'k':
+		w->config.kubernetes.server = optarg;
+		break;
+	case 'a':
+		w->config.kubernetes.account = optarg;
+		break;
 	case 'F':
 		w->format = optarg;
 		break;
@@ -131,6 +139,8 @@ int main(int argc, char **argv)
 		{"files", required_argument, NULL, 'f'},
 		{"masters", required_argument, NULL, 'm'},
 		{"identity", required_argument, NULL, 'i'},
+		{"kubernetes", required_argument, NULL, 'k'},
+		{"account", required_argument, NULL, 'a'},
 		{"ready", required_argument, NULL, 'r'},
 		{"log-format", required_argument, NULL, 'F'},
 		{"log-level", required_argument, NULL, 'L'},
@@ -163,5 +173,7 @@ int main(int argc, char **argv)
 				      ? "--check and --probe need files"
 				      : "--files, --masters and --identity are needed, and nothing else",
 			      "");
+	if (w.config.kubernetes.account && !w.config.kubernetes.server)
+		return misuse("--account needs --kubernetes", "");
 	return serve(&w.config);
 }

@@ -123,6 +123,7 @@ int operator_run(const struct operator_config *c, struct err *err)
 	CLEANUP(reconcile_free) struct reconcile *reconcile = NULL;
 	CLEANUP(tls_free) struct tls *tls = NULL;
 	CLEANUP(masters_free) struct masters *masters = NULL;
+	CLEANUP(kube_free) struct kube *kube = NULL;
 	CLEANUP(files_free) struct files *files = NULL;
 	CLEANUP(teller_free) struct teller *teller = NULL;
 	CLEANUP(fd_close) int signals = open_signals();
@@ -136,13 +137,15 @@ int operator_run(const struct operator_config *c, struct err *err)
 	int r = tls_open(c->identity, &tls, err);
 	if (r == 0)
 		r = masters_new(&(struct masters_config){.addresses = c->masters, .tls = tls}, &masters, err);
+	if (r == 0 && c->kubernetes.server)
+		r = kube_new(&c->kubernetes, &kube, err);
 	if (r != 0)
 		return r;
 	r = reconcile_new(&reconcile);
 	if (r == 0)
 		r = files_new(dir_fd, reconcile, &files);
 	if (r == 0)
-		r = teller_new(masters, reconcile, (uint64_t)clock_wall_ns(), &teller);
+		r = teller_new(masters, kube, reconcile, (uint64_t)clock_wall_ns(), &teller);
 	if (r != 0)
 		return err_set(err, r, "out of memory");
 	struct loop l = {.dir_fd = dir_fd,

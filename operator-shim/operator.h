@@ -6,12 +6,14 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/kube.h"
 
 struct operator_config {
-	const char *dir;            /* of the files */
-	const char *const *masters; /* addresses, ended by NULL */
-	const char *identity;       /* folder with tls.crt, tls.key and ca.crt */
-	const char *ready;          /* a file to make when the masters have been told; NULL: none */
+	const char *dir;               /* of the files */
+	const char *const *masters;    /* addresses, ended by NULL */
+	const char *identity;          /* folder with tls.crt, tls.key and ca.crt */
+	const char *ready;             /* a file to make when the masters have been told; NULL: none */
+	struct kube_config kubernetes; /* has the Secrets that no file has; .server NULL: nobody */
 };
 
 /* SIGTERM and SIGINT are blocked and rpc_init() was called. 0 after a signal, -errno with words. */

@@ -120,7 +120,7 @@ static int hash_dataset(const struct dataset *d, struct hash256 *ret)
 	return r;
 }
 
-static int hash_secret(const struct secret *s, struct hash256 *ret)
+int reconcile_hash_secret(const struct secret *s, struct hash256 *ret)
 {
 	Larder__V1__Credential *m;
 	int r = secret_to_message(s, &m);
@@ -229,7 +229,7 @@ static int prepare(struct reconcile *r, const struct dataset_file *content, stru
 	}
 	for (size_t i = 0; i < content->secret_count && s == 0; i++) {
 		const struct secret *d = content->secrets[i];
-		s = need_item(r, true, d->namespace_, d->name) ? hash_secret(d, hashes++) : -ENOMEM;
+		s = need_item(r, true, d->namespace_, d->name) ? reconcile_hash_secret(d, hashes++) : -ENOMEM;
 	}
 	return s;
 }
@@ -371,6 +371,19 @@ void reconcile_found_quotas(struct reconcile *r, uint64_t generation)
 bool reconcile_has_secret(struct reconcile *r, const char *namespace_, const char *name)
 {
 	return find_item(r, true, namespace_, name) != NULL;
+}
+
+void reconcile_each_missing(struct reconcile *r,
+			    void (*visit)(void *ctx, const char *namespace_, const char *name), void *ctx)
+{
+	for (size_t i = 0; i < r->item_count; i++) {
+		const struct dataset *d = r->items[i].dataset;
+		for (size_t j = 0; d && j < 2 * d->source_count; j++) {
+			const char *name = j % 2 ? d->sources[j / 2].s3.ca_secret : d->sources[j / 2].secret;
+			if (name && !reconcile_has_secret(r, d->namespace_, name))
+				visit(ctx, d->namespace_, name);
+		}
+	}
 }
 
 void reconcile_round(struct reconcile *r)

@@ -39,6 +39,13 @@ void reconcile_found_quotas(struct reconcile *r, uint64_t generation);
 /* Whether a file has that Secret. */
 bool reconcile_has_secret(struct reconcile *r, const char *namespace_, const char *name);
 
+/* Calls @visit for each Secret that a dataset of a file names and no file has; for some more than once. */
+void reconcile_each_missing(struct reconcile *r,
+			    void (*visit)(void *ctx, const char *namespace_, const char *name), void *ctx);
+
+/* What tells whether a Secret has changed. 0, -ENOMEM. */
+MUST_CHECK int reconcile_hash_secret(const struct secret *s, struct hash256 *ret);
+
 enum reconcile_kind {
 	RECONCILE_PUT_QUOTAS =
 		1, /* all there are, also when that is none: a former operator may have told of some */

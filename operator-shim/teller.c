@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/base/rng.h"
 #include "operator-shim/feeder.h"
+#include "operator-shim/fetcher.h"
 
 #define ASK_EVERY_NS   (2 * NS_PER_S)
 #define LOOK_NS        NS_PER_S /* for anybody to answer; the loop hears no signal meanwhile */
@@ -21,6 +22,7 @@ struct teller {
 	struct masters *masters;
 	struct reconcile *reconcile;
 	struct feeder *feeder;
+	struct fetcher *fetcher; /* NULL: there is no API server */
 	struct rng rng;
 	bool complained, has_told;
 	bool looked_whole;  /* at what the masters hold, while all files could be read */
@@ -28,11 +30,13 @@ struct teller {
 	int64_t backoff_ns; /* 0: all goes well */
 };
 
-int teller_new(struct masters *masters, struct reconcile *reconcile, uint64_t seed, struct teller **ret)
+int teller_new(struct masters *masters, struct kube *kube, struct reconcile *reconcile, uint64_t seed,
+	       struct teller **ret)
 {
 	struct teller *t = mem_calloc(1, sizeof *t);
-	if (!t || feeder_new(masters, &t->feeder) != 0) {
-		(void)mem_free(t);
+	if (!t || feeder_new(masters, &t->feeder) != 0 ||
+	    (kube && fetcher_new(kube, reconcile, t->feeder, &t->fetcher) != 0)) {
+		(void)teller_free(t);
 		return -ENOMEM;
 	}
 	t->masters = masters;
@@ -44,8 +48,10 @@ int teller_new(struct masters *masters, struct reconcile *reconcile, uint64_t se
 
 struct teller *teller_free(struct teller *t)
 {
-	if (t)
-		(void)feeder_free(t->feeder);
+	if (!t)
+		return NULL;
+	(void)fetcher_free(t->fetcher);
+	(void)feeder_free(t->feeder);
 	return mem_free(t);
 }
 
@@ -197,9 +203,12 @@ static int64_t back_off(struct teller *t)
 	return BACKOFF_MIN_NS + (int64_t)rng_below(&t->rng, (uint64_t)t->backoff_ns);
 }
 
-static bool is_in_a_file(void *ctx, const char *namespace_, const char *name)
+static bool is_anywhere(void *ctx, const char *namespace_, const char *name)
 {
-	return reconcile_has_secret(ctx, namespace_, name);
+	const struct teller *t = ctx;
+
+	return reconcile_has_secret(t->reconcile, namespace_, name) ||
+	       fetcher_has(t->fetcher, namespace_, name);
 }
 
 /* One that is refused does not hold up the others; masters that do not answer do. Whether all went well. */
@@ -228,9 +237,10 @@ static bool tell_all(struct teller *t)
 
 int64_t teller_run(struct teller *t, bool whole, int64_t now_ns)
 {
+	if (t->fetcher)
+		fetcher_run(t->fetcher);
 	bool well = ask(t, whole) && tell_all(t);
-
-	feeder_keep(t->feeder, is_in_a_file, t->reconcile);
+	feeder_keep(t->feeder, is_anywhere, t);
 	feeder_flush(t->feeder, 0);
 	if (!well)
 		return clock_mono_ns() + back_off(t);

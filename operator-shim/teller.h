@@ -4,14 +4,16 @@
 #ifndef OPERATOR_SHIM_TELLER_H
 #define OPERATOR_SHIM_TELLER_H
 
+#include "common/kube.h"
 #include "common/master/masters.h"
 #include "operator-shim/reconcile.h"
 
 struct teller;
 
-/* @masters and @reconcile are borrowed for the life of the result. @seed: of the jitter. 0, -ENOMEM. */
-MUST_CHECK int teller_new(struct masters *masters, struct reconcile *reconcile, uint64_t seed,
-			  struct teller **ret);
+/* @masters, @kube and @reconcile are borrowed for the life of the result. @kube: has the Secrets that no file has; may be NULL.
+ * @seed: of the jitter. 0, -ENOMEM. */
+MUST_CHECK int teller_new(struct masters *masters, struct kube *kube, struct reconcile *reconcile,
+			  uint64_t seed, struct teller **ret);
 struct teller *teller_free(struct teller *t);
 DEFINE_CLEANUP(struct teller *, teller_free)
 

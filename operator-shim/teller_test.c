@@ -29,7 +29,7 @@ static void start_operator(void)
 	teller = teller_free(teller);
 	reconcile = reconcile_free(reconcile);
 	assert_int_equal(reconcile_new(&reconcile), 0);
-	assert_int_equal(teller_new(master.operator_.masters, reconcile, 1, &teller), 0);
+	assert_int_equal(teller_new(master.operator_.masters, NULL, reconcile, 1, &teller), 0);
 }
 
 static int setup(void **state)

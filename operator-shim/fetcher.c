@@ -1,0 +1,166 @@
+#include "operator-shim/fetcher.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/list.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+#include "common/kube/objects.h"
+
+#define CALL_NS  (5 * NS_PER_S)
+#define ROUND_NS (2 * NS_PER_S) /* then no further call is begun: the operator has more to do */
+#define AGAIN_NS (5 * NS_PER_S) /* for one that was not to be had */
+
+struct wanted {
+	struct list node;
+	char namespace_[DATASET_LABEL_MAX + 1], name[KUBE_NAME_MAX + 1];
+	bool named;          /* by a dataset, at the last look */
+	struct hash256 held; /* of what the feeder has; all zero: nothing */
+	int64_t due_ns;
+	int said; /* the error that was logged last */
+};
+
+struct fetcher {
+	struct kube *kube;
+	struct reconcile *reconcile;
+	struct feeder *feeder;
+	struct list all; /* who was read last stands last */
+	size_t count;
+	int64_t rest_ns; /* until then the API server is left alone: it did not answer */
+};
+
+int fetcher_new(struct kube *kube, struct reconcile *reconcile, struct feeder *feeder, struct fetcher **ret)
+{
+	struct fetcher *f = mem_calloc(1, sizeof *f);
+
+	if (!f)
+		return -ENOMEM;
+	*f = (struct fetcher){.kube = kube, .reconcile = reconcile, .feeder = feeder};
+	list_init(&f->all);
+	*ret = f;
+	return 0;
+}
+
+struct fetcher *fetcher_free(struct fetcher *f)
+{
+	if (!f)
+		return NULL;
+	list_for_each_safe (at, next, &f->all)
+		(void)mem_free(LIST_ENTRY(at, struct wanted, node));
+	return mem_free(f);
+}
+
+/* ---- which ---- */
+
+static struct wanted *find(const struct fetcher *f, const char *namespace_, const char *name)
+{
+	list_for_each (at, &f->all) {
+		struct wanted *w = LIST_ENTRY(at, struct wanted, node);
+		if (strcmp(w->name, name) == 0 && strcmp(w->namespace_, namespace_) == 0)
+			return w;
+	}
+	return NULL;
+}
+
+bool fetcher_has(const struct fetcher *f, const char *namespace_, const char *name)
+{
+	const struct wanted *w = f ? find(f, namespace_, name) : NULL;
+
+	return w && !hash256_is_zero(&w->held);
+}
+
+/* Without room it is left out, and the feeder says that it is lacking. */
+static void want(void *ctx, const char *namespace_, const char *name)
+{
+	struct fetcher *f = ctx;
+	struct wanted *w = find(f, namespace_, name);
+
+	if (!w && f->count < RECONCILE_ITEMS_MAX && (w = mem_calloc(1, sizeof *w))) {
+		(void)snprintf(w->namespace_, sizeof w->namespace_, "%s", namespace_);
+		(void)snprintf(w->name, sizeof w->name, "%s", name);
+		list_push_front(&f->all, &w->node);
+		f->count++;
+	}
+	if (w)
+		w->named = true;
+}
+
+static void look(struct fetcher *f)
+{
+	list_for_each (at, &f->all)
+		LIST_ENTRY(at, struct wanted, node)->named = false;
+	reconcile_each_missing(f->reconcile, want, f);
+	list_for_each_safe (at, next, &f->all) {
+		struct wanted *w = LIST_ENTRY(at, struct wanted, node);
+		if (w->named)
+			continue;
+		list_remove(at);
+		(void)mem_free(w);
+		f->count--;
+	}
+}
+
+/* ---- reading ---- */
+
+static int take(struct fetcher *f, struct wanted *w, const struct secret *s, struct err *err)
+{
+	struct hash256 hash;
+
+	if (strcmp(s->namespace_, w->namespace_) != 0 || strcmp(s->name, w->name) != 0)
+		return err_set(err, -EINVAL, "the API server answers with another one");
+	int r = reconcile_hash_secret(s, &hash);
+	if (r || hash256_compare(&hash, &w->held) == 0)
+		return r;
+	r = feeder_put(f->feeder, s, (uint64_t)(clock_wall_ns() / NS_PER_MS));
+	if (r)
+		return r;
+	w->held = hash;
+	log_write(LOG_INFO, "credential read from the API server", LOG_STR("namespace", w->namespace_),
+		  LOG_STR("name", w->name), NULL);
+	return 0;
+}
+
+/* One that is gone, or not ours to read any more, is forgotten; of one that went bad the last good state stays, as of a file. */
+static int fetch(struct fetcher *f, struct wanted *w)
+{
+	char path[sizeof w->namespace_ + sizeof w->name + 32];
+	CLEANUP(kube_json_free) cJSON *answer = NULL;
+	CLEANUP(secret_free) struct secret *s = NULL;
+	struct err err = {0};
+
+	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/secrets/%s", w->namespace_, w->name);
+	int r = kube_ask(f->kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, &answer, &err);
+	if (!r)
+		r = kube_secret_read(answer, &s, &err);
+	if (!r)
+		r = take(f, w, s, &err);
+	if (r == -ENOENT || r == -EPERM || r == -EACCES)
+		w->held = (struct hash256){{0}};
+	if (r && r != w->said)
+		log_write(LOG_WARN, "a Secret that a dataset names cannot be had",
+			  LOG_STR("namespace", w->namespace_), LOG_STR("name", w->name),
+			  LOG_STR("error", err_words(&err, r)), NULL);
+	w->said = r;
+	w->due_ns = clock_mono_ns() + (r ? AGAIN_NS : FETCH_EVERY_NS);
+	return r;
+}
+
+void fetcher_run(struct fetcher *f)
+{
+	int64_t began_ns = clock_mono_ns();
+
+	look(f);
+	list_for_each_safe (at, next, &f->all) {
+		struct wanted *w = LIST_ENTRY(at, struct wanted, node);
+		if (began_ns < f->rest_ns || clock_mono_ns() >= began_ns + ROUND_NS)
+			return;
+		if (w->due_ns > began_ns)
+			continue;
+		if (fetch(f, w) == -ERR_UNREACHABLE)
+			f->rest_ns = w->due_ns;
+		list_remove(at);
+		list_push_back(&f->all, at);
+	}
+}

@@ -1,0 +1,34 @@
+/*
+ * fetcher - the Secrets that datasets name and no file has, read from Kubernetes' API server and handed to the feeder, which
+ * answers the masters' needs with them (docs/authorization.md).
+ *
+ * Each is read again every FETCH_EVERY_NS. While the API server does not answer, what it said last stays.
+ *
+ * Threads: one.
+ */
+#ifndef OPERATOR_SHIM_FETCHER_H
+#define OPERATOR_SHIM_FETCHER_H
+
+#include "common/base/clock.h"
+#include "common/kube.h"
+#include "operator-shim/feeder.h"
+#include "operator-shim/reconcile.h"
+
+#define FETCH_EVERY_NS (15 * NS_PER_S)
+
+struct fetcher;
+
+/* All three are borrowed for its life. 0 and hands *ret to the caller; -ENOMEM. */
+MUST_CHECK int fetcher_new(struct kube *kube, struct reconcile *reconcile, struct feeder *feeder,
+			   struct fetcher **ret);
+
+/* NULL is fine; returns NULL. */
+struct fetcher *fetcher_free(struct fetcher *f);
+
+/* Reads those that are new or due, for some seconds at most; forgets those that are not wanted any more. */
+void fetcher_run(struct fetcher *f);
+
+/* Whether the feeder has that one from here. NULL has none. */
+bool fetcher_has(const struct fetcher *f, const char *namespace_, const char *name);
+
+#endif
