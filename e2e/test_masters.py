@@ -267,6 +267,16 @@ def test_a_master_that_comes_before_the_others_finds_them(group):
     wait_for("it to find the group", lambda: "waits to be added to the group" in fourth.log.read_text(), timeout=15)
 
 
+def test_a_master_that_knows_no_members_does_not_say_that_one_is_removed(group, api):
+    operator, change = Client(group, api, "operator", "o"), api[0].ChangeMemberRequest
+    fourth = group.masters[4] = Master(group, 4).start("--join", group.masters[1].address)
+    wait_for("it to serve", lambda: "serves" in fourth.log.read_text(), 90)
+    operator.at = 3
+    operator.ask("ChangeMember", change(kind=change.REMOVE, member=3))
+    wait_for("two members", lambda: json.loads(group.run("members", "-o", "json"))["members"],
+             holds=lambda members: [m["id"] for m in members] == [1, 2])
+
+
 def test_an_empty_disk_does_not_pass_for_the_old_one(group, folder):
     second = group.masters[2]
     group.leader()
@@ -287,8 +297,8 @@ def test_a_learner_that_comes_back_with_an_empty_disk_is_not_let_in_to_stall(gro
     follower = group.masters[group.leader() % 3 + 1]
     operator.ask("ChangeMember", change(kind=change.ADD, member=4, raft_address=fourth.raft))
     group.masters[4] = fourth.start("--join", follower.address)
-    wait_for("it to learn", acknowledged, 90)
     term = group.term()
+    wait_for("it to learn", acknowledged, 90)
     fourth.end(signal.SIGKILL)
     fourth.state.rename(folder / "lost")
     fourth.start("--join", follower.address)

@@ -193,13 +193,17 @@ static int do_change(struct ask *a, struct err *err)
 	};
 	const Larder__V1__ChangeMemberRequest *q = a->request;
 	const struct node_status is = node_status(a->service->c.node);
+	/* What others know of the members may be old, or nothing; and so with a leader that is new. */
+	bool knows = a->mark || (is.raft.role == RAFT_LEADER && is.raft.settled);
 
-	if (q->kind != LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__NONE && is_so(&is, q)) {
+	if (knows && q->kind != LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__NONE && is_so(&is, q)) {
 		ask_reply(a, &done.base);
 		return 0;
 	}
 	if (is.raft.role != RAFT_LEADER)
 		return not_leader(a->service, err);
+	if (!knows)
+		return -EINPROGRESS;
 	int r = check_change(a->service, &is, q, err);
 	if (r || a->mark)
 		return r ? r : -EINPROGRESS;
