@@ -297,7 +297,9 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 		int64_t left_ns = MAX(end_ns - clock_mono_ns(), NS_PER_MS);
 		int r = ask_at(m, i, method, request, reply_type, MIN(left_ns, try_ns), ret, err);
 		if (!r && reply_type == &larder__v1__group_reply__descriptor) {
-			(void)note_group(m, i, (const void *)*ret);
+			const Larder__V1__GroupReply *g = (const void *)*ret;
+			if (!note_group(m, i, g) && !g->leader)
+				pass_by(m, i); /* it may be cut off */
 			return 0;
 		}
 		if (!is_worth_a_try(r)) {

@@ -136,8 +136,9 @@ static int ask_to_join(const struct master *m, struct masters *others, uint64_t 
 	if (leader)
 		r = ask_group(m, others, leader->address, &g, err);
 	const Larder__V1__GroupReply *last = g ? g : any;
-	if (!r && last->leader != last->self && member_of(last, m->id))
-		r = err_set(err, -ERR_NOT_LEADER, "master %llu is a learner already, and no leader is known",
+	if (!r && last->leader != last->self)
+		r = err_set(err, -ERR_NOT_LEADER,
+			    "no leader is known who could say whether master %llu is new",
 			    (unsigned long long)m->id);
 	if (!r)
 		*ret_cluster = last->cluster;
