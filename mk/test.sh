@@ -50,7 +50,7 @@ mixed() {
 # Only the first time it is more than a look, and then it takes what the other parts leave of the processors.
 export KCACHE="${KCACHE:-${XDG_CACHE_HOME:-$(cd ~ && pwd)/.cache}/larder-e2e}"
 cluster() {
-	nice -n 19 e2e/cluster/build && echo "cluster: 1 passed, 0 failed, 0 skipped"
+	e2e/cluster/build && echo "cluster: 1 passed, 0 failed, 0 skipped"
 }
 
 collect() { # NAME PID: of a part that ran beside the others

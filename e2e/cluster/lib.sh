@@ -15,6 +15,9 @@ die() {
 	exit 1
 }
 
+# program NAME : the path of one that the benchmarks use too, fetched if need be
+program() { PYTHONPATH=$here/../../bench python3 -B -c "import programs; print(programs.$1())" | tail -n 1; }
+
 # gone PID : ended, even if no one has reaped it yet
 gone() { ! grep -qs '^State:.[^Z]' "/proc/$1"/task/*/status; }
 
