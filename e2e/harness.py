@@ -35,12 +35,14 @@ def own_folder():
     """A folder on the disk's file system (a tier wants a real one), readable on the way for every uid."""
     path = pathlib.Path(tempfile.mkdtemp(prefix="larder-e2e-", dir=os.environ.get("LARDER_E2E_DIR", "/var/tmp")))
     path.chmod(0o755)
-    yield path
-    for line in reversed(pathlib.Path("/proc/self/mounts").read_text().splitlines()):
-        target = line.split()[1]
-        if target.startswith(str(path)):
-            subprocess.run(["umount", "-l", target], check=False)
-    shutil.rmtree(path, ignore_errors=True)
+    try:
+        yield path
+    finally:
+        for line in reversed(pathlib.Path("/proc/self/mounts").read_text().splitlines()):
+            target = line.split()[1]
+            if target.startswith(str(path)):
+                subprocess.run(["umount", "-l", target], check=False)
+        shutil.rmtree(path, ignore_errors=True)
 
 
 def sha256(path):
@@ -126,6 +128,19 @@ spec:
 {extra}"""
 
 
+def worker_of(parent):
+    """The worker of that supervisor, or 0."""
+    try:
+        children = pathlib.Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
+    except OSError:
+        return 0
+    for pid in children:
+        with contextlib.suppress(OSError):
+            if pathlib.Path(f"/proc/{pid}/comm").read_text().strip() == "larder-node-w":
+                return int(pid)
+    return 0
+
+
 class Instance:
     """One `larder up`. Its name is unique, so tests may run beside each other and beside a user's own."""
 
@@ -202,16 +217,7 @@ class Instance:
 
     def worker_pid(self):
         """The worker that lives now, or 0."""
-        parent = self.supervisor_pid()
-        try:
-            children = pathlib.Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
-        except OSError:
-            return 0
-        for pid in children:
-            with contextlib.suppress(OSError):
-                if pathlib.Path(f"/proc/{pid}/comm").read_text().strip() == "larder-node-w":
-                    return int(pid)
-        return 0
+        return worker_of(self.supervisor_pid())
 
     def kill_worker(self):
         pid = wait_for("a worker", self.worker_pid)

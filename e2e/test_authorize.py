@@ -14,7 +14,7 @@ import time
 
 import pytest
 
-from harness import NODE_UID, Origin, build_dir, file_dataset, own_folder, s3_dataset, wait_for
+from harness import NODE_UID, Origin, build_dir, file_dataset, own_folder, s3_dataset, wait_for, worker_of
 from kubernetes import Kubernetes
 from masters import Group
 from test_certificates import OwnAuthority
@@ -330,7 +330,7 @@ def test_expiry_stops_new_publishes_and_no_mount(world):
     said = wait_for("its end", lambda: refusal(world.publish, brief, target=target), PATIENCE_S)
     assert is_refused(said, CODE.UNAUTHENTICATED, "has expired"), said
     pid = world.supervisor.pid
-    os.kill(int(pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text()), signal.SIGKILL)
+    os.kill(wait_for("a worker", lambda: worker_of(pid)), signal.SIGKILL)
     wait_for("the next worker", lambda: "mounts taken over" in world.log("node"), PATIENCE_S)
     assert (target / "a").read_bytes() == b"bytes"
     good = world.authorize(world.token()).capability

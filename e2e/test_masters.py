@@ -60,9 +60,10 @@ class Client:
         self.session = self.number = 0
 
     def stub(self, master):
-        if master.address not in self.channels:
-            self.channels[master.address] = grpc.secure_channel(master.address, self.credentials, self.OPTIONS)
-        return self.grpc.MasterStub(self.channels[master.address])
+        channel = self.channels.get(master.address)
+        if channel is None:
+            channel = self.channels[master.address] = grpc.secure_channel(master.address, self.credentials, self.OPTIONS)
+        return self.grpc.MasterStub(channel)
 
     @staticmethod
     def may_pass(error):
@@ -78,7 +79,7 @@ class Client:
                 return getattr(self.stub(master), method)(request, timeout=self.TRY_S)
             except grpc.RpcError as e:
                 if e.code() == grpc.StatusCode.UNAVAILABLE and not code_of(e):  # grpcio may take 20 s to connect anew by itself
-                    del self.channels[master.address]
+                    self.channels.pop(master.address, None)
                 if not self.may_pass(e) or time.monotonic() > deadline:
                     raise
             self.at += 1
