@@ -140,7 +140,8 @@ static void count_failure(struct crowd *w, int status)
 		w->no_space++;
 	else if (status == -ETIMEDOUT)
 		w->late++;
-	else if (status == -ERR_NOT_LEADER || status == -ERR_UNREACHABLE || status == -ECANCELED)
+	else if (status == -ERR_NOT_LEADER || status == -ERR_UNREACHABLE || status == -ECANCELED ||
+		 status == -ESHUTDOWN)
 		w->others++;
 	else
 		w->wrong = status;

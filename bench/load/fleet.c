@@ -55,7 +55,7 @@ static void call(struct member *m, struct errand *e, const char *path, const Pro
 static void try_again(struct fleet *f, struct errand *e, int status)
 {
 	if (status != -EAGAIN && status != -ERR_NOT_LEADER && status != -ERR_UNREACHABLE &&
-	    status != -ETIMEDOUT && status != -ECANCELED)
+	    status != -ETIMEDOUT && status != -ECANCELED && status != -ESHUTDOWN)
 		f->wrong = status;
 	if (status != -EAGAIN)
 		e->server = (e->server + 1) % f->l->server_count;
