@@ -216,7 +216,9 @@ static struct segment *op_segment(struct op *op)
 	uint64_t end = MIN((op->at / SEGMENT_BYTES + 1) * SEGMENT_BYTES, op->end);
 	struct segment *s =
 		segment_new(op->object, op->at, (uint32_t)(end - op->at), buffers_for(op), &op->starving);
-	if (!s) {
+	if (s) {
+		s->of_job = op->of_job;
+	} else {
 		timer_starving(c);
 		if (waits_lack(op->object, op->at, op->end))
 			segments_reclaim(c);

@@ -30,6 +30,7 @@ struct segment {
 	struct pool *pool;                  /* where data is from */
 	uint32_t generation;                /* of the object when it was made */
 	int refs;                           /* the op or the writer, and answers that point into it */
+	bool of_job;                        /* a job fetched it, and waits until it is written */
 	bool kept;                          /* its bytes stand on the tier */
 	uint64_t served; /* bytes answered from it; one counts twice where two asked for it */
 	bool stays;      /* on cache.unread, for a reader */

@@ -98,9 +98,7 @@ bool packing_takes(struct segment *s)
 	p->tier = t;
 	p->ends = &t->ends[2 * writer];
 	list_push_back(&p->staged, &s->queued);
-	(void)pthread_mutex_lock(&o->lock);
-	p->awaited |= loads_are_of_jobs(o);
-	(void)pthread_mutex_unlock(&o->lock);
+	p->awaited |= s->of_job;
 	if (++p->count == PACK_BATCH) {
 		pack_staged(p);
 	} else if (!p->queued) {
