@@ -7,6 +7,7 @@
 #include "bench/reader/latency.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
+#include "common/master/masters.h"
 
 #define END_NS   (60 * NS_PER_S) /* for what is under way at the end, and for the last reads */
 #define AGAIN_NS (20 * NS_PER_MS)
@@ -140,8 +141,7 @@ static void count_failure(struct crowd *w, int status)
 		w->no_space++;
 	else if (status == -ETIMEDOUT)
 		w->late++;
-	else if (status == -ERR_NOT_LEADER || status == -ERR_UNREACHABLE || status == -ECANCELED ||
-		 status == -ESHUTDOWN)
+	else if (masters_are_worth_a_try(status))
 		w->others++;
 	else
 		w->wrong = status;

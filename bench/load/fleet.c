@@ -8,6 +8,7 @@
 #include "bench/reader/latency.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
+#include "common/master/masters.h"
 
 #define FRAME_BYTES 64u
 #define PRINT_NS    (250 * NS_PER_MS)
@@ -54,8 +55,7 @@ static void call(struct member *m, struct errand *e, const char *path, const Pro
 
 static void try_again(struct fleet *f, struct errand *e, int status)
 {
-	if (status != -EAGAIN && status != -ERR_NOT_LEADER && status != -ERR_UNREACHABLE &&
-	    status != -ETIMEDOUT && status != -ECANCELED && status != -ESHUTDOWN)
+	if (!masters_are_worth_a_try(status))
 		f->wrong = status;
 	if (status != -EAGAIN)
 		e->server = (e->server + 1) % f->l->server_count;

@@ -26,7 +26,4 @@ void channel_connect(struct masters *m, uint32_t i);
 /* The master at place @i has answered: now and then it is asked who the others are, for it may be gone when they are needed. */
 void learn_others(struct masters *m, uint32_t i);
 
-/* Whether another master, or the same one later, may answer otherwise than by @r. */
-bool is_worth_a_try(int r);
-
 #endif

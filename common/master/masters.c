@@ -182,7 +182,7 @@ int masters_ask_one(struct masters *m, const char *address, const char *method,
 	return c ? ask_by(m, c, method, request, reply_type, timeout_ns, ret, err) : r;
 }
 
-bool is_worth_a_try(int r)
+bool masters_are_worth_a_try(int r)
 {
 	return r == -ERR_NOT_LEADER || r == -ERR_UNREACHABLE || r == -ETIMEDOUT || r == -EAGAIN ||
 	       r == -ESHUTDOWN || r == -ECANCELED;
@@ -190,7 +190,7 @@ bool is_worth_a_try(int r)
 
 bool masters_gave_no_answer(int r)
 {
-	return is_worth_a_try(r) || r == -ERR_SESSION_ENDED;
+	return masters_are_worth_a_try(r) || r == -ERR_SESSION_ENDED;
 }
 
 /* ---- who they are, and who leads ---- */
@@ -302,7 +302,7 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 				pass_by(m, i); /* it may be cut off */
 			return 0;
 		}
-		if (!is_worth_a_try(r)) {
+		if (!masters_are_worth_a_try(r)) {
 			learn_others(m, i);
 			return r;
 		}

@@ -66,6 +66,9 @@ void masters_are_of(struct masters *m, uint64_t cluster);
 /* Cuts "A,B,..." in @text into @ret, which ends with NULL. 0; -EINVAL: one is empty, or there are too many. */
 MUST_CHECK int masters_split(char *text, const char *ret[MASTERS_KNOWN_MAX + 1]);
 
+/* Whether another master, or the same one later, may answer otherwise than by @r. */
+bool masters_are_worth_a_try(int r);
+
 /* Whether @r, of masters_ask(), is that no answer came, and not what they said. */
 bool masters_gave_no_answer(int r);
 

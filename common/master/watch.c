@@ -103,7 +103,7 @@ int masters_watch_next(struct masters_watch *w, Larder__V1__Changes **ret, struc
 			return 0;
 		}
 		disconnect(w);
-		if (r && !is_worth_a_try(r))
+		if (r && !masters_are_worth_a_try(r))
 			return r;
 		if (rest(w))
 			return err_set(err, -ECANCELED, "the watch was cancelled");
