@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^bare: |^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 60
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^bare: |^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -58,6 +58,22 @@ proof() { # TESTS-FOR-PYTEST VARIABLE=VALUE...
 	tests=$1
 	shift
 	env SEED="$seed" "$@" "$make" --no-print-directory e2e B="$build" ARGS="-s -k '$tests'"
+}
+
+scenarios() { # TESTS-FOR-PYTEST of the masters; the log names each with its outcome
+	SEED="$seed" LARDER_FULL_FAULTS=1 "$make" --no-print-directory e2e B="$build" ARGS="-s -rpfEs -k '$1'"
+}
+
+simulate() { # FIRST-SEED HISTORIES STEPS: each processor takes a part of the seeds
+	first=$1 left=$2 jobs=$(nproc) pids='' status=0
+	while [ "$jobs" -gt 0 ]; do
+		"$build/metadata/larder-sim" --seed "$first" --seeds $((left / jobs)) --steps "$3" &
+		pids="$pids $!" first=$((first + left / jobs)) left=$((left - left / jobs)) jobs=$((jobs - 1))
+	done
+	for pid in $pids; do
+		wait "$pid" || status=1
+	done
+	return $status
 }
 
 step mixed "all kinds of readers, loads, evictions, changes and kills at once, ${MIXED_SECONDS:=7200} s" \
@@ -106,9 +122,16 @@ step restart "a million objects on a disk, used by the next process and in the n
 step overwrites "1,000 objects replaced, deleted or closed while they are read, four stores" proof test_overwrites LARDER_OVERWRITES=1000
 step hostile-keys "1 M keys that are no file names, 100,000 of those that a file system takes; 10,000 files read of each" \
 	proof test_hostile_keys LARDER_HOSTILE_KEYS=1000000 LARDER_HOSTILE_FILES=100000 LARDER_HOSTILE_SAMPLE=10000
-step master-faults "three masters under load while processes, wires, disks and clocks fail: docs/proofs/masters.md" \
-	proof "test_master_faults or test_master_changes" LARDER_FULL_FAULTS=1
-step master-scale "100,000 datasets, 5,000 nodes, backups under load" proof "test_master_scale or test_master_backups" LARDER_FULL_FAULTS=1
+step master-faults "three masters under load are killed, stopped and lose their power: M1 to M3, M10 of docs/proofs/masters.md" \
+	scenarios "test_m1_ or test_m2_ or test_m3_ or test_m10_ or is_refuted_by_both"
+step master-wires "three masters under load while their wires fail: M5 to M9 of docs/proofs/masters.md" \
+	scenarios "test_m5_ or test_m6_ or test_m8_ or test_m9_"
+step master-disks "three masters under load while their disks fail: M11 to M14 of docs/proofs/masters.md" \
+	scenarios "test_m11_ or test_m12_ or test_m13_ or test_m14_"
+step master-changes "members, programs and clocks change under load, and there is too much of it: M15 to M20 of docs/proofs/masters.md" \
+	scenarios "test_master_changes and not test_m24_"
+step master-certificates "certificates end, and are replaced every 30 s, under load: M24 of docs/proofs/masters.md" scenarios test_m24_
+step master-scale "100,000 datasets, 5,000 nodes, backups under load" scenarios "test_master_scale or test_master_backups"
 step master-speed "three masters beside etcd; rounds: ${PEER_ROUNDS:=5}" run_make bench B="$build" ROUNDS="$PEER_ROUNDS" \
 	ROW="master-commits master-sync master-one master-reads master-heads master-sim"
 step master-means "what masters take: memory, a start, 5,000 watchers" run_make bench B="$build" ROUNDS=3 \
@@ -120,13 +143,13 @@ step chunks "two builders, collections, kill -9 and replaced masters for 600 s: 
 step fuzz "each decoder, $seconds s" run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)"
 step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
 	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="sidecar journal ops marks"
+step fuzz-masters "the decoders of the masters alone, $seconds s" \
+	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="frame wire wal snapshot load entry keeper draft"
 step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" planted
 step mutants "defects planted in the consensus" run_make mutants B="$build"
 step referee "our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \
 	run_make referee B="$build" SEED="$seed" REFEREE_SEEDS=30
-step sim "simulated masters, 9,900 histories of 91,000 steps" \
-	"$build/metadata/larder-sim" --seed "$seed" --seeds 9900 --steps 91000
-step sim-long "simulated masters, 100 histories of 1,000,000 steps" \
-	"$build/metadata/larder-sim" --seed $((seed + 10000)) --seeds 100 --steps 1000000
+step sim "simulated masters, 9,900 histories of 91,000 steps" simulate "$seed" 9900 91000
+step sim-long "simulated masters, 100 histories of 1,000,000 steps" simulate $((seed + 10000)) 100 1000000
 echo "soak: $passed passed, $failed failed"
 [ "$failed" = 0 ] && [ "$passed" != 0 ]
