@@ -9,7 +9,7 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import PATIENCE_S, Load, kill, objections, size
+from live import FULL, PATIENCE_S, Load, kill, objections, size
 from loads import fill, load_command, run_load
 from test_master_faults import flip, group  # noqa: F401
 
@@ -68,7 +68,7 @@ def test_a_backup_under_load_is_one_moment_and_founds_an_equal_group(group, fold
     born = start_anew(group, file)
     group.settle()
     assert born["cluster"] != told["cluster"] and born["records"] == told["records"]
-    assert born["hash"] == told["hash"] or time.monotonic_ns() - began > 50e9  # after a minute the time is written down
+    assert born["hash"] == told["hash"] or (not FULL and time.monotonic_ns() - began > 50e9)  # after a minute the time is written down
     wait_for("all chunks everywhere", lambda: [m["chunks"]["held"] for m in group.standing().values()] == [told["chunks"]] * 3,
              PATIENCE_S)
     with load.history.open("a") as history:

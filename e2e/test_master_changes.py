@@ -13,7 +13,7 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import FULL, MIB, PATIENCE_S, Host, judged, kill, size
+from live import FULL, MIB, PATIENCE_S, Host, Load, judged, kill, size
 from loads import fill, load_command, own, run_load
 from masters import Authority, Group, Master
 from test_master_faults import group  # noqa: F401
@@ -124,13 +124,18 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
 
             def come():
                 with contextlib.suppress(FileNotFoundError):
-                    return sum(p.stat().st_size for p in (late.state / "snapshots").glob("*.part"))
+                    return sum(p.stat().st_size for p in (late.state / "snapshots").glob("*.part") if p.name != "new.part")
                 return 0
+
+            def has(bytes_):
+                return come() >= bytes_ or max((late.state / "snapshots").glob("*.snap")).name >= newest.name
 
             term, sent = group.term(), group.network.sent_to(late.number)
             late.start()
-            wait_for("a part of it", lambda: come() >= share * whole or
-                     max((late.state / "snapshots").glob("*.snap")).name >= newest.name, PATIENCE_S)
+            if share == 0.5:  # it takes a snapshot of its own meanwhile
+                wait_for("the first of it", lambda: has(1), PATIENCE_S)
+                group.run("snapshot", at=late)
+            wait_for("a part of it", lambda: has(share * whole), PATIENCE_S)
             kill(late if victim == "receiver" else leader)
             had = come()
             (late if victim == "receiver" else leader).start()
@@ -279,6 +284,9 @@ def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
     def ends():
         return {number: m["certificate_ends_ns"] for number, m in group.standing().items()}
 
+    def failed_tries(counts):
+        return sum(counts[why] for why in ("too_much", "no_space", "late", "others"))
+
     def replace_all(days):
         old = ends()
         for number in group.masters:
@@ -300,13 +308,20 @@ def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
         replace_all(2)
     if FULL:
         with judged(group, name="again") as load:
-            term = group.term()
-            for turn in range(10):
-                began = time.monotonic()
-                replace_all(3 + turn)
-                load.goes_on()
-                time.sleep(max(0, began + 30 - time.monotonic()))
+            term, leader_first = group.term(), [m.address for m in group.roles()]
+            # This one ends before the leader is changed, and never asks who cannot answer: not one of its tries may fail.
+            with contextlib.closing(Load(group, name="calm", addresses=leader_first)) as calm:
+                calm.goes_on()
+                for turn in range(10):
+                    began = time.monotonic()
+                    replace_all(3 + turn)
+                    group.authority.renew("operator", "load")
+                    fresh = run_load(group, "--count", 10, addresses=leader_first)
+                    assert fresh["writes"] == 10 and not failed_tries(fresh)
+                    load.goes_on()
+                    time.sleep(max(0, began + 30 - time.monotonic()))
+                counts = calm.finish()
             assert group.term() == term
-            counts = run_load(group, "--count", 10)
-        print(f"masters: M24, certificates replaced every 30 s: {load.counts['writes']} writes, {load.counts['late']} tries late")
-        assert counts["writes"] == 10 and not load.counts["late"]
+        print(f"masters: M24, certificates replaced every 30 s, 10 times: {counts['writes']} writes, {counts['reads']} reads, "
+              f"{failed_tries(counts)} tries failed")
+        assert counts["writes"] and not failed_tries(counts) and not load.counts["late"]
