@@ -37,7 +37,7 @@ class Context:
         self.costs = {"ours": [], "theirs": []}  # of the passes in the row that runs
         self.peak_node = 0  # bytes: the most that larder-node held in any row
         self.tables = []  # of tables_runs()
-        self.folders = {}  # of folders.figures()
+        self.folders = {}  # of folders.figures(), by how many ran at once
         self.models = None  # of models.figures()
         self.failovers = []  # of groups.failovers()
         self._store = self._hot = None

@@ -165,6 +165,26 @@ def stat_warm(ctx):
     return folders.figure(ctx, "stat")
 
 
+@row("ls-first-jobs", "a folder of 250 000 files listed by two and by four at once, for the first time: the worse", "native ext4, listed before", 0.12, 0.25)
+def ls_first_jobs(ctx):
+    return folders.shared(ctx, "first")
+
+
+@row("ls-again-jobs", "the same from the third time on", "native ext4", 0.7, 1.0)
+def ls_again_jobs(ctx):
+    return folders.shared(ctx, "again")
+
+
+@row("names-again-jobs", "its names alone, again", "native ext4", 2.0, 3.0)
+def names_again_jobs(ctx):
+    return folders.shared(ctx, "names")
+
+
+@row("stat-warm-jobs", "attributes of its files by path, at random, again", "native ext4", 0.75, 0.95)
+def stat_warm_jobs(ctx):
+    return folders.shared(ctx, "stat")
+
+
 # ---- files that are not complete ----
 
 

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^bare: |^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-small|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -116,6 +116,8 @@ step small-reads "random 4 KiB by 1, 2 and 4 readers beside bare passthrough; wh
 	run_make bench B="$build" ROW="hot-rand4k hot-uring4k dram-rand4k hot-switches restart"
 step more-readers "the slowest reads, processor time, opens and files that are not complete, by 1, 2 and 4 readers" \
 	run_make bench B="$build" ROW="hot-rand4k-p99 hot-cpu hot-open partial-seq partial-direct"
+step more-listers "a folder listed, and its files asked for, by 2 and 4 at once" \
+	run_make bench B="$build" ROW="ls-first-jobs ls-again-jobs names-again-jobs stat-warm-jobs"
 step small-cold "many cold small files, the first byte of one, and the memory of an idle node" \
 	run_make bench B="$build" ROW="cold-small cold-first-byte memory-idle"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart
