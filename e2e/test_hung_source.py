@@ -128,3 +128,23 @@ def test_who_has_enough_of_a_source_that_hangs_is_rid_of_it_at_once(origin, inst
         assert took < GONE_S, took
         assert 0 not in ends and not any(state_of(reader) for reader in readers)
         assert instance.up_process.wait(30) == 0
+
+
+@pytest.mark.parametrize("hung", [hung_store, hung_folder])
+def test_down_without_force_neither_waits_for_a_source_that_hangs_nor_for_what_was_asked_of_it(origin, instance, hung):
+    for name in READS:
+        origin.put(name, random_bytes(SIZE, 1))
+    with hung(origin, instance):
+        readers = [start_reader(instance.mount / name, read) for name, read in READS.items()]
+        wait_for("the reads to arrive", lambda: instance.metric("larder_fuse_reads_total") >= len(readers))
+        begin = time.monotonic()
+        assert "is in use" in instance.down(check=1).stderr
+        assert time.monotonic() - begin < GONE_S
+        for reader in readers:
+            reader.kill()
+        assert [reader.wait(GONE_S) for reader in readers] == [-signal.SIGKILL] * len(readers)
+        begin = time.monotonic()
+        instance.down()
+        took = time.monotonic() - begin
+        assert took < GONE_S, took
+        assert instance.up_process.wait(30) == 0
