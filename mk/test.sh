@@ -1,6 +1,6 @@
 #!/bin/sh
 # test.sh MAKE BUILD - `make test`: every part, one after the other, whatever the one before said, and beside them one that takes
-# minutes whatever the machine can do, and the build of an API server; then a summary with times, and a last line that counts all.
+# minutes whatever the machine can do, the build of an API server, and the style checks; then a summary with times, and a last line that counts all.
 # In CI (CI=true) nothing may be skipped.
 set -u
 make=$1
@@ -53,6 +53,11 @@ cluster() {
 	e2e/cluster/build && echo "cluster: 1 passed, 0 failed, 0 skipped"
 }
 
+# Nothing in it depends on time, so it gets what the tests leave while they wait.
+tidy() {
+	nice -n 19 "$make" --no-print-directory tidy B="$build"
+}
+
 collect() { # NAME PID: of a part that ran beside the others
 	echo "== $1"
 	wait "$2"
@@ -65,6 +70,8 @@ run mixed mixed >"$logs/mixed.log" &
 mixed_pid=$!
 run cluster cluster >"$logs/cluster.log" &
 cluster_pid=$!
+run tidy tidy >"$logs/tidy.log" &
+tidy_pid=$!
 part coverage run_make coverage B="$build"
 part asan run_make check B="$build/asan" SANITIZE=address
 part planted run_make planted B="$build/asan" SANITIZE=address
@@ -74,10 +81,10 @@ part sim run_make sim B="$build"
 part mutants run_make mutants B="$build"
 part referee run_make referee B="$build"
 part branches run_make branches B="$build"
-part tidy run_make tidy B="$build"
 collect mixed "$mixed_pid"
 collect cluster "$cluster_pid"
 part e2e run_make e2e B="$build" ARGS="--ignore=e2e/test_mixed_load.py"
+collect tidy "$tidy_pid"
 
 echo
 printf '%s' "$summary"
