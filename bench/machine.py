@@ -104,10 +104,19 @@ def drop_pages():
     drop("1")
 
 
-def bytes_written(folder):
-    """By the device of this folder, since boot."""
+def device_counter(folder, field):
+    """Of the device of this folder, since boot; fields from 0, as in the kernel's Documentation/block/stat.rst."""
     device = os.stat(folder).st_dev
-    return int(read(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").split()[6]) * 512
+    return int(read(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").split()[field])
+
+
+def bytes_written(folder):
+    return device_counter(folder, 6) * 512
+
+
+def flush_seconds(folder):
+    """For how long the device has been emptying its own cache, whoever asked for it. A virtual one may take no write meanwhile."""
+    return device_counter(folder, 16) / 1e3
 
 
 def disk_rate(folder, size=2 << 30, piece=16 << 20):

@@ -294,12 +294,19 @@ def s3fs_rand4k(ctx):
 # ---- cold ----
 
 
-def cold_pass(ctx, store, key, *options):
-    """Bytes a second of one sequential read through a mount that was made for it, over an empty cache."""
+def cold_read(ctx, store, key, *options):
+    """What the reader says of one sequential read through a mount that was made for it, over an empty cache; and flush_seconds."""
     with programs.Larder(ctx, store, *options) as larder:
+        before = machine.flush_seconds(ctx.work)
         result = ctx.ours(lambda: ctx.read(larder.mount / key))
+        result["flush_seconds"] = machine.flush_seconds(ctx.work) - before
         ctx.check_sum(larder.mount / key, key)
-    return byte_rate(result)
+    return result
+
+
+def cold_pass(ctx, store, key, *options):
+    """Bytes a second of that."""
+    return byte_rate(cold_read(ctx, store, key, *options))
 
 
 def capped_row(ctx, cap, **origin_words):
@@ -309,11 +316,14 @@ def capped_row(ctx, cap, **origin_words):
     origin = programs.Origin(ctx, {COLD: COLD_BYTES}, cap, **origin_words)
     try:
         with machine.BackedMemory(COLD_MEMORY):
-            rates = [cold_pass(ctx, origin, COLD) for _ in range(ctx.rounds)]
+            passes = [cold_read(ctx, origin, COLD) for _ in range(ctx.rounds)]
     finally:
         origin.stop()
+    rates = [byte_rate(result) for result in passes]
     rate = sorted(rates)[len(rates) // 2]
-    return Figure([r / cap for r in rates], [f"the disk takes {machine.disk_rate(ctx.work) / 1e6:.0f} MB/s"],
+    each = ", ".join(f"{byte_rate(result) / cap:.3g} ({result['flush_seconds']:.2f} s)" for result in passes)
+    return Figure([r / cap for r in rates], [f"the disk takes {machine.disk_rate(ctx.work) / 1e6:.0f} MB/s",
+                                             f"each pass, and how long the disk was busy with flushes in it: {each}"],
                   ours=f"{rate / 1e6:.4g} MB/s", limit=f"{cap / 1e6:.4g} MB/s")
 
 
