@@ -48,7 +48,8 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 "what this machine offers; with -f: which step of a source fails, and the remedy",
 		 doctor_command, doctor_option_specs, DOCTOR_OPTIONS},
 		{"master", "ACTION [FILE] [N] ...",
-		 "the masters of a cluster: status, members, transfer, add, remove, snapshot, backup, verify, restore",
+		 "the masters of a cluster: status, members, transfer, add, remove, snapshot, revoke, readmit, "
+		 "backup, verify, restore",
 		 master_command, master_option_specs, MASTER_OPTIONS},
 		{"version", "", "the version of this program", version_command, common_option_specs,
 		 COMMON_BASIC},

@@ -93,6 +93,15 @@ static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupRep
 		     g->repairing ? "; ITS LOG IS DAMAGED, it has no vote until a leader has mended it" : "");
 }
 
+static void print_revoked(const Larder__V1__Revoked *r)
+{
+	for (size_t i = 0; i < r->n_holders; i++) {
+		(void)fputs("revoked: ", stdout);
+		term_text(stdout, r->holders[i], strlen(r->holders[i]));
+		(void)fputc('\n', stdout);
+	}
+}
+
 /* Each master answers for itself: what one says of another may be old. */
 static int status(struct work *w, struct err *err)
 {
@@ -124,6 +133,8 @@ static int status(struct work *w, struct err *err)
 		(void)fputs("]}\n", stdout);
 	else if (!any->leader && 2 * whole <= any->n_members)
 		(void)puts("too few masters can vote; " MASTERS_LOST_WORDS);
+	if (!w->o->json && any->revoked)
+		print_revoked(any->revoked);
 	larder__v1__group_reply__free_unpacked(any, NULL);
 	return 0;
 }
@@ -260,6 +271,32 @@ static int snapshot(struct work *w, struct err *err)
 	return 0;
 }
 
+static int set_revoked(struct work *w, bool revoked, struct err *err)
+{
+	Larder__V1__RevokeRequest q = LARDER__V1__REVOKE_REQUEST__INIT;
+
+	q.holder = (char *)(uintptr_t)w->o->operand; /* only read */
+	q.readmit = !revoked;
+	int r = masters_tell(w->masters, "Revoke", &q.base, ASK_NS, err);
+	if (r)
+		return r;
+	if (w->o->json) /* what the masters take for a holder needs no escapes */
+		(void)printf("{\"holder\": \"%s\", \"revoked\": %s}\n", q.holder, revoked ? "true" : "false");
+	else
+		(void)printf("certificates of %s count %s\n", q.holder, revoked ? "no more" : "again");
+	return 0;
+}
+
+static int revoke_holder(struct work *w, struct err *err)
+{
+	return set_revoked(w, true, err);
+}
+
+static int readmit_holder(struct work *w, struct err *err)
+{
+	return set_revoked(w, false, err);
+}
+
 /* Any master can give one, as long as one of them leads. */
 static int backup(struct work *w, struct err *err)
 {
@@ -284,7 +321,7 @@ static const struct action {
 	const char *name;
 	int (*run)(struct work *w, struct err *err); /* with the masters; NULL: it needs none */
 	int least, most;                             /* operands after the name */
-	bool has_file;                               /* as the first of them */
+	bool has_word;                               /* the first of them is no number: a file or a holder */
 	const char *takes;
 } actions[] = {
 	{"status", status, 0, 0, false, "no more words"},
@@ -293,6 +330,8 @@ static const struct action {
 	{"add", add, 2, 2, false, "a number and HOST:PORT"},
 	{"remove", remove_master, 1, 1, false, "a number"},
 	{"snapshot", snapshot, 0, 0, false, "no more words"},
+	{"revoke", revoke_holder, 1, 1, true, "ROLE/NAME"},
+	{"readmit", readmit_holder, 1, 1, true, "ROLE/NAME"},
 	{"backup", backup, 1, 1, true, "a file"},
 	{"verify", NULL, 1, 1, true, "a file"},
 	{"restore", NULL, 2, 2, true, "a file, the number of a master and --state DIR"},
@@ -335,14 +374,14 @@ static int read_words(struct common_options *o, const struct action **ret, uint6
 
 	if (!a)
 		return -EINVAL;
-	bool needs_state = a->has_file && a->most == 2;
+	bool needs_state = a->has_word && a->most == 2;
 	if (count < a->least || count > a->most || (a->run != backup && needs_state != (o->state != NULL)))
 		return err_set(err, -EINVAL, "%s takes %s%s; see: larder master --help", a->name, a->takes,
 			       o->state && !needs_state && a->run != backup ? ", and no --state" : "");
 	*ret = a;
 	o->operand = o->more[0];
 	o->more[0] = o->more[1];
-	return count > a->has_file ? read_number(a->has_file ? o->more[0] : o->operand, ret_number, err) : 0;
+	return count > a->has_word ? read_number(a->has_word ? o->more[0] : o->operand, ret_number, err) : 0;
 }
 
 /* The masters of an instance, and its operator's identity. 0; -ENOENT: it has none, or does not run. */

@@ -28,6 +28,9 @@
 void rpc_init(void);
 void rpc_done(void);
 
+/* How many handshakes of TLS have failed in this process. The library does not say whose. */
+uint64_t rpc_failed_handshakes(void);
+
 /* ---- server ---- */
 
 struct tls;
@@ -53,6 +56,8 @@ struct rpc_server_config {
 	uint32_t threads;             /* queue threads; 0: 1 */
 	struct tls *tls;              /* the identity, borrowed; NULL: none, and anybody may call */
 	bool open;                    /* with an identity: callers show none, and are held short */
+	/* On any thread: a call was refused for who made it, who is told @why. NULL: nobody cares. */
+	void (*refused)(void *ctx, const struct rpc_method *method, const struct err *why);
 };
 
 /* Starts serving. 0; -EADDRINUSE (a lock file beside the socket tells that another process serves it), -EINVAL with
@@ -78,7 +83,7 @@ MUST_CHECK int rpc_send(struct rpc_call *call, const ProtobufCMessage *message);
 MUST_CHECK int rpc_send_start(struct rpc_call *call, const ProtobufCMessage *message,
 			      void (*sent)(void *arg, bool ok), void *arg);
 
-/* Whether the client still wants an answer. */
+/* Whether the client wants no answer any more, or has been revoked (tls_revoke()) and gets none. */
 bool rpc_cancelled(const struct rpc_call *call);
 
 /* What was called, and by whom where the server has an identity. Borrowed until the call is ended. */

@@ -118,13 +118,13 @@ def hosts(folder, **more):
 class Load:
     """Eight clients, five hot keys and 500 cold ones; three of ten read, at any master."""
 
-    def __init__(self, group, *words, name="judged", addresses=None):
+    def __init__(self, group, *words, name="judged", **more):
         self.history = group.folder / f"{name}.history"
         self.history.touch()
         self.lines, self.rest, self.deeds = self.history.open(), "", []
         self.process = subprocess.Popen(
             load_command(group, "--history", self.history, "--space", name, "--seed", SEED, "--clients", 8, "--hot", 5, "--cold", 500,
-                         "--reads", 30, "--anywhere", "--rate", 300, *words, addresses=addresses), stdout=subprocess.PIPE)
+                         "--reads", 30, "--anywhere", "--rate", 300, *words, **more), stdout=subprocess.PIPE)
 
     def since(self, moment, writes=True):
         """What was begun after @moment and has been answered."""

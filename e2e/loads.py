@@ -10,8 +10,8 @@ from basics import build_dir, wait_for
 from masters import DOMAIN
 
 
-def load_command(group, *words, addresses=None, role="operator"):
-    return [build_dir() / "bench/larder-load", "--identity", group.authority.identity(role, "load"), *map(str, words),
+def load_command(group, *words, addresses=None, role="operator", who="load"):
+    return [build_dir() / "bench/larder-load", "--identity", group.authority.identity(role, who), *map(str, words),
             *(addresses or [m.address for m in group.masters.values()])]
 
 

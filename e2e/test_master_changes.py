@@ -280,6 +280,44 @@ def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  
 # ---- certificates ----
 
 
+def test_m24_a_client_and_a_removed_master_are_revoked(group):  # noqa: F811
+    def refusal(*words, **how):
+        done = group.run(*words, check=False, **how)
+        return done.stderr if done.returncode else ""
+
+    with judged(group) as load, contextlib.closing(Load(group, name="stolen", who="thief")) as stolen:
+        stolen.goes_on()
+        assert json.loads(group.run("revoke", "operator/thief", "-o", "json")) == {"holder": "operator/thief", "revoked": True}
+        assert stolen.process.wait(PATIENCE_S) == 1
+        wait_for("the alarm", lambda: any(m.said("you are operator/thief, who is revoked") for m in group.masters.values()), PATIENCE_S)
+        # Each knows it from the log, from a snapshot, and after a start.
+        group.run("revoke", "client/test")
+        for master in group.masters.values():
+            group.caught_up(master)
+            group.run("snapshot", at=master)
+            kill(master)
+            group.caught_up(master.start())
+            assert "you are client/test, who is revoked" in refusal("members", role="client", at=master)
+        assert group.run("readmit", "client/test") == "certificates of client/test count again\n"
+        wait_for("it to be heard", lambda: not refusal("members", role="client"), PATIENCE_S)
+
+        _, old, other = group.roles()
+        assert f"larder master remove {old.number}" in refusal("revoke", f"master/{old.number}")
+        group.network.isolate(old.number)  # so it goes on calling
+        group.run("remove", str(old.number), at=other)
+        del group.masters[old.number]
+        try:
+            group.run("revoke", f"master/{old.number}")
+            group.network.heal()
+            wait_for("the alarm", lambda: any(m.said(f"it is master/{old.number}, who is revoked") for m in group.masters.values()),
+                     PATIENCE_S)
+            assert "is revoked" in refusal("add", str(old.number), old.raft)
+            wait_for("the list", lambda: group.run("status").endswith(f"revoked: operator/thief\nrevoked: master/{old.number}\n"), PATIENCE_S)
+            load.goes_on()
+        finally:
+            kill(old)
+
+
 def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
     def ends():
         return {number: m["certificate_ends_ns"] for number, m in group.standing().items()}

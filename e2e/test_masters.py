@@ -220,6 +220,27 @@ def test_new_certificates_are_taken_while_clients_commit(group, api):
     assert fresh.ask("Datasets", api[0].DatasetsRequest()).datasets[0].spec.generation == count - 1
 
 
+def test_strangers_at_the_api_are_refused_and_logged(group, api, folder):
+    """Of another authority, expired, without a name, of another role."""
+    master, request = group.masters[1], api[0].TakeLeaseRequest(dataset="vision/set")
+    own = group.authority.identity("client", "c")
+
+    def is_logged(identity, code, words):
+        before = master.log.read_text().count(words)
+        credentials = grpc.ssl_channel_credentials(*(p.read_bytes() for p in (own / "ca.crt", identity / "tls.key", identity / "tls.crt")))
+        with grpc.secure_channel(master.address, credentials, Client.OPTIONS) as channel, pytest.raises(grpc.RpcError) as refused:
+            api[1].MasterStub(channel).TakeLease(request, timeout=60)
+        assert refused.value.code() == code
+        wait_for(words, lambda: master.log.read_text().count(words) > before, 90)
+
+    is_logged(Authority(folder / "other").identity("node", "n"), grpc.StatusCode.UNAVAILABLE, "handshakes with callers failed")
+    expired = group.authority.identity("node", "expired")
+    group.authority.renew("node", "expired", days=-1)
+    is_logged(expired, grpc.StatusCode.UNAVAILABLE, "handshakes with callers failed")
+    is_logged(group.authority.identity("nobody", "n"), grpc.StatusCode.PERMISSION_DENIED, "your certificate has no name of the form")
+    is_logged(own, grpc.StatusCode.PERMISSION_DENIED, "TakeLease: you are spiffe://larder.example/client/c, and only")
+
+
 def test_a_master_whose_disk_fails_ends_and_says_so(group, api, folder):
     """What a failed sync leaves on a disk nobody knows, so the master must not go on; the others do."""
     operator, second = Client(group, api, "operator", "o"), group.masters[2]

@@ -88,6 +88,16 @@ static void one_is_taken_whole_and_with_no_bit_changed(void **state)
 	is_refused(m, now_s, "it has format 2, and this program knows 1");
 }
 
+static void what_a_master_signed_ends_when_it_is_revoked(void **state)
+{
+	MADE m = sign_as(master);
+
+	assert_int_equal(tls_revoke(node, (char *[]){(char[]){"master/1"}}, 1), 0);
+	is_refused(m, now_s, "master/1, who is revoked");
+	assert_int_equal(tls_revoke(node, (char *[]){(char[]){"node/1"}}, 1), 0);
+	is_taken(m, now_s);
+}
+
 static void only_masters_of_the_own_authority_and_domain_sign(void **state)
 {
 	struct test_cert stranger = test_authority_new();
@@ -203,6 +213,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(one_is_taken_whole_and_with_no_bit_changed),
+		cmocka_unit_test(what_a_master_signed_ends_when_it_is_revoked),
 		cmocka_unit_test(only_masters_of_the_own_authority_and_domain_sign),
 		cmocka_unit_test(the_voucher_of_a_master_does_not_help_another_key),
 		cmocka_unit_test(another_node_does_not_take_it),

@@ -273,6 +273,16 @@ static void read_all(struct link *l)
 
 /* ---- the way to OPEN ---- */
 
+static int check_revoked(const struct link *l, struct err *err)
+{
+	char holder[TLS_HOLDER_MAX];
+
+	if (!tls_is_revoked(l->c.tls, tls_peer(l->tls)))
+		return 0;
+	tls_holder_format(tls_peer(l->tls), holder);
+	return err_set(err, -EACCES, "it is %.200s, who is revoked", holder);
+}
+
 static void shake(struct link *l)
 {
 	struct err err = {0};
@@ -282,6 +292,8 @@ static void shake(struct link *l)
 		watch_for(l, tls_events(l->tls) == POLLOUT ? EPOLLOUT : EPOLLIN);
 		return;
 	}
+	if (!r)
+		r = check_revoked(l, &err);
 	if (!r)
 		l->out = mem_alloc(l->c.limits->queue_bytes_max);
 	if (!r && !l->out)
@@ -368,6 +380,8 @@ static void check_open(struct link *l)
 		fail_late(l, "nothing came", m->silence_ns);
 	else if (clock_wall_ns() / NS_PER_S >= tls_peer_expiry_s(l->tls))
 		link_end(l, err_set(&err, -EACCES, "its certificate has expired since it connected"), &err);
+	else if (check_revoked(l, &err) != 0)
+		link_end(l, -EACCES, &err);
 	else if (now - l->wrote_ns >= m->silence_ns / 4)
 		ping(l);
 }

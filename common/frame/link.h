@@ -53,7 +53,7 @@ struct link_ops {
 
 struct link_config {
 	struct loop *loop; /* as all of these, the owner's, for the link's life */
-	struct tls *tls;
+	struct tls *tls;   /* outlives the link */
 	const struct link_limits *limits;
 	const struct link_ops *ops;
 	void *owner;              /* for link_owner() */

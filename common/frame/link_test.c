@@ -384,6 +384,31 @@ static void a_peer_whose_certificate_expires_has_to_connect_anew(void **state)
 	(void)loop_free(l);
 }
 
+static void a_peer_that_is_revoked_is_cut_off_and_not_greeted_again(void **state)
+{
+	struct loop *l = test_time_loop(&now);
+	struct end a = {0}, b = {0}, c = {0}, d = {0};
+	const struct link_config cc = config(l, &c), cd = config(l, &d);
+	struct sockaddr_in at;
+	int listener = listen_somewhere(&at);
+
+	join(l, &a, &b);
+	assert_int_equal(tls_revoke(master, (char *[]){(char[]){"node/1"}, (char[]){"master/1"}}, 2), 0);
+	assert_int_equal(link_connect(&cc, (struct sockaddr *)&at, sizeof at, &c.link), 0);
+	assert_int_equal(link_accept(&cd, accept_one(listener), &d.link), 0);
+	(void)close(listener);
+	UNTIL(l, c.ended || c.greeted);
+	for (int64_t then = now; !a.ended && now - then < 60 * NS_PER_S; now += MS)
+		assert_int_equal(loop_turn(l, now), 0);
+	assert_int_equal(tls_revoke(master, NULL, 0), 0);
+	assert_string_equal(a.words, "it is master/1, who is revoked");
+	assert_string_equal(c.words, a.words);
+	assert_int_equal(c.greeted + d.greeted, 0);
+	part(&a, &b);
+	part(&c, &d);
+	(void)loop_free(l);
+}
+
 /* ---- addresses ---- */
 
 struct question {
@@ -462,6 +487,7 @@ int main(void)
 		cmocka_unit_test(a_frame_that_comes_byte_by_byte_is_cut_off),
 		cmocka_unit_test(a_peer_that_takes_nothing_is_cut_off),
 		cmocka_unit_test(a_peer_whose_certificate_expires_has_to_connect_anew),
+		cmocka_unit_test(a_peer_that_is_revoked_is_cut_off_and_not_greeted_again),
 		cmocka_unit_test(addresses_are_numbers_or_names_with_a_port),
 	};
 

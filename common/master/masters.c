@@ -47,6 +47,7 @@ struct masters {
 	uint64_t cluster;     /* as they said last; 0: not known */
 	uint32_t era;         /* counts changes of that */
 	struct list sessions; /* that nobody uses */
+	uint64_t revoked_cluster, revoked_generation; /* of the list that the identity was given */
 };
 
 /* ---- connections ---- */
@@ -203,6 +204,18 @@ static bool names(const Larder__V1__GroupReply *g, const char *address)
 	return false;
 }
 
+/* One that is behind has an older list. Without memory the next answer brings it again. */
+static void note_revoked_locked(struct masters *m, const Larder__V1__GroupReply *g)
+{
+	const Larder__V1__Revoked *r = g->revoked;
+	bool is_newer = r && (g->cluster != m->revoked_cluster || r->generation > m->revoked_generation);
+
+	if (!is_newer || tls_revoke(m->tls, r->holders, r->n_holders) != 0)
+		return;
+	m->revoked_cluster = g->cluster;
+	m->revoked_generation = r->generation;
+}
+
 /* Believes the master at place @i. Whether another one leads. One that knows no leader may be far behind, and one that waits to be
  * added knows nobody: their silence about a master says nothing. */
 static bool note_group(struct masters *m, uint32_t i, const Larder__V1__GroupReply *g)
@@ -219,6 +232,7 @@ static bool note_group(struct masters *m, uint32_t i, const Larder__V1__GroupRep
 		m->leader = (uint32_t)(p - m->peers);
 		found = true;
 	}
+	note_revoked_locked(m, g);
 	if (g->n_members)
 		m->learn_at_ns = clock_mono_ns() + m->learn_ns;
 	(void)pthread_mutex_unlock(&m->lock);

@@ -30,7 +30,8 @@ struct masters;
 struct masters_config {
 	const char *const *
 		addresses; /* "HOST:PORT" of gRPC, ended by NULL; at least one, the others are learnt. Copied */
-	struct tls *tls;   /* the own identity; borrowed for the client's life */
+	struct tls *
+		tls; /* the own identity; borrowed for the client's life, and told whom the masters have revoked */
 	int64_t learn_ns; /* after so long, the next one that answers is asked again who they are; 0: 30 s */
 };
 

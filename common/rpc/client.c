@@ -8,6 +8,7 @@
 #include <grpc/support/alloc.h>
 #include <grpc/support/log.h>
 #include <grpc/support/time.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -40,8 +41,18 @@ struct rpc_stream {
 	int first_tag, status_tag, read_tag; /* their addresses are the tags */
 };
 
+static _Atomic uint64_t
+	failed_handshakes; /* the library tells of them only by its log, which is the process's */
+
+uint64_t rpc_failed_handshakes(void)
+{
+	return atomic_load(&failed_handshakes);
+}
+
 static void quiet_log(gpr_log_func_args *args)
 {
+	if (strstr(args->message, "Handshake failed with"))
+		atomic_fetch_add(&failed_handshakes, 1);
 	log_write(LOG_DEBUG, "grpc", LOG_STR("message", args->message), NULL);
 }
 

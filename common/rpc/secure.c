@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <grpc/support/string_util.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -74,6 +73,7 @@ struct judge {
 	grpc_tls_certificate_verifier_external ops;
 	unsigned roles;
 	char domain[TLS_LABEL_MAX + 1]; /* "": any */
+	struct revoked *revoked;
 };
 
 static int judge(void *arg, grpc_tls_custom_verification_check_request *q,
@@ -86,13 +86,15 @@ static int judge(void *arg, grpc_tls_custom_verification_check_request *q,
 		q->peer_info.san_names.uri_names_size == 1 ? q->peer_info.san_names.uri_names[0] : "";
 
 	(void)later, (void)later_arg;
-	if (tls_name_parse(uri, strlen(uri), &is) == 0 && is.role & j->roles &&
-	    (!j->domain[0] || strcmp(is.domain, j->domain) == 0)) {
+	bool is_wanted = tls_name_parse(uri, strlen(uri), &is) == 0 && is.role & j->roles &&
+			 (!j->domain[0] || strcmp(is.domain, j->domain) == 0);
+	if (is_wanted && !revoked_has(j->revoked, &is)) {
 		*ret_status = GRPC_STATUS_OK;
 		return 1;
 	}
 	*ret_status = GRPC_STATUS_UNAUTHENTICATED;
-	*ret_words = gpr_strdup("the certificate of who answers is for somebody else");
+	*ret_words = gpr_strdup(is_wanted ? "who answers is revoked"
+					  : "the certificate of who answers is for somebody else");
 	return 1;
 }
 
@@ -103,10 +105,14 @@ static void judge_cancel(void *arg, grpc_tls_custom_verification_check_request *
 
 static void judge_free(void *arg)
 {
-	(void)mem_free(arg);
+	struct judge *j = arg;
+
+	(void)revoked_unref(j->revoked);
+	(void)mem_free(j);
 }
 
-static grpc_tls_certificate_verifier *make_judge(const char *domain, unsigned roles)
+/* For the identity @t as it is now; NULL: there is none yet. */
+static grpc_tls_certificate_verifier *make_judge(struct tls *t, unsigned roles)
 {
 	struct judge *j = mem_calloc(1, sizeof *j);
 
@@ -114,7 +120,11 @@ static grpc_tls_certificate_verifier *make_judge(const char *domain, unsigned ro
 		return NULL;
 	j->ops = (grpc_tls_certificate_verifier_external){j, judge, judge_cancel, judge_free};
 	j->roles = roles;
-	(void)snprintf(j->domain, sizeof j->domain, "%s", domain);
+	if (t) {
+		const struct tls_name self = tls_self(t);
+		memcpy(j->domain, self.domain, sizeof j->domain);
+		j->revoked = tls_revoked(t);
+	}
 	return grpc_tls_certificate_verifier_external_create(&j->ops);
 }
 
@@ -139,7 +149,7 @@ static grpc_channel_credentials *make_credentials(const char *authorities, grpc_
 
 grpc_channel_credentials *secure_channel_credentials(struct tls *t, unsigned roles)
 {
-	grpc_tls_certificate_verifier *verifier = make_judge(tls_self(t).domain, roles);
+	grpc_tls_certificate_verifier *verifier = make_judge(t, roles);
 	grpc_channel_credentials *c = NULL;
 	struct tls_pem pem;
 
@@ -157,7 +167,7 @@ grpc_channel_credentials *secure_channel_credentials(struct tls *t, unsigned rol
 
 grpc_channel_credentials *secure_unknown_credentials(const char *authorities, unsigned roles)
 {
-	grpc_tls_certificate_verifier *verifier = make_judge("", roles);
+	grpc_tls_certificate_verifier *verifier = make_judge(NULL, roles);
 
 	if (!verifier)
 		return NULL;

@@ -199,6 +199,24 @@ static void a_server_of_another_role_is_not_asked(void **state)
 		fail_msg("%s", err.text);
 }
 
+static void a_server_that_is_revoked_is_not_asked(void **state)
+{
+	CLEANUP(tls_free) struct tls *who = test_tls(&authority, "spiffe://larder.example/node/n");
+	char name[TLS_URI_MAX], one[] = "master/1", ten[] = "master/10";
+	struct err err = {0};
+
+	assert_int_equal(tls_revoke(who, (char *[]){ten}, 1), 0);
+	uint64_t turn = tls_turn(who);
+	assert_int_equal(tls_revoke(who, (char *[]){ten}, 1), 0);
+	assert_int_equal(tls_turn(who), turn);
+	assert_int_equal(ask(who, TLS_MASTER, name, NULL), 0);
+	assert_int_equal(tls_revoke(who, (char *[]){ten, one}, 2), 0);
+	assert_true(tls_turn(who) > turn);
+	assert_int_equal(ask(who, TLS_MASTER, name, &err), -ERR_UNREACHABLE);
+	if (!strstr(err.text, "who answers is revoked"))
+		fail_msg("%s", err.text);
+}
+
 static void strangers_get_nothing(void **state)
 {
 	struct test_cert other = test_authority_new();
@@ -302,6 +320,7 @@ int main(void)
 		TEST(a_caller_is_who_the_certificate_says),
 		TEST(a_role_that_may_not_call_is_told_so),
 		TEST(a_server_of_another_role_is_not_asked),
+		TEST(a_server_that_is_revoked_is_not_asked),
 		TEST(strangers_get_nothing),
 		TEST(who_has_no_certificate_gets_nothing_elsewhere),
 		cmocka_unit_test_setup_teardown(who_has_no_certificate_still_knows_whom_they_ask, begin_open,

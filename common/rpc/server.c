@@ -193,8 +193,39 @@ static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, c
 	grpc_slice_unref(text); /* not kept past start_batch */
 }
 
+/* Whether the caller is revoked, perhaps since the call came: it is told nothing more. */
+static bool is_revoked(const struct rpc_call *c)
+{
+	return c->peer.role && tls_is_revoked(c->server->config.tls, &c->peer);
+}
+
+static int say_revoked(const struct rpc_call *c, struct err *err)
+{
+	char holder[TLS_HOLDER_MAX];
+
+	tls_holder_format(&c->peer, holder);
+	return err_set(err, -EACCES,
+		       "you are %.200s, who is revoked; an operator can undo that: larder master readmit",
+		       holder);
+}
+
+/* Tells the owner that the call is refused for its caller. Returns @status. */
+static int note_refusal(const struct rpc_call *c, int status, const struct err *err)
+{
+	const struct rpc_server_config *config = &c->server->config;
+
+	if (config->refused)
+		config->refused(config->ctx, c->method, err);
+	return status;
+}
+
 void rpc_reply(struct rpc_call *c, const ProtobufCMessage *reply)
 {
+	if (is_revoked(c)) {
+		struct err err = {0};
+		rpc_finish(c, note_refusal(c, say_revoked(c, &err), &err), &err);
+		return;
+	}
 	(void)pthread_mutex_lock(&c->lock);
 	end(c, reply, 0, "");
 	(void)pthread_mutex_unlock(&c->lock);
@@ -213,7 +244,7 @@ static int send_message(struct rpc_call *c, const ProtobufCMessage *message)
 	grpc_op ops[2];
 
 	CHECK(!c->sending && !c->ending);
-	if (c->cancelled)
+	if (c->cancelled || is_revoked(c))
 		return -ECANCELED;
 	grpc_byte_buffer *bytes = wire_encode(message);
 	if (!bytes)
@@ -260,7 +291,7 @@ bool rpc_cancelled(const struct rpc_call *call)
 	(void)pthread_mutex_lock(&c->lock);
 	bool cancelled = c->cancelled;
 	(void)pthread_mutex_unlock(&c->lock);
-	return cancelled;
+	return cancelled || is_revoked(c);
 }
 
 const struct rpc_method *rpc_method(const struct rpc_call *c)
@@ -278,12 +309,16 @@ const struct tls_name *rpc_peer(const struct rpc_call *c)
 /* Whether there is such a method, and the caller may call it. */
 static int admit(struct rpc_call *c, struct err *err)
 {
-	struct tls *own = c->server->config.tls;
+	const struct rpc_server_config *config = &c->server->config;
 
 	if (!c->method)
 		return err_set(err, -ENOSYS, "there is no such method in this version");
-	return own && !c->server->config.open ? secure_peer(c->call, own, c->method->roles, &c->peer, err)
-					      : 0;
+	if (!config->tls || config->open)
+		return 0;
+	int r = secure_peer(c->call, config->tls, c->method->roles, &c->peer, err);
+	if (!r && is_revoked(c))
+		r = say_revoked(c, err);
+	return r ? note_refusal(c, r, err) : 0;
 }
 
 static void on_new_call(struct rpc_call *c)

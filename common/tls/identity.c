@@ -25,7 +25,8 @@ struct tls {
 	int dir_fd;
 	pthread_mutex_t lock; /* of the following */
 	struct made made;
-	uint64_t turn; /* from 1: how often that was made */
+	struct revoked *revoked;
+	uint64_t turn; /* from 1: how often one of those two was made */
 };
 
 enum { CERTIFICATE, KEY, AUTHORITIES, FILES };
@@ -206,6 +207,7 @@ struct tls *tls_free(struct tls *t)
 	if (!t)
 		return NULL;
 	SSL_CTX_free(t->made.ctx);
+	(void)revoked_unref(t->revoked);
 	(void)fd_close(t->dir_fd);
 	(void)pthread_mutex_destroy(&t->lock);
 	return mem_free(t);
@@ -291,6 +293,37 @@ uint64_t tls_turn(struct tls *t)
 	uint64_t turn = t->turn;
 	(void)pthread_mutex_unlock(&t->lock);
 	return turn;
+}
+
+int tls_revoke(struct tls *t, char *const *holders, size_t count)
+{
+	struct revoked *new;
+	int r = revoked_new(holders, count, &new);
+
+	if (r)
+		return r;
+	(void)pthread_mutex_lock(&t->lock);
+	struct revoked *old = t->revoked;
+	t->turn += !revoked_equal(old, new);
+	t->revoked = new;
+	(void)pthread_mutex_unlock(&t->lock);
+	(void)revoked_unref(old);
+	return 0;
+}
+
+struct revoked *tls_revoked(struct tls *t)
+{
+	(void)pthread_mutex_lock(&t->lock);
+	struct revoked *r = revoked_ref(t->revoked);
+	(void)pthread_mutex_unlock(&t->lock);
+	return r;
+}
+
+bool tls_is_revoked(struct tls *t, const struct tls_name *who)
+{
+	CLEANUP(revoked_unref) struct revoked *r = tls_revoked(t);
+
+	return revoked_has(r, who);
 }
 
 SSL *tls_session(struct tls *t, char domain[TLS_LABEL_MAX + 1])

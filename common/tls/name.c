@@ -41,25 +41,48 @@ static bool take_slash(const char **p, const char *end)
 	return *p < end && *(*p)++ == '/';
 }
 
+/* All from @p to @end, into role and name of @n. False: it is not of that form. */
+static bool take_holder(const char *p, const char *end, struct tls_name *n)
+{
+	char role[TLS_LABEL_MAX + 1];
+
+	if (!take_label(&p, end, false, role) || !take_slash(&p, end) ||
+	    !take_label(&p, end, true, n->name) || p != end)
+		return false;
+	for (size_t i = 0; i < LENGTH(roles_known); i++)
+		if (strcmp(role, roles_known[i].word) == 0)
+			n->role = roles_known[i].role;
+	return n->role != 0;
+}
+
 int tls_name_parse(const char *uri, size_t len, struct tls_name *ret)
 {
 	const char *p = uri + sizeof scheme - 1, *end = uri + len;
-	char role[TLS_LABEL_MAX + 1];
 	struct tls_name n = {0};
 
 	if (len < sizeof scheme || memcmp(uri, scheme, sizeof scheme - 1) != 0)
 		return -EINVAL;
-	if (!take_label(&p, end, false, n.domain) || !take_slash(&p, end) ||
-	    !take_label(&p, end, false, role) || !take_slash(&p, end) || !take_label(&p, end, true, n.name) ||
-	    p != end)
-		return -EINVAL;
-	for (size_t i = 0; i < LENGTH(roles_known); i++)
-		if (strcmp(role, roles_known[i].word) == 0)
-			n.role = roles_known[i].role;
-	if (!n.role)
+	if (!take_label(&p, end, false, n.domain) || !take_slash(&p, end) || !take_holder(p, end, &n))
 		return -EINVAL;
 	*ret = n;
 	return 0;
+}
+
+int tls_holder_parse(const char *text, struct tls_name *ret)
+{
+	struct tls_name n = {0};
+
+	if (!take_holder(text, text + strlen(text), &n))
+		return -EINVAL;
+	*ret = n;
+	return 0;
+}
+
+void tls_holder_format(const struct tls_name *name, char out[TLS_HOLDER_MAX])
+{
+	char role[TLS_ROLES_MAX];
+
+	(void)snprintf(out, TLS_HOLDER_MAX, "%.8s/%s", tls_roles_text(name->role, role), name->name);
 }
 
 void tls_name_format(const struct tls_name *name, char out[TLS_URI_MAX])

@@ -34,6 +34,11 @@ MUST_CHECK int tls_name_parse(const char *uri, size_t len, struct tls_name *ret)
 /* Writes the URI of @name. */
 void tls_name_format(const struct tls_name *name, char out[TLS_URI_MAX]);
 
+/* A holder is a name without its domain: "ROLE/NAME". Parsing leaves the domain empty; 0 or -EINVAL. */
+#define TLS_HOLDER_MAX (TLS_LABEL_MAX + 16)
+MUST_CHECK int tls_holder_parse(const char *text, struct tls_name *ret);
+void tls_holder_format(const struct tls_name *name, char out[TLS_HOLDER_MAX]);
+
 /* "master", "node"...; of several roles "master or node", NULL-safe for none ("nobody"). @out holds them all. */
 #define TLS_ROLES_MAX 48
 const char *tls_roles_text(unsigned roles, char out[TLS_ROLES_MAX]);

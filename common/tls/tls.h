@@ -22,6 +22,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/tls/name.h"
+#include "common/tls/revoked.h"
 
 #define TLS_FILE_MAX (1u << 16) /* bytes of each file of an identity */
 
@@ -62,8 +63,16 @@ MUST_CHECK int tls_pem_get(struct tls *t, struct tls_pem *ret);
 /* Frees what @p points to; nothing of the key stays in memory. */
 void tls_pem_done(struct tls_pem *p);
 
-/* Rises when tls_refresh() takes new files: what was made of a struct tls_pem before is out of date. */
+/* Rises when tls_refresh() takes new files, or others are revoked: what was made of the identity before is out of date. */
 uint64_t tls_turn(struct tls *t);
+
+/* From now on these @holders ("ROLE/NAME"), and no others, count as revoked. Links, calls and vouchers look at that; a bare
+ * connection does not. 0; -ENOMEM, and nothing has changed. */
+MUST_CHECK int tls_revoke(struct tls *t, char *const *holders, size_t count);
+
+/* Those who are revoked now; the caller's, until revoked_unref(). */
+struct revoked *tls_revoked(struct tls *t);
+bool tls_is_revoked(struct tls *t, const struct tls_name *who);
 
 /* ---- connections ---- */
 

@@ -115,9 +115,11 @@ static int check_signer(struct tls *t, const X509 *x, unsigned roles, struct err
 
 	if (tls_certificate_name(x, &signer, err) != 0)
 		return err_set(err, -EACCES, "its signer's certificate %s", err_words(err, -EINVAL));
-	if (signer.role & roles && strcmp(signer.domain, self.domain) == 0)
-		return 0;
 	tls_name_format(&signer, is);
+	if (signer.role & roles && strcmp(signer.domain, self.domain) == 0)
+		return tls_is_revoked(t, &signer)
+			       ? err_set(err, -EACCES, "it is signed by %.200s, who is revoked", is)
+			       : 0;
 	return err_set(err, -EACCES, "it is signed by %.200s, not by a %s of %.200s", is,
 		       tls_roles_text(roles, words), self.domain);
 }

@@ -8,6 +8,7 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/dataset.h"
+#include "common/tls/name.h"
 #include "metadata/state/fields.h"
 
 /* ---- what many have ---- */
@@ -252,6 +253,29 @@ int draft_delete_grant(struct draft *d, struct err *err)
 	d->c.grant.namespace_ = slice_of(q->namespace_);
 	d->c.grant.name = slice_of(q->name);
 	return check_grant_name(q->namespace_, q->name, err);
+}
+
+/* ---- certificates ---- */
+
+int draft_revoke(struct draft *d, struct err *err)
+{
+	const Larder__V1__RevokeRequest *q = d->request;
+	struct tls_name who;
+
+	if (tls_holder_parse(q->holder, &who) != 0)
+		return err_set(
+			err, -EINVAL,
+			"\"%.140s\" holds no certificate; who does is ROLE/NAME, with master, node, operator "
+			"or client as ROLE",
+			q->holder);
+	if (who.role == TLS_OPERATOR && slice_equal(slice_of(who.name), d->caller))
+		return err_set(
+			err, -EINVAL,
+			"that is you; ask with the certificate of another operator: larder-master ca issue");
+	take_id(q->id, &d->c);
+	d->c.kind = q->readmit ? COMMAND_READMIT : COMMAND_REVOKE;
+	d->c.revoke.holder = slice_of(q->holder);
+	return 0;
 }
 
 /* ---- leases and builds ---- */

@@ -49,6 +49,7 @@ static const struct {
 	ROW(note_version, note_version_request),
 	ROW(put_grant, put_grant_request),
 	ROW(delete_grant, delete_grant_request),
+	ROW(revoke, revoke_request),
 };
 
 /* The entry is applied to an empty state, which must neither refuse its form nor stop. */

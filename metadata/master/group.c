@@ -76,9 +76,12 @@ static int tell_group(struct ask *a, struct err *err)
 	struct service *s = a->service;
 	const struct node_status is = node_status(s->c.node);
 	const struct state_status state = state_status(node_state(s->c.node));
-	Larder__V1__GroupReply *reply = mem_alloc(sizeof *reply);
+	CLEANUP(state_view_free) struct state_view *v = NULL;
 	bool good = true;
 
+	if (state_view_new(node_state(s->c.node), &v) != 0)
+		return -ENOMEM;
+	Larder__V1__GroupReply *reply = mem_alloc(sizeof *reply);
 	if (!reply)
 		return -ENOMEM;
 	larder__v1__group_reply__init(reply);
@@ -107,7 +110,8 @@ static int tell_group(struct ask *a, struct err *err)
 	for (uint32_t i = 0; good && i < is.members.count; i++)
 		good = tell_add(&reply->members, &reply->n_members, tell_member(s, &is.members.m[i]));
 	reply->chunks = tell_chunks(s);
-	good = good && reply->version && reply->chunks;
+	reply->revoked = tell_revoked(v);
+	good = good && reply->version && reply->chunks && reply->revoked;
 	if (good)
 		ask_reply(a, &reply->base);
 	larder__v1__group_reply__free_unpacked(reply, NULL);
@@ -161,6 +165,20 @@ static bool is_last_voter(const struct node_status *is, uint64_t id)
 	return m && !m->learner;
 }
 
+static int check_addition(const struct service *s, const Larder__V1__ChangeMemberRequest *q, struct err *err)
+{
+	struct tls_name who = {.role = TLS_MASTER};
+
+	(void)snprintf(who.name, sizeof who.name, "%llu", (unsigned long long)q->member);
+	if (tls_is_revoked(s->c.tls, &who))
+		return err_set(err, -EINVAL, "master/%.20s is revoked; take a number that nobody had",
+			       who.name);
+	return strrchr(q->raft_address, ':') && strlen(q->raft_address) < RAFT_CONTEXT_MAX
+		       ? 0
+		       : err_set(err, -EINVAL, "\"%.100s\" is no address of the form HOST:PORT",
+				 q->raft_address);
+}
+
 static int check_change(const struct service *s, const struct node_status *is,
 			const Larder__V1__ChangeMemberRequest *q, struct err *err)
 {
@@ -168,10 +186,7 @@ static int check_change(const struct service *s, const struct node_status *is,
 		return err_set(err, -EINVAL, "masters are numbered from 1");
 	switch (q->kind) {
 	case LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__ADD:
-		return strrchr(q->raft_address, ':') && strlen(q->raft_address) < RAFT_CONTEXT_MAX
-			       ? 0
-			       : err_set(err, -EINVAL, "\"%.100s\" is no address of the form HOST:PORT",
-					 q->raft_address);
+		return check_addition(s, q, err);
 	case LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__PROMOTE:
 		return check_promotion(s, is, q->member, err);
 	case LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__REMOVE:

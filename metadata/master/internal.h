@@ -9,6 +9,7 @@
  *   jobs.c      both, about jobs and schedules
  *   grants.c    both, about grants
  *   authorize.c whether a pod may read a dataset
+ *   revoking.c  whose certificates count no more
  *   tell.c      records as messages
  *   roster.c    who was heard lately
  *   tally.c     how far nodes are with their shares of jobs
@@ -53,6 +54,8 @@ struct refusal {
 struct method {
 	/* On a thread of gRPC: makes a command of the request. 0, or a negative code with words. */
 	draft_maker *draft;
+	/* On the loop: whether it may be proposed, by what the state does not know. 0, or a negative code with words. NULL: yes. */
+	int (*admits)(const struct ask *a, struct err *err);
 	/* The command was carried out: answers the call. NULL: by Empty. */
 	void (*done)(struct ask *a, uint64_t value);
 	const struct refusal *refusals; /* ended by code 0; NULL: none of its own */
@@ -138,6 +141,8 @@ struct service {
 	uint32_t waiting;     /* asks that are not answered */
 	uint64_t bytes;       /* of their entries */
 	uint64_t refused;     /* for those two, and not logged yet */
+	uint64_t strangers;   /* calls that were refused for who made them, and not logged yet */
+	struct err stranger;  /* the last of those */
 	bool closed;          /* nothing comes in any more */
 	bool feed_ended;
 
@@ -153,6 +158,8 @@ struct service {
 	struct vault vault;
 	struct kube *kube; /* NULL: there is no API server */
 	struct capability_signer *signer;
+	uint64_t revoked_generation; /* of the list that the identity has */
+	uint64_t failed_handshakes;  /* that were logged */
 };
 
 /* ---- service.c ---- */
@@ -222,6 +229,13 @@ extern const struct method add_job, end_job, list_jobs, put_schedule, delete_sch
 /* ---- grants.c, authorize.c ---- */
 
 extern const struct method put_grant, delete_grant, grants, authorize;
+
+/* ---- revoking.c ---- */
+
+extern const struct method revoke_holder;
+
+/* The state may have moved on: gives its list to the identity, if that has another. */
+void revoking_turn(struct service *s);
 
 /* ---- reads.c ---- */
 
@@ -308,6 +322,7 @@ Larder__V1__ClusterJob *tell_job(const struct service *s, const struct record *j
 Larder__V1__Schedule *tell_schedule(const struct record *schedule);
 Larder__V1__Grant *tell_grant(const struct record *grant);
 Larder__V1__Quotas *tell_quotas(const struct state_view *v);
+Larder__V1__Revoked *tell_revoked(const struct state_view *v);
 
 /* A copy as a string; NULL: out of memory. */
 char *tell_text(struct slice text);

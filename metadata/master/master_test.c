@@ -772,6 +772,63 @@ static void grants_come_back_in_pages_as_they_were_put(void **state)
 	FREE(second);
 }
 
+static int set_revoked(const struct caller *c, const char *holder, bool revoked)
+{
+	Larder__V1__RevokeRequest q = LARDER__V1__REVOKE_REQUEST__INIT;
+
+	q.holder = (char *)(uintptr_t)holder;
+	q.readmit = !revoked;
+	return masters_tell(c->masters, "Revoke", &q.base, CALL_NS, &why);
+}
+
+static int ask_group(const struct caller *c)
+{
+	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
+	Larder__V1__GroupReply *g;
+	int r = ASK(c, "Group", group_reply, &q, &g);
+
+	if (!r)
+		FREE(g);
+	return r;
+}
+
+static void who_is_revoked_hears_nothing_more_and_others_learn_of_it(void **state)
+{
+	struct caller thief = caller_new("spiffe://larder.example/node/thief");
+	const struct tls_name name = tls_self(thief.tls);
+	Larder__V1__WatchRequest wants = LARDER__V1__WATCH_REQUEST__INIT;
+	struct masters_watch *w = NULL;
+	Larder__V1__Changes *c;
+
+	wants.datasets = true;
+	assert_int_equal(masters_watch_new(thief.masters, &wants, &w), 0);
+	for (uint64_t revision = 0; !revision; FREE(c)) {
+		assert_int_equal(masters_watch_next(w, &c, NULL), 0);
+		revision = c->revision;
+	}
+	assert_int_equal(set_revoked(&n1, "node/thief", true), -EACCES);
+	assert_int_equal(set_revoked(&operator_, "thief", true), -EINVAL);
+	assert_int_equal(set_revoked(&operator_, "operator/o", true), -EINVAL);
+	assert_int_equal(set_revoked(&operator_, "master/1", true), -EBUSY);
+	assert_non_null(strstr(why.text, "larder master remove 1"));
+	assert_int_equal(set_revoked(&operator_, "node/thief", true), 0);
+	assert_int_equal(put_dataset("after-the-theft", 1, NULL), 0);
+	int r;
+	for (; (r = masters_watch_next(w, &c, &why)) == 0; FREE(c)) /* signs of life from before */
+		assert_int_equal(c->n_datasets, 0);
+	assert_int_equal(r, -EACCES);
+	assert_int_equal(ask_group(&thief), -EACCES);
+	assert_non_null(strstr(why.text, "you are node/thief, who is revoked"));
+	assert_true(ask_group(&n1) == 0 && tls_is_revoked(n1.tls, &name));
+
+	assert_int_equal(set_revoked(&operator_, "node/thief", false), 0);
+	assert_int_equal(set_revoked(&operator_, "node/thief", false), -ENOENT);
+	assert_int_equal(ask_group(&thief), 0);
+	assert_true(ask_group(&n1) == 0 && !tls_is_revoked(n1.tls, &name));
+	(void)masters_watch_free(w);
+	caller_free(&thief);
+}
+
 /* The last one: its review is still under way when the master ends. */
 static void the_client_leaves_a_master_its_time_for_a_review(void **state)
 {
@@ -808,6 +865,7 @@ int main(void)
 		cmocka_unit_test(quotas_come_back_as_they_were_put),
 		cmocka_unit_test(long_lists_come_in_pages),
 		cmocka_unit_test(grants_come_back_in_pages_as_they_were_put),
+		cmocka_unit_test(who_is_revoked_hears_nothing_more_and_others_learn_of_it),
 		cmocka_unit_test(the_client_leaves_a_master_its_time_for_a_review),
 	};
 

@@ -74,6 +74,7 @@ const struct rpc_method service_methods[] = {
 	       move_leadership),
 	METHOD("TakeSnapshot", empty, take_snapshot_reply, TLS_OPERATOR, take_snapshot),
 	METHOD("Backup", empty, backup_piece, TLS_OPERATOR, backup),
+	METHOD("Revoke", revoke_request, empty, TLS_OPERATOR, revoke_holder),
 	VAULT("Put", vault_put_request, empty, false, TLS_OPERATOR, vault_put),
 	VAULT("Need", need_request, needs, true, TLS_OPERATOR, vault_need),
 	VAULT("Pull", vault_pull_request, pulled, true, TLS_NODE, vault_pull),

@@ -137,9 +137,14 @@ void ask_propose(struct ask *a)
 {
 	struct service *s = a->service;
 	struct err err = {0};
+	int r = a->method->admits ? a->method->admits(a, &err) : 0;
 
+	if (r) {
+		ask_fail(a, r, &err);
+		return;
+	}
 	a->r.done = on_carried_out;
-	int r = group0_propose(s->c.node, &a->r, a->entry, a->len, clock_wall_ns());
+	r = group0_propose(s->c.node, &a->r, a->entry, a->len, clock_wall_ns());
 	if (r)
 		ask_fail(a, err_set(&err, r, "the masters do not do this yet: %s", err_text(r)), &err);
 }
@@ -325,6 +330,38 @@ static void tell_refused(struct service *s)
 		log_write(LOG_WARN, "calls are refused, for too many wait", LOG_INT("count", count), NULL);
 }
 
+/* On any thread. */
+static void on_stranger(void *ctx, const struct rpc_method *method, const struct err *why)
+{
+	struct service *s = ctx;
+
+	(void)pthread_mutex_lock(&s->lock);
+	s->strangers++;
+	(void)err_set(&s->stranger, why->code, "%s: %s", method->path, why->text);
+	(void)pthread_mutex_unlock(&s->lock);
+}
+
+static void tell_strangers(struct service *s)
+{
+	uint64_t failed = rpc_failed_handshakes();
+
+	(void)pthread_mutex_lock(&s->lock);
+	uint64_t count = s->strangers;
+	const struct err last = s->stranger;
+	s->strangers = 0;
+	(void)pthread_mutex_unlock(&s->lock);
+	if (count)
+		log_write(LOG_WARN, "calls are refused for who makes them", LOG_INT("count", count),
+			  LOG_STR("last", last.text), NULL);
+	if (failed != s->failed_handshakes)
+		log_write(
+			LOG_WARN,
+			"handshakes with callers failed: a certificate is missing, has expired or is of another "
+			"authority",
+			LOG_INT("count", failed - s->failed_handshakes), NULL);
+	s->failed_handshakes = failed;
+}
+
 static void on_second(struct loop_timer *t)
 {
 	struct service *s = CONTAINER_OF(t, struct service, second);
@@ -333,6 +370,7 @@ static void on_second(struct loop_timer *t)
 	drop_late(s, &s->asks);
 	drop_late(s, &s->acts);
 	tell_refused(s);
+	tell_strangers(s);
 	feed_second(s);
 	vault_second(&s->vault);
 	nodes_second(s);
@@ -348,7 +386,8 @@ static int start_server(struct service *s, struct err *err)
 					    .ctx = s,
 					    .addresses = addresses,
 					    .threads = QUEUE_THREADS,
-					    .tls = s->c.tls};
+					    .tls = s->c.tls,
+					    .refused = on_stranger};
 
 	return rpc_server_new(&c, &s->server, err);
 }
@@ -383,8 +422,10 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 	int r = s->address && roster_new(&s->roster) == 0 && tally_new(&s->tally) == 0
 			? meet_kubernetes(s, err)
 			: err_set(err, -ENOMEM, "out of memory");
-	if (!r)
+	if (!r) {
+		revoking_turn(s);
 		r = start_server(s, err);
+	}
 	if (r) {
 		(void)service_free(s);
 		return r;
@@ -396,6 +437,7 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 
 void service_turn(struct service *s)
 {
+	revoking_turn(s);
 	heads_turn(s);
 	feed_turn(s);
 	vault_turn(s);

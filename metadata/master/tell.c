@@ -194,10 +194,22 @@ Larder__V1__Quotas *tell_quotas(const struct state_view *v)
 	return whole(&m->base, good);
 }
 
+/* Appends the texts of @list to those at @texts. False: out of memory. */
+static bool add_texts(struct slice list, char ***texts, size_t *count)
+{
+	for (struct slice one; list_next(&list, &one);) {
+		char *text = tell_text(one);
+		if (!tell_add(texts, count, text)) {
+			(void)mem_free(text);
+			return false;
+		}
+	}
+	return true;
+}
+
 Larder__V1__Grant *tell_grant(const struct record *grant)
 {
 	Larder__V1__Grant *m = mem_alloc(sizeof *m);
-	struct slice list = grant->grant.to, to;
 
 	if (!m)
 		return NULL;
@@ -206,12 +218,20 @@ Larder__V1__Grant *tell_grant(const struct record *grant)
 	m->namespace_ = tell_text(grant->name);
 	m->name = tell_text(grant->second);
 	m->dataset = tell_text(grant->grant.dataset);
-	bool good = m->namespace_ && m->name && m->dataset;
-	while (good && list_next(&list, &to)) {
-		char *text = tell_text(to);
-		good = tell_add(&m->to, &m->n_to, text);
-		if (!good)
-			(void)mem_free(text);
-	}
-	return whole(&m->base, good);
+	return whole(&m->base,
+		     m->namespace_ && m->name && m->dataset && add_texts(grant->grant.to, &m->to, &m->n_to));
+}
+
+Larder__V1__Revoked *tell_revoked(const struct state_view *v)
+{
+	Larder__V1__Revoked *m = mem_alloc(sizeof *m);
+	struct record all = {.kind = RECORD_REVOKED};
+
+	if (!m)
+		return NULL;
+	larder__v1__revoked__init(m);
+	if (!query_get(v, &all))
+		return m;
+	m->generation = all.revoked.generation;
+	return whole(&m->base, add_texts(all.revoked.holders, &m->holders, &m->n_holders));
 }

@@ -75,6 +75,7 @@ static const struct field grant_put[] = {NAMED(grant_put.namespace_), NAMED(gran
 					 COUNT(grant_put.generation), NAMED(grant_put.dataset),
 					 F(LIST, grant_put.to, 0, STATE_LIST_MAX)};
 static const struct field grant[] = {NAMED(grant.namespace_), NAMED(grant.name)};
+static const struct field holder[] = {F(TEXT, revoke.holder, 1, LIST_TEXT_MAX)};
 
 /* ---- the commands ---- */
 
@@ -121,6 +122,8 @@ static const struct row rows[] = {
 	ROW(QUOTAS_PUT, 1, true, quotas_put),
 	ROW(GRANT_PUT, 1, true, grant_put),
 	ROW(GRANT_DELETE, 1, false, grant),
+	ROW(REVOKE, 1, false, holder),
+	ROW(READMIT, 1, false, holder),
 };
 
 static const struct row *row_of(uint32_t kind)

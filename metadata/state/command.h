@@ -63,6 +63,8 @@ enum command_kind {
 	COMMAND_QUOTAS_PUT = 50, /* + */
 	COMMAND_GRANT_PUT = 60,  /* + */
 	COMMAND_GRANT_DELETE = 61,
+	COMMAND_REVOKE = 70,
+	COMMAND_READMIT = 71,
 };
 
 enum job_kind { JOB_LOAD = 1, JOB_EVICT = 2, JOB_SYNC = 3 };
@@ -234,6 +236,12 @@ struct command {
 		struct { /* -ENOENT */
 			struct slice namespace_, name;
 		} grant;
+
+		/* REVOKE: its certificates count no more, also where the state is full. -EFBIG: the list of them all would pass
+		 * STATE_LIST_MAX. READMIT: they count again. -ENOENT. */
+		struct {
+			struct slice holder; /* "role/name" */
+		} revoke;
 	};
 };
 

@@ -105,10 +105,27 @@ static void test_entries_hash_and_saved_state(void **state)
 	assert_string_equal(hex, SAVED);
 }
 
+static void test_entries_that_revoke(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+	char hex[100];
+
+	r->now_ns = T;
+	assert_int_equal(ASK(r, REVOKE, revoke, S("node/a")), 0);
+	hex_encode(r->entry, r->len, hex);
+	assert_string_equal(hex, "010046000000faed517286180000066e6f64652f61");
+	assert_int_equal(ASK(r, REVOKE, revoke, S("node/b")), 0);
+	assert_int_equal(ASK(r, READMIT, revoke, S("node/a")), 0);
+	hex_encode(r->entry, r->len, hex);
+	assert_string_equal(hex, "010047000000faed517286180000066e6f64652f61");
+	assert_int_equal(state_status(r->state).hash, UINT64_C(0x640fbb693c34f8f4));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_entries_hash_and_saved_state),
+		cmocka_unit_test(test_entries_that_revoke),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -114,7 +114,7 @@ command_handler do_member_join, do_member_lost, do_member_remove;
 /* job.c */
 command_handler do_job_add, do_job_end, do_schedule_put, do_schedule_delete;
 /* rule.c */
-command_handler do_quotas_put, do_grant_put, do_grant_delete;
+command_handler do_quotas_put, do_grant_put, do_grant_delete, do_revoke, do_readmit;
 /* client.c */
 command_handler do_client_open;
 

@@ -64,6 +64,8 @@ static const struct field owner[] = {F(TEXT, owner.quota, 1, STATE_NAME_MAX)};
 static const struct field grant[] = {F(NUMBER, grant.generation, 0, ANY),
 				     F(TEXT, grant.dataset, 1, STATE_NAME_MAX),
 				     F(LIST, grant.to, 0, STATE_LIST_MAX)};
+static const struct field revoked[] = {F(NUMBER, revoked.generation, 1, ANY),
+				       F(LIST, revoked.holders, 0, STATE_LIST_MAX)};
 static const struct field client[] = {F(NUMBER, client.end_ns, 1, ANY), F(NUMBER, client.number, 0, ANY),
 				      F(TEXT, client.name, 1, STATE_NAME_MAX),
 				      F(BYTES, client.answer, 0, STATE_ANSWER_MAX)};
@@ -100,6 +102,7 @@ static const struct shape shapes[] = {
 	SHAPE(QUOTA, STATE_NAME_MAX, 0, 0, 0, quota),
 	SHAPE(OWNER, STATE_NAME_MAX, 0, 0, 0, owner),
 	SHAPE(GRANT, STATE_NAME_MAX, 0, 1, 0, grant),
+	SHAPE(REVOKED, 0, 0, 0, 0, revoked),
 	SHAPE(CLIENT, 0, 1, 0, 1, client),
 };
 

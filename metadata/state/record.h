@@ -29,6 +29,7 @@ enum record_kind {
 	RECORD_QUOTA = 'q',      /* name */
 	RECORD_OWNER = 'n',      /* name of a namespace */
 	RECORD_GRANT = 'g',      /* name of the namespace, name */
+	RECORD_REVOKED = 'R',    /* one for all */
 	RECORD_CLIENT = 'c',     /* id */
 };
 #define RECORD_TIMER 't' /* then the kind, the time and the rest of the key whose timer it is */
@@ -94,6 +95,10 @@ struct record {
 			uint64_t generation;
 			struct slice dataset, to;
 		} grant;
+		struct {
+			uint64_t generation;  /* an id: rises with each change */
+			struct slice holders; /* a list, in the order in which they were revoked */
+		} revoked;
 		struct {
 			uint64_t end_ns, number;
 			struct slice name, answer;

@@ -99,7 +99,7 @@ static struct command pick_other_command(struct rng *rng, const struct rig *r)
 	look(r, &job);
 	uint64_t few = 1 + rng_below(rng, 3);
 
-	switch (rng_below(rng, 12)) {
+	switch (rng_below(rng, 13)) {
 	case 0:
 		return (struct command){.kind = COMMAND_MEMBER_JOIN, .member_join = {n, few, few * 1000, m}};
 	case 1:
@@ -125,6 +125,8 @@ static struct command pick_other_command(struct rng *rng, const struct rig *r)
 		return (struct command){.kind = COMMAND_CLIENT_OPEN, .client_open = {n}};
 	case 10:
 		return pick_quotas(rng);
+	case 11:
+		return (struct command){.kind = few > 1 ? COMMAND_REVOKE : COMMAND_READMIT, .revoke = {n}};
 	default:
 		return (struct command){.kind = COMMAND_TICK};
 	}
@@ -194,7 +196,7 @@ static void test_replicas_agree_after_every_entry(void **state)
 			state_check(other);
 	}
 	(void)state_free(other);
-	for (uint32_t kind = COMMAND_TICK; kind <= COMMAND_GRANT_DELETE; kind++)
+	for (uint32_t kind = COMMAND_TICK; kind <= COMMAND_READMIT; kind++)
 		if (done[kind])
 			print_message("%" PRIu32 ": %" PRIu64 ", ", kind, done[kind]);
 	print_message("commands of each kind done\n");

@@ -1,7 +1,8 @@
-/* What people lay down for others: quotas of namespaces, and grants to them. */
+/* What people lay down for others: quotas of namespaces, grants to them, and who is revoked. */
 #include <errno.h>
 #include <stdlib.h>
 
+#include "common/base/mem.h"
 #include "metadata/state/fields.h"
 #include "metadata/state/internal.h"
 
@@ -126,4 +127,53 @@ int do_grant_delete(struct state *s, const struct command *c, uint64_t *ret_valu
 
 	(void)ret_value;
 	return store_get(kv_now(s->kv), &r) ? store_delete(s, &r) : -ENOENT;
+}
+
+/* ---- who is revoked ---- */
+
+uint64_t state_revoked_generation(const struct state *s)
+{
+	struct record r = {.kind = RECORD_REVOKED};
+
+	return store_get(kv_now(s->kv), &r) ? r.revoked.generation : 0;
+}
+
+/* Puts @holder on the list, or takes it off. */
+static int set_revoked(struct state *s, struct slice holder, bool revoked)
+{
+	struct record r = {.kind = RECORD_REVOKED};
+	struct slice old = store_get(kv_now(s->kv), &r) ? r.revoked.holders : (struct slice){NULL, 0}, one;
+	CLEANUP(mem_free) void *list = mem_alloc(old.len + VARINT_MAX + holder.len);
+	bool was = false;
+	size_t len = 0;
+
+	if (!list)
+		return -ENOMEM;
+	while (list_next(&old, &one)) {
+		if (slice_equal(one, holder))
+			was = true;
+		else
+			len = list_add(list, len, one);
+	}
+	if (was == revoked)
+		return revoked ? 0 : -ENOENT;
+	if (revoked)
+		len = list_add(list, len, holder);
+	if (len > STATE_LIST_MAX)
+		return -EFBIG;
+	r.revoked.generation = state_id(s);
+	r.revoked.holders = (struct slice){list, len};
+	return store_put(s, &r);
+}
+
+int do_revoke(struct state *s, const struct command *c, uint64_t *ret_value)
+{
+	(void)ret_value;
+	return set_revoked(s, c->revoke.holder, true);
+}
+
+int do_readmit(struct state *s, const struct command *c, uint64_t *ret_value)
+{
+	(void)ret_value;
+	return set_revoked(s, c->revoke.holder, false);
 }

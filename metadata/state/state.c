@@ -138,6 +138,10 @@ static command_handler *handler_of(enum command_kind kind)
 		return do_grant_put;
 	case COMMAND_GRANT_DELETE:
 		return do_grant_delete;
+	case COMMAND_REVOKE:
+		return do_revoke;
+	case COMMAND_READMIT:
+		return do_readmit;
 	}
 	return NULL;
 }

@@ -86,6 +86,9 @@ struct state_status {
 /* How things stand. O(1). */
 struct state_status state_status(const struct state *s);
 
+/* Of the list of those who are revoked; 0: there never was one. Unlike a view, this costs the next entries nothing. */
+uint64_t state_revoked_generation(const struct state *s);
+
 /* ---- reading while entries are applied ---- */
 
 /* The state as it is now, for as long as the view lives. O(1). 0 and hands *ret to the caller, who ends it with

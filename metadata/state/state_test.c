@@ -505,6 +505,30 @@ static void test_who_may_read(void **state)
 	assert_false(may_read(r, DATASET, "audio", "other"));
 }
 
+static void test_the_list_of_who_is_revoked_has_each_once_and_an_end(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new();
+	char holder[256];
+	unsigned count = 0;
+
+	assert_int_equal(ASK(r, READMIT, revoke, S("node/a")), -ENOENT);
+	assert_int_equal(state_revoked_generation(r->state), 0);
+	assert_int_equal(ASK(r, REVOKE, revoke, S("node/a")), 0);
+	uint64_t first = state_revoked_generation(r->state);
+	assert_int_equal(ASK(r, REVOKE, revoke, S("node/a")), 0);
+	assert_true(first && state_revoked_generation(r->state) == first);
+	do
+		(void)snprintf(holder, sizeof holder, "node/%0249u", count++);
+	while (ASK(r, REVOKE, revoke, S(holder)) == 0);
+	assert_int_equal(count, STATE_LIST_MAX / 256);
+	assert_int_equal(ASK(r, REVOKE, revoke, S(holder)), -EFBIG);
+	uint64_t full = state_revoked_generation(r->state);
+	assert_int_equal(ASK(r, READMIT, revoke, S("node/a")), 0);
+	assert_int_equal(ASK(r, READMIT, revoke, S("node/a")), -ENOENT);
+	assert_true(state_revoked_generation(r->state) > full);
+	assert_int_equal(ASK(r, REVOKE, revoke, S(holder)), 0);
+}
+
 static void test_shares_of_a_quota(void **state)
 {
 	CLEANUP(rig_free) struct rig *r = rig_new();
@@ -782,6 +806,7 @@ int main(void)
 		cmocka_unit_test(test_quotas_change_hands_in_one_step),
 		cmocka_unit_test(test_as_many_quotas_as_there_may_be_each_have_their_namespaces),
 		cmocka_unit_test(test_who_may_read),
+		cmocka_unit_test(test_the_list_of_who_is_revoked_has_each_once_and_an_end),
 		cmocka_unit_test(test_shares_of_a_quota),
 		cmocka_unit_test(test_what_changed_between_two_views),
 		cmocka_unit_test(test_a_retry_does_not_double),

@@ -240,6 +240,8 @@ static bool ids_valid(const struct record *r, uint64_t last_id)
 		return r->collection.horizon - 1 <= last_id;
 	case RECORD_MEMBER:
 		return r->member.id <= last_id && r->member.incarnation <= last_id;
+	case RECORD_REVOKED:
+		return r->revoked.generation <= last_id;
 	case RECORD_JOB:
 	case RECORD_CLIENT:
 		return r->number <= last_id;
@@ -273,6 +275,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_QUOTAS:
 	case RECORD_QUOTA:
 	case RECORD_GRANT:
+	case RECORD_REVOKED:
 	case RECORD_COLLECTION:
 		return true;
 	case RECORD_CLIENT:

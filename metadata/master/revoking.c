@@ -1,0 +1,65 @@
+/* Holders whose certificates are revoked: the state has the list, and this master's identity follows it. */
+#include <errno.h>
+#include <stdlib.h>
+
+#include "common/base/log.h"
+#include "metadata/master/internal.h"
+
+/* The others would not speak with a member any more, and might be too few to undo it. */
+static int check_not_member(const struct ask *a, struct err *err)
+{
+	const Larder__V1__RevokeRequest *q = a->request;
+	const struct node_status is = node_status(a->service->c.node);
+	struct tls_name who;
+
+	if (q->readmit || is.raft.role != RAFT_LEADER || tls_holder_parse(q->holder, &who) != 0 ||
+	    who.role != TLS_MASTER)
+		return 0;
+	if (!is.raft.settled)
+		return err_set(err, -EAGAIN, "it is not yet sure who belongs to the group; ask again");
+	for (uint32_t i = 0; i < is.members.count; i++)
+		if (is.members.m[i].id == strtoull(who.name, NULL, 10))
+			return err_set(
+				err, -EBUSY,
+				"master %.20s belongs to the group; remove it first: larder master remove %.20s",
+				who.name, who.name);
+	return 0;
+}
+
+/* Who is told that it is done finds it so here. */
+static void was_revoked(struct ask *a, uint64_t value)
+{
+	static const Larder__V1__Empty done = LARDER__V1__EMPTY__INIT;
+	const Larder__V1__RevokeRequest *q = a->request;
+
+	(void)value;
+	log_write(LOG_WARN, q->readmit ? "certificates count again" : "certificates are revoked",
+		  LOG_STR("holder", q->holder), LOG_STR("by", rpc_peer(a->call)->name), NULL);
+	revoking_turn(a->service);
+	ask_reply(a, &done.base);
+}
+
+const struct method revoke_holder = {
+	.draft = draft_revoke,
+	.admits = check_not_member,
+	.done = was_revoked,
+	.refusals = REFUSALS(
+		{-ENOENT, "that one is not revoked", false},
+		{-EFBIG, "too many are revoked; readmit those whose certificates have ended", false}),
+};
+
+/* Without memory the next turn tries again. */
+void revoking_turn(struct service *s)
+{
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	uint64_t generation = state_revoked_generation(node_state(s->c.node));
+
+	if (generation == s->revoked_generation || state_view_new(node_state(s->c.node), &v) != 0)
+		return;
+	Larder__V1__Revoked *m = tell_revoked(v);
+	if (!m)
+		return;
+	if (tls_revoke(s->c.tls, m->holders, m->n_holders) == 0)
+		s->revoked_generation = generation;
+	larder__v1__revoked__free_unpacked(m, NULL);
+}
