@@ -133,6 +133,7 @@ step master-disks "three masters under load while their disks fail: M11 to M14 o
 	scenarios "test_m11_ or test_m12_ or test_m13_ or test_m14_"
 step master-changes "members, programs and clocks change under load, and there is too much of it: M15 to M20 of docs/proofs/masters.md" \
 	scenarios "test_master_changes and not test_m24_"
+step master-builds "builders die at each step of a new version, and race: M23 of docs/proofs/masters.md" scenarios test_m23_
 step master-certificates "certificates end, and are replaced every 30 s, under load: M24 of docs/proofs/masters.md" scenarios test_m24_
 step master-scale "100,000 datasets, 5,000 nodes, backups under load" scenarios "test_master_scale or test_master_backups"
 step master-speed "three masters beside etcd; rounds: ${PEER_ROUNDS:=5}" run_make bench B="$build" ROUNDS="$PEER_ROUNDS" \
