@@ -332,6 +332,19 @@ def test_a_learner_that_comes_back_with_an_empty_disk_is_not_let_in_to_stall(gro
         assert fourth.process.returncode == 1 and "larder master remove 4" in fourth.log.read_text()
 
 
+def test_an_empty_disk_joins_only_on_the_word_of_a_leader(group):
+    """Who does not lead may not have heard that the number was given."""
+    left, *others = group.masters.values()
+    for master in others:
+        master.end(signal.SIGKILL)
+    wait_for("it to know no leader", lambda: not group.of(left.number)["leader"], 90)
+    fourth = group.masters[4] = Master(group, 4).start("--join", left.address)
+    wait_for("its patience", lambda: fourth.log.read_text().count("who could say whether master 4 is new") > 1, 90)
+    assert not (fourth.state / "member").exists()
+    others[0].start()
+    wait_for("it to join", lambda: "waits to be added to the group" in fourth.log.read_text(), 90)
+
+
 def test_a_master_that_waits_to_join_can_be_ended(folder):
     identity = Authority(folder / "authority").identity("master", "7")
     with (folder / "log").open("w") as log:
