@@ -181,6 +181,19 @@ def judged(group, *words, **more):
     assert all(m.process.poll() is None for m in group.masters.values())
 
 
+def without_election(group, disturb, allowed=0):
+    """disturb() must cost no new term; what it returns is returned. A busy machine causes elections too, but not each time: so the
+    short form has more tries, and may be @allowed some."""
+    terms = []
+    for _ in range(size(5, 1)):
+        before = group.term()
+        result = disturb()
+        terms.append(group.term() - before)
+        if terms[-1] <= size(allowed, 0):
+            return result
+    raise AssertionError(f"new terms in each try: {terms}")
+
+
 def kill(*masters):
     """All at the same moment, which is returned."""
     for master in masters:

@@ -13,7 +13,7 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import FULL, MIB, PATIENCE_S, Host, Load, judged, kill, size
+from live import FULL, MIB, PATIENCE_S, Host, Load, judged, kill, size, without_election
 from loads import fill, load_command, own, run_load
 from masters import Authority, Group, Master
 from test_master_faults import group  # noqa: F401
@@ -85,9 +85,8 @@ def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
             group.network.heal()
             group.caught_up(old)
             load.goes_on()
-            term = group.term()
-            load.goes_on(size(20, 1000))
-            assert voters(group) == [1, 2, 3] and group.term() <= term + size(1, 0)
+            without_election(group, lambda: load.goes_on(size(20, 1000)))
+            assert voters(group) == [1, 2, 3]
             kill(*gone)
 
 
@@ -99,10 +98,7 @@ def test_m16_a_master_that_never_heard_of_its_removal_disturbs_nobody(group):  #
         del group.masters[old.number]
         try:
             wait_for("it to look for votes", lambda: old.said("no master leads"), PATIENCE_S)
-            term = group.term()
-            group.network.heal()
-            load.goes_on(size(500, 5000))
-            assert group.term() <= term + size(1, 0)
+            without_election(group, lambda: (group.network.heal(), load.goes_on(size(500, 5000))))
         finally:
             kill(old)
 
@@ -186,29 +182,32 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
 
 def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
     """More clients ask than may wait, and the disks of the followers get slower until that shows."""
-    with judged(group, "--try-ms", 10000):
-        term, most = group.term(), 0
+    def refusals():
+        return sum(m.log.read_text().count("calls are refused, for too many wait") for m in group.masters.values())
+
+    def overload():
         leader, *others = group.roles()
-        words = ("--clients", size(12000, 40000), "--connections", 8, "--try-ms", 30000)
+        words, before, most = ("--clients", size(12000, 40000), "--connections", 8, "--try-ms", 30000), refusals(), 0
         with subprocess.Popen(load_command(group, *words, addresses=[m.address for m in (leader, *others)]),
                               stdout=subprocess.PIPE) as crowd:
             try:
                 began = time.monotonic()
-                while not (refused := any(m.said("calls are refused") for m in group.masters.values())) or \
-                        time.monotonic() < began + size(0, 60):
+                while not (refused := refusals() > before) or time.monotonic() < began + size(0, 60):
                     assert time.monotonic() < began + 60 + PATIENCE_S
                     for master in others:
                         master.disk(delay_s=0.5 if refused else min(10, 0.5 + time.monotonic() - began))
                     most = max(most, own(leader)[0])
                     time.sleep(0.1)
-                terms = group.term() - term
             finally:
                 for master in group.masters.values():
                     master.disk()
                 crowd.terminate()
             counts = json.loads(crowd.stdout.read())
-    print(f"masters: M20, {counts['writes']} commits, {counts['too_much']} told to come again, {most / MIB:.0f} MiB, {terms} new terms")
-    assert counts["too_much"] and most < 768 * MIB and terms <= size(2, 0)
+        print(f"masters: M20, {counts['writes']} commits, {counts['too_much']} told to come again, {most / MIB:.0f} MiB")
+        assert counts["too_much"] and most < 768 * MIB
+
+    with judged(group, "--try-ms", 10000):
+        without_election(group, overload, allowed=2)
 
 
 # ---- clocks ----

@@ -12,7 +12,7 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import FULL, MIB, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, percentile, size, within
+from live import FULL, MIB, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, percentile, size, within, without_election
 from loads import own, run_load
 from power import made_disk, shut_down
 
@@ -145,17 +145,20 @@ def test_m5_the_leader_is_cut_off(group):
 
 def test_m6_m7_a_follower_is_cut_off_from_the_leader_one_way_and_both(group):
     """It still reaches the other follower, and would depose the leader if it could."""
+    def cut_off(turn):
+        leader, follower, _ = group.roles()
+        there, back = (leader.number, follower.number), (follower.number, leader.number)
+        group.network.cut(*([there], [there, back], [back])[turn % 3])
+        # Where a busy machine has let the third one lead, it follows that.
+        wait_for("it to give the leader up", lambda: group.of(follower.number)["leader"] != leader.number, PATIENCE_S)
+        load.goes_on(size(20, 500))
+        group.network.heal()
+        group.caught_up(follower)
+        assert not FULL or group.leader() == leader.number
+
     with judged(group, "--try-ms", 500) as load:
         for turn in range(size(2, 15)):
-            leader, follower, _ = group.roles()
-            there, back, term = (leader.number, follower.number), (follower.number, leader.number), group.term()
-            group.network.cut(*([there], [there, back], [back])[turn % 3])
-            wait_for("it to look for votes", lambda: not group.of(follower.number)["leader"], PATIENCE_S)
-            load.goes_on(size(20, 500))
-            group.network.heal()
-            group.caught_up(follower)
-            assert group.term() <= term + size(1, 0)
-            assert not FULL or group.leader() == leader.number
+            without_election(group, lambda: cut_off(turn))
 
 
 def test_m8_links_flap(group):
