@@ -280,6 +280,19 @@ def test_m13_a_disk_is_slow(group):
             group.caught_up(slow)
 
 
+def test_a_snapshot_that_takes_long_is_waited_for_and_not_begun_anew_elsewhere(group):
+    def snapshots():
+        return [m["snapshot"] for m in group.standing().values()]
+
+    group.settle()
+    first, before = group.masters[1], snapshots()
+    first.disk(delay_s=1.5)  # it takes two syncs
+    group.run("snapshot")
+    first.disk()
+    after = wait_for("all to answer", snapshots, PATIENCE_S, holds=lambda all_: len(all_) == 3)
+    assert after[0] > before[0] and after[1:] == before[1:]
+
+
 def flip(path, at):
     with path.open("r+b") as file:
         file.seek(at)

@@ -13,6 +13,7 @@
 
 #define PEERS_MAX       MASTERS_KNOWN_MAX
 #define TRY_NS          (2 * NS_PER_S) /* for one answer: a master that is cut off does not say so */
+#define SNAPSHOT_NS     (60 * NS_PER_S)
 #define LEARN_NS        (30 * NS_PER_S)
 #define METHOD_PATH_MAX 64
 
@@ -298,13 +299,21 @@ static void pause_for(struct masters *m, int64_t ns)
 	}
 }
 
+/* How long a master that works may take for its answer. */
+static int64_t try_ns_of(const char *method)
+{
+	if (strcmp(method, "TakeSnapshot") == 0) /* the next one would begin anew, and take as long */
+		return SNAPSHOT_NS;
+	return TRY_NS + (strcmp(method, "Authorize") == 0 ? MASTERS_REVIEW_NS : 0);
+}
+
 /* @ret_unsure: whether one of the tries may have been done without an answer. */
 static int ask_until(struct masters *m, const char *method, const ProtobufCMessage *request,
 		     const ProtobufCMessageDescriptor *reply_type, int64_t end_ns, bool *ret_unsure,
 		     ProtobufCMessage **ret, struct err *err)
 {
-	int64_t try_ns = TRY_NS + (strcmp(method, "Authorize") == 0 ? MASTERS_REVIEW_NS : 0);
-	int64_t pause_ns = PAUSE_MIN_NS;
+	int64_t try_ns = try_ns_of(method), pause_ns = PAUSE_MIN_NS;
+	bool at_once = false; /* this try followed the last one; two may name each other for a while */
 
 	for (;;) {
 		uint32_t i = leader_of(m);
@@ -324,9 +333,10 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 		bool found = r == -ERR_NOT_LEADER && learn_leader(m, i);
 		if (!found && r != -EAGAIN)
 			pass_by(m, i);
-		if (clock_mono_ns() + (found ? 0 : pause_ns) >= end_ns)
+		at_once = found && !at_once;
+		if (clock_mono_ns() + (at_once ? 0 : pause_ns) >= end_ns)
 			return r;
-		if (found)
+		if (at_once)
 			continue;
 		pause_for(m, pause_ns);
 		pause_ns = MIN(2 * pause_ns, PAUSE_MAX_NS);
