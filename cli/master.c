@@ -82,7 +82,7 @@ static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupRep
 	}
 	int64_t seconds = (g->certificate_ends_ns - clock_wall_ns()) / NS_PER_S;
 	bytes_format(g->state_bytes, bytes);
-	(void)printf("%s, version %s, entry %s, %s records, %s, state %016llx, certificate for %s%s%s\n",
+	(void)printf("%s, version %s, entry %s, %s records, %s, state %016llx, certificate for %s%s%s",
 		     g->leader == m->id ? "leads"
 		     : !g->leader       ? "knows no leader"
 		     : m->learner       ? "learns, has no vote yet"
@@ -91,6 +91,10 @@ static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupRep
 		     (unsigned long long)g->hash, human_seconds(seconds > 0 ? (uint64_t)seconds : 0, left),
 		     g->disk_full ? "; ITS DISK IS FULL" : "",
 		     g->repairing ? "; ITS LOG IS DAMAGED, it has no vote until a leader has mended it" : "");
+	if (g->differs_from)
+		(void)printf("; ITS STATE DIFFERS from that of master %llu",
+			     (unsigned long long)g->differs_from);
+	(void)fputc('\n', stdout);
 }
 
 static void print_revoked(const Larder__V1__Revoked *r)

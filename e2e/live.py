@@ -178,7 +178,7 @@ def judged(group, *words, **more):
     assert objections(load.history) == ["", ""]
     group.settle()
     assert group.term() > term
-    assert all(m.process.poll() is None for m in group.masters.values())
+    assert all(m.process.poll() is None and "the state differs" not in m.log.read_text() for m in group.masters.values())
 
 
 def without_election(group, disturb, allowed=0):

@@ -99,6 +99,7 @@ static int tell_group(struct ask *a, struct err *err)
 	reply->format_known = group0_machine.format;
 	reply->disk_full = is.disk_full;
 	reply->sync_ns = is.sync_ns;
+	reply->differs_from = is.differs_from;
 	reply->repairing = is.raft.repairing;
 	reply->certificate_ends_ns = tls_expiry_s(s->c.tls) * NS_PER_S;
 	if (s->c.desk) {

@@ -1,6 +1,6 @@
 /*
- * How members are, beside what the consensus knows: whether a disk is full or slow, and which format a program knows. Each tells
- * the others, and a leader acts on it (docs/decisions/0150-masters-tell-how-they-are.md).
+ * How members are, beside what the consensus knows: whether a disk is full or slow, which format a program knows, and the hash of
+ * a state. Each tells the others, and a leader acts on it (docs/decisions/0150-masters-tell-how-they-are.md).
  */
 #include <errno.h>
 
@@ -123,6 +123,64 @@ static bool is_fitter(const struct node *n, const struct raft_member *m)
 				     : slow_ns && slow_ns / SLOWER >= c->sync_ns && has > is.stable;
 }
 
+/* ---- whether states are equal ---- */
+
+static struct wire_mark mark_now(const struct node *n)
+{
+	return (struct wire_mark){n->applied, n->c.machine->hash(n->state)};
+}
+
+void node_mark(struct node *n)
+{
+	n->condition.marks[n->applied / MARK_EVERY % MARKS] = mark_now(n);
+}
+
+/* At rest all come to the same entry. At work they never stand at one together, but pass the same marks. */
+static void choose_mark(struct node *n)
+{
+	struct condition *c = &n->condition;
+
+	c->own.mark = n->applied == c->looked_at ? mark_now(n) : c->marks[n->applied / MARK_EVERY % MARKS];
+	c->looked_at = n->applied;
+}
+
+static void compare_with(struct node *n, uint64_t id, struct wire_mark theirs)
+{
+	struct condition *c = &n->condition;
+	const struct wire_mark own =
+		theirs.index == n->applied ? mark_now(n) : c->marks[theirs.index / MARK_EVERY % MARKS];
+
+	if (!own.index || own.index != theirs.index)
+		return;
+	if (own.hash == theirs.hash && c->differs_from == id) {
+		c->differs_from = 0;
+	} else if (own.hash != theirs.hash && !c->differs_from) {
+		c->differs_from = id;
+		log_write(
+			LOG_ERROR,
+			"the state differs from another master's after the same entries: replace the master that "
+			"differs from all others",
+			LOG_INT("master", id), LOG_INT("entry", own.index), NULL);
+	}
+}
+
+static void compare_states(struct node *n, const struct raft_members *all)
+{
+	bool is_member = false;
+
+	for (uint32_t i = 0; i < all->count; i++)
+		is_member = is_member || all->m[i].id == n->condition.differs_from;
+	if (!is_member)
+		n->condition.differs_from = 0;
+	for (uint32_t i = 0; i < all->count; i++) {
+		const struct wire_condition *c = transport_condition(n->transport, all->m[i].id);
+		if (c)
+			compare_with(n, all->m[i].id, c->mark);
+	}
+}
+
+/* ---- five times a second ---- */
+
 /* Nothing is taken while the leadership moves, so one that did not is not tried again at once. */
 static void hand_over_if_unfit(struct node *n, const struct raft_members *all)
 {
@@ -147,7 +205,9 @@ void node_on_condition(struct loop_timer *t)
 		return;
 	loop_timer_set(n->c.loop, t, loop_now_ns(n->c.loop) + 2 * n->c.raft.heartbeat_ns);
 	look_at_disk(n);
+	choose_mark(n);
 	raft_members(n->core, &all);
+	compare_states(n, &all);
 	for (uint32_t i = 0; i < all.count; i++)
 		transport_tell(n->transport, all.m[i].id, &n->condition.own);
 	n->condition.most_are_full = all.count && most_are_full(n, &all);

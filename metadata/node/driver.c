@@ -193,6 +193,8 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		}
 		FAILPOINT(APPLIED);
 		n->applied = i;
+		if (i % MARK_EVERY == 0)
+			node_mark(n);
 		if (is_command && e->len && i > n->recovered)
 			n->heard_ns = loop_now_ns(n->c.loop);
 		n->since_bytes += e->len;

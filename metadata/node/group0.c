@@ -38,6 +38,11 @@ static int op_apply(void *state, uint64_t index, const void *entry, size_t len, 
 	return r;
 }
 
+static uint64_t op_hash(const void *state)
+{
+	return state_status(state).hash;
+}
+
 static int op_view(void *state, void **ret)
 {
 	struct state_view *v = NULL;
@@ -108,6 +113,7 @@ const struct machine group0_machine = {
 	.make = op_make,
 	.free = op_free,
 	.apply = op_apply,
+	.hash = op_hash,
 	.view = op_view,
 	.view_free = op_view_free,
 	.saver_new = op_saver_new,

@@ -33,16 +33,22 @@ struct handing {
 	int fd;
 };
 
+#define MARK_EVERY 1024u /* entries, after which all members note the hash of their state */
+#define MARKS      64u   /* that they keep */
+
 struct condition {
 	struct loop_timer timer;
 	struct wire_condition own;
 	int64_t sync_began_ns;
 	int64_t fastest_ns; /* of the last .syncs, which were not judged yet */
 	uint32_t syncs;
-	uint32_t slow_times;  /* judgements in a row */
-	bool most_are_full;   /* as of the last look */
-	bool stands_still;    /* entries found no space: no read would be answered here */
-	int64_t hand_over_ns; /* not before */
+	uint32_t slow_times;           /* judgements in a row */
+	bool most_are_full;            /* as of the last look */
+	bool stands_still;             /* entries found no space: no read would be answered here */
+	int64_t hand_over_ns;          /* not before */
+	struct wire_mark marks[MARKS]; /* a ring */
+	uint64_t looked_at;            /* the entry that was applied last, at the last look */
+	uint64_t differs_from;         /* a member whose state was another after the same entry; 0: none */
 };
 
 struct node {
@@ -167,6 +173,9 @@ void node_requests_done(struct node *n);
 
 /* The sync under way has ended. */
 void node_synced(struct node *n);
+
+/* The entry n->applied, a multiple of MARK_EVERY, was applied. */
+void node_mark(struct node *n);
 
 /* Whether the log's disk has space for these. */
 bool node_log_takes(struct node *n, const struct raft_entry *entries, uint32_t count);

@@ -29,6 +29,8 @@ struct machine {
 	/* Applies the entry at @index, above all before; @len 0: one that is no command. 0 also where a command is
 	 * refused; otherwise nothing changed and the process must end: it may not go past the entry. */
 	int (*apply)(void *state, uint64_t index, const void *entry, size_t len, struct machine_answer *ret);
+	/* Of all that it holds: equal where the same entries were applied. Costs next to nothing. */
+	uint64_t (*hash)(const void *state);
 	/* The state as it is now, while entries are applied on. Costs next to nothing. 0 or -ENOMEM. */
 	int (*view)(void *state, void **ret);
 

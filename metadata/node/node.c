@@ -542,7 +542,8 @@ struct node_status node_status(const struct node *n)
 				.cluster = n->cluster,
 				.port = transport_port(n->transport),
 				.disk_full = n->condition.own.full,
-				.sync_ns = n->condition.own.sync_ns};
+				.sync_ns = n->condition.own.sync_ns,
+				.differs_from = n->condition.differs_from};
 
 	raft_members(n->core, &s.members);
 	return s;

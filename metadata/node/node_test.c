@@ -331,6 +331,35 @@ static void reads_see_what_was_written_before_them_on_every_member(void **state)
 	}
 }
 
+static uint64_t differs_from(uint64_t id)
+{
+	return node_status(places[id].node).differs_from;
+}
+
+static void bend_hash(uint64_t id)
+{
+	((struct numbers *)node_state(places[id].node))->hash++;
+}
+
+static void a_state_that_differs_at_rest_is_noticed_by_all(void **state)
+{
+	(void)set(1, 1);
+	AFTER_A_WHILE(all_are_equal());
+	bend_hash(3);
+	AFTER_A_WHILE(differs_from(1) == 3 && differs_from(2) == 3 && differs_from(3));
+	change(&(struct raft_change){.kind = RAFT_REMOVE, .member = 3});
+	AFTER_A_WHILE(!differs_from(1) && !differs_from(2));
+}
+
+static void a_state_that_differs_is_noticed_while_entries_come(void **state)
+{
+	for (uint64_t i = 0; i < 20000 && !differs_from(1); i++) {
+		bend_hash(3); /* each time, for a snapshot of the leader would mend it */
+		(void)set(1, i);
+	}
+	assert_int_equal(differs_from(1), 3);
+}
+
 static atomic_bool holding, held; /* a state that was loaded, at its last step */
 
 static int hold_at_end(void *loader, void **ret, struct err *err)
@@ -631,6 +660,9 @@ int main(void)
 						end),
 		cmocka_unit_test_setup_teardown(reads_that_wait_are_answered_from_a_snapshot_that_comes,
 						begin, let_go),
+		cmocka_unit_test_setup_teardown(a_state_that_differs_at_rest_is_noticed_by_all, begin, end),
+		cmocka_unit_test_setup_teardown(a_state_that_differs_is_noticed_while_entries_come, begin,
+						end),
 		cmocka_unit_test_setup_teardown(who_cannot_propose_says_so, begin, end),
 		cmocka_unit_test_setup_teardown(certificates_and_their_authority_change_under_a_working_group,
 						begin, end),

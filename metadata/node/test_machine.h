@@ -57,6 +57,11 @@ static inline int numbers_apply(void *state, uint64_t index, const void *entry, 
 	return 0;
 }
 
+static inline uint64_t numbers_hash(const void *state)
+{
+	return ((const struct numbers *)state)->hash;
+}
+
 static inline int numbers_view(void *state, void **ret)
 {
 	*ret = mem_dup(state, sizeof(struct numbers));
@@ -128,6 +133,7 @@ static const struct machine test_machine = {
 	.make = numbers_make,
 	.free = numbers_free,
 	.apply = numbers_apply,
+	.hash = numbers_hash,
 	.view = numbers_view,
 	.view_free = numbers_free,
 	.saver_new = numbers_saver_new,

@@ -40,13 +40,19 @@ struct wire_hello {
 };
 #define WIRE_HELLO_MAX (FRAME_HEADER_BYTES + 28u + WIRE_ADDRESS_MAX)
 
+/* The hash that a state had after an entry. */
+struct wire_mark {
+	uint64_t index, hash; /* index 0: nothing is said */
+};
+
 /* How a member is. */
 struct wire_condition {
 	uint64_t sync_ns; /* that its disk takes at best, lately; 0: not known yet */
 	uint32_t format;  /* the newest one of entries that its program knows */
 	bool full;        /* its disk has no space for the next segment of the log */
+	struct wire_mark mark;
 };
-#define WIRE_CONDITION_BYTES (FRAME_HEADER_BYTES + 16u)
+#define WIRE_CONDITION_BYTES (FRAME_HEADER_BYTES + 32u)
 
 /* A message as it came, for one group. It points into itself and into the frame, so it stays where it is. */
 struct wire_message {
