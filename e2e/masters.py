@@ -101,12 +101,15 @@ class Group:
         """What the masters said last."""
         return "".join(f"-- master {m.number}\n{m.log.read_text()[-2000:]}" for m in self.masters.values() if m.log.exists())
 
-    def run(self, *words, check=True, role="operator", at=None):
-        """larder master WORDS as an operator, first to the master @at. Its output."""
+    def command(self, *words, role="operator", at=None):
+        """larder master WORDS as an operator, first to the master @at."""
         addresses = [m.address for m in ([at] if at else self.masters.values())]
-        done = subprocess.run(
-            [build_dir() / "bin/larder", "master", *words, "--masters", ",".join(addresses),
-             "--identity", self.authority.identity(role, "test")], capture_output=True, text=True, timeout=60)
+        return [build_dir() / "bin/larder", "master", *words, "--masters", ",".join(addresses),
+                "--identity", self.authority.identity(role, "test")]
+
+    def run(self, *words, check=True, **how):
+        """That command. Its output."""
+        done = subprocess.run(self.command(*words, **how), capture_output=True, text=True, timeout=60)
         assert not check or done.returncode == 0, done.stderr + self.logs()
         return done if not check else done.stdout
 

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import build_dir, wait_for
+from harness import ROOT, build_dir, wait_for
 from live import FULL, MIB, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, percentile, size, within, without_election
 from loads import own, run_load
 from power import made_disk, shut_down
@@ -85,6 +85,52 @@ def test_m3_the_power_is_cut(on_disks):
             gaps.append(load.goes_on())
     assert not any(m.said("entries of the log are lost") for m in group.masters.values())
     within(f"M3, from the start to the next commit, the longest of {len(gaps)}", max(gaps), 5)
+
+
+FAILPOINTS = re.findall(r"^\tX\((\w+),", (ROOT / "common/base/failpoint.h").read_text(), re.MULTILINE)
+
+
+def test_m4_a_master_dies_at_each_failpoint(folder):
+    """Whatever its role; in every fifth round the others die with it. metadata/node/kill_test.c has each point in `make test`."""
+    def while_it_runs(point, turn):
+        victim = group.roles()[turn % 3]
+        victim.process.send_signal(signal.SIGRTMIN + FAILPOINTS.index(point))
+        if not point.startswith(("SNAPSHOT", "LOG_CUT", "LOG_WAS_CUT")):
+            return victim
+        while victim.process.poll() is None:  # one may have been under way
+            with subprocess.Popen(group.command("snapshot", at=victim), stdout=subprocess.DEVNULL) as asked:
+                wait_for("a snapshot", lambda: victim.process.poll() is not None or asked.poll() is not None, PATIENCE_S)
+                asked.kill()
+            assert time.monotonic() < began + PATIENCE_S
+        return victim
+
+    def when_a_snapshot_comes(point, _):
+        leader, victim, other = group.roles()
+        kill(victim)
+        for _ in range(3):  # the log reaches back two snapshots
+            load.goes_on(3)
+            for master in (leader, other):
+                group.run("snapshot", at=master)
+        victim.before.append(f"LARDER_FAILPOINT={FAILPOINTS.index(point)}")
+        victim.start().before.pop()
+        return victim
+
+    gaps = []
+    with hosts(folder, program=build_dir() / "live/master-failing") as group, judged(group, "--try-ms", 500) as load:
+        for turn in range(size(1, 50)):
+            for point in FAILPOINTS[size(2, 0)::size(4, 1)]:
+                began = time.monotonic()
+                victim = (when_a_snapshot_comes if point.startswith("STATE_SWAP") else while_it_runs)(point, turn)
+                assert victim.died() == -signal.SIGKILL, point
+                dead = list(group.masters.values()) if turn % 5 == 4 else [victim]
+                kill(*(master for master in dead if master is not victim))
+                for master in group.rng.sample(dead, len(dead)):
+                    master.start()
+                gaps.append(load.goes_on(5))
+                for master in dead:
+                    group.caught_up(master)
+    assert not any(m.said("entries of the log are lost") or m.said("is damaged") for m in group.masters.values())
+    within(f"M4, from the start to the next commit, the longest of {len(gaps)}", max(gaps), 5)
 
 
 def stop_the_leader(group, load, seconds, cut_off):

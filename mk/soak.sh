@@ -127,6 +127,7 @@ step hostile-keys "1 M keys that are no file names, 100,000 of those that a file
 	proof test_hostile_keys LARDER_HOSTILE_KEYS=1000000 LARDER_HOSTILE_FILES=100000 LARDER_HOSTILE_SAMPLE=10000
 step master-faults "three masters under load are killed, stopped and lose their power: M1 to M3, M10 of docs/proofs/masters.md" \
 	scenarios "test_m1_ or test_m2_ or test_m3_ or test_m10_ or is_refuted_by_both"
+step master-failpoints "three masters under load die at each failpoint, 50 times: M4 of docs/proofs/masters.md" scenarios test_m4_
 step master-wires "three masters under load while their wires fail: M5 to M9 of docs/proofs/masters.md" \
 	scenarios "test_m5_ or test_m6_ or test_m8_ or test_m9_"
 step master-disks "three masters under load while their disks fail: M11 to M14 of docs/proofs/masters.md" \

@@ -1,7 +1,7 @@
 /*
  * failpoint - places at which a process can be made to die, to prove that its disks are right at each of them. Only
  * files that are compiled with LARDER_FAILPOINTS have them: those of tests that kill (mk/parts.mk), never those of
- * programs.
+ * programs that are shipped.
  */
 #ifndef COMMON_BASE_FAILPOINT_H
 #define COMMON_BASE_FAILPOINT_H
@@ -35,7 +35,7 @@ enum failpoint {
 #define FAILPOINT(name) ((void)0)
 #endif
 
-/* From now on the process kills itself when it comes by @p for the @times th time. Before any thread is started. */
+/* From now on the process kills itself when it comes by @p for the @times th time. Any thread, and handlers of signals. */
 void failpoint_arm(enum failpoint p, uint32_t times);
 
 /* What FAILPOINT() does. Any thread. */
