@@ -269,7 +269,8 @@ def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  
                 leader.process.send_signal(signal.SIGSTOP)
                 time.sleep(ttl_s / 2)
                 leader.process.send_signal(signal.SIGCONT)
-            masters.run("transfer")
+            # One that has slept takes itself for the leader for a moment, and reaches nobody.
+            wait_for("another leader", lambda: masters.run("transfer", check=False).returncode == 0, PATIENCE_S)
             wait_for("the lease to end", lambda: take(second), PATIENCE_S)
             ended = time.monotonic()
     print(f"masters: M18, {fault}: a lease of {ttl_s} s ended after {ended - got:.2f} s")
