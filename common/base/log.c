@@ -8,6 +8,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
+
 static const char *log_program = "larder"; /* set once in main, before threads */
 static enum log_level log_least = LOG_INFO;
 static bool log_json;
@@ -24,6 +26,17 @@ void log_setup(const char *program, enum log_level least, bool json)
 	log_program = program;
 	log_least = least;
 	log_json = json;
+}
+
+bool log_is_due(struct log_pace *p, int64_t now_ns, uint32_t *ret_more)
+{
+	if (p->logged_ns && now_ns - p->logged_ns < NS_PER_S) {
+		p->unlogged++;
+		return false;
+	}
+	*ret_more = p->unlogged;
+	*p = (struct log_pace){.logged_ns = now_ns};
+	return true;
 }
 
 int log_level_parse(const char *text, enum log_level *ret)

@@ -31,6 +31,15 @@ void log_setup(const char *program, enum log_level least, bool json);
 /* Writes one line to standard error, atomically. The fields end with NULL. Thread-safe; keeps errno. */
 void log_write(enum log_level level, const char *event, ...) __attribute__((sentinel));
 
+/* Lines of one kind that others can cause at will. All zero: there was none yet. */
+struct log_pace {
+	int64_t logged_ns;
+	uint32_t unlogged;
+};
+
+/* Whether such a line is to be written now: one a second is. Then *ret_more were left out since the last. */
+MUST_CHECK bool log_is_due(struct log_pace *p, int64_t now_ns, uint32_t *ret_more);
+
 /* Parses debug, info, warn, error. 0 or -EINVAL. */
 MUST_CHECK int log_level_parse(const char *text, enum log_level *ret);
 

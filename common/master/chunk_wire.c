@@ -17,6 +17,17 @@ const struct link_limits chunk_link_limits = {
 	.silence_ns = 10 * NS_PER_S,
 };
 
+struct chunk_message chunk_refusal(const struct chunk_message *to_what, const struct err *err)
+{
+	return (struct chunk_message){.kind = CHUNK_FAILED,
+				      .code = err->code,
+				      .call = to_what->call,
+				      .build = to_what->build,
+				      .hash = to_what->hash,
+				      .data = err->text,
+				      .len = (uint32_t)strnlen(err->text, CHUNK_WORDS_MAX)};
+}
+
 size_t chunk_wire_bytes(const struct chunk_message *m)
 {
 	return FRAME_HEADER_BYTES + CHUNK_FIXED_BYTES + m->len;

@@ -54,12 +54,24 @@ struct chunk_message {
 	uint32_t len;
 };
 
+/* The FAILED that answers @to_what with @err, whose words it borrows. */
+struct chunk_message chunk_refusal(const struct chunk_message *to_what, const struct err *err);
+
 /* The bytes that @m takes as a whole frame, and writing them. */
 size_t chunk_wire_bytes(const struct chunk_message *m);
 void chunk_wire_encode(const struct chunk_message *m, uint8_t *out);
 
 /* Decodes a frame; *ret borrows from it. 0 or -EBADMSG. */
 MUST_CHECK int chunk_wire_decode(const struct frame *f, struct chunk_message *ret);
+
+/* The same, with words. */
+MUST_CHECK static inline int chunk_wire_read(const struct frame *f, struct chunk_message *ret,
+					     struct err *err)
+{
+	if (chunk_wire_decode(f, ret) == 0)
+		return 0;
+	return err_set(err, -EBADMSG, "it sends what is no message about chunks, of type %u", f->type);
+}
 
 /* Puts @m into the queue of @l. 0; -EBUSY: it is full, or the link has ended. */
 MUST_CHECK static inline int chunk_wire_send(struct link *l, const struct chunk_message *m)

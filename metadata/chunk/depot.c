@@ -7,26 +7,12 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/master/lobby.h"
 #include "metadata/chunk/folder.h"
 #include "metadata/node/transport.h"
 
 #define CHUNKS_MAX (1u << 20)
 #define SCRUB_NS   (24 * 3600 * NS_PER_S)
-#define IDLE_NS    (250 * NS_PER_MS) /* then a guest gives way to another, if there is no room for both */
-#define LOG_NS     NS_PER_S          /* between two lines */
-
-struct guest {
-	struct depot *depot;
-	struct link *link; /* NULL: this place is free */
-	uint64_t id;       /* never given again; modulo the number of places, its place */
-	int64_t active_ns;
-};
-
-/* Lines of one kind in the log. */
-struct complaints {
-	int64_t logged_ns;
-	uint32_t unlogged;
-};
 
 struct depot {
 	struct depot_config c;
@@ -36,9 +22,8 @@ struct depot {
 	struct loop_timer tick;
 	struct node_request read; /* that shows when the state has caught up */
 	bool reads, has_caught_up;
-	struct guest guests[KEEPER_GUESTS_MAX];
-	uint64_t guest_count;                            /* of all there were */
-	struct complaints of_guests, of_damage, of_lack; /* so that none drowns another */
+	struct lobby *lobby;
+	struct log_pace of_damage, of_lack; /* so that neither drowns the other */
 
 	pthread_t thread;
 	bool has_thread;
@@ -52,19 +37,6 @@ struct depot {
 static int64_t now_ns(const struct depot *d)
 {
 	return loop_now_ns(d->c.loop);
-}
-
-static void warn(const struct depot *d, struct complaints *c, const char *event, const char *who,
-		 const char *why)
-{
-	if (c->logged_ns && now_ns(d) - c->logged_ns < LOG_NS) {
-		c->unlogged++;
-		return;
-	}
-	log_write(LOG_WARN, event, LOG_STR("why", why), LOG_INT("more", c->unlogged),
-		  who ? LOG_STR("guest", who) : NULL, NULL);
-	c->logged_ns = now_ns(d);
-	c->unlogged = 0;
 }
 
 /* ---- the disk ---- */
@@ -116,97 +88,44 @@ static void on_ran(struct loop_task *t)
 
 /* ---- connections ---- */
 
-static int hear(struct depot *d, struct keeper_party from, const char *node, const struct frame *f,
-		struct err *err)
-{
-	struct chunk_message m;
-
-	if (chunk_wire_decode(f, &m) != 0)
-		return err_set(err, -EBADMSG, "it sends what is no message about chunks, of type %u",
-			       f->type);
-	return keeper_hear(d->keeper, from, node, &m, now_ns(d), err);
-}
-
 static int on_member_frame(void *owner, uint64_t peer, const struct frame *f, struct err *err)
 {
-	return hear(owner, (struct keeper_party){.id = peer}, NULL, f, err);
+	const struct depot *d = owner;
+	struct chunk_message m;
+	int r = chunk_wire_read(f, &m, err);
+
+	return r ? r : keeper_hear(d->keeper, (struct keeper_party){.id = peer}, NULL, &m, now_ns(d), err);
 }
 
-static int on_guest_frame(struct link *l, const struct frame *f, struct err *err)
+static int on_guest_message(void *owner, uint64_t guest, const struct tls_name *who,
+			    const struct chunk_message *m, struct err *err)
 {
-	struct guest *g = link_owner(l);
-	const struct tls_name *who = link_peer(l);
+	const struct depot *d = owner;
 
-	g->active_ns = now_ns(g->depot);
-	return hear(g->depot, (struct keeper_party){g->id, true}, who->role == TLS_NODE ? who->name : NULL, f,
-		    err);
+	return keeper_hear(d->keeper, (struct keeper_party){guest, true},
+			   who->role == TLS_NODE ? who->name : NULL, m, now_ns(d), err);
 }
 
-static void guest_leave(struct guest *g)
+static void on_guest_left(void *owner, uint64_t guest)
 {
-	keeper_guest_left(g->depot->keeper, g->id);
-	g->link = link_free(g->link);
+	keeper_guest_left(((const struct depot *)owner)->keeper, guest);
 }
 
-/* Guests come and go, and fall silent when they need nothing. */
-static void on_guest_closed(struct link *l, int why, const struct err *err)
-{
-	struct guest *g = link_owner(l);
-
-	if (why == -EBADMSG || why == -EPROTO || why == -EMSGSIZE)
-		warn(g->depot, &g->depot->of_guests, "a guest of the chunk store was sent away",
-		     link_peer(l)->name, err->text);
-	guest_leave(g);
-}
-
-static const struct link_ops guest_ops = {.frame = on_guest_frame, .closed = on_guest_closed};
-
-static int op_send(void *owner, struct keeper_party to, const struct chunk_message *m)
-{
-	struct depot *d = owner;
-	struct guest *g = &d->guests[to.id % KEEPER_GUESTS_MAX];
-	struct err err = {0};
-
-	if (!to.is_guest) {
-		struct link *l = transport_link(node_transport(d->c.node), to.id);
-		return l ? chunk_wire_send(l, m) : -ENOTCONN;
-	}
-	if (!g->link || g->id != to.id)
-		return -ENOTCONN;
-	g->active_ns = now_ns(d);
-	int r = chunk_wire_send(g->link, m);
-	if (r)
-		link_end(g->link, err_set(&err, -EPROTO, "it asks for more than it takes"), &err);
-	return r;
-}
-
-/* A free place, or that of who was idle longest. */
-static struct guest *best_place(struct depot *d)
-{
-	struct guest *best = d->guests;
-
-	for (struct guest *g = d->guests; g < d->guests + KEEPER_GUESTS_MAX && best->link; g++)
-		if (!g->link || g->active_ns < best->active_ns)
-			best = g;
-	return best;
-}
+static const struct lobby_ops lobby_ops = {on_guest_message, on_guest_left};
 
 static int on_guest(void *owner, struct link *l, struct err *err)
 {
-	struct depot *d = owner;
-	struct guest *g = best_place(d);
+	return lobby_admit(((const struct depot *)owner)->lobby, l, err);
+}
 
-	if (g->link && now_ns(d) - g->active_ns < IDLE_NS)
-		return err_set(err, -EBUSY, "%u others get or put chunks now", KEEPER_GUESTS_MAX);
-	if (g->link)
-		guest_leave(g);
-	*g = (struct guest){d, l, ++d->guest_count * KEEPER_GUESTS_MAX + (uint64_t)(g - d->guests),
-			    now_ns(d)};
-	link_hand_over(l, &guest_ops, g);
-	link_narrow(l, &chunk_link_limits);
-	link_open(l);
-	(void)op_send(d, (struct keeper_party){g->id, true}, &(struct chunk_message){.kind = CHUNK_WELCOME});
-	return 0;
+static int op_send(void *owner, struct keeper_party to, const struct chunk_message *m)
+{
+	const struct depot *d = owner;
+
+	if (to.is_guest)
+		return lobby_send(d->lobby, to.id, m);
+	struct link *l = transport_link(node_transport(d->c.node), to.id);
+	return l ? chunk_wire_send(l, m) : -ENOTCONN;
 }
 
 /* ---- the member ---- */
@@ -226,9 +145,11 @@ static void op_group(void *owner, struct keeper_group *ret)
 static void op_trouble(void *owner, const struct err *err)
 {
 	struct depot *d = owner;
+	uint32_t more;
 
-	warn(d, err->code == -ERR_CORRUPT ? &d->of_damage : &d->of_lack, "trouble with a chunk", NULL,
-	     err->text);
+	if (log_is_due(err->code == -ERR_CORRUPT ? &d->of_damage : &d->of_lack, now_ns(d), &more))
+		log_write(LOG_WARN, "trouble with a chunk", LOG_STR("why", err->text), LOG_INT("more", more),
+			  NULL);
 }
 
 static const struct keeper_ops keeper_ops = {op_send, op_run, op_state, op_group, op_trouble};
@@ -288,7 +209,10 @@ int depot_new(const struct depot_config *c, struct depot **ret, struct err *err)
 					.chunks_max = CHUNKS_MAX,
 					.scrub_ns = SCRUB_NS,
 					.seed = c->seed};
-	int r = keeper_new(&k, &d->shelf, now_ns(d), &d->keeper);
+	const struct lobby_config guests = {c->loop, &chunk_link_limits, &lobby_ops, d, KEEPER_GUESTS_MAX};
+	int r = lobby_new(&guests, &d->lobby);
+	if (!r)
+		r = keeper_new(&k, &d->shelf, now_ns(d), &d->keeper);
 	if (!r)
 		r = -pthread_create(&d->thread, NULL, disk_main, d);
 	if (r)
@@ -306,8 +230,7 @@ struct depot *depot_free(struct depot *d)
 	if (!d)
 		return NULL;
 	transport_serve_chunks(node_transport(d->c.node), NULL);
-	for (uint32_t i = 0; i < KEEPER_GUESTS_MAX; i++)
-		(void)link_free(d->guests[i].link);
+	d->lobby = lobby_free(d->lobby);
 	(void)pthread_mutex_lock(&d->lock);
 	d->ends = true;
 	(void)pthread_cond_signal(&d->wake);

@@ -201,13 +201,7 @@ int keeper_ask(struct keeper *k, uint64_t member, const struct chunk_message *m)
 void keeper_refuse(struct keeper *k, struct keeper_party to, const struct chunk_message *to_what,
 		   const struct err *err)
 {
-	const struct chunk_message m = {.kind = CHUNK_FAILED,
-					.code = err->code,
-					.call = to_what->call,
-					.build = to_what->build,
-					.hash = to_what->hash,
-					.data = err->text,
-					.len = (uint32_t)strnlen(err->text, CHUNK_WORDS_MAX)};
+	const struct chunk_message m = chunk_refusal(to_what, err);
 
 	keeper_answer(k, to, &m);
 }

@@ -2,24 +2,17 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <netinet/in.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
-#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/frame/listener.h"
 #include "common/master/chunk_wire.h"
 #include "metadata/node/backoff.h"
 #include "metadata/node/hello.h"
-
-#define BACKLOG     64
-#define ACCEPTS_MAX 16                /* in one turn */
-#define REST_NS     (100 * NS_PER_MS) /* of the listener when there are no descriptors */
-#define LOG_NS      NS_PER_S          /* between two lines about refused connections */
 
 struct peer {
 	struct transport *t;
@@ -50,13 +43,10 @@ struct conn {
 struct transport {
 	struct transport_config c;
 	struct rng rng;
-	int listener;
-	struct loop_watch watch;
-	struct loop_timer rest;
+	struct listener listener;
 	struct list pending;
 	uint32_t pending_count;
-	int64_t logged_ns; /* a refused connection; those since then are counted */
-	uint32_t unlogged;
+	struct log_pace refusals;
 	struct peer *peers; /* TRANSPORT_PEERS_MAX of them */
 	struct wire_message in;
 	struct transport_chunks chunks; /* all zero: none are served */
@@ -378,14 +368,11 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 
 static void log_refused(struct transport *t, const struct link *l, const char *words)
 {
-	if (t->logged_ns && now_ns(t) - t->logged_ns < LOG_NS) {
-		t->unlogged++;
-		return;
-	}
-	log_write(LOG_WARN, "a caller did not become a peer", LOG_STR("address", link_address(l)),
-		  LOG_STR("why", words), LOG_INT("more", t->unlogged), NULL);
-	t->logged_ns = now_ns(t);
-	t->unlogged = 0;
+	uint32_t more;
+
+	if (log_is_due(&t->refusals, now_ns(t), &more))
+		log_write(LOG_WARN, "a caller did not become a peer", LOG_STR("address", link_address(l)),
+			  LOG_STR("why", words), LOG_INT("more", more), NULL);
 }
 
 static void on_closed(struct link *l, int why, const struct err *err)
@@ -419,38 +406,24 @@ static const struct link_ops conn_ops = {on_greet, on_frame, NULL, on_closed};
 
 /* ---- the listener ---- */
 
-static bool same_host(const struct link *a, const struct link *b)
-{
-	const char *x = link_address(a), *y = link_address(b), *port = strrchr(x, ':');
-
-	/* With the colon, or 10.0.0.1 would be 10.0.0.12. */
-	return port ? strncmp(x, y, (size_t)(port - x) + 1) == 0 : strcmp(x, y) == 0;
-}
-
-/* Cuts off the eldest caller of the host that has the most: whoever calls without end only keeps himself out. */
 static void drop_a_caller(struct transport *t)
 {
-	struct conn *drop = NULL;
-	int most = 0;
+	struct link *callers[TRANSPORT_PENDING_MAX] = {NULL};
+	size_t count = 0;
 
 	list_for_each (at, &t->pending) {
-		struct conn *c = LIST_ENTRY(at, struct conn, node);
-		int count = 0;
-		list_for_each (other, &t->pending)
-			count += same_host(c->link, LIST_ENTRY(other, struct conn, node)->link);
-		if (count > most) {
-			most = count;
-			drop = c;
-		}
+		CHECK(count < LENGTH(callers));
+		callers[count++] = LIST_ENTRY(at, struct conn, node)->link;
 	}
-	CHECK(drop != NULL);
+	struct conn *drop = link_owner(callers[listener_whom_to_drop(callers, count)]);
 	log_refused(t, drop->link, "too many have not said who they are");
 	conn_free(drop);
 	t->pending_count--;
 }
 
-static void take_caller(struct transport *t, int fd)
+static void take_caller(struct listener *l, int fd)
 {
+	struct transport *t = CONTAINER_OF(l, struct transport, listener);
 	struct conn *c = conn_new(t, NULL);
 	const struct link_config config = conn_config(t, c, NULL);
 
@@ -463,54 +436,6 @@ static void take_caller(struct transport *t, int fd)
 		drop_a_caller(t);
 	list_push_back(&t->pending, &c->node);
 	t->pending_count++;
-}
-
-static void on_callers(struct loop_watch *w, uint32_t events)
-{
-	struct transport *t = CONTAINER_OF(w, struct transport, watch);
-
-	(void)events;
-	for (int i = 0; i < ACCEPTS_MAX; i++) {
-		int fd = accept4(t->listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
-		if (fd >= 0) {
-			take_caller(t, fd);
-		} else if (errno == EMFILE || errno == ENFILE || errno == ENOMEM || errno == ENOBUFS) {
-			/* They still wait, and would wake the loop without end. */
-			loop_unwatch(t->c.loop, w);
-			loop_timer_set(t->c.loop, &t->rest, now_ns(t) + REST_NS);
-			return;
-		} else if (errno == EAGAIN) {
-			return;
-		}
-	}
-}
-
-static void listen_again(struct loop_timer *timer)
-{
-	struct transport *t = CONTAINER_OF(timer, struct transport, rest);
-
-	if (loop_watch(t->c.loop, &t->watch, t->listener, EPOLLIN) != 0)
-		loop_timer_set(t->c.loop, &t->rest, now_ns(t) + REST_NS);
-}
-
-static int open_listener(struct transport *t, struct err *err)
-{
-	struct sockaddr_storage at;
-	socklen_t len;
-	int on = 1, r = resolve_numeric(t->c.listen, &at, &len, err);
-
-	if (r)
-		return r;
-	/* That of a master that was killed; one that lives would have the log, which is this one's by now. */
-	if (at.ss_family == AF_UNIX)
-		(void)unlink(resolve_socket_path(t->c.listen));
-	t->listener = socket(at.ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-	if (t->listener < 0 || setsockopt(t->listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) < 0 ||
-	    bind(t->listener, (const struct sockaddr *)&at, len) < 0 || listen(t->listener, BACKLOG) < 0)
-		r = -errno;
-	else
-		r = loop_watch(t->c.loop, &t->watch, t->listener, EPOLLIN);
-	return r ? err_set(err, r, "listening on %.200s: %s", t->c.listen, err_text(r)) : 0;
 }
 
 /* ---- life ---- */
@@ -533,11 +458,10 @@ int transport_new(const struct transport_config *c, struct transport **ret, stru
 	t->peers = peers;
 	t->c = *c;
 	t->rng = rng_seeded(c->seed);
-	t->listener = -1;
 	list_init(&t->pending);
-	loop_watch_init(&t->watch, on_callers);
-	loop_timer_init(&t->rest, listen_again);
-	int r = open_listener(t, err);
+	listener_init(&t->listener, c->loop, take_caller);
+	/* A socket that lies there is of a killed master; one that lives would have the log, which is this one's by now. */
+	int r = listener_open(&t->listener, c->listen, err);
 	if (r)
 		(void)transport_free(t);
 	else
@@ -554,20 +478,14 @@ struct transport *transport_free(struct transport *t)
 			peer_forget(&t->peers[i]);
 	while (!list_empty(&t->pending))
 		conn_free(LIST_ENTRY(t->pending.next, struct conn, node));
-	loop_timer_set(t->c.loop, &t->rest, LOOP_NEVER);
-	loop_unwatch(t->c.loop, &t->watch);
-	(void)fd_close(t->listener);
+	listener_done(&t->listener);
 	t->peers = mem_free(t->peers);
 	return mem_free(t);
 }
 
 uint16_t transport_port(const struct transport *t)
 {
-	struct sockaddr_in6 at = {0}; /* IPv4 has the port at the same place */
-	socklen_t len = sizeof at;
-
-	CHECK(getsockname(t->listener, (struct sockaddr *)&at, &len) == 0);
-	return ntohs(at.sin6_port);
+	return listener_port(&t->listener);
 }
 
 int transport_set_peer(struct transport *t, uint64_t id, const char *address)
