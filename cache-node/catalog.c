@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cache-node/catalog_impl.h"
+#include "cache-node/chunk_server.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
@@ -52,6 +53,7 @@ struct catalog *catalog_free(struct catalog *c)
 	(void)pthread_mutex_unlock(&c->tend_lock);
 	if (c->masters)
 		(void)pthread_join(c->tender, NULL);
+	(void)chunk_server_free(c->server);
 	(void)chunks_free(c->store);
 	list_for_each_safe (l, next, &c->rows) {
 		(void)mem_free(LIST_ENTRY(l, struct catalog_row, link)->pins);

@@ -25,6 +25,7 @@
 
 struct catalog;
 struct masters;
+struct neighbours;
 struct tls;
 
 struct catalog_head {
@@ -44,6 +45,23 @@ DEFINE_CLEANUP(struct catalog *, catalog_free)
 
 /* Whom to ask, once; both are borrowed for the catalog's life. Who wants to ask before waits for this. 0, -errno. */
 MUST_CHECK int catalog_attach(struct catalog *c, struct masters *m, struct tls *tls);
+
+/* ---- other nodes ---- */
+
+/* Gives them the chunks that are held, at @address, from now on; once. @tls is borrowed for the catalog's life. 0; -errno with
+ * words. */
+MUST_CHECK int catalog_serve(struct catalog *c, const char *address, struct tls *tls, struct err *err);
+
+/* Those that are asked for what no master gives. Once it is attached; borrowed for its life. */
+struct neighbours *catalog_neighbours(struct catalog *c);
+
+struct catalog_traffic {
+	uint64_t of_masters, of_nodes; /* chunks that were fetched */
+	uint64_t wrong;                /* that came with another hash */
+	uint64_t given_bytes;          /* to other nodes */
+};
+/* Since it was made. */
+struct catalog_traffic catalog_traffic(struct catalog *c);
 
 /* ---- what is held ---- */
 
@@ -112,7 +130,7 @@ struct catalog_lease {
 	uint64_t token, build;
 	uint64_t generation;        /* of the spec that the masters have */
 	struct catalog_head newest; /* that they have */
-	bool is_held;               /* that one; else no master could give it */
+	bool is_held;               /* that one; else nobody could give it */
 };
 
 /* Takes it, and follows. A lease that a dead process of this node left is taken over. 0; -EBUSY: another node builds; as

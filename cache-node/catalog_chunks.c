@@ -174,6 +174,15 @@ static int chunk_put(void *ctx, const struct hash256 *hash, const void *bytes, s
 	return r ? err_set(err, r, "manifest chunk: %s", err_text(r)) : 0;
 }
 
+int catalog_chunk_open(struct catalog *c, const struct hash256 *hash)
+{
+	char path[HASH256_HEX + 1];
+
+	chunk_path(hash, path);
+	int fd = openat(c->chunks, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	return fd < 0 ? -errno : fd;
+}
+
 static int map_file(struct catalog *c, const char *path, const uint8_t **ret, size_t *ret_len)
 {
 	struct stat st;

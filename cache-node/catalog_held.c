@@ -323,7 +323,19 @@ int catalog_note_put(struct catalog *c, const char *dataset, uint64_t version, c
 	if (!r)
 		r = fd_write_file(c->versions, path, bytes, len, 0600);
 	(void)pthread_mutex_unlock(&c->lock);
+	const struct hash256 hash = hash256_of(bytes, len);
+	if (!r)
+		catalog_note_offer(c, dataset, version, &hash);
 	return r;
+}
+
+int catalog_note_open(struct catalog *c, const char *dataset, uint64_t version)
+{
+	char path[NOTE_PATH_MAX];
+
+	note_path(dataset, version, path);
+	int fd = openat(c->versions, path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	return fd < 0 ? -errno : fd;
 }
 
 int catalog_note_get(struct catalog *c, const char *dataset, uint64_t version, uint8_t **ret, size_t *ret_len)
@@ -349,6 +361,7 @@ bool catalog_note_is(struct catalog *c, const char *dataset, uint64_t version, c
 		return false;
 	const struct hash256 is = hash256_of(bytes, len);
 	(void)mem_free(bytes);
+	catalog_note_offer(c, dataset, version, &is);
 	return hash256_compare(&is, hash) == 0;
 }
 

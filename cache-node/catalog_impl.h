@@ -1,12 +1,13 @@
 /*
  * catalog_impl - what the files behind catalog.h share. Not for others.
  *
- *   catalog.c          its life; asking the masters
- *   catalog_held.c     heads, versions and notes in the state folder
- *   catalog_chunks.c   chunks there
- *   catalog_follow.c   holding what the masters keep
- *   catalog_build.c    leases, and heads that move
- *   catalog_tend.c     the thread that renews leases and pins what is open
+ *   catalog.c              its life; asking the masters
+ *   catalog_held.c         heads, versions and notes in the state folder
+ *   catalog_chunks.c       chunks there
+ *   catalog_neighbours.c   giving them to other nodes
+ *   catalog_follow.c       holding what the masters keep
+ *   catalog_build.c        leases, and heads that move
+ *   catalog_tend.c         the thread that renews leases and pins what is open
  *
  * Locks, in the order they are taken: catalog.lock, catalog.chunk_lock, catalog.tend_lock. None is held while a master is asked.
  */
@@ -39,8 +40,10 @@ struct catalog_row {
 	int64_t renew_ns; /* when that is renewed */
 	uint64_t *pins;   /* owned: versions that the masters may have a pin of */
 	size_t pin_count;
-	int64_t look_ns;  /* when pins are compared with what is open; 0: nothing has changed */
-	int64_t repin_ns; /* when all are renewed */
+	int64_t look_ns;       /* when pins are compared with what is open; 0: nothing has changed */
+	int64_t repin_ns;      /* when all are renewed */
+	struct hash256 note;   /* that was last put or found here */
+	uint64_t note_version; /* whose it is; 0: none */
 };
 
 struct catalog {
@@ -56,6 +59,7 @@ struct catalog {
 	pthread_cond_t tend;       /* any of it has changed */
 	struct masters *masters;   /* NULL until it is attached */
 	struct chunks *store;
+	struct chunk_server *server; /* NULL: other nodes get nothing here */
 	struct list rows;
 	pthread_t tender;
 	bool tending, ends; /* it is at the masters; it is to end */
@@ -89,6 +93,9 @@ MUST_CHECK int catalog_note_put(struct catalog *c, const char *dataset, uint64_t
 /* Whether that is the hash of the note that is kept. */
 bool catalog_note_is(struct catalog *c, const char *dataset, uint64_t version, const struct hash256 *hash);
 
+/* Its file, owned by the caller; -errno. */
+MUST_CHECK int catalog_note_open(struct catalog *c, const char *dataset, uint64_t version);
+
 /* Calls @visit with each version of each dataset, until it answers other than 0. 0, -errno, what it answered. */
 MUST_CHECK int catalog_each_version(struct catalog *c,
 				    int (*visit)(void *ctx, const struct catalog_head *head), void *ctx);
@@ -106,12 +113,21 @@ void catalog_puts_end(struct catalog *c);
 /* Whether an open manifest of the dataset has this root. */
 bool catalog_root_is_open(struct catalog *c, const char *dataset, const struct hash256 *root);
 
-/* Has the root here and all that it names, from the masters what is not. Between the two above. 0; -errno with words. */
+/* The file of a chunk, owned by the caller; -errno. */
+MUST_CHECK int catalog_chunk_open(struct catalog *c, const struct hash256 *hash);
+
+/* Has the root here and all that it names, from masters or nodes what is not. Between catalog_puts_begin() and _end(). 0; -errno
+ * with words. */
 MUST_CHECK int catalog_chunks_fetch(struct catalog *c, const struct hash256 *root, struct err *err);
 
 /* Gives the masters the root and all that it names, but for what @known (a root; NULL: none) does. 0; -errno with words. */
 MUST_CHECK int catalog_chunks_give(struct catalog *c, const struct chunks_build *b,
 				   const struct hash256 *root, const struct hash256 *known, struct err *err);
+
+/* ---- catalog_neighbours.c ---- */
+
+/* The note of that version lies here, and has that hash. */
+void catalog_note_offer(struct catalog *c, const char *dataset, uint64_t version, const struct hash256 *hash);
 
 /* ---- catalog_follow.c ---- */
 

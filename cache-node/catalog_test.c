@@ -2,6 +2,7 @@
 #include <errno.h>
 
 #include "cache-node/catalog_impl.h"
+#include "cache-node/chunk_server.h"
 #include "cache-node/test_node.h"
 
 #define NAME "default/x"
@@ -362,6 +363,28 @@ static void another_node_fetches_all_versions_and_shows_them_without_the_master(
 	assert_true(shows(other, 1, "f1") && shows(other, 3, "f3") && shows(f, 4, "f4"));
 }
 
+static void a_version_and_its_note_come_from_another_node_when_the_master_has_lost_them(void **state)
+{
+	struct fixture *f = *state, *other = f->other;
+	struct catalog_followed done;
+	char address[32], path[PATH_MAX];
+
+	make_versions(f, 2);
+	test_master_kill(f->master);
+	snprintf(path, sizeof path, "%s/master-%u/chunks", f->master->dir, f->master->life);
+	test_dir_free(strdup(path));
+	test_master_start(f->master);
+	assert_int_equal(catalog_follow(other->c, NAME, &done, NULL), -ENODATA);
+	assert_int_equal(catalog_serve(f->c, "127.0.0.1:0", f->self.tls, NULL), 0);
+	snprintf(address, sizeof address, "127.0.0.1:%u", chunk_server_port(f->c->server));
+	assert_int_equal(neighbours_put(catalog_neighbours(other->c), "n1", address), 0);
+	TEST_UNTIL(catalog_follow(other->c, NAME, &done, NULL) == 0 && note(other, 2)[0]);
+	assert_true(shows(other, 1, "f1") && shows(other, 2, "f2"));
+	assert_string_equal(note(other, 2), "f2");
+	assert_int_equal(catalog_traffic(other->c).of_nodes, 5); /* two roots, two chunks, the note */
+	assert_true(catalog_traffic(f->c).given_bytes > 0);
+}
+
 static void one_node_builds_at_a_time_and_a_dead_process_is_fenced_out(void **state)
 {
 	struct fixture *f = *state;
@@ -469,6 +492,7 @@ int main(void)
 		TEST(a_deleted_dataset_begins_anew),
 		TEST(a_root_that_cannot_be_read_keeps_all_chunks),
 		TEST(another_node_fetches_all_versions_and_shows_them_without_the_master),
+		TEST(a_version_and_its_note_come_from_another_node_when_the_master_has_lost_them),
 		TEST(one_node_builds_at_a_time_and_a_dead_process_is_fenced_out),
 		TEST(a_lease_is_renewed_while_it_is_held),
 		TEST(a_version_that_is_open_on_one_node_is_kept_for_all_until_it_is_closed),

@@ -172,6 +172,20 @@ static void put_cache(struct page *p, struct cache *cache)
 	histogram(p, "fill_duration_seconds", "Time of a fetch from request to last byte.", &s.fill_latency);
 }
 
+static void put_chunks(struct page *p, struct catalog *catalog)
+{
+	const struct catalog_traffic t = catalog_traffic(catalog);
+
+	head(p, "manifest_chunks_fetched_total", "counter",
+	     "Chunks of manifests that were fetched, by who gave them.");
+	put(p, "larder_manifest_chunks_fetched_total{" LABEL ",from=\"master\"} %" PRIu64 "\n", t.of_masters);
+	put(p, "larder_manifest_chunks_fetched_total{" LABEL ",from=\"node\"} %" PRIu64 "\n", t.of_nodes);
+	single(p, "manifest_chunks_wrong_total", "counter",
+	       "Chunks of manifests that came with another hash, and were not taken.", t.wrong);
+	single(p, "manifest_given_bytes_total", "counter",
+	       "Bytes of chunks of manifests sent to other nodes.", t.given_bytes);
+}
+
 /* ---- datasets and mounts ---- */
 
 struct rows {
@@ -360,6 +374,7 @@ char *metrics_render(const struct metrics_config *config)
 	head(&p, "build_info", "gauge", "Version of the program.");
 	put(&p, "larder_build_info{" LABEL ",version=\"" LARDER_VERSION "\"} 1\n");
 	put_cache(&p, config->cache);
+	put_chunks(&p, config->catalog);
 	put_datasets(&p, config->datasets);
 	put_quotas(&p, config->datasets);
 	put_jobs(&p, config->jobs);

@@ -6,6 +6,7 @@
 #define CACHE_NODE_METRICS_H
 
 #include "cache-node/cache.h"
+#include "cache-node/catalog.h"
 #include "cache-node/datasets.h"
 #include "cache-node/job/jobs.h"
 #include "cache-node/mounts.h"
@@ -18,6 +19,7 @@ struct metrics;
 struct metrics_config {
 	const char *address; /* ADDR:PORT; ADDR is a numeric address */
 	struct cache *cache;
+	struct catalog *catalog;
 	struct datasets *datasets;
 	struct jobs *jobs;
 	struct mounts *mounts;

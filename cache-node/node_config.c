@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/quantity.h"
+#include "common/master/neighbours.h"
 
 #define MEMORY_DEFAULT     (64ULL << 20)
 #define MEMORY_LEAST       (16ULL << 20)
@@ -24,6 +25,7 @@ static const char usage[] =
 	"  --identity DIR          tls.crt, tls.key and ca.crt of a node; read again when they change\n"
 	"  --certify LIST          where masters give out certificates: DIR needs only ca.crt, and is kept fresh\n"
 	"  --token FILE            with it: what this node proves itself by (larder-master ca token)\n"
+	"  --chunks ADDR:PORT      give other nodes manifest chunks at this address, which they are told (port 7069)\n"
 	"  --capabilities          publish nothing without a capability of the masters, which pods get by their tokens\n"
 	"  --disk DIR:SIZE         a disk tier (repeatable)\n"
 	"  --dram SIZE             a DRAM tier\n"
@@ -121,6 +123,14 @@ static int parse_former(struct node_config *c, const char *text)
 	return 0;
 }
 
+static int parse_chunks(struct node_config *c, const char *text)
+{
+	struct err err = {0};
+
+	c->chunks = text;
+	return neighbour_address_check(text, &err) ? complain("chunks", text, err.text) : 0;
+}
+
 static int parse_option(struct node_config *c, int option, char *value)
 {
 	switch (option) {
@@ -163,6 +173,8 @@ static int parse_option(struct node_config *c, int option, char *value)
 	case 'x':
 		c->metrics = value;
 		return 0;
+	case 'n':
+		return parse_chunks(c, value);
 	case 'w':
 		return parse_without(c, value);
 	case 'u':
@@ -191,29 +203,19 @@ static int parse_option(struct node_config *c, int option, char *value)
 
 int node_config_parse(int argc, char **argv, struct node_config *ret)
 {
-	static const struct option options[] = {{"mounter", required_argument, NULL, 'm'},
-						{"keeper", required_argument, NULL, 'k'},
-						{"state", required_argument, NULL, 's'},
-						{"listen", required_argument, NULL, 'l'},
-						{"disk", required_argument, NULL, 'd'},
-						{"dram", required_argument, NULL, 'D'},
-						{"memory", required_argument, NULL, 'M'},
-						{"scrub-days", required_argument, NULL, 'S'},
-						{"metrics", required_argument, NULL, 'x'},
-						{"without", required_argument, NULL, 'w'},
-						{"run-as", required_argument, NULL, 'u'},
-						{"succeed", required_argument, NULL, 'F'},
-						{"log-format", required_argument, NULL, 'f'},
-						{"drained", no_argument, NULL, 'R'},
-						{"log-level", required_argument, NULL, 'L'},
-						{"help", no_argument, NULL, 'h'},
-						{"masters", required_argument, NULL, 'a'},
-						{"identity", required_argument, NULL, 'i'},
-						{"certify", required_argument, NULL, 'c'},
-						{"token", required_argument, NULL, 't'},
-						{"version", no_argument, NULL, 'v'},
-						{"capabilities", no_argument, NULL, 'C'},
-						{0}};
+	static const struct option options[] = {
+		{"mounter", required_argument, NULL, 'm'},    {"keeper", required_argument, NULL, 'k'},
+		{"state", required_argument, NULL, 's'},      {"listen", required_argument, NULL, 'l'},
+		{"disk", required_argument, NULL, 'd'},       {"dram", required_argument, NULL, 'D'},
+		{"memory", required_argument, NULL, 'M'},     {"scrub-days", required_argument, NULL, 'S'},
+		{"metrics", required_argument, NULL, 'x'},    {"without", required_argument, NULL, 'w'},
+		{"run-as", required_argument, NULL, 'u'},     {"succeed", required_argument, NULL, 'F'},
+		{"log-format", required_argument, NULL, 'f'}, {"drained", no_argument, NULL, 'R'},
+		{"log-level", required_argument, NULL, 'L'},  {"help", no_argument, NULL, 'h'},
+		{"masters", required_argument, NULL, 'a'},    {"identity", required_argument, NULL, 'i'},
+		{"certify", required_argument, NULL, 'c'},    {"token", required_argument, NULL, 't'},
+		{"version", no_argument, NULL, 'v'},          {"capabilities", no_argument, NULL, 'C'},
+		{"chunks", required_argument, NULL, 'n'},     {0}};
 
 	*ret = (struct node_config){.memory_bytes = MEMORY_DEFAULT,
 				    .scrub_days = SCRUB_DAYS_DEFAULT,

@@ -37,6 +37,7 @@ struct node_config {
 	const char *desks[MASTERS_KNOWN_MAX + 1];   /* where it gets one; NULL-ended */
 	const char *token;   /* file of what it gets the first one by; NULL: it asks for none */
 	const char *metrics; /* ADDR:PORT, or NULL */
+	const char *chunks;  /* the same: where other nodes get manifest chunks */
 	struct {
 		char *path;
 		uint64_t bytes_max;

@@ -203,6 +203,7 @@ static int start_member(struct worker *w)
 					.desks = n->token ? n->desks : NULL,
 					.token = n->token,
 					.address = n->addresses[n->address_count - 1],
+					.chunks = n->chunks,
 					.instance = w->memory->incarnation,
 					.catalog = w->catalog,
 					.datasets = w->datasets,
@@ -231,6 +232,7 @@ static int start_service(struct worker *w, struct err *err)
 	if (r || !w->start->config->metrics)
 		return r;
 	struct metrics_config m = {.address = w->start->config->metrics,
+				   .catalog = w->catalog,
 				   .cache = w->cache,
 				   .datasets = w->datasets,
 				   .jobs = w->jobs,

@@ -81,6 +81,7 @@ static void describe(struct up *u, uint32_t number)
 	child_arg(c, "--state=%s/node-%u", o->state, number);
 	child_arg(c, "--join=%s", u->masters);
 	child_arg(c, "--identity=%s/identity/node-%u", u->run, number);
+	child_arg(c, "--chunks=%s:7069", host);
 	child_arg(c, "--run-as=%u:%u", o->uid, o->gid);
 	for (size_t i = 0; i < o->disk_count; i++)
 		child_arg(c, "--disk=%s/%u:%llu", o->disks[i].path, number,

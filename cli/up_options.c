@@ -11,6 +11,7 @@
 #include "cli/nearest.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
+#include "common/master/neighbours.h"
 
 #define MEMORY_LEAST   (16ULL << 20)
 #define SCRUB_DAYS_MAX 365
@@ -36,6 +37,7 @@ enum {
 	UP_IDENTITY,
 	UP_CERTIFY,
 	UP_TOKEN,
+	UP_CHUNKS,
 	UP_DAEMON,
 	UP_HELP,
 };
@@ -66,6 +68,8 @@ const struct option_spec up_option_specs[] = {
 	{UP_CERTIFY, 0, "certify", "HOST:PORT,...",
 	 "with --join: get and renew the certificate there; --identity needs only ca.crt"},
 	{UP_TOKEN, 0, "token", "FILE", "with --certify: of larder-master ca token"},
+	{UP_CHUNKS, 0, "chunks", "ADDR:PORT",
+	 "with --join: give the other nodes manifest chunks at this address"},
 	{UP_DAEMON, 0, "daemon", NULL, "go to the background once all is mounted"},
 	{UP_HELP, 'h', "help", NULL, "this text"},
 };
@@ -226,6 +230,16 @@ static int set_nodes(struct up_options *o, const char *value, struct err *err)
 	return 0;
 }
 
+static int set_chunks(struct up_options *o, const char *value, struct err *err)
+{
+	struct err why = {0};
+
+	o->chunks = value;
+	return neighbour_address_check(value, &why)
+		       ? err_set(err, -EINVAL, "--chunks \"%.80s\" %.200s", value, why.text)
+		       : 0;
+}
+
 static int take(struct up_options *o, int id, const char *value, struct err *err)
 {
 	uint64_t bytes;
@@ -276,6 +290,8 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return 0;
 	case UP_TOKEN:
 		return path_absolute(value, o->token, err);
+	case UP_CHUNKS:
+		return set_chunks(o, value, err);
 	case UP_DAEMON:
 		o->daemon = true;
 		return 0;
@@ -294,6 +310,8 @@ static int complete_cluster(struct up_options *o, struct err *err)
 		return err_set(err, -EINVAL, "--join and --identity belong together");
 	if (!o->certify != !o->token[0] || (o->certify && !o->join))
 		return err_set(err, -EINVAL, "--certify and --token belong together, and to --join");
+	if (o->chunks && !o->join)
+		return err_set(err, -EINVAL, "--chunks belongs to --join");
 	if (!o->masters && !o->nodes)
 		return 0;
 	if (o->join || o->port_base)

@@ -56,6 +56,7 @@ struct up_options {
 	char identity[PATH_MAX]; /* of the node, with that */
 	const char *certify;     /* addresses where it gets its certificate; NULL: it has one */
 	char token[PATH_MAX];    /* with that */
+	const char *chunks;      /* where it gives other nodes manifest chunks; NULL: nowhere */
 	uid_t uid;
 	gid_t gid;
 	bool json_log, daemon, help;

@@ -115,6 +115,8 @@ static int check_outside(const struct up *u, struct err *err)
 		r = check_disk(u->o->disks[i].path, err);
 	if (!r && u->o->metrics && !u->o->nodes)
 		r = check_port("metrics", u->o->metrics, err);
+	if (!r && u->o->chunks)
+		r = check_port("chunks", u->o->chunks, err);
 	(void)snprintf(address, sizeof address, "127.0.0.1:%u", u->o->port_base + 1);
 	return !r && u->o->port_base ? check_port("port-base", address, err) : r;
 }

@@ -73,6 +73,8 @@ static void describe_node(struct up *u, struct child *c)
 		child_arg(c, "--certify=%s", o->certify);
 		child_arg(c, "--token=%s", o->token);
 	}
+	if (o->chunks)
+		child_arg(c, "--chunks=%s", o->chunks);
 	if (o->port_base)
 		child_arg(c, "--listen=127.0.0.1:%u", o->port_base + 1);
 	for (size_t i = 0; i < o->disk_count; i++)

@@ -160,7 +160,7 @@ class Instance:
         self.profile = None  # of the mounts of its datasets; None: as their documents say
         self.up_process = None
         self.log = None
-        self.metrics_port = free_port()
+        self.host, self.metrics_port = "127.0.0.1", free_port()
 
     def command_of(self, *args):
         return [build_dir() / "bin/larder", *args, "--instance", self.name]
@@ -226,7 +226,7 @@ class Instance:
         return pid
 
     def metrics(self):
-        connection = http.client.HTTPConnection("127.0.0.1", self.metrics_port, timeout=10)
+        connection = http.client.HTTPConnection(self.host, self.metrics_port, timeout=10)
         connection.request("GET", "/metrics")
         text = connection.getresponse().read().decode()
         connection.close()

@@ -7,6 +7,7 @@ import re
 import select
 import shutil
 import signal
+import socket
 import subprocess
 import time
 
@@ -39,6 +40,8 @@ def nodes_of(cluster):
         node = Instance(cluster.folder)
         node.name = f"{cluster.name}-{number}"
         node.run, node.mount, node.log = cluster.run.with_name(node.name), cluster.mount / str(number), cluster.log
+        node.host = re.search(rf"node {number}: instance \S+ at ([0-9.]+),", cluster.output())[1]
+        node.metrics_port = cluster.metrics_port
         nodes.append(node)
     return nodes
 
@@ -189,11 +192,62 @@ def test_without_any_master_nodes_serve_all_versions_also_after_they_died_themse
         wait_for("the masters to hear it", lambda: not node.json("status")["node"]["masters"])
 
 
+def listens(host, port):
+    with socket.socket() as call:
+        return call.connect_ex((host, port)) == 0
+
+
+def keep_from_chunks(node, *hosts):
+    """It reaches the port of chunks at all but these."""
+    rules = "".join(f"ip daddr {host} tcp dport 7069 drop\n" for host in hosts)
+    subprocess.run(["nsenter", f"--net=/proc/{node.supervisor_pid()}/ns/net", "nft", "-f", "-"], text=True, check=True,
+                   input=f"flush ruleset\ntable ip cuts {{\nchain out {{\ntype filter hook output priority 0\n{rules}}}\n}}\n")
+
+
+def test_a_node_gets_chunks_from_another_when_the_masters_cannot_give_them(cluster, folder):
+    first, second, third = cluster.nodes
+    of_masters = [m["raft_address"].split(":")[0] for m in masters(cluster)[0]["members"]]
+
+    def of_nodes(node):
+        return node.metric("larder_manifest_chunks_fetched_total", **{"from": "node"})
+    # The second is cut off from the masters' chunks; the third from everybody's, until the masters have lost them.
+    keep_from_chunks(second, *of_masters)
+    keep_from_chunks(third, *of_masters, first.host, second.host)
+    before = [of_nodes(node) for node in cluster.nodes]
+    write(folder / "src/new", b"new")
+    first.cli("sync", "data", check=0)
+    wait_for("the second to show the version", (second.mount / "new").exists, 120)
+    assert newest(second) == newest(first) and (second.mount / "new").read_bytes() == b"new"
+    assert of_nodes(second) >= before[1] + 2 and first.metric("larder_manifest_given_bytes_total") > 0  # root and chunk
+    assert newest(third)[0] == 1
+
+    root = newest(first)[1]
+    copies = [cluster.state / f"master-{number}/chunks/{root}" for number in (1, 2, 3)]
+    wait_for("all masters to have the root", lambda: all(copy.exists() for copy in copies), 120)
+    with without_masters(cluster):
+        for copy in copies:
+            copy.unlink()
+    rotten = cluster.state / f"node-1/chunks/{root[:2]}/{root[2:]}"
+    write(folder / "rotten", rotten.read_bytes()[:-1] + b"?!")
+    (folder / "rotten").rename(rotten)  # what has the former file mapped keeps it
+    keep_from_chunks(third, second.host)
+    wait_for("the third to be given wrong bytes", lambda: third.metric("larder_manifest_chunks_wrong_total") > 0, 120)
+    assert newest(third)[0] == 1
+    wait_for("the first to hear of it", lambda: "a manifest chunk of this one is damaged" in cluster.output(), 120)
+    second.kill_worker()
+    wait_for("its next worker to serve too", lambda: listens(second.host, 7069), 120)
+    keep_from_chunks(third)
+    third.kill_worker()  # or it tries again in ten seconds
+    wait_for("the third to show the version", (third.mount / "new").exists, 120)
+    wait_for("it to answer", lambda: listens(third.host, third.metrics_port), 120)
+    assert (third.mount / "new").read_bytes() == b"new" and of_nodes(third) > 0
+
+
 class GuardedOrigin:
     """bench/origin in the namespace of a node, which refuses all but one key."""
 
     def __init__(self, cluster, root):
-        host = re.search(r"node 1: instance \S+ at ([0-9.]+),", cluster.output())[1]
+        host = cluster.nodes[0].host
         self.endpoint = f"http://{host}:9000"
         self.words = ["nsenter", f"--net=/proc/{cluster.nodes[0].supervisor_pid()}/ns/net", build_dir() / "bench/larder-origin",
                       "--listen", f"{host}:9000", "--root", root]
@@ -390,6 +444,8 @@ def test_versions_of_a_state_folder_without_masters_are_dropped_with_one_line_an
     (["--masters", "2"], '--masters "2" must be 1, 3 or 5'),
     (["--nodes", "10"], '--nodes "10" must be 1 to 9'),
     (["--join", "m:7070"], "--join and --identity belong together"),
+    (["--chunks", "10.0.0.5:7069"], "--chunks belongs to --join"),
+    (["--chunks", "0.0.0.0:7069"], '--chunks "0.0.0.0:7069" must be a numeric address that other nodes reach'),
     (["--nodes", "2", "--port-base", "9000"], "--port-base is for a single node"),
 ])
 def test_a_cluster_that_cannot_be_is_refused_in_words(folder, instance, options, words):

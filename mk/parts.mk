@@ -116,4 +116,4 @@ $(B)/common/source/s3_test $(B)/common/source/s3_listing_test $(B)/bench/files/o
 # Tests of the node's parts start the mounter, which opens the roots of their file sources, and a master.
 $(filter $(addprefix $(B)/cache-node/,datasets/% job/% member/% mounts_test service_test),$(TESTS)): \
 	| $(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-master
-$(B)/cache-node/catalog_test $(B)/operator-shim/teller_test: | $(LIBEXEC)/larder-master
+$(B)/cache-node/catalog_test $(B)/cache-node/chunk_server_test $(B)/operator-shim/teller_test: | $(LIBEXEC)/larder-master

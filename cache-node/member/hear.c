@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/master/neighbours.h"
 
 #define AGAIN_NS (2 * NS_PER_S)
 
@@ -85,6 +86,24 @@ static int hear_nodes(struct member *m, struct others *o, const Larder__V1__Chan
 						: datasets_put_members(m->c.datasets, o->nodes, o->count, 0);
 }
 
+static int hear_neighbours(struct member *m, const Larder__V1__Changes *c)
+{
+	struct neighbours *all = catalog_neighbours(m->c.catalog);
+	const struct tls_name self = tls_self(m->tls);
+	int r = 0;
+
+	if (c->everything)
+		neighbours_drop(all, NULL);
+	for (size_t i = 0; i < c->n_nodes_gone; i++)
+		neighbours_drop(all, c->nodes_gone[i]);
+	for (size_t i = 0; !r && i < c->n_nodes; i++) {
+		const Larder__V1__ClusterNode *n = c->nodes[i];
+		if (strcmp(n->name, self.name) != 0)
+			r = neighbours_put(all, n->name, n->live && n->info ? n->info->chunk_address : "");
+	}
+	return r;
+}
+
 /* Its credentials first: a version that is held is shown at once, and must be readable then. Whether its spec was news. */
 static bool hear_dataset(struct member *m, uint64_t cluster, const Larder__V1__KeptDataset *d)
 {
@@ -107,6 +126,8 @@ static int hear(struct member *m, struct others *o, bool *wants, const Larder__V
 	struct err said = {0};
 	int r = hear_nodes(m, o, c);
 
+	if (!r)
+		r = hear_neighbours(m, c);
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
 	r = c->quotas ? datasets_put_quotas(m->c.datasets, c->quotas, &said) : 0;

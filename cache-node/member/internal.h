@@ -29,6 +29,8 @@ struct member {
 	uint64_t capacity_bytes;
 	pthread_t thread, hearer, puller;
 	bool runs, hears, pulls; /* those were started */
+	bool serves;             /* chunks; the member's own thread's, as the next */
+	uint32_t serve_tries;
 
 	pthread_mutex_t lock; /* of the following */
 	pthread_cond_t wake;

@@ -13,6 +13,7 @@
 #define ASK_NS      (3 * NS_PER_S)
 #define AGAIN_NS    NS_PER_S
 #define SHARES_NS   (500 * NS_PER_MS) /* between two heartbeats while a job of the cluster runs */
+#define SERVE_TRIES 3u /* that fail before it is news: a former worker may still have the port */
 #define BEAT_MAX_NS (60 * NS_PER_S)
 #define QUIET_NS \
 	(30 * NS_PER_S) /* of trouble that is no news: an election, a former process that is not lost yet */
@@ -58,6 +59,8 @@ static int join(struct member *m, int64_t timeout_ns, int64_t *ret_next_ns, stru
 	char version[] = LARDER_VERSION;
 
 	info.address = (char *)(uintptr_t)m->c.address; /* only read */
+	if (m->c.chunks)
+		info.chunk_address = (char *)(uintptr_t)m->c.chunks;
 	info.version = version;
 	q.instance = m->c.instance;
 	q.capacity_bytes = m->capacity_bytes;
@@ -160,6 +163,19 @@ static int connect_all(struct member *m, struct err *err)
 	return r ? r : catalog_attach(m->c.catalog, m->masters, m->tls);
 }
 
+/* The node does all else without it. */
+static void serve_chunks(struct member *m)
+{
+	struct err err = {0};
+
+	if (!m->c.chunks || m->serves)
+		return;
+	m->serves = catalog_serve(m->c.catalog, m->c.chunks, m->tls, &err) == 0;
+	if (!m->serves && ++m->serve_tries == SERVE_TRIES)
+		log_write(LOG_WARN, "other nodes get no manifest chunks here; it is tried again",
+			  LOG_STR("error", err.text), NULL);
+}
+
 static int start_others(struct member *m)
 {
 	int r = m->hears ? 0 : -pthread_create(&m->hearer, NULL, member_hear, m);
@@ -210,11 +226,13 @@ static void *member_main(void *arg)
 	(void)pthread_mutex_lock(&m->lock);
 	m->connected = true;
 	(void)pthread_mutex_unlock(&m->lock);
+	serve_chunks(m);
 	(void)join(m, FIRST_NS, &next_ns, NULL); /* else below */
 	do {
 		err = (struct err){0};
 		next_ns = AGAIN_NS;
 		(void)!tls_refresh(m->tls, NULL); /* files that do not fit yet do at the next look */
+		serve_chunks(m);
 		r = start_others(m);
 		if (!r)
 			r = be_heard(m, &next_ns, &err);

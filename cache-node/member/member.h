@@ -28,6 +28,7 @@ struct member_config {
 	const char *
 		token; /* with them: the file of what this node proves itself by while it has no certificate */
 	const char *address;     /* of this node's gRPC */
+	const char *chunks;      /* where it gives other nodes manifest chunks; NULL: it gives none */
 	uint64_t instance;       /* the same for all workers that share a node memory */
 	struct catalog *catalog; /* is attached as soon as the identity can be read */
 	struct datasets *datasets;

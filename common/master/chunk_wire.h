@@ -1,6 +1,6 @@
 /*
- * chunk_wire - what is said about chunks, between masters and by their guests, as bodies of frames. Pure. The format is
- * docs/formats/chunks.md.
+ * chunk_wire - what is said about chunks, between masters, by their guests and between nodes, as bodies of frames. Pure. The format
+ * is docs/formats/chunks.md.
  *
  * Every answer may be lost and every question asked again, so an answer says in itself what it is about.
  */
@@ -26,7 +26,7 @@
 
 /* With the fields that each uses; the others are 0. */
 enum chunk_kind {
-	CHUNK_WELCOME = 1, /* a master's first word to a guest */
+	CHUNK_WELCOME = 1, /* the first word to a guest */
 	CHUNK_FAILED = 2,  /* call, code, data: words. To SECURE: build and hash too */
 	CHUNK_GET = 3,     /* call, hash, offset: PIECE answers */
 	CHUNK_PIECE = 4,   /* call, hash, length of the whole, offset, data */

@@ -17,16 +17,27 @@
 #define LINGER_NS \
 	(20 * NS_PER_MS) /* that a put waits at least for the rest of the masters, if they are at it */
 
+#define NODES_A_ROUND 16u             /* that are asked when all masters have failed */
+#define NODE_STUCK_NS (2 * NS_PER_S)  /* without progress: then the next one is */
+#define NODE_NS       (10 * NS_PER_S) /* for one, whatever it sends; at most half of the time that is left */
+#define ROUND_NS      (4 * NS_PER_S)  /* then no further one is begun: the masters may be back */
+#define ROUND_REST_NS (2 * NS_PER_S)  /* between two rounds of one get */
+#define GIVER_NS      (30 * NS_PER_S) /* for which a node that gave a chunk is asked before the masters */
+
 struct chunks {
 	struct masters *masters;
 	struct tls *tls;
+	struct neighbours *neighbours;
 	atomic_bool is_cancelled;
+	_Atomic uint64_t of_masters, of_nodes, wrong;
 	atomic_uint gets;     /* so that they begin at one master after the other */
 	pthread_mutex_t lock; /* of the following */
 	struct roll roll;
 	int64_t roll_ns; /* when it was asked for last */
 	struct list lines;
 	uint32_t line_count;
+	struct neighbour giver; /* of the last chunk that no master gave */
+	int64_t giver_until_ns;
 };
 
 /* What puts and gets share. */
@@ -253,6 +264,9 @@ struct get {
 	struct call k;
 	uint32_t at;         /* the leg that is asked */
 	int64_t patience_ns; /* with it */
+	uint32_t misses;     /* masters that were left since nodes were asked */
+	int64_t round_ns;    /* from then on they may be asked again */
+	uint32_t nodes;      /* that were asked */
 	uint8_t *bytes;
 	size_t len;
 	bool no_memory, was_damaged;
@@ -269,7 +283,8 @@ static void judge_bytes(struct get *g, struct leg *leg)
 	leg_send(leg, (struct chunk_message){.kind = CHUNK_DOUBT, .hash = g->k.hash});
 	leg_rest(leg, -ERR_CORRUPT, "its copy is damaged");
 	leg->phase = LEG_REFUSED;
-	g->was_damaged = true;
+	g->was_damaged = g->was_damaged || !leg->node[0];
+	atomic_fetch_add(&g->k.c->wrong, 1);
 }
 
 /* Pieces are asked for by the size of the first one. */
@@ -283,7 +298,7 @@ static int hear_piece(void *arg, struct leg *leg, const struct chunk_message *m)
 		(void)mem_free(g->bytes);
 		g->len = m->length;
 		g->bytes = mem_alloc(g->len);
-		g->no_memory = !g->bytes;
+		g->no_memory = !g->bytes && !leg->node[0]; /* a node may lie about the length */
 		leg->phase = LEG_BUSY;
 		leg->sent = m->len;
 	}
@@ -299,6 +314,77 @@ static int hear_piece(void *arg, struct leg *leg, const struct chunk_message *m)
 		judge_bytes(g, leg);
 	return 0;
 }
+
+/* ---- gets from nodes: each has one try. No master is being asked meanwhile ---- */
+
+/* Whether it gave the chunk. */
+static bool ask_node(struct get *g, const struct neighbour *n)
+{
+	struct line *l = g->k.line;
+	struct leg *leg = line_aside(l, n);
+	int64_t now_ns = clock_mono_ns(), end_ns = now_ns + MIN((g->k.end_ns - now_ns) / 2, NODE_NS);
+
+	g->nodes++;
+	g->k.moved_ns = now_ns;
+	while (leg->phase != LEG_DONE && !leg->why.code && !atomic_load(&g->k.c->is_cancelled) &&
+	       clock_mono_ns() < MIN(end_ns, g->k.moved_ns + NODE_STUCK_NS)) {
+		leg_ask(leg, (struct chunk_message){.kind = CHUNK_GET, .hash = g->k.hash});
+		if (loop_turn(l->loop, loop_now_ns(l->loop) + TURN_NS) != 0)
+			break;
+	}
+	if (leg->phase == LEG_DONE) {
+		atomic_fetch_add(&g->k.c->of_nodes, 1);
+		return true;
+	}
+	(void)line_aside(l, NULL);
+	g->k.moved_ns = clock_mono_ns();
+	return false;
+}
+
+static void set_giver(struct chunks *c, const struct neighbour *n, int64_t until_ns)
+{
+	(void)pthread_mutex_lock(&c->lock);
+	c->giver = *n;
+	c->giver_until_ns = until_ns;
+	(void)pthread_mutex_unlock(&c->lock);
+}
+
+/* Who had one chunk of a manifest has the others too, and masters that are silent would cost seconds for each. */
+static bool ask_giver(struct get *g)
+{
+	struct chunks *c = g->k.c;
+
+	(void)pthread_mutex_lock(&c->lock);
+	const struct neighbour giver = c->giver;
+	bool is_one = clock_mono_ns() < c->giver_until_ns;
+	(void)pthread_mutex_unlock(&c->lock);
+	if (!is_one || ask_node(g, &giver))
+		return is_one;
+	set_giver(c, &giver, 0);
+	return false;
+}
+
+static bool ask_nodes(struct get *g)
+{
+	struct neighbour some[NODES_A_ROUND];
+	int64_t began_ns = clock_mono_ns();
+
+	if (began_ns < g->round_ns)
+		return false;
+	uint32_t count = neighbours_pick(g->k.c->neighbours, some, NODES_A_ROUND);
+	(void)line_aside(g->k.line, NULL); /* a connection of long ago may fail, and be that node's one try */
+	for (uint32_t i = 0; i < count && clock_mono_ns() < began_ns + ROUND_NS; i++) {
+		if (!ask_node(g, &some[i]))
+			continue;
+		set_giver(g->k.c, &some[i], clock_mono_ns() + GIVER_NS);
+		return true;
+	}
+	g->misses = 0;
+	g->round_ns = clock_mono_ns() + ROUND_REST_NS;
+	return false;
+}
+
+/* ---- gets from masters ---- */
 
 /* The leg to ask now: the same while it gets on, else the next that may. NULL: all have refused. */
 static struct leg *choose_leg(struct get *g)
@@ -324,6 +410,7 @@ static struct leg *choose_leg(struct get *g)
 			break;
 	}
 	g->k.moved_ns = now_ns;
+	g->misses++;
 	if (pausing)
 		g->at = (uint32_t)(pausing - l->legs);
 	return pausing;
@@ -331,12 +418,14 @@ static struct leg *choose_leg(struct get *g)
 
 static int nobody_has_it(const struct get *g, struct err *err)
 {
+	const char *nodes = g->nodes ? ", and the nodes that were asked gave none" : "";
 	char hex[HASH256_HEX];
 
 	hash256_hex(&g->k.hash, hex);
-	return g->was_damaged ? err_set(err, -ERR_CORRUPT,
-					"no master has a copy of chunk %.16s that is not damaged", hex)
-			      : err_set(err, -ENOENT, "no master has chunk %.16s", hex);
+	return g->was_damaged
+		       ? err_set(err, -ERR_CORRUPT,
+				 "no master has a copy of chunk %.16s that is not damaged%s", hex, nodes)
+		       : err_set(err, -ENOENT, "no master has chunk %.16s%s", hex, nodes);
 }
 
 static int run_get(struct get *g, struct err *err)
@@ -344,12 +433,20 @@ static int run_get(struct get *g, struct err *err)
 	bool is_sure = false; /* of who the masters are */
 	int r = 0;
 
+	if (ask_giver(g))
+		return 0;
 	while (!r) {
+		uint32_t misses = g->misses;
 		struct leg *leg = g->k.line->count ? choose_leg(g) : NULL;
-		if (leg && leg->phase == LEG_DONE)
+		if (leg && leg->phase == LEG_DONE) {
+			atomic_fetch_add(&g->k.c->of_masters, 1);
 			return 0;
+		}
 		if (g->no_memory)
 			return err_set(err, -ENOMEM, "out of memory");
+		bool all_failed = !leg || (g->misses > misses && g->misses >= g->k.line->count);
+		if (all_failed && ask_nodes(g))
+			return 0;
 		if (leg) {
 			leg_ask(leg, (struct chunk_message){.kind = CHUNK_GET, .hash = g->k.hash});
 		} else if (g->k.line->count && is_sure) {
@@ -358,7 +455,7 @@ static int run_get(struct get *g, struct err *err)
 			learn_roll(&g->k, g->k.began_ns);
 			is_sure = true;
 		}
-		r = call_turn(&g->k, "no master gave", err);
+		r = call_turn(&g->k, g->nodes ? "no master and no node gave" : "no master gave", err);
 	}
 	return r;
 }
@@ -385,6 +482,17 @@ int chunks_get(struct chunks *c, const struct hash256 *hash, int64_t timeout_ns,
 
 /* ---- life ---- */
 
+struct neighbours *chunks_neighbours(struct chunks *c)
+{
+	return c->neighbours;
+}
+
+struct chunks_counts chunks_counts(struct chunks *c)
+{
+	return (struct chunks_counts){atomic_load(&c->of_masters), atomic_load(&c->of_nodes),
+				      atomic_load(&c->wrong)};
+}
+
 void chunks_cancel(struct chunks *c)
 {
 	atomic_store(&c->is_cancelled, true);
@@ -394,8 +502,10 @@ int chunks_new(struct masters *m, struct tls *tls, struct chunks **ret)
 {
 	struct chunks *c = mem_calloc(1, sizeof *c);
 
-	if (!c)
+	if (!c || neighbours_new((uint64_t)clock_wall_ns(), &c->neighbours) != 0) {
+		(void)mem_free(c);
 		return -ENOMEM;
+	}
 	c->masters = m;
 	c->tls = tls;
 	atomic_init(&c->gets, (unsigned)clock_mono_ns() / 1000);
@@ -411,6 +521,7 @@ struct chunks *chunks_free(struct chunks *c)
 		return NULL;
 	list_for_each_safe (at, next, &c->lines)
 		(void)line_free(LIST_ENTRY(at, struct line, node));
+	(void)neighbours_free(c->neighbours);
 	(void)pthread_mutex_destroy(&c->lock);
 	return mem_free(c);
 }

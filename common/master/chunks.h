@@ -18,6 +18,7 @@
 #include "common/base/hash.h"
 #include "common/master/chunk_wire.h"
 #include "common/master/masters.h"
+#include "common/master/neighbours.h"
 
 struct chunks;
 
@@ -41,10 +42,21 @@ struct chunks_build {
 MUST_CHECK int chunks_put(struct chunks *c, const struct chunks_build *b, const struct hash256 *hash,
 			  const void *bytes, size_t len, int64_t timeout_ns, struct err *err);
 
-/* The chunk, from any master that has it; no master need lead. Its hash is checked. 0 with *ret owned by the caller (mem_free());
- * with words: -ENOENT (every master says that it has none), -ERR_CORRUPT (or a damaged one), -ETIMEDOUT, -ECANCELED, -ENOMEM. */
+/* The chunk, from any master that has it; no master need lead. Where none gives it, from a neighbour. Its hash is checked. 0 with
+ * *ret owned by the caller (mem_free()); with words: -ENOENT (every master says that it has none, and no node that was asked gave
+ * it), -ERR_CORRUPT (or a master has a damaged one), -ETIMEDOUT, -ECANCELED, -ENOMEM. */
 MUST_CHECK int chunks_get(struct chunks *c, const struct hash256 *hash, int64_t timeout_ns, uint8_t **ret,
 			  size_t *ret_len, struct err *err);
+
+/* The nodes that gets may ask: none, until its owner puts some. Borrowed for the client's life. */
+struct neighbours *chunks_neighbours(struct chunks *c);
+
+struct chunks_counts {
+	uint64_t of_masters, of_nodes; /* chunks that were got */
+	uint64_t wrong;                /* that came, from either, with another hash */
+};
+/* Since it was made. */
+struct chunks_counts chunks_counts(struct chunks *c);
 
 /* From any thread: calls answer -ECANCELED, soon and from then on. */
 void chunks_cancel(struct chunks *c);

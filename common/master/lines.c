@@ -13,7 +13,8 @@ void leg_rest(struct leg *leg, int why, const char *words)
 {
 	if (leg->phase == LEG_DONE || leg->phase == LEG_REFUSED)
 		return;
-	(void)err_set(&leg->why, why, "the master at %.100s: %.380s", leg->address, words);
+	(void)err_set(&leg->why, why, "the %s at %.100s: %.380s", leg->node[0] ? "node" : "master",
+		      leg->address, words);
 	leg->phase = LEG_IDLE;
 	leg->call = 0;
 	leg->not_before_ns = loop_now_ns(leg->line->loop) + leg->pause_ns;
@@ -24,7 +25,7 @@ void leg_rest(struct leg *leg, int why, const char *words)
 
 static void on_greet(struct link *l)
 {
-	(void)l; /* the master speaks first */
+	(void)l; /* who is called speaks first */
 }
 
 static void on_refusal(struct leg *leg, const struct chunk_message *m)
@@ -83,7 +84,8 @@ static void on_resolved(struct resolve *r, int status, const struct err *err)
 				      .limits = &chunk_link_limits,
 				      .ops = &ops,
 				      .owner = leg,
-				      .wanted = {.roles = TLS_MASTER}};
+				      .wanted = {.roles = leg->node[0] ? TLS_NODE : TLS_MASTER,
+						 .name = leg->node[0] ? leg->node : NULL}};
 
 	leg->resolves = false;
 	if (status) {
@@ -136,6 +138,19 @@ void line_begin(struct line *l)
 {
 	for (uint32_t i = 0; i < LEGS_MAX; i++)
 		leg_begin(&l->legs[i]);
+	leg_begin(&l->aside);
+}
+
+struct leg *line_aside(struct line *l, const struct neighbour *n)
+{
+	struct leg *leg = &l->aside;
+
+	if (!n || strcmp(leg->node, n->name) != 0 || strcmp(leg->address, n->address) != 0)
+		hang_up(leg);
+	leg_begin(leg);
+	(void)snprintf(leg->node, sizeof leg->node, "%s", n ? n->name : "");
+	(void)snprintf(leg->address, sizeof leg->address, "%s", n ? n->address : "");
+	return leg;
 }
 
 void line_point(struct line *l, const struct roll *r)
@@ -163,9 +178,10 @@ int line_new(struct tls *tls, struct line **ret)
 		return -ENOMEM;
 	list_init(&l->node);
 	l->tls = tls;
-	for (uint32_t i = 0; i < LEGS_MAX; i++) {
-		l->legs[i].line = l;
-		resolve_init(&l->legs[i].resolve, on_resolved);
+	for (uint32_t i = 0; i <= LEGS_MAX; i++) {
+		struct leg *leg = i < LEGS_MAX ? &l->legs[i] : &l->aside;
+		leg->line = l;
+		resolve_init(&leg->resolve, on_resolved);
 	}
 	int r = loop_new(NULL, &l->loop);
 	if (!r)
@@ -181,6 +197,8 @@ struct line *line_free(struct line *l)
 		return NULL;
 	for (uint32_t i = 0; i < l->count; i++)
 		hang_up(&l->legs[i]);
+	if (l->resolver)
+		hang_up(&l->aside);
 	list_remove(&l->node);
 	(void)resolver_free(l->resolver);
 	(void)loop_free(l->loop);

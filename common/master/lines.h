@@ -1,6 +1,6 @@
 /*
- * lines - connections to the chunk stores of all masters, for one call of chunks.h at a time. A line has a loop of its own, which
- * its caller turns; between calls nothing happens, and the masters may hang up.
+ * lines - connections to the chunk stores of all masters and to one node, for one call of chunks.h at a time. A line has a loop of
+ * its own, which its caller turns; between calls nothing happens, and the others may hang up.
  */
 #ifndef COMMON_MASTER_LINES_H
 #define COMMON_MASTER_LINES_H
@@ -10,6 +10,7 @@
 #include "common/base/list.h"
 #include "common/frame/resolve.h"
 #include "common/master/chunk_wire.h"
+#include "common/master/neighbours.h"
 
 #define LEGS_MAX 16u
 
@@ -29,10 +30,11 @@ enum leg_phase {
 	LEG_REFUSED, /* for good */
 };
 
-/* The way to one master. */
+/* The way to one master, or to a node. */
 struct leg {
 	struct line *line;
 	char address[RESOLVE_ADDRESS_MAX];
+	char node[TLS_LABEL_MAX + 1]; /* its name; "": it is a master */
 	bool votes;
 	struct resolve resolve;
 	bool resolves, is_welcome;
@@ -52,6 +54,7 @@ struct line {
 	struct resolver *resolver;
 	struct leg legs[LEGS_MAX];
 	uint32_t count;
+	struct leg aside; /* to a node */
 	uint64_t last_call;
 	/* Of the call that has it: an answer to leg->call has come that is no refusal. 0, or a negative code: it makes no sense. */
 	int (*hear)(void *arg, struct leg *leg, const struct chunk_message *m);
@@ -67,6 +70,9 @@ DEFINE_CLEANUP(struct line *, line_free)
 
 /* These are the masters from now on; legs that stay the same go on. */
 void line_point(struct line *l, const struct roll *r);
+
+/* The leg to that node, idle and without a failure. Its connection stays if it leads there already; NULL: it leads nowhere. */
+struct leg *line_aside(struct line *l, const struct neighbour *n);
 
 /* Another call: all legs are idle, and answers to earlier ones are passed over. */
 void line_begin(struct line *l);
