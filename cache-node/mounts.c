@@ -338,6 +338,13 @@ static int adopt_one(struct mounts *m, const struct kept_session *k, struct err 
 	return 0;
 }
 
+static void list_unserved(struct mounts *m, struct unserved *u)
+{
+	(void)pthread_rwlock_wrlock(&m->lock);
+	list_push_back(&m->unserved, &u->link);
+	(void)pthread_rwlock_unlock(&m->lock);
+}
+
 static void leave_unserved(struct mounts *m, const struct kept_session *k)
 {
 	struct unserved *u = mem_calloc(1, sizeof *u);
@@ -349,9 +356,7 @@ static void leave_unserved(struct mounts *m, const struct kept_session *k)
 	u->kept.memory_fd = fcntl(k->memory_fd, F_DUPFD_CLOEXEC, 3);
 	if (farewell_new(k->dev_fd, UNSERVED_NS, &u->farewell))
 		u->farewell = NULL;
-	(void)pthread_rwlock_wrlock(&m->lock);
-	list_push_back(&m->unserved, &u->link);
-	(void)pthread_rwlock_unlock(&m->lock);
+	list_unserved(m, u);
 }
 
 static void unserved_free(struct unserved *u)
@@ -387,21 +392,43 @@ static void end_unserved(struct mounts *m, const char *target)
 	}
 }
 
-/* What was in the way may be gone: a dataset that nobody had told of yet. Then not even open files notice. */
-static void serve_again(struct mounts *m, const char *target)
+/* It may be of another dataset than the one that is published. 1: it may be served again; 0: it cannot; else what @permit says. */
+static int check_kept(struct mounts *m, const struct kept_session *k, uint64_t version,
+		      const struct mounts_permit *permit, struct err *err)
+{
+	struct shm shm;
+
+	if (shm_map(k->memory_fd, &shm, NULL))
+		return 0;
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->datasets, shm.h->dataset);
+	shm_unmap(&shm);
+	int r = d ? permit->allows(permit->ctx, node_dataset_name(d), version, err) : 0;
+	return r ? r : d != NULL;
+}
+
+/* What was in the way may be gone: a dataset that nobody had told of yet. Then not even open files notice. 0, also where it stays
+ * unserved; what @permit says. */
+static int serve_again(struct mounts *m, const char *target, uint64_t version,
+		       const struct mounts_permit *permit, struct err *err)
 {
 	struct unserved *u = take_unserved(m, target);
-	struct err err = {0};
+	struct err said = {0};
 
 	if (!u)
-		return;
+		return 0;
+	int may = check_kept(m, &u->kept, version, permit, err);
+	if (may <= 0) {
+		list_unserved(m, u);
+		return may;
+	}
 	farewell_stop(u->farewell); /* two must never answer for one mount */
-	int r = adopt_one(m, &u->kept, &err);
+	int r = adopt_one(m, &u->kept, &said);
 	log_write(LOG_INFO, r ? "a kept mount is given up" : "a kept mount is served again",
-		  LOG_STR("target", target), LOG_STR("error", err.text), NULL);
+		  LOG_STR("target", target), LOG_STR("error", said.text), NULL);
 	if (r)
 		leave_unserved(m, &u->kept);
 	unserved_free(u);
+	return 0;
 }
 
 void mounts_adopt(struct mounts *m, const struct kept_session *sessions, size_t count)
@@ -476,9 +503,10 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 	return r;
 }
 
-/* Reserves the target. 0; 1: mounted already, the same dataset; -EBUSY. */
-static int reserve(struct mounts *m, struct mount_point *p, struct err *err)
+/* Reserves the target. 0; 1: mounted already, the same dataset, at *ret_version; -EBUSY. */
+static int reserve(struct mounts *m, struct mount_point *p, uint64_t *ret_version, struct err *err)
 {
+	struct session_stats stats;
 	int r = 0;
 
 	(void)pthread_rwlock_wrlock(&m->lock);
@@ -490,6 +518,8 @@ static int reserve(struct mounts *m, struct mount_point *p, struct err *err)
 		r = err_set(err, -EBUSY, "%s is mounted already, with %s", p->target,
 			    node_dataset_name(there->dataset));
 	} else {
+		session_stats_get(there->session, &stats);
+		*ret_version = stats.version;
 		r = 1;
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
@@ -497,19 +527,24 @@ static int reserve(struct mounts *m, struct mount_point *p, struct err *err)
 }
 
 int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
-		   const struct catalog_head *head, struct err *err)
+		   const struct catalog_head *head, const struct mounts_permit *permit, struct err *err)
 {
 	CLEANUP(point_free) struct mount_point *p = NULL;
+	uint64_t version = head->version;
+	int r = serve_again(m, target, version, permit, err);
 
-	serve_again(m, target);
-	int r = point_new(m, d, target, &p);
+	if (r)
+		return r;
+	r = point_new(m, d, target, &p);
 	if (r)
 		return err_set(err, r, "mounting %s: %s", node_dataset_name(d),
 			       r == -ENOENT ? "it was deleted" : err_text(r));
-	r = reserve(m, p, err);
+	r = reserve(m, p, &version, err);
 	if (r)
-		return r < 0 ? r : 0;
-	r = make_mount(m, p, head, err);
+		return r < 0 ? r : permit->allows(permit->ctx, node_dataset_name(d), version, err);
+	r = permit->allows(permit->ctx, node_dataset_name(d), version, err);
+	if (!r)
+		r = make_mount(m, p, head, err);
 	if (r) {
 		unlink_point(m, p);
 		return r;

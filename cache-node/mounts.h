@@ -37,10 +37,18 @@ void mounts_attach(struct mounts *m, struct datasets *datasets);
  * then it is tried again, or another mount takes its place. Who asks meanwhile waits, and gets ESTALE after some seconds. */
 void mounts_adopt(struct mounts *m, const struct kept_session *sessions, size_t count);
 
+/* What a publish comes with. No session is opened, served again or joined for it unless it says so of that very session. */
+struct mounts_permit {
+	/* 0; or a negative code with words. No lock is held. */
+	int (*allows)(void *ctx, const char *dataset, uint64_t version, struct err *err);
+	void *ctx;
+};
+
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when
- * something else is mounted there; what the mounter says, with words. */
+ * something else is mounted there; what @permit or the mounter says, with words. */
 MUST_CHECK int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
-			      const struct catalog_head *head, struct err *err);
+			      const struct catalog_head *head, const struct mounts_permit *permit,
+			      struct err *err);
 
 /* Unmounts. -ENOENT: nothing of ours; -EBUSY unless @lazy. */
 MUST_CHECK int mounts_unpublish(struct mounts *m, const char *target, bool lazy, struct err *err);

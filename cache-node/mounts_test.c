@@ -74,12 +74,25 @@ static int teardown(void **state)
 	return 0;
 }
 
+/* @ctx: "DATASET VERSION", the one that may be shown; NULL: all. */
+static int allows(void *ctx, const char *dataset, uint64_t version, struct err *err)
+{
+	char asked[128];
+
+	snprintf(asked, sizeof asked, "%s %u", dataset, (unsigned)version);
+	return !ctx || strcmp(ctx, asked) == 0 ? 0 : err_set(err, -EACCES, "not %s", asked);
+}
+
+static const struct mounts_permit anybody = {allows, NULL};
+
+#define ONLY(text) (&(struct mounts_permit){allows, (char[]){text}})
+
 static int publish(struct fixture *f, const char *target, struct err *err)
 {
 	CLEANUP(datasets_unref) struct node_dataset *d = test_find(f->node, "default/x");
 	struct catalog_head head = test_head(d);
 
-	return mounts_publish(f->mounts, d, target, &head, err);
+	return mounts_publish(f->mounts, d, target, &head, &anybody, err);
 }
 
 static void what_is_published_is_shown_until_it_is_unpublished(void **state)
@@ -111,8 +124,24 @@ static void another_dataset_at_the_same_place_is_refused(void **state)
 	assert_int_equal(publish(f, "/mnt/a", NULL), 0);
 	CLEANUP(datasets_unref) struct node_dataset *d = test_find(f->node, "default/y");
 	struct catalog_head head = test_head(d);
-	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, &err), -EBUSY);
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, &anybody, &err), -EBUSY);
 	assert_string_equal(err.text, "/mnt/a is mounted already, with default/x");
+	assert_int_equal(mounts_unpublish(f->mounts, "/mnt/a", false, NULL), 0);
+}
+
+static void a_session_is_opened_and_joined_only_with_a_permit_for_what_it_shows(void **state)
+{
+	struct fixture *f = *state;
+	struct err err = {0};
+	CLEANUP(datasets_unref) struct node_dataset *d = test_find(f->node, "default/x");
+	struct catalog_head head = test_head(d);
+
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, ONLY("default/x 2"), &err), -EACCES);
+	assert_int_equal(f->supervisor->mounting + count_mounts(f), 0);
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, ONLY("default/x 1"), &err), 0);
+	head.version = 2; /* the session has not got there */
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, ONLY("default/x 2"), &err), -EACCES);
+	assert_string_equal(err.text, "not default/x 1");
 	assert_int_equal(mounts_unpublish(f->mounts, "/mnt/a", false, NULL), 0);
 }
 
@@ -208,10 +237,10 @@ static void a_publish_of_what_was_deleted_makes_no_mount(void **state)
 	struct catalog_head head = test_head(d);
 
 	assert_int_equal(datasets_delete(f->node->datasets, "default", "x", &err), 0);
-	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, &err), -ENOENT);
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, &anybody, &err), -ENOENT);
 	test_put_folder(f->node, "x", "data",
 			2); /* another one of that name is not the one that was asked for */
-	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, &err), -ENOENT);
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, &anybody, &err), -ENOENT);
 	assert_int_equal(f->supervisor->mounting, 0);
 }
 
@@ -274,7 +303,12 @@ static void a_kept_mount_whose_dataset_is_told_of_late_is_served_again_when_it_i
 	test_put_folder(f->node, "late", "other", 1);
 	CLEANUP(datasets_unref) struct node_dataset *d = test_find(f->node, "default/late");
 	struct catalog_head head = test_head(d);
-	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, NULL), 0);
+	CLEANUP(datasets_unref) struct node_dataset *other = test_find(f->node, "default/x");
+	struct catalog_head its = test_head(other);
+	assert_int_equal(mounts_publish(f->mounts, other, "/mnt/a", &its, ONLY("default/x 1"), NULL),
+			 -EACCES);
+	assert_int_equal(count_mounts(f), 0); /* not for who may read another dataset */
+	assert_int_equal(mounts_publish(f->mounts, d, "/mnt/a", &head, ONLY("default/late 1"), NULL), 0);
 	assert_int_equal(f->supervisor->mounting, 0); /* no other mount was made */
 	assert_int_equal(count_mounts(f), 1);
 	do {
@@ -344,6 +378,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 		T(what_is_published_is_shown_until_it_is_unpublished),
 		T(another_dataset_at_the_same_place_is_refused),
+		T(a_session_is_opened_and_joined_only_with_a_permit_for_what_it_shows),
 		T(a_mount_that_the_supervisor_refuses_is_not_listed),
 		T(a_busy_mount_stays_unless_it_is_ended_lazily),
 		T(a_mount_follows_the_head),

@@ -155,17 +155,16 @@ static int check_capability(const struct service *s, const Larder__V1__PublishRe
 	return r ? r : capability_allows(&c, dataset, version, now_s, err);
 }
 
-/* Whether @version (0: some) may be published. A capability that is shown must be good, also where none is needed. */
-static int admit(const struct service *s, const Larder__V1__PublishRequest *q, uint64_t version,
-		 struct err *err)
+/* Whether the publish of the task @ctx may be shown @version (0: some). A capability that is shown must be good, also where none
+ * is needed. */
+static int admit(void *ctx, const char *dataset, uint64_t version, struct err *err)
 {
-	char full[DATASET_FULL_MAX];
+	const struct task *t = ctx;
+	const Larder__V1__PublishRequest *q = (const void *)t->request;
 
-	if (!s->config.node->capabilities && !q->capability.len)
+	if (!t->service->config.node->capabilities && !q->capability.len)
 		return 0;
-	int r = full_name(q->dataset, full, err);
-	if (!r)
-		r = check_capability(s, q, full, version, err);
+	int r = check_capability(t->service, q, dataset, version, err);
 	if (r)
 		log_write(LOG_WARN, "a publish is refused", LOG_STR("target", q->target),
 			  LOG_STR("why", err->text), NULL);
@@ -178,9 +177,9 @@ static void run_publish(struct task *t)
 	Larder__V1__PublishReply reply = LARDER__V1__PUBLISH_REPLY__INIT;
 	struct catalog_head head = {0};
 	struct err err = {0};
-	CLEANUP(datasets_unref)
-	struct node_dataset *d =
-		admit(t->service, q, 0, &err) == 0 ? find(t->service, q->dataset, &err) : NULL;
+	char full[DATASET_FULL_MAX];
+	bool may = full_name(q->dataset, full, &err) == 0 && admit(t, full, 0, &err) == 0;
+	CLEANUP(datasets_unref) struct node_dataset *d = may ? find(t->service, q->dataset, &err) : NULL;
 	CLEANUP(manifest_free) struct manifest *m = NULL;
 	struct manifest_stats stats;
 
@@ -188,13 +187,12 @@ static void run_publish(struct task *t)
 		: q->wait_ready ? node_dataset_wait(d, clock_mono_ns() + PUBLISH_WAIT_NS, call_is_gone,
 						    t->call, &head, &err)
 				: node_dataset_head(d, &head, &err);
-	if (!r) /* again: now the version is known, and the wait may have been long */
-		r = admit(t->service, q, head.version, &err);
 	/* Nothing is published that was not read through first: the root and its statistics at least. */
 	if (!r)
 		r = node_dataset_open(d, &head.root, &m, &err);
 	if (!r)
-		r = mounts_publish(t->service->config.mounts, d, q->target, &head, &err);
+		r = mounts_publish(t->service->config.mounts, d, q->target, &head,
+				   &(struct mounts_permit){admit, t}, &err);
 	if (r) {
 		rpc_finish(t->call, r, &err);
 		return;
