@@ -16,7 +16,7 @@ import pytest
 
 from harness import NODE_UID, Origin, build_dir, file_dataset, own_folder, s3_dataset, wait_for, worker_of
 from kubernetes import Kubernetes
-from masters import Group
+from masters import Group, Master
 from test_certificates import OwnAuthority
 from test_cluster import files_with, write
 from test_masters import Client, api, grpc  # noqa: F401
@@ -355,6 +355,23 @@ def test_capabilities_outlive_leaders_keys_and_all_masters(world):
             world.publish(capability)
     finally:
         world.restart(1, 2, 3)
+
+
+def test_a_master_that_was_removed_signs_no_capability(world):
+    token, fourth = world.token(), Master(world.group, 4)
+    request = world.api[0].AuthorizeRequest(dataset="vision/set", token=token)
+
+    def refused():
+        return refusal(world.n1.stub(fourth).Authorize, request, timeout=PATIENCE_S, wait_for_ready=True)
+    fourth.start("--join", world.group.masters[1].address)
+    try:
+        world.group.run("add", "4", fourth.raft)
+        wait_for("a capability of it", lambda: not refused(), PATIENCE_S)
+        world.group.run("remove", "4")
+        assert refused()[0] == CODE.UNAVAILABLE  # it cannot get a state that is as new as the question
+    finally:
+        fourth.end(signal.SIGKILL)
+    world.publish(world.authorize(token).capability)
 
 
 def test_secrets_come_from_the_api_server_where_they_are_meant_for_larder(world):

@@ -9,9 +9,19 @@
 #include "common/dataset/keyring.h"
 #include "common/master/errand.h"
 
-#define PUT_NS  (5 * NS_PER_S)
-#define NEED_NS (60 * NS_PER_S) /* without news; then it is asked again */
-#define REST_NS (250 * NS_PER_MS)
+#define PUT_NS     (5 * NS_PER_S)
+#define NEED_NS    (60 * NS_PER_S) /* without news; then it is asked again */
+#define REST_NS    (250 * NS_PER_MS)
+#define LOOK_NS    NS_PER_S       /* for one answer who the masters are */
+#define LOOKS_NS   (3 * NS_PER_S) /* then no further one is asked for */
+#define OUTSIDE_NS (2 * NS_PER_S) /* between two looks whether one that is not of the group has been added */
+
+/* The newest word of any master on who they are. */
+struct members {
+	uint64_t cluster, applied;
+	uint64_t ids[MASTERS_KNOWN_MAX];
+	size_t count;
+};
 
 /* What one master is fed by. */
 struct spoon {
@@ -19,9 +29,13 @@ struct spoon {
 	uint32_t place;
 	struct errand *errand;
 	pthread_t thread;
-	Larder__V1__NeedRequest knows; /* the thread's, as the next */
-	struct keyring put;            /* names and generations that the master holds */
-	uint64_t fed;                  /* feeder.lock: the last change that it has, or was tried with */
+	Larder__V1__NeedRequest knows; /* the thread's, as all but the last */
+	bool has_met;                  /* it has said who it is, and nothing has failed since */
+	uint64_t cluster, id;          /* as it said */
+	struct members members;
+	bool is_outside;    /* it is none of those, and is to hold nothing */
+	struct keyring put; /* names that the master may hold; generation 0: nobody knows which */
+	uint64_t fed;       /* feeder.lock: the last change that it has, or was tried with */
 };
 
 struct feeder {
@@ -42,22 +56,86 @@ static void changed(struct feeder *f)
 		errand_wake(f->spoons[i].errand);
 }
 
+/* ---- who belongs to the group ---- */
+
+/* A master that was removed may never hear of it, but it has applied less than those who did. */
+static void note_members(struct members *m, const Larder__V1__GroupReply *g)
+{
+	if (!g->n_members || (g->cluster == m->cluster && g->applied < m->applied))
+		return;
+	*m = (struct members){g->cluster, g->applied, .count = MIN(g->n_members, LENGTH(m->ids))};
+	for (size_t i = 0; i < m->count; i++)
+		m->ids[i] = g->members[i]->id;
+}
+
+/* Asks until the leader has answered, or each could have. */
+static void learn_members(struct spoon *s)
+{
+	struct masters *masters = s->feeder->masters;
+	int64_t until_ns = clock_mono_ns() + LOOKS_NS;
+	bool leads = false;
+
+	for (uint32_t i = 0; !leads && i <= masters_count(masters) && clock_mono_ns() < until_ns; i++) {
+		Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
+		ProtobufCMessage *reply = NULL;
+		if (masters_ask(masters, "Group", &q.base, &larder__v1__group_reply__descriptor, LOOK_NS,
+				&reply, NULL) != 0)
+			continue;
+		const Larder__V1__GroupReply *g = (const void *)reply;
+		note_members(&s->members, g);
+		leads = g->self == g->leader;
+		protobuf_c_message_free_unpacked(reply, NULL);
+	}
+}
+
+/* By its number, for the address that it is called at may be any. 0; -ERR_UNREACHABLE with words. */
+static int judge(struct spoon *s, struct err *err)
+{
+	bool was_outside = s->is_outside;
+
+	learn_members(s);
+	if (!s->members.count)
+		return err_set(err, -ERR_UNREACHABLE, "no master says who belongs to the group");
+	s->is_outside = s->id != 0; /* an older program does not say who it is, and is believed */
+	for (size_t i = 0; s->members.cluster == s->cluster && i < s->members.count; i++)
+		s->is_outside = s->is_outside && s->members.ids[i] != s->id;
+	if (s->is_outside && !was_outside)
+		log_write(LOG_WARN, "a master that is not of the group gets no credentials",
+			  LOG_INT("member", s->id), NULL);
+	return 0;
+}
+
 /* ---- one master ---- */
 
-/* The next thing to put, from place *at of ours and then of the master's on. The lock is held. 1 with @q filled, whose credential
- * is the caller's; 0: nothing; -ENOMEM. */
+/* The master may hold one of that name, of any generation. */
+static int note_unsure(struct spoon *s, const Larder__V1__Credential *c)
+{
+	Larder__V1__Credential any = *c;
+
+	any.generation = 0;
+	return keyring_note(&s->put, &any);
+}
+
+/* Whether @c, which is the master's, is to go; or, one of ours, to be put. The lock is held. */
+static bool is_due(const struct spoon *s, const Larder__V1__Credential *c, bool gone)
+{
+	const struct feeder *f = s->feeder;
+
+	if (gone)
+		return s->is_outside || !keyring_get(&f->all, c->namespace_, c->secret);
+	const Larder__V1__Credential *put = keyring_get(&s->put, c->namespace_, c->secret);
+	return !s->is_outside && (!put || put->generation != c->generation);
+}
+
+/* The next one for @q, from place *at on. The lock is held. 1 with its credential, which is the caller's; 0: none; -ENOMEM. */
 static int next_put(const struct spoon *s, size_t *at, Larder__V1__VaultPutRequest *q)
 {
-	const struct keyring *all = &s->feeder->all;
+	const struct keyring *from = q->gone ? &s->put : &s->feeder->all;
 
-	for (; *at < all->count + s->put.count; ++*at) {
-		q->gone = *at >= all->count;
-		const Larder__V1__Credential *c = q->gone ? s->put.items[*at - all->count] : all->items[*at];
-		const Larder__V1__Credential *other =
-			keyring_get(q->gone ? all : &s->put, c->namespace_, c->secret);
-		if (other && (q->gone || other->generation == c->generation))
+	for (; *at < from->count; ++*at) {
+		if (!is_due(s, from->items[*at], q->gone))
 			continue;
-		q->credential = credential_copy(c);
+		q->credential = credential_copy(from->items[*at]);
 		return q->credential ? 1 : -ENOMEM;
 	}
 	return 0;
@@ -68,8 +146,10 @@ static int put_one(struct spoon *s, const Larder__V1__VaultPutRequest *q, struct
 	const struct errand_call c = {s->place, "/larder.v1.Vault/Put", &q->base,
 				      &larder__v1__empty__descriptor, PUT_NS};
 	ProtobufCMessage *reply = NULL;
-	int r = errand_ask(s->errand, &c, &reply, err);
+	int r = note_unsure(s, q->credential); /* it may be done without an answer */
 
+	if (!r)
+		r = errand_ask(s->errand, &c, &reply, err);
 	if (r)
 		return r;
 	protobuf_c_message_free_unpacked(reply, NULL);
@@ -79,13 +159,14 @@ static int put_one(struct spoon *s, const Larder__V1__VaultPutRequest *q, struct
 	return 0;
 }
 
-/* What changes meanwhile wakes the errand, so that this begins anew. */
-static int put_all(struct spoon *s, struct err *err)
+/* All that is to go, or to be put, as of @change, after which the master was judged. -EINTR: there is a later one. */
+static int put_all(struct spoon *s, bool gone, uint64_t change, struct err *err)
 {
 	for (size_t at = 0;;) {
 		Larder__V1__VaultPutRequest q = LARDER__V1__VAULT_PUT_REQUEST__INIT;
+		q.gone = gone;
 		(void)pthread_mutex_lock(&s->feeder->lock);
-		int r = next_put(s, &at, &q);
+		int r = s->feeder->change == change ? next_put(s, &at, &q) : -EINTR;
 		(void)pthread_mutex_unlock(&s->feeder->lock);
 		if (r <= 0)
 			return r;
@@ -107,52 +188,92 @@ static void note_need(struct spoon *s, const Larder__V1__Credential *need)
 			  LOG_STR("namespace", need->namespace_), LOG_STR("name", need->secret), NULL);
 		return;
 	}
-	keyring_drop(&s->put, need->namespace_, need->secret);
+	if (note_unsure(s, need) != 0)
+		keyring_drop(&s->put, need->namespace_, need->secret);
 	Larder__V1__Credential raised = *have;
 	raised.generation = need->generation + 1;
 	if (have->generation < need->generation && keyring_put(&f->all, &raised) == 0)
 		changed(f);
 }
 
-static int hear_needs(struct spoon *s, struct err *err)
+static void note_needs(struct spoon *s, const Larder__V1__Needs *m)
 {
-	const struct errand_call c = {s->place, "/larder.v1.Vault/Need", &s->knows.base,
-				      &larder__v1__needs__descriptor, s->knows.life ? NEED_NS : PUT_NS};
-	ProtobufCMessage *reply = NULL;
-	int r = errand_ask(s->errand, &c, &reply, err);
-
-	if (r)
-		return r == -ETIMEDOUT && s->knows.life ? 0 : r;
-	const Larder__V1__Needs *m = (const void *)reply;
 	if (m->life != s->knows.life)
 		keyring_done(&s->put);
+	else if (m->turn == s->knows.turn)
+		return;
 	s->knows.life = m->life;
 	s->knows.turn = m->turn;
+	s->cluster = m->cluster;
+	s->id = m->self;
 	(void)pthread_mutex_lock(&s->feeder->lock);
 	for (size_t i = 0; i < m->n_lacking; i++)
 		note_need(s, m->lacking[i]);
 	(void)pthread_mutex_unlock(&s->feeder->lock);
-	protobuf_c_message_free_unpacked(reply, NULL);
+}
+
+/* 0 with *ret owned by the caller, and noted. */
+static int ask_needs(struct spoon *s, const Larder__V1__NeedRequest *q, int64_t timeout_ns,
+		     Larder__V1__Needs **ret, struct err *err)
+{
+	const struct errand_call c = {s->place, "/larder.v1.Vault/Need", &q->base,
+				      &larder__v1__needs__descriptor, timeout_ns};
+	ProtobufCMessage *reply = NULL;
+	int r = errand_ask(s->errand, &c, &reply, err);
+
+	if (r)
+		return r;
+	*ret = (void *)reply;
+	note_needs(s, *ret);
 	return 0;
+}
+
+/* Who knows nothing is answered at once. */
+static int meet(struct spoon *s, struct err *err)
+{
+	const Larder__V1__NeedRequest q = LARDER__V1__NEED_REQUEST__INIT;
+	Larder__V1__Needs *m = NULL;
+	int r = ask_needs(s, &q, PUT_NS, &m, err);
+
+	if (!r)
+		larder__v1__needs__free_unpacked(m, NULL);
+	s->has_met = r == 0;
+	return r;
+}
+
+static int wait_for_needs(struct spoon *s, struct err *err)
+{
+	uint64_t life = s->knows.life;
+	Larder__V1__Needs *m = NULL;
+	int r = ask_needs(s, &s->knows, s->is_outside ? OUTSIDE_NS : NEED_NS, &m, err);
+
+	if (!r)
+		larder__v1__needs__free_unpacked(m, NULL);
+	s->has_met = s->knows.life == life;
+	return r == -ETIMEDOUT ? 0 : r;
 }
 
 static int feed(struct spoon *s, struct err *err)
 {
 	struct feeder *f = s->feeder;
-	int r = s->knows.life ? 0 : hear_needs(s, err);
+	int r = s->has_met ? 0 : meet(s, err);
 
 	(void)pthread_mutex_lock(&f->lock);
 	uint64_t change = f->change;
 	(void)pthread_mutex_unlock(&f->lock);
 	if (!r)
-		r = put_all(s, err);
+		r = judge(s, err);
+	if (!r)
+		r = put_all(s, true, change, err);
+	if (!r)
+		r = put_all(s, false, change, err);
 	if (r == -EINTR)
 		return r;
 	(void)pthread_mutex_lock(&f->lock);
 	s->fed = change;
 	(void)pthread_cond_broadcast(&f->fed);
 	(void)pthread_mutex_unlock(&f->lock);
-	return r ? r : hear_needs(s, err);
+	return r ? r : wait_for_needs(s, err);
 }
 
 static void *spoon_main(void *arg)
@@ -170,6 +291,7 @@ static void *spoon_main(void *arg)
 				  "a master gets no credentials now", LOG_STR("error", err_words(&err, r)),
 				  NULL);
 		said = r;
+		s->has_met = s->has_met && !r;
 		if (r && !errand_rest(s->errand, s->place, REST_NS))
 			return NULL;
 	}

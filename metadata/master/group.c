@@ -131,6 +131,13 @@ static const struct raft_member *find(const struct node_status *is, uint64_t id)
 	return NULL;
 }
 
+bool is_member(const struct service *s)
+{
+	const struct node_status is = node_status(s->c.node);
+
+	return find(&is, is.raft.id) != NULL;
+}
+
 /* Whether the membership is as asked. */
 static bool is_so(const struct node_status *is, const Larder__V1__ChangeMemberRequest *q)
 {

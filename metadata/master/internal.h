@@ -123,8 +123,9 @@ struct vault {
 	struct keyring lacking; /* names and generations */
 	struct list pulls, needs;
 	uint32_t waiters, seconds;
-	bool look;   /* those who pull may get something now */
-	bool unsure; /* one of them named a spec that is not known here, or not yet */
+	bool was_member, has_left; /* this process, of its group */
+	bool look;                 /* those who pull may get something now */
+	bool unsure;               /* one of them named a spec that is not known here, or not yet */
 };
 
 struct service {
@@ -294,12 +295,15 @@ void vault_done(struct vault *v);
 /* Answers those who wait, where there is news. */
 void vault_turn(struct service *s);
 
-/* Lets go of those whose clients are gone. */
-void vault_second(struct vault *v);
+/* Lets go of those whose clients are gone; and of all, once this master was removed. */
+void vault_second(struct service *s);
 
 /* ---- group.c ---- */
 
 extern const struct method group, change_member, move_leadership, take_snapshot;
+
+/* Whether this master belongs to the group, as far as it knows. */
+bool is_member(const struct service *s);
 
 /* Where the API of the master at @raft_address ("HOST:PORT") is served: at this one's port. */
 #define ADDRESS_MAX 272

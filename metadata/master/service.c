@@ -372,7 +372,7 @@ static void on_second(struct loop_timer *t)
 	tell_refused(s);
 	tell_strangers(s);
 	feed_second(s);
-	vault_second(&s->vault);
+	vault_second(s);
 	nodes_second(s);
 }
 

@@ -1,5 +1,6 @@
 /*
  * The vault: credentials that the operator put, in the memory of this master alone. It needs no leader and tells no other master.
+ * One that hears that it was removed from the group forgets them, and takes no more.
  *
  * Who waits, a node for a newer credential or the operator for what is lacking, is answered once and asks again: nothing is queued.
  */
@@ -7,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/dataset.h"
 #include "metadata/master/internal.h"
@@ -47,6 +49,25 @@ static int wait_in(struct ask *a, struct list *list, struct err *err)
 	return 0;
 }
 
+/* One that only has not caught up with its own addition is no such case. 0; -ERR_NOT_LEADER with words. */
+static int check_not_removed(struct service *s, struct err *err)
+{
+	struct vault *v = &s->vault;
+	bool is = is_member(s), had_left = v->has_left;
+
+	v->was_member = v->was_member || is;
+	v->has_left = v->was_member && !is;
+	if (v->has_left && !had_left) {
+		log_write(LOG_WARN, "this master was removed from its group, and forgets all credentials",
+			  NULL);
+		vault_done(v);
+		v->life++; /* should it be added again */
+	}
+	return v->has_left
+		       ? err_set(err, -ERR_NOT_LEADER, "this master was removed from its group; ask another")
+		       : 0;
+}
+
 /* ---- the operator ---- */
 
 static int put(struct ask *a, struct err *err)
@@ -59,7 +80,9 @@ static int put(struct ask *a, struct err *err)
 
 	if (!c || (!q->gone && !c->generation))
 		return err_set(err, -EINVAL, "the request has no credential, or that has no generation");
-	int r = q->gone ? 0 : secret_from_message(c, &checked, err);
+	int r = check_not_removed(a->service, err);
+	if (!r && !q->gone)
+		r = secret_from_message(c, &checked, err);
 	if (r)
 		return r;
 	if (q->gone)
@@ -76,12 +99,16 @@ static int put(struct ask *a, struct err *err)
 
 const struct method vault_put = {.act = put};
 
-static bool tell_needs(const struct vault *v, struct rpc_call *call, const Larder__V1__NeedRequest *q)
+static bool tell_needs(const struct service *s, struct rpc_call *call, const Larder__V1__NeedRequest *q)
 {
+	const struct vault *v = &s->vault;
 	Larder__V1__Needs m = LARDER__V1__NEEDS__INIT;
 
 	if (q->life == v->life && q->turn == v->turn)
 		return false;
+	const struct node_status is = node_status(s->c.node);
+	m.cluster = is.cluster;
+	m.self = is.raft.id;
 	m.life = v->life;
 	m.turn = v->turn;
 	m.lacking = v->lacking.items;
@@ -93,8 +120,11 @@ static bool tell_needs(const struct vault *v, struct rpc_call *call, const Larde
 static int need(struct ask *a, struct err *err)
 {
 	struct vault *v = &a->service->vault;
+	int r = check_not_removed(a->service, err);
 
-	if (!tell_needs(v, a->call, a->request))
+	if (r)
+		return r;
+	if (!tell_needs(a->service, a->call, a->request))
 		return wait_in(a, &v->needs, err);
 	(void)ask_release(a);
 	return 0;
@@ -176,7 +206,10 @@ static int pull(struct ask *a, struct err *err)
 	const Larder__V1__VaultPullRequest *q = a->request;
 	CLEANUP(state_view_free) struct state_view *view = NULL;
 	struct vault *v = &a->service->vault;
+	int r = check_not_removed(a->service, err);
 
+	if (r)
+		return r;
 	if (q->n_wants > WANTS_MAX)
 		return err_set(err, -EINVAL, "%u credentials are the limit of one request", WANTS_MAX);
 	if (state_view_new(node_state(a->service->c.node), &view) != 0)
@@ -213,7 +246,7 @@ void vault_turn(struct service *s)
 	}
 	list_for_each_safe (at, next, &v->needs) {
 		struct waiter *w = LIST_ENTRY(at, struct waiter, node);
-		if (tell_needs(v, w->call, w->request))
+		if (tell_needs(s, w->call, w->request))
 			waiter_free(v, w);
 	}
 }
@@ -221,7 +254,7 @@ void vault_turn(struct service *s)
 static void end_waiters(struct vault *v, struct list *list, bool all)
 {
 	struct err err = {0};
-	int r = err_set(&err, -ERR_NOT_LEADER, "this master ends; ask another");
+	int r = err_set(&err, -ERR_NOT_LEADER, "this master ends, or was removed; ask another");
 
 	list_for_each_safe (at, next, list) {
 		struct waiter *w = LIST_ENTRY(at, struct waiter, node);
@@ -232,8 +265,11 @@ static void end_waiters(struct vault *v, struct list *list, bool all)
 	}
 }
 
-void vault_second(struct vault *v)
+void vault_second(struct service *s)
 {
+	struct vault *v = &s->vault;
+
+	(void)check_not_removed(s, NULL);
 	end_waiters(v, &v->pulls, false);
 	end_waiters(v, &v->needs, false);
 	v->look = v->look || v->unsure;
