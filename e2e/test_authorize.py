@@ -105,8 +105,9 @@ class World:
     def start_operator(self):
         write(self.folder / "src/a", b"bytes")
         self.tell("sets", "".join(document(file_dataset(self.folder / "src", name)) for name in ("set", "second")))
-        self.start("operator", "--files", self.folder / "files", "--masters", self.masters, "--log-level", "debug", "--identity",
-                   self.group.authority.identity("operator", "o"), "--kubernetes", self.kube.url, "--account", self.account("operator"))
+        self.operator_process = self.start(
+            "operator", "--files", self.folder / "files", "--masters", self.masters, "--log-level", "debug", "--identity",
+            self.group.authority.identity("operator", "o"), "--kubernetes", self.kube.url, "--account", self.account("operator"))
 
     def start_node(self):
         from api.larder.v1 import node_pb2, node_pb2_grpc
@@ -417,6 +418,13 @@ def test_secrets_come_from_the_api_server_where_they_are_meant_for_larder(world)
         wait_for("the operator to miss it", lambda: "gave no answer" in world.log("operator"), PATIENCE_S)
         world.restart(1, 2, 3)
         wait_for("new masters to be fed", lambda: all_hold("rotated", b"canary-two"), PATIENCE_S)
+    wait_for("all of them", lambda: all_hold("late", b"canary-late"), PATIENCE_S)
+    world.operator_process.kill()
+    world.operator_process.wait()
+    kube.ask("DELETE", f"{SECRETS}/late")
+    world.start_operator()
+    wait_for("what went while no operator ran to be forgotten", lambda: all_hold("late", None), PATIENCE_S)
+    assert all_hold("rotated", b"canary-two") and all_hold("filed", b"canary-file")
 
 
 def test_nobody_gets_a_capability_while_the_api_server_is_silent_or_gone(world):

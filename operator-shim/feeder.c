@@ -45,7 +45,8 @@ struct feeder {
 	pthread_cond_t fed;
 	uint32_t count;
 	struct keyring all;
-	uint64_t change; /* counts those of .all, from 1 */
+	struct keyring found; /* names that masters hold of a former operator, and may go on to */
+	uint64_t change;      /* counts those of both that masters must follow, from 1 */
 };
 
 /* The lock is held. */
@@ -122,7 +123,8 @@ static bool is_due(const struct spoon *s, const Larder__V1__Credential *c, bool 
 	const struct feeder *f = s->feeder;
 
 	if (gone)
-		return s->is_outside || !keyring_get(&f->all, c->namespace_, c->secret);
+		return s->is_outside || (!keyring_get(&f->all, c->namespace_, c->secret) &&
+					 !keyring_get(&f->found, c->namespace_, c->secret));
 	const Larder__V1__Credential *put = keyring_get(&s->put, c->namespace_, c->secret);
 	return !s->is_outside && (!put || put->generation != c->generation);
 }
@@ -228,15 +230,46 @@ static int ask_needs(struct spoon *s, const Larder__V1__NeedRequest *q, int64_t 
 	return 0;
 }
 
-/* Who knows nothing is answered at once. */
+/* What this operator has not put there stays until feeder_keep() says otherwise. */
+static int note_held(struct spoon *s, const Larder__V1__Needs *m)
+{
+	struct feeder *f = s->feeder;
+	int r = 0;
+
+	(void)pthread_mutex_lock(&f->lock);
+	for (size_t i = 0; !r && i < m->n_held; i++) {
+		const Larder__V1__Credential *c = m->held[i];
+		if (keyring_get(&s->put, c->namespace_, c->secret))
+			continue;
+		r = keyring_get(&f->all, c->namespace_, c->secret) ? 0 : keyring_note(&f->found, c);
+		if (!r)
+			r = note_unsure(s, c);
+	}
+	(void)pthread_mutex_unlock(&f->lock);
+	return r;
+}
+
+/* Who knows nothing is told at once who answers, and page by page what it holds. One that is started again between two holds
+ * nothing of a former operator. */
 static int meet(struct spoon *s, struct err *err)
 {
-	const Larder__V1__NeedRequest q = LARDER__V1__NEED_REQUEST__INIT;
-	Larder__V1__Needs *m = NULL;
-	int r = ask_needs(s, &q, PUT_NS, &m, err);
+	Larder__V1__NeedRequest q = LARDER__V1__NEED_REQUEST__INIT;
+	Larder__V1__Needs *last = NULL;
+	int r;
 
-	if (!r)
-		larder__v1__needs__free_unpacked(m, NULL);
+	do {
+		Larder__V1__Needs *m = NULL;
+		r = ask_needs(s, &q, PUT_NS, &m, err);
+		if (r)
+			break;
+		if (last)
+			larder__v1__needs__free_unpacked(last, NULL);
+		last = m;
+		r = note_held(s, m);
+		q.after = m->more && m->n_held ? m->held[m->n_held - 1] : NULL;
+	} while (!r && q.after);
+	if (last)
+		larder__v1__needs__free_unpacked(last, NULL);
 	s->has_met = r == 0;
 	return r;
 }
@@ -324,24 +357,33 @@ int feeder_put(struct feeder *f, const struct secret *s, uint64_t now)
 	const Larder__V1__Credential *old = keyring_get(&f->all, s->namespace_, s->name);
 	m->generation = MAX(old ? old->generation + 1 : 1, now);
 	r = keyring_put(&f->all, m);
-	if (!r)
+	if (!r) {
+		keyring_drop(&f->found, s->namespace_, s->name);
 		changed(f);
+	}
 	(void)pthread_mutex_unlock(&f->lock);
 	(void)secret_message_free(m);
 	return r;
 }
 
-void feeder_keep(struct feeder *f, bool (*stays)(void *ctx, const char *namespace_, const char *name),
-		 void *ctx)
+/* The lock is held. */
+static void keep(struct feeder *f, struct keyring *k, feeder_stays_fn *stays, void *ctx)
 {
-	(void)pthread_mutex_lock(&f->lock);
-	for (size_t i = f->all.count; i-- > 0;) {
-		const Larder__V1__Credential *c = f->all.items[i];
+	for (size_t i = k->count; i-- > 0;) {
+		const Larder__V1__Credential *c = k->items[i];
 		if (stays(ctx, c->namespace_, c->secret))
 			continue;
-		keyring_drop(&f->all, c->namespace_, c->secret);
+		keyring_drop(k, c->namespace_, c->secret);
 		changed(f);
 	}
+}
+
+void feeder_keep(struct feeder *f, feeder_stays_fn *ours, feeder_stays_fn *found, void *ctx)
+{
+	(void)pthread_mutex_lock(&f->lock);
+	keep(f, &f->all, ours, ctx);
+	if (found)
+		keep(f, &f->found, found, ctx);
 	(void)pthread_mutex_unlock(&f->lock);
 }
 
@@ -386,6 +428,7 @@ struct feeder *feeder_free(struct feeder *f)
 		keyring_done(&f->spoons[i].put);
 	}
 	keyring_done(&f->all);
+	keyring_done(&f->found);
 	(void)pthread_mutex_destroy(&f->lock);
 	(void)pthread_cond_destroy(&f->fed);
 	return mem_free(f);

@@ -27,9 +27,11 @@ DEFINE_CLEANUP(struct feeder *, feeder_free)
 /* From now on masters are to hold @s, with a generation above all it had and at least @now. 0; -ENOSPC, -ENOMEM. */
 MUST_CHECK int feeder_put(struct feeder *f, const struct secret *s, uint64_t now);
 
-/* And to forget those of which @stays says no. */
-void feeder_keep(struct feeder *f, bool (*stays)(void *ctx, const char *namespace_, const char *name),
-		 void *ctx);
+typedef bool feeder_stays_fn(void *ctx, const char *namespace_, const char *name);
+
+/* And to forget those of which @ours says no; and of those that they were found to hold of a former operator, those of which @found
+ * does. NULL: none of them. */
+void feeder_keep(struct feeder *f, feeder_stays_fn *ours, feeder_stays_fn *found, void *ctx);
 
 /* Begins to feed masters that were learnt meanwhile, and waits until each holds all or does not answer, at most @timeout_ns. */
 void feeder_flush(struct feeder *f, int64_t timeout_ns);

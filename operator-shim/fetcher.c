@@ -17,6 +17,7 @@ struct wanted {
 	struct list node;
 	char namespace_[DATASET_LABEL_MAX + 1], name[KUBE_NAME_MAX + 1];
 	bool named;          /* by a dataset, at the last look */
+	bool is_gone;        /* as the API server said last */
 	struct hash256 held; /* of what the feeder has; all zero: nothing */
 	int64_t due_ns;
 	int said; /* the error that was logged last */
@@ -69,6 +70,13 @@ bool fetcher_has(const struct fetcher *f, const char *namespace_, const char *na
 	const struct wanted *w = f ? find(f, namespace_, name) : NULL;
 
 	return w && !hash256_is_zero(&w->held);
+}
+
+bool fetcher_may_get(const struct fetcher *f, const char *namespace_, const char *name)
+{
+	const struct wanted *w = f ? find(f, namespace_, name) : NULL;
+
+	return w && !w->is_gone;
 }
 
 /* Without room it is left out, and the feeder says that it is lacking. */
@@ -136,7 +144,8 @@ static int fetch(struct fetcher *f, struct wanted *w)
 		r = kube_secret_read(answer, &s, &err);
 	if (!r)
 		r = take(f, w, s, &err);
-	if (r == -ENOENT || r == -EPERM || r == -EACCES)
+	w->is_gone = r == -ENOENT || r == -EPERM || r == -EACCES || (r && w->is_gone);
+	if (w->is_gone)
 		w->held = (struct hash256){{0}};
 	if (r && r != w->said)
 		log_write(LOG_WARN, "a Secret that a dataset names cannot be had",

@@ -31,4 +31,7 @@ void fetcher_run(struct fetcher *f);
 /* Whether the feeder has that one from here. NULL has none. */
 bool fetcher_has(const struct fetcher *f, const char *namespace_, const char *name);
 
+/* Whether a dataset names it, and the API server has not said that it is not to be had. */
+bool fetcher_may_get(const struct fetcher *f, const char *namespace_, const char *name);
+
 #endif

@@ -211,6 +211,14 @@ static bool is_anywhere(void *ctx, const char *namespace_, const char *name)
 	       fetcher_has(t->fetcher, namespace_, name);
 }
 
+static bool may_be_anywhere(void *ctx, const char *namespace_, const char *name)
+{
+	const struct teller *t = ctx;
+
+	return reconcile_has_secret(t->reconcile, namespace_, name) ||
+	       fetcher_may_get(t->fetcher, namespace_, name);
+}
+
 /* One that is refused does not hold up the others; masters that do not answer do. Whether all went well. */
 static bool tell_all(struct teller *t)
 {
@@ -240,7 +248,8 @@ int64_t teller_run(struct teller *t, bool whole, int64_t now_ns)
 	if (t->fetcher)
 		fetcher_run(t->fetcher);
 	bool well = ask(t, whole) && tell_all(t);
-	feeder_keep(t->feeder, is_anywhere, t);
+	/* What a former operator gave may stand in a file that cannot be read. */
+	feeder_keep(t->feeder, is_anywhere, whole ? may_be_anywhere : NULL, t);
 	feeder_flush(t->feeder, 0);
 	if (!well)
 		return clock_mono_ns() + back_off(t);

@@ -22,6 +22,7 @@ static struct test_master master;
 static struct test_caller node;
 static struct reconcile *reconcile;
 static struct teller *teller;
+static struct kube *kube; /* of the next operator; NULL: it knows no API server */
 
 /* Another process of the operator. */
 static void start_operator(void)
@@ -29,7 +30,7 @@ static void start_operator(void)
 	teller = teller_free(teller);
 	reconcile = reconcile_free(reconcile);
 	assert_int_equal(reconcile_new(&reconcile), 0);
-	assert_int_equal(teller_new(master.operator_.masters, NULL, reconcile, 1, &teller), 0);
+	assert_int_equal(teller_new(master.operator_.masters, kube, reconcile, 1, &teller), 0);
 }
 
 static int setup(void **state)
@@ -51,6 +52,7 @@ static int teardown(void **state)
 {
 	teller = teller_free(teller);
 	reconcile = reconcile_free(reconcile);
+	kube = kube_free(kube);
 	test_caller_done(&node);
 	test_master_done(&master);
 	return nftw(dir, remove_one, 16, FTW_DEPTH | FTW_PHYS);
@@ -184,6 +186,60 @@ static void a_node_with_a_generation_of_the_future_still_gets_what_the_files_say
 	assert_true(generation > UINT64_C(1) << 60);
 }
 
+static bool is_held(const char *dataset, const char *secret)
+{
+	return pulled(&node, dataset, secret, &(uint64_t){0}, false)[0];
+}
+
+/* The new operator has met the master, and has had rounds since, by the time that this one has changed twice. */
+static void rounds_pass(bool whole)
+{
+	static const char *const files[] = {DATASET("a", "a") DATASET("z", "z") SECRET("a", "1"),
+					    DATASET("a", "a") DATASET("z", "z") SECRET("a", "2")};
+
+	for (size_t i = 0; i < LENGTH(files); i++) {
+		file_says(files[i], 6);
+		TEST_UNTIL(told(whole) &&
+			   pulled(&node, "default/a", "a", &(uint64_t){0}, false)[0] == (char)('1' + i));
+	}
+}
+
+static void a_former_operator_has_given_many(void)
+{
+	static char text[1 << 16];
+	size_t len =
+		(size_t)snprintf(text, sizeof text, DATASET("a", "a") DATASET("z", "z") SECRET("z", "last"));
+
+	for (size_t i = 0; i < 300; i++) /* several pages before "z" */
+		len += (size_t)snprintf(text + len, sizeof text - len, SECRET("s%zu", "x"), i);
+	file_says(text, 5);
+	TEST_UNTIL(told(true) && is_held("default/z", "z"));
+}
+
+static void a_secret_that_went_while_no_operator_ran_is_forgotten_once_all_files_are_read(void **state)
+{
+	a_former_operator_has_given_many();
+	start_operator();
+	rounds_pass(false);
+	assert_true(is_held("default/z", "z"));
+	TEST_UNTIL(told(true) && !is_held("default/z", "z"));
+	assert_true(is_held("default/a", "a"));
+}
+
+static void one_that_the_api_server_cannot_be_asked_for_stays(void **state)
+{
+	const struct kube_config gone = {.server = "https://127.0.0.1:1",
+					 .account = master.operator_.identity};
+	CLEANUP(fd_close) int fd = open(gone.account, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	a_former_operator_has_given_many();
+	assert_int_equal(fd_write_file(fd, "token", "a.b.c", 5, 0600), 0);
+	assert_int_equal(kube_new(&gone, &kube, NULL), 0);
+	start_operator();
+	rounds_pass(true);
+	assert_true(is_held("default/z", "z"));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -194,6 +250,8 @@ int main(void)
 		TEST(a_node_gets_the_credentials_that_a_dataset_names_and_nobody_else_any),
 		TEST(a_master_that_was_killed_is_given_all_again_without_a_round),
 		TEST(a_node_with_a_generation_of_the_future_still_gets_what_the_files_say),
+		TEST(a_secret_that_went_while_no_operator_ran_is_forgotten_once_all_files_are_read),
+		TEST(one_that_the_api_server_cannot_be_asked_for_stays),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

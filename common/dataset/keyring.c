@@ -51,6 +51,13 @@ Larder__V1__Credential *keyring_get(const struct keyring *k, const char *namespa
 	return find(k, namespace_, name, &at) ? k->items[at] : NULL;
 }
 
+size_t keyring_after(const struct keyring *k, const Larder__V1__Credential *c)
+{
+	size_t at;
+
+	return find(k, c->namespace_, c->secret, &at) ? at + 1 : at;
+}
+
 static int insert(struct keyring *k, size_t at)
 {
 	Larder__V1__Credential **items = mem_resize(k->items, k->count + 1, sizeof(Larder__V1__Credential *));

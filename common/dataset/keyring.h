@@ -26,6 +26,9 @@ void keyring_done(struct keyring *k);
 /* Borrowed until that one is put or dropped; NULL: there is none. */
 Larder__V1__Credential *keyring_get(const struct keyring *k, const char *namespace_, const char *name);
 
+/* The place in .items of the first one whose name comes after that of @c. */
+size_t keyring_after(const struct keyring *k, const Larder__V1__Credential *c);
+
 /* Keeps a copy of @c in the place of any of its name. 0; -ENOSPC, -ENOMEM: nothing changed. */
 MUST_CHECK int keyring_put(struct keyring *k, const Larder__V1__Credential *c);
 

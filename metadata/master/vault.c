@@ -17,6 +17,7 @@
 #define WAITERS_MAX  16384u
 #define WANTS_MAX    8192u      /* of one pull */
 #define PULLED_BYTES (1u << 20) /* then an answer ends */
+#define HELD_PAGE    128u       /* names in one answer */
 #define FORGET_S     60u        /* what is lacking: who still wants it says so again */
 
 struct waiter {
@@ -99,10 +100,32 @@ static int put(struct ask *a, struct err *err)
 
 const struct method vault_put = {.act = put};
 
+struct held_page {
+	Larder__V1__Credential names[HELD_PAGE], *list[HELD_PAGE];
+};
+
+/* @m borrows from @page, and that from the vault. */
+static void tell_held(const struct vault *v, const Larder__V1__Credential *after, struct held_page *page,
+		      Larder__V1__Needs *m)
+{
+	size_t first = after ? keyring_after(&v->held, after) : 0;
+
+	m->held = page->list;
+	m->n_held = MIN(v->held.count - first, LENGTH(page->list));
+	m->more = first + m->n_held < v->held.count;
+	for (size_t i = 0; i < m->n_held; i++) {
+		page->list[i] = &page->names[i];
+		larder__v1__credential__init(page->list[i]);
+		page->names[i].namespace_ = v->held.items[first + i]->namespace_;
+		page->names[i].secret = v->held.items[first + i]->secret;
+	}
+}
+
 static bool tell_needs(const struct service *s, struct rpc_call *call, const Larder__V1__NeedRequest *q)
 {
 	const struct vault *v = &s->vault;
 	Larder__V1__Needs m = LARDER__V1__NEEDS__INIT;
+	struct held_page page = {.list = {NULL}};
 
 	if (q->life == v->life && q->turn == v->turn)
 		return false;
@@ -113,6 +136,8 @@ static bool tell_needs(const struct service *s, struct rpc_call *call, const Lar
 	m.turn = v->turn;
 	m.lacking = v->lacking.items;
 	m.n_lacking = v->lacking.count;
+	if (!q->life)
+		tell_held(v, q->after, &page, &m);
 	rpc_reply(call, &m.base);
 	return true;
 }
