@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/rpc/handover.h"
 
 /* ---- servers ---- */
 
@@ -86,9 +87,12 @@ static int judge(void *arg, grpc_tls_custom_verification_check_request *q,
 		q->peer_info.san_names.uri_names_size == 1 ? q->peer_info.san_names.uri_names[0] : "";
 
 	(void)later, (void)later_arg;
+	handover_take(arg);
 	bool is_wanted = tls_name_parse(uri, strlen(uri), &is) == 0 && is.role & j->roles &&
 			 (!j->domain[0] || strcmp(is.domain, j->domain) == 0);
-	if (is_wanted && !revoked_has(j->revoked, &is)) {
+	bool is_good = is_wanted && !revoked_has(j->revoked, &is);
+	handover_give(arg);
+	if (is_good) {
 		*ret_status = GRPC_STATUS_OK;
 		return 1;
 	}
@@ -107,6 +111,7 @@ static void judge_free(void *arg)
 {
 	struct judge *j = arg;
 
+	handover_take(j);
 	(void)revoked_unref(j->revoked);
 	(void)mem_free(j);
 }
@@ -125,6 +130,7 @@ static grpc_tls_certificate_verifier *make_judge(struct tls *t, unsigned roles)
 		memcpy(j->domain, self.domain, sizeof j->domain);
 		j->revoked = tls_revoked(t);
 	}
+	handover_give(j);
 	return grpc_tls_certificate_verifier_external_create(&j->ops);
 }
 
