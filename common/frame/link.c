@@ -177,6 +177,15 @@ void link_commit(struct link *l)
 		do_soon(l);
 }
 
+void link_hurry(struct link *l)
+{
+	if (!link_is_open(l) || l->blocked || l->wants_room)
+		return;
+	flush(l);
+	if (!link_queued(l) && !l->ending && !l->read_more) /* nothing is left for the end of the turn */
+		loop_timer_set(l->c.loop, &l->soon, LOOP_NEVER);
+}
+
 static void ping(struct link *l)
 {
 	uint8_t *out = link_reserve(l, FRAME_HEADER_BYTES);
@@ -265,6 +274,8 @@ static void read_all(struct link *l)
 		r = take_frames(l, &err);
 		if (r)
 			link_end(l, r, &err);
+		if (!l->in_len && !tls_holds_more(l->tls))
+			return; /* mostly that was all; if not, the loop says so */
 	}
 	/* TLS may hold bytes that the socket has no more, so nobody else would say that there are some. */
 	l->read_more = true;

@@ -86,6 +86,9 @@ void link_narrow(struct link *l, const struct link_limits *limits);
 MUST_CHECK uint8_t *link_reserve(struct link *l, size_t bytes);
 void link_commit(struct link *l);
 
+/* Sends what is queued now, as far as the socket takes it, and not at the end of the turn. No callback comes from it. */
+void link_hurry(struct link *l);
+
 /* Ends the link soon, after what is queued now was tried once; closed() tells @why and the words. */
 void link_end(struct link *l, int why, const struct err *err);
 

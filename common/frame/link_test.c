@@ -180,6 +180,22 @@ static void frames_of_all_sizes_go_both_ways(void **state)
 	(void)loop_free(l);
 }
 
+static void frames_that_hurry_need_no_turn_and_all_of_one_read_are_told(void **state)
+{
+	struct loop *l = test_time_loop(&now);
+	struct end a = {0}, b = {0};
+
+	join(l, &a, &b);
+	for (int i = 0; i < 3; i++) { /* a record of TLS each */
+		assert_int_equal(send_frame(&a, 1, 10), 0);
+		link_hurry(a.link);
+		assert_int_equal(link_queued(a.link), 0);
+	}
+	UNTIL(l, b.frames == 3);
+	part(&a, &b);
+	(void)loop_free(l);
+}
+
 static void a_full_queue_says_so_and_tells_when_there_is_room(void **state)
 {
 	struct loop *l = test_time_loop(&now);
@@ -479,6 +495,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(frames_of_all_sizes_go_both_ways),
+		cmocka_unit_test(frames_that_hurry_need_no_turn_and_all_of_one_read_are_told),
 		cmocka_unit_test(a_full_queue_says_so_and_tells_when_there_is_room),
 		cmocka_unit_test(a_frame_that_is_not_liked_ends_the_link),
 		cmocka_unit_test(idle_links_live_and_silent_ones_end),

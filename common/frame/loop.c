@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <sys/eventfd.h>
 
 #include "common/base/clock.h"
@@ -55,7 +56,7 @@ int loop_new(const struct loop_clock *clock, struct loop **ret)
 	loop_watch_init(&l->mail, on_mail);
 	l->epoll = epoll_create1(EPOLL_CLOEXEC);
 	l->mail_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	int r = l->epoll < 0 || l->mail_fd < 0 ? -errno : loop_watch(l, &l->mail, l->mail_fd, EPOLLIN);
+	int r = l->epoll < 0 || l->mail_fd < 0 ? -errno : loop_watch(l, &l->mail, l->mail_fd, LOOP_BELL);
 	if (r) {
 		(void)loop_free(l);
 		return r;
@@ -128,12 +129,12 @@ void loop_task_init(struct loop_task *t, void (*run)(struct loop_task *t))
 void loop_post(struct loop *l, struct loop_task *t)
 {
 	(void)pthread_mutex_lock(&l->lock);
-	if (list_empty(&t->node)) {
-		if (list_empty(&l->tasks))
-			(void)eventfd_write(l->mail_fd, 1);
+	bool is_new = list_empty(&t->node), is_first = is_new && list_empty(&l->tasks);
+	if (is_new)
 		list_push_back(&l->tasks, &t->node);
-	}
-	(void)pthread_mutex_unlock(&l->lock);
+	(void)pthread_mutex_unlock(&l->lock); /* who is woken wants it at once */
+	if (is_first)
+		(void)eventfd_write(l->mail_fd, 1);
 }
 
 void loop_unpost(struct loop *l, struct loop_task *t)
@@ -160,10 +161,8 @@ static void on_mail(struct loop_watch *w, uint32_t events)
 {
 	struct loop *l = CONTAINER_OF(w, struct loop, mail);
 	struct loop_task *t;
-	eventfd_t n;
 
 	(void)events;
-	(void)eventfd_read(l->mail_fd, &n);
 	/* What they post themselves waits for the next turn. */
 	(void)pthread_mutex_lock(&l->lock);
 	list_splice(&l->due, &l->tasks);

@@ -50,6 +50,9 @@ void loop_watch_init(struct loop_watch *w, void (*ready)(struct loop_watch *w, u
 /* Calls ready() while any of @events (EPOLLIN...) holds for @fd; again with others to change them. 0 or -errno. */
 MUST_CHECK int loop_watch(struct loop *l, struct loop_watch *w, int fd, uint32_t events);
 
+/* As @events for an eventfd: ready() comes after each write to it, or once for several, and need not read it. */
+#define LOOP_BELL ((uint32_t)EPOLLIN | (uint32_t)EPOLLET)
+
 /* Not any more, not even for what this turn has found. Before @w's descriptor is closed. */
 void loop_unwatch(struct loop *l, struct loop_watch *w);
 
@@ -63,7 +66,7 @@ struct loop_task {
 /* Makes @t, not posted. Its memory is the caller's, and stays until run() was called. */
 void loop_task_init(struct loop_task *t, void (*run)(struct loop_task *t));
 
-/* Runs @t soon on the loop's thread; one that waits already runs once. Any thread. */
+/* Runs @t soon on the loop's thread; one that waits already runs once. Any thread; it must have returned before loop_free(). */
 void loop_post(struct loop *l, struct loop_task *t);
 
 /* Takes back a task, posted or not: it does not run any more. The loop's thread. */

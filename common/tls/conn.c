@@ -135,6 +135,14 @@ static int result_of(struct tls_conn *c, int r, struct err *err)
 	}
 }
 
+/* Before a call whose failure is explained. To empty the thread's queue of errors takes its time also when it is empty. */
+static void forget_errors(void)
+{
+	if (ERR_peek_error())
+		ERR_clear_error();
+	errno = 0;
+}
+
 /* ---- connections ---- */
 
 static int conn_new(struct tls *t, int fd, const struct tls_wanted *wanted, bool is_server,
@@ -188,8 +196,7 @@ struct tls_conn *tls_conn_free(struct tls_conn *c)
 int tls_handshake(struct tls_conn *c, struct err *err)
 {
 	CHECK(!c->failed);
-	ERR_clear_error();
-	errno = 0;
+	forget_errors();
 	int r = SSL_do_handshake(c->ssl);
 	if (r == 1) {
 		c->done = true;
@@ -205,8 +212,7 @@ ssize_t tls_read(struct tls_conn *c, void *buf, size_t len, struct err *err)
 	size_t n;
 
 	CHECK(c->done && !c->failed && len > 0);
-	ERR_clear_error();
-	errno = 0;
+	forget_errors();
 	int r = SSL_read_ex(c->ssl, buf, len, &n);
 	return r == 1 ? (ssize_t)n : result_of(c, r, err);
 }
@@ -216,13 +222,17 @@ ssize_t tls_write(struct tls_conn *c, const void *buf, size_t len, struct err *e
 	size_t n;
 
 	CHECK(c->done && !c->failed && len > 0);
-	ERR_clear_error();
-	errno = 0;
+	forget_errors();
 	int r = SSL_write_ex(c->ssl, buf, len, &n);
 	if (r == 1)
 		return (ssize_t)n;
 	r = result_of(c, r, err);
 	return r ? r : err_set(err, -ECONNRESET, "it has closed the connection");
+}
+
+bool tls_holds_more(const struct tls_conn *c)
+{
+	return SSL_has_pending(c->ssl) == 1;
 }
 
 short tls_events(const struct tls_conn *c)

@@ -145,6 +145,7 @@ static int make(const struct files *f, struct made *ret, struct err *err)
 	(void)SSL_CTX_set_min_proto_version(m.ctx, TLS1_3_VERSION);
 	(void)SSL_CTX_set_mode(m.ctx, SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
 					      SSL_MODE_RELEASE_BUFFERS);
+	SSL_CTX_set_read_ahead(m.ctx, 1); /* else a record takes two reads */
 	/* Nothing outlives a connection: a peer proves itself each time. */
 	(void)SSL_CTX_set_session_cache_mode(m.ctx, SSL_SESS_CACHE_OFF);
 	(void)SSL_CTX_set_num_tickets(m.ctx, 0);

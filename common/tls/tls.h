@@ -15,6 +15,7 @@
 #ifndef COMMON_TLS_TLS_H
 #define COMMON_TLS_TLS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
@@ -100,6 +101,9 @@ MUST_CHECK int tls_handshake(struct tls_conn *c, struct err *err);
  * above. After an error nothing more can be done with @c. */
 MUST_CHECK ssize_t tls_read(struct tls_conn *c, void *buf, size_t len, struct err *err);
 MUST_CHECK ssize_t tls_write(struct tls_conn *c, const void *buf, size_t len, struct err *err);
+
+/* Whether bytes were taken from the socket that tls_read() has not given yet: polling does not tell of those. */
+bool tls_holds_more(const struct tls_conn *c);
 
 /* What the last -EAGAIN waits for: POLLIN or POLLOUT. */
 short tls_events(const struct tls_conn *c);
