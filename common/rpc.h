@@ -56,6 +56,7 @@ struct rpc_server_config {
 	uint32_t threads;             /* queue threads; 0: 1 */
 	struct tls *tls;              /* the identity, borrowed; NULL: none, and anybody may call */
 	bool open;                    /* with an identity: callers show none, and are held short */
+	bool brief; /* unary calls are mostly answered soon: each takes one event less, see rpc_cancelled() */
 	/* On any thread: a call was refused for who made it, who is told @why. NULL: nobody cares. */
 	void (*refused)(void *ctx, const struct rpc_method *method, const struct err *why);
 };
@@ -83,7 +84,8 @@ MUST_CHECK int rpc_send(struct rpc_call *call, const ProtobufCMessage *message);
 MUST_CHECK int rpc_send_start(struct rpc_call *call, const ProtobufCMessage *message,
 			      void (*sent)(void *arg, bool ok), void *arg);
 
-/* Whether the client wants no answer any more, or has been revoked (tls_revoke()) and gets none. */
+/* Whether the client wants no answer any more, or has been revoked (tls_revoke()) and gets none. Of a call that is .brief, the
+ * first question only begins to find out the former. */
 bool rpc_cancelled(const struct rpc_call *call);
 
 /* What was called, and by whom where the server has an identity. Borrowed until the call is ended. */

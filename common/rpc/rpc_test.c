@@ -363,6 +363,39 @@ static void a_client_that_goes_away_stops_the_server_side(void **state)
 	pthread_mutex_unlock(&s->lock);
 }
 
+/* Leaves a call with the server whose client has given up. */
+static struct rpc_call *abandon_a_call(struct service *s)
+{
+	Larder__V1__Entry *e;
+
+	for (int64_t timeout = SECOND / 20;; timeout *= 2) { /* a short one may be over before it has come */
+		assert_int_equal(stat_path(s->client, "park", timeout, &e, NULL), -ETIMEDOUT);
+		assert_int_equal(stat_path(s->client, "x", 60 * SECOND, &e, NULL), 0);
+		larder__v1__entry__free_unpacked(e, NULL);
+		pthread_mutex_lock(&s->lock);
+		struct rpc_call *call = TAKE(s->parked);
+		pthread_mutex_unlock(&s->lock);
+		if (call)
+			return call;
+	}
+}
+
+static void a_brief_call_ends_whether_or_not_somebody_asked_for_its_client(void **state)
+{
+	struct service *s = *state;
+	const char *addresses[] = {s->address, NULL};
+	struct rpc_server_config c = {
+		.methods = methods, .method_count = 1, .ctx = s, .addresses = addresses, .brief = true};
+
+	rpc_server_free(s->server, 0);
+	assert_int_equal(rpc_server_new(&c, &s->server, NULL), 0);
+	rpc_finish(abandon_a_call(s), -EIO, NULL);
+	struct rpc_call *call = abandon_a_call(s);
+	for (int64_t until = clock_mono_ns() + 60 * SECOND; !rpc_cancelled(call); usleep(1000))
+		assert_true(clock_mono_ns() < until);
+	rpc_finish(call, -EIO, NULL); /* the server's end waits until both are freed */
+}
+
 static void a_second_server_on_a_socket_is_refused(void **state)
 {
 	struct service *s = *state;
@@ -495,6 +528,7 @@ int main(void)
 		T(a_server_that_is_slow_to_greet_is_not_called_nobody),
 		T(a_stream_brings_every_message_in_order),
 		T(a_client_that_goes_away_stops_the_server_side),
+		T(a_brief_call_ends_whether_or_not_somebody_asked_for_its_client),
 		T(a_second_server_on_a_socket_is_refused),
 		T(a_taken_port_is_refused),
 		T(many_threads_share_one_client),

@@ -57,14 +57,16 @@ int secure_peer(grpc_call *call, struct tls *own, unsigned roles, struct tls_nam
 	if (read_name(call, &peer) != 0)
 		return err_set(err, -EACCES,
 			       "your certificate has no name of the form spiffe://DOMAIN/ROLE/NAME");
+	bool is_ours = strcmp(peer.domain, self.domain) == 0;
+	if (is_ours && peer.role & roles) {
+		*ret = peer;
+		return 0;
+	}
 	tls_name_format(&peer, uri);
-	if (strcmp(peer.domain, self.domain) != 0)
+	if (!is_ours)
 		return err_set(err, -EACCES, "you are %.200s, and this is %.200s", uri, self.domain);
-	if (!(peer.role & roles))
-		return err_set(err, -EACCES, "you are %.200s, and only a certificate for %s may ask this",
-			       uri, tls_roles_text(roles, who));
-	*ret = peer;
-	return 0;
+	return err_set(err, -EACCES, "you are %.200s, and only a certificate for %s may ask this", uri,
+		       tls_roles_text(roles, who));
 }
 
 /* ---- clients ---- */

@@ -1,6 +1,7 @@
 /*
- * The server: one completion queue, a few threads on it. Life of a call: armed -> came with its request (its
- * close is watched) -> with its handler -> ended (status on its way) -> freed when no batch of it is outstanding.
+ * The server: one completion queue, a few threads on it. Life of a call: armed -> came with its request -> with
+ * its handler -> ended (status on its way) -> freed when no batch of it is outstanding. Its close is watched from
+ * its beginning; that of a .brief one only once somebody asks, or in one batch with its end.
  *
  * Any thread may send on a call, so each has a lock; rpc_call.pending counts its batches.
  */
@@ -59,7 +60,7 @@ struct rpc_call {
 	grpc_byte_buffer *out;
 	struct wire_code code;
 	int pending;
-	bool has_spoken, cancelled, ending, ended, sending, send_ok;
+	bool has_spoken, watched, cancelled, ending, ended, sending, send_ok;
 	void (*on_sent)(void *arg, bool ok); /* NULL: somebody waits for .sent */
 	void *on_sent_arg;
 };
@@ -166,15 +167,40 @@ static size_t add_headers(struct rpc_call *c, grpc_op *ops)
 	return 1;
 }
 
+/* Asks to hear of the call's close, which comes only at its end. The same. */
+static size_t add_close(struct rpc_call *c, grpc_op *ops)
+{
+	if (c->watched)
+		return 0;
+	c->watched = true;
+	ops[0] = (grpc_op){.op = GRPC_OP_RECV_CLOSE_ON_SERVER};
+	ops[0].data.recv_close_on_server.cancelled = &c->close_flag;
+	return 1;
+}
+
+/* Whether the client is gone, as far as that is known; from here on it gets known. */
+static bool watch_close(struct rpc_call *c)
+{
+	grpc_op close;
+
+	(void)pthread_mutex_lock(&c->lock);
+	if (add_close(c, &close))
+		start(c, STEP_CLOSED, &close, 1);
+	bool cancelled = c->cancelled;
+	(void)pthread_mutex_unlock(&c->lock);
+	return cancelled;
+}
+
 /* Ends the call. @reply NULL: status alone. The lock is held. */
 static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, const char *words)
 {
-	grpc_op ops[3];
+	grpc_op ops[4];
 	size_t n = add_headers(c, ops);
 	grpc_slice text = grpc_slice_from_copied_string(words);
 
 	CHECK(!c->ending);
 	c->ending = true;
+	n += add_close(c, ops + n);
 	if (reply) {
 		grpc_byte_buffer_destroy(c->out);
 		c->out = wire_encode(reply);
@@ -288,10 +314,7 @@ bool rpc_cancelled(const struct rpc_call *call)
 {
 	struct rpc_call *c = (struct rpc_call *)(uintptr_t)call;
 
-	(void)pthread_mutex_lock(&c->lock);
-	bool cancelled = c->cancelled;
-	(void)pthread_mutex_unlock(&c->lock);
-	return cancelled || is_revoked(c);
+	return watch_close(c) || is_revoked(c);
 }
 
 const struct rpc_method *rpc_method(const struct rpc_call *c)
@@ -324,13 +347,10 @@ static int admit(struct rpc_call *c, struct err *err)
 static void on_new_call(struct rpc_call *c)
 {
 	struct err err = {0};
-	grpc_op close = {.op = GRPC_OP_RECV_CLOSE_ON_SERVER};
 
 	arm(c->server, c->method);
-	(void)pthread_mutex_lock(&c->lock);
-	close.data.recv_close_on_server.cancelled = &c->close_flag;
-	start(c, STEP_CLOSED, &close, 1); /* alone and first: it completes only at the end of the call */
-	(void)pthread_mutex_unlock(&c->lock);
+	if (!c->server->config.brief || (c->method && c->method->streams))
+		(void)watch_close(c);
 	int r = admit(c, &err);
 	if (!r && !(c->request = wire_decode(c->method->request, c->in)))
 		r = err_set(&err, -EINVAL, "the request does not parse");
