@@ -142,9 +142,9 @@ int field_text(enum field_id id, const char *text, struct err *err)
 {
 	const char *form = field_get(id)->words;
 
-	for (size_t i = 0; form && i < LENGTH(text_forms); i++)
-		if (strcmp(text_forms[i].name, form) == 0 && !text_forms[i].valid(text))
-			return err_set(err, -EINVAL, "\"%.64s\" is not %s", text, text_forms[i].right);
+	for (const struct text_form *f = text_forms; form && f < text_forms + LENGTH(text_forms); f++)
+		if (f->name[0] == form[0] && strcmp(f->name, form) == 0 && !f->valid(text))
+			return err_set(err, -EINVAL, "\"%.64s\" is not %s", text, f->right);
 	return 0;
 }
 
