@@ -339,15 +339,14 @@ static bool swap_in(struct kv *kv, struct slice key, struct item *item)
 
 int kv_put(struct kv *kv, struct slice key, struct slice value)
 {
-	struct way w;
-	bool failed = false;
-
 	CHECK(key.len > 0 && key.len <= KV_KEY_MAX && value.len <= KV_VALUE_MAX);
 	struct item *item = make_item(key, value);
 	if (!item)
 		return -ENOMEM;
 	if (swap_in(kv, key, item))
 		return 0;
+	struct way w; /* not before: the compiler fills it with zeros */
+	bool failed = false;
 	const struct node *old = find(&kv->now, key, &w);
 	uint64_t more = counted(item), less = old ? counted(old->item) : 0;
 	struct node *n = old ? join(node_ref(old->left), item, node_ref(old->right), &failed)

@@ -1,5 +1,6 @@
 /* Datasets, and how long their versions stay. */
 #include <errno.h>
+#include <string.h>
 
 #include "metadata/state/internal.h"
 
@@ -58,28 +59,36 @@ static int retire(struct state *s, const struct record *dataset, struct record *
 	return rc;
 }
 
-int head_settle(struct state *s, struct record *head)
+/* As head_settle(), but *head is not written. */
+static int settle(struct state *s, const struct record *dataset, struct record *head)
 {
-	struct record dataset = {.kind = RECORD_DATASET, .name = head->name};
 	uint64_t due_ns;
-	bool is_there = store_get(kv_now(s->kv), &dataset);
 
-	CHECK(is_there);
 	if (head->head.token && head->head.lease_end_ns <= s->facts.time_ns)
 		head->head.token = 0;
 	if (!head->head.token) {
 		head->head.lease_end_ns = head->head.build = 0;
-		head->head.holder = (struct slice){NULL, 0};
+		head->head.holder.len = 0;
 	}
 	if (!head->head.build)
 		head->head.base = 0;
-	int rc = retire(s, &dataset, head, &due_ns);
+	int rc = retire(s, dataset, head, &due_ns);
 	if (rc != 0)
 		return rc;
 	if (head->head.token && (!due_ns || head->head.lease_end_ns < due_ns))
 		due_ns = head->head.lease_end_ns;
 	head->head.due_ns = due_ns;
-	return store_put(s, head);
+	return 0;
+}
+
+int head_settle(struct state *s, struct record *head)
+{
+	struct record dataset = {.kind = RECORD_DATASET, .name = head->name};
+	bool is_there = store_get(kv_now(s->kv), &dataset);
+
+	CHECK(is_there);
+	int rc = settle(s, &dataset, head);
+	return rc == 0 ? store_put(s, head) : rc;
 }
 
 int head_due(struct state *s, struct record *head)
@@ -169,7 +178,11 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 	int rc = store_put(s, &d);
 	bool has_head = head_get(s, d.name, &head); /* all zero where it has none */
 	CHECK(has_head != is_new);
-	return rc == 0 ? head_settle(s, &head) : rc;
+	const struct record was = head;
+	if (rc == 0)
+		rc = settle(s, &d, &head);
+	bool stays = has_head && memcmp(&was.head, &head.head, sizeof head.head) == 0; /* as it mostly does */
+	return rc == 0 && !stays ? store_put(s, &head) : rc;
 }
 
 int do_dataset_delete(struct state *s, const struct command *c, uint64_t *ret_value)

@@ -80,14 +80,10 @@ struct shape {
 	struct layout layout;
 };
 
-#define SHAPE(id, name, number, second, timer, fields)            \
-	{                                                         \
-		RECORD_##id, (name), (number), (second), (timer), \
-		{                                                 \
-			fields, LENGTH(fields)                    \
-		}                                                 \
-	}
+#define SHAPE(id, name, number, second, timer, fields) \
+	[RECORD_##id - 'A'] = {RECORD_##id, (name), (number), (second), (timer), {fields, LENGTH(fields)}}
 
+/* By the letter of the kind. */
 static const struct shape shapes[] = {
 	SHAPE(DATASET, STATE_DATASET_MAX, 0, 0, 0, dataset),
 	SHAPE(HEAD, STATE_DATASET_MAX, 0, 0, 1, head),
@@ -108,10 +104,9 @@ static const struct shape shapes[] = {
 
 static const struct shape *shape_of(int kind)
 {
-	for (uint32_t i = 0; i < LENGTH(shapes); i++)
-		if ((int)shapes[i].kind == kind)
-			return &shapes[i];
-	return NULL;
+	size_t i = (size_t)(kind - 'A');
+
+	return i < LENGTH(shapes) && shapes[i].layout.fields ? &shapes[i] : NULL;
 }
 
 static const struct shape *shape_known(enum record_kind kind)

@@ -54,12 +54,13 @@ static int attend(struct state *s, const struct key *of)
 
 static int attend_all(struct state *s)
 {
-	struct key of;
 	int rc = 0;
 
-	for (uint32_t i = 0; rc == 0 && i < STATE_DUE_MAX && s->quiet_ns <= s->facts.time_ns; i++)
+	for (uint32_t i = 0; rc == 0 && i < STATE_DUE_MAX && s->quiet_ns <= s->facts.time_ns; i++) {
+		struct key of;
 		if (timer_first_of_all(kv_now(s->kv), &s->quiet_ns, &of) && s->quiet_ns <= s->facts.time_ns)
 			rc = attend(s, &of);
+	}
 	return rc;
 }
 

@@ -42,11 +42,10 @@ uint64_t facts_hash(const struct facts *f)
 
 static int timer_move(struct state *s, struct slice key, uint64_t old_ns, uint64_t new_ns)
 {
-	struct key timer;
-	int rc = 0;
-
 	if (old_ns == new_ns)
 		return 0;
+	struct key timer; /* not before: the compiler fills it with zeros */
+	int rc = 0;
 	if (old_ns) {
 		timer_key(key, old_ns, &timer);
 		rc = kv_delete(s->kv, key_slice(&timer));
