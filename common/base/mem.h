@@ -23,7 +23,7 @@ DEFINE_CLEANUP(void *, mem_free)
 /* @count zeroed items of @size bytes, owned by the caller; NULL when out of memory or the product overflows. */
 MUST_CHECK MEM_OWNED void *mem_calloc(size_t count, size_t size);
 
-/* The same for a large table that is used at random places: in huge pages, where the kernel gives them. */
+/* The same for a large table that is used at random places, or filled at once: in huge pages, where the kernel gives them. */
 MUST_CHECK MEM_OWNED void *mem_calloc_huge(size_t count, size_t size);
 
 /* @size bytes, not initialised, owned by the caller; NULL when out of memory. */

@@ -8,9 +8,9 @@
 int raft_log_init(struct raft_log *l, uint32_t entries_max, uint64_t bytes_max)
 {
 	*l = (struct raft_log){.mask = entries_max - 1, .bytes_max = bytes_max};
-	l->ring = mem_calloc(entries_max, sizeof *l->ring);
-	l->place = mem_calloc(entries_max, sizeof *l->place);
-	l->bytes = mem_alloc(bytes_max);
+	l->ring = mem_calloc_huge(entries_max, sizeof *l->ring);
+	l->place = mem_calloc_huge(entries_max, sizeof *l->place);
+	l->bytes = mem_calloc_huge(1, bytes_max);
 	if (l->ring && l->place && l->bytes)
 		return 0;
 	raft_log_done(l);
