@@ -17,7 +17,9 @@
 #include "common/base/mem.h"
 
 #define NAME_BYTES 32
-#define ZERO_BYTES (UINT64_C(256) << 10)
+#define ROOM_BYTES (UINT64_C(256) << 10) /* that a file system may take beside a segment's own */
+/* The page cache keeps a file in pieces as large as they were written, and each later write and sync walks over a whole one. */
+#define ZERO_BYTES (UINT64_C(16) << 10)
 
 /* Unfinished: made by the owner of the log, made by wal_files_prepare(). */
 #define SEGMENT_NEW "segment.new"
@@ -263,7 +265,7 @@ bool wal_files_has_room(struct wal_files *f)
 
 	/* A file system that does not say is tried. */
 	return wal_files_has_spare(f) || fstatvfs(f->dir_fd, &fs) < 0 || !fs.f_blocks ||
-	       (uint64_t)fs.f_bavail * fs.f_frsize > f->segment_bytes + ZERO_BYTES;
+	       (uint64_t)fs.f_bavail * fs.f_frsize > f->segment_bytes + ROOM_BYTES;
 }
 
 int wal_files_prepare(struct wal_files *f)

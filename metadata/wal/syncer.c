@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <semaphore.h>
 #include <sys/eventfd.h>
 
 #include "common/base/mem.h"
@@ -12,9 +13,10 @@ struct wal_syncer {
 	struct wal_files *files;
 	int event_fd;
 	pthread_t syncer, maker;
+	sem_t wake; /* one for each sync and for the end; a condition would take a system call more each time */
 
 	pthread_mutex_t lock; /* of the following */
-	pthread_cond_t wake, wake_maker;
+	pthread_cond_t wake_maker;
 	enum sync_state state;
 	struct wal_sync what;
 	int status;   /* of the sync that ended */
@@ -50,10 +52,11 @@ static void *syncer_main(void *arg)
 
 	(void)pthread_mutex_lock(&s->lock);
 	while (s->state == ASKED || !s->stop) {
+		(void)pthread_mutex_unlock(&s->lock);
+		(void)sem_wait(&s->wake); /* if a signal ends it, the state says so */
+		(void)pthread_mutex_lock(&s->lock);
 		if (s->state == ASKED)
 			sync_one(s);
-		else
-			(void)pthread_cond_wait(&s->wake, &s->lock);
 	}
 	(void)pthread_mutex_unlock(&s->lock);
 	return NULL;
@@ -84,14 +87,14 @@ static void stop(struct wal_syncer *s)
 {
 	(void)pthread_mutex_lock(&s->lock);
 	s->stop = true;
-	(void)pthread_cond_signal(&s->wake);
+	(void)sem_post(&s->wake);
 	(void)pthread_cond_signal(&s->wake_maker);
 	(void)pthread_mutex_unlock(&s->lock);
 }
 
 static struct wal_syncer *forget(struct wal_syncer *s)
 {
-	(void)pthread_cond_destroy(&s->wake);
+	(void)sem_destroy(&s->wake);
 	(void)pthread_cond_destroy(&s->wake_maker);
 	(void)pthread_mutex_destroy(&s->lock);
 	return mem_free(s);
@@ -106,7 +109,7 @@ int wal_syncer_new(struct wal_files *f, int event_fd, struct wal_syncer **ret)
 	s->files = f;
 	s->event_fd = event_fd;
 	(void)pthread_mutex_init(&s->lock, NULL);
-	(void)pthread_cond_init(&s->wake, NULL);
+	(void)sem_init(&s->wake, 0, 0);
 	(void)pthread_cond_init(&s->wake_maker, NULL);
 	s->look = true;
 	int r = pthread_create(&s->syncer, NULL, syncer_main, s);
@@ -142,7 +145,7 @@ void wal_syncer_start(struct wal_syncer *s, const struct wal_sync *what)
 	s->what = *what;
 	s->state = ASKED;
 	(void)pthread_mutex_unlock(&s->lock);
-	(void)pthread_cond_signal(&s->wake);
+	(void)sem_post(&s->wake);
 }
 
 bool wal_syncer_take(struct wal_syncer *s, int *ret)
