@@ -1,14 +1,10 @@
 /* One step of the core and what must be done about it, in the order that docs/raft.md gives; the log on disk. */
 #include <errno.h>
 #include <stdio.h>
-#include <sys/eventfd.h>
 
-#include "common/base/clock.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
-
-#define HOLD_NS (2 * NS_PER_MS)
 
 void driver_work_soon(struct node *n)
 {
@@ -86,11 +82,9 @@ static void write_batch(struct node *n, const struct raft_ready *d)
 void driver_on_synced(struct loop_watch *w, uint32_t events)
 {
 	struct node *n = CONTAINER_OF(w, struct node, synced);
-	eventfd_t count;
 	int r = 0;
 
 	(void)events;
-	(void)eventfd_read(n->synced_fd, &count);
 	if (n->failed || !wal_syncer_take(n->syncer, &r))
 		return;
 	if (r == 0)
@@ -108,52 +102,6 @@ void driver_on_synced(struct loop_watch *w, uint32_t events)
 }
 
 /* ---- carrying out ---- */
-
-static void send_one(struct node *n, const struct raft_message *m)
-{
-	if (transport_send(n->transport, 0, m) != 0 && m->kind == RAFT_MSG_APPEND)
-		driver_note_lost(n, m->to);
-}
-
-static void send_held(struct node *n)
-{
-	while (n->held_count > 0)
-		send_one(n, &n->held[--n->held_count]);
-}
-
-void driver_on_holding(struct loop_timer *t)
-{
-	struct node *n = CONTAINER_OF(t, struct node, holding);
-
-	if (!n->failed)
-		send_held(n);
-}
-
-/* An append without entries mostly tells of a commit, and so does the next one with entries: where that follows at once, half of
- * all messages are saved. To the core the first is then late, or lost. Returns whether @m waits. */
-static bool hold(struct node *n, const struct raft_message *m)
-{
-	for (uint32_t i = 0; i < n->held_count; i++)
-		if (n->held[i].to == m->to)
-			n->held[i] = n->held[--n->held_count];
-	if (m->count || n->held_count == RAFT_MEMBERS_MAX)
-		return false;
-	n->held[n->held_count++] = *m;
-	if (n->holding.at_ns == LOOP_NEVER)
-		loop_timer_set(n->c.loop, &n->holding, loop_now_ns(n->c.loop) + HOLD_NS);
-	return true;
-}
-
-static void send_messages(struct node *n, const struct raft_ready *d)
-{
-	for (uint32_t i = 0; i < d->message_count; i++) {
-		const struct raft_message *m = &d->messages[i];
-		if (m->kind == RAFT_MSG_SNAPSHOT)
-			node_hand_over(n, m);
-		else if (m->kind != RAFT_MSG_APPEND || !hold(n, m))
-			send_one(n, m);
-	}
-}
 
 /* A new member's address comes with the change that adds it. */
 static void note_change(struct node *n, const struct raft_entry *e)
@@ -199,7 +147,7 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 			n->heard_ns = loop_now_ns(n->c.loop);
 		n->since_bytes += e->len;
 		if (!is_command) {
-			send_held(n); /* who is removed hears of it before its connection ends */
+			outbox_release(n); /* who is removed hears of it before its connection ends */
 			note_change(n, e);
 		}
 		node_answer(n, e, &a);
@@ -236,16 +184,16 @@ int driver_step(struct node *n, struct raft_event *e)
 	int rc = raft_step(n->core, e, &d);
 	if (d.restore)
 		restore(n, d.restore);
-	/* All that a ready holds may go out before its batch is durable. The batch comes last, because a write that
-	 * fails ends all. */
-	send_messages(n, &d);
+	/* All that a ready holds may go out before its batch is durable. What is applied was durable before, and is applied
+	 * while the disk works. */
+	outbox_send(n, &d);
+	if (d.batch.number)
+		write_batch(n, &d);
 	apply(n, d.apply_first, d.apply_last);
 	for (uint32_t i = 0; i < d.read_count; i++)
 		node_read_told(n, &d.reads[i]);
 	n->proposed = d.proposed;
 	n->proposed_term = d.hard.term;
-	if (d.batch.number && !n->failed)
-		write_batch(n, &d);
 	node_save_if_due(n);
 	loop_timer_set(n->c.loop, &n->deadline, raft_deadline(n->core));
 	n->stepping = false;

@@ -2,6 +2,7 @@
  * What the files of the driver share:
  *   node.c     starting from a disk, ending, status
  *   driver.c   one step of the core, and what it says must be done; the log
+ *   outbox.c   messages to the others, and appends that can wait
  *   request.c  proposals and reads
  *   handing.c  snapshots: when to take one, to and from other members
  *   condition.c  disks that are full or slow, formats that programs know
@@ -35,6 +36,22 @@ struct handing {
 
 #define MARK_EVERY 1024u /* entries, after which all members note the hash of their state */
 #define MARKS      64u   /* that they keep */
+
+/* An append that waits. Its entries are looked up when it goes. */
+struct held {
+	struct raft_message m;
+	uint64_t bytes; /* of its entries */
+};
+
+struct outbox {
+	struct held held[RAFT_MEMBERS_MAX]; /* one for a member at most */
+	uint32_t held_count;
+	struct loop_timer timer; /* then all of them go */
+	uint64_t commit;         /* the last one, when it was made, and who had no part in it */
+	int64_t commit_ns;
+	uint64_t spare[RAFT_MEMBERS_MAX];
+	uint32_t spare_count;
+};
 
 struct condition {
 	struct loop_timer timer;
@@ -94,10 +111,7 @@ struct node {
 	uint64_t recovered; /* the log's last entry at start: when those were stamped, nobody knows */
 	int64_t heard_ns;   /* when the last command behind it was applied; 0: none was */
 
-	/* Appends without entries, which wait a moment for one with entries to take their place. */
-	struct raft_message held[RAFT_MEMBERS_MAX];
-	uint32_t held_count;
-	struct loop_timer holding;
+	struct outbox outbox;
 
 	/* To tell the core: what was sent to them may be lost. */
 	uint64_t lost[RAFT_MEMBERS_MAX];
@@ -142,14 +156,20 @@ void driver_work_soon(struct node *n);
 /* A sync has ended. */
 void driver_on_synced(struct loop_watch *w, uint32_t events);
 
-/* Sends the appends that were held back. */
-void driver_on_holding(struct loop_timer *t);
-
 /* Adds @peer to a list, once. */
 void driver_note(uint64_t list[RAFT_MEMBERS_MAX], uint32_t *count, uint64_t peer);
 
 /* Notes that @peer may miss something. */
 void driver_note_lost(struct node *n, uint64_t peer);
+
+/* ---- outbox.c ---- */
+
+/* Sends the messages of @d, or holds them back a moment. */
+void outbox_send(struct node *n, const struct raft_ready *d);
+
+/* Sends all that was held back. */
+void outbox_release(struct node *n);
+void outbox_on_timer(struct loop_timer *t);
 
 /* ---- request.c ---- */
 

@@ -285,7 +285,7 @@ static int start_core(struct node *n, const struct raft_snapshot *s, struct err 
 static int start_syncer(struct node *n, struct err *err)
 {
 	n->synced_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	int r = n->synced_fd < 0 ? -errno : loop_watch(n->c.loop, &n->synced, n->synced_fd, EPOLLIN);
+	int r = n->synced_fd < 0 ? -errno : loop_watch(n->c.loop, &n->synced, n->synced_fd, LOOP_BELL);
 
 	if (r == 0)
 		r = wal_syncer_new(n->files, n->synced_fd, &n->syncer);
@@ -334,7 +334,7 @@ static struct node *allocate(const struct node_config *c)
 	loop_watch_init(&n->synced, driver_on_synced);
 	loop_timer_init(&n->deadline, on_deadline);
 	loop_timer_init(&n->work, on_work);
-	loop_timer_init(&n->holding, driver_on_holding);
+	loop_timer_init(&n->outbox.timer, outbox_on_timer);
 	loop_timer_init(&n->patience, node_on_patience);
 	loop_timer_init(&n->condition.timer, node_on_condition);
 	n->condition.own.format = c->machine->format;
@@ -465,7 +465,7 @@ struct node *node_free(struct node *n)
 	n->snapshots = snapshots_free(n->snapshots);
 	loop_timer_set(n->c.loop, &n->deadline, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->work, LOOP_NEVER);
-	loop_timer_set(n->c.loop, &n->holding, LOOP_NEVER);
+	loop_timer_set(n->c.loop, &n->outbox.timer, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->patience, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->condition.timer, LOOP_NEVER);
 	node_requests_done(n);
@@ -540,7 +540,6 @@ struct node_status node_status(const struct node *n)
 	struct node_status s = {.raft = raft_status(n->core),
 				.applied = n->applied,
 				.cluster = n->cluster,
-				.port = transport_port(n->transport),
 				.disk_full = n->condition.own.full,
 				.sync_ns = n->condition.own.sync_ns,
 				.differs_from = n->condition.differs_from};

@@ -142,7 +142,6 @@ struct node_status {
 	struct raft_members members;
 	uint64_t applied;
 	uint64_t cluster;
-	uint16_t port; /* that it listens on */
 	bool disk_full;
 	uint64_t sync_ns;      /* that its disk takes at best, lately; 0: not known yet */
 	uint64_t differs_from; /* a member whose state was another after the same entry; 0: none */

@@ -31,6 +31,48 @@ static void what_was_committed_survives_the_leader(void **state)
 	AFTER_A_WHILE(leader() && all_are_equal() && numbers(old)->n[5] == 40);
 }
 
+/* Turns the loop while the test's time stands still, until @k is answered. */
+static void answer_at_once(const struct ask *k)
+{
+	for (int64_t until = clock_mono_ns() + PATIENCE_NS; !k->done && clock_mono_ns() < until;)
+		CHECK(loop_turn(loop, now + MS) == 0);
+	assert_true(k->done);
+	assert_int_equal(k->status, 0);
+}
+
+/* For whom @n holds several entries back; 0: for nobody. */
+static uint64_t who_waits(const struct node *n)
+{
+	for (uint32_t i = 0; i < n->outbox.held_count; i++)
+		if (n->outbox.held[i].m.count > 2)
+			return n->outbox.held[i].m.to;
+	return 0;
+}
+
+static void who_is_not_needed_gets_entries_late_and_steps_in_a_moment_later(void **state)
+{
+	struct ask k;
+	uint64_t value = 0, late = 0;
+
+	(void)set(5, 0);
+	AFTER_A_WHILE(leader() && all_are_equal());
+	uint64_t leads = leader();
+	struct node *n = places[leads].node;
+	for (int64_t until = clock_mono_ns() + PATIENCE_NS; !late; late = who_waits(n)) {
+		assert_true(clock_mono_ns() < until);
+		propose(n, &k, 5, ++value);
+		answer_at_once(&k);
+	}
+	assert_true(node_status(places[late].node).raft.last + 2 < node_status(n).raft.last);
+	stop(1 + 2 + 3 - leads - late);
+	propose(n, &k, 5, ++value);
+	CHECK(loop_turn(loop, now) == 0);
+	now += 5 * MS;
+	answer_at_once(&k);
+	assert_int_equal(node_status(places[late].node).raft.stable, node_status(n).raft.last);
+	AFTER_A_WHILE(all_are_equal() && numbers(late)->n[5] == value);
+}
+
 static void a_group_starts_again_from_its_disks(void **state)
 {
 	for (uint64_t i = 1; i <= 3 * ENTRIES; i++)
@@ -644,6 +686,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(what_was_committed_survives_the_leader, begin, end),
+		cmocka_unit_test_setup_teardown(
+			who_is_not_needed_gets_entries_late_and_steps_in_a_moment_later, begin, end),
 		cmocka_unit_test_setup_teardown(a_group_starts_again_from_its_disks, begin, end),
 		cmocka_unit_test_setup_teardown(a_new_member_gets_a_snapshot_and_then_a_vote, begin, end),
 		cmocka_unit_test_setup_teardown(members_find_each_other_without_being_told_again, begin, end),

@@ -19,6 +19,7 @@
 #include "metadata/node/node.h"
 #include "metadata/node/test_machine.h"
 #include "metadata/node/test_members.h"
+#include "metadata/node/transport.h"
 
 #define MEMBERS     4u
 #define RATE        3
@@ -104,7 +105,8 @@ static inline void start_alone(uint64_t id)
 
 	if (node_new(&c, &p->node, &err) != 0)
 		fail_msg("member %u: %s", (unsigned)id, err.text);
-	(void)snprintf(p->address, sizeof p->address, "127.0.0.1:%u", node_status(p->node).port);
+	(void)snprintf(p->address, sizeof p->address, "127.0.0.1:%u",
+		       transport_port(node_transport(p->node)));
 }
 
 static inline void start(uint64_t id)

@@ -563,6 +563,14 @@ int transport_send(struct transport *t, uint32_t group, const struct raft_messag
 	return 0;
 }
 
+void transport_hurry(struct transport *t, uint64_t peer)
+{
+	struct link *l = transport_link(t, peer);
+
+	if (l)
+		link_hurry(l);
+}
+
 void transport_tell(struct transport *t, uint64_t peer, const struct wire_condition *c)
 {
 	struct link *l = transport_link(t, peer);

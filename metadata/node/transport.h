@@ -69,6 +69,9 @@ MUST_CHECK int transport_set_peer(struct transport *t, uint64_t peer, const char
 /* Sends @m of @group to m->to. 0: it is on its way; -EBUSY: the queue is full; -ENOTCONN: there is no connection now. */
 MUST_CHECK int transport_send(struct transport *t, uint32_t group, const struct raft_message *m);
 
+/* What was sent to @peer goes now, and not at the end of the loop's turn. */
+void transport_hurry(struct transport *t, uint64_t peer);
+
 /* The chunk store shares the port and the connections (docs/chunks.md). */
 struct transport_chunks {
 	/* A frame of type CHUNK_FRAME came from @peer. 0; a negative code with words ends the connection. */
