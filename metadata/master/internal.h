@@ -99,11 +99,13 @@ struct feed {
 	struct moment *now;                /* NULL: nothing was applied yet */
 	struct moment *kept[KEPT_MOMENTS]; /* for those who come back; the oldest first */
 	uint32_t kept_count;
-	int64_t kept_ns;     /* when the last was kept */
-	int64_t moved_ns;    /* when .now was made */
-	struct list current; /* watchers that know .now */
-	struct list behind;  /* that do not, and can be told */
-	struct list sending; /* whose message is on its way */
+	int64_t kept_ns;       /* when the last was kept */
+	int64_t moved_ns;      /* when .now was made */
+	int64_t looked_ns;     /* when it was last decided whether to make one */
+	uint64_t looked_index; /* the entry that was applied then */
+	struct list current;   /* watchers that know .now */
+	struct list behind;    /* that do not, and can be told */
+	struct list sending;   /* whose message is on its way */
 	uint32_t count;
 };
 

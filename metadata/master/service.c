@@ -15,11 +15,10 @@
 #include "metadata/master/internal.h"
 #include "metadata/state/fields.h"
 
-#define WAITING_MAX   8192u            /* calls that are not answered */
-#define BYTES_MAX     (64u << 20)      /* of their entries */
-#define ASK_MAX_NS    (60 * NS_PER_S)  /* to wait for a call's answer, whatever its own deadline */
-#define LOOK_NS       (20 * NS_PER_MS) /* between two looks at an act under way */
-#define QUEUE_THREADS 2u
+#define WAITING_MAX 8192u            /* calls that are not answered */
+#define BYTES_MAX   (64u << 20)      /* of their entries */
+#define ASK_MAX_NS  (60 * NS_PER_S)  /* to wait for a call's answer, whatever its own deadline */
+#define LOOK_NS     (20 * NS_PER_MS) /* between two looks at an act under way */
 
 static const Larder__V1__Empty empty = LARDER__V1__EMPTY__INIT;
 
@@ -262,9 +261,10 @@ static int post(struct ask *a, struct err *err)
 		s->waiting++;
 		s->bytes += a->len;
 		list_push_back(&s->mail, &a->node);
-		loop_post(s->c.loop, &s->mail_task);
 	}
-	(void)pthread_mutex_unlock(&s->lock);
+	(void)pthread_mutex_unlock(&s->lock); /* the loop wants it at once */
+	if (!r)
+		loop_post(s->c.loop, &s->mail_task);
 	return r;
 }
 
@@ -385,7 +385,8 @@ static int start_server(struct service *s, struct err *err)
 					    .method_count = service_method_count,
 					    .ctx = s,
 					    .addresses = addresses,
-					    .threads = QUEUE_THREADS,
+					    .threads = 1, /* two would wake each other at every event */
+					    .brief = true,
 					    .tls = s->c.tls,
 					    .refused = on_stranger};
 
@@ -481,8 +482,8 @@ struct service *service_free(struct service *s)
 	vault_done(&s->vault);
 	s->kube = kube_free(s->kube);
 	s->signer = capability_signer_free(s->signer);
-	loop_unpost(s->c.loop, &s->mail_task); /* nobody posts it any more */
 	s->server = rpc_server_free(s->server, NS_PER_S);
+	loop_unpost(s->c.loop, &s->mail_task); /* nobody posts it any more */
 	backing_done(s);
 	s->roster = roster_free(s->roster);
 	s->tally = tally_free(s->tally);

@@ -13,6 +13,7 @@
 
 #define WATCHERS_MAX  16384u
 #define MOMENT_NS     (10 * NS_PER_MS) /* between two moments: changes that come together are told together */
+#define UNWATCHED_NS  NS_PER_S         /* the same at most, while nobody watches */
 #define KEPT_NS       (5 * NS_PER_S)   /* between two that are kept */
 #define TOLD_A_TURN   64u              /* watchers, so that a member's own work is never far */
 #define MESSAGE_BYTES (256u << 10)     /* of specs; then the message ends */
@@ -352,7 +353,7 @@ static void renew(struct service *s)
 	struct feed *f = &s->feed;
 	struct moment *m = moment_of(s);
 
-	f->moved_ns = loop_now_ns(s->c.loop);
+	f->moved_ns = f->looked_ns = loop_now_ns(s->c.loop);
 	if (!m)
 		return; /* the next turn tries again */
 	if (f->now && !has_news(f->now, m)) {
@@ -369,19 +370,31 @@ static void renew(struct service *s)
 	list_splice(&f->behind, &f->current);
 }
 
-void feed_turn(struct service *s)
+/* After each moment the map copies what is changed. So one that nobody waits for is made when the state has come to rest. */
+static void renew_if_due(struct service *s, uint64_t applied)
 {
 	struct feed *f = &s->feed;
 	int64_t now = loop_now_ns(s->c.loop);
 
-	if (f->now && f->now->index == node_status(s->c.node).applied && list_empty(&f->behind))
-		return;
-	if (!f->now || f->now->index != node_status(s->c.node).applied) {
-		if (now - f->moved_ns >= MOMENT_NS)
+	if (now - f->looked_ns >= MOMENT_NS) {
+		bool rests = applied == f->looked_index;
+		f->looked_ns = now;
+		f->looked_index = applied;
+		if (f->count || rests || now - f->moved_ns >= UNWATCHED_NS) {
 			renew(s);
-		else /* comes back when it is time */
-			loop_timer_set(s->c.loop, &s->look, f->moved_ns + MOMENT_NS);
+			return;
+		}
 	}
+	loop_timer_set(s->c.loop, &s->look, f->looked_ns + MOMENT_NS); /* comes back when it is time */
+}
+
+void feed_turn(struct service *s)
+{
+	struct feed *f = &s->feed;
+	uint64_t applied = node_status(s->c.node).applied;
+
+	if (!f->now || f->now->index != applied)
+		renew_if_due(s, applied);
 	for (uint32_t i = 0; i < TOLD_A_TURN && f->now && !list_empty(&f->behind); i++)
 		tell(LIST_ENTRY(f->behind.next, struct watcher, node));
 	if (!list_empty(&f->behind)) /* the rest with the next turn, which this brings about */
