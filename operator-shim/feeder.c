@@ -97,7 +97,7 @@ static int judge(struct spoon *s, struct err *err)
 	learn_members(s);
 	if (!s->members.count)
 		return err_set(err, -ERR_UNREACHABLE, "no master says who belongs to the group");
-	s->is_outside = s->id != 0; /* an older program does not say who it is, and is believed */
+	s->is_outside = true;
 	for (size_t i = 0; s->members.cluster == s->cluster && i < s->members.count; i++)
 		s->is_outside = s->is_outside && s->members.ids[i] != s->id;
 	if (s->is_outside && !was_outside)
