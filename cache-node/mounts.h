@@ -37,7 +37,8 @@ void mounts_attach(struct mounts *m, struct datasets *datasets);
  * then it is tried again, or another mount takes its place. Who asks meanwhile waits, and gets ESTALE after some seconds. */
 void mounts_adopt(struct mounts *m, const struct kept_session *sessions, size_t count);
 
-/* What a publish comes with. No session is opened, served again or joined for it unless it says so of that very session. */
+/* What a publish comes with. No session is opened, served again or joined for it unless it says so of that very session;
+ * of a kept one, which follows the head from then on, it is asked with the head's version. */
 struct mounts_permit {
 	/* 0; or a negative code with words. No lock is held. */
 	int (*allows)(void *ctx, const char *dataset, uint64_t version, struct err *err);
