@@ -4,7 +4,7 @@
  * The log is a chain: each record names the header CRC of the one before, over the ends of batches and segments, so
  * something is missing exactly where the chain does not hold. The walk goes from record to record; where one is not whole
  * it looks for the next MARK or START, at the beginning of a sector. Does the chain hold there, nothing is missing (it was the rest
- * of a sector). Otherwise there is a hole, and what matters is whether its beginning lies before anything a MARK calls
+ * of a segment). Otherwise there is a hole, and what matters is whether its beginning lies before anything a MARK calls
  * durable. If not, it is a torn tail, and all from there on was never promised. If it does, it is corruption: the group's
  * log is broken until a MARK says that it ends where ours does, or inside the snapshot.
  *
@@ -241,13 +241,22 @@ static bool is_anchor(const struct wal_record *r, uint64_t at)
 	return at % WAL_SECTOR_BYTES == 0 && (r->kind == WAL_MARK || (r->kind == WAL_START && at == 0));
 }
 
+/* A batch that follows on the log's end but stands elsewhere was misdirected. It must not move that end: the gap before it
+ * would count as read, and the loss of its last part as a torn tail. */
+static bool is_astray(const struct walk *k, const struct wal_record *r, uint64_t at)
+{
+	return r->kind == WAL_MARK && !is_seal(r) && k->started && r->chain == k->chain &&
+	       at != k->next.offset;
+}
+
 static int walk_segment(struct walk *k, struct wal_segment *s)
 {
 	uint64_t at = 0, end = MIN(s->limit, s->size);
 
 	while (at < end && !k->torn) {
 		struct wal_record r;
-		bool whole = wal_record_decode(s->bytes, s->size, at, s->number, &r) == 0;
+		bool whole =
+			wal_record_decode(s->bytes, s->size, at, s->number, &r) == 0 && !is_astray(k, &r, at);
 		bool linked = whole && (!k->started || r.chain == k->chain);
 		if (whole && !linked && is_anchor(&r, at))
 			linked = !hole_ends_log(k);

@@ -291,6 +291,41 @@ static void rot(void **state)
 	free(s);
 }
 
+/* Four of them and a MARK fill a sector to its end. */
+static const struct raft_entry *even_entry(const void *source, uint64_t index)
+{
+	static const uint8_t data[32];
+	static struct raft_entry e;
+	const struct version *v = source;
+	e = (struct raft_entry){index, v->hard.term, RAFT_NORMAL, sizeof data, data};
+	return &e;
+}
+
+/* Put a little too far, its chain holds all the same, and what the seal leaves of it reaches to where all is durable. */
+static void a_batch_written_astray_passes_for_a_torn_tail(void **state)
+{
+	struct story *s = malloc(sizeof *s);
+	for (uint64_t seed = 1; seed <= SEEDS * 10; seed++) {
+		begin_story(s, seed);
+		const struct version *v = now(s);
+		struct wal_batch b = {
+			.hard = v->hard, .first = v->last + 1, .entry = even_entry, .source = v};
+		b.last = b.first + seed % 20;
+		s->disk.astray = 1;
+		assert_int_equal(wal_append(s->wal, 0, &b), 0);
+		assert_true(wal_sync_begin(s->wal, &s->sync));
+		assert_int_equal(wal_sync_end(s->wal), 0);
+		s->wal = wal_free(s->wal);
+		open_log(s);
+		struct wal_state st = wal_state(s->wal, 0);
+		if (st.last != b.last && st.lost_to != b.last)
+			fail_msg("seed %u: %u entries of %u are there, and no loss is told", (unsigned)seed,
+				 (unsigned)st.last, (unsigned)b.last);
+		end_story(s);
+	}
+	free(s);
+}
+
 /* A snapshot taken over from a leader is durable, the record that replaces the log is not: the old entries behind it are
  * of another history. */
 static void snapshot_without_its_record(void **state)
@@ -394,6 +429,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(power_cuts),
 		cmocka_unit_test(rot),
+		cmocka_unit_test(a_batch_written_astray_passes_for_a_torn_tail),
 		cmocka_unit_test(snapshot_without_its_record),
 		cmocka_unit_test(limits),
 		cmocka_unit_test(records),
