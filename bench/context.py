@@ -38,7 +38,7 @@ class Context:
         self.peak_node = 0  # bytes: the most that larder-node held in any row
         self.tables = []  # of tables_runs()
         self.folders = {}  # of folders.figures(), by how many ran at once
-        self.models = None  # of models.figures()
+        self.models = {}  # of models.figures(), likewise
         self.failovers = []  # of groups.failovers()
         self._store = self._hot = None
         self._stored = set()

@@ -81,7 +81,4 @@ def shared(ctx, name):
     if hots.JOBS[0] not in ctx.folders:
         with both(ctx, SHARED_COUNT) as pair:
             ctx.folders.update({jobs: figures(ctx, *pair, SHARED_COUNT, jobs) for jobs in hots.JOBS})
-    each = {jobs: ctx.folders[jobs][name] for jobs in hots.JOBS}
-    worse = min(each.values(), key=lambda result: result.value)
-    worse.notes.insert(0, ", ".join(f"{jobs} at once {result.value:.3g}" for jobs, result in each.items()))
-    return worse
+    return hots.worst_of_several(lambda jobs: ctx.folders[jobs][name])

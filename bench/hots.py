@@ -30,6 +30,14 @@ def with_several(measure):
     return result
 
 
+def worst_of_several(measure):
+    """The lowest figure of @measure(jobs) for more than one reader, with all in a note."""
+    each = {jobs: measure(jobs) for jobs in JOBS}
+    worst = min(each.values(), key=lambda result: result.value)
+    worst.notes.insert(0, ", ".join(f"{jobs} at once {result.value:.3g}" for jobs, result in each.items()))
+    return worst
+
+
 def figure(ctx, files, words, rate, unit, scale):
     """The files that @files makes, read as @words say."""
     mounted, native = files()

@@ -1,7 +1,9 @@
 """A model in several files, each mapped and gone through from its beginning to its end, as loaders of safetensors do."""
 
+import concurrent.futures
 import time
 
+import hots
 import machine
 import programs
 import rounds
@@ -15,10 +17,12 @@ AGAIN = 2  # rounds for each cold pass: they take seconds, it takes a minute
 WAITS = "  volume: {profile: LargeFiles, openWait: 60s}\n"
 
 
-def load(ctx, files, mode="mmapseq"):
-    """Seconds and CPU seconds of going through all files, one after the other."""
+def load(ctx, files, jobs, mode="mmapseq"):
+    """Seconds and CPU seconds of going through all files in their order, @jobs of them at a time."""
+    words = ("--mode", mode, "--block", TENSOR if mode == "mmapseq" else 1 << 20)
     start = time.monotonic()
-    results = [ctx.read(path, "--mode", mode, "--block", TENSOR if mode == "mmapseq" else 1 << 20) for path in files]
+    with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
+        results = list(pool.map(lambda path: ctx.read(path, *words), files))
     if sum(result["bytes"] for result in results) != TOTAL:
         raise RuntimeError("a file was shorter than it is")
     return {"seconds": time.monotonic() - start, "cpu_seconds": sum(result["cpu_seconds"] for result in results)}
@@ -31,40 +35,43 @@ def files_of(folder):
     return files
 
 
-def filled(ctx, origin):
+def filled(ctx, origin, jobs):
     """Bytes a second of reading them in order, cold."""
     with programs.Larder(ctx, origin) as larder:
-        return TOTAL / ctx.theirs(lambda: load(ctx, files_of(larder.mount / "model"), "seq"))["seconds"]
+        return TOTAL / ctx.theirs(lambda: load(ctx, files_of(larder.mount / "model"), jobs, "seq"))["seconds"]
 
 
-def figures(ctx):
-    """(the first process, cold; a second one)"""
+def figures(ctx, jobs):
+    """{name: figure} of the first process, cold, and of a second one."""
     ctx.drop_hot()
     origin = programs.Origin(ctx, {KEY: f"{BYTES}x{COUNT}"})
     again = []
 
+    def hot(files):
+        return TOTAL / load(ctx, files, jobs)["seconds"]
+
     def cold():
         with programs.Larder(ctx, origin, spec=WAITS) as larder:
             files = files_of(larder.mount / "model")
-            rate = TOTAL / ctx.ours(lambda: load(ctx, files))["seconds"]
+            rate = TOTAL / ctx.ours(lambda: load(ctx, files, jobs))["seconds"]
             native = larder.tier_files(BYTES)
-            load(ctx, native)
-            again.extend(rounds.run(AGAIN, lambda: TOTAL / load(ctx, native)["seconds"], lambda: TOTAL / load(ctx, files)["seconds"]))
+            hot(native)
+            again.extend(rounds.run(AGAIN, lambda: hot(native), lambda: hot(files)))
         return rate
 
     try:
         with machine.BackedMemory(TOTAL + GIB):
-            done = rounds.run(ctx.rounds, lambda: filled(ctx, origin), cold)
+            done = rounds.run(ctx.rounds, lambda: filled(ctx, origin, jobs), cold)
     finally:
         origin.stop()
-    return Figure.of_rounds(done, "MB/s", 1e6), Figure.of_rounds(again, "GiB/s", GIB)
+    return {"cold": Figure.of_rounds(done, "MB/s", 1e6), "again": Figure.of_rounds(again, "GiB/s", GIB)}
 
 
-def cold(ctx):
-    ctx.models = ctx.models or figures(ctx)
-    return ctx.models[0]
+def figure(ctx, name, jobs=1):
+    if jobs not in ctx.models:
+        ctx.models[jobs] = figures(ctx, jobs)
+    return ctx.models[jobs][name]
 
 
-def again(ctx):
-    ctx.models = ctx.models or figures(ctx)
-    return ctx.models[1]
+def shared(ctx, name):
+    return hots.worst_of_several(lambda jobs: figure(ctx, name, jobs))

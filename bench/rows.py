@@ -49,6 +49,12 @@ def row(name, title, against, must, goal, more_is_better=True, unit="", by_name=
     return register
 
 
+def row_of_several(twin, title):
+    """Registers the row @twin for two and four at once: the same is asked of it."""
+    like = next(r for r in ROWS if r.name == twin)
+    return row(f"{twin}-jobs", title, like.against, like.must, like.goal)
+
+
 # ---- hot ----
 
 
@@ -165,22 +171,22 @@ def stat_warm(ctx):
     return folders.figure(ctx, "stat")
 
 
-@row("ls-first-jobs", "a folder of 250 000 files listed by two and by four at once, for the first time: the worse", "native ext4, listed before", 0.12, 0.25)
+@row_of_several("ls-first", "a folder of 250 000 files listed by two and by four at once, for the first time: the worse")
 def ls_first_jobs(ctx):
     return folders.shared(ctx, "first")
 
 
-@row("ls-again-jobs", "the same from the third time on", "native ext4", 0.7, 1.0)
+@row_of_several("ls-again", "the same from the third time on")
 def ls_again_jobs(ctx):
     return folders.shared(ctx, "again")
 
 
-@row("names-again-jobs", "its names alone, again", "native ext4", 2.0, 3.0)
+@row_of_several("names-again", "its names alone, again")
 def names_again_jobs(ctx):
     return folders.shared(ctx, "names")
 
 
-@row("stat-warm-jobs", "attributes of its files by path, at random, again", "native ext4", 0.75, 0.95)
+@row_of_several("stat-warm", "attributes of its files by path, at random, again")
 def stat_warm_jobs(ctx):
     return folders.shared(ctx, "stat")
 
@@ -200,12 +206,22 @@ def partial_direct(ctx):
 
 @row("model-cold", f"cold, {models.COUNT} files of 512 MiB mapped one after the other, openWait", "the same read in order, without", 0.9, 0.98)
 def model_cold(ctx):
-    return models.cold(ctx)
+    return models.figure(ctx, "cold")
 
 
 @row("model-again", "the same by a second process", "native ext4", 0.95, 1.0)
 def model_again(ctx):
-    return models.again(ctx)
+    return models.figure(ctx, "again")
+
+
+@row_of_several("model-cold", "the model cold, two and four files at a time: the worse")
+def model_cold_jobs(ctx):
+    return models.shared(ctx, "cold")
+
+
+@row_of_several("model-again", "the same by other processes")
+def model_again_jobs(ctx):
+    return models.shared(ctx, "again")
 
 
 # ---- nobody there ----
@@ -214,7 +230,6 @@ def model_again(ctx):
 @row("restart", "from kill -9 of the worker to the next answer: p50", "own figure", 60, 20, False, "ms")
 def restart(ctx):
     return hots.restarts(ctx)
-
 
 
 STOPPED_READS = (("seq",), ("rand", "--bytes", 256 * MIB), ("mmapseq",), ("mmaprand", "--bytes", 256 * MIB))
