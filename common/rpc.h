@@ -28,6 +28,10 @@
 void rpc_init(void);
 void rpc_done(void);
 
+/* In place of rpc_init(), in a process that has a server all its life. Requests are then read only while a thread of a server has
+ * nothing else to do: what is too much waits in sockets, not in memory. */
+void rpc_init_serving(void);
+
 /* How many handshakes of TLS have failed in this process. The library does not say whose. */
 uint64_t rpc_failed_handshakes(void);
 
@@ -57,6 +61,7 @@ struct rpc_server_config {
 	struct tls *tls;              /* the identity, borrowed; NULL: none, and anybody may call */
 	bool open;                    /* with an identity: callers show none, and are held short */
 	bool brief; /* unary calls are mostly answered soon: each takes one event less, see rpc_cancelled() */
+	bool second; /* after rpc_init_serving(): another server's threads read its sockets, while they run */
 	/* On any thread: a call was refused for who made it, who is told @why. NULL: nobody cares. */
 	void (*refused)(void *ctx, const struct rpc_method *method, const struct err *why);
 };

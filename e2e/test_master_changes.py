@@ -187,7 +187,7 @@ def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
 
     def overload():
         leader, *others = group.roles()
-        words, before, most = ("--clients", size(12000, 40000), "--connections", 8, "--try-ms", 30000), refusals(), 0
+        words, before, most = ("--clients", size(12000, 40000), "--connections", 64, "--try-ms", 30000), refusals(), 0
         with subprocess.Popen(load_command(group, *words, addresses=[m.address for m in (leader, *others)]),
                               stdout=subprocess.PIPE) as crowd:
             try:
@@ -204,7 +204,7 @@ def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
                 crowd.terminate()
             counts = json.loads(crowd.stdout.read())
         print(f"masters: M20, {counts['writes']} commits, {counts['too_much']} told to come again, {most / MIB:.0f} MiB")
-        assert counts["too_much"] and most < 768 * MIB
+        assert counts["too_much"] and most < 384 * MIB
 
     with judged(group, "--try-ms", 10000):
         without_election(group, overload, allowed=2)

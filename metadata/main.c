@@ -56,7 +56,7 @@ int main(int argc, char **argv)
 	log_setup("larder-master", config.level, config.json);
 	limit();
 	CLEANUP(fd_close) int end = end_signals();
-	rpc_init();
+	rpc_init_serving();
 	r = master_run(&config, end, &err);
 	rpc_done();
 	if (r)

@@ -10,6 +10,7 @@
 #include <grpc/support/time.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/log.h"
@@ -78,6 +79,27 @@ void rpc_init(void)
 	stop_deadlock_search();
 	gpr_set_log_function(quiet_log);
 	grpc_init();
+}
+
+static bool is_always_polled; /* set before the library has threads; a connection must always hear the same */
+
+/* The library asks this whether its sockets are looked after without it, and finds ours before its own, which says no. It would
+ * then start a thread that polls for as long as any write waits. That one reads from all connections, too, and makes calls faster
+ * than a server takes them (docs/decisions/0181-who-reads-also-answers.md). */
+__attribute__((visibility("default"))) bool rpc_is_always_polled(void) __asm__(
+	"_Z35grpc_event_engine_run_in_backgroundv");
+
+bool rpc_is_always_polled(void)
+{
+	return is_always_polled;
+}
+
+void rpc_init_serving(void)
+{
+	is_always_polled = true;
+	CHECK(setenv("GRPC_POLL_STRATEGY", "epoll1", 1) ==
+	      0); /* the usual one; only there does one thread poll for all */
+	rpc_init();
 }
 
 void rpc_done(void)

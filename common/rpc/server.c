@@ -31,6 +31,8 @@
 #define AGE_MAX_MS    (3600 * 1000)
 #define AGE_GRACE_MS  (60 * 1000)
 #define PING_LEAST_MS 5000 /* between two of a client that waits for a stream */
+/* Of one connection; more wait at the client. The library makes all calls that it finds in a socket at once, of 13 KiB each. */
+#define CALLS_MAX 1024
 /* Who has shown nothing is given little: a few calls at once, short ones, and soon goes. */
 #define OPEN_MESSAGE_MAX (32 << 10)
 #define OPEN_CALLS_MAX   4
@@ -486,14 +488,22 @@ static grpc_server *make_server(bool secure, bool open)
 		integer(GRPC_ARG_MAX_CONNECTION_AGE_MS, open ? OPEN_AGE_MAX_MS : AGE_MAX_MS),
 		integer(GRPC_ARG_MAX_CONNECTION_AGE_GRACE_MS, open ? OPEN_AGE_MAX_MS : AGE_GRACE_MS),
 		integer(GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, PING_LEAST_MS),
-		integer(GRPC_ARG_MAX_CONCURRENT_STREAMS, OPEN_CALLS_MAX),
+		integer(GRPC_ARG_MAX_CONCURRENT_STREAMS, open ? OPEN_CALLS_MAX : CALLS_MAX),
 	};
-	grpc_channel_args channel = {.num_args = open     ? LENGTH(args)
-						 : secure ? LENGTH(args) - 1
-							  : 4,
-				     .args = args};
+	grpc_channel_args channel = {.num_args = secure ? LENGTH(args) : 4, .args = args};
 
 	return grpc_server_create(&channel, NULL);
+}
+
+/* Who polls reads from all sockets of the process, whichever server they belong to. */
+static grpc_completion_queue *make_queue(bool polls)
+{
+	const grpc_completion_queue_attributes a = {.version = 1,
+						    .cq_completion_type = GRPC_CQ_NEXT,
+						    .cq_polling_type = polls ? GRPC_CQ_DEFAULT_POLLING
+									     : GRPC_CQ_NON_POLLING};
+
+	return grpc_completion_queue_create(grpc_completion_queue_factory_lookup(&a), &a, NULL);
 }
 
 static int start_threads(struct rpc_server *s, struct err *err)
@@ -536,7 +546,7 @@ int rpc_server_new(const struct rpc_server_config *config, struct rpc_server **r
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->idle, NULL);
 	s->server = make_server(config->tls != NULL, config->open);
-	s->queue = grpc_completion_queue_create_for_next(NULL);
+	s->queue = make_queue(!config->second);
 	s->stop = grpc_completion_queue_create_for_pluck(NULL);
 	grpc_server_register_completion_queue(s->server, s->queue, NULL);
 	grpc_server_register_completion_queue(s->server, s->stop, NULL);

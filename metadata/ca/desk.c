@@ -158,7 +158,8 @@ int desk_new(const struct desk_config *c, struct desk **ret, struct err *err)
 						 .ctx = d,
 						 .addresses = addresses,
 						 .tls = c->tls,
-						 .open = true};
+						 .open = true,
+						 .second = c->beside_api};
 	r = rpc_server_new(&server, &d->server, err);
 	if (r)
 		(void)desk_free(d);

@@ -10,6 +10,7 @@
 #define METADATA_CA_DESK_H
 
 #include <protobuf-c/protobuf-c.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"
@@ -25,6 +26,7 @@ struct desk_config {
 	struct tls *tls;    /* of the master */
 	int64_t life_s;     /* of a node's certificate */
 	uint32_t a_second;  /* tokens looked at; ten times as many may come at once */
+	bool beside_api;    /* whose thread then reads for it: rpc_server_config.second */
 };
 
 /* Serves. 0 and hands *ret to the caller, or an error with words: the folder holds no authority, the port is taken... */

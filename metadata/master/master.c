@@ -363,7 +363,8 @@ static int start(struct master *m, int end_fd, struct err *err)
 				      .listen = m->c->certify,
 				      .tls = m->tls,
 				      .life_s = STORE_LIFE_S,
-				      .a_second = TOKENS_A_S};
+				      .a_second = TOKENS_A_S,
+				      .beside_api = true};
 	if (!r && m->c->ca)
 		r = desk_new(&d, &m->desk, err);
 	const struct service_config c = {.loop = m->loop,
