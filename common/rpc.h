@@ -2,8 +2,8 @@
  * rpc - unary calls and server streams of protobuf-c messages over gRPC. The only module that includes gRPC headers.
  *
  * Addresses: "unix:/path", "127.0.0.1:port", "[::1]:port". Deadlines are honoured on both sides, a client that goes away
- * cancels its call, messages are at most 4 MiB, statuses carry words. Call rpc_init() once in main, before any thread
- * and after the process blocked its signals; rpc_done() last.
+ * cancels its call, messages are at most 4 MiB and not compressed, statuses carry words. Call rpc_init() once in main, before
+ * any thread and after the process blocked its signals; rpc_done() last.
  *
  * Where a struct tls is given, both sides show certificates of one authority, and their names say who they are
  * (common/tls/name.h); without one, whoever reaches the address may call. A server that is .open shows its own and asks for none.
@@ -62,7 +62,7 @@ struct rpc_server_config {
 	bool open;                    /* with an identity: callers show none, and are held short */
 	bool brief; /* unary calls are mostly answered soon: each takes one event less, see rpc_cancelled() */
 	bool second; /* after rpc_init_serving(): another server's threads read its sockets, while they run */
-	/* On any thread: a call was refused for who made it, who is told @why. NULL: nobody cares. */
+	/* On any thread: a call was refused for who made it or for its size, and is told @why. NULL: nobody cares. */
 	void (*refused)(void *ctx, const struct rpc_method *method, const struct err *why);
 };
 

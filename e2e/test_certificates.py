@@ -1,6 +1,7 @@
 """The masters' own authority: nodes get certificates by tokens and renew them, and the authority is replaced, while clients work."""
 
 import os
+import pathlib
 import subprocess
 import threading
 import time
@@ -89,6 +90,38 @@ class Node:
         take(new, client.ask("RenewCertificate", self.api[0].CertificateRequest(request=request(new))))
         for name in ("ca.crt", "tls.key", "tls.crt"):
             os.replace(new / name, self.path / name)
+
+
+def test_requests_that_are_too_large_leave_no_trace_in_the_log(group, api):  # noqa: F811
+    master, node = group.masters[1], Node(group, api, "n1")
+
+    def is_logged(call, size, words):
+        with pytest.raises(grpc.RpcError) as refused:
+            call(api[0].CertificateRequest(request=bytes(size)), timeout=60)
+        assert refused.value.code() == grpc.StatusCode.INVALID_ARGUMENT and words in refused.value.details()
+        wait_for(words, lambda: words in master.log.read_text(), 90)
+
+    is_logged(node.door.Certify, 32 << 10, "has 32772 bytes, and may have 32768")
+    node.join()
+    is_logged(node.client().stub(master).RenewCertificate, 4 << 20, "a request of node/n1 has 4194309 bytes, and may have 4194304")
+
+
+def test_a_stranger_fills_the_memory_of_a_master_with_one_request(group, api):  # noqa: F811
+    node, size = Node(group, api, "n1"), 256 << 20
+    status = pathlib.Path(f"/proc/{group.masters[1].process.pid}/status")
+
+    def most():
+        return int(status.read_text().split("VmHWM:")[1].split()[0]) << 10
+
+    before = most()
+    with pytest.raises(grpc.RpcError):
+        node.door.Certify(api[0].CertificateRequest(request=bytes(size)), timeout=60)
+    print(f"masters: a stranger's request of {size >> 20} MiB took {(most() - before) >> 20}")
+    assert most() - before < size // 2
+    with pytest.raises(grpc.RpcError) as refused:  # it would be a thousand times as large in memory
+        node.door.Certify(api[0].CertificateRequest(request=bytes(1 << 20)), timeout=60, compression=grpc.Compression.Gzip)
+    assert refused.value.code() == grpc.StatusCode.UNIMPLEMENTED
+    Node(group, api, "n2").join()
 
 
 def test_nodes_join_by_tokens_that_are_good_once(group, api):  # noqa: F811

@@ -62,9 +62,10 @@ static int ask_desk(const struct certify_config *c, const char *address, const c
 	return r ? r : take_answer(c, reply, err);
 }
 
+/* -ENOSPC: others have filled the buffers of that port. */
 static bool may_change(int r)
 {
-	return r == -ERR_UNREACHABLE || r == -EAGAIN || r == -ETIMEDOUT;
+	return r == -ERR_UNREACHABLE || r == -EAGAIN || r == -ETIMEDOUT || r == -ENOSPC;
 }
 
 /* Asks each master once, for a token may be known to one of them alone. 0; or what the first said that may yet say something else;

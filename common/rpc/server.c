@@ -7,6 +7,8 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <grpc/byte_buffer.h>
+#include <grpc/compression.h>
 #include <grpc/grpc.h>
 #include <grpc/grpc_security.h>
 #include <grpc/support/time.h>
@@ -35,6 +37,7 @@
 #define CALLS_MAX 1024
 /* Who has shown nothing is given little: a few calls at once, short ones, and soon goes. */
 #define OPEN_MESSAGE_MAX (32 << 10)
+#define OPEN_BYTES_MAX   (64 << 20) /* of all their buffers; then the library ends calls, whichever */
 #define OPEN_CALLS_MAX   4
 #define OPEN_AGE_MAX_MS  (10 * 1000)
 
@@ -237,7 +240,7 @@ static int say_revoked(const struct rpc_call *c, struct err *err)
 		       holder);
 }
 
-/* Tells the owner that the call is refused for its caller. Returns @status. */
+/* Tells the owner that the call is refused for its caller or its size. Returns @status. */
 static int note_refusal(const struct rpc_call *c, int status, const struct err *err)
 {
 	const struct rpc_server_config *config = &c->server->config;
@@ -346,6 +349,22 @@ static int admit(struct rpc_call *c, struct err *err)
 	return r ? note_refusal(c, r, err) : 0;
 }
 
+static int check_size(const struct rpc_call *c, struct err *err)
+{
+	size_t len = c->in ? grpc_byte_buffer_length(c->in) : 0;
+	size_t most = c->server->config.open ? OPEN_MESSAGE_MAX : RPC_MESSAGE_MAX;
+	char holder[TLS_HOLDER_MAX] = "a caller without a name";
+
+	if (len <= most)
+		return 0;
+	if (c->peer.role)
+		tls_holder_format(&c->peer, holder);
+	return note_refusal(c,
+			    err_set(err, -EINVAL, "a request of %.150s has %zu bytes, and may have %zu",
+				    holder, len, most),
+			    err);
+}
+
 static void on_new_call(struct rpc_call *c)
 {
 	struct err err = {0};
@@ -354,6 +373,8 @@ static void on_new_call(struct rpc_call *c)
 	if (!c->server->config.brief || (c->method && c->method->streams))
 		(void)watch_close(c);
 	int r = admit(c, &err);
+	if (!r)
+		r = check_size(c, &err);
 	if (!r && !(c->request = wire_decode(c->method->request, c->in)))
 		r = err_set(&err, -EINVAL, "the request does not parse");
 	if (r)
@@ -480,19 +501,30 @@ static grpc_arg integer(const char *key, int value)
 
 static grpc_server *make_server(bool secure, bool open)
 {
+	grpc_resource_quota *quota = grpc_resource_quota_create(NULL);
 	grpc_arg args[] = {
+		{.type = GRPC_ARG_POINTER,
+		 .key = (char *)(uintptr_t)GRPC_ARG_RESOURCE_QUOTA,
+		 .value.pointer = {quota, grpc_resource_quota_arg_vtable()}},
 		integer(GRPC_ARG_ALLOW_REUSEPORT, 0),
 		integer(GRPC_ARG_ENABLE_CHANNELZ, 0), /* counts for a service that is not there */
 		integer(GRPC_ARG_HTTP2_BDP_PROBE, 0), /* pings, to learn how large requests may get */
-		integer(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, open ? OPEN_MESSAGE_MAX : RPC_MESSAGE_MAX),
+		/* The library would look when it has the whole message, and tell only the caller: check_size(). */
+		integer(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, -1),
+		/* It unpacks without a limit. */
+		integer(GRPC_COMPRESSION_CHANNEL_ENABLED_ALGORITHMS_BITSET, 1 << GRPC_COMPRESS_NONE),
 		integer(GRPC_ARG_MAX_CONNECTION_AGE_MS, open ? OPEN_AGE_MAX_MS : AGE_MAX_MS),
 		integer(GRPC_ARG_MAX_CONNECTION_AGE_GRACE_MS, open ? OPEN_AGE_MAX_MS : AGE_GRACE_MS),
 		integer(GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, PING_LEAST_MS),
 		integer(GRPC_ARG_MAX_CONCURRENT_STREAMS, open ? OPEN_CALLS_MAX : CALLS_MAX),
 	};
-	grpc_channel_args channel = {.num_args = secure ? LENGTH(args) : 4, .args = args};
+	grpc_channel_args channel = {.num_args = secure ? LENGTH(args) : 6, .args = args};
 
-	return grpc_server_create(&channel, NULL);
+	if (open)
+		grpc_resource_quota_resize(quota, OPEN_BYTES_MAX);
+	grpc_server *server = grpc_server_create(&channel, NULL);
+	grpc_resource_quota_unref(quota);
+	return server;
 }
 
 /* Who polls reads from all sockets of the process, whichever server they belong to. */

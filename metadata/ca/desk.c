@@ -51,14 +51,25 @@ static bool may_tell(struct desk *d)
 
 /* ---- answers ---- */
 
-static void refuse(struct desk *d, struct rpc_call *call, const char *who, int status, const struct err *err)
+static void note_refusal(struct desk *d, const char *who, int status, const struct err *err)
 {
 	uint64_t count = atomic_fetch_add(&d->refused, 1) + 1;
 
 	if (may_tell(d))
 		log_write(LOG_WARN, "a certificate was refused", LOG_STR("node", who),
 			  LOG_STR("why", err_words(err, status)), LOG_INT("refused-in-all", count), NULL);
+}
+
+static void refuse(struct desk *d, struct rpc_call *call, const char *who, int status, const struct err *err)
+{
+	note_refusal(d, who, status, err);
 	rpc_finish(call, status, err);
+}
+
+static void on_refused(void *ctx, const struct rpc_method *method, const struct err *why)
+{
+	(void)method;
+	note_refusal(ctx, "", why->code, why);
 }
 
 /* Certifies the key of @q for @w. 0 with *ret_certificates and *ret_authorities owned by the caller. */
@@ -159,6 +170,7 @@ int desk_new(const struct desk_config *c, struct desk **ret, struct err *err)
 						 .addresses = addresses,
 						 .tls = c->tls,
 						 .open = true,
+						 .refused = on_refused,
 						 .second = c->beside_api};
 	r = rpc_server_new(&server, &d->server, err);
 	if (r)

@@ -144,7 +144,7 @@ struct service {
 	uint32_t waiting;     /* asks that are not answered */
 	uint64_t bytes;       /* of their entries */
 	uint64_t refused;     /* for those two, and not logged yet */
-	uint64_t strangers;   /* calls that were refused for who made them, and not logged yet */
+	uint64_t strangers;   /* calls that were refused for their caller or size, and not logged yet */
 	struct err stranger;  /* the last of those */
 	bool closed;          /* nothing comes in any more */
 	bool feed_ended;

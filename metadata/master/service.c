@@ -351,8 +351,8 @@ static void tell_strangers(struct service *s)
 	s->strangers = 0;
 	(void)pthread_mutex_unlock(&s->lock);
 	if (count)
-		log_write(LOG_WARN, "calls are refused for who makes them", LOG_INT("count", count),
-			  LOG_STR("last", last.text), NULL);
+		log_write(LOG_WARN, "calls are refused for who makes them, or for their size",
+			  LOG_INT("count", count), LOG_STR("last", last.text), NULL);
 	if (failed != s->failed_handshakes)
 		log_write(
 			LOG_WARN,
