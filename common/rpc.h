@@ -89,8 +89,8 @@ MUST_CHECK int rpc_send(struct rpc_call *call, const ProtobufCMessage *message);
 MUST_CHECK int rpc_send_start(struct rpc_call *call, const ProtobufCMessage *message,
 			      void (*sent)(void *arg, bool ok), void *arg);
 
-/* Whether the client wants no answer any more, or has been revoked (tls_revoke()) and gets none. Of a call that is .brief, the
- * first question only begins to find out the former. */
+/* Whether the client wants no answer any more, or has expired or been revoked (tls_revoke()) and gets none. Of a call that is
+ * .brief, the first question only begins to find out the former. */
 bool rpc_cancelled(const struct rpc_call *call);
 
 /* What was called, and by whom where the server has an identity. Borrowed until the call is ended. */

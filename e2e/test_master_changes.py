@@ -318,6 +318,31 @@ def test_m24_a_client_and_a_removed_master_are_revoked(group):  # noqa: F811
             kill(old)
 
 
+def test_m24_a_caller_whose_certificate_has_expired_goes_on_over_its_old_connection(folder, api):  # noqa: F811
+    """The clock of the master is put forward by a day, to between the ends of two certificates."""
+    authority = Authority(folder / "authority")
+    for role, name in (("master", 1), ("operator", "test")):
+        authority.identity(role, name)
+        authority.renew(role, name, days=2)
+    masters = Group(folder, 1, authority, Bent)
+    try:
+        master, client = masters.masters[masters.leader()], Client(masters, api, "client", "c")
+        watch = client.stub(master).Watch(api[0].WatchRequest(datasets=True), timeout=PATIENCE_S)
+        next(watch)
+        master.bend("+25h")
+        with pytest.raises(grpc.RpcError) as ended:
+            list(watch)
+        assert ended.value.code() == grpc.StatusCode.CANCELLED
+        with pytest.raises(grpc.RpcError) as refused:
+            client.ask("Datasets", api[0].DatasetsRequest(), timeout=0)
+        words = "you are client/c, whose certificate has expired"
+        assert refused.value.code() == grpc.StatusCode.UNAVAILABLE and words in refused.value.details()
+        wait_for("the alarm", lambda: words in master.log.read_text(), PATIENCE_S)
+        assert masters.leader() == 1
+    finally:
+        masters.end()
+
+
 def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
     def ends():
         return {number: m["certificate_ends_ns"] for number, m in group.standing().items()}

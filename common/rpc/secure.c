@@ -7,6 +7,8 @@
 #include "common/base/mem.h"
 #include "common/rpc/handover.h"
 
+#define EXPIRY_PROPERTY "larder_expiry_s" /* of a connection: an int64_t */
+
 /* ---- servers ---- */
 
 /* Asked at every handshake, by one at a time. */
@@ -35,13 +37,19 @@ grpc_server_credentials *secure_port_credentials(struct secure_port *p)
 			fetch, p));
 }
 
+/* NULL: @about has none of that name, or is NULL itself. */
+static const grpc_auth_property *property(const grpc_auth_context *about, const char *name)
+{
+	grpc_auth_property_iterator it = grpc_auth_context_find_properties_by_name(about, name);
+
+	return grpc_auth_property_iterator_next(&it);
+}
+
 /* Whose name the library found in the certificate, which is good. */
 static int read_name(grpc_call *call, struct tls_name *ret)
 {
 	grpc_auth_context *about = grpc_call_auth_context(call);
-	grpc_auth_property_iterator it =
-		grpc_auth_context_find_properties_by_name(about, GRPC_PEER_SPIFFE_ID_PROPERTY_NAME);
-	const grpc_auth_property *uri = about ? grpc_auth_property_iterator_next(&it) : NULL;
+	const grpc_auth_property *uri = property(about, GRPC_PEER_SPIFFE_ID_PROPERTY_NAME);
 	int r = uri ? tls_name_parse(uri->value, uri->value_length, ret) : -EINVAL;
 
 	grpc_auth_context_release(about);
@@ -67,6 +75,23 @@ int secure_peer(grpc_call *call, struct tls *own, unsigned roles, struct tls_nam
 		return err_set(err, -EACCES, "you are %.200s, and this is %.200s", uri, self.domain);
 	return err_set(err, -EACCES, "you are %.200s, and only a certificate for %s may ask this", uri,
 		       tls_roles_text(roles, who));
+}
+
+/* To read a certificate takes as long as ten calls: once for a connection. */
+int64_t secure_peer_expiry_s(grpc_call *call)
+{
+	grpc_auth_context *about = grpc_call_auth_context(call);
+	const grpc_auth_property *noted = property(about, EXPIRY_PROPERTY);
+	const grpc_auth_property *pem = noted ? NULL : property(about, GRPC_X509_PEM_CERT_PROPERTY_NAME);
+	int64_t expiry_s = pem ? tls_pem_expiry_s(pem->value, pem->value_length) : 0;
+
+	if (expiry_s)
+		grpc_auth_context_add_property(about, EXPIRY_PROPERTY, (const char *)&expiry_s,
+					       sizeof expiry_s);
+	else if (noted)
+		memcpy(&expiry_s, noted->value, sizeof expiry_s);
+	grpc_auth_context_release(about);
+	return expiry_s;
 }
 
 /* ---- clients ---- */

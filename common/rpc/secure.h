@@ -34,4 +34,8 @@ grpc_channel_credentials *secure_unknown_credentials(const char *authorities, un
 MUST_CHECK int secure_peer(grpc_call *call, struct tls *own, unsigned roles, struct tls_name *ret,
 			   struct err *err);
 
+/* Until when the caller's certificate holds (seconds since 1970); 0: that is not known. It is noted at the connection, so not while
+ * this or secure_peer() runs for another call of the same server. */
+int64_t secure_peer_expiry_s(grpc_call *call);
+
 #endif

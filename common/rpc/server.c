@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/rpc.h"
@@ -58,7 +59,8 @@ struct rpc_call {
 	grpc_byte_buffer *in;
 	ProtobufCMessage *request;
 	struct tls_name peer;
-	int close_flag; /* written by the library */
+	int64_t peer_expiry_s; /* of its certificate */
+	int close_flag;        /* written by the library */
 
 	pthread_mutex_t lock; /* guards all below, and starting batches */
 	pthread_cond_t sent;
@@ -81,7 +83,7 @@ struct rpc_server {
 	char *sockets[ADDRESSES_MAX]; /* paths of unix sockets */
 	struct secure_port ports[ADDRESSES_MAX];
 	size_t address_count;
-	pthread_mutex_t lock; /* guards live */
+	pthread_mutex_t lock; /* guards live, and what is noted at connections */
 	pthread_cond_t idle;
 	uint32_t live; /* calls armed or not freed yet */
 };
@@ -224,17 +226,27 @@ static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, c
 	grpc_slice_unref(text); /* not kept past start_batch */
 }
 
-/* Whether the caller is revoked, perhaps since the call came: it is told nothing more. */
-static bool is_revoked(const struct rpc_call *c)
+static bool has_expired(const struct rpc_call *c)
 {
-	return c->peer.role && tls_is_revoked(c->server->config.tls, &c->peer);
+	return clock_wall_ns() / NS_PER_S >= c->peer_expiry_s;
 }
 
-static int say_revoked(const struct rpc_call *c, struct err *err)
+/* Whether the caller's certificate counts no more, perhaps since the call came: it is told nothing more. */
+static bool is_shut_out(const struct rpc_call *c)
+{
+	return c->peer.role && (has_expired(c) || tls_is_revoked(c->server->config.tls, &c->peer));
+}
+
+/* Who has expired hears the code of a handshake that fails for that, and so tries again: with a new certificate, if any. */
+static int say_shut_out(const struct rpc_call *c, struct err *err)
 {
 	char holder[TLS_HOLDER_MAX];
 
 	tls_holder_format(&c->peer, holder);
+	if (has_expired(c))
+		return err_set(err, -ERR_UNREACHABLE,
+			       "you are %.150s, whose certificate has expired; connect again with a new one",
+			       holder);
 	return err_set(err, -EACCES,
 		       "you are %.200s, who is revoked; an operator can undo that: larder master readmit",
 		       holder);
@@ -252,9 +264,9 @@ static int note_refusal(const struct rpc_call *c, int status, const struct err *
 
 void rpc_reply(struct rpc_call *c, const ProtobufCMessage *reply)
 {
-	if (is_revoked(c)) {
+	if (is_shut_out(c)) {
 		struct err err = {0};
-		rpc_finish(c, note_refusal(c, say_revoked(c, &err), &err), &err);
+		rpc_finish(c, note_refusal(c, say_shut_out(c, &err), &err), &err);
 		return;
 	}
 	(void)pthread_mutex_lock(&c->lock);
@@ -275,7 +287,7 @@ static int send_message(struct rpc_call *c, const ProtobufCMessage *message)
 	grpc_op ops[2];
 
 	CHECK(!c->sending && !c->ending);
-	if (c->cancelled || is_revoked(c))
+	if (c->cancelled || is_shut_out(c))
 		return -ECANCELED;
 	grpc_byte_buffer *bytes = wire_encode(message);
 	if (!bytes)
@@ -319,7 +331,7 @@ bool rpc_cancelled(const struct rpc_call *call)
 {
 	struct rpc_call *c = (struct rpc_call *)(uintptr_t)call;
 
-	return watch_close(c) || is_revoked(c);
+	return watch_close(c) || is_shut_out(c);
 }
 
 const struct rpc_method *rpc_method(const struct rpc_call *c)
@@ -343,9 +355,12 @@ static int admit(struct rpc_call *c, struct err *err)
 		return err_set(err, -ENOSYS, "there is no such method in this version");
 	if (!config->tls || config->open)
 		return 0;
+	(void)pthread_mutex_lock(&c->server->lock);
 	int r = secure_peer(c->call, config->tls, c->method->roles, &c->peer, err);
-	if (!r && is_revoked(c))
-		r = say_revoked(c, err);
+	c->peer_expiry_s = r ? 0 : secure_peer_expiry_s(c->call);
+	(void)pthread_mutex_unlock(&c->server->lock);
+	if (!r && is_shut_out(c))
+		r = say_shut_out(c, err);
 	return r ? note_refusal(c, r, err) : 0;
 }
 

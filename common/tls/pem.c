@@ -45,6 +45,17 @@ EVP_PKEY *tls_key_read(const char *text, size_t len)
 	return key;
 }
 
+int64_t tls_pem_expiry_s(const char *pem, size_t len)
+{
+	BIO *bio = BIO_new_mem_buf(pem, (int)len);
+	X509 *x = bio ? PEM_read_bio_X509(bio, NULL, tls_no_passphrase, NULL) : NULL;
+	int64_t expiry_s = x ? tls_certificate_expiry_s(x) : 0;
+
+	X509_free(x);
+	BIO_free(bio);
+	return expiry_s;
+}
+
 char *tls_key_text(const EVP_PKEY *key)
 {
 	BIO *bio = BIO_new(BIO_s_mem());

@@ -64,6 +64,9 @@ MUST_CHECK int tls_pem_get(struct tls *t, struct tls_pem *ret);
 /* Frees what @p points to; nothing of the key stays in memory. */
 void tls_pem_done(struct tls_pem *p);
 
+/* Until when the first certificate in the @len bytes of @pem holds (seconds since 1970); 0: there is none, or no memory. */
+int64_t tls_pem_expiry_s(const char *pem, size_t len);
+
 /* Rises when tls_refresh() takes new files, or others are revoked: what was made of the identity before is out of date. */
 uint64_t tls_turn(struct tls *t);
 
