@@ -7,6 +7,7 @@
 #include "common/base/rng.h"
 #include "common/master/chunks.h"
 #include "common/master/lines.h"
+#include "common/master/lobby.h"
 
 #define BYTES (7 * CHUNK_PIECE_MAX + 11) /* more than a window */
 
@@ -233,10 +234,17 @@ static void only_nodes_are_let_in_and_they_only_get(void **state)
 	assert_null(node->aside.link);
 }
 
+#define SHARE (CHUNK_SERVER_GUESTS_MAX / LOBBY_SHARES)
+
+static const struct chunk_message last_byte = {.kind = CHUNK_GET, .offset = BYTES - 1};
+
 static void callers_that_say_nothing_and_idle_guests_keep_nobody_out(void **state)
 {
 	const struct other *o = serve(0, "right", 0);
 	struct line *guests[CHUNK_SERVER_GUESTS_MAX + 1];
+	struct test_caller last;
+	struct test_caller *who[LOBBY_SHARES + 1] = {&self, &others[0].self, &others[1].self, &others[2].self,
+						     &last};
 	int fds[2 * CHUNK_SERVER_CALLERS_MAX];
 	struct sockaddr_storage at;
 	socklen_t len;
@@ -248,16 +256,43 @@ static void callers_that_say_nothing_and_idle_guests_keep_nobody_out(void **stat
 		assert_int_equal(connect(fds[i], (struct sockaddr *)&at, len), 0);
 	}
 	assert_int_equal(recv(fds[0], &byte, 1, 0), 0);
+	test_caller_init(&master, TLS_NODE, "n5", &last);
 	for (size_t i = 0; i < LENGTH(guests); i++) {
-		guests[i] = line_of(&self);
-		TEST_UNTIL(say(guests[i], o,
-			       (struct chunk_message){.kind = CHUNK_GET, .offset = BYTES - 1}) == 0);
+		guests[i] = line_of(who[i / SHARE]);
+		TEST_UNTIL(say(guests[i], o, last_byte) == 0);
 	}
 	TEST_UNTIL(loop_turn(guests[0]->loop, 0) == 0 && !guests[0]->aside.link);
 	for (size_t i = 0; i < LENGTH(guests); i++)
 		(void)line_free(guests[i]);
 	for (size_t i = 0; i < LENGTH(fds); i++)
 		(void)fd_close(fds[i]);
+	test_caller_done(&last);
+}
+
+/* Those that still have a place are answered on the connection that they have. */
+static bool has_place(struct line *l, const struct other *o)
+{
+	return l->aside.link && say(l, o, last_byte) == 0;
+}
+
+static void one_node_takes_all_places_and_locks_the_others_out(void **state)
+{
+	const struct other *o = serve(0, "right", 0);
+	CLEANUP(line_free) struct line *modest = line_of(&others[1].self);
+	struct line *greedy[CHUNK_SERVER_GUESTS_MAX];
+	size_t places = 0;
+
+	TEST_UNTIL(say(modest, o, last_byte) == 0);
+	for (size_t i = 0; i < LENGTH(greedy); i++) {
+		greedy[i] = line_of(&self);
+		TEST_UNTIL(say(greedy[i], o, last_byte) == 0);
+	}
+	for (size_t i = 0; i < LENGTH(greedy); i++) {
+		places += has_place(greedy[i], o);
+		(void)line_free(greedy[i]);
+	}
+	assert_in_range(places, 1, SHARE);
+	assert_true(has_place(modest, o));
 }
 
 static void a_port_that_is_taken_is_said(void **state)
@@ -282,6 +317,7 @@ int main(void)
 		TEST(a_node_must_be_the_one_that_the_masters_told_of),
 		TEST(only_nodes_are_let_in_and_they_only_get),
 		TEST(callers_that_say_nothing_and_idle_guests_keep_nobody_out),
+		TEST(one_node_takes_all_places_and_locks_the_others_out),
 		TEST(a_port_that_is_taken_is_said),
 		TEST(nodes_give_while_the_master_is_silent_or_gone),
 	};

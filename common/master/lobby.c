@@ -1,5 +1,7 @@
 #include "common/master/lobby.h"
 
+#include <string.h>
+
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -74,23 +76,44 @@ int lobby_send(struct lobby *l, uint64_t guest, const struct chunk_message *m)
 	return r;
 }
 
-/* A free place, or that of who was idle longest. */
-static struct guest *best_place(struct lobby *l)
+static bool is_of(const struct guest *g, const struct tls_name *who)
 {
-	struct guest *best = l->guests;
+	const struct tls_name *is = g->link ? link_peer(g->link) : NULL;
 
-	for (struct guest *g = l->guests; g < l->guests + l->c.places && best->link; g++)
-		if (!g->link || g->active_ns < best->active_ns)
+	return is && is->role == who->role && strcmp(is->name, who->name) == 0;
+}
+
+static bool has_its_share(const struct lobby *l, const struct tls_name *who)
+{
+	uint32_t count = 0;
+
+	for (uint32_t i = 0; i < l->c.places; i++)
+		count += is_of(&l->guests[i], who);
+	return count * LOBBY_SHARES >= l->c.places;
+}
+
+/* A free place, or that of who was idle longest; with @only, among those that it has. */
+static struct guest *best_place(struct lobby *l, const struct tls_name *only)
+{
+	struct guest *best = NULL;
+
+	for (struct guest *g = l->guests; g < l->guests + l->c.places && (!best || best->link); g++)
+		if ((!only || is_of(g, only)) && (!best || !g->link || g->active_ns < best->active_ns))
 			best = g;
+	CHECK(best);
 	return best;
 }
 
 int lobby_admit(struct lobby *l, struct link *link, struct err *err)
 {
-	struct guest *g = best_place(l);
+	const struct tls_name *only = has_its_share(l, link_peer(link)) ? link_peer(link) : NULL;
+	struct guest *g = best_place(l, only);
 
 	if (g->link && now_ns(l) - g->active_ns < IDLE_NS)
-		return err_set(err, -EBUSY, "%u others get or put chunks now", l->c.places);
+		return only ? err_set(err, -EBUSY,
+				      "%.100s gets or puts chunks on %u connections, as many as one may have",
+				      only->name, l->c.places / LOBBY_SHARES)
+			    : err_set(err, -EBUSY, "%u others get or put chunks now", l->c.places);
 	if (g->link)
 		leave(g);
 	*g = (struct guest){l, link, ++l->guest_count * l->c.places + (uint64_t)(g - l->guests), now_ns(l)};
@@ -105,7 +128,7 @@ int lobby_new(const struct lobby_config *c, struct lobby **ret)
 {
 	struct lobby *l = mem_calloc(1, sizeof *l + c->places * sizeof l->guests[0]);
 
-	CHECK(c->places > 0);
+	CHECK(c->places > 0 && c->places % LOBBY_SHARES == 0);
 	if (!l)
 		return -ENOMEM;
 	l->c = *c;

@@ -1,6 +1,6 @@
 /*
  * lobby - the connections of those who come for chunks, at whoever has some. There is a fixed number of places; a guest that was
- * idle for a while gives way to the next.
+ * idle for a while gives way to the next. One name has a share of them at most: beyond that only its own guests give way to it.
  *
  * Threads: the loop's.
  */
@@ -10,6 +10,8 @@
 #include <stdint.h>
 
 #include "common/master/chunk_wire.h"
+
+#define LOBBY_SHARES 4u
 
 struct lobby;
 
@@ -27,7 +29,7 @@ struct lobby_config {
 	const struct link_limits *limits;
 	const struct lobby_ops *ops;
 	void *owner;
-	uint32_t places;
+	uint32_t places; /* a multiple of LOBBY_SHARES */
 };
 
 /* 0 and hands *ret to the caller; -ENOMEM. */
