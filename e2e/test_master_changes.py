@@ -318,6 +318,47 @@ def test_m24_a_client_and_a_removed_master_are_revoked(group):  # noqa: F811
             kill(old)
 
 
+class Slow(Master):
+    """On the loopback, where the threads of grpcio reach it, with a disk as that of a Host."""
+
+    disk = Host.disk
+
+    def __init__(self, masters, number):
+        super().__init__(masters, number)
+        self.faults = masters.folder / f"master-{number}.faults"
+        self.before = ["env", f"LD_PRELOAD={build_dir()}/live/disk_faults.so", f"LARDER_DISK_FAULTS={self.faults}",
+                       "ASAN_OPTIONS=verify_asan_link_order=0"]
+
+
+@pytest.fixture
+def slow(folder):
+    masters = Group(folder, kind=Slow)
+    yield masters
+    masters.end()
+
+
+@pytest.mark.parametrize("waits", [True, False], ids=["awaited", "given-up"])
+def test_m24_a_master_is_added_while_its_name_is_being_revoked(slow, api, waits):  # noqa: F811
+    """The disks of the followers hold the revocation back. Whichever of the two came first, they must not both be done."""
+    leader = slow.masters[slow.leader()]
+    others = [m for m in slow.masters.values() if m is not leader]
+    stub = Client(slow, api, "operator", "o").stub(leader)
+    stub.Datasets(api[0].DatasetsRequest(), timeout=PATIENCE_S)
+    for master in others:
+        master.disk(delay_s=1 if waits else 4)
+    revoking = stub.Revoke.future(api[0].RevokeRequest(holder="master/9"), timeout=PATIENCE_S if waits else 0.3)
+    if not waits:
+        revoking.exception()
+        time.sleep(2.2)  # a master forgets such a call at its second look, and tells nobody
+    adding = stub.ChangeMember.future(api[0].ChangeMemberRequest(kind="ADD", member=9, raft_address="127.0.0.1:9"), timeout=PATIENCE_S)
+    refusals = [call.exception() for call in (revoking, adding)]
+    for master in others:
+        master.disk()
+    stub.OpenSession(api[0].OpenSessionRequest(name="behind both"), timeout=PATIENCE_S)
+    now = stub.Group(api[2].Empty(), timeout=PATIENCE_S)
+    assert "master/9" not in now.revoked.holders or 9 not in [m.id for m in now.members], refusals
+
+
 def test_m24_a_caller_whose_certificate_has_expired_goes_on_over_its_old_connection(folder, api):  # noqa: F811
     """The clock of the master is put forward by a day, to between the ends of two certificates."""
     authority = Authority(folder / "authority")

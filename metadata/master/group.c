@@ -227,6 +227,9 @@ static int do_change(struct ask *a, struct err *err)
 		return not_leader(a->service, err);
 	if (!knows)
 		return -EINPROGRESS;
+	if (q->kind == LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__ADD && !a->mark &&
+	    !revoking_is_settled(a->service))
+		return -EINPROGRESS;
 	int r = check_change(a->service, &is, q, err);
 	if (r || a->mark)
 		return r ? r : -EINPROGRESS;

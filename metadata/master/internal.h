@@ -162,6 +162,8 @@ struct service {
 	struct kube *kube; /* NULL: there is no API server */
 	struct capability_signer *signer;
 	uint64_t revoked_generation; /* of the list that the identity has */
+	uint64_t revoking_index;     /* no later entry revokes a master... */
+	uint64_t revoking_term;      /* ...while this one leads in that term; 0: it is not known */
 	uint64_t failed_handshakes;  /* that were logged */
 };
 
@@ -239,6 +241,9 @@ extern const struct method revoke_holder;
 
 /* The state may have moved on: gives its list to the identity, if that has another. */
 void revoking_turn(struct service *s);
+
+/* Of a leader: whether its identity knows of every master that is revoked, or will be by what was asked so far. */
+bool revoking_is_settled(struct service *s);
 
 /* ---- reads.c ---- */
 

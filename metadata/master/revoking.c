@@ -12,9 +12,13 @@ static int check_not_member(const struct ask *a, struct err *err)
 	const struct node_status is = node_status(a->service->c.node);
 	struct tls_name who;
 
-	if (q->readmit || is.raft.role != RAFT_LEADER || tls_holder_parse(q->holder, &who) != 0 ||
-	    who.role != TLS_MASTER)
+	if (tls_holder_parse(q->holder, &who) != 0 || who.role != TLS_MASTER)
 		return 0;
+	a->service->revoking_term = 0;
+	if (q->readmit)
+		return 0;
+	if (is.raft.role != RAFT_LEADER)
+		return not_leader(a->service, err);
 	if (!is.raft.settled)
 		return err_set(err, -EAGAIN, "it is not yet sure who belongs to the group; ask again");
 	for (uint32_t i = 0; i < is.members.count; i++)
@@ -62,4 +66,22 @@ void revoking_turn(struct service *s)
 	if (tls_revoke(s->c.tls, m->holders, m->n_holders) == 0)
 		s->revoked_generation = generation;
 	larder__v1__revoked__free_unpacked(m, NULL);
+}
+
+/* One that is still asked for may not be in the log yet. One that nobody waits for any more, or that an earlier leader took, is
+ * there or never will be. */
+bool revoking_is_settled(struct service *s)
+{
+	const struct node_status is = node_status(s->c.node);
+
+	list_for_each_safe (at, next, &s->asks)
+		if (LIST_ENTRY(at, struct ask, node)->method == &revoke_holder)
+			return false;
+	if (s->revoking_term != is.raft.term) {
+		s->revoking_term = is.raft.term;
+		s->revoking_index = is.raft.last;
+	}
+	revoking_turn(s);
+	return is.applied >= s->revoking_index &&
+	       s->revoked_generation == state_revoked_generation(node_state(s->c.node));
 }
