@@ -80,6 +80,10 @@ void rpc_reply(struct rpc_call *call, const ProtobufCMessage *reply);
 /* Ends a call with @status 0 (streams only) or a negative code and its words. */
 void rpc_finish(struct rpc_call *call, int status, const struct err *err);
 
+/* Before one of those two, which mostly write to the socket themselves: a queue thread is to do that. It is later, and takes little
+ * of the caller's time. */
+void rpc_pass_on(struct rpc_call *call);
+
 /* Sends one message of a stream and waits until flow control took it (so not on a queue thread: give streams a thread of
  * their own). 0, -ECANCELED when the client is gone or the deadline passed, -ENOMEM. */
 MUST_CHECK int rpc_send(struct rpc_call *call, const ProtobufCMessage *message);

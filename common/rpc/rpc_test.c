@@ -31,6 +31,7 @@ struct service {
 	pthread_cond_t changed;
 	struct rpc_call *parked; /* a call answered later */
 	bool cancelled_seen;
+	atomic_bool passes_on;
 	pthread_t streamer;
 	bool streamer_started;
 };
@@ -42,6 +43,8 @@ static void handle_stat(void *ctx, struct rpc_call *call, const ProtobufCMessage
 	Larder__V1__Entry entry = LARDER__V1__ENTRY__INIT;
 	struct err err = {0};
 
+	if (s->passes_on)
+		rpc_pass_on(call);
 	if (q->path.len == 5 && memcmp(q->path.data, "stale", 5) == 0) {
 		err_set(&err, -ESTALE, "the object \"x\" was replaced");
 		rpc_finish(call, -ESTALE, &err);
@@ -187,6 +190,15 @@ static void an_error_keeps_its_exact_code_and_words(void **state)
 
 	assert_int_equal(stat_path(s->client, "stale", 10 * SECOND, &e, &err), -ESTALE);
 	assert_string_equal(err.text, "the object \"x\" was replaced");
+}
+
+static void ends_that_are_passed_on_arrive_the_same(void **state)
+{
+	struct service *s = *state;
+
+	s->passes_on = true;
+	a_unary_call_brings_its_reply(state);
+	an_error_keeps_its_exact_code_and_words(state);
 }
 
 static void an_unknown_method_is_enosys(void **state)
@@ -521,6 +533,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 		T(a_unary_call_brings_its_reply),
 		T(an_error_keeps_its_exact_code_and_words),
+		T(ends_that_are_passed_on_arrive_the_same),
 		T(an_unknown_method_is_enosys),
 		T(a_request_that_does_not_parse_is_einval),
 		T(a_call_answered_by_nobody_ends_at_its_deadline),

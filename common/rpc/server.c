@@ -42,7 +42,7 @@
 #define OPEN_CALLS_MAX   4
 #define OPEN_AGE_MAX_MS  (10 * 1000)
 
-enum step { STEP_NEW, STEP_CLOSED, STEP_SENT, STEP_ENDED, STEPS };
+enum step { STEP_NEW, STEP_CLOSED, STEP_SENT, STEP_PASSED, STEP_ENDED, STEPS };
 
 struct tag {
 	struct rpc_call *call;
@@ -66,6 +66,10 @@ struct rpc_call {
 	pthread_cond_t sent;
 	grpc_byte_buffer *out;
 	struct wire_code code;
+	int status; /* from .ending on, as the next two */
+	grpc_slice words;
+	bool replies;   /* .out goes with the end */
+	bool passes_on; /* a queue thread is to send the end */
 	int pending;
 	bool has_spoken, watched, cancelled, ending, ended, sending, send_ok;
 	void (*on_sent)(void *arg, bool ok); /* NULL: somebody waits for .sent */
@@ -198,32 +202,52 @@ static bool watch_close(struct rpc_call *c)
 	return cancelled;
 }
 
-/* Ends the call. @reply NULL: status alone. The lock is held. */
-static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, const char *words)
+/* The lock is held. */
+static void send_end(struct rpc_call *c)
 {
 	grpc_op ops[4];
 	size_t n = add_headers(c, ops);
-	grpc_slice text = grpc_slice_from_copied_string(words);
 
-	CHECK(!c->ending);
-	c->ending = true;
 	n += add_close(c, ops + n);
-	if (reply) {
-		grpc_byte_buffer_destroy(c->out);
-		c->out = wire_encode(reply);
+	if (c->replies) {
 		ops[n] = (grpc_op){.op = GRPC_OP_SEND_MESSAGE};
 		ops[n++].data.send_message.send_message = c->out;
 	}
 	ops[n] = (grpc_op){.op = GRPC_OP_SEND_STATUS_FROM_SERVER};
-	ops[n].data.send_status_from_server.status = (grpc_status_code)err_to_grpc(status);
-	ops[n].data.send_status_from_server.status_details = &text;
-	if (status) {
-		wire_code_set(&c->code, status);
+	ops[n].data.send_status_from_server.status = (grpc_status_code)err_to_grpc(c->status);
+	ops[n].data.send_status_from_server.status_details = &c->words;
+	if (c->status) {
+		wire_code_set(&c->code, c->status);
 		ops[n].data.send_status_from_server.trailing_metadata_count = 1;
 		ops[n].data.send_status_from_server.trailing_metadata = &c->code.metadata;
 	}
 	start(c, STEP_ENDED, ops, n + 1);
-	grpc_slice_unref(text); /* not kept past start_batch */
+	grpc_slice_unref(c->words); /* not kept past start_batch */
+}
+
+/* Ends the call. @reply NULL: status alone. The lock is held. */
+static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, const char *words)
+{
+	CHECK(!c->ending);
+	c->ending = true;
+	c->status = status;
+	c->words = grpc_slice_from_copied_string(words);
+	c->replies = reply != NULL;
+	if (reply) {
+		grpc_byte_buffer_destroy(c->out);
+		c->out = wire_encode(reply);
+	}
+	if (c->passes_on)
+		start(c, STEP_PASSED, NULL, 0); /* an empty batch is an event at once */
+	else
+		send_end(c);
+}
+
+void rpc_pass_on(struct rpc_call *c)
+{
+	(void)pthread_mutex_lock(&c->lock);
+	c->passes_on = true;
+	(void)pthread_mutex_unlock(&c->lock);
 }
 
 static bool has_expired(const struct rpc_call *c)
@@ -416,6 +440,8 @@ static bool note_event(struct rpc_call *c, enum step step, bool ok)
 		c->on_sent = NULL;
 		(void)pthread_cond_signal(&c->sent);
 	}
+	if (step == STEP_PASSED)
+		send_end(c);
 	if (step == STEP_ENDED)
 		c->ended = true;
 	bool last = c->ended && c->pending == 0;

@@ -150,6 +150,7 @@ struct service {
 	bool feed_ended;
 
 	struct list asks, acts;
+	uint32_t answers; /* in this turn of the loop */
 	bool leads;
 	struct roster *roster;
 	struct tally *tally;

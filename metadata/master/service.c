@@ -20,6 +20,8 @@
 #define ASK_MAX_NS  (60 * NS_PER_S)  /* to wait for a call's answer, whatever its own deadline */
 #define LOOK_NS     (20 * NS_PER_MS) /* between two looks at an act under way */
 
+#define ANSWERS_A_TURN 256u /* that the loop writes itself */
+
 static const Larder__V1__Empty empty = LARDER__V1__EMPTY__INIT;
 
 /* ---- ends ---- */
@@ -41,8 +43,16 @@ struct rpc_call *ask_release(struct ask *a)
 	return call;
 }
 
+/* One sync may commit all that wait. While the loop wrote so many answers, the others would miss its heartbeats. */
+static void spare_the_loop(struct ask *a)
+{
+	if (++a->service->answers > ANSWERS_A_TURN)
+		rpc_pass_on(a->call);
+}
+
 void ask_reply(struct ask *a, const ProtobufCMessage *reply)
 {
+	spare_the_loop(a);
 	/* The request goes with the call, and may be a part of the reply. */
 	rpc_reply(a->call, reply);
 	(void)ask_release(a);
@@ -50,6 +60,7 @@ void ask_reply(struct ask *a, const ProtobufCMessage *reply)
 
 void ask_fail(struct ask *a, int status, const struct err *err)
 {
+	spare_the_loop(a);
 	rpc_finish(ask_release(a), status, err);
 }
 
@@ -438,6 +449,7 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 
 void service_turn(struct service *s)
 {
+	s->answers = 0;
 	revoking_turn(s);
 	heads_turn(s);
 	feed_turn(s);
