@@ -187,7 +187,8 @@ def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
 
     def overload():
         leader, *others = group.roles()
-        words, before, most = ("--clients", size(12000, 40000), "--connections", 64, "--try-ms", 30000), refusals(), 0
+        # A connection has 128 calls at once: these have more than may wait. The other clients queue on their side, and need patience.
+        words, before, most = ("--clients", size(12000, 40000), "--connections", 96, "--try-ms", 120000), refusals(), 0
         with subprocess.Popen(load_command(group, *words, addresses=[m.address for m in (leader, *others)]),
                               stdout=subprocess.PIPE) as crowd:
             try:

@@ -34,8 +34,9 @@
 #define AGE_MAX_MS    (3600 * 1000)
 #define AGE_GRACE_MS  (60 * 1000)
 #define PING_LEAST_MS 5000 /* between two of a client that waits for a stream */
-/* Of one connection; more wait at the client. The library makes all calls that it finds in a socket at once, of 13 KiB each. */
-#define CALLS_MAX 1024
+/* Of one connection; more wait at the client. The library makes all calls that it finds in a socket at once, of 13 KiB each, and
+ * keeps those whose request is not whole, or whose answer the socket does not take, until that connection's next turn. */
+#define CALLS_MAX 128
 /* Who has shown nothing is given little: a few calls at once, short ones, and soon goes. */
 #define OPEN_MESSAGE_MAX (32 << 10)
 #define OPEN_BYTES_MAX   (64 << 20) /* of all their buffers; then the library ends calls, whichever */

@@ -625,7 +625,7 @@ static void hundreds_of_watchers_hear_at_once(void **state)
 	static struct rpc_stream *streams[WATCHERS];
 	Larder__V1__WatchRequest q = LARDER__V1__WATCH_REQUEST__INIT;
 	Larder__V1__Changes last = LARDER__V1__CHANGES__INIT;
-	struct rpc_client *c = NULL;
+	struct rpc_client *c[WATCHERS / 100]; /* a connection has 128 calls at once */
 	size_t datasets = 0;
 
 	assert_int_equal(put_dataset("first", 1, NULL), 0);
@@ -635,9 +635,10 @@ static void hundreds_of_watchers_hear_at_once(void **state)
 	q.datasets = true;
 	q.cluster = last.cluster;
 	q.revision = last.revision;
-	assert_int_equal(rpc_client_new_secure(api, n1.tls, TLS_MASTER, &c, NULL), 0);
+	for (size_t i = 0; i < LENGTH(c); i++)
+		assert_int_equal(rpc_client_new_secure(api, n1.tls, TLS_MASTER, &c[i], NULL), 0);
 	for (uint32_t i = 0; i < WATCHERS; i++)
-		assert_int_equal(rpc_stream_open(c, "/larder.v1.Master/Watch", &q.base,
+		assert_int_equal(rpc_stream_open(c[i % LENGTH(c)], "/larder.v1.Master/Watch", &q.base,
 						 &larder__v1__changes__descriptor, 4 * CALL_NS, false,
 						 &streams[i], NULL),
 				 0);
@@ -652,7 +653,8 @@ static void hundreds_of_watchers_hear_at_once(void **state)
 		      (long long)((clock_mono_ns() - began_ns) / NS_PER_MS));
 	for (uint32_t i = 0; i < WATCHERS; i++)
 		(void)rpc_stream_free(streams[i]);
-	(void)rpc_client_free(c);
+	for (size_t i = 0; i < LENGTH(c); i++)
+		(void)rpc_client_free(c[i]);
 }
 
 static void quotas_come_back_as_they_were_put(void **state)
