@@ -110,9 +110,8 @@ uninstall:
 clean:
 	rm -rf $(B)
 
-# The simulator of the masters' consensus, on all processors; SIM_SECONDS, SEED, PROFILE. The proof of the finished masters
-# runs 300 s here; until the history that fails is understood (docs/limits.md) `make test` takes this.
-SIM_SECONDS ?= 60
+# The simulator of the masters' consensus, on all processors; SIM_SECONDS, SEED, PROFILE.
+SIM_SECONDS ?= 300
 SEED ?= 1
 PROFILE ?= mixed
 sim: $(SIM_PROGRAM)
