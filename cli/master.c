@@ -22,6 +22,7 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/master/masters.h"
+#include "common/master/way_back.h"
 #include "common/rpc.h"
 
 #define LOOK_NS     (2 * NS_PER_S)   /* for one master that may be gone */
@@ -110,6 +111,8 @@ static void print_revoked(const Larder__V1__Revoked *r)
 static int status(struct work *w, struct err *err)
 {
 	Larder__V1__GroupReply *any;
+	char way[WAY_BACK_MAX] = "";
+	uint64_t most = 0;
 	size_t whole = 0;
 	int r = look(w, &any, err);
 
@@ -124,6 +127,10 @@ static int status(struct work *w, struct err *err)
 		Larder__V1__GroupReply *g = look_at(w, m->address, &why);
 		silent.self = m->id;
 		whole += g && !g->repairing;
+		if (g && g->committed >= most) {
+			most = g->committed;
+			way_back(g, way);
+		}
 		if (w->o->json) {
 			(void)fputs(i ? ", " : "", stdout);
 			json_message(stdout, g ? &g->base : &silent.base);
@@ -135,8 +142,9 @@ static int status(struct work *w, struct err *err)
 	}
 	if (w->o->json)
 		(void)fputs("]}\n", stdout);
-	else if (!any->leader && 2 * whole <= any->n_members)
-		(void)puts("too few masters can vote; " MASTERS_LOST_WORDS);
+	else if (!any->leader && 2 * whole <= any->n_members && way[0])
+		(void)printf("too few masters can vote; if the disks of the others are lost for good, %s\n",
+			     way);
 	if (!w->o->json && any->revoked)
 		print_revoked(any->revoked);
 	larder__v1__group_reply__free_unpacked(any, NULL);

@@ -94,12 +94,11 @@ int up_certify(struct up *u, struct err *err)
 static void describe_master(struct up *u, uint32_t i)
 {
 	struct child *c = &u->children[UP_MASTER + i];
-	char raft[UP_ADDRESS_MAX], api[UP_ADDRESS_MAX], first[UP_ADDRESS_MAX];
+	char raft[UP_ADDRESS_MAX], api[UP_ADDRESS_MAX], other[UP_ADDRESS_MAX];
 	size_t len = strlen(u->masters);
 
 	address_of(u, UP_MASTER + i, false, raft);
 	address_of(u, UP_MASTER + i, true, api);
-	address_of(u, UP_MASTER, true, first);
 	(void)snprintf(u->masters + len, sizeof u->masters - len, "%s%s", i ? "," : "", api);
 	c->uid = u->o->uid;
 	c->gid = u->o->gid;
@@ -112,10 +111,13 @@ static void describe_master(struct up *u, uint32_t i)
 	child_arg(c, "--listen=%s", raft);
 	child_arg(c, "--api=%s", api);
 	child_arg(c, "--segment=4Mi");
-	if (i)
-		child_arg(c, "--join=%s", first);
-	else
+	if (!i)
 		child_arg(c, "--found");
+	for (uint32_t k = 0; k < count_of(u); k++) {
+		address_of(u, UP_MASTER + k, true, other);
+		if (k != i)
+			child_arg(c, "--join=%s", other);
+	}
 	up_log_args(u, c);
 }
 

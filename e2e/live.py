@@ -78,9 +78,6 @@ class Host(Master):
         status, self.process = self.process.wait(PATIENCE_S), None
         return status
 
-    def said(self, words):
-        return words in self.log.read_text()
-
 
 class Hosts(Group):
     def __init__(self, folder, network, program=None, disks=None, **more):

@@ -3,6 +3,7 @@ openssl makes."""
 
 import json
 import os
+import re
 import signal
 import subprocess
 
@@ -70,6 +71,13 @@ class Master:
                  "--listen", self.raft, "--api", self.address, *self.group.authority.words(self.number), *words], stderr=log)
         return self
 
+    def start_as_pod(self):
+        """With the words that all of a StatefulSet have, at each start."""
+        return self.start("--found", *(word for m in self.group.masters.values() for word in ("--join", m.address)))
+
+    def said(self, words):
+        return words in self.log.read_text()
+
     def end(self, how=signal.SIGTERM, timeout=20):
         if self.process is None:
             return None
@@ -88,7 +96,8 @@ class Group:
         self.authority = authority or Authority(folder / "authority")
         self.masters = {n: kind(self, n) for n in range(1, count + 1)}
         try:
-            self.masters[1].start("--found")
+            if count:
+                self.masters[1].start("--found")
             for n in range(2, count + 1):
                 self.masters[n].start("--join", self.masters[1].address)
             for n in range(2, count + 1):
@@ -123,6 +132,20 @@ class Group:
     def of(self, number):
         """What that one says, as soon as it answers."""
         return wait_for(f"master {number} to answer", lambda: self.standing().get(number), 90)
+
+    def voters(self):
+        """The disk of each by its number, as the leader has them."""
+        return {m["id"]: m["disk"] for m in json.loads(self.run("members", "-o", "json"))["members"] if not m["learner"]}
+
+    def obey(self, words):
+        """Runs each command that stands in brackets in @words, as soon as the caller asks for the next."""
+        for command in re.findall(r"\[(larder master .*?)\]", words):
+            if command.startswith("larder master add"):
+                self.run(*command.split()[2:])
+            else:
+                subprocess.run(command, shell=True, check=True, timeout=90,
+                               env={**os.environ, "PATH": f"{build_dir()}/bin:{os.environ['PATH']}"})
+            yield command
 
     def term(self):
         return max(m["term"] for m in wait_for("an answer", self.standing, 90).values())

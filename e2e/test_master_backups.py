@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import time
@@ -91,15 +92,20 @@ def test_two_of_three_disks_are_lost(group, folder):  # noqa: F811
         for master in lost:
             shutil.rmtree(master.state)
         wait_for("it to step down", lambda: not group.of(left.number)["leader"], PATIENCE_S)
-        advice = "larder master backup FILE --state DIR; larder master restore FILE N --state NEW-DIR"
-        assert advice in group.run("status")
-        assert lost[0].start("--join", left.address).died() == 1 and lost[0].said(advice)
+        for master in lost:
+            master.start_as_pod()
+        advice = wait_for("its advice", lambda: re.search(r"2 of 3 are missing; .*? (end master .*\])", lost[0].log.read_text()), PATIENCE_S)[1]
+        assert advice.startswith(f"end master {left.number},") and advice in group.run("status")
+        assert not any((master.state / "member").exists() for master in lost)
         assert "end it first" in larder_master("backup", file, "--state", left.state, status=1)
         kill(left)
         assert "2 versions, 6 chunks" in larder_master("backup", file, "--state", left.state)
         old = shutil.copytree(left.state, folder / "old")
         # Its clients wait meanwhile, and find their sessions again: what they had sent is done once.
-        start_anew(group, file)
+        commands = group.obey(advice)
+        next(commands)
+        left.start_as_pod()
+        assert len(list(commands)) == 2 and list(group.voters()) == [1, 2, 3]
         load.goes_on()
         load.finish()
     assert objections(load.history) == ["", ""]

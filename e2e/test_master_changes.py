@@ -4,7 +4,6 @@ import concurrent.futures
 import contextlib
 import json
 import pathlib
-import re
 import shutil
 import signal
 import subprocess
@@ -27,29 +26,30 @@ def ago(seconds):
     return ["env", FAKETIME, f"FAKETIME=-{seconds}"]
 
 
-def voters(masters):
-    return [m["id"] for m in json.loads(masters.run("members", "-o", "json"))["members"] if not m["learner"]]
-
-
 # ---- members ----
 
 
 def test_m15_an_empty_disk_comes_back_under_the_old_name(group):  # noqa: F811
-    """The host and its addresses stay. The number does not, for that has given votes which nobody remembers."""
+    """With the same certificate and words, and nobody types anything. The founder is the first; then the leader, while it leads."""
     with judged(group) as load:
-        for number in range(4, 4 + size(1, 10)):
-            lost, other, _ = group.roles()
+        cluster = group.of(1)["cluster"]
+        for turn in range(size(2, 12)):
+            lost = group.roles()[(turn - 1) % 3] if turn else group.masters[1]
+            old = group.of(lost.number)["disk"]
             kill(lost)
             shutil.rmtree(lost.state)
-            assert lost.start("--join", other.address).died() == 1
-            command = re.findall(r"\(larder master (remove \d+)\)", lost.log.read_text())[-1]
+            lost.start_as_pod()
+            if turn % 4 == 2:  # it loses the next one, too, somewhere on its way
+                time.sleep(group.rng.uniform(0, 2))
+                kill(lost)
+                shutil.rmtree(lost.state, ignore_errors=True)
+                lost.start_as_pod()
             load.goes_on()
-            group.run(*command.split())
-            del group.masters[lost.number]
-            lost.number = number
-            group.masters[number] = lost.start("--join", other.address)
-            group.run("add", str(number), lost.raft)
-            wait_for("three voters", lambda: voters(group) == sorted(group.masters), PATIENCE_S)
+            new = group.of(lost.number)
+            assert new["cluster"] == cluster and new["disk"] != old
+            wait_for("its vote", lambda: group.voters().get(lost.number) == new["disk"], PATIENCE_S)
+            assert list(group.voters()) == [1, 2, 3]
+            other = group.rng.choice([m for m in group.masters.values() if m is not lost])
             kill(other)  # now the new one is needed
             load.goes_on()
             group.caught_up(other.start())
@@ -77,7 +77,7 @@ def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
                 wait_for("it to wait", lambda: master.said("waits to be added"), PATIENCE_S)
                 group.masters[master.number] = master
             disturbed(leader, *(("add", str(m.number), m.raft) for m in new))
-            wait_for("five voters", lambda: voters(group) == sorted(group.masters), PATIENCE_S)
+            wait_for("five voters", lambda: list(group.voters()) == sorted(group.masters), PATIENCE_S)
             leader = group.masters[group.leader()]
             group.network.isolate(old.number)  # it hears of it afterwards
             disturbed(leader, *(("remove", str(m.number)) for m in new))
@@ -86,7 +86,7 @@ def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
             group.caught_up(old)
             load.goes_on()
             without_election(group, lambda: load.goes_on(size(20, 1000)))
-            assert voters(group) == [1, 2, 3]
+            assert list(group.voters()) == [1, 2, 3]
             kill(*gone)
 
 

@@ -292,57 +292,101 @@ def test_a_master_that_comes_before_the_others_finds_them(group):
 def test_a_master_that_knows_no_members_does_not_say_that_one_is_removed(group, api):
     operator, change = Client(group, api, "operator", "o"), api[0].ChangeMemberRequest
     fourth = group.masters[4] = Master(group, 4).start("--join", group.masters[1].address)
-    wait_for("it to serve", lambda: "serves" in fourth.log.read_text(), 90)
+    wait_for("it to wait", lambda: fourth.said("waits to be added"), 90)
     operator.at = 3
     operator.ask("ChangeMember", change(kind=change.REMOVE, member=3))
     wait_for("two members", lambda: json.loads(group.run("members", "-o", "json"))["members"],
              holds=lambda members: [m["id"] for m in members] == [1, 2])
 
 
-def test_an_empty_disk_does_not_pass_for_the_old_one(group, folder):
-    second = group.masters[2]
-    group.leader()
+def lose_disk(master):
+    """Where it is now."""
+    master.end(signal.SIGKILL)
+    return master.state.rename(master.state.with_suffix(".lost"))
+
+
+def test_a_disk_that_was_replaced_and_turns_up_again_takes_no_part(group):
+    second, old = group.masters[2], group.voters()[2]
+    lost = lose_disk(second)
+    second.start_as_pod()
+    new = wait_for("its vote", lambda: group.voters().get(2, old), 90, holds=lambda disk: disk != old)
     second.end(signal.SIGKILL)
-    second.state.rename(folder / "lost")
-    second.start("--join", group.masters[1].address)
-    assert second.process.wait(30) == 1
-    second.process = None
-    assert "larder master remove 2" in second.log.read_text()
+    second.state = lost
+    second.start_as_pod()
+    wait_for("it to be told from the other", lambda: any(m.said("with another disk than") for m in group.masters.values()), 90)
+    assert group.voters()[2] == new and not group.of(2)["leader"]
 
 
-def test_a_learner_that_comes_back_with_an_empty_disk_is_not_let_in_to_stall(group, api, folder):
-    """It may be added before it starts. It asks a follower, who does not know how far learners are."""
-    def acknowledged():
-        return next(m["acknowledged"] for m in json.loads(group.run("members", "-o", "json"))["members"] if m["id"] == 4)
+def test_an_empty_disk_does_not_put_out_a_master_that_works(group):
+    before, twin = group.voters(), Master(group, 2, "127.0.0.4")
+    twin.state, twin.log = group.folder / "twin", group.folder / "twin.log"
+    group.masters[4] = twin.start("--join", group.masters[1].address)
+    wait_for("its patience", lambda: twin.said("master 2 still runs with another disk"), 90)
+    assert group.voters() == before
+
+
+def test_a_number_that_was_removed_comes_back_only_when_added_and_as_another(group):
+    """A member that has not heard of the removal would count its vote."""
+    first = group.masters[1]
+    group.run("transfer", "2")
+    group.run("remove", "1")
+    lose_disk(first)
+    first.start_as_pod()
+    wait_for("its patience", lambda: first.said(f"larder master add 1 {first.raft}"), 90)
+    assert not (first.state / "member").exists()
+    group.run("add", "1", first.raft)
+    assert group.voters()[1]
+
+
+def test_a_learner_that_comes_back_with_an_empty_disk_learns_again_and_gets_no_vote(group, api):
+    """It may be added before it starts. It asks a follower."""
+    def fourth_is():
+        return next(m for m in json.loads(group.run("members", "-o", "json"))["members"] if m["id"] == 4)
 
     operator, change, fourth = Client(group, api, "operator", "o"), api[0].ChangeMemberRequest, Master(group, 4)
     follower = group.masters[group.leader() % 3 + 1]
     operator.ask("ChangeMember", change(kind=change.ADD, member=4, raft_address=fourth.raft))
     group.masters[4] = fourth.start("--join", follower.address)
-    term = group.term()
-    wait_for("it to learn", acknowledged, 90)
-    fourth.end(signal.SIGKILL)
-    fourth.state.rename(folder / "lost")
+    old = wait_for("it to learn", fourth_is, 90, holds=lambda m: m["acknowledged"])["disk"]
+    lose_disk(fourth)
     fourth.start("--join", follower.address)
-    wait_for("it to end or to serve", lambda: fourth.process.poll() is not None or 4 in group.standing(), 90)
-    if fourth.process.poll() is None:  # a new leader has heard nothing of it, and gives it all
-        assert group.term() > term
-        group.settle()
-    else:
-        assert fourth.process.returncode == 1 and "larder master remove 4" in fourth.log.read_text()
+    wait_for("it to learn again", fourth_is, 90, holds=lambda m: m["acknowledged"] and m["disk"] != old)
+    group.settle()
+    assert fourth_is()["learner"] and not any(m.said("has taken the place of a lost one") for m in group.masters.values())
 
 
-def test_an_empty_disk_joins_only_on_the_word_of_a_leader(group):
-    """Who does not lead may not have heard that the number was given."""
-    left, *others = group.masters.values()
-    for master in others:
-        master.end(signal.SIGKILL)
-    wait_for("it to know no leader", lambda: not group.of(left.number)["leader"], 90)
-    fourth = group.masters[4] = Master(group, 4).start("--join", left.address)
-    wait_for("its patience", lambda: fourth.log.read_text().count("who could say whether master 4 is new") > 1, 90)
-    assert not (fourth.state / "member").exists()
-    others[0].start()
-    wait_for("it to join", lambda: "waits to be added to the group" in fourth.log.read_text(), 90)
+def test_a_founder_with_an_empty_disk_founds_no_second_group(group):
+    """Not while the others are silent, not when one of them is empty too, and not when the last one has no majority."""
+    first, second, third = group.masters.values()
+    cluster = group.of(1)["cluster"]
+    lose_disk(first)
+    lost = lose_disk(second)
+    third.end(signal.SIGKILL)
+    first.start_as_pod()
+    wait_for("its patience", lambda: first.said("no master of the group answers yet"), 90)
+    second.start_as_pod()
+    wait_for("the second", lambda: second.said("waits with an empty disk"), 90)
+    third.start_as_pod()
+    wait_for("its advice", lambda: first.said("2 of 3 are missing"), 90)
+    assert not (first.state / "member").exists() and second.end() == 0
+    second.state = lost  # it was only away
+    second.start_as_pod()
+    wait_for("its vote", lambda: group.voters().get(1), 90)
+    assert group.of(1)["cluster"] == cluster
+
+
+def test_masters_with_the_same_words_and_empty_disks_found_one_group(folder):
+    masters = Group(folder, count=0)
+    masters.masters = {n: Master(masters, n) for n in (3, 2, 1)}
+    try:
+        for master in masters.masters.values():
+            master.start_as_pod()
+        for number in (2, 3):
+            masters.run("add", str(number), masters.masters[number].raft)
+        masters.settle()
+        assert [m.said("a new group was founded") for m in masters.masters.values()] == [False, False, True]
+    finally:
+        masters.end()
 
 
 def test_a_master_that_waits_to_join_can_be_ended(folder):
@@ -357,8 +401,7 @@ def test_a_master_that_waits_to_join_can_be_ended(folder):
 
 def test_words_that_are_wrong_are_refused(folder):
     program = build_dir() / "libexec/larder/larder-master"
-    for words, right in (([], "usage:"), (["--api", "7070"], "must be of the form HOST:PORT"),
-                         (["--found", "--join", "a:1"], "exclude each other")):
+    for words, right in (([], "usage:"), (["--api", "7070"], "must be of the form HOST:PORT")):
         done = subprocess.run([program, *words], capture_output=True, text=True)
         assert done.returncode == 2 and right in done.stderr
     done = subprocess.run([program, "--state", folder / "s", "--identity", folder, "--address", "a:1"],

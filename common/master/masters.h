@@ -17,11 +17,6 @@
 #include "common/base/err.h"
 #include "common/tls/tls.h"
 
-/* For people whose masters have no majority any more. */
-#define MASTERS_LOST_WORDS                                                                                 \
-	"if most of their disks are lost for good, end a master that has its own, and found a new group: " \
-	"larder master backup FILE --state DIR; larder master restore FILE N --state NEW-DIR"
-
 /* That a master waits for Kubernetes' API server, when it is asked to Authorize. */
 #define MASTERS_REVIEW_NS INT64_C(5000000000)
 

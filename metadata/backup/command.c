@@ -199,7 +199,7 @@ static int parse(const struct action *a, int argc, char **argv, struct words *w)
 	w->file = argv[optind];
 	if (a->operands == 2)
 		w->number = strtoull(argv[optind + 1], &end, 10);
-	return end && (*end || !w->number) ? 2 : 0;
+	return end && (*end || !w->number || w->number > MEMBER_NUMBER_MAX) ? 2 : 0;
 }
 
 int backup_command(int argc, char **argv)

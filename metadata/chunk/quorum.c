@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "metadata/chunk/internal.h"
+#include "metadata/node/member.h"
 #include "metadata/raft/mutant.h"
 
 #define AGAIN_NS    (200 * NS_PER_MS) /* between two questions about a head */
@@ -86,8 +87,8 @@ void quorum_on_answer(struct keeper *k, uint64_t from, const struct chunk_messag
 			continue;
 		add(h->refused, from);
 		if (!h->why.code)
-			(void)err_set(&h->why, m->code, "master %" PRIu64 " says: %.*s", from, (int)m->len,
-				      (const char *)m->data);
+			(void)err_set(&h->why, m->code, "master %" PRIu64 " says: %.*s", member_number(from),
+				      (int)m->len, (const char *)m->data);
 	}
 }
 
@@ -204,16 +205,16 @@ static int say_why(const struct standing *s, struct err *err)
 
 	if (!s->lacking)
 		return err_set(err, -EAGAIN, "master %" PRIu64 " has not said yet that it holds all chunks",
-			       s->member);
+			       member_number(s->member));
 	if (hash256_is_zero(&s->example))
 		return err_set(err, -EAGAIN,
 			       "master %" PRIu64 " has not got all yet: it lacks %" PRIu64 " chunks or more",
-			       s->member, s->lacking);
+			       member_number(s->member), s->lacking);
 	return err_set(
 		err, -EAGAIN,
 		"master %" PRIu64
 		" cannot get chunk %s, and its log says why; if no master has it, drop the versions that name it",
-		s->member, name.text);
+		member_number(s->member), name.text);
 }
 
 /* Asks @who, and says whether @needed of them have all that the entries up to @index name. */

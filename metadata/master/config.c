@@ -13,8 +13,8 @@ static const char usage[] =
 	"  --state DIR             the disk of this master: its log and snapshots\n"
 	"  --identity DIR          tls.crt, tls.key and ca.crt; the certificate names the master's number\n"
 	"  --address HOST:PORT     where the other masters find this one\n"
-	"  --found                 found a new group with this master, if DIR is empty\n"
-	"  --join HOST:PORT        join the group that the master there serves, if DIR is empty (repeatable)\n"
+	"  --found                 found a new group if DIR is empty, and all that --join names say that theirs are\n"
+	"  --join HOST:PORT        if DIR is empty, get this number's place in the group there (repeatable: name all)\n"
 	"  --listen ADDRESS:PORT   for the other masters (0.0.0.0:7069)\n"
 	"  --api ADDRESS:PORT      gRPC for nodes, the operator and people; the same port on all masters (0.0.0.0:7070)\n"
 	"  --ca DIR                gives out certificates of the authority there (larder-master ca init)\n"
@@ -151,10 +151,6 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 													  : 1;
 		if (take(ret, c, optarg))
 			return 2;
-	}
-	if (ret->found && ret->join[0]) {
-		(void)fputs("larder-master: --found and --join exclude each other\n", stderr);
-		return 2;
 	}
 	if (ret->kubernetes.account && !ret->kubernetes.server)
 		return complain("account", ret->kubernetes.account, "needs --kubernetes");

@@ -1,13 +1,16 @@
 /* The masters themselves: who they are, who leads, who is to belong to them. */
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/frame/resolve.h"
 #include "metadata/ca/desk.h"
 #include "metadata/master/internal.h"
+#include "metadata/node/member.h"
 
 #define CLOSE_ENTRIES 1000u /* that a member may lack when it gets a vote: it has them a moment later */
 
@@ -41,7 +44,8 @@ static Larder__V1__Member *tell_member(const struct service *s, const struct raf
 	larder__v1__member__init(ret);
 	if (raft_address)
 		api_address(s, raft_address, address);
-	ret->id = m->id;
+	ret->id = member_number(m->id);
+	ret->disk = member_disk(m->id);
 	ret->learner = m->learner;
 	ret->reached = node_reaches(s->c.node, m->id);
 	if (node_progress(s->c.node, m->id, &ret->acknowledged) != 0)
@@ -52,6 +56,17 @@ static Larder__V1__Member *tell_member(const struct service *s, const struct raf
 		return ret;
 	larder__v1__member__free_unpacked(ret, NULL);
 	return NULL;
+}
+
+/* Each number once, in their order. NULL: none is above @number. */
+static const struct raft_member *next_master(const struct raft_members *all, uint64_t number)
+{
+	uint64_t next = UINT64_MAX;
+
+	for (uint32_t i = 0; i < all->count; i++)
+		if (member_number(all->m[i].id) > number)
+			next = MIN(next, member_number(all->m[i].id));
+	return member_find(all, next);
 }
 
 static Larder__V1__ChunkStore *tell_chunks(const struct service *s)
@@ -86,8 +101,9 @@ static int tell_group(struct ask *a, struct err *err)
 		return -ENOMEM;
 	larder__v1__group_reply__init(reply);
 	reply->cluster = is.cluster;
-	reply->self = is.raft.id;
-	reply->leader = is.raft.leader;
+	reply->self = member_number(is.raft.id);
+	reply->disk = member_disk(is.raft.id);
+	reply->leader = member_number(is.raft.leader);
 	reply->term = is.raft.term;
 	reply->committed = is.raft.commit;
 	reply->applied = is.applied;
@@ -99,7 +115,7 @@ static int tell_group(struct ask *a, struct err *err)
 	reply->format_known = group0_machine.format;
 	reply->disk_full = is.disk_full;
 	reply->sync_ns = is.sync_ns;
-	reply->differs_from = is.differs_from;
+	reply->differs_from = member_number(is.differs_from);
 	reply->repairing = is.raft.repairing;
 	reply->certificate_ends_ns = tls_expiry_s(s->c.tls) * NS_PER_S;
 	if (s->c.desk) {
@@ -108,11 +124,13 @@ static int tell_group(struct ask *a, struct err *err)
 		reply->certificates_refused = counts.refused;
 	}
 	reply->version = mem_strdup(LARDER_VERSION);
-	for (uint32_t i = 0; good && i < is.members.count; i++)
-		good = tell_add(&reply->members, &reply->n_members, tell_member(s, &is.members.m[i]));
+	reply->folder = mem_strdup(s->c.folder);
+	for (const struct raft_member *m = next_master(&is.members, 0); good && m;
+	     m = next_master(&is.members, member_number(m->id)))
+		good = tell_add(&reply->members, &reply->n_members, tell_member(s, m));
 	reply->chunks = tell_chunks(s);
 	reply->revoked = tell_revoked(v);
-	good = good && reply->version && reply->chunks && reply->revoked;
+	good = good && reply->version && reply->folder && reply->chunks && reply->revoked;
 	if (good)
 		ask_reply(a, &reply->base);
 	larder__v1__group_reply__free_unpacked(reply, NULL);
@@ -141,7 +159,7 @@ bool is_member(const struct service *s)
 /* Whether the membership is as asked. */
 static bool is_so(const struct node_status *is, const Larder__V1__ChangeMemberRequest *q)
 {
-	const struct raft_member *m = find(is, q->member);
+	const struct raft_member *m = member_find(&is->members, q->member);
 
 	if (q->kind == LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__REMOVE)
 		return !m;
@@ -152,16 +170,21 @@ static bool is_so(const struct node_status *is, const Larder__V1__ChangeMemberRe
 static int check_promotion(const struct service *s, const struct node_status *is, uint64_t id,
 			   struct err *err)
 {
+	unsigned long long number = member_number(id);
 	uint64_t has = 0;
 
 	if (!find(is, id))
-		return err_set(err, -ENOENT, "there is no master %llu; add it first", (unsigned long long)id);
+		return err_set(err, -ENOENT, "there is no master %llu; add it first", number);
 	if (node_progress(s->c.node, id, &has) != 0)
 		return not_leader(s, err);
 	if (has + CLOSE_ENTRIES >= is->raft.commit && has)
 		return 0;
-	return err_set(err, -EAGAIN, "master %llu has not got all yet: it is at entry %llu of %llu",
-		       (unsigned long long)id, (unsigned long long)has, (unsigned long long)is->raft.commit);
+	if (!has && !member_disk(id))
+		return err_set(err, -EAGAIN,
+			       "master %llu has not come yet: start it with an empty folder and --join",
+			       number);
+	return err_set(err, -EAGAIN, "master %llu has not got all yet: it is at entry %llu of %llu", number,
+		       (unsigned long long)has, (unsigned long long)is->raft.commit);
 }
 
 static bool is_last_voter(const struct node_status *is, uint64_t id)
@@ -173,6 +196,14 @@ static bool is_last_voter(const struct node_status *is, uint64_t id)
 	return m && !m->learner;
 }
 
+static int check_address(const char *raft_address, struct err *err)
+{
+	return strrchr(raft_address, ':') && strlen(raft_address) < RAFT_CONTEXT_MAX
+		       ? 0
+		       : err_set(err, -EINVAL, "\"%.100s\" is no address of the form HOST:PORT",
+				 raft_address);
+}
+
 static int check_addition(const struct service *s, const Larder__V1__ChangeMemberRequest *q, struct err *err)
 {
 	struct tls_name who = {.role = TLS_MASTER};
@@ -181,31 +212,40 @@ static int check_addition(const struct service *s, const Larder__V1__ChangeMembe
 	if (tls_is_revoked(s->c.tls, &who))
 		return err_set(err, -EINVAL, "master/%.20s is revoked; take a number that nobody had",
 			       who.name);
-	return strrchr(q->raft_address, ':') && strlen(q->raft_address) < RAFT_CONTEXT_MAX
-		       ? 0
-		       : err_set(err, -EINVAL, "\"%.100s\" is no address of the form HOST:PORT",
-				 q->raft_address);
+	return check_address(q->raft_address, err);
 }
 
 static int check_change(const struct service *s, const struct node_status *is,
-			const Larder__V1__ChangeMemberRequest *q, struct err *err)
+			const Larder__V1__ChangeMemberRequest *q, uint64_t id, struct err *err)
 {
-	if (!q->member)
-		return err_set(err, -EINVAL, "masters are numbered from 1");
+	if (!q->member || q->member > MEMBER_NUMBER_MAX)
+		return err_set(err, -EINVAL, "masters are numbered from 1 to 65535");
 	switch (q->kind) {
 	case LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__ADD:
 		return check_addition(s, q, err);
 	case LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__PROMOTE:
-		return check_promotion(s, is, q->member, err);
+		return check_promotion(s, is, id, err);
 	case LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__REMOVE:
-		return is_last_voter(is, q->member)
-			       ? err_set(err, -EINVAL, "the last master cannot be removed")
-			       : 0;
+		return is_last_voter(is, id) ? err_set(err, -EINVAL, "the last master cannot be removed") : 0;
 	default:
 		return err_set(err, -EINVAL, "the request does not say what to do with the master");
 	}
 }
 
+/* 0: it is on its way; -EINPROGRESS: not yet; or why not, with words. */
+static int propose_change(struct service *s, const struct raft_change *c, struct err *err)
+{
+	int r = keeper_admits(s->c.keeper, c, loop_now_ns(s->c.loop), err);
+
+	if (r)
+		return r;
+	r = node_change(s->c.node, c);
+	if (r == -EBUSY) /* another change is under way, or the leader is new */
+		return -EINPROGRESS;
+	return r ? err_set(err, r, "%s", err_text(r)) : 0;
+}
+
+/* What is added is a place: a number without a disk, which that of its master takes by Enter. */
 static int do_change(struct ask *a, struct err *err)
 {
 	static const Larder__V1__Empty done = LARDER__V1__EMPTY__INIT;
@@ -230,23 +270,107 @@ static int do_change(struct ask *a, struct err *err)
 	if (q->kind == LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__ADD && !a->mark &&
 	    !revoking_is_settled(a->service))
 		return -EINPROGRESS;
-	int r = check_change(a->service, &is, q, err);
-	if (r || a->mark)
+	const struct raft_member *m = member_find(&is.members, q->member);
+	uint64_t id = m ? m->id : q->member;
+	int r = check_change(a->service, &is, q, id, err);
+	if (r || a->mark == id)
 		return r ? r : -EINPROGRESS;
 	const struct raft_change c = {.kind = kinds[q->kind],
-				      .member = q->member,
+				      .member = id,
 				      .context = q->raft_address,
 				      .context_len = (uint32_t)strlen(q->raft_address)};
-	r = keeper_admits(a->service->c.keeper, &c, loop_now_ns(a->service->c.loop), err);
-	if (r)
-		return r;
-	r = node_change(a->service->c.node, &c);
-	a->mark = r == 0;
-	/* Another change is under way, or the leader is new: it is tried again. */
-	return r == 0 || r == -EBUSY ? -EINPROGRESS : err_set(err, r, "%s", err_text(r));
+	r = propose_change(a->service, &c, err);
+	a->mark = r ? 0 : id;
+	return r ? r : -EINPROGRESS;
 }
 
 const struct method change_member = {.act = do_change};
+
+/* ---- empty disks ---- */
+
+/* The call of a process that has died may linger, and would take the place from the one that came after it. */
+static bool is_overtaken(const struct ask *a)
+{
+	for (struct list *at = a->node.next; at != &a->service->acts; at = at->next) {
+		const struct ask *later = LIST_ENTRY(at, struct ask, node);
+		if (later->method == a->method &&
+		    strcmp(rpc_peer(later->call)->name, rpc_peer(a->call)->name) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* A second process with the same certificate, or one that was given the wrong folder, must not put out a master that works. */
+static int check_entry(const struct ask *a, const struct node_status *is, uint64_t number, struct err *err)
+{
+	const Larder__V1__EnterRequest *q = a->request;
+
+	if (!q->disk || q->disk > MEMBER_DISK_MAX)
+		return err_set(err, -EINVAL, "disks are numbered from 1 to 2^46 - 1");
+	if (is->raft.role != RAFT_LEADER)
+		return not_leader(a->service, err);
+	if (is_overtaken(a))
+		return err_set(err, -EAGAIN, "master %llu has asked again", (unsigned long long)number);
+	for (const struct raft_member *m = is->members.m; m < is->members.m + is->members.count; m++)
+		if (member_number(m->id) == number && node_reaches(a->service->c.node, m->id))
+			return err_set(err, -EAGAIN,
+				       "master %llu still runs with another disk, which keeps its place",
+				       (unsigned long long)number);
+	return check_address(q->raft_address, err);
+}
+
+/* Only what is committed is told, so a leader that was deposed and does not know it can do no harm. */
+static int do_enter(struct ask *a, struct err *err)
+{
+	const Larder__V1__EnterRequest *q = a->request;
+	Larder__V1__EnterReply reply = LARDER__V1__ENTER_REPLY__INIT;
+	const struct node_status is = node_status(a->service->c.node);
+	unsigned long long number = strtoull(rpc_peer(a->call)->name, NULL, 10);
+	struct raft_change c;
+	int r = check_entry(a, &is, number, err);
+
+	if (r || !is.raft.settled)
+		return r ? r : -EINPROGRESS;
+	r = member_succeed(&is.members, number, q->disk, &c);
+	if (r < 0)
+		return err_set(err, r,
+			       "master %llu waits to be added to the group: larder master add %llu %s",
+			       number, number, q->raft_address);
+	if (r) {
+		c.context = q->raft_address;
+		c.context_len = (uint32_t)strlen(q->raft_address);
+		r = propose_change(a->service, &c, err);
+		return r ? r : -EINPROGRESS;
+	}
+	if (c.member & MEMBER_HEIR)
+		log_write(LOG_WARN, "an empty disk has taken the place of a lost one",
+			  LOG_INT("master", number), NULL);
+	reply.cluster = is.cluster;
+	reply.id = c.member;
+	ask_reply(a, &reply.base);
+	return 0;
+}
+
+const struct method enter = {.act = do_enter};
+
+/* That it is due stands in its id, so any leader goes on where another has left off. */
+bool promote_heir(struct service *s)
+{
+	const struct node_status is = node_status(s->c.node);
+	struct err err = {0};
+
+	for (const struct raft_member *m = is.members.m;
+	     is.raft.settled && m < is.members.m + is.members.count; m++) {
+		if (!m->learner || !(m->id & MEMBER_HEIR) || !node_reaches(s->c.node, m->id) ||
+		    check_promotion(s, &is, m->id, &err) != 0)
+			continue;
+		int r = propose_change(s, &(struct raft_change){.kind = RAFT_ADD_VOTER, .member = m->id},
+				       &err);
+		if (r == -EINPROGRESS)
+			return true;
+	}
+	return false;
+}
 
 /* ---- who leads ---- */
 
@@ -271,7 +395,7 @@ uint64_t service_hand_over(struct service *s)
 	const struct node_status is = node_status(s->c.node);
 	uint64_t to = is.raft.role == RAFT_LEADER ? furthest(s, &is) : 0;
 
-	return to && node_transfer(s->c.node, to) == 0 ? to : 0;
+	return to && node_transfer(s->c.node, to) == 0 ? member_number(to) : 0;
 }
 
 static int move(struct ask *a, struct err *err)
@@ -279,10 +403,11 @@ static int move(struct ask *a, struct err *err)
 	const Larder__V1__MoveLeadershipRequest *q = a->request;
 	Larder__V1__MoveLeadershipReply reply = LARDER__V1__MOVE_LEADERSHIP_REPLY__INIT;
 	const struct node_status is = node_status(a->service->c.node);
-	uint64_t to = q->member ? q->member : a->mark;
+	const struct raft_member *named = member_find(&is.members, q->member);
+	uint64_t to = named ? named->id : q->member ? q->member : a->mark;
 
 	if (is.raft.leader && (is.raft.leader == to || (a->mark && is.raft.role != RAFT_LEADER))) {
-		reply.leader = is.raft.leader;
+		reply.leader = member_number(is.raft.leader);
 		ask_reply(a, &reply.base);
 		return 0;
 	}
@@ -290,16 +415,16 @@ static int move(struct ask *a, struct err *err)
 		return is.raft.role != RAFT_LEADER || is.raft.transferee
 			       ? -EINPROGRESS
 			       : err_set(err, -EAGAIN, "master %llu did not take over in time",
-					 (unsigned long long)a->mark);
+					 (unsigned long long)member_number(a->mark));
 	if (is.raft.role != RAFT_LEADER)
 		return not_leader(a->service, err);
-	to = q->member ? q->member : furthest(a->service, &is);
+	to = to ? to : furthest(a->service, &is);
 	if (!to)
 		return err_set(err, -EINVAL, "there is no other master that could lead");
 	int r = node_transfer(a->service->c.node, to);
 	if (r == -EINVAL)
 		return err_set(err, r, "master %llu has no vote, or there is none of that number",
-			       (unsigned long long)to);
+			       (unsigned long long)(q->member ? q->member : member_number(to)));
 	a->mark = r ? 0 : to;
 	return r == 0 || r == -EBUSY ? -EINPROGRESS : err_set(err, r, "%s", err_text(r));
 }

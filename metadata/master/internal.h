@@ -308,7 +308,10 @@ void vault_second(struct service *s);
 
 /* ---- group.c ---- */
 
-extern const struct method group, change_member, move_leadership, take_snapshot;
+extern const struct method group, change_member, enter, move_leadership, take_snapshot;
+
+/* A leader gives the vote to a disk that has taken a voter's place, once it has all. Whether to call this again soon. */
+bool promote_heir(struct service *s);
 
 /* Whether this master belongs to the group, as far as it knows. */
 bool is_member(const struct service *s);

@@ -2,7 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <poll.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,10 +11,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
-#include "common/master/masters.h"
 #include "metadata/ca/desk.h"
 #include "metadata/ca/store.h"
 #include "metadata/chunk/depot.h"
+#include "metadata/master/entrance.h"
 #include "metadata/master/service.h"
 #include "metadata/node/group0.h"
 #include "metadata/node/member.h"
@@ -22,10 +22,8 @@
 
 #define REFRESH_NS   (10 * NS_PER_S) /* between two looks at the files of the identity */
 #define HAND_OVER_NS (3 * NS_PER_S)  /* for another master to take over; more than an election takes */
-#define ASK_NS       (2 * NS_PER_S)  /* for an answer of a master that is to be joined */
-#define ASK_AGAIN_MS 250
-#define EXPIRES_S    3600 /* then a certificate that nobody replaced is worth a warning */
-#define TOKENS_A_S   100  /* nodes that join by tokens */
+#define EXPIRES_S    3600            /* then a certificate that nobody replaced is worth a warning */
+#define TOKENS_A_S   100             /* nodes that join by tokens */
 
 static const struct link_limits links = {.body_max = 4u << 20,
 					 .queue_bytes_max = 16u << 20,
@@ -36,7 +34,8 @@ static const struct link_limits links = {.body_max = 4u << 20,
 struct master {
 	const struct master_config *c;
 	int dir_fd;
-	uint64_t id;
+	char folder[PATH_MAX]; /* where that is, for people at any other place */
+	uint64_t number;
 	struct tls *tls;
 	struct loop *loop;
 	struct resolver *resolver;
@@ -51,6 +50,7 @@ struct master {
 	int64_t ends_ns; /* at the latest; LOOP_NEVER: nobody asked for it */
 	uint64_t leader; /* as told in the log */
 	bool belongs;    /* to the group: the same */
+	bool has_warned; /* of --found alone */
 	bool failed;
 	int why;
 	struct err *err;
@@ -63,138 +63,9 @@ static int open_state(struct master *m, struct err *err)
 	if (mkdir(m->c->state, 0700) < 0 && errno != EEXIST)
 		return err_set(err, -errno, "%s: %s", m->c->state, err_text(-errno));
 	m->dir_fd = open(m->c->state, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return m->dir_fd < 0 ? err_set(err, -errno, "%s: %s", m->c->state, err_text(-errno)) : 0;
-}
-
-static int found(struct master *m, struct err *err)
-{
-	const struct raft_members alone = {.count = 1, .m = {{.id = m->id, .learner = false}}};
-	uint64_t cluster = member_draw();
-	int r = node_format(m->dir_fd, &group0_machine, m->id, cluster, &alone, err);
-
-	if (!r)
-		log_write(LOG_INFO, "a new group was founded", LOG_INT("master", m->id), NULL);
-	return r;
-}
-
-/* NULL: there is none of that number. */
-static const Larder__V1__Member *member_of(const Larder__V1__GroupReply *g, uint64_t id)
-{
-	for (size_t i = 0; i < g->n_members; i++)
-		if (g->members[i]->id == id)
-			return g->members[i];
-	return NULL;
-}
-
-/* A learner may be added before it starts. But a leader never sends again what it has acknowledged, and would count on that
- * after a promotion. */
-static int check_number(const struct master *m, const Larder__V1__GroupReply *g, struct err *err)
-{
-	const Larder__V1__Member *self = member_of(g, m->id);
-
-	if (!self || (member_may_join(&(struct raft_members){1, {{m->id, self->learner}}}, m->id) &&
-		      !self->acknowledged))
-		return 0;
-	if (!g->leader)
-		log_write(LOG_WARN, "no master leads; " MASTERS_LOST_WORDS, NULL);
-	return err_set(err, -EEXIST,
-		       "master %llu belongs to the group, and this is not its disk: remove it (larder master "
-		       "remove %llu), and come back with a certificate for a new number",
-		       (unsigned long long)m->id, (unsigned long long)m->id);
-}
-
-/* Asks the master at @address, NULL: any, whether this one may join. 0 with *ret owned by the caller. */
-static int ask_group(const struct master *m, struct masters *others, const char *address,
-		     Larder__V1__GroupReply **ret, struct err *err)
-{
-	const ProtobufCMessageDescriptor *type = &larder__v1__group_reply__descriptor;
-	Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
-	ProtobufCMessage *reply = NULL;
-	int r = address ? masters_ask_one(others, address, "Group", &q.base, type, ASK_NS, &reply, err)
-			: masters_ask(others, "Group", &q.base, type, ASK_NS, &reply, err);
-
-	if (r)
-		return r;
-	r = check_number(m, (const void *)reply, err);
-	if (r)
-		protobuf_c_message_free_unpacked(reply, NULL);
-	else
-		*ret = (void *)reply;
-	return r;
-}
-
-/* Which group it is, if this master may join it. Only a leader knows what a learner has acknowledged, and what others say of
- * the members may be old. */
-static int ask_to_join(const struct master *m, struct masters *others, uint64_t *ret_cluster, struct err *err)
-{
-	Larder__V1__GroupReply *any = NULL, *g = NULL;
-	int r = ask_group(m, others, NULL, &any, err);
-
-	if (r)
-		return r;
-	const Larder__V1__Member *leader = any->leader == any->self ? NULL : member_of(any, any->leader);
-	if (leader)
-		r = ask_group(m, others, leader->address, &g, err);
-	const Larder__V1__GroupReply *last = g ? g : any;
-	if (!r && last->leader != last->self)
-		r = err_set(err, -ERR_NOT_LEADER,
-			    "no leader is known who could say whether master %llu is new",
-			    (unsigned long long)m->id);
-	if (!r)
-		*ret_cluster = last->cluster;
-	larder__v1__group_reply__free_unpacked(any, NULL);
-	if (g)
-		larder__v1__group_reply__free_unpacked(g, NULL);
-	return r;
-}
-
-/* Waits a moment for that. */
-static bool is_asked_to_end(const struct master *m)
-{
-	struct pollfd p = {.fd = m->end.fd, .events = POLLIN};
-
-	return poll(&p, 1, ASK_AGAIN_MS) == 1;
-}
-
-/* Waits for a master of the group that can say which one it is. */
-static int join(struct master *m, struct err *err)
-{
-	const struct masters_config c = {.addresses = m->c->join, .tls = m->tls};
-	CLEANUP(masters_free) struct masters *others = NULL;
-	uint64_t cluster = 0;
-	int r = masters_new(&c, &others, err);
-
-	if (r)
-		return r;
-	while (masters_gave_no_answer(r = ask_to_join(m, others, &cluster, err))) {
-		log_write(LOG_WARN, "no master of the group answers yet", LOG_STR("why", err->text), NULL);
-		if (is_asked_to_end(m))
-			return err_set(err, -ECANCELED, "nobody answered at %s until the end", m->c->join[0]);
-	}
-	if (!r)
-		r = node_format(m->dir_fd, &group0_machine, m->id, cluster, NULL, err);
-	if (!r)
-		log_write(LOG_INFO, "waits to be added to the group: larder master add",
-			  LOG_INT("master", m->id), LOG_STR("address", m->c->address), NULL);
-	return r;
-}
-
-/* Makes an empty disk that of a member. */
-static int prepare_disk(struct master *m, struct err *err)
-{
-	struct member is;
-	int r = member_read(m->dir_fd, &is, err);
-
-	if (r != -ENOENT)
-		return r;
-	*err = (struct err){0};
-	if (m->c->found)
-		return found(m, err);
-	if (m->c->join[0])
-		return join(m, err);
-	return err_set(err, -ENOENT,
-		       "%s is empty: --found makes a new group, --join HOST:PORT joins one that is there",
-		       m->c->state);
+	if (m->dir_fd < 0 || !realpath(m->c->state, m->folder))
+		return err_set(err, -errno, "%s: %s", m->c->state, err_text(-errno));
+	return 0;
 }
 
 /* ---- the identity ---- */
@@ -222,19 +93,20 @@ static int open_identity(struct master *m, struct err *err)
 		return err_wrap(err, r, "the identity");
 	const struct tls_name self = tls_self(m->tls);
 	char *end;
-	m->id = strtoull(self.name, &end, 10);
-	if (self.role == TLS_MASTER && m->id && !*end)
+	m->number = strtoull(self.name, &end, 10);
+	if (self.role == TLS_MASTER && m->number && m->number <= MEMBER_NUMBER_MAX && !*end)
 		return 0;
 	char uri[TLS_URI_MAX];
 	tls_name_format(&self, uri);
-	return err_set(err, -EINVAL,
-		       "the certificate is for %.200s; that of a master is for spiffe://DOMAIN/master/NUMBER",
-		       uri);
+	return err_set(
+		err, -EINVAL,
+		"the certificate is for %.200s; that of a master is for spiffe://DOMAIN/master/NUMBER, 1 to 65535",
+		uri);
 }
 
-static void on_refresh(struct loop_timer *t)
+static void refresh(void *owner)
 {
-	struct master *m = CONTAINER_OF(t, struct master, refresh);
+	const struct master *m = owner;
 	CLEANUP(fd_close) int fd = open(m->c->identity, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	struct err err = {0};
 
@@ -242,7 +114,6 @@ static void on_refresh(struct loop_timer *t)
 		renew_own(m, fd, &err); /* its words are told below when it matters */
 	int r = tls_refresh(m->tls, &err);
 
-	loop_timer_set(m->loop, t, loop_now_ns(m->loop) + REFRESH_NS);
 	int64_t left_s = tls_expiry_s(m->tls) - clock_wall_ns() / NS_PER_S;
 	if (r > 0)
 		log_write(LOG_INFO, "a new certificate is used", LOG_INT("seconds", left_s), NULL);
@@ -255,7 +126,28 @@ static void on_refresh(struct loop_timer *t)
 			  NULL);
 }
 
+static void on_refresh(struct loop_timer *t)
+{
+	struct master *m = CONTAINER_OF(t, struct master, refresh);
+
+	loop_timer_set(m->loop, t, loop_now_ns(m->loop) + REFRESH_NS);
+	refresh(m);
+}
+
 /* ---- work ---- */
+
+/* Makes an empty disk that of a member. */
+static int prepare_disk(struct master *m, struct err *err)
+{
+	const struct entrance_config c = {m->c, m->tls, m->number, m->dir_fd, m->end.fd, refresh, m};
+	struct member is;
+	int r = member_read(m->dir_fd, &is, err);
+
+	if (r != -ENOENT)
+		return r;
+	*err = (struct err){0};
+	return entrance_pass(&c, err);
+}
 
 static void on_failed(void *owner, int why, const struct err *err)
 {
@@ -371,6 +263,7 @@ static int start(struct master *m, int end_fd, struct err *err)
 					 .node = m->node,
 					 .keeper = m->depot ? depot_keeper(m->depot) : NULL,
 					 .dir_fd = m->dir_fd,
+					 .folder = m->folder,
 					 .tls = m->tls,
 					 .desk = m->desk,
 					 .listen = m->c->api,
@@ -405,16 +298,23 @@ static void tell_group(struct master *m)
 	bool belongs = false;
 
 	for (uint32_t i = 0; i < is.members.count; i++)
-		belongs = belongs || is.members.m[i].id == m->id;
+		belongs = belongs || is.members.m[i].id == is.raft.id;
 	if (m->belongs && !belongs)
 		log_write(LOG_WARN, "does not belong to the group any more, and can be ended",
-			  LOG_INT("master", m->id), NULL);
+			  LOG_INT("master", m->number), NULL);
 	m->belongs = belongs;
+	if (is.members.count > 1 && m->c->found && !m->c->join[0] && !m->has_warned) {
+		m->has_warned = true;
+		log_write(
+			LOG_WARN,
+			"with an empty disk this master would found a second group: name the others by --join",
+			NULL);
+	}
 	if (is.raft.leader == m->leader)
 		return;
 	m->leader = is.raft.leader;
-	log_write(LOG_INFO, m->leader ? "a master leads" : "no master leads", LOG_INT("master", m->leader),
-		  LOG_INT("term", is.raft.term), NULL);
+	log_write(LOG_INFO, m->leader ? "a master leads" : "no master leads",
+		  LOG_INT("master", member_number(m->leader)), LOG_INT("term", is.raft.term), NULL);
 }
 
 /* Whether this master was asked to end, and nobody needs it any more or it took too long. */
@@ -431,7 +331,7 @@ static int work(struct master *m)
 {
 	int r = 0;
 
-	log_write(LOG_INFO, "serves", LOG_INT("master", m->id), LOG_STR("address", m->c->address),
+	log_write(LOG_INFO, "serves", LOG_INT("master", m->number), LOG_STR("address", m->c->address),
 		  LOG_STR("api", m->c->api), NULL);
 	while (!r && !m->failed && !is_over(m)) {
 		r = loop_turn(m->loop, loop_now_ns(m->loop) + NS_PER_S);

@@ -70,6 +70,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("Watch", watch_request, changes, ALL, watch),
 	METHOD("Group", empty, group_reply, ALL, group),
 	METHOD("ChangeMember", change_member_request, empty, TLS_OPERATOR, change_member),
+	METHOD("Enter", enter_request, enter_reply, TLS_MASTER, enter),
 	METHOD("MoveLeadership", move_leadership_request, move_leadership_reply, TLS_OPERATOR,
 	       move_leadership),
 	METHOD("TakeSnapshot", empty, take_snapshot_reply, TLS_OPERATOR, take_snapshot),

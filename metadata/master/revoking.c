@@ -4,6 +4,7 @@
 
 #include "common/base/log.h"
 #include "metadata/master/internal.h"
+#include "metadata/node/member.h"
 
 /* The others would not speak with a member any more, and might be too few to undo it. */
 static int check_not_member(const struct ask *a, struct err *err)
@@ -21,12 +22,11 @@ static int check_not_member(const struct ask *a, struct err *err)
 		return not_leader(a->service, err);
 	if (!is.raft.settled)
 		return err_set(err, -EAGAIN, "it is not yet sure who belongs to the group; ask again");
-	for (uint32_t i = 0; i < is.members.count; i++)
-		if (is.members.m[i].id == strtoull(who.name, NULL, 10))
-			return err_set(
-				err, -EBUSY,
-				"master %.20s belongs to the group; remove it first: larder master remove %.20s",
-				who.name, who.name);
+	if (member_find(&is.members, strtoull(who.name, NULL, 10)))
+		return err_set(
+			err, -EBUSY,
+			"master %.20s belongs to the group; remove it first: larder master remove %.20s",
+			who.name, who.name);
 	return 0;
 }
 

@@ -13,6 +13,7 @@
 #include "common/base/mem.h"
 #include "common/kube/objects.h"
 #include "metadata/master/internal.h"
+#include "metadata/node/member.h"
 #include "metadata/state/fields.h"
 
 #define WAITING_MAX 8192u            /* calls that are not answered */
@@ -78,7 +79,8 @@ int not_leader(const struct service *s, struct err *err)
 	if (!raft_address)
 		return err_set(err, -ERR_NOT_LEADER, "no master leads now; ask again");
 	api_address(s, raft_address, address);
-	return err_set(err, -ERR_NOT_LEADER, "master %llu leads, at %s", (unsigned long long)leader, address);
+	return err_set(err, -ERR_NOT_LEADER, "master %llu leads, at %s",
+		       (unsigned long long)member_number(leader), address);
 }
 
 /* ---- commands ---- */
@@ -196,6 +198,8 @@ static void on_look(struct loop_timer *t)
 
 	list_for_each_safe (at, next, &s->acts)
 		act(LIST_ENTRY(at, struct ask, node));
+	if (promote_heir(s))
+		loop_timer_set(s->c.loop, t, loop_now_ns(s->c.loop) + LOOK_NS);
 }
 
 /* ---- the mail ---- */
@@ -380,6 +384,7 @@ static void on_second(struct loop_timer *t)
 	loop_timer_set(s->c.loop, t, loop_now_ns(s->c.loop) + NS_PER_S);
 	drop_late(s, &s->asks);
 	drop_late(s, &s->acts);
+	on_look(&s->look);
 	tell_refused(s);
 	tell_strangers(s);
 	feed_second(s);

@@ -27,6 +27,7 @@ struct service_config {
 	struct node *node;     /* whose machine is group0_machine */
 	struct keeper *keeper; /* of its chunks */
 	int dir_fd;            /* of the master's folder */
+	const char *folder;    /* its path, for people */
 	struct tls *tls;
 	struct desk *desk;             /* gives out certificates; NULL: this master has no authority */
 	const char *listen;            /* "ADDRESS:PORT"; all masters of a group serve at one port */

@@ -12,6 +12,7 @@
 #include "common/base/mem.h"
 #include "common/dataset.h"
 #include "metadata/master/internal.h"
+#include "metadata/node/member.h"
 #include "metadata/state/fields.h"
 
 #define WAITERS_MAX  16384u
@@ -131,7 +132,7 @@ static bool tell_needs(const struct service *s, struct rpc_call *call, const Lar
 		return false;
 	const struct node_status is = node_status(s->c.node);
 	m.cluster = is.cluster;
-	m.self = is.raft.id;
+	m.self = member_number(is.raft.id);
 	m.life = v->life;
 	m.turn = v->turn;
 	m.lacking = v->lacking.items;

@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
+#include "metadata/node/member.h"
 
 #define SYNCS        8u /* are judged together, by the fastest: any disk stumbles */
 #define SLOW_NS      (20 * NS_PER_MS)
@@ -160,7 +161,7 @@ static void compare_with(struct node *n, uint64_t id, struct wire_mark theirs)
 			LOG_ERROR,
 			"the state differs from another master's after the same entries: replace the master that "
 			"differs from all others",
-			LOG_INT("master", id), LOG_INT("entry", own.index), NULL);
+			LOG_INT("master", member_number(id)), LOG_INT("entry", own.index), NULL);
 	}
 }
 
@@ -190,7 +191,8 @@ static void hand_over_if_unfit(struct node *n, const struct raft_members *all)
 		if (!is_fitter(n, &all->m[i]) || node_transfer(n, all->m[i].id) != 0)
 			continue;
 		n->condition.hand_over_ns = now + 5 * n->c.raft.election_ns;
-		log_write(LOG_WARN, "another master shall lead", LOG_INT("master", all->m[i].id),
+		log_write(LOG_WARN, "another master shall lead",
+			  LOG_INT("master", member_number(all->m[i].id)),
 			  LOG_STR("why", n->condition.own.full ? "this disk is full" : "this disk is slow"),
 			  NULL);
 	}

@@ -5,6 +5,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
+#include "metadata/node/member.h"
 
 void driver_work_soon(struct node *n)
 {
@@ -109,7 +110,7 @@ static void note_change(struct node *n, const struct raft_entry *e)
 	char address[RAFT_CONTEXT_MAX + 1];
 	struct raft_change c;
 
-	if (raft_change_decode(e->data, e->len, &c) != 0 || c.member == n->id)
+	if (raft_change_decode(e->data, e->len, &c) != 0 || member_number(c.member) == member_number(n->id))
 		return;
 	if (c.kind != RAFT_REMOVE && c.context_len == 0)
 		return;
@@ -120,8 +121,8 @@ static void note_change(struct node *n, const struct raft_entry *e)
 	n->moved = true;
 	driver_work_soon(n);
 	if (r)
-		log_write(LOG_WARN, "the address of a master is of no use", LOG_INT("member", c.member),
-			  LOG_STR("address", where), NULL);
+		log_write(LOG_WARN, "the address of a master is of no use",
+			  LOG_INT("member", member_number(c.member)), LOG_STR("address", where), NULL);
 }
 
 static void apply(struct node *n, uint64_t first, uint64_t last)
@@ -156,6 +157,20 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		node_moved(n);
 }
 
+/* A snapshot does not say who was removed. A disk that was replaced would be dialed for ever, and its successor would answer. */
+static void forget_replaced(struct node *n, const struct raft_members *group)
+{
+	for (uint32_t i = 0; i < TRANSPORT_PEERS_MAX; i++) {
+		uint64_t id = transport_peer(n->transport, i);
+		bool is_replaced =
+			member_find(group, member_number(id)) && !transport_reaches(n->transport, id);
+		for (uint32_t k = 0; k < group->count; k++)
+			is_replaced = is_replaced && group->m[k].id != id;
+		if (is_replaced)
+			(void)!node_set_address(n, id, NULL); /* to forget cannot fail */
+	}
+}
+
 /* The state that came ahead of its message takes the place of the old one. It is durable. */
 static void restore(struct node *n, const struct raft_snapshot *s)
 {
@@ -168,6 +183,7 @@ static void restore(struct node *n, const struct raft_snapshot *s)
 	n->heard_ns = loop_now_ns(n->c.loop);
 	n->since_bytes = 0;
 	FAILPOINT(STATE_SWAPPED);
+	forget_replaced(n, &s->members);
 	node_jumped(n);
 	node_moved(n);
 }

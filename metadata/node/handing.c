@@ -6,6 +6,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
+#include "metadata/node/member.h"
 
 #define COMPLAIN_NS   (10 * NS_PER_S) /* without such trouble, before it is told again */
 #define SAVE_AGAIN_NS (5 * NS_PER_S)  /* after a snapshot that could not be written: the disk may be full */
@@ -110,7 +111,7 @@ static void on_done(void *owner, struct stream_out *s, int status, const struct 
 			let_go(&n->out[i]);
 	log_write(status ? LOG_WARN : LOG_INFO,
 		  status ? "a snapshot was not handed over" : "a snapshot was handed over",
-		  LOG_INT("member", peer), LOG_STR("why", err->text), NULL);
+		  LOG_INT("member", member_number(peer)), LOG_STR("why", err->text), NULL);
 	if (status == -ECANCELED)
 		renew(n);
 	tell_core(n, peer, status != 0);
@@ -168,7 +169,7 @@ void node_hand_over(struct node *n, const struct raft_message *m)
 	if (!r)
 		return;
 	if (!n->complained_ns || loop_now_ns(n->c.loop) - n->complained_ns > COMPLAIN_NS)
-		log_write(LOG_WARN, "no snapshot can be handed over", LOG_INT("member", m->to),
+		log_write(LOG_WARN, "no snapshot can be handed over", LOG_INT("member", member_number(m->to)),
 			  LOG_STR("why", err_text(r)), NULL);
 	n->complained_ns = loop_now_ns(n->c.loop);
 	driver_note(n->unhanded, &n->unhanded_count, m->to);
@@ -250,7 +251,7 @@ static void on_taken(void *owner, int status, void *state, const struct err *err
 	n->checking = false;
 	if (status) {
 		log_write(LOG_WARN, "a snapshot of another master is not taken",
-			  LOG_INT("member", n->offered.from), LOG_STR("why", err->text), NULL);
+			  LOG_INT("member", member_number(n->offered.from)), LOG_STR("why", err->text), NULL);
 	} else {
 		n->incoming = state;
 		(void)driver_step(n, &e);

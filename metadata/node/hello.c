@@ -5,9 +5,11 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "metadata/node/member.h"
+
 void hello_name(uint64_t id, char out[HELLO_NAME_MAX])
 {
-	(void)snprintf(out, HELLO_NAME_MAX, "%" PRIu64, id);
+	(void)snprintf(out, HELLO_NAME_MAX, "%" PRIu64, member_number(id));
 }
 
 void hello_send(struct link *l, const struct wire_hello *h)
@@ -38,6 +40,9 @@ int hello_take(const struct link *l, const struct frame *f, const struct wire_he
 	if (h.cluster != own->cluster)
 		return err_set(err, -EACCES, "it is of cluster %016" PRIx64 ", not of ours, %016" PRIx64,
 			       h.cluster, own->cluster);
+	if (own->to && h.from != own->to)
+		return err_set(err, -EACCES,
+			       "it is master %s with another disk than the one that is looked for", name);
 	if (h.to != own->from && (h.to || link_was_accepted(l)))
 		return err_set(err, -EACCES, "it looks for member %" PRIu64 "; this is %" PRIu64, h.to,
 			       own->from);

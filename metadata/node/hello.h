@@ -20,7 +20,8 @@ void hello_name(uint64_t id, char out[HELLO_NAME_MAX]);
 void hello_send(struct link *l, const struct wire_hello *h);
 
 /* Takes the other side's greeting out of its first frame. @own: the own cluster and number. 0; or with words: -EPROTO
- * (no greeting), -EACCES (of another cluster, for somebody else, or not from whom the certificate says). */
+ * (no greeting), -EACCES (of another cluster, for somebody else, another disk than was dialed, or not
+ * from whom the certificate says). */
 MUST_CHECK int hello_take(const struct link *l, const struct frame *f, const struct wire_hello *own,
 			  struct wire_hello *ret, struct err *err);
 

@@ -55,10 +55,46 @@ int member_read(int dir_fd, struct member *ret, struct err *err)
 	return 0;
 }
 
-bool member_may_join(const struct raft_members *group, uint64_t id)
+const struct raft_member *member_find(const struct raft_members *group, uint64_t number)
 {
-	for (uint32_t i = 0; i < group->count; i++)
-		if (group->m[i].id == id && !group->m[i].learner)
-			return MUTANT(REUSE_ID);
-	return true;
+	const struct raft_member *found = NULL;
+
+	for (const struct raft_member *m = group->m; m < group->m + group->count; m++)
+		if (member_number(m->id) == number && (!found || !m->learner))
+			found = m;
+	return found;
+}
+
+/* Whether what @m has, or is to get, is a vote. */
+static bool has_claim(const struct raft_member *m)
+{
+	return !m->learner || m->id & MEMBER_HEIR;
+}
+
+/* The new one is added before the old one goes, so the place is never free: whoever dies on the way, the next disk finds it.
+ * The old one goes before the new one votes, or a majority would need one more. */
+int member_succeed(const struct raft_members *group, uint64_t number, uint64_t disk, struct raft_change *ret)
+{
+	const uint64_t id = MUTANT(REUSE_ID) ? number : disk << MEMBER_DISK_SHIFT | number;
+	const struct raft_member *own = NULL, *old = NULL;
+	uint32_t others = 0;
+
+	for (const struct raft_member *m = group->m; m < group->m + group->count; m++) {
+		if ((m->id & ~MEMBER_HEIR) == id) {
+			own = m;
+		} else if (member_number(m->id) == number) {
+			others++;
+			old = !old || (m->learner && has_claim(old)) ? m : old;
+		}
+	}
+	if (!old && !own)
+		return -ENOENT;
+	if (!old)
+		*ret = (struct raft_change){.member = own->id};
+	else if (own || others > 1) /* also what a disk left that never got so far */
+		*ret = (struct raft_change){.kind = RAFT_REMOVE, .member = old->id};
+	else
+		*ret = (struct raft_change){.kind = RAFT_ADD_LEARNER,
+					    .member = id | (has_claim(old) ? MEMBER_HEIR : 0)};
+	return old != NULL;
 }

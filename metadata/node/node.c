@@ -147,8 +147,8 @@ static void on_message(void *owner, const struct wire_message *m)
 	int r = driver_step(n, &e);
 	if (r == -EINVAL || r == -EPROTO)
 		log_write(LOG_ERROR, "a message of another master makes no sense",
-			  LOG_INT("member", m->m.from), LOG_STR("message", raft_message_word(m->m.kind)),
-			  LOG_INT("code", r), NULL);
+			  LOG_INT("member", member_number(m->m.from)),
+			  LOG_STR("message", raft_message_word(m->m.kind)), LOG_INT("code", r), NULL);
 }
 
 static void on_lost(void *owner, uint64_t peer)

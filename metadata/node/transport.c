@@ -13,6 +13,7 @@
 #include "common/master/chunk_wire.h"
 #include "metadata/node/backoff.h"
 #include "metadata/node/hello.h"
+#include "metadata/node/member.h"
 
 struct peer {
 	struct transport *t;
@@ -159,7 +160,7 @@ static void log_trouble(struct peer *p, const char *words)
 	if (strncmp(p->trouble, words, sizeof p->trouble - 1) == 0)
 		return;
 	(void)snprintf(p->trouble, sizeof p->trouble, "%s", words);
-	log_write(LOG_WARN, "a master cannot be reached", LOG_INT("member", p->id),
+	log_write(LOG_WARN, "a master cannot be reached", LOG_INT("member", member_number(p->id)),
 		  LOG_STR("address", p->address), LOG_STR("why", words), NULL);
 }
 
@@ -284,7 +285,7 @@ static void conn_open(struct conn *c, struct peer *p)
 	link_open(c->link);
 	p->trouble[0] = 0;
 	p->has_told = false;
-	log_write(LOG_INFO, "a master is connected", LOG_INT("member", p->id),
+	log_write(LOG_INFO, "a master is connected", LOG_INT("member", member_number(p->id)),
 		  LOG_STR("address", link_address(c->link)), NULL);
 	if (lost)
 		c->t->c.ops->lost(c->t->c.owner, p->id);

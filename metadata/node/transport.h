@@ -1,8 +1,8 @@
 /*
  * transport - the connections to the other masters: messages of the core out and in.
  *
- * A master is known by its number in the group, and its certificate has that number as its name; so whoever sends as
- * member 2 is member 2. Whoever lacks a connection to a member dials it, again and again with growing pauses; a
+ * A master is known by its id in the group, and its certificate has the number in that id as its name; so whoever sends as
+ * a disk of master 2 is master 2. Whoever lacks a connection to a member dials it, again and again with growing pauses; a
  * connection that is there serves both. If two dial at once, there are two, which does no harm. Nothing here blocks,
  * and nothing waits without a bound: a message that has no place is refused, and the core sends it again.
  *

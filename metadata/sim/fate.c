@@ -108,17 +108,12 @@ static void crash_some(struct sim *s)
 				node_crash(s, &s->nodes[i], true);
 }
 
-/* The disk is gone; a voter comes back with an empty one, under its old number if the masters let it. */
+/* The disk is gone. Mostly its master comes back with an empty one; else the person must act. */
 static void replace_disk(struct sim *s, struct node *n)
 {
-	uint64_t id = n->id;
-	struct raft_members m;
-
-	raft_members(n->core, &m);
+	s->empty_number = sim_chance(s, 750) ? member_number(n->id) : 0;
+	s->empty_disk++;
 	node_destroy(s, n);
-	const struct raft_member *was = member(&m, id);
-	if (was && !was->learner && member_may_join(&m, id))
-		node_make(s, n->slot, id, NULL);
 }
 
 static void wound_some(struct sim *s)
@@ -307,15 +302,33 @@ static void clear_away(struct sim *s)
 	}
 }
 
-static uint64_t new_disk(struct sim *s)
+static uint64_t new_disk(struct sim *s, uint64_t id)
 {
 	for (uint32_t i = 0; i < SIM_NODES; i++) {
 		if (s->nodes[i].id)
 			continue;
-		node_make(s, i, ++s->next_id, NULL);
-		return s->next_id;
+		node_make(s, i, id, NULL);
+		return id;
 	}
 	return RAFT_NOBODY;
+}
+
+/* As a leader answers Enter. Now and then the master loses that disk, too, before it has had it. */
+static void let_enter(struct sim *s, struct node *leader, const struct raft_members *m)
+{
+	struct raft_change c;
+
+	if (!raft_status(leader->core).settled)
+		return;
+	if (!s->calm && sim_chance(s, 100))
+		s->empty_disk++;
+	int rc = member_succeed(m, s->empty_number, s->empty_disk, &c);
+	if (rc > 0)
+		(void)ask_change(s, leader, c.kind, c.member);
+	else
+		s->empty_number = 0;
+	if (rc == 0)
+		(void)new_disk(s, c.member);
 }
 
 /* Replaces a dead member; else now and then grows, shrinks, promotes. A person does not take away a voter that is needed. */
@@ -328,6 +341,10 @@ static void change_members(struct sim *s)
 		return;
 	struct raft_members m;
 	raft_members(leader->core, &m);
+	if (s->empty_number) {
+		let_enter(s, leader, &m);
+		return;
+	}
 	uint32_t voters = count_voters(&m);
 	const struct raft_member *any = &m.m[rng_below(&s->rng, m.count)];
 	bool may_shrink = !s->calm && voters > 2 && !any_is_wounded(s);
@@ -346,7 +363,7 @@ static void change_members(struct sim *s)
 		return;
 	}
 	if (m.count < 3 || (!s->calm && m.count < 6 && sim_chance(s, s->p.churn))) {
-		uint64_t id = new_disk(s);
+		uint64_t id = new_disk(s, ++s->next_id);
 		if (id != RAFT_NOBODY && ask_change(s, leader, RAFT_ADD_LEARNER, id) != 0)
 			node_destroy(s, sim_node(s, id));
 		return;

@@ -192,6 +192,7 @@ struct sim {
 
 	struct node nodes[SIM_NODES];
 	uint64_t next_id;
+	uint64_t empty_number, empty_disk; /* of a master that waits for its place; number 0: none does */
 	bool cut[SIM_NODES][SIM_NODES];
 	bool is_cut; /* any of them */
 	int64_t cut_until;
