@@ -391,19 +391,41 @@ def test_m14_bits_flip(group):
 
 
 def test_m14_the_same_bit_flips_on_all(group):
-    """Nobody can mend it, so nobody leads, and each says what it lacks."""
+    """Two wait for the third, which might mend them. Then none serves, each ends and says what it lacks; what it advises works."""
     group.settle()
     for master in group.masters.values():
         group.run("snapshot", at=master)  # with who belongs to the group
     run_load(group, "--count", 100)
     group.settle()
-    kill(*group.masters.values())
-    for master in group.masters.values():
-        flip(*place_of(master, 50))
-        master.start()
-    wait_for("all to answer", lambda: len(group.standing()) == 3, PATIENCE_S)
-    time.sleep(size(2.5, 10))  # all would have stood for election
-    assert all(group.of(n)["repairing"] and not group.of(n)["leader"] for n in group.masters)
-    assert all(re.search(r"entries of the log are lost.* after=\d+ to=\d+ segment=\d+ byte=[1-9]", m.log.read_text())
-               for m in group.masters.values())
+    first, second, third = masters = list(group.masters.values())
+    last = group.of(1)["applied"]
+    kill(*masters)
+    places = [place_of(master, 50) for master in masters]
+    for place in places:
+        flip(*place)
+    first.start()
+    second.start()
+    wait_for("both to answer", lambda: len(group.standing()) == 2, PATIENCE_S)
+    time.sleep(size(0, 10))  # longer than they would take to give up
+    assert all(group.of(n)["repairing"] and not group.of(n)["leader"] for n in (1, 2))
     assert "ITS LOG IS DAMAGED" in group.run("status")
+    for master in masters:
+        master.log.write_text("")
+    third.start()
+    reports = []
+    for master, (path, at) in zip(masters, places):
+        assert master.died() == 1 and not master.said("a master leads")
+        report = re.search(r"has lost entries (\d+) to (\d+), from byte (\d+) of segment (\d+)", master.log.read_text().splitlines()[-1])
+        begin, end, byte, segment = map(int, report.groups())
+        assert segment == int(path.stem, 16) and byte <= at and begin <= end == last
+        reports.append(begin)
+    for _ in range(size(0, 3)):  # as a kubelet would
+        segments = len(list((first.state / "log").iterdir()))
+        for master in [master.start() for master in masters]:
+            assert master.died() == 1
+        assert f"has lost entries {reports[0]} to {last}," in first.log.read_text().splitlines()[-1]
+        assert len(list((first.state / "log").iterdir())) <= segments + 1
+    best = masters[reports.index(max(reports))]
+    assert len(list(group.obey(best.log.read_text().splitlines()[-2]))) == 1
+    best.start()
+    assert wait_for("it to lead", lambda: group.of(best.number), PATIENCE_S, holds=lambda m: m["leader"])["applied"] >= max(reports) - 1

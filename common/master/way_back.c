@@ -14,7 +14,7 @@ static const char *plain_or(const char *word, const char *otherwise)
 	return len && len <= WORD_MAX && strspn(word, PLAIN) == len ? word : otherwise;
 }
 
-void way_back_from(uint64_t number, const char *folder, char out[WAY_BACK_MAX])
+const char *way_back_from(uint64_t number, const char *folder, char out[WAY_BACK_MAX])
 {
 	const char *dir = plain_or(folder, "DIR");
 	unsigned long long n = number;
@@ -25,11 +25,12 @@ void way_back_from(uint64_t number, const char *folder, char out[WAY_BACK_MAX])
 		       "larder master restore %s.backup %llu --state %s]; "
 		       "start it again, the others with empty folders, and add them",
 		       n, dir, dir, dir, dir, dir, n, dir);
+	return out;
 }
 
 void way_back(const Larder__V1__GroupReply *g, char out[WAY_BACK_MAX])
 {
-	way_back_from(g->self, g->folder, out);
+	(void)way_back_from(g->self, g->folder, out);
 	for (size_t i = 0; i < g->n_members; i++) {
 		size_t len = strlen(out);
 		if (g->members[i]->id != g->self)

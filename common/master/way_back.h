@@ -14,7 +14,7 @@
 /* The words by which the group goes on from the disk of the master that said @g. Each command stands in brackets. */
 void way_back(const Larder__V1__GroupReply *g, char out[WAY_BACK_MAX]);
 
-/* The same for master @number with its state in @folder, where the others are not known. */
-void way_back_from(uint64_t number, const char *folder, char out[WAY_BACK_MAX]);
+/* The same for master @number with its state in @folder, where the others are not known. Returns @out. */
+const char *way_back_from(uint64_t number, const char *folder, char out[WAY_BACK_MAX]);
 
 #endif

@@ -11,6 +11,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/master/way_back.h"
 #include "metadata/ca/desk.h"
 #include "metadata/ca/store.h"
 #include "metadata/chunk/depot.h"
@@ -326,6 +327,17 @@ static bool is_over(struct master *m)
 	       (node_status(m->node).raft.role != RAFT_LEADER && !service_is_busy(m->service));
 }
 
+static void tell_way_back(const struct master *m)
+{
+	char way[WAY_BACK_MAX];
+	const char *how = way_back_from(m->number, m->folder, way);
+
+	log_write(
+		LOG_ERROR,
+		"restore a backup, or go on without what is lost from the master whose lost entries begin last",
+		LOG_STR("how", how), NULL);
+}
+
 /* Until it is over, or can go on no more. */
 static int work(struct master *m)
 {
@@ -338,6 +350,8 @@ static int work(struct master *m)
 		service_turn(m->service);
 		tell_group(m);
 	}
+	if (m->failed && node_status(m->node).beyond_repair)
+		tell_way_back(m);
 	return m->failed ? m->why : r;
 }
 

@@ -3,16 +3,20 @@
  * a state. Each tells the others, and a leader acts on it (docs/decisions/0150-masters-tell-how-they-are.md).
  */
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
 #include "metadata/node/member.h"
 
-#define SYNCS        8u /* are judged together, by the fastest: any disk stumbles */
-#define SLOW_NS      (20 * NS_PER_MS)
-#define SLOW_TIMES   3u /* so many judgements in a row make a disk slow */
-#define SLOWER       8  /* than another's; then that one shall lead */
+#define SYNCS      8u /* are judged together, by the fastest: any disk stumbles */
+#define SLOW_NS    (20 * NS_PER_MS)
+#define SLOW_TIMES 3u /* so many judgements in a row make a disk slow */
+#define SLOWER     8  /* than another's; then that one shall lead */
+#define LAST_WORDS \
+	5 /* election timeouts: for the others to hear what this one knows, and for one it never heard of to call */
 #define RESERVE_PART 8u /* of a segment, kept for votes and the first entries of terms */
 
 /* ---- the own disk ---- */
@@ -180,6 +184,70 @@ static void compare_states(struct node *n, const struct raft_members *all)
 	}
 }
 
+/* ---- logs that nobody can mend (docs/decisions/0187-damage-on-all-ends-all.md) ---- */
+
+struct damage {
+	bool any_may_be_whole; /* of those who are reached */
+	bool any_is_away;
+};
+
+static void note_damage(const struct node *n, uint64_t id, struct damage *d)
+{
+	const struct wire_condition *c = condition_of(n, id);
+
+	if (!node_reaches(n, id))
+		d->any_is_away = true;
+	else if (!c || !c->repairing)
+		d->any_may_be_whole = true;
+}
+
+/* A member with a hole knows the group as of its snapshot, which may be old. So all whose address it has count, and are told. */
+static struct damage compare_damage(struct node *n, const struct raft_members *all)
+{
+	struct damage d = {false, false};
+
+	for (uint32_t i = 0; i < all->count; i++)
+		note_damage(n, all->m[i].id, &d);
+	for (uint32_t i = 0; i < TRANSPORT_PEERS_MAX; i++) {
+		uint64_t id = transport_peer(n->transport, i);
+		if (id == RAFT_NOBODY || (!transport_address(n->transport, id) && !node_reaches(n, id)))
+			continue;
+		transport_tell(n->transport, id, &n->condition.own);
+		note_damage(n, id, &d);
+	}
+	return d;
+}
+
+static void give_up(struct node *n)
+{
+	const struct wal_state log = wal_state(n->wal, 0);
+	const struct wal_position hole = wal_hole(n->wal);
+	char what[256];
+
+	(void)snprintf(
+		what, sizeof what,
+		"no master has a whole log, so none can lead and mend the others; this one has lost entries %" PRIu64
+		" to %" PRIu64 ", from byte %" PRIu64 " of segment %" PRIu64,
+		log.last + 1, log.lost_to, hole.offset, hole.segment);
+	driver_fail(n, -ERR_CORRUPT, what);
+}
+
+/* Who has gone since all were seen has given up first. */
+static void give_up_if_all_are_damaged(struct node *n, const struct raft_members *all)
+{
+	struct condition *c = &n->condition;
+	int64_t now = loop_now_ns(n->c.loop);
+	const struct damage d =
+		c->own.repairing ? compare_damage(n, all) : (struct damage){.any_may_be_whole = true};
+
+	if (d.any_may_be_whole || !all->count)
+		c->give_up_ns = 0;
+	else if (!c->give_up_ns && !d.any_is_away)
+		c->give_up_ns = now + LAST_WORDS * n->c.raft.election_ns;
+	else if (c->give_up_ns && now >= c->give_up_ns)
+		give_up(n);
+}
+
 /* ---- five times a second ---- */
 
 /* Nothing is taken while the leadership moves, so one that did not is not tried again at once. */
@@ -208,11 +276,13 @@ void node_on_condition(struct loop_timer *t)
 	loop_timer_set(n->c.loop, t, loop_now_ns(n->c.loop) + 2 * n->c.raft.heartbeat_ns);
 	look_at_disk(n);
 	choose_mark(n);
+	n->condition.own.repairing = raft_status(n->core).repairing;
 	raft_members(n->core, &all);
 	compare_states(n, &all);
 	for (uint32_t i = 0; i < all.count; i++)
 		transport_tell(n->transport, all.m[i].id, &n->condition.own);
 	n->condition.most_are_full = all.count && most_are_full(n, &all);
+	give_up_if_all_are_damaged(n, &all);
 	if (n->leads)
 		hand_over_if_unfit(n, &all);
 }

@@ -59,10 +59,11 @@ struct condition {
 	int64_t sync_began_ns;
 	int64_t fastest_ns; /* of the last .syncs, which were not judged yet */
 	uint32_t syncs;
-	uint32_t slow_times;           /* judgements in a row */
-	bool most_are_full;            /* as of the last look */
-	bool stands_still;             /* entries found no space: no read would be answered here */
-	int64_t hand_over_ns;          /* not before */
+	uint32_t slow_times;  /* judgements in a row */
+	bool most_are_full;   /* as of the last look */
+	bool stands_still;    /* entries found no space: no read would be answered here */
+	int64_t hand_over_ns; /* not before */
+	int64_t give_up_ns;   /* all logs were seen to have lost entries: then this member ends; 0: not */
 	struct wire_mark marks[MARKS]; /* a ring */
 	uint64_t looked_at;            /* the entry that was applied last, at the last look */
 	uint64_t differs_from;         /* a member whose state was another after the same entry; 0: none */

@@ -540,6 +540,7 @@ struct node_status node_status(const struct node *n)
 	struct node_status s = {.raft = raft_status(n->core),
 				.applied = n->applied,
 				.cluster = n->cluster,
+				.beyond_repair = n->condition.give_up_ns != 0,
 				.disk_full = n->condition.own.full,
 				.sync_ns = n->condition.own.sync_ns,
 				.differs_from = n->condition.differs_from};

@@ -143,6 +143,7 @@ struct node_status {
 	uint64_t applied;
 	uint64_t cluster;
 	bool disk_full;
+	bool beyond_repair;    /* the logs of all members have lost entries: it fails by -ERR_CORRUPT */
 	uint64_t sync_ns;      /* that its disk takes at best, lately; 0: not known yet */
 	uint64_t differs_from; /* a member whose state was another after the same entry; 0: none */
 };

@@ -55,7 +55,7 @@ void wire_condition_encode(const struct wire_condition *c, uint8_t out[WIRE_COND
 {
 	put_le64(out + FRAME_HEADER_BYTES, c->sync_ns);
 	put_le32(out + FRAME_HEADER_BYTES + 8, c->format);
-	put_le32(out + FRAME_HEADER_BYTES + 12, c->full);
+	put_le32(out + FRAME_HEADER_BYTES + 12, (c->full ? 1u : 0) | (c->repairing ? 2u : 0));
 	put_le64(out + FRAME_HEADER_BYTES + 16, c->mark.index);
 	put_le64(out + FRAME_HEADER_BYTES + 24, c->mark.hash);
 	frame_encode(WIRE_CONDITION, WIRE_CONDITION_BYTES - FRAME_HEADER_BYTES, out);
@@ -65,7 +65,11 @@ int wire_condition_decode(const uint8_t *body, size_t len, struct wire_condition
 {
 	if (len < 16)
 		return -EBADMSG;
-	*ret = (struct wire_condition){get_le64(body), get_le32(body + 8), get_le32(body + 12) & 1, {0, 0}};
+	uint32_t flags = get_le32(body + 12);
+	*ret = (struct wire_condition){.sync_ns = get_le64(body),
+				       .format = get_le32(body + 8),
+				       .full = flags & 1,
+				       .repairing = flags & 2};
 	if (len >= WIRE_CONDITION_BYTES - FRAME_HEADER_BYTES)
 		ret->mark = (struct wire_mark){get_le64(body + 16), get_le64(body + 24)};
 	return 0;

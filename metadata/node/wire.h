@@ -51,6 +51,7 @@ struct wire_condition {
 	uint32_t format;  /* the newest one of entries that its program knows */
 	bool full;        /* its disk has no space for the next segment of the log */
 	struct wire_mark mark;
+	bool repairing; /* its log has lost entries, and it has no vote */
 };
 #define WIRE_CONDITION_BYTES (FRAME_HEADER_BYTES + 32u)
 
