@@ -2,12 +2,10 @@
 
 #include <errno.h>
 #include <string.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #include "common/base/bytes.h"
-#include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "metadata/raft/mutant.h"
 
 #define MAGIC       0x504e534cu /* "LSNP" */
 #define VERSION     1u
@@ -54,14 +52,15 @@ int snapshot_header_decode(const uint8_t in[SNAPSHOT_HEADER_BYTES], struct raft_
 /* ---- writing ---- */
 
 struct output {
-	int fd;
+	const struct snapshot_folder *f;
+	int file;
 	struct hash256_sum *sum;
 };
 
 static int put(struct output *o, const void *bytes, size_t len)
 {
 	hash256_sum_add(o->sum, bytes, len);
-	return fd_write_full(o->fd, bytes, len);
+	return o->f->ops->append(o->f->folder, o->file, bytes, len);
 }
 
 static int put_state(struct output *o, const struct machine *m, void *saver)
@@ -75,17 +74,18 @@ static int put_state(struct output *o, const struct machine *m, void *saver)
 	return r;
 }
 
-int snapshot_write(int fd, const struct machine *m, const struct raft_snapshot *s, void *view,
+int snapshot_write(const struct snapshot_folder *f, int file, const struct raft_snapshot *s, void *view,
 		   struct err *err)
 {
 	CLEANUP(hash256_sum_free) struct hash256_sum *sum = NULL;
+	const struct machine *m = f->machine;
 	uint8_t header[SNAPSHOT_HEADER_BYTES];
 	void *saver = NULL;
 	int r = m->saver_new(view, &saver);
 
 	if (r == 0)
 		r = hash256_sum_new(&sum);
-	struct output o = {fd, sum};
+	struct output o = {f, file, sum};
 	snapshot_header_encode(s, header);
 	if (r == 0)
 		r = put(&o, header, sizeof header);
@@ -95,44 +95,45 @@ int snapshot_write(int fd, const struct machine *m, const struct raft_snapshot *
 		(void)m->saver_free(saver);
 	if (r == 0) {
 		const struct hash256 digest = hash256_sum_end(sum);
-		r = fd_write_full(fd, digest.bytes, sizeof digest.bytes);
+		r = f->ops->append(f->folder, file, digest.bytes, sizeof digest.bytes);
 	}
-	if (r == 0 && fsync(fd) < 0)
-		r = -errno;
+	if (r == 0 && !MUTANT(SNAPSHOT_UNSYNCED))
+		r = f->ops->sync(f->folder, file);
 	return r ? err_set(err, r, "writing a snapshot: %s", err_text(r)) : 0;
 }
 
 /* ---- reading ---- */
 
-int snapshot_measure(int fd, uint64_t *ret_bytes, struct hash256 *ret_digest)
+int snapshot_measure(const struct snapshot_folder *f, int file, uint64_t *ret_bytes,
+		     struct hash256 *ret_digest)
 {
-	struct stat st;
+	uint64_t bytes = 0;
+	int r = f->ops->size(f->folder, file, &bytes);
 
-	if (fstat(fd, &st) < 0)
-		return -errno;
-	uint64_t bytes = (uint64_t)st.st_size;
+	if (r)
+		return r;
 	if (bytes < SNAPSHOT_BYTES_MIN)
 		return -ERR_CORRUPT;
-	int r = fd_pread_full(fd, ret_digest->bytes, HASH256_BYTES, bytes - HASH256_BYTES);
+	r = f->ops->read(f->folder, file, ret_digest->bytes, HASH256_BYTES, bytes - HASH256_BYTES);
 	if (r == 0)
 		*ret_bytes = bytes;
 	return r;
 }
 
 /* The state between the header and the digest at @end, into @loader and @sum. */
-static int read_state(int fd, uint64_t end, const struct machine *m, void *loader, struct hash256_sum *sum,
-		      struct err *err)
+static int read_state(const struct snapshot_folder *f, int file, uint64_t end, void *loader,
+		      struct hash256_sum *sum, struct err *err)
 {
 	CLEANUP(mem_free) void *piece = mem_alloc(PIECE_BYTES);
 	int r = piece ? 0 : err_set(err, -ENOMEM, "out of memory");
 
 	for (uint64_t at = SNAPSHOT_HEADER_BYTES, n; r == 0 && at < end; at += n) {
 		n = MIN(end - at, PIECE_BYTES);
-		r = fd_pread_full(fd, piece, (size_t)n, at);
+		r = f->ops->read(f->folder, file, piece, (size_t)n, at);
 		if (r)
 			return err_set(err, r, "%s", err_text(r));
 		hash256_sum_add(sum, piece, (size_t)n);
-		r = m->loader_write(loader, piece, (size_t)n, err);
+		r = f->machine->loader_write(loader, piece, (size_t)n, err);
 	}
 	return r;
 }
@@ -148,19 +149,20 @@ static int finish(const struct machine *m, void *loader, struct hash256_sum *sum
 	return loaded ? loaded : m->loader_end(loader, ret_state, err);
 }
 
-int snapshot_read(int fd, const struct machine *m, struct raft_snapshot *ret, void **ret_state,
+int snapshot_read(const struct snapshot_folder *f, int file, struct raft_snapshot *ret, void **ret_state,
 		  struct err *err)
 {
 	CLEANUP(hash256_sum_free) struct hash256_sum *sum = NULL;
+	const struct machine *m = f->machine;
 	uint8_t header[SNAPSHOT_HEADER_BYTES];
 	struct raft_snapshot s;
 	struct hash256 digest;
 	uint64_t bytes = 0;
 	void *loader = NULL;
-	int r = snapshot_measure(fd, &bytes, &digest);
+	int r = snapshot_measure(f, file, &bytes, &digest);
 
 	if (r == 0)
-		r = fd_pread_full(fd, header, sizeof header, 0);
+		r = f->ops->read(f->folder, file, header, sizeof header, 0);
 	if (r == 0)
 		r = snapshot_header_decode(header, &s);
 	if (r == 0)
@@ -170,7 +172,7 @@ int snapshot_read(int fd, const struct machine *m, struct raft_snapshot *ret, vo
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
 	hash256_sum_add(sum, header, sizeof header);
-	r = read_state(fd, bytes - HASH256_BYTES, m, loader, sum, err);
+	r = read_state(f, file, bytes - HASH256_BYTES, loader, sum, err);
 	r = finish(m, loader, sum, &digest, r, ret_state, err);
 	(void)m->loader_free(loader);
 	if (r == 0)

@@ -19,6 +19,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
+static const struct snapshot_folder files = {&snapshot_dir_ops, NULL, &test_machine}; /* no name is used */
+
 static int file_of(const uint8_t *data, size_t size)
 {
 	int fd = memfd_create("snapshot", MFD_CLOEXEC);
@@ -34,7 +36,7 @@ static void write_again(const struct raft_snapshot *s, void *state, const uint8_
 	void *view = NULL;
 
 	CHECK(test_machine.view(state, &view) == 0);
-	CHECK(snapshot_write(fd, &test_machine, s, view, NULL) == 0);
+	CHECK(snapshot_write(&files, fd, s, view, NULL) == 0);
 	CHECK(fd_pread_full(fd, again, size, 0) == 0 && memcmp(again, data, SNAPSHOT_HEADER_BYTES) == 0);
 	(void)close(fd);
 }
@@ -45,7 +47,7 @@ static void try_file(const uint8_t *data, size_t size)
 	struct raft_snapshot s;
 	void *state = NULL;
 
-	if (snapshot_read(fd, &test_machine, &s, &state, NULL) == 0) {
+	if (snapshot_read(&files, fd, &s, &state, NULL) == 0) {
 		write_again(&s, state, data, size);
 		(void)test_machine.free(state);
 	}

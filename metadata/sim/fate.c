@@ -129,7 +129,7 @@ static void wound_some(struct sim *s)
 	n->wounded = true;
 	n->wound_is_old = false;
 	s->wounds++;
-	switch (rng_below(&s->rng, 5)) {
+	switch (rng_below(&s->rng, 6)) {
 	case 0:
 		replace_disk(s, n);
 		break;
@@ -137,6 +137,10 @@ static void wound_some(struct sim *s)
 	case 2:
 		trace_word(s, n, "will write astray");
 		n->disk.astray = 1; /* found out when it starts again */
+		break;
+	case 3:
+		trace_word(s, n, snapshot_rot(s, n) ? "its snapshot rots" : "has no snapshot to rot");
+		node_crash(s, n, false);
 		break;
 	default:
 		trace_word(s, n, disk_rot(&n->disk, wal_durable(n->wal)) ? "rots" : "does not rot");

@@ -1,27 +1,17 @@
 /* The server's own state machine, as members and clients of the simulation use it: registers are datasets, their values specs. */
-#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/base/bytes.h"
-#include "common/base/mem.h"
 #include "metadata/sim/machine.h"
 #include "metadata/state/command.h"
 #include "metadata/state/query.h"
-
-struct image {
-	uint32_t refs;
-	uint32_t len;
-	uint8_t bytes[];
-};
 
 static struct slice name_of(uint32_t key, char out[16])
 {
 	(void)snprintf(out, 16, "sim/%u", (unsigned)key);
 	return (struct slice){out, strlen(out)};
 }
-
-/* ---- entries ---- */
 
 uint32_t machine_encode(const struct command *c, int64_t now_ns, uint8_t out[MACHINE_ENTRY_MAX])
 {
@@ -69,55 +59,4 @@ int machine_read(struct state *m, uint32_t key, uint64_t *ret)
 	if (rc == 0)
 		*ret = query_get(v, &r) ? get_le64(r.dataset.spec.p) : 0;
 	return rc;
-}
-
-/* ---- images ---- */
-
-struct image *image_ref(struct image *i)
-{
-	if (i)
-		i->refs++;
-	return i;
-}
-
-struct image *image_drop(struct image *i)
-{
-	if (i && --i->refs == 0)
-		(void)mem_free(i);
-	return NULL;
-}
-
-int image_take(struct state *m, struct image **ret)
-{
-	struct state_view *v = NULL;
-	CLEANUP(state_saver_free) struct state_saver *saver = NULL;
-	int rc = state_view_new(m, &v);
-
-	if (rc == 0)
-		rc = state_saver_new(v, &saver);
-	if (rc != 0)
-		return rc;
-	CLEANUP(mem_free) void *bytes = mem_alloc(MACHINE_IMAGE_MAX);
-	size_t len = bytes ? state_saver_read(saver, bytes, MACHINE_IMAGE_MAX) : 0;
-	struct image *i = bytes ? mem_alloc(sizeof *i + len) : NULL;
-	if (!i)
-		return -ENOMEM;
-	CHECK(len < MACHINE_IMAGE_MAX);
-	i->refs = 1;
-	i->len = (uint32_t)len;
-	memcpy(i->bytes, bytes, len);
-	*ret = i;
-	return 0;
-}
-
-int image_load(const struct image *i, struct state **ret)
-{
-	CLEANUP(state_loader_free) struct state_loader *l = NULL;
-
-	if (!i)
-		return state_new(ret);
-	int rc = state_loader_new(&l);
-	if (rc == 0)
-		rc = state_loader_write(l, i->bytes, i->len, NULL);
-	return rc == 0 ? state_loader_end(l, ret, NULL) : rc;
 }

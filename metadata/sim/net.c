@@ -1,32 +1,33 @@
 /* Messages under way: lost, doubled, late, out of order; links that are cut in one direction or both. */
 #include <errno.h>
+#include <string.h>
 
 #include "common/base/mem.h"
 #include "metadata/sim/sim.h"
 
 /* @m as the frame that leaves a master. NULL: no memory. */
-static struct parcel *pack(const struct node *n, const struct raft_message *m)
+static struct parcel *pack(struct node *n, const struct raft_message *m)
 {
 	struct raft_message sent = *m;
+	struct raft_snapshot newest;
+	const struct album_file *file = m->snapshot ? snapshot_newest(n, &newest) : NULL;
 
-	if (m->snapshot)
-		sent.snapshot = &n->snapshot.meta; /* the newest there is travels, as its own message says */
-	size_t len = wire_message_bytes(&sent);
-	struct parcel *p = mem_alloc(sizeof *p + len);
+	CHECK(file || !m->snapshot);
+	if (file)
+		sent.snapshot = &newest; /* the newest there is travels, as its own message says */
+	size_t len = wire_message_bytes(&sent), file_len = file ? file->len : 0;
+	struct parcel *p = mem_alloc(sizeof *p + len + file_len);
 	if (!p)
 		return NULL;
-	p->state = m->snapshot ? n->snapshot.state : (struct applied){0};
-	p->sender_epoch = n->epoch;
-	p->from = p->to = 0;
-	p->image = m->snapshot ? image_ref(n->snapshot.image) : NULL;
-	p->len = len;
+	*p = (struct parcel){.sender_epoch = n->epoch, .len = len, .file_len = file_len};
+	if (file)
+		memcpy(p->frame + len, file->bytes, file_len);
 	wire_message_encode(0, &sent, p->frame);
 	return p;
 }
 
 void parcel_free(struct parcel *p)
 {
-	(void)image_drop(p->image);
 	(void)mem_free(p);
 }
 
@@ -126,14 +127,16 @@ static void deliver(struct sim *s, const struct parcel *p, const struct raft_mes
 	struct node *n = sim_node(s, m->to), *from = sim_node(s, m->from);
 	bool arrives = n && n->up && !(from && s->cut[from->slot][n->slot]);
 
+	if (arrives && m->kind == RAFT_MSG_SNAPSHOT && m->snapshot->index > n->state.index)
+		arrives = snapshot_take(s, n, m->snapshot, p->frame + p->len, p->file_len);
 	if (m->kind == RAFT_MSG_SNAPSHOT && from && from->up && from->epoch == p->sender_epoch)
 		tell_sender(s, from, m->to, !arrives, SIM_MS);
 	if (!arrives)
 		return;
 	s->steps++;
 	struct raft_event e = {.kind = RAFT_MESSAGE, .message = m};
-	s->delivering = p;
 	int rc = node_step(s, n, &e);
+	n->incoming = state_free(n->incoming);
 	if (rc != 0 && !(rc == -EBUSY && m->kind == RAFT_MSG_READ_INDEX))
 		sim_fail(s, "node %u refuses %s of node %u: %d", (unsigned)m->to, raft_message_word(m->kind),
 			 (unsigned)m->from, rc);

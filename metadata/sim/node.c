@@ -97,44 +97,28 @@ static void apply_all(struct sim *s, struct node *n, uint64_t first, uint64_t la
 		client_state_moved(s, n);
 }
 
-/* The machine begins with what its snapshot holds. */
-static void load_machine(struct sim *s, struct node *n)
-{
-	n->machine = state_free(n->machine);
-	int rc = image_load(n->snapshot.image, &n->machine);
-	if (rc != 0)
-		sim_fail(s, "node %" PRIu64 " cannot load its snapshot: %d", n->id, rc);
-}
-
 static void snapshot_if_due(struct sim *s, struct node *n)
 {
-	if (n->is_taking || n->state.index < n->snapshot.meta.index + SNAPSHOT_EVERY)
+	if (n->view || n->state.index < n->snapshot.index + SNAPSHOT_EVERY)
 		return;
-	n->is_taking = true;
-	n->taking.state = n->state;
-	if (image_take(n->machine, &n->taking.image) != 0)
+	if (state_view_new(n->machine, &n->view) != 0)
 		sim_fail(s, "out of memory");
-	n->taking.meta = (struct raft_snapshot){.index = n->state.index, .term = n->state.term};
-	if (raft_members_at(n->core, n->state.index, &n->taking.meta.members) != 0)
+	n->taking = (struct raft_snapshot){.index = n->state.index, .term = n->state.term};
+	if (raft_members_at(n->core, n->state.index, &n->taking.members) != 0)
 		sim_fail(s, "node %" PRIu64 " does not know its membership at %" PRIu64, n->id,
 			 n->state.index);
 	sim_schedule(s, sim_between(s, 1, 100) * SIM_MS,
 		     &(struct sim_event){.kind = SIM_SNAPSHOT, .slot = n->slot, .epoch = n->epoch});
 }
 
-/* It is written: a file under its final name, durably. */
+/* It is written, unless there is no space or the process ends. */
 void node_on_snapshot(struct sim *s, struct node *n)
 {
 	s->steps++;
-	n->is_taking = false;
-	if (n->taking.meta.index <= n->snapshot.meta.index) {
-		n->taking.image = image_drop(n->taking.image);
-		return; /* a leader's overtook it */
-	}
-	(void)image_drop(n->snapshot.image);
+	if (!snapshot_save(s, n) || n->taking.index <= n->snapshot.index)
+		return; /* or a leader's overtook it */
 	n->snapshot = n->taking;
-	n->taking.image = NULL;
-	uint64_t epoch = n->epoch, index = n->snapshot.meta.index;
+	uint64_t epoch = n->epoch, index = n->snapshot.index;
 	int rc = node_step(s, n, &(struct raft_event){.kind = RAFT_SNAPSHOT_TAKEN, .index = index});
 	if (rc != 0)
 		sim_fail(s, "node %" PRIu64 " refuses its snapshot: %d", n->id, rc);
@@ -216,14 +200,14 @@ void node_on_synced(struct sim *s, struct node *n)
 		start_sync(s, n);
 }
 
-/* The state that came ahead of the message is written and takes the place of the old. */
-static void restore(struct sim *s, struct node *n)
+/* The state that came ahead of the message takes the place of the old. */
+static void restore(struct sim *s, struct node *n, const struct raft_snapshot *what)
 {
-	(void)image_drop(n->snapshot.image);
-	n->snapshot.image = image_ref(s->delivering->image);
-	n->snapshot.meta = s->received.snapshot;
-	n->snapshot.state = n->state = s->delivering->state;
-	load_machine(s, n);
+	CHECK(n->incoming);
+	(void)state_free(n->machine);
+	n->machine = TAKE(n->incoming);
+	n->snapshot = *what;
+	n->state = oracle_state_at(&s->oracle, what);
 	oracle_restored(s, n);
 }
 
@@ -240,7 +224,7 @@ int node_step(struct sim *s, struct node *n, struct raft_event *e)
 	if (sim_failed(s))
 		return rc;
 	if (d.restore)
-		restore(s, n);
+		restore(s, n, d.restore);
 	/* Everything a ready holds may go out before its batch is durable, so the order here is free; the batch comes
 	 * last because a failed write ends the process and takes the rest along. */
 	for (uint32_t i = 0; i < d.message_count; i++)
@@ -288,8 +272,7 @@ void node_make(struct sim *s, uint32_t slot, uint64_t id, const struct raft_memb
 	n->t0 = s->now;
 	disk_init(&n->disk, &s->rng);
 	if (first) {
-		n->snapshot.meta = (struct raft_snapshot){1, 1, *first};
-		n->snapshot.state = (struct applied){.index = 1, .term = 1};
+		snapshot_at_birth(s, n, first);
 		n->w.hard = (struct raft_hard){1, 0, 1};
 	}
 	node_start(s, n);
@@ -300,7 +283,7 @@ static int load(struct node *n)
 	struct wal_state st = wal_state(n->wal, 0);
 	int rc = 0;
 
-	for (uint64_t i = n->snapshot.meta.index + 1; i <= st.last && rc == 0; i++)
+	for (uint64_t i = n->snapshot.index + 1; i <= st.last && rc == 0; i++)
 		rc = raft_load(n->core, wal_entry(n->wal, 0, i));
 	return rc;
 }
@@ -308,7 +291,7 @@ static int load(struct node *n)
 static int start_core(struct sim *s, struct node *n)
 {
 	struct wal_state st = wal_state(n->wal, 0);
-	struct raft_start start = {st.hard, n->snapshot.meta, st.lost_to, st.lost_term};
+	struct raft_start start = {st.hard, n->snapshot, st.lost_to, st.lost_term};
 	struct raft_config c = {
 		.id = n->id,
 		.election_ns = 300 * SIM_MS, /* shorter than a server's, for more elections a step */
@@ -323,8 +306,10 @@ static int start_core(struct sim *s, struct node *n)
 		.seed = rng_next(&s->rng),
 	};
 
-	if (st.hard.term == 0 && n->snapshot.meta.index == 1)
-		start.hard = (struct raft_hard){1, 0, 1}; /* the group is born */
+	if (st.hard.term <
+	    n->snapshot.term) /* it was durable before the log heard of its term, as at the group's birth */
+		start.hard = (struct raft_hard){n->snapshot.term, RAFT_NOBODY,
+						MAX(st.hard.commit, n->snapshot.index)};
 	int rc = raft_new(&c, &start, node_time(s, n), &n->core);
 	return rc == 0 ? load(n) : rc;
 }
@@ -338,16 +323,17 @@ static void start_later(struct sim *s, struct node *n)
 void node_start(struct sim *s, struct node *n)
 {
 	struct wal_config c = {.groups = 1, .segment_bytes = DISK_SEGMENT_BYTES, .entries_max = 1024};
-	struct wal_position snapshot = {n->snapshot.meta.index, n->snapshot.meta.term};
 	struct err err = {0};
 
 	n->epoch++;
-	n->state = n->snapshot.state;
-	load_machine(s, n);
-	n->syncing = n->is_taking = false;
+	n->syncing = false;
 	n->written = n->covered = (struct raft_batch){0, 0};
 	n->timer_at = 0;
-	int rc = wal_open(&c, &disk_ops, &n->disk, &snapshot, &n->wal, &err);
+	int rc = snapshot_load(s, n, &err);
+	struct wal_position snapshot = {n->snapshot.index, n->snapshot.term};
+	n->state = oracle_state_at(&s->oracle, &n->snapshot);
+	if (rc == 0)
+		rc = wal_open(&c, &disk_ops, &n->disk, &snapshot, &n->wal, &err);
 	if (rc == 0)
 		rc = start_core(s, n);
 	if (rc == 0)
@@ -379,8 +365,9 @@ static void stop(struct sim *s, struct node *n)
 	n->epoch++;
 	n->core = raft_free(n->core);
 	n->wal = wal_free(n->wal);
+	n->view = state_view_free(n->view);
 	n->machine = state_free(n->machine);
-	n->taking.image = image_drop(n->taking.image);
+	n->incoming = state_free(n->incoming);
 }
 
 void node_crash(struct sim *s, struct node *n, bool power_cut)
@@ -391,6 +378,7 @@ void node_crash(struct sim *s, struct node *n, bool power_cut)
 	if (power_cut) {
 		disk_power_cut(&n->disk, (uint32_t)rng_below(&s->rng, 101));
 		folder_power_cut(&n->folder, &s->rng);
+		album_power_cut(&n->album, &s->rng);
 	}
 	start_later(s, n);
 }
@@ -401,6 +389,6 @@ void node_destroy(struct sim *s, struct node *n)
 	stop(s, n);
 	disk_done(&n->disk);
 	folder_done(&n->folder);
-	n->snapshot.image = image_drop(n->snapshot.image);
+	album_done(&n->album);
 	n->id = 0;
 }

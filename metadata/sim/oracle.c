@@ -372,6 +372,20 @@ void oracle_restored(struct sim *s, struct node *n)
 	check_state(s, n);
 }
 
+void oracle_given(struct node *n, const struct raft_snapshot *what)
+{
+	const struct raft_entry *e = raft_entry(n->core, what->index);
+
+	if (e && e->term != what->term)
+		n->w.refuted_by = what->index;
+}
+
+struct applied oracle_state_at(const struct oracle *o, const struct raft_snapshot *what)
+{
+	return (struct applied){what->index, what->term,
+				what->index < o->count ? o->facts[what->index].state_hash : 0};
+}
+
 /* ---- starting ---- */
 
 void oracle_started(struct sim *s, struct node *n)
@@ -380,7 +394,8 @@ void oracle_started(struct sim *s, struct node *n)
 	struct witness old = n->w;
 	bool excused = n->wounded || st.repairing;
 
-	if (!excused && st.last < old.durable_last)
+	bool is_refuted = old.refuted_by && old.refuted_by == n->snapshot.index;
+	if (!excused && !is_refuted && st.last < old.durable_last)
 		sim_fail(s, "node %" PRIu64 " starts with entries up to %" PRIu64 ", its disk had %" PRIu64,
 			 n->id, st.last, old.durable_last);
 	if (!excused && (st.term < old.hard.term))
@@ -390,8 +405,8 @@ void oracle_started(struct sim *s, struct node *n)
 		sim_fail(s, "node %" PRIu64 " says that entries are lost, nothing damaged its disk", n->id);
 	uint64_t commit = old.hard.commit;
 	n->w = (struct witness){
-		.commit = n->snapshot.meta.index,
-		.applied = n->snapshot.meta.index,
+		.commit = n->snapshot.index,
+		.applied = n->snapshot.index,
 		.hard = {st.term, st.vote, commit},
 		.durable_last = st.last,
 		.term = st.term,
@@ -405,7 +420,7 @@ bool oracle_has_all(const struct sim *s, const struct node *n)
 
 	if (!n->up || n->w.durable_last < commit)
 		return false;
-	return e ? e->term == s->oracle.facts[commit].term : n->snapshot.meta.index >= commit;
+	return e ? e->term == s->oracle.facts[commit].term : n->snapshot.index >= commit;
 }
 
 void oracle_begin(struct sim *s, const struct raft_members *members)

@@ -43,6 +43,7 @@ struct witness {
 	uint64_t firsts[WITNESS_BATCHES];
 	struct raft_hard hards[WITNESS_BATCHES];
 	uint32_t batch_count;
+	uint64_t refuted_by; /* a snapshot on its disk that its log does not lead to */
 };
 
 struct voted {
@@ -99,5 +100,11 @@ bool oracle_has_all(const struct sim *s, const struct node *n);
 
 /* A hash of an entry's content. */
 uint64_t oracle_hash(const struct raft_entry *e);
+
+/* A leader's snapshot may be on the disk of @n, whatever its core will say to it. */
+void oracle_given(struct node *n, const struct raft_snapshot *what);
+
+/* How far a replica is that has loaded @what. If its state is another, the next entry shows it. */
+struct applied oracle_state_at(const struct oracle *o, const struct raft_snapshot *what);
 
 #endif

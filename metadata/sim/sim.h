@@ -6,6 +6,7 @@
  *   main.c     options, one run after the other
  *   run.c      the order of events; storms and the calm after each
  *   node.c     the shell: carries out what the core says; start, crash, snapshots
+ *   snapshot.c their files
  *   net.c      messages under way
  *   fate.c     what fails, and when; who joins and leaves
  *   machine.c  the server's state machine, as members and clients use it
@@ -27,6 +28,7 @@
 #include "metadata/chunk/keeper.h"
 #include "metadata/node/wire.h"
 #include "metadata/raft/raft.h"
+#include "metadata/sim/album.h"
 #include "metadata/sim/census.h"
 #include "metadata/sim/disk.h"
 #include "metadata/sim/folder.h"
@@ -57,19 +59,11 @@ struct profile {
 	uint32_t ambush; /* of 1000 elections: the new leader is killed or cut off within milliseconds */
 };
 
-struct stored_snapshot {
-	struct raft_snapshot meta; /* index 0: none */
-	struct applied state;
-	struct image *image; /* owned; NULL: an empty state */
-};
-
 /* A message on its way, as the frame that masters send. */
 struct parcel {
-	struct applied state; /* with SNAPSHOT */
-	struct image *image;  /* owned */
 	uint64_t sender_epoch;
-	uint64_t from, to; /* of a message about chunks, which does not say it; else 0 */
-	size_t len;
+	uint64_t from, to;    /* of a message about chunks, which does not say it; else 0 */
+	size_t len, file_len; /* with SNAPSHOT its file stands behind the frame */
 	uint8_t frame[];
 };
 
@@ -82,8 +76,11 @@ struct node {
 	struct raft *core;
 	struct wal *wal;
 	struct disk disk;
-	struct stored_snapshot snapshot, taking;
-	bool is_taking;
+	struct album album;
+	struct raft_snapshot snapshot,
+		taking;          /* the one that its core counts on, index 0: none; the next one */
+	struct state_view *view; /* of that; NULL: none is being taken */
+	struct state *incoming;  /* of a leader's, while its message is stepped */
 	struct applied state;
 	struct state *machine;
 
@@ -184,7 +181,6 @@ struct sim {
 	uint64_t order;
 	struct sim_event *heap;
 	uint32_t heap_count, heap_room;
-	const struct parcel *delivering;
 	struct wire_message received; /* what is in it */
 	uint64_t trace_from;          /* print steps from here; UINT64_MAX: none */
 	uint32_t reads;               /* of 1000 requests of this storm */
@@ -286,6 +282,26 @@ int64_t node_time(const struct sim *s, const struct node *n);
 void node_on_timer(struct sim *s, struct node *n);
 void node_on_synced(struct sim *s, struct node *n);
 void node_on_snapshot(struct sim *s, struct node *n);
+
+/* ---- snapshot.c ---- */
+
+/* The first one of a member with which the group is born. */
+void snapshot_at_birth(struct sim *s, struct node *n, const struct raft_members *first);
+
+/* Writes n->view as n->taking; keeps the file that another has sent, and loads it into n->incoming. Whether that is durable, and
+ * the process has lived through it. */
+bool snapshot_save(struct sim *s, struct node *n);
+bool snapshot_take(struct sim *s, struct node *n, const struct raft_snapshot *what, const uint8_t *bytes,
+		   size_t len);
+
+/* At start: sets n->snapshot and n->machine. 0, or why it cannot start. */
+MUST_CHECK int snapshot_load(struct sim *s, struct node *n, struct err *err);
+
+/* The newest file, and what it is. NULL: there is none. */
+const struct album_file *snapshot_newest(struct node *n, struct raft_snapshot *ret);
+
+/* A bit of that one rots. False: there is none. */
+bool snapshot_rot(struct sim *s, struct node *n);
 
 /* ---- store.c ---- */
 

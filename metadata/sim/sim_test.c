@@ -9,6 +9,7 @@
 
 #include <errno.h>
 
+#include "metadata/node/group0.h"
 #include "metadata/sim/sim.h"
 
 #define OPS 7
@@ -116,6 +117,49 @@ static void storms(void **state)
 	free(s);
 }
 
+/* Of the one that a start would load. */
+static uint64_t loaded_index(const struct snapshot_folder *f)
+{
+	struct raft_snapshot is;
+	void *loaded = NULL;
+
+	assert_int_equal(snapshot_folder_load(f, NULL, &is, &loaded, NULL), 0);
+	(void)state_free(loaded);
+	return is.index;
+}
+
+static int save_empty(const struct snapshot_folder *f, uint64_t index)
+{
+	CLEANUP(state_free) struct state *empty = NULL;
+	struct state_view *view = NULL;
+
+	assert_true(state_new(&empty) == 0 && state_view_new(empty, &view) == 0);
+	return snapshot_folder_save(f, &(struct raft_snapshot){index, 1, {1, {{1, false}}}}, view, NULL);
+}
+
+/* The process before was killed at any step of writing it. */
+static void a_snapshot_that_a_member_started_from_is_lost_with_the_power(void **state)
+{
+	struct rng rng = rng_seeded(1);
+	uint32_t unfinished = 0;
+
+	for (uint32_t i = 0; i < 200; i++) {
+		struct album a = {.full = false};
+		const struct snapshot_folder f = {&album_ops, &a, &group0_machine};
+		assert_int_equal(save_empty(&f, 1), 0);
+		a.ends_in = 1 + i % 10;
+		int rc = save_empty(&f, 2);
+		a.ends_in = 0;
+		a.has_ended = false;
+		uint64_t index = loaded_index(&f);
+		unfinished += rc != 0 && index == 2;
+		album_power_cut(&a, &rng);
+		assert_int_equal(loaded_index(&f), index);
+		album_done(&a);
+	}
+	assert_true(unfinished > 0);
+}
+
 /* The same seed is the same history. */
 static void seeds_repeat(void **state)
 {
@@ -136,6 +180,7 @@ int main(void)
 		cmocka_unit_test(judged_as_by_all_orders),
 		cmocka_unit_test(void_operations_count_for_nothing),
 		cmocka_unit_test(storms),
+		cmocka_unit_test(a_snapshot_that_a_member_started_from_is_lost_with_the_power),
 		cmocka_unit_test(seeds_repeat),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
