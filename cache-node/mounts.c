@@ -50,7 +50,8 @@ struct mounts {
 	struct list unserved;         /* guarded by lock */
 	pthread_mutex_t threads_lock; /* guards threads */
 	pthread_cond_t threads_ended;
-	uint32_t threads; /* that end a mount or wait for its last user */
+	uint32_t threads;                   /* that end a mount or wait for its last user */
+	_Atomic int64_t impatient_until_ns; /* till then nobody waits for a session to end */
 };
 
 int mounts_new(const struct mounts_config *config, struct mounts **ret)
@@ -586,12 +587,28 @@ static int mark_busy(struct mounts *m, const char *target, struct mount_point **
 }
 
 #define DRAIN_WAIT_S 2
+#define IMPATIENT_NS (10 * NS_PER_S)
+
+/* Whether @thread has ended, and is joined. A copy of its mount in another mount namespace keeps a session alive: nobody waits
+ * for that. Such a namespace has copies of all mounts, so after one wait in vain those that follow are spared. */
+static bool has_drained(struct mounts *m, pthread_t thread)
+{
+	struct timespec until;
+
+	if (clock_mono_ns() < m->impatient_until_ns)
+		return false;
+	(void)clock_gettime(CLOCK_REALTIME, &until);
+	until.tv_sec += DRAIN_WAIT_S;
+	if (pthread_timedjoin_np(thread, NULL, &until) == 0)
+		return true;
+	m->impatient_until_ns = clock_mono_ns() + IMPATIENT_NS;
+	return false;
+}
 
 /* Takes @p, which is marked busy, off the list and lets its session go. -errno: it stays, and is not busy any more. */
 static int end_point(struct mounts *m, struct mount_point *p, bool lazy, struct err *err)
 {
 	pthread_t thread;
-	struct timespec until;
 
 	int r = control_unmount(m->config.control, p->id, lazy, err);
 	if (r) {
@@ -605,10 +622,7 @@ static int end_point(struct mounts *m, struct mount_point *p, bool lazy, struct 
 		(void)drain_main(p);
 		return 0;
 	}
-	/* A copy of the mount in another mount namespace keeps the session alive: nobody waits for that. */
-	(void)clock_gettime(CLOCK_REALTIME, &until);
-	until.tv_sec += DRAIN_WAIT_S;
-	if (lazy || pthread_timedjoin_np(thread, NULL, &until))
+	if (lazy || !has_drained(m, thread))
 		(void)pthread_detach(thread);
 	return 0;
 }

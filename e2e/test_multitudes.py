@@ -44,13 +44,27 @@ def start_with_many_files(folder, instance, request):
     origin.stop()
 
 
-def test_as_many_mounts_as_there_are_datasets_come_and_go_at_once(folder, instance):
+def many_datasets(folder):
     wanted = {}
     for i in range(MOUNTS):
         source = folder / f"src/{i}"
         source.mkdir(parents=True)
         (source / "who").write_text(str(i))
         wanted[f"data{i}"] = file_dataset(source, name=f"data{i}")
+    return wanted
+
+
+def test_down_takes_seconds_for_each_mount_that_another_namespace_has_a_copy_of(folder, instance):
+    instance.start("---\n".join(many_datasets(folder).values()), timeout=300)
+    with subprocess.Popen(["unshare", "--mount", "sh", "-c", "echo; read -r _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as other:
+        other.stdout.readline()
+        instance.up_process.terminate()
+        assert instance.up_process.wait(MOUNTS) == 0  # it took twice as long
+    assert leftovers(instance) == []
+
+
+def test_as_many_mounts_as_there_are_datasets_come_and_go_at_once(folder, instance):
+    wanted = many_datasets(folder)
     for _ in range(int(os.environ.get("LARDER_MOUNT_ROUNDS", "1"))):
         instance.start("---\n".join(wanted.values()), timeout=300)
         assert sorted(os.listdir(instance.mount)) == sorted(wanted)
