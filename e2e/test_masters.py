@@ -325,6 +325,18 @@ def test_an_empty_disk_does_not_put_out_a_master_that_works(group):
     assert group.voters() == before
 
 
+def test_a_master_that_lost_only_its_file_member_gives_its_vote_away(group):
+    second, before = group.masters[2], group.voters()
+    second.end(signal.SIGKILL)
+    kept = (second.state / "member").rename(group.folder / "member")
+    second.start_as_pod()
+    assert second.process.wait(90) == 1 and second.said("has a log but no file")
+    kept.rename(second.state / "member")
+    second.start_as_pod()
+    group.settle()
+    assert group.voters() == before
+
+
 def test_a_number_that_was_removed_comes_back_only_when_added_and_as_another(group):
     """A member that has not heard of the removal would count its vote."""
     first = group.masters[1]

@@ -189,7 +189,14 @@ static void tell(struct entrance *e, const char *why)
 	(void)snprintf(e->told, sizeof e->told, "%s", why);
 }
 
-/* As take_place(). */
+static bool must_end(const struct entrance *e, int wait_ms)
+{
+	struct pollfd end = {.fd = e->c.end_fd, .events = POLLIN};
+
+	return poll(&end, 1, wait_ms) == 1;
+}
+
+/* As take_place(); -ECANCELED: the process is to end. */
 static int ask_all(struct entrance *e, struct err *err)
 {
 	struct round round = {.may_found = e->c.master->found,
@@ -198,7 +205,7 @@ static int ask_all(struct entrance *e, struct err *err)
 
 	for (const char *const *at = e->c.master->join; r == -EAGAIN && *at && !round.has_leader; at++) {
 		*err = (struct err){0};
-		r = ask_one(e, *at, &round, err);
+		r = must_end(e, 0) ? -ECANCELED : ask_one(e, *at, &round, err);
 	}
 	if (r != -EAGAIN)
 		return r;
@@ -213,7 +220,6 @@ int entrance_pass(const struct entrance_config *c, struct err *err)
 {
 	const struct masters_config others = {.addresses = c->master->join, .tls = c->tls};
 	struct entrance e = {.c = *c, .disk = member_draw() % MEMBER_DISK_MAX + 1};
-	struct pollfd end = {.fd = c->end_fd, .events = POLLIN};
 
 	if (!c->master->join[0])
 		return c->master->found
@@ -225,7 +231,7 @@ int entrance_pass(const struct entrance_config *c, struct err *err)
 	if (!r)
 		r = start_server(&e, err);
 	while (!r && (r = ask_all(&e, err)) == -EAGAIN)
-		r = poll(&end, 1, ASK_AGAIN_MS) == 1 ? -ECANCELED : 0;
+		r = must_end(&e, ASK_AGAIN_MS) ? -ECANCELED : 0;
 	if (e.server)
 		(void)rpc_server_free(e.server, NS_PER_S);
 	(void)mem_free(e.methods);

@@ -147,6 +147,12 @@ static int prepare_disk(struct master *m, struct err *err)
 	if (r != -ENOENT)
 		return r;
 	*err = (struct err){0};
+	/* It is not empty, and must not say so: its vote would be given away, or another group be founded. */
+	if (faccessat(m->dir_fd, "log", F_OK, 0) == 0)
+		return err_set(
+			err, -ERR_CORRUPT,
+			"%s has a log but no file \"member\"; put that back, or empty the folder to join anew",
+			m->c->state);
 	return entrance_pass(&c, err);
 }
 

@@ -1,5 +1,5 @@
 /*
- * addresses - where the other members are, in the file `addresses` of a member's folder: a line "NUMBER ADDRESS" each.
+ * addresses - where the other members are, in the file `addresses` of a member's folder: a line "ID ADDRESS" each.
  * It saves a member that starts from asking; what it lacks, the others bring when they call. So it is replaced whole,
  * but not synced.
  */
