@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-(small|far|capped)|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -112,6 +112,9 @@ step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; round
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
 step hedging "what second requests gain, and what they cost the store and the rows that fetch" run_make bench B="$build" \
 	ROW="single-flight cold-slow cold-far cold-ramp cold-capped cold-small cold-first-byte cold-rand4k cold-crowd disk-written disk-used"
+step cache-speed "all rows of the cache engine: fills, tiers, policy, memory" run_make bench B="$build" \
+	ROW="cold-capped cold-far cold-ramp cold-uncapped cold-peers without-uring single-flight cold-small cold-first-byte cold-slow \
+cold-rand4k cold-crowd hot-peers larger-seq larger-rand4k disk-written disk-used policy-hits policy-speed memory-idle memory-serving"
 step far "a cold file from a store that is far, and what the disk did meanwhile" run_make bench B="$build" ROW=cold-far
 step small-reads "random 4 KiB by 1, 2 and 4 readers beside bare passthrough; what the worker does meanwhile, and its restart" \
 	run_make bench B="$build" ROW="hot-rand4k hot-uring4k dram-rand4k hot-switches restart"
