@@ -28,7 +28,7 @@ enum { DATA = 0, HEADERS = 1, SETTINGS = 4, WINDOW_UPDATE = 8, END_STREAM = 1, E
 
 static char *dir;
 static sem_t is_held, may_go_on;
-static size_t reply_bytes;
+static _Atomic size_t reply_bytes;
 
 /* Answers, and keeps the thread of its server busy. */
 static void handle_stat(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
