@@ -105,12 +105,13 @@ static bool hears(int fd, int ms)
 /* Whether anybody looks at a new caller while the first server is busy with an answer of @bytes. */
 static bool is_read_meanwhile(size_t bytes)
 {
-	CLEANUP(fd_close) int first = hold("first", bytes);
+	int first = hold("first", bytes);
 	CLEANUP(fd_close) int next = dial("first");
 	bool early = hears(next, SHORT_MS);
 
 	assert_int_equal(sem_post(&may_go_on), 0);
 	assert_true(hears(next, LONG_MS));
+	(void)fd_close(first);
 	return early;
 }
 
