@@ -236,11 +236,9 @@ def test_a_node_gets_chunks_from_another_when_the_masters_cannot_give_them(clust
     wait_for("the first to hear of it", lambda: "a manifest chunk of this one is damaged" in cluster.output(), 120)
     second.kill_worker()
     wait_for("its next worker to serve too", lambda: listens(second.host, 7069), 120)
-    keep_from_chunks(third)
-    third.kill_worker()  # or it tries again in ten seconds
+    keep_from_chunks(third)  # it tries again within ten seconds
     wait_for("the third to show the version", (third.mount / "new").exists, 120)
-    wait_for("it to answer", lambda: listens(third.host, third.metrics_port), 120)
-    assert (third.mount / "new").read_bytes() == b"new" and of_nodes(third) > 0
+    assert (third.mount / "new").read_bytes() == b"new" and of_nodes(third) > before[2]
 
 
 class GuardedOrigin:
