@@ -86,6 +86,8 @@ collect cluster "$cluster_pid"
 part e2e run_make e2e B="$build" ARGS="--ignore=e2e/test_mixed_load.py"
 collect tidy "$tidy_pid"
 
+# Whoever sees only the end of all this, as in CI, must learn what failed. What e2e says of it stands just above.
+grep -h -A 40 '^  FAILED  ' "$logs"/*.log | grep -v '^  ok  ' | grep -v '^\[ *\(RUN\|OK\) *\]' | head -n 60
 echo
 printf '%s' "$summary"
 if [ "${CI:-}" = true ] && [ "$skipped" != 0 ]; then
