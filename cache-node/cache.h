@@ -32,7 +32,8 @@ struct cache;
 struct cache_object; /* a counted reference to an object */
 
 enum cache_tier_kind { CACHE_TIER_DISK = 1, CACHE_TIER_DRAM = 2 };
-#define CACHE_TIERS_MAX  32
+#define CACHE_TIERS_MAX \
+	UINT16_MAX /* what a number in the index can name; only those that are given take memory */
 #define CACHE_TIER_KINDS 2
 
 struct cache_tier_config {
@@ -251,9 +252,12 @@ struct cache_tier_stats {
 	int error;                   /* the -errno behind the two above; 0 */
 	int64_t since_ns;            /* since 1970; of the two above */
 };
+/* As in its config, which gives them their numbers. */
+size_t cache_tier_count(const struct cache *c);
+/* What tier number @tier did and holds. Counters are read one by one, without a stop. */
+void cache_tier_stats_get(struct cache *c, size_t tier, struct cache_tier_stats *ret);
+
 struct cache_stats {
-	struct cache_tier_stats tiers[CACHE_TIERS_MAX];
-	size_t tier_count;
 	uint64_t reads, read_bytes, hit_bytes, miss_bytes; /* of cache_read */
 	uint64_t fetches, fetched_bytes, sealed, corrupt_blocks,
 		passed_by_bytes,          /* passed by: served, not kept */

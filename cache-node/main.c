@@ -33,22 +33,27 @@ static void raise_limits(void)
 	(void)setrlimit(RLIMIT_CORE, &no_core); /* credentials must not land on a disk */
 }
 
+static int run(const struct node_config *config)
+{
+	log_setup("larder-node", config->level, config->json);
+	raise_limits();
+	if (config->without & WITHOUT_HUGE)
+		(void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); /* the worker inherits it */
+	int r = drop_privileges(config);
+	if (r) {
+		(void)fprintf(stderr, "larder-node: cannot become uid %u: %s\n", config->uid,
+			      strerrordesc_np(-r));
+		return 1;
+	}
+	return supervisor_run(config, worker_main);
+}
+
 int main(int argc, char **argv)
 {
 	struct node_config config;
 
 	int r = node_config_parse(argc, argv, &config);
-	if (r)
-		return r == 1 ? 0 : 2;
-	log_setup("larder-node", config.level, config.json);
-	raise_limits();
-	if (config.without & WITHOUT_HUGE)
-		(void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); /* the worker inherits it */
-	r = drop_privileges(&config);
-	if (r) {
-		(void)fprintf(stderr, "larder-node: cannot become uid %u: %s\n", config.uid,
-			      strerrordesc_np(-r));
-		return 1;
-	}
-	return supervisor_run(&config, worker_main);
+	int status = r == 0 ? run(&config) : r == 1 ? 0 : 2;
+	node_config_done(&config);
+	return status;
 }

@@ -74,18 +74,23 @@ static void histogram(struct page *p, const char *name, const char *help, const 
 	    (double)h->sum_ns / 1e9, name, h->total);
 }
 
-static void tier_rows(struct page *p, const struct cache_stats *s, const char *name, const char *type,
+struct tiers_seen {
+	struct cache_tier_stats *tiers;
+	size_t count;
+};
+
+static void tier_rows(struct page *p, const struct tiers_seen *s, const char *name, const char *type,
 		      const char *help, size_t offset)
 {
 	head(p, name, type, help);
-	for (size_t i = 0; i < s->tier_count; i++) {
+	for (size_t i = 0; i < s->count; i++) {
 		uint64_t value;
 		memcpy(&value, (const char *)&s->tiers[i] + offset, sizeof value);
 		put(p, "larder_%s{" LABEL ",tier=\"%s\"} %" PRIu64 "\n", name, s->tiers[i].name, value);
 	}
 }
 
-static void put_tiers(struct page *p, const struct cache_stats *s)
+static void put_tier_rows(struct page *p, const struct tiers_seen *s)
 {
 	tier_rows(p, s, "tier_used_bytes", "gauge", "Physical bytes a tier uses.",
 		  offsetof(struct cache_tier_stats, bytes_used));
@@ -138,12 +143,27 @@ static void put_tiers(struct page *p, const struct cache_stats *s)
 		  offsetof(struct cache_tier_stats, read_only));
 }
 
+static void put_tiers(struct page *p, struct cache *cache)
+{
+	struct tiers_seen seen = {.count = cache_tier_count(cache)};
+
+	seen.tiers = mem_calloc(seen.count, sizeof *seen.tiers);
+	if (!seen.tiers) {
+		p->failed = true;
+		return;
+	}
+	for (size_t i = 0; i < seen.count; i++)
+		cache_tier_stats_get(cache, i, &seen.tiers[i]);
+	put_tier_rows(p, &seen);
+	(void)mem_free(seen.tiers);
+}
+
 static void put_cache(struct page *p, struct cache *cache)
 {
 	struct cache_stats s;
 
 	cache_stats_get(cache, &s);
-	put_tiers(p, &s);
+	put_tiers(p, cache);
 	single(p, "reads_total", "counter",
 	       "Reads that the daemon answered; passthrough reads do not pass it.", s.reads);
 	single(p, "read_bytes_total", "counter", "Bytes of those reads.", s.read_bytes);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/master/neighbours.h"
 
@@ -54,8 +55,10 @@ static int parse_disk(struct node_config *c, char *text)
 	if (!colon || text[0] != '/')
 		return complain("disk", text,
 				"must be an absolute folder and a size, like /var/cache/larder:100Gi");
-	if (c->disk_count == NODE_DISKS_MAX)
-		return complain("disk", text, "31 disk tiers are the limit");
+	struct node_disk *more = mem_resize(c->disks, c->disk_count + 1, sizeof *more);
+	if (!more)
+		return complain("disk", text, "out of memory");
+	c->disks = more;
 	if (bytes_parse(colon + 1, &c->disks[c->disk_count].bytes_max))
 		return complain("disk", colon + 1, "is not a size; write 500Gi or 2T");
 	*colon = 0;
@@ -235,4 +238,10 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		return 0;
 	(void)fputs(usage, stderr);
 	return 2;
+}
+
+void node_config_done(struct node_config *c)
+{
+	c->disks = mem_free(c->disks);
+	c->disk_count = 0;
 }

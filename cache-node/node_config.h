@@ -13,7 +13,6 @@
 #include "common/base/log.h"
 #include "common/master/masters.h"
 
-#define NODE_DISKS_MAX     31
 #define NODE_ADDRESSES_MAX 8
 
 /* Fast features that are switched off, a bit each: WITHOUT_PASSTHROUGH and so on. */
@@ -26,6 +25,11 @@ enum node_without {
 };
 extern const char *const node_switches[SWITCH_COUNT]; /* their names */
 
+struct node_disk {
+	const char *path;
+	uint64_t bytes_max;
+};
+
 struct node_config {
 	const char *mounter;                           /* socket */
 	const char *keeper;                            /* socket of larder-keeper; NULL: there is none */
@@ -35,13 +39,10 @@ struct node_config {
 	const char *masters[MASTERS_KNOWN_MAX + 1]; /* gRPC; NULL-ended */
 	const char *identity;                       /* directory of its certificate */
 	const char *desks[MASTERS_KNOWN_MAX + 1];   /* where it gets one; NULL-ended */
-	const char *token;   /* file of what it gets the first one by; NULL: it asks for none */
-	const char *metrics; /* ADDR:PORT, or NULL */
-	const char *chunks;  /* the same: where other nodes get manifest chunks */
-	struct {
-		char *path;
-		uint64_t bytes_max;
-	} disks[NODE_DISKS_MAX];
+	const char *token;       /* file of what it gets the first one by; NULL: it asks for none */
+	const char *metrics;     /* ADDR:PORT, or NULL */
+	const char *chunks;      /* the same: where other nodes get manifest chunks */
+	struct node_disk *disks; /* owned */
 	size_t disk_count;
 	uint64_t dram_bytes;   /* 0: no DRAM tier */
 	uint64_t memory_bytes; /* buffers for fetches */
@@ -57,7 +58,8 @@ struct node_config {
 };
 
 /* Fills @ret from the command line; strings stay argv's. 0; 1: help or version was printed; 2: a usage error was
- * printed. */
+ * printed. node_config_done() ends it, whatever was answered. */
 MUST_CHECK int node_config_parse(int argc, char **argv, struct node_config *ret);
+void node_config_done(struct node_config *c);
 
 #endif

@@ -48,7 +48,7 @@ static void match_dataset(void *ctx, struct node_dataset *d)
 struct object_list {
 	struct cache *cache;
 	struct datasets *datasets;
-	const struct cache_stats *stats;
+	Larder__V1__StatusReply *reply; /* has all tiers that objects are listed of */
 	Larder__V1__CachedObject ***items;
 	size_t *count;
 };
@@ -74,7 +74,7 @@ static int add_object(struct object_list *l, const struct cache_departure *d)
 	o->id = (ProtobufCBinaryData){.data = id, .len = sizeof d->id.bytes};
 	o->key = text_or_empty(d->key);
 	o->dataset = text_or_empty(w.name);
-	o->tier = text_or_empty(l->stats->tiers[d->tier].name);
+	o->tier = text_or_empty(l->reply->tiers[d->tier]->name);
 	o->cause = text_or_empty(cause_name(d->cause));
 	o->bytes = d->bytes;
 	o->left_ns = d->when_ns;
@@ -143,14 +143,14 @@ static int add_tier(const struct cache_tier_stats *from, Larder__V1__StatusReply
 int tier_status_add(struct cache *cache, struct datasets *datasets, bool objects,
 		    Larder__V1__StatusReply *reply)
 {
-	struct cache_stats stats;
-	struct object_list l = {.cache = cache, .datasets = datasets, .stats = &stats};
+	struct object_list l = {.cache = cache, .datasets = datasets, .reply = reply};
 	int r = 0;
 
-	cache_stats_get(cache, &stats);
-	for (size_t i = 0; i < stats.tier_count && !r; i++) {
+	for (size_t i = 0; i < cache_tier_count(cache) && !r; i++) {
 		Larder__V1__TierStatus *t = NULL;
-		r = add_tier(&stats.tiers[i], reply, &t);
+		struct cache_tier_stats stats;
+		cache_tier_stats_get(cache, i, &stats);
+		r = add_tier(&stats, reply, &t);
 		if (r || !objects)
 			continue;
 		l.items = &t->next;

@@ -24,6 +24,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
+#include "common/base/mem.h"
 #include "common/rpc.h"
 
 #define GRACE_NS \
@@ -107,8 +108,11 @@ static int open_state(struct worker *w, struct err *err)
 static int open_cache(struct worker *w, struct err *err)
 {
 	const struct node_config *c = w->start->config;
-	struct cache_tier_config tiers[NODE_DISKS_MAX + 1];
+	CLEANUP(mem_free) void *memory = mem_calloc(w->start->tier_count, sizeof(struct cache_tier_config));
+	struct cache_tier_config *tiers = memory;
 
+	if (!tiers)
+		return err_set(err, -ENOMEM, "out of memory");
 	for (size_t i = 0; i < w->start->tier_count; i++)
 		tiers[i] = i < c->disk_count ? (struct cache_tier_config){.kind = CACHE_TIER_DISK,
 									  .dir_fd = w->start->tier_fds[i],

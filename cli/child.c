@@ -29,12 +29,19 @@ void child_arg(struct child *c, const char *fmt, ...)
 	char line[2 * PATH_MAX];
 	int n = vsnprintf(line, sizeof line, fmt, args);
 	va_end(args);
-	if (n >= 0 && (size_t)n < sizeof line && c->arg_count < CHILD_ARGS_MAX)
+	char **more = mem_resize(c->args, (size_t)c->arg_count + 2, sizeof *more);
+	if (!more) {
+		c->truncated = true;
+		return;
+	}
+	c->args = more;
+	if (n >= 0 && (size_t)n < sizeof line)
 		text = mem_strdup(line);
 	if (text)
 		c->args[c->arg_count++] = text;
 	else
 		c->truncated = true;
+	c->args[c->arg_count] = NULL;
 }
 
 /* Whoever gave this process a value of its own knows better. Where it is not allowed, it takes its chance. */
@@ -98,7 +105,6 @@ int child_start(struct child *c, int dir_fd, struct err *err)
 		return err_set(err, -errno,
 			       "%s: %s; the programs of Larder belong together, install them again",
 			       c->program, err_text(-errno));
-	c->args[c->arg_count] = NULL;
 	pid_t pid = fork();
 	if (pid < 0)
 		return err_set(err, -errno, "starting %s: %s", c->name, err_text(-errno));
@@ -136,6 +142,7 @@ void child_done(struct child *c)
 {
 	for (int i = 0; i < c->arg_count; i++)
 		(void)mem_free(c->args[i]);
+	c->args = mem_free(c->args);
 	c->arg_count = 0;
 }
 

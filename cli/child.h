@@ -15,7 +15,6 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
-#define CHILD_ARGS_MAX     64
 #define CHILD_DELAY_MS     100 /* before the first restart */
 #define CHILD_DELAY_MS_MAX 5000
 #define CHILD_STEADY_NS    10000000000LL /* one that lived so long starts anew without delay growing */
@@ -25,9 +24,9 @@ struct child {
 	const char *pid_file;
 	char program[PATH_MAX];
 	int program_fd; /* above 0: this is run in its place, whose file may be gone (an upgrade that failed) */
-	char *args[CHILD_ARGS_MAX + 1]; /* owned, NULL-ended */
+	char **args;    /* owned, NULL-ended */
 	int arg_count;
-	bool truncated; /* an argument was lost: more than fit, or no memory */
+	bool truncated; /* an argument was lost: too long, or no memory */
 	bool precious;  /* when memory runs out, others go first */
 	uid_t uid;      /* 0: stays root */
 	gid_t gid;

@@ -119,9 +119,8 @@ int doctor_sources(const struct doctor_words *w, struct err *err)
 		child_arg(&c, "/proc/self/fd/%d", fd); /* open until the other program ends */
 	}
 	if (r == 0 && c.truncated)
-		r = err_set(err, -E2BIG, "too many files and secrets; put several documents into one file");
+		r = err_set(err, -ENOMEM, "out of memory");
 	if (r == 0) {
-		c.args[c.arg_count] = NULL;
 		(void)execv(c.args[0], c.args);
 		r = err_set(err, -errno, "%s: %s; the programs of Larder belong together, install them again",
 			    c.args[0], err_text(-errno));

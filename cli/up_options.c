@@ -90,8 +90,6 @@ static int set_disk(struct up_options *o, const char *value, struct err *err)
 	const char *colon = strrchr(value, ':');
 	char path[PATH_MAX];
 
-	if (o->disk_count == UP_DISKS_MAX)
-		return err_set(err, -EINVAL, "%d disk tiers are the limit", UP_DISKS_MAX);
 	struct up_disk *d = &o->disks[o->disk_count];
 	if (!colon || colon == value || bytes_parse(colon + 1, &d->bytes_max) || !d->bytes_max ||
 	    (size_t)(colon - value) >= sizeof path)
@@ -340,7 +338,7 @@ static int complete(struct up_options *o, struct err *err)
 
 int up_options_parse(int argc, char **argv, struct up_options **ret, struct err *err)
 {
-	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof **ret);
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof **ret + (size_t)argc * sizeof(struct up_disk));
 	struct up_options *o = memory;
 	struct options words = options_over(up_option_specs, up_option_count, argc, argv);
 

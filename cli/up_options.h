@@ -15,7 +15,6 @@
 #include "common/base/err.h"
 
 #define UP_FILES_MAX   64
-#define UP_DISKS_MAX   31
 #define UP_SECRETS_MAX 64
 #define UP_MASTERS_MAX 5
 #define UP_NODES_MAX   9
@@ -44,9 +43,7 @@ struct up_options {
 	const char *scrub_days; /* as given, checked; NULL: the node's default */
 	const char *memory;     /* as given, checked; NULL: the node's default */
 	uint64_t dram_bytes;    /* 0: no DRAM tier */
-	struct up_disk disks[UP_DISKS_MAX];
-	size_t disk_count;  /* 0 without DRAM: a tier below the state folder */
-	uint32_t port_base; /* 0: no TCP; gRPC listens on the next port */
+	uint32_t port_base;     /* 0: no TCP; gRPC listens on the next port */
 	const char *metrics;
 	const char *without;
 	struct up_secret secrets[UP_SECRETS_MAX];
@@ -60,6 +57,8 @@ struct up_options {
 	uid_t uid;
 	gid_t gid;
 	bool json_log, daemon, help;
+	size_t disk_count;      /* 0 without DRAM: a tier below the state folder */
+	struct up_disk disks[]; /* room for one a word of the command line, its first too */
 };
 
 /* Reads the command line. 0 with *ret owned by the caller (mem_free()), -EINVAL with words: a usage error; -ENOMEM. */

@@ -261,13 +261,11 @@ int up_read_datasets(struct up *u, struct err *err)
 
 	child_arg(&c, "%s", u->children[UP_OPERATOR].program);
 	child_arg(&c, "--check");
-	for (size_t i = 0; i < u->o->file_count && i < CHILD_ARGS_MAX / 2; i++)
+	for (size_t i = 0; i < u->o->file_count; i++)
 		child_arg(&c, "%s", u->o->files[i]);
 	for (size_t i = 0; i < u->o->secret_count; i++)
 		child_arg(&c, "%s/files/secret-%03zu.json", u->run, i);
-	int r = c.truncated ? err_set(err, -E2BIG,
-				      "too many files and secrets; put several documents into one file")
-			    : 0;
+	int r = c.truncated ? err_set(err, -ENOMEM, "out of memory") : 0;
 	if (!r) {
 		r = child_output(c.args, 0, &text, &status);
 		if (r)

@@ -144,22 +144,25 @@ static int start_successor(struct up *u, struct child *next, const char *program
 			   struct err *err)
 {
 	const struct child *c = &u->children[UP_NODE];
-	char word[32], drained_word[] = "--drained";
 
-	if (strlen(program) >= sizeof next->program || c->arg_count + 2 > CHILD_ARGS_MAX)
+	if (strlen(program) >= sizeof next->program)
 		return err_set(err, -ENAMETOOLONG, "%.200s: too long", program);
-	*next = *c; /* its arguments are borrowed */
+	*next = *c;
+	next->args = NULL;
+	next->arg_count = 0;
 	memcpy(next->program, program, strlen(program) + 1);
-	next->args[0] = next->program;
 	next->program_fd = 0;
 	next->pid_file = "successor.pid";
 	next->pid = 0;
-	(void)snprintf(word, sizeof word, "--succeed=%d", c->pid);
+	for (int i = 0; i < c->arg_count; i++)
+		child_arg(next, "%s", i ? c->args[i] : program);
 	if (c->pid > 0)
-		next->args[next->arg_count++] = word;
+		child_arg(next, "--succeed=%d", c->pid);
 	if (drained)
-		next->args[next->arg_count++] = drained_word;
-	return child_start(next, u->run_fd, err);
+		child_arg(next, "--drained");
+	int r = child_start(next, u->run_fd, err);
+	child_done(next); /* it is not started again */
+	return r;
 }
 
 static int renew_node(struct up *u, const char *program, bool drained, struct err *err)

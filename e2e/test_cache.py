@@ -125,17 +125,24 @@ def test_a_file_larger_than_every_tier_is_read_right_and_passes_by(origin, insta
     assert instance.metric("larder_passed_by_bytes_total") > 0
 
 
-def test_twenty_four_disks_hold_a_file_each(origin, folder, instance):
-    disks = [folder / f"disk{i}" for i in range(24)]
+def test_three_hundred_disks_hold_a_file_each_and_the_next_worker_finds_them(origin, folder, instance):
+    count, size = 300, 2 << 20  # more than a byte can count
+    disks = [folder / f"disk{i}" for i in range(count)]
     for i, disk in enumerate(disks):
         disk.mkdir()
-        origin.put(f"f{i}", random_bytes(8 << 20, i))
-    instance.start(s3_dataset(origin.endpoint), options=[word for disk in disks for word in ("--disk", f"{disk}:16Mi")], disk=None)
+        origin.put(f"f{i}", random_bytes(size, i))
+    instance.start(s3_dataset(origin.endpoint), options=[word for disk in disks for word in ("--disk", f"{disk}:4Mi")], disk=None)
     instance.cli("load", "data", "--concurrency", "24", check=0)
-    tiers = instance.json("status")["tiers"]
-    assert [(tier["kind"], tier["objects"]) for tier in tiers] == [("disk", 1)] * 24
-    for i in range(24):
-        assert (instance.mount / f"f{i}").read_bytes() == random_bytes(8 << 20, i)
+
+    def objects():
+        return [(tier["kind"], tier["objects"]) for tier in instance.json("status")["tiers"]]
+    assert objects() == [("disk", 1)] * count
+    assert instance.metric("larder_tier_used_bytes", tier=str(disks[-1])) >= size
+    fetched = origin.stats()["bytes"]
+    instance.kill_worker()
+    for i in range(count):
+        assert (instance.mount / f"f{i}").read_bytes() == random_bytes(size, i)
+    assert origin.stats()["bytes"] == fetched
 
 
 def test_the_dram_tier_is_used_where_a_dataset_asks_for_it(origin, instance):

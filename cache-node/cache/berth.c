@@ -26,7 +26,7 @@ static bool promise(struct tier *t, uint64_t bytes)
 static void release(struct cache_object *o)
 {
 	struct berth *b = &o->berth;
-	uint8_t number = atomic_exchange(&b->tier, 0);
+	uint16_t number = atomic_exchange(&b->tier, 0);
 	if (!number)
 		return;
 	struct tier *t = &o->cache->tiers[number - 1];
@@ -40,7 +40,7 @@ static void settle(struct cache_object *o, struct tier *t, uint64_t due)
 {
 	(void)atomic_fetch_add(&t->berths, 1);
 	o->berth.due = due;
-	atomic_store(&o->berth.tier, (uint8_t)(t - o->cache->tiers + 1));
+	atomic_store(&o->berth.tier, (uint16_t)(t - o->cache->tiers + 1));
 	o->berth.lacks = o->berth.asked = false;
 }
 
@@ -91,7 +91,7 @@ static struct tier *find(struct cache_object *o, uint8_t kind, uint64_t bytes, s
 		if (could_hold(&c->tiers[i], kind, bytes) && promise(&c->tiers[i], bytes))
 			return &c->tiers[i];
 	for (size_t n = 0; n < c->tier_count && !*ret_crowded; n++) {
-		struct tier *t = &c->tiers[(n + o->id.bytes[1]) % c->tier_count];
+		struct tier *t = &c->tiers[(n + object_first_tier(o)) % c->tier_count];
 		if (could_hold(t, kind, bytes))
 			*ret_crowded = t;
 	}
@@ -136,7 +136,7 @@ void berth_leave(struct cache_object *o)
 	o->berth = (struct berth){.tier = 0};
 }
 
-uint8_t berth_tier(const struct cache_object *o)
+uint16_t berth_tier(const struct cache_object *o)
 {
 	return atomic_load(&o->berth.tier);
 }

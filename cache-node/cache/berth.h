@@ -18,15 +18,15 @@
 struct cache_object;
 
 struct berth {
-	_Atomic uint8_t tier; /* 1 + its number; 0: none */
-	uint64_t due;         /* promised of it, and not yet its body's */
-	uint8_t losses;       /* times that it found no room all the same */
-	bool lacks;           /* it did, and waits */
-	bool asked;           /* room is being made for it ... */
-	bool alone;           /* ... since a moment when no other load was under way there */
-	uint32_t vain;        /* times that nothing came of that, one after the other ... */
-	int64_t vain_ns;      /* ... since then; CLOCK_MONOTONIC */
-	bool hopeless;        /* none can be */
+	_Atomic uint16_t tier; /* 1 + its number; 0: none */
+	uint64_t due;          /* promised of it, and not yet its body's */
+	uint8_t losses;        /* times that it found no room all the same */
+	bool lacks;            /* it did, and waits */
+	bool asked;            /* room is being made for it ... */
+	bool alone;            /* ... since a moment when no other load was under way there */
+	uint32_t vain;         /* times that nothing came of that, one after the other ... */
+	int64_t vain_ns;       /* ... since then; CLOCK_MONOTONIC */
+	bool hopeless;         /* none can be */
 };
 
 /* Whether the loads of @o may fetch: they have their place, need none, or wait in vain. */
@@ -39,7 +39,7 @@ MUST_CHECK bool berth_lost(struct cache_object *o);
 void berth_leave(struct cache_object *o);
 
 /* Where a body is to be made; 0: anywhere, else 1 + the number of a tier. Once it was, berth_used() follows. Any thread. */
-uint8_t berth_tier(const struct cache_object *o);
+uint16_t berth_tier(const struct cache_object *o);
 void berth_used(struct cache_object *o);
 
 #endif

@@ -236,12 +236,13 @@ int cache_new_in_boot(const struct cache_config *config, const uint8_t boot[SIDE
 	c->scratch = pool_of(SCRATCH_BYTES, SIZE_MAX); /* one for each thread that reads */
 	c->bucket_count = BUCKETS_FIRST;
 	c->buckets = mem_calloc(c->bucket_count, sizeof(struct cache_object *));
+	c->tiers = mem_calloc(config->tier_count, sizeof *c->tiers);
 	c->datasets = mem_calloc(CACHE_DATASETS_MAX, sizeof *c->datasets);
 	c->share_of = mem_calloc(CACHE_DATASETS_MAX, sizeof *c->share_of);
 	r = shares_init(&c->shares, room_for_floors(config));
 	if (r == 0)
 		r = fair_init(&c->fair, CACHE_DATASETS_MAX);
-	if (r || !c->buckets || !c->datasets || !c->share_of)
+	if (r || !c->buckets || !c->tiers || !c->datasets || !c->share_of)
 		return err_set(err, -ENOMEM, "out of memory");
 	for (size_t i = 0; i < config->tier_count && r == 0; i++)
 		r = add_tier(c, &config->tiers[i], err);
@@ -361,6 +362,7 @@ struct cache *cache_free(struct cache *c)
 	ledger_done(c);
 	index_done(&c->index);
 	(void)mem_free(c->buckets);
+	(void)mem_free(c->tiers);
 	(void)mem_free(c->datasets);
 	(void)mem_free(c->share_of);
 	shares_done(&c->shares);
@@ -579,7 +581,7 @@ static void table_remove(struct cache *c, struct cache_object *o)
 				.used_ns = atomic_load(&o->used_ns),
 				.place = o->body->place,
 				.share = o->body->share,
-				.tier = (uint8_t)(o->body->tier - c->tiers),
+				.tier = (uint16_t)(o->body->tier - c->tiers),
 				.sealed = atomic_load(&o->body->sealed),
 				.mark = o->body->tier->mark}; /* noted below if that matters */
 	ledger_put(o, o->body->tier, e.bytes);
@@ -689,11 +691,23 @@ static void policy_stats_add(struct cache *c, size_t tier, struct cache_tier_sta
 		s.ghost_hits - MIN(s.ghost_hits, ret->spared); /* who was spared did not come back */
 }
 
+size_t cache_tier_count(const struct cache *c)
+{
+	return c->tier_count;
+}
+
+void cache_tier_stats_get(struct cache *c, size_t tier, struct cache_tier_stats *ret)
+{
+	CHECK(tier < c->tier_count);
+	*ret = (struct cache_tier_stats){0};
+	tier_stats_get(&c->tiers[tier], ret);
+	policy_stats_add(c, tier, ret);
+}
+
 void cache_stats_get(struct cache *c, struct cache_stats *ret)
 {
 	const struct counters *n = &c->counters;
-	*ret = (struct cache_stats){.tier_count = c->tier_count,
-				    .reads = atomic_load(&n->reads),
+	*ret = (struct cache_stats){.reads = atomic_load(&n->reads),
 				    .read_bytes = atomic_load(&n->read_bytes),
 				    .hit_bytes = atomic_load(&n->hit_bytes),
 				    .miss_bytes = atomic_load(&n->miss_bytes),
@@ -708,10 +722,6 @@ void cache_stats_get(struct cache *c, struct cache_stats *ret)
 				    .warmed_bytes = atomic_load(&n->warmed_bytes),
 				    .uring = c->uring,
 				    .uring_buffers = c->uring_buffers};
-	for (size_t i = 0; i < c->tier_count; i++) {
-		tier_stats_get(&c->tiers[i], &ret->tiers[i]);
-		policy_stats_add(c, i, &ret->tiers[i]);
-	}
 	(void)pthread_mutex_lock(&c->fetch_lock);
 	ret->buffers_used = pool_bytes_out(&c->pool) + pool_bytes_out(&c->small);
 	ret->buffers_max = c->pool.used_max * SEGMENT_BYTES;

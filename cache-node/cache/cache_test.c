@@ -205,17 +205,17 @@ static void the_scan_accounts_for_old_objects_and_removes_junk(void **state)
 		assert_int_equal(rig_load(o), 0);
 		cache_put(o);
 	}
-	uint64_t used = rig_stats(rig).tiers[0].bytes_used;
+	uint64_t used = rig_tier(rig, 0).bytes_used;
 	assert_true(used >= 5 * MB && used <= 5 * MB + 5 * 64 * KB);
 	rig_close(rig);
 	assert_int_equal(unlink(rig_path(rig, "old0", MB, TIER_DATA)), 0); /* a sidecar alone */
 	assert_int_equal(unlink(rig_path(rig, "old1", MB, TIER_SIDE)), 0); /* a file alone */
 	rig_open(rig);
 	cache_settle(rig->cache);
-	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].objects, 3);
-	assert_int_equal(s.tiers[0].sealed, 3);
-	assert_true(s.tiers[0].bytes_used >= 3 * MB && s.tiers[0].bytes_used <= used * 3 / 5 + 64 * KB);
+	assert_int_equal(rig_tier(rig, 0).objects, 3);
+	assert_int_equal(rig_tier(rig, 0).sealed, 3);
+	assert_true(rig_tier(rig, 0).bytes_used >= 3 * MB &&
+		    rig_tier(rig, 0).bytes_used <= used * 3 / 5 + 64 * KB);
 	assert_int_equal(access(rig_path(rig, "old0", MB, TIER_SIDE), F_OK), -1);
 	assert_int_equal(access(rig_path(rig, "old1", MB, TIER_DATA), F_OK), -1);
 	struct cache_object *o = rig_get(rig, "old2", MB);
@@ -223,7 +223,7 @@ static void the_scan_accounts_for_old_objects_and_removes_junk(void **state)
 	assert_int_equal(cache_evict(o, false, &freed), 0);
 	assert_true(freed >= MB);
 	assert_int_equal(cache_object_state(o), CACHE_ABSENT);
-	assert_int_equal(rig_stats(rig).tiers[0].objects, 2);
+	assert_int_equal(rig_tier(rig, 0).objects, 2);
 	cache_put(o);
 }
 
@@ -274,10 +274,10 @@ static void eviction_takes_the_oldest_and_spares_openers_and_pins(void **state)
 		cache_settle(rig->cache);
 	}
 	struct cache_stats s = rig_stats(rig);
-	assert_true(s.tiers[0].bytes_used <= 10 * MB / 100 * 95);
+	assert_true(rig_tier(rig, 0).bytes_used <= 10 * MB / 100 * 95);
 	assert_int_equal(s.passed_by_bytes, 0);
-	assert_true(s.tiers[0].evicted >= 40);
-	assert_true(s.tiers[0].evicted_bytes >= s.tiers[0].evicted * SIZE);
+	assert_true(rig_tier(rig, 0).evicted >= 40);
+	assert_true(rig_tier(rig, 0).evicted_bytes >= rig_tier(rig, 0).evicted * SIZE);
 	assert_int_equal(cache_object_state(o[0]), CACHE_COMPLETE);
 	assert_int_equal(cache_object_state(o[1]), CACHE_COMPLETE);
 	assert_int_equal(cache_object_state(o[2]), CACHE_ABSENT);
@@ -316,7 +316,7 @@ static void datasets_and_tiers_count_what_they_hold(void **state)
 	assert_int_equal(d.served_bytes, 2 * MB);
 	assert_int_equal(d.cached_objects, 1);
 	assert_true(d.cached_bytes >= 2 * MB);
-	assert_int_equal(rig_stats(rig).tiers[0].bytes_used, d.cached_bytes);
+	assert_int_equal(rig_tier(rig, 0).bytes_used, d.cached_bytes);
 	assert_int_equal(stat(rig_path(rig, "n", 2 * MB, TIER_DATA), &st), 0);
 	assert_true((uint64_t)st.st_blocks * 512 <= d.cached_bytes);
 	uint64_t freed;
@@ -428,7 +428,7 @@ static void churn(struct rig *rig)
 		pthread_join(threads[i].thread, NULL);
 	for (size_t i = 0; i < LENGTH(threads); i++)
 		assert_true(threads[i].good);
-	assert_true(rig_stats(rig).tiers[0].bytes_used <= 12 * MB);
+	assert_true(rig_tier(rig, 0).bytes_used <= 12 * MB);
 }
 
 static void threads_that_get_read_evict_and_put_at_random_always_see_right_bytes(void **state)
@@ -511,8 +511,8 @@ static void no_more_is_begun_on_a_tier_than_it_has_room_for_while_another_has(vo
 	for (int i = 0; i < COUNT; i++)
 		assert_int_equal(rig_load(o[i]), 0);
 	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].sealed, 4); /* a tenth stays free */
-	assert_int_equal(s.tiers[1].sealed, COUNT - 4);
+	assert_int_equal(rig_tier(rig, 0).sealed, 4); /* a tenth stays free */
+	assert_int_equal(rig_tier(rig, 1).sealed, COUNT - 4);
 	assert_int_equal(s.passed_by_bytes, 0);
 	for (int i = 0; i < COUNT; i++) {
 		cache_close(o[i]);

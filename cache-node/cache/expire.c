@@ -23,7 +23,7 @@ static bool is_due(struct cache *c, uint16_t share, int64_t used_ns, int64_t now
 
 struct due {
 	uint64_t key;
-	uint8_t tier;
+	uint16_t tier;
 };
 
 /* Looks through some slots from @at on. The number found; where it goes on in *at. Under cache.lock. */

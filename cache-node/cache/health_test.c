@@ -103,12 +103,12 @@ static void check(struct rig *rig, const char *prefix, uint64_t count)
 /* The first tier has failed; who was at work there meanwhile gives its room back a moment later. */
 static void wait_failed(struct rig *rig)
 {
-	struct cache_stats s;
+	struct cache_tier_stats s;
 	health_settle(rig->cache);
 	do
-		s = rig_stats(rig);
-	while (s.tiers[0].bytes_used || s.tiers[0].objects);
-	assert_int_equal(s.tiers[0].failed, 1);
+		s = rig_tier(rig, 0);
+	while (s.bytes_used || s.objects);
+	assert_int_equal(s.failed, 1);
 }
 
 static void a_device_that_fails_costs_its_tier_alone(void **state)
@@ -130,8 +130,8 @@ static void a_device_that_fails_costs_its_tier_alone(void **state)
 	check(rig, "a", 6);
 	wait_failed(rig);
 	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].failures, 1);
-	assert_int_equal(s.tiers[0].error, -EIO);
+	assert_int_equal(rig_tier(rig, 0).failures, 1);
+	assert_int_equal(rig_tier(rig, 0).error, -EIO);
 	assert_int_equal(s.corrupt_blocks, 0);
 	assert_true(atomic_load(&rig->spoiled) >= 1); /* who opens its path gets another node */
 	fill(rig, "b", 3);
@@ -158,7 +158,7 @@ static void a_device_that_fails_under_readers_that_pass_us_is_noticed(void **sta
 	forget_pages(p->disk);
 	loop_disk_hurt(p->disk, true);
 	health_settle(rig->cache);
-	assert_int_equal(rig_stats(rig).tiers[0].failed, 1);
+	assert_int_equal(rig_tier(rig, 0).failed, 1);
 	assert_int_equal(cache_object_state(o), CACHE_ABSENT);
 	assert_int_equal(atomic_load(&rig->spoiled), 1);
 	close(fd);
@@ -175,7 +175,7 @@ static void a_device_that_works_again_is_used_and_what_it_held_is_verified(void 
 	forget_pages(p->disk);
 	loop_disk_hurt(p->disk, true);
 	health_settle(rig->cache);
-	assert_int_equal(rig_stats(rig).tiers[0].failed, 1);
+	assert_int_equal(rig_tier(rig, 0).failed, 1);
 	fill(rig, "a", 1); /* that one is on two disks then, and stays on the one that works */
 	loop_disk_hurt(p->disk, false);
 	/* Bytes that were on their way when it failed are lost; here one is. */
@@ -187,10 +187,9 @@ static void a_device_that_works_again_is_used_and_what_it_held_is_verified(void 
 	close(fd);
 	health_settle(rig->cache);
 	cache_settle(rig->cache);
-	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].failed, 0);
-	assert_int_equal(s.tiers[0].objects, 3);
-	assert_int_equal(s.tiers[1].objects, 1);
+	assert_int_equal(rig_tier(rig, 0).failed, 0);
+	assert_int_equal(rig_tier(rig, 0).objects, 3);
+	assert_int_equal(rig_tier(rig, 1).objects, 1);
 	uint64_t before = fake_count(rig->source, &rig->source->delivered);
 	for (uint64_t i = 0; i < 4; i++) {
 		struct cache_object *o = rig_get(rig, rig_name("a", i), SIZE);
@@ -220,10 +219,10 @@ static void a_process_that_starts_on_a_failed_device_serves_without_it(void **st
 	rig_open(rig);
 	check(rig, "a", 3);
 	health_settle(rig->cache);
-	assert_int_equal(rig_stats(rig).tiers[0].failed, 1);
+	assert_int_equal(rig_tier(rig, 0).failed, 1);
 	loop_disk_hurt(p->disk, false);
 	health_settle(rig->cache);
-	assert_int_equal(rig_stats(rig).tiers[0].failed, 0);
+	assert_int_equal(rig_tier(rig, 0).failed, 0);
 }
 
 /* The boot is the same, but the journal of the file system was lost: what was sealed may have holes. */
@@ -286,10 +285,9 @@ static void a_read_only_disk_serves_what_it_has_and_others_take_what_comes(void 
 	fill(rig, "b", 3);
 	health_settle(rig->cache);
 	cache_settle(rig->cache);
-	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].read_only, 1);
-	assert_int_equal(s.tiers[0].failed, 0);
-	assert_int_equal(s.tiers[0].error, -EROFS);
+	assert_int_equal(rig_tier(rig, 0).read_only, 1);
+	assert_int_equal(rig_tier(rig, 0).failed, 0);
+	assert_int_equal(rig_tier(rig, 0).error, -EROFS);
 	uint64_t before = fake_count(rig->source, &rig->source->delivered);
 	check(rig, "a", 5);
 	struct cache_object *o = rig_get(rig, "a/0", SIZE);
@@ -319,14 +317,13 @@ static void a_disk_that_others_fill_up_is_used_again_when_there_is_room(void **s
 	check(rig, "a", 3);
 	health_settle(rig->cache);
 	cache_settle(rig->cache); /* there is nothing of ours that could go */
-	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].failed, 0);
-	assert_int_equal(s.tiers[0].read_only, 0);
-	assert_int_equal(s.tiers[0].sealed, 0);
-	assert_int_equal(s.tiers[1].sealed, 3);
+	assert_int_equal(rig_tier(rig, 0).failed, 0);
+	assert_int_equal(rig_tier(rig, 0).read_only, 0);
+	assert_int_equal(rig_tier(rig, 0).sealed, 0);
+	assert_int_equal(rig_tier(rig, 1).sealed, 3);
 	assert_int_equal(unlink(path), 0);
 	fill(rig, "b", 3);
-	assert_int_equal(rig_stats(rig).tiers[0].sealed, 3);
+	assert_int_equal(rig_tier(rig, 0).sealed, 3);
 }
 
 int main(void)

@@ -54,7 +54,7 @@ static void what_is_read_past_us_stays_when_its_turn_comes(void **state)
 	assert_true(is_here(rig, HOT));
 	assert_false(is_here(rig, HOT - 1));
 	assert_false(is_here(rig, HOT + 1));
-	assert_true(rig_stats(rig).tiers[0].spared >= 1);
+	assert_true(rig_tier(rig, 0).spared >= 1);
 }
 
 static void where_all_pages_are_in_memory_they_say_nothing(void **state)
@@ -63,8 +63,8 @@ static void where_all_pages_are_in_memory_they_say_nothing(void **state)
 	rig_resize(rig, 16 * MB);
 	for (uint64_t i = 0; i < 80; i++)
 		bring(rig, rig_name("h", i));
-	assert_int_equal(rig_stats(rig).tiers[0].spared, 0);
-	assert_true(rig_stats(rig).tiers[0].evicted >= 40);
+	assert_int_equal(rig_tier(rig, 0).spared, 0);
+	assert_true(rig_tier(rig, 0).evicted >= 40);
 }
 
 int main(void)

@@ -108,7 +108,7 @@ void index_confirm(struct index *x, const struct hash256 *id, uint64_t bytes)
 	e->bytes = bytes;
 }
 
-size_t index_marked(struct index *x, uint8_t tier, uint8_t mark, size_t *at, struct index_entry *ret,
+size_t index_marked(struct index *x, uint16_t tier, uint8_t mark, size_t *at, struct index_entry *ret,
 		    size_t max)
 {
 	size_t n = 0, end = MIN(*at + INDEX_SLOTS_AT_ONCE, x->slot_count);
@@ -122,7 +122,7 @@ size_t index_marked(struct index *x, uint8_t tier, uint8_t mark, size_t *at, str
 	return n;
 }
 
-size_t index_ids(const struct index *x, uint8_t tier, bool claimed, size_t *at, struct hash256 *ret,
+size_t index_ids(const struct index *x, uint16_t tier, bool claimed, size_t *at, struct hash256 *ret,
 		 size_t max)
 {
 	size_t n = 0, end = MIN(*at + INDEX_SLOTS_AT_ONCE, x->slot_count);
@@ -134,7 +134,7 @@ size_t index_ids(const struct index *x, uint8_t tier, bool claimed, size_t *at, 
 	return n;
 }
 
-size_t index_packed(const struct index *x, uint8_t tier, size_t *at, struct index_entry *ret, size_t max)
+size_t index_packed(const struct index *x, uint16_t tier, size_t *at, struct index_entry *ret, size_t max)
 {
 	size_t n = 0, end = MIN(*at + INDEX_SLOTS_AT_ONCE, x->slot_count);
 	for (; *at < end && n < max; ++*at) {

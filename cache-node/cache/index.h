@@ -23,7 +23,7 @@ struct index_entry {
 	int64_t used_ns;  /* last use, since 1970 */
 	pack_place place; /* 0: it has files of its own */
 	uint16_t share;   /* whose room it takes (share.h) */
-	uint8_t tier;
+	uint16_t tier;
 	bool sealed;
 	bool claimed; /* a log says so (journal.h); nobody looked yet */
 	uint8_t mark; /* of the index_marked() that handed it out last; 0: none did */
@@ -58,15 +58,15 @@ void index_confirm(struct index *x, const struct hash256 *id, uint64_t bytes);
 /* Copies of up to @max entries of @tier that have not @mark (1 to 3), which they get now, from slot *@at on. At most
  * INDEX_SLOTS_AT_ONCE slots are looked at; *@at moves behind them, and the last is slot_count - 1. Entries may change their slots
  * between calls: who wants all asks from slot 0 again until there are none. */
-size_t index_marked(struct index *x, uint8_t tier, uint8_t mark, size_t *at, struct index_entry *ret,
+size_t index_marked(struct index *x, uint16_t tier, uint8_t mark, size_t *at, struct index_entry *ret,
 		    size_t max);
 
 /* The ids of up to @max entries of @tier, with @claimed only of those that still are; *@at as above. */
-size_t index_ids(const struct index *x, uint8_t tier, bool claimed, size_t *at, struct hash256 *ret,
+size_t index_ids(const struct index *x, uint16_t tier, bool claimed, size_t *at, struct hash256 *ret,
 		 size_t max);
 
 /* The same of whole entries that lie in packs. */
-size_t index_packed(const struct index *x, uint8_t tier, size_t *at, struct index_entry *ret, size_t max);
+size_t index_packed(const struct index *x, uint16_t tier, size_t *at, struct index_entry *ret, size_t max);
 
 /* The number by which a policy knows an object. */
 uint64_t index_key(const struct hash256 *id);

@@ -52,9 +52,9 @@ struct dataset_counters {
 
 /* Objects that compete for room among each other, by tier: those of one share that has limits, or all others. */
 struct pool_of_share {
-	uint16_t share; /* SHARE_NOBODYS: of all that have no pool of their own */
-	struct policy *policies[CACHE_TIERS_MAX];
-	bool stuck[CACHE_TIERS_MAX]; /* nothing there may go, as eviction found a moment ago */
+	uint16_t share;           /* SHARE_NOBODYS: of all that have no pool of their own */
+	struct policy **policies; /* one for each tier */
+	bool *stuck;              /* for each tier: nothing there may go, as eviction found a moment ago */
 };
 
 struct ledger {
@@ -74,7 +74,7 @@ struct mover {
 	pthread_cond_t wake, rests;
 	struct offer offers[64];
 	size_t offer_count;
-	bool crowded[CACHE_TIERS_MAX]; /* tiers that need room */
+	bool crowded; /* one of the tiers may be */
 	bool idle, ends;
 	pthread_t thread;
 	atomic_bool runs;
@@ -104,7 +104,7 @@ struct health {
 };
 
 struct cache {
-	struct tier tiers[CACHE_TIERS_MAX];
+	struct tier *tiers;
 	size_t tier_count;
 	struct descriptors descriptors;
 	uint8_t boot[SIDECAR_BOOT_BYTES];
@@ -177,14 +177,13 @@ struct cache {
 	bool scrub_runs, scrub_ends;
 	struct health health;
 	struct mover mover;
-	int64_t began_ns;                      /* since 1970 */
-	atomic_bool ttls_changed;              /* what is not used is looked for at once */
-	atomic_bool taken_over;                /* what the logs of a former process say is known */
-	bool has_cachestat;                    /* residency.h */
-	bool uring;                            /* all writers have io_uring */
-	bool uring_buffers;                    /* and registered buffers */
-	atomic_bool quit;                      /* the scan and eviction give up early */
-	atomic_bool pressure[CACHE_TIERS_MAX]; /* a write found the tier full */
+	int64_t began_ns;         /* since 1970 */
+	atomic_bool ttls_changed; /* what is not used is looked for at once */
+	atomic_bool taken_over;   /* what the logs of a former process say is known */
+	bool has_cachestat;       /* residency.h */
+	bool uring;               /* all writers have io_uring */
+	bool uring_buffers;       /* and registered buffers */
+	atomic_bool quit;         /* the scan and eviction give up early */
 	bool timer_runs, keeper_runs, repliers_run, warmer_runs;
 };
 
@@ -200,7 +199,7 @@ struct cache_object {
 	uint32_t dataset; /* of who got it first since it is live */
 	_Atomic uint16_t users
 		[OWNERS_MAX]; /* 1 + numbers of datasets that use it and are charged for it, once it is sealed */
-	uint8_t listed;       /* cache.lock: 1 + number of the tier whose policy knows it; 0: none */
+	uint16_t listed;      /* cache.lock: 1 + number of the tier whose policy knows it; 0: none */
 	uint16_t share;       /* cache.lock: of its body, and whose policy knows it */
 	atomic_uint_fast64_t served; /* bytes answered by the daemon since it is live */
 	int64_t timeout_ns;
@@ -311,6 +310,8 @@ struct plan *object_plan(struct cache_object *o);
 bool object_is_sealed(const struct cache_object *o); /* under object.lock */
 /* The kinds of tiers that it is kept on, by preference, 0-ended; any other is better than none. */
 const uint8_t *object_tier_kinds(const struct cache_object *o);
+/* Where the search for a tier begins when all must make room, so that objects are spread over them; modulo their number. */
+size_t object_first_tier(const struct cache_object *o);
 
 /* keeper.c */
 MUST_CHECK int keeper_start(struct cache *c);

@@ -87,7 +87,7 @@ static void evict_tier(struct cache *c, size_t tier)
 	struct tier *t = &c->tiers[tier];
 	if (tier_state(t) != TIER_WORKS) /* what cannot be removed frees nothing */
 		return;
-	bool pressure = atomic_exchange(&c->pressure[tier], false), wanted = atomic_load(&t->wanted) > 0;
+	bool pressure = atomic_exchange(&t->pressure, false), wanted = atomic_load(&t->wanted) > 0;
 	if (!pressure && !wanted && !tier_is_high(t))
 		return;
 	if (mover_relieves(c, tier))

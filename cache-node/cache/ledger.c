@@ -10,8 +10,10 @@
 
 static void pool_free(struct cache *c, struct pool_of_share *p)
 {
-	for (size_t i = 0; i < c->tier_count; i++)
-		p->policies[i] = policy_free(p->policies[i]);
+	for (size_t i = 0; p->policies && i < c->tier_count; i++)
+		(void)policy_free(p->policies[i]);
+	p->policies = mem_free(p->policies);
+	p->stuck = mem_free(p->stuck);
 }
 
 static int pool_add(struct cache *c, uint16_t share)
@@ -23,7 +25,11 @@ static int pool_add(struct cache *c, uint16_t share)
 	if (r)
 		return r;
 	l->pools = more;
-	more[l->count] = (struct pool_of_share){.share = share};
+	more[l->count] =
+		(struct pool_of_share){.share = share,
+				       .policies = mem_calloc(c->tier_count, sizeof(struct policy *)),
+				       .stuck = mem_calloc(c->tier_count, sizeof(bool))};
+	r = more[l->count].policies && more[l->count].stuck ? 0 : -ENOMEM;
 	for (size_t i = 0; i < c->tier_count && r == 0; i++)
 		r = policy_new(&config, &more[l->count].policies[i]);
 	if (r) {
@@ -165,7 +171,7 @@ static struct policy *policy_of(const struct cache_object *o)
 /* Moves @o to the policy of @t. */
 static struct policy *list_in(struct cache_object *o, const struct tier *t)
 {
-	uint8_t listed = (uint8_t)(t - o->cache->tiers + 1);
+	uint16_t listed = (uint16_t)(t - o->cache->tiers + 1);
 	if (o->listed != listed)
 		ledger_remove(o);
 	o->listed = listed;
@@ -226,7 +232,7 @@ void ledger_remove(struct cache_object *o)
 void ledger_move(struct cache_object *o, uint16_t share, uint64_t bytes)
 {
 	const struct cache *c = o->cache;
-	uint8_t listed = o->listed;
+	uint16_t listed = o->listed;
 	if (listed && c->ledger.number[o->share] != c->ledger.number[share]) {
 		ledger_remove(o);
 		o->share = share;
@@ -360,7 +366,7 @@ static bool giver(struct cache *c, size_t tier, size_t *ret)
 void ledger_begin(struct cache *c)
 {
 	for (size_t i = 0; i < c->ledger.count; i++)
-		memset(c->ledger.pools[i].stuck, 0, sizeof c->ledger.pools[i].stuck);
+		memset(c->ledger.pools[i].stuck, 0, c->tier_count * sizeof(bool));
 }
 
 int ledger_victim(struct cache *c, size_t tier, uint32_t turns, uint64_t *ret_key)

@@ -59,7 +59,7 @@ static void what_is_opened_again_stays_through_a_scan(void **state)
 		pass(rig, rig_name("scan", i));
 	assert_int_equal(rig_stats(rig).passed_by_bytes, 0);
 	assert_int_equal(here_of(rig, "hot", 10), 10);
-	struct cache_tier_stats s = rig_stats(rig).tiers[0];
+	struct cache_tier_stats s = rig_tier(rig, 0);
 	assert_true(s.evicted >= 60);
 	assert_true(s.bytes_used <= s.bytes_high);
 	assert_true(s.newcomers + s.residents + s.held == s.objects);
@@ -124,7 +124,7 @@ static void after_a_restart_the_oldest_go_first(void **state)
 	rig->bytes_max = 12 * MB;                                           /* room for about 20 of them */
 	rig_open(rig);
 	cache_settle(rig->cache);
-	assert_int_equal(rig_stats(rig).tiers[0].objects, here_of(rig, "old", N));
+	assert_int_equal(rig_tier(rig, 0).objects, here_of(rig, "old", N));
 	int gone = N - here_of(rig, "old", N);
 	assert_true(gone >= 8 && gone <= 14);
 	for (int i = 0; i < N; i++)
@@ -173,7 +173,7 @@ static void open_and_pinned_objects_stay_until_they_are_let_go(void **state)
 			cache_close(held[i]);
 		cache_put(held[i]);
 	}
-	assert_int_equal(rig_stats(rig).tiers[0].held, 0);
+	assert_int_equal(rig_tier(rig, 0).held, 0);
 	for (int round = 0; round < 6; round++)
 		for (int i = 0; i < 60; i++)
 			use(rig, rig_name("others", i));
@@ -313,7 +313,7 @@ static void eviction_among_many_objects_holds_the_lock_for_moments(void **state)
 	int64_t took = clock_mono_ns() - from;
 	atomic_store(&p.stop, true);
 	pthread_join(thread, NULL);
-	struct cache_tier_stats s = rig_stats(rig).tiers[0];
+	struct cache_tier_stats s = rig_tier(rig, 0);
 	print_message("%d objects: %d evicted in %d ms, the lock was waited for %d us at most\n", MANY,
 		      (int)s.evicted, (int)(took / NS_PER_MS), (int)(p.worst_ns / 1000));
 	assert_true(s.evicted > 0);

@@ -174,9 +174,8 @@ static void what_a_forgotten_dataset_left_is_counted_to_who_reads_it(void **stat
 	for (int i = 0; i < 4; i++)
 		assert_true(use(rig, NEIGHBOUR, rig_name("o", (uint64_t)i)));
 	assert_int_equal(stats_of(rig, NEIGHBOUR).cached_bytes, 4 * HELD);
-	struct cache_stats s = rig_stats(rig);
-	assert_int_equal(s.tiers[0].objects, 10);
-	assert_int_equal(s.tiers[0].newcomers + s.tiers[0].residents + s.tiers[0].held, 10);
+	assert_int_equal(rig_tier(rig, 0).objects, 10);
+	assert_int_equal(rig_tier(rig, 0).newcomers + rig_tier(rig, 0).residents + rig_tier(rig, 0).held, 10);
 }
 
 static void what_is_pinned_makes_no_room_for_others_whatever_they_need(void **state)
@@ -192,7 +191,7 @@ static void what_is_pinned_makes_no_room_for_others_whatever_they_need(void **st
 	assert_int_equal(stats_of(rig, VICTIM).cached_objects, 100);
 	for (int i = 100; i < 400; i++) /* beyond what there is, it is passed by; all reads are answered */
 		use(rig, VICTIM, rig_name("pinned", (uint64_t)i));
-	assert_true(rig_stats(rig).tiers[0].bytes_used <= 200 * HELD);
+	assert_true(rig_tier(rig, 0).bytes_used <= 200 * HELD);
 	for (int i = 0; i < 100; i++)
 		assert_true(use(rig, VICTIM, rig_name("pinned", (uint64_t)i)));
 }
@@ -279,7 +278,7 @@ static void objects_that_two_datasets_read_are_charged_to_each_in_equal_parts_al
 	for (int i = 0; i < 50; i++)
 		assert_true(use(rig, VICTIM, rig_name("o", (uint64_t)i)));
 	assert_charged(rig, VICTIM, 2 * 50);
-	assert_int_equal(rig_stats(rig).tiers[0].bytes_used, 50 * HELD);
+	assert_int_equal(rig_tier(rig, 0).bytes_used, 50 * HELD);
 }
 
 static void who_reads_while_it_is_fetched_is_charged_when_it_is_complete_and_who_looks_is_not(void **state)
@@ -390,7 +389,7 @@ static void a_neighbours_scan_costs_who_stays_below_its_floor_nothing(void **sta
 	rig_open(rig);
 	tell_floors(rig);
 	int beside = play(rig, true, &scanned);
-	assert_true(rig_stats(rig).tiers[0].evicted > 4 * TIER_OBJECTS);
+	assert_true(rig_tier(rig, 0).evicted > 4 * TIER_OBJECTS);
 	rig_resize(rig, rig->bytes_max);
 	tell_floors(rig);
 	cache_settle(rig->cache);

@@ -24,7 +24,7 @@ static uint64_t cached(struct rig *rig)
 
 static struct cache_tier_stats tier_of(struct rig *rig)
 {
-	return rig_stats(rig).tiers[0];
+	return rig_tier(rig, 0);
 }
 
 static struct cache_object *get(struct rig *rig, const char *key)

@@ -151,7 +151,7 @@ static bool swap_indexed(struct cache *c, const struct move *m)
 	bool good = tier_take_copy(to, &m->id, m->share, m->charged, e.used_ns);
 	if (good) {
 		leave(&c->tiers[m->from], &e);
-		e.tier = (uint8_t)m->to;
+		e.tier = (uint16_t)m->to;
 		e.bytes = m->charged;
 	}
 	put_back(c, &e);
@@ -270,8 +270,8 @@ bool mover_relieves(struct cache *c, size_t tier)
 	if (!helps)
 		return false;
 	(void)pthread_mutex_lock(&m->lock);
-	bool late = m->crowded[tier]; /* it was asked before, and is busy elsewhere */
-	m->crowded[tier] = true;
+	bool late = c->tiers[tier].crowded; /* it was asked before, and is busy elsewhere */
+	c->tiers[tier].crowded = m->crowded = true;
 	(void)pthread_cond_signal(&m->wake);
 	(void)pthread_mutex_unlock(&m->lock);
 	return !late;
@@ -337,21 +337,26 @@ void mover_offer(struct cache_object *o, uint32_t uses, int64_t idle_since_ns)
 
 /* ---- the thread ---- */
 
+static bool take_crowded(struct cache *c, size_t tier)
+{
+	(void)pthread_mutex_lock(&c->mover.lock);
+	bool crowded = c->tiers[tier].crowded;
+	c->tiers[tier].crowded = false;
+	(void)pthread_mutex_unlock(&c->mover.lock);
+	return crowded;
+}
+
 static void work(struct cache *c)
 {
 	struct mover *m = &c->mover;
 	struct offer offer = {.object = NULL};
-	bool crowded[CACHE_TIERS_MAX];
 	(void)pthread_mutex_lock(&m->lock);
-	for (size_t i = 0; i < CACHE_TIERS_MAX; i++) {
-		crowded[i] = m->crowded[i];
-		m->crowded[i] = false;
-	}
+	m->crowded = false;
 	if (m->offer_count)
 		offer = m->offers[--m->offer_count]; /* the last is the hottest */
 	(void)pthread_mutex_unlock(&m->lock);
 	for (size_t i = 0; i < c->tier_count; i++)
-		if (crowded[i])
+		if (c->tiers[i].kind == CACHE_TIER_DRAM && take_crowded(c, i))
 			relieve(c, i);
 	if (offer.object)
 		promote(c, &offer);
@@ -361,10 +366,7 @@ static void work(struct cache *c)
 /* Under mover.lock. */
 static bool has_work(const struct mover *m)
 {
-	bool some = m->offer_count > 0;
-	for (size_t i = 0; i < CACHE_TIERS_MAX; i++)
-		some |= m->crowded[i];
-	return some;
+	return m->offer_count > 0 || m->crowded;
 }
 
 static void *run(void *arg)

@@ -83,12 +83,11 @@ static bool in_memory(struct rig *rig, const char *key)
 
 static void check_sums(struct rig *rig)
 {
-	struct cache_stats s = rig_stats(rig);
 	struct cache_dataset_stats d;
 	cache_dataset_stats_get(rig->cache, 3, &d);
-	assert_int_equal(s.tiers[0].bytes_used + s.tiers[1].bytes_used, d.cached_bytes);
-	assert_int_equal(s.tiers[0].objects + s.tiers[1].objects, d.cached_objects);
-	assert_true(s.tiers[0].bytes_used <= ROOM);
+	assert_int_equal(rig_tier(rig, 0).bytes_used + rig_tier(rig, 1).bytes_used, d.cached_bytes);
+	assert_int_equal(rig_tier(rig, 0).objects + rig_tier(rig, 1).objects, d.cached_objects);
+	assert_true(rig_tier(rig, 0).bytes_used <= ROOM);
 }
 
 static void what_is_used_again_and_again_goes_to_memory_if_its_dataset_may(void **state)
@@ -99,7 +98,7 @@ static void what_is_used_again_and_again_goes_to_memory_if_its_dataset_may(void 
 	use(rig, "hot", disk_first, 6);
 	assert_false(in_memory(rig, "once"));
 	assert_true(in_memory(rig, "hot"));
-	assert_int_equal(rig_stats(rig).tiers[0].moved, 1);
+	assert_int_equal(rig_tier(rig, 0).moved, 1);
 	assert_int_equal(access(rig_path(rig, "hot", SIZE, TIER_DATA), F_OK), -1); /* it is on one tier */
 	uint64_t before = fake_count(rig->source, &rig->source->delivered);
 	use(rig, "hot", disk_first, 2);
@@ -150,7 +149,7 @@ static void what_memory_lets_go_of_stays_on_the_disk_if_it_may(void **state)
 	for (uint64_t i = 0; i < N; i++)
 		here += in_memory(rig, rig_name("m", i));
 	assert_true(here >= 5 && here < 12);
-	assert_true(rig_stats(rig).tiers[1].objects >= N - 12);
+	assert_true(rig_tier(rig, 1).objects >= N - 12);
 	for (uint64_t i = 0; i < N; i++)
 		use(rig, rig_name("m", i), memory_first, 1);
 	assert_int_equal(fake_count(rig->source, &rig->source->delivered), before);
@@ -166,8 +165,8 @@ static void a_loop_moves_nothing_back_and_forth(void **state)
 	for (int epoch = 0; epoch < 8; epoch++)
 		for (uint64_t i = 0; i < N; i++)
 			use(rig, rig_name("l", i), disk_first, 1);
-	assert_true(rig_stats(rig).tiers[0].moved <= 12); /* as many as there is room for, once */
-	assert_int_equal(rig_stats(rig).tiers[1].moved, 0);
+	assert_true(rig_tier(rig, 0).moved <= 12); /* as many as there is room for, once */
+	assert_int_equal(rig_tier(rig, 1).moved, 0);
 	check_sums(rig);
 }
 
@@ -202,7 +201,7 @@ static void a_kill_between_copy_and_name_leaves_one_object(void **state)
 	rig_open(rig);
 	cache_settle(rig->cache);
 	assert_int_equal(access(to, F_OK), -1);
-	assert_int_equal(rig_stats(rig).tiers[0].objects + rig_stats(rig).tiers[1].objects, 2);
+	assert_int_equal(rig_tier(rig, 0).objects + rig_tier(rig, 1).objects, 2);
 	uint64_t before = fake_count(rig->source, &rig->source->delivered);
 	use(rig, "k", disk_only, 1);
 	use(rig, "m", memory_only, 1);

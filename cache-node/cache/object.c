@@ -13,6 +13,7 @@
 #include "cache-node/cache/mover.h"
 #include "cache-node/cache/warm.h"
 #include "cache-node/fill/fetch.h"
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -37,7 +38,7 @@ static void lookup_ends(struct cache_object *o, struct body *b, const struct ind
 	bool moves = known && b && known->share != b->share;
 	(void)pthread_mutex_lock(&c->lock);
 	if (known) {
-		o->listed = (uint8_t)(known->tier + 1);
+		o->listed = (uint16_t)(known->tier + 1);
 		o->share = known->share;
 		const struct tier *t = &c->tiers[known->tier];
 		bool unnoted = lost || moves || atomic_load(&t->noting_all) || t->mark != mark;
@@ -120,28 +121,15 @@ static bool tier_fits(const struct tier *t, const struct cache_object *o)
 	return tier_state(t) == TIER_WORKS && bytes_needed(o) <= t->bytes_max;
 }
 
-/* Tiers in the order in which they are tried. */
-struct choice {
-	size_t tiers[CACHE_TIERS_MAX], count;
-	size_t now; /* the first so many have the room */
-	bool taken[CACHE_TIERS_MAX];
-};
-
-/* Adds those of @kind (0: any) that could hold it; with @now only those that have the room. Where all must make room, objects are
- * spread over them. */
-static void choose(const struct cache_object *o, uint8_t kind, bool now, struct choice *ret)
+/* Whether it is of @kind and could hold the object; with @now, without making room. */
+static bool tier_takes(const struct tier *t, const struct cache_object *o, uint8_t kind, bool now)
 {
-	struct cache *c = o->cache;
-	for (size_t n = 0; n < c->tier_count; n++) {
-		size_t i = now ? n : (n + o->id.bytes[1]) % c->tier_count;
-		const struct tier *t = &c->tiers[i];
-		if (ret->taken[i] || (kind && t->kind != kind) || !tier_fits(t, o) ||
-		    (now && !tier_has_room(t, bytes_needed(o))))
-			continue;
-		ret->taken[i] = true;
-		ret->tiers[ret->count++] = i;
-		ret->now += now;
-	}
+	return t->kind == kind && tier_fits(t, o) && (!now || tier_has_room(t, bytes_needed(o)));
+}
+
+size_t object_first_tier(const struct cache_object *o)
+{
+	return get_le32(o->id.bytes + 1);
 }
 
 /* A new body in @tier, sealed if @whole has its bytes; with @now only if it has the room, what it expects counted. 0, -errno. */
@@ -165,7 +153,7 @@ static int make_body_in(struct cache_object *o, size_t tier, bool now, const str
 			(void)atomic_fetch_sub(&t->berthed, spec.due);
 	}
 	if (r == -ENOSPC) {
-		atomic_store(&c->pressure[tier], true);
+		atomic_store(&t->pressure, true);
 		keeper_poke(c); /* else it makes room when there is some again */
 	}
 	return r;
@@ -177,12 +165,28 @@ const uint8_t *object_tier_kinds(const struct cache_object *o)
 	return o->tiers[0] ? o->tiers : by_default;
 }
 
+/* The same in a tier of @kind: with @now in the first that has the room, else in any that could hold it. 0, -EDQUOT, -ENOSPC. */
+static int make_body_of_kind(struct cache_object *o, uint8_t kind, bool now, const struct body_whole *whole,
+			     struct body **ret)
+{
+	struct cache *c = o->cache;
+	for (size_t n = 0; n < c->tier_count; n++) {
+		size_t i = now ? n : (n + object_first_tier(o)) % c->tier_count;
+		if (!tier_takes(&c->tiers[i], o, kind, now))
+			continue;
+		int r = make_body_in(o, i, now, whole, ret);
+		if (r == 0 || r == -EDQUOT) /* on no other tier either */
+			return r;
+	}
+	return -ENOSPC;
+}
+
 /* A new body in the first tier by preference that has room, else in the first that can make some; sealed, if @whole has its
  * bytes. NULL, with *ret: -ENOSPC, -EDQUOT. */
 static struct body *make_body(struct cache_object *o, const struct body_whole *whole, int *ret)
 {
-	const uint8_t *kinds = object_tier_kinds(o), berth = berth_tier(o);
-	struct choice choice = {.count = 0};
+	const uint8_t *kinds = object_tier_kinds(o);
+	uint16_t berth = berth_tier(o);
 	struct body *b = NULL;
 	*ret = -EDQUOT;
 	if (!share_fits(&o->cache->shares, body_spec_of(o).share, bytes_needed(o)))
@@ -191,21 +195,14 @@ static struct body *make_body(struct cache_object *o, const struct body_whole *w
 		berth_used(o);
 		return b;
 	}
-	for (int now = 1; now >= 0; now--)
-		for (size_t i = 0; kinds[i]; i++)
-			choose(o, kinds[i], now, &choice);
-	choose(o, 0, false, &choice);
-	/* One whose room somebody else was promised at this moment is tried again in the end. */
-	for (size_t i = 0; i < choice.now + choice.count; i++) {
-		bool now = i < choice.now;
-		int r = make_body_in(o, choice.tiers[now ? i : i - choice.now], now, whole, &b);
-		if (r == 0)
-			return b;
-		if (r == -EDQUOT) /* on no other tier either */
-			return NULL;
-	}
 	*ret = -ENOSPC;
-	return NULL;
+	for (int now = 1; now >= 0; now--)
+		for (size_t i = 0; kinds[i] && *ret == -ENOSPC; i++)
+			*ret = make_body_of_kind(o, kinds[i], now, whole, &b);
+	for (uint8_t kind = 1; kind <= CACHE_TIER_KINDS && *ret == -ENOSPC; kind++)
+		if (!strchr((const char *)kinds, kind))
+			*ret = make_body_of_kind(o, kind, false, whole, &b);
+	return *ret ? NULL : b;
 }
 
 /* The blocks of the body are gone; what stands in segments stays. Under object.lock. */
@@ -290,7 +287,6 @@ int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, 
 bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier **ret_tier)
 {
 	struct cache *c = o->cache;
-	struct choice choice = {.count = 0};
 	if (!atomic_load(&o->packs) || o->size == 0 || o->size > PACK_OBJECT_MAX ||
 	    object_tier_kinds(o)[0] != CACHE_TIER_DISK)
 		return false;
@@ -301,10 +297,10 @@ bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier *
 	uint64_t bytes = pack_record_bytes(o->size);
 	if (has_files || !share_fits(&c->shares, spec.share, bytes))
 		return false;
-	choose(o, CACHE_TIER_DISK, true, &choice);
-	for (size_t i = 0; i < choice.count; i++) {
-		struct tier *t = &c->tiers[choice.tiers[i]];
-		if (atomic_load(&t->without_packs) || tier_take(t, spec.share, bytes) != 0)
+	for (size_t i = 0; i < c->tier_count; i++) {
+		struct tier *t = &c->tiers[i];
+		if (!tier_takes(t, o, CACHE_TIER_DISK, true) || atomic_load(&t->without_packs) ||
+		    tier_take(t, spec.share, bytes) != 0)
 			continue;
 		tier_trust(t, spec.boot);
 		*ret = spec;

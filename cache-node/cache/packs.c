@@ -46,7 +46,7 @@ static int add_indexed(struct cache *c, size_t tier, struct known *k)
 	int r = 0;
 	for (bool end = false; r == 0 && !end;) {
 		(void)pthread_mutex_lock(&c->lock);
-		size_t n = index_packed(&c->index, (uint8_t)tier, &at, entries, BATCH);
+		size_t n = index_packed(&c->index, (uint16_t)tier, &at, entries, BATCH);
 		end = at >= c->index.slot_count;
 		(void)pthread_mutex_unlock(&c->lock);
 		for (size_t i = 0; i < n && r == 0; i++)
@@ -172,7 +172,7 @@ static bool take_over(struct look *l, const struct sidecar_header *h, pack_place
 				.used_ns = fstat(l->fd, &st) == 0 ? tier_time(&st) : 0,
 				.place = place,
 				.share = share_of_owners(&c->shares, &h->owners),
-				.tier = (uint8_t)l->tier,
+				.tier = (uint16_t)l->tier,
 				.sealed = true};
 	if (index_put(&c->index, &e) != 0)
 		return false;

@@ -56,7 +56,7 @@ static uint64_t fetched(struct rig *rig)
 
 static struct cache_tier_stats tier_of(struct rig *rig)
 {
-	return rig_stats(rig).tiers[0];
+	return rig_tier(rig, 0);
 }
 
 static void reopen(struct rig *rig)

@@ -158,7 +158,7 @@ static void scan_file(struct cache *c, size_t tier, const struct sighting *s, st
 	/* What is partial is of use in the boot that wrote it. A damaged sidecar of a sealed object is told when that is used. */
 	bool usable = has_data && has_side &&
 		      (file == TIER_DATA || (h && memcmp(h->boot, mark, SIDECAR_BOOT_BYTES) == 0));
-	struct index_entry e = {.id = *id, .tier = (uint8_t)tier, .sealed = file == TIER_DATA};
+	struct index_entry e = {.id = *id, .tier = (uint16_t)tier, .sealed = file == TIER_DATA};
 	if (usable) {
 		e.bytes = charge_of(s, &data, &side);
 		e.share = h ? share_of_owners(&c->shares, &h->owners) : SHARE_NOBODYS;
@@ -261,7 +261,7 @@ static uint64_t drop_claims(struct cache *c, size_t tier)
 	size_t at = 0;
 	for (bool end = false; !end && !atomic_load(&c->quit);) {
 		(void)pthread_mutex_lock(&c->lock);
-		size_t n = index_ids(&c->index, (uint8_t)tier, true, &at, ids, DROPS_AT_ONCE);
+		size_t n = index_ids(&c->index, (uint16_t)tier, true, &at, ids, DROPS_AT_ONCE);
 		for (size_t i = 0; i < n; i++) {
 			const struct index_entry *e = index_find(&c->index, &ids[i]);
 			if (e && e->place) { /* what is not there of those is forgotten by now */
@@ -320,7 +320,7 @@ void restore_forget(struct cache *c, size_t tier)
 	/* Entries change their slots when others go: until a whole round finds none. */
 	for (bool end = false; !end;) {
 		(void)pthread_mutex_lock(&c->lock);
-		size_t n = index_ids(&c->index, (uint8_t)tier, false, &at, ids, DROPS_AT_ONCE);
+		size_t n = index_ids(&c->index, (uint16_t)tier, false, &at, ids, DROPS_AT_ONCE);
 		for (size_t i = 0; i < n; i++)
 			restore_unlearn(c, &ids[i]);
 		some |= n > 0;
@@ -364,7 +364,7 @@ static int take_claim(struct claims *l, const struct journal_record *r)
 				.bytes = r->bytes,
 				.used_ns = r->used_ns,
 				.place = r->place,
-				.tier = (uint8_t)l->tier,
+				.tier = (uint16_t)l->tier,
 				.sealed = r->kind == JOURNAL_SEALED,
 				.claimed = r->kind == JOURNAL_SEALED ||
 					   (r->kind == JOURNAL_PARTIAL && !l->past)};
@@ -505,7 +505,7 @@ static bool fill_indexed(struct cache *c, size_t tier, uint8_t mark)
 	bool good = true;
 	while (good && !atomic_load(&c->quit)) {
 		(void)pthread_mutex_lock(&c->lock);
-		size_t n = index_marked(&c->index, (uint8_t)tier, mark, &at, entries, BATCH);
+		size_t n = index_marked(&c->index, (uint16_t)tier, mark, &at, entries, BATCH);
 		for (size_t i = 0; i < n; i++)
 			records[i] = restore_record(c, &entries[i]);
 		/* Under the lock: what happens next is noted behind it. */

@@ -14,7 +14,7 @@ static void wait_taken_over(struct rig *rig)
 
 static struct cache_tier_stats tier_of(struct rig *rig)
 {
-	return rig_stats(rig).tiers[0];
+	return rig_tier(rig, 0);
 }
 
 static void reopen(struct rig *rig)

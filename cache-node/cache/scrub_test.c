@@ -103,7 +103,7 @@ static const struct place {
 static void check_place(struct rig *rig, const struct place *p, bool live)
 {
 	struct watched w = {.code = 0};
-	uint64_t bad = rig_stats(rig).corrupt_blocks, objects = rig_stats(rig).tiers[0].objects;
+	uint64_t bad = rig_stats(rig).corrupt_blocks, objects = rig_tier(rig, 0).objects;
 	struct cache_object *o = rig_get(rig, p->key, SIZE);
 	assert_int_equal(rig_load(o), 0);
 	if (live)
@@ -119,7 +119,7 @@ static void check_place(struct rig *rig, const struct place *p, bool live)
 	assert_true(w.code < 0);
 	assert_string_equal(w.key, p->unnamed && !live ? "" : p->key);
 	assert_int_equal(rig_stats(rig).corrupt_blocks, bad + 1);
-	assert_int_equal(rig_stats(rig).tiers[0].objects, objects);
+	assert_int_equal(rig_tier(rig, 0).objects, objects);
 	assert_int_equal(atomic_load(&rig->spoiled), spoiled + live);
 	assert_int_equal(access(rig_path(rig, p->key, SIZE, TIER_DATA), F_OK), -1);
 	assert_int_equal(access(rig_path(rig, p->key, SIZE, TIER_SIDE), F_OK), -1);
@@ -281,7 +281,7 @@ static void a_lost_sidecar_or_a_short_file_is_found(void **state)
 	assert_int_equal(truncate(rig_path(rig, "good4", SIZE, TIER_DATA), MB), 0);
 	assert_int_equal(truncate(rig_path(rig, "good5", SIZE, TIER_SIDE), 100), 0);
 	assert_int_equal(scrub(rig, &w).bad, 3);
-	assert_int_equal(rig_stats(rig).tiers[0].objects, 17);
+	assert_int_equal(rig_tier(rig, 0).objects, 17);
 	assert_int_equal(scrub(rig, &w).bad, 0);
 }
 
@@ -319,7 +319,7 @@ static void the_thread_finds_it_within_one_pass_also_after_a_restart(void **stat
 	while (rig_stats(rig).scrubbed < 60)
 		sched_yield();
 	assert_int_equal(rig_stats(rig).corrupt_blocks, 1);
-	assert_int_equal(rig_stats(rig).tiers[0].objects, 19);
+	assert_int_equal(rig_tier(rig, 0).objects, 19);
 }
 
 static void a_limit_holds_and_a_watcher_can_end_it(void **state)

@@ -47,6 +47,8 @@ struct tier {
 		wanted; /* room that a load waits for (berth.h); 0: none does, or eviction just looked for it */
 	atomic_uint_fast64_t berthed; /* of due, what loads were promised */
 	atomic_uint berths;           /* loads that have their place here */
+	atomic_bool pressure;         /* a write found it full */
+	bool crowded;                 /* mover.lock: the mover is to make room here */
 	atomic_bool stuck;            /* eviction found nothing more that may go */
 	atomic_uint_fast64_t objects; /* of which so many objects */
 	atomic_uint_fast64_t sealed, evicted, evicted_bytes;

@@ -230,12 +230,14 @@ int node_dataset_preload(struct node_dataset *d, Larder__V1__JobSpec **ret)
 
 uint64_t node_dataset_room(struct node_dataset *d)
 {
-	struct cache_stats stats;
+	struct cache *cache = d->all->config.cache;
 	uint64_t room = 0;
 
-	cache_stats_get(d->all->config.cache, &stats);
-	for (size_t i = 0; i < stats.tier_count; i++)
-		room += stats.tiers[i].failed ? 0 : stats.tiers[i].bytes_low;
+	for (size_t i = 0; i < cache_tier_count(cache); i++) {
+		struct cache_tier_stats s;
+		cache_tier_stats_get(cache, i, &s);
+		room += s.failed ? 0 : s.bytes_low;
+	}
 	(void)pthread_mutex_lock(&d->lock);
 	uint64_t quota = members_share(d->all, d->set->spec->cache.quota_bytes);
 	(void)pthread_mutex_unlock(&d->lock);

@@ -128,9 +128,9 @@ static void a_deleted_dataset_leaves_what_others_read_to_them(void **state)
 	assert_int_equal(here, 5);
 	assert_int_equal(half, charged);
 	assert_int_equal(datasets_delete(t->datasets, "default", "y", NULL), 0);
-	struct cache_stats s;
-	cache_stats_get(t->cache, &s);
-	assert_int_equal(s.tiers[0].bytes_used, 0);
+	struct cache_tier_stats s;
+	cache_tier_stats_get(t->cache, 0, &s);
+	assert_int_equal(s.bytes_used, 0);
 }
 
 static void a_sync_moves_the_head_only_when_something_changed(void **state)

@@ -84,7 +84,7 @@ void segment_end(struct segment *s, int r)
 		object_fetch_again(o);
 
 	if (b && r == -ENOSPC)
-		atomic_store(&c->pressure[b->tier - c->tiers], true);
+		atomic_store(&b->tier->pressure, true);
 	if (r == -ENOSPC || r == -EDQUOT ||
 	    (b && (tier_is_high(b->tier) || share_over(&c->shares, b->share) != SHARE_WITHIN)))
 		keeper_poke(c);

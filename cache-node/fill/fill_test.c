@@ -524,7 +524,7 @@ static void when_no_tier_has_room_bytes_pass_by(void **state)
 	assert_int_equal(rig_load(o), -ENOSPC);
 	struct cache_stats s = rig_stats(rig);
 	assert_true(s.passed_by_bytes >= 20 * MB);
-	assert_int_equal(s.tiers[0].bytes_used, 0);
+	assert_int_equal(rig_tier(rig, 0).bytes_used, 0);
 	cache_put(o);
 }
 

@@ -327,6 +327,13 @@ static inline int rig_load(struct cache_object *o)
 	return r;
 }
 
+static inline struct cache_tier_stats rig_tier(struct rig *rig, size_t tier)
+{
+	struct cache_tier_stats s;
+	cache_tier_stats_get(rig->cache, tier, &s);
+	return s;
+}
+
 static inline struct cache_stats rig_stats(struct rig *rig)
 {
 	struct cache_stats s;

@@ -33,12 +33,13 @@ bool member_rest(struct member *m, int64_t ns, bool news)
 
 static uint64_t tier_bytes(const struct member *m, bool used)
 {
-	struct cache_stats s;
 	uint64_t bytes = 0;
 
-	cache_stats_get(m->c.cache, &s);
-	for (size_t i = 0; i < s.tier_count; i++)
-		bytes += used ? s.tiers[i].bytes_used : s.tiers[i].bytes_max;
+	for (size_t i = 0; i < cache_tier_count(m->c.cache); i++) {
+		struct cache_tier_stats s;
+		cache_tier_stats_get(m->c.cache, i, &s);
+		bytes += used ? s.bytes_used : s.bytes_max;
+	}
 	return bytes;
 }
 

@@ -8,10 +8,15 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
-int refill_open_tiers(struct mounter_client *c, const struct node_config *config, int fds[NODE_DISKS_MAX + 1],
+int refill_open_tiers(struct mounter_client *c, const struct node_config *config, int **ret_fds,
 		      size_t *ret_count, struct err *err)
 {
+	int *fds = mem_calloc(config->disk_count + 1, sizeof *fds);
+
+	*ret_fds = fds;
 	*ret_count = 0;
+	if (!fds)
+		return err_set(err, -ENOMEM, "out of memory");
 	for (size_t i = 0; i < config->disk_count; i++) {
 		int r = mounter_tier_open(c, config->disks[i].path, 0, true, &fds[*ret_count], err);
 		if (r == -EIO) { /* the node serves without it */
@@ -34,12 +39,13 @@ int refill_open_tiers(struct mounter_client *c, const struct node_config *config
 /* Whoever asks for a file to be passed through must have opened the tier it lies on. */
 static int open_tiers_again(struct mounter_client *c, const struct node_config *config, struct err *err)
 {
-	int fds[NODE_DISKS_MAX + 1];
+	int *fds;
 	size_t count;
-	int r = refill_open_tiers(c, config, fds, &count, err);
+	int r = refill_open_tiers(c, config, &fds, &count, err);
 
 	for (size_t i = 0; i < count; i++)
 		(void)fd_close(fds[i]);
+	(void)mem_free(fds);
 	return r;
 }
 

@@ -20,8 +20,8 @@ MUST_CHECK int refill_mounter(const struct node_config *config, const struct kep
 MUST_CHECK int refill_keeper(const struct node_config *config, const struct kept *kept);
 
 /* Opens the tiers of the config: disks first, then DRAM if there is any. -1 stands for a disk that gives errors. On failure those
- * opened so far are the caller's: *ret_count. 0, -errno with words. */
-MUST_CHECK int refill_open_tiers(struct mounter_client *c, const struct node_config *config,
-				 int fds[NODE_DISKS_MAX + 1], size_t *ret_count, struct err *err);
+ * opened so far are the caller's too, as is their array (mem_free()): *ret_fds, *ret_count. 0, -errno with words. */
+MUST_CHECK int refill_open_tiers(struct mounter_client *c, const struct node_config *config, int **ret_fds,
+				 size_t *ret_count, struct err *err);
 
 #endif

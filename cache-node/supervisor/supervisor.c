@@ -53,7 +53,7 @@ struct supervisor {
 	struct holder holders[HOLDERS];
 	uint64_t changes; /* of the sessions; the mounter makes them itself */
 	struct kept kept;
-	int tier_fds[NODE_DISKS_MAX + 1];
+	int *tier_fds;
 	size_t tier_count;
 	int signal_fd, control_fd;
 	pid_t worker;
@@ -521,7 +521,7 @@ static int take_over(struct supervisor *s, struct err *err)
 	if (s->config->former)
 		r = adopt_beside_former(s, &from, err);
 	if (!r)
-		r = refill_open_tiers(from.mounter, s->config, s->tier_fds, &s->tier_count, err);
+		r = refill_open_tiers(from.mounter, s->config, &s->tier_fds, &s->tier_count, err);
 	if (!r && s->config->former)
 		r = end_former(s, err);
 	if (!r)
@@ -562,6 +562,7 @@ static void close_all(struct supervisor *s)
 	adopt_done(&s->kept);
 	for (size_t i = 0; i < s->tier_count; i++)
 		(void)fd_close(s->tier_fds[i]);
+	(void)mem_free(s->tier_fds);
 	(void)fd_close(s->signal_fd);
 	(void)fd_close(s->control_fd);
 	for (size_t i = 0; i < HOLDERS; i++)

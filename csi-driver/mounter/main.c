@@ -9,6 +9,7 @@
 #include <sys/resource.h>
 
 #include "common/base/log.h"
+#include "common/base/mem.h"
 #include "csi-driver/mounter/state.h"
 
 static const char usage[] =
@@ -53,7 +54,7 @@ static int add_root(struct roots *roots, const char *path)
 
 static int add_tier(struct mounter *m, const char *path, bool dram)
 {
-	if (m->tier_count == MOUNTER_TIERS_MAX || !path_is_clean(path, MOUNTER_PATH_MAX))
+	if (!path_is_clean(path, MOUNTER_PATH_MAX))
 		return -EINVAL;
 	m->tiers[m->tier_count++] = (struct tier){.path = path, .dram = dram};
 	return 0;
@@ -101,11 +102,16 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 int main(int argc, char **argv)
 {
 	static struct session sessions[MOUNTER_SESSIONS_MAX];
-	struct mounter m = {.sessions = sessions};
+	CLEANUP(mem_free) void *tiers = mem_calloc((size_t)argc, sizeof(struct tier));
+	struct mounter m = {.sessions = sessions, .tiers = tiers};
 	enum log_level level = LOG_INFO;
 	struct rlimit files;
 	bool json = false;
 
+	if (!tiers) {
+		(void)fputs("larder-mounter: out of memory\n", stderr);
+		return 1;
+	}
 	int r = parse(&m, argc, argv, &json, &level);
 	if (r > 0)
 		return 0;

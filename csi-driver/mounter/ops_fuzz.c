@@ -46,13 +46,15 @@ static int descriptor(uint8_t kind)
 /* Two clients, the second one of another uid, with a session each; @device is one of a tier of both. */
 static void set_up(dev_t device)
 {
-	mounter =
-		(struct mounter){.client_count = 2,
-				 .mounts = {.paths = {NOWHERE "/mnt"}, .count = 1},
-				 .files = {.paths = {NOWHERE "/files"}, .count = 1},
-				 .tiers = {{.path = NOWHERE "/tier", .opened = {true, true}, .dev = device}},
-				 .tier_count = 1,
-				 .sessions = sessions};
+	static struct tier tier;
+
+	tier = (struct tier){.path = NOWHERE "/tier", .opened = {true, true}, .dev = device};
+	mounter = (struct mounter){.client_count = 2,
+				   .mounts = {.paths = {NOWHERE "/mnt"}, .count = 1},
+				   .files = {.paths = {NOWHERE "/files"}, .count = 1},
+				   .tiers = &tier,
+				   .tier_count = 1,
+				   .sessions = sessions};
 	for (size_t i = 0; i < 2; i++) {
 		mounter.clients[i] = (struct client){
 			.socket = NOWHERE "/s", .uid = getuid() + (uid_t)i, .listener = -1, .state_fd = -1};

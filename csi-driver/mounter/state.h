@@ -30,7 +30,6 @@
 
 #define MOUNTER_CLIENTS_MAX 4  /* socket directories */
 #define MOUNTER_PEERS_MAX   64 /* connections */
-#define MOUNTER_TIERS_MAX   32
 #define MOUNTER_ROOTS_MAX   16
 #define MOUNTER_CLOSING_MAX 32  /* descriptors of a client that are being closed, before it is hung up on */
 #define MOUNTER_FORMERS_MAX 8   /* sessions in a row that nobody served */
@@ -78,7 +77,7 @@ struct mounter {
 	struct client clients[MOUNTER_CLIENTS_MAX];
 	size_t client_count;
 	struct roots mounts, files; /* for targets; for roots of file sources */
-	struct tier tiers[MOUNTER_TIERS_MAX];
+	struct tier *tiers;         /* room for one a word of the command line */
 	size_t tier_count;
 	struct session *sessions; /* MOUNTER_SESSIONS_MAX */
 };
