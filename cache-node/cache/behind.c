@@ -7,16 +7,23 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
-#define PART_BYTES (UINT64_C(16) << 20) /* of one file are told to the disk at once, at most */
+#define PARTS_LEAST 256u                 /* more than BEHIND_BYTES in parts of PART_BYTES */
+#define PART_BYTES  (UINT64_C(16) << 20) /* of one file are told to the disk at once, at most */
 
 int behind_init(struct behind *b)
 {
-	*b = (struct behind){.bytes_max = BEHIND_BYTES};
+	*b = (struct behind){.bytes_max = BEHIND_BYTES, .room = BEHIND_PARTS};
 	b->parts = mem_calloc(BEHIND_PARTS, sizeof *b->parts); /* takes memory as it is used */
 	if (!b->parts)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&b->lock, NULL); /* cannot fail without attributes */
 	return 0;
+}
+
+void behind_share(struct behind *b, size_t tiers)
+{
+	CHECK(tiers > 0 && b->count == 0);
+	b->room = (uint32_t)MIN(BEHIND_PARTS, MAX(BEHIND_PARTS_OF_ALL / tiers, PARTS_LEAST));
 }
 
 void behind_done(struct behind *b)
@@ -28,7 +35,7 @@ void behind_done(struct behind *b)
 
 static struct behind_part *part_at(struct behind *b, uint32_t number)
 {
-	return &b->parts[(b->first + number) % BEHIND_PARTS];
+	return &b->parts[(b->first + number) % b->room];
 }
 
 /* Whether the youngest part is the same stretch of the same file, and may become longer. Under the lock. */
@@ -47,12 +54,12 @@ static unsigned next_step(struct behind *b, struct behind_part *ret)
 {
 	unsigned flags = 0;
 	(void)pthread_mutex_lock(&b->lock);
-	if (b->count && (b->bytes > b->bytes_max || b->count == BEHIND_PARTS)) {
+	if (b->count && (b->bytes > b->bytes_max || b->count == b->room)) {
 		*ret = *part_at(b, 0);
 		flags = SYNC_FILE_RANGE_WRITE;
 		if (b->bytes > b->bytes_max)
 			flags |= SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WAIT_AFTER;
-		b->first = (b->first + 1) % BEHIND_PARTS;
+		b->first = (b->first + 1) % b->room;
 		b->count--;
 		b->bytes -= ret->to - ret->from;
 		b->begun_bytes -= b->begun ? ret->to - ret->from : 0;
@@ -89,7 +96,7 @@ void behind_wrote(struct tier *t, const struct behind_part *part)
 	struct behind *b = &t->behind;
 	struct behind_part p;
 	(void)pthread_mutex_lock(&b->lock);
-	bool grown = grows(b, part), full = b->count == BEHIND_PARTS;
+	bool grown = grows(b, part), full = b->count == b->room;
 	if (!grown && !full) /* full: others are about to make room, and this one goes uncounted */
 		*part_at(b, b->count++) = *part;
 	b->bytes += grown || !full ? part->to - part->from : 0;

@@ -11,13 +11,15 @@
 #define CACHE_NODE_CACHE_BEHIND_H
 
 #include <pthread.h>
+#include <stddef.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"
 #include "common/base/hash.h"
 
-#define BEHIND_BYTES (UINT64_C(2) << 30)
-#define BEHIND_PARTS 65536u /* of files; of more small ones the oldest are begun, and not waited for */
+#define BEHIND_BYTES        (UINT64_C(2) << 30)
+#define BEHIND_PARTS        65536u /* of files; of more small ones the oldest are begun, and not waited for */
+#define BEHIND_PARTS_OF_ALL (4 * BEHIND_PARTS) /* of the tiers of a cache together: 14 MiB */
 
 struct tier;
 
@@ -30,7 +32,8 @@ struct behind_part {
 
 struct behind {
 	pthread_mutex_t lock;         /* of all; a leaf */
-	struct behind_part *parts;    /* a ring of BEHIND_PARTS, the oldest first */
+	struct behind_part *parts;    /* a ring of @room, the oldest first */
+	uint32_t room;                /* BEHIND_PARTS at most */
 	uint32_t first, count, begun; /* of these the first @begun are on their way to the disk */
 	uint64_t bytes, begun_bytes;  /* of them */
 	uint64_t bytes_max;           /* BEHIND_BYTES, but for tests */
@@ -38,6 +41,8 @@ struct behind {
 
 /* 0, -ENOMEM. */
 MUST_CHECK int behind_init(struct behind *b);
+/* It belongs to one of so many @tiers, which share BEHIND_PARTS_OF_ALL. Before anything is written. */
+void behind_share(struct behind *b, size_t tiers);
 void behind_done(struct behind *b); /* also of an all-zero one */
 
 /* Bytes were written into the page cache. May wait for the disk; what older writes come to is told to tier_judge(). */

@@ -36,6 +36,17 @@ static bool takes_direct(const struct rig *rig)
 	return fd >= 0;
 }
 
+static void hundreds_of_tiers_share_the_memory_of_four(void **state)
+{
+	struct rig *rig = *state;
+	struct tier *t = &rig->cache->tiers[0];
+	assert_int_equal(t->behind.room, BEHIND_PARTS);
+	behind_share(&t->behind, 512);
+	for (uint64_t i = 1; i <= 2000; i++) /* of packs that are not there: nothing is written */
+		behind_wrote(t, &(struct behind_part){.pack = i, .to = 1});
+	assert_int_equal(behind_bytes(&t->behind), BEHIND_PARTS_OF_ALL / 512 - 1);
+}
+
 static void many_files_leave_no_more_unwritten_than_the_bound(void **state)
 {
 	enum { N = 120, SIZE = 300 * 1024 }; /* small ones go through the page cache */
@@ -176,6 +187,7 @@ int main(void)
 {
 #define T(f) cmocka_unit_test_setup_teardown(f, rig_setup, rig_teardown)
 	const struct CMUnitTest tests[] = {
+		T(hundreds_of_tiers_share_the_memory_of_four),
 		T(many_files_leave_no_more_unwritten_than_the_bound),
 		T(a_large_file_is_written_past_the_page_cache_and_is_in_memory_when_complete),
 		T(where_the_disk_does_not_keep_up_memory_takes_the_bytes),

@@ -174,13 +174,14 @@ static uint64_t room_for_floors(const struct cache_config *config)
 	return bytes;
 }
 
-/* Three eighths of what this process may have: with connections and mounts it holds less than half, also while much is open. */
-static long descriptors_max(void)
+/* Three eighths of what this process may have beside those of its @tiers: with connections and mounts it holds less than half,
+ * also while much is open. */
+static long descriptors_max(size_t tiers)
 {
 	struct rlimit files;
 	if (getrlimit(RLIMIT_NOFILE, &files) != 0 || files.rlim_cur > LONG_MAX)
 		return LONG_MAX;
-	return (long)(files.rlim_cur / 8 * 3);
+	return (long)((files.rlim_cur - MIN(files.rlim_cur, tiers * TIER_DESCRIPTORS)) / 8 * 3);
 }
 
 static void on_doubt(void *ctx)
@@ -228,7 +229,7 @@ int cache_new_in_boot(const struct cache_config *config, const uint8_t boot[SIDE
 	c->began_ns = clock_wall_ns();
 	c->uring = !config->without_uring;
 	c->has_cachestat = residency_has_cachestat();
-	c->descriptors.max = descriptors_max();
+	c->descriptors.max = descriptors_max(config->tier_count);
 	c->pool = pool_of(SEGMENT_BYTES, (size_t)(config->memory_max / SEGMENT_BYTES));
 	c->pool.gone = on_stretch_gone;
 	c->pool.ctx = c;
@@ -248,6 +249,8 @@ int cache_new_in_boot(const struct cache_config *config, const uint8_t boot[SIDE
 		r = add_tier(c, &config->tiers[i], err);
 	if (r)
 		return r;
+	for (size_t i = 0; i < c->tier_count; i++)
+		behind_share(&c->tiers[i].behind, c->tier_count);
 	r = ledger_init(c);
 	if (r == 0)
 		r = threads_start(c);

@@ -33,6 +33,9 @@ struct descriptors {
 	long max;
 };
 
+#define TIER_DESCRIPTORS \
+	(6 + PACK_ENDS) /* of a tier itself: its folder three times, "objects", two logs, the ends of packs */
+
 struct tier {
 	enum cache_tier_kind kind;
 	char name[256];
