@@ -177,10 +177,33 @@ static inline void loop_disk_hurt(const struct loop_disk *d, bool hurt)
 	(void)close(fd);
 }
 
+static inline bool loop_disk_is_behind(const struct loop_disk *d, const char *device)
+{
+	char path[128], file[PATH_MAX + 1] = "";
+	struct stat theirs, ours;
+	(void)snprintf(path, sizeof path, "/sys/block/%s/loop/backing_file", device);
+	int fd = open(path, O_RDONLY | O_CLOEXEC);
+	if (fd < 0)
+		return false;
+	(void)!read(fd, file, sizeof file - 1);
+	(void)close(fd);
+	file[strcspn(file, "\n")] = 0;
+	return stat(file, &theirs) == 0 && stat(d->image, &ours) == 0 && theirs.st_dev == ours.st_dev &&
+	       theirs.st_ino == ours.st_ino;
+}
+
+/* Returns when the file system has ended. A mount namespace that another test made meanwhile has a copy of the mount, and until
+ * that goes the next mount would show the same file system again, with its power still cut. */
 static inline void loop_disk_unmount(struct loop_disk *d)
 {
+	char device[64];
+	loop_disk_device(d, device);
 	CHECK(run_quietly((const char *const[]){"umount", d->mount, NULL}));
 	d->mounted = false;
+	for (int ms = 0; loop_disk_is_behind(d, device); ms++) {
+		CHECK(ms < 120000);
+		(void)usleep(1000);
+	}
 }
 
 /* Also after a test that failed in the middle. */
