@@ -276,8 +276,9 @@ static void eviction_takes_the_oldest_and_spares_openers_and_pins(void **state)
 	struct cache_stats s = rig_stats(rig);
 	assert_true(rig_tier(rig, 0).bytes_used <= 10 * MB / 100 * 95);
 	assert_int_equal(s.passed_by_bytes, 0);
-	assert_true(rig_tier(rig, 0).evicted >= 40);
-	assert_true(rig_tier(rig, 0).evicted_bytes >= rig_tier(rig, 0).evicted * SIZE);
+	struct cache_tier_stats t = rig_tier(rig, 0);
+	assert_true(t.evicted >= 40);
+	assert_true(t.evicted_bytes >= t.evicted * SIZE);
 	assert_int_equal(cache_object_state(o[0]), CACHE_COMPLETE);
 	assert_int_equal(cache_object_state(o[1]), CACHE_COMPLETE);
 	assert_int_equal(cache_object_state(o[2]), CACHE_ABSENT);

@@ -174,8 +174,9 @@ static void what_a_forgotten_dataset_left_is_counted_to_who_reads_it(void **stat
 	for (int i = 0; i < 4; i++)
 		assert_true(use(rig, NEIGHBOUR, rig_name("o", (uint64_t)i)));
 	assert_int_equal(stats_of(rig, NEIGHBOUR).cached_bytes, 4 * HELD);
-	assert_int_equal(rig_tier(rig, 0).objects, 10);
-	assert_int_equal(rig_tier(rig, 0).newcomers + rig_tier(rig, 0).residents + rig_tier(rig, 0).held, 10);
+	struct cache_tier_stats t = rig_tier(rig, 0);
+	assert_int_equal(t.objects, 10);
+	assert_int_equal(t.newcomers + t.residents + t.held, 10);
 }
 
 static void what_is_pinned_makes_no_room_for_others_whatever_they_need(void **state)
