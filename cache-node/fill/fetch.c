@@ -10,6 +10,8 @@
 #define FEED_MAX \
 	4 /* hungry objects that get new ops when one ends: each of these feeds others when it ends */
 #define HUNGRY_MAX 1024 /* of them are compared; who is behind them moves up */
+#define SPANS_NEAR 2    /* fetches that fit into the room: one is under way while another ends */
+#define SPANS_FAR  16   /* as many as a store has connections: each is slow, and idle until its first byte */
 
 /* One read of the source. Life: made under object.lock, launched, ended by its sink's done(). The launcher and done() may
  * run at once; the second of them frees it. */
@@ -416,15 +418,15 @@ static uint64_t room_ahead(struct cache_object *o)
 	return o->passing ? 0 : room;
 }
 
-/* As many bytes as a request is worth, but at most half of the room that it may have: one fetch is under way while another ends. */
-static uint64_t span_bytes(const struct cache_object *o)
+/* The most that one fetch may take, so that enough of them fit into the room (docs/decisions/0188). */
+static uint64_t span_most(const struct cache_object *o)
 {
 	struct cache *c = o->cache;
+	uint64_t spans = source_is_far(o->source) ? SPANS_FAR : SPANS_NEAR;
 	(void)pthread_mutex_lock(&c->fetch_lock);
-	uint64_t half = fair_part(&c->fair, party_of(o), room_of_all(c)) / 2;
+	uint64_t bytes = fair_part(&c->fair, party_of(o), room_of_all(c)) / spans;
 	(void)pthread_mutex_unlock(&c->fetch_lock);
-	uint64_t most = MIN(half / PLAN_WINDOW_MIN * PLAN_WINDOW_MIN, PLAN_SPAN_MAX);
-	return MAX(MIN(source_request_bytes(o->source), most), PLAN_WINDOW_MIN);
+	return MAX(MIN(bytes / PLAN_WINDOW_MIN * PLAN_WINDOW_MIN, PLAN_SPAN_MAX), PLAN_WINDOW_MIN);
 }
 
 static bool collect_one(struct cache_object *o, const struct plan_span *span, struct list *launch)
@@ -527,7 +529,7 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 	struct plan_span span;
 	if (!o->plan || is_over(o))
 		return;
-	plan_span_bytes(o->plan, span_bytes(o));
+	plan_span_bytes(o->plan, source_request_bytes(o->source), span_most(o));
 	hurry_wanted(o);
 	list_for_each (l, &o->waits) {
 		const struct wait *w = LIST_ENTRY(l, struct wait, link);

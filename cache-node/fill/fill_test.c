@@ -53,6 +53,17 @@ static void a_fetch_asks_for_what_its_source_says_a_request_is_worth(void **stat
 	assert_int_equal(fake_count(rig->source, &rig->source->took_odd), 0);
 }
 
+static void a_far_store_is_not_read_by_four_fetches_that_fill_the_room(void **state)
+{
+	struct rig *rig = *state;
+	atomic_store(&rig->source->far, true);
+	struct cache_object *o = rig_get(rig, "far", 64 * MB);
+	assert_int_equal(rig_load(o), 0);
+	assert_int_equal(fake_count(rig->source, &rig->source->requests),
+			 32); /* 8 MiB each would be worth it */
+	cache_put(o);
+}
+
 static void an_empty_object_is_complete_without_a_fetch(void **state)
 {
 	struct rig *rig = *state;
@@ -848,6 +859,7 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, rig_setup, rig_teardown)
 		T(a_read_of_an_absent_object_is_answered_and_the_rest_follows_by_a_load),
 		T(a_fetch_asks_for_what_its_source_says_a_request_is_worth),
+		T(a_far_store_is_not_read_by_four_fetches_that_fill_the_room),
 		T(an_empty_object_is_complete_without_a_fetch),
 		T(a_waiter_is_answered_when_its_own_bytes_came_not_when_the_fetch_ends),
 		T(a_hit_does_not_wait_behind_a_miss),

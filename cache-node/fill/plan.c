@@ -25,7 +25,7 @@ struct stream {
 };
 
 struct plan {
-	uint64_t size, blocks, span_bytes;
+	uint64_t size, blocks, span_bytes, worth_bytes;
 	uint32_t block_bytes, loads, load_spans;
 	uint64_t load_next; /* no block before it is absent, as far as a load knows */
 	uint64_t load_most; /* bytes of its next fetch */
@@ -56,7 +56,7 @@ int plan_new(uint64_t size, uint32_t block_bytes, struct plan **ret)
 		return -ENOMEM;
 	p->size = size;
 	p->block_bytes = block_bytes;
-	p->span_bytes = PLAN_WINDOW_MIN;
+	p->span_bytes = p->worth_bytes = PLAN_WINDOW_MIN;
 	p->load_most = PLAN_SPAN_MAX;
 	p->blocks = (size + block_bytes - 1) / block_bytes;
 	size_t words = (size_t)((p->blocks + 63) / 64);
@@ -77,10 +77,16 @@ struct plan *plan_free(struct plan *p)
 	return mem_free(p);
 }
 
-void plan_span_bytes(struct plan *p, uint64_t bytes)
+static bool is_span(uint64_t bytes)
 {
-	CHECK(bytes >= PLAN_WINDOW_MIN && bytes <= PLAN_SPAN_MAX && bytes % PLAN_WINDOW_MIN == 0);
-	p->span_bytes = bytes;
+	return bytes >= PLAN_WINDOW_MIN && bytes <= PLAN_SPAN_MAX && bytes % PLAN_WINDOW_MIN == 0;
+}
+
+void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most)
+{
+	CHECK(is_span(worth) && is_span(most));
+	p->worth_bytes = worth;
+	p->span_bytes = MIN(worth, most);
 }
 
 void plan_here(struct plan *p, uint64_t first, uint64_t count)
@@ -270,7 +276,7 @@ static void take_run(struct plan *p, uint64_t first, uint64_t end, enum plan_kin
 /* The block before which a fetch at @offset ends for @s, if that read there last and jumps; else 0. */
 static uint64_t jump_end(const struct plan *p, const struct stream *s, uint64_t offset)
 {
-	uint64_t range = p->span_bytes / PLAN_JUMP_PART;
+	uint64_t range = p->worth_bytes / PLAN_JUMP_PART;
 	if (s->jumps < PLAN_JUMPS || range <= p->block_bytes || offset < s->steps.at ||
 	    offset >= s->steps.at + s->steps.length)
 		return 0;

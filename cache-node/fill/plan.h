@@ -45,9 +45,10 @@ MUST_CHECK int plan_new(uint64_t size, uint32_t block_bytes, struct plan **ret);
 struct plan *plan_free(struct plan *p); /* NULL is fine; returns NULL */
 DEFINE_CLEANUP(struct plan *, plan_free)
 
-/* From now on one fetch takes @bytes at most (PLAN_WINDOW_MIN, the value at first, to PLAN_SPAN_MAX, a multiple of the former)
- * and ends at a multiple of them: what comes from the source in the time of a first byte. */
-void plan_span_bytes(struct plan *p, uint64_t bytes);
+/* From now on one fetch is worth @worth bytes (what comes from the source in the time of a first byte); it takes no more than that,
+ * nor than @most, and ends at a multiple of the lesser. Both are multiples of PLAN_WINDOW_MIN, the value at first, up to
+ * PLAN_SPAN_MAX. */
+void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most);
 
 /* These blocks came, or went. */
 void plan_here(struct plan *p, uint64_t first, uint64_t count);

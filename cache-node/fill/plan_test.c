@@ -21,7 +21,7 @@ static struct plan *make(uint64_t size)
 {
 	struct plan *p = NULL;
 	assert_int_equal(plan_new(size, BLOCK, &p), 0);
-	plan_span_bytes(p, SPAN);
+	plan_span_bytes(p, SPAN, PLAN_SPAN_MAX);
 	return p;
 }
 
@@ -55,7 +55,7 @@ static void who_keeps_jumping_gets_neighbours_that_cost_next_to_nothing(void **s
 	for (size_t i = 0; i < LENGTH(cases); i++) {
 		struct plan *p = make(4096 * MB);
 		uint64_t most = 0;
-		plan_span_bytes(p, cases[i].span);
+		plan_span_bytes(p, cases[i].span, 2 * MB);
 		for (int k = 0; k < 200; k++) {
 			struct plan_span s;
 			uint64_t at = rng_below(&rng, 4096 * MB / BLOCK) * BLOCK;

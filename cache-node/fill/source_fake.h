@@ -30,6 +30,7 @@ struct source {
 	size_t chunk_max;    /* bytes of one delivery */
 	struct rng rng;
 	uint64_t request_bytes;        /* source_request_bytes() */
+	_Atomic bool far;              /* source_is_far() */
 	uint64_t took_bytes, took_odd; /* what source_took() said, in all; with times that cannot be */
 	uint64_t delivered, requests, cancelled, running, running_max, behind, hurried;
 };
@@ -42,6 +43,11 @@ struct source_op {
 	bool busy, paused, resumed, cancelled;
 	char key[64];
 };
+
+bool source_is_far(const struct source *s)
+{
+	return atomic_load(&s->far);
+}
 
 uint64_t source_request_bytes(const struct source *s)
 {

@@ -49,6 +49,7 @@ struct source {
 	bool closing;
 	struct pace pace;
 	_Atomic uint64_t request_bytes;      /* what it says */
+	_Atomic bool far;                    /* the same */
 	_Atomic uint64_t left_out, too_long; /* no sums: of the last listing */
 	_Atomic uint64_t requests, retries, hedges, errors, bytes, denied, first_byte_ns_sum,
 		first_byte_count;

@@ -1,7 +1,5 @@
 #include "common/source/pace.h"
 
-#include <stdbool.h>
-
 #include "common/base/clock.h"
 
 #define RATE_BYTES_MIN (UINT64_C(256) << 10) /* what is shorter came in one burst and tells no rate */
@@ -50,4 +48,9 @@ uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most)
 	while (bytes < most && (double)bytes * 1.5 < worth) /* the power of two that is nearest */
 		bytes *= 2;
 	return bytes;
+}
+
+bool pace_is_far(const struct pace *p)
+{
+	return shortest_first(p) >= PACE_LEAST_NS;
 }

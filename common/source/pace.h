@@ -9,6 +9,7 @@
 #ifndef COMMON_SOURCE_PACE_H
 #define COMMON_SOURCE_PACE_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"
@@ -32,5 +33,8 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
 /* The bytes that one request should ask for: a power of two between @least and @most (powers of two); while nothing is known,
  * the one nearest to PACE_UNKNOWN_BYTES. */
 MUST_CHECK uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most);
+
+/* Whether no first byte came sooner than PACE_LEAST_NS; false while nothing is known. */
+MUST_CHECK bool pace_is_far(const struct pace *p);
 
 #endif

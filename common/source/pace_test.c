@@ -82,6 +82,17 @@ static void small_reads_tell_the_first_byte_but_no_rate(void **state)
 	assert_int_equal(bytes_of(&p), 1 * MB); /* 30 ms of waiting are within the read, not before it */
 }
 
+static void a_store_is_far_while_every_first_byte_takes_long(void **state)
+{
+	struct pace p = {0};
+	assert_false(pace_is_far(&p));
+	took(&p, NS_PER_S, 4096, 90e6, 20 * NS_PER_MS);
+	assert_true(pace_is_far(&p));
+	took(&p, NS_PER_S, 4096, 90e6, NS_PER_MS);
+	took(&p, NS_PER_S, 4096, 90e6, 300 * NS_PER_MS); /* it waited for others */
+	assert_false(pace_is_far(&p));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -90,6 +101,7 @@ int main(void)
 		cmocka_unit_test(reads_that_shared_a_line_or_waited_do_not_bend_it),
 		cmocka_unit_test(what_is_long_ago_is_forgotten),
 		cmocka_unit_test(small_reads_tell_the_first_byte_but_no_rate),
+		cmocka_unit_test(a_store_is_far_while_every_first_byte_takes_long),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

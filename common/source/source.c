@@ -193,12 +193,18 @@ void source_took(struct source *s, uint64_t bytes, int64_t first_ns, int64_t who
 	pthread_mutex_lock(&s->lock);
 	pace_took(&s->pace, clock_mono_ns(), bytes, first_ns, whole_ns);
 	atomic_store(&s->request_bytes, pace_bytes(&s->pace, SOURCE_REQUEST_MIN, SOURCE_REQUEST_MAX));
+	atomic_store(&s->far, pace_is_far(&s->pace));
 	pthread_mutex_unlock(&s->lock);
 }
 
 uint64_t source_request_bytes(const struct source *s)
 {
 	return atomic_load(&s->request_bytes);
+}
+
+bool source_is_far(const struct source *s)
+{
+	return atomic_load(&s->far);
 }
 
 void source_stats_get(struct source *s, struct source_stats *ret)
