@@ -1,10 +1,12 @@
 """Everything at once: all kinds of readers, loads and evictions, a tree that changes, kills. Bytes stay right, and nothing grows."""
 
+import collections
 import json
 import os
 import pathlib
 import random
 import signal
+import statistics
 import subprocess
 import sys
 import time
@@ -21,6 +23,8 @@ MIB = 1 << 20
 FIXED, MOVING = 40, 40
 MEMORY_MAX = 160 * MIB  # of the worker, its buffers of 64 MiB among it
 IDLE_MAX = 32 * MIB  # once it has given them back, however long it worked
+# Of its usual memory from one quarter of the time to the next. In a short run that is told by chance: how many buffers are out.
+GROWTH_MAX = 8 * MIB if SECONDS >= 3600 else 64 * MIB
 
 
 class Load:
@@ -95,14 +99,17 @@ def those_that_live_on(instance):
     return {pid: size_of(pid) for pid in names}
 
 
-def run(load, instance, until, kills):
-    """The most that the worker had meanwhile, where it lives on."""
-    most = (0, 0)
-    while time.monotonic() < until:
-        load.one(kills)
-        if not kills:
-            most = tuple(map(max, most, size_of(instance.worker_pid())))
-    return most
+Size = collections.namedtuple("Size", "least_bytes usual_bytes most_bytes descriptors")
+
+
+def watch(load, instance, until):
+    """Goes on without kills; what the worker had meanwhile."""
+    sizes = []
+    while not sizes or time.monotonic() < until:
+        load.one(kills=False)
+        sizes.append(size_of(instance.worker_pid()))
+    memory, descriptors = zip(*sizes)
+    return Size(min(memory), statistics.median_low(memory), max(memory), max(descriptors))
 
 
 def test_a_mix_of_everything_leaves_right_bytes_and_nothing_grows(origin, instance):
@@ -113,10 +120,11 @@ def test_a_mix_of_everything_leaves_right_bytes_and_nothing_grows(origin, instan
                                 stdout=subprocess.PIPE, text=True) for i in range(4)]
     began = time.monotonic()
     try:
-        run(load, instance, began + SECONDS / 2, True)
+        while time.monotonic() < began + SECONDS / 2:
+            load.one(kills=True)
         whole(instance)  # a mounter of the last moment is being given what the former one held
-        before, worker = those_that_live_on(instance), run(load, instance, began + SECONDS * 3 / 4, False)
-        later = run(load, instance, began + SECONDS, False)
+        before, earlier = those_that_live_on(instance), watch(load, instance, began + SECONDS * 3 / 4)
+        later = watch(load, instance, began + SECONDS)
         after = those_that_live_on(instance)
     finally:
         for reader in readers:
@@ -124,10 +132,11 @@ def test_a_mix_of_everything_leaves_right_bytes_and_nothing_grows(origin, instan
         reports = [json.loads(reader.communicate(timeout=120)[0].splitlines()[-1]) for reader in readers]
     for report in reports:
         print(report["counts"])
-    print(f"{SECONDS} s: {load.counts}; worker (bytes, descriptors) {worker}, later {later}; others {before}, later {after}")
+    print(f"{SECONDS} s: {load.counts}; worker {earlier}, later {later}; others (bytes, descriptors) {before}, later {after}")
     assert [report["errors"] for report in reports] == [[]] * len(reports)
-    assert max(worker[0], later[0]) <= MEMORY_MAX
-    assert later[1] <= worker[1] + 50  # files that readers have open
+    assert max(earlier.most_bytes, later.most_bytes) <= MEMORY_MAX
+    assert later.usual_bytes <= earlier.usual_bytes + GROWTH_MAX
+    assert later.descriptors <= earlier.descriptors + 50  # files that readers have open
     for pid, (memory, descriptors) in after.items():
         assert memory <= before[pid][0] + MIB and descriptors <= before[pid][1] + 2, pid
     wait_for("the readers' files to be closed", lambda: " 0 files open" in instance.cli("status", check=0).stdout)
