@@ -205,12 +205,15 @@ def test_who_reads_small_files_in_order_finds_the_next_ones_there(origin, instan
     for i in range(100):
         origin.put(f"d{i // 50}/f{i:03}", random_bytes(5000, i))
     instance.start(s3_dataset(origin.endpoint))
-    for i in (0, 1, 2, 3):
-        assert (instance.mount / f"d0/f{i:03}").read_bytes() == random_bytes(5000, i)
-    wait_for("the next files", lambda: instance.json("status")["tiers"][0]["objects"] >= 12)
+    files = [instance.mount / f"d0/f{i:03}" for i in range(22)]
+    # The order is noted after the answer, so by chance an open is noted behind the next: more of them than it takes to be believed.
+    for i in range(16):
+        assert files[i].read_bytes() == random_bytes(5000, i)
+    wait_for("the next files", lambda: [os.getxattr(path, "user.larder.cached") for path in files[16:]],
+             holds=lambda cached: set(cached) == {b"5000"})
     origin.fault(match="/f", status=403, code="AccessDenied")
-    for i in range(4, 10):
-        assert (instance.mount / f"d0/f{i:03}").read_bytes() == random_bytes(5000, i)
+    for i in range(16, 22):
+        assert files[i].read_bytes() == random_bytes(5000, i)
 
 
 @both_profiles

@@ -316,6 +316,9 @@ static void a_page_without_entries_may_lead_on(void **state)
 #define ONE(key)     "<Contents><Key>" key "</Key><Size>1</Size></Contents>"
 #define LEADS(token) "<IsTruncated>true</IsTruncated><NextContinuationToken>" token "</NextContinuationToken>"
 
+/* Requests for other ranges, while the page that shows the lie is on its way: how many is up to the scheduler. */
+#define BESIDE_MAX (4 * 16)
+
 /* In one sentence, after a number of pages that does not grow with the lie. */
 static void lies_that_have_no_end_are_told(void **state)
 {
@@ -354,9 +357,11 @@ static void lies_that_have_no_end_are_told(void **state)
 		for (size_t k = 0; k < LENGTH(rows[i].rules) && rows[i].rules[k]; k++)
 			fault(rows[i].rules[k]);
 		int status = list_as_a_sync(s, &g);
-		unsigned requests = (unsigned)origin_stat(fx.port, "requests");
+		struct source_stats stats; /* the origin also counts what the row before gave up on */
+		source_stats_get(s, &stats);
+		unsigned requests = (unsigned)stats.requests;
 		if (status != -ERR_CORRUPT || !strstr(g.w.err.text, rows[i].words) ||
-		    requests > rows[i].requests)
+		    requests > rows[i].requests + BESIDE_MAX)
 			fail_msg("row %zu: %d after %u requests: %s", i, status, requests, g.w.err.text);
 		source_free(s);
 	}
