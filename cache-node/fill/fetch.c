@@ -10,8 +10,6 @@
 #define FEED_MAX \
 	4 /* hungry objects that get new ops when one ends: each of these feeds others when it ends */
 #define HUNGRY_MAX 1024 /* of them are compared; who is behind them moves up */
-#define SPANS_NEAR 2    /* fetches that fit into the room: one is under way while another ends */
-#define SPANS_FAR  16   /* as many as a store has connections: each is slow, and idle until its first byte */
 
 /* One read of the source. Life: made under object.lock, launched, ended by its sink's done(). The launcher and done() may
  * run at once; the second of them frees it. */
@@ -422,9 +420,8 @@ static uint64_t room_ahead(struct cache_object *o)
 static uint64_t span_most(const struct cache_object *o)
 {
 	struct cache *c = o->cache;
-	uint64_t spans = source_is_far(o->source) ? SPANS_FAR : SPANS_NEAR;
 	(void)pthread_mutex_lock(&c->fetch_lock);
-	uint64_t bytes = fair_part(&c->fair, party_of(o), room_of_all(c)) / spans;
+	uint64_t bytes = fair_part(&c->fair, party_of(o), room_of_all(c)) / source_reads_beside(o->source);
 	(void)pthread_mutex_unlock(&c->fetch_lock);
 	return MAX(MIN(bytes / PLAN_WINDOW_MIN * PLAN_WINDOW_MIN, PLAN_SPAN_MAX), PLAN_WINDOW_MIN);
 }

@@ -56,11 +56,10 @@ static void a_fetch_asks_for_what_its_source_says_a_request_is_worth(void **stat
 static void a_far_store_is_not_read_by_four_fetches_that_fill_the_room(void **state)
 {
 	struct rig *rig = *state;
-	atomic_store(&rig->source->far, true);
+	atomic_store(&rig->source->reads_beside, 16); /* a request is worth 8 MiB */
 	struct cache_object *o = rig_get(rig, "far", 64 * MB);
 	assert_int_equal(rig_load(o), 0);
-	assert_int_equal(fake_count(rig->source, &rig->source->requests),
-			 32); /* 8 MiB each would be worth it */
+	assert_int_equal(fake_count(rig->source, &rig->source->requests), 32);
 	cache_put(o);
 }
 

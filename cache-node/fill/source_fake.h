@@ -30,7 +30,7 @@ struct source {
 	size_t chunk_max;    /* bytes of one delivery */
 	struct rng rng;
 	uint64_t request_bytes;        /* source_request_bytes() */
-	_Atomic bool far;              /* source_is_far() */
+	_Atomic uint32_t reads_beside; /* source_reads_beside() */
 	uint64_t took_bytes, took_odd; /* what source_took() said, in all; with times that cannot be */
 	uint64_t delivered, requests, cancelled, running, running_max, behind, hurried;
 };
@@ -44,9 +44,9 @@ struct source_op {
 	char key[64];
 };
 
-bool source_is_far(const struct source *s)
+uint32_t source_reads_beside(const struct source *s)
 {
-	return atomic_load(&s->far);
+	return atomic_load(&s->reads_beside);
 }
 
 uint64_t source_request_bytes(const struct source *s)
@@ -202,6 +202,7 @@ static inline struct source *fake_new(uint64_t seed)
 	s->allowance = UINT64_MAX;
 	s->chunk_max = 64 << 10;
 	s->request_bytes = 8 << 20;
+	s->reads_beside = 2;
 	s->rng = rng_seeded(seed);
 	for (int i = 0; i < FAKE_THREADS; i++)
 		CHECK(pthread_create(&s->threads[i], NULL, fake_run, s) == 0);

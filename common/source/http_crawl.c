@@ -288,7 +288,7 @@ static enum http_taken on_body(struct web_fetch *f, const uint8_t *p, size_t len
 		return HTTP_ABORTED;
 	}
 	if (w->job->kind == JOB_LIST && w->crawl->size_count > SIZES_OF_LIST_MAX &&
-	    f->source->connections > 1) {
+	    f->source->base.connections > 1) {
 		w->crawl->held = w;
 		*ret_used = 0;
 		return HTTP_PAUSED;
@@ -471,7 +471,8 @@ static int begin(struct crawl *c)
 
 void http_crawl_start(struct web_op *op)
 {
-	uint32_t count = MAX(2u, web_source_of(op)->connections); /* a paused list leaves one for sizes */
+	uint32_t count =
+		MAX(2u, web_source_of(op)->base.connections); /* a paused list leaves one for sizes */
 	struct crawl *c = mem_calloc(1, sizeof *c + count * sizeof *c->workers);
 
 	if (!c) {

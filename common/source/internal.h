@@ -47,6 +47,7 @@ struct source {
 	pthread_cond_t idle;  /* ops became empty */
 	struct list ops;
 	bool closing;
+	uint32_t connections; /* to its store, at most; set for good; 0: its kind does not say */
 	struct pace pace;
 	_Atomic uint64_t request_bytes;      /* what it says */
 	_Atomic bool far;                    /* the same */

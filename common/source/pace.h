@@ -34,7 +34,7 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
  * the one nearest to PACE_UNKNOWN_BYTES. */
 MUST_CHECK uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most);
 
-/* Whether no first byte came sooner than PACE_LEAST_NS; false while nothing is known. */
+/* Whether no first byte of the last seconds came sooner than PACE_LEAST_NS; false while nothing is known. */
 MUST_CHECK bool pace_is_far(const struct pace *p);
 
 #endif

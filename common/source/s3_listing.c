@@ -470,7 +470,7 @@ static const struct web_fetch_ops question_ops = {
  * a page's time runs while it waits. */
 static size_t slots_for(const struct web_source *s)
 {
-	uint64_t n = MIN(s->connections, S3_SPLIT_SLOTS_MAX);
+	uint64_t n = MIN(s->base.connections, S3_SPLIT_SLOTS_MAX);
 
 	if (s->request_rate.rate)
 		n = MIN(n, 2 * s->request_rate.rate);

@@ -202,9 +202,13 @@ uint64_t source_request_bytes(const struct source *s)
 	return atomic_load(&s->request_bytes);
 }
 
-bool source_is_far(const struct source *s)
+uint32_t source_reads_beside(const struct source *s)
 {
-	return atomic_load(&s->far);
+	enum { LEAST = 2, MOST = 16 }; /* one is under way while another ends; more would be tiny */
+
+	if (!atomic_load(&s->far))
+		return LEAST;
+	return s->connections ? MIN(MAX(s->connections, (uint32_t)LEAST), (uint32_t)MOST) : MOST;
 }
 
 void source_stats_get(struct source *s, struct source_stats *ret)

@@ -572,7 +572,7 @@ int web_source_init(struct web_source *s, struct source_loop *loop, const struct
 		return -ENOMEM;
 	if (pool.connect_timeout_ns < NS_PER_MS)
 		return err_set(err, -EINVAL, "%s: the connect timeout must be at least 1 ms", config->label);
-	s->connections = pool.connections_max;
+	s->base.connections = pool.connections_max;
 	bucket_init(&s->request_rate, config->requests_per_second, BURST_NS);
 	bucket_init(&s->byte_rate, config->bandwidth, BURST_NS);
 	throttle_init(&s->throttle, pool.connections_max);
