@@ -177,6 +177,17 @@ void link_commit(struct link *l)
 		do_soon(l);
 }
 
+bool link_send(struct link *l, const uint8_t *frame, size_t bytes)
+{
+	uint8_t *out = link_reserve(l, bytes);
+
+	if (!out)
+		return false;
+	memcpy(out, frame, bytes);
+	link_commit(l);
+	return true;
+}
+
 void link_hurry(struct link *l)
 {
 	if (!link_is_open(l) || l->blocked || l->wants_room)

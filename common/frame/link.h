@@ -86,6 +86,9 @@ void link_narrow(struct link *l, const struct link_limits *limits);
 MUST_CHECK uint8_t *link_reserve(struct link *l, size_t bytes);
 void link_commit(struct link *l);
 
+/* Both, for a whole frame that lies elsewhere. False: it is not sent. */
+bool link_send(struct link *l, const uint8_t *frame, size_t bytes);
+
 /* Sends what is queued now, as far as the socket takes it, and not at the end of the turn. No callback comes from it. */
 void link_hurry(struct link *l);
 

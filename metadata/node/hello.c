@@ -15,13 +15,8 @@ void hello_name(uint64_t id, char out[HELLO_NAME_MAX])
 void hello_send(struct link *l, const struct wire_hello *h)
 {
 	uint8_t bytes[WIRE_HELLO_MAX];
-	size_t len = wire_hello_encode(h, bytes);
-	uint8_t *out = link_reserve(l, len);
 
-	if (!out) /* it has ended meanwhile */
-		return;
-	memcpy(out, bytes, len);
-	link_commit(l);
+	(void)link_send(l, bytes, wire_hello_encode(h, bytes)); /* it may have ended meanwhile */
 }
 
 int hello_take(const struct link *l, const struct frame *f, const struct wire_hello *own,
