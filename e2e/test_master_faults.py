@@ -5,6 +5,7 @@ import contextlib
 import errno
 import os
 import re
+import shutil
 import signal
 import subprocess
 import time
@@ -388,6 +389,28 @@ def test_m14_bits_flip(group):
     kill(*group.masters.values())
     flip(master.state / "member", 9)
     assert master.start().died() == 1 and master.said("the file member is damaged")
+
+
+def test_m14_a_disk_that_was_replaced_is_not_waited_for(group):
+    """The newest snapshot of two names the old disk of the third, and the holes are before the entries that replaced it."""
+    group.settle()
+    *kept, lost = masters = list(group.masters.values())
+    for master in kept:
+        group.run("snapshot", at=master)
+    run_load(group, "--count", 100)
+    old = group.of(lost.number)["disk"]
+    kill(lost)
+    shutil.rmtree(lost.state)
+    lost.start_as_pod()
+    wait_for("its vote", lambda: group.voters().get(lost.number, old) != old, PATIENCE_S)
+    group.run("snapshot", at=lost)
+    run_load(group, "--count", 200)
+    group.settle()
+    kill(*masters)
+    for master in masters:
+        flip(*place_of(master, 150 if master is lost else 50))
+    for master in [master.start() for master in masters]:
+        assert master.died() == 1 and master.said("no master has a whole log")
 
 
 def test_m14_the_same_bit_flips_on_all(group):

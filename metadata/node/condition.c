@@ -191,12 +191,24 @@ struct damage {
 	bool any_is_away;
 };
 
+/* Whether master @id answers with another disk: then this one is not waited for. */
+static bool answers_otherwise(const struct node *n, uint64_t id)
+{
+	bool answers = member_number(id) == member_number(n->id);
+
+	for (uint32_t i = 0; i < TRANSPORT_PEERS_MAX; i++) {
+		uint64_t other = transport_peer(n->transport, i);
+		answers = answers || (member_number(other) == member_number(id) && node_reaches(n, other));
+	}
+	return answers;
+}
+
 static void note_damage(const struct node *n, uint64_t id, struct damage *d)
 {
 	const struct wire_condition *c = condition_of(n, id);
 
 	if (!node_reaches(n, id))
-		d->any_is_away = true;
+		d->any_is_away = d->any_is_away || !answers_otherwise(n, id);
 	else if (!c || !c->repairing)
 		d->any_may_be_whole = true;
 }
@@ -281,6 +293,7 @@ void node_on_condition(struct loop_timer *t)
 	compare_states(n, &all);
 	for (uint32_t i = 0; i < all.count; i++)
 		transport_tell(n->transport, all.m[i].id, &n->condition.own);
+	transport_look_for(n->transport, &all);
 	n->condition.most_are_full = all.count && most_are_full(n, &all);
 	give_up_if_all_are_damaged(n, &all);
 	if (n->leads)

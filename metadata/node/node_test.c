@@ -142,6 +142,24 @@ static void members_find_each_other_without_being_told_again(void **state)
 	assert_int_equal(set(5, 12), 11);
 }
 
+/* One was away when the other was added, and both catch up by a snapshot. */
+static void members_that_came_by_snapshots_are_no_strangers(void **state)
+{
+	struct raft_change c = {.kind = RAFT_ADD_LEARNER, .member = 4};
+
+	(void)set(0, 1);
+	stop(3);
+	make(4, NULL);
+	start(4);
+	c.context = places[4].address;
+	c.context_len = (uint32_t)strlen(places[4].address);
+	change(&c);
+	for (uint64_t i = 1; i <= 10 * ENTRIES; i++)
+		(void)set(i % NUMBERS, i);
+	start_alone(3);
+	AFTER_A_WHILE(node_reaches(places[3].node, 4) && node_reaches(places[4].node, 3));
+}
+
 /* Two members hear nothing of each other any more, or find each other again. */
 static void cut(uint64_t a, uint64_t b, bool apart)
 {
@@ -691,6 +709,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_group_starts_again_from_its_disks, begin, end),
 		cmocka_unit_test_setup_teardown(a_new_member_gets_a_snapshot_and_then_a_vote, begin, end),
 		cmocka_unit_test_setup_teardown(members_find_each_other_without_being_told_again, begin, end),
+		cmocka_unit_test_setup_teardown(members_that_came_by_snapshots_are_no_strangers, begin, end),
 		cmocka_unit_test_setup_teardown(links_that_come_and_go_lose_nothing_acknowledged, begin, end),
 		cmocka_unit_test_setup_teardown(what_is_applied_is_not_told_as_lost_after_others_led, begin,
 						end),

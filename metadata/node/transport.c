@@ -50,6 +50,7 @@ struct transport {
 	struct log_pace refusals;
 	struct peer *peers; /* TRANSPORT_PEERS_MAX of them */
 	struct wire_message in;
+	struct raft_members group;      /* of transport_look_for() */
 	struct transport_chunks chunks; /* all zero: none are served */
 };
 
@@ -343,6 +344,40 @@ static int take_greeting(struct conn *c, const struct frame *f, struct err *err)
 	return 0;
 }
 
+static void send_where(struct link *l, const struct wire_where *w)
+{
+	uint8_t bytes[WIRE_WHERE_MAX];
+
+	(void)link_send(l, bytes, wire_where_encode(w, bytes)); /* if not, it is asked again */
+}
+
+static bool is_sought(const struct transport *t, uint64_t id)
+{
+	bool is_member = false;
+
+	for (uint32_t i = 0; i < t->group.count; i++)
+		is_member = is_member || t->group.m[i].id == id;
+	return is_member && member_number(id) != member_number(t->c.id) && !find_peer(t, id);
+}
+
+/* Hearsay is taken only where nothing is known. What is no address is passed over: a person may have typed it. */
+static void take_where(struct conn *c, const struct frame *f)
+{
+	struct transport *t = c->t;
+	struct wire_where w;
+
+	if (wire_where_decode(f->body, f->len, &w) != 0)
+		return;
+	const char *known = transport_address(t, w.member);
+	if (!w.address[0] && known) {
+		(void)snprintf(w.address, sizeof w.address, "%s", known);
+		send_where(c->link, &w);
+	} else if (w.address[0] && is_sought(t, w.member) &&
+		   transport_set_peer(t, w.member, w.address) == 0 && t->c.ops->moved) {
+		t->c.ops->moved(t->c.owner, w.member);
+	}
+}
+
 static int on_frame(struct link *l, const struct frame *f, struct err *err)
 {
 	struct conn *c = link_owner(l);
@@ -350,6 +385,10 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 
 	if (!c->open)
 		return take_greeting(c, f, err);
+	if (f->type == WIRE_WHERE) {
+		take_where(c, f);
+		return 0;
+	}
 	if (f->type == CHUNK_FRAME && t->chunks.frame)
 		return t->chunks.frame(t->chunks.owner, c->peer->id, f, err);
 	if (f->type == WIRE_CONDITION && wire_condition_decode(f->body, f->len, &c->peer->condition) == 0) {
@@ -512,6 +551,25 @@ int transport_set_peer(struct transport *t, uint64_t id, const char *address)
 	if (!p->dialing && !p->resolving && list_empty(&p->conns))
 		loop_timer_set(t->c.loop, &p->retry, now_ns(t));
 	return 0;
+}
+
+static void ask_all(struct transport *t, uint64_t peer)
+{
+	const struct wire_where question = {.member = peer};
+
+	for (uint32_t i = 0; i < TRANSPORT_PEERS_MAX; i++) {
+		struct link *l = t->peers[i].id ? transport_link(t, t->peers[i].id) : NULL;
+		if (l)
+			send_where(l, &question);
+	}
+}
+
+void transport_look_for(struct transport *t, const struct raft_members *group)
+{
+	t->group = *group;
+	for (uint32_t i = 0; i < group->count; i++)
+		if (is_sought(t, group->m[i].id))
+			ask_all(t, group->m[i].id);
 }
 
 const char *transport_address(const struct transport *t, uint64_t peer)

@@ -30,7 +30,7 @@ struct transport_ops {
 	void (*message)(void *owner, const struct wire_message *m);
 	/* What was sent to @peer lately may be lost. */
 	void (*lost)(void *owner, uint64_t peer);
-	/* @peer says that it is found at another address than was known: transport_address(). NULL: of no interest. */
+	/* @peer is found at another address than was known: transport_address(). NULL: of no interest. */
 	void (*moved)(void *owner, uint64_t peer);
 	/* @peer wants to hand over a snapshot over @l, which is open. 0 takes it, after link_hand_over(); else it ends. */
 	int (*stream)(void *owner, uint64_t peer, struct link *l);
@@ -65,6 +65,10 @@ uint16_t transport_port(const struct transport *t);
 /* Member @peer is at @address ("HOST:PORT") from now on; NULL: it is none any more, and its connections end. 0; -E2BIG,
  * -ENOMEM, -EINVAL: too long. */
 MUST_CHECK int transport_set_peer(struct transport *t, uint64_t peer, const char *address);
+
+/* Asks all who are reached where those of @group are of whom nothing was ever heard: a snapshot names members without
+ * addresses. moved() tells of an answer. */
+void transport_look_for(struct transport *t, const struct raft_members *group);
 
 /* Sends @m of @group to m->to. 0: it is on its way; -EBUSY: the queue is full; -ENOTCONN: there is no connection now. */
 MUST_CHECK int transport_send(struct transport *t, uint32_t group, const struct raft_message *m);

@@ -11,7 +11,8 @@ enum {
 	SNAPSHOT_BYTES = 20,
 	MEMBER_BYTES = 9,
 	OFFER_BYTES = 8 + HASH256_BYTES,
-	HELLO_BYTES = 28 /* and the address */
+	HELLO_BYTES = 28, /* and the address */
+	WHERE_BYTES = 8   /* the same */
 };
 
 size_t wire_hello_encode(const struct wire_hello *h, uint8_t out[WIRE_HELLO_MAX])
@@ -48,6 +49,27 @@ int wire_hello_decode(const uint8_t *body, size_t len, struct wire_hello *ret)
 				   .to = get_le64(body + 16),
 				   .purpose = get_le32(body + 24)};
 	memcpy(ret->address, body + HELLO_BYTES, len - HELLO_BYTES);
+	return 0;
+}
+
+size_t wire_where_encode(const struct wire_where *w, uint8_t out[WIRE_WHERE_MAX])
+{
+	size_t len = strlen(w->address);
+
+	CHECK(len < WIRE_ADDRESS_MAX);
+	put_le64(out + FRAME_HEADER_BYTES, w->member);
+	memcpy(out + FRAME_HEADER_BYTES + WHERE_BYTES, w->address, len);
+	frame_encode(WIRE_WHERE, (uint32_t)(WHERE_BYTES + len), out);
+	return FRAME_HEADER_BYTES + WHERE_BYTES + len;
+}
+
+int wire_where_decode(const uint8_t *body, size_t len, struct wire_where *ret)
+{
+	if (len < WHERE_BYTES || len >= WHERE_BYTES + WIRE_ADDRESS_MAX || get_le64(body) == RAFT_NOBODY ||
+	    !is_plain(body + WHERE_BYTES, len - WHERE_BYTES))
+		return -EBADMSG;
+	*ret = (struct wire_where){.member = get_le64(body)};
+	memcpy(ret->address, body + WHERE_BYTES, len - WHERE_BYTES);
 	return 0;
 }
 

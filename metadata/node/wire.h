@@ -25,6 +25,7 @@ enum wire_type {
 	WIRE_TAKEN = 6, /* a number: 0, the receiver has it durably; else it could not take it */
 	/* Between members. 7 is CHUNK_FRAME (common/master/chunk_wire.h). */
 	WIRE_CONDITION = 32,
+	WIRE_WHERE = 33,
 };
 
 /* What a connection is for. */
@@ -54,6 +55,13 @@ struct wire_condition {
 	bool repairing; /* its log has lost entries, and it has no vote */
 };
 #define WIRE_CONDITION_BYTES (FRAME_HEADER_BYTES + 32u)
+
+/* Where a third member is found. */
+struct wire_where {
+	uint64_t member;
+	char address[WIRE_ADDRESS_MAX]; /* "": the speaker asks */
+};
+#define WIRE_WHERE_MAX (FRAME_HEADER_BYTES + 8u + WIRE_ADDRESS_MAX)
 
 /* A message as it came, for one group. It points into itself and into the frame, so it stays where it is. */
 struct wire_message {
@@ -87,6 +95,10 @@ MUST_CHECK int wire_hello_decode(const uint8_t *body, size_t len, struct wire_he
 /* A condition as a whole frame. Back from the body of one, of which later versions may say more: 0 or -EBADMSG. */
 void wire_condition_encode(const struct wire_condition *c, uint8_t out[WIRE_CONDITION_BYTES]);
 MUST_CHECK int wire_condition_decode(const uint8_t *body, size_t len, struct wire_condition *ret);
+
+/* A question for an address, or its answer, as a whole frame; returns its bytes. Back from the body of one: 0 or -EBADMSG. */
+size_t wire_where_encode(const struct wire_where *w, uint8_t out[WIRE_WHERE_MAX]);
+MUST_CHECK int wire_where_decode(const uint8_t *body, size_t len, struct wire_where *ret);
 
 /* The bytes that @m takes as a whole frame. */
 size_t wire_message_bytes(const struct raft_message *m);

@@ -69,9 +69,14 @@ static void try_short_ones(const uint8_t *data, size_t size)
 	uint8_t out[WIRE_HELLO_MAX];
 	struct wire_condition c;
 	struct wire_hello h;
+	struct wire_where w;
 
 	if (wire_hello_decode(data, size, &h) == 0) {
 		CHECK(wire_hello_encode(&h, out) == FRAME_HEADER_BYTES + size);
+		CHECK(memcmp(out + FRAME_HEADER_BYTES, data, size) == 0);
+	}
+	if (wire_where_decode(data, size, &w) == 0) {
+		CHECK(wire_where_encode(&w, out) == FRAME_HEADER_BYTES + size);
 		CHECK(memcmp(out + FRAME_HEADER_BYTES, data, size) == 0);
 	}
 	if (wire_condition_decode(data, size, &c) == 0) {

@@ -156,12 +156,35 @@ static void greetings_arrive_as_they_were_sent(void **state)
 	assert_int_equal(wire_hello_decode(f.body, f.len, &out), -EBADMSG);
 }
 
+static void addresses_of_others_arrive_as_they_were_sent(void **state)
+{
+	const struct wire_where in = {.member = 4, .address = "master-3.larder:7069"};
+	uint8_t bytes[WIRE_WHERE_MAX];
+	struct wire_where out;
+	struct frame f;
+
+	size_t len = wire_where_encode(&in, bytes);
+	assert_int_equal(frame_decode(bytes, len, 64, &f), 0);
+	assert_int_equal(f.type, WIRE_WHERE);
+	assert_int_equal(wire_where_decode(f.body, f.len, &out), 0);
+	assert_int_equal(out.member, 4);
+	assert_string_equal(out.address, in.address);
+	assert_int_equal(wire_where_decode(f.body, 8, &out), 0);
+	assert_string_equal(out.address, "");
+	assert_int_equal(wire_where_decode(f.body, 7, &out), -EBADMSG);
+	bytes[FRAME_HEADER_BYTES + 10] = '\n';
+	assert_int_equal(wire_where_decode(f.body, f.len, &out), -EBADMSG);
+	put_le64(bytes + FRAME_HEADER_BYTES, RAFT_NOBODY);
+	assert_int_equal(wire_where_decode(f.body, 8, &out), -EBADMSG);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(messages_arrive_as_they_were_sent),
 		cmocka_unit_test(the_longest_append_is_as_long_as_is_said),
 		cmocka_unit_test(greetings_arrive_as_they_were_sent),
+		cmocka_unit_test(addresses_of_others_arrive_as_they_were_sent),
 		cmocka_unit_test(bodies_that_contradict_themselves_are_refused),
 	};
 
