@@ -112,7 +112,7 @@ static int status(struct work *w, struct err *err)
 {
 	Larder__V1__GroupReply *any;
 	char way[WAY_BACK_MAX] = "";
-	uint64_t most = 0;
+	struct way_best best = {.any = false};
 	size_t whole = 0;
 	int r = look(w, &any, err);
 
@@ -127,10 +127,8 @@ static int status(struct work *w, struct err *err)
 		Larder__V1__GroupReply *g = look_at(w, m->address, &why);
 		silent.self = m->id;
 		whole += g && !g->repairing;
-		if (g && g->committed >= most) {
-			most = g->committed;
+		if (g && way_back_is_better(g, &best))
 			way_back(g, way);
-		}
 		if (w->o->json) {
 			(void)fputs(i ? ", " : "", stdout);
 			json_message(stdout, g ? &g->base : &silent.base);

@@ -95,6 +95,8 @@ def test_two_of_three_disks_are_lost(group, folder):  # noqa: F811
         for master in lost:
             master.start_as_pod()
         advice = wait_for("its advice", lambda: re.search(r"2 of 3 are missing; .*? (end master .*\])", lost[0].log.read_text()), PATIENCE_S)[1]
+        own = group.of(left.number)
+        assert own["logged"] >= own["committed"] > 0 and own["term"] >= own["logged_term"] > 0
         assert advice.startswith(f"end master {left.number},") and advice in group.run("status")
         assert not any((master.state / "member").exists() for master in lost)
         assert "end it first" in larder_master("backup", file, "--state", left.state, status=1)

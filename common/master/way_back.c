@@ -14,6 +14,16 @@ static const char *plain_or(const char *word, const char *otherwise)
 	return len && len <= WORD_MAX && strspn(word, PLAIN) == len ? word : otherwise;
 }
 
+bool way_back_is_better(const Larder__V1__GroupReply *g, struct way_best *best)
+{
+	bool better = !best->any || g->logged_term > best->logged_term ||
+		      (g->logged_term == best->logged_term && g->logged > best->logged);
+
+	if (better)
+		*best = (struct way_best){.any = true, .logged = g->logged, .logged_term = g->logged_term};
+	return better;
+}
+
 const char *way_back_from(uint64_t number, const char *folder, char out[WAY_BACK_MAX])
 {
 	const char *dir = plain_or(folder, "DIR");

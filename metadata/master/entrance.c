@@ -36,11 +36,11 @@ struct entrance {
 
 /* What one round has shown. */
 struct round {
-	bool may_found;      /* so far all are empty, and none goes first */
-	bool has_group;      /* one of them has a disk */
-	bool has_leader;     /* ... and the leader has answered */
-	uint64_t committed;  /* of the one whose disk is the way back */
-	char why[WORDS_MAX]; /* it must wait */
+	bool may_found;       /* so far all are empty, and none goes first */
+	bool has_group;       /* one of them has a disk */
+	bool has_leader;      /* ... and the leader has answered */
+	struct way_best best; /* the one whose disk is the way back */
+	char why[WORDS_MAX];  /* it must wait */
 };
 
 /* ---- answering ---- */
@@ -127,14 +127,13 @@ static void note_no_leader(const Larder__V1__GroupReply *g, struct round *round)
 		voters += !g->members[i]->learner;
 		gone += !g->members[i]->learner && !g->members[i]->reached;
 	}
-	if (voters && 2 * gone >= voters && g->committed >= round->committed) {
-		round->committed = g->committed;
+	if (voters && 2 * gone >= voters && way_back_is_better(g, &round->best)) {
 		way_back(g, way);
 		(void)snprintf(
 			round->why, sizeof round->why,
 			"no master leads, for %zu of %zu are missing; if their disks are lost for good, %s",
 			gone, voters, way);
-	} else if (!round->committed) {
+	} else if (!round->best.any) {
 		(void)snprintf(round->why, sizeof round->why, "no master leads who could give it its place");
 	}
 }

@@ -106,6 +106,8 @@ static int tell_group(struct ask *a, struct err *err)
 	reply->leader = member_number(is.raft.leader);
 	reply->term = is.raft.term;
 	reply->committed = is.raft.commit;
+	reply->logged = is.logged;
+	reply->logged_term = is.logged_term;
 	reply->applied = is.applied;
 	reply->snapshot = is.raft.snapshot_index;
 	reply->records = state.records;

@@ -537,7 +537,10 @@ void *node_state(const struct node *n)
 
 struct node_status node_status(const struct node *n)
 {
+	const struct wal_state log = wal_state(n->wal, 0);
 	struct node_status s = {.raft = raft_status(n->core),
+				.logged = log.last,
+				.logged_term = log.last_term,
 				.applied = n->applied,
 				.cluster = n->cluster,
 				.beyond_repair = n->condition.give_up_ns != 0,

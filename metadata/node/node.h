@@ -141,6 +141,8 @@ struct node_status {
 	struct raft_status raft;
 	struct raft_members members;
 	uint64_t applied;
+	/* the last entry that was written to its log, before a hole if that has one */
+	uint64_t logged, logged_term;
 	uint64_t cluster;
 	bool disk_full;
 	bool beyond_repair;    /* the logs of all members have lost entries: it fails by -ERR_CORRUPT */
