@@ -2,7 +2,6 @@
 
 import contextlib
 import errno
-import mmap
 import os
 import pathlib
 import signal
@@ -25,6 +24,7 @@ READS = {
     "sendfile": "os.sendfile(os.open('/dev/null', os.O_WRONLY), fd, 0, 1 << 20)",
     "splice": "os.splice(fd, os.pipe()[1], 4096, offset_src=0)",
     "mmap": "mmap.mmap(fd, 0, mmap.MAP_SHARED, mmap.PROT_READ)[1 << 20]",
+    "direct": "os.preadv(os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECT), [mmap.mmap(-1, 4096)], 0)",
 }
 HERE = {  # need nothing of the source
     "stat": lambda path: os.stat(path).st_size == SIZE,
@@ -65,11 +65,7 @@ def test_every_call_on_a_mount_whose_source_hangs_ends_within_its_deadline(origi
     origin.fault(match="bucket", stall=True)
     begin = time.monotonic()
     readers = {name: start_reader(instance.mount / name, read) for name, read in READS.items()}
-    direct = os.open(instance.mount / "pread", os.O_RDONLY | os.O_DIRECT)
-    with pytest.raises(OSError) as caught:
-        os.preadv(direct, [mmap.mmap(-1, 4096)], 0)
-    os.close(direct)
-    assert caught.value.errno == errno.EIO
+    wait_for("the reads to arrive", lambda: instance.metric("larder_fuse_reads_total") >= len(readers))
     for name, call in HERE.items():
         start = time.monotonic()
         assert call(instance.mount / "pread"), name
@@ -109,6 +105,7 @@ def hung_folder(origin, instance):
     assert leftovers(server) == []
 
 
+@both_profiles
 @pytest.mark.parametrize("hung, way", [(hung_store, "umount"), (hung_folder, "down")])
 def test_who_has_enough_of_a_source_that_hangs_is_rid_of_it_at_once(origin, instance, hung, way):
     for name in READS:
@@ -130,6 +127,7 @@ def test_who_has_enough_of_a_source_that_hangs_is_rid_of_it_at_once(origin, inst
         assert instance.up_process.wait(30) == 0
 
 
+@both_profiles
 @pytest.mark.parametrize("hung", [hung_store, hung_folder])
 def test_down_without_force_neither_waits_for_a_source_that_hangs_nor_for_what_was_asked_of_it(origin, instance, hung):
     for name in READS:

@@ -7,6 +7,7 @@
  * which one rules, and an object that is sealed while open in cached mode gets a new node (session_object_sealed).
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 
 #include "cache-node/fuse/session_impl.h"
@@ -213,6 +214,16 @@ void op_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 
 /* ---- read ---- */
 
+/* The last reference frees the slot: one that is gone must not come back. */
+bool read_op_ref(struct read_op *op)
+{
+	uint32_t refs = atomic_load(&op->refs);
+
+	while (refs && !atomic_compare_exchange_weak(&op->refs, &refs, refs + 1))
+		;
+	return refs != 0;
+}
+
 void read_op_unref(struct read_op *op)
 {
 	if (atomic_fetch_sub(&op->refs, 1) == 1)
@@ -257,14 +268,15 @@ static void on_interrupt(fuse_req_t req, void *arg)
 }
 
 static void read_start(struct session *s, fuse_req_t req, struct open_file *f, uint64_t off, uint32_t len,
-		       uint64_t fh)
+		       const struct fuse_file_info *fi)
 {
+	pid_t direct_reader = fi->flags & O_DIRECT ? fuse_req_ctx(req)->pid : 0;
 	struct read_op *op = slots_read_op(s, slots_take_holder());
 
 	op->read = (struct cache_read){.offset = off,
 				       .length = len,
 				       .lend = true,
-				       .stream = s->no_open ? 0 : fh | 1ULL << 63,
+				       .stream = s->no_open ? 0 : fi->fh | 1ULL << 63,
 				       .done = read_done,
 				       .ctx = op};
 	op->session = s;
@@ -273,6 +285,7 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	op->use = s->no_open && unopened_read(s, f, off);
 	if (op->use)
 		cache_open(f->object);
+	atomic_store(&op->direct_reader, 0);
 	atomic_store(&op->refs, 2); /* one is this function's, so that an early end frees nothing under it */
 	atomic_store(&op->done, false);
 	atomic_store(&op->started, false);
@@ -282,8 +295,10 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	cache_read_start(f->object, &op->read);
 	/* The cache knows only reads that were started: an interrupt that came before is handled here. */
 	atomic_store(&op->started, true);
-	if (!atomic_load(&op->done))
+	if (!atomic_load(&op->done)) {
 		slots_park(op);
+		killed_watch(op, direct_reader);
+	}
 	if (atomic_load(&op->interrupted) && !atomic_load(&op->done))
 		notify_cancel(s, op);
 	read_op_unref(op);
@@ -309,7 +324,7 @@ void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_
 	uint64_t len = MIN(MIN((uint64_t)size, left), (uint64_t)s->shm.h->max_read);
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
-	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi->fh);
+	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi);
 	if (s->no_open && off == 0)
 		ahead_opened(s, version, ordinal);
 }

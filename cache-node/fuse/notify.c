@@ -89,16 +89,6 @@ static void end_change(struct session *s, uint64_t change)
 	(void)pthread_mutex_unlock(&s->notify.lock);
 }
 
-/* The last reference frees the slot: one that is gone must not come back. */
-static bool read_op_ref(struct read_op *op)
-{
-	uint32_t refs = atomic_load(&op->refs);
-
-	while (refs && !atomic_compare_exchange_weak(&op->refs, &refs, refs + 1))
-		;
-	return refs != 0;
-}
-
 void notify_cancel(struct session *s, struct read_op *op)
 {
 	(void)pthread_mutex_lock(&s->notify.lock);
@@ -193,10 +183,11 @@ static void rest(struct session *s)
 		s->notify.due_ns = 0;
 		(void)pthread_mutex_unlock(&s->notify.lock);
 		at = s->no_open ? unopened_expire(s) : closed_expire(s);
-		int64_t rest_at = backing_close_rest(s);
+		int64_t rest_at = backing_close_rest(s), killed_at = killed_look(s);
 		(void)pthread_mutex_lock(&s->notify.lock);
 		due_at(s, at);
 		due_at(s, rest_at);
+		due_at(s, killed_at);
 	}
 }
 

@@ -1,7 +1,8 @@
 /*
  * session_impl - what the files of the session share: session.c (life, threads), slots.c (where requests lie), tree_ops.c
  * (lookup, getattr, readdir), attributes.c (extended ones), file_ops.c (open, read, release), opens.c (the files in use),
- * closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c (opens that wait), backing.c (the
+ * closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c (opens that wait), killed.c (readers that the kernel does not tell of),
+ * backing.c (the
  * mounter's part in it), switch.c (change of version), ahead.c (the next files), store.c (the rest of mapped files), notify.c
  * (messages to the kernel). Private to fuse/.
  */
@@ -57,9 +58,10 @@ struct read_op {
 	uint32_t slot;         /* where its request lies; none: in its parking place */
 	_Atomic uint32_t refs; /* the read, and an interrupt being handled */
 	_Atomic bool done, started, interrupted;
-	bool use;                /* stands for an open: the object has an opener until it ends */
-	struct list cancel_link; /* in notify.cancels */
-	bool cancel_queued;      /* guarded by notify.lock */
+	_Atomic pid_t direct_reader; /* the thread that waits for it by O_DIRECT; 0: none that is known */
+	bool use;                    /* stands for an open: the object has an opener until it ends */
+	struct list cancel_link;     /* in notify.cancels */
+	bool cancel_queued;          /* guarded by notify.lock */
 };
 
 /* Something to tell the kernel off the request threads. */
@@ -165,6 +167,7 @@ struct session {
 	uint32_t thread_count;
 	_Atomic uint32_t running;
 	_Atomic bool ended;
+	_Atomic int64_t killed_look_ns; /* when killed_look() is due (CLOCK_MONOTONIC); 0: it is not */
 	uint32_t recovered, recovered_reads;
 	_Atomic uint64_t requests, reads, opened_passthrough, opened_cached, errors;
 };
@@ -256,11 +259,18 @@ void op_listxattr(fuse_req_t req, fuse_ino_t id, size_t size);
 void op_open(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi);
 void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_file_info *fi);
 void op_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi);
+MUST_CHECK bool read_op_ref(struct read_op *op); /* false: none was left */
 void read_op_unref(struct read_op *op);
 
 /* Answers an OPEN of @f, of which it takes a reference. */
 void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
 	      struct fuse_file_info *fi);
+
+/* ---- killed.c ---- */
+/* @op, which was started and waits, is cancelled if @thread is killed; 0: there is none to watch. */
+void killed_watch(struct read_op *op, pid_t thread);
+/* The notifier's, under no lock: cancels them, if a look is due. Else when it is (CLOCK_MONOTONIC), or 0. */
+int64_t killed_look(struct session *s);
 
 /* ---- open_wait.c ---- */
 struct open_waits;
