@@ -22,7 +22,7 @@ import termios
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 NAME_255, NAME_256 = "n" * 255, "n" * 256
-TEXT = bytes(range(256)) * 400  # 102,400 bytes: blocks, and a tail within a page
+TEXT = bytes(range(256)) * 801  # 205,056 bytes: enough to be passed through, and a tail within a page
 SMALL = b"#!/bin/sh\necho run\n"
 TIME = 1_600_000_000_123_456_789
 
@@ -177,7 +177,7 @@ def direct():
         call("open O_DIRECT", lambda: errno.errorcode[e.errno])
         return
     room = mmap.mmap(-1, 1 << 20)
-    for length, offset in (4096, 0), (1 << 20, 0), (4096, 98304), (1 << 20, 1 << 20):
+    for length, offset in (4096, 0), (1 << 20, 0), (4096, len(TEXT) // 4096 * 4096), (1 << 20, 1 << 20), (100, 1):
         call(f"O_DIRECT {length} at {offset}",
              lambda n=length, o=offset: bytes(memoryview(room)[:os.preadv(fd, [memoryview(room)[:n]], o)]))
     os.close(fd)
@@ -212,7 +212,7 @@ def maps():
             call(f"mmap {flags} {prot}", lambda f=flags, b=bits: mmap.mmap(fd, 0, getattr(mmap, f), b) and "mapped")
     m = mmap.mmap(fd, 0, mmap.MAP_SHARED, mmap.PROT_READ)
     call("bytes of a map", lambda: bytes(m))
-    call("the tail of the last page", lambda: ctypes.string_at(ctypes.addressof(ctypes.c_char.from_buffer(copy)), 4))
+    call("the tail of the last page", lambda: ctypes.string_at(libc_mmap("file", len(TEXT)) + len(TEXT), -len(TEXT) % mmap.PAGESIZE))
     for advice in "NORMAL", "RANDOM", "SEQUENTIAL", "WILLNEED", "DONTNEED", "HUGEPAGE":
         call(f"madvise {advice}", lambda a=advice: m.madvise(getattr(mmap, f"MADV_{a}")))
     private = mmap.mmap(fd, 0, mmap.MAP_PRIVATE, mmap.PROT_READ | mmap.PROT_WRITE)
@@ -222,19 +222,16 @@ def maps():
     os.close(fd)
     call("a map outlives its file", lambda: m[5000])
     call("mmap of nothing", lambda: mmap.mmap(os.open("zero", os.O_RDONLY), 4096, mmap.MAP_SHARED, mmap.PROT_READ) and "mapped")
-    call("mmap of a folder", libc_mmap, "dir")
+    call("mmap of a folder", lambda: libc_mmap("dir", 4096) and "mapped")
 
 
-copy = ctypes.create_string_buffer(b"same")
-
-
-def libc_mmap(path):
+def libc_mmap(path, length):
     LIBC.mmap.restype = ctypes.c_void_p
     ctypes.set_errno(0)
-    address = LIBC.mmap(None, ctypes.c_size_t(4096), 1, 1, os.open(path, os.O_RDONLY), ctypes.c_long(0))
+    address = LIBC.mmap(None, ctypes.c_size_t(length), 1, 1, os.open(path, os.O_RDONLY), ctypes.c_long(0))
     if address == ctypes.c_void_p(-1).value:
         raise OSError(ctypes.get_errno(), "mmap")
-    return "mapped"
+    return address
 
 
 # ---- locks ----

@@ -11,6 +11,7 @@ import sqlite3
 import subprocess
 import sys
 
+import numpy
 import pytest
 
 import posix_calls
@@ -56,13 +57,16 @@ def test_a_program_can_hardly_tell_a_mount_from_a_local_read_only_file_system(fo
     instance.start(file_dataset(source).replace("}}", ", symlinks: Keep}}"))
     with read_only_ext4(folder, source) as local:
         want, got = outcomes(local, folder / "one", user), outcomes(instance.mount, folder / "two", user)
-    assert len(want) > 600 and want.keys() == got.keys()
-    differences = {name: (want[name], got[name]) for name in want if want[name] != got[name]}
+    instance.cli("load", "data", check=0)
+    complete = outcomes(instance.mount, folder / "three", user)
+    assert instance.metric("larder_opens_total", mode="passthrough") > 0 or instance.profile == "SmallFiles"
+    assert len(want) > 600 and want.keys() == got.keys() == complete.keys()
+    differences = {name: (want[name], got[name], complete[name]) for name in want if not want[name] == got[name] == complete[name]}
     patterns = written_differences()
     escaped = {pattern: pattern.replace("[", "[[]") for pattern in patterns}
     known = lambda name: any(fnmatch.fnmatchcase(name, p) for p in escaped.values())
     assert not {name: both for name, both in differences.items() if not known(name)}
-    if user == 0:  # others may not ask for all of them
+    if user == 0 and instance.profile == "SmallFiles":  # others may not ask for all, and what is passed through differs less
         assert not [p for p in patterns if not any(fnmatch.fnmatchcase(name, escaped[p]) for name in differences)], "not needed any more"
 
 
@@ -180,3 +184,4 @@ def test_real_programs_read_a_mount_as_they_read_a_folder(folder, instance):
               "with multiprocessing.get_context('fork').Pool(8) as pool:\n"
               "    print(pool.map(part, range(8)))\n")
     assert output(sys.executable, "-c", loader, mount / "numbers") == output(sys.executable, "-c", loader, source / "numbers")
+    assert numpy.array_equal(*(numpy.memmap(where / "numbers", "u4", "r")[::997] for where in (mount, source)))

@@ -14,13 +14,13 @@ import time
 
 import pytest
 
-from harness import Origin, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
+from harness import Origin, both_profiles, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from test_cache_kills import kill_node
 from test_lingering import waits_in
 from test_survival import WAIT_MAX, Readers, longest_wait, make_files
 from test_survival_table import holds_all, pid_of, session_of
 
-UPGRADES = int(os.environ.get("LARDER_UPGRADES", "20"))
+UPGRADES = int(os.environ.get("LARDER_UPGRADES", "20")) // 2  # for each profile
 SEED = int(os.environ.get("SEED", "20261217"))
 STALL_MAX = 0.5
 LAYOUT_AT = 8  # of the version in the session memory: docs/formats/session-memory.md
@@ -44,6 +44,7 @@ def programs_of(instance):
     return {pid: os.readlink(f"/proc/{pid}/exe") for pid in pids}
 
 
+@both_profiles
 def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
     print(f"seed {SEED}")
     make_files(folder)

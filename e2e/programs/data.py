@@ -67,7 +67,7 @@ def pytorch(folder):
     """In four processes of a DataLoader, and a tensor that is a map of the file."""
     state = torch.load(folder / "model.pt")
     array = torch.from_numpy(numpy.load(folder / "array.npy", mmap_mode="c"))
-    batches = torch.utils.data.DataLoader(torch.utils.data.TensorDataset(array), batch_size=64, num_workers=4)
+    batches = torch.utils.data.DataLoader(torch.utils.data.TensorDataset(array), batch_size=64, num_workers=8)
     return digest(*(state[name].numpy() for name in sorted(state)), *(batch.sum(dim=1).numpy() for batch, in batches))
 
 
