@@ -25,6 +25,8 @@ METHOD = """\
   server's own file stays in the page cache. Time runs from the first read to the last byte. For the sequential rows and `cold-small` as much
   memory as a pass fills is touched first and freed but for one page in each 2 MiB, so that a hypervisor that takes free
   memory back keeps its hands off: there the first touch of a page costs more than all else, for whoever comes first.
+- **Capped origins**: a pass in which the disk was emptying its own cache for more than 3 % of the time is repeated, three passes at most, whatever
+  its figure; the last one counts, and all stand in the notes. Any process that syncs has a disk do that, and a virtual one may take no write meanwhile.
 - **Peers, hot**: complete caches, their files dropped and read once sequentially, the mounted file opened afresh without pages of
   its own, each page read once, buffered; ours opened the same way. Two passes of ours stand around one of the peer.
 - **find**: versitygw holds 100,000 files in 100 folders. All three are mounted and looked through once, so that each has in its own

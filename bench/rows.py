@@ -28,6 +28,7 @@ from rounds import Figure
 MIB = 1 << 20
 CAP = 500_000_000  # bytes a second of the capped origin
 FAR_CAP, FAR_FIRST_MS, FAR_CONNECTION = 600_000_000, 20, 90_000_000  # of the far one: in all, to the first byte, of each connection
+FLUSHING_MAX = 0.03  # of the time of a pass
 COLD_MEMORY = 2 * COLD_BYTES + 1024 * MIB  # page cache that a cold pass fills (the tier's file, the mounted file), and some
 COLD_TITLE = f"cold sequential {COLD_BYTES >> 30} GiB"
 SWEEP = (1, 2, 4, 8, 16, 32)  # connections
@@ -324,6 +325,19 @@ def cold_pass(ctx, store, key, *options):
     return byte_rate(cold_read(ctx, store, key, *options))
 
 
+def is_disturbed(result):
+    """Whether the disk stood still for long: then the cap was not the limit of that pass."""
+    return result["flush_seconds"] > FLUSHING_MAX * result["bytes"] / byte_rate(result)
+
+
+def capped_round(ctx, origin):
+    """Passes until one is not disturbed, as many as a round whose limit drifts may take. The last one counts."""
+    passes = [cold_read(ctx, origin, COLD)]
+    while is_disturbed(passes[-1]) and len(passes) < rounds.TRIES:
+        passes.append(cold_read(ctx, origin, COLD))
+    return passes
+
+
 def capped_row(ctx, cap, **origin_words):
     """The share of an origin's cap that a mount reaches."""
     ctx.drop_hot()
@@ -331,12 +345,12 @@ def capped_row(ctx, cap, **origin_words):
     origin = programs.Origin(ctx, {COLD: COLD_BYTES}, cap, **origin_words)
     try:
         with machine.BackedMemory(COLD_MEMORY):
-            passes = [cold_read(ctx, origin, COLD) for _ in range(ctx.rounds)]
+            done = [capped_round(ctx, origin) for _ in range(ctx.rounds)]
     finally:
         origin.stop()
-    rates = [byte_rate(result) for result in passes]
+    rates = [byte_rate(passes[-1]) for passes in done]
     rate = sorted(rates)[len(rates) // 2]
-    each = ", ".join(f"{byte_rate(result) / cap:.3g} ({result['flush_seconds']:.2f} s)" for result in passes)
+    each = ", ".join(" then ".join(f"{byte_rate(result) / cap:.3g} ({result['flush_seconds']:.2f} s)" for result in passes) for passes in done)
     return Figure([r / cap for r in rates], [f"the disk takes {machine.disk_rate(ctx.work) / 1e6:.0f} MB/s",
                                              f"each pass, and how long the disk was busy with flushes in it: {each}"],
                   ours=f"{rate / 1e6:.4g} MB/s", limit=f"{cap / 1e6:.4g} MB/s")
