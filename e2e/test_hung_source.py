@@ -146,3 +146,15 @@ def test_down_without_force_neither_waits_for_a_source_that_hangs_nor_for_what_w
         took = time.monotonic() - begin
         assert took < GONE_S, took
         assert instance.up_process.wait(30) == 0
+
+
+def test_a_direct_reader_that_is_killed_does_not_stay_until_the_deadline(origin, instance):
+    """The kernel tells nothing of it. A signal that has a handler ends no such read, and hides no later one."""
+    origin.put("a", random_bytes(SIZE, 1))
+    with hung_store(origin, instance):
+        for i, signals in enumerate([[signal.SIGKILL], [signal.SIGTERM], [signal.SIGINT, signal.SIGTERM]]):
+            reader = start_reader(instance.mount / "a", READS["direct"])
+            wait_for("its read to arrive", lambda before=i: instance.metric("larder_fuse_reads_total") > before)
+            for number in signals:
+                reader.send_signal(number)
+            assert reader.wait(GONE_S + SLACK_S) == -signals[-1]

@@ -17,14 +17,21 @@
 #define LOOK_NS      (250 * NS_PER_MS)
 #define STATUS_BYTES (1u << 20) /* a process may be in 65,536 groups */
 
-static bool has_kill(const char *status, const char *field)
+#define BIT_OF(signal) (UINT64_C(1) << ((signal)-1))
+
+/* What does not end a process by default: signal(7). */
+#define HARMLESS                                                                                   \
+	(BIT_OF(SIGCHLD) | BIT_OF(SIGCONT) | BIT_OF(SIGURG) | BIT_OF(SIGWINCH) | BIT_OF(SIGSTOP) | \
+	 BIT_OF(SIGTSTP) | BIT_OF(SIGTTIN) | BIT_OF(SIGTTOU))
+
+static uint64_t signals(const char *status, const char *field)
 {
 	const char *at = strstr(status, field);
 
-	return at && strtoull(at + strlen(field), NULL, 16) >> (SIGKILL - 1) & 1;
+	return at ? strtoull(at + strlen(field), NULL, 16) : 0;
 }
 
-/* Any signal that ends a process becomes a pending SIGKILL in each of its threads. False also where it cannot be seen. */
+/* Whether a signal is pending that will end it. False also where that cannot be seen. */
 static bool is_killed(pid_t thread)
 {
 	CLEANUP(free_str) char *status = NULL;
@@ -32,8 +39,12 @@ static bool is_killed(pid_t thread)
 	size_t len;
 
 	(void)snprintf(path, sizeof path, "/proc/%d/status", (int)thread);
-	return fd_read_file(AT_FDCWD, path, STATUS_BYTES, &status, &len) == 0 &&
-	       (has_kill(status, "\nSigPnd:") || has_kill(status, "\nShdPnd:"));
+	if (fd_read_file(AT_FDCWD, path, STATUS_BYTES, &status, &len) != 0)
+		return false;
+	uint64_t pending = signals(status, "\nSigPnd:") | signals(status, "\nShdPnd:");
+	uint64_t borne = signals(status, "\nSigBlk:") | signals(status, "\nSigIgn:") |
+			 signals(status, "\nSigCgt:") | HARMLESS;
+	return (pending & ~borne) != 0;
 }
 
 static void look_soon(struct session *s)
@@ -64,10 +75,10 @@ int64_t killed_look(struct session *s)
 		if (!read_op_ref(op))
 			continue;
 		pid_t thread = atomic_load(&op->direct_reader);
+		if (thread)
+			look_soon(s); /* also after a cancel, which misses a read that is between two waits */
 		if (thread && is_killed(thread))
 			notify_cancel(s, op);
-		else if (thread)
-			look_soon(s);
 		read_op_unref(op);
 	}
 	return 0;
