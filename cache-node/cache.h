@@ -205,6 +205,7 @@ enum cache_cause {
 	CACHE_CAUSE_BAD,      /* its bytes or its sidecar were not what was written */
 	CACHE_CAUSE_DEVICE    /* its tier gave errors */
 };
+#define CACHE_CAUSES     (CACHE_CAUSE_DEVICE + 1u)
 #define CACHE_DEPARTURES 100 /* are remembered */
 #define CACHE_NEXT_MAX   10
 #define CACHE_KEY_BYTES  115
@@ -264,6 +265,11 @@ struct cache_stats {
 		reread_bytes,             /* read back from a tier to answer cache_read */
 		scrubbed, scrubbed_bytes; /* objects verified on their tiers, and their physical bytes */
 	uint64_t warmed_bytes;            /* read into the page cache once their objects were complete */
+	uint64_t ahead_bytes;             /* asked of sources ahead of a reader */
+	uint64_t cancelled;               /* fetches that nobody wanted any more */
+	uint64_t pinned_bytes;            /* sizes of the objects that are pinned */
+	uint64_t restore_ns;              /* until what a former process left was known; 0: not yet */
+	uint64_t left[CACHE_CAUSES];      /* objects that left a tier, by enum cache_cause */
 	uint64_t uring;                   /* 1: the kernel writes files by io_uring */
 	uint64_t uring_buffers; /* 1: from registered buffers, as far as the limit of locked memory goes */
 	uint64_t buffers_used, buffers_max; /* bytes */

@@ -158,12 +158,30 @@ static void put_tiers(struct page *p, struct cache *cache)
 	(void)mem_free(seen.tiers);
 }
 
+static void put_departures(struct page *p, const struct cache_stats *s)
+{
+	static const char *const causes[CACHE_CAUSES] = {
+		[CACHE_CAUSE_ROOM] = "room",     [CACHE_CAUSE_QUOTA] = "quota",
+		[CACHE_CAUSE_UNUSED] = "unused", [CACHE_CAUSE_ASKED] = "asked",
+		[CACHE_CAUSE_BAD] = "bad",       [CACHE_CAUSE_DEVICE] = "device"};
+
+	head(p, "objects_left_total", "counter", "Objects that left a tier, by cause.");
+	for (size_t i = CACHE_CAUSE_ROOM; i < CACHE_CAUSES; i++)
+		put(p, "larder_objects_left_total{" LABEL ",cause=\"%s\"} %" PRIu64 "\n", causes[i],
+		    s->left[i]);
+}
+
 static void put_cache(struct page *p, struct cache *cache)
 {
 	struct cache_stats s;
 
 	cache_stats_get(cache, &s);
 	put_tiers(p, cache);
+	put_departures(p, &s);
+	single(p, "pinned_bytes", "gauge", "Sizes of the objects that are pinned.", s.pinned_bytes);
+	head(p, "restore_seconds", "gauge",
+	     "From the start until what the tiers held was known; 0: not yet.");
+	put(p, "larder_restore_seconds{" LABEL "} %.6f\n", (double)s.restore_ns / 1e9);
 	single(p, "reads_total", "counter",
 	       "Reads that the daemon answered; passthrough reads do not pass it.", s.reads);
 	single(p, "read_bytes_total", "counter", "Bytes of those reads.", s.read_bytes);
@@ -172,6 +190,9 @@ static void put_cache(struct page *p, struct cache *cache)
 	       s.miss_bytes);
 	single(p, "fetches_total", "counter", "Ranges fetched from sources.", s.fetches);
 	single(p, "fetched_bytes_total", "counter", "Bytes fetched from sources.", s.fetched_bytes);
+	single(p, "fetches_cancelled_total", "counter", "Fetches that nobody wanted any more.", s.cancelled);
+	single(p, "read_ahead_bytes_total", "counter", "Bytes asked of sources ahead of a reader.",
+	       s.ahead_bytes);
 	single(p, "objects_sealed_total", "counter", "Objects completed, verified and sealed.", s.sealed);
 	single(p, "corrupt_blocks_total", "counter", "Blocks that failed their checksum and were dropped.",
 	       s.corrupt_blocks);
@@ -270,6 +291,13 @@ static void put_datasets(struct page *p, struct datasets *datasets)
 		     offsetof(Larder__V1__DatasetStatus, loading_bytes));
 	dataset_rows(p, &rows, "dataset_denied_total", "counter", "Operations that its sources refused.",
 		     offsetof(Larder__V1__DatasetStatus, denied));
+	dataset_rows(p, &rows, "dataset_retries_total", "counter", "Reads of its sources that were repeated.",
+		     offsetof(Larder__V1__DatasetStatus, retries));
+	dataset_rows(p, &rows, "dataset_hedges_total", "counter", "Second requests beside a slow first one.",
+		     offsetof(Larder__V1__DatasetStatus, hedges));
+	dataset_rows(p, &rows, "dataset_request_bytes", "gauge",
+		     "What one request to its sources is worth, by their latency and bandwidth; the most.",
+		     offsetof(Larder__V1__DatasetStatus, request_bytes));
 	for (size_t i = 0; i < rows.count; i++)
 		larder__v1__dataset_status__free_unpacked(rows.items[i], NULL);
 	(void)mem_free(rows.items);

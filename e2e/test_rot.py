@@ -121,6 +121,26 @@ def read_direct(rng, path, want):
     os.close(fd)
 
 
+@pytest.mark.parametrize("size", [3 * MIB, 40 * MIB], ids=["by its writer", "in turns"])
+def test_a_bit_that_flipped_while_a_file_was_partial_is_not_passed_through(origin, instance, size):
+    want = random_bytes(size, 1)
+    origin.put("a", want)
+    instance.start(s3_dataset(origin.endpoint))
+    direct = os.open(instance.mount / "a", os.O_RDONLY | os.O_DIRECT)  # nothing is read ahead
+    for at in MIB // 2, size - 4096:
+        os.preadv(direct, [mmap.mmap(-1, 4096)], at)
+    os.close(direct)
+    wait_for("both blocks on the tier", lambda: instance.json("stat", "data:/a")["cached_bytes"] == MIB // 2)
+    [data] = files_of(instance.tier, ".part")
+    for at in MIB // 2, size - 1:
+        flip_a_bit(data, at)
+    instance.cli("load", "data", check=0)
+    assert (instance.mount / "a").read_bytes() == want
+    assert instance.metric("larder_opens_total", mode="passthrough") == 1
+    assert instance.metric("larder_corrupt_blocks_total") == 2
+    assert instance.metric("larder_fetched_bytes_total") == size + MIB // 2
+
+
 def test_a_flipped_bit_of_a_partial_file_is_not_read_by_the_next_process(origin, instance):
     rng = random.Random(SEED + 3)
     size = 24 * MIB

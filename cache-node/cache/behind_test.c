@@ -2,7 +2,6 @@
 #include <sys/syscall.h>
 
 #include "cache-node/cache/residency.h"
-#include "cache-node/cache/warm.h"
 #include "cache-node/fill/test_rig.h"
 #include "common/base/rng.h"
 

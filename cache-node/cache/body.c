@@ -626,7 +626,7 @@ int body_write_begin(struct body *b, uint64_t first, const uint8_t *bytes, size_
 	/* Counted first: body_seal() looks at the count after its mark, so one of the two gives way. */
 	bool others = atomic_fetch_add(&b->writing, 1) > 0;
 	int own = -1, fd = -1, r = atomic_load(&b->sealed) ? -ENOENT : body_charge(b, tier_round(len));
-	direct = (direct || others) && b->direct_fd >= 0 && (uintptr_t)bytes % DIRECT_ALIGN == 0 &&
+	direct = r == 0 && (direct || others) && b->direct_fd >= 0 && (uintptr_t)bytes % DIRECT_ALIGN == 0 &&
 		 len >= DIRECT_UNIT;
 	if (r == 0) {
 		fd = direct ? b->direct_fd : use_data(b, O_WRONLY, &own);
@@ -665,6 +665,7 @@ int body_write_end(struct body *b, const struct io_write *w, size_t len, const u
 		r = mark(b, w->offset / SIDECAR_BLOCK_BYTES, crcs, sidecar_blocks(len));
 	if (done && w->direct)
 		atomic_store(&b->past_cache, true);
+	(void)atomic_fetch_add(&b->writes, 1);
 	(void)atomic_fetch_sub(&b->writing, 1);
 	return tier_judge(b->tier, r);
 }
@@ -753,6 +754,38 @@ int body_read(struct body *b, uint64_t offset, uint8_t *buf, size_t len, uint64_
 		set_checked(b, block, true);
 	}
 	return is_forgotten(b) ? bad_block(b, offset / SIDECAR_BLOCK_BYTES, -ENOENT, ret_bad) : 0;
+}
+
+static int read_block_back(struct body *b, int fd, uint64_t block, uint8_t *buf)
+{
+	uint64_t from = block * SIDECAR_BLOCK_BYTES, len = MIN(SIDECAR_BLOCK_BYTES, b->size - from);
+	if (!body_has(b, block))
+		return -EAGAIN;
+	int r = tier_judge(b->tier, fd_pread_full(fd, buf, len, from));
+	if (r == 0 && crc32c(0, buf, len) != sidecar_crc(b->side, b->size, block))
+		r = -ERR_CORRUPT;
+	return r;
+}
+
+int body_read_back(struct body *b, uint64_t *next, uint64_t end, bool keep, uint8_t *buf)
+{
+	CHECK(!b->place && *next <= end && end <= b->blocks);
+	CLEANUP(fd_close) int own = -1;
+	/* The one that is kept of a large file does not read ahead (open_direct()). */
+	int fd = b->size < DIRECT_LEAST ? use_data(b, O_RDONLY, &own)
+					: (own = open_again(b, TIER_PART, O_RDONLY));
+	uint64_t from = *next * SIDECAR_BLOCK_BYTES;
+	int r = tier_judge(b->tier, MIN(fd, 0));
+	if (r == 0 && b->size >= DIRECT_LEAST)
+		(void)posix_fadvise(fd, 0, 0, POSIX_FADV_SEQUENTIAL); /* it is faster, no more */
+	while (r == 0 && *next < end && (r = read_block_back(b, fd, *next, buf)) == 0)
+		++*next;
+	if (!keep && fd >= 0)
+		(void)posix_fadvise(fd, (off_t)from, (off_t)(end * SIDECAR_BLOCK_BYTES - from),
+				    POSIX_FADV_DONTNEED);
+	if (r && r != -EAGAIN && r != -ENOENT && !tier_lacks_means(r))
+		body_forget(b, *next);
+	return r;
 }
 
 static int seal_files(struct body *b)

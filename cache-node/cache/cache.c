@@ -17,7 +17,7 @@
 #include "cache-node/cache/residency.h"
 #include "cache-node/cache/restore.h"
 #include "cache-node/cache/scrub.h"
-#include "cache-node/cache/warm.h"
+#include "cache-node/cache/seal.h"
 #include "cache-node/fill/fetch.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
@@ -142,7 +142,7 @@ static int threads_start(struct cache *c)
 	c->repliers_run = r == 0;
 	if (r)
 		return r;
-	r = warm_start(c);
+	r = seal_start(c);
 	if (r == 0)
 		r = timer_start(c);
 	if (r == 0)
@@ -353,7 +353,7 @@ struct cache *cache_free(struct cache *c)
 	timer_stop(c);
 	for (size_t i = 0; i < WRITERS; i++)
 		c->writers[i] = io_free(c->writers[i]);
-	warm_stop(c); /* nothing is sealed any more */
+	seal_stop(c); /* nothing is written any more */
 	if (c->repliers_run)
 		workers_done(&c->repliers);
 	CHECK(c->live == 0); /* all objects must have been put */
@@ -723,12 +723,18 @@ void cache_stats_get(struct cache *c, struct cache_stats *ret)
 				    .scrubbed_bytes = atomic_load(&n->scrubbed_bytes),
 				    .reread_bytes = atomic_load(&n->reread_bytes),
 				    .warmed_bytes = atomic_load(&n->warmed_bytes),
+				    .ahead_bytes = atomic_load(&n->ahead_bytes),
+				    .cancelled = atomic_load(&n->cancelled),
+				    .pinned_bytes = atomic_load(&n->pinned_bytes),
+				    .restore_ns = atomic_load(&n->restore_ns),
 				    .uring = c->uring,
 				    .uring_buffers = c->uring_buffers};
 	(void)pthread_mutex_lock(&c->fetch_lock);
 	ret->buffers_used = pool_bytes_out(&c->pool) + pool_bytes_out(&c->small);
 	ret->buffers_max = c->pool.used_max * SEGMENT_BYTES;
 	(void)pthread_mutex_unlock(&c->fetch_lock);
+	for (size_t i = 0; i < CACHE_CAUSES; i++)
+		ret->left[i] = atomic_load(&n->left[i]);
 	histogram_get(&c->read_latency, &ret->read_latency);
 	histogram_get(&c->fill_latency, &ret->fill_latency);
 }

@@ -464,7 +464,7 @@ static void without_descriptors_to_spare_files_are_opened_for_each_use(void **st
 static size_t open_files(const struct rig *rig)
 {
 	size_t count = 0;
-	while (atomic_load(&rig->cache->warming)) /* it has files open for a moment */
+	while (atomic_load(&rig->cache->sealing)) /* it has files open for a moment */
 		sched_yield();
 	DIR *d = opendir("/proc/self/fd");
 	assert_non_null(d);

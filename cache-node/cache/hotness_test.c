@@ -11,8 +11,8 @@ static void bring(struct rig *rig, const char *key)
 	cache_open(o);
 	rig_read(o, key, 0, SIZE);
 	cache_close(o);
-	while (cache_object_state(o) != CACHE_COMPLETE)
-		sched_yield();
+	while (cache_object_state(o) != CACHE_COMPLETE || atomic_load(&o->refs) > 1)
+		sched_yield(); /* its writer reads it back */
 	cache_put(o);
 	cache_settle(rig->cache);
 }

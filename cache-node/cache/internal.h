@@ -37,7 +37,8 @@
 
 struct counters {
 	atomic_uint_fast64_t reads, read_bytes, hit_bytes, miss_bytes, fetches, fetched_bytes, sealed,
-		corrupt_blocks, passed_by_bytes, reread_bytes, scrubbed, scrubbed_bytes, warmed_bytes;
+		corrupt_blocks, passed_by_bytes, reread_bytes, scrubbed, scrubbed_bytes, warmed_bytes,
+		ahead_bytes, cancelled, pinned_bytes, restore_ns, left[CACHE_CAUSES];
 };
 
 struct histogram {
@@ -134,8 +135,8 @@ struct cache {
 	struct packing packings[WRITERS]; /* each its writer's */
 	atomic_size_t unwritten; /* bytes of the buffers that they were given and have not written yet */
 	struct workers repliers;
-	struct workers warmer; /* warm.h */
-	atomic_uint warming;   /* objects that it was given */
+	struct workers sealers; /* seal.h */
+	atomic_uint sealing;    /* objects that they have */
 
 	pthread_mutex_t fetch_lock; /* of the following */
 	pthread_cond_t fetch_idle;  /* an op ended */
@@ -184,7 +185,7 @@ struct cache {
 	bool uring;               /* all writers have io_uring */
 	bool uring_buffers;       /* and registered buffers */
 	atomic_bool quit;         /* the scan and eviction give up early */
-	bool timer_runs, keeper_runs, repliers_run, warmer_runs;
+	bool timer_runs, keeper_runs, repliers_run, sealers_run;
 };
 
 struct cache_object {
@@ -273,10 +274,12 @@ void object_charge_users(struct cache_object *o);
 /* object.c */
 void object_lookup(struct cache_object *o);
 /* The body to write to, counted. Where @whole has all bytes of the object (else NULL), a new one is sealed with them already: the
- * caller then ends that with object_sealed(). 0; -ENOSPC: no tier has room, -EDQUOT: its share may not have more, and *ret is
+ * caller then ends that with seal_when_right(). 0; -ENOSPC: no tier has room, -EDQUOT: its share may not have more, and *ret is
  * NULL. One on a tier that takes nothing any more is left for another. */
 MUST_CHECK int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, struct body **ret);
-void object_seal(struct cache_object *o, struct body *b);
+void object_seal(struct cache_object *o, struct body *b); /* as it is: seal.h looks at it first */
+/* It was not read back as it was written. After some times in a row its loads fail, and it is not completed unasked. */
+void object_came_back_wrong(struct cache_object *o);
 /* Takes the room for a record of it in a pack of *ret_tier, and says what it is to hold. False: it gets files of its own. Under no
  * lock. */
 MUST_CHECK bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier **ret_tier);

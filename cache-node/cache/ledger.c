@@ -453,6 +453,8 @@ void ledger_left(struct cache *c, const struct cache_departure *d)
 {
 	if (!d->bytes)
 		return;
+	CHECK((size_t)d->cause < CACHE_CAUSES);
+	(void)atomic_fetch_add(&c->counters.left[d->cause], 1);
 	(void)pthread_mutex_lock(&c->lock);
 	struct cache_departure *at = &c->left[c->left_count++ % CACHE_DEPARTURES];
 	*at = *d;

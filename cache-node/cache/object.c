@@ -11,7 +11,6 @@
 #include "cache-node/cache/ledger.h"
 #include "cache-node/cache/linger.h"
 #include "cache-node/cache/mover.h"
-#include "cache-node/cache/warm.h"
 #include "cache-node/fill/fetch.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
@@ -456,6 +455,8 @@ static void seal_ended(struct cache_object *o, int r)
 	struct err err = {0};
 	if (r)
 		(void)err_set(&err, r, "%s: cannot be sealed: %s", o->key, err_text(r));
+	else /* first: whose load has ended finds it counted */
+		(void)atomic_fetch_add(&o->cache->counters.sealed, 1);
 	(void)pthread_mutex_lock(&o->lock);
 	bool wanted = false;
 	list_for_each (l, &o->loads)
@@ -469,7 +470,6 @@ static void seal_ended(struct cache_object *o, int r)
 		return;
 	if (wanted) /* who loads it says that it will be read */
 		(void)ledger_touch(o);
-	(void)atomic_fetch_add(&o->cache->counters.sealed, 1);
 	if (o->cache->sealed)
 		o->cache->sealed(o->cache->ctx, &o->id);
 }
@@ -494,9 +494,18 @@ void object_seal(struct cache_object *o, struct body *b)
 		return;
 	if (object_leaves(o, b, r))
 		return;
-	if (r == 0)
-		warm_sealed(o, b);
 	seal_ended(o, r);
+}
+
+void object_came_back_wrong(struct cache_object *o)
+{
+	(void)pthread_mutex_lock(&o->lock);
+	bool again = o->losses++ < LOSSES_MAX;
+	if (!again && o->plan)
+		plan_calm(o->plan);
+	(void)pthread_mutex_unlock(&o->lock);
+	if (!again)
+		seal_ended(o, -EIO);
 }
 
 static bool is_its_body(struct cache_object *o, const struct body *b)
@@ -734,6 +743,10 @@ void cache_pin(struct cache_object *o, bool pinned)
 {
 	int before = atomic_fetch_add(&o->pins, pinned ? 1 : -1);
 	CHECK(before >= 0 && (pinned || before > 0));
+	if (pinned && before == 0)
+		(void)atomic_fetch_add(&o->cache->counters.pinned_bytes, o->size);
+	if (!pinned && before == 1)
+		(void)atomic_fetch_sub(&o->cache->counters.pinned_bytes, o->size);
 	if (!pinned)
 		ledger_release(o);
 }

@@ -599,6 +599,7 @@ static void renew(struct cache *c, size_t tier)
 
 static void say_taken_over(struct cache *c)
 {
+	atomic_store(&c->counters.restore_ns, (uint64_t)MAX(clock_wall_ns() - c->began_ns, 0));
 	(void)pthread_mutex_lock(&c->keeper_lock);
 	atomic_store(&c->taken_over, true);
 	(void)pthread_cond_broadcast(&c->keeper_rests);

@@ -191,27 +191,44 @@ static void what_a_former_process_left_of_a_partial_object_is_read_by_whole_bloc
 	cache_put(o);
 }
 
-static void it_is_verified_before_its_file_is_handed_out_also_by_a_third_process(void **state)
+static void it_is_mended_before_it_is_sealed_and_a_third_process_believes_that(void **state)
 {
 	struct rig *rig = *state;
 	leave_partly_damaged(rig);
 	struct cache_object *o = rig_get(rig, "part", PART);
 	assert_int_equal(rig_load(o), 0);
 	assert_int_equal(cache_object_state(o), CACHE_COMPLETE);
+	assert_int_equal(rig_stats(rig).corrupt_blocks, 2);
 	cache_put(o);
 	rig_wait_for_nobody(rig);
 	rig_close(rig);
 	rig_open(rig);
 	o = rig_get(rig, "part", PART);
-	assert_int_equal(cache_object_file(o), -EAGAIN);
-	assert_int_equal(cache_object_state(o), CACHE_ABSENT);
-	assert_int_equal(rig_load(o), 0);
 	int fd = cache_object_file(o);
 	assert_true(fd >= 0);
 	uint8_t page[4096];
 	assert_int_equal(pread(fd, page, sizeof page, 5 * MB), sizeof page);
 	assert_true(fake_matches("part", 5 * MB, page, sizeof page));
 	close(fd);
+	cache_put(o);
+}
+
+/* Another file has taken its name, so whatever is written is not what is read back. */
+static void a_load_to_a_disk_that_keeps_nothing_ends(void **state)
+{
+	struct rig *rig = *state;
+	struct cache_object *o = rig_get(rig, "part", PART);
+	rig_read(o, "part", 9 * MB, MB);
+	while (cache_object_cached_bytes(o) < MB)
+		sched_yield(); /* the writer has the rest */
+	const char *path = rig_path(rig, "part", PART, TIER_PART);
+	assert_int_equal(unlink(path), 0);
+	int fd = open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+	assert_int_equal(ftruncate(fd, PART), 0);
+	close(fd);
+	assert_int_equal(rig_load(o), -EIO);
+	assert_int_equal(cache_object_file(o), -EAGAIN);
+	rig_read(o, "part", 0, PART);
 	cache_put(o);
 }
 
@@ -345,7 +362,8 @@ int main(void)
 		T(a_flipped_bit_anywhere_is_found_and_the_object_fetched_anew),
 		T(of_a_partial_object_in_use_the_bad_block_goes_alone),
 		T(what_a_former_process_left_of_a_partial_object_is_read_by_whole_blocks),
-		T(it_is_verified_before_its_file_is_handed_out_also_by_a_third_process),
+		T(it_is_mended_before_it_is_sealed_and_a_third_process_believes_that),
+		T(a_load_to_a_disk_that_keeps_nothing_ends),
 		T(what_is_bad_in_a_file_that_left_is_nothing_against_the_next_one),
 		T(a_lost_sidecar_or_a_short_file_is_found),
 		T(a_file_whose_sidecar_is_still_to_come_is_not_bad),

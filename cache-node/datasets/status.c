@@ -65,6 +65,9 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 		}
 		source_stats_get(d->set->read[i], &st);
 		s->denied += st.denied;
+		s->retries += st.retries;
+		s->hedges += st.hedges;
+		s->request_bytes = MAX(s->request_bytes, source_request_bytes(d->set->read[i]));
 		if (st.denied)
 			warn(s,
 			     d->set->spec->sources[i].kind == SOURCE_FILE

@@ -4,6 +4,7 @@
 
 #include "cache-node/cache/ledger.h"
 #include "cache-node/cache/restore.h"
+#include "cache-node/cache/seal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
@@ -88,10 +89,10 @@ void segment_end(struct segment *s, int r)
 	if (r == -ENOSPC || r == -EDQUOT ||
 	    (b && (tier_is_high(b->tier) || share_over(&c->shares, b->share) != SHARE_WITHIN)))
 		keeper_poke(c);
-	if (sealed)
+	if (sealed && b->place) /* never passed through */
 		object_sealed(o);
-	else if (b && body_ripe(b))
-		object_seal(o, b);
+	else if (sealed || (b && body_ripe(b)))
+		seal_when_right(o, b, sealed);
 	(void)body_unref(b);
 	(void)cache_put(o);
 }
@@ -358,6 +359,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 	fetch_collect(o, &launch);
 	(void)pthread_mutex_unlock(&o->lock);
 
+	if (cancelled && status == -ECANCELED)
+		(void)atomic_fetch_add(&c->counters.cancelled, 1);
 	histogram_add(&c->fill_latency, took_ns);
 	if (status == 0)
 		source_took(op->source, op->end - span_first(&op->span), op->first_ns, took_ns);
@@ -398,6 +401,8 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span)
 	fair_take(&c->fair, op->party, op->in_flight);
 	(void)pthread_mutex_unlock(&c->fetch_lock);
 	(void)atomic_fetch_add(&c->counters.fetches, 1);
+	if (span->kind == PLAN_AHEAD)
+		(void)atomic_fetch_add(&c->counters.ahead_bytes, op->end - op->at);
 	return op;
 }
 

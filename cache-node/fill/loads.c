@@ -7,6 +7,7 @@
 #include <errno.h>
 
 #include "cache-node/cache/ledger.h"
+#include "cache-node/cache/seal.h"
 #include "cache-node/fill/fetch.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -223,7 +224,7 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	}
 	fetch_launch(&launch); /* nothing without a plan */
 	if (full)
-		object_seal(o, full);
+		seal_when_right(o, full, false);
 	(void)body_unref(full);
 	(void)cache_put(o);
 }
