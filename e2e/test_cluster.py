@@ -17,9 +17,11 @@ from harness import NODE_UID, Instance, build_dir, file_dataset, leftovers, rand
 from masters import Group
 from test_certificates import OwnAuthority
 from test_survival import Readers
+from truth import Files
 
 SEED = int(os.environ.get("SEED", "20261225"))
 BACK_S = float(os.environ.get("LARDER_CREDENTIALS_BACK_S", "60"))  # 10 is what is promised, and mk/soak.sh asks for
+ABSENT_S = float(os.environ.get("LARDER_MASTERS_ABSENT_S", "0"))
 THREE = ["--masters", "3", "--nodes", "3"]
 
 
@@ -190,6 +192,20 @@ def test_without_any_master_nodes_serve_all_versions_also_after_they_died_themse
     for node in cluster.nodes:  # the sync that failed comes again by itself
         wait_for("the next version", (node.mount / "later").exists, 120)
         wait_for("the masters to hear it", lambda: not node.json("status")["node"]["masters"])
+
+
+def test_without_a_master_what_is_pinned_stays_beside_scans(origin, instance):
+    pinned = Files(origin.root / "bucket/pinned", 8, (1 << 20, 2 << 20), SEED)
+    scanned = Files(origin.root / "bucket/scan", 40, (2 << 20, 3 << 20), SEED)
+    instance.start(s3_dataset(origin.endpoint, name="pinned", bucket="bucket, prefix: pinned", extra="  cache: {pin: true}\n") + "---\n"
+                   + s3_dataset(origin.endpoint, name="scan", bucket="bucket, prefix: scan"), disk="48Mi")
+    instance.cli("load", "pinned", check=0)
+    origin.fault(match="pinned/", status=403, code="AccessDenied")
+    with without_masters(instance, ["master"]):
+        until = time.monotonic() + ABSENT_S
+        while time.monotonic() < until or not instance.metric("larder_objects_left_total", cause="room"):
+            scanned.check_all(instance.mount / "scan")
+        pinned.check_all(instance.mount / "pinned")
 
 
 def listens(host, port):

@@ -26,7 +26,7 @@ def zipf(rng, count, skew=0.9):
 
 def datasets(origin, floor=f"  cache: {{floor: {FLOOR}}}\n"):
     return (s3_dataset(origin.endpoint, name="victim", bucket="bucket, prefix: victim", extra=floor) + "---\n"
-            + s3_dataset(origin.endpoint, name="scan", bucket="bucket, prefix: scan"))
+            + s3_dataset(origin.endpoint, name="scan", bucket="bucket, prefix: scan", extra=f"  cache: {{floor: {FLOOR * 2 // 3}}}\n"))
 
 
 def read_as_usual(instance, files):

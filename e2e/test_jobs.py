@@ -184,6 +184,17 @@ def test_failures_of_a_job_are_named_with_status_and_key(up, origin):
     assert up.json("jobs")["jobs"][0]["progress"]["failures"] == []
 
 
+def test_a_load_keeps_its_concurrency_and_names_a_hundred_failures_at_most(origin, instance):
+    for i in range(150):
+        origin.put(f"f{i}", b"x")
+    instance.start(s3_dataset(origin.endpoint))
+    origin.reset()
+    origin.fault(match="/f", status=403, code="AccessDenied")
+    progress = wait_for_end(instance, detach(instance, "load", "data", "--concurrency", "2"))["progress"]
+    assert (progress["objects_failed"], len(progress["failures"])) == (150, 100)
+    assert origin.stats()["inflight_max"] <= 2 + 2  # one that was answered may be counted for a moment more
+
+
 def test_a_job_with_a_client_ends_with_it_and_is_listed(up, origin):
     origin.fault(match="/f", stall=True)
     load = subprocess.Popen(up.command_of("load", "data"), stderr=subprocess.DEVNULL)

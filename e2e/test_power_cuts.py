@@ -95,7 +95,7 @@ def test_power_cuts_cost_fetches_and_no_wrong_byte(power, origin, instance, prof
     files = Files(origin.root / "bucket", FILES, (4 * KIB, largest), SEED)
     instance.profile = profile
     live_on(power, instance)
-    held = torn = again = 0
+    held = torn = again = refused = 0
     for cut in range(CUTS):
         instance.start(s3_dataset(origin.endpoint), disk=disk)
         dark = threading.Event()
@@ -112,10 +112,14 @@ def test_power_cuts_cost_fetches_and_no_wrong_byte(power, origin, instance, prof
         held += sum(t["objects"] for t in instance.json("status")["tiers"])
         files.check_all(instance.mount)
         again += fetched(instance)
+        refused += instance.metric("larder_corrupt_blocks_total") + instance.output().count("dropped a cached object")
         wait_for_true_accounts(instance, [instance.tier])
         assert instance.json("status")["node"]["worker_restarts"] == 0
         instance.down()
         instance.up_process.wait(30)
-    print(f"{CUTS} power cuts: {held} whole objects were found afterwards, {torn} sidecars torn; "
-          f"{again >> 20} MiB fetched again of {CUTS * sum(f.stat().st_size for f in files.folder.iterdir()) >> 20}")
+    read = CUTS * sum(f.stat().st_size for f in files.folder.iterdir())
+    print(f"{CUTS} power cuts: {held} whole objects were found afterwards, {torn} sidecars torn, {refused:.0f} times damage was told; "
+          f"{again >> 20} MiB fetched again of {read >> 20}")
     assert held and again
+    if CUTS >= 30:  # of a few cuts, all that is left may be evicted before it is read
+        assert refused and again < read

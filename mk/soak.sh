@@ -107,6 +107,8 @@ step cycles "1,000 cycles of up and down" proof cycles LARDER_CYCLES=1000
 step sync-kills "kill -9 during a sync, 200 times" proof killed_at_any_point LARDER_SYNC_KILLS=200
 step cluster "three masters and three nodes; credentials back within 10 s of all masters' return" \
 	proof test_cluster.py LARDER_CREDENTIALS_BACK_S=10
+step no-masters "ten minutes without a master: what is pinned stays beside scans" \
+	proof what_is_pinned_stays_beside LARDER_MASTERS_ABSENT_S=600
 step many-keys "10 M keys, 1,000 changes among them" proof many_keys LARDER_KEYS=10000000
 step alluxio "beside Alluxio 2.9.4: a cold file in order, small files hot; rounds: ${PEER_ROUNDS:=5}" \
 	run_make bench B="$build" ROUNDS="$PEER_ROUNDS" ROW="alluxio-cold alluxio-hot alluxio-kept"
@@ -122,6 +124,7 @@ step more-readers "the slowest reads, processor time, opens and files that are n
 	run_make bench B="$build" ROW="hot-rand4k-p99 hot-cpu hot-open partial-seq partial-direct"
 step more-listers "a folder listed, and its files asked for, by 2 and 4 at once" \
 	run_make bench B="$build" ROW="ls-first-jobs ls-again-jobs names-again-jobs stat-warm-jobs"
+step more-models "a model mapped by 2 and 4 at once" run_make bench B="$build" ROW="model-cold-jobs model-again-jobs"
 step small-cold "many cold small files, the first byte of one, and the memory of an idle node" \
 	run_make bench B="$build" ROW="cold-small cold-first-byte memory-idle"
 step restart "a million objects on a disk, used by the next process and in the next boot" restart

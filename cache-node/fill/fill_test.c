@@ -94,6 +94,24 @@ static void a_waiter_is_answered_when_its_own_bytes_came_not_when_the_fetch_ends
 	cache_put(o);
 }
 
+static void a_thousand_readers_of_one_cold_block_cost_one_fetch(void **state)
+{
+	enum { N = 1000 };
+	static struct test_read reads[N];
+	struct rig *rig = *state;
+	struct cache_object *o = rig_get(rig, "herd", 64 * MB);
+	fake_allow(rig->source, 0);
+	for (size_t i = 0; i < N; i++)
+		test_read_start(&reads[i], o, "herd", 9 * MB, 4 * KB, i + 1);
+	fake_allow(rig->source, UINT64_MAX);
+	for (size_t i = 0; i < N; i++) {
+		assert_int_equal(test_read_wait(&reads[i]), 0);
+		assert_true(reads[i].good);
+	}
+	assert_int_equal(fake_count(rig->source, &rig->source->requests), 1);
+	cache_put(o);
+}
+
 static void a_hit_does_not_wait_behind_a_miss(void **state)
 {
 	struct rig *rig = *state;
@@ -861,6 +879,7 @@ int main(void)
 		T(a_far_store_is_not_read_by_four_fetches_that_fill_the_room),
 		T(an_empty_object_is_complete_without_a_fetch),
 		T(a_waiter_is_answered_when_its_own_bytes_came_not_when_the_fetch_ends),
+		T(a_thousand_readers_of_one_cold_block_cost_one_fetch),
 		T(a_hit_does_not_wait_behind_a_miss),
 		T(thirty_two_readers_of_one_object_fetch_each_byte_once),
 		T(random_readers_of_eight_objects_get_by_with_little_memory),
