@@ -134,10 +134,10 @@ MUST_CHECK int body_write(struct body *b, uint64_t first, const uint8_t *bytes, 
  * which was dropped if the body is partial; -EIO and the like, with the block dropped too. */
 MUST_CHECK int body_read(struct body *b, uint64_t offset, uint8_t *buf, size_t len, uint64_t *ret_bad);
 
-/* Reads blocks from *@next to before @end in order and verifies them; *@next moves behind those
- * that are right. Only of a full one with files of its own. Without @keep their pages leave the page cache. @buf holds
- * SIDECAR_BLOCK_BYTES. 0; -EAGAIN: a block is not there any more; -ENOENT: it was evicted, or sealed by another; no means (tier_lacks_means()); or as
- * body_read(), of block *@next. */
+/* Reads blocks from *@next to before @end in order and verifies them; *@next moves behind those that are right. Only of a full
+ * one with files of its own. Without @keep their pages leave the page cache. @buf holds SIDECAR_BLOCK_BYTES. 0; -EAGAIN: a
+ * block is not there any more; -ENOENT: it was evicted, or sealed by another; no means (tier_lacks_means()); or as body_read(),
+ * of block *@next. */
 MUST_CHECK int body_read_back(struct body *b, uint64_t *next, uint64_t end, bool keep, uint8_t *buf);
 
 /* Whether all blocks of these bytes were read whole, and were right, since it was opened or they were written last. */

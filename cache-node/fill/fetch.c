@@ -89,9 +89,9 @@ void segment_end(struct segment *s, int r)
 	if (r == -ENOSPC || r == -EDQUOT ||
 	    (b && (tier_is_high(b->tier) || share_over(&c->shares, b->share) != SHARE_WITHIN)))
 		keeper_poke(c);
-	if (sealed && b->place) /* never passed through */
+	if (b && sealed && b->place) /* never passed through */
 		object_sealed(o);
-	else if (sealed || (b && body_ripe(b)))
+	else if (b && (sealed || body_ripe(b)))
 		seal_when_right(o, b, sealed);
 	(void)body_unref(b);
 	(void)cache_put(o);

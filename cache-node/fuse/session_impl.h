@@ -1,10 +1,9 @@
 /*
  * session_impl - what the files of the session share: session.c (life, threads), slots.c (where requests lie), tree_ops.c
  * (lookup, getattr, readdir), attributes.c (extended ones), file_ops.c (open, read, release), opens.c (the files in use),
- * closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c (opens that wait), killed.c (readers that the kernel does not tell of),
- * backing.c (the
- * mounter's part in it), switch.c (change of version), ahead.c (the next files), store.c (the rest of mapped files), notify.c
- * (messages to the kernel). Private to fuse/.
+ * closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c (opens that wait), killed.c (readers
+ * that the kernel does not tell of), backing.c (the mounter's part in it), switch.c (change of version), ahead.c (the next
+ * files), store.c (the rest of mapped files), notify.c (messages to the kernel). Private to fuse/.
  */
 #ifndef CACHE_NODE_FUSE_SESSION_IMPL_H
 #define CACHE_NODE_FUSE_SESSION_IMPL_H
