@@ -327,7 +327,7 @@ def cold_pass(ctx, store, key, *options):
 
 def is_disturbed(result):
     """Whether the disk stood still for long: then the cap was not the limit of that pass."""
-    return result["flush_seconds"] > FLUSHING_MAX * result["bytes"] / byte_rate(result)
+    return result["flush_seconds"] > FLUSHING_MAX * result["seconds"]
 
 
 def capped_round(ctx, origin):
