@@ -507,6 +507,24 @@ static void when_the_last_reader_gives_up_the_fetch_is_cancelled(void **state)
 	cache_put(o);
 }
 
+static void a_reader_in_order_that_gives_up_leaves_no_fetch_running_but_those_of_another(void **state)
+{
+	struct rig *rig = *state;
+	struct cache_object *o = rig_get(rig, "in order", 64 * MB);
+	struct test_read a, b;
+	fake_allow(rig->source, 0);
+	test_read_start(&a, o, "in order", 0, 4 * KB, 1);
+	test_read_start(&b, o, "in order", 0, 4 * KB, 2);
+	cache_read_cancel(&a.r);
+	assert_int_equal(test_read_wait(&a), -ECANCELED);
+	assert_int_equal(fake_count(rig->source, &rig->source->cancelled), 0);
+	cache_read_cancel(&b.r);
+	assert_int_equal(test_read_wait(&b), -ECANCELED);
+	for (int64_t from = clock_mono_ns(); rig_stats(rig).cancelled < rig_stats(rig).fetches; sched_yield())
+		assert_true(clock_mono_ns() - from < 30 * NS_PER_S);
+	cache_put(o);
+}
+
 static void random_cancels_never_lose_or_repeat_an_answer(void **state)
 {
 	struct rig *rig = *state;
@@ -894,6 +912,7 @@ int main(void)
 		T(a_read_ends_at_its_deadline_with_words),
 		T(a_cancelled_read_ends_once_and_others_of_the_same_bytes_go_on),
 		T(when_the_last_reader_gives_up_the_fetch_is_cancelled),
+		T(a_reader_in_order_that_gives_up_leaves_no_fetch_running_but_those_of_another),
 		T(random_cancels_never_lose_or_repeat_an_answer),
 		T(when_no_tier_has_room_bytes_pass_by),
 		T(loads_side_by_side_of_more_than_the_tier_holds_are_all_done),

@@ -196,12 +196,17 @@ static bool continues(const struct stream *s, uint64_t offset)
 	return offset + PLAN_WINDOW_MIN >= s->next && offset <= s->next + PLAN_WINDOW_MIN;
 }
 
+static bool is_stream(const struct stream *s, uint64_t id, uint64_t offset)
+{
+	return s->used && s->id == id && (id || continues(s, offset));
+}
+
 static struct stream *stream_of(struct plan *p, uint64_t id, uint64_t offset)
 {
 	struct stream *oldest = &p->streams[0];
 	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
 		struct stream *s = &p->streams[i];
-		if (s->used && s->id == id && (id || continues(s, offset)))
+		if (is_stream(s, id, offset))
 			return s;
 		if (s->used < oldest->used)
 			oldest = s;
@@ -237,6 +242,13 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 		return;
 	s->window = s->window ? MIN(2 * s->window, PLAN_WINDOW_MAX) : PLAN_WINDOW_MIN;
 	s->grow = s->next + s->window / 2;
+}
+
+void plan_gave_up(struct plan *p, uint64_t offset, uint64_t stream)
+{
+	for (unsigned i = 0; i < PLAN_STREAMS; i++)
+		if (is_stream(&p->streams[i], stream, offset))
+			p->streams[i] = (struct stream){.id = 0};
 }
 
 static uint64_t block_end(const struct plan *p, uint64_t offset)

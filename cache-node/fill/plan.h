@@ -57,6 +57,9 @@ void plan_lost(struct plan *p, uint64_t first, uint64_t count);
 /* A reader of @stream (0: guessed by where it reads) reads here. Only tells streams apart; length is at least 1. */
 void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream);
 
+/* That reader gave up: nothing more is wanted ahead of it. Should it read on, its window begins anew. */
+void plan_gave_up(struct plan *p, uint64_t offset, uint64_t stream);
+
 /* Loads that want the object; none at first. */
 void plan_loads(struct plan *p, uint32_t loads);
 

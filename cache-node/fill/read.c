@@ -379,6 +379,7 @@ void cache_read_cancel(struct cache_read *r)
 		break;
 	}
 	if (found) {
+		plan_gave_up(o->plan, r->offset, r->stream);
 		segments_sweep(o);
 		fetch_cancel_unwanted(o);
 	}
