@@ -20,6 +20,7 @@
 struct bind {
 	struct place place;
 	int64_t instead_of; /* device of the dead bind there; -1: there is none */
+	bool noexec;
 	char path[MOUNTER_PATH_MAX];
 	char folder[MOUNTER_PATH_MAX]; /* below the root of the session's mount; "": that itself */
 };
@@ -27,7 +28,6 @@ struct bind {
 struct binding {
 	struct client *client;
 	int peer, root; /* root: O_PATH of the session's mount */
-	bool noexec;
 	struct mounter_reply reply;
 	size_t count;
 	struct bind *binds;
@@ -43,7 +43,7 @@ static int bind_one(const struct binding *b, const struct bind *one)
 		return folder;
 	CLEANUP(fd_close)
 	int tree = open_tree(folder, "", AT_EMPTY_PATH | OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
-	if (tree < 0 || (b->noexec && mount_setattr(tree, "", AT_EMPTY_PATH, &noexec, sizeof noexec) < 0))
+	if (tree < 0 || (one->noexec && mount_setattr(tree, "", AT_EMPTY_PATH, &noexec, sizeof noexec) < 0))
 		return -errno;
 	return place_mount(&one->place, tree, one->instead_of, false);
 }
@@ -104,7 +104,6 @@ static int binding_new(struct mounter *m, struct exchange *x, size_t count, stru
 	if (!b)
 		return -ENOMEM;
 	b->client = &m->clients[x->client];
-	b->noexec = x->request->flags & MOUNTER_NOEXEC;
 	b->reply = x->reply;
 	b->binds = calloc(count, sizeof *b->binds);
 	b->peer = fcntl(x->peer, F_DUPFD_CLOEXEC, 3);
@@ -179,6 +178,7 @@ int bind_folder(struct mounter *m, struct exchange *x)
 	int r = binding_new(m, x, 1, &b);
 	if (r)
 		return r;
+	b->binds[0].noexec = q->flags & MOUNTER_NOEXEC;
 	r = add(m, x, b, q->path, q->path2, there.device);
 	if (!r && there.device < 0 && mounted_at(b->binds[0].place.target, "") != NOTHING_MOUNTED)
 		r = refuse(x, -EBUSY, "it is a mount point already");
@@ -220,6 +220,7 @@ static void look_for_binds(void *ctx, const struct marked_mount *mark)
 		is_former |= memcmp(mark->session, s->formers[i], sizeof none) == 0;
 	if (!is_former || strcmp(mark->socket, r->b->client->socket) != 0 || r->b->count == BINDS_MAX)
 		return;
+	r->b->binds[r->b->count].noexec = mark->noexec;
 	if (add(r->m, r->x, r->b, mark->path, mark->root + 1, mark->minor))
 		log_write(LOG_WARN, "a folder is not bound again", LOG_STR("path", mark->path), NULL);
 }

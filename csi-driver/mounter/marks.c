@@ -63,7 +63,7 @@ bool mark_read(char *line, struct marked_mount *ret)
 {
 	static const char type[] = " - fuse.larder ";
 	char *source = strstr(line, type), *options = source ? strchr(source + sizeof type - 1, ' ') : NULL;
-	char *fields[5], *rest = line, *end;
+	char *fields[6], *rest = line, *end;
 
 	/* A setuid helper lets anybody mount a FUSE file system of any source, but only as what they are. */
 	if (!options || !strstr(options, ",user_id=0,"))
@@ -81,6 +81,7 @@ bool mark_read(char *line, struct marked_mount *ret)
 	unescape(source);
 	unescape(fields[3]);
 	unescape(fields[4]);
+	ret->noexec = strstr(fields[5], ",noexec") != NULL;
 	ret->root = fields[3];
 	ret->path = fields[4];
 	ret->socket = parse_mark(source, ret->session);

@@ -141,6 +141,7 @@ MUST_CHECK int mark_format(const uint8_t *session, const char *socket, char out[
 struct marked_mount {
 	uint8_t session[MOUNTER_SESSION_BYTES];
 	uint32_t minor;
+	bool noexec;
 	const char *path, *socket, *root; /* into the line; root: the folder that is mounted, "/" for all */
 };
 
