@@ -115,7 +115,7 @@
 	  "Globs of paths to load; none: all.")                                                              \
 	X(PRELOAD_BANDWIDTH, "spec.preload.bandwidth", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,      \
 	  "Most bytes a second that it takes from the sources.")                                             \
-	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of the files shown.")         \
+	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of the files of new mounts.") \
 	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                     \
 	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                     \
 	X(MODE, "spec.access.mode", MODE, "0444", 1, 07777, NULL, ACTED,                                     \

@@ -110,12 +110,12 @@ const char *node_dataset_name(const struct node_dataset *d);
 /* By which the cache's statistics know it. */
 uint32_t node_dataset_number(const struct node_dataset *d);
 
-struct node_dataset_access {
+struct node_dataset_access { /* of new mounts */
 	uint32_t uid, gid;
 	uint16_t mode;
-	Larder__V1__Volume__Profile profile; /* of new mounts */
-	int64_t open_wait_ns;                /* the same */
-	bool noexec;                         /* the same */
+	Larder__V1__Volume__Profile profile;
+	int64_t open_wait_ns;
+	bool noexec;
 };
 /* As of the latest message about the dataset. */
 void node_dataset_access_get(struct node_dataset *d, struct node_dataset_access *ret);

@@ -249,12 +249,38 @@ static struct session_version version_of(const struct catalog_head *head)
 	return (struct session_version){.number = head->version, .root = head->root, .config = head->config};
 }
 
-static int start_session(struct mount_point *p, int dev_fd, int memory_fd, const struct catalog_head *head,
-			 struct err *err)
+static const struct shm_access *access_of(struct mount_point *p, struct shm_header *h)
 {
-	struct node_dataset_access access;
+	struct node_dataset_access now;
 
-	node_dataset_access_get(p->dataset, &access);
+	if (atomic_load(&h->access.is_set))
+		return &h->access;
+	node_dataset_access_get(p->dataset, &now);
+	h->access.uid = now.uid;
+	h->access.gid = now.gid;
+	h->access.mode = now.mode;
+	h->access.open_wait_ns = now.open_wait_ns;
+	atomic_store(&h->access.is_set, 1);
+	return &h->access;
+}
+
+/* Left to the next worker where this one dies, or the mounter cannot be asked. */
+static void bind_again(struct mount_point *p, struct shm_header *h)
+{
+	struct err err = {0};
+
+	if (mounter_bind_again(p->all->config.mounter, p->id, &err) == 0)
+		atomic_store(&h->unbound, 0);
+	else
+		log_write(LOG_ERROR, "a folder of a mount that was made anew is not bound again",
+			  LOG_STR("target", p->target), LOG_STR("error", err.text), NULL);
+}
+
+/* @h: of @memory_fd. */
+static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struct shm_header *h,
+			 const struct catalog_head *head, struct err *err)
+{
+	const struct shm_access *access = access_of(p, h);
 	struct session_config c = {
 		.dev_fd = dev_fd,
 		.memory_fd = memory_fd,
@@ -264,14 +290,17 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, const
 			 .look = view_look,
 			 .ended = view_ended,
 			 .ctx = p,
-			 .uid = access.uid,
-			 .gid = access.gid,
-			 .mode = access.mode,
-			 .open_wait_ns = access.open_wait_ns},
+			 .uid = access->uid,
+			 .gid = access->gid,
+			 .mode = (uint16_t)access->mode,
+			 .open_wait_ns = access->open_wait_ns},
 		.version = version_of(head),
 		.stored = &p->all->stored,
 	};
-	return session_new(&c, &p->session, err);
+	int r = session_new(&c, &p->session, err);
+	if (!r && atomic_load(&h->unbound))
+		bind_again(p, h);
+	return r;
 }
 
 static void link_point(struct mounts *m, struct mount_point *p)
@@ -306,29 +335,24 @@ static struct mount_point *find_id(struct mounts *m, const uint8_t *id)
 	return NULL;
 }
 
-static int adopt_one(struct mounts *m, const struct kept_session *k, struct err *err)
+static int adopt_mapped(struct mounts *m, const struct kept_session *k, struct shm_header *h, struct err *err)
 {
 	struct catalog_head head = {0};
-	struct shm shm;
-
-	int r = shm_map(k->memory_fd, &shm, err);
-	if (r)
-		return r;
 	CLEANUP(point_free) struct mount_point *p = NULL;
-	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->datasets, shm.h->dataset);
-	r = d ? point_new(m, d, shm.h->target, &p) : -ENOENT;
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->datasets, h->dataset);
+
+	int r = d ? point_new(m, d, h->target, &p) : -ENOENT;
 	if (r)
-		(void)err_set(err, r, "dataset %s is not known", shm.h->dataset);
+		(void)err_set(err, r, "dataset %s is not known", h->dataset);
 	/* A session that never got its version (its maker died first) shows the head. */
-	if (!r && atomic_load(&shm.h->current) >= SHM_VERSIONS_MAX)
+	if (!r && atomic_load(&h->current) >= SHM_VERSIONS_MAX)
 		r = node_dataset_head(p->dataset, &head, err);
-	shm_unmap(&shm);
 	if (r)
 		return r;
 	memcpy(p->id, k->id, sizeof p->id);
 	p->busy = true;
 	link_point(m, p);
-	r = start_session(p, k->dev_fd, k->memory_fd, &head, err);
+	r = start_session(p, k->dev_fd, k->memory_fd, h, &head, err);
 	if (r) {
 		unlink_point(m, p);
 		return r;
@@ -337,6 +361,18 @@ static int adopt_one(struct mounts *m, const struct kept_session *k, struct err 
 	/* The head may have moved just before the former worker died, and its change of version be half done. */
 	mounts_follow(m, d);
 	return 0;
+}
+
+static int adopt_one(struct mounts *m, const struct kept_session *k, struct err *err)
+{
+	struct shm shm;
+
+	int r = shm_map(k->memory_fd, &shm, err);
+	if (r)
+		return r;
+	r = adopt_mapped(m, k, shm.h, err);
+	shm_unmap(&shm);
+	return r;
 }
 
 static void list_unserved(struct mounts *m, struct unserved *u)
@@ -479,7 +515,6 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 				  .target = p->target,
 				  .max_read = MAX_READ,
 				  .features = features_of(m, p->dataset, head)};
-	struct err again = {0};
 	struct shm shm;
 
 	int r = control_mount(m->config.control, &c, &made, err);
@@ -492,15 +527,12 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 		(void)pthread_rwlock_wrlock(&m->lock);
 		memcpy(p->id, shm.h->session, sizeof p->id);
 		(void)pthread_rwlock_unlock(&m->lock);
+		r = start_session(p, dev_fd, memory_fd, shm.h, head, err);
 		shm_unmap(&shm);
-		r = start_session(p, dev_fd, memory_fd, head, err);
 	}
 	if (r)
 		(void)!control_unmount(m->config.control, p->id, true,
 				       NULL); /* the first error is the one to report */
-	else if (made.instead && mounter_bind_again(m->config.mounter, p->id, &again))
-		log_write(LOG_ERROR, "a folder of a mount that was made anew is not bound again",
-			  LOG_STR("target", p->target), LOG_STR("error", again.text), NULL);
 	return r;
 }
 

@@ -6,11 +6,12 @@ import os
 import socket
 import stat
 import subprocess
+import time
 
 import pytest
 
 from harness import s3_dataset, wait_for
-from test_mounter import BIND, LAZY, LISTEN, STAGE, UNBIND, UNSTAGE, Client, Silent, mounter, mount_id  # pylint: disable=unused-import
+from test_mounter import BIND, LAZY, LISTEN, NOEXEC, STAGE, UNBIND, UNSTAGE, Client, Silent, mounter, mount_id  # pylint: disable=unused-import
 from test_survival_table import kill_at_once
 
 
@@ -51,9 +52,9 @@ class Published:
                 found.append(os.readlink(f"{folder}/{name}"))
         return sorted(name for name in found if not name.startswith("socket:"))
 
-    def publish(self, name, folder=""):
+    def publish(self, name, folder="", flags=0):
         assert self.call(STAGE, name)[0] == 0
-        status, text = self.call(BIND, name, folder)
+        status, text = self.call(BIND, name, folder, flags)
         assert status == 0, text
         return self.mount / name
 
@@ -170,11 +171,17 @@ def test_a_client_that_answers_no_look_up_holds_up_only_its_own_bind(mounter):  
     server.join(5)
 
 
-def test_when_all_holders_died_bound_folders_are_bound_again_and_never_empty(published):
-    whole, part = published.publish("pod-a"), published.publish("pod-b", "sub/deep")
+@pytest.mark.parametrize("again", [False, True], ids=["once", "and the worker in the middle"])
+def test_when_all_holders_died_bound_folders_are_bound_again_and_never_empty(published, again):
+    whole, part = published.publish("pod-a"), published.publish("pod-b", "sub/deep", NOEXEC)
     below, dead, wanted = mount_id(published.mount), published.session(), {whole: ["sub", "top"], part: ["file"]}
     published.client.close()
     kill_at_once(published.instance, ["supervisor", "mounter", "keeper"])
+    if again:
+        end = time.monotonic() + 60
+        while published.sessions(published.mount / "one") in ([], [dead]):  # without a pause: the moment is short
+            assert time.monotonic() < end
+        published.instance.kill_worker()
 
     def back():
         done = 0
@@ -189,6 +196,7 @@ def test_when_all_holders_died_bound_folders_are_bound_again_and_never_empty(pub
         return done == len(wanted) and published.sessions(whole) == published.sessions(part) == [published.session()] != [dead]
     wait_for("the folders to be bound again", back)
     assert (part / "file").read_bytes() == (whole / "top").read_bytes() == b"one"
+    assert [bool(os.statvfs(path).f_flag & os.ST_NOEXEC) for path in (whole, part)] == [False, True]
     published.connect()
     for name in ("pod-a", "pod-b"):
         assert published.call(UNBIND, name)[0] == 0 and published.call(UNSTAGE, name)[0] == 0

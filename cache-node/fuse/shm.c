@@ -34,6 +34,7 @@ static void fill_header(struct shm_header *h, const struct shm_config *c)
 		.offered = *c->offered,
 		.max_read = c->max_read,
 		.features = c->features,
+		.unbound = c->unbound,
 		.next_handle = 1,
 		.nodes_high = 2, /* 0 is nobody's, 1 is the root's place */
 		.current = SHM_VERSIONS_MAX,

@@ -7,7 +7,7 @@
  * that has to wait for its source moves from its slot to a parking place, which is a sixtieth of the size: there are many,
  * so that reads which hang leave the slots to those who ask for names.
  *
- * Layout version 3; docs/formats/session-memory.md. All integers are the machine's own: the memory never leaves it.
+ * Layout version 4; docs/formats/session-memory.md. All integers are the machine's own: the memory never leaves it.
  * The memory was written by a process of the same uid, so a broken one is our bug or a hostile node's: it is checked when
  * mapped, and an index out of it is checked at every use.
  */
@@ -26,7 +26,7 @@
 #include "common/base/hash.h"
 
 #define SHM_MAGIC         0x314d4853524452ULL /* "RDRSHM1" */
-#define SHM_VERSION       3u
+#define SHM_VERSION       4u
 #define SHM_SESSION_BYTES 16
 #define SHM_VERSIONS_MAX  32 /* manifest versions in use at once: by nodes or directory handles */
 #define SHM_DATASET_MAX   320
@@ -107,6 +107,13 @@ static inline uint32_t shm_now_s(void)
 	return (uint32_t)(clock_mono_ns() / NS_PER_S);
 }
 
+/* What a mount was made with, and keeps: the kernel holds attributes for an hour. */
+struct shm_access {
+	_Atomic uint32_t is_set; /* stored last, by its first worker */
+	uint32_t uid, gid, mode;
+	int64_t open_wait_ns;
+};
+
 struct shm_header {
 	uint64_t magic;
 	uint32_t version, header_bytes;
@@ -121,6 +128,9 @@ struct shm_header {
 	uint32_t features; /* enum shm_features */
 	/* 1 + index of the version since which the kernel may not have been told of every change; 0: it was told of all */
 	_Atomic uint32_t untold;
+	_Atomic uint32_t
+		unbound; /* 1: it took the place of a mount whose folders are yet to be bound again */
+	struct shm_access access;
 	char dataset[SHM_DATASET_MAX]; /* "namespace/name" */
 	char target[SHM_TARGET_MAX];
 	_Atomic uint64_t next_handle;
@@ -144,6 +154,7 @@ struct shm_config {
 	const char *dataset, *target;
 	const struct fuse_init_in *offered;
 	uint32_t max_read, features;
+	bool unbound;
 };
 
 /* Makes the memory of a new session: a sealed memfd, owned by the caller. -errno; -ENAMETOOLONG. */

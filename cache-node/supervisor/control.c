@@ -50,7 +50,7 @@ int control_mount(struct control *c, const struct control_mount *m, struct contr
 	if (r)
 		return r;
 	CHECK(count == 2);
-	*ret = (struct control_mounted){.dev_fd = fds[0], .memory_fd = fds[1], .instead = reply.instead};
+	*ret = (struct control_mounted){.dev_fd = fds[0], .memory_fd = fds[1]};
 	return 0;
 }
 

@@ -27,7 +27,7 @@ struct control_request {
 struct control_reply {
 	uint64_t sequence;
 	int32_t status;
-	uint32_t instead; /* MOUNT: it took the place of a mount that nobody served */
+	uint32_t reserved;
 	uint8_t session[SHM_SESSION_BYTES];
 	char text[256]; /* words when status is not 0 */
 };
@@ -48,7 +48,6 @@ struct control_mount {
 };
 struct control_mounted {
 	int dev_fd, memory_fd; /* the caller's */
-	bool instead; /* it took the place of a mount that nobody served, whose binds are to be made again */
 };
 /* 0 or a negative code with words. */
 MUST_CHECK int control_mount(struct control *c, const struct control_mount *m, struct control_mounted *ret,

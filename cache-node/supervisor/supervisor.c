@@ -74,7 +74,7 @@ static bool is_kept(const struct supervisor *s, const char *target)
 }
 
 static int make_session(struct supervisor *s, const struct control_request *q, struct kept_session *k,
-			uint32_t *ret_instead, struct err *err)
+			struct err *err)
 {
 	struct mounter_mount m = {.session = k->id,
 				  .target = q->target,
@@ -90,7 +90,6 @@ static int make_session(struct supervisor *s, const struct control_request *q, s
 	/* The worker serves no mount there. So one that is there is dead, or nobody can read its memory. The device of a dead one
 	 * may still be open in what is left of a killed worker (see give_up()), and its readers would wait for ever. */
 	if (r == -EBUSY) {
-		*ret_instead = 1;
 		m.flags |= MOUNTER_REPLACE | (is_kept(s, q->target) ? 0u : MOUNTER_ORPHAN);
 		r = mounter_mount(s->holders[HOLDER_MOUNTER].client, &m, &k->dev_fd, err);
 	}
@@ -105,7 +104,8 @@ static int make_session(struct supervisor *s, const struct control_request *q, s
 			       .target = q->target,
 			       .offered = &h.offered,
 			       .max_read = q->max_read,
-			       .features = h.features};
+			       .features = h.features,
+			       .unbound = m.flags & MOUNTER_REPLACE};
 	if (!r) {
 		r = shm_create(&c, &k->memory_fd);
 		if (r)
@@ -137,7 +137,7 @@ static int serve_mount(struct supervisor *s, const struct control_request *q, st
 
 	if (s->kept.session_count == SUPERVISOR_SESSIONS_MAX)
 		return err_set(err, -ENFILE, "%d mounts are the limit of a node", SUPERVISOR_SESSIONS_MAX);
-	int r = make_session(s, q, &k, &reply->instead, err);
+	int r = make_session(s, q, &k, err);
 	if (r)
 		return r;
 	for (size_t i = s->kept.session_count; i-- > 0;) /* what it took the place of */

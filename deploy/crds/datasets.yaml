@@ -370,7 +370,7 @@ spec:
                       minimum: 1
                       pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
                 access:
-                  description: Owner and mode of the files shown.
+                  description: Owner and mode of the files of new mounts.
                   type: object
                   properties:
                     uid:
