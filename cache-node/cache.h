@@ -111,6 +111,9 @@ const char *cache_object_tier(struct cache_object *o);
 /* Physical bytes that the tiers may hold of all its dataset: their limits, and its quota. */
 uint64_t cache_object_room(struct cache_object *o);
 
+/* Physical bytes of a complete object of @size bytes in files of its own. */
+uint64_t cache_bytes_needed(uint64_t size);
+
 /* Nobody will ask for its file: if it is small, it may lie with others in one (docs/decisions/0068). */
 void cache_share_files(struct cache_object *o);
 
@@ -159,6 +162,7 @@ struct cache_load {
 	void *ctx;
 	struct cache_pace *pace; /* NULL: no limit */
 	bool guess; /* somebody is expected to open it: that is the use that brought it, not a second one */
+	bool by_opener; /* with @guess: that one has it open already, and opens it once more afterwards */
 };
 void cache_load_start(struct cache_object *o, struct cache_load *l);
 
@@ -168,9 +172,6 @@ void cache_await(struct cache_object *o, bool awaited);
 
 /* Nobody wants it any more: done() comes soon, with -ECANCELED unless it was on its way. What came is kept. */
 void cache_load_cancel(struct cache_object *o, struct cache_load *l);
-
-/* Pinned objects are no victims of eviction. */
-void cache_pin(struct cache_object *o, bool pinned);
 
 /* Drops what is held of an object (by unlink: open ones keep reading). 0 with the physical bytes set free, -EBUSY when it
  * has openers and not @force. A running fetch of it is cancelled unless a reader waits. */
@@ -229,7 +230,7 @@ size_t cache_departures(struct cache *c, struct cache_departure ret[CACHE_DEPART
 /* What would leave tier number @tier next if it needed room now, the first first: a forecast. The number. */
 size_t cache_next(struct cache *c, size_t tier, struct cache_departure ret[CACHE_NEXT_MAX]);
 
-#define CACHE_LATENCY_BUCKETS 20
+#define CACHE_LATENCY_BUCKETS 27
 struct cache_histogram { /* bucket i: up to 1 us << i; the last is unbounded */
 	uint64_t count[CACHE_LATENCY_BUCKETS];
 	uint64_t sum_ns, total;
@@ -242,7 +243,7 @@ struct cache_tier_stats {
 	uint64_t behind;    /* bytes that went through the page cache, and may not be on the disk yet */
 	uint64_t claimed;   /* objects that were known at the start, from the log of the process before */
 	uint64_t bytes_high, bytes_low; /* eviction starts above the one and ends at the other */
-	/* Of the policy: objects that are new, that stay, that are held open or pinned; names of objects that left, and how many
+	/* Of the policy: objects that are new, that stay, that are held open; names of objects that left, and how many
 	 * of those came back. */
 	uint64_t newcomers, residents, held, ghosts, ghost_hits;
 	uint64_t moved, moved_bytes; /* objects that came from another tier */
@@ -267,7 +268,7 @@ struct cache_stats {
 	uint64_t warmed_bytes;            /* read into the page cache once their objects were complete */
 	uint64_t ahead_bytes;             /* asked of sources ahead of a reader */
 	uint64_t cancelled;               /* fetches that nobody wanted any more */
-	uint64_t pinned_bytes;            /* sizes of the objects that are pinned */
+	uint64_t pinned_bytes;            /* physical bytes of datasets that are pinned */
 	uint64_t restore_ns;              /* until what a former process left was known; 0: not yet */
 	uint64_t left[CACHE_CAUSES];      /* objects that left a tier, by enum cache_cause */
 	uint64_t uring;                   /* 1: the kernel writes files by io_uring */
@@ -287,6 +288,7 @@ struct cache_limits {
 	bool pin;        /* nothing of it makes room for others; its quota holds all the same */
 	int64_t ttl_ns;  /* what was not used for so long goes; 0: it stays */
 	uint32_t weight; /* of its readers and loads, where datasets want more buffers than there are; 0: 1 */
+	uint8_t tiers[CACHE_TIER_KINDS + 1]; /* as in cache_object_spec: for objects that nobody got yet */
 };
 #define CACHE_GROUPS_MAX 256
 

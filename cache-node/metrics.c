@@ -120,7 +120,7 @@ static void put_tier_rows(struct page *p, const struct tiers_seen *s)
 	tier_rows(p, s, "tier_resident_objects", "gauge", "Objects in a tier that stay.",
 		  offsetof(struct cache_tier_stats, residents));
 	tier_rows(p, s, "tier_held_objects", "gauge",
-		  "Objects in a tier that eviction passed over: open or pinned.",
+		  "Objects in a tier that eviction passed over, for they are open.",
 		  offsetof(struct cache_tier_stats, held));
 	tier_rows(p, s, "tier_ghosts", "gauge", "Names of evicted objects that are remembered.",
 		  offsetof(struct cache_tier_stats, ghosts));
@@ -178,7 +178,7 @@ static void put_cache(struct page *p, struct cache *cache)
 	cache_stats_get(cache, &s);
 	put_tiers(p, cache);
 	put_departures(p, &s);
-	single(p, "pinned_bytes", "gauge", "Sizes of the objects that are pinned.", s.pinned_bytes);
+	single(p, "pinned_bytes", "gauge", "Physical bytes of datasets that are pinned.", s.pinned_bytes);
 	head(p, "restore_seconds", "gauge",
 	     "From the start until what the tiers held was known; 0: not yet.");
 	put(p, "larder_restore_seconds{" LABEL "} %.6f\n", (double)s.restore_ns / 1e9);

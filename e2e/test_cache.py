@@ -1,14 +1,18 @@
 """The cache on its tiers: kept over restarts, bounded, and never wrong."""
 
+import json
 import os
 import pathlib
 import random
+import resource
 import subprocess
 import sys
 
 import pytest
-from harness import both_profiles, file_dataset, random_bytes, s3_dataset, wait_for
+from harness import both_profiles, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from truth import flip_a_bit
+
+NO_URING = [sys.executable, pathlib.Path(__file__).parent / "no_uring.py"]
 
 
 def test_sealed_objects_are_kept_over_a_restart(origin, instance):
@@ -25,8 +29,10 @@ def test_sealed_objects_are_kept_over_a_restart(origin, instance):
     assert instance.metric("larder_opens_total", mode="passthrough") == 1
 
 
-@pytest.mark.parametrize("options", [(), ("--without=io_uring",)], ids=["default", "without"])
-def test_a_large_file_is_kept_by_either_way_to_write_it(origin, instance, options):
+@pytest.mark.parametrize("before, options", [([], ()), ([], ("--without=io_uring",)), (NO_URING, ())],
+                         ids=["default", "without", "forbidden"])
+def test_a_large_file_is_kept_by_either_way_to_write_it(origin, instance, before, options):
+    instance.before = before
     data = random_bytes((24 << 20) + 4711, 2)
     origin.put("large", data)
     instance.start(s3_dataset(origin.endpoint), options=options)
@@ -36,10 +42,22 @@ def test_a_large_file_is_kept_by_either_way_to_write_it(origin, instance, option
     assert (instance.mount / "large").read_bytes() == data
     assert origin.stats()["bytes"] == asked
     uring = instance.metric("larder_io_uring")
-    assert uring == 0 or not options
+    assert uring == 0 or not (options or before)
     without = instance.json("status")["node"]["without"]
     assert ("io_uring" in without) == (uring == 0)
     assert ("registered buffers" in without) == (uring > instance.metric("larder_io_uring_buffers"))
+
+
+def test_the_doctor_tells_how_tiers_are_written():
+    def said(*before):
+        done = subprocess.run([*before, build_dir() / "bin/larder", "doctor", "--output", "json"], capture_output=True, timeout=60,
+                              check=True)
+        return next((row["finding"], row["detail"]) for row in json.loads(done.stdout) if row["name"] == "io_uring")
+    assert said(*NO_URING)[0] == "limited"
+    most = resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]
+    if said()[0] == "ok":
+        assert "from plain buffers" in said("prlimit", "--memlock=65536:")[1]
+        assert ("from registered buffers" in said("prlimit", f"--memlock={most}:")[1]) == (not 0 <= most < 32 << 20)
 
 
 @both_profiles
@@ -154,6 +172,18 @@ def test_the_dram_tier_is_used_where_a_dataset_asks_for_it(origin, instance):
     assert instance.json("stat", "data:/a")["tier"] == "dram"
     assert (instance.mount / "a").read_bytes() == data
     assert instance.metric("larder_opens_total", mode="passthrough") >= 1
+
+
+def test_what_is_to_lie_in_memory_is_not_demoted_to_a_disk_after_a_restart(origin, instance):
+    for i in range(24):
+        origin.put(f"{'ab'[i >= 4]}/f{i:02}", random_bytes(1 << 20, i))
+    instance.start("---\n".join(s3_dataset(origin.endpoint, name=name, bucket=f"bucket, prefix: {name}", extra="  cache: {tiers: [DRAM]}\n")
+                                for name in "ab"), options=["--dram", "16Mi"])
+    instance.cli("load", "a", check=0)
+    instance.kill_worker()
+    wait_for("the next worker to answer", lambda: instance.cli("status").returncode == 0)
+    instance.cli("load", "b", check=0)
+    assert {instance.json("stat", f"a:/f{i:02}")["tier"] for i in range(4)} in ({""}, {"", "dram"})
 
 
 def test_what_is_opened_again_and_again_goes_to_the_dram_tier_under_its_readers(origin, instance):

@@ -285,6 +285,15 @@ def test_a_newer_version_replaces_the_preload_that_runs_and_a_restart_does_not(s
     assert six.stats()["bytes"] <= 13 * MIB
 
 
+def test_a_preload_of_small_files_counts_the_blocks_that_they_take(origin, instance):
+    for i in range(200):
+        origin.put(f"f{i}", b"small")
+    instance.start(s3_dataset(origin.endpoint, extra="  cache: {quota: 1Mi}\n  preload: {}\n"))
+    wait_for_preload(instance, 1)
+    assert "1.6 MiB are more than the 1.0 MiB" in instance.cli("status", check=0).stdout
+    assert origin.stats()["bytes"] == 0
+
+
 def test_a_preload_that_the_cache_cannot_hold_fetches_nothing_and_says_so(six, instance):
     instance.start(s3_dataset(six.endpoint, extra="  cache: {quota: 8Mi}\n  preload: {}\n"))
     wait_for_preload(instance, 1)

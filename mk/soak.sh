@@ -46,6 +46,10 @@ restart() {
 		LARDER_OBJECTS=1000000 "$build/cache-node/cache/restore_test"
 }
 
+scrub() {
+	run_make B="$build" "$build/cache-node/cache/scrub_test" && LARDER_SCRUB_SECONDS=256 "$build/cache-node/cache/scrub_test"
+}
+
 failpoints() {
 	run_make B="$build" "$build/metadata/node/kill_test" && LARDER_FAILPOINT_ROUNDS=50 "$build/metadata/node/kill_test"
 }
@@ -92,6 +96,7 @@ step cache-kills "kill -9 while the cache fills, evicts and moves objects, 200 t
 	proof test_cache_kills LARDER_CACHE_KILLS=200
 step power-cuts "the power cut, 100 times on ext4 and on xfs, sidecars and logs torn" proof test_power_cuts LARDER_POWER_CUTS=100
 step rot "one flipped bit each in bytes, marks, checksums, headers and logs of a tier" proof test_rot.py LARDER_ROT_ROUNDS=100
+step scrub "a pass of the scrubber that is set to 256 s" scrub
 step memory "10 GiB filled in a memory control group of 256 MiB, half of it a tier, 20 kills" \
 	proof test_memory LARDER_FILLED_MIB=10240
 step multitudes "200 mounts at once, five times; 10 M files in a folder; 10 M lookups, forgotten in between" \

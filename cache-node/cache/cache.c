@@ -289,6 +289,36 @@ int cache_live_objects(struct cache *c, struct cache_object ***ret, size_t *ret_
 	return 0;
 }
 
+/* Any source that it was got with is as good as another: the id says so. 0, -ENOMEM. Under object.lock. */
+static int add_source(struct cache_object *o, struct source *s)
+{
+	if (!o->source)
+		o->source = s;
+	bool known = o->source == s;
+	for (size_t i = 0; i < o->spare_count; i++)
+		known |= o->spares[i] == s;
+	if (known)
+		return 0;
+	struct source **more = mem_resize(o->spares, o->spare_count + 1, sizeof(struct source *));
+	if (!more)
+		return -ENOMEM;
+	o->spares = more;
+	o->spares[o->spare_count++] = s;
+	return 0;
+}
+
+/* Forgets @s (NULL: all). True: it was the one that is fetched from. Under object.lock. */
+static bool remove_source(struct cache_object *o, const struct source *s)
+{
+	for (size_t i = o->spare_count; i-- > 0;)
+		if (!s || o->spares[i] == s)
+			o->spares[i] = o->spares[--o->spare_count];
+	if (!o->source || (s && o->source != s))
+		return false;
+	o->source = o->spare_count ? o->spares[--o->spare_count] : NULL;
+	return true;
+}
+
 /* Ends the fetches of @s (NULL: of all), without waiting. */
 static int cancel_of_source(struct cache *c, const struct source *s)
 {
@@ -302,14 +332,12 @@ static int cancel_of_source(struct cache *c, const struct source *s)
 		struct list launch;
 		list_init(&launch);
 		(void)pthread_mutex_lock(&o->lock);
-		if (o->source && (!s || o->source == s)) {
-			o->source = NULL;
+		if (remove_source(o, s)) {
 			fetch_cancel_all(o);
-			fetch_collect(
-				o, &launch); /* starts nothing without a source, but tells those who wait */
+			fetch_collect(o, &launch); /* without another source it tells those who wait */
 		}
 		(void)pthread_mutex_unlock(&o->lock);
-		CHECK(list_empty(&launch));
+		fetch_launch(&launch);
 		(void)cache_put(o);
 	}
 	(void)mem_free(all);
@@ -456,10 +484,20 @@ static struct cache_object *object_free(struct cache_object *o)
 {
 	(void)body_unref(o->body);
 	(void)plan_free(o->plan);
+	(void)mem_free(o->spares);
 	(void)mem_free(o->key);
 	(void)pthread_mutex_destroy(&o->file_lock);
 	(void)pthread_mutex_destroy(&o->lock);
 	return mem_free(o);
+}
+
+void cache_note_tiers(struct cache *c, uint32_t dataset, const uint8_t *tiers)
+{
+	uint32_t kinds = 0;
+	for (size_t i = 0; tiers[i]; i++)
+		kinds |= 1u << tiers[i];
+	if (atomic_load(&c->datasets[dataset].tier_kinds) != kinds)
+		atomic_store(&c->datasets[dataset].tier_kinds, kinds);
 }
 
 static struct cache_object *object_new(struct cache *c, const struct cache_object_spec *spec)
@@ -477,11 +515,7 @@ static struct cache_object *object_new(struct cache *c, const struct cache_objec
 	o->validator = spec->validator;
 	memcpy(o->tiers, spec->tiers, sizeof o->tiers);
 	o->dataset = spec->dataset;
-	uint32_t kinds = 0;
-	for (size_t i = 0; spec->tiers[i]; i++)
-		kinds |= 1u << spec->tiers[i];
-	if (atomic_load(&c->datasets[o->dataset].tier_kinds) != kinds)
-		atomic_store(&c->datasets[o->dataset].tier_kinds, kinds);
+	cache_note_tiers(c, o->dataset, o->tiers);
 	o->timeout_ns = spec->timeout_ns ? spec->timeout_ns : TIMEOUT_DEFAULT;
 	atomic_init(&o->refs, 1);
 	(void)pthread_mutex_init(&o->file_lock, NULL); /* neither can fail without attributes */
@@ -532,11 +566,13 @@ int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cach
 	if (!atomic_load(&o->opened))
 		object_lookup(o);
 	(void)pthread_mutex_lock(&o->lock);
-	if (!o->source)
-		o->source = spec->source; /* its former source went; this one is as good: the id says so */
+	int r = add_source(o, spec->source);
 	(void)pthread_mutex_unlock(&o->lock);
-	*ret = o;
-	return 0;
+	if (r)
+		(void)cache_put(o);
+	else
+		*ret = o;
+	return r;
 }
 
 void cache_write_notes(struct cache *c)
@@ -725,7 +761,7 @@ void cache_stats_get(struct cache *c, struct cache_stats *ret)
 				    .warmed_bytes = atomic_load(&n->warmed_bytes),
 				    .ahead_bytes = atomic_load(&n->ahead_bytes),
 				    .cancelled = atomic_load(&n->cancelled),
-				    .pinned_bytes = atomic_load(&n->pinned_bytes),
+				    .pinned_bytes = share_pinned_bytes(&c->shares),
 				    .restore_ns = atomic_load(&n->restore_ns),
 				    .uring = c->uring,
 				    .uring_buffers = c->uring_buffers};

@@ -38,7 +38,7 @@
 struct counters {
 	atomic_uint_fast64_t reads, read_bytes, hit_bytes, miss_bytes, fetches, fetched_bytes, sealed,
 		corrupt_blocks, passed_by_bytes, reread_bytes, scrubbed, scrubbed_bytes, warmed_bytes,
-		ahead_bytes, cancelled, pinned_bytes, restore_ns, left[CACHE_CAUSES];
+		ahead_bytes, cancelled, restore_ns, left[CACHE_CAUSES];
 };
 
 struct histogram {
@@ -205,7 +205,7 @@ struct cache_object {
 	atomic_uint_fast64_t served; /* bytes answered by the daemon since it is live */
 	int64_t timeout_ns;
 	int64_t expired_ns; /* lock: when a wait last ran into its deadline; see EXPIRED_WINDOW_NS */
-	atomic_int openers, pins;
+	atomic_int openers;
 	atomic_bool packs;             /* it may lie in a pack */
 	atomic_bool awaited;           /* cache_await() */
 	atomic_bool guessed;           /* it is loaded for somebody who is expected, and did not come yet */
@@ -216,10 +216,12 @@ struct cache_object {
 	pthread_mutex_t file_lock; /* opening, making, sealing and dropping the body */
 	atomic_bool opened;        /* what the tiers hold was looked up */
 
-	pthread_mutex_t lock;  /* of the following */
-	struct source *source; /* NULL: gone */
-	struct body *body;     /* counted; NULL: nothing on a tier */
-	struct plan *plan;     /* NULL until somebody reads what is not sealed */
+	pthread_mutex_t lock;   /* of the following */
+	struct source *source;  /* NULL: all are gone */
+	struct source **spares; /* of others who got it; one takes over when that goes */
+	size_t spare_count;
+	struct body *body; /* counted; NULL: nothing on a tier */
+	struct plan *plan; /* NULL until somebody reads what is not sealed */
 	struct list segments, waits, loads, ops;
 	struct list hungry;  /* cache.fetch_lock; on the list it counts as a reference */
 	uint32_t waits_as;   /* cache.fetch_lock; the party of cache.fair that it is on the list for */
@@ -246,6 +248,8 @@ static inline struct io *cache_writer(struct cache_object *o)
 _Static_assert(2 * WRITERS == PACK_ENDS, "each writer has two packs that grow");
 
 /* cache.c */
+/* Objects of @dataset may lie on these kinds of tiers, 0-ended; none: on any. */
+void cache_note_tiers(struct cache *c, uint32_t dataset, const uint8_t *tiers);
 void histogram_add(struct histogram *h, int64_t ns);
 /* All live objects, each with a reference, which the caller puts; NULL with *ret_count 0 when there are none. The array is
  * the caller's. 0 or -ENOMEM. */
@@ -304,7 +308,7 @@ void object_fetch_again(struct cache_object *o);
  * is not there any more, and the copy is dropped. Under no lock. */
 MUST_CHECK bool object_move(struct cache_object *o, const struct tier *from, struct tier *to, uint16_t share,
 			    uint64_t charged);
-/* Drops the body: 0 with its bytes; -EBUSY when @force is false and it has openers, pins, fetches or loads. */
+/* Drops the body: 0 with its bytes; -EBUSY when @force is false and it has openers, fetches or loads. */
 MUST_CHECK int object_drop(struct cache_object *o, bool force, enum cache_cause cause, uint64_t *ret_freed);
 /* Bytes its body is charged with; 0 without one. Under no lock or cache.lock. */
 uint64_t object_charged(struct cache_object *o);

@@ -267,7 +267,7 @@ void ledger_release(struct cache_object *o)
 	struct cache *c = o->cache;
 	(void)pthread_mutex_lock(&c->lock);
 	struct policy *p = policy_of(o);
-	if (p && !atomic_load(&o->openers) && !atomic_load(&o->pins))
+	if (p && !atomic_load(&o->openers))
 		policy_release(p, index_key(&o->id));
 	(void)pthread_mutex_unlock(&c->lock);
 }
@@ -299,7 +299,7 @@ static enum policy_answer may_go(void *ctx, uint64_t key)
 {
 	struct asking *a = ctx;
 	struct cache_object *o = cache_find_key(a->c, key);
-	if (o && (atomic_load(&o->openers) || atomic_load(&o->pins)))
+	if (o && atomic_load(&o->openers))
 		return POLICY_HOLD;
 	if (o && is_busy(o))
 		return POLICY_LATER;
@@ -512,7 +512,7 @@ size_t cache_next(struct cache *c, size_t tier, struct cache_departure ret[CACHE
 		struct cache_object *o = cache_find_key(c, keys[i]);
 		const struct index_entry *e = o ? NULL : index_find_key(&c->index, keys[i]);
 		is_live[n] = o != NULL;
-		if (o && !atomic_load(&o->openers) && !atomic_load(&o->pins)) {
+		if (o && !atomic_load(&o->openers)) {
 			ret[n] = ledger_describe(o, tier, object_charged(o));
 			n++;
 		}

@@ -36,7 +36,7 @@ void ledger_remove(struct cache_object *o);
 uint32_t ledger_touch(struct cache_object *o);
 /* Under no lock: @bytes of it were answered. */
 void ledger_served(struct cache_object *o, uint64_t bytes);
-/* Under no lock: it has no openers or no pins any more and may be a victim. */
+/* Under no lock: it has no openers any more and may be a victim. */
 void ledger_release(struct cache_object *o);
 
 /* Gives a share a pool of its own, or takes it back. Looks at every object: for when limits change. 0, -ENOMEM: as before. */

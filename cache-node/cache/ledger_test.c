@@ -148,7 +148,7 @@ static void after_a_restart_those_not_used_for_longest_go_first_whatever_their_f
 		assert_int_equal(is_here(rig, rig_name("old", i * 7 % N)), i >= gone);
 }
 
-static void open_and_pinned_objects_stay_until_they_are_let_go(void **state)
+static void open_objects_stay_until_they_are_let_go(void **state)
 {
 	struct rig *rig = *state;
 	rig_resize(rig, 20 * MB);
@@ -156,10 +156,7 @@ static void open_and_pinned_objects_stay_until_they_are_let_go(void **state)
 	for (int i = 0; i < 4; i++) {
 		pass(rig, rig_name("held", i));
 		held[i] = rig_get(rig, rig_name("held", i), SIZE);
-		if (i % 2)
-			cache_pin(held[i], true);
-		else
-			cache_open(held[i]);
+		cache_open(held[i]);
 	}
 	for (int round = 0; round < 3; round++)
 		for (int i = 0; i < 60; i++)
@@ -167,10 +164,7 @@ static void open_and_pinned_objects_stay_until_they_are_let_go(void **state)
 	for (int i = 0; i < 4; i++)
 		assert_int_equal(cache_object_state(held[i]), CACHE_COMPLETE);
 	for (int i = 0; i < 4; i++) {
-		if (i % 2)
-			cache_pin(held[i], false);
-		else
-			cache_close(held[i]);
+		cache_close(held[i]);
 		cache_put(held[i]);
 	}
 	assert_int_equal(rig_tier(rig, 0).held, 0);
@@ -330,7 +324,7 @@ int main(void)
 		T(reads_of_an_open_file_beyond_the_first_pass_are_uses),
 		T(after_a_restart_the_oldest_go_first),
 		T(after_a_restart_those_not_used_for_longest_go_first_whatever_their_files_say),
-		T(open_and_pinned_objects_stay_until_they_are_let_go),
+		T(open_objects_stay_until_they_are_let_go),
 		T(who_looks_at_an_object_does_not_use_it),
 		T(what_left_is_told_with_its_name_and_why),
 		T(eviction_among_many_objects_holds_the_lock_for_moments),

@@ -35,6 +35,7 @@ int cache_dataset_tell(struct cache *c, uint32_t dataset, const char *name, cons
 	uint16_t number = share_tell(&c->shares, share_name(name), dataset);
 	if (number == SHARE_NOBODYS)
 		return -ENOMEM;
+	cache_note_tiers(c, dataset, limits->tiers);
 	atomic_store(&c->share_of[dataset], number);
 	share_limit(&c->shares, number, limits);
 	(void)pthread_mutex_lock(&c->fetch_lock);

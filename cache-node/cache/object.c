@@ -110,20 +110,20 @@ void object_lookup(struct cache_object *o)
 		c->sealed(c->ctx, &o->id);
 }
 
-static uint64_t bytes_needed(const struct cache_object *o)
+uint64_t cache_bytes_needed(uint64_t size)
 {
-	return tier_round(o->size) + tier_round(sidecar_bytes(o->size));
+	return tier_round(size) + tier_round(sidecar_bytes(size));
 }
 
 static bool tier_fits(const struct tier *t, const struct cache_object *o)
 {
-	return tier_state(t) == TIER_WORKS && bytes_needed(o) <= t->bytes_max;
+	return tier_state(t) == TIER_WORKS && cache_bytes_needed(o->size) <= t->bytes_max;
 }
 
 /* Whether it is of @kind and could hold the object; with @now, without making room. */
 static bool tier_takes(const struct tier *t, const struct cache_object *o, uint8_t kind, bool now)
 {
-	return t->kind == kind && tier_fits(t, o) && (!now || tier_has_room(t, bytes_needed(o)));
+	return t->kind == kind && tier_fits(t, o) && (!now || tier_has_room(t, cache_bytes_needed(o->size)));
 }
 
 size_t object_first_tier(const struct cache_object *o)
@@ -138,7 +138,7 @@ static int make_body_in(struct cache_object *o, size_t tier, bool now, const str
 	struct cache *c = o->cache;
 	struct tier *t = &c->tiers[tier];
 	struct body_spec spec = body_spec_of(o);
-	spec.due = whole ? 0 : bytes_needed(o);
+	spec.due = whole ? 0 : cache_bytes_needed(o->size);
 	if (!tier_due(t, spec.due, now))
 		return -EAGAIN;
 	spec.berthed = berth_tier(o) == tier + 1;
@@ -188,7 +188,7 @@ static struct body *make_body(struct cache_object *o, const struct body_whole *w
 	uint16_t berth = berth_tier(o);
 	struct body *b = NULL;
 	*ret = -EDQUOT;
-	if (!share_fits(&o->cache->shares, body_spec_of(o).share, bytes_needed(o)))
+	if (!share_fits(&o->cache->shares, body_spec_of(o).share, cache_bytes_needed(o->size)))
 		return NULL;
 	if (berth && make_body_in(o, berth - 1u, false, whole, &b) == 0) {
 		berth_used(o);
@@ -549,8 +549,8 @@ int object_drop(struct cache_object *o, bool force, enum cache_cause cause, uint
 {
 	(void)pthread_mutex_lock(&o->file_lock);
 	(void)pthread_mutex_lock(&o->lock);
-	bool busy = atomic_load(&o->openers) || atomic_load(&o->pins) || !list_empty(&o->ops) ||
-		    !list_empty(&o->waits) || !list_empty(&o->loads);
+	bool busy = atomic_load(&o->openers) || !list_empty(&o->ops) || !list_empty(&o->waits) ||
+		    !list_empty(&o->loads);
 	if (!force && busy) {
 		(void)pthread_mutex_unlock(&o->lock);
 		(void)pthread_mutex_unlock(&o->file_lock);
@@ -737,16 +737,4 @@ void cache_close(struct cache_object *o)
 	segments_sweep(o);
 	(void)pthread_mutex_unlock(&o->lock);
 	ledger_release(o);
-}
-
-void cache_pin(struct cache_object *o, bool pinned)
-{
-	int before = atomic_fetch_add(&o->pins, pinned ? 1 : -1);
-	CHECK(before >= 0 && (pinned || before > 0));
-	if (pinned && before == 0)
-		(void)atomic_fetch_add(&o->cache->counters.pinned_bytes, o->size);
-	if (!pinned && before == 1)
-		(void)atomic_fetch_sub(&o->cache->counters.pinned_bytes, o->size);
-	if (!pinned)
-		ledger_release(o);
 }

@@ -71,7 +71,7 @@ void policy_remove(struct policy *p, uint64_t key);
 /* What its owner says of an object that would go. */
 enum policy_answer {
 	POLICY_GO = 1,
-	POLICY_HOLD, /* not before policy_release() (open, pinned) */
+	POLICY_HOLD, /* not before policy_release() (it is open) */
 	POLICY_LATER /* not now: it takes its turn again behind the others */
 };
 typedef enum policy_answer policy_ask(void *ctx, uint64_t key);

@@ -1,5 +1,6 @@
 /* The scrubber against one flipped bit at every place that can hold one, at rest and in use. */
 #include <dirent.h>
+#include <inttypes.h>
 #include <limits.h>
 #include <sys/stat.h>
 
@@ -339,6 +340,34 @@ static void the_thread_finds_it_within_one_pass_also_after_a_restart(void **stat
 	assert_int_equal(rig_tier(rig, 0).objects, 19);
 }
 
+/*
+ * All objects are damaged, and found one by one over the time of a pass. Only a proof has a pass so long that the thread is in time
+ * for each folder on a busy machine, too.
+ */
+static void a_pass_takes_the_time_that_is_set(void **state)
+{
+	struct rig *rig = *state;
+	const char *proof = getenv("LARDER_SCRUB_SECONDS");
+	int64_t pass_ns = (proof ? strtol(proof, NULL, 10) : 2) * NS_PER_S;
+	fill(rig);
+	rig_close(rig);
+	for (int i = 0; i < 20; i++) {
+		char key[16];
+		(void)snprintf(key, sizeof key, "good%d", i);
+		flip(rig_path(rig, key, SIZE, TIER_DATA), SIZE - 1);
+	}
+	rig->scrub_ns = pass_ns;
+	int64_t from = clock_mono_ns(), most = proof ? pass_ns + pass_ns / 100 : 100 * NS_PER_S;
+	rig_open(rig);
+	while (rig_stats(rig).corrupt_blocks < 20 && clock_mono_ns() - from < most)
+		(void)usleep(1000);
+	int64_t took = clock_mono_ns() - from;
+	print_message("%" PRIu64 " of 20 found in %.1f s of a pass of %.0f s\n",
+		      rig_stats(rig).corrupt_blocks, (double)took / 1e9, (double)pass_ns / 1e9);
+	assert_int_equal(rig_stats(rig).corrupt_blocks, 20);
+	assert_true(took > pass_ns / 2);
+}
+
 static void a_limit_holds_and_a_watcher_can_end_it(void **state)
 {
 	struct rig *rig = *state;
@@ -368,6 +397,7 @@ int main(void)
 		T(a_lost_sidecar_or_a_short_file_is_found),
 		T(a_file_whose_sidecar_is_still_to_come_is_not_bad),
 		T(the_thread_finds_it_within_one_pass_also_after_a_restart),
+		T(a_pass_takes_the_time_that_is_set),
 		T(a_limit_holds_and_a_watcher_can_end_it),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -601,6 +601,22 @@ bool share_is_protected(struct shares *s, uint16_t number, uint64_t bytes, bool 
 	return is;
 }
 
+uint64_t share_pinned_bytes(struct shares *s)
+{
+	uint64_t bytes = 0;
+
+	(void)pthread_mutex_lock(&s->lock);
+	for (size_t number = 0; number < s->count; number++) {
+		uint16_t who[OWNERS_MAX];
+		bool pinned = false;
+		for (size_t i = payers(s, (uint16_t)number, who); i-- > 0;)
+			pinned |= s->items[who[i]].limits.pin;
+		bytes += pinned ? s->items[number].held : 0;
+	}
+	(void)pthread_mutex_unlock(&s->lock);
+	return bytes;
+}
+
 uint64_t share_reserve(struct shares *s, uint16_t number, uint64_t bytes_max)
 {
 	(void)pthread_mutex_lock(&s->lock);

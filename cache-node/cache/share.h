@@ -116,6 +116,9 @@ bool share_fits(struct shares *s, uint16_t number, uint64_t bytes);
  * or, with @for_owner, for those of an owner that is over its own limits, which protects nothing then. */
 bool share_is_protected(struct shares *s, uint16_t number, uint64_t bytes, bool for_owner);
 
+/* Of all objects of which an owner pins. */
+uint64_t share_pinned_bytes(struct shares *s);
+
 /* Of all shares, in nanoseconds; 0: none has one. */
 int64_t share_shortest_ttl(struct shares *s);
 

@@ -108,6 +108,8 @@ MUST_CHECK int registry_put(struct datasets *all, const Larder__V1__Dataset *mes
 
 /* Tells the cache what @d may hold by @spec and the quota of its namespace. datasets.lock is held. */
 void registry_tell_cache(struct node_dataset *d, const struct dataset *spec);
+/* Its cache.tiers as the cache names them, into @tiers, which is zeroed. */
+void registry_tiers_of(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KINDS + 1]);
 
 /* ---- quotas.c ---- */
 

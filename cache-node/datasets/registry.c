@@ -13,14 +13,21 @@
 
 #define DATASETS_MAX 1024
 
+void registry_tiers_of(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KINDS + 1])
+{
+	for (size_t i = 0; i < spec->cache.tier_count; i++)
+		tiers[i] = spec->cache.tiers[i] == DATASET_TIER_DRAM ? CACHE_TIER_DRAM : CACHE_TIER_DISK;
+}
+
 static int tell_cache(struct node_dataset *d, const struct dataset *spec)
 {
-	const struct cache_limits limits = {.floor = members_share(d->all, spec->cache.floor_bytes),
-					    .quota = members_share(d->all, spec->cache.quota_bytes),
-					    .group = quotas_group_of(d->all, spec->namespace_),
-					    .pin = spec->cache.pin,
-					    .ttl_ns = spec->cache.ttl_ns,
-					    .weight = spec->cache.weight};
+	struct cache_limits limits = {.floor = members_share(d->all, spec->cache.floor_bytes),
+				      .quota = members_share(d->all, spec->cache.quota_bytes),
+				      .group = quotas_group_of(d->all, spec->namespace_),
+				      .pin = spec->cache.pin,
+				      .ttl_ns = spec->cache.ttl_ns,
+				      .weight = spec->cache.weight};
+	registry_tiers_of(spec, limits.tiers);
 	return cache_dataset_tell(d->all->config.cache, d->number, d->name, &limits);
 }
 

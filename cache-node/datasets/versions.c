@@ -250,12 +250,6 @@ int node_dataset_open(struct node_dataset *d, const struct hash256 *root, struct
 	return catalog_open(d->all->config.catalog, d->name, root, ret, err);
 }
 
-static void choose_tiers(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KINDS + 1])
-{
-	for (size_t i = 0; i < spec->cache.tier_count; i++)
-		tiers[i] = spec->cache.tiers[i] == DATASET_TIER_DRAM ? CACHE_TIER_DRAM : CACHE_TIER_DISK;
-}
-
 static struct hash256 id_of(const struct source_set *set, const struct manifest_found *entry)
 {
 	size_t key_len;
@@ -292,7 +286,7 @@ static int object_of(struct node_dataset *d, const struct source_set *set, const
 		.timeout_ns = set->spec->sources[i].timeout_ns,
 	};
 
-	choose_tiers(set->spec, spec.tiers);
+	registry_tiers_of(set->spec, spec.tiers);
 	return cache_get(d->all->config.cache, &spec, ret);
 }
 

@@ -3,6 +3,7 @@
 
 #include "cache-node/cache/internal.h"
 #include "cache-node/fill/fetch.h"
+#include "cache-node/cache/ledger.h"
 #include "cache-node/fill/test_rig.h"
 #include "common/base/clock.h"
 
@@ -305,7 +306,7 @@ static void loads_that_share_a_pace_take_no_more_than_it_together(void **state)
 	assert_int_equal(rig_load(o[3]), 0);
 	int64_t began = clock_mono_ns();
 	for (uint64_t i = 0; i < 4; i++)
-		test_load_start_at(&loads[i], o[i], &pace);
+		test_load_begin(&loads[i], o[i], (struct cache_load){.pace = &pace});
 	for (uint64_t i = 0; i < 4; i++) {
 		assert_int_equal(test_load_wait(&loads[i]), 0);
 		cache_put(o[i]);
@@ -316,7 +317,7 @@ static void loads_that_share_a_pace_take_no_more_than_it_together(void **state)
 	cache_pace_init(&pace, 1);
 	for (uint64_t i = 0; i < 4; i++) {
 		o[i] = rig_get(rig, rig_name("paced", i), 2 * MB);
-		test_load_start_at(&loads[i], o[i], &pace);
+		test_load_begin(&loads[i], o[i], (struct cache_load){.pace = &pace});
 		assert_int_equal(test_load_wait(&loads[i]), 0); /* what is here costs nothing */
 		cache_put(o[i]);
 	}
@@ -426,9 +427,9 @@ static void a_load_that_waits_for_its_pace_delays_no_reader_and_can_be_cancelled
 	struct test_load load, other;
 	struct cache_object *o = rig_get(rig, "slow", 40 * MB);
 	cache_pace_init(&pace, 1); /* the first fetch is the last for an hour */
-	test_load_start_at(&load, o, &pace);
+	test_load_begin(&load, o, (struct cache_load){.pace = &pace});
 	rig_read(o, "slow", 10 * MB, 5 * MB);
-	test_load_start_at(&other, o, &pace);
+	test_load_begin(&other, o, (struct cache_load){.pace = &pace});
 	cache_load_cancel(o, &load.l);
 	assert_int_equal(test_load_wait(&load), -ECANCELED);
 	cache_load_cancel(o, &load.l);    /* it is over */
@@ -522,6 +523,40 @@ static void a_reader_in_order_that_gives_up_leaves_no_fetch_running_but_those_of
 	assert_int_equal(test_read_wait(&b), -ECANCELED);
 	for (int64_t from = clock_mono_ns(); rig_stats(rig).cancelled < rig_stats(rig).fetches; sched_yield())
 		assert_true(clock_mono_ns() - from < 30 * NS_PER_S);
+	cache_put(o);
+}
+
+static void a_reader_gets_no_eio_when_the_dataset_that_first_had_its_object_is_deleted(void **state)
+{
+	struct rig *rig = *state;
+	struct source *first = rig->source;
+	struct cache_object *o = rig_get(rig, "shared", 16 * MB);
+	struct test_read t;
+	rig->source = fake_new(4712);
+	assert_ptr_equal(rig_get(rig, "shared", 16 * MB), o);
+	cache_put(o);
+	fake_allow(first, 0);
+	test_read_start(&t, o, "shared", MB, MB, 0);
+	cache_source_gone(rig->cache, first);
+	fake_free(first);
+	assert_int_equal(test_read_wait(&t), 0);
+	assert_true(t.good);
+	rig_read(o, "shared", 9 * MB, MB);
+	cache_put(o);
+}
+
+static void an_open_that_waits_for_its_file_is_no_use_of_it(void **state)
+{
+	struct rig *rig = *state;
+	struct cache_object *o = rig_get(rig, "awaited", 4 * MB);
+	struct test_load t;
+	cache_open(o);
+	test_load_begin(&t, o, (struct cache_load){.guess = true, .by_opener = true});
+	assert_int_equal(test_load_wait(&t), 0);
+	cache_close(o);
+	cache_open(o);
+	assert_int_equal(ledger_touch(o), 1);
+	cache_close(o);
 	cache_put(o);
 }
 
@@ -913,6 +948,8 @@ int main(void)
 		T(a_cancelled_read_ends_once_and_others_of_the_same_bytes_go_on),
 		T(when_the_last_reader_gives_up_the_fetch_is_cancelled),
 		T(a_reader_in_order_that_gives_up_leaves_no_fetch_running_but_those_of_another),
+		T(a_reader_gets_no_eio_when_the_dataset_that_first_had_its_object_is_deleted),
+		T(an_open_that_waits_for_its_file_is_no_use_of_it),
 		T(random_cancels_never_lose_or_repeat_an_answer),
 		T(when_no_tier_has_room_bytes_pass_by),
 		T(loads_side_by_side_of_more_than_the_tier_holds_are_all_done),

@@ -4,13 +4,16 @@
 
 #include "common/base/mem.h"
 
-#define PLAN_LAG (2 * PLAN_WINDOW_MIN) /* bytes that requests of one reader come late */
+#define PLAN_LAG   (2 * PLAN_WINDOW_MIN) /* bytes that requests of one reader come late */
+#define RECORD_MAX (8 * PLAN_WINDOW_MIN) /* who reads more in one piece is better served by a window */
 
-/* How a stream gets from one read to the next. */
+/* How a stream gets from one record to the next. */
 struct steps {
-	uint64_t at, length; /* of its last read */
-	int64_t by;          /* from the start of the read before to that of the last */
-	uint64_t same;       /* steps by so much, one after the other */
+	uint64_t at, run; /* of its last record: reads that followed each other without a gap */
+	uint64_t length;  /* that the next records are expected to have */
+	int64_t by;       /* from the start of the record before to that of the last */
+	bool joined;      /* the last record took several reads */
+	uint64_t same;    /* steps by so much, one after the other */
 };
 
 struct stream {
@@ -137,12 +140,20 @@ void plan_calm(struct plan *p)
 
 static void note_step(struct steps *t, uint64_t offset, uint64_t length, bool first)
 {
+	if (!first && offset == t->at + t->run) {
+		t->run += length;
+		t->joined = true;
+		if (t->run > t->length) /* it reads on where it used to step */
+			t->same = 0;
+		return;
+	}
 	int64_t by = first ? 0 : (int64_t)(offset - t->at);
-
 	t->same = by != 0 && by == t->by ? t->same + 1 : by != 0;
+	t->length = t->joined && t->run <= RECORD_MAX ? MAX(t->run, length) : length;
 	t->by = by;
 	t->at = offset;
-	t->length = length;
+	t->run = length;
+	t->joined = false;
 }
 
 /* Whether it goes backwards or by steps that leave much out; who goes forward is read ahead for as a whole. */

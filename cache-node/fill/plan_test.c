@@ -112,14 +112,16 @@ struct steps_cost {
 	uint64_t blocks;
 };
 
-/* Reads at @count places from @at on by equal steps; every span arrives at once. */
-static struct steps_cost read_steps(struct plan *p, uint64_t at, int64_t by, uint64_t length, int count)
+/* Reads @count records from @from on by equal steps, a MiB at most at once; every span arrives at once. */
+static struct steps_cost read_steps(struct plan *p, uint64_t from, int64_t by, uint64_t record, int count)
 {
 	struct steps_cost cost = {0};
 	struct plan_span s;
 	bool more;
+	uint64_t pieces = (record + MB - 1) / MB, length = MIN(record, MB);
 
-	for (int i = 0; i < count; i++, at += (uint64_t)by) {
+	for (uint64_t i = 0; i < (uint64_t)count * pieces; i++) {
+		uint64_t at = from + i / pieces * (uint64_t)by + i % pieces * MB;
 		plan_read(p, at, length, 9);
 		bool missed = plan_next_read(p, at, length, ROOM_ALL, &s);
 		cost.waited += missed;
@@ -146,8 +148,10 @@ static void who_goes_by_equal_steps_waits_for_the_first_few_alone(void **state)
 		int count, spans_max;
 		uint64_t blocks_max; /* that are read, and as many as were read ahead */
 	} cases[] = {
-		{0, 5 * MB, 256 * KB, 100, 140, 140},                     /* columns of a table */
-		{900 * MB, -5 * (int64_t)MB, 64 * KB, 100, 140, 140},     /* the same backwards */
+		{0, 5 * MB, 256 * KB, 100, 140, 140},                 /* columns of a table */
+		{900 * MB, -5 * (int64_t)MB, 64 * KB, 100, 140, 140}, /* the same backwards */
+		{0, 20 * MB, 3 * MB, 45, 200, 700},                   /* records of several reads */
+		{990 * MB, -20 * (int64_t)MB, 3 * MB, 45, 200, 700},
 		{900 * MB, -(int64_t)MB, 4 * KB, 20, 40, 40},             /* some, not far apart */
 		{700 * MB, -128 * (int64_t)KB, 128 * KB, 1200, 60, 1200}, /* a file read from its end */
 		{700 * MB, -4 * (int64_t)KB, 4 * KB, 20000, 40, 640},
@@ -159,7 +163,7 @@ static void who_goes_by_equal_steps_waits_for_the_first_few_alone(void **state)
 			read_steps(p, cases[i].at, cases[i].by, cases[i].length, cases[i].count);
 		print_message("case %zu: waited %d times, %d fetches, %llu blocks\n", i, cost.waited,
 			      cost.spans, (unsigned long long)cost.blocks);
-		assert_in_range(cost.waited, 1, 5);
+		assert_in_range(cost.waited, 1, 5 * MAX(cases[i].length / MB, 1));
 		assert_in_range(cost.spans, 1, cases[i].spans_max);
 		assert_in_range(cost.blocks, 1, cases[i].blocks_max);
 		plan_free(p);

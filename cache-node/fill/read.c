@@ -364,6 +364,15 @@ void cache_read_start(struct cache_object *o, struct cache_read *r)
 	(void)cache_put(o);
 }
 
+/* Several readers may be taken for one. Under object.lock. */
+static bool stream_waits(const struct cache_object *o, uint64_t stream)
+{
+	list_for_each (l, &o->waits)
+		if (LIST_ENTRY(l, struct wait, link)->read->stream == stream)
+			return true;
+	return false;
+}
+
 void cache_read_cancel(struct cache_read *r)
 {
 	struct cache_object *o = r->object;
@@ -379,7 +388,8 @@ void cache_read_cancel(struct cache_read *r)
 		break;
 	}
 	if (found) {
-		plan_gave_up(o->plan, r->offset, r->stream);
+		if (!stream_waits(o, r->stream))
+			plan_gave_up(o->plan, r->offset, r->stream);
 		segments_sweep(o);
 		fetch_cancel_unwanted(o);
 	}

@@ -277,10 +277,10 @@ static inline void test_load_done(struct cache_load *l, int status, const struct
 	pthread_mutex_unlock(&t->lock);
 }
 
-static inline void test_load_start_at(struct test_load *t, struct cache_object *o, struct cache_pace *pace)
+static inline void test_load_begin(struct test_load *t, struct cache_object *o, struct cache_load how)
 {
 	memset(t, 0, sizeof *t);
-	t->l.pace = pace;
+	t->l = how;
 	pthread_mutex_init(&t->lock, NULL);
 	pthread_cond_init(&t->wake, NULL);
 	t->l.done = test_load_done;
@@ -290,7 +290,7 @@ static inline void test_load_start_at(struct test_load *t, struct cache_object *
 
 static inline void test_load_start(struct test_load *t, struct cache_object *o)
 {
-	test_load_start_at(t, o, NULL);
+	test_load_begin(t, o, (struct cache_load){.pace = NULL});
 }
 
 static inline int test_load_wait(struct test_load *t)

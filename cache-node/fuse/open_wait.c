@@ -185,7 +185,7 @@ bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_fi
 	(void)pthread_mutex_lock(&s->waits->lock);
 	struct waiter *w = take_place(s->waits);
 	if (w)
-		*w = (struct waiter){.load = {.done = on_loaded, .ctx = w},
+		*w = (struct waiter){.load = {.done = on_loaded, .ctx = w, .guess = true, .by_opener = true},
 				     .all = s->waits,
 				     .req = req,
 				     .id = id,

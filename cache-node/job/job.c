@@ -37,7 +37,8 @@ struct job {
 	struct list loads; /* that run */
 	uint32_t running;
 	uint64_t objects_total, objects_done, bytes_total, bytes_done, failed;
-	uint64_t held; /* of bytes_done: were here before */
+	uint64_t bytes_needed; /* on tiers, by all of its files */
+	uint64_t held;         /* of bytes_done: were here before */
 	Larder__V1__Failure failures[JOB_FAILURES_MAX];
 	size_t failure_count;
 };
@@ -354,6 +355,7 @@ static void count_one(struct job *j, const struct manifest_found *f)
 	(void)pthread_mutex_lock(&j->lock);
 	j->objects_total++;
 	j->bytes_total += f->e.size;
+	j->bytes_needed += f->e.size ? cache_bytes_needed(f->e.size) : 0;
 	(void)pthread_mutex_unlock(&j->lock);
 }
 
@@ -380,9 +382,9 @@ static int check_room(const struct job *j, struct err *err)
 	uint64_t room = node_dataset_room(j->dataset);
 	char wanted[16], most[16];
 
-	if (!j->spec->preload || j->bytes_total <= room)
+	if (!j->spec->preload || j->bytes_needed <= room)
 		return 0;
-	bytes_format(j->bytes_total, wanted);
+	bytes_format(j->bytes_needed, wanted);
 	bytes_format(room, most);
 	return err_set(
 		err, -ENOSPC,
