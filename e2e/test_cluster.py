@@ -447,7 +447,7 @@ def test_versions_of_a_state_folder_without_masters_are_dropped_with_one_line_an
     instance.log.close()
     for name in ("master", "lives"):
         shutil.rmtree(instance.state / name)
-    origin.fault(match="/bucket/a", status=403, code="AccessDenied")
+    origin.fault(match="bucket/a", status=403, code="AccessDenied")
     instance.start(s3_dataset(origin.endpoint))
     assert sorted(os.listdir(instance.mount)) == ["a", "b"] and (instance.mount / "a").read_bytes() == b"cached"
     assert [v["version"] for v in instance.json("versions", "data")["versions"]] == [1]

@@ -139,7 +139,7 @@ def make_repository(where):
 
 
 def rows(path):
-    with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro&immutable=1", uri=True)) as db:
+    with contextlib.closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as db:
         assert db.execute("pragma integrity_check").fetchone() == ("ok",)
         return db.execute("select * from t order by text").fetchall()
 

@@ -1,5 +1,6 @@
 """One flipped bit anywhere on a tier: the next look finds it, and it costs a fetch of the object that it hit."""
 
+import contextlib
 import mmap
 import os
 import random
@@ -8,19 +9,22 @@ import pytest
 
 from harness import random_bytes, s3_dataset, wait_for
 from power import another_boot, own_mounts
-from truth import Files, assert_fetched, fetched, files_of, flip_a_bit, wait_for_true_accounts
+from truth import Files, assert_fetched, fetched, files_of, flip_a_bit, packs_of, wait_for_true_accounts
 
 ROUNDS = int(os.environ.get("LARDER_ROT_ROUNDS", "2"))
 SEED = int(os.environ.get("SEED", "20261217"))
-KIB, MIB = 1 << 10, 1 << 20
+KIB, PAGE, MIB = 1 << 10, 1 << 12, 1 << 20
 FILES, VICTIMS = 32, 12
 HEADER, BLOCK = 256, 256 * KIB  # docs/formats/sidecar.md
 
 
+def key_in(header):
+    return header[137:137 + header[136]].decode()
+
+
 def key_of(sidecar):
     with open(sidecar, "rb") as f:
-        header = f.read(HEADER)
-    return header[137:137 + header[136]].decode()
+        return key_in(f.read(HEADER))
 
 
 def a_place(rng, data):
@@ -42,26 +46,31 @@ def spoil_some(rng, tier):
     return names
 
 
-@pytest.fixture
-def files(origin, instance):
-    """All of them are cached."""
+def cached_files(origin, instance, extra="", options=()):
     print(f"seed {SEED}")
     some = Files(origin.root / "bucket", FILES, (1, 2 * MIB), SEED)
-    instance.start(s3_dataset(origin.endpoint))
+    instance.start(s3_dataset(origin.endpoint, extra=extra), options=options)
     instance.cli("load", "data", check=0)
     return some
+
+
+@pytest.fixture
+def files(origin, instance):
+    return cached_files(origin, instance)
 
 
 def size_of(files, names):
     return sum((files.folder / name).stat().st_size for name in names)
 
 
-def test_a_scrub_finds_every_flipped_bit_and_nobody_who_opens_the_file_later_reads_it(instance, files):
-    rng = random.Random(SEED)
+@pytest.mark.parametrize("kind", ["NVMe", "DRAM"])
+def test_a_scrub_finds_every_flipped_bit_and_nobody_who_opens_the_file_later_reads_it(origin, instance, kind):
+    files = cached_files(origin, instance, extra=f"  cache: {{tiers: [{kind}]}}\n", options=["--dram=256Mi"])
+    rng, tier = random.Random(SEED), instance.run / "dram" if kind == "DRAM" else instance.tier
     for _ in range(ROUNDS):
         before = fetched(instance)
         opened = [open(instance.mount / name, "rb") for name in rng.sample(files.names, FILES // 2)]
-        names = spoil_some(rng, instance.tier)
+        names = spoil_some(rng, tier)
         assert f"{VICTIMS} damaged" in instance.cli("scrub", check=3).stdout
         files.check_all(instance.mount)
         for f in opened:  # the one exception: who had it open reads on in the old file (docs/decisions/0042)
@@ -69,7 +78,43 @@ def test_a_scrub_finds_every_flipped_bit_and_nobody_who_opens_the_file_later_rea
         instance.cli("load", "data", check=0)
         assert_fetched(instance, size_of(files, names), before)  # these alone, and once
         assert "0 damaged" in instance.cli("scrub", check=0).stdout
-    print(f"{ROUNDS * VICTIMS} flipped bits found by {ROUNDS} scrubs")
+    print(f"{kind}: {ROUNDS * VICTIMS} flipped bits found by {ROUNDS} scrubs")
+
+
+def records_of(tier):
+    """{name: (pack, offset, size)} of the small objects that share files: docs/formats/pack.md."""
+    found = {}
+    for pack in packs_of(tier):
+        with open(pack, "rb") as f, contextlib.suppress(OSError):  # ENXIO: no bytes from there on
+            at = 0
+            while header := os.pread(f.fileno(), HEADER, at := os.lseek(f.fileno(), at, os.SEEK_DATA)):
+                if header.startswith(b"LRDRSIDE"):
+                    found[key_in(header)] = pack, at, int.from_bytes(header[16:24], "little")
+                at += PAGE
+    return found
+
+
+@pytest.mark.parametrize("by", ["scrub", "read"])
+def test_a_flipped_bit_in_a_pack_costs_its_record_alone(origin, instance, by):
+    instance.profile = "SmallFiles"
+    files, rng = Files(origin.root / "bucket", FILES, (1, 100 * KIB), SEED), random.Random(SEED + 4)
+    instance.start(s3_dataset(origin.endpoint))
+    files.check_all(instance.mount)
+    for _ in range(ROUNDS):
+        wait_for("all of them in packs", lambda: len(records_of(instance.tier)) == FILES == instance.metric("larder_tier_objects"))
+        instance.down()  # or the kernel, and the node's buffers, have the right bytes
+        instance.up_process.wait(30)
+        records, names = records_of(instance.tier), rng.sample(files.names, VICTIMS)
+        for pack, at, size in map(records.get, names):
+            flip_a_bit(pack, at + rng.choice([rng.randrange(HEADER), HEADER + 8 + rng.randrange(4), PAGE + rng.randrange(size)]),
+                       rng.randrange(8))
+        instance.start(s3_dataset(origin.endpoint))
+        if by == "scrub":
+            assert f"{VICTIMS} damaged" in instance.cli("scrub", check=3).stdout
+        files.check_all(instance.mount)
+        assert_fetched(instance, size_of(files, names))
+        assert "0 damaged" in instance.cli("scrub", check=0).stdout
+    print(f"packs: {ROUNDS * VICTIMS} flipped bits found by a {by}")
 
 
 def test_the_first_open_in_another_boot_finds_every_flipped_bit(origin, folder, instance, files):
@@ -139,6 +184,41 @@ def test_a_bit_that_flipped_while_a_file_was_partial_is_not_passed_through(origi
     assert instance.metric("larder_opens_total", mode="passthrough") == 1
     assert instance.metric("larder_corrupt_blocks_total") == 2
     assert instance.metric("larder_fetched_bytes_total") == size + MIB // 2
+
+
+def crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return crc ^ 0xFFFFFFFF
+
+
+def unseal(data):
+    """Makes its files what they were when its last block had been written."""
+    with open(data.replace(".data", ".side"), "r+b") as f:
+        header = bytearray(f.read(HEADER - 4))
+        header[10] = 0
+        os.pwrite(f.fileno(), header + crc32c(header).to_bytes(4, "little"), 0)
+    os.chmod(data, 0o600)
+    os.rename(data, data.replace(".data", ".part"))
+
+
+def test_a_file_whose_worker_died_before_it_was_read_back_is_verified_by_the_next(origin, instance):
+    size = 40 * MIB
+    origin.put("a", random_bytes(size, 1))
+    instance.start(s3_dataset(origin.endpoint))
+    instance.cli("load", "data", check=0)
+    instance.down()
+    instance.up_process.wait(30)
+    [data] = files_of(instance.tier, ".data")
+    flip_a_bit(data, size - 1)
+    unseal(data)
+    os.unlink(instance.tier / "larder/index")  # it knows of the seal
+    instance.start(s3_dataset(origin.endpoint))
+    assert (instance.mount / "a").read_bytes() == random_bytes(size, 1)
+    assert instance.metric("larder_corrupt_blocks_total") == 1
 
 
 def test_a_flipped_bit_of_a_partial_file_is_not_read_by_the_next_process(origin, instance):
