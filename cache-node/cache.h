@@ -308,7 +308,10 @@ struct cache_group_stats {
 };
 void cache_group_stats_get(struct cache *c, uint32_t group, struct cache_group_stats *ret);
 
-/* The same of one dataset. */
+/* Physical bytes that stay of a dataset by its quota and its group's limit, which eviction begins below; UINT64_MAX: it has none. */
+uint64_t cache_dataset_allowance(struct cache *c, uint32_t dataset);
+
+/* What one dataset did and holds. */
 struct cache_dataset_stats {
 	uint64_t source_bytes, served_bytes;   /* that came from its source; by cache_read */
 	uint64_t cached_bytes, cached_objects; /* that it reads and that are held, physical */

@@ -337,7 +337,9 @@ def test_a_job_of_the_cluster_is_shared_out_and_so_is_a_quota(cluster, folder):
         return {e["path"] for e in node.json("ls", "data:/many") if e["cache_state"] == "complete"}
     wait_for("their shares", lambda: all(abs(quota - (5 << 20)) <= 1 for quota in of_all("quota_bytes")))
     wait_for("the version", lambda: of_all("version") == [2, 2, 2])
-    end = cluster.nodes[1].json("load", "data:/many", "--cluster")
+    began = time.monotonic()
+    end = cluster.nodes[1].json("load", "data:/many", "--cluster", "--bandwidth", "1Mi")
+    assert time.monotonic() - began > 3  # 3.75 MiB, of all three together
     assert (end["state"], end["objects_done"], end["bytes_done"]) == ("COMPLETE", 60, 60 << 16)
     shares = [cached(node) for node in cluster.nodes]
     assert all(shares) and sum(map(len, shares)) == len(set.union(*shares)) == 60

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from harness import random_bytes, s3_dataset, wait_for
+from test_quotas import quota
 
 MIB = 1 << 20
 
@@ -73,7 +74,7 @@ def test_a_load_keeps_its_bandwidth_and_readers_do_not_wait_for_it(up, origin):
     slow = subprocess.Popen(up.command_of("load", "data", "--bandwidth", "100Ki"), stdout=subprocess.DEVNULL)
     wait_for("the load's first bytes", lambda: origin.stats()["bytes"] > 10 * MIB)
     assert (up.metric("larder_job_objects"), up.metric("larder_job_bytes")) == (8, 12 * MIB + 6)
-    for i in range(6):
+    for i in reversed(range(5)):  # the last one is left to it, and not fetched ahead
         assert (up.mount / f"train/f{i}").read_bytes() == random_bytes(2 * MIB, i)
     assert slow.poll() is None
     slow.terminate()
@@ -285,18 +286,38 @@ def test_a_newer_version_replaces_the_preload_that_runs_and_a_restart_does_not(s
     assert six.stats()["bytes"] <= 13 * MIB
 
 
+def test_a_preload_knows_the_limit_of_its_namespace(six, instance):
+    instance.start(s3_dataset(six.endpoint, extra="  preload: {}\n") + quota("team", "default", "limit: 8Mi"))
+    wait_for_preload(instance, 1)
+    assert "are more than the 7.2 MiB" in instance.cli("status", check=0).stdout
+
+
+def test_files_that_fit_a_quota_one_by_one_are_all_loaded(origin, instance):
+    for i in range(8):
+        origin.put(f"f{i}", random_bytes(20 * MIB, i))
+    instance.start(s3_dataset(origin.endpoint, extra="  cache: {quota: 64Mi}\n"))
+    assert instance.json("load", "data")["objects_done"] == 8
+
+
+def test_small_files_pay_for_their_own_bytes_of_a_bandwidth(origin, instance):
+    for i in range(200):
+        origin.put(f"f{i}", b"small")
+    instance.start(s3_dataset(origin.endpoint))
+    instance.cli("load", "data", "--bandwidth", "100Ki", check=0)  # a block each would take longer than it is waited for
+
+
 def test_a_preload_of_small_files_counts_the_blocks_that_they_take(origin, instance):
     for i in range(200):
         origin.put(f"f{i}", b"small")
     instance.start(s3_dataset(origin.endpoint, extra="  cache: {quota: 1Mi}\n  preload: {}\n"))
     wait_for_preload(instance, 1)
-    assert "1.6 MiB are more than the 1.0 MiB" in instance.cli("status", check=0).stdout
+    assert "1.6 MiB are more than the 921.6 KiB" in instance.cli("status", check=0).stdout
     assert origin.stats()["bytes"] == 0
 
 
 def test_a_preload_that_the_cache_cannot_hold_fetches_nothing_and_says_so(six, instance):
     instance.start(s3_dataset(six.endpoint, extra="  cache: {quota: 8Mi}\n  preload: {}\n"))
     wait_for_preload(instance, 1)
-    assert "12.0 MiB are more than the 8.0 MiB that the cache can hold of it; name less in spec.preload.paths" in \
+    assert "12.0 MiB are more than the 7.2 MiB that the cache can hold of it; name less in spec.preload.paths" in \
         instance.cli("status", check=0).stdout
     assert six.stats()["bytes"] == 0

@@ -9,6 +9,7 @@ import sys
 import pytest
 
 from harness import both_profiles, file_dataset, random_bytes, s3_dataset, wait_for
+from test_cluster import tell
 
 SMALL = "SmallFiles"
 
@@ -182,3 +183,13 @@ def test_a_changed_file_is_read_anew_and_to_its_end_by_who_has_it_open(instance,
         os.posix_fadvise(held.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # what the kernel has of it is not all there is
         assert held.read() == old[1000:]
     assert (instance.mount / "same").read_bytes() == b"same"
+
+
+def test_owner_and_mode_of_a_mount_do_not_change_when_its_worker_dies(instance, origin):
+    origin.put("a", b"1")
+    instance.start(s3_dataset(origin.endpoint, extra='  access: {uid: 7, mode: "0444"}\n'))
+    tell(instance, s3_dataset(origin.endpoint, extra='  access: {uid: 8, mode: "0400"}\n  cache: {quota: 8Mi}\n'))
+    wait_for("the new spec", lambda: instance.metric("larder_dataset_quota_bytes") == 8 << 20)
+    instance.kill_worker()
+    st = os.stat(instance.mount / "a")
+    assert (st.st_uid, st.st_mode & 0o777) == (7, 0o444)

@@ -1,5 +1,7 @@
 #include "cache-node/cache/berth.h"
 
+#include <errno.h>
+
 #include "cache-node/fill/fetch.h"
 #include "common/base/clock.h"
 
@@ -98,16 +100,34 @@ static struct tier *find(struct cache_object *o, uint8_t kind, uint64_t bytes, s
 	return NULL;
 }
 
+/* Whether eviction is still making room in a quota that refused it. */
+static bool waits_for_quota(struct cache_object *o)
+{
+	struct cache *c = o->cache;
+	struct berth *b = &o->berth;
+	if (!b->refused_ns || b->hopeless)
+		return false;
+	if (share_over(&c->shares, atomic_load(&c->share_of[o->dataset])) == SHARE_WITHIN) {
+		b->refused_ns = 0;
+		return false;
+	}
+	b->hopeless = clock_mono_ns() - b->refused_ns >= VAIN_NS;
+	keeper_poke(c);
+	return !b->hopeless;
+}
+
 bool berth_take(struct cache_object *o)
 {
 	struct berth *b = &o->berth;
 	struct tier *crowded = NULL, *t = NULL;
 	bool large = !o->body && o->size > SEGMENT_BYTES;
+	if (waits_for_quota(o))
+		return false;
 	if (b->tier || b->hopeless || !(large || b->lacks) || !loads_are_of_jobs(o))
 		return true;
 	if (o->body)
 		return take_rest(o);
-	uint64_t bytes = tier_round(o->size) + tier_round(sidecar_bytes(o->size));
+	uint64_t bytes = cache_bytes_needed(o->size);
 	const uint8_t *kinds = object_tier_kinds(o);
 	for (size_t i = 0; kinds[i] && !t; i++)
 		t = find(o, kinds[i], bytes, &crowded);
@@ -119,11 +139,14 @@ bool berth_take(struct cache_object *o)
 	return t || !crowded || waits_in_vain(o, crowded, bytes);
 }
 
-bool berth_lost(struct cache_object *o)
+bool berth_lost(struct cache_object *o, int code)
 {
 	struct berth *b = &o->berth;
-	if (b->hopeless || !loads_are_of_jobs(o) || b->losses == LOSSES_MAX)
+	bool quota = code == -EDQUOT && cache_bytes_needed(o->size) <= cache_object_room(o);
+	if ((code != -ENOSPC && !quota) || b->hopeless || !loads_are_of_jobs(o) || b->losses == LOSSES_MAX)
 		return false;
+	if (quota && !b->refused_ns)
+		b->refused_ns = clock_mono_ns();
 	release(o);
 	b->losses = (uint8_t)(b->losses + !b->lacks);
 	b->lacks = true;

@@ -26,14 +26,16 @@ struct berth {
 	bool alone;            /* ... since a moment when no other load was under way there */
 	uint32_t vain;         /* times that nothing came of that, one after the other ... */
 	int64_t vain_ns;       /* ... since then; CLOCK_MONOTONIC */
-	bool hopeless;         /* none can be */
+	int64_t refused_ns; /* when a quota refused a write, for which it waits; CLOCK_MONOTONIC; 0: none did */
+	bool hopeless;      /* none can be */
 };
 
 /* Whether the loads of @o may fetch: they have their place, need none, or wait in vain. */
 MUST_CHECK bool berth_take(struct cache_object *o);
 
-/* A write found no room. Whether its loads wait for some: then what was fetched is fetched again. */
-MUST_CHECK bool berth_lost(struct cache_object *o);
+/* A write ended with @code. Whether that was for want of room, on a tier or in a quota, and its loads wait for some: then what was
+ * fetched is fetched again. */
+MUST_CHECK bool berth_lost(struct cache_object *o, int code);
 
 /* No load is left. */
 void berth_leave(struct cache_object *o);

@@ -151,19 +151,31 @@ void cache_group_stats_get(struct cache *c, uint32_t group, struct cache_group_s
 	*ret = (struct cache_group_stats){.bytes = g.used, .floor = g.floor};
 }
 
+/* The lesser of its quota and its group's limit; UINT64_MAX: it has neither. */
+static uint64_t limit_of(struct cache *c, uint32_t dataset)
+{
+	uint16_t number = atomic_load(&c->share_of[dataset]);
+	if (number == SHARE_NOBODYS)
+		return UINT64_MAX;
+	const struct cache_limits limits = share_get(&c->shares, number).limits;
+	uint64_t group = limits.group ? share_group_get(&c->shares, (uint16_t)limits.group).limit : 0;
+	return MIN(limits.quota ? limits.quota : UINT64_MAX, group ? group : UINT64_MAX);
+}
+
 uint64_t cache_object_room(struct cache_object *o)
 {
 	struct cache *c = o->cache;
-	uint16_t number = atomic_load(&c->share_of[o->dataset]);
 	uint64_t room = 0;
 
 	for (size_t i = 0; i < c->tier_count; i++)
 		room += tier_state(&c->tiers[i]) != TIER_WORKS ? 0 : c->tiers[i].bytes_max;
-	if (number == SHARE_NOBODYS)
-		return room;
-	const struct cache_limits limits = share_get(&c->shares, number).limits;
-	uint64_t group = limits.group ? share_group_get(&c->shares, (uint16_t)limits.group).limit : 0;
-	return MIN(MIN(room, limits.quota ? limits.quota : room), group ? group : room);
+	return MIN(room, limit_of(c, o->dataset));
+}
+
+uint64_t cache_dataset_allowance(struct cache *c, uint32_t dataset)
+{
+	uint64_t most = limit_of(c, dataset);
+	return most == UINT64_MAX ? most : watermark_high(most);
 }
 
 void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dataset_stats *ret)

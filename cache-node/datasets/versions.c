@@ -238,10 +238,7 @@ uint64_t node_dataset_room(struct node_dataset *d)
 		cache_tier_stats_get(cache, i, &s);
 		room += s.failed ? 0 : s.bytes_low;
 	}
-	(void)pthread_mutex_lock(&d->lock);
-	uint64_t quota = members_share(d->all, d->set->spec->cache.quota_bytes);
-	(void)pthread_mutex_unlock(&d->lock);
-	return quota ? MIN(quota, room) : room;
+	return MIN(cache_dataset_allowance(cache, d->number), room);
 }
 
 int node_dataset_open(struct node_dataset *d, const struct hash256 *root, struct manifest **ret,

@@ -64,8 +64,8 @@ void segment_end(struct segment *s, int r)
 
 	(void)atomic_fetch_sub(&c->unwritten, s->pool->bytes);
 	(void)pthread_mutex_lock(&o->lock);
-	bool postponed = !list_empty(&o->loads) &&
-			 (r == -EBUSY || (r == -ENOSPC && berth_lost(o))); /* a load has the time */
+	bool postponed =
+		!list_empty(&o->loads) && (r == -EBUSY || berth_lost(o, r)); /* a load has the time */
 	bool again = postponed || s->generation != o->generation;
 	bool kept = r == 0 && o->body == b;
 	s->kept = kept;
@@ -498,7 +498,8 @@ static void collect_ahead(struct cache_object *o, struct list *launch)
 		plan_load_most(o->plan, loads_may_take(o));
 		if (plan_next(o->plan, room, &span, &more)) {
 			if (span.kind == PLAN_LOAD)
-				loads_pay(o, span.count * SIDECAR_BLOCK_BYTES);
+				loads_pay(o,
+					  MIN(span.count * SIDECAR_BLOCK_BYTES, o->size - span_first(&span)));
 			if (!collect_one(o, &span, launch))
 				return; /* no load is left */
 		} else if (!more || get_hungry(o, room)) {

@@ -159,7 +159,10 @@ static void note_step(struct steps *t, uint64_t offset, uint64_t length, bool fi
 /* Whether it goes backwards or by steps that leave much out; who goes forward is read ahead for as a whole. */
 static bool is_stepping(const struct stream *s)
 {
-	return s->used && s->steps.same >= 3 && (s->steps.by < 0 || s->steps.by > (int64_t)PLAN_WINDOW_MIN);
+	const struct steps *t = &s->steps;
+	uint64_t least = PLAN_WINDOW_MIN + (t->length > PLAN_WINDOW_MIN ? t->length : 0);
+
+	return s->used && t->same >= 3 && (t->by < 0 || t->by > (int64_t)least);
 }
 
 /* Stretch number @k, from 1, of what a stepping stream will read: as many steps as it made, or, where steps back leave nothing

@@ -36,6 +36,7 @@ struct job {
 	bool cancelled;
 	struct list loads; /* that run */
 	uint32_t running;
+	uint64_t running_bytes; /* their sizes */
 	uint64_t objects_total, objects_done, bytes_total, bytes_done, failed;
 	uint64_t bytes_needed; /* on tiers, by all of its files */
 	uint64_t held;         /* of bytes_done: were here before */
@@ -151,6 +152,7 @@ static void on_loaded(struct cache_load *l, int status, const struct err *err)
 	}
 	(void)cache_put(load->object); /* before `running` says that nobody needs the source any more */
 	j->running--;
+	j->running_bytes -= load->size;
 	(void)pthread_cond_signal(&j->changed);
 	(void)pthread_mutex_unlock(&j->lock);
 	(void)load_free(load);
@@ -202,14 +204,17 @@ static void note_done(struct job *j, const struct manifest_found *f, int status,
 static bool take_place(struct job *j, struct load *load)
 {
 	uint32_t limit = j->spec->concurrency ? j->spec->concurrency : JOB_CONCURRENCY;
+	/* What is being filled cannot be evicted, so it must not take all of a quota. */
+	uint64_t most = cache_object_room(load->object) / 2;
 
 	(void)pthread_mutex_lock(&j->lock);
-	while (j->running >= limit && !j->cancelled)
+	while ((j->running >= limit || (j->running && j->running_bytes + load->size > most)) && !j->cancelled)
 		wait_a_bit(j);
 	bool goes = !j->cancelled;
 	if (goes) {
 		list_push_back(&j->loads, &load->link);
 		j->running++;
+		j->running_bytes += load->size;
 	}
 	(void)pthread_mutex_unlock(&j->lock);
 	return goes;
@@ -402,6 +407,7 @@ static int run(struct job *j, const struct job_members *members, struct err *err
 		manifest_stats_get(j->manifest, &stats);
 		r = part_init(&j->part, members, j->dataset, stats.bytes);
 	}
+	cache_pace_init(&j->pace, part_rate(&j->part, j->spec->bandwidth));
 	if (!r)
 		r = walk(j, count_one, err);
 	if (!r && !j->objects_total && !members)
@@ -453,7 +459,6 @@ int job_run(struct node_dataset *d, const Larder__V1__JobSpec *spec, const struc
 	j->progress = progress;
 	j->ctx = ctx;
 	j->started_ns = j->told_ns = clock_mono_ns();
-	cache_pace_init(&j->pace, spec->bandwidth);
 	list_init(&j->loads);
 	(void)pthread_mutex_init(&j->lock, NULL);
 	(void)pthread_cond_init(&j->changed, NULL);

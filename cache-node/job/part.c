@@ -25,6 +25,11 @@ void part_done(struct part *p)
 	p->ranks = mem_free(p->ranks);
 }
 
+uint64_t part_rate(const struct part *p, uint64_t bytes_per_second)
+{
+	return bytes_per_second && p->homes ? MAX(bytes_per_second / p->homes, 1) : bytes_per_second;
+}
+
 bool part_has(const struct part *p, const struct hash256 *object)
 {
 	const struct job_members *m = p->members;

@@ -34,6 +34,9 @@ MUST_CHECK int part_init(struct part *p, const struct job_members *members, stru
 			 uint64_t bytes);
 void part_done(struct part *p);
 
+/* What this node may take of @bytes_per_second, which are for all that work on the job; 0: no limit. */
+uint64_t part_rate(const struct part *p, uint64_t bytes_per_second);
+
 /* Whether it is this node's to work on an object. */
 bool part_has(const struct part *p, const struct hash256 *object);
 
