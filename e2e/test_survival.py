@@ -69,7 +69,7 @@ def stalls_at(kills, reports, owners, disk=()):
                   for one, moment, back in kills for report, owner in zip(reports, owners) if owner is one)
 
 
-def make_files(folder):
+def make_files(folder, kills=KILLS):
     small = folder / "s3/bucket/names"
     small.mkdir(parents=True)
     for i in range(200):
@@ -78,7 +78,7 @@ def make_files(folder):
     with open(folder / "s3/bucket/partial.bin", "wb") as f:
         for i in range(16):
             f.write(random.Random(SEED + i).randbytes(64 << 20))
-    for i in range(0, KILLS, FRESH_FOR):
+    for i in range(0, kills, FRESH_FOR):
         os.link(folder / "s3/bucket/partial.bin", folder / f"s3/bucket/partial-{i}.bin")
     os.sync()  # or the disk is busy with these while stalls are measured
 

@@ -17,7 +17,7 @@ import pytest
 from harness import Origin, both_profiles, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from test_cache_kills import kill_node
 from test_lingering import waits_in
-from test_survival import WAIT_MAX, Readers, longest_wait, make_files
+from test_survival import FRESH_FOR, WAIT_MAX, Readers, longest_wait, make_files, show_partial
 from test_survival_table import holds_all, pid_of, session_of
 
 UPGRADES = int(os.environ.get("LARDER_UPGRADES", "20")) // 2  # for each profile
@@ -47,7 +47,7 @@ def programs_of(instance):
 @both_profiles
 def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
     print(f"seed {SEED}")
-    make_files(folder)
+    make_files(folder, UPGRADES)
     bucket = folder / "s3/bucket"
     origin = Origin(folder / "s3", "--first-byte-ms", "20")
     versions = [install(folder, name) for name in ("a", "b")]
@@ -56,11 +56,14 @@ def test_upgrades_under_all_kinds_of_readers_lose_nothing(folder, instance):
         instance.start(s3_dataset(origin.endpoint))
         instance.cli("load", "data:/whole.bin", check=0)
         instance.cli("load", "data:/names/*", check=0)
-        for seed, (kind, name) in enumerate([("pread", "whole.bin"), ("mmap", "whole.bin"), ("names", "names"), ("names", "names"),
+        show_partial(instance, 0)
+        for seed, (kind, name) in enumerate([("pread", "whole.bin"), ("mmap", "whole.bin"), ("names", "names"), ("storm", "names"),
                                              ("pread", "partial.bin"), ("direct", "partial.bin"), ("mmap", "partial.bin")]):
-            readers.start(kind, instance.mount / name, bucket / name, SEED + seed)
+            readers.start(kind, (folder if name == "partial.bin" else instance.mount) / name, bucket / name, SEED + seed)
         readers.watch_disk(bucket / "whole.bin")
         for i in range(UPGRADES):
+            if i % FRESH_FOR == 0:
+                show_partial(instance, i)
             version, before = versions[i % 2], programs_of(instance)
             time.sleep(rng.uniform(0, 0.3))  # the moment is what varies
             began = time.monotonic()
