@@ -19,7 +19,8 @@ int listen_for(const char *path, uid_t uid, gid_t gid)
 	if (fd < 0)
 		return -errno;
 	(void)unlink(path); /* a former one's; its folder is this client's alone */
-	if (bind(fd, (struct sockaddr *)&address, sizeof address) < 0 || chown(path, uid, gid) < 0 ||
+	/* Which may put a link in its place at any moment. */
+	if (bind(fd, (struct sockaddr *)&address, sizeof address) < 0 || lchown(path, uid, gid) < 0 ||
 	    listen(fd, 16) < 0)
 		return -errno;
 	return fd_take(&fd);
