@@ -140,20 +140,41 @@ static int check_mounted(int proc_fd, const char *path, struct err *err)
 		       path, mount_is_larder(&m) ? "of Larder" : m.type);
 }
 
-static int check_empty(const char *path, struct err *err)
+/* Empty folders, @depth deep, hide nothing: a larder up of several datasets leaves them when the power goes. 0; 1: there is more;
+ * -errno with words. */
+static int look_inside(int proc_fd, const char *path, int depth,
+		       struct err *err) /* NOLINT(misc-no-recursion): by @depth */
 {
+	char below[PATH_MAX];
+	struct stat st;
 	DIR *d = opendir(path);
-	bool empty = true;
+	int r = 0;
 
 	if (!d)
 		return err_set(err, -errno, "mount point %s: %s", path, err_text(-errno));
-	for (struct dirent *e; empty && (e = readdir(d));)
-		empty = strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0;
+	for (struct dirent *e; !r && (e = readdir(d));) {
+		if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0)
+			continue;
+		r = !depth || snprintf(below, sizeof below, "%s/%s", path, e->d_name) >= (int)sizeof below;
+		if (!r)
+			r = check_mounted(proc_fd, below, err);
+		if (!r)
+			r = lstat(below, &st) < 0 || !S_ISDIR(st.st_mode);
+		if (!r)
+			r = look_inside(proc_fd, below, depth - 1, err);
+	}
 	(void)closedir(d);
-	return empty ? 0
-		     : err_set(err, -ENOTEMPTY,
-			       "mount point %s is not empty; its files would be hidden: choose an empty folder",
-			       path);
+	return r;
+}
+
+static int check_empty(int proc_fd, const char *path, struct err *err)
+{
+	int r = look_inside(proc_fd, path, 2, err); /* namespace and name */
+
+	return r <= 0 ? r
+		      : err_set(err, -ENOTEMPTY,
+				"mount point %s is not empty; its files would be hidden: choose an empty folder",
+				path);
 }
 
 int check_mount_point(int proc_fd, const char *path, struct err *err)
@@ -173,7 +194,7 @@ int check_mount_point(int proc_fd, const char *path, struct err *err)
 			       path);
 	if (!S_ISDIR(st.st_mode))
 		return err_set(err, -ENOTDIR, "mount point %s is not a folder", path);
-	return check_empty(path, err);
+	return check_empty(proc_fd, path, err);
 }
 
 int check_fuse_device(const char *path, struct err *err)

@@ -135,7 +135,7 @@ static int clean_up(const struct down *d, struct err *err)
 		      d->name);
 	end_members(d);
 	for (size_t i = 0; !r && i < d->record.target_count; i++)
-		r = unmount_here(d->proc_fd, d->record.targets[i].target, true);
+		r = unmount_here(d->proc_fd, d->run, d->record.targets[i].target, true);
 	if (r)
 		return err_set(err, r, "unmounting: %s", err_text(r));
 	(void)snprintf(argument, sizeof argument, "%s/", d->run);

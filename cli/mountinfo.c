@@ -51,6 +51,10 @@ int mount_entry_parse(const char *line, struct mount_entry *ret)
 	separator += 3;
 	(void)snprintf(m.type, sizeof m.type, "%.*s", (int)MIN(strcspn(separator, " "), sizeof m.type - 1),
 		       separator);
+	separator += strcspn(separator, " ");
+	separator += *separator == ' ';
+	(void)snprintf(m.source, sizeof m.source, "%.*s",
+		       (int)MIN(strcspn(separator, " "), sizeof m.source - 1), separator);
 	m.read_only = strncmp(line + options, "ro", 2) == 0 &&
 		      (line[options + 2] == ',' || line[options + 2] == ' ');
 	*ret = m;
@@ -113,4 +117,11 @@ bool mount_is_fuse(const struct mount_entry *m)
 bool mount_is_larder(const struct mount_entry *m)
 {
 	return strcmp(m->type, "fuse.larder") == 0;
+}
+
+bool mount_is_of(const struct mount_entry *m, const char *run)
+{
+	const char *socket = strchr(m->source, '/');
+
+	return mount_is_larder(m) && socket && lies_in(socket, run);
 }

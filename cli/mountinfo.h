@@ -15,6 +15,7 @@ struct mount_entry {
 	int id; /* mnt_id of fdinfo */
 	uint32_t major, minor;
 	char type[32];
+	char source[160]; /* its beginning, as the kernel escapes it */
 	char point[PATH_MAX];
 	bool read_only;
 };
@@ -31,5 +32,7 @@ MUST_CHECK int mount_of(int proc_fd, const char *path, struct mount_entry *ret);
 /* Whether the mount is a FUSE file system, ours ("fuse.larder") or another. */
 bool mount_is_fuse(const struct mount_entry *m);
 bool mount_is_larder(const struct mount_entry *m);
+/* Whether the mounter of the instance with that run folder made it: its mark names the socket there. */
+bool mount_is_of(const struct mount_entry *m, const char *run);
 
 #endif

@@ -122,7 +122,7 @@ static void undo(struct up *u, bool lazy)
 	if (u->has_rpc)
 		rpc_done();
 	for (size_t i = 0; i < u->record.target_count; i++)
-		if (unmount_here(u->proc_fd, u->record.targets[i].target,
+		if (unmount_here(u->proc_fd, u->run, u->record.targets[i].target,
 				 true)) /* of a node that died early */
 			(void)fprintf(stderr, "larder: %s stays mounted\n", u->record.targets[i].target);
 	up_clean(u);

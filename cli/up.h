@@ -163,8 +163,8 @@ MUST_CHECK bool up_restore_mounts(struct up *u);
 /* Looks for those who hold a mount at one of @targets; @tell: names them on standard error. Returns how many were found. */
 size_t find_holders(int proc_fd, const struct record_target *targets, size_t count, bool tell);
 
-/* Unmounts @target if a mount of Larder sits there. 0, -EBUSY, -errno. */
-MUST_CHECK int unmount_here(int proc_fd, const char *target, bool lazy);
+/* Unmounts @target if a mount of the instance with the folder @run sits there. 0, -EBUSY, -errno. */
+MUST_CHECK int unmount_here(int proc_fd, const char *run, const char *target, bool lazy);
 
 /* ---- up_holders.c ---- */
 

@@ -20,14 +20,14 @@
 
 /* ---- unmounting ---- */
 
-int unmount_here(int proc_fd, const char *target, bool lazy)
+int unmount_here(int proc_fd, const char *run, const char *target, bool lazy)
 {
 	struct mount_entry m;
 	int r = mount_at(proc_fd, target, &m);
 
 	if (r)
 		return r == -ENOENT ? 0 : r;
-	if (!mount_is_larder(&m))
+	if (!mount_is_of(&m, run))
 		return 0;
 	/* By force: once it is detached nobody can end the requests that wait there. */
 	return umount2(target, UMOUNT_NOFOLLOW | (lazy ? MNT_FORCE | MNT_DETACH : 0)) < 0 ? -errno : 0;
@@ -55,7 +55,6 @@ size_t find_holders(int proc_fd, const struct record_target *targets, size_t cou
 /* By the node, so that it lets go in order; by ourselves where no node answers. */
 static int unmount_one(struct up *u, const char *target, bool lazy)
 {
-	struct mount_entry m;
 	struct err err = {0};
 
 	if (u->node && u->children[UP_NODE].pid > 0) {
@@ -64,9 +63,7 @@ static int unmount_one(struct up *u, const char *target, bool lazy)
 			return 0;
 	}
 	/* Whatever the answer was: the table of mounts knows. */
-	if (mount_at(u->proc_fd, target, &m) || !mount_is_larder(&m))
-		return 0;
-	return unmount_here(u->proc_fd, target, lazy);
+	return unmount_here(u->proc_fd, u->run, target, lazy);
 }
 
 static void remove_made(const struct up *u, const struct record_target *t)

@@ -143,6 +143,8 @@ static int set_without(struct up_options *o, const char *value, struct err *err)
 	static const char *const words[] = {SWITCHES(SWITCH_NAME)};
 	char word[32];
 
+	if (o->without)
+		return err_set(err, -EINVAL, "--without is given twice; name all in one, by commas");
 	for (const char *p = value; *p;) {
 		size_t len = strcspn(p, ",");
 		bool known = false;

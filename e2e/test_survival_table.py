@@ -6,6 +6,7 @@ import itertools
 import mmap
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import threading
@@ -13,7 +14,7 @@ import time
 
 import pytest
 
-from harness import NODE_UID, ROOT, leftovers, random_bytes, s3_dataset, wait_for
+from harness import NODE_UID, ROOT, Instance, leftovers, random_bytes, s3_dataset, wait_for
 from test_mounter import FETCH, LIST, Client
 from test_survival import Readers
 
@@ -282,3 +283,55 @@ def test_what_a_killed_up_leaves_is_read_on_and_cleaned_up(up, names):
     kill_at_once(up, names)  # nobody starts them again
     up.down()
     assert leftovers(up) == []
+
+
+def test_a_supervisor_that_finds_the_folder_of_a_disk_gone_serves_without_it(up):
+    shutil.rmtree(up.tier)
+    before = kill_at_once(up, ["supervisor"])
+    wait_for("the next one", lambda: back(up, before) and up.cli("status").returncode == 0)
+    assert (up.mount / "partial").read_bytes() == random_bytes(64 * MIB, SEED + 1)
+
+
+def test_a_dead_mount_that_is_unmounted_by_hand_hinders_no_upgrade(up):
+    dead, held = session_of(up), up.run / "mounter/mounter.sock"
+    os.kill(pid_of(up, "master"), signal.SIGSTOP)  # so that no mount is made anew yet
+    try:
+        before = kill_at_once(up, WHO)
+        wait_for("the next mounter", lambda: pid_of(up, "mounter") != before["mounter"] and up.cli("status").returncode == 0)
+        with contextlib.closing(Client(held)) as client:
+            assert client.call(LIST)[1] == 1
+        subprocess.run(["umount", "-l", up.mount], check=True)
+    finally:
+        os.kill(pid_of(up, "master"), signal.SIGCONT)
+    wait_for("the mount to be made anew", lambda: session_of(up) not in (dead, bytes(16)), 90)
+    whole(up)
+    up.cli("upgrade", check=0)
+
+
+def test_down_after_a_killed_up_leaves_the_mount_of_another_instance_alone(origin, place, up):
+    up.up_process.kill()
+    up.up_process.wait()
+    kill_at_once(up, WHO)
+    subprocess.run(["umount", "-l", up.mount], check=True)
+    other = Instance(place)
+    other.mount = up.mount
+    try:
+        other.start(s3_dataset(origin.endpoint))
+        up.down()
+        assert (up.mount / "names/file-1").read_bytes() == b"file-1"
+    finally:
+        other.end()
+
+
+def test_up_names_dead_mounts_of_several_datasets_and_minds_no_folder_that_they_left(origin, instance):
+    origin.put("a", b"1")
+    yaml = "---\n".join(s3_dataset(origin.endpoint, name=name) for name in ("one", "two"))
+    instance.start(yaml)
+    instance.up_process.kill()
+    instance.up_process.wait()
+    kill_at_once(instance, WHO)
+    assert "is a stale mount of Larder" in instance.try_up(yaml).stderr
+    instance.down()
+    (instance.mount / "one").mkdir(exist_ok=True)
+    instance.start(yaml)
+    assert (instance.mount / "one/a").read_bytes() == b"1"

@@ -19,7 +19,8 @@ int refill_open_tiers(struct mounter_client *c, const struct node_config *config
 		return err_set(err, -ENOMEM, "out of memory");
 	for (size_t i = 0; i < config->disk_count; i++) {
 		int r = mounter_tier_open(c, config->disks[i].path, 0, true, &fds[*ret_count], err);
-		if (r == -EIO) { /* the node serves without it */
+		if (r == -EIO || r == -ENOENT || r == -ENOTDIR ||
+		    r == -ENODEV) { /* the node serves without it */
 			log_write(LOG_ERROR, "a disk tier cannot be opened",
 				  LOG_STR("error", err_words(err, r)), NULL);
 			fds[*ret_count] = -1;

@@ -19,8 +19,8 @@ MUST_CHECK int refill_mounter(const struct node_config *config, const struct kep
 /* The same for the keeper, which also lets go of what is not mounted any more. */
 MUST_CHECK int refill_keeper(const struct node_config *config, const struct kept *kept);
 
-/* Opens the tiers of the config: disks first, then DRAM if there is any. -1 stands for a disk that gives errors. On failure those
- * opened so far are the caller's too, as is their array (mem_free()): *ret_fds, *ret_count. 0, -errno with words. */
+/* Opens the tiers of the config: disks first, then DRAM if there is any. -1 stands for a disk that gives errors, or is gone. On
+ * failure those opened so far are the caller's too, as is their array (mem_free()): *ret_fds, *ret_count. 0, -errno with words. */
 MUST_CHECK int refill_open_tiers(struct mounter_client *c, const struct node_config *config, int **ret_fds,
 				 size_t *ret_count, struct err *err);
 

@@ -77,7 +77,7 @@ static void succeed(struct session *s, struct session *former)
 static int mount_there(struct mounter *m, struct exchange *x, const struct place *p, struct session *s)
 {
 	const struct mounter_request *q = x->request;
-	struct session *former = NULL;
+	struct session *former = NULL, *stale = session_at(m, x->client, q->path);
 
 	int r = find_former(m, x, p, &former);
 	if (r)
@@ -103,6 +103,9 @@ static int mount_there(struct mounter *m, struct exchange *x, const struct place
 	memcpy(s->path, q->path, sizeof s->path);
 	if (former)
 		succeed(s, former);
+	else if (stale &&
+		 stale->dev_fd < 0) /* a dead one that was unmounted by hand: nobody would ever end it */
+		session_release(stale);
 	s->dev_fd = x->reply_fds[0] = fd_take(&dev_fd);
 	x->reply_fd_count = 1;
 	x->reply.value = s->minor;
