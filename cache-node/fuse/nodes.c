@@ -271,6 +271,7 @@ struct shm_node *nodes_intern(struct nodes *n, const struct nodes_key *key)
 		struct shm_node *known = place_node(n, n->index[i]);
 		if (known->version == key->version && known->ordinal == key->ordinal) {
 			atomic_fetch_add(&known->lookups, 1);
+			known->parent = key->parent; /* it may have outlived the node of its folder */
 			node = known;
 			break;
 		}

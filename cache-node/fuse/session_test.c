@@ -2,6 +2,7 @@
 #include <sys/resource.h>
 #include <sys/wait.h>
 
+#include "cache-node/fuse/session_impl.h"
 #include "cache-node/fuse/test_kernel.h"
 #include "common/fuse_kernel.h"
 
@@ -375,6 +376,82 @@ static void names_that_a_killed_worker_did_not_invalidate_are_told_by_its_succes
 	shm_unmap(&shm);
 }
 
+static void show(struct kernel *k, uint64_t number, const char *const *files, size_t count)
+{
+	const struct session_version version = {.number = number, .root = build_version(k, files, count)};
+
+	assert_int_equal(session_switch(k->session, &version, NULL), 0);
+}
+
+static void a_worker_killed_in_a_change_of_version_leaves_no_node_that_is_another_file(void **state)
+{
+	struct kernel *k = *state;
+	static const char *const second[] = {"0=9", "a=1", "dir/b=2", "dir/c=3", "dir/sub/d=4"};
+	struct fuse_entry_out dir = {0}, b = {0}, c = {0}, e = {0};
+	struct fuse_attr_out attr = {0};
+	struct shm shm;
+
+	assert_int_equal(lookup(k, 1, "dir", &dir), 0);
+	assert_int_equal(lookup(k, dir.nodeid, "b", &b), 0);
+	assert_int_equal(lookup(k, dir.nodeid, "c", &c), 0);
+	show(k, 2, second, LENGTH(second));
+	detach(k);
+	k->ended = false;
+	assert_int_equal(shm_map(k->memory_fd, &shm, NULL), 0);
+	struct shm_node *torn = &shm.nodes[(uint32_t)b.nodeid], *unmoved = &shm.nodes[(uint32_t)c.nodeid];
+	shm.h->move = (struct shm_move){b.nodeid, torn->ordinal, torn->version};
+	torn->version = unmoved->version = 0;
+	unmoved->ordinal--;
+	atomic_store(&shm.h->untold, 1);
+	atomic_store(&shm.h->current, 0);
+	open_pair(k);
+	attach(k, NULL);
+	swallow_init(k);
+	while (atomic_load(&shm.h->untold))
+		(void)usleep(1000);
+	shm_unmap(&shm);
+	while (recv(k->kernel, &e, sizeof e, MSG_DONTWAIT) > 0)
+		; /* what it told again */
+	assert_int_equal(getattr(k, b.nodeid, &attr), 0);
+	assert_int_equal(attr.attr.mtime, 2);
+	assert_int_equal(lookup(k, dir.nodeid, "c", &e), 0);
+	assert_int_equal(e.nodeid, c.nodeid);
+}
+
+static void files_that_are_held_and_never_change_do_not_keep_a_mount_at_an_old_version(void **state)
+{
+	struct kernel *k = *state;
+	struct fuse_entry_out e = {0};
+	struct shm_header *h = k->session->shm.h;
+	struct session_version version = {.root = h->versions[0].root};
+
+	for (version.number = 2; version.number < 2 * SHM_VERSIONS_MAX; version.number++) {
+		assert_int_equal(lookup(k, 1, "a", &e), 0);
+		nodes_detach(k->session->nodes,
+			     nodes_get(k->session->nodes, e.nodeid)); /* as when it is complete */
+		assert_int_equal(session_switch(k->session, &version, NULL), 0);
+	}
+}
+
+static void a_file_that_outlived_the_node_of_its_folder_is_invalidated_all_the_same(void **state)
+{
+	struct kernel *k = *state;
+	static const char *const second[] = {"a=1", "dir/b=20", "dir/c=30", "dir/sub/d=4"};
+	struct fuse_entry_out dir = {0}, e = {0};
+	char text[300] = "", want[64];
+
+	for (int turn = 0; turn < 2; turn++) {
+		if (turn)
+			nodes_forget(k->session->nodes, dir.nodeid, 1);
+		assert_int_equal(lookup(k, 1, "dir", &dir), 0);
+		assert_int_equal(lookup(k, dir.nodeid, "b", &e), 0);
+	}
+	show(k, 2, second, LENGTH(second));
+	snprintf(want, sizeof want, "entry %llu b", (unsigned long long)dir.nodeid);
+	while (strcmp(text, want) != 0)
+		notification(k, text);
+}
+
 /* An ordinary user with two threads: this one, and the first that a session starts. */
 static void become_poor(void)
 {
@@ -428,6 +505,9 @@ int main(void)
 		T(a_successor_answers_what_a_killed_worker_left_in_its_slots),
 		cmocka_unit_test(a_successor_has_the_kernel_ask_again_for_what_was_lost),
 		T(names_that_a_killed_worker_did_not_invalidate_are_told_by_its_successor),
+		T(a_worker_killed_in_a_change_of_version_leaves_no_node_that_is_another_file),
+		T(files_that_are_held_and_never_change_do_not_keep_a_mount_at_an_old_version),
+		T(a_file_that_outlived_the_node_of_its_folder_is_invalidated_all_the_same),
 		T(a_session_without_enough_threads_is_refused_and_leaves_what_waits),
 #undef T
 	};

@@ -114,6 +114,12 @@ struct shm_access {
 	int64_t open_wait_ns;
 };
 
+/* Where a node is being moved to. That takes two stores, between which it would be another file: a successor does both again. */
+struct shm_move {
+	_Atomic uint64_t node; /* its id, stored last; 0: none is */
+	uint64_t ordinal, version;
+};
+
 struct shm_header {
 	uint64_t magic;
 	uint32_t version, header_bytes;
@@ -131,6 +137,7 @@ struct shm_header {
 	_Atomic uint32_t
 		unbound; /* 1: it took the place of a mount whose folders are yet to be bound again */
 	struct shm_access access;
+	struct shm_move move;
 	char dataset[SHM_DATASET_MAX]; /* "namespace/name" */
 	char target[SHM_TARGET_MAX];
 	_Atomic uint64_t next_handle;

@@ -104,12 +104,26 @@ static void tell_name_changed(struct session *s, const struct shm_node *node, co
 	notify_entry(s, node->parent, name, strlen(name));
 }
 
+static void finish_move(struct session *s)
+{
+	struct shm_move *move = &s->shm.h->move;
+	struct shm_node *node = nodes_get(s->nodes, atomic_load(&move->node));
+
+	if (node) {
+		node->ordinal = move->ordinal;
+		node->version = (uint16_t)move->version;
+	}
+	atomic_store(&move->node, 0);
+}
+
+/* A detached file moves too while it stays the same, or whoever holds it would hold its version. */
 static void move_node(void *ctx, struct shm_node *node)
 {
 	struct move *m = ctx;
 	struct session *s = m->s;
+	bool detached = node->flags & SHM_NODE_DETACHED;
 
-	if (node->version == m->to || node->flags & SHM_NODE_DETACHED)
+	if (node->version == m->to)
 		return;
 	if (session_entry(s, node, m->old))
 		return; /* unreadable: stays in its version and answers EIO */
@@ -118,17 +132,19 @@ static void move_node(void *ctx, struct shm_node *node)
 	const struct shm_version *versions = s->shm.h->versions;
 	/* The numbers of sources, and with them keys and validators, mean the same only within one list of sources. */
 	bool comparable = versions[node->version].config == versions[m->to].config;
-	if (!r && (is_dir ? m->new_->e.type == MANIFEST_DIR : comparable && same_file(m->old, m->new_))) {
-		node->ordinal = m->new_->e.ordinal;
-		node->version = (uint16_t)m->to;
-		return;
+	if (!r && (is_dir ? !detached && m->new_->e.type == MANIFEST_DIR
+			  : comparable && same_file(m->old, m->new_))) {
+		s->shm.h->move.ordinal = m->new_->e.ordinal;
+		s->shm.h->move.version = m->to;
+		atomic_store(&s->shm.h->move.node, atomic_load(&node->id));
+		finish_move(s);
+	} else if (!detached) {
+		nodes_detach(s->nodes, node);
+		tell_name_changed(s, node, m->old->e.path);
 	}
-	nodes_detach(s->nodes, node);
-	tell_name_changed(s, node, m->old->e.path);
 }
 
-/* Nodes of whatever version: a worker killed half way leaves some in the place of a version that never became current.
- * They answer from it, and move with the others at the next change. */
+/* Nodes of whatever version: a worker killed half way leaves some in the place of a version that never became current. */
 static int move_nodes(struct session *s, uint32_t to)
 {
 	struct move m = {.s = s, .to = to};
@@ -299,6 +315,9 @@ void switch_tell_again(struct session *s)
 	uint32_t untold = atomic_load(&h->untold), current = atomic_load(&h->current);
 	struct again a = {.s = s, .directories = untold != 0};
 
+	finish_move(s);
+	if (untold) /* a look-up in a folder of one version would not know a child of another. Without memory: at the next change */
+		(void)move_nodes(s, current);
 	a.found = mem_alloc(sizeof *a.found);
 	if (!a.found)
 		return;
