@@ -308,7 +308,7 @@ struct cache_group_stats {
 };
 void cache_group_stats_get(struct cache *c, uint32_t group, struct cache_group_stats *ret);
 
-/* Physical bytes that stay of a dataset by its quota and its group's limit, which eviction begins below; UINT64_MAX: it has none. */
+/* Physical bytes of a dataset above which its quota, or its group's limit, evicts; UINT64_MAX: it has neither. */
 uint64_t cache_dataset_allowance(struct cache *c, uint32_t dataset);
 
 /* What one dataset did and holds. */

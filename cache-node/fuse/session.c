@@ -216,6 +216,7 @@ static int build(struct session *s, const struct session_config *c, struct err *
 		r = nodes_new(&s->shm, &s->nodes);
 	if (r)
 		return err_set(err, r, "node table: %s", err_text(r));
+	switch_finish_move(s);
 	r = open_versions(s, c, err);
 	if (!r)
 		r = attach(s, err);

@@ -435,5 +435,7 @@ void trim_step(struct session *s, struct trim *t);
 
 /* Tells the kernel again what a killed predecessor may not have told it. Before the session serves. */
 void switch_tell_again(struct session *s);
+/* Stores what the header says of a node that moves (struct shm_move). A successor does before it looks at any node. */
+void switch_finish_move(struct session *s);
 
 #endif

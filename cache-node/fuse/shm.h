@@ -82,7 +82,7 @@ enum shm_node_flags {
 struct shm_node {
 	_Atomic uint64_t id;      /* 0: free; the kernel's node id otherwise, written last */
 	uint64_t ino;             /* st_ino */
-	uint64_t parent;          /* node id it was looked up under */
+	_Atomic uint64_t parent;  /* node id it was looked up under */
 	uint64_t ordinal;         /* in the manifest of `version` */
 	_Atomic uint64_t lookups; /* references the kernel holds */
 	_Atomic uint32_t opens_cached, opens_passthrough;

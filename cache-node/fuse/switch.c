@@ -104,7 +104,7 @@ static void tell_name_changed(struct session *s, const struct shm_node *node, co
 	notify_entry(s, node->parent, name, strlen(name));
 }
 
-static void finish_move(struct session *s)
+void switch_finish_move(struct session *s)
 {
 	struct shm_move *move = &s->shm.h->move;
 	struct shm_node *node = nodes_get(s->nodes, atomic_load(&move->node));
@@ -137,7 +137,7 @@ static void move_node(void *ctx, struct shm_node *node)
 		s->shm.h->move.ordinal = m->new_->e.ordinal;
 		s->shm.h->move.version = m->to;
 		atomic_store(&s->shm.h->move.node, atomic_load(&node->id));
-		finish_move(s);
+		switch_finish_move(s);
 	} else if (!detached) {
 		nodes_detach(s->nodes, node);
 		tell_name_changed(s, node, m->old->e.path);
@@ -315,7 +315,6 @@ void switch_tell_again(struct session *s)
 	uint32_t untold = atomic_load(&h->untold), current = atomic_load(&h->current);
 	struct again a = {.s = s, .directories = untold != 0};
 
-	finish_move(s);
 	if (untold) /* a look-up in a folder of one version would not know a child of another. Without memory: at the next change */
 		(void)move_nodes(s, current);
 	a.found = mem_alloc(sizeof *a.found);
