@@ -76,13 +76,15 @@ char *dataset_trust_domain(const struct dataset *d, size_t source)
 				 : mem_printf("http|%s|anonymous", s->http.url);
 	const char *endpoint = s->s3.endpoint ? s->s3.endpoint : "",
 		   *region = s->s3.endpoint ? "" : s->s3.region;
+	/* Keys are told below the prefix, so one key is another object under each. */
+	const char *prefix = s->s3.prefix ? s->s3.prefix : "", *slash = prefix[0] ? "/" : "";
 	if (!s->secret && !s->anonymous)
-		return mem_printf("s3|%s|%s|%s|node|%s", endpoint, region, s->s3.bucket,
+		return mem_printf("s3|%s|%s|%s%s%s|node|%s", endpoint, region, s->s3.bucket, slash, prefix,
 				  s->s3.profile ? s->s3.profile : "");
 	if (!s->secret)
-		return mem_printf("s3|%s|%s|%s|anonymous", endpoint, region, s->s3.bucket);
-	return mem_printf("s3|%s|%s|%s|secret|%s|%s", endpoint, region, s->s3.bucket, d->namespace_,
-			  s->secret);
+		return mem_printf("s3|%s|%s|%s%s%s|anonymous", endpoint, region, s->s3.bucket, slash, prefix);
+	return mem_printf("s3|%s|%s|%s%s%s|secret|%s|%s", endpoint, region, s->s3.bucket, slash, prefix,
+			  d->namespace_, s->secret);
 }
 
 void dataset_source_config(const struct dataset_source *s, const struct secret *secret,

@@ -758,7 +758,7 @@ static void identity_is_that_of_store_and_principal(void **state)
 	struct dataset_file *f = parsed(full), *g = parsed(SPEC);
 	char *a = dataset_trust_domain(f->datasets[0], 0), *b = dataset_trust_domain(g->datasets[0], 0);
 	char *c = dataset_trust_domain(f->datasets[0], 1);
-	assert_string_equal(a, "s3|https://h:9000||corp-data|secret|vision|imagenet-s3");
+	assert_string_equal(a, "s3|https://h:9000||corp-data/imagenet/|secret|vision|imagenet-s3");
 	assert_string_equal(b, "s3||us-east-1|data|anonymous");
 	assert_string_equal(c, "file|/mnt/nfs/shared");
 	(void)mem_free(a);
