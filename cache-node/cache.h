@@ -180,6 +180,9 @@ MUST_CHECK int cache_evict(struct cache_object *o, bool force, uint64_t *ret_fre
 /* No object of @s may be fetched any more: cancels its fetches and waits for them. Before source_free(). */
 void cache_source_gone(struct cache *c, struct source *s);
 
+/* Objects that are fetched from @former are from @s from now on; fetches that run go on. Without memory nothing changes. */
+void cache_source_follows(struct cache *c, struct source *s, const struct source *former);
+
 struct cache_departure;
 
 /* Reads and verifies all that the tiers hold, on the calling thread; what is bad is dropped and will be fetched again. */

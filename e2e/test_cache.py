@@ -1,5 +1,6 @@
 """The cache on its tiers: kept over restarts, bounded, and never wrong."""
 
+import contextlib
 import json
 import os
 import pathlib
@@ -9,7 +10,8 @@ import subprocess
 import sys
 
 import pytest
-from harness import both_profiles, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
+from harness import WITHOUT, both_profiles, build_dir, file_dataset, free_port, random_bytes, s3_dataset, wait_for
+from test_cluster import tell
 from truth import flip_a_bit
 
 NO_URING = [sys.executable, pathlib.Path(__file__).parent / "no_uring.py"]
@@ -172,6 +174,18 @@ def test_the_dram_tier_is_used_where_a_dataset_asks_for_it(origin, instance):
     assert instance.json("stat", "data:/a")["tier"] == "dram"
     assert (instance.mount / "a").read_bytes() == data
     assert instance.metric("larder_opens_total", mode="passthrough") >= 1
+    [line] = [line for line in pathlib.Path("/proc/self/mounts").read_text().splitlines() if f" {instance.run}/dram " in line]
+    assert ("huge=within_size" in line) == (os.path.exists("/sys/kernel/mm/transparent_hugepage") and "huge" not in WITHOUT)
+
+
+def test_what_is_not_used_for_its_ttl_goes_unless_it_is_open(origin, instance):
+    for name in "ab":
+        origin.put(name, random_bytes(1 << 20, 1))
+    instance.start(s3_dataset(origin.endpoint, extra="  cache: {ttl: 1s}\n"))
+    with open(instance.mount / "a", "rb") as held:
+        assert held.read() == (instance.mount / "b").read_bytes()
+        wait_for("b to go", lambda: instance.metric("larder_objects_left_total", cause="unused") == 1)
+        assert [instance.json("stat", f"data:/{name}")["cache_state"] for name in "ab"] == ["complete", "absent"]
 
 
 def test_what_is_to_lie_in_memory_is_not_demoted_to_a_disk_after_a_restart(origin, instance):
@@ -313,3 +327,48 @@ def test_the_worker_has_no_privilege(folder, instance):
         assert status["Uid"].split() == ["65532"] * 4
         assert int(status["CapEff"], 16) == int(status["CapPrm"], 16) == int(status["CapInh"], 16) == 0
         assert status["NoNewPrivs"].strip() == "1"
+
+
+def test_files_of_one_name_size_and_time_below_two_prefixes_are_two_files(origin, instance):
+    origin.put("a/shard", b"1" * 1000)
+    (origin.root / "bucket/b").mkdir()
+    os.link(origin.root / "bucket/a/shard", origin.root / "bucket/b/shard")  # so the store gives both one ETag
+    instance.start("---\n".join(s3_dataset(origin.endpoint, name=name, bucket=f"bucket, prefix: {name}") for name in "ab"))
+    assert len({os.getxattr(instance.mount / name / "shard", "user.larder.etag") for name in "ab"}) == 1
+    instance.cli("load", "a", check=0)
+    assert instance.json("stat", "b:/shard")["cache_state"] == "absent"
+
+
+def test_a_source_that_is_gone_costs_no_file_of_the_next_one(origin, folder, instance):
+    (folder / "src").mkdir()
+    origin.put("a", b"of the second source")
+    instance.start(s3_dataset(origin.endpoint).replace("    - mountPath: /\n",
+                                                       f"    - {{mountPath: /first, file: {{path: {folder}/src}}}}\n    - mountPath: /s3\n"))
+    (folder / "src").rmdir()
+    instance.kill_worker()
+    assert (instance.mount / "s3/a").read_bytes() == b"of the second source"
+
+
+def test_an_open_file_is_fetched_as_a_mended_spec_says(origin, instance):
+    data = random_bytes(8 << 20, 1)
+    origin.put("a", data)
+
+    def spec(more, quota):
+        return s3_dataset(origin.endpoint, bucket=f"bucket{more}", source="      timeout: 2s\n", extra=f"  cache: {{quota: {quota}Mi}}\n")
+
+    def change(more, quota):
+        tell(instance, spec(more, quota))
+        wait_for("the new spec", lambda: instance.metric("larder_dataset_quota_bytes") == quota << 20)
+    instance.start(spec("", 100))
+    change(f', proxy: "http://127.0.0.1:{free_port()}"', 101)
+    with open(instance.mount / "a", "rb", buffering=0) as held:
+        with pytest.raises(OSError):
+            held.read(1)
+        change("", 102)
+        wait_for("its bytes", lambda: is_read(held, data))
+
+
+def is_read(file, data):
+    """A read that failed at its deadline is not tried again for a moment."""
+    with contextlib.suppress(OSError):
+        return os.pread(file.fileno(), len(data), 0) == data

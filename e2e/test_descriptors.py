@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from harness import s3_dataset, wait_for
+from harness import NODE_UID, s3_dataset, wait_for
 from truth import PASSED_FROM, Files, assert_fetched, wait_for_true_accounts
 
 LIMIT = int(os.environ.get("LARDER_DESCRIPTORS", "1600"))  # above 1,024, where select(2) ends
@@ -110,3 +110,18 @@ def test_as_many_files_as_are_open_are_passed_through(origin, instance):
         print(f"{BACKINGS} files open and passed through; the worker has {descriptors_of_worker(instance)} descriptors")
         instance.kill_worker()
         check_again()
+
+
+def test_a_worker_that_gets_no_further_descriptor_answers_from_the_connection_that_it_has(origin, instance):
+    files = Files(origin.root / "bucket", 2, (300 * KIB, 400 * KIB), SEED)
+    instance.start(s3_dataset(origin.endpoint), options=["--without=hedging"])
+    instance.cli("load", f"data:/{files.names[0]}", check=0)
+
+    def allow(count):
+        subprocess.run(["prlimit", f"--pid={instance.worker_pid()}", f"--nofile={count}:"], user=NODE_UID, group=NODE_UID, check=True)
+    allow(4)
+    files.check_all(instance.mount)
+    assert all(os.path.lexists(f"/proc/{instance.worker_pid()}/fd/{fd}") for fd in range(4))
+    allow(1024)
+    instance.cli("load", "data", check=0)
+    wait_for_true_accounts(instance, [instance.tier])

@@ -1,8 +1,11 @@
 """The figures of the cache are the true ones: each is compared with what the test did, or with what the store saw."""
 
+import mmap
+import os
 import subprocess
 
 from harness import random_bytes, s3_dataset, wait_for
+from test_quotas import quota
 from truth import physical
 
 KIB, MIB = 1 << 10, 1 << 20
@@ -66,3 +69,54 @@ def test_a_reader_that_gives_up_takes_its_fetch_with_it(origin, instance):
         reader.kill()
     wait_for("the fetch to be cancelled", lambda: instance.metric("larder_fetches_cancelled_total") == 1)
     wait_for("its room to be free", lambda: instance.metric("larder_dataset_reading_bytes") == 0)
+
+
+def test_tiers_datasets_and_quotas_are_as_status_says(origin, instance):
+    for i in range(24):
+        origin.put(f"f{i:02}", random_bytes(MIB, i))
+    instance.start(s3_dataset(origin.endpoint, extra="  cache: {floor: 4Mi}\n") + quota("team", "default", "floor: 6Mi, limit: 64Mi"),
+                   disk="16Mi")
+    for _ in range(3):
+        for i in range(24):
+            (instance.mount / f"f{i:02}").read_bytes()
+
+    def differences():
+        status = instance.json("status")
+        tier, data = status["tiers"][0], status["datasets"][0]
+        said = {"tier_limit_bytes": 16 * MIB, "tier_high_bytes": tier["bytes_high"], "tier_low_bytes": tier["bytes_low"],
+                "tier_used_bytes": physical(instance.tier), "tier_objects": tier["objects"], "tier_evictions_total": tier["evicted"],
+                "tier_spared_objects_total": tier["spared"], "tier_held_objects": tier["held"], "tier_failures_total": 0,
+                "tier_read_only": 0, "dataset_floor_bytes": 4 * MIB, "dataset_cached_bytes": data["cached_bytes"],
+                "dataset_charged_bytes": tier["bytes_used"], "dataset_files": 24, "dataset_bytes": 24 * MIB,
+                "quota_used_bytes": tier["bytes_used"], "quota_floor_bytes": 6 * MIB, "quota_limit_bytes": 64 * MIB}
+        return {name: (value, got) for name, value in said.items() if (got := instance.metric(f"larder_{name}")) != value}
+    wait_for("the cache to rest", lambda: not differences() or print(differences()))
+    assert instance.metric("larder_tier_evictions_total") >= 8 and instance.metric("larder_tier_ghosts") > 0
+
+
+def test_hits_and_misses(origin, instance):
+    origin.put("a", random_bytes(32 * MIB, 1))
+    instance.start(s3_dataset(origin.endpoint))
+    fd = os.open(instance.mount / "a", os.O_RDONLY | os.O_DIRECT)
+    for hits in 0, 4 * KIB:
+        os.preadv(fd, [mmap.mmap(-1, 4 * KIB)], 9 * MIB)
+        assert [instance.metric(f"larder_read_{kind}_bytes_total") for kind in ("hit", "miss")] == [hits, 4 * KIB]
+    os.close(fd)
+
+
+def test_loads_share_the_buffers_by_the_weights_of_their_datasets(origin, instance):
+    weights = {"light": 1, "heavy": 7}
+    for name in weights:
+        for i in range(8):
+            origin.put(f"{name}/f{i}", bytes(8 * MIB))
+    instance.start("---\n".join(s3_dataset(origin.endpoint, name=name, bucket=f"bucket, prefix: {name}", extra=f"  cache: {{weight: {weight}}}\n",
+                                           source="      timeout: 10m\n") for name, weight in weights.items()))
+    origin.fault(match="/f", delay_ms=200)
+    for name in weights:
+        instance.cli("load", name, "--detach", check=0)
+
+    def share():
+        light, heavy = (instance.metric("larder_dataset_loading_bytes", dataset=name) for name in weights)
+        print(light / MIB, heavy / MIB)
+        return light and heavy >= 3 * light
+    wait_for("the heavy one to have the most", share)

@@ -186,6 +186,21 @@ def test_a_bit_that_flipped_while_a_file_was_partial_is_not_passed_through(origi
     assert instance.metric("larder_fetched_bytes_total") == size + MIB // 2
 
 
+@pytest.mark.parametrize("size", [200 * KIB, 8 * MIB], ids=["small", "large"])
+def test_a_read_of_one_page_gets_no_flipped_bit(origin, instance, size):
+    want = random_bytes(size, 1)
+    origin.put("a", want)
+    instance.start(s3_dataset(origin.endpoint), options=["--without=passthrough"])
+    instance.cli("load", "data", check=0)
+    [data] = files_of(instance.tier, ".data")
+    flip_a_bit(data, 5 * PAGE + 1)
+    fd, page = os.open(instance.mount / "a", os.O_RDONLY | os.O_DIRECT), mmap.mmap(-1, PAGE)
+    os.preadv(fd, [page], 5 * PAGE)
+    os.close(fd)
+    assert page[:] == want[5 * PAGE:6 * PAGE]
+    assert instance.metric("larder_corrupt_blocks_total") == 1
+
+
 def crc32c(data):
     crc = 0xFFFFFFFF
     for byte in data:

@@ -7,7 +7,7 @@ import pathlib
 
 import pytest
 
-from harness import s3_dataset
+from harness import s3_dataset, wait_for
 from power import made_disk
 from truth import Files, wait_for_true_accounts
 
@@ -65,3 +65,17 @@ def test_a_fill_is_not_held_to_the_pace_of_the_disk(disk, origin, instance):
     with slowed(disk, 32 * MIB, None):
         instance.cli("load", "data", check=0)
         assert instance.metric("larder_tier_write_behind_bytes") > 8 * MIB
+
+
+def test_what_is_cached_is_read_while_a_fill_waits_for_the_disk(disk, origin, instance):
+    files = Files(origin.root / "bucket", 1, (8 * MIB, 9 * MIB), 5)
+    origin.put("large", bytes(256 * MIB))
+    instance.start(s3_dataset(origin.endpoint), options=["--disk", f"{disk}:400Mi", "--without=passthrough"], disk=None)
+    instance.cli("load", f"data:/{files.names[0]}", check=0)
+    files.check_all(instance.mount)
+    with slowed(disk):  # the fill would take four minutes
+        instance.cli("load", "data:/large", "--detach", check=0)
+        wait_for("the fill to wait", lambda: instance.metric("larder_fetch_buffer_used_bytes") >= 16 * MIB)
+        for _ in range(10):
+            files.check_all(instance.mount)
+        assert instance.json("stat", "data:/large")["cached_bytes"] < 64 * MIB

@@ -116,12 +116,24 @@ static bool waits_for_quota(struct cache_object *o)
 	return !b->hopeless;
 }
 
+/* What it fetched now would find no place, and soon it will be known whether there is one. */
+static bool waits_for_look(const struct cache_object *o)
+{
+	const struct cache *c = o->cache;
+	if (o->body)
+		return tier_state(o->body->tier) == TIER_DOUBTED;
+	for (size_t i = 0; i < c->tier_count; i++)
+		if (tier_state(&c->tiers[i]) == TIER_WORKS)
+			return false;
+	return cache_doubts(c);
+}
+
 bool berth_take(struct cache_object *o)
 {
 	struct berth *b = &o->berth;
 	struct tier *crowded = NULL, *t = NULL;
 	bool large = !o->body && o->size > SEGMENT_BYTES;
-	if (waits_for_quota(o))
+	if (waits_for_look(o) || (loads_are_of_jobs(o) && waits_for_quota(o)))
 		return false;
 	if (b->tier || b->hopeless || !(large || b->lacks) || !loads_are_of_jobs(o))
 		return true;

@@ -34,9 +34,7 @@ static struct body *body_alloc(struct tier *t, const struct body_spec *spec)
 	b->place = spec->place;
 	b->blocks = sidecar_blocks(spec->size);
 	memcpy(b->boot, spec->boot, sizeof b->boot);
-	if (b->size >= DIRECT_LEAST)
-		b->checked = mem_calloc((size_t)(b->blocks + 7) / 8,
-					1); /* without it, all is verified each time */
+	b->checked = mem_calloc((size_t)(b->blocks / 8 + 1), 1); /* without it, all is verified each time */
 	b->fd = b->direct_fd = b->side_fd = -1;
 	b->side_len = sidecar_bytes(spec->size);
 	atomic_init(&b->refs, 1);
@@ -833,17 +831,19 @@ int body_seal(struct body *b)
 	return 0;
 }
 
-int body_verify(struct body *b, uint8_t *buf)
+int body_verify(struct body *b, uint64_t first, uint64_t end, uint8_t *buf)
 {
-	CHECK(atomic_load(&b->sealed));
-	for (uint64_t block = 0; block < b->blocks; block++) {
+	CHECK(atomic_load(&b->sealed) && end <= b->blocks);
+	for (uint64_t block = first; block < end; block++) {
 		uint64_t from = block * SIDECAR_BLOCK_BYTES, bad;
 		int r = body_read(b, from, buf, MIN(SIDECAR_BLOCK_BYTES, b->size - from), &bad);
 		if (r)
 			return r;
 	}
-	atomic_store(&b->unverified, false);
-	write_down(b); /* else it is verified again after the next start */
+	if (end == b->blocks) {
+		atomic_store(&b->unverified, false);
+		write_down(b); /* else it is verified again after the next start */
+	}
 	return 0;
 }
 

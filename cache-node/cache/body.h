@@ -42,7 +42,7 @@ struct body {
 		side; /* the sidecar, as its file has it: read, not mapped, since a failing disk makes a mapping SIGBUS */
 	size_t side_len;
 	void *map;                   /* of all its bytes, made once by view.h; NULL: none. Under lock */
-	struct body_checks *checked; /* of blocks that were read and verified; NULL: it is small */
+	struct body_checks *checked; /* of blocks that were read and verified; may be NULL */
 	pthread_mutex_t marks_lock;  /* bits change and are written under it; before the next */
 	atomic_uint_fast64_t have;   /* blocks whose bit is set */
 	pthread_mutex_t lock;        /* of the three below */
@@ -155,9 +155,9 @@ static inline bool body_ripe(const struct body *b)
 /* Seals a full body. 0, -EAGAIN when it is not full (a reader dropped a bad block) or is being written to, -errno. */
 MUST_CHECK int body_seal(struct body *b);
 
-/* Verifies all blocks of a sealed body and trusts it in this boot. @buf holds SIDECAR_BLOCK_BYTES. 0, -ERR_CORRUPT,
- * -ENOENT: it was evicted, -errno. */
-MUST_CHECK int body_verify(struct body *b, uint8_t *buf);
+/* Verifies blocks of a sealed body; with its last one it is trusted in this boot, so those before @first were. @buf holds
+ * SIDECAR_BLOCK_BYTES. 0, -ERR_CORRUPT, -ENOENT: it was evicted, -errno. */
+MUST_CHECK int body_verify(struct body *b, uint64_t first, uint64_t end, uint8_t *buf);
 
 /* A new read-only descriptor of a sealed body, the caller's; -ENOENT: it lies in a pack, or was evicted; -errno. */
 MUST_CHECK int body_file(struct body *b);

@@ -217,7 +217,7 @@ static void after_a_reboot_partial_bodies_are_dropped_and_sealed_ones_verified(v
 	assert_int_equal(body_open(&p->tier, &part, 0, false, &b), -ENOENT);
 	assert_int_equal(body_open(&p->tier, &full, 0, false, &b), 0);
 	assert_true(atomic_load(&b->unverified));
-	assert_int_equal(body_verify(b, buf), 0);
+	assert_int_equal(body_verify(b, 0, b->blocks, buf), 0);
 	body_unref(b);
 	assert_int_equal(body_open(&p->tier, &full, 0, false, &b), 0);
 	assert_false(atomic_load(&b->unverified));
@@ -269,7 +269,7 @@ static void a_sealed_body_with_a_flipped_bit_fails_verification_after_a_reboot(v
 	spoil(p, &s.id, TIER_DATA, 2 * BLOCK - 1);
 	s = spec_of(2 * BLOCK, 3);
 	assert_int_equal(body_open(&p->tier, &s, 0, false, &b), 0);
-	assert_int_equal(body_verify(b, buf), -ERR_CORRUPT);
+	assert_int_equal(body_verify(b, 0, b->blocks, buf), -ERR_CORRUPT);
 	assert_true(atomic_load(&b->unverified));
 	body_unref(b);
 	free(buf);

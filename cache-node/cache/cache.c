@@ -224,6 +224,7 @@ int cache_new_in_boot(const struct cache_config *config, const uint8_t boot[SIDE
 	c->spoiled = config->spoiled;
 	c->wanted = config->wanted;
 	c->scrub_ns = config->scrub_ns;
+	c->objects_max = INDEX_ENTRIES_HIGH;
 	c->ctx = config->ctx;
 	memcpy(c->boot, boot, sizeof c->boot);
 	c->began_ns = clock_wall_ns();
@@ -355,6 +356,22 @@ void cache_source_gone(struct cache *c, struct source *s)
 	while (fetch_uses_source(c, s))
 		(void)pthread_cond_wait(&c->fetch_idle, &c->fetch_lock);
 	(void)pthread_mutex_unlock(&c->fetch_lock);
+}
+
+void cache_source_follows(struct cache *c, struct source *s, const struct source *former)
+{
+	struct cache_object **all;
+	size_t n;
+	if (cache_live_objects(c, &all, &n) != 0)
+		return;
+	for (size_t i = 0; i < n; i++) {
+		(void)pthread_mutex_lock(&all[i]->lock);
+		if (all[i]->source == former)
+			all[i]->source = s;
+		(void)pthread_mutex_unlock(&all[i]->lock);
+		(void)cache_put(all[i]);
+	}
+	(void)mem_free(all);
 }
 
 static void fetches_end(struct cache *c)
@@ -489,6 +506,14 @@ static struct cache_object *object_free(struct cache_object *o)
 	(void)pthread_mutex_destroy(&o->file_lock);
 	(void)pthread_mutex_destroy(&o->lock);
 	return mem_free(o);
+}
+
+bool cache_doubts(const struct cache *c)
+{
+	for (size_t i = 0; i < c->tier_count; i++)
+		if (tier_state(&c->tiers[i]) == TIER_DOUBTED)
+			return true;
+	return false;
 }
 
 void cache_note_tiers(struct cache *c, uint32_t dataset, const uint8_t *tiers)
@@ -630,6 +655,8 @@ static void table_remove(struct cache *c, struct cache_object *o)
 	} else {
 		note_put(o, &e);
 	}
+	if (c->index.count > c->objects_max)
+		keeper_poke(c);
 }
 
 struct cache_object *cache_put(struct cache_object *o)

@@ -15,7 +15,8 @@
 #include "common/base/hash.h"
 
 #define INDEX_SLOTS_AT_ONCE 8192
-#define INDEX_ENTRIES_MAX   ((size_t)4 << 20) /* objects more than this are not kept */
+#define INDEX_ENTRIES_MAX   ((size_t)6 << 20) /* objects more than this are not kept ... */
+#define INDEX_ENTRIES_HIGH  ((size_t)6000000) /* ... so eviction begins here */
 
 struct index_entry {
 	struct hash256 id;

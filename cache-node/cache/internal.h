@@ -123,6 +123,7 @@ struct cache {
 	struct cache_object **buckets;                 /* lock */
 	size_t bucket_count, live;                     /* lock */
 	struct index index;                            /* lock */
+	size_t objects_max;                            /* in the index; beyond, some are evicted */
 	struct ledger ledger;                          /* lock */
 	struct cache_departure left[CACHE_DEPARTURES]; /* lock; a ring */
 	uint64_t left_count;                           /* lock; how many ever left */
@@ -223,16 +224,17 @@ struct cache_object {
 	struct body *body; /* counted; NULL: nothing on a tier */
 	struct plan *plan; /* NULL until somebody reads what is not sealed */
 	struct list segments, waits, loads, ops;
-	struct list hungry;  /* cache.fetch_lock; on the list it counts as a reference */
-	uint32_t waits_as;   /* cache.fetch_lock; the party of cache.fair that it is on the list for */
-	struct list paced;   /* cache.fetch_lock; the same */
-	int64_t paced_ns;    /* cache.fetch_lock; until when (CLOCK_MONOTONIC) */
-	uint32_t generation; /* counts dropped bodies: segments of an older one are not kept */
-	bool passing;        /* the last bytes found no room on any tier: nothing is read ahead */
-	bool verifying;      /* a job verifies the body */
-	uint8_t losses;      /* times that a tier gave errors for it since it was sealed last */
+	struct list hungry;     /* cache.fetch_lock; on the list it counts as a reference */
+	uint32_t waits_as;      /* cache.fetch_lock; the party of cache.fair that it is on the list for */
+	struct list paced;      /* cache.fetch_lock; the same */
+	int64_t paced_ns;       /* cache.fetch_lock; until when (CLOCK_MONOTONIC) */
+	uint32_t generation;    /* counts dropped bodies: segments of an older one are not kept */
+	bool passing;           /* the last bytes found no room on any tier: nothing is read ahead */
+	struct body *verifying; /* counted: a job verifies it; NULL: none does */
+	uint8_t losses;         /* times that a tier gave errors for it since it was sealed last */
 	struct berth berth;
 	struct job verify;
+	uint64_t verified; /* of that job: blocks that it is done with */
 };
 
 static inline size_t cache_writer_number(const struct cache_object *o)
@@ -248,6 +250,8 @@ static inline struct io *cache_writer(struct cache_object *o)
 _Static_assert(2 * WRITERS == PACK_ENDS, "each writer has two packs that grow");
 
 /* cache.c */
+/* Whether a tier is doubted (health.h). */
+bool cache_doubts(const struct cache *c);
 /* Objects of @dataset may lie on these kinds of tiers, 0-ended; none: on any. */
 void cache_note_tiers(struct cache *c, uint32_t dataset, const uint8_t *tiers);
 void histogram_add(struct histogram *h, int64_t ns);
@@ -278,8 +282,8 @@ void object_charge_users(struct cache_object *o);
 /* object.c */
 void object_lookup(struct cache_object *o);
 /* The body to write to, counted. Where @whole has all bytes of the object (else NULL), a new one is sealed with them already: the
- * caller then ends that with seal_when_right(). 0; -ENOSPC: no tier has room, -EDQUOT: its share may not have more, and *ret is
- * NULL. One on a tier that takes nothing any more is left for another. */
+ * caller then ends that with seal_when_right(). 0; -ENOSPC: no tier has room, -EBUSY: one is doubted, -EDQUOT: its share may
+ * not have more, and *ret is NULL. One on a tier that takes nothing any more is left for another. */
 MUST_CHECK int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, struct body **ret);
 void object_seal(struct cache_object *o, struct body *b); /* as it is: seal.h looks at it first */
 /* It was not read back as it was written. After some times in a row its loads fail, and it is not completed unasked. */

@@ -125,6 +125,31 @@ static void evict_shares(struct cache *c)
 	}
 }
 
+static void evict_surplus_of(struct cache *c, size_t tier)
+{
+	for (int r = 0;
+	     r != -ENOENT && tier_state(&c->tiers[tier]) == TIER_WORKS && !atomic_load(&c->quit);) {
+		uint64_t key;
+		(void)pthread_mutex_lock(&c->lock);
+		r = c->index.count > c->objects_max ? ledger_victim(c, tier, VICTIM_TURNS, &key) : -ENOENT;
+		if (r == 0)
+			(void)keeper_evict_unlock(c, tier, key, CACHE_CAUSE_ROOM);
+		else
+			(void)pthread_mutex_unlock(&c->lock);
+	}
+}
+
+/* Small objects fill the index before they fill large tiers: then the tier that has the most of them gives first. */
+static void evict_surplus(struct cache *c)
+{
+	size_t first = 0;
+	for (size_t i = 1; i < c->tier_count; i++)
+		if (atomic_load(&c->tiers[i].objects) > atomic_load(&c->tiers[first].objects))
+			first = i;
+	for (size_t n = 0; n < c->tier_count; n++)
+		evict_surplus_of(c, (first + n) % c->tier_count);
+}
+
 void keeper_make_room(struct cache *c)
 {
 	(void)pthread_mutex_lock(&c->lock);
@@ -135,6 +160,7 @@ void keeper_make_room(struct cache *c)
 	evict_shares(c);
 	for (size_t i = 0; i < c->tier_count; i++)
 		evict_tier(c, i);
+	evict_surplus(c);
 }
 
 /* When the keeper wakes by itself: at @look_ns, or soon while files of evicted objects are open. */

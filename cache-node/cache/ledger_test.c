@@ -148,6 +148,20 @@ static void after_a_restart_those_not_used_for_longest_go_first_whatever_their_f
 		assert_int_equal(is_here(rig, rig_name("old", i * 7 % N)), i >= gone);
 }
 
+static void an_index_that_is_full_makes_room_although_the_tier_has_some(void **state)
+{
+	struct rig *rig = *state;
+	pthread_mutex_lock(&rig->cache->lock);
+	rig->cache->objects_max = 10;
+	pthread_mutex_unlock(&rig->cache->lock);
+	for (int i = 0; i < 30; i++)
+		pass(rig, rig_name("many", i));
+	rig_wait_for_nobody(rig);
+	cache_settle(rig->cache);
+	assert_in_range(rig_tier(rig, 0).objects, 9, 10);
+	assert_in_range(rig_stats(rig).left[CACHE_CAUSE_ROOM], 20, 21);
+}
+
 static void open_objects_stay_until_they_are_let_go(void **state)
 {
 	struct rig *rig = *state;
@@ -324,6 +338,7 @@ int main(void)
 		T(reads_of_an_open_file_beyond_the_first_pass_are_uses),
 		T(after_a_restart_the_oldest_go_first),
 		T(after_a_restart_those_not_used_for_longest_go_first_whatever_their_files_say),
+		T(an_index_that_is_full_makes_room_although_the_tier_has_some),
 		T(open_objects_stay_until_they_are_let_go),
 		T(who_looks_at_an_object_does_not_use_it),
 		T(what_left_is_told_with_its_name_and_why),

@@ -200,24 +200,22 @@ static void what_is_pinned_makes_no_room_for_others_whatever_they_need(void **st
 static void what_is_not_used_for_its_ttl_goes(void **state)
 {
 	struct rig *rig = *state;
+	tell_all(rig, NEIGHBOUR, "a/stays", (struct cache_limits){.ttl_ns = 3600 * NS_PER_S});
+	tell_all(rig, VICTIM, "a/goes", (struct cache_limits){.ttl_ns = 0});
 	struct cache_object *open = get_of(rig, VICTIM, "open");
+	cache_use(open, VICTIM);
 	cache_open(open);
-	rig_read(open, "open", 0, SIZE);
 	assert_int_equal(rig_load(open), 0);
 	for (int i = 0; i < 20; i++) {
 		use(rig, VICTIM, rig_name("o", (uint64_t)i));
 		use(rig, NEIGHBOUR, rig_name("p", (uint64_t)i));
 	}
-	tell_all(rig, NEIGHBOUR, "a/stays", (struct cache_limits){.ttl_ns = 3600 * NS_PER_S});
-	assert_int_equal(cache_object_state(open), CACHE_COMPLETE);
 	tell_all(rig, VICTIM, "a/goes", (struct cache_limits){.ttl_ns = NS_PER_MS});
-	use(rig, VICTIM, "late");                    /* the first that is counted under the name */
-	while (stats_of(rig, VICTIM).cached_objects) /* the keeper looks by itself */
+	while (stats_of(rig, VICTIM).cached_objects > 1) /* the keeper looks by itself */
 		sched_yield();
-	struct cache_departure left[CACHE_DEPARTURES];
-	assert_int_equal(cache_departures(rig->cache, left), 1);
-	assert_int_equal(left[0].cause, CACHE_CAUSE_UNUSED);
-	assert_string_equal(left[0].key, "late");
+	cache_settle(rig->cache);
+	assert_int_equal(rig_stats(rig).left[CACHE_CAUSE_UNUSED], 20);
+	assert_int_equal(stats_of(rig, NEIGHBOUR).cached_objects, 20);
 	assert_int_equal(cache_object_state(open), CACHE_COMPLETE);
 	cache_close(open);
 	cache_put(open);

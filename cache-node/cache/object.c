@@ -254,12 +254,20 @@ static void account(struct cache_object *o, struct body *b)
 	(void)pthread_mutex_unlock(&o->cache->lock);
 }
 
+/* A doubt is over in a moment, and must cost no file that is half there. */
+static bool takes_no_more(const struct tier *t)
+{
+	enum tier_state state = tier_state(t);
+	return state != TIER_WORKS && state != TIER_DOUBTED;
+}
+
 int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, struct body **ret)
 {
 	struct body *b = NULL;
 	int r = -ENOSPC;
+	bool doubted = cache_doubts(o->cache); /* before: a doubt that this one casts is its own failure */
 	(void)pthread_mutex_lock(&o->file_lock);
-	if (o->body && !atomic_load(&o->body->sealed) && tier_state(o->body->tier) != TIER_WORKS) {
+	if (o->body && !atomic_load(&o->body->sealed) && takes_no_more(o->body->tier)) {
 		(void)pthread_mutex_lock(&o->lock);
 		(void)drop_body_unlock(o, CACHE_CAUSE_DEVICE);
 	}
@@ -280,7 +288,7 @@ int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, 
 	}
 	(void)pthread_mutex_unlock(&o->file_lock);
 	*ret = b;
-	return b ? 0 : r;
+	return b ? 0 : r == -ENOSPC && doubted ? -EBUSY : r;
 }
 
 bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier **ret_tier)
@@ -628,13 +636,13 @@ const char *cache_object_tier(struct cache_object *o)
 	return name;
 }
 
-/* Verifies a body sealed in another boot; a bad one is dropped. */
-static int verify(struct cache_object *o, struct body *b)
+/* Verifies blocks of a body sealed in another boot; a bad one is dropped. */
+static int verify(struct cache_object *o, struct body *b, uint64_t first, uint64_t end)
 {
 	uint8_t *buf = scratch_take(o->cache);
 	if (!buf)
 		return -ENOMEM;
-	int r = body_verify(b, buf);
+	int r = body_verify(b, first, end, buf);
 	scratch_give(o->cache, buf);
 	if (r && !tier_lacks_means(r)) {
 		object_bad_block(o, b, 0, r);
@@ -643,34 +651,43 @@ static int verify(struct cache_object *o, struct body *b)
 	return r;
 }
 
+/* In turns, so that a huge one holds up no seal. */
 static void verify_run(struct job *job)
 {
 	struct cache_object *o = LIST_ENTRY(job, struct cache_object, verify);
 	struct cache *c = o->cache;
+	struct body *b = o->verifying;
+	uint64_t end = MIN(o->verified + VERIFY_INLINE / SIDECAR_BLOCK_BYTES, b->blocks);
+	int r = atomic_load(&c->quit) ? -ECANCELED : verify(o, b, o->verified, end);
+	o->verified = end;
+	if (r == 0 && end < b->blocks) {
+		workers_add(&c->sealers, job);
+		return;
+	}
 	(void)pthread_mutex_lock(&o->lock);
-	struct body *b = o->body ? body_ref(o->body) : NULL;
+	o->verifying = NULL;
 	(void)pthread_mutex_unlock(&o->lock);
-	int r = b && atomic_load(&b->unverified) ? verify(o, b) : 0;
-	(void)pthread_mutex_lock(&o->lock);
-	o->verifying = false;
-	(void)pthread_mutex_unlock(&o->lock);
-	if (b && r == 0 && c->sealed)
+	if (r == 0 && c->sealed)
 		c->sealed(c->ctx, &o->id);
 	(void)body_unref(b);
 	(void)cache_put(o);
+	(void)atomic_fetch_sub(&c->sealing, 1);
 }
 
 /* -EAGAIN: large objects are verified behind the caller's back, who reads by blocks meanwhile. */
-static int verify_later(struct cache_object *o)
+static int verify_later(struct cache_object *o, struct body *b)
 {
 	(void)pthread_mutex_lock(&o->lock);
 	bool start = !o->verifying;
-	o->verifying = true;
+	if (start)
+		o->verifying = body_ref(b);
 	(void)pthread_mutex_unlock(&o->lock);
 	if (start) {
 		(void)cache_ref(o);
+		(void)atomic_fetch_add(&o->cache->sealing, 1);
+		o->verified = 0;
 		o->verify.run = verify_run;
-		io_add(cache_writer(o), &o->verify);
+		workers_add(&o->cache->sealers, &o->verify);
 	}
 	return -EAGAIN;
 }
@@ -700,7 +717,7 @@ int cache_object_file(struct cache_object *o)
 	if (!b)
 		return -EAGAIN;
 	if (atomic_load(&b->unverified)) {
-		int r = o->size > VERIFY_INLINE ? verify_later(o) : verify(o, b);
+		int r = o->size > VERIFY_INLINE ? verify_later(o, b) : verify(o, b, 0, b->blocks);
 		if (r)
 			return r;
 	}

@@ -211,8 +211,9 @@ static void give_room(struct tier *t, uint64_t bytes)
 
 int tier_take(struct tier *t, uint16_t share, uint64_t bytes)
 {
-	if (tier_state(t) != TIER_WORKS)
-		return -EIO;
+	enum tier_state state = tier_state(t);
+	if (state != TIER_WORKS)
+		return state == TIER_DOUBTED ? -EBUSY : -EIO;
 	uint64_t reserve = t->shares ? share_reserve(t->shares, share, t->bytes_max) : 0;
 	if (!take_room(t, bytes, t->bytes_max - reserve))
 		return -ENOSPC;

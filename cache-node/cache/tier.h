@@ -140,8 +140,8 @@ void tier_due_less(struct tier *t, uint64_t bytes);
 /* Whether it has room for them, below what eviction begins at. */
 bool tier_has_room(const struct tier *t, uint64_t bytes);
 
-/* Takes @bytes of the tier's room for a share. 0; -ENOSPC: it has not so much; -EIO: it takes nothing now; -EDQUOT: the share may
- * not. */
+/* Takes @bytes of the tier's room for a share. 0; -ENOSPC: it has not so much; -EBUSY: it is doubted; -EIO: it takes nothing;
+ * -EDQUOT: the share may not. */
 MUST_CHECK int tier_take(struct tier *t, uint16_t share, uint64_t bytes);
 /* Takes them beyond all limits: they are there already. */
 void tier_add(struct tier *t, uint16_t share, uint64_t bytes);

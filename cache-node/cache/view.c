@@ -10,6 +10,7 @@ enum { PAGE = 4096, LEAST = 128 << 10 }; /* for less, mapping costs more than co
 /* Of maps that stay as long as their body is open: the kernel needs a 512th of that for its tables, and gives nothing back
  * before. */
 #define VIEWED_MAX (UINT64_C(8) << 30)
+#define FILE_LEAST (UINT64_C(4) << 20) /* bytes of a file that is worth a map */
 
 /* Nothing is read ahead of what is asked for: beside it a direct write may be on its way, and no page may hold the bytes from
  * before it (body.c). */
@@ -53,7 +54,7 @@ int view_begin(struct body *b, uint64_t offset, size_t len, struct view *ret, st
 	uint64_t from = offset / PAGE * PAGE;
 	size_t map_len = (size_t)(offset + len - from);
 
-	if (len < LEAST || b->fd < 0 || !body_checked(b, offset, len))
+	if (len < LEAST || b->size < FILE_LEAST || b->fd < 0 || !body_checked(b, offset, len))
 		return -ENODATA;
 	uint8_t *map = own_map(b);
 	*ret = (struct view){.map = map ? NULL : map_pages(b->fd, from, map_len), .map_len = map_len};

@@ -120,6 +120,32 @@ static bool awaits_mounter(struct source_set *set, size_t i, int r)
 	return now < set->mounter_due_ns;
 }
 
+/* As make_source(); files that are open get the new one too, for it may mend a proxy or a CA. */
+static int make_newest(struct node_dataset *d, size_t i, const struct source_credential *credential,
+		       struct err *err)
+{
+	const struct source_set *set = d->set;
+	int r = make_source(d, d->set, i, credential, err);
+
+	for (const struct source_set *older = set->older; older && !r; older = older->older)
+		if (older->config == set->config && older->read[i] &&
+		    strcmp(older->domains[i], set->domains[i]) == 0)
+			cache_source_follows(d->all->config.cache, set->read[i], older->read[i]);
+	return r;
+}
+
+/* Source @failed cannot be made, which is told; files of the later ones are read all the same. */
+static void make_later_ones(struct node_dataset *d, size_t failed)
+{
+	for (size_t i = failed + 1; i < d->set->spec->source_count; i++) {
+		struct source_credential credential;
+		struct err err = {0};
+		if (!d->set->list[i] && sources_credential(d->all, d->set, i, &credential, &err) == 0)
+			(void)make_newest(d, i, &credential, &err); /* its turn to be told comes */
+	}
+	(void)pthread_cond_broadcast(&d->changed);
+}
+
 /* Makes the sources that are missing, as far as their credentials are known. Both locks are held. */
 void sources_make(struct node_dataset *d)
 {
@@ -132,19 +158,19 @@ void sources_make(struct node_dataset *d)
 		if (sources_credential(d->all, set, i, &credential, &err)) {
 			(void)snprintf(d->message_text, sizeof d->message_text, "%s", err.text);
 			set->mounter_due_ns = 0;
-			(void)pthread_cond_broadcast(&d->changed);
+			make_later_ones(d, i);
 			return;
 		}
 		if (set->list[i])
 			continue;
-		int r = make_source(d, set, i, &credential, &err);
+		int r = make_newest(d, i, &credential, &err);
 		if (r) {
 			(void)snprintf(d->message_text, sizeof d->message_text, "%s", err_words(&err, r));
 			d->last_error = r;
 			d->phase = LARDER__V1__DATASET_STATUS__PHASE__FAILED;
 			d->source_retry_ns = clock_mono_ns() +
 					     (awaits_mounter(set, i, r) ? MOUNTER_RETRY_NS : SOURCE_RETRY_NS);
-			(void)pthread_cond_broadcast(&d->changed);
+			make_later_ones(d, i);
 			return;
 		}
 	}

@@ -560,6 +560,19 @@ static void an_open_that_waits_for_its_file_is_no_use_of_it(void **state)
 	cache_put(o);
 }
 
+static void a_doubt_about_a_disk_costs_no_file_that_is_half_there(void **state)
+{
+	struct rig *rig = *state;
+	struct cache_object *o = rig_get(rig, "half", 30 * MB);
+	rig_read(o, "half", 9 * MB, MB);
+	while (cache_object_cached_bytes(o) < MB)
+		sched_yield();                                   /* the writer has it */
+	atomic_store(&rig->cache->tiers[0].state, TIER_DOUBTED); /* until its next look */
+	assert_int_equal(rig_load(o), 0);
+	assert_int_equal(rig_stats(rig).left[CACHE_CAUSE_DEVICE], 0);
+	cache_put(o);
+}
+
 static void random_cancels_never_lose_or_repeat_an_answer(void **state)
 {
 	struct rig *rig = *state;
@@ -950,6 +963,7 @@ int main(void)
 		T(a_reader_in_order_that_gives_up_leaves_no_fetch_running_but_those_of_another),
 		T(a_reader_gets_no_eio_when_the_dataset_that_first_had_its_object_is_deleted),
 		T(an_open_that_waits_for_its_file_is_no_use_of_it),
+		T(a_doubt_about_a_disk_costs_no_file_that_is_half_there),
 		T(random_cancels_never_lose_or_repeat_an_answer),
 		T(when_no_tier_has_room_bytes_pass_by),
 		T(loads_side_by_side_of_more_than_the_tier_holds_are_all_done),

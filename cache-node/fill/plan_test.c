@@ -107,6 +107,25 @@ static void a_sequential_reader_gets_a_window_that_grows_to_its_limit(void **sta
 	plan_free(p);
 }
 
+static void the_window_doubles(void **state)
+{
+	struct plan *p = make(1024 * MB);
+	uint64_t window = 0;
+
+	for (uint64_t at = 0; window < PLAN_WINDOW_MAX; at += 128 * KB) {
+		plan_read(p, at, 128 * KB, 1);
+		uint64_t wanted = 0; /* whole blocks behind the read */
+		while (plan_wants(p, (at + 128 * KB + wanted) / (256 * KB), 1))
+			wanted += 256 * KB;
+		if (wanted < window + window / 2)
+			continue;
+		window = window ? 2 * window : PLAN_WINDOW_MIN;
+		assert_in_range(wanted, window, window + window / 2 + MB);
+		assert_true(at <= window);
+	}
+	plan_free(p);
+}
+
 struct steps_cost {
 	int waited, spans; /* reads that had to fetch themselves; fetches in all */
 	uint64_t blocks;
@@ -467,6 +486,7 @@ int main(void)
 		cmocka_unit_test(a_reader_that_jumps_fetches_only_its_own_blocks),
 		cmocka_unit_test(who_keeps_jumping_gets_neighbours_that_cost_next_to_nothing),
 		cmocka_unit_test(a_sequential_reader_gets_a_window_that_grows_to_its_limit),
+		cmocka_unit_test(the_window_doubles),
 		cmocka_unit_test(who_goes_by_equal_steps_waits_for_the_first_few_alone),
 		cmocka_unit_test(steps_that_differ_fetch_nothing_ahead),
 		cmocka_unit_test(a_file_that_is_mostly_here_is_completed_also_when_its_reader_left),

@@ -69,15 +69,15 @@ static void answer_release(struct cache_object *o, struct answer *a)
 	a->body = body_unref(a->body);
 }
 
-/* Reads a piece from the tier to *@buf and moves *@buf behind it. Before a body was verified in this boot, whole blocks are
- * read, so that each is verified. */
+/* Reads a piece from the tier to *@buf and moves *@buf behind it. Only whole blocks can be verified: those are read, unless each was
+ * since its file is open. */
 static int piece_read(struct cache_object *o, struct body *b, const struct piece *p, uint8_t **buf,
 		      struct iovec *ret)
 {
 	uint64_t from = p->offset, to = p->offset + p->length, bad = 0;
 
 	CHECK(b);
-	if (atomic_load(&b->unverified)) {
+	if (atomic_load(&b->unverified) || !body_checked(b, p->offset, p->length)) {
 		from = from / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
 		to = MIN((to + SIDECAR_BLOCK_BYTES - 1) / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES, b->size);
 	}
