@@ -69,8 +69,8 @@ static void answer_release(struct cache_object *o, struct answer *a)
 	a->body = body_unref(a->body);
 }
 
-/* Reads a piece from the tier to *@buf and moves *@buf behind it. Only whole blocks can be verified: those are read, unless each was
- * since its file is open. */
+/* Reads a piece from the tier to *@buf and moves *@buf behind it. Only whole blocks can be verified: those are read, unless
+ * each was since its file is open. */
 static int piece_read(struct cache_object *o, struct body *b, const struct piece *p, uint8_t **buf,
 		      struct iovec *ret)
 {
