@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -47,7 +47,10 @@ restart() {
 }
 
 scrub() {
-	run_make B="$build" "$build/cache-node/cache/scrub_test" && LARDER_SCRUB_SECONDS=256 "$build/cache-node/cache/scrub_test"
+	run_make B="$build" "$build/cache-node/cache/scrub_test" && LARDER_SCRUB_SECONDS=256 "$build/cache-node/cache/scrub_test" >"$build/scrub.out" 2>&1
+	status=$?
+	grep -v -e ' WARN ' -e ' OK ' -e ' RUN ' "$build/scrub.out" # each damage that it finds is a warning
+	return $status
 }
 
 failpoints() {
