@@ -7,6 +7,7 @@ import random
 
 import pytest
 
+from chunks import crc32c
 from harness import random_bytes, s3_dataset, wait_for
 from power import another_boot, own_mounts
 from truth import Files, assert_fetched, fetched, files_of, flip_a_bit, packs_of, wait_for_true_accounts
@@ -199,15 +200,6 @@ def test_a_read_of_one_page_gets_no_flipped_bit(origin, instance, size):
     os.close(fd)
     assert page[:] == want[5 * PAGE:6 * PAGE]
     assert instance.metric("larder_corrupt_blocks_total") == 1
-
-
-def crc32c(data):
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
-    return crc ^ 0xFFFFFFFF
 
 
 def unseal(data):

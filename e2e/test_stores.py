@@ -16,6 +16,7 @@ import time
 
 import pytest
 
+from chunks import crc32c
 from harness import Origin, free_port, random_bytes, wait_for
 from web import Web
 
@@ -148,21 +149,16 @@ def test_where_versions_are_kept_a_replaced_object_is_read_as_it_was_listed(stor
     assert entry["validator_kind"] == "strong"
 
 
-def crc32c(data):
-    """By the definition, bit by bit: boto3 computes it only with a library of its own."""
-    crc = 0xffffffff
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ (0x82f63b78 if crc & 1 else 0)
-    return base64.b64encode((crc ^ 0xffffffff).to_bytes(4, "big")).decode()
+def checksum_crc32c(data):
+    """boto3 computes it only with a library of its own."""
+    return base64.b64encode(crc32c(data).to_bytes(4, "big")).decode()
 
 
 @pytest.mark.parametrize("store, algorithm", [("versitygw", "CRC32"), ("versitygw", "CRC32C"), ("versitygw", "SHA256"),
                                               ("moto", "CRC32"), ("moto", "SHA256")], indirect=["store"])
 def test_checksums_that_the_store_offers_agree(store, instance, algorithm):
     data = random_bytes(100000, 3)
-    store.put("a", data, **({"ChecksumCRC32C": crc32c(data)} if algorithm == "CRC32C" else {"ChecksumAlgorithm": algorithm}))
+    store.put("a", data, **({"ChecksumCRC32C": checksum_crc32c(data)} if algorithm == "CRC32C" else {"ChecksumAlgorithm": algorithm}))
     head = store.client.head_object(Bucket="bucket", Key="a", ChecksumMode="ENABLED")
     assert f"Checksum{algorithm}" in head, head
     instance.start(dataset(store.endpoint))
