@@ -10,10 +10,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <poll.h>
 #include <signal.h>
 #include <sys/eventfd.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/statfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -109,6 +112,29 @@ static void what_was_synced_is_read_again_over_many_segments(void **state)
 	for (uint64_t i = 1; i <= 600; i++)
 		entry_check(rig.wal, i);
 	rig_close(&rig);
+}
+
+/* After a sync that failed, the kernel keeps pages that the disk never got, and calls them clean. */
+static void recovery_believes_the_page_cache(void **state)
+{
+	struct rusage before, after;
+	struct statfs fs;
+	struct rig rig;
+
+	rig_open(&rig, *state, 0);
+	assert_int_equal(wal_begin(rig.wal), 0);
+	assert_int_equal(append(&rig, 1, 100), 0);
+	assert_int_equal(sync_all(&rig), 0);
+	assert_int_equal(wal_files_sync(rig.files, 1, 1), 0);
+	rig_close(&rig);
+	assert_int_equal(getrusage(RUSAGE_SELF, &before), 0);
+	rig_open(&rig, *state, 0);
+	assert_int_equal(getrusage(RUSAGE_SELF, &after), 0);
+	assert_int_equal(wal_state(rig.wal, 0).last, 100);
+	rig_close(&rig);
+	assert_int_equal(statfs(*state, &fs), 0);
+	if (fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == XFS_SUPER_MAGIC) /* others may have no disk */
+		assert_true(after.ru_inblock - before.ru_inblock >= (long)(SEGMENT_BYTES / 512));
 }
 
 static void removed_segments_are_used_again_and_their_old_bytes_are_not_read(void **state)
@@ -372,6 +398,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 		T(what_was_synced_is_read_again_over_many_segments),
+		T(recovery_believes_the_page_cache),
 		T(removed_segments_are_used_again_and_their_old_bytes_are_not_read),
 		T(a_folder_belongs_to_one_process),
 		T(unfinished_files_and_spares_of_another_size_are_removed),

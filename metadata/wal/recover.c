@@ -75,9 +75,28 @@ static int read_segments(struct wal *w, struct err *err)
 	return rc;
 }
 
+/* Whether the process ended while it began @s: a part of its opening, the START and a MARK a group, is missing, and nothing
+ * else is there. Such a START must cut nothing off, for what it would cut is said again only by those MARKs. */
+static bool is_unfinished(const struct wal *w, const struct wal_segment *s)
+{
+	uint64_t opening = 1 + (uint64_t)w->c.groups, found = 0;
+
+	for (uint64_t i = 0; found < opening && i < s->size / WAL_SECTOR_BYTES; i++) {
+		struct wal_record r;
+		if (wal_record_decode(s->bytes, s->size, i * WAL_SECTOR_BYTES, s->number, &r) != 0)
+			continue;
+		if (i >= opening || r.kind != (i ? WAL_MARK : WAL_START) || r.flags)
+			return false;
+		found++;
+	}
+	return found < opening;
+}
+
 /* From the newest back: which segments belong to the log, and where each ends. */
 static void link_segments(struct wal *w)
 {
+	for (uint32_t i = w->segment_count; i-- > 0 && is_unfinished(w, &w->segments[i]);)
+		w->segments[i].is_void = true;
 	for (uint32_t i = w->segment_count; i-- > 1;) {
 		struct wal_segment *s = &w->segments[i];
 		struct wal_record r;

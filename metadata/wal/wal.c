@@ -133,6 +133,20 @@ static int write_batch(struct wal *w, uint64_t len, uint32_t chain)
 	return 0;
 }
 
+/* Says what is durable now, behind the end and without moving it: the next batch is written over it. It is one sector, so
+ * that the shortest batch covers it; where more groups took part than fit, the position alone speaks for the rest. */
+static int write_seal(struct wal *w)
+{
+	uint64_t len = 0, whole;
+
+	for (uint32_t i = 0; i < w->c.groups && len + MARK_BYTES <= WAL_SECTOR_BYTES; i++) {
+		uint32_t chain = w->chain; /* each follows on the log's end, none on another */
+		if (w->groups[i].syncing)
+			len += put_mark(w, i, MARK_BYTES, WAL_SEAL, &chain, w->buf + len);
+	}
+	return write_out(w, w->end.offset, len, &whole);
+}
+
 /* ---- segments ---- */
 
 /* A new segment: where the log ended, and how each group stands, so that older segments may go. */
@@ -204,7 +218,12 @@ int wal_begin(struct wal *w)
 	for (uint32_t i = 0; i < w->c.groups; i++) {
 		w->groups[i].durable_index = w->groups[i].last;
 		w->groups[i].dropped = w->groups[i].snapshot;
+		w->groups[i].syncing = true;
 	}
+	/* Before older words go: rot in the new ones must not pass for a start that was not finished. */
+	rc = write_seal(w);
+	if (rc == 0)
+		rc = w->ops->sync(w->disk, newest + 1);
 	for (uint32_t i = w->segment_count - 1; i-- > 0 && rc == 0;) {
 		if (!w->segments[i].is_void)
 			continue;
@@ -331,20 +350,6 @@ bool wal_sync_begin(struct wal *w, struct wal_sync *ret)
 	*ret = (struct wal_sync){.first = w->unsynced, .last = w->end.segment};
 	w->unsynced = w->end.segment;
 	return true;
-}
-
-/* Says what is durable now, behind the end and without moving it: the next batch is written over it. It is one sector, so
- * that the shortest batch covers it; where more groups took part than fit, the position alone speaks for the rest. */
-static int write_seal(struct wal *w)
-{
-	uint64_t len = 0, whole;
-
-	for (uint32_t i = 0; i < w->c.groups && len + MARK_BYTES <= WAL_SECTOR_BYTES; i++) {
-		uint32_t chain = w->chain; /* each follows on the log's end, none on another */
-		if (w->groups[i].syncing)
-			len += put_mark(w, i, MARK_BYTES, WAL_SEAL, &chain, w->buf + len);
-	}
-	return write_out(w, w->end.offset, len, &whole);
 }
 
 int wal_sync_end(struct wal *w)

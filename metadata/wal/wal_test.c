@@ -365,6 +365,88 @@ static void snapshot_without_its_record(void **state)
 	free(s);
 }
 
+/* Begins a log whose last word is a vote, in a segment of its own: recovery lets such segments go. */
+static struct raft_hard vote_alone(struct story *s, uint64_t seed)
+{
+	begin_story(s, seed);
+	if (seed % 2)
+		reopen(s, "ended");
+	const struct wal_batch b = {.hard = {77, 3, 0}, .first = 1, .last = 0};
+	assert_int_equal(wal_append(s->wal, 0, &b), 0);
+	assert_true(wal_sync_begin(s->wal, &s->sync));
+	disk_sync_begin(&s->disk, s->sync.first, s->sync.last);
+	disk_sync_end(&s->disk);
+	assert_int_equal(wal_sync_end(s->wal), 0);
+	s->wal = wal_free(s->wal);
+	return b.hard;
+}
+
+static void assert_remembers(struct story *s, struct raft_hard hard)
+{
+	s->wal = wal_free(s->wal);
+	open_log(s);
+	assert_int_equal(wal_state(s->wal, 0).hard.term, hard.term);
+	assert_int_equal(wal_state(s->wal, 0).hard.vote, hard.vote);
+	assert_int_equal(wal_state(s->wal, 0).last, s->v[0].last);
+	assert_int_equal(wal_state(s->wal, 0).lost_to, 0);
+}
+
+static uint32_t calls_left; /* writes and syncs, before the process ends */
+
+static int write_or_end(void *disk, uint64_t n, uint64_t offset, const void *buf, uint64_t len)
+{
+	return calls_left-- ? disk_ops.write(disk, n, offset, buf, len) : -EIO;
+}
+
+static int sync_or_end(void *disk, uint64_t n)
+{
+	return calls_left-- ? disk_ops.sync(disk, n) : -EIO;
+}
+
+static void a_vote_is_forgotten_by_an_end_during_the_start(void **state)
+{
+	struct story *s = malloc(sizeof *s);
+	struct wal_ops ending = disk_ops;
+
+	ending.write = write_or_end;
+	ending.sync = sync_or_end;
+	for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+		const struct raft_hard hard = vote_alone(s, seed);
+		for (int rc = -EIO; rc != 0;) {
+			assert_int_equal(wal_open(&config, &ending, &s->disk, &(struct wal_position){0, 0},
+						  &s->wal, NULL),
+					 0);
+			calls_left = (uint32_t)rng_below(&s->rng, 12);
+			rc = wal_begin(s->wal);
+			if (rng_below(&s->rng, 2))
+				disk_power_cut(&s->disk, 50);
+			assert_remembers(s, hard);
+			assert_int_equal(wal_hole(s->wal).segment, 0);
+			s->wal = wal_free(s->wal);
+		}
+		end_story(s);
+	}
+	free(s);
+}
+
+static void a_vote_is_forgotten_by_rot_right_after_the_start(void **state)
+{
+	struct story *s = malloc(sizeof *s);
+
+	for (uint64_t seed = 1; seed <= 4; seed++) {
+		const struct raft_hard hard = vote_alone(s, seed);
+		open_log(s);
+		assert_int_equal(wal_begin(s->wal), 0);
+		disk_power_cut(&s->disk, 100);
+		for (uint32_t i = 0; i < s->disk.count; i++)
+			if (s->disk.files[i].number == wal_end(s->wal).segment)
+				s->disk.files[i].cache[(seed > 2 ? WAL_SECTOR_BYTES : 0) + 70] ^= 1;
+		assert_remembers(s, hard);
+		end_story(s);
+	}
+	free(s);
+}
+
 static void limits(void **state)
 {
 	static const struct wal_config bad[] = {
@@ -431,6 +513,8 @@ int main(void)
 		cmocka_unit_test(rot),
 		cmocka_unit_test(a_batch_written_astray_passes_for_a_torn_tail),
 		cmocka_unit_test(snapshot_without_its_record),
+		cmocka_unit_test(a_vote_is_forgotten_by_an_end_during_the_start),
+		cmocka_unit_test(a_vote_is_forgotten_by_rot_right_after_the_start),
 		cmocka_unit_test(limits),
 		cmocka_unit_test(records),
 	};
