@@ -184,7 +184,7 @@ static void restore(struct node *n, const struct raft_snapshot *s)
 	n->since_bytes = 0;
 	FAILPOINT(STATE_SWAPPED);
 	forget_replaced(n, &s->members);
-	node_jumped(n);
+	node_jumped(n, s->term);
 	node_moved(n);
 }
 

@@ -16,6 +16,7 @@
 
 static void save_later(struct node *n, const char *why)
 {
+	n->since_bytes = n->c.snapshot_bytes; /* it is still due */
 	n->save_not_before_ns = loop_now_ns(n->c.loop) + SAVE_AGAIN_NS;
 	log_write(LOG_ERROR, "no snapshot was taken", LOG_STR("why", why), NULL);
 }
@@ -45,19 +46,34 @@ void node_save_if_due(struct node *n)
 		save_later(n, err_text(r));
 }
 
-/* The log goes back to the snapshot before this one, so that a member can start if the newest file has rotted. */
+/* Whether the entries behind @from, up to @to, take more than half of what the log in memory may hold. */
+static bool crowd_the_log(const struct node *n, uint64_t from, uint64_t to)
+{
+	uint64_t bytes = 0;
+
+	for (uint64_t i = from + 1; i <= to; i++) {
+		const struct raft_entry *e = raft_entry(n->core, i);
+		bytes += e ? e->len : 0;
+	}
+	return to - from > n->c.raft.log_entries_max / 2 || bytes > n->c.raft.log_bytes_max / 2;
+}
+
+/* The log goes back to the snapshot before this one, so that a member can start if the newest file has rotted. In memory it does
+ * so only while that leaves room for the entries that make the next snapshot due. */
 static void compact(struct node *n, uint64_t index)
 {
 	struct raft_event taken = {.kind = RAFT_SNAPSHOT_TAKEN, .index = index};
-	struct raft_event old = {.kind = RAFT_COMPACT, .index = n->saved_index};
+	uint64_t before = n->saved_index;
 
-	if (index <= n->saved_index)
+	if (index <= before)
 		return; /* one of a leader overtook it */
+	struct raft_event old = {.kind = RAFT_COMPACT,
+				 .index = crowd_the_log(n, before, index) ? index : before};
 	n->saved_index = index;
 	if (driver_step(n, &taken) != 0 || old.index == 0 || driver_step(n, &old) != 0)
 		return;
 	FAILPOINT(LOG_CUT);
-	int r = wal_drop(n->wal, 0, old.index);
+	int r = wal_drop(n->wal, 0, before);
 	FAILPOINT(LOG_WAS_CUT);
 	if (r)
 		driver_fail(n, r, "removing a part of the log");
@@ -89,8 +105,8 @@ static void tell_core(struct node *n, uint64_t peer, bool failed)
 	(void)driver_step(n, &e); /* it may not lead any more */
 }
 
-/* A snapshot was refused. Perhaps its file has rotted here, and would be given again and again until the next one is due: that
- * one is taken now. But not each time, for it may be the receiver's disk that is full. */
+/* A snapshot was refused, or cannot be read. Perhaps its file has rotted here, and would be given again and again until the next
+ * one is due: that one is taken now. But not each time, for it may be the receiver's disk that is full. */
 static void renew(struct node *n)
 {
 	int64_t now = loop_now_ns(n->c.loop);
@@ -112,7 +128,7 @@ static void on_done(void *owner, struct stream_out *s, int status, const struct 
 	log_write(status ? LOG_WARN : LOG_INFO,
 		  status ? "a snapshot was not handed over" : "a snapshot was handed over",
 		  LOG_INT("member", member_number(peer)), LOG_STR("why", err->text), NULL);
-	if (status == -ECANCELED)
+	if (status == -ECANCELED || status == -EIO)
 		renew(n);
 	tell_core(n, peer, status != 0);
 }
@@ -168,6 +184,8 @@ void node_hand_over(struct node *n, const struct raft_message *m)
 
 	if (!r)
 		return;
+	if (r == -ERR_CORRUPT || r == -ERR_UNSUPPORTED || r == -EIO)
+		renew(n);
 	if (!n->complained_ns || loop_now_ns(n->c.loop) - n->complained_ns > COMPLAIN_NS)
 		log_write(LOG_WARN, "no snapshot can be handed over", LOG_INT("member", member_number(m->to)),
 			  LOG_STR("why", err_text(r)), NULL);

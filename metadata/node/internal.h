@@ -96,11 +96,12 @@ struct node {
 	struct condition condition;
 
 	/* Requests. */
-	struct list asked;   /* proposals that the core has not seen */
-	struct list taken;   /* ... those of this turn */
-	struct list waiting; /* ... that are in the log, by index */
-	struct list reads;   /* not asked yet */
-	struct list groups;  /* of reads, by number */
+	struct list asked;     /* proposals that the core has not seen */
+	struct list taken;     /* ... those of this turn */
+	struct list waiting;   /* ... that are in the log, by index */
+	uint64_t applied_term; /* nothing that was proposed in an older one waits */
+	struct list reads;     /* not asked yet */
+	struct list groups;    /* of reads, by number */
 	uint64_t
 		last_group; /* numbers differ from those of earlier processes, whose answers may still come */
 	struct loop_timer patience;       /* a leader's answer to a read may be lost */
@@ -178,11 +179,11 @@ void outbox_on_timer(struct loop_timer *t);
 void node_ask(struct node *n);
 
 /* The entry @e was applied, and @a is the answer; the state has moved on, by entries or a snapshot; the core told of a read; a
- * snapshot took the place of what proposals waited for. */
+ * snapshot of @term took the place of what proposals waited for. */
 void node_answer(struct node *n, const struct raft_entry *e, const struct machine_answer *a);
 void node_moved(struct node *n);
 void node_read_told(struct node *n, const struct raft_read *r);
-void node_jumped(struct node *n);
+void node_jumped(struct node *n, uint64_t term);
 
 /* Reads that nobody will answer any more end. */
 void node_on_patience(struct loop_timer *t);

@@ -241,6 +241,10 @@ static void what_is_applied_is_not_told_as_lost_after_others_led(void **state)
 		      node_status(places[(id + 1) % 3 + 1].node).raft.role == RAFT_LEADER);
 	isolate(id, false);
 	AFTER_A_WHILE(leader() && all_are_equal());
+	for (size_t i = 0; i < LENGTH(old); i++) { /* though no log reaches as far as they did */
+		assert_true(old[i].done);
+		assert_int_equal(old[i].status, -EAGAIN);
+	}
 	/* It leads again, and its log is still shorter than it once was. */
 	while (leader() != id) {
 		int r = leader() ? node_transfer(places[leader()].node, id) : 0;
@@ -253,14 +257,12 @@ static void what_is_applied_is_not_told_as_lost_after_others_led(void **state)
 	} while (new.status == -EBUSY);
 	assert_int_equal(new.status, 0);
 	assert_int_equal(new.before, 1);
-	(void)set(7, 3);
-	for (size_t i = 0; i < LENGTH(old); i++)
-		if (!old[i].done)
-			node_forget(places[id].node, &old[i].r);
 }
 
-/* Changes a byte in the middle of the newest snapshot of @id. */
-static void rot_snapshot(uint64_t id)
+#define IN_THE_STATE 100000 /* a byte of a snapshot's file */
+
+/* Changes the byte @at of the newest snapshot of @id. */
+static void rot_snapshot(uint64_t id, uint64_t at)
 {
 	char path[512], name[64];
 	uint64_t index = node_status(places[id].node).raft.snapshot_index;
@@ -272,9 +274,9 @@ static void rot_snapshot(uint64_t id)
 		(void)snprintf(name, sizeof name, "%016llx-%016x.snap", (unsigned long long)index, term);
 		fd = openat(dir_fd, name, O_RDWR | O_CLOEXEC);
 	}
-	assert_int_equal(fd_pread_full(fd, &byte, 1, 100000), 0);
+	assert_int_equal(fd_pread_full(fd, &byte, 1, at), 0);
 	byte ^= 1;
-	assert_int_equal(fd_pwrite_full(fd, &byte, 1, 100000), 0);
+	assert_int_equal(fd_pwrite_full(fd, &byte, 1, at), 0);
 	(void)close(fd);
 	(void)close(dir_fd);
 }
@@ -284,7 +286,7 @@ static void a_member_whose_snapshot_rots_is_made_good(void **state)
 	for (uint64_t i = 1; i <= 3 * ENTRIES; i++)
 		(void)set(i % NUMBERS, i);
 	AFTER_A_WHILE(all_are_equal());
-	rot_snapshot(2);
+	rot_snapshot(2, IN_THE_STATE);
 	stop(2);
 	start(2); /* from the one before, and a log that goes back to it */
 	assert_false(node_status(places[2].node).raft.repairing);
@@ -295,26 +297,36 @@ static void a_member_whose_snapshot_rots_is_made_good(void **state)
 	stop(2);
 	start(2); /* which lets the older log go */
 	AFTER_A_WHILE(leader() && all_are_equal());
-	rot_snapshot(2);
+	rot_snapshot(2, IN_THE_STATE);
 	stop(2);
 	start(2); /* with a hole: no vote until a leader has filled it */
 	AFTER_A_WHILE(leader() && all_are_equal() && !node_status(places[2].node).raft.repairing);
 }
 
-static void a_leader_whose_snapshot_rots_gives_a_new_member_another(void **state)
+static void add_a_member_after_rot(uint64_t at)
 {
 	struct raft_change c = {.kind = RAFT_ADD_LEARNER, .member = 4};
 
 	for (uint64_t i = 1; i <= 2 * ENTRIES + ENTRIES / 2; i++) /* the next one is far away */
 		(void)set(i % NUMBERS, i);
 	AFTER_A_WHILE(leader() && all_are_equal());
-	rot_snapshot(leader());
+	rot_snapshot(leader(), at);
 	make(4, NULL);
 	start(4);
 	c.context = places[4].address;
 	c.context_len = (uint32_t)strlen(places[4].address);
 	change(&c);
 	AFTER_A_WHILE(leader() && all_are_equal() && numbers(4)->index > 2 * ENTRIES);
+}
+
+static void a_leader_whose_snapshot_rots_gives_a_new_member_another(void **state)
+{
+	add_a_member_after_rot(IN_THE_STATE);
+}
+
+static void a_leader_who_cannot_read_its_snapshot_tries_it_for_ever(void **state)
+{
+	add_a_member_after_rot(0);
 }
 
 static uint64_t views; /* that were taken to be written as snapshots */
@@ -347,6 +359,27 @@ static void a_full_disk_is_not_written_to_again_at_each_step(void **state)
 	AFTER_A_WHILE(node_status(places[1].node).raft.snapshot_index > ENTRIES);
 	stop(1);
 	group_machine = &test_machine;
+}
+
+static void a_log_that_was_full_once_stays_so(void **state)
+{
+	struct ask k;
+
+	assert_int_equal(end(state), 0);
+	make(1, &(struct raft_members){1, {{1, false}}});
+	start(1);
+	assert_int_equal(mkdirat(places[1].dir_fd, "snapshots/new.part", 0700), 0);
+	(void)set(1, 1);
+	do {
+		propose(places[1].node, &k, 1, 1);
+		AFTER_A_WHILE(k.done);
+	} while (k.status == 0);
+	assert_int_equal(k.status, -EBUSY);
+	assert_int_equal(unlinkat(places[1].dir_fd, "snapshots/new.part", AT_REMOVEDIR), 0);
+	AFTER_A_WHILE(node_status(places[1].node).raft.snapshot_index > ENTRIES);
+	propose(places[1].node, &k, 1, 2);
+	AFTER_A_WHILE(k.done);
+	assert_int_equal(k.status, 0);
 }
 
 /* Nothing lets the others of a group make up for what it would lose: it is alone. */
@@ -717,6 +750,9 @@ int main(void)
 		cmocka_unit_test_setup_teardown(a_leader_whose_snapshot_rots_gives_a_new_member_another,
 						begin, end),
 		cmocka_unit_test_setup_teardown(a_full_disk_is_not_written_to_again_at_each_step, begin, end),
+		cmocka_unit_test_setup_teardown(a_leader_who_cannot_read_its_snapshot_tries_it_for_ever,
+						begin, end),
+		cmocka_unit_test_setup_teardown(a_log_that_was_full_once_stays_so, begin, end),
 		cmocka_unit_test_setup_teardown(
 			a_member_that_ends_before_each_snapshot_does_not_pile_up_segments, begin, end),
 		cmocka_unit_test_setup_teardown(reads_see_what_was_written_before_them_on_every_member, begin,

@@ -134,6 +134,24 @@ static void propose_all(struct node *n)
 	}
 }
 
+/* Something of @term is committed. What was proposed in an older one and still waits would stand behind it, which no log has. */
+static void give_up_older(struct node *n, uint64_t term)
+{
+	struct list lost;
+
+	if (term <= n->applied_term)
+		return;
+	n->applied_term = term;
+	list_init(&lost);
+	list_for_each_safe (at, next, &n->waiting) {
+		if (LIST_ENTRY(at, struct node_request, node)->term < term) {
+			list_remove(at);
+			list_push_back(&lost, at);
+		}
+	}
+	finish_all(&lost, -EAGAIN);
+}
+
 void node_answer(struct node *n, const struct raft_entry *e, const struct machine_answer *a)
 {
 	while (!list_empty(&n->waiting) && first_of(&n->waiting)->index <= e->index) {
@@ -141,12 +159,14 @@ void node_answer(struct node *n, const struct raft_entry *e, const struct machin
 		bool is_it = r->index == e->index && r->term == e->term;
 		finish(r, is_it ? 0 : -EAGAIN, is_it ? a : NULL);
 	}
+	give_up_older(n, e->term);
 }
 
-void node_jumped(struct node *n)
+void node_jumped(struct node *n, uint64_t term)
 {
 	while (!list_empty(&n->waiting) && first_of(&n->waiting)->index <= n->applied)
 		finish(first_of(&n->waiting), -ECANCELED, NULL);
+	give_up_older(n, term);
 }
 
 /* ---- reads ---- */

@@ -104,6 +104,8 @@ int snapshot_write(const struct snapshot_folder *f, int file, const struct raft_
 
 /* ---- reading ---- */
 
+#define ROTTED "its bytes are not those that were written"
+
 int snapshot_measure(const struct snapshot_folder *f, int file, uint64_t *ret_bytes,
 		     struct hash256 *ret_digest)
 {
@@ -120,20 +122,21 @@ int snapshot_measure(const struct snapshot_folder *f, int file, uint64_t *ret_by
 	return r;
 }
 
-/* The state between the header and the digest at @end, into @loader and @sum. */
-static int read_state(const struct snapshot_folder *f, int file, uint64_t end, void *loader,
+/* The bytes from @begin to the digest at @end, into @sum, and into @loader if there is one. */
+static int read_state(const struct snapshot_folder *f, int file, uint64_t begin, uint64_t end, void *loader,
 		      struct hash256_sum *sum, struct err *err)
 {
 	CLEANUP(mem_free) void *piece = mem_alloc(PIECE_BYTES);
 	int r = piece ? 0 : err_set(err, -ENOMEM, "out of memory");
 
-	for (uint64_t at = SNAPSHOT_HEADER_BYTES, n; r == 0 && at < end; at += n) {
+	for (uint64_t at = begin, n; r == 0 && at < end; at += n) {
 		n = MIN(end - at, PIECE_BYTES);
 		r = f->ops->read(f->folder, file, piece, (size_t)n, at);
 		if (r)
 			return err_set(err, r, "%s", err_text(r));
 		hash256_sum_add(sum, piece, (size_t)n);
-		r = f->machine->loader_write(loader, piece, (size_t)n, err);
+		if (loader)
+			r = f->machine->loader_write(loader, piece, (size_t)n, err);
 	}
 	return r;
 }
@@ -145,12 +148,12 @@ static int finish(const struct machine *m, void *loader, struct hash256_sum *sum
 	const struct hash256 is = hash256_sum_end(sum);
 
 	if (loaded == 0 && hash256_compare(&is, digest) != 0)
-		return err_set(err, -ERR_CORRUPT, "its bytes are not those that were written");
+		return err_set(err, -ERR_CORRUPT, ROTTED);
 	return loaded ? loaded : m->loader_end(loader, ret_state, err);
 }
 
-int snapshot_read(const struct snapshot_folder *f, int file, struct raft_snapshot *ret, void **ret_state,
-		  struct err *err)
+static int read_known(const struct snapshot_folder *f, int file, struct raft_snapshot *ret, void **ret_state,
+		      struct err *err)
 {
 	CLEANUP(hash256_sum_free) struct hash256_sum *sum = NULL;
 	const struct machine *m = f->machine;
@@ -172,10 +175,32 @@ int snapshot_read(const struct snapshot_folder *f, int file, struct raft_snapsho
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
 	hash256_sum_add(sum, header, sizeof header);
-	r = read_state(f, file, bytes - HASH256_BYTES, loader, sum, err);
+	r = read_state(f, file, SNAPSHOT_HEADER_BYTES, bytes - HASH256_BYTES, loader, sum, err);
 	r = finish(m, loader, sum, &digest, r, ret_state, err);
 	(void)m->loader_free(loader);
 	if (r == 0)
 		*ret = s;
 	return r;
+}
+
+/* Whether the file is known not to be what was written. In every version it ends in the digest of all before. */
+static bool has_rotted(const struct snapshot_folder *f, int file)
+{
+	CLEANUP(hash256_sum_free) struct hash256_sum *sum = NULL;
+	struct hash256 digest;
+	uint64_t bytes = 0;
+
+	if (snapshot_measure(f, file, &bytes, &digest) != 0 || hash256_sum_new(&sum) != 0 ||
+	    read_state(f, file, 0, bytes - HASH256_BYTES, NULL, sum, NULL) != 0)
+		return false;
+	const struct hash256 is = hash256_sum_end(sum);
+	return hash256_compare(&is, &digest) != 0;
+}
+
+int snapshot_read(const struct snapshot_folder *f, int file, struct raft_snapshot *ret, void **ret_state,
+		  struct err *err)
+{
+	int r = read_known(f, file, ret, ret_state, err);
+
+	return r == -ERR_UNSUPPORTED && has_rotted(f, file) ? err_set(err, -ERR_CORRUPT, ROTTED) : r;
 }

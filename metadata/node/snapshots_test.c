@@ -151,6 +151,26 @@ static void the_newest_whole_snapshot_is_found(void **state)
 	folder_free(dir);
 }
 
+static void rot_in_a_version_passes_for_a_newer_format(void **state)
+{
+	static const off_t versions[] = {4, SNAPSHOT_HEADER_BYTES + 4}; /* of the file, of the state */
+	struct err err = {0};
+	uint64_t index = 0;
+	struct rig g;
+
+	for (size_t i = 0; i < LENGTH(versions); i++) {
+		char *dir = folder_new();
+		rig_open(&g, dir);
+		save(&g, 110);
+		save(&g, 210);
+		rot(&g, "00000000000000d2-0000000000000003.snap", versions[i]);
+		assert_int_equal(load(&g, &index, &err), 0);
+		assert_int_equal(index, 110);
+		rig_close(&g);
+		folder_free(dir);
+	}
+}
+
 static void a_first_snapshot_is_of_an_empty_state(void **state)
 {
 	const struct raft_snapshot first = {1, 1, {1, {{7, false}}}};
@@ -262,6 +282,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_newest_whole_snapshot_is_found),
+		cmocka_unit_test(rot_in_a_version_passes_for_a_newer_format),
 		cmocka_unit_test(a_first_snapshot_is_of_an_empty_state),
 		cmocka_unit_test(one_of_another_member_is_taken_when_it_is_whole),
 		cmocka_unit_test(a_header_has_one_form),
