@@ -46,19 +46,20 @@ static int op_list(void *folder, shelf_seen *seen, void *arg)
 	return r;
 }
 
-static bool has_room(int fd, size_t len)
+static bool has_room(int fd, size_t len, bool is_urgent)
 {
 	struct statvfs is;
 
 	if (fstatvfs(fd, &is) < 0 || !is.f_blocks)
 		return true; /* it does not tell */
-	return (uint64_t)is.f_bavail * is.f_frsize >=
-	       len + MIN(RESERVE_BYTES, (uint64_t)is.f_blocks * is.f_frsize / 10);
+	uint64_t reserve = MIN(RESERVE_BYTES, (uint64_t)is.f_blocks * is.f_frsize / 10);
+	return (uint64_t)is.f_bavail * is.f_frsize >= len + (is_urgent ? reserve / 4 : reserve);
 }
 
-static int op_write(void *folder, const char *name, uint64_t offset, const void *bytes, size_t len)
+static int op_write(void *folder, const char *name, uint64_t offset, const void *bytes, size_t len,
+		    bool is_urgent)
 {
-	if (!has_room(fd_of(folder), len))
+	if (!has_room(fd_of(folder), len, is_urgent))
 		return -ENOSPC;
 	CLEANUP(fd_close)
 	int fd = openat(fd_of(folder), name,

@@ -53,6 +53,9 @@ int intake_write(struct keeper *k, struct intake *in, const struct chunk_message
 		(void)mem_free(bytes);
 		return -ENOMEM;
 	}
+	/* Nothing is collected while a root is missing, so a disk without room for one would never get any. */
+	const struct chunk *c = ledger_find(&k->ledger, &in->file.hash);
+	j->shelf.is_urgent = c && c->root_uses;
 	j->of = in;
 	j->shelf.offset = m->offset;
 	j->shelf.length = in->length;

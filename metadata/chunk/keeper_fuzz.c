@@ -43,7 +43,8 @@ static void plant(struct rig *r, const uint8_t *bytes, uint32_t len)
 		return;
 	(void)snprintf(name, sizeof name, "%.*s", (int)(end - bytes), (const char *)bytes);
 	if (name[0])
-		(void)folder_ops.write(&r->m[1].folder, name, 0, end + 1, (size_t)(bytes + len - end - 1));
+		(void)folder_ops.write(&r->m[1].folder, name, 0, end + 1, (size_t)(bytes + len - end - 1),
+				       false);
 	r->m[1].folder.fails_in = 0;
 	r->m[1].folder.fails = false;
 	rig_start(r, 1);

@@ -327,6 +327,19 @@ static void garbage_goes_by_an_entry_and_only_that(void **state)
 	assert_int_equal(keeper_counts(r->m[2].keeper).collected, 3);
 }
 
+static void a_disk_without_room_for_a_root_collects_nothing_any_more(void **state)
+{
+	CLEANUP(rig_free) struct rig *r = rig_new(3);
+	const struct tree old = tree_of(1, 2), new = tree_of(3, 4);
+
+	make_version(r, &old);
+	ticks(r, 5 * SECOND);
+	r->m[3].folder.nearly_full = true;
+	make_version(r, &new);
+	ticks(r, 10 * SECOND);
+	assert_int_equal(keeper_counts(r->m[3].keeper).collected, 3);
+}
+
 static void a_new_process_keeps_what_builds_may_count_on(void **state)
 {
 	CLEANUP(rig_free) struct rig *r = rig_new(1);
@@ -424,6 +437,7 @@ int main(void)
 		cmocka_unit_test(a_head_and_a_change_never_pass_each_other),
 		cmocka_unit_test(rot_is_found_by_the_scrubber_and_by_who_fetches),
 		cmocka_unit_test(garbage_goes_by_an_entry_and_only_that),
+		cmocka_unit_test(a_disk_without_room_for_a_root_collects_nothing_any_more),
 		cmocka_unit_test(a_new_process_keeps_what_builds_may_count_on),
 		cmocka_unit_test(nothing_goes_while_a_root_cannot_be_read),
 		cmocka_unit_test(puts_are_bounded),

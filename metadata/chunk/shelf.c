@@ -89,7 +89,7 @@ static int add_to_sum(const struct shelf_job *j)
 static int write_piece(const struct shelf *s, const struct shelf_job *j)
 {
 	const struct name n = temporary_name(&j->files[0]);
-	int r = s->ops->write(s->folder, n.text, j->offset, j->bytes, j->len);
+	int r = s->ops->write(s->folder, n.text, j->offset, j->bytes, j->len, j->is_urgent);
 
 	return r ? r : add_to_sum(j);
 }

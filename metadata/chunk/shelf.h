@@ -24,8 +24,9 @@ typedef int shelf_seen(void *arg, const char *name, uint64_t bytes);
 struct shelf_ops {
 	/* Tells of each file, until @seen answers other than 0. It may remove that file. */
 	int (*list)(void *folder, shelf_seen *seen, void *arg);
-	/* At offset 0 the file is made. */
-	int (*write)(void *folder, const char *name, uint64_t offset, const void *bytes, size_t len);
+	/* At offset 0 the file is made. What @is_urgent may take some of the room that is kept free. */
+	int (*write)(void *folder, const char *name, uint64_t offset, const void *bytes, size_t len,
+		     bool is_urgent);
 	/* -ENODATA: the file is shorter. */
 	int (*read)(void *folder, const char *name, uint64_t offset, void *ret, size_t len);
 	int (*sync)(void *folder, const char *name); /* its bytes */
@@ -66,6 +67,7 @@ struct shelf_job {
 	uint32_t count;
 	uint64_t offset, length; /* of .bytes in the chunk, and of the whole */
 	uint32_t len;
+	bool is_urgent;          /* of a write */
 	uint8_t *bytes;          /* the job's owner frees it, and .names */
 	struct hash256_sum *sum; /* borrowed */
 	struct hash256 *names;

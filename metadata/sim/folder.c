@@ -81,14 +81,15 @@ static struct folder_file *make(struct folder *f, const char *name)
 	return file;
 }
 
-static int op_write(void *folder, const char *name, uint64_t offset, const void *bytes, size_t len)
+static int op_write(void *folder, const char *name, uint64_t offset, const void *bytes, size_t len,
+		    bool is_urgent)
 {
 	struct folder *f = folder;
 	struct folder_file *file = find(f, name);
 
 	if (fails(f))
 		return -EIO;
-	if (f->full || offset + len > FOLDER_FILE_MAX)
+	if (f->full || (f->nearly_full && !is_urgent) || offset + len > FOLDER_FILE_MAX)
 		return -ENOSPC;
 	if (!file && !offset)
 		file = make(f, name);

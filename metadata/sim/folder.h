@@ -28,6 +28,7 @@ struct folder {
 	struct folder_file *files;
 	uint32_t count, room;
 	bool full;
+	bool nearly_full;  /* only what is urgent can be written */
 	uint32_t fails_in; /* that call from now, and all behind it, do nothing and answer -EIO; 0: none */
 	bool fails;
 };
