@@ -94,16 +94,20 @@ int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const 
 			struct err *err)
 {
 	CLEANUP(free_str) char *part = mem_printf("%s.%d.part", o->operand, (int)getpid());
-	CLEANUP(free_str) char *kept = NULL; /* what was said of the one that has the name */
+	CLEANUP(free_str) char *kept = NULL; /* what was said of the one that has a name */
+	/* The older one may be the last that has what this one lacks. */
+	bool has_older = access(o->operand, F_OK) == 0;
+	CLEANUP(free_str) char *lesser = mem_printf("%s%s", o->operand, has_older ? ".incomplete" : "");
 	int r = err_set(err, -ENOMEM, "out of memory");
 
 	/* Each may lack a chunk of another version for a moment. */
-	for (size_t i = 0; part && r && i < (kept ? ROUNDS : 1) * g->n_members; i++) {
+	for (size_t i = 0; part && lesser && r && i < (kept ? ROUNDS : 1) * g->n_members; i++) {
 		CLEANUP(free_str) char *said = NULL;
 		r = fetch(g->members[i % g->n_members]->address, tls, part, err);
 		if (!r)
 			r = run_master("verify", part, o, &said, err);
-		int named = r == EXIT_GOOD || r == EXIT_PARTLY ? give_name(part, o->operand, err) : 1;
+		int named = r == EXIT_GOOD || r == EXIT_PARTLY ? give_name(part, r ? lesser : o->operand, err)
+							       : 1;
 		(void)unlink(part);
 		if (named < 0)
 			return named;
@@ -114,5 +118,10 @@ int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const 
 	}
 	if (kept)
 		(void)fputs(kept, stdout);
+	if (has_older && !r)
+		(void)unlink(lesser);
+	else if (has_older && kept)
+		(void)fprintf(stderr, "larder: %s stays as it is; the new backup lacks chunks and is %s\n",
+			      o->operand, lesser);
 	return r && kept ? EXIT_PARTLY : r;
 }

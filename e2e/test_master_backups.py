@@ -79,6 +79,25 @@ def test_a_backup_under_load_is_one_moment_and_founds_an_equal_group(group, fold
           f"state {told['hash']:016x}, restored {born['hash']:016x}")
 
 
+def test_a_backup_that_lacks_chunks_replaces_a_whole_one(group, folder):  # noqa: F811
+    file = folder / "backup"
+    fill(group, "heads", 1)
+    run_load(group, "--space", "heads", "--heads", 1, role="node")
+    wait_for("all chunks everywhere", lambda: [m["chunks"]["held"] for m in group.standing().values()] == [3] * 3, PATIENCE_S)
+    group.run("backup", file)
+    whole = file.read_bytes()
+    kill(*group.masters.values())
+    lost = min(path.name for path in (group.masters[1].state / "chunks").iterdir())
+    for master in group.masters.values():
+        (master.state / "chunks" / lost).unlink()
+        master.start()
+    group.settle()
+    done = group.run("backup", file, check=False)
+    assert done.returncode == 3 and f"{file}.incomplete" in done.stderr
+    assert file.read_bytes() == whole
+    assert "lack chunks" in larder_master("verify", f"{file}.incomplete", status=3)
+
+
 def test_two_of_three_disks_are_lost(group, folder):  # noqa: F811
     """The commands are those that the programs name. Who is left has led, and so has all that was acknowledged."""
     file = folder / "backup"
