@@ -4,6 +4,7 @@ import concurrent.futures
 import itertools
 import json
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -277,6 +278,17 @@ def test_people_change_who_belongs_to_the_masters(group, folder):
     assert "a snapshot holds all up to entry" in group.run("snapshot")
     refused = group.run("remove", "2", check=False, role="client")
     assert refused.returncode == 1 and "only a certificate for operator may ask this" in refused.stderr
+
+
+def test_the_leader_of_two_lets_the_other_remove_it(group):
+    leader = group.leader()
+    first, last = (number for number in group.masters if number != leader)
+    group.run("remove", str(first), at=group.masters[leader])
+    group.run("transfer", str(leader), at=group.masters[leader])
+    assert group.run("remove", str(leader), at=group.masters[leader]) == f"master {leader} is removed\n"
+    gone = f'member={leader} address="" why="it is no member any more"'
+    log = wait_for("it to be forgotten", lambda: gone in (said := group.masters[last].log.read_text()) and said)
+    assert re.findall(r"a master leads master=(\d+)", log[:log.index(gone)])[-1] == str(last)
 
 
 def test_a_master_that_comes_before_the_others_finds_them(group):

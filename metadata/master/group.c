@@ -198,6 +198,22 @@ static bool is_last_voter(const struct node_status *is, uint64_t id)
 	return m && !m->learner;
 }
 
+/* A leader that removes itself from two may commit that and step down before the other hears of it. The other then needs its
+ * vote, and does not get it if its log is shorter. So the other is to lead first: this returns it; RAFT_NOBODY: no such case. */
+static uint64_t who_must_lead(const struct node_status *is, const struct raft_change *c)
+{
+	uint64_t other = RAFT_NOBODY;
+	uint32_t others = 0;
+
+	for (uint32_t i = 0; i < is->members.count; i++) {
+		if (!is->members.m[i].learner && is->members.m[i].id != is->raft.id) {
+			other = is->members.m[i].id;
+			others++;
+		}
+	}
+	return c->kind == RAFT_REMOVE && c->member == is->raft.id && others == 1 ? other : RAFT_NOBODY;
+}
+
 static int check_address(const char *raft_address, struct err *err)
 {
 	return strrchr(raft_address, ':') && strlen(raft_address) < RAFT_CONTEXT_MAX
@@ -281,6 +297,11 @@ static int do_change(struct ask *a, struct err *err)
 				      .member = id,
 				      .context = q->raft_address,
 				      .context_len = (uint32_t)strlen(q->raft_address)};
+	uint64_t heir = who_must_lead(&is, &c);
+	if (heir != RAFT_NOBODY) {
+		(void)!node_transfer(a->service->c.node, heir); /* it may be under way */
+		return -EINPROGRESS;
+	}
 	r = propose_change(a->service, &c, err);
 	a->mark = r ? 0 : id;
 	return r ? r : -EINPROGRESS;
