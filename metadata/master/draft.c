@@ -8,7 +8,6 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/dataset.h"
-#include "common/tls/name.h"
 #include "metadata/state/fields.h"
 
 /* ---- what many have ---- */
@@ -61,13 +60,31 @@ static int pack(const ProtobufCMessage *m, uint8_t **ret_memory, struct slice *r
 
 /* ---- sessions ---- */
 
+struct draft_owner draft_owner_of(const struct tls_name *who)
+{
+	char holder[TLS_HOLDER_MAX], hex[HASH256_HEX];
+	struct draft_owner owner;
+
+	tls_holder_format(who, holder);
+	const struct hash256 hash = hash256_of(holder, strlen(holder));
+	hash256_hex(&hash, hex);
+	memcpy(owner.text, hex, sizeof owner.text);
+	return owner;
+}
+
 int draft_open_session(struct draft *d, struct err *err)
 {
 	const Larder__V1__OpenSessionRequest *q = d->request;
+	const struct slice given = q->name[0] ? slice_of(q->name) : d->caller;
+	size_t len = MIN(sizeof d->owner.text + given.len, (size_t)STATE_NAME_MAX);
 
-	(void)err;
+	d->first = mem_alloc(len);
+	if (!d->first)
+		return err_set(err, -ENOMEM, "out of memory");
+	memcpy(d->first, d->owner.text, sizeof d->owner.text);
+	memcpy(d->first + sizeof d->owner.text, given.p, len - sizeof d->owner.text);
 	d->c.kind = COMMAND_CLIENT_OPEN;
-	d->c.client_open.name = q->name[0] ? slice_of(q->name) : d->caller;
+	d->c.client_open.name = (struct slice){d->first, len};
 	return 0;
 }
 

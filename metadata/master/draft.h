@@ -8,13 +8,23 @@
 #include "api/larder/v1/master.pb-c.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/tls/name.h"
 #include "metadata/state/command.h"
 
+/* Who has opened a session, as its name begins: the start of a hash of role and name, for those may be too long. */
+struct draft_owner {
+	char text[16];
+};
+
+/* The same for all certificates of one role and name. */
+struct draft_owner draft_owner_of(const struct tls_name *who);
+
 struct draft {
-	const void *request;     /* a message of the function's type; borrowed, also by .c */
-	struct slice caller;     /* the name in the certificate of who asks: the same */
-	struct command c;        /* what comes out */
-	uint8_t *first, *second; /* what it points to besides */
+	const void *request;      /* a message of the function's type; borrowed, also by .c */
+	struct slice caller;      /* the name in the certificate of who asks: the same */
+	struct draft_owner owner; /* of who asks */
+	struct command c;         /* what comes out */
+	uint8_t *first, *second;  /* what it points to besides */
 };
 
 /* Each makes d->c of its request. 0, or a negative code with words. */

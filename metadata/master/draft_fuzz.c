@@ -70,6 +70,7 @@ static void apply(uint8_t *entry, size_t len)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
+	static const struct tls_name node = {.role = TLS_NODE, .name = "node-1"};
 	struct err err = {0};
 
 	if (size == 0 || data[0] >= LENGTH(rows))
@@ -77,7 +78,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	ProtobufCMessage *request = message_unpack(rows[data[0]].type, data + 1, size - 1, MEMORY_MAX);
 	if (!request)
 		return 0;
-	struct draft d = {.request = request, .caller = slice_of("node-1")};
+	struct draft d = {.request = request, .caller = slice_of("node-1"), .owner = draft_owner_of(&node)};
 	uint8_t *entry = NULL;
 	size_t len = 0;
 	int r = rows[data[0]].make(&d, &err);

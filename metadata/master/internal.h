@@ -79,6 +79,7 @@ struct ask {
 	uint8_t *entry; /* of a command */
 	uint32_t len;
 	uint64_t session, number; /* as the command has them */
+	struct draft_owner owner; /* of who sends it */
 	int64_t came_ns;          /* since 1970 */
 	int64_t until_ns;         /* on the loop's clock: then nobody waits any more */
 	uint64_t mark;            /* of an act, for its next call */

@@ -351,6 +351,42 @@ static void each_may_ask_what_is_theirs(void **state)
 	assert_string_equal(why.text, "a later spec is there: generation 5");
 }
 
+/* Asks @method with 600 letters in each of its texts in turn. Whatever is answered, the master lives. */
+static void ask_with_long_texts(const char *method, const ProtobufCMessageDescriptor *request,
+				const ProtobufCMessageDescriptor *reply_type)
+{
+	static char text[601];
+
+	memset(text, 'a', sizeof text - 1);
+	for (unsigned i = 0; i < request->n_fields; i++) {
+		const ProtobufCFieldDescriptor *f = &request->fields[i];
+		if (f->type != PROTOBUF_C_TYPE_STRING || f->label == PROTOBUF_C_LABEL_REPEATED)
+			continue;
+		CLEANUP(mem_free) void *q = mem_alloc(request->sizeof_message);
+		ProtobufCMessage *reply = NULL;
+		request->message_init(q);
+		memcpy((char *)q + f->offset, &(char *){text}, sizeof(char *));
+		if (masters_ask_one(n1.masters, api, method, q, reply_type, CALL_NS, &reply, NULL) == 0)
+			protobuf_c_message_free_unpacked(reply, NULL);
+	}
+}
+
+#define ASK_LONG(method, type)                                                   \
+	ask_with_long_texts((method), &larder__v1__##type##_request__descriptor, \
+			    &larder__v1__##type##_reply__descriptor)
+
+static void a_long_name_ends_the_master(void **state)
+{
+	ASK_LONG("Datasets", datasets);
+	ASK_LONG("KeptVersions", kept_versions);
+	ASK_LONG("Nodes", nodes);
+	ASK_LONG("Homes", homes);
+	ASK_LONG("ListJobs", list_jobs);
+	ASK_LONG("Schedules", schedules);
+	ASK_LONG("OpenSession", open_session);
+	assert_int_equal(put_dataset("after-long", 1, NULL), 0);
+}
+
 static void a_request_that_is_sent_again_is_done_once(void **state)
 {
 	Larder__V1__OpenSessionRequest open = LARDER__V1__OPEN_SESSION_REQUEST__INIT;
@@ -382,6 +418,13 @@ static void a_request_that_is_sent_again_is_done_once(void **state)
 		protobuf_c_message_free_unpacked(reply, NULL);
 	}
 	assert_int_equal(job[0], job[1]);
+	/* Another's request would take the number of the next, which would then pass for done. */
+	struct caller person = caller_new("spiffe://larder.example/client/o");
+	id.number = 2;
+	assert_int_equal(masters_ask_one(person.masters, api, "AddJob", &q.base,
+					 &larder__v1__add_job_reply__descriptor, CALL_NS, &reply, NULL),
+			 -ERR_SESSION_ENDED);
+	caller_free(&person);
 	id.session = 1u << 30;
 	assert_int_equal(masters_ask_one(operator_.masters, api, "AddJob", &q.base,
 					 &larder__v1__add_job_reply__descriptor, CALL_NS, &reply, NULL),
@@ -560,6 +603,31 @@ static void a_watcher_hears_all_and_then_what_changes(void **state)
 
 	w = watch_from(last.cluster + 1, last.revision); /* of another cluster */
 	assert_true(hears_of(w, "vision/heads", 2, &last));
+	(void)masters_watch_free(w);
+}
+
+/* No state that is kept has the dataset: they are seconds apart. */
+static void a_watcher_that_comes_back_misses_a_deletion(void **state)
+{
+	Larder__V1__DeleteDatasetRequest drop = LARDER__V1__DELETE_DATASET_REQUEST__INIT;
+	Larder__V1__Changes last = LARDER__V1__CHANGES__INIT;
+	char name[] = "vision/brief";
+	Larder__V1__Changes *c;
+	Larder__V1__Empty *reply;
+
+	assert_int_equal(put_dataset("before-brief", 1, NULL), 0);
+	struct masters_watch *w = watch_from(0, 0);
+	(void)hears_of(w, "vision/before-brief", 0, &last);
+	assert_int_equal(put_dataset("brief", 1, NULL), 0);
+	(void)hears_of(w, name, 0, &last);
+	(void)masters_watch_free(w);
+	drop.dataset = name;
+	assert_int_equal(ASK(&operator_, "DeleteDataset", empty, &drop, &reply), 0);
+	FREE(reply);
+	w = watch_from(last.cluster, last.revision);
+	assert_int_equal(masters_watch_next(w, &c, &why), 0);
+	assert_true(c->everything || c->n_datasets_gone == 1);
+	FREE(c);
 	(void)masters_watch_free(w);
 }
 
@@ -858,10 +926,12 @@ int main(void)
 		cmocka_unit_test(a_clock_that_is_off_is_told),
 		cmocka_unit_test(homes_are_those_that_nodes_compute),
 		cmocka_unit_test(each_may_ask_what_is_theirs),
+		cmocka_unit_test(a_long_name_ends_the_master),
 		cmocka_unit_test(a_request_that_is_sent_again_is_done_once),
 		cmocka_unit_test(a_load_ends_when_all_nodes_are_done),
 		cmocka_unit_test(a_schedule_begins_jobs),
 		cmocka_unit_test(a_watcher_hears_all_and_then_what_changes),
+		cmocka_unit_test(a_watcher_that_comes_back_misses_a_deletion),
 		cmocka_unit_test(a_watcher_hears_when_everything_was_told),
 		cmocka_unit_test(hundreds_of_watchers_hear_at_once),
 		cmocka_unit_test(quotas_come_back_as_they_were_put),

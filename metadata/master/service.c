@@ -161,6 +161,52 @@ void ask_propose(struct ask *a)
 		ask_fail(a, err_set(&err, r, "the masters do not do this yet: %s", err_text(r)), &err);
 }
 
+/* A session is only for whom it was opened: a request of another would take the number of its next, which would then pass for
+ * done. To all others it is as one that has ended. 0, -ERR_SESSION_ENDED, or -ENOENT: not opened so far. */
+static int check_session(const struct ask *a)
+{
+	struct slice name;
+
+	if (!a->session)
+		return 0;
+	int r = state_session_name(node_state(a->service->c.node), a->session, &name);
+	if (r)
+		return r;
+	name.len = MIN(name.len, sizeof a->owner.text);
+	return slice_equal(name, (struct slice){a->owner.text, sizeof a->owner.text}) ? 0
+										      : -ERR_SESSION_ENDED;
+}
+
+static void on_caught_up(struct node_request *r, int status, const struct machine_answer *none);
+
+/* @is_fresh: the state has all that was acknowledged before the request came. */
+static void begin_command(struct ask *a, bool is_fresh)
+{
+	struct err err = {0};
+	int r = check_session(a);
+
+	if (r == -ENOENT && !is_fresh) {
+		a->r.done = on_caught_up;
+		node_read(a->service->c.node, &a->r);
+	} else if (r) {
+		ask_fail(a, refuse(a, &(struct answer){-ERR_SESSION_ENDED, 0}, &err), &err);
+	} else {
+		(a->method->names_chunks ? heads_begin : ask_propose)(a);
+	}
+}
+
+static void on_caught_up(struct node_request *r, int status, const struct machine_answer *none)
+{
+	struct ask *a = CONTAINER_OF(r, struct ask, r);
+	struct err err = {0};
+
+	(void)none;
+	if (status)
+		ask_fail(a, say_status(a->service, status, &err), &err);
+	else
+		begin_command(a, true);
+}
+
 /* ---- reads and acts ---- */
 
 static void on_fresh(struct node_request *r, int status, const struct machine_answer *none)
@@ -212,7 +258,7 @@ static void begin(struct ask *a)
 	if (a->entry) {
 		list_push_back(&s->asks, &a->node);
 		list_init(&a->r.node);
-		(a->method->names_chunks ? heads_begin : ask_propose)(a);
+		begin_command(a, false);
 	} else if (a->method->read) {
 		list_push_back(&s->asks, &a->node);
 		a->r.done = on_fresh;
@@ -248,13 +294,15 @@ static void on_mail(struct loop_task *t)
 
 static int draft(struct ask *a, struct err *err)
 {
-	struct draft d = {.request = a->request, .caller = slice_of(rpc_peer(a->call)->name)};
+	const struct tls_name *who = rpc_peer(a->call);
+	struct draft d = {.request = a->request, .caller = slice_of(who->name), .owner = draft_owner_of(who)};
 	size_t len = 0;
 	int r = a->method->draft(&d, err);
 
 	if (!r)
 		r = draft_entry(&d, &a->entry, &len, err);
 	a->len = (uint32_t)len;
+	a->owner = d.owner;
 	a->session = d.c.client;
 	a->number = d.c.number;
 	draft_done(&d);

@@ -465,7 +465,9 @@ static int begin_watch(struct ask *a, const struct state_view *v, struct err *er
 {
 	const Larder__V1__WatchRequest *q = a->request;
 	struct service *s = a->service;
-	bool resumes = q->revision && q->cluster == node_status(s->c.node).cluster;
+	/* What the client knows may have come after the moment that is kept; if it has gone since, no difference names it. */
+	bool resumes = q->revision && q->cluster == node_status(s->c.node).cluster &&
+		       state_removed(node_state(s->c.node)) <= q->revision;
 
 	(void)v;
 	if (!q->datasets && !q->nodes && !q->jobs && !q->quotas)

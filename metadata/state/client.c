@@ -32,6 +32,16 @@ int do_client_open(struct state *s, const struct command *c, uint64_t *ret_value
 	return store_put(s, &r);
 }
 
+int state_session_name(const struct state *s, uint64_t session, struct slice *ret)
+{
+	struct record r = {.kind = RECORD_CLIENT, .number = session};
+
+	if (!store_get(kv_now(s->kv), &r))
+		return session > s->facts.last_id ? -ENOENT : -ERR_SESSION_ENDED;
+	*ret = r.client.name;
+	return 0;
+}
+
 bool client_recall(const struct state *s, const struct command *c, struct answer *ret)
 {
 	struct record r = {.kind = RECORD_CLIENT, .number = c->client};

@@ -97,7 +97,7 @@ struct row {
 static const struct row rows[] = {
 	{COMMAND_TICK, 1, false, {NULL, 0}},
 	{COMMAND_FORMAT, 1, false, {NULL, 0}},
-	ROW(CLIENT_OPEN, 1, true, client_open),
+	ROW(CLIENT_OPEN, 1, false, client_open), /* bounded by their count, and who deletes needs one */
 	ROW(DATASET_PUT, 1, true, dataset_put),
 	ROW(DATASET_DELETE, 1, false, dataset),
 	ROW(VERSION_DROP, 1, false, version),

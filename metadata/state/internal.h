@@ -40,6 +40,7 @@ struct state {
 	struct facts facts;
 	uint64_t index;
 	uint64_t writes;   /* since it was made: who refuses a command must not have moved it */
+	uint64_t removed;  /* see state_removed() */
 	uint64_t quiet_ns; /* no timer is due before; there need not be one then */
 	uint8_t answer[STATE_ANSWER_MAX];
 	uint8_t *value; /* a record on its way into the map */

@@ -89,7 +89,7 @@ static int take_facts(struct state_loader *l, struct err *err)
 		return err_set(err, -ERR_UNSUPPORTED,
 			       "a state was saved in format %" PRIu64 ", this program knows %u", format,
 			       STATE_FORMAT);
-	l->state->index = get_le64(p);
+	l->state->removed = l->state->index = get_le64(p);
 	l->facts = (struct facts){
 		.last_id = get_le64(p + 8),
 		.time_ns = get_le64(p + 16),

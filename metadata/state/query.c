@@ -4,14 +4,20 @@
 #include "metadata/state/internal.h"
 #include "metadata/state/query.h"
 
+/* Names come from callers as they are. One that no record can have would not fit into a key. */
+static bool may_be_there(const struct record *r)
+{
+	return r->name.len <= STATE_NAME_MAX && r->second.len <= STATE_NAME_MAX;
+}
+
 bool query_get(const struct state_view *v, struct record *r)
 {
-	return store_get(v->map, r);
+	return may_be_there(r) && store_get(v->map, r);
 }
 
 bool query_next(const struct state_view *v, enum record_depth depth, bool first, struct record *r)
 {
-	return store_next(v->map, depth, first, r);
+	return ((first && depth == RECORD_ALL) || may_be_there(r)) && store_next(v->map, depth, first, r);
 }
 
 bool query_build_runs(const struct state_view *v, struct slice dataset, uint64_t build)

@@ -232,6 +232,11 @@ struct state_status state_status(const struct state *s)
 	return status_of(&s->facts, kv_now(s->kv), s->index);
 }
 
+uint64_t state_removed(const struct state *s)
+{
+	return s->removed;
+}
+
 struct state_status state_view_status(const struct state_view *v)
 {
 	return status_of(&v->facts, v->map, v->index);

@@ -17,6 +17,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "metadata/kv/kv.h"
 
 #define STATE_ENTRY_MAX  (1u << 20) /* bytes of an entry */
 #define STATE_ANSWER_MAX 32u        /* bytes of an answer */
@@ -88,6 +89,13 @@ struct state_status state_status(const struct state *s);
 
 /* Of the list of those who are revoked; 0: there never was one. Unlike a view, this costs the next entries nothing. */
 uint64_t state_revoked_generation(const struct state *s);
+
+/* No entry behind this one has removed a dataset, a node or a job. It is no part of the state, and differs between masters. */
+uint64_t state_removed(const struct state *s);
+
+/* The name that @session was opened with, borrowed until the next entry. 0; -ERR_SESSION_ENDED; -ENOENT: no such id has been
+ * given yet. Costs the next entries nothing either. */
+MUST_CHECK int state_session_name(const struct state *s, uint64_t session, struct slice *ret);
 
 /* ---- reading while entries are applied ---- */
 

@@ -728,6 +728,7 @@ static void test_a_full_state_still_forgets(void **state)
 	char name[32];
 
 	fill(r, name);
+	assert_int_equal(ASK(r, CLIENT_OPEN, client_open, S("who deletes needs a session")), 0);
 	assert_int_equal(ASK(r, DATASET_DELETE, dataset, S("ns/d1")), 0);
 	assert_int_equal(ASK(r, DATASET_DELETE, dataset, S("ns/d2")), 0);
 	assert_int_equal(put_dataset(r, name, 1, 1, 0), 0);

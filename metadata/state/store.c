@@ -102,7 +102,10 @@ static int delete_key(struct state *s, struct slice key)
 	if (rc != 0)
 		return rc;
 	s->facts.sum = sum;
-	s->facts.clients -= *(const uint8_t *)key.p == RECORD_CLIENT;
+	uint8_t kind = *(const uint8_t *)key.p;
+	s->facts.clients -= kind == RECORD_CLIENT;
+	if (kind == RECORD_DATASET || kind == RECORD_MEMBER || kind == RECORD_JOB)
+		s->removed = s->index + 1;
 	s->writes++;
 	return timer_move(s, key, old_ns, 0);
 }
