@@ -163,7 +163,7 @@ step fuzz "each decoder, $seconds s" run_make fuzz B="$build" SECONDS="$seconds"
 step fuzz-node "the decoders of tiers and of the mounter alone, $seconds s" \
 	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="sidecar journal ops marks"
 step fuzz-masters "the decoders of the masters alone, $seconds s" \
-	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="frame wire wal snapshot load entry keeper draft"
+	run_make fuzz B="$build" SECONDS="$seconds" SEED="$seed" FUZZ_JOBS="$(nproc)" ONLY="frame wire wal snapshot load entry keeper draft service request backup capability"
 step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" planted
 step mutants "defects planted in the consensus" run_make mutants B="$build"
 step referee "our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \

@@ -7,130 +7,19 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include <arpa/inet.h>
 #include <errno.h>
 #include <netinet/tcp.h>
-#include <pthread.h>
-#include <signal.h>
-#include <sys/eventfd.h>
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
-#include "common/kube/test_silent.h"
-#include "common/master/chunks.h"
 #include "common/placement.h"
-#include "common/rpc.h"
-#include "common/tls/test_certs.h"
 #include "metadata/chunk/test_roots.h"
-#include "metadata/master/master.h"
+#include "metadata/master/test_master.h"
 
 #define CALL_NS (30 * NS_PER_S)
 #define OFF_NS  (360 * NS_PER_S)
 
-static struct test_cert authority;
-static char *state_dir, *identity;
-static char api[32], raft[32];
-static pthread_t thread;
-static int end_fd;
-static struct test_silent api_server;
 static struct err why; /* of the last refusal */
-
-struct caller {
-	struct tls *tls;
-	struct masters *masters;
-	struct chunks *chunks;
-};
-static struct caller operator_, n1, n2;
-
-static void *run(void *arg)
-{
-	const struct master_config c = {.state = state_dir,
-					.identity = identity,
-					.listen = raft,
-					.address = raft,
-					.api = api,
-					.kubernetes = {api_server.url, api_server.account},
-					.found = true};
-	struct err err = {0};
-	int r = master_run(&c, end_fd, &err);
-
-	if (r)
-		print_error("the master ended: %s\n", err.text);
-	return r ? arg : NULL;
-}
-
-/* Its socket stays bound until the process ends, so that the port is not given out again before the master listens there. */
-static void free_address(char out[32])
-{
-	struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-	socklen_t len = sizeof at;
-	int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-
-	CHECK(bind(fd, (struct sockaddr *)&at, len) == 0 &&
-	      getsockname(fd, (struct sockaddr *)&at, &len) == 0);
-	CHECK(setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0);
-	(void)snprintf(out, 32, "127.0.0.1:%u", ntohs(at.sin_port));
-}
-
-static struct caller caller_new(const char *uri)
-{
-	const char *addresses[] = {api, NULL};
-	struct caller c = {.tls = test_tls(&authority, uri)};
-	const struct masters_config config = {.addresses = addresses, .tls = c.tls};
-
-	CHECK(masters_new(&config, &c.masters, NULL) == 0);
-	CHECK(chunks_new(c.masters, c.tls, &c.chunks) == 0);
-	return c;
-}
-
-static void caller_free(struct caller *c)
-{
-	(void)chunks_free(c->chunks);
-	(void)masters_free(c->masters);
-	(void)tls_free(c->tls);
-}
-
-static int start(void **state)
-{
-	struct test_cert own = test_cert_for(&authority, "spiffe://larder.example/master/1");
-
-	state_dir = folder_new();
-	identity = folder_new();
-	test_identity_write(identity, &own, &authority);
-	test_cert_free(&own);
-	api_server = test_silent_new();
-	free_address(api);
-	free_address(raft);
-	end_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-	CHECK(pthread_create(&thread, NULL, run, &end_fd) == 0);
-	operator_ = caller_new("spiffe://larder.example/operator/o");
-	n1 = caller_new("spiffe://larder.example/node/n1");
-	n2 = caller_new("spiffe://larder.example/node/n2");
-	return 0;
-}
-
-static int stop(void **state)
-{
-	void *failed;
-
-	caller_free(&operator_);
-	caller_free(&n1);
-	caller_free(&n2);
-	CHECK(eventfd_write(end_fd, 1) == 0);
-	CHECK(pthread_join(thread, &failed) == 0);
-	(void)fd_close(end_fd);
-	test_silent_done(&api_server);
-	folder_free(identity);
-	for (const char *const *sub = (const char *const[]){"log", "snapshots", "chunks", NULL}; *sub;
-	     sub++) {
-		char path[256];
-		(void)snprintf(path, sizeof path, "%s/%s", state_dir, *sub);
-		(void)folder_each(path, "", true);
-		(void)rmdir(path);
-	}
-	folder_free(state_dir);
-	return failed != NULL;
-}
 
 /* ---- asking ---- */
 
@@ -631,21 +520,15 @@ static void a_watcher_that_comes_back_misses_a_deletion(void **state)
 	(void)masters_watch_free(w);
 }
 
-/* Two jobs fill a message, and behind them there is nothing that the watcher wants to hear. */
-static void a_watcher_hears_when_everything_was_told(void **state)
+/* Adds a job of 200 kB to the dataset "zz-large"; its number. */
+static uint64_t add_large_job(void)
 {
 	static char glob[200], *globs[1000];
 	char namespace_[] = "vision", name[] = "zz-large";
 	Larder__V1__AddJobRequest q = LARDER__V1__ADD_JOB_REQUEST__INIT;
-	Larder__V1__WatchRequest wants = LARDER__V1__WATCH_REQUEST__INIT;
 	Larder__V1__JobSpec spec = LARDER__V1__JOB_SPEC__INIT;
-	Larder__V1__AddJobReply *job;
-	struct masters_watch *w = NULL;
-	Larder__V1__Changes *c;
-	size_t jobs = 0;
-	uint64_t revision = 0;
+	Larder__V1__AddJobReply *reply;
 
-	assert_int_equal(put_dataset("zz-large", 1, NULL), 0);
 	memset(glob, 'x', sizeof glob - 1);
 	for (size_t i = 0; i < LENGTH(globs); i++)
 		globs[i] = glob;
@@ -655,10 +538,24 @@ static void a_watcher_hears_when_everything_was_told(void **state)
 	spec.n_globs = LENGTH(globs);
 	spec.globs = globs;
 	q.spec = &spec;
-	for (int i = 0; i < 2; i++) {
-		assert_int_equal(ASK(&operator_, "AddJob", add_job_reply, &q, &job), 0);
-		FREE(job);
-	}
+	assert_int_equal(ASK(&operator_, "AddJob", add_job_reply, &q, &reply), 0);
+	uint64_t job = reply->job;
+	FREE(reply);
+	return job;
+}
+
+/* Two jobs fill a message, and behind them there is nothing that the watcher wants to hear. */
+static void a_watcher_hears_when_everything_was_told(void **state)
+{
+	Larder__V1__WatchRequest wants = LARDER__V1__WATCH_REQUEST__INIT;
+	struct masters_watch *w = NULL;
+	Larder__V1__Changes *c;
+	size_t jobs = 0;
+	uint64_t revision = 0;
+
+	assert_int_equal(put_dataset("zz-large", 1, NULL), 0);
+	for (int i = 0; i < 2; i++)
+		(void)add_large_job();
 	wants.jobs = true;
 	assert_int_equal(masters_watch_new(n1.masters, &wants, &w), 0);
 	int64_t began_ns = clock_mono_ns();
@@ -670,6 +567,45 @@ static void a_watcher_hears_when_everything_was_told(void **state)
 	}
 	assert_true(jobs >= 2);
 	assert_true(clock_mono_ns() - began_ns < 8 * NS_PER_S); /* a sign of life would say so after 10 s */
+	(void)masters_watch_free(w);
+}
+
+#define PASSING_JOBS 400u
+
+/* Jobs that come and go while a watcher does not read are kept for it nowhere: it hears of those that are left. */
+static void a_watcher_that_does_not_read_has_no_backlog(void **state)
+{
+	Larder__V1__WatchRequest wants = LARDER__V1__WATCH_REQUEST__INIT;
+	Larder__V1__EndJobRequest end = LARDER__V1__END_JOB_REQUEST__INIT;
+	Larder__V1__JobProgress result = LARDER__V1__JOB_PROGRESS__INIT;
+	char name[] = "vision/zz-large";
+	struct masters_watch *w = NULL;
+	Larder__V1__Changes *c;
+	size_t told = 0;
+
+	assert_int_equal(put_dataset("zz-large", 1, NULL), 0);
+	wants.jobs = true;
+	assert_int_equal(masters_watch_new(n1.masters, &wants, &w), 0);
+	assert_int_equal(masters_watch_next(w, &c, &why), 0);
+	FREE(c);
+	result.state = LARDER__V1__JOB_PROGRESS__STATE__CANCELLED;
+	end.dataset = name;
+	end.result = &result;
+	for (uint32_t i = 0; i < PASSING_JOBS; i++) {
+		end.job = add_large_job();
+		assert_int_equal(masters_tell(operator_.masters, "EndJob", &end.base, CALL_NS, &why), 0);
+	}
+	for (bool has_last = false; !has_last;) {
+		assert_int_equal(masters_watch_next(w, &c, &why), 0);
+		assert_false(c->everything);
+		told += c->n_jobs;
+		for (size_t i = 0; i < c->n_jobs; i++)
+			has_last =
+				has_last || (c->jobs[i]->job == end.job && c->jobs[i]->state == result.state);
+		FREE(c);
+	}
+	print_message("it was told of %zu jobs\n", told);
+	assert_true(told < PASSING_JOBS * 3 / 4); /* those that are kept, and what gRPC and TCP hold */
 	(void)masters_watch_free(w);
 }
 
@@ -934,6 +870,7 @@ int main(void)
 		cmocka_unit_test(a_watcher_that_comes_back_misses_a_deletion),
 		cmocka_unit_test(a_watcher_hears_when_everything_was_told),
 		cmocka_unit_test(hundreds_of_watchers_hear_at_once),
+		cmocka_unit_test(a_watcher_that_does_not_read_has_no_backlog),
 		cmocka_unit_test(quotas_come_back_as_they_were_put),
 		cmocka_unit_test(long_lists_come_in_pages),
 		cmocka_unit_test(grants_come_back_in_pages_as_they_were_put),
@@ -941,11 +878,5 @@ int main(void)
 		cmocka_unit_test(the_client_leaves_a_master_its_time_for_a_review),
 	};
 
-	(void)signal(SIGPIPE, SIG_IGN);
-	authority = test_authority_new();
-	rpc_init();
-	int r = cmocka_run_group_tests(tests, start, stop);
-	rpc_done();
-	test_cert_free(&authority);
-	return r;
+	return cmocka_run_group_tests(tests, start, stop);
 }
