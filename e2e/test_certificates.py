@@ -141,6 +141,7 @@ def test_nodes_join_by_tokens_that_are_good_once(group, api):  # noqa: F811
     assert "only a certificate for node may ask this" in refused.value.details()
     counts = [(m["certificates"], m["certificates_refused"]) for m in group.status()["masters"]]
     assert counts[0] == (1, 3)
+    assert "a certificate was refused" in group.masters[1].log.read_text()
     assert node.token not in "".join(m.log.read_text() for m in group.masters.values())
 
 

@@ -274,6 +274,14 @@ def test_m11_disks_are_full(on_disks):
 
     with judged(group):
         first, second, third = group.roles()
+        term, ballast = group.term(), use_up(third)  # a follower alone: the others go on as they are
+        run_load(group, "--count", 100)
+        assert "ITS DISK IS FULL" in group.run("status") and (not FULL or group.term() == term)
+        ballast.unlink()
+        wait_for("its alarm to end", lambda: not is_full(third), PATIENCE_S)
+        group.caught_up(third)
+
+        first, second, third = group.roles()
         ballasts = [use_up(first)]
         wait_for("another to lead", lambda: group.leader() != first.number, PATIENCE_S)
         assert first.said("the disk is full") and "ITS DISK IS FULL" in group.run("status")

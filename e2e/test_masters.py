@@ -1,12 +1,16 @@
 """Three masters as processes: what they acknowledged survives them, and programs in other languages can ask them."""
 
 import concurrent.futures
+import contextlib
 import itertools
 import json
 import random
 import re
 import shutil
 import signal
+import socket
+import ssl
+import struct
 import subprocess
 import sys
 import threading
@@ -236,7 +240,7 @@ def test_strangers_at_the_api_are_refused_and_logged(group, api, folder):
 
     is_logged(Authority(folder / "other").identity("node", "n"), grpc.StatusCode.UNAVAILABLE, "handshakes with callers failed")
     expired = group.authority.identity("node", "expired")
-    group.authority.renew("node", "expired", days=-1)
+    group.authority.renew("node", "expired", days=0)
     is_logged(expired, grpc.StatusCode.UNAVAILABLE, "handshakes with callers failed")
     is_logged(group.authority.identity("nobody", "n"), grpc.StatusCode.PERMISSION_DENIED, "your certificate has no name of the form")
     is_logged(own, grpc.StatusCode.PERMISSION_DENIED, "TakeLease: you are spiffe://larder.example/client/c, and only")
@@ -278,6 +282,36 @@ def test_people_change_who_belongs_to_the_masters(group, folder):
     assert "a snapshot holds all up to entry" in group.run("snapshot")
     refused = group.run("remove", "2", check=False, role="client")
     assert refused.returncode == 1 and "only a certificate for operator may ask this" in refused.stderr
+
+
+def test_who_is_refused_at_the_port_of_raft_is_logged(group, folder):
+    master = group.masters[1]
+    expired = group.authority.identity("master", "8")
+    group.authority.renew("master", "8", days=0)
+    foreign = Authority(folder / "foreign").identity("master", "9")
+    shutil.copy(expired / "ca.crt", foreign)
+
+    def call(identity, frame):
+        context = ssl.create_default_context(cafile=identity / "ca.crt")
+        context.check_hostname = False
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        context.load_cert_chain(identity / "tls.crt", identity / "tls.key")
+        host, port = master.raft.rsplit(":", 1)
+        with contextlib.suppress(ssl.SSLError, ConnectionError), \
+                context.wrap_socket(socket.create_connection((host, int(port)), timeout=60)) as link:
+            link.sendall(frame)
+            while link.recv(4096):
+                pass
+
+    def reasons():
+        return re.findall(r'a caller did not become a peer .*? why="(.*)"', master.log.read_text())
+
+    own = group.authority.identity("master", "2")
+    oversize = b"LFRM" + struct.pack("<BBHII", 1, 1, 0, 1 << 30, 0)
+    for identity, frame, words in ((expired, b"", "expired"), (foreign, b"", "not in ca.crt"), (own, bytes(64), "no frame"),
+                                   (own, oversize, "longer than"), (own, b"L", "within")):
+        wait_for(f"a line with {words!r}",  # one a second is written
+                 lambda: call(identity, frame) or any(words in why for why in reasons()))  # noqa: B023
 
 
 def test_the_leader_of_two_lets_the_other_remove_it(group):
