@@ -11,7 +11,8 @@
 /* Lets larder-master do @action with o->operand, and shows what it says. */
 int master_backup_locally(const char *action, const struct common_options *o, struct err *err);
 
-/* Fetches one as @tls from the masters of @g, one after the other until it is complete; checks it, and names it o->operand. */
+/* Fetches one as @tls from the masters of @g, one after the other until it is complete; checks it, and names it o->operand,
+ * with ".incomplete" if it stays so and there is an older one. */
 int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const struct common_options *o,
 			struct err *err);
 

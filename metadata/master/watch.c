@@ -81,6 +81,8 @@ static bool is_news(const struct record *was, const struct record *is)
 	case RECORD_MEMBER:
 	case RECORD_JOB:
 	case RECORD_QUOTAS:
+	case RECORD_QUOTA:
+	case RECORD_OWNER:
 		return true;
 	default:
 		return false;
@@ -184,7 +186,8 @@ static void note_change(struct draft_changes *d, const struct record *was, const
 		note_job(d, r);
 	else if (r->kind == RECORD_JOB && wants->jobs)
 		note_job_gone(d, r->number);
-	else if (r->kind == RECORD_QUOTAS && wants->quotas) {
+	else if ((r->kind == RECORD_QUOTAS || r->kind == RECORD_QUOTA || r->kind == RECORD_OWNER) &&
+		 wants->quotas && !d->m->quotas) {
 		d->m->quotas = tell_quotas(d->w->next->view);
 		d->failed = !d->m->quotas;
 	}

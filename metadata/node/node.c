@@ -220,6 +220,14 @@ static int check_segments(struct node *n, struct err *err)
 	return count ? 0 : log_is_gone(err);
 }
 
+/* Only behind a snapshot that is not the newest can there be more than memory may hold: see compact(). */
+static int say_too_long(struct err *err)
+{
+	return err_set(err, -E2BIG,
+		       "the log behind the last good snapshot is longer than a master can hold: "
+		       "empty this one's folder, and let it join the group as a new one");
+}
+
 static int open_log(struct node *n, const struct raft_snapshot *s, struct err *err)
 {
 	const struct wal_config c = {
@@ -232,6 +240,8 @@ static int open_log(struct node *n, const struct raft_snapshot *s, struct err *e
 		r = check_segments(n, err);
 	if (r == 0)
 		r = wal_open(&c, &wal_files_ops, n->files, &at, &n->wal, err);
+	if (r == -E2BIG && !(err && err->text[0]))
+		return say_too_long(err);
 	return r && !(err && err->text[0]) ? err_set(err, r, "the log: %s", err_text(r)) : r;
 }
 
@@ -277,6 +287,8 @@ static int start_core(struct node *n, const struct raft_snapshot *s, struct err 
 	int r = raft_new(&n->c.raft, &start, since_ns, &n->core);
 	for (uint64_t i = s->index + 1; r == 0 && i <= log.last; i++)
 		r = raft_load(n->core, wal_entry(n->wal, 0, i));
+	if (r == -EBUSY)
+		return say_too_long(err);
 	if (r == 0)
 		r = wal_begin(n->wal);
 	return r ? err_set(err, r, "starting from the log: %s", err_text(r)) : 0;

@@ -78,7 +78,7 @@ struct state_status {
 	int64_t time_ns;  /* of the latest entry: never falls */
 	uint32_t format;  /* of entries that the cluster uses */
 	uint64_t records; /* how many it holds, timers too */
-	uint64_t bytes; /* that they take, counted alike everywhere; at most STATE_BYTES_MAX and one entry */
+	uint64_t bytes;   /* they take, alike everywhere; at most STATE_BYTES_MAX, an entry and sessions */
 };
 
 /* Beyond this, commands that add are answered -ENOSPC. */

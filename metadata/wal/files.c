@@ -346,9 +346,12 @@ static int files_read(void *disk, uint64_t n, uint64_t offset, void *buf, uint64
 	int r = file_get(f, n, &file);
 	if (r)
 		return r;
-	/* Pages whose writing failed stay in the cache as clean ones, and no later sync writes them [Rebello et al. 2020]. */
+	/* Pages whose writing failed stay in the cache as clean ones, and no later sync writes them [Rebello et al. 2020]. They
+	 * can be dropped only when nothing around them is dirty. */
+	r = fdatasync(file->fd) < 0 ? -errno : 0;
 	(void)posix_fadvise(file->fd, 0, 0, POSIX_FADV_DONTNEED);
-	r = fd_pread_full(file->fd, buf, len, offset);
+	if (r == 0)
+		r = fd_pread_full(file->fd, buf, len, offset);
 	file_put(f, file);
 	return r == -ENODATA ? -EIO : r;
 }

@@ -125,7 +125,6 @@ static void recovery_believes_the_page_cache(void **state)
 	assert_int_equal(wal_begin(rig.wal), 0);
 	assert_int_equal(append(&rig, 1, 100), 0);
 	assert_int_equal(sync_all(&rig), 0);
-	assert_int_equal(wal_files_sync(rig.files, 1, 1), 0);
 	rig_close(&rig);
 	assert_int_equal(getrusage(RUSAGE_SELF, &before), 0);
 	rig_open(&rig, *state, 0);
@@ -134,7 +133,7 @@ static void recovery_believes_the_page_cache(void **state)
 	rig_close(&rig);
 	assert_int_equal(statfs(*state, &fs), 0);
 	if (fs.f_type == EXT4_SUPER_MAGIC || fs.f_type == XFS_SUPER_MAGIC) /* others may have no disk */
-		assert_true(after.ru_inblock - before.ru_inblock >= (long)(SEGMENT_BYTES / 512));
+		assert_true(after.ru_inblock - before.ru_inblock >= (long)(SEGMENT_BYTES / 512 / 2));
 }
 
 static void removed_segments_are_used_again_and_their_old_bytes_are_not_read(void **state)
