@@ -15,7 +15,7 @@ import numpy
 import pytest
 
 import posix_calls
-from harness import both_profiles, file_dataset, random_bytes, s3_dataset, wait_for
+from harness import WITHOUT, both_profiles, file_dataset, random_bytes, s3_dataset, wait_for
 from power import made_disk
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -59,14 +59,15 @@ def test_a_program_can_hardly_tell_a_mount_from_a_local_read_only_file_system(fo
         want, got = outcomes(local, folder / "one", user), outcomes(instance.mount, folder / "two", user)
     instance.cli("load", "data", check=0)
     complete = outcomes(instance.mount, folder / "three", user)
-    assert instance.metric("larder_opens_total", mode="passthrough") > 0 or instance.profile == "SmallFiles"
+    assert instance.metric("larder_opens_total", mode="passthrough") > 0 or instance.profile == "SmallFiles" or "passthrough" in WITHOUT
     assert len(want) > 600 and want.keys() == got.keys() == complete.keys()
     differences = {name: (want[name], got[name], complete[name]) for name in want if not want[name] == got[name] == complete[name]}
     patterns = written_differences()
     escaped = {pattern: pattern.replace("[", "[[]") for pattern in patterns}
     known = lambda name: any(fnmatch.fnmatchcase(name, p) for p in escaped.values())
     assert not {name: both for name, both in differences.items() if not known(name)}
-    if user == 0 and instance.profile == "SmallFiles":  # others may not ask for all, and what is passed through differs less
+    # Others may not ask for all, and what is passed through differs less.
+    if user == 0 and instance.profile == "SmallFiles" and "no-open" not in WITHOUT:
         assert not [p for p in patterns if not any(fnmatch.fnmatchcase(name, escaped[p]) for name in differences)], "not needed any more"
 
 
