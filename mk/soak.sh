@@ -125,6 +125,7 @@ step hedging "what second requests gain, and what they cost the store and the ro
 step cache-speed "all rows of the cache engine: fills, tiers, policy, memory" run_make bench B="$build" \
 	ROW="cold-capped cold-far cold-ramp cold-uncapped cold-peers without-uring single-flight cold-small cold-first-byte cold-slow \
 cold-rand4k cold-crowd hot-peers larger-seq larger-rand4k disk-written disk-used policy-hits policy-speed memory-idle memory-serving"
+step cold-peers "a cold file beside rclone and s3fs" run_make bench B="$build" ROW=cold-peers
 step far "a cold file from a store that is far, and what the disk did meanwhile" run_make bench B="$build" ROW=cold-far
 step small-reads "random 4 KiB by 1, 2 and 4 readers beside bare passthrough; what the worker does meanwhile, and its restart" \
 	run_make bench B="$build" ROW="hot-rand4k hot-uring4k dram-rand4k hot-switches restart"
