@@ -264,6 +264,16 @@ static void a_load_goes_behind_others_until_somebody_waits_for_it(void **state)
 	cache_put(o);
 }
 
+/* The first fetch that fails is told at once. Others may be about to, and would fail whoever joins them. */
+static void mend_source(struct rig *rig)
+{
+	pthread_mutex_lock(&rig->cache->fetch_lock);
+	while (fetch_uses_source(rig->cache, rig->source))
+		pthread_cond_wait(&rig->cache->fetch_idle, &rig->cache->fetch_lock);
+	pthread_mutex_unlock(&rig->cache->fetch_lock);
+	fake_fail(rig->source, 0, 0, 0);
+}
+
 static void a_failed_fetch_is_told_to_each_waiter_once_and_the_next_read_tries_anew(void **state)
 {
 	static const struct {
@@ -287,7 +297,7 @@ static void a_failed_fetch_is_told_to_each_waiter_once_and_the_next_read_tries_a
 			assert_int_equal(test_read_wait(&t[k]), cases[i].seen);
 			assert_non_null(strstr(t[k].words, "fake: bad: status"));
 		}
-		fake_fail(rig->source, 0, 0, 0);
+		mend_source(rig);
 		rig_read(o, "bad", at, MB);
 	}
 	cache_put(o);
@@ -446,7 +456,7 @@ static void a_load_that_fails_says_so_and_can_be_started_again(void **state)
 	struct cache_object *o = rig_get(rig, "load", 40 * MB);
 	fake_fail(rig->source, -ERR_UNREACHABLE, 3 * MB, UINT64_MAX);
 	assert_int_equal(rig_load(o), -EIO);
-	fake_fail(rig->source, 0, 0, 0);
+	mend_source(rig);
 	assert_int_equal(rig_load(o), 0);
 	rig_read(o, "load", 0, 40 * MB);
 	cache_put(o);
