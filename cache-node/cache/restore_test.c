@@ -6,12 +6,6 @@
 #include "cache-node/fill/test_rig.h"
 #include "common/base/rng.h"
 
-static void wait_taken_over(struct rig *rig)
-{
-	while (!atomic_load(&rig->cache->taken_over))
-		sched_yield();
-}
-
 static struct cache_tier_stats tier_of(struct rig *rig)
 {
 	return rig_tier(rig, 0);
@@ -21,7 +15,7 @@ static void reopen(struct rig *rig)
 {
 	rig_close(rig);
 	rig_open(rig);
-	wait_taken_over(rig);
+	restore_wait(rig->cache);
 }
 
 static const char *index_path(const struct rig *rig)
@@ -365,7 +359,7 @@ static void start_and_use(struct rig *rig, int count, const char *what)
 	rig_open(rig);
 	use_some(rig, count);
 	double used_ms = ms_since(start_ns);
-	wait_taken_over(rig);
+	restore_wait(rig->cache);
 	double known_ms = ms_since(start_ns);
 	cache_settle(rig->cache);
 	print_message(
