@@ -30,8 +30,9 @@ struct mount_point {
 	struct session *session;      /* NULL while it is being made */
 	uint8_t id[SHM_SESSION_BYTES];
 	char *target;
-	bool busy;  /* being made or ended */
-	bool ended; /* its mount is gone */
+	bool busy;   /* being made or ended */
+	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
+	bool ended;  /* its mount is gone */
 };
 
 /* A mount that was kept and cannot be served. It stays, so that no empty folder is seen, until another is published there. */
@@ -207,6 +208,7 @@ static void not_busy(struct mounts *m, struct mount_point *p)
 {
 	(void)pthread_rwlock_wrlock(&m->lock);
 	p->busy = false;
+	p->served = true;
 	if (p->ended)
 		end_elsewhere(m, p->id);
 	(void)pthread_rwlock_unlock(&m->lock);
@@ -701,7 +703,7 @@ static void show(struct mounts *m, const struct node_dataset *d, const struct ca
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
 		struct err err = {0};
-		if (p->busy || p->dataset != d)
+		if (!p->served || p->dataset != d)
 			continue;
 		int r = session_switch(p->session, &version, &err);
 		if (r)
@@ -728,7 +730,7 @@ static void tell_all(struct mounts *m, const struct hash256 *object,
 	(void)pthread_rwlock_rdlock(&m->lock);
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
-		if (!p->busy)
+		if (p->served)
 			tell(p->session, object);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
