@@ -2,7 +2,8 @@
  * Backing ids: the mounter registers a complete file with the kernel, which then reads it without us.
  *
  * The mounter is another process and may hang. It is asked under no lock, waits are short, and after one that failed it is
- * left alone for a while: opens are served in cached mode meanwhile, and ids to close are remembered.
+ * left alone for a while: opens are served in cached mode meanwhile, and ids to close are remembered, in memory that
+ * outlives this process.
  */
 #include <errno.h>
 
@@ -10,7 +11,6 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
-#include "common/base/mem.h"
 
 #define HUNG_PAUSE_NS  (10 * NS_PER_S) /* after it did not answer in time */
 #define ERROR_PAUSE_NS (1 * NS_PER_S)  /* after it was not there, or refused */
@@ -66,29 +66,36 @@ bool backing_is_worth_it(const struct session *s, const struct open_file *f)
 
 bool backing_is_wanted(struct session *s, struct shm_node *node, struct open_file *f)
 {
-	return backing_is_worth_it(s, f) && !atomic_load(&node->opens_cached) &&
-	       atomic_load(&node->backing_id) <= 0 && may_ask_for(node) && !is_paused(s) &&
-	       cache_object_state(f->object) == CACHE_COMPLETE;
+	return backing_is_worth_it(s, f) && atomic_load(&node->backing_id) <= 0 && may_ask_for(node) &&
+	       !is_paused(s) && cache_object_state(f->object) == CACHE_COMPLETE;
 }
 
 /* ---- closing ---- */
 
-/* Without memory the id stays open until the mount ends: it costs the space of a file that was evicted. */
+static int64_t next_try_ns(struct session *s)
+{
+	return MAX(atomic_load(&s->backing.resume_ns), clock_mono_ns() + ERROR_PAUSE_NS);
+}
+
+/* Without room the id stays open until the mount ends: it costs the space of a file that was evicted. */
 void backing_close_later(struct session *s, int32_t id)
 {
 	(void)pthread_mutex_lock(&s->backing.lock);
-	int32_t *more = mem_resize(s->backing.to_close, s->backing.count + 1, sizeof *more);
-	if (more) {
-		s->backing.to_close = more;
-		more[s->backing.count++] = id;
+	uint32_t count = atomic_load(&s->shm.h->unused_count);
+	if (count < SHM_UNUSED_MAX) {
+		s->shm.unused[count] = id;
+		atomic_store(&s->shm.h->unused_count, count + 1);
 	}
 	(void)pthread_mutex_unlock(&s->backing.lock);
 }
 
+/* It leaves the list before it is closed: a successor must not close it again, for it may be another file's by then. */
 static int32_t next_to_close(struct session *s)
 {
 	(void)pthread_mutex_lock(&s->backing.lock);
-	int32_t id = s->backing.count ? s->backing.to_close[--s->backing.count] : 0;
+	uint32_t count = MIN(atomic_load(&s->shm.h->unused_count), SHM_UNUSED_MAX);
+	int32_t id = count ? s->shm.unused[--count] : 0;
+	atomic_store(&s->shm.h->unused_count, count);
 	(void)pthread_mutex_unlock(&s->backing.lock);
 	return id;
 }
@@ -110,15 +117,15 @@ static bool close_one(struct session *s, int32_t id)
 
 void backing_close(struct session *s, int32_t id)
 {
-	if (id > 0)
-		(void)close_one(s, id);
+	if (id > 0 && !close_one(s, id))
+		notify_at(s, next_try_ns(s));
 }
 
 int64_t backing_close_rest(struct session *s)
 {
 	for (int32_t id; (id = next_to_close(s)) > 0;)
 		if (!close_one(s, id))
-			return MAX(atomic_load(&s->backing.resume_ns), clock_mono_ns() + ERROR_PAUSE_NS);
+			return next_try_ns(s);
 	return 0;
 }
 
@@ -155,9 +162,4 @@ int32_t backing_install(struct session *s, struct shm_node *node, int32_t id)
 	if (node->flags & SHM_NODE_PAGES)
 		notify_inode(s, atomic_load(&node->id)); /* the same bytes need not lie in memory twice */
 	return 0;
-}
-
-void backing_done(struct session *s)
-{
-	(void)mem_free(s->backing.to_close); /* the mount is gone, and its ids with it */
 }

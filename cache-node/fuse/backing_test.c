@@ -18,6 +18,7 @@ struct fake {
 	bool hang;
 	int hold_at; /* from that BACKING_OPEN on none is answered; 0: all are */
 	int refuse;  /* answer to BACKING_OPEN, when not 0 */
+	int not_yet; /* so many BACKING_CLOSE are answered with EAGAIN */
 	int opens, closes;
 	int32_t last_closed;
 };
@@ -29,6 +30,9 @@ static void answer(struct fake *f, const struct mounter_request *q, struct mount
 		f->opens++;
 		r->status = f->refuse;
 		r->value = BACKING_ID + (uint64_t)f->opens - 1;
+	} else if (q->op == MOUNTER_BACKING_CLOSE && f->not_yet) {
+		f->not_yet--;
+		r->status = -EAGAIN;
 	} else if (q->op == MOUNTER_BACKING_CLOSE) {
 		f->closes++;
 		f->last_closed = (int32_t)q->arg;
@@ -385,6 +389,62 @@ static void ids_that_a_former_worker_kept_are_closed_by_its_successor(void **sta
 	release(k, node, fh);
 }
 
+/* The last close of a file that is given up at once, while the mounter cannot close ids. */
+static void close_in_vain(struct kernel *k)
+{
+	struct fake *f = k->ctx;
+	struct manifest_found entry = {.e = {.path = "small", .path_len = 5, .size = 200000}};
+	struct cache_object *o;
+	uint64_t node, fh;
+
+	assert_int_equal(open_small(k, &node, &fh), BACKING_ID);
+	assert_int_equal(rig_get(f->rig, &entry, &o), 0);
+	session_object_spoiled(k->session, cache_object_hash(o));
+	cache_put(o);
+	pthread_mutex_lock(&f->lock);
+	f->not_yet = 1;
+	pthread_mutex_unlock(&f->lock);
+	release(k, node, fh);
+}
+
+static void an_id_that_could_not_be_closed_does_not_stay_on_a_mount_that_is_idle(void **state)
+{
+	struct kernel *k = *state;
+
+	close_in_vain(k);
+	assert_int_equal(wait_closed(k->ctx), BACKING_ID);
+}
+
+static void an_id_that_could_not_be_closed_is_not_lost_with_its_worker(void **state)
+{
+	struct kernel *k = *state;
+
+	close_in_vain(k);
+	detach(k);
+	k->ended = false;
+	open_pair(k);
+	attach(k, NULL);
+	swallow_init(k);
+	assert_int_equal(wait_closed(k->ctx), BACKING_ID);
+}
+
+static void who_opened_a_file_while_the_mounter_was_away_does_not_keep_others_in_cached_mode(void **state)
+{
+	struct kernel *k = *state;
+	uint64_t held_node, held, node, fh;
+
+	set_refuse(k->ctx, -EAGAIN);
+	assert_int_equal(open_small(k, &held_node, &held), 0);
+	set_refuse(k->ctx, 0);
+	while (!open_small(k, &node, &fh)) {
+		release(k, node, fh);
+		(void)usleep(10000);
+	}
+	assert_true(node != held_node);
+	release(k, node, fh);
+	release(k, held_node, held);
+}
+
 static void a_file_of_few_bytes_costs_the_mounter_nothing(void **state)
 {
 	struct kernel *k = *state;
@@ -573,9 +633,9 @@ static void an_open_waits_no_longer_than_it_may(void **state)
 	release(k, node, fh);
 }
 
-static void names_go_on_while_all_opens_that_may_wait_do_and_each_can_be_interrupted(void **state)
+static void names_go_on_while_more_opens_wait_than_there_are_slots_and_each_can_be_interrupted(void **state)
 {
-	enum { OPENS = SHM_SLOTS - 16 };
+	enum { OPENS = 3 * SHM_SLOTS };
 	struct kernel *k = *state;
 	struct fuse_entry_out e = {0};
 	struct fuse_open_in in = {0};
@@ -609,7 +669,7 @@ int main(void)
 						setup_patient, teardown),
 		cmocka_unit_test_setup_teardown(an_open_waits_no_longer_than_it_may, setup_hasty, teardown),
 		cmocka_unit_test_setup_teardown(
-			names_go_on_while_all_opens_that_may_wait_do_and_each_can_be_interrupted,
+			names_go_on_while_more_opens_wait_than_there_are_slots_and_each_can_be_interrupted,
 			setup_patient, teardown),
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 		T(a_complete_file_is_registered_once_and_closed_with_its_last_open),
@@ -618,6 +678,9 @@ int main(void)
 		T(a_file_that_was_closed_a_moment_ago_may_be_evicted),
 		T(of_two_that_open_a_file_at_once_both_may_close_it_at_once),
 		T(the_id_of_a_file_that_the_kernel_forgets_is_closed_at_once),
+		T(an_id_that_could_not_be_closed_does_not_stay_on_a_mount_that_is_idle),
+		T(an_id_that_could_not_be_closed_is_not_lost_with_its_worker),
+		T(who_opened_a_file_while_the_mounter_was_away_does_not_keep_others_in_cached_mode),
 		T(a_file_of_few_bytes_costs_the_mounter_nothing),
 		T(a_refusal_is_not_asked_for_at_every_open),
 		T(a_file_that_is_refused_leaves_the_others_passed_through),

@@ -64,15 +64,15 @@ static int32_t forget_open(struct session *s, struct shm_node *node, struct open
 static bool answer_open(struct session *s, fuse_req_t req, struct shm_node *node, int32_t id,
 			struct fuse_file_info *fi)
 {
-	struct shm_slot *slot = session_current_slot(s);
+	_Atomic uint32_t *effect = session_current_effect(s);
 	_Atomic uint32_t *opens = id > 0 ? &node->opens_passthrough : &node->opens_cached;
 	uint64_t fh = atomic_fetch_add(&s->shm.h->next_handle, 1) << 2 |
 		      (id > 0 ? HANDLE_PASSTHROUGH : HANDLE_CACHED);
 
-	bool fresh = atomic_load(&slot->effect) == SHM_EFFECT_NONE;
+	bool fresh = atomic_load(effect) == SHM_EFFECT_NONE;
 	if (fresh)
 		atomic_fetch_add(opens, 1);
-	atomic_store(&slot->effect, SHM_EFFECT_COUNTED);
+	atomic_store(effect, SHM_EFFECT_COUNTED);
 	atomic_fetch_add(id > 0 ? &s->opened_passthrough : &s->opened_cached, 1);
 	int r = id > 0 ? reply_passthrough(req, fh, id) : reply_cached(req, fi, fh);
 	/* Nobody waits: no RELEASE will come for this reply. What a killed predecessor counted it had answered, though: its
@@ -105,7 +105,11 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	struct shm_node *node = nodes_get(s->nodes, id);
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
-	if (node && backing_is_wanted(s, node, f)) {
+	bool wanted = node && backing_is_wanted(s, node, f);
+	/* It is complete, and kept in cached mode by who opened it while the mounter was away, or before a seal that nobody told of. */
+	bool overdue = wanted && atomic_load(&node->opens_cached);
+	const struct hash256 object = overdue ? *cache_object_hash(f->object) : (struct hash256){0};
+	if (wanted && !overdue) {
 		(void)pthread_mutex_unlock(&s->opens.lock);
 		spare = backing_ask(s, f);
 		(void)pthread_mutex_lock(&s->opens.lock);
@@ -120,6 +124,8 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	(void)pthread_mutex_unlock(&s->opens.lock);
 	if (last)
 		open_file_free(f);
+	if (overdue)
+		session_object_sealed(s, &object);
 	backing_close(s, spare);
 	backing_close(s, unused);
 	ahead_opened(s, version, ordinal);
@@ -199,7 +205,7 @@ void op_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi)
 	(void)pthread_mutex_lock(&s->opens.lock);
 	struct open_file *f = open_file_find(s, id);
 	struct shm_node *node = nodes_get(s->nodes, id);
-	bool fresh = atomic_exchange(&session_current_slot(s)->effect, SHM_EFFECT_COUNTED) == SHM_EFFECT_NONE;
+	bool fresh = atomic_exchange(session_current_effect(s), SHM_EFFECT_COUNTED) == SHM_EFFECT_NONE;
 	if (node && fresh)
 		backing = release_locked(s, node, f, fi->fh);
 	bool last = f && open_file_drop(f);

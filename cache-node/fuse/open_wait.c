@@ -2,8 +2,8 @@
  * Opens that wait for the rest of their file (spec.volume.openWait). A model server maps a file once and keeps the map: made
  * while the file is complete, the map is passed through for as long as it lives.
  *
- * An OPEN that waits keeps its slot, so a successor finds it and waits again; WAITERS_MAX of them leave a slot to each request
- * thread. Life of a waiter: free -> waits, with a load of its file -> taken by the thread, which ends the load and answers ->
+ * An OPEN that waits is parked, so a successor finds it and waits again; WAITERS_MAX of them leave most parking places to
+ * READs. Life of a waiter: free -> waits, with a load of its file -> taken by the thread, which ends the load and answers ->
  * free. Whether it is worth waiting for is reckoned from what came meanwhile: a file that will not be complete in time is opened
  * at once.
  */
@@ -13,7 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-enum { WAITERS_MAX = SHM_SLOTS - SESSION_THREADS_MAX };
+enum { WAITERS_MAX = SHM_PARKED / 8 };
 #define TICK_NS (100 * NS_PER_MS)
 #define SURE_NS NS_PER_S /* before that a rate says nothing: the first byte may take long */
 
@@ -197,6 +197,7 @@ bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_fi
 	(void)pthread_mutex_unlock(&s->waits->lock);
 	if (!w)
 		return false;
+	w->holder = slots_park_held(s, w->holder);
 	cache_open(f->object);
 	fuse_req_interrupt_func(req, on_interrupt, w);
 	cache_load_start(f->object, &w->load);

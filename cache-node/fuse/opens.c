@@ -222,10 +222,8 @@ static void adopt_open(void *ctx, struct shm_node *node)
 
 	if (!atomic_load(&node->opens_cached) && !atomic_load(&node->opens_passthrough)) {
 		int32_t id = atomic_exchange(&node->backing_id, 0);
-		if (id > 0) { /* a former worker kept it for who would open the file again (closed.c) */
+		if (id > 0) /* a former worker kept it for who would open the file again (closed.c) */
 			backing_close_later(s, id);
-			notify_at(s, clock_mono_ns());
-		}
 		return;
 	}
 	if (open_file_get(s, atomic_load(&node->id), &f))
@@ -248,6 +246,8 @@ int opens_init(struct session *s)
 		list_init(&s->opens.by_object[i]);
 	}
 	nodes_each(s->nodes, adopt_open, s);
+	if (atomic_load(&s->shm.h->unused_count))
+		notify_at(s, clock_mono_ns());
 	return 0;
 }
 

@@ -47,6 +47,7 @@ static bool serve_one(struct session *s)
 
 	memset(slot->request, 0, sizeof(struct fuse_in_header)); /* a length says that a request came */
 	atomic_store(&slot->effect, SHM_EFFECT_NONE);
+	atomic_store(&slot->noted, 0);
 	atomic_store(&slot->state, SHM_SLOT_READING);
 	ssize_t n = read(s->dev_fd, slot->request, SHM_SLOT_BYTES);
 	int eno = errno;
@@ -283,7 +284,6 @@ struct session *session_free(struct session *s)
 	shm_unmap(&s->shm);
 	(void)fd_close(s->dev_fd);
 	slots_done(s);
-	backing_done(s);
 	(void)ahead_unref(s->ahead);
 	(void)pthread_rwlock_destroy(&s->tree);
 	return mem_free(s);

@@ -1,9 +1,9 @@
 /*
  * session_impl - what the files of the session share: session.c (life, threads), slots.c (where requests lie), tree_ops.c
- * (lookup, getattr, readdir), attributes.c (extended ones), file_ops.c (open, read, release), opens.c (the files in use),
- * closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c (opens that wait), killed.c (readers
- * that the kernel does not tell of), backing.c (the mounter's part in it), switch.c (change of version), ahead.c (the next
- * files), store.c (the rest of mapped files), notify.c (messages to the kernel). Private to fuse/.
+ * (lookup, getattr, readdir), lookups.c (the references that these give), attributes.c (extended ones), file_ops.c (open, read,
+ * release), opens.c (the files in use), closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c
+ * (opens that wait), killed.c (readers that the kernel does not tell of), backing.c (the mounter's part in it), switch.c (change of
+ * version), ahead.c (the next files), store.c (the rest of mapped files), notify.c (messages to the kernel). Private to fuse/.
  */
 #ifndef CACHE_NODE_FUSE_SESSION_IMPL_H
 #define CACHE_NODE_FUSE_SESSION_IMPL_H
@@ -131,9 +131,7 @@ struct session {
 	struct {
 		_Atomic int64_t resume_ns;  /* CLOCK_MONOTONIC: until then the mounter is not asked */
 		_Atomic int64_t refused_ns; /* the same: a file was refused last */
-		pthread_mutex_t lock;       /* guards the rest */
-		int32_t *to_close; /* backing ids that nobody uses and that could not be closed yet */
-		size_t count;
+		pthread_mutex_t lock;       /* guards shm.unused */
 	} backing;
 
 	struct {
@@ -204,8 +202,11 @@ uint32_t slots_get(struct session *s);
 void slots_process(struct session *s, uint32_t slot);
 void slots_free(struct session *s, uint32_t slot);
 
-/* The slot of the request that this thread is answering. */
+/* The slot of the request that this thread is answering, which is of no kind that is parked. */
 struct shm_slot *session_current_slot(struct session *s);
+
+/* Its enum shm_slot_effect, wherever it lies. */
+_Atomic uint32_t *session_current_effect(struct session *s);
 
 /* What holds the request that this thread is answering: it is the caller's from here on, who answers later. */
 uint32_t slots_take_holder(void);
@@ -213,7 +214,10 @@ uint32_t slots_take_holder(void);
 /* Calls @answer as if the request in @holder, which was taken, were being processed by this thread; then the holder is free. */
 void slots_answer_held(struct session *s, uint32_t holder, void (*answer)(void *ctx), void *ctx);
 
-/* Reads under way. */
+/* The OPEN in @holder will wait: it leaves its slot to others. What holds it now; waits for a parking place. */
+uint32_t slots_park_held(struct session *s, uint32_t holder);
+
+/* Reads under way, and opens that wait. */
 uint32_t slots_reads(struct session *s);
 
 /* The read_op for the READ in @holder; waits for one while SHM_PARKED reads are on their way. slots_read_op_done() gives
@@ -226,6 +230,22 @@ void slots_park(struct read_op *op);
 
 /* Until no READ is on its way: each ends by its deadline at the latest. */
 void slots_wait_for_reads(struct session *s);
+
+/* ---- lookups.c ---- */
+
+/* The references counted for the request that this thread is answering. */
+struct lookups {
+	struct shm_slot *slot;
+	uint32_t former; /* so many were counted by workers that were killed */
+};
+struct lookups lookups_begin(struct session *s);
+bool lookups_have_room(const struct lookups *l);
+
+/* One was counted on that node. Without room it is not noted, and never taken back. */
+void lookups_note(struct lookups *l, uint64_t id);
+
+/* After the reply; @taken: the kernel took it. */
+void lookups_end(struct session *s, struct lookups *l, bool taken);
 
 /* ---- tree_ops.c ---- */
 void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name);
@@ -349,7 +369,8 @@ void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal);
 /* Whether its opens pass through once it is complete, rather than that the kernel keeps its pages (docs/decisions/0098). */
 bool backing_is_worth_it(const struct session *s, const struct open_file *f);
 
-/* Whether an open of this node could be passed through if the mounter were asked. opens.lock is held. */
+/* Whether an open of this node could be passed through if the mounter were asked, and nobody had it open in cached mode.
+ * opens.lock is held. */
 bool backing_is_wanted(struct session *s, struct shm_node *node, struct open_file *f);
 
 /* Asks the mounter: a backing id, or 0 after a log line, or that this file can have none, or none yet. May take a second; no lock
@@ -370,8 +391,6 @@ void backing_close_later(struct session *s, int32_t id);
 /* Closes those that could not be closed yet, if the mounter can be asked again. When to call it again (CLOCK_MONOTONIC); 0: none is
  * left. No lock is held. */
 int64_t backing_close_rest(struct session *s);
-
-void backing_done(struct session *s); /* frees what the session remembers */
 
 /* ---- notify.c ---- */
 MUST_CHECK int notify_start(struct session *s);

@@ -318,6 +318,66 @@ static void a_successor_answers_what_a_killed_worker_left_in_its_slots(void **st
 	assert_int_equal(stats.version, 1);
 }
 
+/* Until the request threads are done with all that was sent. */
+static uint32_t nodes_known(struct kernel *k)
+{
+	struct fuse_attr_out root;
+	struct session_stats stats;
+
+	assert_int_equal(getattr(k, FUSE_ROOT_ID, &root), 0);
+	session_stats_get(k->session, &stats);
+	return stats.nodes;
+}
+
+/* The request is answered twice, and the kernel has the second answer alone: as if a worker had been killed before its reply. */
+static void answer_twice(struct kernel *k, uint32_t opcode, const void *body, size_t len)
+{
+	uint8_t reply[8192];
+	struct shm shm;
+	size_t got;
+
+	assert_int_equal(shm_map(k->memory_fd, &shm, NULL), 0);
+	assert_int_equal(ask(k, opcode, FUSE_ROOT_ID, body, len, reply, &got), 0);
+	detach(k);
+	k->ended = false;
+	struct shm_slot *slot = &shm.slots[0]; /* that of the one thread; its notes are still there */
+	make_request(k, slot->request, opcode, FUSE_ROOT_ID, body, len);
+	atomic_store(&slot->noted, opcode == FUSE_LOOKUP ? 1 : 2);
+	atomic_store(&slot->state, SHM_SLOT_READING);
+	shm_unmap(&shm);
+	open_pair(k);
+	attach(k, NULL);
+	swallow_init(k);
+	assert_true(receive(k->kernel, reply, sizeof reply) > 0);
+}
+
+/* The kernel forgets a name of the root, of which it was told so often. */
+static void forget_name(struct kernel *k, const char *name, uint64_t told)
+{
+	const struct fuse_forget_in in = {.nlookup = told + 1};
+	struct fuse_entry_out e = {0};
+	uint8_t buf[256];
+
+	assert_int_equal(lookup(k, FUSE_ROOT_ID, name, &e), 0);
+	size_t n = make_request(k, buf, FUSE_FORGET, e.nodeid, &in, sizeof in);
+	assert_int_equal(send(k->kernel, buf, n, 0), n);
+}
+
+static void names_that_a_killed_worker_counted_and_never_told_do_not_stay_for_good(void **state)
+{
+	struct kernel *k = *state;
+	const struct fuse_read_in in = {.fh = open_dir(k, FUSE_ROOT_ID), .size = 4096};
+
+	answer_twice(k, FUSE_READDIRPLUS, &in, sizeof in);
+	answer_twice(k, FUSE_LOOKUP, "a", 2);
+	assert_int_equal(nodes_known(k), 3);
+	forget_name(k, "a", 1); /* once too few */
+	forget_name(k, "dir", 1);
+	assert_int_equal(nodes_known(k), 2);
+	forget_name(k, "a", 1);
+	assert_int_equal(nodes_known(k), 1);
+}
+
 static void a_successor_has_the_kernel_ask_again_for_what_was_lost(void **state)
 {
 	const struct kernel_config c = {.features = SHM_RESEND};
@@ -503,6 +563,7 @@ int main(void)
 		T(a_new_version_moves_what_is_the_same_and_invalidates_what_is_not),
 		T(a_version_of_other_sources_shares_no_file_with_the_former_one),
 		T(a_successor_answers_what_a_killed_worker_left_in_its_slots),
+		T(names_that_a_killed_worker_counted_and_never_told_do_not_stay_for_good),
 		cmocka_unit_test(a_successor_has_the_kernel_ask_again_for_what_was_lost),
 		T(names_that_a_killed_worker_did_not_invalidate_are_told_by_its_successor),
 		T(a_worker_killed_in_a_change_of_version_leaves_no_node_that_is_another_file),

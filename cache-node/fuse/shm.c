@@ -41,7 +41,8 @@ static void fill_header(struct shm_header *h, const struct shm_config *c)
 	};
 	h->parked_at = h->slots_at + page_up((uint64_t)SHM_SLOTS * sizeof(struct shm_slot));
 	h->nodes_at = h->parked_at + page_up((uint64_t)SHM_PARKED * sizeof(struct shm_parked));
-	h->total_bytes = h->nodes_at + (uint64_t)SHM_NODES_MAX * sizeof(struct shm_node);
+	h->unused_at = h->nodes_at + (uint64_t)SHM_NODES_MAX * sizeof(struct shm_node);
+	h->total_bytes = h->unused_at + (uint64_t)SHM_UNUSED_MAX * sizeof(int32_t);
 	memcpy(h->session, c->session, sizeof h->session);
 	memcpy(h->dataset, c->dataset, strlen(c->dataset));
 	memcpy(h->target, c->target, strlen(c->target));
@@ -75,7 +76,8 @@ static bool header_is_sane(const struct shm_header *h, uint64_t file_bytes)
 	       h->parked_count == SHM_PARKED && h->parked_bytes == sizeof(struct shm_parked) &&
 	       h->parked_at == h->slots_at + page_up((uint64_t)SHM_SLOTS * sizeof(struct shm_slot)) &&
 	       h->nodes_at == h->parked_at + page_up((uint64_t)SHM_PARKED * sizeof(struct shm_parked)) &&
-	       h->total_bytes == h->nodes_at + (uint64_t)SHM_NODES_MAX * sizeof(struct shm_node) &&
+	       h->unused_at == h->nodes_at + (uint64_t)SHM_NODES_MAX * sizeof(struct shm_node) &&
+	       h->total_bytes == h->unused_at + (uint64_t)SHM_UNUSED_MAX * sizeof(int32_t) &&
 	       h->total_bytes == file_bytes && h->parked_high <= h->parked_count && h->nodes_high >= 2 &&
 	       h->nodes_high <= h->node_max && h->max_read >= PAGE && h->max_read <= READ_MAX &&
 	       h->max_read % PAGE == 0 && memchr(h->dataset, 0, sizeof h->dataset) &&
@@ -107,6 +109,7 @@ int shm_map(int fd, struct shm *ret, struct err *err)
 			    .slots = (void *)(base + h.slots_at),
 			    .parked = (void *)(base + h.parked_at),
 			    .nodes = (void *)(base + h.nodes_at),
+			    .unused = (void *)(base + h.unused_at),
 			    .bytes = h.total_bytes};
 	return 0;
 }
@@ -127,9 +130,11 @@ const struct fuse_in_header *shm_slot_request(const struct shm_slot *slot)
 	return in;
 }
 
-static bool is_whole_read(const struct fuse_in_header *in)
+static bool can_be_parked(const struct fuse_in_header *in)
 {
-	return in->opcode == FUSE_READ && in->len >= sizeof *in + sizeof(struct fuse_read_in) &&
+	size_t body = in->opcode == FUSE_READ ? sizeof(struct fuse_read_in) : sizeof(struct fuse_open_in);
+
+	return (in->opcode == FUSE_READ || in->opcode == FUSE_OPEN) && in->len >= sizeof *in + body &&
 	       in->len <= SHM_PARKED_BYTES;
 }
 
@@ -137,16 +142,17 @@ const struct fuse_in_header *shm_parked_request(const struct shm_parked *p)
 {
 	const struct fuse_in_header *in = (const void *)p->request;
 
-	return atomic_load(&p->state) == SHM_SLOT_READING && is_whole_read(in) ? in : NULL;
+	return atomic_load(&p->state) == SHM_SLOT_READING && can_be_parked(in) ? in : NULL;
 }
 
 bool shm_park(const struct shm_slot *from, struct shm_parked *to)
 {
 	const struct fuse_in_header *in = shm_slot_request(from);
 
-	if (!in || !is_whole_read(in))
+	if (!in || !can_be_parked(in))
 		return false;
 	memcpy(to->request, in, in->len);
+	atomic_store(&to->effect, atomic_load(&from->effect));
 	atomic_store(&to->state, SHM_SLOT_READING);
 	return true;
 }
@@ -161,8 +167,8 @@ void shm_count_requests(const struct shm *s, uint32_t *ret_all, uint32_t *ret_re
 		*ret_reads += in && in->opcode == FUSE_READ;
 	}
 	for (uint32_t i = 0; i < MIN(atomic_load(&s->h->parked_high), SHM_PARKED); i++) {
-		bool held = shm_parked_request(&s->parked[i]) != NULL;
-		*ret_all += held;
-		*ret_reads += held;
+		const struct fuse_in_header *in = shm_parked_request(&s->parked[i]);
+		*ret_all += in != NULL;
+		*ret_reads += in && in->opcode == FUSE_READ;
 	}
 }

@@ -2,12 +2,12 @@
  * shm - the memory of a FUSE session that must outlive the worker process, and never the machine (design 5.4, 5.5).
  *
  * One memfd a session, mapped by the worker, held by supervisor, mounter and keeper too: a header with what INIT
- * negotiated, the request slots, the parked reads, and the node table. A worker reads each request straight into a slot,
- * marked before read(2) and freed after the reply; whoever comes after a killed worker answers what its slots hold. A READ
- * that has to wait for its source moves from its slot to a parking place, which is a sixtieth of the size: there are many,
- * so that reads which hang leave the slots to those who ask for names.
+ * negotiated, the request slots, the parked requests, the node table, and backing ids that are yet to be closed. A worker reads
+ * each request straight into a slot, marked before read(2) and freed after the reply; whoever comes after a killed worker answers
+ * what its slots hold. A READ or OPEN that has to wait for its source moves from its slot to a parking place, which is a sixtieth
+ * of the size: there are many, so that reads which hang leave the slots to those who ask for names.
  *
- * Layout version 4; docs/formats/session-memory.md. All integers are the machine's own: the memory never leaves it.
+ * Layout version 5; docs/formats/session-memory.md. All integers are the machine's own: the memory never leaves it.
  * The memory was written by a process of the same uid, so a broken one is our bug or a hostile node's: it is checked when
  * mapped, and an index out of it is checked at every use.
  */
@@ -26,16 +26,19 @@
 #include "common/base/hash.h"
 
 #define SHM_MAGIC         0x314d4853524452ULL /* "RDRSHM1" */
-#define SHM_VERSION       4u
+#define SHM_VERSION       5u
 #define SHM_SESSION_BYTES 16
 #define SHM_VERSIONS_MAX  32 /* manifest versions in use at once: by nodes or directory handles */
 #define SHM_DATASET_MAX   320
 #define SHM_TARGET_MAX    4096
 #define SHM_SLOT_BYTES    8192u /* of a request: FUSE_MIN_READ_BUFFER, since read-only mounts get no WRITE */
 #define SHM_SLOTS         32u   /* each request thread holds one */
-#define SHM_PARKED        8192u /* READs that wait at once; one more waits in its slot */
+#define SHM_PARKED        8192u /* requests that wait at once; one more waits in its slot */
 #define SHM_PARKED_BYTES  120u  /* of such a request: fuse_in_header and fuse_read_in are 80 */
 #define SHM_NODES_MAX     (1u << 22)
+#define SHM_UNUSED_MAX    SHM_NODES_MAX /* backing ids that wait to be closed */
+#define SHM_NOTES_AT      1024u         /* in a slot's request: behind any that leads to a node */
+#define SHM_NOTES_MAX     ((SHM_SLOT_BYTES - SHM_NOTES_AT) / 8u)
 
 /* What the node has switched on for this session. */
 enum shm_features {
@@ -58,14 +61,15 @@ enum shm_slot_effect { SHM_EFFECT_NONE = 0, SHM_EFFECT_COUNTED = 1 };
 struct shm_slot {
 	_Atomic uint32_t state;
 	_Atomic uint32_t effect;
-	uint8_t pad[56];
+	_Atomic uint32_t noted; /* node ids at SHM_NOTES_AT: each was counted for this request (lookups.c) */
+	uint8_t pad[52];
 	_Alignas(64) uint8_t request[SHM_SLOT_BYTES]; /* begins with struct fuse_in_header */
 };
 
-/* A READ on its way whose bytes are not there yet. */
+/* A READ whose bytes are not there yet, or an OPEN that waits for them. */
 struct shm_parked {
 	_Atomic uint32_t state; /* enum shm_slot_state; stored last */
-	uint32_t pad;
+	_Atomic uint32_t effect;
 	uint8_t request[SHM_PARKED_BYTES];
 };
 
@@ -126,7 +130,7 @@ struct shm_header {
 	uint32_t slot_count, slot_bytes;
 	uint32_t parked_count, parked_bytes;
 	uint32_t node_max, node_bytes;
-	uint64_t slots_at, parked_at, nodes_at, total_bytes;
+	uint64_t slots_at, parked_at, nodes_at, unused_at, total_bytes;
 	uint8_t session[SHM_SESSION_BYTES];
 	uint8_t ino_key[16];         /* of the hash that makes inode numbers: from the dataset's name */
 	struct fuse_init_in offered; /* the kernel's INIT */
@@ -141,9 +145,10 @@ struct shm_header {
 	char dataset[SHM_DATASET_MAX]; /* "namespace/name" */
 	char target[SHM_TARGET_MAX];
 	_Atomic uint64_t next_handle;
-	_Atomic uint32_t parked_high; /* parking places at and above were never used */
-	_Atomic uint32_t nodes_high;  /* places at and above were never used */
-	_Atomic uint32_t current;     /* index of the version lookups start in; SHM_VERSIONS_MAX: none yet */
+	_Atomic uint32_t parked_high;  /* parking places at and above were never used */
+	_Atomic uint32_t nodes_high;   /* places at and above were never used */
+	_Atomic uint32_t unused_count; /* backing ids at unused_at */
+	_Atomic uint32_t current;      /* index of the version lookups start in; SHM_VERSIONS_MAX: none yet */
 	struct shm_version versions[SHM_VERSIONS_MAX];
 };
 
@@ -153,6 +158,7 @@ struct shm {
 	struct shm_slot *slots;
 	struct shm_parked *parked;
 	struct shm_node *nodes;
+	int32_t *unused; /* SHM_UNUSED_MAX */
 	size_t bytes;
 };
 
@@ -175,10 +181,10 @@ void shm_unmap(struct shm *s);
 /* The request a slot holds, or NULL. */
 const struct fuse_in_header *shm_slot_request(const struct shm_slot *slot);
 
-/* The READ a parking place holds, or NULL. */
+/* The request a parking place holds, or NULL. */
 const struct fuse_in_header *shm_parked_request(const struct shm_parked *p);
 
-/* Copies the READ of a slot to a free parking place; the slot still holds it. False when it is not one that fits. */
+/* Copies the READ or OPEN of a slot to a free parking place; the slot still holds it. False when it is not one that fits. */
 MUST_CHECK bool shm_park(const struct shm_slot *from, struct shm_parked *to);
 
 /* How many requests the memory holds, and how many of them are READs. One that is in a slot and parked counts twice. */

@@ -4,7 +4,7 @@
  * A slot's life: free -> marked READING before read(2) -> holds a request -> answered -> free. Whoever starts after a kill
  * finds the marked ones; an answer given twice gets ENOENT from the kernel, which does no harm.
  *
- * A READ whose bytes are not there yet moves to a parking place: it is copied, the place marked, then the slot freed, so
+ * A READ or OPEN that waits for bytes moves to a parking place: it is copied, the place marked, then the slot freed, so
  * that at any moment one of the two holds it. So slots are held by request threads at work alone, and a source that hangs
  * leaves them to lookups, opens and hits. docs/decisions/0010-reads-that-wait-are-parked.md.
  */
@@ -33,8 +33,15 @@ uint32_t slots_take_holder(void)
 
 struct shm_slot *session_current_slot(struct session *s)
 {
-	CHECK(current_holder < SHM_SLOTS); /* parked requests are READs, which change no counts */
+	CHECK(current_holder < SHM_SLOTS);
 	return &s->shm.slots[current_holder];
+}
+
+_Atomic uint32_t *session_current_effect(struct session *s)
+{
+	CHECK(current_holder != NO_HOLDER);
+	return current_holder < SHM_SLOTS ? &s->shm.slots[current_holder].effect
+					  : &s->shm.parked[current_holder - SHM_SLOTS].effect;
 }
 
 /* ---- slots ---- */
@@ -61,15 +68,11 @@ uint32_t slots_get(struct session *s)
 
 /* ---- parking places, and the read_op that belongs to each ---- */
 
-struct read_op *slots_read_op(struct session *s, uint32_t holder)
+/* Waits for one. */
+static uint32_t take_place(struct session *s)
 {
 	uint32_t place;
 
-	if (holder >= SHM_SLOTS) {
-		place = holder - SHM_SLOTS;
-		s->read_ops[place].slot = NO_HOLDER;
-		return &s->read_ops[place];
-	}
 	(void)pthread_mutex_lock(&s->parking.lock);
 	while (!s->parking.count && s->parking.high == SHM_PARKED)
 		(void)pthread_cond_wait(&s->parking.more, &s->parking.lock);
@@ -80,7 +83,14 @@ struct read_op *slots_read_op(struct session *s, uint32_t holder)
 		atomic_store(&s->shm.h->parked_high, s->parking.high);
 	}
 	(void)pthread_mutex_unlock(&s->parking.lock);
-	s->read_ops[place].slot = holder;
+	return place;
+}
+
+struct read_op *slots_read_op(struct session *s, uint32_t holder)
+{
+	uint32_t place = holder < SHM_SLOTS ? take_place(s) : holder - SHM_SLOTS;
+
+	s->read_ops[place].slot = holder < SHM_SLOTS ? holder : NO_HOLDER;
 	return &s->read_ops[place];
 }
 
@@ -114,6 +124,19 @@ static void free_place(struct session *s, uint32_t place)
 	s->parking.free[s->parking.count++] = place;
 	(void)pthread_cond_broadcast(&s->parking.more);
 	(void)pthread_mutex_unlock(&s->parking.lock);
+}
+
+uint32_t slots_park_held(struct session *s, uint32_t holder)
+{
+	if (holder >= SHM_SLOTS)
+		return holder;
+	uint32_t place = take_place(s);
+	if (!shm_park(&s->shm.slots[holder], &s->shm.parked[place])) {
+		free_place(s, place);
+		return holder;
+	}
+	slots_free(s, holder);
+	return SHM_SLOTS + place;
 }
 
 void slots_read_op_done(struct read_op *op)

@@ -17,6 +17,9 @@
 #define COOKIE_VERSION_BIT  48
 #define COOKIE_VERSION_MASK 0x7fffULL
 
+/* Of a reply: no more names with nodes than a slot notes. */
+#define LISTING_BYTES (SHM_NOTES_MAX * FUSE_DIRENT_ALIGN(FUSE_NAME_OFFSET_DIRENTPLUS + 1))
+
 int session_entry(struct session *s, const struct shm_node *node, struct manifest_found *ret)
 {
 	uint16_t place = node->version;
@@ -88,8 +91,8 @@ static void entry_param(const struct session *s, const struct manifest_entry *e,
 	attributes_of(s, e, node->ino, &p->attr);
 }
 
-static struct shm_node *intern_child(struct session *s, const struct shm_node *dir, uint16_t version,
-				     bool attached, const struct manifest_entry *e)
+static struct shm_node *intern_child(struct session *s, struct lookups *lookups, const struct shm_node *dir,
+				     uint16_t version, bool attached, const struct manifest_entry *e)
 {
 	struct nodes_key key = {.ino = nodes_ino(s->nodes, e->path, e->path_len),
 				.parent = atomic_load(&dir->id),
@@ -97,12 +100,15 @@ static struct shm_node *intern_child(struct session *s, const struct shm_node *d
 				.version = version,
 				.attached = attached};
 
-	return nodes_intern(s->nodes, &key);
+	struct shm_node *node = nodes_intern(s->nodes, &key);
+	if (node)
+		lookups_note(lookups, atomic_load(&node->id));
+	return node;
 }
 
 /* The tree lock is held. 0 with *ret_node NULL: there is no such name. */
-static int look_up(struct session *s, fuse_ino_t parent, const char *name, struct manifest_found *f,
-		   struct shm_node **ret_node)
+static int look_up(struct session *s, struct lookups *lookups, fuse_ino_t parent, const char *name,
+		   struct manifest_found *f, struct shm_node **ret_node)
 {
 	struct shm_node *dir = nodes_get(s->nodes, parent);
 
@@ -117,7 +123,7 @@ static int look_up(struct session *s, fuse_ino_t parent, const char *name, struc
 		return 0;
 	if (r)
 		return r;
-	*ret_node = intern_child(s, dir, dir->version, !(dir->flags & SHM_NODE_DETACHED), &f->e);
+	*ret_node = intern_child(s, lookups, dir, dir->version, !(dir->flags & SHM_NODE_DETACHED), &f->e);
 	if (nodes_eighths(s->nodes) >= NODES_CROWDED)
 		notify_crowded(s);
 	return *ret_node ? 0 : -ENOMEM;
@@ -128,10 +134,11 @@ void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 	struct session *s = session_of(req);
 	struct manifest_found f;
 	struct shm_node *node;
+	struct lookups lookups = lookups_begin(s);
 
 	/* The lock is held over the reply, so that a change of version invalidates what was answered before it. */
 	(void)pthread_rwlock_rdlock(&s->tree);
-	int r = look_up(s, parent, name, &f, &node);
+	int r = look_up(s, &lookups, parent, name, &f, &node);
 	if (r) {
 		session_reply_error(s, req, r);
 	} else {
@@ -139,8 +146,7 @@ void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 						     SESSION_TIMEOUT_S}; /* ino 0: a cached "no such name" */
 		if (node)
 			entry_param(s, &f.e, node, &p);
-		if (fuse_reply_entry(req, &p) && node)
-			nodes_forget(s->nodes, p.ino, 1); /* nobody waited for it */
+		lookups_end(s, &lookups, fuse_reply_entry(req, &p) == 0);
 	}
 	(void)pthread_rwlock_unlock(&s->tree);
 }
@@ -148,9 +154,7 @@ void op_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
 /* A successor that finds a FORGET in a slot cannot know how far it got: counting too little only costs memory. */
 static bool forget_is_fresh(struct session *s)
 {
-	struct shm_slot *slot = session_current_slot(s);
-
-	return atomic_exchange(&slot->effect, SHM_EFFECT_COUNTED) == SHM_EFFECT_NONE;
+	return atomic_exchange(session_current_effect(s), SHM_EFFECT_COUNTED) == SHM_EFFECT_NONE;
 }
 
 void op_forget(fuse_req_t req, fuse_ino_t id, uint64_t count)
@@ -275,6 +279,7 @@ struct listing {
 	bool plus;             /* with attributes */
 	bool nodes; /* and with nodes; not from an older version than its directory's: a name must not lead to an old file
 		     * after the change of version was told */
+	struct lookups lookups;
 	char *buf;
 	size_t size, used;
 };
@@ -288,9 +293,9 @@ static size_t fill_after(size_t fill, const char *name)
 }
 
 /* Adds a name without a node of ours: "." and "..". False: full. */
-static bool add_dot(struct listing *l, const char *name, off_t next)
+static bool add_dot(struct listing *l, const char *name, uint64_t ino, off_t next)
 {
-	struct fuse_entry_param p = {.attr = {.st_ino = l->dir->ino, .st_mode = S_IFDIR}};
+	struct fuse_entry_param p = {.attr = {.st_ino = ino, .st_mode = S_IFDIR}};
 	size_t left = l->size - l->used;
 	size_t need = l->plus ? fuse_add_direntry_plus(l->req, l->buf + l->used, left, name, &p, next)
 			      : fuse_add_direntry(l->req, l->buf + l->used, left, name, &p.attr, next);
@@ -308,9 +313,10 @@ static size_t put_child_plus(struct listing *l, const struct manifest_found *f, 
 	if (need > left)
 		return need;
 	bool attached = !(l->dir->flags & SHM_NODE_DETACHED);
-	struct shm_node *node = l->nodes && nodes_eighths(l->s->nodes) < NODES_CROWDED
-					? intern_child(l->s, l->dir, l->version, attached, &f->e)
-					: NULL;
+	struct shm_node *node =
+		l->nodes && lookups_have_room(&l->lookups) && nodes_eighths(l->s->nodes) < NODES_CROWDED
+			? intern_child(l->s, &l->lookups, l->dir, l->version, attached, &f->e)
+			: NULL;
 	if (node) {
 		entry_param(l->s, &f->e, node, &p);
 	} else { /* node id 0: the kernel takes the name alone; no name is lost, and lookups find places in the table */
@@ -339,13 +345,22 @@ static bool add_child(struct listing *l, const struct manifest_found *f)
 	return need <= left;
 }
 
+/* The inode number of "..": that of the root is its own. */
+static uint64_t ino_above(const struct listing *l)
+{
+	struct manifest_found f;
+	const char *slash = session_entry(l->s, l->dir, &f) ? NULL : strrchr(f.e.path, '/');
+
+	return slash ? nodes_ino(l->s->nodes, f.e.path, (size_t)(slash - f.e.path)) : FUSE_ROOT_ID;
+}
+
 static int fill_listing(struct listing *l, struct manifest *m, uint64_t ordinal, off_t off)
 {
 	struct manifest_found f = {.path = ""};
 
-	if (off == 0 && !add_dot(l, ".", 1))
+	if (off == 0 && !add_dot(l, ".", l->dir->ino, 1))
 		return 0;
-	if (off <= 1 && !add_dot(l, "..", DOT_COOKIES))
+	if (off <= 1 && !add_dot(l, "..", ino_above(l), DOT_COOKIES))
 		return 0;
 	l->fill = off > DOT_COOKIES ? ((uint64_t)off >> COOKIE_FILL_BIT) * 8 % KEPT_PAGE
 				    : fill_after(fill_after(0, "."), "..");
@@ -437,7 +452,11 @@ static void list_dir(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, cons
 		     bool plus)
 {
 	struct session *s = session_of(req);
-	struct listing l = {.s = s, .req = req, .plus = plus, .size = MIN(size, (size_t)1 << 20)};
+	struct listing l = {.s = s,
+			    .req = req,
+			    .plus = plus,
+			    .lookups = lookups_begin(s),
+			    .size = MIN(size, LISTING_BYTES)};
 
 	l.buf = mem_alloc(l.size);
 	(void)pthread_rwlock_rdlock(&s->tree);
@@ -446,7 +465,7 @@ static void list_dir(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, cons
 	if (r && !l.used)
 		session_reply_error(s, req, r);
 	else
-		(void)fuse_reply_buf(req, l.buf, l.used);
+		lookups_end(s, &l.lookups, fuse_reply_buf(req, l.buf, l.used) == 0);
 	(void)pthread_rwlock_unlock(&s->tree);
 	(void)mem_free(l.buf);
 }
