@@ -98,6 +98,36 @@ def attributes(st):
             "blocks": None if stat.S_ISDIR(st.st_mode) else bool(st.st_blocks)}
 
 
+AT_FDCWD, AT_EACCESS, STATX_BASIC_STATS, OPENAT2, FACCESSAT2, RESOLVE_NO_SYMLINKS, RESOLVE_BENEATH = -100, 0x200, 0x7FF, 437, 439, 4, 8
+
+
+def statx(path):
+    """Which of the basic fields are told, owner, group and mode."""
+    found = ctypes.create_string_buffer(256)
+    libc("statx", AT_FDCWD, path, 0, STATX_BASIC_STATS, found)
+    mask, uid, gid, mode = struct.unpack_from("=I16xIIH", found)
+    return mask & STATX_BASIC_STATS, uid, gid, oct(mode)
+
+
+def open_resolving(path, how):
+    os.close(libc("syscall", OPENAT2, AT_FDCWD, path, struct.pack("=QQQ", os.O_RDONLY, 0, how), ctypes.c_size_t(24)))
+    return "opened"
+
+
+def handle_of(path):
+    return libc("name_to_handle_at", AT_FDCWD, path, ctypes.create_string_buffer(struct.pack("=I", 128), 136), ctypes.byref(ctypes.c_int()), 0)
+
+
+def newer_names():
+    for path in b"file", b"dir", b"link", b"dir/up", b"dangling", b"missing", b"file/x", b"..":
+        call(f"openat2 beneath {path}", open_resolving, path, RESOLVE_BENEATH)
+        if path != b"..":
+            call(f"openat2 without links {path}", open_resolving, path, RESOLVE_NO_SYMLINKS)
+            call(f"statx {path}", statx, path)
+            call(f"faccessat2 {path}", libc, "syscall", FACCESSAT2, AT_FDCWD, path, os.R_OK | os.X_OK, AT_EACCESS)
+            call(f"name_to_handle_at {path}", handle_of, path)
+
+
 def names():
     for path in PATHS:
         word = word_for(path)
@@ -132,6 +162,12 @@ def opens():
 # ---- reading ----
 
 
+def scattered(read):
+    into = [bytearray(10), bytearray(5000)]
+    count = read(into)
+    return b"".join(into)[:count]
+
+
 def reads():
     fd = os.open("file", os.O_RDONLY)
     for length, offset in (10, 0), (4096, 4096), (1 << 20, 0), (100, len(TEXT) - 50), (10, len(TEXT)), (10, 1 << 40), (0, 5), (10, -1):
@@ -143,8 +179,11 @@ def reads():
         call(f"lseek {offset} {how}", os.lseek, fd, offset, getattr(os, how))
     call("lseek nowhere", libc, "lseek", fd, 0, 77)
     os.lseek(fd, 0, 0)
-    call("readv", lambda: os.readv(fd, [bytearray(10), bytearray(5000)]))
-    call("preadv RWF_HIPRI", lambda: os.preadv(fd, [bytearray(10)], 0, os.RWF_HIPRI))
+    call("readv", scattered, lambda into: os.readv(fd, into))
+    call("preadv RWF_HIPRI", scattered, lambda into: os.preadv(fd, into, 7, os.RWF_HIPRI))
+    call("fstatfs", lambda: os.fstatvfs(fd).f_namemax)
+    call("fgetxattr", os.getxattr, fd, "user.none")
+    call("flistxattr", os.listxattr, fd)
     call("write to what is open to read", os.write, fd, b"x")
     call("ftruncate", os.ftruncate, fd, 5)
     call("fallocate", os.posix_fallocate, fd, 0, 5)
@@ -219,6 +258,7 @@ def maps():
     private[:4] = b"mine"
     call("a private map is one's own", lambda: (bytes(private[:4]) + bytes(m[:4])).hex())
     call("msync", m.flush)
+    call("mincore", libc, "mincore", ctypes.c_void_p(libc_mmap("file", 4096)), ctypes.c_size_t(4096), ctypes.create_string_buffer(1))
     os.close(fd)
     call("a map outlives its file", lambda: m[5000])
     call("mmap of nothing", lambda: mmap.mmap(os.open("zero", os.O_RDONLY), 4096, mmap.MAP_SHARED, mmap.PROT_READ) and "mapped")
@@ -252,6 +292,9 @@ def locks():
         call(f"fcntl {name} lock", record_lock, one, fcntl.F_SETLK, kind)
         call(f"fcntl {name} lock of the open file", record_lock, one, 37, kind)  # F_OFD_SETLK
     call("F_GETLK", record_lock, one, fcntl.F_GETLK, fcntl.F_RDLCK)
+    call("a lock of another open file", lambda: (record_lock(one, 37, fcntl.F_RDLCK), record_lock(two, 36, fcntl.F_WRLCK))[1])  # F_OFD_GETLK
+    fcntl.flock(os.open("dir/small", os.O_RDONLY), fcntl.LOCK_EX)
+    call("flock of another process", lambda: os.waitstatus_to_exitcode(os.system("flock --nonblock --shared dir/small true")))
     call("F_SETLEASE", fcntl.fcntl, two, fcntl.F_SETLEASE, fcntl.F_RDLCK)
     call("F_GETFL", lambda: oct(fcntl.fcntl(one, fcntl.F_GETFL)))
     call("F_SETFL O_NONBLOCK", fcntl.fcntl, one, fcntl.F_SETFL, os.O_NONBLOCK)
@@ -278,6 +321,8 @@ def folders():
                                  for e in os.scandir(".")))
     call("listdir of a file", os.listdir, "file")
     call("listdir of a link to a folder", lambda: len(os.listdir("to-dir")))
+    for path in "dir", "dir/sub", "dir/sub/empty":
+        call(f"names of {path} whose inode number is not that of lstat", other_numbers, path)
     call("seek in a folder", seek_in_folder, "dir/sub")
     fd = os.open("dir", os.O_RDONLY)
     call("openat", lambda: os.read(os.open("small", os.O_RDONLY, dir_fd=fd), 100))
@@ -293,6 +338,17 @@ def folders():
                                         "nodev": bool(v.f_flag & os.ST_NODEV), "name": v.f_namemax, "free": v.f_bavail > v.f_blocks})
          (os.statvfs("file")))
     call("inotify", lambda: libc("inotify_add_watch", libc("inotify_init"), b"dir", 0x100) > 0)
+
+
+def other_numbers(path):
+    LIBC.opendir.restype = LIBC.readdir.restype = ctypes.c_void_p
+    d, found = ctypes.c_void_p(LIBC.opendir(os.fsencode(path))), []
+    while entry := LIBC.readdir(d):
+        name = ctypes.string_at(entry + 19)
+        if ctypes.c_uint64.from_address(entry).value != os.lstat(os.fsencode(path) + b"/" + name).st_ino:
+            found.append(repr(name))
+    LIBC.closedir(d)
+    return found
 
 
 def seek_in_folder(path):
@@ -365,7 +421,7 @@ def main():
         os.setgid(int(sys.argv[1]))
         os.setuid(int(sys.argv[1]))
     signal.signal(signal.SIGIO, signal.SIG_IGN)  # of leases and F_NOTIFY
-    for part in names, opens, reads, direct, copies, maps, locks, ioctls, folders, extended, writes, runs:
+    for part in names, newer_names, opens, reads, direct, copies, maps, locks, ioctls, folders, extended, writes, runs:
         part()
     json.dump(RESULTS, sys.stdout, indent=1, sort_keys=True)
 

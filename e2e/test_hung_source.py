@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from harness import Instance, both_profiles, file_dataset, leftovers, random_bytes, s3_dataset, wait_for
+from harness import Instance, both_profiles, file_dataset, leftovers, pids_of, random_bytes, s3_dataset, wait_for
 
 TIMEOUT_S, SLACK_S = 3, 2  # of the source; for a machine that has other things to do
 GONE_S = 3
@@ -55,6 +55,30 @@ def state_of(process):
     return ""
 
 
+def assert_reads_fail_in_time(instance, seconds, meanwhile=None):
+    begin = time.monotonic()
+    readers = {name: start_reader(instance.mount / name, read) for name, read in READS.items()}
+    wait_for("the reads to arrive", lambda: instance.metric("larder_fuse_reads_total") >= len(readers))
+    for name, call in (meanwhile or {}).items():
+        start = time.monotonic()
+        assert call(instance.mount / "pread"), name
+        assert time.monotonic() - start < SLACK_S, name
+    ends = {name: reader.wait(60) for name, reader in readers.items()}
+    took = time.monotonic() - begin
+    assert ends == {name: -signal.SIGBUS if name == "mmap" else errno.EIO for name in READS}
+    assert took < seconds + SLACK_S, took
+
+
+def tasks_of(pids):
+    """Threads of these processes that have not ended."""
+    found = []
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            found += [stat for stat in map(pathlib.Path.read_text, pathlib.Path(f"/proc/{pid}/task").glob("*/stat"))
+                      if stat.rsplit(")", 1)[1].split()[0] != "Z"]
+    return found
+
+
 @both_profiles
 def test_every_call_on_a_mount_whose_source_hangs_ends_within_its_deadline(origin, instance):
     for name in READS:
@@ -63,37 +87,27 @@ def test_every_call_on_a_mount_whose_source_hangs_ends_within_its_deadline(origi
     instance.start(s3_dataset(origin.endpoint, source=f"      timeout: {TIMEOUT_S}s\n"))
     instance.cli("load", "data:/cached", check=0)
     origin.fault(match="bucket", stall=True)
-    begin = time.monotonic()
-    readers = {name: start_reader(instance.mount / name, read) for name, read in READS.items()}
-    wait_for("the reads to arrive", lambda: instance.metric("larder_fuse_reads_total") >= len(readers))
-    for name, call in HERE.items():
-        start = time.monotonic()
-        assert call(instance.mount / "pread"), name
-        assert time.monotonic() - start < SLACK_S, name
-    ends = {name: reader.wait(60) for name, reader in readers.items()}
-    took = time.monotonic() - begin
-    assert ends == {name: -signal.SIGBUS if name == "mmap" else errno.EIO for name in READS}
-    assert took < TIMEOUT_S + SLACK_S, took
+    assert_reads_fail_in_time(instance, TIMEOUT_S, HERE)
 
 
 @contextlib.contextmanager
-def hung_store(origin, instance):
-    """A mount of a store that does not answer for ten minutes."""
-    instance.start(s3_dataset(origin.endpoint, source="      timeout: 10m\n"))
+def hung_store(origin, instance, timeout="10m"):
+    """A mount of a store that does not answer."""
+    instance.start(s3_dataset(origin.endpoint, source=f"      timeout: {timeout}\n"))
     origin.fault(match="bucket", stall=True)
     yield instance
     origin.heal()
 
 
 @contextlib.contextmanager
-def hung_folder(origin, instance):
+def hung_folder(origin, instance, timeout="10m"):
     """The same of a folder on a file system whose server does not answer: another instance, stopped."""
     folder = instance.folder / "server"
     folder.mkdir()
     server = Instance(folder)
     try:
         server.start(s3_dataset(origin.endpoint, name="server"))
-        instance.start(file_dataset(server.mount))
+        instance.start(file_dataset(server.mount).replace("}}", f"}}, timeout: {timeout}}}"))
         pids = [server.supervisor_pid(), server.worker_pid()]
         for pid in pids:
             os.kill(pid, signal.SIGSTOP)
@@ -103,6 +117,22 @@ def hung_folder(origin, instance):
     finally:
         server.end()
     assert leftovers(server) == []
+
+
+@both_profiles
+def test_reads_of_a_folder_that_hangs_end_within_their_deadline(origin, instance):
+    for name in READS:
+        origin.put(name, random_bytes(SIZE, 1))
+    with hung_folder(origin, instance, f"{TIMEOUT_S}s"):
+        assert_reads_fail_in_time(instance, TIMEOUT_S)
+
+
+def test_an_open_that_waits_for_a_source_that_hangs_ends_by_its_deadline_too(origin, instance):
+    for name in READS:
+        origin.put(name, random_bytes(SIZE, 1))
+    instance.start(s3_dataset(origin.endpoint, source=f"      timeout: {TIMEOUT_S}s\n", extra="  volume: {profile: LargeFiles, openWait: 1s}\n"))
+    origin.fault(match="bucket", stall=True)
+    assert_reads_fail_in_time(instance, 1 + TIMEOUT_S)
 
 
 @both_profiles
@@ -119,12 +149,14 @@ def test_who_has_enough_of_a_source_that_hangs_is_rid_of_it_at_once(origin, inst
             subprocess.run(["umount", "-l", instance.mount], timeout=60, check=True)
             assert time.monotonic() - begin < GONE_S
             begin = time.monotonic()
+        ours = pids_of(instance)
         instance.down("--force")
         took = time.monotonic() - begin
         ends = [reader.wait(GONE_S) for reader in readers]
         assert took < GONE_S, took
         assert 0 not in ends and not any(state_of(reader) for reader in readers)
         assert instance.up_process.wait(30) == 0
+        wait_for("all its threads to end while the source hangs", lambda: not tasks_of(ours), GONE_S)
 
 
 @both_profiles

@@ -136,7 +136,9 @@ def register(mounter, path, flags=os.O_RDONLY, client=None, session=None):
 
 
 def test_it_forbids_itself_what_it_does_not_need(mounter):
-    assert "Seccomp:\t2" in pathlib.Path(f"/proc/{mounter.process.pid}/status").read_text()
+    def filters(pid):
+        return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("Seccomp_filters:")[1].split()[0])
+    assert filters(mounter.process.pid) == filters("self") + 1
 
 
 def test_a_mount_below_a_mount_that_never_answers_is_refused_not_waited_for(mounter):

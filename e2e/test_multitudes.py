@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from harness import Origin, build_dir, file_dataset, leftovers, s3_dataset
+from harness import Origin, build_dir, file_dataset, leftovers, s3_dataset, wait_for
 
 MOUNTS = int(os.environ.get("LARDER_MOUNTS", "40"))
 ENTRIES = int(os.environ.get("LARDER_ENTRIES", "1000000"))
@@ -108,7 +108,7 @@ def test_names_that_are_looked_up_and_forgotten_leave_nothing_in_memory(crowded)
         assert found["entries"] * 4096 == found["bytes"]
         for i in range(found["entries"]):
             assert not os.access(crowded.mount / f"none-{len(sizes)}-{i}", os.F_OK)
-        forget_names()
+        wait_for("the nodes to be given up", lambda: forget_names() or crowded.metric("larder_mount_nodes") < 10, 600)
         sizes.append(own_memory(crowded))
     print(f"{2 * LOOKUPS} lookups; own memory after the first fifth {sizes[0]}, after the last {sizes[-1]}")
     for name, size in sizes[-1].items():

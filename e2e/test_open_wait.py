@@ -1,5 +1,6 @@
 """spec.volume.openWait: an open waits for the rest of its file, so that a map made then is passed through for life."""
 
+import concurrent.futures
 import mmap
 import os
 import threading
@@ -43,3 +44,22 @@ def test_an_open_that_waits_outlives_the_worker(served, origin):
     with os.fdopen(opened[0], "rb") as file:
         assert file.read() == random_bytes(SIZE, 1)
     assert passed_through(served) == 1
+
+
+def test_a_hundred_that_open_one_cold_file_are_all_passed_through_whoever_is_killed(served, origin):
+    count = 100
+    origin.fault(match="model", stall=True)
+    os.stat(served.mount / "model")
+    asked = served.metric("larder_fuse_requests_total")
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        opened = [pool.submit(os.open, served.mount / "model", os.O_RDONLY) for _ in range(count)]
+        wait_for("all to have asked", lambda: served.metric("larder_fuse_requests_total") >= asked + count)
+        origin.heal()
+        served.kill_worker()
+        fds = [one.result(60) for one in opened]
+    try:
+        assert {os.pread(fd, 100, 0) for fd in fds} == {random_bytes(SIZE, 1)[:100]}
+        assert passed_through(served) >= count and served.metric("larder_opens_total", mode="cached") == 0
+    finally:
+        for fd in fds:
+            os.close(fd)

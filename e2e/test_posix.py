@@ -155,7 +155,7 @@ def test_real_programs_read_a_mount_as_they_read_a_folder(folder, instance):
         db.executemany("insert into t values (?, ?)", ((i, f"row {i}" * 20) for i in range(5000)))
     db.close()
     shutil.copy("/bin/true", source / "true")
-    shutil.copy(sys.executable, source / "python")
+    shutil.copy("/usr/bin/git", source / "git")  # large enough to be passed through
     (source / "numbers").write_bytes(random_bytes(3_000_000, 9))
     instance.start(file_dataset(source))
     mount = instance.mount
@@ -178,6 +178,9 @@ def test_real_programs_read_a_mount_as_they_read_a_folder(folder, instance):
     assert found[0] == found[1] != []
 
     output(mount / "true")
+    for _ in ("cold", "complete"):
+        assert output(mount / "git", "--version") == output("git", "--version")
+        instance.cli("load", "data:/git", check=0)
     loader = ("import hashlib, mmap, multiprocessing, sys\n"
               "def part(i):\n"
               "    with open(sys.argv[1], 'rb') as f, mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as m:\n"

@@ -129,7 +129,7 @@ def kill_again_and_again(everyone, rng, has_changed):
     kills = []
     for i in range(KILLS):
         if i == KILLS // 2:  # on a busy machine every sync so far may have met a kill
-            wait_for("a load and a sync that ended", has_changed, 120)
+            wait_for("a load, an eviction and a sync that ended", has_changed, 120)
         if i % FRESH_FOR == 0:
             for one in everyone:
                 show_partial(one, i)
@@ -157,11 +157,12 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
         for one in everyone:
             show_partial(one, 0)
         owners = start_readers(readers, *everyone, folder / "s3/bucket")
+        assert (everyone[0].metric("larder_opens_total", mode="passthrough") > 0) == ("passthrough" not in without)
         readers.watch_disk(folder / "s3/bucket/whole.bin")
         with crowd(SEED) as changers:
             for one in everyone if changes else []:
                 changers.add(change_something, one, origin, changed)
-            kills = kill_again_and_again(everyone, random.Random(SEED), lambda: not changes or {"load", "sync"} <= set(changed))
+            kills = kill_again_and_again(everyone, random.Random(SEED), lambda: not changes or {"load", "evict", "sync"} <= set(changed))
         *reports, disk = readers.end()
         for report in reports:
             print({k: v for k, v in report.items() if k != "slow"})
@@ -177,7 +178,7 @@ def test_kill_9_under_all_kinds_of_readers(folder, without, changes):
               f"READ in flight; {len(changed)} changes; stall p50 {stalls[len(stalls) // 2] * 1000:.0f} ms, p99 {p99 * 1000:.0f} ms, max "
               f"{stalls[-1] * 1000:.0f} ms; p99 without the disk's own {own * 1000:.0f} ms")
         assert sum(node["worker_restarts"] for node in status.values()) == len(everyone) * KILLS
-        assert with_read[0] >= KILLS * 2 / 3
+        assert with_read[0] >= KILLS * 2 / 3 and sum(with_read) >= len(kills) * 2 / 3
         assert p99 < (STALL_MAX if KILLS >= 100 else WAIT_MAX)
         assert own < STALL_MAX, [(r["kind"], [s for s in r["slow"] if s[1] - s[0] >= STALL_MAX]) for r in reports]
     finally:

@@ -1,5 +1,6 @@
 """Does what each row of docs/survival.md says, and checks that what the row promises is true."""
 
+import concurrent.futures
 import contextlib
 import errno
 import itertools
@@ -9,6 +10,7 @@ import pathlib
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 import time
 
@@ -143,9 +145,9 @@ def back(instance, before):
     return all(pid_of(instance, name) != pid for name, pid in before.items())
 
 
-def names_are_right_or_gone(instance, stop, wrong):
+def names_are_right_or_gone(instance, over, wrong):
     """An empty folder must never be seen in the place of data."""
-    while not stop.is_set():
+    while not over.is_set():
         try:
             found = sorted(os.listdir(instance.mount))
             if found != ["names", "partial", "whole"]:
@@ -181,8 +183,8 @@ def check_that_mounts_stay(instance, names, row):
 
 
 def check_that_mounts_are_made_anew(instance, names):
-    held, session, stop, wrong = Open(instance), session_of(instance), threading.Event(), []
-    watcher = threading.Thread(target=names_are_right_or_gone, args=(instance, stop, wrong))
+    held, session, over, wrong = Open(instance), session_of(instance), threading.Event(), []
+    watcher = threading.Thread(target=names_are_right_or_gone, args=(instance, over, wrong))
     watcher.start()
     try:
         before = kill_at_once(instance, names)
@@ -192,7 +194,7 @@ def check_that_mounts_are_made_anew(instance, names):
         wait_for("it to be told", lambda: "a mount was lost and is made anew" in instance.output())
         whole(instance)
     finally:
-        stop.set()
+        over.set()
         watcher.join(30)
     assert wrong == []
     held.through_reads_on()
@@ -218,6 +220,22 @@ def test_killed_at_once(up, row):
             check_that_mounts_are_made_anew(up, row[0].split(", "))
 
 
+def stop(pid):
+    os.kill(pid, signal.SIGSTOP)
+    wait_for("all threads to stop", lambda: all(
+        task.joinpath("stat").read_text().rsplit(")", 1)[1].split()[0] == "T" for task in pathlib.Path(f"/proc/{pid}/task").iterdir()))
+
+
+@contextlib.contextmanager
+def stopped(instance, name):
+    pid = pid_of(instance, name)
+    stop(pid)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
+
+
 @pytest.mark.parametrize("row", STOPPED, ids=[row[0] for row in STOPPED])
 def test_stopped_and_continued(up, row):
     held, answered = Open(up), []
@@ -227,14 +245,17 @@ def test_stopped_and_continued(up, row):
         held.all_read_on()
         answered.append(True)
     asking, pid = threading.Thread(target=ask), pid_of(up, row[0])
-    os.kill(pid, signal.SIGSTOP)
-    wait_for("all threads to stop", lambda: all(
-        task.joinpath("stat").read_text().rsplit(")", 1)[1].split()[0] == "T" for task in pathlib.Path(f"/proc/{pid}/task").iterdir()))
+    stop(pid)
     until = time.monotonic() + STOPPED_S
     try:
         asking.start()
         while time.monotonic() < until:
             held.through_reads_on()
+            if row[2] == "goes on" and not asking.is_alive():
+                assert answered == [False, True]
+                answered.clear()
+                asking = threading.Thread(target=ask)
+                asking.start()
         if row[2] == "waits":
             assert answered == []
         else:
@@ -246,6 +267,46 @@ def test_stopped_and_continued(up, row):
     assert answered == [False, True] and pid_of(up, row[0]) == pid
     held.all_read_on()
     held.close()
+
+
+def test_a_worker_that_dies_while_its_supervisor_is_stopped_is_replaced_when_that_goes_on(up):
+    held, worker = Open(up), pid_of(up, "worker")
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        with stopped(up, "supervisor"):
+            stop(worker)
+            os.kill(worker, signal.SIGKILL)
+            reading = pool.submit(held.read_cached)
+            held.through_reads_on()
+            assert not reading.done()
+        reading.result(60)
+    held.close()
+
+
+def test_a_file_that_was_opened_while_the_mounter_was_stopped_is_passed_through_for_later_ones(up):
+    def passed_through():
+        assert (up.mount / "whole").read_bytes() == random_bytes(4 * MIB, SEED)
+        return Open.passed_through(up)
+    with stopped(up, "mounter"):
+        held = os.open(up.mount / "whole", os.O_RDONLY)
+        assert not passed_through()
+    try:
+        wait_for("an open that is passed through", passed_through, 60)
+        assert os.pread(held, 4 * MIB, 0) == random_bytes(4 * MIB, SEED)
+    finally:
+        os.close(held)
+
+
+def test_a_map_that_is_not_passed_through_ends_its_process_when_its_mount_is_lost(up):
+    code = ("import mmap, os, sys\n"
+            "mapped = mmap.mmap(os.open(sys.argv[1], os.O_RDONLY), 0, mmap.MAP_SHARED, mmap.PROT_READ)\n"
+            "print(flush=True)\n"
+            "input()\n"
+            "mapped[32 << 20]\n")
+    with subprocess.Popen([sys.executable, "-c", code, up.mount / "partial"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as reader:
+        reader.stdout.readline()
+        check_that_mounts_are_made_anew(up, WHO)
+        reader.communicate(b"\n", 60)
+    assert reader.returncode == -signal.SIGBUS
 
 
 def test_the_keeper_is_small_and_may_call_next_to_nothing(up):
