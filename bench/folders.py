@@ -81,4 +81,4 @@ def shared(ctx, name):
     if hots.JOBS[0] not in ctx.folders:
         with both(ctx, SHARED_COUNT) as pair:
             ctx.folders.update({jobs: figures(ctx, *pair, SHARED_COUNT, jobs) for jobs in hots.JOBS})
-    return hots.worst_of_several(lambda jobs: ctx.folders[jobs][name])
+    return hots.worst_of(hots.JOBS, lambda jobs: ctx.folders[jobs][name])

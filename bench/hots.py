@@ -23,19 +23,17 @@ def middle(results, name):
     return statistics.median(result[name] for result in results)
 
 
-def with_several(measure):
-    """The figure of @measure(jobs) for one reader, with those for more in a note."""
-    result = measure(1)
-    result.notes.insert(0, "one reader; " + ", ".join(f"{jobs} readers {measure(jobs).value:.3g}" for jobs in JOBS))
+def worst_of(counts, measure, worst=min):
+    """The worst figure of @measure(jobs) for these numbers of jobs, with all in a note."""
+    each = {jobs: measure(jobs) for jobs in counts}
+    result = worst(each.values(), key=lambda one: one.value)
+    result.notes.insert(0, ", ".join(f"{jobs} at once {one.value:.3g}" for jobs, one in each.items()))
     return result
 
 
-def worst_of_several(measure):
-    """The lowest figure of @measure(jobs) for more than one reader, with all in a note."""
-    each = {jobs: measure(jobs) for jobs in JOBS}
-    worst = min(each.values(), key=lambda result: result.value)
-    worst.notes.insert(0, ", ".join(f"{jobs} at once {result.value:.3g}" for jobs, result in each.items()))
-    return worst
+def with_several(measure, worst=min):
+    """Of one, two and four readers."""
+    return worst_of((1, *JOBS), measure, worst)
 
 
 def figure(ctx, files, words, rate, unit, scale):
@@ -116,7 +114,7 @@ def switches_of(pid):
             for task in os.listdir(f"/proc/{pid}/task")}
 
 
-def switches(ctx):
+def switches(ctx, jobs):
     mounted, _ = ctx.hot_files()
     worker = ctx.hot().of("larder-node-w")[0]
 
@@ -129,9 +127,11 @@ def switches(ctx):
 
     def read():
         """Through a file that is open already: opening it is a request."""
-        reader = programs.HeldReader(ctx, mounted, ("rand", "--seconds", 2))
-        counted = during(reader.go)
-        reader.end()
+        readers = [programs.HeldReader(ctx, mounted, ("seq", "--seconds", 2)) for _ in range(jobs)]
+        with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
+            counted = during(lambda: list(pool.map(programs.HeldReader.go, readers)))
+        for reader in readers:
+            reader.end()
         return counted
 
     def one_round():

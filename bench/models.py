@@ -74,4 +74,4 @@ def figure(ctx, name, jobs=1):
 
 
 def shared(ctx, name):
-    return hots.worst_of_several(lambda jobs: figure(ctx, name, jobs))
+    return hots.worst_of(hots.JOBS, lambda jobs: figure(ctx, name, jobs))

@@ -76,7 +76,7 @@ def hot_rand4k(ctx):
 
 @row("hot-rand4k-p99", "the same: p99 of a read", "native ext4", 1.3, 1.1, False)
 def hot_rand4k_p99(ctx):
-    return hots.with_several(lambda jobs: hots.slowest(ctx, jobs))
+    return hots.with_several(lambda jobs: hots.slowest(ctx, jobs), max)
 
 
 @row("hot-uring4k", "hot, complete: random 4 KiB, 32 at once by io_uring", "native ext4", 0.80, 0.92)
@@ -96,17 +96,17 @@ def hot_mmaprand(ctx):
 
 @row("hot-cpu", "hot, complete: CPU time a GiB, reader and node", "native ext4", 1.3, 1.05, False)
 def hot_cpu(ctx):
-    return hots.with_several(lambda jobs: hots.processor_time(ctx, jobs))
+    return hots.with_several(lambda jobs: hots.processor_time(ctx, jobs), max)
 
 
 @row("hot-switches", "context switches of the worker meanwhile, above those of an idle one", "none", 0, 0, False)
 def hot_switches(ctx):
-    return hots.switches(ctx)
+    return hots.with_several(lambda jobs: hots.switches(ctx, jobs), max)
 
 
-@row("hot-open", "opening a complete file that is open nowhere: p50", "own figure", 80, 40, False, "us")
+@row("hot-open", "opening a complete file that was closed a moment ago: p50", "own figure", 80, 40, False, "us")
 def hot_open(ctx):
-    return hots.with_several(lambda jobs: hots.opens(ctx, jobs))
+    return hots.with_several(lambda jobs: hots.opens(ctx, jobs), max)
 
 
 @row("dram-seq", "DRAM tier: sequential 1 MiB", "tmpfs with huge pages", 0.85, 1.0)

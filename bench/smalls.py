@@ -3,6 +3,7 @@
 import contextlib
 import shutil
 
+import hots
 import programs
 import rounds
 from rounds import Figure
@@ -39,15 +40,13 @@ def rate(result, count, size):
 def figure(ctx, count, size, profile="SmallFiles"):
     with both(ctx, count, size, profile) as (mounted, native):
 
-        def ours(jobs=1):
+        def ours(jobs):
             return rate(ctx.ours(lambda: ctx.tool("larder-files", "--folder", mounted, "--jobs", jobs)), count, size)
 
-        def theirs(jobs=1):
+        def theirs(jobs):
             return rate(ctx.theirs(lambda: ctx.tool("larder-files", "--folder", native, "--jobs", jobs)), count, size)
 
-        done = rounds.run(ctx.rounds, theirs, ours)
-        several = {jobs: rounds.run(ctx.rounds, lambda j=jobs: theirs(j), lambda j=jobs: ours(j)) for jobs in (2, 4)}
-    result = Figure.of_rounds(done, "k files/s", 1e3)
-    more = ", ".join(f"{jobs} readers {Figure([r.ratio for r in those]).value:.3g}" for jobs, those in several.items())
-    result.notes.insert(0, f"one reader; {more}")
-    return result
+        def measure(jobs):
+            return Figure.of_rounds(rounds.run(ctx.rounds, lambda: theirs(jobs), lambda: ours(jobs)), "k files/s", 1e3)
+
+        return hots.with_several(measure)

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- large-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -111,7 +111,7 @@ step few-means "30,000 files open where a process may have 20,000 descriptors; a
 	proof "more_open_files or test_slow_disks" LARDER_DESCRIPTORS=20000
 step backings "300,000 files passed through at once" proof as_many_files LARDER_BACKINGS=300000
 step floors "a floor of the cache beside scans of five tiers, 100,000 reads" proof test_floors LARDER_FLOOR_READS=100000
-step cycles "1,000 cycles of up and down" proof cycles LARDER_CYCLES=1000
+step cycles "1,000 cycles of up and down; 1,000 of mounting and unmounting by one node" proof cycles LARDER_CYCLES=1000
 step sync-kills "kill -9 during a sync, 200 times" proof killed_at_any_point LARDER_SYNC_KILLS=200
 step cluster "three masters and three nodes; credentials back within 10 s of all masters' return" \
 	proof test_cluster.py LARDER_CREDENTIALS_BACK_S=10
@@ -127,10 +127,10 @@ step cache-speed "all rows of the cache engine: fills, tiers, policy, memory" ru
 cold-rand4k cold-crowd hot-peers larger-seq larger-rand4k disk-written disk-used policy-hits policy-speed memory-idle memory-serving"
 step cold-peers "a cold file beside rclone and s3fs" run_make bench B="$build" ROW=cold-peers
 step far "a cold file from a store that is far, and what the disk did meanwhile" run_make bench B="$build" ROW=cold-far
-step small-reads "random 4 KiB by 1, 2 and 4 readers beside bare passthrough; what the worker does meanwhile, and its restart" \
-	run_make bench B="$build" ROW="hot-rand4k hot-uring4k dram-rand4k hot-switches restart"
-step more-readers "the slowest reads, processor time, opens and files that are not complete, by 1, 2 and 4 readers" \
-	run_make bench B="$build" ROW="hot-rand4k-p99 hot-cpu hot-open partial-seq partial-direct"
+step mount-speed "all rows of the mount; of reads the worst of 1, 2 and 4 readers" run_make bench B="$build" \
+	ROW="hot-seq hot-seq128k hot-rand4k hot-rand4k-p99 hot-uring4k hot-mmapseq hot-mmaprand hot-cpu hot-switches hot-open dram-seq \
+dram-rand4k dram-mmapseq dram-mmaprand hot-files100k hot-files4k large-files100k large-files4k ls-first ls-again names-again stat-warm \
+partial-seq partial-direct model-cold model-again restart"
 step more-listers "a folder listed, and its files asked for, by 2 and 4 at once" \
 	run_make bench B="$build" ROW="ls-first-jobs ls-again-jobs names-again-jobs stat-warm-jobs"
 step more-models "a model mapped by 2 and 4 at once" run_make bench B="$build" ROW="model-cold-jobs model-again-jobs"
