@@ -109,7 +109,7 @@ def test_a_version_that_comes_during_an_unmount_that_fails_is_shown(folder, inst
             (folder / "src/b").write_bytes(b"new")
             instance.cli("sync", "one", check=0)
         assert unmounting.exception(60)
-    wait_for("the new file", (node.target / "b").exists)
+        wait_for("the new file", (node.target / "b").exists)
 
 
 def test_two_instances_run_side_by_side(folder):

@@ -66,8 +66,10 @@ bool backing_is_worth_it(const struct session *s, const struct open_file *f)
 
 bool backing_is_wanted(struct session *s, struct shm_node *node, struct open_file *f)
 {
-	return backing_is_worth_it(s, f) && atomic_load(&node->backing_id) <= 0 && may_ask_for(node) &&
-	       !is_paused(s) && cache_object_state(f->object) == CACHE_COMPLETE;
+	bool superseded = node->flags & SHM_NODE_DETACHED && atomic_load(&node->opens_cached);
+
+	return backing_is_worth_it(s, f) && !superseded && atomic_load(&node->backing_id) <= 0 &&
+	       may_ask_for(node) && !is_paused(s) && cache_object_state(f->object) == CACHE_COMPLETE;
 }
 
 /* ---- closing ---- */
@@ -144,7 +146,6 @@ int32_t backing_ask(struct session *s, struct open_file *f)
 		note_failure(s, r, &err);
 		return r == -EAGAIN ? BACKING_PUT_OFF : is_of_file(r) ? BACKING_REFUSED : 0;
 	}
-	(void)backing_close_rest(s); /* it will answer again when it is asked */
 	return id;
 }
 

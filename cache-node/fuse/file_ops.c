@@ -105,17 +105,16 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	struct shm_node *node = nodes_get(s->nodes, id);
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
-	bool wanted = node && backing_is_wanted(s, node, f);
-	/* It is complete, and kept in cached mode by who opened it while the mounter was away, or before a seal that nobody told of. */
-	bool overdue = wanted && atomic_load(&node->opens_cached);
-	const struct hash256 object = overdue ? *cache_object_hash(f->object) : (struct hash256){0};
-	if (wanted && !overdue) {
+	if (node && backing_is_wanted(s, node, f)) {
 		(void)pthread_mutex_unlock(&s->opens.lock);
 		spare = backing_ask(s, f);
 		(void)pthread_mutex_lock(&s->opens.lock);
 		node = nodes_get(s->nodes, id);
 		spare = backing_install(s, node, spare);
 	}
+	/* It can be passed through, but is held in cached mode: opened while the mounter was away, or sealed unbeknown to us. */
+	bool overdue = spare > 0 && node && atomic_load(&node->opens_cached);
+	const struct hash256 object = overdue ? *cache_object_hash(f->object) : (struct hash256){0};
 	if (node)
 		unused = open_locked(s, req, node, f, fi);
 	else

@@ -1,8 +1,8 @@
 /*
- * The references that a LOOKUP or READDIRPLUS gives the kernel on nodes. They are counted before the reply, so a worker that is killed
- * has counted some that the kernel never gets, and never forgets: such a node would hold its version for good. So each is noted in the
- * request's slot. The kernel takes one reply to a request: whoever learns that it took its own, takes back those of the workers before;
- * who learns that it did not, its own.
+ * The references that a LOOKUP or READDIRPLUS gives the kernel on nodes. They are counted before the reply, so a worker that is
+ * killed has counted some that the kernel never gets, and never forgets: such a node would hold its version for good. So each is
+ * noted in the request's slot. The kernel takes one reply to a request: whoever learns that it took its own, takes back those of
+ * the workers before; who learns that it did not, its own.
  *
  * A reference is noted after it was counted, and its note goes before it is taken back: a kill in between counts one too many.
  */

@@ -369,8 +369,8 @@ void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal);
 /* Whether its opens pass through once it is complete, rather than that the kernel keeps its pages (docs/decisions/0098). */
 bool backing_is_worth_it(const struct session *s, const struct open_file *f);
 
-/* Whether an open of this node could be passed through if the mounter were asked, and nobody had it open in cached mode.
- * opens.lock is held. */
+/* Whether an open of this node could be passed through if the mounter were asked; where it is open in cached mode, one of the
+ * node that then takes its place. opens.lock is held. */
 bool backing_is_wanted(struct session *s, struct shm_node *node, struct open_file *f);
 
 /* Asks the mounter: a backing id, or 0 after a log line, or that this file can have none, or none yet. May take a second; no lock
