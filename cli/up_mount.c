@@ -4,6 +4,7 @@
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "cli/human.h"
@@ -53,11 +54,20 @@ size_t find_holders(int proc_fd, const struct record_target *targets, size_t cou
 }
 
 /* By the node, so that it lets go in order; by ourselves where no node answers. */
+/* Also where nobody has looked since it ended: who asks it then waits for one that is not started again. */
+static bool node_runs(const struct up *u)
+{
+	pid_t pid = u->children[UP_NODE].pid;
+	siginfo_t ended = {.si_pid = 0};
+
+	return pid > 0 && waitid(P_PID, (id_t)pid, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 && !ended.si_pid;
+}
+
 static int unmount_one(struct up *u, const char *target, bool lazy)
 {
 	struct err err = {0};
 
-	if (u->node && u->children[UP_NODE].pid > 0) {
+	if (u->node && node_runs(u)) {
 		int r = node_unpublish(u->node, target, lazy, &err);
 		if (r == 0)
 			return 0;

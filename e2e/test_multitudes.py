@@ -1,14 +1,16 @@
 """Many of everything: mounts, files in a folder, names that are asked for and forgotten, steps to a file."""
 
+import contextlib
 import errno
 import json
 import os
 import pathlib
+import signal
 import subprocess
 
 import pytest
 
-from harness import Origin, build_dir, file_dataset, leftovers, s3_dataset, wait_for
+from harness import Origin, build_dir, file_dataset, leftovers, pids_of, s3_dataset, wait_for
 
 MOUNTS = int(os.environ.get("LARDER_MOUNTS", "40"))
 ENTRIES = int(os.environ.get("LARDER_ENTRIES", "1000000"))
@@ -60,6 +62,18 @@ def test_down_takes_seconds_for_each_mount_that_another_namespace_has_a_copy_of(
         other.stdout.readline()
         instance.up_process.terminate()
         assert instance.up_process.wait(MOUNTS) == 0  # it took twice as long
+    assert leftovers(instance) == []
+
+
+def test_up_takes_seconds_for_each_mount_when_all_its_programs_are_ended_with_it(folder, instance):
+    """As a service manager ends them."""
+    instance.start("---\n".join(many_datasets(folder).values()), timeout=300)
+    pids = pids_of(instance)
+    for number in signal.SIGSTOP, signal.SIGTERM, signal.SIGCONT:
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):  # the worker goes with its supervisor
+                os.kill(pid, number)
+    instance.up_process.wait(MOUNTS)
     assert leftovers(instance) == []
 
 
