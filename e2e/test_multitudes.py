@@ -44,6 +44,8 @@ def start_with_many_files(folder, instance, request):
     instance.start(s3_dataset(origin.endpoint), timeout=600)
     yield instance
     origin.stop()
+    instance.end()
+    wait_for("the kernel to free millions of inodes, in the mounter's call that unmounts", lambda: not leftovers(instance), 600)
 
 
 def many_datasets(folder):
