@@ -53,7 +53,6 @@ size_t find_holders(int proc_fd, const struct record_target *targets, size_t cou
 	return found;
 }
 
-/* By the node, so that it lets go in order; by ourselves where no node answers. */
 /* Also where nobody has looked since it ended: who asks it then waits for one that is not started again. */
 static bool node_runs(const struct up *u)
 {
@@ -63,6 +62,7 @@ static bool node_runs(const struct up *u)
 	return pid > 0 && waitid(P_PID, (id_t)pid, &ended, WEXITED | WNOHANG | WNOWAIT) == 0 && !ended.si_pid;
 }
 
+/* By the node, so that it lets go in order; by ourselves where no node answers. */
 static int unmount_one(struct up *u, const char *target, bool lazy)
 {
 	struct err err = {0};

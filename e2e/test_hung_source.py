@@ -91,9 +91,9 @@ def test_every_call_on_a_mount_whose_source_hangs_ends_within_its_deadline(origi
 
 
 @contextlib.contextmanager
-def hung_store(origin, instance, timeout="10m"):
-    """A mount of a store that does not answer."""
-    instance.start(s3_dataset(origin.endpoint, source=f"      timeout: {timeout}\n"))
+def hung_store(origin, instance):
+    """A mount of a store that does not answer for ten minutes."""
+    instance.start(s3_dataset(origin.endpoint, source="      timeout: 10m\n"))
     origin.fault(match="bucket", stall=True)
     yield instance
     origin.heal()

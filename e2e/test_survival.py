@@ -351,6 +351,12 @@ def test_a_mounter_killed_by_9_just_before_down_leaves_no_mount(folder, instance
     assert leftovers(instance) == []
 
 
+def stop(pid):
+    os.kill(pid, signal.SIGSTOP)
+    wait_for("all threads to stop", lambda: all(
+        task.joinpath("stat").read_text().rsplit(")", 1)[1].split()[0] == "T" for task in pathlib.Path(f"/proc/{pid}/task").iterdir()))
+
+
 def take_device(pid):
     """A copy of the worker's own /dev/fuse: what is read there, no worker ever sees."""
     fd = next(int(entry.name) for entry in pathlib.Path(f"/proc/{pid}/fd").iterdir() if os.readlink(entry) == "/dev/fuse")
@@ -367,9 +373,7 @@ def test_a_request_that_a_dead_worker_left_nowhere_is_delivered_again(folder, in
     instance.start(file_dataset(folder / "src"))
     found, pid = [], instance.worker_pid()
     device = take_device(pid)
-    os.kill(pid, signal.SIGSTOP)
-    wait_for("all threads to stop", lambda: all(
-        (task / "stat").read_text().rsplit(")", 1)[1].split()[0] == "T" for task in pathlib.Path(f"/proc/{pid}/task").iterdir()))
+    stop(pid)
     asking = threading.Thread(target=lambda: found.append(os.path.exists(instance.mount / "none")))
     asking.start()
     assert os.read(device, 8192)  # lost

@@ -18,7 +18,7 @@ import pytest
 
 from harness import NODE_UID, ROOT, Instance, leftovers, random_bytes, s3_dataset, wait_for
 from test_mounter import FETCH, LIST, Client
-from test_survival import Readers
+from test_survival import Readers, stop
 
 ROUNDS = int(os.environ.get("LARDER_SURVIVAL_ROUNDS", "1"))
 STOPPED_S = float(os.environ.get("LARDER_STOPPED_SECONDS", "1.5"))
@@ -218,12 +218,6 @@ def test_killed_at_once(up, row):
         else:
             assert row[1] == "are made anew"
             check_that_mounts_are_made_anew(up, row[0].split(", "))
-
-
-def stop(pid):
-    os.kill(pid, signal.SIGSTOP)
-    wait_for("all threads to stop", lambda: all(
-        task.joinpath("stat").read_text().rsplit(")", 1)[1].split()[0] == "T" for task in pathlib.Path(f"/proc/{pid}/task").iterdir()))
 
 
 @contextlib.contextmanager
