@@ -3,6 +3,8 @@
 import concurrent.futures
 import contextlib
 import json
+import mmap
+import os
 import pathlib
 import shutil
 import signal
@@ -229,12 +231,56 @@ class Bent(Master):
                        f"FAKETIME_DONT_FAKE_MONOTONIC={int(not all_clocks)}", "FAKETIME_FORCE_MONOTONIC_FIX=0",
                        "ASAN_OPTIONS=verify_asan_link_order=0"]
 
+    def set_off(self, clock, seconds):
+        assert clock == time.CLOCK_REALTIME
+        self.bend(f"{seconds:+}")
 
-@pytest.mark.parametrize("fault", ["jumps", "rates", "sleep"][:size(1, 3)])
+
+class Seamed(Master):
+    """A build with the clock seam (clock_seam.c)."""
+
+    def __init__(self, masters, number):
+        super().__init__(masters, number)
+        self.program = build_dir() / "live/master-clocks"
+        self.offsets = masters.folder / f"master-{number}.offsets"
+        self.offsets.write_bytes(bytes(8 * (time.CLOCK_BOOTTIME + 1)))
+        self.before = ["env", f"LARDER_CLOCKS={self.offsets}"]
+
+    def set_off(self, clock, seconds):
+        with self.offsets.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped, memoryview(mapped).cast("q") as offsets:
+            offsets[clock] = int(seconds * 1e9)
+
+
+def suspend(masters, seconds):
+    """As their machines would be: the monotonic clock stands still meanwhile."""
+    for master in masters:
+        master.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, master.process.pid, os.WSTOPPED)
+    time.sleep(seconds)
+    for master in masters:
+        master.set_off(time.CLOCK_MONOTONIC, -seconds)
+        master.process.send_signal(signal.SIGCONT)
+
+
+def ahead_s(masters, api, master):  # noqa: F811
+    """How far its wall clock is ahead of ours."""
+    clock = Client(masters, api, "node", f"clock-{time.time_ns()}")
+    clock.at = master.number - 1
+    return -clock.ask("RegisterNode", api[0].RegisterRequest(instance=1, clock_ns=time.time_ns())).clock_off_ns / 1e9
+
+
+def jump(masters, api, leader):  # noqa: F811
+    """The wall clock of the leader an hour ahead, the others an hour back."""
+    for master in masters.masters.values():
+        master.set_off(time.CLOCK_REALTIME, 3600 if master is leader else -3600)
+    wait_for("the jump", lambda: ahead_s(masters, api, leader) > 3000, PATIENCE_S)
+
+
+@pytest.mark.parametrize("fault", ["jumps", "jumps-by-seam", "rates", "leader-sleeps", "all-sleep"][:size(2, 5)])
 def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  # noqa: F811
     """The time of the group may near a wall clock by a tenth of what passes (docs/decisions/0028-the-time-of-a-group.md)."""
     authority = Authority(folder / "authority", ago(2 * 3600))  # or a master that is an hour behind takes none of its certificates
-    masters, ttl_s = Group(folder, kind=Bent, authority=authority), size(6, 20)
+    masters, ttl_s = Group(folder, kind=Bent if fault in ("jumps", "rates") else Seamed, authority=authority), size(6, 20)
 
     def take(node):
         try:
@@ -242,11 +288,6 @@ def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  
         except grpc.RpcError as e:
             assert "somebody else has the lease" in e.details()
             return 0
-
-    def ahead_s(master):
-        clock = Client(masters, api, "node", f"clock-{time.time_ns()}")
-        clock.at = master.number - 1
-        return -clock.ask("RegisterNode", api[0].RegisterRequest(instance=1, clock_ns=time.time_ns())).clock_off_ns / 1e9
 
     with contextlib.ExitStack() as stack:
         stack.callback(masters.end)
@@ -262,14 +303,10 @@ def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  
             asked = time.monotonic()
             assert take(first)
             got = time.monotonic()
-            if fault == "jumps":
-                for master in masters.masters.values():
-                    master.bend("+1h" if master is leader else "-1h")
-                wait_for("the jump", lambda: ahead_s(leader) > 3000, PATIENCE_S)
-            elif fault == "sleep":
-                leader.process.send_signal(signal.SIGSTOP)
-                time.sleep(ttl_s / 2)
-                leader.process.send_signal(signal.SIGCONT)
+            if "jumps" in fault:
+                jump(masters, api, leader)
+            elif "sleep" in fault:
+                suspend([leader] if fault == "leader-sleeps" else masters.masters.values(), ttl_s / 2)
             # One that has slept takes itself for the leader for a moment, and reaches nobody.
             wait_for("another leader", lambda: masters.run("transfer", check=False).returncode == 0, PATIENCE_S)
             wait_for("the lease to end", lambda: take(second), PATIENCE_S)

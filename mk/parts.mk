@@ -81,9 +81,9 @@ $(FAILPOINT_OBJS): $(B)/failpoints/%.o: %.c $(B)/flags | $(PB_HEADERS)
 $(B)/metadata/node/kill_test: $(FAILPOINT_OBJS)
 
 # What the live proofs of the masters need (e2e/live.py): our checker of histories, a disk with faults, a master that answers
-# reads when it has stepped down, one that knows the next format of entries, and one with failpoints.
+# reads when it has stepped down, one that knows the next format of entries, one with failpoints, and one with the clock seam.
 LIVE := $(B)/live
-LIVE_TOOLS := $(addprefix $(LIVE)/,larder-judge disk_faults.so master-stale master-next master-failing)
+LIVE_TOOLS := $(addprefix $(LIVE)/,larder-judge disk_faults.so master-stale master-next master-failing master-clocks)
 FORMAT_NOW := $(shell sed -n 's/^.define STATE_FORMAT \([0-9]*\)u.*/\1/p' metadata/state/state.h)
 STALE_OBJS := $(LIVE)/stale/metadata/raft/reads.o
 NEXT_OBJS := $(patsubst %.c,$(LIVE)/next/%.o,$(shell grep -lw STATE_FORMAT $(call sources,metadata/*)))
@@ -99,8 +99,10 @@ $(LIVE)/larder-judge: $(B)/metadata/judge/main.o
 $(LIVE)/master-stale: $(B)/metadata/main.o $(STALE_OBJS)
 $(LIVE)/master-next: $(B)/metadata/main.o $(NEXT_OBJS)
 $(LIVE)/master-failing: $(B)/metadata/main.o $(B)/e2e/failpoints.o $(FAILPOINT_OBJS)
+$(LIVE)/master-clocks: $(B)/metadata/main.o $(B)/e2e/clock_seam.o
+$(LIVE)/master-clocks: WRAPS := -Wl,--wrap=clock_gettime,--wrap=pthread_cond_timedwait
 $(filter-out %.so,$(LIVE_TOOLS)): $(B)/metadata.a $(B)/common.a
-	$(call link)
+	$(call link,$(WRAPS))
 $(LIVE)/disk_faults.so: e2e/disk_faults.c $(B)/flags
 	@mkdir -p $(@D)
 	$(call say,CC,$<)
