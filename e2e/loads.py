@@ -61,11 +61,9 @@ class Fleet:
         return self.until("all nodes", lambda now: now["registered"] == now["watching"] == self.count)
 
     def hear_heads(self, space, heads, a_second):
-        """Makes so many versions of the dataset k0 there. A watcher that is slow may hear of two at once."""
-        before = self.now["heads"]
+        """Makes so many versions of the dataset k0 there, which has none yet. Each node must hear of the last."""
         run_load(self.group, "--space", space, "--heads", heads, "--rate", a_second, role="node")
-        last = self.now
-        return self.until("the heads", lambda now: now is not last and now["heads"] >= before + self.count)
+        return self.until("the heads", lambda now: now["heads"] == heads * self.count)
 
     def close(self):
         self.process.kill()

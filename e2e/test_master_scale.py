@@ -14,6 +14,7 @@ def test_many_datasets(group):  # noqa: F811
     filled = fill(group, "many", count)
     group.settle()
     most = max(own(m)[0] for m in group.masters.values())
+    cpu = max(map(cpu_seconds, group.masters.values()))
     for master in group.masters.values():
         master.end(signal.SIGKILL)
     began = time.monotonic()
@@ -24,8 +25,8 @@ def test_many_datasets(group):  # noqa: F811
     within(f"{count} datasets, from the start of all to a commit", time.monotonic() - began, 5)
     read = run_load(group, "--space", "many", "--cold", count, "--reads", 100, "--count", 1000, "--clients", 64, "--history", history)
     assert len({line.split()[3] for line in history.read_text().splitlines()} - {"0"}) == count
-    print(f"masters: {count} datasets: {most / MIB:.0f} MiB; made in {filled['seconds']:.1f} s, p99 {filled['writes_p99_ns'] / 1e6:.0f} ms; "
-          f"p99 of reads by 64 clients {read['reads_p99_ns'] / 1e6:.1f} ms")
+    print(f"masters: {count} datasets: {most / MIB:.0f} MiB; made in {filled['seconds']:.1f} s with {cpu:.1f} s of a master's processor, "
+          f"p99 {filled['writes_p99_ns'] / 1e6:.0f} ms; p99 of reads by 64 clients {read['reads_p99_ns'] / 1e6:.1f} ms")
     assert most < 256 * MIB
 
 

@@ -13,6 +13,7 @@
 #define FRAME_BYTES 64u
 #define PRINT_NS    (250 * NS_PER_MS)
 #define ARRIVING    32u /* nodes that start at a time: machines of their own would not wait for one processor */
+#define HEADS_TIMED 1024u /* the first versions of the one dataset that has any */
 
 struct errand {
 	struct call call;
@@ -29,7 +30,8 @@ struct member {
 	uint64_t incarnation; /* 0: it has to register */
 	int64_t sent_ns;      /* the last beat */
 	uint64_t cluster, revision;
-	uint64_t head; /* the newest version's time */
+	uint64_t head;    /* the newest version that it knows */
+	uint64_t head_ns; /* when that was asked for */
 	bool watching;
 };
 
@@ -44,6 +46,7 @@ struct fleet {
 	uint64_t lost, everything;     /* times that a node was told so */
 	int wrong;                     /* an answer that no master should give */
 	struct latency beats, heads;
+	uint64_t asked_ns[HEADS_TIMED]; /* by version; 0: no node has heard of that one by itself */
 };
 
 static void call(struct member *m, struct errand *e, const char *path, const ProtobufCMessage *q)
@@ -131,6 +134,24 @@ static void watch(struct member *m)
 	call(m, &m->watch, "/larder.v1.Master/Watch", &q.base);
 }
 
+/* A node that is slow hears of several versions at once, and has waited for each since it was asked for. For one whose time
+ * nobody was told, that of the one before counts. */
+static void hear_head(struct member *m, const Larder__V1__KeptVersion *v)
+{
+	struct fleet *f = m->fleet;
+
+	if (!v || v->version <= m->head || v->version >= HEADS_TIMED)
+		return;
+	f->asked_ns[v->version] = v->config;
+	while (m->head < v->version) {
+		m->head++;
+		m->head_ns = MAX(m->head_ns, f->asked_ns[m->head]);
+		if (m->revision)
+			latency_add(&f->heads,
+				    (uint64_t)clock_mono_ns() - (m->head_ns ? m->head_ns : v->config), 1);
+	}
+}
+
 static void on_changes(struct call *c, const uint8_t *bytes, size_t len)
 {
 	struct member *m = CONTAINER_OF(c, struct member, watch.call);
@@ -142,12 +163,8 @@ static void on_changes(struct call *c, const uint8_t *bytes, size_t len)
 		return;
 	}
 	f->everything += changes->everything != 0;
-	for (size_t i = 0; i < changes->n_datasets; i++) {
-		const Larder__V1__KeptVersion *v = changes->datasets[i]->newest;
-		if (v && v->config > m->head && m->revision)
-			latency_add(&f->heads, (uint64_t)clock_mono_ns() - v->config, 1);
-		m->head = v ? MAX(m->head, v->config) : m->head;
-	}
+	for (size_t i = 0; i < changes->n_datasets; i++)
+		hear_head(m, changes->datasets[i]->newest);
 	if (changes->revision) {
 		m->cluster = changes->cluster;
 		m->revision = changes->revision;
