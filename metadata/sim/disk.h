@@ -1,6 +1,6 @@
 /*
  * disk - a virtual disk for the write-ahead log: files in memory, of which each sector is either durable or not. A power
- * cut keeps or loses each sector that was not; bytes rot, writes go astray. Everything is drawn from one generator.
+ * cut keeps or loses each sector that was not; bytes rot, writes go astray or fail. Everything is drawn from one generator.
  */
 #ifndef METADATA_SIM_DISK_H
 #define METADATA_SIM_DISK_H
@@ -31,6 +31,7 @@ struct disk {
 	uint32_t spare_count;
 	struct rng *rng;
 	bool full;       /* no file can be made */
+	bool fails;      /* the next write answers -EIO, after some of its sectors */
 	uint32_t astray; /* the next so many writes miss their place by some sectors */
 	uint64_t writes, syncs;
 };

@@ -161,12 +161,16 @@ static void write_batch(struct sim *s, struct node *n, const struct raft_ready *
 		b.restore_term = d->restore->term;
 	}
 	b.repaired = !raft_status(n->core).repairing;
-	if (wal_append(n->wal, 0, &b) != 0) {
+	bool struck = fate_strikes(s, n);
+	n->disk.fails = struck && sim_chance(s, 250);
+	int rc = wal_append(n->wal, 0, &b);
+	n->disk.fails = false; /* it may have ended before it wrote */
+	if (rc != 0) {
 		node_crash(s, n, false); /* the process ends by its own rule */
 		return;
 	}
 	n->written = d->batch;
-	if (fate_strikes(s, n))
+	if (struck)
 		node_crash(s, n, true);
 	else
 		start_sync(s, n);
