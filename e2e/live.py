@@ -11,7 +11,7 @@ import subprocess
 import time
 
 from harness import ROOT, build_dir, wait_for
-from loads import load_command
+from loads import load_command, own
 from masters import Group, Master
 from network import Network
 
@@ -176,6 +176,25 @@ def judged(group, *words, **more):
     group.settle()
     assert group.term() > term
     assert all(m.process.poll() is None and "the state differs" not in m.log.read_text() for m in group.masters.values())
+
+
+def turns(group, name, short):
+    """The turns of a scenario, a hundred in its long form. Masters that live through them must have nothing left of each."""
+    def sizes():
+        return {m.process.pid: own(m) for m in group.masters.values()}
+
+    count = size(short, 100)
+    for turn in range(count):
+        if turn == count // 4:
+            before = sizes()
+        yield turn
+    lived = [(before[pid], now) for pid, now in sizes().items() if pid in before]
+    assert lived
+    for (bytes_then, fds_then), (bytes_now, fds_now) in lived:
+        print(f"masters: {name}, a master that lives through it: {bytes_then / MIB:.0f} then {bytes_now / MIB:.0f} MiB, "
+              f"{fds_then} then {fds_now} descriptors")
+        # Its log in memory is a ring that fills.
+        assert not FULL or (bytes_now < bytes_then + 32 * MIB and fds_now < fds_then + 16)
 
 
 def without_election(group, disturb, allowed=0):

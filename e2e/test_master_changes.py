@@ -1,5 +1,6 @@
 """As test_master_faults.py, while the masters themselves change: their disks, their number, their programs, their certificates."""
 
+import collections
 import concurrent.futures
 import contextlib
 import json
@@ -92,6 +93,49 @@ def test_m16_members_change_while_leaders_are_killed(group):  # noqa: F811
             kill(*gone)
 
 
+def test_m16_the_leader_dies_at_each_step_of_a_change(group):  # noqa: F811
+    """The disks of the followers are slow, so that each entry is on its way for long enough to be hit."""
+    def stands(number):
+        members = json.loads(group.run("members", "-o", "json"))["members"]
+        return next(("learner" if m["learner"] else "voter" for m in members if m["id"] == number), "outside")
+
+    def change(new, words, moment):
+        """The leader dies within a sync after the new one stands so."""
+        if group.leader() == new.number:
+            wait_for("another leader", lambda: group.run("transfer", "1", check=False).returncode == 0, PATIENCE_S)
+        leader, *others = group.roles()
+        for master in others:
+            master.disk(delay_s=sync_s)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            done = pool.submit(wait_for, words[0], lambda: group.run(*words, check=False).returncode == 0, PATIENCE_S)
+            seen = wait_for(moment, lambda: stands(new.number), PATIENCE_S, holds=lambda now: now == moment or done.done())
+            time.sleep(group.rng.uniform(0.25, 1) * sync_s)
+            kill(leader)
+            for master in others:
+                master.disk()
+            leader.start()
+            done.result()
+        load.goes_on()
+        return words[0], seen
+
+    sync_s, hit = 0.4, collections.Counter()
+    with judged(group, "--try-ms", 2000) as load:
+        for turn in range(size(1, 12)):
+            new = Host(group, 4 + turn).start("--join", group.masters[group.leader()].address)
+            wait_for("it to wait", lambda: new.said("waits to be added"), PATIENCE_S)
+            try:
+                hit[change(new, ("add", str(new.number), new.raft), ("learner", "outside", "voter")[turn % 3])] += 1
+                wait_for("its vote", lambda: stands(new.number) == "voter", PATIENCE_S)
+                group.masters[new.number] = new
+                hit[change(new, ("remove", str(new.number)), ("voter", "outside")[turn % 2])] += 1
+            finally:
+                group.masters.pop(new.number, None)
+                kill(new)
+            assert list(group.voters()) == [1, 2, 3]
+    print(f"masters: M16, leaders killed by command and by how the new one stood: {dict(hit)}")
+    assert not FULL or len(hit) == 5
+
+
 def test_m16_a_master_that_never_heard_of_its_removal_disturbs_nobody(group):  # noqa: F811
     with judged(group) as load:
         leader, old, _ = group.roles()
@@ -141,7 +185,10 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
             group.caught_up(leader)
             sent = group.network.sent_to(late.number) - sent
             print(f"masters: M17, {victim} killed at {had / whole:.0%} of {whole / MIB:.0f} MiB: {sent / whole:.2f} times that were sent")
-            assert not FULL or victim == "sender" or (group.term() == term and sent < 1.15 * whole + MIB)
+            if FULL:
+                assert had or share > 0.9, "it had all of it before the kill"  # the last hundredth takes 40 ms
+                assert sent < 1.15 * whole + MIB + (had if victim == "sender" else 0)
+                assert victim == "sender" or group.term() == term
 
 
 # ---- programs ----

@@ -13,8 +13,8 @@ import time
 import pytest
 
 from harness import ROOT, build_dir, wait_for
-from live import FULL, MIB, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, percentile, size, within, without_election
-from loads import own, run_load
+from live import FULL, MIB, PATIENCE_S, SEED, Load, hosts, judged, kill, objections, percentile, size, turns, within, without_election
+from loads import run_load
 from power import made_disk, shut_down
 
 
@@ -43,19 +43,14 @@ def test_m1_the_leader_is_killed(group):
         group.run("transfer", check=False)
         return 0
 
-    gaps, had = [], []
+    gaps = []
     with judged(group, "--try-ms", 500) as load:
-        for _ in range(size(2, 100)):
+        for _ in turns(group, "M1", 2):
             leader = group.masters[wait_for("1 or 2 to lead", another_than_3, PATIENCE_S)]
-            had.append(own(group.masters[3]))
             gaps.append(load.goes_on(moment=kill(leader)))
             group.caught_up(leader.start())
     within(f"M1, from the kill to the next commit, p50 of {len(gaps)}", percentile(gaps, 50), 2)
     within("M1, p99", percentile(gaps, 99), 3)
-    (bytes_then, fds_then), (bytes_now, fds_now) = had[len(had) // 4], had[-1]
-    print(f"masters: M1, a master that lives through it: {bytes_then / MIB:.0f} then {bytes_now / MIB:.0f} MiB, "
-          f"{fds_then} then {fds_now} descriptors")
-    assert bytes_now < bytes_then + 32 * MIB and fds_now < fds_then + 16  # its log in memory is a ring that fills
 
 
 def test_m2_all_are_killed(group):
@@ -69,6 +64,14 @@ def test_m2_all_are_killed(group):
     within(f"M2, from the start to the next commit, the longest of {len(gaps)}", max(gaps), 5)
 
 
+def boot(master):
+    """After its disk was shut down: with what was durable."""
+    disk = master.state.parent
+    subprocess.run(["umount", disk], check=True)
+    subprocess.run(["mount", "-o", "loop", f"{disk}.img", disk], check=True)
+    return master.start()
+
+
 def test_m3_the_power_is_cut(on_disks):
     group, gaps = on_disks, []
     with judged(group, "--rate", 1000) as load:
@@ -79,10 +82,7 @@ def test_m3_the_power_is_cut(on_disks):
                 shut_down(master.state.parent)
             kill(*victims)
             for master in victims:
-                disk = master.state.parent
-                subprocess.run(["umount", disk], check=True)
-                subprocess.run(["mount", "-o", "loop", f"{disk}.img", disk], check=True)
-                master.start()
+                boot(master)
             gaps.append(load.goes_on())
     assert not any(m.said("entries of the log are lost") for m in group.masters.values())
     within(f"M3, from the start to the next commit, the longest of {len(gaps)}", max(gaps), 5)
@@ -151,8 +151,8 @@ def stop_the_leader(group, load, seconds, cut_off):
 
 def test_m10_the_leader_is_stopped(group):
     with judged(group, "--clients", 32) as load:
-        for turn in range(size(1, 10)):
-            stop_the_leader(group, load, size(0, 10), cut_off=turn % 2 == 0)
+        for turn in turns(group, "M10", 1):
+            stop_the_leader(group, load, size(0, 10) if turn < 10 else 0, cut_off=turn % 2 == 0)
 
 
 def test_a_master_that_answers_reads_after_it_has_stepped_down_is_refuted_by_both(folder):
@@ -177,7 +177,7 @@ def test_a_master_that_answers_reads_after_it_has_stepped_down_is_refuted_by_bot
 def test_m5_the_leader_is_cut_off(group):
     times = []
     with judged(group) as load:
-        for _ in range(size(1, 20)):
+        for _ in turns(group, "M5", 1):
             leader = group.masters[group.leader()]
             before = leader.log.read_text().count("no master leads")
             group.network.isolate(leader.number)
@@ -198,13 +198,13 @@ def test_m6_m7_a_follower_is_cut_off_from_the_leader_one_way_and_both(group):
         group.network.cut(*([there], [there, back], [back])[turn % 3])
         # Where a busy machine has let the third one lead, it follows that.
         wait_for("it to give the leader up", lambda: group.of(follower.number)["leader"] != leader.number, PATIENCE_S)
-        load.goes_on(size(20, 500))
+        load.goes_on(size(20, 500) if turn < 15 else 20)
         group.network.heal()
         group.caught_up(follower)
         assert not FULL or group.leader() == leader.number
 
     with judged(group, "--try-ms", 500) as load:
-        for turn in range(size(2, 15)):
+        for turn in turns(group, "M6 and M7", 2):
             without_election(group, lambda: cut_off(turn))
 
 
@@ -300,15 +300,25 @@ def test_m11_disks_are_full(on_disks):
     assert not is_full(first) and not is_full(second) and first.said("the disk has space again")
 
 
-def test_m12_a_sync_fails(group):
+def test_m12_a_sync_fails(on_disks):
+    """The third is away, so that no write can be answered without the one that fails. What that could not sync is lost."""
+    group = on_disks
     with judged(group) as load:
         for turn in range(size(1, 20)):
-            master = group.roles()[turn % 3]
-            master.disk(error=errno.EIO)
-            assert master.died() == 1 and "Input/output error" in master.log.read_text().splitlines()[-1]
+            leader, follower, away = group.roles()
+            master = (follower, leader)[turn % 2]
+            kill(away)
             load.goes_on()
+            master.disk(error=errno.EIO)
+            failed = time.monotonic()
+            assert master.died() == 1 and "Input/output error" in master.log.read_text().splitlines()[-1]
+            shut_down(master.state.parent)
+            back = time.monotonic()
+            away.start()
+            load.goes_on()
+            assert not [deed for deed in load.deeds if deed.writes and failed <= deed.begin <= deed.end < back]
             master.disk()
-            group.caught_up(master.start())
+            group.caught_up(boot(master))
 
 
 def test_m13_a_disk_is_slow(group):
@@ -370,7 +380,7 @@ def test_m14_bits_flip(group):
         return load.since(began)[-1].value
 
     with judged(group) as load:
-        for where in ("closed segment", "tail", "vote", "snapshot") * size(1, 5):
+        for where in ("vote", "closed segment", "tail", "snapshot") * size(1, 5):
             _, master, _ = group.roles()
             group.run("snapshot", at=master)
             values, snapshot = [last_value()], max((master.state / "snapshots").glob("*.snap"))
@@ -393,7 +403,8 @@ def test_m14_bits_flip(group):
             master.log.write_text("")
             group.caught_up(master.start())
             wait_for("its repair", lambda: not group.of(master.number)["repairing"], PATIENCE_S)
-            assert where == "vote" or master.said("a snapshot is damaged" if where == "snapshot" else "entries of the log are lost")
+            words = {"vote": "a part of the log is damaged", "snapshot": "a snapshot is damaged"}
+            assert master.said(words.get(where, "entries of the log are lost"))
     kill(*group.masters.values())
     flip(master.state / "member", 9)
     assert master.start().died() == 1 and master.said("the file member is damaged")

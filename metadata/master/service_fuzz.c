@@ -1,6 +1,7 @@
 /*
  * Any bytes as a request to a running master, by somebody who may ask it: whatever the answer, the master lives on. What earlier
  * inputs have made stays, so questions find something. Input: the method's name, as "Master/Homes", a newline, the request's bytes.
+ * It names no decoder, since how far a call gets depends on time; what takes requests apart is measured with draft_fuzz.c.
  */
 #include <stdlib.h>
 #include <string.h>

@@ -279,6 +279,12 @@ static int start_core(struct node *n, const struct raft_snapshot *s, struct err 
 	n->recovered = log.last;
 	tell_hole(n,
 		  "entries of the log are lost: this master has no vote until a leader has made them good");
+	if (!log.lost_to && wal_hole(n->wal).segment)
+		log_write(
+			LOG_WARN,
+			"a part of the log is damaged, but nothing that is needed is lost: have the disk checked",
+			LOG_INT("segment", wal_hole(n->wal).segment),
+			LOG_INT("byte", wal_hole(n->wal).offset), NULL);
 	n->c.raft.id = n->id;
 	n->c.raft.seed = n->c.seed;
 	/* Who was alone has no leader to wait for: it is as if it had waited. Were others added since, it only asks them early. */
