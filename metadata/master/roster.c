@@ -5,9 +5,12 @@
 
 #include "common/base/mem.h"
 
+#define ARRIVAL_NS \
+	10000000 /* what a node may take of a new leader that is busy with many: a handshake, a watch, a beat */
+
 struct roster {
 	struct kv *heard; /* by name: struct heard */
-	int64_t since_ns;
+	int64_t since_ns; /* silence before this does not count */
 };
 
 int roster_new(struct roster **ret)
@@ -43,8 +46,11 @@ int roster_begin(struct roster *r, int64_t now_ns)
 
 int roster_hear(struct roster *r, struct slice name, const struct heard *h)
 {
-	int rc = kv_put(r->heard, name, (struct slice){h, sizeof *h});
+	struct heard before;
 
+	if (!roster_get(r, name, &before))
+		r->since_ns = MIN(r->since_ns + ARRIVAL_NS, h->at_ns);
+	int rc = kv_put(r->heard, name, (struct slice){h, sizeof *h});
 	return rc ? rc : kv_commit(r->heard);
 }
 

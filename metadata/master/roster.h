@@ -1,7 +1,8 @@
 /*
  * roster - when each node was heard last, by the master that leads: soft state, which the next leader begins anew.
  *
- * Nobody is lost before they had the time to speak to this leader.
+ * Nobody is lost before they had the time to speak to this leader. That begins up to 10 ms later for each node that it hears for
+ * the first time: while thousands come, the others wait for the leader and are not silent.
  *
  * Threads: one. Pure.
  */
