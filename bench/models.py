@@ -23,8 +23,9 @@ def load(ctx, files, jobs, mode="mmapseq"):
     start = time.monotonic()
     with concurrent.futures.ThreadPoolExecutor(jobs) as pool:
         results = list(pool.map(lambda path: ctx.read(path, *words), files))
-    if sum(result["bytes"] for result in results) != TOTAL:
-        raise RuntimeError("a file was shorter than it is")
+    sizes = [result["bytes"] for result in results]
+    if sizes != [BYTES] * COUNT:
+        raise RuntimeError(f"of the files in {files[0].parent} so many bytes were read: {sizes}")
     return {"seconds": time.monotonic() - start, "cpu_seconds": sum(result["cpu_seconds"] for result in results)}
 
 
@@ -54,6 +55,8 @@ def figures(ctx, jobs):
         with programs.Larder(ctx, origin, spec=WAITS) as larder:
             files = files_of(larder.mount / "model")
             rate = TOTAL / ctx.ours(lambda: load(ctx, files, jobs))["seconds"]
+            # An open that gave up waiting has its file read before that is sealed.
+            programs.wait_until("all files to be sealed", lambda: len(larder.tier_files(BYTES)) == COUNT, 60)
             native = larder.tier_files(BYTES)
             hot(native)
             again.extend(rounds.run(AGAIN, lambda: hot(native), lambda: hot(files)))
