@@ -193,8 +193,7 @@ def turns(group, name, short):
     for (bytes_then, fds_then), (bytes_now, fds_now) in lived:
         print(f"masters: {name}, a master that lives through it: {bytes_then / MIB:.0f} then {bytes_now / MIB:.0f} MiB, "
               f"{fds_then} then {fds_now} descriptors")
-        # Its log in memory is a ring that fills.
-        assert not FULL or (bytes_now < bytes_then + 32 * MIB and fds_now < fds_then + 16)
+        assert bytes_now < bytes_then + 32 * MIB and fds_now < fds_then + 16  # its log in memory is a ring that fills
 
 
 def without_election(group, disturb, allowed=0):
