@@ -110,16 +110,14 @@ static int op_write(void *disk, uint64_t n, uint64_t offset, const void *buf, ui
 		offset = rng_below(d->rng, (DISK_SEGMENT_BYTES - len) / WAL_SECTOR_BYTES + 1) *
 			 WAL_SECTOR_BYTES;
 	}
-	bool fails = d->fails;
-	d->fails = false;
-	if (fails)
+	if (d->fails)
 		len = rng_below(d->rng, len / WAL_SECTOR_BYTES + 1) * WAL_SECTOR_BYTES;
 	memcpy(f->cache + offset, buf, len);
 	for (uint64_t s = offset / WAL_SECTOR_BYTES; s < (offset + len) / WAL_SECTOR_BYTES; s++) {
 		f->dirty[s / 64] |= 1ULL << s % 64;
 		f->syncing[s / 64] &= ~(1ULL << s % 64);
 	}
-	return fails ? -EIO : 0;
+	return d->fails ? -EIO : 0;
 }
 
 static void to_platter(struct disk_file *f, const uint64_t *which)

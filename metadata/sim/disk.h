@@ -31,7 +31,7 @@ struct disk {
 	uint32_t spare_count;
 	struct rng *rng;
 	bool full;       /* no file can be made */
-	bool fails;      /* the next write answers -EIO, after some of its sectors */
+	bool fails;      /* writes answer -EIO, after some of their sectors */
 	uint32_t astray; /* the next so many writes miss their place by some sectors */
 	uint64_t writes, syncs;
 };

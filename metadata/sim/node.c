@@ -164,7 +164,7 @@ static void write_batch(struct sim *s, struct node *n, const struct raft_ready *
 	bool struck = fate_strikes(s, n);
 	n->disk.fails = struck && sim_chance(s, 250);
 	int rc = wal_append(n->wal, 0, &b);
-	n->disk.fails = false; /* it may have ended before it wrote */
+	n->disk.fails = false;
 	if (rc != 0) {
 		node_crash(s, n, false); /* the process ends by its own rule */
 		return;
