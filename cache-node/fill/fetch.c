@@ -12,6 +12,8 @@
 	4 /* hungry objects that get new ops when one ends: each of these feeds others when it ends */
 #define HUNGRY_MAX 1024 /* of them are compared; who is behind them moves up */
 
+#define COPY_TURN_NS (100 * NS_PER_MS)
+
 /* One read of the source. Life: made under object.lock, launched, ended by its sink's done(). The launcher and done() may
  * run at once; the second of them frees it. */
 struct op {
@@ -108,18 +110,25 @@ bool writers_are_behind(const struct cache *c, unsigned quarters)
 	return atomic_load(&c->unwritten) > c->pool.used_max * SEGMENT_BYTES / 4 * quarters;
 }
 
+/* A writer that copies is slower than a good disk, so it would stay behind by its own doing. What is loaded, and so has to be read
+ * back before anybody gains by it, is left to the disk in one turn of three, by one writer after the other. */
+static bool has_turn_to_copy(const struct cache_object *o)
+{
+	return (uint64_t)(clock_mono_ns() / COPY_TURN_NS) % (WRITERS + 1) != cache_writer_number(o);
+}
+
 void segment_write_alone(struct segment *s)
 {
 	struct cache_object *o = s->object;
 	(void)pthread_mutex_lock(&o->lock);
-	bool stale = s->generation != o->generation;
+	bool stale = s->generation != o->generation, is_loaded = !list_empty(&o->loads);
 	(void)pthread_mutex_unlock(&o->lock);
 	const struct body_whole whole = {.bytes = s->data, .crcs = s->crcs};
 	int r = stale ? -ENOENT : object_body_to_fill(o, s->length == o->size ? &whole : NULL, &s->body);
 	s->sealed = s->body && atomic_load(&s->body->sealed);
 	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
 	 * which they never have in a ring that is filled again as each one ends. */
-	bool direct = !writers_are_behind(o->cache, 1);
+	bool direct = !writers_are_behind(o->cache, 1) || (is_loaded && !has_turn_to_copy(o));
 	if (!direct && s->body && atomic_load(&s->body->writing))
 		io_drain(cache_writer(o));
 	if (s->body && !s->sealed)
