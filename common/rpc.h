@@ -1,5 +1,5 @@
 /*
- * rpc - unary calls and server streams of protobuf-c messages over gRPC. The only module that includes gRPC headers.
+ * rpc - unary calls, server and client streams of protobuf-c messages over gRPC. The only module that includes gRPC headers.
  *
  * Addresses: "unix:/path", "127.0.0.1:port", "[::1]:port". Deadlines are honoured on both sides, a client that goes away
  * cancels its call, messages are at most 4 MiB and not compressed, statuses carry words. Call rpc_init() once in main, before
@@ -45,9 +45,10 @@ struct rpc_method {
 	const char *path; /* "/larder.v1.Node/Status" */
 	const ProtobufCMessageDescriptor *request, *reply;
 	bool streams;     /* the reply is a stream */
+	bool is_fed;      /* the request is one: each is handled when the one before has its rpc_reply() */
 	unsigned roles;   /* of enum tls_role: who may call it, where the server has an identity */
 	const void *more; /* the owner's: rpc_method() */
-	/* @request is borrowed until the call is ended. */
+	/* @request is borrowed until it is answered. */
 	void (*handle)(void *ctx, struct rpc_call *call, const ProtobufCMessage *request);
 };
 
@@ -74,7 +75,8 @@ MUST_CHECK int rpc_server_new(const struct rpc_server_config *config, struct rpc
 /* Refuses new calls, gives running ones @grace_ns to end, cancels the rest, joins, removes sockets. */
 struct rpc_server *rpc_server_free(struct rpc_server *s, int64_t grace_ns);
 
-/* Ends a unary call with its reply (packed before it returns), or a stream after a last message. */
+/* Ends a unary call with its reply (packed before it returns), or a stream after a last message. One that .is_fed goes on with its
+ * next request; the client gets the reply to its last. */
 void rpc_reply(struct rpc_call *call, const ProtobufCMessage *reply);
 
 /* Ends a call with @status 0 (streams only) or a negative code and its words. */
@@ -136,6 +138,15 @@ struct rpc_stream;
 MUST_CHECK int rpc_stream_open(struct rpc_client *c, const char *path, const ProtobufCMessage *request,
 			       const ProtobufCMessageDescriptor *reply_type, int64_t timeout_ns, bool wait,
 			       struct rpc_stream **ret, struct err *err);
+
+/* Opens a client stream, which fails at once where nobody answers. Its requests go by rpc_stream_send(); rpc_stream_next() says
+ * that they were all, and brings the answer. */
+MUST_CHECK int rpc_stream_begin(struct rpc_client *c, const char *path,
+				const ProtobufCMessageDescriptor *reply_type, int64_t timeout_ns,
+				struct rpc_stream **ret, struct err *err);
+
+/* Waits until flow control took @request, or the call has ended: how, rpc_stream_next() tells. 0, -ENOMEM. */
+MUST_CHECK int rpc_stream_send(struct rpc_stream *s, const ProtobufCMessage *request);
 
 /* The next message (owned by the caller). 1: one came; 0: the stream ended well; negative: it failed, with words. */
 MUST_CHECK int rpc_stream_next(struct rpc_stream *s, ProtobufCMessage **ret, struct err *err);

@@ -189,6 +189,28 @@ def test_a_watcher_goes_on_at_another_master(group, api):
     assert set(seen) == {"vision/first", "vision/after-1", "vision/after-2"}
 
 
+def test_a_stream_of_credentials_is_taken_up_to_one_that_is_refused(group, api):
+    operator, master = Client(group, api, "operator", "o"), group.masters[group.leader()]
+    operator.stub(master)
+    vault = api[1].VaultStub(operator.channels[master.address])
+
+    def put(*names, generation=1, gone=False):
+        token = [api[2].KeyValue(key="token", value=b"t" * 8000)]  # together more than a window of HTTP/2
+        return [api[0].VaultPutRequest(credential=api[2].Credential(namespace="vision", secret=name, data=token, generation=generation),
+                                       gone=gone) for name in names]
+
+    def held():
+        return {c.secret for c in next(vault.Need(api[0].NeedRequest(), timeout=60)).held}
+
+    many = [f"keys-{i}" for i in range(100)]
+    vault.Put(iter(put(*many) + put(many[0], gone=True)), timeout=60, wait_for_ready=True)
+    assert held() == set(many[1:])
+    with pytest.raises(grpc.RpcError) as refused:
+        vault.Put(iter(put("before") + put("wrong", generation=0) + put("after")), timeout=60)
+    assert refused.value.code() == grpc.StatusCode.INVALID_ARGUMENT and "no generation" in refused.value.details()
+    assert held() == {*many[1:], "before"}
+
+
 def test_a_killed_node_comes_back_when_it_was_silent_for_long(group, api):
     node = Client(group, api, "node", "n1")
     wait_for("all to follow one leader", group.leader)

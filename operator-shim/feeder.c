@@ -16,6 +16,8 @@
 #define LOOKS_NS   (3 * NS_PER_S) /* then no further one is asked for */
 #define OUTSIDE_NS (2 * NS_PER_S) /* between two looks whether one that is not of the group has been added */
 
+#define HELPING_MAX 32u /* credentials in one stream, which has PUT_NS */
+
 /* The newest word of any master on who they are. */
 struct members {
 	uint64_t cluster, applied;
@@ -129,52 +131,74 @@ static bool is_due(const struct spoon *s, const Larder__V1__Credential *c, bool 
 	return !s->is_outside && (!put || put->generation != c->generation);
 }
 
-/* The next one for @q, from place *at on. The lock is held. 1 with its credential, which is the caller's; 0: none; -ENOMEM. */
-static int next_put(const struct spoon *s, size_t *at, Larder__V1__VaultPutRequest *q)
-{
-	const struct keyring *from = q->gone ? &s->put : &s->feeder->all;
+/* What goes to the master in one stream. */
+struct helping {
+	Larder__V1__VaultPutRequest requests[HELPING_MAX]; /* with credentials of their own */
+	const ProtobufCMessage *list[HELPING_MAX];
+	size_t count;
+};
 
-	for (; *at < from->count; ++*at) {
-		if (!is_due(s, from->items[*at], q->gone))
+/* The next ones from place *at on, which becomes that of the first. The lock is held. 0, -ENOMEM. */
+static int take_helping(const struct spoon *s, bool gone, size_t *at, struct helping *h)
+{
+	const struct keyring *from = gone ? &s->put : &s->feeder->all;
+
+	for (size_t i = *at; i < from->count && h->count < HELPING_MAX; i++) {
+		Larder__V1__VaultPutRequest *q = &h->requests[h->count];
+		if (!is_due(s, from->items[i], gone))
 			continue;
-		q->credential = credential_copy(from->items[*at]);
-		return q->credential ? 1 : -ENOMEM;
+		if (!h->count)
+			*at = i;
+		larder__v1__vault_put_request__init(q);
+		q->gone = gone;
+		q->credential = credential_copy(from->items[i]);
+		if (!q->credential)
+			return -ENOMEM;
+		h->list[h->count++] = &q->base;
 	}
 	return 0;
 }
 
-static int put_one(struct spoon *s, const Larder__V1__VaultPutRequest *q, struct err *err)
+static int note_done(struct spoon *s, const Larder__V1__VaultPutRequest *q)
 {
-	const struct errand_call c = {s->place, "/larder.v1.Vault/Put", &q->base,
-				      &larder__v1__empty__descriptor, PUT_NS};
-	ProtobufCMessage *reply = NULL;
-	int r = note_unsure(s, q->credential); /* it may be done without an answer */
-
-	if (!r)
-		r = errand_ask(s->errand, &c, &reply, err);
-	if (r)
-		return r;
-	protobuf_c_message_free_unpacked(reply, NULL);
 	if (!q->gone)
 		return keyring_note(&s->put, q->credential);
 	keyring_drop(&s->put, q->credential->namespace_, q->credential->secret);
 	return 0;
 }
 
+static int put_helping(struct spoon *s, const struct helping *h, struct err *err)
+{
+	const struct errand_call c = {s->place, "/larder.v1.Vault/Put", h->list[0],
+				      &larder__v1__empty__descriptor, PUT_NS};
+	ProtobufCMessage *reply = NULL;
+	int r = 0;
+
+	for (size_t i = 0; !r && i < h->count; i++) /* each may be done without an answer */
+		r = note_unsure(s, h->requests[i].credential);
+	if (!r)
+		r = errand_feed(s->errand, &c, h->list + 1, h->count - 1, &reply, err);
+	if (r)
+		return r;
+	protobuf_c_message_free_unpacked(reply, NULL);
+	for (size_t i = 0; !r && i < h->count; i++)
+		r = note_done(s, &h->requests[i]);
+	return r;
+}
+
 /* All that is to go, or to be put, as of @change, after which the master was judged. -EINTR: there is a later one. */
 static int put_all(struct spoon *s, bool gone, uint64_t change, struct err *err)
 {
 	for (size_t at = 0;;) {
-		Larder__V1__VaultPutRequest q = LARDER__V1__VAULT_PUT_REQUEST__INIT;
-		q.gone = gone;
+		struct helping h = {.count = 0};
 		(void)pthread_mutex_lock(&s->feeder->lock);
-		int r = s->feeder->change == change ? next_put(s, &at, &q) : -EINTR;
+		int r = s->feeder->change == change ? take_helping(s, gone, &at, &h) : -EINTR;
 		(void)pthread_mutex_unlock(&s->feeder->lock);
-		if (r <= 0)
-			return r;
-		r = put_one(s, &q, err);
-		(void)secret_message_free(q.credential);
-		if (r)
+		if (!r && h.count)
+			r = put_helping(s, &h, err);
+		for (size_t i = 0; i < h.count; i++)
+			(void)secret_message_free(h.requests[i].credential);
+		if (r || !h.count)
 			return r;
 	}
 }

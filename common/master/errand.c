@@ -48,7 +48,19 @@ static int note(struct errand *e, struct rpc_stream *s, bool take)
 	return r;
 }
 
-int errand_ask(struct errand *e, const struct errand_call *c, ProtobufCMessage **ret, struct err *err)
+/* As rpc_stream_next(). */
+static int converse(struct rpc_stream *s, const ProtobufCMessage *first, const ProtobufCMessage *const *more,
+		    size_t count, ProtobufCMessage **ret, struct err *err)
+{
+	int r = rpc_stream_send(s, first);
+
+	for (size_t i = 0; !r && i < count; i++)
+		r = rpc_stream_send(s, more[i]);
+	return r ? r : rpc_stream_next(s, ret, err);
+}
+
+int errand_feed(struct errand *e, const struct errand_call *c, const ProtobufCMessage *const *more,
+		size_t count, ProtobufCMessage **ret, struct err *err)
 {
 	struct rpc_stream *s = NULL;
 	struct channel *channel;
@@ -56,10 +68,9 @@ int errand_ask(struct errand *e, const struct errand_call *c, ProtobufCMessage *
 
 	if (r)
 		return r;
-	r = rpc_stream_open(channel_client(channel), c->path, c->request, c->reply_type, c->timeout_ns, false,
-			    &s, err);
+	r = rpc_stream_begin(channel_client(channel), c->path, c->reply_type, c->timeout_ns, &s, err);
 	if (!r && note(e, s, false) == 0)
-		r = rpc_stream_next(s, ret, err);
+		r = converse(s, c->request, more, count, ret, err);
 	int cut = note(e, NULL, r != 1);
 	(void)rpc_stream_free(s);
 	channel_drop(e->masters, channel);
@@ -70,6 +81,11 @@ int errand_ask(struct errand *e, const struct errand_call *c, ProtobufCMessage *
 	return cut                    ? cut
 	       : r && r != -ECANCELED ? r
 				      : err_set(err, -ERR_UNREACHABLE, "the master ended the call");
+}
+
+int errand_ask(struct errand *e, const struct errand_call *c, ProtobufCMessage **ret, struct err *err)
+{
+	return errand_feed(e, c, NULL, 0, ret, err);
 }
 
 bool errand_rest(struct errand *e, uint32_t place, int64_t ns)

@@ -34,6 +34,10 @@ struct errand_call {
 MUST_CHECK int errand_ask(struct errand *e, const struct errand_call *c, ProtobufCMessage **ret,
 			  struct err *err);
 
+/* The same as a client stream, in which @count more requests follow the call's own. */
+MUST_CHECK int errand_feed(struct errand *e, const struct errand_call *c, const ProtobufCMessage *const *more,
+			   size_t count, ProtobufCMessage **ret, struct err *err);
+
 /* Waits for @ns while the connection to the master at @place is made, unless it is woken or ended. False: it was ended. */
 MUST_CHECK bool errand_rest(struct errand *e, uint32_t place, int64_t ns);
 

@@ -39,7 +39,8 @@ struct rpc_stream {
 	grpc_status_code status;
 	grpc_slice words;
 	bool first_done, status_done;
-	int first_tag, status_tag, read_tag; /* their addresses are the tags */
+	bool is_open;                        /* more requests may come */
+	int first_tag, status_tag, step_tag; /* their addresses are the tags */
 };
 
 static _Atomic uint64_t
@@ -225,7 +226,7 @@ static int open_call(struct rpc_client *c, const char *path, const ProtobufCMess
 	grpc_slice_unref(method); /* the call took a reference; short names lie in the slice itself */
 	grpc_metadata_array_init(&s->headers);
 	grpc_metadata_array_init(&s->trailers);
-	s->out = wire_encode(request);
+	s->out = request ? wire_encode(request) : NULL;
 	*ret = s;
 	return 0;
 }
@@ -307,15 +308,54 @@ int rpc_stream_open(struct rpc_client *c, const char *path, const ProtobufCMessa
 	return 0;
 }
 
+int rpc_stream_begin(struct rpc_client *c, const char *path, const ProtobufCMessageDescriptor *reply_type,
+		     int64_t timeout_ns, struct rpc_stream **ret, struct err *err)
+{
+	struct rpc_stream *s;
+	grpc_op ops[6];
+
+	int r = open_call(c, path, NULL, timeout_ns, &s);
+	if (r)
+		return err_set(err, r, "out of memory");
+	s->type = reply_type;
+	s->is_open = true;
+	fill_ops(s, false, ops);
+	start(s, &ops[5], 1, &s->status_tag);
+	start(s, (grpc_op[]){ops[0], ops[3]}, 2, &s->first_tag); /* the headers of both sides */
+	*ret = s;
+	return 0;
+}
+
+static void step(struct rpc_stream *s, const grpc_op *op)
+{
+	start(s, op, 1, &s->step_tag);
+	wait_for(s, &s->step_tag);
+}
+
+int rpc_stream_send(struct rpc_stream *s, const ProtobufCMessage *request)
+{
+	grpc_op op = {.op = GRPC_OP_SEND_MESSAGE};
+
+	CHECK(s->is_open);
+	grpc_byte_buffer_destroy(s->out);
+	op.data.send_message.send_message = s->out = wire_encode(request);
+	if (!s->out)
+		return -ENOMEM;
+	step(s, &op);
+	return 0;
+}
+
 int rpc_stream_next(struct rpc_stream *s, ProtobufCMessage **ret, struct err *err)
 {
 	grpc_op op = {.op = GRPC_OP_RECV_MESSAGE};
 
 	if (s->status_done)
 		return status_code(s, err);
+	if (s->is_open)
+		step(s, &(grpc_op){.op = GRPC_OP_SEND_CLOSE_FROM_CLIENT});
+	s->is_open = false;
 	op.data.recv_message.recv_message = &s->in;
-	start(s, &op, 1, &s->read_tag);
-	wait_for(s, &s->read_tag);
+	step(s, &op);
 	if (!s->in) { /* the end, well or not: the status tells */
 		wait_for(s, &s->status_tag);
 		s->status_done = true;

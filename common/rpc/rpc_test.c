@@ -32,6 +32,7 @@ struct service {
 	struct rpc_call *parked; /* a call answered later */
 	bool cancelled_seen;
 	atomic_bool passes_on;
+	atomic_uint handled;
 	pthread_t streamer;
 	bool streamer_started;
 };
@@ -43,6 +44,7 @@ static void handle_stat(void *ctx, struct rpc_call *call, const ProtobufCMessage
 	Larder__V1__Entry entry = LARDER__V1__ENTRY__INIT;
 	struct err err = {0};
 
+	s->handled++;
 	if (s->passes_on)
 		rpc_pass_on(call);
 	if (q->path.len == 5 && memcmp(q->path.data, "stale", 5) == 0) {
@@ -105,6 +107,11 @@ static const struct rpc_method methods[] = {
 	{.path = "/larder.v1.Node/Stat",
 	 .request = &larder__v1__path_request__descriptor,
 	 .reply = &larder__v1__entry__descriptor,
+	 .handle = handle_stat},
+	{.path = "/larder.v1.Node/Stats",
+	 .request = &larder__v1__path_request__descriptor,
+	 .reply = &larder__v1__entry__descriptor,
+	 .is_fed = true,
 	 .handle = handle_stat},
 	{.path = "/larder.v1.Node/Cat",
 	 .request = &larder__v1__cat_request__descriptor,
@@ -226,18 +233,82 @@ static void a_request_that_does_not_parse_is_einval(void **state)
 			 -EINVAL);
 }
 
-static void a_call_answered_by_nobody_ends_at_its_deadline(void **state)
+/* Waits for a call to be parked, and answers it. */
+static void answer_late(struct service *s)
 {
-	struct service *s = *state;
-	Larder__V1__Entry *e, late = LARDER__V1__ENTRY__INIT;
+	Larder__V1__Entry late = LARDER__V1__ENTRY__INIT;
 
-	assert_int_equal(stat_path(s->client, "park", SECOND / 5, &e, NULL), -ETIMEDOUT);
 	pthread_mutex_lock(&s->lock);
 	while (!s->parked)
 		pthread_cond_wait(&s->changed, &s->lock);
-	pthread_mutex_unlock(&s->lock);
-	rpc_reply(s->parked, &late.base); /* nobody listens: harmless */
+	struct rpc_call *call = s->parked;
 	s->parked = NULL;
+	pthread_mutex_unlock(&s->lock);
+	rpc_reply(call, &late.base);
+}
+
+static void a_call_answered_by_nobody_ends_at_its_deadline(void **state)
+{
+	struct service *s = *state;
+	Larder__V1__Entry *e;
+
+	assert_int_equal(stat_path(s->client, "park", SECOND / 5, &e, NULL), -ETIMEDOUT);
+	answer_late(s); /* nobody listens: harmless */
+}
+
+/* A client stream that has sent @paths, which end with NULL, and is still open. */
+static struct rpc_stream *feed(struct service *s, const char *const *paths)
+{
+	struct rpc_stream *stream;
+
+	assert_int_equal(rpc_stream_begin(s->client, "/larder.v1.Node/Stats", &larder__v1__entry__descriptor,
+					  60 * SECOND, &stream, NULL),
+			 0);
+	for (; *paths; paths++) {
+		Larder__V1__PathRequest q = LARDER__V1__PATH_REQUEST__INIT;
+		q.path = (ProtobufCBinaryData){strlen(*paths), (uint8_t *)(uintptr_t)*paths};
+		assert_int_equal(rpc_stream_send(stream, &q.base), 0);
+	}
+	return stream;
+}
+
+static void requests_of_a_stream_are_handled_in_turn_and_the_last_is_answered(void **state)
+{
+	struct service *s = *state;
+	CLEANUP(rpc_stream_free)
+	struct rpc_stream *stream = feed(s, (const char *[]){"a", "park", "z", NULL});
+	ProtobufCMessage *reply;
+
+	answer_late(s);
+	assert_int_equal(rpc_stream_next(stream, &reply, NULL), 1);
+	assert_memory_equal(((Larder__V1__Entry *)reply)->path.data, "z", 1);
+	protobuf_c_message_free_unpacked(reply, NULL);
+	assert_int_equal(rpc_stream_next(stream, &reply, NULL), 0);
+	assert_int_equal(s->handled, 3);
+}
+
+static void a_request_that_is_refused_ends_its_stream(void **state)
+{
+	struct service *s = *state;
+	CLEANUP(rpc_stream_free)
+	struct rpc_stream *stream = feed(s, (const char *[]){"a", "stale", "z", NULL});
+	CLEANUP(rpc_stream_free) struct rpc_stream *empty = feed(s, (const char *[]){NULL});
+	ProtobufCMessage *reply;
+
+	assert_int_equal(rpc_stream_next(stream, &reply, NULL), -ESTALE);
+	assert_int_equal(rpc_stream_next(empty, &reply, NULL), -EINVAL);
+	assert_int_equal(s->handled, 2);
+}
+
+static void a_stream_of_requests_that_never_ends_does_not_keep_its_server(void **state)
+{
+	struct service *s = *state;
+	CLEANUP(rpc_stream_free) struct rpc_stream *stream = feed(s, (const char *[]){"park", NULL});
+	ProtobufCMessage *reply;
+
+	answer_late(s);
+	s->server = rpc_server_free(s->server, 0);
+	assert_true(rpc_stream_next(stream, &reply, NULL) < 0);
 }
 
 static void nobody_at_the_address_is_unreachable_at_once(void **state)
@@ -537,6 +608,9 @@ int main(void)
 		T(an_unknown_method_is_enosys),
 		T(a_request_that_does_not_parse_is_einval),
 		T(a_call_answered_by_nobody_ends_at_its_deadline),
+		T(requests_of_a_stream_are_handled_in_turn_and_the_last_is_answered),
+		T(a_request_that_is_refused_ends_its_stream),
+		T(a_stream_of_requests_that_never_ends_does_not_keep_its_server),
 		T(nobody_at_the_address_is_unreachable_at_once),
 		T(a_server_that_is_slow_to_greet_is_not_called_nobody),
 		T(a_stream_brings_every_message_in_order),

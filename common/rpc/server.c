@@ -1,6 +1,6 @@
 /*
  * The server: one completion queue, a few threads on it. Life of a call: armed -> came with its request -> with
- * its handler -> ended (status on its way) -> freed when no batch of it is outstanding. Its close is watched from
+ * its handler (again for each further request) -> ended (status on its way) -> freed when no batch of it is outstanding. Its close is watched from
  * its beginning; that of a .brief one only once somebody asks, or in one batch with its end.
  *
  * Any thread may send on a call, so each has a lock; rpc_call.pending counts its batches.
@@ -43,7 +43,7 @@
 #define OPEN_CALLS_MAX   4
 #define OPEN_AGE_MAX_MS  (10 * 1000)
 
-enum step { STEP_NEW, STEP_CLOSED, STEP_SENT, STEP_PASSED, STEP_ENDED, STEPS };
+enum step { STEP_NEW, STEP_HEARD, STEP_CLOSED, STEP_SENT, STEP_PASSED, STEP_ENDED, STEPS };
 
 struct tag {
 	struct rpc_call *call;
@@ -226,18 +226,32 @@ static void send_end(struct rpc_call *c)
 	grpc_slice_unref(c->words); /* not kept past start_batch */
 }
 
-/* Ends the call. @reply NULL: status alone. The lock is held. */
-static void end(struct rpc_call *c, const ProtobufCMessage *reply, int status, const char *words)
+/* For the call's end. The lock is held. */
+static void keep_reply(struct rpc_call *c, const ProtobufCMessage *reply)
+{
+	grpc_byte_buffer_destroy(c->out);
+	c->out = wire_encode(reply);
+}
+
+/* Asks for the next request, which tells STEP_HEARD. The lock is held. */
+static void listen_on(struct rpc_call *c)
+{
+	grpc_op op = {.op = GRPC_OP_RECV_MESSAGE};
+
+	grpc_byte_buffer_destroy(c->in);
+	c->in = NULL;
+	op.data.recv_message.recv_message = &c->in;
+	start(c, STEP_HEARD, &op, 1);
+}
+
+/* Ends the call; @replies: with the reply that is kept, else with its status alone. The lock is held. */
+static void end(struct rpc_call *c, bool replies, int status, const char *words)
 {
 	CHECK(!c->ending);
 	c->ending = true;
 	c->status = status;
 	c->words = grpc_slice_from_copied_string(words);
-	c->replies = reply != NULL;
-	if (reply) {
-		grpc_byte_buffer_destroy(c->out);
-		c->out = wire_encode(reply);
-	}
+	c->replies = replies;
 	if (c->passes_on)
 		start(c, STEP_PASSED, NULL, 0); /* an empty batch is an event at once */
 	else
@@ -295,14 +309,18 @@ void rpc_reply(struct rpc_call *c, const ProtobufCMessage *reply)
 		return;
 	}
 	(void)pthread_mutex_lock(&c->lock);
-	end(c, reply, 0, "");
+	keep_reply(c, reply);
+	if (c->method->is_fed)
+		listen_on(c);
+	else
+		end(c, true, 0, "");
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
 void rpc_finish(struct rpc_call *c, int status, const struct err *err)
 {
 	(void)pthread_mutex_lock(&c->lock);
-	end(c, NULL, status, status ? err_words(err, status) : "");
+	end(c, false, status, status ? err_words(err, status) : "");
 	(void)pthread_mutex_unlock(&c->lock);
 }
 
@@ -405,14 +423,11 @@ static int check_size(const struct rpc_call *c, struct err *err)
 			    err);
 }
 
-static void on_new_call(struct rpc_call *c)
+static void on_request(struct rpc_call *c)
 {
 	struct err err = {0};
-
-	arm(c->server, c->method);
-	if (!c->server->config.brief || (c->method && c->method->streams))
-		(void)watch_close(c);
 	int r = admit(c, &err);
+
 	if (!r)
 		r = check_size(c, &err);
 	if (!r && !(c->request = wire_decode(c->method->request, c->in)))
@@ -421,6 +436,28 @@ static void on_new_call(struct rpc_call *c)
 		rpc_finish(c, r, &err);
 	else
 		c->method->handle(c->server->config.ctx, c, c->request);
+}
+
+static void on_new_call(struct rpc_call *c)
+{
+	arm(c->server, c->method);
+	if (!c->server->config.brief || (c->method && c->method->streams))
+		(void)watch_close(c);
+	on_request(c);
+}
+
+/* Another request has come, or none will: the client has said all, or is gone. */
+static void on_heard(struct rpc_call *c)
+{
+	protobuf_c_message_free_unpacked(c->request, NULL);
+	c->request = NULL;
+	if (c->in) {
+		on_request(c);
+		return;
+	}
+	(void)pthread_mutex_lock(&c->lock);
+	end(c, true, 0, "");
+	(void)pthread_mutex_unlock(&c->lock);
 }
 
 /* Returns whether this was the last event of the call. */
@@ -459,6 +496,8 @@ static void on_event(struct rpc_call *c, enum step step, bool ok)
 		call_free(c);
 	else if (step == STEP_NEW)
 		on_new_call(c);
+	else if (step == STEP_HEARD)
+		on_heard(c);
 }
 
 static void *queue_main(void *arg)

@@ -12,11 +12,12 @@
 		.handle = service_on_call                                                      \
 	}
 
-#define VAULT(name, in, out, is_stream, who, how)                                                  \
-	{                                                                                          \
-		.path = "/larder.v1.Vault/" name, .request = &larder__v1__##in##__descriptor,      \
-		.reply = &larder__v1__##out##__descriptor, .streams = (is_stream), .roles = (who), \
-		.more = &(how), .handle = service_on_call                                          \
+/* @kind: the field that says which side streams. */
+#define VAULT(name, in, out, kind, who, how)                                                             \
+	{                                                                                                \
+		.path = "/larder.v1.Vault/" name, .request = &larder__v1__##in##__descriptor,            \
+		.reply = &larder__v1__##out##__descriptor, .kind = true, .roles = (who), .more = &(how), \
+		.handle = service_on_call                                                                \
 	}
 
 /* Needs nothing of the group, and so not its loop. */
@@ -76,9 +77,9 @@ const struct rpc_method service_methods[] = {
 	METHOD("TakeSnapshot", empty, take_snapshot_reply, TLS_OPERATOR, take_snapshot),
 	METHOD("Backup", empty, backup_piece, TLS_OPERATOR, backup),
 	METHOD("Revoke", revoke_request, empty, TLS_OPERATOR, revoke_holder),
-	VAULT("Put", vault_put_request, empty, false, TLS_OPERATOR, vault_put),
-	VAULT("Need", need_request, needs, true, TLS_OPERATOR, vault_need),
-	VAULT("Pull", vault_pull_request, pulled, true, TLS_NODE, vault_pull),
+	VAULT("Put", vault_put_request, empty, is_fed, TLS_OPERATOR, vault_put),
+	VAULT("Need", need_request, needs, streams, TLS_OPERATOR, vault_need),
+	VAULT("Pull", vault_pull_request, pulled, streams, TLS_NODE, vault_pull),
 	{.path = "/larder.v1.Master/RenewCertificate",
 	 .request = &larder__v1__certificate_request__descriptor,
 	 .reply = &larder__v1__certificate_reply__descriptor,
