@@ -65,6 +65,8 @@ static void make_plan(struct sim *s, struct builder *b, uint64_t build)
 	root->hash = hash256_of(root->bytes, root->len);
 	census_note_root(s, &root->hash, named + 1, count - 2);
 	memcpy(b->plan, plan, sizeof plan);
+	/* A late answer to the former build is no promise to this one. */
+	memset(b->calls, 0, sizeof b->calls);
 	b->count = count;
 	b->next = 0;
 	b->build = build;
