@@ -125,6 +125,12 @@ static void note_change(struct node *n, const struct raft_entry *e)
 			  LOG_INT("member", member_number(c.member)), LOG_STR("address", where), NULL);
 }
 
+static void hear_time(struct node *n)
+{
+	if (n->c.machine->time_ns)
+		slew_hear(&n->heard, n->c.machine->time_ns(n->state), loop_now_ns(n->c.loop));
+}
+
 static void apply(struct node *n, uint64_t first, uint64_t last)
 {
 	for (uint64_t i = first; i <= last; i++) {
@@ -145,7 +151,7 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		if (i % MARK_EVERY == 0)
 			node_mark(n);
 		if (is_command && e->len && i > n->recovered)
-			n->heard_ns = loop_now_ns(n->c.loop);
+			hear_time(n);
 		n->since_bytes += e->len;
 		if (!is_command) {
 			outbox_release(n); /* who is removed hears of it before its connection ends */
@@ -180,7 +186,7 @@ static void restore(struct node *n, const struct raft_snapshot *s)
 	n->state = n->incoming;
 	n->incoming = NULL;
 	n->applied = n->saved_index = s->index;
-	n->heard_ns = loop_now_ns(n->c.loop);
+	hear_time(n);
 	n->since_bytes = 0;
 	FAILPOINT(STATE_SWAPPED);
 	forget_replaced(n, &s->members);

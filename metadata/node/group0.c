@@ -43,6 +43,11 @@ static uint64_t op_hash(const void *state)
 	return state_status(state).hash;
 }
 
+static int64_t op_time_ns(const void *state)
+{
+	return state_status(state).time_ns;
+}
+
 static int op_view(void *state, void **ret)
 {
 	struct state_view *v = NULL;
@@ -114,6 +119,7 @@ const struct machine group0_machine = {
 	.free = op_free,
 	.apply = op_apply,
 	.hash = op_hash,
+	.time_ns = op_time_ns,
 	.view = op_view,
 	.view_free = op_view_free,
 	.saver_new = op_saver_new,
@@ -136,8 +142,7 @@ static int64_t group_time(struct node *n, int64_t wall_ns)
 	int64_t latest_ns = state_status(n->state).time_ns, now_ns = loop_now_ns(n->c.loop);
 
 	if (n->time_term != term)
-		n->time = n->heard_ns ? (struct slew){latest_ns, n->heard_ns}
-				      : (struct slew){MAX(latest_ns, wall_ns), now_ns};
+		n->time = n->heard.at_ns ? n->heard : (struct slew){MAX(latest_ns, wall_ns), now_ns};
 	n->time_term = term;
 	return MAX(latest_ns, slew_to(&n->time, wall_ns, now_ns));
 }

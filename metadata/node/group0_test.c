@@ -189,6 +189,38 @@ static void leases_hold_when_the_clock_of_a_leader_is_set(void **state)
 	assert_true(time_of_group() > last + HOUR);
 }
 
+static void a_sleep_is_lost_to_the_time_where_a_command_was_on_its_way(void **state)
+{
+	struct command put = dataset("vision/set", 1);
+	struct asked k = {.r = {.done = on_answered}};
+	size_t len = 0;
+
+	assert_int_equal(ask_leader(&put).code, 0);
+	AFTER_A_WHILE(states_are_equal());
+	int64_t before = time_of_group();
+	uint64_t old = leader();
+	assert_int_equal(command_encode(&put, k.entry, sizeof k.entry, &len), 0);
+	assert_int_equal(
+		group0_propose(places[old].node, &k.r, k.entry, (uint32_t)len, read_wall(&set_by[old])), 0);
+	now += HOUR;
+	AFTER_A_WHILE(k.done && states_are_equal());
+	stop(old);
+	assert_int_equal(ask_leader(&put).code, 0);
+	assert_true(time_of_group() > before + HOUR / 2);
+}
+
+static void a_late_word_of_the_time_sets_nobody_back_and_a_slow_leader_does(void **state)
+{
+	struct slew heard = {0, 0};
+
+	slew_hear(&heard, 0, HOUR);
+	slew_hear(&heard, 3, 2 * HOUR);
+	assert_int_equal(heard.at_ns, HOUR + 4);
+	for (int64_t passed = 0; passed < 10 * HOUR; passed += NS_PER_S) /* slewed back, on a slow clock */
+		slew_hear(&heard, HOUR + passed / 100 * 80, 2 * HOUR + passed);
+	assert_int_equal(heard.at_ns, 12 * HOUR - NS_PER_S);
+}
+
 static void a_time_nears_its_clock_without_a_jump(void **state)
 {
 	static const struct {
@@ -214,6 +246,9 @@ int main(void)
 		cmocka_unit_test_setup_teardown(masters_agree_also_after_a_restart, begin, end),
 		cmocka_unit_test_setup_teardown(what_is_due_by_time_happens_though_nobody_asks, begin, end),
 		cmocka_unit_test_setup_teardown(leases_hold_when_the_clock_of_a_leader_is_set, begin, end),
+		cmocka_unit_test_setup_teardown(a_sleep_is_lost_to_the_time_where_a_command_was_on_its_way,
+						begin, end),
+		cmocka_unit_test(a_late_word_of_the_time_sets_nobody_back_and_a_slow_leader_does),
 		cmocka_unit_test(a_time_nears_its_clock_without_a_jump),
 	};
 

@@ -111,7 +111,7 @@ struct node {
 	struct slew time;
 	uint64_t time_term; /* in which this member began to tell it */
 	uint64_t recovered; /* the log's last entry at start: when those were stamped, nobody knows */
-	int64_t heard_ns;   /* when the last command behind it was applied; 0: none was */
+	struct slew heard;  /* by the last command behind it that was applied; .at_ns 0: none was */
 
 	struct outbox outbox;
 

@@ -31,6 +31,8 @@ struct machine {
 	int (*apply)(void *state, uint64_t index, const void *entry, size_t len, struct machine_answer *ret);
 	/* Of all that it holds: equal where the same entries were applied. Costs next to nothing. */
 	uint64_t (*hash)(const void *state);
+	/* The latest time that a command has carried. NULL: they carry none. */
+	int64_t (*time_ns)(const void *state);
 	/* The state as it is now, while entries are applied on. Costs next to nothing. 0 or -ENOMEM. */
 	int (*view)(void *state, void **ret);
 

@@ -5,6 +5,7 @@
 #ifndef METADATA_NODE_SLEW_H
 #define METADATA_NODE_SLEW_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "common/base/attr.h"
@@ -25,6 +26,16 @@ static inline int64_t slew_to(struct slew *s, int64_t clock_ns, int64_t now_ns)
 	s->time_ns += MAX(-most, MIN(most, clock_ns - s->time_ns));
 	s->at_ns = now_ns;
 	return s->time_ns;
+}
+
+/* Word has come at @now_ns that another's time was @time_ns; @s is the word before (.at_ns 0: none). It may have been on its way
+ * for long, but no time goes slower than three quarters of our clock: so .at_ns becomes the latest at which it can have been so. */
+static inline void slew_hear(struct slew *s, int64_t time_ns, int64_t now_ns)
+{
+	int64_t told = MAX(time_ns - s->time_ns, 0);
+	bool is_late = s->at_ns && told < (now_ns - s->at_ns) / 4 * 3;
+
+	*s = (struct slew){time_ns, is_late ? s->at_ns + told + told / 3 : now_ns};
 }
 
 #endif
