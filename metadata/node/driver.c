@@ -125,8 +125,12 @@ static void note_change(struct node *n, const struct raft_entry *e)
 			  LOG_INT("member", member_number(c.member)), LOG_STR("address", where), NULL);
 }
 
-static void hear_time(struct node *n)
+/* By a command of @term; 0: by a snapshot. Only what one leader says is compared: between two the time may have stood still. */
+static void hear_time(struct node *n, uint64_t term)
 {
+	if (!term || term != n->heard_term)
+		n->heard.at_ns = 0;
+	n->heard_term = term;
 	if (n->c.machine->time_ns)
 		slew_hear(&n->heard, n->c.machine->time_ns(n->state), loop_now_ns(n->c.loop));
 }
@@ -151,7 +155,7 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		if (i % MARK_EVERY == 0)
 			node_mark(n);
 		if (is_command && e->len && i > n->recovered)
-			hear_time(n);
+			hear_time(n, e->term);
 		n->since_bytes += e->len;
 		if (!is_command) {
 			outbox_release(n); /* who is removed hears of it before its connection ends */
@@ -186,7 +190,7 @@ static void restore(struct node *n, const struct raft_snapshot *s)
 	n->state = n->incoming;
 	n->incoming = NULL;
 	n->applied = n->saved_index = s->index;
-	hear_time(n);
+	hear_time(n, 0);
 	n->since_bytes = 0;
 	FAILPOINT(STATE_SWAPPED);
 	forget_replaced(n, &s->members);

@@ -189,7 +189,7 @@ static void leases_hold_when_the_clock_of_a_leader_is_set(void **state)
 	assert_true(time_of_group() > last + HOUR);
 }
 
-static void a_sleep_is_lost_to_the_time_where_a_command_was_on_its_way(void **state)
+static void a_command_on_its_way_does_not_make_the_time_miss_a_sleep(void **state)
 {
 	struct command put = dataset("vision/set", 1);
 	struct asked k = {.r = {.done = on_answered}};
@@ -204,9 +204,30 @@ static void a_sleep_is_lost_to_the_time_where_a_command_was_on_its_way(void **st
 		group0_propose(places[old].node, &k.r, k.entry, (uint32_t)len, read_wall(&set_by[old])), 0);
 	now += HOUR;
 	AFTER_A_WHILE(k.done && states_are_equal());
+	assert_int_equal(k.status, 0);
 	stop(old);
 	assert_int_equal(ask_leader(&put).code, 0);
 	assert_true(time_of_group() > before + HOUR / 2);
+}
+
+static void leases_do_not_end_early_for_a_time_that_an_earlier_leader_lost(void **state)
+{
+	struct command put = dataset("vision/set", 1);
+
+	assert_int_equal(ask_leader(&put).code, 0);
+	AFTER_A_WHILE(states_are_equal());
+	int64_t before = time_of_group();
+	stop(1);
+	now += HOUR;
+	for (uint64_t id = 1; id <= 3; id++)
+		set_by[id] -= HOUR;
+	start(1); /* it asks its wall clock, for which nothing has passed */
+	for (uint64_t id = 1; id <= 2; id++) {
+		make_leader(id);
+		assert_int_equal(ask_leader(&put).code, 0);
+		AFTER_A_WHILE(states_are_equal());
+	}
+	assert_true(time_of_group() < before + HOUR / 2);
 }
 
 static void a_late_word_of_the_time_sets_nobody_back_and_a_slow_leader_does(void **state)
@@ -216,6 +237,9 @@ static void a_late_word_of_the_time_sets_nobody_back_and_a_slow_leader_does(void
 	slew_hear(&heard, 0, HOUR);
 	slew_hear(&heard, 3, 2 * HOUR);
 	assert_int_equal(heard.at_ns, HOUR + 4);
+	slew_hear(&heard, 3 + HOUR / 4, 2 * HOUR + HOUR / 4); /* a third of what passes is made good */
+	assert_int_equal(heard.at_ns, HOUR + 4 + HOUR / 3);
+	heard = (struct slew){HOUR, 2 * HOUR};
 	for (int64_t passed = 0; passed < 10 * HOUR; passed += NS_PER_S) /* slewed back, on a slow clock */
 		slew_hear(&heard, HOUR + passed / 100 * 80, 2 * HOUR + passed);
 	assert_int_equal(heard.at_ns, 12 * HOUR - NS_PER_S);
@@ -246,8 +270,10 @@ int main(void)
 		cmocka_unit_test_setup_teardown(masters_agree_also_after_a_restart, begin, end),
 		cmocka_unit_test_setup_teardown(what_is_due_by_time_happens_though_nobody_asks, begin, end),
 		cmocka_unit_test_setup_teardown(leases_hold_when_the_clock_of_a_leader_is_set, begin, end),
-		cmocka_unit_test_setup_teardown(a_sleep_is_lost_to_the_time_where_a_command_was_on_its_way,
+		cmocka_unit_test_setup_teardown(a_command_on_its_way_does_not_make_the_time_miss_a_sleep,
 						begin, end),
+		cmocka_unit_test_setup_teardown(
+			leases_do_not_end_early_for_a_time_that_an_earlier_leader_lost, begin, end),
 		cmocka_unit_test(a_late_word_of_the_time_sets_nobody_back_and_a_slow_leader_does),
 		cmocka_unit_test(a_time_nears_its_clock_without_a_jump),
 	};

@@ -109,9 +109,10 @@ struct node {
 
 	/* The time that commands are stamped with (group0.c). */
 	struct slew time;
-	uint64_t time_term; /* in which this member began to tell it */
-	uint64_t recovered; /* the log's last entry at start: when those were stamped, nobody knows */
-	struct slew heard;  /* by the last command behind it that was applied; .at_ns 0: none was */
+	uint64_t time_term;  /* in which this member began to tell it */
+	uint64_t recovered;  /* the log's last entry at start: when those were stamped, nobody knows */
+	struct slew heard;   /* by the last command behind it that was applied; .at_ns 0: none was */
+	uint64_t heard_term; /* that command's */
 
 	struct outbox outbox;
 

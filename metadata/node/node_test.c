@@ -246,11 +246,7 @@ static void what_is_applied_is_not_told_as_lost_after_others_led(void **state)
 		assert_int_equal(old[i].status, -EAGAIN);
 	}
 	/* It leads again, and its log is still shorter than it once was. */
-	while (leader() != id) {
-		int r = leader() ? node_transfer(places[leader()].node, id) : 0;
-		assert_true(r == 0 || r == -EBUSY); /* it is under way already */
-		turn();
-	}
+	make_leader(id);
 	do {
 		propose(places[id].node, &new, 7, 2);
 		AFTER_A_WHILE(new.done);

@@ -279,4 +279,13 @@ static inline void change(const struct raft_change *c)
 	assert_int_equal(r, 0);
 }
 
+static inline void make_leader(uint64_t id)
+{
+	while (leader() != id) {
+		int r = leader() ? node_transfer(places[leader()].node, id) : 0;
+		assert_true(r == 0 || r == -EBUSY); /* it is under way already */
+		turn();
+	}
+}
+
 #endif
