@@ -16,7 +16,8 @@
 #define LOOKS_NS   (3 * NS_PER_S) /* then no further one is asked for */
 #define OUTSIDE_NS (2 * NS_PER_S) /* between two looks whether one that is not of the group has been added */
 
-#define HELPING_MAX 32u /* credentials in one stream, which has PUT_NS */
+#define HELPING_MAX \
+	32u /* credentials in one stream, which has a second more than PUT_NS for each further one */
 
 /* The newest word of any master on who they are. */
 struct members {
@@ -170,7 +171,8 @@ static int note_done(struct spoon *s, const Larder__V1__VaultPutRequest *q)
 static int put_helping(struct spoon *s, const struct helping *h, struct err *err)
 {
 	const struct errand_call c = {s->place, "/larder.v1.Vault/Put", h->list[0],
-				      &larder__v1__empty__descriptor, PUT_NS};
+				      &larder__v1__empty__descriptor,
+				      PUT_NS + (int64_t)(h->count - 1) * NS_PER_S};
 	ProtobufCMessage *reply = NULL;
 	int r = 0;
 

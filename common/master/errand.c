@@ -48,11 +48,11 @@ static int note(struct errand *e, struct rpc_stream *s, bool take)
 	return r;
 }
 
-/* As rpc_stream_next(). */
+/* As rpc_stream_next(). A request that nothing follows has gone with the call. */
 static int converse(struct rpc_stream *s, const ProtobufCMessage *first, const ProtobufCMessage *const *more,
 		    size_t count, ProtobufCMessage **ret, struct err *err)
 {
-	int r = rpc_stream_send(s, first);
+	int r = count ? rpc_stream_send(s, first) : 0;
 
 	for (size_t i = 0; !r && i < count; i++)
 		r = rpc_stream_send(s, more[i]);
@@ -68,7 +68,10 @@ int errand_feed(struct errand *e, const struct errand_call *c, const ProtobufCMe
 
 	if (r)
 		return r;
-	r = rpc_stream_begin(channel_client(channel), c->path, c->reply_type, c->timeout_ns, &s, err);
+	struct rpc_client *client = channel_client(channel);
+	r = count ? rpc_stream_begin(client, c->path, c->reply_type, c->timeout_ns, &s, err)
+		  : rpc_stream_open(client, c->path, c->request, c->reply_type, c->timeout_ns, false, &s,
+				    err);
 	if (!r && note(e, s, false) == 0)
 		r = converse(s, c->request, more, count, ret, err);
 	int cut = note(e, NULL, r != 1);

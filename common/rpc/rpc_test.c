@@ -463,15 +463,36 @@ static struct rpc_call *abandon_a_call(struct service *s)
 	}
 }
 
-static void a_brief_call_ends_whether_or_not_somebody_asked_for_its_client(void **state)
+static void become_brief(struct service *s)
 {
-	struct service *s = *state;
 	const char *addresses[] = {s->address, NULL};
 	struct rpc_server_config c = {
-		.methods = methods, .method_count = 1, .ctx = s, .addresses = addresses, .brief = true};
+		.methods = methods, .method_count = 2, .ctx = s, .addresses = addresses, .brief = true};
 
 	rpc_server_free(s->server, 0);
 	assert_int_equal(rpc_server_new(&c, &s->server, NULL), 0);
+}
+
+static void requests_of_a_stream_that_was_given_up_do_not_overtake_later_calls(void **state)
+{
+	struct service *s = *state;
+
+	become_brief(s);
+	a_unary_call_brings_its_reply(state); /* it is connected */
+	struct rpc_stream *stream = feed(s, (const char *[]){"park", "a", "b", NULL});
+	a_unary_call_brings_its_reply(state); /* the server has read all before */
+	rpc_stream_free(stream);
+	a_unary_call_brings_its_reply(state);
+	answer_late(s);
+	s->server = rpc_server_free(s->server, 60 * SECOND);
+	assert_int_equal(s->handled, 4);
+}
+
+static void a_brief_call_ends_whether_or_not_somebody_asked_for_its_client(void **state)
+{
+	struct service *s = *state;
+
+	become_brief(s);
 	rpc_finish(abandon_a_call(s), -EIO, NULL);
 	struct rpc_call *call = abandon_a_call(s);
 	for (int64_t until = clock_mono_ns() + 60 * SECOND; !rpc_cancelled(call); usleep(1000))
@@ -616,6 +637,7 @@ int main(void)
 		T(a_stream_brings_every_message_in_order),
 		T(a_client_that_goes_away_stops_the_server_side),
 		T(a_brief_call_ends_whether_or_not_somebody_asked_for_its_client),
+		T(requests_of_a_stream_that_was_given_up_do_not_overtake_later_calls),
 		T(a_second_server_on_a_socket_is_refused),
 		T(a_taken_port_is_refused),
 		T(many_threads_share_one_client),

@@ -441,17 +441,17 @@ static void on_request(struct rpc_call *c)
 static void on_new_call(struct rpc_call *c)
 {
 	arm(c->server, c->method);
-	if (!c->server->config.brief || (c->method && c->method->streams))
+	if (!c->server->config.brief || (c->method && (c->method->streams || c->method->is_fed)))
 		(void)watch_close(c);
 	on_request(c);
 }
 
-/* Another request has come, or none will: the client has said all, or is gone. */
+/* Another request has come, or none will. Those of a client that has given up would undo what it has asked for since. */
 static void on_heard(struct rpc_call *c)
 {
 	protobuf_c_message_free_unpacked(c->request, NULL);
 	c->request = NULL;
-	if (c->in) {
+	if (c->in && !watch_close(c)) {
 		on_request(c);
 		return;
 	}
