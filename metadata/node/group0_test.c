@@ -70,7 +70,9 @@ static bool states_are_equal(void)
 		if (!places[id].node)
 			continue;
 		struct state_status s = state_status(node_state(places[id].node));
-		if (first.index == 0)
+		if (s.records == 0)
+			return false;
+		if (first.records == 0)
 			first = s;
 		if (s.hash != first.hash || s.records != first.records || s.index != first.index)
 			return false;
@@ -189,24 +191,35 @@ static void leases_hold_when_the_clock_of_a_leader_is_set(void **state)
 	assert_true(time_of_group() > last + HOUR);
 }
 
-static void a_command_on_its_way_does_not_make_the_time_miss_a_sleep(void **state)
+/* All sleep for an hour with the second of two commands on its way. False: an election came between the two. */
+static bool sleep_between(const struct command *c, int64_t *ret_before)
 {
-	struct command put = dataset("vision/set", 1);
 	struct asked k = {.r = {.done = on_answered}};
 	size_t len = 0;
 
+	AFTER_A_WHILE(leader());
+	struct node *n = places[leader()].node;
+	uint64_t term = node_status(n).raft.term;
+	assert_int_equal(ask_leader(c).code, 0);
+	AFTER_A_WHILE(states_are_equal());
+	*ret_before = state_status(node_state(n)).time_ns;
+	assert_int_equal(command_encode(c, k.entry, sizeof k.entry, &len), 0);
+	assert_int_equal(group0_propose(n, &k.r, k.entry, (uint32_t)len, read_wall(&set_by[1])), 0);
+	now += HOUR;
+	AFTER_A_WHILE(k.done && leader() && states_are_equal());
+	return k.status == 0 && k.r.term == term;
+}
+
+static void a_command_on_its_way_does_not_make_the_time_miss_a_sleep(void **state)
+{
+	struct command put = dataset("vision/set", 1);
+	int64_t before;
+
+	for (int tries = 0; !sleep_between(&put, &before); tries++)
+		assert_true(tries < 100);
+	stop(leader());
 	assert_int_equal(ask_leader(&put).code, 0);
 	AFTER_A_WHILE(states_are_equal());
-	int64_t before = time_of_group();
-	uint64_t old = leader();
-	assert_int_equal(command_encode(&put, k.entry, sizeof k.entry, &len), 0);
-	assert_int_equal(
-		group0_propose(places[old].node, &k.r, k.entry, (uint32_t)len, read_wall(&set_by[old])), 0);
-	now += HOUR;
-	AFTER_A_WHILE(k.done && states_are_equal());
-	assert_int_equal(k.status, 0);
-	stop(old);
-	assert_int_equal(ask_leader(&put).code, 0);
 	assert_true(time_of_group() > before + HOUR / 2);
 }
 
