@@ -1,7 +1,8 @@
 /*
  * The server: one completion queue, a few threads on it. Life of a call: armed -> came with its request -> with
- * its handler (again for each further request) -> ended (status on its way) -> freed when no batch of it is outstanding. Its close is watched from
- * its beginning; that of a .brief one only once somebody asks, or in one batch with its end.
+ * its handler (again for each further request) -> ended (status on its way) -> freed when no batch of it is
+ * outstanding. Its close is watched from its beginning; that of a .brief unary one only once
+ * somebody asks, or in one batch with its end.
  *
  * Any thread may send on a call, so each has a lock; rpc_call.pending counts its batches.
  */
