@@ -103,15 +103,37 @@ static void a_large_file_is_written_past_the_page_cache_and_is_in_memory_when_co
 	cache_put(o);
 }
 
+/* Loads 12 MiB by @writer while all buffers wait for the disk, and the first writer's turn does not end. */
+static void load_behind(struct rig *rig, size_t writer)
+{
+	struct cache_object *o = NULL;
+	rig->cache->turn_ns = INT64_MAX;
+	atomic_store(&rig->cache->unwritten, rig->cache->pool.used_max * SEGMENT_BYTES);
+	for (uint64_t i = 0; !o || cache_writer_number(o) != writer; i++) {
+		cache_put(o);
+		o = rig_get(rig, rig_name("fast", i), 12 * MB);
+	}
+	assert_int_equal(rig_load(o), 0);
+	cache_put(o);
+}
+
 static void where_the_disk_does_not_keep_up_memory_takes_the_bytes(void **state)
 {
 	struct rig *rig = *state;
-	atomic_store(&rig->cache->unwritten, rig->cache->pool.used_max * SEGMENT_BYTES); /* all wait for it */
-	struct cache_object *o = rig_get(rig, "fast", 12 * MB);
-	assert_int_equal(rig_load(o), 0);
+	load_behind(rig, 1);
 	assert_int_equal(behind_bytes(&rig->cache->tiers[0].behind), 12 * MB);
 	assert_int_equal(rig_stats(rig).warmed_bytes, 0); /* it is there already */
-	cache_put(o);
+}
+
+static void a_writer_that_fell_behind_leaves_loads_to_the_disk_in_its_turn(void **state)
+{
+	struct rig *rig = *state;
+	if (!takes_direct(rig)) {
+		print_message("skipped: no O_DIRECT below TMPDIR\n");
+		skip();
+	}
+	load_behind(rig, 0);
+	assert_int_equal(behind_bytes(&rig->cache->tiers[0].behind), 0);
 }
 
 /* Reads what is there of an object, here and there, until it is complete. */
@@ -190,6 +212,7 @@ int main(void)
 		T(many_files_leave_no_more_unwritten_than_the_bound),
 		T(a_large_file_is_written_past_the_page_cache_and_is_in_memory_when_complete),
 		T(where_the_disk_does_not_keep_up_memory_takes_the_bytes),
+		T(a_writer_that_fell_behind_leaves_loads_to_the_disk_in_its_turn),
 		T(a_file_written_both_ways_while_it_is_read_has_the_right_bytes),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -75,6 +75,7 @@ static void locks_init(struct cache *c)
 	list_init(&c->unread);
 	c->unread_max_ns = UNREAD_NS;
 	c->late_ns = LATE_NS;
+	c->turn_ns = 100 * NS_PER_MS;
 	list_init(&c->timed);
 }
 

@@ -155,6 +155,7 @@ struct cache {
 	int64_t unread_max_ns;            /* how long one may stay: UNREAD_NS, but for tests */
 	bool reclaim;                     /* let them all go */
 	int64_t late_ns; /* for how long a disk may keep bytes from readers: LATE_NS, but for tests */
+	int64_t turn_ns; /* of the turns that writers take at leaving loads to a disk that is behind */
 	bool stopping;
 
 	pthread_mutex_t timer_lock; /* of the following */

@@ -12,8 +12,6 @@
 	4 /* hungry objects that get new ops when one ends: each of these feeds others when it ends */
 #define HUNGRY_MAX 1024 /* of them are compared; who is behind them moves up */
 
-#define COPY_TURN_NS (100 * NS_PER_MS)
-
 /* One read of the source. Life: made under object.lock, launched, ended by its sink's done(). The launcher and done() may
  * run at once; the second of them frees it. */
 struct op {
@@ -114,7 +112,7 @@ bool writers_are_behind(const struct cache *c, unsigned quarters)
  * back before anybody gains by it, is left to the disk in one turn of three, by one writer after the other. */
 static bool has_turn_to_copy(const struct cache_object *o)
 {
-	return (uint64_t)(clock_mono_ns() / COPY_TURN_NS) % (WRITERS + 1) != cache_writer_number(o);
+	return (uint64_t)(clock_mono_ns() / o->cache->turn_ns) % (WRITERS + 1) != cache_writer_number(o);
 }
 
 void segment_write_alone(struct segment *s)
