@@ -70,6 +70,13 @@ class Host(Master):
         if group.disks:
             self.state = group.disks[number] / "state"
 
+    @contextlib.contextmanager
+    def target(self):
+        """grpcio connects from threads of its own. They begin with a channel and outlive the test, so they must not be in its network."""
+        door = self.group.folder / f"master-{self.number}.door"
+        with self.group.network.from_outside(door, self.address):
+            yield f"unix:{door}"
+
     def disk(self, delay_s=0.0, error=0):
         self.faults.write_text(str(-error or int(delay_s * 1e6)))
 
@@ -80,10 +87,10 @@ class Host(Master):
 
 
 class Hosts(Group):
-    def __init__(self, folder, network, program=None, disks=None, **more):
+    def __init__(self, folder, network, program=None, disks=None, kind=Host, **more):
         self.network, self.program, self.disks = network, program, disks
         self.rng = random.Random(SEED)
-        super().__init__(folder, kind=Host, **more)
+        super().__init__(folder, kind=kind, **more)
 
     def roles(self):
         """The leader, then the others in an order drawn by chance."""

@@ -1,6 +1,7 @@
 """A group of masters on this machine: real processes, each with an address of its own on the loopback, and certificates that
 openssl makes."""
 
+import contextlib
 import json
 import os
 import re
@@ -74,6 +75,11 @@ class Master:
     def start_as_pod(self):
         """With the words that all of a StatefulSet have, at each start."""
         return self.start("--found", *(word for m in self.group.masters.values() for word in ("--join", m.address)))
+
+    @contextlib.contextmanager
+    def target(self):
+        """Its name for a channel of grpcio, which is to be made meanwhile."""
+        yield self.address
 
     def said(self, words):
         return words in self.log.read_text()

@@ -9,6 +9,8 @@ import os
 import pathlib
 import random
 import select
+import selectors
+import socket
 import struct
 import subprocess
 import threading
@@ -28,6 +30,46 @@ def ip(*lines):
     subprocess.run(["ip", "-batch", "-"], input="\n".join(lines), text=True, check=True)
 
 
+class Door:
+    """A socket in the file system that leads to @address ("HOST:PORT") as this thread reaches it: for threads that live elsewhere."""
+
+    def __init__(self, path, address):
+        host, port = address.rsplit(":", 1)
+        self.to = host, int(port)
+        self.listener = socket.create_server(str(path), family=socket.AF_UNIX)
+        self.closed = os.eventfd(0)
+        self.threads = [threading.Thread(target=self._admit)]
+        self.threads[0].start()
+
+    def _readable(self, *sockets):
+        """Each, whenever it is, until the door is closed."""
+        with selectors.PollSelector() as selector:
+            for one in (self.closed, *sockets):
+                selector.register(one, selectors.EVENT_READ)
+            while self.closed not in (ready := [key.fileobj for key, _ in selector.select()]):
+                yield from ready
+
+    def _admit(self):
+        for listener in self._readable(self.listener):
+            self.threads.append(threading.Thread(target=self._carry, args=(listener.accept()[0],)))
+            self.threads[-1].start()
+
+    def _carry(self, near):
+        with near, contextlib.suppress(ConnectionError), socket.create_connection(self.to) as far:
+            far.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            for source in self._readable(near, far):
+                if not (data := source.recv(1 << 16)):
+                    return
+                (far if source is near else near).sendall(data)
+
+    def close(self):
+        os.eventfd_write(self.closed, 1)
+        for thread in self.threads:  # the first adds the others
+            thread.join()
+        self.listener.close()
+        os.close(self.closed)
+
+
 class Network:
     """Host N is 10.70.N.2. Only what goes from host to host is ever disturbed: clients, in the middle, reach all."""
 
@@ -35,7 +77,7 @@ class Network:
         self.outside = here()
         checked(LIBC.unshare(NEWNET))
         self.middle = here()
-        self.hosts = {}
+        self.hosts, self.doors = {}, {}
         try:
             for name, value in (("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0)):
                 pathlib.Path("/proc/sys/net/ipv4", name).write_text(str(value))
@@ -46,6 +88,8 @@ class Network:
 
     def end(self):
         checked(LIBC.setns(self.outside, NEWNET))
+        for door in self.doors.values():
+            door.close()
         for fd in (self.outside, self.middle, *self.hosts.values()):
             os.close(fd)
 
@@ -63,6 +107,17 @@ class Network:
             checked(LIBC.setns(self.middle, NEWNET))
             ip(f"address add 10.70.{n}.1/24 dev host{n}", f"link set host{n} up")
         return ["nsenter", f"--net=/proc/{os.getpid()}/fd/{self.hosts[n]}"]
+
+    @contextlib.contextmanager
+    def from_outside(self, path, address):
+        """This thread is outside meanwhile, and so are those it starts, for good. They reach @address by the socket @path."""
+        if path not in self.doors:
+            self.doors[path] = Door(path, address)
+        checked(LIBC.setns(self.outside, NEWNET))
+        try:
+            yield
+        finally:
+            checked(LIBC.setns(self.middle, NEWNET))
 
     def cut(self, *ways):
         """Nothing goes these ways, each (from, to), and everything goes all others."""

@@ -67,7 +67,8 @@ class Client:
     def stub(self, master):
         channel = self.channels.get(master.address)
         if channel is None:
-            channel = self.channels[master.address] = grpc.secure_channel(master.address, self.credentials, self.OPTIONS)
+            with master.target() as target:
+                channel = self.channels[master.address] = grpc.secure_channel(target, self.credentials, self.OPTIONS)
         return self.grpc.MasterStub(channel)
 
     @staticmethod
