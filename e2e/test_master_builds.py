@@ -10,7 +10,8 @@ from chunks import name_of
 from harness import wait_for
 from live import PATIENCE_S, SEED, judged, kill, size
 from test_chunks import DATASET, LEASE_LOST, Builder, Client, on_disk, put_dataset
-from test_masters import api, code_of, group, grpc  # noqa: F401
+from test_master_faults import group  # noqa: F401
+from test_masters import api, code_of, grpc  # noqa: F401
 
 CONFLICT = 4098
 STEPS = ("lease", "build", "a chunk", "all chunks", "head under way", "head")
@@ -52,7 +53,6 @@ def takes_over(b):
 
 
 def test_m23_a_builder_dies_at_each_step_and_another_races_it(group, api):  # noqa: F811
-    print(f"seed {SEED}")
     rng, masters = random.Random(SEED), group.masters.values()
     put_dataset(Client(group, api, "operator", "o"), api)
     first, second = (Builder(group, api, f"n{i}", SEED + i) for i in (1, 2))

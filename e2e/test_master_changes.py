@@ -15,9 +15,9 @@ import time
 import pytest
 
 from harness import build_dir, wait_for
-from live import FULL, MIB, PATIENCE_S, Host, Load, judged, kill, size, without_election
+from live import FULL, MIB, PATIENCE_S, Host, Load, hosts, judged, kill, size, without_election
 from loads import fill, load_command, own, run_load
-from masters import Authority, Group, Master
+from masters import Authority
 from test_master_faults import group  # noqa: F401
 from test_masters import Client, api, dataset, grpc  # noqa: F401
 
@@ -263,27 +263,27 @@ def test_m20_far_more_is_asked_than_can_be_done(group):  # noqa: F811
 # ---- clocks ----
 
 
-class Bent(Master):
+class Bent(Host):
     """Its wall clock is what its file says, and all its clocks run at the rate."""
 
     def __init__(self, masters, number):
         super().__init__(masters, number)
         self.clock = masters.folder / f"master-{number}.clock"
+        self.unbent = self.before
         self.bend("+0")
 
     def bend(self, how, all_clocks=False):
         self.clock.with_suffix(".new").write_text(how)
         self.clock.with_suffix(".new").replace(self.clock)
-        self.before = ["env", FAKETIME, f"FAKETIME_TIMESTAMP_FILE={self.clock}", "FAKETIME_CACHE_DURATION=1",
-                       f"FAKETIME_DONT_FAKE_MONOTONIC={int(not all_clocks)}", "FAKETIME_FORCE_MONOTONIC_FIX=0",
-                       "ASAN_OPTIONS=verify_asan_link_order=0"]
+        self.before = [*self.unbent, "env", FAKETIME, f"FAKETIME_TIMESTAMP_FILE={self.clock}", "FAKETIME_CACHE_DURATION=1",
+                       f"FAKETIME_DONT_FAKE_MONOTONIC={int(not all_clocks)}", "FAKETIME_FORCE_MONOTONIC_FIX=0"]
 
     def set_off(self, clock, seconds):
         assert clock == time.CLOCK_REALTIME
         self.bend(f"{seconds:+}")
 
 
-class Seamed(Master):
+class Seamed(Host):
     """A build with the clock seam (clock_seam.c)."""
 
     def __init__(self, masters, number):
@@ -291,7 +291,7 @@ class Seamed(Master):
         self.program = build_dir() / "live/master-clocks"
         self.offsets = masters.folder / f"master-{number}.offsets"
         self.offsets.write_bytes(bytes(8 * (time.CLOCK_BOOTTIME + 1)))
-        self.before = ["env", f"LARDER_CLOCKS={self.offsets}"]
+        self.before += ["env", f"LARDER_CLOCKS={self.offsets}"]
 
     def set_off(self, clock, seconds):
         with self.offsets.open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped, memoryview(mapped).cast("q") as offsets:
@@ -327,7 +327,7 @@ def jump(masters, api, leader):  # noqa: F811
 def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  # noqa: F811
     """The time of the group may near a wall clock by a tenth of what passes (docs/decisions/0028-the-time-of-a-group.md)."""
     authority = Authority(folder / "authority", ago(2 * 3600))  # or a master that is an hour behind takes none of its certificates
-    masters, ttl_s = Group(folder, kind=Bent if fault in ("jumps", "rates") else Seamed, authority=authority), size(6, 20)
+    ttl_s = size(6, 20)
 
     def take(node):
         try:
@@ -336,8 +336,7 @@ def test_m18_a_lease_lasts_as_long_whatever_the_clocks_do(folder, api, fault):  
             assert "somebody else has the lease" in e.details()
             return 0
 
-    with contextlib.ExitStack() as stack:
-        stack.callback(masters.end)
+    with hosts(folder, kind=Bent if fault in ("jumps", "rates") else Seamed, authority=authority) as masters:
         if fault == "rates":
             for master, rate in zip(masters.masters.values(), (1.05, 0.95, 1.05)):
                 master.end()
@@ -403,31 +402,11 @@ def test_m24_a_client_and_a_removed_master_are_revoked(group):  # noqa: F811
             kill(old)
 
 
-class Slow(Master):
-    """On the loopback, where the threads of grpcio reach it, with a disk as that of a Host."""
-
-    disk = Host.disk
-
-    def __init__(self, masters, number):
-        super().__init__(masters, number)
-        self.faults = masters.folder / f"master-{number}.faults"
-        self.before = ["env", f"LD_PRELOAD={build_dir()}/live/disk_faults.so", f"LARDER_DISK_FAULTS={self.faults}",
-                       "ASAN_OPTIONS=verify_asan_link_order=0"]
-
-
-@pytest.fixture
-def slow(folder):
-    masters = Group(folder, kind=Slow)
-    yield masters
-    masters.end()
-
-
 @pytest.mark.parametrize("waits", [True, False], ids=["awaited", "given-up"])
-def test_m24_a_master_is_added_while_its_name_is_being_revoked(slow, api, waits):  # noqa: F811
+def test_m24_a_master_is_added_while_its_name_is_being_revoked(group, api, waits):  # noqa: F811
     """The disks of the followers hold the revocation back. Whichever of the two came first, they must not both be done."""
-    leader = slow.masters[slow.leader()]
-    others = [m for m in slow.masters.values() if m is not leader]
-    stub = Client(slow, api, "operator", "o").stub(leader)
+    leader, *others = group.roles()
+    stub = Client(group, api, "operator", "o").stub(leader)
     stub.Datasets(api[0].DatasetsRequest(), timeout=PATIENCE_S)
     for master in others:
         master.disk(delay_s=1 if waits else 4)
@@ -450,8 +429,7 @@ def test_m24_a_caller_whose_certificate_has_expired_goes_on_over_its_old_connect
     for role, name in (("master", 1), ("operator", "test")):
         authority.identity(role, name)
         authority.renew(role, name, days=2)
-    masters = Group(folder, 1, authority, Bent)
-    try:
+    with hosts(folder, count=1, authority=authority, kind=Bent) as masters:
         master, client = masters.masters[masters.leader()], Client(masters, api, "client", "c")
         watch = client.stub(master).Watch(api[0].WatchRequest(datasets=True), timeout=PATIENCE_S)
         next(watch)
@@ -465,8 +443,6 @@ def test_m24_a_caller_whose_certificate_has_expired_goes_on_over_its_old_connect
         assert refused.value.code() == grpc.StatusCode.UNAVAILABLE and words in refused.value.details()
         wait_for("the alarm", lambda: words in master.log.read_text(), PATIENCE_S)
         assert masters.leader() == 1
-    finally:
-        masters.end()
 
 
 def test_m24_a_certificate_expires_and_all_are_replaced(group):  # noqa: F811
