@@ -5,6 +5,7 @@ import contextlib
 import fcntl
 import heapq
 import itertools
+import json
 import os
 import pathlib
 import random
@@ -28,6 +29,10 @@ def here():
 
 def ip(*lines):
     subprocess.run(["ip", "-batch", "-"], input="\n".join(lines), text=True, check=True)
+
+
+def nft(rules):
+    subprocess.run(["nft", "-f", "-"], input=rules, text=True, check=True)
 
 
 class Door:
@@ -122,14 +127,40 @@ class Network:
     def cut(self, *ways):
         """Nothing goes these ways, each (from, to), and everything goes all others."""
         rules = "".join(f"ip saddr {self.address(a)} ip daddr {self.address(b)} drop\n" for a, b in ways)
-        subprocess.run(["nft", "-f", "-"], text=True, check=True,
-                       input=f"flush ruleset\ntable ip cuts {{\nchain ways {{\ntype filter hook forward priority 0\n{rules}}}\n}}\n")
+        nft(f"flush ruleset\ntable ip cuts {{\nchain ways {{\ntype filter hook forward priority 0\n{rules}}}\n}}\n")
 
     def heal(self):
         self.cut()
 
     def isolate(self, n):
         self.cut(*(way for other in self.hosts if other != n for way in ((n, other), (other, n))))
+
+    @contextlib.contextmanager
+    def dammed(self, a, b, bytes_):
+        """Gives a function, to be called once host @a has made its connections to host @b. Each of those carries its first @bytes_
+        and the rest of that packet, and never more, also when its process is dead; later ones are free. It goes by the numbers of
+        TCP: a quota counts headers and repetitions too, and only serves until those are known."""
+        way = f"ip saddr {self.address(a)} ip daddr {self.address(b)}"
+
+        def settle():
+            listed = json.loads(subprocess.check_output(["nft", "-j", "list", "set", "ip", "dam", "starts"]))
+            rules = "flush chain ip dam way\n"
+            for port, start in (element["concat"] for element in listed["nftables"][-1]["set"]["elem"]):
+                end = (start + bytes_) % (1 << 32)
+                beyond = f"!= {start}-{end}" if start < end else f"{end + 1}-{start - 1}"
+                rules += f"add rule ip dam way {way} tcp sport {port} tcp sequence {beyond} drop\n"
+            nft(rules)
+
+        nft(f"""table ip dam {{
+                    set starts {{ typeof tcp sport . tcp sequence; flags dynamic; }}
+                    chain way {{
+                        type filter hook forward priority 0
+                        {way} tcp flags == syn add @starts {{ tcp sport . tcp sequence }}
+                        {way} quota over {bytes_} bytes drop
+                    }}
+                }}\n""")
+        yield settle
+        nft("delete table ip dam\n")
 
     @staticmethod
     def narrow(n, bytes_a_second):

@@ -172,21 +172,27 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
             def has(bytes_):
                 return come() >= bytes_ or max((late.state / "snapshots").glob("*.snap")).name >= newest.name
 
+            # Frames and TLS add 0.2 %, and only whole pieces of 64 KiB are written. The packet that crosses the dam has up to 64 KiB.
+            dam = int(1.003 * share * whole) + 96 * 1024
+            assert dam + 64 * 1024 < whole
             term, sent = group.term(), group.network.sent_to(late.number)
-            late.start()
-            if share == 0.5:  # it takes a snapshot of its own meanwhile
+            with group.network.dammed(leader.number, late.number, dam) as settle:
+                late.start()
                 wait_for("the first of it", lambda: has(1), PATIENCE_S)
-                group.run("snapshot", at=late)
-            wait_for("a part of it", lambda: has(share * whole), PATIENCE_S)
-            kill(late if victim == "receiver" else leader)
-            had = come()
-            (late if victim == "receiver" else leader).start()
-            group.caught_up(late)
-            group.caught_up(leader)
+                settle()
+                if share == 0.5:  # it takes a snapshot of its own meanwhile
+                    group.run("snapshot", at=late)
+                wait_for("a part of it", lambda: has(share * whole), PATIENCE_S)
+                is_dammed = FULL or group.term() == term  # a busy machine may have made another the sender
+                kill(late if victim == "receiver" else leader)
+                had = come()
+                assert not is_dammed or share * whole <= had < whole
+                (late if victim == "receiver" else leader).start()
+                group.caught_up(late)
+                group.caught_up(leader)
             sent = group.network.sent_to(late.number) - sent
-            print(f"masters: M17, {victim} killed at {had / whole:.0%} of {whole / MIB:.0f} MiB: {sent / whole:.2f} times that were sent")
+            print(f"masters: M17, {victim} killed at {had / whole:.1%} of {whole / MIB:.0f} MiB: {sent / whole:.2f} times that were sent")
             if FULL:
-                assert had or share > 0.9, "it had all of it before the kill"  # the last hundredth takes 40 ms
                 assert sent < 1.15 * whole + MIB + (had if victim == "sender" else 0)
                 assert victim == "sender" or group.term() == term
 
