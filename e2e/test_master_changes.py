@@ -115,7 +115,8 @@ def test_m16_the_leader_dies_at_each_step_of_a_change(group):  # noqa: F811
                 master.disk()
             leader.start()
             done.result()
-        heir = str(group.rng.randint(1, 3))  # the new one may have won, and the load knows only these
+        # The new one may win, and the load knows only these. The dead one would not do: it is believed in for a second.
+        heir = str(group.rng.choice([n for n in (1, 2, 3) if n != leader.number]))
         wait_for("an old one to lead", lambda: group.run("transfer", heir, check=False).returncode == 0, PATIENCE_S)
         load.goes_on()
         return words[0], seen
