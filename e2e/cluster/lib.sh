@@ -3,11 +3,14 @@
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 KCACHE=${KCACHE:-${XDG_CACHE_HOME:-$(cd ~ && pwd)/.cache}/larder-e2e}
-bin=$KCACHE/bin
+bin=$KCACHE/bin images=$KCACHE/images debian=$KCACHE/debian
 run=${KRUN:-$KCACHE/run}
-pki=$run/pki
+pki=$run/pki nodes=$run/nodes
 read -r api_port etcd_port peer_port <<<"${KPORTS:-6443 12379 12380}"
-api=https://127.0.0.1:$api_port
+net=10.200.0 # .1 is this machine on the bridge, .11 and up are the nodes
+api_host() { if [[ -d $nodes ]]; then echo "$net.1"; else echo 127.0.0.1; fi; }
+watched=(vm.overcommit_memory vm.panic_on_oom kernel.panic kernel.panic_on_oops kernel.keys.root_maxkeys kernel.keys.root_maxbytes
+	net.ipv4.ip_forward net.bridge.bridge-nf-call-iptables net.netfilter.nf_conntrack_max)
 
 say() { printf '%s\n' "$*"; }
 die() {
@@ -20,6 +23,16 @@ program() { PYTHONPATH=$here/../../bench python3 -B -c "import programs; print(p
 
 # gone PID : ended, even if no one has reaped it yet
 gone() { ! grep -qs '^State:.[^Z]' "/proc/$1"/task/*/status; }
+
+# until_ok SECONDS COMMAND... : again and again until it succeeds
+until_ok() {
+	local until=$((SECONDS + $1))
+	shift
+	until "$@" >/dev/null 2>&1; do
+		((SECONDS < until)) || die "gave up waiting for: $*"
+		sleep 0.1
+	done
+}
 
 # start NAME COMMAND... : in the background, log and pid under $run
 start() {
@@ -42,16 +55,23 @@ await() {
 	done
 }
 
-# end NAME : at once, and wait for it. After a reboot its pid may be somebody else's, who does not have $run among its words.
+# ours NAME : its pid, if it runs. After a reboot that may be somebody else's, who does not have $run among its words.
+ours() {
+	local pid
+	pid=$(cat "$run/$1.pid" 2>/dev/null) && grep -qsF "$run/" "/proc/$pid/cmdline" && echo "$pid"
+}
+
+# end NAME : at once, and wait for it
 end() {
-	local pid until=$((SECONDS + 60))
-	pid=$(cat "$run/$1.pid" 2>/dev/null) || return 0
-	if grep -qsF "$run/" "/proc/$pid/cmdline"; then
+	local pid
+	if pid=$(ours "$1"); then
 		kill -9 "$pid" 2>/dev/null || true
-		until gone "$pid"; do
-			((SECONDS < until)) || die "$1 (pid $pid) does not end"
-			sleep 0.05
-		done
+		until_ok 60 gone "$pid"
 	fi
 	rm -f "$run/$1.pid"
 }
+
+node_list() { ls "$nodes" 2>/dev/null || true; }
+inside() { nsenter -t "$(ours "nodes/$1/init")" -m -n -p -u -i env "PATH=$debian/usr/bin:$debian/usr/sbin:$PATH" "${@:2}"; }
+sysctls() { for name in "${watched[@]}"; do grep -Hs '' "/proc/sys/${name//.//}" || true; done; }
+kubectl() { timeout 120 "$bin/kubectl" --kubeconfig "$run/admin.kubeconfig" --cache-dir "$run/cache" "$@"; }
