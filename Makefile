@@ -17,7 +17,7 @@ say = $(if $(V),,@printf '  %-7s %s\n' '$(1)' '$(2)')
 include mk/packages.mk
 
 # Targets that need no compiler flags must not wait for (or fail in) the probe.
-PLAIN := help crds deps run test fuzz soak bench bare clean uninstall
+PLAIN := cluster-down help crds deps run test fuzz soak bench bare clean uninstall
 ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
 -include $(B)/config.mk
 endif

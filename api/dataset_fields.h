@@ -121,7 +121,8 @@
 	X(MODE, "spec.access.mode", MODE, "0444", 1, 07777, NULL, ACTED,                                     \
 	  "Permissions, octal; directories add x where there is r.")                                         \
 	X(VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "The volume of the dataset.")                 \
-	X(CREATE, "spec.volume.create", BOOL, NULL, 0, 1, NULL, ACCEPTED, "Makes a claim of the same name.") \
+	X(CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                     \
+	  "In Kubernetes: makes a claim of the same name.")                                                  \
 	X(PROFILE, "spec.volume.profile", ENUM, "Auto", 0, 2, "Auto|LargeFiles|SmallFiles", ACTED,           \
 	  "What new mounts are made for; Auto: told by the sizes of the files.")                             \
 	X(OPEN_WAIT, "spec.volume.openWait", DURATION, "0s", 0, FIELD_H, NULL, ACTED,                        \

@@ -15,7 +15,7 @@
 	  "Only pods of these service accounts; none: of any.")                                      \
 	X(GR_VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "The volume in those namespaces.") \
 	X(GR_CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                          \
-	  "Makes a claim in each of them.")                                                          \
+	  "Makes a claim in each of them that has the label larder.dev/accept-claims.")              \
 	X(GR_VOLUME_NAME, "spec.volume.name", TEXT, NULL, 0, 0, "subdomain", ACTED,                  \
 	  "Name of the claims; none: that of the dataset.")
 

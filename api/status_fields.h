@@ -10,25 +10,36 @@
 #define API_STATUS_FIELDS_H
 
 /* X(kind, type, what is so while its status is True) */
-#define CONDITIONS(X)                                                              \
-	X(Dataset, "Ready", "a version is committed and can be mounted")           \
-	X(Dataset, "Warm", "what spec.preload asks for is cached")                 \
-	X(Dataset, "Synced", "the last listing of the sources went well")          \
-	X(Dataset, "Degraded", "it is served, but something is wrong")             \
-	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted") \
-	X(DataLoad, "Complete", "all that it names is cached")                     \
-	X(DataLoad, "Failed", "it is given up")                                    \
-	X(DataEvict, "Complete", "nothing that it names is cached any more")       \
-	X(DataEvict, "Failed", "it is given up")                                   \
-	X(CacheNode, "Ready", "the node serves")                                   \
-	X(CacheNode, "Degraded", "a tier has failed or takes nothing new")         \
-	X(DatasetGrant, "Ready", "those that it names may mount the dataset")      \
-	X(CacheQuota, "Ready", "it holds on all nodes")
+#define CONDITIONS(X)                                                                                   \
+	X(Dataset, "Ready", "a version is committed and can be mounted")                                \
+	X(Dataset, "Warm", "what spec.preload asks for is cached")                                      \
+	X(Dataset, "Synced", "the last listing of the sources went well")                               \
+	X(Dataset, "Degraded", "it is served, but something is wrong")                                  \
+	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted")                      \
+	X(Dataset, "Reconciling", "its present sources were not listed yet")                            \
+	X(Dataset, "Stalled", "its spec is refused")                                                    \
+	X(DataLoad, "Complete", "all that it names is cached")                                          \
+	X(DataLoad, "Failed", "it is given up")                                                         \
+	X(DataLoad, "Reconciling", "it is under way")                                                   \
+	X(DataLoad, "Stalled", "the same as Failed, for tools that go by kstatus")                      \
+	X(DataEvict, "Complete", "nothing that it names is cached any more")                            \
+	X(DataEvict, "Failed", "it is given up")                                                        \
+	X(DataEvict, "Reconciling", "it is under way")                                                  \
+	X(DataEvict, "Stalled", "the same as Failed, for tools that go by kstatus")                     \
+	X(CacheNode, "Ready", "the node serves")                                                        \
+	X(CacheNode, "Degraded", "a tier has failed or takes nothing new")                              \
+	X(DatasetGrant, "Ready", "those that it names may mount the dataset")                           \
+	X(DatasetGrant, "InUse", "pods of a namespace that it gives up still have the dataset mounted") \
+	X(DatasetGrant, "Stalled", "its spec is refused")                                               \
+	X(CacheQuota, "Ready", "it holds on all nodes")                                                 \
+	X(CacheQuota, "Stalled", "its spec is refused")
 
 #define OPERATION_STATUS(X, kind)                                                              \
 	X(kind, "status.startTime", TIME, NULL, "When it began.")                              \
 	X(kind, "status.completionTime", TIME, NULL, "When it was complete or had failed.")    \
 	X(kind, "status.nextScheduleTime", TIME, NULL, "When it is done again.")               \
+	X(kind, "status.run", TEXT, NULL, "Names the last time that it was begun.")            \
+	X(kind, "status.attempts", NUMBER, NULL, "How often it was tried since then.")         \
 	X(kind, "status.objects", NUMBER, NULL, "Objects that it names.")                      \
 	X(kind, "status.objectsDone", NUMBER, NULL, "Those that are done.")                    \
 	X(kind, "status.objectsFailed", NUMBER, NULL, "Those that failed.")                    \
@@ -45,11 +56,12 @@
 	X(Dataset, "status.files", NUMBER, NULL, "Files in it.")                                       \
 	X(Dataset, "status.bytes", NUMBER, NULL, "Bytes in it.")                                       \
 	X(Dataset, "status.size", TEXT, NULL, "The same for people, like 137Gi.")                      \
-	X(Dataset, "status.cachedBytes", NUMBER, NULL, "Bytes of it that are cached.")                 \
+	X(Dataset, "status.cachedBytes", NUMBER, NULL, "Bytes of it on the node that has most.")       \
 	X(Dataset, "status.cachedPercent", NUMBER, NULL, "The same as a part of its size.")            \
 	X(Dataset, "status.bytesFrom", MAP, NULL, "Where bytes that were read came from.")             \
 	X(Dataset, "status.bytesFrom.source", NUMBER, NULL, "From its sources.")                       \
-	X(Dataset, "status.bytesFrom.local", NUMBER, NULL, "From the cache of the reader's own node.") \
+	X(Dataset, "status.bytesFrom.local", NUMBER, NULL,                                             \
+	  "From the node's own cache; a file that is passed through counts whole at each open.")       \
 	OPERATION_STATUS(X, DataLoad)                                                                  \
 	X(DataLoad, "status.bytes", NUMBER, NULL, "Bytes that it names.")                              \
 	X(DataLoad, "status.bytesDone", NUMBER, NULL, "Those that are cached.")                        \

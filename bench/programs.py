@@ -47,10 +47,10 @@ def wait_until(what, true, seconds=30.0, process=None):
         time.sleep(0.02)
 
 
-def answers(port):
+def answers(port, host="127.0.0.1"):
     with socket.socket() as s:
         s.settimeout(1)
-        return s.connect_ex(("127.0.0.1", port)) == 0
+        return s.connect_ex((host, port)) == 0
 
 
 def is_mounted(path):
@@ -132,30 +132,55 @@ def go():
     return str(next(iter(_venv().glob("**/go/bin/go")), _venv() / "bin/go"))
 
 
+def go_build(folder, target, *flags):
+    """The program of the module in @folder; Go's own cache makes it quick from the second time."""
+    subprocess.run([go(), "build", "-buildvcs=false", *flags, "-o", target, "."], cwd=folder, check=True,
+                   env={**os.environ, "GOFLAGS": "", "CGO_ENABLED": "0"})
+    return target
+
+
+def go_module(module):
+    """The folder of MODULE@VERSION in Go's own cache."""
+    done = subprocess.run([go(), "mod", "download", "-json", module], cwd=cache_folder(), stdout=subprocess.PIPE,
+                          env={**os.environ, "GOFLAGS": ""}, check=False)
+    if done.returncode:
+        raise Missing(f"{module} could not be fetched")
+    return pathlib.Path(json.loads(done.stdout)["Dir"])
+
+
 def public_trace():
     """Path of the LIRS trace "gli", a number a line: fetched once with the module that ships it."""
     target = cache_folder() / "gli.lirs"
     if not target.exists():
-        done = subprocess.run([go(), "mod", "download", "-json", TRACE_MODULE], cwd=cache_folder(), stdout=subprocess.PIPE,
-                              env={**os.environ, "GOFLAGS": ""}, check=False)
-        if done.returncode:
-            raise Missing(f"{TRACE_MODULE} could not be fetched")
-        packed = pathlib.Path(json.loads(done.stdout)["Dir"]) / TRACE
-        target.write_bytes(gzip.decompress(packed.read_bytes()))
+        target.write_bytes(gzip.decompress((go_module(TRACE_MODULE) / TRACE).read_bytes()))
     return str(target)
+
+
+def _unpacked(name, *packages):
+    """That program of the first of @packages which Debian has, unpacked and not installed: they would start a service."""
+    target = cache_folder() / name / "usr/bin" / name
+    if target.exists():
+        return str(target)
+    for package in packages if shutil.which("apt-get") else ():
+        if subprocess.run(["apt-get", "-qq", "download", package], cwd=cache_folder(), check=False).returncode == 0:
+            fetched = next(cache_folder().glob(f"{package}_*.deb"))
+            subprocess.run(["dpkg-deb", "-x", fetched, cache_folder() / name], check=True)
+            fetched.unlink()
+            return str(target)
+    raise Missing(f"Debian's {packages[-1]} could not be fetched (it needs apt-get update and a Debian mirror)")
 
 
 def etcd():
-    """Debian's, unpacked and not installed: its package would start a service."""
-    target = cache_folder() / "etcd/usr/bin/etcd"
-    if not target.exists():
-        if not shutil.which("apt-get") or \
-                subprocess.run(["apt-get", "-qq", "download", "etcd-server"], cwd=cache_folder(), check=False).returncode:
-            raise Missing("Debian's etcd-server could not be fetched (it needs apt-get update and a Debian mirror)")
-        package = next(cache_folder().glob("etcd-server_*.deb"))
-        subprocess.run(["dpkg-deb", "-x", package, cache_folder() / "etcd"], check=True)
-        package.unlink()
-    return str(target)
+    return _unpacked("etcd", "etcd-server")
+
+
+def promtool():
+    """Debian 12 has no package of that name."""
+    return _unpacked("promtool", "promtool", "prometheus")
+
+
+def prometheus():
+    return _unpacked("prometheus", "prometheus")
 
 
 def debian_contents():
@@ -172,20 +197,20 @@ def debian_contents():
 
 
 class Server:
-    """A child process that listens on a port of loopback."""
+    """A child process that listens on a port of loopback, or of another address of this machine."""
 
-    def __init__(self, name, watch, log):
+    def __init__(self, name, watch, log, host="127.0.0.1"):
         self.name, self.watch = name, watch
         self.port = free_port()
-        self.address = f"127.0.0.1:{self.port}"
-        self.url = f"http://{self.address}"
+        self.address = f"{host}:{self.port}"
+        self.host, self.url = host, f"http://{self.address}"
         self.log = open(log, "ab")
         self.process = None
 
     def start(self, command, env=None):
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=self.log, stderr=self.log,
                                         env={**os.environ, **(env or {})})
-        wait_until(self.name, lambda: answers(self.port), process=self.process)
+        wait_until(self.name, lambda: answers(self.port, self.host), process=self.process)
         self.watch.add(self.name, [self.process.pid])
 
     def stop(self):
@@ -198,8 +223,8 @@ class Server:
 class Origin(Server):
     """larder-origin with made-up objects: {key: size as it takes it}."""
 
-    def __init__(self, ctx, objects, rate=0, connection_rate=0, first_byte_ms=0):
-        super().__init__("origin", ctx.watch, ctx.work / "origin.log")
+    def __init__(self, ctx, objects, rate=0, connection_rate=0, first_byte_ms=0, host="127.0.0.1"):
+        super().__init__("origin", ctx.watch, ctx.work / "origin.log", host)
         command = [str(ctx.build / "bench/larder-origin"), "--listen", self.address]
         for key, size in objects.items():
             command += ["--synthetic", f"{BUCKET}/{key}:{size}"]

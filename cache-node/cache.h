@@ -97,6 +97,8 @@ DEFINE_CLEANUP(struct cache_object *, cache_put)
 /* Dataset @dataset reads the object, or loads it: its bytes are charged to all that do, in equal parts (docs/decisions/0046).
  * Who only looks at it says nothing. */
 void cache_use(struct cache_object *o, uint32_t dataset);
+/* A reader was given the object's file. What it reads of it nobody sees: all of it counts. */
+void cache_passed_through(struct cache_object *o);
 /* Whether other datasets than @dataset are charged for it. */
 bool cache_is_others(struct cache_object *o, uint32_t dataset);
 
@@ -316,7 +318,9 @@ uint64_t cache_dataset_allowance(struct cache *c, uint32_t dataset);
 
 /* What one dataset did and holds. */
 struct cache_dataset_stats {
-	uint64_t source_bytes, served_bytes;   /* that came from its source; by cache_read */
+	uint64_t source_bytes, served_bytes; /* that came from its source; by cache_read */
+	uint64_t
+		local_bytes; /* of the latter those that a tier held, and what cache_passed_through() was told */
 	uint64_t cached_bytes, cached_objects; /* that it reads and that are held, physical */
 	uint64_t charged_bytes;                /* its part of them: what its quota and its floor count */
 	uint64_t floor;                        /* what that counts beside all others' */

@@ -16,7 +16,7 @@
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/cache.h"
 #include "cache-node/catalog.h"
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 #include "cache-node/supervisor/node_memory.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
@@ -101,8 +101,15 @@ DEFINE_CLEANUP(struct node_dataset *, datasets_unref)
  * opened theirs. */
 void datasets_retain(struct datasets *all);
 
-/* Calls @visit with each dataset, in the order they came. */
+/* Calls @visit with each dataset, in the order they came. The lock of all is held meanwhile. */
 void datasets_each(struct datasets *all, void (*visit)(void *ctx, struct node_dataset *d), void *ctx);
+
+/* Asks the store of each source for any answer, once, and none after @deadline_ns; each may take twice the connect timeout. 0, or
+ * -ERR_UNREACHABLE with words. */
+MUST_CHECK int node_dataset_reach(struct node_dataset *d, int64_t deadline_ns, struct err *err);
+
+/* Counts a publish of large files that are not passed through, for its status. */
+void node_dataset_note_slow_publish(struct node_dataset *d);
 
 /* "namespace/name"; lives as long as the reference. */
 const char *node_dataset_name(const struct node_dataset *d);

@@ -1,77 +1,26 @@
 #include "cache-node/metrics.h"
 
-#include <arpa/inet.h>
-#include <errno.h>
 #include <inttypes.h>
-#include <microhttpd.h>
-#include <stdarg.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/mem.h"
 
 #define LABEL "program=\"larder-node\""
 
-struct page {
-	char *text;
-	size_t len, size;
-	bool failed;
-};
-
-struct metrics {
-	struct metrics_config config;
-	struct MHD_Daemon *daemon;
-};
-
-static void put(struct page *p, const char *fmt, ...) PRINTF(2, 3);
-static void put(struct page *p, const char *fmt, ...)
-{
-	va_list args;
-
-	for (;;) {
-		va_start(args, fmt);
-		int n = vsnprintf(p->text ? p->text + p->len : NULL, p->size - p->len, fmt, args);
-		va_end(args);
-		if (n < 0 || p->failed)
-			return;
-		if (p->text && (size_t)n < p->size - p->len) {
-			p->len += (size_t)n;
-			return;
-		}
-		char *more = mem_resize(p->text, p->size + (size_t)n + 4096, 1);
-		p->failed = !more;
-		if (!more)
-			return;
-		p->text = more;
-		p->size += (size_t)n + 4096;
-	}
-}
-
-static void head(struct page *p, const char *name, const char *type, const char *help)
-{
-	put(p, "# HELP larder_%s %s\n# TYPE larder_%s %s\n", name, help, name, type);
-}
-
-static void single(struct page *p, const char *name, const char *type, const char *help, uint64_t value)
-{
-	head(p, name, type, help);
-	put(p, "larder_%s{" LABEL "} %" PRIu64 "\n", name, value);
-}
-
 static void histogram(struct page *p, const char *name, const char *help, const struct cache_histogram *h)
 {
 	uint64_t sum = 0;
 
-	head(p, name, "histogram", help);
+	page_head(p, name, "histogram", help);
 	for (int i = 0; i < CACHE_LATENCY_BUCKETS - 1; i++) {
 		sum += h->count[i];
-		put(p, "larder_%s_bucket{" LABEL ",le=\"%g\"} %" PRIu64 "\n", name, (double)(1u << i) / 1e6,
-		    sum);
+		page_put(p, "larder_%s_bucket{" LABEL ",le=\"%g\"} %" PRIu64 "\n", name,
+			 (double)(1u << i) / 1e6, sum);
 	}
-	put(p, "larder_%s_bucket{" LABEL ",le=\"+Inf\"} %" PRIu64 "\n", name, h->total);
-	put(p, "larder_%s_sum{" LABEL "} %.9f\nlarder_%s_count{" LABEL "} %" PRIu64 "\n", name,
-	    (double)h->sum_ns / 1e9, name, h->total);
+	page_put(p, "larder_%s_bucket{" LABEL ",le=\"+Inf\"} %" PRIu64 "\n", name, h->total);
+	page_put(p, "larder_%s_sum{" LABEL "} %.9f\nlarder_%s_count{" LABEL "} %" PRIu64 "\n", name,
+		 (double)h->sum_ns / 1e9, name, h->total);
 }
 
 struct tiers_seen {
@@ -82,11 +31,11 @@ struct tiers_seen {
 static void tier_rows(struct page *p, const struct tiers_seen *s, const char *name, const char *type,
 		      const char *help, size_t offset)
 {
-	head(p, name, type, help);
+	page_head(p, name, type, help);
 	for (size_t i = 0; i < s->count; i++) {
 		uint64_t value;
 		memcpy(&value, (const char *)&s->tiers[i] + offset, sizeof value);
-		put(p, "larder_%s{" LABEL ",tier=\"%s\"} %" PRIu64 "\n", name, s->tiers[i].name, value);
+		page_put(p, "larder_%s{" LABEL ",tier=\"%s\"} %" PRIu64 "\n", name, s->tiers[i].name, value);
 	}
 }
 
@@ -165,10 +114,10 @@ static void put_departures(struct page *p, const struct cache_stats *s)
 		[CACHE_CAUSE_UNUSED] = "unused", [CACHE_CAUSE_ASKED] = "asked",
 		[CACHE_CAUSE_BAD] = "bad",       [CACHE_CAUSE_DEVICE] = "device"};
 
-	head(p, "objects_left_total", "counter", "Objects that left a tier, by cause.");
+	page_head(p, "objects_left_total", "counter", "Objects that left a tier, by cause.");
 	for (size_t i = CACHE_CAUSE_ROOM; i < CACHE_CAUSES; i++)
-		put(p, "larder_objects_left_total{" LABEL ",cause=\"%s\"} %" PRIu64 "\n", causes[i],
-		    s->left[i]);
+		page_put(p, "larder_objects_left_total{" LABEL ",cause=\"%s\"} %" PRIu64 "\n", causes[i],
+			 s->left[i]);
 }
 
 static void put_cache(struct page *p, struct cache *cache)
@@ -178,37 +127,44 @@ static void put_cache(struct page *p, struct cache *cache)
 	cache_stats_get(cache, &s);
 	put_tiers(p, cache);
 	put_departures(p, &s);
-	single(p, "pinned_bytes", "gauge", "Physical bytes of datasets that are pinned.", s.pinned_bytes);
-	head(p, "restore_seconds", "gauge",
-	     "From the start until what the tiers held was known; 0: not yet.");
-	put(p, "larder_restore_seconds{" LABEL "} %.6f\n", (double)s.restore_ns / 1e9);
-	single(p, "reads_total", "counter",
-	       "Reads that the daemon answered; passthrough reads do not pass it.", s.reads);
-	single(p, "read_bytes_total", "counter", "Bytes of those reads.", s.read_bytes);
-	single(p, "read_hit_bytes_total", "counter", "Bytes of those reads that a tier held.", s.hit_bytes);
-	single(p, "read_miss_bytes_total", "counter", "Bytes of those reads that waited for a source.",
-	       s.miss_bytes);
-	single(p, "fetches_total", "counter", "Ranges fetched from sources.", s.fetches);
-	single(p, "fetched_bytes_total", "counter", "Bytes fetched from sources.", s.fetched_bytes);
-	single(p, "fetches_cancelled_total", "counter", "Fetches that nobody wanted any more.", s.cancelled);
-	single(p, "read_ahead_bytes_total", "counter", "Bytes asked of sources ahead of a reader.",
-	       s.ahead_bytes);
-	single(p, "objects_sealed_total", "counter", "Objects completed, verified and sealed.", s.sealed);
-	single(p, "corrupt_blocks_total", "counter", "Blocks that failed their checksum and were dropped.",
-	       s.corrupt_blocks);
-	single(p, "scrubbed_objects_total", "counter", "Objects read and verified on their tiers.",
-	       s.scrubbed);
-	single(p, "scrubbed_bytes_total", "counter", "Physical bytes of those objects.", s.scrubbed_bytes);
-	single(p, "passed_by_bytes_total", "counter", "Bytes served without being kept.", s.passed_by_bytes);
-	single(p, "reread_bytes_total", "counter", "Bytes read back from a tier to answer reads.",
-	       s.reread_bytes);
-	single(p, "warmed_bytes_total", "counter",
-	       "Bytes read from a tier into memory once their file was complete.", s.warmed_bytes);
-	single(p, "io_uring", "gauge", "1: tiers are written by io_uring; 0: by threads.", s.uring);
-	single(p, "io_uring_buffers", "gauge",
-	       "1: io_uring writes from registered buffers; 0: from plain ones.", s.uring_buffers);
-	single(p, "fetch_buffer_used_bytes", "gauge", "Memory held by bytes on their way.", s.buffers_used);
-	single(p, "fetch_buffer_limit_bytes", "gauge", "Limit of that memory.", s.buffers_max);
+	page_single(p, "pinned_bytes", "gauge", "Physical bytes of datasets that are pinned.",
+		    s.pinned_bytes);
+	page_head(p, "restore_seconds", "gauge",
+		  "From the start until what the tiers held was known; 0: not yet.");
+	page_put(p, "larder_restore_seconds{" LABEL "} %.6f\n", (double)s.restore_ns / 1e9);
+	page_single(p, "reads_total", "counter",
+		    "Reads that the daemon answered; passthrough reads do not pass it.", s.reads);
+	page_single(p, "read_bytes_total", "counter", "Bytes of those reads.", s.read_bytes);
+	page_single(p, "read_hit_bytes_total", "counter", "Bytes of those reads that a tier held.",
+		    s.hit_bytes);
+	page_single(p, "read_miss_bytes_total", "counter", "Bytes of those reads that waited for a source.",
+		    s.miss_bytes);
+	page_single(p, "fetches_total", "counter", "Ranges fetched from sources.", s.fetches);
+	page_single(p, "fetched_bytes_total", "counter", "Bytes fetched from sources.", s.fetched_bytes);
+	page_single(p, "fetches_cancelled_total", "counter", "Fetches that nobody wanted any more.",
+		    s.cancelled);
+	page_single(p, "read_ahead_bytes_total", "counter", "Bytes asked of sources ahead of a reader.",
+		    s.ahead_bytes);
+	page_single(p, "objects_sealed_total", "counter", "Objects completed, verified and sealed.",
+		    s.sealed);
+	page_single(p, "corrupt_blocks_total", "counter",
+		    "Blocks that failed their checksum and were dropped.", s.corrupt_blocks);
+	page_single(p, "scrubbed_objects_total", "counter", "Objects read and verified on their tiers.",
+		    s.scrubbed);
+	page_single(p, "scrubbed_bytes_total", "counter", "Physical bytes of those objects.",
+		    s.scrubbed_bytes);
+	page_single(p, "passed_by_bytes_total", "counter", "Bytes served without being kept.",
+		    s.passed_by_bytes);
+	page_single(p, "reread_bytes_total", "counter", "Bytes read back from a tier to answer reads.",
+		    s.reread_bytes);
+	page_single(p, "warmed_bytes_total", "counter",
+		    "Bytes read from a tier into memory once their file was complete.", s.warmed_bytes);
+	page_single(p, "io_uring", "gauge", "1: tiers are written by io_uring; 0: by threads.", s.uring);
+	page_single(p, "io_uring_buffers", "gauge",
+		    "1: io_uring writes from registered buffers; 0: from plain ones.", s.uring_buffers);
+	page_single(p, "fetch_buffer_used_bytes", "gauge", "Memory held by bytes on their way.",
+		    s.buffers_used);
+	page_single(p, "fetch_buffer_limit_bytes", "gauge", "Limit of that memory.", s.buffers_max);
 	histogram(p, "read_duration_seconds", "Time from a read to its answer.", &s.read_latency);
 	histogram(p, "fill_duration_seconds", "Time of a fetch from request to last byte.", &s.fill_latency);
 }
@@ -217,14 +173,16 @@ static void put_chunks(struct page *p, struct catalog *catalog)
 {
 	const struct catalog_traffic t = catalog_traffic(catalog);
 
-	head(p, "manifest_chunks_fetched_total", "counter",
-	     "Chunks of manifests that were fetched, by who gave them.");
-	put(p, "larder_manifest_chunks_fetched_total{" LABEL ",from=\"master\"} %" PRIu64 "\n", t.of_masters);
-	put(p, "larder_manifest_chunks_fetched_total{" LABEL ",from=\"node\"} %" PRIu64 "\n", t.of_nodes);
-	single(p, "manifest_chunks_wrong_total", "counter",
-	       "Chunks of manifests that came with another hash, and were not taken.", t.wrong);
-	single(p, "manifest_given_bytes_total", "counter",
-	       "Bytes of chunks of manifests sent to other nodes.", t.given_bytes);
+	page_head(p, "manifest_chunks_fetched_total", "counter",
+		  "Chunks of manifests that were fetched, by who gave them.");
+	page_put(p, "larder_manifest_chunks_fetched_total{" LABEL ",from=\"master\"} %" PRIu64 "\n",
+		 t.of_masters);
+	page_put(p, "larder_manifest_chunks_fetched_total{" LABEL ",from=\"node\"} %" PRIu64 "\n",
+		 t.of_nodes);
+	page_single(p, "manifest_chunks_wrong_total", "counter",
+		    "Chunks of manifests that came with another hash, and were not taken.", t.wrong);
+	page_single(p, "manifest_given_bytes_total", "counter",
+		    "Bytes of chunks of manifests sent to other nodes.", t.given_bytes);
 }
 
 /* ---- datasets and mounts ---- */
@@ -249,12 +207,12 @@ static void collect(void *ctx, struct node_dataset *d)
 static void dataset_rows(struct page *p, const struct rows *rows, const char *name, const char *type,
 			 const char *help, size_t offset)
 {
-	head(p, name, type, help);
+	page_head(p, name, type, help);
 	for (size_t i = 0; i < rows->count; i++) {
 		uint64_t value;
 		memcpy(&value, (const char *)rows->items[i] + offset, sizeof value);
-		put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\"} %" PRIu64 "\n", name,
-		    rows->items[i]->namespace_, rows->items[i]->name, value);
+		page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\"} %" PRIu64 "\n", name,
+			 rows->items[i]->namespace_, rows->items[i]->name, value);
 	}
 }
 
@@ -317,7 +275,7 @@ static void put_quota(void *ctx, const struct quota *q, const struct cache_group
 
 	if (r->offset != SIZE_MAX)
 		memcpy(&value, (const char *)q + r->offset, sizeof value);
-	put(r->page, "larder_%s{" LABEL ",quota=\"%s\"} %" PRIu64 "\n", r->name, q->name, value);
+	page_put(r->page, "larder_%s{" LABEL ",quota=\"%s\"} %" PRIu64 "\n", r->name, q->name, value);
 }
 
 static void put_quotas(struct page *p, struct datasets *datasets)
@@ -334,7 +292,7 @@ static void put_quotas(struct page *p, struct datasets *datasets)
 
 	for (size_t i = 0; i < LENGTH(rows); i++) {
 		struct quota_rows r = {.page = p, .name = rows[i].name, .offset = rows[i].offset};
-		head(p, rows[i].name, "gauge", rows[i].help);
+		page_head(p, rows[i].name, "gauge", rows[i].help);
 		datasets_each_quota(datasets, put_quota, &r);
 	}
 }
@@ -360,15 +318,15 @@ static void put_jobs(struct page *p, struct jobs *jobs)
 	if (jobs_list(jobs, "", &all, &err) != 0)
 		return; /* the next page has them */
 	for (size_t i = 0; i < LENGTH(rows); i++) {
-		head(p, rows[i].name, "gauge", rows[i].help);
+		page_head(p, rows[i].name, "gauge", rows[i].help);
 		for (size_t j = 0; j < all->n_jobs; j++) {
 			const Larder__V1__Job *job = all->jobs[j];
 			uint64_t value;
 			if (job->ended_ns)
 				continue;
 			memcpy(&value, (const char *)job->progress + rows[i].offset, sizeof value);
-			put(p, "larder_%s{" LABEL ",job=\"%s\"} %" PRIu64 "\n", rows[i].name, job->spec->id,
-			    value);
+			page_put(p, "larder_%s{" LABEL ",job=\"%s\"} %" PRIu64 "\n", rows[i].name,
+				 job->spec->id, value);
 		}
 	}
 	larder__v1__jobs_reply__free_unpacked(all, NULL);
@@ -398,136 +356,33 @@ static void put_mounts(struct page *p, struct mounts *mounts, struct node_memory
 	struct mount_totals t = {0};
 
 	mounts_each(mounts, add_mount, &t);
-	single(p, "mounts", "gauge", "FUSE mounts served.", t.mounts);
-	single(p, "mount_nodes", "gauge", "Files and directories the kernel knows.", t.nodes);
-	single(p, "mount_open_files", "gauge", "Open files.", t.opens);
-	single(p, "fuse_requests_total", "counter", "FUSE requests since the worker started.", t.requests);
-	single(p, "fuse_reads_total", "counter", "READ requests among them.", t.reads);
-	single(p, "fuse_errors_total", "counter", "Requests answered with an error.", t.errors);
-	single(p, "fuse_stored_bytes_total", "counter",
-	       "Bytes given to the kernel of files that were open before they were complete.", t.stored);
-	head(p, "opens_total", "counter", "Files opened, by mode.");
-	put(p, "larder_opens_total{" LABEL ",mode=\"passthrough\"} %" PRIu64 "\n", t.passthrough);
-	put(p, "larder_opens_total{" LABEL ",mode=\"cached\"} %" PRIu64 "\n", t.cached);
-	single(p, "worker_restarts_total", "counter", "Deaths of a worker.",
-	       atomic_load(&memory->worker_restarts));
-	single(p, "requests_recovered_total", "counter",
-	       "Requests of dead workers that their successors answered.", atomic_load(&memory->recovered));
+	page_single(p, "mounts", "gauge", "FUSE mounts served.", t.mounts);
+	page_single(p, "mount_nodes", "gauge", "Files and directories the kernel knows.", t.nodes);
+	page_single(p, "mount_open_files", "gauge", "Open files.", t.opens);
+	page_single(p, "fuse_requests_total", "counter", "FUSE requests since the worker started.",
+		    t.requests);
+	page_single(p, "fuse_reads_total", "counter", "READ requests among them.", t.reads);
+	page_single(p, "fuse_errors_total", "counter", "Requests answered with an error.", t.errors);
+	page_single(p, "fuse_stored_bytes_total", "counter",
+		    "Bytes given to the kernel of files that were open before they were complete.", t.stored);
+	page_head(p, "opens_total", "counter", "Files opened, by mode.");
+	page_put(p, "larder_opens_total{" LABEL ",mode=\"passthrough\"} %" PRIu64 "\n", t.passthrough);
+	page_put(p, "larder_opens_total{" LABEL ",mode=\"cached\"} %" PRIu64 "\n", t.cached);
+	page_single(p, "worker_restarts_total", "counter", "Deaths of a worker.",
+		    atomic_load(&memory->worker_restarts));
+	page_single(p, "requests_recovered_total", "counter",
+		    "Requests of dead workers that their successors answered.",
+		    atomic_load(&memory->recovered));
 }
 
-char *metrics_render(const struct metrics_config *config)
+void metrics_fill(void *config, struct page *p)
 {
-	struct page p = {0};
+	const struct metrics_config *c = config;
 
-	head(&p, "build_info", "gauge", "Version of the program.");
-	put(&p, "larder_build_info{" LABEL ",version=\"" LARDER_VERSION "\"} 1\n");
-	put_cache(&p, config->cache);
-	put_chunks(&p, config->catalog);
-	put_datasets(&p, config->datasets);
-	put_quotas(&p, config->datasets);
-	put_jobs(&p, config->jobs);
-	put_mounts(&p, config->mounts, config->memory);
-	if (p.failed)
-		p.text = mem_free(p.text);
-	return p.text;
-}
-
-/* ---- HTTP ---- */
-
-static enum MHD_Result answer(struct MHD_Connection *c, unsigned status, char *text, bool owned)
-{
-	struct MHD_Response *r = MHD_create_response_from_buffer(
-		strlen(text), text, owned ? MHD_RESPMEM_MUST_FREE : MHD_RESPMEM_PERSISTENT);
-
-	if (!r) {
-		if (owned)
-			(void)mem_free(text);
-		return MHD_NO;
-	}
-	(void)MHD_add_response_header(r, "Content-Type", "text/plain; version=0.0.4; charset=utf-8");
-	enum MHD_Result result = MHD_queue_response(c, status, r);
-	MHD_destroy_response(r);
-	return result;
-}
-
-static enum MHD_Result handle(void *ctx, struct MHD_Connection *c, const char *url, const char *method,
-			      const char *version, const char *data, size_t *data_len, void **state)
-{
-	static char ok[] = "ok\n", none[] = "there are /metrics and /healthz here\n",
-		    busy[] = "out of memory\n";
-	struct metrics *m = ctx;
-
-	(void)version, (void)data, (void)state;
-	if (strcmp(method, "GET") != 0 || *data_len)
-		return answer(c, MHD_HTTP_METHOD_NOT_ALLOWED, none, false);
-	if (strcmp(url, "/healthz") == 0)
-		return answer(c, MHD_HTTP_OK, ok, false);
-	if (strcmp(url, "/metrics") != 0)
-		return answer(c, MHD_HTTP_NOT_FOUND, none, false);
-	char *text = metrics_render(&m->config);
-	return text ? answer(c, MHD_HTTP_OK, text, true)
-		    : answer(c, MHD_HTTP_SERVICE_UNAVAILABLE, busy, false);
-}
-
-static int parse_address(const char *text, struct sockaddr_storage *ret, struct err *err)
-{
-	const char *colon = strrchr(text, ':');
-	char host[64], *end;
-	struct sockaddr_in *v4 = (void *)ret;
-	struct sockaddr_in6 *v6 = (void *)ret;
-
-	unsigned long port = colon ? strtoul(colon + 1, &end, 10) : 0;
-	bool bracket = text[0] == '[' && colon && colon[-1] == ']';
-	size_t len = colon ? (size_t)(colon - text) - (bracket ? 2 : 0) : 0;
-	if (!colon || end == colon + 1 || *end || port > 65535 || len == 0 || len >= sizeof host)
-		return err_set(err, -EINVAL, "metrics address \"%s\" must be ADDR:PORT, like 127.0.0.1:7079",
-			       text);
-	memcpy(host, text + bracket, len);
-	host[len] = 0;
-	memset(ret, 0, sizeof *ret);
-	if (inet_pton(AF_INET, host, &v4->sin_addr) == 1) {
-		v4->sin_family = AF_INET;
-		v4->sin_port = htons((uint16_t)port);
-		return 0;
-	}
-	if (inet_pton(AF_INET6, host, &v6->sin6_addr) == 1) {
-		v6->sin6_family = AF_INET6;
-		v6->sin6_port = htons((uint16_t)port);
-		return 0;
-	}
-	return err_set(err, -EINVAL, "metrics address \"%s\": %s is not a numeric address", text, host);
-}
-
-int metrics_new(const struct metrics_config *config, struct metrics **ret, struct err *err)
-{
-	struct sockaddr_storage address;
-
-	int r = parse_address(config->address, &address, err);
-	if (r)
-		return r;
-	struct metrics *m = mem_calloc(1, sizeof *m);
-	if (!m)
-		return err_set(err, -ENOMEM, "out of memory");
-	m->config = *config;
-	unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | (address.ss_family == AF_INET6 ? MHD_USE_IPv6 : 0u);
-	m->daemon = MHD_start_daemon(flags, 0, NULL, NULL, handle, m, MHD_OPTION_SOCK_ADDR,
-				     (struct sockaddr *)&address, MHD_OPTION_CONNECTION_LIMIT, 16u,
-				     MHD_OPTION_CONNECTION_TIMEOUT, 10u, MHD_OPTION_END);
-	if (!m->daemon) {
-		(void)mem_free(m);
-		return err_set(
-			err, -EADDRINUSE,
-			"cannot listen on %s for metrics: it is taken, or not an address of this machine",
-			config->address);
-	}
-	*ret = m;
-	return 0;
-}
-
-struct metrics *metrics_free(struct metrics *m)
-{
-	if (!m)
-		return NULL;
-	MHD_stop_daemon(m->daemon);
-	return mem_free(m);
+	put_cache(p, c->cache);
+	put_chunks(p, c->catalog);
+	put_datasets(p, c->datasets);
+	put_quotas(p, c->datasets);
+	put_jobs(p, c->jobs);
+	put_mounts(p, c->mounts, c->memory);
 }

@@ -1,6 +1,5 @@
 /*
- * metrics - /metrics in Prometheus' text format and /healthz, over HTTP. One table of figures; names follow the field's
- * rules: base units, _total for counters, histograms with le.
+ * metrics - the figures of a node, for Prometheus.
  */
 #ifndef CACHE_NODE_METRICS_H
 #define CACHE_NODE_METRICS_H
@@ -11,13 +10,9 @@
 #include "cache-node/job/jobs.h"
 #include "cache-node/mounts.h"
 #include "cache-node/supervisor/node_memory.h"
-#include "common/base/attr.h"
-#include "common/base/err.h"
-
-struct metrics;
+#include "common/monitor.h"
 
 struct metrics_config {
-	const char *address; /* ADDR:PORT; ADDR is a numeric address */
 	struct cache *cache;
 	struct catalog *catalog;
 	struct datasets *datasets;
@@ -26,11 +21,7 @@ struct metrics_config {
 	struct node_memory *memory;
 };
 
-/* 0; -EINVAL for a bad address, -EADDRINUSE, with words. */
-MUST_CHECK int metrics_new(const struct metrics_config *config, struct metrics **ret, struct err *err);
-struct metrics *metrics_free(struct metrics *m);
-
-/* The whole page, owned by the caller; NULL when out of memory. */
-MUST_CHECK char *metrics_render(const struct metrics_config *config);
+/* Writes them all; as monitor_config.fill, with a struct metrics_config. */
+void metrics_fill(void *config, struct page *p);
 
 #endif

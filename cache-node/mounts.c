@@ -30,6 +30,8 @@ struct mount_point {
 	struct session *session;      /* NULL while it is being made */
 	uint8_t id[SHM_SESSION_BYTES];
 	char *target;
+	Larder__V1__Volume__Profile profile; /* as the publish that makes it wishes, and the next */
+	uint32_t gid;
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
@@ -259,7 +261,7 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 		return &h->access;
 	node_dataset_access_get(p->dataset, &now);
 	h->access.uid = now.uid;
-	h->access.gid = now.gid;
+	h->access.gid = p->gid ? p->gid : now.gid;
 	h->access.mode = now.mode;
 	h->access.open_wait_ns = now.open_wait_ns;
 	atomic_store(&h->access.is_set, 1);
@@ -484,26 +486,27 @@ void mounts_adopt(struct mounts *m, const struct kept_session *sessions, size_t 
 }
 
 /* Whether new mounts of a dataset are for small files, where its tree is, or is not, one of those (profile.h). */
-static bool wants_small_files(const struct mounts *m, struct node_dataset *d, bool tree_is_small)
+static bool wants_small_files(const struct mount_point *p, bool tree_is_small)
 {
 	struct node_dataset_access access;
 
-	node_dataset_access_get(d, &access);
-	bool wants = access.profile == LARDER__V1__VOLUME__PROFILE__AUTO
-			     ? tree_is_small
-			     : access.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES;
-	return wants && m->config.features & SHM_NO_OPEN;
+	node_dataset_access_get(p->dataset, &access);
+	Larder__V1__Volume__Profile profile = p->profile ? p->profile : access.profile;
+	bool wants = profile ? profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES : tree_is_small;
+	return wants && p->all->config.features & SHM_NO_OPEN;
 }
 
-static uint32_t features_of(const struct mounts *m, struct node_dataset *d, const struct catalog_head *head)
+static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
+			    const struct catalog_head *head)
 {
+	struct node_dataset *d = p->dataset;
 	CLEANUP(manifest_free) struct manifest *manifest = NULL;
 	struct node_dataset_access access;
 	struct manifest_stats tree = {0};
 
 	if (node_dataset_open(d, &head->root, &manifest, NULL) == 0) /* else the session says why not */
 		manifest_stats_get(manifest, &tree);
-	bool small = wants_small_files(m, d, profile_is_small(&tree));
+	bool small = wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
 	       (access.noexec ? SHM_NOEXEC : 0u);
@@ -516,7 +519,7 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 	struct control_mount c = {.dataset = node_dataset_name(p->dataset),
 				  .target = p->target,
 				  .max_read = MAX_READ,
-				  .features = features_of(m, p->dataset, head)};
+				  .features = features_of(m, p, head)};
 	struct shm shm;
 
 	int r = control_mount(m->config.control, &c, &made, err);
@@ -574,6 +577,8 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	if (r)
 		return err_set(err, r, "mounting %s: %s", node_dataset_name(d),
 			       r == -ENOENT ? "it was deleted" : err_text(r));
+	p->profile = permit->profile;
+	p->gid = permit->gid;
 	r = reserve(m, p, &version, err);
 	if (r)
 		return r < 0 ? r : permit->allows(permit->ctx, node_dataset_name(d), version, err);
@@ -760,7 +765,7 @@ void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session
 		if (p->busy)
 			continue;
 		session_stats_get(p->session, &stats);
-		stats.small_files_anew = wants_small_files(m, p->dataset, stats.small_files_anew);
+		stats.small_files_anew = wants_small_files(p, stats.small_files_anew);
 		visit(ctx, &stats);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);

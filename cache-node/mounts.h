@@ -43,6 +43,9 @@ struct mounts_permit {
 	/* 0; or a negative code with words. No lock is held. */
 	int (*allows)(void *ctx, const char *dataset, uint64_t version, struct err *err);
 	void *ctx;
+	/* Of a session that is opened for it; AUTO, 0: as the dataset says. */
+	Larder__V1__Volume__Profile profile;
+	uint32_t gid;
 };
 
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when

@@ -83,9 +83,9 @@ static int allows(void *ctx, const char *dataset, uint64_t version, struct err *
 	return !ctx || strcmp(ctx, asked) == 0 ? 0 : err_set(err, -EACCES, "not %s", asked);
 }
 
-static const struct mounts_permit anybody = {allows, NULL};
+static const struct mounts_permit anybody = {.allows = allows};
 
-#define ONLY(text) (&(struct mounts_permit){allows, (char[]){text}})
+#define ONLY(text) (&(struct mounts_permit){.allows = allows, .ctx = (char[]){text}})
 
 static int publish(struct fixture *f, const char *target, struct err *err)
 {

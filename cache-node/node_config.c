@@ -25,14 +25,15 @@ static const char usage[] =
 	"  --masters LIST          one or more of them, by commas: HOST:PORT or unix:/path\n"
 	"  --identity DIR          tls.crt, tls.key and ca.crt of a node; read again when they change\n"
 	"  --certify LIST          where masters give out certificates: DIR needs only ca.crt, and is kept fresh\n"
-	"  --token FILE            with it: what this node proves itself by (larder-master ca token)\n"
+	"  --token FILE            with it: what this node proves itself by (larder-master ca token, or that of its pod)\n"
+	"  --trust FILE            with it: the authority's certificates, in the place of DIR's first ca.crt\n"
 	"  --chunks ADDR:PORT      give other nodes manifest chunks at this address, which they are told (port 7069)\n"
 	"  --capabilities          publish nothing without a capability of the masters, which pods get by their tokens\n"
 	"  --disk DIR:SIZE         a disk tier (repeatable)\n"
 	"  --dram SIZE             a DRAM tier\n"
 	"  --memory SIZE           buffers for bytes on their way (64Mi)\n"
 	"  --scrub-days N          read and verify all on the tiers once in N days; 0: never (7)\n"
-	"  --metrics ADDR:PORT     HTTP: /metrics and /healthz\n"
+	"  --metrics ADDR:PORT     HTTP: /metrics, /healthz and /readyz\n"
 	"  --without=LIST          switch off, by commas:" SWITCH_WORDS "\n"
 	"  --run-as UID[:GID]      who serves when started as root (65532)\n"
 	"  --succeed PID           take over from the larder-node of that pid, which ends once all is ready\n"
@@ -162,6 +163,9 @@ static int parse_option(struct node_config *c, int option, char *value)
 	case 't':
 		c->token = value;
 		return 0;
+	case 'T':
+		c->authorities = value;
+		return 0;
 	case 'i':
 		c->identity = value;
 		return 0;
@@ -206,19 +210,31 @@ static int parse_option(struct node_config *c, int option, char *value)
 
 int node_config_parse(int argc, char **argv, struct node_config *ret)
 {
-	static const struct option options[] = {
-		{"mounter", required_argument, NULL, 'm'},    {"keeper", required_argument, NULL, 'k'},
-		{"state", required_argument, NULL, 's'},      {"listen", required_argument, NULL, 'l'},
-		{"disk", required_argument, NULL, 'd'},       {"dram", required_argument, NULL, 'D'},
-		{"memory", required_argument, NULL, 'M'},     {"scrub-days", required_argument, NULL, 'S'},
-		{"metrics", required_argument, NULL, 'x'},    {"without", required_argument, NULL, 'w'},
-		{"run-as", required_argument, NULL, 'u'},     {"succeed", required_argument, NULL, 'F'},
-		{"log-format", required_argument, NULL, 'f'}, {"drained", no_argument, NULL, 'R'},
-		{"log-level", required_argument, NULL, 'L'},  {"help", no_argument, NULL, 'h'},
-		{"masters", required_argument, NULL, 'a'},    {"identity", required_argument, NULL, 'i'},
-		{"certify", required_argument, NULL, 'c'},    {"token", required_argument, NULL, 't'},
-		{"version", no_argument, NULL, 'v'},          {"capabilities", no_argument, NULL, 'C'},
-		{"chunks", required_argument, NULL, 'n'},     {0}};
+	static const struct option options[] = {{"mounter", required_argument, NULL, 'm'},
+						{"keeper", required_argument, NULL, 'k'},
+						{"state", required_argument, NULL, 's'},
+						{"listen", required_argument, NULL, 'l'},
+						{"disk", required_argument, NULL, 'd'},
+						{"dram", required_argument, NULL, 'D'},
+						{"memory", required_argument, NULL, 'M'},
+						{"scrub-days", required_argument, NULL, 'S'},
+						{"metrics", required_argument, NULL, 'x'},
+						{"without", required_argument, NULL, 'w'},
+						{"run-as", required_argument, NULL, 'u'},
+						{"succeed", required_argument, NULL, 'F'},
+						{"log-format", required_argument, NULL, 'f'},
+						{"drained", no_argument, NULL, 'R'},
+						{"log-level", required_argument, NULL, 'L'},
+						{"help", no_argument, NULL, 'h'},
+						{"masters", required_argument, NULL, 'a'},
+						{"identity", required_argument, NULL, 'i'},
+						{"certify", required_argument, NULL, 'c'},
+						{"token", required_argument, NULL, 't'},
+						{"version", no_argument, NULL, 'v'},
+						{"capabilities", no_argument, NULL, 'C'},
+						{"chunks", required_argument, NULL, 'n'},
+						{"trust", required_argument, NULL, 'T'},
+						{0}};
 
 	*ret = (struct node_config){.memory_bytes = MEMORY_DEFAULT,
 				    .scrub_days = SCRUB_DAYS_DEFAULT,

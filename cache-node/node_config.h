@@ -40,6 +40,7 @@ struct node_config {
 	const char *identity;                       /* directory of its certificate */
 	const char *desks[MASTERS_KNOWN_MAX + 1];   /* where it gets one; NULL-ended */
 	const char *token;       /* file of what it gets the first one by; NULL: it asks for none */
+	const char *authorities; /* file of whom it trusts meanwhile; NULL: ca.crt of the identity */
 	const char *metrics;     /* ADDR:PORT, or NULL */
 	const char *chunks;      /* the same: where other nodes get manifest chunks */
 	struct node_disk *disks; /* owned */

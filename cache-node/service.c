@@ -1,89 +1,38 @@
 #include "cache-node/service.h"
 
 #include <errno.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/listing.h"
-#include "cache-node/tier_status.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/capability.h"
-#include "common/rpc.h"
+#include "common/rpc/tasks.h"
 
 #define TASKS_MAX       64
+#define ADMIT_QUIET_NS  (2 * NS_PER_S)       /* that a pod waits for a version before the stores are asked */
 #define PUBLISH_WAIT_NS (15 * 60 * NS_PER_S) /* the caller's own deadline is usually shorter */
 
 struct service {
+	atomic_int admitting;
 	struct service_config config;
 	struct rpc_server *server;
-	pthread_mutex_t lock; /* guards tasks */
-	pthread_cond_t idle;
-	uint32_t tasks;
+	struct rpc_tasks tasks;
 };
 
-/* A call that has a thread of its own. */
-struct task {
-	struct service *service;
-	struct rpc_call *call;
-	const ProtobufCMessage *request; /* lives as long as the call */
-	void (*run)(struct task *t);
-};
-
-static void *task_main(void *arg)
+static struct service *service_of(const struct rpc_task *t)
 {
-	struct task *t = arg;
-	struct service *s = t->service;
-
-	(void)prctl(PR_SET_NAME, "call");
-	t->run(t);
-	(void)mem_free(t);
-	(void)pthread_mutex_lock(&s->lock);
-	if (--s->tasks == 0)
-		(void)pthread_cond_broadcast(&s->idle);
-	(void)pthread_mutex_unlock(&s->lock);
-	return NULL;
-}
-
-static int start_thread(struct task *t)
-{
-	pthread_t thread;
-	int r = pthread_create(&thread, NULL, task_main, t);
-
-	if (!r)
-		(void)pthread_detach(thread);
-	return -r;
+	return t->ctx;
 }
 
 static void spawn(struct service *s, struct rpc_call *call, const ProtobufCMessage *request,
-		  void (*run)(struct task *t))
+		  void (*run)(struct rpc_task *t))
 {
-	struct task *t = mem_calloc(1, sizeof *t);
-	struct err err = {0};
-
-	(void)pthread_mutex_lock(&s->lock);
-	bool room = t && s->tasks < TASKS_MAX;
-	s->tasks += room;
-	(void)pthread_mutex_unlock(&s->lock);
-	int r = room ? 0 : err_set(&err, -EAGAIN, "%d calls run already; try again", TASKS_MAX);
-	if (!r) {
-		*t = (struct task){.service = s, .call = call, .request = request, .run = run};
-		r = start_thread(t);
-	}
-	if (!r)
-		return;
-	if (room) {
-		(void)pthread_mutex_lock(&s->lock);
-		s->tasks--;
-		(void)pthread_mutex_unlock(&s->lock);
-	}
-	(void)mem_free(t);
-	rpc_finish(call, r, &err);
+	rpc_tasks_spawn(&s->tasks, call, request, run);
 }
 
 static void reply_empty(struct rpc_call *call, int r, const struct err *err)
@@ -112,7 +61,7 @@ static struct node_dataset *find(struct service *s, const Larder__V1__DatasetNam
 
 	if (full_name(name, full, err) != 0)
 		return NULL;
-	struct node_dataset *d = datasets_find(s->config.datasets, full);
+	struct node_dataset *d = datasets_find(s->config.parts.datasets, full);
 	if (!d)
 		(void)err_set(err, -ENOENT, "there is no dataset %s on this node", full);
 	return d;
@@ -125,7 +74,7 @@ static void incarnation(void *ctx, struct rpc_call *call, const ProtobufCMessage
 	Larder__V1__IncarnationReply reply = LARDER__V1__INCARNATION_REPLY__INIT;
 
 	(void)request;
-	reply.incarnation = s->config.memory->incarnation;
+	reply.incarnation = s->config.parts.memory->incarnation;
 	reply.version = version;
 	rpc_reply(call, &reply.base);
 }
@@ -159,19 +108,117 @@ static int check_capability(const struct service *s, const Larder__V1__PublishRe
  * is needed. */
 static int admit(void *ctx, const char *dataset, uint64_t version, struct err *err)
 {
-	const struct task *t = ctx;
+	const struct rpc_task *t = ctx;
 	const Larder__V1__PublishRequest *q = (const void *)t->request;
 
-	if (!t->service->config.node->capabilities && !q->capability.len)
+	if (!service_of(t)->config.parts.node->capabilities && !q->capability.len)
 		return 0;
-	int r = check_capability(t->service, q, dataset, version, err);
+	int r = check_capability(service_of(t), q, dataset, version, err);
 	if (r)
 		log_write(LOG_WARN, "a publish is refused", LOG_STR("target", q->target),
 			  LOG_STR("why", err->text), NULL);
 	return r;
 }
 
-static void run_publish(struct task *t)
+/* The masters may have told the pod's kubelet of a dataset a moment before they tell this node. */
+static struct node_dataset *find_soon(struct rpc_task *t, const Larder__V1__DatasetName *name,
+				      int64_t until_ns, struct err *err)
+{
+	struct node_dataset *d;
+
+	while (!(d = find(service_of(t), name, err)) && clock_mono_ns() < until_ns && !rpc_cancelled(t->call))
+		(void)usleep(50000);
+	return d;
+}
+
+static void reply_admitted(struct rpc_call *call, struct node_dataset *d, ProtobufCBinaryData capability)
+{
+	Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
+	Larder__V1__Access access = LARDER__V1__ACCESS__INIT;
+	Larder__V1__Volume volume = LARDER__V1__VOLUME__INIT;
+	struct node_dataset_access now;
+
+	node_dataset_access_get(d, &now);
+	access.uid = now.uid;
+	access.gid = now.gid;
+	access.mode = now.mode;
+	volume.profile = now.profile;
+	volume.open_wait_ns = now.open_wait_ns;
+	volume.noexec = now.noexec;
+	reply.capability = capability;
+	reply.access = &access;
+	reply.volume = &volume;
+	rpc_reply(call, &reply.base);
+}
+
+/* One node lists, and tries a silent store for half a minute: the pods of all others would not learn what they wait for. */
+static int wait_for_version(struct rpc_task *t, struct node_dataset *d, int64_t until_ns, struct err *err)
+{
+	struct catalog_head head;
+	int r = node_dataset_wait(d, MIN(until_ns, clock_mono_ns() + ADMIT_QUIET_NS), call_is_gone, t->call,
+				  &head, err);
+
+	if (r != -ETIMEDOUT)
+		return r;
+	r = node_dataset_reach(d, until_ns - ADMIT_QUIET_NS, err);
+	return r ? r : node_dataset_wait(d, until_ns, call_is_gone, t->call, &head, err);
+}
+
+/* Who may not read a dataset is told nothing of it. */
+static void run_admit(struct rpc_task *t)
+{
+	const Larder__V1__AdmitRequest *q = (const void *)t->request;
+	/* The pods of a dataset that is never ready must leave tasks to the others. */
+	bool may_wait = atomic_fetch_add(&service_of(t)->admitting, 1) < TASKS_MAX / 2;
+	int64_t now_ns = clock_mono_ns();
+	int64_t until_ns = now_ns + (may_wait ? MIN(MAX(q->wait_ns, 0), PUBLISH_WAIT_NS) : 0);
+	CLEANUP(datasets_unref) struct node_dataset *d = NULL;
+	ProtobufCBinaryData capability = {0};
+	struct err err = {0};
+	char full[DATASET_FULL_MAX];
+
+	int r = full_name(q->dataset, full, &err);
+	if (!r && q->token[0])
+		r = member_authorize(service_of(t)->config.member, full, q->token, &capability, &err);
+	else if (!r && service_of(t)->config.parts.node->capabilities)
+		r = err_set(
+			&err, -EKEYREJECTED,
+			"no token of the pod came along; the CSIDriver must ask for one of the audience \"larder\"");
+	if (!r && !(d = find_soon(t, q->dataset, capability.len ? until_ns : now_ns, &err)))
+		r = err.code;
+	if (!r && (r = wait_for_version(t, d, until_ns, &err)) != 0)
+		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
+	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
+	if (r)
+		rpc_finish(t->call, r, &err);
+	else
+		reply_admitted(t->call, d, capability);
+	(void)mem_free(capability.data);
+}
+
+static void admit_pod(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_admit);
+}
+
+struct session_at {
+	const char *target;
+	uint8_t id[MOUNTER_SESSION_BYTES];
+	bool found, is_slow;
+};
+
+static void look_for_session(void *ctx, const struct session_stats *stats)
+{
+	struct session_at *at = ctx;
+
+	if (strcmp(stats->target, at->target) != 0)
+		return;
+	memcpy(at->id, stats->session, sizeof at->id);
+	at->found = true;
+	at->is_slow = !stats->small_files && !stats->passthrough;
+}
+
+static void run_publish(struct rpc_task *t)
 {
 	const Larder__V1__PublishRequest *q = (const void *)t->request;
 	Larder__V1__PublishReply reply = LARDER__V1__PUBLISH_REPLY__INIT;
@@ -179,7 +226,7 @@ static void run_publish(struct task *t)
 	struct err err = {0};
 	char full[DATASET_FULL_MAX];
 	bool may = full_name(q->dataset, full, &err) == 0 && admit(t, full, 0, &err) == 0;
-	CLEANUP(datasets_unref) struct node_dataset *d = may ? find(t->service, q->dataset, &err) : NULL;
+	CLEANUP(datasets_unref) struct node_dataset *d = may ? find(service_of(t), q->dataset, &err) : NULL;
 	CLEANUP(manifest_free) struct manifest *m = NULL;
 	struct manifest_stats stats;
 
@@ -191,13 +238,18 @@ static void run_publish(struct task *t)
 	if (!r)
 		r = node_dataset_open(d, &head.root, &m, &err);
 	if (!r)
-		r = mounts_publish(t->service->config.mounts, d, q->target, &head,
-				   &(struct mounts_permit){admit, t}, &err);
+		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
+				   &(struct mounts_permit){admit, t, q->profile, q->gid}, &err);
 	if (r) {
 		rpc_finish(t->call, r, &err);
 		return;
 	}
 	manifest_stats_get(m, &stats);
+	struct session_at at = {.target = q->target};
+	mounts_each(service_of(t)->config.parts.mounts, look_for_session, &at);
+	if (at.is_slow)
+		node_dataset_note_slow_publish(d);
+	reply.session = (ProtobufCBinaryData){at.found ? sizeof at.id : 0, at.id};
 	reply.version = head.version;
 	reply.files = stats.files;
 	reply.bytes = stats.bytes;
@@ -209,11 +261,11 @@ static void publish(void *ctx, struct rpc_call *call, const ProtobufCMessage *re
 	spawn(ctx, call, request, run_publish);
 }
 
-static void run_unpublish(struct task *t)
+static void run_unpublish(struct rpc_task *t)
 {
 	const Larder__V1__UnpublishRequest *q = (const void *)t->request;
 	struct err err = {0};
-	int r = mounts_unpublish(t->service->config.mounts, q->target, q->lazy, &err);
+	int r = mounts_unpublish(service_of(t)->config.parts.mounts, q->target, q->lazy, &err);
 
 	reply_empty(t->call, r, &err);
 }
@@ -225,166 +277,25 @@ static void unpublish(void *ctx, struct rpc_call *call, const ProtobufCMessage *
 
 /* ---- status ---- */
 
-struct status_work {
-	Larder__V1__StatusReply reply;
-	struct jobs *jobs;
-	const char *only; /* full name, or NULL */
-	bool named;       /* conflicts by name */
-	int error;
-};
-
-static int grow(void *list, size_t count)
-{
-	void **items = *(void ***)list;
-	void **more = mem_resize(items, count + 1, sizeof *more);
-
-	if (!more)
-		return -ENOMEM;
-	*(void ***)list = more;
-	return 0;
-}
-
-static void add_dataset(void *ctx, struct node_dataset *d)
-{
-	struct status_work *w = ctx;
-	Larder__V1__DatasetStatus *s;
-
-	if (w->error || (w->only && strcmp(w->only, node_dataset_name(d)) != 0))
-		return;
-	w->error = node_dataset_status(d, w->named, &s);
-	if (w->error)
-		return;
-	s->preload = jobs_preload_get(w->jobs, node_dataset_name(d));
-	w->error = grow(&w->reply.datasets, w->reply.n_datasets);
-	if (w->error)
-		larder__v1__dataset_status__free_unpacked(s, NULL);
-	else
-		w->reply.datasets[w->reply.n_datasets++] = s;
-}
-
-static char *text_or_empty(const char *text)
-{
-	char *copy = mem_strdup(text);
-	return copy ? copy : (char *)(uintptr_t)protobuf_c_empty_string;
-}
-
-static const char *profile_name(bool small_files)
-{
-	return small_files ? "SmallFiles" : "LargeFiles";
-}
-
-static void add_mount(void *ctx, const struct session_stats *stats)
-{
-	struct status_work *w = ctx;
-	Larder__V1__Mount *m = w->error ? NULL : mem_alloc(sizeof *m);
-
-	if (!m || grow(&w->reply.mounts, w->reply.n_mounts)) {
-		(void)mem_free(m);
-		w->error = -ENOMEM;
-		return;
-	}
-	larder__v1__mount__init(m);
-	m->target = text_or_empty(stats->target);
-	m->dataset = text_or_empty(stats->dataset);
-	m->version = stats->version;
-	m->passthrough = stats->passthrough;
-	m->nodes = stats->nodes;
-	m->opens = stats->opens;
-	m->profile = text_or_empty(profile_name(stats->small_files));
-	m->profile_anew = text_or_empty(profile_name(stats->small_files_anew));
-	w->reply.mounts[w->reply.n_mounts++] = m;
-}
-
-static void add_quota(void *ctx, const struct quota *q, const struct cache_group_stats *held)
-{
-	struct status_work *w = ctx;
-	Larder__V1__QuotaStatus *s = w->error ? NULL : mem_alloc(sizeof *s);
-
-	if (!s || grow(&w->reply.quotas, w->reply.n_quotas)) {
-		(void)mem_free(s);
-		w->error = -ENOMEM;
-		return;
-	}
-	larder__v1__quota_status__init(s);
-	s->name = text_or_empty(q->name);
-	s->namespaces = mem_calloc(q->namespaces.count, sizeof *s->namespaces);
-	while (s->namespaces && s->n_namespaces < q->namespaces.count) {
-		s->namespaces[s->n_namespaces] = text_or_empty(q->namespaces.items[s->n_namespaces]);
-		s->n_namespaces++;
-	}
-	s->floor_bytes = q->floor_bytes;
-	s->limit_bytes = q->limit_bytes;
-	s->used_bytes = held->bytes;
-	s->floor_counts_bytes = held->floor;
-	w->reply.quotas[w->reply.n_quotas++] = s;
-}
-
-static void add_node(struct status_work *w, const struct service_config *c)
-{
-	Larder__V1__NodeStatus *n = w->error ? NULL : mem_alloc(sizeof *n);
-
-	if (!n) {
-		w->error = -ENOMEM;
-		return;
-	}
-	larder__v1__node_status__init(n);
-	n->version = text_or_empty(LARDER_VERSION);
-	const struct err trouble = member_trouble(c->member);
-	n->masters = text_or_empty(trouble.text);
-	n->started_ns = c->started_ns;
-	n->worker_pid = (uint32_t)getpid();
-	n->supervisor_pid = (uint32_t)getppid();
-	n->worker_restarts = atomic_load(&c->memory->worker_restarts);
-	n->kills_with_read = atomic_load(&c->memory->kills_with_read);
-	n->requests_recovered = atomic_load(&c->memory->recovered);
-	n->reads_recovered = atomic_load(&c->memory->recovered_reads);
-	struct cache_stats s;
-	cache_stats_get(c->cache, &s);
-	uint32_t without = c->node->without | (s.uring ? 0u : WITHOUT_IO_URING) |
-			   (s.uring && !s.uring_buffers ? WITHOUT_BUFFERS : 0u);
-	for (size_t i = 0; i <= SWITCH_COUNT; i++)
-		if (without & 1u << i && !grow(&n->without, n->n_without))
-			n->without[n->n_without++] =
-				text_or_empty(i < SWITCH_COUNT ? node_switches[i] : "registered buffers");
-	w->reply.node = n;
-}
-
-static void run_status(struct task *t)
+static void run_status(struct rpc_task *t)
 {
 	const Larder__V1__StatusRequest *q = (const void *)t->request;
-	const struct service_config *c = &t->service->config;
-	Larder__V1__StatusReply *reply = mem_alloc(sizeof *reply);
-	struct status_work w = {.jobs = c->jobs};
+	const struct service_config *c = &service_of(t)->config;
+	Larder__V1__StatusReply *reply = NULL;
 	struct err err = {0};
-	char full[DATASET_FULL_MAX];
+	bool of_one = q->dataset && q->dataset->name[0];
+	CLEANUP(datasets_unref)
+	struct node_dataset *d = of_one ? find(service_of(t), q->dataset, &err) : NULL;
+	int r = of_one && !d
+			? err.code
+			: node_status_make(&c->parts, c->member, d ? node_dataset_name(d) : NULL, q, &reply);
 
-	larder__v1__status_reply__init(&w.reply);
-	if (q->dataset && q->dataset->name[0]) {
-		CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q->dataset, &err);
-		w.error = d ? 0 : err.code;
-		if (d)
-			(void)snprintf(full, sizeof full, "%s", node_dataset_name(d));
-		w.only = full;
-		w.named = q->conflicts;
+	if (r) {
+		rpc_finish(t->call, r, &err);
+		return;
 	}
-	if (!w.error)
-		datasets_each(c->datasets, add_dataset, &w);
-	if (!w.error)
-		w.error = tier_status_add(c->cache, c->datasets, q->objects, &w.reply);
-	if (!w.error)
-		datasets_each_quota(c->datasets, add_quota, &w);
-	if (!w.error)
-		mounts_each(c->mounts, add_mount, &w);
-	if (!w.error)
-		add_node(&w, c);
-	if (!reply || w.error)
-		rpc_finish(t->call, w.error ? w.error : -ENOMEM, &err);
-	else
-		rpc_reply(t->call, &w.reply.base);
-	if (reply) { /* frees from the heap: the whole message, its pieces included */
-		*reply = w.reply;
-		larder__v1__status_reply__free_unpacked(reply, NULL);
-	}
+	rpc_reply(t->call, &reply->base);
+	larder__v1__status_reply__free_unpacked(reply, NULL);
 }
 
 static void status(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
@@ -399,11 +310,11 @@ static bool send_batch(void *ctx, const Larder__V1__EntryBatch *batch)
 	return rpc_send(ctx, &batch->base) == 0;
 }
 
-static void run_list(struct task *t)
+static void run_list(struct rpc_task *t)
 {
 	const Larder__V1__PathRequest *q = (const void *)t->request;
 	struct err err = {0};
-	CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q->dataset, &err);
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
 	int r = d ? listing_run(d, q, send_batch, t->call, &err) : err.code;
 
 	rpc_finish(t->call, r, &err);
@@ -414,12 +325,12 @@ static void list(void *ctx, struct rpc_call *call, const ProtobufCMessage *reque
 	spawn(ctx, call, request, run_list);
 }
 
-static void run_stat(struct task *t)
+static void run_stat(struct rpc_task *t)
 {
 	const Larder__V1__PathRequest *q = (const void *)t->request;
 	struct err err = {0};
 	Larder__V1__Entry *e = NULL;
-	CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q->dataset, &err);
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
 	int r = d ? listing_stat(d, q, &e, &err) : err.code;
 
 	if (r)
@@ -440,11 +351,11 @@ static bool send_changes(void *ctx, const Larder__V1__ChangeBatch *batch)
 	return rpc_send(ctx, &batch->base) == 0;
 }
 
-static void run_diff(struct task *t)
+static void run_diff(struct rpc_task *t)
 {
 	const Larder__V1__DiffRequest *q = (const void *)t->request;
 	struct err err = {0};
-	CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q->dataset, &err);
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
 	int r = d ? listing_diff(d, q, send_changes, t->call, &err) : err.code;
 
 	rpc_finish(t->call, r, &err);
@@ -468,12 +379,12 @@ static void count_mount(void *ctx, const struct session_stats *stats)
 		c->reply->versions[i]->mounts += c->reply->versions[i]->version == stats->version;
 }
 
-static void run_versions(struct task *t)
+static void run_versions(struct rpc_task *t)
 {
 	const Larder__V1__DatasetName *q = (const void *)t->request;
 	Larder__V1__VersionsReply *reply = NULL;
 	struct err err = {0};
-	CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q, &err);
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q, &err);
 	int r = d ? listing_versions(d, &reply, &err) : err.code;
 
 	if (r) {
@@ -481,7 +392,7 @@ static void run_versions(struct task *t)
 		return;
 	}
 	struct mount_count c = {.dataset = node_dataset_name(d), .reply = reply};
-	mounts_each(t->service->config.mounts, count_mount, &c);
+	mounts_each(service_of(t)->config.parts.mounts, count_mount, &c);
 	rpc_reply(t->call, &reply->base);
 	larder__v1__versions_reply__free_unpacked(reply, NULL);
 }
@@ -496,11 +407,11 @@ static bool send_chunk(void *ctx, const Larder__V1__DataChunk *chunk)
 	return rpc_send(ctx, &chunk->base) == 0;
 }
 
-static void run_cat(struct task *t)
+static void run_cat(struct rpc_task *t)
 {
 	const Larder__V1__CatRequest *q = (const void *)t->request;
 	struct err err = {0};
-	CLEANUP(datasets_unref) struct node_dataset *d = find(t->service, q->dataset, &err);
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
 	int r = d ? listing_cat(d, q, send_chunk, t->call, &err) : err.code;
 
 	rpc_finish(t->call, r, &err);
@@ -518,7 +429,7 @@ static bool send_progress(void *ctx, const Larder__V1__JobProgress *progress)
 	return rpc_send(ctx, &progress->base) == 0;
 }
 
-static void run_job(struct task *t)
+static void run_job(struct rpc_task *t)
 {
 	const Larder__V1__JobSpec *q = (const void *)t->request;
 	Larder__V1__DatasetName name = LARDER__V1__DATASET_NAME__INIT;
@@ -528,12 +439,12 @@ static void run_job(struct task *t)
 	if (q->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB) {
 		name.namespace_ = q->namespace_;
 		name.name = q->dataset;
-		(void)datasets_unref(find(t->service, &name, &err)); /* a job finds it by itself */
+		(void)datasets_unref(find(service_of(t), &name, &err)); /* a job finds it by itself */
 		r = err.code;
 	}
 	if (!r)
-		r = q->cluster ? member_run(t->service->config.member, q, send_progress, t->call, &err)
-			       : jobs_run(t->service->config.jobs, q, send_progress, t->call, &err);
+		r = q->cluster ? member_run(service_of(t)->config.member, q, send_progress, t->call, &err)
+			       : jobs_run(service_of(t)->config.parts.jobs, q, send_progress, t->call, &err);
 	rpc_finish(t->call, r, &err);
 }
 
@@ -548,7 +459,7 @@ static void jobs(void *ctx, struct rpc_call *call, const ProtobufCMessage *reque
 	const Larder__V1__JobRequest *q = (const void *)request;
 	Larder__V1__JobsReply *reply;
 	struct err err = {0};
-	int r = jobs_list(s->config.jobs, q->id, &reply, &err);
+	int r = jobs_list(s->config.parts.jobs, q->id, &reply, &err);
 
 	if (r) {
 		rpc_finish(call, r, &err);
@@ -558,15 +469,15 @@ static void jobs(void *ctx, struct rpc_call *call, const ProtobufCMessage *reque
 	larder__v1__jobs_reply__free_unpacked(reply, NULL);
 }
 
-static void run_cancel_job(struct task *t)
+static void run_cancel_job(struct rpc_task *t)
 {
 	const Larder__V1__JobRequest *q = (const void *)t->request;
 	struct err err = {0};
 	Larder__V1__JobsReply *reply = NULL;
-	int r = jobs_cancel(t->service->config.jobs, q->id, &err);
+	int r = jobs_cancel(service_of(t)->config.parts.jobs, q->id, &err);
 
 	if (!r)
-		r = jobs_list(t->service->config.jobs, q->id, &reply, &err);
+		r = jobs_list(service_of(t)->config.parts.jobs, q->id, &reply, &err);
 	if (r)
 		rpc_finish(t->call, r, &err);
 	else
@@ -590,6 +501,7 @@ static void cancel_job(void *ctx, struct rpc_call *call, const ProtobufCMessage 
 
 static const struct rpc_method methods[] = {
 	METHOD("Incarnation", empty, incarnation_reply, false, incarnation),
+	METHOD("Admit", admit_request, admit_reply, false, admit_pod),
 	METHOD("Publish", publish_request, publish_reply, false, publish),
 	METHOD("Unpublish", unpublish_request, empty, false, unpublish),
 	METHOD("Status", status_request, status_reply, false, status),
@@ -610,12 +522,11 @@ int service_new(const struct service_config *config, struct service **ret, struc
 	if (!s)
 		return err_set(err, -ENOMEM, "out of memory");
 	s->config = *config;
-	(void)pthread_mutex_init(&s->lock, NULL);
-	(void)pthread_cond_init(&s->idle, NULL);
+	rpc_tasks_init(&s->tasks, s, TASKS_MAX);
 	struct rpc_server_config c = {.methods = methods,
 				      .method_count = LENGTH(methods),
 				      .ctx = s,
-				      .addresses = config->node->addresses};
+				      .addresses = config->parts.node->addresses};
 	int r = rpc_server_new(&c, &s->server, err);
 	if (r) {
 		(void)mem_free(s);
@@ -630,11 +541,6 @@ struct service *service_free(struct service *s, int64_t grace_ns)
 	if (!s)
 		return NULL;
 	(void)rpc_server_free(s->server, grace_ns);
-	(void)pthread_mutex_lock(&s->lock);
-	while (s->tasks)
-		(void)pthread_cond_wait(&s->idle, &s->lock);
-	(void)pthread_mutex_unlock(&s->lock);
-	(void)pthread_mutex_destroy(&s->lock);
-	(void)pthread_cond_destroy(&s->idle);
+	rpc_tasks_done(&s->tasks);
 	return mem_free(s);
 }

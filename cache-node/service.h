@@ -7,27 +7,15 @@
 
 #include <stdint.h>
 
-#include "cache-node/cache.h"
-#include "cache-node/datasets.h"
-#include "cache-node/job/jobs.h"
-#include "cache-node/member/member.h"
-#include "cache-node/mounts.h"
-#include "cache-node/node_config.h"
-#include "cache-node/supervisor/node_memory.h"
+#include "cache-node/node_status.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
 struct service;
 
 struct service_config {
-	const struct node_config *node;
-	struct datasets *datasets;
-	struct mounts *mounts;
-	struct cache *cache;
-	struct jobs *jobs;
+	struct status_sources parts;
 	struct member *member;
-	struct node_memory *memory;
-	int64_t started_ns; /* wall clock */
 };
 
 /* Starts serving on the node's addresses. 0, -EADDRINUSE and the like with words. */

@@ -41,13 +41,13 @@ static int setup(void **state)
 	assert_int_equal(member_new(&as, &f->member), 0);
 	datasets_retain(f->node->datasets);
 	struct service_config c = {.member = f->member,
-				   .node = &f->config,
-				   .datasets = f->node->datasets,
-				   .mounts = f->mounts,
-				   .cache = f->node->cache,
-				   .jobs = f->jobs,
-				   .memory = f->node->memory,
-				   .started_ns = 5};
+				   .parts = {.node = &f->config,
+					     .datasets = f->node->datasets,
+					     .mounts = f->mounts,
+					     .cache = f->node->cache,
+					     .jobs = f->jobs,
+					     .memory = f->node->memory,
+					     .started_ns = 5}};
 	assert_int_equal(service_new(&c, &f->service, NULL), 0);
 	assert_int_equal(rpc_client_new(f->address, &f->client, NULL), 0);
 	test_file(f->node, "data/f", "hello", 5);

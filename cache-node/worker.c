@@ -44,9 +44,11 @@ struct worker {
 	struct mounts *mounts;
 	struct datasets *datasets;
 	struct jobs *jobs;
-	struct member *member;
+	struct member *_Atomic member;
 	struct service *service;
-	struct metrics *metrics;
+	struct status_sources parts;
+	struct metrics_config figures;
+	struct monitor *monitor;
 };
 
 static void on_sealed(void *ctx, const struct hash256 *id)
@@ -76,8 +78,11 @@ static void on_wanted(void *ctx, const struct hash256 *id)
 static void on_moved(void *ctx, struct node_dataset *d)
 {
 	struct worker *w = ctx;
+	struct member *member = w->member;
 
 	mounts_follow(w->mounts, d);
+	if (member)
+		member_has_news(member);
 }
 
 static void on_preload(void *ctx, struct node_dataset *d)
@@ -206,6 +211,9 @@ static int start_member(struct worker *w)
 					.identity = n->identity,
 					.desks = n->token ? n->desks : NULL,
 					.token = n->token,
+					.authorities = n->authorities,
+					.report = node_status_report,
+					.report_ctx = &w->parts,
 					.address = n->addresses[n->address_count - 1],
 					.chunks = n->chunks,
 					.instance = w->memory->incarnation,
@@ -213,20 +221,23 @@ static int start_member(struct worker *w)
 					.datasets = w->datasets,
 					.cache = w->cache,
 					.jobs = w->jobs};
+	struct member *member = NULL;
 
-	return member_new(&c, &w->member);
+	w->parts = (struct status_sources){.node = n,
+					   .datasets = w->datasets,
+					   .mounts = w->mounts,
+					   .cache = w->cache,
+					   .jobs = w->jobs,
+					   .memory = w->memory,
+					   .started_ns = clock_wall_ns()};
+	int r = member_new(&c, &member);
+	w->member = member;
+	return r;
 }
 
 static int start_service(struct worker *w, struct err *err)
 {
-	struct service_config c = {.node = w->start->config,
-				   .datasets = w->datasets,
-				   .mounts = w->mounts,
-				   .cache = w->cache,
-				   .jobs = w->jobs,
-				   .member = w->member,
-				   .memory = w->memory,
-				   .started_ns = clock_wall_ns()};
+	struct service_config c = {.parts = w->parts, .member = w->member};
 	int r;
 
 	for (int tries = 0;
@@ -235,14 +246,17 @@ static int start_service(struct worker *w, struct err *err)
 		(void)usleep(20000); /* the kernel is still closing a dead worker's sockets */
 	if (r || !w->start->config->metrics)
 		return r;
-	struct metrics_config m = {.address = w->start->config->metrics,
-				   .catalog = w->catalog,
-				   .cache = w->cache,
-				   .datasets = w->datasets,
-				   .jobs = w->jobs,
-				   .mounts = w->mounts,
-				   .memory = w->memory};
-	return metrics_new(&m, &w->metrics, err);
+	w->figures = (struct metrics_config){.catalog = w->catalog,
+					     .cache = w->cache,
+					     .datasets = w->datasets,
+					     .jobs = w->jobs,
+					     .mounts = w->mounts,
+					     .memory = w->memory};
+	const struct monitor_config m = {.address = w->start->config->metrics,
+					 .program = "larder-node",
+					 .fill = metrics_fill,
+					 .ctx = &w->figures};
+	return monitor_new(&m, &w->monitor, err);
 }
 
 static void count_mount(void *ctx, const struct session_stats *stats)
@@ -260,7 +274,7 @@ static void stop(struct worker *w)
 	mounts_each(w->mounts, count_mount, &mounts);
 	if (!mounts) /* else a successor is coming, which is the same node to the masters */
 		member_leave(w->member, LEAVE_NS);
-	(void)metrics_free(w->metrics);
+	(void)monitor_free(w->monitor);
 	(void)service_free(w->service, GRACE_NS);
 	cache_write_notes(w->cache);
 }

@@ -7,8 +7,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "common/base/quantity.h"
-
 #define CONCURRENCY_MAX 256 /* as the node has it */
 
 enum {
@@ -178,10 +176,7 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		o->instance = value;
 		return 0;
 	case OPTION_OUTPUT:
-		o->json = strcmp(value, "json") == 0;
-		return o->json || strcmp(value, "text") == 0
-			       ? 0
-			       : err_set(err, -EINVAL, "--output \"%.80s\" must be text or json", value);
+		return options_output(value, &o->json, err);
 	case OPTION_HELP:
 		o->help = true;
 		return 0;
@@ -192,10 +187,7 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		o->recursive = true;
 		return 0;
 	case OPTION_BANDWIDTH:
-		return bytes_parse(value, &o->bandwidth)
-			       ? err_set(err, -EINVAL, "--bandwidth \"%.80s\" is not a size; write 200Mi",
-					 value)
-			       : 0;
+		return options_bandwidth(value, &o->bandwidth, err);
 	case OPTION_CONCURRENCY:
 		return take_concurrency(o, value, err);
 	case OPTION_LIST:

@@ -228,10 +228,10 @@ static void print_json(const struct finding_row rows[ROWS])
 		(void)printf("%s\n{\"name\": \"%s\", \"required\": %s, \"finding\": \"%s\", \"detail\": ",
 			     i ? "," : "", rows[i].name, rows[i].required ? "true" : "false",
 			     finding_name(rows[i].finding));
-		json_string(stdout, rows[i].detail, strlen(rows[i].detail));
+		json_write_string(stdout, rows[i].detail, strlen(rows[i].detail));
 		(void)fputs(", \"cost\": ", stdout);
 		const char *cost = rows[i].finding == FINDING_OK ? "" : rows[i].cost;
-		json_string(stdout, cost, strlen(cost));
+		json_write_string(stdout, cost, strlen(cost));
 		(void)putchar('}');
 	}
 	for (size_t i = 0; i < LENGTH(switches); i++)

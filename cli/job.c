@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "cli/commands.h"
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/job_text.h"
 #include "cli/json.h"
 #include "cli/node_client.h"
@@ -128,23 +128,6 @@ static int watch(struct rpc_stream *s, struct job_watch *w)
 	return status;
 }
 
-/* A path without glob characters means that file, or all below that folder. */
-static size_t make_globs(const struct dataset_ref *ref, char below[PATH_MAX + 8], char *globs[2])
-{
-	if (!ref->path[0])
-		return 0;
-	globs[0] = (char *)(uintptr_t)ref->path; /* only read */
-	if (path_is_glob(ref->path))
-		return 1;
-	size_t len = strlen(ref->path);
-	while (len && ref->path[len - 1] == '/')
-		len--;
-	if (snprintf(below, PATH_MAX + 8, "%.*s/**", (int)MIN(len, (size_t)PATH_MAX), ref->path) < 0)
-		return 1;
-	globs[1] = below;
-	return 2;
-}
-
 /* @ref: NULL for a scrub, which is of everything; @list: none, or in place of its path. */
 static int run(const struct common_options *o, struct dataset_ref *ref, const struct path_list *list,
 	       Larder__V1__JobSpec__Kind kind)
@@ -173,7 +156,7 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 		q.namespace_ = ref->namespace_;
 		q.dataset = ref->name;
 		q.globs = globs;
-		q.n_globs = make_globs(ref, below, globs);
+		q.n_globs = path_globs(ref->path, below, globs);
 	}
 	int r = node_connect(o->instance, name, &c, &err);
 	if (!r)

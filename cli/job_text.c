@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/terminal.h"
 #include "common/base/attr.h"
 #include "common/base/clock.h"

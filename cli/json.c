@@ -2,9 +2,9 @@
 
 #include <string.h>
 
-#include "cli/utf8.h"
+#include "common/base/utf8.h"
 
-void json_string(FILE *out, const void *text, size_t len)
+void json_write_string(FILE *out, const void *text, size_t len)
 {
 	const uint8_t *p = text;
 
@@ -37,7 +37,7 @@ static void write_enum(FILE *out, const ProtobufCEnumDescriptor *d, int value)
 	const ProtobufCEnumValue *v = protobuf_c_enum_descriptor_get_value(d, value);
 
 	if (v)
-		json_string(out, v->name, strlen(v->name));
+		json_write_string(out, v->name, strlen(v->name));
 	else
 		(void)fprintf(out, "%d", value);
 }
@@ -80,13 +80,13 @@ static void write_value(FILE *out, const ProtobufCFieldDescriptor *f, const void
 		break;
 	case PROTOBUF_C_TYPE_STRING:
 		text = *(const char *const *)at;
-		json_string(out, text ? text : "", text ? strlen(text) : 0);
+		json_write_string(out, text ? text : "", text ? strlen(text) : 0);
 		break;
 	case PROTOBUF_C_TYPE_BYTES:
 		if (strcmp(f->name, "root") == 0)
 			write_hex(out, b);
 		else
-			json_string(out, b->data, b->len);
+			json_write_string(out, b->data, b->len);
 		break;
 	case PROTOBUF_C_TYPE_MESSAGE:
 		if (*(const ProtobufCMessage *const *)at)

@@ -16,6 +16,6 @@
 void json_message(FILE *out, const ProtobufCMessage *m);
 
 /* A JSON string of @len bytes, quotes included. */
-void json_string(FILE *out, const void *text, size_t len);
+void json_write_string(FILE *out, const void *text, size_t len);
 
 #endif

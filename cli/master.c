@@ -11,7 +11,7 @@
 #include <unistd.h>
 
 #include "cli/commands.h"
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/instance.h"
 #include "cli/json.h"
 #include "cli/master_backup.h"

@@ -1,6 +1,8 @@
 #include "cli/names.h"
 
 #include <errno.h>
+#include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 
 bool name_label_valid(const char *text)
@@ -15,6 +17,22 @@ bool name_label_valid(const char *text)
 bool path_is_glob(const char *path)
 {
 	return strpbrk(path, "*?[{") != NULL;
+}
+
+size_t path_globs(const char *path, char below[PATH_MAX + 8], char *globs[2])
+{
+	if (!path[0])
+		return 0;
+	globs[0] = (char *)(uintptr_t)path; /* only read */
+	if (path_is_glob(path))
+		return 1;
+	size_t len = strlen(path);
+	while (len && path[len - 1] == '/')
+		len--;
+	if (snprintf(below, PATH_MAX + 8, "%.*s/**", (int)MIN(len, (size_t)PATH_MAX), path) < 0)
+		return 1;
+	globs[1] = below;
+	return 2;
 }
 
 static bool copy_label(const char *text, size_t len, char out[NAME_LABEL_MAX + 1])

@@ -4,6 +4,7 @@
 #ifndef CLI_NAMES_H
 #define CLI_NAMES_H
 
+#include <limits.h>
 #include <stdbool.h>
 
 #include "common/base/attr.h"
@@ -30,5 +31,9 @@ MUST_CHECK int dataset_ref_parse_name(const char *text, struct dataset_ref *ret,
 
 /* Whether @path holds a glob's special characters. */
 bool path_is_glob(const char *path);
+
+/* The globs that @path stands for, and how many: none for "", which is all; without special characters it means that file, or all
+ * below that folder. They are @path itself and @below. */
+size_t path_globs(const char *path, char below[PATH_MAX + 8], char *globs[2]);
 
 #endif

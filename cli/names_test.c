@@ -5,7 +5,7 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/names.h"
 #include "cli/nearest.h"
 #include "cli/options.h"

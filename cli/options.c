@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cli/nearest.h"
+#include "common/base/quantity.h"
 
 #define SPECS_MAX 32
 
@@ -91,4 +92,19 @@ void options_help(const struct option_spec *specs, size_t count, FILE *out)
 			       specs[i].value ? " " : "", specs[i].value ? specs[i].value : "");
 		(void)fprintf(out, "  %-32s %s\n", left, specs[i].help);
 	}
+}
+
+int options_output(const char *value, bool *ret_json, struct err *err)
+{
+	if (strcmp(value, "json") != 0 && strcmp(value, "text") != 0)
+		return err_set(err, -EINVAL, "--output \"%.80s\" must be text or json", value);
+	*ret_json = strcmp(value, "json") == 0;
+	return 0;
+}
+
+int options_bandwidth(const char *value, uint64_t *ret, struct err *err)
+{
+	if (bytes_parse(value, ret) != 0)
+		return err_set(err, -EINVAL, "--bandwidth \"%.80s\" is not a size; write 200Mi", value);
+	return 0;
 }

@@ -6,6 +6,8 @@
 #ifndef CLI_OPTIONS_H
 #define CLI_OPTIONS_H
 
+#include <stdbool.h>
+#include <stdint.h>
 #include <stdio.h>
 
 #include "common/base/attr.h"
@@ -39,5 +41,9 @@ MUST_CHECK int options_next(struct options *o, struct err *err);
 
 /* The table as help shows it. */
 void options_help(const struct option_spec *specs, size_t count, FILE *out);
+
+/* The values of --output and of --bandwidth. 0; -EINVAL with words. */
+MUST_CHECK int options_output(const char *value, bool *ret_json, struct err *err);
+MUST_CHECK int options_bandwidth(const char *value, uint64_t *ret, struct err *err);
 
 #endif

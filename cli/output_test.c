@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "api/larder/v1/node.pb-c.h"
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/json.h"
 #include "cli/secret_file.h"
 #include "cli/terminal.h"
@@ -65,7 +65,13 @@ static void a_file_name_cannot_steer_the_terminal(void **state)
 	assert_string_equal(text, "a?[31m??\xc3\xa4?");
 	free(text);
 	f = open_memstream(&text, &len);
-	json_string(f, "\xff\xed\xa0\x80\"\x01", 6);
+	term_json(f, name, sizeof name - 1);
+	term_line(f, "|%s|", "\n");
+	(void)fclose(f);
+	assert_string_equal(text, "a?[31m?\\u009b\xc3\xa4\\u007f|?|\n");
+	free(text);
+	f = open_memstream(&text, &len);
+	json_write_string(f, "\xff\xed\xa0\x80\"\x01", 6);
 	(void)fclose(f);
 	assert_string_equal(text, "\"\\ufffd\\ufffd\\ufffd\\ufffd\\\"\\u0001\"");
 	free(text);

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "cli/commands.h"
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/job_text.h"
 #include "cli/json.h"
 #include "cli/node_client.h"

@@ -1,9 +1,10 @@
 #include "cli/terminal.h"
 
+#include <stdarg.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/utf8.h"
+#include "common/base/utf8.h"
 
 struct progress_line progress_line_on(FILE *out)
 {
@@ -36,16 +37,38 @@ static bool is_control(const uint8_t *p)
 	return p[0] < 0x20 || p[0] == 0x7f || (p[0] == 0xc2 && p[1] < 0xa0);
 }
 
-void term_text(FILE *out, const void *text, size_t len)
+static void write_harmless(FILE *out, const uint8_t *p, size_t len, bool is_json)
 {
-	const uint8_t *p = text;
-
 	for (size_t i = 0; i < len;) {
 		size_t n = utf8_length(p + i, len - i);
 		if (n && !is_control(p + i))
 			(void)fwrite(p + i, 1, n, out);
+		else if (n && is_json && p[i] >= 0x7f)
+			(void)fprintf(out, "\\u%04x", (unsigned)p[i + n - 1]);
 		else
 			(void)fputc('?', out);
 		i += n ? n : 1;
 	}
+}
+
+void term_text(FILE *out, const void *text, size_t len)
+{
+	write_harmless(out, text, len, false);
+}
+
+void term_json(FILE *out, const void *text, size_t len)
+{
+	write_harmless(out, text, len, true);
+}
+
+void term_line(FILE *out, const char *fmt, ...)
+{
+	char line[TERMINAL_LINE_MAX];
+	va_list args;
+
+	va_start(args, fmt);
+	int n = vsnprintf(line, sizeof line, fmt, args);
+	va_end(args);
+	term_text(out, line, n < 0 ? 0 : strlen(line));
+	(void)fputc('\n', out);
 }

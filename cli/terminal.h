@@ -13,6 +13,7 @@
 #include "common/base/attr.h"
 
 #define TERMINAL_PLAIN_NS 5000000000LL /* between two plain lines */
+#define TERMINAL_LINE_MAX 8192
 
 struct progress_line {
 	FILE *out; /* borrowed */
@@ -32,5 +33,12 @@ void progress_line_clear(struct progress_line *p);
 
 /* @len bytes with control characters and broken UTF-8 replaced by "?" . */
 void term_text(FILE *out, const void *text, size_t len);
+
+/* A line of such text, cut at TERMINAL_LINE_MAX bytes, and its end. */
+void term_line(FILE *out, const char *fmt, ...) PRINTF(2, 3);
+
+/* As term_text(), of JSON without line breaks: the controls that its strings may hold as they are become escapes, so it still
+ * means the same. */
+void term_json(FILE *out, const void *text, size_t len);
 
 #endif

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "cli/commands.h"
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/json.h"
 #include "cli/node_client.h"
 #include "cli/terminal.h"

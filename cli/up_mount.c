@@ -7,7 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/human.h"
+#include "common/base/human.h"
 #include "cli/node_client.h"
 #include "cli/proc.h"
 #include "cli/up.h"

@@ -169,7 +169,7 @@ static int run(const struct common_options *o, struct err *err)
 	if (o->json) {
 		(void)printf("{\"instance\": \"%s\", \"version\": \"" LARDER_VERSION "\", \"programs\": ",
 			     name);
-		json_string(stdout, q.folder, strlen(q.folder));
+		json_write_string(stdout, q.folder, strlen(q.folder));
 		(void)printf(", \"mounts_kept\": %s}\n", q.flags ? "false" : "true");
 	} else {
 		(void)printf("instance %s runs version " LARDER_VERSION "; its mounts %s\n", name,

@@ -1,5 +1,8 @@
 #include "common/message.h"
 
+#include <errno.h>
+#include <string.h>
+
 #include "common/base/mem.h"
 
 void *message_copy(const ProtobufCMessage *m)
@@ -44,4 +47,24 @@ void *message_unpack(const ProtobufCMessageDescriptor *type, const uint8_t *byte
 		.alloc = budget_alloc, .free = budget_free, .allocator_data = &budget};
 
 	return protobuf_c_message_unpack(type, &allocator, len, bytes);
+}
+
+ProtobufCMessage *message_free(ProtobufCMessage *m)
+{
+	if (m)
+		protobuf_c_message_free_unpacked(m, NULL);
+	return NULL;
+}
+
+int message_hash(const ProtobufCMessage *m, struct hash256 *ret)
+{
+	size_t len = protobuf_c_message_get_packed_size(m);
+	uint8_t *bytes = mem_alloc(len);
+	if (!bytes)
+		return -ENOMEM;
+	(void)protobuf_c_message_pack(m, bytes);
+	*ret = hash256_of(bytes, len);
+	explicit_bzero(bytes, len); /* may be a secret */
+	(void)mem_free(bytes);
+	return 0;
 }

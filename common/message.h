@@ -1,7 +1,7 @@
 /*
  * message - protobuf-c messages in memory: copies, and unpacking bytes that nobody vouches for. Pure.
  *
- * A message that one of these gives is the caller's, who ends it with protobuf_c_message_free_unpacked(m, NULL) or its type's own.
+ * A message that one of these gives is the caller's, who ends it with message_free() or its type's own free_unpacked().
  */
 #ifndef COMMON_MESSAGE_H
 #define COMMON_MESSAGE_H
@@ -11,6 +11,14 @@
 #include <stdint.h>
 
 #include "common/base/attr.h"
+#include "common/base/hash.h"
+
+/* NULL is fine; returns NULL. */
+ProtobufCMessage *message_free(ProtobufCMessage *m);
+DEFINE_CLEANUP(ProtobufCMessage *, message_free)
+
+/* Of its bytes, none of which stay in memory. 0, -ENOMEM. */
+MUST_CHECK int message_hash(const ProtobufCMessage *m, struct hash256 *ret);
 
 /* NULL when out of memory. */
 MUST_CHECK void *message_copy(const ProtobufCMessage *m);

@@ -24,6 +24,8 @@
 #include "common/base/err.h"
 #include "common/tls/name.h"
 
+#define RPC_MESSAGE_MAX (4 << 20) /* bytes of a message on the wire */
+
 /* Once each in a process, see above. No client or server may be left at rpc_done(). */
 void rpc_init(void);
 void rpc_done(void);
@@ -71,6 +73,9 @@ struct rpc_server_config {
  * words, -ENOMEM. */
 MUST_CHECK int rpc_server_new(const struct rpc_server_config *config, struct rpc_server **ret,
 			      struct err *err);
+
+/* Serves a connection that somebody else has accepted, without TLS. Takes @fd, which does not block. Any thread. */
+void rpc_server_adopt(struct rpc_server *s, int fd);
 
 /* Refuses new calls, gives running ones @grace_ns to end, cancels the rest, joins, removes sockets. */
 struct rpc_server *rpc_server_free(struct rpc_server *s, int64_t grace_ns);

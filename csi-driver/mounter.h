@@ -63,7 +63,8 @@ enum mounter_op {
 	MOUNTER_BIND = 12,
 	/* Undoes the bind on `path`; MOUNTER_LAZY: also when it is busy. ENOENT: the caller has none there. */
 	MOUNTER_UNBIND = 13,
-	/* Makes the directory `path`, below a mount root, or removes it when it is empty. 0 also when that was done already. */
+	/* Makes the directory `path`, below a mount root, or removes it when it is empty, or a socket there. 0 also when that was
+	 * done already. */
 	MOUNTER_STAGE = 14,
 	MOUNTER_UNSTAGE = 15,
 	/* -> fds: a stream socket that listens at `path`, below a mount root, in the place of a former one. Only root can

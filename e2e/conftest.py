@@ -23,6 +23,7 @@ def why_not():
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "needs(switch): is about what that switch turns off")
+    config.addinivalue_line("markers", "cluster: needs what e2e/cluster/build makes")
 
 
 def pytest_collection_modifyitems(items):
@@ -37,11 +38,12 @@ def pytest_collection_modifyitems(items):
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
-    """A test of a group of masters that fails shows their logs, which go with its folder."""
+    """A test of a group of masters or of a cluster that fails shows their logs, which go with its folder."""
     report = (yield).get_result()
-    group = getattr(item, "funcargs", {}).get("group") or getattr(item, "funcargs", {}).get("on_disks")
+    given = getattr(item, "funcargs", {})
+    group = given.get("group") or given.get("on_disks") or given.get("cluster") or given.get("plane")
     if report.failed and report.when == "call" and hasattr(group, "logs"):
-        report.sections.append(("the masters' logs", group.logs()))
+        report.sections.append(("their logs", group.logs()))
 
 
 @pytest.fixture

@@ -60,19 +60,19 @@ def random_bytes(size, seed):
 class Origin:
     """build/bench/larder-origin on a port of its own."""
 
-    def __init__(self, root, *options):
+    def __init__(self, root, *options, host="127.0.0.1"):
         self.log = open(root.parent / "origin.log", "w+b")
         self.process = subprocess.Popen(
-            [build_dir() / "bench/larder-origin", "--listen", "127.0.0.1:0", "--root", root, *options],
+            [build_dir() / "bench/larder-origin", "--listen", f"{host}:0", "--root", root, *options],
             stdout=subprocess.PIPE, stderr=self.log)
         line = self.process.stdout.readline().decode()
         assert line.startswith("listening on "), line
         self.port = int(line.rsplit(":", 1)[1])
-        self.root = root
-        self.endpoint = f"http://127.0.0.1:{self.port}"
+        self.root, self.host = root, host
+        self.endpoint = f"http://{host}:{self.port}"
 
     def request(self, method, path, body=None):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=30)
+        connection = http.client.HTTPConnection(self.host, self.port, timeout=30)
         connection.request(method, path, body)
         response = connection.getresponse()
         text = response.read()

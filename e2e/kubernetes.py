@@ -26,11 +26,13 @@ def stands(pid):
 
 
 class Kubernetes:
+    host = "127.0.0.1"
+
     def __init__(self, folder):
         self.run = folder / "cluster"
         self.pki = self.run / "pki"
         self.port = free_port()
-        self.url = f"https://127.0.0.1:{self.port}"
+        self.url = f"https://{self.host}:{self.port}"
         self.environment = {**os.environ, "KRUN": str(self.run), "KPORTS": f"{self.port} {free_port()} {free_port()}"}
 
     def script(self, name, *words):
@@ -52,7 +54,7 @@ class Kubernetes:
         context = ssl.create_default_context(cafile=self.pki / "ca.crt")
         context.load_cert_chain(self.pki / "admin.crt", self.pki / "admin.key")
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
-        with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", self.port, timeout=120, context=context)) as connection:
+        with contextlib.closing(http.client.HTTPSConnection(self.host, self.port, timeout=120, context=context)) as connection:
             connection.request(method, path, body and json.dumps(body), {"Content-Type": kind})
             response = connection.getresponse()
             answer = json.loads(response.read())
@@ -69,10 +71,10 @@ class Kubernetes:
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
         return self.ask("POST", path, {"spec": {"expirationSeconds": 7200, **spec}})["status"]["token"]
 
-    def pod_token(self, namespace, account, pod, audience="larder"):
+    def pod_token(self, namespace, account, pod, audience="larder", **spec):
         """Makes the pod, and the token that a kubelet would ask for."""
         self.make(f"/api/v1/namespaces/{namespace}/pods", pod,
-                  spec={"serviceAccountName": account, "containers": [{"name": "c", "image": "localhost/none:1"}]})
+                  spec={"serviceAccountName": account, "containers": [{"name": "c", "image": "localhost/none:1"}], **spec})
         return self.token(namespace, account, audiences=[audience], boundObjectRef={"apiVersion": "v1", "kind": "Pod", "name": pod})
 
     def signed_anew(self, token, key=None, **claims):

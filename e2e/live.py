@@ -41,10 +41,7 @@ def percentile(values, share):
 
 @functools.cache
 def porcupine():
-    path = build_dir() / "live/porcupine"
-    subprocess.run([programs.go(), "build", "-buildvcs=false", "-o", path, "."], cwd=ROOT / "e2e/porcupine", check=True,
-                   env={**os.environ, "GOFLAGS": "", "CGO_ENABLED": "0"})
-    return path
+    return programs.go_build(ROOT / "e2e/porcupine", build_dir() / "live/porcupine")
 
 
 def objections(history):

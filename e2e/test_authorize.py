@@ -21,6 +21,7 @@ from test_certificates import OwnAuthority
 from test_cluster import files_with, write
 from test_masters import Client, api, grpc  # noqa: F401
 
+pytestmark = pytest.mark.cluster
 CODE = grpc.StatusCode
 PATIENCE_S = 120
 LABEL = {"larder.dev/credentials": "true"}
@@ -31,9 +32,9 @@ NUMBERS = itertools.count()
 class Reviewing(OwnAuthority):
     """Its masters know an API server."""
 
-    def __init__(self, folder, url, account):
+    def __init__(self, folder, url, account, *more):
         super().__init__(folder)
-        self.more = ["--kubernetes", url, "--account", account]
+        self.more = ["--kubernetes", url, "--account", account, *more]
 
     def words(self, number):
         return [*super().words(number), *self.more, "--log-level", "debug"]
@@ -60,28 +61,15 @@ def is_refused(said, code, words):
     return said is not None and said[0] == code and words in said[1]
 
 
-class World:
-    """All programs, until @stack ends. What stands in the namespace vision is there from the start."""
+class ByHand:
+    """An API server, and programs beside it that are no pods, until @stack ends."""
 
-    def __init__(self, folder, api, stack):  # noqa: F811
+    def __init__(self, folder, api, stack, kube):  # noqa: F811
         self.folder, self.api, self.stack = folder, api, stack
         self.secrets = ["canary"]
-        self.kube = Kubernetes(folder)
+        self.kube = kube
         stack.callback(self.kube.script, "down")
         self.kube.script("up")
-        for namespace, accounts in ("larder", ["master", "operator"]), ("vision", ["reader"]), ("other", ["one", "two"]):
-            self.kube.make("/api/v1/namespaces", namespace)
-            for account in accounts:
-                self.kube.account(namespace, account)
-        self.kube.allow(("larder", "master"), "create", "authentication.k8s.io", "tokenreviews")
-        self.kube.allow(("larder", "operator"), "get", "", "secrets", "vision")
-        self.group = Group(folder, authority=Reviewing(folder / "authority", self.kube.url, self.account("master")))
-        stack.callback(self.group.end)
-        self.masters = ",".join(m.address for m in self.group.masters.values())
-        self.operator = Patient(self.group, api, "operator", "o")
-        self.n1 = Patient(self.group, api, "node", "n1")
-        self.start_operator()
-        self.start_node()
 
     def account(self, name):
         path = self.kube.account_folder(self.folder / f"account-{name}", "larder", name)
@@ -98,16 +86,11 @@ class World:
     def log(self, name):
         return (self.folder / f"{name}.log").read_text()
 
-    def tell(self, name, text):
-        write(self.folder / "files/.new", text.encode())
-        (self.folder / "files/.new").rename(self.folder / f"files/{name}.yaml")
-
-    def start_operator(self):
-        write(self.folder / "src/a", b"bytes")
-        self.tell("sets", "".join(document(file_dataset(self.folder / "src", name)) for name in ("set", "second")))
-        self.operator_process = self.start(
-            "operator", "--files", self.folder / "files", "--masters", self.masters, "--log-level", "debug", "--identity",
-            self.group.authority.identity("operator", "o"), "--kubernetes", self.kube.url, "--account", self.account("operator"))
+    def start_masters(self, count, account, *more):
+        self.group = Group(self.folder, count, Reviewing(self.folder / "authority", self.kube.url, account, *more))
+        self.stack.callback(self.group.end)
+        self.masters = ",".join(m.address for m in self.group.masters.values())
+        self.operator = Patient(self.group, self.api, "operator", "o")
 
     def start_node(self):
         from api.larder.v1 import node_pb2, node_pb2_grpc
@@ -125,11 +108,39 @@ class World:
                                      "--capabilities", "--log-level", "debug")
         self.asks = node_pb2
         self.node = node_pb2_grpc.NodeStub(self.stack.enter_context(grpc.insecure_channel(f"unix:{run}/node.sock")))
-        wait_for("its datasets", lambda: [d.version for d in self.at_node("Status", node_pb2.StatusRequest()).datasets] == [1, 1],
-                 PATIENCE_S)
 
     def at_node(self, method, request):
         return getattr(self.node, method)(request, timeout=PATIENCE_S, wait_for_ready=True)
+
+
+class World(ByHand):
+    """All programs, until @stack ends. What stands in the namespace vision is there from the start."""
+
+    def __init__(self, folder, api, stack):  # noqa: F811
+        super().__init__(folder, api, stack, Kubernetes(folder))
+        for namespace, accounts in ("larder", ["master", "operator"]), ("vision", ["reader"]), ("other", ["one", "two"]):
+            self.kube.make("/api/v1/namespaces", namespace)
+            for account in accounts:
+                self.kube.account(namespace, account)
+        self.kube.allow(("larder", "master"), "create", "authentication.k8s.io", "tokenreviews")
+        self.kube.allow(("larder", "operator"), "get", "", "secrets", "vision")
+        self.start_masters(3, self.account("master"))
+        self.n1 = Patient(self.group, api, "node", "n1")
+        self.start_operator()
+        self.start_node()
+        wait_for("its datasets", lambda: [d.version for d in self.at_node("Status", self.asks.StatusRequest()).datasets] == [1, 1],
+                 PATIENCE_S)
+
+    def tell(self, name, text):
+        write(self.folder / "files/.new", text.encode())
+        (self.folder / "files/.new").rename(self.folder / f"files/{name}.yaml")
+
+    def start_operator(self):
+        write(self.folder / "src/a", b"bytes")
+        self.tell("sets", "".join(document(file_dataset(self.folder / "src", name)) for name in ("set", "second")))
+        self.operator_process = self.start(
+            "operator", "--files", self.folder / "files", "--masters", self.masters, "--log-level", "debug", "--identity",
+            self.group.authority.identity("operator", "o"), "--kubernetes", self.kube.url, "--account", self.account("operator"))
 
     def token(self, namespace="vision", account="reader", pod=None, **more):
         """Of a new pod."""

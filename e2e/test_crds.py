@@ -199,9 +199,7 @@ def test_a_cluster_takes_the_values_that_larder_up_takes(kind):
 
 SOURCE = "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: d}\nspec:\n  sources:\n  - "
 QUOTA = "apiVersion: larder.dev/v1alpha1\nkind: CacheQuota\nmetadata: {name: q}\nspec: "
-
-
-@pytest.mark.parametrize("text, words", [
+MISTAKES = [
     (SOURCE + "{mountPath: /}", "exactly one store"),
     (SOURCE + "{file: {path: /a}, s3: {bucket: data}}", "exactly one store"),
     (SOURCE + "{s3: {bucket: data}, anonymous: true, secretRef: {name: a}}", "secretRef or anonymous"),
@@ -214,7 +212,10 @@ QUOTA = "apiVersion: larder.dev/v1alpha1\nkind: CacheQuota\nmetadata: {name: q}\
     (SOURCE + "{gcs: {}}", "unknown field gcs"),
     (QUOTA + "{namespaces: [a]}", "a floor or a limit"),
     (QUOTA + "{namespaces: [a], floor: 1001, limit: 1k}", "a floor is at most"),
-])
+]
+
+
+@pytest.mark.parametrize("text, words", MISTAKES)
 def test_what_no_single_field_tells_is_refused_by_both(text, words):
     assert refused([text])
     assert words in mistake(yaml.load(text, KubectlLoader))

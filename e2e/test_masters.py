@@ -230,6 +230,21 @@ def test_a_killed_node_comes_back_when_it_was_silent_for_long(group, api):
     assert wait_for("the old process to be lost", again, timeout=60) > first
 
 
+def test_the_report_of_a_node_that_was_removed_does_not_stay_with_the_leader(group, api):
+    operator, nodes = Client(group, api, "operator", "o"), {name: Client(group, api, "node", name) for name in ("goes", "stays")}
+
+    def reporters():
+        return [one.node for one in operator.ask("Reports", api[0].ReportsRequest()).reports]
+    assert reporters() == []
+    for node in nodes.values():
+        incarnation = node.ask("RegisterNode", api[0].RegisterRequest(instance=1, clock_ns=time.time_ns())).incarnation
+        node.ask("Heartbeat", api[0].HeartbeatRequest(incarnation=incarnation, report=b"well"))
+        node.ask("Leave", api[0].LeaveRequest(incarnation=incarnation))
+    assert reporters() == ["goes", "stays"]
+    operator.change("RemoveNode", api[0].RemoveNodeRequest(node="goes"))
+    wait_for("one report to be left", reporters, holds=lambda names: names == ["stays"])
+
+
 def test_new_certificates_are_taken_while_clients_commit(group, api):
     operator, count = Client(group, api, "operator", "o"), 0
 

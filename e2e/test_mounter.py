@@ -70,7 +70,8 @@ class Mounter:
         self.process = subprocess.Popen(
             [build_dir() / "libexec/larder/larder-mounter",
              "--client", f"{self.folder}/alice/s:{NODE_UID}", "--client", f"{self.folder}/mallory/s:{NODE_UID}",
-             "--mount-root", f"{self.folder}/mnt", "--tier", f"{self.folder}/tier", "--file-root", f"{self.folder}/mnt"],
+             "--mount-root", f"{self.folder}/mnt", "--tier", f"{self.folder}/tier", "--file-root", f"{self.folder}/mnt",
+             "--place", f"{self.folder}/pods/*/volume"],
             stderr=self.log)
         wait_for("the mounter", lambda: "mounter ready" in self.log_path.read_text())
         self.alice, self.mallory = Client(self.folder / "alice/s"), Client(self.folder / "mallory/s")
@@ -116,6 +117,38 @@ def mounter(folder):
     one = Mounter(folder)
     yield one
     one.end()
+
+
+def test_where_pods_are_only_places_of_the_given_shape_are_made_and_no_session(mounter):
+    pod = mounter.folder / "pods/one"
+    for name in "config", "volume/below":
+        (pod / name).mkdir(parents=True)
+    for op in STAGE, UNSTAGE, LISTEN, BIND:
+        for name in "", "config", "config/volume", "volume/below":
+            assert mounter.alice.call(op, mounter.session, path=pod / name)[0] == -errno.EXDEV, (op, name)
+    (pod / "volume/below").rmdir()
+    assert mounter.alice.call(MOUNT, secrets.token_bytes(16), arg=1 << 20, arg2=1024, path=pod / "volume")[0] == -errno.EXDEV
+    assert mounter.alice.call(UNSTAGE, path=pod / "volume")[0] == 0 and not (pod / "volume").exists()
+    assert mounter.alice.call(STAGE, path=pod / "volume")[0] == 0 and (pod / "volume").is_dir()
+
+
+def test_a_wipe_takes_what_the_client_could_follows_no_link_and_leaves_the_folders_of_others(folder):
+    def wipe(*paths):
+        return subprocess.run([build_dir() / "libexec/larder/larder-mounter", "--wipe", str(NODE_UID), *paths], capture_output=True, text=True, check=False)
+
+    for name in "tier/objects/a", "roots/precious", "outside/precious", "theirs/precious":
+        (folder / name).parent.mkdir(parents=True)
+        (folder / name).touch()
+    (folder / "tier/link").symlink_to(folder / "outside")
+    (folder / "roots").rename(folder / "tier/roots")
+    for name in "tier", "tier/objects", "outside":
+        os.chown(folder / name, NODE_UID, NODE_UID)
+    done = wipe(folder / "tier")
+    assert (done.returncode, done.stderr) == (1, f"larder-mounter: --wipe {folder}/tier: Permission denied\n")
+    (folder / "tier/roots/precious").unlink()
+    assert wipe(folder / "tier", folder / "none", folder / "theirs").returncode == 0
+    assert [str(path.relative_to(folder)) for path in sorted(folder.rglob("*"))] == ["outside", "outside/precious", "theirs", "theirs/precious"]
+    assert all("takes clean, absolute paths" in wipe(path).stderr for path in ("outside", f"{folder}/outside/../outside"))
 
 
 def tier_file(mounter, name, content=b"cached bytes", uid=NODE_UID, mode=0o400):

@@ -39,8 +39,8 @@ def s3_client(endpoint):
 
 
 class Store:
-    def __init__(self, name, command, port, folder, **env):
-        self.name, self.endpoint = name, f"http://127.0.0.1:{port}"
+    def __init__(self, name, command, port, folder, host="127.0.0.1", **env):
+        self.name, self.endpoint = name, f"http://{host}:{port}"
         self.log = open(folder / f"{name}.log", "w")
         self.process = subprocess.Popen(command, stdout=self.log, stderr=self.log, env={**os.environ, **env})
 

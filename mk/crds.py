@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Makes deploy/crds/ and docs/reference.md from the tables in api/: `make crds`. With --check it only says what is out of date.
+"""Makes deploy/crds/, docs/reference.md and docs/reasons.md from the tables in api/, and what chart.py and manual.py make: `make crds`.
+With --check it only says what is out of date.
 
 The parser of `larder up` reads the same tables, so a cluster takes what `larder up` takes. The C preprocessor expands them into
 one Python literal; this file knows how a row becomes a schema (structural, as Kubernetes wants it) and a line of the page.
@@ -11,6 +12,9 @@ import re
 import subprocess
 import sys
 
+import chart
+import manual
+
 GROUP, VERSION = "larder.dev", "v1alpha1"
 SPECS = {"Dataset": "DATASET_FIELDS", "CacheQuota": "QUOTA_FIELDS", "DataLoad": "LOAD_FIELDS", "DataEvict": "EVICT_FIELDS",
          "DatasetGrant": "GRANT_FIELDS"}
@@ -20,8 +24,11 @@ TABLES = """
 #include "api/kinds.h"
 #include "api/operation_fields.h"
 #include "api/quota_fields.h"
+#include "api/reasons.h"
 #include "api/status_fields.h"
+#include "api/switches.h"
 #include "api/text_forms.h"
+#include "cli/kubectl/table.h"
 #define NULL None
 #define FIELD(id, path, type, fallback, min, max, words, state, sentence) \\
 	(path, #type, fallback, min, max, words, #state, sentence),
@@ -29,7 +36,8 @@ TABLES = """
 #define NAMED(name, ...) (#name, __VA_ARGS__),
 =====
 {"forms": [TEXT_FORMS(NAMED)], "kinds": [KINDS(NAMED)], "columns": [COLUMNS(NAMED)], "selectable": [SELECTABLE(NAMED)],
- "rules": [RULES(NAMED)], "conditions": [CONDITIONS(NAMED)], "status": [STATUS_FIELDS(STATUS)],
+ "commands": [PLUGIN_COMMANDS(NAMED)], "options": [PLUGIN_OPTIONS(NAMED)], "exits": [PLUGIN_EXITS(NAMED)], "about": PLUGIN_ABOUT,
+ "switches": [SWITCHES(NAMED)], "reasons": [REASONS(NAMED)], "rules": [RULES(NAMED)], "conditions": [CONDITIONS(NAMED)], "status": [STATUS_FIELDS(STATUS)],
 """ + "".join(f'"{kind}": [{table}(FIELD)],\n' for kind, table in SPECS.items()) + "}\n"
 
 
@@ -182,7 +190,8 @@ class Kind:
         if "spec" in self.known:
             properties["spec"] = self.known["spec"].schema()
         top = [field for field in self.status if field.path.count(".") == 1]
-        properties["status"] = {"description": "What Larder says of it.", "type": "object", "properties": {
+        unseen = {"observedGeneration": 0}  # to kstatus an object without any is done
+        properties["status"] = {"description": "What Larder says of it.", "type": "object", "default": unseen, "properties": {
             "observedGeneration": {"description": "Generation of the spec that this status is about.", "type": "integer",
                                    "format": "int64"},
             "conditions": conditions_schema(self.conditions), **{field.name: field.schema() for field in top}}}
@@ -289,17 +298,27 @@ What may stand in the objects of `{GROUP}/{VERSION}`. `larder up` reads Datasets
 `make crds` makes this page and `deploy/crds/`. In files it takes less of YAML than kubectl does: no anchors and tags, no `yes` for `true`, and no
 field without a value. A limit of what is written with a unit, like at most 87600h, is told by Larder, not by the API server.
 
-`kubectl get larder` lists all of them, `kubectl explain dataset.spec.sources` says what is here. This version acts on Datasets and
-CacheQuotas in files; the other kinds and every status wait for the operator in Kubernetes."""
+`kubectl get larder` lists all of them, `kubectl explain dataset.spec.sources` says what is here. The reasons of conditions stand in
+[reasons.md](reasons.md)."""
+
+REASONS = """# Reasons
+
+What conditions and events give as their `reason`; none is renamed. Made by `make crds` from `api/reasons.h`. Those in bold are told as warnings.
+
+| reason | means | what to do |
+|---|---|---|"""
 
 
 def made():
     """Path -> text of all that is made."""
     tables = read_tables()
     kinds = [Kind(tables, *row) for row in tables["kinds"]]
-    files = {}
+    files = chart.made([name for _, name, _ in tables["switches"]])
     for kind in kinds:
         files[f"deploy/crds/{kind.plural}.yaml"] = "\n".join(["# Made by `make crds` from the tables in api/.", *yaml_lines(kind.crd()), ""])
+    rows = [f"| {'**' * warns}`{name}`{'**' * warns} | {meaning} | {remedy} |" for name, warns, meaning, remedy in tables["reasons"]]
+    files["docs/man/kubectl-larder.1"] = manual.page(tables)
+    files["docs/reasons.md"] = "\n".join([REASONS, *rows, ""])
     files["docs/reference.md"] = "\n".join([PAGE, *[line for kind in kinds for line in page_lines(kind)], ""])
     return files
 

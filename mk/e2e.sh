@@ -10,13 +10,14 @@ fi
 sh mk/venv.sh "$build"
 as_root=
 if [ "$(id -u)" != 0 ] && sudo -n true 2>/dev/null; then
-	as_root="sudo --preserve-env=CI$(env | sed -n 's/^\(SEED\|KCACHE\|KFROM\|LARDER_[A-Z0-9_]*\)=.*/,\1/p' | tr -d '\n')"
+	as_root="sudo --preserve-env=CI$(env | sed -n 's/^\(SEED\|KUBECONFIG\|KCACHE\|LARDER_[A-Z0-9_]*\)=.*/,\1/p' | tr -d '\n')"
 fi
 status=0
+report=$build/${LARDER_PART:-e2e}.xml # several may run at once
 # shellcheck disable=SC2086 # two words
 $as_root env LARDER_BUILD="$PWD/$build" PYTHONDONTWRITEBYTECODE=1 "$build/venv/bin/python" -m pytest -p no:cacheprovider -q -rs \
-	--junit-xml="$build/e2e.xml" e2e "$@" || status=$?
-python3 - "$build/e2e.xml" <<'END'
+	--junit-xml="$report" e2e "$@" || status=$?
+python3 - "$report" <<'END'
 import sys
 import xml.etree.ElementTree as tree
 suites = tree.parse(sys.argv[1]).getroot().iter("testsuite")

@@ -1,5 +1,5 @@
 # What there is to make. A file lands in a part by its folder; *_test.c and *_fuzz.c make programs of their own.
-PROTOS := $(wildcard api/larder/v1/*.proto)
+PROTOS := $(wildcard api/*/*/*.proto)
 PB_HEADERS := $(PROTOS:%.proto=$(B)/gen/%.pb-c.h)
 PB_OBJS := $(PROTOS:%.proto=$(B)/gen/%.pb-c.o)
 .SECONDARY: $(PROTOS:%.proto=$(B)/gen/%.pb-c.c) $(PB_HEADERS)
@@ -10,13 +10,13 @@ objects = $(patsubst %.c,$(B)/%.o,$(1))
 COMMON_OBJS := $(call objects,$(call sources,common common/*)) $(PB_OBJS)
 NODE_OBJS := $(call objects,$(call sources,cache-node cache-node/*))
 CSI_OBJS := $(call objects,$(call sources,csi-driver csi-driver/*))
-OPERATOR_OBJS := $(call objects,$(call sources,operator-shim))
-CLI_OBJS := $(call objects,$(call sources,cli))
+OPERATOR_OBJS := $(call objects,$(call sources,operator-shim operator-shim/*))
+CLI_OBJS := $(call objects,$(call sources,cli cli/*))
 METADATA_OBJS := $(call objects,$(call sources,metadata/*))
 BENCH_OBJS := $(call objects,$(call sources,bench/*))
 
 $(B)/common.a: $(COMMON_OBJS)
-$(B)/cache-node.a: $(NODE_OBJS)
+$(B)/cache-node.a: $(NODE_OBJS) $(B)/csi-driver/mounter_client.o
 $(B)/csi-driver.a: $(CSI_OBJS)
 $(B)/operator-shim.a: $(OPERATOR_OBJS)
 $(B)/cli.a: $(CLI_OBJS)
@@ -30,8 +30,9 @@ PKG_CFLAGS := $(patsubst -I%,-isystem %,$(call pkg,cflags,$(PKGS)))
 LIBS = -Wl,--as-needed $(call pkg,libs,$(PKGS)) -lgrpc -lgpr
 
 LIBEXEC := $(B)/libexec/larder
-PROGRAMS := $(B)/bin/larder $(LIBEXEC)/larder-node $(LIBEXEC)/larder-operator $(LIBEXEC)/larder-mounter \
-	$(LIBEXEC)/larder-keeper $(LIBEXEC)/larder-master
+PROGRAMS := $(B)/bin/larder $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-larder \
+	$(LIBEXEC)/larder-node $(LIBEXEC)/larder-operator $(LIBEXEC)/larder-mounter \
+	$(LIBEXEC)/larder-keeper $(LIBEXEC)/larder-master $(LIBEXEC)/larder-csi
 BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory through names lister tables policy load)
 
 define link
@@ -42,9 +43,16 @@ endef
 
 $(B)/bin/larder: $(B)/cli/main.o $(B)/cli.a $(B)/common.a
 	$(call link)
+$(B)/bin/kubectl-larder: $(B)/cli/kubectl/main.o $(B)/cli.a $(B)/common.a
+	$(call link)
+# By this name kubectl asks it how a word may go on.
+$(B)/bin/kubectl_complete-larder: | $(B)/bin/kubectl-larder
+	$(Q)ln -sf kubectl-larder $@
 $(LIBEXEC)/larder-node: $(B)/cache-node/main.o $(B)/cache-node.a $(B)/common.a
 	$(call link)
 $(LIBEXEC)/larder-operator: $(B)/operator-shim/main.o $(B)/operator-shim.a $(B)/common.a
+	$(call link)
+$(LIBEXEC)/larder-csi: $(B)/csi-driver/main.o $(B)/csi-driver.a $(B)/common.a
 	$(call link)
 $(LIBEXEC)/larder-master: $(B)/metadata/main.o $(B)/metadata.a $(B)/common.a
 	$(call link)
@@ -65,7 +73,8 @@ $(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-keeper: $(B)/csi-driver.a $(B)/commo
 
 # Tests: FOO_test.c links the archive of its part, then common.
 TEST_SRCS := $(wildcard common/*_test.c common/*/*_test.c cache-node/*_test.c cache-node/*/*_test.c \
-	csi-driver/*_test.c csi-driver/*/*_test.c operator-shim/*_test.c cli/*_test.c bench/*/*_test.c metadata/*/*_test.c)
+	csi-driver/*_test.c csi-driver/*/*_test.c operator-shim/*_test.c operator-shim/*/*_test.c cli/*_test.c \
+	cli/*/*_test.c bench/*/*_test.c metadata/*/*_test.c)
 TESTS := $(TEST_SRCS:%.c=$(B)/%)
 part_of = $(B)/$(firstword $(subst /, ,$(patsubst $(B)/%,%,$(1)))).a
 .SECONDEXPANSION:
@@ -109,7 +118,7 @@ $(LIVE)/disk_faults.so: e2e/disk_faults.c $(B)/flags
 	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) $(WARNINGS) -fPIC -shared -o $@ $<
 
 # Fuzz targets: under libFuzzer by `make fuzz`, and as replay programs over their corpora in the tests.
-FUZZ_SRCS := $(wildcard common/*/*_fuzz.c cache-node/*/*_fuzz.c csi-driver/*/*_fuzz.c metadata/*/*_fuzz.c)
+FUZZ_SRCS := $(wildcard common/*/*_fuzz.c cache-node/*/*_fuzz.c csi-driver/*/*_fuzz.c metadata/*/*_fuzz.c operator-shim/*/*_fuzz.c)
 FUZZ_REPLAYS := $(FUZZ_SRCS:%.c=$(B)/%)
 $(FUZZ_REPLAYS): $(B)/%: $(B)/%.o $(if $(FUZZER),,$(B)/mk/fuzz_main.o) $$(call part_of,$$@) $(B)/common.a
 	$(call link)

@@ -27,7 +27,7 @@ step() { # NAME WORDS COMMAND...
 		echo "$name: $words"
 		echo "$(date -u +%Y-%m-%dT%H:%MZ), commit $(git rev-parse --short HEAD)$(git diff --quiet HEAD -- . ':!docs/proofs' || echo ' and changes'), seed $seed, $(uname -sr), $(nproc) cores"
 		echo "$word in $(($(date +%s) - started)) s"
-		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- large-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^without |masters: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
+		grep -E '^[|]|^- alluxio|^- hot-|^- partial-|^- large-|^- [a-z-]*-jobs|^bare: |^- dram-|^- cold-|^- disk-|^- larger-|^- single-|^- master|^- pod-|^- idle-|^- image-|^without |masters: |kubernetes: |seed|kills, |upgrades, |longest call|cuts: |chunks: |flipped bits|reads: |MiB filled|new credential|files open|worker \(|worker Size|own memory|kinds of|changes; |keys[:,] |objects: |passed|failed|^PASSED |FAILED|Error|crash|cov:|inputs|found|MISSED' "$build/soak-$name.log" | tail -n 100
 	} | tee "$logs/$name.log"
 	echo
 }
@@ -169,6 +169,10 @@ step planted "off-by-ones planted in decoders, found by libFuzzer within 120 s" 
 step mutants "defects planted in the consensus" run_make mutants B="$build"
 step referee "our core and etcd's raft in the same groups, 30 histories of 1,000,000 steps" \
 	run_make referee B="$build" SEED="$seed" REFEREE_SEEDS=30
+step pod-speed "the rows of Kubernetes" run_make bench B="$build" ROW="pod-seq pod-rand4k pod-mmap pod-start pod-publish pod-crowd \
+idle-operator idle-csi idle-mounter idle-node idle-master idle-requests image-mounter image-others"
+step kubernetes "the chart on a cluster of three nodes" proof test_kubernetes.py LARDER_KUBERNETES_FULL=1
+step operator "the operator with 1,000 Datasets, and while things go wrong" proof test_operator.py LARDER_KUBERNETES_FULL=1
 step sim "simulated masters, 9,900 histories of 91,000 steps" simulate "$seed" 9900 91000
 step sim-long "simulated masters, 100 histories of 1,000,000 steps" simulate $((seed + 10000)) 100 1000000
 echo "soak: $passed passed, $failed failed"

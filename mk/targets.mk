@@ -1,4 +1,4 @@
-.PHONY: sim referee mutants branches coverage planted help deps build run test check tidy crds bench fuzz fuzzers e2e mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-test sim referee mutants branches coverage planted help deps build run test checkable check tidy crds bench fuzz fuzzers e2e mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -7,7 +7,11 @@ help:
 	@echo 'make check      build + unit tests + fuzz corpora: the quick loop'
 	@echo 'make test       everything: check by gcc and clang and under both sanitizers, tidy, e2e'
 	@echo 'make tidy       the style guide: layers, sizes, format, spelling, headers alone, shellcheck, clang-tidy, cppcheck'
-	@echo 'make crds       deploy/crds/ and docs/reference.md from the tables in api/; make tidy says when they are out of date'
+	@echo 'make crds       deploy/crds/, reference pages, kubectl-larder.1 and the schema of the chart from their tables; make tidy says when they are out of date'
+	@echo 'make images     OCI archives with their SBOMs into $(B)/images/, without an engine'
+	@echo 'make image-roots                their files into $(B)/images/roots/, from which an engine builds images/Containerfile'
+	@echo 'make cluster-up cluster-down    a Kubernetes of three nodes on this machine (root), which has those images'
+	@echo 'make cluster-test               the chart on such a cluster, from its installation to its end (root; ten minutes)'
 	@echo 'make e2e        end-to-end tests (root, /dev/fuse); ARGS= for pytest'
 	@echo 'make fuzz       libFuzzer over each decoder; SECONDS=$(SECONDS) each, ONLY="name ..." FUZZ_JOBS=$(FUZZ_JOBS)'
 	@echo 'make coverage   the lines of each decoder that its corpus reaches; under $(COVERED) percent fails; ONLY="name ..."'
@@ -38,7 +42,8 @@ run:
 THREADED := common/frame/% common/kube/% common/rpc/% common/http/% common/source/% cache-node/% common/master/% metadata/ca/% metadata/chunk/% metadata/kv/% metadata/node/% metadata/master/% operator-shim/%
 CHECKED := $(if $(filter thread,$(SANITIZE)),$(filter $(THREADED:%=$(B)/%),$(TESTS)),$(TESTS))
 REPLAYED := $(if $(filter thread,$(SANITIZE)),,$(FUZZ_REPLAYS))
-check: build $(CHECKED) $(REPLAYED)
+checkable: build $(CHECKED) $(REPLAYED)
+check: checkable
 	@sh mk/run-tests.sh $(B) $(CHECKED) -- $(REPLAYED)
 
 test:
@@ -50,10 +55,27 @@ tidy: $(PB_HEADERS)
 	@python3 mk/tidy.py --build $(B)
 
 crds:
-	@CC='$(CC)' python3 mk/crds.py
+	@CC='$(CC)' python3 -B mk/crds.py
 
 ARGS ?=
-e2e: build $(LIVE_TOOLS)
+IMAGES := $(patsubst %,$(B)/images/larder-%.tar,mounter node csi master operator)
+$(IMAGES): $(B)/images/%.tar: $(LIBEXEC)/% $(B)/bin/larder images/make.py images/oci.py
+	$(call say,IMAGE,$@)
+	$(Q)python3 -B images/make.py $(B) $(VERSION) $*
+images: $(IMAGES)
+	@cat $(IMAGES:.tar=.size)
+image-roots: build
+	$(Q)for name in $(notdir $(IMAGES:.tar=)); do python3 -B images/make.py --root $(B) $$name $(B)/images/roots || exit; done
+
+cluster-up: $(IMAGES)
+	@e2e/cluster/up 3
+	@e2e/cluster/load-image $(IMAGES)
+cluster-down:
+	@e2e/cluster/down
+cluster-test: build $(IMAGES)
+	@sh mk/e2e.sh $(B) -s -k test_kubernetes.py
+
+e2e: build $(LIVE_TOOLS) $(IMAGES)
 	@sh mk/e2e.sh $(B) $(ARGS)
 
 # WITHOUT: lists of switches, or "all"; by default each alone, then all.
@@ -76,7 +98,7 @@ ROW ?=
 ROUNDS ?= 5
 bench:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES) $(BENCH_PACKAGES)
-	@$(MAKE) --no-print-directory build $(SIM_PROGRAM)
+	@$(MAKE) --no-print-directory build $(SIM_PROGRAM) $(IMAGES)
 	@python3 bench/run.py --build $(B) --rounds $(ROUNDS) $(ROW:%=--row %)
 
 # SUITES and BARE_COMMANDS narrow it; git and make are all the trees get before `make run`.
@@ -93,18 +115,24 @@ DOCS := $(sort $(wildcard README.md docs/*.md docs/*/*.md docs/*.svg))
 install: build
 	install -d $(INSTALL_BIN) $(INSTALL_LIBEXEC) $(INSTALL_DOC)
 	install -m 755 $(B)/bin/larder $(INSTALL_BIN)/larder
+	install -m 755 $(B)/bin/kubectl-larder $(INSTALL_BIN)/kubectl-larder
+	ln -sf kubectl-larder $(INSTALL_BIN)/kubectl_complete-larder
 	install -m 755 $(filter $(LIBEXEC)/%,$(PROGRAMS)) $(INSTALL_LIBEXEC)
 	install -D -m 644 docs/man/larder.1 $(INSTALL_MAN)/larder.1
 	install -m 644 LICENSE $(INSTALL_DOC)/LICENSE
 	install -D -m 644 docs/man/larder-doctor.1 $(INSTALL_MAN)/larder-doctor.1
 	install -D -m 644 docs/man/larder-master.1 $(INSTALL_MAN)/larder-master.1
 	install -D -m 644 cli/completion.bash $(INSTALL_COMPLETION)/larder
+	install -D -m 644 docs/man/kubectl-larder.1 $(INSTALL_MAN)/kubectl-larder.1
+	install -D -m 644 cli/kubectl/completion.bash $(INSTALL_COMPLETION)/kubectl-larder
 	for f in $(DOCS); do install -D -m 644 $$f $(INSTALL_DOC)/$$f || exit 1; done
 
 uninstall:
 	rm -f $(INSTALL_BIN)/larder $(INSTALL_MAN)/larder.1 $(INSTALL_MAN)/larder-doctor.1 \
 		$(INSTALL_MAN)/larder-master.1 \
 		$(INSTALL_COMPLETION)/larder
+	rm -f $(INSTALL_BIN)/kubectl-larder $(INSTALL_BIN)/kubectl_complete-larder $(INSTALL_MAN)/kubectl-larder.1 \
+		$(INSTALL_COMPLETION)/kubectl-larder
 	rm -rf $(INSTALL_LIBEXEC) $(INSTALL_DOC)
 
 clean:

@@ -1,6 +1,7 @@
 #!/bin/sh
-# test.sh MAKE BUILD - `make test`: every part, one after the other, whatever the one before said, and beside them one that takes
-# minutes whatever the machine can do, the build of an API server, and the style checks; then a summary with times, and a last line that counts all.
+# test.sh MAKE BUILD - `make test`: every part, whatever the one before said; then a summary with times, and a last line that counts all.
+# Most tests wait more than they work. So later parts are compiled, and the style is checked, beside the end-to-end tests; and those
+# that need a Kubernetes run beside the sanitizers and the simulator.
 # In CI (CI=true) nothing may be skipped.
 set -u
 make=$1
@@ -42,20 +43,28 @@ run_make() { # TARGET and variables; the parts choose B themselves
 	"$make" --no-print-directory -j "$jobs" "$@"
 }
 
-# It needs the programs and little of the processors, and is not in a hurry.
-mixed() {
-	LARDER_MIXED_SECONDS=180 nice -n 10 sh mk/e2e.sh "$build" -s -k test_mixed_load
+# Nothing in it depends on time, so it gets what the tests leave of the processors while they wait.
+idly() {
+	chrt --idle 0 "$@"
 }
 
-# Only the first time it is more than a look, and then it takes what the other parts leave of the processors.
+# Only the first time it is more than a look. What fails to compile here fails again in its own part.
 export KCACHE="${KCACHE:-${XDG_CACHE_HOME:-$(cd ~ && pwd)/.cache}/larder-e2e}"
-cluster() {
-	e2e/cluster/build && echo "cluster: 1 passed, 0 failed, 0 skipped"
+ahead() {
+	idly e2e/cluster/build "$(grep -q 'VERSION_ID="12"' /etc/os-release && echo all)" || return 1
+	for words in "asan SANITIZE=address" "tsan SANITIZE=thread" "clang CC=clang"; do
+		idly "$make" -s -j "$jobs" checkable B="$build/${words% *}" "${words#* }" >/dev/null
+	done
+	echo "ahead: 1 passed, 0 failed, 0 skipped"
 }
 
-# Nothing in it depends on time, so it gets what the tests leave while they wait.
-tidy() {
-	nice -n 19 "$make" --no-print-directory tidy B="$build"
+# These two wait for events most of their time, and are not in a hurry.
+mixed() {
+	LARDER_PART=mixed LARDER_MIXED_SECONDS=180 nice -n 10 sh mk/e2e.sh "$build" -s -k test_mixed_load
+}
+
+cluster() {
+	LARDER_PART=cluster sh mk/e2e.sh "$build" -s -m cluster
 }
 
 collect() { # NAME PID: of a part that ran beside the others
@@ -66,12 +75,16 @@ collect() { # NAME PID: of a part that ran beside the others
 }
 
 part unit run_make check B="$build"
+run ahead ahead >"$logs/ahead.log" &
+ahead_pid=$!
+run tidy idly "$make" --no-print-directory tidy B="$build" >"$logs/tidy.log" &
+tidy_pid=$!
+part e2e run_make e2e B="$build" ARGS="--ignore=e2e/test_mixed_load.py -m 'not cluster'"
+collect ahead "$ahead_pid"
 run mixed mixed >"$logs/mixed.log" &
 mixed_pid=$!
 run cluster cluster >"$logs/cluster.log" &
 cluster_pid=$!
-run tidy tidy >"$logs/tidy.log" &
-tidy_pid=$!
 part coverage run_make coverage B="$build"
 part asan run_make check B="$build/asan" SANITIZE=address
 part planted run_make planted B="$build/asan" SANITIZE=address
@@ -83,10 +96,10 @@ part referee run_make referee B="$build"
 part branches run_make branches B="$build"
 collect mixed "$mixed_pid"
 collect cluster "$cluster_pid"
-part e2e run_make e2e B="$build" ARGS="--ignore=e2e/test_mixed_load.py"
 collect tidy "$tidy_pid"
 
-# Whoever sees only the end of all this, as in CI, must learn what failed. What e2e says of it stands just above.
+# Whoever sees only the end of all this, as in CI, must learn what failed.
+grep -h -e '^____* .*test_.* ____*$' -e '^E  ' -e '^e2e/test_.*: in ' "$logs/e2e.log" "$logs/mixed.log" "$logs/cluster.log" | cut -c 1-400 | head -n 60
 grep -h -A 40 '^  FAILED  ' "$logs"/*.log | grep -v '^  ok  ' | grep -v '^\[ *\(RUN\|OK\) *\]' | head -n 60
 echo
 printf '%s' "$summary"

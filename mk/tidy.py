@@ -25,6 +25,7 @@ BASE = "common/base/"  # knows only itself
 # (who, what): single includes across the layers, with the reason.
 LAYER_EXCEPTIONS = {
     ("cache-node/*", "csi-driver/mounter.h"): "the wire contract between node and mounter",
+    ("cache-node/*", "csi-driver/mounter_client.h"): "its client, which the CSI driver has too",
     ("cli/*", "csi-driver/mounter.h"): "the wire contract with the mounter",
     ("bench/policy/*", "cache-node/cache/policy.h"): "the simulator runs the node's own policy",
     ("bench/load/heads.c", "metadata/chunk/test_roots.h"): "the smallest manifests that masters take",
@@ -40,7 +41,7 @@ ONLY_IN = [
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*")),
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),
-    (r"microhttpd\.h", ("cache-node/metrics.c", "bench/origin/*", "*_test.c")),
+    (r"microhttpd\.h", ("common/monitor/*", "bench/origin/*", "*_test.c")),
     (r"openssl/(ssl|x509|pem)", ("common/tls/*", "bench/load/*")),  # it speaks with etcd too
     (r"openssl/", ("common/*", "bench/load/*")),
     (r"nghttp2/", ("bench/load/*",)),
@@ -55,15 +56,17 @@ CORES = [
     "common/base/bytes.c", "common/base/crc32c.c", "common/base/err.c", "common/base/hash.c",
     "common/base/quantity.c", "common/base/rng.c",
     "common/manifest/chunk*.c", "common/manifest/root.c", "common/manifest/name.c", "common/manifest/conflicts.c", "common/manifest/diff.c", "common/manifest/reader.c",
-    "common/dataset/*.c", "common/capability/codec.c", "common/kube/objects.c",
+    "common/dataset/*.c", "common/capability/codec.c", "common/kube/objects.c", "common/kube/json.c",
     "common/source/s3_sign.c", "common/source/s3_place.c", "common/source/s3_list.c", "common/source/response.c", "common/source/s3_error.c",
     "common/source/http_url.c", "common/source/http_index.c", "common/source/http_list.c", "common/source/checksum.c",
     "common/source/retry.c", "common/source/pace.c", "common/tls/name.c", "common/frame/frame.c", "metadata/node/wire.c",
     "cache-node/fill/plan.c", "cache-node/fill/fair.c", "cache-node/cache/policy.c", "cache-node/cache/sidecar.c", "cache-node/job/job_record.c",
     "csi-driver/mounter/checks.c", "csi-driver/mounter/marks.c", "operator-shim/reconcile.c",
+    "cli/kubectl/words.c", "cli/kubectl/refusal.c", "cli/kubectl/operation.c", "cli/kubectl/report.c", "cli/kubectl/findings.c", "cli/kubectl/pods.c",
+    "csi-driver/csi/terms.c", "operator-shim/cluster/cron.c", "operator-shim/cluster/conditions.c",
     "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "metadata/kv/kv.c", "metadata/state/*.c",
     "metadata/chunk/[!df]*.c", "metadata/chunk/demand.c", "common/master/chunk_wire.c",  # all but depot.c and folder.c
-    "metadata/master/draft.c", "metadata/master/roster.c", "metadata/master/tally.c", "metadata/sim/[!m]*.c",  # all but the simulator's main.c
+    "metadata/master/draft.c", "metadata/master/reports.c", "metadata/master/roster.c", "metadata/master/tally.c", "metadata/sim/[!m]*.c",  # all but the simulator's main.c
 ]
 CORE_HEADERS = re.compile(
     r"(unistd|poll|signal|dirent|ftw|fts|spawn|semaphore|threads|netdb)\.h|sys/(?!types|stat)|linux/|netinet/|arpa/"
@@ -105,7 +108,9 @@ TESTED_ELSEWHERE = {
     "bench/through": "e2e/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     "cache-node/sync": "e2e: sync writes a real catalog",
+    "common/monitor": "e2e/test_metrics.py",
     "e2e": "e2e/test_master_faults.py: it is their disk",
+    "e2e/cluster": "e2e/test_kubernetes.py: it is the sandbox of every pod",
     "metadata/judge": "e2e/test_master_faults.py: it must refute a master that is wrong",
     "metadata": "e2e/test_masters.py: it is a program around metadata/master",
     "mk": "the tests themselves run it",

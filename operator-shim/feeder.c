@@ -43,6 +43,8 @@ struct spoon {
 
 struct feeder {
 	struct masters *masters;
+	feeder_left_fn *left_ns; /* NULL: without end */
+	void *left_ctx;
 	struct spoon spoons[MASTERS_KNOWN_MAX];
 	pthread_mutex_t lock; /* of the following */
 	pthread_cond_t fed;
@@ -168,13 +170,16 @@ static int note_done(struct spoon *s, const Larder__V1__VaultPutRequest *q)
 	return 0;
 }
 
+/* What an operator has that was away for long may be old, and note_need() would have raised it above what is new. */
 static int put_helping(struct spoon *s, const struct helping *h, struct err *err)
 {
+	const struct feeder *f = s->feeder;
+	int64_t left_ns = f->left_ns ? f->left_ns(f->left_ctx) : INT64_MAX;
 	const struct errand_call c = {s->place, "/larder.v1.Vault/Put", h->list[0],
 				      &larder__v1__empty__descriptor,
-				      PUT_NS + (int64_t)(h->count - 1) * NS_PER_S};
+				      MIN(PUT_NS + (int64_t)(h->count - 1) * NS_PER_S, left_ns)};
 	ProtobufCMessage *reply = NULL;
-	int r = 0;
+	int r = left_ns ? 0 : err_set(err, -ERR_LEASE_LOST, "another operator may act by now");
 
 	for (size_t i = 0; !r && i < h->count; i++) /* each may be done without an answer */
 		r = note_unsure(s, h->requests[i].credential);
@@ -371,6 +376,13 @@ static bool add_spoon(struct feeder *f)
 }
 
 /* ---- all ---- */
+
+void feeder_fence(struct feeder *f, feeder_left_fn *left_ns, void *ctx)
+{
+	CHECK(f->count == 0);
+	f->left_ns = left_ns;
+	f->left_ctx = ctx;
+}
 
 int feeder_put(struct feeder *f, const struct secret *s, uint64_t now)
 {

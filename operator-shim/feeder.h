@@ -24,6 +24,12 @@ MUST_CHECK int feeder_new(struct masters *m, struct feeder **ret);
 struct feeder *feeder_free(struct feeder *f);
 DEFINE_CLEANUP(struct feeder *, feeder_free)
 
+/* How long this operator is surely the one that acts; 0: it is not. Is asked by any thread. */
+typedef int64_t feeder_left_fn(void *ctx);
+
+/* Before the first flush: no master is given or made to forget anything later than @left_ns says. */
+void feeder_fence(struct feeder *f, feeder_left_fn *left_ns, void *ctx);
+
 /* From now on masters are to hold @s, with a generation above all it had and at least @now. 0; -ENOSPC, -ENOMEM. */
 MUST_CHECK int feeder_put(struct feeder *f, const struct secret *s, uint64_t now);
 

@@ -20,7 +20,7 @@ struct wanted {
 	bool is_gone;        /* as the API server said last */
 	struct hash256 held; /* of what the feeder has; all zero: nothing */
 	int64_t due_ns;
-	int said; /* the error that was logged last */
+	struct err why; /* it was not to be had the last time; code 0: it was */
 };
 
 struct fetcher {
@@ -77,6 +77,13 @@ bool fetcher_may_get(const struct fetcher *f, const char *namespace_, const char
 	const struct wanted *w = f ? find(f, namespace_, name) : NULL;
 
 	return w && !w->is_gone;
+}
+
+const struct err *fetcher_trouble(const struct fetcher *f, const char *namespace_, const char *name)
+{
+	const struct wanted *w = f ? find(f, namespace_, name) : NULL;
+
+	return w && w->why.code ? &w->why : NULL;
 }
 
 /* Without room it is left out, and the feeder says that it is lacking. */
@@ -147,11 +154,13 @@ static int fetch(struct fetcher *f, struct wanted *w)
 	w->is_gone = r == -ENOENT || r == -EPERM || r == -EACCES || (r && w->is_gone);
 	if (w->is_gone)
 		w->held = (struct hash256){{0}};
-	if (r && r != w->said)
+	if (r && r != w->why.code)
 		log_write(LOG_WARN, "a Secret that a dataset names cannot be had",
 			  LOG_STR("namespace", w->namespace_), LOG_STR("name", w->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);
-	w->said = r;
+	w->why = (struct err){0};
+	if (r)
+		(void)err_set(&w->why, r, "%s", err_words(&err, r));
 	w->due_ns = clock_mono_ns() + (r ? AGAIN_NS : FETCH_EVERY_NS);
 	return r;
 }

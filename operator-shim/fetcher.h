@@ -34,4 +34,7 @@ bool fetcher_has(const struct fetcher *f, const char *namespace_, const char *na
 /* Whether a dataset names it, and the API server has not said that it is not to be had. */
 bool fetcher_may_get(const struct fetcher *f, const char *namespace_, const char *name);
 
+/* Why it was not to be had the last time, borrowed until the next run; NULL: it was, or was not asked for yet. */
+const struct err *fetcher_trouble(const struct fetcher *f, const char *namespace_, const char *name);
+
 #endif

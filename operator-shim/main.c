@@ -1,27 +1,45 @@
 /*
- * larder-operator - reads Datasets, Secrets and CacheQuotas from a folder and keeps the masters told of them.
+ * larder-operator - reads Datasets, Secrets and CacheQuotas from a folder, or all objects of Larder from Kubernetes, and keeps the
+ * masters told of them.
  */
 #include <getopt.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/fd.h"
 #include "common/base/log.h"
+#include "common/base/process.h"
+#include "common/base/quantity.h"
 #include "common/master/masters.h"
 #include "common/rpc.h"
 #include "operator-shim/check.h"
+#include "operator-shim/cluster/controller.h"
+#include "operator-shim/cluster/lease.h"
 #include "operator-shim/doctor.h"
 #include "operator-shim/operator.h"
 
 static const char usage[] =
 	"usage: larder-operator --files DIR --masters LIST --identity DIR [options]\n"
+	"       larder-operator --kubernetes URL --lease NS/NAME --holder NAME --masters LIST --identity DIR [options]\n"
+	"       larder-operator --kubernetes URL --privileged NS | --uninstall NS/NAME | --swept NS/NAME\n"
 	"       larder-operator --check FILE...\n"
 	"       larder-operator --probe [--run-as UID:GID] [--output text|json] FILE...\n"
 	"  --files DIR      folder of *.yaml, *.yml and *.json with Datasets, Secrets and CacheQuotas; watched\n"
 	"  --masters LIST   one or more of them, by commas: HOST:PORT or unix:/path\n"
 	"  --identity DIR   tls.crt, tls.key and ca.crt of an operator\n"
-	"  --kubernetes URL the API server, https://HOST[:PORT]: has the Secrets that no file has\n"
+	"  --kubernetes URL the API server, https://HOST[:PORT] or pod; with --files it has the Secrets that no file has\n"
 	"  --account DIR    with it: token and ca.crt of the operator's service account (those of its pod)\n"
+	"  --lease NS/NAME  it acts on the objects of the API server while it holds that Lease\n"
+	"  --holder NAME    with it: its name there, which no other running operator has\n"
+	"  --lease-seconds  with it: after which another takes it from one that is silent; 12 to 3600 (30)\n"
+	"  --certify LIST   with it: where masters give out certificates, into the folder of --identity\n"
+	"  --token FILE     with that: of its pod, for the audience larder\n"
+	"  --trust FILE     with that: the authority's certificates\n"
+	"  --add-masters    with --lease: makes the n-th of --masters master n of the group\n"
+	"  --metrics A:P    with --lease: HTTP with /metrics, /healthz and /readyz\n"
+	"  --privileged NS  labels that namespace for Pod Security, unless it has a level\n"
+	"  --swept NS/NAME  waits until that DaemonSet is ready on all its nodes\n"
+	"  --uninstall N/N  unless pods have some mounted, deletes all Datasets, and that Secret of the authority\n"
 	"  --ready FILE     is made when the masters have been told what the files say\n"
 	"  --check          only say whether the files are right\n"
 	"  --probe          try each source of the files, step by step\n"
@@ -51,24 +69,51 @@ static bool parse_run_as(const char *text, struct doctor_options *ret)
 static int serve(const struct operator_config *c)
 {
 	struct err err = {0};
-	sigset_t set;
+	CLEANUP(fd_close) int end = process_become_server();
 
-	(void)sigemptyset(&set);
-	(void)sigaddset(&set, SIGTERM);
-	(void)sigaddset(&set, SIGINT);
-	(void)sigprocmask(SIG_BLOCK, &set, NULL); /* before any thread is made */
 	rpc_init();
-	int r = operator_run(c, &err);
+	int r = c->lease ? controller_run(c, end, &err) : operator_run(c, end, &err);
 	rpc_done();
 	if (r != 0)
 		log_write(LOG_ERROR, "cannot go on", LOG_STR("error", err_words(&err, r)), NULL);
 	return r != 0;
 }
 
+/* A job of the chart, about the object of that @name. */
+typedef int hook_fn(const struct kube_config *kubernetes, const char *name, struct err *err);
+
+static int run_hook(hook_fn *hook, const struct kube_config *kubernetes, const char *name)
+{
+	struct err err = {0};
+	int r = hook(kubernetes, name, &err);
+
+	(void)fflush(stdout);
+	if (r)
+		(void)fprintf(stderr, "larder-operator: %s\n", err_words(&err, r));
+	return r != 0;
+}
+
+/* NULL, or what is wrong with the words of an operator that serves. */
+static const char *mistake_in(const struct operator_config *c)
+{
+	if (!c->dir == !c->lease || !c->masters || !c->identity)
+		return "--masters, --identity and one of --files and --lease are needed, and nothing else";
+	if (c->kubernetes.account && !c->kubernetes.server)
+		return "--account needs --kubernetes";
+	if (c->lease && (!c->kubernetes.server || !c->holder || c->ready || !c->desks != !c->token))
+		return "--lease needs --kubernetes and --holder, --certify and --token both or neither, and no --ready";
+	if (c->dir && (c->holder || c->lease_s || c->desks || c->token || c->authorities || c->metrics ||
+		       c->adds_masters))
+		return "that goes with --lease, not with --files";
+	return NULL;
+}
+
 struct words {
 	struct operator_config config;
 	const char *masters[MASTERS_KNOWN_MAX + 1];
-	const char *format;
+	const char *desks[MASTERS_KNOWN_MAX + 1];
+	const char *format, *hooked;
+	hook_fn *hook;
 	enum log_level level;
 	struct doctor_options probe;
 	bool check, try;
@@ -88,6 +133,42 @@ static int take(struct words *w, int c)
 		break;
 	case 'i':
 		w->config.identity = optarg;
+		break;
+	case 'C':
+		if (masters_split(optarg, w->desks) != 0)
+			return misuse("--certify takes 1 to 32 addresses, by commas", "");
+		w->config.desks = w->desks;
+		break;
+	case 'l':
+		w->config.lease = optarg;
+		break;
+	case 'H':
+		w->config.holder = optarg;
+		break;
+	case 's':
+		if (number_parse(optarg, LEASE_MAX_S, &w->config.lease_s) != 0 ||
+		    w->config.lease_s < LEASE_MIN_S)
+			return misuse("--lease-seconds takes 12 to 3600, not ", optarg);
+		break;
+	case 't':
+		w->config.token = optarg;
+		break;
+	case 'T':
+		w->config.authorities = optarg;
+		break;
+	case 'M':
+		w->config.metrics = optarg;
+		break;
+	case 'A':
+		w->config.adds_masters = true;
+		break;
+	case 'P':
+	case 'U':
+	case 'S':
+		w->hook = c == 'P'   ? controller_allow_privilege
+			  : c == 'U' ? controller_uninstall
+				     : controller_await_sweep;
+		w->hooked = optarg;
 		break;
 	case 'r':
 		w->config.ready = optarg;
@@ -136,21 +217,19 @@ static int take(struct words *w, int c)
 int main(int argc, char **argv)
 {
 	static const struct option options[] = {
-		{"files", required_argument, NULL, 'f'},
-		{"masters", required_argument, NULL, 'm'},
-		{"identity", required_argument, NULL, 'i'},
-		{"kubernetes", required_argument, NULL, 'k'},
-		{"account", required_argument, NULL, 'a'},
-		{"ready", required_argument, NULL, 'r'},
-		{"log-format", required_argument, NULL, 'F'},
-		{"log-level", required_argument, NULL, 'L'},
-		{"check", no_argument, NULL, 'c'},
-		{"probe", no_argument, NULL, 'p'},
-		{"run-as", required_argument, NULL, 'u'},
-		{"output", required_argument, NULL, 'o'},
-		{"help", no_argument, NULL, 'h'},
-		{"version", no_argument, NULL, 'V'},
-		{NULL, 0, NULL, 0},
+		{"files", required_argument, NULL, 'f'},     {"masters", required_argument, NULL, 'm'},
+		{"identity", required_argument, NULL, 'i'},  {"kubernetes", required_argument, NULL, 'k'},
+		{"account", required_argument, NULL, 'a'},   {"lease", required_argument, NULL, 'l'},
+		{"holder", required_argument, NULL, 'H'},    {"lease-seconds", required_argument, NULL, 's'},
+		{"certify", required_argument, NULL, 'C'},   {"token", required_argument, NULL, 't'},
+		{"trust", required_argument, NULL, 'T'},     {"metrics", required_argument, NULL, 'M'},
+		{"add-masters", no_argument, NULL, 'A'},     {"privileged", required_argument, NULL, 'P'},
+		{"uninstall", required_argument, NULL, 'U'}, {"swept", required_argument, NULL, 'S'},
+		{"ready", required_argument, NULL, 'r'},     {"log-format", required_argument, NULL, 'F'},
+		{"log-level", required_argument, NULL, 'L'}, {"check", no_argument, NULL, 'c'},
+		{"probe", no_argument, NULL, 'p'},           {"run-as", required_argument, NULL, 'u'},
+		{"output", required_argument, NULL, 'o'},    {"help", no_argument, NULL, 'h'},
+		{"version", no_argument, NULL, 'V'},         {NULL, 0, NULL, 0},
 	};
 	struct words w = {.format = "text", .level = LOG_INFO};
 
@@ -168,12 +247,11 @@ int main(int argc, char **argv)
 		return doctor_run(&w.probe, stdout, stderr);
 	if (w.check && optind < argc)
 		return check_files(w.probe.paths, w.probe.path_count, stdout, stderr);
-	if (w.check || w.try || !w.config.dir || !w.config.masters || !w.config.identity || optind < argc)
-		return misuse(w.check || w.try
-				      ? "--check and --probe need files"
-				      : "--files, --masters and --identity are needed, and nothing else",
-			      "");
-	if (w.config.kubernetes.account && !w.config.kubernetes.server)
-		return misuse("--account needs --kubernetes", "");
-	return serve(&w.config);
+	if (w.check || w.try)
+		return misuse("--check and --probe need files", "");
+	if (w.hook && w.config.kubernetes.server && optind == argc)
+		return run_hook(w.hook, &w.config.kubernetes, w.hooked);
+	static const struct operator_config none;
+	const char *wrong = mistake_in(optind < argc ? &none : &w.config);
+	return wrong ? misuse(wrong, "") : serve(&w.config);
 }

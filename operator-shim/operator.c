@@ -3,9 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
-#include <signal.h>
 #include <sys/inotify.h>
-#include <sys/signalfd.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
@@ -27,17 +25,6 @@ struct loop {
 	const char *ready;        /* NULL once it is made */
 	int64_t scan_ns, tell_ns; /* when each is due, CLOCK_MONOTONIC */
 };
-
-static int open_signals(void)
-{
-	sigset_t set;
-
-	(void)sigemptyset(&set);
-	(void)sigaddset(&set, SIGTERM);
-	(void)sigaddset(&set, SIGINT);
-	int fd = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
-	return fd < 0 ? -errno : fd;
-}
 
 static int open_watch(const char *dir)
 {
@@ -117,7 +104,7 @@ static int run(struct loop *l)
 	return r < 0 ? r : 0;
 }
 
-int operator_run(const struct operator_config *c, struct err *err)
+int operator_run(const struct operator_config *c, int end_fd, struct err *err)
 {
 	const char *dir = c->dir;
 	CLEANUP(reconcile_free) struct reconcile *reconcile = NULL;
@@ -126,14 +113,12 @@ int operator_run(const struct operator_config *c, struct err *err)
 	CLEANUP(kube_free) struct kube *kube = NULL;
 	CLEANUP(files_free) struct files *files = NULL;
 	CLEANUP(teller_free) struct teller *teller = NULL;
-	CLEANUP(fd_close) int signals = open_signals();
 	CLEANUP(fd_close) int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (dir_fd < 0)
 		return err_set(err, -errno, "--files %s: %s", dir, err_text(-errno));
 	CLEANUP(fd_close) int watch = open_watch(dir);
-	if (watch < 0 || signals < 0)
-		return err_set(err, MIN(watch, signals), "cannot watch %s: %s", dir,
-			       err_text(MIN(watch, signals)));
+	if (watch < 0)
+		return err_set(err, watch, "cannot watch %s: %s", dir, err_text(watch));
 	int r = tls_open(c->identity, &tls, err);
 	if (r == 0)
 		r = masters_new(&(struct masters_config){.addresses = c->masters, .tls = tls}, &masters, err);
@@ -150,7 +135,7 @@ int operator_run(const struct operator_config *c, struct err *err)
 		return err_set(err, r, "out of memory");
 	struct loop l = {.dir_fd = dir_fd,
 			 .watch_fd = watch,
-			 .signal_fd = signals,
+			 .signal_fd = end_fd,
 			 .files = files,
 			 .teller = teller,
 			 .tls = tls,

@@ -1,8 +1,10 @@
 /*
- * operator - the loop of larder-operator: watches a folder, keeps the masters told, ends on SIGTERM or SIGINT.
+ * operator - the loop of larder-operator: watches a folder and keeps the masters told.
  */
 #ifndef OPERATOR_SHIM_OPERATOR_H
 #define OPERATOR_SHIM_OPERATOR_H
+
+#include <stdbool.h>
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
@@ -14,9 +16,18 @@ struct operator_config {
 	const char *identity;          /* folder with tls.crt, tls.key and ca.crt */
 	const char *ready;             /* a file to make when the masters have been told; NULL: none */
 	struct kube_config kubernetes; /* has the Secrets that no file has; .server NULL: nobody */
+	/* In the place of files, for cluster/controller.h: */
+	const char *lease;  /* "NAMESPACE/NAME" */
+	const char *holder; /* this operator's name in it */
+	uint64_t lease_s;   /* as lease_new() takes it */
+	const char *const *
+		desks; /* with the next two as in struct certify_config; NULL: somebody else sees to the identity */
+	const char *token, *authorities;
+	const char *metrics; /* ADDR:PORT, or NULL */
+	bool adds_masters;   /* the n-th of .masters is made master n of the group */
 };
 
-/* SIGTERM and SIGINT are blocked and rpc_init() was called. 0 after a signal, -errno with words. */
-MUST_CHECK int operator_run(const struct operator_config *c, struct err *err);
+/* Until @end_fd becomes readable: 0; -errno with words. rpc_init() was called. */
+MUST_CHECK int operator_run(const struct operator_config *c, int end_fd, struct err *err);
 
 #endif

@@ -5,9 +5,11 @@
 #include "operator-shim/reconcile.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/message.h"
 #include "operator-shim/quota_set.h"
 
 struct item {
@@ -20,6 +22,9 @@ struct item {
 	bool told;                        /* told_hash counts: the masters know it */
 	bool tried;                       /* in this round */
 	uint64_t generation;              /* the last one given */
+	char uid[40];                     /* of its object; "": it has none */
+	bool is_replaced;                 /* the masters may still have the dataset of a former object */
+	struct err *refusal;              /* owned: of what is to be done about it; NULL: none */
 };
 
 struct source_file {
@@ -48,6 +53,7 @@ static void item_done(struct item *it)
 {
 	(void)mem_free(it->namespace_);
 	(void)mem_free(it->name);
+	(void)mem_free(it->refusal);
 }
 
 struct reconcile *reconcile_free(struct reconcile *r)
@@ -95,19 +101,6 @@ static struct item *need_item(struct reconcile *r, bool is_secret, const char *n
 
 /* ---- hashes of content: the message without its generation ---- */
 
-static int hash_message(const ProtobufCMessage *m, struct hash256 *ret)
-{
-	size_t len = protobuf_c_message_get_packed_size(m);
-	uint8_t *bytes = mem_alloc(len);
-	if (!bytes)
-		return -ENOMEM;
-	(void)protobuf_c_message_pack(m, bytes);
-	*ret = hash256_of(bytes, len);
-	explicit_bzero(bytes, len); /* may be a secret */
-	(void)mem_free(bytes);
-	return 0;
-}
-
 static int hash_dataset(const struct dataset *d, struct hash256 *ret)
 {
 	Larder__V1__Dataset *m;
@@ -115,7 +108,7 @@ static int hash_dataset(const struct dataset *d, struct hash256 *ret)
 	if (r != 0)
 		return r;
 	m->generation = 0;
-	r = hash_message(&m->base, ret);
+	r = message_hash(&m->base, ret);
 	larder__v1__dataset__free_unpacked(m, NULL);
 	return r;
 }
@@ -126,7 +119,7 @@ int reconcile_hash_secret(const struct secret *s, struct hash256 *ret)
 	int r = secret_to_message(s, &m);
 	if (r != 0)
 		return r;
-	r = hash_message(&m->base, ret);
+	r = message_hash(&m->base, ret);
 	(void)secret_message_free(m);
 	return r;
 }
@@ -252,6 +245,7 @@ static void set_content(struct reconcile *r, struct dataset_file *content, const
 		CHECK(it);
 		if (it->generation == 0 || hash256_compare(&it->wanted, hashes) != 0)
 			it->generation = MAX(it->generation + 1, now);
+		it->refusal = mem_free(it->refusal);
 		it->wanted = *hashes++;
 		it->dataset = d;
 		d->generation = it->generation;
@@ -324,6 +318,28 @@ int reconcile_file(struct reconcile *r, const char *name, struct dataset_file *c
 	return s == 0 ? 0 : err_set(err, s, "%s: %s", name, err_text(s));
 }
 
+static bool is_of_another(const struct item *it, const char *uid)
+{
+	return it->uid[0] && uid[0] && strncmp(it->uid, uid, sizeof it->uid - 1) != 0;
+}
+
+bool reconcile_identify(struct reconcile *r, const char *namespace_, const char *name, const char *uid)
+{
+	struct item *it = find_item(r, false, namespace_, name);
+
+	if (!it)
+		return false;
+	bool is_other = is_of_another(it, uid);
+	(void)snprintf(it->uid, sizeof it->uid, "%s", uid);
+	if (!is_other)
+		return false;
+	it->is_replaced = true;
+	it->generation++;
+	if (it->dataset)
+		it->dataset->generation = it->generation;
+	return true;
+}
+
 /* ---- actions ---- */
 
 void reconcile_forget(struct reconcile *r)
@@ -334,8 +350,24 @@ void reconcile_forget(struct reconcile *r)
 	sweep(r);
 }
 
-int reconcile_found(struct reconcile *r, const char *namespace_, const char *name, uint64_t generation,
-		    bool goes)
+void reconcile_adopt(struct reconcile *r, const Larder__V1__Dataset *spec)
+{
+	struct item *it = find_item(r, false, spec->namespace_, spec->name);
+	Larder__V1__Dataset content = *spec;
+	struct hash256 hash;
+
+	content.generation = 0;
+	content.uid = NULL;
+	if (!it || it->told || !it->dataset || !it->uid[0] || strcmp(it->uid, spec->uid) != 0 ||
+	    message_hash(&content.base, &hash) != 0 || hash256_compare(&hash, &it->wanted) != 0)
+		return;
+	it->told = true;
+	it->told_hash = hash;
+	it->generation = it->dataset->generation = spec->generation;
+}
+
+int reconcile_found(struct reconcile *r, const char *namespace_, const char *name, const char *uid,
+		    uint64_t generation, bool goes)
 {
 	struct item *it = find_item(r, false, namespace_, name);
 
@@ -349,7 +381,10 @@ int reconcile_found(struct reconcile *r, const char *namespace_, const char *nam
 		it = need_item(r, false, namespace_, name);
 		if (!it)
 			return -ENOMEM;
+		(void)snprintf(it->uid, sizeof it->uid, "%s", uid);
 	}
+	if (it && is_of_another(it, uid))
+		it->is_replaced = true;
 	if (!it || (it->told && it->generation >= generation))
 		return 0;
 	it->told = true;
@@ -396,7 +431,7 @@ void reconcile_round(struct reconcile *r)
 /* What is to be done about the item; 0: nothing. */
 static int kind_of(const struct item *it)
 {
-	if (!it->dataset && !it->secret)
+	if (it->is_replaced || (!it->dataset && !it->secret))
 		return RECONCILE_DELETE_DATASET; /* sweep() keeps only those that the masters know */
 	if (it->told && hash256_compare(&it->told_hash, &it->wanted) == 0)
 		return 0;
@@ -424,8 +459,10 @@ bool reconcile_next(struct reconcile *r, struct reconcile_action *ret)
 			*ret = (struct reconcile_action){.kind = (enum reconcile_kind)kind,
 							 .secret = it->secret,
 							 .dataset = it->dataset,
+							 .uid = it->uid,
 							 .namespace_ = it->namespace_,
 							 .name = it->name,
+							 .is_replaced = it->is_replaced,
 							 .item = i};
 			return true;
 		}
@@ -444,13 +481,35 @@ void reconcile_told(struct reconcile *r, const struct reconcile_action *a, bool 
 
 	if (!well)
 		return;
+	it->refusal = mem_free(it->refusal);
 	if (a->kind == RECONCILE_DELETE_DATASET) {
-		it->told = false;
+		it->told = it->is_replaced = false;
+		it->tried = false; /* the one that replaces it is put in this round */
 		sweep(r);
 		return;
 	}
 	it->told = true;
 	it->told_hash = it->wanted;
+}
+
+void reconcile_refused(struct reconcile *r, const struct reconcile_action *a, int code, const char *words)
+{
+	if (a->kind == RECONCILE_PUT_QUOTAS)
+		return;
+	CHECK(a->item < r->item_count);
+	struct item *it = &r->items[a->item];
+
+	if (!it->refusal)
+		it->refusal = mem_calloc(1, sizeof *it->refusal);
+	if (it->refusal) /* else the next round notes it */
+		(void)err_set(it->refusal, code, "%s", words);
+}
+
+const struct err *reconcile_refusal(struct reconcile *r, const char *namespace_, const char *name)
+{
+	const struct item *it = find_item(r, false, namespace_, name);
+
+	return it ? it->refusal : NULL;
 }
 
 bool reconcile_pending(const struct reconcile *r)
@@ -459,4 +518,16 @@ bool reconcile_pending(const struct reconcile *r)
 		if (kind_of(&r->items[i]) != 0)
 			return true;
 	return !r->quotas.told;
+}
+
+bool reconcile_has_told(struct reconcile *r, const char *namespace_, const char *name)
+{
+	const struct item *it = find_item(r, false, namespace_, name);
+
+	return it && kind_of(it) == 0;
+}
+
+bool reconcile_has_told_quotas(const struct reconcile *r)
+{
+	return r->quotas.told;
 }

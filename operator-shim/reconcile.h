@@ -25,12 +25,20 @@ DEFINE_CLEANUP(struct reconcile *, reconcile_free)
 MUST_CHECK int reconcile_file(struct reconcile *r, const char *name, struct dataset_file *content,
 			      uint64_t now, struct err *err);
 
+/* That dataset is now of object @uid. Whether it was another's: then the masters are to delete that one first. */
+bool reconcile_identify(struct reconcile *r, const char *namespace_, const char *name, const char *uid);
+
 /* The masters have lost what they were told. */
 void reconcile_forget(struct reconcile *r);
 
-/* They hold a dataset of that @generation: the one that a file names gets a later one, unless this very one was told. @goes: if no
- * file names it, it is to be deleted. 0, -EFBIG, -ENOMEM. */
-MUST_CHECK int reconcile_found(struct reconcile *r, const char *namespace_, const char *name,
+/* They hold @spec. If that is what its object asks for, it counts as told: a later generation would have its sources listed again
+ * whenever another operator takes over. */
+void reconcile_adopt(struct reconcile *r, const Larder__V1__Dataset *spec);
+
+/* They hold a dataset of that @generation: the one that a file names gets a later one, unless this very one was told. If it is of
+ * object @uid ("": of none) and another has its name now, it is to be deleted first. @goes: if no file names it, it is to be
+ * deleted. 0, -EFBIG, -ENOMEM. */
+MUST_CHECK int reconcile_found(struct reconcile *r, const char *namespace_, const char *name, const char *uid,
 			       uint64_t generation, bool goes);
 
 /* The same of their quotas. */
@@ -57,10 +65,12 @@ struct reconcile_action {
 	enum reconcile_kind kind;
 	const struct secret *secret;       /* PUT_SECRET; borrowed until the next reconcile_file() */
 	const struct dataset *dataset;     /* PUT_DATASET; as above */
+	const char *uid;                   /* PUT_DATASET: of its object, or ""; as above */
 	const struct quota *const *quotas; /* PUT_QUOTAS; as above */
 	size_t quota_count;
 	uint64_t generation;           /* PUT_QUOTAS */
 	const char *namespace_, *name; /* always, "" of PUT_QUOTAS; as above */
+	bool is_replaced;              /* DELETE_DATASET: another has its name now */
 	size_t item;                   /* private */
 };
 
@@ -72,6 +82,16 @@ MUST_CHECK bool reconcile_next(struct reconcile *r, struct reconcile_action *ret
 
 /* The action last taken went well or not; then it comes again in the next round. */
 void reconcile_told(struct reconcile *r, const struct reconcile_action *a, bool well);
+
+/* Before that: the masters have answered it with @code and @words. */
+void reconcile_refused(struct reconcile *r, const struct reconcile_action *a, int code, const char *words);
+
+/* Why they do not take that dataset as its file says it now, borrowed until @r changes; NULL: they have not refused. */
+const struct err *reconcile_refusal(struct reconcile *r, const char *namespace_, const char *name);
+
+/* Whether the masters have that dataset as its file says it now; the quotas. */
+bool reconcile_has_told(struct reconcile *r, const char *namespace_, const char *name);
+bool reconcile_has_told_quotas(const struct reconcile *r);
 
 /* Whether anything is left to tell, in this round or later. */
 bool reconcile_pending(const struct reconcile *r);

@@ -264,6 +264,68 @@ static void running_out_of_memory_changes_nothing(void **state)
 	(void)reconcile_free(r);
 }
 
+static void a_dataset_of_another_object_is_deleted_before_it_is_put(void **state)
+{
+	struct reconcile *r;
+	assert_int_equal(reconcile_new(&r), 0);
+	assert_int_equal(says(r, "f", DATASET("a", "/a"), 1, NULL), 0);
+	assert_false(reconcile_identify(r, "default", "a", "first"));
+	(void)round_of(r, NULL);
+	assert_false(reconcile_identify(r, "default", "a", "first"));
+	assert_int_equal(says(r, "f", NULL, 2, NULL), 0);
+	assert_int_equal(says(r, "f", DATASET("a", "/a"), 3, NULL), 0);
+	assert_true(reconcile_identify(r, "default", "a", "second"));
+	assert_string_equal(round_of(r, "a"), "delete default/a");
+	assert_false(reconcile_has_told(r, "default", "a"));
+	assert_string_equal(round_of(r, NULL), "delete default/a, put default/a");
+	assert_false(reconcile_pending(r));
+	(void)reconcile_free(r);
+}
+
+static void a_dataset_made_again_while_no_operator_ran_does_not_keep_the_old_versions(void **state)
+{
+	CLEANUP(reconcile_free) struct reconcile *r = NULL;
+	assert_int_equal(reconcile_new(&r), 0);
+	assert_int_equal(says(r, "f", DATASET("a", "/a") DATASET("b", "/b") DATASET("c", "/c"), 1, NULL), 0);
+	for (const char *const *name = (const char *const[]){"a", "b", "c", NULL}; *name; name++)
+		assert_false(reconcile_identify(r, "default", *name, "second"));
+	assert_int_equal(reconcile_found(r, "default", "a", "first", 5, true), 0);
+	assert_int_equal(reconcile_found(r, "default", "b", "second", 5, true), 0);
+	assert_int_equal(reconcile_found(r, "default", "c", "", 5, true), 0);
+	assert_string_equal(round_of(r, NULL),
+			    "delete default/a, put default/a, put default/b, put default/c");
+	assert_int_equal(reconcile_found(r, "default", "d", "first", 5, true), 0);
+	assert_true(
+		reconcile_identify(r, "default", "d", "second")); /* whose spec is refused, or comes later */
+}
+
+static void refuse_next(struct reconcile *r)
+{
+	struct reconcile_action a;
+	reconcile_round(r);
+	assert_true(reconcile_next(r, &a));
+	reconcile_refused(r, &a, -EINVAL, "too long");
+	reconcile_told(r, &a, false);
+}
+
+static void a_refusal_is_kept_until_the_dataset_changes_or_is_taken(void **state)
+{
+	struct reconcile *r;
+	assert_int_equal(reconcile_new(&r), 0);
+	assert_int_equal(says(r, "f", DATASET("a", "/a"), 1, NULL), 0);
+	(void)round_of(r, "a");
+	assert_null(reconcile_refusal(r, "default", "a"));
+	refuse_next(r);
+	const struct err *why = reconcile_refusal(r, "default", "a");
+	assert_string_equal(why ? why->text : "", "too long");
+	assert_int_equal(says(r, "f", DATASET("a", "/b"), 2, NULL), 0);
+	assert_null(reconcile_refusal(r, "default", "a"));
+	refuse_next(r);
+	assert_string_equal(round_of(r, NULL), "put default/a");
+	assert_null(reconcile_refusal(r, "default", "a"));
+	(void)reconcile_free(r);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -274,6 +336,9 @@ int main(void)
 		cmocka_unit_test(a_node_that_lost_its_memory_is_told_everything),
 		cmocka_unit_test(generations_rise_with_changes_and_only_then),
 		cmocka_unit_test(two_files_cannot_name_one_dataset),
+		cmocka_unit_test(a_dataset_of_another_object_is_deleted_before_it_is_put),
+		cmocka_unit_test(a_dataset_made_again_while_no_operator_ran_does_not_keep_the_old_versions),
+		cmocka_unit_test(a_refusal_is_kept_until_the_dataset_changes_or_is_taken),
 		cmocka_unit_test(quotas_are_told_first_all_at_once_and_when_they_change),
 		cmocka_unit_test(
 			a_node_is_told_that_there_is_no_quota_as_a_former_operator_may_have_told_of_some),

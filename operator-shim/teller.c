@@ -8,7 +8,6 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
-#include "operator-shim/feeder.h"
 #include "operator-shim/fetcher.h"
 
 #define ASK_EVERY_NS   (2 * NS_PER_S)
@@ -25,9 +24,13 @@ struct teller {
 	struct fetcher *fetcher; /* NULL: there is no API server */
 	struct rng rng;
 	bool complained, has_told;
-	bool looked_whole;  /* at what the masters hold, while all files could be read */
-	uint64_t cluster;   /* 0: none was looked at yet */
-	int64_t backoff_ns; /* 0: all goes well */
+	bool looked_whole;       /* at what the masters hold, while all files could be read */
+	uint64_t cluster;        /* 0: none was looked at yet */
+	int64_t backoff_ns;      /* 0: all goes well */
+	feeder_left_fn *left_ns; /* NULL: without end */
+	bool (*is_gone)(void *ctx, const char *namespace_,
+			const char *name); /* NULL: what no file names is */
+	void *ctx;
 };
 
 int teller_new(struct masters *masters, struct kube *kube, struct reconcile *reconcile, uint64_t seed,
@@ -76,7 +79,10 @@ static int look_at_datasets(struct teller *t, bool whole, struct err *err)
 		for (size_t i = 0; !r && i < page->n_datasets; i++) {
 			const Larder__V1__Dataset *d = page->datasets[i]->spec;
 			(void)snprintf(after, sizeof after, "%s", page->datasets[i]->name);
-			r = d ? reconcile_found(t->reconcile, d->namespace_, d->name, d->generation, whole)
+			if (d)
+				reconcile_adopt(t->reconcile, d);
+			r = d ? reconcile_found(t->reconcile, d->namespace_, d->name, d->uid, d->generation,
+						whole)
 			      : 0;
 		}
 		more = page->more && page->n_datasets;
@@ -124,17 +130,19 @@ static bool ask(struct teller *t, bool whole)
 
 /* ---- telling ---- */
 
-static int put_dataset(struct teller *t, const struct dataset *d, struct err *err)
+static int put_dataset(struct teller *t, const struct reconcile_action *a, struct err *err)
 {
 	Larder__V1__PutDatasetRequest q = LARDER__V1__PUT_DATASET_REQUEST__INIT;
 	ProtobufCMessage *reply = NULL;
-	int r = dataset_to_message(d, &q.dataset);
+	int r = dataset_to_message(a->dataset, &q.dataset);
 	if (r != 0)
 		return err_set(err, r, "out of memory");
+	q.dataset->uid = (char *)(uintptr_t)a->uid; /* lent to a request, which only reads it */
 	r = masters_ask(t->masters, "PutDataset", &q.base, &larder__v1__put_dataset_reply__descriptor,
 			CALL_NS, &reply, err);
 	if (r == 0)
 		protobuf_c_message_free_unpacked(reply, NULL);
+	q.dataset->uid = NULL;
 	larder__v1__dataset__free_unpacked(q.dataset, NULL);
 	return r;
 }
@@ -171,7 +179,7 @@ static int carry_out(struct teller *t, const struct reconcile_action *a, struct 
 	case RECONCILE_PUT_SECRET:
 		return feeder_put(t->feeder, a->secret, (uint64_t)(clock_wall_ns() / NS_PER_MS));
 	case RECONCILE_PUT_DATASET:
-		return put_dataset(t, a->dataset, err);
+		return put_dataset(t, a, err);
 	case RECONCILE_DELETE_DATASET:
 		break;
 	}
@@ -192,6 +200,8 @@ static int tell(struct teller *t, const struct reconcile_action *a)
 		log_write(LOG_WARN, "masters refuse", LOG_STR("call", said[a->kind]),
 			  LOG_STR("namespace", a->namespace_), LOG_STR("name", a->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);
+	if (r && !masters_gave_no_answer(r) && r != -ESTALE)
+		reconcile_refused(t->reconcile, a, r, err_words(&err, r));
 	reconcile_told(t->reconcile, a, r == 0);
 	return r;
 }
@@ -231,6 +241,11 @@ static bool tell_all(struct teller *t)
 			feeder_flush(t->feeder, FEED_NS);
 			fed = true;
 		}
+		if (a.kind == RECONCILE_DELETE_DATASET && !a.is_replaced && t->is_gone &&
+		    !t->is_gone(t->ctx, a.namespace_, a.name))
+			continue;
+		if (t->left_ns && t->left_ns(t->ctx) < CALL_NS)
+			return false;
 		int r = tell(t, &a);
 		if (masters_gave_no_answer(r))
 			return false;
@@ -260,4 +275,23 @@ int64_t teller_run(struct teller *t, bool whole, int64_t now_ns)
 bool teller_has_told(const struct teller *t)
 {
 	return t->has_told;
+}
+
+void teller_asks_first(struct teller *t, feeder_left_fn *left_ns,
+		       bool (*is_gone)(void *ctx, const char *namespace_, const char *name), void *ctx)
+{
+	feeder_fence(t->feeder, left_ns, ctx);
+	t->left_ns = left_ns;
+	t->is_gone = is_gone;
+	t->ctx = ctx;
+}
+
+uint64_t teller_cluster(const struct teller *t)
+{
+	return t->cluster;
+}
+
+const struct err *teller_secret_trouble(const struct teller *t, const char *namespace_, const char *name)
+{
+	return fetcher_trouble(t->fetcher, namespace_, name);
 }

@@ -6,6 +6,7 @@
 
 #include "common/kube.h"
 #include "common/master/masters.h"
+#include "operator-shim/feeder.h"
 #include "operator-shim/reconcile.h"
 
 struct teller;
@@ -23,5 +24,16 @@ int64_t teller_run(struct teller *t, bool whole, int64_t now_ns);
 
 /* Whether the masters have had all that there was to put in a round. */
 bool teller_has_told(const struct teller *t);
+
+/* Before the first run: nothing is told, credentials included, by a call that could take longer than @left_ns says, and a dataset
+ * that no file names is deleted only once @is_gone says so. */
+void teller_asks_first(struct teller *t, feeder_left_fn *left_ns,
+		       bool (*is_gone)(void *ctx, const char *namespace_, const char *name), void *ctx);
+
+/* Which the masters said they are; 0: none yet. */
+uint64_t teller_cluster(const struct teller *t);
+
+/* As fetcher_trouble(). */
+const struct err *teller_secret_trouble(const struct teller *t, const char *namespace_, const char *name);
 
 #endif

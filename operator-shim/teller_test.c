@@ -2,6 +2,7 @@
 #include <ftw.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -204,6 +205,34 @@ static void rounds_pass(bool whole)
 	}
 }
 
+static _Atomic int64_t lease_ns;
+static atomic_uint refusals;
+
+static int64_t left_ns(void *ctx)
+{
+	int64_t ns = lease_ns;
+
+	refusals += !ns;
+	return ns;
+}
+
+static void one_that_has_lost_the_lease_gives_no_master_its_old_credential(void **state)
+{
+	uint64_t generation = 0;
+
+	lease_ns = TEST_MASTER_NS;
+	teller_asks_first(teller, left_ns, NULL, NULL);
+	file_says(DATASET("a", "s") SECRET("s", "old"), 5);
+	TEST_UNTIL(told(true) && is_held("default/a", "s"));
+	lease_ns = 0;
+	test_master_kill(&master);
+	test_master_start(&master);
+	TEST_UNTIL(refusals >= 2 || is_held("default/a", "s")); /* the first try is over */
+	assert_false(is_held("default/a", "s"));
+	lease_ns = TEST_MASTER_NS;
+	assert_string_equal(pulled(&node, "default/a", "s", &generation, true), "old");
+}
+
 static void a_former_operator_has_given_many(void)
 {
 	static char text[1 << 16];
@@ -250,6 +279,7 @@ int main(void)
 		TEST(a_node_gets_the_credentials_that_a_dataset_names_and_nobody_else_any),
 		TEST(a_master_that_was_killed_is_given_all_again_without_a_round),
 		TEST(a_node_with_a_generation_of_the_future_still_gets_what_the_files_say),
+		TEST(one_that_has_lost_the_lease_gives_no_master_its_old_credential),
 		TEST(a_secret_that_went_while_no_operator_ran_is_forgotten_once_all_files_are_read),
 		TEST(one_that_the_api_server_cannot_be_asked_for_stays),
 	};

@@ -178,13 +178,19 @@ uint64_t cache_dataset_allowance(struct cache *c, uint32_t dataset)
 	return most == UINT64_MAX ? most : watermark_high(most);
 }
 
+void cache_passed_through(struct cache_object *o)
+{
+	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, o->size);
+}
+
 void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dataset_stats *ret)
 {
 	CHECK(dataset < CACHE_DATASETS_MAX);
 	const struct dataset_counters *d = &c->datasets[dataset];
 	uint16_t number = atomic_load(&c->share_of[dataset]);
 	*ret = (struct cache_dataset_stats){.source_bytes = atomic_load(&d->source_bytes),
-					    .served_bytes = atomic_load(&d->served_bytes)};
+					    .served_bytes = atomic_load(&d->served_bytes),
+					    .local_bytes = atomic_load(&d->local_bytes)};
 	(void)pthread_mutex_lock(&c->fetch_lock);
 	ret->reading_bytes = c->fair.parties[fair_party(dataset, false)].taken;
 	ret->loading_bytes = c->fair.parties[fair_party(dataset, true)].taken;

@@ -50,6 +50,7 @@ struct node_dataset {
 	Larder__V1__DatasetStatus__Phase phase;
 	char message_text[DATASET_ERROR_TEXT]; /* why it is not ready, or what the last sync said */
 	int last_error;
+	uint64_t slow_publishes;  /* see node_dataset_note_slow_publish() */
 	struct catalog_head head; /* version 0: none */
 	struct manifest_stats stats;
 	struct conflicts *

@@ -157,6 +157,10 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	set_text(&s->name, d->set->spec->name);
 	if (d->message_text[0])
 		set_text(&s->message, d->message_text);
+	s->code = d->last_error;
+	s->generation = d->set->spec->generation;
+	s->local_bytes = c.local_bytes;
+	s->slow_publishes = d->slow_publishes;
 	s->phase = d->phase;
 	s->version = d->head.version;
 	s->committed_ns = d->head.committed_ns;

@@ -331,8 +331,10 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	(void)pthread_mutex_unlock(&o->lock);
 	bool answered = true;
 	(void)atomic_fetch_add(hit ? &c->counters.hit_bytes : &c->counters.miss_bytes, r->length);
-	if (hit)
+	if (hit) {
+		(void)atomic_fetch_add(&c->datasets[o->dataset].local_bytes, r->length);
 		answered = answer_serve(o, r, &a, now);
+	}
 	fetch_launch(&launch);
 	if (expired || failed) {
 		struct err err;

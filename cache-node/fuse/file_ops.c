@@ -91,6 +91,8 @@ static int32_t open_locked(struct session *s, fuse_req_t req, struct shm_node *n
 
 	if (id <= 0)
 		node->flags |= SHM_NODE_PAGES | (f->size < BACKING_LEAST ? SHM_NODE_SMALL : 0);
+	else if (f->object)
+		cache_passed_through(f->object);
 	closed_reopen(s, f);
 	open_file_hold(f);
 	return answer_open(s, req, node, id, fi) ? 0 : forget_open(s, node, f);

@@ -17,7 +17,7 @@
 #include <sys/types.h>
 
 #include "cache-node/cache.h"
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/base/hash.h"

@@ -193,13 +193,13 @@ static void note_end(struct entry *e, int r, const struct err *err)
 	drop_paths(e->job->spec);
 }
 
-/* Of a load the files whose home this node is. An eviction is of all that is here, whoever brought it. */
+/* Of a load that names no nodes the files whose home this one is. An eviction is of all that is here, whoever brought it. */
 static int run_share(struct entry *e, struct node_dataset *d, struct err *err)
 {
 	struct job_members members = {.replicas = 1};
 	struct placement_node *nodes = NULL;
 
-	if (e->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD &&
+	if (e->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !e->job->spec->n_nodes &&
 	    node_dataset_members(d, &nodes, &members.count, &members.self))
 		return err_set(err, -ENOMEM, "out of memory");
 	members.nodes = nodes;

@@ -31,11 +31,13 @@ struct member {
 	bool runs, hears, pulls; /* those were started */
 	bool serves;             /* chunks; the member's own thread's, as the next */
 	uint32_t serve_tries;
+	struct hash256 reported; /* that the leader has; the same */
 
 	pthread_mutex_t lock; /* of the following */
 	pthread_cond_t wake;
 	struct masters_watch *watch; /* NULL: none now */
 	uint64_t incarnation;        /* 0: it is not registered */
+	uint64_t reports_life; /* of the leader that wants reports; 0: none does. Written by the own thread */
 	struct err trouble;
 	struct list shares; /* the thread that hears adds them, the member's own frees them */
 	uint32_t share_count;

@@ -7,6 +7,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/rpc.h"
 
 #define FIRST_NS \
 	(500 * NS_PER_MS) /* to register before the watch begins, so that it tells of this node too */
@@ -80,6 +81,45 @@ static int join(struct member *m, int64_t timeout_ns, int64_t *ret_next_ns, stru
 	return 0;
 }
 
+/* Puts a report into @q, whose bytes are the caller's, unless the leader wants none or has this one. Returns its hash. */
+static struct hash256 add_report(struct member *m, Larder__V1__HeartbeatRequest *q)
+{
+	Larder__V1__StatusReply *status;
+
+	if (!m->reports_life || !m->c.report || m->c.report(m->c.report_ctx, m, &status) != 0)
+		return m->reported;
+	size_t len = larder__v1__status_reply__get_packed_size(status);
+	uint8_t *bytes =
+		len < RPC_MESSAGE_MAX / 2 ? mem_alloc(len) : NULL; /* the heartbeat must get through */
+	struct hash256 hash =
+		bytes ? hash256_of(bytes, larder__v1__status_reply__pack(status, bytes)) : m->reported;
+	larder__v1__status_reply__free_unpacked(status, NULL);
+	if (hash256_compare(&hash, &m->reported) != 0)
+		q->report = (ProtobufCBinaryData){len, TAKE(bytes)};
+	(void)mem_free(bytes);
+	return hash;
+}
+
+/* A leader of another @life may have nothing, and gets a report at once. */
+static void note_reported(struct member *m, uint64_t life, const struct hash256 *report)
+{
+	m->reported = life == m->reports_life ? *report : (struct hash256){{0}};
+	(void)pthread_mutex_lock(&m->lock);
+	m->news = m->news || (life && life != m->reports_life);
+	m->reports_life = life;
+	(void)pthread_mutex_unlock(&m->lock);
+}
+
+void member_has_news(struct member *m)
+{
+	(void)pthread_mutex_lock(&m->lock);
+	if (m->reports_life) {
+		m->news = true;
+		(void)pthread_cond_broadcast(&m->wake);
+	}
+	(void)pthread_mutex_unlock(&m->lock);
+}
+
 static int beat(struct member *m, uint64_t incarnation, int64_t *ret_next_ns, struct err *err)
 {
 	Larder__V1__HeartbeatRequest q = LARDER__V1__HEARTBEAT_REQUEST__INIT;
@@ -88,15 +128,20 @@ static int beat(struct member *m, uint64_t incarnation, int64_t *ret_next_ns, st
 	q.incarnation = incarnation;
 	q.used_bytes = tier_bytes(m, true);
 	bool shares_run = member_shares_tell(m, &q);
+	const struct hash256 report = add_report(m, &q);
 	int r = masters_ask(m->masters, "Heartbeat", &q.base, &larder__v1__heartbeat_reply__descriptor,
 			    ASK_NS, &reply, err);
 	for (size_t i = 0; i < q.n_jobs; i++)
 		larder__v1__job_share__free_unpacked(q.jobs[i], NULL);
 	(void)mem_free(q.jobs);
-	if (r)
+	(void)mem_free(q.report.data);
+	if (r) {
+		m->reported = (struct hash256){{0}}; /* it may have come or not */
 		return r;
-	*ret_next_ns = shares_run ? SHARES_NS
-				  : ((const Larder__V1__HeartbeatReply *)(const void *)reply)->heartbeat_ns;
+	}
+	const Larder__V1__HeartbeatReply *is = (const void *)reply;
+	note_reported(m, is->reports_life, &report);
+	*ret_next_ns = shares_run ? SHARES_NS : is->heartbeat_ns;
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;
 }
@@ -129,6 +174,7 @@ static struct certify_config certifying(const struct member *m)
 				       .desks = m->c.desks,
 				       .token = m->c.token,
 				       .dir_fd = m->identity_fd,
+				       .authorities = m->c.authorities,
 				       .ends_soon = on_ends_soon};
 }
 
@@ -271,6 +317,30 @@ struct tls *member_identity(struct member *m)
 	struct tls *tls = m->connected ? m->tls : NULL;
 	(void)pthread_mutex_unlock(&m->lock);
 	return tls;
+}
+
+int member_authorize(struct member *m, char *dataset, char *token, ProtobufCBinaryData *ret, struct err *err)
+{
+	Larder__V1__AuthorizeRequest q = LARDER__V1__AUTHORIZE_REQUEST__INIT;
+	ProtobufCMessage *reply = NULL;
+
+	if (!member_identity(m))
+		return err_set(err, -ERR_UNREACHABLE, "the masters do not know this node yet: %s",
+			       member_trouble(m).text);
+	q.dataset = dataset;
+	q.token = token;
+	int r = masters_ask(m->masters, "Authorize", &q.base, &larder__v1__authorize_reply__descriptor,
+			    MASTERS_REVIEW_NS + ASK_NS, &reply, err);
+	if (r)
+		return masters_gave_no_answer(r)
+			       ? err_wrap(err, -ERR_UNREACHABLE,
+					  "the masters do not say whether this pod may read %s", dataset)
+			       : r;
+	Larder__V1__AuthorizeReply *is = (void *)reply;
+	*ret = is->capability;
+	is->capability = (ProtobufCBinaryData){0};
+	protobuf_c_message_free_unpacked(reply, NULL);
+	return 0;
 }
 
 struct err member_trouble(struct member *m)

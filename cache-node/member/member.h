@@ -27,6 +27,7 @@ struct member_config {
 		desks; /* where masters give out certificates, ended by NULL; NULL: somebody else sees to those files */
 	const char *
 		token; /* with them: the file of what this node proves itself by while it has no certificate */
+	const char *authorities; /* the same: of whom it trusts then; NULL: ca.crt of the identity */
 	const char *address;     /* of this node's gRPC */
 	const char *chunks;      /* where it gives other nodes manifest chunks; NULL: it gives none */
 	uint64_t instance;       /* the same for all workers that share a node memory */
@@ -34,6 +35,10 @@ struct member_config {
 	struct datasets *datasets;
 	struct cache *cache;
 	struct jobs *jobs;
+	/* How the node is, while the operator wants to know: 0 with *ret owned by the caller, or -ENOMEM. NULL: that is not
+	 * told. */
+	int (*report)(void *ctx, struct member *m, Larder__V1__StatusReply **ret);
+	void *report_ctx;
 };
 
 /* Returns at once. 0 and hands *ret to the caller; -errno. */
@@ -51,6 +56,13 @@ struct member *member_free(struct member *m);
 /* Has the masters give a job to all nodes. As jobs_run(), with the progress of all together; what the masters say, with words. */
 MUST_CHECK int member_run(struct member *m, const Larder__V1__JobSpec *spec, job_progress_fn progress,
 			  void *ctx, struct err *err);
+
+/* Asks the masters for a capability of the pod that has @token. 0 with ret->data owned by the caller; what they say, with words. */
+MUST_CHECK int member_authorize(struct member *m, char *dataset, char *token, ProtobufCBinaryData *ret,
+				struct err *err);
+
+/* Something has changed that the operator waits for: it is not left to the next heartbeat. */
+void member_has_news(struct member *m);
 
 /* Who this node is and whom it trusts, borrowed for the member's life; NULL: it has no certificate yet. */
 struct tls *member_identity(struct member *m);

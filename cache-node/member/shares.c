@@ -118,11 +118,11 @@ int member_shares_hear(struct member *m, const Larder__V1__Changes *c, uint64_t 
 
 /* ---- as the heartbeat tells ---- */
 
-static Larder__V1__JobProgress *failure(const char *why)
+static Larder__V1__JobProgress *ended_as(Larder__V1__JobProgress__State state, const char *why)
 {
 	Larder__V1__JobProgress p = LARDER__V1__JOB_PROGRESS__INIT;
 
-	p.state = LARDER__V1__JOB_PROGRESS__STATE__FAILED;
+	p.state = state;
 	p.message = (char *)(uintptr_t)why; /* only read */
 	return message_copy(&p.base);
 }
@@ -132,6 +132,14 @@ static bool is_sync(const struct share *s)
 	return s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC;
 }
 
+static bool is_for(const Larder__V1__JobSpec *spec, const char *node)
+{
+	for (size_t i = 0; i < spec->n_nodes; i++)
+		if (strcmp(spec->nodes[i], node) == 0)
+			return true;
+	return !spec->n_nodes;
+}
+
 static void begin(struct member *m, struct share *s)
 {
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(m->c.datasets, s->job->dataset);
@@ -139,9 +147,13 @@ static void begin(struct member *m, struct share *s)
 
 	if (is_sync(s) && (!d || !node_dataset_is_builder(d)))
 		return;
+	if (!is_for(s->job->spec, tls_self(m->tls).name)) {
+		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__COMPLETE, "");
+		return;
+	}
 	int r = jobs_share(m->c.jobs, s->job->spec, s->id, &err);
 	if (r && r != -EAGAIN)
-		s->end = failure(err_words(&err, r));
+		s->end = ended_as(LARDER__V1__JOB_PROGRESS__STATE__FAILED, err_words(&err, r));
 	if (!r)
 		log_write(LOG_INFO, "a share of a job of the cluster begins",
 			  LOG_INT("cluster-job", s->job->job), LOG_STR("job", s->id), NULL);
@@ -161,6 +173,10 @@ static Larder__V1__JobProgress *progress_of(struct member *m, struct share *s)
 		return NULL;
 	Larder__V1__JobProgress now = *list->jobs[0]->progress;
 	now.n_failures = MIN(now.n_failures, (size_t)FAILURES);
+	for (size_t i = 0; i < now.n_failures; i++) { /* they are the list's, and had no name */
+		char *name = mem_strdup(tls_self(m->tls).name);
+		now.failures[i]->node = name ? name : now.failures[i]->node;
+	}
 	if (!list->jobs[0]->ended_ns)
 		now.state = LARDER__V1__JOB_PROGRESS__STATE__RUNNING;
 	else
@@ -183,7 +199,8 @@ static int end_job(struct member *m, char *dataset, uint64_t job, Larder__V1__Jo
 static void tell(struct member *m, struct share *s, uint64_t turn, uint64_t cut_for,
 		 Larder__V1__HeartbeatRequest *q)
 {
-	if (s->turn != turn && s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD)
+	if (s->turn != turn && s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD &&
+	    !s->job->spec->n_nodes)
 		share_stop(m, s);
 	s->turn = turn;
 	if (!s->id[0] && !s->end)

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 #include "cache-node/supervisor/node_memory.h"
 #include "cache-node/supervisor/supervisor.h"
 #include "common/base/attr.h"

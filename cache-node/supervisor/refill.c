@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"

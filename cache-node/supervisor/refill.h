@@ -9,7 +9,7 @@
 
 #include "cache-node/node_config.h"
 #include "cache-node/supervisor/adopt.h"
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
 

@@ -19,7 +19,7 @@
 #include "cache-node/fuse/handshake.h"
 #include "cache-node/supervisor/adopt.h"
 #include "cache-node/supervisor/control.h"
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 #include "cache-node/supervisor/refill.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"

@@ -1,6 +1,7 @@
 #include "common/base/bytes.h"
 
 #include <errno.h>
+#include <string.h>
 
 size_t put_varint(uint8_t *p, uint64_t v)
 {
@@ -98,4 +99,34 @@ int hex_decode(const char *hex, uint8_t *ret, size_t len)
 		ret[i] = (uint8_t)(high << 4 | low);
 	}
 	return hex[2 * len] ? -EINVAL : 0;
+}
+
+static int base64_digit(char c)
+{
+	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+	const char *at = c ? strchr(digits, c) : NULL;
+	return at ? (int)(at - digits) : -1;
+}
+
+/* RFC 4648 section 4, line breaks and blanks ignored. @out holds 3/4 of the text. 0 or -EINVAL. */
+int base64_decode(const char *text, char *out, size_t *ret_len)
+{
+	uint32_t bits = 0;
+	size_t digits = 0, pads = 0, n = 0;
+
+	for (; *text; text++) {
+		if (strchr(" \r\n\t", *text))
+			continue;
+		int v = *text == '=' ? 0 : base64_digit(*text);
+		pads += *text == '=';
+		if (v < 0 || pads > 2 || (pads > 0 && *text != '='))
+			return -EINVAL;
+		bits = bits << 6 | (uint32_t)v;
+		if (++digits % 4 != 0)
+			continue;
+		for (size_t i = 0; i < 3 - pads; i++)
+			out[n++] = (char)(bits >> (16 - 8 * i) & 255);
+	}
+	*ret_len = n;
+	return digits % 4 == 0 ? 0 : -EINVAL;
 }

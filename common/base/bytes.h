@@ -149,4 +149,8 @@ void hex_encode(const uint8_t *bytes, size_t len, char *out);
 /* Decodes exactly 2 * @len digits of @hex. 0 or -EINVAL. */
 MUST_CHECK int hex_decode(const char *hex, uint8_t *ret, size_t len);
 
+/* Decodes base64 (RFC 4648) into @out, which holds BASE64_DECODED_MAX of its length. 0 or -EINVAL. */
+#define BASE64_DECODED_MAX(len) ((len) / 4 * 3 + 3)
+MUST_CHECK int base64_decode(const char *text, char *out, size_t *ret_len);
+
 #endif

@@ -276,7 +276,7 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_NOEXEC:
 		d->volume.noexec = v != 0;
 		break;
-	default: /* accepted, and kept by nobody yet */
+	default: /* nothing that masters or nodes act on */
 		break;
 	}
 }

@@ -102,7 +102,7 @@ static void assert_full(const struct dataset *d)
 	assert_int_equal(d->access.gid, 100);
 	assert_int_equal(d->access.mode, 0440);
 	assert_true(d->volume.noexec);
-	const char *const unacted[] = {"spec.cache.placement", "spec.cache.replicas", "spec.volume.create"};
+	const char *const unacted[] = {"spec.cache.placement", "spec.cache.replicas"};
 	assert_int_equal(d->unacted.count, LENGTH(unacted));
 	for (size_t i = 0; i < LENGTH(unacted); i++)
 		assert_string_equal(d->unacted.items[i], unacted[i]);

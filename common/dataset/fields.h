@@ -77,6 +77,8 @@ void nearest_words(const struct nearest *n, char *out, size_t len);
 
 /* Parses what a field of a number's type may hold. 0, -EINVAL with words that say what is right. */
 MUST_CHECK int field_number(enum field_id id, const char *text, int64_t *ret, struct err *err);
+/* Parses a DURATION of any field into nanoseconds. 0, -EINVAL, -ERANGE. */
+MUST_CHECK int field_duration(const char *text, int64_t *ret);
 /* Checks the limits of a number that came by another way. */
 MUST_CHECK int field_number_check(enum field_id id, int64_t value, struct err *err);
 /* The place of @text in the words of an ENUM. */

@@ -4,6 +4,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
 
@@ -128,39 +129,9 @@ int secret_assign(struct secret *s, const char *key, const char *value, size_t l
 	return 0;
 }
 
-static int base64_digit(char c)
-{
-	static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-	const char *at = c ? strchr(digits, c) : NULL;
-	return at ? (int)(at - digits) : -1;
-}
-
-/* RFC 4648 section 4, line breaks and blanks ignored. @out holds 3/4 of the text. 0 or -EINVAL. */
-static int base64_decode(const char *text, char *out, size_t *ret_len)
-{
-	uint32_t bits = 0;
-	size_t digits = 0, pads = 0, n = 0;
-
-	for (; *text; text++) {
-		if (strchr(" \r\n\t", *text))
-			continue;
-		int v = *text == '=' ? 0 : base64_digit(*text);
-		pads += *text == '=';
-		if (v < 0 || pads > 2 || (pads > 0 && *text != '='))
-			return -EINVAL;
-		bits = bits << 6 | (uint32_t)v;
-		if (++digits % 4 != 0)
-			continue;
-		for (size_t i = 0; i < 3 - pads; i++)
-			out[n++] = (char)(bits >> (16 - 8 * i) & 255);
-	}
-	*ret_len = n;
-	return digits % 4 == 0 ? 0 : -EINVAL;
-}
-
 int secret_assign_base64(struct secret *s, const char *key, const char *text, struct err *err)
 {
-	size_t size = strlen(text) / 4 * 3 + 3, len;
+	size_t size = BASE64_DECODED_MAX(strlen(text)), len;
 	char *value = mem_alloc(size);
 	if (!value)
 		return err_set(err, -ENOMEM, "out of memory");

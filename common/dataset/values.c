@@ -110,7 +110,7 @@ static int take_unit(const char **text, int64_t *ret)
 	return -EINVAL;
 }
 
-static int parse_duration(const char *text, int64_t *ret)
+int field_duration(const char *text, int64_t *ret)
 {
 	int64_t sum = 0, v, unit;
 	int count, r;
@@ -173,7 +173,7 @@ static int parse(enum field_type type, const char *text, int64_t *ret)
 	case FIELD_TYPE_QUANTITY:
 		return parse_quantity(text, ret);
 	case FIELD_TYPE_DURATION:
-		return parse_duration(text, ret);
+		return field_duration(text, ret);
 	case FIELD_TYPE_MODE:
 		return parse_mode(text, ret);
 	case FIELD_TYPE_VERSION:

@@ -1,5 +1,5 @@
 /*
- * http - one thread with one libcurl multi handle: tasks, timers and GET, HEAD or POST transfers run on it.
+ * http - one thread with one libcurl multi handle: tasks, timers and transfers run on it.
  *
  * Other threads only post tasks; everything else here is called on the loop's thread, and all callbacks come on it. That
  * is why nothing in a transfer needs a lock. libcurl stays behind this header; plain requests for objects go past it (wire.h).
@@ -87,8 +87,10 @@ void http_pool_limit(struct http_pool *pool, uint32_t at_once);
 
 /* What is sent. Strings are borrowed until the transfer has ended. */
 struct http_request {
-	bool head;        /* HEAD instead of GET */
-	const char *post; /* POST of this text instead of GET; not of a plain one. NULL: none */
+	bool head;          /* HEAD instead of GET */
+	const char *post;   /* POST of this text instead of GET; not of a plain one. NULL: none */
+	const char *method; /* in the place of those words; the same. NULL: none */
+	int64_t silence_ns; /* that an answer may keep, where that is more than the pool allows */
 	const char *url;
 	const char *const *headers; /* "Name: value" */
 	size_t header_count;

@@ -226,6 +226,8 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 		rc = curl_easy_setopt(e, CURLOPT_USERAGENT, "larder/" LARDER_VERSION);
 	if (rc == CURLE_OK)
 		rc = curl_easy_setopt(e, CURLOPT_URL, r->url);
+	if (rc == CURLE_OK && r->method)
+		rc = curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, r->method);
 	if (rc == CURLE_OK && r->proxy)
 		rc = curl_easy_setopt(e, CURLOPT_PROXY, r->proxy);
 	if (rc == CURLE_OK)
@@ -449,7 +451,7 @@ static void timer_fired(struct http_timer *timer)
 {
 	struct http_transfer *t = CONTAINER_OF(timer, struct http_transfer, timer);
 	struct http_loop *loop = t->pool->loop;
-	int64_t patience_ns = 2 * t->pool->config.connect_timeout_ns;
+	int64_t patience_ns = MAX(2 * t->pool->config.connect_timeout_ns, t->request.silence_ns);
 
 	if (t->abort_code) {
 		end(t, t->abort_code);

@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <semaphore.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -16,6 +17,7 @@
 #include "common/kube/objects.h"
 
 #define CONNECTIONS 8u
+#define WATCHES     32u             /* each has a connection for minutes */
 #define CONNECT_NS  (15 * NS_PER_S) /* calls mostly end sooner, by their own deadlines */
 #define FILE_MAX    (1u << 20)
 #define PIECE_BYTES 16384u
@@ -24,9 +26,10 @@
 struct kube {
 	char *server, *token_path, *ca_path;
 	struct http_loop *loop;
-	struct http_pool *pool;
+	struct http_pool *pool, *watches;
 	_Atomic uint32_t count; /* of calls, also those that are only posted */
 	struct list calls;      /* the thread's */
+	bool stopped;           /* the same */
 	struct http_task end;
 };
 
@@ -36,7 +39,8 @@ struct call {
 	struct http_task begin;
 	struct http_timer deadline;
 	struct http_transfer transfer;
-	int64_t began_ns, timeout_ns;
+	int64_t began_ns;
+	struct kube_request request; /* without its path and body */
 	char *url, *body, *ca, *authorization;
 	const char *headers[3];
 	char *answer;
@@ -109,17 +113,32 @@ static void finish(struct call *c, int status, cJSON *answer, const struct err *
 	call_free(c);
 }
 
+#define METADATA "Accept: application/json;g=meta.k8s.io;v=v1;as=PartialObjectMetadata"
+
+static const char *accept_of(const struct kube_request *q)
+{
+	return !q->metadata_alone ? "Accept: application/json" : q->event ? METADATA : METADATA "List";
+}
+
 static int on_request(struct http_transfer *t, struct http_request *ret)
 {
+	static const struct {
+		const char *method, *type;
+	} verbs[] = {[KUBE_PLAIN] = {NULL, "Content-Type: application/json"},
+		     [KUBE_APPLY] = {"PATCH", "Content-Type: application/apply-patch+yaml"},
+		     [KUBE_MERGE] = {"PATCH", "Content-Type: application/merge-patch+json"},
+		     [KUBE_DELETE] = {"DELETE", "Content-Type: application/json"}};
 	struct call *c = CONTAINER_OF(t, struct call, transfer);
 
 	if (read_account(c->kube, &c->ca, &c->authorization, &c->why) != 0)
 		return -ERR_UNREACHABLE;
 	c->headers[0] = c->authorization;
-	c->headers[1] = "Accept: application/json";
-	c->headers[2] = "Content-Type: application/json";
+	c->headers[1] = accept_of(&c->request);
+	c->headers[2] = verbs[c->request.verb].type;
 	*ret = (struct http_request){.url = c->url,
 				     .post = c->body,
+				     .method = verbs[c->request.verb].method,
+				     .silence_ns = c->request.timeout_ns,
 				     .headers = c->headers,
 				     .header_count = c->body ? 3 : 2,
 				     .proxy = "",
@@ -144,12 +163,13 @@ static int on_head(struct http_transfer *t)
 /* Not by mem_resize(), which would leave the old bytes behind. */
 static int make_room(struct call *c, size_t len)
 {
-	if (len > KUBE_ANSWER_MAX)
-		return err_set(&c->why, -ERR_UNREACHABLE, "the API server's answer has more than %u bytes",
-			       KUBE_ANSWER_MAX);
+	size_t max = c->request.answer_max ? c->request.answer_max : KUBE_ANSWER_MAX;
+
+	if (len > max)
+		return err_set(&c->why, -EFBIG, "the API server's answer has more than %zu bytes", max);
 	if (c->answer && len <= c->room)
 		return 0;
-	c->room = MIN(2 * len + 1, (size_t)KUBE_ANSWER_MAX);
+	c->room = MIN(2 * len + 1, max);
 	char *more = mem_alloc(c->room);
 	if (!more)
 		return err_set(&c->why, -ENOMEM, "out of memory");
@@ -158,6 +178,30 @@ static int make_room(struct call *c, size_t len)
 	drop_answer(c);
 	c->answer = more;
 	return 0;
+}
+
+/* Hands out the whole lines of a watch, and keeps the rest. The first @known bytes have no end of a line. */
+static int tell_events(struct call *c, size_t known)
+{
+	size_t used = 0;
+	int r = 0;
+
+	for (const char *end; !r && (end = memchr(c->answer + known, '\n', c->len - known)); known = used) {
+		CLEANUP(kube_json_free) cJSON *event = NULL;
+		size_t next = (size_t)(end - c->answer) + 1;
+		r = kube_event_read(c->answer + used, next - used, &event, &c->why);
+		if (!r && (r = c->request.event(c->request.event_arg, event)) != 0)
+			(void)err_set(&c->why, r, "%s", err_text(r));
+		used = next;
+	}
+	memmove(c->answer, c->answer + used, c->len - used);
+	c->len -= used;
+	return r;
+}
+
+static bool is_watching(const struct call *c)
+{
+	return c->request.event && c->transfer.status == 200;
 }
 
 static enum http_taken on_body(struct http_transfer *t, const uint8_t *p, size_t len, size_t *ret_used)
@@ -170,7 +214,8 @@ static enum http_taken on_body(struct http_transfer *t, const uint8_t *p, size_t
 	memcpy(c->answer + c->len, p, len);
 	c->len += len;
 	*ret_used = len;
-	return HTTP_TAKEN;
+	t->abort_code = is_watching(c) ? tell_events(c, c->len - len) : 0;
+	return t->abort_code ? HTTP_ABORTED : HTTP_TAKEN;
 }
 
 static void on_done(struct http_transfer *t, int status, const char *words)
@@ -178,9 +223,9 @@ static void on_done(struct http_transfer *t, int status, const char *words)
 	struct call *c = CONTAINER_OF(t, struct call, transfer);
 	cJSON *answer = NULL;
 
-	if (!status)
+	if (!status && !is_watching(c))
 		status = kube_answer_read(t->status, c->answer, c->len, &answer, &c->why);
-	else if (!c->why.code)
+	else if (status && !c->why.code)
 		(void)err_set(&c->why, status, "the API server at %s cannot be reached: %s", c->kube->server,
 			      words[0] ? words : err_text(status));
 	finish(c, status, answer, &c->why);
@@ -190,7 +235,7 @@ static void on_deadline(struct http_timer *timer)
 {
 	struct call *c = CONTAINER_OF(timer, struct call, deadline);
 	int r = err_set(&c->why, -ERR_UNREACHABLE, "the API server at %s gave no answer in %lld ms",
-			c->kube->server, (long long)(c->timeout_ns / NS_PER_MS));
+			c->kube->server, (long long)(c->request.timeout_ns / NS_PER_MS));
 
 	finish(c, r, NULL, &c->why);
 }
@@ -206,9 +251,12 @@ static void on_begin(struct http_task *task)
 
 	list_push_back(&c->kube->calls, &c->node);
 	http_timer_init(&c->deadline, on_deadline);
-	http_timer_set(c->kube->loop, &c->deadline, c->began_ns + c->timeout_ns);
+	http_timer_set(c->kube->loop, &c->deadline, c->began_ns + c->request.timeout_ns);
 	http_transfer_init(&c->transfer, &ops);
-	http_transfer_start(c->kube->pool, &c->transfer);
+	if (c->kube->stopped)
+		finish(c, err_set(&c->why, -ECANCELED, "the client of the API server ends"), NULL, &c->why);
+	else
+		http_transfer_start(c->request.event ? c->kube->watches : c->kube->pool, &c->transfer);
 }
 
 /* The youngest first, so that none that waits gets the connection of one that is ended. */
@@ -218,6 +266,7 @@ static void on_end(struct http_task *task)
 	struct err err = {0};
 	int r = err_set(&err, -ECANCELED, "the client of the API server ends");
 
+	k->stopped = true;
 	while (!list_empty(&k->calls))
 		finish(LIST_ENTRY(k->calls.prev, struct call, node), r, NULL, &err);
 }
@@ -246,7 +295,9 @@ int kube_start(struct kube *k, const struct kube_request *q, kube_done *done, vo
 		return err_set(err, -ENOMEM, "out of memory");
 	c->kube = k;
 	c->began_ns = clock_mono_ns();
-	c->timeout_ns = q->timeout_ns;
+	c->request = *q;
+	c->request.path = NULL;
+	c->request.body = NULL;
 	c->done = done;
 	c->arg = arg;
 	c->url = mem_printf("%s%s", k->server, q->path);
@@ -298,16 +349,38 @@ int kube_ask(struct kube *k, const struct kube_request *q, cJSON **ret, struct e
 
 /* ---- life ---- */
 
-static int take_config(struct kube *k, const struct kube_config *c, struct err *err)
+static int take_server(struct kube *k, const char *server, struct err *err)
 {
-	const char *account = c->account ? c->account : KUBE_ACCOUNT;
-	const char *host = strncmp(c->server, SCHEME, strlen(SCHEME)) == 0 ? c->server + strlen(SCHEME) : "";
+	const char *host = strncmp(server, SCHEME, strlen(SCHEME)) == 0 ? server + strlen(SCHEME) : "";
 	size_t len = strcspn(host, "/?#@ ");
 
 	if (!len || (host[len] && strcmp(host + len, "/") != 0))
 		return err_set(err, -EINVAL, "\"%.200s\" is no API server; one is https://HOST[:PORT]",
-			       c->server);
-	k->server = mem_strndup(c->server, strlen(SCHEME) + len);
+			       server);
+	k->server = mem_strndup(server, strlen(SCHEME) + len);
+	return 0;
+}
+
+/* By its address, which needs no DNS. */
+static int take_server_of_pod(struct kube *k, struct err *err)
+{
+	const char *host = getenv("KUBERNETES_SERVICE_HOST"), *port = getenv("KUBERNETES_SERVICE_PORT");
+
+	if (!host || !port)
+		return err_set(err, -EINVAL,
+			       "this is no pod: KUBERNETES_SERVICE_HOST is not set; name the API server as "
+			       "https://HOST[:PORT]");
+	k->server = mem_printf(strchr(host, ':') ? SCHEME "[%s]:%s" : SCHEME "%s:%s", host, port);
+	return 0;
+}
+
+static int take_config(struct kube *k, const struct kube_config *c, struct err *err)
+{
+	const char *account = c->account ? c->account : KUBE_ACCOUNT;
+	int r = strcmp(c->server, "pod") == 0 ? take_server_of_pod(k, err) : take_server(k, c->server, err);
+
+	if (r)
+		return r;
 	k->token_path = mem_printf("%s/token", account);
 	k->ca_path = mem_printf("%s/ca.crt", account);
 	return k->server && k->token_path && k->ca_path ? 0 : err_set(err, -ENOMEM, "out of memory");
@@ -315,8 +388,7 @@ static int take_config(struct kube *k, const struct kube_config *c, struct err *
 
 int kube_new(const struct kube_config *c, struct kube **ret, struct err *err)
 {
-	const struct http_pool_config pool = {.connections_max = CONNECTIONS,
-					      .connect_timeout_ns = CONNECT_NS};
+	const struct http_pool_config pool = {CONNECTIONS, CONNECT_NS}, watches = {WATCHES, CONNECT_NS};
 	CLEANUP(kube_free) struct kube *k = mem_calloc(1, sizeof *k);
 	CLEANUP(wipe_text) char *header = NULL;
 	CLEANUP(free_str) char *ca = NULL;
@@ -324,6 +396,7 @@ int kube_new(const struct kube_config *c, struct kube **ret, struct err *err)
 	if (!k)
 		return err_set(err, -ENOMEM, "out of memory");
 	list_init(&k->calls);
+	http_task_init(&k->end, on_end);
 	int r = take_config(k, c, err);
 	if (!r)
 		r = read_account(k, &ca, &header,
@@ -333,20 +406,26 @@ int kube_new(const struct kube_config *c, struct kube **ret, struct err *err)
 	r = http_loop_new("kube", &k->loop);
 	if (!r)
 		r = http_pool_new(k->loop, &pool, &k->pool);
+	if (!r)
+		r = http_pool_new(k->loop, &watches, &k->watches);
 	if (r)
 		return err_set(err, r, "the client of the API server: %s", err_text(r));
 	*ret = TAKE(k);
 	return 0;
 }
 
+void kube_stop(struct kube *k)
+{
+	http_post(k->loop, &k->end);
+}
+
 struct kube *kube_free(struct kube *k)
 {
 	if (!k)
 		return NULL;
-	if (k->pool) { /* tasks run in the order in which they were posted */
-		http_task_init(&k->end, on_end);
-		http_post(k->loop, &k->end);
-	}
+	if (k->pool) /* tasks run in the order in which they were posted */
+		kube_stop(k);
+	(void)http_pool_free(k->watches);
 	(void)http_pool_free(k->pool);
 	(void)http_loop_free(k->loop);
 	(void)mem_free(k->server);

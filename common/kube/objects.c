@@ -6,22 +6,11 @@
 
 #include "common/base/mem.h"
 #include "common/dataset/secret.h"
+#include "common/kube/json.h"
 
 #define ACCOUNT_PREFIX "system:serviceaccount:"
 #define POD_NAME       "authentication.kubernetes.io/pod-name"
-
-static const cJSON *member(const cJSON *object, const char *name)
-{
-	return cJSON_IsObject(object) ? cJSON_GetObjectItemCaseSensitive(object, name) : NULL;
-}
-
-/* "" where it is no string. */
-static const char *text_of(const cJSON *json)
-{
-	const char *text = cJSON_GetStringValue(json);
-
-	return text ? text : "";
-}
+#define NODE_NAME      "authentication.kubernetes.io/node-name"
 
 /* No deeper than the parser went, which has a limit. */
 static void wipe(cJSON *json)
@@ -47,6 +36,10 @@ static int code_of(int status)
 		return -ENOENT;
 	case 403:
 		return -EACCES;
+	case 409:
+		return -ERR_CONFLICT;
+	case 410:
+		return -ESTALE;
 	case 400:
 	case 413:
 	case 422:
@@ -56,15 +49,12 @@ static int code_of(int status)
 	}
 }
 
-int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, struct err *err)
+/* @json: a Status, if the API server itself has answered. */
+static int say_refused(int status, const cJSON *json, struct err *err)
 {
-	CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(body, len);
+	const cJSON *cause = cJSON_GetArrayItem(json_at(json, "details.causes"), 0);
 	int r = code_of(status);
 
-	if (status / 100 == 2 && cJSON_IsObject(json)) {
-		*ret = TAKE(json);
-		return 0;
-	}
 	if (status / 100 == 2)
 		return err_set(err, r, "the API server's answer is no object in JSON");
 	if (status == 401)
@@ -72,8 +62,35 @@ int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, stru
 			err, r,
 			"the API server does not accept the token of this program's own service account");
 	/* Of a request that it finds wrong it may repeat a part. */
-	const char *words = r == -EINVAL ? "" : text_of(member(json, "message"));
-	return err_set(err, r, "the API server answers %d%s%.300s", status, words[0] ? ": " : "", words);
+	const char *words = r == -EINVAL ? json_text(cause, "field") : json_text(json, "message");
+	return err_set(err, r, "the API server answers %d%s%.300s", status,
+		       !words[0]      ? ""
+		       : r == -EINVAL ? " about "
+				      : ": ",
+		       words);
+}
+
+int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(body, len);
+
+	if (status / 100 != 2 || !cJSON_IsObject(json))
+		return say_refused(status, json, err);
+	*ret = TAKE(json);
+	return 0;
+}
+
+int kube_event_read(const char *line, size_t len, cJSON **ret, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(line, len);
+	const cJSON *object = json_at(json, "object");
+
+	if (!cJSON_IsObject(object))
+		return say_refused(200, NULL, err);
+	if (json_is(json, "type", "ERROR"))
+		return say_refused((int)MIN(json_number(object, "code"), 999u), object, err);
+	*ret = TAKE(json);
+	return 0;
 }
 
 /* ---- TokenReview ---- */
@@ -113,14 +130,6 @@ static bool repeats_token(const char *words, const char *token)
 	return false;
 }
 
-static bool lists(const cJSON *list, const char *text)
-{
-	for (const cJSON *item = cJSON_IsArray(list) ? list->child : NULL; item; item = item->next)
-		if (strcmp(text_of(item), text) == 0)
-			return true;
-	return false;
-}
-
 /* "system:serviceaccount:NAMESPACE:NAME" */
 static bool read_account(const char *user, struct kube_pod *ret)
 {
@@ -137,24 +146,28 @@ static bool read_account(const char *user, struct kube_pod *ret)
 
 int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *ret, struct err *err)
 {
-	const cJSON *status = member(answer, "status"), *user = member(status, "user");
-	const char *why = text_of(member(status, "error"));
-	const char *name = text_of(cJSON_GetArrayItem(member(member(user, "extra"), POD_NAME), 0));
+	const cJSON *status = json_member(answer, "status"), *user = json_member(status, "user");
+	const char *why = json_string(json_member(status, "error"));
+	const char *name =
+		json_string(cJSON_GetArrayItem(json_member(json_member(user, "extra"), POD_NAME), 0));
+	const char *node =
+		json_string(cJSON_GetArrayItem(json_member(json_member(user, "extra"), NODE_NAME), 0));
 	struct kube_pod pod;
 
-	if (!cJSON_IsTrue(member(status, "authenticated")))
+	if (!cJSON_IsTrue(json_member(status, "authenticated")))
 		return err_set(err, -EKEYREJECTED, "the API server does not accept the token: %.300s",
 			       why[0] && !repeats_token(why, token) ? why : "it is not valid");
 	/* An authenticator that knows nothing of audiences names none. */
-	if (!lists(member(status, "audiences"), KUBE_AUDIENCE))
+	if (!json_lists(json_member(status, "audiences"), KUBE_AUDIENCE))
 		return err_set(err, -EKEYREJECTED, "the token is not for the audience \"" KUBE_AUDIENCE "\"");
-	if (!read_account(text_of(member(user, "username")), &pod))
+	if (!read_account(json_string(json_member(user, "username")), &pod))
 		return err_set(err, -EKEYREJECTED, "the token is not that of a service account");
 	if (!dataset_subdomain_valid(name))
 		return err_set(err, -EKEYREJECTED,
 			       "the token of %s/%.253s is bound to no pod; those that the kubelet gives are",
 			       pod.namespace_, pod.account);
 	(void)snprintf(pod.name, sizeof pod.name, "%s", name);
+	(void)snprintf(pod.node, sizeof pod.node, "%s", dataset_subdomain_valid(node) ? node : "");
 	*ret = pod;
 	return 0;
 }
@@ -163,18 +176,18 @@ int kube_review_read(const cJSON *answer, const char *token, struct kube_pod *re
 
 int kube_secret_read(const cJSON *answer, struct secret **ret, struct err *err)
 {
-	const cJSON *metadata = member(answer, "metadata"), *data = member(answer, "data");
+	const cJSON *metadata = json_member(answer, "metadata"), *data = json_member(answer, "data");
 
-	if (!member(member(metadata, "labels"), KUBE_CREDENTIALS_LABEL))
+	if (!json_member(json_member(metadata, "labels"), KUBE_CREDENTIALS_LABEL))
 		return err_set(err, -EPERM,
 			       "it lacks the label " KUBE_CREDENTIALS_LABEL ", which lets Larder use it");
 	CLEANUP(secret_free) struct secret *s = mem_calloc(1, sizeof *s);
-	int r = s ? secret_assign_name(s, true, text_of(member(metadata, "namespace")), err)
+	int r = s ? secret_assign_name(s, true, json_string(json_member(metadata, "namespace")), err)
 		  : err_set(err, -ENOMEM, "out of memory");
 	if (!r)
-		r = secret_assign_name(s, false, text_of(member(metadata, "name")), err);
+		r = secret_assign_name(s, false, json_string(json_member(metadata, "name")), err);
 	for (const cJSON *m = cJSON_IsObject(data) ? data->child : NULL; m && !r; m = m->next)
-		r = secret_assign_base64(s, m->string, text_of(m), err);
+		r = secret_assign_base64(s, m->string, json_string(m), err);
 	if (!r)
 		r = secret_check(s, err);
 	if (!r)

@@ -12,6 +12,9 @@
 /* An answer of HTTP @status with @len bytes of body: as kube_done has it. 0 hands *ret to the caller. */
 MUST_CHECK int kube_answer_read(int status, const char *body, size_t len, cJSON **ret, struct err *err);
 
+/* A line of a watch. 0 and hands *ret to the caller: it has a "type" and an "object". One that tells an error is that. */
+MUST_CHECK int kube_event_read(const char *line, size_t len, cJSON **ret, struct err *err);
+
 /* ---- TokenReview ---- */
 
 #define KUBE_REVIEWS   "/apis/authentication.k8s.io/v1/tokenreviews"
@@ -22,6 +25,7 @@ MUST_CHECK int kube_answer_read(int status, const char *body, size_t len, cJSON 
 /* Whose a token is. */
 struct kube_pod {
 	char namespace_[DATASET_LABEL_MAX + 1], account[KUBE_NAME_MAX + 1], name[KUBE_NAME_MAX + 1];
+	char node[KUBE_NAME_MAX + 1]; /* that it runs on; "": not told, as before Kubernetes 1.30 */
 };
 
 /* The question who has @token, from anybody. 0 and hands *ret to the caller; with words: -EKEYREJECTED (that is no token),

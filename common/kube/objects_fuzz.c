@@ -1,6 +1,6 @@
 /*
- * Any bytes as an answer of the API server, to a TokenReview and for a Secret, and as a token. Input: the HTTP status in two bytes,
- * then the body.
+ * Any bytes as an answer of the API server, to a TokenReview and for a Secret, as a line of a watch, and as a token. Input: the
+ * HTTP status in two bytes, then the body.
  *
  * Decoders: common/kube/objects.c
  */
@@ -8,6 +8,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
+#include "common/kube/json.h"
 #include "common/kube/objects.h"
 
 #define TOKEN "HEAD.BODY.SIGNATURE"
@@ -24,6 +25,17 @@ static void as_token(const char *bytes, size_t len)
 		CHECK(!strpbrk(token, "\"\\\r\n "));
 }
 
+static void as_event(const char *line, size_t len)
+{
+	CLEANUP(kube_json_free) cJSON *event = NULL;
+	struct err err = {0};
+
+	if (kube_event_read(line, len, &event, &err) == 0)
+		CHECK(cJSON_IsObject(json_at(event, "object")) && !json_is(event, "type", "ERROR"));
+	else
+		CHECK(err.text[0] && !event);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	CLEANUP(kube_json_free) cJSON *answer = NULL;
@@ -34,6 +46,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (size < 2)
 		return 0;
 	as_token((const char *)data + 2, size - 2);
+	as_event((const char *)data + 2, size - 2);
 	if (kube_answer_read(get_le16(data), (const char *)data + 2, size - 2, &answer, &err) != 0) {
 		CHECK(err.text[0]);
 		return 0;

@@ -91,7 +91,8 @@ static int ask_desks(const struct certify_config *c, struct err *err)
 	Larder__V1__CertificateRequest q = LARDER__V1__CERTIFICATE_REQUEST__INIT;
 	CLEANUP(free_str) char *authorities = NULL;
 	CLEANUP(free_str) char *token = NULL;
-	int r = read_text(c->dir_fd, "ca.crt", &authorities, err);
+	int r = c->authorities ? read_text(AT_FDCWD, c->authorities, &authorities, err)
+			       : read_text(c->dir_fd, "ca.crt", &authorities, err);
 
 	if (!r)
 		r = read_text(AT_FDCWD, c->token, &token, err);
@@ -151,7 +152,7 @@ static int ask_masters(struct certify *c, struct err *err)
 static void renew(struct certify *c, int64_t left_ns, int64_t life_ns)
 {
 	struct err err = {0};
-	int r = left_ns > 0 ? ask_masters(c, &err) : ask_desks(&c->c, &err);
+	int r = left_ns > 0 && !c->c.by_token ? ask_masters(c, &err) : ask_desks(&c->c, &err);
 
 	if (!r)
 		r = tls_refresh(c->tls, &err);

@@ -22,6 +22,8 @@ struct certify_config {
 	const char *const *desks; /* "HOST:PORT" where they certify who has no certificate */
 	const char *token; /* the path of a file, which others may replace: it is read when it is needed */
 	int dir_fd;        /* of the identity */
+	const char *authorities; /* the path of whom to trust at a desk; NULL: ca.crt of the identity */
+	bool by_token;           /* each time, and never by the certificate: only nodes may renew so */
 
 	/* Less than an eighth of the life is left, and @why there is no new certificate; told at each try. In the thread's. */
 	void (*ends_soon)(void *owner, int64_t left_s, const struct err *why);

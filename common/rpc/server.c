@@ -11,6 +11,7 @@
 #include <grpc/byte_buffer.h>
 #include <grpc/compression.h>
 #include <grpc/grpc.h>
+#include <grpc/grpc_posix.h>
 #include <grpc/grpc_security.h>
 #include <grpc/support/time.h>
 #include <pthread.h>
@@ -681,6 +682,15 @@ int rpc_server_new(const struct rpc_server_config *config, struct rpc_server **r
 	}
 	*ret = s;
 	return 0;
+}
+
+void rpc_server_adopt(struct rpc_server *s, int fd)
+{
+	grpc_server_credentials *credentials = grpc_insecure_server_credentials_create();
+
+	CHECK(!s->config.tls);
+	grpc_server_add_channel_from_fd(s->server, fd, credentials);
+	grpc_server_credentials_release(credentials);
 }
 
 /* New calls are refused, running ones get @grace_ns, then they are cancelled. The tag does not say that the handlers are

@@ -9,8 +9,8 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/rpc.h"
 
-#define RPC_MESSAGE_MAX (4 << 20) /* bytes of a message on the wire */
 #define RPC_UNPACK_MAX \
 	(64 << 20) /* bytes of memory one message may unpack into: hostile ones grow a hundredfold */
 #define RPC_CODE_KEY "larder-code" /* trailing metadata: our own negative code, since gRPC has few */

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -14,11 +15,17 @@
 
 static const char usage[] =
 	"usage: larder-mounter --client SOCKET:UID[:GID] --mount-root DIR [options]\n"
+	"       larder-mounter --wipe UID DIR...\n"
+	"       larder-mounter --idle\n"
 	"  --client SOCKET:UID[:GID]  serve that uid on a socket in a directory that only it can enter (repeatable)\n"
 	"  --mount-root DIR           mounts are made at or below DIR only (repeatable)\n"
+	"  --place PATH               a bind or a socket may be made just there, too; * is any one name (repeatable)\n"
+	"  --folder DIR               is made if need be, and is then the last client's, or root's before any (repeatable)\n"
 	"  --tier DIR                 DIR may be opened as a disk tier (repeatable)\n"
 	"  --dram DIR                 DIR is where the tmpfs of the DRAM tier is mounted\n"
 	"  --file-root DIR            roots of file sources lie at or below DIR (repeatable)\n"
+	"  --wipe UID DIR...          when Larder has ended: takes its mounts there away, and empties those that are UID's\n"
+	"  --idle                     does nothing until it is killed: the pod of a DaemonSet cannot end\n"
 	"  --log-format text|json     form of the log on standard error (text)\n"
 	"  --log-level LEVEL          debug, info, warn, error (info)\n"
 	"  --version, --help\n";
@@ -44,11 +51,18 @@ static int add_client(struct mounter *m, char *text)
 	return 0;
 }
 
-static int add_root(struct roots *roots, const char *path)
+static int add_root(struct roots *roots, const char *path, bool is_shape)
 {
+	static char tops[MOUNTER_ROOTS_MAX][MOUNTER_PATH_MAX]; /* of shapes: what stands before the first * */
+
 	if (roots->count == MOUNTER_ROOTS_MAX || !path_is_clean(path, MOUNTER_PATH_MAX))
 		return -EINVAL;
-	roots->paths[roots->count++] = path;
+	const char *any = is_shape ? strstr(path, "/*") : NULL;
+	if (any)
+		memcpy(tops[roots->count], path, (size_t)(any - path));
+	roots->shapes[roots->count] = is_shape ? path : NULL;
+	roots->paths[roots->count] = any ? tops[roots->count] : path;
+	roots->count++;
 	return 0;
 }
 
@@ -60,6 +74,17 @@ static int add_tier(struct mounter *m, const char *path, bool dram)
 	return 0;
 }
 
+/* The folders that a kubelet makes for a pod are root's. */
+static int make_folder(const struct mounter *m, const char *path)
+{
+	const struct client *c = m->client_count ? &m->clients[m->client_count - 1] : &(struct client){0};
+
+	if ((mkdir(path, 0700) == 0 || errno == EEXIST) && lchown(path, c->uid, c->gid) == 0)
+		return 0;
+	(void)fprintf(stderr, "larder-mounter: --folder %s: %s\n", path, strerrordesc_np(errno));
+	return -EIO;
+}
+
 /* 0 go on, 1 done (help), -EINVAL. */
 static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_level *level)
 {
@@ -68,16 +93,19 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 		{"tier", required_argument, NULL, 't'},      {"dram", required_argument, NULL, 'd'},
 		{"file-root", required_argument, NULL, 'f'}, {"log-format", required_argument, NULL, 'l'},
 		{"log-level", required_argument, NULL, 'L'}, {"help", no_argument, NULL, 'h'},
+		{"place", required_argument, NULL, 'b'},     {"folder", required_argument, NULL, 'F'},
 		{"version", no_argument, NULL, 'v'},         {0}};
 	int r = 0;
 
 	for (int c; !r && (c = getopt_long(argc, argv, "", options, NULL)) != -1;) {
 		if (c == 'c')
 			r = add_client(m, optarg);
-		else if (c == 'm')
-			r = add_root(&m->mounts, optarg);
+		else if (c == 'm' || c == 'b')
+			r = add_root(&m->mounts, optarg, c == 'b');
+		else if (c == 'F')
+			r = make_folder(m, optarg);
 		else if (c == 'f')
-			r = add_root(&m->files, optarg);
+			r = add_root(&m->files, optarg, false);
 		else if (c == 't' || c == 'd')
 			r = add_tier(m, optarg, c == 'd');
 		else if (c == 'l')
@@ -99,7 +127,32 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 	return r;
 }
 
-int main(int argc, char **argv)
+static int wipe_all(const char *uid, char **folders)
+{
+	char *end;
+	unsigned long client = strtoul(uid, &end, 10);
+	bool failed = false;
+
+	if (*end || !client || client >= UINT32_MAX) {
+		(void)fprintf(
+			stderr,
+			"larder-mounter: --wipe takes the uid of a client, and not root's, not \"%s\"\n",
+			uid);
+		return 2;
+	}
+	for (; *folders; folders++) {
+		bool is_good = path_is_clean(*folders, MOUNTER_PATH_MAX) && (*folders)[1];
+		if (!is_good)
+			(void)fprintf(
+				stderr,
+				"larder-mounter: --wipe takes clean, absolute paths below /, not \"%s\"\n",
+				*folders);
+		failed = !is_good || wipe(*folders, (uid_t)client) != 0 || failed;
+	}
+	return failed;
+}
+
+static int serve(int argc, char **argv)
 {
 	static struct session sessions[MOUNTER_SESSIONS_MAX];
 	CLEANUP(mem_free) void *tiers = mem_calloc((size_t)argc, sizeof(struct tier));
@@ -125,4 +178,13 @@ int main(int argc, char **argv)
 		(void)setrlimit(RLIMIT_NOFILE, &files); /* fewer sessions fit without it, no harm else */
 	}
 	return server_run(&m) ? 1 : 0;
+}
+
+int main(int argc, char **argv)
+{
+	if (argc > 3 && strcmp(argv[1], "--wipe") == 0)
+		return wipe_all(argv[2], argv + 3);
+	if (argc == 2 && strcmp(argv[1], "--idle") == 0)
+		return pause() < 0;
+	return serve(argc, argv);
 }

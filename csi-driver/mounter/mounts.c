@@ -130,7 +130,8 @@ int mount_session(struct mounter *m, struct exchange *x)
 	int r = place_open(m, q->path, &p, x);
 	if (r)
 		return r;
-	r = mount_there(m, x, &p, s);
+	r = may_hold_session(m, q->path) ? mount_there(m, x, &p, s)
+					 : refuse(x, -EXDEV, "that place is for binds alone");
 	place_close(&p);
 	return r;
 }

@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <linux/openat2.h>
 #include <stdio.h>
 #include <string.h>
@@ -48,13 +49,22 @@ int open_below(const struct mounter *m, const struct roots *roots, const char *p
 	}
 	for (size_t i = 0; i < roots->count; i++) {
 		const char *root = roots->paths[i], *rest = path_below(root, folder);
-		if (!path_below(root, path))
+		if (!path_below(root, path) ||
+		    (roots->shapes[i] && fnmatch(roots->shapes[i], path, FNM_PATHNAME)))
 			continue;
 		/* Above a root itself, the folder is as good as what the command line says. */
 		CLEANUP(fd_close) int fd = open(rest ? root : folder, O_PATH | O_DIRECTORY | O_CLOEXEC);
 		return fd < 0 ? -errno : open_beneath(fd, rest ? rest : "");
 	}
 	return refuse(x, -EXDEV, "it lies below none of the folders allowed at start");
+}
+
+bool may_hold_session(const struct mounter *m, const char *path)
+{
+	for (size_t i = 0; i < m->mounts.count; i++)
+		if (!m->mounts.shapes[i] && path_below(m->mounts.paths[i], path))
+			return true;
+	return false;
 }
 
 int open_file_root(struct mounter *m, struct exchange *x)
@@ -139,6 +149,14 @@ int make_place(struct mounter *m, struct exchange *x)
 	return r == -EEXIST && there >= 0 && examine(there, &st) == 0 && S_ISDIR(st.st_mode) ? 0 : r;
 }
 
+static bool remove_socket(int parent, const char *name)
+{
+	struct stat st;
+
+	return fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISSOCK(st.st_mode) &&
+	       unlinkat(parent, name, 0) == 0;
+}
+
 int remove_place(struct mounter *m, struct exchange *x)
 {
 	const char *name;
@@ -146,7 +164,8 @@ int remove_place(struct mounter *m, struct exchange *x)
 
 	if (parent < 0)
 		return parent;
-	return unlinkat(parent, name, AT_REMOVEDIR) == 0 || errno == ENOENT ? 0 : -errno;
+	int r = unlinkat(parent, name, AT_REMOVEDIR) == 0 || errno == ENOENT ? 0 : -errno;
+	return r == -ENOTDIR && remove_socket(parent, name) ? 0 : r;
 }
 
 int listen_there(struct mounter *m, struct exchange *x)
@@ -154,15 +173,13 @@ int listen_there(struct mounter *m, struct exchange *x)
 	struct sockaddr_un address = {.sun_family = AF_UNIX};
 	const char *name;
 	CLEANUP(fd_close) int parent = open_below(m, &m->mounts, x->request->path, &name, x);
-	struct stat st;
 
 	if (parent < 0)
 		return parent;
 	int n = snprintf(address.sun_path, sizeof address.sun_path, "/proc/self/fd/%d/%s", parent, name);
 	if (n >= (int)sizeof address.sun_path)
 		return -ENAMETOOLONG;
-	if (fstatat(parent, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISSOCK(st.st_mode))
-		(void)unlinkat(parent, name, 0); /* a former one's */
+	(void)remove_socket(parent, name); /* a former one's */
 	CLEANUP(fd_close) int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
 	/* Root's alone from its first moment on: no umask lets others write to it. */
 	if (fd < 0 || bind(fd, (struct sockaddr *)&address, sizeof address) < 0 ||

@@ -155,15 +155,12 @@ static void adopt(void *ctx, const struct marked_mount *mark)
 	struct mounter *m = ctx;
 	struct session *s = session_free_slot(m);
 	size_t client = 0;
-	bool allowed = false;
 
 	while (client < m->client_count && strcmp(m->clients[client].socket, mark->socket) != 0)
 		client++;
-	for (size_t i = 0; i < m->mounts.count; i++)
-		allowed |= path_below(m->mounts.paths[i], mark->path) != NULL;
 	/* The first line of a session is its mount; others are copies that somebody made of it. */
-	if (!allowed || strcmp(mark->root, "/") != 0 || client == m->client_count || !s ||
-	    session_find(m, ANY_CLIENT, mark->session) || !path_is_clean(mark->path, MOUNTER_PATH_MAX))
+	if (!may_hold_session(m, mark->path) || strcmp(mark->root, "/") != 0 || client == m->client_count ||
+	    !s || session_find(m, ANY_CLIENT, mark->session) || !path_is_clean(mark->path, MOUNTER_PATH_MAX))
 		return;
 	*s = (struct session){
 		.used = true, .client = client, .dev_fd = -1, .memory_fd = -1, .minor = mark->minor};

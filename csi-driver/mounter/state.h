@@ -9,6 +9,7 @@
  *   mounts.c   mount, unmount, abort
  *   binds.c    folders of sessions bound on other places
  *   tiers.c    tier directories
+ *   wipe.c     what is left on a node when Larder is uninstalled
  *   ops.c      one request in, one reply out
  *   closing.c  what clients sent is closed, however long that takes
  *   server.c   sockets and the loop
@@ -71,6 +72,8 @@ struct session {
 struct roots {
 	const char *paths[MOUNTER_ROOTS_MAX];
 	size_t count;
+	const char *shapes
+		[MOUNTER_ROOTS_MAX]; /* NULL, or fnmatch(3): below it these places alone, and no session */
 };
 
 struct mounter {
@@ -207,6 +210,8 @@ MUST_CHECK int detach(int parent, const char *name, int64_t device, int flags);
 int make_place(struct mounter *m, struct exchange *x);
 int remove_place(struct mounter *m, struct exchange *x);
 int listen_there(struct mounter *m, struct exchange *x);
+/* Whether @path lies below a mount root, and not only at one of the places for binds. */
+bool may_hold_session(const struct mounter *m, const char *path);
 int open_file_root(struct mounter *m, struct exchange *x);
 
 /* ---- mounts.c, binds.c, tiers.c: operations ---- */
@@ -220,6 +225,15 @@ int open_tier(struct mounter *m, struct exchange *x);
 
 /* Whether that device is one of a tier that @client opened: 0; -EACCES; -EAGAIN: nobody opened some tier yet, whose it may be. */
 int tier_has(const struct mounter *m, size_t client, dev_t dev);
+
+/* Takes away the tmpfs of a DRAM tier, if one is at @path. 0 or -errno. */
+MUST_CHECK int dram_unmount(const char *path);
+
+/* ---- wipe.c ---- */
+
+/* Takes away Larder's mounts at and below @folder; all that is in it, if it belongs to @client; and the folder, if it is then empty
+ * and no mount. 0, also if there is none; -errno after a line on standard error. */
+MUST_CHECK int wipe(char *folder, uid_t client);
 
 /* ---- closing.c ---- */
 

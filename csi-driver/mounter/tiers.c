@@ -41,6 +41,11 @@ static int mount_dram(const struct tier *t, const struct mounter_request *q)
 	return there && errno == EINVAL ? 0 : -errno;
 }
 
+int dram_unmount(const char *path)
+{
+	return is_dram(path) && umount2(path, MNT_DETACH) < 0 ? -errno : 0;
+}
+
 /* The sub-directory larder/. One that is not the client's own is refused: someone else made it. */
 static int own_folder(const char *path, const struct client *c, struct exchange *x, dev_t *ret_dev)
 {

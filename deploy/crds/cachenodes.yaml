@@ -49,6 +49,8 @@ spec:
             status:
               description: What Larder says of it.
               type: object
+              default:
+                observedGeneration: 0
               properties:
                 observedGeneration:
                   description: Generation of the spec that this status is about.

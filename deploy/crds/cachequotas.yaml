@@ -86,13 +86,15 @@ spec:
             status:
               description: What Larder says of it.
               type: object
+              default:
+                observedGeneration: 0
               properties:
                 observedGeneration:
                   description: Generation of the spec that this status is about.
                   type: integer
                   format: int64
                 conditions:
-                  description: "What is so and what is not, for kubectl wait. Ready: it holds on all nodes."
+                  description: "What is so and what is not, for kubectl wait. Ready: it holds on all nodes; Stalled: its spec is refused."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map

@@ -77,7 +77,7 @@ spec:
                     type: string
                   x-kubernetes-list-type: atomic
                 nodeSelector:
-                  description: "Labels of the nodes that take part; none: all that serve the dataset."
+                  description: "Labels of the nodes that each do all of it; none: a load is of the dataset's homes, an eviction of all."
                   type: object
                   additionalProperties:
                     type: string
@@ -105,13 +105,15 @@ spec:
             status:
               description: What Larder says of it.
               type: object
+              default:
+                observedGeneration: 0
               properties:
                 observedGeneration:
                   description: Generation of the spec that this status is about.
                   type: integer
                   format: int64
                 conditions:
-                  description: "What is so and what is not, for kubectl wait. Complete: nothing that it names is cached any more; Failed: it is given up."
+                  description: "What is so and what is not, for kubectl wait. Complete: nothing that it names is cached any more; Failed: it is given up; Reconciling: it is under way; Stalled: the same as Failed, for tools that go by kstatus."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map
@@ -168,6 +170,13 @@ spec:
                   description: When it is done again.
                   type: string
                   format: date-time
+                run:
+                  description: Names the last time that it was begun.
+                  type: string
+                attempts:
+                  description: How often it was tried since then.
+                  type: integer
+                  format: int64
                 objects:
                   description: Objects that it names.
                   type: integer

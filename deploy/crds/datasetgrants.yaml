@@ -90,7 +90,7 @@ spec:
                   type: object
                   properties:
                     create:
-                      description: Makes a claim in each of them.
+                      description: Makes a claim in each of them that has the label larder.dev/accept-claims.
                       type: boolean
                       default: true
                     name:
@@ -101,13 +101,15 @@ spec:
             status:
               description: What Larder says of it.
               type: object
+              default:
+                observedGeneration: 0
               properties:
                 observedGeneration:
                   description: Generation of the spec that this status is about.
                   type: integer
                   format: int64
                 conditions:
-                  description: "What is so and what is not, for kubectl wait. Ready: those that it names may mount the dataset."
+                  description: "What is so and what is not, for kubectl wait. Ready: those that it names may mount the dataset; InUse: pods of a namespace that it gives up still have the dataset mounted; Stalled: its spec is refused."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map

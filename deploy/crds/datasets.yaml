@@ -398,8 +398,9 @@ spec:
                   type: object
                   properties:
                     create:
-                      description: Makes a claim of the same name.
+                      description: "In Kubernetes: makes a claim of the same name."
                       type: boolean
+                      default: true
                     profile:
                       description: "What new mounts are made for; Auto: told by the sizes of the files."
                       type: string
@@ -420,13 +421,15 @@ spec:
             status:
               description: What Larder says of it.
               type: object
+              default:
+                observedGeneration: 0
               properties:
                 observedGeneration:
                   description: Generation of the spec that this status is about.
                   type: integer
                   format: int64
                 conditions:
-                  description: "What is so and what is not, for kubectl wait. Ready: a version is committed and can be mounted; Warm: what spec.preload asks for is cached; Synced: the last listing of the sources went well; Degraded: it is served, but something is wrong; InUse: it is being deleted, and pods still have it mounted."
+                  description: "What is so and what is not, for kubectl wait. Ready: a version is committed and can be mounted; Warm: what spec.preload asks for is cached; Synced: the last listing of the sources went well; Degraded: it is served, but something is wrong; InUse: it is being deleted, and pods still have it mounted; Reconciling: its present sources were not listed yet; Stalled: its spec is refused."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map
@@ -487,7 +490,7 @@ spec:
                   description: The same for people, like 137Gi.
                   type: string
                 cachedBytes:
-                  description: Bytes of it that are cached.
+                  description: Bytes of it on the node that has most.
                   type: integer
                   format: int64
                 cachedPercent:
@@ -503,7 +506,7 @@ spec:
                       type: integer
                       format: int64
                     local:
-                      description: From the cache of the reader's own node.
+                      description: From the node's own cache; a file that is passed through counts whole at each open.
                       type: integer
                       format: int64
   names:

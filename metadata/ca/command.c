@@ -12,6 +12,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/quantity.h"
+#include "metadata/ca/secret.h"
 #include "metadata/ca/store.h"
 #include "metadata/ca/tokens.h"
 
@@ -22,6 +23,9 @@ static const char usage[] =
 	"       larder-master ca rotate --ca DIR\n"
 	"       larder-master ca show --ca DIR [--output text|json]\n"
 	"  --ca DIR           the folder of the authority\n"
+	"  --secret NS/NAME   the authority is in that Secret, and its ca.crt in a ConfigMap of the name; DIR gets a copy\n"
+	"  --kubernetes URL   with it: the API server, https://HOST[:PORT] (pod: that of this pod)\n"
+	"  --account DIR      with it: token and ca.crt of a service account (those of this pod)\n"
 	"  --domain DOMAIN    init: the name of this installation, in all its certificates\n"
 	"  ROLE               issue: master, operator, client or node; masters are named by their numbers\n"
 	"  FOLDER             issue: gets tls.crt, tls.key and ca.crt; a key that is there stays\n"
@@ -37,6 +41,8 @@ struct words {
 	const char *dir, *domain;
 	const char *hosts[AUTHORITY_HOSTS_MAX + 1];
 	size_t host_count;
+	struct ca_secret secret; /* .name NULL: there is none */
+	struct kube_config kubernetes;
 	uint64_t days, hours;
 	bool json;
 	char **operands;
@@ -60,8 +66,12 @@ static int init(const struct words *w, struct err *err)
 	if (!w->domain)
 		return err_set(err, -EINVAL,
 			       "--domain is missing: a name for this installation, as larder.example");
-	int r = store_make(w->dir, w->domain, w->now_s, err);
-	if (!r)
+	int r = w->secret.version[0] ? 0 : store_make(w->dir, w->domain, w->now_s, err);
+	if (!r && w->secret.name)
+		(void)printf("Secret %s/%s %s\n", w->secret.namespace_, w->secret.name,
+			     w->secret.version[0] ? "keeps the authority that it has"
+						  : "gets a new authority");
+	else if (!r)
 		(void)printf(
 			"%s holds the authority of %s; next, a certificate for the first master: larder-master "
 			"ca issue master 1 FOLDER --ca %s\n",
@@ -168,15 +178,34 @@ static int show(const struct words *w, struct err *err)
 	return 0;
 }
 
-static const struct {
+static const struct action {
 	const char *name;
 	int operands;
+	bool changes; /* the authority */
 	int (*run)(const struct words *w, struct err *err);
-} actions[] = {{"init", 0, init},
-	       {"issue", 3, issue},
-	       {"token", 1, token},
-	       {"rotate", 0, rotate},
-	       {"show", 0, show}};
+} actions[] = {{"init", 0, true, init},
+	       {"issue", 3, false, issue},
+	       {"token", 1, false, token},
+	       {"rotate", 0, true, rotate},
+	       {"show", 0, false, show}};
+
+static int run_on_secret(const struct action *a, struct words *w, struct err *err)
+{
+	CLEANUP(kube_free) struct kube *kube = NULL;
+
+	if (a->run == token || w->days > 1)
+		return err_set(
+			err, -EINVAL,
+			"a Secret holds neither tokens nor certificates of more than a day; pods prove "
+			"themselves by their service accounts");
+	int r = kube_new(&w->kubernetes, &kube, err);
+	w->secret.kube = kube;
+	if (!r)
+		r = ca_secret_fetch(&w->secret, w->dir, err);
+	if (!r)
+		r = a->run(w, err);
+	return r || !a->changes ? r : ca_secret_store(&w->secret, w->dir, w->now_s, err);
+}
 
 /* ---- words ---- */
 
@@ -193,11 +222,30 @@ static int take_number(const char *option, const char *value, uint64_t max, uint
 		       : complain(option, value, "must be a number from 1 on, and not that high");
 }
 
-static int take(struct words *w, int option, const char *value)
+static int take_secret(struct words *w, char *value)
+{
+	char *slash = strchr(value, '/');
+
+	if (!slash)
+		return complain("secret", value, "must be NAMESPACE/NAME");
+	*slash = 0;
+	w->secret = (struct ca_secret){.namespace_ = value, .name = slash + 1};
+	return 0;
+}
+
+static int take(struct words *w, int option, char *value)
 {
 	switch (option) {
 	case 'c':
 		w->dir = value;
+		return 0;
+	case 's':
+		return take_secret(w, value);
+	case 'k':
+		w->kubernetes.server = value;
+		return 0;
+	case 'a':
+		w->kubernetes.account = value;
 		return 0;
 	case 'd':
 		w->domain = value;
@@ -223,11 +271,17 @@ static int take(struct words *w, int option, const char *value)
 
 static int parse(int argc, char **argv, struct words *w)
 {
-	static const struct option options[] = {
-		{"ca", required_argument, NULL, 'c'},    {"domain", required_argument, NULL, 'd'},
-		{"host", required_argument, NULL, 'H'},  {"days", required_argument, NULL, 'D'},
-		{"hours", required_argument, NULL, 't'}, {"output", required_argument, NULL, 'o'},
-		{"help", no_argument, NULL, 'h'},        {0}};
+	static const struct option options[] = {{"ca", required_argument, NULL, 'c'},
+						{"domain", required_argument, NULL, 'd'},
+						{"host", required_argument, NULL, 'H'},
+						{"days", required_argument, NULL, 'D'},
+						{"hours", required_argument, NULL, 't'},
+						{"output", required_argument, NULL, 'o'},
+						{"secret", required_argument, NULL, 's'},
+						{"kubernetes", required_argument, NULL, 'k'},
+						{"account", required_argument, NULL, 'a'},
+						{"help", no_argument, NULL, 'h'},
+						{0}};
 
 	optind = 1;
 	for (int c; (c = getopt_long(argc, argv, "o:", options, NULL)) != -1;) {
@@ -243,7 +297,8 @@ static int parse(int argc, char **argv, struct words *w)
 
 int ca_command(int argc, char **argv)
 {
-	struct words w = {.days = 1, .hours = 1, .now_s = clock_wall_ns() / NS_PER_S};
+	struct words w = {
+		.days = 1, .hours = 1, .kubernetes.server = "pod", .now_s = clock_wall_ns() / NS_PER_S};
 	struct err err = {0};
 	int r = parse(argc, argv, &w);
 
@@ -253,7 +308,7 @@ int ca_command(int argc, char **argv)
 		if (strcmp(w.operands[0], actions[i].name) != 0 || w.operand_count != actions[i].operands + 1)
 			continue;
 		w.operands++;
-		r = actions[i].run(&w, &err);
+		r = w.secret.name ? run_on_secret(&actions[i], &w, &err) : actions[i].run(&w, &err);
 		if (r)
 			(void)fprintf(stderr, "larder-master: %s\n", err_words(&err, r));
 		return r != 0;

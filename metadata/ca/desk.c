@@ -3,21 +3,25 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "api/larder/v1/master.pb-c.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/kube/objects.h"
 #include "common/rpc.h"
 #include "metadata/ca/store.h"
 #include "metadata/ca/tokens.h"
 
-#define AT_ONCE 10
+#define AT_ONCE   10
+#define REVIEW_NS (4 * NS_PER_S) /* less than a node waits */
 
 struct desk {
 	struct desk_config c;
 	struct rpc_server *server;
+	struct kube *kube; /* NULL: pods get nothing */
 	_Atomic uint64_t given, refused;
 	pthread_mutex_t lock; /* of the following */
 	int64_t next_ns; /* when the next token would be looked at if they came evenly; it may lie ahead a little */
@@ -91,12 +95,12 @@ static int certify(const struct desk *d, const Larder__V1__CertificateRequest *q
 	return err_set(err, -ENOMEM, "out of memory");
 }
 
-/* @token: told in the log, not which one. */
+/* @by: what has proved it, for the log. */
 static void answer(struct desk *d, struct rpc_call *call, const Larder__V1__CertificateRequest *q,
-		   const char *node, bool token)
+		   enum tls_role role, const char *node, const char *by)
 {
 	const struct authority_wish w = {
-		.role = TLS_NODE, .name = node, .now_s = clock_wall_ns() / NS_PER_S, .life_s = d->c.life_s};
+		.role = role, .name = node, .now_s = clock_wall_ns() / NS_PER_S, .life_s = d->c.life_s};
 	Larder__V1__CertificateReply reply = LARDER__V1__CERTIFICATE_REPLY__INIT;
 	struct err err = {0};
 	int r = certify(d, q, &w, &reply.certificates, &reply.authorities, &err);
@@ -106,8 +110,8 @@ static void answer(struct desk *d, struct rpc_call *call, const Larder__V1__Cert
 		return;
 	}
 	(void)atomic_fetch_add(&d->given, 1);
-	log_write(LOG_INFO, "a certificate was given out", LOG_STR("node", node),
-		  LOG_STR("by", token ? "token" : "certificate"), NULL);
+	log_write(LOG_INFO, "a certificate was given out",
+		  LOG_STR(role == TLS_NODE ? "node" : "operator", node), LOG_STR("by", by), NULL);
 	rpc_reply(call, &reply.base);
 	(void)mem_free(reply.certificates);
 	(void)mem_free(reply.authorities);
@@ -115,8 +119,72 @@ static void answer(struct desk *d, struct rpc_call *call, const Larder__V1__Cert
 
 void desk_renew(struct desk *d, struct rpc_call *call, const ProtobufCMessage *request)
 {
-	answer(d, call, (const void *)request, rpc_peer(call)->name, false);
+	answer(d, call, (const void *)request, TLS_NODE, rpc_peer(call)->name, "certificate");
 }
+
+/* ---- pods ---- */
+
+/* A call that waits for the API server. */
+struct review {
+	struct desk *desk;
+	struct rpc_call *call;
+	const Larder__V1__CertificateRequest *request; /* lives as long as the call */
+};
+
+static int role_of(const struct desk *d, const struct kube_pod *pod, enum tls_role *ret, struct err *err)
+{
+	char account[sizeof pod->namespace_ + sizeof pod->account];
+
+	(void)snprintf(account, sizeof account, "%s/%s", pod->namespace_, pod->account);
+	*ret = d->c.nodes && strcmp(account, d->c.nodes) == 0 ? TLS_NODE : TLS_OPERATOR;
+	if (*ret == TLS_OPERATOR && (!d->c.operators || strcmp(account, d->c.operators) != 0))
+		return err_set(err, -EACCES,
+			       "service account %.300s is neither that of nodes nor of operators", account);
+	if (*ret == TLS_NODE && !pod->node[0])
+		return err_set(
+			err, -EACCES,
+			"the token does not say on which node its pod runs; those of Kubernetes 1.30 and later do");
+	return 0;
+}
+
+/* On the thread of the API server's client. */
+static void on_review(void *arg, int status, cJSON *json, const struct err *why)
+{
+	const struct review w = *(struct review *)arg;
+	struct kube_pod pod = {.node = ""};
+	enum tls_role role = TLS_NODE;
+	struct err err = {0};
+	int r = status ? err_set(&err, -ERR_UNREACHABLE, "the token cannot be reviewed: %s",
+				 err_words(why, status))
+		       : kube_review_read(json, w.request->token, &pod, &err);
+
+	(void)kube_json_free(json);
+	(void)mem_free(arg);
+	if (!r)
+		r = role_of(w.desk, &pod, &role, &err);
+	if (r)
+		refuse(w.desk, w.call, pod.node, r, &err);
+	else
+		answer(w.desk, w.call, w.request, role, role == TLS_NODE ? pod.node : pod.name,
+		       "service account");
+}
+
+static int begin_review(const struct review *of, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *body = NULL;
+	int r = kube_review_new(of->request->token, &body, err);
+
+	if (r)
+		return r;
+	struct review *w = mem_dup(of, sizeof *w);
+	const struct kube_request q = {.path = KUBE_REVIEWS, .body = body, .timeout_ns = REVIEW_NS};
+	r = w ? kube_start(of->desk->kube, &q, on_review, w, err) : -ENOMEM;
+	if (r)
+		(void)mem_free(w);
+	return r;
+}
+
+/* ---- who has no certificate ---- */
 
 static void on_certify(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
@@ -136,12 +204,14 @@ static void on_certify(void *ctx, struct rpc_call *call, const ProtobufCMessage 
 	}
 	/* The key first: a token is not used up by a request that cannot be answered. */
 	int r = authority_check(q->request.data, q->request.len, &key, &err);
+	bool of_pod = d->kube && strchr(q->token, '.');
 	if (!r)
-		r = tokens_take(d->c.dir, q->token, &key, clock_wall_ns() / NS_PER_S, node, &err);
+		r = of_pod ? begin_review(&(struct review){d, call, q}, &err)
+			   : tokens_take(d->c.dir, q->token, &key, clock_wall_ns() / NS_PER_S, node, &err);
 	if (r)
 		refuse(d, call, node, r, &err);
-	else
-		answer(d, call, q, node, true);
+	else if (!of_pod)
+		answer(d, call, q, TLS_NODE, node, "token");
 }
 
 /* ---- life ---- */
@@ -172,7 +242,9 @@ int desk_new(const struct desk_config *c, struct desk **ret, struct err *err)
 						 .open = true,
 						 .refused = on_refused,
 						 .second = c->beside_api};
-	r = rpc_server_new(&server, &d->server, err);
+	r = c->nodes || c->operators ? kube_new(&c->kubernetes, &d->kube, err) : 0;
+	if (!r)
+		r = rpc_server_new(&server, &d->server, err);
 	if (r)
 		(void)desk_free(d);
 	else
@@ -189,7 +261,10 @@ struct desk *desk_free(struct desk *d)
 {
 	if (!d)
 		return NULL;
+	if (d->kube)
+		kube_stop(d->kube);
 	d->server = rpc_server_free(d->server, NS_PER_S);
+	d->kube = kube_free(d->kube);
 	(void)pthread_mutex_destroy(&d->lock);
 	return mem_free(d);
 }

@@ -2,6 +2,7 @@
  * desk - where nodes get their certificates from a master that has the authority's folder.
  *
  * Who has none yet comes to a port of its own, which asks for none, and shows a token; who has one renews it at the masters' API.
+ * In Kubernetes the token is that of a pod, whose service account says its role: a node is named as the one that its pod runs on.
  * Both send a request that proves their key. Nothing here knows the group: each master does it alone, also when none leads.
  *
  * Threads: those of gRPC.
@@ -15,6 +16,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/kube.h"
 #include "common/tls/tls.h"
 
 struct desk;
@@ -27,6 +29,10 @@ struct desk_config {
 	int64_t life_s;     /* of a node's certificate */
 	uint32_t a_second;  /* tokens looked at; ten times as many may come at once */
 	bool beside_api;    /* whose thread then reads for it: rpc_server_config.second */
+	/* Service accounts, "NAMESPACE/NAME", whose pods are nodes or operators; NULL: none. With one of them: who reviews their
+	 * tokens. */
+	const char *nodes, *operators;
+	struct kube_config kubernetes;
 };
 
 /* Serves. 0 and hands *ret to the caller, or an error with words: the folder holds no authority, the port is taken... */

@@ -123,7 +123,8 @@ static int begin_review(struct ask *a, struct err *err)
 	if (r)
 		return note(a->call, q->dataset, NULL, r, err);
 	struct review *w = mem_dup(&(struct review){a->service, a->call, q}, sizeof *w);
-	const struct kube_request request = {KUBE_REVIEWS, body, MASTERS_REVIEW_NS};
+	const struct kube_request request = {
+		.path = KUBE_REVIEWS, .body = body, .timeout_ns = MASTERS_REVIEW_NS};
 	r = w ? kube_start(a->service->kube, &request, on_review, w, err) : -ENOMEM;
 	if (r)
 		(void)mem_free(w);

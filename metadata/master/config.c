@@ -19,8 +19,11 @@ static const char usage[] =
 	"  --api ADDRESS:PORT      gRPC for nodes, the operator and people; the same port on all masters (0.0.0.0:7070)\n"
 	"  --ca DIR                gives out certificates of the authority there (larder-master ca init)\n"
 	"  --certify ADDRESS:PORT  for nodes that have no certificate yet; with --ca (0.0.0.0:7068)\n"
-	"  --kubernetes URL        the API server that reviews the tokens of pods: https://HOST[:PORT]\n"
+	"  --kubernetes URL        the API server that reviews the tokens of pods: https://HOST[:PORT], or pod\n"
 	"  --account DIR           with it: token and ca.crt of this master's service account (those of its pod)\n"
+	"  --nodes NS/ACCOUNT      with it and --ca: pods of that service account get the certificate of their node\n"
+	"  --operators NS/ACCOUNT  the same, of an operator\n"
+	"  --metrics ADDR:PORT     HTTP: /metrics, /healthz and /readyz\n"
 	"  --segment SIZE          of each file of the log, 4Mi to 64Mi; the same for all of DIR's life (8Mi)\n"
 	"  --snapshot-entries N    between two snapshots, a power of two; the same on all, and never less later (16384)\n"
 	"  --log-format text|json  (text)\n"
@@ -54,6 +57,13 @@ static int take_join(struct master_config *c, const char *value)
 	if (count == MASTER_JOIN_MAX)
 		return complain("join", value, "16 masters are the limit");
 	return take_address("join", value, &c->join[count]);
+}
+
+static int take_account(const char *option, const char *value, const char **ret)
+{
+	*ret = value;
+	return strchr(value, '/') ? 0
+				  : complain(option, value, "must be a service account, as NAMESPACE/NAME");
 }
 
 static int take_entries(const char *value, uint64_t *ret)
@@ -92,6 +102,12 @@ static int take(struct master_config *c, int option, const char *value)
 	case 'A':
 		c->kubernetes.account = value;
 		return 0;
+	case 'n':
+		return take_account("nodes", value, &c->nodes);
+	case 'o':
+		return take_account("operators", value, &c->operators);
+	case 'm':
+		return take_address("metrics", value, &c->metrics);
 	case 'j':
 		return take_join(c, value);
 	case 'S':
@@ -137,6 +153,9 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 						{"segment", required_argument, NULL, 'S'},
 						{"kubernetes", required_argument, NULL, 'k'},
 						{"account", required_argument, NULL, 'A'},
+						{"nodes", required_argument, NULL, 'n'},
+						{"operators", required_argument, NULL, 'o'},
+						{"metrics", required_argument, NULL, 'm'},
 						{0}};
 
 	*ret = (struct master_config){.listen = "0.0.0.0:7069",
@@ -154,6 +173,9 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 	}
 	if (ret->kubernetes.account && !ret->kubernetes.server)
 		return complain("account", ret->kubernetes.account, "needs --kubernetes");
+	if ((ret->nodes || ret->operators) && (!ret->kubernetes.server || !ret->ca))
+		return complain(ret->nodes ? "nodes" : "operators", ret->nodes ? ret->nodes : ret->operators,
+				"needs --kubernetes and --ca");
 	if (optind == argc && ret->state && ret->identity && ret->address)
 		return 0;
 	(void)fputs(usage, stderr);

@@ -13,6 +13,7 @@
  *   tell.c      records as messages
  *   roster.c    who was heard lately
  *   tally.c     how far nodes are with their shares of jobs
+ *   reports.c   how nodes are
  *   nodes.c     heartbeats, and nodes that are lost
  *   watch.c     who is told what changes
  *   vault.c     credentials
@@ -32,6 +33,7 @@
 #include "common/rpc.h"
 #include "metadata/chunk/keeper.h"
 #include "metadata/master/draft.h"
+#include "metadata/master/reports.h"
 #include "metadata/master/roster.h"
 #include "metadata/master/service.h"
 #include "metadata/master/tally.h"
@@ -155,9 +157,12 @@ struct service {
 	bool leads;
 	struct roster *roster;
 	struct tally *tally;
-	uint64_t cut_for; /* the nodes that lived at the last look, as JobShare.cut_for */
-	bool has_cuts;    /* the tally has shares that were cut for them */
-	struct list own;  /* commands that this master found necessary, on their way into the log */
+	struct reports *reports; /* NULL: nobody has asked this leader for any */
+	uint64_t reports_life;
+	int64_t reports_until_ns; /* they are wanted */
+	uint64_t cut_for;         /* the nodes that lived at the last look, as JobShare.cut_for */
+	bool has_cuts;            /* the tally has shares that were cut for them */
+	struct list own;          /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
 	struct backing backing;
 	struct vault vault;
@@ -259,7 +264,7 @@ extern const struct method datasets, kept_versions, nodes, homes;
 
 /* ---- nodes.c ---- */
 
-extern const struct method heartbeat;
+extern const struct method heartbeat, node_reports;
 
 /* Notes that a node has registered here. */
 void node_registered(struct service *s, struct slice name, uint64_t incarnation);

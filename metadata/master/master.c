@@ -16,6 +16,7 @@
 #include "metadata/ca/store.h"
 #include "metadata/chunk/depot.h"
 #include "metadata/master/entrance.h"
+#include "metadata/master/figures.h"
 #include "metadata/master/service.h"
 #include "metadata/node/group0.h"
 #include "metadata/node/member.h"
@@ -45,6 +46,7 @@ struct master {
 	struct depot *depot;
 	struct desk *desk; /* NULL: no authority */
 	struct service *service;
+	struct figures *figures; /* NULL: nobody asks for any */
 
 	struct loop_watch end;
 	struct loop_timer refresh;
@@ -248,6 +250,8 @@ static int start(struct master *m, int end_fd, struct err *err)
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
 	r = open_identity(m, err);
+	if (!r && m->c->metrics)
+		r = figures_new(m->c->metrics, m->tls, &m->figures, err);
 	if (!r)
 		r = open_state(m, err);
 	if (!r)
@@ -263,7 +267,10 @@ static int start(struct master *m, int end_fd, struct err *err)
 				      .tls = m->tls,
 				      .life_s = STORE_LIFE_S,
 				      .a_second = TOKENS_A_S,
-				      .beside_api = true};
+				      .beside_api = true,
+				      .nodes = m->c->nodes,
+				      .operators = m->c->operators,
+				      .kubernetes = m->c->kubernetes};
 	if (!r && m->c->ca)
 		r = desk_new(&d, &m->desk, err);
 	const struct service_config c = {.loop = m->loop,
@@ -284,6 +291,7 @@ static int start(struct master *m, int end_fd, struct err *err)
 
 static void stop(struct master *m)
 {
+	m->figures = figures_free(m->figures);
 	m->service = service_free(m->service);
 	m->desk = desk_free(m->desk);
 	m->depot = depot_free(m->depot);
@@ -304,6 +312,8 @@ static void tell_group(struct master *m)
 	const struct node_status is = node_status(m->node);
 	bool belongs = false;
 
+	if (m->figures)
+		figures_note(m->figures, &is);
 	for (uint32_t i = 0; i < is.members.count; i++)
 		belongs = belongs || is.members.m[i].id == is.raft.id;
 	if (m->belongs && !belongs)

@@ -31,6 +31,9 @@ struct master_config {
 	uint64_t segment_bytes;        /* of the log; 0: MASTER_SEGMENT_BYTES */
 	uint64_t snapshot_entries;     /* a power of two; 0: MASTER_SNAPSHOT_ENTRIES */
 	struct kube_config kubernetes; /* who reviews the tokens of pods; .server NULL: nobody */
+	const char *nodes,
+		*operators;  /* service accounts, "NAMESPACE/NAME", whose pods get certificates; NULL: none */
+	const char *metrics; /* ADDR:PORT, or NULL */
 	bool found;
 	const char *join[MASTER_JOIN_MAX +
 			 1]; /* "HOST:PORT" of the API of masters that are there; ended by NULL */

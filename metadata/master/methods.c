@@ -62,6 +62,7 @@ const struct rpc_method service_methods[] = {
 	METHOD("RemoveNode", remove_node_request, empty, TLS_OPERATOR, remove_node),
 	METHOD("Nodes", nodes_request, nodes_reply, ALL, nodes),
 	METHOD("Homes", homes_request, homes_reply, ALL, homes),
+	METHOD("Reports", reports_request, reports_reply, TLS_OPERATOR, node_reports),
 	METHOD("AddJob", add_job_request, add_job_reply, TLS_NODE | PEOPLE, add_job),
 	METHOD("EndJob", end_job_request, empty, TLS_NODE | PEOPLE, end_job),
 	METHOD("ListJobs", list_jobs_request, list_jobs_reply, ALL, list_jobs),

@@ -1,16 +1,19 @@
 /* Heartbeats: soft state of the master that leads. What all masters must agree on of it, that a node is lost and that a job is
  * over, it puts into the log itself. */
 #include <errno.h>
+#include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "metadata/master/internal.h"
+#include "metadata/node/member.h"
 #include "metadata/state/fields.h"
 
 #define LOSSES_MAX 64u                        /* told at once */
 #define SHARES_MAX 1024u                      /* of jobs, in a heartbeat */
 #define OWN_MAX    (STATE_REPORT_MAX + 1024u) /* bytes of an entry */
+#define WANTED_NS  (120 * NS_PER_S)           /* reports, after they were asked for */
 
 /* What nodes told another leader is not known here. */
 static bool begin_to_lead(struct service *s)
@@ -23,6 +26,7 @@ static bool begin_to_lead(struct service *s)
 	}
 	(void)tally_free(s->tally);
 	s->tally = t;
+	s->reports = reports_free(s->reports);
 	return true;
 }
 
@@ -68,6 +72,18 @@ static int hear_jobs(struct service *s, const struct state_view *v, struct slice
 	return r;
 }
 
+/* Returns HeartbeatReply.reports_life. A node is not lost for a report that has no room. */
+static uint64_t hear_report(struct service *s, struct slice name, const Larder__V1__HeartbeatRequest *q)
+{
+	if (s->reports && loop_now_ns(s->c.loop) > s->reports_until_ns)
+		s->reports = reports_free(s->reports);
+	if (!s->reports)
+		return 0;
+	int r = q->report.len ? reports_hear(s->reports, name, (struct slice){q->report.data, q->report.len})
+			      : 0;
+	return r ? 0 : s->reports_life;
+}
+
 static int beat(struct ask *a, struct err *err)
 {
 	const Larder__V1__HeartbeatRequest *q = a->request;
@@ -88,11 +104,61 @@ static int beat(struct ask *a, struct err *err)
 	if (r)
 		return r;
 	reply.heartbeat_ns = HEARTBEAT_NS;
+	reply.reports_life = hear_report(s, m.name, q);
 	ask_reply(a, &reply.base);
 	return 0;
 }
 
 const struct method heartbeat = {.act = beat};
+
+static bool add_report(Larder__V1__ReportsReply *reply, const struct kv_record *r)
+{
+	Larder__V1__Report *m = mem_alloc(sizeof *m);
+
+	if (!m)
+		return false;
+	larder__v1__report__init(m);
+	m->node = tell_text(r->key);
+	m->status.data = mem_dup(r->value.p, r->value.len);
+	m->status.len = m->status.data ? r->value.len : 0;
+	if (m->node && m->status.data && tell_add(&reply->reports, &reply->n_reports, m))
+		return true;
+	larder__v1__report__free_unpacked(m, NULL);
+	return false;
+}
+
+static int tell_reports(struct ask *a, struct err *err)
+{
+	const Larder__V1__ReportsRequest *q = a->request;
+	struct service *s = a->service;
+	struct kv_record r = {.key = slice_of(q->after)};
+	bool good = true;
+
+	if (!leads(s))
+		return not_leader(s, err);
+	if (r.key.len > KV_KEY_MAX)
+		return err_set(err, -EINVAL, "after is the name of a node, or empty");
+	if (!s->reports)
+		s->reports_life = member_draw() | 1;
+	Larder__V1__ReportsReply *reply = mem_alloc(sizeof *reply);
+	if (!reply || (!s->reports && reports_new(&s->reports) != 0)) {
+		(void)mem_free(reply);
+		return -ENOMEM;
+	}
+	s->reports_until_ns = loop_now_ns(s->c.loop) + WANTED_NS;
+	larder__v1__reports_reply__init(reply);
+	reply->life = s->reports_life;
+	reply->turn = reports_turn(s->reports);
+	for (size_t bytes = 0; good && !reply->more &&
+			       reports_next(s->reports, r.key, q->life == reply->life ? q->turn : 0, &r);) {
+		good = add_report(reply, &r);
+		bytes += r.value.len;
+		reply->more = reply->n_reports == PAGE_ITEMS || bytes > PAGE_BYTES;
+	}
+	return ask_answer(a, &reply->base, good, err);
+}
+
+const struct method node_reports = {.act = tell_reports};
 
 /* ---- what the leader finds necessary ---- */
 
@@ -230,12 +296,29 @@ static void end_jobs(struct service *s, const struct state_view *v, uint32_t liv
 	}
 }
 
+/* Where nodes come and go, the reports of those that were removed would leave no room for others. */
+static void forget_removed(struct reports *reports, const struct state_view *v)
+{
+	uint8_t name[KV_KEY_MAX];
+	struct slice after = {name, 0};
+
+	for (struct kv_record r; reports_next(reports, after, 0, &r);) {
+		after.len = r.key.len;
+		memcpy(name, r.key.p, after.len);
+		if (!query_get(v, &(struct record){.kind = RECORD_MEMBER, .name = after}) &&
+		    reports_forget(reports, after) != 0)
+			return; /* in the next second */
+	}
+}
+
 void nodes_second(struct service *s)
 {
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 
 	if (!leads(s) || !list_empty(&s->own) || state_view_new(node_state(s->c.node), &v) != 0)
 		return;
+	if (s->reports)
+		forget_removed(s->reports, v);
 	uint32_t live = lose_silent(s, v);
 	if (forget_other_shares(s, v))
 		end_jobs(s, v, live);

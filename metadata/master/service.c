@@ -552,6 +552,7 @@ struct service *service_free(struct service *s)
 	backing_done(s);
 	s->roster = roster_free(s->roster);
 	s->tally = tally_free(s->tally);
+	s->reports = reports_free(s->reports);
 	(void)pthread_mutex_destroy(&s->lock);
 	(void)mem_free(s->address);
 	return mem_free(s);

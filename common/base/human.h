@@ -1,8 +1,8 @@
 /*
  * human - counts, durations and progress lines as people read them. Pure.
  */
-#ifndef CLI_HUMAN_H
-#define CLI_HUMAN_H
+#ifndef COMMON_BASE_HUMAN_H
+#define COMMON_BASE_HUMAN_H
 
 #include <stddef.h>
 #include <stdint.h>

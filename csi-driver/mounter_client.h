@@ -6,8 +6,8 @@
  * an open or close of a file waits for MOUNTER_BACKING_TIMEOUT_MS, the lock included; a lost connection is made again by
  * the next call.
  */
-#ifndef CACHE_NODE_SUPERVISOR_MOUNTER_CLIENT_H
-#define CACHE_NODE_SUPERVISOR_MOUNTER_CLIENT_H
+#ifndef CSI_DRIVER_MOUNTER_CLIENT_H
+#define CSI_DRIVER_MOUNTER_CLIENT_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -75,6 +75,16 @@ MUST_CHECK int mounter_give(struct mounter_client *c, const uint8_t *session, in
 /* The session took the place of a dead one and is served now: the folders that were bound of that one are bound again. 0, or
  * the error of one that is not. */
 MUST_CHECK int mounter_bind_again(struct mounter_client *c, const uint8_t *session, struct err *err);
+
+/* Binds @folder (shorter than MOUNTER_PATH_MAX) of a session on @path, and undoes that, also while it is in use. */
+MUST_CHECK int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder,
+			    const char *path, bool noexec, struct err *err);
+MUST_CHECK int mounter_unbind(struct mounter_client *c, const char *path, struct err *err);
+
+/* Makes a folder; removes it, or a socket; makes a socket that listens. */
+MUST_CHECK int mounter_stage(struct mounter_client *c, const char *path, struct err *err);
+MUST_CHECK int mounter_unstage(struct mounter_client *c, const char *path, struct err *err);
+MUST_CHECK int mounter_listen(struct mounter_client *c, const char *path, int *ret_fd, struct err *err);
 
 /* Has the keeper let go of a session. */
 MUST_CHECK int mounter_drop(struct mounter_client *c, const uint8_t *session, struct err *err);

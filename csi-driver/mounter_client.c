@@ -1,9 +1,10 @@
-#include "cache-node/supervisor/mounter_client.h"
+#include "csi-driver/mounter_client.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/time.h>
@@ -305,11 +306,49 @@ int mounter_tier_open(struct mounter_client *c, const char *path, uint64_t dram_
 	return r ? r : finish(c, nothing, ret_dir_fd, 1, err);
 }
 
+/* An operation on a path alone; with @ret_fd a descriptor must come back. */
+static int at_path(struct mounter_client *c, enum mounter_op op, uint32_t flags, const char *path,
+		   int *ret_fd, struct err *err)
+{
+	begin(c, op, NULL)->flags = flags;
+	int r = set_path(c, path, err);
+	return r ? r : finish(c, nothing, ret_fd, ret_fd != NULL, err);
+}
+
 int mounter_root_open(struct mounter_client *c, const char *path, int *ret_dir_fd, struct err *err)
 {
-	(void)begin(c, MOUNTER_ROOT_OPEN, NULL);
+	return at_path(c, MOUNTER_ROOT_OPEN, 0, path, ret_dir_fd, err);
+}
+
+int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder, const char *path,
+		 bool noexec, struct err *err)
+{
+	struct mounter_request *q = begin(c, MOUNTER_BIND, session);
+
+	q->flags = noexec ? MOUNTER_NOEXEC : 0;
+	CHECK(snprintf(q->path2, sizeof q->path2, "%s", folder) < (int)sizeof q->path2);
 	int r = set_path(c, path, err);
-	return r ? r : finish(c, nothing, ret_dir_fd, 1, err);
+	return r ? r : finish(c, nothing, NULL, 0, err);
+}
+
+int mounter_unbind(struct mounter_client *c, const char *path, struct err *err)
+{
+	return at_path(c, MOUNTER_UNBIND, MOUNTER_LAZY, path, NULL, err);
+}
+
+int mounter_stage(struct mounter_client *c, const char *path, struct err *err)
+{
+	return at_path(c, MOUNTER_STAGE, 0, path, NULL, err);
+}
+
+int mounter_unstage(struct mounter_client *c, const char *path, struct err *err)
+{
+	return at_path(c, MOUNTER_UNSTAGE, 0, path, NULL, err);
+}
+
+int mounter_listen(struct mounter_client *c, const char *path, int *ret_fd, struct err *err)
+{
+	return at_path(c, MOUNTER_LISTEN, 0, path, ret_fd, err);
 }
 
 int mounter_keep(struct mounter_client *c, const uint8_t *session, int fd, struct err *err)

@@ -1,8 +1,8 @@
 /*
  * utf8 - well-formed UTF-8 (RFC 3629): file names are any bytes, terminals and JSON are not.
  */
-#ifndef CLI_UTF8_H
-#define CLI_UTF8_H
+#ifndef COMMON_BASE_UTF8_H
+#define COMMON_BASE_UTF8_H
 
 #include <stddef.h>
 #include <stdint.h>

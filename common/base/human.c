@@ -1,4 +1,4 @@
-#include "cli/human.h"
+#include "common/base/human.h"
 
 #include <stdio.h>
 #include <string.h>

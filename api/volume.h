@@ -1,0 +1,17 @@
+/*
+ * volume - the words by which the operator, the CSI driver and people's own PersistentVolumes name a dataset (docs/volumes.md).
+ */
+#ifndef API_VOLUME_H
+#define API_VOLUME_H
+
+#define VOLUME_DRIVER "csi.larder.dev" /* never to be renamed: it stands in every PersistentVolume */
+
+#define LABEL_HOME ".home.larder.dev/" /* of nodes, between the namespace and the name of a claim */
+
+/* Parameters of a StorageClass, and attributes of a volume. */
+#define VOLUME_DATASET   "dataset"
+#define VOLUME_SUB_PATH  "subPath"
+#define VOLUME_READ_ONLY "readOnly"
+#define VOLUME_PROFILE   "profile"
+
+#endif

@@ -1,0 +1,77 @@
+# Rules for Prometheus; monitoring.alerts makes a PrometheusRule of them. Each fires once in e2e/test_chart.py.
+groups:
+  - name: larder
+    rules:
+      - alert: LarderMasterWithoutLeader
+        expr: larder_master_has_leader == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: This master knows no leader.
+          description: Mounts go on, but without a majority of masters no new pod gets its volume. Look at the pods of larder-master.
+      - alert: LarderMasterDiskFull
+        expr: larder_master_disk_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The volume of this master is full.
+          description: Changes are refused while that is so of a majority. Expand its claim.
+      - alert: LarderMastersDiffer
+        expr: larder_master_state_differs == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Two masters had different states after the same entry.
+          description: larder master verify says which; replace the volume of the one that is alone.
+      - alert: LarderCertificateEnds
+        expr: larder_certificate_end_timestamp_seconds - time() < 3600
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The certificate of this master ends within an hour.
+          description: Its log says why it is not renewed.
+      - alert: LarderOperatorIdle
+        expr: max(larder_operator_is_leader) == 0 or larder_operator_masters_answer == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No operator holds the Lease, or the masters do not answer it.
+          description: Changes of Datasets and Secrets wait. Its log says why.
+      - alert: LarderDatasetNotReady
+        expr: larder_operator_datasets_not_ready > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Datasets cannot be mounted.
+          description: kubectl get datasets -A says which, kubectl describe why.
+      - alert: LarderNodeLost
+        expr: larder_operator_nodes_live < larder_operator_nodes
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The masters do not hear all nodes.
+          description: kubectl get cachenodes says which.
+      - alert: LarderTierFailed
+        expr: larder_tier_failed == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A disk of the cache has failed.
+          description: Reads go to the store, and files that were open on it fail until they are opened again. Replace it.
+      - alert: LarderCorruptBlocks
+        expr: increase(larder_corrupt_blocks_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Cached bytes did not match their checksums.
+          description: They are fetched again. Look at the disks and the memory of this node.
+      - alert: LarderWorkerRestarts
+        expr: increase(larder_worker_restarts_total[15m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: The worker of this node keeps dying.
+          description: Readers stall each time. Its log says why; if it is for memory, raise node.memory.
+      - alert: LarderPublishFails
+        expr: increase(larder_csi_failures_total{call="NodePublishVolume"}[5m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Pods of this node do not get their volumes.
+          description: Their events say why.

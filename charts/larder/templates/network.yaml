@@ -1,0 +1,17 @@
+{{- if .Values.networkPolicy.enabled }}
+# What goes out is left alone: stores and the API server are anywhere.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {{- include "larder.local" (list . "all" "larder") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/part-of: larder}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7079}]
+    - ports: [{port: 7068, endPort: 7070}]
+      from:
+        - podSelector:
+            matchExpressions:
+              - {key: app.kubernetes.io/name, operator: In, values: [larder-master, larder-node, larder-operator]}
+{{- end }}

@@ -1,0 +1,60 @@
+{{- /* Each right is one that the code uses: the tests fail on a request that is refused, and on a right that is not in their list. */}}
+{{- range list "master" "operator" "node" "csi" "mounter" }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- include "larder.local" (list $ .) | nindent 2 }}
+automountServiceAccountToken: {{ has . (list "master" "operator") }}
+{{- end }}
+---
+{{ include "larder.rights" (list . "master" "ClusterRole" `
+- {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+`) }}
+---
+{{ include "larder.rights" (list . "operator" "ClusterRole" `
+- {apiGroups: [larder.dev], resources: [datasets, datasetgrants], verbs: [get, list, watch, patch]}
+- {apiGroups: [larder.dev], resources: [dataloads, dataevicts], verbs: [list, watch, delete]}
+- {apiGroups: [larder.dev], resources: [cachequotas], verbs: [list, watch]}
+- {apiGroups: [larder.dev], resources: [cachenodes], verbs: [list, watch, create, patch, delete]}
+- apiGroups: [larder.dev]
+  resources: [datasets/status, datasetgrants/status, dataloads/status, dataevicts/status, cachequotas/status, cachenodes/status]
+  verbs: [patch]
+- {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, patch, delete]}
+- {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch, delete]}
+- {apiGroups: [""], resources: [namespaces], verbs: [get]}
+- {apiGroups: [""], resources: [nodes], verbs: [list, watch, patch]}
+- {apiGroups: [""], resources: [pods, events], verbs: [list, watch]}
+- {apiGroups: [events.k8s.io], resources: [events], verbs: [create, patch]}
+`) }}
+---
+{{ include "larder.rights" (list . "operator" "Role" `
+- {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [larder-operator], verbs: [get, patch]}
+`) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{- include "larder.meta" (list . "operator" "larder-credentials") | nindent 2 }}
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [get]}
+{{- range .Values.credentials.namespaces }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  namespace: {{ . }}
+  {{- include "larder.meta" (list $ "operator" "larder-credentials") | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: larder-credentials}
+subjects:
+  - {kind: ServiceAccount, name: larder-operator, namespace: {{ $.Release.Namespace }}}
+{{- end }}
+{{- /* Who may view or edit a namespace may do so with its datasets. */}}
+{{- range $role, $verbs := dict "view" "get, list, watch" "edit" "create, update, patch, delete, deletecollection" }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  {{- include "larder.meta" (list $ "operator" (print "larder-" $role)) | nindent 2 }}
+    rbac.authorization.k8s.io/aggregate-to-{{ $role }}: "true"
+rules:
+  - {apiGroups: [larder.dev], resources: [datasets, datasetgrants, dataloads, dataevicts], verbs: [{{ $verbs }}]}
+{{- end }}

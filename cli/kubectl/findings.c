@@ -1,0 +1,299 @@
+#include "cli/kubectl/findings.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "api/kinds.h"
+#include "api/volume.h"
+#include "cli/kubectl/pods.h"
+#include "cli/kubectl/report.h"
+#include "cli/terminal.h"
+
+#define NAMES_SHOWN 6
+#define TEXT_MAX    1400
+#define INSTALL     "Install the chart of Larder, or let helm upgrade make it again."
+
+/* @of: NULL, or a name. */
+static void add(struct findings *f, const char *finding, const char *check, const char *of,
+		const char *detail, const char *remedy)
+{
+	cJSON *same = NULL;
+
+	for (cJSON *one = f->list ? f->list->child : NULL; one && !same; one = one->next)
+		if (json_is(one, "finding", finding) && json_is(one, "check", check) &&
+		    json_is(one, "detail", detail) && json_is(one, "remedy", remedy))
+			same = one;
+	if (!same) {
+		same = json_make("{'finding': $s, 'check': $s, 'of': [], 'detail': $s, 'remedy': $s}",
+				 finding, check, detail, remedy);
+		if (!json_put(f->list, NULL, same)) {
+			f->lacks_memory = true;
+			return;
+		}
+	}
+	if (of && !json_put(cJSON_GetObjectItemCaseSensitive(same, "of"), NULL, json_make("$s", of)))
+		f->lacks_memory = true;
+}
+
+void findings_not_made(struct findings *f, const char *check, const char *of, int code, const struct err *err)
+{
+	if (code == -ENOPKG)
+		add(f, "skipped", check, of, "the cluster has no such kind", "");
+	else if (code == -EACCES)
+		add(f, "skipped", check, of, err_words(err, code), "");
+	else
+		add(f, "failed", check, of, err_words(err, code),
+		    "Try again; if it lasts, look at the API server and at its way to the kubelets.");
+}
+
+/* ---- what the chart installs ---- */
+
+static bool has_line(const char *lines, const char *wanted)
+{
+	for (size_t len; *lines; lines += len + (lines[len] != 0)) {
+		len = strcspn(lines, "\n");
+		if (len == strlen(wanted) && strncmp(lines, wanted, len) == 0)
+			return true;
+	}
+	return false;
+}
+
+void findings_kinds(struct findings *f, const char *served)
+{
+	static const struct {
+		const char *kind, *resource;
+	} kinds[] = {
+#define X(kind, plural, ...) {#kind, plural ".larder.dev"},
+		KINDS(X)
+#undef X
+	};
+
+	for (size_t i = 0; i < LENGTH(kinds); i++)
+		if (has_line(served, kinds[i].resource))
+			add(f, "ok", "CRDs", kinds[i].kind, "served", "");
+		else
+			add(f, "failed", "CRDs", kinds[i].kind, "not served", INSTALL);
+}
+
+void findings_driver(struct findings *f, const cJSON *driver)
+{
+	bool gets_tokens = false;
+
+	json_for_each (request, json_at(driver, "spec.tokenRequests"))
+		gets_tokens = gets_tokens || json_is(request, "audience", "larder");
+	if (!driver)
+		add(f, "failed", "CSIDriver", VOLUME_DRIVER, "not there, so no pod can mount a dataset",
+		    INSTALL);
+	else if (!gets_tokens || !cJSON_IsTrue(json_at(driver, "spec.podInfoOnMount")))
+		add(f, "failed", "CSIDriver", VOLUME_DRIVER,
+		    "it does not ask for the name and the token of a pod",
+		    "Delete it, and let helm upgrade make it again.");
+	else
+		add(f, "ok", "CSIDriver", VOLUME_DRIVER, "there", "");
+}
+
+static const cJSON *first_waiting(const cJSON *containers)
+{
+	json_for_each (container, containers)
+		if (json_at(container, "state.waiting"))
+			return json_at(container, "state.waiting");
+	return NULL;
+}
+
+static void look_at_unready(struct findings *f, const cJSON *pod)
+{
+	const cJSON *status = json_at(pod, "status"), *why = condition_find(status, "PodScheduled");
+	const char *name = json_text(pod, "metadata.name");
+	char detail[TEXT_MAX], remedy[TEXT_MAX];
+
+	if (!json_is(why, "status", "False"))
+		why = first_waiting(json_at(status, "initContainerStatuses"));
+	why = why ? why : first_waiting(json_at(status, "containerStatuses"));
+	const char *reason = why ? json_text(why, "reason") : json_text(status, "phase");
+	bool has_run = strcmp(reason, "CrashLoopBackOff") == 0 || strcmp(reason, "Running") == 0;
+	(void)snprintf(detail, sizeof detail, "not ready: %s%s%s", reason,
+		       *json_text(why, "message") ? ": " : "", json_text(why, "message"));
+	(void)snprintf(remedy, sizeof remedy, "kubectl -n %s %s %s", f->home,
+		       has_run ? "logs --all-containers" : "describe pod", name);
+	add(f, "failed", "pods", name, detail, remedy);
+}
+
+/* Those that have ended for good, as by an eviction, are replaced already. */
+static void look_at_component(struct findings *f, const cJSON *pods, const char *component, bool is_needed)
+{
+	size_t count = 0, ready = 0;
+	char detail[160], remedy[TEXT_MAX];
+
+	json_for_each (pod, pods) {
+		if (!pod_is_of(pod, component) || json_is(pod, "status.phase", "Failed") ||
+		    json_is(pod, "status.phase", "Succeeded"))
+			continue;
+		count++;
+		if (condition_holds(json_at(pod, "status"), "Ready"))
+			ready++;
+		else
+			look_at_unready(f, pod);
+	}
+	if (count && ready == count) {
+		(void)snprintf(detail, sizeof detail, "%zu ready", ready);
+		add(f, "ok", "pods", component, detail, "");
+	} else if (!count && is_needed) {
+		(void)snprintf(detail, sizeof detail, "none in the namespace %s", f->home);
+		(void)snprintf(remedy, sizeof remedy,
+			       "kubectl -n %s get events tells why: the mounter needs the label "
+			       "pod-security.kubernetes.io/enforce=privileged "
+			       "on it. If Larder is elsewhere, give --larder-namespace.",
+			       f->home);
+		add(f, "failed", "pods", component, detail, remedy);
+	}
+}
+
+void findings_pods(struct findings *f, const cJSON *pods)
+{
+	static const char *const needed[] = {"larder-master", "larder-operator", "larder-node", "larder-csi",
+					     "larder-mounter"};
+
+	for (size_t i = 0; i < LENGTH(needed); i++)
+		look_at_component(f, pods, needed[i], true);
+	look_at_component(f, pods, "larder-provisioner", false);
+}
+
+static bool has_driver(const cJSON *csi_node)
+{
+	json_for_each (driver, json_at(csi_node, "spec.drivers"))
+		if (json_is(driver, "name", VOLUME_DRIVER))
+			return true;
+	return false;
+}
+
+/* That some lack it may be meant. */
+void findings_csi_nodes(struct findings *f, const cJSON *csi_nodes)
+{
+	const char *remedy =
+		"Where pods are to read datasets, node.nodeSelector and node.tolerations of the chart must let larder-csi "
+		"run, and csi.kubeletDir must be the folder of the kubelet.";
+	bool some_have = false;
+
+	json_for_each (node, csi_nodes)
+		some_have = some_have || has_driver(node);
+	json_for_each (node, csi_nodes)
+		if (has_driver(node))
+			add(f, "ok", "driver", json_text(node, "metadata.name"), "known to the kubelet", "");
+		else
+			add(f, some_have ? "warning" : "failed", "driver", json_text(node, "metadata.name"),
+			    "the kubelet does not know it, so pods there cannot mount a dataset", remedy);
+	if (!json_first(csi_nodes))
+		add(f, "failed", "driver", NULL, "no kubelet tells of its drivers", "kubectl get nodes");
+}
+
+/* ---- the objects of Larder ---- */
+
+static void add_condition(struct findings *f, const char *finding, const char *check, const char *of,
+			  const cJSON *c)
+{
+	char detail[TEXT_MAX];
+
+	(void)snprintf(detail, sizeof detail, "%s: %s", json_text(c, "reason"), json_text(c, "message"));
+	add(f, finding, check, of, detail,
+	    *report_remedy(c) ? report_remedy(c) : "Wait; if it lasts, kubectl describe shows its events.");
+}
+
+static void look_at_object(struct findings *f, const char *check, const char *name, const cJSON *object)
+{
+	const cJSON *status = json_at(object, "status"), *ready = condition_find(status, "Ready");
+
+	if (!ready)
+		add(f, "warning", check, name, REPORT_UNSEEN,
+		    "If it lasts, look at the pods of larder-operator.");
+	else if (!condition_holds(status, "Ready"))
+		add_condition(f, json_is(ready, "reason", "Listing") ? "warning" : "failed", check, name,
+			      ready);
+	else if (condition_holds(status, "InUse"))
+		add_condition(f, "warning", check, name, condition_find(status, "InUse"));
+	else if (condition_holds(status, "Degraded"))
+		add_condition(f, "warning", check, name, condition_find(status, "Degraded"));
+	else
+		add(f, "ok", check, name, "ready", "");
+}
+
+void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes)
+{
+	json_for_each (node, cache_nodes)
+		look_at_object(f, "CacheNodes", json_text(node, "metadata.name"), node);
+	if (!json_first(cache_nodes))
+		add(f, "failed", "CacheNodes", NULL, "there is none",
+		    "Look at the pods of larder-node, and of the masters.");
+}
+
+void findings_datasets(struct findings *f, const cJSON *datasets)
+{
+	char name[160];
+
+	json_for_each (dataset, datasets) {
+		(void)snprintf(name, sizeof name, "%.63s/%.63s", json_text(dataset, "metadata.namespace"),
+			       json_text(dataset, "metadata.name"));
+		look_at_object(f, "Datasets", name, dataset);
+	}
+	if (!json_first(datasets))
+		add(f, "ok", "Datasets", NULL, "there is none", "");
+}
+
+/* ---- machines ---- */
+
+/* That pod has neither /dev/fuse nor the disks, which the mounter opens "
+"for it, and without root it can only guess at passthrough. */
+static bool says_nothing_in_a_pod(const cJSON *row)
+{
+	return json_is(row, "name", "FUSE") || json_is(row, "name", "free disk") ||
+	       (json_is(row, "name", "FUSE passthrough") && json_is(row, "finding", "limited"));
+}
+
+void findings_machine(struct findings *f, const char *node, const cJSON *rows)
+{
+	char detail[TEXT_MAX];
+	bool is_good = true;
+
+	json_for_each (row, rows) {
+		if (json_is(row, "finding", "ok") || says_nothing_in_a_pod(row))
+			continue;
+		bool fails = cJSON_IsTrue(json_at(row, "required")) && json_is(row, "finding", "missing");
+		(void)snprintf(detail, sizeof detail, "%s: %s", json_text(row, "name"),
+			       json_text(row, "detail"));
+		add(f, fails ? "failed" : "warning", "machines", node, detail, json_text(row, "cost"));
+		is_good = false;
+	}
+	if (is_good)
+		add(f, "ok", "machines", node, "larder doctor misses nothing", "");
+}
+
+void findings_no_machine(struct findings *f, const char *node)
+{
+	if (node)
+		add(f, "failed", "machines", node, "no pod of larder-node is ready there",
+		    "kubectl get cachenodes shows the nodes.");
+	else
+		add(f, "skipped", "machines", NULL, "no pod of larder-node is seen that is ready", "");
+}
+
+/* ---- all of them ---- */
+
+bool findings_failed(const struct findings *f)
+{
+	json_for_each (one, f->list)
+		if (json_is(one, "finding", "failed"))
+			return true;
+	return false;
+}
+
+void findings_print(FILE *out, const struct findings *f)
+{
+	char names[TEXT_MAX];
+
+	json_for_each (one, f->list) {
+		(void)report_names(json_at(one, "of"), NAMES_SHOWN, names, sizeof names);
+		term_line(out, "%-8s %-11s %s%s%s", json_text(one, "finding"), json_text(one, "check"), names,
+			  names[0] ? ": " : "", json_text(one, "detail"));
+		if (*json_text(one, "remedy"))
+			term_line(out, "%-20s -> %s", "", json_text(one, "remedy"));
+	}
+}

@@ -1,0 +1,110 @@
+#include "cli/kubectl/plugin.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "api/volume.h"
+#include "cli/nearest.h"
+#include "cli/terminal.h"
+
+#define NEAREST_AMONG 1024
+
+int plugin_fail(int status, const struct err *err, int code)
+{
+	(void)fflush(stdout);
+	term_line(stderr, "kubectl larder: %s", err_words(err, code));
+	return status;
+}
+
+int plugin_print_json(int status, const cJSON *json)
+{
+	char *text = json ? cJSON_PrintUnformatted(json) : NULL;
+
+	if (!text)
+		return plugin_fail(EXIT_FAILED, NULL, -ENOMEM);
+	term_json(stdout, text, strlen(text));
+	(void)putchar('\n');
+	cJSON_free(text);
+	return status;
+}
+
+int plugin_list(const struct words *w, const char *resource, const char *namespace_, const char *option,
+		const char *value, cJSON **ret, struct err *err)
+{
+	const struct kubectl_call call = {.namespace_ = namespace_, .args = {"get", resource, option, value}};
+	CLEANUP(cJSON_Delete) cJSON *list = NULL;
+	int r = kubectl_json(w, &call, &list, err);
+
+	if (r)
+		return r;
+	if (!cJSON_IsArray(json_at(list, "items")))
+		return err_set(err, -EPROTO, "kubectl get %s answers with no list", resource);
+	*ret = cJSON_DetachItemFromObjectCaseSensitive(list, "items");
+	return 0;
+}
+
+const char *plugin_scope(const struct words *w)
+{
+	return w->given[WORD_ALL_NAMESPACES] ? KUBECTL_ALL : w->namespace_;
+}
+
+static int no_dataset(const struct words *w, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *all = NULL;
+	const char *names[NEAREST_AMONG], *where = w->namespace_[0] ? w->namespace_ : "of the context";
+	size_t count = 0;
+
+	if (plugin_list(w, "datasets.larder.dev", w->namespace_, NULL, NULL, &all, NULL) == 0)
+		json_for_each (dataset, all)
+			if (count < LENGTH(names))
+				names[count++] = json_text(dataset, "metadata.name");
+	const char *meant = count ? nearest_word(w->dataset, names, count) : NULL;
+	if (meant)
+		return err_set(err, -ENOENT,
+			       "there is no dataset \"%s\" in the namespace %s; did you mean \"%.63s\"?",
+			       w->dataset, where, meant);
+	return err_set(
+		err, -ENOENT,
+		"there is no dataset \"%s\" in the namespace %s; kubectl larder status -A shows those of all",
+		w->dataset, where);
+}
+
+int plugin_dataset(const struct words *w, cJSON **ret, struct err *err)
+{
+	const struct kubectl_call call = {.namespace_ = w->namespace_,
+					  .args = {"get", "datasets.larder.dev", w->dataset}};
+	int r = kubectl_json(w, &call, ret, err);
+
+	return r == -ENOENT ? no_dataset(w, err) : r;
+}
+
+int plugin_driver(const struct words *w, cJSON **ret, struct err *err)
+{
+	const struct kubectl_call call = {.args = {"get", "csidrivers.storage.k8s.io", VOLUME_DRIVER}};
+
+	return kubectl_json(w, &call, ret, err);
+}
+
+const char *plugin_home(const struct words *w, const cJSON *driver)
+{
+	const char *by_helm = json_string(
+		json_member(json_at(driver, "metadata.annotations"), "meta.helm.sh/release-namespace"));
+
+	if (w->given[WORD_LARDER_NAMESPACE])
+		return w->given[WORD_LARDER_NAMESPACE];
+	return name_label_valid(by_helm) ? by_helm : PLUGIN_NAMESPACE_DEFAULT;
+}
+
+struct kubectl_call plugin_exec(const char *home, const cJSON *pod, const char *const *args)
+{
+	struct kubectl_call call = {
+		.namespace_ = home,
+		.args = {"exec", json_text(pod, "metadata.name"), "--container=node", "--", "larder"},
+		.lasts = true};
+
+	for (size_t n = 5; *args; n++) {
+		CHECK(n < KUBECTL_ARGS_MAX);
+		call.args[n] = *args++;
+	}
+	return call;
+}

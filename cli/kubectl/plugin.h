@@ -1,0 +1,46 @@
+/*
+ * plugin - the commands of kubectl-larder, and what several of them ask of the cluster.
+ */
+#ifndef CLI_KUBECTL_PLUGIN_H
+#define CLI_KUBECTL_PLUGIN_H
+
+#include "cli/commands.h"
+#include "cli/kubectl/kubectl.h"
+
+/* One for each row of table.h. The value is the exit status. */
+int plugin_status(const struct words *w);
+int plugin_ls(const struct words *w);
+int plugin_load(const struct words *w);
+int plugin_evict(const struct words *w);
+int plugin_doctor(const struct words *w);
+
+/* Writes how the last of @argv may go on, in the form that kubectl wants of its plug-ins: a line each, then ":" and a number. */
+int plugin_complete(int argc, char **argv);
+
+/* Prints "kubectl larder: words" on standard error and returns @status. */
+int plugin_fail(int status, const struct err *err, int code);
+
+/* Prints @json on a line; NULL stands for a lack of memory. Returns @status, or EXIT_FAILED after saying why. */
+int plugin_print_json(int status, const cJSON *json);
+
+/* The objects of @resource, as a list that is the caller's. @option and @value: a selector, or NULL. Errors of kubectl_json(). */
+MUST_CHECK int plugin_list(const struct words *w, const char *resource, const char *namespace_,
+			   const char *option, const char *value, cJSON **ret, struct err *err);
+
+/* Where @w looks for datasets, as a struct kubectl_call has it. */
+const char *plugin_scope(const struct words *w);
+
+/* The Dataset that @w names, the caller's. Errors of kubectl_json(); the words of -ENOENT have the nearest name. */
+MUST_CHECK int plugin_dataset(const struct words *w, cJSON **ret, struct err *err);
+
+/* The CSIDriver, the caller's. Errors of kubectl_json(). */
+MUST_CHECK int plugin_driver(const struct words *w, cJSON **ret, struct err *err);
+
+/* The namespace of Larder's pods, by @w or by its @driver, which may be NULL; borrowed from them. It is never searched for by the
+ * labels of pods: anybody can give those to one of their own. */
+const char *plugin_home(const struct words *w, const cJSON *driver);
+
+/* The call that runs `larder` with @args (NULL-ended, borrowed) in @pod, of which pod_can_run() holds. */
+struct kubectl_call plugin_exec(const char *home, const cJSON *pod, const char *const *args);
+
+#endif

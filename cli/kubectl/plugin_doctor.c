@@ -1,0 +1,139 @@
+/*
+ * kubectl larder doctor - asks the cluster, and has findings.c judge the answers.
+ */
+#include <errno.h>
+
+#include "cli/kubectl/findings.h"
+#include "cli/kubectl/plugin.h"
+#include "cli/kubectl/pods.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
+
+#define MACHINES_AT_ONCE 8
+#define MACHINE_NS       (30 * NS_PER_S)
+
+/* By discovery, which everybody may read. That fails when any other group of the cluster does, and lists ours all the same. */
+static int look_at_kinds(const struct words *w, struct findings *f, struct err *err)
+{
+	const struct kubectl_call call = {
+		.args = {"api-resources", "--api-group=larder.dev", "--output=name"}};
+	CLEANUP(free_str) char *served = NULL;
+	int r = kubectl_text(w, &call, &served, err);
+
+	if (!served || (r && !served[0]))
+		return r;
+	findings_kinds(f, served);
+	return 0;
+}
+
+/* Returns the list, the caller's; NULL: it could not be had. */
+static cJSON *look_at_list(const struct words *w, struct findings *f, const char *check, const char *resource,
+			   const char *namespace_, const char *selector,
+			   void (*judge)(struct findings *, const cJSON *))
+{
+	cJSON *list = NULL;
+	struct err err = {0};
+	int r = plugin_list(w, resource, namespace_, selector ? "--selector" : NULL, selector, &list, &err);
+
+	if (r)
+		findings_not_made(f, check, NULL, r, &err);
+	else
+		judge(f, list);
+	return list;
+}
+
+/* ---- machines ---- */
+
+struct machine {
+	const char *node;  /* borrowed */
+	struct kubectl *k; /* owned; NULL: it has not started */
+	int code;
+	struct err err;
+};
+
+/* `larder doctor` fails in a pod for what it need not have there, so its rows count and not its exit status. Frees its kubectl.
+ * Returns whether it was allowed. */
+static bool hear_machine(struct findings *f, struct machine *m, int64_t deadline_ns)
+{
+	const char *text = "";
+	int r = m->k ? kubectl_finish(m->k, deadline_ns, &text, &m->err) : m->code;
+	CLEANUP(cJSON_Delete) cJSON *rows = cJSON_Parse(text);
+
+	m->k = kubectl_free(m->k);
+	if (cJSON_IsArray(rows))
+		findings_machine(f, m->node, rows);
+	else
+		findings_not_made(f, "machines", r == -EACCES ? NULL : m->node,
+				  r ? r : err_set(&m->err, -EPROTO, "larder doctor answers with no list"),
+				  &m->err);
+	return r != -EACCES;
+}
+
+static void look_at_machines(const struct words *w, struct findings *f, const cJSON *pods)
+{
+	static const char *const args[] = {"doctor", "--output=json", NULL};
+	struct machine machines[MACHINES_AT_ONCE];
+	const cJSON *pod = json_first(pods);
+
+	for (bool allowed = true; pod && allowed;) {
+		size_t count = 0;
+		for (; pod && count < LENGTH(machines); pod = pod->next) {
+			if (!pod_can_run(pod, w->given[WORD_NODE]))
+				continue;
+			struct kubectl_call call = plugin_exec(f->home, pod, args);
+			struct machine *m = &machines[count++];
+			call.quiet = true;
+			*m = (struct machine){.node = json_text(pod, "spec.nodeName")};
+			m->code = kubectl_start(w, &call, &m->k, &m->err);
+		}
+		int64_t deadline_ns = clock_mono_ns() + MACHINE_NS;
+		for (size_t i = 0; i < count; i++)
+			allowed = hear_machine(f, &machines[i], deadline_ns) && allowed;
+	}
+}
+
+/* ---- all of it ---- */
+
+static int look(const struct words *w, struct findings *f, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
+	int r = look_at_kinds(w, f, err);
+
+	if (r)
+		return r;
+	r = plugin_driver(w, &driver, err);
+	if (r && r != -ENOENT)
+		findings_not_made(f, "CSIDriver", NULL, r, err);
+	else
+		findings_driver(f, driver);
+	f->home = plugin_home(w, driver);
+	CLEANUP(cJSON_Delete)
+	cJSON *pods = look_at_list(w, f, "pods", "pods", f->home, PODS_OF_LARDER, findings_pods);
+	cJSON_Delete(look_at_list(w, f, "driver", "csinodes.storage.k8s.io", NULL, NULL, findings_csi_nodes));
+	cJSON_Delete(
+		look_at_list(w, f, "CacheNodes", "cachenodes.larder.dev", NULL, NULL, findings_cache_nodes));
+	cJSON_Delete(look_at_list(w, f, "Datasets", "datasets.larder.dev", plugin_scope(w), NULL,
+				  findings_datasets));
+	if (pods_choose(pods, NULL, w->given[WORD_NODE]))
+		look_at_machines(w, f, pods);
+	else
+		findings_no_machine(f, pods ? w->given[WORD_NODE] : NULL);
+	f->home = NULL;
+	return f->lacks_memory ? err_set(err, -ENOMEM, "out of memory") : 0;
+}
+
+int plugin_doctor(const struct words *w)
+{
+	CLEANUP(cJSON_Delete) cJSON *list = cJSON_CreateArray();
+	struct findings f = {.list = list};
+	struct err err = {0};
+	int r = look(w, &f, &err);
+
+	if (r)
+		return plugin_fail(EXIT_FAILED, &err, r);
+	int status = findings_failed(&f) ? EXIT_FAILED : EXIT_GOOD;
+	if (w->json)
+		return plugin_print_json(status, list);
+	findings_print(stdout, &f);
+	return status;
+}

@@ -1,0 +1,109 @@
+/*
+ * kubectl larder ls - `larder ls` in a pod of larder-node. Any node knows the tree; a home also has the bytes that -l counts.
+ */
+#include <errno.h>
+
+#include "api/volume.h"
+#include "cli/kubectl/plugin.h"
+#include "cli/kubectl/pods.h"
+#include "cli/kubectl/report.h"
+#include "cli/terminal.h"
+#include "common/base/mem.h"
+
+static int check_listed(const cJSON *dataset, struct err *err)
+{
+	const cJSON *ready = condition_find(json_at(dataset, "status"), "Ready");
+
+	if (!name_label_valid(json_text(dataset, "metadata.namespace")))
+		return err_set(err, -EPROTO, "kubectl answers with a dataset of no namespace");
+	if (json_number(dataset, "status.version"))
+		return 0;
+	return err_set(err, -EAGAIN, "the dataset has no version yet: %s",
+		       ready ? json_text(ready, "message") : REPORT_UNSEEN);
+}
+
+/* NULL where they cannot be known, as for most people: then any node does. */
+static cJSON *homes_of(const struct words *w, const char *namespace_)
+{
+	char label[2 * NAME_LABEL_MAX + sizeof LABEL_HOME];
+	cJSON *homes = NULL;
+
+	(void)snprintf(label, sizeof label, "%.63s" LABEL_HOME "%.63s", namespace_, w->dataset);
+	return w->given[WORD_NODE] || plugin_list(w, "nodes", NULL, "--selector", label, &homes, NULL) != 0
+		       ? NULL
+		       : homes;
+}
+
+static int no_pod(const struct words *w, const char *home, struct err *err)
+{
+	if (w->given[WORD_NODE])
+		return err_set(
+			err, -ENOENT,
+			"no pod of larder-node is ready on the node \"%.253s\"; kubectl get cachenodes shows the nodes",
+			w->given[WORD_NODE]);
+	return err_set(
+		err, -ENOENT,
+		"no pod of larder-node is ready in the namespace %s; kubectl larder doctor tells why, or give --larder-namespace",
+		home);
+}
+
+static int list_in(const struct words *w, const char *home, const cJSON *pod, const char *namespace_,
+		   struct err *err)
+{
+	CLEANUP(free_str)
+	char *what = mem_printf("%s/%s:/%s", namespace_, w->dataset, w->path_count ? w->paths[0] : "");
+	CLEANUP(kubectl_free) struct kubectl *k = NULL;
+	const char *args[6] = {"ls", what, w->json ? "--output=json" : "--output=text"}, *line;
+	size_t n = 3, len;
+
+	if (!what)
+		return err_set(err, -ENOMEM, "out of memory");
+	if (w->given[WORD_LONG])
+		args[n++] = "--long";
+	if (w->given[WORD_RECURSIVE])
+		args[n] = "--recursive";
+	const struct kubectl_call call = plugin_exec(home, pod, args);
+	int r = kubectl_start(w, &call, &k, err);
+	if (r)
+		return r;
+	while ((r = kubectl_line(k, KUBECTL_NEVER, &line, &len, err)) > 0) {
+		(w->json ? term_json : term_text)(stdout, line, len);
+		(void)putchar('\n');
+	}
+	return r;
+}
+
+static int list(const struct words *w, const char *namespace_, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
+	CLEANUP(cJSON_Delete) cJSON *pods = NULL;
+	int r = w->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(w, &driver, err);
+
+	if (r && r != -EACCES && r != -ENOENT)
+		return r;
+	const char *home = plugin_home(w, driver);
+	r = plugin_list(w, "pods", home, "--selector", PODS_OF_NODES, &pods, err);
+	if (!r) {
+		CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, namespace_);
+		const cJSON *pod = pods_choose(pods, homes, w->given[WORD_NODE]);
+		r = pod ? list_in(w, home, pod, namespace_, err) : no_pod(w, home, err);
+	}
+	return r == -EACCES
+		       ? err_wrap(
+				 err, r,
+				 "ls runs in a pod of Larder, and needs get and list of pods and create of pods/exec there")
+		       : r;
+}
+
+int plugin_ls(const struct words *w)
+{
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+	struct err err = {0};
+	int r = plugin_dataset(w, &dataset, &err);
+
+	if (!r)
+		r = check_listed(dataset, &err);
+	if (!r)
+		r = list(w, json_text(dataset, "metadata.namespace"), &err);
+	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}

@@ -1,0 +1,69 @@
+#include "cli/kubectl/refusal.h"
+
+#include <errno.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+
+#define REMOTE_END "command terminated with exit code "
+
+static const char *after(const char *text, const char *start)
+{
+	size_t len = strlen(start);
+
+	return strnlen(text, len) == len && memcmp(text, start, len) == 0 ? text + len : NULL;
+}
+
+/* "E1228 04:35:47.000000 ...": its log, which says several times over what the last line says once. */
+static bool is_of_log(const char *line)
+{
+	return line[0] && strchr("IWEF", line[0]) && strspn(line + 1, "0123456789") == 4 && line[5] == ' ';
+}
+
+/* The lines that tell why, as one. */
+static void join(const char *said, char *out, size_t size)
+{
+	size_t used = 0;
+
+	out[0] = 0;
+	for (size_t len; *said; said += len + (said[len] != 0)) {
+		len = strcspn(said, "\n");
+		if (!len || is_of_log(said) || after(said, "Warning: ") || after(said, REMOTE_END))
+			continue;
+		if (after(said, "error: ") || after(said, "Error from server"))
+			used = 0; /* what came before is of a login */
+		if (used < size)
+			used += (size_t)snprintf(out + used, size - used, "%s%.*s", used ? " " : "",
+						 (int)MIN(len, size), said);
+	}
+}
+
+int refusal_read(const char *said, int exit_status, struct err *err)
+{
+	char all[1024];
+
+	join(said, all, sizeof all);
+	const char *words = after(all, "error: ") ? after(all, "error: ") : all;
+	const char *forbidden = strstr(words, " is forbidden: User "), *rest;
+
+	if (strstr(said, REMOTE_END))
+		return err_set(err, -EREMOTE, "%s",
+			       after(all, "larder: ") ? after(all, "larder: ")
+			       : all[0]               ? all
+						      : "larder has failed");
+	if (!all[0] && exit_status == 127)
+		return err_set(err, -ENOEXEC, "kubectl cannot be run; install it in a folder of PATH");
+	if (!all[0])
+		return err_set(err, -EIO, "kubectl has ended with status %d, and says nothing", exit_status);
+	if (forbidden)
+		return err_set(err, -EACCES, "user %.400s; ask an administrator for that right",
+			       after(forbidden, " is forbidden: User "));
+	if ((rest = after(words, "Error from server (NotFound): ")) != NULL)
+		return err_set(err, -ENOENT, "%s", rest);
+	if ((rest = after(words, "the server doesn't have a resource type ")) != NULL)
+		return err_set(
+			err, -ENOPKG,
+			"this cluster has no %.80s; install the chart of Larder, or choose another --context",
+			rest);
+	return err_set(err, -EIO, "kubectl: %s", words);
+}

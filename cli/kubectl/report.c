@@ -1,0 +1,107 @@
+#include "cli/kubectl/report.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "api/reasons.h"
+#include "cli/kubectl/operation.h"
+#include "cli/terminal.h"
+#include "common/base/human.h"
+#include "common/base/quantity.h"
+
+const char *report_remedy(const cJSON *condition)
+{
+	static const struct {
+		const char *reason, *remedy;
+	} remedies[] = {
+#define X(name, warns, meaning, remedy) {#name, remedy},
+		REASONS(X)
+#undef X
+	};
+
+	for (size_t i = 0; i < LENGTH(remedies); i++)
+		if (json_is(condition, "reason", remedies[i].reason))
+			return remedies[i].remedy;
+	return "";
+}
+
+const char *report_names(const cJSON *list, size_t most, char *out, size_t size)
+{
+	size_t used = 0, count = 0;
+
+	out[0] = 0;
+	json_for_each (name, list)
+		if (count++ < most && used < size)
+			used += (size_t)snprintf(out + used, size - used, "%s%s", count > 1 ? ", " : "",
+						 json_string(name));
+	if (count > most && used < size)
+		(void)snprintf(out + used, size - used, " and %zu more", count - most);
+	return out;
+}
+
+static void print_condition(FILE *out, const cJSON *object, const cJSON *c)
+{
+	const char *message = json_text(c, "message");
+	bool is_old = json_number(c, "observedGeneration") < json_number(object, "metadata.generation");
+
+	term_line(out, "  %-11s %-5s %s%s%s%s", json_text(c, "type"), json_text(c, "status"),
+		  json_text(c, "reason"), *message ? ": " : "", message,
+		  is_old ? " (of an earlier spec)" : "");
+}
+
+void report_dataset(FILE *out, const cJSON *dataset)
+{
+	const cJSON *status = json_at(dataset, "status");
+	char figures[160] = "no version yet", files[HUMAN_COUNT_MAX], size[16], source[16], local[16];
+
+	bytes_format(json_number(status, "bytes"), size);
+	bytes_format(json_number(status, "bytesFrom.source"), source);
+	bytes_format(json_number(status, "bytesFrom.local"), local);
+	if (json_number(status, "version"))
+		(void)snprintf(
+			figures, sizeof figures, "version %" PRIu64 ", %s files, %s, %" PRIu64 "%% cached",
+			json_number(status, "version"), human_count(json_number(status, "files"), files),
+			size, json_number(status, "cachedPercent"));
+	term_line(out, "%s/%s: %s%s", json_text(dataset, "metadata.namespace"),
+		  json_text(dataset, "metadata.name"), status ? figures : REPORT_UNSEEN,
+		  json_at(dataset, "metadata.deletionTimestamp") ? "; it is being deleted" : "");
+	if (json_number(status, "bytesFrom.source") || json_number(status, "bytesFrom.local"))
+		term_line(out, "  %s came from the sources, %s from the cache", source, local);
+	json_for_each (c, json_at(status, "conditions"))
+		print_condition(out, dataset, c);
+}
+
+void report_operation(FILE *out, const cJSON *operation)
+{
+	const cJSON *c = condition_find(json_at(operation, "status"), "Complete");
+	const char *words = json_text(c, "message"), *next = json_text(operation, "status.nextScheduleTime");
+	char progress[OPERATION_LINE_MAX];
+
+	if (json_is(c, "reason", "Running") && *operation_progress(operation, progress))
+		words = progress;
+	term_line(out, "%s/%s of %s/%s: %s%s%s%s%s", operation_kind(operation),
+		  json_text(operation, "metadata.name"), json_text(operation, "metadata.namespace"),
+		  json_text(operation, "spec.dataset"), c ? json_text(c, "reason") : REPORT_UNSEEN,
+		  *words ? ": " : "", words, *next ? "; next at " : "", next);
+	operation_print_failures(out, "  ", operation);
+}
+
+void report_node(FILE *out, const cJSON *node)
+{
+	const cJSON *status = json_at(node, "status"), *ready = condition_find(status, "Ready");
+	char figures[160] = "", without[256], used[16], size[16];
+
+	bytes_format(json_number(status, "usedBytes"), used);
+	bytes_format(json_number(status, "bytes"), size);
+	if (json_number(status, "bytes"))
+		(void)snprintf(figures, sizeof figures, ", %s of %s used (%" PRIu64 "%%), version %.40s",
+			       used, size, json_number(status, "usedPercent"), json_text(status, "version"));
+	(void)report_names(json_at(status, "without"), SIZE_MAX, without, sizeof without);
+	term_line(out, "node %s: %s%s%s%s", json_text(node, "metadata.name"),
+		  ready ? json_text(ready, "reason") : REPORT_UNSEEN, figures, without[0] ? ", without " : "",
+		  without);
+	if (ready && !condition_holds(status, "Ready"))
+		print_condition(out, node, ready);
+	if (condition_holds(status, "Degraded"))
+		print_condition(out, node, condition_find(status, "Degraded"));
+}

@@ -1,0 +1,279 @@
+#include "cli/kubectl/words.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "cli/nearest.h"
+#include "cli/options.h"
+#include "cli/terminal.h"
+
+#define HELP_COLUMNS 100
+
+static const struct {
+	const char *name, *operands;
+	int least, most;
+	const char *summary, *description;
+} commands[] = {
+#define X(name, ...) {#name, __VA_ARGS__},
+	PLUGIN_COMMANDS(X)
+#undef X
+};
+
+static const struct {
+	struct option_spec spec;
+	const char *dashed, *commands, *offer;
+} options[WORD_COUNT] = {
+#define X(id, letter, name, value, commands, offer, help) \
+	[WORD_##id] = {{WORD_##id, letter, name, value, help}, "--" name, commands, offer},
+	PLUGIN_OPTIONS(X)
+#undef X
+};
+
+/* The options of @verb, and how many; of VERB_NONE those that all commands have. No name of a command is part of another. */
+static size_t specs_of(enum verb verb, struct option_spec ret[WORD_COUNT])
+{
+	size_t count = 0;
+
+	for (int id = 1; id < WORD_COUNT; id++)
+		if (!options[id].commands[0] ||
+		    (verb != VERB_NONE && strstr(options[id].commands, commands[verb].name)))
+			ret[count++] = options[id].spec;
+	return count;
+}
+
+/* ---- reading ---- */
+
+static int refuse_command(const char *word, struct err *err)
+{
+	const char *names[VERB_NONE];
+
+	for (size_t i = 0; i < LENGTH(names); i++)
+		names[i] = commands[i].name;
+	const char *meant = nearest_word(word, names, LENGTH(names));
+	return meant ? err_set(err, -EINVAL, "unknown command \"%.80s\"; did you mean \"%s\"?", word, meant)
+		     : err_set(err, -EINVAL, "unknown command \"%.80s\"; kubectl larder --help lists them",
+			       word);
+}
+
+/* The command is the first operand. Which options there are depends on it, so until then all are taken. */
+static int find_verb(int argc, char **argv, enum verb *ret, struct err *err)
+{
+	struct option_spec all[WORD_COUNT - 1];
+	int id;
+
+	for (size_t i = 0; i < LENGTH(all); i++)
+		all[i] = options[i + 1].spec;
+	struct options o = options_over(all, LENGTH(all), argc, argv);
+	do
+		id = options_next(&o, err);
+	while (id > 0 && id != OPTIONS_OPERAND);
+	*ret = VERB_NONE;
+	if (id <= 0)
+		return id;
+	for (enum verb verb = 0; verb < VERB_NONE; verb++)
+		if (strcmp(commands[verb].name, o.value) == 0)
+			*ret = verb;
+	return *ret == VERB_NONE ? refuse_command(o.value, err) : 0;
+}
+
+static int take_option(struct words *w, int id, const char *value, struct err *err)
+{
+	w->given[id] = value ? value : "";
+	value = w->given[id];
+	switch (id) {
+	case WORD_OUTPUT:
+		return options_output(value, &w->json, err);
+	case WORD_NAMESPACE:
+	case WORD_LARDER_NAMESPACE:
+		return name_label_valid(value)
+			       ? 0
+			       : err_set(err, -EINVAL,
+					 "%s \"%.80s\" must be lower-case letters, digits and \"-\"",
+					 options[id].dashed, value);
+	case WORD_CONTEXT:
+	case WORD_KUBECONFIG:
+	case WORD_AS:
+	case WORD_AS_GROUP:
+		if (w->passed_count == WORDS_PASSED_MAX)
+			return err_set(err, -EINVAL, "at most %d options are passed on to kubectl",
+				       WORDS_PASSED_MAX / 2);
+		w->passed[w->passed_count++] = options[id].dashed;
+		w->passed[w->passed_count++] = value;
+		return 0;
+	default:
+		return 0;
+	}
+}
+
+static int take_dataset(struct words *w, const char *word, struct err *err)
+{
+	struct dataset_ref ref;
+	int r = w->verb == VERB_status ? dataset_ref_parse_name(word, &ref, err)
+				       : dataset_ref_parse(word, &ref, err);
+
+	if (r)
+		return r;
+	memcpy(w->dataset, ref.name, sizeof w->dataset);
+	if (word[strcspn(word, "/:")] == '/')
+		memcpy(w->namespace_, ref.namespace_, sizeof w->namespace_);
+	if (ref.has_path)
+		w->paths[w->path_count++] = ref.path;
+	return 0;
+}
+
+/* @number: 0 is the command, 1 the dataset. */
+static int take_operand(struct words *w, int number, const char *word, struct err *err)
+{
+	if (number == 0)
+		return 0;
+	int most = commands[w->verb].most;
+	if (number > most || (number > 1 && (int)w->path_count == MIN(most - 1, WORDS_PATHS_MAX)))
+		return err_set(err, -EINVAL, "\"%.80s\" is one word too many; %s", word,
+			       most > 2 ? "give that many paths by --list" : "see --help");
+	if (number == 1)
+		return take_dataset(w, word, err);
+	if (!word[0]) /* a variable that is not set must not evict everything */
+		return err_set(err, -EINVAL, "a path is empty; for the whole dataset give none, or /");
+	w->paths[w->path_count++] = word + strspn(word, "/");
+	return 0;
+}
+
+/* *ret_operands counts the command too. */
+static int take_all(int argc, char **argv, struct words *w, int *ret_operands, struct err *err)
+{
+	struct option_spec specs[WORD_COUNT];
+
+	*w = (struct words){.json = false};
+	*ret_operands = 0;
+	int r = find_verb(argc, argv, &w->verb, err);
+	struct options o = options_over(specs, specs_of(w->verb, specs), argc, argv);
+	for (int id; !r && (id = options_next(&o, err)) != OPTIONS_END;)
+		r = id < 0                  ? id
+		    : id == OPTIONS_OPERAND ? take_operand(w, (*ret_operands)++, o.value, err)
+					    : take_option(w, id, o.value, err);
+	if (!w->namespace_[0] && w->given[WORD_NAMESPACE])
+		(void)snprintf(w->namespace_, sizeof w->namespace_, "%s", w->given[WORD_NAMESPACE]);
+	return r;
+}
+
+static int check_together(const struct words *w, int operands, struct err *err)
+{
+	if (w->verb == VERB_NONE)
+		return err_set(err, -EINVAL, "a command is missing; kubectl larder --help lists them");
+	const char *name = commands[w->verb].name;
+	if (operands <= commands[w->verb].least)
+		return err_set(err, -EINVAL, "%s needs %s; see: kubectl larder %s --help", name,
+			       commands[w->verb].operands, name);
+	if (w->given[WORD_NAMESPACE] && strcmp(w->given[WORD_NAMESPACE], w->namespace_) != 0)
+		return err_set(
+			err, -EINVAL,
+			"the dataset is of the namespace %s, and --namespace says %s; give one of them",
+			w->namespace_, w->given[WORD_NAMESPACE]);
+	if (w->given[WORD_ALL_NAMESPACES] && w->dataset[0])
+		return err_set(err, -EINVAL,
+			       "a dataset is of one namespace; write NAMESPACE/%s without --all-namespaces",
+			       w->dataset);
+	if (w->given[WORD_LIST] && w->path_count)
+		return err_set(err, -EINVAL, "there are paths, and --list has others; give one of them");
+	return 0;
+}
+
+int words_read(int argc, char **argv, struct words *ret, struct err *err)
+{
+	struct words w;
+	int operands, r = take_all(argc, argv, &w, &operands, err);
+
+	if (!r && !w.given[WORD_HELP] && !w.given[WORD_VERSION])
+		r = check_together(&w, operands, err);
+	if (!r)
+		*ret = w;
+	return r;
+}
+
+/* ---- help ---- */
+
+static void print_wrapped(FILE *out, const char *text)
+{
+	while (strlen(text) > HELP_COLUMNS) {
+		const char *blank = memrchr(text, ' ', HELP_COLUMNS);
+		CHECK(blank);
+		(void)fprintf(out, "%.*s\n", (int)(blank - text), text);
+		text = blank + 1;
+	}
+	(void)fprintf(out, "%s\n", text);
+}
+
+void words_help(enum verb verb, FILE *out)
+{
+	struct option_spec specs[WORD_COUNT];
+
+	if (verb == VERB_NONE) {
+		(void)fputs("usage: kubectl larder COMMAND [words]\n\n", out);
+		for (size_t i = 0; i < LENGTH(commands); i++)
+			(void)fprintf(out, "  %-7s %-24s %s\n", commands[i].name, commands[i].operands,
+				      commands[i].summary);
+		(void)fputc('\n', out);
+		print_wrapped(out, PLUGIN_ABOUT " kubectl larder COMMAND --help tells more.");
+	} else {
+		(void)fprintf(out, "usage: kubectl larder %s%s%s [options]\n\n", commands[verb].name,
+			      commands[verb].operands[0] ? " " : "", commands[verb].operands);
+		print_wrapped(out, commands[verb].description);
+	}
+	(void)fputs("\noptions:\n", out);
+	options_help(specs, specs_of(verb, specs), out);
+}
+
+/* ---- completion ---- */
+
+void words_offer(FILE *out, const char *begun, const char *word, const char *help)
+{
+	if (strncmp(word, begun, strlen(begun)) != 0)
+		return;
+	term_text(out, word, strlen(word));
+	(void)fprintf(out, "%s%s\n", help ? "\t" : "", help ? help : "");
+}
+
+/* The option with a value that the first @len bytes of @word name, or WORD_NONE. */
+static int option_with_value(const char *word, size_t len)
+{
+	for (int id = 1; id < WORD_COUNT; id++) {
+		bool is_long =
+			strlen(options[id].dashed) == len && strncmp(word, options[id].dashed, len) == 0;
+		bool is_short = len == 2 && word[0] == '-' && word[1] == options[id].spec.letter;
+		if (options[id].spec.value && (is_long || is_short))
+			return id;
+	}
+	return WORD_NONE;
+}
+
+static const char *complete_value(int id, const char *begun, FILE *out)
+{
+	if (strcmp(options[id].offer, "forms") != 0)
+		return options[id].offer;
+	words_offer(out, begun, "text", NULL);
+	words_offer(out, begun, "json", NULL);
+	return "";
+}
+
+const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, const char **ret_begun)
+{
+	struct option_spec specs[WORD_COUNT];
+	const char *begun = argc > 1 ? argv[--argc] : "", *equals = strchr(begun, '=');
+	int operands, id = argc > 1 ? option_with_value(argv[argc - 1], strlen(argv[argc - 1])) : WORD_NONE;
+
+	*ret_begun = begun;
+	if (take_all(id ? argc - 1 : argc, argv, ret, &operands, NULL) != 0)
+		return "";
+	if (!id && equals && (id = option_with_value(begun, (size_t)(equals - begun))) != WORD_NONE)
+		*ret_begun = equals + 1;
+	if (id)
+		return complete_value(id, *ret_begun, out);
+	if (begun[0] == '-') {
+		for (size_t i = 0, count = specs_of(ret->verb, specs); i < count; i++)
+			words_offer(out, begun, options[specs[i].id].dashed, specs[i].help);
+		return "";
+	}
+	for (size_t i = 0; ret->verb == VERB_NONE && i < LENGTH(commands); i++)
+		words_offer(out, begun, commands[i].name, commands[i].summary);
+	return operands == 1 && commands[ret->verb].most ? "datasets.larder.dev" : "";
+}

@@ -1,0 +1,59 @@
+/*
+ * words - the command line of kubectl-larder, by table.h: what it says, its help, and how a word that is begun may go on. Pure.
+ *
+ * Options may stand before the command, as they may for kubectl. All that is read points into the words that were given.
+ */
+#ifndef CLI_KUBECTL_WORDS_H
+#define CLI_KUBECTL_WORDS_H
+
+#include <stdbool.h>
+#include <stdio.h>
+
+#include "cli/kubectl/table.h"
+#include "cli/names.h"
+
+#define WORDS_PATHS_MAX  128 /* each is up to two of the globs that an object holds */
+#define WORDS_PASSED_MAX 64
+
+enum verb {
+#define X(name, ...) VERB_##name,
+	PLUGIN_COMMANDS(X)
+#undef X
+		VERB_NONE
+};
+
+enum word {
+	WORD_NONE,
+#define X(id, ...) WORD_##id,
+	PLUGIN_OPTIONS(X)
+#undef X
+		WORD_COUNT
+};
+
+struct words {
+	enum verb verb;                /* VERB_NONE only with --help or --version, and in completion */
+	const char *given[WORD_COUNT]; /* the last value of each option; "" of a flag; NULL: not given */
+	bool json;                     /* --output json */
+	char namespace_[NAME_LABEL_MAX + 1]; /* by -n or by the dataset; "": that of the context */
+	char dataset[NAME_LABEL_MAX + 1];    /* "": none */
+	const char *paths[WORDS_PATHS_MAX];  /* without slashes at their starts */
+	size_t path_count;
+	const char *passed[WORDS_PASSED_MAX]; /* words for each run of kubectl */
+	size_t passed_count;
+};
+
+/* Reads @argv, whose first is not looked at. 0; -EINVAL with words. */
+MUST_CHECK int words_read(int argc, char **argv, struct words *ret, struct err *err);
+
+/* Of one command; with VERB_NONE of all. */
+void words_help(enum verb verb, FILE *out);
+
+/* The last of @argv is begun, maybe with nothing. Writes the commands, options or fixed values that it may become, a line each and
+ * with a tab before their help, and returns "". Or returns what else fits there: "files", "contexts", or a kind of objects; then
+ * *ret is what the words before it say, and *ret_begun the part of the last one that is the value. */
+const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, const char **ret_begun);
+
+/* Such a line, if @word begins with @begun. @help: NULL for none. */
+void words_offer(FILE *out, const char *begun, const char *word, const char *help);
+
+#endif

@@ -1,0 +1,439 @@
+#include "csi-driver/csi/services.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/kubelet/v1/registration.pb-c.h"
+#include "api/volume.h"
+#include "common/base/bytes.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+
+#define TEXT(text) ((char *)(uintptr_t)(text)) /* of a reply, which only reads it */
+
+/* Replies and returns 0; or a negative code with words. */
+struct handler {
+	int (*run)(struct services *s, struct rpc_call *call, const void *request, struct err *err);
+	bool of_node;
+};
+
+static int reply(struct rpc_call *call, const ProtobufCMessage *m)
+{
+	rpc_reply(call, m);
+	return 0;
+}
+
+/* Replies nothing, unless @r is an error. */
+static int reply_nothing(struct rpc_call *call, int r)
+{
+	return r ? r : reply(call, &(Csi__V1__Nothing)CSI__V1__NOTHING__INIT.base);
+}
+
+static int need(const char *field, const char *value, struct err *err)
+{
+	return value[0] ? 0 : err_set(err, -EINVAL, "%s is missing", field);
+}
+
+static int need_both(const char *volume, const char *field, const char *path, struct err *err)
+{
+	int r = need("volume_id", volume, err);
+
+	return r ? r : need(field, path, err);
+}
+
+/* ---- who it is ---- */
+
+#define ABILITIES_MAX 4
+
+/* @types: the specification's numbers, ended by 0. */
+static int reply_abilities(struct rpc_call *call, const uint32_t *types)
+{
+	Csi__V1__Abilities all = CSI__V1__ABILITIES__INIT;
+	Csi__V1__Ability abilities[ABILITIES_MAX], *list[ABILITIES_MAX];
+	Csi__V1__AbilityType which[ABILITIES_MAX];
+
+	for (size_t i = 0; types[i]; all.n_abilities = ++i) {
+		csi__v1__ability_type__init(&which[i]);
+		csi__v1__ability__init(&abilities[i]);
+		which[i].type = types[i];
+		abilities[i].which = &which[i];
+		list[i] = &abilities[i];
+	}
+	all.abilities = list;
+	return reply(call, &all.base);
+}
+
+static int plugin_info(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
+		       UNUSED struct err *err)
+{
+	Csi__V1__PluginInfo info = CSI__V1__PLUGIN_INFO__INIT;
+
+	info.name = TEXT(VOLUME_DRIVER);
+	info.vendor_version = TEXT(LARDER_VERSION);
+	return reply(call, &info.base);
+}
+
+static int plugin_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
+			    UNUSED struct err *err)
+{
+	enum { CONTROLLER_SERVICE = 1 };
+
+	return reply_abilities(call, (const uint32_t[]){CONTROLLER_SERVICE, 0});
+}
+
+static int controller_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
+				UNUSED struct err *err)
+{
+	enum { CREATE_DELETE_VOLUME = 1, SINGLE_NODE_MULTI_WRITER = 13 };
+
+	return reply_abilities(call, (const uint32_t[]){CREATE_DELETE_VOLUME, SINGLE_NODE_MULTI_WRITER, 0});
+}
+
+static int node_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
+			  UNUSED struct err *err)
+{
+	enum { STAGE_UNSTAGE = 1, VOLUME_STATS = 2, SINGLE_NODE_MULTI_WRITER = 5, MOUNT_GROUP = 6 };
+
+	return reply_abilities(call, (const uint32_t[]){STAGE_UNSTAGE, VOLUME_STATS, SINGLE_NODE_MULTI_WRITER,
+							MOUNT_GROUP, 0});
+}
+
+static int probe(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
+		 UNUSED struct err *err)
+{
+	Csi__V1__Readiness readiness = CSI__V1__READINESS__INIT;
+	Csi__V1__Truth truth = CSI__V1__TRUTH__INIT;
+
+	truth.value = true;
+	readiness.ready = &truth;
+	return reply(call, &readiness.base);
+}
+
+static int node_info(struct services *s, struct rpc_call *call, UNUSED const void *q, UNUSED struct err *err)
+{
+	Csi__V1__NodeInfo info = CSI__V1__NODE_INFO__INIT;
+
+	info.node_id = TEXT(s->config->node_name);
+	return reply(call, &info.base);
+}
+
+/* ---- the kubelet's registration ---- */
+
+static int plugin(struct services *s, struct rpc_call *call, UNUSED const void *q, UNUSED struct err *err)
+{
+	Pluginregistration__Plugin p = PLUGINREGISTRATION__PLUGIN__INIT;
+	char *versions[] = {TEXT("1.0.0")};
+
+	p.type = TEXT("CSIPlugin");
+	p.name = TEXT(VOLUME_DRIVER);
+	p.endpoint = TEXT(s->config->endpoint);
+	p.supported_versions = versions;
+	p.n_supported_versions = LENGTH(versions);
+	return reply(call, &p.base);
+}
+
+/* A kubelet that has refused tries again by itself. */
+static int registered(struct services *s, struct rpc_call *call, const void *request, UNUSED struct err *err)
+{
+	const Pluginregistration__Outcome *q = request;
+
+	s->registered = q->registered;
+	if (q->registered)
+		log_write(LOG_INFO, "the kubelet has registered the driver", NULL);
+	else
+		log_write(LOG_ERROR, "the kubelet does not register the driver", LOG_STR("why", q->error),
+			  NULL);
+	return reply_nothing(call, 0);
+}
+
+/* ---- the controller: a volume is its attributes, and nothing is made or kept for it ---- */
+
+static int check_uses(Csi__V1__Use *const *uses, size_t count, struct err *err)
+{
+	int r = count ? 0 : err_set(err, -EINVAL, "volume_capabilities are missing");
+
+	for (size_t i = 0; !r && i < count; i++)
+		r = terms_of_use(uses[i], &(struct terms){.gid = 0}, err);
+	return r;
+}
+
+/* Whether no volume of that @name was made lately on other @terms. */
+static bool note_made(struct services *s, uint64_t name, uint64_t terms)
+{
+	size_t i = 0;
+
+	(void)pthread_mutex_lock(&s->lock);
+	while (i < SERVICES_MADE && s->made[i].name != name)
+		i++;
+	if (i == SERVICES_MADE) {
+		i = s->made_count++ % SERVICES_MADE;
+		s->made[i].name = name;
+		s->made[i].terms = terms;
+	}
+	bool same = s->made[i].terms == terms;
+	(void)pthread_mutex_unlock(&s->lock);
+	return same;
+}
+
+static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t name, int64_t bytes)
+{
+	Csi__V1__CreateReply made = CSI__V1__CREATE_REPLY__INIT;
+	Csi__V1__Volume volume = CSI__V1__VOLUME__INIT;
+	char id[128], dataset[DATASET_FULL_MAX];
+	const char *const attributes[][2] = {
+		{VOLUME_DATASET, dataset},
+		{VOLUME_SUB_PATH, t->folder},
+		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
+	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
+
+	(void)snprintf(dataset, sizeof dataset, "%s%s%s", t->namespace_, t->namespace_[0] ? "/" : "",
+		       t->name);
+	(void)snprintf(id, sizeof id, "%.110s/%016" PRIx64, dataset, name);
+	for (size_t i = 0; i < LENGTH(attributes); i++) {
+		csi__v1__pair__init(&pairs[i]);
+		pairs[i].key = TEXT(attributes[i][0]);
+		pairs[i].value = TEXT(attributes[i][1]);
+		if (pairs[i].value[0])
+			list[volume.n_context++] = &pairs[i];
+	}
+	volume.context = list;
+	volume.volume_id = id;
+	volume.capacity_bytes = bytes;
+	made.volume = &volume;
+	return reply(call, &made.base);
+}
+
+static int create_volume(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__CreateRequest *q = request;
+	int64_t bytes = q->capacity_range ? MAX(q->capacity_range->required_bytes, 0) : 0;
+	uint64_t name = get_le64(hash256_of(q->name, strlen(q->name)).bytes);
+	struct terms t = {.gid = 0};
+	int r = need("name", q->name, err);
+
+	if (!r)
+		r = check_uses(q->uses, q->n_uses, err);
+	if (!r && (q->content_source || q->n_mutable_parameters))
+		r = err_set(
+			err, -EINVAL,
+			"a volume of Larder shows its dataset; it has no data source and no attributes class");
+	if (!r)
+		r = terms_of_class((struct pairs){q->parameters, q->n_parameters}, &t, err);
+	if (!r && !note_made(s, name, terms_hash(&t, (uint64_t)bytes)))
+		r = err_set(err, -EEXIST,
+			    "volume %.140s was made already, with another size or other parameters", q->name);
+	return r ? r : reply_volume(call, &t, name, bytes);
+}
+
+/* The name of a volume that was made here stands at the end of its id. False: this is no such id. */
+static bool name_in(const char *id, uint64_t *ret)
+{
+	const char *slash = strrchr(id, '/');
+	uint8_t bytes[8];
+
+	if (!slash || strlen(slash + 1) != 2 * sizeof bytes ||
+	    hex_decode(slash + 1, bytes, sizeof bytes) != 0)
+		return false;
+	*ret = __builtin_bswap64(get_le64(bytes));
+	return true;
+}
+
+static int delete_volume(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__VolumeAt *q = request;
+	uint64_t name = 0;
+
+	(void)pthread_mutex_lock(&s->lock);
+	for (size_t i = name_in(q->volume_id, &name) ? 0 : SERVICES_MADE; i < SERVICES_MADE; i++)
+		if (s->made[i].name == name)
+			s->made[i].name = 0;
+	(void)pthread_mutex_unlock(&s->lock);
+	return reply_nothing(call, need("volume_id", q->volume_id, err));
+}
+
+static int validate(UNUSED struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__ValidateRequest *q = request;
+	const struct pairs context = {q->context, q->n_context};
+	Csi__V1__ValidateReply verdict = CSI__V1__VALIDATE_REPLY__INIT;
+	Csi__V1__Confirmed confirmed = CSI__V1__CONFIRMED__INIT;
+	uint64_t name;
+	int r = need("volume_id", q->volume_id, err);
+
+	if (r || !q->n_uses)
+		return r ? r : check_uses(q->uses, 0, err);
+	if (!name_in(q->volume_id, &name) && !pairs_get(context, VOLUME_DATASET))
+		return err_set(err, -ENOENT, "%.140s is no volume of Larder", q->volume_id);
+	r = check_uses(q->uses, q->n_uses, err);
+	if (!r && context.count)
+		r = terms_of_volume(context, &(struct terms){.gid = 0}, err);
+	confirmed.context = q->context;
+	confirmed.n_context = q->n_context;
+	confirmed.uses = q->uses;
+	confirmed.n_uses = q->n_uses;
+	confirmed.parameters = q->parameters;
+	confirmed.n_parameters = q->n_parameters;
+	verdict.confirmed = r ? NULL : &confirmed;
+	verdict.message = err->text;
+	return reply(call, &verdict.base);
+}
+
+/* ---- the node ---- */
+
+static int stage(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__StageRequest *q = request;
+	struct terms t = {.gid = 0};
+	const struct volume_wish w = {.volume = q->volume_id, .path = q->staging_target_path, .terms = &t};
+	int r = need_both(w.volume, "staging_target_path", w.path, err);
+
+	if (!r)
+		r = terms_of_use(q->use, &t, err);
+	if (!r)
+		r = terms_of_volume((struct pairs){q->context, q->n_context}, &t, err);
+	return reply_nothing(call, r ? r : volumes_stage(s->volumes, &w, err));
+}
+
+static int unstage(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__VolumeAt *q = request;
+	int r = need_both(q->volume_id, "staging_target_path", q->path, err);
+
+	if (!r)
+		volumes_unstage(s->volumes, q->volume_id, q->path);
+	return reply_nothing(call, r);
+}
+
+static int publish(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__PublishRequest *q = request;
+	struct terms t = {.gid = 0};
+	int r = need_both(q->volume_id, "target_path", q->target_path, err);
+
+	if (!r)
+		r = terms_of_use(q->use, &t, err);
+	if (!r)
+		r = terms_of_volume((struct pairs){q->context, q->n_context}, &t, err);
+	if (!r && !t.namespace_[0])
+		r = err_set(err, -EINVAL, "nothing says whose dataset %s is; name it as NAMESPACE/NAME",
+			    t.name);
+	if (r)
+		return r;
+	CLEANUP(free_str) char *token = terms_token(q);
+	if (!token)
+		return -ENOMEM;
+	r = volumes_publish(s->volumes,
+			    &(struct volume_wish){q->volume_id, q->target_path, &t, q->staging_target_path,
+						  token, q->readonly},
+			    err);
+	explicit_bzero(token, strlen(token));
+	return reply_nothing(call, r);
+}
+
+static int unpublish(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__VolumeAt *q = request;
+	int r = need_both(q->volume_id, "target_path", q->path, err);
+
+	return reply_nothing(call, r ? r : volumes_unpublish(s->volumes, q->volume_id, q->path, err));
+}
+
+static int measure(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__VolumeAt *q = request;
+	Csi__V1__Usage bytes = CSI__V1__USAGE__INIT, inodes = CSI__V1__USAGE__INIT,
+		       *both[] = {&bytes, &inodes};
+	Csi__V1__Stats stats = CSI__V1__STATS__INIT;
+	uint64_t size = 0, files = 0;
+	int r = need_both(q->volume_id, "volume_path", q->path, err);
+
+	if (!r)
+		r = volumes_measure(s->volumes, q->volume_id, q->path, &size, &files, err);
+	bytes.unit = CSI__V1__USAGE__UNIT__BYTES;
+	bytes.total = bytes.used = (int64_t)size;
+	inodes.unit = CSI__V1__USAGE__UNIT__INODES;
+	inodes.total = inodes.used = (int64_t)files;
+	stats.usage = both;
+	stats.n_usage = LENGTH(both);
+	return r ? r : reply(call, &stats.base);
+}
+
+/* ---- all of them ---- */
+
+static const char *name_of(const struct rpc_method *m)
+{
+	return strrchr(m->path, '/') + 1;
+}
+
+/* Requests hold tokens, and are never logged. */
+static void run(struct rpc_task *t)
+{
+	struct services *s = t->ctx;
+	const struct rpc_method *m = rpc_method(t->call);
+	const struct handler *h = m->more;
+	struct err err = {0};
+	int r = h->of_node && !s->volumes ? err_set(&err, -ENOSYS, "this is the controller, and no node")
+					  : h->run(s, t->call, t->request, &err);
+
+	s->calls[m - services_methods]++;
+	if (!r)
+		return;
+	s->failures[m - services_methods]++;
+	log_write(LOG_WARN, "a call fails", LOG_STR("call", name_of(m)), LOG_STR("why", err_words(&err, r)),
+		  NULL);
+	rpc_finish(t->call, r, &err);
+}
+
+static void on_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	rpc_tasks_spawn(&((struct services *)ctx)->tasks, call, request, run);
+}
+
+#define METHOD(name, in, handler_, node)                                           \
+	{                                                                          \
+		.path = (name), .request = &in##__descriptor,                      \
+		.more = &(const struct handler){handler_, node}, .handle = on_call \
+	}
+
+const struct rpc_method services_methods[SERVICES_METHODS] = {
+	METHOD("/csi.v1.Identity/GetPluginInfo", csi__v1__nothing, plugin_info, false),
+	METHOD("/csi.v1.Identity/GetPluginCapabilities", csi__v1__nothing, plugin_abilities, false),
+	METHOD("/csi.v1.Identity/Probe", csi__v1__nothing, probe, false),
+	METHOD("/csi.v1.Controller/ControllerGetCapabilities", csi__v1__nothing, controller_abilities, false),
+	METHOD("/csi.v1.Controller/CreateVolume", csi__v1__create_request, create_volume, false),
+	METHOD("/csi.v1.Controller/DeleteVolume", csi__v1__volume_at, delete_volume, false),
+	METHOD("/csi.v1.Controller/ValidateVolumeCapabilities", csi__v1__validate_request, validate, false),
+	METHOD("/csi.v1.Node/NodeGetCapabilities", csi__v1__nothing, node_abilities, true),
+	METHOD("/csi.v1.Node/NodeGetInfo", csi__v1__nothing, node_info, true),
+	METHOD("/csi.v1.Node/NodeStageVolume", csi__v1__stage_request, stage, true),
+	METHOD("/csi.v1.Node/NodeUnstageVolume", csi__v1__volume_at, unstage, true),
+	METHOD("/csi.v1.Node/NodePublishVolume", csi__v1__publish_request, publish, true),
+	METHOD("/csi.v1.Node/NodeUnpublishVolume", csi__v1__volume_at, unpublish, true),
+	METHOD("/csi.v1.Node/NodeGetVolumeStats", csi__v1__volume_at, measure, true),
+	METHOD("/pluginregistration.Registration/GetInfo", pluginregistration__nothing, plugin, true),
+	METHOD("/pluginregistration.Registration/NotifyRegistrationStatus", pluginregistration__outcome,
+	       registered, true),
+};
+
+static void put_calls(struct page *p, const char *name, const char *help, const _Atomic uint64_t *counts)
+{
+	page_head(p, name, "counter", help);
+	for (size_t i = 0; i < SERVICES_METHODS; i++)
+		page_put(p, "larder_%s{program=\"%s\",call=\"%s\"} %" PRIu64 "\n", name, p->program,
+			 name_of(&services_methods[i]), (uint64_t)counts[i]);
+}
+
+void services_fill(void *services, struct page *p)
+{
+	struct services *s = services;
+
+	put_calls(p, "csi_calls_total", "Calls that were answered.", s->calls);
+	put_calls(p, "csi_failures_total", "Those that were answered with an error.", s->failures);
+	if (!s->volumes)
+		return;
+	const struct volume_counts n = volumes_count(s->volumes);
+	page_single(p, "csi_published_volumes", "gauge", "Volumes that pods have on this node.", n.published);
+	page_single(p, "csi_sessions", "gauge", "Mounts that they are binds of.", n.sessions);
+}

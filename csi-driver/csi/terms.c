@@ -1,0 +1,265 @@
+#include "csi-driver/csi/terms.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/volume.h"
+#include "common/base/bytes.h"
+#include "common/base/mem.h"
+#include "common/base/quantity.h"
+#include "common/dataset/fields.h"
+#include "common/kube/json.h"
+#include "common/kube/objects.h"
+
+#define OF_CSI "csi.storage.k8s.io/"
+
+static const char *const profiles[] = {"Auto", "LargeFiles", "SmallFiles"};
+
+const char *pairs_get(struct pairs p, const char *key)
+{
+	for (size_t i = 0; i < p.count; i++)
+		if (strcmp(p.items[i]->key, key) == 0)
+			return p.items[i]->value;
+	return NULL;
+}
+
+const char *terms_profile_name(Larder__V1__Volume__Profile profile)
+{
+	return profiles[profile];
+}
+
+static bool begins(const char *text, const char *start)
+{
+	return strncmp(text, start, strlen(start)) == 0;
+}
+
+/* The place of @word among @words, or the error that it is no @what. */
+static int choose(const char *what, const char *word, const char *const *words, size_t count, struct err *err)
+{
+	struct nearest n = {.name = word};
+	char hint[sizeof n.has + 32];
+
+	for (size_t i = 0; i < count; i++) {
+		if (strcmp(word, words[i]) == 0)
+			return (int)i;
+		nearest_offer(&n, words[i]);
+	}
+	nearest_words(&n, hint, sizeof hint);
+	return err_set(err, -EINVAL, "\"%.80s\" is no %s of Larder; %s", word, what, hint);
+}
+
+/* ---- attributes ---- */
+
+static int take_dataset(const char *text, struct terms *t, struct err *err)
+{
+	const char *slash = strchr(text, '/'), *name = slash ? slash + 1 : text;
+	int len = slash ? (int)MIN(slash - text, 200) : 0;
+
+	(void)snprintf(t->namespace_, sizeof t->namespace_, "%.*s", len, text);
+	(void)snprintf(t->name, sizeof t->name, "%s", name);
+	if (dataset_label_valid(name) &&
+	    (!slash || (len <= DATASET_LABEL_MAX && dataset_label_valid(t->namespace_))))
+		return 0;
+	return err_set(err, -EINVAL,
+		       VOLUME_DATASET
+		       " \"%.140s\" is not [NAMESPACE/]NAME, in lower-case letters, digits and \"-\"",
+		       text);
+}
+
+static int take_folder(const char *text, struct terms *t, struct err *err)
+{
+	size_t at = 0;
+
+	if (strlen(text) >= sizeof t->folder)
+		return err_set(err, -EINVAL, VOLUME_SUB_PATH " has more than %zu bytes",
+			       sizeof t->folder - 1);
+	t->folder[0] = 0;
+	for (const char *p = text + strspn(text, "/"); *p; p += strspn(p, "/")) {
+		size_t len = strcspn(p, "/");
+		if (len <= 2 && strncmp(p, "..", len) == 0)
+			return err_set(err, -EINVAL, VOLUME_SUB_PATH " \"%.200s\" must be without . and ..",
+				       text);
+		at += (size_t)snprintf(t->folder + at, sizeof t->folder - at, "%s%.*s", at ? "/" : "",
+				       (int)len, p);
+		p += len;
+	}
+	return 0;
+}
+
+static int take_attribute(const char *key, const char *value, struct terms *t, struct err *err)
+{
+	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE };
+	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY, VOLUME_PROFILE};
+	int r = choose("attribute", key, keys, LENGTH(keys), err);
+
+	switch (r) {
+	case DATASET:
+		return take_dataset(value, t, err);
+	case SUB_PATH:
+		return take_folder(value, t, err);
+	case READ_ONLY:
+		return strcmp(value, "true") == 0
+			       ? 0
+			       : err_set(err, -EINVAL,
+					 "datasets cannot be written; " VOLUME_READ_ONLY " must be \"true\"");
+	case PROFILE:
+		r = choose("profile", value, profiles, LENGTH(profiles), err);
+		t->profile = (Larder__V1__Volume__Profile)MAX(r, 0);
+		return MIN(r, 0);
+	default:
+		return r;
+	}
+}
+
+/* Kubernetes adds keys of its own. */
+static bool is_ours(const char *key)
+{
+	return !begins(key, OF_CSI) && !begins(key, "storage.kubernetes.io/");
+}
+
+/* @home: the namespace of a dataset that is named without one; NULL: it is not known. */
+static int complete(struct terms *t, const char *home, struct err *err)
+{
+	if (!t->name[0])
+		return err_set(err, -EINVAL,
+			       "the volume names no dataset; give it \"" VOLUME_DATASET
+			       ": [NAMESPACE/]NAME\"");
+	if (!t->namespace_[0] && home && dataset_label_valid(home))
+		(void)snprintf(t->namespace_, sizeof t->namespace_, "%s", home);
+	return 0;
+}
+
+int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
+{
+	const char *ephemeral = pairs_get(attributes, OF_CSI "ephemeral");
+	int r = 0;
+
+	for (size_t i = 0; !r && i < attributes.count; i++)
+		if (is_ours(attributes.items[i]->key))
+			r = take_attribute(attributes.items[i]->key, attributes.items[i]->value, ret, err);
+	ret->is_inline = ephemeral && strcmp(ephemeral, "true") == 0;
+	if (!r && ret->is_inline && ret->namespace_[0])
+		return err_set(
+			err, -EINVAL,
+			"an inline volume shows a dataset of its pod's namespace; name it without one");
+	return r ? r : complete(ret, pairs_get(attributes, OF_CSI "pod.namespace"), err);
+}
+
+/* What stands for the variable at the start of @text, which has *ret_len bytes. */
+static int look_up(struct pairs parameters, const char *text, const char **ret, size_t *ret_len,
+		   struct err *err)
+{
+	static const char *const names[] = {"${pvc.name}", "${pvc.namespace}", "${pv.name}"};
+	static const char *const keys[] = {OF_CSI "pvc/name", OF_CSI "pvc/namespace", OF_CSI "pv/name"};
+	size_t len = strcspn(text, "}");
+	char name[48];
+
+	*ret_len = len + (text[len] != 0);
+	(void)snprintf(name, sizeof name, "%.*s", (int)MIN(*ret_len, sizeof name), text);
+	int r = choose("variable", name, names, LENGTH(names), err);
+	if (r < 0)
+		return r;
+	*ret = pairs_get(parameters, keys[r]);
+	return *ret ? 0
+		    : err_set(err, -EINVAL, "%s needs a provisioner that runs with --extra-create-metadata",
+			      name);
+}
+
+/* One byte more than any value may have is room enough to be refused. */
+static int expand(struct pairs parameters, const char *text, char out[TERMS_FOLDER_MAX + 1], struct err *err)
+{
+	out[0] = 0;
+	for (size_t len = 1, at = 0; *text; text += len, at = strlen(out)) {
+		const char *value = (char[]){*text, 0};
+		len = 1;
+		int r = begins(text, "${") ? look_up(parameters, text, &value, &len, err) : 0;
+		if (r)
+			return r;
+		(void)snprintf(out + at, TERMS_FOLDER_MAX + 1 - at, "%s", value);
+	}
+	return 0;
+}
+
+int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
+{
+	char value[TERMS_FOLDER_MAX + 1];
+	int r = 0;
+
+	for (size_t i = 0; !r && i < parameters.count; i++) {
+		if (!is_ours(parameters.items[i]->key))
+			continue;
+		r = expand(parameters, parameters.items[i]->value, value, err);
+		if (!r)
+			r = take_attribute(parameters.items[i]->key, value, ret, err);
+	}
+	return r ? r : complete(ret, pairs_get(parameters, OF_CSI "pvc/namespace"), err);
+}
+
+/* ---- use ---- */
+
+static int take_options(const Csi__V1__MountUse *mount, struct terms *t, struct err *err)
+{
+	/* But for the first, every mount is so anyway. */
+	static const char *const options[] = {"noexec",  "ro",         "nosuid",  "nodev",
+					      "noatime", "nodiratime", "relatime"};
+
+	for (size_t i = 0; i < mount->n_mount_flags; i++) {
+		int r = choose("mount option", mount->mount_flags[i], options, LENGTH(options), err);
+		if (r < 0)
+			return r;
+		t->noexec = t->noexec || r == 0;
+	}
+	return 0;
+}
+
+int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err)
+{
+	uint64_t gid = 0;
+
+	if (!use || !use->access_mode || (!use->mount && !use->block))
+		return err_set(err, -EINVAL, "volume_capability is missing, or its access mode or type");
+	if (!use->mount)
+		return err_set(err, -EINVAL, "a dataset is no block device; volumeMode must be Filesystem");
+	switch (use->access_mode->mode) {
+	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER:
+		ret->exclusive = true;
+		break;
+	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_WRITER:
+	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY:
+	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
+	case CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY:
+		break;
+	default:
+		return err_set(err, -EINVAL,
+			       "datasets cannot be written; the access mode should be ReadOnlyMany");
+	}
+	const char *group = use->mount->volume_mount_group;
+	if (group[0] && number_parse(group, UINT32_MAX - 1, &gid) != 0)
+		return err_set(err, -EINVAL, "volume_mount_group \"%.40s\" is not the number of a group",
+			       group);
+	ret->gid = (uint32_t)gid;
+	return take_options(use->mount, ret, err);
+}
+
+uint64_t terms_hash(const struct terms *t, uint64_t salt)
+{
+	const uint64_t rest[] = {(uint64_t)t->profile, t->noexec, t->exclusive, salt};
+	const struct hash_part parts[] = {{t->namespace_, strlen(t->namespace_)},
+					  {t->name, strlen(t->name)},
+					  {t->folder, strlen(t->folder)},
+					  {rest, sizeof rest}};
+
+	return get_le64(hash256_of_parts(parts, LENGTH(parts)).bytes);
+}
+
+char *terms_token(const Csi__V1__PublishRequest *q)
+{
+	static const char key[] = OF_CSI "serviceAccount.tokens";
+	const char *text = pairs_get((struct pairs){q->secrets, q->n_secrets}, key);
+
+	if (!text) /* before Kubernetes 1.35 */
+		text = pairs_get((struct pairs){q->context, q->n_context}, key);
+	CLEANUP(kube_json_free) cJSON *tokens = text ? cJSON_Parse(text) : NULL;
+	return mem_strdup(json_text(tokens, KUBE_AUDIENCE ".token"));
+}

@@ -1,0 +1,52 @@
+/*
+ * terms - what a volume is to show and how: its attributes, its mount options and its access mode, checked (docs/volumes.md). Pure.
+ *
+ * All errors are -EINVAL with words.
+ */
+#ifndef CSI_DRIVER_CSI_TERMS_H
+#define CSI_DRIVER_CSI_TERMS_H
+
+#include "api/csi/v1/csi.pb-c.h"
+#include "common/dataset.h"
+
+#define TERMS_FOLDER_MAX 1024
+
+/* A map of a request; borrowed. */
+struct pairs {
+	Csi__V1__Pair *const *items;
+	size_t count;
+};
+
+/* The value of @key; NULL: there is none. */
+const char *pairs_get(struct pairs p, const char *key);
+
+struct terms {
+	char namespace_[DATASET_LABEL_MAX + 1]; /* "": that of the pod, who is not known yet */
+	char name[DATASET_LABEL_MAX + 1];
+	char folder[TERMS_FOLDER_MAX];       /* relative and clean; "": all of the dataset */
+	Larder__V1__Volume__Profile profile; /* AUTO: as the dataset says */
+	bool is_inline;                      /* in the pod's own spec: nobody stages it */
+	bool noexec;
+	bool exclusive; /* for one pod alone */
+	uint32_t gid;   /* the pod's fsGroup; 0: none */
+};
+
+/* Reads the attributes of a volume into a *ret that was all zero. */
+MUST_CHECK int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err);
+
+/* The same of the parameters of a StorageClass, in which ${pvc.name}, ${pvc.namespace} and ${pv.name} stand for those. */
+MUST_CHECK int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err);
+
+/* Adds how the volume is used. */
+MUST_CHECK int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err);
+
+/* "LargeFiles" and so on; static. */
+const char *terms_profile_name(Larder__V1__Volume__Profile profile);
+
+/* Equal for equal terms, but for the group, which is each pod's own; @salt: whatever else must be the same. */
+uint64_t terms_hash(const struct terms *t, uint64_t salt);
+
+/* The pod's token for Larder, owned by the caller, who wipes it; "" where the request has none. NULL: out of memory. */
+MUST_CHECK char *terms_token(const Csi__V1__PublishRequest *q);
+
+#endif

@@ -1,0 +1,107 @@
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include <errno.h>
+#include <string.h>
+
+#include "csi-driver/csi/terms.h"
+
+#define OF_CSI "csi.storage.k8s.io/"
+
+static struct terms terms;
+static struct err why;
+
+/* @text: keys and values in turn, with blanks between them. */
+static int read_terms(int (*reader)(struct pairs, struct terms *, struct err *), const char *text)
+{
+	Csi__V1__Pair pairs[8], *list[8];
+	char copy[2 * TERMS_FOLDER_MAX], *rest = copy;
+	size_t count = 0;
+
+	for (memcpy(copy, text, strlen(text) + 1); rest; count++) {
+		list[count] = &pairs[count];
+		pairs[count].key = strsep(&rest, " ");
+		pairs[count].value = strsep(&rest, " ");
+	}
+	terms = (struct terms){.gid = 0};
+	return reader((struct pairs){list, count}, &terms, &why);
+}
+
+static void assert_refused(int r, const char *words)
+{
+	assert_int_equal(r, -EINVAL);
+	if (!strstr(why.text, words))
+		fail_msg("\"%s\" lacks \"%s\"", why.text, words);
+}
+
+static void a_volume_names_a_folder_inside_a_dataset(UNUSED void **state)
+{
+	static const char *const rows[][2] = {
+		{"subPath a", "names no dataset"},
+		{"dataset a/b/c", "is not [NAMESPACE/]NAME"},
+		{"dataset /b", "is not [NAMESPACE/]NAME"},
+		{"dataset a subPath b/../../c", "without . and .."},
+		{"dataset a subPath ./b", "without . and .."},
+		{"dataset a readOnly false", "cannot be written"},
+		{"dataset a profile smallfiles", "did you mean \"SmallFiles\""},
+		{"dataset other/a " OF_CSI "ephemeral true", "its pod's namespace"},
+	};
+
+	for (size_t i = 0; i < LENGTH(rows); i++)
+		assert_refused(read_terms(terms_of_volume, rows[i][0]), rows[i][1]);
+	assert_int_equal(
+		read_terms(terms_of_volume, "dataset a subPath //b//..c/ " OF_CSI "pod.namespace ns"), 0);
+	assert_string_equal(terms.namespace_, "ns");
+	assert_string_equal(terms.folder, "b/..c");
+}
+
+static void a_class_has_the_names_of_its_claim_put_in(UNUSED void **state)
+{
+	char text[2 * TERMS_FOLDER_MAX] = "dataset a subPath ";
+
+	assert_int_equal(read_terms(terms_of_class,
+				    "dataset ${pvc.name} subPath $x/${pvc.namespace}-${pvc.name} " OF_CSI
+				    "pvc/name claim " OF_CSI "pvc/namespace ns"),
+			 0);
+	assert_string_equal(terms.name, "claim");
+	assert_string_equal(terms.folder, "$x/ns-claim");
+	assert_refused(read_terms(terms_of_class, "dataset ${pvc.name}"), "--extra-create-metadata");
+	assert_refused(read_terms(terms_of_class, "dataset ${pvc.name"), "did you mean \"${pvc.name}\"");
+	memset(text + strlen(text), 'x', TERMS_FOLDER_MAX + 9);
+	assert_refused(read_terms(terms_of_class, text), "more than 1023 bytes");
+}
+
+static void a_use_that_would_write_is_refused(UNUSED void **state)
+{
+	Csi__V1__Use use = CSI__V1__USE__INIT;
+	Csi__V1__MountUse mount = CSI__V1__MOUNT_USE__INIT;
+	Csi__V1__AccessMode mode = CSI__V1__ACCESS_MODE__INIT;
+	char noexec[] = "noexec", suid[] = "suid", group[] = "2000", *flags[] = {noexec, suid};
+
+	use.mount = &mount;
+	assert_refused(terms_of_use(&use, &terms, &why), "is missing");
+	use.access_mode = &mode;
+	mode.mode = CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER;
+	assert_refused(terms_of_use(&use, &terms, &why), "ReadOnlyMany");
+	mode.mode = CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY;
+	mount.volume_mount_group = group;
+	mount.mount_flags = flags;
+	mount.n_mount_flags = 1;
+	assert_int_equal(terms_of_use(&use, &terms, &why), 0);
+	assert_true(terms.noexec && terms.gid == 2000 && !terms.exclusive);
+	mount.n_mount_flags = 2;
+	assert_refused(terms_of_use(&use, &terms, &why), "\"suid\" is no mount option");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_volume_names_a_folder_inside_a_dataset),
+		cmocka_unit_test(a_class_has_the_names_of_its_claim_put_in),
+		cmocka_unit_test(a_use_that_would_write_is_refused),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,558 @@
+#include "csi-driver/csi/volumes.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/larder/v1/node.pb-c.h"
+#include "common/base/bytes.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+#include "common/message.h"
+#include "common/rpc.h"
+#include "csi-driver/csi/ledger.h"
+
+#define READY_NS (10 * NS_PER_S) /* that a pod waits here for its dataset; then its events say why */
+#define CALL_NS  (20 * NS_PER_S) /* with that, and with a node that is being replaced */
+#define LOOK_NS  (3 * NS_PER_S)
+#define SWEEP_NS (2 * NS_PER_S) /* after a session could not be ended */
+
+struct volumes {
+	struct volumes_config c;
+	struct rpc_client *node;
+	pthread_t sweeper;
+	bool sweeps;
+	pthread_mutex_t
+		lock; /* of the following. A record that is busy is changed by its owner alone, and under it too */
+	pthread_cond_t changed;
+	struct ledger ledger;
+	bool ends;
+};
+
+static void lock(struct volumes *v)
+{
+	(void)pthread_mutex_lock(&v->lock);
+}
+
+static void unlock(struct volumes *v)
+{
+	(void)pthread_cond_broadcast(&v->changed);
+	(void)pthread_mutex_unlock(&v->lock);
+}
+
+/* ---- the node and the mounter ---- */
+
+/* A short call does not wait for a node that is away. */
+static int ask_node(struct volumes *v, const char *method, const ProtobufCMessage *q,
+		    const ProtobufCMessageDescriptor *type, int64_t timeout_ns, ProtobufCMessage **ret,
+		    struct err *err)
+{
+	char path[48];
+
+	(void)snprintf(path, sizeof path, "/larder.v1.Node/%s", method);
+	int r = rpc_unary(v->node, path, q, type, timeout_ns, timeout_ns == CALL_NS, ret, err);
+	if (r != -ETIMEDOUT)
+		return r;
+	return err_set(err, -ERR_UNREACHABLE,
+		       "larder-node does not answer on this node; is its pod running here? The chart's "
+		       "nodeSelector and tolerations say where it does");
+}
+
+static int of_mounter(int r, struct err *err)
+{
+	if (r != -ENOTCONN && r != -ETIMEDOUT)
+		return r;
+	return err_wrap(err, -ERR_UNREACHABLE, "is the pod of larder-mounter running on this node?");
+}
+
+/* Its strings lie in @room. */
+static Larder__V1__DatasetName name_of(const char *dataset, char room[DATASET_FULL_MAX])
+{
+	Larder__V1__DatasetName name = LARDER__V1__DATASET_NAME__INIT;
+
+	(void)snprintf(room, DATASET_FULL_MAX, "%s", dataset);
+	name.name = room;
+	name.namespace_ = strsep(&name.name, "/");
+	name.name = name.name ? name.name : room;
+	return name;
+}
+
+static int ask_status(struct volumes *v, const char *dataset, ProtobufCMessage **ret, struct err *err)
+{
+	Larder__V1__StatusRequest q = LARDER__V1__STATUS_REQUEST__INIT;
+	char room[DATASET_FULL_MAX];
+	Larder__V1__DatasetName name = name_of(dataset, room);
+
+	q.dataset = &name;
+	return ask_node(v, "Status", &q.base, &larder__v1__status_reply__descriptor, LOOK_NS, ret, err);
+}
+
+static char *folder_of(const struct volumes *v, const char *session, char out[MOUNTER_PATH_MAX])
+{
+	(void)snprintf(out, MOUNTER_PATH_MAX, "%s/%s", v->c.mounts, session);
+	return out;
+}
+
+/* ---- sessions ---- */
+
+/* The lock is held. */
+static bool is_used(const struct volumes *v, const struct record *session)
+{
+	list_for_each (at, &v->ledger.records)
+		if (strcmp(LIST_ENTRY(at, struct record, link)->session, session->path) == 0)
+			return true;
+	return false;
+}
+
+/* One that the node does not know has died, or was never made. */
+static int end_session(struct volumes *v, const struct record *session, struct err *err)
+{
+	Larder__V1__UnpublishRequest q = LARDER__V1__UNPUBLISH_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	char folder[MOUNTER_PATH_MAX];
+
+	q.target = folder_of(v, session->path, folder);
+	int r = ask_node(v, "Unpublish", &q.base, &larder__v1__empty__descriptor, LOOK_NS, &reply, err);
+	if (r == -ENOENT)
+		r = mounter_abort(v->c.mounter, session->id, err);
+	return r && r != -ENOENT ? r : mounter_unstage(v->c.mounter, folder, err);
+}
+
+/* Ends a session that nobody uses. 0: there is none; 1; or why it stays for now. The lock is held, and given up meanwhile. */
+static int sweep_one(struct volumes *v, struct err *err)
+{
+	list_for_each (at, &v->ledger.records) {
+		struct record *s = LIST_ENTRY(at, struct record, link);
+		if (s->kind != RECORD_SESSION || s->busy || is_used(v, s))
+			continue;
+		s->busy = true;
+		unlock(v);
+		int r = end_session(v, s, err);
+		lock(v);
+		s->busy = false;
+		list_remove(&s->link); /* others come first the next time */
+		list_push_back(&v->ledger.records, &s->link);
+		if (!r)
+			ledger_remove(&v->ledger, s);
+		(void)pthread_cond_broadcast(&v->changed);
+		return r ? r : 1;
+	}
+	return 0;
+}
+
+static void *sweep(void *arg)
+{
+	struct volumes *v = arg;
+	int said = 0;
+
+	lock(v);
+	while (!v->ends) {
+		struct err err = {0};
+		int r = sweep_one(v, &err);
+		if (r < 0 && r != said)
+			log_write(LOG_WARN, "a session that nobody uses stays for now",
+				  LOG_STR("why", err_words(&err, r)), NULL);
+		said = r;
+		if (!r)
+			(void)pthread_cond_wait(&v->changed, &v->lock);
+		for (int64_t until = clock_mono_ns() + SWEEP_NS;
+		     r < 0 && !v->ends && clock_mono_ns() < until;)
+			clock_cond_wait_until(&v->changed, &v->lock, until);
+	}
+	unlock(v);
+	return NULL;
+}
+
+/* A pod's group is of no use where all may read, and would only keep it from sharing the others' page cache. */
+static uint32_t group_of(const struct terms *t, const Larder__V1__AdmitReply *admitted)
+{
+	return admitted->access->mode & 0004 ? 0 : t->gid;
+}
+
+/* Pods share a session if one that was made for either would be the same. */
+static void name_session(const struct terms *t, const Larder__V1__AdmitReply *admitted,
+			 char out[LEDGER_SESSION_MAX])
+{
+	const Larder__V1__Access *a = admitted->access;
+	uint32_t gid = group_of(t, admitted);
+	const uint64_t made_of[] = {a->uid,
+				    gid ? gid : a->gid,
+				    a->mode,
+				    (uint64_t)(t->profile ? t->profile : admitted->volume->profile),
+				    (uint64_t)admitted->volume->open_wait_ns,
+				    admitted->volume->noexec != 0};
+
+	(void)snprintf(out, LEDGER_SESSION_MAX, "%s.%s.%016" PRIx64, t->namespace_, t->name,
+		       get_le64(hash256_of(made_of, sizeof made_of).bytes));
+}
+
+/* The session of @p, for the caller alone; @p keeps it from being ended. The lock is held, and given up meanwhile. */
+static int take_session(struct volumes *v, const struct record *p, struct record **ret, struct err *err)
+{
+	struct record *s;
+
+	while ((s = ledger_find(&v->ledger, RECORD_SESSION, p->session)) && s->busy)
+		(void)pthread_cond_wait(&v->changed, &v->lock);
+	int r = ledger_save(&v->ledger, p, err);
+	if (!r && !s && (r = ledger_add(&v->ledger, RECORD_SESSION, p->session, &s, err)) == 0)
+		r = ledger_save(&v->ledger, s, err);
+	if (r)
+		return r;
+	s->busy = true;
+	*ret = s;
+	return 0;
+}
+
+/* Has the node mount it, unless it has; either way it looks at the capability. */
+static int open_session(struct volumes *v, const struct record *p, const struct terms *t,
+			const Larder__V1__AdmitReply *admitted, uint8_t ret_id[MOUNTER_SESSION_BYTES],
+			struct err *err)
+{
+	Larder__V1__PublishRequest q = LARDER__V1__PUBLISH_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	char folder[MOUNTER_PATH_MAX], room[DATASET_FULL_MAX];
+	Larder__V1__DatasetName name = name_of(p->dataset, room);
+
+	q.dataset = &name;
+	q.target = folder_of(v, p->session, folder);
+	q.capability = admitted->capability;
+	q.profile = t->profile;
+	q.gid = group_of(t, admitted);
+	int r = of_mounter(mounter_stage(v->c.mounter, folder, err), err);
+	if (!r)
+		r = ask_node(v, "Publish", &q.base, &larder__v1__publish_reply__descriptor, CALL_NS, &reply,
+			     err);
+	if (r)
+		return r;
+	const ProtobufCBinaryData id = ((const Larder__V1__PublishReply *)(const void *)reply)->session;
+	if (id.len != MOUNTER_SESSION_BYTES)
+		return err_set(err, -EAGAIN, "the mount of %s ended just as it was made; try again",
+			       p->dataset);
+	memcpy(ret_id, id.data, id.len);
+	return 0;
+}
+
+static int join_session(struct volumes *v, struct record *p, const struct terms *t,
+			const Larder__V1__AdmitReply *admitted, uint8_t ret_id[MOUNTER_SESSION_BYTES],
+			struct err *err)
+{
+	struct record *s = NULL;
+
+	lock(v);
+	if (!p->session[0])
+		name_session(t, admitted, p->session);
+	int r = take_session(v, p, &s, err);
+	unlock(v);
+	if (r)
+		return r;
+	r = open_session(v, p, t, admitted, ret_id, err);
+	lock(v);
+	if (!r && memcmp(s->id, ret_id, sizeof s->id) != 0) {
+		memcpy(s->id, ret_id, sizeof s->id);
+		r = ledger_save(&v->ledger, s, err);
+	}
+	s->busy = false;
+	unlock(v);
+	return r;
+}
+
+/* ---- staging ---- */
+
+static int check_same(const struct record *r, const struct volume_wish *w, struct err *err)
+{
+	if (strcmp(r->volume, w->volume) != 0)
+		return err_set(err, -EEXIST, "volume %s is at %.200s already", r->volume, w->path);
+	if (r->terms != terms_hash(w->terms, w->read_only))
+		return err_set(err, -EEXIST, "the volume is at %.200s already, on other terms", w->path);
+	return 0;
+}
+
+/* The lock is held. */
+static int add(struct volumes *v, enum record_kind kind, const struct volume_wish *w, struct record **ret,
+	       struct err *err)
+{
+	if (strlen(w->volume) >= LEDGER_VOLUME_MAX)
+		return err_set(err, -EINVAL, "volume_id has more than %d bytes", LEDGER_VOLUME_MAX - 1);
+	int r = ledger_add(&v->ledger, kind, w->path, ret, err);
+	if (r)
+		return r;
+	(void)snprintf((*ret)->volume, sizeof(*ret)->volume, "%s", w->volume);
+	(void)snprintf((*ret)->dataset, sizeof(*ret)->dataset, "%s/%s", w->terms->namespace_, w->terms->name);
+	(*ret)->terms = terms_hash(w->terms, w->read_only);
+	(*ret)->exclusive = w->terms->exclusive;
+	return 0;
+}
+
+int volumes_stage(struct volumes *v, const struct volume_wish *w, struct err *err)
+{
+	lock(v);
+	struct record *s = ledger_find(&v->ledger, RECORD_STAGED, w->path);
+	int r = s ? check_same(s, w, err) : add(v, RECORD_STAGED, w, &s, err);
+	if (!r)
+		r = ledger_save(&v->ledger, s, err);
+	unlock(v);
+	return r;
+}
+
+void volumes_unstage(struct volumes *v, const char *volume, const char *path)
+{
+	lock(v);
+	struct record *s = ledger_find(&v->ledger, RECORD_STAGED, path);
+	if (s && strcmp(s->volume, volume) == 0)
+		ledger_remove(&v->ledger, s);
+	unlock(v);
+}
+
+/* ---- publishing ---- */
+
+/* The lock is held. */
+static int check_new(const struct volumes *v, const struct volume_wish *w, struct err *err)
+{
+	const struct record *staged = ledger_find(&v->ledger, RECORD_STAGED, w->staged);
+
+	if (!w->terms->is_inline && (!staged || strcmp(staged->volume, w->volume) != 0))
+		return err_set(err, -EBUSY, "the volume is not staged at \"%.200s\"", w->staged);
+	list_for_each (at, &v->ledger.records) {
+		const struct record *p = LIST_ENTRY(at, struct record, link);
+		if (p->kind == RECORD_PUBLISHED && (p->exclusive || w->terms->exclusive) &&
+		    strcmp(p->volume, w->volume) == 0)
+			return err_set(err, -EBUSY,
+				       "the volume is for one pod alone, and published at %.300s", p->path);
+	}
+	return 0;
+}
+
+static int say_busy(const char *path, struct err *err)
+{
+	return err_set(err, -EAGAIN, "another call works on %.300s; try again", path);
+}
+
+/* Its record, for the caller alone. */
+static int take_publish(struct volumes *v, const struct volume_wish *w, struct record **ret, struct err *err)
+{
+	lock(v);
+	struct record *p = ledger_find(&v->ledger, RECORD_PUBLISHED, w->path);
+	int r = !p ? check_new(v, w, err) : p->busy ? say_busy(w->path, err) : check_same(p, w, err);
+	if (!r && !p)
+		r = add(v, RECORD_PUBLISHED, w, &p, err);
+	if (!r) {
+		p->busy = true;
+		*ret = p;
+	}
+	unlock(v);
+	return r;
+}
+
+/* A node that is away will come back to it. */
+static bool has_died(struct volumes *v, const struct record *p)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	char folder[MOUNTER_PATH_MAX];
+
+	if (ask_status(v, p->dataset, &reply, NULL) != 0)
+		return false;
+	const Larder__V1__StatusReply *status = (const void *)reply;
+	(void)folder_of(v, p->session, folder);
+	for (size_t i = 0; i < status->n_mounts; i++)
+		if (strcmp(status->mounts[i]->target, folder) == 0)
+			return false;
+	return true;
+}
+
+static int bind_target(struct volumes *v, const struct record *p, const struct terms *t, const uint8_t *id,
+		       struct err *err)
+{
+	int r = mounter_stage(v->c.mounter, p->path, err);
+
+	if (r)
+		return of_mounter(r, err);
+	r = mounter_bind(v->c.mounter, id, t->folder, p->path, t->noexec, err);
+	if (t->folder[0] && (r == -ENOENT || r == -ENOTDIR || r == -ELOOP))
+		return err_set(err, -ENOENT,
+			       "dataset %s has no folder \"%.200s\"; a subPath names one, by no link",
+			       p->dataset, t->folder);
+	return of_mounter(r, err);
+}
+
+/* Binds it again if somebody took the bind away, or if its session has a successor. A mounter that is away changes nothing. */
+static bool stays_bound(struct volumes *v, const struct record *p, const struct terms *t)
+{
+	uint8_t id[MOUNTER_SESSION_BYTES] = {0};
+	struct err err = {0};
+
+	lock(v);
+	const struct record *s = ledger_find(&v->ledger, RECORD_SESSION, p->session);
+	if (s)
+		memcpy(id, s->id, sizeof id);
+	unlock(v);
+	int r = bind_target(v, p, t, id, &err);
+	return r == 0 || r == -ERR_UNREACHABLE;
+}
+
+static int publish(struct volumes *v, struct record *p, const struct volume_wish *w, struct err *err)
+{
+	Larder__V1__AdmitRequest q = LARDER__V1__ADMIT_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	uint8_t id[MOUNTER_SESSION_BYTES];
+	char room[DATASET_FULL_MAX];
+	Larder__V1__DatasetName name = name_of(p->dataset, room);
+
+	q.dataset = &name;
+	q.token = w->token;
+	q.wait_ns = READY_NS;
+	int r = ask_node(v, "Admit", &q.base, &larder__v1__admit_reply__descriptor, CALL_NS, &reply, err);
+	if (r)
+		return r;
+	const Larder__V1__AdmitReply *admitted = (const void *)reply;
+	if (!admitted->access || !admitted->volume)
+		return err_set(err, -EPROTO, "larder-node does not say how %s is mounted", p->dataset);
+	r = join_session(v, p, w->terms, admitted, id, err);
+	return r ? r : bind_target(v, p, w->terms, id, err);
+}
+
+/* Whatever lies at a path outside the mounter's folders is not ours. */
+static int clear(struct volumes *v, const char *path, struct err *err)
+{
+	int r = mounter_unbind(v->c.mounter, path, err);
+
+	if (!r || r == -ENOENT)
+		r = mounter_unstage(v->c.mounter, path, err);
+	return r == -ENOENT || r == -EXDEV ? 0 : of_mounter(r, err);
+}
+
+int volumes_publish(struct volumes *v, const struct volume_wish *w, struct err *err)
+{
+	struct record *p = NULL;
+	int r = take_publish(v, w, &p, err);
+
+	if (r)
+		return r;
+	bool has_work = !p->done || has_died(v, p) || !stays_bound(v, p, w->terms);
+	if (has_work && p->done)
+		log_write(
+			LOG_WARN,
+			"the session of a volume has died, and files that were open with it; it is made anew",
+			LOG_STR("dataset", p->dataset), LOG_STR("target", p->path), NULL);
+	r = has_work ? publish(v, p, w, err) : 0;
+	/* After any other code a kubelet takes the volume for unmounted. */
+	if (r && p->done)
+		r = err_wrap(err, -ERR_UNREACHABLE, "the mount has died, and cannot be made anew yet");
+	bool goes = r && !p->done && (!p->session[0] || clear(v, p->path, NULL) == 0);
+	lock(v);
+	p->busy = false;
+	if (!r && !p->done) {
+		p->done = true;
+		r = ledger_save(&v->ledger, p, err);
+		log_write(LOG_INFO, "published", LOG_STR("dataset", p->dataset), LOG_STR("target", p->path),
+			  NULL);
+	}
+	if (goes)
+		ledger_remove(&v->ledger, p);
+	unlock(v);
+	return r;
+}
+
+int volumes_unpublish(struct volumes *v, const char *volume, const char *path, struct err *err)
+{
+	const struct volume_wish w = {.volume = volume, .path = path, .terms = &(struct terms){.gid = 0}};
+
+	lock(v);
+	struct record *p = ledger_find(&v->ledger, RECORD_PUBLISHED, path);
+	bool is_new = !p, is_others = p && strcmp(p->volume, volume) != 0;
+	/* Where nothing is known a folder may be left, by a machine that went down. */
+	int r = !p ? add(v, RECORD_PUBLISHED, &w, &p, err) : p->busy ? say_busy(path, err) : 0;
+	if (!r && !is_others)
+		p->busy = true;
+	unlock(v);
+	if (r || is_others)
+		return r;
+	r = clear(v, path, err);
+	lock(v);
+	p->busy = false;
+	if (!r && p->done)
+		log_write(LOG_INFO, "unpublished", LOG_STR("dataset", p->dataset), LOG_STR("target", path),
+			  NULL);
+	if (!r || is_new)
+		ledger_remove(&v->ledger, p);
+	unlock(v);
+	return r;
+}
+
+/* ---- looking ---- */
+
+int volumes_measure(struct volumes *v, const char *volume, const char *path, uint64_t *ret_bytes,
+		    uint64_t *ret_files, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	char dataset[DATASET_FULL_MAX] = "";
+
+	lock(v);
+	const struct record *p = ledger_find(&v->ledger, RECORD_PUBLISHED, path);
+	if (p && p->done && strcmp(p->volume, volume) == 0)
+		memcpy(dataset, p->dataset, sizeof dataset);
+	unlock(v);
+	if (!dataset[0])
+		return err_set(err, -ENOENT, "volume %.140s is not published at %.300s", volume, path);
+	int r = ask_status(v, dataset, &reply, err);
+	if (r)
+		return r;
+	const Larder__V1__StatusReply *status = (const void *)reply;
+	*ret_bytes = status->n_datasets ? status->datasets[0]->bytes : 0;
+	*ret_files = status->n_datasets ? status->datasets[0]->files : 0;
+	return 0;
+}
+
+struct volume_counts volumes_count(struct volumes *v)
+{
+	struct volume_counts n = {0};
+
+	lock(v);
+	list_for_each (at, &v->ledger.records) {
+		n.published += LIST_ENTRY(at, struct record, link)->done;
+		n.sessions += LIST_ENTRY(at, struct record, link)->kind == RECORD_SESSION;
+	}
+	unlock(v);
+	return n;
+}
+
+/* ---- life ---- */
+
+int volumes_new(const struct volumes_config *c, struct volumes **ret, struct err *err)
+{
+	CLEANUP(volumes_free) struct volumes *v = mem_calloc(1, sizeof *v);
+
+	if (!v)
+		return err_set(err, -ENOMEM, "out of memory");
+	v->c = *c;
+	(void)pthread_mutex_init(&v->lock, NULL);
+	clock_cond_init(&v->changed);
+	int r = ledger_init(&v->ledger, c->state, err);
+	if (!r)
+		r = rpc_client_new(c->node, &v->node, err);
+	if (!r)
+		r = -pthread_create(&v->sweeper, NULL, sweep, v);
+	if (r)
+		return r;
+	v->sweeps = true;
+	*ret = TAKE(v);
+	return 0;
+}
+
+struct volumes *volumes_free(struct volumes *v)
+{
+	if (!v)
+		return NULL;
+	lock(v);
+	v->ends = true;
+	unlock(v);
+	if (v->sweeps)
+		(void)pthread_join(v->sweeper, NULL);
+	(void)rpc_client_free(v->node);
+	ledger_done(&v->ledger);
+	(void)pthread_cond_destroy(&v->changed);
+	(void)pthread_mutex_destroy(&v->lock);
+	return mem_free(v);
+}

@@ -1,0 +1,63 @@
+/*
+ * volumes - the volumes of one node (docs/volumes.md). larder-node mounts a dataset once, in a folder of its own: a session. Each
+ * publish is a bind of that, made by the mounter; the last one that goes takes the session along.
+ *
+ * Nothing here looks into a mount, so nothing hangs in one. What is begun is in the ledger before it is done, and all can be asked
+ * again. Errors are the codes whose gRPC status the CSI specification wants, with words for the pod's events.
+ *
+ * Threads: any. A thread of its own ends sessions.
+ */
+#ifndef CSI_DRIVER_CSI_VOLUMES_H
+#define CSI_DRIVER_CSI_VOLUMES_H
+
+#include "csi-driver/csi/terms.h"
+#include "csi-driver/mounter_client.h"
+
+struct volumes;
+
+/* All of it is borrowed for their life. */
+struct volumes_config {
+	struct mounter_client *mounter;
+	const char *node;   /* gRPC address of larder-node */
+	const char *state;  /* folder of the ledger */
+	const char *mounts; /* where the mounter makes the folders of sessions */
+};
+
+/* 0 and hands *ret to the caller; -errno with words. */
+MUST_CHECK int volumes_new(const struct volumes_config *c, struct volumes **ret, struct err *err);
+
+/* All mounts stay. NULL is fine; returns NULL. */
+struct volumes *volumes_free(struct volumes *v);
+DEFINE_CLEANUP(struct volumes *, volumes_free)
+
+struct volume_wish {
+	const char *volume, *path;
+	const struct terms *terms;
+	/* Of a publish: */
+	const char *staged; /* the path that it was staged at */
+	char *token;        /* of the pod; "": none */
+	bool read_only;     /* as asked for; it is so anyway */
+};
+
+/* Only notes it: who may read is known when a pod comes. -EEXIST: something else is staged there. */
+MUST_CHECK int volumes_stage(struct volumes *v, const struct volume_wish *w, struct err *err);
+void volumes_unstage(struct volumes *v, const char *volume, const char *path);
+
+/* Of one that is published nothing is changed, unless its session has died. -EEXIST: something else is published there; -EBUSY: it
+ * is not staged, or for one pod alone; -EAGAIN: another call works on that path; what node and masters say of pod and dataset. */
+MUST_CHECK int volumes_publish(struct volumes *v, const struct volume_wish *w, struct err *err);
+
+/* Needs the mounter, and neither node nor masters. 0 also where nothing is. */
+MUST_CHECK int volumes_unpublish(struct volumes *v, const char *volume, const char *path, struct err *err);
+
+/* Of the dataset that is published there. -ENOENT: that volume is not. */
+MUST_CHECK int volumes_measure(struct volumes *v, const char *volume, const char *path, uint64_t *ret_bytes,
+			       uint64_t *ret_files, struct err *err);
+
+/* How many there are. */
+struct volume_counts {
+	uint64_t published, sessions;
+};
+struct volume_counts volumes_count(struct volumes *v); /* any thread */
+
+#endif

@@ -1,0 +1,80 @@
+/*
+ * larder-csi - the CSI driver: on each node, and as the controller beside Kubernetes' provisioner.
+ */
+#include <getopt.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/fd.h"
+#include "common/base/log.h"
+#include "common/base/process.h"
+#include "common/rpc.h"
+#include "csi-driver/csi/driver.h"
+
+static const char usage[] =
+	"usage: larder-csi --endpoint PATH [options]\n"
+	"       larder-csi --endpoint PATH --node-name NAME --mounter SOCKET --node ADDRESS --state DIR --mounts DIR [options]\n"
+	"  --endpoint PATH         its socket; without the words of a node it is the controller alone\n"
+	"  --node-name NAME        as Kubernetes calls this node\n"
+	"  --mounter SOCKET        of larder-mounter, the one that larder-node has\n"
+	"  --node ADDRESS          of larder-node: unix:/path\n"
+	"  --state DIR             what is staged and published; it should end with the machine\n"
+	"  --mounts DIR            where the mounter mounts datasets, of which pods get binds\n"
+	"  --registration PATH     a socket in the kubelet's plugins_registry\n"
+	"  --keeper SOCKET         holds the mounts too, as larder-keeper does\n"
+	"  --metrics ADDR:PORT     HTTP: /metrics, /healthz and /readyz\n"
+	"  --log-format text|json  (text)\n"
+	"  --log-level LEVEL       debug, info, warn, error (info)\n"
+	"  --version, --help\n";
+
+static bool is_whole(const struct driver_config *c)
+{
+	int given = !!c->node_name + !!c->mounter + !!c->node + !!c->state + !!c->mounts;
+
+	return c->endpoint && (given == 5 || (!given && !c->registration && !c->keeper));
+}
+
+static int serve(const struct driver_config *c)
+{
+	CLEANUP(fd_close) int end = process_become_server();
+	struct err err = {0};
+
+	rpc_init();
+	int r = driver_run(c, end, &err);
+	rpc_done();
+	if (r)
+		log_write(LOG_ERROR, "cannot go on", LOG_STR("error", err_words(&err, r)), NULL);
+	return r != 0;
+}
+
+int main(int argc, char **argv)
+{
+	struct driver_config c = {0};
+	const char *format = "text", *level_name = "info";
+	const char **const values[] = {&c.endpoint, &c.node_name, &c.mounter,      &c.node,
+				       &c.state,    &c.mounts,    &c.registration, &c.keeper,
+				       &c.metrics,  &format,      &level_name};
+	static const struct option options[] = {
+		{"endpoint", required_argument, NULL, 0},     {"node-name", required_argument, NULL, 1},
+		{"mounter", required_argument, NULL, 2},      {"node", required_argument, NULL, 3},
+		{"state", required_argument, NULL, 4},        {"mounts", required_argument, NULL, 5},
+		{"registration", required_argument, NULL, 6}, {"keeper", required_argument, NULL, 7},
+		{"metrics", required_argument, NULL, 8},      {"log-format", required_argument, NULL, 9},
+		{"log-level", required_argument, NULL, 10},   {"help", no_argument, NULL, 'h'},
+		{"version", no_argument, NULL, 'v'},          {0}};
+	enum log_level level = LOG_INFO;
+	int o;
+
+	while ((o = getopt_long(argc, argv, "", options, NULL)) >= 0 && o < (int)LENGTH(values))
+		*values[o] = optarg;
+	if (o == 'h' || o == 'v')
+		return fputs(o == 'h' ? usage : "larder-csi " LARDER_VERSION "\n", stdout) < 0;
+	bool json = strcmp(format, "json") == 0;
+	if (o >= 0 || optind != argc || !is_whole(&c) || log_level_parse(level_name, &level) != 0 ||
+	    (!json && strcmp(format, "text") != 0)) {
+		(void)fputs(usage, stderr);
+		return 2;
+	}
+	log_setup("larder-csi", level, json);
+	return serve(&c);
+}

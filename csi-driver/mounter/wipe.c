@@ -1,0 +1,58 @@
+/*
+ * After Larder has left a node: what its programs made there goes too. A folder of the client is emptied with its rights and no
+ * more, so nothing that a client has put into one can lead root elsewhere.
+ */
+#include <errno.h>
+#include <ftw.h>
+#include <grp.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/mount.h>
+#include <unistd.h>
+
+#include "csi-driver/mounter/state.h"
+
+#define FOLDERS_OPEN 16
+
+static void detach_below(void *folder, const struct marked_mount *mark)
+{
+	if (path_below(folder, mark->path) &&
+	    umount2(mark->path, UMOUNT_NOFOLLOW | MNT_FORCE | MNT_DETACH) == 0)
+		(void)rmdir(mark->path); /* else it goes with /run */
+}
+
+static int remove_entry(const char *path, UNUSED const struct stat *st, UNUSED int type, struct FTW *at)
+{
+	return at->level == 0 || remove(path) == 0 ? 0 : -1;
+}
+
+/* The mounter has refused a tier that is somebody else's, so nothing in such a folder is Larder's. */
+static int empty_if_owned(const char *folder, uid_t client)
+{
+	gid_t gid = getegid();
+	struct stat st;
+
+	if (lstat(folder, &st) < 0)
+		return errno == ENOENT ? 0 : -errno;
+	if (st.st_uid != client)
+		return 0;
+	if (setgroups(0, NULL) < 0 || setegid(client) < 0 || seteuid(client) < 0)
+		return -errno;
+	int r = nftw(folder, remove_entry, FOLDERS_OPEN, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) ? -errno : 0;
+	return seteuid(getuid()) < 0 || setegid(gid) < 0 ? -errno : r;
+}
+
+int wipe(char *folder, uid_t client)
+{
+	each_marked_mount(detach_below, folder);
+	int r = dram_unmount(folder);
+	if (!r)
+		r = empty_if_owned(folder, client);
+	/* What a pod was given as a volume can only be left empty. */
+	if (!r && rmdir(folder) < 0 && errno != ENOENT && errno != EBUSY && errno != EROFS &&
+	    errno != ENOTEMPTY)
+		r = -errno;
+	if (r)
+		(void)fprintf(stderr, "larder-mounter: --wipe %s: %s\n", folder, strerrordesc_np(-r));
+	return r;
+}

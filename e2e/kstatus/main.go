@@ -1,0 +1,26 @@
+// What kstatus, by which Helm, Flux and kpt wait, makes of the objects (JSON) on the input: a line for each.
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"log"
+	"os"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/cli-utils/pkg/kstatus/status"
+)
+
+func main() {
+	for input := json.NewDecoder(os.Stdin); input.More(); {
+		var object unstructured.Unstructured
+		if err := input.Decode(&object); err != nil {
+			log.Fatal(err)
+		}
+		result, err := status.Compute(&object)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(result.Status)
+	}
+}

@@ -1,0 +1,215 @@
+"""The chart and the images as files, without a cluster. That what is made of values.yaml is current, `make tidy` checks."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tarfile
+
+import pytest
+import yaml
+
+from harness import ROOT, build_dir
+from installed import BIN, need_cluster_tools
+from schemas import KUBERNETES, Schemas
+from test_crds import CRDS
+from test_stores import programs
+
+pytestmark = pytest.mark.cluster
+CHART = ROOT / "charts/larder"
+RULES = [rule for group in yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"] for rule in group["rules"]]
+EVERYTHING = ["--set", "csi.provisionerImage=localhost/csi-provisioner:1,csi.inlineVolumes=true,csi.storageClasses.parts.dataset=data",
+              "--set", "monitoring.monitors=true,monitoring.alerts=true,monitoring.dashboard=true,networkPolicy.enabled=true",
+              "--set", "node.dram=64Mi,node.fileRoots={/data},node.without={passthrough},credentials.namespaces={vision}",
+              "--set", "image.pullSecrets={pull},monitoring.labels.release=a,node.env[0].name=A,node.env[0].value=b,master.storageClassName=fast",
+              "--set", ",".join(f"{part}.nodeSelector.pool=a,{part}.tolerations[0].key=a" for part in ("node", "master", "operator"))]
+
+
+def run(*words, **how):
+    """(exit status, all that it said)"""
+    done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=240, check=False, **how)
+    return done.returncode, done.stdout
+
+
+# ---- the chart ----
+
+
+@pytest.fixture(scope="module")
+def helm():
+    need_cluster_tools()
+    return lambda command, *words: run(BIN / "helm", command, CHART, "-n", "larder", *words, env={**os.environ, "KUBECONFIG": os.devnull})
+
+
+@pytest.mark.parametrize("values", [[], EVERYTHING], ids=["defaults", "everything"])
+def test_a_strict_lint_finds_nothing(helm, values):
+    status, said = helm("lint", "--strict", *values)
+    assert status == 0 and "1 chart(s) linted, 0 chart(s) failed" in said, said
+
+
+@pytest.mark.parametrize("value, words", [
+    ("nodes.dram=1Gi", "'nodes' not allowed"),
+    ("node.drams=1Gi", "'drams' not allowed"),
+    ("node.dram=1GB", "/node/dram"),
+    ("node.disks[0].path=/cache,node.disks[0].bytes=1Gi", "'bytes' not allowed"),
+    ("node.without={pasthrough}", "/node/without/0"),
+    ("master.replicas=2", "/master/replicas"),
+    ("log.level=verbose", "/log/level"),
+    ("locality.enabled=no", "/locality/enabled"),
+    ("image.digests.nod=sha256:0", "'nod'"),
+    ("csi.storageClasses.parts.dataset=data,csi.storageClasses.parts.subpath=a", "'subpath'")])
+def test_a_typo_in_the_values_is_refused_by_its_name(helm, value, words):
+    status, said = helm("template", "--set", value)
+    assert status != 0 and "don't meet the specifications of the schema" in said and words in said, said[:900]
+
+
+def rendered(helm, *words):
+    status, said = helm("template", *words)
+    assert status == 0, said
+    return list(filter(None, yaml.load_all(said[said.index("---\n"):], yaml.CSafeLoader)))  # behind what helm logs
+
+
+@pytest.mark.parametrize("minor", KUBERNETES)
+def test_the_chart_fits_the_schemas_of_kubernetes(helm, minor):
+    schemas = Schemas(minor)
+    for values in [], EVERYTHING:
+        objects = rendered(helm, *schemas.helm_words(), *values)
+        assert [mistake for one in objects for mistake in schemas.mistakes(one)] == []
+    kinds, text = {one["kind"] for one in objects}, json.dumps(objects)
+    assert {"CustomResourceDefinition", "NetworkPolicy", "PodMonitor", "PrometheusRule", "ServiceMonitor"} <= kinds
+    assert ("MutatingAdmissionPolicy" in kinds) == ("serviceAccountTokenInSecrets" in text) == (minor == "1.36")
+    assert ("selectableFields" in text) == ("preStop" in text) == (minor != "1.29")
+    assert minor == "1.29" or [one["spec"] for one in objects if one["kind"] == "CustomResourceDefinition"] == list(CRDS.values())
+
+
+def test_those_schemas_refuse_what_a_later_version_has_and_typos(helm):
+    old, objects = Schemas("1.29"), rendered(helm, *Schemas("1.36").helm_words(), *EVERYTHING)
+    later = "\n".join(mistake for one in objects for mistake in old.mistakes(one))
+    for words in ("'selectableFields' was unexpected", "'serviceAccountTokenInSecrets' was unexpected",
+                  "there is no admissionregistration.k8s.io/v1/MutatingAdmissionPolicy"):
+        assert words in later
+    for kind, right, wrong, words in [
+            ("DaemonSet", '"readOnlyRootFilesystem"', '"readOnlyRootFileSystem"', "'readOnlyRootFileSystem' was unexpected"),
+            ("StatefulSet", '"replicas": 3', '"replicas": "3"', "is not of type 'integer'"),
+            ("NetworkPolicy", '"podSelector"', '"podsSelector"', "'podsSelector' was unexpected"),
+            ("ServiceMonitor", '"endpoints"', '"endpoint"', "'endpoints' is a required property"),
+            ("PodMonitor", '"port"', '"ports"', "'ports' was unexpected"),
+            ("PrometheusRule", '"for": "', '"for": "about ', "does not match")]:
+        text = json.dumps(next(one for one in objects if one["kind"] == kind))
+        assert any(words in mistake for mistake in old.mistakes(json.loads(text.replace(right, wrong)))), kind
+
+
+def test_no_container_but_the_mounter_has_a_privilege(helm):
+    objects, found = rendered(helm, *EVERYTHING), {}
+    for one in objects:
+        spec = one.get("spec") or {}
+        pod = spec.get("template", {}).get("spec", spec)
+        assert not any(pod.get(name) for name in ("hostNetwork", "hostPID", "hostIPC"))
+        found.update({(one["metadata"]["name"], each["name"]): each for each in pod.get("initContainers", []) + pod.get("containers", [])})
+    assert len(found) == json.dumps(objects).count('"image": ')
+    assert all(each["resources"]["requests"] and each["resources"]["limits"]["memory"] for each in found.values())
+    for name in "larder-mounter", "larder-sweeper":
+        assert found.pop((name, "mounter"))["securityContext"] == {"privileged": True, "readOnlyRootFilesystem": True}
+    none = {"runAsUser": 65532, "runAsGroup": 65532, "runAsNonRoot": True, "readOnlyRootFilesystem": True, "allowPrivilegeEscalation": False,
+            "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}}
+    assert {name: each.get("securityContext") for name, each in found.items()} == dict.fromkeys(found, none)
+
+
+# ---- alerts and the dashboard ----
+
+# Alert: the minutes after which it fires, and for each way to cause it the series, a value a minute. All is well for the first hour.
+TROUBLES = {
+    "LarderMasterWithoutLeader": (2, [{"larder_master_has_leader": "1x59 0x60"}]),
+    "LarderMasterDiskFull": (0, [{"larder_master_disk_full": "0x59 1x60"}]),
+    "LarderMastersDiffer": (0, [{"larder_master_state_differs": "0x59 1x60"}]),
+    "LarderCertificateEnds": (5, [{"larder_certificate_end_timestamp_seconds": "7199x120"}]),
+    "LarderOperatorIdle": (5, [{'larder_operator_is_leader{pod="a"}': "1x59 0x60", 'larder_operator_is_leader{pod="b"}': "0x120"},
+                               {"larder_operator_is_leader": "1x120", "larder_operator_masters_answer": "1x59 0x60"}]),
+    "LarderDatasetNotReady": (30, [{"larder_operator_datasets_not_ready": "0x59 1x60"}]),
+    "LarderNodeLost": (15, [{"larder_operator_nodes": "3x120", "larder_operator_nodes_live": "3x59 2x60"}]),
+    "LarderTierFailed": (1, [{"larder_tier_failed": "0x59 1x60"}]),
+    "LarderCorruptBlocks": (0, [{"larder_corrupt_blocks_total": "4x59 5x60"}]),
+    "LarderWorkerRestarts": (0, [{"larder_worker_restarts_total": "0x49 1x9 3x60"}]),
+    "LarderPublishFails": (30, [{'larder_csi_failures_total{call="NodePublishVolume"}': "0x59 1+1x60",
+                                 'larder_csi_failures_total{call="NodeGetVolumeStats"}': "0+1x120"}])}
+
+
+def test_each_alert_fires_when_its_trouble_has_lasted_and_no_other_does(folder):
+    assert sorted(TROUBLES) == sorted(rule["alert"] for rule in RULES)
+
+    def firing(minute, *alerts):
+        return {"expr": 'count by (alertname) (ALERTS{alertstate="firing"})', "eval_time": f"{minute}m",
+                "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1} for alert in alerts]}
+    tests = [{"name": alert, "interval": "1m", "input_series": [{"series": name, "values": values} for name, values in series.items()],
+              "promql_expr_test": [firing(59 + minutes), firing(60 + minutes, alert)]}
+             for alert, (minutes, ways) in TROUBLES.items() for series in ways]
+    (folder / "tests.yaml").write_text(yaml.safe_dump({"rule_files": [str(CHART / "files/alerts.yaml")], "evaluation_interval": "1m", "tests": tests}))
+    status, said = run(programs.promtool(), "test", "rules", folder / "tests.yaml")
+    assert status == 0 and "SUCCESS" in said, said
+
+
+def test_alerts_and_dashboard_ask_in_promql_for_metrics_that_the_programs_have(folder):
+    panels = json.loads((CHART / "files/dashboard.json").read_text())["panels"]
+    queries = [target["expr"].replace("$__rate_interval", "5m") for panel in panels for target in panel["targets"]]
+    (folder / "rules.yaml").write_text(yaml.safe_dump({"groups": [{"name": "panels", "rules": [
+        {"record": f"query_{number}", "expr": query} for number, query in enumerate(queries)]}]}))
+    status, said = run(programs.promtool(), "check", "rules", folder / "rules.yaml")
+    assert status == 0 and f"{len(queries)} rules found" in said, said
+    sources = [path.read_text() for part in ("cache-node", "common", "csi-driver", "metadata", "operator-shim")
+               for path in (ROOT / part).rglob("*.c") if not path.name.endswith("_test.c")]
+    written = {name for text in sources if re.search(r"\bpage_(single|head)\(", text) for name in re.findall(r'"(\w+)"', text)}
+    asked = set(re.findall(r"\blarder_(\w+)", " ".join(queries + [rule["expr"] for rule in RULES])))
+    assert asked and asked - written == set()
+
+
+# ---- images ----
+
+MOST_BYTES = {"mounter": 2e6, "node": 60e6, "csi": 60e6, "master": 60e6, "operator": 60e6}
+
+
+def read_image(path):
+    """Of an OCI archive: how it is run, and by the names in its one layer (kind, mode, owner, group, content)."""
+    with tarfile.open(path) as archive:
+        def blob(entry):
+            return archive.extractfile("blobs/" + entry["digest"].replace(":", "/"))
+        (entry,) = json.load(archive.extractfile("index.json"))["manifests"]
+        manifest = json.load(blob(entry))
+        (layer,) = manifest["layers"]
+        config = json.load(blob(manifest["config"]))["config"]
+        with tarfile.open(fileobj=blob(layer)) as files:
+            return config, {one.name: (one.type, one.mode & 0o7777, one.uid, one.gid, files.extractfile(one).read() if one.isfile() else None)
+                            for one in files}
+
+
+@pytest.mark.parametrize("name, most", MOST_BYTES.items())
+def test_an_image_is_small_and_the_same_when_it_is_made_at_another_time_and_place(folder, name, most):
+    image = f"larder-{name}"
+    for path in "bin/larder", f"libexec/larder/{image}":
+        (folder / path).parent.mkdir(parents=True)
+        shutil.copy(build_dir() / path, folder / path)
+    version = run(folder / f"libexec/larder/{image}", "--version")[1].split()[1]
+    assert run(sys.executable, "-B", ROOT / "images/make.py", folder, version, image, umask=0o077, env={**os.environ, "TZ": "Asia/Tokyo"}) == (0, "")
+    for ending in "tar", "spdx.json":
+        assert run("cmp", folder / f"images/{image}.{ending}", build_dir() / f"images/{image}.{ending}") == (0, "")
+    sizes = {f"./{path}": len(content) for path, (*_, content) in read_image(folder / f"images/{image}.tar")[1].items() if content is not None}
+    bill = json.loads((folder / f"images/{image}.spdx.json").read_text())
+    assert sorted(sizes) == sorted(one["fileName"] for one in bill["files"])
+    assert 0 < sizes[f"./usr/libexec/larder/{image}"] <= sum(sizes.values()) <= most
+
+
+@pytest.mark.parametrize("name", MOST_BYTES)
+def test_buildah_makes_the_same_image_of_the_containerfile(folder, name):
+    if not shutil.which("buildah"):
+        (pytest.fail if os.environ.get("CI") == "true" else pytest.skip)("needs buildah: make deps")
+    image = f"larder-{name}"
+    config, files = read_image(build_dir() / f"images/{image}.tar")
+    assert run(sys.executable, "-B", ROOT / "images/make.py", "--root", build_dir(), image, folder / "roots", umask=0o077) == (0, "")
+    status, said = run("buildah", "--root", folder / "storage", "--runroot", folder / "run", "--storage-driver=vfs", "build", "--isolation=chroot",
+                       "--pull-never", "--identity-label=false", "-f", ROOT / "images/Containerfile", "--target", image,
+                       f"--build-arg=VERSION={config['Labels']['org.opencontainers.image.version']}", "-t", f"oci-archive:{folder}/image.tar",
+                       folder / "roots")
+    assert status == 0, said
+    its_config, its_files = read_image(folder / "image.tar")
+    assert (its_config, sorted(its_files)) == (config, sorted(files))
+    assert [path for path, one in files.items() if its_files[path] != one] == []

@@ -1,0 +1,478 @@
+"""The operator, with the rights that the chart gives it, against a real API server, a master and a node, while things go wrong.
+
+No kubelet and no controller runs: claims are not bound, and what Kubernetes protects stays, marked as deleted.
+LARDER_KUBERNETES_FULL=1 (make soak) has the many Datasets at their full number, and the Lease at its full duration.
+"""
+
+import collections
+import concurrent.futures
+import contextlib
+import itertools
+import json
+import os
+import re
+import subprocess
+import threading
+import time
+
+import pytest
+import yaml
+
+import loads
+from api_proxy import Proxy, harmless
+from harness import own_folder, wait_for
+from installed import LONG, Tools, condition, kstatus, larder, need_cluster_tools
+from masters import DOMAIN
+from test_authorize import CODE, ByHand, Patient, is_refused, refusal
+from test_certificates import request as key_request
+from test_cluster import write
+from test_crds import CRDS, MISTAKES, fields_of, schema_of
+from test_masters import api, grpc  # noqa: F401
+
+pytestmark = pytest.mark.cluster
+FULL = os.environ.get("LARDER_KUBERNETES_FULL") == "1"
+OURS = "/apis/larder.dev/v1alpha1"
+LEASE = "/apis/coordination.k8s.io/v1/namespaces/larder/leases/larder-operator"
+OF_THE_CHART = {"CustomResourceDefinition", "ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding", "Lease"}
+NUMBERS = itertools.count()
+
+
+def slowly(what, look, holds=bool):
+    """As wait_for(), for what costs the API server something."""
+    def paced():
+        value = look()
+        if not holds(value):
+            time.sleep(0.1)
+        return value
+    return wait_for(what, paced, LONG, holds)
+
+
+def is_so(found, kind):
+    said = condition(found, kind)
+    return said.get("status") == "True" and said["observedGeneration"] == found["metadata"]["generation"]
+
+
+class Plane(ByHand):
+    """All but operators."""
+
+    def __init__(self, folder, api, stack):  # noqa: F811
+        super().__init__(folder, api, stack, Tools(folder))
+        self.kube.make("/api/v1/namespaces", "larder")
+        rendered = yaml.load_all(self.kube.command("helm", "template", "larder", "charts/larder", "-n", "larder", "--no-hooks"), yaml.CSafeLoader)
+        self.kube.kubectl("create", "-f", "-", text=yaml.dump_all([one for one in rendered if one and one["kind"] in OF_THE_CHART], Dumper=yaml.CSafeDumper))
+        self.kube.kubectl("wait", "--for=condition=Established", "crds", "--all", f"--timeout={LONG}s")
+        self.kube.make("/api/v1/nodes", "n1")
+        self.start_masters(1, self.kube.account_folder(folder / "account-master", "larder", "larder-master"),
+                           "--nodes=larder/larder-node", "--operators=larder/larder-operator")
+        self.desk = f"127.0.0.1:{self.group.authority.port}"
+        write(folder / "src/a", b"bytes")
+        self.start_node()
+
+    def logs(self):
+        return self.group.logs() + "".join(f"-- {name}\n{self.log(name)[-4000:]}" for name in ("node", "operator"))
+
+    def all(self, path):
+        return [one for one in self.kube.ask("GET", path)["items"] if "deletionTimestamp" not in one["metadata"]]
+
+    def namespace(self):
+        return self.kube.make("/api/v1/namespaces", f"space-{next(NUMBERS)}")["metadata"]["name"]
+
+    def make(self, namespace, kind, name, **spec):
+        """Its path."""
+        path = f"{OURS}{f'/namespaces/{namespace}' if namespace else ''}/{kind.lower()}s"
+        self.kube.ask("POST", path, larder(kind, name, **spec))
+        return f"{path}/{name}"
+
+    def dataset(self, namespace, name):
+        return self.make(namespace, "Dataset", name, sources=[{"file": {"path": str(self.folder / "src")}}])
+
+    def until(self, path, kind):
+        return slowly(f"{path} to be {kind}", lambda: self.kube.ask("GET", path), lambda found: is_so(found, kind))
+
+    def volumes(self, *namespaces):
+        """(namespace, claim, volume), as the volumes say it and as the claims do."""
+        volumes = [(one["spec"]["claimRef"]["namespace"], one["spec"]["claimRef"]["name"], one["metadata"]["name"])
+                   for one in self.all("/api/v1/persistentvolumes")]
+        claims = [(one["metadata"]["namespace"], one["metadata"]["name"], one["spec"]["volumeName"])
+                  for one in self.all("/api/v1/persistentvolumeclaims")]
+        return [sorted(one for one in found if one[0] in namespaces) for found in (volumes, claims)]
+
+    def homes(self, *namespaces):
+        labels = self.kube.ask("GET", "/api/v1/nodes/n1")["metadata"].get("labels", {})
+        return sorted(label for label in labels if label.split(".")[0] in namespaces)
+
+    def at_master(self, namespace):
+        """Its datasets and grants."""
+        datasets = self.operator.ask("Datasets", self.api[0].DatasetsRequest(after=f"{namespace}/")).datasets
+        grants = self.operator.ask("Grants", self.api[0].GrantsRequest()).grants
+        return [one for one in datasets if one.spec.namespace == namespace], [one for one in grants if one.namespace == namespace]
+
+
+class Operator:
+    """A pod of it, behind a proxy of its own."""
+
+    def __init__(self, plane, proxy, *words):
+        self.plane, self.proxy, self.words, self.name = plane, proxy, words, f"operator-{next(NUMBERS)}"
+        self.folder = plane.folder / self.name
+        plane.kube.account_folder(self.folder, "larder", "larder-operator")
+        (self.folder / "identity").mkdir()
+        (self.folder / "proof").write_text(plane.kube.pod_token("larder", "larder-operator", self.name))
+        self.lock = threading.RLock()  # of the process, which threads of the proxy replace
+        self.start()
+
+    def start(self):
+        with self.lock:
+            self.process = self.plane.start(
+                "operator", "--kubernetes", self.proxy.url, "--account", self.folder, "--lease=larder/larder-operator", "--holder", self.name,
+                "--masters", self.plane.masters, "--certify", self.plane.desk, "--identity", self.folder / "identity",
+                "--token", self.folder / "proof", "--trust", self.plane.group.authority.ca / "ca.crt", *self.words)
+
+    def writes(self, since=0.0):
+        return [one for one in self.proxy.requests if one.writes and not one.is_of_lease and one.at >= since]
+
+    def end(self):
+        with self.lock:
+            self.proxy.treat = harmless
+            self.process.terminate()
+            return self.process.wait(LONG)
+
+
+@pytest.fixture(scope="module")
+def plane(api):  # noqa: F811
+    need_cluster_tools()
+    with own_folder() as folder, contextlib.ExitStack() as stack:
+        yield Plane(folder, api, stack)
+
+
+@pytest.fixture
+def start(plane):
+    """Starts an operator. The last one must end well and give the Lease up, and none may have lacked a right."""
+    started = []
+    with contextlib.ExitStack() as stack:
+        def one(treat=harmless, words=()):
+            started.append(Operator(plane, stack.enter_context(Proxy(plane.kube, treat)), *words))
+            return started[-1]
+        yield one
+        ends = [operator.end() for operator in started]
+    holder = plane.kube.ask("GET", LEASE)["spec"].get("holderIdentity")
+    plane.kube.ask("PATCH", LEASE, {"spec": {"holderIdentity": ""}})
+    assert (ends[-1], holder) == (0, "")
+    assert [request for operator in started for request in operator.proxy.requests if request.status in (400, 401, 403, 422)] == []
+
+
+def live_through_a_dataset(plane):
+    """One is made, shared, loaded, evicted and deleted: all comes about, and once."""
+    home, guest = plane.namespace(), plane.namespace()
+    plane.kube.kubectl("label", "namespace", guest, "larder.dev/accept-claims=")
+    load = plane.make(home, "DataLoad", "load", dataset="data")
+    grant = plane.make(home, "DatasetGrant", "share", dataset="data", to=[{"namespace": guest}])
+    quota = plane.make(None, "CacheQuota", home, namespaces=[home], limit="32Mi")
+    dataset = plane.dataset(home, "data")
+    plane.until(dataset, "Ready")
+    (born,), _ = plane.at_master(home)
+    loaded = plane.until(load, "Complete")
+    evict = plane.make(home, "DataEvict", "evict", dataset="data")
+    evicted = plane.until(evict, "Complete")
+    for path in grant, quota, f"{OURS}/cachenodes/n1":
+        plane.until(path, "Ready")
+    slowly("the labels", lambda: plane.homes(home, guest), lambda labels: len(labels) == 2)
+
+    volumes, claims = plane.volumes(home, guest)
+    assert volumes == claims and [one[:2] for one in claims] == sorted([(home, "data"), (guest, "data")])
+    assert [len(plane.kube.ask("GET", path)["metadata"]["finalizers"]) for path in (dataset, grant)] == [1, 1]
+    (kept,), (granted,) = plane.at_master(home)
+    assert (kept.id, kept.newest.version, list(granted.to)) == (born.id, 1, [guest])
+    jobs = plane.operator.ask("ListJobs", plane.api[0].ListJobsRequest(dataset=f"{home}/data")).jobs
+    assert [job.spec.owner for job in jobs] == [f"{one['metadata']['uid']}/{one['status']['run']}/1" for one in (loaded, evicted)]
+    assert (loaded["status"]["bytesDone"], evicted["status"]["objectsDone"]) == (len(b"bytes"), 1)
+    events = collections.Counter((one["regarding"]["uid"], one["reason"], one["note"])
+                                 for one in plane.all(f"/apis/events.k8s.io/v1/namespaces/{home}/events"))
+    assert [event for event, count in events.items() if count > 1] == []
+
+    plane.kube.ask("PATCH", evict, {"spec": {"ttlAfterFinished": "1s"}})
+    for path in load, grant, quota, dataset:
+        plane.kube.ask("DELETE", path)
+
+    def remains():
+        objects = [one for plural in ("datasets", "datasetgrants", "dataevicts")
+                   for one in plane.kube.ask("GET", f"{OURS}/namespaces/{home}/{plural}")["items"]]
+        return objects or [*plane.volumes(home, guest), plane.homes(home, guest), *plane.at_master(home)]
+    slowly("all of it to go", remains, lambda left: not any(left))
+
+
+class Faults:
+    """Every other write of an object fails, and every other list is the one before. No watch lasts.
+
+    Each kind begins at another place of WATCHES, and there are more kinds than places: so all are met, however few events come. The
+    kind that begins with both 410 lists twice.
+    """
+
+    WRITES = (409, 429, 500, "answer lost")
+    WATCHES = ("dropped", 410, "410 as event", "dropped", 429, "dropped", 500)
+
+    def __init__(self):
+        self.turns, self.writes = collections.defaultdict(itertools.count), itertools.cycle(self.WRITES)
+        self.places, self.lists, self.done = collections.defaultdict(itertools.count().__next__), {}, set()
+
+    def choose(self, request):
+        turn = next(self.turns[request.method, request.path, request.watches])
+        if request.watches:
+            return self.WATCHES[(self.places[request.path] + turn) % len(self.WATCHES)]
+        if request.writes:
+            return None if turn % 2 else next(self.writes)
+        if request.query:
+            return "stale" if turn % 2 and request.path in self.lists else "noted"
+        return None if turn else 500
+
+    def __call__(self, call, request):
+        fault = self.choose(request)
+        self.done.add((request.watches, fault))
+        if isinstance(fault, int):
+            call.refuse(fault)
+        elif fault == "410 as event":
+            call.refuse_by_event(410)
+        elif fault == "answer lost":
+            call.forward()
+        elif fault == "stale":
+            call.answer(*self.lists[request.path])
+        elif fault == "noted":
+            response = call.forward()
+            self.lists[request.path] = response.status, response.read()
+            call.answer(*self.lists[request.path])
+        else:
+            call.pass_on(events=2)
+
+
+def test_behind_an_api_server_that_fails_in_every_way_all_comes_about_once(plane, start):
+    faults = Faults()
+    operator = start(faults)
+    live_through_a_dataset(plane)
+    all_faults = {*((False, fault) for fault in (*Faults.WRITES, "stale")), *((True, fault) for fault in Faults.WATCHES)}
+    wait_for("every fault to be met", lambda: all_faults - faults.done, LONG, lambda missed: not missed)
+    assert operator.process.poll() is None
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+def test_killed_at_each_of_its_writes_it_brings_all_about_once(plane, start, when):
+    """It dies before it has the answer to its first write; or else when it asks for its second, or for one that none has died of yet."""
+    operator, lives, fatal = start(), set(), []
+
+    def kill(call, request):
+        if not request.writes or request.is_of_lease:
+            call.pass_on()
+            return
+        asked = request.method, request.path
+        with operator.lock:
+            if operator.proxy.treat is not kill or (when == "before" and operator.process not in lives and asked in fatal):
+                lives.add(operator.process)
+                call.pass_on()
+                return
+            if when == "after":
+                call.forward()
+            fatal.append(asked)
+            operator.process.kill()
+            operator.process.wait()
+            operator.proxy.cut()
+            operator.start()
+    operator.proxy.treat = kill
+    live_through_a_dataset(plane)
+    wait_for("the last one to hold the Lease", lambda: plane.log("operator").count("holds the Lease") > len(fatal), LONG)
+    print(f"\nkubernetes: the operator was killed {when} {len(fatal)} writes")
+    for method, part in [("PATCH", "/persistentvolumes/"), ("PATCH", "/persistentvolumeclaims/"), ("DELETE", "/persistentvolumes/"),
+                         ("DELETE", "/persistentvolumeclaims/"), ("PATCH", "/datasets/data/status"), ("PATCH", "/dataloads/load/status")]:
+        assert any(one[0] == method and part in one[1] for one in fatal), (method, part, fatal)
+
+
+def test_one_that_cannot_renew_the_lease_has_stopped_writing_when_the_next_takes_it(plane, start):
+    """It reaches all else, and has something to write all the time."""
+    words = [] if FULL else ["--lease-seconds=12"]
+    home, first = plane.namespace(), start(words=words)
+    quota = plane.make(None, "CacheQuota", home, namespaces=[home], limit="1Gi")
+    plane.until(quota, "Ready")
+    before, cut, sizes = plane.kube.ask("GET", LEASE)["spec"], time.monotonic(), itertools.count(2)
+    first.proxy.treat = lambda call, request: call.refuse(500) if request.is_of_lease else call.pass_on()
+    second = start(words=words)
+
+    def lease_after_a_change():
+        plane.kube.ask("PATCH", quota, {"spec": {"limit": f"{next(sizes)}Gi"}})
+        return plane.kube.ask("GET", LEASE)["spec"]
+    after = slowly("the second to hold the Lease", lease_after_a_change, lambda lease: lease["holderIdentity"] == second.name)
+    first.proxy.treat = harmless
+    lease_after_a_change()
+    plane.until(quota, "Ready")
+    plane.kube.ask("DELETE", quota)
+    assert first.process.wait(LONG) == 1 and "the Lease could not be renewed in time" in plane.log("operator")
+    taken = next(one.at for one in second.proxy.requests if one.writes and one.is_of_lease and one.status == 200)
+    assert first.writes(cut)[-1].at < taken < second.writes()[0].at
+    assert taken - cut >= before["leaseDurationSeconds"] == (30 if FULL else 12)
+    assert (before["holderIdentity"], after["leaseTransitions"]) == (first.name, before["leaseTransitions"] + 1)
+
+
+def test_a_dataset_made_again_while_no_operator_runs_does_not_keep_the_old_versions(plane, start):
+    home, first = plane.namespace(), start()
+    paths = again, _ = plane.dataset(home, "again"), plane.dataset(home, "same")
+    assert [plane.until(path, "Ready")["status"]["files"] for path in paths] == [1, 1]
+    before, _ = plane.at_master(home)
+    assert first.end() == 0
+    plane.kube.ask("PATCH", again, {"metadata": {"finalizers": None}})
+    plane.kube.ask("DELETE", again)
+    with contextlib.ExitStack() as stack:
+        write(plane.folder / "src/b", b"new")
+        stack.callback((plane.folder / "src/b").unlink)
+        plane.dataset(home, "again")
+        start()
+        anew = slowly("both files", lambda: plane.kube.ask("GET", again).get("status", {}), lambda status: status.get("files") == 2)
+    assert anew["version"] == 1
+    after, _ = plane.at_master(home)
+    assert [old.id == new.id for old, new in zip(before, after)] == [False, True]
+    assert after[1].spec.generation == before[1].spec.generation, "a new operator has a dataset listed again that has not changed"
+    for path in paths:
+        plane.kube.ask("DELETE", path)
+    slowly("both to go", lambda: plane.at_master(home)[0], lambda left: not left)
+
+
+# What `kubectl get -o wide` shows of those of the next test, but for their age.
+TABLES = {
+    "dataset": ("READY SIZE CACHED% VERSION FILES REASON", r"True 5 \d+ 1 1 Committed"),
+    "dataload": ("DATASET COMPLETE DONE% REMAINING FAILED REASON", "data True 100 0 Done"),
+    "dataevict": ("DATASET COMPLETE FREED REASON", r"data True \S+ Done"),
+    "datasetgrant": ("DATASET READY REASON", "data True Granted"),
+    "cachequota": ("FLOOR LIMIT USED", r"1Mi 32Mi \S+"),
+    "cachenode": ("READY SIZE USED% VERSION REASON", r"True \d+Mi \d+ [0-9.]+ Serving")}
+
+
+def test_kstatus_and_kubectl_get_say_how_each_kind_is(plane, start):
+    """A CacheNode asks for nothing, so none has failed: a node that is lost may come back."""
+    kube, asks, home, guest = plane.kube, plane.api[0], plane.namespace(), plane.namespace()
+
+    def become(status, *paths):
+        """By what the operator has said of their present spec."""
+        def look():
+            found = [kube.ask("GET", path) for path in paths]
+            return all(one["status"]["observedGeneration"] == one["metadata"]["generation"] for one in found) and dict(zip(paths, kstatus(*found)))
+        slowly(f"all to be {status}", look, lambda said: said == dict.fromkeys(paths, status))
+
+    def change(changes):
+        assert kstatus(*(kube.ask("PATCH", path, {"spec": spec}) for path, spec in changes.items())) == ["InProgress"] * len(changes)
+    left = Patient(plane.group, plane.api, "node", "left")
+    left.ask("Leave", asks.LeaveRequest(incarnation=left.ask("RegisterNode", asks.RegisterRequest(instance=1, clock_ns=time.time_ns())).incarnation))
+    kube.make(f"{OURS}/cachenodes", "left", apiVersion="larder.dev/v1alpha1", kind="CacheNode")
+    lost, source = f"{OURS}/cachenodes/left", {"file": {"path": str(plane.folder / "src")}}
+    dataset = plane.make(home, "Dataset", "data", sources=[{"file": {"path": str(plane.folder / "none")}}])
+    load, evict = (plane.make(home, kind, "data", dataset="data") for kind in ("DataLoad", "DataEvict"))
+    nightly = plane.make(home, "DataLoad", "nightly", dataset="data", schedule="0 0 29 2 *")
+    grant = plane.make(home, "DatasetGrant", "data", dataset="data", to=[{"namespace": guest}])
+    quota, other = (plane.make(None, "CacheQuota", name, namespaces=[name], floor="1Mi", limit="32Mi") for name in (home, guest))
+    five, every = (dataset, load, evict, grant, quota), (dataset, load, evict, grant, quota, lost, nightly, other)
+    assert kstatus(*(kube.ask("GET", path) for path in every)) == ["InProgress"] * len(every)  # no operator has seen them
+
+    start()
+    slowly("the CacheNode", lambda: [one for one in plane.all(f"{OURS}/cachenodes") if one["metadata"]["name"] == "n1"])
+    become("Current", nightly, quota, other, f"{OURS}/cachenodes/n1")
+    become("InProgress", dataset, load, evict, grant, lost)
+    many = [f"{'a.' * 120}{number}" for number in range(256)]
+    change({dataset: {"sources": [{**source, "include": ["[a"]}]}, load: {"paths": ["[a"]}, evict: {"paths": ["[a"]},
+            grant: {"to": [{"namespace": name, "serviceAccounts": many} for name in (home, guest)]}, quota: {"namespaces": [guest]}})
+    become("Failed", *five)
+    change({dataset: {"sources": [source]}, load: {"paths": None}, evict: {"paths": None},
+            grant: {"to": [{"namespace": guest}], "volume": {"create": False}}, quota: {"namespaces": [home]}})
+    become("Current", *five)
+    assert all(is_so(kube.ask("GET", path), kind) for path, kind in zip(five, ["Ready", "Complete", "Complete", "Ready", "Ready"]))
+
+    def unlike_tables():
+        """By a kubectl that remembers no time without the category."""
+        shown = re.sub(" +", " ", kube.kubectl("-n", home, "get", "larder", "-o", "wide", KUBECACHEDIR=str(plane.folder / home)))
+        return [(kind, shown) for kind, (head, row) in TABLES.items()
+                if not re.search(rf"^NAME {head} AGE\n(.+\n)*{kind}.larder.dev/(data|{home}|n1) {row} \w+$", shown, re.M)]
+    slowly("the columns", unlike_tables, lambda unlike: not unlike)
+    change({load: {"paths": ["none"]}})
+    become("Failed", load)
+
+    for path in every:
+        kube.ask("DELETE", path, {"propagationPolicy": "Orphan"})  # which waits for a controller that does not run
+    assert kstatus(*(kube.ask("GET", path) for path in every)) == ["Terminating"] * len(every)
+    for path in every:
+        kube.ask("PATCH", path, {"metadata": {"finalizers": None}})
+    slowly("all of it to go", lambda: [*plane.volumes(home), plane.homes(home), *plane.at_master(home)], lambda remains: not any(remains))
+
+
+def test_the_api_server_has_the_words_of_each_rule_and_field_and_selects_by_dataset(plane):
+    kube, home = plane.kube, plane.namespace()
+    specs = {"DataLoad": {}, "DataEvict": {}, "DatasetGrant": {"to": [{"namespace": home}]}}
+    paths = {kind: [plane.make(home, kind, name, dataset=name, **spec) for name in "ab"] for kind, spec in specs.items()}
+    for path, _ in paths.values():
+        assert [one["metadata"]["name"] for one in plane.all(f"{path.removesuffix('/a')}?fieldSelector=spec.dataset%3Db")] == ["b"]
+
+    wrong = [yaml.safe_load(text) for text, _ in MISTAKES] + [larder(kind, "a", dataset="other", **spec) for kind, spec in specs.items()]
+    wrong += [larder(kind, "both", dataset="a", paths=["a"], list=["a"]) for kind in ("DataLoad", "DataEvict")]
+    said = kube.kubectl("-n", home, "apply", "--dry-run=server", "-f", "-", text="\n".join(map(json.dumps, wrong)), check=False)
+    assert "(server dry run)" not in said
+    for kind in CRDS:
+        fields = dict(fields_of(schema_of(kind)))
+        for rule in (rule for field in fields.values() for of in (field, field.get("items", {})) for rule in of.get("x-kubernetes-validations", [])):
+            assert re.search(rf'{kind}(.larder.dev)? "\w+" is invalid: .*{re.escape(rule["message"])}', said), (kind, rule, said)
+        deepest = max(fields, key=lambda path: (path.startswith("spec"), path.count(".")))
+        explained = kube.kubectl("explain", f"{CRDS[kind]['names']['shortNames'][0]}.{deepest.replace('[]', '')}")
+        assert fields[deepest]["description"] in " ".join(explained.split()), explained
+    for path in itertools.chain(*paths.values()):
+        kube.ask("DELETE", path)
+
+
+def test_a_certificate_is_for_the_pods_of_two_accounts_and_for_no_forged_token(plane):
+    kube, other = plane.kube, plane.namespace()
+    trust = grpc.ssl_channel_credentials((plane.group.authority.ca / "ca.crt").read_bytes())
+    key = key_request(plane.folder)
+
+    def token(account, namespace="larder", **more):
+        return kube.pod_token(namespace, account, f"pod-{next(NUMBERS)}", **{"nodeName": "n1", **more})
+
+    def certified(proof):
+        """As whom."""
+        with grpc.secure_channel(plane.desk, trust) as channel:
+            reply = plane.api[1].AuthorityStub(channel).Certify(plane.api[0].CertificateRequest(request=key, token=proof), timeout=LONG)
+        names = subprocess.run(["openssl", "x509", "-noout", "-ext", "subjectAltName"], input=reply.certificates, capture_output=True,
+                               text=True, check=True).stdout
+        return names.split(f"URI:spiffe://{DOMAIN}/")[1].split()[0].rstrip(",")
+    good, now = token("larder-node"), int(time.time())
+    assert certified(good) == certified(kube.signed_anew(good, iat=now - 900, nbf=now - 900)) == "node/n1"
+    assert certified(kube.pod_token("larder", "larder-operator", "chief", nodeName="n1")) == "operator/chief"
+    kube.account(other, "larder-node")
+    subprocess.run(["openssl", "genrsa", "-out", plane.folder / "stranger.key", "2048"], check=True, capture_output=True)
+    of_csi = token("larder-csi")
+    for wrong, code, words in [
+            (kube.signed_anew(good, key=plane.folder / "stranger.key"), CODE.UNAUTHENTICATED, "does not accept the token"),
+            (f"{good.rsplit('.', 1)[0]}.{of_csi.rsplit('.', 1)[1]}", CODE.UNAUTHENTICATED, "does not accept the token"),
+            (kube.signed_anew(good, iat=now - 900, nbf=now - 900, exp=now - 300), CODE.UNAUTHENTICATED, "token has expired"),
+            (token("larder-node", audience="sts.example"), CODE.UNAUTHENTICATED, "is invalid for the target audiences"),
+            (kube.token("larder", "larder-node", audiences=["larder"]), CODE.UNAUTHENTICATED, "is bound to no pod"),
+            (token("larder-node", nodeName=""), CODE.PERMISSION_DENIED, "does not say on which node"),
+            (of_csi, CODE.PERMISSION_DENIED, "larder/larder-csi is neither that of nodes nor of operators"),
+            (token("larder-node", other), CODE.PERMISSION_DENIED, f"{other}/larder-node is neither")]:
+        said = refusal(certified, wrong)
+        assert is_refused(said, code, words), (words, said)
+        assert wrong.rsplit(".", 1)[1] not in said[1] + plane.log("master-1")
+
+
+def test_many_datasets_take_little_memory_and_at_rest_no_request_but_for_the_lease(plane, start):
+    """The last test: they stay. At full size the rest is longer than the time after which each is looked at again."""
+    count, nodes, rest_s = (1000, 50, 130) if FULL else (30, 3, 10)
+    home, operator, began = plane.namespace(), start(), time.monotonic()
+    with concurrent.futures.ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda n: plane.kube.make("/api/v1/nodes", f"n{n}"), range(2, nodes + 1)))
+        paths = list(pool.map(lambda n: plane.dataset(home, f"data-{n}"), range(count)))
+    for path in paths:
+        plane.until(path, "Ready")
+    took = time.monotonic() - began
+    volumes, claims = plane.volumes(home)
+    assert volumes == claims and len(claims) == count
+
+    def quiet_s():
+        return time.monotonic() - operator.writes()[-1].at
+    slowly(f"{rest_s} s without a write", quiet_s, lambda seconds: seconds >= rest_s)
+    since, seconds = operator.writes()[-1].at, quiet_s()
+    asked = [one for one in operator.proxy.requests if one.at > since]
+    memory, _ = loads.own(operator)
+    print(f"\nkubernetes: {count} Datasets and {nodes} Nodes: ready in {took:.0f} s by {len(operator.writes())} writes; at rest the operator has "
+          f"{memory / (1 << 20):.1f} MiB of RssAnon and makes {len(asked) * 60 / seconds:.0f} requests a minute")
+    assert [one for one in asked if not one.is_of_lease and not one.watches] == []
+    assert len(asked) * 60 / seconds <= 20 and memory <= 24 << 20

@@ -1,0 +1,92 @@
+#include "metadata/master/figures.h"
+
+#include <errno.h>
+#include <pthread.h>
+
+#include "common/base/mem.h"
+#include "common/monitor.h"
+
+#define BEHIND_MAX 1024u /* entries that are committed and not applied here */
+
+struct figures {
+	struct tls *tls;
+	struct monitor *monitor;
+	pthread_mutex_t lock;  /* of the following */
+	struct node_status is; /* all zero while its disk is empty */
+};
+
+void figures_note(struct figures *f, const struct node_status *is)
+{
+	(void)pthread_mutex_lock(&f->lock);
+	f->is = *is;
+	(void)pthread_mutex_unlock(&f->lock);
+}
+
+static struct node_status last_noted(struct figures *f)
+{
+	(void)pthread_mutex_lock(&f->lock);
+	const struct node_status is = f->is;
+	(void)pthread_mutex_unlock(&f->lock);
+	return is;
+}
+
+static const char *unready(void *ctx)
+{
+	const struct node_status is = last_noted(ctx);
+	bool votes = false;
+
+	for (uint32_t i = 0; i < is.members.count; i++)
+		votes = votes || (is.members.m[i].id == is.raft.id && !is.members.m[i].learner);
+	if (!votes || is.raft.repairing)
+		return "this master has no vote yet\n";
+	if (is.raft.leader == RAFT_NOBODY)
+		return "no master leads\n";
+	return is.applied + BEHIND_MAX < is.raft.commit ? "this master is behind the others\n" : NULL;
+}
+
+static void fill(void *ctx, struct page *p)
+{
+	struct figures *f = ctx;
+	const struct node_status is = last_noted(f);
+
+	page_single(p, "master_has_leader", "gauge", "Whether it knows who leads.",
+		    is.raft.leader != RAFT_NOBODY);
+	page_single(p, "master_is_leader", "gauge", "Whether it leads.", is.raft.role == RAFT_LEADER);
+	page_single(p, "master_term", "gauge", "Its term, which rises with each election.", is.raft.term);
+	page_single(p, "master_members", "gauge", "Masters of the group, learners too.", is.members.count);
+	page_single(p, "master_committed_index", "gauge", "The last entry that it knows to be committed.",
+		    is.raft.commit);
+	page_single(p, "master_applied_index", "gauge", "The last one that it has applied.", is.applied);
+	page_single(p, "master_disk_full", "gauge", "Whether its disk soon takes no more entries.",
+		    is.disk_full);
+	page_single(p, "master_state_differs", "gauge",
+		    "Whether another master had another state after the same entry.", is.differs_from != 0);
+	page_single(p, "certificate_end_timestamp_seconds", "gauge", "Until when its certificate holds.",
+		    (uint64_t)tls_expiry_s(f->tls));
+}
+
+int figures_new(const char *address, struct tls *tls, struct figures **ret, struct err *err)
+{
+	struct figures *f = mem_calloc(1, sizeof *f);
+
+	if (!f)
+		return err_set(err, -ENOMEM, "out of memory");
+	f->tls = tls;
+	(void)pthread_mutex_init(&f->lock, NULL);
+	int r = monitor_new(&(struct monitor_config){address, "larder-master", fill, unready, f}, &f->monitor,
+			    err);
+	if (r)
+		(void)figures_free(f);
+	else
+		*ret = f;
+	return r;
+}
+
+struct figures *figures_free(struct figures *f)
+{
+	if (!f)
+		return NULL;
+	(void)monitor_free(f->monitor);
+	(void)pthread_mutex_destroy(&f->lock);
+	return mem_free(f);
+}

@@ -1,0 +1,350 @@
+/*
+ * A volume and its claim are made for each other, and name each other: nobody else can bind either. Whose they are says a label,
+ * since no owner reference reaches from a namespace to a volume or to another namespace.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/volume.h"
+#include "common/base/bytes.h"
+#include "operator-shim/cluster/internal.h"
+
+#define PODS_NS (10 * NS_PER_S)
+#define SHARED  "'accessModes': ['ReadOnlyMany'], 'storageClassName': '', 'volumeMode': 'Filesystem'"
+#define NOMINAL "{'storage': '1Gi'}" /* Kubernetes wants a size, and nothing goes by it */
+
+static const char *owner_of(const cJSON *object)
+{
+	return json_string(json_member(json_at(object, "metadata.labels"), LABEL_OWNER));
+}
+
+static const char *uid_of(const struct work *w)
+{
+	return json_text(w->object, "metadata.uid");
+}
+
+static struct key claim_of(const cJSON *volume)
+{
+	return key_of(KIND_CLAIM, json_text(volume, "spec.claimRef.namespace"),
+		      json_text(volume, "spec.claimRef.name"));
+}
+
+/* ---- who uses them ---- */
+
+struct search {
+	const char *dataset;
+	cJSON *claims; /* by namespace: a list of names */
+	int (*visit)(void *ctx, const cJSON *pod);
+	void *ctx;
+};
+
+static int note_claim(void *ctx, const cJSON *volume)
+{
+	const struct search *s = ctx;
+	const struct key k = claim_of(volume);
+
+	/* One that was released still names its claim, and a later claim of that name may show anything. */
+	if (!k.name[0] || !json_is(volume, "status.phase", "Bound"))
+		return 0;
+	if (!json_member(s->claims, k.namespace_) && !json_put(s->claims, k.namespace_, cJSON_CreateArray()))
+		return -ENOMEM;
+	return json_put(cJSON_GetObjectItemCaseSensitive(s->claims, k.namespace_), NULL,
+			json_make("$s", k.name))
+		       ? 0
+		       : -ENOMEM;
+}
+
+/* Its volumes are mounted before its sandbox is made. */
+static bool has_mounts(const cJSON *pod)
+{
+	return json_is(pod, "status.phase", "Running") ||
+	       condition_holds(json_at(pod, "status"), "PodReadyToStartContainers");
+}
+
+static bool shows_dataset(const struct search *s, const struct key *pod, const cJSON *volume)
+{
+	const cJSON *claims = json_member(s->claims, pod->namespace_);
+	char name[2 * (KUBE_NAME_MAX + 1)];
+
+	if (json_is(volume, "csi.driver", VOLUME_DRIVER)) {
+		(void)snprintf(name, sizeof name, "%s/%s", pod->namespace_,
+			       json_text(volume, "csi.volumeAttributes." VOLUME_DATASET));
+		return strcmp(name, s->dataset) == 0;
+	}
+	(void)snprintf(name, sizeof name, "%s-%s", pod->name, json_text(volume, "name"));
+	return json_lists(claims, json_at(volume, "ephemeral")
+					  ? name
+					  : json_text(volume, "persistentVolumeClaim.claimName"));
+}
+
+static int visit_pod(void *ctx, cJSON *pod)
+{
+	const struct search *s = ctx;
+	const struct key k = key_of_object(KIND_POD, pod);
+
+	json_for_each (volume, json_at(pod, "spec.volumes"))
+		if (shows_dataset(s, &k, volume))
+			return s->visit(s->ctx, pod);
+	return 0;
+}
+
+int users_each(struct kube *kube, struct store *store, const char *dataset, const cJSON *namespaces,
+	       int (*visit)(void *ctx, const cJSON *pod), void *ctx, struct err *err)
+{
+	CLEANUP(kube_json_free)
+	cJSON *claims = json_make("{$s: []}", key_of_dataset(dataset).namespace_); /* for inline volumes */
+	struct search s = {.dataset = dataset, .claims = claims, .visit = visit, .ctx = ctx};
+	char version[32];
+	int r = claims ? store_each(store, KIND_VOLUME, dataset, note_claim, &s) : -ENOMEM;
+
+	json_for_each (of_namespace, claims) {
+		const struct key all = key_of(KIND_POD, of_namespace->string, "");
+		if (!r && (!namespaces || json_member(namespaces, all.namespace_)))
+			r = reflector_list(kube, &all, false, visit_pod, &s, version, err);
+	}
+	return r;
+}
+
+static int note_user(void *ctx, const cJSON *pod)
+{
+	struct users *u = ctx;
+	const struct key k = key_of_object(KIND_POD, pod);
+	size_t len = strlen(u->names);
+
+	if (!has_mounts(pod))
+		return 0;
+	u->count++;
+	memcpy(u->namespace_, k.namespace_, sizeof k.namespace_);
+	if (len + strlen(k.namespace_) + strlen(k.name) + 40 > sizeof u->names)
+		return 0;
+	(void)snprintf(u->names + len, sizeof u->names - len, "%s%s/%s", len ? ", " : "", k.namespace_,
+		       k.name);
+	u->named++;
+	return 0;
+}
+
+int users_find(struct kube *kube, struct store *store, const char *dataset, const cJSON *namespaces,
+	       struct users *ret, struct err *err)
+{
+	*ret = (struct users){0};
+	int r = users_each(kube, store, dataset, namespaces, note_user, ret, err);
+	size_t len = strlen(ret->names);
+	if (ret->count > ret->named)
+		(void)snprintf(ret->names + len, sizeof ret->names - len, " and %llu more",
+			       (unsigned long long)(ret->count - ret->named));
+	return r;
+}
+
+void users_tell(struct controller *c, struct work *w, const struct users *u, struct status *s)
+{
+	if (!u->count) {
+		status_no_condition(s, "InUse");
+		return;
+	}
+	status_condition(s, "InUse", true, REASON_PodsRemain, "pods still have %s mounted: %s", w->dataset,
+			 u->names);
+	reflectors_watch_pods(c->reflectors);
+	/* Nothing goes on before all have ended, so it is enough to hear of one namespace at a time. */
+	memcpy(w->awaited, u->namespace_, sizeof w->awaited);
+	work_again(w, PODS_NS);
+}
+
+/* ---- making ---- */
+
+static struct key volume_for(const struct work *w, const struct key *claim)
+{
+	const struct hash_part parts[] = {{uid_of(w), strlen(uid_of(w))},
+					  {claim->namespace_, strlen(claim->namespace_)},
+					  {claim->name, strlen(claim->name)}};
+	struct key k = {.kind = KIND_VOLUME};
+	char hex[HASH256_HEX];
+
+	hex_encode(hash256_of_parts(parts, LENGTH(parts)).bytes, 6, hex);
+	(void)snprintf(k.name, sizeof k.name, "larder-%.63s-%s", key_of_dataset(w->dataset).name, hex);
+	return k;
+}
+
+/* Takes @spec. */
+static int make(struct controller *c, const struct work *w, const struct key *k, cJSON *spec, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *taken = spec;
+	char owner[sizeof w->key.name + 16];
+
+	(void)snprintf(owner, sizeof owner, "%s/%s", resources[w->key.kind].kind, w->key.name);
+	return api_apply(c, k,
+			 taken ? json_make("{'metadata': {'labels': {'" LABEL_OWNER
+					   "': $s, 'app.kubernetes.io/managed-by': 'larder'},"
+					   " 'annotations': {'" ANNOTATION_OWNER "': $s, '" ANNOTATION_SHOWS
+					   "': $s}}, 'spec': $j}",
+					   uid_of(w), owner, w->dataset, taken)
+			       : NULL,
+			 err);
+}
+
+/* Whether @claim is there; -EEXIST: as somebody else's. */
+static int has_claim(struct controller *c, const struct work *w, const struct key *claim, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *there = NULL;
+	int r = store_get(c->store, claim, &there);
+
+	if (r == -ENOENT)
+		r = api_get(c, claim, &there, err);
+	if (r)
+		return r == -ENOENT ? 0 : r;
+	if (strcmp(owner_of(there), uid_of(w)) == 0)
+		return 1;
+	return err_set(err, -EEXIST, "claim %s/%s is there already, and %s", claim->namespace_, claim->name,
+		       resource_is_leaving(there)
+			       ? "is being deleted: it goes when no pod names it any more"
+			       : "is somebody else's; delete it, or set volume.create: false");
+}
+
+/* Who may edit one namespace is not to make claims in every other. -EPERM: this one has not agreed, or is not there. */
+static int check_accepts(struct controller *c, const char *namespace_, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *there = NULL;
+	int r = api_get_namespace(c, namespace_, &there, err);
+
+	if (r && r != -ENOENT)
+		return r;
+	if (json_member(json_at(there, "metadata.labels"), LABEL_ACCEPTS))
+		return 0;
+	return err_set(err, -EPERM,
+		       "the grant holds, but namespace %s gets no claim until it accepts claims: "
+		       "kubectl label namespace %s " LABEL_ACCEPTS "=",
+		       namespace_, namespace_);
+}
+
+static int make_pair(struct controller *c, const struct work *w, const struct key *claim, struct err *err)
+{
+	const struct key volume = volume_for(w, claim);
+	char handle[DATASET_FULL_MAX + 16];
+	bool is_made = store_has(c->store, &volume) && store_has(c->store, claim);
+	bool is_at_home = strcmp(claim->namespace_, w->key.namespace_) == 0;
+	int r = is_made || is_at_home ? 0 : check_accepts(c, claim->namespace_, err);
+
+	if (r)
+		return r;
+	int has = has_claim(c, w, claim, err);
+	r = MIN(has, 0);
+	(void)snprintf(handle, sizeof handle, "%.110s/%.12s", w->dataset, strrchr(volume.name, '-') + 1);
+	if (!r && !store_has(c->store, &volume))
+		r = make(
+			c, w, &volume,
+			json_make(
+				"{" SHARED ", 'capacity': " NOMINAL
+				", 'persistentVolumeReclaimPolicy': 'Retain',"
+				" 'claimRef': {'namespace': $s, 'name': $s}, 'csi': {'driver': '" VOLUME_DRIVER
+				"', 'readOnly': true,"
+				" 'volumeHandle': $s, 'volumeAttributes': {'" VOLUME_DATASET "': $s}}}",
+				claim->namespace_, claim->name, handle, w->dataset),
+			err);
+	if (r || has)
+		return r;
+	r = make(c, w, claim,
+		 json_make("{" SHARED ", 'resources': {'requests': " NOMINAL "}, 'volumeName': $s}",
+			   volume.name),
+		 err);
+	/* Its namespace is not there, or has a quota. */
+	return r == -ENOENT || r == -EACCES ? err_wrap(err, -EEXIST, "in namespace %s", claim->namespace_)
+					    : r;
+}
+
+int claims_make(struct controller *c, const struct work *w, const cJSON *namespaces, const char *name,
+		struct err *err)
+{
+	int result = 0;
+
+	json_for_each (one, namespaces) {
+		const struct key claim = key_of(KIND_CLAIM, one->string, name);
+		struct err why = {0};
+		int r = make_pair(c, w, &claim, &why);
+		if (r)
+			result = err_set(err, r, "%s", err_words(&why, r));
+		if (r && r != -EEXIST && r != -EPERM)
+			break;
+	}
+	return result;
+}
+
+/* ---- deleting ---- */
+
+/* The claim first: the volume is what leads to it. Kubernetes keeps either as long as it is used. */
+static int delete_pair(struct controller *c, const cJSON *volume, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *claim = NULL;
+	const struct key k = claim_of(volume);
+
+	int r = api_get(c, &k, &claim, err);
+	if (!r && strcmp(owner_of(claim), owner_of(volume)) == 0)
+		r = api_delete(c, KIND_CLAIM, claim, err);
+	return r && r != -ENOENT ? r : api_delete(c, KIND_VOLUME, volume, err);
+}
+
+struct others {
+	struct controller *c;
+	const struct work *w;
+	const cJSON *namespaces;
+	const char *name;
+	cJSON *found; /* NULL: they are deleted */
+	struct err *err;
+};
+
+static int visit_other(void *ctx, const cJSON *volume)
+{
+	const struct others *o = ctx;
+	const struct key claim = claim_of(volume);
+
+	if (strcmp(owner_of(volume), uid_of(o->w)) != 0 ||
+	    (json_member(o->namespaces, claim.namespace_) && strcmp(claim.name, o->name) == 0))
+		return 0;
+	if (!o->found)
+		return delete_pair(o->c, volume, o->err);
+	return json_put(o->found, claim.namespace_, cJSON_CreateTrue()) ? 0 : -ENOMEM;
+}
+
+int claims_find_others(struct controller *c, const struct work *w, const cJSON *namespaces, const char *name,
+		       cJSON *ret)
+{
+	return ret ? store_each(c->store, KIND_VOLUME, w->dataset, visit_other,
+				&(struct others){c, w, namespaces, name, ret, NULL})
+		   : -ENOMEM;
+}
+
+int claims_delete_others(struct controller *c, const struct work *w, const cJSON *namespaces,
+			 const char *name, struct err *err)
+{
+	return store_each(c->store, KIND_VOLUME, w->dataset, visit_other,
+			  &(struct others){c, w, namespaces, name, NULL, err});
+}
+
+/* Whether the owner of @volume is gone. A store may be behind: only the API server is believed that it is. */
+static int is_orphan(struct controller *c, const struct work *w, struct err *err)
+{
+	const char *owner =
+		json_string(json_member(json_at(w->object, "metadata.annotations"), ANNOTATION_OWNER));
+	const char *slash = strchr(owner, '/');
+	CLEANUP(kube_json_free) cJSON *kept = NULL;
+	CLEANUP(kube_json_free) cJSON *there = NULL;
+
+	if (!slash || !dataset_subdomain_valid(slash + 1))
+		return 0;
+	const struct key k = key_of(strncmp(owner, "Dataset/", 8) == 0 ? KIND_DATASET : KIND_GRANT,
+				    key_of_dataset(w->dataset).namespace_, slash + 1);
+	if (store_get(c->store, &k, &kept) == 0 && json_is(kept, "metadata.uid", owner_of(w->object)))
+		return 0;
+	int r = api_get(c, &k, &there, err);
+	return r == -ENOENT ? 1 : r ? r : !json_is(there, "metadata.uid", owner_of(w->object));
+}
+
+/* A volume whose claim was deleted binds no other: it goes, and its owner makes both anew. */
+int reconcile_volume(struct controller *c, struct work *w, struct err *err)
+{
+	if (!w->object || !*owner_of(w->object))
+		return 0;
+	if (json_is(w->object, "status.phase", "Released"))
+		return api_delete(c, KIND_VOLUME, w->object, err);
+	int r = is_orphan(c, w, err);
+	return r > 0 ? delete_pair(c, w->object, err) : r;
+}

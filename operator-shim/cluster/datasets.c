@@ -1,0 +1,244 @@
+/*
+ * To the masters an object is what a file is in `larder up`: the same parser reads it, and the same teller tells it.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/mem.h"
+#include "operator-shim/cluster/internal.h"
+
+#define PACE_NS  (5 * NS_PER_S)
+#define TELL_NS  (50 * NS_PER_MS) /* objects that are applied together are told together */
+#define TOLD_NS  (250 * NS_PER_MS)
+#define AGAIN_NS (5 * NS_PER_S)
+
+/* Where in a text that nobody has seen a mistake stands is of no use. */
+static int drop_place(struct err *err, int r, const char *file)
+{
+	const char *words = err->text;
+
+	if (strncmp(words, file, strlen(file)) == 0)
+		words += strlen(file) + strspn(words + strlen(file), ":0123456789 ");
+	return err_set(err, r, "%s", words);
+}
+
+static int parse(const struct key *k, const cJSON *object, const char *file, struct dataset_file **ret,
+		 struct err *err)
+{
+	CLEANUP(kube_json_free)
+	cJSON *plain = json_make("{'apiVersion': $s, 'kind': $s, 'metadata': {'name': $s}, 'spec': $j}",
+				 resources[k->kind].api_version, resources[k->kind].kind, k->name,
+				 json_at(object, "spec"));
+	bool good = !k->namespace_[0] || json_put(cJSON_GetObjectItemCaseSensitive(plain, "metadata"),
+						  "namespace", json_make("$s", k->namespace_));
+	char *text = good && plain ? cJSON_PrintUnformatted(plain) : NULL;
+	int r = text ? dataset_file_parse(file, text, strlen(text), ret, err) : -ENOMEM;
+
+	cJSON_free(text);
+	return r ? drop_place(err, r, file) : 0;
+}
+
+/* Hands on what @object says, or with NULL that it is gone. Of one that is refused the last good spec stays. */
+static int hand_on(struct controller *c, const struct key *k, const cJSON *object, struct memo *memo,
+		   struct err *err)
+{
+	uint64_t generation = json_number(object, "metadata.generation");
+	uint64_t now_ms = (uint64_t)(clock_wall_ns() / NS_PER_MS);
+	CLEANUP(dataset_file_free) struct dataset_file *content = NULL;
+	char file[sizeof *k + 32];
+
+	if (object && memo->read == generation)
+		return 0;
+	(void)snprintf(file, sizeof file, "%s %s%s%s", resources[k->kind].kind, k->namespace_,
+		       k->namespace_[0] ? "/" : "", k->name);
+	int r = object ? parse(k, object, file, &content, err) : 0;
+	if (!r)
+		r = reconcile_file(c->reconcile, file, content, now_ms, err);
+	bool replaces =
+		object && k->kind == KIND_DATASET &&
+		reconcile_identify(c->reconcile, k->namespace_, k->name, json_text(object, "metadata.uid"));
+	if (r && replaces) /* the last good spec is not its own; to take a file away cannot fail */
+		(void)!reconcile_file(c->reconcile, file, NULL, now_ms, NULL);
+	if (r)
+		return r;
+	(void)TAKE(content);
+	memo->read = generation;
+	int64_t soon_ns = clock_mono_ns() + TELL_NS;
+	c->tell_ns = MIN(c->tell_ns, soon_ns);
+	return 0;
+}
+
+struct reading {
+	struct controller *c;
+	enum kind kind;
+	bool ready; /* those alone */
+};
+
+static int read_one(void *ctx, const cJSON *object)
+{
+	const struct reading *of = ctx;
+	const struct key k = key_of_object(of->kind, object);
+	struct err err = {0};
+
+	if (of->ready && !condition_holds(json_at(object, "status"), "Ready"))
+		return 0;
+	return hand_on(of->c, &k, object, memo_of(of->c, of->kind, object), &err) == -ENOMEM ? -ENOMEM : 0;
+}
+
+/* Of two quotas with a namespace in common, the one that holds goes on to. */
+int datasets_read_all(struct controller *c)
+{
+	struct reading all[] = {{c, KIND_QUOTA, true}, {c, KIND_QUOTA, false}, {c, KIND_DATASET, false}};
+	int r = 0;
+
+	for (size_t i = 0; !r && i < LENGTH(all); i++)
+		r = store_each(c->store, all[i].kind, NULL, read_one, &all[i]);
+	return r;
+}
+
+/* Hands the spec on, and says in @s where it cannot be. Whether it could. */
+static bool check_spec(struct controller *c, struct work *w, struct status *s)
+{
+	struct err why = {0};
+	int r = hand_on(c, &w->key, w->object, w->memo, &why);
+	const struct err *refusal = reconcile_refusal(c->reconcile, w->key.namespace_, w->key.name);
+
+	if (!r && refusal && (refusal->code == -EINVAL || refusal->code == -EFBIG))
+		r = err_set(&why, refusal->code, "the masters refuse this spec, which may be too large: %s",
+			    refusal->text);
+	s->failed = s->failed || r == -ENOMEM;
+	if (!r) {
+		status_no_condition(s, "Stalled");
+		return true;
+	}
+	status_condition(s, "Ready", false, REASON_Invalid, "%s", err_words(&why, r));
+	status_condition(s, "Stalled", true, REASON_Invalid, "%s", err_words(&why, r));
+	status_no_condition(s, "Reconciling");
+	return false;
+}
+
+/* ---- Datasets ---- */
+
+/* Pods that read a dataset which was deleted by mistake go on as if it was not. Nothing here asks masters or nodes. */
+static int leave(struct controller *c, struct work *w, struct err *err)
+{
+	struct users users;
+	struct status s;
+
+	if (!json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
+		return 0;
+	int r = users_find(c->kube, c->store, w->dataset, NULL, &users, err);
+	if (r)
+		return r;
+	if (!users.count) {
+		r = claims_delete_others(c, w, NULL, "", err);
+		return r ? r : api_finalizer(c, w, false, err);
+	}
+	status_init(&s, w->object, clock_wall_ns());
+	users_tell(c, w, &users, &s);
+	r = api_status(c, w, &s, NS_PER_S, err);
+	return MIN(r, 0);
+}
+
+/* A claim that is not wanted any more stays while pods name it, by Kubernetes' own protection. */
+static int keep_claim(struct controller *c, struct work *w, struct err *err)
+{
+	bool wanted = !cJSON_IsFalse(json_at(w->object, "spec.volume.create"));
+	CLEANUP(kube_json_free)
+	cJSON *namespaces = json_make(wanted ? "{$s: true}" : "{}", w->key.namespace_);
+	int r = namespaces ? claims_delete_others(c, w, namespaces, w->key.name, err) : -ENOMEM;
+
+	return r ? r : claims_make(c, w, namespaces, w->key.name, err);
+}
+
+static void tell_traffic(struct work *w, struct status *s)
+{
+	uint64_t source = json_number(s->json, "bytesFrom.source") + w->memo->source_bytes;
+	uint64_t local = json_number(s->json, "bytesFrom.local") + w->memo->local_bytes;
+
+	w->memo->traffic = source + local;
+	status_put(s, "bytesFrom", json_make("{'source': $u, 'local': $u}", source, local));
+}
+
+static int tell(struct controller *c, struct work *w, const struct err *of_claim, struct err *err)
+{
+	struct status s;
+
+	status_init(&s, w->object, clock_wall_ns());
+	if (check_spec(c, w, &s))
+		health_tell(c, w, &s);
+	else if (!w->memo->homes)
+		w->memo->homes = mem_strdup("");
+	if (of_claim->code == -EEXIST)
+		status_condition(&s, "Degraded", true, REASON_ClaimTaken, "%s", of_claim->text);
+	tell_traffic(w, &s);
+	pods_tell_slow(c, w);
+	w->memo->ready = condition_holds(s.json, "Ready");
+	bool is_settled = reconcile_has_told(c->reconcile, w->key.namespace_, w->key.name) ||
+			  reconcile_refusal(c->reconcile, w->key.namespace_, w->key.name);
+	work_again(w, !is_settled && w->memo->read && !c->masters_away.code    ? TOLD_NS
+		      : !w->memo->ready || condition_holds(s.json, "Degraded") ? AGAIN_NS
+									       : RESYNC_NS);
+	int r = api_status(c, w, &s, PACE_NS, err);
+	if (!r)
+		w->memo->source_bytes = w->memo->local_bytes = 0;
+	return MIN(r, 0);
+}
+
+int reconcile_dataset(struct controller *c, struct work *w, struct err *err)
+{
+	struct err of_claim = {0};
+
+	if (!w->object)
+		return hand_on(c, &w->key, NULL, w->memo, err);
+	if (resource_is_leaving(w->object)) {
+		w->memo->homes = w->memo->homes ? w->memo->homes : mem_strdup("");
+		return leave(c, w, err);
+	}
+	int r = api_finalizer(c, w, true, err);
+	if (!r && (r = keep_claim(c, w, &of_claim)) != 0)
+		(void)err_set(err, r, "%s", err_words(&of_claim, r));
+	if (r && r != -EEXIST)
+		return r;
+	of_claim.code = r;
+	return tell(c, w, &of_claim, err);
+}
+
+/* ---- CacheQuotas ---- */
+
+static uint64_t used_of(const struct fleet *f, const char *quota)
+{
+	uint64_t bytes = 0;
+
+	for (const struct fleet_node *n = f->nodes; n < f->nodes + f->count; n++)
+		for (size_t i = 0; n->member->live && n->report && i < n->report->n_quotas; i++)
+			bytes += strcmp(n->report->quotas[i]->name, quota) == 0
+					 ? n->report->quotas[i]->used_bytes
+					 : 0;
+	return bytes;
+}
+
+int reconcile_quota(struct controller *c, struct work *w, struct err *err)
+{
+	struct status s;
+
+	if (!w->object)
+		return hand_on(c, &w->key, NULL, w->memo, err);
+	status_init(&s, w->object, clock_wall_ns());
+	const cJSON *ready = condition_find(s.json, "Ready");
+	bool was_told =
+		condition_holds(s.json, "Ready") && json_number(ready, "observedGeneration") == s.generation;
+	if (!check_spec(c, w, &s)) {
+		work_again(w, AGAIN_NS); /* the one in its way may go */
+	} else if (was_told || reconcile_has_told_quotas(c->reconcile)) {
+		status_condition(&s, "Ready", true, REASON_Enforced, "each node keeps its share of it");
+		status_number(&s, "usedBytes", used_of(&c->fleet, w->key.name));
+		status_size(&s, "used", used_of(&c->fleet, w->key.name));
+	} else {
+		status_condition(&s, "Ready", false, REASON_Pending, "the masters do not have it yet");
+		work_again(w, TOLD_NS);
+	}
+	int r = api_status(c, w, &s, 2 * PACE_NS, err);
+	return MIN(r, 0);
+}

@@ -1,0 +1,317 @@
+/*
+ * Whether there is a version the masters say, all else the nodes. Those do not read from each other, so what counts as cached is
+ * what the one with most has.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/human.h"
+#include "common/base/mem.h"
+#include "operator-shim/cluster/internal.h"
+
+/* What a node says, borrowed. */
+struct voice {
+	const char *node;
+	const Larder__V1__DatasetStatus *says; /* NULL: none does */
+};
+
+/* What all that live say of the present spec. */
+struct view {
+	const Larder__V1__KeptDataset *kept;
+	uint64_t version; /* that mounts show; 0: there is none */
+	bool is_listed;   /* the newest version is of the present sources */
+	struct voice sized, failed, warned, unloaded;
+	uint64_t cached_bytes, listed, reports;
+	size_t loaded; /* nodes whose preload is complete */
+	struct human_progress preload;
+};
+
+static void hear_preload(struct view *v, struct voice voice)
+{
+	const Larder__V1__Job *job = voice.says->preload;
+
+	if (!job || !job->spec || !job->progress || job->spec->preload != v->version)
+		return;
+	v->loaded += job->progress->state == LARDER__V1__JOB_PROGRESS__STATE__COMPLETE;
+	v->preload.bytes_done += job->progress->bytes_done;
+	v->preload.bytes_total += job->progress->bytes_total;
+	v->preload.objects_done += job->progress->objects_done;
+	v->preload.objects_total += job->progress->objects_total;
+	v->preload.bytes_per_second += job->ended_ns ? 0 : job->progress->bytes_per_second;
+	if (job->progress->state > LARDER__V1__JOB_PROGRESS__STATE__COMPLETE)
+		v->unloaded = voice;
+}
+
+static void hear(struct view *v, struct voice voice)
+{
+	const Larder__V1__DatasetStatus *s = voice.says;
+
+	v->cached_bytes = MAX(v->cached_bytes, s->cached_bytes);
+	if (s->generation != v->kept->spec->generation)
+		return; /* it may be of a former dataset of this name, whose versions had the same numbers */
+	if (v->version && s->version == v->version)
+		v->sized = voice;
+	v->listed = MAX(v->listed, s->sync_objects);
+	if (s->code && !v->failed.says)
+		v->failed = voice;
+	if (s->n_warnings && !v->warned.says)
+		v->warned = voice;
+	hear_preload(v, voice);
+}
+
+static int look(const struct controller *c, const struct work *w, const Larder__V1__KeptDataset *kept,
+		struct view *ret)
+{
+	CLEANUP(dataset_free) struct dataset *spec = NULL;
+	int r = kept->spec ? dataset_from_message(kept->spec, &spec, NULL) : -EPROTO;
+
+	if (r)
+		return r;
+	*ret = (struct view){.kept = kept,
+			     .is_listed = kept->newest && kept->newest->config == dataset_config_hash(spec)};
+	if (kept->shown && (!spec->version || spec->version == kept->shown->version))
+		ret->version = kept->shown->version;
+	for (const struct fleet_node *n = c->fleet.nodes; n < c->fleet.nodes + c->fleet.count; n++) {
+		const struct voice voice = {n->member->name,
+					    n->member->live ? fleet_dataset(n, &w->key) : NULL};
+		ret->reports += n->member->live && n->report;
+		if (voice.says)
+			hear(ret, voice);
+	}
+	return 0;
+}
+
+/* ---- what is wrong ---- */
+
+struct trouble {
+	enum reason reason;
+	char text[900];
+};
+
+static bool has_secret_trouble(const struct controller *c, const struct work *w, struct trouble *ret)
+{
+	static const char *const fields[] = {"secretRef.name", "s3.caSecretRef.name"};
+	const char *home = w->key.namespace_, *account = c->config->lease;
+
+	json_for_each (source, json_at(w->object, "spec.sources")) {
+		for (size_t i = 0; i < LENGTH(fields); i++) {
+			const char *name = json_text(source, fields[i]);
+			const struct err *why = *name ? teller_secret_trouble(c->teller, home, name) : NULL;
+			if (!why || why->code == -ERR_UNREACHABLE)
+				continue;
+			ret->reason = REASON_SecretUnavailable;
+			if (why->code == -EACCES)
+				(void)snprintf(
+					ret->text, sizeof ret->text,
+					"Larder may not read Secret %s; let it: kubectl -n %s "
+					"create rolebinding larder-credentials "
+					"--clusterrole=larder-credentials --serviceaccount=%.*s:larder-operator",
+					name, home, (int)strcspn(account, "/"), account);
+			else if (why->code == -EPERM)
+				(void)snprintf(
+					ret->text, sizeof ret->text,
+					"Secret %s: %s; kubectl -n %s label secret %s " KUBE_CREDENTIALS_LABEL
+					"=",
+					name, why->text, home, name);
+			else
+				(void)snprintf(
+					ret->text, sizeof ret->text, "Secret %s/%s: %s", home, name,
+					why->code == -ENOENT
+						? "it is not there; make it, with the label " KUBE_CREDENTIALS_LABEL
+						: why->text);
+			return true;
+		}
+	}
+	return false;
+}
+
+static enum reason reason_of(int code)
+{
+	switch (-code) {
+	case EACCES:
+	case EPERM:
+	case EKEYREJECTED:
+		return REASON_SourceDenied;
+	case ENOENT:
+	case ENOTDIR:
+		return REASON_SourceNotFound;
+	case ERR_UNREACHABLE:
+	case ETIMEDOUT:
+		return REASON_SourceUnreachable;
+	default:
+		return REASON_SourceFailed;
+	}
+}
+
+/* Why the sources cannot be listed. */
+static bool has_trouble(const struct controller *c, const struct work *w, const struct view *v,
+			struct trouble *ret)
+{
+	if (has_secret_trouble(c, w, ret))
+		return true;
+	if (v->failed.says) {
+		ret->reason = reason_of(v->failed.says->code);
+		(void)snprintf(ret->text, sizeof ret->text, "node %s: %s", v->failed.node,
+			       v->failed.says->message);
+		return true;
+	}
+	*ret = (struct trouble){REASON_NoNodes, "no node of the cache runs; kubectl get cachenodes"};
+	return !c->fleet.live;
+}
+
+/* ---- conditions ---- */
+
+static void tell_ready(struct status *s, const struct view *v, const struct trouble *t, const char *listing)
+{
+	if (v->version && json_number(s->json, "version") == v->version)
+		status_condition(s, "Ready", true, REASON_Committed, "version %llu can be mounted",
+				 (unsigned long long)v->version);
+	else if (v->version && condition_holds(s->json, "Ready"))
+		return; /* the next one, until a node has told its size */
+	else if (!v->version && v->kept->newest)
+		status_condition(s, "Ready", false, REASON_VersionMissing,
+				 "version %s is not kept; the newest is %llu", v->kept->spec->version,
+				 (unsigned long long)v->kept->newest->version);
+	else
+		status_condition(s, "Ready", false, t ? t->reason : REASON_Listing, "%s",
+				 t ? t->text : listing);
+}
+
+static void tell_warm(struct status *s, const struct view *v, size_t live)
+{
+	const Larder__V1__JobProgress *failed = v->unloaded.says ? v->unloaded.says->preload->progress : NULL;
+	char line[200];
+
+	human_progress_line(&v->preload, line, sizeof line);
+	if (!v->version || !condition_holds(s->json, "Ready"))
+		status_condition(s, "Warm", false, REASON_DatasetNotReady, "there is no version yet");
+	else if (!v->kept->spec->preload || !v->kept->spec->preload->enabled)
+		status_condition(s, "Warm", true, REASON_NoPreload, "spec.preload asks for nothing");
+	else if (failed)
+		status_condition(
+			s, "Warm", false, REASON_PreloadFailed, "node %s: %s", v->unloaded.node,
+			failed->message[0]
+				? failed->message
+				: "some files could not be read; larder jobs on that node names them");
+	else if (live && v->loaded == live)
+		status_condition(s, "Warm", true, REASON_Done, "each node has what spec.preload asks for");
+	else
+		status_condition(s, "Warm", false, REASON_Running, "%zu of %zu nodes are done; %s", v->loaded,
+				 live, line);
+}
+
+static void tell_conditions(const struct controller *c, const struct work *w, const struct view *v,
+			    struct status *s)
+{
+	struct trouble trouble;
+	const struct trouble *t = has_trouble(c, w, v, &trouble) ? &trouble : NULL;
+	char listing[80], count[HUMAN_COUNT_MAX];
+
+	(void)snprintf(listing, sizeof listing, "the sources are being listed: %s objects so far",
+		       human_count(v->listed, count));
+	tell_ready(s, v, t, listing);
+	if (t || !v->is_listed)
+		status_condition(s, "Synced", false, t ? t->reason : REASON_Listing, "%s",
+				 t ? t->text : listing);
+	else
+		status_condition(s, "Synced", true, REASON_Listed,
+				 "the newest version is of the present sources");
+	tell_warm(s, v, c->fleet.live);
+	if (t && v->version)
+		status_condition(s, "Degraded", true, t->reason, "%s", t->text);
+	else if (v->warned.says)
+		status_condition(s, "Degraded", true, REASON_SourceWarning, "node %s: %s", v->warned.node,
+				 v->warned.says->warnings[0]);
+	else
+		status_condition(s, "Degraded", false, REASON_Healthy, "%s", "");
+	if (v->is_listed)
+		status_no_condition(s, "Reconciling");
+	else
+		status_condition(s, "Reconciling", true, t ? t->reason : REASON_Listing, "%s",
+				 t ? t->text : listing);
+}
+
+static void tell_sizes(struct status *s, const struct view *v)
+{
+	if (v->sized.says) {
+		status_number(s, "version", v->version);
+		status_number(s, "files", v->sized.says->files);
+		status_number(s, "bytes", v->sized.says->bytes);
+		status_size(s, "size", v->sized.says->bytes);
+	}
+	uint64_t bytes = json_number(s->json, "bytes"), cached = MIN(v->cached_bytes, bytes);
+	if (!json_at(s->json, "bytes"))
+		return;
+	status_number(s, "cachedBytes", cached);
+	status_number(s, "cachedPercent", human_percent(cached, bytes));
+}
+
+/* ---- asking ---- */
+
+static void find_homes(struct controller *c, struct work *w, uint64_t bytes)
+{
+	Larder__V1__HomesRequest q = LARDER__V1__HOMES_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	CLEANUP(free_str) char *homes = mem_strdup("");
+
+	q.dataset = w->dataset;
+	q.bytes = bytes;
+	if (bytes &&
+	    ask_masters(c, "Homes", &q.base, &larder__v1__homes_reply__descriptor, &reply, NULL) != 0)
+		return;
+	const Larder__V1__HomesReply *is = (const void *)reply;
+	for (size_t i = 0; homes && is && i < is->n_homes; i++) {
+		CLEANUP(free_str) char *before = homes;
+		homes = mem_printf("%s%s\n", before, is->homes[i]->node);
+	}
+	if (!homes || (w->memo->homes && strcmp(homes, w->memo->homes) == 0))
+		return;
+	(void)mem_free(w->memo->homes);
+	w->memo->homes = TAKE(homes);
+	c->nodes_are_due = true;
+}
+
+/* One that was ready is so without masters, too. */
+static void tell_pending(const struct controller *c, const struct work *w, struct status *s)
+{
+	const cJSON *ready = condition_find(s->json, "Ready");
+	const struct err *refusal = reconcile_refusal(c->reconcile, w->key.namespace_, w->key.name);
+	const char *why = c->masters_away.code ? c->masters_away.text
+			  : refusal            ? refusal->text
+					       : "they are being told";
+
+	if (!ready || json_is(ready, "reason", "Invalid") || json_is(ready, "reason", "Pending"))
+		status_condition(s, "Ready", false, REASON_Pending, "the masters do not have it yet: %s",
+				 why);
+	else if (json_number(ready, "observedGeneration") != s->generation)
+		status_condition(s, "Reconciling", true, REASON_Pending,
+				 "the masters do not have this spec yet: %s", why);
+}
+
+void health_tell(struct controller *c, struct work *w, struct status *s)
+{
+	Larder__V1__DatasetsRequest q = LARDER__V1__DATASETS_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	struct view v;
+
+	q.dataset = w->dataset;
+	bool is_told =
+		c->fleet.is_known && reconcile_has_told(c->reconcile, w->key.namespace_, w->key.name) &&
+		ask_masters(c, "Datasets", &q.base, &larder__v1__datasets_reply__descriptor, &reply, NULL) ==
+			0;
+	const Larder__V1__DatasetsReply *kept = (const void *)reply;
+	if (!is_told || !kept->n_datasets || look(c, w, kept->datasets[0], &v) != 0) {
+		tell_pending(c, w, s);
+		return;
+	}
+	/* A new operator has heard nothing for some seconds, which is not that nothing is cached. */
+	if (v.reports == c->fleet.live || clock_wall_ns() - c->fleet.began_ns > RESYNC_NS / 4 ||
+	    !condition_holds(s->json, "Ready")) {
+		tell_sizes(s, &v);
+		tell_conditions(c, w, &v, s);
+	} else {
+		work_again(w, NS_PER_S);
+	}
+	find_homes(c, w, json_number(s->json, "bytes"));
+}

@@ -1,0 +1,198 @@
+/*
+ * The jobs that the chart runs.
+ *
+ * Helm deletes the operator and the definitions of its objects at once: finalizers would then stay for ever, and with them volumes
+ * and labels. So all of that goes first, by the operator that still runs.
+ */
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "operator-shim/cluster/internal.h"
+
+#define WAIT_NS  (120 * NS_PER_S)
+#define CALL_NS  (10 * NS_PER_S)
+#define SWEEP_NS (60 * NS_PER_S)
+#define LOOK_MS  200
+
+#define LABEL_POD_SECURITY "pod-security.kubernetes.io/enforce"
+
+/* ---- before the end ---- */
+
+struct sweep {
+	struct controller *c;
+	enum kind kind;
+	bool is_used;
+	struct err *err;
+};
+
+static int check_unused(void *ctx, const cJSON *dataset)
+{
+	struct sweep *s = ctx;
+	const struct key k = key_of_object(KIND_DATASET, dataset);
+	char name[sizeof k];
+	struct users users;
+
+	(void)snprintf(name, sizeof name, "%s/%s", k.namespace_, k.name);
+	int r = users_find(s->c->kube, s->c->store, name, NULL, &users, s->err);
+	if (!r && users.count)
+		(void)printf("%s is mounted by %s\n", name, users.names);
+	s->is_used = s->is_used || users.count;
+	return r;
+}
+
+static int delete_one(void *ctx, const cJSON *object)
+{
+	const struct sweep *s = ctx;
+
+	return api_delete(s->c, s->kind, object, s->err);
+}
+
+/* -EAGAIN with words: this one has to go yet, or its labels. A volume that is being deleted goes without anybody of Larder. */
+static int check_gone(void *ctx, const cJSON *object)
+{
+	const struct sweep *s = ctx;
+	bool stays = s->kind == KIND_DATASET || s->kind == KIND_GRANT;
+
+	json_for_each (label, json_at(object, "metadata.labels"))
+		stays = stays || strstr(label->string, LABEL_HOME) ||
+			(strcmp(label->string, LABEL_OWNER) == 0 && !resource_is_leaving(object));
+	return stays ? err_set(s->err, -EAGAIN, "%s %s", resources[s->kind].kind,
+			       json_text(object, "metadata.name"))
+		     : 0;
+}
+
+static int visit_all(struct sweep *s, const enum kind *kinds, size_t count,
+		     int (*visit)(void *ctx, const cJSON *object))
+{
+	int r = 0;
+
+	for (size_t i = 0; !r && i < count; i++) {
+		s->kind = kinds[i];
+		r = store_each(s->c->store, s->kind, NULL, visit, s);
+	}
+	return r;
+}
+
+static int delete_authority(struct controller *c, const char *authority, struct err *err)
+{
+	static const char *const plurals[] = {"secrets", "configmaps"};
+	const struct key k = key_of_dataset(authority);
+	char path[RESOURCE_PATH_MAX];
+	int r = 0;
+
+	for (size_t i = 0; (!r || r == -ENOENT) && i < LENGTH(plurals); i++) {
+		CLEANUP(kube_json_free) cJSON *answer = NULL;
+		(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/%s/%s", k.namespace_, plurals[i],
+			       k.name);
+		r = kube_ask(c->kube,
+			     &(struct kube_request){.path = path, .timeout_ns = CALL_NS, .verb = KUBE_DELETE},
+			     &answer, err);
+	}
+	return r == -ENOENT ? 0 : r;
+}
+
+static int clear(struct controller *c, struct err *err)
+{
+	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
+	int64_t until_ns = clock_mono_ns() + WAIT_NS;
+	struct sweep s = {.c = c, .err = err};
+
+	while (!store_is_whole(c->store)) {
+		if (clock_mono_ns() > until_ns)
+			return err_set(err, -ETIMEDOUT, "the objects of Larder cannot be listed");
+		(void)poll(NULL, 0, LOOK_MS);
+	}
+	int r = visit_all(&s, kinds, 1, check_unused);
+	if (!r && s.is_used)
+		return err_set(
+			err, -EBUSY,
+			"pods have datasets mounted, and would lose them; end those pods, then uninstall again");
+	if (!r)
+		r = visit_all(&s, kinds, 2, delete_one);
+	if (r)
+		return r;
+	while ((r = visit_all(&s, kinds, LENGTH(kinds), check_gone)) == -EAGAIN && clock_mono_ns() < until_ns)
+		(void)poll(NULL, 0, LOOK_MS);
+	return r == -EAGAIN ? err_wrap(err, -ETIMEDOUT, "does larder-operator run? It has not dealt with")
+			    : r;
+}
+
+int controller_uninstall(const struct kube_config *kubernetes, const char *authority, struct err *err)
+{
+	struct controller c = {0};
+	int r = kube_new(kubernetes, &c.kube, err);
+
+	if (r)
+		return r;
+	r = store_new(&c.store);
+	if (!r)
+		r = reflectors_new(c.kube, c.store, KIND_POD, &c.reflectors);
+	if (!r)
+		r = clear(&c, err);
+	if (!r)
+		r = delete_authority(&c, authority, err);
+	kube_stop(c.kube);
+	(void)reflectors_free(c.reflectors);
+	(void)store_free(c.store);
+	(void)kube_free(c.kube);
+	return r;
+}
+
+/* ---- after the end ---- */
+
+int controller_await_sweep(const struct kube_config *kubernetes, const char *sweepers, struct err *err)
+{
+	const struct key k = key_of_dataset(sweepers);
+	CLEANUP(kube_free) struct kube *kube = NULL;
+	char path[RESOURCE_PATH_MAX];
+	int r = kube_new(kubernetes, &kube, err);
+
+	(void)snprintf(path, sizeof path, "/apis/apps/v1/namespaces/%s/daemonsets/%s", k.namespace_, k.name);
+	for (int64_t until_ns = clock_mono_ns() + SWEEP_NS; !r; (void)poll(NULL, 0, LOOK_MS)) {
+		CLEANUP(kube_json_free) cJSON *set = NULL;
+		r = kube_ask(kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, &set, err);
+		unsigned long long all = json_number(set, "status.desiredNumberScheduled"),
+				   done = json_number(set, "status.numberReady");
+		if (json_number(set, "status.observedGeneration") && done == all)
+			break;
+		if (!r && clock_mono_ns() > until_ns)
+			r = err_set(
+				err, -ETIMEDOUT,
+				"Larder is gone, but %llu of %llu nodes keep its folders, as those do that are "
+				"down; docs/kubernetes.md says which to delete there",
+				all - done, all);
+	}
+	return r;
+}
+
+/* ---- before the beginning ---- */
+
+int controller_allow_privilege(const struct kube_config *kubernetes, const char *namespace_, struct err *err)
+{
+	CLEANUP(kube_free) struct kube *kube = NULL;
+	CLEANUP(kube_json_free) cJSON *answer = NULL;
+	CLEANUP(kube_json_free)
+	cJSON *labelled = json_make("{'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': $s,"
+				    " 'labels': {'" LABEL_POD_SECURITY "': 'privileged'}}}",
+				    namespace_);
+	char path[RESOURCE_PATH_MAX];
+	int r = labelled ? kube_new(kubernetes, &kube, err) : -ENOMEM;
+
+	/* Not by force: a level that somebody has chosen stays. */
+	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s?fieldManager=" FIELD_MANAGER, namespace_);
+	if (!r)
+		r = kube_ask(
+			kube,
+			&(struct kube_request){
+				.path = path, .body = labelled, .timeout_ns = CALL_NS, .verb = KUBE_APPLY},
+			&answer, err);
+	if (r != -ERR_CONFLICT)
+		return r;
+	return err_set(
+		err, r,
+		"namespace %s forbids the privileged pod that mounts; install into another, or: kubectl "
+		"label --overwrite namespace %s " LABEL_POD_SECURITY "=privileged",
+		namespace_, namespace_);
+}

@@ -1,0 +1,175 @@
+/*
+ * What the files behind controller.h share. All runs on one thread.
+ *
+ *   controller.c   the loop, and the way to the masters
+ *   writes.c       what is said to the API server: fenced; statuses, finalizers, events
+ *   datasets.c     Datasets and CacheQuotas
+ *   health.c       the conditions of a Dataset, from what masters and nodes say
+ *   grants.c       DatasetGrants
+ *   claims.c       the volumes and claims of both, and the pods that use them
+ *   operations.c   DataLoads and DataEvicts
+ *   nodes.c        CacheNodes, and the labels of nodes
+ *   pods.c         events for pods
+ *   hooks.c        the jobs of the chart: before an installation, and around its end
+ *
+ * A reconciler makes the world as one object asks, from whatever state: 0, or an error with words after which it is called again.
+ */
+#ifndef OPERATOR_SHIM_CLUSTER_INTERNAL_H
+#define OPERATOR_SHIM_CLUSTER_INTERNAL_H
+
+#include <stdatomic.h>
+
+#include "common/base/clock.h"
+#include "common/master/certify.h"
+#include "common/message.h"
+#include "operator-shim/cluster/conditions.h"
+#include "operator-shim/cluster/controller.h"
+#include "operator-shim/cluster/fleet.h"
+#include "operator-shim/cluster/lease.h"
+#include "operator-shim/cluster/reflector.h"
+#include "operator-shim/teller.h"
+
+#define EVENTS_KEPT 256
+#define RESYNC_NS   (60 * NS_PER_S)
+
+/* An event that was made lately: the same again becomes a series of it. */
+struct told_event {
+	uint64_t hash, count;
+	int64_t first_ns; /* since 1970 */
+};
+
+struct controller {
+	const struct operator_config *config;
+	struct kube *kube;
+	struct lease *lease;
+	struct store *store;
+	struct reflectors *reflectors;
+	struct reconcile *reconcile;
+	int identity_fd;
+	struct tls *tls; /* NULL, as the next three, until it has a certificate */
+	struct certify *certify;
+	struct masters *masters;
+	struct teller *teller;
+	struct err masters_away; /* why they did not answer when they were last asked; code 0: they did */
+	uint64_t cluster;        /* whose grants were looked at */
+	struct fleet fleet;
+	int64_t tell_ns, fleet_ns, group_ns, nodes_ns; /* when each is due */
+	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
+	bool jobs_are_due;  /* one may run whose object is gone */
+	bool nodes_are_due; /* labels or CacheNodes may have to change */
+	int nodes_failures; /* in a row, to change them */
+	struct told_event events[EVENTS_KEPT];
+	size_t event_count;
+	struct {
+		_Atomic uint64_t reconciles, failures, writes, datasets, unready, nodes, live, masters_answer;
+	} figures;
+};
+
+/* Has @w be due again in @ns at the latest. */
+static inline void work_again(struct work *w, int64_t ns)
+{
+	int64_t at_ns = clock_mono_ns() + ns;
+
+	w->again_ns = MIN(w->again_ns, at_ns);
+}
+
+/* ---- controller.c ---- */
+
+/* As masters_ask(), fenced; *ret may be left out. While they are away it fails at once. */
+MUST_CHECK int ask_masters(struct controller *c, const char *method, ProtobufCMessage *q,
+			   const ProtobufCMessageDescriptor *type, ProtobufCMessage **ret, struct err *err);
+
+/* The memo of @object, emptied if it was of a former one of that name. */
+struct memo *memo_of(struct controller *c, enum kind kind, const cJSON *object);
+
+/* ---- writes.c ---- */
+
+/* What the API server has now. 0 with *ret owned by the caller; -ENOENT, ... */
+MUST_CHECK int api_get(struct controller *c, const struct key *k, cJSON **ret, struct err *err);
+MUST_CHECK int api_get_namespace(struct controller *c, const char *name, cJSON **ret, struct err *err);
+
+/* Applies @object, which it takes and gives its kind and name; NULL is -ENOMEM. With a uid in it nothing is made anew. */
+MUST_CHECK int api_apply(struct controller *c, const struct key *k, cJSON *object, struct err *err);
+
+/* Deletes @object, and no later one of its name; 0 also when it is gone or going. */
+MUST_CHECK int api_delete(struct controller *c, enum kind kind, const cJSON *object, struct err *err);
+
+/* Sees to it that the object of @w has the finalizer, or has it not. */
+MUST_CHECK int api_finalizer(struct controller *c, const struct work *w, bool wanted, struct err *err);
+
+/* Writes @s, and ends it. News is told at once and as events; figures alone at most once in @pace_ns. 0: the object says so now; 1:
+ * it will soon. */
+MUST_CHECK int api_status(struct controller *c, struct work *w, struct status *s, int64_t pace_ns,
+			  struct err *err);
+
+struct event {
+	const struct key *of;
+	const char *uid, *reason, *note;
+	bool once; /* else the same again makes it a series */
+};
+
+/* Whether the API server was asked. One that is lost is logged. */
+bool api_event(struct controller *c, const struct event *e);
+
+/* ---- reconcilers ---- */
+
+/* Each of its kind. */
+MUST_CHECK int reconcile_dataset(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_quota(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_grant(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_operation(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_cache_node(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_volume(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_complaint(struct controller *c, struct work *w, struct err *err);
+
+/* Tells those pods of the dataset of @w which have lately got it without passthrough. */
+void pods_tell_slow(struct controller *c, struct work *w);
+
+/* Reads all Datasets and CacheQuotas, before the masters are told of any. 0, -ENOMEM. */
+MUST_CHECK int datasets_read_all(struct controller *c);
+
+/* Sets all that masters and nodes know of the dataset of @w. Where they cannot say, what @s has stays. */
+void health_tell(struct controller *c, struct work *w, struct status *s);
+
+/* Deletes the grants of the masters for which there is no object. */
+MUST_CHECK int grants_sweep(struct controller *c, struct err *err);
+
+/* Cancels the jobs of DataLoads and DataEvicts for which there is no object. */
+MUST_CHECK int operations_sweep(struct controller *c, struct err *err);
+
+/* Makes a CacheNode for each node that lives, and if it @labels, labels the homes of claims. */
+MUST_CHECK int nodes_tend(struct controller *c, bool labels, struct err *err);
+
+/* ---- claims.c ---- */
+
+struct users {
+	uint64_t count, named;
+	char names[400]; /* "namespace/pod, ..." of the first, and how many more there are */
+	char namespace_[DATASET_LABEL_MAX + 1]; /* of one of them */
+};
+
+/* Calls @visit with each pod of @namespaces (an object with members of these names; NULL: of all) that names @dataset and has not
+ * ended, until that answers other than 0. */
+MUST_CHECK int users_each(struct kube *kube, struct store *store, const char *dataset,
+			  const cJSON *namespaces, int (*visit)(void *ctx, const cJSON *pod), void *ctx,
+			  struct err *err);
+
+/* Those of them that have it mounted, as Kubernetes knows it. */
+MUST_CHECK int users_find(struct kube *kube, struct store *store, const char *dataset,
+			  const cJSON *namespaces, struct users *ret, struct err *err);
+
+/* Says so in @s, if there are any, and has @w wait for them. */
+void users_tell(struct controller *c, struct work *w, const struct users *u, struct status *s);
+
+/* Gives the owner in @w a volume and a claim @name in each of @namespaces (as above; NULL: in none). 0; -EEXIST with words where
+ * some cannot be made for good; -EPERM with words where a namespace other than its own does not accept claims. */
+MUST_CHECK int claims_make(struct controller *c, const struct work *w, const cJSON *namespaces,
+			   const char *name, struct err *err);
+
+/* Adds the namespaces of its other ones to @ret; deletes those. */
+MUST_CHECK int claims_find_others(struct controller *c, const struct work *w, const cJSON *namespaces,
+				  const char *name, cJSON *ret);
+MUST_CHECK int claims_delete_others(struct controller *c, const struct work *w, const cJSON *namespaces,
+				    const char *name, struct err *err);
+
+#endif

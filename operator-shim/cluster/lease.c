@@ -1,0 +1,177 @@
+#include "operator-shim/cluster/lease.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+#include "common/kube/json.h"
+
+#define DURATION_S UINT64_C(30)
+#define RETRY_NS   NS_PER_S
+#define CALL_NS    (4 * NS_PER_S)
+
+struct lease {
+	struct kube *kube;
+	char *path;
+	const char *holder;
+	int64_t duration_ns;
+	_Atomic int64_t until_ns; /* CLOCK_BOOTTIME, which goes on while the machine sleeps */
+	pthread_t thread;
+	/* The thread's: */
+	cJSON *seen;          /* last; NULL: never */
+	bool is_fresh;        /* it is the answer to the own last write */
+	int64_t seen_ns;      /* since when it is so */
+	pthread_mutex_t lock; /* of the following */
+	pthread_cond_t changed;
+	bool ends;
+};
+
+int64_t lease_left_ns(struct lease *l)
+{
+	int64_t left_ns = l->until_ns - clock_boot_ns();
+
+	return MAX(left_ns, 0);
+}
+
+/* With @spec a write, which fails if somebody else has written since it was seen. */
+static int ask(struct lease *l, const cJSON *spec, struct err *err)
+{
+	const char *version = json_text(l->seen, "metadata.resourceVersion");
+	CLEANUP(kube_json_free)
+	cJSON *patch =
+		spec ? json_make("{'metadata': {'resourceVersion': $s}, 'spec': $j}", version, spec) : NULL;
+	const struct kube_request q = {.path = l->path,
+				       .body = patch,
+				       .timeout_ns = CALL_NS,
+				       .verb = spec ? KUBE_MERGE : KUBE_PLAIN};
+	cJSON *answer = NULL;
+	int r = spec && !patch ? -ENOMEM : kube_ask(l->kube, &q, &answer, err);
+
+	l->is_fresh = !r && spec;
+	if (r)
+		return r;
+	if (!json_is(answer, "metadata.resourceVersion", version))
+		l->seen_ns = clock_boot_ns();
+	(void)kube_json_free(l->seen);
+	l->seen = answer;
+	return 0;
+}
+
+static bool is_own(const struct lease *l)
+{
+	return json_is(l->seen, "spec.holderIdentity", l->holder);
+}
+
+static int hold(struct lease *l, struct err *err)
+{
+	char now[JSON_TIME_MAX];
+	int64_t asked_ns = clock_boot_ns();
+	const char *acquired = json_text(l->seen, "spec.acquireTime");
+	bool is_new = !is_own(l) || !*acquired;
+
+	(void)json_time_format(clock_wall_ns(), true, now);
+	CLEANUP(kube_json_free)
+	cJSON *spec = json_make(
+		"{'holderIdentity': $s, 'leaseDurationSeconds': $u, 'renewTime': $s, 'acquireTime': $s,"
+		" 'leaseTransitions': $u}",
+		l->holder, (uint64_t)(l->duration_ns / NS_PER_S), now, is_new ? now : acquired,
+		json_number(l->seen, "spec.leaseTransitions") + is_new);
+	int r = spec ? ask(l, spec, err) : -ENOMEM;
+	if (!r)
+		l->until_ns = asked_ns + l->duration_ns / 6 * 5;
+	return r;
+}
+
+/* 0, also where it is another's. */
+static int seek(struct lease *l, struct err *err)
+{
+	int r = l->is_fresh ? 0 : ask(l, NULL, err);
+
+	if (r)
+		return r;
+	uint64_t told_s = MIN(json_number(l->seen, "spec.leaseDurationSeconds"), (uint64_t)LEASE_MAX_S);
+	bool is_free = !*json_text(l->seen, "spec.holderIdentity") ||
+		       clock_boot_ns() - l->seen_ns >= (int64_t)(told_s ? told_s : DURATION_S) * NS_PER_S;
+	if (is_free || is_own(l))
+		return hold(l, err);
+	l->until_ns = 0;
+	return 0;
+}
+
+static void *run(void *arg)
+{
+	struct lease *l = arg;
+	int said = 0;
+
+	(void)pthread_mutex_lock(&l->lock);
+	while (!l->ends) {
+		struct err err = {0};
+		(void)pthread_mutex_unlock(&l->lock);
+		int r = seek(l, &err);
+		if (r && r != said && r != -ERR_CONFLICT)
+			log_write(LOG_WARN, "the Lease cannot be had", LOG_STR("why", err_words(&err, r)),
+				  NULL);
+		said = r;
+		int64_t until_ns = clock_mono_ns() + (r ? RETRY_NS : l->duration_ns / 3);
+		(void)pthread_mutex_lock(&l->lock);
+		while (!l->ends && clock_mono_ns() < until_ns)
+			clock_cond_wait_until(&l->changed, &l->lock, until_ns);
+	}
+	(void)pthread_mutex_unlock(&l->lock);
+	return NULL;
+}
+
+static void discard(struct lease *l)
+{
+	(void)pthread_cond_destroy(&l->changed);
+	(void)pthread_mutex_destroy(&l->lock);
+	(void)kube_json_free(l->seen);
+	(void)mem_free(l->path);
+	(void)mem_free(l);
+}
+
+int lease_new(struct kube *kube, const char *name, const char *holder, uint64_t seconds, struct lease **ret,
+	      struct err *err)
+{
+	const char *slash = strchr(name, '/');
+
+	if (!slash)
+		return err_set(err, -EINVAL, "the Lease \"%.200s\" must be named as NAMESPACE/NAME", name);
+	struct lease *l = mem_calloc(1, sizeof *l);
+	if (!l)
+		return -ENOMEM;
+	l->kube = kube;
+	l->holder = holder;
+	l->duration_ns = (int64_t)(seconds ? seconds : DURATION_S) * NS_PER_S;
+	l->path = mem_printf("/apis/coordination.k8s.io/v1/namespaces/%.*s/leases%s", (int)(slash - name),
+			     name, slash);
+	(void)pthread_mutex_init(&l->lock, NULL);
+	clock_cond_init(&l->changed);
+	int r = l->path ? -pthread_create(&l->thread, NULL, run, l) : -ENOMEM;
+	if (r)
+		discard(l);
+	else
+		*ret = l;
+	return r;
+}
+
+struct lease *lease_free(struct lease *l)
+{
+	if (!l)
+		return NULL;
+	(void)pthread_mutex_lock(&l->lock);
+	l->ends = true;
+	(void)pthread_cond_signal(&l->changed);
+	(void)pthread_mutex_unlock(&l->lock);
+	(void)pthread_join(l->thread, NULL);
+	CLEANUP(kube_json_free) cJSON *nobody = is_own(l) ? json_make("{'holderIdentity': ''}") : NULL;
+	if (nobody)
+		(void)ask(l, nobody, NULL); /* else it runs out */
+	discard(l);
+	return NULL;
+}

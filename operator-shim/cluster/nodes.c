@@ -1,0 +1,201 @@
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/human.h"
+#include "common/base/mem.h"
+#include "operator-shim/cluster/internal.h"
+
+#define PACE_NS    (15 * NS_PER_S)
+#define LABELS_MAX 100 /* of one node: every component of the cluster has all of them in its memory */
+
+/* ---- CacheNodes ---- */
+
+static void tell_tiers(struct status *s, const Larder__V1__StatusReply *report)
+{
+	const Larder__V1__TierStatus *bad = NULL;
+	cJSON *tiers = cJSON_CreateArray(), *without = cJSON_CreateArray();
+	uint64_t bytes = 0, used = 0;
+
+	for (size_t i = 0; i < report->n_tiers; i++) {
+		const Larder__V1__TierStatus *t = report->tiers[i];
+		cJSON *one = json_make(
+			"{'name': $s, 'kind': $s, 'bytes': $u, 'usedBytes': $u, 'state': $s, 'message': $s}",
+			t->name, strcmp(t->kind, "dram") == 0 ? "DRAM" : "NVMe", t->bytes_max, t->bytes_used,
+			t->failed      ? "Failed"
+			: t->read_only ? "ReadOnly"
+				       : "Good",
+			t->error);
+		s->failed = !json_put(tiers, NULL, one) || s->failed;
+		bytes += t->bytes_max;
+		used += t->bytes_used;
+		bad = t->failed || t->read_only ? t : bad;
+	}
+	for (size_t i = 0; i < report->node->n_without; i++)
+		s->failed = !json_put(without, NULL, json_make("$s", report->node->without[i])) || s->failed;
+	status_put(s, "tiers", tiers);
+	status_put(s, "without", without);
+	status_text(s, "version", report->node->version);
+	status_number(s, "bytes", bytes);
+	status_size(s, "size", bytes);
+	status_number(s, "usedBytes", used);
+	status_number(s, "usedPercent", bytes ? human_percent(used, bytes) : 0);
+	if (bad)
+		status_condition(s, "Degraded", true, REASON_TierFailed, "%s: %s", bad->name, bad->error);
+	else
+		status_condition(s, "Degraded", false, REASON_Healthy, "%s", "");
+}
+
+static int remove_node(struct controller *c, struct key k, struct err *err)
+{
+	Larder__V1__RemoveNodeRequest q = LARDER__V1__REMOVE_NODE_REQUEST__INIT;
+
+	q.node = k.name;
+	int r = ask_masters(c, "RemoveNode", &q.base, &larder__v1__empty__descriptor, NULL, err);
+	return r == -ENOENT || r == -EBUSY ? 0 : r;
+}
+
+/* It goes with its Node, which owns it; the masters then forget a node that does not live. */
+int reconcile_cache_node(struct controller *c, struct work *w, struct err *err)
+{
+	const struct fleet_node *n = fleet_find(&c->fleet, w->key.name);
+	struct status s;
+
+	if (!c->fleet.is_known)
+		return 0;
+	if (!n || !w->object)
+		return w->object ? api_delete(c, KIND_CACHE_NODE, w->object, err) : 0;
+	status_init(&s, w->object, clock_wall_ns());
+	status_condition(&s, "Ready", n->member->live, n->member->live ? REASON_Serving : REASON_Lost, "%s",
+			 n->member->live ? "the masters hear it"
+					 : "the masters do not hear it; look at its pod of larder-node");
+	if (n->report)
+		tell_tiers(&s, n->report);
+	int r = api_status(c, w, &s, PACE_NS, err);
+	return MIN(r, 0);
+}
+
+static int tend_cache_node(struct controller *c, const struct fleet_node *n, struct err *err)
+{
+	const struct key own = key_of(KIND_CACHE_NODE, "", n->member->name),
+			 machine = key_of(KIND_NODE, "", n->member->name);
+	CLEANUP(kube_json_free) cJSON *node = NULL;
+
+	if (store_has(c->store, &own))
+		return 0;
+	if (!n->member->live)
+		return remove_node(c, own, err);
+	int r = store_get(c->store, &machine, &node);
+	if (r)
+		return r == -ENOENT ? 0 : r;
+	return api_apply(
+		c, &own,
+		json_make(
+			"{'metadata': {'ownerReferences': [{'apiVersion': 'v1', 'kind': 'Node', 'name': $s, 'uid': $s}]}}",
+			machine.name, json_text(node, "metadata.uid")),
+		err);
+}
+
+/* ---- labels ---- */
+
+struct home {
+	char label[2 * DATASET_LABEL_MAX + sizeof LABEL_HOME];
+	const struct memo *dataset;
+};
+
+struct labelling {
+	struct controller *c;
+	struct home *homes; /* of all claims; the busiest first */
+	size_t count;
+	struct err *err;
+};
+
+static int note_home(void *ctx, const cJSON *volume)
+{
+	struct labelling *l = ctx;
+	const char *home = json_text(volume, "spec.claimRef.namespace"),
+		   *claim = json_text(volume, "spec.claimRef.name");
+	char dataset[DATASET_FULL_MAX];
+
+	if (!resource_trim(KIND_VOLUME, (cJSON *)(uintptr_t)volume, dataset) || !*claim ||
+	    strlen(claim) > DATASET_LABEL_MAX || resource_is_leaving(volume) ||
+	    json_is(volume, "status.phase", "Released"))
+		return 0;
+	const struct key k = key_of_dataset(dataset);
+	const struct memo *memo = store_has(l->c->store, &k) ? store_memo(l->c->store, &k) : NULL;
+	if (!memo || !memo->homes)
+		return 0;
+	struct home *more = mem_resize(l->homes, l->count + 1, sizeof *more);
+	if (!more)
+		return -ENOMEM;
+	l->homes = more;
+	more[l->count].dataset = memo;
+	(void)snprintf(more[l->count++].label, sizeof more->label, "%.63s" LABEL_HOME "%.63s", home, claim);
+	return 0;
+}
+
+static int compare_homes(const void *a, const void *b)
+{
+	const struct home *x = a, *y = b;
+
+	return x->dataset->traffic != y->dataset->traffic
+		       ? (x->dataset->traffic > y->dataset->traffic ? -1 : 1)
+		       : strcmp(x->label, y->label);
+}
+
+static bool is_among(const char *lines, const char *name)
+{
+	size_t len = strlen(name);
+
+	for (; *lines; lines = strchr(lines, '\n') + 1)
+		if (strncmp(lines, name, len) == 0 && lines[len] == '\n')
+			return true;
+	return false;
+}
+
+static int label_node(void *ctx, const cJSON *node)
+{
+	const struct labelling *l = ctx;
+	const struct key k = key_of_object(KIND_NODE, node);
+	CLEANUP(kube_json_free) cJSON *wanted = cJSON_CreateObject();
+	size_t count = 0, there = 0;
+	bool same = true;
+
+	for (size_t i = 0; i < l->count && count < LABELS_MAX; i++) {
+		if (!is_among(l->homes[i].dataset->homes, k.name) || json_member(wanted, l->homes[i].label))
+			continue;
+		if (!json_put(wanted, l->homes[i].label, json_make("'true'")))
+			return -ENOMEM;
+		count++;
+	}
+	json_for_each (label, json_at(node, "metadata.labels")) {
+		there += strstr(label->string, LABEL_HOME) != NULL;
+		same = same && (!strstr(label->string, LABEL_HOME) || json_member(wanted, label->string));
+	}
+	if (same && there == count)
+		return 0;
+	return api_apply(l->c, &k,
+			 wanted ? json_make("{'metadata': {'uid': $s, 'labels': $j}}",
+					    json_text(node, "metadata.uid"), wanted)
+				: NULL,
+			 l->err);
+}
+
+int nodes_tend(struct controller *c, bool labels, struct err *err)
+{
+	struct labelling l = {.c = c, .err = err};
+	int r = 0;
+
+	for (size_t i = 0; !r && i < c->fleet.count; i++)
+		r = tend_cache_node(c, &c->fleet.nodes[i], err);
+	if (r || !labels)
+		return r;
+	r = store_each(c->store, KIND_VOLUME, NULL, note_home, &l);
+	if (l.count)
+		qsort(l.homes, l.count, sizeof *l.homes, compare_homes);
+	if (!r)
+		r = store_each(c->store, KIND_NODE, NULL, label_node, &l);
+	(void)mem_free(l.homes);
+	return r;
+}

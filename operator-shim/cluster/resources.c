@@ -1,0 +1,119 @@
+#include "operator-shim/cluster/resources.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "api/dataset_fields.h"
+#include "api/volume.h"
+
+const struct resource resources[KINDS] = {
+	[KIND_DATASET] = {"Dataset", DATASET_API_VERSION, "datasets", "", false},
+	[KIND_QUOTA] = {"CacheQuota", DATASET_API_VERSION, "cachequotas", "", false},
+	[KIND_GRANT] = {"DatasetGrant", DATASET_API_VERSION, "datasetgrants", "", false},
+	[KIND_LOAD] = {"DataLoad", DATASET_API_VERSION, "dataloads", "", false},
+	[KIND_EVICT] = {"DataEvict", DATASET_API_VERSION, "dataevicts", "", false},
+	[KIND_CACHE_NODE] = {"CacheNode", DATASET_API_VERSION, "cachenodes", "", false},
+	[KIND_NODE] = {"Node", "v1", "nodes", "", true},
+	[KIND_VOLUME] = {"PersistentVolume", "v1", "persistentvolumes", "", false},
+	[KIND_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims",
+			"&labelSelector=" LABEL_OWNER, true},
+	[KIND_POD] = {"Pod", "v1", "pods", "&fieldSelector=status.phase!%3DSucceeded,status.phase!%3DFailed",
+		      true},
+	[KIND_COMPLAINT] = {"Event", "v1", "events", "&fieldSelector=reason%3DFailedMount", false},
+};
+
+struct key key_of(enum kind kind, const char *namespace_, const char *name)
+{
+	struct key k = {.kind = kind};
+
+	(void)snprintf(k.namespace_, sizeof k.namespace_, "%s", namespace_);
+	(void)snprintf(k.name, sizeof k.name, "%s", name);
+	return k;
+}
+
+struct key key_of_object(enum kind kind, const cJSON *object)
+{
+	return key_of(kind, json_text(object, "metadata.namespace"), json_text(object, "metadata.name"));
+}
+
+struct key key_of_dataset(const char *dataset)
+{
+	size_t len = strcspn(dataset, "/");
+	struct key k = key_of(KIND_DATASET, dataset, dataset + len + (dataset[len] != 0));
+
+	k.namespace_[MIN(len, sizeof k.namespace_ - 1)] = 0;
+	return k;
+}
+
+const char *key_path(const struct key *k, const char *rest, char out[RESOURCE_PATH_MAX])
+{
+	const struct resource *r = &resources[k->kind];
+
+	(void)snprintf(out, RESOURCE_PATH_MAX, "/%s/%s%s%s/%s%s%s%s",
+		       strchr(r->api_version, '/') ? "apis" : "api", r->api_version,
+		       k->namespace_[0] ? "/namespaces/" : "", k->namespace_, r->plural,
+		       k->name[0] ? "/" : "", k->name, rest);
+	return out;
+}
+
+bool resource_is_leaving(const cJSON *object)
+{
+	return json_text(object, "metadata.deletionTimestamp")[0];
+}
+
+/* One that is named without a namespace is in @home. False: that is no name. */
+static bool name_dataset(const char *home, const char *name, char out[DATASET_FULL_MAX])
+{
+	int len = strchr(name, '/') ? snprintf(out, DATASET_FULL_MAX, "%s", name)
+				    : snprintf(out, DATASET_FULL_MAX, "%s/%s", home, name);
+	const struct key k = key_of_dataset(out);
+
+	return len < (int)DATASET_FULL_MAX && dataset_label_valid(k.namespace_) &&
+	       dataset_label_valid(k.name);
+}
+
+static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_FULL_MAX])
+{
+	const char *home = json_text(object, "metadata.namespace");
+
+	out[0] = 0;
+	switch (kind) {
+	case KIND_DATASET:
+		return name_dataset(home, json_text(object, "metadata.name"), out);
+	case KIND_GRANT:
+	case KIND_LOAD:
+	case KIND_EVICT:
+		return name_dataset(home, json_text(object, "spec.dataset"), out);
+	case KIND_VOLUME:
+		return json_is(object, "spec.csi.driver", VOLUME_DRIVER) &&
+		       name_dataset(json_text(object, "spec.claimRef.namespace"),
+				    json_text(object, "spec.csi.volumeAttributes." VOLUME_DATASET), out);
+	case KIND_CLAIM:
+		return name_dataset(
+			home,
+			json_string(json_member(json_at(object, "metadata.annotations"), ANNOTATION_SHOWS)),
+			out);
+	case KIND_COMPLAINT:
+		return json_is(object, "involvedObject.kind", "Pod") &&
+		       strstr(json_text(object, "message"),
+			      VOLUME_DRIVER " not found in the list of registered");
+	default:
+		return kind != KIND_POD;
+	}
+}
+
+bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_MAX])
+{
+	cJSON *metadata = cJSON_GetObjectItemCaseSensitive(object, "metadata");
+	bool is_ours = tell_dataset(kind, object, ret_dataset);
+
+	cJSON_DeleteItemFromObjectCaseSensitive(object,
+						"apiVersion"); /* the items of some lists have neither */
+	cJSON_DeleteItemFromObjectCaseSensitive(object, "kind");
+	cJSON_DeleteItemFromObjectCaseSensitive(metadata, "managedFields");
+	if (kind != KIND_VOLUME)
+		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");
+	if (kind == KIND_NODE) /* their kubelets write all the time, and nothing that is kept changes */
+		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "resourceVersion");
+	return is_ours;
+}

@@ -1,0 +1,62 @@
+/*
+ * resources - the kinds of objects that the operator watches: where they are, what is kept of one, and which dataset it is about.
+ * Pure.
+ */
+#ifndef OPERATOR_SHIM_CLUSTER_RESOURCES_H
+#define OPERATOR_SHIM_CLUSTER_RESOURCES_H
+
+#include "api/volume.h"
+#include "common/kube/json.h"
+#include "common/kube/objects.h"
+
+/* On what the operator makes. */
+#define LABEL_OWNER       "larder.dev/owner"         /* the uid of its Dataset or DatasetGrant */
+#define ANNOTATION_OWNER  "larder.dev/owner"         /* "Kind/name" of that, in the dataset's namespace */
+#define ANNOTATION_SHOWS  "larder.dev/dataset"       /* "namespace/name" */
+#define LABEL_ACCEPTS     "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
+#define FINALIZER         "larder.dev/volumes"
+#define FIELD_MANAGER     "larder-operator"
+#define RESOURCE_PATH_MAX 512
+
+enum kind {
+	KIND_DATASET,
+	KIND_QUOTA,
+	KIND_GRANT,
+	KIND_LOAD,
+	KIND_EVICT,
+	KIND_CACHE_NODE,
+	KIND_NODE,
+	KIND_VOLUME,
+	KIND_CLAIM,
+	KIND_POD,       /* none is kept, and they are watched only while a deletion waits for some */
+	KIND_COMPLAINT, /* events by which a kubelet says that it lacks the driver */
+	KINDS
+};
+
+struct resource {
+	const char *kind, *api_version, *plural;
+	const char *selector; /* of lists and watches: "&name=value", or "" */
+	bool metadata_alone;
+};
+extern const struct resource resources[KINDS];
+
+struct key {
+	enum kind kind;
+	char namespace_[DATASET_LABEL_MAX + 1], name[KUBE_NAME_MAX + 1]; /* "": it has none */
+};
+
+/* That of those names, which are cut where they are too long; of @object; of the dataset "namespace/name". */
+struct key key_of(enum kind kind, const char *namespace_, const char *name);
+struct key key_of_object(enum kind kind, const cJSON *object);
+struct key key_of_dataset(const char *dataset);
+
+/* The object's path at the API server; without a name that of all in the namespace, or in all. @rest follows. Returns @out. */
+const char *key_path(const struct key *k, const char *rest, char out[RESOURCE_PATH_MAX]);
+
+/* Takes out of @object what nobody here reads, and tells its dataset ("namespace/name", or ""). False: it is nothing of Larder. */
+MUST_CHECK bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_MAX]);
+
+/* Whether its deletion was asked for. */
+bool resource_is_leaving(const cJSON *object);
+
+#endif
