@@ -40,6 +40,7 @@ class Context:
         self.folders = {}  # of folders.figures(), by how many ran at once
         self.models = {}  # of models.figures(), likewise
         self.failovers = []  # of groups.failovers()
+        self.installation = None  # of pods.installation()
         self._store = self._hot = None
         self._stored = set()
         self.copies = work / "copies"
@@ -176,6 +177,8 @@ class Context:
     def close(self):
         try:
             self.drop_hot()
+            if self.installation:
+                self.installation.down()
         finally:
             if self._store:
                 self._store.stop()

@@ -34,6 +34,8 @@ METHOD = """\
   and the sum of their sizes are checked in every pass. The peer's figure is that of the faster one in each round.
 - **Files of three times the DRAM tier**: 12 of 128 MiB, loaded; native are copies of them on the file system of the disk tier. Before every
   pass all pages of files are written back and dropped; what the DRAM tier holds (a third at most) stays there, as it would.
+- **Pods**: three nodes on this machine (`e2e/cluster`), the chart with its defaults. The reader runs in one pod, which has the claim and, as a
+  hostPath, the tier: native is the same tier file. Pods with the claim and with an emptyDir are started in turn, one at a time.
 - **Disk**: what the device wrote until all is on it, the file system's own bytes among them; blocks in use as `du` counts them.
 - Every byte is checked by CRC32C outside the timed passes (inside, where 32 readers read at once, and where processes are stopped).
 - `larder up` runs with what it ships with. CPU seconds are of one pass (the median), user and system, all threads; memory

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import functools
 import os
 import shutil
 import signal
@@ -18,6 +19,7 @@ import hots
 import machine
 import models
 import partials
+import pods
 import programs
 import rounds
 import smalls
@@ -809,3 +811,32 @@ def memory_serving(ctx):
             ctx.ours(lambda: ctx.read(larder.mount / COLD, "--jobs", SINGLE_FLIGHT_READERS))
         ctx.peak_node = ctx.watch.take_peaks().get("larder-node", 0)
     return Figure([ctx.peak_node / MIB], [f"sampled every {machine.Watch.PERIOD_S * 1e3:.0f} ms"])
+
+
+# ---- in Kubernetes; last, since an idle cluster takes a tenth of a processor ----
+
+
+@row("pod-seq", "in a pod, hot, complete: sequential 1 MiB", "hostPath", 0.80, 0.97)
+def pod_seq(ctx):
+    return pods.hot(ctx, "seq", byte_rate, "GiB/s", GIB)
+
+
+@row("pod-rand4k", "in a pod, hot, complete: random 4 KiB", "hostPath", 0.85, 0.97)
+def pod_rand4k(ctx):
+    return pods.hot(ctx, "rand", op_rate, "k reads/s", 1e3)
+
+
+@row("pod-mmap", "in a pod, hot, complete: random pages of a map", "hostPath", 0.95, 1.0)
+def pod_mmap(ctx):
+    return pods.hot(ctx, "mmaprand", op_rate, "k pages/s", 1e3)
+
+
+row("pod-start", "from a pod's creation to its first byte, on a warm node: how much later", "emptyDir", 1.0, 0.3, False, "s")(pods.starts)
+row("pod-publish", "NodePublishVolume of a session that is open: p50", "own figure", 50, 15, False, "ms")(pods.publish)
+row("pod-crowd", f"{pods.CROWD} of them at once", "own figure", 2, 0.5, False, "s")(pods.crowd)
+for _name, _must, _goal in ("operator", 24, 12), ("csi", 32, 20), ("mounter", 2, 1), ("node", 32, 16), ("master", 32, 16):
+    row(f"idle-{_name}", f"the pod of larder-{_name}, at rest after that", "RssAnon", _must, _goal, False, "MiB")(functools.partial(pods.memory, _name))
+row("idle-requests", "requests to the API server a minute: 3 nodes, 10 Datasets", "own figure", 60, 20, False)(pods.requests_a_minute)
+row("image-mounter", "the mounter's image, unpacked", "own figure", 2, 1, False, "MB")(functools.partial(pods.image_size, ["mounter"]))
+row("image-others", "the largest of the others", "own figure", 60, 40, False, "MB")(
+    functools.partial(pods.image_size, ["node", "csi", "master", "operator"]))
