@@ -28,6 +28,7 @@
 
 #define MEMORY_MIN      (UINT64_C(16) << 20)
 #define BUCKETS_FIRST   256
+#define TURN_NS         (100 * NS_PER_MS) /* see cache.turn_ns */
 #define TIMEOUT_DEFAULT (30 * NS_PER_S)
 #define REPLIERS        2
 #define USE_NOTED_NS    (600 * NS_PER_S)
@@ -75,7 +76,7 @@ static void locks_init(struct cache *c)
 	list_init(&c->unread);
 	c->unread_max_ns = UNREAD_NS;
 	c->late_ns = LATE_NS;
-	c->turn_ns = 100 * NS_PER_MS;
+	c->turn_ns = TURN_NS;
 	list_init(&c->timed);
 }
 

@@ -5,14 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/text.h"
+
 #define REMOTE_END "command terminated with exit code "
-
-static const char *after(const char *text, const char *start)
-{
-	size_t len = strlen(start);
-
-	return strnlen(text, len) == len && memcmp(text, start, len) == 0 ? text + len : NULL;
-}
 
 /* "E1228 04:35:47.000000 ...": its log, which says several times over what the last line says once. */
 static bool is_of_log(const char *line)
@@ -28,9 +23,9 @@ static void join(const char *said, char *out, size_t size)
 	out[0] = 0;
 	for (size_t len; *said; said += len + (said[len] != 0)) {
 		len = strcspn(said, "\n");
-		if (!len || is_of_log(said) || after(said, "Warning: ") || after(said, REMOTE_END))
+		if (!len || is_of_log(said) || text_after(said, "Warning: ") || text_after(said, REMOTE_END))
 			continue;
-		if (after(said, "error: ") || after(said, "Error from server"))
+		if (text_after(said, "error: ") || text_after(said, "Error from server"))
 			used = 0; /* what came before is of a login */
 		if (used < size)
 			used += (size_t)snprintf(out + used, size - used, "%s%.*s", used ? " " : "",
@@ -43,24 +38,24 @@ int refusal_read(const char *said, int exit_status, struct err *err)
 	char all[1024];
 
 	join(said, all, sizeof all);
-	const char *words = after(all, "error: ") ? after(all, "error: ") : all;
+	const char *words = text_after(all, "error: ") ? text_after(all, "error: ") : all;
 	const char *forbidden = strstr(words, " is forbidden: User "), *rest;
 
 	if (strstr(said, REMOTE_END))
 		return err_set(err, -EREMOTE, "%s",
-			       after(all, "larder: ") ? after(all, "larder: ")
-			       : all[0]               ? all
-						      : "larder has failed");
+			       text_after(all, "larder: ") ? text_after(all, "larder: ")
+			       : all[0]                    ? all
+							   : "larder has failed");
 	if (!all[0] && exit_status == 127)
 		return err_set(err, -ENOEXEC, "kubectl cannot be run; install it in a folder of PATH");
 	if (!all[0])
 		return err_set(err, -EIO, "kubectl has ended with status %d, and says nothing", exit_status);
 	if (forbidden)
 		return err_set(err, -EACCES, "user %.400s; ask an administrator for that right",
-			       after(forbidden, " is forbidden: User "));
-	if ((rest = after(words, "Error from server (NotFound): ")) != NULL)
+			       text_after(forbidden, " is forbidden: User "));
+	if ((rest = text_after(words, "Error from server (NotFound): ")) != NULL)
 		return err_set(err, -ENOENT, "%s", rest);
-	if ((rest = after(words, "the server doesn't have a resource type ")) != NULL)
+	if ((rest = text_after(words, "the server doesn't have a resource type ")) != NULL)
 		return err_set(
 			err, -ENOPKG,
 			"this cluster has no %.80s; install the chart of Larder, or choose another --context",

@@ -8,6 +8,7 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
+#include "common/base/text.h"
 #include "common/dataset/fields.h"
 #include "common/kube/json.h"
 #include "common/kube/objects.h"
@@ -27,11 +28,6 @@ const char *pairs_get(struct pairs p, const char *key)
 const char *terms_profile_name(Larder__V1__Volume__Profile profile)
 {
 	return profiles[profile];
-}
-
-static bool begins(const char *text, const char *start)
-{
-	return strncmp(text, start, strlen(start)) == 0;
 }
 
 /* The place of @word among @words, or the error that it is no @what. */
@@ -115,7 +111,7 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 /* Kubernetes adds keys of its own. */
 static bool is_ours(const char *key)
 {
-	return !begins(key, OF_CSI) && !begins(key, "storage.kubernetes.io/");
+	return !text_after(key, OF_CSI) && !text_after(key, "storage.kubernetes.io/");
 }
 
 /* @home: the namespace of a dataset that is named without one; NULL: it is not known. */
@@ -173,7 +169,7 @@ static int expand(struct pairs parameters, const char *text, char out[TERMS_FOLD
 	for (size_t len = 1, at = 0; *text; text += len, at = strlen(out)) {
 		const char *value = (char[]){*text, 0};
 		len = 1;
-		int r = begins(text, "${") ? look_up(parameters, text, &value, &len, err) : 0;
+		int r = text_after(text, "${") ? look_up(parameters, text, &value, &len, err) : 0;
 		if (r)
 			return r;
 		(void)snprintf(out + at, TERMS_FOLDER_MAX + 1 - at, "%s", value);

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "operator-shim/cluster/internal.h"
 
 #define PACE_NS  (5 * NS_PER_S)
@@ -16,11 +17,9 @@
 /* Where in a text that nobody has seen a mistake stands is of no use. */
 static int drop_place(struct err *err, int r, const char *file)
 {
-	const char *words = err->text;
+	const char *words = text_after(err->text, file);
 
-	if (strncmp(words, file, strlen(file)) == 0)
-		words += strlen(file) + strspn(words + strlen(file), ":0123456789 ");
-	return err_set(err, r, "%s", words);
+	return err_set(err, r, "%s", words ? words + strspn(words, ":0123456789 ") : err->text);
 }
 
 static int parse(const struct key *k, const cJSON *object, const char *file, struct dataset_file **ret,

@@ -15,6 +15,7 @@
 #include "common/base/bytes.h"
 #include "common/base/human.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/dataset/fields.h"
 #include "common/dataset/glob.h"
 #include "operator-shim/cluster/cron.h"
@@ -477,7 +478,7 @@ static int rest(struct operation *o, bool has_ended, struct err *err)
 /* One that names other files or nodes than its run did is done anew. */
 static int step(struct operation *o, struct err *err)
 {
-	bool is_same = strncmp(json_text(o->s->json, "run"), o->selection, strlen(o->selection)) == 0;
+	bool is_same = text_after(json_text(o->s->json, "run"), o->selection) != NULL;
 	bool has_ended = json_at(o->s->json, "completionTime");
 
 	renew_conditions(o->s);
