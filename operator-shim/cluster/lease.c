@@ -126,6 +126,15 @@ static void *run(void *arg)
 	return NULL;
 }
 
+/* It may be its own unseen: by a write whose answer was lost, or by a former process of this name. */
+static int give_up(struct lease *l)
+{
+	CLEANUP(kube_json_free) cJSON *nobody = json_make("{'holderIdentity': ''}");
+	int r = l->is_fresh ? 0 : ask(l, NULL, NULL);
+
+	return r || !nobody || !is_own(l) ? r : ask(l, nobody, NULL);
+}
+
 static void discard(struct lease *l)
 {
 	(void)pthread_cond_destroy(&l->changed);
@@ -169,9 +178,8 @@ struct lease *lease_free(struct lease *l)
 	(void)pthread_cond_signal(&l->changed);
 	(void)pthread_mutex_unlock(&l->lock);
 	(void)pthread_join(l->thread, NULL);
-	CLEANUP(kube_json_free) cJSON *nobody = is_own(l) ? json_make("{'holderIdentity': ''}") : NULL;
-	if (nobody)
-		(void)ask(l, nobody, NULL); /* else it runs out */
+	if (give_up(l) == -ERR_CONFLICT)
+		(void)give_up(l); /* else it runs out */
 	discard(l);
 	return NULL;
 }
