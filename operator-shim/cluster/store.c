@@ -35,7 +35,7 @@ struct store {
 	int wake_fd;
 	pthread_mutex_t lock; /* of all below, but for memos */
 	struct list buckets[BUCKETS], kinds[KINDS], queue;
-	size_t count;
+	size_t count, complaints;
 	bool whole[KINDS];
 };
 
@@ -67,6 +67,7 @@ static void entry_free(struct store *s, struct entry *e)
 	list_remove(&e->of_kind);
 	list_remove(&e->queued);
 	s->count--;
+	s->complaints -= e->key.kind == KIND_COMPLAINT;
 	cJSON_free(e->text);
 	(void)mem_free(e->memo.homes);
 	(void)mem_free(e);
@@ -122,6 +123,7 @@ static int add(struct store *s, const struct key *k, struct entry **ret)
 	list_push_back(bucket_of(s, k), &e->of_bucket);
 	list_push_back(&s->kinds[k->kind], &e->of_kind);
 	s->count++;
+	s->complaints += k->kind == KIND_COMPLAINT;
 	*ret = e;
 	return 0;
 }
@@ -159,12 +161,7 @@ static void note_pod_ended(struct store *s, const char *namespace_)
 /* Whoever may make events in some namespace can make any number of them, of any size. @e: its entry, or NULL. */
 static bool has_room_for_complaint(const struct store *s, const struct entry *e, const char *text)
 {
-	enum { COMPLAINTS_MAX = 1000, COMPLAINT_BYTES_MAX = 4096 };
-	size_t count = 0;
-
-	list_for_each (at, &s->kinds[KIND_COMPLAINT])
-		count++;
-	return strlen(text) <= COMPLAINT_BYTES_MAX && (e || count < COMPLAINTS_MAX);
+	return strlen(text) <= STORE_COMPLAINT_BYTES_MAX && (e || s->complaints < STORE_COMPLAINTS_MAX);
 }
 
 static int put(struct store *s, enum kind kind, cJSON *object, bool is_gone, bool may_add)

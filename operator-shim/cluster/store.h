@@ -12,7 +12,9 @@
 
 #include "operator-shim/cluster/resources.h"
 
-#define STORE_OBJECTS_MAX 200000
+#define STORE_OBJECTS_MAX         200000
+#define STORE_COMPLAINTS_MAX      1000 /* among them; more, and larger ones, are ignored */
+#define STORE_COMPLAINT_BYTES_MAX 4096
 
 /* What the operator remembers of an object beside its status. It may always be lost. */
 struct memo {

@@ -5,6 +5,7 @@
 #include <cmocka.h>
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -153,6 +154,39 @@ static void a_pod_wakes_only_those_that_await_its_namespace(UNUSED void **state)
 	assert_int_equal(work_off(later_ns, false), 1);
 }
 
+/* Whether it is kept. */
+static bool complain(int number, int padding, bool is_gone)
+{
+	char name[16], message[2 * STORE_COMPLAINT_BYTES_MAX];
+
+	(void)snprintf(name, sizeof name, "e%d", number);
+	(void)snprintf(message, sizeof message, "csi.larder.dev not found in the list of registered%*s",
+		       padding, "");
+	CLEANUP(kube_json_free)
+	cJSON *event = json_make(
+		"{'metadata': {'namespace': 'ns', 'name': $s}, 'involvedObject': {'kind': 'Pod'}, 'message': $s}",
+		name, message);
+	const struct key k = key_of(KIND_COMPLAINT, "ns", name);
+
+	assert_int_equal(store_put(store, KIND_COMPLAINT, event, is_gone), 0);
+	return store_has(store, &k);
+}
+
+static void a_flood_of_events_is_not_kept(UNUSED void **state)
+{
+	int64_t next_ns;
+
+	assert_false(complain(0, STORE_COMPLAINT_BYTES_MAX, false));
+	for (int i = 0; i < STORE_COMPLAINTS_MAX; i++)
+		assert_true(complain(i, 0, false));
+	assert_false(complain(STORE_COMPLAINTS_MAX, 0, false));
+	assert_true(complain(0, 1, false));
+	assert_false(complain(0, 0, true));
+	for (struct work w; store_take(store, 0, &w, &next_ns);)
+		store_done(store, &w, false, 0);
+	assert_true(complain(STORE_COMPLAINTS_MAX, 0, false));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -163,6 +197,7 @@ int main(void)
 		TEST(what_fails_is_due_ever_later_even_when_it_is_gone),
 		TEST(volumes_of_other_drivers_are_not_kept),
 		TEST(a_pod_wakes_only_those_that_await_its_namespace),
+		TEST(a_flood_of_events_is_not_kept),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
