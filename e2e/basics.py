@@ -9,9 +9,16 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 sys.path.append(str(ROOT / "bench"))
 from ports import free_port  # noqa: E402,F401  tests take it from here
 
+FAKETIME = f"LD_PRELOAD={next(pathlib.Path('/usr/lib').glob('*/faketime/libfaketimeMT.so.1'), 'libfaketime is missing')}"
+
 
 def build_dir():
     return pathlib.Path(os.environ.get("LARDER_BUILD", ROOT / "build"))
+
+
+def ago(seconds):
+    """Words before a command that shall think it earlier."""
+    return ["env", FAKETIME, f"FAKETIME=-{seconds}"]
 
 
 def wait_for(what, condition, timeout=30.0, holds=bool):

@@ -15,7 +15,7 @@ import time
 
 import pytest
 
-from basics import ROOT, build_dir, free_port, wait_for  # noqa: F401
+from basics import ROOT, ago, build_dir, free_port, wait_for  # noqa: F401
 
 NODE_UID = 65532
 
@@ -60,10 +60,10 @@ def random_bytes(size, seed):
 class Origin:
     """build/bench/larder-origin on a port of its own."""
 
-    def __init__(self, root, *options, host="127.0.0.1"):
+    def __init__(self, root, *options, host="127.0.0.1", before=()):
         self.log = open(root.parent / "origin.log", "w+b")
         self.process = subprocess.Popen(
-            [build_dir() / "bench/larder-origin", "--listen", f"{host}:0", "--root", root, *options],
+            [*before, build_dir() / "bench/larder-origin", "--listen", f"{host}:0", "--root", root, *options],
             stdout=subprocess.PIPE, stderr=self.log)
         line = self.process.stdout.readline().decode()
         assert line.startswith("listening on "), line

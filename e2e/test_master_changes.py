@@ -6,7 +6,6 @@ import contextlib
 import json
 import mmap
 import os
-import pathlib
 import shutil
 import signal
 import subprocess
@@ -14,19 +13,12 @@ import time
 
 import pytest
 
-from harness import build_dir, wait_for
+from basics import FAKETIME, ago, build_dir, wait_for
 from live import FULL, MIB, PATIENCE_S, Host, Load, hosts, judged, kill, size, without_election
 from loads import fill, load_command, own, run_load
 from masters import Authority
 from test_master_faults import group  # noqa: F401
 from test_masters import Client, api, dataset, grpc  # noqa: F401
-
-FAKETIME = f"LD_PRELOAD={next(pathlib.Path('/usr/lib').glob('*/faketime/libfaketimeMT.so.1'), 'libfaketime is missing')}"
-
-
-def ago(seconds):
-    """Words before a command that shall think it earlier."""
-    return ["env", FAKETIME, f"FAKETIME=-{seconds}"]
 
 
 # ---- members ----

@@ -17,7 +17,7 @@ import time
 import pytest
 
 from chunks import crc32c
-from harness import Origin, free_port, random_bytes, wait_for
+from harness import Origin, ago, free_port, random_bytes, wait_for
 from web import Web
 
 import programs  # found by way of harness: the benchmarks' way to get versitygw
@@ -147,6 +147,13 @@ def test_where_versions_are_kept_a_replaced_object_is_read_as_it_was_listed(stor
     assert (instance.mount / "a").read_bytes() == new
     entry = instance.json("stat", "data:/a")
     assert entry["validator_kind"] == "strong"
+
+
+@pytest.mark.parametrize("store", ["versitygw"], indirect=True)
+def test_a_clock_that_is_an_hour_behind_is_named(store, instance):
+    instance.before = [*ago(3600), "FAKETIME_DONT_FAKE_MONOTONIC=1", "FAKETIME_FORCE_MONOTONIC_FIX=0"]
+    done = instance.try_up(dataset(store.endpoint))
+    assert done.returncode and all(words in done.stderr for words in ("HTTP 403", "RequestTimeTooSkewed", "set this machine's clock")), done.stderr
 
 
 def checksum_crc32c(data):

@@ -4,7 +4,10 @@
 #include <string.h>
 
 #include "common/base/attr.h"
+#include "common/base/clock.h"
 #include "common/source/s3_sign.h"
+
+#define SKEW_MAX_NS (15 * 60 * NS_PER_S) /* as at Amazon */
 
 enum { SIGNED_MAX = 16 };
 
@@ -28,6 +31,16 @@ static void path_of(const struct request *q, char *out, size_t size)
 	(void)snprintf(out, size, "%.*s", (int)strcspn(q->target, "?"), q->target);
 }
 
+/* Such dates sort as their times do. */
+static bool is_about_now(const char *date)
+{
+	char first[S3_DATE_SIZE], last[S3_DATE_SIZE];
+
+	s3_sign_date(clock_wall_ns() - SKEW_MAX_NS, first);
+	s3_sign_date(clock_wall_ns() + SKEW_MAX_NS, last);
+	return strcmp(first, date) <= 0 && strcmp(date, last) <= 0;
+}
+
 const char *auth_check(const struct request *q, const char *access_key, const char *secret_key)
 {
 	struct claim c;
@@ -43,6 +56,8 @@ const char *auth_check(const struct request *q, const char *access_key, const ch
 		return "AuthorizationHeaderMalformed";
 	if (strcmp(c.access_key, access_key) != 0)
 		return "InvalidAccessKeyId";
+	if (!is_about_now(date))
+		return "RequestTimeTooSkewed";
 	memcpy(names, c.names, sizeof names);
 	for (char *name = strtok_r(names, ";", &save); name && n < SIGNED_MAX;
 	     name = strtok_r(NULL, ";", &save)) {
