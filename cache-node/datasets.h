@@ -105,8 +105,11 @@ void datasets_retain(struct datasets *all);
 void datasets_each(struct datasets *all, void (*visit)(void *ctx, struct node_dataset *d), void *ctx);
 
 /* Asks the store of each source for any answer, once, and none after @deadline_ns; each may take twice the connect timeout. 0, or
- * -ERR_UNREACHABLE with words. */
+ * with words into @err, which is not NULL: -ERR_UNREACHABLE, -ECANCELED. */
 MUST_CHECK int node_dataset_reach(struct node_dataset *d, int64_t deadline_ns, struct err *err);
+
+/* A pod gets it: its stores are asked the same soon, by another thread. Its status says if one does not answer, until it does. */
+void node_dataset_note_admit(struct node_dataset *d);
 
 /* Counts a publish of large files that are not passed through, for its status. */
 void node_dataset_note_slow_publish(struct node_dataset *d);

@@ -189,10 +189,12 @@ static void run_admit(struct rpc_task *t)
 	if (!r && (r = wait_for_version(t, d, until_ns, &err)) != 0)
 		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
 	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
-	if (r)
+	if (r) {
 		rpc_finish(t->call, r, &err);
-	else
+	} else {
+		node_dataset_note_admit(d);
 		reply_admitted(t->call, d, capability);
+	}
 	(void)mem_free(capability.data);
 }
 

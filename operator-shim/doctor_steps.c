@@ -86,7 +86,7 @@ static bool try_server(struct source *source, const struct doctor_target *t, str
 	static const enum doctor_step steps[] = {DOCTOR_DNS, DOCTOR_TCP, DOCTOR_TLS, DOCTOR_TCP};
 	struct source_contact c;
 	struct err err = {0};
-	int rc = source_contact(source, &c, &err);
+	int rc = source_contact(source, NULL, &c, &err);
 	enum http_stage reached = rc == 0 ? HTTP_STAGE_ANSWER : c.stage;
 	bool secure = strncmp(t->source->kind == SOURCE_HTTP ? t->source->http.url
 			      : t->source->s3.endpoint       ? t->source->s3.endpoint

@@ -1,7 +1,7 @@
 /*
  * internal - what the files behind datasets.h share: registry.c (the list, by name), versions.c (head, manifests, objects),
  * told.c (what the masters say), following.c (their versions), members.c (the other nodes),
- * sources.c (the sources of a spec), secrets.c (credentials), quotas.c (of
+ * sources.c (the sources of a spec), reach.c (whether their stores answer), secrets.c (credentials), quotas.c (of
  * namespaces), syncing.c (the thread of a dataset), saved.c (the node memory), status.c. Not for others.
  *
  * Locks: datasets.lock guards the list, the secrets, the quotas and the saving; node_dataset.lock guards one dataset. The first is
@@ -29,6 +29,14 @@ struct source_set {
 	int64_t mounter_due_ns; /* a source lacks only the mounter: until when readers wait for that; 0: none does */
 };
 
+/* What is known of the way from this node to the stores. */
+struct reach {
+	char why[DATASET_ERROR_TEXT]; /* one gave no answer; "": all did, or none was asked */
+	uint64_t admits;              /* of pods that got the dataset while it was so */
+	uint64_t untold;              /* of pods for which it is not known yet */
+	int64_t asked_ns, due_ns;     /* the last question and the next; 0: none */
+};
+
 struct node_dataset {
 	struct list link;
 	struct datasets *all;
@@ -50,7 +58,8 @@ struct node_dataset {
 	Larder__V1__DatasetStatus__Phase phase;
 	char message_text[DATASET_ERROR_TEXT]; /* why it is not ready, or what the last sync said */
 	int last_error;
-	uint64_t slow_publishes;  /* see node_dataset_note_slow_publish() */
+	uint64_t slow_publishes; /* see node_dataset_note_slow_publish() */
+	struct reach reach;
 	struct catalog_head head; /* version 0: none */
 	struct manifest_stats stats;
 	struct conflicts *
@@ -176,6 +185,14 @@ void sources_make(struct node_dataset *d);
 
 /* Ends the sources of @set and of all older ones; returns NULL. Nothing reads from them any more. */
 struct source_set *source_set_free(struct source_set *set, struct cache *cache);
+
+/* ---- reach.c ---- */
+
+/* The spec is another: so may its stores be. node_dataset.lock is held. */
+void reach_forget(struct node_dataset *d);
+
+/* Asks the stores, as is due. node_dataset.lock is held and given up meanwhile. */
+void reach_run(struct node_dataset *d);
 
 /* ---- secrets.c ---- */
 

@@ -135,6 +135,7 @@ static void replace(struct node_dataset *d, struct source_set *set)
 	d->turn_ns = 0;
 	d->sources_ready = false;
 	d->retry_ns = 0;
+	reach_forget(d);
 	sources_make(d);
 	(void)pthread_mutex_unlock(&d->lock);
 	registry_tell_cache(d, set->spec);

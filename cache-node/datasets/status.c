@@ -40,6 +40,8 @@ static void warn(Larder__V1__DatasetStatus *s, char *text)
 
 static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
+	if (d->reach.why[0])
+		warn(s, mem_strdup(d->reach.why));
 	if (d->stats.no_validator)
 		warn(s,
 		     mem_printf(
@@ -161,6 +163,9 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	s->generation = d->set->spec->generation;
 	s->local_bytes = c.local_bytes;
 	s->slow_publishes = d->slow_publishes;
+	if (d->reach.why[0])
+		set_text(&s->unreached, d->reach.why);
+	s->unreached_admits = d->reach.admits;
 	s->phase = d->phase;
 	s->version = d->head.version;
 	s->committed_ns = d->head.committed_ns;

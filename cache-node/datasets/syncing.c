@@ -1,6 +1,6 @@
 /*
- * The thread of a dataset: it syncs it when it is new, changed, asked for, or due, follows the masters, and makes sources
- * that could not be made.
+ * The thread of a dataset: it syncs it when it is new, changed, asked for, or due, follows the masters, makes sources
+ * that could not be made, and asks whether their stores answer.
  *
  * A sync that nobody waits for is of one node, the first in the dataset's order. The others step in where no version of the spec
  * has come after a while: that node may be gone, or unable, and then each has its own reason to show.
@@ -257,12 +257,18 @@ static int64_t follow_due(const struct node_dataset *d)
 	return d->follow_ns && atomic_load(&d->all->retains) ? MAX(d->follow_ns, d->set->mounter_due_ns) : 0;
 }
 
+/* 0: never. */
+static int64_t earlier(int64_t a_ns, int64_t b_ns)
+{
+	return a_ns && b_ns ? MIN(a_ns, b_ns) : MAX(a_ns, b_ns);
+}
+
 /* The earliest of what is waited for; 0: nothing. node_dataset.lock is held. */
 static int64_t next_event(const struct node_dataset *d)
 {
-	int64_t at = d->sources_ready ? sync_due(d) : d->source_retry_ns, follow = follow_due(d);
+	int64_t at = d->sources_ready ? sync_due(d) : d->source_retry_ns;
 
-	return at && follow ? MIN(at, follow) : MAX(at, follow);
+	return earlier(earlier(at, follow_due(d)), d->reach.due_ns);
 }
 
 /* One thing that is due. False: nothing is. node_dataset.lock is held, and given up meanwhile. */
@@ -278,6 +284,8 @@ static bool step(struct node_dataset *d)
 		sources_again(d);
 	else if (follow_due(d) && now >= follow_due(d))
 		following_run(d);
+	else if (d->reach.due_ns && now >= d->reach.due_ns)
+		reach_run(d);
 	else if (sync_due(d) && now >= sync_due(d))
 		sync_in_turn(d);
 	else

@@ -9,7 +9,6 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
-#include "common/source/contact.h"
 #include "common/message.h"
 
 static struct conflicts *read_conflicts(struct node_dataset *d, uint64_t version)
@@ -181,28 +180,6 @@ int node_dataset_wait(struct node_dataset *d, int64_t deadline_ns, bool (*stop)(
 	}
 	(void)pthread_mutex_unlock(&d->lock);
 	return r;
-}
-
-int node_dataset_reach(struct node_dataset *d, int64_t deadline_ns, struct err *err)
-{
-	int r = 0;
-
-	for (size_t i = 0; r != -ERR_UNREACHABLE && i < LENGTH(d->set->list) && clock_mono_ns() < deadline_ns;
-	     i++) {
-		struct source_contact contact;
-		struct err why = {0};
-		(void)pthread_mutex_lock(&d->lock);
-		struct source *s = d->set->list[i]; /* sets live as long as the dataset */
-		(void)pthread_mutex_unlock(&d->lock);
-		r = s ? source_contact(s, &contact, &why) : 0;
-		if (r == -ERR_UNREACHABLE)
-			(void)err_set(
-				err, r,
-				"this node gets no answer from the store of source %zu: %.200s; check its "
-				"endpoint, and that the pods of larder-node may reach it",
-				i, why.text);
-	}
-	return r == -ERR_UNREACHABLE ? r : 0;
 }
 
 void node_dataset_note_slow_publish(struct node_dataset *d)

@@ -8,8 +8,10 @@
 #include "common/base/mem.h"
 #include "common/source/web_fetch.h"
 
+#define LOOK_NS (100 * NS_PER_MS) /* between two looks at whether to stop */
+
 struct call {
-	struct http_task task;
+	struct http_task task, cancel;
 	struct http_transfer transfer;
 	struct web_source *source;
 	struct credential *credential;
@@ -19,7 +21,7 @@ struct call {
 	struct source_contact *contact;
 	struct err *err;
 	int status;
-	bool ended; /* guarded by lock */
+	bool ended, cancelled; /* guarded by lock */
 	pthread_mutex_t lock;
 	pthread_cond_t end;
 };
@@ -89,7 +91,37 @@ static void on_task(struct http_task *task)
 	http_transfer_start(c->source->pool, &c->transfer);
 }
 
-int source_contact(struct source *s, struct source_contact *ret, struct err *err)
+static void on_cancel(struct http_task *task)
+{
+	struct call *c = CONTAINER_OF(task, struct call, cancel);
+
+	http_transfer_cancel(&c->transfer);
+	c->status = -ECANCELED;
+	pthread_mutex_lock(&c->lock);
+	c->cancelled = true;
+	(void)pthread_cond_signal(&c->end);
+	pthread_mutex_unlock(&c->lock);
+}
+
+/* Afterwards the loop has nothing of @c. */
+static void wait_for_end(struct call *c, struct http_loop *loop, const _Atomic bool *stop)
+{
+	pthread_mutex_lock(&c->lock);
+	while (!c->ended && !(stop && *stop))
+		clock_cond_wait_until(&c->end, &c->lock, clock_mono_ns() + LOOK_NS);
+	bool cancels = !c->ended;
+	pthread_mutex_unlock(&c->lock);
+	if (!cancels)
+		return;
+	http_task_init(&c->cancel, on_cancel);
+	http_post(loop, &c->cancel);
+	pthread_mutex_lock(&c->lock);
+	while (!c->cancelled)
+		(void)pthread_cond_wait(&c->end, &c->lock);
+	pthread_mutex_unlock(&c->lock);
+}
+
+int source_contact(struct source *s, const _Atomic bool *stop, struct source_contact *ret, struct err *err)
 {
 	struct web_source *web = web_source_cast(s);
 	struct call c = {.source = web, .contact = ret, .err = err};
@@ -102,13 +134,10 @@ int source_contact(struct source *s, struct source_contact *ret, struct err *err
 		return err_set(err, -ENOMEM, "out of memory");
 	c.credential = web_credential_now(web);
 	(void)pthread_mutex_init(&c.lock, NULL);
-	(void)pthread_cond_init(&c.end, NULL);
+	clock_cond_init(&c.end);
 	http_task_init(&c.task, on_task);
 	http_post(s->loop->http, &c.task);
-	pthread_mutex_lock(&c.lock);
-	while (!c.ended)
-		(void)pthread_cond_wait(&c.end, &c.lock);
-	pthread_mutex_unlock(&c.lock);
+	wait_for_end(&c, s->loop->http, stop);
 	(void)pthread_cond_destroy(&c.end);
 	(void)pthread_mutex_destroy(&c.lock);
 	(void)credential_unref(c.credential);

@@ -4,6 +4,7 @@
 #ifndef COMMON_SOURCE_CONTACT_H
 #define COMMON_SOURCE_CONTACT_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -21,8 +22,10 @@ struct source_contact {
 
 /* Asks the server of @s for the head of its first page, without a credential, by the same connections, certificates and proxy
  * as all else; whatever the status, an answer is an answer. Once, and waits for it, at most twice the connect timeout. Not on a
- * thread of the loop. 0; -ERR_UNREACHABLE with words, @ret says how far it came; -ERR_UNSUPPORTED (a file source), -ENOMEM. */
-MUST_CHECK int source_contact(struct source *s, struct source_contact *ret, struct err *err);
+ * thread of the loop. 0; -ERR_UNREACHABLE with words, @ret says how far it came; -ERR_UNSUPPORTED (a file source), -ENOMEM;
+ * -ECANCELED soon after *@stop is set, which may be NULL. */
+MUST_CHECK int source_contact(struct source *s, const _Atomic bool *stop, struct source_contact *ret,
+			      struct err *err);
 
 /* What the server last said no with. */
 struct source_refusal {

@@ -172,7 +172,7 @@ static int tell(struct controller *c, struct work *w, const struct err *of_claim
 	if (of_claim->code == -EEXIST)
 		status_condition(&s, "Degraded", true, REASON_ClaimTaken, "%s", of_claim->text);
 	tell_traffic(w, &s);
-	pods_tell_slow(c, w);
+	pods_tell(c, w);
 	w->memo->ready = condition_holds(s.json, "Ready");
 	bool is_settled = reconcile_has_told(c->reconcile, w->key.namespace_, w->key.name) ||
 			  reconcile_refusal(c->reconcile, w->key.namespace_, w->key.name);

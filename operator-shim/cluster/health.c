@@ -21,7 +21,7 @@ struct view {
 	const Larder__V1__KeptDataset *kept;
 	uint64_t version; /* that mounts show; 0: there is none */
 	bool is_listed;   /* the newest version is of the present sources */
-	struct voice sized, failed, warned, unloaded;
+	struct voice sized, failed, unreached, warned, unloaded;
 	uint64_t cached_bytes, listed, reports;
 	size_t loaded; /* nodes whose preload is complete */
 	struct human_progress preload;
@@ -55,6 +55,8 @@ static void hear(struct view *v, struct voice voice)
 	v->listed = MAX(v->listed, s->sync_objects);
 	if (s->code && !v->failed.says)
 		v->failed = voice;
+	if (s->unreached[0] && !v->unreached.says)
+		v->unreached = voice;
 	if (s->n_warnings && !v->warned.says)
 		v->warned = voice;
 	hear_preload(v, voice);
@@ -220,7 +222,10 @@ static void tell_conditions(const struct controller *c, const struct work *w, co
 	tell_warm(s, v, c->fleet.live);
 	if (t && v->version)
 		status_condition(s, "Degraded", true, t->reason, "%s", t->text);
-	else if (v->warned.says)
+	else if (v->version && v->unreached.says)
+		status_condition(s, "Degraded", true, REASON_SourceUnreachable, "node %s: %s",
+				 v->unreached.node, v->unreached.says->unreached);
+	else if (v->warned.says && !v->unreached.says)
 		status_condition(s, "Degraded", true, REASON_SourceWarning, "node %s: %s", v->warned.node,
 				 v->warned.says->warnings[0]);
 	else

@@ -122,8 +122,8 @@ MUST_CHECK int reconcile_cache_node(struct controller *c, struct work *w, struct
 MUST_CHECK int reconcile_volume(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_complaint(struct controller *c, struct work *w, struct err *err);
 
-/* Tells those pods of the dataset of @w which have lately got it without passthrough. */
-void pods_tell_slow(struct controller *c, struct work *w);
+/* Tells those pods of the dataset of @w which have lately got it without passthrough, or on a node that cannot reach its store. */
+void pods_tell(struct controller *c, struct work *w);
 
 /* Reads all Datasets and CacheQuotas, before the masters are told of any. 0, -ENOMEM. */
 MUST_CHECK int datasets_read_all(struct controller *c);

@@ -8,9 +8,9 @@
 #include "operator-shim/cluster/internal.h"
 
 #define COMPLAINT_NS (180 * NS_PER_S) /* a kubelet that still waits has said so again by then */
-#define STARTED_NS   (30 * NS_PER_S)  /* since a pod got its volumes, while that is news */
-#define SLOW_NS      (5 * NS_PER_S)   /* between two lists of the pods of one dataset */
-#define SLOW_MAX     50               /* pods that are told at a time: nothing else is done meanwhile */
+#define STARTED_NS   (60 * NS_PER_S)  /* since a pod got its volumes, while that is news */
+#define PAUSE_NS     (5 * NS_PER_S)   /* between two lists of the pods of one dataset */
+#define TOLD_MAX     50               /* pods that are told at a time: nothing else is done meanwhile */
 
 int reconcile_complaint(struct controller *c, struct work *w, UNUSED struct err *err)
 {
@@ -32,48 +32,63 @@ int reconcile_complaint(struct controller *c, struct work *w, UNUSED struct err 
 	return 0;
 }
 
-struct slow {
+struct telling {
 	struct controller *c;
 	const struct work *w;
 	size_t told;
 };
 
-static int tell_slow(void *ctx, const cJSON *pod)
+static void tell(struct telling *t, const cJSON *pod, const char *reason, const char *note)
 {
-	struct slow *s = ctx;
 	const struct key k = key_of_object(KIND_POD, pod);
-	const struct fleet_node *n = fleet_find(&s->c->fleet, json_text(pod, "spec.nodeName"));
-	const Larder__V1__DatasetStatus *says = n ? fleet_dataset(n, &s->w->key) : NULL;
+
+	if (t->told < TOLD_MAX)
+		t->told += api_event(t->c,
+				     &(struct event){&k, json_text(pod, "metadata.uid"), reason, note, true});
+}
+
+static int tell_pod(void *ctx, const cJSON *pod)
+{
+	struct telling *t = ctx;
+	const struct fleet_node *n = fleet_find(&t->c->fleet, json_text(pod, "spec.nodeName"));
+	const Larder__V1__DatasetStatus *says = n ? fleet_dataset(n, &t->w->key) : NULL;
 	int64_t since_ns = json_time(condition_find(json_at(pod, "status"), "PodReadyToStartContainers"),
 				     "lastTransitionTime");
-	char note[800];
+	char note[1000];
 
-	if (!says || !says->slow_publishes || s->told == SLOW_MAX ||
-	    (!json_is(pod, "status.phase", "Pending") && clock_wall_ns() - since_ns > STARTED_NS))
+	if (!says || (!json_is(pod, "status.phase", "Pending") && clock_wall_ns() - since_ns > STARTED_NS))
 		return 0;
-	(void)snprintf(note, sizeof note,
-		       "node %.253s mounts %s without FUSE passthrough, so each first read of a cached byte "
-		       "goes through larder-node; it needs Linux 6.9, and no passthrough in node.without of "
-		       "the chart",
-		       n->member->name, s->w->dataset);
-	s->told += api_event(
-		s->c, &(struct event){&k, json_text(pod, "metadata.uid"), "NoPassthrough", note, true});
+	if (says->unreached[0]) {
+		(void)snprintf(note, sizeof note,
+			       "of %s only what node %.253s has cached can be read: %.500s", t->w->dataset,
+			       n->member->name, says->unreached);
+		tell(t, pod, "SourceUnreachable", note);
+	}
+	if (says->slow_publishes) {
+		(void)snprintf(
+			note, sizeof note,
+			"node %.253s mounts %s without FUSE passthrough, so each first read of a cached byte "
+			"goes through larder-node; it needs Linux 6.9, and no passthrough in node.without of "
+			"the chart",
+			n->member->name, t->w->dataset);
+		tell(t, pod, "NoPassthrough", note);
+	}
 	return 0;
 }
 
-void pods_tell_slow(struct controller *c, struct work *w)
+void pods_tell(struct controller *c, struct work *w)
 {
-	int64_t wait_ns = w->memo->slow_told_ns + SLOW_NS - clock_mono_ns();
+	int64_t wait_ns = w->memo->pods_told_ns + PAUSE_NS - clock_mono_ns();
 
-	if (!w->memo->has_slow_pods)
+	if (!w->memo->has_pods_to_tell)
 		return;
 	if (wait_ns <= 0) {
-		struct slow s = {c, w, 0};
-		w->memo->slow_told_ns = clock_mono_ns();
-		w->memo->has_slow_pods =
-			users_each(c->kube, c->store, w->dataset, NULL, tell_slow, &s, NULL) != 0 ||
-			s.told == SLOW_MAX;
+		struct telling t = {c, w, 0};
+		w->memo->pods_told_ns = clock_mono_ns();
+		w->memo->has_pods_to_tell =
+			users_each(c->kube, c->store, w->dataset, NULL, tell_pod, &t, NULL) != 0 ||
+			t.told == TOLD_MAX;
 	}
-	if (w->memo->has_slow_pods)
-		work_again(w, wait_ns > 0 ? wait_ns : SLOW_NS);
+	if (w->memo->has_pods_to_tell)
+		work_again(w, wait_ns > 0 ? wait_ns : PAUSE_NS);
 }

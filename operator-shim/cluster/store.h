@@ -29,8 +29,8 @@ struct memo {
 	uint64_t local_bytes;
 	uint64_t traffic; /* all that it says */
 	char *homes; /* owned: the names of those nodes, each ended by a line break; NULL: not known yet */
-	int64_t slow_told_ns; /* of a dataset: when its pods were last looked at for the next */
-	bool has_slow_pods;   /* a node has published it without passthrough since */
+	int64_t pods_told_ns; /* of a dataset: when its pods were last looked at for the next */
+	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
 	bool ready;
 };
 
