@@ -75,8 +75,8 @@
 	  "Secret that holds the credentials.")                                                              \
 	X(SECRET_NAME, "spec.sources[].secretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,               \
 	  "Its name, in the dataset's namespace.")                                                           \
-	X(SERVICE_ACCOUNT, "spec.sources[].serviceAccountName", TEXT, NULL, 0, 0, "secretRef, anonymous",    \
-	  REFUSED, "Service account whose role signs requests.")                                             \
+	X(SERVICE_ACCOUNT, "spec.sources[].serviceAccountName", TEXT, NULL, 0, 0, "label", ACTED,            \
+	  "Service account of its namespace whose role at AWS signs requests to S3.")                        \
 	X(ANONYMOUS, "spec.sources[].anonymous", BOOL, NULL, 0, 1, NULL, ACTED, "Requests are not signed.")  \
 	X(INCLUDE, "spec.sources[].include", TEXTS, NULL, 0, 256, "glob", ACTED,                             \
 	  "Globs of paths to take; none: all.")                                                              \
@@ -104,7 +104,7 @@
 	  "Its part of what a node fetches ahead, where datasets want more than it has memory for.")         \
 	X(TIERS, "spec.cache.tiers", ENUMS, NULL, 0, 2, "NVMe|DRAM", ACTED,                                  \
 	  "Tiers by preference; none: any.")                                                                 \
-	X(PLACEMENT, "spec.cache.placement", ENUM, NULL, 0, 1, "Auto|Local", ACCEPTED,                       \
+	X(PLACEMENT, "spec.cache.placement", ENUM, NULL, 0, 1, "Auto|Local", ACTED,                          \
 	  "Which nodes hold copies; Local: each that reads it, as Auto does for now.")                       \
 	X(REPLICAS, "spec.cache.replicas", NUMBER, NULL, 1, 64, NULL, ACCEPTED, "Copies in the cluster.")    \
 	X(PIN, "spec.cache.pin", BOOL, "false", 0, 1, NULL, ACTED, "Never evicted to make room.")            \

@@ -72,6 +72,10 @@
 	X(Dataset, "spec.sources[]",                                                                                   \
 	  "!has(self.s3) || !has(self.s3.profile) || !(has(self.secretRef) || has(self.anonymous) && self.anonymous)", \
 	  "a source has s3.profile or one of secretRef and anonymous: true, not both")                                 \
+	X(Dataset, "spec.sources[]",                                                                                   \
+	  "!has(self.serviceAccountName) || has(self.s3) && !has(self.s3.profile) && !has(self.secretRef) && "         \
+	  "!(has(self.anonymous) && self.anonymous)",                                                                  \
+	  "serviceAccountName is for s3, and stands without secretRef, s3.profile and anonymous: true")                \
 	X(Dataset, "spec.sources[].http", "self.index != 'Nginx' || self.url.endsWith('/')",                           \
 	  "index: Nginx reads folders, whose url ends in a slash")                                                     \
 	X(Dataset, "spec.sources[].http", "self.index != 'Single' || !self.url.endsWith('/')",                         \

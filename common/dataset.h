@@ -55,7 +55,7 @@ struct dataset_source {
 		char *path; /* absolute, on the node */
 		enum source_symlinks symlinks;
 	} file;
-	char *secret; /* name of a Secret in the dataset's namespace; NULL: none */
+	char *secret; /* name of a Secret in the dataset's namespace, or see dataset_account_of(); NULL: none */
 	bool anonymous;
 	struct dataset_list include; /* globs of paths below the source's own root; none: everything */
 	struct dataset_list exclude; /* wins over include */
@@ -226,6 +226,12 @@ MUST_CHECK int secret_from_message(const Larder__V1__Credential *m, struct secre
 /* @ret has room for QUOTAS_MAX; each that it gets is the caller's. */
 MUST_CHECK int quotas_from_message(const Larder__V1__Quotas *m, struct quota **ret, size_t *ret_count,
 				   struct err *err);
+
+/* The keys of a service account go by this and its name, which no Secret can have. */
+#define DATASET_ACCOUNT_PREFIX "account:"
+
+/* The service account that the name of a credential stands for, borrowed from it; NULL: it is a Secret's, or NULL. */
+const char *dataset_account_of(const char *name);
 
 /* Whether @text is a DNS label (RFC 1123: 1 to 63 of a-z, 0-9 and '-', alphanumeric at both ends). */
 bool dataset_label_valid(const char *text);

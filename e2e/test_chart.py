@@ -23,6 +23,7 @@ RULES = [rule for group in yaml.safe_load((CHART / "files/alerts.yaml").read_tex
 EVERYTHING = ["--set", "csi.provisionerImage=localhost/csi-provisioner:1,csi.inlineVolumes=true,csi.storageClasses.parts.dataset=data",
               "--set", "monitoring.monitors=true,monitoring.alerts=true,monitoring.dashboard=true,networkPolicy.enabled=true",
               "--set", "node.dram=64Mi,node.fileRoots={/data},node.without={passthrough},credentials.namespaces={vision}",
+              "--set", "credentials.nodeIdentity=true,operator.env[0].name=AWS_REGION,operator.env[0].value=eu-west-1",
               "--set", "image.pullSecrets={pull},monitoring.labels.release=a,node.env[0].name=A,node.env[0].value=b,master.storageClassName=fast",
               "--set", ",".join(f"{part}.nodeSelector.pool=a,{part}.tolerations[0].key=a" for part in ("node", "master", "operator"))]
 
@@ -114,6 +115,24 @@ def test_no_container_but_the_mounter_has_a_privilege(helm):
     none = {"runAsUser": 65532, "runAsGroup": 65532, "runAsNonRoot": True, "readOnlyRootFilesystem": True, "allowPrivilegeEscalation": False,
             "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}}
     assert {name: each.get("securityContext") for name, each in found.items()} == dict.fromkeys(found, none)
+
+
+def test_budgets_spread_priorities_and_memory_are_stated(helm):
+    objects = {(one["kind"], one["metadata"]["name"]): one.get("spec") for one in rendered(helm)}
+    pods = {name: spec["template"]["spec"] for (kind, name), spec in objects.items() if kind in ("Deployment", "StatefulSet", "DaemonSet")}
+    for kind, name in ("StatefulSet", "larder-master"), ("Deployment", "larder-operator"):
+        budget = objects["PodDisruptionBudget", name]
+        assert (budget["maxUnavailable"], budget["selector"]) == (1, objects[kind, name]["selector"])
+        assert "kubernetes.io/hostname" in [one["topologyKey"] for one in pods[name]["topologySpreadConstraints"]]
+        assert pods[name]["priorityClassName"] == "system-cluster-critical"
+    assert {pods[f"larder-{name}"]["priorityClassName"] for name in ("node", "csi", "mounter")} == {"system-node-critical"}
+    assert "--node-identity" not in pods["larder-operator"]["containers"][0]["args"]
+    assert "--node-identity" in json.dumps(rendered(helm, *EVERYTHING))
+
+    def limit_mib(dram):
+        (node,) = [one for one in rendered(helm, "--set", f"node.dram={dram}") if (one["kind"], one["metadata"]["name"]) == ("DaemonSet", "larder-node")]
+        return int(node["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"]["memory"].removesuffix("Mi"))
+    assert limit_mib("3Gi") - limit_mib("1Gi") == 2048
 
 
 # ---- alerts and the dashboard ----

@@ -167,7 +167,7 @@ def example(kind, path, number):
     """An object that is right but for "@", which stands at the path."""
     store = re.match(r"sources\[]\.(s3|http|file)\b", path)
     stores = {"s3": {"bucket": "data"}, "http": {"url": "https://h/a"}, "file": {"path": "/a"}}
-    name = store[1] if store else "file"
+    name = store[1] if store else "s3" if "serviceAccount" in path else "file"
     spec = {"sources": [{name: stores[name]}]} if kind == "Dataset" else {"namespaces": [f"n{number}"], "limit": "1Gi"}
     at = spec
     *parents, last = path.split(".")
@@ -205,6 +205,8 @@ MISTAKES = [
     (SOURCE + "{s3: {bucket: data}, anonymous: true, secretRef: {name: a}}", "secretRef or anonymous"),
     (SOURCE + "{s3: {bucket: data, profile: a}, anonymous: true}", "s3.profile or one of"),
     (SOURCE + "{s3: {bucket: data, profile: a}, secretRef: {name: a}}", "s3.profile or one of"),
+    *((SOURCE + f"{{serviceAccountName: a, {rest}}}", "serviceAccountName is for s3") for rest in (
+        "file: {path: /a}", "s3: {bucket: data, profile: a}", "s3: {bucket: data}, anonymous: true", "s3: {bucket: data}, secretRef: {name: a}")),
     (SOURCE + "{http: {url: 'https://h/a', index: Nginx}}", "ends in a slash"),
     (SOURCE + "{http: {url: 'https://h/a/', index: Single}}", "does not end in a slash"),
     (SOURCE + "{file: {path: /a}}\n  - {file: {path: /b}, mountPath: /}", "twice"),

@@ -25,7 +25,7 @@ IMAGES = {
     "larder-node": (NOBODY, ["bin/larder", BUNDLE]),
     "larder-csi": (NOBODY, []),
     "larder-master": (NOBODY, ["bin/larder"]),
-    "larder-operator": (NOBODY, []),
+    "larder-operator": (NOBODY, ["bin/larder", BUNDLE]),
 }
 
 

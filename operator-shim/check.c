@@ -43,7 +43,11 @@ static void write_dataset(const struct dataset *d, struct dataset_file *const *f
 		(void)fprintf(out, "note %s/%s: %s is not acted on yet\n", d->namespace_, d->name,
 			      d->unacted.items[i]);
 	for (size_t i = 0; i < d->source_count; i++)
-		if (d->sources[i].secret && !has_secret(files, count, d->namespace_, d->sources[i].secret))
+		if (dataset_account_of(d->sources[i].secret))
+			(void)fprintf(out, "note %s/%s: serviceAccountName needs Kubernetes\n", d->namespace_,
+				      d->name);
+		else if (d->sources[i].secret &&
+			 !has_secret(files, count, d->namespace_, d->sources[i].secret))
 			(void)fprintf(out, "note %s/%s: Secret %s/%s is in none of these files\n",
 				      d->namespace_, d->name, d->namespace_, d->sources[i].secret);
 }

@@ -286,6 +286,9 @@ static bool have_secrets(const struct doctor_target *t, struct doctor_report *r)
 			   : s->s3.ca_secret && !t->ca              ? s->s3.ca_secret
 								    : NULL;
 
+	if (dataset_account_of(lost))
+		return doctor_add(r, DOCTOR_CREDENTIALS, DOCTOR_FAILED, "try it here with secretRef",
+				  "only Kubernetes has keys for a serviceAccountName");
 	return !lost || doctor_add(r, DOCTOR_CREDENTIALS, DOCTOR_FAILED,
 				   "give it by --secret NAME=FILE, or as a document of the file",
 				   "Secret \"%s\" is in none of these files", lost);

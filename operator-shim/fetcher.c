@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/kube/objects.h"
+#include "operator-shim/identity.h"
 
 #define CALL_NS  (5 * NS_PER_S)
 #define ROUND_NS (2 * NS_PER_S) /* then no further call is begun: the operator has more to do */
@@ -16,9 +17,10 @@
 struct wanted {
 	struct list node;
 	char namespace_[DATASET_LABEL_MAX + 1], name[KUBE_NAME_MAX + 1];
-	bool named;          /* by a dataset, at the last look */
-	bool is_gone;        /* as the API server said last */
-	struct hash256 held; /* of what the feeder has; all zero: nothing */
+	bool named;               /* by a dataset, at the last look */
+	bool is_gone;             /* as the API server said last */
+	struct hash256 held;      /* of what the feeder has; all zero: nothing */
+	struct identity identity; /* of a service account */
 	int64_t due_ns;
 	struct err why; /* it was not to be had the last time; code 0: it was */
 };
@@ -29,7 +31,8 @@ struct fetcher {
 	struct feeder *feeder;
 	struct list all; /* who was read last stands last */
 	size_t count;
-	int64_t rest_ns; /* until then the API server is left alone: it did not answer */
+	int64_t rest_ns;     /* until then the API server is left alone: it did not answer */
+	int64_t sts_rest_ns; /* the same of STS */
 };
 
 int fetcher_new(struct kube *kube, struct reconcile *reconcile, struct feeder *feeder, struct fetcher **ret)
@@ -137,23 +140,35 @@ static int take(struct fetcher *f, struct wanted *w, const struct secret *s, str
 	return 0;
 }
 
-/* One that is gone, or not ours to read any more, is forgotten; of one that went bad the last good state stays, as of a file. */
-static int fetch(struct fetcher *f, struct wanted *w)
+static int read_secret(struct fetcher *f, const struct wanted *w, struct secret **ret, struct err *err)
 {
 	char path[sizeof w->namespace_ + sizeof w->name + 32];
 	CLEANUP(kube_json_free) cJSON *answer = NULL;
-	CLEANUP(secret_free) struct secret *s = NULL;
-	struct err err = {0};
 
 	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/secrets/%s", w->namespace_, w->name);
-	int r = kube_ask(f->kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, &answer, &err);
-	if (!r)
-		r = kube_secret_read(answer, &s, &err);
-	if (!r)
+	int r = kube_ask(f->kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, &answer, err);
+	return r ? r : kube_secret_read(answer, ret, err);
+}
+
+/* One that is gone, or not ours to read any more, is forgotten; of one that went bad the last good state stays, as of a file. */
+static int fetch(struct fetcher *f, struct wanted *w)
+{
+	CLEANUP(secret_free) struct secret *s = NULL;
+	struct identity identity = w->identity;
+	struct err err = {0};
+	int r = dataset_account_of(w->name)
+			? identity_renew(&identity, f->kube, w->namespace_, w->name, &s, &err)
+			: read_secret(f, w, &s, &err);
+
+	if (!r && s)
 		r = take(f, w, s, &err);
+	if (!r)
+		w->identity = identity;
 	w->is_gone = r == -ENOENT || r == -EPERM || r == -EACCES || (r && w->is_gone);
-	if (w->is_gone)
+	if (w->is_gone) {
 		w->held = (struct hash256){{0}};
+		w->identity = (struct identity){0};
+	}
 	if (r && r != w->why.code)
 		log_write(LOG_WARN, "a Secret that a dataset names cannot be had",
 			  LOG_STR("namespace", w->namespace_), LOG_STR("name", w->name),
@@ -174,10 +189,13 @@ void fetcher_run(struct fetcher *f)
 		struct wanted *w = LIST_ENTRY(at, struct wanted, node);
 		if (began_ns < f->rest_ns || clock_mono_ns() >= began_ns + ROUND_NS)
 			return;
-		if (w->due_ns > began_ns)
+		if (w->due_ns > began_ns || (began_ns < f->sts_rest_ns && dataset_account_of(w->name)))
 			continue;
-		if (fetch(f, w) == -ERR_UNREACHABLE)
+		int r = fetch(f, w);
+		if (r == -ERR_UNREACHABLE)
 			f->rest_ns = w->due_ns;
+		if (r == -EHOSTUNREACH)
+			f->sts_rest_ns = clock_mono_ns() + FETCH_EVERY_NS;
 		list_remove(at);
 		list_push_back(&f->all, at);
 	}

@@ -2,6 +2,8 @@
  * fetcher - the Secrets that datasets name and no file has, read from Kubernetes' API server and handed to the feeder, which
  * answers the masters' needs with them (docs/authorization.md).
  *
+ * So are the keys of the service accounts that they name (identity.h).
+ *
  * Each is read again every FETCH_EVERY_NS. While the API server does not answer, what it said last stays.
  *
  * Threads: one.

@@ -21,7 +21,7 @@
 static const char usage[] =
 	"usage: larder-operator --files DIR --masters LIST --identity DIR [options]\n"
 	"       larder-operator --kubernetes URL --lease NS/NAME --holder NAME --masters LIST --identity DIR [options]\n"
-	"       larder-operator --kubernetes URL --privileged NS | --uninstall NS/NAME | --swept NS/NAME\n"
+	"       larder-operator --kubernetes URL --privileged NS | --uninstall NS/NAME | --swept NS/NAME | --unlabel NS\n"
 	"       larder-operator --check FILE...\n"
 	"       larder-operator --probe [--run-as UID:GID] [--output text|json] FILE...\n"
 	"  --files DIR      folder of *.yaml, *.yml and *.json with Datasets, Secrets and CacheQuotas; watched\n"
@@ -36,8 +36,10 @@ static const char usage[] =
 	"  --token FILE     with that: of its pod, for the audience larder\n"
 	"  --trust FILE     with that: the authority's certificates\n"
 	"  --add-masters    with --lease: makes the n-th of --masters master n of the group\n"
+	"  --node-identity  with --lease: a source of S3 that names no credential may use that of the nodes\n"
 	"  --metrics A:P    with --lease: HTTP with /metrics, /healthz and /readyz\n"
 	"  --privileged NS  labels that namespace for Pod Security, unless it has a level\n"
+	"  --unlabel NS     takes that label away again\n"
 	"  --swept NS/NAME  waits until that DaemonSet is ready on all its nodes\n"
 	"  --uninstall N/N  unless pods have some mounted, deletes all Datasets, and that Secret of the authority\n"
 	"  --ready FILE     is made when the masters have been told what the files say\n"
@@ -103,7 +105,7 @@ static const char *mistake_in(const struct operator_config *c)
 	if (c->lease && (!c->kubernetes.server || !c->holder || c->ready || !c->desks != !c->token))
 		return "--lease needs --kubernetes and --holder, --certify and --token both or neither, and no --ready";
 	if (c->dir && (c->holder || c->lease_s || c->desks || c->token || c->authorities || c->metrics ||
-		       c->adds_masters))
+		       c->adds_masters || c->lends_identity))
 		return "that goes with --lease, not with --files";
 	return NULL;
 }
@@ -118,6 +120,20 @@ struct words {
 	struct doctor_options probe;
 	bool check, try;
 };
+
+static hook_fn *hook_of(int option)
+{
+	switch (option) {
+	case 'P':
+		return controller_allow_privilege;
+	case 'N':
+		return controller_end_privilege;
+	case 'U':
+		return controller_uninstall;
+	default:
+		return controller_await_sweep;
+	}
+}
 
 /* Takes option @c. -1: go on; else the exit status. */
 static int take(struct words *w, int c)
@@ -159,15 +175,17 @@ static int take(struct words *w, int c)
 	case 'M':
 		w->config.metrics = optarg;
 		break;
+	case 'I':
+		w->config.lends_identity = true;
+		break;
 	case 'A':
 		w->config.adds_masters = true;
 		break;
 	case 'P':
+	case 'N':
 	case 'U':
 	case 'S':
-		w->hook = c == 'P'   ? controller_allow_privilege
-			  : c == 'U' ? controller_uninstall
-				     : controller_await_sweep;
+		w->hook = hook_of(c);
 		w->hooked = optarg;
 		break;
 	case 'r':
@@ -229,7 +247,8 @@ int main(int argc, char **argv)
 		{"log-level", required_argument, NULL, 'L'}, {"check", no_argument, NULL, 'c'},
 		{"probe", no_argument, NULL, 'p'},           {"run-as", required_argument, NULL, 'u'},
 		{"output", required_argument, NULL, 'o'},    {"help", no_argument, NULL, 'h'},
-		{"version", no_argument, NULL, 'V'},         {NULL, 0, NULL, 0},
+		{"version", no_argument, NULL, 'V'},         {"node-identity", no_argument, NULL, 'I'},
+		{"unlabel", required_argument, NULL, 'N'},   {NULL, 0, NULL, 0},
 	};
 	struct words w = {.format = "text", .level = LOG_INFO};
 

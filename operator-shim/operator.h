@@ -25,6 +25,7 @@ struct operator_config {
 	const char *token, *authorities;
 	const char *metrics; /* ADDR:PORT, or NULL */
 	bool adds_masters;   /* the n-th of .masters is made master n of the group */
+	bool lends_identity; /* sources may go without a credential, and so by that of the nodes */
 };
 
 /* Until @end_fd becomes readable: 0; -errno with words. rpc_init() was called. */

@@ -83,6 +83,12 @@ static int find_told(struct datasets *all, const char *namespace_, const char *n
 {
 	const struct told_secret *told = name ? secrets_find(all, namespace_, name) : NULL;
 
+	if (!told && dataset_account_of(name))
+		return err_set(
+			err, -EAGAIN,
+			"waiting for keys of service account %s/%s, which an operator in Kubernetes gets; "
+			"the Dataset's conditions say more",
+			namespace_, dataset_account_of(name));
 	if (name && !told)
 		return err_set(err, -EAGAIN, "waiting for Secret %s/%s", namespace_, name);
 	*ret = told ? told->secret : NULL;

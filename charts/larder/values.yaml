@@ -28,6 +28,8 @@ credentials:
   # Namespaces in which the operator may read Secrets. Their owners can allow the same by a RoleBinding to the ClusterRole larder-credentials.
   # = {"items": {"type": "string"}}
   namespaces: []
+  # Whether a source of S3 that names no credential may use that of the nodes (their instance profile, or node.env). Whoever may make a Dataset can then read all that they may.
+  nodeIdentity: false
 
 node:
   # Folders of each node that are disk tiers, on ext4 or xfs, with the most that each holds.
@@ -65,7 +67,7 @@ node:
   wipe: true
 
 podSecurity:
-  # Whether the installation labels its namespace so that Pod Security admits the mounter. A level that somebody has set there stays, and `default` is never labelled. The label outlasts an uninstall, so the namespace should be Larder's alone.
+  # Whether the installation labels its namespace so that Pod Security admits the mounter. A level that somebody has set there stays, and `default` is never labelled. An uninstall takes the label away again.
   label: true
 
 mounter:
@@ -109,6 +111,8 @@ operator:
   replicas: 2
   # Of each, and of the jobs that run before an installation and before its end.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "512Mi"}}
+  # More environment: AWS_REGION, AWS_ENDPOINT_URL_STS or a proxy, for the sources that name a service account.
+  env: []
   # Where they, the controller of the CSI driver and those jobs run.
   nodeSelector: {}
   # Taints that they bear.

@@ -178,6 +178,7 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 	case F_FILE_PATH:
 		return &s->file.path;
 	case F_SECRET_NAME:
+	case F_SERVICE_ACCOUNT:
 		return &s->secret;
 	default:
 		return NULL;
@@ -296,6 +297,8 @@ static char *normal_text(enum field_id id, const char *text)
 {
 	size_t len = strlen(text);
 
+	if (id == F_SERVICE_ACCOUNT)
+		return mem_printf(DATASET_ACCOUNT_PREFIX "%s", text);
 	if (id == F_PREFIX && len > 0 && text[len - 1] != '/')
 		return mem_printf("%s/", text);
 	while ((id == F_ENDPOINT || id == F_FILE_PATH) && len > 1 && text[len - 1] == '/')
@@ -309,6 +312,8 @@ static int assign_text(struct dataset *d, size_t source, enum field_id id, const
 	int r = field_text(id, text, err);
 	if (r != 0 || !slot)
 		return r;
+	if (*slot && (id == F_SECRET_NAME || id == F_SERVICE_ACCOUNT))
+		return err_set(err, -EINVAL, "a source has secretRef or serviceAccountName, not both");
 	char *copy = normal_text(id, text);
 	if (!copy)
 		return err_set(err, -ENOMEM, "out of memory");
@@ -485,8 +490,14 @@ static int check_store(const struct dataset *d, size_t i, struct err *err)
 static int check_source(const struct dataset *d, size_t i, struct err *err)
 {
 	const struct dataset_source *s = &d->sources[i];
-	int r = check_store(d, i, err);
 
+	if (dataset_account_of(s->secret) && s->kind &&
+	    (s->kind != SOURCE_S3 || s->s3.profile || s->anonymous))
+		return err_set(
+			err, -EINVAL,
+			"spec.sources[%zu].serviceAccountName is for s3, and stands without s3.profile and anonymous: true",
+			i);
+	int r = check_store(d, i, err);
 	if (r != 0)
 		return r;
 	if (s->secret && s->anonymous)

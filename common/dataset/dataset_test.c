@@ -102,7 +102,7 @@ static void assert_full(const struct dataset *d)
 	assert_int_equal(d->access.gid, 100);
 	assert_int_equal(d->access.mode, 0440);
 	assert_true(d->volume.noexec);
-	const char *const unacted[] = {"spec.cache.placement", "spec.cache.replicas"};
+	const char *const unacted[] = {"spec.cache.replicas"};
 	assert_int_equal(d->unacted.count, LENGTH(unacted));
 	for (size_t i = 0; i < LENGTH(unacted); i++)
 		assert_string_equal(d->unacted.items[i], unacted[i]);
@@ -183,8 +183,8 @@ static const struct mistake {
 	 "d.yaml:5:47: spec.sources[0].file: a source has exactly one store; this one has http and file"},
 	{NAMED "spec:\n  sources: [{gcs: {}}]\n",
 	 "d.yaml:5:14: gcs: not in this version (has: s3, http, file)"},
-	{NAMED "spec:\n  sources: [{serviceAccountName: x}]\n",
-	 "d.yaml:5:14: serviceAccountName: not in this version (has: secretRef, anonymous)"},
+	{NAMED "spec:\n  sources: [{file: {path: /a}, serviceAccountName: x}]\n",
+	 "d.yaml:5:13: spec.sources[0].serviceAccountName is for s3, and stands without s3.profile and anonymous: true"},
 	{NAMED "spec:\n  sources: [{" S3 ", file: {path: /a}}]\n",
 	 "d.yaml:5:57: spec.sources[0].file: a source has exactly one store; this one has s3 and file"},
 	{NAMED "spec:\n  sources: [{mountPath: /}]\n",

@@ -360,7 +360,8 @@ static void take_source(struct taking *t, const Larder__V1__Source *m)
 	t->source = t->d->source_count - 1;
 	take_store(t, m);
 	take_text(t, F_MOUNT_PATH, m->mount_path);
-	take_text(t, F_SECRET_NAME, m->secret);
+	const char *account = dataset_account_of(m->secret);
+	take_text(t, account ? F_SERVICE_ACCOUNT : F_SECRET_NAME, account ? account : m->secret);
 	take_number(t, F_ANONYMOUS, m->anonymous ? 1 : 0);
 	take_list(t, F_INCLUDE, m->n_include, m->include);
 	take_list(t, F_EXCLUDE, m->n_exclude, m->exclude);
@@ -454,7 +455,7 @@ int secret_from_message(const Larder__V1__Credential *m, struct secret **ret, st
 		return err_set(err, -ENOMEM, "out of memory");
 	int r = secret_assign_name(s, true, m->namespace_, err);
 	if (r == 0)
-		r = secret_assign_name(s, false, m->secret, err);
+		r = secret_assign_credential_name(s, m->secret, err);
 	for (size_t i = 0; i < m->n_data && r == 0; i++)
 		r = secret_assign(s, m->data[i]->key, (const char *)m->data[i]->value.data,
 				  m->data[i]->value.len, err);

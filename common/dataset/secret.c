@@ -6,6 +6,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/dataset/assign.h"
 
 enum { SECRET_VALUE_MAX = 1 << 20 };
@@ -53,22 +54,39 @@ void secret_credential(const struct secret *s, struct source_credential *ret)
 	ret->ca_pem = s->value[SECRET_CA_CRT];
 }
 
+const char *dataset_account_of(const char *name)
+{
+	return name ? text_after(name, DATASET_ACCOUNT_PREFIX) : NULL;
+}
+
+static int replace(char **slot, const char *text, struct err *err)
+{
+	char *copy = mem_strdup(text);
+
+	if (!copy)
+		return err_set(err, -ENOMEM, "out of memory");
+	(void)mem_free(*slot);
+	*slot = copy;
+	return 0;
+}
+
 int secret_assign_name(struct secret *s, bool is_namespace, const char *text, struct err *err)
 {
-	char **slot = is_namespace ? &s->namespace_ : &s->name;
-
 	if (is_namespace && !dataset_label_valid(text))
 		return err_set(err, -EINVAL, "\"%.64s\" is not a DNS label: 1 to 63 of a-z, 0-9 and '-'",
 			       text);
 	if (!is_namespace && !dataset_subdomain_valid(text))
 		return err_set(err, -EINVAL, "\"%.64s\" is not the name of a Secret: a-z, 0-9, '-' and '.'",
 			       text);
-	char *copy = mem_strdup(text);
-	if (!copy)
-		return err_set(err, -ENOMEM, "out of memory");
-	(void)mem_free(*slot);
-	*slot = copy;
-	return 0;
+	return replace(is_namespace ? &s->namespace_ : &s->name, text, err);
+}
+
+int secret_assign_credential_name(struct secret *s, const char *text, struct err *err)
+{
+	const char *account = dataset_account_of(text);
+
+	return account && dataset_label_valid(account) ? replace(&s->name, text, err)
+						       : secret_assign_name(s, false, text, err);
 }
 
 static int find_key(const char *key, enum secret_key *ret, struct err *err)

@@ -9,6 +9,9 @@
 /* Sets namespace or name (checked). */
 MUST_CHECK int secret_assign_name(struct secret *s, bool is_namespace, const char *text, struct err *err);
 
+/* The same of its name, which may also stand for a service account. */
+MUST_CHECK int secret_assign_credential_name(struct secret *s, const char *text, struct err *err);
+
 /* Sets the value of a key, which replaces an older one. -EINVAL for an unknown key or a value that cannot be meant. */
 MUST_CHECK int secret_assign(struct secret *s, const char *key, const char *value, size_t len,
 			     struct err *err);

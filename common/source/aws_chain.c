@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/fd.h"
@@ -145,28 +146,52 @@ static char *sts_body(const char *role, const char *session, const char *token)
 			  r, s, t);
 }
 
+struct web_identity {
+	const char *role, *session, *token;
+	long time_ms;
+};
+
+static int exchange(const struct aws_chain *c, const struct web_identity *w, struct aws_keys *ret,
+		    struct err *err)
+{
+	const char *given = var(c, "AWS_ENDPOINT_URL_STS");
+	CLEANUP(free_str)
+	char *url = given ? mem_printf("%s/", given) : mem_printf("https://sts.%s.amazonaws.com/", c->region);
+	CLEANUP(free_str) char *body = sts_body(w->role, w->session, w->token);
+	CLEANUP(answer_free) struct answer *a = mem_calloc(1, sizeof *a);
+	if (!url || !body || !a)
+		return -ENOMEM;
+	const struct question q = {
+		.method = "POST", .url = url, .body = body, .ca_pem = c->ca_pem, .time_ms = w->time_ms};
+	int rc = ask(&q, a, err);
+	explicit_bzero(body, strlen(body));
+	if (rc == 0)
+		rc = aws_sts_parse(a->text, a->len, ret, err);
+	return rc < 0 ? err_wrap(err, rc, "web identity: STS at %.100s: HTTP %ld", url, a->status) : 0;
+}
+
 static int from_web_identity(const struct aws_chain *c, const char *role, const char *file,
 			     const char *session, struct aws_keys *ret, struct err *err)
 {
 	CLEANUP(free_str) char *token = NULL;
 	int rc = read_token(file, &token, err);
 
-	if (rc < 0)
-		return rc;
-	const char *given = var(c, "AWS_ENDPOINT_URL_STS");
-	CLEANUP(free_str)
-	char *url = given ? mem_printf("%s/", given) : mem_printf("https://sts.%s.amazonaws.com/", c->region);
-	CLEANUP(free_str) char *body = sts_body(role, session, token);
-	CLEANUP(answer_free) struct answer *a = mem_calloc(1, sizeof *a);
-	if (!url || !body || !a)
-		return -ENOMEM;
-	const struct question q = {
-		.method = "POST", .url = url, .body = body, .ca_pem = c->ca_pem, .time_ms = STS_TIME_MS};
-	rc = ask(&q, a, err);
-	explicit_bzero(body, strlen(body));
-	if (rc == 0)
-		rc = aws_sts_parse(a->text, a->len, ret, err);
-	return rc < 0 ? err_wrap(err, rc, "web identity: STS at %.100s: HTTP %ld", url, a->status) : 0;
+	return rc < 0 ? rc : exchange(c, &(struct web_identity){role, session, token, STS_TIME_MS}, ret, err);
+}
+
+const char *aws_chain_getenv(const char *name)
+{
+	return getenv(name);
+}
+
+int aws_chain_exchange(const char *role, const char *token, long time_ms, struct aws_keys *ret,
+		       struct err *err)
+{
+	struct aws_chain c = {.env = aws_chain_getenv};
+	const char *region = var(&c, "AWS_REGION");
+
+	c.region = region ? region : "us-east-1";
+	return exchange(&c, &(struct web_identity){role, NULL, token, time_ms}, ret, err);
 }
 
 /* ---- shared files ---- */

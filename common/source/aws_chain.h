@@ -21,11 +21,18 @@
 struct aws_chain {
 	const char *profile, *region;         /* profile NULL: see above; region: of STS */
 	const char *ca_pem;                   /* trusted besides the system's; NULL: none */
-	const char *(*env)(const char *name); /* the environment; getenv() but in tests */
+	const char *(*env)(const char *name); /* the environment; aws_chain_getenv() but in tests */
 };
 
 /* 0 with *ret owned by the caller. -EACCES: there are none, or they were refused; -ERR_UNREACHABLE, -ERR_CORRUPT, -ENOMEM; with
  * words that say what was tried and hold no secret. At most some ten seconds. */
 MUST_CHECK int aws_chain_find(const struct aws_chain *c, struct aws_keys *ret, struct err *err);
+
+/* Step 2 alone, with a @token at hand, at the STS of AWS_REGION or us-east-1, within @time_ms. Returns as aws_chain_find(). */
+MUST_CHECK int aws_chain_exchange(const char *role, const char *token, long time_ms, struct aws_keys *ret,
+				  struct err *err);
+
+/* getenv(), of the type that struct aws_chain has. */
+const char *aws_chain_getenv(const char *name);
 
 #endif

@@ -1,7 +1,6 @@
 #include "common/source/s3_keys.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -39,11 +38,6 @@ int64_t s3_keys_renew_at(int64_t since_ns, int64_t expiry_ns)
 	return expiry_ns - MIN(RENEW_BEFORE_NS, life_ns / 4);
 }
 
-static const char *get_env(const char *name)
-{
-	return getenv(name);
-}
-
 /* ---- the search: a thread of the pool ---- */
 
 static void run_search(struct pool_task *task)
@@ -51,7 +45,7 @@ static void run_search(struct pool_task *task)
 	struct s3_keys *k = CONTAINER_OF(task, struct s3_keys, search);
 	struct source_loop *loop = k->source->base.loop;
 	const struct aws_chain chain = {
-		.profile = k->profile, .region = k->region, .ca_pem = k->ca_pem, .env = get_env};
+		.profile = k->profile, .region = k->region, .ca_pem = k->ca_pem, .env = aws_chain_getenv};
 
 	k->err = (struct err){0};
 	k->status = aws_chain_find(&chain, &k->found, &k->err);

@@ -209,6 +209,11 @@ spec:
                             type: string
                             maxLength: 253
                             pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$"
+                      serviceAccountName:
+                        description: "Service account of its namespace whose role at AWS signs requests to S3. It is a DNS label: 1 to 63 of a-z, 0-9 and '-'."
+                        type: string
+                        maxLength: 63
+                        pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$"
                       anonymous:
                         description: Requests are not signed.
                         type: boolean
@@ -242,6 +247,8 @@ spec:
                         message: "a source has secretRef or anonymous: true, not both"
                       - rule: "!has(self.s3) || !has(self.s3.profile) || !(has(self.secretRef) || has(self.anonymous) && self.anonymous)"
                         message: "a source has s3.profile or one of secretRef and anonymous: true, not both"
+                      - rule: "!has(self.serviceAccountName) || has(self.s3) && !has(self.s3.profile) && !has(self.secretRef) && !(has(self.anonymous) && self.anonymous)"
+                        message: "serviceAccountName is for s3, and stands without secretRef, s3.profile and anonymous: true"
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - mountPath

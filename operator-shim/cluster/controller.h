@@ -24,4 +24,8 @@ MUST_CHECK int controller_await_sweep(const struct kube_config *kubernetes, cons
 MUST_CHECK int controller_allow_privilege(const struct kube_config *kubernetes, const char *namespace_,
 					  struct err *err);
 
+/* Takes that label away again, unless somebody else has set it too. 0, -errno with words. */
+MUST_CHECK int controller_end_privilege(const struct kube_config *kubernetes, const char *namespace_,
+					struct err *err);
+
 #endif

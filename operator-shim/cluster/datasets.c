@@ -38,6 +38,19 @@ static int parse(const struct key *k, const cJSON *object, const char *file, str
 	return r ? drop_place(err, r, file) : 0;
 }
 
+/* Whoever may make a Dataset could else read all that the nodes may. */
+static int check_credentials(const struct dataset *d, struct err *err)
+{
+	for (size_t i = 0; i < d->source_count; i++)
+		if (d->sources[i].kind == SOURCE_S3 && !d->sources[i].secret && !d->sources[i].anonymous)
+			return err_set(
+				err, -EINVAL,
+				"spec.sources[%zu] needs secretRef, serviceAccountName or anonymous: true; the nodes lend "
+				"their own identity only with credentials.nodeIdentity of the chart",
+				i);
+	return 0;
+}
+
 /* Hands on what @object says, or with NULL that it is gone. Of one that is refused the last good spec stays. */
 static int hand_on(struct controller *c, const struct key *k, const cJSON *object, struct memo *memo,
 		   struct err *err)
@@ -52,6 +65,8 @@ static int hand_on(struct controller *c, const struct key *k, const cJSON *objec
 	(void)snprintf(file, sizeof file, "%s %s%s%s", resources[k->kind].kind, k->namespace_,
 		       k->namespace_[0] ? "/" : "", k->name);
 	int r = object ? parse(k, object, file, &content, err) : 0;
+	if (!r && content && content->dataset_count && !c->config->lends_identity)
+		r = check_credentials(content->datasets[0], err);
 	if (!r)
 		r = reconcile_file(c->reconcile, file, content, now_ms, err);
 	bool replaces =

@@ -91,12 +91,38 @@ struct trouble {
 	char text[900];
 };
 
+static bool has_account_trouble(const struct controller *c, const char *home, const char *name,
+				struct trouble *ret)
+{
+	char full[sizeof DATASET_ACCOUNT_PREFIX + DATASET_LABEL_MAX];
+	const char *own = c->config->lease;
+
+	(void)snprintf(full, sizeof full, DATASET_ACCOUNT_PREFIX "%s", name);
+	const struct err *why = *name ? teller_secret_trouble(c->teller, home, full) : NULL;
+	if (!why || why->code == -ERR_UNREACHABLE)
+		return false;
+	ret->reason = REASON_SecretUnavailable;
+	if (why->code == -EACCES)
+		(void)snprintf(
+			ret->text, sizeof ret->text,
+			"Larder may not act as service account %s; let it: kubectl -n %s create role larder-%s "
+			"--verb=get,create --resource=serviceaccounts,serviceaccounts/token --resource-name=%s && "
+			"kubectl -n %s create rolebinding larder-%s --role=larder-%s --serviceaccount=%.*s:larder-operator",
+			name, home, name, name, home, name, name, (int)strcspn(own, "/"), own);
+	else
+		(void)snprintf(ret->text, sizeof ret->text, "service account %s/%s: %s", home, name,
+			       why->code == -ENOENT ? "it is not there" : why->text);
+	return true;
+}
+
 static bool has_secret_trouble(const struct controller *c, const struct work *w, struct trouble *ret)
 {
 	static const char *const fields[] = {"secretRef.name", "s3.caSecretRef.name"};
 	const char *home = w->key.namespace_, *account = c->config->lease;
 
 	json_for_each (source, json_at(w->object, "spec.sources")) {
+		if (has_account_trouble(c, home, json_text(source, "serviceAccountName"), ret))
+			return true;
 		for (size_t i = 0; i < LENGTH(fields); i++) {
 			const char *name = json_text(source, fields[i]);
 			const struct err *why = *name ? teller_secret_trouble(c->teller, home, name) : NULL;

@@ -167,27 +167,41 @@ int controller_await_sweep(const struct kube_config *kubernetes, const char *swe
 	return r;
 }
 
-/* ---- before the beginning ---- */
+/* ---- Pod Security ---- */
 
-int controller_allow_privilege(const struct kube_config *kubernetes, const char *namespace_, struct err *err)
+/* Makes @labels (NULL: no memory) all that Larder has on that namespace. Not by force: what somebody else has set stays. */
+static int apply_labels(const struct kube_config *kubernetes, const char *namespace_, const cJSON *labels,
+			struct err *err)
 {
 	CLEANUP(kube_free) struct kube *kube = NULL;
 	CLEANUP(kube_json_free) cJSON *answer = NULL;
 	CLEANUP(kube_json_free)
-	cJSON *labelled = json_make("{'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': $s,"
-				    " 'labels': {'" LABEL_POD_SECURITY "': 'privileged'}}}",
-				    namespace_);
+	cJSON *labelled =
+		labels ? json_make(
+				 "{'apiVersion': 'v1', 'kind': 'Namespace', 'metadata': {'name': $s, 'labels': $j}}",
+				 namespace_, labels)
+		       : NULL;
 	char path[RESOURCE_PATH_MAX];
+	const struct kube_request q = {
+		.path = path, .body = labelled, .timeout_ns = CALL_NS, .verb = KUBE_APPLY};
 	int r = labelled ? kube_new(kubernetes, &kube, err) : -ENOMEM;
 
-	/* Not by force: a level that somebody has chosen stays. */
 	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s?fieldManager=" FIELD_MANAGER, namespace_);
-	if (!r)
-		r = kube_ask(
-			kube,
-			&(struct kube_request){
-				.path = path, .body = labelled, .timeout_ns = CALL_NS, .verb = KUBE_APPLY},
-			&answer, err);
+	return r ? r : kube_ask(kube, &q, &answer, err);
+}
+
+int controller_end_privilege(const struct kube_config *kubernetes, const char *namespace_, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *none = json_make("{}");
+
+	return apply_labels(kubernetes, namespace_, none, err);
+}
+
+int controller_allow_privilege(const struct kube_config *kubernetes, const char *namespace_, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *labels = json_make("{'" LABEL_POD_SECURITY "': 'privileged'}");
+	int r = apply_labels(kubernetes, namespace_, labels, err);
+
 	if (r != -ERR_CONFLICT)
 		return r;
 	return err_set(

@@ -49,9 +49,12 @@ spec:
 `) }}
 
 {{- if and .Values.podSecurity.label (ne .Release.Namespace "default") }}{{/* which is everybody's */}}
-{{- include "larder.hook" (list . "label" "pre-install" "operator" (list "--kubernetes=pod" (print "--privileged=" .Release.Namespace)) (printf `
+{{- $rules := printf `
 - {apiGroups: [""], resources: [namespaces], resourceNames: [%q], verbs: [patch]}
-` .Release.Namespace)) }}
+` .Release.Namespace }}
+{{- include "larder.hook" (list . "label" "pre-install" "operator" (list "--kubernetes=pod" (print "--privileged=" .Release.Namespace)) $rules) }}
+{{- /* Hooks of one weight run in the order of their names: this one after the sweep, which needs the label. */}}
+{{- include "larder.hook" (list . "unlabel" "post-delete" "operator" (list "--kubernetes=pod" (print "--unlabel=" .Release.Namespace)) $rules) }}
 {{- end }}
 
 {{- include "larder.hook" (list . "uninstall" "pre-delete" "operator" (list "--kubernetes=pod" (print "--uninstall=" $authority)) `

@@ -25,12 +25,18 @@ spec:
             - --lease={{ .Release.Namespace }}/larder-operator
             - --holder=$(POD)
             - --add-masters
+            {{- if .Values.credentials.nodeIdentity }}
+            - --node-identity
+            {{- end }}
             - --metrics=$(POD_IP):7079
             {{- include "larder.identityArgs" . | nindent 12 }}
             {{- include "larder.logArgs" . | nindent 12 }}
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            {{- range .Values.operator.env }}
+            - {{ toJson . }}
+            {{- end }}
           resources: {{ toJson .Values.operator.resources }}
           volumeMounts: {{- include "larder.identityMounts" . | nindent 12 }}
       volumes: {{- include "larder.identityVolumes" . | nindent 8 }}
