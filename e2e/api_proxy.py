@@ -4,6 +4,7 @@ import contextlib
 import dataclasses
 import http.client
 import http.server
+import itertools
 import json
 import socket
 import ssl
@@ -17,6 +18,7 @@ class Request:
     path: str
     query: str
     at: float  # when it came
+    accept: str
     status: int = 0  # that the API server gave; 0: none
 
     @property
@@ -52,7 +54,7 @@ class Call(http.server.BaseHTTPRequestHandler):
     def take(self):
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         path, _, query = self.path.partition("?")
-        request = self.asked = Request(self.command, path, query, time.monotonic())
+        request = self.asked = Request(self.command, path, query, time.monotonic(), self.headers.get("Accept", ""))
         self.server.requests.append(request)
         self.close_connection = True
         self.server.treat(self, request)
@@ -79,14 +81,27 @@ class Call(http.server.BaseHTTPRequestHandler):
     def refuse_by_event(self, code):
         self.answer(200, json.dumps({"type": "ERROR", "object": failure(code)}).encode() + b"\n")
 
-    def pass_on(self, events=-1):
-        """Of a watch so many @events, and half of the next."""
+    def list_by_events(self):
+        """As an API server answers sendInitialEvents whose etcd is new enough. That of Debian 12 is not."""
+        path, watch = self.asked.path, self.path
+        self.path = f"{path}?{'&'.join(word for word in self.asked.query.split('&') if 'Selector=' in word)}"
+        self.headers.replace_header("Accept", self.asked.accept.replace("Metadata", "MetadataList"))
+        listed = json.loads(self.forward().read())
+        self.headers.replace_header("Accept", self.asked.accept)
+        version = listed["metadata"]["resourceVersion"]
+        end = {"metadata": {"resourceVersion": version, "annotations": {"k8s.io/initial-events-end": "true"}}}
+        events = [*({"type": "ADDED", "object": one} for one in listed["items"]), {"type": "BOOKMARK", "object": end}]
+        self.path = f"{watch.split('sendInitialEvents')[0]}resourceVersion={version}"
+        self.pass_on(first=[json.dumps(one).encode() + b"\n" for one in events])
+
+    def pass_on(self, events=-1, first=()):
+        """Of a watch so many @events, and half of the next; @first: lines before its own."""
         response = self.forward()
         if not self.asked.watches or response.status != 200:
             self.answer(response.status, response.read())
             return
         self.wfile.write(b"HTTP/1.1 200 -\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n")
-        for number, line in enumerate(response):
+        for number, line in enumerate(itertools.chain(first, response)):
             chunk = b"%x\r\n%s\r\n" % (len(line), line)
             self.wfile.write(chunk[:len(chunk) // 2] if number == events else chunk)
             if number == events:

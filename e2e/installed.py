@@ -201,11 +201,11 @@ class Cluster(Tools):
         if not IS_OWN:
             raise unittest.SkipTest("needs the insides of a cluster of e2e/cluster: run it without LARDER_HERE")
 
-    def inside(self, node, *words):
+    def inside(self, node, *words, **more):
         if IS_OWN:
-            return self.command(ROOT / "e2e/cluster/node", "in", node, *words)
+            return self.command(ROOT / "e2e/cluster/node", "in", node, *words, **more)
         return self.kubectl("exec", "-n", "probes", node, "--", "nsenter", "-t1", "-m", "-n", "--", "/usr/bin/env",
-                            "PATH=/usr/sbin:/usr/bin:/sbin:/bin", *words)
+                            "PATH=/usr/sbin:/usr/bin:/sbin:/bin", *words, **more)
 
     def own(self, component, node=None):
         """Pods of Larder."""

@@ -6,6 +6,7 @@ LARDER_KUBERNETES_FULL=1 (make soak) has the long ones at their full size, and h
 import contextlib
 import datetime
 import hashlib
+import itertools
 import json
 import os
 import pathlib
@@ -21,7 +22,7 @@ import urllib.request
 
 import pytest
 
-from harness import ROOT, Origin, free_port, own_folder, random_bytes, wait_for
+from harness import ROOT, Origin, ago, free_port, own_folder, random_bytes, wait_for
 from installed import HAS_LARDER, HERE, IS_OWN, LONG, REGISTRY, Cluster, Space, claim, condition, larder, need_cluster_tools, pod, readme_blocks
 from test_stores import KEYS, Store, programs
 
@@ -66,7 +67,7 @@ def cluster():
 def store(cluster):  # pylint: disable=unused-argument  # its bridge
     with own_folder() as folder:
         (folder / "s3").mkdir()
-        one = Origin(folder / "s3", "--synthetic", f"many/file:1Kx{MANY}", host=HERE)
+        one = Origin(folder / "s3", host=HERE)
         yield one
         one.stop()
 
@@ -78,7 +79,8 @@ def versity(cluster):  # pylint: disable=unused-argument
         for name in "objects", "users":
             (folder / name).mkdir()
         one = Store("versitygw", [programs.versitygw(), "--port", f"{HERE}:{port}", "--keep-alive", "--quiet", "--iam-dir", folder / "users",
-                                  "posix", folder / "objects"], port, folder, host=HERE, ROOT_ACCESS_KEY=KEYS[0], ROOT_SECRET_KEY=KEYS[1])
+                                  "--access-log", folder / "access.log", "posix", folder / "objects"], port, folder, host=HERE,
+                    ROOT_ACCESS_KEY=KEYS[0], ROOT_SECRET_KEY=KEYS[1])
         one.folder = folder / "objects"
         yield one
         one.stop()
@@ -114,6 +116,13 @@ def cached(cluster, node, name):
     return int(json.loads(status)["datasets"][0]["cached_bytes"])
 
 
+def block_egress(cluster, node, port):
+    """What its pods send to that port of this machine is dropped. Returns what ends that, which may be called again."""
+    cluster.inside(node, "nft", f"add table ip egress; add chain ip egress out {{type filter hook forward priority 0;}}; "
+                                f"add rule ip egress out ip daddr {HERE} tcp dport {port} drop")
+    return lambda: cluster.inside(node, "nft", "add table ip egress; delete table ip egress")
+
+
 # ---- a first Dataset ----
 
 
@@ -144,6 +153,8 @@ def test_the_quick_start_of_the_readme(cluster, versity):
 
 def test_helm_test_and_the_nodes(cluster):
     cluster.command("helm", "test", "larder", "-n", "larder", f"--timeout={LONG}s")
+    first = re.search(r"<<END\n(.*)\nEND\n", cluster.command("helm", "get", "notes", "larder", "-n", "larder"), re.S)[1]
+    assert "dry run" in cluster.kubectl("apply", "--dry-run=server", "-f", "-", text=first.replace("YOUR-BUCKET", "bucket"))
     cluster.home.wait("cachenodes", "Ready", "--all")
     wait_for("all nodes to tell their sizes", lambda: cluster.kubectl("get", "cachenodes"), LONG,
              lambda table: len(re.findall(r"^\S+ +True +20Gi +\d+ ", table, re.M)) == len(cluster.nodes))
@@ -237,7 +248,7 @@ def test_a_claim_that_is_deleted_comes_back_and_anothers_stays(store, space):
     assert "deletionTimestamp" not in space.get("pvc/taken")["metadata"]
 
 
-def test_mistakes_are_told_to_the_waiting_pod(cluster, store, versity, space, request):
+def test_mistakes_are_told_to_the_waiting_pod(cluster, store, versity, space, folder, request):
     def wrong(name, keys="keys", **s3):
         return larder("Dataset", name, sources=[{"s3": {"bucket": "bucket", "endpoint": versity.endpoint, **s3}, "secretRef": {"name": keys}}])
 
@@ -247,17 +258,19 @@ def test_mistakes_are_told_to_the_waiting_pod(cluster, store, versity, space, re
     space.apply(wrong("bucket", bucket="bukket"))
     assert "create rolebinding larder-credentials" in space.reason("dataset/bucket", "Ready", "SecretUnavailable")["message"]
     let_secrets_be_read(space)
-    store.fault(match="skewed", status=403, code="RequestTimeTooSkewed")
+    (folder / "late").mkdir()
+    late = Origin(folder / "late", "--require-auth", ":".join(KEYS), host=HERE, before=ago(3600))
+    request.addfinalizer(late.stop)
     for node in cluster.nodes:
-        request.addfinalizer(lambda node=node: cluster.inside(node, "nft", "delete table ip egress"))
-        cluster.inside(node, "nft", f"add table ip egress; add chain ip egress out {{type filter hook forward priority 0;}}; "
-                                    f"add rule ip egress out ip daddr {HERE} tcp dport 9 drop")
+        request.addfinalizer(block_egress(cluster, node, 9))
     began = time.monotonic()
     space.apply(secret("keys", *KEYS), secret("key", "nobody", KEYS[1]), secret("secret", KEYS[0], "wrong"), dataset(store, space, {"a": b"a"}),
                 wrong("key", "key"), wrong("secret", "secret"), wrong("unmade", "unmade"), wrong("endpoint", endpoint=f"http://{HERE}:1"),
-                wrong("blocked", endpoint=f"http://{HERE}:9"), wrong("clock", bucket="skewed", endpoint=store.endpoint))
-    expected = {"bucket": ("SourceNotFound", "HTTP 404", "NoSuchBucket", "bukket"), "key": ("SourceDenied", "HTTP 403", "InvalidAccessKeyId"),
-                "secret": ("SourceDenied", "HTTP 403", "SignatureDoesNotMatch"), "endpoint": ("SourceUnreachable", HERE, "connect"),
+                wrong("blocked", endpoint=f"http://{HERE}:9"), wrong("clock", bucket="skewed", endpoint=late.endpoint))
+    expected = {"bucket": ("SourceNotFound", "HTTP 404", "NoSuchBucket", "bukket", "check bucket and endpoint"),
+                "key": ("SourceDenied", "HTTP 403", "InvalidAccessKeyId", "s3://bucket/", "the store does not know this access key"),
+                "secret": ("SourceDenied", "HTTP 403", "SignatureDoesNotMatch", "s3://bucket/", "the secret key is wrong"),
+                "endpoint": ("SourceUnreachable", HERE, "connect"),
                 "blocked": ("SourceUnreachable", HERE, "imeout"), "clock": ("SourceDenied", "HTTP 403", "RequestTimeTooSkewed", "skewed", "set this machine's clock"),
                 "unmade": ("SecretUnavailable", "Secret", "unmade")}
     space.apply(*(pod(f"of-{name}", claim(name), cluster.nodes[i % 3]) for i, name in enumerate(expected)),
@@ -272,13 +285,35 @@ def test_mistakes_are_told_to_the_waiting_pod(cluster, store, versity, space, re
             continue
         assert all(word in space.reason(f"dataset/{name}", "Ready", reason)["message"] for word in words)
         assert space.told(name, *words)
+    space.wait("dataset/bucket", "Synced=false")
+    space.wait("dataset/data", "Synced")
     assert space.told("folder", "NotFound", 'has no folder "none"')
     assert space.told("typo", "InvalidArgument", 'did you mean "subPath"?')
     assert space.told("nameless", "NotFound", f"there is no dataset {space.name}/none")
     assert space.told("foreign", "a dataset of its pod's namespace")
     assert {one["status"]["phase"] for one in space.all("pods")} == {"Pending"}
     space.kubectl("delete", "pods,datasets", "--all", "--wait=false")
-    store.heal()
+
+
+def test_one_node_without_a_way_to_the_store_tells_its_pods_and_serves_what_it_has(cluster, store, space, request):
+    node, other = cluster.nodes[2], cluster.nodes[0]
+    space.apply(dataset(store, space, {"warm": b"warm", "far/cold": b"cold"}), larder("DataLoad", "warm", dataset="data", paths=["warm"],
+                                                                                     nodeSelector={"kubernetes.io/hostname": node}))
+    space.wait("dataload/warm", "Complete")
+    unblock = block_egress(cluster, node, store.port)
+    request.addfinalizer(unblock)
+    began = time.monotonic()
+    space.apply(pod("cut", claim("data"), node), pod("well", claim("data"), other))
+    report(space.told("cut", f"only what node {node} has cached", "no answer from the store", "that the pods of larder-node may reach it"))
+    within(30, began, "the pod was told that its node alone is cut off")
+    space.wait("dataset/data", "Degraded")
+    assert space.reason("dataset/data", "Degraded", "SourceUnreachable")["message"].startswith(f"node {node}: ")
+    space.wait("pods", "Ready", "--all")
+    assert (space.sh("cut", "cat /data/warm"), space.sh("well", "cat /data/far/cold")) == ("warm", "cold")
+    unblock()
+    space.reason("dataset/data", "Degraded", "Healthy")
+    assert space.sh("cut", "cat /data/far/cold") == "cold"
+    assert not [message for message in space.events("well") if "no answer" in message]
 
 
 def test_another_namespace_reads_by_a_grant_alone(cluster, store, space):
@@ -317,6 +352,7 @@ def test_a_dataset_in_use_names_its_pods_and_then_leaves_nothing(cluster, store,
     space.wait("pod/user")
     space.sh("user", "cat /data/a")
     space.kubectl("delete", "dataset/data", "--wait=false")
+    space.wait("dataset/data", "InUse")
     assert space.reason("dataset/data", "InUse", "PodsRemain")["message"].endswith(f": {space.name}/user")
     assert space.sh("user", "cat /data/cold") == "cold"
     space.kubectl("delete", "pod/user")
@@ -380,7 +416,8 @@ def test_loads_that_fail_or_wait_say_why(cluster, store, space):
     space.apply(larder("DataLoad", "held", dataset="data"), dataset(store, space, {"a": b"a"}, "later"))
     space.wait("dataload/twice", "Complete", "dataload/held", "dataload/early", "dataload/yearly")
     assert space.get("dataload/twice")["status"]["attempts"] >= 2
-    assert space.reason("dataset/ahead", "Warm", "Done")["status"] == "True"
+    space.wait("dataset/ahead", "Warm")
+    assert condition(space.get("dataset/ahead"), "Warm")["reason"] == "Done"
 
 
 def test_the_plugin_loads_lists_and_examines(cluster, store, space):
@@ -451,8 +488,19 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
                        check=True, capture_output=True)
 
     versity.client.create_bucket(Bucket="rotated")
-    for name in "old", "new":
-        versity.client.put_object(Bucket="rotated", Key=name, Body=name.encode())
+    versity.client.put_object(Bucket="rotated", Key="old", Body=b"old")
+    for n in range(3000):  # each alone in its folder, so that none is fetched ahead
+        (versity.folder / f"rotated/{n}").mkdir()
+        (versity.folder / f"rotated/{n}/cold").write_text(str(n))
+    numbers = itertools.count()
+
+    def reader_of_a_cold_file():
+        """As the store has noted it. A read that fails ends the test."""
+        n = next(numbers)
+        assert space.sh("reader", f"cat /data/{n}/cold") == str(n)
+        line = wait_for("its request", lambda: re.search(rf" (user\d) .*/rotated/{n}/cold", (versity.folder.parent / "access.log").read_text()), LONG)
+        return line[1]
+
     for n, canary in enumerate(canaries):
         admin("create-user", "-a", f"user{n}", "-s", canary, "-r", "admin")
     let_secrets_be_read(space)
@@ -460,12 +508,14 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
     space.apply(secret("keys", "user0", canaries[0]), larder("Dataset", "data", sources=[source]), pod("reader", claim("data"), cluster.nodes[0]))
     space.wait("pod/reader")
     assert space.sh("reader", "cat /data/old") == "old"
+    assert reader_of_a_cold_file() == "user0"
     began = time.monotonic()
     space.apply(secret("keys", "user1", canaries[1]))
+    wait_for("the new keys", reader_of_a_cold_file, LONG, lambda user: user == "user1")
+    within(30, began, "new keys were used")
     admin("delete-user", "-a", "user0")
     versity.client.delete_object(Bucket="rotated", Key="old")  # it can only come from the cache
-    wait_for("the new keys", lambda: space.sh("reader", "cat /data/new", check=None), LONG, lambda text: text == "new")
-    within(30, began, "new keys were used")
+    assert [reader_of_a_cold_file() for _ in range(3)] == ["user1"] * 3
     assert space.sh("reader", "cat /data/old") == "old"
     assert "canary-" not in cluster.kubectl("get", "larder,events", "-A", "-o", "json")
     if not IS_OWN:
@@ -473,8 +523,15 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
     for pid in [pid for name in ("master", "operator", "node", "csi") for one in cluster.own(name) for pid in cluster.pids(one)]:
         assert re.search(r"^Max core file size +0 +0 ", pathlib.Path(f"/proc/{pid}/limits").read_text(encoding="utf-8"), re.M)
     places = [path for pattern in ("var/log/pods", "mnt", "var/lib/larder/kubernetes") for path in cluster.run.glob(f"nodes/*/{pattern}")]
-    found = subprocess.run(["grep", "-rlaE", r"canary-|eyJhbGci", *places], capture_output=True, text=True, check=False)
-    assert (found.returncode, found.stdout) == (1, "") and len(places) == 3 * len(cluster.nodes)
+    operator = cluster.own("operator")[0]
+    (masters,) = [word for word in operator["spec"]["containers"][0]["args"] if word.startswith("--masters=")]
+    cluster.home.kubectl("exec", operator["metadata"]["name"], "--", "larder", "master", "snapshot", masters)
+
+    def files_with(pattern):
+        return subprocess.run(["grep", "-rlaE", pattern, *places], capture_output=True, text=True, check=False).stdout.split()
+
+    assert {"log", "snapshots"} <= {pathlib.Path(path).parent.name for path in files_with("rotated")}  # so it is there that grep looks
+    assert files_with("canary-|eyJhbGci") == [] and len(places) == 3 * len(cluster.nodes)
 
 
 def test_accounts_have_the_rights_that_are_written_down(cluster):
@@ -568,6 +625,15 @@ def kill(cluster, pods):
             os.kill(pid, signal.SIGKILL)
 
 
+def leader(cluster, name):
+    """The pod of a master or operator that says so; None: none does."""
+    for one in cluster.own(name):
+        page = cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{one['metadata']['name']}:7079/proxy/metrics")
+        if f"\nlarder_{name}_is_leader 1\n" in page:
+            return one
+    return None
+
+
 def test_pods_read_on_whatever_is_restarted(cluster, store, space):
     rng = random.Random(SEED)
     report(f"seed {SEED}")
@@ -577,7 +643,8 @@ def test_pods_read_on_whatever_is_restarted(cluster, store, space):
             cluster.script("node", "start", cluster.nodes[1], program)
         until, kills = time.monotonic() + 600 * FULL, 0
         while kills < 2 or time.monotonic() < until:
-            victim = rng.choice(cluster.own(("master", "operator")[kills % 2]))
+            name = ("master", "operator")[kills % 2]
+            victim = wait_for("one that leads", lambda name=name: leader(cluster, name), LONG) if kills < 2 else rng.choice(cluster.own(name))
             kill(cluster, [victim])
             cluster.home.kubectl("delete", "pod", victim["metadata"]["name"])  # else the kubelet waits ever longer
             cluster.settle()
@@ -637,32 +704,42 @@ def test_a_node_is_drained_and_one_without_the_driver_says_so(cluster, store, sp
     cluster.settle()
 
 
-def test_a_load_outlives_its_node_and_the_node_comes_back(cluster, store, space):
+def test_a_load_outlives_its_node_and_the_node_comes_back(cluster, store, space, folder, request):
     cluster.need_own()
-    source = {"s3": {"bucket": "many", "endpoint": store.endpoint}, "anonymous": True}
+    (folder / "many").mkdir()
+    many = Origin(folder / "many", "--synthetic", f"many/file:1Kx{MANY}", host=HERE)
+    request.addfinalizer(many.stop)
+    source = {"s3": {"bucket": "many", "endpoint": many.endpoint}, "anonymous": True}
     space.apply(larder("Dataset", "many", sources=[source]))
     (home,) = [one["metadata"]["name"] for one in wait_for("a label", lambda: space.all("nodes", f"-l{space.name}.home.larder.dev/many"), LONG)]
     space.apply(dataset(store, space, {"a": b"back"}), pod("there", claim("data"), home))
     space.wait("pod/there")
     first = space.get("pod/there")["status"]["containerStatuses"][0]["containerID"]
-    space.apply(larder("DataLoad", "all", dataset="many", bandwidth=MANY * 1024 // (60 if FULL else 8)))
-    seen = []
+    seen, listed = [], many.stats()["bytes"]
 
     def percent(found):
-        seen.append(found.get("status", {}).get("percent", 0))
-        return seen[-1]
+        seen.append(found.get("status", {}))
+        return seen[-1].get("percent", 0)
 
-    space.until("dataload/all", lambda found: percent(found) >= 40)
-    cluster.script("node", "off", home)
-    assert seen[-1] < 100
-    status = space.until("dataload/all", lambda found: percent(found) == 100)["status"]
-    assert seen == sorted(seen)
+    with held(cluster, store, cluster.space("beside"), next(node for node in cluster.nodes if node != home)) as result:
+        space.apply(larder("DataLoad", "all", dataset="many", bandwidth=MANY * 1024 // (60 if FULL else 25)))
+        space.until("dataload/all", lambda found: percent(found) >= (45 if FULL else 20))
+        assert seen[-1]["bytesPerSecond"] > 0 and seen[-1]["remaining"]
+        cluster.script("node", "off", home)
+        sent = many.stats()["bytes"] - listed
+        status = space.until("dataload/all", lambda found: percent(found) == 100)["status"]
+        space.reason(f"cachenode/{home}", "Ready", "Lost")
+        cluster.script("node", "on", home)
+        space.until("pod/there", lambda found: found["status"]["containerStatuses"][0].get("containerID") != first
+                    and found["status"]["containerStatuses"][0]["ready"])
+    report(f"the node of a load of {MANY} objects went off at {sent * 100 // (MANY * 1024)} %, and came back, beside a reader: {result}")
+    assert sent < MANY * 1024
+    percents = [one.get("percent", 0) for one in seen]
+    assert percents == sorted(percents)
     assert [status[name] for name in ("objects", "objectsDone", "bytes", "bytesDone")] == [MANY, MANY, MANY * 1024, MANY * 1024]
-    space.reason(f"cachenode/{home}", "Ready", "Lost")
-    cluster.script("node", "on", home)
-    space.until("pod/there", lambda found: found["status"]["containerStatuses"][0].get("containerID") != first and found["status"]["containerStatuses"][0]["ready"])
     assert space.sh("there", "cat /data/a") == "back"
     space.wait(f"cachenode/{home}")
+    space.kubectl("delete", "dataset/many", "--wait=false")
     cluster.settle()
 
 
@@ -686,10 +763,11 @@ def test_nothing_was_refused_and_the_end_leaves_nothing(cluster, store, space):
                  "clusterroles,clusterrolebindings,storageclasses,mutatingadmissionpolicies,mutatingadmissionpolicybindings")
         names = [name for name in cluster.home.kubectl("get", kinds, "-o", "name").split() if "larder" in name]
         names += re.findall(r"\S*larder\.dev\S*", cluster.kubectl("get", "nodes,csinodes,pv,pvc", "-A", "-o", "jsonpath={..labels} {..drivers} {..csi}"))
-        for node in cluster.nodes:
+        names += [label for label in cluster.home.get("namespace/larder")["metadata"]["labels"] if "pod-security" in label]
+        for node in cluster.nodes:  # what goes while find looks at it is an error, whose words count as a name
             names += re.findall(r".* - \S+ larder.*", cluster.inside(node, "cat", "/proc/1/mountinfo")) + cluster.mounts(node)
-            names += cluster.inside(node, "find", "/var/lib/kubelet", "-type", "s", "-name", "*larder*").split()
-            names += cluster.inside(node, "find", "/var/lib/larder", "/run/larder", "-mindepth", "2").split()
+            names += cluster.inside(node, "find", "/var/lib/kubelet", "-path", "*/pods", "-prune", "-o", "-type", "s", "-path", "*larder*", "-print", check=None).split()
+            names += cluster.inside(node, "find", "/var/lib/larder", "/run/larder", "-mindepth", "2", check=None).split()
         return names
 
     wait_for("all of Larder to go", left, LONG, lambda names: not names)

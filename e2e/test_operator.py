@@ -7,13 +7,18 @@ LARDER_KUBERNETES_FULL=1 (make soak) has the many Datasets at their full number,
 import collections
 import concurrent.futures
 import contextlib
+import http.client
+import http.server
 import itertools
 import json
 import os
+import pathlib
 import re
+import signal
 import subprocess
 import threading
 import time
+import urllib.parse
 
 import pytest
 import yaml
@@ -28,6 +33,7 @@ from test_certificates import request as key_request
 from test_cluster import write
 from test_crds import CRDS, MISTAKES, fields_of, schema_of
 from test_masters import api, grpc  # noqa: F401
+from test_stores import start as start_store
 
 pytestmark = pytest.mark.cluster
 FULL = os.environ.get("LARDER_KUBERNETES_FULL") == "1"
@@ -126,6 +132,22 @@ class Operator:
                 "operator", "--kubernetes", self.proxy.url, "--account", self.folder, "--lease=larder/larder-operator", "--holder", self.name,
                 "--masters", self.plane.masters, "--certify", self.plane.desk, "--identity", self.folder / "identity",
                 "--token", self.folder / "proof", "--trust", self.plane.group.authority.ca / "ca.crt", *self.words)
+
+    def replace(self):
+        """kill -9, and the next process of its pod."""
+        with self.lock:
+            self.process.kill()
+            self.process.wait()
+            self.proxy.cut()
+            self.start()
+
+    def spare(self):
+        """Nothing harms it any more. Returns once its present process knows how to end."""
+        with self.lock:
+            self.proxy.treat = harmless
+        status = pathlib.Path(f"/proc/{self.process.pid}/status")
+        wait_for("the last one to await its end", lambda: re.search(r"SigBlk:\s+(\w+)", status.read_text(encoding="utf-8"))[1], LONG,
+                 lambda mask: int(mask, 16) >> (signal.SIGTERM - 1) & 1)
 
     def writes(self, since=0.0):
         return [one for one in self.proxy.requests if one.writes and not one.is_of_lease and one.at >= since]
@@ -270,17 +292,52 @@ def test_killed_at_each_of_its_writes_it_brings_all_about_once(plane, start, whe
             if when == "after":
                 call.forward()
             fatal.append(asked)
-            operator.process.kill()
-            operator.process.wait()
-            operator.proxy.cut()
-            operator.start()
+            operator.replace()
     operator.proxy.treat = kill
     live_through_a_dataset(plane)
-    wait_for("the last one to hold the Lease", lambda: plane.log("operator").count("holds the Lease") > len(fatal), LONG)
+    operator.spare()
     print(f"\nkubernetes: the operator was killed {when} {len(fatal)} writes")
     for method, part in [("PATCH", "/persistentvolumes/"), ("PATCH", "/persistentvolumeclaims/"), ("DELETE", "/persistentvolumes/"),
                          ("DELETE", "/persistentvolumeclaims/"), ("PATCH", "/datasets/data/status"), ("PATCH", "/dataloads/load/status")]:
         assert any(one[0] == method and part in one[1] for one in fatal), (method, part, fatal)
+
+
+def test_killed_at_each_of_its_other_calls_it_brings_all_about_once(plane, start):
+    """It dies before the answer to each list, watch, read and call for the Lease that none has died of yet. At full size that begins anew
+    after every fifth write, so that they are met with the objects in each of their states."""
+    operator, fatal, met, writes = start(), [], set(), itertools.count(1)
+
+    def kill(call, request):
+        asked = request.method, request.path, request.watches
+        with operator.lock:
+            if operator.proxy.treat is kill and asked not in met and (not request.writes or request.is_of_lease):
+                call.forward()
+                met.add(asked)
+                fatal.append(asked)
+                operator.replace()
+                return
+            begins_anew = FULL and operator.proxy.treat is kill and request.writes and not request.is_of_lease and next(writes) % 5 == 0
+            if begins_anew:
+                call.forward()
+                met.clear()
+                operator.replace()
+                return
+        call.pass_on()
+    with operator.lock:
+        operator.proxy.treat = kill
+        operator.replace()
+    live_through_a_dataset(plane)
+    operator.spare()
+    print(f"\nkubernetes: the operator was killed at {len(fatal)} other calls, of {len(set(fatal))} kinds")
+    assert {("GET", LEASE, False), ("PATCH", LEASE, False), ("GET", f"{OURS}/datasets", True)} <= set(fatal), fatal
+
+
+def test_one_that_ends_before_it_has_seen_that_the_lease_is_its_own_gives_it_up(plane, start):
+    """As the next process of a pod that was killed. The fixture looks at the Lease."""
+    operator = start(lambda call, request: call.refuse(500) if request.is_of_lease else call.pass_on())
+    plane.kube.ask("PATCH", LEASE, {"spec": {"holderIdentity": operator.name}})
+    wait_for("it to ask in vain", lambda: any(one.is_of_lease for one in operator.proxy.requests), LONG)  # then it rests for a second
+    operator.spare()
 
 
 def test_one_that_cannot_renew_the_lease_has_stopped_writing_when_the_next_takes_it(plane, start):
@@ -329,6 +386,110 @@ def test_a_dataset_made_again_while_no_operator_runs_does_not_keep_the_old_versi
     for path in paths:
         plane.kube.ask("DELETE", path)
     slowly("both to go", lambda: plane.at_master(home)[0], lambda left: not left)
+
+
+class Sts(http.server.BaseHTTPRequestHandler):
+    """Before moto's, which believes any token: has the API server review it, as Amazon would by its keys. Keys live for 20 s."""
+
+    def do_POST(self):
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        form = dict(urllib.parse.parse_qsl(body.decode()))
+        review = self.server.kube.ask("POST", "/apis/authentication.k8s.io/v1/tokenreviews",
+                                      {"spec": {"token": form["WebIdentityToken"], "audiences": ["sts.amazonaws.com"]}})
+        self.server.tokens.append(form["WebIdentityToken"])
+        if self.server.trusts.get(form["RoleArn"]) == review["status"]["user"]["username"]:
+            with contextlib.closing(http.client.HTTPConnection(self.server.moto.removeprefix("http://"), timeout=LONG)) as moto:
+                moto.request("POST", "/", body, {"Content-Type": self.headers["Content-Type"]})
+                status, text = 200, moto.getresponse().read().decode()
+            text = re.sub("(?<=<Expiration>)[^<]*", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 20)), text)
+            self.server.keys.append(re.search("<SecretAccessKey>([^<]*)", text)[1])
+        else:
+            status, text = 403, "<ErrorResponse><Error><Code>AccessDenied</Code><Message>Not authorized</Message></Error></ErrorResponse>"
+        self.send_response(status)
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture
+def sts(plane, folder, monkeypatch):
+    """With a store, which has one object."""
+    store = start_store("moto", folder)
+    try:
+        store.put("a", b"bytes")
+        with http.server.HTTPServer(("127.0.0.1", 0), Sts) as server, concurrent.futures.ThreadPoolExecutor(1) as pool:
+            server.kube, server.moto, server.trusts, server.tokens, server.keys = plane.kube, store.endpoint, {}, [], []
+            monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://127.0.0.1:{server.server_port}")
+            monkeypatch.setenv("no_proxy", "127.0.0.1")
+            pool.submit(server.serve_forever, 0.05)
+            yield server
+            server.shutdown()
+    finally:
+        store.stop()
+
+
+def test_a_service_account_becomes_keys_step_by_step_and_they_are_renewed(plane, sts, start):
+    kube, home, role = plane.kube, plane.namespace(), "arn:aws:iam::123456789012:role/reader"
+    operator, store = start(), {"s3": {"bucket": "bucket", "endpoint": sts.moto}}
+    path = plane.make(home, "Dataset", "data", sources=[store])
+
+    def told(words):
+        return slowly(words, lambda: condition(kube.ask("GET", path), "Ready").get("message", ""), lambda message: words in message)
+
+    told("the nodes lend their own identity only with credentials.nodeIdentity")
+    kube.ask("PATCH", path, {"spec": {"sources": [{**store, "serviceAccountName": "reader"}]}})
+    kube.command("bash", "-ec", told("may not act as service account reader").split("let it: ")[1])
+    told(f"service account {home}/reader: it is not there")
+    kube.account(home, "reader")
+    kube.command("bash", "-ec", told("it names no role").split("; ")[1].replace("ARN", role))
+    assert "HTTP 403" in told(f"role {role} must trust system:serviceaccount:{home}:reader")
+    sts.trusts[role] = f"system:serviceaccount:{home}:reader"
+    assert plane.until(path, "Ready")["status"]["files"] == 1
+    wait_for("new keys", lambda: len(sts.keys) > 1, LONG)
+    node = Patient(plane.group, plane.api, "node", "n1")
+    node.stub(plane.group.masters[1])
+    vault = plane.api[1].VaultStub(node.channels[plane.masters])
+    wish = plane.api[0].VaultPullRequest(wants=[plane.api[0].Want(dataset=f"{home}/data", secret="account:reader")])
+    slowly("the master to have them", lambda: next(vault.Pull(wish, timeout=LONG)).SerializeToString(), lambda held: sts.keys[-1].encode() in held)
+    said = plane.log("operator") + plane.log("node") + plane.log("master-1") + kube.kubectl("get", "datasets,events", "-n", home, "-o", "json")
+    assert not [one for one in sts.tokens + sts.keys if one in said]
+    kube.ask("DELETE", path)
+    slowly("it to go", lambda: plane.at_master(home)[0], lambda left: not left)
+    operator.proxy.requests[:] = [one for one in operator.proxy.requests if "/serviceaccounts/reader" not in one.path]  # refused at first
+
+
+def test_where_a_watch_brings_what_there_is_nothing_is_listed_and_of_nodes_and_pods_it_brings_metadata(plane, start):
+    """With KETCD the API server offers that by itself."""
+    def offer(call, request):
+        if "sendInitialEvents" in request.query and "KETCD" not in os.environ:
+            call.list_by_events()
+        else:
+            call.pass_on()
+    home = plane.namespace()
+    path = plane.dataset(home, "before")
+    operator = start(offer)
+    plane.until(path, "Ready")
+    plane.kube.ask("DELETE", path)
+    live_through_a_dataset(plane)
+    reads = [one for one in operator.proxy.requests if not one.writes]
+    assert [one for one in reads if one.path in (f"{OURS}/datasets", "/api/v1/nodes", "/api/v1/persistentvolumes") and not one.watches] == []
+    assert {"as=PartialObjectMetadata" in one.accept for one in reads if one.path in ("/api/v1/nodes", "/api/v1/pods")} == {True}
+
+
+def test_a_warning_that_comes_again_is_counted_in_its_event(plane, start):
+    home = plane.namespace()
+    start()
+    path = plane.dataset(home, "data")
+    for _ in range(2):
+        for include, kind in (["[a"], "Stalled"), ([], "Ready"):
+            plane.kube.ask("PATCH", path, {"spec": {"sources": [{"file": {"path": str(plane.folder / "src")}, "include": include}]}})
+            plane.until(path, kind)
+    events = plane.all(f"/apis/events.k8s.io/v1/namespaces/{home}/events")
+    assert [one["series"]["count"] for one in events if one["reason"] == "Invalid"] == [2]
+    plane.kube.ask("DELETE", path)
+    slowly("it to go", lambda: plane.at_master(home)[0], lambda left: not left)
 
 
 # What `kubectl get -o wide` shows of those of the next test, but for their age.
