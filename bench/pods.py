@@ -28,6 +28,7 @@ NODE = "n1"
 TIER = "/var/lib/larder/cache"
 DATASETS = 10
 STARTS = 3  # of each kind in a round
+READ_ROUNDS = 3  # for each that is asked for: single ones differ by a tenth, and the worst of three medians is judged
 CROWD = 50
 REST_S = 120
 
@@ -108,7 +109,8 @@ def hot(ctx, mode, *how):
             raise RuntimeError(f"wrong bytes: {both} differ")
         return both
 
-    return hots.figure(types.SimpleNamespace(read=read, rounds=ctx.rounds, ours=ctx.ours, theirs=ctx.theirs), files, ("--mode", mode), *how)
+    in_pod = types.SimpleNamespace(read=read, rounds=READ_ROUNDS * ctx.rounds, ours=ctx.ours, theirs=ctx.theirs)
+    return hots.figure(in_pod, files, ("--mode", mode), *how)
 
 
 # ---- starts ----
