@@ -116,6 +116,7 @@ static grpc_arg integer(const char *key, int value)
 static grpc_channel *make_channel(const char *address, grpc_channel_credentials *credentials, bool secure)
 {
 	grpc_arg args[] = {
+		integer(GRPC_ARG_ENABLE_HTTP_PROXY, 0), /* that of the environment is for stores */
 		integer(GRPC_ARG_MAX_RECEIVE_MESSAGE_LENGTH, RPC_MESSAGE_MAX),
 		integer(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 500),
 		integer(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 50),
@@ -126,7 +127,7 @@ static grpc_channel *make_channel(const char *address, grpc_channel_credentials 
 		integer(GRPC_ARG_KEEPALIVE_TIMEOUT_MS, PING_TIMEOUT_MS),
 		integer(GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0),
 	};
-	grpc_channel_args channel = {.num_args = secure ? LENGTH(args) : 4, .args = args};
+	grpc_channel_args channel = {.num_args = secure ? LENGTH(args) : 5, .args = args};
 
 	return grpc_channel_create(address, credentials, &channel);
 }
