@@ -199,6 +199,10 @@ void reach_run(struct node_dataset *d);
 /* The secret as told last, or NULL. datasets.lock is held. */
 struct told_secret *secrets_find(struct datasets *all, const char *namespace_, const char *name);
 
+/* Forgets the credentials of @d, which is deleted, unless another names them: the next owner of its namespace must not find them.
+ * datasets.lock is held. */
+void secrets_drop_of(struct node_dataset *d);
+
 void told_secret_free(struct told_secret *t); /* wipes it */
 
 /* ---- saved.c ---- */

@@ -218,6 +218,7 @@ int datasets_delete(struct datasets *all, const char *namespace_, const char *na
 		d->deleted = d->deleting = true;
 		d->refs++;
 		all->count--;
+		secrets_drop_of(d);
 		saved_write(all);
 	}
 	(void)pthread_mutex_unlock(&all->lock);

@@ -175,6 +175,20 @@ static void a_dataset_waits_for_its_secret_and_goes_on_when_it_comes(void **stat
 	datasets_unref(d);
 }
 
+static void the_next_dataset_does_not_find_the_secret_of_one_that_was_deleted(void **state)
+{
+	struct test_node *t = *state;
+	char text[600];
+
+	assert_int_equal(test_put(t, 1, NULL, secret, "first"), 0);
+	assert_int_equal(test_put(t, 1, NULL, secured), 0);
+	assert_int_equal(datasets_delete(t->datasets, "default", "s", NULL), 0);
+	assert_int_equal(test_put(t, 2, NULL, secured), 0);
+	CLEANUP(datasets_unref) struct node_dataset *d = test_find(t, "default/s");
+	status_message(d, text, sizeof text);
+	assert_string_equal(text, "waiting for Secret default/keys");
+}
+
 /* ---- quotas of namespaces ---- */
 
 #define IN(namespace) "x, namespace: " namespace
@@ -262,6 +276,7 @@ int main(void)
 		T(a_mounted_dataset_is_not_deleted),
 		T(a_new_worker_knows_what_the_former_was_told_and_has_its_heads_at_once),
 		T(a_dataset_waits_for_its_secret_and_goes_on_when_it_comes),
+		T(the_next_dataset_does_not_find_the_secret_of_one_that_was_deleted),
 		T(quotas_bind_the_datasets_of_their_namespaces_also_in_a_new_worker),
 #undef T
 	};
