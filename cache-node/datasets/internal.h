@@ -188,7 +188,7 @@ struct source_set *source_set_free(struct source_set *set, struct cache *cache);
 
 /* ---- reach.c ---- */
 
-/* The spec is another: so may its stores be. node_dataset.lock is held. */
+/* What is known may be out of date: the spec is another, or a listing has succeeded. node_dataset.lock is held. */
 void reach_forget(struct node_dataset *d);
 
 /* Asks the stores, as is due. node_dataset.lock is held and given up meanwhile. */

@@ -84,6 +84,7 @@ static void note_result(struct node_dataset *d, const struct sync_result *result
 	d->message_text[0] = 0;
 	d->last_error = 0;
 	d->retry_ns = 0;
+	reach_forget(d);
 }
 
 /* A dataset that has a version stays ready; status says what went wrong. */
