@@ -629,7 +629,7 @@ def leader(cluster, name):
     """The pod of a master or operator that says so; None: none does."""
     for one in cluster.own(name):
         page = cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{one['metadata']['name']}:7079/proxy/metrics")
-        if f"\nlarder_{name}_is_leader 1\n" in page:
+        if re.search(rf"^larder_{name}_is_leader\S* 1$", page, re.M):
             return one
     return None
 
