@@ -422,7 +422,9 @@ def sts(plane, folder, monkeypatch):
         with http.server.HTTPServer(("127.0.0.1", 0), Sts) as server, concurrent.futures.ThreadPoolExecutor(1) as pool:
             server.kube, server.moto, server.trusts, server.tokens, server.keys = plane.kube, store.endpoint, {}, [], []
             monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://127.0.0.1:{server.server_port}")
-            monkeypatch.setenv("no_proxy", "127.0.0.1")
+            monkeypatch.setenv("https_proxy", "http://127.0.0.1:1")  # not on the way to the masters
+            for name in "http_proxy", "no_proxy":
+                monkeypatch.delenv(name, raising=False)
             pool.submit(server.serve_forever, 0.05)
             yield server
             server.shutdown()

@@ -176,7 +176,7 @@ static int fetch(struct fetcher *f, struct wanted *w)
 	w->why = (struct err){0};
 	if (r)
 		(void)err_set(&w->why, r, "%s", err_words(&err, r));
-	w->due_ns = clock_mono_ns() + (r ? AGAIN_NS : FETCH_EVERY_NS);
+	w->due_ns = clock_mono_ns() + (r && r != -EKEYREJECTED ? AGAIN_NS : FETCH_EVERY_NS);
 	return r;
 }
 

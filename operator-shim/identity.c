@@ -44,6 +44,8 @@ static int exchange(const struct account *a, const char *role, struct aws_keys *
 	if (r)
 		return r;
 	r = aws_chain_exchange(role, json_text(answer, "status.token"), STS_MS, ret, err);
+	if (r == -EACCES && !strstr(err->text, "AccessDenied"))
+		return err_set(err, -EKEYREJECTED, "%s", err->text);
 	if (r == -EACCES)
 		return err_wrap(err, -EKEYREJECTED, "role %.120s must trust system:serviceaccount:%s:%s",
 				role, a->namespace_, a->name);

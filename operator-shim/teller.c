@@ -260,8 +260,12 @@ static bool tell_all(struct teller *t)
 
 int64_t teller_run(struct teller *t, bool whole, int64_t now_ns)
 {
+	int64_t began_ns = clock_mono_ns();
+
 	if (t->fetcher)
 		fetcher_run(t->fetcher);
+	int64_t fetched_ns =
+		clock_mono_ns() - began_ns; /* however long, the operator gets its time for all else */
 	bool well = ask(t, whole) && tell_all(t);
 	/* What a former operator gave may stand in a file that cannot be read. */
 	feeder_keep(t->feeder, is_anywhere, whole ? may_be_anywhere : NULL, t);
@@ -269,7 +273,7 @@ int64_t teller_run(struct teller *t, bool whole, int64_t now_ns)
 	if (!well)
 		return clock_mono_ns() + back_off(t);
 	t->backoff_ns = 0;
-	return now_ns + ASK_EVERY_NS;
+	return now_ns + fetched_ns + ASK_EVERY_NS;
 }
 
 bool teller_has_told(const struct teller *t)
