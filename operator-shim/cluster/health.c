@@ -107,7 +107,8 @@ static bool has_account_trouble(const struct controller *c, const char *home, co
 			ret->text, sizeof ret->text,
 			"Larder may not act as service account %s; let it: kubectl -n %s create role larder-account-%s "
 			"--verb=get,create --resource=serviceaccounts,serviceaccounts/token --resource-name=%s && "
-			"kubectl -n %s create rolebinding larder-account-%s --role=larder-account-%s --serviceaccount=%.*s:larder-operator",
+			"kubectl -n %s create rolebinding larder-account-%s --role=larder-account-%s "
+			"--serviceaccount=%.*s:larder-operator",
 			name, home, name, name, home, name, name, (int)strcspn(own, "/"), own);
 	else
 		(void)snprintf(ret->text, sizeof ret->text, "service account %s/%s: %s", home, name,
