@@ -135,8 +135,8 @@ def test_the_quick_start_of_the_readme(cluster, versity):
     default = Space(cluster, "default")
     said = cluster.command("bash", "-ec", readme_blocks()[1], REGISTRY=REGISTRY, KEY=KEYS[0], SECRET=KEYS[1], BUCKET="bucket",
                            ENDPOINT=versity.endpoint)
-    sums = {path: digest for digest, path in re.findall(r"^([0-9a-f]{64})  \./(.*)$", said, re.M)}
-    assert sums == {path: hashlib.sha256(data).hexdigest() for path, data in files.items()}
+    sums = "".join(f"{hashlib.sha256(files[path]).hexdigest()}  ./{path}\n" for path in sorted(files))
+    assert said.endswith(f"{hashlib.sha256(sums.encode()).hexdigest()}  -\n"), said
     assert re.search(r"NAME +READY +SIZE +CACHED% +VERSION +AGE\nfirst +True +\d+Mi +\d+ +1 ", said), said[:900]
     size = sum(map(len, files.values()))
     first = default.until("dataset/first", lambda found: found["status"]["cachedPercent"] == 100 and found["status"]["bytesFrom"]["source"] >= size)
@@ -489,16 +489,15 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
 
     versity.client.create_bucket(Bucket="rotated")
     versity.client.put_object(Bucket="rotated", Key="old", Body=b"old")
-    for n in range(3000):  # each alone in its folder, so that none is fetched ahead
-        (versity.folder / f"rotated/{n}").mkdir()
-        (versity.folder / f"rotated/{n}/cold").write_text(str(n))
-    numbers = itertools.count()
+    for n in range(1000, 5000):
+        (versity.folder / f"rotated/cold-{n}").write_text(str(n))
+    numbers = itertools.count(4999, -1)  # backwards, for what follows a file is fetched ahead
 
     def reader_of_a_cold_file():
         """As the store has noted it. A read that fails ends the test."""
         n = next(numbers)
-        assert space.sh("reader", f"cat /data/{n}/cold") == str(n)
-        line = wait_for("its request", lambda: re.search(rf" (user\d) .*/rotated/{n}/cold", (versity.folder.parent / "access.log").read_text()), LONG)
+        assert space.sh("reader", f"cat /data/cold-{n}") == str(n)
+        line = wait_for("its request", lambda: re.search(rf" (user\d) .*/rotated/cold-{n} ", (versity.folder.parent / "access.log").read_text()), LONG)
         return line[1]
 
     for n, canary in enumerate(canaries):
