@@ -13,7 +13,7 @@
 
 #define WAIT_NS  (120 * NS_PER_S)
 #define CALL_NS  (10 * NS_PER_S)
-#define SWEEP_NS (60 * NS_PER_S)
+#define SWEEP_NS (240 * NS_PER_S) /* a full tier takes its time; helm waits for five minutes */
 #define LOOK_MS  200
 
 #define LABEL_POD_SECURITY "pod-security.kubernetes.io/enforce"
