@@ -522,7 +522,7 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
     for pid in [pid for name in ("master", "operator", "node", "csi") for one in cluster.own(name) for pid in cluster.pids(one)]:
         assert re.search(r"^Max core file size +0 +0 ", pathlib.Path(f"/proc/{pid}/limits").read_text(encoding="utf-8"), re.M)
     places = [path for pattern in ("var/log/pods", "mnt", "var/lib/larder/kubernetes") for path in cluster.run.glob(f"nodes/*/{pattern}")]
-    operator = cluster.own("operator")[0]
+    operator = wait_for("the operator that has a certificate", lambda: leader(cluster, "operator"), LONG)
     (masters,) = [word for word in operator["spec"]["containers"][0]["args"] if word.startswith("--masters=")]
     cluster.home.kubectl("exec", operator["metadata"]["name"], "--", "larder", "master", "snapshot", masters)
 
@@ -755,7 +755,7 @@ def test_nothing_was_refused_and_the_end_leaves_nothing(cluster, store, space):
     assert f"{space.name}/data is mounted by {space.name}/user" in said + cluster.home.kubectl("logs", "job/larder-uninstall")
     assert space.sh("user", "cat /data/a") == "a"
     space.kubectl("delete", "pod/user")
-    cluster.command("helm", "uninstall", "larder", "-n", "larder", "--wait", f"--timeout={LONG}s")
+    cluster.command("helm", "uninstall", "larder", "-n", "larder", "--wait")
 
     def left():
         kinds = ("pods,pvc,daemonsets,jobs,secrets,configmaps,leases,serviceaccounts,services,roles,rolebindings,pdb,networkpolicies,crds,csidrivers,"

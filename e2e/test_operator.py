@@ -422,9 +422,6 @@ def sts(plane, folder, monkeypatch):
         with http.server.HTTPServer(("127.0.0.1", 0), Sts) as server, concurrent.futures.ThreadPoolExecutor(1) as pool:
             server.kube, server.moto, server.trusts, server.tokens, server.keys = plane.kube, store.endpoint, {}, [], []
             monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://127.0.0.1:{server.server_port}")
-            monkeypatch.setenv("https_proxy", "http://127.0.0.1:1")  # not on the way to the masters
-            for name in "http_proxy", "no_proxy":
-                monkeypatch.delenv(name, raising=False)
             pool.submit(server.serve_forever, 0.05)
             yield server
             server.shutdown()
@@ -434,7 +431,12 @@ def sts(plane, folder, monkeypatch):
 
 def test_a_service_account_becomes_keys_step_by_step_and_they_are_renewed(plane, sts, start):
     kube, home, role = plane.kube, plane.namespace(), "arn:aws:iam::123456789012:role/reader"
-    operator, store = start(), {"s3": {"bucket": "bucket", "endpoint": sts.moto}}
+    store = {"s3": {"bucket": "bucket", "endpoint": sts.moto}}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("https_proxy", "http://127.0.0.1:1")  # which is not for the way to the masters
+        patch.delenv("no_proxy", raising=False)
+        patch.delenv("http_proxy", raising=False)
+        operator = start()
     path = plane.make(home, "Dataset", "data", sources=[store])
 
     def told(words):
