@@ -527,10 +527,11 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
     cluster.home.kubectl("exec", operator["metadata"]["name"], "--", "larder", "master", "snapshot", masters)
 
     def files_with(pattern):
-        return subprocess.run(["grep", "-rlaE", pattern, *places], capture_output=True, text=True, check=False).stdout.split()
+        found = subprocess.run(["grep", "-rlaE", pattern, *places], capture_output=True, text=True, check=False)
+        return found.returncode, found.stdout.split()
 
-    assert {"log", "snapshots"} <= {pathlib.Path(path).parent.name for path in files_with("rotated")}  # so it is there that grep looks
-    assert files_with("canary-|eyJhbGci") == [] and len(places) == 3 * len(cluster.nodes)
+    assert {"log", "snapshots"} <= {pathlib.Path(path).parent.name for path in files_with("rotated")[1]}  # so it is there that grep looks
+    assert files_with("canary-|eyJhbGci") == (1, []) and len(places) == 3 * len(cluster.nodes)
 
 
 def test_accounts_have_the_rights_that_are_written_down(cluster):
@@ -765,7 +766,7 @@ def test_nothing_was_refused_and_the_end_leaves_nothing(cluster, store, space):
         names += [label for label in cluster.home.get("namespace/larder")["metadata"]["labels"] if "pod-security" in label]
         for node in cluster.nodes:  # what goes while find looks at it is an error, whose words count as a name
             names += re.findall(r".* - \S+ larder.*", cluster.inside(node, "cat", "/proc/1/mountinfo")) + cluster.mounts(node)
-            names += cluster.inside(node, "find", "/var/lib/kubelet", "-path", "*/pods", "-prune", "-o", "-type", "s", "-path", "*larder*", "-print", check=None).split()
+            names += cluster.inside(node, "find", "/var/lib/kubelet", "-type", "s", "-name", "*larder*", check=None).split()
             names += cluster.inside(node, "find", "/var/lib/larder", "/run/larder", "-mindepth", "2", check=None).split()
         return names
 
