@@ -91,6 +91,15 @@ class ByHand:
         self.stack.callback(self.group.end)
         self.masters = ",".join(m.address for m in self.group.masters.values())
         self.operator = Patient(self.group, self.api, "operator", "o")
+        self.n1 = Patient(self.group, self.api, "node", "n1")
+
+    def held(self, number, dataset, secret):
+        """The credential that a master gives a node, as bytes; empty: it has none."""
+        self.n1.stub(self.group.masters[number])
+        vault = self.api[1].VaultStub(self.n1.channels[self.group.masters[number].address])
+        request = self.api[0].VaultPullRequest(wants=[self.api[0].Want(dataset=dataset, secret=secret)])
+        pulled = next(vault.Pull(request, timeout=PATIENCE_S, wait_for_ready=True)).credentials
+        return pulled[0].SerializeToString() if pulled else b""
 
     def start_node(self):
         from api.larder.v1 import node_pb2, node_pb2_grpc
@@ -125,7 +134,6 @@ class World(ByHand):
         self.kube.allow(("larder", "master"), "create", "authentication.k8s.io", "tokenreviews")
         self.kube.allow(("larder", "operator"), "get", "", "secrets", "vision")
         self.start_masters(3, self.account("master"))
-        self.n1 = Patient(self.group, api, "node", "n1")
         self.start_operator()
         self.start_node()
         wait_for("its datasets", lambda: [d.version for d in self.at_node("Status", self.asks.StatusRequest()).datasets] == [1, 1],
@@ -184,14 +192,6 @@ class World(ByHand):
     def grant(self, generation, *to):
         grant = self.api[0].Grant(namespace="vision", name="share", generation=generation, dataset="set", to=to)
         self.operator.change("PutGrant", self.api[0].PutGrantRequest(grant=grant))
-
-    def held(self, number, dataset, secret):
-        """The credential that a master gives a node, as bytes; empty: it has none."""
-        self.n1.stub(self.group.masters[number])
-        vault = self.api[1].VaultStub(self.n1.channels[self.group.masters[number].address])
-        request = self.api[0].VaultPullRequest(wants=[self.api[0].Want(dataset=dataset, secret=secret)])
-        pulled = next(vault.Pull(request, timeout=PATIENCE_S, wait_for_ready=True)).credentials
-        return pulled[0].SerializeToString() if pulled else b""
 
     def restart(self, *numbers):
         for number in numbers:

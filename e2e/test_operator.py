@@ -452,11 +452,7 @@ def test_a_service_account_becomes_keys_step_by_step_and_they_are_renewed(plane,
     sts.trusts[role] = f"system:serviceaccount:{home}:reader"
     assert plane.until(path, "Ready")["status"]["files"] == 1
     wait_for("new keys", lambda: len(sts.keys) > 1, LONG)
-    node = Patient(plane.group, plane.api, "node", "n1")
-    node.stub(plane.group.masters[1])
-    vault = plane.api[1].VaultStub(node.channels[plane.masters])
-    wish = plane.api[0].VaultPullRequest(wants=[plane.api[0].Want(dataset=f"{home}/data", secret="account:reader")])
-    slowly("the master to have them", lambda: next(vault.Pull(wish, timeout=LONG)).SerializeToString(), lambda held: sts.keys[-1].encode() in held)
+    slowly("the master to have them", lambda: plane.held(1, f"{home}/data", "account:reader"), lambda held: sts.keys[-1].encode() in held)
     said = plane.log("operator") + plane.log("node") + plane.log("master-1") + kube.kubectl("get", "datasets,events", "-n", home, "-o", "json")
     assert not [one for one in sts.tokens + sts.keys if one in said]
     kube.ask("DELETE", path)

@@ -84,8 +84,8 @@ int identity_renew(struct identity *id, struct kube *kube, const char *namespace
 	if (r)
 		return r;
 	const char *uid = json_text(found, "metadata.uid");
-	const char *role = cJSON_GetStringValue(
-		cJSON_GetObjectItemCaseSensitive(json_at(found, "metadata.annotations"), ROLE_ANNOTATION));
+	const char *role =
+		cJSON_GetStringValue(json_member(json_at(found, "metadata.annotations"), ROLE_ANNOTATION));
 	if (!role || !*role)
 		return err_set(err, -EPERM,
 			       "it names no role; kubectl -n %s annotate serviceaccount %s " ROLE_ANNOTATION

@@ -17,8 +17,8 @@ struct identity {
 
 /* Looks at the account that the credential @name stands for (dataset_account_of()), and gets new keys if they are due or the role
  * is another. 0 with *ret owned by the caller, or NULL: the former stay. With words into @err, which is not NULL:
- * those of kube_ask(), -EPERM (the account names
- * no role), -EKEYREJECTED (STS refuses), -EHOSTUNREACH (it gives no answer that can be read), -ENOMEM. */
+ * those of kube_ask(), -EPERM (the account names no role), -EKEYREJECTED (STS refuses), -EHOSTUNREACH (it
+ * gives no answer that can be read), -ENOMEM. */
 MUST_CHECK int identity_renew(struct identity *id, struct kube *kube, const char *namespace_,
 			      const char *name, struct secret **ret, struct err *err);
 

@@ -28,16 +28,23 @@ static bool is_named(const char *name, const struct source_set *set, const struc
 	       strcmp(set->spec->namespace_, secret->namespace_) == 0;
 }
 
-/* Whether a source of @set uses @secret, for its keys or its authority; those that exist sign with it from here on. Both locks
+/* Whether source @i of @set has its keys or its authority of @secret. */
+static bool uses(const struct source_set *set, size_t i, const struct secret *secret)
+{
+	const struct dataset_source *s = &set->spec->sources[i];
+
+	return is_named(s->secret, set, secret) || is_named(s->s3.ca_secret, set, secret);
+}
+
+/* Whether a source of @set uses @secret; those that exist sign with it from here on. Both locks
  * are held. */
 static bool give_secret(struct datasets *all, const struct source_set *set, const struct secret *secret)
 {
 	bool used = false;
 
 	for (size_t i = 0; i < set->spec->source_count; i++) {
-		const struct dataset_source *s = &set->spec->sources[i];
 		struct source_credential c;
-		if (!is_named(s->secret, set, secret) && !is_named(s->s3.ca_secret, set, secret))
+		if (!uses(set, i, secret))
 			continue;
 		used = true;
 		if (sources_credential(all, set, i, &c, NULL))
@@ -79,8 +86,7 @@ static bool names(const struct node_dataset *d, const struct secret *secret)
 {
 	for (const struct source_set *set = d->set; set; set = set->older)
 		for (size_t i = 0; i < set->spec->source_count; i++)
-			if (is_named(set->spec->sources[i].secret, set, secret) ||
-			    is_named(set->spec->sources[i].s3.ca_secret, set, secret))
+			if (uses(set, i, secret))
 				return true;
 	return false;
 }
