@@ -38,6 +38,7 @@
 #define RAFT_READS_MAX    256u /* reads that wait for one leader; a driver joins those of its clients */
 #define RAFT_MESSAGES_MAX 64u  /* messages out of one step */
 #define RAFT_INDEX_MAX    (1ULL << 62)    /* of an entry; larger ones are refused */
+#define RAFT_TERM_MAX     (1ULL << 62)    /* of a message: so elections cannot count a term past 2^64 */
 #define RAFT_NOBODY       0ULL            /* no member has this id */
 #define RAFT_CONTEXT_MAX  256u            /* bytes of a change's context */
 #define RAFT_CONF_BYTES   (3u * 11u + 3u) /* the longest encoded change without context */

@@ -135,6 +135,20 @@ static void bad_messages(void **state)
 	rig_free(g);
 }
 
+static void an_election_after_the_largest_term_ended_the_process(void **state)
+{
+	struct raft_message m = {.kind = RAFT_MSG_TIMEOUT_NOW, .from = 2, .to = 1, .term = UINT64_MAX};
+	const struct raft_event e = {.kind = RAFT_MESSAGE, .message = &m};
+	struct rig *g = rig_new(3);
+
+	assert_int_equal(rig_step(g, 1, &e), -EINVAL);
+	assert_int_equal(raft_status(g->m[1]).role, RAFT_FOLLOWER);
+	m.term = RAFT_TERM_MAX;
+	assert_int_equal(rig_step(g, 1, &e), 0);
+	assert_int_equal(raft_status(g->m[1]).term, RAFT_TERM_MAX + 1);
+	rig_free(g);
+}
+
 static void bad_snapshots(void **state)
 {
 	static const struct raft_snapshot none = {0, 1, {1, {{1, false}}}},
@@ -740,6 +754,7 @@ int main(void)
 		cmocka_unit_test(configs),
 		cmocka_unit_test(loading),
 		cmocka_unit_test(bad_messages),
+		cmocka_unit_test(an_election_after_the_largest_term_ended_the_process),
 		cmocka_unit_test(bad_snapshots),
 		cmocka_unit_test(broken_promises),
 		cmocka_unit_test(lower_terms),

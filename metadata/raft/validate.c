@@ -58,7 +58,7 @@ int raft_validate(const struct raft *r, const struct raft_message *m)
 {
 	if (m->to != r->c.id || m->from == RAFT_NOBODY || m->from == r->c.id)
 		return -EINVAL;
-	if ((m->term == 0) != (m->kind == RAFT_MSG_READ_INDEX))
+	if (m->term > RAFT_TERM_MAX || (m->term == 0) != (m->kind == RAFT_MSG_READ_INDEX))
 		return -EINVAL;
 	if (m->index > RAFT_INDEX_MAX || m->commit > RAFT_INDEX_MAX || m->reject_hint > RAFT_INDEX_MAX)
 		return -EINVAL;
