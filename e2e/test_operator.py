@@ -629,7 +629,7 @@ def test_many_datasets_take_little_memory_and_at_rest_no_request_but_for_the_lea
 
     def quiet_s():
         return time.monotonic() - operator.writes()[-1].at
-    slowly(f"{rest_s} s without a write", quiet_s, lambda seconds: seconds >= rest_s)
+    slowly(f"{rest_s} s without a write", lambda: (quiet_s(), operator.writes()[-3:]), lambda seen: seen[0] >= rest_s)
     since, seconds = operator.writes()[-1].at, quiet_s()
     asked = [one for one in operator.proxy.requests if one.at > since]
     memory, _ = loads.own(operator)
