@@ -455,7 +455,8 @@ def test_a_quota_holds_and_a_wrong_spec_is_refused(cluster, store, space):
 
 def test_a_flood_takes_neither_a_floor_nor_what_is_pinned_and_a_ttl_evicts(cluster, store, space):
     node, flooder = cluster.nodes[0], cluster.space("flooder")
-    sets = {"floored": (space, 12, {}), "pinned": (flooder, 8, {"pin": True}), "plain": (flooder, 8, {}), "flood": (flooder, 128, {}),
+    # Against a scan of less than five tiers the policy defends what has no promise, too (docs/decisions/0040).
+    sets = {"floored": (space, 12, {}), "pinned": (flooder, 8, {"pin": True}), "plain": (flooder, 8, {}), "flood": (flooder, 512, {}),
             "brief": (flooder, 2, {"ttl": "3s"})}
     space.apply(larder("CacheQuota", "floor", namespaces=[space.name], floor=f"{16 * len(cluster.nodes)}Mi"))
     for name, (where, count, cache) in sets.items():
