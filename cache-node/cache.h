@@ -99,7 +99,7 @@ DEFINE_CLEANUP(struct cache_object *, cache_put)
 void cache_use(struct cache_object *o, uint32_t dataset);
 /* A reader was given the object's file. What it reads of it nobody sees: all of it counts. */
 void cache_passed_through(struct cache_object *o);
-/* Whether other datasets than @dataset are charged for it. */
+/* Whether other datasets than @dataset are charged for it, or will be when it has come. */
 bool cache_is_others(struct cache_object *o, uint32_t dataset);
 
 /* How much of an object this node holds, now; its identity; the bytes held, of its size. Any thread. */

@@ -88,7 +88,8 @@ void datasets_each_quota(struct datasets *all,
 				       const struct cache_group_stats *held),
 			 void *ctx);
 
-/* Forgets a dataset, its head and what the cache holds of it. -EBUSY while a mount of it is there or being made, -ENOENT. */
+/* Forgets a dataset and its head. What the cache holds of it goes afterwards, unless one of that name comes, or datasets_free().
+ * -EBUSY while a mount of it is there or being made, -ENOENT. */
 MUST_CHECK int datasets_delete(struct datasets *all, const char *namespace_, const char *name,
 			       struct err *err);
 

@@ -51,6 +51,8 @@ struct test_node {
 	void (*sealed)(void *ctx, const struct hash256 *id); /* may be NULL */
 	void (*leaving)(void *ctx, const char *dataset);     /* may be NULL */
 	void *leaving_ctx;
+	void (*wanted)(void *ctx); /* may be NULL: an open object is to be evicted */
+	void *wanted_ctx;
 	_Atomic int moves; /* heads that moved, counted */
 };
 
@@ -155,6 +157,19 @@ static inline void test_datasets_start(struct test_node *t)
 	assert_int_equal(datasets_new(&c, &t->datasets, NULL), 0);
 }
 
+/* Waits until the cache holds nothing. */
+static inline void test_wait_empty(struct test_node *t)
+{
+	struct cache_tier_stats s;
+
+	for (int64_t until_ns = clock_mono_ns() + TEST_WAIT_NS;; (void)usleep(1000)) {
+		cache_tier_stats_get(t->cache, 0, &s);
+		if (!s.bytes_used)
+			return;
+		assert_true(clock_mono_ns() < until_ns);
+	}
+}
+
 static inline void test_make_folder(const struct test_node *t, const char *name)
 {
 	char path[PATH_MAX];
@@ -171,6 +186,14 @@ static inline int test_open_folder(const struct test_node *t, const char *name)
 	int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	assert_true(fd >= 0);
 	return fd;
+}
+
+static inline void test_wanted(void *ctx, const struct hash256 *id)
+{
+	struct test_node *t = ctx;
+
+	if (t->wanted)
+		t->wanted(t->wanted_ctx);
 }
 
 /* All but the datasets, with a catalog that a member is to attach. */
@@ -198,8 +221,12 @@ static inline struct test_node *test_node_new_unattached(void)
 	CLEANUP(fd_close) int tier_fd = test_open_folder(t, "tier");
 	struct cache_tier_config tier = {
 		.kind = CACHE_TIER_DISK, .dir_fd = tier_fd, .bytes_max = 1 << 30, .name = "tier"};
-	struct cache_config c = {
-		.tiers = &tier, .tier_count = 1, .memory_max = 16 << 20, .sealed = test_sealed, .ctx = t};
+	struct cache_config c = {.tiers = &tier,
+				 .tier_count = 1,
+				 .memory_max = 16 << 20,
+				 .sealed = test_sealed,
+				 .wanted = test_wanted,
+				 .ctx = t};
 	assert_int_equal(cache_new(&c, &t->cache, NULL), 0);
 	return t;
 }

@@ -133,6 +133,10 @@ bool cache_is_others(struct cache_object *o, uint32_t dataset)
 
 	(void)pthread_mutex_lock(&o->lock);
 	bool others = o->body && share_is_others(&c->shares, atomic_load(&o->body->share), who);
+	for (size_t i = 0; i < OWNERS_MAX && !others; i++) {
+		uint32_t user = atomic_load(&o->users[i]);
+		others = user && user - 1 != dataset && atomic_load(&c->share_of[user - 1]) != SHARE_NOBODYS;
+	}
 	(void)pthread_mutex_unlock(&o->lock);
 	return others;
 }

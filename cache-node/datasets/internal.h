@@ -1,6 +1,6 @@
 /*
  * internal - what the files behind datasets.h share: registry.c (the list, by name), versions.c (head, manifests, objects),
- * told.c (what the masters say), following.c (their versions), members.c (the other nodes),
+ * told.c (what the masters say), following.c (their versions), members.c (the other nodes), clearing.c (what deleted ones leave),
  * sources.c (the sources of a spec), reach.c (whether their stores answer), secrets.c (credentials), quotas.c (of
  * namespaces), syncing.c (the thread of a dataset), saved.c (the node memory), status.c. Not for others.
  *
@@ -105,6 +105,10 @@ struct datasets {
 	bool strays;                   /* of who tells: versions may be held of datasets that are not known */
 	bool loading;                  /* what is put comes from a former worker's memory */
 	_Atomic bool retains;          /* versions may leave */
+	struct list clearings;         /* of deleted datasets, in the order of their turns */
+	pthread_cond_t to_clear;       /* one was added, or their thread ends */
+	pthread_t clearer;
+	bool ends;
 };
 
 /* ---- registry.c ---- */
@@ -141,11 +145,23 @@ void quotas_done(struct datasets *all);
  * node_dataset.lock is held. */
 void versions_adopt_head(struct node_dataset *d);
 
-/* Drops what the cache holds of any version. */
-void versions_evict(struct node_dataset *d);
-
 /* The version that mounts show. node_dataset.lock is held. 0, -ENOENT with words. */
 MUST_CHECK int versions_shown(struct node_dataset *d, struct catalog_head *ret, struct err *err);
+
+/* ---- clearing.c ---- */
+
+/* Opens all versions that the catalog holds of @d, which is being deleted. For clearing_begin(); NULL: out of memory. */
+MUST_CHECK struct clearing *clearing_new(struct node_dataset *d);
+
+/* Takes @c, and a reference of its dataset: what the cache holds of those versions goes. datasets.lock is held. */
+void clearing_begin(struct clearing *c);
+
+/* What is left of deleted datasets of that name, or with NULL of any, stays in the cache. datasets.lock is held. */
+void clearings_call_off(struct datasets *all, const char *name);
+
+/* The thread that does it. 0, -errno with words. Its end calls all off, and nothing may begin afterwards. */
+MUST_CHECK int clearer_start(struct datasets *all, struct err *err);
+void clearer_stop(struct datasets *all);
 
 /* ---- following.c ---- */
 

@@ -99,6 +99,7 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 	d->all = all;
 	dataset_full_name(set->spec, d->name);
 	d->number = all->next_number++ % CACHE_DATASETS_MAX;
+	clearings_call_off(all, d->name); /* they would take what this one fetches */
 	d->set = set;
 	d->told = catalog_life_get(all->config.catalog, d->name);
 	(void)pthread_mutex_init(&d->lock, NULL);
@@ -227,14 +228,13 @@ int datasets_delete(struct datasets *all, const char *namespace_, const char *na
 	syncing_stop(d);
 	if (all->config.leaving)
 		all->config.leaving(all->config.ctx, full);
-	versions_evict(d);
+	struct clearing *clearing = clearing_new(d);
 	r = catalog_dataset_delete(all->config.catalog, full, err);
 	(void)pthread_mutex_lock(&all->lock);
 	d->deleting = false;
+	if (clearing) /* else its bytes stay until room is needed */
+		clearing_begin(clearing);
 	(void)pthread_mutex_unlock(&all->lock);
-	struct catalog_collected collected;
-	if (!r)
-		r = catalog_collect(all->config.catalog, &collected, err);
 	(void)datasets_unref(d);
 	return r;
 }
@@ -307,6 +307,13 @@ void node_dataset_access_get(struct node_dataset *d, struct node_dataset_access 
 	(void)pthread_mutex_unlock(&d->lock);
 }
 
+static void free_empty(struct datasets *all)
+{
+	(void)pthread_mutex_destroy(&all->lock);
+	(void)pthread_cond_destroy(&all->returned);
+	(void)mem_free(all);
+}
+
 int datasets_new(const struct datasets_config *config, struct datasets **ret, struct err *err)
 {
 	struct datasets *all = mem_calloc(1, sizeof *all);
@@ -318,6 +325,11 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 	list_init(&all->secrets);
 	(void)pthread_mutex_init(&all->lock, NULL);
 	(void)pthread_cond_init(&all->returned, NULL);
+	int r = clearer_start(all, err);
+	if (r) {
+		free_empty(all);
+		return r;
+	}
 	all->loading = true;
 	saved_read(all);
 	all->loading = false;
@@ -345,6 +357,7 @@ struct datasets *datasets_free(struct datasets *all)
 {
 	if (!all)
 		return NULL;
+	clearer_stop(all);
 	list_for_each (l, &all->list)
 		syncing_stop(LIST_ENTRY(l, struct node_dataset, link));
 	wait_for_references(all);
@@ -354,7 +367,6 @@ struct datasets *datasets_free(struct datasets *all)
 		told_secret_free(LIST_ENTRY(l, struct told_secret, link));
 	quotas_done(all);
 	(void)mem_free(all->members);
-	(void)pthread_mutex_destroy(&all->lock);
-	(void)pthread_cond_destroy(&all->returned);
-	return mem_free(all);
+	free_empty(all);
+	return NULL;
 }

@@ -49,45 +49,6 @@ void versions_adopt_head(struct node_dataset *d)
 		d->phase = LARDER__V1__DATASET_STATUS__PHASE__READY;
 }
 
-struct eviction {
-	struct node_dataset *dataset;
-	uint64_t config;
-};
-
-static int evict_entry(void *ctx, const struct manifest_found *f)
-{
-	const struct eviction *v = ctx;
-	CLEANUP(cache_put) struct cache_object *o = NULL;
-	uint64_t freed;
-
-	if (f->e.type == MANIFEST_FILE && f->e.size &&
-	    node_dataset_object(v->dataset, v->config, f, &o, NULL) == 0 &&
-	    !cache_is_others(o, v->dataset->number))  /* else it is theirs from now on */
-		(void)!cache_evict(o, false, &freed); /* what another dataset has open stays */
-	return 0;
-}
-
-static void evict_version(struct node_dataset *d, const struct catalog_head *head)
-{
-	CLEANUP(manifest_free) struct manifest *m = NULL;
-	struct eviction v = {.dataset = d, .config = head->config};
-
-	if (node_dataset_open(d, &head->root, &m, NULL) == 0)
-		(void)!manifest_scan(m, 0, UINT64_MAX, evict_entry, &v);
-}
-
-void versions_evict(struct node_dataset *d)
-{
-	struct catalog_head *list;
-	size_t count;
-
-	if (catalog_versions(d->all->config.catalog, d->name, &list, &count))
-		return;
-	for (size_t i = 0; i < count; i++)
-		evict_version(d, &list[i]);
-	(void)mem_free(list);
-}
-
 /* A version of which the spec is known that lists its sources. The lock is held. */
 static int kept_locked(struct node_dataset *d, uint64_t version, struct catalog_head *ret, struct err *err)
 {

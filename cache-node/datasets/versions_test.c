@@ -1,5 +1,6 @@
 /* Versions of a dataset: how a listing becomes one, what its entries' objects read, how failures are told. */
 #include <errno.h>
+#include <semaphore.h>
 
 #include "cache-node/test_node.h"
 
@@ -83,20 +84,27 @@ static void a_listing_becomes_a_version_whose_files_can_be_read(void **state)
 	datasets_unref(d);
 }
 
+static struct cache_object *object_at(struct node_dataset *d, const char *path)
+{
+	const struct catalog_head head = test_head(d);
+	CLEANUP(manifest_free) struct manifest *m = NULL;
+	struct cache_object *o = NULL;
+	struct manifest_found f;
+
+	assert_int_equal(node_dataset_open(d, &head.root, &m, NULL), 0);
+	assert_int_equal(manifest_lookup(m, path, strlen(path), &f), 0);
+	assert_int_equal(node_dataset_object(d, head.config, &f, &o, NULL), 0);
+	return o;
+}
+
 /* The bytes that a dataset is charged with, and those of its file "f" that are here. */
 static void held_of(struct test_node *t, const char *name, bool use, uint64_t *ret_charged,
 		    uint64_t *ret_here)
 {
 	struct node_dataset *d = test_find(t, name);
-	struct catalog_head head = test_head(d);
-	CLEANUP(manifest_free) struct manifest *m = NULL;
-	CLEANUP(cache_put) struct cache_object *o = NULL;
-	struct manifest_found f;
+	CLEANUP(cache_put) struct cache_object *o = object_at(d, "f");
 	struct cache_dataset_stats s;
 
-	assert_int_equal(node_dataset_open(d, &head.root, &m, NULL), 0);
-	assert_int_equal(manifest_lookup(m, "f", 1, &f), 0);
-	assert_int_equal(node_dataset_object(d, head.config, &f, &o, NULL), 0);
 	if (use)
 		cache_use(o, node_dataset_number(d));
 	*ret_here = cache_object_cached_bytes(o);
@@ -105,32 +113,114 @@ static void held_of(struct test_node *t, const char *name, bool use, uint64_t *r
 	datasets_unref(d);
 }
 
+/* Reads its file "f" of five bytes. What it is charged with when that is held. */
+static uint64_t hold(struct test_node *t, const char *name)
+{
+	CLEANUP(datasets_unref) struct node_dataset *d = test_find(t, name);
+	const struct catalog_head head = test_head(d);
+	uint64_t charged, here;
+	char text[64];
+
+	assert_int_equal(read_file(d, &head, "f", text), 0);
+	do /* the writer ends after the reader was answered */
+		held_of(t, name, true, &charged, &here);
+	while (here < 5 || charged < 8192);
+	return charged;
+}
+
 static void a_deleted_dataset_leaves_what_others_read_to_them(void **state)
 {
 	struct test_node *t = *state;
-	uint64_t charged, here, half;
-	char text[64];
+	uint64_t here, half;
 
 	test_file(t, "data/f", "hello", 5);
 	test_put_folder(t, "x", "data", 1);
 	test_put_folder(t, "y", "data", 1);
-	struct node_dataset *d = test_find(t, "default/x");
-	struct catalog_head head = test_head(d);
-	assert_int_equal(read_file(d, &head, "f", text), 0);
-	datasets_unref(d);
-	do /* the writer ends after the reader was answered */
-		held_of(t, "default/x", true, &charged, &here);
-	while (here < 5 || charged < 8192);
+	uint64_t charged = hold(t, "default/x");
 	held_of(t, "default/y", true, &half, &here);
 	assert_int_equal(half, charged / 2);
 	assert_int_equal(datasets_delete(t->datasets, "default", "x", NULL), 0);
-	held_of(t, "default/y", false, &half, &here);
+	do
+		held_of(t, "default/y", false, &half, &here);
+	while (here && half < charged);
 	assert_int_equal(here, 5);
 	assert_int_equal(half, charged);
 	assert_int_equal(datasets_delete(t->datasets, "default", "y", NULL), 0);
+	test_wait_empty(t);
+}
+
+/* The eviction of default/x stands still at its first file, which is open; its last one, `f`, comes some turns later. */
+struct halt {
+	sem_t reached, goes_on;
+	struct cache_object *open;
+};
+
+static void halt_there(void *ctx)
+{
+	struct halt *h = ctx;
+
+	sem_post(&h->reached);
+	sem_wait(&h->goes_on);
+	cache_close(h->open);
+	cache_put(h->open);
+}
+
+static void delete_and_halt(struct test_node *t, struct halt *h)
+{
+	struct catalog_collected collected;
+	char text[64];
+
+	for (int i = 0; i < 600; i++) {
+		snprintf(text, sizeof text, "data/%d", i);
+		test_file(t, text, "hello", 5);
+	}
+	test_file(t, "data/f", "hello", 5);
+	test_put_folder(t, "x", "data", 1);
+	struct node_dataset *d = test_find(t, "default/x");
+	hold(t, "default/x");
+	h->open = object_at(d, "0");
+	cache_open(h->open);
+	datasets_unref(d);
+	sem_init(&h->reached, 0, 0);
+	sem_init(&h->goes_on, 0, 0);
+	t->wanted = halt_there;
+	t->wanted_ctx = h;
+	assert_int_equal(datasets_delete(t->datasets, "default", "x", NULL), 0);
+	sem_wait(&h->reached);
+	assert_int_equal(catalog_collect(t->catalog, &collected, NULL), 0);
+}
+
+static void nothing_is_heard_while_a_deleted_dataset_is_evicted(void **state)
+{
+	struct test_node *t = *state;
+	struct halt h;
+
+	delete_and_halt(t, &h);
+	test_put_folder(t, "y", "other", 1);
+	CLEANUP(datasets_unref) struct node_dataset *d = test_find(t, "default/y");
+	test_head(d);
+	sem_post(&h.goes_on);
+	test_wait_empty(t);
+}
+
+static void a_dataset_that_comes_again_keeps_what_was_not_evicted_yet(void **state)
+{
+	struct test_node *t = *state;
 	struct cache_tier_stats s;
-	cache_tier_stats_get(t->cache, 0, &s);
-	assert_int_equal(s.bytes_used, 0);
+	struct halt h;
+
+	delete_and_halt(t, &h);
+	test_put_folder(t, "x", "data", 2);
+	test_file(t, "other/f", "other", 5);
+	test_put_folder(t, "y", "other", 1);
+	uint64_t here, charged = hold(t, "default/y");
+	assert_int_equal(datasets_delete(t->datasets, "default", "y", NULL), 0);
+	sem_post(&h.goes_on);
+	do /* y's turn is after x's */
+		cache_tier_stats_get(t->cache, 0, &s);
+	while (s.bytes_used > charged);
+	held_of(t, "default/x", false, &charged, &here);
+	assert_int_equal(here, 5);
 }
 
 static void a_sync_moves_the_head_only_when_something_changed(void **state)
@@ -346,6 +436,8 @@ int main(void)
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 		T(a_listing_becomes_a_version_whose_files_can_be_read),
 		T(a_deleted_dataset_leaves_what_others_read_to_them),
+		T(nothing_is_heard_while_a_deleted_dataset_is_evicted),
+		T(a_dataset_that_comes_again_keeps_what_was_not_evicted_yet),
 		T(a_sync_moves_the_head_only_when_something_changed),
 		T(a_folder_that_is_not_there_fails_with_its_name_and_is_tried_again),
 		T(waiting_for_a_version_ends_with_the_reason),

@@ -235,15 +235,13 @@ static void a_dataset_that_is_deleted_ends_its_jobs(void **state)
 {
 	struct fixture *f = *state;
 	struct seen seen = {.calls = 0};
-	struct cache_tier_stats stats;
 	bool ended;
 
 	start_endless(f, &seen);
 	assert_int_equal(datasets_delete(f->node->datasets, "default", "x", NULL), 0);
 	assert_int_equal(state_of(f, seen.id, &ended), LARDER__V1__JOB_PROGRESS__STATE__CANCELLED);
 	assert_true(ended);
-	cache_tier_stats_get(f->node->cache, 0, &stats);
-	assert_int_equal(stats.bytes_used, 0);
+	test_wait_empty(f->node);
 }
 
 static void only_the_last_that_ended_are_remembered(void **state)

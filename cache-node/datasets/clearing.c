@@ -1,0 +1,164 @@
+/*
+ * What the cache holds of deleted datasets goes by a thread of its own: it takes minutes where there are many files, and who
+ * deletes has to go on hearing the masters (docs/decisions/0207). The catalog has forgotten them by then; their manifests stay
+ * readable because they are open.
+ */
+#include <errno.h>
+#include <string.h>
+#include <sys/prctl.h>
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+
+#define TURN_ENTRIES \
+	256 /* between two looks for one that was called off, whose open manifests would pin versions */
+
+struct former_version {
+	struct manifest *manifest;
+	uint64_t config;
+};
+
+struct clearing {
+	struct list link;             /* guarded by datasets.lock */
+	struct node_dataset *dataset; /* a reference */
+	_Atomic bool called_off;
+	uint64_t next; /* the ordinal in the last version */
+	size_t count;  /* of versions that are left */
+	struct former_version versions[];
+};
+
+struct clearing *clearing_new(struct node_dataset *d)
+{
+	struct catalog_head *heads = NULL;
+	size_t count = 0;
+
+	if (catalog_versions(d->all->config.catalog, d->name, &heads, &count))
+		count = 0;
+	struct clearing *c = mem_calloc(1, sizeof *c + count * sizeof *c->versions);
+	for (size_t i = 0; c && i < count; i++) {
+		struct former_version *v = &c->versions[c->count];
+		v->config = heads[i].config;
+		c->count += node_dataset_open(d, &heads[i].root, &v->manifest, NULL) == 0;
+	}
+	(void)mem_free(heads);
+	if (c)
+		c->dataset = d;
+	return c;
+}
+
+void clearing_begin(struct clearing *c)
+{
+	struct datasets *all = c->dataset->all;
+
+	c->dataset->refs++;
+	list_push_back(&all->clearings, &c->link);
+	(void)pthread_cond_broadcast(&all->to_clear);
+}
+
+void clearings_call_off(struct datasets *all, const char *name)
+{
+	list_for_each_safe (l, next, &all->clearings) {
+		struct clearing *c = LIST_ENTRY(l, struct clearing, link);
+		if (name && strcmp(c->dataset->name, name) != 0)
+			continue;
+		atomic_store(&c->called_off, true);
+		list_remove(l);
+		list_push_front(&all->clearings, l);
+	}
+}
+
+static int evict_entry(void *ctx, const struct manifest_found *f)
+{
+	struct clearing *c = ctx;
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+	uint64_t freed;
+
+	if (atomic_load(&c->called_off))
+		return -ECANCELED;
+	c->next++;
+	if (f->e.type == MANIFEST_FILE && f->e.size &&
+	    node_dataset_object(c->dataset, c->versions[c->count - 1].config, f, &o, NULL) == 0 &&
+	    !cache_is_others(o, c->dataset->number))  /* else it is theirs from now on */
+		(void)!cache_evict(o, false, &freed); /* what another dataset has open stays */
+	return 0;
+}
+
+static void take_turn(struct clearing *c)
+{
+	struct manifest *m = c->versions[c->count - 1].manifest;
+	uint64_t end = c->next + TURN_ENTRIES;
+
+	if (manifest_scan(m, c->next, end, evict_entry, c) == 0 && c->next == end)
+		return;
+	(void)manifest_free(m);
+	c->count--;
+	c->next = 0;
+}
+
+static void finish(struct clearing *c)
+{
+	struct catalog_collected collected;
+	struct err err = {0};
+	int r = catalog_collect(c->dataset->all->config.catalog, &collected, &err);
+
+	if (r)
+		log_write(LOG_WARN, "manifests of a deleted dataset stay",
+			  LOG_STR("dataset", c->dataset->name), LOG_STR("error", err_words(&err, r)), NULL);
+	(void)datasets_unref(c->dataset);
+	(void)mem_free(c);
+}
+
+/* Of the first alone: what two have in common each would leave to the other. datasets.lock is held, and given up meanwhile. */
+static void clear_some(struct datasets *all)
+{
+	struct clearing *c = LIST_ENTRY(all->clearings.next, struct clearing, link);
+
+	(void)pthread_mutex_unlock(&all->lock);
+	if (c->count)
+		take_turn(c);
+	(void)pthread_mutex_lock(&all->lock);
+	if (c->count)
+		return;
+	list_remove(&c->link);
+	(void)pthread_mutex_unlock(&all->lock);
+	finish(c);
+	(void)pthread_mutex_lock(&all->lock);
+}
+
+static void *clearer_main(void *arg)
+{
+	struct datasets *all = arg;
+
+	(void)prctl(PR_SET_NAME, "clear");
+	(void)pthread_mutex_lock(&all->lock);
+	while (!all->ends || !list_empty(&all->clearings)) {
+		if (list_empty(&all->clearings))
+			(void)pthread_cond_wait(&all->to_clear, &all->lock);
+		else
+			clear_some(all);
+	}
+	(void)pthread_mutex_unlock(&all->lock);
+	return NULL;
+}
+
+int clearer_start(struct datasets *all, struct err *err)
+{
+	list_init(&all->clearings);
+	(void)pthread_cond_init(&all->to_clear, NULL);
+	int r = pthread_create(&all->clearer, NULL, clearer_main, all);
+	if (r)
+		(void)pthread_cond_destroy(&all->to_clear);
+	return r ? err_set(err, -r, "no thread for deleted datasets: %s", err_text(r)) : 0;
+}
+
+void clearer_stop(struct datasets *all)
+{
+	(void)pthread_mutex_lock(&all->lock);
+	all->ends = true;
+	clearings_call_off(all, NULL);
+	(void)pthread_cond_broadcast(&all->to_clear);
+	(void)pthread_mutex_unlock(&all->lock);
+	(void)pthread_join(all->clearer, NULL);
+	(void)pthread_cond_destroy(&all->to_clear);
+}
