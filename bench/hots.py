@@ -62,14 +62,14 @@ def figure(ctx, files, words, rate, unit, scale):
     return with_several(measure)
 
 
-def small_reads(ctx, files, *words):
+def small_reads(ctx, files, *words, passed_through=programs.file_passed_through):
     """Random reads of 4 KiB, where the kernel's way from a mount to the file below it counts: so also beside a server that has only that."""
     words = ("--mode", "rand", *words)
     result = figure(ctx, files, words, op_rate, "k reads/s", 1e3)
     mounted, native = files()
     count = TURNS * ctx.rounds
     said = []
-    with programs.file_passed_through(ctx, native) as bare:
+    with passed_through(ctx, native) as bare:
         for jobs in (1, *JOBS):
             turns = [[op_rate(ctx.read(path, *words, "--seconds", TURN_S, "--jobs", jobs)) for path in (mounted, native, bare)]
                      for _ in range(count)]

@@ -1,6 +1,7 @@
 """The chart with what it ships with, on a cluster of e2e/cluster: reads in a pod, the start of one, publishes, and what all costs at rest."""
 
 import concurrent.futures
+import contextlib
 import datetime
 import functools
 import json
@@ -26,6 +27,7 @@ import oci  # noqa: E402 # pylint: disable=wrong-import-position
 
 NODE = "n1"
 TIER = "/var/lib/larder/cache"
+BARE = "/run/larder/bare"  # what is mounted below it the reader has too
 DATASETS = 10
 STARTS = 3  # of each kind in a round
 READ_ROUNDS = 3  # for each that is asked for: single ones differ by a tenth, and the worst of three medians is judged
@@ -62,8 +64,9 @@ class Installation:
         self.space.apply(*(installed.larder("DataLoad", f"data-{n}", dataset=f"data-{n}", nodeSelector=here) for n in range(2)))
         self.space.wait("dataloads", "Complete", "--all")
         reader = installed.pod("reader", installed.claim("data-0"), NODE, securityContext={"runAsUser": 65532})
-        reader["spec"]["volumes"].append({"name": "tier", "hostPath": {"path": TIER}})
-        reader["spec"]["containers"][0]["volumeMounts"].append({"name": "tier", "mountPath": TIER, "readOnly": True})
+        for name, path, how in ("tier", TIER, {"readOnly": True}), ("bare", BARE, {"mountPropagation": "HostToContainer"}):
+            reader["spec"]["volumes"].append({"name": name, "hostPath": {"path": path, "type": "DirectoryOrCreate"}})
+            reader["spec"]["containers"][0]["volumeMounts"].append({"name": name, "mountPath": path, **how})
         reader["spec"]["containers"][0]["image"] = "localhost/reader:1"
         self.space.apply(reader)
         self.space.wait("pod/reader")
@@ -91,8 +94,8 @@ def installation(ctx):
 # ---- reads ----
 
 
-def hot(ctx, mode, *how):
-    """As hots.figure(), with the reader in the pod."""
+def in_pod(ctx):
+    """What the functions of hots take, with the reader in the pod: a context, and the files."""
     there = installation(ctx)
 
     def read(path, *words):
@@ -109,8 +112,31 @@ def hot(ctx, mode, *how):
             raise RuntimeError(f"wrong bytes: {both} differ")
         return both
 
-    in_pod = types.SimpleNamespace(read=read, rounds=READ_ROUNDS * ctx.rounds, ours=ctx.ours, theirs=ctx.theirs)
-    return hots.figure(in_pod, files, ("--mode", mode), *how)
+    return types.SimpleNamespace(read=read, rounds=READ_ROUNDS * ctx.rounds, ours=ctx.ours, theirs=ctx.theirs), files
+
+
+def hot(ctx, mode, *how):
+    return hots.figure(*in_pod(ctx), ("--mode", mode), *how)
+
+
+def small_reads(ctx):
+    there = installation(ctx)
+
+    @contextlib.contextmanager
+    def passed_through(_, native):
+        """As programs.file_passed_through(), on the node."""
+        where = f"{BARE}/through"
+        there.cluster.inside(NODE, "mkdir", where)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            server = pool.submit(there.cluster.inside, NODE, ctx.build / "bench/larder-through", native, where)
+            try:
+                programs.wait_until("larder-through", lambda: server.done() or where in there.cluster.inside(NODE, "cat", "/proc/1/mounts"))
+                yield f"{where}/file"
+            finally:
+                there.cluster.inside(NODE, "umount", where, check=None)
+                server.result()
+
+    return hots.small_reads(*in_pod(ctx), passed_through=passed_through)
 
 
 # ---- starts ----

@@ -823,7 +823,7 @@ def pod_seq(ctx):
 
 @row("pod-rand4k", "in a pod, hot, complete: random 4 KiB", "hostPath", 0.85, 0.97)
 def pod_rand4k(ctx):
-    return pods.hot(ctx, "rand", op_rate, "k reads/s", 1e3)
+    return pods.small_reads(ctx)
 
 
 @row("pod-mmap", "in a pod, hot, complete: random pages of a map", "hostPath", 0.95, 1.0)

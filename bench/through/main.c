@@ -105,7 +105,8 @@ static int run(const char *file, const char *folder)
 	CLEANUP(fd_close) int dev_fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
 	if (dev_fd < 0)
 		return -errno;
-	(void)snprintf(options, sizeof options, "fd=%d,rootmode=40000,user_id=0,group_id=0", dev_fd);
+	(void)snprintf(options, sizeof options, "fd=%d,rootmode=40000,user_id=0,group_id=0,allow_other",
+		       dev_fd);
 	if (mount("larder-through", folder, "fuse", MS_RDONLY | MS_NOATIME | MS_NOSUID | MS_NODEV, options) <
 	    0)
 		return -errno;
