@@ -136,12 +136,13 @@ def test_a_wipe_takes_what_the_client_could_follows_no_link_and_leaves_the_folde
     def wipe(*paths):
         return subprocess.run([build_dir() / "libexec/larder/larder-mounter", "--wipe", str(NODE_UID), *paths], capture_output=True, text=True, check=False)
 
-    for name in "tier/objects/a", "roots/precious", "outside/precious", "theirs/precious":
+    for name in "tier/objects/a", "tier/objects/00/b", "roots/precious", "outside/precious", "theirs/precious":
         (folder / name).parent.mkdir(parents=True)
         (folder / name).touch()
-    (folder / "tier/link").symlink_to(folder / "outside")
+    for name in "tier/link", "tier/objects/01", "tier/objects/00/link":
+        (folder / name).symlink_to(folder / "outside")
     (folder / "roots").rename(folder / "tier/roots")
-    for name in "tier", "tier/objects", "outside":
+    for name in "tier", "tier/objects", "tier/objects/00", "outside":
         os.chown(folder / name, NODE_UID, NODE_UID)
     done = wipe(folder / "tier")
     assert (done.returncode, done.stderr) == (1, f"larder-mounter: --wipe {folder}/tier: Permission denied\n")

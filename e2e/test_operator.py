@@ -25,8 +25,9 @@ import yaml
 
 import loads
 from api_proxy import Proxy, harmless
+from basics import FAKETIME, build_dir
 from harness import own_folder, wait_for
-from installed import LONG, Tools, condition, kstatus, larder, need_cluster_tools
+from installed import LONG, Tools, condition, kstatus, larder, need_cluster_tools, pod
 from masters import DOMAIN
 from test_authorize import CODE, ByHand, Patient, is_refused, refusal
 from test_certificates import request as key_request
@@ -75,7 +76,8 @@ class Plane(ByHand):
         self.start_node()
 
     def logs(self):
-        return self.group.logs() + "".join(f"-- {name}\n{self.log(name)[-4000:]}" for name in ("node", "operator"))
+        return self.group.logs() + "".join(f"-- {name}\n{self.log(name)[-4000:]}" for name in ("node", "operator")
+                                           if (self.folder / f"{name}.log").exists())
 
     def all(self, path):
         return [one for one in self.kube.ask("GET", path)["items"] if "deletionTimestamp" not in one["metadata"]]
@@ -637,3 +639,31 @@ def test_many_datasets_take_little_memory_and_at_rest_no_request_but_for_the_lea
           f"{memory / (1 << 20):.1f} MiB of RssAnon and makes {len(asked) * 60 / seconds:.0f} requests a minute")
     assert [one for one in asked if not one.is_of_lease and not one.watches] == []
     assert len(asked) * 60 / seconds <= 20 and memory <= 24 << 20
+
+
+def test_the_end_waits_for_a_node_that_is_still_deleting_and_names_one_that_is_down(plane):
+    kube, space = plane.kube, plane.namespace()
+    pods = f"/api/v1/namespaces/{space}/pods"
+    for account in "default", "sweep":
+        kube.account(space, account)
+    kube.allow((space, "sweep"), "list", "", "pods", space)  # of the DaemonSet it hears nothing: that is never ready
+    for node in "down", "full":
+        where = {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]}]}
+        one = pod(node, {"emptyDir": {}}, affinity={"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": where}},
+                  initContainers=[{"name": "mounter", "image": "mounter"}])
+        one["metadata"]["ownerReferences"] = [{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "sweeper", "uid": "1"}]
+        kube.ask("POST", pods, one)
+    kube.ask("PATCH", f"{pods}/full/status", {"status": {"initContainerStatuses": [{"name": "mounter", "state": {"running": {}}}]}})
+    lists = itertools.count()
+
+    def done_by_the_second_look(call, request):
+        if "/pods" in request.path and next(lists):
+            kube.ask("PATCH", f"{pods}/full/status", {"status": {"conditions": [{"type": "Ready", "status": "True"}]}})
+        harmless(call, request)
+
+    with Proxy(kube, done_by_the_second_look) as proxy:
+        done = subprocess.run(["env", FAKETIME, "FAKETIME=+0 x20", build_dir() / "libexec/larder/larder-operator",
+                               "--kubernetes", proxy.url, "--account", kube.account_folder(plane.folder / space, space, "sweep"),
+                               f"--swept={space}/sweeper"], capture_output=True, text=True, timeout=LONG, check=False)
+    assert (done.returncode, next(lists)) == (1, 2), done.stderr
+    assert "keep its folders, as those do that are down: down; docs/kubernetes.md" in done.stderr

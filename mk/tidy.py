@@ -99,7 +99,7 @@ BANNED = [
      ("*/main.c", "*_test.c", "mk/*", "cli/*")),
 ]
 # A forked child that could not exec has nobody to return to.
-EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "cache-node/test_node.h", "common/master/test_master.h",
+EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.c", "cache-node/test_node.h", "common/master/test_master.h",
                  "common/source/testing_origin.h")
 
 # Folders without a unit test of their own, and what tests them.

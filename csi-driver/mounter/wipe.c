@@ -8,11 +8,16 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "csi-driver/mounter/state.h"
 
 #define FOLDERS_OPEN 16
+#define WORKERS      16 /* an unlink waits for the disk, and a tier has millions of files */
+#define DEALT_LEVEL  2  /* a tier's objects/NN */
+
+static unsigned turn; /* of a worker: the next folder is its own where this is 0 */
 
 static void detach_below(void *folder, const struct marked_mount *mark)
 {
@@ -24,6 +29,28 @@ static void detach_below(void *folder, const struct marked_mount *mark)
 static int remove_entry(const char *path, UNUSED const struct stat *st, UNUSED int type, struct FTW *at)
 {
 	return at->level == 0 || remove(path) == 0 ? 0 : -1;
+}
+
+static int remove_own_file(const char *path, UNUSED const struct stat *st, int type, struct FTW *at)
+{
+	if (type == FTW_D && at->level == DEALT_LEVEL) {
+		turn = (turn + 1) % WORKERS;
+		return turn ? FTW_SKIP_SUBTREE : FTW_CONTINUE;
+	}
+	if (type == FTW_F && at->level > DEALT_LEVEL)
+		(void)unlink(path);
+	return FTW_CONTINUE;
+}
+
+/* Only for speed: what they leave, and why, the walk after them finds. */
+static void remove_most(const char *folder)
+{
+	for (turn = 0; turn < WORKERS; turn++)
+		if (fork() == 0)
+			_exit(nftw(folder, remove_own_file, FOLDERS_OPEN,
+				   FTW_ACTIONRETVAL | FTW_PHYS | FTW_MOUNT));
+	while (wait(NULL) > 0)
+		continue;
 }
 
 /* The mounter has refused a tier that is somebody else's, so nothing in such a folder is Larder's. */
@@ -38,6 +65,7 @@ static int empty_if_owned(const char *folder, uid_t client)
 		return 0;
 	if (setgroups(0, NULL) < 0 || setegid(client) < 0 || seteuid(client) < 0)
 		return -errno;
+	remove_most(folder);
 	int r = nftw(folder, remove_entry, FOLDERS_OPEN, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) ? -errno : 0;
 	return seteuid(getuid()) < 0 || setegid(gid) < 0 ? -errno : r;
 }

@@ -16,7 +16,8 @@ MUST_CHECK int controller_run(const struct operator_config *c, int end_fd, struc
 MUST_CHECK int controller_uninstall(const struct kube_config *kubernetes, const char *authority,
 				    struct err *err);
 
-/* After that: waits until the DaemonSet @sweepers ("NAMESPACE/NAME") is ready on all its nodes. 0; with words: -ETIMEDOUT, ... */
+/* After that: waits until the DaemonSet @sweepers ("NAMESPACE/NAME") is ready on all its nodes: four minutes, or two hours while
+ * one of them is still deleting. 0; with words: -ETIMEDOUT, ... */
 MUST_CHECK int controller_await_sweep(const struct kube_config *kubernetes, const char *sweepers,
 				      struct err *err);
 

@@ -13,7 +13,8 @@
 
 #define WAIT_NS  (120 * NS_PER_S)
 #define CALL_NS  (10 * NS_PER_S)
-#define SWEEP_NS (240 * NS_PER_S) /* a full tier takes its time; helm waits for five minutes */
+#define SWEEP_NS (240 * NS_PER_S)  /* for a node to begin; helm waits for five minutes */
+#define WIPE_NS  (7200 * NS_PER_S) /* for one that is at it: a full tier has 12 million files */
 #define LOOK_MS  200
 
 #define LABEL_POD_SECURITY "pod-security.kubernetes.io/enforce"
@@ -142,29 +143,88 @@ int controller_uninstall(const struct kube_config *kubernetes, const char *autho
 
 /* ---- after the end ---- */
 
+struct unswept {
+	const char *sweepers;
+	char nodes[200]; /* the first of them */
+	bool one_is_at_it;
+};
+
+/* Also of one that was not scheduled. */
+static const char *node_of_daemon(const cJSON *pod)
+{
+	const cJSON *terms = json_at(
+		pod,
+		"spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms");
+	const cJSON *field = json_first(json_at(json_first(terms), "matchFields"));
+
+	return json_string(json_first(json_at(field, "values")));
+}
+
+static int note_unswept(void *ctx, cJSON *pod)
+{
+	struct unswept *u = ctx;
+	const char *node = node_of_daemon(pod);
+	size_t len = strlen(u->nodes);
+
+	if (!json_is(json_first(json_at(pod, "metadata.ownerReferences")), "name", u->sweepers) ||
+	    condition_holds(json_at(pod, "status"), "Ready"))
+		return 0;
+	const cJSON *wipe = json_first(json_at(pod, "status.initContainerStatuses"));
+	if (json_at(wipe, "state.running") || json_is(wipe, "state.terminated.reason", "Completed"))
+		u->one_is_at_it = true;
+	if (len + strlen(node) + sizeof ", " <= sizeof u->nodes)
+		(void)snprintf(u->nodes + len, sizeof u->nodes - len, "%s%s", len ? ", " : "", node);
+	return 0;
+}
+
+/* -ETIMEDOUT with words, unless a node is still at it and @may_go_on. */
+static int check_late(struct kube *kube, const struct key *sweepers, bool may_go_on, struct err *err)
+{
+	const struct key pods = key_of(KIND_POD, sweepers->namespace_, "");
+	struct unswept u = {.sweepers = sweepers->name};
+	char version[32];
+	int r = reflector_list(kube, &pods, false, note_unswept, &u, version, err);
+
+	if (r || (u.one_is_at_it && may_go_on))
+		return r;
+	return err_set(err, -ETIMEDOUT,
+		       "Larder is gone, but some nodes keep its folders, as those do that are down: %s; "
+		       "docs/kubernetes.md says which to delete there",
+		       *u.nodes ? u.nodes : "those that got no sweeper");
+}
+
+/* Not where the API server does not answer: it is asked again. */
+static bool is_swept(struct kube *kube, const struct key *sweepers)
+{
+	CLEANUP(kube_json_free) cJSON *set = NULL;
+	char path[RESOURCE_PATH_MAX];
+	struct err err = {0};
+
+	(void)snprintf(path, sizeof path, "/apis/apps/v1/namespaces/%s/daemonsets/%s", sweepers->namespace_,
+		       sweepers->name);
+	return kube_ask(kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, &set, &err) == 0 &&
+	       json_number(set, "status.observedGeneration") &&
+	       json_number(set, "status.numberReady") == json_number(set, "status.desiredNumberScheduled");
+}
+
 int controller_await_sweep(const struct kube_config *kubernetes, const char *sweepers, struct err *err)
 {
 	const struct key k = key_of_dataset(sweepers);
 	CLEANUP(kube_free) struct kube *kube = NULL;
-	char path[RESOURCE_PATH_MAX];
+	int64_t due_ns = clock_mono_ns() + SWEEP_NS, last_ns = clock_mono_ns() + WIPE_NS;
 	int r = kube_new(kubernetes, &kube, err);
 
-	(void)snprintf(path, sizeof path, "/apis/apps/v1/namespaces/%s/daemonsets/%s", k.namespace_, k.name);
-	for (int64_t until_ns = clock_mono_ns() + SWEEP_NS; !r; (void)poll(NULL, 0, LOOK_MS)) {
-		CLEANUP(kube_json_free) cJSON *set = NULL;
-		r = kube_ask(kube, &(struct kube_request){.path = path, .timeout_ns = CALL_NS}, &set, err);
-		unsigned long long all = json_number(set, "status.desiredNumberScheduled"),
-				   done = json_number(set, "status.numberReady");
-		if (json_number(set, "status.observedGeneration") && done == all)
-			break;
-		if (!r && clock_mono_ns() > until_ns)
-			r = err_set(
-				err, -ETIMEDOUT,
-				"Larder is gone, but %llu of %llu nodes keep its folders, as those do that are "
-				"down; docs/kubernetes.md says which to delete there",
-				all - done, all);
+	if (r)
+		return r;
+	for (; !is_swept(kube, &k); (void)poll(NULL, 0, LOOK_MS)) {
+		if (r) /* not before this last look: a DaemonSet is behind its pods */
+			return r;
+		if (clock_mono_ns() < due_ns)
+			continue;
+		r = check_late(kube, &k, clock_mono_ns() < last_ns, err);
+		due_ns = clock_mono_ns() + CALL_NS;
 	}
-	return r;
+	return 0;
 }
 
 /* ---- Pod Security ---- */

@@ -69,6 +69,7 @@ spec:
 {{- if .Values.node.wipe }}
 {{- include "larder.hook" (list . "sweep" "post-delete" "operator" (list "--kubernetes=pod" (print "--swept=" .Release.Namespace "/larder-sweeper")) `
 - {apiGroups: [apps], resources: [daemonsets], resourceNames: [larder-sweeper], verbs: [get]}
+- {apiGroups: [""], resources: [pods], verbs: [list]}
 `) }}
 ---
 apiVersion: apps/v1
