@@ -88,7 +88,7 @@ void datasets_each_quota(struct datasets *all,
 				       const struct cache_group_stats *held),
 			 void *ctx);
 
-/* Forgets a dataset and its head. What the cache holds of it goes afterwards, unless one of that name comes, or datasets_free().
+/* Forgets a dataset and its head. What the cache holds of it goes afterwards, unless it comes again, or datasets_free().
  * -EBUSY while a mount of it is there or being made, -ENOENT. */
 MUST_CHECK int datasets_delete(struct datasets *all, const char *namespace_, const char *name,
 			       struct err *err);

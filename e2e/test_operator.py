@@ -665,5 +665,5 @@ def test_the_end_waits_for_a_node_that_is_still_deleting_and_names_one_that_is_d
         done = subprocess.run(["env", FAKETIME, "FAKETIME=+0 x20", build_dir() / "libexec/larder/larder-operator",
                                "--kubernetes", proxy.url, "--account", kube.account_folder(plane.folder / space, space, "sweep"),
                                f"--swept={space}/sweeper"], capture_output=True, text=True, timeout=LONG, check=False)
-    assert (done.returncode, next(lists)) == (1, 2), done.stderr
+    assert done.returncode == 1 and next(lists) >= 2, done.stderr
     assert "keep its folders, as those do that are down: down; docs/kubernetes.md" in done.stderr

@@ -56,11 +56,12 @@ void clearing_begin(struct clearing *c)
 	(void)pthread_cond_broadcast(&all->to_clear);
 }
 
-void clearings_call_off(struct datasets *all, const char *name)
+void clearings_call_off(struct datasets *all, const struct node_dataset *heir)
 {
 	list_for_each_safe (l, next, &all->clearings) {
 		struct clearing *c = LIST_ENTRY(l, struct clearing, link);
-		if (name && strcmp(c->dataset->name, name) != 0)
+		if (heir && (strcmp(c->dataset->name, heir->name) != 0 ||
+			     c->dataset->set->config != heir->set->config))
 			continue;
 		atomic_store(&c->called_off, true);
 		list_remove(l);

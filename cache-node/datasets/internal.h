@@ -156,8 +156,9 @@ MUST_CHECK struct clearing *clearing_new(struct node_dataset *d);
 /* Takes @c, and a reference of its dataset: what the cache holds of those versions goes. datasets.lock is held. */
 void clearing_begin(struct clearing *c);
 
-/* What is left of deleted datasets of that name, or with NULL of any, stays in the cache. datasets.lock is held. */
-void clearings_call_off(struct datasets *all, const char *name);
+/* What is left of deleted datasets with the name and the sources of @heir, or with NULL of any, stays in the cache.
+ * datasets.lock is held. */
+void clearings_call_off(struct datasets *all, const struct node_dataset *heir);
 
 /* The thread that does it. 0, -errno with words. Its end calls all off, and nothing may begin afterwards. */
 MUST_CHECK int clearer_start(struct datasets *all, struct err *err);

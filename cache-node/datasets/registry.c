@@ -99,8 +99,8 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 	d->all = all;
 	dataset_full_name(set->spec, d->name);
 	d->number = all->next_number++ % CACHE_DATASETS_MAX;
-	clearings_call_off(all, d->name); /* they would take what this one fetches */
 	d->set = set;
+	clearings_call_off(all, d); /* they would take what this one fetches */
 	d->told = catalog_life_get(all->config.catalog, d->name);
 	(void)pthread_mutex_init(&d->lock, NULL);
 	(void)pthread_cond_init(&d->changed, NULL);
@@ -220,6 +220,8 @@ int datasets_delete(struct datasets *all, const char *namespace_, const char *na
 		d->refs++;
 		all->count--;
 		secrets_drop_of(d);
+		/* Its floor and pin end now, and its group may be another quota's before its bytes have gone. */
+		(void)!cache_dataset_tell(all->config.cache, d->number, full, &(struct cache_limits){0});
 		saved_write(all);
 	}
 	(void)pthread_mutex_unlock(&all->lock);

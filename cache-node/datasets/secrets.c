@@ -64,6 +64,8 @@ static void use_secret(struct datasets *all, const struct secret *secret)
 	list_for_each (l, &all->list) {
 		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
 		bool used = false;
+		if (d->deleted) /* the name may be somebody else's by now */
+			continue;
 		(void)pthread_mutex_lock(&d->lock);
 		/* Open files read from the sources of replaced specs: these sign anew as well. */
 		for (const struct source_set *set = d->set; set; set = set->older)

@@ -223,6 +223,17 @@ static void a_dataset_that_comes_again_keeps_what_was_not_evicted_yet(void **sta
 	assert_int_equal(here, 5);
 }
 
+static void one_of_that_name_with_other_sources_is_not_left_with_it(void **state)
+{
+	struct test_node *t = *state;
+	struct halt h;
+
+	delete_and_halt(t, &h);
+	test_put_folder(t, "x", "other", 2);
+	sem_post(&h.goes_on);
+	test_wait_empty(t);
+}
+
 static void a_sync_moves_the_head_only_when_something_changed(void **state)
 {
 	struct test_node *t = *state;
@@ -438,6 +449,7 @@ int main(void)
 		T(a_deleted_dataset_leaves_what_others_read_to_them),
 		T(nothing_is_heard_while_a_deleted_dataset_is_evicted),
 		T(a_dataset_that_comes_again_keeps_what_was_not_evicted_yet),
+		T(one_of_that_name_with_other_sources_is_not_left_with_it),
 		T(a_sync_moves_the_head_only_when_something_changed),
 		T(a_folder_that_is_not_there_fails_with_its_name_and_is_tried_again),
 		T(waiting_for_a_version_ends_with_the_reason),

@@ -45,10 +45,12 @@ static int remove_own_file(const char *path, UNUSED const struct stat *st, int t
 /* Only for speed: what they leave, and why, the walk after them finds. */
 static void remove_most(const char *folder)
 {
-	for (turn = 0; turn < WORKERS; turn++)
-		if (fork() == 0)
-			_exit(nftw(folder, remove_own_file, FOLDERS_OPEN,
-				   FTW_ACTIONRETVAL | FTW_PHYS | FTW_MOUNT));
+	for (unsigned worker = 0; worker < WORKERS; worker++) {
+		if (fork() != 0)
+			continue;
+		turn = worker;
+		_exit(nftw(folder, remove_own_file, FOLDERS_OPEN, FTW_ACTIONRETVAL | FTW_PHYS | FTW_MOUNT));
+	}
 	while (wait(NULL) > 0)
 		continue;
 }

@@ -177,7 +177,7 @@ static int note_unswept(void *ctx, cJSON *pod)
 	return 0;
 }
 
-/* -ETIMEDOUT with words, unless a node is still at it and @may_go_on. */
+/* -ETIMEDOUT with words, unless @may_go_on and a node is still at it, or the API server does not say. */
 static int check_late(struct kube *kube, const struct key *sweepers, bool may_go_on, struct err *err)
 {
 	const struct key pods = key_of(KIND_POD, sweepers->namespace_, "");
@@ -185,7 +185,9 @@ static int check_late(struct kube *kube, const struct key *sweepers, bool may_go
 	char version[32];
 	int r = reflector_list(kube, &pods, false, note_unswept, &u, version, err);
 
-	if (r || (u.one_is_at_it && may_go_on))
+	if (may_go_on && (r ? r != -EACCES : u.one_is_at_it))
+		return 0;
+	if (r)
 		return r;
 	return err_set(err, -ETIMEDOUT,
 		       "Larder is gone, but some nodes keep its folders, as those do that are down: %s; "
