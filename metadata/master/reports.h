@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 #include "common/base/attr.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 #define REPORT_BYTES_MAX  (1u << 20)
 #define REPORTS_BYTES_MAX (64u << 20) /* of all together */

@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 #include "common/base/attr.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 struct roster;
 

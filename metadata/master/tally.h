@@ -12,7 +12,7 @@
 
 #include "api/larder/v1/types.pb-c.h"
 #include "common/base/attr.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 #define TALLY_FAILURES 100u        /* that a sum names; of one node a tenth */
 #define TALLY_BYTES    (32u << 10) /* of a sum, packed */

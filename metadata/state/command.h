@@ -18,7 +18,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/hash.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 #include "metadata/state/state.h"
 
 #define STATE_DATASET_MAX   127u         /* bytes of "namespace/name" */

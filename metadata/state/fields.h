@@ -15,7 +15,7 @@
 #include "common/base/attr.h"
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 enum field_kind {
 	FIELD_NUMBER = 1, /* uint64_t from min to max: a varint */

@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 #include "common/base/attr.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 #include "metadata/state/command.h"
 #include "metadata/state/record.h"
 #include "metadata/state/state.h"

@@ -13,7 +13,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/hash.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 /* The first byte of the key. */
 enum record_kind {

@@ -17,7 +17,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 #define STATE_ENTRY_MAX  (1u << 20) /* bytes of an entry */
 #define STATE_ANSWER_MAX 32u        /* bytes of an answer */

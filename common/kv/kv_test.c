@@ -13,7 +13,7 @@
 
 #include "common/base/mem.h"
 #include "common/base/rng.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 #define TOPS 24u
 #define KEYS (TOPS * TOPS)

@@ -11,7 +11,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
-#include "metadata/kv/kv.h"
+#include "common/kv/kv.h"
 
 #define HEIGHT_MAX 64u /* of 1.44 log2 records */
 #define RECENT_MAX 4u

@@ -8,8 +8,8 @@
  *
  * Threads: one thread owns a struct kv. A struct kv_view may be read and freed by any thread meanwhile.
  */
-#ifndef METADATA_KV_KV_H
-#define METADATA_KV_KV_H
+#ifndef COMMON_KV_KV_H
+#define COMMON_KV_KV_H
 
 #include <stdbool.h>
 #include <stddef.h>

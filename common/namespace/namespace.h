@@ -1,0 +1,51 @@
+/*
+ * namespace - the state machine that holds the files and directories of writable datasets.
+ *
+ * This is the interface for its hosts: a data group of the masters, or a node that runs without masters. Requests and replies are
+ * opaque to them (api/larder/v1/namespace.proto). All state is in one kv, which several datasets can share: each key starts with
+ * 'N' and the dataset's id. A snapshot is therefore the list of records, and a host may keep records of its own under other keys.
+ *
+ * The functions are deterministic and make no system calls. A malformed or refused request gets a reply with an error code.
+ * Mutations carry a request id, and a repeated one gets the first reply.
+ */
+#ifndef COMMON_NAMESPACE_NAMESPACE_H
+#define COMMON_NAMESPACE_NAMESPACE_H
+
+#include "common/kv/kv.h"
+
+#define NAMESPACE_REQUEST_MAX (512u << 10)
+#define NAMESPACE_REPLY_MAX   (3u << 20)
+#define NAMESPACE_BYTES_MAX \
+	(UINT64_C(1) << 30) /* of kv_bytes(); beyond it, creating a file fails with ENOSPC */
+
+struct namespace_reply {
+	uint8_t *bytes; /* the caller frees it with free() */
+	size_t len;
+};
+
+/* Applies a mutation as one transaction. @now_ns is the wall clock of whoever logged it. A dataset needs no creation: the first
+ * mutation makes its root directory. 0, or -ENOMEM with nothing changed. */
+MUST_CHECK int namespace_apply(struct kv *kv, uint64_t dataset, int64_t now_ns, struct slice request,
+			       struct namespace_reply *ret);
+
+/* Answers a query in bounded time. 0 or -ENOMEM. */
+MUST_CHECK int namespace_query(const struct kv_view *view, uint64_t dataset, int64_t now_ns,
+			       struct slice request, struct namespace_reply *ret);
+
+/* Deletes up to @limit records of a dataset, as one transaction. 1 if some remain, 0 if none, or -ENOMEM. */
+MUST_CHECK int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit);
+
+struct namespace_usage {
+	uint64_t files, bytes; /* of the files that were written or looked up */
+	uint64_t
+		pending_changes; /* uploads, renames and deletions that the store still lacks; always 0 for Scratch */
+	uint64_t pending_bytes;
+	int64_t oldest_pending_ns; /* time of the oldest such change; 0: none */
+	uint64_t conflicts;        /* files that were renamed because someone else changed their object */
+	char last_conflict[256];
+	char last_error[256]; /* why uploads fail; "" if they do not */
+};
+
+void namespace_usage(const struct kv_view *view, uint64_t dataset, struct namespace_usage *ret);
+
+#endif
