@@ -1,0 +1,140 @@
+/*
+ * write - changes to the store behind a source: put, multipart upload, copy, delete, directories.
+ *
+ * Every call blocks and is thread-safe. None may be made from a callback of source.h, or run while the source is freed. Keys are
+ * NUL-terminated and relative to the source, as for reads. An object appears whole or not at all.
+ *
+ * Errors, each with a message in @err:
+ *   -ERR_CONFLICT    the condition does not hold
+ *   -ESTALE          the original of a copy has changed or is gone; the store has dropped a multipart upload
+ *   -ENOENT          stat: no such object; otherwise no such bucket
+ *   -EROFS           the source is not writable
+ *   -EACCES, -ENOSPC (also quotas), -EFBIG, -ENAMETOOLONG, -EINVAL (a key, tag or metadata that the store cannot hold)
+ *   -ENOTDIR, -EISDIR, -ENOTEMPTY   where directories are real
+ *   -ERR_UNREACHABLE retries did not help. After this and -ECANCELED the change may still have happened
+ *   -ECANCELED, -ERR_CORRUPT, -EOPNOTSUPP, -ENOMEM, or what the body's read() returned
+ */
+#ifndef COMMON_SOURCE_WRITE_H
+#define COMMON_SOURCE_WRITE_H
+
+#include <errno.h>
+#include <stdatomic.h>
+
+#include "common/source/source.h"
+
+#define SOURCE_PART_BYTES     (UINT64_C(16) << 20)
+#define SOURCE_PART_BYTES_MAX (UINT64_C(4000) << 20)
+#define SOURCE_PARTS_MAX      10000
+#define SOURCE_TAG_MAX        127 /* bytes of printable ASCII without spaces */
+#define SOURCE_METADATA_MAX   32  /* pairs, of 2 KiB in all */
+
+/* The source to write to and the limits of a call. One may serve many calls at once. */
+struct source_writer {
+	struct source *source;
+	const atomic_bool *cancel; /* once set, calls return -ECANCELED within about 100 ms; may be NULL */
+	int64_t timeout_ns;        /* how long a request may fail or stall, not counting the body's read(); 0: 30 s */
+};
+
+struct source_body {
+	uint64_t size;
+	/* Fills all @len bytes (at most 1 MiB) from @offset of this body. 0 or -errno. Runs on the caller's thread and may block.
+	 * Offsets come in any order, and again after a retry. */
+	int (*read)(void *ctx, void *buffer, size_t len, uint64_t offset);
+	void *ctx;
+};
+
+/* What must be at the key for a change to happen. A NULL pointer to one means SOURCE_IF_ANY. */
+struct source_condition {
+	enum source_if { SOURCE_IF_ANY, SOURCE_IF_ABSENT, SOURCE_IF_MATCH } kind;
+	struct validator validator; /* SOURCE_IF_MATCH */
+};
+
+struct source_metadata {
+	const char *name, *value; /* name: lower case, without a prefix such as x-amz-meta- */
+};
+
+/* Stored with an object. The pointer to it and each member may be NULL. File systems keep only the tag. */
+struct source_attributes {
+	/* Must identify the content: a write whose condition fails succeeds if the object has this tag and size already. */
+	const char *tag;
+	const char *content_type;
+	const struct source_metadata *metadata;
+	size_t metadata_count;
+};
+
+struct source_object {
+	enum source_type type;
+	uint64_t size;
+	struct validator validator;   /* as source_stat() and a shallow listing give it */
+	char tag[SOURCE_TAG_MAX + 1]; /* "" if it has none */
+};
+
+enum source_capability {
+	SOURCE_CAN_WRITE = 1,
+	SOURCE_CAN_MULTIPART = 2,  /* else source_upload_begin() gives -EOPNOTSUPP */
+	SOURCE_CAN_COPY = 4,       /* else source_copy() does */
+	SOURCE_HAS_DIRECTORIES = 8 /* real ones, which outlive their last entry */
+};
+
+/* Bits of enum source_capability. Sends nothing. */
+unsigned source_capabilities(struct source *s);
+
+/* Whether the store itself enforces conditions on put and multipart completion. If not, they are checked by a stat just before, and
+ * a change in between is overwritten. On S3 the first call writes and deletes a temporary object; until it has succeeded, every
+ * conditional write costs that stat. */
+MUST_CHECK int source_probe_conditions(const struct source_writer *w, bool *ret_enforced, struct err *err);
+
+/* The size, validator and tag of one object. */
+MUST_CHECK int source_head(const struct source_writer *w, const char *key, struct source_object *ret, struct err *err);
+
+/* Writes an object of any size, in parallel parts if it is large. Creates missing parent directories. */
+MUST_CHECK int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
+			  const struct source_condition *condition, const struct source_attributes *attributes,
+			  struct source_object *ret, struct err *err);
+
+/* The version of an object to copy. */
+struct source_original {
+	const char *key;
+	uint64_t size;
+	struct validator validator;
+};
+
+/* Copies an object of any size inside the store. The copy gets @attributes, not those of the original. */
+MUST_CHECK int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
+			   const struct source_condition *condition, const struct source_attributes *attributes,
+			   struct source_object *ret, struct err *err);
+
+/* Deletes an object. One that is gone already is a success under any condition. */
+MUST_CHECK int source_delete(const struct source_writer *w, const char *key, const struct source_condition *condition,
+			     struct err *err);
+
+/* @key has no final slash. Both succeed if there is nothing to do. Object stores get or lose the marker "key/", whatever is below. */
+MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key, struct err *err);
+MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, struct err *err);
+
+/* A multipart upload, whose size need not be known at its start. */
+struct source_upload;
+
+/* Copies its arguments; w->cancel must outlive the upload. The caller frees *ret with source_upload_free(). */
+MUST_CHECK int source_upload_begin(const struct source_writer *w, const char *key, const struct source_attributes *attributes,
+				   struct source_upload **ret, struct err *err);
+
+/* Sends part @index (from 0, below SOURCE_PARTS_MAX), which starts at @offset of the object. All but the last are multiples of
+ * SOURCE_PART_BYTES. Different parts may be sent at once and in any order; sending one again replaces it. */
+MUST_CHECK int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset, const struct source_body *body,
+				  struct err *err);
+
+/* Makes the object of the first @count parts (at least one); -EINVAL unless they were all sent and are contiguous. No part may be in
+ * flight. May be called again after a failure. */
+MUST_CHECK int source_upload_complete(struct source_upload *u, uint32_t count, const struct source_condition *condition,
+				      struct source_object *ret, struct err *err);
+
+/* Aborts the upload unless it was completed, trying for about 2 s even if canceled. Accepts NULL; returns NULL. */
+struct source_upload *source_upload_free(struct source_upload *u);
+DEFINE_CLEANUP(struct source_upload *, source_upload_free)
+
+/* Removes multipart uploads and temporary files below the source that are older than @age_ns, and counts them. S3 does not tell
+ * whose an upload is, so the age should be a day or more. */
+MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_ns, uint64_t *ret_count, struct err *err);
+
+#endif
