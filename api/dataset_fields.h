@@ -20,165 +20,174 @@
 #define FIELD_H  (3600 * FIELD_S)
 #define FIELD_PI (1LL << 50)
 
-#define DATASET_FIELDS(X)                                                                                                   \
-	X(API_VERSION, "apiVersion", TEXT, NULL, 0, 0, NULL, ACTED, "larder.dev/v1alpha1.")                                 \
-	X(KIND, "kind", TEXT, NULL, 0, 0, NULL, ACTED, "Dataset.")                                                          \
-	X(METADATA, "metadata", MAP, NULL, 0, 0, NULL, ACTED, "Kubernetes metadata.")                                       \
-	X(NAME, "metadata.name", TEXT, NULL, 0, 0, "label", ACTED, "Name of the dataset.")                                  \
-	X(NAMESPACE, "metadata.namespace", TEXT, "default", 0, 0, "label", ACTED,                                           \
-	  "Namespace of the object.")                                                                                       \
-	X(LABELS, "metadata.labels", FREE, NULL, 0, 0, NULL, ACTED, "Managed by Kubernetes.")                               \
-	X(ANNOTATIONS, "metadata.annotations", FREE, NULL, 0, 0, NULL, ACTED, "Managed by Kubernetes.")                     \
-	X(SPEC, "spec", MAP, NULL, 0, 0, NULL, NEEDED,                                                                      \
-	  "Sources, cache policy and mount options of the dataset.")                                                        \
-	X(SOURCES, "spec.sources", MAPS, NULL, 1, 32, "mountPath", NEEDED,                                                  \
-	  "Stores that the dataset's files come from.")                                                                     \
-	X(MOUNT_PATH, "spec.sources[].mountPath", TEXT, "/", 0, 0, "mount_path", ACTED,                                     \
-	  "Directory in the dataset where this source appears.")                                                            \
-	X(S3, "spec.sources[].s3", MAP, NULL, 0, 0, NULL, ACTED,                                                            \
-	  "A bucket in Amazon S3 or an S3-compatible store.")                                                               \
-	X(BUCKET, "spec.sources[].s3.bucket", TEXT, NULL, 0, 0, "bucket", NEEDED, "Name of the bucket.")                    \
-	X(PREFIX, "spec.sources[].s3.prefix", TEXT, "", 0, 0, "prefix", ACTED,                                              \
-	  "Key prefix to mount. It is removed from paths; a trailing slash is implied.")                                    \
-	X(REGION, "spec.sources[].s3.region", TEXT, "us-east-1", 0, 0, "region", ACTED,                                     \
-	  "Region that requests are signed for.")                                                                           \
-	X(ENDPOINT, "spec.sources[].s3.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                      \
-	  "URL of the store (default: the AWS endpoint of the region).")                                                    \
-	X(REQUESTS_PER_SECOND, "spec.sources[].s3.requestsPerSecond", NUMBER, NULL, 1, 1000000, NULL, ACTED,                \
-	  "Maximum requests per second.")                                                                                   \
-	X(BANDWIDTH, "spec.sources[].s3.bandwidth", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                        \
-	  "Maximum bytes per second.")                                                                                      \
-	X(PROFILE_NAME, "spec.sources[].s3.profile", TEXT, NULL, 0, 0, "profile", ACTED,                                    \
-	  "Profile in the node's ~/.aws files to take credentials from.")                                                   \
-	X(CA_SECRET, "spec.sources[].s3.caSecretRef", MAP, NULL, 0, 0, NULL, ACTED,                                         \
-	  "Secret whose ca.crt is trusted in addition to the system's CA certificates.")                                    \
-	X(CA_SECRET_NAME, "spec.sources[].s3.caSecretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                      \
-	  "Name of the Secret, in the dataset's namespace.")                                                                \
-	X(PROXY, "spec.sources[].s3.proxy", TEXT, NULL, 0, 0, "endpoint", ACTED,                                            \
-	  "URL of an HTTP proxy (default: the node's proxy environment variables).")                                        \
-	X(ADDRESSING, "spec.sources[].s3.addressing", ENUM, "Auto", 0, 2, "Auto|Path|VirtualHost", ACTED,                   \
-	  "Bucket addressing style. Auto uses path style when an endpoint is set.")                                         \
-	X(CONNECTIONS, "spec.sources[].s3.connections", NUMBER, NULL, 1, 1024, NULL, ACTED,                                 \
-	  "Maximum connections to the store. The default grows with the node's cores, from 64.")                            \
-	X(REQUESTER_PAYS, "spec.sources[].s3.requesterPays", BOOL, NULL, 0, 1, NULL, ACTED,                                 \
-	  "Accept the charges for reading a Requester Pays bucket.")                                                        \
-	X(SKIP_ARCHIVED, "spec.sources[].s3.skipArchived", BOOL, NULL, 0, 1, NULL, ACTED,                                   \
-	  "Leave out objects in the storage classes GLACIER and DEEP_ARCHIVE.")                                             \
-	X(FILE, "spec.sources[].file", MAP, NULL, 0, 0, NULL, ACTED, "A directory on the node.")                            \
-	X(FILE_PATH, "spec.sources[].file.path", TEXT, NULL, 0, 0, "folder", NEEDED,                                        \
-	  "Absolute path of the directory.")                                                                                \
-	X(SYMLINKS, "spec.sources[].file.symlinks", ENUM, "Keep", 0, 2, "Keep|Follow|Skip", ACTED,                          \
-	  "Whether symbolic links are kept as links, followed within the directory, or skipped.")                           \
-	X(HTTP, "spec.sources[].http", MAP, NULL, 0, 0, NULL, ACTED, "Files on a web server.")                              \
-	X(HTTP_URL, "spec.sources[].http.url", TEXT, NULL, 0, 0, "url", NEEDED,                                             \
-	  "URL of a directory, a file list or a single file.")                                                              \
-	X(HTTP_INDEX, "spec.sources[].http.index", ENUM, "Auto", 0, 3, "Auto|Nginx|List|Single", ACTED,                     \
-	  "How files are discovered. Auto reads index pages if the URL ends in a slash, otherwise a single file.")          \
-	X(GCS, "spec.sources[].gcs", MAP, NULL, 0, 0, NULL, ACTED, "A bucket of Google Cloud Storage.")                     \
-	X(GCS_BUCKET, "spec.sources[].gcs.bucket", TEXT, NULL, 0, 0, "bucket", NEEDED,                                      \
-	  "Name of the bucket.")                                                                                            \
-	X(GCS_PREFIX, "spec.sources[].gcs.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                       \
-	  "Only names below this directory, shown without it.")                                                             \
-	X(GCS_ENDPOINT, "spec.sources[].gcs.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                 \
-	  "URL of the service (default: https://storage.googleapis.com).")                                                  \
-	X(AZURE, "spec.sources[].azure", MAP, NULL, 0, 0, NULL, ACTED,                                                      \
-	  "A container of Azure Blob Storage or Data Lake Storage Gen2.")                                                   \
-	X(AZURE_ACCOUNT, "spec.sources[].azure.account", TEXT, NULL, 0, 0, "label", NEEDED,                                 \
-	  "Name of the storage account.")                                                                                   \
-	X(AZURE_CONTAINER, "spec.sources[].azure.container", TEXT, NULL, 0, 0, "container", NEEDED,                         \
-	  "Name of the container or file system.")                                                                          \
-	X(AZURE_PREFIX, "spec.sources[].azure.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                   \
-	  "Only names below this directory, shown without it.")                                                             \
-	X(AZURE_ENDPOINT, "spec.sources[].azure.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                             \
-	  "URL of the Blob service (default: https://ACCOUNT.blob.core.windows.net).")                                      \
-	X(HDFS, "spec.sources[].hdfs", MAP, NULL, 0, 0, NULL, ACTED,                                                        \
-	  "A directory of HDFS, read by WebHDFS.")                                                                          \
-	X(HDFS_NAME_NODES, "spec.sources[].hdfs.nameNodes", TEXTS, NULL, 1, 8, "base_url", NEEDED,                          \
-	  "HTTP addresses of the active and standby NameNodes, like http://nn1:9870.")                                      \
-	X(HDFS_PATH, "spec.sources[].hdfs.path", TEXT, "/", 0, 0, "folder", ACTED, "The directory.")                        \
-	X(HDFS_USER, "spec.sources[].hdfs.user", TEXT, NULL, 0, 0, "user", ACTED,                                           \
-	  "User name for simple authentication.")                                                                           \
-	X(HF, "spec.sources[].huggingFace", MAP, NULL, 0, 0, NULL, ACTED,                                                   \
-	  "A repository of the Hugging Face Hub.")                                                                          \
-	X(HF_REPO, "spec.sources[].huggingFace.repo", TEXT, NULL, 0, 0, "repo", NEEDED,                                     \
-	  "OWNER/NAME of the repository.")                                                                                  \
-	X(HF_TYPE, "spec.sources[].huggingFace.type", ENUM, "Model", 0, 2, "Model|Dataset|Space", ACTED,                    \
-	  "Type of the repository.")                                                                                        \
-	X(HF_REVISION, "spec.sources[].huggingFace.revision", TEXT, "main", 0, 0, "revision", ACTED,                        \
-	  "Branch, tag or commit.")                                                                                         \
-	X(HF_PREFIX, "spec.sources[].huggingFace.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                \
-	  "Only names below this directory, shown without it.")                                                             \
-	X(HF_ENDPOINT, "spec.sources[].huggingFace.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                          \
-	  "URL of the Hub or a mirror (default: https://huggingface.co).")                                                  \
-	X(HF_SHORT, "spec.sources[].hf", MAP, NULL, 0, 0, "huggingFace", REFUSED,                                           \
-	  "The URL scheme of huggingFace.")                                                                                 \
-	X(SECRET_REF, "spec.sources[].secretRef", MAP, NULL, 0, 0, NULL, ACTED,                                             \
-	  "Secret that holds the credentials.")                                                                             \
-	X(SECRET_NAME, "spec.sources[].secretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                              \
-	  "Name of the Secret, in the dataset's namespace.")                                                                \
-	X(SERVICE_ACCOUNT, "spec.sources[].serviceAccountName", TEXT, NULL, 0, 0, "label", ACTED,                           \
-	  "Service account in the dataset's namespace whose AWS, Google Cloud or Azure identity is used.")                  \
-	X(ANONYMOUS, "spec.sources[].anonymous", BOOL, NULL, 0, 1, NULL, ACTED,                                             \
-	  "Send requests without credentials.")                                                                             \
-	X(INCLUDE, "spec.sources[].include", TEXTS, NULL, 0, 256, "glob", ACTED,                                            \
-	  "Glob patterns of paths to include (default: all).")                                                              \
-	X(EXCLUDE, "spec.sources[].exclude", TEXTS, NULL, 0, 256, "glob", ACTED,                                            \
-	  "Glob patterns of paths to exclude; takes precedence over include.")                                              \
-	X(TIMEOUT, "spec.sources[].timeout", DURATION, "30s", FIELD_MS, FIELD_H, NULL, ACTED,                               \
-	  "How long a read may wait for the source.")                                                                       \
-	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                            \
-	  "The version that mounts show.")                                                                                  \
-	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                            \
-	X(SYNC_MODE, "spec.sync.mode", ENUM, NULL, 0, 2, "Snapshot|Lookup|OnDemand", ACTED,                                 \
-	  "Snapshot (default): the last listing. Lookup: also ask the store for other names. OnDemand: no full listing.")   \
-	X(SYNC_INTERVAL, "spec.sync.interval", DURATION, "0s", 0, 8760 * FIELD_H, NULL, ACTED,                              \
-	  "Time between listings. With 0, sources are listed only on request and when the spec changes.")                   \
-	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                \
-	  "Glob patterns that limit periodic listings.")                                                                    \
-	X(RETENTION, "spec.retention", MAP, NULL, 0, 0, NULL, ACTED, "Retention of old versions.")                          \
-	X(RETENTION_VERSIONS, "spec.retention.versions", NUMBER, "10", 1, 10000, NULL, ACTED,                               \
-	  "Maximum versions to keep, including the latest. Versions in use are always kept.")                               \
-	X(RETENTION_AGE, "spec.retention.age", DURATION, "0s", 0, 87600 * FIELD_H, NULL, ACTED,                             \
-	  "How long a superseded version is kept; 0 means no age limit.")                                                   \
-	X(CACHE, "spec.cache", MAP, NULL, 0, 0, NULL, ACTED, "How the data is cached.")                                     \
-	X(QUOTA, "spec.cache.quota", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                                       \
-	  "Maximum bytes to cache for this dataset.")                                                                       \
-	X(FLOOR, "spec.cache.floor", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                                       \
-	  "Cached bytes that are protected from eviction by other datasets.")                                               \
-	X(WEIGHT, "spec.cache.weight", NUMBER, "1", 1, 100, NULL, ACTED,                                                    \
-	  "Relative share of a node's read-ahead memory when datasets compete for it.")                                     \
-	X(TIERS, "spec.cache.tiers", ENUMS, NULL, 0, 2, "NVMe|DRAM", ACTED,                                                 \
-	  "Cache tiers to use, in order of preference (default: any).")                                                     \
-	X(PLACEMENT, "spec.cache.placement", ENUM, NULL, 0, 2, "Auto|Local|Replicate", ACTED,                               \
-	  "Auto: nodes share one cache. Local: each node caches for itself. Replicate: a full copy on each selected node.") \
-	X(REPLICAS, "spec.cache.replicas", NUMBER, NULL, 1, 64, NULL, ACTED,                                                \
-	  "Nodes that keep each stripe, in different zones if possible (default: 1; more than 16 count as 16).")            \
-	X(NODE_SELECTOR, "spec.cache.nodeSelector", FREE, NULL, 0, 0, NULL, ACTED,                                          \
-	  "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier).")              \
-	X(SHARE_NODE_SOURCES, "spec.cache.shareNodeSources", BOOL, NULL, 0, 1, NULL, ACTED,                                 \
-	  "Declares that file sources and node identities give the same data on every node, so that nodes may share it.")   \
-	X(PIN, "spec.cache.pin", BOOL, "false", 0, 1, NULL, ACTED, "Never evict this dataset to make room.")                \
-	X(TTL, "spec.cache.ttl", DURATION, NULL, FIELD_S, 87600 * FIELD_H, NULL, ACTED,                                     \
-	  "Evict files that have not been used for this long.")                                                             \
-	X(PRELOAD, "spec.preload", MAP, NULL, 0, 0, NULL, ACTED,                                                            \
-	  "Load each new version into the cache automatically.")                                                            \
-	X(PRELOAD_PATHS, "spec.preload.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                          \
-	  "Glob patterns of paths to load (default: all).")                                                                 \
-	X(PRELOAD_BANDWIDTH, "spec.preload.bandwidth", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                     \
-	  "Maximum bytes per second to read from the sources.")                                                             \
-	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                    \
-	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                                    \
-	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                                    \
-	X(MODE, "spec.access.mode", MODE, "0444", 1, 07777, NULL, ACTED,                                                    \
-	  "Permissions in octal. Directories also get x wherever r is set.")                                                \
-	X(VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "Volume and mount options.")                                 \
-	X(CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                                    \
-	  "In Kubernetes, create a PersistentVolumeClaim of the same name.")                                                \
-	X(PROFILE, "spec.volume.profile", ENUM, "Auto", 0, 2, "Auto|LargeFiles|SmallFiles", ACTED,                          \
-	  "The workload that new mounts are tuned for. Auto chooses by file sizes.")                                        \
-	X(OPEN_WAIT, "spec.volume.openWait", DURATION, "0s", 0, FIELD_H, NULL, ACTED,                                       \
-	  "How long open() may wait for a file to be fully cached, which makes mmap faster. Applies to new mounts.")        \
-	X(NOEXEC, "spec.volume.noexec", BOOL, "false", 0, 1, NULL, ACTED,                                                   \
+#define DATASET_FIELDS(X)                                                                                                          \
+	X(API_VERSION, "apiVersion", TEXT, NULL, 0, 0, NULL, ACTED, "larder.dev/v1alpha1.")                                        \
+	X(KIND, "kind", TEXT, NULL, 0, 0, NULL, ACTED, "Dataset.")                                                                 \
+	X(METADATA, "metadata", MAP, NULL, 0, 0, NULL, ACTED, "Kubernetes metadata.")                                              \
+	X(NAME, "metadata.name", TEXT, NULL, 0, 0, "label", ACTED, "Name of the dataset.")                                         \
+	X(NAMESPACE, "metadata.namespace", TEXT, "default", 0, 0, "label", ACTED,                                                  \
+	  "Namespace of the object.")                                                                                              \
+	X(LABELS, "metadata.labels", FREE, NULL, 0, 0, NULL, ACTED, "Managed by Kubernetes.")                                      \
+	X(ANNOTATIONS, "metadata.annotations", FREE, NULL, 0, 0, NULL, ACTED, "Managed by Kubernetes.")                            \
+	X(SPEC, "spec", MAP, NULL, 0, 0, NULL, NEEDED,                                                                             \
+	  "Sources, cache policy and mount options of the dataset.")                                                               \
+	X(SOURCES, "spec.sources", MAPS, NULL, 1, 32, "mountPath", ACTED,                                                          \
+	  "Stores that the dataset's files come from. Required unless write.mode is Scratch.")                                     \
+	X(MOUNT_PATH, "spec.sources[].mountPath", TEXT, "/", 0, 0, "mount_path", ACTED,                                            \
+	  "Directory in the dataset where this source appears.")                                                                   \
+	X(S3, "spec.sources[].s3", MAP, NULL, 0, 0, NULL, ACTED,                                                                   \
+	  "A bucket in Amazon S3 or an S3-compatible store.")                                                                      \
+	X(BUCKET, "spec.sources[].s3.bucket", TEXT, NULL, 0, 0, "bucket", NEEDED, "Name of the bucket.")                           \
+	X(PREFIX, "spec.sources[].s3.prefix", TEXT, "", 0, 0, "prefix", ACTED,                                                     \
+	  "Key prefix to mount. It is removed from paths; a trailing slash is implied.")                                           \
+	X(REGION, "spec.sources[].s3.region", TEXT, "us-east-1", 0, 0, "region", ACTED,                                            \
+	  "Region that requests are signed for.")                                                                                  \
+	X(ENDPOINT, "spec.sources[].s3.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                             \
+	  "URL of the store (default: the AWS endpoint of the region).")                                                           \
+	X(REQUESTS_PER_SECOND, "spec.sources[].s3.requestsPerSecond", NUMBER, NULL, 1, 1000000, NULL, ACTED,                       \
+	  "Maximum requests per second.")                                                                                          \
+	X(BANDWIDTH, "spec.sources[].s3.bandwidth", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                               \
+	  "Maximum bytes per second.")                                                                                             \
+	X(PROFILE_NAME, "spec.sources[].s3.profile", TEXT, NULL, 0, 0, "profile", ACTED,                                           \
+	  "Profile in the node's ~/.aws files to take credentials from.")                                                          \
+	X(CA_SECRET, "spec.sources[].s3.caSecretRef", MAP, NULL, 0, 0, NULL, ACTED,                                                \
+	  "Secret whose ca.crt is trusted in addition to the system's CA certificates.")                                           \
+	X(CA_SECRET_NAME, "spec.sources[].s3.caSecretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                             \
+	  "Name of the Secret, in the dataset's namespace.")                                                                       \
+	X(PROXY, "spec.sources[].s3.proxy", TEXT, NULL, 0, 0, "endpoint", ACTED,                                                   \
+	  "URL of an HTTP proxy (default: the node's proxy environment variables).")                                               \
+	X(ADDRESSING, "spec.sources[].s3.addressing", ENUM, "Auto", 0, 2, "Auto|Path|VirtualHost", ACTED,                          \
+	  "Bucket addressing style. Auto uses path style when an endpoint is set.")                                                \
+	X(CONNECTIONS, "spec.sources[].s3.connections", NUMBER, NULL, 1, 1024, NULL, ACTED,                                        \
+	  "Maximum connections to the store. The default grows with the node's cores, from 64.")                                   \
+	X(REQUESTER_PAYS, "spec.sources[].s3.requesterPays", BOOL, NULL, 0, 1, NULL, ACTED,                                        \
+	  "Accept the charges for reading a Requester Pays bucket.")                                                               \
+	X(SKIP_ARCHIVED, "spec.sources[].s3.skipArchived", BOOL, NULL, 0, 1, NULL, ACTED,                                          \
+	  "Leave out objects in the storage classes GLACIER and DEEP_ARCHIVE.")                                                    \
+	X(FILE, "spec.sources[].file", MAP, NULL, 0, 0, NULL, ACTED, "A directory on the node.")                                   \
+	X(FILE_PATH, "spec.sources[].file.path", TEXT, NULL, 0, 0, "folder", NEEDED,                                               \
+	  "Absolute path of the directory.")                                                                                       \
+	X(SYMLINKS, "spec.sources[].file.symlinks", ENUM, "Keep", 0, 2, "Keep|Follow|Skip", ACTED,                                 \
+	  "Whether symbolic links are kept as links, followed within the directory, or skipped.")                                  \
+	X(HTTP, "spec.sources[].http", MAP, NULL, 0, 0, NULL, ACTED, "Files on a web server.")                                     \
+	X(HTTP_URL, "spec.sources[].http.url", TEXT, NULL, 0, 0, "url", NEEDED,                                                    \
+	  "URL of a directory, a file list or a single file.")                                                                     \
+	X(HTTP_INDEX, "spec.sources[].http.index", ENUM, "Auto", 0, 3, "Auto|Nginx|List|Single", ACTED,                            \
+	  "How files are discovered. Auto reads index pages if the URL ends in a slash, otherwise a single file.")                 \
+	X(GCS, "spec.sources[].gcs", MAP, NULL, 0, 0, NULL, ACTED, "A bucket of Google Cloud Storage.")                            \
+	X(GCS_BUCKET, "spec.sources[].gcs.bucket", TEXT, NULL, 0, 0, "bucket", NEEDED,                                             \
+	  "Name of the bucket.")                                                                                                   \
+	X(GCS_PREFIX, "spec.sources[].gcs.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                              \
+	  "Only names below this directory, shown without it.")                                                                    \
+	X(GCS_ENDPOINT, "spec.sources[].gcs.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                        \
+	  "URL of the service (default: https://storage.googleapis.com).")                                                         \
+	X(AZURE, "spec.sources[].azure", MAP, NULL, 0, 0, NULL, ACTED,                                                             \
+	  "A container of Azure Blob Storage or Data Lake Storage Gen2.")                                                          \
+	X(AZURE_ACCOUNT, "spec.sources[].azure.account", TEXT, NULL, 0, 0, "label", NEEDED,                                        \
+	  "Name of the storage account.")                                                                                          \
+	X(AZURE_CONTAINER, "spec.sources[].azure.container", TEXT, NULL, 0, 0, "container", NEEDED,                                \
+	  "Name of the container or file system.")                                                                                 \
+	X(AZURE_PREFIX, "spec.sources[].azure.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                          \
+	  "Only names below this directory, shown without it.")                                                                    \
+	X(AZURE_ENDPOINT, "spec.sources[].azure.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                    \
+	  "URL of the Blob service (default: https://ACCOUNT.blob.core.windows.net).")                                             \
+	X(HDFS, "spec.sources[].hdfs", MAP, NULL, 0, 0, NULL, ACTED,                                                               \
+	  "A directory of HDFS, read by WebHDFS.")                                                                                 \
+	X(HDFS_NAME_NODES, "spec.sources[].hdfs.nameNodes", TEXTS, NULL, 1, 8, "base_url", NEEDED,                                 \
+	  "HTTP addresses of the active and standby NameNodes, like http://nn1:9870.")                                             \
+	X(HDFS_PATH, "spec.sources[].hdfs.path", TEXT, "/", 0, 0, "folder", ACTED, "The directory.")                               \
+	X(HDFS_USER, "spec.sources[].hdfs.user", TEXT, NULL, 0, 0, "user", ACTED,                                                  \
+	  "User name for simple authentication.")                                                                                  \
+	X(HF, "spec.sources[].huggingFace", MAP, NULL, 0, 0, NULL, ACTED,                                                          \
+	  "A repository of the Hugging Face Hub.")                                                                                 \
+	X(HF_REPO, "spec.sources[].huggingFace.repo", TEXT, NULL, 0, 0, "repo", NEEDED,                                            \
+	  "OWNER/NAME of the repository.")                                                                                         \
+	X(HF_TYPE, "spec.sources[].huggingFace.type", ENUM, "Model", 0, 2, "Model|Dataset|Space", ACTED,                           \
+	  "Type of the repository.")                                                                                               \
+	X(HF_REVISION, "spec.sources[].huggingFace.revision", TEXT, "main", 0, 0, "revision", ACTED,                               \
+	  "Branch, tag or commit.")                                                                                                \
+	X(HF_PREFIX, "spec.sources[].huggingFace.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                       \
+	  "Only names below this directory, shown without it.")                                                                    \
+	X(HF_ENDPOINT, "spec.sources[].huggingFace.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                 \
+	  "URL of the Hub or a mirror (default: https://huggingface.co).")                                                         \
+	X(HF_SHORT, "spec.sources[].hf", MAP, NULL, 0, 0, "huggingFace", REFUSED,                                                  \
+	  "The URL scheme of huggingFace.")                                                                                        \
+	X(SECRET_REF, "spec.sources[].secretRef", MAP, NULL, 0, 0, NULL, ACTED,                                                    \
+	  "Secret that holds the credentials.")                                                                                    \
+	X(SECRET_NAME, "spec.sources[].secretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                                     \
+	  "Name of the Secret, in the dataset's namespace.")                                                                       \
+	X(SERVICE_ACCOUNT, "spec.sources[].serviceAccountName", TEXT, NULL, 0, 0, "label", ACTED,                                  \
+	  "Service account in the dataset's namespace whose AWS, Google Cloud or Azure identity is used.")                         \
+	X(ANONYMOUS, "spec.sources[].anonymous", BOOL, NULL, 0, 1, NULL, ACTED,                                                    \
+	  "Send requests without credentials.")                                                                                    \
+	X(INCLUDE, "spec.sources[].include", TEXTS, NULL, 0, 256, "glob", ACTED,                                                   \
+	  "Glob patterns of paths to include (default: all).")                                                                     \
+	X(EXCLUDE, "spec.sources[].exclude", TEXTS, NULL, 0, 256, "glob", ACTED,                                                   \
+	  "Glob patterns of paths to exclude; takes precedence over include.")                                                     \
+	X(TIMEOUT, "spec.sources[].timeout", DURATION, "30s", FIELD_MS, FIELD_H, NULL, ACTED,                                      \
+	  "How long a read may wait for the source.")                                                                              \
+	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                                   \
+	  "The version that mounts show.")                                                                                         \
+	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \
+	X(SYNC_MODE, "spec.sync.mode", ENUM, NULL, 0, 2, "Snapshot|Lookup|OnDemand", ACTED,                                        \
+	  "Snapshot (default): the last listing. Lookup: also ask the store for other names. OnDemand: no full listing.")          \
+	X(SYNC_INTERVAL, "spec.sync.interval", DURATION, "0s", 0, 8760 * FIELD_H, NULL, ACTED,                                     \
+	  "Time between listings. With 0, sources are listed only on request and when the spec changes.")                          \
+	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
+	  "Glob patterns that limit periodic listings.")                                                                           \
+	X(RETENTION, "spec.retention", MAP, NULL, 0, 0, NULL, ACTED, "Retention of old versions.")                                 \
+	X(RETENTION_VERSIONS, "spec.retention.versions", NUMBER, "10", 1, 10000, NULL, ACTED,                                      \
+	  "Maximum versions to keep, including the latest. Versions in use are always kept.")                                      \
+	X(RETENTION_AGE, "spec.retention.age", DURATION, "0s", 0, 87600 * FIELD_H, NULL, ACTED,                                    \
+	  "How long a superseded version is kept; 0 means no age limit.")                                                          \
+	X(CACHE, "spec.cache", MAP, NULL, 0, 0, NULL, ACTED, "How the data is cached.")                                            \
+	X(QUOTA, "spec.cache.quota", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                                              \
+	  "Maximum bytes to cache for this dataset.")                                                                              \
+	X(FLOOR, "spec.cache.floor", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                                              \
+	  "Cached bytes that are protected from eviction by other datasets.")                                                      \
+	X(WEIGHT, "spec.cache.weight", NUMBER, "1", 1, 100, NULL, ACTED,                                                           \
+	  "Relative share of a node's read-ahead memory when datasets compete for it.")                                            \
+	X(TIERS, "spec.cache.tiers", ENUMS, NULL, 0, 2, "NVMe|DRAM", ACTED,                                                        \
+	  "Cache tiers to use, in order of preference (default: any).")                                                            \
+	X(PLACEMENT, "spec.cache.placement", ENUM, NULL, 0, 2, "Auto|Local|Replicate", ACTED,                                      \
+	  "Auto: nodes share one cache. Local: each node caches for itself. Replicate: a full copy on each selected node.")        \
+	X(REPLICAS, "spec.cache.replicas", NUMBER, NULL, 1, 64, NULL, ACTED,                                                       \
+	  "Nodes that keep each stripe, in different zones if possible (default: 1; more than 16 count as 16).")                   \
+	X(NODE_SELECTOR, "spec.cache.nodeSelector", FREE, NULL, 0, 0, NULL, ACTED,                                                 \
+	  "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier).")                     \
+	X(SHARE_NODE_SOURCES, "spec.cache.shareNodeSources", BOOL, NULL, 0, 1, NULL, ACTED,                                        \
+	  "Declares that file sources and node identities give the same data on every node, so that nodes may share it.")          \
+	X(PIN, "spec.cache.pin", BOOL, "false", 0, 1, NULL, ACTED, "Never evict this dataset to make room.")                       \
+	X(TTL, "spec.cache.ttl", DURATION, NULL, FIELD_S, 87600 * FIELD_H, NULL, ACTED,                                            \
+	  "Evict files that have not been used for this long.")                                                                    \
+	X(PRELOAD, "spec.preload", MAP, NULL, 0, 0, NULL, ACTED,                                                                   \
+	  "Load each new version into the cache automatically.")                                                                   \
+	X(PRELOAD_PATHS, "spec.preload.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                 \
+	  "Glob patterns of paths to load (default: all).")                                                                        \
+	X(PRELOAD_BANDWIDTH, "spec.preload.bandwidth", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                            \
+	  "Maximum bytes per second to read from the sources.")                                                                    \
+	X(WRITE, "spec.write", MAP, NULL, 0, 0, NULL, ACTED,                                                                       \
+	  "Makes the dataset writable. It cannot be added or removed later.")                                                      \
+	X(WRITE_MODE, "spec.write.mode", ENUM, "WriteThrough", 0, 2, "WriteThrough|WriteBack|Scratch",                             \
+	  ACTED,                                                                                                                   \
+	  "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store.") \
+	X(WRITE_REPLICAS, "spec.write.replicas", NUMBER, NULL, 1, 5, NULL, ACTED,                                                  \
+	  "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1).")                                    \
+	X(WRITE_CACHE, "spec.write.cache", BOOL, "true", 0, 1, NULL, ACTED,                                                        \
+	  "Keep written data in the cache after its upload.")                                                                      \
+	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                           \
+	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                                           \
+	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                                           \
+	X(MODE, "spec.access.mode", MODE, "0444", 1, 07777, NULL, ACTED,                                                           \
+	  "Permissions in octal. Directories also get x wherever r is set. In a writable dataset, 0444 means 0666.")               \
+	X(VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "Volume and mount options.")                                        \
+	X(CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                                           \
+	  "In Kubernetes, create a PersistentVolumeClaim of the same name.")                                                       \
+	X(PROFILE, "spec.volume.profile", ENUM, "Auto", 0, 2, "Auto|LargeFiles|SmallFiles", ACTED,                                 \
+	  "The workload that new mounts are tuned for. Auto chooses by file sizes.")                                               \
+	X(OPEN_WAIT, "spec.volume.openWait", DURATION, "0s", 0, FIELD_H, NULL, ACTED,                                              \
+	  "How long open() may wait for a file to be fully cached, which makes mmap faster. Applies to new mounts.")               \
+	X(NOEXEC, "spec.volume.noexec", BOOL, "false", 0, 1, NULL, ACTED,                                                          \
 	  "Forbid executing files. Applies to new mounts.")
 
 #endif

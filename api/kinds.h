@@ -81,6 +81,13 @@
 	  "index: Nginx requires a url that ends in a slash")                                                          \
 	X(Dataset, "spec.sources[].http", "self.index != 'Single' || !self.url.endsWith('/')",                         \
 	  "index: Single requires a url that does not end in a slash")                                                 \
+	X(Dataset, "spec", "has(self.sources) != (has(self.write) && self.write.mode == 'Scratch')",                   \
+	  "sources is required, except with write.mode: Scratch, which has none")                                      \
+	X(Dataset, "spec",                                                                                             \
+	  "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)",                        \
+	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \
+	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || size(self.sources) == 1",                        \
+	  "a writable Dataset has one source")                                                                         \
 	X(Dataset, "spec.cache", NOT_ABOVE("floor", "quota"), "the floor must not exceed the quota")                   \
 	X(CacheQuota, "spec", "has(self.floor) || has(self.limit)", "a CacheQuota needs a floor or a limit")           \
 	X(CacheQuota, "spec", NOT_ABOVE("floor", "limit"), "the floor must not exceed the limit")                      \

@@ -110,6 +110,7 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	name.name = ref.name;
 	q.dataset = &name;
 	q.target = path;
+	q.writable = true;
 	r = rpc_unary(c, "/larder.v1.Node/Publish", &q.base, &larder__v1__publish_reply__descriptor,
 		      NODE_CALL_NS, false, &reply, err);
 	if (r)

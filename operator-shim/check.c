@@ -7,6 +7,7 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/dataset/dataset.h"
+#include "common/dataset/writable.h"
 
 static const char *label_of(const struct check_input *in, size_t i)
 {
@@ -98,6 +99,24 @@ static bool has_credentials(const struct dataset *d, const char *label, struct d
 	return true;
 }
 
+static bool replicas_fit(struct dataset *d, uint64_t nodes, FILE *out, FILE *errors)
+{
+	dataset_fit_replicas(d, nodes);
+	if (nodes && d->write.replicas > nodes) {
+		(void)fprintf(
+			errors,
+			"Dataset %s: spec.write.replicas is %u, but the number of nodes is %llu; lower it\n",
+			d->name, d->write.replicas, (unsigned long long)nodes);
+		return false;
+	}
+	if (nodes && d->write.mode == WRITE_BACK && d->write.replicas == 1)
+		(void)fprintf(
+			out,
+			"note %s/%s: WriteBack keeps one copy; if its disk fails, data that is not uploaded yet is lost\n",
+			d->namespace_, d->name);
+	return true;
+}
+
 int check_files(const struct check_input *in, FILE *out, FILE *errors)
 {
 	size_t count = in->count;
@@ -118,6 +137,7 @@ int check_files(const struct check_input *in, FILE *out, FILE *errors)
 		for (size_t j = 0; files[i] && j < files[i]->dataset_count; j++) {
 			const struct dataset *d = files[i]->datasets[j];
 			write_dataset(d, files, count, out);
+			failed = !replicas_fit(files[i]->datasets[j], in->nodes, out, errors) || failed;
 			if (in->standalone && !failed)
 				failed = !has_credentials(d, label_of(in, i), files, count, errors);
 		}

@@ -17,6 +17,7 @@ struct check_input {
 	size_t count;
 	const char *labels
 		[CHECK_LABELS_MAX]; /* what messages call the first files, if those are copies; NULL: the path */
+	uint64_t nodes;             /* in the cluster; 0: not known */
 	bool standalone;            /* there is no Kubernetes, so a Secret that no file has is an error */
 };
 

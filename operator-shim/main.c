@@ -26,6 +26,7 @@ static const char usage[] =
 	"       larder-operator --probe [--run-as UID:GID] [--output text|json] FILE...\n"
 	"  --files DIR          watch DIR for *.yaml, *.yml and *.json files with Datasets, Secrets and CacheQuotas\n"
 	"  --ready FILE         create FILE once the masters have the contents of --files\n"
+	"  --nodes N            with --files or --check: the number of nodes, which limits write.replicas\n"
 	"  --masters LIST       comma-separated master addresses: HOST:PORT or unix:/path\n"
 	"  --identity DIR       directory with the operator's tls.crt, tls.key and ca.crt\n"
 	"  --kubernetes URL     API server: https://HOST[:PORT], or pod; with --files, used for Secrets that no file has\n"
@@ -181,6 +182,11 @@ static int take(struct words *w, int c, char *value)
 		    w->config.lease_s < LEASE_MIN_S)
 			return misuse("--lease-seconds takes 12 to 3600, not ", value);
 		break;
+	case 'O':
+		if (number_parse(value, UINT32_MAX, &w->config.nodes) != 0)
+			return misuse("--nodes takes a number, not ", value);
+		w->probe.input.nodes = w->config.nodes;
+		break;
 	case 't':
 		w->config.token = value;
 		break;
@@ -282,6 +288,7 @@ int main(int argc, char **argv)
 		{'N', 0, "unlabel", "NS", NULL},        {'G', 0, "if-uninstalling", "NS/RELEASE/JOB", NULL},
 		{'n', 0, "label", "NAME", NULL},        {'e', 0, "standalone", NULL, NULL},
 		{'E', 0, "s3-endpoint", "URL", NULL},   {'W', 0, "s3-namespaces", "LIST", NULL},
+		{'O', 0, "nodes", "N", NULL},
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
 	struct words w = {.format = "text", .level = LOG_INFO};

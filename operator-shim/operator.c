@@ -127,8 +127,10 @@ int operator_run(const struct operator_config *c, int end_fd, struct err *err)
 	if (r != 0)
 		return r;
 	r = reconcile_new(&reconcile);
-	if (r == 0)
+	if (r == 0) {
+		reconcile_set_nodes(reconcile, c->nodes);
 		r = files_new(dir_fd, reconcile, &files);
+	}
 	if (r == 0)
 		r = teller_new(masters, kube, reconcile, (uint64_t)clock_wall_ns(), &teller);
 	if (r != 0)

@@ -16,6 +16,7 @@ struct operator_config {
 	const char *identity;          /* folder with tls.crt, tls.key and ca.crt */
 	const char *ready;             /* a file to make when the masters have been told; NULL: none */
 	struct kube_config kubernetes; /* has the Secrets that no file has; .server NULL: nobody */
+	uint64_t nodes;                /* in the cluster; 0: not known */
 	/* In the place of files, for cluster/controller.h: */
 	const char *lease;  /* "NAMESPACE/NAME" */
 	const char *holder; /* this operator's name in it */

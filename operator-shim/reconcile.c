@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/dataset/writable.h"
 #include "common/message.h"
 #include "operator-shim/quota_set.h"
 
@@ -38,6 +39,7 @@ struct reconcile {
 	struct source_file *files;
 	size_t file_count;
 	struct quota_set quotas;
+	uint64_t nodes;
 };
 
 int reconcile_new(struct reconcile **ret)
@@ -47,6 +49,11 @@ int reconcile_new(struct reconcile **ret)
 		return -ENOMEM;
 	*ret = r;
 	return 0;
+}
+
+void reconcile_set_nodes(struct reconcile *r, uint64_t nodes)
+{
+	r->nodes = nodes;
 }
 
 static void item_done(struct item *it)
@@ -217,7 +224,8 @@ static int prepare(struct reconcile *r, const struct dataset_file *content, stru
 	r->items = items;
 	int s = 0;
 	for (size_t i = 0; i < content->dataset_count && s == 0; i++) {
-		const struct dataset *d = content->datasets[i];
+		struct dataset *d = content->datasets[i];
+		dataset_fit_replicas(d, r->nodes);
 		s = need_item(r, false, d->namespace_, d->name) ? hash_dataset(d, hashes++) : -ENOMEM;
 	}
 	for (size_t i = 0; i < content->secret_count && s == 0; i++) {
@@ -354,10 +362,16 @@ void reconcile_adopt(struct reconcile *r, const Larder__V1__Dataset *spec)
 {
 	struct item *it = find_item(r, false, spec->namespace_, spec->name);
 	Larder__V1__Dataset content = *spec;
+	Larder__V1__WritePolicy write;
 	struct hash256 hash;
 
 	content.generation = 0;
 	content.uid = NULL;
+	if (spec->write) {
+		write = *spec->write;
+		write.namespace_id = 0;
+		content.write = &write;
+	}
 	if (!it || it->told || !it->dataset || !it->uid[0] || strcmp(it->uid, spec->uid) != 0 ||
 	    message_hash(&content.base, &hash) != 0 || hash256_compare(&hash, &it->wanted) != 0)
 		return;

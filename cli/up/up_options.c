@@ -14,6 +14,7 @@
 #include "common/base/nearest.h"
 #include "common/base/quantity.h"
 #include "common/dataset/glob.h"
+#include "common/dataset/writable.h"
 #include "common/master/neighbours.h"
 
 #define MEMORY_LEAST   (16ULL << 20)
@@ -46,6 +47,7 @@ enum {
 	UP_REGION,
 	UP_ENDPOINT,
 	UP_ANONYMOUS,
+	UP_WRITE,
 	UP_DAEMON,
 	UP_HELP,
 };
@@ -60,6 +62,8 @@ const struct option_spec up_option_specs[] = {
 	{UP_ENDPOINT, 0, "endpoint-url", "URL",
 	 "with a URL: server (default for s3://: $AWS_ENDPOINT_URL, or the profile's)"},
 	{UP_ANONYMOUS, 0, "no-sign-request", NULL, "with a URL: read a public bucket without credentials"},
+	{UP_WRITE, 0, "write", "MODE",
+	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},
 	{UP_STATE, 0, "state", "DIR", "state directory (default: /var/lib/larder/INSTANCE)"},
 	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, at least 64Mi)"},
@@ -297,6 +301,21 @@ static int set_chunks(struct up_options *o, const char *value, struct err *err)
 		       : 0;
 }
 
+/* Also accepts spellings like write-back and back. */
+static int set_write(struct up_options *o, const char *value, struct err *err)
+{
+	static const char *const words[] = {
+		[WRITE_THROUGH] = "through", [WRITE_BACK] = "back", [WRITE_SCRATCH] = "scratch"};
+	const char *word = strncasecmp(value, "write", 5) == 0 ? value + 5 + (value[5] == '-') : value;
+
+	for (enum write_mode mode = 0; mode < LENGTH(words); mode++)
+		if (strcasecmp(word, words[mode]) == 0) {
+			o->url.write = write_mode_name(mode);
+			return 0;
+		}
+	return err_set(err, -EINVAL, "--write \"%.80s\" must be WriteThrough, WriteBack or Scratch", value);
+}
+
 static int take(struct up_options *o, int id, const char *value, struct err *err)
 {
 	uint64_t bytes;
@@ -352,6 +371,8 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 	case UP_NO_TIER:
 		o->no_tier = true;
 		return 0;
+	case UP_WRITE:
+		return set_write(o, value, err);
 	case UP_DAEMON:
 		o->daemon = true;
 		return 0;
@@ -414,7 +435,13 @@ static int complete(struct up_options *o, struct err *err)
 {
 	if (o->help)
 		return 0;
-	if (!o->file_count && !o->url.url)
+	bool scratch = o->url.write && strcmp(o->url.write, write_mode_name(WRITE_SCRATCH)) == 0;
+	if (o->url.write && o->file_count)
+		return err_set(err, -EINVAL,
+			       "--write cannot be combined with -f; set spec.write in the Dataset");
+	if (scratch && o->url.url)
+		return err_set(err, -EINVAL, "--write Scratch uploads nothing, so it takes no URL or path");
+	if (!o->file_count && !o->url.url && !scratch)
 		return err_set(err, -EINVAL,
 			       "up needs a URL like s3://bucket/prefix, a path, or -f dataset.yaml");
 	if (o->url.url && (o->file_count || o->secret_count))

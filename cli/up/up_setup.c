@@ -219,7 +219,7 @@ int up_prepare(struct up *u, struct err *err)
 		r = copy_file(u, i, err);
 	for (size_t i = 0; !r && i < o->secret_count; i++)
 		r = copy_secret(u, i, err);
-	if (!r && o->url.url)
+	if (!r && (o->url.url || o->url.write))
 		r = add_url(u, err);
 	u->made_state = access(o->state, F_OK) < 0;
 	if (!r)
@@ -287,8 +287,10 @@ int up_read_datasets(struct up *u, struct err *err)
 
 	child_arg(&c, "%s", u->children[UP_OPERATOR].program);
 	child_arg(&c, "--check");
-	if (!u->o->join)
+	if (!u->o->join) {
 		child_arg(&c, "--standalone");
+		child_arg(&c, "--nodes=%u", MAX(u->o->nodes, 1u));
+	}
 	for (size_t i = 0; i < u->document_count; i++)
 		child_arg(&c, "--label=%s", u->documents[i].label);
 	for (size_t i = 0; i < u->document_count; i++)

@@ -16,6 +16,7 @@
 #include "common/base/base64.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/dataset/glob.h"
@@ -388,6 +389,20 @@ static int describe_source(struct document *d, struct err *err)
 		       (int)MIN(strcspn(url, ":"), (size_t)40), url, known);
 }
 
+/* Other users of the machine must not write to the store with the credentials of the one who ran sudo. */
+static void describe_write(struct document *d, cJSON *spec)
+{
+	cJSON *access = add_map(d, spec, "access");
+	uint64_t id;
+
+	add_text(d, add_map(d, spec, "write"), "mode", d->options->write);
+	add_text(d, access, "mode", "0644");
+	if (number_parse(oauth_env("SUDO_UID", "0"), UINT32_MAX - 1, &id) == 0)
+		(void)add(d, access, "uid", cJSON_CreateNumber((double)id));
+	if (number_parse(oauth_env("SUDO_GID", "0"), UINT32_MAX - 1, &id) == 0)
+		(void)add(d, access, "gid", cJSON_CreateNumber((double)id));
+}
+
 int url_dataset_make(const struct url_options *options, const char *mount, char **ret, struct err *err)
 {
 	struct document d = {.options = options, .mount = mount};
@@ -396,12 +411,18 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 	add_text(&d, list, "kind", "List");
 	d.items = add(&d, list, "items", cJSON_CreateArray());
 	cJSON *dataset = add_object(&d, DATASET_API_VERSION, "Dataset");
-	d.source = add_map(&d, add(&d, add_map(&d, dataset, "spec"), "sources", cJSON_CreateArray()), NULL);
-	if (options->anonymous)
-		(void)add(&d, d.source, "anonymous", cJSON_CreateTrue());
-	set_name(&d, options->url, strlen(options->url));
-	int r = describe_source(&d, err);
-	add_text(&d, add_map(&d, dataset, "metadata"), "name", d.name);
+	cJSON *spec = add_map(&d, dataset, "spec");
+	int r = 0;
+	if (options->write)
+		describe_write(&d, spec);
+	if (options->url) {
+		d.source = add_map(&d, add(&d, spec, "sources", cJSON_CreateArray()), NULL);
+		if (options->anonymous)
+			(void)add(&d, d.source, "anonymous", cJSON_CreateTrue());
+		set_name(&d, options->url, strlen(options->url));
+		r = describe_source(&d, err);
+	}
+	add_text(&d, add_map(&d, dataset, "metadata"), "name", options->url ? d.name : "scratch");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
 	*ret = text ? mem_strdup(text) : NULL;
 	cJSON_free(text);

@@ -13,6 +13,7 @@
 struct url_options {
 	const char *url; /* or a path */
 	const char *profile, *region, *endpoint;
+	const char *write; /* a value of spec.write.mode; Scratch has no URL */
 	bool anonymous;
 };
 

@@ -8,6 +8,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/glob.h"
 #include "common/dataset/stores.h"
+#include "common/dataset/writable.h"
 #include "common/manifest/key.h"
 #include "common/source/web/http_url.h"
 
@@ -315,6 +316,15 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_PRELOAD_BANDWIDTH:
 		d->preload.bandwidth = (uint64_t)v;
+		break;
+	case F_WRITE_MODE:
+		d->write.mode = (enum write_mode)v;
+		break;
+	case F_WRITE_REPLICAS:
+		d->write.replicas = (uint32_t)v;
+		break;
+	case F_WRITE_CACHE:
+		d->write.cache = v != 0;
 		break;
 	case F_UID:
 		d->access.uid = (uint32_t)v;
@@ -634,12 +644,12 @@ static int check_source(const struct dataset *d, size_t i, struct err *err)
 	return 0;
 }
 
-int dataset_check(const struct dataset *d, size_t *ret_source, struct err *err)
+int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 {
 	*ret_source = SIZE_MAX;
 	if (!d->name)
 		return err_set(err, -EINVAL, "metadata.name is missing");
-	if (d->source_count == 0)
+	if (d->source_count == 0 && d->write.mode != WRITE_SCRATCH)
 		return err_set(err, -EINVAL, "spec.sources is missing; a Dataset needs at least one source");
 	if (d->sync.mode == SYNC_ON_DEMAND && (d->version || d->preload.enabled))
 		return err_set(err, -EINVAL,
@@ -656,5 +666,5 @@ int dataset_check(const struct dataset *d, size_t *ret_source, struct err *err)
 		if (r != 0)
 			return r;
 	}
-	return 0;
+	return d->write.enabled ? dataset_complete_write(d, err) : 0;
 }

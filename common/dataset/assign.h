@@ -36,7 +36,7 @@ MUST_CHECK int dataset_note_unacted(struct dataset *d, const char *path);
 
 /* What no single field tells: that all that is needed is there and fits. -EINVAL with words that name the field;
  * *ret_source: the source that is wrong, or SIZE_MAX. */
-MUST_CHECK int dataset_check(const struct dataset *d, size_t *ret_source, struct err *err);
+MUST_CHECK int dataset_check(struct dataset *d, size_t *ret_source, struct err *err);
 
 /* Whether @text may stand in a field of type TEXT, or be an item of a TEXTS. 0, -EINVAL with words that say what is right. */
 MUST_CHECK int field_text(enum field_id id, const char *text, struct err *err);

@@ -66,13 +66,16 @@ struct dataset_source {
 
 enum sync_mode { SYNC_SNAPSHOT, SYNC_LOOKUP, SYNC_ON_DEMAND };
 
+enum write_mode { WRITE_THROUGH, WRITE_BACK, WRITE_SCRATCH };
+#define WRITE_REPLICAS_MAX 5
+
 enum dataset_tier { DATASET_TIER_NVME = 1, DATASET_TIER_DRAM = 2 };
 #define DATASET_TIERS_MAX 2
 
 struct dataset {
 	char *namespace_, *name;        /* DNS labels */
 	uint64_t generation;            /* a later spec has a larger one; 0 until the operator gave one */
-	struct dataset_source *sources; /* at least one; their mount paths differ */
+	struct dataset_source *sources; /* at least one, except for Scratch; their mount paths differ */
 	size_t source_count;
 	uint64_t version; /* 0: Latest; else the version that every reader shall see */
 	struct {
@@ -102,6 +105,14 @@ struct dataset {
 		struct dataset_list paths; /* globs; none: everything */
 		uint64_t bandwidth;        /* bytes a second; 0: no limit */
 	} preload;
+	struct {
+		bool enabled; /* then sync.mode is OnDemand */
+		enum write_mode mode;
+		uint32_t replicas;     /* at least 1 */
+		bool default_replicas; /* the spec gives no number */
+		bool cache;
+		uint64_t namespace_id; /* assigned by the masters; 0 before that */
+	} write;
 	struct {
 		uint32_t uid, gid;
 		uint16_t mode; /* of files that bring none; never 0. Directories add x where there is r */

@@ -24,7 +24,8 @@ static void there_and_back(const struct dataset *d)
 	if (dataset_from_message(m, &again, &err) != 0 ||
 	    dataset_config_hash(again) != dataset_config_hash(d))
 		abort();
-	(void)dataset_source_takes(&again->sources[0], "train/a.jpg", 11);
+	if (again->source_count)
+		(void)dataset_source_takes(&again->sources[0], "train/a.jpg", 11);
 	(void)dataset_free(again);
 	larder__v1__dataset__free_unpacked(m, NULL);
 }

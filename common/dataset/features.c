@@ -14,6 +14,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 			ret[count++] = dataset_store_of(kind)->name;
 	}
 	ret[count++] = "sync.mode";
+	ret[count++] = "write";
 	return count;
 }
 
@@ -26,6 +27,8 @@ static bool lacks(char *const *features, size_t count, const char *name)
 
 const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count)
 {
+	if (spec->write && lacks(features, count, "write"))
+		return "write";
 	for (size_t i = 0; i < spec->n_sources; i++) {
 		const Larder__V1__Source *s = spec->sources[i];
 		if (s->store_case == LARDER__V1__SOURCE__STORE_OTHER &&

@@ -230,6 +230,19 @@ static int put_access_and_volume(Larder__V1__Dataset *m, const struct dataset *d
 	return 0;
 }
 
+static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
+{
+	m->write = mem_alloc(sizeof *m->write);
+	if (!m->write)
+		return -ENOMEM;
+	larder__v1__write_policy__init(m->write);
+	m->write->mode = (Larder__V1__WritePolicy__Mode)d->write.mode;
+	m->write->replicas = d->write.replicas;
+	m->write->drop_uploaded = !d->write.cache;
+	m->write->namespace_id = d->write.namespace_id;
+	return 0;
+}
+
 static int put_version(Larder__V1__Dataset *m, const struct dataset *d)
 {
 	char *text = d->version ? mem_printf("%llu", (unsigned long long)d->version) : mem_strdup("Latest");
@@ -260,6 +273,8 @@ int dataset_to_message(const struct dataset *d, Larder__V1__Dataset **ret)
 		r = put_cache(m, d);
 	if (r == 0)
 		r = put_preload(m, d);
+	if (r == 0 && d->write.enabled)
+		r = put_write(m, d);
 	if (r == 0)
 		r = put_access_and_volume(m, d);
 	if (r == 0)
@@ -479,6 +494,13 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		t->d->preload.enabled = m->preload->enabled;
 		take_list(t, F_PRELOAD_PATHS, m->preload->n_paths, m->preload->paths);
 		take_number(t, F_PRELOAD_BANDWIDTH, m->preload->bandwidth);
+	}
+	if (m->write) {
+		t->d->write.enabled = true;
+		take_number(t, F_WRITE_MODE, (uint64_t)m->write->mode);
+		take_number(t, F_WRITE_REPLICAS, m->write->replicas);
+		t->d->write.cache = !m->write->drop_uploaded;
+		t->d->write.namespace_id = m->write->namespace_id;
 	}
 	if (m->access) {
 		take_number(t, F_UID, m->access->uid);

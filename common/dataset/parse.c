@@ -222,6 +222,8 @@ static int read_submap(struct parse *p, const struct node *n, enum field_id id, 
 	struct err why = {0};
 	int r = expect(p, n, NODE_MAP, path);
 
+	if (r == 0 && id == F_WRITE)
+		p->d->write.enabled = true;
 	if (r == 0 && id == F_PRELOAD)
 		p->d->preload.enabled = true;
 	if (r == 0 && dataset_store_by_field(id) && (r = dataset_assign_kind(p->d, p->source, id, &why)) != 0)

@@ -261,6 +261,8 @@ uint64_t dataset_config_hash(const struct dataset *d)
 	}
 	if (d->sync.mode == SYNC_ON_DEMAND) /* its manifest is empty */
 		hash_text(&h, "OnDemand");
+	if (d->write.enabled)
+		hash_text(&h, "write");
 	memcpy(&result, h.bytes, sizeof result);
 	return result;
 }

@@ -60,11 +60,9 @@ spec:
             spec:
               description: Sources, cache policy and mount options of the dataset.
               type: object
-              required:
-                - sources
               properties:
                 sources:
-                  description: Stores that the dataset's files come from.
+                  description: Stores that the dataset's files come from. Required unless write.mode is Scratch.
                   type: array
                   maxItems: 32
                   minItems: 1
@@ -510,6 +508,28 @@ spec:
                         - type: string
                       minimum: 1
                       pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                write:
+                  description: Makes the dataset writable. It cannot be added or removed later.
+                  type: object
+                  properties:
+                    mode:
+                      description: "What close and fsync wait for. WriteThrough: the store. WriteBack: copies on nodes. Scratch: the same, with no store."
+                      type: string
+                      enum:
+                        - WriteThrough
+                        - WriteBack
+                        - Scratch
+                      default: WriteThrough
+                    replicas:
+                      description: "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1)."
+                      type: integer
+                      format: int64
+                      minimum: 1
+                      maximum: 5
+                    cache:
+                      description: Keep written data in the cache after its upload.
+                      type: boolean
+                      default: true
                 access:
                   description: Owner and mode of files in new mounts.
                   type: object
@@ -529,7 +549,7 @@ spec:
                       maximum: 4294967294
                       default: 0
                     mode:
-                      description: "Permissions in octal. Directories also get x wherever r is set. It is an octal mode like \"0444\"."
+                      description: "Permissions in octal. Directories also get x wherever r is set. In a writable dataset, 0444 means 0666. It is an octal mode like \"0444\"."
                       type: string
                       pattern: "^0*[1-7][0-7]{0,3}$"
                       maxLength: 5
@@ -559,6 +579,13 @@ spec:
                       description: Forbid executing files. Applies to new mounts.
                       type: boolean
                       default: false
+              x-kubernetes-validations:
+                - rule: "has(self.sources) != (has(self.write) && self.write.mode == 'Scratch')"
+                  message: "sources is required, except with write.mode: Scratch, which has none"
+                - rule: "has(self.write) == has(oldSelf.write) && has(self.sources) == has(oldSelf.sources)"
+                  message: write cannot be added, removed, or changed to or from Scratch; create another Dataset
+                - rule: "!has(self.write) || !has(self.sources) || size(self.sources) == 1"
+                  message: a writable Dataset has one source
             status:
               description: Status, as reported by Larder.
               type: object

@@ -1,0 +1,80 @@
+#include "common/dataset/writable.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/bytes.h"
+#include "common/dataset/stores.h"
+
+static const char *conflicting_field(const struct dataset *d)
+{
+	const struct dataset_source *s = d->source_count ? d->sources : NULL;
+
+	if (d->version)
+		return "a pinned spec.version";
+	if (d->preload.enabled)
+		return "spec.preload";
+	if (d->sync.mode == SYNC_LOOKUP)
+		return "spec.sync.mode: Lookup";
+	if (d->source_count > 1)
+		return "more than one source";
+	if (s && strcmp(s->mount_path, "/") != 0)
+		return "a mountPath other than /";
+	return s && (s->include.count || s->exclude.count) ? "include or exclude" : NULL;
+}
+
+int dataset_complete_write(struct dataset *d, struct err *err)
+{
+	const char *conflict = conflicting_field(d);
+
+	if (d->write.mode == WRITE_SCRATCH && d->source_count)
+		return err_set(
+			err, -EINVAL,
+			"spec.write.mode: Scratch uploads nothing; remove spec.sources, or use WriteBack");
+	if (conflict)
+		return err_set(err, -EINVAL, "spec.write cannot be combined with %s", conflict);
+	if (d->source_count && dataset_store_of(d->sources->kind)->snapshot_only)
+		return err_set(err, -EINVAL,
+			       "%s sources are read-only; spec.write needs s3, gcs, azure, hdfs or file",
+			       dataset_store_of(d->sources->kind)->name);
+	d->sync.mode = SYNC_ON_DEMAND;
+	d->write.default_replicas = !d->write.replicas;
+	if (d->write.default_replicas)
+		d->write.replicas = d->write.mode == WRITE_BACK ? 2 : 1;
+	if (d->access.mode == 0444) /* the CRD's default, which cannot be told from a given value */
+		d->access.mode = 0666;
+	return 0;
+}
+
+void dataset_fit_replicas(struct dataset *d, uint64_t nodes)
+{
+	if (nodes && d->write.default_replicas && d->write.replicas > nodes)
+		d->write.replicas = (uint32_t)nodes;
+}
+
+uint64_t dataset_write_location(const struct dataset *d)
+{
+	if (!d->source_count)
+		return 0;
+	const struct dataset_source *s = d->sources;
+	const char *texts[] = {dataset_store_of(s->kind)->name,
+			       s->s3.bucket,
+			       s->s3.prefix,
+			       s->file.path,
+			       s->kind == SOURCE_AZURE ? s->setting[SOURCE_ACCOUNT] : NULL,
+			       s->setting[SOURCE_CONTAINER],
+			       s->setting[SOURCE_PREFIX]};
+	struct hash_part parts[LENGTH(texts)];
+
+	for (size_t i = 0; i < LENGTH(texts); i++) {
+		const char *text = texts[i] ? texts[i] : "";
+		parts[i] = (struct hash_part){text, strlen(text) + 1};
+	}
+	const struct hash256 hash = hash256_of_parts(parts, LENGTH(parts));
+	return get_le64(hash.bytes);
+}
+
+const char *write_mode_name(enum write_mode mode)
+{
+	return mode == WRITE_THROUGH ? "WriteThrough" : mode == WRITE_BACK ? "WriteBack" : "Scratch";
+}
