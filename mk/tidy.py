@@ -34,7 +34,7 @@ LAYER_EXCEPTIONS = {
 }
 
 # The layers of the node, highest first. A file includes only its own layer and later ones; the longest prefix names its layer.
-NODE_LAYERS = ("worker/", "cluster/", "job/", "gateway/", "fuse/", "vfs/", "write/", "datasets/", "sync/", "catalog/", "peer/",
+NODE_LAYERS = ("worker/", "cluster/", "job/", "gateway/", "fuse/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
                "storage/")
 
@@ -77,7 +77,7 @@ CORES = [
     "csi-driver/mounter/checks.c", "csi-driver/mounter/marks.c", "operator-shim/reconcile.c",
     "cli/kubectl/words.c", "cli/kubectl/refusal.c", "cli/kubectl/operation.c", "cli/kubectl/report.c", "cli/kubectl/findings.c", "cli/kubectl/pods.c",
     "csi-driver/csi/terms.c", "operator-shim/cluster/cron.c", "operator-shim/cluster/conditions.c",
-    "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "common/kv/kv.c", "metadata/state/*.c",
+    "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "common/kv/kv.c", "common/namespace/*.c", "metadata/state/*.c",
     "metadata/chunk/[!df]*.c", "metadata/chunk/demand.c", "common/master/chunk_wire.c",  # all but depot.c and folder.c
     "metadata/master/draft.c", "metadata/master/reports.c", "metadata/master/roster.c", "metadata/master/tally.c", "metadata/sim/[!m]*.c",  # all but the simulator's main.c
 ]

@@ -19,7 +19,7 @@
 	(UINT64_C(1) << 30) /* of kv_bytes(); beyond it, creating a file fails with ENOSPC */
 
 struct namespace_reply {
-	uint8_t *bytes; /* the caller frees it with free() */
+	uint8_t *bytes; /* the caller frees it with mem_free() */
 	size_t len;
 };
 

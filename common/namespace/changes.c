@@ -1,0 +1,249 @@
+/*
+ * The paths at which the store differs from the tree, indexed by age and in a queue for each node.
+ *
+ * A path without a change holds nothing in the store, or the object of the file at that path.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/hash.h"
+#include "common/namespace/internal.h"
+
+#define KEY_PATH_BYTES ((size_t)400)    /* of a longer path, a key has this prefix and a hash */
+#define TAKEOVER_NS    (10 * NS_SECOND) /* a change that is overdue by so much is any node's to claim */
+
+static struct key with_path(struct key k, const char *path)
+{
+	size_t len = strlen(path);
+
+	key_add(&k, path, MIN(len, KEY_PATH_BYTES));
+	if (len > KEY_PATH_BYTES) {
+		const struct hash256 hash = hash256_of(path, len);
+		key_add(&k, hash.bytes, sizeof hash.bytes);
+	}
+	return k;
+}
+
+NsChange *change_find(struct txn *t, const char *path)
+{
+	return txn_get(t, with_path(key_table(t, TABLE_CHANGE), path), NS_TYPE(change));
+}
+
+NsChange *change_of_index(struct txn *t, const struct scan *s)
+{
+	struct key k = key_table(t, TABLE_CHANGE);
+	size_t at = k.len + (s->at.bytes[k.len - 1] == TABLE_QUEUE ? 16u : 8u);
+
+	key_add(&k, s->at.bytes + at, s->at.len - at);
+	NsChange *c = txn_get(t, k, NS_TYPE(change));
+	txn_require(t, c, -EIO);
+	return c;
+}
+
+struct scan change_scan(struct txn *t, const char *prefix)
+{
+	struct key k = key_table(t, TABLE_CHANGE);
+
+	key_add(&k, prefix, strnlen(prefix, KEY_PATH_BYTES));
+	return scan_prefix(k);
+}
+
+NsChange *change_next(struct txn *t, struct scan *s, const char *prefix)
+{
+	while (scan_next(t, s)) {
+		NsChange *c = txn_decode(t, NS_TYPE(change), s->value);
+		if (strncmp(c->path, prefix, strlen(prefix)) == 0)
+			return c;
+	}
+	return NULL;
+}
+
+bool change_exists_below(struct txn *t, const char *prefix)
+{
+	struct scan s = change_scan(t, prefix);
+
+	return change_next(t, &s, prefix) != NULL;
+}
+
+/* Adds @c to the indexes and totals, or with a @sign of -1 takes it out. Accepts NULL. */
+static void index_change(struct txn *t, const NsChange *c, int64_t sign)
+{
+	if (!c)
+		return;
+	struct key queue = key_id(t, TABLE_QUEUE, key_hash(c->node));
+	key_add_number(&queue, (uint64_t)c->due_ns);
+	txn_put_number(t, with_path(queue, c->path), sign > 0);
+	txn_put_number(t, with_path(key_id(t, TABLE_AGE, (uint64_t)c->since_ns), c->path), sign > 0);
+	t->totals->changes += (uint64_t)sign;
+	t->totals->change_bytes += (uint64_t)sign * c->bytes;
+	t->totals->failing += c->error ? (uint64_t)sign : 0;
+}
+
+void change_save(struct txn *t, const NsChange *c)
+{
+	index_change(t, change_find(t, c->path), -1);
+	index_change(t, c, 1);
+	txn_put(t, with_path(key_table(t, TABLE_CHANGE), c->path), &c->base);
+	if (!t->reply.due_ns || c->due_ns < t->reply.due_ns)
+		t->reply.due_ns = c->due_ns;
+}
+
+void change_drop(struct txn *t, const char *path)
+{
+	index_change(t, change_find(t, path), -1);
+	txn_delete(t, with_path(key_table(t, TABLE_CHANGE), path));
+}
+
+/* A file is often renamed or deleted right after it was closed, which is free before the upload. */
+int64_t change_delay(const struct txn *t)
+{
+	return t->q->urgent ? 0 : NS_SECOND;
+}
+
+void change_wake(struct txn *t, const char *path, int64_t due_ns)
+{
+	NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (!c || c->claimed_ns)
+		return;
+	c->due_ns = change_is_urgent(c) ? t->now : due_ns;
+	change_save(t, c);
+}
+
+static NsChange *change_new(struct txn *t, char *path, const NsInode *before)
+{
+	NsChange *c = txn_new(t, NS_TYPE(change));
+
+	c->path = path;
+	c->since_ns = c->settled_ns = t->now;
+	if (before && before->object && strcmp(before->object->path, path) == 0) {
+		c->object = before->object;
+		c->user = before->id;
+		c->settled_ns = c->object->seen_ns;
+	}
+	return c;
+}
+
+static void record(struct txn *t, char *path, const NsInode *before, const NsInode *after, int64_t since_ns)
+{
+	if (!path)
+		return;
+	size_t len = strlen(path);
+	txn_require(t, before || len <= t->q->path_max, -ENAMETOOLONG);
+	NsChange *c = change_find(t, path);
+	if (!c)
+		c = change_new(t, path, before);
+	bool has_data = after && S_ISREG(after->mode);
+	if (!has_data && path[len - 1] != '/' && !c->object && !c->claimed_ns && !c->uncertain) {
+		change_drop(t, path);
+		return;
+	}
+	if (since_ns) {
+		c->since_ns = MIN(c->since_ns, since_ns);
+		c->next_since_ns = MIN(c->next_since_ns, since_ns);
+	}
+	c->touched_ns = t->now;
+	c->bytes = has_data ? after->size : 0;
+	if (t->q->urgent) {
+		c->urgent_ns = t->now;
+		c->error = 0;
+	}
+	c->urgent_ns = MAX(c->urgent_ns, t->totals->flushed_ns);
+	if (!c->claimed_ns) {
+		c->node = t->q->node;
+		c->due_ns = t->now + (change_is_urgent(c) ? 0 : change_delay(t));
+	}
+	change_save(t, c);
+}
+
+void change_record(struct txn *t, char *path, const NsInode *before, const NsInode *after)
+{
+	record(t, path, before, after, 0);
+}
+
+/* Whoever waits for a file must also wait for it under its new name, so the change keeps its age. */
+void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
+{
+	const NsChange *old = from ? change_find(t, from) : NULL;
+
+	record(t, from, n, NULL, 0);
+	record(t, to, NULL, n, old ? old->since_ns : 0);
+}
+
+/* When the requesting node may next claim a change, or 0; *ret is at that change. Its own come first. */
+int64_t change_next_due(struct txn *t, struct scan *ret)
+{
+	struct scan others = scan_prefix(key_table(t, TABLE_QUEUE));
+
+	*ret = scan_prefix(key_id(t, TABLE_QUEUE, key_hash(t->q->node)));
+	int64_t due = scan_next(t, ret) ? (int64_t)key_number(&ret->at, 1) : 0;
+	while ((!due || due > t->now) && scan_next(t, &others)) {
+		int64_t overdue = (int64_t)key_number(&others.at, 1) + TAKEOVER_NS;
+		if (!due || overdue < due) {
+			due = overdue;
+			*ret = others;
+		}
+		others.at = key_id(t, TABLE_QUEUE, key_number(&others.at, 0));
+		key_add_number(&others.at, UINT64_MAX);
+	}
+	return due;
+}
+
+void ns_op_poll(struct txn *t)
+{
+	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
+
+	t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
+	t->reply.due_ns = change_next_due(t, &s);
+	t->reply.count = txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(t->q->node)));
+}
+
+void ns_op_flush(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_AGE);
+	int64_t until = t->q->time_ns ? t->q->time_ns : t->now;
+
+	if (!t->q->closed_only)
+		t->totals->flushed_ns = MAX(t->totals->flushed_ns, MIN(until, t->now));
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s) || (int64_t)key_number(&s.at, 0) > until)
+			return;
+		NsChange *c = change_of_index(t, &s);
+		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
+		if (t->q->closed_only && (!n || n->lease || c->error))
+			continue;
+		c->urgent_ns = t->now;
+		if (!c->claimed_ns)
+			c->due_ns = MIN(c->due_ns, t->now);
+		change_save(t, c);
+		t->reply.count++;
+	}
+	scan_suspend(t, &s);
+}
+
+static void report_progress(struct txn *t, const NsChange *c)
+{
+	if (!c || c->since_ns > t->q->time_ns)
+		return;
+	txn_require(t, !c->error, c->error == ENOSPC ? -ENOSPC : -EIO);
+	t->reply.pending = true;
+	t->reply.count += c->claimed_ns != 0;
+}
+
+void ns_op_progress(struct txn *t)
+{
+	const NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
+	const char *path = n ? inode_path(t, n) : t->q->path;
+
+	txn_require(t, !n || n->conflict_ns < t->q->time_ns, -ESTALE);
+	txn_require(t, !t->q->lease || lease_find(t, t->q->lease), -EIO);
+	if (!path || !*path)
+		return;
+	if (path[strlen(path) - 1] != '/') {
+		report_progress(t, change_find(t, path));
+		return;
+	}
+	struct scan s = change_scan(t, path);
+	for (const NsChange *c; !t->reply.pending && (c = change_next(t, &s, path));)
+		report_progress(t, c);
+}

@@ -1,0 +1,278 @@
+/*
+ * The extents of files, and the blobs that they refer to.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+static struct key blob_key(struct txn *t, struct blob_id id)
+{
+	struct key k = key_id(t, TABLE_BLOB, id.lease);
+
+	key_add_number(&k, id.sequence);
+	return k;
+}
+
+static struct key key_of(struct txn *t, const NsBlob *b)
+{
+	return blob_key(t, (struct blob_id){b->lease, b->sequence});
+}
+
+/* Adds @b to the totals and the counts of its holders, or with a @sign of -1 takes it out. */
+static void count_blob(struct txn *t, const NsBlob *b, int64_t sign)
+{
+	txn_require(t, b->n_holders && b->n_holders <= NS_HOLDERS_MAX && b->size <= BLOB_BYTES_MAX, -EINVAL);
+	t->totals->staged_bytes += (uint64_t)(sign * b->size);
+	for (size_t i = 0; i < b->n_holders; i++) {
+		const struct key k = key_id(t, TABLE_HOLDER, key_hash(b->holders[i]));
+		txn_require(t, strlen(b->holders[i]) <= NS_NAME_MAX, -EINVAL);
+		txn_put_number(t, k, txn_get_number(t, k) + (uint64_t)sign);
+	}
+}
+
+static void blob_ref(struct txn *t, struct blob_id id)
+{
+	NsBlob *b = txn_get(t, blob_key(t, id), NS_TYPE(blob));
+
+	for (size_t i = 0; !b && i < t->q->n_blobs; i++) {
+		if (t->q->blobs[i]->lease != id.lease || t->q->blobs[i]->sequence != id.sequence)
+			continue;
+		b = t->q->blobs[i];
+		b->references = 0;
+		count_blob(t, b, 1);
+	}
+	txn_require(t, b, -EINVAL);
+	b->references++;
+	txn_put(t, blob_key(t, id), &b->base);
+}
+
+static void blob_unref(struct txn *t, struct blob_id id)
+{
+	NsBlob *b = txn_get(t, blob_key(t, id), NS_TYPE(blob));
+
+	txn_require(t, b, -EIO);
+	if (--b->references) {
+		txn_put(t, blob_key(t, id), &b->base);
+		return;
+	}
+	count_blob(t, b, -1);
+	txn_delete(t, blob_key(t, id));
+}
+
+static struct extents extents_with_room(struct txn *t, size_t count)
+{
+	return (struct extents){txn_alloc(t, count * sizeof(struct extent)), 0};
+}
+
+static struct extents extents_decode(struct txn *t, struct slice bytes)
+{
+	struct extents e = {txn_alloc(t, bytes.len + sizeof(struct extent)),
+			    bytes.len / sizeof(struct extent)};
+
+	if (bytes.len)
+		memcpy(e.items, bytes.p, bytes.len);
+	return e;
+}
+
+struct extents content_get(struct txn *t, const NsInode *n)
+{
+	struct extents e = extents_decode(t, txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)));
+
+	if (n->whole && n->size)
+		e.items[e.count++] = (struct extent){.length = n->size};
+	return e;
+}
+
+void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t size)
+{
+	const struct extents old = content_get(t, n);
+	struct blob_id *before = txn_alloc(t, old.count * sizeof *before),
+		       *after = txn_alloc(t, e->count * sizeof *after);
+	size_t before_count = extents_blobs(&old, before), after_count = extents_blobs(e, after);
+
+	txn_require(t, e->count <= EXTENTS_MAX, -EFBIG);
+	for (size_t i = 0; i < after_count; i++)
+		if (!bsearch(&after[i], before, before_count, sizeof *before, blob_id_compare))
+			blob_ref(t, after[i]);
+	for (size_t i = 0; i < before_count; i++)
+		if (!bsearch(&before[i], after, after_count, sizeof *after, blob_id_compare))
+			blob_unref(t, before[i]);
+	txn_put_bytes(t, key_id(t, TABLE_EXTENTS, n->id),
+		      (struct slice){e->items, e->count * sizeof *e->items});
+	t->totals->bytes += size - n->size;
+	t->totals->garbage++;
+	n->size = size;
+	n->whole = false;
+}
+
+void content_set_object(struct txn *t, NsInode *n, NsObject *object)
+{
+	content_set(t, n, &(struct extents){0}, object->size);
+	n->object = object;
+	n->whole = true;
+	n->detached = false;
+}
+
+void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
+{
+	const struct extents old = content_get(t, n), staged = content_get(t, copy);
+	struct extents e = extents_with_room(t, old.count + staged.count);
+
+	txn_require(t, extents_are_staged(&staged, copy->size), -EINVAL);
+	for (const struct extent *x = old.items; x < old.items + old.count; x++)
+		extents_append_range(&e, x->blob.lease ? &old : &staged, x->offset, extent_end(x));
+	content_set(t, n, &e, n->size);
+	n->object = NULL;
+	n->detached = true;
+}
+
+void ns_op_content(struct txn *t)
+{
+	NsInode *n = t->reply.inode = inode_get(t, t->q->inode);
+	const struct extents e = content_get(t, n);
+
+	txn_require(t, S_ISREG(n->mode), S_ISDIR(n->mode) ? -EISDIR : -EINVAL);
+	t->reply.extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
+	t->reply.path = inode_path(t, n);
+	t->reply.lease = lease_find(t, n->lease);
+	const NsChange *c = n->object ? change_find(t, n->object->path) : NULL;
+	t->reply.pending =
+		c && (c->claimed_ns || c->uncertain); /* the object may have been replaced by an upload */
+}
+
+/* Puts the leased file into the reply. False if it has the request's writes already. */
+static bool begin_write(struct txn *t)
+{
+	NsLease *lease = lease_find(t, t->q->lease);
+
+	txn_require(t, lease, -ESTALE);
+	t->reply.inode = inode_get(t, lease->inode);
+	if (t->q->sequence <= lease->sequence)
+		return false;
+	lease->sequence = t->q->sequence;
+	lease->renewed_ns = t->now;
+	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	return true;
+}
+
+static void end_write(struct txn *t, const struct extents *e, uint64_t size)
+{
+	NsInode *n = t->reply.inode;
+
+	content_set(t, n, e, size);
+	n->version = t->q->lease + t->q->sequence;
+	n->mtime = t->q->attributes->mtime;
+	n->ctime = t->now;
+	if (n->headers) {
+		n->headers->etag = NULL;
+		n->headers->n_other = 0;
+	}
+	inode_save(t, n);
+	change_record(t, inode_path(t, n), n, n);
+}
+
+void ns_op_commit(struct txn *t)
+{
+	const struct extents top = extents_decode(t, (struct slice){t->q->extents.data, t->q->extents.len});
+	uint64_t size = t->q->attributes->size;
+
+	if (!begin_write(t)) {
+		char *path = t->q->urgent ? inode_path(t, t->reply.inode) : NULL;
+		if (path && change_find(t, path))
+			change_record(t, path, t->reply.inode, t->reply.inode);
+		return;
+	}
+	txn_require(t, extents_are_staged(&top, size), -EINVAL);
+	const struct extents bottom = content_get(t, t->reply.inode);
+	struct extents e = extents_with_room(t, bottom.count + 2 * top.count);
+	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), &top);
+	end_write(t, &e, size);
+}
+
+void ns_op_concat(struct txn *t)
+{
+	struct extents e = extents_with_room(t, EXTENTS_MAX);
+	uint64_t size = 0;
+
+	if (!begin_write(t))
+		return;
+	for (size_t i = 0; i < t->q->n_entries; i++) {
+		const NsInode *part = inode_find(t, t->q->entries[i]->id);
+		txn_require(t, part && S_ISREG(part->mode) && part->version == t->q->entries[i]->version,
+			    -ECANCELED);
+		const struct extents more = content_get(t, part);
+		txn_require(t, extents_are_staged(&more, part->size), -EXDEV);
+		txn_require(t, e.count + more.count <= EXTENTS_MAX && size + part->size <= FILE_BYTES_MAX,
+			    -EFBIG);
+		for (size_t k = 0; k < more.count; k++) {
+			more.items[k].offset += size;
+			extents_append(&e, more.items[k]);
+		}
+		size += part->size;
+	}
+	end_write(t, &e, size);
+}
+
+void ns_op_locate(struct txn *t)
+{
+	txn_require(t, t->q->n_blobs <= PAGE_RECORDS, -E2BIG);
+	t->reply.blobs = txn_alloc(t, t->q->n_blobs * sizeof(NsBlob *));
+	for (size_t i = 0; i < t->q->n_blobs; i++) {
+		NsBlob *asked = t->q->blobs[i], *b = txn_get(t, key_of(t, asked), NS_TYPE(blob));
+		const NsLease *lease = b ? NULL : lease_find(t, asked->lease);
+		if (b || (lease && asked->sequence > lease->sequence))
+			t->reply.blobs[t->reply.n_blobs++] = b ? b : asked;
+	}
+}
+
+static bool contains(char *const *names, size_t count, const char *name)
+{
+	for (size_t i = 0; i < count; i++)
+		if (strcmp(names[i], name) == 0)
+			return true;
+	return false;
+}
+
+void ns_op_held(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_BLOB);
+
+	t->reply.blobs = txn_alloc(t, PAGE_RECORDS * sizeof(NsBlob *));
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		NsBlob *b = txn_decode(t, NS_TYPE(blob), s.value);
+		if (contains(b->holders, b->n_holders, t->q->node))
+			t->reply.blobs[t->reply.n_blobs++] = b;
+	}
+	scan_suspend(t, &s);
+}
+
+static void move_blob(struct txn *t, NsBlob *b, const NsBlob *added)
+{
+	char **holders = txn_alloc(t, NS_HOLDERS_MAX * sizeof *holders);
+	size_t count = 0;
+
+	for (size_t i = 0; i < added->n_holders + b->n_holders && count < NS_HOLDERS_MAX; i++) {
+		char *name = i < added->n_holders ? added->holders[i] : b->holders[i - added->n_holders];
+		if (!contains(holders, count, name) && !contains(t->q->gone, t->q->n_gone, name))
+			holders[count++] = name;
+	}
+	count_blob(t, b, -1);
+	b->holders = holders;
+	b->n_holders = count;
+	count_blob(t, b, 1);
+	txn_put(t, key_of(t, b), &b->base);
+}
+
+void ns_op_move_blobs(struct txn *t)
+{
+	for (size_t i = 0; i < t->q->n_blobs; i++) {
+		NsBlob *b = txn_get(t, key_of(t, t->q->blobs[i]), NS_TYPE(blob));
+		if (b)
+			move_blob(t, b, t->q->blobs[i]);
+	}
+	t->totals->garbage++;
+}

@@ -1,0 +1,162 @@
+/*
+ * Inode records and directory entries. The entry of a directory ends in a slash, so that entries sort like S3 keys.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+#define YEAR_2000_NS (946684800 * NS_SECOND) /* zip rejects times before 1980 */
+
+NsInode *inode_find(struct txn *t, uint64_t id)
+{
+	NsInode *n = txn_get(t, key_id(t, TABLE_INODE, id), NS_TYPE(inode));
+
+	if (n || (id != NS_ROOT && id != NS_UPLOADS))
+		return n;
+	n = txn_new(t, NS_TYPE(inode));
+	n->id = id;
+	n->mode = S_IFDIR;
+	n->defaults = ALL_DEFAULTS;
+	n->atime = n->mtime = n->ctime = YEAR_2000_NS;
+	n->listed_ns = id == NS_UPLOADS ? LISTING_STALE : 0;
+	return n;
+}
+
+NsInode *inode_get(struct txn *t, uint64_t id)
+{
+	NsInode *n = inode_find(t, id);
+
+	txn_require(t, n, -ESTALE);
+	return n;
+}
+
+NsInode *inode_new(struct txn *t, uint32_t mode)
+{
+	NsInode *n = txn_new(t, NS_TYPE(inode));
+
+	txn_require(t, kv_bytes(t->view) < NAMESPACE_BYTES_MAX, -ENOSPC);
+	/* Starting from the clock keeps the ids that mounts know from being used again after a restore from a backup. */
+	n->id = t->totals->last_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
+	n->mode = mode;
+	n->defaults = ALL_DEFAULTS;
+	n->atime = n->mtime = n->ctime = t->now;
+	if (S_ISDIR(mode))
+		n->listed_ns = n->removed_ns = t->now;
+	t->totals->files += S_ISREG(mode);
+	return n;
+}
+
+void inode_save(struct txn *t, const NsInode *n)
+{
+	txn_put(t, key_id(t, TABLE_INODE, n->id), &n->base);
+}
+
+void inode_destroy(struct txn *t, NsInode *n)
+{
+	if (S_ISREG(n->mode)) {
+		content_set(t, n, &(struct extents){0}, 0);
+		t->totals->files--;
+		txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	}
+	if (n->object)
+		change_wake(t, n->object->path, t->now + change_delay(t));
+	txn_delete(t, key_id(t, TABLE_INODE, n->id));
+}
+
+char *inode_path(struct txn *t, const NsInode *n)
+{
+	char path[NS_PATH_MAX + 1];
+	size_t at = NS_PATH_MAX;
+
+	if (!t->q->path_max)
+		return NULL;
+	path[at] = '\0';
+	for (; n->parent; n = inode_get(t, n->parent)) {
+		size_t len = strlen(n->name);
+		txn_require(t, len + S_ISDIR(n->mode) <= at, -ENAMETOOLONG);
+		if (S_ISDIR(n->mode))
+			path[--at] = '/';
+		at -= len;
+		memcpy(path + at, n->name, len);
+	}
+	return n->id == NS_ROOT ? txn_printf(t, "%s", path + at) : NULL;
+}
+
+NsInode *inode_nearest(struct txn *t, const char *path, bool *ret_exact)
+{
+	uint64_t id = NS_ROOT;
+
+	while (*path) {
+		size_t len = strcspn(path, "/");
+		struct key k = key_id(t, TABLE_ENTRY, id);
+		txn_require(t, len <= NS_NAME_MAX, -ENAMETOOLONG);
+		len += path[len] == '/';
+		key_add(&k, path, len);
+		uint64_t child = txn_get_number(t, k);
+		if (!child)
+			break;
+		id = child;
+		path += len;
+	}
+	*ret_exact = !*path;
+	return inode_get(t, id);
+}
+
+static void check_name(struct txn *t, const char *name)
+{
+	txn_require(t, strlen(name) <= NS_NAME_MAX, -ENAMETOOLONG);
+	txn_require(t, *name && strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && !strchr(name, '/'),
+		    -EINVAL);
+}
+
+static struct key entry_key(struct txn *t, uint64_t dir, const char *name, bool is_directory)
+{
+	struct key k = key_id(t, TABLE_ENTRY, dir);
+
+	check_name(t, name);
+	key_add(&k, name, strlen(name));
+	key_add(&k, "/", is_directory);
+	return k;
+}
+
+NsInode *entry_find(struct txn *t, uint64_t dir, const char *name)
+{
+	uint64_t id = txn_get_number(t, entry_key(t, dir, name, false));
+
+	if (!id)
+		id = txn_get_number(t, entry_key(t, dir, name, true));
+	return id ? inode_get(t, id) : NULL;
+}
+
+static NsInode *count_entry(struct txn *t, const NsInode *n, int64_t delta)
+{
+	NsInode *dir = inode_get(t, n->parent);
+
+	dir->entries += (uint64_t)delta;
+	dir->subdirectories += S_ISDIR(n->mode) ? (uint64_t)delta : 0;
+	if (t->q->op != NS_OP(IMPORT) && t->q->op != NS_OP(SWEEP))
+		dir->mtime = dir->ctime = t->now;
+	inode_save(t, dir);
+	return dir;
+}
+
+void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n)
+{
+	n->parent = dir;
+	n->name = name;
+	n->ctime = t->now;
+	txn_put_number(t, entry_key(t, dir, name, S_ISDIR(n->mode)), n->id);
+	inode_save(t, n);
+	(void)count_entry(t, n, 1);
+}
+
+NsInode *entry_remove(struct txn *t, NsInode *n)
+{
+	NsInode *dir = count_entry(t, n, -1);
+
+	txn_delete(t, entry_key(t, n->parent, n->name, S_ISDIR(n->mode)));
+	n->parent = 0;
+	n->ctime = t->now;
+	return dir;
+}

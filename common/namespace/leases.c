@@ -1,0 +1,99 @@
+/*
+ * Write leases. An expired lease stays valid until another node wants the file, so an outage of the masters costs no writer its data.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+NsLease *lease_find(struct txn *t, uint64_t id)
+{
+	return id ? txn_get(t, key_id(t, TABLE_LEASE, id), NS_TYPE(lease)) : NULL;
+}
+
+bool lease_is_live(struct txn *t, uint64_t id)
+{
+	const NsLease *lease = lease_find(t, id);
+
+	return lease && t->now - lease->renewed_ns < NS_LEASE_NS;
+}
+
+void lease_grant(struct txn *t, NsInode *n)
+{
+	const NsLease lease = {NS_INIT(lease), .id = t->q->lease, .inode = n->id, .node = t->q->node,
+			       .renewed_ns = t->now};
+
+	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
+	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	txn_put(t, key_id(t, TABLE_LEASE, lease.id), &lease.base);
+	n->lease = lease.id;
+}
+
+void lease_end(struct txn *t, const NsLease *lease)
+{
+	NsInode *n = inode_get(t, lease->inode);
+
+	t->totals->garbage++;
+	if (!n->parent) {
+		inode_destroy(t, n);
+		return;
+	}
+	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
+	n->lease = 0;
+	inode_save(t, n);
+	change_wake(t, inode_path(t, n), t->now + change_delay(t));
+}
+
+void ns_op_acquire(struct txn *t)
+{
+	NsInode *n = t->reply.inode = inode_get(t, t->q->inode);
+	const NsLease *held = lease_find(t, n->lease);
+
+	if (held && strcmp(held->node, t->q->node) != 0 && lease_is_live(t, held->id))
+		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
+	lease_grant(t, n);
+	inode_save(t, n);
+}
+
+void ns_op_release(struct txn *t)
+{
+	NsLease *lease = lease_find(t, t->q->lease);
+
+	if (lease && t->q->still_open && !inode_get(t, lease->inode)->parent)
+		t->reply.lease = lease;
+	else if (lease)
+		lease_end(t, lease);
+}
+
+void ns_op_renew(struct txn *t)
+{
+	for (size_t i = 0; i < t->q->n_leases; i++) {
+		NsLease *lease = lease_find(t, t->q->leases[i]);
+		if (!lease)
+			continue;
+		lease->renewed_ns = t->now;
+		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	}
+	for (size_t i = 0; i < t->q->n_changes; i++) {
+		NsChange *c = change_find(t, t->q->changes[i]->path);
+		if (!c || !c->claimed_ns || c->claimed_ns != t->q->changes[i]->claimed_ns)
+			continue;
+		c->due_ns = t->now + NS_LEASE_NS;
+		change_save(t, c);
+	}
+}
+
+void ns_op_leases(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_LEASE);
+
+	t->reply.leases = txn_alloc(t, PAGE_RECORDS * sizeof(NsLease *));
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
+		if (strcmp(lease->node, t->q->node) == 0)
+			t->reply.leases[t->reply.n_leases++] = lease;
+	}
+	scan_suspend(t, &s);
+}

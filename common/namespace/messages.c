@@ -1,0 +1,129 @@
+#include "common/namespace/messages.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/mem.h"
+
+ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1])
+{
+	buffer[0] = v->kind;
+	memcpy(buffer + 1, v->bytes, v->len);
+	return (ProtobufCBinaryData){.len = v->len + 1u, .data = buffer};
+}
+
+struct validator ns_validator(const NsObject *object)
+{
+	struct validator v = {0};
+
+	if (object->validator.len && object->validator.len <= VALIDATOR_BYTES_MAX + 1) {
+		v.kind = object->validator.data[0];
+		v.len = (uint8_t)(object->validator.len - 1);
+		memcpy(v.bytes, object->validator.data + 1, v.len);
+	}
+	return v;
+}
+
+NsReply *ns_reply_free(NsReply *reply)
+{
+	if (reply)
+		larder__ns__reply__free_unpacked(reply, NULL);
+	return NULL;
+}
+
+int ns_call(struct namespace_channel *channel, const NsRequest *q, unsigned timeout_ms, NsReply **ret,
+	    struct err *err)
+{
+	size_t len = larder__ns__request__get_packed_size(q);
+	struct namespace_reply packed = {0};
+
+	*ret = NULL;
+	if (len > NAMESPACE_REQUEST_MAX)
+		return err_set(err, -E2BIG, "a metadata request of %zu bytes is too large", len);
+	CLEANUP(mem_free) void *bytes = mem_alloc(len + 1);
+	if (!bytes)
+		return err_set(err, -ENOMEM, "out of memory");
+	(void)larder__ns__request__pack(q, bytes);
+	int r = channel->call(channel, ns_is_mutation(q), (struct slice){bytes, len}, timeout_ms, &packed,
+			      err);
+	if (r)
+		return r;
+	NsReply *reply = larder__ns__reply__unpack(NULL, packed.len, packed.bytes);
+	(void)mem_free(packed.bytes);
+	if (!reply || !reply->totals || reply->error < 0) {
+		(void)ns_reply_free(reply);
+		return err_set(err, -EBADMSG, "cannot decode a metadata reply");
+	}
+	*ret = reply;
+	return reply->error ? err_set(err, -reply->error, "%s", err_text(-reply->error)) : 0;
+}
+
+int ns_flush(struct namespace_channel *channel, NsRequest *q, unsigned timeout_ms, uint64_t *ret_count,
+	     struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	*ret_count = 0;
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		NsRequest next = *q;
+		if (previous)
+			next.cursor = previous->cursor;
+		int r = ns_call(channel, &next, timeout_ms, &page, err);
+		if (r)
+			return r;
+		if (!previous)
+			q->time_ns = page->now_ns;
+		*ret_count += page->count;
+	} while (page->more);
+	return 0;
+}
+
+void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
+{
+	const NsTotals *t = poll->totals;
+
+	*ret = (struct namespace_usage){.files = t->files,
+					.bytes = t->bytes,
+					.pending_changes = t->changes,
+					.pending_bytes = t->change_bytes,
+					.oldest_pending_ns = poll->oldest_ns,
+					.conflicts = t->conflicts};
+	(void)snprintf(ret->last_conflict, sizeof ret->last_conflict, "%s", t->last_conflict);
+	(void)snprintf(ret->last_error, sizeof ret->last_error, "%s", t->failing ? t->last_error : "");
+}
+
+int namespace_get_usage(struct namespace_channel *channel, unsigned timeout_ms, struct namespace_usage *ret,
+			struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = ns_call(channel, &(NsRequest){NS_REQUEST(POLL)}, timeout_ms, &reply, err);
+	if (!r)
+		ns_usage_of(reply, ret);
+	return r;
+}
+
+int namespace_start_flush(struct namespace_channel *channel, unsigned timeout_ms, int64_t *ret_ns,
+			  struct err *err)
+{
+	NsRequest q = {NS_REQUEST(FLUSH)};
+	uint64_t count;
+
+	int r = ns_flush(channel, &q, timeout_ms, &count, err);
+	*ret_ns = q.time_ns;
+	return r;
+}
+
+int namespace_node_holds_data(struct namespace_channel *channel, const char *node, unsigned timeout_ms,
+			      bool *ret, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = ns_call(channel, &(NsRequest){NS_REQUEST(POLL), .node = ns_text(node)}, timeout_ms, &reply,
+			err);
+	if (!r)
+		*ret = reply->count != 0;
+	return r;
+}

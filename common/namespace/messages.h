@@ -1,0 +1,74 @@
+/*
+ * messages - short names for the types of namespace.proto, and the constants that nodes share with the state machine.
+ */
+#ifndef COMMON_NAMESPACE_MESSAGES_H
+#define COMMON_NAMESPACE_MESSAGES_H
+
+#include <errno.h>
+#include <sys/stat.h>
+
+#include "api/larder/v1/namespace.pb-c.h"
+#include "common/namespace/channel.h"
+#include "common/validator.h"
+
+typedef Larder__Ns__Blob NsBlob;
+typedef Larder__Ns__Change NsChange;
+typedef Larder__Ns__Client NsClient;
+typedef Larder__Ns__Headers NsHeaders;
+typedef Larder__Ns__Inode NsInode;
+typedef Larder__Ns__Lease NsLease;
+typedef Larder__Ns__Object NsObject;
+typedef Larder__Ns__Reply NsReply;
+typedef Larder__Ns__Request NsRequest;
+typedef Larder__Ns__Totals NsTotals;
+
+#define NS_TYPE(type) (&larder__ns__##type##__descriptor)
+#define NS_INIT(type) \
+	.base.descriptor = NS_TYPE(type) /* starts an initializer; strings that stay NULL are sent as "" */
+#define NS_OP(name)      LARDER__NS__REQUEST__OP__##name
+#define NS_REQUEST(name) NS_INIT(request), .op = NS_OP(name)
+#define NS_OUTCOME(name) LARDER__NS__REQUEST__OUTCOME__##name
+#define NS_ACTION(name)  LARDER__NS__CHANGE__ACTION__##name
+#define NS_ATTR(name)    ((uint32_t)LARDER__NS__ATTRIBUTE__##name)
+
+#define NS_ROOT        1u
+#define NS_UPLOADS     2u /* a second root, for multipart uploads; nothing below it goes to the store */
+#define NS_NAME_MAX    255u
+#define NS_PATH_MAX    4095u
+#define NS_HOLDERS_MAX 8u
+#define NS_SECOND      INT64_C(1000000000)
+#define NS_LEASE_NS \
+	(30 * NS_SECOND) /* after this long without renewal, others may take over a lease or a claim */
+#define NS_SWEEP_NS (600 * NS_SECOND)
+
+/* protobuf-c has no const strings; packing only reads them. */
+static inline char *ns_text(const char *text)
+{
+	return (char *)(uintptr_t)text;
+}
+
+static inline bool ns_is_mutation(const NsRequest *q)
+{
+	return q->op >= NS_OP(CREATE);
+}
+
+/* Convert between a validator and its field, which borrows @buffer. */
+ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1]);
+struct validator ns_validator(const NsObject *object);
+
+/* Accepts NULL; returns NULL. */
+NsReply *ns_reply_free(NsReply *reply);
+DEFINE_CLEANUP(NsReply *, ns_reply_free)
+
+/* Sends a request. Returns the channel's error, or the reply's; in the second case too the caller frees *ret. */
+MUST_CHECK int ns_call(struct namespace_channel *channel, const NsRequest *q, unsigned timeout_ms,
+		       NsReply **ret, struct err *err);
+
+/* Sends a FLUSH request page by page, and counts the changes. It sets q->time_ns. */
+MUST_CHECK int ns_flush(struct namespace_channel *channel, NsRequest *q, unsigned timeout_ms,
+			uint64_t *ret_count, struct err *err);
+
+/* Converts for namespace_usage(). */
+void ns_usage_of(const NsReply *poll, struct namespace_usage *ret);
+
+#endif

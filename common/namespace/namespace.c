@@ -1,0 +1,172 @@
+/*
+ * Decodes a request, runs its operation at most once, and encodes the reply.
+ */
+#include "common/namespace/namespace.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/mem.h"
+#include "common/namespace/internal.h"
+
+static ns_op *const operations[] = {
+	[NS_OP(POLL)] = ns_op_poll,
+	[NS_OP(LOOKUP)] = ns_op_lookup,
+	[NS_OP(LIST)] = ns_op_list,
+	[NS_OP(CONTENT)] = ns_op_content,
+	[NS_OP(LOCATE)] = ns_op_locate,
+	[NS_OP(HELD)] = ns_op_held,
+	[NS_OP(LEASES)] = ns_op_leases,
+	[NS_OP(PROGRESS)] = ns_op_progress,
+	[NS_OP(CREATE)] = ns_op_create,
+	[NS_OP(SETATTR)] = ns_op_setattr,
+	[NS_OP(REMOVE)] = ns_op_remove,
+	[NS_OP(RENAME)] = ns_op_rename,
+	[NS_OP(ACQUIRE)] = ns_op_acquire,
+	[NS_OP(COMMIT)] = ns_op_commit,
+	[NS_OP(RELEASE)] = ns_op_release,
+	[NS_OP(CONCAT)] = ns_op_concat,
+	[NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
+	[NS_OP(RENEW)] = ns_op_renew,
+	[NS_OP(CLAIM)] = ns_op_claim,
+	[NS_OP(FINISH)] = ns_op_finish,
+	[NS_OP(FLUSH)] = ns_op_flush,
+	[NS_OP(IMPORT)] = ns_op_import,
+	[NS_OP(SWEEP)] = ns_op_sweep,
+};
+
+static void load_totals(struct txn *t)
+{
+	t->totals = txn_get(t, key_table(t, TABLE_TOTALS), NS_TYPE(totals));
+	if (!t->totals)
+		t->totals = txn_new(t, NS_TYPE(totals));
+	t->reply.now_ns = t->now = MAX(t->now, t->totals->clock_ns + 1);
+}
+
+static void decode_request(struct txn *t)
+{
+	txn_require(t, t->request.len <= NAMESPACE_REQUEST_MAX, -E2BIG);
+	NsRequest *q = txn_decode(t, NS_TYPE(request), t->request);
+	txn_require(t, (size_t)q->op < LENGTH(operations) && operations[q->op] && !q->base.n_unknown_fields,
+		    -EOPNOTSUPP);
+	txn_require(t,
+		    ns_is_mutation(q) == (t->kv != NULL) && strlen(q->node) <= NS_NAME_MAX &&
+			    q->path_max <= NS_PATH_MAX,
+		    -EINVAL);
+	if (!q->attributes)
+		q->attributes = txn_new(t, NS_TYPE(inode));
+	t->q = q;
+}
+
+static void save(struct txn *t)
+{
+	const NsClient client = {NS_INIT(client), .sequence = t->q->client_sequence, .time_ns = t->now,
+				 .reply = &t->reply};
+
+	if (t->q->client)
+		txn_put(t, key_id(t, TABLE_CLIENT, t->q->client), &client.base);
+	t->totals->clock_ns = t->now;
+	txn_put(t, key_table(t, TABLE_TOTALS), &t->totals->base);
+}
+
+static void execute(struct txn *t)
+{
+	load_totals(t);
+	decode_request(t);
+	const NsClient *last =
+		t->kv ? txn_get(t, key_id(t, TABLE_CLIENT, t->q->client), NS_TYPE(client)) : NULL;
+	if (last && last->sequence >= t->q->client_sequence) {
+		txn_require(t, last->sequence == t->q->client_sequence, -EALREADY);
+		t->reply = *last->reply;
+		return;
+	}
+	operations[t->q->op](t);
+	if (t->kv)
+		save(t);
+}
+
+/* A refusal is remembered too, so that a late duplicate cannot succeed; but not one that invites a retry. */
+static void refuse(struct txn *t)
+{
+	int error = t->reply.error;
+
+	load_totals(t);
+	if (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY)
+		save(t);
+}
+
+static int run(struct txn *t)
+{
+	t->reply = (NsReply){NS_INIT(reply)};
+	int r = txn_run(t, execute);
+	if (r && r != -ENOMEM) {
+		if (t->kv)
+			kv_abort(t->kv);
+		t->reply = (NsReply){NS_INIT(reply), .error = -r, .n_imports = t->reply.n_imports,
+				     .imports = t->reply.imports};
+		r = txn_run(t, refuse);
+	}
+	t->reply.totals = t->totals;
+	return r;
+}
+
+static int answer(struct txn *t, struct namespace_reply *ret)
+{
+	int r = run(t);
+
+	ret->bytes = r ? NULL : mem_alloc(larder__ns__reply__get_packed_size(&t->reply));
+	ret->len = ret->bytes ? larder__ns__reply__pack(&t->reply, ret->bytes) : 0;
+	txn_done(t);
+	return r || ret->bytes ? r : -ENOMEM;
+}
+
+int namespace_apply(struct kv *kv, uint64_t dataset, int64_t now_ns, struct slice request,
+		    struct namespace_reply *ret)
+{
+	int r = answer(
+		&(struct txn){
+			.kv = kv, .view = kv_now(kv), .dataset = dataset, .now = now_ns, .request = request},
+		ret);
+
+	if (!r)
+		return kv_commit(kv);
+	kv_abort(kv);
+	return r;
+}
+
+int namespace_query(const struct kv_view *view, uint64_t dataset, int64_t now_ns, struct slice request,
+		    struct namespace_reply *ret)
+{
+	return answer(&(struct txn){.view = view, .dataset = dataset, .now = now_ns, .request = request},
+		      ret);
+}
+
+int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit)
+{
+	struct txn t = {.view = kv_now(kv), .dataset = dataset};
+	struct key all = key_table(&t, TABLE_TOTALS);
+	bool more;
+
+	all.len--;
+	for (struct scan s = scan_prefix(all); (more = scan_next(&t, &s)) && limit; limit--) {
+		int r = kv_delete(kv, (struct slice){s.at.bytes, s.at.len});
+		if (r) {
+			kv_abort(kv);
+			return r;
+		}
+	}
+	int r = kv_commit(kv);
+	return r ? r : more;
+}
+
+void namespace_usage(const struct kv_view *view, uint64_t dataset, struct namespace_usage *ret)
+{
+	struct txn t = {.view = view, .dataset = dataset}; /* the empty request is POLL */
+
+	/* Callers must not conclude from a failure that nothing is pending. */
+	*ret = (struct namespace_usage){
+		.pending_changes = 1, .oldest_pending_ns = 1, .last_error = "out of memory"};
+	if (run(&t) == 0)
+		ns_usage_of(&t.reply, ret);
+	txn_done(&t);
+}

@@ -1,0 +1,69 @@
+/*
+ * Removes the records that nobody needs any more, a bounded number at a time.
+ */
+#include "common/namespace/internal.h"
+
+#define IDLE_NS       (3600 * NS_SECOND)
+#define ABANDONED_NS  (24 * IDLE_NS)
+#define SWEEP_RECORDS (8 * PAGE_RECORDS)
+
+typedef void sweep_fn(struct txn *t, const struct scan *s);
+
+/* Visits a page of a table from *@position on, and leaves there where to go on. */
+static void sweep_table(struct txn *t, enum table table, uint64_t *position, sweep_fn *visit)
+{
+	struct scan s = scan_prefix(key_table(t, table));
+
+	key_add_number(&s.at, *position);
+	for (unsigned i = 0; i < SWEEP_RECORDS && scan_next(t, &s); i++)
+		visit(t, &s);
+	*position = scan_next(t, &s) ? key_number(&s.at, 0) : 0;
+}
+
+static void sweep_client(struct txn *t, const struct scan *s)
+{
+	const NsClient *client = txn_decode(t, NS_TYPE(client), s->value);
+
+	if (t->now - client->time_ns > IDLE_NS)
+		txn_delete(t, s->at);
+}
+
+static void sweep_lease(struct txn *t, const struct scan *s)
+{
+	const NsLease *lease = txn_decode(t, NS_TYPE(lease), s->value);
+
+	if (t->now - lease->renewed_ns > ABANDONED_NS)
+		lease_end(t, lease);
+}
+
+/* Forgets an uploaded file of an idle directory, unless importing it again would lose its permissions or S3 metadata. */
+static void sweep_inode(struct txn *t, const struct scan *s)
+{
+	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
+	bool plain = n->defaults == ALL_DEFAULTS || (n->mode & 07555) == 0444;
+
+	if (!n->whole || n->lease || !n->parent || !plain || (n->headers && n->headers->n_metadata) ||
+	    t->now - n->ctime < IDLE_NS || t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS ||
+	    change_find(t, n->object->path))
+		return;
+	const char *path = inode_path(t, n);
+	if (!path || change_find(t, path))
+		return;
+	NsInode *dir = entry_remove(t, n);
+	inode_destroy(t, n);
+	dir->listed_ns = 0;
+	dir->removed_ns = t->now;
+	inode_save(t, dir);
+}
+
+void ns_op_sweep(struct txn *t)
+{
+	sweep_table(t, TABLE_CLIENT, &t->totals->sweep_client, sweep_client);
+	sweep_table(t, TABLE_LEASE, &t->totals->sweep_lease, sweep_lease);
+	if (t->q->path_max && kv_bytes(t->view) > NAMESPACE_BYTES_MAX / 4 * 3) {
+		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, sweep_inode);
+		t->reply.more = t->totals->sweep_inode != 0;
+	}
+	if (!t->reply.more)
+		t->totals->swept_ns = t->now;
+}

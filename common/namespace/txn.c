@@ -1,0 +1,228 @@
+#include "common/namespace/txn.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
+#include "common/base/mem.h"
+
+#define BLOCK_BYTES     ((size_t)16 << 10)
+#define TABLE_KEY_BYTES 10u
+
+struct arena_block {
+	struct arena_block *next;
+	size_t left;
+	uint8_t bytes[];
+};
+
+int txn_run(struct txn *t, void (*step)(struct txn *t))
+{
+	t->failure = 0;
+	if (setjmp(t->unwind) == 0)
+		step(t);
+	return t->failure;
+}
+
+void txn_fail(struct txn *t, int code)
+{
+	t->failure = code;
+	longjmp(t->unwind, 1);
+}
+
+void txn_done(struct txn *t)
+{
+	while (t->arena) {
+		struct arena_block *b = t->arena;
+		t->arena = b->next;
+		(void)mem_free(b);
+	}
+}
+
+void *txn_alloc(struct txn *t, size_t size)
+{
+	size = (size + 7) & ~(size_t)7;
+	if (!t->arena || t->arena->left < size) {
+		struct arena_block *b = mem_alloc(sizeof *b + MAX(size, BLOCK_BYTES));
+		txn_require(t, b, -ENOMEM);
+		b->next = t->arena;
+		b->left = MAX(size, BLOCK_BYTES);
+		t->arena = b;
+	}
+	t->arena->left -= size;
+	return memset(t->arena->bytes + t->arena->left, 0, size);
+}
+
+char *txn_printf(struct txn *t, const char *format, ...)
+{
+	char text[2 * NS_PATH_MAX];
+	va_list args;
+
+	va_start(args, format);
+	int len = vsnprintf(text, sizeof text, format, args);
+	va_end(args);
+	txn_require(t, len >= 0 && (size_t)len < sizeof text, -ENAMETOOLONG);
+	return memcpy(txn_alloc(t, (size_t)len + 1), text, (size_t)len);
+}
+
+void *txn_new(struct txn *t, const ProtobufCMessageDescriptor *type)
+{
+	void *message = txn_alloc(t, type->sizeof_message);
+
+	protobuf_c_message_init(type, message);
+	return message;
+}
+
+static void *arena_alloc(void *t, size_t size)
+{
+	return txn_alloc(t, size);
+}
+
+static void arena_free(void *t, void *p)
+{
+	(void)t;
+	(void)p;
+}
+
+void *txn_decode(struct txn *t, const ProtobufCMessageDescriptor *type, struct slice bytes)
+{
+	ProtobufCAllocator allocator = {arena_alloc, arena_free, t};
+	void *message = protobuf_c_message_unpack(type, &allocator, bytes.len, bytes.p);
+
+	txn_require(t, message, -EBADMSG);
+	return message;
+}
+
+void key_add(struct key *k, const void *bytes, size_t len)
+{
+	CHECK(len <= sizeof k->bytes - k->len);
+	if (len)
+		memcpy(k->bytes + k->len, bytes, len);
+	k->len += len;
+}
+
+void key_add_number(struct key *k, uint64_t number)
+{
+	uint8_t bytes[8];
+
+	put_le64(bytes, __builtin_bswap64(number));
+	key_add(k, bytes, sizeof bytes);
+}
+
+uint64_t key_number(const struct key *k, size_t index)
+{
+	return __builtin_bswap64(get_le64(k->bytes + TABLE_KEY_BYTES + 8 * index));
+}
+
+struct key key_table(const struct txn *t, enum table table)
+{
+	struct key k = {.len = 1, .bytes = {'N'}};
+
+	key_add_number(&k, t->dataset);
+	k.bytes[k.len++] = (uint8_t)table;
+	return k;
+}
+
+struct key key_id(const struct txn *t, enum table table, uint64_t id)
+{
+	struct key k = key_table(t, table);
+
+	key_add_number(&k, id);
+	return k;
+}
+
+uint64_t key_hash(const char *text)
+{
+	static const uint8_t key[16];
+
+	return siphash24(key, text, strlen(text));
+}
+
+struct slice txn_get_bytes(struct txn *t, struct key k)
+{
+	struct slice value;
+
+	return kv_get(t->view, (struct slice){k.bytes, k.len}, &value) == 0 ? value : (struct slice){0};
+}
+
+void txn_put_bytes(struct txn *t, struct key k, struct slice value)
+{
+	const struct slice key = {k.bytes, k.len};
+	int r = value.len ? kv_put(t->kv, key, value) : kv_delete(t->kv, key);
+
+	txn_require(t, !r || r == -ENOENT, r);
+}
+
+void txn_delete(struct txn *t, struct key k)
+{
+	txn_put_bytes(t, k, (struct slice){0});
+}
+
+void *txn_get(struct txn *t, struct key k, const ProtobufCMessageDescriptor *type)
+{
+	struct slice value = txn_get_bytes(t, k);
+
+	return value.len ? txn_decode(t, type, value) : NULL;
+}
+
+void txn_put(struct txn *t, struct key k, const ProtobufCMessage *message)
+{
+	uint8_t *bytes = txn_alloc(t, protobuf_c_message_get_packed_size(message));
+
+	txn_put_bytes(t, k, (struct slice){bytes, protobuf_c_message_pack(message, bytes)});
+}
+
+uint64_t txn_get_number(struct txn *t, struct key k)
+{
+	struct slice value = txn_get_bytes(t, k);
+
+	return value.len == 8 ? get_le64(value.p) : 0;
+}
+
+void txn_put_number(struct txn *t, struct key k, uint64_t number)
+{
+	uint8_t bytes[8];
+
+	put_le64(bytes, number);
+	txn_put_bytes(t, k, (struct slice){bytes, number ? sizeof bytes : 0});
+}
+
+struct scan scan_prefix(struct key prefix)
+{
+	return (struct scan){.at = prefix, .prefix_len = prefix.len};
+}
+
+bool scan_next(struct txn *t, struct scan *s)
+{
+	struct kv_record next;
+
+	if (kv_next(t->view, (struct slice){s->at.bytes, s->at.len}, s->after, &next) != 0 ||
+	    next.key.len < s->prefix_len || memcmp(next.key.p, s->at.bytes, s->prefix_len) != 0)
+		return false;
+	s->at.len = 0;
+	key_add(&s->at, next.key.p, next.key.len);
+	s->value = next.value;
+	s->after = true;
+	return true;
+}
+
+struct scan scan_resume(struct txn *t, enum table table)
+{
+	struct scan s = scan_prefix(key_table(t, table));
+
+	txn_require(t, t->q->cursor.len <= KV_KEY_MAX - s.prefix_len, -EINVAL);
+	key_add(&s.at, t->q->cursor.data, t->q->cursor.len);
+	s.after = true;
+	return s;
+}
+
+void scan_suspend(struct txn *t, const struct scan *s)
+{
+	size_t len = s->at.len - s->prefix_len;
+
+	t->reply.cursor =
+		(ProtobufCBinaryData){len, memcpy(txn_alloc(t, len), s->at.bytes + s->prefix_len, len)};
+	t->reply.more = true;
+}

@@ -1,0 +1,100 @@
+/*
+ * txn - one request's access to the records of a dataset.
+ *
+ * All memory comes from an arena that ends with the request, and all writes belong to one kv transaction. A refusal therefore
+ * needs no clean-up: txn_fail() jumps back to txn_run(). Each read decodes a fresh copy, so save a record before reading it again.
+ */
+#ifndef COMMON_NAMESPACE_TXN_H
+#define COMMON_NAMESPACE_TXN_H
+
+#include <setjmp.h>
+
+#include "common/namespace/messages.h"
+
+/* docs/formats/namespace.md has the keys and values. */
+enum table {
+	TABLE_AGE = 'A',
+	TABLE_BLOB = 'B',
+	TABLE_CHANGE = 'C',
+	TABLE_ENTRY = 'D',
+	TABLE_EXTENTS = 'E',
+	TABLE_HOLDER = 'H',
+	TABLE_INODE = 'I',
+	TABLE_LEASE = 'L',
+	TABLE_QUEUE = 'Q',
+	TABLE_CLIENT = 'R',
+	TABLE_TOTALS = 'T',
+};
+
+struct txn {
+	struct kv *kv; /* NULL in a query */
+	const struct kv_view *view;
+	uint64_t dataset;
+	int64_t now;
+	struct slice request;
+	const NsRequest *q;
+	NsReply reply;
+	NsTotals *totals;
+	struct arena_block *arena;
+	int failure;
+	jmp_buf unwind;
+};
+
+struct key {
+	size_t len;
+	uint8_t bytes[KV_KEY_MAX];
+};
+
+/* Iterates over the keys that share the first prefix_len bytes of `at`, from `at` on. Records may change meanwhile. */
+struct scan {
+	struct key at;
+	size_t prefix_len;
+	bool after;
+	struct slice value;
+};
+
+/* Runs @step. 0, or the code that it passed to txn_fail(). */
+MUST_CHECK int txn_run(struct txn *t, void (*step)(struct txn *t));
+NORETURN void txn_fail(struct txn *t, int code);
+
+static inline void txn_require(struct txn *t, bool condition, int code)
+{
+	if (!condition)
+		txn_fail(t, code);
+}
+
+/* Frees the arena. */
+void txn_done(struct txn *t);
+
+/* Arena memory: zeroed bytes, formatted text, an empty message, a decoded message. */
+void *txn_alloc(struct txn *t, size_t size);
+char *txn_printf(struct txn *t, const char *format, ...) PRINTF(2, 3);
+void *txn_new(struct txn *t, const ProtobufCMessageDescriptor *type);
+void *txn_decode(struct txn *t, const ProtobufCMessageDescriptor *type, struct slice bytes);
+
+/* Keys. Numbers are big-endian, so that they sort. */
+struct key key_table(const struct txn *t, enum table table);
+struct key key_id(const struct txn *t, enum table table, uint64_t id);
+void key_add(struct key *k, const void *bytes, size_t len);
+void key_add_number(struct key *k, uint64_t number);
+uint64_t key_number(const struct key *k, size_t index); /* counted from the table's letter on */
+uint64_t key_hash(const char *text);
+
+/* Records as bytes, messages or numbers. A missing one reads as empty, NULL or 0, and writing empty or 0 deletes. */
+struct slice txn_get_bytes(struct txn *t, struct key k);
+void txn_put_bytes(struct txn *t, struct key k, struct slice value);
+void *txn_get(struct txn *t, struct key k, const ProtobufCMessageDescriptor *type);
+void txn_put(struct txn *t, struct key k, const ProtobufCMessage *message);
+uint64_t txn_get_number(struct txn *t, struct key k);
+void txn_put_number(struct txn *t, struct key k, uint64_t number);
+void txn_delete(struct txn *t, struct key k);
+
+/* scan_next() returns false at the end. */
+struct scan scan_prefix(struct key prefix);
+bool scan_next(struct txn *t, struct scan *s);
+
+/* Paging: start after the request's cursor; put the position into the reply. */
+struct scan scan_resume(struct txn *t, enum table table);
+void scan_suspend(struct txn *t, const struct scan *s);
+
+#endif
