@@ -9,7 +9,7 @@
 
 #define SKEW_MAX_NS (15 * 60 * NS_PER_S) /* as at Amazon */
 
-enum { SIGNED_MAX = 16 };
+enum { SIGNED_MAX = REQUEST_HEADERS_MAX };
 
 struct claim {
 	char access_key[128], region[64], names[512], signature[80];
@@ -48,6 +48,7 @@ const char *auth_check(const struct request *q, const char *access_key, const ch
 	char path[REQUEST_HEAD_MAX], want[S3_AUTH_SIZE], names[512], *save = NULL;
 	const char *auth = request_header(q, "authorization"), *date = request_header(q, "x-amz-date");
 	const char *hash = request_header(q, "x-amz-content-sha256");
+	char values[REQUEST_HEAD_MAX], *end = values;
 	size_t n = 0;
 
 	if (!auth || !date || !hash)
@@ -62,8 +63,13 @@ const char *auth_check(const struct request *q, const char *access_key, const ch
 	for (char *name = strtok_r(names, ";", &save); name && n < SIGNED_MAX;
 	     name = strtok_r(NULL, ";", &save)) {
 		headers[n] = (struct s3_header){.name = name, .value = request_header(q, name)};
-		if (!headers[n++].value)
+		const char *p = headers[n].value;
+		if (!p || strlen(p) >= (size_t)(values + sizeof values - end))
 			return "SignatureDoesNotMatch";
+		for (headers[n++].value = end; *p; p++)
+			if (*p != ' ' || p[1] != ' ') /* a run of spaces is signed as one */
+				*end++ = *p;
+		*end++ = '\0';
 	}
 	path_of(q, path, sizeof path);
 	const struct s3_to_sign in = {.method = q->method,

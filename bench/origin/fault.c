@@ -82,6 +82,7 @@ static bool take_word(struct rule *r, const cJSON *v)
 		{"wrong_etag", &f->wrong_etag}, {"wrong_range", &f->wrong_range},
 		{"wrong_size", &f->wrong_size}, {"ignore_range", &f->ignore_range},
 		{"stall", &f->stall},           {"close", &f->close},
+		{"lose_reply", &f->lose_reply}, {"ignore_conditions", &f->ignore_conditions},
 	};
 	int64_t n = 0;
 

@@ -8,6 +8,8 @@
  * "wrong_size", "ignore_range" (a 200), "close" (no answer at all): true; "delay_ms": N; "body": text sent with the status;
  * "list": of a listing's page: "turned" (its entries backwards), "twice" (each entry two times), "endless" (the first page again
  * and again, each time with another token), "hollow" (no entry, but another token).
+ * For writes: "lose_reply" (the change is made, then the connection closes), "ignore_conditions": true.
+ * The subject of "match" is "METHOD bucket/key?query".
  * No "match": all requests. No "times": until deleted. "every": to one of so many requests. The oldest rule that matches counts.
  */
 #ifndef BENCH_ORIGIN_FAULT_H
@@ -26,7 +28,7 @@ struct fault {
 	int retry_after_s;   /* -1: none */
 	int64_t truncate_at; /* -1: none */
 	uint32_t delay_ms;
-	bool wrong_etag, wrong_range, wrong_size, ignore_range, stall, close;
+	bool wrong_etag, wrong_range, wrong_size, ignore_range, stall, close, lose_reply, ignore_conditions;
 	char code[64];
 	char list[16]; /* "": none */
 	char body[512];

@@ -26,6 +26,7 @@
 #include "bench/origin/pace.h"
 #include "bench/origin/request.h"
 #include "bench/origin/synthetic.h"
+#include "bench/origin/writes.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -50,7 +51,7 @@ struct server {
 	pthread_cond_t gone;  /* a connection ended */
 	struct list connections;
 	uint32_t count;
-	_Atomic uint64_t requests, bytes, by_status[STATUS_MAX];
+	_Atomic uint64_t requests, bytes, uploaded, accepted, by_status[STATUS_MAX];
 	_Atomic uint32_t inflight, inflight_max;
 };
 
@@ -58,7 +59,8 @@ struct connection {
 	struct server *server;
 	struct list node;
 	struct pace pace;
-	bool dead; /* nothing more can be sent in order */
+	uint64_t unread; /* of the request's body */
+	bool dead;       /* nothing more can be sent in order */
 	struct request_reader reader;
 };
 
@@ -309,7 +311,7 @@ static void send_object(struct connection *c, const struct request *q, const str
 			const struct fault *f)
 {
 	struct range r = parse_range(f->ignore_range ? NULL : request_header(q, "range"), o->size);
-	char head[1024], range[128] = "", when[64];
+	char head[1024 + WRITES_METADATA_SIZE], metadata[WRITES_METADATA_SIZE], range[128] = "", when[64];
 	bool head_only = strcmp(q->method, "HEAD") == 0;
 
 	if (!f->wrong_etag && !matches(q, o->etag)) {
@@ -328,12 +330,14 @@ static void send_object(struct connection *c, const struct request *q, const str
 			       r.first + f->wrong_range, r.first + r.len - 1 + f->wrong_range,
 			       o->size + f->wrong_size);
 	format_time(o->mtime_ns, false, when, sizeof when);
+	writes_metadata(o->fd, metadata);
 	int n = snprintf(head, sizeof head,
-			 "HTTP/1.1 %s\r\nContent-Length: %" PRIu64
-			 "\r\nContent-Type: application/octet-stream\r\n"
+			 "HTTP/1.1 %s\r\nContent-Length: %" PRIu64 "\r\n%s%s"
 			 "Accept-Ranges: bytes\r\nETag: \"%s%s\"\r\nLast-Modified: %s\r\n%s\r\n",
-			 r.given ? "206 Partial Content" : "200 OK", r.len, f->wrong_etag ? "0" : "", o->etag,
-			 when, range);
+			 r.given ? "206 Partial Content" : "200 OK", r.len, metadata,
+			 strstr(metadata, "content-type:") ? ""
+							   : "Content-Type: application/octet-stream\r\n",
+			 f->wrong_etag ? "0" : "", o->etag, when, range);
 	count_status(c, r.given ? 206 : 200);
 	bool body = !head_only && r.len > 0;
 	if (!send_all(c, head, (size_t)n, body && r.len < SMALL_BODY_MAX ? MSG_MORE : 0) || !body)
@@ -519,41 +523,55 @@ static ssize_t read_body(struct connection *c, const struct request *q, char *ou
 	return (ssize_t)len;
 }
 
+/* Receives the body at the configured rates; into @fd unless that is negative. */
 static int store_body(struct connection *c, const struct request *q, int fd)
 {
-	char buf[65536];
+	static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
+	struct pace *shared = &c->server->pace;
+	char buf[256 << 10];
 
-	for (uint64_t left = q->body_len; left > 0;) {
-		int64_t n = request_body(&c->reader, buf, (size_t)MIN(left, (uint64_t)sizeof buf));
-		int rc = n > 0 ? fd_write_full(fd, buf, (size_t)n) : -EPIPE;
+	if (c->unread && request_header(q, "expect"))
+		(void)send_all(c, go_on, sizeof go_on - 1, 0);
+	while (c->unread > 0) {
+		int64_t n =
+			request_body(&c->reader, buf,
+				     pace_slice(&c->pace, pace_slice(shared, MIN(c->unread, sizeof buf))));
+		int rc = n <= 0 ? -EPIPE : fd < 0 ? 0 : fd_write_full(fd, buf, (size_t)n);
 		if (rc < 0)
 			return rc;
-		left -= (uint64_t)n;
+		pace_wait(shared, (size_t)n);
+		pace_wait(&c->pace, (size_t)n);
+		atomic_fetch_add(&c->server->uploaded, (uint64_t)n);
+		c->unread -= (uint64_t)n;
 	}
 	return 0;
 }
 
-static void put_object(struct connection *c, const struct request *q)
+static void change(struct connection *c, const struct request *q, const struct fault *f)
 {
 	struct store *store = c->server->config.store;
+	struct write_reply reply = {.status = 403, .error = "AccessDenied"};
 	char temp[64];
-	CLEANUP(fd_close) int fd = store_temp(store, temp, sizeof temp);
-	int rc = fd;
 
-	if (fd >= 0) {
-		rc = store_body(c, q, fd);
-		c->dead |= rc < 0;
-		if (rc == 0)
-			rc = store_put(store, temp, q->path);
-		store_drop_temp(store, temp);
-	}
-	if (rc < 0) {
-		c->dead = true; /* the body may not have been read */
-		answer_error(c, q, 403, "AccessDenied", "cannot store it", "");
+	if (f->stall) {
+		stall(c);
 		return;
 	}
-	answer(c, q, 200, "", "text/plain", "", 0);
-	count_status(c, 200);
+	CLEANUP(fd_close) int fd = store_temp(store, temp, sizeof temp);
+	if (fd >= 0) {
+		if (store_body(c, q, fd) == 0)
+			reply = writes_serve(store, q, fd, temp, f->ignore_conditions);
+		store_drop_temp(store, temp);
+	}
+	c->dead |= f->lose_reply;
+	if (reply.error) {
+		answer_error(c, q, reply.status, reply.error, "cannot store it", "");
+	} else {
+		count_status(c, reply.status);
+		answer(c, q, reply.status, reply.headers, "application/xml", reply.body,
+		       reply.body ? strlen(reply.body) : 0);
+	}
+	mem_free(reply.body);
 }
 
 static void send_stats(struct connection *c, const struct request *q)
@@ -572,7 +590,8 @@ static void send_stats(struct connection *c, const struct request *q)
 			comma = ", ";
 		}
 	}
-	text_add(&t, "}}\n");
+	text_add(&t, "}, \"uploaded\": %" PRIu64 ", \"connections\": %" PRIu64 "}\n",
+		 atomic_load(&s->uploaded), atomic_load(&s->accepted));
 	answer(c, q, 200, "", "application/json", t.s ? t.s : "", t.len);
 	mem_free(t.s);
 }
@@ -581,6 +600,8 @@ static void reset_stats(struct server *s)
 {
 	atomic_store(&s->requests, 0);
 	atomic_store(&s->bytes, 0);
+	atomic_store(&s->uploaded, 0);
+	atomic_store(&s->accepted, 0);
 	atomic_store(&s->inflight_max, 0);
 	for (int i = 0; i < STATUS_MAX; i++)
 		atomic_store(&s->by_status[i], 0);
@@ -688,7 +709,7 @@ static void serve_object(struct connection *c, const struct request *q)
 {
 	const struct server_config *config = &c->server->config;
 	struct fault f = {.truncate_at = -1};
-	CLEANUP(free_str) char *subject = mem_printf("%s?%s", q->path, q->query);
+	CLEANUP(free_str) char *subject = mem_printf("%s %s?%s", q->method, q->path, q->query);
 	const char *refused =
 		config->access_key ? auth_check(q, config->access_key, config->secret_key) : NULL;
 
@@ -697,12 +718,10 @@ static void serve_object(struct connection *c, const struct request *q)
 		answer_error(c, q, 403, refused, "the request was refused", "");
 	else if (subject && faults_take(c->server->faults, subject, &f) && do_fault(c, q, &f))
 		return;
+	else if (writes_wanted(q))
+		change(c, q, &f);
 	else if (strcmp(q->method, "GET") == 0 || strcmp(q->method, "HEAD") == 0)
 		get(c, q, &f);
-	else if (strcmp(q->method, "PUT") == 0)
-		put_object(c, q);
-	else if (strcmp(q->method, "DELETE") == 0 && store_delete(config->store, q->path) == 0)
-		answer(c, q, 204, "", "text/plain", "", 0);
 	else
 		answer_error(c, q, 405, "MethodNotAllowed", "cannot do that here", "");
 }
@@ -719,7 +738,10 @@ static void serve(struct connection *c, const struct request *q)
 	uint32_t now = atomic_fetch_add(&s->inflight, 1) + 1, most = atomic_load(&s->inflight_max);
 	while (now > most && !atomic_compare_exchange_weak(&s->inflight_max, &most, now))
 		;
+	c->unread = q->body_len;
 	serve_object(c, q);
+	if (c->unread && !c->dead)
+		c->dead = request_header(q, "expect") || store_body(c, q, -1) < 0;
 	atomic_fetch_sub(&s->inflight, 1);
 }
 
@@ -794,6 +816,7 @@ static void start_connection(struct server *s, int fd)
 		return;
 	}
 	(void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+	atomic_fetch_add(&s->accepted, 1);
 	c->server = s;
 	c->reader.fd = fd;
 	c->pace.rate = s->config.connection_rate;

@@ -466,6 +466,11 @@ int store_list_run(struct store *s, const struct store_list *list, bool *ret_mor
 
 /* ---- changes ---- */
 
+int store_root(const struct store *s)
+{
+	return s->root_fd;
+}
+
 int store_temp(struct store *s, char *ret_name, size_t size)
 {
 	if (s->root_fd < 0)

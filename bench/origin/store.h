@@ -59,6 +59,9 @@ struct store_list {
 };
 MUST_CHECK int store_list_run(struct store *s, const struct store_list *list, bool *ret_more);
 
+/* The root directory, borrowed; -1 if there is none. */
+int store_root(const struct store *s);
+
 /* Replaces a file as a whole. @body: what it will hold, a descriptor of a temporary file from store_temp(). */
 MUST_CHECK int store_temp(struct store *s, char *ret_name, size_t size);
 MUST_CHECK int store_put(struct store *s, const char *temp_name, const char *path);

@@ -94,6 +94,8 @@ struct http_request {
 	const char *post;   /* POST of this text instead of GET. NULL: none */
 	const char *method; /* in the place of those words; the same. NULL: none */
 	int64_t silence_ns; /* that an answer may keep, where that is more than the pool allows */
+	bool upload;        /* has a body of upload_bytes, which send() supplies */
+	uint64_t upload_bytes;
 	const char *url;
 	const char *const *headers; /* "Name: value" */
 	size_t header_count;
@@ -109,6 +111,8 @@ enum http_taken { HTTP_TAKEN, HTTP_PAUSED, HTTP_ABORTED };
 struct http_transfer_ops {
 	/* It is this transfer's turn: fill in the request. 0, or a negative code that ends the transfer. */
 	int (*request)(struct http_transfer *t, struct http_request *ret);
+	/* Copies up to @len bytes of the request body and returns how many. 0 pauses until http_transfer_resume(). */
+	size_t (*send)(struct http_transfer *t, uint8_t *buffer, size_t len);
 	/* One header of the final response, the value without blanks around it. Neither is ended by NUL. */
 	void (*header)(struct http_transfer *t, const char *name, size_t name_len, const char *value,
 		       size_t value_len);

@@ -17,7 +17,7 @@
 #include "common/base/mem.h"
 #include "common/http/trust.h"
 
-enum { RECEIVE_BYTES = 128 * 1024 };
+enum { RECEIVE_BYTES = 128 * 1024, SEND_BYTES = 128 * 1024, EXPECT_BYTES = 1 << 20 };
 
 /* OpenSSL's suites, but the cheapest first, as browsers and the Go SDKs order them. */
 #define TLS13_CIPHERS   "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
@@ -152,22 +152,45 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
 	return CURL_WRITEFUNC_ERROR;
 }
 
+static size_t on_send(char *buffer, size_t size, size_t count, void *arg)
+{
+	struct http_transfer *t = arg;
+
+	if (t->request.upload_bytes == 0)
+		return 0;
+	size_t len = t->ops->send(t, (uint8_t *)buffer, size * count);
+	t->activity_ns = t->pool->loop->now_ns;
+	t->paused = len == 0;
+	return len ? len : CURL_READFUNC_PAUSE;
+}
+
 /* ---- starting ---- */
+
+static int add_header(struct http_transfer *t, const char *line)
+{
+	/* libcurl sends an empty header only if it is written "name;". */
+	size_t name_len = strcspn(line, ":");
+	bool is_empty = strcmp(line + name_len, ": ") == 0;
+	CLEANUP(free_str) char *empty = is_empty ? mem_printf("%.*s;", (int)name_len, line) : NULL;
+	struct curl_slist *more =
+		is_empty && !empty ? NULL : curl_slist_append(t->header_list, empty ? empty : line);
+
+	if (!more)
+		return -ENOMEM;
+	t->header_list = more;
+	return 0;
+}
 
 static int build_headers(struct http_transfer *t, const struct http_request *r)
 {
-	struct curl_slist *list = NULL;
+	int rc = 0;
 
-	for (size_t i = 0; i < r->header_count; i++) {
-		struct curl_slist *more = curl_slist_append(list, r->headers[i]);
-		if (!more) {
-			curl_slist_free_all(list);
-			return -ENOMEM;
-		}
-		list = more;
-	}
-	t->header_list = list;
-	return 0;
+	for (size_t i = 0; rc == 0 && i < r->header_count; i++)
+		rc = add_header(t, r->headers[i]);
+	/* A server that rejects a large body while it is being sent resets the connection, and its reason is lost. */
+	if (rc == 0 && r->upload)
+		rc = add_header(t, r->upload_bytes > EXPECT_BYTES ? "Expect: 100-continue" : "Expect:");
+	return rc;
 }
 
 static int set_options(struct http_transfer *t, const struct http_request *r)
@@ -198,6 +221,13 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	(void)curl_easy_setopt(e, CURLOPT_WRITEDATA, t);
 	(void)curl_easy_setopt(e, CURLOPT_HTTPHEADER, t->header_list);
 	(void)curl_easy_setopt(e, CURLOPT_NOBODY, r->head ? 1L : 0L);
+	if (r->upload) {
+		(void)curl_easy_setopt(e, CURLOPT_UPLOAD, 1L);
+		(void)curl_easy_setopt(e, CURLOPT_INFILESIZE_LARGE, (curl_off_t)r->upload_bytes);
+		(void)curl_easy_setopt(e, CURLOPT_UPLOAD_BUFFERSIZE, (long)SEND_BYTES);
+		(void)curl_easy_setopt(e, CURLOPT_READFUNCTION, on_send);
+		(void)curl_easy_setopt(e, CURLOPT_READDATA, t);
+	}
 	if (r->post)
 		(void)curl_easy_setopt(e, CURLOPT_POSTFIELDS, r->post);
 #if LIBCURL_VERSION_NUM >= 0x075500

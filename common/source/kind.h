@@ -63,6 +63,8 @@ struct source {
 	const struct source_kind_ops *kind;
 	struct source_loop *loop;
 	char *label;
+	const struct write_driver *writes; /* NULL: read-only */
+	atomic_int conditions;             /* enum condition_support */
 	struct blocking_pool blocking;
 	struct source_observer observer;
 	pthread_mutex_t lock; /* guards ops, closing and pace; taken before the locks of the loop */
@@ -113,6 +115,14 @@ void source_limits_unlock(struct source *s);
 
 /* Divides the throttle's @window among the shards; returns how many requests @s may run at once. */
 uint32_t source_shard_window(struct source *s, uint32_t window);
+
+/* The shard that should take a new operation of the primary @s. */
+struct source *source_idle_shard(struct source *s);
+
+#define SOURCE_TEMPORARY_PREFIX ".larder-upload-"
+
+/* Whether the last component of @key starts with SOURCE_TEMPORARY_PREFIX. Listings hide such files. */
+bool source_is_temporary(const char *key, size_t len);
 
 /* A new operation of @s is known from here on. */
 void source_op_begin(struct source *s, struct source_op *op);

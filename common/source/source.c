@@ -167,11 +167,20 @@ struct source *source_free(struct source *s)
 	return NULL;
 }
 
-static struct source *pick_shard(struct source *s, const struct source_read_request *request)
+bool source_is_temporary(const char *key, size_t len)
+{
+	const char *slash = memrchr(key, '/', len), *name = slash ? slash + 1 : key;
+	size_t prefix_len = strlen(SOURCE_TEMPORARY_PREFIX);
+
+	return (size_t)(key + len - name) >= prefix_len &&
+	       memcmp(name, SOURCE_TEMPORARY_PREFIX, prefix_len) == 0;
+}
+
+struct source *source_idle_shard(struct source *s)
 {
 	struct source *best = s;
 
-	if (!s->next_shard || atomic_load(&s->freeing) || !s->kind->can_spread(s, request))
+	if (atomic_load(&s->freeing))
 		return s;
 	for (uint32_t left = atomic_load(&s->shards_open); s && left > 0; s = s->next_shard, left--) {
 		uint32_t load = atomic_load(&s->load);
@@ -269,7 +278,8 @@ int source_read(struct source *s, const struct source_read_request *request, str
 	CHECK(request->length > 0);
 	CHECK(request->offset <= request->object_size &&
 	      request->length <= request->object_size - request->offset);
-	return s->kind->read(pick_shard(s, request), request, ret);
+	bool spread = s->next_shard && s->kind->can_spread(s, request);
+	return s->kind->read(spread ? source_idle_shard(s) : s, request, ret);
 }
 
 void source_took(struct source *s, uint64_t bytes, int64_t first_ns, int64_t whole_ns)

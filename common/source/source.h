@@ -145,6 +145,7 @@ struct source_config {
 	struct {
 		int root_fd; /* a directory; duplicated. Opens resolve beneath it, never through it */
 		enum source_symlinks symlinks;
+		bool writable; /* the administrator allows writes below it */
 	} file;
 	const char *setting[SOURCE_SETTINGS];
 	bool node_identity; /* with those settings: use the credentials that this machine has */
@@ -250,6 +251,7 @@ struct source_list_request {
 	int64_t deadline_ns; /* CLOCK_MONOTONIC a page may take at most from its first try, as a duration; 0: 30 s */
 	/* Hints for flat stores: group what lies deeper into directories, and pin by ETag; send pages of one entry. */
 	bool shallow, first_only;
+	bool temporaries; /* also lists the temporary files of uploads */
 	/* Whether a file is wanted at all: a store that must ask for each one's size asks for no other. NULL: all are. */
 	bool (*wanted)(void *ctx, const char *path, size_t len);
 	/* Whether a directory need not be read, for stores that list one directory at a time. NULL: all are read. */

@@ -53,12 +53,12 @@ def start_store(stack, name):
         origin = Origin(folder / "root")
         stack.callback(origin.stop)
         return Store(name, origin.endpoint, lambda key, data: origin.put(urllib.parse.quote(key), data))
-    if name == "versitygw":
-        url = enter(real_stores.versitygw(folder, ("key", "secret")))
-        client = boto3.client("s3", "us-east-1", endpoint_url=url, aws_access_key_id="key", aws_secret_access_key="secret")
+    if name in ("versitygw", "minio", "ceph"):
+        url = enter(getattr(real_stores, name)(folder, ("key", "the-secret")))
+        client = boto3.client("s3", "us-east-1", endpoint_url=url, aws_access_key_id="key", aws_secret_access_key="the-secret")
         client.create_bucket(Bucket="bucket")
         return Store("s3", url, lambda key, data: client.put_object(Bucket="bucket", Key=key, Body=data),
-                     {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret"})
+                     {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "the-secret"}, client)
     if name == "http":
         server = enter(http.server.ThreadingHTTPServer(("127.0.0.1", 0), functools.partial(http.server.SimpleHTTPRequestHandler,
                                                                                            directory=folder)))

@@ -3,6 +3,8 @@
  */
 #include <errno.h>
 #include <openssl/hmac.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
@@ -14,6 +16,7 @@
 #include "common/source/rest/rest.h"
 #include "common/source/s3/s3_error.h"
 #include "common/source/web/http_url.h"
+#include "common/source/write/driver.h"
 
 #define API_VERSION "2021-12-02"
 
@@ -63,7 +66,45 @@ static const char *header(const struct web_fetch *f, const char *name)
 	return value ? value : "";
 }
 
-static int sign_with_key(struct web_fetch *f, const char *date)
+/* Azure sorts an underscore before digits. */
+static int name_rank(char c)
+{
+	return c == ':' ? 0 : c == '_' ? '0' - 1 : c;
+}
+
+static int by_name(const void *left, const void *right)
+{
+	const char *a = *(char *const *)left, *b = *(char *const *)right;
+
+	for (; *a == *b && *a != ':'; a++)
+		b++;
+	return name_rank(*a) - name_rank(*b);
+}
+
+/* Sorts the headers of @f. NULL: out of memory. */
+static char *string_to_sign(struct web_fetch *f)
+{
+	CLEANUP(free_str) char *resource = canonical_resource(f->url);
+	char length[24] = "";
+
+	if (f->upload_bytes)
+		(void)snprintf(length, sizeof length, "%llu", (unsigned long long)f->upload_bytes);
+	CLEANUP(free_str)
+	char *text = mem_printf("%s\n\n\n%s\n\n\n\n\n%s\n%s\n\n%s\n", f->method ? f->method : "GET", length,
+				header(f, "If-Match: "), header(f, "If-None-Match: "), header(f, "Range: "));
+	qsort(f->headers, f->header_count, sizeof *f->headers, by_name);
+	for (size_t i = 0; text && i < f->header_count; i++) {
+		const char *line = f->headers[i];
+		int name_len = (int)strcspn(line, ":");
+		if (strncmp(line, "x-ms-", 5) != 0)
+			continue;
+		CLEANUP(free_str) char *before = text;
+		text = mem_printf("%s%.*s:%s\n", before, name_len, line, line + name_len + 2);
+	}
+	return text && resource ? mem_printf("%s/%s%s", text, f->credential->access_key, resource) : NULL;
+}
+
+static int sign_with_key(struct web_fetch *f)
 {
 	const struct credential *c = f->credential;
 	char key[BASE64_DECODED_MAX(KEY_TEXT_MAX)];
@@ -73,14 +114,7 @@ static int sign_with_key(struct web_fetch *f, const char *date)
 	if (strlen(c->secret_key) > KEY_TEXT_MAX || base64_decode(c->secret_key, key, &key_len) != 0)
 		return err_set(&f->err, -EACCES, "%.80s: the account key is not valid base64",
 			       f->source->base.label);
-	CLEANUP(free_str) char *resource = canonical_resource(f->url);
-	CLEANUP(free_str)
-	char *text =
-		resource ? mem_printf("GET\n\n\n\n\n\n\n\n%s\n\n\n%s\nx-ms-date:%s\nx-ms-version:" API_VERSION
-				      "\n/%s%s",
-				      header(f, "If-Match: "), header(f, "Range: "), date, c->access_key,
-				      resource)
-			 : NULL;
+	CLEANUP(free_str) char *text = string_to_sign(f);
 	bool good =
 		text && HMAC(EVP_sha256(), key, (int)key_len, (const uint8_t *)text, strlen(text), mac, NULL);
 	explicit_bzero(key, sizeof key);
@@ -105,7 +139,7 @@ static int sign(struct web_fetch *f)
 	if (c->session_token)
 		return web_fetch_url(
 			f, mem_printf("%s%c%s", f->url, strchr(f->url, '?') ? '&' : '?', c->session_token));
-	return c->secret_key ? sign_with_key(f, date) : rest_sign_bearer(f);
+	return c->secret_key ? sign_with_key(f) : rest_sign_bearer(f);
 }
 
 /* The XML has the same form as S3's. After its first line, the message repeats the request id and the time. */
@@ -122,7 +156,7 @@ static const struct rest_remedy remedies[] = {
 	{"AuthenticationFailed", 0, REST_LOG_IN,
 	 "check the account key, the expiry of the SAS, and this machine's clock"},
 	{"AuthorizationPermissionMismatch", 0, REST_BY_STATUS,
-	 "grant the role Storage Blob Data Reader, or a SAS with read and list"},
+	 "grant the role Storage Blob Data Reader, or a SAS with read and list (to write: Contributor, or write and delete)"},
 	{"InvalidAuthenticationInfo", 0, REST_LOG_IN,
 	 "check the account key, or that the token's tenant owns the account"},
 	{"PublicAccessNotPermitted", 0, REST_DENIED, "set secretRef or serviceAccountName"},
@@ -141,6 +175,7 @@ static const struct rest_kind azure = {
 		.refused = rest_refused,
 		.list = rest_list_start,
 		.stop = rest_list_stop,
+		.writes = &azure_writes,
 		.done = rest_done},
 	.size = sizeof(struct rest_source),
 	.layout = REST_FLAT,

@@ -16,16 +16,11 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/source/file/file.h"
+#include "common/source/write/driver.h"
 
 enum { STRETCH_BYTES = 1 << 20, RUNNING = 1 };
 
 enum file_kind { FILE_LIST, FILE_STAT, FILE_READ };
-
-struct file_source {
-	struct source base;
-	int root_fd;
-	enum source_symlinks symlinks;
-};
 
 struct file_op {
 	struct source_op base;
@@ -122,6 +117,7 @@ static void run_list(struct file_op *op)
 	const struct file_walk walk = {.root_fd = root_of(op),
 				       .prefix = op->key,
 				       .symlinks = symlinks_of(op),
+				       .temporaries = op->want.list.temporaries,
 				       .canceled = canceled,
 				       .skips = skips,
 				       .entries = pass_entries,
@@ -366,6 +362,7 @@ int source_file_new(struct source_loop *loop, const struct source_config *config
 	if (!s)
 		return -ENOMEM;
 	s->base.kind = &file_ops;
+	s->base.writes = config->file.writable ? &file_writes : NULL;
 	s->symlinks = config->file.symlinks;
 	s->root_fd = fcntl(config->file.root_fd, F_DUPFD_CLOEXEC, 0);
 	if (s->root_fd < 0) {

@@ -11,7 +11,13 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
-#include "common/source/source.h"
+#include "common/source/kind.h"
+
+struct file_source {
+	struct source base;
+	int root_fd;
+	enum source_symlinks symlinks;
+};
 
 /* Opens @path below @root_fd for reading; "" is the root. @flags: O_DIRECTORY, O_PATH or 0. @follow: also through a symbolic
  * link at its end, if that leads to a place below the root. A descriptor owned by the caller, or -errno. */
@@ -31,6 +37,7 @@ struct file_walk {
 	int root_fd;
 	const char *prefix;
 	enum source_symlinks symlinks;
+	bool temporaries; /* as in struct source_list_request */
 	bool (*canceled)(void *ctx);
 	bool (*skips)(void *ctx, const char *path, size_t len); /* a directory that is not to be read */
 	int (*entries)(void *ctx, const struct source_entry *entries, size_t count);

@@ -223,6 +223,8 @@ static int visit(struct walker *k, int dir_fd, const char *folder, const char *n
 	struct stat st;
 	int rc = 1;
 
+	if (!k->w->temporaries && source_is_temporary(name, strlen(name)))
+		return 0;
 	if (fstatat(dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) < 0)
 		return errno == ENOENT ? 0 : -errno; /* it went meanwhile */
 	*e = (struct source_entry){0};

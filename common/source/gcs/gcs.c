@@ -10,6 +10,7 @@
 #include "common/source/gcs/google_auth.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
+#include "common/source/write/driver.h"
 
 static char *page_url(struct rest_source *s, const struct rest_query *q)
 {
@@ -105,7 +106,7 @@ static int lookup(struct web_source *web, const struct credential *given, struct
 static const struct rest_remedy remedies[] = {
 	{"rateLimitExceeded", 0, REST_RETRY, "the project is over its request rate"},
 	{NULL, 401, REST_LOG_IN, "check key.json in the Secret, or the service account's annotations"},
-	{NULL, 403, REST_BY_STATUS, "grant roles/storage.objectViewer on the bucket"},
+	{NULL, 403, REST_BY_STATUS, "grant roles/storage.objectViewer on the bucket, or objectUser to write"},
 	{NULL, 404, REST_BY_STATUS, "check gcs.bucket; sync if the object was replaced"},
 	{0},
 };
@@ -116,6 +117,7 @@ static const struct rest_kind gcs = {
 		.refused = rest_refused,
 		.list = rest_list_start,
 		.stop = rest_list_stop,
+		.writes = &gcs_writes,
 		.done = rest_done,
 		.whole_get = true,
 		.may_decompress = true},

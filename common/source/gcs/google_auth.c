@@ -14,7 +14,7 @@
 #include "common/kube/kube.h"
 #include "common/source/web/http_url.h"
 
-#define READ_SCOPE     "https://www.googleapis.com/auth/devstorage.read_only"
+#define STORAGE_SCOPE  "https://www.googleapis.com/auth/devstorage.read_write"
 #define PLATFORM_SCOPE "https://www.googleapis.com/auth/cloud-platform"
 #define OAUTH_ORIGIN   "https://oauth2.googleapis.com"
 #define JWT_HEADER     "eyJhbGciOiJSUzI1NiIsInR5cCI6IkpXVCJ9" /* {"alg":"RS256","typ":"JWT"} */
@@ -52,7 +52,7 @@ static char *unsigned_jwt(const char *issuer)
 	uint64_t now_s = (uint64_t)(clock_wall_ns() / NS_PER_S);
 	CLEANUP(kube_json_free)
 	cJSON *claims = json_make("{'iss': $s, 'scope': $s, 'aud': $s, 'iat': $u, 'exp': $u}", issuer,
-				  READ_SCOPE, OAUTH_ORIGIN "/token", now_s, now_s + JWT_LIFE_S);
+				  STORAGE_SCOPE, OAUTH_ORIGIN "/token", now_s, now_s + JWT_LIFE_S);
 	char *text = cJSON_PrintUnformatted(claims);
 	CLEANUP(free_str) char *encoded = text ? base64_encode(text, strlen(text), true) : NULL;
 
@@ -110,7 +110,7 @@ static int impersonate(const char *account, const char *token, struct oauth_toke
 			       origin("https://iamcredentials.googleapis.com"), name);
 	const struct http_call call = {.url = url,
 				       .header = header,
-				       .body = "{\"scope\":[\"" READ_SCOPE "\"],\"lifetime\":\"3600s\"}",
+				       .body = "{\"scope\":[\"" STORAGE_SCOPE "\"],\"lifetime\":\"3600s\"}",
 				       .json = true};
 	return oauth_request(call, ret, err);
 }
@@ -124,7 +124,7 @@ int google_token_federated(const char *audience, const char *jwt, const char *ac
 				    "audience",
 				    audience,
 				    "scope",
-				    *account ? PLATFORM_SCOPE : READ_SCOPE,
+				    *account ? PLATFORM_SCOPE : STORAGE_SCOPE,
 				    "requested_token_type",
 				    "urn:ietf:params:oauth:token-type:access_token",
 				    "subject_token_type",

@@ -15,9 +15,11 @@
 #include "common/base/text_file.h"
 #include "common/http/call.h"
 #include "common/kube/kube.h"
+#include "common/source/hdfs/hdfs.h"
 #include "common/source/hdfs/kerberos.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
+#include "common/source/write/driver.h"
 
 /* A NameNode keeps a delegation token for a day unless configured otherwise; a rejected one is replaced at once. */
 #define TOKEN_LIFE_NS (6 * 3600 * NS_PER_S)
@@ -53,6 +55,11 @@ static char *name_node_url(const struct web_source *web, size_t at, const char *
 		       : NULL;
 }
 
+char *hdfs_url(struct web_source *web, const char *path, const char *query)
+{
+	return name_node_url(web, hdfs_of(web)->active, path, query);
+}
+
 static void fail_over(struct web_fetch *f)
 {
 	struct hdfs_source *s = hdfs_of(f->source);
@@ -72,11 +79,11 @@ static char *page_url(struct rest_source *s, const struct rest_query *q)
 	char *query =
 		http_url_below(*q->token ? "LISTSTATUS_BATCH&startAfter=" : "LISTSTATUS_BATCH", q->token, "");
 
-	return name_node_url(&s->web, hdfs_of(&s->web)->active, path, query);
+	return hdfs_url(&s->web, path, query);
 }
 
 /* The validator is the text "INODE MTIME". */
-static bool parse_status(const cJSON *status, struct source_entry *e)
+bool hdfs_parse_status(const cJSON *status, struct source_entry *e)
 {
 	uint64_t inode, mtime_ms;
 
@@ -109,7 +116,7 @@ int hdfs_page_parse(struct rest_page *page, struct err *err)
 	json_for_each (item, items) {
 		struct source_entry e;
 		name = json_text(item, "pathSuffix");
-		if (!parse_status(item, &e) || strchr(name, '/') || strcmp(name, ".") == 0 ||
+		if (!hdfs_parse_status(item, &e) || strchr(name, '/') || strcmp(name, ".") == 0 ||
 		    strcmp(name, "..") == 0)
 			return err_set(err, -ERR_CORRUPT,
 				       "an entry has no valid name, length or modification time");
@@ -147,7 +154,7 @@ static int read_request(struct web_op *op, struct web_fetch *f)
 			       r->offset + op->delivered, r->length - op->delivered);
 	CLEANUP(free_str)
 	char *path = f->step < CHECK_PATH ? inode_path(&r->validator) : rest_object_name(op, true);
-	return web_fetch_url(f, name_node_url(f->source, hdfs_of(f->source)->active, path, query));
+	return web_fetch_url(f, hdfs_url(f->source, path, query));
 }
 
 static bool is_listed_file(const struct web_op *op, const struct web_fetch *f)
@@ -156,7 +163,7 @@ static bool is_listed_file(const struct web_op *op, const struct web_fetch *f)
 	cJSON *json = cJSON_ParseWithLength((const char *)f->error_body, f->error_len);
 	struct source_entry e;
 
-	return parse_status(json_at(json, "FileStatus"), &e) && e.size == op->want.read.object_size &&
+	return hdfs_parse_status(json_at(json, "FileStatus"), &e) && e.size == op->want.read.object_size &&
 	       validator_equal(&e.validator, &op->want.read.validator);
 }
 
@@ -164,6 +171,8 @@ static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict
 {
 	bool answered = web_fetch_succeeded(f);
 
+	if (op->kind == WEB_CALL)
+		return rest_refused(op, f, ret);
 	if (answered && is_listed_file(op, f))
 		return rest_next_step(f, f->step == CHECK_INODE ? OPEN_INODE : OPEN_PATH, ret);
 	int rc = answered ? rest_changed(f) : rest_refused(op, f, ret);
@@ -200,11 +209,13 @@ static void parse_error(const char *body, size_t len, struct rest_error *ret)
 {
 	CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(body, len);
 	const char *message = json_text(json, "RemoteException.message");
+	const char *code = json_text(json, "RemoteException.exception");
 
-	rest_error_set(ret,
-		       strstr(message, "StandbyException") ? "StandbyException"
-							   : json_text(json, "RemoteException.exception"),
-		       message);
+	if (strstr(message, "StandbyException"))
+		code = "StandbyException";
+	else if (strstr(message, "dfs.namenode.xattrs.enabled"))
+		code = "UnsupportedOperationException";
+	rest_error_set(ret, code, message);
 }
 
 static int get_delegation_token(struct web_source *web, size_t at, const struct credential *given,
@@ -268,6 +279,11 @@ static const struct rest_remedy remedies[] = {
 	{"IOException", 0, REST_RETRY, "see the logs of the NameNode and DataNodes"},
 	{"AccessControlException", 0, REST_DENIED,
 	 "give hdfs.user or the principal read access, or exclude the path"},
+	{"FileAlreadyExistsException", 0, REST_BY_STATUS, "the name is taken"},
+	{"ParentNotDirectoryException", 0, REST_BY_STATUS, "a parent is a file"},
+	{"PathIsNotEmptyDirectoryException", 0, REST_BY_STATUS, "the directory has entries"},
+	{"DSQuotaExceededException", 0, REST_BY_STATUS, "raise the space quota"},
+	{"NSQuotaExceededException", 0, REST_BY_STATUS, "raise the name quota"},
 	{NULL, 401, REST_LOG_IN, "set hdfs.user or, with Kerberos, a Secret with a keytab"},
 	{NULL, 403, REST_LOG_IN, "check the keytab or token in the Secret"},
 	{NULL, 404, REST_BY_STATUS, "check hdfs.path, and that hdfs.nameNodes has the HTTP port"},
@@ -281,6 +297,7 @@ static const struct rest_kind hdfs = {
 		.refused = read_refused,
 		.list = rest_list_start,
 		.stop = rest_list_stop,
+		.writes = &hdfs_writes,
 		.done = rest_done,
 		.range_in_url = true},
 	.size = sizeof(struct hdfs_source),

@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <stdatomic.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -14,6 +15,7 @@
 #include "common/source/s3/s3_source.h"
 #include "common/source/web/http_url.h"
 #include "common/source/web/refresher.h"
+#include "common/source/write/driver.h"
 
 enum { MOVES_MAX = 4 };
 
@@ -24,7 +26,38 @@ struct s3_source *s3_of(const struct web_op *op)
 
 /* ---- requests ---- */
 
-enum { SIGNED_MAX = 6 };
+enum { SIGNED_MAX = 6, CALL_HEADER_BYTES = 8192 };
+
+static const char *payload_hash(const struct web_fetch *f)
+{
+	return f->upload_bytes ? S3_UNSIGNED_PAYLOAD : S3_EMPTY_SHA256;
+}
+
+static int by_name(const void *a, const void *b)
+{
+	return strcmp(((const struct s3_header *)a)->name, ((const struct s3_header *)b)->name);
+}
+
+/* Splits the first @count header lines of @f into @ret, with runs of spaces collapsed. @text holds the strings. */
+static int split_headers(const struct web_fetch *f, size_t count, char text[CALL_HEADER_BYTES],
+			 struct s3_header *ret)
+{
+	char *out = text;
+
+	for (size_t i = 0; i < count; i++) {
+		char *name = out;
+		if (strlen(f->headers[i]) >= (size_t)(text + CALL_HEADER_BYTES - out))
+			return -ENAMETOOLONG;
+		for (const char *p = f->headers[i]; *p; p++)
+			if (*p != ' ' || (p[1] && p[1] != ' '))
+				*out++ = *p;
+		*out++ = '\0';
+		char *value = name + strcspn(name, ":");
+		*value++ = '\0';
+		ret[i] = (struct s3_header){name, value + (*value == ' ')};
+	}
+	return 0;
+}
 
 /* The headers that are sent and signed, in order of name, as SigV4 wants them. */
 static size_t fill_headers(const struct web_op *op, const struct web_fetch *f, const char *date,
@@ -38,7 +71,7 @@ static size_t fill_headers(const struct web_op *op, const struct web_fetch *f, c
 	ret[n++] = (struct s3_header){"host", s3_of(op)->place.host};
 	if (sum)
 		ret[n++] = (struct s3_header){"x-amz-checksum-mode", "ENABLED"};
-	ret[n++] = (struct s3_header){"x-amz-content-sha256", S3_EMPTY_SHA256};
+	ret[n++] = (struct s3_header){"x-amz-content-sha256", payload_hash(f)};
 	ret[n++] = (struct s3_header){"x-amz-date", date};
 	if (s3_of(op)->requester_pays)
 		ret[n++] = (struct s3_header){"x-amz-request-payer", "requester"};
@@ -52,8 +85,9 @@ static int sign_request(struct web_op *op, struct web_fetch *f, const char *path
 {
 	const struct s3_place *place = &s3_of(op)->place;
 	const struct credential *c = f->credential;
-	char date[S3_DATE_SIZE], auth[S3_AUTH_SIZE];
-	struct s3_header headers[SIGNED_MAX];
+	char date[S3_DATE_SIZE], auth[S3_AUTH_SIZE + CALL_HEADER_BYTES], text[CALL_HEADER_BYTES];
+	struct s3_header headers[SIGNED_MAX + WEB_HEADERS_MAX];
+	size_t own = f->method ? f->header_count : 0;
 
 	s3_sign_date(f->wall_ns, date);
 	size_t count = fill_headers(op, f, date, headers);
@@ -62,21 +96,27 @@ static int sign_request(struct web_op *op, struct web_fetch *f, const char *path
 			       ? web_fetch_header(f, mem_strdup("x-amz-checksum-mode: ENABLED"))
 			       : 0;
 	const struct s3_to_sign in = {
-		.method = f->head_only ? "HEAD" : "GET",
+		.method = f->method      ? f->method
+			  : f->head_only ? "HEAD"
+					 : "GET",
 		.path = path,
 		.query = query,
 		.headers = headers,
-		.header_count = count,
-		.payload_hash = S3_EMPTY_SHA256,
+		.header_count = count + own,
+		.payload_hash = payload_hash(f),
 		.date = date,
 		.region = place->region,
 		.service = "s3",
 		.access_key = c->access_key,
 		.secret_key = c->secret_key,
 	};
-	int rc = s3_sign(&in, auth, sizeof auth);
-	for (size_t i = 1; rc == 0 && i < in.header_count; i++)
+	int rc = split_headers(f, own, text, headers + count);
+	for (size_t i = 1; rc == 0 && i < count; i++)
 		rc = web_fetch_header(f, mem_printf("%s: %s", headers[i].name, headers[i].value));
+	if (rc < 0)
+		return rc;
+	qsort(headers, in.header_count, sizeof *headers, by_name);
+	rc = s3_sign(&in, auth, sizeof auth);
 	if (rc == 0)
 		rc = web_fetch_header(f, mem_printf("Authorization: %s", auth));
 	return rc;
@@ -203,7 +243,7 @@ int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind k
 
 static int object_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 {
-	return s3_refused_as(op, f, op->kind == WEB_STAT ? S3_STAT : S3_READ, ret);
+	return s3_refused_as(op, f, op->kind == WEB_READ ? S3_READ : S3_STAT, ret);
 }
 
 /* ---- stat ---- */
@@ -235,6 +275,8 @@ static void s3_done(struct web_source *web)
 {
 	struct s3_source *s = (struct s3_source *)(void *)web;
 
+	mem_free(s->bucket);
+	mem_free(s->prefix);
 	mem_free(s->profile);
 	mem_free(s->sts_region);
 	s3_place_done(&s->place);
@@ -247,6 +289,7 @@ static const struct web_kind s3_kind = {
 	.list = s3_list_start,
 	.stop = s3_list_stop,
 	.done = s3_done,
+	.writes = &s3_writes,
 	.whole_get = true,
 	.may_decompress = true,
 };
@@ -288,6 +331,10 @@ int source_s3_new(struct source_loop *loop, const struct source_config *config, 
 	s->requester_pays = config->s3.requester_pays;
 	s->skip_archived = config->s3.skip_archived;
 	rc = web_source_init(&s->web, loop, config, &s3_kind, mem_strdup(s->place.origin), err);
+	s->bucket = mem_strdup(s->place.bucket);
+	s->prefix = mem_strdup(s->place.prefix);
+	if (rc == 0 && (!s->bucket || !s->prefix))
+		rc = -ENOMEM;
 	if (rc == 0 && config->s3.find_keys) {
 		s->profile = mem_strdup(config->s3.profile ? config->s3.profile : "");
 		s->sts_region = mem_strdup(s->place.region);

@@ -122,6 +122,8 @@ static const struct {
 	{"AuthorizationHeaderMalformed", -EACCES, false, "check the region"},
 	{"PermanentRedirect", 0, false, "check region and endpoint"},
 	{"RequestTimeout", -ERR_UNREACHABLE, true, NULL},
+	{"ConditionalRequestConflict", -ERR_UNREACHABLE, true, NULL},
+	{"OperationAborted", -ERR_UNREACHABLE, true, NULL},
 	{"SlowDown", -ERR_UNREACHABLE, true, NULL},
 	{"InternalError", -ERR_UNREACHABLE, true, NULL},
 };

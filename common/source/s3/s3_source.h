@@ -15,8 +15,10 @@ struct s3_source {
 	struct web_source web;
 	struct s3_place place; /* the loop's thread changes it, when the bucket is in another region */
 	unsigned moves;
-	int64_t moved_ns;    /* CLOCK_MONOTONIC */
-	atomic_bool no_sums; /* the store does not know the question for a checksum */
+	int64_t moved_ns;                      /* CLOCK_MONOTONIC */
+	atomic_bool no_sums;                   /* the store does not know the question for a checksum */
+	atomic_bool bare_etags, no_conditions; /* it rejects quotes in If-Match; any conditional write */
+	char *bucket, *prefix;                 /* those of the place, for other threads */
 	bool requester_pays, skip_archived;
 	char *profile, *sts_region; /* for looking up the node's keys; else NULL */
 };

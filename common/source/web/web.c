@@ -74,6 +74,7 @@ void web_op_end(struct web_op *op, int status, const struct source_entry *entry,
 		source_report_read(op->base.source, op->key, status, why);
 		op->want.read.sink->done(op->want.read.ctx, status, why);
 		break;
+	case WEB_CALL:
 	case WEB_STREAM:
 		break;
 	}
@@ -85,8 +86,7 @@ void web_op_end(struct web_op *op, int status, const struct source_entry *entry,
 
 /* ---- reads ---- */
 
-/* If-Match only with an etag that can stand in a header as it is. */
-static bool can_match(const struct validator *v)
+bool web_can_match(const struct validator *v)
 {
 	if (v->kind != VALIDATOR_STRONG || (v->len >= 7 && memcmp(v->bytes, "sha256:", 7) == 0))
 		return false;
@@ -105,7 +105,7 @@ static int add_read_headers(struct web_op *op, struct web_fetch *f)
 
 	if (rc == 0 && f->accept_gzip)
 		rc = web_fetch_header(f, mem_strdup("Accept-Encoding: gzip"));
-	if (rc == 0 && can_match(&r->validator))
+	if (rc == 0 && web_can_match(&r->validator))
 		rc = web_fetch_header(f, mem_printf("If-Match: \"%.*s\"", (int)r->validator.len,
 						    (const char *)r->validator.bytes));
 	return rc;
@@ -392,6 +392,8 @@ static void start(struct web_op *op)
 		earn_hedge(op);
 		web_read_restart(op);
 		break;
+	case WEB_CALL: /* has a task of its own */
+		break;
 	case WEB_STREAM:
 		web_source_of(op)->kind->stream(op);
 		break;
@@ -590,6 +592,7 @@ int web_source_init(struct web_source *s, struct source_loop *loop, const struct
 
 	s->base.kind = &source_ops;
 	s->kind = kind;
+	s->base.writes = kind->writes;
 	s->origin = origin;
 	s->proxy = config->s3.proxy && *config->s3.proxy ? mem_strdup(config->s3.proxy) : NULL;
 	if (!origin || (config->s3.proxy && *config->s3.proxy && !s->proxy))

@@ -14,6 +14,7 @@ enum web_op_kind {
 	WEB_LIST,
 	WEB_STAT,
 	WEB_READ,
+	WEB_CALL,  /* see write/web_call.h */
 	WEB_STREAM /* nobody waits for it: the kind makes it, it calls nobody back */
 };
 
@@ -73,7 +74,8 @@ struct web_kind {
 	bool (*can_spread)(struct web_source *s, const struct source_read_request *r);
 	/* Frees what the kind's source has besides struct web_source. */
 	void (*done)(struct web_source *s);
-	bool range_in_url;   /* request() asks for the range: no Range or If-Match is added */
+	const struct write_driver *writes; /* NULL: read-only */
+	bool range_in_url;                 /* request() asks for the range: no Range or If-Match is added */
 	bool may_decompress; /* the store may decompress gzip objects unless the client accepts gzip */
 	bool whole_get; /* a whole object is asked for without a range: the store then sends its checksum */
 	bool whole_ok;  /* a whole body may answer a ranged read */
@@ -85,6 +87,9 @@ MUST_CHECK int web_source_init(struct web_source *s, struct source_loop *loop,
 			       const struct source_config *config, const struct web_kind *kind, char *origin,
 			       struct err *err);
 void web_source_done(struct web_source *s);
+
+/* Whether @v is an ETag that can be sent in If-Match as it is. */
+bool web_can_match(const struct validator *v);
 
 /* The operation that a fetch of a STAT or READ belongs to. */
 struct web_op *web_op_of(struct web_fetch *f);

@@ -74,6 +74,10 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 	f->redirects = f->redirect ? f->redirects + 1 : 0;
 	f->redirect = mem_free(f->redirect);
 	ret->head = f->head_only;
+	ret->method = f->method;
+	ret->upload = f->method && (strcmp(f->method, "PUT") == 0 || strcmp(f->method, "POST") == 0);
+	ret->upload_bytes = f->upload_bytes;
+	ret->silence_ns = f->stall_ns;
 	ret->url = f->url;
 	ret->headers = (const char *const *)f->headers;
 	ret->header_count = f->header_count;
@@ -206,14 +210,20 @@ static void on_timer(struct http_timer *timer)
 	}
 	if (!f->retry.deadline_ns && http_transfer_held(&f->transfer))
 		retry_excuse(&f->retry, now_ns);
-	if (now_ns >= retry_limit_ns(&f->retry))
+	int64_t limit_ns = retry_limit_ns(&f->retry);
+	if (f->method && f->state == WEB_TRYING)
+		limit_ns =
+			(http_transfer_held(&f->transfer) ? now_ns : f->transfer.activity_ns) + f->stall_ns;
+	if (now_ns >= limit_ns)
 		give_up(f);
 	else
-		http_timer_set(loop_of(f), timer, retry_limit_ns(&f->retry));
+		http_timer_set(loop_of(f), timer, limit_ns);
 }
 
 static void try_later(struct web_fetch *f)
 {
+	if (f->method && f->retry.failures == 0)
+		f->retry.deadline_ns = http_now_ns(loop_of(f)) + f->retry_ns;
 	int64_t at_ns = retry_failed(&f->retry, http_now_ns(loop_of(f)), f->head.retry_after_s * NS_PER_S);
 	const struct source_observer *observer = &f->source->base.observer;
 
@@ -230,6 +240,13 @@ static void try_later(struct web_fetch *f)
 
 /* ---- the transfer's callbacks ---- */
 
+static size_t on_send(struct http_transfer *t, uint8_t *buffer, size_t len)
+{
+	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
+
+	return f->ops->send(f, buffer, len);
+}
+
 static void on_header(struct http_transfer *t, const char *name, size_t name_len, const char *value,
 		      size_t value_len)
 {
@@ -245,6 +262,7 @@ void web_fetch_note_refusal(struct web_fetch *f, const char *code)
 	struct source *s = f->source->base.primary;
 	struct source_refusal *refusal = &CONTAINER_OF(s, struct web_source, base)->refusal;
 
+	(void)snprintf(f->store_code, sizeof f->store_code, "%s", code);
 	pthread_mutex_lock(&s->lock);
 	refusal->status = f->head.status;
 	refusal->remedy = f->remedy;
@@ -254,7 +272,7 @@ void web_fetch_note_refusal(struct web_fetch *f, const char *code)
 
 bool web_fetch_succeeded(const struct web_fetch *f)
 {
-	return f->head.status == 200 || f->head.status == 206;
+	return f->head.status == 200 || f->head.status == 206 || (f->method && f->head.status / 100 == 2);
 }
 
 const char *web_fetch_find_header(const struct web_fetch *f, const char *name)
@@ -304,6 +322,8 @@ static int on_head(struct http_transfer *t)
 	struct source *s = &f->source->base;
 
 	f->head.status = t->status;
+	if (f->method) /* its duration says nothing about the latency of reads */
+		return 0;
 	int64_t took_ns = clock_mono_ns() - f->sent_ns;
 	atomic_fetch_add(&s->first_byte_count, 1);
 	atomic_fetch_add(&s->first_byte_ns_sum, (uint64_t)took_ns);
@@ -432,6 +452,7 @@ static void on_done(struct http_transfer *t, int status, const char *words)
 
 static const struct http_transfer_ops transfer_ops = {
 	.request = on_request,
+	.send = on_send,
 	.header = on_header,
 	.head = on_head,
 	.body = on_body,

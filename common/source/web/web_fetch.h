@@ -1,5 +1,5 @@
 /*
- * web_fetch - one GET or HEAD that is tried until it succeeds, is refused for good, or its time is up.
+ * web_fetch - one request that is tried until it succeeds, is refused for good, or its time is up.
  *
  * It stands between a transfer (common/http: one try) and the operations of sources (web.h). Life: IDLE -> TRYING (its
  * transfer waits for a connection or runs) <-> WAITING (a try failed, the timer leads to the next) -> IDLE: done(). Before
@@ -23,7 +23,7 @@
 #include "common/source/web/response.h"
 #include "common/source/web/retry.h"
 
-#define WEB_HEADERS_MAX 16
+#define WEB_HEADERS_MAX 48
 
 struct web_fetch;
 
@@ -56,6 +56,8 @@ struct web_fetch;
 struct web_fetch_ops {
 	/* Before each try: web_fetch_url() and web_fetch_header(). 0 or a negative code that ends the fetch. */
 	int (*request)(struct web_fetch *f);
+	/* As in struct http_transfer_ops; only for PUT and POST. */
+	size_t (*send)(struct web_fetch *f, uint8_t *buffer, size_t len);
 	/* One response header, as in struct http_transfer_ops. May be NULL. */
 	void (*header)(struct web_fetch *f, const char *name, size_t name_len, const char *value,
 		       size_t value_len);
@@ -88,7 +90,12 @@ struct web_fetch {
 	/* A fetch of several requests: refused() sets next_step and returns WEB_AGAIN. After a failure it restarts at step 0. */
 	int step, next_step;
 	bool probing; /* set by request(): even a successful response goes to refused(), with its body */
-	const char *remedy; /* of the last refusal; static, or NULL */
+	const char *remedy;  /* of the last refusal; static, or NULL */
+	char store_code[64]; /* of the last refusal */
+	/* Only for a web_call. Its deadline starts at the first failure, and does not end a try that makes progress. */
+	const char *method;
+	uint64_t upload_bytes;
+	int64_t retry_ns, stall_ns;
 	struct retry retry;
 	struct http_transfer transfer;
 	/* Private from here. */

@@ -1,0 +1,252 @@
+/*
+ * Writes to a file source: a temporary file beside the target, fsync, rename, fsync of the directory.
+ *
+ * Directories are opened beneath the root, and the last component of a key is never followed.
+ */
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "common/base/fd.h"
+#include "common/base/mem.h"
+#include "common/source/file/file.h"
+#include "common/source/write/driver.h"
+
+enum { BUFFER_BYTES = 256 << 10 };
+
+static int root_of(const struct write_job *job)
+{
+	return CONTAINER_OF(job->writer->source, struct file_source, base)->root_fd;
+}
+
+static const char *name_of(const char *key)
+{
+	const char *slash = strrchr(key, '/');
+
+	return slash ? slash + 1 : key;
+}
+
+/* Translates 0 or -errno into a result of write.h. */
+static int report(const struct write_job *job, int rc)
+{
+	if (rc == -EXDEV || rc == -ELOOP)
+		return write_fail(job, -EACCES, "a symbolic link leads out of the source's directory");
+	return rc ? write_fail(job, rc == -EDQUOT ? -ENOSPC : rc == -EPERM ? -EACCES : rc, err_text(rc)) : 0;
+}
+
+/* Some network file systems cannot sync a directory, and do not need to. */
+static int sync_directory(int fd)
+{
+	return fsync(fd) < 0 && errno != EINVAL ? -errno : 0;
+}
+
+/* Opens the directory named by the first @len bytes of the key. A descriptor or -errno. */
+static int open_prefix(const struct write_job *job, size_t len)
+{
+	CLEANUP(free_str) char *path = mem_strndup(job->key, len);
+
+	return path ? file_open(root_of(job), path, O_DIRECTORY, true) : -ENOMEM;
+}
+
+/* The same, creating what is missing. */
+static int make_prefix(const struct write_job *job, size_t len)
+{
+	int fd = open_prefix(job, len);
+
+	if (fd != -ENOENT)
+		return fd;
+	fd = open_prefix(job, 0);
+	for (size_t at = 0; fd >= 0 && at < len; at++) {
+		CLEANUP(fd_close) int parent = fd;
+		CLEANUP(free_str) char *name = mem_strndup(job->key + at, strcspn(job->key + at, "/"));
+		if (!name)
+			return -ENOMEM;
+		at += strlen(name);
+		int rc = mkdirat(parent, name, 0777) == 0 ? sync_directory(parent) : -errno;
+		fd = rc && rc != -EEXIST ? rc : open_prefix(job, at);
+	}
+	return fd;
+}
+
+static int head(struct write_job *job)
+{
+	CLEANUP(fd_close) int fd = file_open(root_of(job), job->key, O_PATH, false);
+	struct source_entry e;
+	struct stat st, opened;
+
+	if (fd < 0 || fstat(fd, &st) < 0)
+		return report(job, fd == -ENOTDIR ? -ENOENT : fd < 0 ? fd : -errno);
+	if (!file_entry(&st, &e))
+		return write_fail(job, -EACCES, "is not a file, directory or symbolic link");
+	job->result = (struct source_object){.type = e.type, .size = e.size, .validator = e.validator};
+	CLEANUP(fd_close) int file = S_ISREG(st.st_mode) ? file_open(root_of(job), job->key, 0, false) : -1;
+	if (file >= 0 && fstat(file, &opened) == 0 && opened.st_ino == st.st_ino)
+		(void)fgetxattr(file, WRITE_TAG_XATTR, job->result.tag, SOURCE_TAG_MAX);
+	return 0;
+}
+
+/* ---- uploads ---- */
+
+static int begin(struct write_job *job, struct source_upload *u)
+{
+	const char *tag = job->attributes.tag;
+	struct stat old;
+
+	u->dir_fd = make_prefix(job, (size_t)(name_of(job->key) - job->key));
+	if (u->dir_fd < 0)
+		return report(job, u->dir_fd);
+	bool replaces =
+		fstatat(u->dir_fd, name_of(job->key), &old, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(old.st_mode);
+	u->fd = openat(u->dir_fd, u->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, replaces ? 0600 : 0666);
+	if (u->fd < 0)
+		return report(job, -errno);
+	/* Not every file system has these. */
+	if (tag)
+		(void)fsetxattr(u->fd, WRITE_TAG_XATTR, tag, strlen(tag), 0);
+	if (replaces)
+		(void)fchmod(u->fd, (old.st_mode & 0777) | S_IRUSR);
+	return 0;
+}
+
+static int write_part(struct write_job *job, struct source_upload *u, uint64_t offset,
+		      const struct source_body *body)
+{
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(body->size, (uint64_t)BUFFER_BYTES));
+	int rc = u->fd < 0 ? -ESTALE : buffer ? 0 : -ENOMEM;
+
+	for (uint64_t at = 0; rc == 0 && at < body->size; at += BUFFER_BYTES) {
+		size_t len = MIN(body->size - at, (uint64_t)BUFFER_BYTES);
+		rc = write_canceled(job->writer) ? -ECANCELED : body->read(body->ctx, buffer, len, at);
+		if (rc == 0)
+			rc = fd_pwrite_full(u->fd, buffer, len, offset + at);
+		/* Starts writeback early, so that the final fsync is short. */
+		if (rc == 0 && (at + len) % SOURCE_PART_BYTES == 0)
+			(void)sync_file_range(u->fd, (off_t)offset, (off_t)(at + len), SYNC_FILE_RANGE_WRITE);
+	}
+	return report(job, rc);
+}
+
+static int rename_into_place(const struct source_upload *u, bool exclusive)
+{
+	const char *name = name_of(u->key);
+
+	if (renameat2(u->dir_fd, u->name, u->dir_fd, name, exclusive ? RENAME_NOREPLACE : 0) == 0)
+		return 0;
+	if (errno != EINVAL || !exclusive)
+		return -errno;
+	/* NFS and many FUSE file systems lack the flag. The condition was checked just before. */
+	return renameat(u->dir_fd, u->name, u->dir_fd, name) < 0 ? -errno : 0;
+}
+
+static int publish(struct write_job *job, struct source_upload *u, uint64_t size)
+{
+	struct stat st;
+
+	if (u->fd < 0)
+		return write_fail(job, -ESTALE, "the upload failed earlier");
+	int rc = ftruncate(u->fd, (off_t)size) < 0 || fsync(u->fd) < 0 ? -errno : 0;
+	if (rc) {
+		u->fd = fd_close(u->fd); /* a second fsync would succeed without the lost data */
+		return report(job, rc);
+	}
+	rc = write_check_condition(job);
+	if (rc)
+		return rc;
+	rc = rename_into_place(u, job->condition.kind == SOURCE_IF_ABSENT);
+	if (rc)
+		return report(job, rc == -EEXIST ? -ERR_CONFLICT : rc == -ENOENT ? -ESTALE : rc);
+	CLEANUP(fd_close) int fd = fd_take(&u->fd);
+	if (fstat(fd, &st) < 0) /* the rename changed its ctime */
+		return report(job, -errno);
+	job->result.validator = file_validator(&st);
+	return report(job, sync_directory(u->dir_fd));
+}
+
+static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
+{
+	for (uint32_t i = count; i < u->part_count; i++)
+		u->parts[i].sent = false; /* they are cut off */
+	return publish(job, u, u->parts[count - 1].offset + u->parts[count - 1].size);
+}
+
+static void release(struct write_job *job, struct source_upload *u)
+{
+	(void)job;
+	u->fd = fd_close(u->fd);
+	if (!u->completed)
+		(void)unlinkat(u->dir_fd, u->name, 0);
+}
+
+static int read_original(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	int rc = fd_pread_full(*(int *)ctx, buffer, len, offset);
+
+	return rc == -ENODATA ? -ESTALE : rc;
+}
+
+static int copy(struct write_job *job, const struct source_original *from)
+{
+	CLEANUP(fd_close) int fd = file_open(root_of(job), from->key, 0, false);
+	CLEANUP(source_upload_free) struct source_upload *u = NULL;
+	off_t copied = 0;
+	struct stat st;
+
+	if (fd < 0)
+		return report(job, fd);
+	int rc = upload_begin(job, &u);
+	if (rc)
+		return rc;
+	while ((uint64_t)copied < from->size && !write_canceled(job->writer) &&
+	       copy_file_range(fd, &copied, u->fd, NULL, SOURCE_PART_BYTES, 0) > 0)
+		;
+	if ((uint64_t)copied < from->size)
+		rc = write_part(job, u, 0, &(struct source_body){from->size, read_original, &fd});
+	if (rc || fstat(fd, &st) < 0)
+		return rc ? rc : report(job, -errno);
+	const struct validator now = file_validator(&st);
+	return validator_equal(&now, &from->validator)
+		       ? publish(job, u, from->size)
+		       : write_fail(job, -ESTALE, "the file to copy was changed");
+}
+
+/* ---- names ---- */
+
+static int unlink_key(const struct write_job *job, int flags)
+{
+	CLEANUP(fd_close) int dir = open_prefix(job, (size_t)(name_of(job->key) - job->key));
+
+	if (dir < 0)
+		return report(job, dir == -ENOTDIR ? -ENOENT : dir);
+	return report(job, unlinkat(dir, name_of(job->key), flags) < 0 ? -errno : sync_directory(dir));
+}
+
+static int remove_file(struct write_job *job)
+{
+	return unlink_key(job, 0);
+}
+
+static int remove_directory(struct write_job *job)
+{
+	return unlink_key(job, AT_REMOVEDIR);
+}
+
+static int make_directory(struct write_job *job)
+{
+	CLEANUP(fd_close) int fd = make_prefix(job, strlen(job->key));
+
+	return report(job, MIN(fd, 0));
+}
+
+const struct write_driver file_writes = {
+	.conditions = CONDITIONS_IGNORED,
+	.head = head,
+	.copy = copy,
+	.remove = remove_file,
+	.mkdir = make_directory,
+	.rmdir = remove_directory,
+	.begin = begin,
+	.write_part = write_part,
+	.complete = complete,
+	.release = release,
+};

@@ -1,0 +1,176 @@
+/*
+ * Writes over WebHDFS: one stream into a temporary file beside the target, synced on the DataNodes, then an atomic rename.
+ */
+#include "common/base/bytes.h"
+#include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/kube/kube.h"
+#include "common/source/hdfs/hdfs.h"
+#include "common/source/write/web_call.h"
+
+/* A call's target is the operation and its parameters. */
+static int address(const struct web_call *call, struct web_fetch *f)
+{
+	CLEANUP(free_str) char *path = rest_object_name(web_op_of(f), true);
+	int rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect)
+					      : hdfs_url(f->source, path, call_string(&call->target)));
+
+	return rc ? rc : f->source->kind->sign(f);
+}
+
+/* One operation on the job's key. The caller frees *ret; @ret may be NULL. */
+static int request(const struct write_job *job, const char *method, const char *operation, cJSON **ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = method};
+
+	call_printf(&call, &call.target, "%s", operation);
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && ret)
+		*ret = cJSON_Parse(call_string(&call.reply));
+	return rc;
+}
+
+static int get_status(struct write_job *job)
+{
+	CLEANUP(kube_json_free) cJSON *json = NULL;
+	struct source_entry e;
+	int rc = request(job, "GET", "GETFILESTATUS", &json);
+
+	if (rc)
+		return rc == -ENOTDIR ? write_fail(job, -ENOENT, NULL) : rc;
+	if (!hdfs_parse_status(json_at(json, "FileStatus"), &e))
+		return write_fail(job, -ERR_CORRUPT, "the response is not a WebHDFS file status");
+	job->result = (struct source_object){.type = e.type, .size = e.size, .validator = e.validator};
+	return 0;
+}
+
+/* The tag is read after the status, so a file that someone replaces in between is never taken for ours. */
+static int head(struct write_job *job)
+{
+	CLEANUP(kube_json_free) cJSON *json = NULL;
+	int rc = get_status(job);
+
+	if (rc == 0)
+		rc = request(job, "GET", "GETXATTRS&encoding=hex", &json);
+	json_for_each (item, json_at(json, "XAttrs")) {
+		const char *hex = text_after(json_text(item, "value"), "0x");
+		if (hex && json_is(item, "name", WRITE_TAG_XATTR) && strlen(hex) / 2 <= SOURCE_TAG_MAX &&
+		    hex_decode(hex, (uint8_t *)job->result.tag, strlen(hex) / 2) != 0)
+			job->result.tag[0] = '\0';
+	}
+	return rc == -EOPNOTSUPP ? 0 : rc;
+}
+
+/* DELETE and RENAME do not tell files from directories. 0, -ENOENT, -EISDIR or -ENOTDIR. */
+static int expect_type(const struct write_job *job, bool directory)
+{
+	struct write_job now = write_job_for(job, job->key);
+	int rc = get_status(&now);
+
+	if (rc == 0 && (now.result.type == SOURCE_TYPE_DIR) != directory)
+		return write_fail(job, directory ? -ENOTDIR : -EISDIR, NULL);
+	return rc;
+}
+
+static int create(struct write_job *temporary, const struct source_body *body)
+{
+	WEB_CALL_CLEANUP struct web_call call = {
+		.method = "PUT", .body = body, .length = body->size, .body_after_redirect = true};
+
+	call_printf(&call, &call.target, "CREATE&overwrite=true&createflag=CREATE,OVERWRITE,SYNC_BLOCK");
+	call_printf(&call, &call.headers, "Content-Type: application/octet-stream\n");
+	int rc = web_call_run(temporary, &call);
+	if (rc == 0)
+		rc = get_status(temporary);
+	return rc == 0 && temporary->result.size != body->size
+		       ? write_fail(temporary, -ERR_CORRUPT, "the stored file has the wrong size")
+		       : rc;
+}
+
+static int set_tag(const struct write_job *temporary, const char *tag)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT"};
+	char hex[2 * SOURCE_TAG_MAX + 1];
+
+	hex_encode((const uint8_t *)tag, strlen(tag), hex);
+	call_printf(&call, &call.target,
+		    "SETXATTR&flag=CREATE,REPLACE&xattr.name=" WRITE_TAG_XATTR "&xattr.value=0x%s", hex);
+	int rc = web_call_run(temporary, &call);
+	return rc == -EOPNOTSUPP ? 0 : rc;
+}
+
+static int rename_into_place(struct write_job *job, const char *from)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = from};
+	int rc = write_check_condition(job);
+
+	call_printf(&call, &call.target, "RENAME&renameoptions=%s&destination=",
+		    job->condition.kind == SOURCE_IF_ABSENT ? "NONE" : "OVERWRITE");
+	call_escape(&call, &call.target,
+		    rest_of(web_source_cast(job->writer->source))->setting[SOURCE_PREFIX], true);
+	call_escape(&call, &call.target, job->key, true);
+	if (rc == 0)
+		rc = web_call_run(job, &call);
+	/* HttpFS ignores the options, and reports in the body that it did nothing. */
+	if (rc == 0 && strstr(call_string(&call.reply), "false"))
+		return write_fail(job, -EOPNOTSUPP,
+				  "the server cannot replace a file atomically; use a NameNode, not HttpFS");
+	return rc;
+}
+
+static int put(struct write_job *job, const struct source_body *body)
+{
+	const char *slash = strrchr(job->key, '/'), *tag = job->attributes.tag;
+	const struct source_writer brief = write_cleanup_writer(job->writer);
+	char name[WRITE_NAME_SIZE];
+
+	write_temporary_name(name);
+	CLEANUP(free_str)
+	char *key = mem_printf("%.*s%s", slash ? (int)(slash + 1 - job->key) : 0, job->key, name);
+	if (!key)
+		return write_fail(job, -ENOMEM, NULL);
+	int rc = job->condition.kind == SOURCE_IF_ANY ? expect_type(job, false) : write_check_condition(job);
+	if (rc && rc != -ENOENT)
+		return rc;
+	struct write_job temporary = write_job_for(job, key);
+	rc = create(&temporary, body);
+	if (rc == 0 && tag && *tag)
+		rc = set_tag(&temporary, tag);
+	if (rc == 0)
+		rc = rename_into_place(job, key);
+	if (rc)
+		(void)request(&(struct write_job){.writer = &brief, .key = key}, "DELETE", "DELETE", NULL);
+	job->result = temporary.result; /* a rename keeps inode and mtime */
+	return rc;
+}
+
+static int remove_file(struct write_job *job)
+{
+	int rc = expect_type(job, false);
+
+	return rc ? rc : request(job, "DELETE", "DELETE&recursive=false", NULL);
+}
+
+static int remove_directory(struct write_job *job)
+{
+	int rc = expect_type(job, true);
+
+	return rc ? rc : request(job, "DELETE", "DELETE&recursive=false", NULL);
+}
+
+static int make_directory(struct write_job *job)
+{
+	int rc = request(job, "PUT", "MKDIRS", NULL);
+
+	return rc == -ERR_CONFLICT ? write_fail(job, -ENOTDIR, NULL) : rc;
+}
+
+const struct write_driver hdfs_writes = {
+	.conditions = CONDITIONS_IGNORED,
+	.head = head,
+	.put = put,
+	.remove = remove_file,
+	.mkdir = make_directory,
+	.rmdir = remove_directory,
+	.address = address,
+};

@@ -1,0 +1,123 @@
+/*
+ * Removes what interrupted uploads left in a store.
+ */
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+#include "common/source/write/driver.h"
+
+enum { FOUND_MAX = 1024 };
+#define CANCEL_POLL_NS (50 * NS_PER_MS)
+
+/* One listing for temporary files. */
+struct search {
+	const struct write_job *job;
+	int64_t before_ns;
+	bool only_temporaries; /* any other entry is -ENOTEMPTY */
+	char *found[FOUND_MAX];
+	size_t count;
+	pthread_mutex_t lock; /* guards ended and status */
+	pthread_cond_t changed;
+	bool ended;
+	int status;
+};
+
+static int on_entries(void *ctx, const struct source_entry *entries, size_t count)
+{
+	struct search *s = ctx;
+
+	for (const struct source_entry *e = entries; e < entries + count; e++) {
+		bool temporary = e->type == SOURCE_TYPE_FILE && source_is_temporary(e->key, e->key_len);
+		if (!temporary && s->only_temporaries)
+			return -ENOTEMPTY;
+		if (!temporary || e->mtime_ns >= s->before_ns)
+			continue;
+		if (s->count == FOUND_MAX)
+			return -ENOBUFS;
+		if (!(s->found[s->count] = mem_strndup(e->key, e->key_len)))
+			return -ENOMEM;
+		s->count++;
+	}
+	return 0;
+}
+
+static void on_done(void *ctx, int status, const struct err *err)
+{
+	struct search *s = ctx;
+	LOCK_GUARD(&s->lock);
+
+	s->status = status ? err_set(s->job->err, status, "%s", err_words(err, status)) : 0;
+	s->ended = true;
+	pthread_cond_signal(&s->changed);
+}
+
+static int search(struct search *s, const char *prefix)
+{
+	const struct source_writer *w = s->job->writer;
+	const struct source_list_request request = {.prefix = prefix,
+						    .deadline_ns = w->timeout_ns,
+						    .shallow = true,
+						    .temporaries = true,
+						    .entries = on_entries,
+						    .done = on_done,
+						    .ctx = s};
+	struct source_op *op;
+
+	s->ended = false;
+	int rc = w->source->kind->list(w->source, &request, &op);
+	LOCK_GUARD(&s->lock);
+	while (rc == 0 && !s->ended) {
+		if (write_canceled(w))
+			source_op_cancel(op);
+		clock_cond_wait_until(&s->changed, &s->lock, clock_mono_ns() + CANCEL_POLL_NS);
+	}
+	return rc ? rc : s->status;
+}
+
+static int remove_temporaries(struct search *s, const char *prefix, uint64_t *count)
+{
+	int rc = 0;
+
+	(void)pthread_mutex_init(&s->lock, NULL);
+	clock_cond_init(&s->changed);
+	for (bool more = true; more && rc == 0;) {
+		uint64_t before = *count;
+		rc = search(s, prefix);
+		more = rc == -ENOBUFS;
+		rc = more ? 0 : rc;
+		while (s->count) {
+			CLEANUP(free_str) char *key = s->found[--s->count];
+			struct write_job job = write_job_for(s->job, key);
+			int removed = rc ? rc : write_driver_of(&job)->remove(&job);
+			*count += removed == 0;
+			rc = removed == -ENOENT ? 0 : removed;
+		}
+		more &= *count > before;
+	}
+	(void)pthread_cond_destroy(&s->changed);
+	(void)pthread_mutex_destroy(&s->lock);
+	return rc;
+}
+
+int write_clear_directory(struct write_job *job)
+{
+	CLEANUP(free_str) char *prefix = mem_printf("%s/", job->key);
+	struct search s = {.job = job, .before_ns = INT64_MAX, .only_temporaries = true};
+	uint64_t count = 0;
+
+	return prefix ? remove_temporaries(&s, prefix, &count) : write_fail(job, -ENOMEM, NULL);
+}
+
+int source_clean_uploads(const struct source_writer *w, int64_t age_ns, uint64_t *ret_count, struct err *err)
+{
+	const struct write_driver *d = w->source->writes;
+	struct write_job job = {.writer = w, .key = "abandoned uploads", .err = err};
+	struct search s = {.job = &job, .before_ns = clock_wall_ns() - age_ns};
+	int rc = write_validate(&job);
+
+	*ret_count = 0;
+	/* Object stores have their temporary objects at the top; file systems have them beside their targets. */
+	if (rc == 0)
+		rc = remove_temporaries(&s, d->mkdir ? "" : SOURCE_TEMPORARY_PREFIX, ret_count);
+	return rc == 0 && d->abort_older ? d->abort_older(&job, s.before_ns, ret_count) : rc;
+}

@@ -1,0 +1,470 @@
+#include "common/source/write/web_call.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+#include "common/source/web/http_url.h"
+
+enum { CHUNK_BYTES = 256 << 10, RING_BYTES = 2 * CHUNK_BYTES, REPLY_MAX = 8 << 20, SLOW_FACTOR = 10 };
+/* A batch runs several calls only while the process has few, which bounds the memory of all rings. */
+enum { BATCH_SLOTS = 8, PROCESS_CALLS = 48 };
+#define CANCEL_POLL_NS (50 * NS_PER_MS)
+
+static atomic_uint calls_running;
+
+struct waiter {
+	pthread_mutex_t lock;
+	pthread_cond_t changed;
+	bool signaled;
+};
+
+/* One running call, shared by the calling thread and a loop. */
+struct slot {
+	struct waiter *waiter; /* NULL: unused */
+	struct web_call *call;
+	uint8_t *ring;
+	uint64_t size; /* of the request body */
+	/* The rest is guarded by waiter->lock. */
+	struct web_op *op; /* NULL once it has ended */
+	uint64_t filled, sent;
+	unsigned rewinds;
+	bool starved;
+	int status;
+	struct err err;
+};
+
+/* ---- building a call ---- */
+
+static bool reserve(struct web_call *call, struct call_text *text, size_t more)
+{
+	if (text->data && text->len + more < text->capacity)
+		return true;
+	size_t capacity = 2 * (text->len + more) + 64;
+	char *data = mem_resize(text->data, capacity, 1);
+	if (!data) {
+		call->out_of_memory = true;
+		return false;
+	}
+	text->data = data;
+	text->capacity = capacity;
+	return true;
+}
+
+void call_printf(struct web_call *call, struct call_text *text, const char *format, ...)
+{
+	va_list args;
+
+	va_start(args, format);
+	size_t len = (size_t)vsnprintf(NULL, 0, format, args);
+	va_end(args);
+	if (!reserve(call, text, len))
+		return;
+	va_start(args, format);
+	text->len += (size_t)vsnprintf(text->data + text->len, len + 1, format, args);
+	va_end(args);
+}
+
+void call_escape(struct web_call *call, struct call_text *text, const char *value, bool keep_slashes)
+{
+	if (reserve(call, text, 3 * strlen(value)))
+		text->len += http_url_encode(value, strlen(value), keep_slashes, text->data + text->len);
+}
+
+void web_call_done(struct web_call *call)
+{
+	mem_free(call->target.data);
+	mem_free(call->headers.data);
+	mem_free(call->text.data);
+	mem_free(call->trailer.data);
+	mem_free(call->reply.data);
+	*call = (struct web_call){0};
+}
+
+/* ---- on the loop ---- */
+
+static void wake(struct waiter *w)
+{
+	w->signaled = true;
+	pthread_cond_signal(&w->changed);
+}
+
+static struct web_call *call_of(const struct web_fetch *f)
+{
+	return ((struct slot *)f->data)->call;
+}
+
+static void rewind_body(struct slot *s)
+{
+	LOCK_GUARD(&s->waiter->lock);
+	if (s->sent == 0)
+		return;
+	s->sent = s->filled = 0;
+	s->rewinds++;
+	wake(s->waiter);
+}
+
+static int on_request(struct web_fetch *f)
+{
+	struct slot *s = f->data;
+	struct web_call *call = s->call;
+	int rc = 0;
+
+	rewind_body(s);
+	call->reply.len = 0;
+	call->etag[0] = call->tag[0] = call->copy_status[0] = f->store_code[0] = '\0';
+	f->upload_bytes = call->body_after_redirect && !f->redirect ? 0 : s->size;
+	for (const char *p = call_string(&call->headers); rc == 0 && *p; p += strcspn(p, "\n") + 1)
+		rc = web_fetch_header(f, mem_strndup(p, strcspn(p, "\n")));
+	return rc ? rc : f->source->base.writes->address(call, f);
+}
+
+static size_t on_send(struct web_fetch *f, uint8_t *buffer, size_t len)
+{
+	struct slot *s = f->data;
+	LOCK_GUARD(&s->waiter->lock);
+
+	len = MIN(MIN(len, s->filled - s->sent), CHUNK_BYTES - s->sent % CHUNK_BYTES);
+	memcpy(buffer, s->ring + s->sent % RING_BYTES, len);
+	s->sent += len;
+	s->starved = len == 0;
+	if (len && s->sent % CHUNK_BYTES == 0)
+		wake(s->waiter);
+	return len;
+}
+
+static bool is_named(const char *name, size_t len, const char *wanted)
+{
+	return len == strlen(wanted) && strncasecmp(name, wanted, len) == 0;
+}
+
+static void on_header(struct web_fetch *f, const char *name, size_t name_len, const char *value, size_t len)
+{
+	struct web_call *call = call_of(f);
+
+	if (is_named(name, name_len, "etag"))
+		response_copy_clean(call->etag, sizeof call->etag, value, len);
+	else if (is_named(name, name_len, "x-ms-copy-status"))
+		response_copy_clean(call->copy_status, sizeof call->copy_status, value, len);
+	else if (is_named(name, name_len, "x-amz-meta-" WRITE_TAG_NAME) ||
+		 is_named(name, name_len, "x-ms-meta-" WRITE_TAG_NAME))
+		response_copy_clean(call->tag, sizeof call->tag, value, len);
+}
+
+static enum http_taken on_body(struct web_fetch *f, const uint8_t *p, size_t len, size_t *ret_used)
+{
+	struct web_call *call = call_of(f);
+
+	(void)ret_used;
+	if (call->reply.len + len > REPLY_MAX || !reserve(call, &call->reply, len)) {
+		f->transfer.abort_code = call->out_of_memory ? -ENOMEM : -ERR_CORRUPT;
+		return HTTP_ABORTED;
+	}
+	memcpy(call->reply.data + call->reply.len, p, len);
+	call->reply.len += len;
+	call->reply.data[call->reply.len] = '\0';
+	return HTTP_TAKEN;
+}
+
+/* The error of write.h for a refusal that means more to a write than to a read; else 0. */
+static int write_error(const struct web_fetch *f)
+{
+	static const struct {
+		const char *name;
+		int code;
+	} known[] = {
+		{"PreconditionFailed", ERR_CONFLICT},
+		{"BlobAlreadyExists", ERR_CONFLICT},
+		{"FileAlreadyExistsException", ERR_CONFLICT},
+		{"NoSuchUpload", ESTALE},
+		{"InvalidPart", ESTALE},
+		{"InvalidBlockList", ESTALE},
+		{"QuotaExceeded", ENOSPC},
+		{"XMinioAdminBucketQuotaExceeded", ENOSPC},
+		{"DSQuotaExceededException", ENOSPC},
+		{"NSQuotaExceededException", ENOSPC},
+		{"EntityTooLarge", EFBIG},
+		{"KeyTooLongError", ENAMETOOLONG},
+		{"PathComponentTooLongException", ENAMETOOLONG},
+		{"ObjectParentIsFile", ENOTDIR},
+		{"ParentNotDirectoryException", ENOTDIR},
+		{"ExistingObjectIsDirectory", EISDIR},
+		{"ErrDirectoryNotEmpty", ENOTEMPTY},
+		{"DirectoryIsNotEmpty", ENOTEMPTY},
+		{"PathIsNotEmptyDirectoryException", ENOTEMPTY},
+		{"InvalidArgument", EINVAL},
+		{"InvalidMetadata", EINVAL},
+		{"MetadataTooLarge", EINVAL},
+		{"XMinioInvalidObjectName", EINVAL},
+		{"InvalidPathException", EINVAL},
+		{"IllegalArgumentException", EINVAL},
+		{"UnsupportedOperationException", EOPNOTSUPP},
+		{"LeaseIdMissing", EACCES},
+	};
+
+	for (size_t i = 0; i < LENGTH(known); i++)
+		if (strcmp(f->store_code, known[i].name) == 0)
+			return -known[i].code;
+	switch (f->head.status) {
+	case 412:
+		return -ERR_CONFLICT;
+	case 413:
+		return -EFBIG;
+	case 501:
+		return -EOPNOTSUPP;
+	case 507:
+		return -ENOSPC;
+	default:
+		return 0;
+	}
+}
+
+static int on_refused(struct web_fetch *f, enum web_verdict *ret)
+{
+	int rc = f->source->kind->refused(web_op_of(f), f, ret), specific = write_error(f);
+
+	if (!specific)
+		return rc;
+	*ret = WEB_FAIL;
+	f->err.code = specific;
+	return specific;
+}
+
+static void on_done(struct web_fetch *f, int status)
+{
+	struct slot *s = f->data;
+	const char *late_error = status == 0 && s->call->slow && s->call->reply.len
+					 ? strstr(s->call->reply.data, "<Error>")
+					 : NULL;
+
+	if (late_error && *s->call->reply.data != '{') {
+		enum web_verdict verdict = WEB_FAIL;
+		web_fetch_keep(f, (const uint8_t *)late_error, strlen(late_error));
+		f->head.status = 500;
+		status = on_refused(f, &verdict);
+		if (verdict != WEB_FAIL) {
+			web_fetch_again(f);
+			return;
+		}
+	}
+	struct waiter *w = s->waiter;
+	pthread_mutex_lock(&w->lock);
+	s->call->head = f->head;
+	s->status = status == -ENOENT && s->call->missing_ok ? 0
+		    : status == -ETIMEDOUT                   ? -ERR_UNREACHABLE
+							     : status;
+	s->err = f->err;
+	s->op = NULL;
+	wake(w);
+	pthread_mutex_unlock(&w->lock);
+	/* A refused write says nothing about the health of reads. */
+	web_op_end(web_op_of(f), status == -ERR_UNREACHABLE ? status : 0, NULL, NULL);
+}
+
+static void on_task(struct http_task *task)
+{
+	struct web_op *op = CONTAINER_OF(task, struct web_op, task);
+
+	if (atomic_exchange(&op->base.wants, 0) & WANT_CANCEL) {
+		web_fetch_end(&op->fetch, -ECANCELED);
+	} else if (op->started) {
+		web_fetch_resume(&op->fetch);
+	} else {
+		op->started = true;
+		web_fetch_start(&op->fetch, clock_mono_ns() + op->fetch.retry_ns);
+	}
+}
+
+/* ---- on the calling thread ---- */
+
+static int read_body(const struct web_call *call, uint8_t *out, size_t len, uint64_t at)
+{
+	uint64_t start = call->text.len, end = start + call->length;
+	int rc = 0;
+
+	for (size_t n; rc == 0 && len; out += n, at += n, len -= n) {
+		n = at < start ? MIN(len, start - at) : at < end ? MIN(len, end - at) : len;
+		if (at < start)
+			memcpy(out, call->text.data + at, n);
+		else if (at < end)
+			rc = call->body->read(call->body->ctx, out, n, call->offset + at - start);
+		else
+			memcpy(out, call->trailer.data + (at - end), n);
+	}
+	return rc;
+}
+
+/* Reads one more chunk if the ring has room for it. */
+static int refill(const struct write_job *job, struct slot *s)
+{
+	pthread_mutex_lock(&s->waiter->lock);
+	uint64_t at = s->filled;
+	unsigned rewinds = s->rewinds;
+	size_t len = at - s->sent > RING_BYTES - CHUNK_BYTES ? 0 : MIN(s->size - at, (uint64_t)CHUNK_BYTES);
+	pthread_mutex_unlock(&s->waiter->lock);
+
+	if (len == 0)
+		return 0;
+	int rc = read_body(s->call, s->ring + at % RING_BYTES, len, at);
+	if (rc)
+		return write_fail(job, rc, "cannot read the data to upload");
+	LOCK_GUARD(&s->waiter->lock);
+	s->waiter->signaled = true;
+	if (rewinds != s->rewinds)
+		return 0;
+	s->filled += len;
+	if (s->starved && s->op)
+		source_op_resume(&s->op->base);
+	s->starved = false;
+	return 0;
+}
+
+static int slot_start(const struct write_job *job, struct slot *s, struct waiter *waiter,
+		      struct web_call *call)
+{
+	static const struct web_fetch_ops ops = {.request = on_request,
+						 .send = on_send,
+						 .header = on_header,
+						 .body = on_body,
+						 .refused = on_refused,
+						 .done = on_done};
+
+	*s = (struct slot){
+		.waiter = waiter, .call = call, .size = call->text.len + call->length + call->trailer.len};
+	s->ring = mem_alloc(MIN(s->size + 1, (uint64_t)RING_BYTES));
+	int rc = !s->ring || call->out_of_memory ? write_fail(job, -ENOMEM, NULL) : refill(job, s);
+	struct web_op *op = rc ? NULL
+			       : web_op_new(source_idle_shard(job->writer->source), WEB_CALL,
+					    call->key ? call->key : job->key);
+	if (!op) {
+		s->ring = mem_free(s->ring);
+		s->waiter = NULL;
+		return rc ? rc : write_fail(job, -ENOMEM, NULL);
+	}
+	struct web_fetch *f = &op->fetch;
+	http_task_init(&op->task, on_task);
+	f->ops = &ops;
+	f->data = s;
+	f->method = call->method;
+	f->head_only = strcmp(call->method, "HEAD") == 0;
+	f->retry_ns = job->writer->timeout_ns ? job->writer->timeout_ns : SOURCE_OP_TIME_NS;
+	f->stall_ns = f->retry_ns * (call->slow ? SLOW_FACTOR : 1);
+	f->transfer.behind = s->size > RING_BYTES; /* leaves connections for readers */
+	s->op = op;
+	atomic_fetch_add(&calls_running, 1);
+	web_op_begin(op);
+	return 0;
+}
+
+/* Feeds the call, or cancels it if *rc is an error. True: it has ended and the slot is unused. *rc keeps the first error. */
+static bool slot_step(const struct write_job *job, struct slot *s, int *rc)
+{
+	if (*rc == 0)
+		*rc = write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL) : refill(job, s);
+	LOCK_GUARD(&s->waiter->lock);
+	if (s->op) {
+		if (*rc)
+			source_op_cancel(&s->op->base);
+		return false;
+	}
+	if (*rc == 0 && s->status)
+		*rc = err_set(job->err, s->status, "%s", s->err.text);
+	atomic_fetch_sub(&calls_running, 1);
+	s->ring = mem_free(s->ring);
+	s->waiter = NULL;
+	return true;
+}
+
+static void waiter_init(struct waiter *w)
+{
+	w->signaled = false;
+	(void)pthread_mutex_init(&w->lock, NULL);
+	clock_cond_init(&w->changed);
+}
+
+static void waiter_wait(struct waiter *w)
+{
+	LOCK_GUARD(&w->lock);
+	if (!w->signaled)
+		clock_cond_wait_until(&w->changed, &w->lock, clock_mono_ns() + CANCEL_POLL_NS);
+	w->signaled = false;
+}
+
+static void waiter_done(struct waiter *w)
+{
+	(void)pthread_cond_destroy(&w->changed);
+	(void)pthread_mutex_destroy(&w->lock);
+}
+
+int web_call_run(const struct write_job *job, struct web_call *call)
+{
+	struct waiter waiter;
+	struct slot slot;
+
+	waiter_init(&waiter);
+	int rc = slot_start(job, &slot, &waiter, call);
+	while (slot.waiter && !slot_step(job, &slot, &rc))
+		waiter_wait(&waiter);
+	waiter_done(&waiter);
+	return rc;
+}
+
+int web_batch_run(const struct write_job *job, const struct web_batch *batch)
+{
+	uint32_t width = MIN(batch->count, (uint32_t)BATCH_SLOTS), next = 0, running = 0;
+	struct lane {
+		struct slot slot;
+		struct web_call call;
+		uint32_t index;
+	} *lanes = mem_calloc(MAX(width, 1u), sizeof *lanes);
+	struct waiter waiter;
+	int rc = 0;
+
+	if (!lanes)
+		return write_fail(job, -ENOMEM, NULL);
+	waiter_init(&waiter);
+	while (running || (rc == 0 && next < batch->count)) {
+		for (struct lane *l = lanes; l < lanes + width; l++) {
+			if (l->slot.waiter && slot_step(job, &l->slot, &rc)) {
+				running--;
+				if (rc == 0 && batch->succeeded)
+					rc = batch->succeeded(batch->ctx, l->index, &l->call);
+			}
+			if (l->slot.waiter || rc || next == batch->count ||
+			    (running && atomic_load(&calls_running) >= PROCESS_CALLS))
+				continue;
+			web_call_done(&l->call);
+			l->index = next++;
+			rc = batch->prepare(batch->ctx, l->index, &l->call);
+			if (rc == 0)
+				rc = slot_start(job, &l->slot, &waiter, &l->call);
+			running += rc == 0;
+		}
+		if (running)
+			waiter_wait(&waiter);
+	}
+	waiter_done(&waiter);
+	for (uint32_t i = 0; i < width; i++)
+		web_call_done(&lanes[i].call);
+	mem_free(lanes);
+	return rc;
+}
+
+int web_call_head(struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
+	int rc = web_call_run(job, &call);
+
+	if (rc)
+		return rc;
+	if (!call.head.has_length || call.head.bad)
+		return write_fail(job, -ERR_CORRUPT, "the response to HEAD has no Content-Length");
+	job->result = (struct source_object){
+		.type = SOURCE_TYPE_FILE, .size = call.head.length, .validator = call.head.validator};
+	job->version = s3_version_validator(call.head.version, strlen(call.head.version));
+	memcpy(job->result.tag, call.tag, sizeof call.tag);
+	return 0;
+}

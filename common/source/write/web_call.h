@@ -1,0 +1,68 @@
+/*
+ * web_call - blocking requests with streamed bodies. They run as fetches on the source's loops, and so share connections,
+ * credentials, retries and throttling with reads. The calling thread reads the bodies and passes them on through ring buffers.
+ */
+#ifndef COMMON_SOURCE_WRITE_WEB_CALL_H
+#define COMMON_SOURCE_WRITE_WEB_CALL_H
+
+#include "common/source/web/web.h"
+#include "common/source/write/driver.h"
+
+/* A growing, NUL-terminated string. */
+struct call_text {
+	char *data;
+	size_t len, capacity;
+};
+
+/* Starts zeroed. */
+struct web_call {
+	const char *method;
+	const char *key;          /* NULL: the bucket */
+	struct call_text target;  /* the query, or whatever else the driver's address() takes */
+	struct call_text headers; /* "name: value\n" each */
+	const char *copy_of;      /* a key, for address() */
+	/* The request body is text, then length bytes of body from offset, then trailer. */
+	struct call_text text, trailer;
+	const struct source_body *body;
+	uint64_t offset, length;
+	bool body_after_redirect;
+	bool slow;       /* the store may work for minutes, and then report an error under status 200 */
+	bool missing_ok; /* status 404 is a success */
+	bool out_of_memory;
+
+	struct response head;
+	struct call_text reply;
+	char etag[WRITE_ETAG_SIZE], tag[SOURCE_TAG_MAX + 1], copy_status[16]; /* response headers */
+};
+
+/* Frees what the call holds. */
+void web_call_done(struct web_call *call);
+#define WEB_CALL_CLEANUP __attribute__((cleanup(web_call_done)))
+
+/* Append to a text of @call, the second with percent-encoding. If memory runs out, running the call fails. */
+void call_printf(struct web_call *call, struct call_text *text, const char *format, ...) PRINTF(3, 4);
+void call_escape(struct web_call *call, struct call_text *text, const char *value, bool keep_slashes);
+
+static inline const char *call_string(const struct call_text *text)
+{
+	return text->data ? text->data : "";
+}
+
+/* Sends the call, with retries. 0 for a status of 2xx, else an error of write.h. */
+MUST_CHECK int web_call_run(const struct write_job *job, struct web_call *call);
+
+/* A driver's head() for stores that answer HEAD. */
+MUST_CHECK int web_call_head(struct write_job *job);
+
+/* Calls that run side by side. The callbacks run on the calling thread. */
+struct web_batch {
+	uint32_t count;
+	int (*prepare)(void *ctx, uint32_t index, struct web_call *call);
+	int (*succeeded)(void *ctx, uint32_t index, struct web_call *call); /* may be NULL */
+	void *ctx;
+};
+
+/* The first failure cancels the other calls, and is returned. */
+MUST_CHECK int web_batch_run(const struct write_job *job, const struct web_batch *batch);
+
+#endif

@@ -1,0 +1,313 @@
+/*
+ * The calls of write.h on single objects and directories.
+ */
+#include <stdio.h>
+#include <sys/random.h>
+
+#include "common/base/bytes.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
+#include "common/source/write/driver.h"
+
+enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024 };
+#define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
+#define CLEANUP_NS      (2 * NS_PER_S)
+
+int write_fail(const struct write_job *job, int code, const char *why)
+{
+	return err_set(job->err, code, "%.80s: %.200s: %s", job->writer->source->label, job->key,
+		       why ? why : err_text(code));
+}
+
+struct source_writer write_cleanup_writer(const struct source_writer *w)
+{
+	return (struct source_writer){.source = w->source, .timeout_ns = CLEANUP_NS};
+}
+
+void write_temporary_name(char ret[WRITE_NAME_SIZE])
+{
+	uint8_t bytes[12];
+	char hex[2 * sizeof bytes + 1];
+	ssize_t got = getrandom(bytes, sizeof bytes, 0);
+
+	CHECK(got == sizeof bytes);
+	hex_encode(bytes, sizeof bytes, hex);
+	(void)snprintf(ret, WRITE_NAME_SIZE, SOURCE_TEMPORARY_PREFIX "%s", hex);
+}
+
+/* ---- validation ---- */
+
+/* Servers and proxies may resolve "." and "..", which would lead out of the source's prefix. */
+static bool has_plain_components(const char *key)
+{
+	for (;;) {
+		size_t len = strcspn(key, "/");
+		if ((len <= 2 && strspn(key, ".") == len) || source_is_temporary(key, len))
+			return false;
+		if (!key[len])
+			return true;
+		key += len + 1;
+	}
+}
+
+/* Whether a header can carry @text unchanged. NULL is fine. */
+static bool is_header_value(const char *text, size_t len_max, unsigned char low, unsigned char high)
+{
+	size_t len = text ? strlen(text) : 0;
+
+	for (size_t i = 0; i < len; i++)
+		if ((unsigned char)text[i] < low || (unsigned char)text[i] > high || text[i] == 0x7f)
+			return false;
+	return len == 0 || (len <= len_max && text[0] != ' ' && text[len - 1] != ' ');
+}
+
+static bool is_valid_metadata(const struct source_attributes *a)
+{
+	size_t bytes = 0;
+
+	if (a->metadata_count > SOURCE_METADATA_MAX)
+		return false;
+	for (size_t i = 0; i < a->metadata_count; i++) {
+		const char *name = a->metadata[i].name, *value = a->metadata[i].value;
+		bytes += strlen(name) + strlen(value);
+		if (!*name || name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.!#$%&'*+^`|~")] ||
+		    strcmp(name, WRITE_TAG_NAME) == 0 ||
+		    !is_header_value(value, METADATA_BYTES_MAX, ' ', 0xff))
+			return false;
+		for (size_t j = 0; j < i; j++)
+			if (strcmp(name, a->metadata[j].name) == 0)
+				return false;
+	}
+	return bytes <= METADATA_BYTES_MAX;
+}
+
+int write_validate(const struct write_job *job)
+{
+	const struct source_attributes *a = &job->attributes;
+
+	if (!write_driver_of(job))
+		return write_fail(
+			job, -EROFS,
+			"the source is read-only; a file source must be below a --writable-file-root (chart: node.writableFileRoots)");
+	if (strlen(job->key) >= SOURCE_KEY_MAX)
+		return write_fail(job, -ENAMETOOLONG, NULL);
+	if (!has_plain_components(job->key))
+		return write_fail(
+			job, -EINVAL,
+			"a name must not be empty, . or .., or start with " SOURCE_TEMPORARY_PREFIX);
+	if (!is_header_value(a->tag, SOURCE_TAG_MAX, '!', '~') ||
+	    !is_header_value(a->content_type, CONTENT_TYPE_MAX, ' ', '~'))
+		return write_fail(job, -EINVAL, "the tag or content type is too long or not printable ASCII");
+	if (!is_valid_metadata(a))
+		return write_fail(
+			job, -EINVAL,
+			"metadata must be at most 32 distinct, lower-case HTTP headers of 2 KiB in all");
+	return write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL) : 0;
+}
+
+/* ---- conditions ---- */
+
+/* @found is the job of a head(), or NULL if there is no object. */
+static int compare(struct write_job *job, const struct write_job *found)
+{
+	struct source_condition *c = &job->condition;
+
+	if (c->kind == SOURCE_IF_ABSENT && found)
+		return write_fail(job, -ERR_CONFLICT, "the object already exists in the store");
+	if (c->kind != SOURCE_IF_MATCH)
+		return 0;
+	if (!found)
+		return write_fail(job, -ERR_CONFLICT, "the object was deleted from the store");
+	if (found->version.len && validator_equal(&c->validator, &found->version))
+		c->validator = found->result.validator;
+	return validator_equal(&c->validator, &found->result.validator)
+		       ? 0
+		       : write_fail(job, -ERR_CONFLICT, "the object was changed in the store");
+}
+
+int write_check_condition(struct write_job *job)
+{
+	struct write_job now = write_job_for(job, job->key);
+
+	if (job->condition.kind == SOURCE_IF_ANY)
+		return 0;
+	int rc = write_driver_of(job)->head(&now);
+	return rc && rc != -ENOENT ? rc : compare(job, rc ? NULL : &now);
+}
+
+int write_finish(struct write_job *job, int rc, uint64_t size, struct source_object *ret)
+{
+	const char *tag = job->attributes.tag ? job->attributes.tag : "";
+	struct err why = {0};
+	struct write_job now = {.writer = job->writer, .key = job->key, .err = &why};
+
+	if (rc == 0 && job->result.validator.len) {
+		*ret = (struct source_object){
+			.type = SOURCE_TYPE_FILE, .size = size, .validator = job->result.validator};
+		(void)snprintf(ret->tag, sizeof ret->tag, "%s", tag);
+		return 0;
+	}
+	/* These are also the answers to a repeated request whose first reply was lost. */
+	if (rc && rc != -ERR_CONFLICT && rc != -ENOENT && rc != -ESTALE)
+		return rc;
+	int found = write_driver_of(job)->head(&now);
+	if (found && found != -ENOENT)
+		return err_set(job->err, found, "%s", why.text);
+	if (found == 0 && (rc == 0 || *tag) && now.result.size == size && strcmp(now.result.tag, tag) == 0) {
+		*ret = now.result;
+		return 0;
+	}
+	if (rc == 0)
+		return write_fail(job, -ERR_CONFLICT,
+				  "the object was changed in the store right after it was written");
+	return compare(job, found ? NULL : &now) ? -ERR_CONFLICT : rc;
+}
+
+/* ---- objects ---- */
+
+static struct write_job job_of(const struct source_writer *w, const char *key,
+			       const struct source_condition *condition,
+			       const struct source_attributes *attributes, struct err *err)
+{
+	struct write_job job = {.writer = w, .key = key, .err = err};
+
+	if (condition)
+		job.condition = *condition;
+	if (attributes)
+		job.attributes = *attributes;
+	return job;
+}
+
+unsigned source_capabilities(struct source *s)
+{
+	const struct write_driver *d = s->writes;
+
+	if (!d)
+		return 0;
+	return SOURCE_CAN_WRITE | (d->complete ? SOURCE_CAN_MULTIPART : 0u) |
+	       (d->copy ? SOURCE_CAN_COPY : 0u) | (d->mkdir ? SOURCE_HAS_DIRECTORIES : 0u);
+}
+
+int source_head(const struct source_writer *w, const char *key, struct source_object *ret, struct err *err)
+{
+	struct write_job job = job_of(w, key, NULL, NULL, err);
+	int rc = write_validate(&job);
+
+	if (rc == 0)
+		rc = w->source->writes->head(&job);
+	if (rc == 0)
+		*ret = job.result;
+	return rc;
+}
+
+int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
+	       const struct source_condition *condition, const struct source_attributes *attributes,
+	       struct source_object *ret, struct err *err)
+{
+	const struct write_driver *d = w->source->writes;
+	struct write_job job = job_of(w, key, condition, attributes, err);
+	int rc = write_validate(&job);
+
+	if (rc)
+		return rc;
+	bool in_parts = !d->put || (d->complete && body->size > SOURCE_PART_BYTES);
+	rc = in_parts ? upload_whole(&job, body, NULL) : d->put(&job, body);
+	return write_finish(&job, rc, body->size, ret);
+}
+
+/* Replaces a version id in @from by the validator that conditions take. */
+static int check_original(const struct write_job *job, struct source_original *from)
+{
+	struct write_job original = write_job_for(job, from->key);
+	int rc = write_validate(&original);
+
+	original.condition = (struct source_condition){SOURCE_IF_MATCH, from->validator};
+	if (rc == 0)
+		rc = write_driver_of(job)->head(&original);
+	if (rc && rc != -ENOENT)
+		return rc;
+	if (rc || compare(&original, &original) || original.result.size != from->size)
+		return write_fail(&original, -ESTALE, "the object to copy was changed or deleted");
+	from->validator = original.result.validator;
+	return 0;
+}
+
+int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
+		const struct source_condition *condition, const struct source_attributes *attributes,
+		struct source_object *ret, struct err *err)
+{
+	const struct write_driver *d = w->source->writes;
+	struct write_job job = job_of(w, key, condition, attributes, err);
+	struct source_original original = *from;
+	int rc = write_validate(&job);
+
+	if (rc || !d->copy)
+		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
+	rc = check_original(&job, &original);
+	if (rc == 0)
+		rc = write_check_condition(&job);
+	if (rc == 0) {
+		rc = d->copy_range && from->size > SINGLE_COPY_MAX ? upload_whole(&job, NULL, &original)
+								   : d->copy(&job, &original);
+		/* The store does not say which of the two objects it means. */
+		int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? check_original(&job, &original) : 0;
+		rc = stale ? stale : rc;
+	}
+	return write_finish(&job, rc, from->size, ret);
+}
+
+int source_delete(const struct source_writer *w, const char *key, const struct source_condition *condition,
+		  struct err *err)
+{
+	struct write_job job = job_of(w, key, condition, NULL, err), now = job_of(w, key, NULL, NULL, NULL);
+	int rc = write_validate(&job);
+
+	if (rc == 0)
+		rc = write_check_condition(&job);
+	if (rc == 0 && job.condition.kind != SOURCE_IF_ABSENT)
+		rc = w->source->writes->remove(&job);
+	if (rc == -ERR_CONFLICT) {
+		int found = w->source->writes->head(&now);
+		rc = found ? write_fail(&job, found, NULL) : rc;
+	}
+	return rc == -ENOENT ? 0 : rc;
+}
+
+/* ---- directories ---- */
+
+static int change_marker(struct write_job *job, bool create)
+{
+	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
+	struct write_job marker = write_job_for(job, key);
+
+	if (!key)
+		return write_fail(job, -ENOMEM, NULL);
+	if (create)
+		return write_driver_of(job)->put(&marker, &(struct source_body){0});
+	int rc = write_driver_of(job)->remove(&marker);
+	return rc == -ENOTEMPTY ? 0 : rc; /* from a server that keeps objects as files */
+}
+
+int source_mkdir(const struct source_writer *w, const char *key, struct err *err)
+{
+	struct write_job job = job_of(w, key, NULL, NULL, err);
+	int rc = write_validate(&job);
+
+	if (rc)
+		return rc;
+	return w->source->writes->mkdir ? w->source->writes->mkdir(&job) : change_marker(&job, true);
+}
+
+int source_rmdir(const struct source_writer *w, const char *key, struct err *err)
+{
+	const struct write_driver *d = w->source->writes;
+	struct write_job job = job_of(w, key, NULL, NULL, err);
+	int rc = write_validate(&job);
+
+	if (rc)
+		return rc;
+	rc = d->rmdir ? d->rmdir(&job) : change_marker(&job, false);
+	if (d->rmdir && rc == -ENOTEMPTY && (rc = write_clear_directory(&job)) == 0)
+		rc = d->rmdir(&job);
+	return rc == -ENOENT ? 0 : rc;
+}

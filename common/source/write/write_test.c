@@ -1,0 +1,605 @@
+/*
+ * The contract of write.h. By itself it runs on a directory and on larder-origin, with faults. e2e/sources/test_write_contract.py
+ * points it at real servers, by the variables STORE_*.
+ */
+#include "common/source/testing_origin.h"
+
+#include "common/base/clock.h"
+#include "common/base/test_folder.h"
+#include "common/source/write/driver.h"
+
+#define PART               SOURCE_PART_BYTES
+#define ABSENT             (&(struct source_condition){.kind = SOURCE_IF_ABSENT})
+#define MATCH(o)           (&(struct source_condition){SOURCE_IF_MATCH, (o).validator})
+#define TAG(text)          (&(struct source_attributes){.tag = (text)})
+#define BODY(size, seed)   (&(struct source_body){(size), read_pattern, &(uint64_t){seed}})
+#define EXPECT(call, code) expect((call), (code), __LINE__)
+#define OK(call)           EXPECT(call, 0)
+
+static struct source_config config;
+static struct source_loop *loop;
+static struct source_writer w;
+static atomic_bool cancel;
+static _Thread_local struct err err;
+static char *directory;
+static unsigned port;
+
+static void expect(int rc, int code, int line)
+{
+	if (rc != code)
+		fail_msg("line %d: got %d, not %d: %s", line, rc, code, err.text);
+}
+
+/* A seed is an offset into one endless pattern. */
+static int read_pattern(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	offset += *(uint64_t *)ctx;
+	for (size_t i = 0; i < len; i++)
+		((uint8_t *)buffer)[i] = (uint8_t)((offset + i) * UINT64_C(0x9e3779b97f4a7c15) >> 56);
+	return 0;
+}
+
+static bool can(unsigned capability)
+{
+	return source_capabilities(w.source) & capability;
+}
+
+static bool told(const char *quirk)
+{
+	const char *quirks = getenv("STORE_QUIRKS");
+
+	return quirks && strstr(quirks, quirk);
+}
+
+struct lookup {
+	struct waiter waiter;
+	const char *key;
+	struct source_entry found;
+	int temporaries;
+};
+
+static int on_entries(void *ctx, const struct source_entry *e, size_t count)
+{
+	struct lookup *l = ctx;
+
+	for (; count--; e++) {
+		if (e->key_len == strlen(l->key) && memcmp(e->key, l->key, e->key_len) == 0)
+			l->found = *e;
+		l->temporaries += source_is_temporary(e->key, e->key_len);
+	}
+	return 0;
+}
+
+/* Lists the directory of @key. */
+static struct lookup listed(const char *key, bool shallow, bool temporaries)
+{
+	CLEANUP(free_str)
+	char *prefix = mem_strndup(key, strrchr(key, '/') ? (size_t)(strrchr(key, '/') + 1 - key) : 0);
+	struct lookup l = {.key = key};
+	const struct source_list_request r = {.prefix = prefix,
+					      .shallow = shallow,
+					      .temporaries = temporaries,
+					      .entries = on_entries,
+					      .done = waiter_list_done,
+					      .ctx = &l};
+	struct source_op *op;
+
+	waiter_init(&l.waiter);
+	OK(source_list(w.source, &r, &op));
+	OK(waiter_wait(&l.waiter));
+	return l;
+}
+
+struct comparison {
+	struct waiter waiter;
+	uint64_t at;
+	bool differs;
+	uint8_t got[1 << 16], wanted[1 << 16];
+};
+
+static uint8_t *compare_space(void *ctx, size_t *ret_len)
+{
+	struct comparison *c = ctx;
+
+	*ret_len = sizeof c->got;
+	return c->got;
+}
+
+static void compare_filled(void *ctx, size_t len)
+{
+	struct comparison *c = ctx;
+
+	read_pattern(&c->at, c->wanted, len, 0);
+	c->differs |= memcmp(c->got, c->wanted, len) != 0;
+	c->at += len;
+}
+
+/* Head, listing and read all agree with the result @o of a write. */
+static void check_object(const char *key, const struct source_object *o, uint64_t size, uint64_t seed)
+{
+	static const struct source_sink sink = {compare_space, compare_filled, waiter_list_done};
+	static struct comparison c;
+	const struct lookup l = listed(key, true, false);
+	const struct source_read_request r = {.key = key,
+					      .length = size,
+					      .object_size = size,
+					      .validator = o->validator,
+					      .sink = &sink,
+					      .ctx = &c};
+	struct source_object now;
+	struct source_op *op;
+
+	OK(source_head(&w, key, &now, &err));
+	assert_true(o->size == size && now.size == size && l.found.size == size);
+	assert_string_equal(now.tag, o->tag);
+	assert_true(o->validator.len && validator_equal(&now.validator, &o->validator));
+	assert_true(validator_equal(&l.found.validator, &o->validator));
+	if (size == 0)
+		return;
+	c = (struct comparison){.at = seed};
+	waiter_init(&c.waiter);
+	OK(source_read(w.source, &r, &op));
+	OK(waiter_wait(&c.waiter));
+	assert_false(c.differs);
+}
+
+static uint64_t cleaned(int64_t age_s)
+{
+	uint64_t count;
+
+	OK(source_clean_uploads(&w, age_s * NS_PER_S, &count, &err));
+	return count;
+}
+
+/* ---- every store ---- */
+
+static void objects_of_any_size_and_name(void **state)
+{
+	static const uint64_t sizes[] = {0, 1, 256 << 10, (3 << 20) + 1, PART + 1};
+	static const char *const keys[] = {"a b", "a+b",    "50%",   "%41",        "q?x=1&y",
+					   "#1",  "<&>'\"", "k=v;w", "grüße-日本", "d/e/e/p"};
+	static const struct source_metadata metadata[] = {
+		{"owner", "two  spaces"}, {"a-b", "\"q\""}, {"a1", "x"}, {"empty", ""}};
+	const struct source_attributes attributes = {"7:\"a\\+", "text/x-test", metadata, LENGTH(metadata)};
+	struct source_object o;
+
+	for (size_t i = 0; i < LENGTH(sizes); i++) {
+		const char *key = sizes[i] > PART ? "large" : "small";
+		OK(source_put(&w, key, BODY(sizes[i], i), NULL, &attributes, &o, &err));
+		assert_string_equal(o.tag, attributes.tag);
+		check_object(key, &o, sizes[i], i);
+	}
+	for (size_t i = 0; i < LENGTH(keys); i++) {
+		CLEANUP(free_str) char *key = mem_printf("odd/%s/%s", keys[i], keys[i]);
+		OK(source_put(&w, key, BODY(9, i), ABSENT, NULL, &o, &err));
+		check_object(key, &o, 9, i);
+		OK(source_delete(&w, key, MATCH(o), &err));
+		EXPECT(source_head(&w, key, &o, &err), -ENOENT);
+	}
+}
+
+static void check_conditions(uint64_t size)
+{
+	struct source_object first, second, o;
+
+	OK(source_put(&w, "if", BODY(size, 1), ABSENT, TAG("1"), &first, &err));
+	EXPECT(source_put(&w, "if", BODY(size, 2), ABSENT, TAG("2"), &o, &err), -ERR_CONFLICT);
+	OK(source_put(&w, "if", BODY(size, 2), MATCH(first), TAG("2"), &second, &err));
+	EXPECT(source_put(&w, "if", BODY(size, 3), MATCH(first), NULL, &o, &err), -ERR_CONFLICT);
+	EXPECT(source_delete(&w, "if", MATCH(first), &err), -ERR_CONFLICT);
+	OK(source_put(&w, "if", BODY(size, 2), MATCH(first), TAG("2"), &o, &err)); /* as after a lost reply */
+	assert_true(validator_equal(&o.validator, &second.validator));
+	check_object("if", &second, size, 2);
+	/* A recursive listing of a versioned bucket gives a version id. */
+	OK(source_put(&w, "if", BODY(1, 4), MATCH(listed("if", false, false).found), NULL, &second, &err));
+	OK(source_delete(&w, "if", MATCH(second), &err));
+	OK(source_delete(&w, "if", MATCH(second), &err));
+	EXPECT(source_put(&w, "if", BODY(size, 4), MATCH(second), NULL, &o, &err), -ERR_CONFLICT);
+}
+
+static void conditions_hold_before_and_after_the_probe(void **state)
+{
+	bool enforced;
+
+	check_conditions(10);
+	OK(source_probe_conditions(&w, &enforced, &err));
+	assert_int_equal(enforced, !can(SOURCE_HAS_DIRECTORIES) && !told("unenforced"));
+	check_conditions(2 << 20);
+	assert_int_equal(cleaned(-5), 0);
+}
+
+static void *send_first_part(void *upload)
+{
+	return (void *)(intptr_t)source_upload_part(upload, 0, 0, BODY(PART, 0), &err);
+}
+
+static void parts_come_in_any_order(void **state)
+{
+	CLEANUP(source_upload_free) struct source_upload *u = NULL;
+	struct source_object old, o;
+	pthread_t thread;
+	void *status;
+
+	OK(source_put(&w, "parts", BODY(5, 9), NULL, NULL, &old, &err));
+	EXPECT(source_upload_begin(&w, "parts", TAG("p"), &u, &err),
+	       can(SOURCE_CAN_MULTIPART) ? 0 : -EOPNOTSUPP);
+	if (!u)
+		return;
+	OK(source_upload_part(u, 1, PART, BODY(900, 5), &err));
+	EXPECT(source_upload_complete(u, 2, NULL, &o, &err), -EINVAL);
+	OK(pthread_create(&thread, NULL, send_first_part, u));
+	OK(source_upload_part(u, 1, PART, BODY(77, PART), &err));
+	OK(pthread_join(thread, &status));
+	assert_null(status);
+	assert_int_equal(listed("", false, false).temporaries, 0);
+	EXPECT(source_upload_complete(u, 2, ABSENT, &o, &err), -ERR_CONFLICT);
+	check_object("parts", &old, 5, 9);
+	OK(source_upload_complete(u, 2, MATCH(old), &o, &err));
+	u = source_upload_free(u);
+	check_object("parts", &o, PART + 77, 0);
+
+	OK(source_upload_begin(&w, "parts", NULL, &u, &err));
+	OK(source_upload_part(u, 0, 0, BODY(0, 0), &err));
+	OK(source_upload_complete(u, 1, NULL, &o, &err));
+	u = source_upload_free(u);
+	check_object("parts", &o, 0, 0);
+	assert_int_equal(cleaned(-5), 0);
+}
+
+static void check_copy(uint64_t size)
+{
+	struct source_object original, o;
+
+	OK(source_put(&w, "from a+%", BODY(size, 3), NULL, TAG("original"), &original, &err));
+	const struct source_original from = {"from a+%", size, original.validator};
+	EXPECT(source_copy(&w, "to/b", &from, ABSENT, TAG("copy"), &o, &err),
+	       can(SOURCE_CAN_COPY) ? 0 : -EOPNOTSUPP);
+	if (!can(SOURCE_CAN_COPY))
+		return;
+	EXPECT(source_copy(&w, "to/b", &from, ABSENT, TAG("other"), &original, &err), -ERR_CONFLICT);
+	if (size < PART)
+		OK(source_copy(&w, "to/b", &from, MATCH(o), NULL, &o, &err));
+	OK(source_put(&w, from.key, BODY(100, 4), NULL, NULL, &original, &err));
+	EXPECT(source_copy(&w, "to/b", &from, NULL, NULL, &original, &err), -ESTALE);
+	check_object("to/b", &o, size, 3);
+	OK(source_delete(&w, "to/b", NULL, &err));
+}
+
+static void copies_are_pinned(void **state)
+{
+	check_copy(0);
+	check_copy(100);
+	if (config.kind == SOURCE_S3)
+		check_copy(4 * PART + 1);
+}
+
+static void directories(void **state)
+{
+	struct source_object o;
+
+	for (int again = 0; again < 2; again++)
+		OK(source_mkdir(&w, "dir", &err));
+	assert_int_equal(listed("dir", true, false).found.type, SOURCE_TYPE_DIR);
+	OK(source_put(&w, "dir/f", BODY(1, 0), NULL, NULL, &o, &err));
+	if (can(SOURCE_HAS_DIRECTORIES)) {
+		struct write_job leftover = {
+			.writer = &w, .key = "dir/" SOURCE_TEMPORARY_PREFIX "1", .err = &err};
+		OK(w.source->writes->put ? w.source->writes->put(&leftover, BODY(1, 0))
+					 : upload_whole(&leftover, BODY(1, 0), NULL));
+		EXPECT(source_put(&w, "dir", BODY(1, 0), NULL, NULL, &o, &err), -EISDIR);
+		EXPECT(source_put(&w, "dir/f/g", BODY(1, 0), NULL, NULL, &o, &err), -ENOTDIR);
+		EXPECT(source_mkdir(&w, "dir/f", &err), -ENOTDIR);
+		EXPECT(source_rmdir(&w, "dir/f", &err), -ENOTDIR);
+		EXPECT(source_delete(&w, "dir", NULL, &err), -EISDIR);
+	}
+	EXPECT(source_rmdir(&w, "dir", &err), can(SOURCE_HAS_DIRECTORIES) ? -ENOTEMPTY : 0);
+	check_object("dir/f", &o, 1, 0);
+	OK(source_delete(&w, "dir/f", NULL, &err));
+	for (int again = 0; again < 2; again++)
+		OK(source_rmdir(&w, "dir", &err));
+	assert_int_equal(listed("dir", true, false).found.type, 0);
+}
+
+static void abandoned_uploads_are_removed_by_age(void **state)
+{
+	CLEANUP(source_upload_free) struct source_upload *u = NULL;
+	struct source_object o;
+
+	if (can(SOURCE_CAN_MULTIPART) && !told("expires")) {
+		OK(source_upload_begin(&w, "left/a&b c", NULL, &u, &err));
+		OK(source_upload_part(u, 0, 0, BODY(5, 0), &err));
+	} else {
+		OK(w.source->writes->put(
+			&(struct write_job){.writer = &w, .key = SOURCE_TEMPORARY_PREFIX "1", .err = &err},
+			BODY(1, 0)));
+	}
+	assert_int_equal(listed("", false, false).temporaries, 0);
+	assert_int_equal(cleaned(3600), 0);
+	assert_int_equal(cleaned(-5), 1);
+	assert_int_equal(listed("", false, true).temporaries, 0);
+	if (u && !told("compose-500"))
+		EXPECT(source_upload_complete(u, 1, NULL, &o, &err), -ESTALE);
+}
+
+/* After 1 MiB, sets the flag @ctx, or fails if there is none. */
+static int read_interrupted(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	memset(buffer, 1, len);
+	if (offset >= 1 << 20 && ctx)
+		atomic_store((atomic_bool *)ctx, true);
+	return offset >= 1 << 20 && !ctx ? -EIO : 0;
+}
+
+static void an_interrupted_write_changes_nothing(void **state)
+{
+	struct source_object old, o;
+
+	OK(source_put(&w, "kept", BODY(5, 1), NULL, NULL, &old, &err));
+	for (uint64_t size = PART; size <= 2 * PART; size += PART) {
+		EXPECT(source_put(&w, "kept", &(struct source_body){size, read_interrupted, NULL}, NULL, NULL,
+				  &o, &err),
+		       -EIO);
+		EXPECT(source_put(&w, "kept", &(struct source_body){size, read_interrupted, &cancel}, NULL,
+				  NULL, &o, &err),
+		       -ECANCELED);
+		atomic_store(&cancel, false);
+	}
+	check_object("kept", &old, 5, 1);
+	assert_int_equal(cleaned(-5), 0);
+}
+
+static void bad_arguments_are_rejected(void **state)
+{
+	static const char *const keys[] = {
+		"", "/a", "a/", "a//b", "../a", "a/./b", ("a/" SOURCE_TEMPORARY_PREFIX "x")};
+	static const struct source_metadata bad[] = {
+		{"a", "b\r\nc: d"}, {"a:", "b"}, {"", "b"}, {WRITE_TAG_NAME, "b"}};
+	struct source_object o;
+
+	for (size_t i = 0; i < LENGTH(keys); i++) {
+		EXPECT(source_put(&w, keys[i], BODY(1, 0), NULL, NULL, &o, &err), -EINVAL);
+		EXPECT(source_delete(&w, keys[i], NULL, &err), -EINVAL);
+	}
+	for (size_t i = 0; i < LENGTH(bad); i++)
+		EXPECT(source_put(&w, "a", BODY(1, 0), NULL,
+				  &((struct source_attributes){.metadata = &bad[i], .metadata_count = 1}), &o,
+				  &err),
+		       -EINVAL);
+	EXPECT(source_put(&w, "a", BODY(1, 0), NULL, TAG("a\nb"), &o, &err), -EINVAL);
+}
+
+/* ---- one kind ---- */
+
+/* Small parts, sent past the check of their offsets. */
+static void more_parts_than_one_compose_takes(void **state)
+{
+	CLEANUP(source_upload_free) struct source_upload *u = NULL;
+	struct source_object o;
+
+	OK(source_upload_begin(&w, "many", TAG("m"), &u, &err));
+	for (uint32_t i = 0; i < 64; i++) {
+		OK(source_upload_part(u, i, i * PART, BODY(10, 10 * i), &err));
+		u->parts[i].offset = 10 * i;
+	}
+	OK(source_upload_complete(u, 64, ABSENT, &o, &err));
+	u = source_upload_free(u);
+	check_object("many", &o, 640, 0);
+	assert_int_equal(cleaned(-5), 0);
+}
+
+static void links_do_not_lead_out_of_the_root(void **state)
+{
+	struct source_object o;
+
+	OK(symlinkat("..", config.file.root_fd, "up"));
+	OK(symlinkat("../outside", config.file.root_fd, "link"));
+	EXPECT(source_put(&w, "up/outside", BODY(1, 0), NULL, NULL, &o, &err), -EACCES);
+	EXPECT(source_mkdir(&w, "up/outside", &err), -EACCES);
+	EXPECT(source_delete(&w, "up/outside", NULL, &err), -EACCES);
+	OK(source_put(&w, "link", BODY(1, 0), NULL, NULL, &o, &err));
+	assert_int_equal(folder_count(directory, "outside"), 0);
+}
+
+static void read_only_sources(void **state)
+{
+	static const enum source_kind kinds[] = {SOURCE_FILE, SOURCE_HTTP, SOURCE_HF};
+	struct source_config c = config;
+	struct source_object o;
+
+	c.file.writable = false;
+	c.credential = (struct source_credential){0};
+	c.http.url = c.setting[SOURCE_ENDPOINT] = config.s3.endpoint;
+	c.http.index = SOURCE_INDEX_LIST;
+	for (size_t i = 0; i < LENGTH(kinds); i++) {
+		CLEANUP(source_free) struct source *s = NULL;
+		c.kind = kinds[i];
+		OK(source_new(loop, &c, &s, &err));
+		assert_int_equal(source_capabilities(s), 0);
+		EXPECT(source_put(&(struct source_writer){.source = s}, "a", BODY(1, 0), NULL, NULL, &o,
+				  &err),
+		       -EROFS);
+	}
+}
+
+static void fault(const char *rule)
+{
+	CLEANUP(free_str) char *json = mem_strdup(rule);
+
+	for (char *quote; (quote = strchr(json, '\''));)
+		*quote = '"';
+	origin_ask(port, "DELETE", "/_control/fault", "", NULL, 0);
+	assert_int_equal(origin_ask(port, "PUT", "/_control/fault", json, NULL, 0), 200);
+}
+
+static void faults_and_lost_replies_are_survived(void **state)
+{
+	static const struct {
+		const char *rule;
+		uint64_t size;
+	} cases[] = {
+		{"{'match': 'PUT ', 'times': 2, 'status': 503}", 900000},
+		{"{'match': 'PUT ', 'times': 2, 'close': true}", 900000},
+		{"{'match': 'PUT ', 'times': 1, 'lose_reply': true}", 3000000},
+		{"{'match': 'PUT ', 'times': 1, 'status': 409, 'code': 'ConditionalRequestConflict'}", 1},
+		{"{'match': 'partNumber', 'times': 2, 'lose_reply': true}", PART + 1},
+		{"{'match': '?uploadId', 'times': 1, 'lose_reply': true}", PART + 1},
+		{"{'match': '?uploadId', 'times': 1, 'status': 200, 'code': 'InternalError'}", PART + 1},
+		{"{'match': 'PUT ', 'times': 1, 'status': 501}", 1},
+	};
+	struct source_object o;
+
+	for (size_t i = 0; i < LENGTH(cases); i++) {
+		fault(cases[i].rule);
+		OK(source_put(&w, "faulty", BODY(cases[i].size, i), ABSENT, TAG("t"), &o, &err));
+		check_object("faulty", &o, cases[i].size, i);
+		OK(source_delete(&w, "faulty", NULL, &err));
+	}
+}
+
+static void an_outage_ends_at_the_timeout(void **state)
+{
+	static const char *const rules[] = {"{'status': 500}", "{'stall': true}", "{'lose_reply': true}"};
+	struct source_object o;
+
+	fault("{'status': 507}");
+	EXPECT(source_put(&w, "down", BODY(PART, 0), NULL, NULL, &o, &err), -ENOSPC);
+	w.timeout_ns = 100 * NS_PER_MS;
+	for (size_t i = 0; i < LENGTH(rules); i++) {
+		fault(rules[i]);
+		EXPECT(source_put(&w, "down", BODY(900000, 0), NULL, NULL, &o, &err), -ERR_UNREACHABLE);
+	}
+}
+
+static void ignored_conditions_are_detected_and_checked(void **state)
+{
+	bool enforced;
+
+	fault("{'ignore_conditions': true}");
+	OK(source_probe_conditions(&w, &enforced, &err));
+	assert_false(enforced);
+	check_conditions(10);
+}
+
+static void *create_exclusively(void *winners)
+{
+	struct source_object o;
+
+	for (char key[] = "race0"; key[4] <= '9'; key[4]++) {
+		int rc = source_put(&w, key, BODY(1000, 0), ABSENT, NULL, &o, &err);
+		CHECK(rc == 0 || rc == -ERR_CONFLICT);
+		atomic_fetch_add((atomic_int *)winners, rc == 0);
+	}
+	return NULL;
+}
+
+static void one_of_many_threads_creates_and_connections_are_reused(void **state)
+{
+	unsigned long long before = origin_stat(port, "connections");
+	pthread_t threads[32];
+	atomic_int winners = 0;
+
+	for (size_t i = 0; i < LENGTH(threads); i++)
+		OK(pthread_create(&threads[i], NULL, create_exclusively, &winners));
+	for (size_t i = 0; i < LENGTH(threads); i++)
+		OK(pthread_join(threads[i], NULL));
+	assert_int_equal(winners, 10);
+	assert_in_range(origin_stat(port, "connections") - before, 1, 2 * LENGTH(threads) + 1);
+}
+
+/* ---- */
+
+static int open_source(void **state)
+{
+	w = (struct source_writer){.cancel = &cancel};
+	atomic_store(&cancel, false);
+	return source_new(loop, &config, &w.source, &err);
+}
+
+static int close_source(void **state)
+{
+	w.source = source_free(w.source);
+	return 0;
+}
+
+#define T(test) cmocka_unit_test_setup_teardown(test, open_source, close_source)
+
+static const struct CMUnitTest contract[] = {
+	T(objects_of_any_size_and_name),
+	T(conditions_hold_before_and_after_the_probe),
+	T(parts_come_in_any_order),
+	T(copies_are_pinned),
+	T(directories),
+	T(abandoned_uploads_are_removed_by_age),
+	T(an_interrupted_write_changes_nothing),
+	T(bad_arguments_are_rejected),
+};
+
+static int run_on_server(const char *kind, const char *url)
+{
+	static const char *const names[] = {[SOURCE_S3] = "s3",
+					    [SOURCE_FILE] = "file",
+					    [SOURCE_GCS] = "gcs",
+					    [SOURCE_AZURE] = "azure",
+					    [SOURCE_HDFS] = "hdfs"};
+	static const struct CMUnitTest gcs[] = {T(more_parts_than_one_compose_takes)};
+
+	for (size_t i = 0; i < LENGTH(names); i++)
+		if (names[i] && strcmp(names[i], kind) == 0)
+			config.kind = (enum source_kind)i;
+	config.s3.endpoint = config.setting[SOURCE_ENDPOINT] = url;
+	config.file.root_fd = config.kind == SOURCE_FILE ? folder_open(url) : -1;
+	config.setting[SOURCE_ACCOUNT] = "account";
+	config.setting[SOURCE_PREFIX] = config.kind == SOURCE_HDFS ? "/bucket/the prefix/" : config.s3.prefix;
+	config.credential = (struct source_credential){.access_key = getenv("STORE_AWS_ACCESS_KEY_ID"),
+						       .secret_key = getenv("STORE_AWS_SECRET_ACCESS_KEY"),
+						       .ca_pem = getenv("STORE_ca.crt")};
+#define X(id, name) config.credential.store[STORE_KEY_##id] = getenv("STORE_" name);
+	SOURCE_STORE_KEYS(X)
+#undef X
+	int failed = cmocka_run_group_tests(contract, NULL, NULL);
+	return failed + (config.kind == SOURCE_GCS ? cmocka_run_group_tests(gcs, NULL, NULL) : 0);
+}
+
+static int run_locally(void)
+{
+	static const struct CMUnitTest file[] = {T(links_do_not_lead_out_of_the_root), T(read_only_sources),
+						 T(one_of_many_threads_creates_and_connections_are_reused)};
+	static const struct CMUnitTest s3[] = {T(one_of_many_threads_creates_and_connections_are_reused),
+					       T(faults_and_lost_replies_are_survived),
+					       T(an_outage_ends_at_the_timeout),
+					       T(ignored_conditions_are_detected_and_checked)};
+	pid_t origin;
+
+	directory = folder_new();
+	origin_start("127.0.0.1:0",
+		     (const char *const[]){"--root", directory, "--require-auth", "key:secret", NULL},
+		     &origin, &port);
+	CLEANUP(free_str) char *url = mem_printf("http://127.0.0.1:%u/", port);
+	CLEANUP(free_str) char *root = mem_printf("%s/root", directory);
+	CHECK(mkdir(root, 0700) == 0);
+	config.file.root_fd = folder_open(root);
+	config.s3.endpoint = url;
+	config.credential = (struct source_credential){.access_key = "key", .secret_key = "secret"};
+	config.kind = SOURCE_FILE;
+	int failed = cmocka_run_group_tests(contract, NULL, NULL);
+	failed += cmocka_run_group_tests(file, NULL, NULL);
+	config.kind = SOURCE_S3;
+	failed += cmocka_run_group_tests(contract, NULL, NULL);
+	failed += cmocka_run_group_tests(s3, NULL, NULL);
+	origin_stop(origin);
+	CHECK(remove_tree(directory) == 0);
+	return failed;
+}
+
+int main(void)
+{
+	const char *kind = getenv("STORE_KIND"), *url = getenv("STORE_URL");
+
+	CHECK(source_loop_new_threads("test", 2, &loop) == 0);
+	config.s3.bucket = config.setting[SOURCE_CONTAINER] = "bucket";
+	config.s3.prefix = "the prefix/";
+	config.file.writable = true;
+	int failed = kind && url ? run_on_server(kind, url) : run_locally();
+	source_loop_free(loop);
+	return failed;
+}

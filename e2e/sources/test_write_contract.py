@@ -1,0 +1,34 @@
+"""Runs common/source/write/write_test against real servers."""
+
+import base64
+import contextlib
+import os
+import subprocess
+
+import pytest
+
+from harness import build_dir
+from test_contract import start_store
+
+# unenforced: ignores some conditions. expires: drops abandoned uploads by itself, and does not list them.
+# compose-500: answers a compose of a missing object with status 500.
+QUIRKS = {"versitygw": "", "versitygw+versions": "", "minio": "", "ceph": "unenforced", "fake-gcs-server": "", "azurite": "expires",
+          "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("name", QUIRKS)
+def test_writes(name):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, name.partition("+")[0])
+        if name.endswith("+versions"):
+            store.call.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+        if store.kind == "hdfs":
+            store.call("PUT", "", "SETPERMISSION&permission=777")
+        settings = {"KIND": store.kind, "URL": store.url, "QUIRKS": QUIRKS[name], **store.secret}
+        env = {f"STORE_{key}": base64.b64encode(value) if isinstance(value, bytes) else value for key, value in settings.items()}
+        subprocess.run([build_dir() / "common/source/write/write_test"], env={**os.environ, **env}, check=True, timeout=600)
+        for key in ("small", "large") if store.kind == "s3" else ():
+            head = store.call.head_object(Bucket="bucket", Key=f"the prefix/{key}")
+            metadata = {key.lower(): value for key, value in head["Metadata"].items()}
+            assert (head["ContentType"], metadata["owner"], metadata["a-b"]) == ("text/x-test", "two  spaces", '"q"')
