@@ -1,6 +1,7 @@
 #include "common/cache_options.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/quantity.h"
@@ -50,6 +51,26 @@ static int add_label(struct cache_options *o, const char *value, struct err *err
 	return 0;
 }
 
+static int add_writable_root(struct cache_options *o, const char *value, struct err *err)
+{
+	if (*value != '/' || o->writable_root_count == WRITABLE_ROOTS_MAX)
+		return err_set(err, -EINVAL, "takes up to %d absolute paths", WRITABLE_ROOTS_MAX);
+	o->writable_roots[o->writable_root_count++] = value;
+	return 0;
+}
+
+bool cache_options_allow_writes(const struct cache_options *o, const char *path)
+{
+	for (size_t i = 0; o && i < o->writable_root_count; i++) {
+		const char *root = o->writable_roots[i];
+		size_t len = strlen(root);
+		len -= root[len - 1] == '/';
+		if (strncmp(path, root, len) == 0 && (path[len] == '/' || !path[len]))
+			return true;
+	}
+	return false;
+}
+
 int cache_options_set(struct cache_options *o, int id, const char *value, struct err *err)
 {
 	uint64_t n = 0;
@@ -92,6 +113,9 @@ int cache_options_set(struct cache_options *o, int id, const char *value, struct
 		break;
 	case OPTION_S3_AUDIT:
 		o->s3_audit = true;
+		break;
+	case OPTION_WRITABLE_FILE_ROOT:
+		r = add_writable_root(o, value, err);
 		break;
 	case OPTION_LABEL:
 		r = add_label(o, value, err);

@@ -9,7 +9,8 @@
 #include "common/base/label.h"
 #include "common/base/options.h"
 
-#define PEER_PORT "7071"
+#define PEER_PORT          "7071"
+#define WRITABLE_ROOTS_MAX 16
 
 enum cache_option {
 	OPTION_PEERS = 1000,
@@ -18,6 +19,7 @@ enum cache_option {
 	OPTION_REPAIR_DELAY,
 	OPTION_LABEL,
 	OPTION_KEEP_FREE,
+	OPTION_WRITABLE_FILE_ROOT,
 	OPTION_S3,
 	OPTION_S3_KEYS,
 	OPTION_S3_DOMAIN,
@@ -36,6 +38,7 @@ enum cache_option {
 	{OPTION_REPAIR_DELAY, 0, "repair-delay", "SECONDS", "wait before a lost node's data is restored (default: 300)"}, \
 	{OPTION_LABEL, 0, "label", "KEY=VALUE", "node label, for cache.nodeSelector and zones (repeatable)"}, \
 	{OPTION_KEEP_FREE, 0, "keep-free", "PERCENT", "part of each cache disk to leave free (default: 20, at most 20Gi)"}, \
+	{OPTION_WRITABLE_FILE_ROOT, 0, "writable-file-root", "DIR", "let file sources at or below DIR be written (repeatable)"}, \
 	{OPTION_S3, 0, "s3", "ADDR:PORT", "serve the Datasets by the S3 API at this address"}, \
 	{OPTION_S3_KEYS, 0, "s3-keys", "FILE", "with --s3: the clients' access keys (larder up makes one by default)"}, \
 	{OPTION_S3_DOMAIN, 0, "s3-domain", "DOMAIN", "with --s3: also accept the host BUCKET.DOMAIN (default: localhost)"}, \
@@ -53,12 +56,17 @@ struct cache_options {
 	int64_t peer_timeout_ns, repair_delay_ns;
 	const char *labels[LABELS_PER_NODE_MAX];
 	size_t label_count;
+	const char *writable_roots[WRITABLE_ROOTS_MAX];
+	size_t writable_root_count;
 	uint32_t keep_free_percent;
 	uint64_t keep_free_max; /* bytes; 0: no cap */
 };
 
 /* The values without any option. */
 struct cache_options cache_options_default(void);
+
+/* Whether a file source at the clean, absolute @path may be written. @o may be NULL. */
+bool cache_options_allow_writes(const struct cache_options *o, const char *path);
 
 /* The name of option @id; NULL if it is not one of these. */
 const char *cache_option_name(int id);

@@ -125,6 +125,7 @@ FUZZ_REPLAYS := $(FUZZ_SRCS:%.c=$(B)/%)
 $(FUZZ_REPLAYS): $(B)/%: $(B)/%.o $(if $(FUZZER),,$(B)/mk/fuzz_main.o) $$(call part_of,$$@) $(B)/common.a
 	$(call link)
 # The S3 source is tested against our own origin, which the test starts.
+$(B)/common/source/write/write_test \
 $(B)/common/source/s3/s3_test $(B)/common/source/s3/s3_listing_test $(B)/common/source/s3/shards_test $(B)/bench/files/objects_test: | $(B)/bench/larder-origin
 # Tests of the node's parts start the mounter, which opens the roots of their file sources, and a master.
 $(filter $(addprefix $(B)/cache-node/,datasets/% job/% cluster/% worker/%),$(TESTS)): \

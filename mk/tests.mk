@@ -56,6 +56,6 @@ tidy-changed: $(PB_HEADERS)
 # Sources against real servers, emulators and the Hugging Face Hub. SEED=N repeats a run.
 TEST_ALL += test-stores
 .PHONY: test-stores
-test-stores: build
+test-stores: build $(B)/common/source/write/write_test
 	@sh mk/deps.sh $(STORE_PACKAGES)
 	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway $(ARGS)

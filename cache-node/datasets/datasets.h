@@ -36,7 +36,8 @@ struct datasets_config {
 	struct node_memory *memory;
 	struct source_loop *read_loop, *sync_loop; /* apart, so that a listing never delays a read */
 	int temp_dir_fd;
-	bool without_hedging; /* of sources (common/source/source.h) */
+	const struct cache_options *options; /* for the writable file roots; may be NULL */
+	bool without_hedging;                /* of sources (common/source/source.h) */
 	/* Mounts of a dataset are to show another version (or its first): node_dataset_head(). From the dataset's thread. */
 	void (*moved)(void *ctx, struct node_dataset *d);
 	/* What is to be loaded ahead of readers may have changed: node_dataset_preload(). From the dataset's thread, after

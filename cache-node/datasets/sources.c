@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/cache_options.h"
 #include "common/message.h"
 
 #define SOURCE_RETRY_NS  (2 * NS_PER_S)   /* after a source could not be made */
@@ -51,6 +52,7 @@ static int configure_source(struct node_dataset *d, const struct dataset *spec, 
 		return 0;
 	int r = mounter_root_open(d->all->config.mounter, s->file.path, root_fd, err);
 	c->file.root_fd = *root_fd;
+	c->file.writable = cache_options_allow_writes(d->all->config.options, s->file.path);
 	return r;
 }
 

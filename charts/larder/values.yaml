@@ -87,6 +87,9 @@ node:
   # Host directories that `file` sources may use. Anyone who can create a Dataset can read what uid 65532 can read there.
   # = {"maxItems": 16, "items": {"pattern": "^(/[^/]+)+$"}}
   fileRoots: []
+  # Host directories that `file` sources may also write, as uid 65532. With fileRoots at most 16.
+  # = {"maxItems": 16, "items": {"pattern": "^(/[^/]+)+$"}}
+  writableFileRoots: []
   # Optimizations to disable. `larder doctor` explains the cost of each.
   # = {"items": {"enum": @switches}}
   without: []

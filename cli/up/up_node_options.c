@@ -21,6 +21,9 @@ void up_pass_cache_options(struct child *c, const struct up *u, uint32_t node)
 	for (const struct up_cache_option *x = u->o->cache; x < u->o->cache + u->o->cache_count; x++)
 		if (!x->node || x->node == node)
 			child_arg(c, "--%s%s%s", x->name, x->value ? "=" : "", x->value ? x->value : "");
+	/* Without --join, whoever runs this command also writes the Datasets. */
+	if (!u->o->join && !up_cache_option(u->o, OPTION_WRITABLE_FILE_ROOT))
+		child_arg(c, "--writable-file-root=/");
 	/* The last value of an option counts. */
 	if (s3)
 		up_s3_pass_files(c, u);

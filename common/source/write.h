@@ -32,13 +32,13 @@
 struct source_writer {
 	struct source *source;
 	const atomic_bool *cancel; /* once set, calls return -ECANCELED within about 100 ms; may be NULL */
-	int64_t timeout_ns;        /* how long a request may fail or stall, not counting the body's read(); 0: 30 s */
+	int64_t timeout_ns; /* how long a request may fail or stall, not counting the body's read(); 0: 30 s */
 };
 
 struct source_body {
 	uint64_t size;
 	/* Fills all @len bytes (at most 1 MiB) from @offset of this body. 0 or -errno. Runs on the caller's thread and may block.
-	 * Offsets come in any order, and again after a retry. */
+	 * Offsets come in any order, and may come again. */
 	int (*read)(void *ctx, void *buffer, size_t len, uint64_t offset);
 	void *ctx;
 };
@@ -85,12 +85,14 @@ unsigned source_capabilities(struct source *s);
 MUST_CHECK int source_probe_conditions(const struct source_writer *w, bool *ret_enforced, struct err *err);
 
 /* The size, validator and tag of one object. */
-MUST_CHECK int source_head(const struct source_writer *w, const char *key, struct source_object *ret, struct err *err);
+MUST_CHECK int source_head(const struct source_writer *w, const char *key, struct source_object *ret,
+			   struct err *err);
 
 /* Writes an object of any size, in parallel parts if it is large. Creates missing parent directories. */
 MUST_CHECK int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
-			  const struct source_condition *condition, const struct source_attributes *attributes,
-			  struct source_object *ret, struct err *err);
+			  const struct source_condition *condition,
+			  const struct source_attributes *attributes, struct source_object *ret,
+			  struct err *err);
 
 /* The version of an object to copy. */
 struct source_original {
@@ -99,14 +101,16 @@ struct source_original {
 	struct validator validator;
 };
 
-/* Copies an object of any size inside the store. The copy gets @attributes, not those of the original. */
+/* Copies an object of any size inside the store. The copy gets @attributes, not those of the original. Even with
+ * SOURCE_CAN_COPY, some names may give -EOPNOTSUPP. */
 MUST_CHECK int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
-			   const struct source_condition *condition, const struct source_attributes *attributes,
-			   struct source_object *ret, struct err *err);
+			   const struct source_condition *condition,
+			   const struct source_attributes *attributes, struct source_object *ret,
+			   struct err *err);
 
 /* Deletes an object. One that is gone already is a success under any condition. */
-MUST_CHECK int source_delete(const struct source_writer *w, const char *key, const struct source_condition *condition,
-			     struct err *err);
+MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
+			     const struct source_condition *condition, struct err *err);
 
 /* @key has no final slash. Both succeed if there is nothing to do. Object stores get or lose the marker "key/", whatever is below. */
 MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key, struct err *err);
@@ -116,18 +120,20 @@ MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, stru
 struct source_upload;
 
 /* Copies its arguments; w->cancel must outlive the upload. The caller frees *ret with source_upload_free(). */
-MUST_CHECK int source_upload_begin(const struct source_writer *w, const char *key, const struct source_attributes *attributes,
-				   struct source_upload **ret, struct err *err);
+MUST_CHECK int source_upload_begin(const struct source_writer *w, const char *key,
+				   const struct source_attributes *attributes, struct source_upload **ret,
+				   struct err *err);
 
 /* Sends part @index (from 0, below SOURCE_PARTS_MAX), which starts at @offset of the object. All but the last are multiples of
  * SOURCE_PART_BYTES. Different parts may be sent at once and in any order; sending one again replaces it. */
-MUST_CHECK int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset, const struct source_body *body,
-				  struct err *err);
+MUST_CHECK int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset,
+				  const struct source_body *body, struct err *err);
 
 /* Makes the object of the first @count parts (at least one); -EINVAL unless they were all sent and are contiguous. No part may be in
  * flight. May be called again after a failure. */
-MUST_CHECK int source_upload_complete(struct source_upload *u, uint32_t count, const struct source_condition *condition,
-				      struct source_object *ret, struct err *err);
+MUST_CHECK int source_upload_complete(struct source_upload *u, uint32_t count,
+				      const struct source_condition *condition, struct source_object *ret,
+				      struct err *err);
 
 /* Aborts the upload unless it was completed, trying for about 2 s even if canceled. Accepts NULL; returns NULL. */
 struct source_upload *source_upload_free(struct source_upload *u);
@@ -135,6 +141,7 @@ DEFINE_CLEANUP(struct source_upload *, source_upload_free)
 
 /* Removes multipart uploads and temporary files below the source that are older than @age_ns, and counts them. S3 does not tell
  * whose an upload is, so the age should be a day or more. */
-MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_ns, uint64_t *ret_count, struct err *err);
+MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_ns, uint64_t *ret_count,
+				    struct err *err);
 
 #endif

@@ -11,9 +11,10 @@ from harness import build_dir
 from test_contract import start_store
 
 # unenforced: ignores some conditions. expires: drops abandoned uploads by itself, and does not list them.
-# compose-500: answers a compose of a missing object with status 500.
-QUIRKS = {"versitygw": "", "versitygw+versions": "", "minio": "", "ceph": "unenforced", "fake-gcs-server": "", "azurite": "expires",
-          "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
+# missing-500: answers the completion of a dropped upload with status 500. decodes-twice: the name of the original of a copy.
+# keeps-prefixes: lists the prefix of deleted objects.
+QUIRKS = {"versitygw": "", "versitygw+versions": "keeps-prefixes", "minio": "expires", "ceph": "unenforced missing-500 decodes-twice",
+          "fake-gcs-server": "missing-500", "azurite": "expires", "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
 
 
 @pytest.mark.heavy

@@ -44,7 +44,9 @@ kind: DaemonSet
             {{- range $node.disks }}
             - {{ print "--tier=" .path | quote }}
             {{- end }}
-            {{- range $node.fileRoots }}
+            {{- $writable := $node.writableFileRoots | default list }}
+            {{- $roots := concat ($node.fileRoots | default list) $writable | uniq }}
+            {{- range $roots }}
             - {{ print "--file-root=" . | quote }}
             {{- end }}
             {{- include "larder.logArgs" $ | nindent 12 }}
@@ -56,8 +58,8 @@ kind: DaemonSet
           volumeMounts:
             {{- include "larder.hostMounts" $node | nindent 12 }}
             - {name: kubelet, mountPath: {{ $kubelet }}, mountPropagation: Bidirectional}
-            {{- range $i, $path := $node.fileRoots }}
-            - {name: files-{{ $i }}, mountPath: {{ quote $path }}, readOnly: true, mountPropagation: HostToContainer}
+            {{- range $i, $path := $roots }}
+            - {name: files-{{ $i }}, mountPath: {{ quote $path }}, readOnly: {{ not (has $path $writable) }}, mountPropagation: HostToContainer}
             {{- end }}
             {{- include "larder.items" (list $mounter.extraVolumeMounts 12) }}
         {{- with $node.retiredDisks }}
@@ -74,7 +76,7 @@ kind: DaemonSet
       volumes:
         {{- include "larder.hostVolumes" $node | nindent 8 }}
         - {name: kubelet, hostPath: {path: {{ $kubelet }}, type: Directory}}
-        {{- range $i, $path := $node.fileRoots }}
+        {{- range $i, $path := $roots }}
         - {name: files-{{ $i }}, hostPath: {path: {{ quote $path }}, type: DirectoryOrCreate}}
         {{- end }}
         {{- range $i, $path := $node.retiredDisks }}
@@ -131,6 +133,9 @@ kind: DaemonSet
             {{- if $s3.audit }}
             - --s3-audit
             {{- end }}
+            {{- end }}
+            {{- range $node.writableFileRoots }}
+            - {{ print "--writable-file-root=" . | quote }}
             {{- end }}
             - --keep-free={{ dig "keepFree" 20 $node | int }}
             - --memory={{ $buffers }}Mi

@@ -213,6 +213,8 @@ static void parse_error(const char *body, size_t len, struct rest_error *ret)
 
 	if (strstr(message, "StandbyException"))
 		code = "StandbyException";
+	else if (strstr(message, "(is not a directory)"))
+		code = "ParentNotDirectoryException";
 	else if (strstr(message, "dfs.namenode.xattrs.enabled"))
 		code = "UnsupportedOperationException";
 	rest_error_set(ret, code, message);

@@ -1,11 +1,14 @@
 /*
  * Writes to S3. Query parameters are added in alphabetical order, as the signature needs them.
  */
+#include <endian.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
 
+#include "common/base/base64.h"
 #include "common/base/clock.h"
+#include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/source/s3/s3_source.h"
@@ -13,7 +16,7 @@
 #include "common/source/web/xml_fields.h"
 #include "common/source/write/web_call.h"
 
-enum { UPLOAD_PAGES_MAX = 1000 };
+enum { UPLOAD_PAGES_MAX = 1000, CHECKSUM_CHUNK = 256 << 10 };
 
 static struct s3_source *s3_source_of(struct source *s)
 {
@@ -73,6 +76,10 @@ static int run_conditional(struct write_job *job, struct web_call *call)
 		if (rc == 0)
 			atomic_store(&s->bare_etags, true);
 	}
+	/* versitygw takes a delete marker for an object. */
+	if (rc == -ERR_CONFLICT && job->condition.kind == SOURCE_IF_ABSENT &&
+	    (rc = write_check_condition(job)) == 0)
+		return web_call_run(job, call);
 	if (rc != -EOPNOTSUPP)
 		return rc;
 	rc = job->is_probe ? 0 : write_check_condition(job);
@@ -102,18 +109,54 @@ static int run_for_result(struct write_job *job, struct web_call *call, const ch
 
 /* ---- objects ---- */
 
-static int put(struct write_job *job, const struct source_body *body)
+/* Without a checksum, versitygw stores whatever it received before the connection closed. Parts need none: only those that were
+ * acknowledged are used. */
+static int add_checksum(const struct write_job *job, struct web_call *call)
+{
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(call->length, (uint64_t)CHECKSUM_CHUNK));
+	int rc = buffer ? 0 : -ENOMEM;
+	uint32_t sum = 0;
+
+	for (uint64_t at = 0; rc == 0 && at < call->length; at += CHECKSUM_CHUNK) {
+		size_t len = MIN(call->length - at, (uint64_t)CHECKSUM_CHUNK);
+		rc = write_canceled(job->writer) ? -ECANCELED
+						 : call->body->read(call->body->ctx, buffer, len, at);
+		sum = rc ? 0 : crc32c(sum, buffer, len);
+	}
+	sum = htobe32(sum);
+	CLEANUP(free_str) char *text = base64_encode(&sum, sizeof sum, false);
+	if (rc || !text)
+		return write_fail(job, rc ? rc : -ENOMEM, NULL);
+	call_printf(call, &call->headers, "x-amz-checksum-crc32c: %s\n", text);
+	return 0;
+}
+
+static int send_object(struct write_job *job, const struct source_body *body, bool checksum)
 {
 	WEB_CALL_CLEANUP struct web_call call = {
 		.method = "PUT", .key = job->key, .body = body, .length = body->size};
+	/* MinIO ignores If-Match if the object is gone. */
 	bool enforced = atomic_load(&job->writer->source->conditions) == CONDITIONS_ENFORCED &&
-			(job->condition.kind != SOURCE_IF_MATCH || web_can_match(&job->condition.validator));
-	int rc = enforced || job->is_probe ? 0 : write_check_condition(job);
+			job->condition.kind != SOURCE_IF_MATCH;
+	int rc = checksum ? add_checksum(job, &call) : 0;
 
 	add_attributes(&call, &job->attributes);
+	if (rc == 0 && !enforced && !job->is_probe)
+		rc = write_check_condition(job);
 	if (rc == 0)
 		rc = run_conditional(job, &call);
 	job->result.validator = call.head.validator;
+	return rc;
+}
+
+static int put(struct write_job *job, const struct source_body *body)
+{
+	struct s3_source *s = s3_source_of(job->writer->source);
+	bool checksum = body->size && !atomic_load(&s->no_sums);
+	int rc = send_object(job, body, checksum);
+
+	if (checksum && (rc == -EOPNOTSUPP || rc == -EINVAL) && (rc = send_object(job, body, false)) == 0)
+		atomic_store(&s->no_sums, true);
 	return rc;
 }
 

@@ -2,7 +2,7 @@
  * The head of an answer: a line with the status, then headers, each handed over in memory of its own size; then it is held
  * against a read of the range that it claims and of one that it does not, under each kind of validator.
  *
- * Decoders: common/source/web/response.c
+ * Decoders: common/source/web/response.c common/source/web/xml_fields.c
  */
 #include <errno.h>
 #include <string.h>
@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/source/web/response.h"
+#include "common/source/web/xml_fields.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -77,6 +78,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct response r = {0};
 	bool retry;
 
+	CLEANUP(free_str) char *xml = mem_strndup((const char *)data, size);
+	char etag[8];
+	CHECK(!xml || !xml_field(xml, "ETag", etag, sizeof etag) || strlen(etag) < sizeof etag);
 	for (bool first = true; size > 0; first = false) {
 		const uint8_t *end = memchr(data, '\n', size);
 		size_t len = end ? (size_t)(end - data) : size;

@@ -252,6 +252,9 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 		/* The store does not say which of the two objects it means. */
 		int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? check_original(&job, &original) : 0;
 		rc = stale ? stale : rc;
+		/* Ceph 16 decodes the name of the original twice. */
+		if (rc == -ENOENT && (rc = write_check_condition(&job)) == 0)
+			rc = write_fail(&job, -EOPNOTSUPP, "the store cannot copy from this name");
 	}
 	return write_finish(&job, rc, from->size, ret);
 }

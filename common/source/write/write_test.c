@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/test_folder.h"
+#include "common/cache_options.h"
 #include "common/source/write/driver.h"
 
 #define PART               SOURCE_PART_BYTES
@@ -246,15 +247,14 @@ static void parts_come_in_any_order(void **state)
 	assert_int_equal(cleaned(-5), 0);
 }
 
-static void check_copy(uint64_t size)
+static void check_copy(const char *key, uint64_t size, bool supported)
 {
 	struct source_object original, o;
 
-	OK(source_put(&w, "from a+%", BODY(size, 3), NULL, TAG("original"), &original, &err));
-	const struct source_original from = {"from a+%", size, original.validator};
-	EXPECT(source_copy(&w, "to/b", &from, ABSENT, TAG("copy"), &o, &err),
-	       can(SOURCE_CAN_COPY) ? 0 : -EOPNOTSUPP);
-	if (!can(SOURCE_CAN_COPY))
+	OK(source_put(&w, key, BODY(size, 3), NULL, TAG("original"), &original, &err));
+	const struct source_original from = {key, size, original.validator};
+	EXPECT(source_copy(&w, "to/b", &from, ABSENT, TAG("copy"), &o, &err), supported ? 0 : -EOPNOTSUPP);
+	if (!supported)
 		return;
 	EXPECT(source_copy(&w, "to/b", &from, ABSENT, TAG("other"), &original, &err), -ERR_CONFLICT);
 	if (size < PART)
@@ -267,10 +267,11 @@ static void check_copy(uint64_t size)
 
 static void copies_are_pinned(void **state)
 {
-	check_copy(0);
-	check_copy(100);
+	check_copy("from", 0, can(SOURCE_CAN_COPY));
+	check_copy("from a+ü", 100, can(SOURCE_CAN_COPY));
+	check_copy("from%41", 100, can(SOURCE_CAN_COPY) && !told("decodes-twice"));
 	if (config.kind == SOURCE_S3)
-		check_copy(4 * PART + 1);
+		check_copy("from", 4 * PART + 1, true);
 }
 
 static void directories(void **state)
@@ -297,7 +298,7 @@ static void directories(void **state)
 	OK(source_delete(&w, "dir/f", NULL, &err));
 	for (int again = 0; again < 2; again++)
 		OK(source_rmdir(&w, "dir", &err));
-	assert_int_equal(listed("dir", true, false).found.type, 0);
+	assert_int_equal(listed("dir", !told("keeps-prefixes"), false).found.type, 0);
 }
 
 static void abandoned_uploads_are_removed_by_age(void **state)
@@ -317,7 +318,7 @@ static void abandoned_uploads_are_removed_by_age(void **state)
 	assert_int_equal(cleaned(3600), 0);
 	assert_int_equal(cleaned(-5), 1);
 	assert_int_equal(listed("", false, true).temporaries, 0);
-	if (u && !told("compose-500"))
+	if (u && !told("missing-500"))
 		EXPECT(source_upload_complete(u, 1, NULL, &o, &err), -ESTALE);
 }
 
@@ -330,11 +331,23 @@ static int read_interrupted(void *ctx, void *buffer, size_t len, uint64_t offset
 	return offset >= 1 << 20 && !ctx ? -EIO : 0;
 }
 
+/* Fails in the last pass over a body of 2 MiB. *ctx counts the passes left. */
+static int read_until_sent(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	memset(buffer, 1, len);
+	return offset + len == 2 << 20 && --*(int *)ctx == 0 ? -EIO : 0;
+}
+
 static void an_interrupted_write_changes_nothing(void **state)
 {
 	struct source_object old, o;
 
 	OK(source_put(&w, "kept", BODY(5, 1), NULL, NULL, &old, &err));
+	EXPECT(source_put(&w, "kept",
+			  &(struct source_body){2 << 20, read_until_sent,
+						&(int){config.kind == SOURCE_S3 ? 2 : 1}},
+			  NULL, NULL, &o, &err),
+	       -EIO);
 	for (uint64_t size = PART; size <= 2 * PART; size += PART) {
 		EXPECT(source_put(&w, "kept", &(struct source_body){size, read_interrupted, NULL}, NULL, NULL,
 				  &o, &err),
@@ -345,7 +358,8 @@ static void an_interrupted_write_changes_nothing(void **state)
 		atomic_store(&cancel, false);
 	}
 	check_object("kept", &old, 5, 1);
-	assert_int_equal(cleaned(-5), 0);
+	if (config.kind != SOURCE_HDFS) /* a DataNode may create the temporary file after it was deleted */
+		assert_int_equal(cleaned(-5), 0);
 }
 
 static void bad_arguments_are_rejected(void **state)
@@ -406,7 +420,12 @@ static void read_only_sources(void **state)
 	struct source_config c = config;
 	struct source_object o;
 
-	c.file.writable = false;
+	struct cache_options options = cache_options_default();
+	OK(cache_options_set(&options, OPTION_WRITABLE_FILE_ROOT, "/data/out/", &err));
+	assert_true(cache_options_allow_writes(&options, "/data/out") &&
+		    cache_options_allow_writes(&options, "/data/out/a"));
+	c.file.writable = cache_options_allow_writes(&options, "/data/outer") ||
+			  cache_options_allow_writes(&options, "/data");
 	c.credential = (struct source_credential){0};
 	c.http.url = c.setting[SOURCE_ENDPOINT] = config.s3.endpoint;
 	c.http.index = SOURCE_INDEX_LIST;
