@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cache-node/cluster/internal.h"
+#include "cache-node/datasets/channel.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"
@@ -297,6 +298,7 @@ static void *member_main(void *arg)
 	(void)pthread_mutex_lock(&m->lock);
 	m->connected = true;
 	(void)pthread_mutex_unlock(&m->lock);
+	datasets_attach_masters(m->c.datasets, m->masters);
 	if (m->c.peers)
 		peers_attach(m->c.peers, m->tls);
 	serve_chunks(m);

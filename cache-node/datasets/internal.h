@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <pthread.h>
 
+#include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/datasets/read_errors.h"
 #include "cache-node/datasets/rebalance.h"
@@ -31,6 +32,7 @@ struct source_set {
 	uint64_t config;              /* hash that versions listed by it carry */
 	struct source *read[DATASET_SOURCES_MAX], *list[DATASET_SOURCES_MAX];
 	char *domains[DATASET_SOURCES_MAX]; /* trust domains */
+	struct dataset_channel channel;     /* set on first use */
 	int64_t mounter_due_ns; /* a source lacks only the mounter: until when readers wait for that; 0: none does */
 };
 
@@ -116,6 +118,7 @@ struct told_secret {
 
 struct datasets {
 	struct datasets_config config;
+	struct masters *_Atomic masters; /* NULL: not connected yet */
 	struct usage_counter usage;
 	struct rebalancer rebalancer;
 	pthread_mutex_t lock;    /* guards all below */

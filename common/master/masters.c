@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
@@ -9,7 +10,9 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/master/data_groups.h"
 #include "common/master/internal.h"
+#include "common/namespace/id.h"
 
 #define PEERS_MAX       MASTERS_KNOWN_MAX
 #define TRY_NS          (2 * NS_PER_S) /* for one answer: a master that is cut off does not say so */
@@ -43,7 +46,8 @@ struct masters {
 	pthread_mutex_t lock; /* of the following */
 	struct peer peers[PEERS_MAX];
 	uint32_t peer_count;
-	uint32_t leader;      /* whom to ask first */
+	uint32_t leader;                                 /* whom to ask first */
+	_Atomic uint32_t group_leaders[DATA_GROUPS_MAX]; /* the same for each data group; needs no lock */
 	int64_t learn_at_ns;  /* from then on, who answers is asked who the others are */
 	uint64_t cluster;     /* as they said last; 0: not known */
 	uint32_t era;         /* counts changes of that */
@@ -286,12 +290,12 @@ static void pass_by(struct masters *m, uint32_t i)
 /* ---- until it is answered ---- */
 
 /* Before the master that is thought to lead is asked again. */
-static void pause_for(struct masters *m, int64_t ns)
+static void pause_for(struct masters *m, uint32_t leader, int64_t ns)
 {
 	const struct timespec t = {.tv_sec = ns / NS_PER_S, .tv_nsec = ns % NS_PER_S};
 	struct channel *c;
 
-	if (channel_get(m, leader_of(m), &c, NULL) == 0) {
+	if (channel_get(m, leader, &c, NULL) == 0) {
 		rpc_client_pause(c->client, ns);
 		channel_drop(m, c);
 	} else {
@@ -338,8 +342,53 @@ static int ask_until(struct masters *m, const char *method, const ProtobufCMessa
 			return r;
 		if (at_once)
 			continue;
-		pause_for(m, pause_ns);
+		pause_for(m, leader_of(m), pause_ns);
 		pause_ns = MIN(2 * pause_ns, PAUSE_MAX_NS);
+	}
+}
+
+/* ---- data groups ---- */
+
+static uint32_t place_of(struct masters *m, const char *address, uint32_t fallback)
+{
+	(void)pthread_mutex_lock(&m->lock);
+	const struct peer *p = peer_at(m, address);
+	(void)pthread_mutex_unlock(&m->lock);
+	return p ? (uint32_t)(p - m->peers) : fallback;
+}
+
+int masters_ask_data_group(struct masters *m, const char *method, const Larder__V1__DataGroupRequest *q,
+			   int64_t timeout_ns, Larder__V1__DataGroupReply **ret, struct err *err)
+{
+	_Atomic uint32_t *leader = &m->group_leaders[namespace_group(q->namespace_id) - 1];
+	int64_t end_ns = clock_mono_ns() + timeout_ns;
+
+	for (int64_t pause_ns = 0;; pause_ns = MIN(pause_ns + PAUSE_MIN_NS / 2, PAUSE_MAX_NS / 2)) {
+		uint32_t i = atomic_load(leader), next = i + 1;
+		ProtobufCMessage *message = NULL;
+		struct err why = {0};
+		int64_t left_ns = MAX(end_ns - clock_mono_ns(), NS_PER_MS);
+		int r = ask_at(m, i, method, &q->base, &larder__v1__data_group_reply__descriptor,
+			       MIN(left_ns, TRY_NS), &message, &why);
+		Larder__V1__DataGroupReply *reply = (void *)message;
+		if (reply && !reply->leader[0]) {
+			*ret = reply;
+			return 0;
+		}
+		if (reply) {
+			next = place_of(m, reply->leader, next);
+			protobuf_c_message_free_unpacked(message, NULL);
+			r = -ERR_NOT_LEADER;
+		}
+		if (!masters_are_worth_a_try(r))
+			return err_set(err, r, "%s", err_words(&why, r));
+		if (r != -EAGAIN)
+			(void)atomic_compare_exchange_strong(leader, &i, next);
+		if (clock_mono_ns() + pause_ns >= end_ns)
+			return err_set(err, -ETIMEDOUT, "no response from the masters: %s",
+				       err_words(&why, r));
+		if (pause_ns)
+			pause_for(m, atomic_load(leader), pause_ns);
 	}
 }
 

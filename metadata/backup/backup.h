@@ -13,6 +13,7 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 #include "common/dataset/dataset.h"
+#include "common/namespace/id.h"
 #include "metadata/state/state.h"
 
 #define BACKUP_PIECE_MAX (1u << 20) /* bytes that a sink is given at once */
@@ -20,10 +21,19 @@
 /* Takes the next bytes. 0, or a negative code that ends it all. */
 typedef int backup_sink(void *arg, const void *bytes, size_t len);
 
-/* Writes @v, which it takes in any case, as of the group @cluster, with chunks from the folder @chunks_fd. Those that are not
- * there, or damaged, are left out: a reader tells. 0, or a negative code with words. */
-MUST_CHECK int backup_write(struct state_view *v, uint64_t cluster, int chunks_fd, backup_sink *sink,
-			    void *arg, struct err *err);
+/* Views or states of shard_machine, from data group 1 on; owned. */
+struct backup_groups {
+	void *views[DATA_GROUPS_MAX], *states[DATA_GROUPS_MAX];
+};
+
+/* Frees them. */
+void backup_groups_done(struct backup_groups *g);
+
+/* Writes @v, which it takes in any case, as of the group @cluster, with the views of @groups (NULL: none), and with chunks
+ * from the folder @chunks_fd. Those that are not there, or damaged, are left out: a reader tells.
+ * 0, or a negative code with words. */
+MUST_CHECK int backup_write(struct state_view *v, struct backup_groups *groups, uint64_t cluster,
+			    int chunks_fd, backup_sink *sink, void *arg, struct err *err);
 
 struct backup_summary {
 	uint64_t cluster;
@@ -34,8 +44,9 @@ struct backup_summary {
 };
 
 /* Reads the file @fd from its beginning and checks every byte. Chunks go durably into the folder @chunks_fd; -1: nowhere. 0 and
- * hands *ret_state to the caller; with words: -ERR_CORRUPT, -ERR_UNSUPPORTED, -ENOMEM, or an error of a disk. */
+ * hands *ret_state and the states of @ret_groups (NULL: not wanted) to the caller;
+ * with words: -ERR_CORRUPT, -ERR_UNSUPPORTED, -ENOMEM, or an error of a disk. */
 MUST_CHECK int backup_read(int fd, int chunks_fd, struct backup_summary *ret, struct state **ret_state,
-			   struct err *err);
+			   struct backup_groups *ret_groups, struct err *err);
 
 #endif

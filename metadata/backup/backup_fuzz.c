@@ -30,8 +30,8 @@ static void write_again(struct state *s, const struct backup_summary *was)
 	struct backup_summary is;
 
 	CHECK(state_view_new(s, &v) == 0);
-	CHECK(backup_write(v, was->cluster, no_chunks, to_file, &fd, NULL) == 0);
-	CHECK(backup_read(fd, -1, &is, &again, NULL) == 0);
+	CHECK(backup_write(v, NULL, was->cluster, no_chunks, to_file, &fd, NULL) == 0);
+	CHECK(backup_read(fd, -1, &is, &again, NULL, NULL) == 0);
 	CHECK(is.cluster == was->cluster && is.state.hash == was->state.hash &&
 	      is.state.index == was->state.index);
 	CHECK(is.versions == was->versions && is.incomplete == is.versions && !is.chunks);
@@ -46,7 +46,7 @@ static bool try_file(const uint8_t *data, size_t size)
 	struct err err = {0};
 
 	CHECK(fd >= 0 && fd_write_full(fd, data, size) == 0);
-	if (backup_read(fd, -1, &is, &s, &err) != 0) {
+	if (backup_read(fd, -1, &is, &s, NULL, &err) != 0) {
 		CHECK(!s && err.text[0]);
 		return false;
 	}

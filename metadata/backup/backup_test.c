@@ -88,7 +88,7 @@ static int write_backup(const struct world *w)
 	int r = state_view_new(w->rig->state, &v);
 
 	if (!r)
-		r = backup_write(v, 77, w->chunks_fd, to_file, &fd, NULL);
+		r = backup_write(v, NULL, 77, w->chunks_fd, to_file, &fd, NULL);
 	return r ? r : fd_take(&fd);
 }
 
@@ -96,7 +96,7 @@ static int read_backup(int fd, struct backup_summary *ret)
 {
 	CLEANUP(state_free) struct state *s = NULL;
 
-	return backup_read(fd, -1, ret, &s, NULL);
+	return backup_read(fd, -1, ret, &s, NULL, NULL);
 }
 
 static void state_and_chunks_come_back_and_no_garbage(void **state)
@@ -109,7 +109,7 @@ static void state_and_chunks_come_back_and_no_garbage(void **state)
 	CLEANUP(fd_close) int to = folder_open(dir);
 	struct backup_summary is;
 
-	assert_int_equal(backup_read(fd, to, &is, &s, NULL), 0);
+	assert_int_equal(backup_read(fd, to, &is, &s, NULL, NULL), 0);
 	assert_same(s, &was);
 	assert_int_equal(is.cluster, 77);
 	assert_int_equal(is.versions, 2);

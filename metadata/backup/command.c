@@ -19,6 +19,9 @@
 #include "metadata/chunk/folder.h"
 #include "metadata/node/group0.h"
 #include "metadata/node/member.h"
+#include "metadata/shard/directory.h"
+#include "metadata/shard/snapshot.h"
+#include "metadata/state/query.h"
 
 static const char usage[] =
 	"usage: larder-master backup FILE --state DIR      back up a stopped master into a new FILE\n"
@@ -41,14 +44,14 @@ static int open_path(const char *path, int flags, struct err *err)
 
 /* @ret_state NULL: it is of no interest. */
 static int read_file(const struct words *w, int chunks_fd, struct backup_summary *ret,
-		     struct state **ret_state, struct err *err)
+		     struct state **ret_state, struct backup_groups *ret_groups, struct err *err)
 {
 	CLEANUP(fd_close) int fd = open_path(w->file, O_RDONLY, err);
 	CLEANUP(state_free) struct state *s = NULL;
 
 	if (fd < 0)
 		return fd;
-	int r = backup_read(fd, chunks_fd, ret, &s, err);
+	int r = backup_read(fd, chunks_fd, ret, &s, ret_groups, err);
 	if (!r && ret_state)
 		*ret_state = TAKE(s);
 	return r ? err_wrap(err, r, "%s", w->file) : 0;
@@ -58,7 +61,7 @@ static int read_file(const struct words *w, int chunks_fd, struct backup_summary
 
 static int verify(const struct words *w, struct backup_summary *ret, struct err *err)
 {
-	return read_file(w, -1, ret, NULL, err);
+	return read_file(w, -1, ret, NULL, NULL, err);
 }
 
 static int to_file(void *fd, const void *bytes, size_t len)
@@ -66,15 +69,37 @@ static int to_file(void *fd, const void *bytes, size_t len)
 	return fd_write_full(*(const int *)fd, bytes, len);
 }
 
-static int write_file(const struct words *w, struct state *s, uint64_t cluster, int chunks_fd,
+static int salvage_group(int dir_fd, uint32_t number, void **ret_view, struct err *err)
+{
+	CLEANUP(fd_close) int fd = shard_directory_open(dir_fd, number, err);
+	uint64_t cluster;
+	void *found = NULL;
+	int r = fd < 0 ? fd : node_salvage(fd, &shard_machine, &cluster, &found, err);
+	const struct shard_state *state = found;
+
+	if (state)
+		r = state->index ? shard_view(found, ret_view)
+				 : err_set(err, -ENODATA,
+					   "this master has not received it yet; back up another one");
+	(void)shard_machine.free(found);
+	return r ? err_wrap(err, r, "data group %u", number) : 0;
+}
+
+static int write_file(const struct words *w, struct state *s, uint64_t cluster, int dir_fd, int chunks_fd,
 		      struct err *err)
 {
 	CLEANUP(fd_close) int fd = open_path(w->file, O_WRONLY | O_CREAT | O_EXCL, err);
-	struct state_view *v = NULL;
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct backup_groups groups = {0};
 
 	if (fd < 0)
 		return fd;
-	int r = state_view_new(s, &v) == 0 ? backup_write(v, cluster, chunks_fd, to_file, &fd, err) : -ENOMEM;
+	int r = state_view_new(s, &v);
+	for (uint32_t i = 0; !r && i < query_group_count(v); i++)
+		r = salvage_group(dir_fd, i + 1, &groups.views[i], err);
+	if (!r)
+		r = backup_write(TAKE(v), &groups, cluster, chunks_fd, to_file, &fd, err);
+	backup_groups_done(&groups);
 	if (!r && fsync(fd) < 0)
 		r = err_set(err, -errno, "%s: %s", w->file, err_text(-errno));
 	if (r)
@@ -94,7 +119,7 @@ static int backup(const struct words *w, struct backup_summary *ret, struct err 
 	if (r)
 		return err_wrap(err, r, "%s", w->state);
 	CLEANUP(fd_close) int chunks = chunk_folder_open(dir, err);
-	r = chunks < 0 ? chunks : write_file(w, found, cluster, chunks, err);
+	r = chunks < 0 ? chunks : write_file(w, found, cluster, dir, chunks, err);
 	(void)state_free(found);
 	return r ? r : verify(w, ret, err);
 }
@@ -105,6 +130,8 @@ static int restore(const struct words *w, struct backup_summary *ret, struct err
 	const struct raft_members alone = {.count = 1, .m = {{.id = w->number, .learner = false}}};
 	CLEANUP(state_free) struct state *s = NULL;
 	struct member is;
+	const struct member self = {w->number, member_draw()};
+	struct backup_groups groups = {0};
 
 	(void)mkdir(w->state, 0700); /* if it is not there afterwards, that is told */
 	CLEANUP(fd_close) int dir = open_path(w->state, O_RDONLY | O_DIRECTORY, err);
@@ -115,11 +142,17 @@ static int restore(const struct words *w, struct backup_summary *ret, struct err
 			       "%s already contains a master's state; restore into an empty directory",
 			       w->state);
 	CLEANUP(fd_close) int chunks = chunk_folder_open(dir, err);
-	int r = chunks < 0 ? chunks : read_file(w, chunks, ret, &s, err);
+	int r = chunks < 0 ? chunks : read_file(w, chunks, ret, &s, &groups, err);
+	for (uint32_t i = 0; !r && i < DATA_GROUPS_MAX && groups.states[i]; i++) {
+		struct shard_state *state = groups.states[i];
+		r = shard_directory_create(dir, i + 1, &self,
+					   &(struct node_birth){&alone, state, state->index}, err);
+	}
+	backup_groups_done(&groups);
 	if (r)
 		return r;
 	const struct node_birth birth = {.members = &alone, .state = s, .index = ret->state.index};
-	return node_format_from(dir, &group0_machine, w->number, member_draw(), &birth, err);
+	return node_format_from(dir, &group0_machine, self.id, self.cluster, &birth, err);
 }
 
 static const struct action {

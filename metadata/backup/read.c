@@ -9,6 +9,7 @@
 #include "common/manifest/manifest.h"
 #include "common/master/chunk_wire.h"
 #include "metadata/backup/internal.h"
+#include "metadata/shard/snapshot.h"
 #include "metadata/state/query.h"
 
 /* What a root names: so many of input.named from .first on. */
@@ -25,6 +26,8 @@ struct input {
 	struct state_view *view;
 	struct names roots, named, seen;
 	struct span *spans; /* as .roots */
+	void *group_loaders[DATA_GROUPS_MAX];
+	struct backup_groups groups;
 	struct backup_summary is;
 };
 
@@ -97,6 +100,25 @@ static int take_chunk(struct input *in, const uint8_t *bytes, size_t len, struct
 	return r ? err_set(err, r, "chunk %s: %s", name, err_text(r)) : 0;
 }
 
+static int load_group(struct input *in, const uint8_t *bytes, size_t len, struct err *err)
+{
+	if (!bytes[0] || bytes[0] > query_group_count(in->view))
+		return err_set(err, -ERR_CORRUPT, "it has an unknown data group");
+	void **loader = &in->group_loaders[bytes[0] - 1];
+	int r = *loader ? 0 : shard_loader_new(loader);
+	return r ? r : shard_loader_write(*loader, bytes + 1, len - 1, err);
+}
+
+static int end_groups(struct input *in, struct err *err)
+{
+	int r = 0;
+
+	for (uint32_t i = 0; !r && i < query_group_count(in->view); i++)
+		r = in->group_loaders[i] ? shard_loader_end(in->group_loaders[i], &in->groups.states[i], err)
+					 : err_set(err, -ERR_CORRUPT, "data group %u is missing", i + 1);
+	return r;
+}
+
 static int read_end(struct input *in, struct err *err)
 {
 	const struct hash256 is = hash256_sum_end(in->sum);
@@ -106,7 +128,7 @@ static int read_end(struct input *in, struct err *err)
 
 	if (!r && (hash256_compare(&is, &was) != 0 || get(in, &more, 1, NULL) == 0))
 		r = err_set(err, -ERR_CORRUPT, "checksum mismatch");
-	return r;
+	return r ? r : end_groups(in, err);
 }
 
 /* 1: that was the last one. */
@@ -119,6 +141,7 @@ static int read_block(struct input *in, struct err *err)
 		return r;
 	uint32_t kind = get_le32(head), len = get_le32(head + 4);
 	bool fits = kind == BLOCK_STATE   ? !in->state && len <= BACKUP_PIECE_MAX
+		    : kind == BLOCK_GROUP ? len <= BACKUP_PIECE_MAX
 		    : kind == BLOCK_CHUNK ? len <= CHUNK_BYTES_MAX
 					  : kind == BLOCK_END && len == HASH256_BYTES;
 	if (!fits || !len)
@@ -133,6 +156,8 @@ static int read_block(struct input *in, struct err *err)
 	r = bytes ? get_summed(in, bytes, len, err) : err_set(err, -ENOMEM, "out of memory");
 	if (r)
 		return r;
+	if (kind == BLOCK_GROUP)
+		return load_group(in, bytes, len, err);
 	return kind == BLOCK_STATE ? state_loader_write(in->loader, bytes, len, err)
 				   : take_chunk(in, bytes, len, err);
 }
@@ -164,7 +189,8 @@ static void count_versions(struct input *in)
 	}
 }
 
-int backup_read(int fd, int chunks_fd, struct backup_summary *ret, struct state **ret_state, struct err *err)
+int backup_read(int fd, int chunks_fd, struct backup_summary *ret, struct state **ret_state,
+		struct backup_groups *ret_groups, struct err *err)
 {
 	struct input in = {.fd = fd, .chunks_fd = chunks_fd};
 	int r = hash256_sum_new(&in.sum) == 0 && state_loader_new(&in.loader) == 0
@@ -178,6 +204,12 @@ int backup_read(int fd, int chunks_fd, struct backup_summary *ret, struct state 
 		*ret = in.is;
 		*ret_state = TAKE(in.state);
 	}
+	if (r == 1 && ret_groups)
+		*ret_groups = in.groups;
+	else
+		backup_groups_done(&in.groups);
+	for (uint32_t i = 0; i < DATA_GROUPS_MAX; i++)
+		(void)shard_loader_free(in.group_loaders[i]);
 	names_done(&in.roots);
 	names_done(&in.named);
 	names_done(&in.seen);

@@ -6,6 +6,7 @@
 #include "common/manifest/manifest.h"
 #include "common/master/chunk_wire.h"
 #include "metadata/backup/internal.h"
+#include "metadata/shard/snapshot.h"
 #include "metadata/state/query.h"
 
 struct output {
@@ -118,6 +119,30 @@ static int put_state(struct output *o, struct state_view *v, uint64_t cluster)
 	return r;
 }
 
+/* Takes @view. */
+static int put_group(struct output *o, uint32_t number, void *view)
+{
+	CLEANUP(mem_free) void *piece = mem_alloc(BACKUP_PIECE_MAX);
+	uint8_t *bytes = piece;
+	void *saver = NULL;
+	int r = shard_saver_new(view, &saver) == 0 && piece ? 0 : -ENOMEM;
+
+	for (size_t len; !r && (len = shard_saver_read(saver, bytes + 1, BACKUP_PIECE_MAX - 1)) > 0;) {
+		bytes[0] = (uint8_t)number;
+		r = put_block(o, BLOCK_GROUP, piece, len + 1);
+	}
+	(void)shard_saver_free(saver);
+	return r;
+}
+
+void backup_groups_done(struct backup_groups *g)
+{
+	for (uint32_t i = 0; i < DATA_GROUPS_MAX; i++) {
+		g->views[i] = shard_view_free(g->views[i]);
+		g->states[i] = shard_machine.free(g->states[i]);
+	}
+}
+
 static int put_end(struct output *o)
 {
 	int r = put_head(o, BLOCK_END, HASH256_BYTES);
@@ -126,8 +151,8 @@ static int put_end(struct output *o)
 	return r ? r : o->sink(o->arg, digest.bytes, HASH256_BYTES);
 }
 
-int backup_write(struct state_view *v, uint64_t cluster, int chunks_fd, backup_sink *sink, void *arg,
-		 struct err *err)
+int backup_write(struct state_view *v, struct backup_groups *groups, uint64_t cluster, int chunks_fd,
+		 backup_sink *sink, void *arg, struct err *err)
 {
 	struct output o = {sink, arg, NULL};
 	struct names all = {0};
@@ -139,6 +164,8 @@ int backup_write(struct state_view *v, uint64_t cluster, int chunks_fd, backup_s
 		(void)state_view_free(v);
 	else
 		r = put_state(&o, v, cluster);
+	for (uint32_t i = 0; !r && groups && i < DATA_GROUPS_MAX && groups->views[i]; i++)
+		r = put_group(&o, i + 1, TAKE(groups->views[i]));
 	if (!r)
 		r = put_chunks(&o, chunks_fd, &all);
 	if (!r)

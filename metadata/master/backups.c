@@ -20,8 +20,9 @@ static void *backup_main(void *arg)
 	struct service *s = arg;
 	struct backing *b = &s->backing;
 	struct err err = {0};
-	int r = backup_write(TAKE(b->view), b->cluster, b->chunks_fd, send_piece, b->call, &err);
+	int r = backup_write(TAKE(b->view), &b->groups, b->cluster, b->chunks_fd, send_piece, b->call, &err);
 
+	backup_groups_done(&b->groups);
 	loop_post(s->c.loop, &b->ended); /* before the caller hears of it, who may ask again */
 	rpc_finish(b->call, r, &err);
 	return NULL;
@@ -50,7 +51,6 @@ static int begin_backup(struct ask *a, const struct state_view *v, struct err *e
 	struct service *s = a->service;
 	struct backing *b = &s->backing;
 
-	(void)v; /* the same moment, but borrowed */
 	if (b->call)
 		return err_set(err, -EAGAIN, "another backup is in progress on this master; try again");
 	*b = (struct backing){.call = a->call,
@@ -58,9 +58,14 @@ static int begin_backup(struct ask *a, const struct state_view *v, struct err *e
 			      .chunks_fd = chunk_folder_open(s->c.dir_fd, err)};
 	loop_task_init(&b->ended, on_ended);
 	int r = b->chunks_fd < 0 ? b->chunks_fd : state_view_new(node_state(s->c.node), &b->view);
+	for (uint32_t i = 0; !r && i < query_group_count(v); i++) {
+		const struct node *replica = shards_replica(s->c.shards, i + 1);
+		r = replica ? shard_machine.view(node_state(replica), &b->groups.views[i]) : -EAGAIN;
+	}
 	if (!r)
 		r = -pthread_create(&b->thread, NULL, backup_main, s);
 	if (r) {
+		backup_groups_done(&b->groups);
 		(void)state_view_free(b->view);
 		(void)fd_close(b->chunks_fd);
 		b->call = NULL;
@@ -71,4 +76,39 @@ static int begin_backup(struct ask *a, const struct state_view *v, struct err *e
 	return 0;
 }
 
-const struct method backup = {.read = begin_backup};
+static void on_group_current(struct node_request *request, int status, const struct machine_answer *none);
+
+static int group_unavailable(const struct ask *a, struct err *err)
+{
+	return err_set(err, -EAGAIN, "data group %u is unavailable; see larder master status",
+		       (unsigned)a->mark);
+}
+
+/* Waits until the replica of each data group has all acknowledged changes. a->mark counts the groups. */
+static int read_groups(struct ask *a, const struct state_view *v, struct err *err)
+{
+	if (a->mark == query_group_count(v))
+		return begin_backup(a, v, err);
+	struct node *replica = shards_replica(a->service->c.shards, (uint32_t)++a->mark);
+	if (!replica)
+		return group_unavailable(a, err);
+	a->r.done = on_group_current;
+	node_read(replica, &a->r);
+	return 0;
+}
+
+static void on_group_current(struct node_request *request, int status, const struct machine_answer *none)
+{
+	struct ask *a = CONTAINER_OF(request, struct ask, r);
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct err err = {0};
+	int r = status ? group_unavailable(a, &err) : state_view_new(node_state(a->service->c.node), &v);
+
+	(void)none;
+	if (!r)
+		r = read_groups(a, v, &err);
+	if (r)
+		ask_fail(a, r, &err);
+}
+
+const struct method backup = {.read = read_groups};

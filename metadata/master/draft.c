@@ -8,6 +8,9 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/dataset/dataset.h"
+#include "common/dataset/writable.h"
+#include "common/namespace/id.h"
+#include "metadata/node/member.h"
 #include "metadata/state/fields.h"
 
 /* ---- what many have ---- */
@@ -106,6 +109,11 @@ int draft_put_dataset(struct draft *d, struct err *err)
 	dataset_full_name(spec, (char *)d->second);
 	take_id(q->id, &d->c);
 	d->c.kind = COMMAND_DATASET_PUT;
+	if (spec->write.enabled) {
+		d->c.kind = COMMAND_WRITABLE_PUT;
+		d->c.dataset_put.random = member_draw() | DATA_GROUPS_MAX;
+		d->c.dataset_put.location = dataset_write_location(spec);
+	}
 	d->c.dataset_put.dataset = slice_of((const char *)d->second);
 	d->c.dataset_put.generation = spec->generation;
 	d->c.dataset_put.version = spec->version;
@@ -225,7 +233,7 @@ static bool is_grantee(const char *to)
 
 static int take_grantees(const Larder__V1__Grant *g, struct draft *d, struct err *err)
 {
-	size_t room = 1, len = 0;
+	size_t room = sizeof GRANT_WRITE + VARINT_MAX, len = 0;
 
 	for (size_t i = 0; i < g->n_to; i++) {
 		if (!is_grantee(g->to[i]))
@@ -240,6 +248,8 @@ static int take_grantees(const Larder__V1__Grant *g, struct draft *d, struct err
 		return err_set(err, -ENOMEM, "out of memory");
 	for (size_t i = 0; i < g->n_to; i++)
 		len = list_add(d->first, len, slice_of(g->to[i]));
+	if (g->write)
+		len = list_add(d->first, len, slice_of(GRANT_WRITE));
 	d->c.grant_put.to = (struct slice){d->first, len};
 	return 0;
 }

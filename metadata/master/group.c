@@ -132,7 +132,8 @@ static int tell_group(struct ask *a, struct err *err)
 		good = tell_add(&reply->members, &reply->n_members, tell_member(s, m));
 	reply->chunks = tell_chunks(s);
 	reply->revoked = tell_revoked(v);
-	good = good && reply->version && reply->folder && reply->chunks && reply->revoked;
+	good = good && reply->version && reply->folder && reply->chunks && reply->revoked &&
+	       describe_data_groups(s, v, reply);
 	if (good)
 		ask_reply(a, &reply->base);
 	larder__v1__group_reply__free_unpacked(reply, NULL);
@@ -277,6 +278,10 @@ static int do_change(struct ask *a, struct err *err)
 	bool knows = a->mark || (is.raft.role == RAFT_LEADER && is.raft.settled);
 
 	if (knows && q->kind != LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__NONE && is_so(&is, q)) {
+		if (q->kind != LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__ADD &&
+		    !shards_agree(a->service->c.shards, q->member,
+				  q->kind == LARDER__V1__CHANGE_MEMBER_REQUEST__KIND__PROMOTE))
+			return -EINPROGRESS;
 		ask_reply(a, &done.base);
 		return 0;
 	}

@@ -19,6 +19,8 @@
  *   vault.c     credentials
  *   group.c     the masters themselves
  *   backups.c   all they hold, as a stream
+ *   namespaces.c requests to the data groups
+ *   writable.c  creation, deletion and status of writable datasets
  */
 #ifndef METADATA_MASTER_INTERNAL_H
 #define METADATA_MASTER_INTERNAL_H
@@ -31,6 +33,7 @@
 #include "common/capability/capability.h"
 #include "common/dataset/keyring.h"
 #include "common/rpc/rpc.h"
+#include "metadata/backup/backup.h"
 #include "metadata/chunk/keeper.h"
 #include "metadata/master/draft.h"
 #include "metadata/master/reports.h"
@@ -38,6 +41,7 @@
 #include "metadata/master/service.h"
 #include "metadata/master/tally.h"
 #include "metadata/node/group0.h"
+#include "metadata/shard/shards.h"
 #include "metadata/state/command.h"
 #include "metadata/state/query.h"
 
@@ -52,7 +56,7 @@ struct refusal {
 	bool with_value;
 };
 
-/* How a call is served: by one of .draft, .read and .act. */
+/* How a call is served: by one of .draft, .read, .act and .start. */
 struct method {
 	/* On a thread of gRPC: makes a command of the request. 0, or a negative code with words. */
 	draft_maker *draft;
@@ -68,6 +72,9 @@ struct method {
 
 	/* On the loop: the same. -EINPROGRESS: call it again soon. */
 	int (*act)(struct ask *a, struct err *err);
+
+	/* On the loop: answers the call, or submits a->r to a Raft group. 0, or a negative code with a message. */
+	int (*start)(struct ask *a, struct err *err);
 };
 
 /* A call that is not answered yet. */
@@ -116,6 +123,7 @@ struct feed {
 struct backing {
 	struct rpc_call *call; /* NULL: there is none, and the rest says nothing */
 	struct state_view *view;
+	struct backup_groups groups;
 	uint64_t cluster;
 	int chunks_fd;
 	pthread_t thread;
@@ -188,6 +196,9 @@ void ask_propose(struct ask *a);
 
 /* Says who leads. Returns -ERR_NOT_LEADER. */
 int not_leader(const struct service *s, struct err *err);
+
+/* Explains the status of a failed node_request. Returns the code for the client. */
+int say_status(const struct service *s, int status, struct err *err);
 
 /* Whether this master leads, as far as it knows. */
 bool is_leader(const struct service *s);
@@ -332,6 +343,22 @@ extern const struct method backup;
 
 /* Waits for the thread of a backup, if there is one. Its call has ended, or is about to. */
 void backing_done(struct service *s);
+
+/* ---- namespaces.c ---- */
+
+extern const struct method call_namespace, seal_namespace;
+
+/* ---- writable.c ---- */
+
+extern const struct method writes;
+
+/* The .admits of PutDataset and DeleteDataset. The first also founds a data group where one is needed. */
+MUST_CHECK int writable_admit_put(const struct ask *a, struct err *err);
+MUST_CHECK int writable_admit_delete(const struct ask *a, struct err *err);
+
+/* Adds this master's replicas to @reply. False: out of memory. */
+MUST_CHECK bool describe_data_groups(const struct service *s, const struct state_view *v,
+				     Larder__V1__GroupReply *reply);
 
 /* ---- tell.c ---- */
 

@@ -20,6 +20,7 @@
 #include "metadata/master/service.h"
 #include "metadata/node/group0.h"
 #include "metadata/node/member.h"
+#include "metadata/shard/shards.h"
 #include "metadata/state/state.h"
 
 #define REFRESH_NS   (10 * NS_PER_S) /* between two looks at the files of the identity */
@@ -42,6 +43,7 @@ struct master {
 	struct loop *loop;
 	struct resolver *resolver;
 	struct node *node;
+	struct shards *shards;
 	struct group0_ticker *ticker;
 	struct depot *depot;
 	struct desk *desk; /* NULL: no authority */
@@ -199,7 +201,8 @@ static int start_node(struct master *m, struct err *err)
 		.owner = m,
 	};
 
-	return node_new(&c, &m->node, err);
+	int r = node_new(&c, &m->node, err);
+	return r ? r : shards_new(m->node, &c, &m->shards);
 }
 
 static int start_depot(struct master *m, struct err *err)
@@ -274,6 +277,7 @@ static int start(struct master *m, int end_fd, struct err *err)
 		r = desk_new(&d, &m->desk, err);
 	const struct service_config c = {.loop = m->loop,
 					 .node = m->node,
+					 .shards = m->shards,
 					 .keeper = m->depot ? depot_keeper(m->depot) : NULL,
 					 .dir_fd = m->dir_fd,
 					 .folder = m->folder,
@@ -295,6 +299,7 @@ static void stop(struct master *m)
 	m->desk = desk_free(m->desk);
 	m->depot = depot_free(m->depot);
 	m->ticker = group0_ticker_free(m->ticker);
+	m->shards = shards_free(m->shards);
 	m->node = node_free(m->node);
 	m->resolver = resolver_free(m->resolver);
 	if (m->loop) {
@@ -315,6 +320,7 @@ static void tell_group(struct master *m)
 		figures_note(m->figures, &is);
 	for (uint32_t i = 0; i < is.members.count; i++)
 		belongs = belongs || is.members.m[i].id == is.raft.id;
+	belongs = belongs || !shards_agree(m->shards, m->number, false);
 	if (m->belongs && !belongs)
 		log_write(LOG_WARN, "this master was removed from the group and can be stopped",
 			  LOG_INT("master", m->number), NULL);
@@ -339,7 +345,8 @@ static bool is_over(struct master *m)
 	if (m->ends_ns == LOOP_NEVER)
 		return false;
 	return loop_now_ns(m->loop) >= m->ends_ns ||
-	       (node_status(m->node).raft.role != RAFT_LEADER && !service_is_busy(m->service));
+	       (!shards_hand_over(m->shards) && node_status(m->node).raft.role != RAFT_LEADER &&
+		!service_is_busy(m->service));
 }
 
 static void tell_way_back(const struct master *m)
@@ -362,6 +369,7 @@ static int work(struct master *m)
 		  LOG_STR("api", m->c->api), NULL);
 	while (!r && !m->failed && !is_over(m)) {
 		r = loop_turn(m->loop, loop_now_ns(m->loop) + NS_PER_S);
+		shards_turn(m->shards);
 		service_turn(m->service);
 		tell_group(m);
 	}

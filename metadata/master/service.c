@@ -106,7 +106,7 @@ static int refuse(const struct ask *a, const struct answer *answer, struct err *
 }
 
 /* What became of a request that the member took, or refused. */
-static int say_status(const struct service *s, int status, struct err *err)
+int say_status(const struct service *s, int status, struct err *err)
 {
 	switch (status) {
 	case -EAGAIN:
@@ -258,6 +258,13 @@ static void begin(struct ask *a)
 		list_push_back(&s->asks, &a->node);
 		list_init(&a->r.node);
 		begin_command(a, false);
+	} else if (a->method->start) {
+		struct err err = {0};
+		list_push_back(&s->asks, &a->node);
+		list_init(&a->r.node);
+		int r = a->method->start(a, &err);
+		if (r)
+			ask_fail(a, r, &err);
 	} else if (a->method->read) {
 		list_push_back(&s->asks, &a->node);
 		a->r.done = on_fresh;

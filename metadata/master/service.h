@@ -21,10 +21,12 @@
 struct desk;
 struct keeper;
 struct service;
+struct shards;
 
 struct service_config {
-	struct loop *loop;     /* as all of these, the owner's, for the service's life */
-	struct node *node;     /* whose machine is group0_machine */
+	struct loop *loop; /* as all of these, the owner's, for the service's life */
+	struct node *node; /* whose machine is group0_machine */
+	struct shards *shards;
 	struct keeper *keeper; /* of its chunks */
 	int dir_fd;            /* of the master's folder */
 	const char *folder;    /* its path, for people */

@@ -84,6 +84,9 @@ Larder__V1__KeptDataset *tell_dataset(const struct state_view *v, const struct r
 	m->id = dataset->dataset.id;
 	m->name = tell_text(dataset->name);
 	m->spec = unpack(&larder__v1__dataset__descriptor, dataset->dataset.spec);
+	struct record writable = {.kind = RECORD_WRITABLE, .name = dataset->name};
+	if (m->spec && m->spec->write && query_get(v, &writable))
+		m->spec->write->namespace_id = writable.writable.namespace_id;
 	uint64_t newest = query_get(v, &head) ? head.head.version : 0;
 	bool good = m->name && m->spec && add_version(v, dataset->name, newest, &m->newest) &&
 		    add_version(v, dataset->name, dataset->dataset.version, &m->shown);
@@ -218,8 +221,11 @@ Larder__V1__Grant *tell_grant(const struct record *grant)
 	m->namespace_ = tell_text(grant->name);
 	m->name = tell_text(grant->second);
 	m->dataset = tell_text(grant->grant.dataset);
-	return whole(&m->base,
-		     m->namespace_ && m->name && m->dataset && add_texts(grant->grant.to, &m->to, &m->n_to));
+	bool good = m->namespace_ && m->name && m->dataset && add_texts(grant->grant.to, &m->to, &m->n_to);
+	m->write = m->n_to && strcmp(m->to[m->n_to - 1], GRANT_WRITE) == 0;
+	if (m->write)
+		(void)mem_free(m->to[--m->n_to]);
+	return whole(&m->base, good);
 }
 
 Larder__V1__Revoked *tell_revoked(const struct state_view *v)

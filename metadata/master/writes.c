@@ -34,13 +34,18 @@ static void dataset_was_put(struct ask *a, uint64_t value)
 
 const struct method put_dataset = {
 	.draft = draft_put_dataset,
-	.admits = version_gate_dataset,
+	.admits = writable_admit_put,
 	.done = dataset_was_put,
-	.refusals = REFUSALS({-ESTALE, "a newer spec exists: generation", true}),
+	.refusals = REFUSALS(
+		{-ESTALE, "a newer spec exists: generation", true},
+		{-ERR_CONFLICT,
+		 "spec.write cannot be added or removed, and a writable Dataset cannot change its bucket or prefix; create another Dataset",
+		 false}),
 };
 
 const struct method delete_dataset = {
 	.draft = draft_delete_dataset,
+	.admits = writable_admit_delete,
 	.refusals = REFUSALS(NO_DATASET, {-EBUSY, "one of its versions is pinned", false}),
 };
 

@@ -181,18 +181,6 @@ static void on_answer(struct node_request *r, int status, const struct machine_a
 	CONTAINER_OF(r, struct group0_ticker, request)->asked = false;
 }
 
-/* An entry that says that @format is used from here on; its bytes. */
-static size_t format_entry(uint32_t format, int64_t now_ns, uint8_t out[STATE_TICK_MAX])
-{
-	size_t len = 0;
-	int r = command_encode(&(struct command){.kind = COMMAND_FORMAT, .format = format}, out,
-			       STATE_TICK_MAX, &len);
-
-	CHECK(r == 0);
-	state_stamp(out, len, now_ns);
-	return len;
-}
-
 static void on_look(struct loop_timer *timer)
 {
 	struct group0_ticker *t = CONTAINER_OF(timer, struct group0_ticker, timer);
@@ -202,11 +190,9 @@ static void on_look(struct loop_timer *timer)
 	if (t->asked || node_status(t->node).raft.role != RAFT_LEADER)
 		return;
 	int64_t now = group_time(t->node, t->wall_ns(t->arg));
-	uint32_t format = node_common_format(t->node);
-	bool is_newer = format > state_status(s).format;
-	if (!is_newer && state_due_ns(s) > now && now - state_status(s).time_ns < TICK_NS)
+	if (state_due_ns(s) > now && now - state_status(s).time_ns < TICK_NS)
 		return;
-	size_t len = is_newer ? format_entry(format, now, t->entry) : state_tick(now, t->entry);
+	size_t len = state_tick(now, t->entry);
 	t->request = (struct node_request){.entry = t->entry, .len = (uint32_t)len, .done = on_answer};
 	t->asked = true;
 	node_propose(t->node, &t->request);

@@ -153,6 +153,7 @@ static int begin(struct node *n, struct handing *h, const struct raft_message *m
 					    .limits = n->c.links,
 					    .id = n->id,
 					    .cluster = n->cluster,
+					    .data_group = n->c.group,
 					    .bytes_a_second = n->c.bytes_a_second,
 					    .retry_min_ns = n->c.retry_min_ns,
 					    .retry_max_ns = n->c.retry_max_ns,

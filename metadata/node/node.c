@@ -318,6 +318,8 @@ static int start_transport(struct node *n, struct err *err)
 					   .cluster = n->cluster,
 					   .address = n->c.address,
 					   .listen = n->c.listen,
+					   .host = n->c.host,
+					   .group = n->c.group,
 					   .retry_min_ns = n->c.retry_min_ns,
 					   .retry_max_ns = n->c.retry_max_ns,
 					   .seed = n->c.seed};

@@ -32,9 +32,11 @@ struct node_config {
 	struct resolver *resolver;
 	const struct machine *machine;
 	const struct link_limits *links;
-	int dir_fd;                /* duplicated */
-	const char *address;       /* where others find this member, "HOST:PORT"; NULL: they are told */
-	const char *listen;        /* "ADDRESS:PORT", numeric; port 0: any */
+	int dir_fd;             /* duplicated */
+	const char *address;    /* where others find this member, "HOST:PORT"; NULL: they are told */
+	const char *listen;     /* "ADDRESS:PORT", numeric; port 0: any */
+	struct transport *host; /* these two as in struct transport_config */
+	uint16_t group;
 	struct raft_config raft;   /* .id and .seed are filled in */
 	uint64_t segment_bytes;    /* of the log; see struct wal_config */
 	uint64_t snapshot_entries; /* a snapshot after so many; at most an eighth of raft.log_entries_max */

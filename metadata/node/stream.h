@@ -36,6 +36,7 @@ struct stream_out_config {
 	struct resolver *resolver;
 	const struct link_limits *limits;
 	uint64_t id, cluster;               /* the own ones */
+	uint16_t data_group;                /* 0: the registry */
 	uint64_t bytes_a_second;            /* at most */
 	int64_t retry_min_ns, retry_max_ns; /* between two tries */
 	int64_t give_up_ns;                 /* without a step forward */

@@ -107,8 +107,11 @@ static void on_room(struct link *l)
 
 static int greet(struct stream_out *s, const struct frame *f, struct err *err)
 {
-	const struct wire_hello own = {
-		.cluster = s->c.cluster, .from = s->c.id, .to = s->peer, .purpose = WIRE_SNAPSHOT};
+	const struct wire_hello own = {.cluster = s->c.cluster,
+				       .from = s->c.id,
+				       .to = s->peer,
+				       .purpose = WIRE_SNAPSHOT,
+				       .group = s->c.data_group};
 	struct wire_hello h;
 	int r = hello_take(s->link, f, &own, &h, err);
 

@@ -11,6 +11,7 @@
 #include "common/base/mem.h"
 #include "common/frame/listener.h"
 #include "common/master/chunk_wire.h"
+#include "common/namespace/id.h"
 #include "metadata/node/backoff.h"
 #include "metadata/node/hello.h"
 #include "metadata/node/member.h"
@@ -50,8 +51,9 @@ struct transport {
 	struct log_pace refusals;
 	struct peer *peers; /* TRANSPORT_PEERS_MAX of them */
 	struct wire_message in;
-	struct raft_members group;      /* of transport_look_for() */
-	struct transport_chunks chunks; /* all zero: none are served */
+	struct raft_members group;                       /* of transport_look_for() */
+	struct transport_chunks chunks;                  /* all zero: none are served */
+	struct transport *by_group[DATA_GROUPS_MAX + 1]; /* the data groups that share the listener */
 };
 
 static int64_t now_ns(const struct transport *t)
@@ -61,7 +63,11 @@ static int64_t now_ns(const struct transport *t)
 
 static struct wire_hello own_hello(const struct transport *t, uint64_t to)
 {
-	struct wire_hello h = {.cluster = t->c.cluster, .from = t->c.id, .to = to, .purpose = WIRE_MESSAGES};
+	struct wire_hello h = {.cluster = t->c.cluster,
+			       .from = t->c.id,
+			       .to = to,
+			       .purpose = WIRE_MESSAGES,
+			       .group = t->c.group};
 
 	if (t->c.address)
 		(void)snprintf(h.address, sizeof h.address, "%s", t->c.address);
@@ -161,8 +167,9 @@ static void log_trouble(struct peer *p, const char *words)
 	if (strncmp(p->trouble, words, sizeof p->trouble - 1) == 0)
 		return;
 	(void)snprintf(p->trouble, sizeof p->trouble, "%s", words);
-	log_write(LOG_WARN, "a master cannot be reached", LOG_INT("member", member_number(p->id)),
-		  LOG_STR("address", p->address), LOG_STR("why", words), NULL);
+	log_write(p->t->c.group ? LOG_DEBUG : LOG_WARN, "a master cannot be reached",
+		  LOG_INT("member", member_number(p->id)), LOG_STR("address", p->address),
+		  LOG_STR("why", words), NULL);
 }
 
 /* ---- dialing ---- */
@@ -286,8 +293,8 @@ static void conn_open(struct conn *c, struct peer *p)
 	link_open(c->link);
 	p->trouble[0] = 0;
 	p->has_told = false;
-	log_write(LOG_INFO, "a master is connected", LOG_INT("member", member_number(p->id)),
-		  LOG_STR("address", link_address(c->link)), NULL);
+	log_write(c->t->c.group ? LOG_DEBUG : LOG_INFO, "a master is connected",
+		  LOG_INT("member", member_number(p->id)), LOG_STR("address", link_address(c->link)), NULL);
 	if (lost)
 		c->t->c.ops->lost(c->t->c.owner, p->id);
 }
@@ -319,12 +326,28 @@ static int give_stream(struct conn *c, uint64_t peer, struct err *err)
 	return 0;
 }
 
+static int move_to_group(struct conn *c, uint16_t group, struct err *err)
+{
+	struct transport *to = group <= DATA_GROUPS_MAX ? c->t->by_group[group] : NULL;
+
+	if (!to)
+		return err_set(err, -ENXIO, "data group %u is not running on this master", group);
+	list_remove(&c->node);
+	c->t->pending_count--;
+	c->t = to;
+	list_push_back(&to->pending, &c->node);
+	to->pending_count++;
+	return 0;
+}
+
 static int take_greeting(struct conn *c, const struct frame *f, struct err *err)
 {
 	const struct wire_hello own = own_hello(c->t, c->peer ? c->peer->id : RAFT_NOBODY);
 	struct wire_hello h;
 	int r = hello_take(c->link, f, &own, &h, err);
 
+	if (!r && !c->peer && h.group)
+		r = move_to_group(c, h.group, err);
 	if (r)
 		return r;
 	if (c->peer) {
@@ -423,9 +446,9 @@ static void on_closed(struct link *l, int why, const struct err *err)
 	struct peer *p = c->peer;
 	bool was_open = c->open;
 
-	(void)why;
 	if (!p) {
-		log_refused(t, l, err->text);
+		if (why != -ENXIO) /* the replicas of a new data group start a moment apart */
+			log_refused(t, l, err->text);
 		t->pending_count--;
 		conn_free(c);
 		return;
@@ -502,7 +525,9 @@ int transport_new(const struct transport_config *c, struct transport **ret, stru
 	list_init(&t->pending);
 	listener_init(&t->listener, c->loop, take_caller);
 	/* A socket that lies there is of a killed master; one that lives would have the log, which is this one's by now. */
-	int r = listener_open(&t->listener, c->listen, err);
+	int r = c->host ? 0 : listener_open(&t->listener, c->listen, err);
+	if (c->host)
+		c->host->by_group[c->group] = t;
 	if (r)
 		(void)transport_free(t);
 	else
@@ -519,6 +544,8 @@ struct transport *transport_free(struct transport *t)
 			peer_forget(&t->peers[i]);
 	while (!list_empty(&t->pending))
 		conn_free(LIST_ENTRY(t->pending.next, struct conn, node));
+	if (t->c.host)
+		t->c.host->by_group[t->c.group] = NULL;
 	listener_done(&t->listener);
 	t->peers = mem_free(t->peers);
 	return mem_free(t);

@@ -47,6 +47,10 @@ struct transport_config {
 	uint64_t cluster;    /* a number drawn when the group was born; others are refused */
 	const char *address; /* where others find this member, which it tells them; NULL: they know */
 	const char *listen;  /* "ADDRESS:PORT", numeric; port 0: any */
+	/* A data group does not listen. It gets its callers from the transport of group 0, which has the same loop, id and
+	 * cluster, and outlives it. */
+	struct transport *host;
+	uint16_t group;
 	int64_t retry_min_ns, retry_max_ns; /* between two tries to reach a member */
 	uint64_t seed;
 };

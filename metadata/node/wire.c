@@ -24,7 +24,8 @@ size_t wire_hello_encode(const struct wire_hello *h, uint8_t out[WIRE_HELLO_MAX]
 	put_le64(p, h->cluster);
 	put_le64(p + 8, h->from);
 	put_le64(p + 16, h->to);
-	put_le32(p + 24, h->purpose);
+	put_le16(p + 24, (uint16_t)h->purpose);
+	put_le16(p + 26, h->group);
 	memcpy(p + HELLO_BYTES, h->address, len);
 	frame_encode(WIRE_HELLO, (uint32_t)(HELLO_BYTES + len), out);
 	return FRAME_HEADER_BYTES + HELLO_BYTES + len;
@@ -42,12 +43,13 @@ static bool is_plain(const uint8_t *p, size_t len)
 int wire_hello_decode(const uint8_t *body, size_t len, struct wire_hello *ret)
 {
 	if (len < HELLO_BYTES || len >= HELLO_BYTES + WIRE_ADDRESS_MAX ||
-	    get_le32(body + 24) > WIRE_SNAPSHOT || !is_plain(body + HELLO_BYTES, len - HELLO_BYTES))
+	    get_le16(body + 24) > WIRE_SNAPSHOT || !is_plain(body + HELLO_BYTES, len - HELLO_BYTES))
 		return -EBADMSG;
 	*ret = (struct wire_hello){.cluster = get_le64(body),
 				   .from = get_le64(body + 8),
 				   .to = get_le64(body + 16),
-				   .purpose = get_le32(body + 24)};
+				   .purpose = get_le16(body + 24),
+				   .group = get_le16(body + 26)};
 	memcpy(ret->address, body + HELLO_BYTES, len - HELLO_BYTES);
 	return 0;
 }

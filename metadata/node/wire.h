@@ -37,6 +37,7 @@ struct wire_hello {
 	uint64_t cluster;               /* a number drawn when the group was born */
 	uint64_t from, to;              /* members; to 0: whoever it is, from the side that was called */
 	uint32_t purpose;               /* enum wire_purpose; the caller's counts */
+	uint16_t group;                 /* that the connection is for; the caller's counts */
 	char address[WIRE_ADDRESS_MAX]; /* where others find the speaker; "": it does not say */
 };
 #define WIRE_HELLO_MAX (FRAME_HEADER_BYTES + 28u + WIRE_ADDRESS_MAX)

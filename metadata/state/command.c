@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "common/base/bytes.h"
+#include "common/namespace/id.h"
 #include "metadata/state/command.h"
 #include "metadata/state/fields.h"
 #include "metadata/state/internal.h"
@@ -29,6 +30,18 @@ static const struct field dataset_put[] = {
 	SPAN(dataset_put.keep_ns, 0),   COUNT(dataset_put.quota_bytes),
 	COUNT(dataset_put.floor_bytes), SPEC(dataset_put.spec),
 };
+static const struct field writable_put[] = {
+	DATASET(dataset_put.dataset),
+	COUNT(dataset_put.generation),
+	F(NUMBER, dataset_put.keep_versions, 1, STATE_VERSIONS_MAX),
+	COUNT(dataset_put.quota_bytes),
+	COUNT(dataset_put.floor_bytes),
+	SPEC(dataset_put.spec),
+	F(NUMBER, dataset_put.random, DATA_GROUPS_MAX, ANY),
+	COUNT(dataset_put.location),
+};
+static const struct field group_add[] = {F(NUMBER, group_add.number, 1, DATA_GROUPS_MAX),
+					 F(BYTES, group_add.founders, 8, STATE_FOUNDERS_MAX)};
 static const struct field dataset[] = {DATASET(dataset.dataset)};
 static const struct field version[] = {DATASET(version.dataset), ID(version.version)};
 static const struct field pin[] = {DATASET(pin.dataset), ID(pin.version), NAMED(pin.holder),
@@ -124,6 +137,8 @@ static const struct row rows[] = {
 	ROW(GRANT_DELETE, 1, false, grant),
 	ROW(REVOKE, 1, false, holder),
 	ROW(READMIT, 1, false, holder),
+	ROW(GROUP_ADD, 2, false, group_add),
+	ROW(WRITABLE_PUT, 2, true, writable_put),
 };
 
 static const struct row *row_of(uint32_t kind)
@@ -168,8 +183,10 @@ int command_encode(const struct command *c, uint8_t *out, size_t room, size_t *r
 int command_decode(const void *bytes, size_t len, struct command *ret)
 {
 	struct reader r = reader_over(bytes, len);
-	struct command c = {.format = read_le16(&r)};
+	struct command c;
 
+	memset(&c, 0, sizeof c); /* an initializer need not clear the whole union */
+	c.format = read_le16(&r);
 	if (!r.bad && c.format > STATE_FORMAT)
 		return -ERR_UNSUPPORTED; /* whatever follows */
 	const struct row *row = row_of(read_le16(&r));

@@ -29,11 +29,15 @@
 #define STATE_VERSIONS_MAX  10000u       /* most that a dataset may ask to keep */
 #define STATE_JOBS_MAX      64u          /* of a dataset, with those that ended */
 #define STATE_SCHEDULES_MAX 16u          /* of a dataset */
+#define STATE_FOUNDERS_MAX  256u         /* bytes */
 #define STATE_QUOTAS_MAX    255u         /* quotas */
 #define STATE_CLIENTS_MAX   65536u       /* sessions */
 #define STATE_CLIENT_NS     UINT64_C(3600000000000)
 #define STATE_SPAN_MAX_NS   (UINT64_C(1) << 60) /* of any time to wait: 36 years */
 #define STATE_LEASE_MAX_NS  UINT64_C(3600000000000)
+
+/* Among the grantees of a grant that allows writing. It is not a valid namespace, so format 1 takes it as a read grant. */
+#define GRANT_WRITE "+write"
 
 /* The numbers are those in entries. */
 enum command_kind {
@@ -66,6 +70,8 @@ enum command_kind {
 	COMMAND_GRANT_DELETE = 61,
 	COMMAND_REVOKE = 70,
 	COMMAND_READMIT = 71,
+	COMMAND_GROUP_ADD = 80,
+	COMMAND_WRITABLE_PUT = 81, /* + */
 };
 
 enum job_kind { JOB_LOAD = 1, JOB_EVICT = 2, JOB_SYNC = 3 };
@@ -99,7 +105,16 @@ struct command {
 			uint64_t quota_bytes, floor_bytes; /* 0: none */
 			struct slice
 				spec; /* a packed larder.v1.Dataset: sources and all else; not looked into */
+			/* WRITABLE_PUT only. -EAGAIN: there is no data group. Both commands give -ERR_CONFLICT if they
+			 * would change whether the dataset is writable, or its location. */
+			uint64_t random, location;
 		} dataset_put;
+
+		/* Founds the next data group. -ERR_CONFLICT: that is not @number. */
+		struct {
+			uint64_t number;
+			struct slice founders; /* member ids, 8 bytes each */
+		} group_add;
 
 		/* With all that belongs to it, but for grants. -ENOENT; -EBUSY: a version is pinned. */
 		struct {

@@ -166,6 +166,9 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 		*ret_value = d.dataset.generation;
 		return -ESTALE;
 	}
+	int rc = writable_assign(s, c, is_new);
+	if (rc != 0)
+		return rc;
 	uint64_t id = is_new ? state_id(s) : d.dataset.id;
 	d.dataset.id = *ret_value = id;
 	d.dataset.generation = c->dataset_put.generation;
@@ -175,7 +178,7 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 	d.dataset.quota_bytes = c->dataset_put.quota_bytes;
 	d.dataset.floor_bytes = c->dataset_put.floor_bytes;
 	d.dataset.spec = c->dataset_put.spec;
-	int rc = store_put(s, &d);
+	rc = store_put(s, &d);
 	bool has_head = head_get(s, d.name, &head); /* all zero where it has none */
 	CHECK(has_head != is_new);
 	const struct record was = head;
@@ -187,8 +190,8 @@ int do_dataset_put(struct state *s, const struct command *c, uint64_t *ret_value
 
 int do_dataset_delete(struct state *s, const struct command *c, uint64_t *ret_value)
 {
-	static const enum record_kind kinds[] = {RECORD_NOTE,     RECORD_VERSION, RECORD_JOB,
-						 RECORD_SCHEDULE, RECORD_HEAD,    RECORD_DATASET};
+	static const enum record_kind kinds[] = {RECORD_NOTE, RECORD_VERSION,  RECORD_JOB,    RECORD_SCHEDULE,
+						 RECORD_HEAD, RECORD_WRITABLE, RECORD_DATASET};
 	struct record pin = {.kind = RECORD_PIN, .name = c->dataset.dataset}, head;
 	int rc = 0;
 

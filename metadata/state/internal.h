@@ -107,6 +107,10 @@ typedef int command_handler(struct state *s, const struct command *c, uint64_t *
 
 /* dataset.c */
 command_handler do_dataset_put, do_dataset_delete, do_version_drop, do_pin, do_unpin;
+command_handler do_group_add;
+
+/* Gives a new writable dataset its namespace, and refuses a put that would change the namespace of an existing dataset. */
+MUST_CHECK int writable_assign(struct state *s, const struct command *c, bool is_new);
 /* build.c */
 command_handler do_lease_take, do_lease_renew, do_lease_drop, do_build_begin, do_build_end, do_head_move,
 	do_version_note, do_collect;

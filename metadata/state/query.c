@@ -97,8 +97,8 @@ static bool names(struct slice list, struct slice namespace_, struct slice accou
 	return false;
 }
 
-bool query_may_read(const struct state_view *v, struct slice dataset, struct slice namespace_,
-		    struct slice account)
+static bool has_access(const struct state_view *v, bool write, struct slice dataset, struct slice namespace_,
+		       struct slice account)
 {
 	const char *slash = dataset.len ? memchr(dataset.p, '/', dataset.len) : NULL;
 
@@ -110,9 +110,23 @@ bool query_may_read(const struct state_view *v, struct slice dataset, struct sli
 	if (slice_equal(own, namespace_))
 		return true;
 	for (bool first = true; store_next(v->map, RECORD_NAME, first, &r); first = false)
-		if (slice_equal(r.grant.dataset, name) && names(r.grant.to, namespace_, account))
+		if (slice_equal(r.grant.dataset, name) && names(r.grant.to, namespace_, account) &&
+		    (!write || names(r.grant.to, slice_of(GRANT_WRITE), account)))
 			return true;
 	return false;
+}
+
+bool query_may_read(const struct state_view *v, struct slice dataset, struct slice namespace_,
+		    struct slice account)
+{
+	return has_access(v, false, dataset, namespace_, account);
+}
+
+bool query_may_write(const struct state_view *v, struct slice dataset, struct slice namespace_,
+		     struct slice account)
+{
+	return query_get(v, &(struct record){.kind = RECORD_WRITABLE, .name = dataset}) &&
+	       has_access(v, true, dataset, namespace_, account);
 }
 
 /* ---- shares ---- */

@@ -48,6 +48,24 @@ uint64_t query_horizon(const struct state_view *v);
 bool query_may_read(const struct state_view *v, struct slice dataset, struct slice namespace_,
 		    struct slice account);
 
+/* The same for writing, if the dataset is writable. */
+bool query_may_write(const struct state_view *v, struct slice dataset, struct slice namespace_,
+		     struct slice account);
+
+/* The data groups are numbered from 1 to this. */
+uint32_t query_group_count(const struct state_view *v);
+
+struct group_choice {
+	uint32_t number;   /* 0: there is no data group */
+	uint32_t datasets; /* that it holds already */
+};
+
+/* The data group that the next writable dataset would get. */
+struct group_choice query_next_group(const struct state_view *v);
+
+/* Finds the RECORD_WRITABLE with that namespace id. O(writable datasets). */
+MUST_CHECK bool query_namespace(const struct state_view *v, uint64_t id, struct record *ret);
+
 /* Divides @total_bytes of cache (0: all there is) among the live nodes by what they have, into @ret, which has room for
  * @max; nobody gets more than that. The parts of a quota, and what placement_order() ranks by. Returns how many nodes there are,
  * which may be more than @max: then *ret is not to be used. */

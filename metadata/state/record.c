@@ -66,6 +66,9 @@ static const struct field grant[] = {F(NUMBER, grant.generation, 0, ANY),
 				     F(LIST, grant.to, 0, STATE_LIST_MAX)};
 static const struct field revoked[] = {F(NUMBER, revoked.generation, 1, ANY),
 				       F(LIST, revoked.holders, 0, STATE_LIST_MAX)};
+static const struct field writable[] = {F(NUMBER, writable.namespace_id, 1, ANY),
+					F(NUMBER, writable.location, 0, ANY)};
+static const struct field group[] = {F(BYTES, group.founders, 8, STATE_FOUNDERS_MAX)};
 static const struct field client[] = {F(NUMBER, client.end_ns, 1, ANY), F(NUMBER, client.number, 0, ANY),
 				      F(TEXT, client.name, 1, STATE_NAME_MAX),
 				      F(BYTES, client.answer, 0, STATE_ANSWER_MAX)};
@@ -99,6 +102,8 @@ static const struct shape shapes[] = {
 	SHAPE(OWNER, STATE_NAME_MAX, 0, 0, 0, owner),
 	SHAPE(GRANT, STATE_NAME_MAX, 0, 1, 0, grant),
 	SHAPE(REVOKED, 0, 0, 0, 0, revoked),
+	SHAPE(WRITABLE, STATE_DATASET_MAX, 0, 0, 0, writable),
+	SHAPE(GROUP, 0, 1, 0, 0, group),
 	SHAPE(CLIENT, 0, 1, 0, 1, client),
 };
 

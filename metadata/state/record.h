@@ -31,6 +31,8 @@ enum record_kind {
 	RECORD_OWNER = 'n',      /* name of a namespace */
 	RECORD_GRANT = 'g',      /* name of the namespace, name */
 	RECORD_REVOKED = 'R',    /* one for all */
+	RECORD_WRITABLE = 'w',   /* name of the dataset */
+	RECORD_GROUP = 'G',      /* number of a data group */
 	RECORD_CLIENT = 'c',     /* id */
 };
 #define RECORD_TIMER 't' /* then the kind, the time and the rest of the key whose timer it is */
@@ -104,6 +106,12 @@ struct record {
 			uint64_t end_ns, number;
 			struct slice name, answer;
 		} client;
+		struct {
+			uint64_t namespace_id, location;
+		} writable;
+		struct {
+			struct slice founders;
+		} group;
 	};
 };
 

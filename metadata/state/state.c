@@ -92,6 +92,9 @@ static command_handler *handler_of(enum command_kind kind)
 		return do_format;
 	case COMMAND_CLIENT_OPEN:
 		return do_client_open;
+	case COMMAND_GROUP_ADD:
+		return do_group_add;
+	case COMMAND_WRITABLE_PUT:
 	case COMMAND_DATASET_PUT:
 		return do_dataset_put;
 	case COMMAND_DATASET_DELETE:

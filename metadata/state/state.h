@@ -23,9 +23,9 @@
 #define STATE_ANSWER_MAX 32u        /* bytes of an answer */
 
 /* The newest format of entries that this program knows. A cluster uses one only after an entry said so, which is
- * proposed when all its members know it. */
+ * proposed when a command first needs it and all members know it. */
 #ifndef STATE_FORMAT
-#define STATE_FORMAT 1u
+#define STATE_FORMAT 2u
 #endif
 
 struct state;

@@ -269,6 +269,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_VERSION:
 	case RECORD_JOB:
 	case RECORD_SCHEDULE:
+	case RECORD_WRITABLE:
 		return store_get(v, &owner);
 	case RECORD_OWNER:
 		owner = (struct record){.kind = RECORD_QUOTA, .name = r->owner.quota};
@@ -278,6 +279,7 @@ static bool owner_valid(const struct kv_view *v, const struct record *r)
 	case RECORD_QUOTA:
 	case RECORD_GRANT:
 	case RECORD_REVOKED:
+	case RECORD_GROUP:
 	case RECORD_COLLECTION:
 		return true;
 	case RECORD_CLIENT:

@@ -1,0 +1,182 @@
+/* Writable datasets in the registry: what creating and deleting one requires, and their status. */
+#include <errno.h>
+#include <stdio.h>
+
+#include "common/base/escape.h"
+#include "common/base/mem.h"
+#include "metadata/master/internal.h"
+#include "metadata/master/version_gate.h"
+#include "metadata/node/member.h"
+#include "metadata/state/fields.h"
+
+#define WRITABLE_FORMAT 2u
+
+/* ---- creation and deletion ---- */
+
+/* Not before it is needed, because the masters cannot be downgraded afterwards. */
+static int raise_format(struct service *s, struct err *err)
+{
+	const struct raft_members members = node_status(s->c.node).members;
+	uint32_t format = node_common_format(s->c.node);
+	bool possible = !format || format >= WRITABLE_FORMAT;
+
+	for (uint32_t i = 0; i < members.count; i++)
+		possible = possible && node_reaches(s->c.node, members.m[i].id);
+	if (!possible)
+		return err_set(err, -ERR_UNSUPPORTED,
+			       "the first writable Dataset needs all masters to be running and upgraded");
+	if (format)
+		propose_own(s, &(struct command){.kind = COMMAND_FORMAT, .format = format});
+	return err_set(err, -EAGAIN, "the masters are preparing for writable Datasets; try again");
+}
+
+/* Up to one group for each master, so that each leads one. */
+static void add_group_if_useful(struct service *s, const struct state_view *v)
+{
+	const struct raft_members members = node_status(s->c.node).members;
+	uint8_t founders[8 * RAFT_MEMBERS_MAX];
+	size_t voters = 0, groups = query_group_count(v);
+
+	for (uint32_t i = 0; i < members.count; i++)
+		if (!members.m[i].learner)
+			put_le64(founders + 8 * voters++, members.m[i].id);
+	if (!groups || (query_next_group(v).datasets && groups < MIN(voters, DATA_GROUPS_MAX)))
+		propose_own(s, &(struct command){.kind = COMMAND_GROUP_ADD,
+						 .group_add = {groups + 1, {founders, 8 * voters}}});
+}
+
+/* Takes a view that has all entries of earlier leaders. */
+static int view_as_leader(const struct service *s, struct state_view **ret, struct err *err)
+{
+	if (!is_leader(s))
+		return not_leader(s, err);
+	if (!node_status(s->c.node).raft.settled)
+		return err_set(err, -EAGAIN, "the leader or the membership has just changed; try again");
+	return state_view_new(node_state(s->c.node), ret);
+}
+
+int writable_admit_put(const struct ask *a, struct err *err)
+{
+	const Larder__V1__PutDatasetRequest *q = a->request;
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	char name[DATASET_FULL_MAX];
+	int r = version_gate_dataset(a, err);
+
+	if (r || !q->dataset->write)
+		return r;
+	r = view_as_leader(a->service, &v, err);
+	if (r)
+		return r;
+	if (state_view_status(v).format < WRITABLE_FORMAT)
+		return raise_format(a->service, err);
+	(void)snprintf(name, sizeof name, "%s/%s", q->dataset->namespace_, q->dataset->name);
+	struct record record = {.kind = RECORD_WRITABLE, .name = slice_of(name)};
+	if (!query_get(v, &record)) {
+		add_group_if_useful(a->service, v);
+		return 0;
+	}
+	uint64_t id = record.writable.namespace_id;
+	const struct node *replica = shards_replica(a->service->c.shards, namespace_group(id));
+	if (replica && shard_phase_of(node_state(replica), id) == SHARD_SEALED)
+		return err_set(err, -ERR_CONFLICT, "the deletion of %s was interrupted; delete it again",
+			       name);
+	return 0;
+}
+
+int writable_admit_delete(const struct ask *a, struct err *err)
+{
+	const Larder__V1__DeleteDatasetRequest *q = a->request;
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct record record = {.kind = RECORD_WRITABLE, .name = slice_of(q->dataset)},
+		      pin = {.kind = RECORD_PIN, .name = record.name};
+	int r = view_as_leader(a->service, &v, err);
+
+	if (r || q->discard_writes || !query_get(v, &record))
+		return r;
+	if (query_next(v, RECORD_NAME, true, &pin))
+		return err_set(err, -EBUSY, "%s is mounted", q->dataset);
+	return err_set(err, -ENOTEMPTY, "%s is writable; seal its namespace first", q->dataset);
+}
+
+/* ---- status ---- */
+
+static bool add_write_status(const struct node *replica, uint64_t id, Larder__V1__WritesReply *reply)
+{
+	const struct shard_state *state = node_state(replica);
+	const struct raft_status raft = node_status(replica).raft;
+	Larder__V1__WriteStatus *m = mem_alloc(sizeof *m);
+	struct namespace_usage usage;
+
+	if (!tell_add(&reply->datasets, &reply->n_datasets, m)) {
+		(void)mem_free(m);
+		return false;
+	}
+	namespace_usage(kv_now(state->kv), id, &usage);
+	larder__v1__write_status__init(m);
+	m->namespace_id = id;
+	m->group = namespace_group(id);
+	m->available = raft.leader != RAFT_NOBODY;
+	m->files = usage.files;
+	m->bytes = usage.bytes;
+	m->pending_changes = usage.pending_changes;
+	m->pending_bytes = usage.pending_bytes;
+	m->oldest_pending_ns = usage.oldest_pending_ns;
+	m->conflicts = usage.conflicts;
+	m->last_conflict = mem_strdup(escape_printable(usage.last_conflict));
+	m->last_error = mem_strdup(escape_printable(usage.last_error));
+	return m->last_conflict && m->last_error;
+}
+
+static int read_writes(struct ask *a, const struct state_view *v, struct err *err)
+{
+	Larder__V1__WritesReply *reply = mem_alloc(sizeof *reply);
+	struct record r = {.kind = RECORD_WRITABLE};
+	bool good = true;
+
+	if (!reply)
+		return -ENOMEM;
+	larder__v1__writes_reply__init(reply);
+	for (bool first = true; good && query_next(v, RECORD_ALL, first, &r); first = false) {
+		const struct node *replica =
+			shards_replica(a->service->c.shards, namespace_group(r.writable.namespace_id));
+		good = !replica || add_write_status(replica, r.writable.namespace_id, reply);
+	}
+	return ask_answer(a, &reply->base, good, err);
+}
+
+const struct method writes = {.read = read_writes};
+
+static bool describe_replica(const struct node *replica, Larder__V1__DataGroup *m)
+{
+	const struct node_status status = node_status(replica);
+	const struct shard_state *state = node_state(replica);
+
+	m->leader = member_number(status.raft.leader);
+	m->applied = status.applied;
+	m->state_bytes = kv_bytes(kv_now(state->kv));
+	m->hash = shard_machine.hash(state);
+	m->voters = mem_calloc(status.members.count, sizeof *m->voters);
+	for (uint32_t i = 0; m->voters && i < status.members.count; i++)
+		if (!status.members.m[i].learner)
+			m->voters[m->n_voters++] = member_number(status.members.m[i].id);
+	return m->voters != NULL;
+}
+
+bool describe_data_groups(const struct service *s, const struct state_view *v, Larder__V1__GroupReply *reply)
+{
+	bool good = true;
+
+	for (uint32_t number = 1, count = query_group_count(v); good && number <= count; number++) {
+		const struct node *replica = shards_replica(s->c.shards, number);
+		Larder__V1__DataGroup *m = mem_alloc(sizeof *m);
+		if (!tell_add(&reply->data_groups, &reply->n_data_groups, m)) {
+			(void)mem_free(m);
+			return false;
+		}
+		larder__v1__data_group__init(m);
+		m->number = number;
+		m->error = mem_strdup(shards_error(s->c.shards, number));
+		good = m->error && (!replica || describe_replica(replica, m));
+	}
+	return good;
+}

@@ -1,0 +1,177 @@
+#include "metadata/shard/machine.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "common/base/bytes.h"
+#include "common/base/mem.h"
+#include "metadata/shard/snapshot.h"
+
+#define DROP_RECORDS 4096u /* by one entry, so that other requests wait only milliseconds */
+
+/* Empty records beside those of the namespaces. */
+enum mark { MARK_HAS_RECORDS = 'D', MARK_SEALED = 'T' };
+#define MARK_BYTES 9u
+
+static struct slice mark_key(enum mark mark, uint64_t id, uint8_t key[MARK_BYTES])
+{
+	key[0] = (uint8_t)mark;
+	put_le64(key + 1, __builtin_bswap64(id));
+	return (struct slice){key, MARK_BYTES};
+}
+
+static bool has_mark(const struct shard_state *s, enum mark mark, uint64_t id)
+{
+	uint8_t key[MARK_BYTES];
+	struct slice value;
+
+	return kv_get(kv_now(s->kv), mark_key(mark, id, key), &value) == 0;
+}
+
+static int set_mark(struct shard_state *s, enum mark mark, uint64_t id, bool set)
+{
+	uint8_t bytes[MARK_BYTES];
+	const struct slice key = mark_key(mark, id, bytes);
+
+	if (has_mark(s, mark, id) == set)
+		return 0;
+	int r = set ? kv_put(s->kv, key, (struct slice){"", 0}) : kv_delete(s->kv, key);
+	return r ? r : kv_commit(s->kv);
+}
+
+enum shard_phase shard_phase_of(const struct shard_state *s, uint64_t id)
+{
+	if (has_mark(s, MARK_SEALED, id))
+		return SHARD_SEALED;
+	return has_mark(s, MARK_HAS_RECORDS, id) ? SHARD_OPEN : SHARD_UNUSED;
+}
+
+uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
+{
+	uint8_t from[MARK_BYTES];
+	struct kv_record found;
+
+	if (kv_next(kv_now(s->kv), mark_key(MARK_HAS_RECORDS, after, from), true, &found) != 0)
+		return 0;
+	const uint8_t *key = found.key.p;
+	return found.key.len == MARK_BYTES && key[0] == MARK_HAS_RECORDS
+		       ? __builtin_bswap64(get_le64(key + 1))
+		       : 0;
+}
+
+/* ---- entries ---- */
+
+void shard_entry_head(enum shard_command command, uint64_t id, int64_t time_ns, uint8_t out[SHARD_ENTRY_HEAD])
+{
+	out[0] = SHARD_FORMAT;
+	out[1] = (uint8_t)command;
+	put_le64(out + 2, id);
+	put_le64(out + 10, (uint64_t)time_ns);
+}
+
+static int mutate(struct shard_state *s, uint64_t id, struct slice request)
+{
+	if (has_mark(s, MARK_SEALED, id))
+		return 0;
+	int r = set_mark(s, MARK_HAS_RECORDS, id, true);
+	return r ? r : namespace_apply(s->kv, id, s->time_ns, request, &s->reply);
+}
+
+static int seal(struct shard_state *s, uint64_t id)
+{
+	struct namespace_usage usage;
+
+	namespace_usage(kv_now(s->kv), id, &usage);
+	return usage.pending_changes ? 0 : set_mark(s, MARK_SEALED, id, true);
+}
+
+static int drop(struct shard_state *s, uint64_t id)
+{
+	int r = set_mark(s, MARK_SEALED, id, true);
+
+	if (!r)
+		r = namespace_drop(s->kv, id, DROP_RECORDS);
+	return r ? MIN(r, 0) : set_mark(s, MARK_HAS_RECORDS, id, false);
+}
+
+static int run(struct shard_state *s, const uint8_t *entry, size_t len)
+{
+	if (len < SHARD_ENTRY_HEAD || entry[0] != SHARD_FORMAT)
+		return -ERR_UNSUPPORTED;
+	uint64_t id = get_le64(entry + 2);
+	s->time_ns = MAX(s->time_ns, (int64_t)get_le64(entry + 10));
+	switch (entry[1]) {
+	case SHARD_MUTATE:
+		return mutate(s, id, (struct slice){entry + SHARD_ENTRY_HEAD, len - SHARD_ENTRY_HEAD});
+	case SHARD_SEAL:
+		return seal(s, id);
+	case SHARD_DROP:
+		return drop(s, id);
+	default:
+		return -ERR_UNSUPPORTED;
+	}
+}
+
+/* ---- struct machine ---- */
+
+static int apply(void *state, uint64_t index, const void *entry, size_t len, struct machine_answer *ret)
+{
+	struct shard_state *s = state;
+
+	free(s->reply.bytes);
+	s->reply = (struct namespace_reply){0};
+	int r = len ? run(s, entry, len) : 0;
+	if (r)
+		return r;
+	s->index = index;
+	*ret = (struct machine_answer){s->reply.bytes, s->reply.len};
+	return 0;
+}
+
+static int make(void **ret)
+{
+	struct shard_state *s = mem_calloc(1, sizeof *s);
+
+	if (!s || kv_new(&s->kv) != 0) {
+		(void)mem_free(s);
+		return -ENOMEM;
+	}
+	*ret = s;
+	return 0;
+}
+
+static void *free_state(void *state)
+{
+	struct shard_state *s = state;
+
+	if (s) {
+		(void)kv_free(s->kv);
+		free(s->reply.bytes);
+	}
+	return mem_free(s);
+}
+
+/* Covers the number and size of the records, not their content. */
+static uint64_t hash(const void *state)
+{
+	const struct shard_state *s = state;
+
+	return (kv_count(kv_now(s->kv)) << 32) ^ kv_bytes(kv_now(s->kv)) ^ (uint64_t)s->time_ns;
+}
+
+const struct machine shard_machine = {
+	.format = SHARD_FORMAT,
+	.make = make,
+	.free = free_state,
+	.apply = apply,
+	.hash = hash,
+	.view = shard_view,
+	.view_free = shard_view_free,
+	.saver_new = shard_saver_new,
+	.saver_read = shard_saver_read,
+	.saver_free = shard_saver_free,
+	.loader_new = shard_loader_new,
+	.loader_write = shard_loader_write,
+	.loader_end = shard_loader_end,
+	.loader_free = shard_loader_free,
+};

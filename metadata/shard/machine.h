@@ -1,0 +1,42 @@
+/*
+ * machine - the state machine of a data group: the namespaces of some writable datasets (docs/formats/data-group.md).
+ *
+ * Deterministic. Threads: as struct machine says.
+ */
+#ifndef METADATA_SHARD_MACHINE_H
+#define METADATA_SHARD_MACHINE_H
+
+#include "common/namespace/namespace.h"
+#include "metadata/node/machine.h"
+
+#define SHARD_FORMAT     1u
+#define SHARD_ENTRY_HEAD 18u /* bytes before the request */
+
+enum shard_command {
+	SHARD_MUTATE = 1, /* answered with the namespace's reply; not applied to a sealed namespace */
+	SHARD_SEAL = 2,   /* ends the namespace for good, unless it has pending changes */
+	SHARD_DROP = 3,   /* seals it in any case, and deletes some of its records */
+};
+
+enum shard_phase { SHARD_UNUSED, SHARD_OPEN, SHARD_SEALED };
+
+struct shard_state {
+	struct kv *kv;
+	uint64_t index;               /* of the last entry */
+	int64_t time_ns;              /* the latest in any entry */
+	struct namespace_reply reply; /* to the last entry; owned */
+};
+
+extern const struct machine shard_machine;
+
+/* Writes the head of an entry. */
+void shard_entry_head(enum shard_command command, uint64_t id, int64_t time_ns,
+		      uint8_t out[SHARD_ENTRY_HEAD]);
+
+/* A namespace is unused until its first mutation. */
+enum shard_phase shard_phase_of(const struct shard_state *s, uint64_t id);
+
+/* The lowest id above @after of a namespace that has records; 0 if there is none. */
+uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after);
+
+#endif

@@ -1,0 +1,42 @@
+/*
+ * shards - a master's replicas of the data groups (docs/design/sharding.md).
+ *
+ * Starts a replica for each group in the registry. Where it leads, it follows the registry's membership, moves the leadership to
+ * the preferred master, and drops the namespaces of deleted datasets. A replica that fails stops alone.
+ *
+ * Threads: the loop of the registry.
+ */
+#ifndef METADATA_SHARD_SHARDS_H
+#define METADATA_SHARD_SHARDS_H
+
+#include "common/namespace/id.h"
+#include "metadata/node/node.h"
+#include "metadata/shard/machine.h"
+
+struct shards;
+
+/* Opens the replicas on disk. @registry was made with @config and outlives them. 0 with *ret owned by the caller, or -ENOMEM. */
+MUST_CHECK int shards_new(struct node *registry, const struct node_config *config, struct shards **ret);
+
+/* NULL is fine; returns NULL. */
+struct shards *shards_free(struct shards *all);
+
+/* Call after each turn of the loop. */
+void shards_turn(struct shards *all);
+
+/* The replica of group @number, borrowed for this turn; NULL if it is not running. */
+struct node *shards_replica(const struct shards *all, uint32_t number);
+
+/* Why it has stopped; "" if it has not. */
+const char *shards_error(const struct shards *all, uint32_t number);
+
+/* The time for the next request to that running replica. It follows the wall clock, but not its jumps. */
+int64_t shards_time_ns(struct shards *all, uint32_t number);
+
+/* Whether master @master_number is a voter (or with @votes false, is none) in all groups that run here. */
+bool shards_agree(const struct shards *all, uint64_t master_number, bool votes);
+
+/* Before shutdown: transfers the leadership of its groups. Returns whether a transfer is still going on. */
+bool shards_hand_over(struct shards *all);
+
+#endif

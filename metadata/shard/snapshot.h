@@ -1,0 +1,20 @@
+/*
+ * snapshot - a struct shard_state as a stream of bytes. Snapshot files and backups add the checksum.
+ */
+#ifndef METADATA_SHARD_SNAPSHOT_H
+#define METADATA_SHARD_SNAPSHOT_H
+
+#include "metadata/shard/machine.h"
+
+/* The members of struct machine with these names. */
+MUST_CHECK int shard_view(void *state, void **ret);
+void *shard_view_free(void *view);
+MUST_CHECK int shard_saver_new(void *view, void **ret);
+size_t shard_saver_read(void *saver, void *out, size_t room);
+void *shard_saver_free(void *saver);
+MUST_CHECK int shard_loader_new(void **ret);
+MUST_CHECK int shard_loader_write(void *loader, const void *bytes, size_t len, struct err *err);
+MUST_CHECK int shard_loader_end(void *loader, void **ret_state, struct err *err);
+void *shard_loader_free(void *loader);
+
+#endif
