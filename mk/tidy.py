@@ -49,12 +49,12 @@ NODE_PRIVATE = {
 # Foreign headers and the only places that know them.
 ONLY_IN = [
     (r"grpc(pp)?/", ("common/rpc/*",)),
-    (r"curl/", ("common/http/*", "common/source/*", "bench/ranges/*", "bench/files/*")),  # what to compare with
+    (r"curl/", ("common/http/*", "common/source/*", "common/trace/exporter.c", "bench/ranges/*", "bench/files/*")),  # what to compare with
     (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*")),  # what to compare with
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*")),
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),
-    (r"microhttpd\.h", ("common/monitor/*", "cache-node/gateway/*", "bench/origin/*", "*_test.c")),
+    (r"microhttpd\.h", ("common/monitor/*", "cli/console/server.c", "cache-node/gateway/*", "bench/origin/*", "*_test.c")),
     (r"openssl/(ssl|x509|pem)", ("common/tls/*", "common/http/trust.c", "bench/load/*")),  # it speaks with etcd too
     (r"openssl/", ("common/*", "bench/load/*")),
     (r"nghttp2/", ("bench/load/*",)),
@@ -76,6 +76,7 @@ CORES = [
     "cache-node/cache/table/plan.c", "cache-node/cache/fill/fair.c", "cache-node/cache/table/policy.c", "cache-node/storage/sidecar.c", "cache-node/job/job_record.c",
     "csi-driver/mounter/checks.c", "csi-driver/mounter/marks.c", "operator-shim/reconcile.c",
     "cli/kubectl/words.c", "cli/kubectl/refusal.c", "cli/kubectl/operation.c", "cli/kubectl/report.c", "cli/kubectl/findings.c", "cli/kubectl/pods.c",
+    "common/trace/settings.c", "cache-node/cache/table/sizing.c", "cache-node/worker/overview.c", "cli/console/view.c",
     "csi-driver/csi/terms.c", "operator-shim/cluster/cron.c", "operator-shim/cluster/conditions.c",
     "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "common/kv/kv.c", "common/namespace/*.c", "metadata/state/*.c",
     "metadata/chunk/[!df]*.c", "metadata/chunk/demand.c", "common/master/chunk_wire.c",  # all but depot.c and folder.c

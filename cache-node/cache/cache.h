@@ -120,8 +120,8 @@ uint64_t cache_peek(struct cache *c, const struct hash256 *id, uint64_t size);
 void cache_use(struct cache_object *o, uint32_t dataset);
 /* A reader was given the object's file. What it reads of it nobody sees: all of it counts. */
 void cache_passed_through(struct cache_object *o);
-/* The same where it is known how many bytes are read. */
-void cache_count_direct_read(struct cache_object *o, uint64_t bytes);
+/* The same where it is known which bytes are read. */
+void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes);
 /* Whether other datasets than @dataset are charged for it, or will be when it has come. */
 bool cache_is_others(struct cache_object *o, uint32_t dataset);
 
@@ -334,6 +334,9 @@ struct cache_dataset_stats {
 	uint64_t source_bytes, served_bytes; /* that came from its source; by cache_read */
 	uint64_t
 		local_bytes; /* of the latter those that a tier held, and what cache_passed_through() was told */
+	uint64_t read_bytes;                   /* that readers on this node got, in any way */
+	uint64_t passthrough_bytes;            /* of those, the sizes of files that were passed through */
+	uint64_t load_bytes;                   /* of source_bytes, those that jobs fetched */
 	uint64_t cached_bytes, cached_objects; /* that it reads and that are held, physical */
 	uint64_t writes;                       /* changes whenever bytes of it were stored */
 	uint64_t charged_bytes;                /* its part of them: what its quota and its floor count */
@@ -342,5 +345,14 @@ struct cache_dataset_stats {
 	uint64_t loading_bytes;                /* on their way for loads */
 };
 void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dataset_stats *ret);
+
+#define CACHE_SIZING_STEPS 4 /* half, once, twice and four times the cache */
+
+/* Estimates how much of a dataset's recent reads would have come from the store with other cache sizes. The figures add up over
+ * nodes. It may compute for some milliseconds, or else returns a result that is some seconds old. */
+struct cache_sizing {
+	uint64_t read_bytes, miss_bytes[CACHE_SIZING_STEPS];
+};
+struct cache_sizing cache_sizing_get(struct cache *c, uint32_t dataset);
 
 #endif

@@ -32,6 +32,8 @@ struct histogram {
 
 struct dataset_counters {
 	atomic_uint_fast64_t source_bytes, served_bytes, local_bytes, writes;
+	atomic_uint_fast64_t direct_bytes, passthrough_bytes, load_bytes;
+	char name[128]; /* for spans; set before the dataset has objects */
 	_Atomic uint32_t
 		tier_kinds; /* a bit for each enum cache_tier_kind that its objects may lie on; 0: any */
 };
@@ -51,6 +53,7 @@ struct cache {
 	struct scheduler *scheduler;
 	struct health *health;
 	struct scrubber *scrubber;
+	struct sampler *sampler;
 	const struct cache_hooks *hooks;
 	struct cache_config config; /* without its tiers */
 

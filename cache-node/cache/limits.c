@@ -3,10 +3,13 @@
  */
 #include <errno.h>
 #include <stdatomic.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "cache-node/cache/evict/evictor.h"
 #include "cache-node/cache/fill/scheduler.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/sampler.h"
 
 int cache_dataset_tell(struct cache *c, uint32_t dataset, const char *name, const struct cache_limits *limits)
 {
@@ -14,6 +17,9 @@ int cache_dataset_tell(struct cache *c, uint32_t dataset, const char *name, cons
 	uint16_t number = share_tell(&c->storage.shares, share_name(name), dataset);
 	if (number == SHARE_NOBODYS)
 		return -ENOMEM;
+	struct dataset_counters *d = &c->datasets[dataset];
+	if (strcmp(d->name, name) != 0)
+		(void)snprintf(d->name, sizeof d->name, "%s", name);
 	cache_note_tiers(c, dataset, limits->tiers);
 	atomic_store(&c->share_of[dataset], number);
 	share_limit(&c->storage.shares, number, limits);
@@ -27,6 +33,7 @@ void cache_dataset_forget(struct cache *c, uint32_t dataset)
 {
 	uint16_t number = atomic_exchange(&c->share_of[dataset], SHARE_NOBODYS);
 	scheduler_set_weight(c, dataset, 1);
+	sampler_forget(c, dataset);
 	if (number == SHARE_NOBODYS || !share_forget(&c->storage.shares, number, dataset))
 		return;
 	(void)!table_regroup(c, number); /* without memory they keep a pool of their own, which is no harm */
@@ -47,14 +54,17 @@ void cache_group_stats_get(struct cache *c, uint32_t group, struct cache_group_s
 	*ret = (struct cache_group_stats){.bytes = g.used, .floor = g.floor};
 }
 
-void cache_count_direct_read(struct cache_object *o, uint64_t bytes)
+void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes)
 {
+	sampler_record(o, offset, bytes, 0);
+	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].direct_bytes, bytes);
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, bytes);
 }
 
 void cache_passed_through(struct cache_object *o)
 {
-	cache_count_direct_read(o, o->size);
+	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].passthrough_bytes, o->size);
+	cache_count_direct_read(o, 0, o->size);
 }
 
 void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dataset_stats *ret)
@@ -66,6 +76,9 @@ void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dat
 					    .writes = atomic_load(&d->writes),
 					    .served_bytes = atomic_load(&d->served_bytes),
 					    .local_bytes = atomic_load(&d->local_bytes)};
+	ret->read_bytes = ret->served_bytes + atomic_load(&d->direct_bytes);
+	ret->passthrough_bytes = atomic_load(&d->passthrough_bytes);
+	ret->load_bytes = atomic_load(&d->load_bytes);
 	scheduler_dataset_stats(c, dataset, ret);
 	if (number == SHARE_NOBODYS)
 		return;

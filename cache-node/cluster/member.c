@@ -394,6 +394,11 @@ struct tls *member_identity(struct member *m)
 	return tls;
 }
 
+struct masters *member_masters(struct member *m)
+{
+	return member_identity(m) ? m->masters : NULL;
+}
+
 int member_authorize(struct member *m, char *dataset, char *token, ProtobufCBinaryData *ret, struct err *err)
 {
 	Larder__V1__AuthorizeRequest q = LARDER__V1__AUTHORIZE_REQUEST__INIT;

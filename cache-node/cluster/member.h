@@ -75,6 +75,9 @@ void member_has_news(struct member *m);
 /* Who this node is and whom it trusts, borrowed for the member's life; NULL: it has no certificate yet. */
 struct tls *member_identity(struct member *m);
 
+/* Its client of the masters, borrowed for the member's life; NULL: it has no certificate yet. */
+struct masters *member_masters(struct member *m);
+
 /* Why the masters have not heard this node when it tried last; "" where they have. */
 struct err member_trouble(struct member *m);
 

@@ -18,6 +18,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/dataset/glob.h"
+#include "common/trace/trace.h"
 
 #define WANT_MAX       DATASET_LIST_MAX
 #define SYNC_MEMORY    (32ULL << 20)
@@ -145,7 +146,12 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 	if (!d->head.version)
 		d->phase = LARDER__V1__DATASET_STATUS__PHASE__SYNCING;
 	(void)pthread_mutex_unlock(&d->lock);
+	struct span *span = span_start("sync", SPAN_INTERNAL, trace_current);
+	TRACE_SCOPE(span_context(span));
 	int r = lease ? sync_run(&q, &result, &err) : why->code;
+	span_text(span, "larder.dataset", d->name);
+	span_number(span, "larder.files", result.stats.files);
+	span_end(span, r, &err);
 	if (lease)
 		catalog_lease_drop(q.catalog, lease);
 	syncing_forget(&taken);

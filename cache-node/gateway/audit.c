@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cache-node/gateway/internal.h"
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/escape.h"
 #include "common/base/lock.h"
@@ -40,6 +41,7 @@ static void write_line(const struct exchange *x, bool complete)
 {
 	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a long write to a pipe is not atomic */
 	char head[200], now[JSON_TIME_MAX], client[NI_MAXHOST] = "";
+	char trace_id[2 * sizeof x->trace.trace_id + 1];
 	struct markup out = {0};
 
 	(void)getnameinfo(
@@ -60,6 +62,8 @@ static void write_line(const struct exchange *x, bool complete)
 	add_field(&out, "dataset", x->dataset ? node_dataset_name(x->dataset) : NULL);
 	add_field(&out, "key", x->request.key);
 	add_field(&out, "error", x->error_code);
+	hex_encode(x->trace.trace_id, sizeof x->trace.trace_id, trace_id);
+	add_field(&out, "trace_id", get_le64(x->trace.span_id) ? trace_id : NULL);
 	markup_text(&out, "}\n");
 	LOCK_GUARD(&lock);
 	if (!out.failed)
@@ -67,8 +71,28 @@ static void write_line(const struct exchange *x, bool complete)
 	(void)mem_free(out.text);
 }
 
+void audit_begin(struct exchange *x)
+{
+	x->trace = trace_from_header(request_header(&x->request, "traceparent"));
+	x->span = span_start("s3 request", SPAN_SERVER, x->trace);
+	if (x->span || x->trace.state == TRACE_NONE)
+		x->trace = span_context(x->span);
+	span_text(x->span, "http.request.method", x->request.method);
+}
+
+static void end_span(const struct exchange *x)
+{
+	span_text(x->span, "larder.dataset", x->dataset ? node_dataset_name(x->dataset) : NULL);
+	span_text(x->span, "larder.key", x->request.key);
+	span_number(x->span, "larder.bytes", x->object_bytes);
+	span_number(x->span, "http.response.status_code", x->status);
+	span_end(x->span, x->status >= 500 ? -EIO : 0, &x->err);
+}
+
 void audit_record(const struct exchange *x, bool complete)
 {
+	if (x->span)
+		end_span(x);
 	if (!x->status)
 		return;
 	(void)atomic_fetch_add(&responses[x->status / 100], 1);

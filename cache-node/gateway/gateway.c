@@ -129,6 +129,8 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 	    REQUEST_FIELDS_MAX)
 		return respond_error(x, S3_FAIL(&x->err, S3_InvalidRequest,
 						"The request has more than %d headers.", REQUEST_FIELDS_MAX));
+	audit_begin(x);
+	TRACE_SCOPE(x->trace);
 	enum s3_code code = request_parse(&x->request, x->target, g->config.domain,
 					  x->target + strlen(x->target) + 1, &x->err);
 	if (!code && g->config.ldap && strcmp(method, "POST") == 0 && !x->request.bucket[0])

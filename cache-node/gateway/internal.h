@@ -17,6 +17,7 @@
 #include "common/base/list.h"
 #include "common/base/workqueue.h"
 #include "common/dataset/dataset.h"
+#include "common/trace/trace.h"
 
 struct gateway {
 	struct gateway_config config;
@@ -51,8 +52,10 @@ struct exchange {
 	struct request request;
 	struct err err;
 	char id[17];
-	bool begun;              /* the handler has seen its headers */
-	struct key_set *key_set; /* a reference; `key` lies in it or in `session` */
+	struct span *span;
+	struct trace_context trace; /* of the span, or else the client's */
+	bool begun;                 /* the handler has seen its headers */
+	struct key_set *key_set;    /* a reference; `key` lies in it or in `session` */
 	struct session session;
 	unsigned status; /* of the response; 0: there is none yet */
 	const char *error_code;
@@ -111,7 +114,10 @@ MUST_CHECK int login_reload(struct gateway *g, struct err *err);
 MUST_CHECK int certificate_reload(struct gateway *g, struct err *err);
 gnutls_certificate_retrieve_function2 certificate_select;
 
-/* audit.c: counts and logs a request; @complete if the whole response was sent. */
+/* audit.c: starts the span of a request whose headers were read. */
+void audit_begin(struct exchange *x);
+
+/* Ends that span, and counts and logs a request; @complete if the whole response was sent. */
 void audit_record(const struct exchange *x, bool complete);
 
 #endif

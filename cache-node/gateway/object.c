@@ -67,6 +67,7 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 		.ctx = x};
 	d->reading = true;
 	d->suspended = false;
+	TRACE_SCOPE(span_context(x->span));
 	cache_read_start(d->object, &d->read);
 	LOCK_GUARD(&d->lock);
 	d->suspended = d->reading;
@@ -160,7 +161,7 @@ static enum MHD_Result send_body(struct exchange *x, const struct vfs_entry *ent
 		fd < 0 ? NULL : MHD_create_response_from_fd_at_offset64(length, fd, d->from);
 	if (response) {
 		(void)fd_take(&fd);
-		cache_count_direct_read(d->object, length);
+		cache_count_direct_read(d->object, d->from, length);
 		return respond_object(x, response);
 	}
 	d->chunk = atomic_load(&x->gateway->buffered) < BUFFERED_MAX ? mem_alloc(MIN(length, CHUNK_BYTES))

@@ -63,3 +63,8 @@ void peers_exchange(struct peers *p, struct peer_exchange *all, size_t count)
 		; /* interrupted by a signal */
 	(void)sem_destroy(&b.finished);
 }
+
+void peers_set_query_handler(struct peers *p, const struct peer_query_handler *handler)
+{
+	p->service.queries = handler;
+}

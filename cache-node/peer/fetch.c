@@ -241,7 +241,8 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 						.validator = q->validator,
 						.file = route->file,
 						.size = q->object_size,
-						.node = route->failed};
+						.node = route->failed,
+						.trace = trace_current};
 	memcpy(f->steps, steps, count * sizeof *steps);
 	loop_task_init(&f->wake, on_wake);
 	*ret = f;

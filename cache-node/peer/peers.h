@@ -28,6 +28,9 @@ MUST_CHECK int peers_new(const struct peers_config *config, struct peers **ret);
 /* Sets what requests are answered with, once, before any object has a route. */
 void peers_set_handler(struct peers *p, const struct peer_handler *handler);
 
+/* @handler is borrowed for good. */
+void peers_set_query_handler(struct peers *p, const struct peer_query_handler *handler);
+
 /* The node has its certificate: starts to listen and to connect. */
 void peers_attach(struct peers *p, struct tls *tls);
 
@@ -48,7 +51,7 @@ struct ring *peers_ring(struct peers *p, uint32_t number);
 /* For struct cache_route. */
 struct cache_remote *peers_remote(struct peers *p);
 
-/* A PEER_PULL or PEER_USAGE request and its outcome. */
+/* A PEER_PULL, PEER_USAGE or PEER_QUERY request and its outcome. */
 struct peer_exchange {
 	const Larder__V1__ClusterNode *node;
 	struct peer_call call; /* set its request and timeout */

@@ -6,6 +6,7 @@
 
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/trace/trace.h"
 
 #define REPLIES_MAX 1024u /* of a channel; more get PEER_BUSY */
 #define READING_MAX 8u    /* chunks of a channel that are being read from a tier, or wait to be sent */
@@ -34,6 +35,7 @@ struct reply {
 	uint32_t chunk_len;
 	bool last;
 	enum peer_result result;
+	struct span *trace;
 	struct peer_request request;
 	uint8_t encoded[];
 };
@@ -57,6 +59,7 @@ static void close_object(struct reply *r)
 
 static void reply_free(struct reply *r)
 {
+	span_end(r->trace, r->result == PEER_FAILED ? -EIO : 0, NULL);
 	close_object(r);
 	chunk_free(r);
 	(void)mem_free(r);
@@ -113,12 +116,24 @@ static enum peer_result open_object(struct reply *r)
 	return result;
 }
 
+static void answer_query(struct reply *r)
+{
+	const struct peer_query_handler *h = r->service->queries;
+
+	r->chunk = h ? mem_alloc(PEER_HEADROOM + PEER_CHUNK_BYTES) : NULL;
+	if (r->chunk)
+		r->chunk_len = (uint32_t)h->answer(h->ctx, r->request.query, r->request.query_len,
+						   r->chunk + PEER_HEADROOM);
+	finish_step(r, true, r->chunk ? PEER_OK : PEER_BUSY);
+}
+
 static void start_step(struct reply *r)
 {
 	const struct peer_handler *h = &r->service->handler;
 	enum peer_result result = r->result;
 
-	if (result == PEER_OK && r->request.kind != PEER_USAGE && !r->object)
+	TRACE_SCOPE(span_context(r->trace));
+	if (result == PEER_OK && r->request.key && !r->object)
 		result = open_object(r);
 	if (result != PEER_OK) {
 		finish_step(r, true, result);
@@ -126,6 +141,8 @@ static void start_step(struct reply *r)
 		r->chunk = mem_alloc(PEER_HEADROOM + PEER_CHUNK_BYTES);
 		r->chunk_len = r->chunk ? (uint32_t)h->usage(h->ctx, r->chunk + PEER_HEADROOM) : 0;
 		finish_step(r, true, r->chunk ? PEER_OK : PEER_BUSY);
+	} else if (r->request.kind == PEER_QUERY) {
+		answer_query(r);
 	} else if (r->request.kind == PEER_PULL) {
 		r->load = (struct cache_load){.done = on_loaded, .ctx = r};
 		cache_load_start(r->object, &r->load);
@@ -270,6 +287,9 @@ int peer_reply_start(struct peer_channel *ch, uint64_t call, const uint8_t *requ
 		r->result = PEER_BUSY;
 	else if (peer_request_decode(memcpy(r->encoded, request, len), len, &r->request))
 		r->result = PEER_REFUSED;
+	else if (r->request.trace.state == TRACE_SAMPLED)
+		r->trace = span_start(r->request.kind == PEER_READ ? "peer serve" : "peer probe", SPAN_SERVER,
+				      r->request.trace);
 	if (ch->count++ == 0)
 		(void)atomic_fetch_add(&ch->service->readers, 1);
 	list_push_back(&ch->all, &r->link);

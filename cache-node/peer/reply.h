@@ -27,9 +27,16 @@ struct peer_handler {
 	void *ctx;
 };
 
+struct peer_query_handler {
+	/* Writes the answer to a PEER_QUERY and returns its length; 0 if it has none. It may block. */
+	size_t (*answer)(void *ctx, const uint8_t *query, size_t len, uint8_t out[PEER_CHUNK_BYTES]);
+	void *ctx;
+};
+
 /* Shared by all replies of a node. */
 struct peer_service {
 	struct peer_handler handler;
+	const struct peer_query_handler *_Atomic queries; /* NULL while the node starts */
 	struct workqueue workers;
 	atomic_size_t buffered;          /* bytes of chunks that were read and not sent yet */
 	atomic_uint readers;             /* connections with a reply in progress */

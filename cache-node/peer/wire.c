@@ -7,8 +7,10 @@
 #include "common/base/bytes.h"
 
 #define FIXED_BYTES 73u /* before the bytes of the validator */
+#define TRACE_BYTES 24u
 
-_Static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY_MAX + 2 <= PEER_REQUEST_MAX,
+_Static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY_MAX + 2 + TRACE_BYTES <=
+		       PEER_REQUEST_MAX,
 	       "the longest request fits");
 
 size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUEST_MAX])
@@ -16,6 +18,12 @@ size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUES
 	out[0] = (uint8_t)q->kind;
 	if (q->kind == PEER_USAGE)
 		return 1;
+	if (q->kind == PEER_QUERY) {
+		if (q->query_len >= PEER_REQUEST_MAX)
+			return 0;
+		memcpy(out + 1, q->query, q->query_len);
+		return 1 + q->query_len;
+	}
 	size_t name_len = strlen(q->dataset), key_len = strlen(q->key);
 	if (name_len > PEER_DATASET_MAX || key_len > SOURCE_KEY_MAX)
 		return 0;
@@ -31,6 +39,10 @@ size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUES
 	uint8_t *at = mempcpy(out + FIXED_BYTES, q->validator.bytes, q->validator.len);
 	at = mempcpy(at, q->dataset, name_len + 1);
 	at = mempcpy(at, q->key, key_len + 1);
+	if (q->trace.state == TRACE_SAMPLED) {
+		at = mempcpy(at, q->trace.trace_id, sizeof q->trace.trace_id);
+		at = mempcpy(at, q->trace.span_id, sizeof q->trace.span_id);
+	}
 	return (size_t)(at - out);
 }
 
@@ -64,6 +76,10 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 	*ret = (struct peer_request){.kind = PEER_USAGE};
 	if (len == 1 && bytes[0] == PEER_USAGE)
 		return 0;
+	if (len && len <= PEER_REQUEST_MAX && bytes[0] == PEER_QUERY) {
+		*ret = (struct peer_request){.kind = PEER_QUERY, .query = bytes + 1, .query_len = len - 1};
+		return 0;
+	}
 	if (len < FIXED_BYTES || bytes[0] < PEER_READ || bytes[0] > PEER_PULL)
 		return -EBADMSG;
 	*ret = (struct peer_request){.kind = bytes[0],
@@ -83,6 +99,12 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 	const uint8_t *at = bytes + FIXED_BYTES + v->len, *end = bytes + len;
 	ret->dataset = take_string(&at, end, PEER_DATASET_MAX);
 	ret->key = take_string(&at, end, SOURCE_KEY_MAX);
+	if (end - at == TRACE_BYTES) {
+		memcpy(ret->trace.trace_id, at, sizeof ret->trace.trace_id);
+		memcpy(ret->trace.span_id, at + sizeof ret->trace.trace_id, sizeof ret->trace.span_id);
+		ret->trace.state = TRACE_SAMPLED;
+		at = end;
+	}
 	return ret->dataset && ret->key && at == end && !leaves_prefix(ret->key) && range_is_valid(ret)
 		       ? 0
 		       : -EBADMSG;

@@ -7,6 +7,7 @@
 #include <errno.h>
 
 #include "cache-node/cache/cache.h"
+#include "common/base/trace_context.h"
 
 #define PEER_VERSION         1u
 #define PEER_HELLO_BYTES     8u /* version and flags */
@@ -14,7 +15,7 @@
 #define PEER_CALL_BYTES      8u /* the call number, with which every frame but the greeting starts */
 #define PEER_CHUNK_BYTES     (256u << 10) /* the most data in one frame */
 #define PEER_DATASET_MAX     320u         /* bytes of a dataset's name */
-#define PEER_REQUEST_MAX     4608u        /* bytes of an encoded request */
+#define PEER_REQUEST_MAX     4672u        /* bytes of an encoded request */
 
 enum peer_frame { PEER_HELLO = 1, PEER_REQUEST, PEER_DATA, PEER_END, PEER_CANCEL };
 
@@ -22,7 +23,8 @@ enum peer_kind {
 	PEER_READ = 1,    /* send a range, fetching it if necessary */
 	PEER_READ_CACHED, /* send a range if its stripe is cached */
 	PEER_PULL,        /* cache the stripe that contains the range; `node` has it */
-	PEER_USAGE        /* report what is cached of each dataset */
+	PEER_USAGE,       /* report what is cached of each dataset */
+	PEER_QUERY        /* answer `query` in one chunk */
 };
 
 enum peer_result {
@@ -36,7 +38,7 @@ enum peer_result {
 	PEER_UNREACHABLE /* never sent: there is no connection */
 };
 
-/* PEER_USAGE has only the kind. */
+/* PEER_USAGE has only the kind, and PEER_QUERY only the query. */
 struct peer_request {
 	enum peer_kind kind;
 	const char *dataset, *key; /* borrowed */
@@ -48,6 +50,9 @@ struct peer_request {
 	uint64_t offset;     /* in the file; the range is not empty and lies within one stripe */
 	uint32_t length;
 	uint64_t node; /* READ: id of a node that did not respond, or 0. PULL: id of the sender */
+	struct trace_context trace; /* sent only if it is sampled */
+	const uint8_t *query;       /* borrowed */
+	size_t query_len;
 };
 
 /* Returns the length; 0 if a name is too long. */

@@ -9,6 +9,7 @@
 #include "cache-node/datasets/placement.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/trace/exporter.h"
 
 #define LABEL "program=\"larder-node\""
 
@@ -154,7 +155,7 @@ static void put_cache(struct page *p, struct cache *cache)
 		    "Blocks that failed their checksum and were dropped.", s.corrupt_blocks);
 	page_single(p, "scrubbed_objects_total", "counter", "Objects read and verified on their tiers.",
 		    s.scrubbed);
-	page_single(p, "scrubbed_bytes_total", "counter", "Physical bytes moved into this tier from another.",
+	page_single(p, "scrubbed_bytes_total", "counter", "Physical bytes of the objects that were verified.",
 		    s.scrubbed_bytes);
 	page_single(p, "passed_by_bytes_total", "counter", "Bytes that bypassed the cache.",
 		    s.passed_by_bytes);
@@ -219,12 +220,26 @@ static void dataset_rows(struct page *p, const struct rows *rows, const char *na
 	}
 }
 
+static void put_dataset_reads(struct page *p, const struct rows *rows)
+{
+	dataset_rows(p, rows, "dataset_read_bytes_total", "counter",
+		     "Bytes that applications read; a passthrough open counts the whole file.",
+		     offsetof(Larder__V1__DatasetStatus, read_bytes));
+	dataset_rows(p, rows, "dataset_load_bytes_total", "counter",
+		     "Bytes that loads fetched; part of dataset_source_bytes_total.",
+		     offsetof(Larder__V1__DatasetStatus, load_bytes));
+	dataset_rows(p, rows, "dataset_read_errors_total", "counter",
+		     "Reads from the dataset's sources that failed.",
+		     offsetof(Larder__V1__DatasetStatus, read_errors));
+}
+
 static void put_datasets(struct page *p, struct datasets *datasets)
 {
 	struct rows rows = {0};
 
 	datasets_refresh_usage(datasets, NS_PER_S);
 	datasets_each(datasets, collect, &rows);
+	put_dataset_reads(p, &rows);
 	dataset_rows(p, &rows, "dataset_version", "gauge",
 		     "Latest version of the dataset; 0 if there is none yet.",
 		     offsetof(Larder__V1__DatasetStatus, version));
@@ -407,6 +422,10 @@ void metrics_fill(void *config, struct page *p)
 	put_quotas(p, c->datasets);
 	put_jobs(p, c->jobs);
 	put_mounts(p, c->mounts, c->memory);
+	page_single(p, "spans_exported_total", "counter", "Spans that the trace collector accepted.",
+		    exporter_stats().exported);
+	page_single(p, "spans_dropped_total", "counter", "Spans lost to a full queue or a failing collector.",
+		    exporter_stats().dropped);
 	page_single(p, "peer_sent_bytes_total", "counter", "Bytes sent to other nodes.",
 		    peers_sent_bytes(c->peers));
 	page_single(p, "peer_failovers_total", "counter", "Reads that an owner did not serve.",

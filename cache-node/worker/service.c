@@ -8,12 +8,14 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/fuse/nodes.h"
+#include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/capability/capability.h"
 #include "common/rpc/tasks.h"
+#include "common/trace/trace.h"
 
 #define TASKS_MAX       64
 #define ADMIT_QUIET_NS  (2 * NS_PER_S)       /* that a pod waits for a version before the stores are asked */
@@ -233,7 +235,11 @@ static void run_publish(struct rpc_task *t)
 	CLEANUP(datasets_unref) struct node_dataset *d = may ? find(service_of(t), q->dataset, &err) : NULL;
 	CLEANUP(manifest_free) struct manifest *m = NULL;
 	struct manifest_stats stats;
+	struct span *span = span_start("publish", SPAN_SERVER, trace_current);
 
+	TRACE_SCOPE(span_context(span));
+	span_text(span, "larder.dataset", may ? full : NULL);
+	span_text(span, "larder.target", q->target);
 	int r = !d              ? err.code
 		: q->wait_ready ? node_dataset_wait(d, clock_mono_ns() + PUBLISH_WAIT_NS, call_is_gone,
 						    t->call, &head, &err)
@@ -244,6 +250,7 @@ static void run_publish(struct rpc_task *t)
 	if (!r)
 		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
 				   &(struct mounts_permit){admit, t, q->profile, q->gid}, &err);
+	span_end(span, r, &err);
 	if (r) {
 		rpc_finish(t->call, r, &err);
 		return;
@@ -514,6 +521,16 @@ static void drain(void *ctx, struct rpc_call *call, const ProtobufCMessage *requ
 	spawn(ctx, call, request, run_drain);
 }
 
+static void run_console(struct rpc_task *t)
+{
+	console_answer(service_of(t)->config.console, t->call, t->request);
+}
+
+static void console(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_console);
+}
+
 /* ---- the service ---- */
 
 #define METHOD(name, in, out, is_stream, handler)                                                      \
@@ -536,6 +553,8 @@ static const struct rpc_method methods[] = {
 	METHOD("Run", job_spec, job_progress, true, run),
 	METHOD("Jobs", job_request, jobs_reply, false, jobs),
 	METHOD("CancelJob", job_request, job, false, cancel_job),
+	METHOD("Overview", empty, document, false, console),
+	METHOD("Browse", browse_request, document, false, console),
 	METHOD("Drain", drain_request, drain_reply, false, drain),
 };
 

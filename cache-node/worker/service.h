@@ -16,6 +16,7 @@ struct service;
 struct service_config {
 	struct status_sources parts;
 	struct member *member;
+	struct console *console;
 };
 
 /* Starts serving on the node's addresses. 0, -EADDRINUSE and the like with words. */

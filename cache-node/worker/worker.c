@@ -22,6 +22,7 @@
 #include "cache-node/peer/peers.h"
 #include "cache-node/supervisor/control.h"
 #include "cache-node/supervisor/node_memory.h"
+#include "cache-node/worker/console.h"
 #include "cache-node/worker/metrics.h"
 #include "cache-node/worker/mounts.h"
 #include "cache-node/worker/service.h"
@@ -30,6 +31,8 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/rpc/rpc.h"
+#include "common/trace/exporter.h"
+#include "common/trace/trace.h"
 
 #define GRACE_NS \
 	(300 * NS_PER_MS) /* an idle client closes its connection late; calls that matter are short */
@@ -54,6 +57,7 @@ struct worker {
 	struct status_sources parts;
 	struct metrics_config figures;
 	struct monitor *monitor;
+	struct console console;
 };
 
 static void on_sealed(void *ctx, const struct hash256 *id)
@@ -310,9 +314,10 @@ static int start_gateway(struct worker *w, struct err *err)
 
 static int start_service(struct worker *w, struct err *err)
 {
-	struct service_config c = {.parts = w->parts, .member = w->member};
+	struct service_config c = {.parts = w->parts, .member = w->member, .console = &w->console};
 	int r;
 
+	console_init(&w->console, &w->parts, w->member, w->peers);
 	for (int tries = 0;
 	     (r = service_new(&c, &w->service, err)) == -EADDRINUSE && w->start->died_ns && tries < 100;
 	     tries++)
@@ -351,6 +356,7 @@ static void stop(struct worker *w)
 	(void)monitor_free(w->monitor);
 	(void)service_free(w->service, GRACE_NS);
 	cache_write_notes(w->cache);
+	exporter_flush(mounts ? 0 : GRACE_NS); /* readers wait for the successor */
 }
 
 int worker_main(const struct worker_start *start)
@@ -361,6 +367,7 @@ int worker_main(const struct worker_start *start)
 	int signal_number;
 
 	rpc_init();
+	trace_setup("larder-node", start->config->cache.peers);
 	control_init(&w->control, start->control_fd);
 	int r = start_core(w, &err);
 	if (!r)

@@ -8,12 +8,16 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/escape.h"
+#include "common/base/trace_context.h"
 
 static const char *log_program = "larder"; /* set once in main, before threads */
 static enum log_level log_least = LOG_INFO;
 static bool log_json;
+
+_Thread_local struct trace_context trace_current;
 
 struct line {
 	char text[4096];
@@ -134,6 +138,18 @@ static void put_head(struct line *l, enum log_level level, const char *event)
 	put_quoted(l, event);
 }
 
+static void put_trace(struct line *l)
+{
+	char hex[2 * sizeof trace_current.trace_id + 1];
+
+	if (trace_current.state == TRACE_NONE || !get_le64(trace_current.span_id))
+		return;
+	hex_encode(trace_current.trace_id, sizeof trace_current.trace_id, hex);
+	put_field(l, &(struct log_field){.key = "trace_id", .str = hex});
+	hex_encode(trace_current.span_id, sizeof trace_current.span_id, hex);
+	put_field(l, &(struct log_field){.key = "span_id", .str = hex});
+}
+
 void log_write(enum log_level level, const char *event, ...)
 {
 	struct line l = {.len = 0};
@@ -147,6 +163,7 @@ void log_write(enum log_level level, const char *event, ...)
 	for (const struct log_field *f; (f = va_arg(args, const struct log_field *));)
 		put_field(&l, f);
 	va_end(args);
+	put_trace(&l);
 	if (log_json)
 		put(&l, '}');
 	l.text[l.len++] = '\n';

@@ -8,6 +8,7 @@
 #include "cache-node/cache/fill/reservation.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/sampler.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
@@ -34,6 +35,7 @@ struct op {
 	bool over;                        /* scheduler.lock: the source is done with it */
 	bool of_job;                      /* nobody is about to read it; set for good */
 	uint32_t party;                   /* that its bytes are counted to (fair.h) */
+	struct span *trace;
 	struct plan_span span;
 	uint64_t at, end;             /* object.lock: bytes before @at were delivered */
 	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */
@@ -331,6 +333,8 @@ static void op_filled(void *ctx, size_t len)
 	if (!op->route.remote) {
 		(void)atomic_fetch_add(&o->cache->counters.fetched_bytes, len);
 		(void)atomic_fetch_add(&o->cache->datasets[o->dataset].source_bytes, len);
+		if (op->of_job)
+			(void)atomic_fetch_add(&o->cache->datasets[o->dataset].load_bytes, len);
 	}
 	(void)pthread_mutex_lock(&o->lock);
 	s->filled += (uint32_t)len;
@@ -417,6 +421,17 @@ static bool continue_from_source(const struct op *op, struct list *launch)
 	return next != NULL;
 }
 
+/* Where the bytes came from is known only at the end: a fetch that no peer takes goes to the store. */
+static void op_report(struct op *op, int status, const struct err *err)
+{
+	if (op->route.remote && status >= 0)
+		sampler_record(op->object, 0, 0, SIZING_FROM_PEER);
+	if (op->route.remote)
+		span_rename(op->trace, "peer fetch");
+	span_number(op->trace, "larder.first_byte_us", (uint64_t)op->first_ns / 1000);
+	span_end(op->trace, status == -EREMOTE ? 0 : status, err);
+}
+
 static void op_done(void *ctx, int status, const struct err *err)
 {
 	struct op *op = ctx;
@@ -426,6 +441,7 @@ static void op_done(void *ctx, int status, const struct err *err)
 	list_init(&launch);
 	int64_t took_ns = clock_mono_ns() - op->started_ns;
 
+	op_report(op, status, err);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	list_remove(&op->buffer_wait);
 	op->handle = NULL; /* from here on nobody cancels or resumes it */
@@ -478,6 +494,36 @@ static uint32_t party_of(const struct cache_object *o)
 	return fair_party(o->dataset, !atomic_load(&o->openers) && loads_are_of_jobs(o));
 }
 
+struct span *fetch_trace(const struct cache_object *o, const char *name, enum span_kind kind,
+			 struct trace_context parent, uint64_t offset, uint64_t length)
+{
+	struct span *span = span_start(name, kind, parent);
+
+	if (!span)
+		return NULL;
+	span_text(span, "larder.dataset", o->cache->datasets[o->dataset].name);
+	span_text(span, "larder.key", o->key);
+	span_number(span, "larder.offset", o->base + offset);
+	span_number(span, "larder.bytes", length);
+	return span;
+}
+
+/* A fetch belongs to the trace of a read that waits for it, else to that of the newest read or load. Under object.lock. */
+static struct trace_context op_parent(const struct op *op)
+{
+	const struct span *parent = NULL;
+
+	list_for_each (l, &op->object->loads)
+		parent = LIST_ENTRY(l, struct load, link)->trace;
+	list_for_each (l, &op->object->waits) {
+		const struct wait *w = LIST_ENTRY(l, struct wait, link);
+		parent = w->trace;
+		if (parent && w->cursor < op->end && w->read->offset + w->read->length > op->at)
+			break;
+	}
+	return span_context(parent);
+}
+
 static struct op *op_new(struct cache_object *o, const struct plan_span *span)
 {
 	struct cache *c = o->cache;
@@ -494,6 +540,7 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span)
 	op->at = span_first(span);
 	op->end = MIN(op->at + span->count * SIDECAR_BLOCK_BYTES, o->size);
 	op->launching = true;
+	op->trace = fetch_trace(o, "store fetch", SPAN_CLIENT, op_parent(op), op->at, op->end - op->at);
 	list_init(&op->buffer_wait);
 	list_push_back(&o->ops, &op->link);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
@@ -672,6 +719,7 @@ static void launch_one(struct op *op)
 	request.behind = op->behind;
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	void *remote = NULL;
+	TRACE_SCOPE(span_context(op->trace));
 	if (r == 0 && op->route.remote && op->route.remote->read(&op->route, &request, &remote) != 0)
 		op->route.remote = NULL;
 	if (r == 0 && !remote)

@@ -16,6 +16,7 @@
 #include "cache-node/cache/table/table.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "common/trace/trace.h"
 
 #define PIECES_MAX 6 /* a read of 1 MiB touches at most 5 blocks */
 
@@ -69,6 +70,7 @@ struct wait {
 	uint64_t cursor; /* all before it has arrived */
 	int64_t started_ns;
 	int status;
+	struct span *trace;
 	struct answer answer;
 	struct err err;
 };
@@ -79,9 +81,14 @@ struct load {
 	struct work_item job;
 	struct cache_object *object; /* counted */
 	struct cache_load *load;
+	struct span *trace;
 	int status;
 	struct err err;
 };
+
+/* Starts a span about a range of @o; the caller ends it. */
+struct span *fetch_trace(const struct cache_object *o, const char *name, enum span_kind kind,
+			 struct trace_context parent, uint64_t offset, uint64_t length);
 
 /* Asks the plan what to fetch for the waits, the streams and the loads of @o and puts new ops on @launch. Under object.lock. */
 void fetch_collect(struct cache_object *o, struct list *launch);

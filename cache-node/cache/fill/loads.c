@@ -12,6 +12,7 @@
 #include "cache-node/cache/fill/reservation.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/sampler.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
@@ -144,6 +145,7 @@ int64_t loads_go_on(struct cache *c, int64_t now_ns)
 static void load_reply(struct work_item *job)
 {
 	struct load *l = LIST_ENTRY(job, struct load, job);
+	span_end(l->trace, l->status, &l->err);
 	l->load->done(l->load, l->status, &l->err);
 	(void)cache_put(l->object);
 	(void)mem_free(l);
@@ -207,6 +209,8 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	struct load *l = mem_calloc(1, sizeof *l);
 	(void)cache_ref(o); /* done() may put the caller's last reference */
 	atomic_store(&o->used_ns, clock_wall_ns());
+	if (!load->guess)
+		sampler_record(o, 0, o->size, SIZING_LOAD);
 	if (load->guess && (load->by_opener || !atomic_load(&o->openers)))
 		atomic_store(&o->guessed, true);
 	(void)pthread_mutex_lock(&o->lock);
@@ -217,6 +221,8 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	if (l && plan) {
 		l->object = cache_ref(o);
 		l->load = load;
+		const char *name = load->by_opener ? "open" : load->guess ? "prefetch" : "load";
+		l->trace = fetch_trace(o, name, SPAN_INTERNAL, trace_current, 0, o->size);
 		list_push_back(&o->loads, &l->link);
 		plan_loads(plan, 1);
 		o->bypass = false; /* there may be room again; the first write tells */

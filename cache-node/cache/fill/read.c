@@ -10,6 +10,7 @@
 
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/sampler.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -162,6 +163,7 @@ bool waits_touch(const struct cache_object *o, uint64_t from, uint64_t to)
 
 static struct wait *wait_free(struct wait *w)
 {
+	span_end(w->trace, w->status, &w->err);
 	(void)cache_put(w->object);
 	return mem_free(w);
 }
@@ -173,6 +175,7 @@ static void wait_reply(struct work_item *job)
 	struct wait *w = LIST_ENTRY(job, struct wait, job);
 	struct cache_object *o = w->object;
 	if (w->status) {
+		TRACE_SCOPE(span_context(w->trace)); /* the reader logs the error */
 		w->read->done(w->read, w->status, NULL, 0, &w->err);
 	} else if (!answer_serve(o, w->read, &w->answer, w->started_ns)) {
 		struct list launch;
@@ -311,6 +314,7 @@ static struct wait *wait_new(struct cache_object *o, struct cache_read *r, int64
 	w->object = cache_ref(o);
 	w->read = r;
 	w->started_ns = started_ns;
+	w->trace = fetch_trace(o, "read", SPAN_INTERNAL, trace_current, r->offset, r->length);
 	return w;
 }
 
@@ -322,8 +326,10 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	struct list launch;
 	list_init(&launch);
 	bool failed = false;
+	const struct cache_read range = *r; /* once parked, @r may be answered and freed */
 	(void)pthread_mutex_lock(&o->lock);
 	bool hit = answer_gather(o, r, &a);
+	unsigned flags = (r->for_peer ? SIZING_FOR_PEER : 0u) | (o->streamed ? SIZING_STREAMED : 0u);
 	bool expired = !hit && just_expired(o, now);
 	if (!expired && (!hit || !object_is_sealed(o))) {
 		struct plan *plan = object_plan(o);
@@ -342,7 +348,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	}
 	(void)pthread_mutex_unlock(&o->lock);
 	bool answered = true;
-	(void)atomic_fetch_add(hit ? &c->counters.hit_bytes : &c->counters.miss_bytes, r->length);
+	sampler_record(o, range.offset, range.length, flags);
+	(void)atomic_fetch_add(hit ? &c->counters.hit_bytes : &c->counters.miss_bytes, range.length);
 	if (hit) {
 		if (!r->for_peer)
 			(void)atomic_fetch_add(&c->datasets[o->dataset].local_bytes, r->length);

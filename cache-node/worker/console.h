@@ -1,0 +1,27 @@
+/*
+ * console - answers the Overview and Browse calls for the whole cluster, by asking the other nodes over the peer connections.
+ *
+ * Threads: calls block for up to some seconds, and may run at once.
+ */
+#ifndef CACHE_NODE_WORKER_CONSOLE_H
+#define CACHE_NODE_WORKER_CONSOLE_H
+
+#include "cache-node/peer/peers.h"
+#include "cache-node/worker/node_status.h"
+#include "common/rpc/rpc.h"
+
+struct console {
+	struct status_sources *parts;
+	struct member *member;
+	struct peers *peers; /* NULL: no peer cache */
+	struct peer_query_handler handler;
+};
+
+/* Starts answering other nodes. @c and the other arguments must live as long as the process. */
+void console_init(struct console *c, struct status_sources *parts, struct member *member,
+		  struct peers *peers);
+
+/* Finishes @call, whose @request is a BrowseRequest or, for the overview, Empty. */
+void console_answer(struct console *c, struct rpc_call *call, const ProtobufCMessage *request);
+
+#endif

@@ -1,0 +1,313 @@
+#include "cache-node/worker/overview.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+
+#define PROBLEMS_MAX 100
+#define JOBS_MAX     200
+#define RECENT_MS    (UINT64_C(15) * 60 * 1000) /* for which a finished job is shown */
+#define NAME_BYTES   128
+
+static cJSON *member_of(cJSON *object, const char *name)
+{
+	return cJSON_GetObjectItemCaseSensitive(object, name);
+}
+
+/* Returns @item, or NULL. */
+static cJSON *put(struct overview *o, cJSON *parent, const char *name, cJSON *item)
+{
+	bool added = json_put(parent, name, item);
+
+	o->failed |= !added;
+	return added ? item : NULL;
+}
+
+static cJSON *append(struct overview *o, const char *list, cJSON *item)
+{
+	return put(o, member_of(o->json, list), NULL, item);
+}
+
+static cJSON *find(struct overview *o, const char *list, const char *name)
+{
+	for (cJSON *item = cJSON_GetArrayItem(member_of(o->json, list), 0); item; item = item->next)
+		if (strcmp(json_string(item->child), name) == 0) /* the name is the first member */
+			return item;
+	return NULL;
+}
+
+static void add_to(struct overview *o, cJSON *object, const char *name, uint64_t amount)
+{
+	cJSON *sum = member_of(object, name);
+
+	if (sum)
+		(void)cJSON_SetNumberHelper(sum, sum->valuedouble + (double)amount);
+	else
+		(void)put(o, object, name, cJSON_CreateNumber((double)amount));
+}
+
+static uint64_t to_ms(int64_t ns)
+{
+	return ns > 0 ? (uint64_t)(ns / NS_PER_MS) : 0;
+}
+
+static const char *enum_name(const ProtobufCEnumDescriptor *type, unsigned value)
+{
+	const ProtobufCEnumValue *known = protobuf_c_enum_descriptor_get_value(type, (int)value);
+
+	return known ? known->name : "UNKNOWN";
+}
+
+/* ---- problems ---- */
+
+struct origin {
+	const char *dataset, *node; /* "": none */
+};
+
+static const char *remedy_for(int code)
+{
+	switch (code) {
+	case -EACCES:
+	case -EPERM:
+		return "Check the credentials of the source, and the store's access policy.";
+	case -ESTALE:
+		return "The object changed in the store. Sync the dataset and reopen the file; if a version is pinned, pin a newer one.";
+	case -ENOENT:
+		return "Check the bucket, prefix or path in the Dataset, and then sync it.";
+	case -ETIMEDOUT:
+	case -ERR_UNREACHABLE:
+		return "Check the store's health, and the endpoint, DNS, proxy and network policies on this node.";
+	default:
+		return "Test the source with larder doctor -f FILE, and read this node's log.";
+	}
+}
+
+/* The same message about a dataset is listed once, whichever nodes report it. */
+static void add_problem(struct overview *o, struct origin from, int64_t time_ns, const char *message,
+			const char *remedy)
+{
+	size_t count = 0;
+
+	json_for_each (known, member_of(o->json, "problems"))
+		if (++count == PROBLEMS_MAX || (from.dataset[0] && json_is(known, "dataset", from.dataset) &&
+						json_is(known, "message", message)))
+			return;
+	(void)append(o, "problems",
+		     json_make("{'dataset':$s,'node':$s,'time_ms':$u,'message':$s,'remedy':$s}", from.dataset,
+			       from.node, to_ms(time_ns), message, remedy));
+}
+
+static bool repeats_read_error(const Larder__V1__DatasetStatus *s, size_t warning)
+{
+	for (size_t i = 0; i < s->n_failing; i++)
+		if (strstr(s->warnings[warning], s->failing[i]->message))
+			return true;
+	return warning < 64 && s->history_warnings >> warning & 1;
+}
+
+static void add_dataset_problems(struct overview *o, struct origin from, const Larder__V1__DatasetStatus *s)
+{
+	char text[1024];
+
+	if (s->message[0])
+		add_problem(o, from, 0, s->message, s->code ? remedy_for(s->code) : "");
+	for (size_t i = 0; i < s->n_failing; i++) {
+		const Larder__V1__ReadError *e = s->failing[i];
+		(void)snprintf(text, sizeof text, "cannot read %s: %s", e->key, e->message);
+		add_problem(o, from, e->time_ns, text, remedy_for(e->code));
+	}
+	for (size_t i = 0; i < s->n_warnings; i++) /* warnings name their own remedy */
+		if (!repeats_read_error(s, i))
+			add_problem(o, from, 0, s->warnings[i], "");
+}
+
+void overview_add_masters_error(struct overview *o, const char *node, const char *message)
+{
+	add_problem(o, (struct origin){"", node}, 0, message,
+		    "Cached reads go on, but nothing syncs. Run larder master status, and check port 7070.");
+}
+
+/* ---- datasets ---- */
+
+static void add_traffic(struct overview *o, cJSON *to, const Larder__V1__DatasetStatus *s)
+{
+	add_to(o, to, "read_bytes", s->read_bytes);
+	add_to(o, to, "estimated_bytes", s->passthrough_bytes);
+	add_to(o, to, "peer_bytes", s->peer_bytes);
+	add_to(o, to, "store_bytes", s->source_bytes);
+	add_to(o, to, "load_bytes", s->load_bytes);
+}
+
+static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__WriteStatus *w)
+{
+	const struct origin from = {json_text(dataset, "name"), ""};
+
+	(void)put(o, dataset, "uploads",
+		  json_make("{'bytes':$u,'changes':$u,'oldest_ms':$u,'conflicts':$u}", w->pending_bytes,
+			    w->pending_changes, to_ms(w->oldest_pending_ns), w->conflicts));
+	if (w->last_error[0])
+		add_problem(
+			o, from, 0, w->last_error,
+			"Uploads are retried. Check that the store is reachable, and that the credentials may write.");
+}
+
+void overview_init(struct overview *o, const Larder__V1__StatusReply *status, int64_t now_ns)
+{
+	const Larder__V1__DatasetStatus idle = LARDER__V1__DATASET_STATUS__INIT;
+	char name[NAME_BYTES];
+
+	*o = (struct overview){
+		.json = json_make(
+			"{'time_ms':$u,'datasets':[],'nodes':[],'masters':[],'jobs':[],'problems':[]}",
+			to_ms(now_ns))};
+	for (size_t i = 0; i < status->n_datasets; i++) {
+		const Larder__V1__DatasetStatus *s = status->datasets[i];
+		(void)snprintf(name, sizeof name, "%s/%s", s->namespace_, s->name);
+		cJSON *dataset =
+			append(o, "datasets",
+			       json_make("{'name':$s,'phase':$s,'version':$u,'space_bytes':0}", name,
+					 enum_name(&larder__v1__dataset_status__phase__descriptor, s->phase),
+					 s->shown_version));
+		if (!s->on_demand) {
+			add_to(o, dataset, "files", s->files);
+			add_to(o, dataset, "bytes", s->shown_bytes);
+			add_to(o, dataset, "cached_percent", s->cached_percent);
+		}
+		add_traffic(o, dataset, &idle);
+		if (s->write)
+			add_write(o, dataset, s->write);
+	}
+}
+
+static void add_datasets(struct overview *o, cJSON *node, const Larder__V1__PeerReport *report)
+{
+	static const char *const sample[] = {"read", "half", "current", "double", "quadruple"};
+	char name[NAME_BYTES];
+
+	for (size_t i = 0; i < report->status->n_datasets; i++) {
+		const Larder__V1__DatasetStatus *s = report->status->datasets[i];
+		(void)snprintf(name, sizeof name, "%s/%s", s->namespace_, s->name);
+		cJSON *dataset = find(o, "datasets", name);
+		if (!dataset)
+			continue;
+		add_traffic(o, dataset, s);
+		add_traffic(o, node, s);
+		add_to(o, dataset, "space_bytes", s->charged_bytes);
+		add_dataset_problems(o, (struct origin){name, json_text(node, "name")}, s);
+		if (!member_of(dataset, "sample"))
+			(void)put(o, dataset, "sample", cJSON_CreateObject());
+		for (size_t k = 0; k < LENGTH(sample) && (i + 1) * LENGTH(sample) <= report->n_sizing; k++)
+			add_to(o, member_of(dataset, "sample"), sample[k],
+			       report->sizing[i * LENGTH(sample) + k]);
+	}
+}
+
+/* ---- jobs, nodes and masters ---- */
+
+static void add_job(struct overview *o, const char *node, const Larder__V1__Job *job)
+{
+	const Larder__V1__JobProgress *p = job->progress;
+	int shown = cJSON_GetArraySize(member_of(o->json, "jobs"));
+	char dataset[NAME_BYTES] = "";
+
+	if (!job->spec || !p || shown >= (job->ended_ns ? JOBS_MAX / 2 : JOBS_MAX) ||
+	    (job->ended_ns && to_ms(job->ended_ns) + RECENT_MS < json_number(o->json, "time_ms")))
+		return;
+	if (job->spec->dataset[0])
+		(void)snprintf(dataset, sizeof dataset, "%s/%s", job->spec->namespace_, job->spec->dataset);
+	(void)append(
+		o, "jobs",
+		json_make(
+			"{'id':$s,'dataset':$s,'node':$s,'kind':$s,'state':$s,'time_ms':$u,'bytes':$u,'bytes_done':$u,"
+			"'files':$u,'files_done':$u,'files_failed':$u}",
+			job->spec->id, dataset, node,
+			enum_name(&larder__v1__job_spec__kind__descriptor, job->spec->kind),
+			enum_name(&larder__v1__job_progress__state__descriptor, p->state),
+			to_ms(job->started_ns), p->bytes_total, p->bytes_done, p->objects_total,
+			p->objects_done, p->objects_failed));
+	if (p->state == LARDER__V1__JOB_PROGRESS__STATE__FAILED || p->objects_failed)
+		add_problem(o, (struct origin){dataset, node}, job->ended_ns,
+			    p->message[0] ? p->message : "a job failed for some files",
+			    "Run larder jobs ID on that node to see the files and their errors.");
+}
+
+static cJSON *add_node(struct overview *o, const char *name, const char *state)
+{
+	return append(o, "nodes", json_make("{'name':$s,'state':$s,'tiers':[]}", name, state));
+}
+
+static void add_tier(struct overview *o, cJSON *node, const Larder__V1__TierStatus *t)
+{
+	char text[1024];
+
+	(void)put(o, member_of(node, "tiers"), NULL,
+		  json_make("{'name':$s,'kind':$s,'state':$s,'used_bytes':$u,'bytes':$u,'evicted':$u}",
+			    t->name, t->kind,
+			    t->failed      ? "FAILED"
+			    : t->read_only ? "READ_ONLY"
+					   : "READY",
+			    t->bytes_used, t->bytes_max, t->evicted));
+	if (!t->error[0])
+		return;
+	(void)snprintf(text, sizeof text, "cache tier %s: %s", t->name, t->error);
+	add_problem(o, (struct origin){"", json_text(node, "name")}, t->since_ns, text,
+		    "Reads continue. Check dmesg, and replace the disk if it has failed.");
+}
+
+void overview_add_report(void *overview, const char *name, const Larder__V1__PeerReport *report)
+{
+	const Larder__V1__StatusReply *s =
+		report && report->status && report->status->node ? report->status : NULL;
+	struct overview *o = overview;
+	cJSON *node = add_node(o, name, s ? "READY" : "UNREACHABLE");
+
+	if (!s) {
+		add_problem(o, (struct origin){"", name}, 0,
+			    "the node sent no report, so its traffic is not counted",
+			    "Check that the node runs, and that port 7071 is open between nodes.");
+		return;
+	}
+	o->epoch += (uint32_t)s->node->started_ns;
+	(void)put(o, node, "version", json_make("$s", s->node->version));
+	add_to(o, node, "started_ms", to_ms(s->node->started_ns));
+	for (size_t i = 0; i < s->n_tiers; i++)
+		add_tier(o, node, s->tiers[i]);
+	if (s->node->masters[0])
+		overview_add_masters_error(o, name, s->node->masters);
+	add_datasets(o, node, report);
+	for (size_t i = 0; report->jobs && i < report->jobs->n_jobs; i++)
+		add_job(o, name, report->jobs->jobs[i]);
+}
+
+void overview_add_member(struct overview *o, const Larder__V1__ClusterNode *member)
+{
+	cJSON *node = find(o, "nodes", member->name);
+
+	if (!node)
+		(void)add_node(o, member->name, member->live ? "NOT_A_PEER" : "DOWN");
+	else if (member->info && member->info->draining && json_is(node, "state", "READY"))
+		(void)put(o, node, "state", cJSON_CreateString("DRAINING"));
+}
+
+void overview_add_masters(struct overview *o, const Larder__V1__GroupReply *group)
+{
+	for (size_t i = 0; i < group->n_members; i++) {
+		const Larder__V1__Member *m = group->members[i];
+		const char *role = m->id == group->leader ? "LEADER" : m->learner ? "LEARNER" : "FOLLOWER";
+		(void)append(o, "masters",
+			     json_make("{'id':$u,'address':$s,'state':$s}", m->id, m->address,
+				       m->reached ? role : "UNREACHABLE"));
+	}
+}
+
+cJSON *overview_finish(struct overview *o)
+{
+	add_to(o, o->json, "epoch", o->epoch);
+	if (!o->failed)
+		return o->json;
+	cJSON_Delete(o->json);
+	return NULL;
+}
