@@ -68,4 +68,5 @@ include mk/rules.mk
 include mk/targets.mk
 include mk/tests.mk
 include mk/engines.mk
+include mk/observe.mk
 include mk/portable.mk

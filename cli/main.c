@@ -5,10 +5,11 @@
 #include <string.h>
 
 #include "cli/commands.h"
+#include "cli/commands/console.h"
 #include "cli/up/up_options.h"
 #include "common/base/nearest.h"
 
-#define COMMANDS_MAX 24
+#define COMMANDS_MAX 32
 
 /* The table that dispatch, help and "did you mean" are made from. Returns how many there are. */
 static size_t commands(struct command ret[COMMANDS_MAX])
@@ -21,8 +22,11 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 DOWN_OPTIONS},
 		{"status", "[DATASET]", "show datasets, cache tiers, mounts and node health", status_command,
 		 status_option_specs, STATUS_OPTIONS},
+		top_command,
+		ui_command,
 		{"ls", "DATASET[:/PATH|GLOB]", "list the files of a dataset", ls_command, common_option_specs,
 		 COMMON_LIST},
+		where_command,
 		{"stat", "DATASET:/PATH", "show details of a file or directory", stat_command,
 		 common_option_specs, COMMON_BASIC},
 		{"cat", "DATASET:/PATH", "print a file", cat_command, common_option_specs, COMMON_BASIC},

@@ -31,38 +31,57 @@
 	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                \
 	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "     \
 	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.") \
+	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                    \
+	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "  \
+	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status.")      \
+	X(ui, "", 0, 0, "serve the web console on this machine",                                             \
+	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "  \
+	  "your permissions.")                                                                               \
+	X(bundle, "", 0, 0, "collect a support archive",                                                     \
+	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "       \
+	  "Secrets, and removes environment values and credentials in URLs.")                                \
 	X(doctor, "", 0, 0, "diagnose the installation and suggest fixes",                                   \
 	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "    \
 	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "     \
 	  "permission for are reported as skipped.")
 
 /* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help) */
-#define PLUGIN_OPTIONS(X)                                                                                   \
-	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on the node") \
-	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                           \
-	X(LIST, 0, "list", "FILE", "load evict", "files",                                                   \
-	  "read paths from FILE, one per line; - is standard input")                                        \
-	X(BANDWIDTH, 0, "bandwidth", "SIZE", "load", "",                                                    \
-	  "maximum bytes per second, like 200Mi (default: no limit)")                                       \
-	X(NODE_SELECTOR, 0, "node-selector", "KEY=VALUE,...", "load evict", "",                             \
-	  "run in full on every node with these labels")                                                    \
-	X(BACKOFF_LIMIT, 0, "backoff-limit", "N", "load evict", "", "number of retries (default: 6)")       \
-	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                      \
-	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")       \
-	X(DETACH, 0, "detach", NULL, "load evict sync", "", "do not wait; print the object's name")         \
-	X(NODE, 0, "node", "NAME", "ls doctor", "cachenodes.larder.dev", "run only on this node")           \
-	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME", "ls doctor", "namespaces",                       \
-	  "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")                \
-	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status doctor", "", "include all namespaces")       \
-	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                            \
-	  "namespace of the datasets (default: the context's)")                                             \
-	X(CONTEXT, 0, "context", "NAME", "", "contexts", "kubeconfig context to use")                       \
-	X(KUBECONFIG, 0, "kubeconfig", "FILE", "", "files", "kubeconfig file to use")                       \
-	X(AS, 0, "as", "USER", "", "", "user to impersonate")                                               \
-	X(AS_GROUP, 0, "as-group", "GROUP", "", "", "group to impersonate (repeatable)")                    \
-	X(REQUEST_TIMEOUT, 0, "request-timeout", "DURATION", "", "", "timeout of each API request")         \
-	X(OUTPUT, 'o', "output", "text|json", "", "forms", "output format (default: text)")                 \
-	X(HELP, 'h', "help", NULL, "", "", "show help")                                                     \
+#define PLUGIN_OPTIONS(X)                                                                                    \
+	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on the node")  \
+	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                            \
+	X(LIST, 0, "list", "FILE", "load evict", "files",                                                    \
+	  "read paths from FILE, one per line; - is standard input")                                         \
+	X(BANDWIDTH, 0, "bandwidth", "SIZE", "load", "",                                                     \
+	  "maximum bytes per second, like 200Mi (default: no limit)")                                        \
+	X(NODE_SELECTOR, 0, "node-selector", "KEY=VALUE,...", "load evict", "",                              \
+	  "run in full on every node with these labels")                                                     \
+	X(BACKOFF_LIMIT, 0, "backoff-limit", "N", "load evict", "", "number of retries (default: 6)")        \
+	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                       \
+	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")        \
+	X(DETACH, 0, "detach", NULL, "load evict sync", "", "do not wait; print the object's name")          \
+	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                \
+	X(UPDATES, 0, "count", "N", "top", "",                                                               \
+	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                          \
+	X(LISTEN, 0, "listen", "ADDR:PORT", "ui", "", "address to serve on (default: 127.0.0.1:7080)")       \
+	X(KEYS, 0, "keys", "FILE", "ui", "files", "access keys to log in with; required beyond loopback")    \
+	X(TLS_CERT, 0, "tls-cert", "FILE", "ui", "files", "serve HTTPS with this certificate")               \
+	X(TLS_KEY, 0, "tls-key", "FILE", "ui", "files", "private key of that certificate")                   \
+	X(FILE, 0, "file", "FILE", "bundle", "files",                                                        \
+	  "archive to create (default: larder-bundle-TIME.tar.gz)")                                          \
+	X(NODE, 0, "node", "NAME", "ls top ui bundle doctor", "cachenodes.larder.dev",                       \
+	  "run only on this node")                                                                           \
+	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME", "ls top ui bundle doctor", "namespaces",          \
+	  "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")                 \
+	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \
+	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                             \
+	  "namespace of the datasets (default: the context's)")                                              \
+	X(CONTEXT, 0, "context", "NAME", "", "contexts", "kubeconfig context to use")                        \
+	X(KUBECONFIG, 0, "kubeconfig", "FILE", "", "files", "kubeconfig file to use")                        \
+	X(AS, 0, "as", "USER", "", "", "user to impersonate")                                                \
+	X(AS_GROUP, 0, "as-group", "GROUP", "", "", "group to impersonate (repeatable)")                     \
+	X(REQUEST_TIMEOUT, 0, "request-timeout", "DURATION", "", "", "timeout of each API request")          \
+	X(OUTPUT, 'o', "output", "text|json", "", "forms", "output format (default: text)")                  \
+	X(HELP, 'h', "help", NULL, "", "", "show help")                                                      \
 	X(VERSION, 0, "version", NULL, "", "", "show the version")
 
 /* X(exit status, meaning): those of cli/commands.h. */
@@ -70,6 +89,6 @@
 	X(0, "Success. For doctor: no check failed, though some may have warned or been skipped.") \
 	X(1, "The command, a load, an eviction, a sync or a doctor check failed.")                 \
 	X(2, "Invalid command line.")                                                              \
-	X(3, "A load or eviction failed for some files and succeeded for others.")
+	X(3, "A load or eviction failed for some files and succeeded for others, or a bundle is incomplete.")
 
 #endif

@@ -98,6 +98,8 @@ static int begin(struct up *u, struct err *err)
 		r = up_prepare(u, err);
 	if (!r)
 		r = up_read_datasets(u, err);
+	if (!r)
+		r = up_ui_prepare(u, err);
 	if (!r && u->o->nodes)
 		r = up_plan_members(u, err);
 	if (r)
@@ -114,6 +116,7 @@ static int begin(struct up *u, struct err *err)
 
 static void undo(struct up *u, bool lazy)
 {
+	up_ui_stop(u);
 	up_unmount_all(u, lazy);
 	up_stop_members(u, lazy);
 	up_stop(u);
@@ -181,10 +184,11 @@ static void supervise(struct up *u, int ready_fd)
 		(void)fflush(stdout);
 	}
 	while (!u->stops) {
+		up_ui_supervise(u);
 		(void)!up_turn(u,
-			       u->restore                         ? RESTORE_MS
-			       : up_cache_option(u->o, OPTION_S3) ? 1000
-								  : -1,
+			       u->restore                                     ? RESTORE_MS
+			       : u->o->ui || up_cache_option(u->o, OPTION_S3) ? 1000
+									      : -1,
 			       NULL); /* it tells by u->stops */
 		up_s3_refresh(u);
 		up_hear(u);

@@ -59,6 +59,11 @@ struct up {
 		char path[PATH_MAX]; /* the user's file, which is watched; "": none is */
 		struct hash256 hash; /* of the node's copy */
 	} s3_files[4];
+	struct {
+		struct child child; /* without a name: there is no console */
+		int listen_fd;
+		struct hash256 hashes[UP_UI_FILES]; /* of its copies of the files */
+	} ui;
 	int root_fd, run_fd, lock_fd, proc_fd, signal_fd,
 		log_fd;    /* -1: not open; log_fd: of a daemon's programs */
 	bool made_run;     /* the folder below /run/larder is ours to remove */
@@ -215,5 +220,14 @@ MUST_CHECK int up_s3_prepare(struct up *u, struct err *err);
 
 /* Updates that copy if the file changed. */
 void up_s3_refresh(struct up *u);
+
+/* ---- up_ui.c ---- */
+
+/* With --ui: checks the console's options and binds its port. 0 or -errno with a message. */
+MUST_CHECK int up_ui_prepare(struct up *u, struct err *err);
+
+/* The first starts the console, and again when it died or its files changed; the second ends it for good. */
+void up_ui_supervise(struct up *u);
+void up_ui_stop(struct up *u);
 
 #endif

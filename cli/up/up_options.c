@@ -32,6 +32,10 @@ enum {
 	UP_SCRUB_DAYS,
 	UP_NO_TIER,
 	UP_METRICS,
+	UP_UI,
+	UP_UI_KEYS, /* these three in the order of up_options.ui_files */
+	UP_UI_TLS_CERT,
+	UP_UI_TLS_KEY,
 	UP_SECRET,
 	UP_WITHOUT,
 	UP_RUN_AS_ID,
@@ -74,6 +78,10 @@ const struct option_spec up_option_specs[] = {
 	CACHE_OPTION_SPECS,
 	{UP_SCRUB_DAYS, 0, "scrub-days", "N", "verify cached data every N days; 0 disables (default: 7)"},
 	{UP_METRICS, 0, "metrics", "ADDR:PORT", "serve /metrics and /healthz at this address"},
+	{UP_UI, 0, "ui", "ADDR:PORT", "serve the web console at this address"},
+	{UP_UI_KEYS, 0, "ui-keys", "FILE", "access keys to log in to the console; required beyond loopback"},
+	{UP_UI_TLS_CERT, 0, "ui-tls-cert", "FILE", "serve the console by HTTPS with this certificate"},
+	{UP_UI_TLS_KEY, 0, "ui-tls-key", "FILE", "private key of that certificate"},
 	{UP_SECRET, 0, "secret", "NAME=FILE",
 	 "a Secret from a file of KEY=VALUE or KEY=@FILE lines (repeatable)"},
 	{UP_WITHOUT, 0, "without", "LIST", "optimizations to disable, comma-separated:" SWITCH_WORDS},
@@ -344,6 +352,13 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 	case UP_METRICS:
 		o->metrics = value;
 		return 0;
+	case UP_UI:
+		o->ui = value;
+		return 0;
+	case UP_UI_KEYS:
+	case UP_UI_TLS_CERT:
+	case UP_UI_TLS_KEY:
+		return path_absolute(value, o->ui_files[id - UP_UI_KEYS], err);
 	case UP_SECRET:
 		return set_secret(o, value, err);
 	case UP_WITHOUT:

@@ -22,6 +22,7 @@
 #define UP_SECRETS_MAX 64
 #define UP_MASTERS_MAX 5
 #define UP_NODES_MAX   9
+#define UP_UI_FILES    3
 #define UP_RUN_AS      65532u
 
 extern const struct option_spec up_option_specs[];
@@ -59,6 +60,8 @@ struct up_options {
 	uint64_t dram_bytes;    /* 0: no DRAM tier */
 	uint32_t port_base;     /* 0: no TCP; gRPC listens on the next port */
 	const char *metrics;
+	const char *ui;                       /* the console's address; NULL: none */
+	char ui_files[UP_UI_FILES][PATH_MAX]; /* its access keys, certificate and private key; "": none */
 	const char *without;
 	struct up_secret secrets[UP_SECRETS_MAX];
 	size_t secret_count;

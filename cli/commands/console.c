@@ -1,0 +1,245 @@
+#include "cli/commands/console.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/prctl.h>
+
+#include "cli/console/server.h"
+#include "cli/console/top.h"
+#include "cli/node_client.h"
+#include "cli/output/terminal.h"
+#include "common/base/bytes.h"
+#include "common/base/human.h"
+#include "common/base/quantity.h"
+#include "common/message.h"
+
+enum {
+	OPERAND,
+	INSTANCE,
+	OUTPUT,
+	HELP,
+	INTERVAL,
+	COUNT,
+	RAW,
+	LISTEN,
+	KEYS,
+	TLS_CERT,
+	TLS_KEY,
+	LISTEN_FD,
+	AFTER,
+	OPTION_IDS
+};
+
+struct invocation {
+	const char *given[OPTION_IDS]; /* "" for a flag; NULL: not given */
+	bool json;
+	struct dataset_ref where;
+	struct top_options top;
+	struct console_source source;
+};
+
+static int ask(struct rpc_client *c, const char *method, const ProtobufCMessage *request, cJSON **ret,
+	       struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	int r = rpc_unary(c, method, request, &larder__v1__document__descriptor, NODE_CALL_NS, false, &reply,
+			  err);
+
+	if (r)
+		return r;
+	*ret = cJSON_Parse(((const Larder__V1__Document *)(const void *)reply)->json);
+	return *ret ? 0 : err_set(err, -EPROTO, "the node's response is not JSON");
+}
+
+static int node_overview(void *client, cJSON **ret, struct err *err)
+{
+	const Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
+	int r = ask(client, "/larder.v1.Node/Overview", &q.base, ret, err);
+
+	return r == -ERR_UNSUPPORTED ? err_set(err, r, "the node runs an older version; run larder upgrade")
+				     : r;
+}
+
+static int node_browse(void *client, const struct dataset_ref *where, const char *after, cJSON **ret,
+		       struct err *err)
+{
+	Larder__V1__BrowseRequest q = LARDER__V1__BROWSE_REQUEST__INIT;
+	char name[2 * NAME_LABEL_MAX + 2];
+
+	(void)snprintf(name, sizeof name, "%s/%s", where->namespace_, where->name);
+	q.dataset = name;
+	q.path = (ProtobufCBinaryData){strlen(where->path),
+				       (uint8_t *)(uintptr_t)where->path}; /* both only read */
+	q.after = (ProtobufCBinaryData){strlen(after), (uint8_t *)(uintptr_t)after};
+	while (q.path.len && q.path.data[q.path.len - 1] == '/')
+		q.path.len--;
+	return ask(client, "/larder.v1.Node/Browse", &q.base, ret, err);
+}
+
+static int run_top(const struct invocation *v, struct err *err)
+{
+	cJSON *json = NULL;
+
+	if (!v->given[RAW])
+		return top_run(&v->source, &v->top, err);
+	int r = node_overview(v->source.ctx, &json, err);
+	if (!r)
+		r = top_print_json(json);
+	cJSON_Delete(json);
+	return r;
+}
+
+static int run_ui(const struct invocation *v, struct err *err)
+{
+	const struct console_config c = {.address = v->given[LISTEN] ? v->given[LISTEN]
+								     : CONSOLE_ADDRESS_DEFAULT,
+					 .keys = v->given[KEYS],
+					 .tls_cert = v->given[TLS_CERT],
+					 .tls_key = v->given[TLS_KEY],
+					 .source = v->source};
+	uint64_t inherited;
+
+	if (!v->given[LISTEN_FD]) {
+		int fd = console_listen(&c, err);
+		return fd < 0 ? fd : console_serve(&c, fd, err);
+	}
+	if (number_parse(v->given[LISTEN_FD], INT32_MAX, &inherited) || !c.tls_cert != !c.tls_key)
+		return err_set(err, -EINVAL,
+			       "--listen-fd must be a number, and --tls-cert and --tls-key go together");
+	return console_serve(&c, (int)inherited, err);
+}
+
+static void print_entry(const cJSON *e)
+{
+	const char *name = json_text(e, "name"), *separator = "  on ";
+	uint64_t bytes = json_number(e, "bytes"), unnamed = json_number(e, "node_count");
+	char size[16];
+
+	bytes_format(bytes, size);
+	if (json_is(e, "type", "file"))
+		(void)printf("%10s %3u%%  ", size, human_percent(json_number(e, "cached_bytes"), bytes));
+	else
+		(void)printf("%15s  ", json_text(e, "type"));
+	term_text(stdout, name, strlen(name));
+	json_for_each (node, json_at(e, "nodes")) {
+		(void)printf("%s%s (%u%%)", separator, json_text(node, "name"),
+			     human_percent(json_number(node, "bytes"), bytes));
+		separator = ", ";
+		unnamed--;
+	}
+	if (unnamed)
+		(void)printf(" and %llu more", (unsigned long long)unnamed);
+	(void)putchar('\n');
+}
+
+static int run_where(const struct invocation *v, struct err *err)
+{
+	const char *after = v->given[AFTER] ? v->given[AFTER] : "";
+	char last[NAME_MAX + 1] = "";
+	int r = 0;
+
+	for (bool more = true; more && !r; after = last) {
+		cJSON *page = NULL;
+		r = node_browse(v->source.ctx, &v->where, after, &page, err);
+		if (!r && v->json)
+			r = top_print_json(page);
+		json_for_each (e, v->json ? NULL : json_at(page, "entries")) {
+			print_entry(e);
+			size_t len = MIN(strlen(json_text(e, "hex")) / 2, sizeof last - 1);
+			r = hex_decode(json_text(e, "hex"), (uint8_t *)last, len);
+			last[len] = 0;
+		}
+		more = !v->json && cJSON_IsTrue(json_at(page, "more"));
+		cJSON_Delete(page);
+	}
+	return r;
+}
+
+static int parse(const struct command *self, int argc, char **argv, struct invocation *v, struct err *err)
+{
+	struct options words = options_over(self->options, self->option_count, argc, argv);
+
+	for (int id; (id = options_next(&words, err)) != OPTIONS_END;) {
+		if (id < 0)
+			return id;
+		if (id == OPTIONS_OPERAND && (v->given[OPERAND] || !self->operands[0]))
+			return err_set(err, -EINVAL, "unexpected argument \"%.80s\"", words.value);
+		v->given[id == OPTIONS_OPERAND ? OPERAND : id] = words.value ? words.value : "";
+	}
+	if (self->operands[0] && !v->given[OPERAND] && !v->given[HELP])
+		return err_set(err, -EINVAL, "%s needs %s; see: larder %s --help", self->name, self->operands,
+			       self->name);
+	int r = v->given[OUTPUT] ? options_output(v->given[OUTPUT], &v->json, err) : 0;
+	if (!r && v->given[OPERAND])
+		r = dataset_ref_parse(v->given[OPERAND], &v->where, err);
+	v->top.json = v->json;
+	return r ? r : top_options_parse(v->given[INTERVAL], v->given[COUNT], &v->top, err);
+}
+
+static int run(const struct command *self, int argc, char **argv)
+{
+	struct invocation v = {.where.path = ""};
+	char instance[NAME_LABEL_MAX + 1];
+	struct rpc_client *client = NULL;
+	struct err err = {0};
+
+	int r = parse(self, argc, argv, &v, &err);
+	if (r)
+		return command_fail(EXIT_USAGE, &err, r);
+	if (v.given[HELP]) {
+		command_help(self);
+		return EXIT_GOOD;
+	}
+	if (v.given[LISTEN_FD])
+		(void)prctl(PR_SET_PDEATHSIG, SIGTERM);
+	rpc_init();
+	r = node_connect(v.given[INSTANCE], instance, &client, &err);
+	v.source = (struct console_source){node_overview, node_browse, client};
+	if (!r && self->options == ui_command.options)
+		r = run_ui(&v, &err);
+	else if (!r)
+		r = self->options == top_command.options ? run_top(&v, &err) : run_where(&v, &err);
+	(void)rpc_client_free(client);
+	rpc_done();
+	if (!r && fflush(stdout) != 0)
+		r = err_set(&err, -EIO, "the output could not be written");
+	return r ? command_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}
+
+#define INSTANCE_HELP "instance to use (default: the only running one, or \"default\")"
+
+static const struct option_spec top_options[] = {
+	{INTERVAL, 0, "interval", "SECONDS", "time between updates (default: 2)"},
+	{COUNT, 0, "count", "N", "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)"},
+	{RAW, 0, "raw", NULL, "print the counters at once, as JSON, without rates or ratios"},
+	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
+	{OUTPUT, 'o', "output", "text|json", "output format (default: text)"},
+	{HELP, 'h', "help", NULL, "show this help"},
+};
+
+static const struct option_spec ui_options[] = {
+	{LISTEN, 0, "listen", "ADDR:PORT", "address to serve on (default: " CONSOLE_ADDRESS_DEFAULT ")"},
+	{KEYS, 0, "keys", "FILE", "access keys to log in with; required beyond loopback"},
+	{TLS_CERT, 0, "tls-cert", "FILE", "serve HTTPS with this certificate"},
+	{TLS_KEY, 0, "tls-key", "FILE", "private key of that certificate"},
+	{LISTEN_FD, 0, "listen-fd", "N",
+	 "for larder up: serve on this socket, and exit with the parent process"},
+	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
+	{HELP, 'h', "help", NULL, "show this help"},
+};
+
+static const struct option_spec where_options[] = {
+	{AFTER, 0, "after", "NAME", "start after this entry"},
+	{INSTANCE, 0, "instance", "NAME", INSTANCE_HELP},
+	{OUTPUT, 'o', "output", "text|json",
+	 "output format; json prints one page of 100 entries (default: text)"},
+	{HELP, 'h', "help", NULL, "show this help"},
+};
+
+const struct command top_command = {"top", "",          "show live rates, hit ratios and sizing advice",
+				    run,   top_options, LENGTH(top_options)};
+const struct command ui_command = {"ui", "", "serve the web console", run, ui_options, LENGTH(ui_options)};
+const struct command where_command = {"where", "DATASET[:/PATH]", "show which nodes cache each file",
+				      run,     where_options,     LENGTH(where_options)};

@@ -1,0 +1,326 @@
+#include "cli/console/server.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <gnutls/gnutls.h>
+#include <microhttpd.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cli/console/view.h"
+#include "common/base/bytes.h"
+#include "common/base/clock.h"
+#include "common/base/fd.h"
+#include "common/base/hash.h"
+#include "common/base/mem.h"
+#include "common/base/text_file.h"
+#include "common/frame/resolve.h"
+
+#define FRESH_NS        NS_PER_S        /* an overview is shared by all browsers for so long */
+#define RATES_NS        (30 * NS_PER_S) /* an older one gives no rates */
+#define CONNECTIONS_MAX 64u
+#define PEM_MAX         ((size_t)1 << 20)
+
+#define EMBED(name, file)                                                          \
+	__asm__(".pushsection .rodata\n" #name ": .incbin \"cli/console/web/" file \
+		"\"\n.byte 0\n.popsection");                                       \
+	extern const char(name)[] __attribute__((visibility("hidden")))
+EMBED(console_html, "index.html");
+EMBED(console_css, "console.css");
+EMBED(console_js, "console.js");
+
+struct server {
+	const struct console_config *config;
+	cJSON *overview; /* the last one */
+	int64_t overview_ns;
+};
+
+static enum MHD_Result respond(struct MHD_Connection *c, unsigned status, const char *type, const char *text)
+{
+	struct MHD_Response *r =
+		MHD_create_response_from_buffer(strlen(text), (char *)(uintptr_t)text, MHD_RESPMEM_MUST_COPY);
+
+	if (!r)
+		return MHD_NO;
+	(void)MHD_add_response_header(r, "Content-Type", type);
+	(void)MHD_add_response_header(r, "Cache-Control", "no-store");
+	(void)MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
+	(void)MHD_add_response_header(
+		r, "Content-Security-Policy",
+		"default-src 'self'; img-src data:; base-uri 'none'; frame-ancestors 'none'");
+	if (status == MHD_HTTP_UNAUTHORIZED)
+		(void)MHD_add_response_header(r, "WWW-Authenticate",
+					      "Basic realm=\"Larder\", charset=\"UTF-8\"");
+	if (status == MHD_HTTP_METHOD_NOT_ALLOWED)
+		(void)MHD_add_response_header(r, "Allow", "GET, HEAD");
+	enum MHD_Result result = MHD_queue_response(c, status, r);
+	MHD_destroy_response(r);
+	return result;
+}
+
+static enum MHD_Result refuse(struct MHD_Connection *c, unsigned status, const char *message)
+{
+	return respond(c, status, "text/plain; charset=utf-8", message);
+}
+
+/* Frees @json. */
+static enum MHD_Result respond_json(struct MHD_Connection *c, cJSON *json)
+{
+	char *text = cJSON_PrintUnformatted(json);
+
+	cJSON_Delete(json);
+	enum MHD_Result result = text ? respond(c, MHD_HTTP_OK, "application/json", text) : MHD_NO;
+	cJSON_free(text);
+	return result;
+}
+
+static enum MHD_Result send_overview(struct server *s, struct MHD_Connection *c, const struct access_key *key)
+{
+	int64_t age_ns = clock_mono_ns() - s->overview_ns;
+	struct err err = {0};
+	cJSON *json;
+
+	if (!s->overview || age_ns > FRESH_NS) {
+		int r = s->config->source.overview(s->config->source.ctx, &json, &err);
+		if (r)
+			return refuse(c, MHD_HTTP_SERVICE_UNAVAILABLE, err_words(&err, r));
+		view_derive(json, age_ns < RATES_NS ? s->overview : NULL);
+		cJSON_Delete(s->overview);
+		s->overview = json;
+		s->overview_ns = clock_mono_ns();
+	}
+	json = cJSON_Duplicate(s->overview, true);
+	view_restrict(json, key);
+	return respond_json(c, json);
+}
+
+static const char *value_of(struct MHD_Connection *c, enum MHD_ValueKind kind, const char *name)
+{
+	const char *value = MHD_lookup_connection_value(c, kind, name);
+
+	return value ? value : "";
+}
+
+static enum MHD_Result send_files(const struct server *s, struct MHD_Connection *c,
+				  const struct access_key *key)
+{
+	char name[2 * NAME_LABEL_MAX + 2];
+	struct dataset_ref where;
+	struct err err = {0};
+	cJSON *json;
+
+	if (dataset_ref_parse_name(value_of(c, MHD_GET_ARGUMENT_KIND, "dataset"), &where, &err))
+		return refuse(c, MHD_HTTP_BAD_REQUEST, err.text);
+	(void)snprintf(name, sizeof name, "%s/%s", where.namespace_, where.name);
+	if (!access_key_allows(key, name))
+		return refuse(c, MHD_HTTP_FORBIDDEN, "you may not read this dataset");
+	where.path = value_of(c, MHD_GET_ARGUMENT_KIND, "path");
+	int r = s->config->source.browse(s->config->source.ctx, &where,
+					 value_of(c, MHD_GET_ARGUMENT_KIND, "after"), &json, &err);
+	if (!r)
+		return respond_json(c, json);
+	bool missing = r == -ENOENT || r == -ENOTDIR || r == -ENAMETOOLONG;
+	return refuse(c,
+		      missing        ? MHD_HTTP_NOT_FOUND
+		      : r == -EACCES ? MHD_HTTP_FORBIDDEN
+				     : MHD_HTTP_SERVICE_UNAVAILABLE,
+		      err_words(&err, r));
+}
+
+static enum MHD_Result route(struct server *s, struct MHD_Connection *c, const char *url,
+			     const struct access_key *key)
+{
+	if (strcmp(url, "/") == 0)
+		return respond(c, MHD_HTTP_OK, "text/html; charset=utf-8", console_html);
+	if (strcmp(url, "/console.css") == 0)
+		return respond(c, MHD_HTTP_OK, "text/css; charset=utf-8", console_css);
+	if (strcmp(url, "/console.js") == 0)
+		return respond(c, MHD_HTTP_OK, "text/javascript; charset=utf-8", console_js);
+	if (strcmp(url, "/api/overview") == 0)
+		return send_overview(s, c, key);
+	if (strcmp(url, "/api/files") == 0)
+		return send_files(s, c, key);
+	return refuse(c, MHD_HTTP_NOT_FOUND, "not found");
+}
+
+/* ---- who may look ---- */
+
+struct key_file {
+	char *text;
+	struct access_key *keys;
+	size_t len, count;
+};
+
+/* key_file_done() follows in either case. */
+static int key_file_read(const char *path, struct key_file *f, struct err *err)
+{
+	*f = (struct key_file){.text = NULL};
+	int r = text_file_read(path, ACCESS_KEYS_FILE_MAX, &f->text, &f->len);
+	if (r)
+		return err_set(err, r, "%s", err_text(r));
+	r = access_keys_parse(f->text, &f->keys, &f->count, err);
+	return r || f->count
+		       ? r
+		       : err_set(err, -EINVAL, "it has no AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY lines");
+}
+
+static void key_file_done(struct key_file *f)
+{
+	if (f->text)
+		explicit_bzero(f->text, f->len);
+	(void)mem_free(f->text);
+	(void)mem_free(f->keys);
+}
+
+/* Comparing hashes keeps the time independent of where two secrets differ. */
+static const struct access_key *find_key(const struct key_file *f, const char *authorization)
+{
+	char login[4 * ACCESS_KEY_MAX], expected[4 * ACCESS_KEY_MAX];
+	size_t len;
+
+	if (strncasecmp(authorization, "Basic ", 6) != 0 || strlen(authorization) > sizeof login ||
+	    base64_decode(authorization + 6, login, &len))
+		return NULL;
+	const struct hash256 given = hash256_of(login, len);
+	for (size_t i = 0; i < f->count; i++) {
+		(void)snprintf(expected, sizeof expected, "%s:%s", f->keys[i].id, f->keys[i].secret);
+		const struct hash256 known = hash256_of(expected, strlen(expected));
+		if (hash256_compare(&given, &known) == 0)
+			return &f->keys[i];
+	}
+	return NULL;
+}
+
+/* Whether HOST or HOST:PORT is loopback. Another name that resolves to it could be any web site's (DNS rebinding). */
+static bool is_loopback(const char *authority)
+{
+	char host[INET6_ADDRSTRLEN];
+	struct in_addr v4;
+
+	(void)snprintf(host, sizeof host, "%.*s", (int)strcspn(authority, authority[0] == '[' ? "]" : ":"),
+		       authority);
+	return strcasecmp(host, "localhost") == 0 || strcmp(host, "[::1") == 0 ||
+	       (inet_pton(AF_INET, host, &v4) == 1 && ntohl(v4.s_addr) >> 24 == IN_LOOPBACKNET);
+}
+
+static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const char *url, const char *method,
+				  const char *version, const char *body, size_t *body_len, void **state)
+{
+	struct server *s = ctx;
+	struct key_file file;
+	struct err err = {0};
+
+	(void)version, (void)body, (void)state;
+	if ((strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) || *body_len)
+		return refuse(c, MHD_HTTP_METHOD_NOT_ALLOWED, "the console is read-only");
+	if (!s->config->keys && !is_loopback(value_of(c, MHD_HEADER_KIND, "Host")))
+		return refuse(c, MHD_HTTP_FORBIDDEN,
+			      "without access keys, the console answers only as localhost or 127.0.0.1");
+	if (!s->config->keys)
+		return route(s, c, url, &s->config->scope);
+	int r = key_file_read(s->config->keys, &file, &err);
+	const struct access_key *key =
+		r ? NULL : find_key(&file, value_of(c, MHD_HEADER_KIND, "Authorization"));
+	enum MHD_Result result = key ? route(s, c, url, key)
+				     : refuse(c, MHD_HTTP_UNAUTHORIZED,
+					      r ? "the console's key file is missing or malformed"
+						: "log in with an access key id and its secret");
+	key_file_done(&file);
+	return result;
+}
+
+/* ---- starting ---- */
+
+static int check_certificate(const struct console_config *c, struct err *err)
+{
+	gnutls_certificate_credentials_t credentials;
+
+	if (!c->tls_cert || !c->tls_key)
+		return err_set(err, -EINVAL, "the console needs both a TLS certificate and its key");
+	if (gnutls_certificate_allocate_credentials(&credentials) < 0)
+		return -ENOMEM;
+	int r = gnutls_certificate_set_x509_key_file(credentials, c->tls_cert, c->tls_key,
+						     GNUTLS_X509_FMT_PEM);
+	gnutls_certificate_free_credentials(credentials);
+	return r < 0 ? err_set(err, -EINVAL, "the console's TLS certificate or key: %s", gnutls_strerror(r))
+		     : 0;
+}
+
+static int check_access(const struct console_config *c, struct err *err)
+{
+	struct key_file file;
+
+	if (!c->keys && !is_loopback(c->address))
+		return err_set(
+			err, -EINVAL,
+			"the console needs a login to listen on %s; use 127.0.0.1, or give it access keys (see --help)",
+			c->address);
+	if (!c->keys)
+		return 0;
+	int r = key_file_read(c->keys, &file, err);
+	key_file_done(&file);
+	return r ? err_wrap(err, r, "the console's key file") : 0;
+}
+
+int console_listen(const struct console_config *c, struct err *err)
+{
+	const char *port = strrchr(c->address, ':');
+	char numeric[RESOLVE_ADDRESS_MAX];
+	struct sockaddr_storage address;
+	socklen_t len;
+
+	if (strncmp(c->address, "localhost:", 10) == 0)
+		(void)snprintf(numeric, sizeof numeric, "127.0.0.1:%s", c->address + 10);
+	else
+		(void)snprintf(numeric, sizeof numeric, "%s", c->address);
+	if (!port || resolve_socket_path(numeric) || resolve_numeric(numeric, &address, &len, NULL))
+		return err_set(err, -EINVAL,
+			       "console address \"%.80s\" must be ADDR:PORT, like " CONSOLE_ADDRESS_DEFAULT,
+			       c->address);
+	int r = check_access(c, err);
+	if (!r && (c->tls_cert || c->tls_key))
+		r = check_certificate(c, err);
+	if (r)
+		return r;
+	CLEANUP(fd_close) int fd = socket(address.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) ||
+	    bind(fd, (struct sockaddr *)&address, len) || listen(fd, SOMAXCONN) ||
+	    getsockname(fd, (struct sockaddr *)&address, &len))
+		return err_set(err, -errno, "the console cannot listen on %s: %s", c->address,
+			       err_text(-errno));
+	(void)printf("console: %s://%.*s:%d/\n", c->tls_cert ? "https" : "http", (int)(port - c->address),
+		     c->address,
+		     ntohs(((struct sockaddr_in *)&address)->sin_port)); /* at the same offset for IPv6 */
+	(void)fflush(stdout);
+	if (!c->tls_cert && !is_loopback(c->address))
+		(void)fputs("warning: without TLS, console logins cross the network unencrypted\n", stderr);
+	return fd_take(&fd);
+}
+
+int console_serve(const struct console_config *c, int listen_fd, struct err *err)
+{
+	CLEANUP(free_str) char *cert = NULL;
+	CLEANUP(text_wipe) char *key = NULL;
+	struct server s = {.config = c};
+	struct MHD_Daemon *daemon = NULL;
+	size_t len;
+
+	(void)signal(SIGPIPE, SIG_IGN);
+	if (!c->tls_cert || (!text_file_read(c->tls_cert, PEM_MAX, &cert, &len) &&
+			     !text_file_read(c->tls_key, PEM_MAX, &key, &len)))
+		daemon = MHD_start_daemon(
+			MHD_USE_EPOLL | (cert ? MHD_USE_TLS : 0u), 0, NULL, NULL, on_request, &s,
+			MHD_OPTION_LISTEN_SOCKET, listen_fd, MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX,
+			MHD_OPTION_PER_IP_CONNECTION_LIMIT, CONNECTIONS_MAX / 2,
+			MHD_OPTION_CONNECTION_TIMEOUT, 60u, cert ? MHD_OPTION_HTTPS_MEM_CERT : MHD_OPTION_END,
+			cert, MHD_OPTION_HTTPS_MEM_KEY, key, MHD_OPTION_HTTPS_PRIORITIES,
+			"NORMAL:-VERS-TLS1.0:-VERS-TLS1.1", MHD_OPTION_END);
+	if (!daemon)
+		return err_set(err, -EIO, "cannot start the console's HTTP server");
+	while (MHD_run_wait(daemon, -1) == MHD_YES)
+		;
+	MHD_stop_daemon(daemon);
+	cJSON_Delete(s.overview);
+	return err_set(err, -EIO, "the console's HTTP server failed");
+}

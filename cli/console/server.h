@@ -1,0 +1,27 @@
+/*
+ * server - the web console's HTTP server: three static files and two JSON documents, all read-only.
+ */
+#ifndef CLI_CONSOLE_SERVER_H
+#define CLI_CONSOLE_SERVER_H
+
+#include "cli/console/source.h"
+#include "common/access_keys.h"
+
+#define CONSOLE_ADDRESS_DEFAULT "127.0.0.1:7080"
+
+/* All of it is borrowed. */
+struct console_config {
+	const char *address;
+	const char *keys; /* file of access keys, read for each request; NULL: no login, and loopback only */
+	const char *tls_cert, *tls_key; /* files; NULL: plain HTTP */
+	struct access_key scope;        /* what is shown without a login; zeroed: all */
+	struct console_source source;
+};
+
+/* Checks @c, binds its address and prints the URL. Returns the socket, which the caller owns, or -errno with a message. */
+MUST_CHECK int console_listen(const struct console_config *c, struct err *err);
+
+/* Serves on @listen_fd, which it takes, on the calling thread. Returns only on an error: -errno with a message. */
+MUST_CHECK int console_serve(const struct console_config *c, int listen_fd, struct err *err);
+
+#endif

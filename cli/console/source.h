@@ -1,0 +1,19 @@
+/*
+ * source - where the console and top get their documents: a node's socket, or kubectl.
+ */
+#ifndef CLI_CONSOLE_SOURCE_H
+#define CLI_CONSOLE_SOURCE_H
+
+#include "cli/names.h"
+#include "common/kube/json.h"
+
+/* Both calls return 0, and the caller frees *ret; or -errno with a message. One call runs at a time. */
+struct console_source {
+	int (*overview)(void *ctx, cJSON **ret, struct err *err);
+	/* @after: the last name of the previous page, or "". */
+	int (*browse)(void *ctx, const struct dataset_ref *where, const char *after, cJSON **ret,
+		      struct err *err);
+	void *ctx;
+};
+
+#endif

@@ -1,0 +1,147 @@
+#include "cli/console/view.h"
+
+#define RATE_WINDOW_MS_MAX 3700000 /* just over the longest --interval */
+#define WORTH_POINTS       5       /* of hit ratio, for which another cache size is advised */
+
+static const char *const counters[] = {"read_bytes", "estimated_bytes", "peer_bytes", "store_bytes",
+				       "load_bytes", "saved_bytes",     "space_bytes"};
+static const char *const rates[] = {"read", "local", "peer", "store"};
+
+static cJSON *first_of(cJSON *overview, const char *list)
+{
+	return cJSON_GetArrayItem(cJSON_GetObjectItem(overview, list), 0);
+}
+
+static void set_number(cJSON *object, const char *name, uint64_t value)
+{
+	(void)!json_put(object, name, cJSON_CreateNumber((double)value));
+}
+
+static uint64_t minus(uint64_t a, uint64_t b)
+{
+	return a - MIN(a, b);
+}
+
+/* Rounded down: 100 only if nothing was missed. */
+static uint64_t hit_percent(uint64_t read, uint64_t missed)
+{
+	return missed ? MIN((uint64_t)(100 * (double)minus(read, missed) / (double)read), UINT64_C(99)) : 100;
+}
+
+/* Read-ahead is a miss although no reader waited for it. A load is none. */
+static uint64_t missed_bytes(const cJSON *item)
+{
+	return MIN(minus(json_number(item, "store_bytes"), json_number(item, "load_bytes")),
+		   json_number(item, "read_bytes"));
+}
+
+static void add_sizing(cJSON *dataset)
+{
+	static const char *const steps[] = {"half", "current", "double", "quadruple"};
+	const cJSON *sample = json_at(dataset, "sample");
+	uint64_t read = json_number(sample, "read"), hits[LENGTH(steps)];
+	const char *advice = "The cache size fits these reads.";
+
+	if (!read)
+		return;
+	cJSON *sizing = cJSON_AddObjectToObject(dataset, "sizing");
+	for (size_t i = 0; i < LENGTH(steps); i++) {
+		hits[i] = hit_percent(read, json_number(sample, steps[i]));
+		set_number(sizing, steps[i], hits[i]);
+	}
+	if (hits[2] >= hits[1] + WORTH_POINTS)
+		advice = "Twice the cache would help.";
+	else if (hits[3] >= hits[1] + WORTH_POINTS)
+		advice = "Four times the cache would help.";
+	else if (hits[3] < WORTH_POINTS)
+		advice = "None of these sizes would help so far.";
+	else if (hits[0] + 1 >= hits[1])
+		advice = "Half the cache would do as well.";
+	(void)cJSON_AddStringToObject(sizing, "advice", advice);
+}
+
+static uint64_t rate_of(const cJSON *now, const cJSON *before, const char *counter, uint64_t ms)
+{
+	return (uint64_t)((double)minus(json_number(now, counter), json_number(before, counter)) * 1000 /
+			  (double)ms);
+}
+
+static void add_rates(cJSON *item, const cJSON *earlier_items, uint64_t ms)
+{
+	const char *name = json_text(item, "name");
+
+	json_for_each (before, earlier_items) {
+		if (!json_is(before, "name", name))
+			continue;
+		uint64_t read = rate_of(item, before, "read_bytes", ms),
+			 peer = rate_of(item, before, "peer_bytes", ms);
+		uint64_t store = rate_of(item, before, "store_bytes", ms);
+		uint64_t local = minus(read, peer + minus(store, rate_of(item, before, "load_bytes", ms)));
+		(void)!json_put(
+			item, "rates",
+			json_make("{'read':$u,'local':$u,'peer':$u,'store':$u}", read, local, peer, store));
+		return;
+	}
+}
+
+void view_derive(cJSON *overview, const cJSON *before)
+{
+	uint64_t ms = minus(json_number(overview, "time_ms"), json_number(before, "time_ms"));
+	/* When a node joins, leaves or restarts, the sums jump by its whole history. */
+	bool comparable = ms && ms < RATE_WINDOW_MS_MAX && json_at(before, "epoch") &&
+			  json_number(before, "epoch") == json_number(overview, "epoch");
+
+	for (cJSON *d = first_of(overview, "datasets"); d; d = d->next) {
+		uint64_t read = json_number(d, "read_bytes");
+		set_number(d, "saved_bytes", minus(read, json_number(d, "store_bytes")));
+		if (read)
+			set_number(d, "hit_percent", hit_percent(read, missed_bytes(d)));
+		add_sizing(d);
+		cJSON_DeleteItemFromObject(d, "sample");
+		if (comparable)
+			add_rates(d, json_at(before, "datasets"), ms);
+	}
+	for (cJSON *node = first_of(overview, "nodes"); comparable && node; node = node->next)
+		add_rates(node, json_at(before, "nodes"), ms);
+}
+
+static void keep_allowed(cJSON *overview, const char *list, const char *field, const struct access_key *key)
+{
+	for (cJSON *item = first_of(overview, list), *next; item; item = next) {
+		const char *dataset = json_text(item, field);
+		next = item->next;
+		if (!dataset[0] || !access_key_allows(key, dataset))
+			cJSON_Delete(cJSON_DetachItemViaPointer(cJSON_GetObjectItem(overview, list), item));
+	}
+}
+
+static void add_up(cJSON *sum, const cJSON *item, const char *const *names, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		set_number(sum, names[i], json_number(sum, names[i]) + json_number(item, names[i]));
+}
+
+void view_restrict(cJSON *overview, const struct access_key *key)
+{
+	cJSON *total = cJSON_AddObjectToObject(overview, "total"), *total_rates = NULL;
+	uint64_t missed = 0;
+
+	if (key && (key->namespace_ || key->datasets)) {
+		keep_allowed(overview, "datasets", "name", key);
+		keep_allowed(overview, "jobs", "dataset", key);
+		keep_allowed(overview, "problems", "dataset", key);
+		cJSON_DeleteItemFromObject(overview, "nodes");
+		cJSON_DeleteItemFromObject(overview, "masters");
+	}
+	add_up(total, NULL, counters, LENGTH(counters));
+	json_for_each (d, json_at(overview, "datasets")) {
+		add_up(total, d, counters, LENGTH(counters));
+		missed += missed_bytes(d);
+		if (!json_at(d, "rates"))
+			continue;
+		total_rates = total_rates ? total_rates : cJSON_AddObjectToObject(total, "rates");
+		add_up(total_rates, json_at(d, "rates"), rates, LENGTH(rates));
+	}
+	if (json_number(total, "read_bytes"))
+		set_number(total, "hit_percent", hit_percent(json_number(total, "read_bytes"), missed));
+}

@@ -1,0 +1,329 @@
+// The web console. All text from the cluster enters the page as text nodes, never as markup.
+
+const POLL_MS = 2000;
+const HISTORY_MS = 300_000;
+const SERIES = {local: "Local cache", peer: "Peers", store: "Store"};
+const SIZES = {half: "½×", current: "now", double: "2×", quadruple: "4×"};
+const TONES = {
+  good: ["READY", "LEADER", "FOLLOWER", "COMPLETE"],
+  warn: ["PENDING", "SYNCING", "RUNNING", "DRAINING", "READ_ONLY", "PARTLY"],
+  bad: ["FAILED", "UNREACHABLE", "DOWN"],
+};
+
+let overview = null;
+let samples = []; // {time, rates: Map of dataset name, or "" for all}
+const previousPage = new Map(); // location.hash to that of the page before it
+
+// ---- elements and formats ----
+
+const $ = (selector) => document.querySelector(selector);
+const present = (children) => children.flat(Infinity).filter((child) => child || child === 0);
+
+// el("td.number", {title: "optional attributes"}, ...children)
+function el(selector, ...children) {
+  const [tag, ...classes] = selector.split(".");
+  const isSvg = ["svg", "line", "polygon", "polyline"].includes(tag);
+  const node = isSvg ? document.createElementNS($("svg").namespaceURI, tag) : document.createElement(tag);
+  const {style, ...attributes} = children[0]?.constructor === Object ? children.shift() : {};
+  node.classList.add(...classes);
+  Object.assign(node.style, style);
+  for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, value);
+  node.append(...present(children));
+  return node;
+}
+
+// Replaces only what differs, so that focus, selection and scroll positions survive an update.
+function update(parent, ...content) {
+  const fresh = [...el("div", content).childNodes];
+  while (parent.childNodes.length > fresh.length) parent.lastChild.remove();
+  fresh.forEach((node, i) => {
+    const old = parent.childNodes[i];
+    if (!old) parent.append(node);
+    else if (old.isEqualNode(node)) return;
+    else if (old.cloneNode().isEqualNode(node.cloneNode())) update(old, [...node.childNodes]);
+    else old.replaceWith(node);
+  });
+}
+
+function size(bytes) {
+  if (bytes === undefined) return "–";
+  const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), 5);
+  const value = bytes / 1024 ** power;
+  return `${value.toFixed(power && value < 100 ? 1 : 0)} ${["B", "KiB", "MiB", "GiB", "TiB", "PiB"][power]}`;
+}
+
+function duration(ms) {
+  const seconds = Math.max(Math.round(ms / 1000), 0);
+  const [unit, name] = [[86400, "d"], [3600, "h"], [60, "min"]].find(([length]) => seconds >= 2 * length) ?? [1, "s"];
+  return `${Math.floor(seconds / unit)} ${name}`;
+}
+
+const rate = (bytes) => (bytes === undefined ? "–" : `${size(bytes)}/s`);
+const age = (time) => (time ? duration(overview.time_ms - time) : "–");
+const count = (n, noun) => `${n.toLocaleString("en")} ${noun}${n === 1 ? "" : "s"}`;
+const share = (part, whole) => (whole ? Math.min(Math.floor(100 * part / whole), 100) : 100);
+const sum = (items, value) => items.reduce((total, item) => total + value(item), 0);
+const word = (name) => name[0] + name.slice(1).toLowerCase().replaceAll("_", " ");
+const about = (item) => (item.estimated_bytes ? "≈ " : "");
+const hitRatio = (item) => (item.hit_percent === undefined ? "–" : `${about(item)}${item.hit_percent}%`);
+const byName = (items) => [...items].sort((a, b) => a.name.localeCompare(b.name, "en", {numeric: true}));
+
+const badge = (state) => el(`span.badge.${Object.keys(TONES).find((t) => TONES[t].includes(state)) ?? "plain"}`, word(state));
+const meter = (percent, label) => el("div.meter", el("span.track", el("i", {style: {width: `${percent}%`}})), label ?? `${percent}%`);
+const tile = (title, value, detail) => el("div.tile", el("h2", title), el("strong", value), el("small", detail));
+const card = (title, aside, ...body) => el("section", el("div.heading", el("h2", title), aside), body);
+const empty = (text) => el("p.empty", text);
+
+// columns: {title: item => cell}. A title that starts with # is a column of numbers.
+function table(items, columns) {
+  const row = (tag, cell) => el("tr", Object.keys(columns).map((title) => el(title[0] === "#" ? `${tag}.number` : tag, cell(title))));
+  return el("div.scroll", el("table",
+    el("thead", row("th", (title) => title.replace("#", ""))),
+    el("tbody", items.map((item) => row("td", (title) => columns[title](item))))));
+}
+
+// ---- locations: paths are in hex, because a file name may be any bytes ----
+
+const route = () => Object.fromEntries(new URLSearchParams(location.hash.slice(1)));
+const address = (where) => `#${new URLSearchParams(where)}`;
+const link = (where, ...content) => el("a", {href: address(where)}, content);
+const datasetLink = (dataset) => dataset && link({dataset}, dataset);
+const toHex = (text) => [...new TextEncoder().encode(text)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+const fromHex = (hex) => new TextDecoder().decode(Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16)));
+const hexToQuery = (hex) => (hex.match(/[0-9a-f]{2}/g) ?? []).map((pair) => `%${pair}`).join("");
+
+async function get(path) {
+  const response = await fetch(new URL(path, location.origin + location.pathname), {signal: AbortSignal.timeout(40_000)});
+  if (!response.ok) throw new Error(await response.text());
+  return response.json();
+}
+
+// ---- cards ----
+
+function throughputCard(item) {
+  if (overview.epoch === undefined) return null;
+  const points = samples.map(({time, rates}) => ({time, ...rates.get(item.name ?? "")})).filter((p) => "read" in p);
+  const legend = el("div.row", Object.entries(SERIES).map(([name, label]) =>
+    el(`span.legend.${name}`, `${label} `, el("b", name === "local" && about(item), rate(item.rates?.[name])))));
+  const span = Math.max(overview.time_ms - (points[0]?.time ?? Infinity), 30_000);
+  const top = 2 ** Math.ceil(Math.log2(Math.max(2 ** 20, ...points.flatMap((p) => [p.local, p.peer, p.store]))));
+  const x = (p) => 100 - 100 * (overview.time_ms - p.time) / span;
+  const curve = (name) => {
+    const path = points.map((p) => `${x(p)},${100 - 100 * p[name] / top}`).join(" ");
+    return [el(`polygon.${name}`, {points: `${x(points[0])},100 ${path} ${x(points.at(-1))},100`}),
+      el(`polyline.${name}`, {points: path})];
+  };
+  return card("Throughput", legend, el("div.chart",
+    el("div.axis.y", [top, top / 2, 0].map((value) => el("small", rate(value)))),
+    el("svg", {viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": "Throughput over time"},
+      [0, 25, 50, 75, 100].map((y) => el("line", {x1: 0, x2: 100, y1: y, y2: y})),
+      points.length > 1 && Object.keys(SERIES).map(curve)),
+    el("div.axis.x", [`${duration(span)} ago`, "now"].map((label) => el("small", label)))));
+}
+
+function sizingCard({sizing}) {
+  if (overview.epoch === undefined) return null;
+  const bar = ([name, label]) =>
+    el(`div.${name}`, el("b", `${sizing[name]}%`), el("i", {style: {height: `${sizing[name] * 1.2}px`}}), el("small", label));
+  return card("Hit ratio by cache size", el("span.badge", "Estimate"),
+    sizing ? [el("div.bars", Object.entries(SIZES).map(bar)), el("p", sizing.advice)] : empty("No reads were sampled yet."));
+}
+
+function problemsCard(problems, aside) {
+  return problems.length > 0 && card("Problems", aside, problems.map((p) => el("div.problem",
+    el("div.row.muted", datasetLink(p.dataset), p.node && el("span", p.node), p.time_ms > 0 && el("span", `${age(p.time_ms)} ago`)),
+    el("p", el("bdi", p.message)), el("p.remedy", p.remedy))));
+}
+
+function jobsCard(jobs) {
+  return jobs.length > 0 && card("Jobs", null, table([...jobs].sort((a, b) => b.time_ms - a.time_ms), {
+    Job: (j) => `${word(j.kind)} ${j.id}`,
+    Dataset: (j) => datasetLink(j.dataset),
+    Node: (j) => j.node,
+    State: (j) => badge(j.state),
+    Progress: (j) => j.bytes > 0 && meter(share(j.bytes_done, j.bytes), `${size(j.bytes_done)} of ${size(j.bytes)}`),
+    "#Done": (j) => [count(j.files_done, "file"), j.files_failed > 0 && el("span.bad", `, ${j.files_failed} failed`)],
+    "#Age": (j) => age(j.time_ms),
+  }));
+}
+
+function uploadsCard(datasets) {
+  const writable = datasets.filter((d) => d.uploads);
+  return writable.length > 0 && card("Pending uploads", null, table(writable, {
+    Dataset: (d) => datasetLink(d.name),
+    "#Not yet in the store": (d) => size(d.uploads.bytes),
+    "#Changes": (d) => d.uploads.changes,
+    "#Oldest": (d) => age(d.uploads.oldest_ms),
+    "#Conflicts": (d) => d.uploads.conflicts,
+  }));
+}
+
+function trafficTiles(item, last) {
+  return el("div.tiles",
+    tile("Hit ratio", hitRatio(item), `of ${size(item.read_bytes ?? 0)} read`),
+    tile("Not fetched from the store", about(item) + size(item.saved_bytes), `${size(item.store_bytes ?? 0)} fetched`),
+    item.rates ? tile("Reading now", about(item) + rate(item.rates.read), `${rate(item.rates.store)} from the store`)
+      : tile("Reading now", "–", "not measured"),
+    last);
+}
+
+const contents = (d) => (d.files === undefined ? "Listed on demand" : `${count(d.files, "file")} · ${size(d.bytes)} · v${d.version}`);
+
+// ---- pages ----
+
+function overviewPage() {
+  const {total, datasets, nodes, jobs, problems} = overview;
+  const tiers = nodes?.flatMap((n) => n.tiers);
+  return [
+    trafficTiles(total, nodes
+      ? tile("Cache used", size(sum(tiers, (t) => t.used_bytes)), `of ${size(sum(tiers, (t) => t.bytes))} on ${count(nodes.length, "node")}`)
+      : tile("Cache used", size(total.space_bytes), `by ${count(datasets.length, "dataset")}`)),
+    problemsCard(problems.slice(0, 2), problems.length > 2 && link({page: "activity"}, `Show all ${problems.length}`)),
+    throughputCard(total),
+    card("Datasets", null, datasets.length === 0 ? empty("There are no datasets that you may read.") : table(byName(datasets), {
+      Name: (d) => [datasetLink(d.name), d.version > 0 && el("small", contents(d))],
+      State: (d) => badge(d.phase),
+      Cached: (d) => (d.cached_percent === undefined ? size(d.space_bytes) : meter(d.cached_percent)),
+      "#Hit ratio": hitRatio,
+      "#With 2× cache": (d) => (d.sizing ? `≈ ${d.sizing.double}%` : "–"),
+      "#Not fetched": (d) => about(d) + size(d.saved_bytes),
+      "#Reading": (d) => rate(d.rates?.read),
+      "#From the store": (d) => rate(d.rates?.store),
+    })),
+    uploadsCard(datasets.filter((d) => d.uploads?.changes)),
+    jobsCard(jobs.filter((j) => j.state === "RUNNING")),
+  ];
+}
+
+function datasetPage(name) {
+  const d = overview.datasets.find((item) => item.name === name);
+  if (!d) return empty("This dataset does not exist, or you may not read it.");
+  return [
+    el("h1.row", name, badge(d.phase)),
+    trafficTiles(d, tile("Cached", d.cached_percent === undefined ? size(d.space_bytes) : `${d.cached_percent}%`, contents(d))),
+    problemsCard(overview.problems.filter((p) => p.dataset === name)),
+    el("div.split", throughputCard(d), sizingCard(d)),
+    uploadsCard([d]),
+    jobsCard(overview.jobs.filter((j) => j.dataset === name && j.state === "RUNNING")),
+  ];
+}
+
+function clusterPage() {
+  const tier = (t) => [
+    meter(share(t.used_bytes, t.bytes), [`${size(t.used_bytes)} of ${size(t.bytes)}`, t.state !== "READY" && badge(t.state)]),
+    el("small", `${t.name} · ${count(t.evicted, "eviction")}`)];
+  return [
+    card("Nodes", null, table(byName(overview.nodes), {
+      Name: (n) => [el("b", n.name), n.version && el("small", `${n.version} · up ${age(n.started_ms)}`)],
+      State: (n) => badge(n.state),
+      Tiers: (n) => n.tiers.map(tier),
+      "#Local cache": (n) => about(n) + rate(n.rates?.local),
+      "#Peers": (n) => rate(n.rates?.peer),
+      "#Store": (n) => rate(n.rates?.store),
+    })),
+    card("Masters", null, overview.masters.length === 0 ? empty("The masters do not answer.") : table(overview.masters, {
+      Name: (m) => el("b", `Master ${m.id}`),
+      State: (m) => badge(m.state),
+      Address: (m) => m.address,
+    })),
+  ];
+}
+
+function activityPage() {
+  return [
+    problemsCard(overview.problems) || card("Problems", null, empty("No recent errors.")),
+    jobsCard(overview.jobs) || card("Jobs", null, empty("No recent loads, evictions or syncs.")),
+    uploadsCard(overview.datasets),
+  ];
+}
+
+function render() {
+  if (!overview) return;
+  const pages = new Map([["overview", overviewPage], ["cluster", clusterPage], ["activity", activityPage]]);
+  if (!overview.nodes) pages.delete("cluster");
+  const {page = "overview", dataset} = route();
+  const problems = overview.problems.length;
+  document.title = dataset ? `${dataset} · Larder` : "Larder";
+  update($("nav"), [...pages.keys()].map((name) =>
+    el("a", {href: address({page: name}), "aria-current": name === page && !dataset && "page"}, word(name.toUpperCase()))));
+  update($("#health"), link({page: "activity"},
+    problems ? el("span.badge.bad", count(problems, "problem")) : el("span.badge.good", "No problems")));
+  update($("#page"), dataset ? datasetPage(dataset) : (pages.get(page) ?? overviewPage)());
+  update($("#footnote"), overview.note ?? "Totals count since each node started. ≈ marks an estimate: the kernel serves passthrough " +
+    "reads by itself, so each such open counts as one full read. Other reads from the page cache are not counted.");
+}
+
+// ---- the file browser ----
+
+function fileTable(dataset, parts, entries) {
+  const name = (e) => (e.type === "directory"
+    ? link({dataset, path: [...parts, e.hex].join(".")}, el("bdi", e.name), "/")
+    : [el("bdi", e.name), e.type === "symlink" && el("span.muted", " (link)")]);
+  return entries.length === 0 ? empty("This directory is empty.") : table(entries, {
+    Name: name,
+    "#Size": (e) => e.type === "file" && size(e.bytes),
+    Modified: (e) => e.time_ms > 0 && new Date(e.time_ms).toLocaleString([], {dateStyle: "medium", timeStyle: "short"}),
+    Cached: (e) => e.type === "file" && meter(share(e.cached_bytes, e.bytes)),
+    "On nodes": (e) => [byName(e.nodes).map((n) => el("span.badge", `${n.name} · ${share(n.bytes, e.bytes)}%`)),
+      e.node_count > e.nodes.length && el("span.badge", `+${e.node_count - e.nodes.length}`)],
+  });
+}
+
+async function showFiles() {
+  const {dataset, path = "", after = ""} = route();
+  const here = location.hash;
+  const files = $("#files");
+  files.hidden = !dataset;
+  if (!dataset) return;
+  const parts = path.split(".").filter(Boolean);
+  const crumbs = parts.map((part, i) => [" / ", link({dataset, path: parts.slice(0, i + 1).join(".")}, el("bdi", fromHex(part)))]);
+  const form = el("form", el("input", {placeholder: "Go to path", "aria-label": "Go to path"}));
+  form.onsubmit = (event) => {
+    event.preventDefault();
+    const typed = form.firstChild.value;
+    location.hash = address({dataset, path: [...(typed[0] === "/" ? [] : parts), ...typed.split("/").map(toHex)].join(".")});
+  };
+  const show = (body, ...pager) => location.hash === here &&
+    files.replaceChildren(el("div.heading", el("h2", link({dataset}, "Files"), crumbs), el("div.row", pager, form)), body);
+  files.style.minHeight = after && `${files.offsetHeight}px`; // keeps the pager in place
+  show(empty("Loading…"));
+  try {
+    const query = `dataset=${encodeURIComponent(dataset)}&path=${parts.map(hexToQuery).join("/")}&after=${hexToQuery(after)}`;
+    const {entries, more} = await get(`api/files?${query}`);
+    const next = more && address({dataset, path, after: entries.at(-1).hex});
+    if (next) previousPage.set(next, here);
+    show(fileTable(dataset, parts, entries), after && link({dataset, path}, "First"),
+      previousPage.has(here) && el("a", {href: previousPage.get(here), rel: "prev"}, "Previous"),
+      next && el("a", {href: next, rel: "next"}, "Next"));
+  } catch (error) {
+    show(empty(error.message), after && link({dataset, path}, "First"));
+  }
+}
+
+// ---- polling ----
+
+async function refresh() {
+  try {
+    overview = await get("api/overview");
+  } catch (error) {
+    $("#banner").textContent = `No current figures: ${error.message}. Retrying.`;
+    $("#banner").hidden = false;
+    update($("#health"), el("span.badge.bad", "Disconnected"));
+    return;
+  }
+  $("#banner").hidden = true;
+  samples = samples.filter(({time}) => time > overview.time_ms - HISTORY_MS && time < overview.time_ms);
+  samples.push({time: overview.time_ms, rates: new Map([overview.total, ...overview.datasets].map((d) => [d.name ?? "", d.rates]))});
+  render();
+}
+
+function poll() {
+  (document.hidden && overview ? Promise.resolve() : refresh()).finally(() => setTimeout(poll, POLL_MS));
+}
+
+addEventListener("hashchange", () => {
+  render();
+  showFiles();
+});
+poll();
+showFiles();

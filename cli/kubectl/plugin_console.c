@@ -1,0 +1,143 @@
+/*
+ * kubectl larder top and ui. They ask a larder-node pod; users who may not exec there get what the objects of their namespace say.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cli/console/server.h"
+#include "cli/console/top.h"
+#include "cli/kubectl/plugin.h"
+#include "cli/kubectl/pods.h"
+#include "cli/kubectl/tenant_view.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
+
+struct cluster {
+	const struct words *words;
+	cJSON *pods; /* of larder-node; NULL: list them again */
+	size_t turn; /* which of them to ask; it moves on after a failure */
+	char home[NAME_LABEL_MAX + 1];
+	bool forbidden;
+};
+
+static int list_pods(struct cluster *c, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
+	int r = c->words->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(c->words, &driver, err);
+
+	if (r && r != -EACCES && r != -ENOENT)
+		return r;
+	(void)snprintf(c->home, sizeof c->home, "%s", plugin_home(c->words, driver));
+	return plugin_list(c->words, "pods", c->home, "--selector", PODS_OF_NODES, &c->pods, err);
+}
+
+static const cJSON *choose_pod(struct cluster *c)
+{
+	const char *node = c->words->given[WORD_NODE];
+	size_t seen = 0;
+
+	json_for_each (pod, c->pods)
+		if (pod_can_run(pod, node) && seen++ == c->turn)
+			return pod;
+	c->turn = 0;
+	return pods_choose(c->pods, NULL, node);
+}
+
+static int run_in_pod(struct cluster *c, const char *const *args, cJSON **ret, struct err *err)
+{
+	CLEANUP(free_str) char *text = NULL;
+	int r = c->pods ? 0 : list_pods(c, err);
+	const cJSON *pod = r ? NULL : choose_pod(c);
+
+	if (pod) {
+		struct kubectl_call call = plugin_exec(c->home, pod, args);
+		call.timeout_ns = 30 * NS_PER_S;
+		r = kubectl_text(c->words, &call, &text, err);
+	} else if (!r) {
+		r = err_set(err, -ENOENT,
+			    "no such larder-node pod is ready in namespace %s; run kubectl larder doctor",
+			    c->home);
+	}
+	if (r) {
+		cJSON_Delete(TAKE(c->pods));
+		c->turn++;
+		c->forbidden = r == -EACCES;
+		return r;
+	}
+	*ret = cJSON_Parse(text);
+	return *ret ? 0 : err_set(err, -EPROTO, "larder in the pod did not print JSON");
+}
+
+static int cluster_overview(void *ctx, cJSON **ret, struct err *err)
+{
+	static const char *const args[] = {"top", "--raw", NULL};
+	CLEANUP(cJSON_Delete) cJSON *datasets = NULL;
+	CLEANUP(cJSON_Delete) cJSON *jobs = NULL;
+	struct cluster *c = ctx;
+
+	int r = c->forbidden ? -EACCES : run_in_pod(c, args, ret, err);
+	if (r != -EACCES)
+		return r;
+	r = plugin_list(c->words, "datasets.larder.dev", plugin_scope(c->words), NULL, NULL, &datasets, err);
+	if (r)
+		return r;
+	r = plugin_list(c->words, "dataloads.larder.dev,dataevicts.larder.dev", plugin_scope(c->words), NULL,
+			NULL, &jobs, err);
+	if (r && r != -EACCES)
+		return r;
+	*ret = tenant_view(datasets, jobs, clock_wall_ns());
+	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");
+}
+
+static int cluster_browse(void *ctx, const struct dataset_ref *where, const char *after, cJSON **ret,
+			  struct err *err)
+{
+	CLEANUP(free_str) char *path = mem_printf("%s/%s:/%s", where->namespace_, where->name, where->path);
+	CLEANUP(free_str) char *start = mem_printf("--after=%s", after);
+	const char *const args[] = {"where", path, start, "--output=json", NULL};
+
+	int r = path && start ? run_in_pod(ctx, args, ret, err) : -ENOMEM;
+	return r == -EACCES ? err_wrap(err, r, "browsing needs pods/exec in Larder's namespace") : r;
+}
+
+static struct access_key scope_of(const struct words *w)
+{
+	return (struct access_key){
+		.namespace_ = w->namespace_[0] && !w->given[WORD_ALL_NAMESPACES] ? w->namespace_ : NULL};
+}
+
+int plugin_top(const struct words *w)
+{
+	struct top_options options = {.json = w->json, .scope = scope_of(w)};
+	struct cluster c = {.words = w};
+	struct err err = {0};
+
+	int r = top_options_parse(w->given[WORD_INTERVAL], w->given[WORD_UPDATES], &options, &err);
+	if (r)
+		return plugin_fail(EXIT_USAGE, &err, r);
+	r = top_run(&(struct console_source){cluster_overview, cluster_browse, &c}, &options, &err);
+	cJSON_Delete(c.pods);
+	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}
+
+int plugin_ui(const struct words *w)
+{
+	struct cluster c = {.words = w};
+	const struct console_config config = {.address = w->given[WORD_LISTEN] ? w->given[WORD_LISTEN]
+									       : CONSOLE_ADDRESS_DEFAULT,
+					      .keys = w->given[WORD_KEYS],
+					      .tls_cert = w->given[WORD_TLS_CERT],
+					      .tls_key = w->given[WORD_TLS_KEY],
+					      .scope = scope_of(w),
+					      .source = {cluster_overview, cluster_browse, &c}};
+	struct err err = {0};
+	cJSON *first = NULL;
+
+	int r = cluster_overview(&c, &first,
+				 &err); /* a wrong context or a login prompt belongs in the terminal */
+	cJSON_Delete(first);
+	int fd = r ? r : console_listen(&config, &err);
+	r = fd < 0 ? fd : console_serve(&config, fd, &err);
+	cJSON_Delete(c.pods);
+	return plugin_fail(EXIT_FAILED, &err, r);
+}

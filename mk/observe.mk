@@ -1,0 +1,9 @@
+# The console's files are embedded by the assembler, so the compiler does not track them.
+$(B)/cli/console/server.o: $(wildcard cli/console/web/*)
+
+# The console in Chromium, traces in Jaeger, and logs in OpenSearch. Screenshots go to $(B)/screenshots.
+TEST_ALL += test-observe
+.PHONY: test-observe
+test-observe: build
+	@sh mk/deps.sh chromium chromium-driver fonts-inter rsyslog rsyslog-elasticsearch default-jre-headless
+	@sh mk/e2e.sh $(B) -m heavy e2e/observe $(ARGS)
