@@ -209,8 +209,6 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	struct load *l = mem_calloc(1, sizeof *l);
 	(void)cache_ref(o); /* done() may put the caller's last reference */
 	atomic_store(&o->used_ns, clock_wall_ns());
-	if (!load->guess)
-		sampler_record(o, 0, o->size, SIZING_LOAD);
 	if (load->guess && (load->by_opener || !atomic_load(&o->openers)))
 		atomic_store(&o->guessed, true);
 	(void)pthread_mutex_lock(&o->lock);
@@ -218,6 +216,8 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	struct body *full = !sealed && o->body && body_full(o->body) ? body_ref(o->body) : NULL;
 	bool refused = load->guess && o->streamed; /* a prefetch must not leave a copy */
 	struct plan *plan = sealed || refused ? NULL : object_plan(o);
+	if (!refused)
+		sampler_record(o, 0, o->size, load->guess ? SIZING_PREFETCH : SIZING_LOAD);
 	if (l && plan) {
 		l->object = cache_ref(o);
 		l->load = load;

@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/sampler.h"
 #include "cache-node/cache/table/state.h"
 #include "common/base/lock.h"
 
@@ -111,7 +112,7 @@ bool cache_is_others(struct cache_object *o, uint32_t dataset)
 }
 
 /* The lesser of its quota and its group's limit; UINT64_MAX: it has neither. */
-static uint64_t limit_of(struct cache *c, uint32_t dataset)
+uint64_t cache_dataset_limit(struct cache *c, uint32_t dataset)
 {
 	uint16_t number = atomic_load(&c->share_of[dataset]);
 	if (number == SHARE_NOBODYS)
@@ -128,11 +129,11 @@ uint64_t cache_object_room(struct cache_object *o)
 
 	for (size_t i = 0; i < c->storage.tier_count; i++)
 		room += tier_state(&c->storage.tiers[i]) != TIER_WORKS ? 0 : c->storage.tiers[i].bytes_max;
-	return MIN(room, limit_of(c, o->dataset));
+	return MIN(room, cache_dataset_limit(c, o->dataset));
 }
 
 uint64_t cache_dataset_allowance(struct cache *c, uint32_t dataset)
 {
-	uint64_t most = limit_of(c, dataset);
+	uint64_t most = cache_dataset_limit(c, dataset);
 	return most == UINT64_MAX ? most : watermark_high(most);
 }

@@ -16,11 +16,12 @@
 
 struct sampler {
 	uint64_t capacity;
-	atomic_uint shift; /* of the sample, so that most reads need no lock */
+	atomic_uint shift;                               /* of the sample, so that most reads need no lock */
+	_Atomic uint64_t read_bytes[CACHE_DATASETS_MAX]; /* since the dataset's last sampled read */
 
 	pthread_mutex_t replay_lock; /* guards the next three; taken before `lock` */
 	int64_t next_replay_ns;
-	uint64_t limits[CACHE_DATASETS_MAX];
+	struct sizing_space space;
 	struct cache_sizing results[CACHE_DATASETS_MAX];
 
 	pthread_mutex_t lock; /* guards the rest; a leaf */
@@ -36,7 +37,7 @@ int sampler_init(struct cache *c)
 	if (!s)
 		return -ENOMEM;
 	for (size_t i = 0; i < c->storage.tier_count; i++)
-		s->capacity += watermark_high(c->storage.tiers[i].bytes_max);
+		s->capacity += c->storage.tiers[i].bytes_max;
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_mutex_init(&s->replay_lock, NULL);
 	return 0;
@@ -47,15 +48,17 @@ void sampler_record(struct cache_object *o, uint64_t offset, uint64_t length, un
 	struct sampler *s = o->cache->sampler;
 	uint64_t key = get_le64(o->id.bytes);
 
+	if (!(flags & (SIZING_FOR_PEER | SIZING_LOAD | SIZING_PREFETCH)))
+		(void)atomic_fetch_add(&s->read_bytes[o->dataset], length);
 	if (!sizing_is_sampled(key, atomic_load(&s->shift)))
 		return;
-	const struct sizing_use use = {
-		.key = key,
-		.size = o->size,
-		.bytes = length,
-		.parts = sizing_parts(o->size, offset, length),
-		.dataset = (uint16_t)o->dataset,
-		.flags = (uint16_t)(flags | (atomic_load(&o->packs) ? SIZING_PACKED : 0u))};
+	struct sizing_use use = {.key = key,
+				 .size = o->size,
+				 .bytes = length,
+				 .all_bytes = atomic_exchange(&s->read_bytes[o->dataset], 0),
+				 .parts = sizing_parts(o->size, offset, length),
+				 .dataset = (uint16_t)o->dataset,
+				 .flags = (uint16_t)(flags | (atomic_load(&o->packs) ? SIZING_PACKED : 0u))};
 	LOCK_GUARD(&s->lock);
 	sizing_add(&s->sample, &use, s->capacity);
 	s->changed = true;
@@ -72,7 +75,8 @@ void sampler_forget(struct cache *c, uint32_t dataset)
 	LOCK_GUARD(&s->lock);
 	for (struct sizing_use *u = s->sample.uses; u < s->sample.uses + s->sample.count; u++)
 		if (u->dataset == dataset)
-			u->bytes = u->parts = 0;
+			u->all_bytes = u->parts = 0;
+	s->read_bytes[dataset] = s->sample.carry[dataset] = 0;
 	s->changed = true;
 }
 
@@ -89,8 +93,24 @@ static struct sizing_sample *copy_sample(struct sampler *s)
 	if (s->sample.shift && clock_mono_ns() - s->thinned_ns > RESTART_NS) {
 		s->sample.shift = s->sample.count = s->sample.warm_up = 0;
 		atomic_store(&s->shift, 0);
+		for (size_t i = 0; i < CACHE_DATASETS_MAX; i++)
+			s->read_bytes[i] = s->sample.carry[i] = 0;
 	}
 	return copy;
+}
+
+static void describe_space(struct cache *c, struct sizing_space *ret)
+{
+	*ret = (struct sizing_space){.capacity = c->sampler->capacity};
+	for (uint32_t i = 0; i < CACHE_DATASETS_MAX; i++) {
+		uint16_t number = atomic_load(&c->share_of[i]);
+		if (number == SHARE_NOBODYS)
+			continue;
+		const struct share share = share_get(&c->storage.shares, number);
+		uint64_t limit = cache_dataset_limit(c, i);
+		ret->own[i] = share.limits.pin || limit < ret->capacity ? MIN(limit, ret->capacity) : 0;
+		ret->pinned += share.limits.pin ? share.used : 0;
+	}
 }
 
 struct cache_sizing cache_sizing_get(struct cache *c, uint32_t dataset)
@@ -102,9 +122,8 @@ struct cache_sizing cache_sizing_get(struct cache *c, uint32_t dataset)
 	struct sizing_sample *sample = clock_mono_ns() >= s->next_replay_ns ? copy_sample(s) : NULL;
 	if (sample) {
 		int64_t began_ns = clock_mono_ns();
-		for (uint32_t i = 0; i < CACHE_DATASETS_MAX; i++)
-			s->limits[i] = cache_dataset_allowance(c, i);
-		if (sizing_replay(sample, s->capacity, s->limits, s->results) != 0)
+		describe_space(c, &s->space);
+		if (sizing_replay(sample, &s->space, s->results) != 0)
 			memset(s->results, 0, sizeof s->results);
 		s->next_replay_ns =
 			clock_mono_ns() + MIN((clock_mono_ns() - began_ns) * REST_FACTOR, 10 * NS_PER_S);

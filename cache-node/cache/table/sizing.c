@@ -4,12 +4,14 @@
 #include <string.h>
 
 #include "cache-node/cache/table/policy.h"
+#include "cache-node/storage/share.h"
 #include "common/base/mem.h"
 
 #define SLOTS         (2 * SIZING_USES_MAX)
 #define MERGE_WITHIN  64u /* uses */
 #define REUSES_WANTED 8u  /* for each object in a full sample */
 #define RESIDENTS_MIN 256u
+#define OBJECTS_MIN   100u /* of a dataset in a thinned sample, for an estimate */
 #define SHIFT_MAX     24u
 #define PAGE          UINT64_C(4096)
 #define SHARED        CACHE_DATASETS_MAX /* the pool of the datasets without a limit */
@@ -40,6 +42,17 @@ static bool should_thin(const struct sizing_sample *s, uint64_t capacity)
 	       capacity >> (s->shift + 1) >= bytes / objects * RESIDENTS_MIN;
 }
 
+/* Whether @use stays in the sample. The total of the reads is kept exact: whether the few hottest objects happen to be sampled
+ * would change it a lot, though it hardly changes the misses. */
+static bool keep(struct sizing_sample *s, struct sizing_use *use)
+{
+	bool sampled = sizing_is_sampled(use->key, s->shift);
+
+	use->all_bytes += s->carry[use->dataset];
+	s->carry[use->dataset] = sampled ? 0 : use->all_bytes;
+	return sampled;
+}
+
 /* Halves the sampling rate, or else forgets the oldest quarter. */
 static void make_room(struct sizing_sample *s, uint64_t capacity)
 {
@@ -48,23 +61,24 @@ static void make_room(struct sizing_sample *s, uint64_t capacity)
 
 	s->shift += thin;
 	for (uint32_t i = thin ? 0 : s->count / 4; i < s->count; i++)
-		if (sizing_is_sampled(s->uses[i].key, s->shift))
+		if (keep(s, &s->uses[i]))
 			s->uses[kept++] = s->uses[i];
 	s->count = kept;
 	s->warm_up = thin ? s->warm_up / 2 : kept / 3;
 }
 
-void sizing_add(struct sizing_sample *s, const struct sizing_use *use, uint64_t capacity)
+void sizing_add(struct sizing_sample *s, struct sizing_use *use, uint64_t capacity)
 {
 	while (s->count == SIZING_USES_MAX)
 		make_room(s, capacity);
-	if (!sizing_is_sampled(use->key, s->shift))
+	if (!keep(s, use))
 		return;
 	uint32_t *recent = &s->recent[use->key % LENGTH(s->recent)];
 	struct sizing_use *last = &s->uses[*recent];
 	if (*recent < s->count && s->count - *recent <= MERGE_WITHIN && last->key == use->key &&
-	    ((last->flags ^ use->flags) & ~SIZING_FROM_PEER) == 0 &&
+	    (((last->flags ^ use->flags) & ~SIZING_FROM_PEER) == 0 || !use->bytes) &&
 	    (last->bytes < last->size || !use->bytes)) {
+		last->all_bytes += use->all_bytes;
 		last->bytes += use->bytes;
 		last->parts |= use->parts;
 		last->flags |= use->flags;
@@ -77,12 +91,14 @@ void sizing_add(struct sizing_sample *s, const struct sizing_use *use, uint64_t 
 /* An object is numbered by the index of its first use. */
 struct replay {
 	const struct sizing_sample *sample;
+	const struct sizing_space *space;
 	struct cache_sizing *results;
 	uint16_t slots[SLOTS];               /* hash table of 1 + object */
 	uint16_t object_of[SIZING_USES_MAX]; /* by use, as is the next */
 	uint16_t pool_of[SIZING_USES_MAX];
 	uint64_t cached[SIZING_USES_MAX]; /* parts, by object, as is the next */
 	bool from_peer[SIZING_USES_MAX];
+	uint32_t objects[CACHE_DATASETS_MAX];
 	bool pool_used[SHARED + 1];
 };
 
@@ -117,9 +133,13 @@ static enum policy_answer always_evict(void *ctx, uint64_t key)
 	return POLICY_GO;
 }
 
-static int simulate(struct replay *r, uint32_t pool, uint64_t room, size_t step)
+static int simulate(struct replay *r, uint32_t pool, size_t step)
 {
 	const struct sizing_sample *s = r->sample;
+	uint64_t size = (pool == SHARED ? r->space->capacity : r->space->own[pool]) / 2 << step;
+	uint64_t taken = pool == SHARED ? MIN(r->space->pinned, watermark_low(size)) : 0;
+	uint64_t high = (watermark_high(size) - taken) >> s->shift,
+		 low = (watermark_low(size) - taken) >> s->shift;
 	CLEANUP(policy_free) struct policy *policy = NULL;
 	uint64_t used = 0, victim;
 	int status = policy_new(&POLICY_DEFAULT, &policy);
@@ -133,13 +153,18 @@ static int simulate(struct replay *r, uint32_t pool, uint64_t room, size_t step)
 		uint64_t had = r->cached[object], space = space_of(r, object, had | u->parts);
 		if (i >= s->warm_up && !r->from_peer[object] && !(u->flags & SIZING_LOAD))
 			r->results[u->dataset].miss_bytes[step] += bytes_of(u, u->parts & ~had) << s->shift;
-		(void)policy_touch(policy, object);
-		if (!(u->parts & ~had) || space > room)
+		if (!(u->flags & SIZING_PREFETCH))
+			(void)policy_touch(policy, object);
+		if (!(u->parts & ~had) || space > high)
 			continue;
 		status = policy_put(policy, object, MAX(space, UINT64_C(1)));
 		used += space - space_of(r, object, had);
 		r->cached[object] |= u->parts;
-		while (used > room && policy_evict(policy, always_evict, NULL, UINT32_MAX, &victim) == 0) {
+		if (u->flags & SIZING_PREFETCH)
+			policy_expect(policy, object);
+		bool full = used > high;
+		while (full && used > low &&
+		       policy_evict(policy, always_evict, NULL, UINT32_MAX, &victim) == 0) {
 			used -= space_of(r, victim, r->cached[victim]);
 			r->cached[victim] = 0;
 		}
@@ -147,8 +172,7 @@ static int simulate(struct replay *r, uint32_t pool, uint64_t room, size_t step)
 	return status;
 }
 
-int sizing_replay(const struct sizing_sample *s, uint64_t capacity, const uint64_t *limits,
-		  struct cache_sizing *ret)
+int sizing_replay(const struct sizing_sample *s, const struct sizing_space *space, struct cache_sizing *ret)
 {
 	struct replay *r = mem_calloc(1, sizeof *r);
 	int status = 0;
@@ -156,21 +180,23 @@ int sizing_replay(const struct sizing_sample *s, uint64_t capacity, const uint64
 	if (!r)
 		return -ENOMEM;
 	r->sample = s;
+	r->space = space;
 	r->results = memset(ret, 0, CACHE_DATASETS_MAX * sizeof *ret);
 	for (uint32_t i = 0; i < s->count; i++) {
 		const struct sizing_use *u = &s->uses[i];
 		r->object_of[i] = number_object(r, i);
 		r->from_peer[r->object_of[i]] |= (u->flags & SIZING_FROM_PEER) != 0;
-		r->pool_of[i] = limits[u->dataset] < capacity ? u->dataset : SHARED;
+		r->pool_of[i] = space->own[u->dataset] ? u->dataset : SHARED;
 		r->pool_used[r->pool_of[i]] = true;
-		if (i >= s->warm_up && !(u->flags & (SIZING_FOR_PEER | SIZING_LOAD)))
-			ret[u->dataset].read_bytes += u->bytes << s->shift;
+		r->objects[u->dataset] += r->object_of[i] == i;
+		ret[u->dataset].read_bytes += i >= s->warm_up ? u->all_bytes : 0;
 	}
 	for (uint32_t pool = 0; pool <= SHARED; pool++)
 		for (size_t step = 0; !status && r->pool_used[pool] && step < CACHE_SIZING_STEPS; step++)
-			status = simulate(r, pool,
-					  (pool == SHARED ? capacity : limits[pool]) / 2 << step >> s->shift,
-					  step);
+			status = simulate(r, pool, step);
+	for (size_t i = 0; s->shift && i < CACHE_DATASETS_MAX; i++)
+		if (r->objects[i] < OBJECTS_MIN)
+			ret[i] = (struct cache_sizing){0};
 	(void)mem_free(r);
 	return status;
 }
