@@ -25,7 +25,7 @@ endif
 include mk/packages.mk
 
 # Targets that need no compiler flags must not wait for (or fail in) the probe.
-PLAIN := cluster-down help crds deps run test ci test-all fuzz soak bench bare clean uninstall
+PLAIN := cluster-down help crds deps run test ci test-all fuzz soak bench bare dist clean uninstall
 ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
 -include $(B)/config.mk
 endif
@@ -69,4 +69,5 @@ include mk/targets.mk
 include mk/tests.mk
 include mk/engines.mk
 include mk/observe.mk
+include mk/dist.mk
 include mk/portable.mk

@@ -2,6 +2,7 @@
 # bare.sh SUITE... - proves that a bare Debian with git and make is enough: makes each suite's smallest tree with
 # debootstrap, puts a clone of HEAD into it, and there runs, by chroot in name spaces of its own, the lines of
 # BARE_COMMANDS. Nothing is left behind but the cache: ${XDG_CACHE_HOME:-~/.cache}/larder-bare.
+# bare.sh --tree DIR SUITE only fills DIR with such a tree.
 set -eu
 commands=${BARE_COMMANDS:-"make run RUN_ONCE=1
 make test
@@ -45,6 +46,13 @@ make_base() { # SUITE: $cache/SUITE.tar
 	rm -rf --one-file-system "$tree"
 }
 
+fill_tree() { # TREE SUITE
+	(make_base "$2")
+	tar -C "$1" --numeric-owner -xf "$cache/$2.tar"
+	chmod 755 "$1" # it is / in there, and not for root alone
+	copy_settings "$1"
+}
+
 # Runs in name spaces of its own: what is mounted here ends with the last process.
 inside() { # TREE
 	mkdir -p "$1/var/cache/apt/archives" "$1/src"
@@ -83,16 +91,17 @@ fi
 [ "$(id -u)" = 0 ] || die "make bare needs root: sudo make bare"
 command -v debootstrap >/dev/null || die "no debootstrap; make deps installs it"
 mkdir -p "$cache/archives"
+if [ "${1:-}" = --tree ]; then
+	fill_tree "$2" "$3"
+	exit
+fi
 failed=0 tree=
 trap '[ -z "$tree" ] || rm -rf --one-file-system "$tree"' EXIT
 trap 'exit 1' INT TERM
 summary=
 for suite; do
-	make_base "$suite"
 	tree=$(mktemp -d "$cache/tree-$suite-XXXXXX")
-	tar -C "$tree" --numeric-owner -xf "$cache/$suite.tar"
-	chmod 755 "$tree" # it is / in there, and not for root alone
-	copy_settings "$tree"
+	fill_tree "$tree" "$suite"
 	git clone -q --bare --no-hardlinks . "$tree/larder.git"
 	git -C "$tree/larder.git" update-ref --no-deref HEAD "$(git rev-parse HEAD)"
 	status=0

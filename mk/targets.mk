@@ -30,6 +30,7 @@ help:
 	@echo 'make soak       the long tests: kills, cycles, fuzzing (SECONDS=600 a target), ...; STEP="fuzz planted ..."'
 	@echo 'make planted    off-by-ones in decoders that must be found: SANITIZE=address B=build/asan'
 	@echo 'make bare       run and test in bare Debian trees (root); SUITES="$(SUITES)" BARE_COMMANDS='
+	@echo 'make dist       a Debian package, the chart, a source archive and checksums, into $(B)/dist/'
 	@echo 'make install uninstall    PREFIX=$(PREFIX) DESTDIR='
 	@echo 'make clean      remove $(B)/'
 	@echo 'variables: V=1 WERROR=1 SANITIZE=address|thread COVERAGE=1 CC=clang B=build-dir'
@@ -103,7 +104,7 @@ INSTALL_LIBEXEC := $(DESTDIR)$(PREFIX)/libexec/larder
 INSTALL_DOC := $(DESTDIR)$(PREFIX)/share/doc/larder
 INSTALL_MAN := $(DESTDIR)$(PREFIX)/share/man/man1
 INSTALL_COMPLETION := $(DESTDIR)$(PREFIX)/share/bash-completion/completions
-DOCS := $(sort $(wildcard README.md CONTRIBUTING.md docs/*.md docs/*/*.md docs/*.svg))
+DOCS := $(sort $(wildcard README.md CONTRIBUTING.md docs/*.md docs/*/*.md docs/*.svg docs/*.png))
 install: build
 	install -d $(INSTALL_BIN) $(INSTALL_LIBEXEC) $(INSTALL_DOC)
 	install -m 755 $(B)/bin/larder $(INSTALL_BIN)/larder
