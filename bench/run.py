@@ -12,6 +12,7 @@ import time
 import traceback
 
 import context
+import headlines
 import page
 import programs
 import report
@@ -121,6 +122,7 @@ def main():
         path = ROOT / "docs/benchmarks.md"
         measured = [report.cells_of(done) for done in results if done.figure]
         path.write_text(page.update(path.read_text(encoding="utf-8"), measured, run, [r.name for r in rows.ROWS]), encoding="utf-8")
+        headlines.main()
     return 1 if any(report.verdict_of(d) not in ("must", "goal", "shown") for d in results) else 0
 
 

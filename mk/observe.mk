@@ -7,3 +7,8 @@ TEST_ALL += test-observe
 test-observe: build
 	@sh mk/deps.sh chromium chromium-driver fonts-inter rsyslog rsyslog-elasticsearch default-jre-headless
 	@sh mk/e2e.sh $(B) -m heavy e2e/observe $(ARGS)
+
+# The same in Kubernetes, with the support bundle, and the dashboard against Prometheus.
+.PHONY: cluster-observe
+cluster-observe: build $(IMAGES)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_observe_cluster.py $(ARGS)

@@ -69,7 +69,8 @@ else
 	mkdir -p "$mount"
 fi
 
-$as_root "$build/bin/larder" up -f "$dataset" --mount "$mount" --name "$name" --state "$work/state" </dev/null &
+console=127.0.0.1:$(PYTHONPATH=bench python3 -B -c 'import ports; print(ports.free_port())')
+$as_root "$build/bin/larder" up -f "$dataset" --mount "$mount" --name "$name" --state "$work/state" --ui "$console" </dev/null &
 up=$!
 until $as_root "$build/bin/larder" status --instance "$name" --output json 2>/dev/null |
 	python3 -c 'import json, sys; sys.exit(0 if json.load(sys.stdin)["mounts"] else 1)' 2>/dev/null; do
@@ -85,9 +86,12 @@ done
 
 cat <<TEXT
 
+The web console is at http://$console/
+
 Try next, in another terminal (with sudo unless you are root):
   ls -l $mount
   $PWD/$build/bin/larder status
+  $PWD/$build/bin/larder top
   $PWD/$build/bin/larder ls -l ${DATASET:+NAME}${DATASET:-example}
   $PWD/$build/bin/larder load example
   $PWD/$build/bin/larder evict 'example:/**'

@@ -1,0 +1,123 @@
+"""The console in headless Chromium. Screenshots go to build/screenshots; overview.png is docs/console.png."""
+import concurrent.futures
+import json
+import math
+import os
+import pathlib
+import random
+import re
+import time
+
+import pytest
+
+import peer_cluster
+from harness import Origin, build_dir, file_dataset, s3_dataset, wait_for
+from observe import chromium, console_url, read_uncached, request
+
+pytestmark = pytest.mark.heavy
+UI = ["--ui", "127.0.0.1:0"]
+
+
+@pytest.fixture
+def browser(place):
+    with chromium(place) as one:
+        yield one
+        assert [line for line in one.call("se/log", type="browser") if line["source"] != "network"] == []
+
+
+def start_three_datasets(c):
+    """The mounted one is larger than the cluster's cache."""
+    c.start_store("--synthetic", "bucket/train/shard:2Mx300", "--synthetic", "models/weights:48Mx2", "--synthetic", "lake/part:1Mx120")
+    c.serve()
+    for namespace, name, bucket in ("serving", "llm-weights", "models"), ("analytics", "sales", "lake"):
+        draft = c.run / "files/.new"
+        draft.write_text(s3_dataset(c.endpoint, f"{name}, namespace: {namespace}", bucket, "  cache: {pin: true}\n"))
+        draft.rename(c.run / f"files/{name}.yaml")
+    wait_for("the datasets", lambda: all(node.cli("status").count(": ready") == 3 for node in c.nodes))
+    c.nodes[0].cli("load", "serving/llm-weights", "--cluster")
+
+
+def test_a_busy_cluster(folder, instance, browser):
+    with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "240Mi", [*UI, "--masters=3", "--peer-timeout=20"]) as c:
+        start_three_datasets(c)
+        browser.call("url", url=console_url(c.log()))
+        browser.shows("tr", "serving/llm-weights", "100%")
+        shards, done = sorted(os.listdir(c.nodes[0].mount / "train")), []
+
+        def train(node):
+            rng = random.Random(node.host)
+            while not done:
+                read_uncached(node.mount / "train" / shards[math.floor(len(shards) * rng.random() ** 2)])
+                time.sleep(0.05)  # a training step
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            readers = [pool.submit(train, node) for node in c.nodes]
+            try:
+                c.nodes[1].cli("load", "analytics/sales", "--detach", "--bandwidth=512Ki")
+                wait_for("a full chart", lambda: time.sleep(0.5) or browser.run(
+                    "return document.querySelector('polyline')?.points.length > 15"), 300)
+                assert browser.run("return [...document.querySelectorAll('polyline')].map((l) => l.getBBox().y < 100)") == [True] * 3
+                browser.shows("tr", "Load", "analytics/sales", "Running")
+                browser.screenshot("phone", width=390)
+                browser.screenshot("overview")
+                browser.click("default/data")
+                browser.click("train/")
+                browser.shows("#files tr", "shard", "100%", "node-")
+                browser.shows(".bars", "½×", "4×", "%")
+                browser.screenshot("dataset", scheme="dark")
+                browser.click("Cluster")
+                browser.shows("tr", "Master", "Leader")
+                assert len(browser.texts("#page tbody tr")) == 6
+                browser.screenshot("cluster")
+                print(c.nodes[2].cli("top"))
+            finally:
+                done.append(True)
+        for reader in readers:
+            reader.result()
+        request(f"{c.endpoint}/_control/fault", {"status": 403, "code": "AccessDenied", "match": "lake"}, "PUT")
+        browser.click("Activity")
+        browser.shows(".problem", "AccessDenied", "Check the credentials")
+        browser.screenshot("activity")
+    browser.shows("#health", "Disconnected")
+
+
+def test_file_names_stay_text_behind_a_login(folder, instance, browser):
+    names = sorted(["<img src=x onerror=document.title='run'>", "&lt;b&gt; \"'", "#?&=%41+.", "日本語 🙂"])
+    for name in names:
+        (folder / "files" / name).mkdir(parents=True)
+        (folder / "files" / name / f"in {name}").write_text("x")
+    (folder / "keys").write_text("AWS_ACCESS_KEY_ID=tenant\nAWS_SECRET_ACCESS_KEY=tenant-secret\nLARDER_NAMESPACE=default\n")
+    instance.start(file_dataset(folder / "files"), [*UI, "--ui-keys", folder / "keys"])
+    browser.call("url", url=console_url(instance.output()).replace("//", "//tenant:tenant-secret@"))
+    browser.click("default/data")
+    for name in names:
+        browser.click(name + "/")
+        browser.shows("#files td", f"in {name}")
+        assert browser.texts("#files h2 bdi") == [name] and browser.texts("img") == []
+        browser.click("Files")
+    assert browser.texts("nav a") == ["Overview", "Activity"]
+
+
+def anonymous_mib(pid):
+    return int(re.search(r"RssAnon:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
+
+
+def test_a_directory_of_a_million_entries_pages_in_little_memory(folder, instance, browser, request):
+    (folder / "s3").mkdir()
+    origin = Origin(folder / "s3", "--synthetic", "bucket/f:1000x1000000")
+    request.addfinalizer(origin.stop)
+    instance.start(s3_dataset(origin.endpoint), UI, timeout=600)
+    before = anonymous_mib(instance.worker_pid())
+    url = console_url(instance.output()) + "#dataset=default/data"
+    browser.call("url", url=url)
+    for link, first in ("Next", 100), ("Next", 200), ("Previous", 100), ("First", 0):
+        browser.click(link)
+        browser.shows("#files tbody tr:first-child", f"f-{first:07}")
+        assert len(browser.texts("#files tbody tr")) == 100
+    browser.call("url", url=f"{url}&after={b'f-0999949'.hex()}")
+    browser.shows("#files tbody tr:last-child", "f-0999999")
+    assert browser.texts("[rel=next]") == []
+    browser.call(browser.element("css selector", "input") + "/value", text="f-0654321\n")
+    browser.shows("#files tbody", "f-0654321")
+    used = {"worker": anonymous_mib(instance.worker_pid()) - before, "console": anonymous_mib(int((instance.run / "ui.pid").read_text()))}
+    print("MiB", json.dumps(used))
+    assert max(used.values()) < 16

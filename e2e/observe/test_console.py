@@ -1,0 +1,143 @@
+"""The console's HTTP interface, larder top and larder where, without a browser."""
+import os
+import pathlib
+import pty
+import signal
+import ssl
+import subprocess
+
+import pytest
+
+import peer_cluster
+from harness import NODE_UID, build_dir, file_dataset, leftovers, random_bytes, s3_dataset, wait_for
+from observe import console_url, get, read_uncached, request
+
+MIB = 1 << 20
+UI = ["--ui", "127.0.0.1:0"]
+ADMIN = "AWS_ACCESS_KEY_ID=admin\nAWS_SECRET_ACCESS_KEY=admin-secret\n"
+TENANT = "AWS_ACCESS_KEY_ID=tenant\nAWS_SECRET_ACCESS_KEY=tenant-secret\nLARDER_DATASETS=default/data\n"
+
+
+def top(instance):
+    return instance.json("top", "--interval", "0.1")
+
+
+def test_a_cold_read_is_a_miss_and_a_load_is_not(origin, instance):
+    for name in "ab":
+        origin.put(name, random_bytes(8 * MIB, name))
+    instance.start(s3_dataset(origin.endpoint), ["--without=hedging"])
+    assert "hit_percent" not in top(instance)["total"]
+    read_uncached(instance.mount / "a")
+    total = top(instance)["total"]
+    assert (total["hit_percent"], total["saved_bytes"]) == (0, 0)
+    instance.cli("load", "data", check=0)
+    for name in "bbb":
+        read_uncached(instance.mount / name)
+    seen = top(instance)
+    (data,), (job,) = seen["datasets"], seen["jobs"]
+    assert (data["hit_percent"], data["saved_bytes"], data["cached_percent"]) == (75, 16 * MIB, 100)
+    assert data["store_bytes"] == origin.stats()["bytes"]
+    assert (job["kind"], job["state"], job["bytes_done"]) == ("LOAD", "COMPLETE", 16 * MIB)
+    text = instance.cli("top", "--interval", "0.1", check=0).stdout
+    assert ("~75%" in text) == ("are estimates" in text) == instance.json("status")["mounts"][0]["passthrough"]
+
+
+def test_top_redraws_a_terminal_and_shows_an_error_with_its_remedy(origin, instance):
+    origin.put("bad%1B%5B31m", b"data")
+    instance.start(s3_dataset(origin.endpoint))
+    origin.fault(status=403, code="AccessDenied")
+    with pytest.raises(PermissionError):
+        next(instance.mount.iterdir()).read_bytes()
+    ours, theirs = pty.openpty()
+    with subprocess.Popen(instance.command_of("top", "--interval", "0.1"), stdout=theirs) as process, open(ours, "rb", 0) as screen:
+        os.close(theirs)
+        shown = b""
+        while shown.count(b"\033[H\033[J") < 2:
+            shown += screen.read(4096)
+        process.terminate()
+    assert b"AccessDenied" in shown and b"Check the credentials" in shown and b"\033[31m" not in shown
+    assert len(top(instance)["problems"]) == 1
+    assert "--interval must be" in instance.cli("top", "--interval", "nan", check=2).stderr
+
+
+def test_any_node_shows_the_cluster_and_where_stripes_are(folder, instance):
+    with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "256Mi", [*UI, "--without=hedging", "--peer-timeout=20"]) as c:
+        (c.bucket / "model").write_bytes(bytes(70 * MIB))
+        (c.bucket / "unread").write_bytes(b"x")
+        c.start_store()
+        c.serve()
+        c.nodes[1].cli("load", "data:/model", "--cluster")
+        url = console_url(c.log())
+        seen = get(url + "api/overview")
+        assert [n["state"] for n in seen["nodes"] + seen["masters"]] == ["READY"] * 3 + ["LEADER"]
+        assert seen["total"]["store_bytes"] == 70 * MIB and seen["datasets"][0]["cached_percent"] == 99
+        model, unread = get(url + "api/files?dataset=data")["entries"]
+        assert (model["cached_bytes"], unread["cached_bytes"]) == (70 * MIB, 0)
+        assert {n["name"]: n["bytes"] for n in model["nodes"]} == {h["node"]: h["bytes"] for h in c.nodes[0].status()["holders"]}
+        assert "100%  model  on " in c.nodes[2].cli("where", "data:/model")
+        subprocess.run([build_dir() / "bin/larder", "down", c.nodes[2].name], check=True)
+        wait_for("the stopped node", lambda: [n["state"] for n in get(url + "api/overview")["nodes"]].count("READY") == 2)
+
+
+def test_a_directory_is_paged_by_exact_names(folder, instance):
+    (folder / "files/a b&c").mkdir(parents=True)
+    names = [b"%03d\xff+%%41" % n for n in range(200)]
+    for name in names:
+        (folder / "files/a b&c" / os.fsdecode(name)).touch()
+    url = console_url(instance.start(file_dataset(folder / "files"), UI).output()) + "api/files?dataset=data&path=a%20b%26c"
+    first, second = get(url), get(url + "&after=099%FF%2B%2541")
+    assert [bytes.fromhex(e["hex"]) for e in first["entries"] + second["entries"]] == names
+    assert first["more"] and not second["more"]
+    assert len(instance.cli("where", "data:/a b&c/", check=0).stdout.splitlines()) == 200
+    for wrong in "/none", "/../..", "&after=none", "&after=a/b", "/" + "x" * 5000, "&after=" + "x" * 300:
+        assert request(url + wrong)[0] == 404, wrong
+
+
+def test_without_keys_it_is_local_read_only_and_unprivileged(origin, instance):
+    origin.put("f", b"x")
+    url = console_url(instance.start(s3_dataset(origin.endpoint), UI).output())
+    assert b"<title>Larder" in get(url)
+    assert not [name for name in ("", "console.js", "console.css") if b"://" in get(url + name)]
+    assert request(url + "api/overview", Host="127.0.0.1.example.com")[0] == 403
+    assert request(url + "api/overview", method="DELETE")[0] == 405
+    pid = int((instance.run / "ui.pid").read_text())
+    assert f"Uid:\t{NODE_UID}" in pathlib.Path(f"/proc/{pid}/status").read_text()
+    os.kill(pid, signal.SIGKILL)
+    instance.kill_worker()
+    wait_for("the console to recover", lambda: request(url + "api/overview")[0] == 200)
+    instance.up_process.kill()
+    wait_for("the console to end with larder up", lambda: request(url)[0] == 0)
+
+
+@pytest.mark.parametrize(("options", "message"), [
+    (["--ui", "0.0.0.0:0"], "needs a login"), (["--ui", "[::]:0"], "needs a login"), (["--ui", "7080"], "must be ADDR:PORT"),
+    ([*UI, "--ui-keys", __file__], "key file"), ([*UI, "--ui-tls-cert", __file__], "both"), (["--ui-keys", "keys"], "needs --ui")])
+def test_a_wrong_option_stops_the_start(folder, instance, options, message):
+    instance.before = ["unshare", "--net"]
+    done = instance.try_up(file_dataset(folder), options)
+    assert done.returncode == 1 and message in done.stderr and leftovers(instance) == []
+
+
+def test_a_tenant_sees_only_their_datasets_until_the_key_is_revoked(folder, origin, instance):
+    origin.put("f", b"x")
+    (folder / "keys").write_text(ADMIN + TENANT)
+    subprocess.run("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=console -keyout key -out cert "
+                   "-addext subjectAltName=IP:127.0.0.1".split(), cwd=folder, check=True)
+    tls = ssl.create_default_context(cafile=folder / "cert")
+    instance.start(s3_dataset(origin.endpoint) + "---\n" + s3_dataset(origin.endpoint, "payroll", source="      exclude: [none]\n"),
+                   [*UI, "--ui-keys", folder / "keys", "--ui-tls-cert", folder / "cert", "--ui-tls-key", folder / "key"])
+    instance.cli("load", "payroll", check=0)
+
+    def ask(path, login="tenant:tenant-secret"):
+        return request(console_url(instance.output()) + path, login=login, tls=tls)
+    for login in None, "admin:", "admin:tenant-secret", "admin:admin-secret2", "x" * 2000:
+        assert ask("api/overview", login)[0] == ask("", login)[0] == 401
+    everything, own = ask("api/overview", "admin:admin-secret")[1], ask("api/overview")[1]
+    assert all("payroll" in str(everything[part]) for part in ("datasets", "jobs", "problems"))
+    assert "payroll" not in str(own) and "nodes" not in own and "masters" not in own
+    assert (everything["total"]["store_bytes"], own["total"]["store_bytes"]) == (1, 0)
+    assert [ask(f"api/files?dataset={name}")[0] for name in ("data", "payroll", "absent", "data:/x")] == [200, 403, 403, 400]
+    (folder / "keys").write_text(ADMIN)
+    wait_for("the revocation", lambda: (ask("")[0], ask("", "admin:admin-secret")[0]) == (401, 200))
+    (folder / "keys").unlink()
+    wait_for("all keys to be revoked", lambda: ask("", "admin:admin-secret")[0] == 401)
