@@ -13,6 +13,8 @@
 	X(GR_NAMESPACE, "spec.to[].namespace", TEXT, NULL, 0, 0, "label", NEEDED, "Name of the namespace.") \
 	X(GR_SERVICE_ACCOUNTS, "spec.to[].serviceAccounts", TEXTS, NULL, 0, 256, "subdomain", ACTED,        \
 	  "Allow only pods of these service accounts (default: all).")                                      \
+	X(GR_ACCESS, "spec.access", ENUM, NULL, 0, 1, "ReadOnly|ReadWrite", ACTED,                          \
+	  "Whether they may also write, if the dataset is writable (default: ReadOnly).")                   \
 	X(GR_VOLUME, "spec.volume", MAP, NULL, 0, 0, NULL, ACTED, "The volume in those namespaces.")        \
 	X(GR_CREATE, "spec.volume.create", BOOL, "true", 0, 1, NULL, ACTED,                                 \
 	  "Create a claim in each namespace that has the label larder.dev/accept-claims.")                  \

@@ -12,7 +12,7 @@
 	X(DataLoad, "dataloads", "dload", "Namespaced", "Loads files of a dataset into the cache.")     \
 	X(DataEvict, "dataevicts", "devict", "Namespaced", "Evicts files of a dataset from the cache.") \
 	X(DatasetGrant, "datasetgrants", "dgrant", "Namespaced",                                        \
-	  "Allows other namespaces to read a dataset in this namespace.")                               \
+	  "Allows other namespaces to read or write a dataset in this namespace.")                      \
 	X(CacheQuota, "cachequotas", "cquota", "Cluster",                                               \
 	  "Limits and reserves cache space for the datasets of a group of namespaces.")                 \
 	X(CacheNode, "cachenodes", "cnode", "Cluster", "The status of a cache node. Created by Larder.")
@@ -25,6 +25,7 @@
 	X(Dataset, "Cached%", "integer", ".status.cachedPercent", 0)              \
 	X(Dataset, "Version", "integer", ".status.version", 0)                    \
 	X(Dataset, "Files", "integer", ".status.files", 1)                        \
+	X(Dataset, "Pending", "integer", ".status.write.pendingBytes", 1)         \
 	X(Dataset, "Reason", "string", IN_CONDITION("Ready", "reason"), 1)        \
 	X(DataLoad, "Dataset", "string", ".spec.dataset", 0)                      \
 	X(DataLoad, "Complete", "string", IN_CONDITION("Complete", "status"), 0)  \

@@ -61,6 +61,13 @@
 	X(Done, 0, "The load or eviction is complete.", "")                                                  \
 	X(PreloadFailed, 1, "A node could not load the files in `spec.preload`.",                            \
 	  "The message names the node and the cause.")                                                       \
+	X(UploadsPending, 1, "The Dataset is being deleted, and may have writes that are not in the store.", \
+	  "Wait, or fix the upload error. The annotation `larder.dev/discard-pending=true` gives them up.")  \
+	X(UploadFailed, 1, "Uploads to the store are failing, and are being retried.",                       \
+	  "Fix the cause in the message. Until then the data is only on cache nodes.")                       \
+	X(WritesUnavailable, 1,                                                                              \
+	  "There are fewer nodes than `write.replicas`, or the Dataset's data group has no leader.",         \
+	  "Add nodes or lower `write.replicas`; or check the larder-master pods.")                           \
 	X(PodsRemain, 1, "Pods still have the dataset mounted; the message names them.",                     \
 	  "Delete those pods. The deletion then continues.")                                                 \
 	X(DatasetNotReady, 0, "The Dataset does not exist or is not ready; the message says which.",         \

@@ -10,28 +10,28 @@
 #define API_STATUS_FIELDS_H
 
 /* X(kind, type, what is so while its status is True) */
-#define CONDITIONS(X)                                                                   \
-	X(Dataset, "Ready", "a version exists and the claim is usable")                 \
-	X(Dataset, "Warm", "the files in spec.preload are cached")                      \
-	X(Dataset, "Synced", "the last listing of the sources succeeded")               \
-	X(Dataset, "Degraded", "something needs attention")                             \
-	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted")      \
-	X(Dataset, "Reconciling", "the current sources have not been listed yet")       \
-	X(Dataset, "Stalled", "the spec is invalid")                                    \
-	X(DataLoad, "Complete", "all selected files are cached")                        \
-	X(DataLoad, "Failed", "it failed and will not be retried")                      \
-	X(DataLoad, "Reconciling", "it is in progress")                                 \
-	X(DataLoad, "Stalled", "the same as Failed, for tools that use kstatus")        \
-	X(DataEvict, "Complete", "none of the selected files is cached")                \
-	X(DataEvict, "Failed", "it failed and will not be retried")                     \
-	X(DataEvict, "Reconciling", "it is in progress")                                \
-	X(DataEvict, "Stalled", "the same as Failed, for tools that use kstatus")       \
-	X(CacheNode, "Ready", "the node sends heartbeats")                              \
-	X(CacheNode, "Degraded", "a tier has failed or is read-only")                   \
-	X(DatasetGrant, "Ready", "the namespaces in spec.to may mount the dataset")     \
-	X(DatasetGrant, "InUse", "pods in a revoked namespace still mount the dataset") \
-	X(DatasetGrant, "Stalled", "the spec is invalid")                               \
-	X(CacheQuota, "Ready", "the quota is enforced on all nodes")                    \
+#define CONDITIONS(X)                                                                                     \
+	X(Dataset, "Ready", "a version exists and the claim is usable")                                   \
+	X(Dataset, "Warm", "the files in spec.preload are cached")                                        \
+	X(Dataset, "Synced", "the last listing of the sources succeeded")                                 \
+	X(Dataset, "Degraded", "something needs attention")                                               \
+	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted or uploads are pending") \
+	X(Dataset, "Reconciling", "the current sources have not been listed yet")                         \
+	X(Dataset, "Stalled", "the spec is invalid")                                                      \
+	X(DataLoad, "Complete", "all selected files are cached")                                          \
+	X(DataLoad, "Failed", "it failed and will not be retried")                                        \
+	X(DataLoad, "Reconciling", "it is in progress")                                                   \
+	X(DataLoad, "Stalled", "the same as Failed, for tools that use kstatus")                          \
+	X(DataEvict, "Complete", "none of the selected files is cached")                                  \
+	X(DataEvict, "Failed", "it failed and will not be retried")                                       \
+	X(DataEvict, "Reconciling", "it is in progress")                                                  \
+	X(DataEvict, "Stalled", "the same as Failed, for tools that use kstatus")                         \
+	X(CacheNode, "Ready", "the node sends heartbeats")                                                \
+	X(CacheNode, "Degraded", "a tier has failed or is read-only")                                     \
+	X(DatasetGrant, "Ready", "the namespaces in spec.to may mount the dataset")                       \
+	X(DatasetGrant, "InUse", "pods in a revoked namespace still mount the dataset")                   \
+	X(DatasetGrant, "Stalled", "the spec is invalid")                                                 \
+	X(CacheQuota, "Ready", "the quota is enforced on all nodes")                                      \
 	X(CacheQuota, "Stalled", "the spec is invalid")
 
 #define OPERATION_STATUS(X, kind)                                                              \
@@ -68,6 +68,16 @@
 	X(Dataset, "status.bytesFrom.peer", NUMBER, NULL, "From the caches of other nodes.")                \
 	X(Dataset, "status.bytesFrom.local", NUMBER, NULL,                                                  \
 	  "From the node's own cache; a file that is passed through counts whole at each open.")            \
+	X(Dataset, "status.write", MAP, NULL, "Uploads of a writable dataset.")                             \
+	X(Dataset, "status.write.pendingBytes", NUMBER, NULL, "Written bytes that are not uploaded yet.")   \
+	X(Dataset, "status.write.pendingChanges", NUMBER, NULL,                                             \
+	  "Uploads, renames and deletions that the store still lacks.")                                     \
+	X(Dataset, "status.write.oldestPendingTime", TIME, NULL,                                            \
+	  "When the oldest of those changes was made.")                                                     \
+	X(Dataset, "status.write.conflicts", NUMBER, NULL,                                                  \
+	  "Files that were renamed because someone else changed their object.")                             \
+	X(Dataset, "status.write.lastConflict", TEXT, NULL, "The last of those files.")                     \
+	X(Dataset, "status.write.lastError", TEXT, NULL, "Why uploads are failing.")                        \
 	X(Dataset, "status.sync", MAP, NULL,                                                                \
 	  "Outcome of the last sync requested with the annotation larder.dev/sync-request.")                \
 	X(Dataset, "status.sync.request", TEXT, NULL, "The annotation value that this outcome belongs to.") \

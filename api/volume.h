@@ -9,7 +9,8 @@
 
 #define LABEL_HOME ".home.larder.dev/" /* of nodes, between the namespace and the name of a claim */
 
-#define ANNOTATION_SYNC "larder.dev/sync-request" /* of a Dataset: a new value asks for a sync */
+#define ANNOTATION_SYNC    "larder.dev/sync-request"    /* of a Dataset: a new value asks for a sync */
+#define ANNOTATION_DISCARD "larder.dev/discard-pending" /* "true": its deletion does not wait for uploads */
 
 /* In a pod's FailedMount event, followed by a time. `kubectl larder doctor` looks for it. */
 #define VOLUME_LOST_MARKER "was lost, and was mounted again at "
@@ -19,5 +20,6 @@
 #define VOLUME_SUB_PATH  "subPath"
 #define VOLUME_READ_ONLY "readOnly"
 #define VOLUME_PROFILE   "profile"
+#define VOLUME_SPEC      "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */
 
 #endif

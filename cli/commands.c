@@ -73,7 +73,8 @@ const struct option_spec common_option_specs[] = {
 
 const struct option_spec down_option_specs[] = {
 	{OPTION_INSTANCE, 0, "instance", "NAME", "instance to use; same as the argument"},
-	{OPTION_FORCE, 0, "force", NULL, "detach mounts even if they are in use"},
+	{OPTION_FORCE, 0, "force", NULL,
+	 "detach mounts even if they are in use, and do not wait for uploads"},
 	HELP_SPEC,
 };
 

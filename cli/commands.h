@@ -31,6 +31,7 @@ int ls_command(const struct command *self, int argc, char **argv);
 int stat_command(const struct command *self, int argc, char **argv);
 int cat_command(const struct command *self, int argc, char **argv);
 int scrub_command(const struct command *self, int argc, char **argv);
+int flush_command(const struct command *self, int argc, char **argv);
 int drain_command(const struct command *self, int argc, char **argv);
 int versions_command(const struct command *self, int argc, char **argv);
 int diff_command(const struct command *self, int argc, char **argv);

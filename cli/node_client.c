@@ -116,7 +116,8 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	if (r)
 		return r;
 	const Larder__V1__PublishReply *p = (const void *)reply;
-	*ret = (struct node_published){.version = p->version, .files = p->files, .bytes = p->bytes};
+	*ret = (struct node_published){
+		.version = p->version, .files = p->files, .bytes = p->bytes, .writable = p->writable};
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;
 }

@@ -36,6 +36,7 @@ bool node_path_is_pattern(struct rpc_client *c, const struct dataset_ref *ref);
 
 struct node_published {
 	uint64_t version, files, bytes;
+	bool writable;
 };
 
 /* @dataset: "namespace/name". */

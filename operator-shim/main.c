@@ -27,6 +27,7 @@ static const char usage[] =
 	"  --files DIR          watch DIR for *.yaml, *.yml and *.json files with Datasets, Secrets and CacheQuotas\n"
 	"  --ready FILE         create FILE once the masters have the contents of --files\n"
 	"  --nodes N            with --files or --check: the number of nodes, which limits write.replicas\n"
+	"  --discard-pending    with --files: delete Datasets even if their writes are not uploaded\n"
 	"  --masters LIST       comma-separated master addresses: HOST:PORT or unix:/path\n"
 	"  --identity DIR       directory with the operator's tls.crt, tls.key and ca.crt\n"
 	"  --kubernetes URL     API server: https://HOST[:PORT], or pod; with --files, used for Secrets that no file has\n"
@@ -43,6 +44,7 @@ static const char usage[] =
 	"  --add-masters        add the n-th address of --masters to the Raft group as master n\n"
 	"  --node-identity      let sources without credentials use the nodes' identity\n"
 	"  --metrics ADDR:PORT  serve /metrics, /healthz and /readyz\n"
+	"  --drain-guard JSON   template of the pods that make kubectl drain wait for written data\n"
 	"  --s3-endpoint URL    issue access keys for the S3 gateway at this URL\n"
 	"  --s3-namespaces LIST comma-separated namespaces that get one\n"
 	"as a Helm hook:\n"
@@ -187,6 +189,12 @@ static int take(struct words *w, int c, char *value)
 			return misuse("--nodes takes a number, not ", value);
 		w->probe.input.nodes = w->config.nodes;
 		break;
+	case 'D':
+		w->config.discards_pending = true;
+		break;
+	case 'g':
+		w->config.drain_guard = value;
+		break;
 	case 't':
 		w->config.token = value;
 		break;
@@ -288,7 +296,8 @@ int main(int argc, char **argv)
 		{'N', 0, "unlabel", "NS", NULL},        {'G', 0, "if-uninstalling", "NS/RELEASE/JOB", NULL},
 		{'n', 0, "label", "NAME", NULL},        {'e', 0, "standalone", NULL, NULL},
 		{'E', 0, "s3-endpoint", "URL", NULL},   {'W', 0, "s3-namespaces", "LIST", NULL},
-		{'O', 0, "nodes", "N", NULL},
+		{'O', 0, "nodes", "N", NULL},           {'D', 0, "discard-pending", NULL, NULL},
+		{'g', 0, "drain-guard", "JSON", NULL},
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
 	struct words w = {.format = "text", .level = LOG_INFO};

@@ -99,6 +99,8 @@ static int run(struct loop *l)
 			scan(l, now);
 		if (now >= l->tell_ns)
 			tell(l, now);
+		if (l->ready && teller_obstacle(l->teller)) /* no node starts, so nothing would be uploaded */
+			return -ENOTEMPTY;
 		r = wait_for_events(l, clock_mono_ns());
 	}
 	return r < 0 ? r : 0;
@@ -142,6 +144,10 @@ int operator_run(const struct operator_config *c, int end_fd, struct err *err)
 			 .teller = teller,
 			 .tls = tls,
 			 .ready = c->ready};
+	if (c->discards_pending)
+		teller_discard_pending(teller);
 	r = run(&l);
+	if (r == -ENOTEMPTY)
+		return err_set(err, r, "%s", teller_obstacle(teller)->text);
 	return r == 0 ? 0 : err_set(err, r, "cannot wait for events: %s", err_text(r));
 }

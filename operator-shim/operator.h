@@ -17,6 +17,7 @@ struct operator_config {
 	const char *ready;             /* a file to make when the masters have been told; NULL: none */
 	struct kube_config kubernetes; /* has the Secrets that no file has; .server NULL: nobody */
 	uint64_t nodes;                /* in the cluster; 0: not known */
+	bool discards_pending;
 	/* In the place of files, for cluster/controller.h: */
 	const char *lease;  /* "NAMESPACE/NAME" */
 	const char *holder; /* this operator's name in it */
@@ -27,6 +28,7 @@ struct operator_config {
 	const char *metrics;       /* ADDR:PORT, or NULL */
 	const char *s3_endpoint;   /* URL of the S3 gateway; NULL: no keys are issued */
 	const char *s3_namespaces; /* that get a key, by commas; NULL: none */
+	const char *drain_guard;   /* JSON: metadata and spec of the pods that delay a drain; NULL: none */
 	bool adds_masters;         /* the n-th of .masters is made master n of the group */
 	bool lends_identity;       /* sources may go without a credential, and so by that of the nodes */
 };

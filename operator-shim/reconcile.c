@@ -534,6 +534,12 @@ void reconcile_told(struct reconcile *r, const struct reconcile_action *a, bool 
 	it->told_hash = it->wanted;
 }
 
+void reconcile_replace(struct reconcile *r, const struct reconcile_action *a)
+{
+	CHECK(a->item < r->item_count);
+	r->items[a->item].is_replaced = true;
+}
+
 void reconcile_refused(struct reconcile *r, const struct reconcile_action *a, int code, const char *words)
 {
 	if (a->kind == RECONCILE_PUT_QUOTAS)

@@ -92,7 +92,10 @@ MUST_CHECK bool reconcile_next(struct reconcile *r, struct reconcile_action *ret
 /* The action last taken went well or not; then it comes again in the next round. */
 void reconcile_told(struct reconcile *r, const struct reconcile_action *a, bool well);
 
-/* Before that: the masters have answered it with @code and @words. */
+/* Instead of that: the masters have to delete their dataset of that name first, in the next round. */
+void reconcile_replace(struct reconcile *r, const struct reconcile_action *a);
+
+/* Before reconcile_told(): the masters have answered it with @code and @words. */
 void reconcile_refused(struct reconcile *r, const struct reconcile_action *a, int code, const char *words);
 
 /* Why they do not take that dataset as its file says it now, borrowed until @r changes; NULL: they have not refused. */

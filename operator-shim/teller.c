@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
+#include "operator-shim/deletion.h"
 #include "operator-shim/fetcher.h"
 
 #define ASK_EVERY_NS   (2 * NS_PER_S)
@@ -23,7 +24,8 @@ struct teller {
 	struct feeder *feeder;
 	struct fetcher *fetcher; /* NULL: there is no API server */
 	struct rng rng;
-	bool complained, has_told;
+	bool complained, has_told, discards;
+	struct err obstacle;
 	bool looked_whole;       /* at what the masters hold, while all files could be read */
 	uint64_t cluster;        /* 0: none was looked at yet */
 	int64_t backoff_ns;      /* 0: all goes well */
@@ -149,15 +151,16 @@ static int put_dataset(struct teller *t, const struct reconcile_action *a, struc
 
 static int delete_dataset(struct teller *t, const struct reconcile_action *a, struct err *err)
 {
-	Larder__V1__DeleteDatasetRequest q = LARDER__V1__DELETE_DATASET_REQUEST__INIT;
 	char name[DATASET_FULL_MAX];
 
 	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
-	q.dataset = name;
-	int r = masters_tell(t->masters, "DeleteDataset", &q.base, CALL_NS, err);
-	if (r == -EBUSY)
-		return err_set(err, r, "%s is mounted or open on a node; unmount it first", name);
-	return r == -ENOENT ? 0 : r; /* gone is gone */
+	int r = deletion_run(t->masters, name, t->discards, CALL_NS, err);
+	if (r == -ENOTEMPTY && a->is_replaced)
+		(void)err_set(
+			&t->obstacle, r,
+			"%s was writable in an earlier run, and %s. Start it as before and run larder flush, or add --discard-pending",
+			name, err->text);
+	return r;
 }
 
 static int put_quotas(struct teller *t, const struct reconcile_action *a, struct err *err)
@@ -192,11 +195,17 @@ static int tell(struct teller *t, const struct reconcile_action *a)
 					   "dataset told"};
 	struct err err = {0};
 	int r = carry_out(t, a, &err);
+	const struct err *before = reconcile_refusal(t->reconcile, a->namespace_, a->name);
 
+	/* A file has no identity, so one that changes spec.write or its bucket describes another dataset. */
+	if (r == -ERR_CONFLICT && a->kind == RECONCILE_PUT_DATASET && !a->uid[0]) {
+		reconcile_replace(t->reconcile, a);
+		return r;
+	}
 	if (r == 0)
 		log_write(LOG_INFO, said[a->kind], LOG_STR("namespace", a->namespace_),
 			  LOG_STR("name", a->name), NULL);
-	else
+	else if (r != -ENOTEMPTY || !before || before->code != r)
 		log_write(LOG_WARN, "masters refuse", LOG_STR("call", said[a->kind]),
 			  LOG_STR("namespace", a->namespace_), LOG_STR("name", a->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);
@@ -252,7 +261,7 @@ static bool tell_all(struct teller *t)
 		if (r == -ESTALE) /* somebody else told them since they were looked at */
 			t->cluster = 0;
 		well = well && !r;
-		all_put = all_put && (!r || a.kind == RECONCILE_DELETE_DATASET);
+		all_put = all_put && (!r || (a.kind == RECONCILE_DELETE_DATASET && !a.is_replaced));
 	}
 	t->has_told = t->has_told || all_put;
 	return well;
@@ -298,4 +307,14 @@ uint64_t teller_cluster(const struct teller *t)
 const struct err *teller_secret_trouble(const struct teller *t, const char *namespace_, const char *name)
 {
 	return fetcher_trouble(t->fetcher, namespace_, name);
+}
+
+void teller_discard_pending(struct teller *t)
+{
+	t->discards = true;
+}
+
+const struct err *teller_obstacle(const struct teller *t)
+{
+	return t->obstacle.code ? &t->obstacle : NULL;
 }

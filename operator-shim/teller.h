@@ -36,4 +36,10 @@ uint64_t teller_cluster(const struct teller *t);
 /* As fetcher_trouble(). */
 const struct err *teller_secret_trouble(const struct teller *t, const char *namespace_, const char *name);
 
+/* From now on, datasets are deleted even if they have pending writes. */
+void teller_discard_pending(struct teller *t);
+
+/* Set once pending writes have kept a dataset from being replaced; else NULL. Borrowed. */
+const struct err *teller_obstacle(const struct teller *t);
+
 #endif

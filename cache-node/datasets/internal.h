@@ -83,6 +83,8 @@ struct node_dataset {
 	uint64_t slow_publishes; /* see node_dataset_note_slow_publish() */
 	struct reach reach;
 	struct usage_state usage;
+	struct namespace_usage writes; /* see pending_refresh() */
+	bool writes_available;
 	struct rebalance_state rebalance;
 	struct catalog_head head; /* version 0: none */
 	struct manifest_stats stats;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/datasets/pending.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
 
@@ -219,6 +220,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	add_conflicts(d, named, s);
 	warn_floor(s, d, &c);
 	warn_placement(s, d);
+	s->write = pending_describe(d);
 	usage_describe(d, s);
 	(void)pthread_mutex_unlock(&d->lock);
 	*ret = s;

@@ -1,5 +1,15 @@
 #include "cache-node/job/sync_job.h"
 
+#include <errno.h>
+#include <unistd.h>
+
+#include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/pending.h"
+#include "common/base/clock.h"
+
+#define FLUSH_POLL_US    200000
+#define FLUSH_FAILING_NS (60 * NS_PER_S) /* of continuous errors, before the job fails */
+
 struct sync_watch {
 	job_progress_fn progress;
 	void *ctx;
@@ -19,6 +29,27 @@ static bool on_progress(void *ctx, const struct node_sync *now)
 	return w->progress(w->ctx, &p);
 }
 
+static int flush(struct node_dataset *d, struct sync_watch *w, struct err *err)
+{
+	Larder__V1__FlushReply state = LARDER__V1__FLUSH_REPLY__INIT;
+
+	for (int64_t healthy_ns = clock_mono_ns();; (void)usleep(FLUSH_POLL_US)) {
+		struct err why = {0};
+		int r = pending_flush(d, &state, &why);
+		if (!r && state.status->last_error[0])
+			r = err_set(&why, -EIO, "uploads are failing: %s", state.status->last_error);
+		larder__v1__write_status__free_unpacked(TAKE(state.status), NULL);
+		if (state.finished)
+			return 0;
+		if (!r)
+			healthy_ns = clock_mono_ns();
+		else if (r == -ENOENT || clock_mono_ns() - healthy_ns > FLUSH_FAILING_NS)
+			return err_set(err, r, "%s", err_words(&why, r));
+		if (!on_progress(w, &(struct node_sync){0}))
+			return err_set(err, -ECANCELED, "cancelled; the uploads continue");
+	}
+}
+
 int sync_job_run(struct node_dataset *d, const Larder__V1__JobSpec *spec, job_progress_fn progress, void *ctx,
 		 struct err *err)
 {
@@ -28,7 +59,9 @@ int sync_job_run(struct node_dataset *d, const Larder__V1__JobSpec *spec, job_pr
 		.globs = spec->globs, .count = spec->n_globs, .progress = on_progress, .ctx = &w};
 	struct node_sync done;
 
-	int r = node_dataset_sync(d, &request, &done, err);
+	int r = node_dataset_channel(d) ? flush(d, &w, err) : 0;
+	if (!r)
+		r = node_dataset_sync(d, &request, &done, err);
 	if (r)
 		return r;
 	p.id = spec->id;

@@ -1,5 +1,5 @@
 /*
- * sync_job - lists the sources of a dataset anew as a job, with progress.
+ * sync_job - lists the sources of a dataset anew as a job, with progress. A writable dataset is flushed first.
  */
 #ifndef CACHE_NODE_JOB_SYNC_JOB_H
 #define CACHE_NODE_JOB_SYNC_JOB_H

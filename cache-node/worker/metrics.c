@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/pending.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/datasets/placement.h"
 #include "common/base/clock.h"
@@ -233,13 +234,49 @@ static void put_dataset_reads(struct page *p, const struct rows *rows)
 		     offsetof(Larder__V1__DatasetStatus, read_errors));
 }
 
+static void put_writes(struct page *p, const struct rows *rows)
+{
+	static const struct {
+		const char *name, *type, *help;
+	} metrics[] = {
+		{"write_pending_bytes", "gauge",
+		 "Written bytes that are not uploaded yet, in the whole cluster."},
+		{"write_pending_changes", "gauge",
+		 "Uploads, renames and deletions that the store still lacks."},
+		{"write_oldest_pending_seconds", "gauge",
+		 "Age of the oldest change that the store lacks; 0 if none."},
+		{"write_conflicts_total", "counter",
+		 "Files renamed because someone else changed their object."},
+		{"write_available", "gauge", "1 if the masters can serve the dataset's metadata."},
+	};
+	int64_t now_ns = clock_wall_ns();
+
+	for (size_t m = 0; m < LENGTH(metrics); m++) {
+		page_head(p, metrics[m].name, metrics[m].type, metrics[m].help);
+		for (size_t i = 0; i < rows->count; i++) {
+			const Larder__V1__WriteStatus *w = rows->items[i]->write;
+			if (!w)
+				continue;
+			int64_t age_ns = w->oldest_pending_ns ? MAX(now_ns - w->oldest_pending_ns, 0) : 0;
+			const uint64_t values[] = {w->pending_bytes, w->pending_changes,
+						   (uint64_t)(age_ns / NS_PER_S), w->conflicts,
+						   w->available != 0};
+			page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\"} %" PRIu64 "\n",
+				 metrics[m].name, rows->items[i]->namespace_, rows->items[i]->name,
+				 values[m]);
+		}
+	}
+}
+
 static void put_datasets(struct page *p, struct datasets *datasets)
 {
 	struct rows rows = {0};
 
 	datasets_refresh_usage(datasets, NS_PER_S);
+	pending_refresh(datasets);
 	datasets_each(datasets, collect, &rows);
 	put_dataset_reads(p, &rows);
+	put_writes(p, &rows);
 	dataset_rows(p, &rows, "dataset_version", "gauge",
 		     "Latest version of the dataset; 0 if there is none yet.",
 		     offsetof(Larder__V1__DatasetStatus, version));

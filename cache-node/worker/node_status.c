@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/worker/tier_status.h"
 #include "common/base/clock.h"
@@ -188,6 +189,7 @@ static int make(const struct status_sources *c, struct member *member, struct st
 	larder__v1__status_reply__init(&w->reply);
 	w->jobs = c->jobs;
 	datasets_refresh_usage(c->datasets, w->is_report ? 100 * NS_PER_MS : 3 * NS_PER_S);
+	pending_refresh(c->datasets);
 	datasets_each(c->datasets, add_dataset, w);
 	if (w->is_report)
 		make_report_of(c->datasets, &w->reply);
@@ -218,5 +220,12 @@ int node_status_make(const struct status_sources *c, struct member *member, cons
 
 int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret)
 {
-	return make(sources, member, &(struct status_work){.is_report = true}, false, ret);
+	char dataset[DATASET_FULL_MAX];
+	int r = make(sources, member, &(struct status_work){.is_report = true}, false, ret);
+
+	if (!r && member_is_draining(member)) {
+		(*ret)->node->draining = true;
+		(*ret)->node->writes_drained = !member_holds_writes(member, true, dataset);
+	}
+	return r;
 }

@@ -6,6 +6,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/worker/console.h"
@@ -105,6 +107,8 @@ static int check_capability(const struct service *s, const Larder__V1__PublishRe
 		return err_set(err, -EAGAIN,
 			       "this node has no certificate yet and cannot verify capabilities; try again");
 	int r = capability_open(tls, q->capability.data, q->capability.len, now_s, &c, err);
+	if (!r && q->writable && !(c.rights & CAPABILITY_WRITE))
+		return err_set(err, -EACCES, "this pod may not write to %s", dataset);
 	return r ? r : capability_allows(&c, dataset, version, now_s, err);
 }
 
@@ -135,7 +139,19 @@ static struct node_dataset *find_soon(struct rpc_task *t, const Larder__V1__Data
 	return d;
 }
 
-static void reply_admitted(struct rpc_call *call, struct node_dataset *d, ProtobufCBinaryData capability)
+static bool may_write(const struct service *s, ProtobufCBinaryData capability)
+{
+	struct capability c;
+
+	if (!capability.len)
+		return !s->config.parts.node->capabilities;
+	return capability_open(member_identity(s->config.member), capability.data, capability.len,
+			       clock_wall_ns() / NS_PER_S, &c, NULL) == 0 &&
+	       (c.rights & CAPABILITY_WRITE);
+}
+
+static void reply_admitted(const struct service *s, struct rpc_call *call, struct node_dataset *d,
+			   ProtobufCBinaryData capability)
 {
 	Larder__V1__AdmitReply reply = LARDER__V1__ADMIT_REPLY__INIT;
 	Larder__V1__Access access = LARDER__V1__ACCESS__INIT;
@@ -150,6 +166,7 @@ static void reply_admitted(struct rpc_call *call, struct node_dataset *d, Protob
 	volume.open_wait_ns = now.open_wait_ns;
 	volume.noexec = now.noexec;
 	reply.capability = capability;
+	reply.writable = node_dataset_channel(d) && may_write(s, capability);
 	reply.access = &access;
 	reply.volume = &volume;
 	rpc_reply(call, &reply.base);
@@ -197,7 +214,7 @@ static void run_admit(struct rpc_task *t)
 		rpc_finish(t->call, r, &err);
 	} else {
 		node_dataset_note_admit(d);
-		reply_admitted(t->call, d, capability);
+		reply_admitted(service_of(t), t->call, d, capability);
 	}
 	(void)mem_free(capability.data);
 }
@@ -507,9 +524,14 @@ static void run_drain(struct rpc_task *t)
 	const Larder__V1__DrainRequest *q = (const void *)t->request;
 	Larder__V1__DrainReply reply = LARDER__V1__DRAIN_REPLY__INIT;
 	struct err err = {0};
+	char staged[DATASET_FULL_MAX];
 	int r = member_set_draining(service_of(t)->config.member, !q->undo, &err);
 
 	datasets_drain_status(service_of(t)->config.parts.datasets, &reply);
+	if (!r && !q->undo && member_holds_writes(service_of(t)->config.member, false, staged)) {
+		reply.staged = staged;
+		reply.finished = false;
+	}
 	if (r)
 		rpc_finish(t->call, r, &err);
 	else
@@ -529,6 +551,27 @@ static void run_console(struct rpc_task *t)
 static void console(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
 	spawn(ctx, call, request, run_console);
+}
+
+static void run_flush(struct rpc_task *t)
+{
+	const Larder__V1__FlushRequest *q = (const void *)t->request;
+	Larder__V1__FlushReply reply = LARDER__V1__FLUSH_REPLY__INIT;
+	struct err err = {0};
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
+
+	reply.started_ns = q->started_ns;
+	int r = d ? pending_flush(d, &reply, &err) : err.code;
+	if (r)
+		rpc_finish(t->call, r, &err);
+	else
+		rpc_reply(t->call, &reply.base);
+	larder__v1__write_status__free_unpacked(reply.status, NULL);
+}
+
+static void flush(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_flush);
 }
 
 /* ---- the service ---- */
@@ -555,6 +598,7 @@ static const struct rpc_method methods[] = {
 	METHOD("CancelJob", job_request, job, false, cancel_job),
 	METHOD("Overview", empty, document, false, console),
 	METHOD("Browse", browse_request, document, false, console),
+	METHOD("Flush", flush_request, flush_reply, false, flush),
 	METHOD("Drain", drain_request, drain_reply, false, drain),
 };
 

@@ -107,6 +107,8 @@ node:
   # How long a terminating mounter or CSI pod may wait for another pod to take over the node's mounts.
   # = {"minimum": 10}
   handoverSeconds: 300
+  # While a writable Dataset exists, run an idle pod on each node that makes `kubectl drain` wait for its written data.
+  drainGuard: true
   # Delete the cache and Larder's state from each node on `helm uninstall`.
   wipe: true
   # Annotations on the workload object of larder-node.
@@ -197,8 +199,8 @@ csi:
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
-  # StorageClasses by name, each with `dataset` and optionally `subPath`, `readOnly` and `profile`.
-  # = {"additionalProperties": {"required": ["dataset"], "propertyNames": {"enum": ["dataset", "subPath", "readOnly", "profile"]}, "additionalProperties": {"type": "string"}}}
+  # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly` and `profile`.
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}

@@ -9,13 +9,15 @@
 #include "api/larder/v1/node.pb-c.h"
 #include "cli/commands.h"
 #include "cli/node_client.h"
+#include "cli/output/terminal.h"
 #include "common/base/clock.h"
 #include "common/base/quantity.h"
 
-#define POLL_US     200000
-#define PATIENCE_NS (15 * NS_PER_S) /* with failed stripes and no progress */
+#define POLL_US       200000
+#define EXPLAIN_POLLS 50
+#define PATIENCE_NS   (15 * NS_PER_S) /* with failed stripes and no progress */
 
-static int ask(struct rpc_client *c, bool undo, Larder__V1__DrainReply *ret, struct err *err)
+static int ask(struct rpc_client *c, bool undo, bool explain, Larder__V1__DrainReply *ret, struct err *err)
 {
 	Larder__V1__DrainRequest q = LARDER__V1__DRAIN_REQUEST__INIT;
 	ProtobufCMessage *reply;
@@ -25,7 +27,13 @@ static int ask(struct rpc_client *c, bool undo, Larder__V1__DrainReply *ret, str
 			  NODE_CALL_NS, false, &reply, err);
 	if (r)
 		return r;
-	*ret = *(const Larder__V1__DrainReply *)(const void *)reply; /* it has only numbers */
+	*ret = *(const Larder__V1__DrainReply *)(const void *)reply;
+	if (explain && ret->staged[0])
+		term_line(
+			stderr,
+			"larder: waiting until the data written to %s is uploaded or on other nodes; see larder status",
+			ret->staged);
+	ret->staged = NULL; /* the rest are numbers */
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;
 }
@@ -36,16 +44,16 @@ static int drain(struct rpc_client *c, bool undo, struct err *err)
 	int64_t progress_ns = clock_mono_ns();
 	char moved[16];
 
-	int r = ask(c, undo, &now, err);
+	int r = ask(c, undo, false, &now, err);
 	if (!r)
 		(void)puts(undo ? "the node owns stripes again"
 				: "handing cached stripes over to the other nodes");
 	(void)fflush(stdout);
 	uint64_t first = now.moved_bytes;
-	while (!r && !undo && (!now.finished || now.failed_stripes)) {
+	for (unsigned polls = 1; !r && !undo && (!now.finished || now.failed_stripes); polls++) {
 		uint64_t before = now.moved_bytes;
 		(void)usleep(POLL_US);
-		r = ask(c, false, &now, err);
+		r = ask(c, false, polls % EXPLAIN_POLLS == 0, &now, err);
 		if (!now.finished || now.moved_bytes != before)
 			progress_ns = clock_mono_ns();
 		if (clock_mono_ns() - progress_ns > PATIENCE_NS)

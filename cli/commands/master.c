@@ -70,6 +70,20 @@ static int look(struct work *w, Larder__V1__GroupReply **ret, struct err *err)
 	return ask(w, "Group", &q.base, &larder__v1__group_reply__descriptor, ASK_NS, ret, err);
 }
 
+static void print_data_group(const Larder__V1__DataGroup *g, uint64_t self)
+{
+	char entries[HUMAN_COUNT_MAX], bytes[16];
+	const char *role = g->leader == self ? "leader" : "follower";
+
+	bytes_format(g->state_bytes, bytes);
+	if (g->error[0])
+		term_line(stdout, "  data group %u: STOPPED: %s", g->number, g->error);
+	else
+		term_line(stdout, "  data group %u: %s, %zu voters, entry %s, %s", g->number,
+			  g->leader ? role : "no known leader", g->n_voters, human_count(g->applied, entries),
+			  bytes);
+}
+
 static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupReply *g, const struct err *err)
 {
 	char entries[HUMAN_COUNT_MAX], records[HUMAN_COUNT_MAX], bytes[16], left[16];
@@ -96,6 +110,8 @@ static void print_master(const Larder__V1__Member *m, const Larder__V1__GroupRep
 		(void)printf("; ITS STATE DIFFERS from that of master %llu",
 			     (unsigned long long)g->differs_from);
 	(void)fputc('\n', stdout);
+	for (size_t i = 0; i < g->n_data_groups; i++)
+		print_data_group(g->data_groups[i], g->self);
 }
 
 static void print_revoked(const Larder__V1__Revoked *r)

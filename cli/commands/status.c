@@ -78,6 +78,33 @@ static void print_holders(const Larder__V1__DatasetStatus *d)
 	}
 }
 
+static void print_writes(const Larder__V1__WriteStatus *w)
+{
+	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
+	int64_t age_s = (clock_wall_ns() - w->oldest_pending_ns) / NS_PER_S;
+	bool scratch = strcmp(w->mode, "Scratch") == 0;
+
+	(void)printf("  writable (%s, replicas: %u): ", w->mode, w->replicas);
+	bytes_format(scratch ? w->bytes : w->pending_bytes, bytes);
+	if (!w->available)
+		(void)printf("data group %u of the masters is unavailable; see larder master status\n",
+			     w->group);
+	else if (scratch)
+		(void)printf("%s files, %s\n", human_count(w->files, count), bytes);
+	else if (w->pending_changes)
+		(void)printf("%s changes (%s) not uploaded yet, the oldest for %s\n",
+			     human_count(w->pending_changes, count), bytes,
+			     human_seconds((uint64_t)MAX(age_s, 0), age));
+	else
+		(void)puts("everything is uploaded");
+	if (w->last_error[0])
+		say("  warning: uploads are failing: ", w->last_error);
+	if (w->conflicts) {
+		(void)printf("  %s", human_count(w->conflicts, count));
+		say(" conflicts with changes in the store; the last: ", w->last_conflict);
+	}
+}
+
 static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 {
 	char files[HUMAN_COUNT_MAX], bytes[16], cached[16], charged[16], source[16];
@@ -100,6 +127,8 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	else if (d->sync_objects)
 		(void)printf(", %s objects found", human_count(d->sync_objects, files));
 	(void)fputc('\n', stdout);
+	if (d->write)
+		print_writes(d->write);
 	print_holders(d);
 	if (d->message[0])
 		say("  ", d->message);

@@ -1,5 +1,5 @@
 /*
- * kubectl larder sync - sets a Dataset's sync annotation and waits for the operator to report the outcome in status.sync.
+ * kubectl larder sync, flush - set a Dataset's sync annotation and wait for the operator to report the outcome in status.sync.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -53,7 +53,7 @@ static int await_outcome(const struct words *w, cJSON **dataset, struct err *err
 	}
 }
 
-static int request_sync(const struct words *w, cJSON **ret, struct err *err)
+static int request_sync(const struct words *w, bool flush, cJSON **ret, struct err *err)
 {
 	char now[JSON_TIME_MAX], annotation[sizeof ANNOTATION_SYNC + JSON_TIME_MAX];
 	const struct kubectl_call call = {
@@ -66,10 +66,13 @@ static int request_sync(const struct words *w, cJSON **ret, struct err *err)
 		       json_time_format(clock_wall_ns(), true, now));
 	if (!r && json_at(before, "metadata.deletionTimestamp"))
 		return err_set(err, -EINVAL, "dataset %s is being deleted", w->dataset);
+	if (!r && flush && !json_at(before, "spec.write"))
+		return err_set(err, -EROFS, "dataset %s is read-only, so there is nothing to flush",
+			       w->dataset);
 	return r ? r : kubectl_json(w, &call, ret, err);
 }
 
-int plugin_sync(const struct words *w)
+static int run(const struct words *w, bool flush)
 {
 	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
 	struct err err = {0};
@@ -77,8 +80,9 @@ int plugin_sync(const struct words *w)
 
 	if (w->path_count)
 		return plugin_fail(EXIT_USAGE, &err,
-				   err_set(&err, -EINVAL, "sync lists the whole dataset and takes no path"));
-	int r = request_sync(w, &dataset, &err);
+				   err_set(&err, -EINVAL, "%s the whole dataset and takes no path",
+					   flush ? "flush uploads" : "sync lists"));
+	int r = request_sync(w, flush, &dataset, &err);
 	if (!r && waits)
 		r = await_outcome(w, &dataset, &err);
 	if (r)
@@ -89,11 +93,26 @@ int plugin_sync(const struct words *w)
 		return plugin_print_json(failed ? EXIT_FAILED : EXIT_GOOD, dataset);
 	if (failed)
 		return plugin_fail(EXIT_FAILED, &err,
-				   err_set(&err, -EIO, "the sync failed: %s", json_text(outcome, "message")));
-	if (waits)
+				   err_set(&err, -EIO, "the %s failed: %s", flush ? "flush" : "sync",
+					   json_text(outcome, "message")));
+	if (waits && flush)
+		term_line(stdout, "%s",
+			  json_at(dataset, "spec.sources") ? "all earlier writes are in the store"
+							   : "a Scratch dataset has nothing to upload");
+	else if (waits)
 		term_line(stdout, "sync %s; the latest version is %" PRIu64, json_text(outcome, "message"),
 			  json_number(outcome, "version"));
 	else
 		term_line(stdout, "dataset/%s", w->dataset);
 	return EXIT_GOOD;
+}
+
+int plugin_sync(const struct words *w)
+{
+	return run(w, false);
+}
+
+int plugin_flush(const struct words *w)
+{
+	return run(w, true);
 }

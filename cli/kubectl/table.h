@@ -31,6 +31,9 @@
 	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                \
 	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "     \
 	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.") \
+	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                          \
+	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "      \
+	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")      \
 	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                    \
 	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "  \
 	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status.")      \
@@ -58,7 +61,7 @@
 	X(BACKOFF_LIMIT, 0, "backoff-limit", "N", "load evict", "", "number of retries (default: 6)")        \
 	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                       \
 	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")        \
-	X(DETACH, 0, "detach", NULL, "load evict sync", "", "do not wait; print the object's name")          \
+	X(DETACH, 0, "detach", NULL, "load evict sync flush", "", "do not wait; print the object's name")    \
 	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                \
 	X(UPDATES, 0, "count", "N", "top", "",                                                               \
 	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                          \

@@ -3,15 +3,18 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "cli/commands.h"
+#include "cli/commands/flush.h"
 #include "cli/doctor/checks.h"
 #include "cli/host/proc.h"
 #include "cli/up/up.h"
@@ -52,6 +55,25 @@ static size_t tell_all_holders(const struct down *d)
 
 /* ---- up runs ---- */
 
+/* larder up does this too, but a daemon has no terminal for progress and warnings. */
+static void flush_writes(const struct down *d)
+{
+	char name[NAME_LABEL_MAX + 1], socket[INSTANCE_PATH_MAX], path[PATH_MAX], marker[PATH_MAX + 32];
+	struct rpc_client *node = NULL;
+
+	instance_path(d->name, "node/node.sock", socket); /* in a test cluster, a link to that of node 1 */
+	if (!realpath(socket, path))
+		return;
+	(void)snprintf(marker, sizeof marker, "%s/../" UP_WRITABLE, dirname(path));
+	if (access(marker, F_OK) < 0)
+		return;
+	rpc_init();
+	if (node_connect(d->name, name, &node, NULL) == 0)
+		flush_before_stop(node, NULL, NULL);
+	(void)rpc_client_free(node);
+	rpc_done();
+}
+
 static int stop_running(const struct down *d, struct err *err)
 {
 	char lock[INSTANCE_PATH_MAX];
@@ -61,6 +83,8 @@ static int stop_running(const struct down *d, struct err *err)
 		return err_set(err, -EBUSY,
 			       "%s is in use; stop these programs, or run: larder down %s --force",
 			       d->record.mount, d->name);
+	if (!d->force)
+		flush_writes(d);
 	instance_path(d->name, "lock", lock);
 	CLEANUP(fd_close) int fd = open_process(d, "up.pid", "larder", NULL);
 	if (fd < 0 || instance_pid_read(d->run_fd, "up.pid", &pid) || !proc_has_open(d->proc_fd, pid, lock))

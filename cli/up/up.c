@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "cli/commands.h"
+#include "cli/commands/flush.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -114,10 +115,20 @@ static int begin(struct up *u, struct err *err)
 	return r ? r : up_listen(u, err);
 }
 
+static bool stop_is_forced(void *up)
+{
+	struct up *u = up;
+
+	(void)!up_turn(u, 0, NULL); /* it counts signals in u->stops */
+	return u->stops > 1;
+}
+
 static void undo(struct up *u, bool lazy)
 {
 	up_ui_stop(u);
 	up_unmount_all(u, lazy);
+	if (u->node && u->stops == 1 && !lazy && faccessat(u->run_fd, UP_WRITABLE, F_OK, 0) == 0)
+		flush_before_stop(u->node, stop_is_forced, u);
 	up_stop_members(u, lazy);
 	up_stop(u);
 	up_net_done(u);

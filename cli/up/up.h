@@ -37,6 +37,7 @@ enum {
 	UP_CHILDREN = UP_MEMBER + UP_NODES_MAX
 };
 
+#define UP_WRITABLE    "writable" /* an empty file in the run directory: a mount is read-write */
 #define UP_ADDRESS_MAX (INSTANCE_PATH_MAX + 8)
 
 /* Of a cluster. */

@@ -219,6 +219,8 @@ int up_start_operator(struct up *u, struct err *err)
 	child_arg(c, "--masters=%s", u->masters);
 	child_arg(c, "--identity=%s/" INSTANCE_OPERATOR, u->run);
 	child_arg(c, "--ready=%s/" TOLD, u->run);
+	if (u->o->discard_pending)
+		child_arg(c, "--discard-pending");
 	if (u->o->nodes <= 1)
 		child_arg(c, "--nodes=1");
 	up_log_args(u, c);

@@ -7,6 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/base/fd.h"
 #include "common/base/human.h"
 #include "cli/node_client.h"
 #include "cli/host/proc.h"
@@ -243,10 +244,14 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	if (r)
 		return err_wrap(err, r, "mounting %s at %s", t->dataset, t->target);
 	bytes_format(p.bytes, bytes);
-	(void)printf("%s: version %llu, %s files, %s at %s\n", t->dataset, (unsigned long long)p.version,
-		     human_count(p.files, files), bytes, t->target);
+	if (p.writable)
+		(void)printf("%s: writable at %s\n", t->dataset, t->target);
+	else
+		(void)printf("%s: version %llu, %s files, %s at %s\n", t->dataset,
+			     (unsigned long long)p.version, human_count(p.files, files), bytes, t->target);
 	(void)fflush(stdout);
-	return 0;
+	r = p.writable ? fd_write_file(u->run_fd, UP_WRITABLE, "", 0, 0644) : 0;
+	return r ? err_set(err, r, "writing to %s: %s", u->run, err_text(r)) : 0;
 }
 
 int up_mount_all(struct up *u, struct err *err)

@@ -52,6 +52,7 @@ enum {
 	UP_ENDPOINT,
 	UP_ANONYMOUS,
 	UP_WRITE,
+	UP_DISCARD,
 	UP_DAEMON,
 	UP_HELP,
 };
@@ -68,6 +69,8 @@ const struct option_spec up_option_specs[] = {
 	{UP_ANONYMOUS, 0, "no-sign-request", NULL, "with a URL: read a public bucket without credentials"},
 	{UP_WRITE, 0, "write", "MODE",
 	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
+	{UP_DISCARD, 0, "discard-pending", NULL,
+	 "drop the Datasets of earlier runs even if their writes are not uploaded"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},
 	{UP_STATE, 0, "state", "DIR", "state directory (default: /var/lib/larder/INSTANCE)"},
 	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, at least 64Mi)"},
@@ -388,6 +391,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return 0;
 	case UP_WRITE:
 		return set_write(o, value, err);
+	case UP_DISCARD:
+		o->discard_pending = true;
+		return 0;
 	case UP_DAEMON:
 		o->daemon = true;
 		return 0;

@@ -20,6 +20,7 @@
 #define CAPABILITY_SKEW_S   300 /* that the clock of a node may be behind the masters' */
 #define CAPABILITY_NAME_MAX 255 /* bytes of a dataset's name, or a node's */
 #define CAPABILITY_READ     1u
+#define CAPABILITY_WRITE    2u
 
 struct capability {
 	char dataset[CAPABILITY_NAME_MAX + 1]; /* "namespace/name" */

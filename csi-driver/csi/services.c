@@ -185,6 +185,8 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 	const char *const attributes[][2] = {
 		{VOLUME_DATASET, dataset},
 		{VOLUME_SUB_PATH, t->folder},
+		{VOLUME_READ_ONLY, t->read_only ? "true" : ""},
+		{VOLUME_SPEC, t->spec},
 		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
 	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
 

@@ -83,10 +83,29 @@ static int take_folder(const char *text, struct terms *t, struct err *err)
 	return 0;
 }
 
+static int take_spec(const char *text, struct terms *t, struct err *err)
+{
+	CLEANUP(kube_json_free)
+	cJSON *json = strlen(text) < sizeof t->spec ? cJSON_ParseWithOpts(text, NULL, true) : NULL;
+	CLEANUP(dataset_file_free) struct dataset_file *parsed = NULL;
+	char document[sizeof t->spec + 128];
+
+	if (!cJSON_IsObject(json))
+		return err_set(err, -EINVAL, VOLUME_SPEC " must be a JSON object of at most %zu bytes",
+			       sizeof t->spec - 1);
+	(void)snprintf(t->spec, sizeof t->spec, "%s", text);
+	(void)snprintf(document, sizeof document,
+		       "{spec: %s, kind: Dataset, metadata: {name: volume}, apiVersion: " DATASET_API_VERSION
+		       "}",
+		       t->spec);
+	return dataset_file_parse(VOLUME_SPEC, document, strlen(document), &parsed, err) ? -EINVAL : 0;
+}
+
 static int take_attribute(const char *key, const char *value, struct terms *t, struct err *err)
 {
-	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE };
-	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY, VOLUME_PROFILE};
+	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC };
+	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY, VOLUME_PROFILE,
+					   VOLUME_SPEC};
 	int r = choose("attribute", key, keys, LENGTH(keys), err);
 
 	switch (r) {
@@ -95,10 +114,12 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 	case SUB_PATH:
 		return take_folder(value, t, err);
 	case READ_ONLY:
-		return strcmp(value, "true") == 0
-			       ? 0
-			       : err_set(err, -EINVAL,
-					 "datasets cannot be written; " VOLUME_READ_ONLY " must be \"true\"");
+		r = choose("value of " VOLUME_READ_ONLY, value, (const char *const[]){"false", "true"}, 2,
+			   err);
+		t->read_only = t->read_only || r == 1;
+		return MIN(r, 0);
+	case SPEC:
+		return take_spec(value, t, err);
 	case PROFILE:
 		r = choose("profile", value, profiles, LENGTH(profiles), err);
 		t->profile = (Larder__V1__Volume__Profile)MAX(r, 0);
@@ -135,6 +156,9 @@ int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
 		if (is_ours(attributes.items[i]->key))
 			r = take_attribute(attributes.items[i]->key, attributes.items[i]->value, ret, err);
 	ret->is_inline = ephemeral && strcmp(ephemeral, "true") == 0;
+	if (!r && ret->is_inline && ret->spec[0])
+		return err_set(err, -EINVAL,
+			       "an inline volume cannot have a " VOLUME_SPEC "; use an ephemeral claim");
 	if (!r && ret->is_inline && ret->namespace_[0])
 		return err_set(
 			err, -EINVAL,
@@ -189,6 +213,11 @@ int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 		if (!r)
 			r = take_attribute(parameters.items[i]->key, value, ret, err);
 	}
+	if (!r && ret->spec[0] && ret->name[0])
+		return err_set(err, -EINVAL,
+			       "a StorageClass has " VOLUME_DATASET " or " VOLUME_SPEC ", not both");
+	if (!r && ret->spec[0] && (r = expand(parameters, "${pv.name}", value, err)) == 0)
+		r = take_dataset(value, ret, err);
 	return r ? r : complete(ret, pairs_get(parameters, OF_CSI "pvc/namespace"), err);
 }
 
@@ -196,15 +225,16 @@ int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 
 static int take_options(const Csi__V1__MountUse *mount, struct terms *t, struct err *err)
 {
-	/* But for the first, every mount is so anyway. */
-	static const char *const options[] = {"noexec",  "ro",         "nosuid",  "nodev",
-					      "noatime", "nodiratime", "relatime"};
+	/* Only the first two change anything. */
+	static const char *const options[] = {"noexec",  "ro",         "nosuid",   "nodev",
+					      "noatime", "nodiratime", "relatime", "rw"};
 
 	for (size_t i = 0; i < mount->n_mount_flags; i++) {
 		int r = choose("mount option", mount->mount_flags[i], options, LENGTH(options), err);
 		if (r < 0)
 			return r;
 		t->noexec = t->noexec || r == 0;
+		t->read_only = t->read_only || r == 1;
 	}
 	return 0;
 }
@@ -223,13 +253,17 @@ int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err)
 		ret->exclusive = true;
 		break;
 	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_WRITER:
-	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY:
 	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
+		break;
+	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY:
 	case CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY:
+		ret->read_only = true;
+		break;
+	case CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER:
+		ret->needs_write = true;
 		break;
 	default:
-		return err_set(err, -EINVAL,
-			       "datasets cannot be written; the access mode should be ReadOnlyMany");
+		return err_set(err, -EINVAL, "unsupported access mode; use ReadOnlyMany or ReadWriteMany");
 	}
 	const char *group = use->mount->volume_mount_group;
 	if (group[0] && number_parse(group, UINT32_MAX - 1, &gid) != 0)

@@ -27,6 +27,9 @@ struct terms {
 	char folder[TERMS_FOLDER_MAX];       /* relative and clean; "": all of the dataset */
 	Larder__V1__Volume__Profile profile; /* AUTO: as the dataset says */
 	bool is_inline;                      /* in the pod's own spec: nobody stages it */
+	bool read_only;                      /* by an attribute, a mount option or the access mode */
+	bool needs_write;                    /* ReadWriteMany: a read-only mount would be a surprise */
+	char spec[TERMS_FOLDER_MAX];         /* of the Dataset that the operator creates for it; "": none */
 	bool noexec;
 	bool exclusive; /* for one pod alone */
 	uint32_t gid;   /* the pod's fsGroup; 0: none */

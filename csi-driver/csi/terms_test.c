@@ -45,7 +45,9 @@ static void a_volume_names_a_folder_inside_a_dataset(UNUSED void **state)
 		{"dataset /b", "is not [NAMESPACE/]NAME"},
 		{"dataset a subPath b/../../c", "not contain . or .."},
 		{"dataset a subPath ./b", "not contain . or .."},
-		{"dataset a readOnly false", "cannot be written"},
+		{"dataset a readOnly flase", "did you mean \"false\""},
+		{"dataset a datasetSpec {}x", "must be a JSON object"},
+		{"dataset a datasetSpec {\"write\":{}}", "spec.sources is missing"},
 		{"dataset a profile smallfiles", "did you mean \"SmallFiles\""},
 		{"dataset other/a " OF_CSI "ephemeral true", "its pod's namespace"},
 	};
@@ -70,11 +72,19 @@ static void a_class_has_the_names_of_its_claim_put_in(UNUSED void **state)
 	assert_string_equal(terms.folder, "$x/ns-claim");
 	assert_refused(read_terms(terms_of_class, "dataset ${pvc.name}"), "--extra-create-metadata");
 	assert_refused(read_terms(terms_of_class, "dataset ${pvc.name"), "did you mean \"${pvc.name}\"");
+	assert_int_equal(
+		read_terms(
+			terms_of_class,
+			"datasetSpec {\"write\":{},\"sources\":[{\"file\":{\"path\":\"/${pv.name}\"}}]} " OF_CSI
+			"pv/name pvc-1"),
+		0);
+	assert_string_equal(terms.name, "pvc-1");
+	assert_non_null(strstr(terms.spec, "\"/pvc-1\""));
 	memset(text + strlen(text), 'x', TERMS_FOLDER_MAX + 9);
 	assert_refused(read_terms(terms_of_class, text), "more than 1023 bytes");
 }
 
-static void a_use_that_would_write_is_refused(UNUSED void **state)
+static void access_modes_and_mount_options_are_checked(UNUSED void **state)
 {
 	Csi__V1__Use use = CSI__V1__USE__INIT;
 	Csi__V1__MountUse mount = CSI__V1__MOUNT_USE__INIT;
@@ -85,13 +95,16 @@ static void a_use_that_would_write_is_refused(UNUSED void **state)
 	assert_refused(terms_of_use(&use, &terms, &why), "is missing");
 	use.access_mode = &mode;
 	mode.mode = CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_MULTI_WRITER;
+	assert_int_equal(terms_of_use(&use, &terms, &why), 0);
+	assert_true(terms.needs_write && !terms.read_only);
+	mode.mode = CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_SINGLE_WRITER;
 	assert_refused(terms_of_use(&use, &terms, &why), "ReadOnlyMany");
 	mode.mode = CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY;
 	mount.volume_mount_group = group;
 	mount.mount_flags = flags;
 	mount.n_mount_flags = 1;
 	assert_int_equal(terms_of_use(&use, &terms, &why), 0);
-	assert_true(terms.noexec && terms.gid == 2000 && !terms.exclusive);
+	assert_true(terms.read_only && terms.noexec && terms.gid == 2000 && !terms.exclusive);
 	mount.n_mount_flags = 2;
 	assert_refused(terms_of_use(&use, &terms, &why), "\"suid\" is not a supported mount option");
 }
@@ -101,7 +114,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_volume_names_a_folder_inside_a_dataset),
 		cmocka_unit_test(a_class_has_the_names_of_its_claim_put_in),
-		cmocka_unit_test(a_use_that_would_write_is_refused),
+		cmocka_unit_test(access_modes_and_mount_options_are_checked),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

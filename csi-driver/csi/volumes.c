@@ -12,6 +12,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/kube/json.h"
 #include "common/message.h"
 #include "common/rpc/rpc.h"
@@ -21,6 +22,9 @@
 #define CALL_NS  (20 * NS_PER_S) /* with that, and with a node that is being replaced */
 #define LOOK_NS  (3 * NS_PER_S)
 #define SWEEP_NS (2 * NS_PER_S) /* after a session could not be ended */
+
+/* Starts the name of a read-write session; no namespace can. A lost session thus comes back with the same access. */
+#define WRITABLE_PREFIX "rw_"
 
 struct volumes {
 	struct volumes_config c;
@@ -167,10 +171,12 @@ static void *sweep(void *arg)
 	return NULL;
 }
 
-/* A pod's group is of no use where all may read, and would only keep it from sharing the others' page cache. */
+/* A pod's group is of no use where all have access, and would only keep it from sharing the others' page cache. */
 static uint32_t group_of(const struct terms *t, const Larder__V1__AdmitReply *admitted)
 {
-	return admitted->access->mode & 0004 ? 0 : t->gid;
+	uint32_t needed = admitted->writable ? 0006 : 0004;
+
+	return (admitted->access->mode & needed) == needed ? 0 : t->gid;
 }
 
 /* Pods share a session if one that was made for either would be the same. */
@@ -186,7 +192,8 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 				    (uint64_t)admitted->volume->open_wait_ns,
 				    admitted->volume->noexec != 0};
 
-	(void)snprintf(out, LEDGER_SESSION_MAX, "%s.%s.%016" PRIx64, t->namespace_, t->name,
+	(void)snprintf(out, LEDGER_SESSION_MAX, "%s%s.%s.%016" PRIx64,
+		       admitted->writable ? WRITABLE_PREFIX : "", t->namespace_, t->name,
 		       get_le64(hash256_of(made_of, sizeof made_of).bytes));
 }
 
@@ -220,6 +227,7 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 	q.dataset = &name;
 	q.target = folder_of(v, p->session, folder);
 	q.capability = admitted->capability;
+	q.writable = text_after(p->session, WRITABLE_PREFIX) != NULL;
 	q.profile = t->profile;
 	q.gid = group_of(t, admitted);
 	int r = of_mounter(mounter_stage(v->c.mounter, folder, err), err);
@@ -412,9 +420,17 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	int r = ask_node(v, "Admit", &q.base, &larder__v1__admit_reply__descriptor, CALL_NS, &reply, err);
 	if (r)
 		return r;
-	const Larder__V1__AdmitReply *admitted = (const void *)reply;
+	Larder__V1__AdmitReply *admitted = (void *)reply;
 	if (!admitted->access || !admitted->volume)
 		return err_set(err, -EPROTO, "larder-node returned no mount options for %s", p->dataset);
+	if (w->read_only || w->terms->read_only)
+		admitted->writable = false;
+	else if (w->terms->needs_write && !admitted->writable)
+		return err_set(
+			err, -EACCES,
+			"the volume is ReadWriteMany, but this pod may not write to %s; that needs spec.write in the Dataset "
+			"and, from another namespace, access: ReadWrite in the DatasetGrant",
+			p->dataset);
 	r = join_session(v, p, w->terms, admitted, id, err);
 	return r ? r : bind_target(v, p, w->terms, id, err);
 }

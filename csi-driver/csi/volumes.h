@@ -36,7 +36,7 @@ struct volume_wish {
 	/* Of a publish: */
 	const char *staged; /* the path that it was staged at */
 	char *token;        /* of the pod; "": none */
-	bool read_only;     /* as asked for; it is so anyway */
+	bool read_only;     /* the pod or the PersistentVolume asks for it */
 };
 
 /* Only notes it: who may read is known when a pod comes. -EEXIST: something else is staged there. */

@@ -28,6 +28,7 @@ static const char usage[] =
 	"  --dram DIR                 mount point for the tmpfs of the DRAM tier\n"
 	"  --file-root DIR            allow file sources at or below DIR (repeatable)\n"
 	"  --wipe UID DIR...          unmount Larder's mounts in each DIR, and empty it if UID owns it\n"
+	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
 	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
 	"  --retire UID DIR...        --wipe, then --idle\n"
 	"  --handover OWN OTHER       preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
@@ -132,7 +133,7 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 	return r;
 }
 
-static int wipe_all(const char *uid, char **folders)
+static int wipe_all(const char *uid, char **folders, bool force)
 {
 	char *end;
 	unsigned long client = strtoul(uid, &end, 10);
@@ -149,7 +150,7 @@ static int wipe_all(const char *uid, char **folders)
 				stderr,
 				"larder-mounter: --wipe takes clean, absolute paths below /, not \"%s\"\n",
 				*folders);
-		failed = !is_good || wipe(*folders, (uid_t)client) != 0 || failed;
+		failed = !is_good || wipe(*folders, (uid_t)client, force) != 0 || failed;
 	}
 	return failed;
 }
@@ -191,7 +192,7 @@ static void exit_now(UNUSED int number)
 static int idle(const char *uid, char **folders)
 {
 	(void)signal(SIGTERM, exit_now); /* process 1 has no default handler */
-	if (uid && wipe_all(uid, folders) == 2)
+	if (uid && wipe_all(uid, folders, false) == 2)
 		return 2;
 	return pause() < 0;
 }
@@ -199,7 +200,9 @@ static int idle(const char *uid, char **folders)
 int main(int argc, char **argv)
 {
 	if (argc > 3 && strcmp(argv[1], "--wipe") == 0)
-		return wipe_all(argv[2], argv + 3);
+		return wipe_all(argv[2], argv + 3, false);
+	if (argc > 3 && strcmp(argv[1], "--force-wipe") == 0)
+		return wipe_all(argv[2], argv + 3, true);
 	if (argc == 2 && strcmp(argv[1], "--idle") == 0)
 		return idle(NULL, NULL);
 	if (argc > 3 && strcmp(argv[1], "--retire") == 0)

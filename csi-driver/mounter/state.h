@@ -233,7 +233,7 @@ MUST_CHECK int dram_unmount(const char *path);
 
 /* Takes away Larder's mounts at and below @folder; all that is in it, if it belongs to @client; and the folder, if it is then empty
  * and no mount. 0, also if there is none; -errno after a line on standard error. */
-MUST_CHECK int wipe(char *folder, uid_t client);
+MUST_CHECK int wipe(char *folder, uid_t client, bool force);
 
 /* ---- closing.c ---- */
 

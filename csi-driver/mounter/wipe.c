@@ -72,9 +72,29 @@ static int empty_if_owned(const char *folder, uid_t client)
 	return seteuid(getuid()) < 0 || setegid(gid) < 0 ? -errno : r;
 }
 
-int wipe(char *folder, uid_t client)
+static int is_data(UNUSED const char *path, const struct stat *st, int type, UNUSED struct FTW *at)
+{
+	return type == FTW_DNR || (type == FTW_F && st->st_size > 0);
+}
+
+static bool has_staged_data(const char *folder)
+{
+	char staging[MOUNTER_PATH_MAX + sizeof "/staging"];
+
+	(void)snprintf(staging, sizeof staging, "%s/staging", folder);
+	return nftw(staging, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT) > 0;
+}
+
+int wipe(char *folder, uid_t client, bool force)
 {
 	each_marked_mount(detach_below, folder);
+	if (!force && has_staged_data(folder)) {
+		(void)fprintf(
+			stderr,
+			"larder-mounter: %s/staging has written data that may exist nowhere else; flush or drain the node first, or use --force-wipe\n",
+			folder);
+		return -ENOTEMPTY;
+	}
 	int r = dram_unmount(folder);
 	if (!r)
 		r = empty_if_owned(folder, client);

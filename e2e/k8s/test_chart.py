@@ -223,6 +223,10 @@ TROUBLES = {
     "LarderTierFailed": (1, [{"larder_tier_failed": "0x59 1x60"}]),
     "LarderCorruptBlocks": (0, [{"larder_corrupt_blocks_total": "4x59 5x60"}]),
     "LarderWorkerRestarts": (0, [{"larder_worker_restarts_total": "0x49 1x9 3x60"}]),
+    "LarderUploadsBehind": (5, [{"larder_write_oldest_pending_seconds": "600x59 1801x60"}]),
+    "LarderWriteConflicts": (0, [{"larder_write_conflicts_total": "4x59 5x60"}]),
+    "LarderDataGroupUnavailable": (2, [{"larder_master_data_groups_unavailable": "0x59 1x60"}]),
+    "LarderDataGroupNearlyFull": (15, [{"larder_master_data_group_max_bytes": "0x59 900000000x60"}]),
     "LarderPublishFails": (30, [{'larder_csi_failures_total{call="NodePublishVolume"}': "0x59 1+1x60",
                                  'larder_csi_failures_total{call="NodeGetVolumeStats"}': "0+1x120"}])}
 

@@ -195,7 +195,7 @@ def test_m17_a_snapshot_goes_on_where_it_broke_off(group):  # noqa: F811
 # ---- programs ----
 
 
-def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
+def test_m19_the_next_format_is_used_when_all_know_it(group, api):  # noqa: F811
     def restart(master, program):
         assert master.end() == 0
         master.program = program
@@ -207,7 +207,7 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
     one, two, three = group.masters.values()
     old, new, now = one.program, build_dir() / "live/master-next", group.of(1)["format_known"]
     with judged(group) as load:
-        wait_for("this format", lambda: formats() == {now}, PATIENCE_S)
+        wait_for("this format", lambda: formats() == {1}, PATIENCE_S)
         restart(one, new)
         restart(two, new)
         wait_for("a new one to lead", lambda: group.run("transfer", "1", check=False).returncode == 0, PATIENCE_S)
@@ -216,9 +216,12 @@ def test_m19_the_next_format_is_used_when_all_know_it(group):  # noqa: F811
         load.goes_on(size(100, 1000))
         group.caught_up(three.start())
         restart(two, old)
-        assert formats() == {now} and group.of(1)["format_known"] == now + 1
+        assert formats() == {1} and group.of(1)["format_known"] == now + 1
         restart(two, new)
         restart(three, new)
+        writable = dataset(api, "first-use")
+        writable.dataset.write.SetInParent()
+        Client(group, api, "operator", "o").change("PutDataset", writable)
         wait_for("the next format", lambda: formats() == {now + 1}, PATIENCE_S)
         three.end()
         three.program = old

@@ -152,6 +152,17 @@ def test_a_wipe_takes_what_the_client_could_follows_no_link_and_leaves_the_folde
     assert all("takes clean, absolute paths" in wipe(path).stderr for path in ("outside", f"{folder}/outside/../outside"))
 
 
+def test_a_wipe_keeps_staged_writes_unless_forced(folder):
+    blob = folder / "tier/staging/1/blob"
+    blob.parent.mkdir(parents=True)
+    blob.write_bytes(b"only copy")
+    for path in folder.rglob("*"):
+        os.chown(path, NODE_UID, NODE_UID)
+    for option, kept in ("--wipe", True), ("--force-wipe", False):
+        done = subprocess.run([build_dir() / "libexec/larder/larder-mounter", option, str(NODE_UID), folder / "tier"], check=False)
+        assert done.returncode == blob.exists() == kept
+
+
 def tier_file(mounter, name, content=b"cached bytes", uid=NODE_UID, mode=0o400):
     path = mounter.folder / "tier/larder" / name
     path.write_bytes(content)

@@ -50,6 +50,8 @@ static int decide(const struct ask *a, const struct state_view *v, struct capabi
 				   .last_version = d.dataset.version ? d.dataset.version : UINT64_MAX,
 				   .rights = CAPABILITY_READ,
 				   .expires_s = clock_wall_ns() / NS_PER_S + CAPABILITY_LIFE_S};
+	if (query_may_write(v, d.name, slice_of(a->pod->namespace_), slice_of(a->pod->account)))
+		ret->rights |= CAPABILITY_WRITE;
 	(void)snprintf(ret->dataset, sizeof ret->dataset, "%s", q->dataset);
 	(void)snprintf(ret->node, sizeof ret->node, "%s", rpc_peer(a->call)->name);
 	return 0;

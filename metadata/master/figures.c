@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <pthread.h>
 
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/monitor/monitor.h"
 
@@ -13,12 +14,14 @@ struct figures {
 	struct monitor *monitor;
 	pthread_mutex_t lock;  /* of the following */
 	struct node_status is; /* all zero while its disk is empty */
+	struct shards_health shards;
 };
 
-void figures_note(struct figures *f, const struct node_status *is)
+void figures_note(struct figures *f, const struct node_status *is, struct shards_health shards)
 {
 	(void)pthread_mutex_lock(&f->lock);
 	f->is = *is;
+	f->shards = shards;
 	(void)pthread_mutex_unlock(&f->lock);
 }
 
@@ -30,6 +33,12 @@ static struct node_status last_noted(struct figures *f)
 	return is;
 }
 
+static struct shards_health shards_of(struct figures *f)
+{
+	LOCK_GUARD(&f->lock);
+	return f->shards;
+}
+
 static const char *unready(void *ctx)
 {
 	const struct node_status is = last_noted(ctx);
@@ -37,7 +46,7 @@ static const char *unready(void *ctx)
 
 	for (uint32_t i = 0; i < is.members.count; i++)
 		votes = votes || (is.members.m[i].id == is.raft.id && !is.members.m[i].learner);
-	if (!votes || is.raft.repairing)
+	if (!votes || is.raft.repairing || shards_of(ctx).joining)
 		return "this master is not a voter yet\n";
 	if (is.raft.leader == RAFT_NOBODY)
 		return "no leader\n";
@@ -48,6 +57,7 @@ static void fill(void *ctx, struct page *p)
 {
 	struct figures *f = ctx;
 	const struct node_status is = last_noted(f);
+	const struct shards_health shards = shards_of(f);
 
 	page_single(p, "master_has_leader", "gauge", "1 if this master knows the leader.",
 		    is.raft.leader != RAFT_NOBODY);
@@ -63,6 +73,12 @@ static void fill(void *ctx, struct page *p)
 		    is.disk_full);
 	page_single(p, "master_state_differs", "gauge",
 		    "1 if another master's state differed at the same entry.", is.differs_from != 0);
+	page_single(p, "master_data_groups", "gauge", "Raft groups for writable datasets.", shards.groups);
+	page_single(p, "master_data_groups_unavailable", "gauge",
+		    "Data groups whose replica here has stopped or has no leader.",
+		    shards.stopped + shards.leaderless);
+	page_single(p, "master_data_group_max_bytes", "gauge",
+		    "State size of the largest data group; the limit is 1 GiB.", shards.largest_bytes);
 	page_single(p, "certificate_end_timestamp_seconds", "gauge",
 		    "Expiry time of this master's certificate.", (uint64_t)tls_expiry_s(f->tls));
 }

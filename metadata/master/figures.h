@@ -11,6 +11,7 @@
 #include "common/base/err.h"
 #include "common/tls/tls.h"
 #include "metadata/node/node.h"
+#include "metadata/shard/shards.h"
 
 struct figures;
 
@@ -21,6 +22,6 @@ MUST_CHECK int figures_new(const char *address, struct tls *tls, struct figures 
 struct figures *figures_free(struct figures *f);
 
 /* The member stands so now. */
-void figures_note(struct figures *f, const struct node_status *is);
+void figures_note(struct figures *f, const struct node_status *is, struct shards_health shards);
 
 #endif

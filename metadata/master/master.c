@@ -317,7 +317,7 @@ static void tell_group(struct master *m)
 	bool belongs = false;
 
 	if (m->figures)
-		figures_note(m->figures, &is);
+		figures_note(m->figures, &is, shards_health(m->shards));
 	for (uint32_t i = 0; i < is.members.count; i++)
 		belongs = belongs || is.members.m[i].id == is.raft.id;
 	belongs = belongs || !shards_agree(m->shards, m->number, false);

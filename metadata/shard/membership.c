@@ -28,13 +28,16 @@ static bool has_all_voters(const struct raft_members *group, const struct raft_m
 bool membership_next_change(const struct raft_members *registry, const struct raft_members *group,
 			    const struct raft_members *caught_up, struct raft_change *ret)
 {
-	/* A voter that still works stays until its successors vote. A lost one goes first, or the majority would grow. */
-	for (const struct raft_member *m = group->m; m < group->m + group->count; m++) {
-		if (membership_find(registry, m->id))
-			continue;
-		*ret = (struct raft_change){.kind = RAFT_REMOVE, .member = m->id};
-		if (m->learner || !membership_find(caught_up, m->id) || has_all_voters(group, registry))
-			return true;
+	const struct raft_member *extra = NULL;
+
+	/* A voter that still works stays until its successors vote. Lost ones go first, or they could become the majority. */
+	for (const struct raft_member *m = group->m; m < group->m + group->count; m++)
+		if (!membership_find(registry, m->id) && (m->learner || !membership_find(caught_up, m->id) ||
+							  (!extra && has_all_voters(group, registry))))
+			extra = m;
+	if (extra) {
+		*ret = (struct raft_change){.kind = RAFT_REMOVE, .member = extra->id};
+		return true;
 	}
 	for (const struct raft_member *m = registry->m; m < registry->m + registry->count; m++) {
 		const struct raft_member *here = membership_find(group, m->id);

@@ -313,6 +313,25 @@ bool shards_agree(const struct shards *all, uint64_t master_number, bool votes)
 	return true;
 }
 
+struct shards_health shards_health(const struct shards *all)
+{
+	struct shards_health h = {0};
+
+	for (const struct shard *g = all->groups; g < all->groups + DATA_GROUPS_MAX; g++) {
+		h.groups += g->node || g->error.code;
+		h.stopped += g->error.code != 0;
+		if (!g->node)
+			continue;
+		const struct node_status s = node_status(g->node);
+		const struct shard_state *state = node_state(g->node);
+		h.leaderless += !s.raft.leader;
+		h.joining +=
+			s.raft.leader && (s.raft.repairing || !membership_has_voter(&s.members, s.raft.id));
+		h.largest_bytes = MAX(h.largest_bytes, kv_bytes(kv_now(state->kv)));
+	}
+	return h;
+}
+
 bool shards_hand_over(struct shards *all)
 {
 	bool busy = false;

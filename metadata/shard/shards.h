@@ -36,6 +36,15 @@ int64_t shards_time_ns(struct shards *all, uint32_t number);
 /* Whether master @master_number is a voter (or with @votes false, is none) in all groups that run here. */
 bool shards_agree(const struct shards *all, uint64_t master_number, bool votes);
 
+struct shards_health {
+	uint32_t groups, stopped, leaderless;
+	uint32_t joining;       /* replicas that have a leader, but no vote yet or an incomplete log */
+	uint64_t largest_bytes; /* of a group's state */
+};
+
+/* Of this master's replicas. */
+struct shards_health shards_health(const struct shards *all);
+
 /* Before shutdown: transfers the leadership of its groups. Returns whether a transfer is still going on. */
 bool shards_hand_over(struct shards *all);
 

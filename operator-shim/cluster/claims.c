@@ -13,7 +13,7 @@
 #include "operator-shim/cluster/internal.h"
 
 #define PODS_NS       (10 * NS_PER_S)
-#define SHARED        "'accessModes': ['ReadOnlyMany'], 'storageClassName': '', 'volumeMode': 'Filesystem'"
+#define SHARED        "'accessModes': [$s], 'storageClassName': '', 'volumeMode': 'Filesystem'"
 #define NOMINAL_BYTES (UINT64_C(1) << 30) /* Kubernetes requires a size; it limits nothing */
 
 static const char *owner_of(const cJSON *object)
@@ -24,6 +24,18 @@ static const char *owner_of(const cJSON *object)
 static const char *uid_of(const struct work *w)
 {
 	return json_text(w->object, "metadata.uid");
+}
+
+/* Of the claims of the Dataset or DatasetGrant in @w. */
+static bool is_writable(struct controller *c, const struct work *w)
+{
+	const struct key key = key_of_dataset(w->dataset);
+	CLEANUP(kube_json_free) cJSON *dataset = NULL;
+
+	if (w->key.kind == KIND_DATASET)
+		return json_at(w->object, "spec.write") != NULL;
+	return json_is(w->object, "spec.access", "ReadWrite") && store_get(c->store, &key, &dataset) == 0 &&
+	       json_at(dataset, "spec.write");
 }
 
 static struct key claim_of(const cJSON *volume)
@@ -321,6 +333,9 @@ static int make_pair(struct controller *c, const struct work *w, const struct ke
 	int has = has_claim(c, w, claim, err);
 	if (has < 0 || (has && store_has(c->store, &volume)))
 		return MIN(has, 0);
+	bool writable = is_writable(c, w);
+	const char *mode = writable ? "ReadWriteMany" : "ReadOnlyMany";
+	const cJSON read_only = {.type = writable ? cJSON_False : cJSON_True};
 	r = choose_size(c, claim, size, err);
 	(void)snprintf(handle, sizeof handle, "%.110s/%.12s", w->dataset, strrchr(volume.name, '-') + 1);
 	if (!r && !volume_fits(c, &volume, size))
@@ -330,15 +345,15 @@ static int make_pair(struct controller *c, const struct work *w, const struct ke
 				"{" SHARED ", 'capacity': {'storage': $s}"
 				", 'persistentVolumeReclaimPolicy': 'Retain',"
 				" 'claimRef': {'namespace': $s, 'name': $s}, 'csi': {'driver': '" VOLUME_DRIVER
-				"', 'readOnly': true,"
+				"', 'readOnly': $j,"
 				" 'volumeHandle': $s, 'volumeAttributes': {'" VOLUME_DATASET "': $s}}}",
-				size, claim->namespace_, claim->name, handle, w->dataset),
+				mode, size, claim->namespace_, claim->name, &read_only, handle, w->dataset),
 			err);
 	if (r || has)
 		return r;
 	r = make(c, w, claim,
-		 json_make("{" SHARED ", 'resources': {'requests': {'storage': $s}}, 'volumeName': $s}", size,
-			   volume.name),
+		 json_make("{" SHARED ", 'resources': {'requests': {'storage': $s}}, 'volumeName': $s}", mode,
+			   size, volume.name),
 		 err);
 	/* Its namespace is not there, or has a quota. */
 	return r == -ENOENT || r == -EACCES
@@ -411,7 +426,8 @@ static int visit_other(void *ctx, const cJSON *volume)
 	const struct key claim = claim_of(volume);
 
 	if (strcmp(owner_of(volume), uid_of(o->w)) != 0 ||
-	    (json_member(o->namespaces, claim.namespace_) && strcmp(claim.name, o->name) == 0))
+	    (json_member(o->namespaces, claim.namespace_) && strcmp(claim.name, o->name) == 0 &&
+	     is_writable(o->c, o->w) == !cJSON_IsTrue(json_at(volume, "spec.csi.readOnly"))))
 		return 0;
 	if (!o->found)
 		return delete_pair(o->c, volume, o->err);
@@ -455,8 +471,10 @@ static int is_orphan(struct controller *c, const struct work *w, struct err *err
 /* A volume whose claim was deleted binds no other: it goes, and its owner makes both anew. */
 int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 {
-	if (!w->object || !*owner_of(w->object))
+	if (!w->object)
 		return 0;
+	if (!*owner_of(w->object))
+		return writable_provision(c, w, err);
 	if (json_is(w->object, "status.phase", "Released"))
 		return api_delete(c, KIND_VOLUME, w->object, err);
 	int r = is_orphan(c, w, err);

@@ -273,6 +273,17 @@ static void update_s3_keys(struct controller *c)
 			  LOG_STR("why", err_words(&err, r)), NULL);
 }
 
+static void update_drain_guards(struct controller *c)
+{
+	struct err err = {0};
+	int r = drain_guards_reconcile(c, &err);
+
+	c->guards_ns = clock_mono_ns() + 4 * (TICK_NS + (int64_t)c->fleet.count * TICK_NODE_NS);
+	if (r && r != -ERR_CONFLICT)
+		log_write(LOG_WARN, "cannot update the drain guard pods; will retry",
+			  LOG_STR("why", err_words(&err, r)), NULL);
+}
+
 /* Does what is due, and one object. Returns when more is. */
 static int64_t turn(struct controller *c)
 {
@@ -288,6 +299,8 @@ static int64_t turn(struct controller *c)
 		tend_nodes(c);
 	if (c->config->s3_endpoint && clock_mono_ns() >= c->s3_ns)
 		update_s3_keys(c);
+	if (clock_mono_ns() >= c->guards_ns)
+		update_drain_guards(c);
 	if (store_take(c->store, clock_mono_ns(), &w, &next_ns)) {
 		work_on(c, &w);
 		return 0;

@@ -121,6 +121,8 @@ static bool check_spec(struct controller *c, struct work *w, struct status *s)
 	if (!r && refusal && (refusal->code == -EINVAL || refusal->code == -EFBIG))
 		r = err_set(&why, refusal->code, "the masters refuse this spec, which may be too large: %s",
 			    refusal->text);
+	if (!r && refusal && refusal->code == -ERR_CONFLICT)
+		r = err_set(&why, refusal->code, "%s", refusal->text);
 	s->failed = s->failed || r == -ENOMEM;
 	if (!r) {
 		status_no_condition(s, "Stalled");
@@ -134,10 +136,11 @@ static bool check_spec(struct controller *c, struct work *w, struct status *s)
 
 /* ---- Datasets ---- */
 
-/* Pods that read a dataset which was deleted by mistake go on as if it was not. Nothing here asks masters or nodes. */
+/* Pods that read a dataset which was deleted by mistake go on as if it was not. Only pending writes need the masters. */
 static int leave(struct controller *c, struct work *w, struct err *err)
 {
 	struct users users;
+	struct err pending = {0};
 	struct status s;
 
 	if (!json_lists(json_at(w->object, "metadata.finalizers"), FINALIZER))
@@ -145,12 +148,22 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 	int r = users_find(c->kube, c->store, w->dataset, NULL, &users, err);
 	if (r)
 		return r;
-	if (!users.count) {
+	if (!users.count && (r = writable_release(c, w, &pending)) == 0) {
 		r = claims_delete_others(c, w, NULL, "", err);
 		return r ? r : api_finalizer(c, w, false, err);
 	}
 	status_init(&s, w->object, clock_wall_ns());
-	users_tell(c, w, &users, &s);
+	if (users.count) {
+		users_tell(c, w, &users, &s);
+	} else {
+		status_condition(
+			&s, "InUse", true, REASON_UploadsPending,
+			"%s; to give up pending writes, annotate the Dataset with " ANNOTATION_DISCARD
+			"=true",
+			err_words(&pending, r));
+		work_again(w, 2 * NS_PER_S);
+	}
+	writable_report(c, w, &s);
 	r = api_status(c, w, &s, NS_PER_S, err);
 	return MIN(r, 0);
 }
@@ -183,6 +196,7 @@ static int tell(struct controller *c, struct work *w, const struct err *of_claim
 	status_init(&s, w->object, clock_wall_ns());
 	if (check_spec(c, w, &s)) {
 		health_tell(c, w, &s);
+		writable_report(c, w, &s);
 		sync_reconcile(c, w, &s);
 	} else if (!w->memo->homes) {
 		w->memo->homes = mem_strdup("");

@@ -67,6 +67,7 @@ static int grant(struct controller *c, const struct work *w, struct err *err)
 	}
 	g.namespace_ = own.namespace_;
 	g.name = own.name;
+	g.write = json_is(w->object, "spec.access", "ReadWrite");
 	g.dataset = dataset.name;
 	g.generation =
 		(uint64_t)(clock_wall_ns() / NS_PER_MS); /* that of an object begins anew with its name */

@@ -24,7 +24,7 @@
 struct sweep {
 	struct controller *c;
 	enum kind kind;
-	bool is_used;
+	bool is_used, has_pending;
 	struct err *err;
 };
 
@@ -39,6 +39,10 @@ static int check_unused(void *ctx, const cJSON *dataset)
 	int r = users_find(s->c->kube, s->c->store, name, NULL, &users, s->err);
 	if (!r && users.count)
 		(void)printf("%s is mounted by %s\n", name, users.names);
+	if (json_number(dataset, "status.write.pendingChanges") && !writable_is_discarded(dataset)) {
+		(void)printf("%s has writes that are not uploaded\n", name);
+		s->has_pending = true;
+	}
 	s->is_used = s->is_used || users.count;
 	return r;
 }
@@ -112,15 +116,43 @@ static int clear(struct controller *c, struct err *err)
 			"uninstall refused, and nothing was deleted: pods have datasets mounted. Delete those pods and run "
 			"helm uninstall again. To keep Larder instead, run helm rollback RELEASE REVISION with the newest "
 			"revision in helm history; helm upgrade fails until then");
+	if (!r && s.has_pending)
+		return err_set(
+			err, -EBUSY,
+			"uninstall refused, and nothing was deleted: Datasets have pending writes. Run kubectl larder flush, "
+			"or annotate them with " ANNOTATION_DISCARD "=true, and run helm uninstall again");
 	if (!r)
 		r = visit_all(&s, kinds, 2, delete_one);
 	if (r)
 		return r;
 	while ((r = visit_all(&s, kinds, LENGTH(kinds), check_gone)) == -EAGAIN && clock_mono_ns() < until_ns)
 		(void)poll(NULL, 0, LOOK_MS);
-	return r == -EAGAIN ? err_wrap(err, -ETIMEDOUT,
-				       "is larder-operator running? Timed out waiting for it to clean up")
-			    : r;
+	return r == -EAGAIN
+		       ? err_wrap(
+				 err, -ETIMEDOUT,
+				 "is larder-operator running? Timed out waiting for uploads or for it to clean up")
+		       : r;
+}
+
+static int check_released(UNUSED void *ctx, cJSON *pod)
+{
+	return json_lists(json_at(pod, "metadata.finalizers"), FINALIZER) ? -EAGAIN : 0;
+}
+
+/* Their finalizers need the operator. */
+static int await_drain_guards(struct kube *kube, const char *namespace_, struct err *err)
+{
+	const struct key all = key_of(KIND_GUARD, namespace_, "");
+	int64_t until_ns = clock_mono_ns() + WAIT_NS;
+	char version[32];
+	int r;
+
+	while ((r = reflector_list(kube, &all, true, check_released, NULL, version, err)) == -EAGAIN &&
+	       clock_mono_ns() < until_ns)
+		(void)poll(NULL, 0, LOOK_MS);
+	return r == -EAGAIN
+		       ? err_set(err, -ETIMEDOUT, "is larder-operator running? Its drain guard pods remain")
+		       : r;
 }
 
 int controller_uninstall(const struct kube_config *kubernetes, const char *authority, struct err *err)
@@ -135,6 +167,8 @@ int controller_uninstall(const struct kube_config *kubernetes, const char *autho
 		r = reflectors_new(c.kube, c.store, KIND_POD, "", &c.reflectors);
 	if (!r)
 		r = clear(&c, err);
+	if (!r)
+		r = await_drain_guards(c.kube, key_of_dataset(authority).namespace_, err);
 	if (!r)
 		r = delete_authority(&c, authority, err);
 	kube_stop(c.kube);

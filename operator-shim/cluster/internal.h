@@ -13,6 +13,8 @@
  *   sync.c         sync requests of Datasets
  *   rollout.c      replacement of outdated mounters
  *   s3_keys.c      access keys for the S3 gateway
+ *   writable.c     status and deletion of writable Datasets, and those of dynamic volumes
+ *   drain.c        the pods that make kubectl drain wait for written data
  *   hooks.c        the jobs of the chart: before an installation, and around its end
  *
  * A reconciler makes the world as one object asks, from whatever state: 0, or an error with words after which it is called again.
@@ -56,7 +58,8 @@ struct controller {
 	struct err masters_away; /* why they did not answer when they were last asked; code 0: they did */
 	uint64_t cluster;        /* whose grants were looked at */
 	struct fleet fleet;
-	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns; /* when each is due */
+	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns; /* when each is due */
+	bool has_no_guards;
 	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
 	bool jobs_are_due;  /* one may run whose object is gone */
 	bool nodes_are_due; /* labels or CacheNodes may have to change */
@@ -136,6 +139,9 @@ MUST_CHECK int reconcile_daemon_set(struct controller *c, struct work *w, struct
 /* Starts or follows the sync that the Dataset of @w requests, and puts its outcome into @s. */
 void sync_reconcile(struct controller *c, struct work *w, struct status *s);
 
+/* Starts one sync, which uploads the pending writes of a Dataset that is being deleted. */
+void sync_before_deletion(struct controller *c, struct work *w);
+
 /* The job of @owner in the dataset of @w, owned by the caller; *ret stays NULL if there is none. */
 MUST_CHECK int operations_find_job(struct controller *c, struct work *w, const char *owner,
 				   ProtobufCMessage **ret, struct err *err);
@@ -163,6 +169,23 @@ MUST_CHECK int operations_sweep(struct controller *c, struct err *err);
 
 /* Makes a CacheNode for each node that lives, and if it @labels, labels the homes of claims. */
 MUST_CHECK int nodes_tend(struct controller *c, bool labels, struct err *err);
+
+/* Creates the missing drain guards, and releases those that are no longer needed. */
+MUST_CHECK int drain_guards_reconcile(struct controller *c, struct err *err);
+
+/* ---- writable.c ---- */
+
+/* Sets status.write, and Degraded if writes are failing. Does nothing for a read-only Dataset. */
+void writable_report(const struct controller *c, const struct work *w, struct status *s);
+
+/* Whether the user has given up the pending writes of that Dataset. */
+bool writable_is_discarded(const cJSON *dataset);
+
+/* 0 once the Dataset of @w can go without losing writes; else -errno with a message. */
+MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err *err);
+
+/* Creates the Dataset that the PersistentVolume of @w describes, if it does. */
+MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
 
 /* ---- claims.c ---- */
 

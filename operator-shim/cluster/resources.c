@@ -25,6 +25,7 @@ const struct resource resources[KINDS] = {
 	[KIND_DAEMON_SET] = {"DaemonSet", "apps/v1", "daemonsets", OF_LARDER, false},
 	[KIND_REVISION] = {"ControllerRevision", "apps/v1", "controllerrevisions", OF_LARDER, false},
 	[KIND_LIMIT_RANGE] = {"LimitRange", "v1", "limitranges", "", false},
+	[KIND_GUARD] = {"Pod", "v1", "pods", "&labelSelector=" LABEL_COMPONENT "%3D" DRAIN_GUARD, false},
 	[KIND_ANY_POD] = {"Pod", "v1", "pods", "", false},
 };
 
@@ -123,11 +124,12 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 	}
 }
 
-static void keep_only(cJSON *object, const char *name)
+static void keep_requests(cJSON *object)
 {
 	for (cJSON *member = object->child, *next; member; member = next) {
 		next = member->next;
-		if (strcmp(member->string, name) != 0)
+		if (strcmp(member->string, ANNOTATION_SYNC) != 0 &&
+		    strcmp(member->string, ANNOTATION_DISCARD) != 0)
 			cJSON_Delete(cJSON_DetachItemViaPointer(object, member));
 	}
 }
@@ -142,8 +144,9 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 	cJSON_DeleteItemFromObjectCaseSensitive(object, "kind");
 	cJSON_DeleteItemFromObjectCaseSensitive(metadata, "managedFields");
 	cJSON *annotations = cJSON_GetObjectItemCaseSensitive(metadata, "annotations");
-	if (kind == KIND_DATASET && json_member(annotations, ANNOTATION_SYNC))
-		keep_only(annotations, ANNOTATION_SYNC);
+	if (kind == KIND_DATASET &&
+	    (json_member(annotations, ANNOTATION_SYNC) || json_member(annotations, ANNOTATION_DISCARD)))
+		keep_requests(annotations);
 	else if (kind != KIND_VOLUME)
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");
 	if (kind == KIND_NODE) /* their kubelets write all the time, and nothing that is kept changes */

@@ -16,6 +16,7 @@
 #define LABEL_ACCEPTS     "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
 #define LABEL_COMPONENT   "app.kubernetes.io/name"
 #define FINALIZER         "larder.dev/volumes"
+#define DRAIN_GUARD       "larder-drain-guard"
 #define FIELD_MANAGER     "larder-operator"
 #define RESOURCE_PATH_MAX 512
 
@@ -36,6 +37,7 @@ enum kind {
 	/* Listed when needed, and never stored. */
 	KIND_REVISION = KINDS_WATCHED,
 	KIND_LIMIT_RANGE,
+	KIND_GUARD,   /* see drain.c */
 	KIND_ANY_POD, /* including finished ones */
 	KINDS
 };

@@ -32,6 +32,7 @@ struct memo {
 	char *homes; /* owned: the names of those nodes, each ended by a line break; NULL: not known yet */
 	int64_t pods_told_ns; /* of a dataset: when its pods were last looked at for the next */
 	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
+	bool flushed;          /* see sync_before_deletion() */
 	bool ready;
 };
 

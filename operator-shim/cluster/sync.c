@@ -89,3 +89,11 @@ void sync_reconcile(struct controller *c, struct work *w, struct status *s)
 	else
 		work_again(w, r ? RETRY_NS : POLL_NS);
 }
+
+void sync_before_deletion(struct controller *c, struct work *w)
+{
+	char owner[] = "sync-before-deletion";
+
+	if (!w->memo->flushed)
+		w->memo->flushed = start_job(c, w, owner) == 0;
+}

@@ -44,7 +44,8 @@ static int change(struct controller *c, enum kube_verb verb, const struct key *k
 
 	if (r)
 		return err_wrap(err, r, "%s %s", resources[k->kind].kind, k->name);
-	store_update(c->store, k->kind, answer);
+	if (k->kind < KINDS_WATCHED)
+		store_update(c->store, k->kind, answer);
 	return 0;
 }
 

@@ -75,3 +75,30 @@ groups:
         annotations:
           summary: Pods of this node do not get their volumes.
           description: Their events say why.
+      - alert: LarderUploadsBehind
+        expr: max without (instance, pod, node) (larder_write_oldest_pending_seconds) > 1800
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Written data has not reached the store for 30 minutes.
+          description: It exists only on cache nodes. The Dataset's status.write has the amount and the last error.
+      - alert: LarderWriteConflicts
+        expr: delta(larder_write_conflicts_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A file was changed both through Larder and directly in the store.
+          description: Both versions were kept. The Dataset's status.write.lastConflict names the file.
+      - alert: LarderDataGroupUnavailable
+        expr: larder_master_data_groups_unavailable > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: This master's replica of a data group has stopped or has no leader.
+          description: Without a majority of replicas, the group's writable Datasets cannot be used. See the master's log.
+      - alert: LarderDataGroupNearlyFull
+        expr: larder_master_data_group_max_bytes > 0.8 * 1073741824
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A data group has used 80% of its space for metadata.
+          description: At the limit, creating a file fails with ENOSPC. Delete files, or let pending uploads finish.

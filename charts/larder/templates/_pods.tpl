@@ -136,3 +136,26 @@ The last entry has no name and covers all remaining nodes. */}}
 {{- if $taken }}{{ $_ := set $node "expressions" (list (dict "key" $label "operator" "NotIn" "values" $taken)) }}{{ end }}
 {{- append $pools $node | toJson }}
 {{- end }}
+
+{{/* ROOT: whether drain guards can be used. The policy that limits the operator's pods needs Kubernetes 1.30. */}}
+{{- define "larder.guardsPossible" -}}
+{{ if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}true{{ end }}
+{{- end }}
+
+{{/* ROOT: the pod that makes kubectl drain wait. The operator adds name, node, owner and finalizer. */}}
+{{- define "larder.drainGuard" -}}
+metadata:
+  labels: {{ merge (dict "app.kubernetes.io/name" "larder-drain-guard") (.Values.commonLabels | default dict) | toJson }}
+  annotations: {cluster-autoscaler.kubernetes.io/safe-to-evict: "true"}
+spec:
+  {{- include "larder.pod" (list . "operator" (dict "tolerations" (list (dict "operator" "Exists" "effect" "NoExecute")))) | nindent 2 }}
+  automountServiceAccountToken: false
+  terminationGracePeriodSeconds: 1
+  containers:
+    - name: guard
+      {{- include "larder.image" (list . "mounter") | nindent 6 }}
+      {{- include "larder.unprivileged" dict | nindent 6 }}
+      args: [--idle]
+      # No requests, so that it also fits on a full node.
+      resources: {requests: {cpu: "0", memory: "0"}, limits: {memory: 32Mi}}
+{{- end }}

@@ -26,7 +26,10 @@ apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {{- include "larder.meta" (list $ "csi" $name) | nindent 2 }}
 provisioner: csi.larder.dev
-parameters: {{ toJson $parameters }}
+parameters:
+  {{- range $key, $value := $parameters }}
+  {{ $key }}: {{ kindIs "map" $value | ternary (toJson $value) $value | quote }}
+  {{- end }}
 {{- end }}
 {{- if .Values.csi.provisionerImage }}
 ---

@@ -45,7 +45,7 @@ kind: DaemonSet
           {{- include "larder.image" (list $ "mounter") | nindent 10 }}
           {{- include "larder.privileged" $.Values.mounter | nindent 10 }}
           args:
-            - --wipe
+            - --force-wipe # the pre-delete hook has waited for all uploads
             - "65532"
             {{- range list "mounts" "dram" "node" }}
             - /run/larder/default/{{ . }}

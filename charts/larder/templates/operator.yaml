@@ -31,6 +31,9 @@ kind: Deployment
             - --s3-endpoint=http{{ if .Values.s3.tlsSecret }}s{{ end }}://larder-s3.{{ .Release.Namespace }}.svc
             - --s3-namespaces={{ join "," .Values.s3.namespaces }}
             {{- end }}
+            {{- if and (include "larder.guardsPossible" .) (dig "drainGuard" true .Values.node) (dig "enabled" true (.Values.peerCache | default dict)) }}
+            - {{ include "larder.drainGuard" . | fromYaml | toJson | print "--drain-guard=" | quote }}
+            {{- end }}
             - --metrics=[$(POD_IP)]:7079
             {{- include "larder.identityArgs" . | nindent 12 }}
             {{- include "larder.logArgs" . | nindent 12 }}

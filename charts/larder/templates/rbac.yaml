@@ -28,6 +28,7 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
 ---
 {{ include "larder.rights" (list . "operator" "ClusterRole" `
 - {apiGroups: [larder.dev], resources: [datasets, datasetgrants], verbs: [get, list, watch, patch]}
+- {apiGroups: [larder.dev], resources: [datasets], verbs: [create]}
 - {apiGroups: [larder.dev], resources: [dataloads, dataevicts], verbs: [list, watch, delete]}
 - {apiGroups: [larder.dev], resources: [cachequotas], verbs: [list, watch]}
 - {apiGroups: [larder.dev], resources: [cachenodes], verbs: [list, watch, create, patch, delete]}

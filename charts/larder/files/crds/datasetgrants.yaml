@@ -30,7 +30,7 @@ spec:
         status: {}
       schema:
         openAPIV3Schema:
-          description: Allows other namespaces to read a dataset in this namespace.
+          description: Allows other namespaces to read or write a dataset in this namespace.
           type: object
           required:
             - spec
@@ -85,6 +85,12 @@ spec:
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - namespace
+                access:
+                  description: "Whether they may also write, if the dataset is writable (default: ReadOnly)."
+                  type: string
+                  enum:
+                    - ReadOnly
+                    - ReadWrite
                 volume:
                   description: The volume in those namespaces.
                   type: object

@@ -27,6 +27,10 @@ spec:
           type: integer
           jsonPath: ".status.files"
           priority: 1
+        - name: Pending
+          type: integer
+          jsonPath: ".status.write.pendingBytes"
+          priority: 1
         - name: Reason
           type: string
           jsonPath: ".status.conditions[?(@.type==\"Ready\")].reason"
@@ -597,7 +601,7 @@ spec:
                   type: integer
                   format: int64
                 conditions:
-                  description: "Conditions, for kubectl wait. Ready: a version exists and the claim is usable; Warm: the files in spec.preload are cached; Synced: the last listing of the sources succeeded; Degraded: something needs attention; InUse: it is being deleted, and pods still have it mounted; Reconciling: the current sources have not been listed yet; Stalled: the spec is invalid."
+                  description: "Conditions, for kubectl wait. Ready: a version exists and the claim is usable; Warm: the files in spec.preload are cached; Synced: the last listing of the sources succeeded; Degraded: something needs attention; InUse: it is being deleted, and pods still have it mounted or uploads are pending; Reconciling: the current sources have not been listed yet; Stalled: the spec is invalid."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map
@@ -700,6 +704,32 @@ spec:
                       description: From the node's own cache; a file that is passed through counts whole at each open.
                       type: integer
                       format: int64
+                write:
+                  description: Uploads of a writable dataset.
+                  type: object
+                  properties:
+                    pendingBytes:
+                      description: Written bytes that are not uploaded yet.
+                      type: integer
+                      format: int64
+                    pendingChanges:
+                      description: Uploads, renames and deletions that the store still lacks.
+                      type: integer
+                      format: int64
+                    oldestPendingTime:
+                      description: When the oldest of those changes was made.
+                      type: string
+                      format: date-time
+                    conflicts:
+                      description: Files that were renamed because someone else changed their object.
+                      type: integer
+                      format: int64
+                    lastConflict:
+                      description: The last of those files.
+                      type: string
+                    lastError:
+                      description: Why uploads are failing.
+                      type: string
                 sync:
                   description: Outcome of the last sync requested with the annotation larder.dev/sync-request.
                   type: object

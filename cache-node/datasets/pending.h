@@ -1,0 +1,25 @@
+/*
+ * pending - written data that is not in the store yet: its status, flushing it, and whether this node holds any.
+ *
+ * Threads: any. Calls ask the masters and are made without a lock of the datasets, unless stated otherwise.
+ */
+#ifndef CACHE_NODE_DATASETS_PENDING_H
+#define CACHE_NODE_DATASETS_PENDING_H
+
+#include "cache-node/datasets/datasets.h"
+
+/* Updates the numbers that node_dataset_status() reports. It waits briefly, and not at all without writable datasets. */
+void pending_refresh(struct datasets *all);
+
+/* The last known status, owned by the caller; NULL if @d is read-only or memory ran out. node_dataset.lock is held. */
+Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d);
+
+/* Starts a flush if reply->started_ns is 0, and fills in its progress. The caller frees reply->status. 0; with a message: -EROFS
+ * (the dataset is read-only), -ETIMEDOUT, -ENOMEM. */
+MUST_CHECK int pending_flush(struct node_dataset *d, Larder__V1__FlushReply *reply, struct err *err);
+
+/* Names a dataset whose written data this @node holds or, if the masters do not respond, may hold. With @or_mounted, a mounted
+ * writable dataset counts too. False if there is none. */
+bool pending_find_staged(struct datasets *all, const char *node, bool or_mounted, char ret[DATASET_FULL_MAX]);
+
+#endif

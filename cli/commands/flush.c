@@ -1,0 +1,160 @@
+#include "cli/commands/flush.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/commands.h"
+#include "cli/output/json.h"
+#include "cli/output/terminal.h"
+#include "common/base/quantity.h"
+
+#define POLL_US         50000
+#define QUIET_NS        NS_PER_S /* before progress is shown */
+#define FAILING_NS      (60 * NS_PER_S)
+#define STOP_FAILING_NS NS_PER_S
+#define STOP_STALLED_NS (20 * NS_PER_S)
+
+struct flush {
+	struct rpc_client *node;
+	Larder__V1__DatasetName name;
+	int64_t failing_ns, stalled_ns; /* give up after so long with errors, or with no finished upload */
+	bool (*interrupted)(void *ctx);
+	void *ctx;
+	Larder__V1__FlushReply *last; /* owned; NULL before the first reply */
+};
+
+/* 1: finished; 0: in progress; -errno with a message. */
+static int poll_once(struct flush *f, struct err *err)
+{
+	Larder__V1__FlushRequest q = LARDER__V1__FLUSH_REQUEST__INIT;
+	ProtobufCMessage *reply = NULL;
+
+	q.dataset = &f->name;
+	q.started_ns = f->last ? f->last->started_ns : 0;
+	int r = rpc_unary(f->node, "/larder.v1.Node/Flush", &q.base, &larder__v1__flush_reply__descriptor,
+			  NODE_CALL_NS, false, &reply, err);
+	if (r)
+		return r;
+	larder__v1__flush_reply__free_unpacked(f->last, NULL);
+	f->last = (void *)reply;
+	if (!f->last->finished && f->last->status->last_error[0])
+		return err_set(err, -EIO, "uploads are failing: %s", f->last->status->last_error);
+	return f->last->finished != 0;
+}
+
+static void show_progress(struct progress_line *line, const struct flush *f)
+{
+	char text[256], bytes[16];
+
+	bytes_format(f->last->status->pending_bytes, bytes);
+	(void)snprintf(text, sizeof text, "uploading %s: %" PRIu64 " changes (%s) left%s", f->name.name,
+		       f->last->status->pending_changes, bytes,
+		       f->last->status->last_error[0] ? "; retrying after an error" : "");
+	progress_line_show(line, text, clock_mono_ns());
+}
+
+static int wait_for_uploads(struct flush *f, struct err *err)
+{
+	struct progress_line line = progress_line_on(stderr);
+	int64_t began_ns = clock_mono_ns(), healthy_ns = began_ns, progress_ns = began_ns;
+	uint64_t fewest = UINT64_MAX;
+	int r;
+
+	while ((r = poll_once(f, err)) == 0 || r == -EIO || r == -ETIMEDOUT || r == -ERR_UNREACHABLE) {
+		int64_t now_ns = clock_mono_ns();
+		if (f->last && f->last->status->pending_changes < fewest) {
+			fewest = f->last->status->pending_changes;
+			healthy_ns = progress_ns = now_ns;
+		}
+		if (!r) {
+			healthy_ns = now_ns;
+			r = err_set(err, -EAGAIN, "the uploads have not finished");
+		}
+		if (now_ns - healthy_ns > f->failing_ns || now_ns - progress_ns > f->stalled_ns ||
+		    (f->interrupted && f->interrupted(f->ctx)))
+			break;
+		if (f->last && now_ns - began_ns > QUIET_NS)
+			show_progress(&line, f);
+		(void)usleep(POLL_US);
+	}
+	progress_line_clear(&line);
+	return MIN(r, 0);
+}
+
+void flush_before_stop(struct rpc_client *node, bool (*interrupted)(void *ctx), void *ctx)
+{
+	Larder__V1__StatusReply *status;
+
+	if (node_status(node, NULL, (struct node_status_more){0}, NODE_UNMOUNT_NS, &status, NULL) != 0)
+		return;
+	for (size_t i = 0; i < status->n_datasets; i++) {
+		const Larder__V1__DatasetStatus *d = status->datasets[i];
+		struct flush f = {node,
+				  LARDER__V1__DATASET_NAME__INIT,
+				  STOP_FAILING_NS,
+				  STOP_STALLED_NS,
+				  interrupted,
+				  ctx,
+				  NULL};
+		struct err err = {0};
+		f.name.namespace_ = d->namespace_;
+		f.name.name = d->name;
+		if (d->write && strcmp(d->write->mode, "Scratch") != 0 && wait_for_uploads(&f, &err) != 0)
+			term_line(
+				stderr,
+				"larder: warning: %s/%s: %s. Pending writes stay on disk; run the same larder up again to upload them",
+				d->namespace_, d->name, err.text);
+		larder__v1__flush_reply__free_unpacked(f.last, NULL);
+	}
+	larder__v1__status_reply__free_unpacked(status, NULL);
+}
+
+static void print_outcome(const struct flush *f, bool json)
+{
+	const Larder__V1__WriteStatus *s = f->last->status;
+
+	if (json) {
+		json_message(stdout, &f->last->base);
+		(void)putchar('\n');
+		return;
+	}
+	term_line(stdout, "%s/%s: %s", f->name.namespace_, f->name.name,
+		  strcmp(s->mode, "Scratch") == 0 ? "a Scratch dataset has nothing to upload"
+						  : "all earlier writes are in the store");
+	if (s->conflicts)
+		term_line(stderr,
+			  "larder: warning: %" PRIu64
+			  " conflicts with changes in the store so far; the last: %s",
+			  s->conflicts, s->last_conflict);
+}
+
+int flush_command(const struct command *self, int argc, char **argv)
+{
+	struct flush f = {
+		.name = LARDER__V1__DATASET_NAME__INIT, .failing_ns = FAILING_NS, .stalled_ns = INT64_MAX};
+	char instance[NAME_LABEL_MAX + 1];
+	struct common_options o;
+	struct dataset_ref ref;
+	struct err err = {0};
+	int status = common_options_read(self, argc, argv, 1, 1, &o);
+
+	if (status >= 0)
+		return status;
+	int r = dataset_ref_parse_name(o.operand, &ref, &err);
+	if (r)
+		return command_fail(EXIT_USAGE, &err, r);
+	f.name.namespace_ = ref.namespace_;
+	f.name.name = ref.name;
+	rpc_init();
+	r = node_connect(o.instance, instance, &f.node, &err);
+	if (!r)
+		r = wait_for_uploads(&f, &err);
+	if (!r && f.last)
+		print_outcome(&f, o.json);
+	larder__v1__flush_reply__free_unpacked(f.last, NULL);
+	(void)rpc_client_free(f.node);
+	rpc_done();
+	return r ? command_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}

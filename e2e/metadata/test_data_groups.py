@@ -1,0 +1,174 @@
+"""The data groups that hold writable namespaces, through the gRPC API of real masters."""
+
+import itertools
+import random
+import shutil
+import signal
+import stat
+import subprocess
+import threading
+
+import pytest
+
+from basics import build_dir, wait_for
+from masters import Group, Master
+from test_masters import Client, api, dataset, group, grpc  # noqa: F401
+
+ROOT_INODE = 1
+
+
+def writable(api, name):  # noqa: F811
+    request = dataset(api, name)
+    request.dataset.write.mode = api[2].WritePolicy.WRITE_BACK
+    return request
+
+
+class Namespace:
+    """A writable Dataset, as its operator and a node use it."""
+
+    def __init__(self, group, api, name):  # noqa: F811
+        from api.larder.v1 import namespace_pb2
+        self.api, self.messages, self.name = api, namespace_pb2, f"vision/{name}"
+        self.operator, self.node = Client(group, api, "operator", "o"), Client(group, api, "node", "n")
+        self.operator.change("PutDataset", writable(api, name))
+        self.id = self.operator.ask("Datasets", api[0].DatasetsRequest(dataset=self.name)).datasets[0].spec.write.namespace_id
+        self.client, self.sequence = random.getrandbits(63), itertools.count(1)
+
+    def send(self, client, method, timeout=None, **fields):
+        while (reply := client.ask(method, self.api[0].DataGroupRequest(namespace_id=self.id, **fields), timeout)).leader:
+            client.at += 1
+        return reply.reply
+
+    def call(self, mutation, timeout=None, **fields):
+        request = self.messages.Request(node="n", inode=ROOT_INODE, **fields).SerializeToString()
+        return self.messages.Reply.FromString(self.send(self.node, "CallNamespace", timeout, mutation=mutation, request=request))
+
+    def mkdir(self, name, **more):
+        reply = self.call(True, op="CREATE", path=name, attributes={"mode": stat.S_IFDIR | 0o755}, client=self.client,
+                          client_sequence=next(self.sequence), **more)
+        assert reply.error == 0
+
+    def has(self, name, **more):
+        return self.call(False, op="LOOKUP", path=name, **more).error == 0
+
+    def delete(self, **fields):
+        self.operator.change("DeleteDataset", self.api[0].DeleteDatasetRequest(dataset=self.name, **fields))
+
+
+@pytest.fixture
+def single(folder):
+    masters = Group(folder, 1)
+    yield masters
+    masters.end()
+
+
+def settled(group, number, voters):  # noqa: F811
+    """The data groups, once the replicas of that master have a leader and these voters."""
+    return wait_for("the data groups", lambda: group.of(number)["data_groups"], 90,
+                    lambda found: found and all(one["leader"] and sorted(one["voters"]) == voters for one in found))
+
+
+def test_old_nodes_and_writable_datasets_exclude_each_other(single, api):  # noqa: F811
+    """A node without the feature would show the bucket as a snapshot that lacks the writes."""
+    node, old = Client(single, api, "node", "old"), api[0].RegisterRequest(instance=1, capacity_bytes=1)
+    incarnation = node.ask("RegisterNode", old).incarnation
+    with pytest.raises(grpc.RpcError, match="uses write, which node old"):
+        Namespace(single, api, "out")
+    assert single.of(1)["format"] == 1
+    node.ask("Leave", api[0].LeaveRequest(incarnation=incarnation))
+    Namespace(single, api, "out")
+    with pytest.raises(grpc.RpcError, match="uses write, which node old"):
+        node.ask("RegisterNode", old)
+
+
+def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  # noqa: F811
+    out, moved = Namespace(single, api, "out"), writable(api, "out")
+    moved.dataset.sources[0].file.path = "/elsewhere"
+    out.operator.change("PutDataset", dataset(api, "in"))
+    for request in dataset(api, "out"), moved, writable(api, "in"):
+        with pytest.raises(grpc.RpcError, match="create another Dataset"):
+            out.operator.ask("PutDataset", request, timeout=0)
+    for client, method in (out.operator, "CallNamespace"), (out.node, "SealNamespace"):
+        with pytest.raises(grpc.RpcError, match="PERMISSION_DENIED"):
+            out.send(client, method)
+    out.id ^= 1 << 40
+    with pytest.raises(grpc.RpcError, match="no writable dataset"):
+        out.mkdir("a", timeout=1)
+
+
+def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: F811
+    out = Namespace(single, api, "out")
+    out.call(True, op="IMPORT", path_max=1024, time_ns=out.call(False, op="POLL").now_ns)
+    out.mkdir("a", path_max=1024, write_back=True)
+    with pytest.raises(grpc.RpcError, match="seal its namespace first"):
+        out.delete()
+    with pytest.raises(grpc.RpcError, match="1 changes"):
+        out.send(out.operator, "SealNamespace")
+    assert out.has("a")
+    out.delete(discard_writes=True)
+    wait_for("only a tombstone to remain", lambda: single.of(1)["data_groups"][0]["state_bytes"] < 128)
+    with pytest.raises(grpc.RpcError, match="was deleted"):
+        out.mkdir("b")
+    assert not Namespace(single, api, "out").has("a")
+
+
+@pytest.mark.parametrize("online", [True, False])
+def test_a_restored_backup_moves_to_a_new_master(single, api, folder, online):  # noqa: F811
+    out, first = Namespace(single, api, "out"), single.masters[1]
+    out.mkdir("a")
+    if online:
+        single.run("backup", folder / "backup")
+    first.end(signal.SIGKILL)
+    larder = [build_dir() / "bin/larder", "master"]
+    if not online:
+        subprocess.run([*larder, "backup", folder / "backup", "--state", first.state], check=True)
+    shutil.rmtree(first.state)
+    subprocess.run([*larder, "restore", folder / "backup", "1", "--state", first.state], check=True)
+    first.start()
+    second = single.masters[2] = Master(single, 2).start("--join", first.address)
+    single.run("add", "2", second.raft)
+    single.run("remove", "1")
+    first.end(signal.SIGKILL)
+    assert out.has("a")
+    out.mkdir("b")
+
+
+def test_faults_every_disk_is_replaced_under_load(group, api):  # noqa: F811
+    spaces = [Namespace(group, api, name) for name in "abcd"]
+    wait_for("a leader on each master", lambda: sorted(one["leader"] for one in group.of(1)["data_groups"]) == [1, 2, 3])
+    done, stop = [], threading.Event()
+
+    def write():
+        while not stop.wait(0.01):
+            for space in spaces:
+                space.mkdir(str(len(done)))
+            done.append(str(len(done)))
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        for master in group.masters.values():
+            master.end(signal.SIGKILL)
+            shutil.rmtree(master.state)
+            master.start_as_pod()
+            wait_for("all replicas", lambda master=master: len(settled(group, master.number, [1, 2, 3])) == 3)
+            group.run("add", str(master.number), master.raft)
+            wait_for("more writes", lambda goal=len(done) + 20: len(done) > goal)
+    finally:
+        stop.set()
+        writer.join()
+    assert all(space.has(name) for space in spaces for name in done)
+
+
+def test_faults_a_group_without_a_quorum_stops_no_other(group, api):  # noqa: F811
+    broken, healthy = Namespace(group, api, "a"), Namespace(group, api, "b")
+    broken.mkdir("a")
+    for master in group.masters[2], group.masters[3]:
+        settled(group, master.number, [1, 2, 3])
+        master.end()
+        shutil.rmtree(master.state / "group-1")
+        master.start()
+    healthy.mkdir("a")
+    healthy.operator.change("PutDataset", dataset(api, "read-only"))
+    with pytest.raises(grpc.RpcError):
+        broken.has("a", timeout=3)
+    assert group.run("status").count("data group 1: STOPPED") == 2

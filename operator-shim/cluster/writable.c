@@ -1,0 +1,115 @@
+/*
+ * Writable Datasets: their status, the wait for uploads before deletion, and the Datasets of dynamically provisioned volumes.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "operator-shim/cluster/internal.h"
+#include "operator-shim/deletion.h"
+
+#define CALL_NS            (3 * NS_PER_S)
+#define ANNOTATION_CREATED "larder.dev/dataset-created" /* a deleted Dataset must not come back empty */
+
+static const char *annotation(const cJSON *object, const char *name)
+{
+	return json_string(json_member(json_at(object, "metadata.annotations"), name));
+}
+
+/* Every node reports the numbers of the whole cluster, a few seconds apart. Takes the report with the most pending changes. */
+static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, const struct key *dataset)
+{
+	const Larder__V1__WriteStatus *best = NULL;
+
+	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++) {
+		const Larder__V1__DatasetStatus *d = n->member->live ? fleet_dataset(n, dataset) : NULL;
+		const Larder__V1__WriteStatus *s = d ? d->write : NULL;
+		if (s && (!best || !best->available ||
+			  (s->available && s->pending_changes > best->pending_changes)))
+			best = s;
+	}
+	return best;
+}
+
+void writable_report(const struct controller *c, const struct work *w, struct status *s)
+{
+	const Larder__V1__WriteStatus *now =
+		json_at(w->object, "spec.write") ? find_status(&c->fleet, &w->key) : NULL;
+	char time[JSON_TIME_MAX];
+
+	if (now && !now->available && json_at(s->json, "write")) /* not during its first election */
+		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
+				 "data group %u of the masters has no leader", now->group);
+	if (!now || !now->available)
+		return;
+	cJSON *write = json_make(
+		"{'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u, 'lastConflict': $s, 'lastError': $s}",
+		now->pending_bytes, now->pending_changes, now->conflicts, now->last_conflict,
+		now->last_error);
+	if (now->oldest_pending_ns)
+		s->failed |=
+			!json_put(write, "oldestPendingTime",
+				  json_make("$s", json_time_format(now->oldest_pending_ns, false, time)));
+	status_put(s, "write", write);
+	status_number(s, "files", now->files);
+	status_number(s, "bytes", now->bytes);
+	status_size(s, "size", now->bytes);
+	if (now->last_error[0])
+		status_condition(s, "Degraded", true, REASON_UploadFailed, "%s", now->last_error);
+	else if (now->replicas > c->fleet.live)
+		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
+				 "spec.write.replicas is %u, but the number of running cache nodes is %zu",
+				 now->replicas, c->fleet.live);
+}
+
+bool writable_is_discarded(const cJSON *dataset)
+{
+	return strcmp(annotation(dataset, ANNOTATION_DISCARD), "true") == 0;
+}
+
+int writable_release(struct controller *c, struct work *w, struct err *err)
+{
+	bool discard = writable_is_discarded(w->object);
+
+	if (!discard && (!json_at(w->object, "spec.write") || !json_at(w->object, "spec.sources")))
+		return 0;
+	if (c->masters_away.code)
+		return discard ? 0 : err_set(err, c->masters_away.code, "%s", c->masters_away.text);
+	if (lease_left_ns(c->lease) < CALL_NS)
+		return err_set(err, -ERR_LEASE_LOST, "this operator may have lost the leader Lease");
+	int r = discard ? deletion_run(c->masters, w->dataset, true, CALL_NS, err)
+			: deletion_seal(c->masters, w->dataset, CALL_NS, err);
+	if (r == -ENOTEMPTY)
+		sync_before_deletion(c, w);
+	return r;
+}
+
+int writable_provision(struct controller *c, const struct work *w, struct err *err)
+{
+	const struct key dataset = key_of_dataset(w->dataset);
+	const char *text = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SPEC),
+		   *uid = json_text(w->object, "metadata.uid");
+	int r = 0;
+
+	if (!*text || *annotation(w->object, ANNOTATION_CREATED) || resource_is_leaving(w->object))
+		return 0;
+	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(text);
+	if (!cJSON_IsObject(spec))
+		return err_set(err, -EINVAL, "the attribute " VOLUME_SPEC " is not a JSON object");
+	if ((!json_member(spec, "volume") && !json_put(spec, "volume", cJSON_CreateObject())) ||
+	    !json_put(cJSON_GetObjectItemCaseSensitive(spec, "volume"), "create", cJSON_CreateFalse()))
+		return -ENOMEM;
+	if (!store_has(c->store, &dataset))
+		r = api_apply(
+			c, &dataset,
+			json_make(
+				"{'metadata': {'ownerReferences': [{'apiVersion': 'v1', 'kind': 'PersistentVolume',"
+				" 'name': $s, 'uid': $s}]}, 'spec': $j}",
+				w->key.name, uid, spec),
+			err);
+	return r ? r
+		 : api_apply(c, &w->key,
+			     json_make("{'metadata': {'uid': $s, 'annotations': {'" ANNOTATION_CREATED
+				       "': 'true'}}}",
+				       uid),
+			     err);
+}

@@ -1,0 +1,19 @@
+/*
+ * deletion - deletes a dataset from the masters without losing writes. Datasets are named "namespace/name".
+ *
+ * Both calls return 0 also if the dataset does not exist, and otherwise -errno with a message: -ENOTEMPTY while changes are not
+ * uploaded, -EBUSY while it is mounted or its data group does not respond. They take at most about @timeout_ns.
+ */
+#ifndef OPERATOR_SHIM_DELETION_H
+#define OPERATOR_SHIM_DELETION_H
+
+#include "common/master/masters.h"
+
+/* Ends all access to a writable dataset for good, if nothing is pending. */
+MUST_CHECK int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err);
+
+/* Seals it, unless pending writes are to be discarded, and deletes it. */
+MUST_CHECK int deletion_run(struct masters *m, char *dataset, bool discard, int64_t timeout_ns,
+			    struct err *err);
+
+#endif
