@@ -80,7 +80,7 @@ struct cache_route {
 
 /* Is asked for a range before the source. The calls behave like source_read(), source_op_cancel() and source_op_resume(). If read()
  * fails, or the sink's done() gets -EREMOTE, the rest of the range comes from the source. done() may also get
- * CACHE_REMOTE_CONTENDED. */
+ * CACHE_REMOTE_CONTENDED plus this node's group for plan_spread(). */
 struct cache_remote {
 	int (*read)(const struct cache_route *route, const struct source_read_request *request, void **ret);
 	void (*cancel)(void *handle);

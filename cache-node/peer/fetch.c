@@ -13,12 +13,13 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-#define OVERFLOW_MAX     ((size_t)32 << 20)
-#define READ_TIMEOUT_NS  (10 * NS_PER_S) /* leaves most of a read's default deadline for the store */
-#define LOAD_TIMEOUT_NS  (60 * NS_PER_S)
-#define PROBE_TIMEOUT_NS (3 * NS_PER_S)
-#define PROBE_MISSES     64u /* after so many vain searches in a row, only one fetch in PROBE_EVERY searches */
-#define PROBE_EVERY      16u
+#define OVERFLOW_MAX       ((size_t)32 << 20)
+#define READ_TIMEOUT_NS    (10 * NS_PER_S) /* leaves most of a read's default deadline for the store */
+#define LOAD_TIMEOUT_NS    (60 * NS_PER_S)
+#define PROBE_TIMEOUT_NS   (3 * NS_PER_S)
+#define PROBE_MISSES       64u /* after so many vain searches in a row, only one fetch in PROBE_EVERY searches */
+#define PROBE_EVERY        16u
+#define SPREAD_GROUP_NODES 8u
 
 struct fetch {
 	struct peer_call call;
@@ -136,6 +137,14 @@ static void start_call(struct fetch *f)
 		next_step(f, PEER_UNREACHABLE);
 }
 
+/* Nodes of a group fetch in step, so that each byte from the store is passed on at once. A larger group would have too few owners
+ * sending at a time. */
+static int spread_group(const struct ring *r)
+{
+	return (int)(r->members->weights[PEER_SELF].id %
+		     MAX(r->members->list->n_nodes / SPREAD_GROUP_NODES, (size_t)1));
+}
+
 static void advance(struct fetch *f)
 {
 	if (f->delivered < f->received)
@@ -145,7 +154,9 @@ static void advance(struct fetch *f)
 	while (!f->transport && f->received < f->end && f->step < f->step_count)
 		start_call(f);
 	if (!f->transport)
-		finish(f, f->received < f->end ? -EREMOTE : f->contended ? CACHE_REMOTE_CONTENDED : 0);
+		finish(f, f->received < f->end ? -EREMOTE
+			  : f->contended       ? CACHE_REMOTE_CONTENDED + spread_group(f->ring)
+					       : 0);
 }
 
 static void on_done(struct peer_call *call, enum peer_result result)

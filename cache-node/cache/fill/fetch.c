@@ -458,9 +458,9 @@ static void op_done(void *ctx, int status, const struct err *err)
 	(void)pthread_mutex_lock(&o->lock);
 	op_cut_segment(op);
 	list_remove(&op->link);
-	if (status == CACHE_REMOTE_CONTENDED) {
+	if (status >= CACHE_REMOTE_CONTENDED) {
+		plan_spread(o->plan, (uint32_t)(status - CACHE_REMOTE_CONTENDED));
 		status = 0;
-		plan_spread(o->plan, (uint64_t)c->began_ns ^ index_key(&o->id));
 	}
 	if (status != -EREMOTE || cancelled || !continue_from_source(op, &launch))
 		plan_ended(o->plan, &op->span);

@@ -6,8 +6,10 @@
 
 #define REORDER_MAX (8 * PLAN_WINDOW_MIN) /* bytes by which requests of one reader overtake each other */
 #define SPREAD_WINDOW \
-	(4 * PLAN_WINDOW_MIN)            /* from this window on, a reader is taken to want the whole file */
-#define RECORD_MAX (8 * PLAN_WINDOW_MIN) /* who reads more in one piece is better served by a window */
+	(4 * PLAN_WINDOW_MIN) /* from this window on, a reader is taken to want the whole file */
+#define SPREAD_PIECE (2 * PLAN_WINDOW_MIN)
+#define SPREAD_BAND  (64 * PLAN_SPAN_MAX)
+#define RECORD_MAX   (8 * PLAN_WINDOW_MIN) /* who reads more in one piece is better served by a window */
 
 /* How a stream gets from one record to the next. */
 struct steps {
@@ -36,7 +38,7 @@ struct plan {
 	uint64_t load_next; /* no block before it is absent, as far as a load knows */
 	uint64_t load_most; /* bytes of its next fetch */
 	uint64_t spread_next,
-		spread_left; /* plan_spread(): the next block, and how many were not looked at */
+		spread_left; /* plan_spread(): the next piece, and how many were not looked at */
 	uint64_t reads;
 	uint64_t here_count; /* blocks */
 	bool calm;           /* nobody read since a fetch failed */
@@ -281,14 +283,26 @@ void plan_read_until(struct plan *p, uint64_t next, uint64_t until, uint64_t str
 			     .used = next < until ? ++p->reads : 0};
 }
 
-void plan_spread(struct plan *p, uint64_t seed)
+static uint64_t spread_pieces(const struct plan *p)
 {
-	uint64_t per_span = PLAN_SPAN_MAX / p->block_bytes;
+	return (p->size + SPREAD_BAND - 1) / SPREAD_BAND * (SPREAD_BAND / SPREAD_PIECE);
+}
 
-	if (p->spread_left || p->blocks <= per_span)
+/* Where piece @n starts; perhaps beyond the file. A band yields the first piece of each of its stripes, then the second of each. */
+static uint64_t spread_offset(uint64_t n)
+{
+	uint64_t per_band = SPREAD_BAND / SPREAD_PIECE, stripes = SPREAD_BAND / PLAN_SPAN_MAX;
+
+	return n / per_band * SPREAD_BAND + n % stripes * PLAN_SPAN_MAX +
+	       n % per_band / stripes * SPREAD_PIECE;
+}
+
+void plan_spread(struct plan *p, uint32_t group)
+{
+	if (p->spread_left || p->size <= PLAN_SPAN_MAX)
 		return;
-	p->spread_next = (seed * UINT64_C(0x9e3779b97f4a7c15) >> 24) % p->blocks / per_span * per_span;
-	p->spread_left = p->blocks;
+	p->spread_left = spread_pieces(p);
+	p->spread_next = (group * UINT64_C(0x9e3779b97f4a7c15) >> 24) % p->spread_left;
 }
 
 void plan_gave_up(struct plan *p, uint64_t offset, uint64_t stream)
@@ -452,14 +466,21 @@ static bool next_spread(struct plan *p, uint64_t room, struct plan_span *ret)
 
 	for (unsigned i = 0; p->spread_left && i < PLAN_STREAMS; i++)
 		sequential |= p->streams[i].window >= SPREAD_WINDOW && !p->streams[i].until;
-	if (!sequential || p->loads || !p->load_most || room < p->span_bytes ||
-	    p->load_spans * p->span_bytes >= PLAN_LOAD_BYTES / 2)
+	if (!sequential || p->loads || !p->load_most || room < SPREAD_PIECE ||
+	    p->load_spans >= PLAN_LOAD_BYTES / SPREAD_PIECE)
 		return false;
-	for (; p->spread_left && !absent(p, p->spread_next); p->spread_left--)
-		p->spread_next = (p->spread_next + 1) % p->blocks;
-	if (p->spread_left)
-		take_run(p, p->spread_next, p->blocks, PLAN_LOAD, ret);
-	return p->spread_left != 0;
+	for (; p->spread_left; p->spread_left--) {
+		uint64_t offset = spread_offset(p->spread_next),
+			 end = MIN(block_end(p, offset + SPREAD_PIECE), p->blocks);
+		for (uint64_t b = offset / p->block_bytes; b < end; b++) {
+			if (absent(p, b)) {
+				take_run(p, b, end, PLAN_LOAD, ret);
+				return true;
+			}
+		}
+		p->spread_next = (p->spread_next + 1) % spread_pieces(p);
+	}
+	return false;
 }
 
 bool plan_next(struct plan *p, uint64_t room, struct plan_span *ret, bool *ret_short)

@@ -60,9 +60,9 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 /* As plan_read() for a reader that has read up to @next and will read exactly up to @until. @stream is not 0. */
 void plan_read_until(struct plan *p, uint64_t next, uint64_t until, uint64_t stream);
 
-/* Many nodes read this file in step, and so from the same few owners. While a sequential reader is at it, also fetch it from a
- * place that @seed chooses, around to that place again. */
-void plan_spread(struct plan *p, uint64_t seed);
+/* Many nodes read this file in step, and so from the same few owners. While a sequential reader is at it, also fetch all of it,
+ * in pieces from many stripes at once. Nodes of one @group use the same order. */
+void plan_spread(struct plan *p, uint32_t group);
 
 /* That reader gave up: nothing more is wanted ahead of it. Should it read on, its window begins anew. */
 void plan_gave_up(struct plan *p, uint64_t offset, uint64_t stream);

@@ -480,6 +480,30 @@ static void random_histories_keep_single_flight_and_end_complete(void **state)
 	}
 }
 
+static void contended_readers_fetch_each_block_once_from_many_stripes(void **state)
+{
+	const uint64_t size = 1100 * MB + 5;
+
+	for (uint32_t group = 0; group < 4; group++) {
+		CLEANUP(plan_free) struct plan *p = make(size);
+		uint64_t blocks = 0, spans = 0;
+		struct plan_span s;
+		bool more;
+		for (uint64_t at = 0; at < 8 * MB; at += MB)
+			plan_read(p, at, MB, 1);
+		plan_spread(p, group);
+		for (; plan_next(p, ROOM_ALL, &s, &more); spans++) {
+			if (spans < 64)
+				assert_int_equal(s.first * BLOCK == spans * PLAN_SPAN_MAX, group == 0);
+			blocks += s.count;
+			plan_here(p, s.first, s.count);
+			plan_ended(p, &s);
+		}
+		assert_int_equal(blocks, size / BLOCK + 1);
+		plan_check(p);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -499,6 +523,7 @@ int main(void)
 		cmocka_unit_test(after_a_failure_nothing_is_read_ahead_until_somebody_reads),
 		cmocka_unit_test(blocks_are_read_soon_from_just_behind_a_stream_to_the_end_of_its_window),
 		cmocka_unit_test(running_out_of_memory_is_an_error_and_leaks_nothing),
+		cmocka_unit_test(contended_readers_fetch_each_block_once_from_many_stripes),
 		cmocka_unit_test(random_histories_keep_single_flight_and_end_complete),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
