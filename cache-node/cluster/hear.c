@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/master/eligibility.h"
 #include "common/master/neighbours.h"
 
 #define AGAIN_NS (2 * NS_PER_S)
@@ -17,7 +18,10 @@
 /* The other nodes that live, from place 1 on; this one has place 0, whether the masters know it or not. */
 struct others {
 	struct placement_node *nodes;
-	struct hash256 *names; /* hashed */
+	struct other {
+		struct hash256 name; /* hashed */
+		uint64_t eligibility;
+	} * facts;
 	size_t count;
 	bool changed;
 };
@@ -27,37 +31,39 @@ static void others_drop(struct others *o, const char *name)
 	const struct hash256 key = hash256_of(name, strlen(name));
 
 	for (size_t i = 1; i < o->count; i++) {
-		if (hash256_compare(&o->names[i], &key) != 0)
+		if (hash256_compare(&o->facts[i].name, &key) != 0)
 			continue;
 		o->nodes[i] = o->nodes[--o->count];
-		o->names[i] = o->names[o->count];
+		o->facts[i] = o->facts[o->count];
 		o->changed = true;
 	}
 }
 
-static int others_add(struct others *o, const char *name, struct placement_node node)
+static int others_add(struct others *o, const char *name, struct placement_node node, uint64_t eligibility)
 {
 	if (o->count == PLACEMENT_NODES_MAX)
 		return 0;
 	struct placement_node *nodes = mem_resize(o->nodes, o->count + 1, sizeof *nodes);
 	o->nodes = nodes ? nodes : o->nodes;
-	struct hash256 *names = mem_resize(o->names, o->count + 1, sizeof *names);
-	o->names = names ? names : o->names;
-	if (!nodes || !names)
+	struct other *facts = mem_resize(o->facts, o->count + 1, sizeof *facts);
+	o->facts = facts ? facts : o->facts;
+	if (!nodes || !facts)
 		return -ENOMEM;
-	names[o->count] = hash256_of(name, strlen(name));
+	facts[o->count] = (struct other){hash256_of(name, strlen(name)), eligibility};
 	nodes[o->count++] = node;
 	o->changed = true;
 	return 0;
 }
 
-static uint64_t mark_of(const struct others *o)
+static struct job_cut cut_of(const struct others *o)
 {
-	uint64_t sum = 0;
+	struct job_cut cut = {0};
 
-	for (size_t i = 0; i < o->count; i++)
-		sum += placement_mark(o->nodes[i].id);
-	return sum;
+	for (size_t i = 0; i < o->count; i++) {
+		cut.nodes += placement_mark(o->nodes[i].id);
+		cut.eligibility += o->facts[i].eligibility;
+	}
+	return cut;
 }
 
 static int hear_nodes(struct member *m, struct others *o, const Larder__V1__Changes *c)
@@ -67,19 +73,22 @@ static int hear_nodes(struct member *m, struct others *o, const Larder__V1__Chan
 
 	if (c->everything || !o->count) {
 		o->count = 0;
-		r = others_add(o, self.name, (struct placement_node){.share_bytes = m->capacity_bytes});
+		r = others_add(o, self.name, (struct placement_node){.share_bytes = m->capacity_bytes}, 0);
 	}
 	for (size_t i = 0; !r && i < c->n_nodes_gone; i++)
 		others_drop(o, c->nodes_gone[i]);
 	for (size_t i = 0; !r && i < c->n_nodes; i++) {
 		const Larder__V1__ClusterNode *n = c->nodes[i];
 		const struct placement_node node = {.id = n->id, .share_bytes = n->capacity_bytes};
+		uint64_t eligibility = eligibility_hash(n->id, n->info);
 		others_drop(o, n->name);
 		if (strcmp(n->name, self.name) == 0) {
-			o->changed = o->changed || o->nodes[0].id != n->id;
+			o->changed = o->changed || o->nodes[0].id != n->id ||
+				     o->facts[0].eligibility != eligibility;
+			o->facts[0].eligibility = eligibility;
 			o->nodes[0].id = n->id;
 		} else if (n->live) {
-			r = others_add(o, n->name, node);
+			r = others_add(o, n->name, node, eligibility);
 		}
 	}
 	return r || !o->changed || !c->revision ? r
@@ -146,7 +155,7 @@ static int hear(struct member *m, struct others *o, bool *wants, const Larder__V
 	*wants = *wants || c->everything || c->n_datasets_gone;
 	for (size_t i = 0; i < c->n_datasets; i++)
 		*wants = hear_dataset(m, c->cluster, c->datasets[i]) || *wants;
-	r = member_shares_hear(m, c, o->changed && c->revision ? mark_of(o) : 0);
+	r = member_shares_hear(m, c, o->changed && c->revision ? cut_of(o) : (struct job_cut){0});
 	if (r)
 		log_write(LOG_ERROR, "cannot start a cluster job", LOG_STR("error", err_text(r)), NULL);
 	if (!c->revision)
@@ -189,7 +198,7 @@ static int watch(struct member *m, struct err *err)
 	}
 	set_watch(m, NULL);
 	(void)mem_free(o.nodes);
-	(void)mem_free(o.names);
+	(void)mem_free(o.facts);
 	return r;
 }
 

@@ -21,6 +21,11 @@
 #include "common/master/certify.h"
 #include "common/master/errand.h"
 
+/* What the shares of a cluster job depend on, as JobShare.cut_for and JobShare.eligibility. */
+struct job_cut {
+	uint64_t nodes, eligibility;
+};
+
 struct member {
 	struct member_config c;
 	/* Set before the other threads start. */
@@ -44,9 +49,9 @@ struct member {
 	struct err trouble;
 	struct list shares; /* the thread that hears adds them, the member's own frees them */
 	uint32_t share_count;
-	uint64_t turn;    /* counts changes of the nodes that live */
-	uint64_t cut_for; /* those, as JobShare.cut_for */
-	bool news;        /* of shares: the next heartbeat is due */
+	uint64_t turn; /* counts changes of the nodes that live */
+	struct job_cut cut_for;
+	bool news; /* of shares: the next heartbeat is due */
 	bool connected, left, ends;
 	atomic_bool draining;
 	Larder__V1__NodeInfo *facts;   /* see member_set_platform_facts(); NULL: there are none */
@@ -76,7 +81,7 @@ void member_pull_for(struct member *m, const Larder__V1__Dataset *spec);
 
 /* Takes what the watch tells of jobs; @cut_for: the nodes that live, where they have changed, else 0. 0; -EBUSY (too many run),
  * -ENOMEM. */
-MUST_CHECK int member_shares_hear(struct member *m, const Larder__V1__Changes *c, uint64_t cut_for);
+MUST_CHECK int member_shares_hear(struct member *m, const Larder__V1__Changes *c, struct job_cut cut_for);
 
 /* Begins and ends shares, and puts how far they are into @q, whose .jobs are the caller's. Whether any job runs. */
 bool member_shares_tell(struct member *m, Larder__V1__HeartbeatRequest *q);

@@ -89,7 +89,7 @@ static int add(struct member *m, const Larder__V1__ClusterJob *job)
 	return 0;
 }
 
-int member_shares_hear(struct member *m, const Larder__V1__Changes *c, uint64_t cut_for)
+int member_shares_hear(struct member *m, const Larder__V1__Changes *c, struct job_cut cut_for)
 {
 	int r = 0;
 
@@ -108,8 +108,8 @@ int member_shares_hear(struct member *m, const Larder__V1__Changes *c, uint64_t 
 		else if (!has_ended(c->jobs[i]->state) && c->jobs[i]->spec && !r)
 			r = add(m, c->jobs[i]);
 	}
-	m->turn += cut_for != 0;
-	m->cut_for = cut_for ? cut_for : m->cut_for;
+	m->turn += cut_for.nodes != 0;
+	m->cut_for = cut_for.nodes ? cut_for : m->cut_for;
 	m->news = m->news || (m->share_count && c->revision);
 	(void)pthread_cond_broadcast(&m->wake);
 	(void)pthread_mutex_unlock(&m->lock);
@@ -196,7 +196,7 @@ static int end_job(struct member *m, char *dataset, uint64_t job, Larder__V1__Jo
 	return masters_tell(m->masters, "EndJob", &q.base, END_NS, NULL);
 }
 
-static void tell(struct member *m, struct share *s, uint64_t turn, uint64_t cut_for,
+static void tell(struct member *m, struct share *s, uint64_t turn, struct job_cut cut_for,
 		 Larder__V1__HeartbeatRequest *q)
 {
 	if (s->turn != turn && s->job->spec->kind == LARDER__V1__JOB_SPEC__KIND__LOAD &&
@@ -208,7 +208,8 @@ static void tell(struct member *m, struct share *s, uint64_t turn, uint64_t cut_
 	Larder__V1__JobShare one = LARDER__V1__JOB_SHARE__INIT;
 	one.dataset = s->job->dataset;
 	one.job = s->job->job;
-	one.cut_for = cut_for;
+	one.cut_for = cut_for.nodes;
+	one.eligibility = cut_for.eligibility;
 	one.progress = progress_of(m, s);
 	if (!one.progress)
 		return;
@@ -225,7 +226,8 @@ bool member_shares_tell(struct member *m, Larder__V1__HeartbeatRequest *q)
 	size_t count = 0;
 
 	(void)pthread_mutex_lock(&m->lock);
-	uint64_t turn = m->turn, cut_for = m->cut_for;
+	uint64_t turn = m->turn;
+	const struct job_cut cut_for = m->cut_for;
 	list_for_each_safe (l, next, &m->shares) {
 		if (LIST_ENTRY(l, struct share, link)->over)
 			share_free(m, LIST_ENTRY(l, struct share, link));

@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/placement.h"
+#include "common/master/eligibility.h"
 #include "metadata/chunk/test_roots.h"
 #include "metadata/master/test_master.h"
 
@@ -363,7 +364,8 @@ static void a_request_that_is_sent_again_is_done_once(void **state)
 }
 
 /* Tells as @c that its share of @job has ended, and with that incarnation that it lives. */
-static void tell_done(const struct caller *c, uint64_t incarnation, char *dataset, uint64_t job)
+static void tell_done(const struct caller *c, uint64_t incarnation, char *dataset, uint64_t job,
+		      uint64_t eligibility)
 {
 	Larder__V1__HeartbeatRequest beat = LARDER__V1__HEARTBEAT_REQUEST__INIT;
 	Larder__V1__JobShare share = LARDER__V1__JOB_SHARE__INIT, *shares[] = {&share};
@@ -374,6 +376,7 @@ static void tell_done(const struct caller *c, uint64_t incarnation, char *datase
 	p.objects_done = p.objects_total = 5;
 	share.dataset = dataset;
 	share.job = job;
+	share.eligibility = eligibility;
 	share.progress = &p;
 	beat.incarnation = incarnation;
 	beat.n_jobs = 1;
@@ -390,6 +393,56 @@ static Larder__V1__ClusterJob *first_job(char *dataset, Larder__V1__ListJobsRepl
 	assert_int_equal(ASK(&n1, "ListJobs", list_jobs_reply, &q, ret), 0);
 	assert_int_equal((*ret)->n_jobs, 1);
 	return (*ret)->jobs[0];
+}
+
+static uint64_t eligibility_now(void)
+{
+	Larder__V1__NodesRequest all = LARDER__V1__NODES_REQUEST__INIT;
+	Larder__V1__NodesReply *reply;
+	uint64_t sum = 0;
+
+	assert_int_equal(ASK(&n1, "Nodes", nodes_reply, &all, &reply), 0);
+	for (size_t i = 0; i < reply->n_nodes; i++)
+		sum += reply->nodes[i]->live ? eligibility_hash(reply->nodes[i]->id, reply->nodes[i]->info)
+					     : 0;
+	FREE(reply);
+	return sum;
+}
+
+/* For polling: whether a node's progress counts, or does not, as @wanted. Fails after a minute of waiting in all. */
+static bool is_counted(char *dataset, bool wanted)
+{
+	static int polls;
+	Larder__V1__ListJobsReply *list;
+	bool holds = (first_job(dataset, &list)->nodes > 0) == wanted;
+
+	FREE(list);
+	assert_true(++polls < 3000);
+	if (!holds)
+		usleep(20000);
+	return holds;
+}
+
+static void check_that_a_drain_voids_progress(uint64_t incarnation, char *dataset, uint64_t job)
+{
+	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
+	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
+	Larder__V1__RegisterReply *reply;
+	uint64_t before = eligibility_now();
+
+	do
+		tell_done(&n1, incarnation, dataset, job, before);
+	while (!is_counted(dataset, true));
+	info.draining = true;
+	q.info = &info;
+	q.instance = 21;
+	q.capacity_bytes = 1000;
+	q.clock_ns = clock_wall_ns();
+	assert_int_equal(ASK(&n2, "RegisterNode", register_reply, &q, &reply), 0);
+	FREE(reply);
+	do
+		tell_done(&n1, incarnation, dataset, job, before);
+	while (!is_counted(dataset, false));
 }
 
 /* Both nodes have registered above. */
@@ -410,13 +463,18 @@ static void a_load_ends_when_all_nodes_are_done(void **state)
 	spec.dataset = name;
 	q.spec = &spec;
 	assert_int_equal(ASK(&operator_, "AddJob", add_job_reply, &q, &job), 0);
-	tell_done(&n1, one->incarnation, full, job->job);
+	check_that_a_drain_voids_progress(one->incarnation, full, job->job);
+	FREE(two);
+	assert_int_equal(join(&n2, 21, 0, &two), 0);
+	do
+		tell_done(&n1, one->incarnation, full, job->job, eligibility_now());
+	while (!is_counted(full, true));
 	const Larder__V1__ClusterJob *is = first_job(full, &list);
 	assert_int_equal(is->nodes, 1);
 	assert_int_equal(is->result->objects_done, 5);
 	assert_int_equal(is->state, LARDER__V1__JOB_PROGRESS__STATE__RUNNING);
 	FREE(list);
-	tell_done(&n2, two->incarnation, full, job->job);
+	tell_done(&n2, two->incarnation, full, job->job, 0);
 	int64_t until_ns = clock_mono_ns() + CALL_NS;
 	while (first_job(full, &list)->state == LARDER__V1__JOB_PROGRESS__STATE__RUNNING &&
 	       clock_mono_ns() < until_ns)

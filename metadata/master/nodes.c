@@ -6,6 +6,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/master/eligibility.h"
 #include "metadata/master/internal.h"
 #include "metadata/node/member.h"
 #include "metadata/state/fields.h"
@@ -64,9 +65,10 @@ static int hear_jobs(struct service *s, const struct state_view *v, struct slice
 		struct record job = {
 			.kind = RECORD_JOB, .name = slice_of(share->dataset), .number = share->job};
 		if (!share->progress || (share->cut_for && share->cut_for != s->cut_for) ||
-		    !query_get(v, &job) || job.job.phase != JOB_RUNS)
+		    (share->eligibility && share->eligibility != s->eligibility) || !query_get(v, &job) ||
+		    job.job.phase != JOB_RUNS)
 			continue;
-		s->has_cuts = s->has_cuts || share->cut_for;
+		s->has_cuts = s->has_cuts || share->cut_for || share->eligibility;
 		r = tally_hear(s->tally, share->job, job.name, name, share->progress);
 	}
 	return r;
@@ -215,17 +217,24 @@ static void lose(struct service *s, const struct record *member)
 		  LOG_INT("incarnation", member->member.incarnation), NULL);
 }
 
-/* Shares are cut by who lives: what was told of them for other nodes counts no more, and all tell again.
+/* Shares are cut by who lives, drains and has which labels: what was told of them for other nodes counts no more, and all tell again.
  * False: out of memory. */
 static bool forget_other_shares(struct service *s, const struct state_view *v)
 {
 	struct record m = {.kind = RECORD_MEMBER};
 	struct tally *t = NULL;
-	uint64_t cut_for = 0;
+	uint64_t cut_for = 0, eligibility = 0;
 
-	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false)
-		cut_for += m.member.live ? placement_mark(m.member.id) : 0;
-	if (cut_for != s->cut_for && s->has_cuts) {
+	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false) {
+		if (!m.member.live)
+			continue;
+		Larder__V1__NodeInfo *info =
+			larder__v1__node_info__unpack(NULL, m.member.info.len, m.member.info.p);
+		cut_for += placement_mark(m.member.id);
+		eligibility += eligibility_hash(m.member.id, info);
+		larder__v1__node_info__free_unpacked(info, NULL);
+	}
+	if ((cut_for != s->cut_for || eligibility != s->eligibility) && s->has_cuts) {
 		if (tally_new(&t) != 0)
 			return false;
 		(void)tally_free(s->tally);
@@ -233,6 +242,7 @@ static bool forget_other_shares(struct service *s, const struct state_view *v)
 		s->has_cuts = false;
 	}
 	s->cut_for = cut_for;
+	s->eligibility = eligibility;
 	return true;
 }
 
