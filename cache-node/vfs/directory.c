@@ -1,6 +1,7 @@
 #include "cache-node/vfs/directory.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,6 +10,25 @@
 #include "common/manifest/name.h"
 
 enum { ALLOCATION_OVERHEAD = 16, FIRST_COOKIE = 3 };
+
+static atomic_size_t budget_used;
+
+size_t directory_budget_used(void)
+{
+	return atomic_load(&budget_used);
+}
+
+static void set_bytes(struct directory *d, size_t bytes)
+{
+	(void)atomic_fetch_add(&budget_used, MAX(bytes, (size_t)DIRECTORY_SMALL_BYTES) -
+						     MAX(d->bytes, (size_t)DIRECTORY_SMALL_BYTES));
+	d->bytes = bytes;
+}
+
+static size_t cost_of(const struct vfs_record *r)
+{
+	return sizeof(struct directory_item) + vfs_record_size(r) + ALLOCATION_OVERHEAD;
+}
 
 static uint64_t cookie_of(const char *path, size_t len)
 {
@@ -24,9 +44,11 @@ static int append(struct directory *d, struct vfs_record *record)
 
 	if (!r)
 		return -ENOMEM;
-	d->bytes += sizeof *d->items + vfs_record_size(r) + ALLOCATION_OVERHEAD;
+	set_bytes(d, d->bytes + cost_of(r));
 	if (d->bytes > DIRECTORY_BYTES_MAX)
 		return -EOVERFLOW;
+	if (d->bytes > DIRECTORY_SMALL_BYTES && directory_budget_used() > DIRECTORY_BYTES_MAX)
+		return -ENOBUFS;
 	if (d->count == d->capacity) {
 		struct directory_item *more = mem_resize(d->items, 2 * d->capacity + 4, sizeof *more);
 		if (!more)
@@ -142,8 +164,10 @@ int directory_complete(struct directory *d, struct directory *more)
 	for (size_t i = 0; !r && i < more->count; i++) {
 		const struct directory sorted = {.items = d->items, .count = known};
 		const struct vfs_record *at = more->items[i].record;
-		if (!directory_find(&sorted, at->text, at->path_len))
-			r = append(d, TAKE(more->items[i].record));
+		if (directory_find(&sorted, at->text, at->path_len))
+			continue;
+		set_bytes(more, more->bytes - cost_of(at));
+		r = append(d, TAKE(more->items[i].record));
 	}
 	if (known && known < d->count)
 		tidy(d);
@@ -179,5 +203,6 @@ void directory_done(struct directory *d)
 	for (size_t i = 0; i < d->count; i++)
 		(void)vfs_record_free(d->items[i].record);
 	(void)mem_free(d->items);
+	set_bytes(d, 0);
 	*d = (struct directory){0};
 }

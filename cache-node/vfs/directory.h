@@ -1,5 +1,5 @@
 /*
- * directory - the entries of one directory, merged from several sources by the rules of a sync. Pure.
+ * directory - the entries of one directory, merged from several sources by the rules of a sync.
  *
  * Entries are ordered by a hash of their path. That hash is the readdir cookie, so a listing can resume in a newer copy of the
  * directory, or in another process, without losing or repeating a name.
@@ -12,6 +12,8 @@
 #include "cache-node/vfs/record.h"
 
 #define DIRECTORY_BYTES_MAX (160u << 20)
+/* What directories hold beyond this size counts against one budget of DIRECTORY_BYTES_MAX for the whole process. */
+#define DIRECTORY_SMALL_BYTES (512u << 10)
 
 struct directory {
 	struct directory_item {
@@ -21,7 +23,7 @@ struct directory {
 	size_t count, capacity, bytes;
 };
 
-/* Adds a copy of @e. 0, -ENOMEM, or -EOVERFLOW beyond DIRECTORY_BYTES_MAX. */
+/* Adds a copy of @e. 0; -ENOMEM; -EOVERFLOW beyond DIRECTORY_BYTES_MAX; -ENOBUFS while others hold the budget. */
 MUST_CHECK int directory_add(struct directory *d, const struct vfs_attr *e);
 
 /* Sorts and leaves one entry per path: a directory, else the file of the last source. A file that loses to a directory gets the
@@ -37,6 +39,9 @@ MUST_CHECK int directory_complete(struct directory *d, struct directory *more);
 /* In a merged directory: the index of the first entry after @cookie; the entry of a path, or NULL. */
 size_t directory_after(const struct directory *d, uint64_t cookie);
 const struct vfs_record *directory_find(const struct directory *d, const char *path, size_t len);
+
+/* Bytes of the process's budget that are in use. */
+size_t directory_budget_used(void);
 
 /* Frees the entries. */
 void directory_done(struct directory *d);

@@ -1,6 +1,8 @@
 #include "cache-node/vfs/live.h"
 
 #include <errno.h>
+#include <malloc.h>
+#include <poll.h>
 #include <pthread.h>
 #include <string.h>
 
@@ -12,8 +14,9 @@
 #include "common/base/mem.h"
 #include "common/manifest/name.h"
 
-enum { CACHE_BYTES = 32 << 20, BUCKETS = 4096 };
+enum { CACHE_BYTES = 32 << 20, BUCKETS = 4096, BUDGET_POLL_MS = 100 };
 #define FALLBACK_TTL_NS NS_PER_S /* of a listing that has only the manifest */
+#define BUDGET_WAIT_NS  (300 * NS_PER_S)
 #define IN_USE_NS       NS_PER_S /* a reader between two READDIRs holds no reference */
 
 /* Guarded by the lock, except that only its loader touches the entries until it is loaded, and nobody changes them later. */
@@ -31,6 +34,7 @@ struct cached {
 };
 
 struct vfs_live {
+	struct list link; /* in instances */
 	struct vfs *fs;
 	struct node_dataset *dataset;
 	_Atomic bool stop;
@@ -39,6 +43,11 @@ struct vfs_live {
 	struct list by_age, buckets[BUCKETS]; /* the least recently used first */
 	size_t bytes;
 };
+
+static pthread_mutex_t instances_lock = PTHREAD_MUTEX_INITIALIZER; /* taken before the lock of an instance */
+static struct list instances = {&instances, &instances};
+static pthread_mutex_t retry_lock =
+	PTHREAD_MUTEX_INITIALIZER; /* held while a listing that ran out of budget is repeated */
 
 /* ---- the cache of listings; the lock is held ---- */
 
@@ -165,7 +174,7 @@ static int load(struct vfs_live *live, const struct live_request *q, struct live
 	ret->expires_ns = clock_mono_ns() + (r ? FALLBACK_TTL_NS : LIVE_TTL_NS);
 	if (!r) {
 		r = directory_complete(&ret->entries, &found);
-	} else if (ret->entries.count && r != -EOVERFLOW && r != -ENOMEM) {
+	} else if (ret->entries.count && r != -EOVERFLOW && r != -ENOMEM && r != -ENOBUFS) {
 		log_write(LOG_WARN, "cannot list a directory in the store; showing the last sync",
 			  LOG_STR("path", q->path), LOG_STR("error", err_words(err, r)), NULL);
 		r = 0;
@@ -174,12 +183,53 @@ static int load(struct vfs_live *live, const struct live_request *q, struct live
 	return r;
 }
 
+void vfs_live_reclaim(void)
+{
+	LOCK_GUARD(&instances_lock);
+	list_for_each (instance, &instances) {
+		struct vfs_live *live = LIST_ENTRY(instance, struct vfs_live, link);
+		(void)pthread_mutex_lock(&live->lock);
+		list_for_each_safe (at, next, &live->by_age) {
+			struct cached *c = LIST_ENTRY(at, struct cached, age);
+			if (c->bytes > DIRECTORY_SMALL_BYTES && clock_mono_ns() - c->used_ns > IN_USE_NS)
+				evict(live, c);
+		}
+		(void)pthread_mutex_unlock(&live->lock);
+	}
+}
+
+/* Listings that run out of the budget give up their memory and start again, one at a time, when there is more room. */
+static int load_within_budget(struct vfs_live *live, const struct live_request *q, struct live_listing *ret,
+			      struct err *err)
+{
+	int r = load(live, q, ret, err);
+	int64_t until_ns = clock_mono_ns() + BUDGET_WAIT_NS;
+	size_t most = DIRECTORY_BYTES_MAX / 2;
+
+	while (r == -ENOBUFS) {
+		directory_done(&ret->entries);
+		if (live->stop || clock_mono_ns() > until_ns)
+			return err_set(err, -ENOMEM, "too many large directories are being listed at once");
+		(void)poll(NULL, 0, BUDGET_POLL_MS);
+		if (pthread_mutex_trylock(&retry_lock) != 0)
+			continue;
+		vfs_live_reclaim();
+		if (directory_budget_used() <= most) {
+			most = directory_budget_used() / 2;
+			(void)malloc_trim(0); /* the next listing may use another thread's arena */
+			r = load(live, q, ret, err);
+		}
+		(void)pthread_mutex_unlock(&retry_lock);
+	}
+	return r;
+}
+
 /* The lock is held, and given up meanwhile. */
 static void load_cached(struct vfs_live *live, const struct live_request *q, struct cached *c,
 			struct err *err)
 {
 	(void)pthread_mutex_unlock(&live->lock);
-	int r = load(live, q, &c->listing, err);
+	int r = load_within_budget(live, q, &c->listing, err);
 	if (r)
 		directory_done(&c->listing.entries);
 	(void)pthread_mutex_lock(&live->lock);
@@ -322,6 +372,8 @@ struct vfs_live *vfs_live_new(struct vfs *fs, struct node_dataset *d)
 	list_init(&live->by_age);
 	for (size_t i = 0; i < BUCKETS; i++)
 		list_init(&live->buckets[i]);
+	LOCK_GUARD(&instances_lock);
+	list_push_back(&instances, &live->link);
 	return live;
 }
 
@@ -334,6 +386,9 @@ struct vfs_live *vfs_live_free(struct vfs_live *live)
 {
 	if (!live)
 		return NULL;
+	(void)pthread_mutex_lock(&instances_lock);
+	list_remove(&live->link);
+	(void)pthread_mutex_unlock(&instances_lock);
 	list_for_each_safe (at, next, &live->by_age)
 		evict(live, LIST_ENTRY(at, struct cached, age));
 	(void)pthread_cond_destroy(&live->loaded);

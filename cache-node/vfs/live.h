@@ -52,4 +52,7 @@ void vfs_live_release(struct vfs_live *live, struct live_listing *listing);
 /* @path has changed in the store: the listing of its directory expires. */
 void vfs_live_invalidate(struct vfs_live *live, const char *path);
 
+/* Drops the large listings of all mounts that nobody is reading, to make room after -ENOBUFS from directory_add(). */
+void vfs_live_reclaim(void);
+
 #endif

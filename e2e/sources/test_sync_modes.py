@@ -161,3 +161,17 @@ def test_a_million_names_fit_the_memory_limit_and_the_node_table(instance, folde
         assert peak < 256 << 10
     finally:
         origin.stop()
+
+
+@pytest.mark.slow
+def test_large_listings_at_once_share_one_memory_budget(folder, instance):
+    (folder / "root").mkdir()
+    names, count = "abcdef", 300_000
+    with contextlib.ExitStack() as stack:
+        origin = Origin(folder / "root", *(f"--synthetic=bucket/{name}/{'x' * 100}:1x{count}" for name in names))
+        stack.callback(origin.stop)
+        instance.start(document(source("s3", origin.endpoint), sync={"mode": "OnDemand"}))
+        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(len(names)))
+        assert set(pool.map(lambda name: len(os.listdir(instance.mount / name)), names)) == {count}
+    status = pathlib.Path(f"/proc/{instance.worker_pid()}/status").read_text()
+    assert int(status.partition("VmHWM:")[2].split()[0]) < 320 << 10
