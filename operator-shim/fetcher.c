@@ -31,8 +31,8 @@ struct fetcher {
 	struct feeder *feeder;
 	struct list all; /* who was read last stands last */
 	size_t count;
-	int64_t rest_ns;     /* until then the API server is left alone: it did not answer */
-	int64_t sts_rest_ns; /* the same of STS */
+	int64_t rest_ns; /* until then the API server is left alone: it did not answer */
+	int64_t sts_rest_ns[SOURCE_AZURE + 1]; /* the same of each cloud's token service */
 };
 
 int fetcher_new(struct kube *kube, struct reconcile *reconcile, struct feeder *feeder, struct fetcher **ret)
@@ -156,16 +156,25 @@ static int fetch(struct fetcher *f, struct wanted *w)
 	CLEANUP(secret_free) struct secret *s = NULL;
 	struct identity identity = w->identity;
 	struct err err = {0};
-	const struct identity_request request = {f->kube, w->namespace_, w->name,
+	const struct identity_request request = {f->kube,
+						 w->namespace_,
+						 w->name,
 						 reconcile_region_of(f->reconcile, w->namespace_, w->name),
-						 reconcile_kinds_of(f->reconcile, w->namespace_, w->name)};
+						 reconcile_kinds_of(f->reconcile, w->namespace_, w->name),
+						 f->sts_rest_ns};
 	int r = dataset_account_of(w->name) ? identity_renew(&identity, &request, &s, &err)
 					    : read_secret(f, w, &s, &err);
 
-	if (!r && s)
-		r = take(f, w, s, &err);
-	if (!r)
+	int taken = s ? take(f, w, s, &err) : 0;
+	if (taken)
+		r = taken;
+	else
 		w->identity = identity;
+	if (r == -EAGAIN &&
+	    dataset_account_of(w->name)) { /* keeps the last error, and its place in the queue */
+		w->due_ns = clock_mono_ns() + AGAIN_NS;
+		return r;
+	}
 	w->is_gone = r == -ENOENT || r == -EPERM || r == -EACCES || (r && w->is_gone);
 	if (w->is_gone) {
 		w->held = (struct hash256){{0}};
@@ -190,13 +199,13 @@ void fetcher_run(struct fetcher *f)
 		struct wanted *w = LIST_ENTRY(at, struct wanted, node);
 		if (began_ns < f->rest_ns || clock_mono_ns() >= began_ns + ROUND_NS)
 			return;
-		if (w->due_ns > began_ns || (began_ns < f->sts_rest_ns && dataset_account_of(w->name)))
+		if (w->due_ns > began_ns)
 			continue;
 		int r = fetch(f, w);
 		if (r == -ERR_UNREACHABLE)
 			f->rest_ns = w->due_ns;
-		if (r == -EHOSTUNREACH)
-			f->sts_rest_ns = clock_mono_ns() + FETCH_EVERY_NS;
+		if (r == -EAGAIN)
+			continue;
 		list_remove(at);
 		list_push_back(&f->all, at);
 	}

@@ -13,6 +13,7 @@
 #include "common/source/azure/azure_auth.h"
 #include "common/source/gcs/google_auth.h"
 #include "common/source/s3/aws_chain.h"
+#include "operator-shim/fetcher.h"
 
 #define GOOGLE_ACCOUNT "iam.gke.io/gcp-service-account"
 #define AZURE_TENANT   "azure.workload.identity/tenant-id"
@@ -167,6 +168,27 @@ static struct hash256 hash_roles(const struct account *a, const char *uid, const
 	return hash256_of_parts(parts, LENGTH(parts));
 }
 
+/* Asks every cloud that has a role, and records in @next which did not give credentials. Returns the first error. */
+static int exchange_all(struct account *a, const char *const *roles, int64_t *retry_ns, struct identity *next,
+			struct err *err)
+{
+	int first = 0;
+
+	for (size_t i = 0; i < LENGTH(clouds); i++) {
+		enum source_kind kind = clouds[i].kind;
+		struct err why = {0};
+		if (!*roles[i])
+			continue;
+		int r = clock_mono_ns() < retry_ns[kind] ? -EAGAIN : clouds[i].exchange(a, roles[i], &why);
+		if (r == -EHOSTUNREACH)
+			retry_ns[kind] = clock_mono_ns() + FETCH_EVERY_NS;
+		*(r ? &next->failed : &next->kinds) |= 1u << kind;
+		if (r && (!first || first == -EAGAIN))
+			first = err_set(err, r, "%s", err_words(&why, r));
+	}
+	return first;
+}
+
 int identity_renew(struct identity *id, const struct identity_request *request, struct secret **ret,
 		   struct err *err)
 {
@@ -190,17 +212,22 @@ int identity_renew(struct identity *id, const struct identity_request *request, 
 		return r;
 	const struct hash256 hash = hash_roles(&a, json_text(found, "metadata.uid"), roles);
 	*ret = NULL;
-	if (hash256_compare(&hash, &id->role) == 0 && now_ns < id->renew_ns)
+	bool same_roles = hash256_compare(&hash, &id->role) == 0;
+	if (same_roles && !id->failed && now_ns < id->renew_ns)
 		return 0;
 	r = secret_assign_name(s, true, request->namespace_, err);
 	if (!r)
 		r = secret_assign_credential_name(s, request->name, err);
-	for (size_t i = 0; !r && i < LENGTH(clouds); i++)
-		if (*roles[i])
-			r = clouds[i].exchange(&a, roles[i], err);
 	if (r)
 		return r;
-	*id = (struct identity){hash, now_ns + (a.expiry_ns - now_ns) / 2};
+	struct identity next = {.role = hash};
+	r = exchange_all(&a, roles, request->retry_ns, &next, err);
+	/* A partial result would replace credentials that still work, so it waits until it adds a cloud or they are about to expire. */
+	if (r && (!next.kinds || (same_roles && !(next.kinds & ~id->kinds) && now_ns < id->overdue_ns)))
+		return r;
+	next.renew_ns = now_ns + (a.expiry_ns - now_ns) / 2;
+	next.overdue_ns = a.expiry_ns - (a.expiry_ns - now_ns) / 4;
+	*id = next;
 	*ret = TAKE(s);
-	return 0;
+	return r;
 }

@@ -488,6 +488,10 @@ def test_a_service_account_gets_tokens_from_google_and_azure(plane, start, monke
         kube.command("bash", "-ec", told("may not act as service account reader").split("to allow it, run: ")[1])
         told("sources.identityEndpoints")  # the node has the tokens, and keeps them from a tenant's endpoint
         assert [token.encode() in plane.held(1, f"{home}/data", "account:reader") for token in tokens.expiry] == [True, True]
+        before = set(tokens.expiry)
+        kube.kubectl("-n", home, "annotate", "--overwrite", "serviceaccount", "reader", "larder.dev/gcp-identity-provider=//wrong")
+        slowly("a new Azure token although Google refuses", lambda: plane.held(1, f"{home}/data", "account:reader"),
+               lambda held: any(token.encode() in held for token in set(tokens.expiry) - before))
     kube.ask("DELETE", path)
     slowly("it to go", lambda: plane.at_master(home)[0], lambda left: not left)
     operator.proxy.requests[:] = [one for one in operator.proxy.requests if "/serviceaccounts/reader" not in one.path]  # refused at first
