@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import time
 
 import pytest
@@ -122,6 +123,24 @@ def test_hub_downloads_reuse_the_cdn_url_until_it_expires_and_survive_commits(se
     instance.cli("sync", "data", check=0)
     wait_for("the new commit", (instance.mount / "README.md").exists)
     assert contents(instance) == objects and len(cdn.log) == downloads
+
+
+def test_hub_files_are_read_at_the_listed_commit_after_the_branch_moved(serve, instance):
+    listed = {"changed": random_bytes(5000, 1), "removed": b"old"}
+    old, commits = serve(listed, fake_clouds.hub), [f"{i:040x}" for i in range(30)]
+
+    def hook(r):
+        if r.path.startswith("/api/models/org/bucket/commits/main"):
+            return fake_clouds.answer(r, [{"id": commit, "title": "Update", "message": "x" * 1000} for commit in commits])
+        if commits[2] in r.path:
+            return r.reply(307, location=old.url + r.path.replace(commits[2], "main"))
+        r.path = re.sub("/resolve/[0-9a-f]+/", "/resolve/main/", r.path)
+        return fake_clouds.hub(r)
+
+    hub = serve(dict(listed), hook)
+    instance.start(document(source("huggingFace", hub.url)))
+    hub.objects = {"changed": random_bytes(5000, 2)}
+    assert contents(instance) == listed
 
 
 def test_the_hubs_rate_limit_is_honoured_and_gating_explained(serve, instance):

@@ -3,6 +3,7 @@
  *
  * A listing is of one commit. The validator is the hash of a file's content, so a new commit keeps unchanged files cached. A read
  * resolves the path with HEAD, compares the hash, and downloads from an immutable URL: the CDN's, or one that names the commit.
+ * If the branch has moved on since the listing, its latest commits are searched for that hash.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -13,8 +14,15 @@
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 
-enum { TARGETS = 64, COMMIT_MIN = 40 };
-enum step { RESOLVE, DOWNLOAD, DOWNLOAD_REMEMBERED };
+enum { TARGETS = 64, COMMIT_MIN = 40, COMMIT_SIZE = 65, HISTORY_MAX = 20 };
+enum step { RESOLVE, DOWNLOAD, DOWNLOAD_REMEMBERED, LIST_COMMITS };
+
+/* The data of a fetch that searches earlier commits. */
+struct history {
+	char commits[HISTORY_MAX + 1][COMMIT_SIZE];
+	size_t count, at;
+	bool listed;
+};
 
 struct hf_source {
 	struct rest_source rest;
@@ -24,6 +32,7 @@ struct hf_source {
 		char *url;
 	} targets[TARGETS];
 	unsigned replaced;
+	char found_at[COMMIT_SIZE]; /* where the last search ended; the next one starts there */
 };
 
 static struct hf_source *hf_of(struct web_source *web)
@@ -155,6 +164,16 @@ static char *resolve_url(const struct web_op *op, const char *revision)
 			  s->setting[SOURCE_CONTAINER], escaped, name);
 }
 
+static char *commits_url(const struct rest_source *s)
+{
+	CLEANUP(free_str) char *revision = http_url_escape(s->setting[SOURCE_REVISION]);
+
+	return revision ? mem_printf("%s/api/%s%s/commits/%s?limit=%d", s->web.origin,
+				     collection(s, "models/"), s->setting[SOURCE_CONTAINER], revision,
+				     HISTORY_MAX)
+			: NULL;
+}
+
 static int read_request(struct web_op *op, struct web_fetch *f)
 {
 	const struct target *known = f->redirect || f->retry.failures ? NULL : find_target(op);
@@ -162,9 +181,62 @@ static int read_request(struct web_op *op, struct web_fetch *f)
 
 	if (known)
 		f->step = DOWNLOAD_REMEMBERED;
-	f->head_only = f->probing = f->step == RESOLVE;
-	return web_fetch_url(f, url ? mem_strdup(url)
-				    : resolve_url(op, rest_of(f->source)->setting[SOURCE_REVISION]));
+	const struct history *h = f->data;
+	if (f->step == RESOLVE && h && h->at == h->count)
+		f->step = LIST_COMMITS;
+	f->head_only = f->step == RESOLVE;
+	f->probing = f->step == RESOLVE || f->step == LIST_COMMITS;
+	if (url)
+		return web_fetch_url(f, mem_strdup(url));
+	const struct rest_source *s = rest_of(f->source);
+	return web_fetch_url(f, f->step == LIST_COMMITS ? commits_url(s)
+							: resolve_url(op, h ? h->commits[h->at]
+									    : s->setting[SOURCE_REVISION]));
+}
+
+static void forget_history(struct web_fetch *f)
+{
+	f->data = mem_free(f->data);
+}
+
+static int try_earlier_commit(struct web_fetch *f, enum web_verdict *ret)
+{
+	struct history *h = f->data;
+
+	if (h) {
+		h->at++;
+	} else {
+		f->data = h = mem_calloc(1, sizeof *h);
+		if (!h)
+			return -ENOMEM;
+		memcpy(h->commits[0], hf_of(f->source)->found_at, COMMIT_SIZE);
+		h->count = *h->commits[0] != '\0';
+	}
+	return h->listed && h->at == h->count ? rest_changed(f) : rest_next_step(f, RESOLVE, ret);
+}
+
+/* Only the start of the response is kept, so the items of its array are parsed one by one. */
+static int commits_listed(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
+{
+	struct history *h = f->data;
+	const char *text = (const char *)f->error_body, *end;
+
+	if (f->head.status == 401) /* a mirror without this call */
+		return rest_changed(f);
+	if (!web_fetch_succeeded(f)) {
+		int rc = rest_refused(op, f, ret);
+		return *ret == WEB_FAIL ? rest_changed(f) : rc;
+	}
+	h->listed = true;
+	for (size_t at = 1; at < f->error_len && h->count < LENGTH(h->commits);
+	     at = (size_t)(end - text) + 1) {
+		CLEANUP(kube_json_free)
+		cJSON *item = cJSON_ParseWithLengthOpts(text + at, f->error_len - at, &end, false);
+		if (!is_commit(json_text(item, "id")))
+			break;
+		(void)snprintf(h->commits[h->count++], COMMIT_SIZE, "%s", json_text(item, "id"));
+	}
+	return h->at == h->count ? rest_changed(f) : rest_next_step(f, RESOLVE, ret);
 }
 
 /* The Hub has said which content the path has now. */
@@ -179,7 +251,9 @@ static int resolved(struct web_op *op, struct web_fetch *f, enum web_verdict *re
 			       "%.80s: %.200s: the response has no ETag or X-Repo-Commit", web_label_of(op),
 			       op->key);
 	if (!validator_equal(&now, &op->want.read.validator))
-		return rest_changed(f);
+		return try_earlier_commit(f, ret);
+	if (f->data && is_commit(head->version))
+		(void)snprintf(hf_of(f->source)->found_at, COMMIT_SIZE, "%s", head->version);
 	f->step = DOWNLOAD;
 	if (to_cdn)
 		return web_fetch_follow(f, ret);
@@ -189,6 +263,10 @@ static int resolved(struct web_op *op, struct web_fetch *f, enum web_verdict *re
 
 static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 {
+	if (f->step == LIST_COMMITS)
+		return commits_listed(op, f, ret);
+	if (f->step == RESOLVE && strcmp(f->head.error_code, "EntryNotFound") == 0)
+		return try_earlier_commit(f, ret);
 	if (f->step == RESOLVE && (web_fetch_succeeded(f) || (web_fetch_redirected(f) && f->head.linked.len)))
 		return resolved(op, f, ret);
 	if (f->step != DOWNLOAD_REMEMBERED || f->head.status / 100 != 4 || f->head.status == 429)
@@ -254,6 +332,7 @@ static const struct rest_kind hub = {
 	.web = {.request = read_request,
 		.sign = rest_sign_bearer,
 		.read_head = read_head,
+		.fetch_done = forget_history,
 		.learn = remember_target,
 		.refused = read_refused,
 		.list = rest_list_start,
