@@ -45,8 +45,15 @@ def copy_command(store: cloud_servers.Store, folder: pathlib.Path, count: int) -
     return [programs.rclone(), "copy", *remote, f"{folder}/out", "--config=", "--ignore-checksum", f"--transfers={READERS}"]
 
 
+def run_seconds(command: list[str]) -> float:
+    start = time.monotonic()
+    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    return time.monotonic() - start
+
+
 def cold(kind: str, shape: str, ctx: Context) -> Figure:
-    """Both sides are timed from their start, so both include the listing."""
+    """Both sides list and read, and neither pays for starting: Larder is up with an empty cache, and the peer's time is reduced by
+    what it takes to print its version. On HDFS neither lists, since curl cannot. Two passes of the peer warm the server up."""
     count, size = SHAPES[shape]
     ours, theirs = [], []
     ctx.drop_hot()
@@ -54,14 +61,15 @@ def cold(kind: str, shape: str, ctx: Context) -> Figure:
         for i in range(count):
             store.put(f"data/{i}", random.Random(i).randbytes(size))
         command = copy_command(store, folder, count)
+        for _ in range(2):
+            run_seconds(command)
+            shutil.rmtree(folder / "out")
+        startup = min(run_seconds([command[0], "--version"]) for _ in range(3))
         for _ in range(ctx.rounds):
-            start = time.monotonic()
-            subprocess.run(command, check=True)
-            theirs.append(time.monotonic() - start)
-            start = time.monotonic()
+            theirs.append(run_seconds(command) - startup)
             with mount_of(ctx, store) as larder:
-                ctx.tool("larder-files", "--folder", larder.mount, "--jobs", min(count, READERS))
-                ours.append(time.monotonic() - start)
+                listing = 0 if kind == "hdfs" else run_seconds([ctx.larder, "sync", "bench", "--instance", larder.name])
+                ours.append(listing + ctx.tool("larder-files", "--folder", larder.mount, "--jobs", min(count, READERS))["seconds"])
                 if len({ctx.tool("larder-files", "--folder", root, "--crc")["sum"] for root in (larder.mount, folder / "out")}) != 1:
                     raise RuntimeError(f"wrong bytes from {kind}")
             shutil.rmtree(folder / "out")

@@ -199,6 +199,7 @@ static int start_datasets(struct worker *w, struct err *err)
 				    .read_loop = w->read_loop,
 				    .sync_loop = w->sync_loop,
 				    .temp_dir_fd = w->state_fd,
+				    .options = &w->start->config->cache,
 				    .without_hedging = (w->start->config->without & WITHOUT_HEDGING) != 0,
 				    .moved = on_moved,
 				    .preload = on_preload,

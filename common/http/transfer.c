@@ -487,6 +487,7 @@ static bool hopeless(CURLcode code)
 static void end_with(struct http_transfer *t, CURLcode code)
 {
 	if (code == CURLE_OK) {
+		t->words[0] = '\0'; /* libcurl may have replaced a dead connection */
 		end(t, 0);
 		return;
 	}

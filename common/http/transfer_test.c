@@ -448,6 +448,7 @@ static void connections_to_many_servers_are_no_more_than_the_pool_may_have(void 
 	http_pool_free(c->pool);
 	assert_int_equal(http_pool_new(c->loop, &one, &c->pool), 0);
 	get(c);
+	usleep(2000); /* libcurl closes the oldest connection, and counts age in milliseconds */
 	memcpy(url, c->server.url, sizeof url);
 	memcpy(c->server.url, other->server.url, sizeof url);
 	get(c);
