@@ -63,6 +63,9 @@
 	  "Nodes that cache part of the current version; at most 32.")                                      \
 	X(Dataset, "status.holders[].node", TEXT, NULL, "Name of the node.")                                \
 	X(Dataset, "status.holders[].bytes", NUMBER, NULL, "Bytes cached there, in stripes or copies.")     \
+	X(Dataset, "status.bytesRead", NUMBER, NULL,                                                        \
+	  "Bytes that applications read; a passthrough open counts the whole file.")                        \
+	X(Dataset, "status.bytesLoaded", NUMBER, NULL, "The part of bytesFrom.source that loads fetched.")  \
 	X(Dataset, "status.bytesFrom", MAP, NULL, "Bytes read, by origin.")                                 \
 	X(Dataset, "status.bytesFrom.source", NUMBER, NULL, "From the dataset's sources.")                  \
 	X(Dataset, "status.bytesFrom.peer", NUMBER, NULL, "From the caches of other nodes.")                \

@@ -85,16 +85,22 @@ static const char *remedy_for(int code)
 	}
 }
 
-/* The same message about a dataset is listed once, whichever nodes report it. */
+/* Problems with the same remedy are listed once for a dataset, so that one outage does not crowd out the rest. */
 static void add_problem(struct overview *o, struct origin from, int64_t time_ns, const char *message,
 			const char *remedy)
 {
 	size_t count = 0;
 
-	json_for_each (known, member_of(o->json, "problems"))
-		if (++count == PROBLEMS_MAX || (from.dataset[0] && json_is(known, "dataset", from.dataset) &&
-						json_is(known, "message", message)))
+	for (cJSON *known = cJSON_GetArrayItem(member_of(o->json, "problems"), 0); known;
+	     known = known->next) {
+		bool similar =
+			json_is(known, "dataset", from.dataset) &&
+			(remedy[0] ? json_is(known, "remedy", remedy) : json_is(known, "message", message));
+		if (similar)
+			add_to(o, known, "similar", 1);
+		if (similar || ++count == PROBLEMS_MAX)
 			return;
+	}
 	(void)append(o, "problems",
 		     json_make("{'dataset':$s,'node':$s,'time_ms':$u,'message':$s,'remedy':$s}", from.dataset,
 			       from.node, to_ms(time_ns), message, remedy));
@@ -211,7 +217,7 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 {
 	const Larder__V1__JobProgress *p = job->progress;
 	int shown = cJSON_GetArraySize(member_of(o->json, "jobs"));
-	char dataset[NAME_BYTES] = "";
+	char dataset[NAME_BYTES] = "", failure[1024];
 
 	if (!job->spec || !p || shown >= (job->ended_ns ? JOBS_MAX / 2 : JOBS_MAX) ||
 	    (job->ended_ns && to_ms(job->ended_ns) + RECENT_MS < json_number(o->json, "time_ms")))
@@ -228,9 +234,10 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 			enum_name(&larder__v1__job_progress__state__descriptor, p->state),
 			to_ms(job->started_ns), p->bytes_total, p->bytes_done, p->objects_total,
 			p->objects_done, p->objects_failed));
+	(void)snprintf(failure, sizeof failure, "job %s: %s", job->spec->id,
+		       p->message[0] ? p->message : "some files failed");
 	if (p->state == LARDER__V1__JOB_PROGRESS__STATE__FAILED || p->objects_failed)
-		add_problem(o, (struct origin){dataset, node}, job->ended_ns,
-			    p->message[0] ? p->message : "a job failed for some files",
+		add_problem(o, (struct origin){dataset, node}, job->ended_ns, failure,
 			    "Run larder jobs ID on that node to see the files and their errors.");
 }
 
@@ -286,6 +293,10 @@ void overview_add_member(struct overview *o, const Larder__V1__ClusterNode *memb
 {
 	cJSON *node = find(o, "nodes", member->name);
 
+	if (!member->live)
+		add_problem(o, (struct origin){"", member->name}, member->heard_ns,
+			    "the node has stopped or sends no heartbeats",
+			    "Start it again; until then, the data that it cached is read from elsewhere.");
 	if (!node)
 		(void)add_node(o, member->name, member->live ? "NOT_A_PEER" : "DOWN");
 	else if (member->info && member->info->draining && json_is(node, "state", "READY"))
@@ -297,6 +308,9 @@ void overview_add_masters(struct overview *o, const Larder__V1__GroupReply *grou
 	for (size_t i = 0; i < group->n_members; i++) {
 		const Larder__V1__Member *m = group->members[i];
 		const char *role = m->id == group->leader ? "LEADER" : m->learner ? "LEARNER" : "FOLLOWER";
+		if (!m->reached)
+			add_problem(o, (struct origin){"", m->address}, 0, "a master is unreachable",
+				    "Run larder master status, and check that master and port 7069.");
 		(void)append(o, "masters",
 			     json_make("{'id':$u,'address':$s,'state':$s}", m->id, m->address,
 				       m->reached ? role : "UNREACHABLE"));

@@ -298,6 +298,19 @@ int console_listen(const struct console_config *c, struct err *err)
 	return fd_take(&fd);
 }
 
+static bool is_bound_to_loopback(int fd)
+{
+	union {
+		struct sockaddr any;
+		struct sockaddr_in v4;
+		struct sockaddr_in6 v6;
+	} a = {.v6 = {0}};
+
+	(void)getsockname(fd, &a.any, &(socklen_t){sizeof a});
+	return a.any.sa_family == AF_INET ? ntohl(a.v4.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET
+					  : IN6_IS_ADDR_LOOPBACK(&a.v6.sin6_addr);
+}
+
 int console_serve(const struct console_config *c, int listen_fd, struct err *err)
 {
 	CLEANUP(free_str) char *cert = NULL;
@@ -306,6 +319,8 @@ int console_serve(const struct console_config *c, int listen_fd, struct err *err
 	struct MHD_Daemon *daemon = NULL;
 	size_t len;
 
+	if (!c->keys && !is_bound_to_loopback(listen_fd)) /* it may be inherited */
+		return err_set(err, -EINVAL, "the console needs access keys beyond loopback");
 	(void)signal(SIGPIPE, SIG_IGN);
 	if (!c->tls_cert || (!text_file_read(c->tls_cert, PEM_MAX, &cert, &len) &&
 			     !text_file_read(c->tls_key, PEM_MAX, &key, &len)))

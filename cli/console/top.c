@@ -101,6 +101,8 @@ static void print_problem(const cJSON *p, int width)
 {
 	term_line(stdout, "%-*s %s", width, json_text(p, json_text(p, "dataset")[0] ? "dataset" : "node"),
 		  json_text(p, "message"));
+	if (json_number(p, "similar"))
+		term_line(stdout, "%*s and %" PRIu64 " similar", width, "", json_number(p, "similar"));
 	if (json_text(p, "remedy")[0])
 		term_line(stdout, "%*s %s", width, "", json_text(p, "remedy"));
 }

@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -181,9 +183,28 @@ static void leave_terminal(const struct up *u, int ready_fd)
 	(void)!write(ready_fd, "", 1); /* a parent that was killed needs no word */
 }
 
+/* Tells systemd that the mounts are ready, as sd_notify(3) does. */
+static void notify_service_manager(void)
+{
+	static const char message[] = "READY=1";
+	struct sockaddr_un to = {.sun_family = AF_UNIX};
+	const char *path = getenv("NOTIFY_SOCKET");
+
+	if (!path || strlen(path) >= sizeof to.sun_path)
+		return;
+	memcpy(to.sun_path, path, strlen(path) + 1);
+	if (path[0] == '@')
+		to.sun_path[0] = 0;
+	CLEANUP(fd_close) int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+	if (fd >= 0)
+		(void)sendto(fd, message, strlen(message), 0, (struct sockaddr *)&to,
+			     (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path)));
+}
+
 static void supervise(struct up *u, int ready_fd)
 {
 	u->starting = u->restore = false;
+	notify_service_manager();
 	if (ready_fd >= 0) {
 		(void)printf("ready; larder down%s%s unmounts\n",
 			     strcmp(u->o->name, INSTANCE_DEFAULT) != 0 ? " " : "",

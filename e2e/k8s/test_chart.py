@@ -220,6 +220,10 @@ TROUBLES = {
                                {"larder_operator_is_leader": "1x120", "larder_operator_masters_answer": "1x59 0x60"}]),
     "LarderDatasetNotReady": (30, [{"larder_operator_datasets_not_ready": "0x59 1x60"}]),
     "LarderNodeLost": (15, [{"larder_operator_nodes": "3x120", "larder_operator_nodes_live": "3x59 2x60"}]),
+    "LarderStoreReadsFail": (10, [{"larder_dataset_read_errors_total": "0x59 1+1x60"}]),
+    "LarderPeerFailovers": (15, [{"larder_peer_failovers_total": "0x59 1+1x60"}]),
+    "LarderGatewayErrors": (15, [{'larder_s3_requests_total{status="5xx"}': "0x59 1+1x60"}]),
+    "LarderSpansDropped": (30, [{"larder_spans_dropped_total": "0x59 1+1x60"}]),
     "LarderTierFailed": (1, [{"larder_tier_failed": "0x59 1x60"}]),
     "LarderCorruptBlocks": (0, [{"larder_corrupt_blocks_total": "4x59 5x60"}]),
     "LarderWorkerRestarts": (0, [{"larder_worker_restarts_total": "0x49 1x9 3x60"}]),
@@ -255,7 +259,7 @@ def test_alerts_and_dashboard_ask_in_promql_for_metrics_that_the_programs_have(f
     sources = [path.read_text() for part in ("cache-node", "common", "csi-driver", "metadata", "operator-shim")
                for path in (ROOT / part).rglob("*.c") if not path.name.endswith("_test.c")]
     written = {name for text in sources if re.search(r"\bpage_(single|head)\(", text) for name in re.findall(r'"(\w+)"', text)}
-    asked = set(re.findall(r"\blarder_(\w+)", " ".join(queries + [rule["expr"] for rule in RULES])))
+    asked = set(re.findall(r"\blarder_(\w+?)(?:_bucket)?\b", " ".join(queries + [rule["expr"] for rule in RULES])))
     assert asked and asked - written == set()
 
 

@@ -186,6 +186,9 @@ static void tell_traffic(struct work *w, struct status *s)
 	uint64_t peer = json_number(s->json, "bytesFrom.peer") + w->memo->peer_bytes;
 
 	w->memo->traffic = source + local;
+	status_put(s, "bytesRead", json_make("$u", json_number(s->json, "bytesRead") + w->memo->read_bytes));
+	status_put(s, "bytesLoaded",
+		   json_make("$u", json_number(s->json, "bytesLoaded") + w->memo->load_bytes));
 	status_put(s, "bytesFrom", json_make("{'source': $u, 'peer': $u, 'local': $u}", source, peer, local));
 }
 
@@ -215,7 +218,8 @@ static int tell(struct controller *c, struct work *w, const struct err *of_claim
 									       : RESYNC_NS);
 	int r = api_status(c, w, &s, PACE_NS, err);
 	if (!r)
-		w->memo->source_bytes = w->memo->peer_bytes = w->memo->local_bytes = 0;
+		w->memo->source_bytes = w->memo->peer_bytes = w->memo->local_bytes = w->memo->read_bytes =
+			w->memo->load_bytes = 0;
 	return MIN(r, 0);
 }
 

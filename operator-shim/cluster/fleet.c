@@ -159,6 +159,8 @@ static void note_dataset(const struct fleet *f, struct store *store, const Larde
 	memo->source_bytes += rise(before ? before->source_bytes : 0, now->source_bytes);
 	memo->peer_bytes += rise(before ? before->peer_bytes : 0, now->peer_bytes);
 	memo->local_bytes += rise(before ? before->local_bytes : 0, now->local_bytes);
+	memo->read_bytes += rise(before ? before->read_bytes : 0, now->read_bytes);
+	memo->load_bytes += rise(before ? before->load_bytes : 0, now->load_bytes);
 	memo->has_pods_to_tell |= rise(before ? before->slow_publishes : 0, now->slow_publishes) ||
 				  rise(before ? before->unreached_admits : 0, now->unreached_admits);
 }

@@ -27,7 +27,7 @@ struct memo {
 	int64_t rollout_ns; /* of a DaemonSet: when its pods may be listed next */
 	uint64_t
 		source_bytes; /* of a dataset: what nodes have told and its status does not say yet; the next too */
-	uint64_t local_bytes, peer_bytes;
+	uint64_t local_bytes, peer_bytes, read_bytes, load_bytes;
 	uint64_t traffic; /* all that it says */
 	char *homes; /* owned: the names of those nodes, each ended by a line break; NULL: not known yet */
 	int64_t pods_told_ns; /* of a dataset: when its pods were last looked at for the next */

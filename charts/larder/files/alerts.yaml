@@ -102,3 +102,31 @@ groups:
         annotations:
           summary: A data group has used 80% of its space for metadata.
           description: At the limit, creating a file fails with ENOSPC. Delete files, or let pending uploads finish.
+      - alert: LarderStoreReadsFail
+        expr: increase(larder_dataset_read_errors_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Reads from a dataset's store keep failing.
+          description: kubectl larder top shows the files, the store's response and the remedy.
+      - alert: LarderPeerFailovers
+        expr: increase(larder_peer_failovers_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Other nodes keep failing to serve this node's reads.
+          description: Reads fall back to the store. Check port 7071 between the nodes, and their load.
+      - alert: LarderGatewayErrors
+        expr: increase(larder_s3_requests_total{status="5xx"}[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The S3 gateway keeps returning server errors.
+          description: Look for store errors in kubectl larder top; the gateway's audit log has each request.
+      - alert: LarderSpansDropped
+        expr: increase(larder_spans_dropped_total[5m]) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Trace spans are being dropped.
+          description: Reads are not affected. Check the collector, or lower OTEL_TRACES_SAMPLER_ARG.

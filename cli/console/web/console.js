@@ -131,7 +131,8 @@ function sizingCard({sizing}) {
 
 function problemsCard(problems, aside) {
   return problems.length > 0 && card("Problems", aside, problems.map((p) => el("div.problem",
-    el("div.row.muted", datasetLink(p.dataset), p.node && el("span", p.node), p.time_ms > 0 && el("span", `${age(p.time_ms)} ago`)),
+    el("div.row.muted", datasetLink(p.dataset), p.node && el("span", p.node), p.time_ms > 0 && el("span", `${age(p.time_ms)} ago`),
+      p.similar && el("span.badge", `${p.similar} similar`)),
     el("p", el("bdi", p.message)), el("p.remedy", p.remedy))));
 }
 

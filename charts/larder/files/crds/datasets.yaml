@@ -688,6 +688,14 @@ spec:
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - node
+                bytesRead:
+                  description: Bytes that applications read; a passthrough open counts the whole file.
+                  type: integer
+                  format: int64
+                bytesLoaded:
+                  description: The part of bytesFrom.source that loads fetched.
+                  type: integer
+                  format: int64
                 bytesFrom:
                   description: Bytes read, by origin.
                   type: object
