@@ -299,7 +299,8 @@ static void *member_main(void *arg)
 	(void)pthread_mutex_lock(&m->lock);
 	m->connected = true;
 	(void)pthread_mutex_unlock(&m->lock);
-	datasets_attach_masters(m->c.datasets, m->masters);
+	const struct tls_name self = tls_self(m->tls);
+	datasets_attach_masters(m->c.datasets, m->masters, self.name);
 	if (m->c.peers)
 		peers_attach(m->c.peers, m->tls);
 	serve_chunks(m);

@@ -1,6 +1,7 @@
 #include "cache-node/datasets/channel.h"
 
 #include <stdatomic.h>
+#include <stdio.h>
 #include <unistd.h>
 
 #include "cache-node/datasets/internal.h"
@@ -35,8 +36,14 @@ static int call(struct namespace_channel *channel, bool mutation, struct slice r
 	return 0;
 }
 
-void datasets_attach_masters(struct datasets *all, struct masters *masters)
+const char *datasets_node_name(struct datasets *all)
 {
+	return atomic_load(&all->masters) ? all->node_name : NULL;
+}
+
+void datasets_attach_masters(struct datasets *all, struct masters *masters, const char *node)
+{
+	(void)snprintf(all->node_name, sizeof all->node_name, "%s", node);
 	atomic_store(&all->masters, masters);
 }
 

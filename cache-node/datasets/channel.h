@@ -10,7 +10,10 @@
 #include "common/namespace/channel.h"
 
 /* Calls wait for this within their timeout. @masters must outlive all calls. */
-void datasets_attach_masters(struct datasets *all, struct masters *masters);
+void datasets_attach_masters(struct datasets *all, struct masters *masters, const char *node);
+
+/* This node's name; NULL before that call. */
+const char *datasets_node_name(struct datasets *all);
 
 /* The channel of @d, which lives as long as @d; NULL if it is read-only. A dataset that was deleted and created again while this
  * node was away keeps its struct, but gets another channel. */

@@ -120,6 +120,7 @@ struct told_secret {
 
 struct datasets {
 	struct datasets_config config;
+	char node_name[256];             /* set before the next */
 	struct masters *_Atomic masters; /* NULL: not connected yet */
 	struct usage_counter usage;
 	struct rebalancer rebalancer;

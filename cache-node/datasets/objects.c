@@ -7,6 +7,9 @@
 
 #include "cache-node/datasets/internal.h"
 #include "common/base/lock.h"
+#include "cache-node/datasets/writable.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
 
 struct ring *node_dataset_ring(struct node_dataset *d)
 {
@@ -163,6 +166,69 @@ int node_dataset_object(struct node_dataset *d, uint64_t config, const struct ma
 			struct cache_object **ret, struct err *err)
 {
 	return node_dataset_stripe(d, config, entry, STRIPE_WHOLE, ret, err);
+}
+
+const struct dataset *node_dataset_current_spec(struct node_dataset *d, uint64_t *ret_config)
+{
+	LOCK_GUARD(&d->lock);
+	if (ret_config)
+		*ret_config = d->set->config;
+	return d->set->spec;
+}
+
+int node_dataset_identify(struct node_dataset *d, struct peer_request *object, struct err *err)
+{
+	struct cache_object_spec spec;
+
+	(void)node_dataset_current_spec(d, &object->config);
+	int r = make_spec(d, object, &spec, err);
+	if (!r)
+		object->file = spec.id;
+	return r;
+}
+
+int node_dataset_key_object(struct node_dataset *d, const struct peer_request *object,
+			    struct cache_remote *filler, struct cache_object **ret, struct err *err)
+{
+	struct cache_object_spec spec;
+
+	int r = make_spec(d, object, &spec, err);
+	if (r)
+		return r;
+	if (filler)
+		spec.route = (struct cache_route){.remote = filler, .file = spec.id};
+	r = cache_get(d->all->config.cache, &spec, ret);
+	if (r)
+		return err_set(err, r, "%s", err_text(r));
+	cache_share_files(*ret);
+	cache_use(*ret, d->number);
+	return 0;
+}
+
+void node_dataset_offer_to_owners(struct node_dataset *d, const struct peer_request *object)
+{
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
+	struct cache_object_spec spec;
+	struct ring_order order;
+
+	if (!ring_is_striped(ring) || make_spec(d, object, &spec, NULL) != 0 || !spec.route.remote)
+		return;
+	for (uint64_t i = 0; i < stripe_count(object->size); i++) {
+		ring_rank(ring, &spec.id, i, &order);
+		if (!order.count || ring_is_primary(&order))
+			continue;
+		struct peer_exchange x = {.node = ring->members->list->nodes[order.nodes[0]],
+					  .call = {.request = *object, .timeout_ns = 10 * NS_PER_S}};
+		x.call.request.kind = PEER_PULL;
+		x.call.request.dataset = ring->dataset;
+		x.call.request.node = ring->members->weights[PEER_SELF].id;
+		x.call.request.offset = i * CACHE_STRIPE_BYTES;
+		x.call.request.length = (uint32_t)stripe_bytes(object->size, i);
+		peers_exchange(d->all->config.peers, &x, 1);
+		(void)mem_free(x.reply);
+		if (x.result == PEER_FAILED)
+			return;
+	}
 }
 
 static int evict(struct node_dataset *d, const struct cache_object_spec *spec, bool spare_shared, bool force)

@@ -10,7 +10,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/writable/memory.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -58,7 +58,7 @@ static bool wants_no_answer(uint32_t opcode)
 /* False when the mount has gone. */
 static bool answer_one(struct farewell *f)
 {
-	_Alignas(8) uint8_t request[SHM_SLOT_BYTES];
+	_Alignas(8) uint8_t request[RW_BUFFER_BYTES]; /* the kernel insists on room for the largest WRITE */
 	struct fuse_in_header in;
 	ssize_t n = read(f->dev_fd, request, sizeof request);
 

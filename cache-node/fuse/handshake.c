@@ -8,6 +8,7 @@
 #include "cache-node/fuse/shm.h"
 #include "common/base/mem.h"
 #include "common/fuse_kernel.h"
+#include "cache-node/fuse/writable/memory.h"
 
 /* The defaults (12, 9) starve read-ahead. Reads ahead wait among these: as many as may hang on a source that is dead, so that
  * those of other files go on; above the congestion threshold the kernel reads ahead no further. */
@@ -49,6 +50,13 @@ static void make_reply(const struct fuse_init_in *in, struct handshake *h, struc
 		.max_stack_depth =
 			flags2 & FUSE_INIT2_PASSTHROUGH ? 1 : 0, /* backing on plain file systems */
 	};
+	if (h->features &
+	    SHM_VOLUME) { /* each request takes a thread, and only synchronous writes keep their order */
+		out->flags = (flags & ~(uint32_t)FUSE_ASYNC_DIO) | (in->flags & FUSE_ATOMIC_O_TRUNC);
+		out->max_background = out->congestion_threshold = RW_SLOTS / 4;
+	}
+	if (h->features & SHM_WRITABLE)
+		out->max_write = VOLUME_IO_MAX;
 }
 
 static int wait_readable(int fd, int timeout_ms)

@@ -76,8 +76,9 @@ struct session_stats {
 	uint8_t session[MOUNTER_SESSION_BYTES];
 	uint64_t version;
 	bool passthrough;
-	bool small_files;      /* what the mount is made for (profile.h) */
-	bool small_files_anew; /* what one of this version would be */
+	bool of_volume, writable; /* the dataset is writable; so is this mount */
+	bool small_files;         /* what the mount is made for (profile.h) */
+	bool small_files_anew;    /* what one of this version would be */
 	uint32_t nodes, opens;
 	uint32_t recovered, recovered_reads; /* requests found in the slots when this worker took over */
 	uint64_t requests, reads, opens_passthrough, opens_cached, errors;

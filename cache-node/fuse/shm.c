@@ -9,6 +9,7 @@
 
 #include "cache-node/vfs/ino.h"
 #include "common/base/fd.h"
+#include "cache-node/fuse/writable/memory.h"
 
 #define PAGE     4096u
 #define READ_MAX (1u << 20) /* what the cache answers at once */
@@ -21,17 +22,26 @@ static uint64_t page_up(uint64_t n)
 /* Of the parts at the end. */
 static uint64_t live_bytes(const struct shm_header *h)
 {
+	if (h->features & SHM_VOLUME)
+		return sizeof(struct rw_memory);
 	return h->features & SHM_LIVE
 		       ? SHM_WAITING * sizeof(struct shm_waiting) +
 				 (uint64_t)SHM_RECORD_PIECES * SHM_RECORD_PIECE * SHM_LIVE_NODES
 		       : 0;
 }
 
+static uint32_t layout_version(uint32_t features)
+{
+	return features & SHM_VOLUME ? SHM_VERSION | SHM_VOLUME
+	       : features & SHM_LIVE ? SHM_VERSION_LIVE
+				     : SHM_VERSION;
+}
+
 static void fill_header(struct shm_header *h, const struct shm_config *c)
 {
 	*h = (struct shm_header){
 		.magic = SHM_MAGIC,
-		.version = c->features & SHM_LIVE ? SHM_VERSION_LIVE : SHM_VERSION,
+		.version = layout_version(c->features),
 		.header_bytes = sizeof *h,
 		.slot_count = SHM_SLOTS,
 		.slot_bytes = sizeof(struct shm_slot),
@@ -107,7 +117,7 @@ int shm_map(int fd, struct shm *ret, struct err *err)
 		return err_set(err, -ERR_CORRUPT, "session memory: bad magic number");
 	if (fd_pread_full(fd, &h, sizeof h, 0) || h.magic != SHM_MAGIC)
 		return err_set(err, -ERR_CORRUPT, "session memory: bad magic number");
-	if (h.version != (h.features & SHM_LIVE ? SHM_VERSION_LIVE : SHM_VERSION))
+	if (h.version != layout_version(h.features))
 		return err_set(err, -EPROTO, "session memory: layout version %u, this program supports %u",
 			       h.version, SHM_VERSION);
 	if (!header_is_sane(&h, (uint64_t)st.st_size))
@@ -121,7 +131,9 @@ int shm_map(int fd, struct shm *ret, struct err *err)
 			    .nodes = (void *)(base + h.nodes_at),
 			    .unused = (void *)(base + h.unused_at),
 			    .bytes = h.total_bytes};
-	if (h.features & SHM_LIVE) {
+	if (h.features & SHM_VOLUME) {
+		ret->volume = (void *)(base + h.total_bytes - live_bytes(&h));
+	} else if (h.features & SHM_LIVE) {
 		ret->waiting = (void *)(base + h.total_bytes - live_bytes(&h));
 		ret->records = (void *)(ret->waiting + SHM_WAITING);
 		(void)madvise(ret->waiting, live_bytes(&h),

@@ -59,9 +59,11 @@ enum shm_features {
 	SHM_PASSTHROUGH = 1,
 	SHM_RESEND = 2,
 	SHM_READDIRPLUS = 4,
-	SHM_NO_OPEN = 8, /* files and folders are read without having been opened; excludes PASSTHROUGH */
-	SHM_LIVE = 256,  /* names are also asked of the stores (live_ops.c); excludes NO_OPEN */
-	SHM_NOEXEC = 32, /* its files cannot be run as programs */
+	SHM_NO_OPEN = 8,     /* files and folders are read without having been opened; excludes PASSTHROUGH */
+	SHM_LIVE = 256,      /* names are also asked of the stores (live_ops.c); excludes NO_OPEN */
+	SHM_VOLUME = 512,    /* of a writable dataset (writable/memory.h); also a bit of the layout version */
+	SHM_WRITABLE = 1024, /* with SHM_VOLUME: mounted read-write */
+	SHM_NOEXEC = 32,     /* its files cannot be run as programs */
 	SHM_STORE = 16, /* the kernel is given the rest of files that were opened before they were complete */
 };
 
@@ -176,6 +178,7 @@ struct shm {
 	int32_t *unused;             /* SHM_UNUSED_MAX */
 	struct shm_waiting *waiting; /* these two are NULL without SHM_LIVE */
 	uint8_t *records;
+	struct rw_memory *volume; /* NULL without SHM_VOLUME */
 	size_t bytes;
 };
 

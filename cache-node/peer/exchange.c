@@ -2,6 +2,8 @@
  * Blocking requests to other nodes, for background threads.
  */
 #include <semaphore.h>
+#include <stdatomic.h>
+#include <string.h>
 
 #include "cache-node/peer/internal.h"
 #include "common/base/mem.h"
@@ -24,6 +26,11 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 {
 	struct peer_exchange *x = CONTAINER_OF(call, struct peer_exchange, call);
 
+	if (x->into) {
+		memcpy(x->into + x->reply_len, bytes, len);
+		x->reply_len += len;
+		return;
+	}
 	(void)mem_free(x->reply); /* of an attempt before a reconnect */
 	x->reply = mem_dup(bytes, len);
 	x->reply_len = x->reply ? len : 0;
@@ -54,11 +61,13 @@ static void on_start(struct loop_task *task)
 
 void peers_exchange(struct peers *p, struct peer_exchange *all, size_t count)
 {
-	struct batch b = {.transport = p->loops[0].network, .all = all, .count = count, .pending = 1};
+	struct peer_loop *l =
+		&p->loops[count && all->into ? atomic_fetch_add(&p->turn, 1) % p->loop_count : 0];
+	struct batch b = {.transport = l->network, .all = all, .count = count, .pending = 1};
 
 	(void)sem_init(&b.finished, 0, 0);
 	loop_task_init(&b.start, on_start);
-	loop_post(p->loops[0].loop, &b.start);
+	loop_post(l->loop, &b.start);
 	while (sem_wait(&b.finished) != 0)
 		; /* interrupted by a signal */
 	(void)sem_destroy(&b.finished);

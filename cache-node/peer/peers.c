@@ -196,6 +196,13 @@ void peers_set_handler(struct peers *p, const struct peer_handler *handler)
 	p->service.handler = *handler;
 }
 
+void peers_set_blob_handler(struct peers *p, peer_blob_fn *serve, void *ctx)
+{
+	blocking_pool_init(&p->service.copiers, 32, &p->service.workers);
+	p->service.blobs = serve;
+	p->service.blobs_ctx = ctx;
+}
+
 void peers_attach(struct peers *p, struct tls *tls)
 {
 	p->tcp.tls = tls;

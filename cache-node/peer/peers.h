@@ -31,6 +31,9 @@ void peers_set_handler(struct peers *p, const struct peer_handler *handler);
 /* @handler is borrowed for good. */
 void peers_set_query_handler(struct peers *p, const struct peer_query_handler *handler);
 
+/* The same for staged blobs, before peers_attach(). */
+void peers_set_blob_handler(struct peers *p, peer_blob_fn *serve, void *ctx);
+
 /* The node has its certificate: starts to listen and to connect. */
 void peers_attach(struct peers *p, struct tls *tls);
 
@@ -56,6 +59,7 @@ struct peer_exchange {
 	const Larder__V1__ClusterNode *node;
 	struct peer_call call; /* set its request and timeout */
 	enum peer_result result;
+	uint8_t *into;  /* not NULL: receives the range of a read, in place of `reply` */
 	uint8_t *reply; /* the caller frees it */
 	size_t reply_len;
 	void *batch; /* private */

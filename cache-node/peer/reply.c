@@ -127,13 +127,37 @@ static void answer_query(struct reply *r)
 	finish_step(r, true, r->chunk ? PEER_OK : PEER_BUSY);
 }
 
+static void copy_blob(struct work_item *work)
+{
+	struct reply *r = CONTAINER_OF(work, struct reply, work);
+
+	finish_step(r, true, r->service->blobs(r->service->blobs_ctx, &r->request, NULL));
+}
+
+static void read_blob(struct reply *r)
+{
+	struct peer_request part = r->request;
+
+	part.offset += r->at;
+	part.length = (uint32_t)MIN(part.length - r->at, PEER_CHUNK_BYTES);
+	r->chunk = mem_alloc(PEER_HEADROOM + part.length);
+	enum peer_result result =
+		r->chunk ? r->service->blobs(r->service->blobs_ctx, &part, r->chunk + PEER_HEADROOM)
+			 : PEER_FAILED;
+	r->chunk_len = result == PEER_OK ? part.length : 0;
+	r->at += part.length;
+	finish_step(r, result != PEER_OK || r->at == r->request.length, result);
+}
+
 static void start_step(struct reply *r)
 {
 	const struct peer_handler *h = &r->service->handler;
 	enum peer_result result = r->result;
 
 	TRACE_SCOPE(span_context(r->trace));
-	if (result == PEER_OK && r->request.key && !r->object)
+	if (result == PEER_OK && peer_kind_is_for_blobs(r->request.kind))
+		result = r->service->blobs ? PEER_OK : PEER_REFUSED;
+	else if (result == PEER_OK && r->request.key && !r->object)
 		result = open_object(r);
 	if (result != PEER_OK) {
 		finish_step(r, true, result);
@@ -141,6 +165,11 @@ static void start_step(struct reply *r)
 		r->chunk = mem_alloc(PEER_HEADROOM + PEER_CHUNK_BYTES);
 		r->chunk_len = r->chunk ? (uint32_t)h->usage(h->ctx, r->chunk + PEER_HEADROOM) : 0;
 		finish_step(r, true, r->chunk ? PEER_OK : PEER_BUSY);
+	} else if (r->request.kind == PEER_BLOB_READ) {
+		read_blob(r);
+	} else if (r->request.kind == PEER_BLOB_COPY) {
+		r->work.run = copy_blob;
+		blocking_pool_add(&r->service->copiers, &r->work);
 	} else if (r->request.kind == PEER_QUERY) {
 		answer_query(r);
 	} else if (r->request.kind == PEER_PULL) {

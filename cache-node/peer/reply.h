@@ -13,6 +13,7 @@
 #include "common/base/list.h"
 #include "common/base/workqueue.h"
 #include "common/frame/loop.h"
+#include "common/source/blocking.h"
 
 #define PEER_HEADROOM 32u /* bytes before each chunk that a transport may use for its headers */
 
@@ -33,11 +34,17 @@ struct peer_query_handler {
 	void *ctx;
 };
 
+/* Answers a request for a blob, and may block. A read is for at most one chunk, which it writes to @out. */
+typedef enum peer_result peer_blob_fn(void *ctx, const struct peer_request *q, uint8_t *out);
+
 /* Shared by all replies of a node. */
 struct peer_service {
 	struct peer_handler handler;
 	const struct peer_query_handler *_Atomic queries; /* NULL while the node starts */
 	struct workqueue workers;
+	peer_blob_fn *blobs; /* NULL: such requests are refused */
+	void *blobs_ctx;
+	struct blocking_pool copiers;    /* they wait for the workers of other nodes */
 	atomic_size_t buffered;          /* bytes of chunks that were read and not sent yet */
 	atomic_uint readers;             /* connections with a reply in progress */
 	atomic_uint_fast64_t sent_bytes; /* to other nodes */

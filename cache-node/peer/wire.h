@@ -24,8 +24,15 @@ enum peer_kind {
 	PEER_READ_CACHED, /* send a range if its stripe is cached */
 	PEER_PULL,        /* cache the stripe that contains the range; `node` has it */
 	PEER_USAGE,       /* report what is cached of each dataset */
-	PEER_QUERY        /* answer `query` in one chunk */
+	PEER_QUERY,       /* answer `query` in one chunk */
+	PEER_BLOB_READ, /* send a range of a staged blob: `config` is the namespace, and `file` starts with the blob's id */
+	PEER_BLOB_COPY /* store a synced copy of such a blob, which the node named `key` has */
 };
+
+static inline bool peer_kind_is_for_blobs(unsigned kind)
+{
+	return kind == PEER_BLOB_READ || kind == PEER_BLOB_COPY;
+}
 
 enum peer_result {
 	PEER_OK = 0,

@@ -22,6 +22,8 @@
 #include "common/base/list.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "cache-node/fuse/writable/session.h"
+#include "cache-node/datasets/channel.h"
 
 #define MAX_READ    (1u << 20)
 #define UNSERVED_NS (10 * NS_PER_S) /* whoever asks there waits so long for another mount */
@@ -33,6 +35,9 @@ struct mount_point {
 	struct vfs_dataset vfs;
 	struct vfs_live *live;   /* NULL: the mount shows only snapshots */
 	struct session *session; /* NULL while it is being made */
+	struct volume *volume;   /* of a writable dataset, which has the next in place of `session` */
+	struct rw_session *rw_session;
+	bool writable;
 	uint8_t id[SHM_SESSION_BYTES];
 	char *target;
 	Larder__V1__Volume__Profile profile; /* as the publish that makes it wishes, and the next */
@@ -52,6 +57,7 @@ struct unserved {
 struct mounts {
 	struct mounts_config config;
 	struct datasets *datasets;
+	struct volumes *volumes;
 	_Atomic uint64_t stored; /* session_config.stored */
 	pthread_rwlock_t lock;   /* guards list and the marks of its members */
 	struct list list;
@@ -114,6 +120,19 @@ static void thread_ends(struct mounts *m)
 void mounts_attach(struct mounts *m, struct datasets *datasets)
 {
 	m->datasets = datasets;
+}
+
+void mounts_attach_volumes(struct mounts *m, struct volumes *volumes)
+{
+	m->volumes = volumes;
+}
+
+static void point_stats(const struct mount_point *p, struct session_stats *ret)
+{
+	if (p->volume)
+		rw_session_stats(p->rw_session, ret);
+	else
+		session_stats_get(p->session, ret);
 }
 
 /* ---- what a session asks of its dataset ---- */
@@ -201,6 +220,8 @@ static struct mount_point *point_free(struct mount_point *p)
 	if (!p)
 		return NULL;
 	(void)session_free(p->session);
+	(void)rw_session_free(p->rw_session);
+	(void)volume_unref(p->volume);
 	(void)vfs_live_free(p->live);
 	(void)node_dataset_unmount(p->dataset);
 	(void)mem_free(p->target);
@@ -280,7 +301,11 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 	};
 	if (h->features & SHM_LIVE)
 		c.view.live = p->live = vfs_live_new(c.view.fs, p->dataset);
-	int r = session_new(&c, &p->session, err);
+	p->writable = h->features & SHM_WRITABLE;
+	int r = h->features & SHM_VOLUME ? volumes_get(p->all->volumes, p->dataset, &p->volume, err)
+					 : session_new(&c, &p->session, err);
+	if (p->volume)
+		r = rw_session_new(&c, p->volume, &p->rw_session, err);
 	if (!r && atomic_load(&h->unbound))
 		bind_again(p, h);
 	return r;
@@ -488,6 +513,8 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	bool live = node_dataset_sync_mode(d, head->config) != SYNC_SNAPSHOT;
 	bool small = !live && wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
+	if (node_dataset_channel(d))
+		return SHM_VOLUME | (p->writable ? SHM_WRITABLE : 0u) | (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u);
 }
@@ -535,8 +562,11 @@ static int reserve(struct mounts *m, struct mount_point *p, uint64_t *ret_versio
 	} else if (there->busy || there->dataset != p->dataset) {
 		r = err_set(err, -EBUSY, "%s is mounted already, with %s", p->target,
 			    node_dataset_name(there->dataset));
+	} else if (there->volume && there->writable != p->writable) {
+		r = err_set(err, -EBUSY, "%s is mounted already, %s", p->target,
+			    there->writable ? "read-write" : "read-only");
 	} else {
-		session_stats_get(there->session, &stats);
+		point_stats(there, &stats);
 		*ret_version = stats.version;
 		r = 1;
 	}
@@ -559,6 +589,7 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 			       r == -ENOENT ? "it was deleted" : err_text(r));
 	p->profile = permit->profile;
 	p->gid = permit->gid;
+	p->writable = permit->writable;
 	r = reserve(m, p, &version, err);
 	if (r)
 		return r < 0 ? r : permit->allows(permit->ctx, node_dataset_name(d), version, err);
@@ -688,7 +719,7 @@ static void show(struct mounts *m, const struct node_dataset *d, const struct ca
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
 		struct err err = {0};
-		if (!p->served || p->dataset != d)
+		if (!p->served || p->dataset != d || p->volume)
 			continue;
 		int r = p->live ? 0 : node_dataset_need_listing(p->dataset, head->config, &err);
 		if (!r)
@@ -717,7 +748,7 @@ static void tell_all(struct mounts *m, const struct hash256 *object,
 	(void)pthread_rwlock_rdlock(&m->lock);
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
-		if (p->served)
+		if (p->served && !p->volume)
 			tell(p->session, object);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
@@ -746,8 +777,9 @@ void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session
 		struct session_stats stats;
 		if (p->busy)
 			continue;
-		session_stats_get(p->session, &stats);
-		stats.small_files_anew = !p->live && wants_small_files(p, stats.small_files_anew);
+		point_stats(p, &stats);
+		stats.small_files_anew =
+			!p->live && !p->volume && wants_small_files(p, stats.small_files_anew);
 		visit(ctx, &stats);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);

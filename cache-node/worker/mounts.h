@@ -14,6 +14,7 @@
 #include "cache-node/supervisor/supervisor.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "cache-node/write/volume.h"
 
 struct mounts;
 
@@ -33,6 +34,9 @@ struct mounts *mounts_free(struct mounts *m);
 /* Where datasets are found from here on. */
 void mounts_attach(struct mounts *m, struct datasets *datasets);
 
+/* Needed for mounts of writable datasets. */
+void mounts_attach_volumes(struct mounts *m, struct volumes *volumes);
+
 /* Serves again what a former worker served. One that cannot be served is logged and stays until a dataset is published there:
  * then it is tried again, or another mount takes its place. Who asks meanwhile waits, and gets ESTALE after some seconds. */
 void mounts_adopt(struct mounts *m, const struct kept_session *sessions, size_t count);
@@ -46,6 +50,7 @@ struct mounts_permit {
 	/* Of a session that is opened for it; AUTO, 0: as the dataset says. */
 	Larder__V1__Volume__Profile profile;
 	uint32_t gid;
+	bool writable; /* if the dataset is */
 };
 
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when

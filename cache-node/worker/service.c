@@ -225,6 +225,7 @@ static void admit_pod(void *ctx, struct rpc_call *call, const ProtobufCMessage *
 }
 
 struct session_at {
+	bool writable;
 	const char *target;
 	uint8_t id[MOUNTER_SESSION_BYTES];
 	bool found, is_slow;
@@ -238,7 +239,8 @@ static void look_for_session(void *ctx, const struct session_stats *stats)
 		return;
 	memcpy(at->id, stats->session, sizeof at->id);
 	at->found = true;
-	at->is_slow = !stats->small_files && !stats->passthrough;
+	at->writable = stats->writable;
+	at->is_slow = !stats->of_volume && !stats->small_files && !stats->passthrough;
 }
 
 static void run_publish(struct rpc_task *t)
@@ -266,7 +268,7 @@ static void run_publish(struct rpc_task *t)
 		r = node_dataset_open(d, &head.root, &m, &err);
 	if (!r)
 		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
-				   &(struct mounts_permit){admit, t, q->profile, q->gid}, &err);
+				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable}, &err);
 	span_end(span, r, &err);
 	if (r) {
 		rpc_finish(t->call, r, &err);
@@ -278,6 +280,7 @@ static void run_publish(struct rpc_task *t)
 	if (at.is_slow)
 		node_dataset_note_slow_publish(d);
 	reply.session = (ProtobufCBinaryData){at.found ? sizeof at.id : 0, at.id};
+	reply.writable = at.writable;
 	reply.version = head.version;
 	reply.files = stats.files;
 	reply.bytes = stats.bytes;

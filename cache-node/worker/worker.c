@@ -51,6 +51,7 @@ struct worker {
 	struct peers *peers;
 	struct mounts *mounts;
 	struct datasets *datasets;
+	struct volumes *volumes;
 	struct jobs *jobs;
 	struct member *_Atomic member;
 	struct service *service;
@@ -188,6 +189,29 @@ static int start_core(struct worker *w, struct err *err)
 	return r || !peers.address ? r : peers_new(&peers, &w->peers);
 }
 
+static bool has_staging(int dir_fd)
+{
+	return faccessat(dir_fd, "staging", F_OK, AT_EACCESS) == 0;
+}
+
+/* Written data is staged on the first disk that works, unless another place was in use before the disks changed. */
+static int start_volumes(struct worker *w)
+{
+	const struct node_config *n = w->start->config;
+	struct volumes_config c = {
+		.datasets = w->datasets, .peers = w->peers, .disk_fd = w->state_fd, .bytes_max = UINT64_MAX};
+
+	for (size_t i = n->disk_count; i-- > 0 && !has_staging(c.disk_fd);) {
+		if (w->start->tier_fds[i] < 0)
+			continue;
+		c.disk_fd = w->start->tier_fds[i];
+		c.bytes_max = n->disks[i].bytes_max;
+	}
+	int r = volumes_new(&c, &w->volumes);
+	mounts_attach_volumes(w->mounts, w->volumes);
+	return r;
+}
+
 static int start_datasets(struct worker *w, struct err *err)
 {
 	struct datasets_config c = {.catalog = w->catalog,
@@ -207,6 +231,8 @@ static int start_datasets(struct worker *w, struct err *err)
 				    .ctx = w};
 	int r = datasets_new(&c, &w->datasets, err);
 
+	if (!r)
+		r = start_volumes(w);
 	if (r)
 		return r;
 	mounts_attach(w->mounts, w->datasets);
@@ -217,6 +243,8 @@ static int start_datasets(struct worker *w, struct err *err)
 		(void)fd_close(w->start->sessions[i].memory_fd);
 	}
 	r = jobs_new(w->datasets, w->cache, w->state_fd, !w->start->died_ns, &w->jobs);
+	if (!r)
+		r = volumes_start(w->volumes);
 	if (r)
 		return r;
 	datasets_retain(w->datasets);

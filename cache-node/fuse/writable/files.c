@@ -1,0 +1,88 @@
+/*
+ * The operations on the content of files.
+ */
+#include <errno.h>
+#include <fcntl.h>
+
+#include "cache-node/fuse/writable/internal.h"
+
+int rw_create(struct rw_request *r)
+{
+	const struct fuse_create_in *in = r->arg;
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG | (in->mode & 07777), .uid = r->in.uid,
+			      .gid = r->in.gid};
+	const NsRequest q = {NS_REQUEST(CREATE), .inode = r->in.nodeid, .path = rw_next_name(r),
+			     .attributes = &attributes};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct volume_file *file = NULL;
+
+	int result = volume_create(r->session->volume, &r->slot->once, q, &reply, &file);
+	if (result) /* if another node was first, the kernel looks again and checks the permissions of that file */
+		return result == -EEXIST && !(in->flags & O_EXCL) ? -ESTALE : result;
+	rw_reply_entry(r, reply->inode);
+	return rw_handle_open(r, reply->inode->id, file, true, in->flags);
+}
+
+int rw_open(struct rw_request *r)
+{
+	const struct fuse_open_in *in = r->arg;
+	bool write = (in->flags & O_ACCMODE) != O_RDONLY || in->flags & O_TRUNC;
+	struct volume_file *file = NULL;
+
+	int result = write && !r->session->writable
+			     ? -EROFS
+			     : volume_open(r->session->volume, r->in.nodeid, write, &file);
+	if (result)
+		return result;
+	if (in->flags & O_TRUNC && (result = volume_truncate(file, &r->slot->once, 0, false)) != 0) {
+		volume_close(file, write);
+		return result;
+	}
+	if (write) /* it may have waited for another node's writer */
+		rw_invalidate(r->session, r->in.nodeid, false);
+	return rw_handle_open(r, r->in.nodeid, file, write, in->flags);
+}
+
+int rw_read(struct rw_request *r)
+{
+	const struct fuse_read_in *in = r->arg;
+	uint8_t *buffer = rw_reply_large(r);
+	uint32_t len = MIN(in->size, VOLUME_IO_MAX);
+
+	int result = buffer ? volume_read(r->open->file, in->fh, in->offset, buffer, &len) : -ENOMEM;
+	r->reply_len = len;
+	r->session->reads++;
+	return result;
+}
+
+/* The kernel appends at the size that it knows, which another mount may have changed. */
+int rw_write(struct rw_request *r)
+{
+	const struct fuse_write_in *in = r->arg;
+	uint64_t offset =
+		in->flags & O_APPEND && !(in->write_flags & FUSE_WRITE_CACHE) ? VOLUME_APPEND : in->offset;
+
+	if (in->size > r->rest_len || in->size > VOLUME_IO_MAX)
+		return -EINVAL;
+	int result = volume_write(r->open->file, &r->slot->once, &offset, r->rest, in->size);
+	r->drop_pages = offset != in->offset && offset != VOLUME_APPEND &&
+			!(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT);
+	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
+	return result;
+}
+
+int rw_fallocate(struct rw_request *r)
+{
+	const struct fuse_fallocate_in *in = r->arg;
+
+	return in->mode ? -EOPNOTSUPP
+			: volume_truncate(r->open->file, &r->slot->once, in->offset + in->length, true);
+}
+
+int rw_sync(struct rw_request *r)
+{
+	bool wanted = r->in.opcode == FUSE_FSYNC ? r->session->writable
+						 : rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE;
+
+	return wanted ? volume_sync(r->open->file) : 0;
+}

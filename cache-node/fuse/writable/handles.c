@@ -1,0 +1,162 @@
+/*
+ * Open files and directories, and how the kernel may cache each.
+ *
+ * A write-only open bypasses the page cache, which saves a copy. Cached and direct opens of one inode are never mixed, because a
+ * page that is read during a direct write would stay stale. No open uses passthrough, so no writer can reach a cache file.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <pthread.h>
+
+#include "cache-node/fuse/writable/internal.h"
+
+static struct rw_inode *inode_of(struct rw_session *s, uint64_t id)
+{
+	return &s->inodes[id % RW_INODE_BUCKETS];
+}
+
+static uint64_t fh_of(const struct rw_session *s, uint32_t index)
+{
+	return s->memory->handles[index].unique * RW_HANDLES + index;
+}
+
+static void count_handle(struct rw_session *s, const struct rw_handle *h, int delta)
+{
+	s->open_count += (uint32_t)delta;
+	if (!(h->flags & (RW_HANDLE_DIRECT | RW_HANDLE_DIRECTORY)))
+		inode_of(s, h->inode)->cached_opens += (uint32_t)delta;
+	else if (h->flags & RW_HANDLE_WRITE)
+		inode_of(s, h->inode)->direct_writers += (uint32_t)delta;
+}
+
+static uint32_t handles_used(const struct rw_session *s)
+{
+	return MIN(s->memory->handles_high, RW_HANDLES);
+}
+
+int rw_handles_adopt(struct rw_session *s)
+{
+	for (uint32_t i = 0; i < handles_used(s); i++) {
+		const struct rw_handle *h = &s->memory->handles[i];
+		if (!h->unique)
+			continue;
+		if (!(h->flags & RW_HANDLE_DIRECTORY) &&
+		    !(s->opens[i].file = volume_adopt(s->volume, h->inode, h->flags & RW_HANDLE_WRITE)))
+			return -ENOMEM;
+		s->opens[i].refs = 1;
+		count_handle(s, h, 1);
+	}
+	return 0;
+}
+
+void rw_handles_close(struct rw_session *s)
+{
+	for (uint32_t i = 0; i < handles_used(s); i++)
+		if (s->opens[i].refs)
+			rw_handle_put(s, &s->opens[i]);
+}
+
+struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh)
+{
+	uint32_t index = fh % RW_HANDLES;
+	struct rw_open *o = &s->opens[index];
+	const struct rw_handle *h = rw_handle_of(s, o);
+
+	LOCK_GUARD(&s->lock);
+	if (!o->refs || !h->unique || fh_of(s, index) != fh)
+		return NULL;
+	if (o->knows_version) { /* the open has returned, so the kernel has dropped older pages */
+		inode_of(s, h->inode)->id = h->inode;
+		inode_of(s, h->inode)->version = o->version;
+		o->knows_version = false;
+	}
+	o->refs++;
+	return o;
+}
+
+void rw_handle_put(struct rw_session *s, struct rw_open *o)
+{
+	(void)pthread_mutex_lock(&s->lock);
+	bool last = --o->refs == 0, write = rw_handle_of(s, o)->flags & RW_HANDLE_WRITE;
+	struct volume_file *file = o->file;
+	struct rw_listing *listing = o->listing;
+	if (last) {
+		count_handle(s, rw_handle_of(s, o), -1);
+		s->first_free = MIN(s->first_free, (uint32_t)(o - s->opens));
+	}
+	(void)pthread_mutex_unlock(&s->lock);
+	if (last && file)
+		volume_close(file, write);
+	if (last)
+		(void)rw_listing_free(listing);
+}
+
+/* The file is closed after the reply, when the request drops its own reference. */
+int rw_release(struct rw_request *r)
+{
+	rw_handle_of(r->session, r->open)->unique = 0;
+	rw_handle_put(r->session, r->open);
+	return 0;
+}
+
+static bool wants_direct_io(struct rw_session *s, uint64_t inode, uint32_t open_flags)
+{
+	const struct fuse_init_in *kernel = &s->shm.h->offered;
+	const struct rw_inode *n = inode_of(s, inode);
+
+	if (!(kernel->flags & FUSE_INIT_EXT) || !(kernel->flags2 & FUSE_INIT2_DIRECT_IO_ALLOW_MMAP))
+		return false;
+	return n->direct_writers || ((open_flags & O_ACCMODE) == O_WRONLY && !n->cached_opens);
+}
+
+static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
+		      uint32_t open_flags)
+{
+	struct rw_session *s = r->session;
+	uint64_t version = file ? volume_file_version(file) : 0;
+
+	LOCK_GUARD(&s->lock);
+	while (s->first_free < RW_HANDLES && s->opens[s->first_free].refs)
+		s->first_free++;
+	uint32_t index = s->first_free;
+	if (index == RW_HANDLES)
+		return -ENFILE;
+	bool direct = file && wants_direct_io(s, inode, open_flags);
+	bool unchanged = file && inode_of(s, inode)->id == inode && inode_of(s, inode)->version == version;
+	struct rw_handle *h = &s->memory->handles[index];
+	s->opens[index] = (struct rw_open){
+		.refs = 1, .file = file, .version = version, .knows_version = file && !write};
+	if (write) /* its pages may hold writes that are never committed */
+		inode_of(s, inode)->id = 0;
+	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);
+	h->inode = inode;
+	h->flags = (file ? 0u : RW_HANDLE_DIRECTORY) | (write ? RW_HANDLE_WRITE : 0u) |
+		   (direct ? RW_HANDLE_DIRECT : 0u);
+	h->unique = r->in.unique;
+	count_handle(s, h, 1);
+	s->opened += file != NULL;
+	const struct fuse_open_reply out = {.fh = fh_of(s, index),
+					    .open_flags = (direct ? FOPEN_DIRECT_IO : 0u) |
+							  (unchanged ? FOPEN_KEEP_CACHE : 0u) |
+							  (write ? 0u : FOPEN_NOFLUSH)};
+	rw_reply_add(r, &out, sizeof out);
+	return 0;
+}
+
+int rw_handle_open(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
+		   uint32_t open_flags)
+{
+	struct rw_session *s = r->session;
+
+	for (uint32_t i = 0; r->slot->once.repeated && i < handles_used(s); i++) {
+		if (s->memory->handles[i].unique !=
+		    r->in.unique) /* else a former worker made it, and the kernel never heard of it */
+			continue;
+		s->memory->handles[i].unique = 0;
+		rw_handle_put(s, &s->opens[i]);
+	}
+	int result = add_handle(r, inode, file, write, open_flags);
+	if (result && file)
+		volume_close(file, write);
+	return result;
+}

@@ -1,0 +1,111 @@
+/*
+ * internal - what the parts of a writable session share.
+ */
+#ifndef CACHE_NODE_FUSE_WRITABLE_INTERNAL_H
+#define CACHE_NODE_FUSE_WRITABLE_INTERNAL_H
+
+#include <errno.h>
+#include <pthread.h>
+
+#include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/writable/memory.h"
+#include "cache-node/fuse/writable/session.h"
+#include "common/base/lock.h"
+#include "common/fuse_kernel.h"
+
+#define RW_INODE_BUCKETS 65521u
+#define RW_SPARE_REPLIES 8u
+
+/* What this worker keeps for a struct rw_handle. */
+struct rw_open {
+	uint32_t refs; /* the kernel's, and those of requests */
+	struct volume_file *file;
+	struct rw_listing *_Atomic listing;
+	uint64_t version; /* of the file when it was opened */
+	bool knows_version;
+};
+
+struct rw_thread {
+	struct rw_session *session;
+	pthread_t id;
+	bool started;
+};
+
+struct rw_session {
+	int dev_fd;
+	struct shm shm;
+	struct rw_memory *memory;
+	struct session_view view;
+	struct vfs_tree
+		*pinned; /* the dataset's empty version; holding it keeps the dataset from being deleted */
+	uint64_t version;
+	struct volume *volume;
+	bool writable;
+	uint32_t recovered;
+	_Atomic uint64_t requests, reads, opened, errors;
+
+	pthread_mutex_t lock; /* guards the rest */
+	pthread_cond_t turn;
+	bool ended;
+	unsigned reading, sleeping;             /* threads */
+	uint32_t busy_buffers, faulted_buffers; /* bits */
+	struct rw_thread threads[RW_SLOTS];
+	uint8_t *spare_replies[RW_SPARE_REPLIES];
+	unsigned spare_count;
+	uint32_t open_count, first_free;
+	struct rw_open opens[RW_HANDLES];
+	/* By inode id. A collision only costs cached pages. */
+	struct rw_inode {
+		uint64_t id, version; /* the kernel has no older pages of that inode */
+		uint32_t cached_opens, direct_writers;
+	} inodes[RW_INODE_BUCKETS];
+};
+
+struct rw_request {
+	struct rw_session *session;
+	struct rw_slot *slot;
+	struct fuse_in_header in;
+	const void *arg;     /* the fixed part */
+	const uint8_t *rest; /* what follows it */
+	size_t rest_len;
+	struct rw_open *open; /* of its file handle; a reference */
+	size_t reply_len;
+	uint8_t *large_reply; /* instead of the slot's */
+	bool drop_pages;      /* after the reply */
+};
+
+/* Each returns 0, or the -errno to answer with. */
+typedef int rw_op(struct rw_request *r);
+rw_op rw_lookup, rw_getattr, rw_setattr, rw_readlink, rw_symlink, rw_mknod, rw_mkdir, rw_remove, rw_rename,
+	rw_statfs, rw_create, rw_open, rw_read, rw_write, rw_sync, rw_fallocate, rw_release, rw_opendir,
+	rw_readdir;
+
+/* request.c */
+void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request);
+void rw_send_stored(struct rw_session *s, const struct rw_slot *slot);
+void rw_reply_add(struct rw_request *r, const void *bytes, size_t len);
+uint8_t *rw_reply_large(struct rw_request *r); /* VOLUME_IO_MAX bytes, or NULL */
+char *rw_next_name(struct rw_request *r);
+void rw_invalidate(struct rw_session *s, uint64_t inode, bool pages);
+
+/* names.c */
+void rw_reply_entry(struct rw_request *r, const NsInode *n);
+
+/* handles.c */
+MUST_CHECK int rw_handles_adopt(struct rw_session *s);
+void rw_handles_close(struct rw_session *s);
+/* Makes a handle and adds it to the reply. Takes @file, which is NULL for a directory, also on failure. */
+MUST_CHECK int rw_handle_open(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
+			      uint32_t open_flags);
+struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh); /* NULL if there is none */
+void rw_handle_put(struct rw_session *s, struct rw_open *o);
+
+static inline struct rw_handle *rw_handle_of(struct rw_session *s, const struct rw_open *o)
+{
+	return &s->memory->handles[o - s->opens];
+}
+
+/* directories.c */
+struct rw_listing *rw_listing_free(struct rw_listing *l);
+
+#endif

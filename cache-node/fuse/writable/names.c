@@ -1,0 +1,209 @@
+/*
+ * The operations on names and attributes. The kernel caches no name, so every path is resolved by the masters.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/fuse/writable/internal.h"
+#include "common/base/clock.h"
+
+#define ATTRIBUTE_SECONDS 1
+#define BLOCK_BYTES       4096u
+#define FILES_MAX         UINT64_C(2000000) /* about what NAMESPACE_BYTES_MAX holds */
+
+static void split_time(int64_t ns, uint64_t *ret_seconds, uint32_t *ret_ns)
+{
+	*ret_seconds = (uint64_t)(ns / NS_PER_S - (ns % NS_PER_S < 0));
+	*ret_ns = (uint32_t)((ns % NS_PER_S + NS_PER_S) % NS_PER_S);
+}
+
+static int64_t join_time(uint64_t seconds, uint32_t ns)
+{
+	const int64_t limit = INT64_MAX / NS_PER_S - 5;
+
+	return MAX(MIN((int64_t)seconds, limit), -limit) * NS_PER_S + ns;
+}
+
+static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
+{
+	const struct vfs_attr imported = {.type = S_ISDIR(n->mode)   ? VFS_DIR
+						  : S_ISLNK(n->mode) ? VFS_SYMLINK
+								     : VFS_FILE,
+					  .mode = n->mode & 0777};
+	struct fuse_attr a = {
+		.ino = n->id,
+		.size = S_ISDIR(n->mode) ? BLOCK_BYTES : n->size,
+		.blocks = (n->size + 511) / 512,
+		.mode = n->defaults & NS_ATTR(MODE) ? vfs_mode(&imported, s->view.mode) : n->mode,
+		.uid = n->defaults & NS_ATTR(UID) ? s->view.uid : n->uid,
+		.gid = n->defaults & NS_ATTR(GID) ? s->view.gid : n->gid,
+		.nlink = n->parent != 0,
+		.rdev = n->device,
+		.blksize = 128u << 10,
+	};
+
+	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */
+		a.nlink = n->implicit || n->id == NS_ROOT ? 1 : 2 + (uint32_t)n->subdirectories;
+	split_time(n->atime, &a.atime, &a.atimensec);
+	split_time(n->mtime, &a.mtime, &a.mtimensec);
+	split_time(n->ctime, &a.ctime, &a.ctimensec);
+	return a;
+}
+
+void rw_reply_entry(struct rw_request *r, const NsInode *n)
+{
+	const struct fuse_entry_out out = {
+		.nodeid = n->id, .attr_valid = ATTRIBUTE_SECONDS, .attr = attr_of(r->session, n)};
+
+	rw_reply_add(r, &out, sizeof out);
+}
+
+int rw_lookup(struct rw_request *r)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = volume_lookup(r->session->volume, r->in.nodeid, rw_next_name(r), &reply);
+	if (!result)
+		rw_reply_entry(r, reply->inode);
+	return result;
+}
+
+int rw_getattr(struct rw_request *r)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = volume_lookup(r->session->volume, r->in.nodeid, "", &reply);
+	if (result)
+		return result;
+	const struct fuse_attr_out out = {.attr_valid = ATTRIBUTE_SECONDS,
+					  .attr = attr_of(r->session, reply->inode)};
+	rw_reply_add(r, &out, sizeof out);
+	return 0;
+}
+
+int rw_readlink(struct rw_request *r)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result =
+		rw_reply_large(r) ? volume_lookup(r->session->volume, r->in.nodeid, "", &reply) : -ENOMEM;
+	if (result)
+		return result;
+	r->reply_len = strnlen(reply->inode->target, NS_PATH_MAX);
+	memcpy(r->large_reply, reply->inode->target, r->reply_len);
+	return 0;
+}
+
+static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
+{
+	struct volume_file *file = NULL;
+
+	int result = volume_open(r->session->volume, r->in.nodeid, true, &file);
+	if (result)
+		return result;
+	result = volume_truncate(file, &r->slot->once, in->size, false);
+	if (!result && !(in->valid & FATTR_FH)) /* no close will follow */
+		result = volume_sync(file);
+	volume_close(file, true);
+	return result;
+}
+
+int rw_setattr(struct rw_request *r)
+{
+	const struct fuse_setattr_in *in = r->arg;
+	int64_t now_ns = clock_wall_ns();
+	NsInode wanted = {NS_INIT(inode),
+			  .mode = in->mode,
+			  .uid = in->uid,
+			  .gid = in->gid,
+			  .atime = in->valid & FATTR_ATIME_NOW ? now_ns : join_time(in->atime, in->atimensec),
+			  .mtime =
+				  in->valid & FATTR_MTIME_NOW ? now_ns : join_time(in->mtime, in->mtimensec)};
+	bool resizes = in->valid & FATTR_SIZE;
+	uint32_t mask =
+		(in->valid & FATTR_MODE ? NS_ATTR(MODE) : 0) | (in->valid & FATTR_UID ? NS_ATTR(UID) : 0) |
+		(in->valid & FATTR_GID ? NS_ATTR(GID) : 0) | (in->valid & FATTR_ATIME ? NS_ATTR(ATIME) : 0) |
+		(in->valid & FATTR_MTIME && !resizes ? NS_ATTR(MTIME) : 0);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = resizes ? set_size(r, in) : 0;
+	if (!result && (mask || !resizes))
+		result = volume_change(r->session->volume, &r->slot->once,
+				       (NsRequest){NS_REQUEST(SETATTR), .inode = r->in.nodeid,
+						   .attributes = &wanted, .mask = mask},
+				       &reply);
+	return result ? result : rw_getattr(r);
+}
+
+static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
+{
+	char *name = rw_next_name(r);
+	NsInode attributes = {NS_INIT(inode),   .mode = mode,
+			      .device = device, .uid = r->in.uid,
+			      .gid = r->in.gid, .target = S_ISLNK(mode) ? rw_next_name(r) : NULL};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = volume_change(r->session->volume, &r->slot->once,
+				   (NsRequest){NS_REQUEST(CREATE), .inode = r->in.nodeid, .path = name,
+					       .attributes = &attributes},
+				   &reply);
+	if (!result)
+		rw_reply_entry(r, reply->inode);
+	return result;
+}
+
+int rw_symlink(struct rw_request *r)
+{
+	return make_node(r, S_IFLNK | 0777, 0);
+}
+
+int rw_mknod(struct rw_request *r)
+{
+	const struct fuse_mknod_in *in = r->arg;
+
+	return make_node(r, in->mode, in->rdev);
+}
+
+int rw_mkdir(struct rw_request *r)
+{
+	return make_node(r, S_IFDIR | (((const struct fuse_mkdir_in *)r->arg)->mode & 07777), 0);
+}
+
+int rw_remove(struct rw_request *r)
+{
+	const NsRequest q = {NS_REQUEST(REMOVE), .inode = r->in.nodeid, .path = rw_next_name(r),
+			     .directory = r->in.opcode == FUSE_RMDIR};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_change(r->session->volume, &r->slot->once, q, &reply);
+}
+
+int rw_rename(struct rw_request *r)
+{
+	uint32_t flags = r->in.opcode == FUSE_RENAME2 ? ((const struct fuse_rename2_in *)r->arg)->flags : 0;
+	NsRequest q = {NS_REQUEST(RENAME), .inode = r->in.nodeid, .path = rw_next_name(r),
+		       .exclusive = flags == RENAME_NOREPLACE,
+		       .to_inode = ((const struct fuse_rename_in *)r->arg)->newdir};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	q.to_path = rw_next_name(r);
+	return flags && !q.exclusive ? -EINVAL : volume_change(r->session->volume, &r->slot->once, q, &reply);
+}
+
+int rw_statfs(struct rw_request *r)
+{
+	uint64_t used, available, files;
+
+	volume_space(r->session->volume, &used, &available, &files);
+	const struct fuse_statfs_out out = {{.bsize = BLOCK_BYTES,
+					     .frsize = BLOCK_BYTES,
+					     .namelen = NS_NAME_MAX,
+					     .blocks = (used + available) / BLOCK_BYTES,
+					     .bfree = available / BLOCK_BYTES,
+					     .bavail = available / BLOCK_BYTES,
+					     .files = MAX(files, FILES_MAX),
+					     .ffree = FILES_MAX - MIN(files, FILES_MAX)}};
+	rw_reply_add(r, &out, sizeof out);
+	return 0;
+}

@@ -1,0 +1,161 @@
+/*
+ * Decodes a request, runs its operation and sends the reply.
+ */
+#include <errno.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "cache-node/fuse/writable/internal.h"
+#include "common/base/mem.h"
+
+enum {
+	WRITES = 1,
+	HAS_FILE = 2,
+	HAS_DIRECTORY = 4
+}; /* the last two: the fixed part starts with such a handle */
+
+static int no_hard_links(struct rw_request *r)
+{
+	(void)r;
+	return -EPERM;
+}
+
+/* What is missing gets ENOSYS, on which the kernel falls back or tells the caller. */
+static const struct operation {
+	rw_op *run;
+	size_t arg_bytes;
+	unsigned flags;
+} operations[] = {
+	[FUSE_LOOKUP] = {rw_lookup, 0, 0},
+	[FUSE_GETATTR] = {rw_getattr, 0, 0},
+	[FUSE_SETATTR] = {rw_setattr, sizeof(struct fuse_setattr_in), WRITES},
+	[FUSE_READLINK] = {rw_readlink, 0, 0},
+	[FUSE_SYMLINK] = {rw_symlink, 0, WRITES},
+	[FUSE_MKNOD] = {rw_mknod, sizeof(struct fuse_mknod_in), WRITES},
+	[FUSE_MKDIR] = {rw_mkdir, sizeof(struct fuse_mkdir_in), WRITES},
+	[FUSE_UNLINK] = {rw_remove, 0, WRITES},
+	[FUSE_RMDIR] = {rw_remove, 0, WRITES},
+	[FUSE_RENAME] = {rw_rename, sizeof(struct fuse_rename_in), WRITES},
+	[FUSE_RENAME2] = {rw_rename, sizeof(struct fuse_rename2_in), WRITES},
+	[FUSE_LINK] = {no_hard_links, 0, WRITES},
+	[FUSE_STATFS] = {rw_statfs, 0, 0},
+	[FUSE_CREATE] = {rw_create, sizeof(struct fuse_create_in), WRITES},
+	[FUSE_OPEN] = {rw_open, sizeof(struct fuse_open_in), 0},
+	[FUSE_READ] = {rw_read, sizeof(struct fuse_read_in), HAS_FILE},
+	[FUSE_WRITE] = {rw_write, sizeof(struct fuse_write_in), HAS_FILE | WRITES},
+	[FUSE_FALLOCATE] = {rw_fallocate, sizeof(struct fuse_fallocate_in), HAS_FILE | WRITES},
+	[FUSE_FLUSH] = {rw_sync, sizeof(struct fuse_flush_in), HAS_FILE},
+	[FUSE_FSYNC] = {rw_sync, sizeof(struct fuse_fsync_in), HAS_FILE},
+	[FUSE_RELEASE] = {rw_release, sizeof(struct fuse_release_in), HAS_FILE},
+	[FUSE_OPENDIR] = {rw_opendir, 0, 0},
+	[FUSE_READDIR] = {rw_readdir, sizeof(struct fuse_read_in), HAS_DIRECTORY},
+	[FUSE_RELEASEDIR] = {rw_release, sizeof(struct fuse_release_in), HAS_DIRECTORY},
+};
+
+char *rw_next_name(struct rw_request *r)
+{
+	const char *name = (const char *)r->rest;
+	size_t len = strnlen(name, r->rest_len);
+
+	if (len == r->rest_len)
+		return ns_text("/"); /* which the namespace refuses */
+	r->rest += len + 1;
+	r->rest_len -= len + 1;
+	return ns_text(name);
+}
+
+void rw_reply_add(struct rw_request *r, const void *bytes, size_t len)
+{
+	size_t at = sizeof(struct fuse_out_header) + r->reply_len;
+
+	CHECK(len <= sizeof r->slot->reply - at);
+	memcpy(r->slot->reply + at, bytes, len);
+	r->reply_len += len;
+}
+
+uint8_t *rw_reply_large(struct rw_request *r)
+{
+	struct rw_session *s = r->session;
+
+	LOCK_GUARD(&s->lock);
+	r->large_reply = s->spare_count ? s->spare_replies[--s->spare_count] : mem_alloc(VOLUME_IO_MAX);
+	return r->large_reply;
+}
+
+/* The kernel rejects a second reply, and one to a caller that is gone. */
+void rw_send_stored(struct rw_session *s, const struct rw_slot *slot)
+{
+	const struct fuse_out_header *out = (const void *)slot->reply;
+
+	(void)!write(s->dev_fd, out, MIN(out->len, sizeof slot->reply));
+}
+
+void rw_invalidate(struct rw_session *s, uint64_t inode, bool pages)
+{
+	const struct {
+		struct fuse_out_header header;
+		struct fuse_notify_inval_inode_out body;
+	} message = {{.len = sizeof message, .error = FUSE_NOTIFY_INVAL_INODE},
+		     {.ino = inode, .off = pages ? 0 : -1}};
+
+	(void)!write(s->dev_fd, &message, sizeof message);
+}
+
+static void send_reply(struct rw_request *r, int result)
+{
+	struct rw_session *s = r->session;
+	size_t len = result ? 0 : r->reply_len;
+	struct fuse_out_header out = {.len = (uint32_t)(sizeof out + len),
+				      .error = result ? -err_to_errno(result) : 0,
+				      .unique = r->in.unique};
+
+	s->errors += out.error == -EIO;
+	if (!r->large_reply) {
+		memcpy(r->slot->reply, &out, sizeof out);
+		r->slot->state = RW_ANSWERED;
+		rw_send_stored(s, r->slot);
+		return;
+	}
+	(void)!writev(s->dev_fd, (struct iovec[]){{&out, sizeof out}, {r->large_reply, len}}, 2);
+	LOCK_GUARD(&s->lock);
+	if (s->spare_count < RW_SPARE_REPLIES)
+		s->spare_replies[s->spare_count++] = r->large_reply;
+	else
+		(void)mem_free(r->large_reply);
+}
+
+static int run(struct rw_request *r)
+{
+	const struct operation *op = &operations[r->in.opcode < LENGTH(operations) ? r->in.opcode : 0];
+
+	if (!op->run)
+		return -ENOSYS;
+	if (r->in.len - sizeof r->in < op->arg_bytes)
+		return -EINVAL;
+	if (op->flags & WRITES && !r->session->writable) /* also after "mount -o remount,rw" */
+		return -EROFS;
+	r->rest = (const uint8_t *)r->arg + op->arg_bytes;
+	r->rest_len = r->in.len - sizeof r->in - op->arg_bytes;
+	if (op->flags & (HAS_FILE | HAS_DIRECTORY)) {
+		r->open = rw_handle_get(r->session, *(const uint64_t *)r->arg);
+		if (!r->open || !r->open->file != !(op->flags & HAS_FILE))
+			return -EBADF;
+	}
+	return op->run(r);
+}
+
+void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request)
+{
+	struct rw_request r = {.session = s, .slot = slot, .arg = request + sizeof r.in};
+
+	memcpy(&r.in, request, sizeof r.in);
+	s->requests++;
+	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
+		return;
+	send_reply(&r, run(&r));
+	if (r.drop_pages)
+		rw_invalidate(s, r.in.nodeid, true);
+	if (r.open)
+		rw_handle_put(s, r.open);
+}

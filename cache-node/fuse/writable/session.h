@@ -1,0 +1,21 @@
+/*
+ * session - a FUSE mount of a writable dataset. Node ids are the namespace's inode ids, so it needs no table of them.
+ *
+ * Threads: each request blocks one thread; they are started as needed.
+ */
+#ifndef CACHE_NODE_FUSE_WRITABLE_SESSION_H
+#define CACHE_NODE_FUSE_WRITABLE_SESSION_H
+
+#include "cache-node/fuse/session.h"
+#include "cache-node/write/volume.h"
+
+struct rw_session;
+
+/* As session_new(), session_free() and session_stats_get(). @volume must outlive the session. */
+MUST_CHECK int rw_session_new(const struct session_config *config, struct volume *volume,
+			      struct rw_session **ret, struct err *err);
+struct rw_session *rw_session_free(struct rw_session *s);
+DEFINE_CLEANUP(struct rw_session *, rw_session_free)
+void rw_session_stats(struct rw_session *s, struct session_stats *ret);
+
+#endif

@@ -1,0 +1,199 @@
+/*
+ * Requests to the namespace, and the waits that are built on them.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "cache-node/write/internal.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/dataset/stores.h"
+#include "cache-node/datasets/channel.h"
+
+#define OBJECT_KEY_MAX    ((size_t)1024)
+#define IMPORT_ROUNDS_MAX 4096u
+
+uint64_t random_id(void)
+{
+	uint64_t id = 0;
+
+	while (getrandom(&id, sizeof id, 0) != sizeof id || !id)
+		;
+	return id;
+}
+
+int volume_fail(struct volume *v, const char *message, const char *cause)
+{
+	uint32_t more;
+
+	LOCK_GUARD(&v->lock);
+	if (!v->stopping && log_is_due(&v->warnings, clock_mono_ns(), &more))
+		log_write(LOG_WARN, message, LOG_STR("dataset", node_dataset_name(v->dataset)),
+			  LOG_STR("error", cause), LOG_INT("more", more), NULL);
+	return -EIO;
+}
+
+bool volume_pause(struct volume *v, int64_t deadline_ns)
+{
+	if (v->stopping || clock_mono_ns() >= deadline_ns)
+		return false;
+	(void)usleep(20000);
+	return true;
+}
+
+const char *volume_node(const struct volume *v)
+{
+	return datasets_node_name(v->all->config.datasets);
+}
+
+static uint32_t path_max_of(const struct dataset *spec)
+{
+	if (!spec->source_count)
+		return 0;
+	const struct dataset_source *s = &spec->sources[0];
+	const char *prefix = s->kind == SOURCE_S3 ? s->s3.prefix : s->setting[SOURCE_PREFIX];
+	if (!dataset_store_of(s->kind)->flat)
+		return NS_PATH_MAX;
+	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
+}
+
+static struct volume_client take_client(struct volume *v)
+{
+	LOCK_GUARD(&v->lock);
+	struct volume_client c =
+		v->client_count ? v->clients[--v->client_count] : (struct volume_client){.id = random_id()};
+	c.sequence++;
+	return c;
+}
+
+static void return_client(struct volume *v, struct volume_client c)
+{
+	LOCK_GUARD(&v->lock);
+	if (v->client_count < CLIENTS_MAX)
+		v->clients[v->client_count++] = c;
+}
+
+static void note_reply(struct volume *v, const NsReply *reply)
+{
+	v->staged_bytes = reply->totals->staged_bytes;
+	v->total_bytes = reply->totals->bytes;
+	v->total_files = reply->totals->files;
+	if (!reply->due_ns)
+		return;
+	int64_t at_ns = clock_mono_ns() + (reply->due_ns - reply->now_ns);
+	LOCK_GUARD(&v->lock);
+	if (at_ns < v->claim_at_ns) {
+		v->claim_at_ns = at_ns;
+		(void)pthread_cond_signal(&v->wake);
+	}
+}
+
+int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	const struct dataset *spec = volume_spec(v);
+	bool pooled = !once && ns_is_mutation(&q);
+	struct volume_client client = {0};
+	struct err err = {0};
+
+	*ret = NULL;
+	for (int64_t deadline_ns = clock_mono_ns() + PATIENCE_NS; !volume_node(v);)
+		if (!volume_pause(v, deadline_ns))
+			return volume_fail(v, "a metadata request failed",
+					   "this node has no certificate yet");
+	if (once || pooled)
+		client = once ? (struct volume_client){once->client, once->sequence} : take_client(v);
+	q.client = client.id;
+	q.client_sequence = client.sequence;
+	q.node = ns_text(volume_node(v));
+	q.path_max = path_max_of(spec);
+	q.write_back = spec->write.mode != WRITE_THROUGH;
+	int r = ns_call(v->channel, &q, PATIENCE_NS / NS_PER_MS, ret, &err);
+	if (pooled)
+		return_client(v, client);
+	if (!*ret) {
+		(void)volume_fail(v, "a metadata request failed", err_words(&err, r));
+		return -EIO;
+	}
+	note_reply(v, *ret);
+	if (ns_is_mutation(&q))
+		volume_poll_soon(v, NS_PER_S);
+	return r;
+}
+
+int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	uint64_t refreshed = 0;
+
+	for (unsigned round = 0; round < IMPORT_ROUNDS_MAX; round++) {
+		int r = volume_send(v, once, q, ret);
+		const NsReply *reply = *ret;
+		if (!reply || !reply->n_imports ||
+		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
+			return r;
+		refreshed = reply->imports[0];
+		for (size_t i = 0; i < reply->n_imports; i++) {
+			int failure = volume_import(v, reply->imports[i], r == -EAGAIN);
+			if (failure)
+				return r == -EAGAIN ? failure : r;
+		}
+		*ret = ns_reply_free(*ret);
+	}
+	return -EIO;
+}
+
+/* Waits a little for an upload of this node to end after *@seen, and says whether one did. */
+static bool await_any_upload(struct volume *v, uint64_t *seen, int64_t ns)
+{
+	uint64_t before = *seen;
+
+	LOCK_GUARD(&v->lock);
+	if (v->uploads_ended == before && ns)
+		clock_cond_wait_until(&v->changed, &v->lock, clock_mono_ns() + ns);
+	*seen = v->uploads_ended;
+	return *seen != before;
+}
+
+int volume_await_upload(struct volume *v, NsRequest q)
+{
+	int64_t active_ns = clock_mono_ns();
+	uint64_t seen = 0, progress = v->all->space.progress;
+
+	(void)await_any_upload(v, &seen, 0);
+	while (!v->stopping && clock_mono_ns() - active_ns < PATIENCE_NS + NS_LEASE_NS / 2) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		int r = volume_send(v, NULL, q, &reply);
+		if (r || !reply->pending)
+			return r;
+		bool moves =
+			await_any_upload(v, &seen, 100 * NS_PER_MS) || progress != v->all->space.progress;
+		if (reply->count || (moves && !reply->totals->failing))
+			active_ns = clock_mono_ns();
+		progress = v->all->space.progress;
+	}
+	return volume_fail(v, "a write-through timed out",
+			   "it waits for another upload that makes no progress");
+}
+
+bool volume_wait_for_space(struct volume *v, struct space_wait *w)
+{
+	uint64_t progress = v->all->space.progress;
+	int64_t now_ns = clock_mono_ns();
+
+	if (!w->since_ns || (progress != w->progress && now_ns - w->since_ns > NS_PER_S)) {
+		NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true};
+		if (!w->began_ns)
+			w->began_ns = now_ns;
+		if (ns_flush(v->channel, &q, PATIENCE_NS / NS_PER_MS, &w->uploads, NULL) != 0)
+			return false;
+		w->since_ns = now_ns;
+		w->progress = progress;
+		v->collect.wanted = true;
+		v->collect.earliest_ns = 0;
+		volume_poll_soon(v, 0);
+	}
+	return volume_pause(v, MIN(w->since_ns + (w->uploads ? PATIENCE_NS : 3 * NS_PER_S),
+				   w->began_ns + 20 * PATIENCE_NS));
+}

@@ -1,0 +1,138 @@
+/*
+ * Clean-up: blobs that no file refers to, and what dead workers left behind in the namespace and the store.
+ */
+#include <errno.h>
+
+#include "cache-node/write/file.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+
+#define BATCH_MAX           256u
+#define STORE_TIDY_NS       (6 * 3600 * NS_PER_S)
+#define ABANDONED_UPLOAD_NS (7 * 24 * 3600 * NS_PER_S)
+
+struct collection {
+	struct volume *volume;
+	NsBlob blobs[BATCH_MAX], *batch[BATCH_MAX];
+	size_t count;
+};
+
+/* A blob that the namespace does not know, and whose lease has moved past it, can never be referred to again. */
+static int collect_batch(struct collection *c)
+{
+	CLEANUP(ns_reply_free) NsReply *used = NULL;
+
+	int r = c->volume->stopping
+			? -ECANCELED
+			: volume_send(c->volume, NULL,
+				      (NsRequest){NS_REQUEST(LOCATE), .blobs = c->batch, .n_blobs = c->count},
+				      &used);
+	for (size_t i = 0, k = 0; !r && i < c->count; i++) {
+		const struct blob_id id = {c->blobs[i].lease, c->blobs[i].sequence};
+		if (k < used->n_blobs && used->blobs[k]->lease == id.lease &&
+		    used->blobs[k]->sequence == id.sequence)
+			k++;
+		else if (!warm_needs_blob(id))
+			blob_delete(&c->volume->staging, id);
+	}
+	c->count = 0;
+	return r;
+}
+
+/* Commits and releases a file that no process has open any more. */
+static void settle(struct volume *v, uint64_t inode)
+{
+	CLEANUP(file_put) struct volume_file *f = file_get(v, inode, true);
+
+	if (f && !f->loaded)
+		file_schedule(f);
+}
+
+static int collect_name(void *ctx, const char *name)
+{
+	struct collection *c = ctx;
+	struct blob_id id;
+
+	if (file_journal_inode(name))
+		settle(c->volume, file_journal_inode(name));
+	if (!blob_parse_name(name, &id))
+		return 0;
+	c->blobs[c->count] = (NsBlob){NS_INIT(blob), .lease = id.lease, .sequence = id.sequence};
+	c->batch[c->count] = &c->blobs[c->count];
+	return ++c->count == BATCH_MAX ? collect_batch(c) : 0;
+}
+
+int volume_collect(struct volume *v)
+{
+	struct collection c = {.volume = v};
+
+	int r = staging_each_name(v->staging.dir_fd, collect_name, &c);
+	return r || !c.count ? r : collect_batch(&c);
+}
+
+/* A younger lease may belong to a file whose creator has not got the reply yet. */
+static int settle_leases(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		int r = volume_send(
+			v, NULL,
+			(NsRequest){NS_REQUEST(LEASES),
+				    .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
+			&page);
+		if (r)
+			return r;
+		int64_t young_ns = MIN(clock_mono_ns() - v->started_ns, 4 * PATIENCE_NS);
+		for (size_t i = 0; i < page->n_leases; i++)
+			if (page->now_ns - page->leases[i]->renewed_ns > young_ns)
+				settle(v, page->leases[i]->inode);
+	} while (page->more);
+	return 0;
+}
+
+static int sweep_namespace(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
+	for (bool more = !r && reply->now_ns - reply->totals->swept_ns > NS_SWEEP_NS; more;) {
+		reply = ns_reply_free(reply);
+		r = volume_send(v, NULL, (NsRequest){NS_REQUEST(SWEEP)}, &reply);
+		more = !r && reply->more && volume_pause(v, INT64_MAX);
+	}
+	return r;
+}
+
+/* Only a node that uploads does this, so a dataset that is only read sends no write to its store. */
+static void tidy_store(struct volume *v)
+{
+	struct source_writer writer;
+	struct err err = {0};
+	bool enforced = true;
+	uint64_t count;
+
+	if (!v->has_uploaded || clock_mono_ns() < v->store_tidy_ns || upload_writer(v, &writer, &err) != 0)
+		return;
+	int r = source_probe_conditions(&writer, &enforced, &err);
+	if (!r && !enforced)
+		log_write(
+			LOG_WARN,
+			"the store does not enforce conditional writes; a change that others make during an upload can be overwritten",
+			LOG_STR("dataset", node_dataset_name(v->dataset)), NULL);
+	if (!r)
+		v->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
+	if (!r && (r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err)) != 0)
+		(void)volume_fail(v, "cannot clean up abandoned multipart uploads", err_words(&err, r));
+}
+
+int volume_tidy(struct volume *v)
+{
+	int r = settle_leases(v);
+
+	if (!r)
+		r = sweep_namespace(v);
+	tidy_store(v);
+	return r;
+}

@@ -1,0 +1,148 @@
+/*
+ * Reads a committed state of a file: its blobs from their holders, and its object through the cache.
+ */
+#include <errno.h>
+#include <stdatomic.h>
+#include <string.h>
+
+#include "cache-node/vfs/vfs.h"
+#include "cache-node/write/internal.h"
+#include "common/base/mem.h"
+#include "common/manifest/name.h"
+
+struct content *content_new(struct volume *v, NsReply *reply, struct extents extents)
+{
+	struct content *c = mem_alloc(sizeof *c);
+
+	if (!c) {
+		(void)ns_reply_free(reply);
+		return mem_free(extents.items);
+	}
+	*c = (struct content){.refs = 1, .volume = v, .reply = reply, .extents = extents};
+	return c;
+}
+
+int content_fetch(struct volume *v, uint64_t inode, struct content **ret)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(CONTENT), .inode = inode}, &reply);
+	if (r)
+		return r;
+	const struct extents extents = {(void *)reply->extents.data,
+					reply->extents.len / sizeof(struct extent)};
+	reply->extents = (ProtobufCBinaryData){0};
+	*ret = content_new(v, TAKE(reply), extents);
+	return *ret ? 0 : -ENOMEM;
+}
+
+struct content *content_ref(struct content *c)
+{
+	if (c)
+		c->refs++;
+	return c;
+}
+
+struct content *content_unref(struct content *c)
+{
+	if (!c || --c->refs)
+		return NULL;
+	if (c->object)
+		cache_close(c->object);
+	(void)cache_put(c->object);
+	(void)ns_reply_free(c->reply);
+	(void)mem_free(c->extents.items);
+	return mem_free(c);
+}
+
+int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err)
+{
+	size_t len = strnlen(path, NS_PATH_MAX);
+	bool beside;
+
+	if (!len || name_to_key(path, len - (path[len - 1] == '/'), ret, &len, &beside) != 0)
+		return err_set(err, -EINVAL, "%s is not the path of an object", path);
+	return 0;
+}
+
+int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret, struct err *err)
+{
+	ret->id = (struct peer_request){
+		.key = ret->key, .validator = ns_validator(object), .size = object->size};
+	int r = store_key_of(object->path, ret->key, err);
+	return r ? r : node_dataset_identify(v->dataset, &ret->id, err);
+}
+
+/* Opens the cache object, unless it is being filled from an upload: then *ret_warm is what to read instead. */
+static int open_object(struct content *c, struct content **ret_warm, struct err *err)
+{
+	struct cache_object *o = NULL, *none = NULL;
+	struct store_file file;
+
+	if (c->object)
+		return 0;
+	int r = c->reply->inode->object ? store_file_of(c->volume, c->reply->inode->object, &file, err)
+					: -ESTALE;
+	if (r)
+		return r;
+	*ret_warm = warm_find(c->volume, &file.id.file);
+	/* An upload of the same bytes gets the same id; only an older state can stand in. */
+	if (*ret_warm && (*ret_warm)->reply->totals->clock_ns < c->reply->inode->object->seen_ns)
+		return 0;
+	*ret_warm = content_unref(*ret_warm);
+	r = node_dataset_key_object(c->volume->dataset, &file.id, NULL, &o, err);
+	if (r)
+		return r;
+	cache_open(o);
+	if (!atomic_compare_exchange_strong(&c->object, &none, o)) {
+		cache_close(o);
+		(void)cache_put(o);
+	}
+	return 0;
+}
+
+static int read_object(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
+		       struct err *err)
+{
+	for (int64_t deadline_ns = clock_mono_ns() + PATIENCE_NS;;) {
+		CLEANUP(content_unref) struct content *warm = NULL;
+		int r = open_object(c, &warm, err);
+		if (r || extent_end(x) > c->reply->inode->object->size)
+			return r ? r : -ESTALE;
+		if (!warm)
+			return vfs_read(c->object, stream, x->offset, buffer, (uint32_t)x->length, err);
+		r = content_read(warm, stream, x->offset, buffer, (uint32_t)x->length, err);
+		if (!r || !volume_pause(c->volume, deadline_ns)) /* the warming fails too, and ends */
+			return r;
+	}
+}
+
+int content_read(struct content *c, uint64_t stream, uint64_t offset, uint8_t *buffer, uint32_t len,
+		 struct err *err)
+{
+	uint64_t at = offset, end = offset + len;
+
+	for (size_t i = extents_find(&c->extents, offset);
+	     at < end && i < c->extents.count && c->extents.items[i].offset < end; i++) {
+		const struct extent x = extent_clip(c->extents.items[i], offset, end);
+		uint8_t *to = buffer + (x.offset - offset);
+		memset(buffer + (at - offset), 0, x.offset - at);
+		int r = x.blob.lease ? replicas_read(c, &x, to, err) : read_object(c, stream, &x, to, err);
+		if (r)
+			return r;
+		at = extent_end(&x);
+	}
+	memset(buffer + (at - offset), 0, end - at);
+	return 0;
+}
+
+bool content_is_at_hand(struct content *c)
+{
+	CLEANUP(content_unref) struct content *warm = NULL;
+
+	for (size_t i = 0; i < c->extents.count; i++)
+		if (!c->extents.items[i].blob.lease)
+			return open_object(c, &warm, NULL) == 0 &&
+			       (warm || cache_object_state(c->object) == CACHE_COMPLETE);
+	return true;
+}

@@ -1,0 +1,227 @@
+/*
+ * Compares a directory of the store with the namespace, and sends the differences.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/vfs/discover.h"
+#include "cache-node/write/internal.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/base/mem.h"
+
+#define BATCH_MAX          512u
+#define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
+#define UNCHANGED          UINT8_MAX /* as the source of a listed record: the namespace has it */
+
+struct import {
+	struct list link; /* volume.imports */
+	struct volume *volume;
+	uint64_t dir;
+	int64_t began_ns;
+	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
+	size_t path_len;
+	struct directory listed;
+	struct batch_entry {
+		NsInode inode;
+		NsObject object;
+		uint8_t validator[VALIDATOR_BYTES_MAX + 1];
+		char name[NS_NAME_MAX + 1];
+	} entries[BATCH_MAX];
+	NsInode *batch[BATCH_MAX];
+	size_t count, bytes;
+};
+
+static void clear_batch(struct import *m)
+{
+	while (m->count)
+		(void)mem_free(m->batch[--m->count]->target);
+	m->bytes = 0;
+}
+
+static int send_batch(struct import *m, bool more)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	m->path[m->path_len] = '\0';
+	int r = volume_send(m->volume, NULL,
+			    (NsRequest){NS_REQUEST(IMPORT), .inode = m->dir, .path = m->path,
+					.time_ns = m->began_ns, .entries = m->batch, .n_entries = m->count,
+					.more = more},
+			    &reply);
+	clear_batch(m);
+	return r;
+}
+
+static uint32_t type_bits(enum vfs_type type)
+{
+	return type == VFS_DIR ? S_IFDIR : type == VFS_FILE ? S_IFREG : S_IFLNK;
+}
+
+/* @listed NULL: the name is gone from the store. */
+static int add_to_batch(struct import *m, const char *name, size_t len, const struct vfs_attr *listed)
+{
+	struct batch_entry *e = &m->entries[m->count];
+
+	(void)snprintf(e->name, sizeof e->name, "%.*s", (int)len, name);
+	e->inode = (NsInode){NS_INIT(inode), .name = e->name};
+	if (listed) {
+		e->object = (NsObject){NS_INIT(object), .size = listed->size,
+				       .validator = ns_validator_encode(&listed->validator, e->validator)};
+		e->inode.object = &e->object;
+		e->inode.mode = type_bits(listed->type) | (listed->mode & 0111u);
+		e->inode.mtime = listed->mtime_ns;
+		if (listed->target_len &&
+		    !(e->inode.target = mem_strndup(listed->target, listed->target_len)))
+			return -ENOMEM;
+	}
+	m->batch[m->count++] = &e->inode;
+	m->bytes += larder__ns__inode__get_packed_size(&e->inode);
+	return m->count == BATCH_MAX || m->bytes > NAMESPACE_REQUEST_MAX / 2 ? send_batch(m, true) : 0;
+}
+
+static bool is_unchanged(const NsInode *known, const struct vfs_attr *listed)
+{
+	if ((known->mode & S_IFMT) != type_bits(listed->type))
+		return false;
+	if (listed->type == VFS_DIR || !known->object)
+		return true;
+	if (listed->type == VFS_SYMLINK)
+		return known->size == listed->target_len &&
+		       memcmp(known->target, listed->target, listed->target_len) == 0;
+	const struct validator validator = ns_validator(known->object);
+	return known->object->size == listed->size && validator_equal(&validator, &listed->validator);
+}
+
+/* Empties a directory that the store no longer shows. False if it is still to be uploaded. */
+static bool empty_directory(struct import *m, const NsInode *dir)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (volume_send(m->volume, NULL,
+			(NsRequest){NS_REQUEST(PROGRESS), .inode = dir->id, .time_ns = INT64_MAX},
+			&reply) != 0 ||
+	    reply->pending)
+		return false;
+	return !dir->entries || volume_import(m->volume, dir->id, false) == 0;
+}
+
+static int compare_known(struct import *m, const NsInode *known)
+{
+	size_t len = strnlen(known->name, NS_NAME_MAX);
+
+	memcpy(m->path + m->path_len, known->name, len);
+	struct vfs_record *record = (void *)(uintptr_t)directory_find(&m->listed, m->path, m->path_len + len);
+	const struct vfs_attr listed = record ? vfs_record_attr(record) : (struct vfs_attr){0};
+	if (record && is_unchanged(known, &listed)) {
+		record->source = UNCHANGED;
+		return 0;
+	}
+	bool removable = S_ISDIR(known->mode) ? empty_directory(m, known) : known->object != NULL;
+	return removable && !record ? add_to_batch(m, known->name, len, NULL) : 0;
+}
+
+static int send_differences(struct import *m)
+{
+	char from[NS_NAME_MAX + 3] = "";
+	int r = 0;
+
+	for (bool more = true; !r && more;) {
+		CLEANUP(ns_reply_free) NsReply *page = NULL;
+		r = volume_send(
+			m->volume, NULL,
+			(NsRequest){NS_REQUEST(LIST), .inode = m->dir, .path = from, .importing = true},
+			&page);
+		for (size_t i = 0; !r && i < page->n_entries; i++) {
+			volume_list_after(page->entries[i], from);
+			r = compare_known(m, page->entries[i]);
+		}
+		more = !r && page->more;
+	}
+	for (size_t i = 0; !r && i < m->listed.count; i++) {
+		const struct vfs_attr e = vfs_record_attr(m->listed.items[i].record);
+		if (e.source != UNCHANGED && e.path_len > m->path_len)
+			r = add_to_batch(m, e.path + m->path_len, e.path_len - m->path_len, &e);
+	}
+	return r ? r : send_batch(m, false);
+}
+
+static int list_store(struct import *m, bool required)
+{
+	struct volume *v = m->volume;
+	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping};
+	const struct dataset *spec = node_dataset_current_spec(v->dataset, &how.config);
+	CLEANUP(free_str) char *path = mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
+	struct err err = {0};
+
+	if (!required && spec->source_count)
+		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
+	int r = path ? discover_children(&how, path, &m->listed, &err) : -ENOMEM;
+	if (!r)
+		return 0;
+	v->refresh_after_ns = clock_mono_ns() + PATIENCE_NS;
+	return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
+}
+
+static int run_import(struct import *m, bool required)
+{
+	CLEANUP(ns_reply_free) NsReply *start = NULL;
+
+	int r = volume_send(m->volume, NULL,
+			    (NsRequest){NS_REQUEST(LIST), .inode = m->dir, .count = 1, .importing = true},
+			    &start);
+	if (r || (required && start->inode->listed_ns))
+		return r;
+	m->began_ns = start->totals->clock_ns;
+	m->path_len = strnlen(start->path, NS_PATH_MAX);
+	memcpy(m->path, start->path, m->path_len);
+	r = list_store(m, required);
+	return r ? r : send_differences(m);
+}
+
+static bool is_running(struct volume *v, uint64_t dir)
+{
+	list_for_each (l, &v->imports)
+		if (LIST_ENTRY(l, struct import, link)->dir == dir)
+			return true;
+	return false;
+}
+
+/* False if another thread has imported the directory meanwhile, or tried to. */
+static bool take_turn(struct import *m)
+{
+	struct volume *v = m->volume;
+
+	LOCK_GUARD(&v->lock);
+	bool first = !is_running(v, m->dir);
+	if (first)
+		list_push_back(&v->imports, &m->link);
+	while (!first && is_running(v, m->dir))
+		(void)pthread_cond_wait(&v->changed, &v->lock);
+	return first;
+}
+
+int volume_import(struct volume *v, uint64_t dir, bool required)
+{
+	int64_t failed_before = v->refresh_after_ns;
+
+	if (!required && clock_mono_ns() < failed_before)
+		return -EIO;
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
+	struct import *m = memory;
+	if (!m)
+		return -ENOMEM;
+	m->volume = v;
+	m->dir = dir;
+	if (!take_turn(m))
+		return v->refresh_after_ns == failed_before ? 0 : -EIO;
+	int r = run_import(m, required);
+	clear_batch(m);
+	directory_done(&m->listed);
+	LOCK_GUARD(&v->lock);
+	list_remove(&m->link);
+	(void)pthread_cond_broadcast(&v->changed);
+	return r == -ESTALE || r == -ENOENT ? 0 : r; /* it was renamed or removed; the caller asks again */
+}

@@ -1,0 +1,210 @@
+/*
+ * internal - the state of volumes, and what their parts call of each other.
+ *
+ * Lock order: volume_file.op, then one of volumes.lock, volume.lock and volume_file.state. Only the first is held while waiting
+ * for a disk or the network.
+ */
+#ifndef CACHE_NODE_WRITE_INTERNAL_H
+#define CACHE_NODE_WRITE_INTERNAL_H
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "cache-node/datasets/writable.h"
+#include "cache-node/write/staging.h"
+#include "cache-node/write/volume.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/base/lock.h"
+#include "common/base/log.h"
+#include "common/source/blocking.h"
+#include "common/source/write.h"
+
+#define PATIENCE_NS  (30 * NS_PER_S) /* without progress */
+#define FILE_BUCKETS 1024u
+#define CLIENTS_MAX  256u
+#define UPLOADS_MAX  32u
+
+struct volumes {
+	struct volumes_config config;
+	struct staging_space space;
+	uint32_t boot; /* a hash of the boot id */
+	atomic_bool started;
+
+	pthread_mutex_t lock;      /* guards the rest */
+	struct workqueue fallback; /* of the pools; started with the first volume */
+	struct list list;
+};
+
+struct volume {
+	struct list link;
+	atomic_uint refs; /* of users; the list has none */
+	struct volumes *all;
+	struct node_dataset *dataset; /* a reference */
+	struct namespace_channel *channel;
+	struct staging staging;
+	atomic_bool stopping;
+	pthread_t thread;
+	struct blocking_pool chores, uploads, tasks, blob_syncs, parts,
+		transfers; /* jobs start only those of later pools */
+
+	_Atomic uint64_t staged_bytes, total_bytes, total_files; /* as of the last reply */
+	_Atomic uint64_t uncommitted_bytes;
+	_Atomic int64_t refresh_after_ns; /* listings are not refreshed while the store fails */
+	struct periodic {
+		struct work_item work;
+		struct volume *volume;
+		int (*run)(struct volume *v);
+		atomic_bool wanted, running;
+		_Atomic int64_t earliest_ns, latest_ns;
+	} collect, repair, tidy;
+	atomic_bool has_uploaded;
+	int64_t started_ns, store_tidy_ns;
+
+	pthread_mutex_t lock;   /* guards the rest */
+	pthread_cond_t wake;    /* for the thread */
+	pthread_cond_t changed; /* an import or an upload has ended */
+	struct file_bucket {
+		struct list files;
+		_Atomic int64_t commit_ns; /* of the last commit of any of them */
+	} buckets[FILE_BUCKETS];
+	size_t file_count;
+	struct volume_client {
+		uint64_t id, sequence;
+	} clients[CLIENTS_MAX]; /* idle ones */
+	size_t client_count;
+	struct list imports, claims;
+	atomic_uint claim_count;
+	uint64_t uploads_ended;
+	int64_t claim_at_ns, poll_at_ns;
+	struct blob_id corrupt; /* the last blob that failed its checksum */
+	struct log_pace warnings;
+};
+
+static inline const struct dataset *volume_spec(const struct volume *v)
+{
+	return node_dataset_current_spec(v->dataset, NULL);
+}
+
+static inline bool volume_writes_through(const struct volume *v)
+{
+	return volume_spec(v)->write.mode == WRITE_THROUGH;
+}
+
+/* ---- calls.c ---- */
+
+/* Sends a request. The second first imports the directories that it needs. */
+MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+/* Waits until the store has what a PROGRESS request asks about. */
+MUST_CHECK int volume_await_upload(struct volume *v, NsRequest q);
+/* Logs, at a bounded rate; returns -EIO. */
+int volume_fail(struct volume *v, const char *message, const char *cause);
+/* Sleeps before another attempt; false if @deadline_ns has passed or the volume stops. */
+bool volume_pause(struct volume *v, int64_t deadline_ns);
+const char *volume_node(const struct volume *v);
+uint64_t random_id(void); /* not 0 */
+
+/* Zero at first. */
+struct space_wait {
+	int64_t began_ns, since_ns;
+	uint64_t progress, uploads;
+};
+/* After -ENOSPC: hurries uploads and waits a little. False when there is no hope for more room. */
+bool volume_wait_for_space(struct volume *v, struct space_wait *w);
+
+/* ---- import.c: lists a directory of the store. A refresh that is not @required gives up soon. ---- */
+MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);
+
+/* ---- content.c: one committed state of a file; immutable and reference-counted ---- */
+struct content {
+	atomic_uint refs;
+	struct volume *volume;
+	NsReply *reply;         /* owned; has the inode */
+	struct extents extents; /* owned */
+	struct cache_object *_Atomic object;
+	_Atomic uint64_t holder; /* id of the node that had the last remote blob */
+};
+
+/* Takes @reply, and the memory of @extents, also if it returns NULL. */
+MUST_CHECK struct content *content_new(struct volume *v, NsReply *reply, struct extents extents);
+MUST_CHECK int content_fetch(struct volume *v, uint64_t inode, struct content **ret);
+struct content *content_ref(struct content *c);
+struct content *content_unref(struct content *c);
+DEFINE_CLEANUP(struct content *, content_unref)
+/* -ESTALE: the bytes have moved, or the object has changed. -ENODATA: no live node has a copy. */
+MUST_CHECK int content_read(struct content *c, uint64_t stream, uint64_t offset, uint8_t *buffer,
+			    uint32_t len, struct err *err);
+/* Whether reading it needs nothing from the store. */
+bool content_is_at_hand(struct content *c);
+
+/* An object as the store and the cache name it. Do not copy it. */
+struct store_file {
+	struct peer_request id;
+	char key[NS_PATH_MAX + 1];
+};
+MUST_CHECK int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err);
+MUST_CHECK int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret,
+			     struct err *err);
+
+/* ---- replicas.c ---- */
+struct holders {
+	char *names[NS_HOLDERS_MAX]; /* owned */
+	size_t count;
+};
+void holders_done(struct holders *h);
+MUST_CHECK int holders_add(struct holders *h, const char *name);
+/* Copies a local blob to other nodes, those in blob->holders first, until @h has @wanted. -ENOSPC, or -EHOSTUNREACH. */
+MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h);
+/* Reads from this node's copy or another's. Errors as content_read(). */
+MUST_CHECK int replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, struct err *err);
+/* Stores a synced copy of the blob of node @from. */
+MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size);
+enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out);
+const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
+
+/* ---- upload.c ---- */
+struct claim {
+	struct list link;
+	struct work_item work;
+	struct volume *volume;
+	NsChange *change; /* owned */
+};
+/* Claims the changes that are due and starts their uploads. */
+MUST_CHECK int uploads_claim(struct volume *v, bool restarted);
+MUST_CHECK int upload_writer(struct volume *v, struct source_writer *ret, struct err *err);
+
+/* What is stored with an upload that begins in the state of @reply. It borrows from that. Do not copy it. */
+struct upload_attributes {
+	struct source_attributes attributes;
+	struct source_metadata metadata[SOURCE_METADATA_MAX];
+	char tag[SOURCE_TAG_MAX + 1];
+};
+void upload_attributes_init(struct upload_attributes *a, const struct volume *v, const NsReply *reply,
+			    uint64_t version);
+
+/* ---- warm.c: fills the cache with an uploaded object from the data that was uploaded ---- */
+struct warming {
+	struct list link;
+	struct content *content; /* borrowed */
+	struct store_file file;
+	unsigned users;
+	atomic_bool failed;
+};
+/* From the first call to the end of the second, the blobs of @c stay and serve reads of @object. False: it is not to be cached. */
+bool warm_begin(struct warming *w, struct content *c, const NsObject *object);
+void warm_finish(struct warming *w);
+/* A reference to the content from which the cache object @id is being filled, or NULL. */
+struct content *warm_find(struct volume *v, const struct hash256 *id);
+bool warm_needs_blob(struct blob_id id);
+
+/* ---- scheduler.c, collect.c, repair.c: background work ---- */
+MUST_CHECK int volume_start_thread(struct volume *v);
+/* The volume is in use: polls within @ns. */
+void volume_poll_soon(struct volume *v, int64_t ns);
+int volume_collect(struct volume *v);
+int volume_tidy(struct volume *v);
+int volume_repair(struct volume *v);
+
+#endif

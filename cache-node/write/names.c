@@ -1,0 +1,186 @@
+/*
+ * Lookups, listings and changes of names and attributes.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/write/file.h"
+#include "common/base/utf8.h"
+#include "common/manifest/name.h"
+
+/* Brings the attributes of an open file and its content into agreement, whichever is newer. */
+static int reconcile(struct volume_file *f, NsInode *n, int64_t clock_ns)
+{
+	int r = file_load(f);
+
+	if (!r && !f->dirty_ns && volume_file_version(f) != n->version)
+		r = file_refresh(f);
+	if (r)
+		return r == -ESTALE ? 0 : r;
+	LOCK_GUARD(&f->state);
+	const NsReply *known = f->content->reply;
+	if (f->dirty_ns || (known->totals->clock_ns > clock_ns && known->inode->version != n->version)) {
+		n->size = f->dirty_ns ? f->size : known->inode->size;
+		n->mtime = f->dirty_ns ? f->mtime : known->inode->mtime;
+		n->version = f->dirty_ns ? f->version : known->inode->version;
+		n->ctime = MAX(n->ctime, n->mtime);
+		if (n->headers && *n->headers->etag)
+			*n->headers->etag = '\0';
+	}
+	return 0;
+}
+
+/* 1 if the file may have been committed and closed since the reply was made, which would show the kernel too small a size. */
+static int add_local_writes(struct volume *v, NsReply *reply)
+{
+	NsInode *n = reply->inode;
+
+	if (!S_ISREG(n->mode))
+		return 0;
+	CLEANUP(file_put) struct volume_file *f = file_get(v, n->id, false);
+	return f ? reconcile(f, n, reply->totals->clock_ns)
+		 : v->buckets[n->id % FILE_BUCKETS].commit_ns > reply->totals->clock_ns;
+}
+
+int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
+{
+	for (int attempts = 3;; *ret = ns_reply_free(*ret)) {
+		int r = volume_call(
+			v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)}, ret);
+		if (!r)
+			r = add_local_writes(v, *ret);
+		if (r <= 0 || !--attempts)
+			return MIN(r, 0);
+	}
+}
+
+int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret)
+{
+	return volume_call(v, NULL,
+			   (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .count = count},
+			   ret);
+}
+
+void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3])
+{
+	(void)snprintf(ret, NS_NAME_MAX + 3, "%s%s\1", last->name, S_ISDIR(last->mode) ? "/" : "");
+}
+
+void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files)
+{
+	uint64_t quota = volume_spec(v)->cache.quota_bytes, staged = v->staged_bytes + v->uncommitted_bytes;
+
+	*ret_used = v->total_bytes;
+	*ret_files = v->total_files;
+	*ret_free = staging_room(&v->staging);
+	if (quota)
+		*ret_free = MIN(*ret_free, quota - MIN(quota, staged));
+}
+
+/* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */
+static int check_new_path(struct volume *v, const char *path)
+{
+	const struct dataset *spec = volume_spec(v);
+	size_t len = path ? strlen(path) : 0;
+
+	if (!len || !spec->source_count)
+		return 0;
+	enum source_kind kind = spec->sources[0].kind;
+	if (name_is_marked(path, len) || strstr(path, ".larder-upload-") ||
+	    (kind == SOURCE_GCS && strpbrk(path, "\r\n")) || (kind == SOURCE_HDFS && strchr(path, ':')) ||
+	    (kind == SOURCE_AZURE && strchr(path, '\\')))
+		return -EINVAL;
+	for (size_t at = 0, n; kind != SOURCE_FILE && at < len; at += n)
+		if ((n = utf8_length((const uint8_t *)path + at, len - at)) == 0)
+			return -EILSEQ;
+	return 0;
+}
+
+int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
+		  struct volume_file **ret_file)
+{
+	int r = check_new_path(v, q.path);
+
+	*ret = NULL;
+	q.lease = random_id();
+	if (!r)
+		r = volume_call(v, once, q, ret);
+	if (r)
+		return r;
+	return (*ret)->inode->lease == q.lease ? file_open_created(v, *ret, ret_file)
+					       : volume_open(v, (*ret)->inode->id, true, ret_file);
+}
+
+/* A later commit would overwrite the time that is being set. A rename that publishes an open file should publish its data. */
+static int commit_first(struct volume *v, uint64_t inode)
+{
+	CLEANUP(file_put) struct volume_file *f = file_get(v, inode, false);
+	int r = f ? file_load(f) : 0;
+
+	if (!f || r)
+		return r;
+	LOCK_GUARD(&f->op);
+	return f->dirty_ns && !f->failed ? file_commit(f, NULL) : 0;
+}
+
+static int commit_before_rename(struct volume *v, const NsRequest *q)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	if (!v->uncommitted_bytes ||
+	    volume_call(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = q->inode, .path = q->path},
+			&found) != 0)
+		return 0;
+	return commit_first(v, found->inode->id);
+}
+
+static void release_orphan(struct volume *v, const NsLease *lease)
+{
+	bool ours = lease && strcmp(lease->node, volume_node(v)) == 0;
+	CLEANUP(file_put) struct volume_file *f = ours ? file_get(v, lease->inode, true) : NULL;
+
+	if (!f)
+		return;
+	f->unlinked = true;
+	f->orphan_lease = lease->id;
+	file_schedule(f);
+}
+
+static int await_store(struct volume *v, const NsReply *reply)
+{
+	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns};
+	int r = 0;
+
+	if (*reply->to_path) {
+		q.inode = reply->inode->id;
+		q.lease =
+			*reply->path
+				? 0
+				: reply->inode->lease; /* a temporary file stays open until it is published */
+		r = volume_await_upload(v, q);
+	}
+	q.inode = q.lease = 0;
+	q.path = reply->path;
+	return r || !*q.path ? r : volume_await_upload(v, q);
+}
+
+int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
+	int r = check_new_path(v, q.op == NS_OP(CREATE) ? q.path : q.to_path);
+
+	*ret = NULL;
+	q.lease = removes ? random_id() : 0;
+	q.urgent = (removes || q.prefixes) && volume_writes_through(v);
+	if (!r && q.op == NS_OP(SETATTR) && q.mask & NS_ATTR(MTIME))
+		r = commit_first(v, q.inode);
+	if (!r && q.op == NS_OP(RENAME))
+		r = commit_before_rename(v, &q);
+	if (!r)
+		r = volume_call(v, once, q, ret);
+	if (r)
+		return r;
+	release_orphan(v, (*ret)->lease);
+	return q.urgent ? await_store(v, *ret) : 0;
+}

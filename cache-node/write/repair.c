@@ -1,0 +1,79 @@
+/*
+ * Keeps the blobs that this node holds at their number of copies: after the loss of a node or a disk, and for a drain.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/write/internal.h"
+
+static bool is_suspect(struct volume *v, struct blob_id id)
+{
+	LOCK_GUARD(&v->lock);
+	return blob_id_compare(&v->corrupt, &id) == 0;
+}
+
+static int restore_own_copy(struct volume *v, const NsBlob *b)
+{
+	const struct blob_id id = {b->lease, b->sequence};
+	int r = blob_is_present(&v->staging, id, b->size, is_suspect(v, id)) ? 0 : -ENODATA;
+
+	for (size_t i = 0; r && i < b->n_holders; i++)
+		if (strcmp(b->holders[i], volume_node(v)) != 0)
+			r = replicas_pull(v, b->holders[i], id, b->size);
+	return r;
+}
+
+/* Holders are dropped only once enough others have confirmed their copies. */
+static int replace_holders(struct volume *v, const struct peer_members *members, const NsBlob *b)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	size_t wanted = volume_writes_through(v) ? 1 : volume_spec(v)->write.replicas;
+	char *gone[NS_HOLDERS_MAX];
+	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence};
+	NsRequest q = {NS_REQUEST(MOVE_BLOBS), .blobs = &moved, .n_blobs = 1, .gone = gone};
+	struct holders h = {0};
+
+	for (size_t i = 0; i < MIN(b->n_holders, NS_HOLDERS_MAX); i++) {
+		const Larder__V1__ClusterNode *node = member_named(members, b->holders[i]);
+		if (!node || node->info->draining)
+			gone[q.n_gone++] = b->holders[i];
+	}
+	if (!q.n_gone && b->n_holders >= wanted)
+		return 0;
+	int r = members->list->nodes[PEER_SELF]->info->draining ? 0 : holders_add(&h, volume_node(v));
+	if (!r)
+		r = replicas_spread(v, b, wanted, &h);
+	bool gained = h.count > b->n_holders - q.n_gone;
+	if (r)
+		q.n_gone = 0;
+	moved->holders = h.names;
+	moved->n_holders = h.count;
+	if ((!r || gained) && volume_send(v, NULL, q, &reply) != 0)
+		r = -EIO;
+	holders_done(&h);
+	return r;
+}
+
+int volume_repair(struct volume *v)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	int failure = 0;
+
+	for (bool more = members != NULL; more && !v->stopping; more = page->more) {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		int r = volume_send(
+			v, NULL,
+			(NsRequest){NS_REQUEST(HELD),
+				    .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
+			&page);
+		if (r)
+			return r;
+		for (size_t i = 0; i < page->n_blobs && !v->stopping; i++)
+			if ((r = restore_own_copy(v, page->blobs[i])) != 0 ||
+			    (r = replace_holders(v, members, page->blobs[i])) != 0)
+				failure = r;
+	}
+	return failure ? volume_fail(v, "some staged data has too few copies; retrying", err_text(failure))
+		       : 0;
+}

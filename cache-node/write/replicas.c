@@ -1,0 +1,213 @@
+/*
+ * Blobs between nodes. A node that is to hold a copy is asked to fetch it, so data always flows as the answer to a read.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/datasets/placement.h"
+#include "cache-node/write/internal.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
+
+void holders_done(struct holders *h)
+{
+	while (h->count)
+		(void)mem_free(h->names[--h->count]);
+}
+
+int holders_add(struct holders *h, const char *name)
+{
+	CHECK(h->count < NS_HOLDERS_MAX);
+	h->names[h->count] = mem_strdup(name);
+	if (!h->names[h->count])
+		return -ENOMEM;
+	h->count++;
+	return 0;
+}
+
+const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name)
+{
+	for (size_t i = 0; members && i < members->list->n_nodes; i++)
+		if (strcmp(members->list->nodes[i]->name, name) == 0)
+			return members->list->nodes[i];
+	return NULL;
+}
+
+/* Reads the range of @x into @buffer; or without one, asks the node to copy the blob. */
+static enum peer_result ask(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *x,
+			    uint8_t *buffer)
+{
+	struct peer_exchange e = {.node = node, .call.timeout_ns = buffer ? 10 * NS_PER_S : 4 * PATIENCE_NS};
+
+	e.into = buffer;
+	e.call.request = (struct peer_request){.kind = buffer ? PEER_BLOB_READ : PEER_BLOB_COPY,
+					       .dataset = node_dataset_name(v->dataset),
+					       .config = v->channel->dataset,
+					       .key = buffer ? "" : volume_node(v),
+					       .validator.kind = VALIDATOR_STRONG,
+					       .size = BLOB_BYTES_MAX,
+					       .offset = x->blob_offset,
+					       .length = (uint32_t)x->length};
+	memcpy(e.call.request.file.bytes, &x->blob, sizeof x->blob);
+	peers_exchange(v->all->config.peers, &e, 1);
+	(void)mem_free(e.reply);
+	return e.result == PEER_OK && buffer && e.reply_len != x->length ? PEER_FAILED : e.result;
+}
+
+/* ---- making copies ---- */
+
+struct spreading {
+	struct volume *volume;
+	struct extent whole;
+	struct holders *holders;
+	size_t wanted;
+	int error;
+};
+
+static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
+{
+	if (!node || s->holders->count >= s->wanted || node->info->draining ||
+	    strcmp(node->name, volume_node(s->volume)) == 0)
+		return;
+	for (size_t i = 0; i < s->holders->count; i++)
+		if (strcmp(s->holders->names[i], node->name) == 0)
+			return;
+	enum peer_result result = ask(s->volume, node, &s->whole, NULL);
+	if (result == PEER_OK && holders_add(s->holders, node->name) != 0)
+		s->error = -ENOMEM;
+	if (result == PEER_BUSY)
+		s->error = -ENOSPC;
+}
+
+int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h)
+{
+	struct spreading s = {
+		v, {.length = blob->size, .blob = {blob->lease, blob->sequence}}, h, wanted, -EHOSTUNREACH};
+	CLEANUP(ring_unref) struct ring *ring = h->count < wanted ? node_dataset_ring(v->dataset) : NULL;
+
+	if (ring) {
+		const struct peer_members *m = ring->members;
+		const struct hash256 key =
+			hash256_of(&blob->lease, sizeof blob->lease); /* a file's blobs stay together */
+		struct ring_order order;
+		ring_rank(ring, &key, 0, &order);
+		for (size_t i = 0; i < blob->n_holders; i++)
+			try_node(&s, member_named(m, blob->holders[i]));
+		for (int same_zone = 0; same_zone <= 1; same_zone++)
+			for (size_t i = 0; i < order.count; i++)
+				if ((strcmp(m->zones[order.nodes[i]], m->zones[PEER_SELF]) == 0) == same_zone)
+					try_node(&s, m->list->nodes[order.nodes[i]]);
+	}
+	return h->count >= wanted ? 0 : s.error;
+}
+
+int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(size, VOLUME_IO_MAX));
+	const Larder__V1__ClusterNode *node = member_named(members, from);
+	struct blob_writer w;
+
+	if (!node || !buffer)
+		return node ? -ENOMEM : -EHOSTUNREACH;
+	int r = staging_room(&v->staging) < size ? -ENOSPC : blob_create(&w, &v->staging, id, true);
+	if (r)
+		return r;
+	while (!r && w.header.size < size) {
+		const struct extent x = {.length = MIN(size - w.header.size, VOLUME_IO_MAX),
+					 .blob = id,
+					 .blob_offset = w.header.size};
+		r = ask(v, node, &x, buffer) == PEER_OK ? blob_append(&w, buffer, (uint32_t)x.length)
+							: -EHOSTUNREACH;
+	}
+	if (!r)
+		r = blob_seal(&w);
+	if (r)
+		blob_abandon(&w);
+	return r;
+}
+
+/* ---- reading ---- */
+
+static enum peer_result read_local(struct volume *v, const struct extent *x, uint8_t *buffer)
+{
+	int r = blob_read(&v->staging, x->blob, x->blob_offset, buffer, x->length, false);
+
+	if (!r || r == -ENOENT)
+		return r ? PEER_MISS : PEER_OK;
+	(void)volume_fail(v, "cannot read staged data", err_text(r));
+	LOCK_GUARD(&v->lock);
+	v->corrupt = x->blob;
+	v->repair.wanted = true;
+	return r == -ERR_CORRUPT ? PEER_MISS : PEER_FAILED;
+}
+
+enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out)
+{
+	struct extent x = {.length = q->length, .blob_offset = q->offset};
+
+	memcpy(&x.blob, q->file.bytes, sizeof x.blob);
+	if (q->kind == PEER_BLOB_READ)
+		return read_local(v, &x, out);
+	volume_poll_soon(v, NS_PER_S);
+	int r = blob_is_present(&v->staging, x.blob, q->length, true)
+			? blob_sync(&v->staging, x.blob)
+			: replicas_pull(v, q->key, x.blob, q->length);
+	return r == -ENOSPC ? PEER_BUSY : r ? PEER_FAILED : PEER_OK;
+}
+
+static bool read_from_last_holder(struct content *c, const struct extent *x, uint8_t *buffer)
+{
+	CLEANUP(peer_members_unref)
+	struct peer_members *m = c->holder ? peers_members(c->volume->all->config.peers) : NULL;
+
+	for (size_t i = 0; m && i < m->list->n_nodes; i++)
+		if (m->list->nodes[i]->id == c->holder)
+			return ask(c->volume, m->list->nodes[i], x, buffer) == PEER_OK;
+	return false;
+}
+
+/* -EHOSTUNREACH: a holder that counts as live did not answer. */
+static int read_from_holders(struct content *c, const struct extent *x, uint8_t *buffer)
+{
+	struct volume *v = c->volume;
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
+
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply);
+	if (r || !reply->n_blobs)
+		return r ? r : -ESTALE;
+	r = v->all->config.peers && !members ? -EHOSTUNREACH : -ENODATA;
+	for (size_t i = 0; i < reply->blobs[0]->n_holders; i++) {
+		const char *name = reply->blobs[0]->holders[i];
+		const Larder__V1__ClusterNode *node = member_named(members, name);
+		bool is_self = strcmp(name, volume_node(v)) == 0;
+		enum peer_result result = is_self ? read_local(v, x, buffer)
+					  : node  ? ask(v, node, x, buffer)
+						  : PEER_MISS;
+		if (result == PEER_OK) {
+			c->holder = node && !is_self ? node->id : 0;
+			return 0;
+		}
+		if (result != PEER_MISS)
+			r = -EHOSTUNREACH;
+	}
+	return r;
+}
+
+int replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, struct err *err)
+{
+	int64_t began_ns = clock_mono_ns();
+	int r;
+
+	if (read_local(c->volume, x, buffer) == PEER_OK || read_from_last_holder(c, x, buffer))
+		return 0;
+	do /* even "no copy" can be wrong for a moment, while the blob moves or a node joins */
+		r = read_from_holders(c, x, buffer);
+	while ((r == -EHOSTUNREACH || r == -ENODATA) &&
+	       volume_pause(c->volume, began_ns + (r == -ENODATA ? NS_PER_S : PATIENCE_NS)));
+	if (r == -EHOSTUNREACH || r == -ENODATA)
+		return err_set(err, r, "no reachable node has the staged data of %s", c->reply->inode->name);
+	return r;
+}

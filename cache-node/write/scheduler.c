@@ -1,0 +1,175 @@
+/*
+ * The thread of a volume. It claims uploads, renews leases and starts background jobs, and waits for nothing but the masters.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "cache-node/write/file.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/base/mem.h"
+#include "common/message.h"
+
+#define BUSY_POLL_NS (NS_PER_S / 2)
+#define IDLE_POLL_NS (10 * NS_PER_S)
+#define RENEW_NS     (NS_LEASE_NS / 6)
+#define RENEW_BATCH  ((size_t)8192)
+
+struct scheduler {
+	struct volume *volume;
+	int64_t renew_at_ns;
+	uint64_t garbage;
+	struct peer_members *members; /* as of the last repair */
+	bool has_claimed;
+};
+
+void volume_poll_soon(struct volume *v, int64_t ns)
+{
+	int64_t at_ns = clock_mono_ns() + ns;
+
+	LOCK_GUARD(&v->lock);
+	if (at_ns < v->poll_at_ns) {
+		v->poll_at_ns = at_ns;
+		(void)pthread_cond_signal(&v->wake);
+	}
+}
+
+/* A job rests after each run, the longer the more it cost. */
+static void run_periodic(struct work_item *work)
+{
+	struct periodic *p = CONTAINER_OF(work, struct periodic, work);
+	int64_t began_ns = clock_mono_ns();
+	int r = p->run(p->volume);
+	int64_t now_ns = clock_mono_ns();
+
+	p->earliest_ns = now_ns + MIN(4 * (now_ns - began_ns), PATIENCE_NS);
+	p->latest_ns = now_ns + (r ? 2 * NS_PER_S : NS_SWEEP_NS);
+	p->running = false;
+}
+
+static void start_if_due(struct periodic *p)
+{
+	int64_t now_ns = clock_mono_ns();
+
+	if (p->running || now_ns < p->earliest_ns ||
+	    (!atomic_exchange(&p->wanted, false) && now_ns < p->latest_ns))
+		return;
+	p->running = true;
+	blocking_pool_add(&p->volume->chores, &p->work);
+}
+
+static void copy_claims(struct volume *v, NsRequest *q)
+{
+	LOCK_GUARD(&v->lock);
+	list_for_each (l, &v->claims) {
+		q->changes[q->n_changes] = message_copy(&LIST_ENTRY(l, struct claim, link)->change->base);
+		q->n_changes += q->changes[q->n_changes] != NULL;
+	}
+}
+
+static void renew(struct volume *v, uint64_t *leases, size_t count)
+{
+	NsChange *claims[UPLOADS_MAX];
+	NsRequest q = {NS_REQUEST(RENEW), .changes = claims};
+
+	copy_claims(v, &q);
+	for (size_t done = 0; done < count || q.n_changes; done += q.n_leases) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		q.leases = leases + done;
+		q.n_leases = MIN(count - done, RENEW_BATCH);
+		(void)!volume_send(v, NULL, q,
+				   &reply); /* there are five more attempts before anything expires */
+		while (q.n_changes)
+			(void)message_free(&claims[--q.n_changes]->base);
+	}
+}
+
+static void notice_changes(struct scheduler *s, const NsReply *poll)
+{
+	struct volume *v = s->volume;
+	struct peer_members *members = peers_members(v->all->config.peers);
+
+	if (poll->totals->garbage != s->garbage)
+		v->collect.wanted = true;
+	if (members != s->members ||
+	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
+		v->repair.wanted = true;
+	s->garbage = poll->totals->garbage;
+	(void)peer_members_unref(s->members);
+	s->members = members;
+}
+
+static void poll_namespace(struct scheduler *s)
+{
+	struct volume *v = s->volume;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	size_t lease_count;
+	CLEANUP(mem_free) void *leases = files_tend(v, &lease_count);
+
+	if (leases && clock_mono_ns() >= s->renew_at_ns) {
+		s->renew_at_ns = clock_mono_ns() + RENEW_NS;
+		renew(v, leases, lease_count);
+	}
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
+	if (r || lease_count || v->staging.bytes || reply->count || reply->totals->changes || v->tidy.wanted)
+		volume_poll_soon(v, BUSY_POLL_NS);
+	if (r)
+		return;
+	if (!s->has_claimed)
+		s->has_claimed = !reply->totals->changes || uploads_claim(v, true) == 0;
+	notice_changes(s, reply);
+	start_if_due(&v->collect);
+	start_if_due(&v->repair);
+	start_if_due(&v->tidy);
+}
+
+enum step { STEP_STOP, STEP_POLL, STEP_CLAIM };
+
+static enum step next_step(struct scheduler *s)
+{
+	struct volume *v = s->volume;
+
+	LOCK_GUARD(&v->lock);
+	while (!v->stopping) {
+		int64_t now_ns = clock_mono_ns(), claim_ns = s->has_claimed && v->claim_count < UPLOADS_MAX
+								     ? v->claim_at_ns
+								     : INT64_MAX;
+		if (now_ns >= v->poll_at_ns) {
+			v->poll_at_ns = now_ns + IDLE_POLL_NS;
+			return STEP_POLL;
+		}
+		if (now_ns >= claim_ns) {
+			v->claim_at_ns = INT64_MAX;
+			return STEP_CLAIM;
+		}
+		clock_cond_wait_until(&v->wake, &v->lock, MIN(v->poll_at_ns, claim_ns));
+	}
+	return STEP_STOP;
+}
+
+static void *run_scheduler(void *volume)
+{
+	struct scheduler s = {.volume = volume};
+
+	(void)pthread_setname_np(pthread_self(), "volume");
+	while (!s.volume->all->started && volume_pause(s.volume, INT64_MAX))
+		;
+	for (enum step step; (step = next_step(&s)) != STEP_STOP;) {
+		if (step == STEP_POLL)
+			poll_namespace(&s);
+		else if (uploads_claim(s.volume, false) != 0)
+			volume_poll_soon(s.volume, BUSY_POLL_NS);
+	}
+	return peer_members_unref(s.members);
+}
+
+int volume_start_thread(struct volume *v)
+{
+	v->collect = (struct periodic){.work.run = run_periodic, .volume = v, .run = volume_collect};
+	v->repair = (struct periodic){.work.run = run_periodic, .volume = v, .run = volume_repair};
+	v->tidy = (struct periodic){.work.run = run_periodic, .volume = v, .run = volume_tidy};
+	v->claim_at_ns = INT64_MAX;
+	v->started_ns = clock_mono_ns();
+	return -pthread_create(&v->thread, NULL, run_scheduler, v);
+}

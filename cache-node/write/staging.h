@@ -1,0 +1,81 @@
+/*
+ * staging - the blobs of one dataset on this node's disk: checksummed files that are appended to, sealed, and never changed again.
+ * They lie outside the cache, so nothing evicts them. The format is docs/formats/staging.md.
+ *
+ * Threads: all calls from any thread; a struct blob_writer belongs to one thread at a time.
+ */
+#ifndef CACHE_NODE_WRITE_STAGING_H
+#define CACHE_NODE_WRITE_STAGING_H
+
+#include <errno.h>
+#include <stdatomic.h>
+
+#include "common/base/attr.h"
+#include "common/namespace/extents.h"
+
+#define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
+
+/* Shared by the datasets of a node. */
+struct staging_space {
+	uint64_t bytes_max;
+	_Atomic uint64_t bytes;
+	_Atomic uint64_t progress; /* advances while uploads or deletions make room */
+};
+
+struct staging {
+	int dir_fd;
+	struct staging_space *space;
+	_Atomic uint64_t bytes;
+};
+
+struct blob_header {
+	uint32_t checksum; /* of the rest */
+	uint32_t magic;
+	struct blob_id id;
+	uint32_t size, reserved;
+	uint32_t blocks[BLOB_BYTES_MAX / BLOB_BLOCK_BYTES]; /* CRC32C */
+};
+
+struct blob_writer {
+	struct staging *staging;
+	int fd;
+	char name[64];
+	struct blob_header header;
+};
+
+/* Opens or makes the directory of @dataset below @parent_fd, and counts what it holds. 0 or -errno. */
+MUST_CHECK int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct staging_space *space);
+void staging_close(struct staging *s);
+
+/* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */
+void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), void *ctx);
+
+/* Calls @visit with each name in a directory until it returns non-zero. Returns that, 0 or -errno. */
+int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), void *ctx);
+
+/* The bytes that can still be staged. */
+uint64_t staging_room(const struct staging *s);
+
+/* False if @name is not that of a blob. */
+bool blob_parse_name(const char *name, struct blob_id *ret);
+
+/* Starts a blob. A @copy of another node's is synced and named when it is sealed. These and the next return 0 or -errno. */
+MUST_CHECK int blob_create(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy);
+/* Takes over the blob of a worker that died. */
+MUST_CHECK int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id);
+/* All or nothing; -ENOSPC if the staging area or its disk is full. */
+MUST_CHECK int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len);
+MUST_CHECK int blob_seal(struct blob_writer *w);
+/* Makes a sealed blob survive a power cut. */
+MUST_CHECK int blob_sync(struct staging *s, struct blob_id id);
+/* Deletes a blob that is not sealed. */
+void blob_abandon(struct blob_writer *w);
+
+/* Reads and verifies a range. With @growing, the blob need not be sealed. 0, -ENOENT, -ERR_CORRUPT or -errno. */
+MUST_CHECK int blob_read(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer,
+			 size_t len, bool growing);
+/* Whether the blob is here and has @size bytes, all of them intact if @verify. */
+bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify);
+void blob_delete(struct staging *s, struct blob_id id);
+
+#endif

@@ -1,0 +1,110 @@
+/*
+ * volume - a writable dataset on this node, as mounts and the S3 gateway use it (docs/design/writes.md).
+ *
+ * Threads: all calls from any thread. They block while the masters, other nodes or the store make progress, and fail with -EIO
+ * after about 30 s without any. Results are 0 or an -errno that a file system may return; the cause of -EIO is logged.
+ * The caller frees a reply with ns_reply_free(), also after a failure.
+ */
+#ifndef CACHE_NODE_WRITE_VOLUME_H
+#define CACHE_NODE_WRITE_VOLUME_H
+
+#include <errno.h>
+#include <stdatomic.h>
+
+#include "cache-node/datasets/datasets.h"
+#include "common/namespace/messages.h"
+
+#define VOLUME_IO_MAX (UINT32_C(1) << 20) /* bytes of one read or write */
+#define VOLUME_APPEND UINT64_MAX          /* as an offset: at the end of the file */
+
+struct volumes;
+struct volume;
+struct volume_file;
+
+struct volumes_config {
+	struct datasets *datasets;
+	struct peers *peers; /* NULL: a single node */
+	int disk_fd;         /* the directory below which data is staged; borrowed for good */
+	uint64_t bytes_max;  /* of staged data */
+};
+
+/* The volumes of a worker, which live as long as the process. */
+MUST_CHECK int volumes_new(const struct volumes_config *config, struct volumes **ret);
+
+/* Starts uploads, repairs and clean-up. Call it once the mounts of a former worker have adopted their files. */
+MUST_CHECK int volumes_start(struct volumes *all);
+
+/* A reference to the volume of @d. -EROFS if it is not writable. */
+MUST_CHECK int volumes_get(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err);
+struct volume *volume_unref(struct volume *v);
+DEFINE_CLEANUP(struct volume *, volume_unref)
+
+/* Lets the successor of a killed worker repeat a call without repeating its effect. It lies in memory that survives the worker.
+ * Callers that repeat nothing pass NULL. */
+struct volume_once {
+	uint64_t client;     /* random, and used by one call at a time */
+	uint64_t sequence;   /* grows with each new call */
+	atomic_bool applied; /* false at first */
+	bool repeated;
+};
+
+/* ---- names ---- */
+
+/* Finds @path below the directory @inode, or with "" that inode. Size and mtime include this node's uncommitted writes. */
+MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret);
+
+/* Lists up to @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/". */
+MUST_CHECK int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret);
+
+/* Writes the @from that follows @last. */
+void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
+
+/* Sends a CREATE, SETATTR, REMOVE or RENAME, and supplies its lease. WriteThrough waits until the store has the last two.
+ * -ECANCELED: q.expected does not hold. */
+MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
+
+/* For statfs(2). */
+void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files);
+
+/* ---- files: all users of an inode on this node share one struct volume_file ---- */
+
+/* Sends a CREATE and opens the file for writing. With q.inode 0 it is temporary: it vanishes when it is closed, unless it was synced
+ * and given a name by a RENAME. */
+MUST_CHECK int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
+			     struct volume_file **ret_file);
+
+/* Sees all that was synced before. -EBUSY if another node keeps it open for writing for 5 s; -ESTALE if it was deleted. */
+MUST_CHECK int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);
+
+/* Takes over an open file of a former worker, without waiting for anything. NULL if memory is exhausted. */
+MUST_CHECK struct volume_file *volume_adopt(struct volume *v, uint64_t inode, bool write);
+
+/* The last writer commits what is left and returns the lease; only volume_sync() reports errors. */
+void volume_close(struct volume_file *f, bool write);
+
+/* Before the first write: the file is acknowledged without an upload, so it gets synced copies even in WriteThrough. */
+void volume_file_make_durable(struct volume_file *f);
+
+/* Changes whenever what volume_read() returns may have. Without uncommitted writes it is Inode.version. */
+uint64_t volume_file_version(struct volume_file *f);
+
+/* Reads *@len bytes, or sets it to fewer at the end of the file. Reads with the same non-zero @stream share read-ahead. */
+MUST_CHECK int volume_read(struct volume_file *f, uint64_t stream, uint64_t offset, uint8_t *buffer,
+			   uint32_t *len);
+
+/* Writes all or nothing; this survives the worker, but not the machine. It replaces VOLUME_APPEND in *@offset unless it is repeated. */
+MUST_CHECK int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offset,
+			    const uint8_t *bytes, uint32_t len);
+
+/* Sets the size; with @grow_only, only to a larger one. */
+MUST_CHECK int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t size,
+			       bool grow_only);
+
+/* Replaces the content by that of other files (id and version), without copying. -EXDEV if one has bytes only in the store;
+ * -ECANCELED if one has changed. */
+MUST_CHECK int volume_concat(struct volume_file *f, NsInode **parts, size_t count);
+
+/* Makes all writes durable as the dataset's mode promises, and visible on all nodes. */
+MUST_CHECK int volume_sync(struct volume_file *f);
+
+#endif

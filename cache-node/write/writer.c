@@ -1,0 +1,240 @@
+/*
+ * Writes to an open file. Each goes to the end of a blob, then into the journal, then into the overlay that readers see.
+ */
+#include <errno.h>
+
+#include "cache-node/write/file.h"
+#include "common/base/clock.h"
+#include "common/base/fd.h"
+#include "common/base/list.h"
+#include "common/base/mem.h"
+
+/* Beyond these, a write commits first: they bound the request and the journal. */
+#define UNCOMMITTED_EXTENTS_MAX 4096u
+#define UNCOMMITTED_COPIES_MAX  512u
+#define UNCOMMITTED_WRITES_MAX  (1u << 18)
+
+#define SYNCING_MAX 16u /* blobs of a file; then its writer waits */
+
+static int reserve_overlay(struct volume_file *f)
+{
+	if (f->overlay.count + 4 <= f->overlay_capacity)
+		return 0;
+	LOCK_GUARD(&f->state);
+	size_t capacity = 2 * f->overlay.count + 8;
+	struct extent *items = mem_resize(f->overlay.items, capacity, sizeof *items);
+	if (!items)
+		return -ENOMEM;
+	f->overlay.items = items;
+	f->overlay_capacity = capacity;
+	return 0;
+}
+
+/* How many bytes of the write lie in its first blob. */
+static uint32_t head_bytes(const struct journal_entry *e)
+{
+	return MIN(e->length, BLOB_BYTES_MAX - e->blob_offset);
+}
+
+static void apply(struct volume_file *f, const struct journal_entry *e)
+{
+	uint32_t head = head_bytes(e);
+
+	LOCK_GUARD(&f->state);
+	if (!f->dirty_ns) {
+		f->keep_bytes = f->size = f->content->reply->inode->size;
+		f->dirty_ns = clock_mono_ns();
+	}
+	if (!e->length) {
+		extents_truncate(&f->overlay, e->offset);
+		f->keep_bytes = MIN(f->keep_bytes, e->offset);
+	}
+	if (head)
+		extents_put(&f->overlay,
+			    (struct extent){e->offset, head, {e->lease, e->blob}, e->blob_offset});
+	if (e->length > head)
+		extents_put(&f->overlay,
+			    (struct extent){e->offset + head, e->length - head, {e->lease, e->sequence}, 0});
+	f->size = e->length ? MAX(f->size, e->offset + e->length) : e->offset;
+	f->sequence = e->sequence;
+	f->version = e->lease + e->sequence;
+	f->mtime = e->mtime;
+	f->synced = false;
+	f->uncommitted_bytes += e->length;
+	f->volume->uncommitted_bytes += e->length;
+}
+
+static void add_blob(struct volume_file *f, struct staged *b)
+{
+	b->file = f;
+	b->result = -EINPROGRESS;
+	list_push_back(&f->blobs, &b->link);
+	f->blob_count++;
+}
+
+static void retire_active(struct volume_file *f)
+{
+	struct staged *b = TAKE(f->active);
+
+	file_await_blobs(f, SYNCING_MAX);
+	file_sync_blob(b);
+}
+
+/* The blob is replicated only after its writes are in the journal, so that no other bytes can ever get its name. */
+static int append_to_new_blob(struct volume_file *f, struct journal_entry *e, const uint8_t *bytes,
+			      uint32_t len, struct staged **ret)
+{
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct staged));
+	struct staged *b = memory;
+
+	int r = b ? blob_create(&b->writer, &f->volume->staging, (struct blob_id){e->lease, e->sequence},
+				false)
+		  : -ENOMEM;
+	if (r)
+		return r;
+	r = blob_append(&b->writer, bytes, len);
+	if (!r)
+		r = file_journal_add(f, e);
+	if (r)
+		blob_abandon(&b->writer);
+	else
+		*ret = TAKE(memory);
+	return r;
+}
+
+int file_append(struct volume_file *f, struct journal_entry e, const uint8_t *bytes)
+{
+	struct staged *next = NULL;
+
+	ASSERT_LOCKED(&f->op);
+	e.lease = f->lease;
+	e.sequence = f->sequence + 1;
+	e.blob = f->active ? f->active->writer.header.id.sequence : e.sequence;
+	e.blob_offset = f->active ? f->active->writer.header.size : 0;
+	uint32_t head = f->active ? head_bytes(&e) : 0;
+	int r = reserve_overlay(f);
+	if (!r && head)
+		r = blob_append(&f->active->writer, bytes, head);
+	if (!r)
+		r = e.length > head ? append_to_new_blob(f, &e, bytes + head, e.length - head, &next)
+				    : file_journal_add(f, &e);
+	if (!r)
+		apply(f, &e);
+	if (f->active && f->active->writer.header.size == BLOB_BYTES_MAX)
+		retire_active(f);
+	if (next)
+		add_blob(f, f->active = next);
+	return r;
+}
+
+int file_replay(struct volume_file *f, const struct journal_entry *e)
+{
+	int r = reserve_overlay(f);
+
+	if (!r && e->length && (e->blob == e->sequence || e->length > head_bytes(e))) {
+		struct staged *b = mem_calloc(1, sizeof *b);
+		r = b ? blob_resume(&b->writer, &f->volume->staging, (struct blob_id){e->lease, e->sequence})
+		      : -ENOMEM;
+		if (r)
+			(void)mem_free(b);
+		else
+			add_blob(f, b);
+	}
+	if (!r)
+		apply(f, e);
+	return r;
+}
+
+void file_reset(struct volume_file *f)
+{
+	file_await_blobs(f, 0);
+	list_for_each_safe (l, next, &f->blobs) {
+		struct staged *b = LIST_ENTRY(l, struct staged, link);
+		(void)fd_close(b->writer.fd);
+		holders_done(&b->holders);
+		(void)mem_free(b);
+	}
+	list_init(&f->blobs);
+	f->volume->uncommitted_bytes -= f->uncommitted_bytes;
+	f->blob_count = f->uncommitted_bytes = 0;
+	f->active = NULL;
+	f->in_doubt = false;
+	f->committed = f->sequence;
+	LOCK_GUARD(&f->state);
+	f->overlay.count = 0;
+	f->dirty_ns = 0;
+}
+
+static int append_within_quota(struct volume_file *f, const struct journal_entry *e, const uint8_t *bytes)
+{
+	struct volume *v = f->volume;
+	const struct dataset *spec = volume_spec(v);
+	bool too_many = f->overlay.count >= UNCOMMITTED_EXTENTS_MAX ||
+			f->blob_count * spec->write.replicas >= UNCOMMITTED_COPIES_MAX ||
+			f->sequence - f->committed >= UNCOMMITTED_WRITES_MAX;
+
+	int r = too_many && e->length ? file_commit(f, NULL) : 0;
+	if (r)
+		return r;
+	if (e->length && spec->cache.quota_bytes &&
+	    v->staged_bytes + v->uncommitted_bytes + e->length > spec->cache.quota_bytes)
+		return -ENOSPC;
+	r = file_append(f, *e, bytes);
+	return r && r != -ENOSPC ? volume_fail(v, "cannot stage written data", err_text(r)) : r;
+}
+
+static int modify(struct volume_file *f, struct volume_once *once, uint64_t offset, const uint8_t *bytes,
+		  uint32_t len)
+{
+	const struct journal_entry e = {.call = once ? once->client + once->sequence : 0,
+					.mtime = clock_wall_ns(),
+					.offset = offset,
+					.length = len};
+	struct space_wait wait = {0};
+
+	if (offset > FILE_BYTES_MAX - len)
+		return -EFBIG;
+	int r = append_within_quota(f, &e, bytes);
+	if (r == -ENOSPC && f->dirty_ns && file_commit(f, NULL) != 0) /* frees what was overwritten */
+		return r;
+	while (r == -ENOSPC && volume_wait_for_space(f->volume, &wait))
+		r = append_within_quota(f, &e, bytes);
+	if (r)
+		return r;
+	if (once)
+		once->applied = true;
+	stream_note_write(f, offset, len ? offset + len : UINT64_MAX);
+	return 0;
+}
+
+/* A worker that died between the journal and `applied` held the lock, so its write is the journal's last. */
+static bool was_applied(struct volume_file *f, struct volume_once *once)
+{
+	if (!once || !once->repeated)
+		return false;
+	if (file_load(f) == 0 && f->last_call == once->client + once->sequence)
+		once->applied = true;
+	return once->applied;
+}
+
+int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offset, const uint8_t *bytes,
+		 uint32_t len)
+{
+	CHECK(len <= VOLUME_IO_MAX);
+	if (!len || was_applied(f, once))
+		return 0;
+	LOCK_GUARD(&f->op);
+	int r = file_prepare_write(f);
+	if (!r && *offset == VOLUME_APPEND)
+		*offset = file_size(f);
+	return r ? r : modify(f, once, *offset, bytes, len);
+}
+
+int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t size, bool grow_only)
+{
+	if (was_applied(f, once))
+		return 0;
+	LOCK_GUARD(&f->op);
+	int r = file_prepare_write(f);
+	return r || (grow_only && size <= file_size(f)) ? r : modify(f, once, size, NULL, 0);
+}

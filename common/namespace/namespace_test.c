@@ -1,0 +1,424 @@
+/*
+ * A seeded model of nodes and a store around the state machine. Uploads are slow, fail, lose their replies and race with renames.
+ * Every file must stay readable throughout, and after a flush the store must equal the tree.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <cmocka.h>
+
+#include "common/base/mem.h"
+#include "common/base/rng.h"
+#include "common/namespace/extents.h"
+#include "common/namespace/messages.h"
+
+#define BYTES      24
+#define PATH_BYTES 64
+#define ITEMS_MAX  512
+#define JOBS_MAX   4
+
+/* A file as it should be, or an object. */
+struct item {
+	char path[PATH_BYTES];
+	uint64_t inode, version, size, bytes[BYTES], validator;
+	int64_t began_ns;
+};
+
+struct job {
+	NsChange *change; /* NULL: free */
+	enum { CLAIMED, READ, SENT } stage;
+	struct item data;
+	bool has_object;
+	Larder__Ns__Request__Outcome outcome;
+};
+
+static struct world {
+	struct kv *kv;
+	struct rng rng;
+	int64_t now;
+	uint64_t counter, blobs[1 << 14][BYTES]; /* by lease */
+	struct item files[ITEMS_MAX], objects[ITEMS_MAX];
+	struct job jobs[JOBS_MAX];
+	NsReply *replies[1 << 17];
+	size_t reply_count;
+	bool write_back;
+} w;
+
+static uint64_t below(uint64_t n)
+{
+	return rng_below(&w.rng, n);
+}
+
+/* Every mutation is delivered twice, and must get the same reply. */
+static int deliver(struct namespace_channel *c, bool mutation, struct slice q, unsigned ms,
+		   struct namespace_reply *ret, struct err *err)
+{
+	struct namespace_reply first;
+
+	if (!mutation)
+		return namespace_query(kv_now(w.kv), c->dataset, w.now, q, ret);
+	assert_int_equal(namespace_apply(w.kv, c->dataset, w.now, q, &first), 0);
+	assert_int_equal(namespace_apply(w.kv, c->dataset, w.now, q, ret), 0);
+	assert_int_equal(first.len, ret->len);
+	assert_memory_equal(first.bytes, ret->bytes, first.len);
+	mem_free(first.bytes);
+	return 0;
+}
+
+static NsReply *send(NsRequest q)
+{
+	NsReply **reply = &w.replies[w.reply_count++];
+
+	CHECK(w.reply_count <= LENGTH(w.replies));
+	q.client = 1;
+	q.client_sequence = w.reply_count;
+	q.node = q.node ? q.node : ns_text("n1");
+	q.path_max = 16;
+	q.write_back = w.write_back;
+	(void)!ns_call(&(struct namespace_channel){7, deliver}, &q, 0, reply, NULL);
+	CHECK(*reply);
+	return *reply;
+}
+#define SEND(name, ...) send((NsRequest){NS_REQUEST(name), __VA_ARGS__})
+#define INODE(...)      (&(NsInode){NS_INIT(inode), __VA_ARGS__})
+
+static NsReply *ok(NsReply *reply)
+{
+	assert_int_equal(reply->error, 0);
+	return reply;
+}
+
+static struct item *object_at(const char *path)
+{
+	for (size_t i = 0; i < ITEMS_MAX; i++)
+		if (strcmp(w.objects[i].path, path) == 0)
+			return &w.objects[i];
+	return NULL;
+}
+
+static struct item *file_of(uint64_t inode)
+{
+	struct item *f = w.files;
+
+	while (f->inode && f->inode != inode)
+		CHECK(++f < w.files + ITEMS_MAX);
+	f->inode = inode;
+	return f;
+}
+
+static bool matches(const struct item *stored, const NsObject *known)
+{
+	return stored && known ? memcmp(&stored->validator, known->validator.data, 8) == 0
+			       : !stored && !known;
+}
+
+/* False if the file is gone, or its object was replaced by an upload that is not recorded yet. */
+static bool read_file(uint64_t inode, struct item *ret)
+{
+	const NsReply *c = SEND(CONTENT, .inode = inode);
+
+	if (c->error)
+		return false;
+	*ret = (struct item){.inode = inode,
+			     .version = c->inode->version,
+			     .size = c->inode->size,
+			     .began_ns = c->totals->clock_ns};
+	snprintf(ret->path, PATH_BYTES, "%s", c->path);
+	for (size_t i = 0; i < c->extents.len / sizeof(struct extent); i++) {
+		const struct extent *x = (const struct extent *)(void *)c->extents.data + i;
+		const struct item *o = x->blob.lease ? NULL : object_at(c->inode->object->path);
+		NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
+		if (!x->blob.lease && !matches(o, c->inode->object)) {
+			assert_true(c->pending);
+			return false;
+		}
+		assert_true(o || SEND(LOCATE, .blobs = &blob, .n_blobs = 1)->n_blobs);
+		for (uint64_t k = 0; k < x->length; k++)
+			ret->bytes[x->offset + k] =
+				o ? o->bytes[x->offset + k] : w.blobs[x->blob.lease][x->blob_offset + k];
+	}
+	assert_int_equal(ret->size, file_of(inode)->size);
+	assert_memory_equal(ret->bytes, file_of(inode)->bytes, sizeof ret->bytes);
+	return true;
+}
+
+static NsReply *commit(uint64_t lease, const struct item *data, uint64_t keep, uint64_t from, uint64_t to)
+{
+	struct extent x = {from, to - from, {lease, 1}, from};
+	NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = lease, .sequence = 1,
+				 .size = BYTES, .n_holders = 1, .holders = (char *[]){ns_text("n1")}};
+
+	CHECK(lease < LENGTH(w.blobs));
+	memcpy(w.blobs[lease], data->bytes, sizeof data->bytes);
+	return SEND(COMMIT, .lease = lease, .sequence = 1, .keep_bytes = keep,
+		    .extents = {x.length ? sizeof x : 0, (uint8_t *)&x}, .blobs = &blob, .n_blobs = 1,
+		    .attributes = INODE(.size = data->size), .urgent = !w.write_back);
+}
+
+static void write_file(char *path)
+{
+	uint64_t lease = ++w.counter, from = below(BYTES), to = from + below(BYTES - from);
+
+	SEND(CREATE, .inode = NS_ROOT, .path = path, .attributes = INODE(.mode = S_IFREG), .prefixes = true);
+	const NsInode *n = SEND(LOOKUP, .inode = NS_ROOT, .path = path)->inode;
+	if (!n || SEND(ACQUIRE, .inode = n->id, .lease = lease)->error)
+		return;
+	struct item *f = file_of(n->id);
+	uint64_t keep = below(3) ? f->size : below(f->size + 1);
+	for (uint64_t i = 0; i < BYTES; i++)
+		f->bytes[i] = i >= from && i < to ? lease * BYTES + i : i < keep ? f->bytes[i] : 0;
+	f->size = MAX(keep, to);
+	ok(commit(lease, f, keep, from, to));
+	if (below(10))
+		ok(SEND(RELEASE, .lease = lease));
+}
+
+static char *some_path(char ret[PATH_BYTES])
+{
+	static const char *const dirs[] = {"", "", "", "a/", "b/", "a/b/"}, *const names[] = {
+										    "a", "b",     "c",
+										    "c", "d.tmp", "_SUCCESS"};
+
+	snprintf(ret, PATH_BYTES, "%s%s", dirs[below(LENGTH(dirs))], names[below(LENGTH(names))]);
+	return ret;
+}
+
+static void change_names(void)
+{
+	char from[PATH_BYTES], to[PATH_BYTES];
+	NsRequest q = {NS_REQUEST(RENAME),  .inode = NS_ROOT,     .path = some_path(from),
+		       .to_inode = NS_ROOT, .lease = ++w.counter, .urgent = !w.write_back};
+
+	q.to_path = some_path(to);
+	q.prefixes = below(2);
+	q.directory = below(3) == 0;
+	q.op = below(3) ? NS_OP(RENAME) : NS_OP(REMOVE);
+	const NsLease *orphan = send(q)->lease;
+	if (orphan && below(5))
+		ok(SEND(RELEASE, .lease = orphan->id));
+}
+
+static void store_object(struct item *data)
+{
+	struct item *o = object_at(data->path) ? object_at(data->path) : object_at("");
+
+	CHECK(o);
+	data->validator = ++w.counter;
+	*o = *data;
+}
+
+static void act_on_store(struct job *j)
+{
+	const NsChange *c = j->change;
+	struct item *o = object_at(c->path);
+
+	if (c->action == NS_ACTION(CHECK)) {
+		j->outcome = matches(o, c->object) ? NS_OUTCOME(UNCHANGED) : NS_OUTCOME(FOUND);
+		j->has_object = o && j->outcome == NS_OUTCOME(FOUND);
+		if (j->has_object)
+			j->data = *o;
+		assert_true(!j->has_object || j->data.began_ns >= c->settled_ns);
+	} else if (c->action == NS_ACTION(PUT)) {
+		assert_true(matches(o, c->object));
+		store_object(&j->data);
+		j->has_object = true;
+	} else if (c->action == NS_ACTION(DELETE)) {
+		CHECK(o && matches(o, c->object));
+		o->path[0] = '\0';
+	}
+}
+
+static void finish(struct job *j)
+{
+	NsObject object = {NS_INIT(object), .size = j->data.size,
+			   .validator = {8, (uint8_t *)&j->data.validator}};
+	uint64_t lease = ++w.counter, copy = 0;
+
+	if (j->change->action == NS_ACTION(DETACH) && j->outcome == NS_OUTCOME(DONE)) {
+		copy = ok(SEND(CREATE, .lease = lease, .attributes = INODE(.mode = S_IFREG)))->inode->id;
+		ok(commit(lease, &j->data, 0, 0, j->data.size));
+		j->outcome = NS_OUTCOME(DETACHED);
+	}
+	ok(SEND(FINISH, .changes = &j->change, .n_changes = 1, .outcome = j->outcome, .inode = copy,
+		.attributes = INODE(.id = j->data.inode, .version = j->data.version,
+				    .object = j->has_object ? &object : NULL)));
+	if (copy)
+		ok(SEND(RELEASE, .lease = lease));
+	j->change = NULL;
+}
+
+static void advance(struct job *j, bool faults)
+{
+	if (!j->change) {
+		const NsReply *claimed = ok(SEND(CLAIM, .count = 1));
+		*j = (struct job){.change = claimed->n_changes ? claimed->changes[0] : NULL,
+				  .outcome = NS_OUTCOME(DONE)};
+	} else if (faults && below(12) == 0) {
+		j->outcome = NS_OUTCOME(FAILED);
+		finish(j);
+	} else if (j->stage == CLAIMED) {
+		bool put = j->change->action == NS_ACTION(PUT),
+		     reads = put || j->change->action == NS_ACTION(DETACH);
+		bool moved = reads && (!read_file(j->change->inode, &j->data) ||
+				       (put && strcmp(j->data.path, j->change->path) != 0));
+		j->stage = moved ? SENT : READ;
+		j->outcome = moved ? NS_OUTCOME(UNCHANGED) : NS_OUTCOME(DONE);
+	} else if (j->stage == READ) {
+		act_on_store(j);
+		j->stage = SENT;
+	} else {
+		finish(j);
+	}
+}
+
+static void pass_time(void)
+{
+	w.now += (int64_t)below(NS_SECOND);
+	for (struct job *j = w.jobs; j < w.jobs + JOBS_MAX; j++)
+		if (j->change)
+			ok(SEND(RENEW, .changes = &j->change, .n_changes = 1));
+}
+
+static void flush_and_compare(void)
+{
+	size_t files = 0, objects = 0;
+	struct item found;
+
+	ok(SEND(FLUSH, .count = 0));
+	for (unsigned i = 0; SEND(POLL, .count = 0)->totals->changes; i++) {
+		assert_true(i < 3000);
+		advance(&w.jobs[i % JOBS_MAX], false);
+		pass_time();
+	}
+	for (const struct item *f = w.files; f->inode; f++) {
+		if (!read_file(f->inode, &found) || !*found.path)
+			continue;
+		const struct item *o = object_at(found.path);
+		assert_true(o && o->size == f->size && memcmp(o->bytes, f->bytes, sizeof f->bytes) == 0);
+		files++;
+	}
+	for (size_t i = 0; i < ITEMS_MAX; i++)
+		objects += *w.objects[i].path != 0;
+	assert_int_equal(files, objects);
+	w.now += 25 * 3600 * NS_SECOND;
+	const NsTotals *t = ok(SEND(SWEEP, .count = 0))->totals;
+	assert_int_equal(t->files, files);
+	assert_int_equal(t->staged_bytes | t->change_bytes | t->failing | SEND(POLL, .count = 0)->count, 0);
+}
+
+static int set_up(void **state)
+{
+	memset(&w, 0, sizeof w);
+	w.rng = rng_seeded(1);
+	w.now = 1000 * NS_SECOND;
+	assert_int_equal(kv_new(&w.kv), 0);
+	return SEND(IMPORT, .inode = NS_ROOT)->error;
+}
+
+static int tear_down(void **state)
+{
+	while (namespace_drop(w.kv, 7, 5) == 1)
+		;
+	assert_int_equal(kv_count(kv_now(w.kv)), 0);
+	kv_free(w.kv);
+	while (w.reply_count)
+		ns_reply_free(w.replies[--w.reply_count]);
+	return 0;
+}
+
+static void random_step(void)
+{
+	uint64_t dice = below(200);
+	char path[PATH_BYTES];
+	struct item found;
+
+	if (dice < 20) {
+		write_file(some_path(path));
+	} else if (dice < 60) {
+		change_names();
+	} else if (dice < 80) {
+		pass_time();
+	} else if (dice == 80) {
+		memset(w.jobs, 0, sizeof w.jobs);
+		ok(SEND(CLAIM, .restarted = true));
+	} else if (dice < 84) {
+		for (const struct item *f = w.files; f->inode; f++)
+			read_file(f->inode, &found);
+	} else {
+		advance(&w.jobs[below(JOBS_MAX)], true);
+	}
+}
+
+static void files_stay_readable_and_the_store_converges(void **state)
+{
+	const char *given = getenv("SEED"), *count = getenv("LARDER_HISTORIES");
+	uint64_t first = given ? strtoull(given, NULL, 10) : 1;
+
+	for (uint64_t seed = first; seed < first + (count ? strtoull(count, NULL, 10) : 20); seed++) {
+		print_message("seed %llu\n", (unsigned long long)seed);
+		set_up(state);
+		w.rng = rng_seeded(seed);
+		w.write_back = seed % 2;
+		for (int i = 0; i < 1500; i++)
+			random_step();
+		flush_and_compare();
+		tear_down(state);
+	}
+}
+
+static void an_expired_lease_holds_until_it_is_taken_and_then_is_fenced(void **state)
+{
+	uint64_t id = ok(SEND(CREATE, .inode = NS_ROOT, .path = ns_text("f"), .lease = 1,
+			      .attributes = INODE(.mode = S_IFREG)))
+			      ->inode->id;
+	const NsRequest take = {NS_REQUEST(ACQUIRE), .inode = id, .lease = 2, .node = ns_text("n2")};
+
+	w.now += 2 * NS_LEASE_NS;
+	ok(commit(1, &(struct item){.size = 1}, 0, 0, 1));
+	assert_int_equal(send(take)->error, EBUSY);
+	w.now += 2 * NS_LEASE_NS;
+	ok(send(take));
+	assert_int_equal(SEND(COMMIT, .lease = 1, .sequence = 2)->error, ESTALE);
+}
+
+static void an_old_listing_brings_no_deleted_file_back(void **state)
+{
+	struct item stored = {.path = "f"};
+
+	store_object(&stored);
+	NsInode *listed =
+		INODE(.name = stored.path, .mode = S_IFREG,
+		      .object = &(NsObject){NS_INIT(object), .validator = {8, (uint8_t *)&stored.validator}});
+	NsRequest import = {NS_REQUEST(IMPORT), .inode = NS_ROOT, .entries = &listed, .n_entries = 1};
+	import.time_ns = ok(send(import))->now_ns;
+	ok(SEND(REMOVE, .inode = NS_ROOT, .path = stored.path, .lease = 99));
+	ok(send(import));
+	flush_and_compare();
+	ok(send(import));
+	assert_int_equal(SEND(LOOKUP, .inode = NS_ROOT, .path = stored.path)->error, ENOENT);
+}
+
+static void a_success_marker_is_uploaded_last(void **state)
+{
+	write_file(ns_text("o/p/part"));
+	write_file(ns_text("o/_SUCCESS"));
+	const NsReply *claimed = ok(SEND(CLAIM, .count = 9));
+	assert_int_equal(claimed->n_changes, 1);
+	assert_string_equal(claimed->changes[0]->path, "o/p/part");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(files_stay_readable_and_the_store_converges),
+		cmocka_unit_test_setup_teardown(an_expired_lease_holds_until_it_is_taken_and_then_is_fenced,
+						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(an_old_listing_brings_no_deleted_file_back, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_success_marker_is_uploaded_last, set_up, tear_down),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,113 @@
+"""Writable Datasets for tests: on one node, or on a cluster whose nodes, disks, network and masters can fail."""
+import contextlib
+import os
+import pathlib
+import shutil
+import signal
+import subprocess
+
+import power
+from harness import Instance, Origin, build_dir, pids_of, s3_dataset, wait_for
+from masters import Group, Master
+from network import Network
+
+MIB = 1 << 20
+NODE_UID = 65532
+SCRATCH = "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: data}\nspec:\n"
+
+
+def writable(origin, mode="WriteBack", replicas=1, extra="", source="", cache="true"):
+    (origin.root / "bucket").mkdir(exist_ok=True)
+    more = ("" if mode == "WriteThrough" else f", replicas: {replicas}") + ("" if mode == "Scratch" else f", cache: {cache}")
+    return (SCRATCH if mode == "Scratch" else s3_dataset(origin.endpoint, source=source)) + f"  write: {{mode: {mode}{more}}}\n{extra}"
+
+
+def files_of(root):
+    """{relative path: content} of the regular files."""
+    def fail(error):
+        raise error
+    paths = (pathlib.Path(directory, name) for directory, _, names in os.walk(root, onerror=fail) for name in names)
+    return {str(path.relative_to(root)): path.read_bytes() for path in paths if not path.is_symlink()}
+
+
+def differences(a, b):
+    a, b = files_of(a), files_of(b)
+    return sorted(name for name in a.keys() | b.keys() if a.get(name) != b.get(name))
+
+
+def flush(node):
+    node.cli("flush", "data", check=0, timeout=300)
+
+
+def blobs(node):
+    return list(node.tier.glob("larder/staging/*/????????????????-*"))
+
+
+class Cluster:
+    """Masters and nodes on hosts of their own. With @disks, each node has a disk that loses unsynced data in a power cut."""
+
+    def __init__(self, folder, stack, nodes=2, masters=1, disks=False, **spec):
+        self.disks = disks
+        stack.enter_context(power.own_mounts())
+        self.network = Network()
+        stack.callback(self.network.end)
+        self.group = Group(folder, masters, kind=self._master)
+        stack.callback(self.group.end)
+        self.addresses = ",".join(m.address for m in self.group.masters.values())
+        (folder / "store").mkdir()
+        self.origin = Origin(folder / "store", host=Network.address(9), before=self.network.enter(9))
+        stack.callback(self.origin.stop)
+        self.bucket = folder / "store/bucket"
+        self.document = writable(self.origin, **spec)
+        (folder / "files").mkdir()
+        (folder / "files/data.yaml").write_text(self.document)
+        operator = stack.enter_context(subprocess.Popen(
+            [build_dir() / "libexec/larder/larder-operator", "--files", folder / "files", "--masters", self.addresses,
+             "--identity", self.group.authority.identity("operator", "o")], stderr=subprocess.DEVNULL))
+        stack.callback(operator.kill)
+        self.nodes = [self._node(folder / f"n{host}", stack, host) for host in range(11, 11 + nodes)]
+        wait_for("the nodes to agree", lambda: len({n.json("status")["datasets"][0]["placement"] for n in self.nodes}) == 1)
+
+    def _master(self, group, number):
+        master = Master(group, number, Network.address(number))
+        master.before = self.network.enter(number)
+        return master
+
+    def _node(self, folder, stack, host):
+        identity = shutil.copytree(self.group.authority.identity("node", folder.name), folder / "identity")
+        for path in (identity, *identity.iterdir()):
+            os.chown(path, NODE_UID, NODE_UID)
+        if self.disks:
+            stack.enter_context(power.made_disk(folder / "disk.img", folder / "tier", 1 << 30))
+        node = Instance(folder)
+        node.number, node.before = host, self.network.enter(host)
+        stack.callback(node.end)
+        stack.callback(lambda: print(folder.name, node.last_words()))
+        return self.start(node)
+
+    def start(self, node):
+        if node.log:
+            node.log.close()
+        return node.start(self.document, ["--join", self.addresses, "--identity", node.folder / "identity",
+                                          "--peers", f"{Network.address(node.number)}:7071"], "512Mi", timeout=120)
+
+    def crash(self, node, lose_disk=False):
+        """Cuts its power. No file of its mount may be open."""
+        if self.disks:
+            power.shut_down(node.tier)
+
+        def kill_all():
+            found = pids_of(node)
+            for pid in found:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            return not found
+        wait_for("its processes to be gone", kill_all)
+        node.up_process.wait()
+        subprocess.run(["umount", "-l", node.mount], check=True)
+        shutil.rmtree(node.run)
+        if self.disks:
+            wait_for("its disk to be idle", lambda: subprocess.run(["umount", node.tier], check=False).returncode == 0)
+            subprocess.run(["mount", "-o", "loop", node.folder / "disk.img", node.tier], check=True)
+        if lose_disk:
+            shutil.rmtree(node.tier / "larder")
