@@ -61,10 +61,10 @@ class Host:
 
     def boot(self):
         name = f"larder-{os.getpid()}-{self.root.name}"
-        enter = self.stack.enter_context(own_cgroups(name))
-        nspawn = subprocess.Popen(["sh", "-ec", enter + 'exec "$@"', "sh", *self.enter_network, "systemd-nspawn", "--boot", "--quiet",
+        enter = self.stack.enter_context(own_cgroups(name)) + 'mount -t tmpfs tmpfs /run; exec "$@"'
+        nspawn = subprocess.Popen(["unshare", "--mount", "sh", "-ec", enter, "sh", *self.enter_network, "systemd-nspawn", "--boot", "--quiet",
                                    "--register=no", "--keep-unit", "--console=passive", "--link-journal=no", "--bind=/dev/fuse",
-                                   f"--machine={name}", f"--directory={self.root}"], env=ENVIRONMENT)
+                                   f"--machine={name}", f"--directory={self.root}"], env=ENVIRONMENT, stdout=subprocess.DEVNULL)
         self.stack.callback(nspawn.wait, 300)
         self.stack.callback(nspawn.terminate)  # an orderly shutdown
 
