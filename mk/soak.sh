@@ -171,6 +171,7 @@ step referee "our core and etcd's raft in the same groups, 30 histories of 1,000
 	run_make referee B="$build" SEED="$seed" REFEREE_SEEDS=30
 step pod-speed "the rows of Kubernetes" run_make bench B="$build" ROW="pod-seq pod-rand4k pod-mmap pod-start pod-publish pod-crowd \
 idle-operator idle-csi idle-mounter idle-node idle-master idle-requests image-mounter image-others"
+step writes "random writes on two nodes under 1,000 faults" proof test_write_model.py LARDER_WRITE_FAULTS=500
 step kubernetes "the chart on a cluster of three nodes" proof test_kubernetes.py LARDER_KUBERNETES_FULL=1
 step operator "the operator with 1,000 Datasets, and while things go wrong" proof test_operator.py LARDER_KUBERNETES_FULL=1
 step sim "simulated masters, 9,900 histories of 91,000 steps" simulate "$seed" 9900 91000

@@ -13,6 +13,7 @@ from network import Network
 
 MIB = 1 << 20
 NODE_UID = 65532
+GIVE_UP_SOON = "      timeout: 2s\n"
 SCRATCH = "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: data}\nspec:\n"
 
 

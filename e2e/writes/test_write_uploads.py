@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from harness import random_bytes, wait_for
-from writable import MIB, blobs, differences, files_of, flush, writable
+from writable import GIVE_UP_SOON, MIB, blobs, differences, files_of, flush, writable
 
 
 def pending(instance):
@@ -51,7 +51,7 @@ def test_a_write_through_starts_before_the_file_is_closed(instance, origin):
 
 
 def test_a_failed_write_through_fails_fsync_and_close_and_stays_pending(instance, origin):
-    root = instance.start(writable(origin, "WriteThrough")).mount
+    root = instance.start(writable(origin, "WriteThrough", source=GIVE_UP_SOON)).mount
     origin.fault(match="PUT ", status=403)
     fd = os.open(root / "f", os.O_WRONLY | os.O_CREAT)
     os.write(fd, b"data")

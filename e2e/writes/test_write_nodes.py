@@ -1,0 +1,122 @@
+"""Writes on several nodes: who sees what, and what the loss of a node costs."""
+import concurrent.futures
+import contextlib
+import errno
+import os
+
+import pytest
+
+from harness import random_bytes, wait_for
+from writable import GIVE_UP_SOON, MIB, Cluster, blobs, files_of, flush
+
+DATA = random_bytes(20 * MIB, 1)
+
+
+@pytest.fixture
+def cluster(folder):
+    with contextlib.ExitStack() as stack:
+        yield lambda **options: Cluster(folder, stack, **options)
+
+
+def test_nodes_see_closed_files_and_take_turns_writing(cluster):
+    a, b = (node.mount for node in cluster(mode="Scratch").nodes)
+    for i in range(10):
+        (a / "f").write_bytes(b"%d" % i)
+        assert (b / "f").read_bytes() == b"%d" % i
+
+    def race(root):
+        won = 0
+        for i in range(20):
+            with contextlib.suppress(FileExistsError), open(root / f"lock-{i}", "x"):
+                won += 1
+            with open(root / "log", "ab") as f:
+                f.write(b"line\n")
+        return won
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        assert sum(pool.map(race, (a, b))) == 20
+    assert (a / "log").read_bytes() == b"line\n" * 40
+    with open(a / "f", "ab", buffering=0) as writer, open(b / "f", "rb", buffering=0) as follower:
+        assert follower.read() == b"9"
+        writer.write(b"unsynced")
+        with pytest.raises(OSError, match=os.strerror(errno.EBUSY)):
+            os.open(b / "f", os.O_WRONLY)
+        assert wait_for("the periodic commit", follower.read) == b"unsynced"
+
+
+def test_another_node_uploads_what_a_lost_one_acknowledged(cluster):
+    c = cluster(replicas=2)
+    lost, survivor = c.nodes
+    (lost.mount / "f.tmp").write_bytes(DATA)
+    c.crash(lost, lose_disk=True)
+    assert (survivor.mount / "f.tmp").read_bytes() == DATA
+    flush(survivor)
+    assert (c.bucket / "f.tmp").read_bytes() == DATA
+
+
+def test_a_corrupt_copy_is_repaired_and_a_drain_hands_copies_over(cluster):
+    c = cluster(nodes=3, mode="Scratch", replicas=2)
+    first, *others = c.nodes
+    (first.mount / "f").write_bytes(DATA)
+    blob = blobs(first)[0]
+    intact = blob.read_bytes()
+    blob.write_bytes(intact[:MIB] + b"bit rot" + intact[MIB + 7:])
+    assert (first.mount / "f").read_bytes() == DATA
+    wait_for("the repair", lambda: blob.read_bytes() == intact)
+    first.cli("drain", check=0)
+    for node in (first, others[0]):
+        c.crash(node, lose_disk=True)
+    assert (others[1].mount / "f").read_bytes() == DATA
+
+
+def test_other_nodes_read_an_upload_without_the_store(cluster):
+    c = cluster(nodes=3, mode="WriteThrough")
+    (c.nodes[0].mount / "f").write_bytes(DATA)
+    wait_for("the staged data to be freed", lambda: not blobs(c.nodes[0]))
+    assert all((node.mount / "f").read_bytes() == DATA for node in c.nodes)
+    assert c.origin.stats()["bytes"] == 0
+
+
+def test_a_failed_write_through_that_is_lost_goes_back_to_the_acknowledged_state(cluster):
+    c = cluster(mode="WriteThrough", source=GIVE_UP_SOON)
+    lost, survivor = c.nodes
+    (lost.mount / "old").write_bytes(b"acknowledged")
+    c.origin.fault(match="PUT ", status=403)
+    for name in ("old", "new"):
+        with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+            (lost.mount / name).write_bytes(b"refused")
+    c.crash(lost, lose_disk=True)
+    c.origin.heal()
+    flush(c.start(lost))
+    assert files_of(survivor.mount) == {"old": b"acknowledged"}
+
+
+@pytest.mark.slow
+def test_too_few_copies_is_an_error_and_lost_copies_are_made_again(cluster):
+    c = cluster(nodes=3, mode="Scratch", replicas=2)
+    first, second, third = c.nodes
+    (first.mount / "f").write_bytes(DATA)
+    c.crash(first, lose_disk=True)
+    wait_for("the repair", lambda: len(blobs(second)) == len(blobs(third)) == 2, 180)
+    c.crash(second, lose_disk=True)
+    assert (third.mount / "f").read_bytes() == DATA
+    with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+        (third.mount / "g").write_bytes(b"one copy")
+
+
+@pytest.mark.slow
+def test_a_writer_that_was_cut_off_cannot_overwrite_its_successor(cluster):
+    c = cluster(mode="Scratch")
+    old, new = c.nodes
+    with concurrent.futures.ProcessPoolExecutor(1) as writer:  # a child of the process with the file would sync it on exec
+        fd = writer.submit(os.open, old.mount / "f", os.O_WRONLY | os.O_CREAT).result()
+        c.network.isolate(old.number)
+        writer.submit(os.write, fd, b"stale").result()
+
+        def take_over():
+            with contextlib.suppress(OSError):
+                return (new.mount / "f").write_bytes(b"successor")
+        wait_for("the lease to expire", take_over, 120)
+        c.network.heal()
+        assert writer.submit(os.close, fd).exception().errno == errno.EIO
+    wait_for("the old writer's node to agree", lambda: (old.mount / "f").stat().st_size == 9, 90)
+    assert (new.mount / "f").read_bytes() == b"successor"
