@@ -24,7 +24,8 @@ def overhead(ctx: Context) -> Figure:
                     "OTEL_TRACES_SAMPLER": "parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG": "0.01"}
         received.clear()
         with unittest.mock.patch.dict(os.environ, settings):
-            done = tls.larder_pass(ctx, store, lambda mount: ctx.tool("larder-files", "--folder", mount, "--jobs", tls.READERS, "--seed", 1))
+            done = tls.larder_pass(ctx, store,
+                                   lambda mount: ctx.tool("larder-files", "--folder", mount, "--jobs", tls.READERS, "--seed", 1))
         if traced != any(b"store fetch" in body for body in received):
             raise RuntimeError("spans must arrive with tracing, and only then")
         return tls.SMALL_COUNT / done.seconds

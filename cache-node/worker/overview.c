@@ -74,7 +74,8 @@ static const char *remedy_for(int code)
 	case -EPERM:
 		return "Check the credentials of the source, and the store's access policy.";
 	case -ESTALE:
-		return "The object changed in the store. Sync the dataset and reopen the file; if a version is pinned, pin a newer one.";
+		return "The object changed in the store. Sync the dataset and reopen the file; "
+		       "if a version is pinned, pin a newer one.";
 	case -ENOENT:
 		return "Check the bucket, prefix or path in the Dataset, and then sync it.";
 	case -ETIMEDOUT:

@@ -18,7 +18,8 @@ static void credentials_go_and_the_rest_stays(void **state)
 		"{'annotations':{'last-applied':'hunter2','larder.dev/x':'kept1'},'containers':["
 		"{'image':'r/larder-node:1','args':['--kept2'],'env':[{'name':'kept3','value':'hunter2'}]},"
 		"{'image':'r/sidecar','args':['-p','hunter2']}],'message':$s,'url':$s}",
-		"GET \"https://me:hun/hunter2@kept4/f?X-Amz-Signature=hunter2\" kept5 Bearer hunter2 AWS_SECRET_ACCESS_KEY=\"hunter2\"",
+		"GET \"https://me:hun/hunter2@kept4/f?X-Amz-Signature=hunter2\" kept5 "
+		"Bearer hunter2 AWS_SECRET_ACCESS_KEY=\"hunter2\"",
 		"http://kept6/?a\"hunter2\\");
 
 	redact_objects(pod);

@@ -20,6 +20,8 @@ void exporter_flush(int64_t timeout_ns);
 struct exporter_stats {
 	uint64_t exported, dropped;
 };
+
+/* Spans since the process started. */
 struct exporter_stats exporter_stats(void);
 
 #endif

@@ -1,10 +1,5 @@
 /*
- * trace - OpenTelemetry spans. A NULL span is one that is not recorded, and every function accepts it:
- *
- *   struct span *span = span_start("upload", SPAN_CLIENT, trace_current);
- *   TRACE_SCOPE(span_context(span));
- *   span_text(span, "larder.key", key);
- *   span_end(span, r, &err);
+ * trace - OpenTelemetry spans. A NULL span is one that is not recorded, and every function accepts it.
  *
  * Threads: all calls from any thread, under any lock; a span is changed by one thread at a time. None waits for the collector.
  */

@@ -97,8 +97,25 @@ def test_file_names_stay_text_behind_a_login(folder, instance, browser):
     assert browser.texts("nav a") == ["Overview", "Activity"]
 
 
+def test_pending_uploads(origin, instance, browser):
+    origin.put("old", b"x")
+    instance.start(s3_dataset(origin.endpoint, extra="  write: {mode: WriteBack, replicas: 1}\n"), UI)
+    origin.fault(match="PUT ", status=403, code="AccessDenied")
+    (instance.mount / "checkpoint").write_bytes(bytes(3 << 20))
+    browser.call("url", url=console_url(instance.output()) + "#dataset=default/data")
+    browser.shows("section", "Pending uploads", "3.0 MiB")
+    browser.shows(".problem", "AccessDenied", "may write")
+    browser.screenshot("uploads")
+
+
 def anonymous_mib(pid):
     return int(re.search(r"RssAnon:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
+
+
+def assert_little_memory(instance, before):
+    used = {"worker": anonymous_mib(instance.worker_pid()) - before, "console": anonymous_mib(int((instance.run / "ui.pid").read_text()))}
+    print("MiB", json.dumps(used))
+    assert max(used.values()) < 16
 
 
 def test_a_directory_of_a_million_entries_pages_in_little_memory(folder, instance, browser, request):
@@ -118,6 +135,17 @@ def test_a_directory_of_a_million_entries_pages_in_little_memory(folder, instanc
     assert browser.texts("[rel=next]") == []
     browser.call(browser.element("css selector", "input") + "/value", text="f-0654321\n")
     browser.shows("#files tbody", "f-0654321")
-    used = {"worker": anonymous_mib(instance.worker_pid()) - before, "console": anonymous_mib(int((instance.run / "ui.pid").read_text()))}
-    print("MiB", json.dumps(used))
-    assert max(used.values()) < 16
+    assert_little_memory(instance, before)
+
+
+def test_a_thousand_datasets_take_little_memory(origin, instance, browser):
+    origin.put("f", b"x")
+    instance.start(s3_dataset(origin.endpoint), UI)
+    (instance.run / "files/.new").write_text("---\n".join(s3_dataset(origin.endpoint, f"d{n}") for n in range(999)))
+    (instance.run / "files/.new").rename(instance.run / "files/many.yaml")
+    wait_for("all datasets", lambda: time.sleep(1) or instance.cli("status").stdout.count(": ready") == 1000, 600)
+    before = anonymous_mib(instance.worker_pid())
+    browser.call("url", url=console_url(instance.output()))
+    wait_for("some updates", lambda: time.sleep(1) or browser.run("return document.querySelector('polyline')?.points.length > 8"), 300)
+    assert len(browser.texts("tbody tr")) == 1000
+    assert_little_memory(instance, before)

@@ -60,6 +60,18 @@ def test_top_redraws_a_terminal_and_shows_an_error_with_its_remedy(origin, insta
     assert "--interval must be" in instance.cli("top", "--interval", "nan", check=2).stderr
 
 
+def test_pending_uploads_are_shown_until_the_store_takes_them(origin, instance):
+    origin.put("old", b"x")
+    instance.start(s3_dataset(origin.endpoint, extra="  write: {mode: WriteBack, replicas: 1}\n"))
+    origin.fault(match="PUT ", status=403, code="AccessDenied")
+    (instance.mount / "new").write_bytes(bytes(MIB))
+    wait_for("the upload's error", lambda: top(instance)["problems"], 60, lambda found: "AccessDenied" in str(found))
+    assert str(top(instance)["problems"]).count("AccessDenied") == 1
+    assert "1.0 MiB" in instance.cli("top", "--interval=0.1").stdout.split("PENDING UPLOADS")[1]
+    origin.heal()
+    wait_for("the upload", lambda: top(instance)["datasets"][0]["uploads"]["bytes"] == 0, 120)
+
+
 def test_any_node_shows_the_cluster_and_where_stripes_are(folder, instance):
     with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "256Mi", [*UI, "--without=hedging", "--peer-timeout=20"]) as c:
         (c.bucket / "model").write_bytes(bytes(70 * MIB))
@@ -77,6 +89,7 @@ def test_any_node_shows_the_cluster_and_where_stripes_are(folder, instance):
         assert "100%  model  on " in c.nodes[2].cli("where", "data:/model")
         subprocess.run([build_dir() / "bin/larder", "down", c.nodes[2].name], check=True)
         wait_for("the stopped node", lambda: [n["state"] for n in get(url + "api/overview")["nodes"]].count("READY") == 2)
+        assert {p["node"] for p in get(url + "api/overview")["problems"]} == {"node-3"}
 
 
 def test_a_directory_is_paged_by_exact_names(folder, instance):

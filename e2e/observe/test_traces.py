@@ -134,6 +134,15 @@ def test_a_cold_read_is_one_trace_across_nodes(jaeger, folder, instance, monkeyp
 
 
 @pytest.mark.heavy
+def test_an_upload_has_a_span(jaeger, origin, instance):
+    origin.put("old", b"x")
+    instance.start(s3_dataset(origin.endpoint, extra="  write: {mode: WriteThrough}\n"))
+    (instance.mount / "new").write_bytes(bytes(1000))
+    upload = find_span(jaeger, "upload")
+    assert tags(upload).items() >= {"larder.dataset": "default/data", "larder.key": "new", "larder.bytes": 1000}.items()
+
+
+@pytest.mark.heavy
 def test_logs_reach_opensearch_by_the_recipe(folder, origin, instance, silent_collector):
     origin.put("f", b"x")
     (folder / "data.yaml").write_text(s3_dataset(origin.endpoint))

@@ -62,7 +62,7 @@ class Host:
     def boot(self):
         name = f"larder-{os.getpid()}-{self.root.name}"
         enter = self.stack.enter_context(own_cgroups(name)) + 'mount -t tmpfs tmpfs /run; exec "$@"'
-        nspawn = subprocess.Popen(["unshare", "--mount", "sh", "-ec", enter, "sh", *self.enter_network, "systemd-nspawn", "--boot", "--quiet",
+        nspawn = subprocess.Popen(["unshare", "--mount", "sh", "-ec", enter, "sh", *self.enter_network, "systemd-nspawn", "-bq",
                                    "--register=no", "--keep-unit", "--console=passive", "--link-journal=no", "--bind=/dev/fuse",
                                    f"--machine={name}", f"--directory={self.root}"], env=ENVIRONMENT, stdout=subprocess.DEVNULL)
         self.stack.callback(nspawn.wait, 300)
@@ -71,7 +71,8 @@ class Host:
         def init():
             assert nspawn.poll() is None
             children = pathlib.Path(f"/proc/{nspawn.pid}/task/{nspawn.pid}/children").read_text().split()
-            return [pid for pid in children if all(os.path.exists(f"/proc/{pid}/root/{f}") for f in ("larder.deb", "run/systemd/private"))]
+            signs = "larder.deb", "run/systemd/private"
+            return [pid for pid in children if all(pathlib.Path("/proc", pid, "root", sign).exists() for sign in signs)]
         self.pid = wait_for("systemd", init, 120)[0]
         self.stack.callback(lambda: print(self.sh("journalctl -b -n 25 -u 'larder*' -u '*data.mount'", None)))
         self.sh("systemctl is-system-running --wait", None)

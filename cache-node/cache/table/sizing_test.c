@@ -44,7 +44,7 @@ static void add(uint16_t dataset, uint64_t key, uint64_t size, uint64_t offset, 
 static double estimate(uint16_t dataset, size_t step)
 {
 	assert_int_equal(sizing_replay(&sample, &space, results), 0);
-	return 100 - 100.0 * results[dataset].miss_bytes[step] / results[dataset].read_bytes;
+	return 100 - 100.0 * (double)results[dataset].miss_bytes[step] / (double)results[dataset].read_bytes;
 }
 
 static enum policy_answer evict(void *ctx, uint64_t key)
@@ -65,7 +65,7 @@ static double exact(uint64_t capacity)
 		if (++misses > watermark_high(capacity) / MIB)
 			assert_int_equal(policy_evict(p, evict, NULL, UINT32_MAX, &victim), 0);
 	}
-	return 100 - 100.0 * misses / READS;
+	return 100 - 100.0 * (double)misses / READS;
 }
 
 /* @skew 0 gives shuffled epochs. */
@@ -76,8 +76,9 @@ static void make_reads(struct rng *rng, unsigned skew)
 	for (size_t i = 0; i < READS; i++) {
 		size_t other = i - rng_below(rng, i % OBJECTS + 1);
 		reads[i] = reads[other];
-		reads[other] = keys[skew ? (size_t)(OBJECTS * pow(rng_below(rng, MIB) / (double)MIB, skew))
-					 : i % OBJECTS];
+		reads[other] =
+			keys[skew ? (size_t)(OBJECTS * pow((double)rng_below(rng, MIB) / (double)MIB, skew))
+				  : i % OBJECTS];
 	}
 }
 
