@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/vfs/dataset.h"
 #include "common/base/bytes.h"
@@ -71,7 +72,9 @@ int browse_init(struct browse *b, const struct status_sources *parts, Larder__V1
 		return err_set(err, -ENOENT, "there is no dataset %.200s", q->browse->dataset);
 	int r = vfs_dataset_tree(d, 0, &tree, err);
 	if (r)
-		return r;
+		return node_dataset_channel(d)
+			       ? err_set(err, r, "a writable dataset can be listed only in a mount")
+			       : r;
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
 	q->version = tree->version.number;
 	*b = (struct browse){.json = json_make("{'version':$u,'entries':[]}", q->version),

@@ -3,16 +3,14 @@ import concurrent.futures
 import json
 import math
 import os
-import pathlib
 import random
-import re
 import time
 
 import pytest
 
 import peer_cluster
 from harness import Origin, build_dir, file_dataset, s3_dataset, wait_for
-from observe import chromium, console_url, read_uncached, request
+from observe import anonymous_mib, chromium, console_url, read_uncached, request
 
 pytestmark = pytest.mark.heavy
 UI = ["--ui", "127.0.0.1:0"]
@@ -106,10 +104,6 @@ def test_pending_uploads(origin, instance, browser):
     browser.shows("section", "Pending uploads", "3.0 MiB")
     browser.shows(".problem", "AccessDenied", "may write")
     browser.screenshot("uploads")
-
-
-def anonymous_mib(pid):
-    return int(re.search(r"RssAnon:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
 
 
 def assert_little_memory(instance, before):

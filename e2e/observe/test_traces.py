@@ -9,7 +9,7 @@ import pytest
 
 import observe
 import peer_cluster
-from harness import ROOT, build_dir, s3_dataset, wait_for
+from harness import ROOT, build_dir, file_dataset, s3_dataset, wait_for
 from network import Network, ip
 from observe import get, request
 
@@ -58,6 +58,24 @@ def test_the_log_of_a_sampled_read_has_its_trace_id(origin, instance, silent_col
     events = {record["event"]: record for record in records(instance.output())}
     assert len(events["read failed"].get("trace_id", "")) == (32 if sampler == "always_on" else 0)
     assert ("tracing is off" in events) == (sampler == "sometimes")
+
+
+@pytest.mark.heavy
+def test_the_largest_queue_takes_little_memory(folder, instance, silent_collector, monkeypatch):
+    (folder / "files").mkdir()
+    for n in range(8000):
+        (folder / f"files/{n:0200}").write_bytes(b"x")
+    monkeypatch.setenv("OTEL_BSP_MAX_QUEUE_SIZE", "1000000")
+    monkeypatch.setenv("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000")
+    used = {}
+    for traced in False, True:
+        monkeypatch.setenv("OTEL_SDK_DISABLED", str(not traced))
+        instance.start(file_dataset(folder / "files"), ["--dram=256Mi"], disk=None).cli("load", "data", check=0, timeout=600)
+        assert (instance.metric("larder_spans_dropped_total") > 0) == traced
+        used[traced] = observe.anonymous_mib(instance.worker_pid())
+        instance.end()
+    print("MiB", used)
+    assert used[True] - used[False] < 16
 
 
 def tags(item):

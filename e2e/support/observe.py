@@ -3,6 +3,7 @@ import base64
 import contextlib
 import json
 import os
+import pathlib
 import re
 import shutil
 import subprocess
@@ -48,6 +49,10 @@ def get(url, **options):
 
 def console_url(output):
     return re.search(r"console: (\S+)", output)[1]
+
+
+def anonymous_mib(pid):
+    return int(re.search(r"RssAnon:\s+(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[1]) / 1024
 
 
 def read_uncached(path):
