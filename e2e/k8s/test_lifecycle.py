@@ -161,10 +161,9 @@ class TestReleasedVersion:
         readers.check()
         self.report_costs(cluster, readers.space, "current")
 
-        helm(cluster, "rollback", "--wait=legacy", WAIT[1])  # the released operator does not replace mounters
-        for workload in "daemonset/larder-node", "daemonset/larder-csi", "statefulset/larder-master":
-            cluster.home.kubectl("rollout", "status", workload, f"--timeout={LONG}s")
-        assert all(one["spec"]["containers"][0]["image"].endswith(":released") for one in cluster.own("node"))
+        helm(cluster, "rollback", *WAIT)
+        for name in "master", "node", "csi", "mounter":
+            assert all(one["spec"]["containers"][0]["image"].endswith(":released") for one in cluster.own(name)), name
         readers.stop()
 
 

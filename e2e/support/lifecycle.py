@@ -55,7 +55,7 @@ def uninstall(cluster, program="helm"):
     helm(cluster, "uninstall", *WAIT, program=program)
 
     def leftovers():
-        kinds = "pods,pvc,secrets,configmaps,leases,resourcequotas,crds,validatingadmissionpolicies"
+        kinds = "pods,pvc,secrets,configmaps,leases,roles,rolebindings,resourcequotas,crds,validatingadmissionpolicies"
         names = [name for name in cluster.home.kubectl("get", kinds, "-o", "name").split() if "larder" in name]
         for node in cluster.nodes:
             names += cluster.inside(node, "find", "/var/lib/larder", "/run/larder", "-mindepth", "2", check=None).split()

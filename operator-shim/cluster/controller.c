@@ -384,7 +384,9 @@ static int start(struct controller *c, struct err *err)
 static void stop(struct controller *c)
 {
 	(void)teller_free(c->teller);
-	(void)lease_free(c->lease);
+	c->lease = lease_free(c->lease);
+	if (c->reflectors)
+		rollout_finish_rollback(c);
 	if (c->kube)
 		kube_stop(c->kube);
 	(void)reflectors_free(c->reflectors);

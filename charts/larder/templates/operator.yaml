@@ -14,6 +14,7 @@ kind: Deployment
       {{- include "larder.pod" (list . "operator" $operator) | nindent 6 }}
       {{- include "larder.spread" (list . "operator" $operator) | nindent 6 }}
       {{- include "larder.securityContext" (list dict $operator.podSecurityContext) | nindent 6 }}
+      terminationGracePeriodSeconds: 1800 # used only to finish a rollback to the first release
       containers:
         - name: operator
           {{- include "larder.image" (list . "operator") | nindent 10 }}
