@@ -1,4 +1,4 @@
-.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-test sim referee mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-test sim referee mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -15,6 +15,7 @@ help:
 	@echo 'make image-roots                their files into $(B)/images/roots/, from which an engine builds images/Containerfile'
 	@echo 'make cluster-up cluster-down    a Kubernetes of three nodes on this machine (root), which has those images'
 	@echo 'make push       publish images for amd64 and arm64, and the chart: REGISTRY=HOST/PATH [TAG=] [ARCHES=]'
+	@echo 'make cluster-writes    writable Datasets on such a cluster, with a PyTorch distributed checkpoint'
 	@echo 'make cluster-smoke cluster-lifecycle    install, upgrade and uninstall on such a cluster: the main path; all ways'
 	@echo 'make check-arm64 old-kernel-test        unit tests under qemu-user; a mount under the kernel of Debian in QEMU'
 	@echo 'make cluster-test               the chart on such a cluster, from its installation to its end (root; ten minutes)'
@@ -68,6 +69,8 @@ cluster-smoke: $(IMAGES) $(B)/bin/kubectl-larder $(B)/bench/larder-origin
 	@sh mk/e2e.sh $(B) e2e/k8s/test_smoke.py
 cluster-lifecycle: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s e2e/k8s/test_lifecycle.py e2e/k8s/test_ipv6.py $(ARGS)
+cluster-writes: build $(IMAGES)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_writable.py $(ARGS)
 cluster-test: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s -k test_kubernetes.py
 

@@ -49,6 +49,24 @@ static void print_condition(FILE *out, const cJSON *object, const cJSON *c)
 		  is_old ? " (of an earlier spec)" : "");
 }
 
+static void describe_writes(const cJSON *dataset, char *out, size_t len)
+{
+	const cJSON *write = json_at(dataset, "status.write");
+	const char *mode = json_text(dataset, "spec.write.mode");
+	bool scratch = !json_at(dataset, "spec.sources");
+	char bytes[16];
+
+	bytes_format(json_number(dataset, scratch ? "status.bytes" : "status.write.pendingBytes"), bytes);
+	if (scratch)
+		(void)snprintf(out, len, "%s, %" PRIu64 " files, %s", mode,
+			       json_number(dataset, "status.files"), bytes);
+	else
+		(void)snprintf(out, len, "%s, %" PRIu64 " changes (%s) to upload%s%s, %" PRIu64 " conflicts",
+			       mode, json_number(write, "pendingChanges"), bytes,
+			       json_at(write, "oldestPendingTime") ? " since " : "",
+			       json_text(write, "oldestPendingTime"), json_number(write, "conflicts"));
+}
+
 void report_dataset(FILE *out, const cJSON *dataset)
 {
 	const cJSON *status = json_at(dataset, "status");
@@ -57,7 +75,9 @@ void report_dataset(FILE *out, const cJSON *dataset)
 	bytes_format(json_number(status, "bytes"), size);
 	bytes_format(json_number(status, "bytesFrom.source"), source);
 	bytes_format(json_number(status, "bytesFrom.local"), local);
-	if (json_number(status, "version"))
+	if (json_at(status, "write"))
+		describe_writes(dataset, figures, sizeof figures);
+	else if (json_number(status, "version"))
 		(void)snprintf(
 			figures, sizeof figures, "version %" PRIu64 ", %s files, %s, %" PRIu64 "%% cached",
 			json_number(status, "version"), human_count(json_number(status, "files"), files),

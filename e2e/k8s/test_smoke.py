@@ -1,4 +1,4 @@
-"""The main path on a real cluster (make cluster-smoke): install, read, sync, upgrade under readers, uninstall."""
+"""The main path on a real cluster (make cluster-smoke): install, read, sync, upgrade under readers, write, uninstall."""
 
 import base64
 import contextlib
@@ -58,6 +58,17 @@ def a_pod_reads_joined_stores(cluster, store):
     space.kubectl("delete", "pods", "--all")
 
 
+def pods_share_a_writable_dataset(cluster, store):
+    space = cluster.space("writes")
+    space.apply(dataset(store, "out", "out", write={"mode": "WriteBack"}), *(pod(node, claim("out"), node) for node in cluster.nodes[:2]))
+    space.wait("pods", "Ready", "--all")
+    space.sh(cluster.nodes[0], "mkdir /data/d && echo saved >/data/d/a.tmp && mv /data/d/a.tmp /data/d/a")
+    assert space.sh(cluster.nodes[1], "cat /data/d/a") == "saved\n"
+    cluster.kubectl("larder", "flush", "writes/out")
+    assert (store.root / "bucket/out/d/a").read_text() == "saved\n"
+    space.kubectl("delete", "pods", "--all")
+
+
 def s3_secret(space):
     found = json.loads(space.kubectl("get", "secret/larder-s3", "--ignore-not-found", "-ojson") or "{}")
     return {name: base64.b64decode(value).decode() for name, value in found.get("data", {}).items()}
@@ -100,4 +111,5 @@ def test_install_read_upgrade_uninstall(cluster):
         readers.stop()
         nodes_share_one_cache(cluster, store)
         a_pod_reads_joined_stores(cluster, store)
+        pods_share_a_writable_dataset(cluster, store)
         uninstall(cluster)

@@ -1,12 +1,16 @@
 """The data groups that hold writable namespaces, through the gRPC API of real masters."""
 
 import itertools
+import os
+import pathlib
 import random
+import re
 import shutil
 import signal
 import stat
 import subprocess
 import threading
+import time
 
 import pytest
 
@@ -172,3 +176,26 @@ def test_faults_a_group_without_a_quorum_stops_no_other(group, api):  # noqa: F8
     with pytest.raises(grpc.RpcError):
         broken.has("a", timeout=3)
     assert group.run("status").count("data group 1: STOPPED") == 2
+
+
+def test_faults_many_files_survive_a_crash_and_reach_a_new_master(single, api):  # noqa: F811
+    """Enough for a snapshot. With LARDER_FILES=1000000 and -s, it prints the figures of docs/benchmarks.md."""
+    out, first, files = Namespace(single, api, "out"), single.masters[1], int(os.environ.get("LARDER_FILES", "50000"))
+
+    def report(event, master, began):
+        assert out.call(False, op="POLL").totals.files == files
+        memory = re.findall(r"(VmHWM|RssAnon):\s+(\d+)", pathlib.Path(f"/proc/{master.process.pid}/status").read_text())
+        print(f"{event} in {time.monotonic() - began:.1f} s; MiB:", {name: int(kib) >> 10 for name, kib in memory},
+              "state:", single.of(master.number)["data_groups"][0]["state_bytes"] >> 20)
+    began = time.monotonic()
+    subprocess.run([build_dir() / "bench/larder-namespace", first.address, single.authority.identity("node", "n"), str(out.id),
+                    str(files)], check=True)
+    report("filled", first, began)
+    first.end(signal.SIGKILL)
+    report("restarted", first.start(), time.monotonic())
+    began = time.monotonic()
+    second = single.masters[2] = Master(single, 2).start("--join", first.address)
+    wait_for("its vote", lambda: single.run("add", "2", second.raft, check=False).returncode == 0, 300)
+    single.run("remove", "1")
+    first.end(signal.SIGKILL)
+    report("moved", second, began)

@@ -1,0 +1,60 @@
+"""Writes that are not uploaded yet: status, larder flush, and what larder down and up do with them."""
+
+import pytest
+
+from harness import wait_for
+from test_url import environment
+
+
+@pytest.fixture
+def up(origin, instance, folder):
+    (origin.root / "bucket").mkdir(exist_ok=True)
+
+    def run(*options, status=0):
+        done = instance.daemon("s3://bucket/out", "--no-sign-request", "--endpoint-url", origin.endpoint, *options,
+                               env=environment(folder))
+        assert done.returncode == status, done.stderr
+        return done.stdout + done.stderr
+    return run
+
+
+def test_pending_writes_outlive_down_and_block_another_spec(up, origin, instance):
+    assert "WriteBack keeps one copy" in up("--write", "WriteBack")
+    origin.fault(match="PUT ", status=403, code="AccessDenied")
+    (instance.mount / "a").write_bytes(b"12345")
+    assert "1 changes (5 B) not uploaded yet" in instance.cli("status", check=0).stdout
+    assert instance.metric("larder_write_pending_bytes") == 5
+    assert "Pending writes stay on disk" in instance.down().stderr
+    assert "--discard-pending" in up(status=1)
+
+    origin.heal()
+    up("--write", "WriteBack")
+    assert instance.json("flush", "out")["status"]["pending_changes"] == 0
+    assert (origin.root / "bucket/out/a").read_bytes() == b"12345"
+    (instance.mount / "b.tmp").write_bytes(b"6")
+    instance.down()
+    up()
+    assert (instance.mount / "b.tmp").read_bytes() == b"6"
+    assert "read-only" in instance.cli("flush", "out", check=1).stderr
+
+
+def test_discarded_writes_free_their_space(up, origin, instance):
+    def staged():
+        return [path for path in instance.tier.glob("larder/staging/*/**/*") if path.is_file()]
+    origin.put("out/old", b"1")
+    up()
+    instance.down()
+    up("--write", "WriteBack")
+    origin.fault(match="PUT ", status=503)
+    (instance.mount / "a").write_bytes(b"12345")
+    instance.down("--force")
+    assert staged()
+    up("--discard-pending")
+    assert [path.name for path in instance.mount.iterdir()] == ["old"]
+    wait_for("the staged data to go", lambda: not staged())
+
+
+def test_more_replicas_than_nodes_are_refused(instance):
+    done = instance.try_up("{apiVersion: larder.dev/v1alpha1, kind: Dataset, metadata: {name: a}, "
+                           "spec: {write: {mode: Scratch, replicas: 2}}}")
+    assert done.returncode == 1 and "replicas is 2, but the number of nodes is 1" in done.stderr
