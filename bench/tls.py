@@ -36,6 +36,7 @@ http {
         location / {
             proxy_pass http://origin; proxy_http_version 1.1; proxy_set_header Connection "";
             proxy_buffering off; proxy_buffer_size 128k; proxy_buffers 4 128k;
+            proxy_request_buffering off; client_max_body_size 0; client_body_buffer_size 128k;
         }
     }
 }
@@ -60,7 +61,7 @@ class Pass:
 
 
 @contextlib.contextmanager
-def tls_store(ctx: Context, objects: dict[str, str], size: int) -> Iterator[Store]:
+def tls_store(ctx: Context, objects: dict[str, str], size: int, root: pathlib.Path | None = None) -> Iterator[Store]:
     nginx = shutil.which("nginx") or shutil.which("/usr/sbin/nginx")
     if not nginx:
         raise programs.Missing("nginx is not installed (apt-get install nginx-light)")
@@ -73,7 +74,7 @@ def tls_store(ctx: Context, objects: dict[str, str], size: int) -> Iterator[Stor
                         "server.pem", "-subj", "/CN=bench", "-addext", "subjectAltName=IP:127.0.0.1"],
                        cwd=folder, check=True, capture_output=True)
         (folder / "bundle.pem").write_bytes(SYSTEM_BUNDLE.read_bytes() + (folder / "server.pem").read_bytes())
-        origin = programs.Origin(ctx, objects, connection_rate=CONNECTION_RATE, first_byte_ms=FIRST_BYTE_MS)
+        origin = programs.Origin(ctx, objects, connection_rate=CONNECTION_RATE, first_byte_ms=FIRST_BYTE_MS, root=root)
         stack.callback(origin.stop)
         front = programs.Server("nginx", ctx.watch, ctx.work / "nginx.log")
         stack.callback(front.stop)

@@ -58,4 +58,4 @@ TEST_ALL += test-stores
 .PHONY: test-stores
 test-stores: build $(B)/common/source/write/write_test
 	@sh mk/deps.sh $(STORE_PACKAGES)
-	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway $(ARGS)
+	@sh mk/e2e.sh $(B) -m heavy e2e/sources e2e/gateway e2e/writes $(ARGS)

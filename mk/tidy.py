@@ -122,6 +122,7 @@ TESTED_ELSEWHERE = {
     "bench/memory": "e2e/tooling/test_bench.py: it is a mount",
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
+    "cache-node/fuse/writable": "e2e/writes: it needs a kernel and masters",
     "cli/commands": "e2e: they talk to a running node",
     "cli/doctor": "e2e: it inspects a real machine",
     "cli/up": "e2e: it starts the daemons",

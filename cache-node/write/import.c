@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "cache-node/vfs/live.h"
 
 #define BATCH_MAX          512u
 #define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
@@ -159,6 +160,13 @@ static int list_store(struct import *m, bool required)
 	if (!required && spec->source_count)
 		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
 	int r = path ? discover_children(&how, path, &m->listed, &err) : -ENOMEM;
+	for (int64_t until_ns = clock_mono_ns() + PATIENCE_NS;
+	     r == -ENOBUFS && required && volume_pause(v, until_ns);) {
+		directory_done(&m->listed);
+		vfs_live_reclaim();
+		if (directory_budget_used() == 0) /* large directories take turns */
+			r = discover_children(&how, path, &m->listed, &err);
+	}
 	if (!r)
 		return 0;
 	v->refresh_after_ns = clock_mono_ns() + PATIENCE_NS;

@@ -47,8 +47,8 @@ def blobs(node):
 class Cluster:
     """Masters and nodes on hosts of their own. With @disks, each node has a disk that loses unsynced data in a power cut."""
 
-    def __init__(self, folder, stack, nodes=2, masters=1, disks=False, **spec):
-        self.disks = disks
+    def __init__(self, folder, stack, nodes=2, masters=1, disks=False, tier="512Mi", store_options=(), quiet=False, **spec):
+        self.disks, self.tier, self.quiet = disks, tier, quiet
         stack.enter_context(power.own_mounts())
         self.network = Network()
         stack.callback(self.network.end)
@@ -56,7 +56,7 @@ class Cluster:
         stack.callback(self.group.end)
         self.addresses = ",".join(m.address for m in self.group.masters.values())
         (folder / "store").mkdir()
-        self.origin = Origin(folder / "store", host=Network.address(9), before=self.network.enter(9))
+        self.origin = Origin(folder / "store", *store_options, host=Network.address(9), before=self.network.enter(9))
         stack.callback(self.origin.stop)
         self.bucket = folder / "store/bucket"
         self.document = writable(self.origin, **spec)
@@ -83,14 +83,14 @@ class Cluster:
         node = Instance(folder)
         node.number, node.before = host, self.network.enter(host)
         stack.callback(node.end)
-        stack.callback(lambda: print(folder.name, node.last_words()))
+        stack.callback(lambda: self.quiet or print(folder.name, node.last_words()))
         return self.start(node)
 
     def start(self, node):
         if node.log:
             node.log.close()
         return node.start(self.document, ["--join", self.addresses, "--identity", node.folder / "identity",
-                                          "--peers", f"{Network.address(node.number)}:7071"], "512Mi", timeout=120)
+                                          "--peers", f"{Network.address(node.number)}:7071"], self.tier, timeout=120)
 
     def crash(self, node, lose_disk=False):
         """Cuts its power. No file of its mount may be open."""

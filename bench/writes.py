@@ -1,0 +1,204 @@
+"""Writes through a mount. Each pass ends with fsync and close; what reached the store is checked outside the timed part."""
+import concurrent.futures
+import contextlib
+import importlib
+import json
+import os
+import pathlib
+import re
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import machine
+import programs
+import tls
+from context import GIB, Context
+from rounds import Figure
+
+MIB = 1 << 20
+BLOCK = os.urandom(MIB)
+WRITERS = 32
+WRITE_BACK = "  write: {mode: WriteBack, replicas: 1}\n"
+
+
+class WritableS3fs(programs.S3fs):
+    options = [option for option in programs.S3fs.options if option != "ro"]  # noqa: RUF012
+
+
+@contextlib.contextmanager
+def directory(ctx: Context) -> Iterator[pathlib.Path]:
+    with tempfile.TemporaryDirectory(dir=ctx.work) as name:
+        os.chmod(name, 0o755)
+        pathlib.Path(name, programs.BUCKET).mkdir()
+        yield pathlib.Path(name)
+
+
+@contextlib.contextmanager
+def store_at(ctx: Context, root: pathlib.Path) -> Iterator[programs.Origin]:
+    store = programs.Origin(ctx, {}, connection_rate=tls.CONNECTION_RATE, first_byte_ms=tls.FIRST_BYTE_MS, root=root)
+    try:
+        yield store
+    finally:
+        store.stop()
+
+
+@contextlib.contextmanager
+def two_nodes(ctx: Context, *store_options: str) -> Iterator[Any]:
+    """The cluster of the end-to-end tests, with two copies."""
+    os.environ["LARDER_BUILD"] = str(ctx.build)
+    sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e/support"))
+    with directory(ctx) as folder, contextlib.ExitStack() as stack:
+        yield importlib.import_module("writable").Cluster(folder, stack, replicas=2, tier="8Gi", store_options=store_options, quiet=True)
+
+
+def write_file(path: pathlib.Path, size: int) -> float:
+    os.sync()
+    began = time.monotonic()
+    with open(path, "wb", buffering=0) as f:
+        for _ in range(size // MIB):
+            f.write(BLOCK)
+        os.fsync(f.fileno())
+    return time.monotonic() - began
+
+
+def check_file(path: pathlib.Path, size: int) -> None:
+    with open(path, "rb") as f:
+        if any(f.read(MIB) != BLOCK for _ in range(size // MIB)) or f.read(1):
+            raise RuntimeError(f"wrong bytes in {path}")
+    path.unlink()
+
+
+def flush(larder: programs.Larder) -> None:
+    larder.larder("flush", "bench", "--instance", larder.name)
+
+
+def peak_memory(pid: int) -> int:
+    return int(re.findall(r"VmHWM:\s*(\d+)", pathlib.Path(f"/proc/{pid}/status").read_text())[0]) >> 10
+
+
+def figure(pairs: list[tuple[float, float]], amount: float, unit: str, memory: int) -> Figure:
+    """Of (our seconds, the other's) for the same @amount."""
+    return Figure([theirs / ours for ours, theirs in pairs], [f"peak memory of the worker: {memory} MiB"],
+                  *(f"{amount / statistics.median(side):.0f} {unit}" for side in zip(*pairs, strict=True)))
+
+
+def native_seconds(ctx: Context, size: int) -> float:
+    with directory(ctx) as folder:
+        return write_file(folder / "file", size)
+
+
+def write_back(ctx: Context) -> Figure:
+    size, pairs, memory = 2 * GIB, [], 0
+    with machine.BackedMemory(3 * size), directory(ctx) as root, store_at(ctx, root) as store:
+        for _ in range(ctx.rounds):
+            with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
+                ours = write_file(larder.mount / "file", size)
+                flush(larder)
+                memory = max(memory, peak_memory(larder.worker()))
+            check_file(root / programs.BUCKET / "file", size)
+            pairs.append((ours, native_seconds(ctx, size)))
+    return figure(pairs, size / 1e6, "MB/s", memory)
+
+
+def two_copies(ctx: Context) -> Figure:
+    size, pairs, memory = 2 * GIB, [], 0
+    with machine.BackedMemory(3 * size):
+        for _ in range(ctx.rounds):
+            with two_nodes(ctx, "--rate", "50000000") as c:
+                ours = write_file(c.nodes[0].mount / "file", size)
+                check_file(c.nodes[1].mount / "file", size)
+                memory = max(memory, *(peak_memory(node.worker_pid()) for node in c.nodes))
+            pairs.append((ours, native_seconds(ctx, size)))
+    return figure(pairs, size / 1e6, "MB/s", memory)
+
+
+def s5cmd_seconds(url: str, path: pathlib.Path, bucket: str, **env: str) -> float:
+    env |= {"AWS_ACCESS_KEY_ID": programs.KEYS[0], "AWS_SECRET_ACCESS_KEY": programs.KEYS[1], "AWS_REGION": "us-east-1",
+            "AWS_EC2_METADATA_DISABLED": "true"}
+    command = [programs.s5cmd(), "--log", "error", "--endpoint-url", url, "cp", *tls.S5CMD_LARGE, path, f"s3://{bucket}/direct"]
+    os.sync()
+    began = time.monotonic()
+    subprocess.run(command, env=env, check=True)
+    return time.monotonic() - began
+
+
+def write_through(ctx: Context) -> Figure:
+    pairs, memory = [], 0
+    with directory(ctx) as root, tls.tls_store(ctx, {}, 2 * GIB, root) as store:
+        write_file(root / "local", GIB)
+        for _ in range(ctx.rounds):
+            larder = programs.Larder(ctx, store, spec="  write: {mode: WriteThrough}\n")
+            trust = f"stringData: {{ca.crt: {json.dumps(store.certificate.read_text())}, "
+            larder.file.write_text(larder.file.read_text().replace("stringData: {", trust))
+            with larder:
+                ours = write_file(larder.mount / "file", GIB)
+                check_file(root / programs.BUCKET / "file", GIB)
+                memory = max(memory, peak_memory(larder.worker()))
+            pairs.append((ours, s5cmd_seconds(store.url, root / "local", programs.BUCKET, SSL_CERT_FILE=str(store.bundle))))
+            check_file(root / programs.BUCKET / "direct", GIB)
+    return figure(pairs, GIB / 1e6, "MB/s", memory)
+
+
+def checkpoint(ctx: Context) -> Figure:
+    size, pairs = 512 * MIB, []
+    programs.s5cmd()  # it cannot be downloaded from inside the cluster's network
+    with machine.BackedMemory(8 * size), directory(ctx) as local, two_nodes(ctx, "--rate", "50000000") as c:
+        write_file(local / "file", size)
+        for i in range(ctx.rounds):
+            ours = write_file(c.nodes[0].mount / f"step-{i}", size)
+            c.nodes[0].cli("flush", "data", check=0)
+            check_file(c.bucket / f"step-{i}", size)
+            pairs.append((ours, s5cmd_seconds(c.origin.endpoint, local / "file", c.bucket.name)))
+        return figure(pairs, size / 1e6, "MB/s", peak_memory(c.nodes[0].worker_pid()))
+
+
+def seconds_per_file(top: pathlib.Path, each: int) -> float:
+    """Each writer has a directory of its own, because the kernel creates one file at a time in a directory."""
+    def create(own: pathlib.Path) -> None:
+        for i in range(each):
+            fd = os.open(f"{own}/{i}", os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
+            os.write(fd, BLOCK[:4096])
+            os.close(fd)
+    directories = [top / str(writer) for writer in range(WRITERS)]
+    for one in directories:
+        one.mkdir(parents=True)
+    os.sync()
+    began = time.monotonic()
+    with concurrent.futures.ThreadPoolExecutor(WRITERS) as pool:
+        list(pool.map(create, directories))
+    return (time.monotonic() - began) / (WRITERS * each)
+
+
+def small(ctx: Context) -> Figure:
+    each, pairs, memory = 64, [], 0
+    for _ in range(ctx.rounds):
+        with directory(ctx) as root, store_at(ctx, root) as store:
+            with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
+                ours = seconds_per_file(larder.mount / "larder", each)
+                flush(larder)
+                memory = max(memory, peak_memory(larder.worker()))
+            with WritableS3fs(ctx, store) as s3fs:
+                pairs.append((ours, seconds_per_file(s3fs.mount / "s3fs", each)))
+            if sum(path.read_bytes() == BLOCK[:4096] for path in root.glob(f"{programs.BUCKET}/*/*/[0-9]*")) != 2 * WRITERS * each:
+                raise RuntimeError("the store lacks files")
+    return figure(pairs, 1, "files/s", memory)
+
+
+def read_back(ctx: Context) -> Figure:
+    with machine.BackedMemory(5 * GIB), directory(ctx) as root, store_at(ctx, root) as store, \
+            programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
+        paths = larder.mount / "file", root / "native"
+        for path in paths:
+            write_file(path, GIB)
+        flush(larder)
+        larder.wait_sealed(GIB)
+        if len({ctx.sum_of(path) for path in paths}) != 1:
+            raise RuntimeError("wrong bytes in the written file")
+        os.sync()
+        pairs = [(ctx.read(paths[0])["seconds"], ctx.read(paths[1])["seconds"]) for _ in range(3 * ctx.rounds)]
+        return figure(pairs, GIB / 1e6, "MB/s", peak_memory(larder.worker()))

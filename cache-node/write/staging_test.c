@@ -1,0 +1,101 @@
+/*
+ * Blob files: what was appended is read back, damage is an error, and the space is accounted for.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "cache-node/write/staging.h"
+#include "common/base/err.h"
+#include "common/base/rng.h"
+#include "common/base/test_folder.h"
+
+#define SIZE 200001u
+
+static const struct blob_id id = {0xabc, 7};
+static struct staging_space space;
+static struct staging staging;
+static struct blob_writer writer;
+static uint8_t data[SIZE], got[SIZE];
+static int parent_fd;
+
+static int set_up(void **state)
+{
+	struct rng rng = rng_seeded(1);
+
+	for (size_t i = 0; i < SIZE; i++)
+		data[i] = (uint8_t)rng_next(&rng);
+	*state = folder_new();
+	parent_fd = folder_open(*state);
+	space.bytes_max = SIZE + 10000;
+	assert_int_equal(staging_open(&staging, parent_fd, 1, &space), 0);
+	assert_int_equal(blob_create(&writer, &staging, id, false), 0);
+	assert_int_equal(blob_append(&writer, data, 70000), 0);
+	return blob_append(&writer, data + 70000, SIZE - 70000);
+}
+
+static bool always(void *ctx, uint64_t dataset)
+{
+	return true;
+}
+
+static int tear_down(void **state)
+{
+	blob_delete(&staging, id);
+	assert_int_equal(space.bytes, 0);
+	staging_close(&staging);
+	staging_prune(parent_fd, always, NULL);
+	assert_int_equal(unlinkat(parent_fd, "staging", AT_REMOVEDIR), 0);
+	close(parent_fd);
+	folder_free(*state);
+	return 0;
+}
+
+static void the_next_worker_seals_what_fitted(void **state)
+{
+	assert_int_equal(blob_append(&writer, data, 10000), -ENOSPC);
+	close(writer.fd);
+	staging_close(&staging);
+	assert_int_equal(staging_open(&staging, parent_fd, 1, &space), 0);
+	assert_int_equal(blob_read(&staging, id, 0, got, 1, false), -ERR_CORRUPT);
+	assert_int_equal(blob_resume(&writer, &staging, id), 0);
+	assert_int_equal(blob_seal(&writer), 0);
+	assert_int_equal(blob_read(&staging, id, 5, got, SIZE - 5, false), 0);
+	assert_memory_equal(got, data + 5, SIZE - 5);
+	assert_int_equal(blob_read(&staging, id, 5, got, SIZE - 4, false), -ERR_CORRUPT);
+}
+
+static void flip(int fd, off_t at)
+{
+	uint8_t byte;
+
+	assert_int_equal(pread(fd, &byte, 1, at), 1);
+	byte ^= 1;
+	assert_int_equal(pwrite(fd, &byte, 1, at), 1);
+}
+
+static void any_flipped_bit_is_noticed(void **state)
+{
+	int fd = dup(writer.fd);
+
+	CHECK(fd >= 0 && blob_seal(&writer) == 0);
+	for (off_t at = 0; at < 4096 + SIZE; at += at < (off_t)sizeof writer.header - 1 ? 1 : 4099) {
+		flip(fd, at);
+		assert_int_equal(blob_read(&staging, id, 0, got, SIZE, false), -ERR_CORRUPT);
+		assert_false(blob_is_present(&staging, id, SIZE, true));
+		flip(fd, at);
+	}
+	assert_true(blob_is_present(&staging, id, SIZE, true));
+	close(fd);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(the_next_worker_seals_what_fitted, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
