@@ -143,6 +143,7 @@ def kdc(folder: pathlib.Path) -> Iterator[pathlib.Path]:
 def hadoop_settings(folder: pathlib.Path, port: int, krb5: pathlib.Path | None) -> dict[str, object]:
     settings: dict[str, object] = {
         "fs.defaultFS": f"hdfs://localhost:{free_port()}", "hadoop.tmp.dir": folder, "dfs.replication": 1, "dfs.ls.limit": 5,
+        "dfs.client.block.write.locateFollowingBlock.initial.delay.ms": 10, "dfs.client.block.write.locateFollowingBlock.retries": 12,
         "dfs.namenode.http-address": f"localhost:{port}", "dfs.datanode.hostname": "localhost",
         **{f"dfs.datanode.{name}address": "127.0.0.1:0" for name in ("", "http.", "ipc.")}}
     if krb5:

@@ -1,5 +1,6 @@
 """Cold reads from HDFS and the GCS and Azure emulators beside other clients, and the sync modes beside Snapshot."""
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -20,7 +21,7 @@ from context import Context
 from rounds import Figure
 
 READERS = 16
-SHAPES = {"large": (1, 128 << 20), "small": (300, 100 << 10)}  # files, and bytes of each
+SHAPES = {"large": (1, 512 << 20), "small": (2000, 100 << 10)}  # files, and bytes of each
 
 
 def mount_of(ctx: Context, store: cloud_servers.Store) -> programs.Larder:
@@ -47,7 +48,7 @@ def copy_command(store: cloud_servers.Store, folder: pathlib.Path, count: int) -
 
 def run_seconds(command: list[str]) -> float:
     start = time.monotonic()
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(command, check=True, capture_output=True)
     return time.monotonic() - start
 
 
@@ -58,8 +59,8 @@ def cold(kind: str, shape: str, ctx: Context) -> Figure:
     ours, theirs = [], []
     ctx.drop_hot()
     with tempfile.TemporaryDirectory(dir=ctx.work) as name, getattr(cloud_servers, kind)(folder := pathlib.Path(name)) as store:
-        for i in range(count):
-            store.put(f"data/{i}", random.Random(i).randbytes(size))
+        with concurrent.futures.ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda i: store.put(f"data/{i}", b"".join(map(random.Random(i).randbytes, [size // 4] * 4))), range(count)))
         command = copy_command(store, folder, count)
         for _ in range(2):
             run_seconds(command)

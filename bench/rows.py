@@ -661,8 +661,8 @@ def hot_peers(ctx):
 # ---- other stores and sync modes ----
 
 for _kind, _server, _peer in ("gcs", "fake-gcs-server", "rclone copy"), ("azure", "Azurite", "rclone copy"), ("hdfs", "WebHDFS", "curl"):
-    for _shape, _files in ("large", "128 MiB"), ("small", "300 files of 100 KiB"):
-        row(f"{_kind}-{_shape}", f"`larder up` and a cold read of {_files} from {_server}", _peer, 0.8, 1.3, by_name=True)(
+    for _shape, _files in ("large", "512 MiB"), ("small", "2,000 files of 100 KiB"):
+        row(f"{_kind}-{_shape}", f"a cold read of {_files} from {_server}", _peer, 0.8, 1.3, by_name=True)(
             functools.partial(clouds.cold, _kind, _shape))
 row("demand-first", "OnDemand: `larder up` to the first byte, 10 M keys", "100 keys", 1.5, 1.0, False)(clouds.first_byte)
 row("demand-warm", "warm stat and read, the slower of Lookup and OnDemand", "Snapshot with LargeFiles", 0.8, 1.0)(clouds.warm)

@@ -72,6 +72,7 @@ struct source {
 	struct list ops;
 	bool closing;
 	uint32_t connections; /* this shard's maximum; 0 if the kind has none */
+	bool costly_requests; /* each read is expensive for the store, so they are few and of the largest size */
 	struct source *primary, *next_shard;
 	atomic_uint load; /* length of ops */
 	/* From here to the counters: used in the primary only. */

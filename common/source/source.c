@@ -293,13 +293,15 @@ void source_took(struct source *s, uint64_t bytes, int64_t first_ns, int64_t who
 
 uint64_t source_request_bytes(const struct source *s)
 {
-	return atomic_load(&s->request_bytes);
+	return s->costly_requests ? SOURCE_REQUEST_MAX : atomic_load(&s->request_bytes);
 }
 
 uint32_t source_reads_beside(const struct source *s)
 {
 	enum { LEAST = 2, MOST = 16 }; /* one is under way while another ends; more would be tiny */
 
+	if (s->costly_requests)
+		return LEAST * s->shard_count;
 	if (!atomic_load(&s->far))
 		return LEAST;
 	return s->connections ? MIN(MAX(s->connections, (uint32_t)LEAST), (uint32_t)MOST) *

@@ -316,7 +316,10 @@ int source_hdfs_new(struct source_loop *loop, const struct source_config *config
 {
 	int rc = rest_source_new(&hdfs, "", loop, config, ret, err);
 
-	if (rc == 0)
-		web_source_cast(*ret)->failed = fail_over;
-	return rc;
+	if (rc)
+		return rc;
+	web_source_cast(*ret)->failed = fail_over;
+	(*ret)->costly_requests =
+		true; /* two calls to the NameNode, and a new connection and HDFS client on the DataNode */
+	return 0;
 }
