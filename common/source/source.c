@@ -301,7 +301,7 @@ uint32_t source_reads_beside(const struct source *s)
 	enum { LEAST = 2, MOST = 16 }; /* one is under way while another ends; more would be tiny */
 
 	if (s->costly_requests)
-		return LEAST * s->shard_count;
+		return MAX(s->shard_count, (uint32_t)LEAST);
 	if (!atomic_load(&s->far))
 		return LEAST;
 	return s->connections ? MIN(MAX(s->connections, (uint32_t)LEAST), (uint32_t)MOST) *
