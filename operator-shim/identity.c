@@ -222,7 +222,7 @@ int identity_renew(struct identity *id, const struct identity_request *request, 
 		return r;
 	struct identity next = {.role = hash};
 	r = exchange_all(&a, roles, request->retry_ns, &next, err);
-	/* A partial result would replace credentials that still work, so it waits until it adds a cloud or they are about to expire. */
+	/* A partial result would replace working credentials, so it waits until it adds a cloud or they are about to expire. */
 	if (r && (!next.kinds || (same_roles && !(next.kinds & ~id->kinds) && now_ns < id->overdue_ns)))
 		return r;
 	next.renew_ns = now_ns + (a.expiry_ns - now_ns) / 2;

@@ -112,7 +112,7 @@ MUST_CHECK int source_copy(const struct source_writer *w, const char *key, const
 MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
 			     const struct source_condition *condition, struct err *err);
 
-/* @key has no final slash. Both succeed if there is nothing to do. Object stores get or lose the marker "key/", whatever is below. */
+/* @key has no final slash. Both are idempotent. Object stores get or lose the marker "key/", whatever is below. */
 MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key, struct err *err);
 MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, struct err *err);
 
@@ -129,7 +129,7 @@ MUST_CHECK int source_upload_begin(const struct source_writer *w, const char *ke
 MUST_CHECK int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset,
 				  const struct source_body *body, struct err *err);
 
-/* Makes the object of the first @count parts (at least one); -EINVAL unless they were all sent and are contiguous. No part may be in
+/* Makes the object of the first @count parts (at least one); -EINVAL unless they were sent and are contiguous. No part may be in
  * flight. May be called again after a failure. */
 MUST_CHECK int source_upload_complete(struct source_upload *u, uint32_t count,
 				      const struct source_condition *condition, struct source_object *ret,

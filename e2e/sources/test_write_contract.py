@@ -11,9 +11,9 @@ from harness import build_dir
 from test_contract import start_store
 
 # unenforced: ignores some conditions. expires: drops abandoned uploads by itself, and does not list them.
-# missing-500: answers the completion of a dropped upload with status 500. decodes-twice: the name of the original of a copy.
+# missing-500: answers the completion of a dropped upload with status 500.
 # keeps-prefixes: lists the prefix of deleted objects.
-QUIRKS = {"versitygw": "", "versitygw+versions": "keeps-prefixes", "minio": "expires", "ceph": "unenforced missing-500 decodes-twice",
+QUIRKS = {"versitygw": "", "versitygw+versions": "keeps-prefixes", "minio": "expires", "ceph": "unenforced missing-500",
           "fake-gcs-server": "missing-500", "azurite": "expires", "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
 
 

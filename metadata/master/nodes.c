@@ -217,7 +217,7 @@ static void lose(struct service *s, const struct record *member)
 		  LOG_INT("incarnation", member->member.incarnation), NULL);
 }
 
-/* Shares are cut by who lives, drains and has which labels: what was told of them for other nodes counts no more, and all tell again.
+/* Shares are cut by who lives, drains and has which labels: after a change, progress is void and all report again.
  * False: out of memory. */
 static bool forget_other_shares(struct service *s, const struct state_view *v)
 {

@@ -17,6 +17,7 @@
 #include "common/source/write/web_call.h"
 
 enum { UPLOAD_PAGES_MAX = 1000, CHECKSUM_CHUNK = 256 << 10 };
+#define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
 
 static struct s3_source *s3_source_of(struct source *s)
 {
@@ -179,7 +180,7 @@ static void copy_range(struct source *source, const struct source_original *from
 			    part->offset, part->offset + part->size - 1);
 }
 
-static int copy(struct write_job *job, const struct source_original *from)
+static int copy_at_once(struct write_job *job, const struct source_original *from)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = job->key};
 
@@ -194,6 +195,33 @@ static int remove_object(struct write_job *job)
 	WEB_CALL_CLEANUP struct web_call call = {.method = "DELETE", .key = job->key};
 
 	return run_conditional(job, &call);
+}
+
+/* Ceph 16 ignores x-amz-copy-source-if-match, and a part copy misreads names with "%", so it could take another object. */
+static int copy(struct write_job *job, const struct source_original *from)
+{
+	struct s3_source *s = s3_source_of(job->writer->source);
+	bool enforced = atomic_load(&s->web.base.conditions) == CONDITIONS_ENFORCED;
+	struct source_original original = *from;
+
+	if (from->size > SINGLE_COPY_MAX) {
+		if (!enforced && (strpbrk(s->prefix, "%?") || strpbrk(from->key, "%?")))
+			return write_fail(job, -EOPNOTSUPP,
+					  "the store may not copy a large object correctly from this name");
+		return upload_whole(job, NULL, from);
+	}
+	int rc = copy_at_once(job, from);
+	if (rc || enforced || validator_equal(&job->result.validator, &from->validator) ||
+	    strcmp(job->key, from->key) == 0)
+		return rc;
+	rc = write_check_original(job, &original);
+	if (rc != -ESTALE)
+		return rc;
+	/* It carries our tag, but perhaps other content. */
+	const struct source_condition ours = {job->result.validator.len ? SOURCE_IF_MATCH : SOURCE_IF_ANY,
+					      job->result.validator};
+	rc = source_delete(job->writer, job->key, &ours, job->err);
+	return rc ? rc : write_fail(job, -ESTALE, "the original changed while it was copied");
 }
 
 /* ---- multipart uploads ---- */

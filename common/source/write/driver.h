@@ -67,7 +67,7 @@ struct write_driver {
 	void (*part_call)(struct source_upload *u, uint32_t index, struct web_call *call);
 	int (*write_part)(struct write_job *job, struct source_upload *u, uint64_t offset,
 			  const struct source_body *body);
-	/* Makes such a call copy a range of @from. NULL: copy() takes any size. */
+	/* Makes such a call copy a range of @from. Only for upload_whole(). */
 	void (*copy_range)(struct source *s, const struct source_original *from,
 			   const struct upload_part *part, struct web_call *call);
 	bool omits_empty_parts; /* complete() skips them, so they are not sent */
@@ -112,6 +112,9 @@ MUST_CHECK int write_validate(const struct write_job *job);
 
 /* Checks the job's condition by a stat. 0, -ERR_CONFLICT, or the error of the stat. */
 MUST_CHECK int write_check_condition(struct write_job *job);
+
+/* 0, or -ESTALE unless @from is still in the store. Replaces a version id in it by the validator that conditions take. */
+MUST_CHECK int write_check_original(const struct write_job *job, struct source_original *from);
 
 /* Turns the status @rc of writing @size bytes into the result of the call. */
 MUST_CHECK int write_finish(struct write_job *job, int rc, uint64_t size, struct source_object *ret);

@@ -237,5 +237,9 @@ int upload_whole(struct write_job *job, const struct source_body *body, const st
 	run.upload = u;
 	if (rc == 0)
 		rc = send_parts(&run);
+	if (rc == 0 && !body) {
+		struct source_original original = *from;
+		rc = write_check_original(job, &original);
+	}
 	return rc ? rc : complete(job, u, run.count);
 }

@@ -114,7 +114,8 @@ static int on_request(struct web_fetch *f)
 	int rc = 0;
 
 	rewind_body(s);
-	call->reply.len = 0;
+	mem_free(call->reply.data);
+	call->reply = (struct call_text){0};
 	call->etag[0] = call->tag[0] = call->copy_status[0] = f->store_code[0] = '\0';
 	f->upload_bytes = call->body_after_redirect && !f->redirect ? 0 : s->size;
 	for (const char *p = call_string(&call->headers); rc == 0 && *p; p += strcspn(p, "\n") + 1)

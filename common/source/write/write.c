@@ -10,8 +10,7 @@
 #include "common/source/write/driver.h"
 
 enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024 };
-#define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
-#define CLEANUP_NS      (2 * NS_PER_S)
+#define CLEANUP_NS (2 * NS_PER_S)
 
 int write_fail(const struct write_job *job, int code, const char *why)
 {
@@ -88,7 +87,7 @@ int write_validate(const struct write_job *job)
 	if (!write_driver_of(job))
 		return write_fail(
 			job, -EROFS,
-			"the source is read-only; a file source must be below a --writable-file-root (chart: node.writableFileRoots)");
+			"the source is read-only; a file source needs --writable-file-root (chart: node.writableFileRoots)");
 	if (strlen(job->key) >= SOURCE_KEY_MAX)
 		return write_fail(job, -ENAMETOOLONG, NULL);
 	if (!has_plain_components(job->key))
@@ -215,8 +214,7 @@ int source_put(const struct source_writer *w, const char *key, const struct sour
 	return write_finish(&job, rc, body->size, ret);
 }
 
-/* Replaces a version id in @from by the validator that conditions take. */
-static int check_original(const struct write_job *job, struct source_original *from)
+int write_check_original(const struct write_job *job, struct source_original *from)
 {
 	struct write_job original = write_job_for(job, from->key);
 	int rc = write_validate(&original);
@@ -243,18 +241,14 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 
 	if (rc || !d->copy)
 		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
-	rc = check_original(&job, &original);
+	rc = write_check_original(&job, &original);
 	if (rc == 0)
 		rc = write_check_condition(&job);
 	if (rc == 0) {
-		rc = d->copy_range && from->size > SINGLE_COPY_MAX ? upload_whole(&job, NULL, &original)
-								   : d->copy(&job, &original);
+		rc = d->copy(&job, &original);
 		/* The store does not say which of the two objects it means. */
-		int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? check_original(&job, &original) : 0;
+		int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? write_check_original(&job, &original) : 0;
 		rc = stale ? stale : rc;
-		/* Ceph 16 decodes the name of the original twice. */
-		if (rc == -ENOENT && (rc = write_check_condition(&job)) == 0)
-			rc = write_fail(&job, -EOPNOTSUPP, "the store cannot copy from this name");
 	}
 	return write_finish(&job, rc, from->size, ret);
 }

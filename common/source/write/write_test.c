@@ -268,10 +268,14 @@ static void check_copy(const char *key, uint64_t size, bool supported)
 static void copies_are_pinned(void **state)
 {
 	check_copy("from", 0, can(SOURCE_CAN_COPY));
-	check_copy("from a+ü", 100, can(SOURCE_CAN_COPY));
-	check_copy("from%41", 100, can(SOURCE_CAN_COPY) && !told("decodes-twice"));
-	if (config.kind == SOURCE_S3)
-		check_copy("from", 4 * PART + 1, true);
+	check_copy("from a+ü%41", 100, can(SOURCE_CAN_COPY));
+	if (config.kind != SOURCE_S3)
+		return;
+	bool enforced;
+	OK(source_probe_conditions(&w, &enforced, &err));
+	check_copy("from a+%41", 4 * PART + 1, enforced);
+	if (!enforced)
+		check_copy("from a+ü", 4 * PART + 1, true);
 }
 
 static void directories(void **state)
@@ -341,12 +345,11 @@ static int read_until_sent(void *ctx, void *buffer, size_t len, uint64_t offset)
 static void an_interrupted_write_changes_nothing(void **state)
 {
 	struct source_object old, o;
+	int passes = config.kind == SOURCE_S3 ? 2 : 1;
 
 	OK(source_put(&w, "kept", BODY(5, 1), NULL, NULL, &old, &err));
-	EXPECT(source_put(&w, "kept",
-			  &(struct source_body){2 << 20, read_until_sent,
-						&(int){config.kind == SOURCE_S3 ? 2 : 1}},
-			  NULL, NULL, &o, &err),
+	EXPECT(source_put(&w, "kept", &(struct source_body){2 << 20, read_until_sent, &passes}, NULL, NULL,
+			  &o, &err),
 	       -EIO);
 	for (uint64_t size = PART; size <= 2 * PART; size += PART) {
 		EXPECT(source_put(&w, "kept", &(struct source_body){size, read_interrupted, NULL}, NULL, NULL,
