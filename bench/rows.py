@@ -27,6 +27,7 @@ import programs
 import rounds
 import smalls
 import tls
+import tracing
 import trees
 from context import COLD, COLD_BYTES, GIB, HOT, HOT_BYTES, SECTION_S, byte_rate, forget, op_rate
 from rounds import Figure
@@ -438,6 +439,11 @@ def tls_large(ctx):
 @row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)
 def tls_small(ctx):
     return tls.small(ctx)
+
+
+@row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)
+def tls_traced(ctx):
+    return tracing.overhead(ctx)
 
 
 @row("tls-bypass", "cold over TLS: one file of 1 GiB through a cache of 512 MiB", "a cache that holds it", 0.7, 1.0)
