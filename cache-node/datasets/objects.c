@@ -187,6 +187,11 @@ int node_dataset_identify(struct node_dataset *d, struct peer_request *object, s
 	return r;
 }
 
+bool node_dataset_has_object(struct node_dataset *d, const struct peer_request *object)
+{
+	return cache_peek(d->all->config.cache, &object->file, object->size) == object->size;
+}
+
 int node_dataset_key_object(struct node_dataset *d, const struct peer_request *object,
 			    struct cache_remote *filler, struct cache_object **ret, struct err *err)
 {

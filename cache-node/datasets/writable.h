@@ -14,6 +14,9 @@ const struct dataset *node_dataset_current_spec(struct node_dataset *d, uint64_t
 /* Completes @object, which has a key, a validator and a size, with its cache id. 0, or -errno with a message. */
 MUST_CHECK int node_dataset_identify(struct node_dataset *d, struct peer_request *object, struct err *err);
 
+/* Whether all of it is cached on this node. */
+bool node_dataset_has_object(struct node_dataset *d, const struct peer_request *object);
+
 /* The cache object for it, charged to @d; the caller puts it. If @filler is not NULL, that replaces the other nodes. */
 MUST_CHECK int node_dataset_key_object(struct node_dataset *d, const struct peer_request *object,
 				       struct cache_remote *filler, struct cache_object **ret,

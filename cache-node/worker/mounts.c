@@ -514,7 +514,8 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	bool small = !live && wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
-		return SHM_VOLUME | (p->writable ? SHM_WRITABLE : 0u) | (access.noexec ? SHM_NOEXEC : 0u);
+		return SHM_VOLUME | (m->config.features & SHM_PASSTHROUGH) |
+		       (p->writable ? SHM_WRITABLE : 0u) | (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u);
 }

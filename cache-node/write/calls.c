@@ -144,34 +144,41 @@ int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, N
 	return -EIO;
 }
 
-/* Waits a little for an upload of this node to end after *@seen, and says whether one did. */
-static bool await_any_upload(struct volume *v, uint64_t *seen, int64_t ns)
+static uint64_t *ended_at(struct volume *v, const char *path)
 {
-	uint64_t before = *seen;
+	return &v->ended_by_path[crc32c(0, path, strlen(path)) % LENGTH(v->ended_by_path)];
+}
+
+void volume_upload_ended(struct volume *v, const char *path)
+{
+	LOCK_GUARD(&v->lock);
+	*ended_at(v, path) = ++v->uploads_ended;
+	(void)pthread_cond_broadcast(&v->changed);
+}
+
+/* Not for long, because another node may be doing the upload. */
+static void await_path(struct volume *v, const char *path, uint64_t ended_before)
+{
+	int64_t until_ns = clock_mono_ns() + 100 * NS_PER_MS;
 
 	LOCK_GUARD(&v->lock);
-	if (v->uploads_ended == before && ns)
-		clock_cond_wait_until(&v->changed, &v->lock, clock_mono_ns() + ns);
-	*seen = v->uploads_ended;
-	return *seen != before;
+	while (*ended_at(v, path) <= ended_before && clock_mono_ns() < until_ns)
+		clock_cond_wait_until(&v->changed, &v->lock, until_ns);
 }
 
 int volume_await_upload(struct volume *v, NsRequest q)
 {
-	int64_t active_ns = clock_mono_ns();
-	uint64_t seen = 0, progress = v->all->space.progress;
-
-	(void)await_any_upload(v, &seen, 0);
-	while (!v->stopping && clock_mono_ns() - active_ns < PATIENCE_NS + NS_LEASE_NS / 2) {
+	for (int64_t active_ns = clock_mono_ns();
+	     !v->stopping && clock_mono_ns() - active_ns < PATIENCE_NS + NS_LEASE_NS / 2;) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		uint64_t ended = v->uploads_ended, progress = v->all->space.progress;
 		int r = volume_send(v, NULL, q, &reply);
 		if (r || !reply->pending)
 			return r;
-		bool moves =
-			await_any_upload(v, &seen, 100 * NS_PER_MS) || progress != v->all->space.progress;
-		if (reply->count || (moves && !reply->totals->failing))
+		await_path(v, reply->path, ended);
+		if (reply->count || ((ended != v->uploads_ended || progress != v->all->space.progress) &&
+				     !reply->totals->failing))
 			active_ns = clock_mono_ns();
-		progress = v->all->space.progress;
 	}
 	return volume_fail(v, "a write-through timed out",
 			   "it waits for another upload that makes no progress");

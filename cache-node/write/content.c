@@ -73,7 +73,7 @@ int store_file_of(struct volume *v, const NsObject *object, struct store_file *r
 	return r ? r : node_dataset_identify(v->dataset, &ret->id, err);
 }
 
-/* Opens the cache object, unless it is being filled from an upload: then *ret_warm is what to read instead. */
+/* Opens the cache object, but with @ret_warm not while it is being filled from an upload: then that is what to read instead. */
 static int open_object(struct content *c, struct content **ret_warm, struct err *err)
 {
 	struct cache_object *o = NULL, *none = NULL;
@@ -85,11 +85,12 @@ static int open_object(struct content *c, struct content **ret_warm, struct err 
 					: -ESTALE;
 	if (r)
 		return r;
-	*ret_warm = warm_find(c->volume, &file.id.file);
+	CLEANUP(content_unref) struct content *warm = ret_warm ? warm_find(c->volume, &file.id.file) : NULL;
 	/* An upload of the same bytes gets the same id; only an older state can stand in. */
-	if (*ret_warm && (*ret_warm)->reply->totals->clock_ns < c->reply->inode->object->seen_ns)
+	if (warm && warm->reply->totals->clock_ns < c->reply->inode->object->seen_ns) {
+		*ret_warm = TAKE(warm);
 		return 0;
-	*ret_warm = content_unref(*ret_warm);
+	}
 	r = node_dataset_key_object(c->volume->dataset, &file.id, NULL, &o, err);
 	if (r)
 		return r;
@@ -145,4 +146,21 @@ bool content_is_at_hand(struct content *c)
 			return open_object(c, &warm, NULL) == 0 &&
 			       (warm || cache_object_state(c->object) == CACHE_COMPLETE);
 	return true;
+}
+
+bool volume_is_cached(struct volume *v, const NsInode *n)
+{
+	struct store_file file;
+
+	return n->object && store_file_of(v, n->object, &file, NULL) == 0 &&
+	       node_dataset_has_object(v->dataset, &file.id);
+}
+
+int content_cache_file(struct content *c)
+{
+	int r = c->reply->inode->whole ? open_object(c, NULL, NULL) : -EAGAIN;
+
+	if (!r && (r = cache_object_file(c->object)) >= 0)
+		cache_passed_through(c->object);
+	return r;
 }

@@ -50,7 +50,7 @@ struct volume {
 		transfers; /* jobs start only those of later pools */
 
 	_Atomic uint64_t staged_bytes, total_bytes, total_files; /* as of the last reply */
-	_Atomic uint64_t uncommitted_bytes;
+	_Atomic uint64_t uncommitted_bytes, uploads_ended;
 	_Atomic int64_t refresh_after_ns; /* listings are not refreshed while the store fails */
 	struct periodic {
 		struct work_item work;
@@ -76,7 +76,7 @@ struct volume {
 	size_t client_count;
 	struct list imports, claims;
 	atomic_uint claim_count;
-	uint64_t uploads_ended;
+	uint64_t ended_by_path[256]; /* by a hash: uploads_ended after the last upload there */
 	int64_t claim_at_ns, poll_at_ns;
 	struct blob_id corrupt; /* the last blob that failed its checksum */
 	struct log_pace warnings;
@@ -99,6 +99,7 @@ MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsR
 MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
 /* Waits until the store has what a PROGRESS request asks about. */
 MUST_CHECK int volume_await_upload(struct volume *v, NsRequest q);
+void volume_upload_ended(struct volume *v, const char *path);
 /* Logs, at a bounded rate; returns -EIO. */
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* Sleeps before another attempt; false if @deadline_ns has passed or the volume stops. */
@@ -138,6 +139,8 @@ MUST_CHECK int content_read(struct content *c, uint64_t stream, uint64_t offset,
 			    uint32_t len, struct err *err);
 /* Whether reading it needs nothing from the store. */
 bool content_is_at_hand(struct content *c);
+
+MUST_CHECK int content_cache_file(struct content *c); /* as volume_cache_file() */
 
 /* An object as the store and the cache name it. Do not copy it. */
 struct store_file {

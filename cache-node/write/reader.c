@@ -48,6 +48,17 @@ uint64_t volume_file_version(struct volume_file *f)
 	return f->dirty_ns ? f->version : f->content ? f->content->reply->inode->version : 0;
 }
 
+int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size)
+{
+	CLEANUP(content_unref) struct content *c = f->dirty_ns ? NULL : file_content(f);
+
+	if (!c)
+		return -EAGAIN;
+	*ret_version = c->reply->inode->version;
+	*ret_size = c->reply->inode->size;
+	return content_cache_file(c);
+}
+
 /* A range that comes from one place: the committed content, an uncommitted blob, or neither. */
 struct piece {
 	struct extent extent;

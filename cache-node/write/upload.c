@@ -273,9 +273,7 @@ static void report(struct upload *u, int result)
 		answered = volume_send(u->volume, NULL, q, &reply) == 0 || reply ||
 			   !volume_pause(u->volume, INT64_MAX);
 	}
-	LOCK_GUARD(&u->volume->lock);
-	u->volume->uploads_ended++;
-	(void)pthread_cond_broadcast(&u->volume->changed);
+	volume_upload_ended(u->volume, u->change->path);
 }
 
 static void run_claim(struct work_item *work)

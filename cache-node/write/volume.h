@@ -63,6 +63,9 @@ void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
  * -ECANCELED: q.expected does not hold. */
 MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
 
+/* Whether this node has the whole object of @n in its cache. */
+bool volume_is_cached(struct volume *v, const NsInode *n);
+
 /* For statfs(2). */
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files);
 
@@ -87,6 +90,9 @@ void volume_file_make_durable(struct volume_file *f);
 
 /* Changes whenever what volume_read() returns may have. Without uncommitted writes it is Inode.version. */
 uint64_t volume_file_version(struct volume_file *f);
+
+/* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -EAGAIN or another -errno. */
+MUST_CHECK int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size);
 
 /* Reads *@len bytes, or sets it to fewer at the end of the file. Reads with the same non-zero @stream share read-ahead. */
 MUST_CHECK int volume_read(struct volume_file *f, uint64_t stream, uint64_t offset, uint8_t *buffer,

@@ -43,7 +43,7 @@ static void init_volume(struct volume *v)
 	blocking_pool_init(&v->uploads, UPLOADS_MAX, fallback);
 	blocking_pool_init(&v->tasks, 16, fallback);
 	blocking_pool_init(&v->blob_syncs, 8, fallback);
-	blocking_pool_init(&v->parts, 8, fallback);
+	blocking_pool_init(&v->parts, 16, fallback);
 	blocking_pool_init(&v->transfers, 64, fallback);
 }
 

@@ -227,6 +227,7 @@ static void report_progress(struct txn *t, const NsChange *c)
 		return;
 	txn_require(t, !c->error, c->error == ENOSPC ? -ENOSPC : -EIO);
 	t->reply.pending = true;
+	t->reply.path = c->path;
 	t->reply.count += c->claimed_ns != 0;
 }
 

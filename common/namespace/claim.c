@@ -160,6 +160,16 @@ static void expire_own_claims(struct txn *t)
 	}
 }
 
+/* The probe writes a temporary object. As a part of one change, it is repeated after a crash, and a flush waits for its end. */
+static bool includes_probe(struct txn *t, const NsChange *c)
+{
+	if (t->totals->probed_store == t->q->store)
+		return false;
+	if (c->action == NS_ACTION(PUT) && !change_find(t, t->totals->probe_path))
+		t->totals->probe_path = c->path;
+	return strcmp(t->totals->probe_path, c->path) == 0;
+}
+
 static void consider(struct txn *t, NsChange *c)
 {
 	c->uncertain |= c->claimed_ns != 0;
@@ -173,6 +183,7 @@ static void consider(struct txn *t, NsChange *c)
 	c->due_ns = t->now + (wait_ns ? wait_ns : NS_LEASE_NS);
 	if (!wait_ns) {
 		c->claimed_ns = c->next_since_ns = t->now;
+		c->probe = includes_probe(t, c);
 		t->reply.changes[t->reply.n_changes++] = c;
 	}
 	change_save(t, c);

@@ -112,7 +112,7 @@ void content_set_object(struct txn *t, NsInode *n, NsObject *object)
 	content_set(t, n, &(struct extents){0}, object->size);
 	n->object = object;
 	n->whole = true;
-	n->detached = false;
+	n->must_keep = false;
 }
 
 void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
@@ -125,7 +125,7 @@ void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
 		extents_append_range(&e, x->blob.lease ? &old : &staged, x->offset, extent_end(x));
 	content_set(t, n, &e, n->size);
 	n->object = NULL;
-	n->detached = true;
+	n->must_keep = true;
 }
 
 void ns_op_content(struct txn *t)
@@ -162,6 +162,7 @@ static void end_write(struct txn *t, const struct extents *e, uint64_t size)
 	NsInode *n = t->reply.inode;
 
 	content_set(t, n, e, size);
+	n->must_keep |= t->q->write_back; /* the mode may change before the upload */
 	n->version = t->q->lease + t->q->sequence;
 	n->mtime = t->q->attributes->mtime;
 	n->ctime = t->now;
@@ -187,6 +188,7 @@ void ns_op_commit(struct txn *t)
 	txn_require(t, extents_are_staged(&top, size), -EINVAL);
 	const struct extents bottom = content_get(t, t->reply.inode);
 	struct extents e = extents_with_room(t, bottom.count + 2 * top.count);
+	t->reply.inode->edited &= t->q->keep_bytes != 0;
 	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), &top);
 	end_write(t, &e, size);
 }

@@ -157,7 +157,7 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 		return false;
 	}
 	if (outcome == NS_OUTCOME(LOST) && c->action == NS_ACTION(PUT) && target && target->id == a->id &&
-	    target->version == a->version && !target->detached && !t->q->write_back)
+	    target->version == a->version && !target->must_keep && !t->q->write_back)
 		return roll_back(t, c, target);
 	if (outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND))
 		record_store_state(t, c, target);
@@ -176,6 +176,11 @@ void ns_op_finish(struct txn *t)
 	NsChange *c = change_find(t, t->q->changes[0]->path);
 	txn_require(t, c && c->claimed_ns && c->claimed_ns == t->q->changes[0]->claimed_ns, -ESTALE);
 	c->due_ns = t->now;
+	if (t->q->store) {
+		t->totals->probed_store = t->q->store;
+		t->totals->conditions_enforced = t->q->conditions_enforced;
+		t->totals->probe_path = NULL;
+	}
 	if (!apply_outcome(t, c, change_target(t, c)))
 		return;
 	Larder__Ns__Change__Action next = change_action(c, change_target(t, c));

@@ -72,3 +72,8 @@ void ns_op_import(struct txn *t)
 	dir->listed_ns = t->now;
 	inode_save(t, dir);
 }
+
+void ns_op_expire(struct txn *t)
+{
+	t->totals->expired_ns = t->now;
+}

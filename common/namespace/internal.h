@@ -72,6 +72,6 @@ typedef void ns_op(struct txn *t);
 ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_held, ns_op_leases,
 	ns_op_progress, ns_op_create, ns_op_setattr, ns_op_remove, ns_op_rename, ns_op_acquire, ns_op_commit,
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
-	ns_op_import, ns_op_sweep;
+	ns_op_import, ns_op_sweep, ns_op_expire;
 
 #endif

@@ -51,6 +51,7 @@ void ns_op_acquire(struct txn *t)
 
 	if (held && strcmp(held->node, t->q->node) != 0 && lease_is_live(t, held->id))
 		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
+	n->edited = true;
 	lease_grant(t, n);
 	inode_save(t, n);
 }

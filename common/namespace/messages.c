@@ -127,3 +127,10 @@ int namespace_node_holds_data(struct namespace_channel *channel, const char *nod
 		*ret = reply->count != 0;
 	return r;
 }
+
+int namespace_expire_listings(struct namespace_channel *channel, unsigned timeout_ms, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return ns_call(channel, &(NsRequest){NS_REQUEST(EXPIRE)}, timeout_ms, &reply, err);
+}

@@ -33,6 +33,7 @@ static ns_op *const operations[] = {
 	[NS_OP(FLUSH)] = ns_op_flush,
 	[NS_OP(IMPORT)] = ns_op_import,
 	[NS_OP(SWEEP)] = ns_op_sweep,
+	[NS_OP(EXPIRE)] = ns_op_expire,
 };
 
 static void load_totals(struct txn *t)

@@ -36,7 +36,8 @@ static void need_listing(struct txn *t, const NsInode *dir)
 
 	if (!t->q->path_max)
 		return;
-	if (!dir->listed_ns || (!t->kv && t->now - dir->listed_ns > ttl && inode_path(t, dir)))
+	if (!dir->listed_ns ||
+	    (!t->kv && dir->listed_ns < MAX(t->now - ttl, t->totals->expired_ns) && inode_path(t, dir)))
 		request_import(t, dir);
 	txn_require(t, dir->listed_ns, -EAGAIN);
 }
@@ -278,6 +279,7 @@ void ns_op_rename(struct txn *t)
 	if (from_dir)
 		(void)entry_remove(t, n);
 	set_attributes(t, n, q->mask);
+	n->moves += S_ISDIR(n->mode);
 	entry_add(t, to.dir->id, to.name, n);
 	t->reply.to_path = inode_path(t, n);
 	if (t->reply.path || t->reply.to_path)

@@ -130,8 +130,9 @@ def test_no_write_is_lost_or_repeated_when_the_worker_is_killed(instance, origin
     assert files_of(origin.root / "bucket") == {"log": b"".join(b"%08d" % i for i in range(count)), "cell": record * 2000}
 
 
-def test_a_writer_cannot_reach_the_cache_file_that_another_dataset_passes_through(instance, origin):
-    data = random_bytes(4 * MIB, 3)
+@pytest.mark.parametrize("size", [4 * MIB, 64 * MIB])
+def test_a_writer_cannot_reach_the_cache_file_that_readers_pass_through(instance, origin, size):
+    data = random_bytes(size, 3)
     origin.put("shared", data)
     document = writable(origin)
     instance.start(document + "---\n" + document.split("  write:")[0].replace("name: data", "name: frozen"))
@@ -140,7 +141,11 @@ def test_a_writer_cannot_reach_the_cache_file_that_another_dataset_passes_throug
         with mmap.mmap(writer.fileno(), 0) as memory:
             memory[100:104] = b"mmap"
         writer.write(b"write")
-        assert reader.read(104) == b"write" + data[5:100] + b"mmap"
+        written = b"write" + data[5:100] + b"mmap" + data[104:]
+        passed_through = size == 64 * MIB and instance.json("status")["mounts"][0]["passthrough"]
+        instance.kill_worker()
+        assert reader.read() == (data if passed_through else written)
+        assert (instance.mount / "data/shared").read_bytes() == written
         assert (instance.mount / "frozen/shared").read_bytes() == data
     assert error_of(open, instance.mount / "frozen/shared", "ab") == errno.EROFS
 

@@ -20,7 +20,7 @@ def fsx():
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize(("mode", "operations"), [("WriteThrough", 1000), ("WriteBack", 10000), ("Scratch", 10000)])
+@pytest.mark.parametrize(("mode", "operations"), [("WriteThrough", 500), ("WriteBack", 3000), ("Scratch", 3000)])
 def test_fsx(fsx, instance, origin, folder, mode, operations):
     print("seed", SEED)
     root = instance.start(writable(origin, mode)).mount

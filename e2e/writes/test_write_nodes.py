@@ -43,6 +43,18 @@ def test_nodes_see_closed_files_and_take_turns_writing(cluster):
         assert wait_for("the periodic commit", follower.read) == b"unsynced"
 
 
+def test_a_directory_can_be_renamed_on_each_node_in_turn(cluster):
+    a, b = (node.mount for node in cluster(mode="Scratch").nodes)
+    for name in ("x/d/inner", "y"):
+        (a / name).mkdir(parents=True)
+    (b / "x/d").rename(b / "y/d")
+    (a / "y/d").rename(a / "x/e")
+    (a / "x/e/inner").rename(a / "inner")
+    with contextlib.chdir(a / "inner"):
+        (a / "inner").rename(a / "y/inner")
+        assert os.listdir(a / "y/inner") == [] and os.getcwd() == str(a / "y/inner")
+
+
 def test_another_node_uploads_what_a_lost_one_acknowledged(cluster):
     c = cluster(replicas=2)
     lost, survivor = c.nodes

@@ -97,7 +97,7 @@ static size_t first_after(const struct rw_listing *l, uint64_t cookie)
 
 int rw_opendir(struct rw_request *r)
 {
-	return rw_handle_open(r, r->in.nodeid, NULL, false, 0);
+	return rw_handle_open(r, r->inode, NULL, false, 0);
 }
 
 /* The listing is taken out of the handle meanwhile, because a repeated request may run beside the next one. */
@@ -109,7 +109,7 @@ int rw_readdir(struct rw_request *r)
 	if (!l || !in->offset) {
 		(void)rw_listing_free(l);
 		l = mem_calloc(1, sizeof *l);
-		int result = l ? fill_listing(r->session, r->in.nodeid, l) : -ENOMEM;
+		int result = l ? fill_listing(r->session, r->inode, l) : -ENOMEM;
 		if (result)
 			return result;
 	}

@@ -11,7 +11,7 @@ int rw_create(struct rw_request *r)
 	const struct fuse_create_in *in = r->arg;
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG | (in->mode & 07777), .uid = r->in.uid,
 			      .gid = r->in.gid};
-	const NsRequest q = {NS_REQUEST(CREATE), .inode = r->in.nodeid, .path = rw_next_name(r),
+	const NsRequest q = {NS_REQUEST(CREATE), .inode = r->inode, .path = rw_next_name(r),
 			     .attributes = &attributes};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_file *file = NULL;
@@ -29,9 +29,10 @@ int rw_open(struct rw_request *r)
 	bool write = (in->flags & O_ACCMODE) != O_RDONLY || in->flags & O_TRUNC;
 	struct volume_file *file = NULL;
 
-	int result = write && !r->session->writable
-			     ? -EROFS
-			     : volume_open(r->session->volume, r->in.nodeid, write, &file);
+	if (r->in.nodeid != r->inode)
+		return rw_open_passthrough(r, write);
+	int result = write && !r->session->writable ? -EROFS
+						    : volume_open(r->session->volume, r->inode, write, &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && (result = volume_truncate(file, &r->slot->once, 0, false)) != 0) {
@@ -39,8 +40,8 @@ int rw_open(struct rw_request *r)
 		return result;
 	}
 	if (write) /* it may have waited for another node's writer */
-		rw_invalidate(r->session, r->in.nodeid, false);
-	return rw_handle_open(r, r->in.nodeid, file, write, in->flags);
+		rw_invalidate(r->session, r->inode, false);
+	return rw_handle_open(r, r->inode, file, write, in->flags);
 }
 
 int rw_read(struct rw_request *r)

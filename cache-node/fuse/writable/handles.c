@@ -2,7 +2,7 @@
  * Open files and directories, and how the kernel may cache each.
  *
  * A write-only open bypasses the page cache, which saves a copy. Cached and direct opens of one inode are never mixed, because a
- * page that is read during a direct write would stay stale. No open uses passthrough, so no writer can reach a cache file.
+ * page that is read during a direct write would stay stale.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -23,7 +23,7 @@ static uint64_t fh_of(const struct rw_session *s, uint32_t index)
 static void count_handle(struct rw_session *s, const struct rw_handle *h, int delta)
 {
 	s->open_count += (uint32_t)delta;
-	if (!(h->flags & (RW_HANDLE_DIRECT | RW_HANDLE_DIRECTORY)))
+	if (!h->backing.id && !(h->flags & (RW_HANDLE_DIRECT | RW_HANDLE_DIRECTORY)))
 		inode_of(s, h->inode)->cached_opens += (uint32_t)delta;
 	else if (h->flags & RW_HANDLE_WRITE)
 		inode_of(s, h->inode)->direct_writers += (uint32_t)delta;
@@ -74,7 +74,24 @@ struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh)
 	return o;
 }
 
-void rw_handle_put(struct rw_session *s, struct rw_open *o)
+bool rw_has_cached_opens(struct rw_session *s, uint64_t inode)
+{
+	LOCK_GUARD(&s->lock);
+	return inode_of(s, inode)->cached_opens != 0;
+}
+
+bool rw_find_backing(struct rw_session *s, uint64_t nodeid, struct rw_backing *ret)
+{
+	LOCK_GUARD(&s->lock);
+	for (uint32_t i = 0; i < handles_used(s); i++) {
+		*ret = s->memory->handles[i].backing;
+		if (s->opens[i].refs && ret->nodeid == nodeid)
+			return true;
+	}
+	return false;
+}
+
+static void drop_reference(struct rw_session *s, struct rw_open *o)
 {
 	(void)pthread_mutex_lock(&s->lock);
 	bool last = --o->refs == 0, write = rw_handle_of(s, o)->flags & RW_HANDLE_WRITE;
@@ -89,6 +106,19 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o)
 		volume_close(file, write);
 	if (last)
 		(void)rw_listing_free(listing);
+}
+
+void rw_handle_put(struct rw_session *s, struct rw_open *o)
+{
+	const struct rw_backing backing = rw_handle_of(s, o)->backing;
+
+	if (!backing.id) {
+		drop_reference(s, o);
+		return;
+	}
+	LOCK_GUARD(&s->backing_lock);
+	drop_reference(s, o);
+	rw_backing_release(s, &backing);
 }
 
 /* The file is closed after the reply, when the request drops its own reference. */
@@ -121,40 +151,55 @@ static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *
 	uint32_t index = s->first_free;
 	if (index == RW_HANDLES)
 		return -ENFILE;
-	bool direct = file && wants_direct_io(s, inode, open_flags);
-	bool unchanged = file && inode_of(s, inode)->id == inode && inode_of(s, inode)->version == version;
+	bool served = file && !r->backing.id, direct = served && wants_direct_io(s, inode, open_flags);
+	bool unchanged = served && inode_of(s, inode)->id == inode && inode_of(s, inode)->version == version;
 	struct rw_handle *h = &s->memory->handles[index];
 	s->opens[index] = (struct rw_open){
-		.refs = 1, .file = file, .version = version, .knows_version = file && !write};
+		.refs = 1, .file = file, .version = version, .knows_version = served && !write};
 	if (write) /* its pages may hold writes that are never committed */
 		inode_of(s, inode)->id = 0;
 	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);
 	h->inode = inode;
+	h->backing = r->backing;
 	h->flags = (file ? 0u : RW_HANDLE_DIRECTORY) | (write ? RW_HANDLE_WRITE : 0u) |
 		   (direct ? RW_HANDLE_DIRECT : 0u);
 	h->unique = r->in.unique;
 	count_handle(s, h, 1);
-	s->opened += file != NULL;
-	const struct fuse_open_reply out = {.fh = fh_of(s, index),
-					    .open_flags = (direct ? FOPEN_DIRECT_IO : 0u) |
-							  (unchanged ? FOPEN_KEEP_CACHE : 0u) |
-							  (write ? 0u : FOPEN_NOFLUSH)};
+	s->opened += served;
+	s->opened_passthrough += r->backing.id != 0;
+	const struct fuse_open_reply out = {
+		.fh = fh_of(s, index),
+		.backing_id = r->backing.id,
+		.open_flags = (r->backing.id ? FOPEN_PASSTHROUGH : 0u) | (direct ? FOPEN_DIRECT_IO : 0u) |
+			      (unchanged ? FOPEN_KEEP_CACHE : 0u) | (write ? 0u : FOPEN_NOFLUSH)};
 	rw_reply_add(r, &out, sizeof out);
 	return 0;
+}
+
+static struct rw_open *take_unanswered(struct rw_session *s, uint64_t unique)
+{
+	LOCK_GUARD(&s->lock);
+	for (uint32_t i = 0; i < handles_used(s); i++) {
+		if (s->memory->handles[i].unique == unique) {
+			s->memory->handles[i].unique = 0;
+			return &s->opens[i];
+		}
+	}
+	return NULL;
+}
+
+void rw_handle_drop_unanswered(struct rw_request *r)
+{
+	struct rw_open *o = r->slot->once.repeated ? take_unanswered(r->session, r->in.unique) : NULL;
+
+	if (o)
+		rw_handle_put(r->session, o);
 }
 
 int rw_handle_open(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
 		   uint32_t open_flags)
 {
-	struct rw_session *s = r->session;
-
-	for (uint32_t i = 0; r->slot->once.repeated && i < handles_used(s); i++) {
-		if (s->memory->handles[i].unique !=
-		    r->in.unique) /* else a former worker made it, and the kernel never heard of it */
-			continue;
-		s->memory->handles[i].unique = 0;
-		rw_handle_put(s, &s->opens[i]);
-	}
+	rw_handle_drop_unanswered(r);
 	int result = add_handle(r, inode, file, write, open_flags);
 	if (result && file)
 		volume_close(file, write);

@@ -13,6 +13,7 @@
 #include "common/base/lock.h"
 #include "common/fuse_kernel.h"
 
+#define RW_INODE_MASK    ((UINT64_C(1) << 52) - 1) /* the part of a node id that is the inode id */
 #define RW_INODE_BUCKETS 65521u
 #define RW_SPARE_REPLIES 8u
 
@@ -40,9 +41,11 @@ struct rw_session {
 		*pinned; /* the dataset's empty version; holding it keeps the dataset from being deleted */
 	uint64_t version;
 	struct volume *volume;
+	struct mounter_client *mounter;
+	pthread_mutex_t backing_lock; /* held while a passthrough handle comes or goes; before `lock` */
 	bool writable;
 	uint32_t recovered;
-	_Atomic uint64_t requests, reads, opened, errors;
+	_Atomic uint64_t requests, reads, opened, opened_passthrough, errors;
 
 	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t turn;
@@ -65,10 +68,13 @@ struct rw_request {
 	struct rw_session *session;
 	struct rw_slot *slot;
 	struct fuse_in_header in;
+	uint64_t inode;      /* of in.nodeid */
 	const void *arg;     /* the fixed part */
 	const uint8_t *rest; /* what follows it */
 	size_t rest_len;
-	struct rw_open *open; /* of its file handle; a reference */
+	struct rw_open *open;      /* of its file handle; a reference */
+	struct rw_backing backing; /* for the handle that it opens */
+	uint32_t began;            /* shm_now_s() */
 	size_t reply_len;
 	uint8_t *large_reply; /* instead of the slot's */
 	bool drop_pages;      /* after the reply */
@@ -98,12 +104,21 @@ void rw_handles_close(struct rw_session *s);
 MUST_CHECK int rw_handle_open(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
 			      uint32_t open_flags);
 struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh); /* NULL if there is none */
+/* Closes the handle that a former worker made for this request, and that the kernel never heard of. */
+void rw_handle_drop_unanswered(struct rw_request *r);
+bool rw_has_cached_opens(struct rw_session *s, uint64_t inode);
+bool rw_find_backing(struct rw_session *s, uint64_t nodeid, struct rw_backing *ret);
 void rw_handle_put(struct rw_session *s, struct rw_open *o);
 
 static inline struct rw_handle *rw_handle_of(struct rw_session *s, const struct rw_open *o)
 {
 	return &s->memory->handles[o - s->opens];
 }
+
+/* passthrough.c */
+uint64_t rw_file_nodeid(struct rw_session *s, const NsInode *n, uint32_t asked_at);
+MUST_CHECK int rw_open_passthrough(struct rw_request *r, bool write);
+void rw_backing_release(struct rw_session *s, const struct rw_backing *b);
 
 /* directories.c */
 struct rw_listing *rw_listing_free(struct rw_listing *l);

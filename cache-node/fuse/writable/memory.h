@@ -12,6 +12,8 @@
 #define RW_SLOTS        128u /* one for each thread */
 #define RW_BUFFERS      16u
 #define RW_BUFFER_BYTES (VOLUME_IO_MAX + 8192u)
+#define RW_RENAMES      16381u
+#define RW_BARS         1021u
 #define RW_HANDLES      65536u
 
 enum rw_slot_state {
@@ -31,16 +33,30 @@ struct rw_slot {
 
 enum rw_handle_flags { RW_HANDLE_DIRECTORY = 1, RW_HANDLE_WRITE = 2, RW_HANDLE_DIRECT = 4 };
 
+/* The cache file that the kernel reads for a node id, and the version and size of its content. */
+struct rw_backing {
+	uint64_t nodeid, version, size;
+	int32_t id; /* 0: none */
+};
+
 struct rw_handle {
 	_Atomic uint64_t unique; /* of the request that opened it; stored last. 0: free */
 	uint64_t inode, flags;
+	struct rw_backing backing;
+};
+
+/* A directory that this mount renamed, and that therefore keeps its node id at its new place. */
+struct rw_rename {
+	uint64_t place, nodeid;
 };
 
 struct rw_memory {
 	uint8_t buffers[RW_BUFFERS][RW_BUFFER_BYTES];
 	struct rw_slot slots[RW_SLOTS];
 	struct rw_handle handles[RW_HANDLES];
-	uint32_t handles_high; /* handles from here on were never used */
+	struct rw_rename renames[RW_RENAMES];   /* by inode id; a collision costs a new node id */
+	_Atomic uint32_t barred_until[RW_BARS]; /* by inode id: no passthrough before this shm_now_s() */
+	uint32_t handles_high;                  /* handles from here on were never used */
 };
 
 #endif

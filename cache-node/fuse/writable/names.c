@@ -51,10 +51,42 @@ static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
 	return a;
 }
 
+static uint64_t place_of(const struct rw_session *s, uint64_t parent_nodeid, uint64_t id, uint64_t moves)
+{
+	const uint64_t parts[] = {parent_nodeid, id, moves};
+
+	return siphash24(s->shm.h->session, parts, sizeof parts);
+}
+
+/* The kernel allows a directory one name, and fails a lookup with ESTALE if it cannot move the old one at once. So a directory that
+ * was renamed elsewhere gets another node id, and so does everything below it. */
+static uint64_t directory_nodeid(struct rw_session *s, uint64_t parent_nodeid, uint64_t id, uint64_t moves)
+{
+	uint64_t place = place_of(s, parent_nodeid, id, moves);
+	const struct rw_rename *own = &s->memory->renames[id % RW_RENAMES];
+
+	LOCK_GUARD(&s->lock);
+	return id | ((own->place == place ? own->nodeid : place) & ~RW_INODE_MASK);
+}
+
+static void keep_nodeid(struct rw_session *s, uint64_t from_nodeid, uint64_t to_nodeid, const NsInode *dir)
+{
+	const struct rw_rename moved = {place_of(s, to_nodeid, dir->id, dir->moves),
+					directory_nodeid(s, from_nodeid, dir->id, dir->moves - 1)};
+	struct rw_rename *own = &s->memory->renames[dir->id % RW_RENAMES];
+
+	LOCK_GUARD(&s->lock);
+	if (own->place != moved.place) /* else the request is repeated */
+		*own = moved;
+}
+
 void rw_reply_entry(struct rw_request *r, const NsInode *n)
 {
 	const struct fuse_entry_out out = {
-		.nodeid = n->id, .attr_valid = ATTRIBUTE_SECONDS, .attr = attr_of(r->session, n)};
+		.nodeid = S_ISDIR(n->mode) ? directory_nodeid(r->session, r->in.nodeid, n->id, n->moves)
+					   : rw_file_nodeid(r->session, n, r->began),
+		.attr_valid = ATTRIBUTE_SECONDS,
+		.attr = attr_of(r->session, n)};
 
 	rw_reply_add(r, &out, sizeof out);
 }
@@ -63,7 +95,7 @@ int rw_lookup(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = volume_lookup(r->session->volume, r->in.nodeid, rw_next_name(r), &reply);
+	int result = volume_lookup(r->session->volume, r->inode, rw_next_name(r), &reply);
 	if (!result)
 		rw_reply_entry(r, reply->inode);
 	return result;
@@ -73,9 +105,13 @@ int rw_getattr(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = volume_lookup(r->session->volume, r->in.nodeid, "", &reply);
+	int result = volume_lookup(r->session->volume, r->inode, "", &reply);
 	if (result)
 		return result;
+	struct rw_backing opened;
+	if (S_ISREG(reply->inode->mode) && r->in.nodeid != r->inode &&
+	    rw_find_backing(r->session, r->in.nodeid, &opened))
+		reply->inode->size = opened.size;
 	const struct fuse_attr_out out = {.attr_valid = ATTRIBUTE_SECONDS,
 					  .attr = attr_of(r->session, reply->inode)};
 	rw_reply_add(r, &out, sizeof out);
@@ -86,8 +122,7 @@ int rw_readlink(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result =
-		rw_reply_large(r) ? volume_lookup(r->session->volume, r->in.nodeid, "", &reply) : -ENOMEM;
+	int result = rw_reply_large(r) ? volume_lookup(r->session->volume, r->inode, "", &reply) : -ENOMEM;
 	if (result)
 		return result;
 	r->reply_len = strnlen(reply->inode->target, NS_PATH_MAX);
@@ -99,7 +134,7 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 {
 	struct volume_file *file = NULL;
 
-	int result = volume_open(r->session->volume, r->in.nodeid, true, &file);
+	int result = volume_open(r->session->volume, r->inode, true, &file);
 	if (result)
 		return result;
 	result = volume_truncate(file, &r->slot->once, in->size, false);
@@ -130,7 +165,7 @@ int rw_setattr(struct rw_request *r)
 	int result = resizes ? set_size(r, in) : 0;
 	if (!result && (mask || !resizes))
 		result = volume_change(r->session->volume, &r->slot->once,
-				       (NsRequest){NS_REQUEST(SETATTR), .inode = r->in.nodeid,
+				       (NsRequest){NS_REQUEST(SETATTR), .inode = r->inode,
 						   .attributes = &wanted, .mask = mask},
 				       &reply);
 	return result ? result : rw_getattr(r);
@@ -144,10 +179,10 @@ static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 			      .gid = r->in.gid, .target = S_ISLNK(mode) ? rw_next_name(r) : NULL};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = volume_change(r->session->volume, &r->slot->once,
-				   (NsRequest){NS_REQUEST(CREATE), .inode = r->in.nodeid, .path = name,
-					       .attributes = &attributes},
-				   &reply);
+	int result = volume_change(
+		r->session->volume, &r->slot->once,
+		(NsRequest){NS_REQUEST(CREATE), .inode = r->inode, .path = name, .attributes = &attributes},
+		&reply);
 	if (!result)
 		rw_reply_entry(r, reply->inode);
 	return result;
@@ -172,7 +207,7 @@ int rw_mkdir(struct rw_request *r)
 
 int rw_remove(struct rw_request *r)
 {
-	const NsRequest q = {NS_REQUEST(REMOVE), .inode = r->in.nodeid, .path = rw_next_name(r),
+	const NsRequest q = {NS_REQUEST(REMOVE), .inode = r->inode, .path = rw_next_name(r),
 			     .directory = r->in.opcode == FUSE_RMDIR};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
@@ -181,14 +216,19 @@ int rw_remove(struct rw_request *r)
 
 int rw_rename(struct rw_request *r)
 {
+	uint64_t to_nodeid = ((const struct fuse_rename_in *)r->arg)->newdir;
 	uint32_t flags = r->in.opcode == FUSE_RENAME2 ? ((const struct fuse_rename2_in *)r->arg)->flags : 0;
-	NsRequest q = {NS_REQUEST(RENAME), .inode = r->in.nodeid, .path = rw_next_name(r),
-		       .exclusive = flags == RENAME_NOREPLACE,
-		       .to_inode = ((const struct fuse_rename_in *)r->arg)->newdir};
+	NsRequest q = {NS_REQUEST(RENAME), .inode = r->inode, .path = rw_next_name(r),
+		       .exclusive = flags == RENAME_NOREPLACE, .to_inode = to_nodeid & RW_INODE_MASK};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	q.to_path = rw_next_name(r);
-	return flags && !q.exclusive ? -EINVAL : volume_change(r->session->volume, &r->slot->once, q, &reply);
+	if (flags && !q.exclusive)
+		return -EINVAL;
+	int result = volume_change(r->session->volume, &r->slot->once, q, &reply);
+	if (!result && S_ISDIR(reply->inode->mode))
+		keep_nodeid(r->session, r->in.nodeid, to_nodeid, reply->inode);
+	return result;
 }
 
 int rw_statfs(struct rw_request *r)

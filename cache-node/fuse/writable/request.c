@@ -150,10 +150,15 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *reques
 	struct rw_request r = {.session = s, .slot = slot, .arg = request + sizeof r.in};
 
 	memcpy(&r.in, request, sizeof r.in);
+	r.inode = r.in.nodeid & RW_INODE_MASK;
+	r.began = shm_now_s();
 	s->requests++;
 	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
 		return;
-	send_reply(&r, run(&r));
+	int result = run(&r);
+	if (result)
+		rw_handle_drop_unanswered(&r);
+	send_reply(&r, result);
 	if (r.drop_pages)
 		rw_invalidate(s, r.in.nodeid, true);
 	if (r.open)

@@ -190,6 +190,8 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 		return err_set(err, -ENOMEM, "out of memory");
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->turn, NULL);
+	(void)pthread_mutex_init(&s->backing_lock, NULL);
+	s->mounter = config->mounter;
 	s->view = config->view;
 	s->volume = volume;
 	s->dev_fd = fcntl(config->dev_fd, F_DUPFD_CLOEXEC, 3);
@@ -239,6 +241,8 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret)
 	LOCK_GUARD(&s->lock);
 	*ret = (struct session_stats){.version = s->version,
 				      .of_volume = true,
+				      .passthrough = s->shm.h->features & SHM_PASSTHROUGH,
+				      .opens_passthrough = s->opened_passthrough,
 				      .writable = s->writable,
 				      .opens = s->open_count,
 				      .recovered = s->recovered,

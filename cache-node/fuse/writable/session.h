@@ -1,5 +1,5 @@
 /*
- * session - a FUSE mount of a writable dataset. Node ids are the namespace's inode ids, so it needs no table of them.
+ * session - a FUSE mount of a writable dataset. Node ids contain the namespace's inode ids, so it needs no table of them.
  *
  * Threads: each request blocks one thread; they are started as needed.
  */
