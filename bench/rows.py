@@ -29,6 +29,7 @@ import smalls
 import tls
 import tracing
 import trees
+import writes
 from context import COLD, COLD_BYTES, GIB, HOT, HOT_BYTES, SECTION_S, byte_rate, forget, op_rate
 from rounds import Figure
 
@@ -401,6 +402,16 @@ def peer_small(ctx):
 @row("peer-failover", "longest read while the owner is killed or frozen", "", 3, 0.5, more_is_better=False, unit="s")
 def peer_failover(ctx):
     return peers.failover(ctx)
+
+
+# ---- writes ----
+
+row("write-back", "2 GiB and fsync, WriteBack, one copy", "the same disk natively", 0.5, 0.9)(writes.write_back)
+row("write-copies", "the same with two copies, both on that disk", "the same disk natively", None, None)(writes.two_copies)
+row("write-through", "1 GiB, WriteThrough over TLS", "s5cmd uploading the file", 0.7, 1.0)(writes.write_through)
+row("write-checkpoint", "512 MiB, WriteBack, two copies, store at 50 MB/s", "s5cmd uploading the file", 3, 10, unit="x")(writes.checkpoint)
+row("write-small", "4 KiB files by 32 writers, WriteBack, store 20 ms away", "s3fs", 3, 20, unit="x")(writes.small)
+row("write-read", "warm read of a written file of 1 GiB", "native", 0.85, 1.0)(writes.read_back)
 
 
 # ---- S3 gateway ----

@@ -40,7 +40,8 @@ static int flush(struct node_dataset *d, struct sync_watch *w, struct err *err)
 			r = err_set(&why, -EIO, "uploads are failing: %s", state.status->last_error);
 		larder__v1__write_status__free_unpacked(TAKE(state.status), NULL);
 		if (state.finished)
-			return 0;
+			return namespace_expire_listings(node_dataset_channel(d),
+							 FLUSH_FAILING_NS / NS_PER_MS, err);
 		if (!r)
 			healthy_ns = clock_mono_ns();
 		else if (r == -ENOENT || clock_mono_ns() - healthy_ns > FLUSH_FAILING_NS)

@@ -5,7 +5,6 @@
 
 #include "cache-node/write/file.h"
 #include "common/base/clock.h"
-#include "common/base/log.h"
 
 #define BATCH_MAX           256u
 #define STORE_TIDY_NS       (6 * 3600 * NS_PER_S)
@@ -110,20 +109,13 @@ static void tidy_store(struct volume *v)
 {
 	struct source_writer writer;
 	struct err err = {0};
-	bool enforced = true;
 	uint64_t count;
 
 	if (!v->has_uploaded || clock_mono_ns() < v->store_tidy_ns || upload_writer(v, &writer, &err) != 0)
 		return;
-	int r = source_probe_conditions(&writer, &enforced, &err);
-	if (!r && !enforced)
-		log_write(
-			LOG_WARN,
-			"the store does not enforce conditional writes; a change that others make during an upload can be overwritten",
-			LOG_STR("dataset", node_dataset_name(v->dataset)), NULL);
-	if (!r)
-		v->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
-	if (!r && (r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err)) != 0)
+	v->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
+	int r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err);
+	if (r)
 		(void)volume_fail(v, "cannot clean up abandoned multipart uploads", err_words(&err, r));
 }
 

@@ -60,6 +60,7 @@ struct volume {
 		_Atomic int64_t earliest_ns, latest_ns;
 	} collect, repair, tidy;
 	atomic_bool has_uploaded;
+	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	int64_t started_ns, store_tidy_ns;
 
 	pthread_mutex_t lock;   /* guards the rest */

@@ -41,7 +41,10 @@ int upload_writer(struct volume *v, struct source_writer *ret, struct err *err)
 	if (!spec->source_count || spec->write.namespace_id != v->channel->dataset)
 		return err_set(err, -EROFS, "the dataset has no store");
 	*ret = (struct source_writer){.cancel = &v->stopping, .timeout_ns = spec->sources[0].timeout_ns};
-	return node_dataset_source(v->dataset, config, 0, &ret->source, err);
+	int r = node_dataset_source(v->dataset, config, 0, &ret->source, err);
+	if (!r && v->enforcing_store == config)
+		source_trust_conditions(ret->source);
+	return r;
 }
 
 void upload_attributes_init(struct upload_attributes *a, const struct volume *v, const NsReply *reply,
@@ -224,11 +227,33 @@ static int change_directory(struct upload *u)
 	return r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r; /* what others have put there stays */
 }
 
+/* A store that refuses the probe is treated like one that ignores conditions. */
+static int probe_store(struct upload *u)
+{
+	struct volume *v = u->volume;
+	bool enforced = false;
+
+	int r = source_probe_conditions(&u->writer, v->channel->dataset, &enforced, &u->err);
+	if (r == -ERR_UNREACHABLE || r == -ECANCELED)
+		return r;
+	(void)node_dataset_current_spec(v->dataset, &u->finish.store);
+	u->finish.conditions_enforced = enforced;
+	u->err = (struct err){0};
+	if (!r && !enforced)
+		log_write(
+			LOG_WARN,
+			"the store does not enforce conditional writes; a change that others make during an upload can be overwritten",
+			LOG_STR("dataset", node_dataset_name(v->dataset)), NULL);
+	return 0;
+}
+
 static int perform(struct upload *u)
 {
 	Larder__Ns__Change__Action action = u->change->action;
 
 	int r = upload_writer(u->volume, &u->writer, &u->err);
+	if (!r && u->change->probe)
+		r = probe_store(u);
 	if (!r && (action == NS_ACTION(MKDIR) || action == NS_ACTION(RMDIR)))
 		return change_directory(u);
 	if (!r)
@@ -315,10 +340,11 @@ int uploads_claim(struct volume *v, bool restarted)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int r = volume_send(
-		v, NULL,
-		(NsRequest){NS_REQUEST(CLAIM), .count = UPLOADS_MAX - v->claim_count, .restarted = restarted},
-		&reply);
+	NsRequest q = {NS_REQUEST(CLAIM), .count = UPLOADS_MAX - v->claim_count, .restarted = restarted};
+	(void)node_dataset_current_spec(v->dataset, &q.store);
+	int r = volume_send(v, NULL, q, &reply);
+	if (!r && reply->totals->conditions_enforced)
+		v->enforcing_store = reply->totals->probed_store;
 	LOCK_GUARD(&v->lock);
 	while (!r && reply->n_changes) {
 		struct claim *claim = mem_alloc(sizeof *claim);

@@ -80,9 +80,13 @@ enum source_capability {
 unsigned source_capabilities(struct source *s);
 
 /* Whether the store itself enforces conditions on put and multipart completion. If not, they are checked by a stat just before, and
- * a change in between is overwritten. On S3 the first call writes and deletes a temporary object; until it has succeeded, every
- * conditional write costs that stat. */
-MUST_CHECK int source_probe_conditions(const struct source_writer *w, bool *ret_enforced, struct err *err);
+ * a change in between is overwritten. On S3 the first call writes and deletes a temporary object that is named after @id;
+ * until it has succeeded, every conditional write costs that stat. */
+MUST_CHECK int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *ret_enforced,
+				       struct err *err);
+
+/* Another node has probed the same store, and found that it enforces them. */
+void source_trust_conditions(struct source *s);
 
 /* The size, validator and tag of one object. */
 MUST_CHECK int source_head(const struct source_writer *w, const char *key, struct source_object *ret,

@@ -122,7 +122,6 @@ class Model:
         for node in self.c.nodes:
             assert differences(node.mount, self.oracle) == []
         flush(self.c.nodes[0])
-        wait_for("the probe of conditional writes to end", lambda: not list(self.c.bucket.glob(".larder-upload-*")), 2)
         assert differences(self.c.bucket, self.oracle) == []
 
 

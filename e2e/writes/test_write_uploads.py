@@ -67,7 +67,7 @@ def test_a_failed_write_through_fails_fsync_and_close_and_stays_pending(instance
 def test_an_upload_whose_reply_was_lost_is_no_conflict(instance, origin):
     origin.put("log", b"0")
     root = instance.start(writable(origin, cache="false")).mount
-    origin.fault(match="PUT ", lose_reply=True)
+    origin.fault(match="PUT /bucket/log", lose_reply=True)
     with open(root / "log", "ab") as f:
         f.write(b"1")
     wait_for("the upload", lambda: (origin.root / "bucket/log").read_bytes() == b"01")
@@ -109,6 +109,9 @@ def test_changes_in_the_store_appear(instance, origin):
     shutil.rmtree(origin.root / "bucket/deleted")
     wait_for("a new listing", lambda: sorted(os.listdir(root)) == ["added", "changed"])
     assert files_of(root) == {"changed": b"newer", "added": b"new"}
+    origin.put("synced", b"")
+    instance.cli("sync", "data", check=0)
+    assert (root / "synced").exists()
 
 
 def test_more_than_the_staging_area_holds_waits_for_uploads(instance, origin):

@@ -1,6 +1,9 @@
 /*
  * Finds out whether a store enforces conditions, by writes to a temporary object that it must reject.
  */
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "common/source/write/driver.h"
 
 static int read_zeros(void *ctx, void *buffer, size_t len, uint64_t offset)
@@ -41,25 +44,27 @@ static int try_false_conditions(struct write_job *job)
 	return rc;
 }
 
-static int probe(const struct source_writer *w, struct err *err)
+static int probe(const struct source_writer *w, uint64_t id, struct err *err)
 {
 	const struct source_writer brief = write_cleanup_writer(w);
 	char name[WRITE_NAME_SIZE];
 	struct write_job job = {.writer = w, .key = name, .is_probe = true, .err = err};
 
-	write_temporary_name(name);
+	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
 	int rc = w->source->writes->put(&job, &one_byte);
 	if (rc)
 		return rc;
 	rc = try_false_conditions(&job);
-	(void)w->source->writes->remove(&(struct write_job){.writer = &brief, .key = name});
+	int removed = w->source->writes->remove(&(struct write_job){.writer = &brief, .key = name});
+	if (removed == -ERR_UNREACHABLE)
+		return err_set(err, removed, "cannot delete the temporary object %s", name);
 	if (rc && rc != -ERR_CONFLICT)
 		return rc;
 	atomic_store(&w->source->conditions, rc ? CONDITIONS_ENFORCED : CONDITIONS_IGNORED);
 	return 0;
 }
 
-int source_probe_conditions(const struct source_writer *w, bool *ret_enforced, struct err *err)
+int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *ret_enforced, struct err *err)
 {
 	struct source *s = w->source;
 	int rc = write_validate(&(struct write_job){.writer = w, .key = "write probe", .err = err});
@@ -67,7 +72,12 @@ int source_probe_conditions(const struct source_writer *w, bool *ret_enforced, s
 	if (rc == 0 && s->writes->conditions != CONDITIONS_UNKNOWN)
 		atomic_store(&s->conditions, (int)s->writes->conditions);
 	if (rc == 0 && atomic_load(&s->conditions) == CONDITIONS_UNKNOWN)
-		rc = probe(w, err);
+		rc = probe(w, id, err);
 	*ret_enforced = atomic_load(&s->conditions) == CONDITIONS_ENFORCED;
 	return rc;
+}
+
+void source_trust_conditions(struct source *s)
+{
+	atomic_store(&s->conditions, CONDITIONS_ENFORCED);
 }

@@ -203,7 +203,7 @@ static void conditions_hold_before_and_after_the_probe(void **state)
 	bool enforced;
 
 	check_conditions(10);
-	OK(source_probe_conditions(&w, &enforced, &err));
+	OK(source_probe_conditions(&w, 1, &enforced, &err));
 	assert_int_equal(enforced, !can(SOURCE_HAS_DIRECTORIES) && !told("unenforced"));
 	check_conditions(2 << 20);
 	assert_int_equal(cleaned(-5), 0);
@@ -272,7 +272,7 @@ static void copies_are_pinned(void **state)
 	if (config.kind != SOURCE_S3)
 		return;
 	bool enforced;
-	OK(source_probe_conditions(&w, &enforced, &err));
+	OK(source_probe_conditions(&w, 1, &enforced, &err));
 	check_copy("from a+%41", 4 * PART + 1, enforced);
 	if (!enforced)
 		check_copy("from a+ü", 4 * PART + 1, true);
@@ -497,7 +497,7 @@ static void ignored_conditions_are_detected_and_checked(void **state)
 	bool enforced;
 
 	fault("{'ignore_conditions': true}");
-	OK(source_probe_conditions(&w, &enforced, &err));
+	OK(source_probe_conditions(&w, 1, &enforced, &err));
 	assert_false(enforced);
 	check_conditions(10);
 }
