@@ -16,7 +16,9 @@ import urllib.request
 from collections.abc import Iterator
 
 import cloud_servers
+import machine
 import programs
+import tls
 from context import Context
 from rounds import Figure
 
@@ -52,13 +54,21 @@ def run_seconds(command: list[str]) -> float:
     return time.monotonic() - start
 
 
+def cpu_seconds(worker: int) -> list[float]:
+    """So far: of the worker, of the store's servers (this process's children), idle, and waiting for the disk."""
+    children = pathlib.Path(f"/proc/self/task/{os.getpid()}/children").read_text().split()
+    idle, waiting = (int(ticks) / os.sysconf("SC_CLK_TCK") for ticks in pathlib.Path("/proc/stat").read_text().split()[4:6])
+    return [*(sum(sum(tls.thread_seconds(int(pid)).values()) for pid in pids) for pids in ([str(worker)], children)), idle, waiting]
+
+
 def cold(kind: str, shape: str, ctx: Context) -> Figure:
     """Both sides list and read, and neither pays for starting: Larder is up with an empty cache, and the peer's time is reduced by
     what it takes to print its version. On HDFS neither lists, since curl cannot. Two passes of the peer warm the server up."""
     count, size = SHAPES[shape]
-    ours, theirs = [], []
+    ours, theirs, profile = [], [], [0.0] * 4
     ctx.drop_hot()
-    with tempfile.TemporaryDirectory(dir=ctx.work) as name, getattr(cloud_servers, kind)(folder := pathlib.Path(name)) as store:
+    with tempfile.TemporaryDirectory(dir=ctx.work) as name, getattr(cloud_servers, kind)(folder := pathlib.Path(name)) as store, \
+            machine.BackedMemory(8 * count * size):
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda i: store.put(f"data/{i}", b"".join(map(random.Random(i).randbytes, [size // 4] * 4))), range(count)))
         command = copy_command(store, folder, count)
@@ -67,15 +77,21 @@ def cold(kind: str, shape: str, ctx: Context) -> Figure:
             shutil.rmtree(folder / "out")
         startup = min(run_seconds([command[0], "--version"]) for _ in range(3))
         for _ in range(ctx.rounds):
+            os.sync()
             theirs.append(run_seconds(command) - startup)
             with mount_of(ctx, store) as larder:
+                os.sync()
+                before = cpu_seconds(worker := larder.worker())
                 listing = 0 if kind == "hdfs" else run_seconds([ctx.larder, "sync", "bench", "--instance", larder.name])
                 ours.append(listing + ctx.tool("larder-files", "--folder", larder.mount, "--jobs", min(count, READERS))["seconds"])
+                profile = [total + end - start for total, start, end in zip(profile, before, cpu_seconds(worker), strict=True)]
                 if len({ctx.tool("larder-files", "--folder", root, "--crc")["sum"] for root in (larder.mount, folder / "out")}) != 1:
                     raise RuntimeError(f"wrong bytes from {kind}")
             shutil.rmtree(folder / "out")
     rates = [f"{count * size / statistics.median(side) / 1e6:.0f} MB/s" for side in (ours, theirs)]
-    return Figure([other / own for own, other in zip(ours, theirs, strict=True)], [], *rates)
+    shares = (seconds / sum(ours) / (os.cpu_count() or 1) for seconds in profile)
+    note = "CPU time in Larder's passes: worker {:.0%}, store {:.0%}, idle {:.0%}, waiting for the disk {:.0%}".format(*shares)
+    return Figure([other / own for own, other in zip(ours, theirs, strict=True)], [note], *rates)
 
 
 def in_mode(ctx: Context, origin: programs.Origin, mode: str) -> programs.Larder:
