@@ -156,10 +156,10 @@ static int delete_dataset(struct teller *t, const struct reconcile_action *a, st
 	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
 	int r = deletion_run(t->masters, name, t->discards, CALL_NS, err);
 	if (r == -ENOTEMPTY && a->is_replaced)
-		(void)err_set(
-			&t->obstacle, r,
-			"%s was writable in an earlier run, and %s. Start it as before and run larder flush, or add --discard-pending",
-			name, err->text);
+		(void)err_set(&t->obstacle, r,
+			      "%s was writable in an earlier run, and %s. "
+			      "Start it as before and run larder flush, or add --discard-pending",
+			      name, err->text);
 	return r;
 }
 

@@ -35,10 +35,12 @@ static int call(struct namespace_channel *channel, bool mutation, struct slice r
 	q.mutation = mutation;
 	q.request = (ProtobufCBinaryData){request.len, (uint8_t *)(uintptr_t)request.p};
 	int r = masters_ask_data_group(w->masters, "CallNamespace", &q, timeout_ms * NS_PER_MS, &reply, err);
-	if (!r)
-		*ret = (struct namespace_reply){TAKE(reply->reply.data), reply->reply.len};
+	if (r)
+		return r;
+	ret->bytes = TAKE(reply->reply.data);
+	ret->len = reply->reply.len;
 	larder__v1__data_group_reply__free_unpacked(reply, NULL);
-	return r;
+	return 0;
 }
 
 static void exit_on_error(int r, const struct err *err)

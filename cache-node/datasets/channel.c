@@ -31,7 +31,8 @@ static int call(struct namespace_channel *channel, bool mutation, struct slice r
 	int r = masters_ask_data_group(masters, "CallNamespace", &q, end_ns - clock_mono_ns(), &reply, err);
 	if (r)
 		return r;
-	*ret = (struct namespace_reply){TAKE(reply->reply.data), reply->reply.len};
+	ret->bytes = TAKE(reply->reply.data);
+	ret->len = reply->reply.len;
 	larder__v1__data_group_reply__free_unpacked(reply, NULL);
 	return 0;
 }

@@ -238,8 +238,8 @@ master:
   storageClassName: ""
   # Size of each master's volume. A million files take about 50 MB for each completely different version.
   storage: "10Gi"
-  # Resource requests and limits of each master.
-  resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "1Gi"}}
+  # Resource requests and limits of each master. Request 1Gi more for each million files in writable Datasets.
+  resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "6Gi"}}
   # Node selector for the masters.
   nodeSelector: {}
   # Tolerations for the masters.

@@ -102,10 +102,10 @@ void flush_before_stop(struct rpc_client *node, bool (*interrupted)(void *ctx), 
 		f.name.namespace_ = d->namespace_;
 		f.name.name = d->name;
 		if (d->write && strcmp(d->write->mode, "Scratch") != 0 && wait_for_uploads(&f, &err) != 0)
-			term_line(
-				stderr,
-				"larder: warning: %s/%s: %s. Pending writes stay on disk; run the same larder up again to upload them",
-				d->namespace_, d->name, err.text);
+			term_line(stderr,
+				  "larder: warning: %s/%s: %s. Pending writes stay on disk; "
+				  "run the same larder up again to upload them",
+				  d->namespace_, d->name, err.text);
 		larder__v1__flush_reply__free_unpacked(f.last, NULL);
 	}
 	larder__v1__status_reply__free_unpacked(status, NULL);

@@ -89,10 +89,10 @@ int wipe(char *folder, uid_t client, bool force)
 {
 	each_marked_mount(detach_below, folder);
 	if (!force && has_staged_data(folder)) {
-		(void)fprintf(
-			stderr,
-			"larder-mounter: %s/staging has written data that may exist nowhere else; flush or drain the node first, or use --force-wipe\n",
-			folder);
+		(void)fprintf(stderr,
+			      "larder-mounter: %s/staging has written data that may exist nowhere else; "
+			      "flush or drain the node first, or use --force-wipe\n",
+			      folder);
 		return -ENOTEMPTY;
 	}
 	int r = dram_unmount(folder);

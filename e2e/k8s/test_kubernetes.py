@@ -585,7 +585,8 @@ def test_a_secret_is_rotated_and_stands_nowhere_else(cluster, versity, space):
 def test_accounts_have_the_rights_that_are_written_down(cluster):
     def rights(account):
         table = cluster.home.kubectl("auth", "can-i", "--list", "--no-headers", f"--as=system:serviceaccount:larder:{account}")
-        return {" ".join(line.split()) for line in table.splitlines()}
+        rows = [line.rstrip("] ").rpartition("[") for line in table.splitlines()]  # the order of verbs depends on that of bindings
+        return {f"{' '.join(what.split())} [{' '.join(sorted(set(verbs.split())))}]" for what, _, verbs in rows}
 
     everybody = rights("default")
     told = [f"{name}: {right}" for name in ("master", "operator", "node", "csi", "mounter") for right in sorted(rights(f"larder-{name}") - everybody)]

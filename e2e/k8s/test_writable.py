@@ -16,19 +16,20 @@ WRITE_BACK = {"mode": "WriteBack"}
 
 
 @pytest.fixture(scope="module")
-def store():
-    with own_store() as one:
-        (one.root / "bucket").mkdir()
+def cluster():
+    need_cluster_tools(nodes=True, csi=True)
+    with own_cluster() as one:
         yield one
 
 
 @pytest.fixture(scope="module")
-def cluster(store):
-    need_cluster_tools(nodes=True, csi=True)
-    classes = {"scratch": {"datasetSpec": {"write": {"mode": "Scratch"}}},
-               "output": {"datasetSpec": dataset(store, "", "${pvc.namespace}/${pvc.name}", write={})["spec"]}}
-    with own_cluster() as one:
-        helm(one, "install", CHART, "--create-namespace", f"--set-json=csi.storageClasses={json.dumps(classes)}",
+def store(cluster):
+    """Also installs Larder, with a StorageClass that names the store."""
+    with own_store() as one:
+        (one.root / "bucket").mkdir()
+        classes = {"scratch": {"datasetSpec": {"write": {"mode": "Scratch"}}},
+                   "output": {"datasetSpec": dataset(one, "", "${pvc.namespace}/${pvc.name}", write={})["spec"]}}
+        helm(cluster, "install", CHART, "--create-namespace", f"--set-json=csi.storageClasses={json.dumps(classes)}",
              f"--set=csi.provisionerImage={REGISTRY}/csi-provisioner:1,networkPolicy.enabled=true,node.maxUnavailable=100%", *WAIT)
         yield one
 
@@ -133,7 +134,8 @@ def test_a_distributed_checkpoint_is_restored(cluster, store, space):
 def test_an_upgrade_keeps_a_writer_going(cluster, store, space):
     writer = pod("writer", claim("out"), "n1", restartPolicy="Never")
     writer["spec"]["containers"][0]["command"] = [
-        "sh", "-ec", "cd /data; exec 3>log; n=0; until [ -e /dev/shm/stop ]; do echo $n >&3; echo $n >$n; n=$((n+1)); sleep 0.5; done; echo $n"]
+        "sh", "-ec",
+        "cd /data; exec 3>log; n=0; until [ -e /dev/shm/stop ]; do echo $n >&3; echo $n >$n; n=$((n+1)); sleep 0.5; done; echo $n"]
     start(space, dataset(store, "out", "upgrade", write=WRITE_BACK), writer)
     helm(cluster, "upgrade", CHART, "--reuse-values", "--set=log.format=json,node.maxUnavailable=1", *WAIT)
     space.sh("writer", "touch /dev/shm/stop", check=None)

@@ -156,7 +156,8 @@ def test_faults_every_disk_is_replaced_under_load(group, api):  # noqa: F811
             master.start_as_pod()
             wait_for("all replicas", lambda master=master: len(settled(group, master.number, [1, 2, 3])) == 3)
             group.run("add", str(master.number), master.raft)
-            wait_for("more writes", lambda goal=len(done) + 20: len(done) > goal)
+            goal = len(done) + 20
+            wait_for("more writes", lambda goal=goal: len(done) > goal)
     finally:
         stop.set()
         writer.join()

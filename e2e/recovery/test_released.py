@@ -105,3 +105,18 @@ def test_an_upgrade_from_the_release_keeps_open_files(released, origin, instance
     origin.put("added", b"after the upgrade")
     instance.cli("sync", "data", check=0)
     wait_for("the new version", (instance.mount / "added").exists)
+
+
+def test_writes_work_with_the_mounter_of_the_release(released, instance, folder, monkeypatch):
+    """In a rollout, a node's mounter is replaced last."""
+    for part in "bin", "libexec":
+        shutil.copytree(build_dir() / part, folder / "mixed" / part)
+    shutil.copy(released / "libexec/larder/larder-mounter", folder / "mixed/libexec/larder")
+    monkeypatch.setenv("LARDER_BUILD", str(folder / "mixed"))
+    done = instance.daemon("--write", "Scratch")
+    assert done.returncode == 0, done.stderr
+    with open(instance.mount / "large", "wb", buffering=0) as out:
+        out.write(FILES["large"])
+        instance.kill_worker()
+        out.write(b"more")
+    assert contents(instance) == {"large": FILES["large"] + b"more"}

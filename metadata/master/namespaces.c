@@ -1,7 +1,6 @@
 /* Requests to the namespaces of writable datasets, which the leader of their data group serves. */
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -111,7 +110,7 @@ static int answer_query(struct ask *a)
 
 	if (!r)
 		respond(a, reply.bytes, reply.len);
-	free(reply.bytes);
+	(void)mem_free(reply.bytes);
 	return r;
 }
 

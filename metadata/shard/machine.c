@@ -1,7 +1,6 @@
 #include "metadata/shard/machine.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
@@ -118,7 +117,7 @@ static int apply(void *state, uint64_t index, const void *entry, size_t len, str
 {
 	struct shard_state *s = state;
 
-	free(s->reply.bytes);
+	(void)mem_free(s->reply.bytes);
 	s->reply = (struct namespace_reply){0};
 	int r = len ? run(s, entry, len) : 0;
 	if (r)
@@ -146,7 +145,7 @@ static void *free_state(void *state)
 
 	if (s) {
 		(void)kv_free(s->kv);
-		free(s->reply.bytes);
+		(void)mem_free(s->reply.bytes);
 	}
 	return mem_free(s);
 }
