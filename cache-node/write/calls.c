@@ -118,6 +118,7 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 		return -EIO;
 	}
 	note_reply(v, *ret);
+	directory_cache_note(&v->directories, &q, *ret);
 	if (ns_is_mutation(&q))
 		volume_poll_soon(v, NS_PER_S);
 	return r;

@@ -37,6 +37,20 @@ struct volumes {
 	struct list list;
 };
 
+#define DIRECTORY_SLOTS 509u
+
+struct directory_cache {
+	pthread_mutex_t lock; /* a leaf */
+	struct cached_directory {
+		NsReply *reply; /* owned */
+		int64_t asked_ns;
+	} slots[DIRECTORY_SLOTS];
+	int64_t moved_ns,
+		modified_ns[DIRECTORY_SLOTS]; /* older replies are outdated; the second is by inode id */
+	int64_t series_ns,
+		safe_at_ns; /* the last series of moves, and when no node has older entries any more */
+};
+
 struct volume {
 	struct list link;
 	atomic_uint refs; /* of users; the list has none */
@@ -44,6 +58,7 @@ struct volume {
 	struct node_dataset *dataset; /* a reference */
 	struct namespace_channel *channel;
 	struct staging staging;
+	struct directory_cache directories;
 	atomic_bool stopping;
 	pthread_t thread;
 	struct blocking_pool chores, uploads, tasks, blob_syncs, parts,
@@ -115,6 +130,14 @@ struct space_wait {
 };
 /* After -ENOSPC: hurries uploads and waits a little. False when there is no hope for more room. */
 bool volume_wait_for_space(struct volume *v, struct space_wait *w);
+
+/* ---- directory_cache.c ---- */
+NsReply *directory_cache_find(struct directory_cache *c, uint64_t parent,
+			      const char *name); /* a copy, or NULL */
+void directory_cache_add(struct directory_cache *c, const NsReply *lookup, int64_t asked_ns);
+void directory_cache_note(struct directory_cache *c, const NsRequest *q, const NsReply *reply);
+void directory_cache_wait_out(struct directory_cache *c, const NsReply *change);
+void directory_cache_done(struct directory_cache *c);
 
 /* ---- import.c: lists a directory of the store. A refresh that is not @required gives up soon. ---- */
 MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);

@@ -55,6 +55,19 @@ int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **
 	}
 }
 
+int volume_lookup_name(struct volume *v, uint64_t dir, const char *name, NsReply **ret)
+{
+	int64_t asked_ns = clock_boot_ns();
+
+	*ret = directory_cache_find(&v->directories, dir, name);
+	if (*ret)
+		return 0;
+	int r = volume_lookup(v, dir, name, ret);
+	if (!r)
+		directory_cache_add(&v->directories, *ret, asked_ns);
+	return r;
+}
+
 int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret)
 {
 	return volume_call(v, NULL,
@@ -182,5 +195,6 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	if (r)
 		return r;
 	release_orphan(v, (*ret)->lease);
+	directory_cache_wait_out(&v->directories, *ret);
 	return q.urgent ? await_store(v, *ret) : 0;
 }

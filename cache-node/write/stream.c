@@ -101,7 +101,7 @@ static int begin_upload(struct stream *s)
 {
 	struct volume *v = s->file->volume;
 	struct source_writer writer;
-	struct upload_attributes a;
+	struct upload_attributes a = {0};
 	char key[NS_PATH_MAX + 1];
 	struct err err = {0};
 

@@ -114,7 +114,7 @@ static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
 static int send_content(struct upload *u, struct source_object *ret)
 {
 	const NsInode *n = u->content->reply->inode;
-	struct upload_attributes a;
+	struct upload_attributes a = {0};
 	struct store_file original;
 	int r;
 
@@ -242,7 +242,7 @@ static int probe_store(struct upload *u)
 	if (!r && !enforced)
 		log_write(
 			LOG_WARN,
-			"the store does not enforce conditional writes; a change that others make during an upload can be overwritten",
+			"the store does not enforce conditional writes; concurrent changes can be overwritten",
 			LOG_STR("dataset", node_dataset_name(v->dataset)), NULL);
 	return 0;
 }

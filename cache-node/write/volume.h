@@ -53,6 +53,9 @@ struct volume_once {
 /* Finds @path below the directory @inode, or with "" that inode. Size and mtime include this node's uncommitted writes. */
 MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret);
 
+/* The same for one step of a path. The attributes of a directory may lack what others changed in the last 100 ms. */
+MUST_CHECK int volume_lookup_name(struct volume *v, uint64_t dir, const char *name, NsReply **ret);
+
 /* Lists up to @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/". */
 MUST_CHECK int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret);
 
@@ -71,7 +74,7 @@ void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint
 
 /* ---- files: all users of an inode on this node share one struct volume_file ---- */
 
-/* Sends a CREATE and opens the file for writing. With q.inode 0 it is temporary: it vanishes when it is closed, unless it was synced
+/* Sends a CREATE and opens the file for writing. With q.inode 0 it is temporary: it vanishes on close, unless it was synced
  * and given a name by a RENAME. */
 MUST_CHECK int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
 			     struct volume_file **ret_file);
@@ -91,14 +94,14 @@ void volume_file_make_durable(struct volume_file *f);
 /* Changes whenever what volume_read() returns may have. Without uncommitted writes it is Inode.version. */
 uint64_t volume_file_version(struct volume_file *f);
 
-/* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -EAGAIN or another -errno. */
+/* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -errno. */
 MUST_CHECK int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size);
 
 /* Reads *@len bytes, or sets it to fewer at the end of the file. Reads with the same non-zero @stream share read-ahead. */
 MUST_CHECK int volume_read(struct volume_file *f, uint64_t stream, uint64_t offset, uint8_t *buffer,
 			   uint32_t *len);
 
-/* Writes all or nothing; this survives the worker, but not the machine. It replaces VOLUME_APPEND in *@offset unless it is repeated. */
+/* Writes all or nothing; this survives the worker, but not the machine. Unless repeated, it resolves VOLUME_APPEND. */
 MUST_CHECK int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offset,
 			    const uint8_t *bytes, uint32_t len);
 

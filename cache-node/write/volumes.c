@@ -23,6 +23,7 @@ static void volume_free(struct volume *v)
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);
 	files_free(v);
+	directory_cache_done(&v->directories);
 	staging_close(&v->staging);
 	(void)datasets_unref(v->dataset);
 	(void)mem_free(v);
@@ -33,6 +34,7 @@ static void init_volume(struct volume *v)
 	struct workqueue *fallback = &v->all->fallback;
 
 	(void)pthread_mutex_init(&v->lock, NULL);
+	(void)pthread_mutex_init(&v->directories.lock, NULL);
 	clock_cond_init(&v->wake);
 	clock_cond_init(&v->changed);
 	list_init(&v->imports);

@@ -32,18 +32,25 @@ static void count_blob(struct txn *t, const NsBlob *b, int64_t sign)
 	}
 }
 
+static NsBlob *new_blob(struct txn *t, struct blob_id id)
+{
+	size_t i = 0;
+
+	while (i < t->q->n_blobs &&
+	       (t->q->blobs[i]->lease != id.lease || t->q->blobs[i]->sequence != id.sequence))
+		i++;
+	txn_require(t, i < t->q->n_blobs, -EINVAL);
+	t->q->blobs[i]->references = 0;
+	count_blob(t, t->q->blobs[i], 1);
+	return t->q->blobs[i];
+}
+
 static void blob_ref(struct txn *t, struct blob_id id)
 {
 	NsBlob *b = txn_get(t, blob_key(t, id), NS_TYPE(blob));
 
-	for (size_t i = 0; !b && i < t->q->n_blobs; i++) {
-		if (t->q->blobs[i]->lease != id.lease || t->q->blobs[i]->sequence != id.sequence)
-			continue;
-		b = t->q->blobs[i];
-		b->references = 0;
-		count_blob(t, b, 1);
-	}
-	txn_require(t, b, -EINVAL);
+	if (!b)
+		b = new_blob(t, id);
 	b->references++;
 	txn_put(t, blob_key(t, id), &b->base);
 }

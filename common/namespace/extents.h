@@ -23,6 +23,7 @@ struct extent {
 	struct blob_id blob; /* lease 0: the object, in which the bytes have the same offset as in the file */
 	uint64_t blob_offset;
 };
+/* Arrays of it are stored and sent as they are. */
 _Static_assert(sizeof(struct extent) == 40 && __BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
 	       "this is the stored format");
 

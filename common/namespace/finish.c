@@ -40,7 +40,7 @@ static void note_removal(struct txn *t, const char *path)
 	inode_save(t, dir);
 }
 
-/* The store has an upload of inode a->id. If the file was written since, the upload still has every byte that the file took from its
+/* The store has an upload of inode a->id. If the file was written since, it still has every byte that the file took from its
  * former object, at the same offset, so it can stand in for that object. */
 static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, const NsInode *a)
 {

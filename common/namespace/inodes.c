@@ -155,6 +155,11 @@ NsInode *entry_remove(struct txn *t, NsInode *n)
 {
 	NsInode *dir = count_entry(t, n, -1);
 
+	if (S_ISDIR(n->mode)) {
+		if (t->now - t->totals->directory_moved_ns >= NS_MOVES_APART_NS)
+			t->totals->moves_began_ns = t->now;
+		t->totals->directory_moved_ns = t->now;
+	}
 	txn_delete(t, entry_key(t, n->parent, n->name, S_ISDIR(n->mode)));
 	n->parent = 0;
 	n->ctime = t->now;

@@ -1,5 +1,5 @@
 /*
- * Write leases. An expired lease stays valid until another node wants the file, so an outage of the masters costs no writer its data.
+ * Write leases. An expired lease stays valid until another node wants the file, so it outlasts an outage of the masters.
  */
 #include <errno.h>
 #include <string.h>

@@ -39,7 +39,8 @@ typedef Larder__Ns__Totals NsTotals;
 #define NS_SECOND      INT64_C(1000000000)
 #define NS_LEASE_NS \
 	(30 * NS_SECOND) /* after this long without renewal, others may take over a lease or a claim */
-#define NS_SWEEP_NS (600 * NS_SECOND)
+#define NS_MOVES_APART_NS (2 * NS_SECOND) /* directory moves within this time belong to one series */
+#define NS_SWEEP_NS       (600 * NS_SECOND)
 
 /* protobuf-c has no const strings; packing only reads them. */
 static inline char *ns_text(const char *text)

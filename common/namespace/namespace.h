@@ -46,6 +46,7 @@ struct namespace_usage {
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };
 
+/* As namespace_get_usage(), for the host. */
 void namespace_usage(const struct kv_view *view, uint64_t dataset, struct namespace_usage *ret);
 
 #endif

@@ -47,7 +47,9 @@ def test_a_directory_can_be_renamed_on_each_node_in_turn(cluster):
     a, b = (node.mount for node in cluster(mode="Scratch").nodes)
     for name in ("x/d/inner", "y"):
         (a / name).mkdir(parents=True)
+    assert (a / "x/d").exists()
     (b / "x/d").rename(b / "y/d")
+    assert not (a / "x/d").exists()
     (a / "y/d").rename(a / "x/e")
     (a / "x/e/inner").rename(a / "inner")
     with contextlib.chdir(a / "inner"):

@@ -95,7 +95,7 @@ int rw_lookup(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = volume_lookup(r->session->volume, r->inode, rw_next_name(r), &reply);
+	int result = volume_lookup_name(r->session->volume, r->inode, rw_next_name(r), &reply);
 	if (!result)
 		rw_reply_entry(r, reply->inode);
 	return result;

@@ -1,7 +1,7 @@
 /*
  * Passthrough for large files that are uploaded and cached.
  *
- * The kernel would open the shared cache file with a writer's flags. So such a file gets a second node id, which is only ever opened
+ * The kernel would open the shared cache file with a writer's flags. So such a file gets a second node id, which is only opened
  * for reading with passthrough. Any other open of it gets ESTALE, on which the kernel looks again and finds the ordinary node id.
  */
 #include <errno.h>
