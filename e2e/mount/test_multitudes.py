@@ -197,4 +197,4 @@ def test_paths_as_long_as_the_kernel_takes_them(folder, instance):
         assert sorted(os.listdir(where)) == sorted([name, "g" * 255, "h", "i" * 255])
     finally:
         os.close(where)
-    assert "were skipped" in instance.cli("status", check=0).stdout  # the one below the longest folder
+    assert "were left out" in instance.cli("status", check=0).stdout  # the one below the longest folder
