@@ -1,6 +1,7 @@
 #include "common/access_keys.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -78,6 +79,11 @@ static const char *parse_line(char *line, struct access_key **key)
 	return NULL;
 }
 
+int access_key_compare(const void *a, const void *b)
+{
+	return strcmp(((const struct access_key *)a)->id, ((const struct access_key *)b)->id);
+}
+
 int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, struct err *err)
 {
 	CLEANUP(mem_free)
@@ -97,11 +103,15 @@ int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, st
 			return err_set(err, -EINVAL,
 				       "key %zu needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
 				       i + 1);
+	qsort(keys, *ret_count, sizeof *keys, access_key_compare);
+	for (size_t i = 1; i < *ret_count; i++)
+		if (access_key_compare(&keys[i - 1], &keys[i]) == 0)
+			return err_set(err, -EINVAL, "two keys have the id %s", keys[i].id);
 	*ret = TAKE(memory);
 	return 0;
 }
 
-bool access_key_allows(const struct access_key *key, const char *dataset)
+static bool allows(const struct access_key *key, const char *dataset, bool write)
 {
 	size_t len = strcspn(dataset, "/");
 
@@ -109,8 +119,20 @@ bool access_key_allows(const struct access_key *key, const char *dataset)
 		return true;
 	for (const char *p = key->datasets; p && *p; p += len + (p[len] != 0)) {
 		len = strcspn(p, ", ");
-		if (len == strlen(dataset) && memcmp(p, dataset, len) == 0)
+		size_t suffix = len > 3 && memcmp(p + len - 3, ":rw", 3) == 0 ? 3 : 0;
+		if ((suffix || !write) && len - suffix == strlen(dataset) &&
+		    memcmp(p, dataset, len - suffix) == 0)
 			return true;
 	}
 	return !key->namespace_ && !key->datasets;
+}
+
+bool access_key_allows(const struct access_key *key, const char *dataset)
+{
+	return allows(key, dataset, false);
+}
+
+bool access_key_allows_write(const struct access_key *key, const char *dataset)
+{
+	return allows(key, dataset, true);
 }

@@ -20,13 +20,21 @@ struct access_key {
 	const char *id, *secret;
 	const char *
 		namespace_; /* LARDER_NAMESPACE: its datasets are readable under their plain names. NULL: not given */
-	const char *datasets; /* LARDER_DATASETS: readable "namespace/name", by commas. NULL: not given */
+	const char *
+		datasets; /* LARDER_DATASETS: "namespace/name" or "namespace/name:rw", by commas. NULL: not given */
 };
 
-/* Parses @text in place. 0 and the caller frees *ret; -ENOMEM; -EINVAL with a message that names the line and holds no secret. */
+/* Parses @text in place, and sorts by id.
+ * 0 and the caller frees *ret; -ENOMEM; -EINVAL with a message that names the line and holds no secret. */
 MUST_CHECK int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, struct err *err);
 
 /* Whether @key may read the dataset "namespace/name". A key with neither a namespace nor datasets may read all. */
 bool access_key_allows(const struct access_key *key, const char *dataset);
+
+/* The same for writing: a listed dataset needs the suffix ":rw". */
+bool access_key_allows_write(const struct access_key *key, const char *dataset);
+
+/* Orders keys by id, for bsearch(). */
+int access_key_compare(const void *a, const void *b);
 
 #endif

@@ -50,8 +50,8 @@ static void write_line(const struct exchange *x, bool complete)
 	(void)snprintf(head, sizeof head,
 		       "{\"time\":\"%s\",\"event\":\"s3 audit\",\"status\":%u,\"bytes\":%" PRIu64
 		       ",\"complete\":%s",
-		       json_time_format(clock_wall_ns(), true, now), x->status, x->object_bytes,
-		       complete ? "true" : "false");
+		       json_time_format(clock_wall_ns(), true, now), x->status,
+		       x->object_bytes + x->received_bytes, complete ? "true" : "false");
 	markup_text(&out, head);
 	add_field(&out, "request_id", x->id);
 	add_field(&out, "client", client);
@@ -59,7 +59,7 @@ static void write_line(const struct exchange *x, bool complete)
 	add_field(&out, "user", x->session.user);
 	add_field(&out, "method", x->request.method);
 	add_field(&out, "bucket", x->request.bucket);
-	add_field(&out, "dataset", x->dataset ? node_dataset_name(x->dataset) : NULL);
+	add_field(&out, "dataset", x->bucket.dataset ? node_dataset_name(x->bucket.dataset) : NULL);
 	add_field(&out, "key", x->request.key);
 	add_field(&out, "error", x->error_code);
 	hex_encode(x->trace.trace_id, sizeof x->trace.trace_id, trace_id);
@@ -82,9 +82,9 @@ void audit_begin(struct exchange *x)
 
 static void end_span(const struct exchange *x)
 {
-	span_text(x->span, "larder.dataset", x->dataset ? node_dataset_name(x->dataset) : NULL);
+	span_text(x->span, "larder.dataset", x->bucket.dataset ? node_dataset_name(x->bucket.dataset) : NULL);
 	span_text(x->span, "larder.key", x->request.key);
-	span_number(x->span, "larder.bytes", x->object_bytes);
+	span_number(x->span, "larder.bytes", x->object_bytes + x->received_bytes);
 	span_number(x->span, "http.response.status_code", x->status);
 	span_end(x->span, x->status >= 500 ? -EIO : 0, &x->err);
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/catch_up.h"
+#include "cache-node/datasets/channel.h"
 #include "cache-node/gateway/internal.h"
 #include "cache-node/vfs/dataset.h"
 #include "common/base/clock.h"
@@ -15,7 +16,8 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-#define IDLE_NS (60 * NS_PER_S)
+#define THREADS_MAX 64 /* of one bucket */
+#define IDLE_NS     (60 * NS_PER_S)
 
 static const char *home_namespace(const struct access_key *key)
 {
@@ -38,8 +40,14 @@ static void match_name(void *ctx, struct node_dataset *d)
 		(void)snprintf(s->found, sizeof s->found, "%s", full);
 }
 
+static enum s3_code not_caught_up(struct exchange *x)
+{
+	return S3_FAIL(&x->err, S3_ServiceUnavailable,
+		       "This node has not received the list of Datasets from the masters yet.");
+}
+
 /* Whether a dataset exists is told only to those who may read it. */
-static enum s3_code find_dataset(struct exchange *x, const char *bucket)
+static enum s3_code find_dataset(struct exchange *x, const char *bucket, struct s3_bucket *b)
 {
 	struct datasets *all = x->gateway->config.datasets;
 	const char *dot = strchr(bucket, '.');
@@ -50,29 +58,30 @@ static enum s3_code find_dataset(struct exchange *x, const char *bucket)
 	else
 		(void)snprintf(full, sizeof full, "%s/%s", home_namespace(x->key), bucket);
 	bool allowed = access_key_allows(x->key, full);
-	x->dataset = allowed ? datasets_find(all, full) : NULL;
-	if (!x->dataset && !dot && !x->key->namespace_) {
+	b->dataset = allowed ? datasets_find(all, full) : NULL;
+	if (!b->dataset && !dot && !x->key->namespace_) {
 		struct search s = {.key = x->key, .name = bucket};
 		datasets_each(all, match_name, &s);
-		x->dataset = s.count == 1 ? datasets_find(all, s.found) : NULL;
+		b->dataset = s.count == 1 ? datasets_find(all, s.found) : NULL;
 	}
-	if (x->dataset)
+	if (b->dataset)
 		return S3_OK;
 	if (allowed && !datasets_caught_up(all)) /* clients do not retry a 404 */
-		return S3_FAIL(&x->err, S3_ServiceUnavailable,
-			       "This node has not received the list of Datasets from the masters yet.");
+		return not_caught_up(x);
 	return allowed ? S3_FAIL(&x->err, S3_NoSuchBucket, "Dataset %s does not exist.", full)
 		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not read Dataset %s.", full);
 }
 
-static struct open_version *use_open(struct gateway *g, const char *dataset, const struct catalog_head *head)
+static struct open_version *use_open(struct gateway *g, struct node_dataset *d,
+				     const struct vfs_version *version, bool live)
 {
 	LOCK_GUARD(&g->lock);
 	list_for_each (l, &g->versions) {
 		struct open_version *v = LIST_ENTRY(l, struct open_version, link);
-		const struct vfs_version *is = &v->keys.tree->version;
-		if (is->number == head->version && is->config == head->config &&
-		    hash256_compare(&is->root, &head->root) == 0 && strcmp(v->dataset, dataset) == 0) {
+		bool same = v->keys.tree ? memcmp(&v->keys.tree->version, version, sizeof *version) == 0
+					 : !version->number;
+		if (same && v->live_dataset == (live ? d : NULL) &&
+		    strcmp(v->dataset, node_dataset_name(d)) == 0) {
 			v->users++;
 			return v;
 		}
@@ -80,57 +89,95 @@ static struct open_version *use_open(struct gateway *g, const char *dataset, con
 	return NULL;
 }
 
-static int open_version(struct exchange *x, uint64_t number)
+static void close_version(struct open_version *v)
 {
-	CLEANUP(vfs_tree_close) struct vfs_tree *tree = NULL;
-	const char *name = node_dataset_name(x->dataset);
-	struct catalog_head head;
+	blocking_pool_done(&v->pool);
+	(void)vfs_live_free(v->live);
+	vfs_keys_done(&v->keys);
+	(void)datasets_unref(v->live_dataset);
+	(void)mem_free(v);
+}
 
-	int r = number ? node_dataset_version(x->dataset, number, &head, &x->err)
-		       : node_dataset_head(x->dataset, &head, &x->err);
-	x->version = r ? NULL : use_open(x->gateway, name, &head);
-	if (r || x->version)
-		return r;
-	r = vfs_dataset_tree(x->dataset, head.version, &tree, &x->err);
-	if (r)
-		return r;
-	struct open_version *v = x->version = mem_calloc(1, sizeof *v);
+static int add_version(struct exchange *x, struct s3_bucket *b, const struct vfs_version *version, bool live)
+{
+	struct open_version *v = mem_calloc(1, sizeof *v);
+	struct gateway *g = x->gateway;
+	struct vfs_tree *tree = NULL;
+
 	if (!v)
 		return err_set(&x->err, -ENOMEM, "out of memory");
-	vfs_keys_init(&v->keys, TAKE(tree));
-	(void)snprintf(v->dataset, sizeof v->dataset, "%s", name);
+	struct vfs *fs = vfs_dataset_init(&v->backend, b->dataset);
+	int r = b->volume ? 0 : vfs_tree_open(fs, version, &tree, &x->err);
+	vfs_keys_init(&v->keys, tree);
+	blocking_pool_init(&v->pool, THREADS_MAX, &g->login_queue);
+	(void)snprintf(v->dataset, sizeof v->dataset, "%s", node_dataset_name(b->dataset));
+	if (!r && live) {
+		v->live_dataset = datasets_find(g->config.datasets, v->dataset);
+		v->live = v->live_dataset == b->dataset ? vfs_live_new(fs, b->dataset) : NULL;
+		r = v->live ? 0 : err_set(&x->err, -EAGAIN, "cannot open the Dataset");
+	}
+	if (r) {
+		close_version(v);
+		return r;
+	}
 	v->users = 1;
-	LOCK_GUARD(&x->gateway->lock);
-	list_push_back(&x->gateway->versions, &v->link);
+	b->version = v;
+	LOCK_GUARD(&g->lock);
+	list_push_back(&g->versions, &v->link);
 	return 0;
 }
 
-enum s3_code bucket_open(struct exchange *x)
+static int open_version(struct exchange *x, struct s3_bucket *b, uint64_t number)
+{
+	struct node_dataset *d = b->dataset;
+	struct catalog_head head = {0};
+	int r;
+
+	if (node_dataset_channel(d))
+		r = number ? err_set(&x->err, -ENOENT, "A writable Dataset has no versions.")
+			   : volumes_get(x->gateway->config.volumes, d, &b->volume, &x->err);
+	else
+		r = number ? node_dataset_version(d, number, &head, &x->err)
+			   : node_dataset_head(d, &head, &x->err);
+	if (!r && number)
+		r = node_dataset_need_listing(d, head.config, &x->err);
+	if (r)
+		return r;
+	const struct vfs_version version = {head.version, head.root, head.config};
+	bool live = !number && !b->volume && node_dataset_sync_mode(d, head.config) != SYNC_SNAPSHOT;
+	b->version = use_open(x->gateway, d, &version, live);
+	return b->version ? 0 : add_version(x, b, &version, live);
+}
+
+enum s3_code bucket_open(struct exchange *x, const char *name, struct s3_bucket *ret)
 {
 	char bucket[sizeof x->request.bucket];
-	char *dash = strrchr(memcpy(bucket, x->request.bucket, sizeof bucket), '-');
+
+	(void)snprintf(bucket, sizeof bucket, "%s", name);
+	char *dash = strrchr(bucket, '-');
 	uint64_t number = 0;
 
-	enum s3_code code = find_dataset(x, bucket);
+	enum s3_code code = find_dataset(x, bucket, ret);
 	if (code && dash && dash > bucket && strncmp(dash - 1, "--v", 3) == 0 &&
 	    number_parse(dash + 2, INT64_MAX, &number) == 0 && number) {
 		dash[-1] = 0;
-		code = find_dataset(x, bucket);
+		code = find_dataset(x, bucket, ret);
 	}
-	int r = code ? 0 : open_version(x, number);
-	if (r == -ERR_UNSUPPORTED) /* OnDemand; a 503 would be retried in vain */
+	int r = code ? 0 : open_version(x, ret, number);
+	if (r == -ERR_UNSUPPORTED) /* a version of OnDemand; a 503 would be retried in vain */
 		return S3_NotImplemented;
 	return !r ? code : r == -ENOENT && number ? S3_NoSuchBucket : S3_ServiceUnavailable;
 }
 
-void bucket_release(struct exchange *x)
+void bucket_release(struct gateway *g, struct s3_bucket *b)
 {
-	x->dataset = datasets_unref(x->dataset);
-	if (!x->version)
+	b->volume = volume_unref(b->volume);
+	b->dataset = datasets_unref(b->dataset);
+	if (!b->version)
 		return;
-	LOCK_GUARD(&x->gateway->lock);
-	x->version->users--;
-	x->version->used_ns = clock_mono_ns();
+	LOCK_GUARD(&g->lock);
+	b->version->users--;
+	b->version->used_ns = clock_mono_ns();
 }
 
 void buckets_expire(struct gateway *g)
@@ -147,11 +194,8 @@ void buckets_expire(struct gateway *g)
 		}
 	}
 	(void)pthread_mutex_unlock(&g->lock);
-	list_for_each_safe (l, next, &expired) {
-		struct open_version *v = LIST_ENTRY(l, struct open_version, link);
-		vfs_keys_done(&v->keys);
-		(void)mem_free(v);
-	}
+	list_for_each_safe (l, next, &expired)
+		close_version(LIST_ENTRY(l, struct open_version, link));
 }
 
 struct bucket_list {
@@ -179,9 +223,14 @@ static void add_bucket(void *ctx, struct node_dataset *d)
 	markup_text(list->out, "</Bucket>");
 }
 
-void buckets_list(struct exchange *x, struct markup *out)
+enum MHD_Result buckets_list(struct exchange *x)
 {
-	markup_text(out, XML_HEAD "<ListAllMyBucketsResult" XML_NAMESPACE ">" XML_OWNER "<Buckets>");
-	datasets_each(x->gateway->config.datasets, add_bucket, &(struct bucket_list){x->key, out});
-	markup_text(out, "</Buckets></ListAllMyBucketsResult>");
+	struct markup out = {0};
+
+	if (!datasets_caught_up(x->gateway->config.datasets))
+		return respond_error(x, not_caught_up(x));
+	markup_text(&out, XML_HEAD "<ListAllMyBucketsResult" XML_NAMESPACE ">" XML_OWNER "<Buckets>");
+	datasets_each(x->gateway->config.datasets, add_bucket, &(struct bucket_list){x->key, &out});
+	markup_text(&out, "</Buckets></ListAllMyBucketsResult>");
+	return respond_xml(x, 200, &out);
 }

@@ -1,28 +1,19 @@
 /*
- * Chooses the S3 operation of a request, and writes XML responses.
+ * Chooses the S3 operation of a request.
  */
 #include <errno.h>
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
-#include "common/base/escape.h"
 #include "common/base/mem.h"
 
-#define ERROR_ROW(name, status) [S3_##name] = {#name, status},
-static const struct {
-	const char *name;
-	unsigned status;
-} errors[] = {GATEWAY_ERRORS(ERROR_ROW)};
-
-/* Subresources, and their answers for a read-only dataset; NULL: not implemented. */
+/* Subresources, and their answers to a GET; NULL: not implemented. */
 static const struct subresource {
 	const char *name, *xml;
 } subresources[] = {
 	{"location", "<LocationConstraint" XML_NAMESPACE "/>"},
 	{"versioning", "<VersioningConfiguration" XML_NAMESPACE "/>"},
 	{"tagging", "<Tagging" XML_NAMESPACE "><TagSet/></Tagging>"},
-	{"uploads", "<ListMultipartUploadsResult" XML_NAMESPACE
-		    "><IsTruncated>false</IsTruncated></ListMultipartUploadsResult>"},
 	{"acl",
 	 "<AccessControlPolicy" XML_NAMESPACE ">" XML_OWNER "<AccessControlList/></AccessControlPolicy>"},
 	{"accelerate", NULL},
@@ -47,48 +38,9 @@ static const struct subresource {
 	{"retention", NULL},
 	{"session", NULL},
 	{"torrent", NULL},
-	{"uploadId", NULL},
+	{"select", NULL},
 	{"website", NULL},
 };
-
-enum MHD_Result respond(struct exchange *x, unsigned status, struct MHD_Response *response)
-{
-	if (!response)
-		return MHD_NO;
-	x->status = status;
-	(void)MHD_add_response_header(response, "x-amz-request-id", x->id);
-	enum MHD_Result result = MHD_queue_response(x->connection, status, response);
-	MHD_destroy_response(response);
-	return result;
-}
-
-enum MHD_Result respond_xml(struct exchange *x, unsigned status, struct markup *out)
-{
-	struct MHD_Response *response =
-		out->failed ? NULL
-			    : MHD_create_response_from_buffer(out->len, out->text, MHD_RESPMEM_MUST_COPY);
-
-	(void)mem_free(out->text);
-	if (response)
-		(void)MHD_add_response_header(response, "Content-Type", "application/xml");
-	if (response && status == 200)
-		(void)MHD_add_response_header(response, "x-amz-bucket-region", "us-east-1");
-	return respond(x, status, response);
-}
-
-enum MHD_Result respond_error(struct exchange *x, enum s3_code code)
-{
-	struct markup out = {0};
-
-	x->error_code = errors[code].name;
-	markup_text(&out, x->login ? XML_HEAD "<ErrorResponse" STS_NAMESPACE "><Error>" : XML_HEAD "<Error>");
-	markup_element(&out, "Code", errors[code].name);
-	markup_element(&out, "Message", escape_printable(x->err.text));
-	markup_url_element(&out, "Resource", x->request.path);
-	markup_element(&out, "RequestId", x->id);
-	markup_text(&out, x->login ? "</Error></ErrorResponse>" : "</Error>");
-	return respond_xml(x, errors[code].status, &out);
-}
 
 static const struct subresource *subresource_of(const struct request *r)
 {
@@ -98,69 +50,89 @@ static const struct subresource *subresource_of(const struct request *r)
 	return NULL;
 }
 
-static enum s3_code check_method(struct exchange *x)
+static enum s3_code authorize_write(struct exchange *x)
 {
-	const char *method = x->request.method;
+	const char *method = x->request.method, *name = node_dataset_name(x->bucket.dataset);
 
-	if (strcmp(method, "GET") == 0 || strcmp(method, "HEAD") == 0)
-		return S3_OK;
-	if (request_query(&x->request, "select"))
-		return S3_FAIL(&x->err, S3_NotImplemented, "S3 Select is not implemented.");
-	if (strcmp(method, "PUT") == 0 || strcmp(method, "POST") == 0 || strcmp(method, "DELETE") == 0)
-		return S3_FAIL(&x->err, S3_AccessDenied,
-			       "Datasets are read-only; write to the store itself.");
-	return S3_FAIL(&x->err, S3_MethodNotAllowed, "The method is not allowed.");
+	if (strcmp(method, "PUT") != 0 && strcmp(method, "POST") != 0 && strcmp(method, "DELETE") != 0)
+		return S3_FAIL(&x->err, S3_MethodNotAllowed, "The method is not allowed.");
+	if (!x->bucket.volume)
+		return S3_FAIL(&x->err, S3_AccessDenied, "Dataset %s is read-only; set spec.write.", name);
+	return access_key_allows_write(x->key, name)
+		       ? S3_OK
+		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not write to Dataset %s.", name);
 }
 
-static enum s3_code find_object(struct exchange *x, struct vfs_entry *ret)
+static enum s3_code get_subresource(struct exchange *x)
 {
-	const char *version = request_query(&x->request, "versionId"),
-		   *part = request_query(&x->request, "partNumber");
+	const struct subresource *sub = subresource_of(&x->request);
+	struct object object = {0};
+	struct markup out = {0};
 
-	int r = vfs_keys_find(&x->version->keys, x->request.key, ret);
-	if (r == -ENOENT)
-		return S3_FAIL(&x->err, S3_NoSuchKey, "The specified key does not exist.");
+	CHECK(sub);
+	int r = x->request.key[0] ? object_open(&x->bucket, x->request.key, 0, &object, &x->err) : 0;
+	object_close(&object);
 	if (r)
-		return S3_FAIL(&x->err, S3_InternalError, "Cannot look up the key: %s", err_text(r));
-	if (version && strcmp(version, "null") != 0)
-		return S3_FAIL(
-			&x->err, S3_NoSuchVersion,
-			"Objects have no versions of their own; use the bucket NAME--vN for version N of a Dataset.");
-	return part && strcmp(part, "1") != 0
-		       ? S3_FAIL(&x->err, S3_InvalidPartNumber, "Every object has one part.")
-		       : S3_OK;
+		return exchange_error(x, r);
+	markup_text(&out, XML_HEAD);
+	markup_text(&out, sub->xml);
+	(void)respond_xml(x, 200, &out);
+	return S3_OK;
+}
+
+static enum s3_code list_objects(struct exchange *x)
+{
+	const struct s3_bucket *b = &x->bucket;
+	struct key_source source = {NULL, &b->version->keys};
+	struct markup out = {0};
+
+	if (b->volume)
+		source = (struct key_source){volume_keys_list, b->volume};
+	else if (b->version->live)
+		source = (struct key_source){live_keys_list, b->version};
+	enum s3_code code = gateway_list(&x->request, &source, &out, &x->err);
+	if (code)
+		(void)mem_free(out.text);
+	else
+		(void)respond_xml(x, 200, &out);
+	return code;
+}
+
+static enum MHD_Result dispatch_read(struct exchange *x)
+{
+	const struct request *r = &x->request;
+
+	if (r->key[0])
+		return request_query(r, "uploadId") ? exchange_defer(x, multipart_list_parts)
+						    : download_start(x);
+	if (strcmp(r->method, "HEAD") == 0)
+		return respond_xml(x, 200, &(struct markup){0});
+	return exchange_defer(x, request_query(r, "uploads") ? multipart_list_uploads : list_objects);
 }
 
 enum MHD_Result dispatch_request(struct exchange *x)
 {
 	const struct request *r = &x->request;
 	const struct subresource *sub = subresource_of(r);
-	struct markup out = {0};
-	struct vfs_entry entry;
+	bool read = request_is_read(r);
 
-	enum s3_code code = check_method(x);
-	if (!code && !r->bucket[0] && !r->key[0]) {
-		buckets_list(x, &out);
-		return respond_xml(x, 200, &out);
-	}
+	if (!r->bucket[0] && !r->key[0])
+		return read ? buckets_list(x)
+			    : respond_error(x, S3_FAIL(&x->err, S3_MethodNotAllowed,
+						       "The request names no bucket."));
+	enum s3_code code = bucket_open(x, r->bucket, &x->bucket);
+	if (code == S3_NoSuchBucket && !r->key[0] && !sub && strcmp(r->method, "PUT") == 0)
+		code = S3_FAIL(&x->err, S3_AccessDenied,
+			       "A bucket is a Dataset, and cannot be created by the S3 API.");
+	if (!code && sub && (!sub->xml || !read))
+		code = S3_FAIL(&x->err, S3_NotImplemented, "%s ?%s is not implemented.", r->method,
+			       sub->name);
 	if (!code)
-		code = bucket_open(x);
-	if (!code && r->key[0])
-		code = find_object(x, &entry);
-	if (!code && sub && !sub->xml)
-		code = S3_FAIL(&x->err, S3_NotImplemented, "?%s is not implemented.", sub->name);
+		code = read ? request_check_version(request_query(r, "versionId"), &x->err)
+			    : authorize_write(x);
 	if (code)
 		return respond_error(x, code);
-	if (sub) {
-		markup_text(&out, XML_HEAD);
-		markup_text(&out, sub->xml);
-	} else if (r->key[0]) {
-		return download_start(x, &entry);
-	} else if (strcmp(r->method, "GET") == 0) {
-		code = gateway_list(r, &x->version->keys, &out, &x->err);
-	}
-	if (!code)
-		return respond_xml(x, 200, &out);
-	(void)mem_free(out.text);
-	return respond_error(x, code);
+	if (sub)
+		return exchange_defer(x, get_subresource);
+	return read ? dispatch_read(x) : mutation_start(x);
 }

@@ -101,6 +101,40 @@ static bool has_body(struct MHD_Connection *connection)
 	       MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Transfer-Encoding");
 }
 
+static void run_job(struct work_item *work)
+{
+	struct exchange *x = CONTAINER_OF(work, struct exchange, work);
+
+	TRACE_SCOPE(x->trace);
+	enum s3_code code = x->job(x);
+	if (code)
+		(void)respond_error(x, code);
+	MHD_resume_connection(x->connection);
+}
+
+enum MHD_Result exchange_defer(struct exchange *x, enum s3_code (*job)(struct exchange *x))
+{
+	x->job = job;
+	x->work.run = run_job;
+	x->holds_response = true;
+	MHD_suspend_connection(x->connection);
+	blocking_pool_add(&x->bucket.version->pool, &x->work);
+	return MHD_YES;
+}
+
+/* Once there is a response, the rest of the body is discarded. */
+static enum MHD_Result continue_request(struct exchange *x, const char *body, size_t len, size_t *ret_left)
+{
+	if (x->status && (len || !x->holds_response))
+		return MHD_YES;
+	if (x->login)
+		return login_continue(x, body, len);
+	if (x->mutation && !x->status)
+		return mutation_continue(x, body, len, ret_left);
+	x->holds_response = false;
+	return x->status ? respond(x, x->status, TAKE(x->response)) : download_continue(x);
+}
+
 /* A response to the first call closes the connection without reading the body, which is right only if there is one. */
 static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, const char *url,
 				  const char *method, const char *version, const char *body, size_t *body_len,
@@ -114,12 +148,8 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 	*body_len = 0;
 	if (!x)
 		return MHD_NO;
-	if (x->login && !x->status)
-		return login_continue(x, body, received);
-	if (x->download)
-		return download_continue(x);
-	if (x->request.method) /* it was answered */
-		return MHD_YES;
+	if (x->request.method)
+		return continue_request(x, body, received, body_len);
 	if (!x->begun && !has_body(connection)) {
 		x->begun = true;
 		return MHD_YES;
@@ -137,12 +167,29 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 		return login_start(x);
 	if (!code)
 		code = identity_authenticate(x);
-	if (!code && !x->begun && strcmp(method, "GET") == 0)
-		code = S3_FAIL(&x->err, S3_InvalidRequest, "A GET request must not have a body.");
+	if (!code && !x->begun && request_is_read(&x->request))
+		code = S3_FAIL(&x->err, S3_InvalidRequest, "A %s request must not have a body.", method);
 	if (code)
 		return respond_error(x, code);
 	set_idle(x, false);
+	/* A client that is already sending would see a reset in place of an early error. */
+	x->holds_response = !x->begun && !request_header(&x->request, "expect");
 	return dispatch_request(x);
+}
+
+static void free_exchange(struct work_item *work)
+{
+	struct exchange *x = CONTAINER_OF(work, struct exchange, work);
+
+	if (x->response)
+		MHD_destroy_response(x->response);
+	login_release(x);
+	download_release(x);
+	mutation_release(x);
+	buffer_release(x);
+	bucket_release(x->gateway, &x->bucket);
+	identity_release(x);
+	(void)mem_free(x);
 }
 
 static void on_completed(void *ctx, struct MHD_Connection *connection, void **own,
@@ -155,11 +202,12 @@ static void on_completed(void *ctx, struct MHD_Connection *connection, void **ow
 		return;
 	set_idle(x, true);
 	audit_record(x, how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
-	login_release(x);
-	download_release(x);
-	bucket_release(x);
-	identity_release(x);
-	*own = mem_free(x);
+	*own = NULL;
+	x->work.run = free_exchange;
+	if (mutation_is_open(x))
+		blocking_pool_add(&x->bucket.version->pool, &x->work);
+	else
+		free_exchange(&x->work);
 }
 
 /* An error is logged once and is not fatal: mounts must not depend on these files. One thread at a time. */

@@ -1,7 +1,8 @@
 /*
- * gateway - serves the node's datasets by the S3 API, read-only (docs/design/s3-gateway.md).
+ * gateway - serves the node's datasets by the S3 API (docs/design/s3-gateway.md).
  *
  * Threads: a pool of event loops. A request that waits for the store suspends its connection and holds no thread.
+ * Calls that block run on threads of their bucket.
  */
 #ifndef CACHE_NODE_GATEWAY_GATEWAY_H
 #define CACHE_NODE_GATEWAY_GATEWAY_H
@@ -20,6 +21,7 @@ struct gateway_config {
 	const char *ldap;               /* path of the LDAP settings, likewise; NULL: no logins */
 	bool audit;
 	struct datasets *datasets;
+	struct volumes *volumes;
 };
 
 /* Starts a gateway that lives as long as the process. 0; -EADDRINUSE or another -errno with a message. */

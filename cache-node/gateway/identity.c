@@ -35,11 +35,6 @@ static struct key_set *key_set_unref(struct key_set *s)
 }
 DEFINE_CLEANUP(struct key_set *, key_set_unref)
 
-static int compare_keys(const void *a, const void *b)
-{
-	return strcmp(((const struct access_key *)a)->id, ((const struct access_key *)b)->id);
-}
-
 int identity_reload(struct gateway *g, struct err *err)
 {
 	CLEANUP(key_set_unref) struct key_set *s = mem_calloc(1, sizeof *s);
@@ -56,8 +51,6 @@ int identity_reload(struct gateway *g, struct err *err)
 			return 0;
 		r = access_keys_parse(s->text, &s->keys, &s->count, err);
 	}
-	if (!r)
-		qsort(s->keys, s->count, sizeof *s->keys, compare_keys);
 	LOCK_GUARD(&g->lock);
 	(void)key_set_unref(g->keys);
 	g->keys = r ? NULL : TAKE(s);
@@ -99,7 +92,7 @@ enum s3_code identity_authenticate(struct exchange *x)
 		return S3_FAIL(&x->err, S3_ServiceUnavailable,
 			       "The gateway cannot read its keys; see the node's log.");
 	x->key = bsearch(&(struct access_key){.id = signature.access_key}, s->keys, s->count, sizeof *s->keys,
-			 compare_keys);
+			 access_key_compare);
 	if (!x->key)
 		find_temporary_key(x, &signature);
 	if (x->session.user && x->session.expiry_s <= clock_wall_ns() / NS_PER_S)
@@ -107,6 +100,8 @@ enum s3_code identity_authenticate(struct exchange *x)
 	if (!x->key)
 		return S3_FAIL(&x->err, S3_InvalidAccessKeyId,
 			       "The access key id is unknown, or was revoked.");
+	if (!request_is_read(&x->request) && !signature_chain_init(&x->chain, &signature, x->key->secret))
+		return exchange_error(x, -ENOMEM);
 	return signature_verify(&x->request, &signature, x->key->secret, &x->err);
 }
 

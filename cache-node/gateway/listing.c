@@ -9,7 +9,6 @@
 #include "common/base/quantity.h"
 
 #define KEYS_MAX  1000u
-#define KEY_BYTES (VFS_PATH_MAX + 3)
 #define EMPTY_MD5 "d41d8cd98f00b204e9800998ecf8427e"
 
 enum { PAGE_ENDS = 1, PAGE_SEEKS };
@@ -35,7 +34,7 @@ void object_facts_of(const struct vfs_attr *e, struct object_facts *ret)
 	memcpy(ret->etag + 32, "-1", 3);
 }
 
-struct page {
+struct key_page {
 	bool v2, versions, with_owner, truncated;
 	const char *prefix, *delimiter;
 	uint64_t max, count;
@@ -45,28 +44,25 @@ struct page {
 	char from[KEY_BYTES]; /* where the scan starts, or goes on */
 };
 
-static void add_object(struct page *p, const char *key, const struct vfs_attr *e)
+static void add_object(struct key_page *p, const char *key, const struct object_facts *facts)
 {
 	struct markup *o = &p->objects;
-	struct object_facts facts;
 
-	object_facts_of(e, &facts);
 	markup_text(o, p->versions ? "<Version>" : "<Contents>");
 	p->put_key(o, "Key", key);
 	markup_text(o, p->versions ? "<VersionId>null</VersionId><IsLatest>true</IsLatest>" : "");
-	markup_time(o, "LastModified", facts.mtime_s);
+	markup_time(o, "LastModified", facts->mtime_s);
 	markup_text(o, "<ETag>&quot;");
-	markup_text(o, facts.etag);
+	markup_text(o, facts->etag);
 	markup_text(o, "&quot;</ETag>");
-	markup_number(o, "Size", facts.size);
+	markup_number(o, "Size", facts->size);
 	markup_text(o, p->with_owner ? XML_OWNER : "");
 	markup_text(o, "<StorageClass>STANDARD</StorageClass>");
 	markup_text(o, p->versions ? "</Version>" : "</Contents>");
 }
 
-static int visit(void *ctx, const char *key, const struct vfs_attr *e)
+int key_page_add(struct key_page *p, const char *key, const struct object_facts *facts)
 {
-	struct page *p = ctx;
 	size_t len = strlen(p->prefix);
 
 	if (strncmp(key, p->prefix, len) != 0)
@@ -74,6 +70,8 @@ static int visit(void *ctx, const char *key, const struct vfs_attr *e)
 	const char *cut = p->delimiter ? strstr(key + len, p->delimiter) : NULL;
 	len = cut ? (size_t)(cut - key) + strlen(p->delimiter) : strlen(key);
 	*(char *)mempcpy(p->from, key, len) = 0;
+	if (!cut && !facts)
+		return PAGE_SEEKS;
 	if (strcmp(p->from, p->last) > 0) {
 		p->truncated = p->count == p->max;
 		if (p->truncated)
@@ -81,14 +79,14 @@ static int visit(void *ctx, const char *key, const struct vfs_attr *e)
 		p->count++;
 		memcpy(p->last, p->from, len + 1);
 		if (!cut) {
-			add_object(p, key, e);
+			add_object(p, key, facts);
 			return 0;
 		}
 		markup_text(&p->prefixes, "<CommonPrefixes>");
 		p->put_key(&p->prefixes, "Prefix", p->last);
 		markup_text(&p->prefixes, "</CommonPrefixes>");
 	}
-	if (!cut)
+	if (!cut || (!facts && !key[len]))
 		return 0;
 	while (len &&
 	       ++((uint8_t *)p->from)[len - 1] == 0) /* to the first key that does not have this prefix */
@@ -96,22 +94,42 @@ static int visit(void *ctx, const char *key, const struct vfs_attr *e)
 	return len ? PAGE_SEEKS : PAGE_ENDS;
 }
 
-static const char *query_or_empty(const struct request *r, const char *name)
+static int visit(void *page, const char *key, const struct vfs_attr *e)
 {
-	const char *value = request_query(r, name);
+	struct object_facts facts;
 
-	return value ? value : "";
+	object_facts_of(e, &facts);
+	return key_page_add(page, key, &facts);
 }
 
-static enum s3_code read_parameters(const struct request *r, struct page *p, struct err *err)
+/* Lists the rest of the directory in which `from` lies, and then moves on to what follows that directory. */
+static int scan_directory(const struct key_source *source, struct key_page *p, struct err *err)
+{
+	const char *slash = strrchr(p->from, '/');
+	size_t len = slash ? (size_t)(slash - p->from) + 1 : 0;
+	char dir[KEY_BYTES], name[KEY_BYTES];
+
+	if (strncmp(p->from, p->prefix, strlen(p->prefix)) != 0)
+		return PAGE_ENDS;
+	*(char *)mempcpy(dir, p->from, len) = 0;
+	(void)snprintf(name, sizeof name, "%s", p->from + len);
+	int r = source->list(source->ctx, dir, name, p, err);
+	if (r || !len)
+		return r;
+	dir[len - 1]++;
+	memcpy(p->from, dir, len + 1);
+	return PAGE_SEEKS;
+}
+
+static enum s3_code read_parameters(const struct request *r, struct key_page *p, struct err *err)
 {
 	const char *max = request_query(r, "max-keys"), *encoding = request_query(r, "encoding-type");
 
 	p->versions = request_query(r, "versions");
-	p->v2 = !p->versions && strcmp(query_or_empty(r, "list-type"), "2") == 0;
-	p->with_owner = !p->v2 || strcasecmp(query_or_empty(r, "fetch-owner"), "true") == 0;
-	p->prefix = query_or_empty(r, "prefix");
-	p->delimiter = *query_or_empty(r, "delimiter") ? request_query(r, "delimiter") : NULL;
+	p->v2 = !p->versions && strcmp(request_query_or_empty(r, "list-type"), "2") == 0;
+	p->with_owner = !p->v2 || strcasecmp(request_query_or_empty(r, "fetch-owner"), "true") == 0;
+	p->prefix = request_query_or_empty(r, "prefix");
+	p->delimiter = *request_query_or_empty(r, "delimiter") ? request_query(r, "delimiter") : NULL;
 	p->put_key = encoding ? markup_url_element : markup_element;
 	p->max = KEYS_MAX;
 	if (max && number_parse(max, INT32_MAX, &p->max))
@@ -119,12 +137,12 @@ static enum s3_code read_parameters(const struct request *r, struct page *p, str
 	p->max = MIN(p->max, KEYS_MAX);
 	if (encoding && strcmp(encoding, "url") != 0)
 		return S3_FAIL(err, S3_InvalidArgument, "encoding-type must be url.");
-	const char *token = p->v2 ? query_or_empty(r, "continuation-token") : "";
+	const char *token = p->v2 ? request_query_or_empty(r, "continuation-token") : "";
 	if (!*token)
 		(void)snprintf(p->last, sizeof p->last, "%s",
-			       query_or_empty(r, p->v2         ? "start-after"
-						 : p->versions ? "key-marker"
-							       : "marker"));
+			       request_query_or_empty(r, p->v2         ? "start-after"
+							 : p->versions ? "key-marker"
+								       : "marker"));
 	else if (strlen(token) / 2 >= sizeof p->last ||
 		 hex_decode(token, (uint8_t *)p->last, strlen(token) / 2))
 		return S3_FAIL(err, S3_InvalidArgument, "The continuation token is not valid.");
@@ -132,12 +150,12 @@ static enum s3_code read_parameters(const struct request *r, struct page *p, str
 	return S3_OK;
 }
 
-static void put_markers(const struct request *r, const struct page *p, struct markup *out)
+static void put_markers(const struct request *r, const struct key_page *p, struct markup *out)
 {
 	char token[2 * KEY_BYTES];
 
 	if (p->versions) {
-		p->put_key(out, "KeyMarker", query_or_empty(r, "key-marker"));
+		p->put_key(out, "KeyMarker", request_query_or_empty(r, "key-marker"));
 		p->put_key(out, "NextKeyMarker", p->truncated ? p->last : NULL);
 		markup_element(out, "NextVersionIdMarker", p->truncated ? "null" : NULL);
 	} else if (p->v2) {
@@ -147,7 +165,7 @@ static void put_markers(const struct request *r, const struct page *p, struct ma
 		markup_element(out, "NextContinuationToken", p->truncated ? token : NULL);
 		markup_number(out, "KeyCount", p->count);
 	} else {
-		p->put_key(out, "Marker", query_or_empty(r, "marker"));
+		p->put_key(out, "Marker", request_query_or_empty(r, "marker"));
 		p->put_key(out, "NextMarker", p->truncated && p->delimiter ? p->last : NULL);
 	}
 }
@@ -160,16 +178,18 @@ static void move_into(struct markup *out, struct markup *part)
 	(void)mem_free(part->text);
 }
 
-enum s3_code gateway_list(const struct request *r, struct vfs_keys *keys, struct markup *out, struct err *err)
+enum s3_code gateway_list(const struct request *r, const struct key_source *source, struct markup *out,
+			  struct err *err)
 {
-	struct page p = {.count = 0};
+	struct key_page p = {.count = 0};
 
 	enum s3_code code = read_parameters(r, &p, err);
 	if (code)
 		return code;
 	int result = p.max ? PAGE_SEEKS : PAGE_ENDS;
 	while (result == PAGE_SEEKS)
-		result = vfs_keys_scan(keys, p.from, visit, &p);
+		result = source->list ? scan_directory(source, &p, err)
+				      : vfs_keys_scan(source->ctx, p.from, visit, &p);
 	markup_text(out, p.versions ? XML_HEAD "<ListVersionsResult" XML_NAMESPACE ">"
 				    : XML_HEAD "<ListBucketResult" XML_NAMESPACE ">");
 	markup_element(out, "Name", r->bucket);
@@ -182,6 +202,9 @@ enum s3_code gateway_list(const struct request *r, struct vfs_keys *keys, struct
 	move_into(out, &p.objects);
 	move_into(out, &p.prefixes);
 	markup_text(out, p.versions ? "</ListVersionsResult>" : "</ListBucketResult>");
-	return result < 0 ? S3_FAIL(err, S3_InternalError, "Cannot list the dataset: %s", err_text(result))
-			  : S3_OK;
+	if (result >= 0)
+		return S3_OK;
+	const struct err cause = *err;
+	return S3_FAIL(err, source->list ? S3_ServiceUnavailable : S3_InternalError,
+		       "Cannot list the dataset: %s", err_words(&cause, result));
 }

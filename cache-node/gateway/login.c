@@ -2,6 +2,7 @@
  * The STS call AssumeRoleWithLDAPIdentity: temporary keys for an LDAP user name and password.
  */
 #include <errno.h>
+#include <netinet/in.h>
 #include <stdatomic.h>
 #include <string.h>
 
@@ -134,6 +135,18 @@ static enum MHD_Result respond_keys(struct exchange *x)
 	return respond_xml(x, 200, &out);
 }
 
+static bool is_from_loopback(const struct exchange *x)
+{
+	const void *address =
+		MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+	const struct sockaddr_in *v4 = address;
+
+	if (v4->sin_family == AF_INET)
+		return ntohl(v4->sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
+	const struct in6_addr *v6 = &((const struct sockaddr_in6 *)address)->sin6_addr;
+	return IN6_IS_ADDR_LOOPBACK(v6) || (IN6_IS_ADDR_V4MAPPED(v6) && v6->s6_addr[12] == IN_LOOPBACKNET);
+}
+
 enum MHD_Result login_start(struct exchange *x)
 {
 	const char *length = request_header(&x->request, "content-length");
@@ -144,6 +157,10 @@ enum MHD_Result login_start(struct exchange *x)
 		return MHD_NO;
 	x->login->exchange = x;
 	x->login->work.run = run;
+	if (!x->gateway->config.tls_cert && !is_from_loopback(x))
+		return respond_error(
+			x, S3_FAIL(&x->err, S3_AccessDenied,
+				   "Logins from other machines need TLS; give the gateway a certificate."));
 	if (length && number_parse(length, FORM_BYTES_MAX, &bytes))
 		return respond_error(x, S3_FAIL(&x->err, S3_InvalidRequest,
 						"The form is longer than %d bytes.", FORM_BYTES_MAX));

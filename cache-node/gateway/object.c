@@ -4,30 +4,28 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <time.h>
 
 #include "cache-node/gateway/internal.h"
-#include "cache-node/vfs/dataset.h"
+#include "cache-node/gateway/metadata.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 
-#define CHUNK_BYTES     (128u << 10)
 #define BLOCK_BYTES     (32u << 10)         /* that libmicrohttpd asks for at a time */
-#define BUFFERED_MAX    640u                /* requests that read through a buffer; more get SlowDown */
+#define READ_ATTEMPTS   8                   /* of the first chunk, while the key is being overwritten */
 #define EXACT_RANGE_MAX (UINT64_C(8) << 20) /* a range up to this is fetched at once, and nothing after it */
 
 struct download {
-	struct object_facts facts;
+	struct object object;
 	unsigned status;
-	uint64_t from, to;
-	struct cache_object *object; /* open; NULL: no body */
-	uint8_t *chunk;              /* the bytes of `read` */
-	struct cache_read read;
-	pthread_mutex_t lock; /* guards the fields below */
+	uint64_t from, to, parts;
+	bool has_body;
+	struct cache_read read; /* its range is what exchange.buffer holds */
+	pthread_mutex_t lock;   /* guards the fields below */
 	bool reading, suspended;
 	int error;
 };
@@ -37,7 +35,7 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 {
 	struct exchange *x = read->ctx;
 	struct download *d = x->download;
-	uint8_t *to = d->chunk;
+	uint8_t *to = x->buffer;
 
 	for (int i = 0; !status && i < iov_count; i++)
 		to = mempcpy(to, iov[i].iov_base, iov[i].iov_len);
@@ -52,12 +50,26 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 		MHD_resume_connection(x->connection);
 }
 
+static enum s3_code read_from_volume(struct exchange *x)
+{
+	struct download *d = x->download;
+
+	d->read.length = (uint32_t)MIN(x->buffer_size, d->to - d->read.offset);
+	d->error = object_read(&d->object, d->read.offset, x->buffer, d->read.length, &x->err);
+	return S3_OK;
+}
+
 /* Reads the chunk at @offset. False if the connection was suspended until it is there. */
 static bool read_chunk(struct exchange *x, uint64_t offset)
 {
 	struct download *d = x->download;
 	uint64_t left = d->to - offset;
 
+	if (d->object.file) {
+		d->read.offset = offset;
+		(void)exchange_defer(x, read_from_volume);
+		return false;
+	}
 	d->read = (struct cache_read){
 		.offset = offset,
 		.length = (uint32_t)(left <= CHUNK_BYTES ? left : CHUNK_BYTES - offset % CHUNK_BYTES),
@@ -68,7 +80,7 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 	d->reading = true;
 	d->suspended = false;
 	TRACE_SCOPE(span_context(x->span));
-	cache_read_start(d->object, &d->read);
+	cache_read_start(d->object.cached, &d->read);
 	LOCK_GUARD(&d->lock);
 	d->suspended = d->reading;
 	if (d->suspended)
@@ -83,18 +95,18 @@ static ssize_t produce(void *ctx, uint64_t position, char *buf, size_t room)
 	struct download *d = x->download;
 	uint64_t offset = d->from + position;
 
-	if (!d->chunk)
+	if (!x->buffer)
 		return MHD_CONTENT_READER_END_WITH_ERROR;
 	if (offset - d->read.offset >= d->read.length && !read_chunk(x, offset))
 		return 0;
 	if (d->error)
 		return MHD_CONTENT_READER_END_WITH_ERROR;
 	size_t skip = offset - d->read.offset, len = MIN(room, d->read.length - skip);
-	memcpy(buf, d->chunk + skip, len);
+	memcpy(buf, x->buffer + skip, len);
 	return (ssize_t)len;
 }
 
-static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *response)
+static void add_stored_headers(const struct exchange *x, struct MHD_Response *response)
 {
 	static const char *const overrides[][2] = {
 		{"response-content-type", "Content-Type"},
@@ -104,96 +116,170 @@ static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *r
 		{"response-cache-control", "Cache-Control"},
 		{"response-expires", "Expires"},
 	};
+	const NsHeaders *h = x->download->object.headers;
+	const char *type = h && *h->content_type ? h->content_type : "application/octet-stream";
+
+	for (size_t i = 0; i < LENGTH(overrides); i++) {
+		const char *value = request_query(&x->request, overrides[i][0]);
+		response_add(response, overrides[i][1],
+			     value ? value
+			     : i   ? metadata_get(h, overrides[i][1])
+				   : type);
+	}
+	for (size_t i = 0; h && i + 1 < h->n_metadata; i += 2) {
+		CLEANUP(free_str) char *name = mem_printf(META_PREFIX "%s", h->metadata[i]);
+		response_add(response, name, name ? h->metadata[i + 1] : NULL);
+	}
+	if (h && x->download->status == 200 && request_header(&x->request, "x-amz-checksum-mode"))
+		response_add_checksum(response, h);
+}
+
+static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *response)
+{
 	const struct download *d = x->download;
 	char text[96];
 	struct tm tm;
 
 	if (!response)
 		return MHD_NO;
-	(void)snprintf(text, sizeof text, "\"%s\"", d->facts.etag);
-	(void)MHD_add_response_header(response, "ETag", text);
-	(void)strftime(text, sizeof text, HTTP_DATE, gmtime_r(&(time_t){d->facts.mtime_s}, &tm));
+	response_add_etag(response, d->object.facts.etag);
+	(void)strftime(text, sizeof text, HTTP_DATE, gmtime_r(&(time_t){d->object.facts.mtime_s}, &tm));
 	(void)MHD_add_response_header(response, "Last-Modified", text);
 	(void)MHD_add_response_header(response, "Accept-Ranges", "bytes");
 	(void)snprintf(text, sizeof text, "bytes %" PRIu64 "-%" PRIu64 "/%" PRIu64, d->from, d->to - 1,
-		       d->facts.size);
+		       d->object.facts.size);
 	if (d->status == 206)
 		(void)MHD_add_response_header(response, "Content-Range", text);
-	for (size_t i = 0; i < LENGTH(overrides); i++) {
-		const char *value = request_query(&x->request, overrides[i][0]);
-		if (value || i == 0) /* the library refuses a value with a line break */
-			(void)MHD_add_response_header(response, overrides[i][1],
-						      value ? value : "application/octet-stream");
+	if (d->parts) {
+		(void)snprintf(text, sizeof text, "%" PRIu64, d->parts);
+		response_add(response, "x-amz-mp-parts-count", text);
 	}
-	x->object_bytes = d->object ? d->to - d->from : 0;
+	add_stored_headers(x, response);
+	x->object_bytes = d->has_body ? d->to - d->from : 0;
 	return respond(x, d->status, response);
 }
 
-enum MHD_Result download_continue(struct exchange *x)
+static enum MHD_Result send_buffered(struct exchange *x)
 {
 	struct download *d = x->download;
 	uint64_t length = d->to - d->from;
 
+	if (d->error)
+		live_keys_invalidate(x->bucket.version, x->request.key);
 	if (d->error) /* clients retry a 503, and an object that changed in the store is resynced meanwhile */
 		return respond_error(x, d->error == -EACCES ? S3_AccessDenied : S3_ServiceUnavailable);
 	if (d->read.length == length)
 		return respond_object(
-			x, MHD_create_response_from_buffer(length, d->chunk, MHD_RESPMEM_PERSISTENT));
+			x, MHD_create_response_from_buffer(length, x->buffer, MHD_RESPMEM_PERSISTENT));
 	return respond_object(
-		x, MHD_create_response_from_callback(length, d->chunk ? BLOCK_BYTES : 1, produce, x, NULL));
+		x, MHD_create_response_from_callback(length, x->buffer ? BLOCK_BYTES : 1, produce, x, NULL));
 }
 
 /* A complete file goes out by sendfile(). Else the first chunk is read before the headers, so that an error gets its status. */
-static enum MHD_Result send_body(struct exchange *x, const struct vfs_entry *entry)
+static enum MHD_Result send_cached(struct exchange *x)
 {
 	struct download *d = x->download;
 	uint64_t length = d->to - d->from;
-	struct vfs_dataset backend;
 
-	if (vfs_open(vfs_dataset_init(&backend, x->dataset), entry, VFS_READ, &d->object, &x->err))
-		return respond_error(x, S3_ServiceUnavailable);
-	cache_open(d->object);
-	bool small = d->facts.size < CACHE_PASSTHROUGH_MIN;
+	bool small = d->object.facts.size < CACHE_PASSTHROUGH_MIN;
 	if (small)
-		cache_share_files(d->object);
-	CLEANUP(fd_close) int fd = small ? -1 : cache_object_file(d->object);
+		cache_share_files(d->object.cached);
+	CLEANUP(fd_close) int fd = small ? -1 : cache_object_file(d->object.cached);
 	struct MHD_Response *response =
 		fd < 0 ? NULL : MHD_create_response_from_fd_at_offset64(length, fd, d->from);
 	if (response) {
 		(void)fd_take(&fd);
-		cache_count_direct_read(d->object, d->from, length);
+		cache_count_direct_read(d->object.cached, d->from, length);
 		return respond_object(x, response);
 	}
-	d->chunk = atomic_load(&x->gateway->buffered) < BUFFERED_MAX ? mem_alloc(MIN(length, CHUNK_BYTES))
-								     : NULL;
-	if (!d->chunk)
-		return respond_error(x, S3_FAIL(&x->err, S3_SlowDown,
-						"This node is reading too many uncached objects at once."));
-	(void)atomic_fetch_add(&x->gateway->buffered, 1);
-	return read_chunk(x, d->from) ? download_continue(x) : MHD_YES;
+	size_t size = MIN(MAX(length, BLOCK_BYTES), CHUNK_BYTES);
+	if (buffer_acquire(x, size, size))
+		return respond_error(x, S3_SlowDown);
+	return read_chunk(x, d->from) ? send_buffered(x) : MHD_YES;
 }
 
-enum MHD_Result download_start(struct exchange *x, const struct vfs_entry *entry)
+enum MHD_Result download_continue(struct exchange *x)
+{
+	return x->download->has_body && !x->buffer ? send_cached(x) : send_buffered(x);
+}
+
+static enum s3_code choose_part(struct exchange *x, const char *text)
+{
+	struct download *d = x->download;
+	const NsHeaders *h = d->object.headers;
+	uint64_t number;
+
+	if (number_parse(text, INT32_MAX, &number) || !number || d->status == 206)
+		return S3_FAIL(&x->err, S3_InvalidArgument,
+			       "partNumber must be positive, and excludes Range.");
+	d->parts = h && *h->etag ? metadata_part(h, number, &d->from, &d->to) : 0;
+	if (d->parts && d->from < d->to)
+		d->status = 206;
+	return number > 1 && number > d->parts
+		       ? S3_FAIL(&x->err, S3_InvalidPartNumber, "The object has fewer parts.")
+		       : S3_OK;
+}
+
+/* Decides on the status and the bytes to send. */
+static enum s3_code plan_response(struct exchange *x)
+{
+	struct download *d = x->download;
+	const struct object_facts *facts = &d->object.facts;
+	const char *part = request_query(&x->request, "partNumber");
+
+	d->from = d->to = 0;
+	d->status = request_conditions(&x->request, facts->etag, facts->mtime_s);
+	if (d->status == 200)
+		d->status = request_range(&x->request, facts->etag, facts->mtime_s, facts->size, &d->from,
+					  &d->to);
+	if (d->status == 412)
+		return exchange_error(x, -ECANCELED);
+	if (d->status == 416)
+		return S3_FAIL(&x->err, S3_InvalidRange,
+			       "The range lies outside the object's %" PRIu64 " bytes.", facts->size);
+	enum s3_code code = part && d->status != 304 ? choose_part(x, part) : S3_OK;
+	d->has_body = d->from < d->to && (d->object.file || d->object.cached);
+	return code;
+}
+
+static int open_object(struct exchange *x, unsigned flags)
+{
+	flags |= strcmp(x->request.method, "GET") == 0 ? OBJECT_CONTENT : 0;
+	return object_open(&x->bucket, x->request.key, flags, &x->download->object, &x->err);
+}
+
+static enum s3_code open_blocking(struct exchange *x)
+{
+	struct download *d = x->download;
+
+	for (int attempt = 1;; attempt++) {
+		int r = open_object(x, 0);
+		enum s3_code code = r ? exchange_error(x, r) : plan_response(x);
+		if (code || !d->has_body || !d->object.file)
+			return code;
+		if (buffer_acquire(x, CHUNK_BYTES, MIN(d->to - d->from, VOLUME_IO_MAX)))
+			return S3_SlowDown;
+		d->read.offset = d->from;
+		(void)read_from_volume(x);
+		if (d->error != -ESTALE || attempt == READ_ATTEMPTS)
+			return exchange_error(x, d->error);
+		d->error = 0;
+		d->read.length = 0;
+	}
+}
+
+enum MHD_Result download_start(struct exchange *x)
 {
 	struct download *d = x->download = mem_calloc(1, sizeof *d);
 
 	if (!d)
 		return MHD_NO;
 	(void)pthread_mutex_init(&d->lock, NULL);
-	object_facts_of(&entry->e, &d->facts);
-	d->status = request_conditions(&x->request, d->facts.etag, d->facts.mtime_s);
-	if (d->status == 200)
-		d->status = request_range(&x->request, d->facts.etag, d->facts.mtime_s, d->facts.size,
-					  &d->from, &d->to);
-	if (d->status == 412)
-		return respond_error(x, S3_FAIL(&x->err, S3_PreconditionFailed,
-						"A precondition of the request does not hold."));
-	if (d->status == 416)
-		return respond_error(x, S3_FAIL(&x->err, S3_InvalidRange,
-						"The range lies outside the object's %" PRIu64 " bytes.",
-						d->facts.size));
-	return d->from == d->to || strcmp(x->request.method, "HEAD") == 0 ? download_continue(x)
-									  : send_body(x, entry);
+	int r = open_object(x, OBJECT_NOWAIT);
+	if (r == -EWOULDBLOCK)
+		return exchange_defer(x, open_blocking);
+	enum s3_code code = r ? exchange_error(x, r) : plan_response(x);
+	return code ? respond_error(x, code) : download_continue(x);
 }
 
 void download_release(struct exchange *x)
@@ -202,11 +288,7 @@ void download_release(struct exchange *x)
 
 	if (!d)
 		return;
-	if (d->object)
-		cache_close(d->object);
-	(void)cache_put(d->object);
-	(void)atomic_fetch_sub(&x->gateway->buffered, d->chunk != NULL);
-	(void)mem_free(d->chunk);
+	object_close(&d->object);
 	(void)pthread_mutex_destroy(&d->lock);
 	x->download = mem_free(d);
 }

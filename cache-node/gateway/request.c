@@ -92,6 +92,27 @@ const char *request_header(const struct request *r, const char *name)
 	return NULL;
 }
 
+const char *request_query_or_empty(const struct request *r, const char *name)
+{
+	const char *value = request_query(r, name);
+
+	return value ? value : "";
+}
+
+bool request_is_read(const struct request *r)
+{
+	return strcmp(r->method, "GET") == 0 || strcmp(r->method, "HEAD") == 0;
+}
+
+enum s3_code request_check_version(const char *version, struct err *err)
+{
+	if (!version || !*version || strcmp(version, "null") == 0)
+		return S3_OK;
+	return S3_FAIL(
+		err, S3_NoSuchVersion,
+		"Objects have no versions of their own; use the bucket NAME--vN for version N of a Dataset.");
+}
+
 int64_t request_time(const char *text, const char *format)
 {
 	struct tm tm = {0};
@@ -101,7 +122,7 @@ int64_t request_time(const char *text, const char *format)
 }
 
 /* Clients send ETags with and without quotes. */
-static bool lists_etag(const char *list, const char *etag)
+bool request_lists_etag(const char *list, const char *etag)
 {
 	for (size_t len; *(list += strspn(list, "\", ")); list += len) {
 		len = strcspn(list, "\", ");
@@ -117,9 +138,11 @@ unsigned request_conditions(const struct request *r, const char *etag, int64_t m
 	int64_t unmodified = request_time(request_header(r, "if-unmodified-since"), HTTP_DATE);
 	int64_t modified = request_time(request_header(r, "if-modified-since"), HTTP_DATE);
 
-	if (match ? !lists_etag(match, etag) : unmodified >= 0 && mtime_s > unmodified)
+	if (match ? !request_lists_etag(match, etag) : unmodified >= 0 && mtime_s > unmodified)
 		return 412;
-	return (none_match ? lists_etag(none_match, etag) : modified >= 0 && mtime_s <= modified) ? 304 : 200;
+	return (none_match ? request_lists_etag(none_match, etag) : modified >= 0 && mtime_s <= modified)
+		       ? 304
+		       : 200;
 }
 
 unsigned request_range(const struct request *r, const char *etag, int64_t mtime_s, uint64_t size,
@@ -130,7 +153,8 @@ unsigned request_range(const struct request *r, const char *etag, int64_t mtime_
 	*ret_from = 0;
 	*ret_to = size;
 	if (!range || strncmp(range, "bytes=", 6) != 0 ||
-	    (condition && !lists_etag(condition, etag) && request_time(condition, HTTP_DATE) != mtime_s))
+	    (condition && !request_lists_etag(condition, etag) &&
+	     request_time(condition, HTTP_DATE) != mtime_s))
 		return 200;
 	const char *first = range + 6, *dash = first + strspn(first, "0123456789");
 	if (*dash != '-' || dash[1 + strspn(dash + 1, "0123456789")] || (dash == first && !dash[1]))

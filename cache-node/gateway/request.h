@@ -17,24 +17,43 @@
 	X(AccessDenied, 403)                      \
 	X(AuthorizationHeaderMalformed, 400)      \
 	X(AuthorizationQueryParametersError, 400) \
+	X(BadDigest, 400)                         \
+	X(ConditionalRequestConflict, 409)        \
+	X(EntityTooLarge, 400)                    \
+	X(EntityTooSmall, 400)                    \
+	X(ExistingObjectIsDirectory, 409)         \
 	X(ExpiredToken, 400)                      \
+	X(IncompleteBody, 400)                    \
+	X(InsufficientStorage, 507)               \
+	X(InternalError, 500)                     \
 	X(InvalidAccessKeyId, 403)                \
 	X(InvalidArgument, 400)                   \
+	X(InvalidDigest, 400)                     \
+	X(InvalidPart, 400)                       \
 	X(InvalidPartNumber, 416)                 \
+	X(InvalidPartOrder, 400)                  \
 	X(InvalidRange, 416)                      \
 	X(InvalidRequest, 400)                    \
 	X(InvalidURI, 400)                        \
-	X(InternalError, 500)                     \
+	X(KeyTooLongError, 400)                   \
+	X(MalformedTrailerError, 400)             \
+	X(MalformedXML, 400)                      \
+	X(MaxMessageLengthExceeded, 400)          \
+	X(MetadataTooLarge, 400)                  \
 	X(MethodNotAllowed, 405)                  \
+	X(MissingContentLength, 411)              \
 	X(NoSuchBucket, 404)                      \
 	X(NoSuchKey, 404)                         \
+	X(NoSuchUpload, 404)                      \
 	X(NoSuchVersion, 404)                     \
 	X(NotImplemented, 501)                    \
+	X(ObjectParentIsFile, 409)                \
 	X(PreconditionFailed, 412)                \
 	X(RequestTimeTooSkewed, 403)              \
 	X(ServiceUnavailable, 503)                \
 	X(SignatureDoesNotMatch, 403)             \
-	X(SlowDown, 503)
+	X(SlowDown, 503)                          \
+	X(XAmzContentSHA256Mismatch, 400)
 #define GATEWAY_ERROR_ID(name, status) S3_##name,
 /* Functions that return one of these also put a message into their struct err. */
 enum s3_code { S3_OK = 0, GATEWAY_ERRORS(GATEWAY_ERROR_ID) };
@@ -69,6 +88,18 @@ MUST_CHECK bool request_add_form(struct request *r, char *query);
 /* The first value; NULL if there is none. */
 const char *request_query(const struct request *r, const char *name);
 const char *request_header(const struct request *r, const char *name);
+
+/* The same with "" for none. */
+const char *request_query_or_empty(const struct request *r, const char *name);
+
+/* Whether the method is GET or HEAD. */
+bool request_is_read(const struct request *r);
+
+/* Refuses any version id but NULL and "null". */
+enum s3_code request_check_version(const char *version, struct err *err);
+
+/* Whether the value of an If-Match or If-None-Match header covers @etag. */
+bool request_lists_etag(const char *list, const char *etag);
 
 /* Evaluates the conditional headers against an object; @etag has no quotes. Returns 200, 304 or 412. */
 unsigned request_conditions(const struct request *r, const char *etag, int64_t mtime_s);

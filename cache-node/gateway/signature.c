@@ -1,9 +1,13 @@
 #include "cache-node/gateway/signature.h"
 
+#include <gnutls/crypto.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/gateway/markup.h"
+#include "common/access_keys.h"
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -43,6 +47,18 @@ static bool is_signed(const struct signature *s, const char *name)
 			return true;
 	}
 	return false;
+}
+
+/* Otherwise whoever holds a presigned PUT could turn it into a copy of any object. */
+static enum s3_code check_coverage(const struct request *r, const struct signature *s, struct err *err)
+{
+	for (size_t i = 0; !request_is_read(r) && i < r->header_count; i++) {
+		const char *name = r->headers[i].name;
+		if (strncasecmp(name, "x-amz-", 6) == 0 && strcasecmp(name, "x-amz-content-sha256") != 0 &&
+		    !is_signed(s, name))
+			return S3_FAIL(err, S3_AccessDenied, "The header %s is not signed.", name);
+	}
+	return S3_OK;
 }
 
 static enum s3_code check_time(const struct request *r, int64_t now_s, struct signature *s, struct err *err)
@@ -95,7 +111,7 @@ enum s3_code signature_parse(const struct request *r, int64_t now_s, struct sign
 		return S3_FAIL(
 			err, header ? S3_AuthorizationHeaderMalformed : S3_AuthorizationQueryParametersError,
 			"The credential scope, signed headers or signature are missing or malformed.");
-	return check_time(r, now_s, ret, err);
+	return check_coverage(r, ret, err) ? S3_AccessDenied : check_time(r, now_s, ret, err);
 }
 
 static int compare_strings(const void *a, const void *b)
@@ -151,7 +167,7 @@ static void canonical_value(const struct request *r, const char *name, struct ma
 /* Compares in constant time. */
 static bool matches(const struct s3_to_sign *in, const struct signature *s)
 {
-	char header[S3_AUTH_SIZE];
+	char header[S3_AUTH_SIZE + sizeof s->signed_headers];
 	unsigned differences = 0;
 
 	if (s3_sign(in, header, sizeof header) != 0)
@@ -168,13 +184,9 @@ enum s3_code signature_verify(const struct request *r, const struct signature *s
 	struct s3_header headers[REQUEST_FIELDS_MAX];
 	struct markup texts = {0}; /* path, query and header values, each with its NUL */
 	char names[sizeof s->signed_headers], *rest = memcpy(names, s->signed_headers, sizeof names);
-	const char *payload = s->presigned ? request_query(r, "X-Amz-Content-Sha256")
-					   : request_header(r, "x-amz-content-sha256");
 	struct s3_to_sign in = {.method = r->method,
 				.headers = headers,
-				.payload_hash = payload        ? payload
-						: s->presigned ? S3_UNSIGNED_PAYLOAD
-							       : S3_EMPTY_SHA256,
+				.payload_hash = signature_payload_hash(r),
 				.date = s->date,
 				.region = s->region,
 				.service = s->service,
@@ -202,4 +214,45 @@ enum s3_code signature_verify(const struct request *r, const struct signature *s
 	if (strcmp(in.path, r->raw_path) != 0 && matches(&in, s))
 		return S3_OK;
 	return S3_FAIL(err, S3_SignatureDoesNotMatch, "The signature does not match; check the secret key.");
+}
+
+const char *signature_payload_hash(const struct request *r)
+{
+	bool presigned = !request_header(r, "authorization");
+	const char *hash = presigned ? request_query(r, "X-Amz-Content-Sha256")
+				     : request_header(r, "x-amz-content-sha256");
+
+	return hash ? hash : presigned ? S3_UNSIGNED_PAYLOAD : S3_EMPTY_SHA256;
+}
+
+bool signature_chain_init(struct signature_chain *c, const struct signature *s, const char *secret)
+{
+	const char *const steps[] = {s->date, s->region, s->service, "aws4_request"};
+	char key[ACCESS_KEY_MAX + 5];
+	bool ok = true;
+
+	(void)snprintf(key, sizeof key, "AWS4%s", secret);
+	for (size_t i = 0; ok && i < LENGTH(steps); i++) {
+		ok = gnutls_hmac_fast(GNUTLS_MAC_SHA256, key, i ? sizeof c->key : strlen(key), steps[i],
+				      i ? strlen(steps[i]) : strlen("YYYYMMDD"), c->key) == 0;
+		memcpy(key, c->key, sizeof c->key);
+	}
+	explicit_bzero(key, sizeof key);
+	(void)snprintf(c->scope, sizeof c->scope, "%s\n%.8s/%s/s3/aws4_request", s->date, s->date, s->region);
+	memcpy(c->previous, s->value, sizeof c->previous);
+	return ok;
+}
+
+bool signature_chain_next(struct signature_chain *c, bool trailer, const uint8_t *sha256, const char *claimed)
+{
+	char text[512], hash[65];
+	uint8_t mac[32];
+
+	hex_encode(sha256, 32, hash);
+	(void)snprintf(text, sizeof text, ALGORITHM "-%s\n%s\n%s\n%s%s", trailer ? "TRAILER" : "PAYLOAD",
+		       c->scope, c->previous, trailer ? "" : S3_EMPTY_SHA256 "\n", hash);
+	if (gnutls_hmac_fast(GNUTLS_MAC_SHA256, c->key, sizeof c->key, text, strlen(text), mac) != 0)
+		return false;
+	hex_encode(mac, sizeof mac, c->previous);
+	return strlen(claimed) == 2 * sizeof mac && gnutls_memcmp(claimed, c->previous, 2 * sizeof mac) == 0;
 }

@@ -9,7 +9,7 @@
 /* What a request claims. */
 struct signature {
 	char access_key[129], region[65], service[17], date[17], value[65];
-	char signed_headers[640];
+	char signed_headers[3072];
 	bool presigned;
 };
 
@@ -19,5 +19,22 @@ enum s3_code signature_parse(const struct request *r, int64_t now_s, struct sign
 /* Checks the claim against the secret of its access key. */
 enum s3_code signature_verify(const struct request *r, const struct signature *s, const char *secret,
 			      struct err *err);
+
+/* What the signature says about the body: its SHA-256 in hex, or the name of an encoding. */
+const char *signature_payload_hash(const struct request *r);
+
+/* The signatures of an aws-chunked body, each of which covers the one before. */
+struct signature_chain {
+	uint8_t key[32];
+	char scope[128], previous[65];
+};
+
+/* Starts at the verified signature of the request. False if the library fails. */
+MUST_CHECK bool signature_chain_init(struct signature_chain *c, const struct signature *s,
+				     const char *secret);
+
+/* Whether @claimed signs the next chunk, or the trailers, with this SHA-256. */
+MUST_CHECK bool signature_chain_next(struct signature_chain *c, bool trailer, const uint8_t *sha256,
+				     const char *claimed);
 
 #endif

@@ -326,6 +326,7 @@ static int start_gateway(struct worker *w, struct err *err)
 					 .tls_key = o->s3_tls_key,
 					 .ldap = o->s3_ldap,
 					 .audit = o->s3_audit,
+					 .volumes = w->volumes,
 					 .datasets = w->datasets};
 	int r;
 

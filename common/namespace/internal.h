@@ -74,4 +74,7 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
 	ns_op_import, ns_op_sweep, ns_op_expire;
 
+/* tree.c: removes a directory below NS_UPLOADS with its parts. */
+void multipart_destroy(struct txn *t, NsInode *upload);
+
 #endif

@@ -1,10 +1,12 @@
 /*
  * Removes the records that nobody needs any more, a bounded number at a time.
  */
+#include "common/base/bytes.h"
 #include "common/namespace/internal.h"
 
 #define IDLE_NS       (3600 * NS_SECOND)
 #define ABANDONED_NS  (24 * IDLE_NS)
+#define MULTIPART_NS  (7 * ABANDONED_NS) /* since the last part */
 #define SWEEP_RECORDS (8 * PAGE_RECORDS)
 
 typedef void sweep_fn(struct txn *t, const struct scan *s);
@@ -56,8 +58,23 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 	inode_save(t, dir);
 }
 
+/* Their names sort by age. */
+static void sweep_multipart_uploads(struct txn *t)
+{
+	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, NS_UPLOADS));
+
+	for (unsigned records = 0; records < SWEEP_RECORDS && scan_next(t, &s); records++) {
+		NsInode *upload = inode_get(t, get_le64(s.value.p));
+		if (t->now - upload->mtime <= MULTIPART_NS)
+			continue;
+		records += (unsigned)upload->entries;
+		multipart_destroy(t, upload);
+	}
+}
+
 void ns_op_sweep(struct txn *t)
 {
+	sweep_multipart_uploads(t);
 	sweep_table(t, TABLE_CLIENT, &t->totals->sweep_client, sweep_client);
 	sweep_table(t, TABLE_LEASE, &t->totals->sweep_lease, sweep_lease);
 	if (t->q->path_max && kv_bytes(t->view) > NAMESPACE_BYTES_MAX / 4 * 3) {

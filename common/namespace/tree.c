@@ -137,6 +137,25 @@ static void inherit_group(const NsInode *dir, NsInode *n)
 	n->mode |= S_ISDIR(n->mode) ? S_ISGID : 0;
 }
 
+static void check_expected(struct txn *t, const NsInode *found)
+{
+	const NsInode *e = t->q->expected;
+
+	txn_require(t, !found || !t->q->exclusive, -EEXIST);
+	txn_require(t, !e || (found && found->id == e->id && found->version == e->version), -ECANCELED);
+}
+
+/* An S3 client puts the marker of a directory that exists. */
+static void mark_directory(struct txn *t, NsInode *dir)
+{
+	txn_require(t, S_ISDIR(dir->mode), -ENOTDIR);
+	if (t->q->exclusive)
+		need_listing(t, dir);
+	check_expected(t, dir->implicit && dir->entries ? NULL : dir);
+	set_attributes(t, dir, NS_ATTR(IMPLICIT) | NS_ATTR(HEADERS));
+	inode_save(t, t->reply.inode = dir);
+}
+
 void ns_op_create(struct txn *t)
 {
 	const NsInode *a = t->q->attributes;
@@ -156,18 +175,15 @@ void ns_op_create(struct txn *t)
 		return;
 	}
 	struct place p = resolve(t, t->q->inode, t->q->path, t->q->prefixes);
+	if (p.found && t->q->prefixes && S_ISDIR(n->mode)) {
+		mark_directory(t, p.found);
+		return;
+	}
 	txn_require(t, !p.found, -EEXIST);
+	check_expected(t, NULL);
 	inherit_group(p.dir, n);
 	entry_add(t, p.dir->id, p.name, n);
 	change_record(t, t->reply.path = inode_path(t, n), NULL, n);
-}
-
-static void check_expected(struct txn *t, const NsInode *found)
-{
-	const NsInode *e = t->q->expected;
-
-	txn_require(t, !found || !t->q->exclusive, -EEXIST);
-	txn_require(t, !e || (found && found->id == e->id && found->version == e->version), -ECANCELED);
 }
 
 /* A regular file may be open, so it stays as an orphan until its writer, or else the caller, releases it. */
@@ -204,12 +220,32 @@ static void after_removal(struct txn *t, uint64_t id)
 	}
 }
 
+void multipart_destroy(struct txn *t, NsInode *upload)
+{
+	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, upload->id)); scan_next(t, &s);) {
+		inode_destroy(t, inode_get(t, get_le64(s.value.p)));
+		txn_delete(t, s.at);
+	}
+	(void)entry_remove(t, upload);
+	inode_destroy(t, upload);
+}
+
 void ns_op_remove(struct txn *t)
 {
 	struct place p = resolve(t, t->q->inode, t->q->path, false);
 
 	txn_require(t, p.found, -ENOENT);
 	check_expected(t, p.found);
+	if (p.dir->id == NS_UPLOADS) {
+		multipart_destroy(t, p.found);
+		return;
+	}
+	if (t->q->prefixes && t->q->directory && p.found->entries) { /* only its marker goes */
+		p.found->implicit = true;
+		p.found->headers = NULL;
+		inode_save(t, p.found);
+		return;
+	}
 	t->reply.path = inode_path(t, p.found);
 	unlink_inode(t, p.found, t->q->directory);
 	after_removal(t, p.dir->id);

@@ -176,10 +176,17 @@ def test_a_restriction_belongs_to_the_key_of_its_section(origin, instance):
     assert get(s3, "f") == b"data"
 
 
-def test_an_on_demand_dataset_is_refused_for_good(instance):
-    with FakeStore({"f": b"data"}, fake_clouds.gcs) as store:
-        s3 = serve(instance, fake_clouds.document(fake_clouds.source("gcs", store.url), sync={"mode": "OnDemand"}))
-        assert error_of(get, s3=s3, key="f") == "NotImplemented"
+@pytest.mark.parametrize("mode", ["OnDemand", "Lookup"])
+def test_keys_that_no_sync_has_listed_are_served(instance, mode):
+    with FakeStore({"f": b"f"}, fake_clouds.gcs) as store:
+        s3 = serve(instance, fake_clouds.document(fake_clouds.source("gcs", store.url), sync={"mode": mode}))
+        keys = sorted(["f", "a", "a-b", "a/b/c", "a//c", "empty/", *(f"many/{i}" for i in range(300))])
+        store.objects.update({key: b"" if key.endswith("/") else key.encode() for key in keys})
+        assert [get(s3, key) for key in keys[:8]] == [store.objects[key] for key in keys[:8]]
+        assert [error_of(get, s3=s3, key=key) for key in ("missing", "many", "many/")] == ["NoSuchKey"] * 3
+        found = listing(s3, "list_objects_v2", 200)[0]
+        assert [key for key, _, _ in found] == keys and found[1][2] == s3.head_object(Bucket="data", Key=keys[1])["ETag"]
+        assert listing(s3, "list_objects", 1, Delimiter="/")[1] == ["a/", "empty/", "many/"]
 
 
 @contextlib.contextmanager
@@ -215,5 +222,5 @@ def test_a_new_worker_without_its_port_or_the_master(origin, instance):
             assert (instance.mount / "f").read_bytes() == b"data"
         wait_for("the gateway", serves)
         assert instance.worker_pid() == worker
-        assert error_of(s3.list_objects_v2, Bucket="other") == "ServiceUnavailable"
+        assert error_of(s3.list_objects_v2, Bucket="other") == error_of(s3.list_buckets) == "ServiceUnavailable"
     wait_for("the list of Datasets", lambda: error_of(s3.list_objects_v2, Bucket="other") == "NoSuchBucket")

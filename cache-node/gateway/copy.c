@@ -1,0 +1,151 @@
+/*
+ * CopyObject and UploadPartCopy, from any bucket that the key may read.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cache-node/gateway/mutation.h"
+#include "common/base/mem.h"
+
+struct copy {
+	struct request source; /* a GET of the original */
+	char *scratch;         /* owned */
+	struct s3_bucket bucket;
+	struct object object;
+	uint64_t from, to;
+};
+
+static enum s3_code open_source(struct exchange *x, struct copy *c)
+{
+	static const char conditions[] = "x-amz-copy-source-";
+	const struct request *r = &x->request;
+	const char *name = request_header(r, "x-amz-copy-source");
+	CLEANUP(free_str) char *target = mem_printf("/%s", name + (*name == '/'));
+
+	c->scratch = target ? mem_alloc(2 * strlen(target) + 2) : NULL;
+	if (!c->scratch)
+		return exchange_error(x, -ENOMEM);
+	if (request_parse(&c->source, target, NULL, c->scratch, &x->err) || !c->source.key[0])
+		return S3_FAIL(&x->err, S3_InvalidArgument,
+			       "x-amz-copy-source must be BUCKET/KEY, URL-encoded.");
+	for (const struct request_field *h = r->headers; h < r->headers + r->header_count; h++)
+		if (strncasecmp(h->name, conditions, strlen(conditions)) == 0)
+			c->source.headers[c->source.header_count++] =
+				(struct request_field){h->name + strlen(conditions), h->value};
+	enum s3_code code = bucket_open(x, c->source.bucket, &c->bucket);
+	if (!code)
+		code = request_check_version(request_query(&c->source, "versionId"), &x->err);
+	if (!code)
+		code = exchange_error(
+			x, object_open(&c->bucket, c->source.key, OBJECT_CONTENT, &c->object, &x->err));
+	if (!code && request_conditions(&c->source, c->object.facts.etag, c->object.facts.mtime_s) != 200)
+		code = exchange_error(x, -ECANCELED);
+	return code;
+}
+
+static enum s3_code choose_range(struct exchange *x, struct copy *c)
+{
+	const char *range = request_header(&c->source, "range"), *dash = range ? strchr(range, '-') : NULL;
+	unsigned status = request_range(&c->source, "", 0, c->object.facts.size, &c->from, &c->to);
+
+	if (range && (!x->mutation->upload || status == 200 || !dash || dash[-1] == '=' || !dash[1]))
+		return S3_FAIL(&x->err, S3_InvalidArgument,
+			       "x-amz-copy-source-range must be bytes=FIRST-LAST, and is only for parts.");
+	if (dash && (status == 416 || strtoull(dash + 1, NULL, 10) >= c->to))
+		return S3_FAIL(&x->err, S3_InvalidRange, "The range lies outside the source object.");
+	return c->to - c->from > PAYLOAD_BYTES_MAX
+		       ? S3_FAIL(&x->err, S3_InvalidRequest,
+				 "One request can copy 5 GiB; use a multipart upload.")
+		       : S3_OK;
+}
+
+static enum s3_code choose_metadata(struct exchange *x, const struct copy *c)
+{
+	const char *directive = request_header(&x->request, "x-amz-metadata-directive");
+	const char *algorithm = request_header(&x->request, "x-amz-checksum-algorithm");
+	struct mutation *m = x->mutation;
+
+	m->payload.checksum.kind = algorithm ? digest_find(algorithm) : metadata_algorithm(c->object.headers);
+	if (algorithm && !m->payload.checksum.kind)
+		return S3_FAIL(&x->err, S3_InvalidRequest, "The checksum algorithm is not supported.");
+	if (directive && strcmp(directive, "REPLACE") == 0)
+		return S3_OK;
+	if (directive && strcmp(directive, "COPY") != 0)
+		return S3_FAIL(&x->err, S3_InvalidArgument,
+			       "x-amz-metadata-directive must be COPY or REPLACE.");
+	if (c->bucket.volume == x->bucket.volume && strcmp(c->source.key, x->request.key) == 0)
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "An object can be copied to itself only to replace its metadata.");
+	metadata_init(&m->metadata, c->object.headers);
+	return S3_OK;
+}
+
+/* An object whose data is still staged shares it with its copy. */
+static bool share_extents(struct exchange *x, struct copy *c)
+{
+	struct mutation *m = x->mutation;
+	const NsHeaders *h = c->object.headers;
+
+	if (m->upload || !c->to || c->bucket.volume != x->bucket.volume || c->object.reply->inode->whole ||
+	    m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h) || put_open(x) ||
+	    volume_concat(m->file, &c->object.reply->inode, 1))
+		return false;
+	m->metadata.headers.etag = c->object.facts.etag;
+	metadata_set_checksum(&m->metadata, metadata_algorithm(h), metadata_get(h, FIELD_CHECKSUM), false);
+	return true;
+}
+
+static enum s3_code copy_bytes(struct exchange *x, struct copy *c)
+{
+	struct mutation *m = x->mutation;
+	enum digest_kind kind = m->payload.checksum.kind;
+	enum s3_code code = buffer_acquire(x, CHUNK_BYTES, MIN(c->to - c->from, (uint64_t)VOLUME_IO_MAX));
+
+	m->payload = (struct payload){
+		.expected_length = c->to - c->from, .md5.kind = DIGEST_MD5, .checksum.kind = kind};
+	for (uint64_t at = c->from; !code && at < c->to; at += x->buffer_size) {
+		uint32_t len = (uint32_t)MIN(x->buffer_size, c->to - at);
+		int r = object_read(&c->object, at, x->buffer, len, &x->err);
+		code = r ? exchange_error(x, r) : put_append(x, len);
+	}
+	m->metadata.headers.etag = m->payload.etag;
+	metadata_set_checksum(&m->metadata, kind, m->payload.checksum_text, false);
+	return code ? code : payload_finish(&m->payload, &x->err);
+}
+
+static enum s3_code run_copy(struct exchange *x, struct copy *c)
+{
+	struct mutation *m = x->mutation;
+	struct markup out = {0};
+
+	enum s3_code code = open_source(x, c);
+	if (!code)
+		code = choose_range(x, c);
+	if (!code && !m->upload)
+		code = choose_metadata(x, c);
+	if (!code && !share_extents(x, c))
+		code = copy_bytes(x, c);
+	if (c->object.file) /* an open original would delay the upload of a copy onto itself */
+		volume_close(TAKE(c->object.file), false);
+	if (code || (code = put_publish(x)) != S3_OK)
+		return code;
+	markup_text(&out, m->upload ? XML_HEAD "<CopyPartResult" XML_NAMESPACE ">"
+				    : XML_HEAD "<CopyObjectResult" XML_NAMESPACE ">");
+	markup_time(&out, "LastModified", m->mtime_s);
+	markup_digests(&out, &m->metadata.headers, !m->upload);
+	markup_text(&out, m->upload ? "</CopyPartResult>" : "</CopyObjectResult>");
+	(void)respond_xml(x, 200, &out);
+	return S3_OK;
+}
+
+enum s3_code copy_finish(struct exchange *x)
+{
+	struct copy c = {.source.method = "GET"};
+	enum s3_code code = run_copy(x, &c);
+
+	object_close(&c.object);
+	bucket_release(x->gateway, &c.bucket);
+	(void)mem_free(c.scratch);
+	return code;
+}

@@ -1,0 +1,177 @@
+#include "cache-node/gateway/metadata.h"
+
+#include <ctype.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define USER_BYTES_MAX   2048
+#define CONTENT_TYPE_MAX 1024
+#define RESERVED_NAME    "lardertag" /* uploads to the store carry it */
+
+void metadata_init(struct metadata *m, const NsHeaders *from)
+{
+	m->headers = (NsHeaders){NS_INIT(headers), .metadata = m->user, .other = m->other};
+	m->text_len = 0;
+	if (!from)
+		return;
+	m->headers.content_type = from->content_type;
+	m->headers.metadata = from->metadata;
+	m->headers.n_metadata = from->n_metadata;
+	for (size_t i = 0; i + 1 < from->n_other; i += 2)
+		if (from->other[i][0] != ':')
+			metadata_set(m, from->other[i], from->other[i + 1]);
+}
+
+void metadata_set(struct metadata *m, const char *name, const char *value)
+{
+	if (!value || m->headers.n_other == LENGTH(m->other))
+		return;
+	m->other[m->headers.n_other++] = ns_text(name);
+	m->other[m->headers.n_other++] = ns_text(value);
+}
+
+void metadata_set_checksum(struct metadata *m, enum digest_kind kind, const char *value, bool composite)
+{
+	if (!kind)
+		return;
+	metadata_set(m, FIELD_ALGORITHM, digest_types[kind].name);
+	metadata_set(m, FIELD_CHECKSUM, value);
+	metadata_set(m, FIELD_CHECKSUM_TYPE, composite ? "COMPOSITE" : "FULL_OBJECT");
+}
+
+const char *metadata_get(const NsHeaders *h, const char *name)
+{
+	for (size_t i = 0; h && i + 1 < h->n_other; i += 2)
+		if (strcasecmp(h->other[i], name) == 0)
+			return h->other[i + 1];
+	return NULL;
+}
+
+enum digest_kind metadata_algorithm(const NsHeaders *h)
+{
+	return digest_find(metadata_get(h, FIELD_ALGORITHM));
+}
+
+bool metadata_is_composite(const NsHeaders *h)
+{
+	const char *type = metadata_get(h, FIELD_CHECKSUM_TYPE);
+
+	return type && strcmp(type, "COMPOSITE") == 0;
+}
+
+uint64_t metadata_part(const NsHeaders *h, uint64_t number, uint64_t *ret_from, uint64_t *ret_to)
+{
+	uint64_t parts = 0, offset = 0;
+
+	for (char *at = ns_text(metadata_get(h, FIELD_PARTS)); at && *at; at += *at != 0) {
+		uint64_t count = strtoull(at, &at, 10), size = strtoull(at + (*at != 0), &at, 10);
+		if (number > parts && number <= parts + count) {
+			*ret_from = offset + (number - parts - 1) * size;
+			*ret_to = *ret_from + size;
+		}
+		parts += count;
+		offset += count * size;
+	}
+	return parts;
+}
+
+/* Copies @text without blanks around it, after @before and a comma if that is given. Once full, `text` stays full. */
+static char *keep(struct metadata *m, const char *before, const char *text)
+{
+	char *start = m->text + m->text_len, *to = start;
+	size_t len = strlen(text += strspn(text, " \t"));
+
+	while (len && isblank((uint8_t)text[len - 1]))
+		len--;
+	m->text_len = MIN(m->text_len + (before ? strlen(before) + 1 : 0) + len + 1, sizeof m->text - 1);
+	if (m->text_len < sizeof m->text - 1)
+		to = mempcpy(before ? stpcpy(stpcpy(to, before), ",") : to, text, len);
+	*to = 0;
+	return start;
+}
+
+static bool is_printable(const char *text, uint8_t highest)
+{
+	for (; *text; text++)
+		if (iscntrl((uint8_t)*text) || (uint8_t)*text > highest)
+			return false;
+	return true;
+}
+
+static enum s3_code add_user_field(struct metadata *m, const struct request_field *f, struct err *err)
+{
+	size_t i = 0;
+
+	if (strncasecmp(f->name, META_PREFIX, strlen(META_PREFIX)) != 0)
+		return S3_OK;
+	char *name = keep(m, NULL, f->name + strlen(META_PREFIX));
+	for (char *p = name; *p; p++)
+		*p = (char)tolower((uint8_t)*p);
+	if (!*name || name[strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.!#$%&'*+^`|~")] ||
+	    !is_printable(f->value, 0xff))
+		return S3_FAIL(err, S3_InvalidArgument,
+			       "User metadata has a character that a header cannot hold.");
+	if (strcmp(name, RESERVED_NAME) == 0) /* a tool has copied it from an object in the store */
+		return S3_OK;
+	while (i < m->headers.n_metadata && strcmp(m->user[i], name) != 0)
+		i += 2;
+	if (i == LENGTH(m->user))
+		return S3_FAIL(err, S3_MetadataTooLarge, "User metadata can have %d names.",
+			       SOURCE_METADATA_MAX);
+	m->user[i] = name;
+	m->user[i + 1] = keep(m, i < m->headers.n_metadata ? m->user[i + 1] : NULL, f->value);
+	m->headers.n_metadata = MAX(m->headers.n_metadata, i + 2);
+	return S3_OK;
+}
+
+/* aws-chunked describes the request, not the object. */
+static const char *content_encoding(struct metadata *m, const struct request *r)
+{
+	const char *result = NULL;
+
+	for (size_t i = 0; i < r->header_count; i++) {
+		if (strcasecmp(r->headers[i].name, "content-encoding") != 0)
+			continue;
+		char *value = keep(m, NULL, r->headers[i].value);
+		for (char *at; (at = strstr(value, "aws-chunked"));) {
+			const char *rest = at + strlen("aws-chunked");
+			rest += strspn(rest, ", ");
+			while (!*rest && at > value && strchr(", ", at[-1]))
+				at--;
+			memmove(at, rest, strlen(rest) + 1);
+		}
+		if (*value)
+			result = keep(m, result, value);
+	}
+	return result;
+}
+
+enum s3_code metadata_parse(struct metadata *m, const struct request *r, struct err *err)
+{
+	static const char *const stored[] = {"cache-control", "content-disposition", "content-language",
+					     "expires"};
+	const char *type = request_header(r, "content-type");
+	enum s3_code code = S3_OK;
+	size_t bytes = 0;
+
+	metadata_init(m, NULL);
+	if (type && (strlen(type) > CONTENT_TYPE_MAX || !is_printable(type, '~')))
+		return S3_FAIL(err, S3_InvalidArgument, "Content-Type can have %d ASCII characters.",
+			       CONTENT_TYPE_MAX);
+	m->headers.content_type = type ? keep(m, NULL, type) : NULL;
+	for (size_t i = 0; !code && i < r->header_count; i++)
+		code = add_user_field(m, &r->headers[i], err);
+	for (size_t i = 0; !code && i < r->query_count; i++) /* of a presigned URL */
+		code = request_header(r, r->query[i].name) ? S3_OK : add_user_field(m, &r->query[i], err);
+	for (size_t i = 0; i < LENGTH(stored); i++)
+		if (request_header(r, stored[i]))
+			metadata_set(m, stored[i], keep(m, NULL, request_header(r, stored[i])));
+	metadata_set(m, "content-encoding", content_encoding(m, r));
+	for (size_t i = 0; i < m->headers.n_metadata; i++)
+		bytes += strlen(m->user[i]);
+	if (bytes > USER_BYTES_MAX || m->text_len == sizeof m->text - 1)
+		return S3_FAIL(err, S3_MetadataTooLarge,
+			       "User metadata can have 2 KiB, and all stored headers 6 KiB.");
+	return code;
+}

@@ -1,0 +1,48 @@
+/*
+ * metadata - the headers that are stored with an object, a part or a multipart upload. Pure.
+ *
+ * Headers.other has response headers under their lower-case names, and the fields below.
+ */
+#ifndef CACHE_NODE_GATEWAY_METADATA_H
+#define CACHE_NODE_GATEWAY_METADATA_H
+
+#include "cache-node/gateway/digest.h"
+#include "cache-node/gateway/request.h"
+#include "common/namespace/messages.h"
+#include "common/source/write.h"
+
+#define META_PREFIX         "x-amz-meta-"
+#define FIELD_KEY           ":key"    /* of an upload */
+#define FIELD_UPLOAD        ":upload" /* the id of the upload that made an object */
+#define FIELD_PARTS         ":parts"  /* its part sizes: "COUNT*BYTES," for each run */
+#define FIELD_ALGORITHM     ":algorithm"
+#define FIELD_CHECKSUM      ":checksum"
+#define FIELD_CHECKSUM_TYPE ":type"
+
+/* It points into itself. */
+struct metadata {
+	NsHeaders headers;
+	char *user[2 * SOURCE_METADATA_MAX], *other[32];
+	char text[6144];
+	size_t text_len;
+};
+
+/* Starts with the client's headers in @from, which it borrows, without ETag and fields. Accepts NULL. */
+void metadata_init(struct metadata *m, const NsHeaders *from);
+
+/* Starts with the headers of a request. Refuses what a store would reject after the write was acknowledged. */
+enum s3_code metadata_parse(struct metadata *m, const struct request *r, struct err *err);
+
+/* Add to Headers.other, borrowing the strings. They do nothing for a NULL value or DIGEST_NONE. */
+void metadata_set(struct metadata *m, const char *name, const char *value);
+void metadata_set_checksum(struct metadata *m, enum digest_kind kind, const char *value, bool composite);
+
+/* These accept NULL. The first returns NULL for what is missing. */
+const char *metadata_get(const NsHeaders *h, const char *name);
+enum digest_kind metadata_algorithm(const NsHeaders *h);
+bool metadata_is_composite(const NsHeaders *h);
+
+/* Returns the number of parts, or 0 if none are recorded. Sets the range if there is a part @number. */
+uint64_t metadata_part(const NsHeaders *h, uint64_t number, uint64_t *ret_from, uint64_t *ret_to);
+
+#endif

@@ -1,0 +1,123 @@
+/*
+ * Starts, finds and aborts multipart uploads. An upload is a directory below NS_UPLOADS, with a file for each part.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "cache-node/gateway/mutation.h"
+#include "common/base/clock.h"
+#include "common/base/quantity.h"
+
+void multipart_begin_result(const struct exchange *x, const char *root, struct markup *out)
+{
+	markup_text(out, XML_HEAD "<");
+	markup_text(out, root);
+	markup_text(out, XML_NAMESPACE ">");
+	markup_element(out, "Bucket", x->request.bucket);
+	markup_element(out, "Key", x->request.key[0] ? x->request.key : NULL);
+}
+
+static enum s3_code choose_checksum(struct exchange *x)
+{
+	const char *algorithm = request_header(&x->request, "x-amz-checksum-algorithm");
+	const char *type = request_header(&x->request, "x-amz-checksum-type");
+	enum digest_kind kind = digest_find(algorithm);
+	bool composite = type ? strcasecmp(type, "COMPOSITE") == 0 : kind != DIGEST_CRC64NVME;
+	bool possible =
+		composite ? kind && kind != DIGEST_CRC64NVME
+			  : digest_types[kind].polynomial && (!type || strcasecmp(type, "FULL_OBJECT") == 0);
+
+	if ((algorithm || type) && !possible)
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "This combination of checksum algorithm and type is not supported.");
+	metadata_set_checksum(&x->mutation->metadata, kind, NULL, composite);
+	return S3_OK;
+}
+
+enum s3_code multipart_create(struct exchange *x)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsHeaders *h = &x->mutation->metadata.headers;
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFDIR, .headers = h};
+	struct markup out = {0};
+	char id[UPLOAD_ID_SIZE];
+	uint64_t nonce;
+
+	if (getrandom(&nonce, sizeof nonce, 0) != sizeof nonce)
+		return exchange_error(x, -EIO);
+	(void)snprintf(id, sizeof id, "%016" PRIx64 "%016" PRIx64, (uint64_t)clock_wall_ns(),
+		       nonce); /* sorts by age */
+	metadata_set(&x->mutation->metadata, FIELD_KEY, x->request.key);
+	const NsRequest q = {NS_REQUEST(CREATE), .inode = NS_UPLOADS, .path = id, .attributes = &attributes};
+	enum s3_code code = choose_checksum(x);
+	if (code || (code = exchange_error(x, volume_change(x->bucket.volume, NULL, q, &reply))) != S3_OK)
+		return code;
+	multipart_begin_result(x, "InitiateMultipartUploadResult", &out);
+	markup_element(&out, "UploadId", id);
+	markup_text(&out, "</InitiateMultipartUploadResult>");
+	if (respond_xml(x, 200, &out)) {
+		response_add(x->response, "x-amz-checksum-algorithm", metadata_get(h, FIELD_ALGORITHM));
+		response_add_checksum(x->response, h);
+	}
+	return S3_OK;
+}
+
+enum s3_code multipart_find(struct exchange *x, NsReply **ret)
+{
+	const char *id = request_query(&x->request, "uploadId");
+	int r = id && x->bucket.volume ? volume_lookup(x->bucket.volume, NS_UPLOADS, id, ret) : -ENOENT;
+	const char *key = r ? NULL : metadata_get((*ret)->inode->headers, FIELD_KEY);
+
+	if (r && !key_is_absent(r))
+		return exchange_error(x, r);
+	return key && strcmp(key, x->request.key) == 0
+		       ? S3_OK
+		       : S3_FAIL(&x->err, S3_NoSuchUpload,
+				 "The upload does not exist; it may have been completed or aborted.");
+}
+
+enum s3_code multipart_prepare_part(struct exchange *x)
+{
+	const char *text = request_query(&x->request, "partNumber");
+	struct mutation *m = x->mutation;
+	uint64_t number;
+
+	if (!text || number_parse(text, PARTS_MAX, &number) || !number)
+		return S3_FAIL(&x->err, S3_InvalidArgument, "partNumber must be from 1 to %u.", PARTS_MAX);
+	(void)snprintf(m->part_name, sizeof m->part_name, PART_NAME, (unsigned)number);
+	metadata_init(&m->metadata, NULL);
+	enum s3_code code = multipart_find(x, &m->upload);
+	enum digest_kind kind = code ? DIGEST_NONE : metadata_algorithm(m->upload->inode->headers);
+	if (!kind)
+		return code;
+	if (m->payload.checksum.kind && m->payload.checksum.kind != kind)
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "The upload was created with the checksum algorithm %s.",
+			       digest_types[kind].name);
+	m->payload.checksum.kind = kind;
+	return S3_OK;
+}
+
+int multipart_remove(struct exchange *x)
+{
+	const NsRequest q = {NS_REQUEST(REMOVE), .inode = NS_UPLOADS,
+			     .path = x->mutation->upload->inode->name, .directory = true};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = volume_change(x->bucket.volume, NULL, q, &reply);
+	return r == -ENOENT ? 0 : r;
+}
+
+enum s3_code multipart_abort(struct exchange *x)
+{
+	enum s3_code code = multipart_find(x, &x->mutation->upload);
+
+	if (!code)
+		code = exchange_error(x, multipart_remove(x));
+	if (!code)
+		(void)respond_empty(x, 204);
+	return code;
+}

@@ -1,0 +1,257 @@
+/*
+ * CompleteMultipartUpload: checks the client's list against the stored parts, and joins their extents.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cache-node/gateway/mutation.h"
+#include "common/base/bytes.h"
+#include "common/base/mem.h"
+#include "common/base/quantity.h"
+#include "common/source/web/xml_fields.h"
+
+#define PART_BYTES_MIN   (UINT64_C(5) << 20)
+#define LAYOUT_BYTES_MAX 4096
+
+struct part {
+	uint64_t number;
+	uint8_t md5[16];
+	struct digest_value checksum;
+	NsInode inode; /* id, version and size of the stored part */
+};
+
+struct completion {
+	struct part *parts; /* owned, with room for one more */
+	size_t count, found;
+	bool unordered, invalid, composite;
+	uint64_t size;
+	struct digest checksum;
+	char etag[DIGEST_TEXT_SIZE], checksum_text[DIGEST_TEXT_SIZE];
+	struct markup layout;
+};
+
+static int count_part(void *count, const char *name, const char *text)
+{
+	(void)text;
+	*(size_t *)count += strcmp(name, "Part") == 0;
+	return 0;
+}
+
+static int read_element(void *ctx, const char *name, const char *text)
+{
+	struct completion *c = ctx;
+	struct part *p = &c->parts[c->count];
+	char hex[34];
+
+	if (strcmp(name, "PartNumber") == 0)
+		return number_parse(text, INT32_MAX, &p->number);
+	if (strcmp(name, "ETag") == 0) {
+		c->invalid |= sscanf(text + strspn(text, "\" "), "%33[^\"]", hex) != 1 || strlen(hex) != 32 ||
+			      hex_decode(hex, p->md5, sizeof p->md5);
+	} else if (strcmp(name, "Part") == 0) {
+		c->unordered |= c->count++ && p->number <= p[-1].number;
+	} else if (digest_find(name) && *text) {
+		p->checksum = digest_parse(digest_find(name), text);
+		c->invalid |= !p->checksum.len;
+	}
+	return 0;
+}
+
+static void append_count(char text[DIGEST_TEXT_SIZE], size_t count)
+{
+	(void)snprintf(text + strlen(text), DIGEST_TEXT_SIZE - strlen(text), "-%zu", count);
+}
+
+static enum s3_code read_list(struct exchange *x, struct completion *c)
+{
+	const char *xml = (const char *)x->buffer;
+	struct digest md5 = {.kind = DIGEST_MD5};
+	size_t count = 0;
+
+	bool valid = xml_fields(xml, count_part, &count) == 0 && count && count <= PARTS_MAX;
+	if (valid && !(c->parts = mem_calloc(count + 1, sizeof *c->parts)))
+		return exchange_error(x, -ENOMEM);
+	if (!valid || xml_fields(xml, read_element, c))
+		return S3_FAIL(&x->err, S3_MalformedXML,
+			       "Expected 1 to %u parts, each with a PartNumber and an ETag.", PARTS_MAX);
+	if (c->unordered)
+		return S3_FAIL(&x->err, S3_InvalidPartOrder, "The parts must be in ascending order.");
+	for (size_t i = 0; i < count; i++)
+		digest_add(&md5, c->parts[i].md5, sizeof c->parts[i].md5);
+	const struct digest_value sum = digest_finish(&md5);
+	hex_encode(sum.bytes, sum.len, c->etag);
+	append_count(c->etag, count);
+	return sum.len ? buffer_acquire(x, count * sizeof *c->parts,
+					count * sizeof *c->parts) /* accounts for the list */
+		       : exchange_error(x, -ENOMEM);
+}
+
+static int match_part(void *ctx, const NsInode *n)
+{
+	struct completion *c = ctx;
+	struct part *p = &c->parts[c->found];
+	char etag[33];
+
+	if (c->found == c->count || !n->headers || strtoull(n->name, NULL, 10) != p->number)
+		return 0;
+	const struct digest_value sum =
+		digest_parse(metadata_algorithm(n->headers), metadata_get(n->headers, FIELD_CHECKSUM));
+	hex_encode(p->md5, sizeof p->md5, etag);
+	c->invalid |=
+		strcmp(etag, n->headers->etag) != 0 || (p->checksum.len && !digest_equal(&p->checksum, &sum));
+	if (c->composite)
+		digest_add(&c->checksum, sum.bytes, sum.len);
+	else if (c->checksum.kind)
+		digest_combine(&c->checksum, &sum, n->size);
+	p->inode = (NsInode){NS_INIT(inode), .id = n->id, .version = n->version, .size = n->size};
+	c->size += n->size;
+	c->found++;
+	return 0;
+}
+
+static enum s3_code invalid_part(struct exchange *x)
+{
+	return S3_FAIL(&x->err, S3_InvalidPart, "A part is missing, or has another ETag or checksum.");
+}
+
+static enum s3_code check_parts(struct exchange *x, struct completion *c)
+{
+	const char *size = request_header(&x->request, "x-amz-mp-object-size");
+	const NsInode *upload = x->mutation->upload->inode;
+
+	c->checksum.kind = metadata_algorithm(upload->headers);
+	c->composite = metadata_is_composite(upload->headers);
+	int r = volume_each(x->bucket.volume, upload->id, "", match_part, c);
+	if (r)
+		return exchange_error(x, r == -ENOENT ? -ESTALE : r);
+	if (c->invalid || c->found < c->count)
+		return invalid_part(x);
+	for (size_t i = 0; i + 1 < c->count; i++)
+		if (c->parts[i].inode.size < PART_BYTES_MIN)
+			return S3_FAIL(&x->err, S3_EntityTooSmall,
+				       "Each part but the last needs at least 5 MiB.");
+	if (size && strtoull(size, NULL, 10) != c->size)
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "The parts do not add up to x-amz-mp-object-size.");
+	return S3_OK;
+}
+
+static enum s3_code check_checksum(struct exchange *x, struct completion *c)
+{
+	const struct digest_value sum = digest_finish(&c->checksum);
+	const char *type = request_header(&x->request, "x-amz-checksum-type");
+
+	if (!c->checksum.kind)
+		return S3_OK;
+	if (!digest_format(&sum, c->checksum_text))
+		return exchange_error(x, -ENOMEM);
+	const char *claimed = request_header(&x->request, digest_types[c->checksum.kind].header);
+	bool matches = !claimed || strcmp(claimed, c->checksum_text) == 0;
+	if (c->composite)
+		append_count(c->checksum_text, c->count);
+	if ((!matches && strcmp(claimed, c->checksum_text) != 0) ||
+	    (type && (strcasecmp(type, "COMPOSITE") == 0) != c->composite))
+		return S3_FAIL(&x->err, S3_BadDigest,
+			       "The parts do not match the object's checksum or its type.");
+	return S3_OK;
+}
+
+/* NULL if the sizes are too irregular to record; the object then reads as one part. */
+static const char *layout_of(struct completion *c)
+{
+	char run[48];
+
+	for (size_t first = 0, next = 1; first < c->count; first = next++) {
+		while (next < c->count && c->parts[next].inode.size == c->parts[first].inode.size)
+			next++;
+		(void)snprintf(run, sizeof run, "%zu*%" PRIu64 ",", next - first, c->parts[first].inode.size);
+		markup_text(&c->layout, run);
+	}
+	return c->layout.failed || c->layout.len > LAYOUT_BYTES_MAX ? NULL : c->layout.text;
+}
+
+static enum s3_code join_parts(struct exchange *x, struct completion *c)
+{
+	CLEANUP(mem_free) void *memory = mem_calloc(c->count, sizeof(NsInode *));
+	struct mutation *m = x->mutation;
+	NsInode **inodes = memory;
+
+	if (!inodes)
+		return exchange_error(x, -ENOMEM);
+	enum s3_code code = check_parts(x, c);
+	if (!code)
+		code = check_checksum(x, c);
+	if (code || (code = put_open(x)) != S3_OK)
+		return code;
+	for (size_t i = 0; i < c->count; i++)
+		inodes[i] = &c->parts[i].inode;
+	int r = volume_concat(m->file, inodes, c->count);
+	if (r)
+		return r == -ECANCELED ? invalid_part(x) : exchange_error(x, r);
+	metadata_init(&m->metadata, m->upload->inode->headers);
+	m->metadata.headers.etag = c->etag;
+	metadata_set(&m->metadata, FIELD_UPLOAD, m->upload->inode->name);
+	metadata_set(&m->metadata, FIELD_PARTS, layout_of(c));
+	metadata_set_checksum(&m->metadata, c->checksum.kind, c->checksum_text, c->composite);
+	return put_publish(x);
+}
+
+/* The earlier attempt may still be waiting for the store, or may have failed there. */
+static enum s3_code await_earlier_attempt(struct exchange *x, const NsInode *object)
+{
+	int r = volume_open(x->bucket.volume, object->id, true, &x->mutation->file);
+
+	return exchange_error(x, r ? -EIO : volume_sync(x->mutation->file));
+}
+
+static void respond_completed(struct exchange *x, const NsHeaders *h)
+{
+	struct markup out = {0};
+
+	multipart_begin_result(x, "CompleteMultipartUploadResult", &out);
+	markup_url_element(&out, "Location", x->request.path);
+	markup_digests(&out, h, true);
+	markup_text(&out, "</CompleteMultipartUploadResult>");
+	(void)respond_xml(x, 200, &out);
+}
+
+/* A client that lost the response repeats the request, and gets the same answer. */
+static enum s3_code complete(struct exchange *x, struct completion *c)
+{
+	CLEANUP(ns_reply_free) NsReply *object = NULL;
+	enum s3_code code = multipart_find(x, &x->mutation->upload);
+
+	if (code && code != S3_NoSuchUpload)
+		return code;
+	int r = volume_keys_find(x->bucket.volume, x->request.key, &object);
+	if (r && r != -ENOENT)
+		return exchange_error(x, r);
+	const char *id = r ? NULL : metadata_get(object->inode->headers, FIELD_UPLOAD);
+	bool repeated = id && strcmp(id, request_query(&x->request, "uploadId")) == 0 &&
+			strcmp(object->inode->headers->etag, c->etag) == 0;
+	if (!code) {
+		code = repeated ? await_earlier_attempt(x, object->inode) : join_parts(x, c);
+		if (code || (code = exchange_error(x, multipart_remove(x))) != S3_OK)
+			return code;
+	} else if (!repeated) {
+		return code;
+	}
+	respond_completed(x, repeated ? object->inode->headers : &x->mutation->metadata.headers);
+	return S3_OK;
+}
+
+enum s3_code multipart_complete(struct exchange *x)
+{
+	struct completion c = {0};
+	enum s3_code code = read_list(x, &c);
+
+	if (!code)
+		code = complete(x, &c);
+	(void)digest_finish(&c.checksum);
+	(void)mem_free(c.layout.text);
+	(void)mem_free(c.parts);
+	return code;
+}

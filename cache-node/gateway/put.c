@@ -1,0 +1,159 @@
+/*
+ * PutObject and UploadPart: the data goes into a file without a name, which one rename publishes.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/gateway/mutation.h"
+#include "common/manifest/name.h"
+
+#define S3_KEY_MAX    1024
+#define RACE_ATTEMPTS 8
+
+static bool writes_marker(const struct exchange *x)
+{
+	return x->request.key[strlen(x->request.key) - 1] == '/';
+}
+
+enum s3_code put_prepare(struct exchange *x)
+{
+	size_t len = strlen(x->request.key);
+
+	if (len > S3_KEY_MAX)
+		return exchange_error(x, -ENAMETOOLONG);
+	if (!name_is_plain(x->request.key, len - writes_marker(x)))
+		return exchange_error(x, -EINVAL);
+	return metadata_parse(&x->mutation->metadata, &x->request, &x->err);
+}
+
+enum s3_code put_open(struct exchange *x)
+{
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG, .defaults = DEFAULT_OWNER_AND_MODE};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct mutation *m = x->mutation;
+
+	if (m->file)
+		return S3_OK;
+	if (writes_marker(x))
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "A key that ends in a slash is a directory, and cannot hold data.");
+	int r = volume_create(x->bucket.volume, NULL,
+			      (NsRequest){NS_REQUEST(CREATE), .attributes = &attributes}, &reply, &m->file);
+	if (r)
+		return exchange_error(x, r);
+	m->inode = reply->inode->id;
+	if (m->part_name[0])
+		volume_file_make_durable(m->file);
+	return S3_OK;
+}
+
+enum s3_code put_append(struct exchange *x, size_t len)
+{
+	struct mutation *m = x->mutation;
+	uint64_t offset = m->payload.length;
+
+	enum s3_code code = payload_decode(&m->payload, x->buffer, &len, &x->err);
+	if (code || !len || (code = put_open(x)) != S3_OK)
+		return code;
+	return exchange_error(x, volume_write(m->file, NULL, &offset, x->buffer, (uint32_t)len));
+}
+
+int change_if_match(struct volume *v, NsRequest q, const char *key, const char *match, NsReply **ret)
+{
+	struct object_facts facts;
+
+	if (!match)
+		return volume_change(v, NULL, q, ret);
+	for (int i = 0; i < RACE_ATTEMPTS; i++, *ret = ns_reply_free(*ret)) {
+		CLEANUP(ns_reply_free) NsReply *found = NULL;
+		int r = volume_keys_find(v, key, &found);
+		if (r)
+			return r;
+		inode_facts_of(found->inode, &facts);
+		if (!request_lists_etag(match, facts.etag))
+			return -ECANCELED;
+		q.expected = found->inode;
+		r = volume_change(v, NULL, q, ret);
+		if (r != -ECANCELED)
+			return r;
+	}
+	return -EBUSY;
+}
+
+static int publish_marker(struct exchange *x, NsRequest q, NsReply **ret)
+{
+	char path[KEY_BYTES];
+
+	(void)key_to_path(x->request.key, path);
+	q.op = NS_OP(CREATE);
+	q.inode = NS_ROOT;
+	q.path = path;
+	q.attributes->mode = S_IFDIR;
+	q.attributes->defaults = DEFAULT_OWNER_AND_MODE;
+	return change_if_match(x->bucket.volume, q, x->request.key, request_header(&x->request, "if-match"),
+			       ret);
+}
+
+static int publish_file(struct exchange *x, NsRequest q, NsReply **ret)
+{
+	struct mutation *m = x->mutation;
+	bool part = m->part_name[0];
+
+	q.inode = m->inode;
+	q.to_inode = part ? m->upload->inode->id : NS_ROOT;
+	q.to_path = part ? m->part_name : ns_text(x->request.key);
+	int r = volume_sync(m->file);
+	return r ? r
+		 : change_if_match(x->bucket.volume, q, x->request.key,
+				   part ? NULL : request_header(&x->request, "if-match"), ret);
+}
+
+enum s3_code put_publish(struct exchange *x)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct mutation *m = x->mutation;
+	NsInode attributes = {NS_INIT(inode), .headers = &m->metadata.headers};
+	const NsRequest q = {NS_REQUEST(RENAME), .attributes = &attributes, .mask = NS_ATTR(HEADERS),
+			     .prefixes = true,
+			     .exclusive = !m->part_name[0] && request_header(&x->request, "if-none-match")};
+
+	enum s3_code code = writes_marker(x) && !m->upload ? S3_OK : put_open(x);
+	if (code)
+		return code;
+	int r = m->file ? publish_file(x, q, &reply) : publish_marker(x, q, &reply);
+	if (r == -ENOENT && m->part_name[0])
+		return S3_FAIL(&x->err, S3_NoSuchUpload, "The upload was completed or aborted meanwhile.");
+	if (r)
+		return exchange_error(x, r);
+	m->mtime_s = reply->inode->mtime / NS_SECOND;
+	return S3_OK;
+}
+
+enum s3_code put_finish(struct exchange *x)
+{
+	struct mutation *m = x->mutation;
+
+	m->metadata.headers.etag = m->payload.etag;
+	metadata_set_checksum(&m->metadata, m->payload.checksum.kind, m->payload.checksum_text, false);
+	buffer_release(x);
+	enum s3_code code = put_publish(x);
+	if (code)
+		return code;
+	x->received_bytes = m->payload.length;
+	if (respond_empty(x, 200)) {
+		response_add_etag(x->response, m->payload.etag);
+		response_add_checksum(x->response, &m->metadata.headers);
+	}
+	return S3_OK;
+}
+
+void markup_digests(struct markup *out, const NsHeaders *h, bool with_type)
+{
+	markup_text(out, "<ETag>&quot;");
+	markup_text(out, h->etag);
+	markup_text(out, "&quot;</ETag>");
+	if (metadata_algorithm(h))
+		markup_element(out, digest_types[metadata_algorithm(h)].element,
+			       metadata_get(h, FIELD_CHECKSUM));
+	markup_element(out, "ChecksumType", with_type ? metadata_get(h, FIELD_CHECKSUM_TYPE) : NULL);
+}
