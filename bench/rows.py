@@ -13,6 +13,7 @@ import alluxio
 import clouds
 import colds
 import disks
+import engines
 import finds
 import folders
 import gateway
@@ -440,6 +441,21 @@ def s3_list(ctx):
 @row("s3-memory", "peak memory of the worker with 500 active connections", "", 256, 256, False, "MiB")
 def s3_memory(ctx):
     return gateway.memory(ctx)
+
+
+@row("sql-duckdb", "warm SQL over partitioned Parquet, DuckDB through the gateway", "local files", 0.7, 0.95)
+def sql_duckdb(ctx):
+    return engines.duckdb(ctx)
+
+
+@row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway", "the store 20 ms away", None, None)
+def sql_trino(ctx):
+    return engines.trino(ctx)
+
+
+@row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)
+def dataloader(ctx):
+    return engines.dataloader(ctx)
 
 
 @row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.8, 1.1)

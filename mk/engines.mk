@@ -1,4 +1,4 @@
-# Runs examples/engines with real query engines. The first run installs about 2 GB.
+# Runs examples/ with real engines. Each test installs its engine on first use, about 15 GB in all.
 TEST_ALL += test-engines
 .PHONY: test-engines
 test-engines: build

@@ -12,7 +12,12 @@ flock 9
 if ! cmp -s "$requirements" "$venv/requirements.txt"; then
 	echo "larder: installing $requirements into $venv"
 	[ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
-	"$venv/bin/pip" -q install --disable-pip-version-check -r "$requirements"
+	if uv=$(grep '^uv==' "$requirements"); then # for large sets of packages, on which pip backtracks for a long time
+		"$venv/bin/pip" -q install --disable-pip-version-check "$uv"
+		"$venv/bin/uv" -q pip install --python "$venv/bin/python" -r "$requirements"
+	else
+		"$venv/bin/pip" -q install --disable-pip-version-check -r "$requirements"
+	fi
 	cp "$requirements" "$venv/requirements.txt"
 fi
 if [ "$(readlink "$1/$name")" != "$venv" ]; then

@@ -1,4 +1,4 @@
-"""Reads by path and as a Hive metastore table. Usage: s3_spark.py s3://DATASET/PREFIX, with hadoop-aws on the class path."""
+"""Reads by path and as a Hive metastore table. Usage: s3_spark.py s3://DATASET/PREFIX [s3://DATASET/COPY], with hadoop-aws."""
 import os
 import sys
 
@@ -11,4 +11,6 @@ path = sys.argv[1].replace("s3://", "s3a://")
 if not spark.catalog.tableExists("sales"):
     spark.catalog.createTable("sales", path, "parquet")
 spark.catalog.recoverPartitions("sales")
+if sys.argv[2:]:
+    spark.table("sales").write.partitionBy("year").mode("overwrite").parquet(sys.argv[2].replace("s3://", "s3a://"))
 print(spark.read.parquet(path).count(), spark.sql("SELECT sum(amount) FROM sales").first()[0])

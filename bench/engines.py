@@ -1,0 +1,87 @@
+"""DuckDB, Trino and PyTorch on a warm cache, compared with local files and with a store that is 20 ms away."""
+import contextlib
+import json
+import os
+import pathlib
+import statistics
+import subprocess
+import tempfile
+from typing import Any
+
+import programs
+from context import Context
+from engine_programs import ROOT, SqlServer, python_environment
+from ports import free_port
+from programs import BUCKET, KEYS
+from rounds import Figure
+
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEYS[0], "AWS_SECRET_ACCESS_KEY": KEYS[1]}
+ENV = {**CREDENTIALS, "AWS_EC2_METADATA_DISABLED": "true", "OMP_NUM_THREADS": "1", "PATH": os.defpath}
+
+
+class Job:
+    """A workload of engine_jobs.py, with its data in local files, in the store and behind Larder."""
+
+    def __init__(self, ctx: Context, stack: contextlib.ExitStack, name: str, environment: str) -> None:
+        ctx.drop_hot()
+        self.rounds = ctx.rounds
+        self.folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=ctx.work)))
+        self.local = self.folder / BUCKET
+        (self.local / "data").mkdir(parents=True)
+        self.process = stack.enter_context(subprocess.Popen(
+            [python_environment(ctx.build, environment) / "bin/python", ROOT / "bench/engine_jobs.py", name, self.local / "data"],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env={**ENV, "HOME": str(self.folder)}))
+        self._reply()
+        self.store = programs.Origin(ctx, {}, first_byte_ms=20, root=self.folder)
+        stack.callback(self.store.stop)
+        (self.folder / "keys").write_text("".join(f"{key}={value}\n" for key, value in CREDENTIALS.items()))
+        address = f"127.0.0.1:{free_port()}"
+        self.gateway = f"http://{address}"
+        self.mount = stack.enter_context(programs.Larder(ctx, self.store, "--s3", address, "--s3-keys", self.folder / "keys")).mount
+
+    def _reply(self) -> Any:
+        assert self.process.stdout
+        line = self.process.stdout.readline()
+        if not line:
+            raise RuntimeError(f"the engine exited with status {self.process.wait()}")
+        return json.loads(line)
+
+    def _run(self, location: object) -> Any:
+        print(location, file=self.process.stdin, flush=True)
+        return self._reply()
+
+    def seconds(self, *locations: object, warm_up: int = 2) -> list[list[float]]:
+        """The time of each round, for each location. The locations take turns, and must give the same result."""
+        runs = [[self._run(location) for location in locations] for _ in range(warm_up + self.rounds)]
+        if any(run["result"] != runs[0][0]["result"] for turn in runs for run in turn):
+            raise RuntimeError(f"the results differ between {locations}")
+        return [[run["seconds"] for run in side] for side in zip(*runs[warm_up:], strict=True)]
+
+
+def speedup(ours: list[float], other: list[float], *notes: str) -> Figure:
+    return Figure([b / a for a, b in zip(ours, other, strict=True)], notes,
+                  *(f"{statistics.median(side):.3g} s" for side in (ours, other)))
+
+
+def duckdb(ctx: Context) -> Figure:
+    with contextlib.ExitStack() as stack:
+        job = Job(ctx, stack, "duckdb", "engines")
+        gateway, local, mount, store = job.seconds(f"{job.gateway}/{BUCKET}", job.local, job.mount, f"{job.store.url}/{BUCKET}")
+    return speedup(gateway, local, f"{speedup(gateway, store).value:.3g} times as fast as the store 20 ms away",
+                   f"through the mount: {speedup(mount, local).value:.3g} of local files")
+
+
+def trino(ctx: Context) -> Figure:
+    server = SqlServer("trino")
+    with contextlib.ExitStack() as stack:
+        job = Job(ctx, stack, "trino", "engines")
+        address = stack.enter_context(server.running(job.folder / "trino", ENV, larder=job.gateway, store=job.store.url))
+        gateway, store = job.seconds(f"{address}/larder/{BUCKET}", f"{address}/store/{BUCKET}", warm_up=8)  # for the JIT compiler
+    return speedup(gateway, store)
+
+
+def dataloader(ctx: Context) -> Figure:
+    with contextlib.ExitStack() as stack:
+        job = Job(ctx, stack, "dataloader", "training")
+        mount, local = job.seconds(job.mount, job.local)
+    return speedup(mount, local)

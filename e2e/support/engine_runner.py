@@ -1,0 +1,106 @@
+"""Runs an example of examples/engines with what its engine needs."""
+import json
+import os
+import shlex
+import subprocess
+
+import pytest
+
+import programs
+from engine_programs import EXAMPLES, SqlServer, maven, python_environment
+from harness import Instance, Origin, build_dir, free_port, leftovers
+from network import Network
+
+S3A = ("org.apache.hadoop:hadoop-aws:3.3.4", "com.amazonaws:aws-java-sdk-bundle:1.12.262")
+ENVIRONMENTS = {"airflow": "airflow", **dict.fromkeys(("pytorch", "tensorflow", "ray", "checkpoints"), "training")}
+READS_CSV = ("airflow", "mapreduce", "tensorflow")
+
+
+class Engine:
+    """Installs the engine, then enters a network namespace: engines listen on all addresses and look for cloud services."""
+
+    def __init__(self, example, folder, stack):
+        self.example, self.folder, self.stack, self.server = example, folder, stack, None
+        self.name = example.split(".")[0].split("_", 1)[-1]
+        self.tools = python_environment(build_dir(), "engines")
+        python = python_environment(build_dir(), ENVIRONMENTS.get(self.name, "engines"))
+        self.address = f"127.0.0.1:{free_port()}"
+        self.env = {"PATH": f"{folder}/bin:{python}/bin:{os.environ['PATH']}", "HOME": str(folder), "TMPDIR": str(folder),
+                    "AWS_ENDPOINT_URL": f"http://{self.address}", "AWS_REGION": "us-east-1", "AWS_EC2_METADATA_DISABLED": "true",
+                    "JAVA_TOOL_OPTIONS": f"-XX:TieredStopAtLevel=1 -Djava.io.tmpdir={folder} -Duser.home={folder}",
+                    "HF_HUB_OFFLINE": "1", "RAY_USAGE_STATS_ENABLED": "0", "OMP_NUM_THREADS": "1"}
+        try:
+            self._install()
+        except programs.Missing as missing:
+            pytest.skip(str(missing))
+        stack.callback(Network().end)
+        self.bucket = folder / "s3/bucket"
+        self.bucket.mkdir(parents=True)
+        self.origin = Origin(self.bucket.parent)
+        stack.callback(self.origin.stop)
+        self.larder = Instance(folder)
+        stack.callback(self._stop)
+
+    def _stop(self):
+        self.larder.end()
+        assert leftovers(self.larder) == []
+
+    def _launcher(self, name, jars, main, before=""):
+        """The packages have the engines' jars, but not their start scripts."""
+        path = self.folder / "bin" / name
+        path.parent.mkdir()
+        path.write_text(f'#!/bin/sh\n{before}\nexec java -cp {shlex.quote(":".join(map(str, jars)))} {main} "$@"\n')
+        path.chmod(0o755)
+
+    def _install(self):
+        packages = next(self.tools.glob("lib/*/site-packages"))
+        if self.name in ("trino", "presto"):
+            self.server = SqlServer(self.name)
+        elif self.name == "spark":
+            jars = ":".join(str(maven(artifact)) for artifact in S3A)
+            self.env.update(SPARK_LOCAL_IP="127.0.0.1",
+                            PYSPARK_SUBMIT_ARGS=f"--driver-class-path '{jars}' --conf spark.ui.enabled=false pyspark-shell")
+        elif self.name == "mapreduce":
+            jars = [*map(maven, (*S3A, "org.apache.hadoop:hadoop-streaming:3.3.4")), packages / "pyspark/jars/*"]
+            self._launcher("mapred", jars, "org.apache.hadoop.streaming.HadoopStreaming", "shift")
+        elif self.name == "flink":
+            (self.folder / "plugins/s3").mkdir(parents=True)
+            (self.folder / "plugins/s3/s3.jar").symlink_to(maven("org.apache.flink:flink-s3-fs-hadoop:2.3.0"))
+            self.env["FLINK_PLUGINS_DIR"] = str(self.folder / "plugins")
+            jars = [packages / "pyflink/lib/*", *packages.glob("pyflink/opt/*.jar"),
+                    *packages.glob("pyspark/jars/hadoop-client-*"), *packages.glob("pyspark/jars/commons-logging-*"),
+                    *(maven(f"org.apache.flink:flink-sql-{name}:2.3.0") for name in ("gateway", "parquet"))]
+            self._launcher("sql-client.sh", jars, "org.apache.flink.table.client.SqlClient")
+        elif self.name == "airflow":
+            connection = {"conn_type": "aws", "extra": {"endpoint_url": self.env.pop("AWS_ENDPOINT_URL")}}
+            self.env.update(AIRFLOW_CONN_LARDER=json.dumps(connection), AIRFLOW__CORE__LOAD_EXAMPLES="false",
+                            AIRFLOW__CORE__DAGS_FOLDER=str(EXAMPLES))
+            self.command("airflow", "db", "migrate")
+
+    def command(self, *words):
+        done = subprocess.run(words, env=self.env, cwd=self.folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
+                              timeout=900, check=False)
+        assert done.returncode == 0, done.stdout[-5000:]
+        return done.stdout
+
+    def make_table(self):
+        """Writes sales/ into the bucket, and returns what an example must print."""
+        return self.command(self.tools / "bin/python", EXAMPLES / "make_table.py", self.bucket / "sales",
+                            "csv" if self.name in READS_CSV else "parquet").split()
+
+    def start(self, dataset):
+        self.larder.start(dataset, ["--s3", self.address], "1Gi", timeout=120)
+        self.env.update(line.split("=") for line in (self.larder.state / "s3-keys").read_text().split())
+        if self.server:
+            self.env["SQL_SERVER"] = self.stack.enter_context(
+                self.server.running(self.folder / self.name, self.env, larder=self.env["AWS_ENDPOINT_URL"]))
+        if self.name == "presto":  # its file metastore can only create local tables, so create an empty one and move it
+            (self.folder / "empty").mkdir()
+            self.run((self.folder / "empty").as_uri())
+            table = self.folder / "presto/larder/example/sales/.prestoSchema"
+            table.write_text(json.dumps({**json.loads(table.read_text()), "externalLocation": "s3://data/sales"}))
+            table.with_name("..prestoSchema.crc").unlink(missing_ok=True)
+
+    def run(self, *arguments):
+        """Returns the last two words that the example prints: the row count and the total."""
+        return self.command("sh" if self.example.endswith(".sh") else "python", EXAMPLES / self.example, *arguments).split()[-2:]
