@@ -25,7 +25,7 @@ DEFAULT_ROWS = [
     "hot-seq", "hot-rand4k", "hot-mmapseq", "hot-files100k", "hot-peers", "rclone-seq",
     "ls-first", "find",
     "*tls*", "cold-listing", "model-cold", "single-flight",
-    "peer-once", "peer-shaped", "peer-small", "s3-large", "s3-4k",
+    "peer-once", "peer-shaped", "peer-small", "s3-large", "s3-4k", "write-back", "write-small",
     "restart", "master-commits",
     "memory-idle", "memory-serving",
     "pod-seq", "pod-start",

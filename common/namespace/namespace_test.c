@@ -193,7 +193,7 @@ static void change_names(void)
 		       .to_inode = NS_ROOT, .lease = ++w.counter, .urgent = !w.write_back};
 
 	q.to_path = some_path(to);
-	q.prefixes = below(2);
+	q.prefixes = below(2) == 0;
 	q.directory = below(3) == 0;
 	q.op = below(3) ? NS_OP(RENAME) : NS_OP(REMOVE);
 	const NsLease *orphan = send(q)->lease;

@@ -14,11 +14,13 @@ import time
 import pytest
 
 from harness import wait_for
+from power import LIBC, checked
 from writable import MIB, Cluster, blobs, differences, flush
 
 SEED = int(os.environ.get("SEED", "20261229"))
 FAULTS = int(os.environ.get("LARDER_WRITE_FAULTS", "0"))
 OUTAGE_SECONDS = 1
+CLONE_FILES = 0x400
 
 
 def some_path(rng, names="xyz"):
@@ -134,6 +136,8 @@ def test_every_acknowledged_byte_survives(folder, mode):
         m = Model(Cluster(folder, stack, masters=3, disks=True, mode=mode, replicas=2), folder / "oracle")
         kinds = [m.kill_worker, m.store_outage, m.partition, m.kill_leader, m.power_cut, m.lose_disk]
         faults = kinds + rng.choices(kinds, (12, 2, 1, 1, 2, 2), k=max(FAULTS - len(kinds), 0))
+        # A command that inherits an open file syncs it on exec, and so could not end a partition.
+        checked(pool.submit(LIBC.unshare, CLONE_FILES).result())
         running = pool.submit(m.operate, random.Random(SEED + 1))
         try:
             for fault in faults:

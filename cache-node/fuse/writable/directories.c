@@ -122,6 +122,6 @@ int rw_readdir(struct rw_request *r)
 		memcpy(r->large_reply + r->reply_len, l->entries[i], len);
 		r->reply_len += len;
 	}
-	l = atomic_exchange(&r->open->listing, l);
+	(void)rw_listing_free(atomic_exchange(&r->open->listing, TAKE(l)));
 	return 0;
 }
