@@ -18,7 +18,12 @@ static int path_of(const char *key, size_t len, bool beside, char ret[KEY_BYTES]
 	if (!strstr(key, PIECE))
 		return name_of_key(key, len, beside, ret, &len) ? -ENOENT : 0;
 	*(char *)mempcpy(ret, key, len) = 0;
-	return strstr(key, "../") ? -ENOENT : 0;
+	for (size_t at = 0, n; at <= len; at += n + 1) {
+		n = strcspn(ret + at, "/");
+		if (n > VFS_NAME_MAX || (n <= 2 && strspn(ret + at, ".") == n))
+			return -ENOENT;
+	}
+	return 0;
 }
 
 static int find_path(struct open_version *v, const char *path, struct vfs_entry *ret, struct err *err)

@@ -248,6 +248,25 @@ static int open_object(struct exchange *x, unsigned flags)
 	return object_open(&x->bucket, x->request.key, flags, &x->download->object, &x->err);
 }
 
+/* Answers by sendfile() if all of a large written file is wanted, and cached. */
+static bool send_volume_file(struct exchange *x)
+{
+	const struct download *d = x->download;
+	uint64_t version, size = d->object.facts.size;
+
+	if (size <= VOLUME_IO_MAX || d->to - d->from != size)
+		return false;
+	CLEANUP(fd_close) int fd = volume_cache_file(d->object.file, &version, &size);
+	struct MHD_Response *response = fd < 0 || version != d->object.reply->inode->version
+						? NULL
+						: MHD_create_response_from_fd64(size, fd);
+	if (!response)
+		return false;
+	(void)fd_take(&fd);
+	(void)respond_object(x, response);
+	return true;
+}
+
 static enum s3_code open_blocking(struct exchange *x)
 {
 	struct download *d = x->download;
@@ -255,7 +274,7 @@ static enum s3_code open_blocking(struct exchange *x)
 	for (int attempt = 1;; attempt++) {
 		int r = open_object(x, 0);
 		enum s3_code code = r ? exchange_error(x, r) : plan_response(x);
-		if (code || !d->has_body || !d->object.file)
+		if (code || !d->has_body || !d->object.file || send_volume_file(x))
 			return code;
 		if (buffer_acquire(x, CHUNK_BYTES, MIN(d->to - d->from, VOLUME_IO_MAX)))
 			return S3_SlowDown;

@@ -110,8 +110,10 @@ static enum s3_code begin_chunk(struct payload *p, struct err *err)
 
 	if (!digits || digits > 16 || (p->line[digits] && p->line[digits] != ';'))
 		return malformed(err);
-	(void)snprintf(p->chunk_signature, sizeof p->chunk_signature, "%s",
-		       signature ? signature + strlen(CHUNK_SIGNATURE) : "");
+	signature = signature ? signature + strlen(CHUNK_SIGNATURE) : "";
+	if (snprintf(p->chunk_signature, sizeof p->chunk_signature, "%s", signature) >=
+	    (int)sizeof p->chunk_signature)
+		return malformed(err);
 	p->chunk_left = strtoull(p->line, NULL, 16);
 	p->state = p->chunk_left ? PAYLOAD_CHUNK_DATA : PAYLOAD_TRAILERS;
 	return p->chunk_left ? S3_OK : verify_chunk(p, false, p->chunk_signature, err);

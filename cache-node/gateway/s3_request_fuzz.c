@@ -1,15 +1,19 @@
 /*
- * Any text as a target and header lines, and as a key file: a range stays within the object, and no signature is guessed.
+ * Any text as a request, and as a key file: a range stays within the object, and no signature is guessed.
  *
  * Decoders: cache-node/gateway/request.c
  *           cache-node/gateway/signature.c
  *           cache-node/gateway/session.c
+ *           cache-node/gateway/payload.c
+ *           cache-node/gateway/metadata.c
  *           cache-node/gateway/directory_config.c
  *           common/access_keys.c
  */
 #include <string.h>
 
 #include "cache-node/gateway/directory_config.h"
+#include "cache-node/gateway/metadata.h"
+#include "cache-node/gateway/payload.h"
 #include "cache-node/gateway/session.h"
 #include "cache-node/gateway/signature.h"
 #include "common/access_keys.h"
@@ -28,6 +32,21 @@ static void read_login_texts(const char *text)
 	if (session_open(text, &(struct hash256){0}, &session) == 0)
 		CHECK(session.key.datasets); /* without a list, a key may read everything */
 	(void)mem_free(session.claims);
+}
+
+static void read_body(const struct request *r, char *body)
+{
+	struct signature_chain chain = {0};
+	struct payload p = {0};
+	struct metadata m;
+	size_t len = strlen(body);
+
+	if (metadata_parse(&m, r, NULL) == S3_OK)
+		CHECK(larder__ns__headers__get_packed_size(&m.headers) < 8192);
+	if (!payload_init(&p, r, &chain, true, NULL) && !payload_decode(&p, (uint8_t *)body, &len, NULL) &&
+	    !payload_finish(&p, NULL))
+		CHECK(!p.chain && p.length == len);
+	payload_done(&p);
 }
 
 static void read_keys(const char *text)
@@ -57,13 +76,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	read_keys(text);
 	read_login_texts(text);
 	const char *target = strsep(&rest, "\n");
-	while (rest && r.header_count < REQUEST_FIELDS_MAX) {
+	while (rest && *rest != '\n' && r.header_count < REQUEST_FIELDS_MAX) {
 		char *value = strsep(&rest, "\n");
 		const char *name = strsep(&value, ":");
 		r.headers[r.header_count++] = (struct request_field){name, value ? value : ""};
 	}
 	if (request_parse(&r, target, NULL, scratch, NULL))
 		return 0;
+	if (rest && *rest)
+		read_body(&r, rest + 1);
 	(void)request_conditions(&r, "abc", 1000);
 	CHECK(request_range(&r, "abc", 1000, 100, &from, &to) == 416 || (from < to && to <= 100));
 	if (signature_parse(&r, 1767225600, &signature, NULL) == S3_OK)

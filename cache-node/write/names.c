@@ -174,7 +174,8 @@ static int await_store(struct volume *v, const NsReply *reply)
 		r = volume_await_upload(v, q);
 	}
 	q.inode = q.lease = 0;
-	q.path = reply->path;
+	q.path = *reply->path ? reply->path
+			      : reply->to_path; /* a PUT that was overwritten waits for its successor */
 	return r || !*q.path ? r : volume_await_upload(v, q);
 }
 

@@ -410,6 +410,22 @@ static void a_success_marker_is_uploaded_last(void **state)
 	assert_string_equal(claimed->changes[0]->path, "o/p/part");
 }
 
+static void a_multipart_upload_is_dropped_a_week_after_its_last_part(void **state)
+{
+	const int64_t day = 86400 * NS_SECOND;
+
+	ok(SEND(CREATE, .inode = NS_UPLOADS, .path = ns_text("u"), .attributes = INODE(.mode = S_IFDIR)));
+	w.now += 6 * day;
+	ok(SEND(CREATE, .inode = NS_UPLOADS, .path = ns_text("u/00001"), .lease = 1,
+		.attributes = INODE(.mode = S_IFREG)));
+	ok(commit(1, &(struct item){.size = 1}, 0, 0, 1));
+	w.now += 6 * day;
+	assert_int_not_equal(ok(send((NsRequest){NS_REQUEST(SWEEP)}))->totals->staged_bytes, 0);
+	w.now += 2 * day;
+	assert_int_equal(ok(send((NsRequest){NS_REQUEST(SWEEP)}))->totals->staged_bytes, 0);
+	assert_int_equal(ok(SEND(LIST, .inode = NS_UPLOADS))->n_entries, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -418,6 +434,8 @@ int main(void)
 						set_up, tear_down),
 		cmocka_unit_test_setup_teardown(an_old_listing_brings_no_deleted_file_back, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(a_multipart_upload_is_dropped_a_week_after_its_last_part,
+						set_up, tear_down),
 		cmocka_unit_test_setup_teardown(a_success_marker_is_uploaded_last, set_up, tear_down),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -294,6 +294,17 @@ static void record_moves(struct txn *t, struct move *first)
 	}
 }
 
+/* Whoever waits for the upload of an overwritten object now waits for its successor. Accepts NULL. */
+static void inherit_age(struct txn *t, const NsChange *superseded)
+{
+	NsChange *c = superseded ? change_find(t, superseded->path) : NULL;
+
+	if (!c)
+		return;
+	c->since_ns = MIN(c->since_ns, superseded->since_ns);
+	change_save(t, c);
+}
+
 void ns_op_rename(struct txn *t)
 {
 	const NsRequest *q = t->q;
@@ -308,6 +319,8 @@ void ns_op_rename(struct txn *t)
 		return;
 	for (uint64_t id = to.dir->id; id && S_ISDIR(n->mode); id = inode_get(t, id)->parent)
 		txn_require(t, id != n->id, -EINVAL);
+	const char *replaced = to.found && q->prefixes ? inode_path(t, to.found) : NULL;
+	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;
 	if (to.found)
 		unlink_inode(t, to.found, S_ISDIR(n->mode));
 	uint64_t from_dir = n->parent;
@@ -320,6 +333,7 @@ void ns_op_rename(struct txn *t)
 	t->reply.to_path = inode_path(t, n);
 	if (t->reply.path || t->reply.to_path)
 		record_moves(t, &(struct move){.inode = n, .from = t->reply.path, .to = t->reply.to_path});
+	inherit_age(t, superseded);
 	if (from_dir)
 		after_removal(t, from_dir);
 }

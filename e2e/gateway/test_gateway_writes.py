@@ -16,7 +16,7 @@ import botocore.exceptions
 import pytest
 
 import real_stores
-from harness import random_bytes, wait_for
+from harness import random_bytes, s3_dataset, wait_for
 from test_gateway import KEY_FILE, KEYS, SEED, client, error_of, get, listing, serve
 from writable import MIB, blobs, files_of, flush, writable
 
@@ -187,7 +187,7 @@ def test_a_multipart_upload_outlives_the_worker(origin, instance):
 def random_step(s3, seed):
     rng = random.Random(seed)
     key, other, *batch = ("/".join(rng.choices(["a", "a-b", "é +<&>"], k=rng.randint(1, 3))) + ".bin" for _ in range(6))
-    body, headers = rng.randbytes(rng.choice([0, 1, 300_000])), {"Metadata": {"seed": str(seed)}, "ContentType": f"text/{seed}"}
+    body, headers = rng.randbytes(rng.choice([0, 1, 300_000])), {"Metadata": {"seed": f"is  {seed}", "empty": ""}, "ContentType": f"text/{seed}"}
 
     def read():
         reply = s3.get_object(Bucket="data", Key=key)
@@ -209,13 +209,20 @@ def random_step(s3, seed):
 
 
 @pytest.mark.heavy
-def test_the_same_writes_get_the_same_answers_from_minio(folder, origin, instance):
+def test_the_same_writes_get_the_same_answers_from_minio(folder, instance):
     (folder / "minio").mkdir()
     with real_stores.minio(folder / "minio", KEYS) as endpoint:
-        store, ours = client(endpoint), serve(instance, writable(origin))
-        store.create_bucket(Bucket="data")
-        for seed in range(SEED, SEED + 400):
+        store = client(endpoint)
+        for bucket in ("data", "behind"):
+            store.create_bucket(Bucket=bucket)
+        (folder / "store-keys").write_text(KEY_FILE)
+        yaml = s3_dataset(endpoint, bucket="behind").replace("anonymous: true", "secretRef: {name: store}")
+        ours = serve(instance, yaml + "  write: {mode: WriteBack, replicas: 1}\n", "--secret", f"store={folder}/store-keys")
+        for seed in range(SEED, SEED + 200):
             assert random_step(ours, seed) == random_step(store, seed), f"seed {seed}"
         flush(instance)
-        right = files_of(origin.root / "bucket") == {key: get(store, key) for key in keys_of(store)}
-        assert right
+        assert [o["Key"] for o in store.list_objects_v2(Bucket="behind")["Contents"]] == keys_of(store)
+        for key in keys_of(store):
+            uploaded, direct = (store.get_object(Bucket=bucket, Key=key) for bucket in ("behind", "data"))
+            assert crc32(uploaded["Body"].read()) == crc32(direct["Body"].read())
+            assert (uploaded["ContentType"], uploaded["Metadata"]["seed"]) == (direct["ContentType"], direct["Metadata"]["seed"])

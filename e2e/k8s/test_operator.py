@@ -4,6 +4,7 @@ No kubelet and no controller runs: claims are not bound, and what Kubernetes pro
 LARDER_KUBERNETES_FULL=1 (make soak) has the many Datasets at their full number, and the Lease at its full duration.
 """
 
+import base64
 import collections
 import concurrent.futures
 import contextlib
@@ -717,3 +718,18 @@ def test_the_end_waits_for_a_node_that_is_still_deleting_and_names_one_that_is_d
                                f"--swept={space}/sweeper"], capture_output=True, text=True, timeout=LONG, check=False)
     assert done.returncode == 1 and next(lists) >= 2, done.stderr
     assert "remain on these nodes, which may be down: down; docs/guides/kubernetes-install.md" in done.stderr
+
+
+def test_s3_keys_follow_grants_while_one_namespace_fails(plane, start):
+    kube, broken, healthy = plane.kube, plane.namespace(), plane.namespace()
+    kube.kubectl("create", "-f", "-", text=kube.command("helm", "template", "larder", "charts/larder", "-n", "larder", "-s", "templates/s3.yaml",
+                                                        f"--set=s3.enabled=true,s3.namespaces={{{broken},{healthy}}}"))
+
+    def key_file():
+        return base64.b64decode(kube.ask("GET", "/api/v1/namespaces/larder/secrets/larder-s3-keys").get("data", {}).get("keys", "")).decode()
+    operator = start(words=["--s3-endpoint=http://larder-s3.larder.svc", f"--s3-namespaces={broken},{healthy}"])
+    before = slowly("the keys", key_file, lambda text: text.count("LARDER_NAMESPACE") == 2)
+    operator.proxy.treat = lambda call, request: call.refuse(500) if f"/{broken}/secrets/" in request.path else harmless(call, request)
+    grant = plane.make("default", "DatasetGrant", "s3", dataset="out", access="ReadWrite", to=[{"namespace": broken}, {"namespace": healthy}])
+    assert slowly("the grant", key_file, lambda text: text != before) == before.replace("DATASETS=", "DATASETS=default/out:rw,")
+    kube.ask("DELETE", grant)

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <sys/random.h>
 
+#include "common/access_keys.h"
 #include "common/base/bytes.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -94,15 +95,36 @@ static int add_grant(void *ctx, const cJSON *grant)
 	json_for_each (to, json_at(grant, "spec.to"))
 		if (json_is(to, "namespace", t->namespace_) && !json_first(json_at(to, "serviceAccounts"))) {
 			CLEANUP(free_str) char *before = t->datasets;
-			t->datasets = mem_printf("%s%s/%s,", before, json_text(grant, "metadata.namespace"),
-						 dataset);
+			t->datasets =
+				mem_printf("%s%s/%s%s,", before, json_text(grant, "metadata.namespace"),
+					   dataset, json_is(grant, "spec.access", "ReadWrite") ? ":rw" : "");
 			break;
 		}
 	return t->datasets ? 0 : -ENOMEM;
 }
 
-/* A lasting error in one namespace leaves only that one without a key. */
-static int add_tenant(struct controller *c, const char *namespace_, char **file, struct err *err)
+/* Takes the tenant's key from the nodes' Secret. False if it has none there. */
+static bool keep_key(struct tenant *t, const cJSON *nodes_secret)
+{
+	CLEANUP(free_str) char *text = value_of(nodes_secret, "keys");
+	size_t len = text ? strlen(text) : 0, count = 0;
+	struct access_key *keys = NULL;
+	bool found = false;
+
+	if (!text || access_keys_parse(text, &keys, &count, NULL) != 0)
+		return false;
+	for (size_t i = 0; !found && i < count; i++)
+		found = keys[i].namespace_ && strcmp(keys[i].namespace_, t->namespace_) == 0 &&
+			snprintf(t->id, sizeof t->id, "%s", keys[i].id) > 0 &&
+			snprintf(t->secret, sizeof t->secret, "%s", keys[i].secret) > 0;
+	explicit_bzero(text, len);
+	(void)mem_free(keys);
+	return found;
+}
+
+/* An error affects only its namespace: a lasting one leaves it without a key, and any other with the key that it had. */
+static int add_tenant(struct controller *c, const char *namespace_, const cJSON *nodes_secret, char **file,
+		      struct err *err)
 {
 	struct tenant t = {.namespace_ = namespace_};
 
@@ -112,8 +134,12 @@ static int add_tenant(struct controller *c, const char *namespace_, char **file,
 			  LOG_STR("why", err_words(err, r)), NULL);
 		return 0;
 	}
-	if (r)
-		return r;
+	if (r) {
+		log_write(LOG_WARN, "cannot update the S3 key of a namespace; will retry",
+			  LOG_STR("namespace", namespace_), LOG_STR("why", err_words(err, r)), NULL);
+		if (!keep_key(&t, nodes_secret))
+			return 0;
+	}
 	t.datasets = mem_strdup("");
 	r = t.datasets ? store_each(c->store, KIND_GRANT, NULL, add_grant, &t) : -ENOMEM;
 	CLEANUP(text_wipe) char *before = *file;
@@ -131,13 +157,13 @@ int s3_keys_reconcile(struct controller *c, struct err *err)
 	CLEANUP(free_str) char *list = mem_strdup(c->config->s3_namespaces ? c->config->s3_namespaces : "");
 	CLEANUP(text_wipe) char *file = mem_strdup("# Written by larder-operator.\n");
 	CLEANUP(kube_json_free) cJSON *secret = NULL;
-	int r = list && file ? 0 : -ENOMEM;
+	int r = list && file ? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err) : -ENOMEM;
 
+	if (r == -ENOENT)
+		r = 0;
 	for (char *rest = list; !r && rest && *rest;)
-		r = add_tenant(c, strsep(&rest, ","), &file, err);
-	if (!r)
-		r = api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err);
-	if (r && r != -ENOENT)
+		r = add_tenant(c, strsep(&rest, ","), secret, &file, err);
+	if (r)
 		return r;
 	CLEANUP(kube_json_free) cJSON *values = json_make("{'keys': $s}", file);
 	return has_values(secret, values) ? 0
