@@ -35,4 +35,4 @@ $(B)/gen/%.pb-c.o: $(B)/gen/%.pb-c.c $(B)/flags | $(PB_HEADERS)
 	@rm -f $@
 	$(Q)ar rcs $@ $(filter %.o,$^)
 
--include $(shell [ -d $(B) ] && find $(B) -name '*.d' 2>/dev/null)
+-include $(shell [ -d $(B) ] && find $(B) -name '*.d' -type f 2>/dev/null)

@@ -1,8 +1,11 @@
 """Writes that are not uploaded yet: status, larder flush, and what larder down and up do with them."""
 
+import shutil
+import subprocess
+
 import pytest
 
-from harness import wait_for
+from harness import build_dir, wait_for
 from test_url import environment
 
 
@@ -52,6 +55,22 @@ def test_discarded_writes_free_their_space(up, origin, instance):
     up("--discard-pending")
     assert [path.name for path in instance.mount.iterdir()] == ["old"]
     wait_for("the staged data to go", lambda: not staged())
+
+
+def test_pending_writes_are_uploaded_after_the_masters_are_restored(up, origin, instance, folder):
+    up("--write", "WriteBack")
+    origin.fault(match="PUT ", status=503)
+    (instance.mount / "a").write_bytes(b"12345")
+    instance.cli("master", "backup", folder / "backup", check=0)
+    instance.down("--force")
+    state = instance.state / "master"
+    shutil.rmtree(state)
+    subprocess.run([build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", state], check=True)
+    subprocess.run(["chown", "-R", "--reference", instance.state, state], check=True)
+    origin.heal()
+    up("--write", "WriteBack")
+    instance.cli("flush", "out", check=0)
+    assert (instance.mount / "a").read_bytes() == (origin.root / "bucket/out/a").read_bytes() == b"12345"
 
 
 def test_more_replicas_than_nodes_are_refused(instance):
