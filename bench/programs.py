@@ -329,6 +329,10 @@ class Larder:
         self.ctx.watch.add("larder-mounter", self.of("larder-mounter"))
         if len(self.of("larder-node")) < 2:
             raise RuntimeError(f"larder up left no supervisor and worker running: {self.pids}")
+        # The daemon has its own session, and so its own scheduling group. Give it the priority that clients and peers have.
+        nice = machine.read("/proc/self/autogroup").split()[-1:]
+        if nice and nice != ["0"]:
+            pathlib.Path(f"/proc/{self.of('larder-node')[0]}/autogroup").write_text(nice[0])
         return self
 
     def of(self, name):
