@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
@@ -37,6 +38,7 @@
 #define GRACE_NS \
 	(300 * NS_PER_MS) /* an idle client closes its connection late; calls that matter are short */
 
+#define TRIM_S   30                /* between returning freed memory to the kernel */
 #define LEAVE_NS (400 * NS_PER_MS) /* for masters that may be gone */
 
 struct worker {
@@ -394,7 +396,6 @@ int worker_main(const struct worker_start *start)
 	struct worker *w = &(struct worker){.start = start, .state_fd = -1};
 	struct err err = {0};
 	sigset_t signals;
-	int signal_number;
 
 	rpc_init();
 	trace_setup("larder-node", start->config->cache.peers);
@@ -417,8 +418,8 @@ int worker_main(const struct worker_start *start)
 	(void)sigemptyset(&signals);
 	(void)sigaddset(&signals, SIGTERM);
 	(void)sigaddset(&signals, SIGINT);
-	while (sigwait(&signals, &signal_number) != 0)
-		;
+	while (sigtimedwait(&signals, NULL, &(struct timespec){.tv_sec = TRIM_S}) < 0)
+		(void)malloc_trim(0);
 	stop(w);
 	return 0;
 }

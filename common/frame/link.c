@@ -7,12 +7,15 @@
 #include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
-#define READS_MAX 64 /* of one link in one turn; others want their turn too */
+#define IDLE_NS   (10 * NS_PER_S) /* of only pings, before the buffers give their pages back */
+#define READS_MAX 64              /* of one link in one turn; others want their turn too */
 
 enum link_state { LINK_CONNECTS, LINK_SHAKES, LINK_GREETS, LINK_OPEN, LINK_ENDED };
 
@@ -49,6 +52,7 @@ struct link {
 
 	int64_t began_ns, heard_ns, wrote_ns;
 	int64_t frame_ns; /* when the frame at the front of .in began */
+	int64_t used_ns;  /* of the last frame other than a ping; 0: the pages were released since */
 	int64_t queue_ns; /* when the queue last moved, or began */
 
 	bool ending; /* closed() comes at the end of this turn, or the next */
@@ -257,8 +261,26 @@ void link_hurry(struct link *l)
 		loop_timer_set(l->c.loop, &l->soon, LOOP_NEVER);
 }
 
+static void release_pages(uint8_t *buffer, size_t len)
+{
+	size_t page = (size_t)sysconf(_SC_PAGESIZE), skip = page - (uintptr_t)buffer % page;
+
+	if (len > skip + page)
+		(void)madvise(buffer + skip, (len - skip) / page * page, MADV_DONTNEED);
+}
+
+static void release_if_idle(struct link *l)
+{
+	if (!l->used_ns || now_ns(l) - l->used_ns < IDLE_NS || l->in_len || link_queued(l))
+		return;
+	l->used_ns = 0;
+	release_pages(l->in, l->in_room);
+	release_pages(l->out, l->c.limits->queue_bytes_max);
+}
+
 static void ping(struct link *l)
 {
+	release_if_idle(l);
 	uint8_t *out = link_reserve(l, FRAME_HEADER_BYTES);
 
 	if (!out)
@@ -292,8 +314,10 @@ static int take_frames(struct link *l, struct err *err)
 
 	while ((r = frame_decode(l->in + at, l->in_len - at, body_max(l), &f)) == 0) {
 		at += FRAME_HEADER_BYTES + f.len;
-		if (f.type != LINK_PING)
+		if (f.type != LINK_PING) {
+			l->used_ns = now_ns(l);
 			r = l->c.ops->frame(l, &f, err);
+		}
 		if (r || l->ending)
 			return r;
 	}

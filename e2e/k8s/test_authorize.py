@@ -243,7 +243,7 @@ def test_tokens_that_prove_nothing_are_refused(world):
             (kube.signed_anew(token, key=world.folder / "stranger.key"), "does not accept the token"),
             (world.token(audience="sts.example"), "is invalid for the target audiences"),
             (kube.token("vision", "reader"), "is invalid for the target audiences"),
-            (kube.token("vision", "reader", audiences=["larder"]), "vision/reader is bound to no pod"),
+            (kube.token("vision", "reader", audiences=["larder"]), "vision/reader is not bound to a pod"),
             (token[:-10], "does not accept the token"),
             ("canary", "does not accept the token"),
             ('canary"}', "has no valid service account token"), ("", "has no valid service account token"), ("a" * 16385, "has no valid service account token")]:
