@@ -266,7 +266,9 @@ static void move_blob(struct txn *t, NsBlob *b, const NsBlob *added)
 
 	for (size_t i = 0; i < added->n_holders + b->n_holders && count < NS_HOLDERS_MAX; i++) {
 		char *name = i < added->n_holders ? added->holders[i] : b->holders[i - added->n_holders];
-		if (!contains(holders, count, name) && !contains(t->q->gone, t->q->n_gone, name))
+		/* A node that was taken for gone may have come back and confirmed its copy. */
+		if (!contains(holders, count, name) &&
+		    (i < added->n_holders || !contains(t->q->gone, t->q->n_gone, name)))
 			holders[count++] = name;
 	}
 	count_blob(t, b, -1);

@@ -426,10 +426,23 @@ static void a_multipart_upload_is_dropped_a_week_after_its_last_part(void **stat
 	assert_int_equal(ok(SEND(LIST, .inode = NS_UPLOADS))->n_entries, 0);
 }
 
+static void a_holder_that_returns_during_a_repair_stays_one(void **state)
+{
+	char *both[] = {ns_text("n1"), ns_text("n2")};
+	NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = 1, .sequence = 1, .holders = both, .n_holders = 2};
+
+	ok(SEND(CREATE, .lease = 1, .attributes = INODE(.mode = S_IFREG)));
+	ok(commit(1, &(struct item){.size = 1}, 0, 0, 1));
+	ok(SEND(MOVE_BLOBS, .blobs = &blob, .n_blobs = 1, .gone = both, .n_gone = 1));
+	assert_int_equal(SEND(LOCATE, .blobs = &blob, .n_blobs = 1)->blobs[0]->n_holders, 2);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(files_stay_readable_and_the_store_converges),
+		cmocka_unit_test_setup_teardown(a_holder_that_returns_during_a_repair_stays_one, set_up,
+						tear_down),
 		cmocka_unit_test_setup_teardown(an_expired_lease_holds_until_it_is_taken_and_then_is_fenced,
 						set_up, tear_down),
 		cmocka_unit_test_setup_teardown(an_old_listing_brings_no_deleted_file_back, set_up,
