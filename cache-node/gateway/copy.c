@@ -141,7 +141,7 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 
 enum s3_code copy_finish(struct exchange *x)
 {
-	struct copy c = {.source.method = "GET"};
+	struct copy c = {.source = {.method = "GET", .key = ""}};
 	enum s3_code code = run_copy(x, &c);
 
 	object_close(&c.object);

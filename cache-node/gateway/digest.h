@@ -49,6 +49,7 @@ struct digest_value {
 /* Finds a kind by its name, header or XML element. Accepts NULL. */
 enum digest_kind digest_find(const char *name);
 
+/* A failure shows in digest_finish(). */
 void digest_add(struct digest *d, const void *bytes, size_t len);
 
 /* Extends a CRC by @len bytes whose own CRC is @part. */

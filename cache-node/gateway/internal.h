@@ -116,6 +116,7 @@ enum MHD_Result respond_xml(struct exchange *x, unsigned status, struct markup *
 /* Answers with @code and the message in exchange.err. */
 enum MHD_Result respond_error(struct exchange *x, enum s3_code code);
 
+/* Answers without a body. */
 enum MHD_Result respond_empty(struct exchange *x, unsigned status);
 
 /* Translates 0 or the -errno of an operation on a key, and sets the message. */

@@ -6,25 +6,8 @@
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
-#include "common/manifest/name.h"
 
 #define BATCH 128
-#define PIECE "%~c/" /* a component of over 255 bytes is listed in its pieces, as mounts show it */
-
-static int path_of(const char *key, size_t len, bool beside, char ret[KEY_BYTES])
-{
-	if (len > VFS_PATH_MAX)
-		return -ENOENT;
-	if (!strstr(key, PIECE))
-		return name_of_key(key, len, beside, ret, &len) ? -ENOENT : 0;
-	*(char *)mempcpy(ret, key, len) = 0;
-	for (size_t at = 0, n; at <= len; at += n + 1) {
-		n = strcspn(ret + at, "/");
-		if (n > VFS_NAME_MAX || (n <= 2 && strspn(ret + at, ".") == n))
-			return -ENOENT;
-	}
-	return 0;
-}
 
 static int find_path(struct open_version *v, const char *path, struct vfs_entry *ret, struct err *err)
 {
@@ -56,9 +39,9 @@ int live_keys_find(struct open_version *v, const char *key, struct vfs_entry *re
 	struct live_listing *listing;
 	char path[KEY_BYTES];
 
-	int r = path_of(key, len - marker, false, path) ? -ENOENT : find_path(v, path, ret, err);
+	int r = vfs_key_to_path(key, len - marker, false, path) ? -ENOENT : find_path(v, path, ret, err);
 	if (!r && !marker && ret->e.type == VFS_DIR)
-		r = path_of(key, len, true, path) ? -ENOENT : find_path(v, path, ret, err);
+		r = vfs_key_to_path(key, len, true, path) ? -ENOENT : find_path(v, path, ret, err);
 	if (!r && ret->e.type != (marker ? VFS_DIR : VFS_FILE))
 		return -ENOENT;
 	if (r || !marker || (r = list_path(v, path, &listing, err)) != 0)
@@ -72,7 +55,7 @@ void live_keys_invalidate(struct open_version *v, const char *key)
 {
 	char path[KEY_BYTES];
 
-	if (v->live && path_of(key, strlen(key), false, path) == 0)
+	if (v->live && vfs_key_to_path(key, strlen(key), false, path) == 0)
 		vfs_live_invalidate(v->live, path);
 }
 
@@ -85,14 +68,10 @@ static void child_init(struct child *c, const struct vfs_record *record)
 {
 	const char *slash = memrchr(record->text, '/', record->path_len),
 		   *name = slash ? slash + 1 : record->text;
-	size_t len = MIN((size_t)(record->text + record->path_len - name), (size_t)VFS_NAME_MAX), decoded;
-	bool beside;
+	size_t len = MIN((size_t)(record->text + record->path_len - name), (size_t)VFS_NAME_MAX);
 
 	c->record = record;
-	if (name_is_marked(name, len) && name_to_key(name, len, c->name, &decoded, &beside) == 0)
-		len = decoded;
-	else
-		memcpy(c->name, name, len);
+	len = vfs_key_component(name, len, c->name);
 	c->name[len] = '/';
 	c->name[len + (record->type == VFS_DIR)] = 0;
 }
@@ -145,7 +124,7 @@ int live_keys_list(void *version, const char *dir, const char *from, struct key_
 	struct vfs_entry entry;
 	char path[KEY_BYTES] = "";
 
-	if (*dir && path_of(dir, strlen(dir) - 1, false, path))
+	if (*dir && vfs_key_to_path(dir, strlen(dir) - 1, false, path))
 		return 0;
 	int r = list_path(v, path, &listing, err);
 	if (r)

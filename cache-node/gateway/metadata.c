@@ -86,7 +86,7 @@ static char *keep(struct metadata *m, const char *before, const char *text)
 		len--;
 	m->text_len = MIN(m->text_len + (before ? strlen(before) + 1 : 0) + len + 1, sizeof m->text - 1);
 	if (m->text_len < sizeof m->text - 1)
-		to = mempcpy(before ? stpcpy(stpcpy(to, before), ",") : to, text, len);
+		to = mempcpy(before ? mempcpy(mempcpy(to, before, strlen(before)), ",", 1) : to, text, len);
 	*to = 0;
 	return start;
 }

@@ -26,8 +26,8 @@ struct payload {
 	size_t line_len;
 };
 
-/* Fills the zeroed @p, which borrows @chain; payload_done() follows in either case. Without @with_checksum, x-amz-checksum-* headers
- * are not about this body. */
+/* Fills the zeroed @p, which borrows @chain; payload_done() follows in either case. Without @with_checksum, checksum
+ * headers are not about this body. */
 enum s3_code payload_init(struct payload *p, const struct request *r, struct signature_chain *chain,
 			  bool with_checksum, struct err *err);
 void payload_done(struct payload *p);

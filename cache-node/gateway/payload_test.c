@@ -15,18 +15,21 @@
 
 static char body[DATA_BYTES + 1024];
 
+static char *insert(char *at, const char *text)
+{
+	return mempcpy(at, text, strlen(text));
+}
+
 static size_t make_body(void)
 {
 	memset(body, 'a', sizeof body);
-	char *at = stpcpy(
+	char *at = insert(
 		body,
 		"10000;chunk-signature=b474d8862b1487a5145d686f57f013e54db672cee1c953b3010fb58501ef5aa2\r\n");
-	*at = 'a';
-	at = stpcpy(
+	at = insert(
 		at + 65536,
 		"\r\n400;chunk-signature=1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7\r\n");
-	*at = 'a';
-	at = stpcpy(
+	at = insert(
 		at + 1024,
 		"\r\n0;chunk-signature=2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992\r\n"
 		"x-amz-checksum-crc32c:sOO8/Q==\r\n"
@@ -52,8 +55,10 @@ static enum s3_code decode(size_t size, size_t step)
 
 	assert_true(signature_chain_init(&chain, &seed, "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"));
 	enum s3_code code = payload_init(&p, &r, &chain, true, NULL);
-	for (size_t at = 0; !code && at < size; at += step)
-		code = payload_decode(&p, (uint8_t *)body + at, &(size_t){MIN(step, size - at)}, NULL);
+	for (size_t at = 0; !code && at < size; at += step) {
+		size_t len = MIN(step, size - at);
+		code = payload_decode(&p, (uint8_t *)body + at, &len, NULL);
+	}
 	if (!code)
 		code = payload_finish(&p, NULL);
 	payload_done(&p);

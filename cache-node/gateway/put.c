@@ -5,7 +5,6 @@
 #include <string.h>
 
 #include "cache-node/gateway/mutation.h"
-#include "common/manifest/name.h"
 
 #define S3_KEY_MAX    1024
 #define RACE_ATTEMPTS 8
@@ -21,7 +20,7 @@ enum s3_code put_prepare(struct exchange *x)
 
 	if (len > S3_KEY_MAX)
 		return exchange_error(x, -ENAMETOOLONG);
-	if (!name_is_plain(x->request.key, len - writes_marker(x)))
+	if (!vfs_key_is_path(x->request.key, len - writes_marker(x)))
 		return exchange_error(x, -EINVAL);
 	return metadata_parse(&x->mutation->metadata, &x->request, &x->err);
 }
@@ -97,7 +96,7 @@ static int publish_marker(struct exchange *x, NsRequest q, NsReply **ret)
 static int publish_file(struct exchange *x, NsRequest q, NsReply **ret)
 {
 	struct mutation *m = x->mutation;
-	bool part = m->part_name[0];
+	bool part = m->upload && m->part_name[0];
 
 	q.inode = m->inode;
 	q.to_inode = part ? m->upload->inode->id : NS_ROOT;

@@ -10,6 +10,7 @@
 #include "common/base/mem.h"
 #include "common/manifest/name.h"
 
+#define PIECE     "%~c/" /* a component of over 255 bytes is listed in its pieces, as mounts show it */
 #define KEY_BYTES (VFS_PATH_MAX + 2)
 
 struct escaped_key {
@@ -174,4 +175,35 @@ int vfs_keys_scan(struct vfs_keys *k, const char *from, vfs_key_fn *visit, void 
 	if (!r)
 		r = vfs_walk(k->tree, first, UINT64_MAX, scan_entry, &s);
 	return r ? r : merge_escaped(&s, NULL);
+}
+
+int vfs_key_to_path(const char *key, size_t len, bool beside, char ret[VFS_PATH_MAX + 1])
+{
+	if (len > VFS_PATH_MAX)
+		return -ENOENT;
+	if (!strstr(key, PIECE))
+		return name_of_key(key, len, beside, ret, &len) ? -ENOENT : 0;
+	*(char *)mempcpy(ret, key, len) = 0;
+	for (size_t at = 0, n; at <= len; at += n + 1) {
+		n = strcspn(ret + at, "/");
+		if (n > VFS_NAME_MAX || (n <= 2 && strspn(ret + at, ".") == n))
+			return -ENOENT;
+	}
+	return 0;
+}
+
+bool vfs_key_is_path(const char *key, size_t len)
+{
+	return name_is_plain(key, len);
+}
+
+size_t vfs_key_component(const char *name, size_t len, char ret[VFS_NAME_MAX + 1])
+{
+	size_t decoded;
+	bool beside;
+
+	if (name_is_marked(name, len) && name_to_key(name, len, ret, &decoded, &beside) == 0)
+		return decoded;
+	memcpy(ret, name, len);
+	return len;
 }

@@ -33,4 +33,13 @@ MUST_CHECK int vfs_keys_find(struct vfs_keys *k, const char *key, struct vfs_ent
 typedef int vfs_key_fn(void *ctx, const char *key, const struct vfs_attr *e);
 MUST_CHECK int vfs_keys_scan(struct vfs_keys *k, const char *from, vfs_key_fn *visit, void *ctx);
 
+/* The path of the first @len bytes of @key; with @beside, of a file that shares its name with a directory. 0 or -ENOENT. */
+MUST_CHECK int vfs_key_to_path(const char *key, size_t len, bool beside, char ret[VFS_PATH_MAX + 1]);
+
+/* Whether @key needs no escaping. */
+bool vfs_key_is_path(const char *key, size_t len);
+
+/* Unescapes one component of a path, and returns its length. */
+size_t vfs_key_component(const char *name, size_t len, char ret[VFS_NAME_MAX + 1]);
+
 #endif

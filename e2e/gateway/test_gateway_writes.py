@@ -45,7 +45,8 @@ def crc32(data):
 
 def send(instance, key, body, headers, keys=KEYS):
     """Sends a signed PUT that an SDK would not, and returns the connection."""
-    request = botocore.awsrequest.AWSRequest("PUT", f"{instance.endpoint}/data/{key}", {"x-amz-content-sha256": "UNSIGNED-PAYLOAD"} | headers)
+    request = botocore.awsrequest.AWSRequest("PUT", f"{instance.endpoint}/data/{key}",
+                                             {"x-amz-content-sha256": "UNSIGNED-PAYLOAD"} | headers)
     botocore.auth.SigV4Auth(botocore.credentials.Credentials(*keys), "s3", "us-east-1").add_auth(request)
     connection = http.client.HTTPConnection("127.0.0.1", instance.port, timeout=120)
     connection.request("PUT", f"/data/{key}", body, dict(request.headers))
@@ -172,7 +173,8 @@ def test_a_multipart_upload_outlives_the_worker(origin, instance):
     copied = s3.upload_part_copy(**upload, PartNumber=10, CopySource="data/tail", CopySourceRange=f"bytes=0-{2 * MIB}")
     last, whole = {"PartNumber": 10, "ETag": copied["CopyPartResult"]["ETag"]}, DATA[:7 * MIB + 1]
     assert list(s3.get_paginator("list_parts").paginate(**upload, MaxParts=1).search("Parts[].Size")) == [5 * MIB, 2 * MIB + 1]
-    for which, parts, code in ((dropped, small, "EntityTooSmall"), (upload, [last, first], "InvalidPartOrder"), (upload, [], "MalformedXML"),
+    for which, parts, code in ((dropped, small, "EntityTooSmall"), (upload, [last, first], "InvalidPartOrder"),
+                               (upload, [], "MalformedXML"),
                                (upload, [replaced, last], "InvalidPart"), (upload, [first, last], None), (upload, [first, last], None)):
         assert error_of(s3.complete_multipart_upload, **which, MultipartUpload={"Parts": parts}) == code
     right = get(s3, "out/f") == (origin.root / "bucket/out/f").read_bytes() == whole and get(s3, "out/f", PartNumber=2) == whole[5 * MIB:]
@@ -187,7 +189,9 @@ def test_a_multipart_upload_outlives_the_worker(origin, instance):
 def random_step(s3, seed):
     rng = random.Random(seed)
     key, other, *batch = ("/".join(rng.choices(["a", "a-b", "é +<&>"], k=rng.randint(1, 3))) + ".bin" for _ in range(6))
-    body, headers = rng.randbytes(rng.choice([0, 1, 300_000])), {"Metadata": {"seed": f"is  {seed}", "empty": ""}, "ContentType": f"text/{seed}"}
+    body = rng.randbytes(rng.choice([0, 1, 300_000]))
+    headers = {"Metadata": {"seed": f"is  {seed}", "empty": ""}, "ContentType": f"text/{seed}"}
+    doomed = {"Objects": [{"Key": k} for k in set(batch)]}
 
     def read():
         reply = s3.get_object(Bucket="data", Key=key)
@@ -201,7 +205,7 @@ def random_step(s3, seed):
             read, read, multipart, *[lambda: put(s3, key, body, **headers)] * 3,
             lambda: s3.copy_object(Bucket="data", Key=key, CopySource=f"data/{other}")["CopyObjectResult"]["ETag"],
             lambda: s3.delete_object(Bucket="data", Key=key)["ResponseMetadata"]["HTTPStatusCode"],
-            lambda: sorted(d["Key"] for d in s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": k} for k in set(batch)]})["Deleted"]),
+            lambda: sorted(d["Key"] for d in s3.delete_objects(Bucket="data", Delete=doomed)["Deleted"]),
             lambda: listing(s3, "list_objects_v2", rng.choice([3, 1000]), Prefix=key[:rng.randint(0, 4)], Delimiter=rng.choice(["", "/"])),
         ])()
     except botocore.exceptions.ClientError as error:
