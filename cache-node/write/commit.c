@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "cache-node/write/file.h"
@@ -184,7 +185,7 @@ static int adopt_commit(struct volume_file *f, NsReply *reply)
 	return file_refresh(f);
 }
 
-int file_commit(struct volume_file *f, int64_t *ret_ns)
+int file_commit(struct volume_file *f, NsRequest *progress)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
@@ -198,7 +199,7 @@ int file_commit(struct volume_file *f, int64_t *ret_ns)
 		       .keep_bytes = f->keep_bytes,
 		       .blobs = blobs,
 		       .extents = {f->overlay.count * sizeof(struct extent), (uint8_t *)f->overlay.items},
-		       .urgent = ret_ns != NULL,
+		       .urgent = progress != NULL,
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime}};
 	int r = blobs ? sync_blobs(f, &q) : -ENOMEM;
 	if (r)
@@ -210,8 +211,10 @@ int file_commit(struct volume_file *f, int64_t *ret_ns)
 				  r == -ESTALE ? "another node took the file over" : err_text(r));
 		return r == -EFBIG ? r : -EIO;
 	}
-	if (!r && ret_ns)
-		*ret_ns = reply->now_ns;
+	if (!r && progress) {
+		progress->time_ns = reply->now_ns;
+		(void)snprintf(progress->path, NS_PATH_MAX + 1, "%s", reply->path);
+	}
 	if (!r && f->dirty_ns)
 		r = adopt_commit(f, TAKE(reply));
 	f->in_doubt = r != 0;
@@ -234,7 +237,7 @@ static int commit_for_sync(struct volume_file *f, NsRequest *progress)
 		return 0;
 	int r = f->writable ? 0 : file_prepare_write(f);
 	if (!r)
-		r = file_commit(f, &progress->time_ns);
+		r = file_commit(f, progress);
 	progress->lease = f->lease;
 	progress->sequence = f->sequence;
 	return r;
@@ -242,7 +245,8 @@ static int commit_for_sync(struct volume_file *f, NsRequest *progress)
 
 int volume_sync(struct volume_file *f)
 {
-	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id};
+	char path[NS_PATH_MAX + 1] = "";
+	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
 
 	int r = file_load(f);
 	if (!r)

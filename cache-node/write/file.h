@@ -112,8 +112,8 @@ uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name
 /* ---- commit.c, under `op` ---- */
 void file_sync_blob(struct staged *b);
 void file_await_blobs(struct volume_file *f, unsigned at_most);
-/* With @ret_ns the upload is urgent, and that is the time to wait for. */
-MUST_CHECK int file_commit(struct volume_file *f, int64_t *ret_ns);
+/* With @progress the upload is urgent; it gets the time to wait for, and the path, for which it has NS_PATH_MAX + 1 bytes. */
+MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
 
 /* ---- stream.c: a write-through of a large file starts while the file is written ---- */
 void stream_note_write(struct volume_file *f, uint64_t offset,

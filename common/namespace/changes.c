@@ -100,13 +100,19 @@ int64_t change_delay(const struct txn *t)
 	return t->q->urgent ? 0 : NS_SECOND;
 }
 
+/* Each modification postpones the upload, but not forever. */
+static void schedule(const struct txn *t, NsChange *c, int64_t due_ns)
+{
+	c->due_ns = change_is_urgent(c) || t->now - c->since_ns >= HOLD_NS ? t->now : due_ns;
+}
+
 void change_wake(struct txn *t, const char *path, int64_t due_ns)
 {
 	NsChange *c = path ? change_find(t, path) : NULL;
 
 	if (!c || c->claimed_ns)
 		return;
-	c->due_ns = change_is_urgent(c) ? t->now : due_ns;
+	schedule(t, c, due_ns);
 	change_save(t, c);
 }
 
@@ -151,7 +157,7 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 	c->urgent_ns = MAX(c->urgent_ns, t->totals->flushed_ns);
 	if (!c->claimed_ns) {
 		c->node = t->q->node;
-		c->due_ns = t->now + (change_is_urgent(c) ? 0 : change_delay(t));
+		schedule(t, c, t->now + change_delay(t));
 	}
 	change_save(t, c);
 }
@@ -234,7 +240,8 @@ static void report_progress(struct txn *t, const NsChange *c)
 void ns_op_progress(struct txn *t)
 {
 	const NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
-	const char *path = n ? inode_path(t, n) : t->q->path;
+	/* The writer of a file that was replaced or deleted waits until the store reflects that. */
+	const char *path = n && (n->parent || !*t->q->path) ? inode_path(t, n) : t->q->path;
 
 	txn_require(t, !n || n->conflict_ns < t->q->time_ns, -ESTALE);
 	txn_require(t, !t->q->lease || lease_find(t, t->q->lease), -EIO);

@@ -7,7 +7,7 @@
 #include "common/namespace/internal.h"
 
 #define CLAIMS_MAX            64u
-#define HOLD_NS               (600 * NS_SECOND)   /* for open files and temporary names */
+#define RENAME_CHAIN_MAX      32u /* as when logs are rotated; a longer chain is treated as a cycle */
 #define OPEN_UPLOAD_BYTES_MAX (UINT64_C(1) << 30) /* a larger file waits until it is closed */
 #define ORPHAN_GRACE_NS       NS_SECOND           /* an orphan that nobody has open is released sooner */
 
@@ -66,6 +66,9 @@ static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
 
 	if (!target || change_is_urgent(c))
 		return false;
+	/* While a renamed object is held, its old key would be deleted and leave the only copy in the staging area. */
+	if (target->object && strcmp(target->object->path, c->path) != 0)
+		return false;
 	if (lease_is_live(t, target->lease))
 		return young || !t->q->write_back || target->size > OPEN_UPLOAD_BYTES_MAX;
 	return young && t->q->write_back && is_temporary(c->path);
@@ -114,15 +117,20 @@ static bool waits_for_others(struct txn *t, const NsChange *c, const NsInode *ta
 /* Whether @user will let go of the object of @c by itself. If not, waiting could be a cycle, as after a swap of two names. */
 static bool user_will_move(struct txn *t, const NsChange *c, const NsInode *user)
 {
-	const char *path = inode_path(t, user);
-	const NsChange *own = path ? change_find(t, path) : NULL;
-
-	if (!own)
-		return t->now - user->ctime < ORPHAN_GRACE_NS;
-	const NsInode *next = other_user(t, own, user);
-	return own->claimed_ns ||
-	       (!is_held(t, own, user) && (!next || !next->parent) && !waits_for_others(t, own, user)) ||
-	       (t->now - c->touched_ns < ORPHAN_GRACE_NS);
+	for (unsigned i = 0; i < RENAME_CHAIN_MAX; i++) {
+		const char *path = inode_path(t, user);
+		const NsChange *own = path ? change_find(t, path) : NULL;
+		if (!own)
+			return t->now - user->ctime < ORPHAN_GRACE_NS;
+		if (own->claimed_ns || t->now - c->touched_ns < ORPHAN_GRACE_NS)
+			return true;
+		if (strcmp(path, c->path) == 0 || is_held(t, own, user) || waits_for_others(t, own, user))
+			return false;
+		user = other_user(t, own, user);
+		if (!user || !user->parent)
+			return true;
+	}
+	return false;
 }
 
 /* Sets the action of @c, and returns how long it has to wait; 0 if it can start. */

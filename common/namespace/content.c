@@ -186,8 +186,9 @@ void ns_op_commit(struct txn *t)
 	const struct extents top = extents_decode(t, (struct slice){t->q->extents.data, t->q->extents.len});
 	uint64_t size = t->q->attributes->size;
 
-	if (!begin_write(t)) {
-		char *path = t->q->urgent ? inode_path(t, t->reply.inode) : NULL;
+	bool is_new = begin_write(t);
+	char *path = t->reply.path = t->q->urgent ? inode_path(t, t->reply.inode) : NULL;
+	if (!is_new) {
 		if (path && change_find(t, path))
 			change_record(t, path, t->reply.inode, t->reply.inode);
 		return;

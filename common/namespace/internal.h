@@ -10,6 +10,7 @@
 #define PAGE_RECORDS  1024u /* that one request scans */
 #define LISTING_STALE 1     /* as listed_ns: complete, but to be refreshed at the next use */
 #define ALL_DEFAULTS  (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
+#define HOLD_NS       (600 * NS_SECOND) /* the longest delay for open, busy and temporary files */
 
 /* inodes.c: inode records and directory entries. These record no change for the store. */
 NsInode *inode_find(struct txn *t, uint64_t id);

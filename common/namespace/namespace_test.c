@@ -410,6 +410,110 @@ static void a_success_marker_is_uploaded_last(void **state)
 	assert_string_equal(claimed->changes[0]->path, "o/p/part");
 }
 
+static void create_file(const char *path)
+{
+	ok(SEND(CREATE, .inode = NS_ROOT, .path = ns_text(path), .attributes = INODE(.mode = S_IFREG)));
+}
+
+static void rename_file(const char *from, const char *to)
+{
+	ok(SEND(RENAME, .inode = NS_ROOT, .path = ns_text(from), .to_inode = NS_ROOT, .to_path = ns_text(to),
+		.lease = ++w.counter));
+}
+
+static void a_flush_waits_for_the_file_that_replaces_a_pending_one(void **state)
+{
+	w.write_back = true;
+	create_file("f");
+	int64_t flushed_ns = ok(SEND(FLUSH, .count = 0))->now_ns;
+	create_file("new");
+	rename_file("new", "f");
+	assert_in_range(SEND(POLL, .count = 0)->oldest_ns, 1, flushed_ns);
+	assert_int_equal(ok(SEND(CLAIM, .count = 1))->n_changes, 1);
+}
+
+static void a_write_through_waits_for_the_file_that_replaces_it(void **state)
+{
+	ok(SEND(CREATE, .inode = NS_ROOT, .path = ns_text("f"), .lease = 99,
+		.attributes = INODE(.mode = S_IFREG)));
+	const NsReply *synced = ok(commit(99, &(struct item){.size = 1}, 0, 0, 1));
+	const NsRequest progress = {NS_REQUEST(PROGRESS), .inode = synced->inode->id, .path = synced->path,
+				    .time_ns = synced->now_ns};
+
+	write_file(ns_text("new"));
+	rename_file("new", "f");
+	assert_true(ok(send(progress))->pending);
+	flush_and_compare();
+	assert_false(ok(send(progress))->pending);
+}
+
+/* Calls @modify twice a second, and expects an upload after about ten minutes. */
+static void expect_upload_despite(void (*modify)(void))
+{
+	w.write_back = true;
+	create_file("f");
+	for (int64_t limit = w.now + 640 * NS_SECOND; !ok(SEND(CLAIM, .count = 1))->n_changes;) {
+		assert_true(w.now < limit);
+		modify();
+		w.now += NS_SECOND / 2;
+	}
+}
+
+static void edit_in_place(void)
+{
+	uint64_t lease = ++w.counter,
+		 id = ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("f")))->inode->id;
+
+	ok(SEND(ACQUIRE, .inode = id, .lease = lease));
+	ok(commit(lease, &(struct item){.size = 1}, 0, 0, 1));
+	ok(SEND(RELEASE, .lease = lease));
+}
+
+static void replace_by_rename(void)
+{
+	create_file("new");
+	rename_file("new", "f");
+}
+
+static void a_constantly_edited_file_is_uploaded(void **state)
+{
+	expect_upload_despite(edit_in_place);
+}
+
+static void a_constantly_replaced_file_is_uploaded(void **state)
+{
+	expect_upload_despite(replace_by_rename);
+}
+
+static void an_object_that_gets_a_temporary_name_stays_in_the_store(void **state)
+{
+	w.write_back = true;
+	write_file(ns_text("f"));
+	flush_and_compare();
+	rename_file("f", "f.tmp");
+	for (unsigned i = 0; i < 100; i++) {
+		advance(&w.jobs[0], false);
+		pass_time();
+		assert_true(object_at("f") || object_at("f.tmp"));
+	}
+	assert_null(object_at("f"));
+}
+
+static void rotated_objects_are_copied_within_the_store(void **state)
+{
+	w.write_back = true;
+	write_file(ns_text("1"));
+	write_file(ns_text("2"));
+	flush_and_compare();
+	rename_file("2", "3");
+	rename_file("1", "2");
+	w.now += 2 * NS_SECOND;
+	const NsReply *claimed = ok(SEND(CLAIM, .count = 9));
+	assert_int_equal(claimed->n_changes, 1);
+	assert_string_equal(claimed->changes[0]->path, "3");
+	flush_and_compare();
+}
+
 static void a_multipart_upload_is_dropped_a_week_after_its_last_part(void **state)
 {
 	const int64_t day = 86400 * NS_SECOND;
@@ -449,6 +553,16 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_multipart_upload_is_dropped_a_week_after_its_last_part,
 						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_flush_waits_for_the_file_that_replaces_a_pending_one,
+						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_constantly_edited_file_is_uploaded, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_constantly_replaced_file_is_uploaded, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(an_object_that_gets_a_temporary_name_stays_in_the_store,
+						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_write_through_waits_for_the_file_that_replaces_it, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(rotated_objects_are_copied_within_the_store, set_up,
+						tear_down),
 		cmocka_unit_test_setup_teardown(a_success_marker_is_uploaded_last, set_up, tear_down),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

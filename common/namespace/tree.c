@@ -303,6 +303,7 @@ static void inherit_age(struct txn *t, const NsChange *superseded)
 		return;
 	c->since_ns = MIN(c->since_ns, superseded->since_ns);
 	change_save(t, c);
+	change_wake(t, c->path, c->due_ns);
 }
 
 void ns_op_rename(struct txn *t)
@@ -319,7 +320,7 @@ void ns_op_rename(struct txn *t)
 		return;
 	for (uint64_t id = to.dir->id; id && S_ISDIR(n->mode); id = inode_get(t, id)->parent)
 		txn_require(t, id != n->id, -EINVAL);
-	const char *replaced = to.found && q->prefixes ? inode_path(t, to.found) : NULL;
+	const char *replaced = to.found ? inode_path(t, to.found) : NULL;
 	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;
 	if (to.found)
 		unlink_inode(t, to.found, S_ISDIR(n->mode));
