@@ -15,7 +15,7 @@
 #include "common/message.h"
 #include "common/trace/trace.h"
 
-#define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* dataset, inode, version, start time */
+#define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
 struct upload {
 	struct volume *volume;
@@ -47,13 +47,19 @@ int upload_writer(struct volume *v, struct source_writer *ret, struct err *err)
 	return r;
 }
 
+/* Copies keep an object's metadata, so a tag is valid only in its dataset and at its path. */
+static uint64_t tag_scope(const struct volume *v, const char *path)
+{
+	return v->channel->dataset ^ crc32c(0, path, strlen(path));
+}
+
 void upload_attributes_init(struct upload_attributes *a, const struct volume *v, const NsReply *reply,
 			    uint64_t version)
 {
 	const NsHeaders *h = reply->inode->headers;
 
-	(void)snprintf(a->tag, sizeof a->tag, TAG_FORMAT, v->channel->dataset, reply->inode->id, version,
-		       (uint64_t)reply->totals->clock_ns);
+	(void)snprintf(a->tag, sizeof a->tag, TAG_FORMAT, tag_scope(v, reply->path), reply->inode->id,
+		       version, (uint64_t)reply->totals->clock_ns);
 	a->attributes =
 		(struct source_attributes){.tag = a->tag,
 					   .metadata = a->metadata,
@@ -73,10 +79,10 @@ static void report_object(struct upload *u, const struct source_object *o)
 /* Whether @o is an upload whose result was never recorded. An older tag can also be on someone else's copy or edit. */
 static bool is_unrecorded_upload(struct upload *u, const struct source_object *o)
 {
-	uint64_t dataset, began_ns;
+	uint64_t scope, began_ns;
 
-	return sscanf(o->tag, TAG_FORMAT, &dataset, &u->uploaded.id, &u->uploaded.version, &began_ns) == 4 &&
-	       dataset == u->volume->channel->dataset && (int64_t)began_ns >= u->change->settled_ns;
+	return sscanf(o->tag, TAG_FORMAT, &scope, &u->uploaded.id, &u->uploaded.version, &began_ns) == 4 &&
+	       scope == tag_scope(u->volume, u->change->path) && (int64_t)began_ns >= u->change->settled_ns;
 }
 
 /* Looks at what the store has, after an interrupted attempt or a failed condition. */

@@ -2,6 +2,7 @@
 import errno
 import os
 import shutil
+from urllib.request import Request, urlopen
 
 import pytest
 
@@ -120,3 +121,17 @@ def test_more_than_the_staging_area_holds_waits_for_uploads(instance, origin):
         (root / f"{i}.tmp").write_bytes(random_bytes(8 * MIB, i))
     flush(instance)
     assert all((origin.root / f"bucket/{i}.tmp").read_bytes() == random_bytes(8 * MIB, i) for i in range(8))
+
+
+def test_a_copy_that_someone_else_made_of_our_upload_is_a_conflict(instance, origin):
+    root = instance.start(writable(origin, "WriteThrough")).mount
+    fd = os.open(root / "latest", os.O_WRONLY | os.O_CREAT)
+    os.write(fd, b"ours")
+    (root / "best").write_bytes(b"theirs")
+    with urlopen(Request(f"{origin.endpoint}/bucket/best", method="HEAD")) as original:
+        metadata = {name: value for name, value in original.headers.items() if name.lower().startswith("x-amz-meta-")}
+    assert metadata, "copying tools keep it, and with it the tag"
+    urlopen(Request(f"{origin.endpoint}/bucket/latest", b"theirs", metadata, method="PUT")).close()
+    with pytest.raises(OSError, match=os.strerror(errno.ESTALE)):
+        os.close(fd)
+    assert (origin.root / "bucket/latest").read_bytes() == b"theirs"
