@@ -179,6 +179,44 @@ static int await_store(struct volume *v, const NsReply *reply)
 	return r || !*q.path ? r : volume_await_upload(v, q);
 }
 
+/* Without group execute permission, setgid grants nothing. */
+static uint32_t setid_bits(uint32_t mode)
+{
+	return mode & (mode & S_IXGRP ? S_ISUID | S_ISGID : S_ISUID);
+}
+
+static uint32_t known_mode(struct volume_file *f)
+{
+	LOCK_GUARD(&f->state);
+	return f->content->reply->inode->mode;
+}
+
+int volume_clear_setid(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = file_load(f);
+	if (r || !setid_bits(known_mode(f)) || (r = file_refresh(f)) != 0)
+		return r;
+	uint32_t mode = known_mode(f);
+	if (!setid_bits(mode))
+		return 0;
+	r = volume_send(
+		f->volume, NULL,
+		(NsRequest){NS_REQUEST(SETATTR), .inode = f->id, .mask = NS_ATTR(MODE),
+			    .attributes = &(NsInode){NS_INIT(inode), .mode = mode & ~setid_bits(mode)}},
+		&reply);
+	return r ? r : 1;
+}
+
+/* An open file must know when it has bits to clear. */
+static int note_setid(struct volume *v, const NsInode *n)
+{
+	CLEANUP(file_put) struct volume_file *f = setid_bits(n->mode) ? file_get(v, n->id, false) : NULL;
+
+	return f ? file_refresh(f) : 0;
+}
+
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
@@ -193,6 +231,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		r = commit_before_rename(v, &q);
 	if (!r)
 		r = volume_call(v, once, q, ret);
+	if (!r && q.op == NS_OP(SETATTR))
+		r = note_setid(v, (*ret)->inode);
 	if (r)
 		return r;
 	release_orphan(v, (*ret)->lease);

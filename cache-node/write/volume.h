@@ -105,6 +105,9 @@ MUST_CHECK int volume_read(struct volume_file *f, uint64_t stream, uint64_t offs
 MUST_CHECK int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offset,
 			    const uint8_t *bytes, uint32_t len);
 
+/* Clears setuid and setgid, as a write by an unprivileged user must. 1 if the mode changed, else 0 or -errno. */
+MUST_CHECK int volume_clear_setid(struct volume_file *f);
+
 /* Sets the size; with @grow_only, only to a larger one. */
 MUST_CHECK int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t size,
 			       bool grow_only);

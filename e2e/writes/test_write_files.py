@@ -181,3 +181,16 @@ def test_tar_rsync_git_sqlite_and_fio_on_a_file_source(instance, folder):
     for journal in ("delete", "wal"):
         with contextlib.closing(sqlite3.connect(f"file:{store / journal}?immutable=1", uri=True)) as db:
             assert db.execute("select count(*), integrity_check from t, pragma_integrity_check").fetchone() == (20, "ok")
+
+
+def test_an_unprivileged_write_clears_setuid_and_setgid(instance, origin):
+    root = instance.start(writable(origin)).mount
+    modes = {}
+    for command in ("echo x >> f", "echo x 1<> f", "echo x > f", ": > f", "truncate -s 9 f"):
+        for user in (0, 1234):
+            (root / "f").touch()
+            (root / "f").chmod(0o6777)
+            subprocess.run(["sh", "-c", command], cwd=root, user=user, check=True)
+            modes[command, user] = stat.S_IMODE((root / "f").stat().st_mode)
+    # O_TRUNC clears them for root too (docs/posix.md).
+    assert modes == {(command, user): 0o777 if user or " > " in command else 0o6777 for command, user in modes}

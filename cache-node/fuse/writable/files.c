@@ -23,6 +23,24 @@ int rw_create(struct rw_request *r)
 	return rw_handle_open(r, reply->inode->id, file, true, in->flags);
 }
 
+/* The kernel leaves this to the file system for direct writes and O_TRUNC. */
+static int clear_setid(struct rw_request *r, struct volume_file *file)
+{
+	int result = volume_clear_setid(file);
+
+	if (result > 0)
+		rw_invalidate(r->session, r->inode, false);
+	return MIN(result, 0);
+}
+
+/* Also for root: on a mount that allows id mapping, the kernel does not say who opens a file. */
+static int truncate_on_open(struct rw_request *r, struct volume_file *file)
+{
+	int result = clear_setid(r, file);
+
+	return result ? result : volume_truncate(file, &r->slot->once, 0, false);
+}
+
 int rw_open(struct rw_request *r)
 {
 	const struct fuse_open_in *in = r->arg;
@@ -35,7 +53,7 @@ int rw_open(struct rw_request *r)
 						    : volume_open(r->session->volume, r->inode, write, &file);
 	if (result)
 		return result;
-	if (in->flags & O_TRUNC && (result = volume_truncate(file, &r->slot->once, 0, false)) != 0) {
+	if (in->flags & O_TRUNC && (result = truncate_on_open(r, file)) != 0) {
 		volume_close(file, write);
 		return result;
 	}
@@ -65,7 +83,9 @@ int rw_write(struct rw_request *r)
 
 	if (in->size > r->rest_len || in->size > VOLUME_IO_MAX)
 		return -EINVAL;
-	int result = volume_write(r->open->file, &r->slot->once, &offset, r->rest, in->size);
+	int result = in->write_flags & FUSE_WRITE_KILL_SUIDGID ? clear_setid(r, r->open->file) : 0;
+	if (!result)
+		result = volume_write(r->open->file, &r->slot->once, &offset, r->rest, in->size);
 	r->drop_pages = offset != in->offset && offset != VOLUME_APPEND &&
 			!(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
