@@ -17,7 +17,7 @@ TRINO, PRESTO = "476", "0.284"
 
 
 def python_environment(build: pathlib.Path, name: str) -> pathlib.Path:
-    """@name is engines, training or airflow."""
+    """@name is engines, training, tensorflow or airflow."""
     requirements = EXAMPLES / ("requirements.txt" if name == "engines" else f"requirements-{name}.txt")
     subprocess.run(["sh", ROOT / "mk/venv.sh", build, name, requirements], check=True)
     return (build / name).resolve()

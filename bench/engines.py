@@ -66,9 +66,13 @@ def speedup(ours: list[float], other: list[float], *notes: str) -> Figure:
 def duckdb(ctx: Context) -> Figure:
     with contextlib.ExitStack() as stack:
         job = Job(ctx, stack, "duckdb", "engines")
-        gateway, local, mount, store = job.seconds(f"{job.gateway}/{BUCKET}", job.local, job.mount, f"{job.store.url}/{BUCKET}")
+        server = programs.Origin(ctx, {}, root=job.folder)  # shows what HTTP costs DuckDB
+        stack.callback(server.stop)
+        local, mount, gateway, near, store = job.seconds(job.local, job.mount,
+                                                         *(f"{url}/{BUCKET}" for url in (job.gateway, server.url, job.store.url)))
     return speedup(gateway, local, f"{speedup(gateway, store).value:.3g} times as fast as the store 20 ms away",
-                   f"through the mount: {speedup(mount, local).value:.3g} of local files")
+                   f"through the mount: {speedup(mount, local).value:.3g} of local files",
+                   f"the store without delay: {speedup(near, local).value:.3g} of local files")
 
 
 def trino(ctx: Context) -> Figure:

@@ -12,7 +12,7 @@ from harness import Instance, Origin, build_dir, free_port, leftovers
 from network import Network
 
 S3A = ("org.apache.hadoop:hadoop-aws:3.3.4", "com.amazonaws:aws-java-sdk-bundle:1.12.262")
-ENVIRONMENTS = {"airflow": "airflow", **dict.fromkeys(("pytorch", "tensorflow", "ray", "checkpoints"), "training")}
+ENVIRONMENTS = {"airflow": "airflow", "tensorflow": "tensorflow", **dict.fromkeys(("pytorch", "ray", "checkpoints"), "training")}
 READS_CSV = ("airflow", "mapreduce", "tensorflow")
 
 

@@ -13,6 +13,7 @@ table.dml-sync: true
 sql-client.execution.result-mode: tableau
 END
 # The copy is a streaming job, whose sink commits multipart uploads.
+# shellcheck disable=SC2016 # the quotes are SQL
 cat >job.sql <<END
 CREATE TABLE sales (id BIGINT, amount BIGINT, \`year\` INT) PARTITIONED BY (\`year\`)
   WITH ('connector' = 'filesystem', 'format' = 'parquet', 'path' = '$1');
