@@ -54,7 +54,8 @@ def trino_session(location: str) -> Any:
     for statement in ("CREATE SCHEMA bench",
                       "CREATE TABLE sales (id bigint, shop int, amount bigint, customer bigint, month int) "
                       f"WITH (format = 'PARQUET', partitioned_by = ARRAY['month'], external_location = 's3://{bucket}/data')",
-                      "CALL system.sync_partition_metadata('bench', 'sales', 'ADD')"):
+                      # One by one, because the test store cannot list with a delimiter.
+                      *(f"CALL system.register_partition('bench', 'sales', ARRAY['month'], ARRAY['{n}'])" for n in range(PARTITIONS))):
         cursor.execute(statement).fetchall()
     return cursor
 

@@ -63,6 +63,7 @@ class SqlServer:
             self.plugin = maven(f"io.trino:trino-hive:{TRINO}:zip")
             main = ["--add-modules=jdk.incubator.vector", "io.trino.server.TrinoServer"]
             self.metastore = "fs.native-local.enabled=true\nlocal.location={0}\nhive.metastore.catalog.dir=local:///{1}\n"
+            self.metastore += "hive.allow-register-partition-procedure=true\n"
         else:
             java = conda("presto-server", PRESTO)
             home = java / "opt/presto-server"

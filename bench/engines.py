@@ -54,7 +54,8 @@ class Job:
         """The time of each round, for each location. The locations take turns, and must give the same result."""
         runs = [[self._run(location) for location in locations] for _ in range(warm_up + self.rounds)]
         if any(run["result"] != runs[0][0]["result"] for turn in runs for run in turn):
-            raise RuntimeError(f"the results differ between {locations}")
+            results = [{str(run["result"])[:80] for run in side} for side in zip(*runs, strict=True)]
+            raise RuntimeError(f"the results of {locations} differ: {results}")
         return [[run["seconds"] for run in side] for side in zip(*runs[warm_up:], strict=True)]
 
 
