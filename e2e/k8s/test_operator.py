@@ -547,7 +547,7 @@ def test_a_warning_that_comes_again_is_counted_in_its_event(plane, start):
 
 # What `kubectl get -o wide` shows of those of the next test, but for their age.
 TABLES = {
-    "dataset": ("READY SIZE CACHED% VERSION FILES REASON", r"True 5 \d+ 1 1 Committed"),
+    "dataset": ("READY SIZE CACHED% VERSION FILES PENDING REASON", r"True 5 \d+ 1 1 Committed"),
     "dataload": ("DATASET COMPLETE DONE% REMAINING FAILED REASON", "data True 100 0 Done"),
     "dataevict": ("DATASET COMPLETE FREED REASON", r"data True \S+ Done"),
     "datasetgrant": ("DATASET READY REASON", "data True Granted"),
@@ -619,12 +619,15 @@ def test_the_api_server_has_the_words_of_each_rule_and_field_and_selects_by_data
 
     wrong = [yaml.safe_load(text) for text, _ in MISTAKES] + [larder(kind, "a", dataset="other", **spec) for kind, spec in specs.items()]
     wrong += [larder(kind, "both", dataset="a", paths=["a"], list=["a"]) for kind in ("DataLoad", "DataEvict")]
+    sources = [{"file": {"path": path}, "mountPath": path} for path in ("/a", "/b")]
+    paths["Dataset"] = [plane.make(home, "Dataset", "live", sources=sources)]
+    wrong += [larder("Dataset", name, sources=sources, write={"mode": mode}) for name, mode in (("live", "WriteBack"), ("new", "Scratch"))]
     said = kube.kubectl("-n", home, "apply", "--dry-run=server", "-f", "-", text="\n".join(map(json.dumps, wrong)), check=False)
     assert "(server dry run)" not in said
     for kind in CRDS:
         fields = dict(fields_of(schema_of(kind)))
         for rule in (rule for field in fields.values() for of in (field, field.get("items", {})) for rule in of.get("x-kubernetes-validations", [])):
-            assert re.search(rf'{kind}(.larder.dev)? "\w+" is invalid: .*{re.escape(rule["message"])}', said), (kind, rule, said)
+            assert re.search(rf'{kind}(.larder.dev)? "\w+" is invalid: (.*\n\* )*.*{re.escape(rule["message"])}', said), (kind, rule, said)
         deepest = max(fields, key=lambda path: (path.startswith("spec"), path.count(".")))
         explained = kube.kubectl("explain", f"{CRDS[kind]['names']['shortNames'][0]}.{deepest.replace('[]', '')}")
         assert fields[deepest]["description"] in " ".join(explained.split()), explained
@@ -661,7 +664,7 @@ def test_a_certificate_is_for_the_pods_of_two_accounts_and_for_no_forged_token(p
             (kube.token("larder", "larder-node", audiences=["larder"]), CODE.UNAUTHENTICATED, "is not bound to a pod"),
             (token("larder-node", nodeName=""), CODE.PERMISSION_DENIED, "has no node name"),
             (of_csi, CODE.PERMISSION_DENIED, "larder/larder-csi is not the one in --nodes or --operators"),
-            (token("larder-node", other), CODE.PERMISSION_DENIED, f"{other}/larder-node is neither")]:
+            (token("larder-node", other), CODE.PERMISSION_DENIED, f"{other}/larder-node is not the one in")]:
         said = refusal(certified, wrong)
         assert is_refused(said, code, words), (words, said)
         assert wrong.rsplit(".", 1)[1] not in said[1] + plane.log("master-1")
