@@ -27,6 +27,7 @@
 #include "cache-node/worker/metrics.h"
 #include "cache-node/worker/mounts.h"
 #include "cache-node/worker/service.h"
+#include "cache-node/write/staging.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -191,21 +192,22 @@ static int start_core(struct worker *w, struct err *err)
 	return r || !peers.address ? r : peers_new(&peers, &w->peers);
 }
 
-static bool has_staging(int dir_fd)
-{
-	return faccessat(dir_fd, "staging", F_OK, AT_EACCESS) == 0;
-}
-
-/* Written data is staged on the first disk that works, unless another place was in use before the disks changed. */
+/* Written data is staged on the first disk that works, unless another place still has some. */
 static int start_volumes(struct worker *w)
 {
 	const struct node_config *n = w->start->config;
 	struct volumes_config c = {
 		.datasets = w->datasets, .peers = w->peers, .disk_fd = w->state_fd, .bytes_max = UINT64_MAX};
 
-	for (size_t i = n->disk_count; i-- > 0 && !has_staging(c.disk_fd);) {
+	for (size_t i = n->disk_count; i-- > 0;) {
 		if (w->start->tier_fds[i] < 0)
 			continue;
+		if (staging_has_files(c.disk_fd)) {
+			if (staging_has_files(w->start->tier_fds[i]))
+				log_write(LOG_ERROR, "staged data is in two places; ignoring this disk's",
+					  LOG_STR("disk", n->disks[i].path), NULL);
+			continue;
+		}
 		c.disk_fd = w->start->tier_fds[i];
 		c.bytes_max = n->disks[i].bytes_max;
 	}

@@ -181,6 +181,26 @@ void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), vo
 		(void)staging_each_name(top, prune_directory, &(struct pruning){top, visit, ctx});
 }
 
+static int stop_at_first(UNUSED void *ctx, UNUSED const char *name)
+{
+	return 1;
+}
+
+static int has_entries(void *top, const char *name)
+{
+	CLEANUP(fd_close) int fd = openat(*(int *)top, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	return fd < 0 ? errno != ENOTDIR : staging_each_name(fd, stop_at_first, NULL);
+}
+
+bool staging_has_files(int parent_fd)
+{
+	CLEANUP(fd_close)
+	int top = openat(parent_fd, DIRECTORY, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	return top >= 0 && staging_each_name(top, has_entries, &top) != 0;
+}
+
 /* ---- writing ---- */
 
 static int open_writer(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy, int flags)

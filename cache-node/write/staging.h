@@ -50,6 +50,9 @@ void staging_close(struct staging *s);
 /* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */
 void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), void *ctx);
 
+/* Whether any dataset has a staged file below @parent_fd. A directory that cannot be listed counts as having one. */
+bool staging_has_files(int parent_fd);
+
 /* Calls @visit with each name in a directory until it returns non-zero. Returns that, 0 or -errno. */
 int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), void *ctx);
 

@@ -41,6 +41,21 @@ def test_pending_writes_outlive_down_and_block_another_spec(up, origin, instance
     assert "read-only" in instance.cli("flush", "out", check=1).stderr
 
 
+def test_pending_writes_are_found_after_a_start_without_their_disk(up, origin, instance):
+    up("--write", "WriteBack")
+    origin.fault(match="PUT ", status=503)
+    (instance.mount / "a").write_bytes(b"12345")
+    instance.down("--force")
+    staging, = instance.tier.glob("larder/staging/*")
+    (instance.state / "staging" / staging.name).mkdir(parents=True)  # what such a start leaves behind
+    subprocess.run(["chown", "-R", "--reference", staging, instance.state / "staging"], check=True)
+    origin.heal()
+    up("--write", "WriteBack")
+    assert (instance.mount / "a").read_bytes() == b"12345"
+    instance.cli("flush", "out", check=0)
+    assert (origin.root / "bucket/out/a").read_bytes() == b"12345"
+
+
 def test_discarded_writes_free_their_space(up, origin, instance):
     def staged():
         return [path for path in instance.tier.glob("larder/staging/*/**/*") if path.is_file()]
