@@ -169,6 +169,8 @@ static void await_path(struct volume *v, const char *path, uint64_t ended_before
 
 int volume_await_upload(struct volume *v, NsRequest q)
 {
+	uint64_t fewest = UINT64_MAX;
+
 	for (int64_t active_ns = clock_mono_ns();
 	     !v->stopping && clock_mono_ns() - active_ns < PATIENCE_NS + NS_LEASE_NS / 2;) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -177,9 +179,10 @@ int volume_await_upload(struct volume *v, NsRequest q)
 		if (r || !reply->pending)
 			return r;
 		await_path(v, reply->path, ended);
-		if (reply->count || ((ended != v->uploads_ended || progress != v->all->space.progress) &&
-				     !reply->totals->failing))
+		bool works = ended != v->uploads_ended || progress != v->all->space.progress;
+		if (reply->count || reply->totals->changes < fewest || (works && !reply->totals->failing))
 			active_ns = clock_mono_ns();
+		fewest = MIN(fewest, reply->totals->changes);
 	}
 	return volume_fail(v, "a write-through timed out",
 			   "it waits for another upload that makes no progress");

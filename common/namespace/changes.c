@@ -252,6 +252,9 @@ void ns_op_progress(struct txn *t)
 		return;
 	}
 	struct scan s = change_scan(t, path);
-	for (const NsChange *c; !t->reply.pending && (c = change_next(t, &s, path));)
+	/* The first change may only be waiting for the others, on any node. */
+	unsigned seen = 0;
+	for (const NsChange *c; (!t->reply.pending || (!t->reply.count && seen++ < PAGE_RECORDS)) &&
+				(c = change_next(t, &s, path));)
 		report_progress(t, c);
 }
