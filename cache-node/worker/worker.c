@@ -35,6 +35,7 @@
 #include "common/rpc/rpc.h"
 #include "common/trace/exporter.h"
 #include "common/trace/trace.h"
+#include "common/base/cpus.h"
 
 #define GRACE_NS \
 	(300 * NS_PER_MS) /* an idle client closes its connection late; calls that matter are short */
@@ -399,6 +400,8 @@ int worker_main(const struct worker_start *start)
 	struct err err = {0};
 	sigset_t signals;
 
+	/* Each arena keeps freed memory that malloc_trim() cannot return, and the default is eight for each CPU. */
+	(void)mallopt(M_ARENA_MAX, (int)cpus_available() + 1);
 	rpc_init();
 	trace_setup("larder-node", start->config->cache.peers);
 	control_init(&w->control, start->control_fd);
