@@ -8,23 +8,47 @@
 
 #define SEAL_NS NS_PER_S /* a data group without a quorum must not hold up other datasets */
 
-int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+/* Leaves *@ret alone if the dataset is missing or read-only. */
+static int find_write_policy(struct masters *m, char *dataset, int64_t timeout_ns,
+			     Larder__V1__WritePolicy *ret, struct err *err)
 {
 	Larder__V1__DatasetsRequest lookup = LARDER__V1__DATASETS_REQUEST__INIT;
-	Larder__V1__DataGroupRequest seal = LARDER__V1__DATA_GROUP_REQUEST__INIT;
-	Larder__V1__DataGroupReply *sealed = NULL;
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 
 	lookup.dataset = dataset;
-	int r = masters_ask(m, "Datasets", &lookup.base, &larder__v1__datasets_reply__descriptor,
-			    timeout_ns - SEAL_NS, &reply, err);
+	int r = masters_ask(m, "Datasets", &lookup.base, &larder__v1__datasets_reply__descriptor, timeout_ns,
+			    &reply, err);
 	if (r)
 		return r == -ENOENT ? 0 : r;
 	const Larder__V1__DatasetsReply *found = (const void *)reply;
 	const Larder__V1__Dataset *spec = found->n_datasets ? found->datasets[0]->spec : NULL;
-	if (!spec || !spec->write)
-		return 0;
-	seal.namespace_id = spec->write->namespace_id;
+	if (spec && spec->write) {
+		ret->mode = spec->write->mode;
+		ret->namespace_id = spec->write->namespace_id;
+	}
+	return 0;
+}
+
+int deletion_check_scratch(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+{
+	Larder__V1__WritePolicy write = LARDER__V1__WRITE_POLICY__INIT;
+
+	int r = find_write_policy(m, dataset, timeout_ns, &write, err);
+	if (!r && write.mode == LARDER__V1__WRITE_POLICY__MODE__SCRATCH)
+		return err_set(err, -ENOTEMPTY, "its Scratch files are in no store");
+	return r;
+}
+
+int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+{
+	Larder__V1__WritePolicy write = LARDER__V1__WRITE_POLICY__INIT;
+	Larder__V1__DataGroupRequest seal = LARDER__V1__DATA_GROUP_REQUEST__INIT;
+	Larder__V1__DataGroupReply *sealed = NULL;
+
+	int r = find_write_policy(m, dataset, timeout_ns - SEAL_NS, &write, err);
+	if (r || !write.namespace_id)
+		return r;
+	seal.namespace_id = write.namespace_id;
 	r = masters_ask_data_group(m, "SealNamespace", &seal, SEAL_NS, &sealed, err);
 	larder__v1__data_group_reply__free_unpacked(sealed, NULL);
 	return r == -ETIMEDOUT ? err_wrap(err, -EBUSY, "cannot check for pending writes") : r;

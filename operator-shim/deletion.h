@@ -1,13 +1,16 @@
 /*
  * deletion - deletes a dataset from the masters without losing writes. Datasets are named "namespace/name".
  *
- * Both calls return 0 also if the dataset does not exist, and otherwise -errno with a message: -ENOTEMPTY while changes are not
+ * The calls return 0 also if the dataset does not exist, and otherwise -errno with a message: -ENOTEMPTY while changes are not
  * uploaded, -EBUSY while it is mounted or its data group does not respond. They take at most about @timeout_ns.
  */
 #ifndef OPERATOR_SHIM_DELETION_H
 #define OPERATOR_SHIM_DELETION_H
 
 #include "common/master/masters.h"
+
+/* -ENOTEMPTY for a Scratch dataset, which a mere change of its spec must not delete. */
+MUST_CHECK int deletion_check_scratch(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err);
 
 /* Ends all access to a writable dataset for good, if nothing is pending. */
 MUST_CHECK int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err);

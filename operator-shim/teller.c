@@ -154,11 +154,15 @@ static int delete_dataset(struct teller *t, const struct reconcile_action *a, st
 	char name[DATASET_FULL_MAX];
 
 	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
-	int r = deletion_run(t->masters, name, t->discards, CALL_NS, err);
+	int r = a->is_replaced && !t->discards && !t->is_gone
+			? deletion_check_scratch(t->masters, name, CALL_NS, err)
+			: 0;
+	if (!r)
+		r = deletion_run(t->masters, name, t->discards, CALL_NS, err);
 	if (r == -ENOTEMPTY && a->is_replaced)
 		(void)err_set(&t->obstacle, r,
 			      "%s was writable in an earlier run, and %s. "
-			      "Start it as before and run larder flush, or add --discard-pending",
+			      "Start it as before to flush or copy its files, or add --discard-pending",
 			      name, err->text);
 	return r;
 }

@@ -82,7 +82,9 @@ static bool has_staged_data(const char *folder)
 	char staging[MOUNTER_PATH_MAX + sizeof "/staging"];
 
 	(void)snprintf(staging, sizeof staging, "%s/staging", folder);
-	return nftw(staging, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT) > 0;
+	int found = nftw(staging, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT);
+	return found > 0 || (found < 0 && errno != ENOENT && errno != ENOTDIR &&
+			     errno != EACCES); /* the last: not our tier */
 }
 
 int wipe(char *folder, uid_t client, bool force)

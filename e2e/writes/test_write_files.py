@@ -61,6 +61,14 @@ def test_content_names_and_attributes_outlast_a_restart(instance, origin, mode):
     assert (stat.S_IMODE(s.st_mode), s.st_uid, s.st_gid, s.st_atime_ns, s.st_mtime_ns) == (0o640, 12, 34, -5, 1234567891234567891)
 
 
+def test_another_mode_does_not_silently_delete_scratch_files(instance, origin):
+    (instance.start(writable(origin, "Scratch")).mount / "f").write_bytes(b"only here")
+    instance.down()
+    instance.end()
+    assert "--discard-pending" in instance.try_up(writable(origin)).stderr
+    assert files_of(instance.start(writable(origin, "Scratch")).mount) == {"f": b"only here"}
+
+
 def test_refusals(instance, origin):
     root = instance.start(writable(origin)).mount
     (root / "d").mkdir()
