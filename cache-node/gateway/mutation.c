@@ -3,7 +3,9 @@
  */
 #include "cache-node/gateway/mutation.h"
 
+#include <poll.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -154,6 +156,18 @@ enum MHD_Result mutation_start(struct exchange *x)
 	return x->begun ? exchange_defer(x, finish) : MHD_YES;
 }
 
+/* After a short read the library waits for the next epoll edge, so it misses a close that came with the last bytes, and the upload
+ * would keep its space until the timeout. shutdown() makes another edge, and discards nothing that was received. */
+static void notice_hangup(const struct exchange *x)
+{
+	const union MHD_ConnectionInfo *info =
+		MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CONNECTION_FD);
+	struct pollfd p = {.fd = info ? info->connect_fd : -1, .events = POLLRDHUP};
+
+	if (poll(&p, 1, 0) > 0)
+		(void)shutdown(p.fd, SHUT_RD);
+}
+
 /* It suspends only while bytes are left over: otherwise the library may deliver the next HTTP chunk regardless. */
 enum MHD_Result mutation_continue(struct exchange *x, const char *body, size_t len, size_t *ret_left)
 {
@@ -167,6 +181,7 @@ enum MHD_Result mutation_continue(struct exchange *x, const char *body, size_t l
 	memcpy(x->buffer + m->buffered, body, taken);
 	m->buffered += taken;
 	*ret_left = len - taken;
+	notice_hangup(x);
 	return *ret_left ? exchange_defer(x, consume_buffer) : MHD_YES;
 }
 

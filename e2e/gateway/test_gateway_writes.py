@@ -140,7 +140,8 @@ def test_a_damaged_or_unfinished_body_changes_nothing(origin, instance):
             (data, chunked, "IncompleteBody"), (chunks[:-1], chunked, "IncompleteBody"), (chunks, chunked, "MalformedTrailerError"),
             ([*chunks, b"x-amz-checksum-crc32:AAAAAA==\r\n\r\n"], chunked, "BadDigest")):
         assert answer(send(instance, "f", body, headers)) == code
-    send(instance, "f", data, {"Content-Length": str(2 * len(data))}).close()
+    for size in range(MIB, len(data), 100_001):  # the last bytes and the end of the stream may arrive together
+        send(instance, "f", data[:size], {"Content-Length": str(2 * len(data))}).close()
     wait_for("the staged data to go", lambda: not blobs(instance))
     assert not keys_of(s3)
     assert answer(send(instance, "f", [*chunks, f"x-amz-checksum-crc32:{crc32(data)}\r\n\r\n".encode()], chunked)) == 200
