@@ -8,6 +8,7 @@
 #include "cache-node/write/file.h"
 #include "common/base/utf8.h"
 #include "common/manifest/name.h"
+#include "common/source/kind.h"
 
 /* Brings the attributes of an open file and its content into agreement, whichever is newer. */
 static int reconcile(struct volume_file *f, NsInode *n, int64_t clock_ns)
@@ -100,7 +101,7 @@ static int check_new_path(struct volume *v, const char *path)
 	if (!len || !spec->source_count)
 		return 0;
 	enum source_kind kind = spec->sources[0].kind;
-	if (name_is_marked(path, len) || strstr(path, ".larder-upload-") ||
+	if (name_is_marked(path, len) || strstr(path, SOURCE_TEMPORARY_PREFIX) ||
 	    (kind == SOURCE_GCS && strpbrk(path, "\r\n")) || (kind == SOURCE_HDFS && strchr(path, ':')) ||
 	    (kind == SOURCE_AZURE && strchr(path, '\\')))
 		return -EINVAL;

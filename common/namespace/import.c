@@ -36,8 +36,7 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 	entry_add(t, dir->id, listed->name, n);
 }
 
-/* False if the entry has to wait for a newer listing. */
-static bool import_entry(struct txn *t, const NsInode *dir, const NsInode *listed)
+static void import_entry(struct txn *t, const NsInode *dir, const NsInode *listed)
 {
 	char *path = txn_printf(t, "%s%s", t->q->path, listed->name);
 	NsInode *known = entry_find(t, dir->id, listed->name);
@@ -45,17 +44,16 @@ static bool import_entry(struct txn *t, const NsInode *dir, const NsInode *liste
 	if (strlen(path) >= NS_PATH_MAX || change_find(t, path) ||
 	    change_exists_below(t, txn_printf(t, "%s/", path)) ||
 	    (known && (!may_replace(t, known) || (S_ISDIR(known->mode) && S_ISDIR(listed->mode)))))
-		return true;
+		return;
 	/* A deletion, or the marker of an empty directory, reached the store during the listing. */
 	if (dir->removed_ns > t->q->time_ns && (known ? S_ISDIR(known->mode) : listed->mode != 0))
-		return false;
+		return;
 	if (known) {
 		(void)entry_remove(t, known);
 		inode_destroy(t, known);
 	}
 	if (listed->mode)
 		add(t, dir, listed, path);
-	return true;
 }
 
 void ns_op_import(struct txn *t)
@@ -65,7 +63,7 @@ void ns_op_import(struct txn *t)
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
 	for (size_t i = 0; i < t->q->n_entries; i++)
-		t->reply.count += !import_entry(t, dir, t->q->entries[i]);
+		import_entry(t, dir, t->q->entries[i]);
 	dir = inode_get(t, dir->id);
 	if (t->q->more || (!dir->listed_ns && dir->removed_ns > t->q->time_ns))
 		return;

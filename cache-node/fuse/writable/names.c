@@ -1,5 +1,5 @@
 /*
- * The operations on names and attributes. The kernel caches no name, so every path is resolved by the masters.
+ * The operations on names and attributes. The kernel caches no name, so the volume resolves every path.
  */
 #include <errno.h>
 #include <stdio.h>
