@@ -57,9 +57,10 @@
 	X(Dataset, "status.bytes", NUMBER, NULL, "Size of that version in bytes.")                          \
 	X(Dataset, "status.size", TEXT, NULL, "Human-readable size, like 137Gi.")                           \
 	X(Dataset, "status.cachedBytes", NUMBER, NULL,                                                      \
-	  "Bytes of the current version that can be read without the store.")                               \
+	  "Bytes of the current version that can be read without the store. For writable and OnDemand "     \
+	  "Datasets, the cache space used on all nodes.")                                                   \
 	X(Dataset, "status.cachedPercent", NUMBER, NULL,                                                    \
-	  "Percentage of the dataset that is cached. Not measured for writable and OnDemand Datasets.")     \
+	  "Percentage of the dataset that is cached. Absent for writable and OnDemand Datasets.")           \
 	X(Dataset, "status.holders", MAPS, "node",                                                          \
 	  "Nodes that cache part of the current version; at most 32.")                                      \
 	X(Dataset, "status.holders[].node", TEXT, NULL, "Name of the node.")                                \

@@ -71,14 +71,17 @@ void report_dataset(FILE *out, const cJSON *dataset)
 {
 	const cJSON *status = json_at(dataset, "status");
 	char figures[160] = "no version yet", files[HUMAN_COUNT_MAX], size[16], source[16], peer[16],
-	     local[16];
+	     local[16], cached[16];
 
 	bytes_format(json_number(status, "bytes"), size);
+	bytes_format(json_number(status, "cachedBytes"), cached);
 	bytes_format(json_number(status, "bytesFrom.source"), source);
 	bytes_format(json_number(status, "bytesFrom.peer"), peer);
 	bytes_format(json_number(status, "bytesFrom.local"), local);
 	if (json_at(status, "write"))
 		describe_writes(dataset, figures, sizeof figures);
+	else if (json_number(status, "version") && !json_at(status, "files"))
+		(void)snprintf(figures, sizeof figures, "listed on demand, %s cached", cached);
 	else if (json_number(status, "version"))
 		(void)snprintf(
 			figures, sizeof figures, "version %" PRIu64 ", %s files, %s, %" PRIu64 "%% cached",

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import re
 import shutil
 import subprocess
 
@@ -47,6 +48,19 @@ def space(cluster, store, request):
 def start(space, *objects):
     space.apply(*objects)
     space.wait("pods", "Ready", "--all")
+
+
+def test_datasets_without_totals_report_cache_space(cluster, store, space):
+    specs = {"out": {"write": {}}, "lazy": {"sync": {"mode": "OnDemand"}}}
+    for name, spec in specs.items():
+        (store.root / "bucket/totals" / name).mkdir(parents=True)
+        (store.root / "bucket/totals" / name / "a").write_bytes(b"x" * (1 << 20))
+        start(space, dataset(store, name, f"totals/{name}", **spec), pod(name, claim(name), "n1"))
+        space.sh(name, "cat /data/a >/dev/null")
+    for name in specs:
+        status = space.until(f"dataset/{name}", lambda found: found["status"].get("cachedBytes", 0) >= 1 << 20)["status"]
+        assert not {"files", "bytes", "size", "cachedPercent"} & status.keys()
+    assert re.search(r"listed on demand, [\d.]+ MiB cached", cluster.kubectl("larder", "status", f"{space.name}/lazy"))
 
 
 def test_grants_and_read_only_mounts_cannot_write(cluster, store, space):

@@ -21,7 +21,7 @@ struct view {
 	uint64_t version; /* that mounts show; 0: there is none */
 	bool is_listed;   /* the newest version is of the present sources */
 	struct voice sized, failed, unreached, unreadable, unmatched, warned, unloaded;
-	uint64_t cached_bytes, listed, reports;
+	uint64_t cached_bytes, charged_bytes, listed, reports;
 	uint64_t placement, primary_bytes, unshared_bytes; /* see add_cached() */
 	size_t loaded;                                     /* nodes whose preload is complete */
 	struct human_progress preload;
@@ -92,6 +92,7 @@ static void hear(struct view *v, struct voice voice)
 	if (v->version && s->version == v->version)
 		v->sized = voice;
 	add_cached(v, s);
+	v->charged_bytes += s->charged_bytes;
 	if (s->content_bytes && s->shown_version == v->version && v->holder_count < LENGTH(v->holders))
 		v->holders[v->holder_count++] = voice;
 	v->listed = MAX(v->listed, s->sync_objects);
@@ -345,8 +346,17 @@ static bool is_on_demand(const struct view *v)
 
 static void tell_sizes(struct status *s, const struct view *v)
 {
-	if (v->sized.says) {
+	static const char *const totals[] = {"files", "bytes", "size", "cachedPercent"};
+
+	if (v->sized.says)
 		status_number(s, "version", v->version);
+	if (is_on_demand(v)) {
+		for (size_t i = 0; i < LENGTH(totals); i++)
+			cJSON_DeleteItemFromObjectCaseSensitive(s->json, totals[i]);
+		status_number(s, "cachedBytes", v->charged_bytes);
+		return;
+	}
+	if (v->sized.says) {
 		status_number(s, "files", v->sized.says->files);
 		status_number(s, "bytes", v->sized.says->bytes);
 		status_size(s, "size", v->sized.says->bytes);
@@ -355,7 +365,7 @@ static void tell_sizes(struct status *s, const struct view *v)
 	if (!json_at(s->json, "bytes"))
 		return;
 	status_number(s, "cachedBytes", cached);
-	status_number(s, "cachedPercent", is_on_demand(v) ? 0 : human_percent(cached, bytes));
+	status_number(s, "cachedPercent", human_percent(cached, bytes));
 }
 
 /* ---- asking ---- */

@@ -50,9 +50,11 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 			!json_put(write, "oldestPendingTime",
 				  json_make("$s", json_time_format(now->oldest_pending_ns, false, time)));
 	status_put(s, "write", write);
-	status_number(s, "files", now->files);
-	status_number(s, "bytes", now->bytes);
-	status_size(s, "size", now->bytes);
+	if (!json_at(w->object, "spec.sources")) { /* otherwise these leave out what is only in the store */
+		status_number(s, "files", now->files);
+		status_number(s, "bytes", now->bytes);
+		status_size(s, "size", now->bytes);
+	}
 	if (now->last_error[0])
 		status_condition(s, "Degraded", true, REASON_UploadFailed, "%s", now->last_error);
 	else if (now->replicas > c->fleet.live)

@@ -662,11 +662,11 @@ spec:
                   description: Human-readable size, like 137Gi.
                   type: string
                 cachedBytes:
-                  description: Bytes of the current version that can be read without the store.
+                  description: Bytes of the current version that can be read without the store. For writable and OnDemand Datasets, the cache space used on all nodes.
                   type: integer
                   format: int64
                 cachedPercent:
-                  description: Percentage of the dataset that is cached. Not measured for writable and OnDemand Datasets.
+                  description: Percentage of the dataset that is cached. Absent for writable and OnDemand Datasets.
                   type: integer
                   format: int64
                 holders:
