@@ -7,6 +7,7 @@ import io
 import json
 import os
 import pathlib
+import random
 import sys
 import time
 from typing import Any
@@ -80,14 +81,27 @@ def load_batch(paths: list[pathlib.Path]) -> Any:
 
 
 @functools.cache
-def loader(location: str) -> Any:
+def image_paths(location: str) -> list[pathlib.Path]:
+    return sorted(pathlib.Path(location).glob("data/*/*.jpg"))
+
+
+class Paths:
+    """A dataset whose keys are its items, so that the sampler chooses the location."""
+
+    def __getitem__(self, path: str) -> pathlib.Path:
+        return pathlib.Path(path)
+
+
+@functools.cache
+def loader() -> Any:
+    """All locations share the worker processes. Separate pools differ by up to half in page faults, even on the same files."""
     import torch
-    return torch.utils.data.DataLoader(sorted(pathlib.Path(location).glob("data/*/*.jpg")), batch_size=32, shuffle=True,
-                                       num_workers=2, persistent_workers=True, collate_fn=load_batch)
+    return torch.utils.data.DataLoader(Paths(), sampler=[], batch_size=32, num_workers=2, persistent_workers=True, collate_fn=load_batch)
 
 
 def epoch(location: str) -> Any:
-    return sum(int(batch[:, -1].sum()) for batch in loader(location))
+    loader().sampler[:] = map(str, random.sample(image_paths(location), IMAGES))
+    return sum(int(batch[:, -1].sum()) for batch in loader())
 
 
 JOBS = {"duckdb": (make_table, query_duckdb), "trino": (make_table, query_trino), "dataloader": (make_images, epoch)}
