@@ -359,6 +359,33 @@ static void where_a_seccomp_filter_forbids_io_uring_a_cache_writes_by_threads(vo
 	}
 }
 
+struct syscall_probe {
+	struct work_item job;
+	atomic_int fd; /* of the thread's /proc/PID/syscall */
+};
+
+static void open_syscall_file(struct work_item *job)
+{
+	LIST_ENTRY(job, struct syscall_probe, job)->fd =
+		open("/proc/thread-self/syscall", O_RDONLY | O_CLOEXEC);
+}
+
+/* The kernel's iowait counters cover the whole machine, so this checks their cause. */
+static void an_idle_thread_does_not_count_as_iowait(void **state)
+{
+	struct place *p = *state;
+	struct syscall_probe probe = {.job.run = open_syscall_file};
+	char text[16] = "running";
+
+	io_add(p->io, &probe.job);
+	while (!probe.fd)
+		sched_yield();
+	for (; text[0] == 'r'; sched_yield())
+		assert_true(pread(probe.fd, text, sizeof text - 1, 0) > 0);
+	close(probe.fd);
+	assert_int_not_equal(strtol(text, NULL, 10), SYS_io_uring_enter);
+}
+
 int main(void)
 {
 #define BOTH(f)                                                    \
@@ -369,6 +396,7 @@ int main(void)
 		BOTH(every_write_arrives_once_and_ends_in_the_thread_that_began_it),
 		BOTH(what_is_queued_at_the_end_is_written_before_it_ends),
 		BOTH(a_drain_returns_when_the_writes_have_ended),
+		BOTH(an_idle_thread_does_not_count_as_iowait),
 		BOTH(errors_are_told_to_who_writes),
 		BOTH(a_short_write_goes_on_where_it_ended),
 		BOTH(with_io_uring_a_write_that_hangs_keeps_no_job_waiting),

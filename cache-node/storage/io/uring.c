@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <liburing.h>
+#include <poll.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
 
@@ -103,6 +104,15 @@ static struct work_item *next_job(struct ring *r, bool *ret_over)
 	return job;
 }
 
+/* The kernel counts a wait in io_uring_enter() as iowait, so an idle machine would look as if its disk were saturated. */
+static void wait_for_job(struct ring *r)
+{
+	struct pollfd ring = {.fd = r->uring.ring_fd, .events = POLLIN};
+
+	submit(r);
+	(void)poll(&ring, 1, -1); /* the caller retries after a signal */
+}
+
 static void *run(void *arg)
 {
 	struct ring *r = arg;
@@ -114,6 +124,8 @@ static void *run(void *arg)
 			job->run(job);
 		else if (over && !r->in_flight)
 			break;
+		else if (!r->in_flight)
+			wait_for_job(r);
 		else
 			(void)io_uring_submit_and_wait(&r->uring, 1); /* a signal: we look again */
 		reap(r);
