@@ -380,9 +380,11 @@ static void an_idle_thread_does_not_count_as_iowait(void **state)
 	io_add(p->io, &probe.job);
 	while (!probe.fd)
 		sched_yield();
-	for (; text[0] == 'r'; sched_yield())
-		assert_true(pread(probe.fd, text, sizeof text - 1, 0) > 0);
+	while (text[0] == 'r' && pread(probe.fd, text, sizeof text - 1, 0) > 0)
+		sched_yield();
 	close(probe.fd);
+	if (text[0] == 'r')
+		skip(); /* the kernel lacks the file, or denies access */
 	assert_int_not_equal(strtol(text, NULL, 10), SYS_io_uring_enter);
 }
 

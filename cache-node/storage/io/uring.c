@@ -1,5 +1,5 @@
 /*
- * The engine on io_uring. Its thread sleeps in one place, the ring: for a write that ends, or for a job, which is told of by an
+ * The engine on io_uring. Its thread waits only on the ring: for a write that ends, or for a job, which is told of by an
  * eventfd that the ring reads. Only the thread touches the ring.
  */
 #include <errno.h>
