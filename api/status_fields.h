@@ -53,9 +53,9 @@
 
 #define STATUS_FIELDS(X)                                                                                    \
 	X(Dataset, "status.version", NUMBER, NULL, "The version that new mounts show.")                     \
-	X(Dataset, "status.files", NUMBER, NULL, "Number of files in that version.")                        \
-	X(Dataset, "status.bytes", NUMBER, NULL, "Size of that version in bytes.")                          \
-	X(Dataset, "status.size", TEXT, NULL, "Human-readable size, like 137Gi.")                           \
+	X(Dataset, "status.files", NUMBER, NULL, "Number of files in that version, if known.")              \
+	X(Dataset, "status.bytes", NUMBER, NULL, "Size of that version in bytes, if known.")                \
+	X(Dataset, "status.size", TEXT, NULL, "Human-readable size, like 137Gi, if known.")                 \
 	X(Dataset, "status.cachedBytes", NUMBER, NULL,                                                      \
 	  "Bytes of the current version that can be read without the store. For writable and OnDemand "     \
 	  "Datasets, the cache space used on all nodes.")                                                   \

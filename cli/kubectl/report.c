@@ -81,7 +81,7 @@ void report_dataset(FILE *out, const cJSON *dataset)
 	if (json_at(status, "write"))
 		describe_writes(dataset, figures, sizeof figures);
 	else if (json_number(status, "version") && !json_at(status, "files"))
-		(void)snprintf(figures, sizeof figures, "listed on demand, %s cached", cached);
+		(void)snprintf(figures, sizeof figures, "size unknown, %s cached", cached);
 	else if (json_number(status, "version"))
 		(void)snprintf(
 			figures, sizeof figures, "version %" PRIu64 ", %s files, %s, %" PRIu64 "%% cached",

@@ -60,7 +60,20 @@ def test_datasets_without_totals_report_cache_space(cluster, store, space):
     for name in specs:
         status = space.until(f"dataset/{name}", lambda found: found["status"].get("cachedBytes", 0) >= 1 << 20)["status"]
         assert not {"files", "bytes", "size", "cachedPercent"} & status.keys()
-    assert re.search(r"listed on demand, [\d.]+ MiB cached", cluster.kubectl("larder", "status", f"{space.name}/lazy"))
+    assert re.search(r"size unknown, [\d.]+ MiB cached", cluster.kubectl("larder", "status", f"{space.name}/lazy"))
+
+    # A change of mode whose listing fails leaves the empty version, which is not 100% cached.
+    snapshot, broken = (dataset(store, "lazy", "totals/lazy", sync={"mode": "Snapshot"}) for _ in range(2))
+    broken["spec"]["sources"][0]["s3"]["bucket"] = "missing"
+    space.apply(broken)
+    status = space.until("dataset/lazy", lambda found: any("missing" in c["message"] for c in found["status"]["conditions"]))["status"]
+    assert not {"files", "bytes", "size", "cachedPercent"} & status.keys()
+    space.apply(snapshot)
+    space.until("dataset/lazy", lambda found: found["status"].get("bytes") == 1 << 20)
+
+    start(space, larder("Dataset", "tmp", write={"mode": "Scratch"}), pod("tmp", claim("tmp"), "n1"))
+    space.sh("tmp", "echo 1234 >/data/a")
+    assert "cachedPercent" not in space.until("dataset/tmp", lambda found: found["status"].get("bytes") == 5)["status"]
 
 
 def test_grants_and_read_only_mounts_cannot_write(cluster, store, space):

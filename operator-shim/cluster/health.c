@@ -20,6 +20,7 @@ struct view {
 	const Larder__V1__KeptDataset *kept;
 	uint64_t version; /* that mounts show; 0: there is none */
 	bool is_listed;   /* the newest version is of the present sources */
+	bool is_outdated; /* the shown version is of other sources, or of another sync mode */
 	struct voice sized, failed, unreached, unreadable, unmatched, warned, unloaded;
 	uint64_t cached_bytes, charged_bytes, listed, reports;
 	uint64_t placement, primary_bytes, unshared_bytes; /* see add_cached() */
@@ -121,6 +122,7 @@ static int look(const struct controller *c, const struct work *w, const Larder__
 			     .is_listed = kept->newest && kept->newest->config == dataset_config_hash(spec)};
 	if (kept->shown && (!spec->version || spec->version == kept->shown->version))
 		ret->version = kept->shown->version;
+	ret->is_outdated = kept->shown && kept->shown->config != dataset_config_hash(spec);
 	for (const struct fleet_node *n = c->fleet.nodes; n < c->fleet.nodes + c->fleet.count; n++) {
 		const struct voice voice = {n->member->name,
 					    n->member->live ? fleet_dataset(n, &w->key) : NULL};
@@ -336,22 +338,24 @@ static void tell_conditions(const struct controller *c, const struct work *w, co
 				 t ? t->text : listing);
 }
 
-/* Then the total is not known. */
-static bool is_on_demand(const struct view *v)
+/* OnDemand has an empty version, which stays after a change of mode until the first listing ends. */
+static bool totals_are_unknown(const struct view *v)
 {
 	const Larder__V1__Sync *sync = v->kept && v->kept->spec ? v->kept->spec->sync : NULL;
 
-	return sync && sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND;
+	return (sync && sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND) ||
+	       (v->is_outdated && v->sized.says && !v->sized.says->files);
 }
 
-static void tell_sizes(struct status *s, const struct view *v)
+/* The totals of Scratch come from writable_report(), and keep their last values while it has none. */
+static void tell_sizes(struct status *s, const struct view *v, bool is_scratch)
 {
 	static const char *const totals[] = {"files", "bytes", "size", "cachedPercent"};
 
 	if (v->sized.says)
 		status_number(s, "version", v->version);
-	if (is_on_demand(v)) {
-		for (size_t i = 0; i < LENGTH(totals); i++)
+	if (totals_are_unknown(v)) {
+		for (size_t i = 0; !is_scratch && i < LENGTH(totals); i++)
 			cJSON_DeleteItemFromObjectCaseSensitive(s->json, totals[i]);
 		status_number(s, "cachedBytes", v->charged_bytes);
 		return;
@@ -456,7 +460,7 @@ void health_tell(struct controller *c, struct work *w, struct status *s)
 	/* A new operator has heard nothing for some seconds, which is not that nothing is cached. */
 	if (v.reports == c->fleet.live || clock_wall_ns() - c->fleet.began_ns > RESYNC_NS / 4 ||
 	    !condition_holds(s->json, "Ready")) {
-		tell_sizes(s, &v);
+		tell_sizes(s, &v, !json_at(w->object, "spec.sources"));
 		put_holders(s, &v);
 		tell_conditions(c, w, &v, s);
 	} else {

@@ -651,15 +651,15 @@ spec:
                   type: integer
                   format: int64
                 files:
-                  description: Number of files in that version.
+                  description: Number of files in that version, if known.
                   type: integer
                   format: int64
                 bytes:
-                  description: Size of that version in bytes.
+                  description: Size of that version in bytes, if known.
                   type: integer
                   format: int64
                 size:
-                  description: Human-readable size, like 137Gi.
+                  description: Human-readable size, like 137Gi, if known.
                   type: string
                 cachedBytes:
                   description: Bytes of the current version that can be read without the store. For writable and OnDemand Datasets, the cache space used on all nodes.
