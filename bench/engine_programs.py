@@ -61,7 +61,8 @@ class SqlServer:
             java = next(pathlib.Path("/usr/lib/jvm").glob("*-25-*"), None) or conda("openjdk", "25")
             home = maven(f"io.trino:trino-server-core:{TRINO}:tar.gz")
             self.plugin = maven(f"io.trino:trino-hive:{TRINO}:zip")
-            main = ["--add-modules=jdk.incubator.vector", "io.trino.server.TrinoServer"]
+            # Static catalogs are announced some seconds after the start, and queries fail with NO_NODES_AVAILABLE until then.
+            main = ["-Dcatalog.management=dynamic", "--add-modules=jdk.incubator.vector", "io.trino.server.TrinoServer"]
             self.metastore = "fs.native-local.enabled=true\nlocal.location={0}\nhive.metastore.catalog.dir=local:///{1}\n"
             self.metastore += "hive.allow-register-partition-procedure=true\n"
         else:
