@@ -63,13 +63,6 @@ static void look(struct rig *rig)
 	cache_settle(rig->cache);
 }
 
-/* A writer may have the file open a moment longer than we do. */
-static void look_until_none_is_open(struct rig *rig)
-{
-	while (tier_of(rig).lingering)
-		look(rig);
-}
-
 static void what_left_is_charged_until_the_last_close(void **state)
 {
 	struct rig *rig = *state;
@@ -85,7 +78,7 @@ static void what_left_is_charged_until_the_last_close(void **state)
 	look(rig);
 	assert_int_equal(tier_of(rig).lingering, SIZE);
 	close(again);
-	look_until_none_is_open(rig);
+	rig_wait_for_evicted_files(rig);
 	assert_int_equal(tier_of(rig).bytes_used, 0);
 	assert_int_equal(cached(rig), 0);
 }
@@ -180,7 +173,7 @@ static void quotas_and_tiers_hold_on_the_disk_while_evicted_files_are_open(void 
 	assert_int_equal(tier_of(rig).lingering, OPEN * SIZE);
 	for (int i = 0; i < OPEN; i++)
 		close(fds[i]);
-	look_until_none_is_open(rig);
+	rig_wait_for_evicted_files(rig);
 	assert_true(cached(rig) <= 8 * MB);
 }
 

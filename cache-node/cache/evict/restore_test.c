@@ -292,8 +292,7 @@ static void a_log_that_is_made_anew_while_objects_come_and_go_misses_none(void *
 	for (size_t i = 0; i < LENGTH(workers); i++)
 		pthread_join(workers[i].thread, NULL);
 	rig_wait_for_nobody(rig);
-	while (tier_of(rig).lingering) /* a file that was open at its eviction stays charged for a moment */
-		cache_settle(rig->cache);
+	rig_wait_for_evicted_files(rig);
 	cache_settle(rig->cache);
 	uint64_t objects = tier_of(rig).objects, used = tier_of(rig).bytes_used;
 	uint64_t records = journal_records(rig->cache->storage.tiers[0].journal);

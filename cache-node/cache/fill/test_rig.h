@@ -336,6 +336,15 @@ static inline struct cache_tier_stats rig_tier(struct rig *rig, size_t tier)
 	return s;
 }
 
+/* An evicted file counts against the first tier until it is closed, and a writer thread may close it later than the test. */
+static inline void rig_wait_for_evicted_files(struct rig *rig)
+{
+	while (rig_tier(rig, 0).lingering) {
+		evictor_wake(rig->cache);
+		cache_settle(rig->cache);
+	}
+}
+
 static inline struct cache_stats rig_stats(struct rig *rig)
 {
 	struct cache_stats s;
