@@ -20,7 +20,7 @@ struct view {
 	const Larder__V1__KeptDataset *kept;
 	uint64_t version; /* that mounts show; 0: there is none */
 	bool is_listed;   /* the newest version is of the present sources */
-	bool is_outdated; /* the shown version is of other sources, or of another sync mode */
+	bool is_outdated; /* the sources or the sync mode changed after the mounted version was listed */
 	struct voice sized, failed, unreached, unreadable, unmatched, warned, unloaded;
 	uint64_t cached_bytes, charged_bytes, listed, reports;
 	uint64_t placement, primary_bytes, unshared_bytes; /* see add_cached() */
@@ -118,11 +118,12 @@ static int look(const struct controller *c, const struct work *w, const Larder__
 
 	if (r)
 		return r;
+	const uint64_t config = dataset_config_hash(spec);
 	*ret = (struct view){.kept = kept,
-			     .is_listed = kept->newest && kept->newest->config == dataset_config_hash(spec)};
+			     .is_listed = kept->newest && kept->newest->config == config,
+			     .is_outdated = kept->shown && kept->shown->config != config};
 	if (kept->shown && (!spec->version || spec->version == kept->shown->version))
 		ret->version = kept->shown->version;
-	ret->is_outdated = kept->shown && kept->shown->config != dataset_config_hash(spec);
 	for (const struct fleet_node *n = c->fleet.nodes; n < c->fleet.nodes + c->fleet.count; n++) {
 		const struct voice voice = {n->member->name,
 					    n->member->live ? fleet_dataset(n, &w->key) : NULL};
@@ -347,7 +348,7 @@ static bool totals_are_unknown(const struct view *v)
 	       (v->is_outdated && v->sized.says && !v->sized.says->files);
 }
 
-/* The totals of Scratch come from writable_report(), and keep their last values while it has none. */
+/* writable_report() sets the totals of a Scratch Dataset. They keep their last values while its data group has no leader. */
 static void tell_sizes(struct status *s, const struct view *v, bool is_scratch)
 {
 	static const char *const totals[] = {"files", "bytes", "size", "cachedPercent"};

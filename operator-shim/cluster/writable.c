@@ -50,7 +50,8 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 			!json_put(write, "oldestPendingTime",
 				  json_make("$s", json_time_format(now->oldest_pending_ns, false, time)));
 	status_put(s, "write", write);
-	if (!json_at(w->object, "spec.sources")) { /* otherwise these leave out what is only in the store */
+	/* The masters do not count files that exist only in the store, so their totals are complete only for Scratch. */
+	if (!json_at(w->object, "spec.sources")) {
 		status_number(s, "files", now->files);
 		status_number(s, "bytes", now->bytes);
 		status_size(s, "size", now->bytes);
