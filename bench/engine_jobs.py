@@ -94,7 +94,7 @@ class Paths:
 
 @functools.cache
 def loader() -> Any:
-    """All locations share the worker processes. Separate pools differ by up to half in page faults, even on the same files."""
+    """All locations share the worker processes. Separate pools have different page fault counts, even on the same files."""
     import torch
     return torch.utils.data.DataLoader(Paths(), sampler=[], batch_size=32, num_workers=2, persistent_workers=True, collate_fn=load_batch)
 
