@@ -175,6 +175,10 @@
 	  "Nodes that hold data until it is uploaded (default: 2 for WriteBack, otherwise 1).")                                    \
 	X(WRITE_CACHE, "spec.write.cache", BOOL, "true", 0, 1, NULL, ACTED,                                                        \
 	  "Keep written data in the cache after its upload.")                                                                      \
+	X(WRITE_EXCLUSIVE, "spec.write.exclusive", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
+	  "Declares that nobody else writes to the source, so that conditional writes are decided without the store.")             \
+	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
+	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
 	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                           \
 	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                                           \
 	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                                           \

@@ -234,6 +234,8 @@ static struct dataset_list *list_slot(struct dataset *d, struct dataset_source *
 		return &s->exclude;
 	case F_SYNC_PATHS:
 		return &d->sync.paths;
+	case F_WRITE_COMMIT_FILES:
+		return &d->write.commit_files;
 	case F_PRELOAD_PATHS:
 		return &d->preload.paths;
 	default:
@@ -322,6 +324,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_WRITE_REPLICAS:
 		d->write.replicas = (uint32_t)v;
+		break;
+	case F_WRITE_EXCLUSIVE:
+		d->write.exclusive = v != 0;
 		break;
 	case F_WRITE_CACHE:
 		d->write.cache = v != 0;

@@ -38,6 +38,7 @@ struct dataset *dataset_free(struct dataset *d)
 	dataset_list_done(&d->sync.paths);
 	dataset_list_done(&d->cache.node_selector);
 	dataset_list_done(&d->preload.paths);
+	dataset_list_done(&d->write.commit_files);
 	dataset_list_done(&d->unacted);
 	(void)mem_free(d->namespace_);
 	(void)mem_free(d->name);

@@ -111,7 +111,9 @@ struct dataset {
 		uint32_t replicas;     /* at least 1 */
 		bool default_replicas; /* the spec gives no number */
 		bool cache;
-		uint64_t namespace_id; /* assigned by the masters; 0 before that */
+		bool exclusive;                   /* nobody else writes to the source */
+		struct dataset_list commit_files; /* globs; none: the default list */
+		uint64_t namespace_id;            /* assigned by the masters; 0 before that */
 	} write;
 	struct {
 		uint32_t uid, gid;

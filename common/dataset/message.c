@@ -240,7 +240,8 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 	m->write->replicas = d->write.replicas;
 	m->write->drop_uploaded = !d->write.cache;
 	m->write->namespace_id = d->write.namespace_id;
-	return 0;
+	m->write->exclusive = d->write.exclusive;
+	return put_list(&m->write->n_commit_files, &m->write->commit_files, &d->write.commit_files);
 }
 
 static int put_version(Larder__V1__Dataset *m, const struct dataset *d)
@@ -500,6 +501,8 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_WRITE_MODE, (uint64_t)m->write->mode);
 		take_number(t, F_WRITE_REPLICAS, m->write->replicas);
 		t->d->write.cache = !m->write->drop_uploaded;
+		t->d->write.exclusive = m->write->exclusive;
+		take_list(t, F_WRITE_COMMIT_FILES, m->write->n_commit_files, m->write->commit_files);
 		t->d->write.namespace_id = m->write->namespace_id;
 	}
 	if (m->access) {

@@ -534,6 +534,18 @@ spec:
                       description: Keep written data in the cache after its upload.
                       type: boolean
                       default: true
+                    exclusive:
+                      description: Declares that nobody else writes to the source, so that conditional writes are decided without the store.
+                      type: boolean
+                    commitFiles:
+                      description: "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats). Each is a pattern of paths like train or **/*.{jpg,png}."
+                      type: array
+                      maxItems: 256
+                      items:
+                        type: string
+                        maxLength: 4095
+                        pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
+                      x-kubernetes-list-type: atomic
                 access:
                   description: Owner and mode of files in new mounts.
                   type: object
