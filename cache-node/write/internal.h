@@ -202,14 +202,35 @@ struct claim {
 MUST_CHECK int uploads_claim(struct volume *v, bool restarted);
 MUST_CHECK int upload_writer(struct volume *v, struct source_writer *ret, struct err *err);
 
-/* What is stored with an upload that begins in the state of @reply. It borrows from that. Do not copy it. */
-struct upload_attributes {
+/* The tag of an upload that begins in the state of @reply. */
+void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1]);
+
+/* ---- send.c: puts the content of a file into the store ---- */
+struct send_request {
+	struct content *content; /* of any regular file, also one without a name */
+	const struct source_writer *writer;
+	const char *key;
+	const struct source_condition *condition;
+	const char *tag;
+	const NsChange *
+		change; /* the claim that this carries out; NULL: there is none, and no streamed parts are used */
+	/* Copies this object inside the store instead; content may then be NULL. -EOPNOTSUPP if the store cannot. */
+	const NsObject *copy_of;
+	struct volume *volume;    /* needed only without content */
+	const NsHeaders *headers; /* NULL: those of the inode */
+	/* Inherits no headers, metadata or tags from the original. A file that an S3 client has put never inherits. */
+	bool replaces_headers;
+};
+/* Copies what the store has already, and sends the rest. Errors are those of write.h and content_read(). */
+MUST_CHECK int send_content(const struct send_request *q, struct source_object *ret, struct err *err);
+
+/* What is stored with an object. It borrows from the request and points into itself. */
+struct send_attributes {
 	struct source_attributes attributes;
 	struct source_metadata metadata[SOURCE_METADATA_MAX];
-	char tag[SOURCE_TAG_MAX + 1];
+	char like[NS_PATH_MAX + 1];
 };
-void upload_attributes_init(struct upload_attributes *a, const struct volume *v, const NsReply *reply,
-			    uint64_t version);
+void send_attributes_init(struct send_attributes *a, const struct send_request *q);
 
 /* ---- warm.c: fills the cache with an uploaded object from the data that was uploaded ---- */
 struct warming {

@@ -101,8 +101,8 @@ static int begin_upload(struct stream *s)
 {
 	struct volume *v = s->file->volume;
 	struct source_writer writer;
-	struct upload_attributes a = {0};
-	char key[NS_PATH_MAX + 1];
+	struct send_attributes a;
+	char key[NS_PATH_MAX + 1], tag[SOURCE_TAG_MAX + 1];
 	struct err err = {0};
 
 	int r = content_fetch(v, s->file->id, &s->start);
@@ -113,7 +113,8 @@ static int begin_upload(struct stream *s)
 	if (r)
 		return r;
 	writer.cancel = &s->cancel;
-	upload_attributes_init(&a, v, s->start->reply, random_id());
+	upload_tag(v, s->start->reply, random_id(), tag);
+	send_attributes_init(&a, &(struct send_request){.content = s->start, .key = key, .tag = tag});
 	return source_upload_begin(&writer, key, &a.attributes, &s->upload, &err);
 }
 

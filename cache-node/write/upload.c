@@ -13,7 +13,6 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/message.h"
-#include "common/trace/trace.h"
 
 #define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
@@ -25,7 +24,7 @@ struct upload {
 	char key[NS_PATH_MAX + 1];
 	struct content *content;  /* owned */
 	struct volume_file *copy; /* of a DETACH; open */
-	struct err err, read_err;
+	struct err err;
 
 	NsRequest finish;
 	NsInode uploaded;
@@ -53,20 +52,10 @@ static uint64_t tag_scope(const struct volume *v, const char *path)
 	return v->channel->dataset ^ crc32c(0, path, strlen(path));
 }
 
-void upload_attributes_init(struct upload_attributes *a, const struct volume *v, const NsReply *reply,
-			    uint64_t version)
+void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1])
 {
-	const NsHeaders *h = reply->inode->headers;
-
-	(void)snprintf(a->tag, sizeof a->tag, TAG_FORMAT, tag_scope(v, reply->path), reply->inode->id,
+	(void)snprintf(ret, SOURCE_TAG_MAX + 1, TAG_FORMAT, tag_scope(v, reply->path), reply->inode->id,
 		       version, (uint64_t)reply->totals->clock_ns);
-	a->attributes =
-		(struct source_attributes){.tag = a->tag,
-					   .metadata = a->metadata,
-					   .content_type = h && *h->content_type ? h->content_type : NULL};
-	for (size_t i = 0; h && i + 1 < h->n_metadata && i / 2 < SOURCE_METADATA_MAX; i += 2)
-		a->metadata[a->attributes.metadata_count++] =
-			(struct source_metadata){h->metadata[i], h->metadata[i + 1]};
 }
 
 static void report_object(struct upload *u, const struct source_object *o)
@@ -109,39 +98,6 @@ static int inspect(struct upload *u, bool refused)
 	return 0;
 }
 
-static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
-{
-	struct upload *u = ctx;
-
-	int r = content_read(u->content, 1 + offset / SOURCE_PART_BYTES, offset, buffer, (uint32_t)len,
-			     &u->read_err);
-	u->volume->all->space.progress += !r && !u->change->error;
-	return r;
-}
-
-static int send_content(struct upload *u, struct source_object *ret)
-{
-	const NsInode *n = u->content->reply->inode;
-	struct upload_attributes a = {0};
-	struct store_file original;
-	int r;
-
-	upload_attributes_init(&a, u->volume, u->content->reply, n->version);
-	if (n->whole && n->size && store_file_of(u->volume, n->object, &original, NULL) == 0)
-		r = source_copy(&u->writer, u->key,
-				&(struct source_original){original.key, n->size, original.id.validator},
-				&u->condition, &a.attributes, ret, &u->err);
-	else
-		r = stream_complete(u->content, u->change, &u->condition, ret, &u->err);
-	if (r != -ENOENT && r != -EOPNOTSUPP && r != -ESTALE)
-		return r;
-	r = source_put(&u->writer, u->key, &(struct source_body){n->size, read_body, u}, &u->condition,
-		       &a.attributes, ret, &u->err);
-	if (r && u->read_err.code == r)
-		u->err = u->read_err;
-	return r;
-}
-
 /* Whether a read failed only because the file was written, uploaded or deleted meanwhile. */
 static bool content_has_moved(struct upload *u)
 {
@@ -155,19 +111,6 @@ static bool content_has_moved(struct upload *u)
 		return !now->reply->totals->failing && volume_pause(u->volume, INT64_MAX);
 	return a->version != b->version ||
 	       (a->object ? a->object->seen_ns : 0) != (b->object ? b->object->seen_ns : 0);
-}
-
-static int send_traced(struct upload *u, struct source_object *ret)
-{
-	struct span *span = span_start("upload", SPAN_CLIENT, trace_current);
-
-	TRACE_SCOPE(span_context(span));
-	span_text(span, "larder.dataset", node_dataset_name(u->volume->dataset));
-	span_text(span, "larder.key", u->key);
-	span_number(span, "larder.bytes", u->content->reply->inode->size);
-	int r = send_content(u, ret);
-	span_end(span, r, &u->err);
-	return r;
 }
 
 static int put_link(struct upload *u)
@@ -200,7 +143,15 @@ static int put(struct upload *u)
 	}
 	u->uploaded.id = u->change->inode;
 	u->uploaded.version = u->content->reply->inode->version;
-	r = send_traced(u, &stored);
+	char tag[SOURCE_TAG_MAX + 1];
+	upload_tag(u->volume, u->content->reply, u->uploaded.version, tag);
+	r = send_content(&(struct send_request){.content = u->content,
+						.writer = &u->writer,
+						.key = u->key,
+						.condition = &u->condition,
+						.tag = tag,
+						.change = u->change},
+			 &stored, &u->err);
 	if (!r)
 		report_object(u, &stored);
 	return r;
@@ -247,7 +198,7 @@ static int change_directory(struct upload *u)
 	if (store_key_of(u->change->path, u->key, NULL) != 0) /* a piece of a long name */
 		return 0;
 	if (u->change->action == NS_ACTION(MKDIR))
-		return source_mkdir(&u->writer, u->key, &u->err);
+		return source_mkdir(&u->writer, u->key, NULL, &u->err);
 	int r = source_rmdir(&u->writer, u->key, &u->err);
 	return r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r; /* what others have put there stays */
 }

@@ -65,6 +65,7 @@ struct source {
 	char *label;
 	const struct write_driver *writes; /* NULL: read-only */
 	atomic_int conditions;             /* enum condition_support */
+	atomic_uint discovered;            /* capabilities that the store reported; 0: it was not asked yet */
 	struct blocking_pool blocking;
 	struct source_observer observer;
 	pthread_mutex_t lock; /* guards ops, closing and pace; taken before the locks of the loop */

@@ -11,6 +11,7 @@
  *   -EROFS           the source is not writable
  *   -EACCES, -ENOSPC (also quotas), -EFBIG, -ENAMETOOLONG, -EINVAL (a key, tag or metadata that the store cannot hold)
  *   -ENOTDIR, -EISDIR, -ENOTEMPTY   where directories are real
+ *   -EBUSY           another client has the file open for writing, or the store reports a passing conflict
  *   -ERR_UNREACHABLE retries did not help. After this and -ECANCELED the change may still have happened
  *   -ECANCELED, -ERR_CORRUPT, -EOPNOTSUPP, -ENOMEM, or what the body's read() returned
  */
@@ -27,6 +28,10 @@
 #define SOURCE_PARTS_MAX      10000
 #define SOURCE_TAG_MAX        127 /* bytes of printable ASCII without spaces */
 #define SOURCE_METADATA_MAX   32  /* pairs, of 2 KiB in all */
+
+/* Whether @code is a definite refusal: the change did not happen, and repeating it will not help until someone acts. The message
+ * of such an error has the store's own code and text. */
+bool source_is_refusal(int code);
 
 /* The source to write to and the limits of a call. One may serve many calls at once. */
 struct source_writer {
@@ -53,13 +58,17 @@ struct source_metadata {
 	const char *name, *value; /* name: lower case, without a prefix such as x-amz-meta- */
 };
 
-/* Stored with an object. The pointer to it and each member may be NULL. File systems keep only the tag. */
+/* Stored with an object. The pointer to it and each member may be NULL. File systems keep only the tag and the mode. */
 struct source_attributes {
 	/* Must identify the content: a write whose condition fails succeeds if the object has this tag and size already. */
 	const char *tag;
 	const char *content_type;
 	const struct source_metadata *metadata;
 	size_t metadata_count;
+	uint32_t
+		mode; /* permission bits, where the store has them; 0: those of like, else the store's default */
+	/* The key of an object or directory that gives what is not set here, and its group and ACL. It need not exist. */
+	const char *like;
 };
 
 struct source_object {
@@ -72,13 +81,24 @@ struct source_object {
 
 enum source_capability {
 	SOURCE_CAN_WRITE = 1,
-	SOURCE_CAN_MULTIPART = 2,  /* else source_upload_begin() gives -EOPNOTSUPP */
-	SOURCE_CAN_COPY = 4,       /* else source_copy() does */
-	SOURCE_HAS_DIRECTORIES = 8 /* real ones, which outlive their last entry */
+	SOURCE_CAN_MULTIPART = 2,   /* else source_upload_begin() gives -EOPNOTSUPP */
+	SOURCE_CAN_COPY = 4,        /* else source_copy() does */
+	SOURCE_HAS_DIRECTORIES = 8, /* real ones, which outlive their last entry */
+	SOURCE_CAN_RENAME = 16      /* else source_rename() gives -EOPNOTSUPP */
 };
 
-/* Bits of enum source_capability. Sends nothing. */
+/* Bits of enum source_capability. Sends nothing, so Data Lake Gen2 has SOURCE_CAN_RENAME only after source_discover(). */
 unsigned source_capabilities(struct source *s);
+
+/* Asks the store what source_capabilities() cannot know. After one success it sends nothing. */
+MUST_CHECK int source_discover(const struct source_writer *w, struct err *err);
+
+/* Puts and deletes a hidden object of one byte that is named after @id, with the writer's defaults. Returns the error of the put.
+ * If only the delete fails, it returns 0 and leaves that error in @err; otherwise 0 clears @err. */
+MUST_CHECK int source_check_writable(const struct source_writer *w, uint64_t id, struct err *err);
+
+/* Whether the store has the directory @prefix (with or without a final slash): an object or marker below it, or a real one. */
+MUST_CHECK int source_has_keys(const struct source_writer *w, const char *prefix, bool *ret, struct err *err);
 
 /* Whether the store itself enforces conditions on put and multipart completion. If not, they are checked by a stat just before, and
  * a change in between is overwritten. On S3 the first call writes and deletes a temporary object that is named after @id;
@@ -99,11 +119,12 @@ MUST_CHECK int source_put(const struct source_writer *w, const char *key, const 
 			  const struct source_attributes *attributes, struct source_object *ret,
 			  struct err *err);
 
-/* The version of an object to copy. */
+/* The version of an object to copy or rename. */
 struct source_original {
 	const char *key;
 	uint64_t size;
 	struct validator validator;
+	bool is_directory; /* only for a rename; size and validator are then unused */
 };
 
 /* Copies an object of any size inside the store. The copy gets @attributes, not those of the original. Even with
@@ -112,6 +133,13 @@ MUST_CHECK int source_copy(const struct source_writer *w, const char *key, const
 			   const struct source_condition *condition,
 			   const struct source_attributes *attributes, struct source_object *ret,
 			   struct err *err);
+
+/* Renames a file, a link or a whole directory atomically, and creates missing parents. A directory replaces nothing, whatever the
+ * condition. -ESTALE if @from has changed or is gone, unless it is at @key already, as after a lost reply: for a directory, any
+ * directory there counts. The validator of a file may change; its tag stays. */
+MUST_CHECK int source_rename(const struct source_writer *w, const char *key,
+			     const struct source_original *from, const struct source_condition *condition,
+			     struct source_object *ret, struct err *err);
 
 /* Makes a symbolic link; -EOPNOTSUPP unless it is a file source. Finding the same link there is a success under any condition. */
 MUST_CHECK int source_symlink(const struct source_writer *w, const char *key, const char *target,
@@ -122,8 +150,10 @@ MUST_CHECK int source_symlink(const struct source_writer *w, const char *key, co
 MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
 			     const struct source_condition *condition, struct err *err);
 
-/* @key has no final slash. Both are idempotent. Object stores get or lose the marker "key/", whatever is below. */
-MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key, struct err *err);
+/* @key has no final slash. Both are idempotent. Object stores get or lose the marker "key/", whatever is below. Of
+ * @attributes, real directories take mode and like, also if they exist. */
+MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key,
+			    const struct source_attributes *attributes, struct err *err);
 MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, struct err *err);
 
 /* A multipart upload, whose size need not be known at its start. */

@@ -10,10 +10,11 @@
 
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/source/file/file.h"
 #include "common/source/write/driver.h"
 
-enum { BUFFER_BYTES = 256 << 10 };
+enum { BUFFER_BYTES = 256 << 10, XATTR_BYTES = 64 << 10 };
 
 static int root_of(const struct write_job *job)
 {
@@ -88,31 +89,71 @@ static int head(struct write_job *job)
 
 /* ---- uploads ---- */
 
-/* As far as the file system and the node's user allow it. */
-static void inherit_access(int fd, const struct stat *from)
+/* Copies the user's extended attributes and the ACLs. An ACL that @to inherited from its directory is removed. */
+static void copy_xattrs(int from, int to)
 {
-	(void)!fchown(fd, (uid_t)-1, from->st_gid);
-	(void)fchmod(fd, (from->st_mode & 0777) | S_IRUSR);
+	CLEANUP(mem_free) void *memory = mem_alloc(2 * XATTR_BYTES);
+	char *names = memory;
+	ssize_t len = names ? flistxattr(from, names, XATTR_BYTES) : 0;
+
+	(void)fremovexattr(to, "system.posix_acl_access");
+	for (ssize_t at = 0; at < len; at += (ssize_t)strlen(names + at) + 1) {
+		const char *name = names + at;
+		if (strcmp(name, WRITE_TAG_XATTR) == 0 ||
+		    !(text_after(name, "user.") || text_after(name, "system.")))
+			continue;
+		ssize_t size = fgetxattr(from, name, names + XATTR_BYTES, XATTR_BYTES);
+		if (size >= 0)
+			(void)fsetxattr(to, name, names + XATTR_BYTES, (size_t)size, 0);
+	}
+}
+
+/* Opens the file or directory at @key, whose access rights are to be inherited. A descriptor, or -1 if there is none. */
+static int open_model(const struct write_job *job, const char *key, mode_t type, struct stat *ret)
+{
+	CLEANUP(fd_close) int path = key ? file_open(root_of(job), key, O_PATH, false) : -1;
+
+	if (path < 0 || fstat(path, ret) < 0 || (ret->st_mode & S_IFMT) != type)
+		return -1;
+	int fd = file_open(root_of(job), key, 0, false);
+	return fd < 0 ? fd_take(&path) : fd;
+}
+
+/* As far as the file system and the node's user allow it. That user keeps the access that it needs. @model may be -1. */
+static void set_access(int fd, int model, const struct stat *st, uint32_t mode, bool directory)
+{
+	mode_t needed = directory ? S_IRWXU : S_IRUSR, bits = directory ? 03777 : 0777;
+	struct stat now;
+
+	if (model >= 0) {
+		copy_xattrs(model, fd);
+		mode = mode ? mode : st->st_mode;
+		/* The rights of the old group must not go to another. */
+		if (fchown(fd, st->st_uid, st->st_gid) < 0 && fchown(fd, (uid_t)-1, st->st_gid) < 0)
+			mode &= ~(mode_t)S_IRWXG | (mode & S_IRWXO) << 3;
+	} else if (directory && fstat(fd, &now) == 0) {
+		needed |= now.st_mode & S_ISGID;
+	}
+	if (mode)
+		(void)fchmod(fd, (mode & bits) | needed);
 }
 
 static int begin(struct write_job *job, struct source_upload *u)
 {
-	const char *tag = job->attributes.tag;
+	const struct source_attributes *a = &job->attributes;
 	struct stat old;
 
 	u->dir_fd = make_prefix(job, (size_t)(name_of(job->key) - job->key));
 	if (u->dir_fd < 0)
 		return report(job, u->dir_fd);
-	bool replaces =
-		fstatat(u->dir_fd, name_of(job->key), &old, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(old.st_mode);
-	u->fd = openat(u->dir_fd, u->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, replaces ? 0600 : 0666);
+	CLEANUP(fd_close) int model = open_model(job, a->like ? a->like : job->key, S_IFREG, &old);
+	u->fd = openat(u->dir_fd, u->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+		       model >= 0 || a->mode ? 0600 : 0666);
 	if (u->fd < 0)
 		return report(job, -errno);
-	/* Not every file system has these. */
-	if (tag)
-		(void)fsetxattr(u->fd, WRITE_TAG_XATTR, tag, strlen(tag), 0);
-	if (replaces)
-		inherit_access(u->fd, &old);
+	if (a->tag) /* not every file system has these */
+		(void)fsetxattr(u->fd, WRITE_TAG_XATTR, a->tag, strlen(a->tag), 0);
+	set_access(u->fd, model, &old, a->mode, false);
 	return 0;
 }
 
@@ -134,17 +175,17 @@ static int write_part(struct write_job *job, struct source_upload *u, uint64_t o
 	return report(job, rc);
 }
 
-static int rename_into_place(const struct write_job *job, int dir_fd, const char *from)
+static int rename_into_place(const struct write_job *job, int from_fd, const char *from, int dir_fd)
 {
 	const char *name = name_of(job->key);
 	bool exclusive = job->condition.kind == SOURCE_IF_ABSENT;
 
-	if (renameat2(dir_fd, from, dir_fd, name, exclusive ? RENAME_NOREPLACE : 0) == 0)
+	if (renameat2(from_fd, from, dir_fd, name, exclusive ? RENAME_NOREPLACE : 0) == 0)
 		return 0;
 	if (errno != EINVAL || !exclusive)
 		return -errno;
 	/* NFS and many FUSE file systems lack the flag. The condition was checked just before. */
-	return renameat(dir_fd, from, dir_fd, name) < 0 ? -errno : 0;
+	return renameat(from_fd, from, dir_fd, name) < 0 ? -errno : 0;
 }
 
 static int publish(struct write_job *job, struct source_upload *u, uint64_t size)
@@ -161,7 +202,7 @@ static int publish(struct write_job *job, struct source_upload *u, uint64_t size
 	rc = write_check_condition(job);
 	if (rc)
 		return rc;
-	rc = rename_into_place(job, u->dir_fd, u->name);
+	rc = rename_into_place(job, u->dir_fd, u->name, u->dir_fd);
 	if (rc)
 		return report(job, rc == -EEXIST ? -ERR_CONFLICT : rc == -ENOENT ? -ESTALE : rc);
 	CLEANUP(fd_close) int fd = fd_take(&u->fd);
@@ -202,10 +243,10 @@ static int copy(struct write_job *job, const struct source_original *from)
 
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return report(job, fd < 0 ? fd : -errno);
+	job->attributes.like = from->key;
 	int rc = upload_begin(job, &u);
 	if (rc)
 		return rc;
-	inherit_access(u->fd, &st);
 	while ((uint64_t)copied < from->size && !write_canceled(job->writer) &&
 	       copy_file_range(fd, &copied, u->fd, NULL, SOURCE_PART_BYTES, 0) > 0)
 		;
@@ -237,7 +278,7 @@ static int place_link(struct write_job *job, int dir_fd, const char *target)
 	if (rc)
 		return rc;
 	write_temporary_name(name);
-	rc = symlinkat(target, dir_fd, name) < 0 ? -errno : rename_into_place(job, dir_fd, name);
+	rc = symlinkat(target, dir_fd, name) < 0 ? -errno : rename_into_place(job, dir_fd, name, dir_fd);
 	if (rc)
 		(void)unlinkat(dir_fd, name, 0);
 	return report(job, rc == -EEXIST ? -ERR_CONFLICT : rc);
@@ -253,6 +294,38 @@ static int make_link(struct write_job *job, const char *target)
 	if (rc == 0)
 		rc = head(job);
 	return rc ? rc : report(job, sync_directory(dir));
+}
+
+static bool is_same_file(int from_fd, const char *from, int to_fd, const char *to)
+{
+	struct stat a, b;
+
+	return fstatat(from_fd, from, &a, AT_SYMLINK_NOFOLLOW) == 0 &&
+	       fstatat(to_fd, to, &b, AT_SYMLINK_NOFOLLOW) == 0 && a.st_dev == b.st_dev &&
+	       a.st_ino == b.st_ino && a.st_nlink > 1;
+}
+
+static int rename_key(struct write_job *job, const struct source_original *from)
+{
+	const struct write_job original = write_job_for(job, from->key);
+	const char *name = name_of(from->key);
+	CLEANUP(fd_close) int from_fd = open_prefix(&original, (size_t)(name - from->key));
+	CLEANUP(fd_close) int to_fd = open_prefix(job, (size_t)(name_of(job->key) - job->key));
+
+	if (from_fd < 0 || to_fd < 0)
+		return report(job, from_fd < 0 ? from_fd : to_fd);
+	int rc = rename_into_place(job, from_fd, name, to_fd);
+	if (rc == -EXDEV)
+		return write_fail(job, -EOPNOTSUPP, "the old and the new name are on different file systems");
+	/* rename(2) does nothing if both names are hard links to one file. */
+	if (rc == 0 && is_same_file(from_fd, name, to_fd, name_of(job->key)) &&
+	    unlinkat(from_fd, name, 0) < 0)
+		rc = -errno;
+	if (rc == 0)
+		rc = sync_directory(to_fd);
+	if (rc == 0)
+		rc = sync_directory(from_fd);
+	return report(job, rc == -EEXIST || rc == -ENOTEMPTY ? -ERR_CONFLICT : rc);
 }
 
 static int unlink_key(const struct write_job *job, int flags)
@@ -277,7 +350,11 @@ static int remove_directory(struct write_job *job)
 static int make_directory(struct write_job *job)
 {
 	CLEANUP(fd_close) int fd = make_prefix(job, strlen(job->key));
+	struct stat st;
+	CLEANUP(fd_close) int model = open_model(job, job->attributes.like, S_IFDIR, &st);
 
+	if (fd >= 0)
+		set_access(fd, model, &st, job->attributes.mode, true);
 	return report(job, MIN(fd, 0));
 }
 
@@ -287,6 +364,8 @@ const struct write_driver file_writes = {
 	.copy = copy,
 	.symlink = make_link,
 	.remove = remove_file,
+	.rename = rename_key,
+	.renamed_validator_len = 24, /* all but the ctime */
 	.mkdir = make_directory,
 	.rmdir = remove_directory,
 	.begin = begin,

@@ -1,11 +1,14 @@
 /*
  * Writes over WebHDFS: one stream into a temporary file beside the target, synced on the DataNodes, then an atomic rename.
  */
+#include <inttypes.h>
+
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/kube/kube.h"
 #include "common/source/hdfs/hdfs.h"
+#include "common/source/hdfs/hdfs_access.h"
 #include "common/source/write/web_call.h"
 
 /* A call's target is the operation and its parameters. */
@@ -18,23 +21,11 @@ static int address(const struct web_call *call, struct web_fetch *f)
 	return rc ? rc : f->source->kind->sign(f);
 }
 
-/* One operation on the job's key. The caller frees *ret; @ret may be NULL. */
-static int request(const struct write_job *job, const char *method, const char *operation, cJSON **ret)
-{
-	WEB_CALL_CLEANUP struct web_call call = {.method = method};
-
-	call_printf(&call, &call.target, "%s", operation);
-	int rc = web_call_run(job, &call);
-	if (rc == 0 && ret)
-		*ret = cJSON_Parse(call_string(&call.reply));
-	return rc;
-}
-
 static int get_status(struct write_job *job)
 {
 	CLEANUP(kube_json_free) cJSON *json = NULL;
 	struct source_entry e;
-	int rc = request(job, "GET", "GETFILESTATUS", &json);
+	int rc = hdfs_request(job, "GET", "GETFILESTATUS", &json);
 
 	if (rc)
 		return rc == -ENOTDIR ? write_fail(job, -ENOENT, NULL) : rc;
@@ -51,7 +42,7 @@ static int head(struct write_job *job)
 	int rc = get_status(job);
 
 	if (rc == 0)
-		rc = request(job, "GET", "GETXATTRS&encoding=hex", &json);
+		rc = hdfs_request(job, "GET", "GETXATTRS&encoding=hex", &json);
 	json_for_each (item, json_at(json, "XAttrs")) {
 		const char *hex = text_after(json_text(item, "value"), "0x");
 		if (hex && json_is(item, "name", WRITE_TAG_XATTR) && strlen(hex) / 2 <= SOURCE_TAG_MAX &&
@@ -59,6 +50,31 @@ static int head(struct write_job *job)
 			job->result.tag[0] = '\0';
 	}
 	return rc == -EOPNOTSUPP ? 0 : rc;
+}
+
+/* Until a writer closes a file, the NameNode's length and mtime lag behind what it has synced. -EBUSY if there is such data. */
+static int check_closed(const struct write_job *job, uint64_t size)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+	uint64_t last = size > 0; /* an offset at the end is an error */
+
+	call_printf(&call, &call.target, "OPEN&offset=%" PRIu64 "&length=%" PRIu64, size - last, last + 1);
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && call.reply.len > last)
+		return write_fail(job, -EBUSY,
+				  "another client has the file open for writing; waiting until it is closed");
+	return rc == -ENOENT || rc == -EACCES ? 0 : rc;
+}
+
+/* The check for a file that is about to be replaced or deleted under a condition. */
+static int check_expected_closed(const struct write_job *job)
+{
+	struct write_job now = write_job_for(job, job->key);
+
+	if (job->condition.kind != SOURCE_IF_MATCH)
+		return 0;
+	int rc = get_status(&now);
+	return rc ? (rc == -ENOENT ? 0 : rc) : check_closed(job, now.result.size);
 }
 
 /* DELETE and RENAME do not tell files from directories. 0, -ENOENT, -EISDIR or -ENOTDIR. */
@@ -72,12 +88,15 @@ static int expect_type(const struct write_job *job, bool directory)
 	return rc;
 }
 
-static int create(struct write_job *temporary, const struct source_body *body)
+static int create(struct write_job *temporary, const struct source_body *body,
+		  const struct hdfs_access *access)
 {
 	WEB_CALL_CLEANUP struct web_call call = {
 		.method = "PUT", .body = body, .length = body->size, .body_after_redirect = true};
 
 	call_printf(&call, &call.target, "CREATE&overwrite=true&createflag=CREATE,OVERWRITE,SYNC_BLOCK");
+	if (access->mode)
+		call_printf(&call, &call.target, "&permission=%o", access->status ? 0600 : access->mode);
 	call_printf(&call, &call.headers, "Content-Type: application/octet-stream\n");
 	int rc = web_call_run(temporary, &call);
 	if (rc == 0)
@@ -102,7 +121,7 @@ static int set_tag(const struct write_job *temporary, const char *tag)
 static int rename_into_place(struct write_job *job, const char *from)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = from};
-	int rc = write_check_condition(job);
+	int rc = check_expected_closed(job);
 
 	call_printf(&call, &call.target, "RENAME&renameoptions=%s&destination=",
 		    job->condition.kind == SOURCE_IF_ABSENT ? "NONE" : "OVERWRITE");
@@ -133,13 +152,25 @@ static int put(struct write_job *job, const struct source_body *body)
 	if (rc && rc != -ENOENT)
 		return rc;
 	struct write_job temporary = write_job_for(job, key);
-	rc = create(&temporary, body);
+	HDFS_ACCESS_CLEANUP struct hdfs_access access = {0};
+	rc = check_expected_closed(job);
+	if (rc == 0)
+		rc = hdfs_access_read(job, job->attributes.like ? job->attributes.like : job->key, false,
+				      &access);
+	if (rc)
+		return rc;
+	rc = create(&temporary, body, &access);
 	if (rc == 0 && tag && *tag)
 		rc = set_tag(&temporary, tag);
+	if (rc == 0 && access.status)
+		rc = hdfs_access_apply(&temporary, &access);
+	if (rc == 0)
+		rc = write_check_condition(job);
 	if (rc == 0)
 		rc = rename_into_place(job, key);
 	if (rc)
-		(void)request(&(struct write_job){.writer = &brief, .key = key}, "DELETE", "DELETE", NULL);
+		(void)hdfs_request(&(struct write_job){.writer = &brief, .key = key}, "DELETE", "DELETE",
+				   NULL);
 	job->result = temporary.result; /* a rename keeps inode and mtime */
 	return rc;
 }
@@ -148,20 +179,32 @@ static int remove_file(struct write_job *job)
 {
 	int rc = expect_type(job, false);
 
-	return rc ? rc : request(job, "DELETE", "DELETE&recursive=false", NULL);
+	if (rc == 0)
+		rc = check_expected_closed(job);
+	return rc ? rc : hdfs_request(job, "DELETE", "DELETE&recursive=false", NULL);
+}
+
+static int rename_key(struct write_job *job, const struct source_original *from)
+{
+	return rename_into_place(job, from->key);
 }
 
 static int remove_directory(struct write_job *job)
 {
 	int rc = expect_type(job, true);
 
-	return rc ? rc : request(job, "DELETE", "DELETE&recursive=false", NULL);
+	return rc ? rc : hdfs_request(job, "DELETE", "DELETE&recursive=false", NULL);
 }
 
 static int make_directory(struct write_job *job)
 {
-	int rc = request(job, "PUT", "MKDIRS", NULL);
+	HDFS_ACCESS_CLEANUP struct hdfs_access access = {0};
+	int rc = hdfs_access_read(job, job->attributes.like, true, &access);
 
+	if (rc == 0) /* its permission parameter would also apply to missing parents */
+		rc = hdfs_request(job, "PUT", "MKDIRS", NULL);
+	if (rc == 0 && access.mode)
+		rc = hdfs_access_apply(job, &access);
 	return rc == -ERR_CONFLICT ? write_fail(job, -ENOTDIR, NULL) : rc;
 }
 
@@ -170,6 +213,7 @@ const struct write_driver hdfs_writes = {
 	.head = head,
 	.put = put,
 	.remove = remove_file,
+	.rename = rename_key,
 	.mkdir = make_directory,
 	.rmdir = remove_directory,
 	.address = address,

@@ -16,7 +16,7 @@
 #include "common/source/web/xml_fields.h"
 #include "common/source/write/web_call.h"
 
-enum { UPLOAD_PAGES_MAX = 1000, CHECKSUM_CHUNK = 256 << 10 };
+enum { UPLOAD_PAGES_MAX = 1000, LIST_PAGES_MAX = 1000, CHECKSUM_CHUNK = 256 << 10 };
 #define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
 
 static struct s3_source *s3_source_of(struct source *s)
@@ -224,6 +224,44 @@ static int copy(struct write_job *job, const struct source_original *from)
 	return rc ? rc : write_fail(job, -ESTALE, "the original changed while it was copied");
 }
 
+/* ---- listings of one key ---- */
+
+/* Sets @ret to the first key that starts with the job's key and @suffix, with the source's prefix; "" if there is none. */
+static int first_key(const struct write_job *job, const char *suffix, char ret[XML_FIELD_SIZE])
+{
+	char token[XML_FIELD_SIZE] = "";
+
+	for (int page = 0; page < LIST_PAGES_MAX; page++) {
+		WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+		call_printf(&call, &call.target, "%s", *token ? "continuation-token=" : "");
+		call_escape(&call, &call.target, token, false);
+		call_printf(&call, &call.target,
+			    "%sencoding-type=url&list-type=2&max-keys=1&prefix=", *token ? "&" : "");
+		call_escape(&call, &call.target, s3_source_of(job->writer->source)->prefix, false);
+		call_escape(&call, &call.target, job->key, false);
+		call_escape(&call, &call.target, suffix, false);
+		int rc = web_call_run(job, &call);
+		const char *xml = call_string(&call.reply);
+		if (rc || xml_field(xml, "Key", ret, XML_FIELD_SIZE))
+			return rc;
+		if (!xml_field(xml, "ListBucketResult", ret, XML_FIELD_SIZE))
+			return write_fail(job, -ERR_CORRUPT, "the response is not a bucket listing");
+		*ret = '\0';
+		if (!xml_field(xml, "NextContinuationToken", token, sizeof token) || !*token)
+			return 0;
+	}
+	return write_fail(job, -ERR_UNREACHABLE, "the listing has only empty pages");
+}
+
+static int has_keys(struct write_job *job, bool *ret)
+{
+	char key[XML_FIELD_SIZE];
+	int rc = first_key(job, "/", key);
+
+	*ret = rc == 0 && *key;
+	return rc;
+}
+
 /* ---- multipart uploads ---- */
 
 static int begin(struct write_job *job, struct source_upload *u)
@@ -356,6 +394,7 @@ const struct write_driver s3_writes = {
 	.put = put,
 	.copy = copy,
 	.remove = remove_object,
+	.has_keys = has_keys,
 	.begin = begin,
 	.part_call = part_call,
 	.copy_range = copy_range,

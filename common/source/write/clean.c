@@ -2,12 +2,10 @@
  * Removes what interrupted uploads left in a store.
  */
 #include "common/base/clock.h"
-#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/source/write/driver.h"
 
 enum { FOUND_MAX = 1024 };
-#define CANCEL_POLL_NS (50 * NS_PER_MS)
 
 /* One listing for temporary files. */
 struct search {
@@ -16,10 +14,6 @@ struct search {
 	bool only_temporaries; /* any other entry is -ENOTEMPTY */
 	char *found[FOUND_MAX];
 	size_t count;
-	pthread_mutex_t lock; /* guards ended and status */
-	pthread_cond_t changed;
-	bool ended;
-	int status;
 };
 
 static int on_entries(void *ctx, const struct source_entry *entries, size_t count)
@@ -41,45 +35,19 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 	return 0;
 }
 
-static void on_done(void *ctx, int status, const struct err *err)
-{
-	struct search *s = ctx;
-	LOCK_GUARD(&s->lock);
-
-	s->status = status ? err_set(s->job->err, status, "%s", err_words(err, status)) : 0;
-	s->ended = true;
-	pthread_cond_signal(&s->changed);
-}
-
 static int search(struct search *s, const char *prefix)
 {
-	const struct source_writer *w = s->job->writer;
-	const struct source_list_request request = {.prefix = prefix,
-						    .deadline_ns = w->timeout_ns,
-						    .shallow = true,
-						    .temporaries = true,
-						    .entries = on_entries,
-						    .done = on_done,
-						    .ctx = s};
-	struct source_op *op;
-
-	s->ended = false;
-	int rc = w->source->kind->list(w->source, &request, &op);
-	LOCK_GUARD(&s->lock);
-	while (rc == 0 && !s->ended) {
-		if (write_canceled(w))
-			source_op_cancel(op);
-		clock_cond_wait_until(&s->changed, &s->lock, clock_mono_ns() + CANCEL_POLL_NS);
-	}
-	return rc ? rc : s->status;
+	return write_list(s->job, &(struct source_list_request){.prefix = prefix,
+								.shallow = true,
+								.temporaries = true,
+								.entries = on_entries,
+								.ctx = s});
 }
 
 static int remove_temporaries(struct search *s, const char *prefix, uint64_t *count)
 {
 	int rc = 0;
 
-	(void)pthread_mutex_init(&s->lock, NULL);
-	clock_cond_init(&s->changed);
 	for (bool more = true; more && rc == 0;) {
 		uint64_t before = *count;
 		rc = search(s, prefix);
@@ -94,8 +62,6 @@ static int remove_temporaries(struct search *s, const char *prefix, uint64_t *co
 		}
 		more &= *count > before;
 	}
-	(void)pthread_cond_destroy(&s->changed);
-	(void)pthread_mutex_destroy(&s->lock);
 	return rc;
 }
 

@@ -60,6 +60,11 @@ struct write_driver {
 	int (*copy)(struct write_job *job, const struct source_original *from); /* may be NULL */
 	int (*symlink)(struct write_job *job, const char *target); /* may be NULL; sets all of the result */
 	int (*remove)(struct write_job *job);
+	/* May be NULL. Both names were checked just before. -ENOENT: @from or the parent of the key is missing. */
+	int (*rename)(struct write_job *job, const struct source_original *from);
+	uint8_t renamed_validator_len; /* if a rename changes a validator: how many of its first bytes stay */
+	int (*discover)(struct write_job *job, unsigned *ret_capabilities); /* may be NULL */
+	int (*has_keys)(struct write_job *job, bool *ret); /* may be NULL; the key has no final slash */
 	int (*mkdir)(struct write_job *job); /* NULL with rmdir: directories are marker objects */
 	int (*rmdir)(struct write_job *job);
 
@@ -99,6 +104,11 @@ static inline struct write_job write_job_for(const struct write_job *job, const 
 	return (struct write_job){.writer = job->writer, .key = key, .err = job->err};
 }
 
+/* The job of a call of write.h. @condition and @attributes may be NULL. */
+struct write_job write_job_of(const struct source_writer *w, const char *key,
+			      const struct source_condition *condition,
+			      const struct source_attributes *attributes, struct err *err);
+
 /* The writer for cleaning up after a failure: brief, and not canceled. */
 struct source_writer write_cleanup_writer(const struct source_writer *w);
 
@@ -126,6 +136,12 @@ MUST_CHECK int upload_begin(struct write_job *job, struct source_upload **ret);
 /* Writes @body, or if that is NULL copies @from, as a multipart upload. */
 MUST_CHECK int upload_whole(struct write_job *job, const struct source_body *body,
 			    const struct source_original *from);
+
+/* Runs a listing with the prefix, hints and entries() of @request, and waits for its end. */
+MUST_CHECK int write_list(const struct write_job *job, const struct source_list_request *request);
+
+/* Whether a recursive listing of the job's directory has an entry. */
+MUST_CHECK int write_lists_keys(const struct write_job *job, bool *ret);
 
 /* Removes the temporary files in the job's directory; -ENOTEMPTY if it has other entries. */
 MUST_CHECK int write_clear_directory(struct write_job *job);

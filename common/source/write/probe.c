@@ -77,6 +77,40 @@ int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *re
 	return rc;
 }
 
+static int put_one_byte(struct write_job *job)
+{
+	const struct write_driver *d = write_driver_of(job);
+
+	return d->put ? d->put(job, &one_byte) : upload_whole(job, &one_byte, NULL);
+}
+
+int source_check_writable(const struct source_writer *w, uint64_t id, struct err *err)
+{
+	const struct source_writer brief = write_cleanup_writer(w);
+	char name[WRITE_NAME_SIZE];
+	struct write_job job = {.writer = w, .key = "write check", .err = err};
+	int rc = write_validate(&job);
+
+	if (rc)
+		return rc;
+	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "check-%016" PRIx64, id);
+	job.key = name;
+	rc = put_one_byte(&job);
+	/* A store that could not delete the object of an earlier check may not replace it either. */
+	if (source_is_refusal(rc) &&
+	    w->source->writes->head(&(struct write_job){.writer = w, .key = name}) == 0) {
+		write_temporary_name(name);
+		rc = put_one_byte(&job);
+	}
+	if (rc)
+		return rc;
+	job.writer = write_canceled(w) ? &brief : w;
+	rc = w->source->writes->remove(&job);
+	if (err && (rc == 0 || rc == -ENOENT))
+		*err = (struct err){0};
+	return 0;
+}
+
 void source_trust_conditions(struct source *s)
 {
 	atomic_store(&s->conditions, CONDITIONS_ENFORCED);

@@ -35,6 +35,7 @@ static void keep_attributes(struct source_upload *u, const struct source_attribu
 
 	u->attributes.tag = keep_string(&end, a->tag);
 	u->attributes.content_type = keep_string(&end, a->content_type);
+	u->attributes.mode = a->mode;
 	u->attributes.metadata = u->metadata;
 	u->attributes.metadata_count = a->metadata_count;
 	for (size_t i = 0; i < a->metadata_count; i++) {

@@ -18,6 +18,17 @@ int write_fail(const struct write_job *job, int code, const char *why)
 		       why ? why : err_text(code));
 }
 
+bool source_is_refusal(int code)
+{
+	static const int refusals[] = {EACCES, EPERM,  EROFS,  ENOSPC,  EDQUOT, EFBIG,     ENAMETOOLONG,
+				       EINVAL, EILSEQ, ENOENT, ENOTDIR, EISDIR, EOPNOTSUPP};
+
+	for (size_t i = 0; i < LENGTH(refusals); i++)
+		if (code == -refusals[i])
+			return true;
+	return false;
+}
+
 struct source_writer write_cleanup_writer(const struct source_writer *w)
 {
 	return (struct source_writer){.source = w->source, .timeout_ns = CLEANUP_NS};
@@ -90,7 +101,7 @@ int write_validate(const struct write_job *job)
 			"the source is read-only; a file source needs --writable-file-root (chart: node.writableFileRoots)");
 	if (strlen(job->key) >= SOURCE_KEY_MAX)
 		return write_fail(job, -ENAMETOOLONG, NULL);
-	if (!has_plain_components(job->key))
+	if (!has_plain_components(job->key) || (a->like && !has_plain_components(a->like)))
 		return write_fail(
 			job, -EINVAL,
 			"a name must not be empty, . or .., or start with " SOURCE_TEMPORARY_PREFIX);
@@ -165,9 +176,9 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 
 /* ---- objects ---- */
 
-static struct write_job job_of(const struct source_writer *w, const char *key,
-			       const struct source_condition *condition,
-			       const struct source_attributes *attributes, struct err *err)
+struct write_job write_job_of(const struct source_writer *w, const char *key,
+			      const struct source_condition *condition,
+			      const struct source_attributes *attributes, struct err *err)
 {
 	struct write_job job = {.writer = w, .key = key, .err = err};
 
@@ -185,12 +196,27 @@ unsigned source_capabilities(struct source *s)
 	if (!d)
 		return 0;
 	return SOURCE_CAN_WRITE | (d->complete ? SOURCE_CAN_MULTIPART : 0u) |
-	       (d->copy ? SOURCE_CAN_COPY : 0u) | (d->mkdir ? SOURCE_HAS_DIRECTORIES : 0u);
+	       (d->copy ? SOURCE_CAN_COPY : 0u) | (d->mkdir ? SOURCE_HAS_DIRECTORIES : 0u) |
+	       (d->rename && !d->discover ? SOURCE_CAN_RENAME : 0u) | atomic_load(&s->discovered);
+}
+
+int source_discover(const struct source_writer *w, struct err *err)
+{
+	struct write_job job = {.writer = w, .key = "account information", .err = err};
+	unsigned found = 0;
+	int rc = write_validate(&job);
+
+	if (rc || !w->source->writes->discover || atomic_load(&w->source->discovered))
+		return rc;
+	rc = w->source->writes->discover(&job, &found);
+	if (rc == 0)
+		atomic_store(&w->source->discovered, found | SOURCE_CAN_WRITE);
+	return rc;
 }
 
 int source_head(const struct source_writer *w, const char *key, struct source_object *ret, struct err *err)
 {
-	struct write_job job = job_of(w, key, NULL, NULL, err);
+	struct write_job job = write_job_of(w, key, NULL, NULL, err);
 	int rc = write_validate(&job);
 
 	if (rc == 0)
@@ -205,7 +231,7 @@ int source_put(const struct source_writer *w, const char *key, const struct sour
 	       struct source_object *ret, struct err *err)
 {
 	const struct write_driver *d = w->source->writes;
-	struct write_job job = job_of(w, key, condition, attributes, err);
+	struct write_job job = write_job_of(w, key, condition, attributes, err);
 	int rc = write_validate(&job);
 
 	if (rc)
@@ -236,7 +262,7 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 		struct source_object *ret, struct err *err)
 {
 	const struct write_driver *d = w->source->writes;
-	struct write_job job = job_of(w, key, condition, attributes, err);
+	struct write_job job = write_job_of(w, key, condition, attributes, err);
 	struct source_original original = *from;
 	int rc = write_validate(&job);
 
@@ -258,7 +284,7 @@ int source_symlink(const struct source_writer *w, const char *key, const char *t
 		   const struct source_condition *condition, struct source_object *ret, struct err *err)
 {
 	const struct write_driver *d = w->source->writes;
-	struct write_job job = job_of(w, key, condition, NULL, err);
+	struct write_job job = write_job_of(w, key, condition, NULL, err);
 	int rc = write_validate(&job);
 
 	if (rc == 0)
@@ -272,7 +298,8 @@ int source_symlink(const struct source_writer *w, const char *key, const char *t
 int source_delete(const struct source_writer *w, const char *key, const struct source_condition *condition,
 		  struct err *err)
 {
-	struct write_job job = job_of(w, key, condition, NULL, err), now = job_of(w, key, NULL, NULL, NULL);
+	struct write_job job = write_job_of(w, key, condition, NULL, err),
+			 now = write_job_of(w, key, NULL, NULL, NULL);
 	int rc = write_validate(&job);
 
 	if (rc == 0)
@@ -301,9 +328,10 @@ static int change_marker(struct write_job *job, bool create)
 	return rc == -ENOTEMPTY ? 0 : rc; /* from a server that keeps objects as files */
 }
 
-int source_mkdir(const struct source_writer *w, const char *key, struct err *err)
+int source_mkdir(const struct source_writer *w, const char *key, const struct source_attributes *attributes,
+		 struct err *err)
 {
-	struct write_job job = job_of(w, key, NULL, NULL, err);
+	struct write_job job = write_job_of(w, key, NULL, attributes, err);
 	int rc = write_validate(&job);
 
 	if (rc)
@@ -314,7 +342,7 @@ int source_mkdir(const struct source_writer *w, const char *key, struct err *err
 int source_rmdir(const struct source_writer *w, const char *key, struct err *err)
 {
 	const struct write_driver *d = w->source->writes;
-	struct write_job job = job_of(w, key, NULL, NULL, err);
+	struct write_job job = write_job_of(w, key, NULL, NULL, err);
 	int rc = write_validate(&job);
 
 	if (rc)

@@ -161,7 +161,10 @@ static void objects_of_any_size_and_name(void **state)
 					   "#1",  "<&>'\"", "k=v;w", "grüße-日本", "d/e/e/p"};
 	static const struct source_metadata metadata[] = {
 		{"owner", "two  spaces"}, {"a-b", "\"q\""}, {"a1", "x"}, {"empty", ""}};
-	const struct source_attributes attributes = {"7:\"a\\+", "text/x-test", metadata, LENGTH(metadata)};
+	const struct source_attributes attributes = {.tag = "7:\"a\\+",
+						     .content_type = "text/x-test",
+						     .metadata = metadata,
+						     .metadata_count = LENGTH(metadata)};
 	struct source_object o;
 
 	for (size_t i = 0; i < LENGTH(sizes); i++) {
@@ -252,7 +255,7 @@ static void check_copy(const char *key, uint64_t size, bool supported)
 	struct source_object original, o;
 
 	OK(source_put(&w, key, BODY(size, 3), NULL, TAG("original"), &original, &err));
-	const struct source_original from = {key, size, original.validator};
+	const struct source_original from = {.key = key, .size = size, .validator = original.validator};
 	EXPECT(source_copy(&w, "to/b", &from, ABSENT, TAG("copy"), &o, &err), supported ? 0 : -EOPNOTSUPP);
 	if (!supported)
 		return;
@@ -283,7 +286,7 @@ static void directories(void **state)
 	struct source_object o;
 
 	for (int again = 0; again < 2; again++)
-		OK(source_mkdir(&w, "dir", &err));
+		OK(source_mkdir(&w, "dir", NULL, &err));
 	assert_int_equal(listed("dir", true, false).found.type, SOURCE_TYPE_DIR);
 	OK(source_put(&w, "dir/f", BODY(1, 0), NULL, NULL, &o, &err));
 	if (can(SOURCE_HAS_DIRECTORIES)) {
@@ -293,7 +296,7 @@ static void directories(void **state)
 					 : upload_whole(&leftover, BODY(1, 0), NULL));
 		EXPECT(source_put(&w, "dir", BODY(1, 0), NULL, NULL, &o, &err), -EISDIR);
 		EXPECT(source_put(&w, "dir/f/g", BODY(1, 0), NULL, NULL, &o, &err), -ENOTDIR);
-		EXPECT(source_mkdir(&w, "dir/f", &err), -ENOTDIR);
+		EXPECT(source_mkdir(&w, "dir/f", NULL, &err), -ENOTDIR);
 		EXPECT(source_rmdir(&w, "dir/f", &err), -ENOTDIR);
 		EXPECT(source_delete(&w, "dir", NULL, &err), -EISDIR);
 	}
@@ -303,6 +306,63 @@ static void directories(void **state)
 	for (int again = 0; again < 2; again++)
 		OK(source_rmdir(&w, "dir", &err));
 	assert_int_equal(listed("dir", !told("keeps-prefixes"), false).found.type, 0);
+}
+
+static bool has_keys(const char *prefix)
+{
+	bool found;
+
+	OK(source_has_keys(&w, prefix, &found, &err));
+	return found;
+}
+
+static void a_directory_exists_while_it_has_keys(void **state)
+{
+	struct source_object o;
+
+	OK(source_put(&w, "keys/a b/deep/f", BODY(1, 0), NULL, NULL, &o, &err));
+	OK(source_mkdir(&w, "keys/empty", NULL, &err));
+	assert_true(has_keys("keys") && has_keys("keys/a b/") && has_keys("keys/empty"));
+	assert_false(has_keys("keys/a") || has_keys("keys/a b/deep/f"));
+	OK(source_rmdir(&w, "keys/empty", &err));
+	assert_false(has_keys("keys/empty"));
+}
+
+static void the_write_check_leaves_nothing(void **state)
+{
+	OK(source_check_writable(&w, 7, &err));
+	assert_int_equal(err.code, 0);
+	assert_int_equal(listed("", true, true).temporaries, 0);
+}
+
+static void renames_are_conditional_and_repeatable(void **state)
+{
+	const struct source_original tree = {.key = "moved", .is_directory = true};
+	struct source_object first, other, o;
+
+	OK(source_put(&w, "mv/a %41", BODY(7, 1), NULL, TAG("a"), &first, &err));
+	struct source_original from = {.key = "mv/a %41", .size = 7, .validator = first.validator};
+	OK(source_discover(&w, &err));
+	if (!can(SOURCE_CAN_RENAME)) {
+		EXPECT(source_rename(&w, "b", &from, NULL, &o, &err), -EOPNOTSUPP);
+		return;
+	}
+	for (int again = 0; again < 2; again++)
+		OK(source_rename(&w, "moved/new/b", &from, ABSENT, &o, &err));
+	check_object("moved/new/b", &o, 7, 1);
+	EXPECT(source_rename(&w, "elsewhere", &from, ABSENT, &first, &err), -ESTALE);
+
+	OK(source_put(&w, "moved/c", BODY(3, 2), NULL, NULL, &other, &err));
+	from = (struct source_original){.key = "moved/new/b", .size = 7, .validator = o.validator};
+	EXPECT(source_rename(&w, "moved/c", &from, ABSENT, &o, &err), -ERR_CONFLICT);
+	EXPECT(source_rename(&w, "moved/c", &from, MATCH(first), &o, &err), -ERR_CONFLICT);
+	OK(source_rename(&w, "moved/c", &from, MATCH(other), &first, &err));
+
+	EXPECT(source_rename(&w, "mv", &tree, NULL, &o, &err), -ERR_CONFLICT);
+	for (int again = 0; again < 2; again++)
+		OK(source_rename(&w, "far/away", &tree, ABSENT, &o, &err));
+	assert_int_equal(o.type, SOURCE_TYPE_DIR);
+	check_object("far/away/c", &first, 7, 1);
 }
 
 static void abandoned_uploads_are_removed_by_age(void **state)
@@ -411,7 +471,7 @@ static void links_do_not_lead_out_of_the_root(void **state)
 	OK(symlinkat("..", config.file.root_fd, "up"));
 	OK(symlinkat("../outside", config.file.root_fd, "link"));
 	EXPECT(source_put(&w, "up/outside", BODY(1, 0), NULL, NULL, &o, &err), -EACCES);
-	EXPECT(source_mkdir(&w, "up/outside", &err), -EACCES);
+	EXPECT(source_mkdir(&w, "up/outside", NULL, &err), -EACCES);
 	EXPECT(source_delete(&w, "up/outside", NULL, &err), -EACCES);
 	OK(source_put(&w, "link", BODY(1, 0), NULL, NULL, &o, &err));
 	assert_int_equal(folder_count(directory, "outside"), 0);
@@ -564,6 +624,9 @@ static const struct CMUnitTest contract[] = {
 	T(parts_come_in_any_order),
 	T(copies_are_pinned),
 	T(directories),
+	T(a_directory_exists_while_it_has_keys),
+	T(the_write_check_leaves_nothing),
+	T(renames_are_conditional_and_repeatable),
 	T(abandoned_uploads_are_removed_by_age),
 	T(an_interrupted_write_changes_nothing),
 	T(bad_arguments_are_rejected),

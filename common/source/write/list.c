@@ -1,0 +1,109 @@
+/*
+ * Blocking listings for the write path.
+ */
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+#include "common/source/write/driver.h"
+
+#define CANCEL_POLL_NS (50 * NS_PER_MS)
+
+struct listing {
+	const struct source_list_request *request;
+	struct err *err;
+	pthread_mutex_t lock; /* guards ended and status */
+	pthread_cond_t changed;
+	bool ended;
+	int status;
+};
+
+static int on_entries(void *ctx, const struct source_entry *entries, size_t count)
+{
+	const struct listing *l = ctx;
+
+	return l->request->entries(l->request->ctx, entries, count);
+}
+
+static void on_done(void *ctx, int status, const struct err *err)
+{
+	struct listing *l = ctx;
+	LOCK_GUARD(&l->lock);
+
+	l->status = status ? err_set(l->err, status, "%s", err_words(err, status)) : 0;
+	l->ended = true;
+	pthread_cond_signal(&l->changed);
+}
+
+static int await_end(const struct source_writer *w, struct listing *l, struct source_op *op)
+{
+	LOCK_GUARD(&l->lock);
+
+	while (!l->ended) {
+		if (write_canceled(w))
+			source_op_cancel(op);
+		clock_cond_wait_until(&l->changed, &l->lock, clock_mono_ns() + CANCEL_POLL_NS);
+	}
+	return l->status;
+}
+
+int write_list(const struct write_job *job, const struct source_list_request *request)
+{
+	const struct source_writer *w = job->writer;
+	struct listing l = {.request = request, .err = job->err};
+	struct source_list_request r = *request;
+	struct source_op *op;
+
+	r.deadline_ns = w->timeout_ns;
+	r.entries = on_entries;
+	r.done = on_done;
+	r.ctx = &l;
+	(void)pthread_mutex_init(&l.lock, NULL);
+	clock_cond_init(&l.changed);
+	int rc = w->source->kind->list(w->source, &r, &op);
+	if (rc == 0)
+		rc = await_end(w, &l, op);
+	(void)pthread_cond_destroy(&l.changed);
+	(void)pthread_mutex_destroy(&l.lock);
+	return rc;
+}
+
+static int stop_at_first(void *ctx, const struct source_entry *entries, size_t count)
+{
+	(void)entries;
+	*(bool *)ctx |= count > 0;
+	return count ? -ECANCELED : 0;
+}
+
+int write_lists_keys(const struct write_job *job, bool *ret)
+{
+	CLEANUP(free_str) char *prefix = mem_printf("%s/", job->key);
+
+	*ret = false;
+	if (!prefix)
+		return write_fail(job, -ENOMEM, NULL);
+	int rc = write_list(
+		job, &(struct source_list_request){
+			     .prefix = prefix, .first_only = true, .entries = stop_at_first, .ctx = ret});
+	return *ret ? 0 : rc;
+}
+
+int source_has_keys(const struct source_writer *w, const char *prefix, bool *ret, struct err *err)
+{
+	size_t len = strlen(prefix);
+	CLEANUP(free_str) char *key = mem_strndup(prefix, len - (len && prefix[len - 1] == '/'));
+	struct write_job job = {.writer = w, .key = key, .err = err};
+	int rc = key ? write_validate(&job) : err_set(err, -ENOMEM, "out of memory");
+
+	*ret = false;
+	if (rc)
+		return rc;
+	const struct write_driver *d = w->source->writes;
+	if (d->has_keys)
+		return d->has_keys(&job, ret);
+	rc = d->mkdir ? 0 : write_lists_keys(&job, ret);
+	if (rc || *ret)
+		return rc;
+	rc = d->head(&job);
+	*ret = rc == 0 && job.result.type == SOURCE_TYPE_DIR;
+	return rc == -ENOENT ? 0 : rc;
+}
