@@ -152,6 +152,13 @@ MUST_CHECK int cache_object_file(struct cache_object *o);
 void cache_open(struct cache_object *o);
 void cache_close(struct cache_object *o);
 
+/* As cache_open(), for one of the many ranges in which another node reads the object. It is a use only if all of the range is
+ * cached already, which it returns: so the pass that fetches an object is none. */
+bool cache_open_range(struct cache_object *o, uint64_t offset, uint64_t length);
+
+/* Whether a tier has all of a range that is not empty. */
+bool cache_has_range(struct cache_object *o, uint64_t offset, uint64_t length);
+
 /* One asynchronous read. The caller owns the memory and keeps it until done() was called. */
 struct cache_read {
 	uint64_t offset;

@@ -109,10 +109,10 @@ static enum peer_result open_object(struct reply *r)
 	uint64_t base = 0;
 	enum peer_result result = h->open(h->ctx, &r->request, &r->object, &base);
 
-	if (result == PEER_OK && r->request.kind != PEER_PULL)
-		cache_open(r->object);
 	r->at = r->request.offset - base;
 	r->end = r->at + r->request.length;
+	if (result == PEER_OK && r->request.kind != PEER_PULL)
+		(void)cache_open_range(r->object, r->at, r->request.length);
 	return result;
 }
 

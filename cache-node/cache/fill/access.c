@@ -109,6 +109,22 @@ void cache_open(struct cache_object *o)
 		mover_offer(o, uses, atomic_load(&o->rested_ns));
 }
 
+bool cache_open_range(struct cache_object *o, uint64_t offset, uint64_t length)
+{
+	bool first = atomic_fetch_add(&o->openers, 1) == 0, cached = cache_has_range(o, offset, length);
+	bool ends_pass = offset + length == o->size;
+
+	atomic_store(&o->used_ns, clock_wall_ns());
+	if (ends_pass)
+		atomic_store(&o->guessed, false);
+	if (cached && !ends_pass)
+		ledger_touch_part(o);
+	uint32_t uses = cached && ends_pass ? ledger_touch(o) : 0;
+	if (first && uses)
+		mover_offer(o, uses, atomic_load(&o->rested_ns));
+	return cached;
+}
+
 void cache_close(struct cache_object *o)
 {
 	int before = atomic_fetch_sub(&o->openers, 1);

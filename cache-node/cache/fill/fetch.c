@@ -34,9 +34,13 @@ struct op {
 	bool behind;                      /* scheduler.lock: no reader waits for it */
 	bool over;                        /* scheduler.lock: the source is done with it */
 	bool of_job;                      /* nobody is about to read it; set for good */
+	bool exact;                       /* for the range of one read; its span is not marked in the plan */
+	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */
+	uint64_t beside;                  /* of a reader's: the cost of the jobs' fetches when it started */
 	uint32_t party;                   /* that its bytes are counted to (fair.h) */
 	struct span *trace;
 	struct plan_span span;
+	uint64_t from;                /* its first byte */
 	uint64_t at, end;             /* object.lock: bytes before @at were delivered */
 	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */
 	struct segment *segment;      /* object.lock: being filled */
@@ -226,7 +230,7 @@ static void segment_to_writer(struct op *op, struct segment *s)
 {
 	struct cache_object *o = s->object;
 	struct cache *c = o->cache;
-	bool streamed = object_is_streamed(o);
+	bool streamed = s->exact || object_is_streamed(o);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	uint64_t came = MIN(op->in_flight, s->length);
 	op->in_flight -= came;
@@ -235,8 +239,10 @@ static void segment_to_writer(struct op *op, struct segment *s)
 	if (!streamed)
 		list_push_back(&c->scheduler->queued, &s->queued);
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
-	plan_here(o->plan, s->offset / SIDECAR_BLOCK_BYTES, segment_blocks(s));
-	segment_arrived(s);
+	if (!s->exact) {
+		plan_here(o->plan, s->offset / SIDECAR_BLOCK_BYTES, segment_blocks(s));
+		segment_arrived(s);
+	}
 	if (streamed) {
 		segment_unref(s);
 		return;
@@ -290,11 +296,12 @@ static uint64_t buffers_for(const struct op *op)
 static struct segment *op_segment(struct op *op)
 {
 	struct cache *c = op->object->cache;
-	uint64_t end = MIN((op->at / SEGMENT_BYTES + 1) * SEGMENT_BYTES, op->end);
+	uint64_t end = op->exact ? op->end : MIN((op->at / SEGMENT_BYTES + 1) * SEGMENT_BYTES, op->end);
 	struct segment *s =
 		segment_new(op->object, op->at, (uint32_t)(end - op->at), buffers_for(op), &op->buffer_wait);
 	if (s) {
 		s->of_job = op->of_job;
+		s->exact = op->exact;
 	} else {
 		timer_buffer_wait(c);
 		if (waits_lack(op->object, op->at, op->end))
@@ -354,7 +361,7 @@ static void op_cut_segment(struct op *op)
 	op->segment = NULL;
 	if (!s)
 		return;
-	s->length = s->filled / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
+	s->length = s->exact ? 0 : s->filled / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
 	s->filled = s->length;
 	op->at = s->offset + s->length;
 	if (s->length)
@@ -405,17 +412,39 @@ static void op_leave(struct cache *c, struct op *op)
 		(void)mem_free(op);
 }
 
-static struct op *op_new(struct cache_object *o, const struct plan_span *span);
+static struct op *op_new(struct cache_object *o, const struct plan_span *span, uint64_t from, uint64_t to);
+
+/* Sets how the waits for exactly the range of @op are fetched from now on. Under object.lock. */
+static void exact_waits_set(const struct op *op, enum wait_fetch fetch)
+{
+	list_for_each (l, &op->object->waits) {
+		struct wait *w = LIST_ENTRY(l, struct wait, link);
+		if (w->fetch != WAIT_BLOCKS && w->read->offset == op->from &&
+		    w->read->offset + w->read->length == op->end)
+			w->fetch = fetch;
+	}
+}
+
+/* No fetch continues @op: what it did not deliver can be asked for again. Under object.lock. */
+static void op_release_range(const struct op *op)
+{
+	if (op->exact)
+		exact_waits_set(op, WAIT_BLOCKS);
+	else
+		plan_ended(op->object->plan, &op->span);
+}
 
 /* No node delivered the rest of @op: a fetch from the source takes over its blocks, which stay in flight. Under object.lock. */
 static bool continue_from_source(const struct op *op, struct list *launch)
 {
 	uint64_t first = op->at / SIDECAR_BLOCK_BYTES;
 	const struct plan_span rest = {first, op->span.first + op->span.count - first, op->span.kind};
-	struct op *next = op->object->source && op->at < op->end ? op_new(op->object, &rest) : NULL;
+	struct op *next =
+		op->object->source && op->at < op->end ? op_new(op->object, &rest, op->at, op->end) : NULL;
 
 	if (next) {
 		next->route.remote = NULL;
+		next->exact = op->exact;
 		list_push_back(launch, &next->launch);
 	}
 	return next != NULL;
@@ -430,6 +459,27 @@ static void op_report(struct op *op, int status, const struct err *err)
 		span_rename(op->trace, "peer fetch");
 	span_number(op->trace, "larder.first_byte_us", (uint64_t)op->first_ns / 1000);
 	span_end(op->trace, status == -EREMOTE ? 0 : status, err);
+}
+
+/* Tells the load window of a fetch that ended. Under scheduler.lock. */
+static void op_feed_load_window(const struct op *op, int status, int64_t took_ns)
+{
+	struct scheduler *s = op->object->cache->scheduler;
+	int64_t now_ns = op->started_ns + took_ns;
+
+	if (op->of_job) {
+		load_window_give(&s->load_window, op->cost);
+		return;
+	}
+	if (status < 0)
+		return;
+	s->readers_until_ns = MAX(s->readers_until_ns, now_ns + READERS_NS + MIN(took_ns, READERS_NS));
+	const struct load_window_sample sample = {.origin = 2 * (uintptr_t)op->source +
+							    (op->route.remote != NULL),
+						  .bytes = op->end - op->from,
+						  .took_ns = took_ns,
+						  .beside = op->beside};
+	load_window_observe(&s->load_window, &sample, now_ns);
 }
 
 static void op_done(void *ctx, int status, const struct err *err)
@@ -448,10 +498,7 @@ static void op_done(void *ctx, int status, const struct err *err)
 	fair_give(&c->scheduler->fair, op->party, op->in_flight);
 	op->in_flight = 0;
 	op->over = true;
-	if (!op->of_job) {
-		c->scheduler->read_source = op->source;
-		c->scheduler->read_ns = op->started_ns + took_ns;
-	}
+	op_feed_load_window(op, status, took_ns);
 	bool cancelled = op->cancelled;
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 
@@ -463,7 +510,7 @@ static void op_done(void *ctx, int status, const struct err *err)
 		status = 0;
 	}
 	if (status != -EREMOTE || cancelled || !continue_from_source(op, &launch))
-		plan_ended(o->plan, &op->span);
+		op_release_range(op);
 	if (status == 0 && op->at < op->end)
 		status = -ERR_CORRUPT;
 	if (status && status != -EREMOTE && !(cancelled && status == -ECANCELED))
@@ -477,11 +524,12 @@ static void op_done(void *ctx, int status, const struct err *err)
 		(void)atomic_fetch_add(&c->counters.cancelled, 1);
 	histogram_add(&c->fill_latency, took_ns);
 	if (status == 0 && !op->route.remote)
-		source_took(op->source, op->end - span_first(&op->span), op->first_ns, took_ns);
+		source_took(op->source, op->end - op->from, op->first_ns, took_ns);
 	if (status == 0 && op->route.remote) /* a peer's bytes also clear an earlier read error */
 		source_report_read(op->source, o->key, 0, NULL);
 	fetch_launch(&launch);
 	fetch_grant_budget(c);
+	loads_resume(c);
 	(void)cache_put(o);
 	op_leave(c, op);
 }
@@ -524,7 +572,7 @@ static struct trace_context op_parent(const struct op *op)
 	return span_context(parent);
 }
 
-static struct op *op_new(struct cache_object *o, const struct plan_span *span)
+static struct op *op_new(struct cache_object *o, const struct plan_span *span, uint64_t from, uint64_t to)
 {
 	struct cache *c = o->cache;
 	struct op *op = mem_calloc(1, sizeof *op);
@@ -537,8 +585,8 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span)
 	op->behind = span->kind == PLAN_LOAD;
 	op->of_job = op->behind && loads_are_of_jobs(o);
 	op->party = op->behind ? party_of(o) : fair_party(o->dataset, false);
-	op->at = span_first(span);
-	op->end = MIN(op->at + span->count * SIDECAR_BLOCK_BYTES, o->size);
+	op->from = op->at = from;
+	op->end = to;
 	op->launching = true;
 	op->trace = fetch_trace(o, "store fetch", SPAN_CLIENT, op_parent(op), op->at, op->end - op->at);
 	list_init(&op->buffer_wait);
@@ -548,6 +596,8 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span)
 	(void)atomic_fetch_add(&c->fetching, 1);
 	op->in_flight = op->end - op->at;
 	fair_take(&c->scheduler->fair, op->party, op->in_flight);
+	op->beside = c->scheduler->load_window.running;
+	op->cost = op->of_job ? load_window_take(&c->scheduler->load_window, op->in_flight) : 0;
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	(void)atomic_fetch_add(&c->counters.fetches, 1);
 	if (span->kind == PLAN_AHEAD)
@@ -583,7 +633,8 @@ static uint64_t span_most(const struct cache_object *o)
 
 static bool collect_one(struct cache_object *o, const struct plan_span *span, struct list *launch)
 {
-	struct op *op = op_new(o, span);
+	struct op *op = op_new(o, span, span_first(span),
+			       MIN((span->first + span->count) * SIDECAR_BLOCK_BYTES, o->size));
 	if (op) {
 		list_push_back(launch, &op->launch);
 		return true;
@@ -595,6 +646,22 @@ static bool collect_one(struct cache_object *o, const struct plan_span *span, st
 	waits_fail(o, 0, o->size, -EIO, &err);
 	loads_end(o, -ENOMEM, &err);
 	return false;
+}
+
+/* Without memory for the fetch, the wait falls back to whole blocks. */
+static void collect_exact(struct cache_object *o, struct wait *w, struct list *launch)
+{
+	uint64_t from = w->read->offset, to = from + w->read->length, first = from / SIDECAR_BLOCK_BYTES;
+	const struct plan_span span = {first, sidecar_blocks(to) - first, PLAN_READ};
+	struct op *op = op_new(o, &span, from, to);
+
+	w->fetch = WAIT_BLOCKS;
+	if (!op)
+		return;
+	op->exact = true;
+	w->fetch = WAIT_EXACT_RUNNING;
+	exact_waits_set(op, WAIT_EXACT_RUNNING);
+	list_push_back(launch, &op->launch);
 }
 
 /* Under object.lock and scheduler.lock. Nobody is fed any more when the cache ends. */
@@ -692,9 +759,12 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 	plan_span_bytes(o->plan, worth, most);
 	hurry_wanted(o);
 	list_for_each (l, &o->waits) {
-		const struct wait *w = LIST_ENTRY(l, struct wait, link);
+		struct wait *w = LIST_ENTRY(l, struct wait, link);
 		uint64_t end = MAX(w->read->offset + w->read->length, w->read->until);
-		while (plan_next_read(o->plan, w->cursor, end - w->cursor, room_ahead(o), &span))
+		if (w->fetch == WAIT_EXACT)
+			collect_exact(o, w, launch);
+		while (w->fetch == WAIT_BLOCKS &&
+		       plan_next_read(o->plan, w->cursor, end - w->cursor, room_ahead(o), &span))
 			if (!collect_one(o, &span, launch))
 				return; /* no wait is left */
 	}
@@ -852,8 +922,7 @@ void fetch_grant_budget_all(struct cache *c)
 struct crowd fetch_crowd(const struct cache *c, const struct source *s, int64_t now_ns)
 {
 	ASSERT_LOCKED(&c->scheduler->lock);
-	struct crowd crowd = {.readers = c->scheduler->read_source == s &&
-					 now_ns - c->scheduler->read_ns < READERS_NS};
+	struct crowd crowd = {.readers = now_ns < c->scheduler->readers_until_ns};
 	list_for_each (l, &c->scheduler->ops) {
 		const struct op *op = LIST_ENTRY(l, struct op, all);
 		if (op->source != s || op->over)
@@ -882,7 +951,7 @@ static void plan_without_body(struct cache_object *o)
 	list_for_each (l, &o->segments) {
 		struct segment *s = LIST_ENTRY(l, struct segment, link);
 		s->kept = false;
-		if (s->length && s->filled == s->length)
+		if (!s->exact && s->length && s->filled == s->length)
 			plan_here(o->plan, s->offset / SIDECAR_BLOCK_BYTES,
 				  (s->length + SIDECAR_BLOCK_BYTES - 1) / SIDECAR_BLOCK_BYTES);
 	}

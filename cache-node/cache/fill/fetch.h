@@ -36,7 +36,8 @@ struct segment {
 	uint32_t generation;                /* of the object when it was made */
 	int refs;                           /* the op or the writer, and answers that point into it */
 	bool of_job;                        /* a job fetched it, and waits until it is written */
-	bool kept;                          /* its bytes stand on the tier */
+	bool exact; /* it holds the range of one read, not whole blocks; the plan and the tiers never see it */
+	bool kept;  /* its bytes stand on the tier */
 	uint64_t served; /* bytes answered from it; one counts twice where two asked for it */
 	bool stays;      /* on scheduler.unread, for a reader */
 	bool early; /* nobody had it open when it came: it counts in scheduler.awaited_bytes; scheduler.lock */
@@ -61,6 +62,9 @@ struct answer {
 	struct body *body; /* counted; set where a piece is on the tier */
 };
 
+/* How the bytes that a wait lacks are fetched. */
+enum wait_fetch { WAIT_BLOCKS, WAIT_EXACT, WAIT_EXACT_RUNNING };
+
 /* A read that lacks bytes. */
 struct wait {
 	struct list link, timed;     /* object.waits; timer.waits */
@@ -68,6 +72,7 @@ struct wait {
 	struct cache_object *object; /* counted */
 	struct cache_read *read;
 	uint64_t cursor; /* all before it has arrived */
+	enum wait_fetch fetch;
 	int64_t started_ns;
 	int status;
 	struct span *trace;
@@ -105,6 +110,9 @@ void fetch_cancel_all(struct cache_object *o);
 /* Where contiguous bytes from @offset on end, in a segment or on the tier; @offset itself when it is not here. *ret_segment is
  * NULL when they are on the tier. Under object.lock. */
 uint64_t fetch_available(struct cache_object *o, uint64_t offset, struct segment **ret_segment);
+
+/* The exact segment that has all of [@from, @to); NULL if there is none. Under object.lock. */
+struct segment *segment_exact(struct cache_object *o, uint64_t from, uint64_t to);
 
 /* segment.c: a segment of @o with one reference, the caller's; NULL when its buffer would make more than @bytes_max of them
  * be out, or memory is, and then @buffer_wait is put on scheduler.buffer_wait. Under object.lock. */
@@ -157,7 +165,7 @@ void fetch_grant_budget_all(struct cache *c);
 
 /* Who has a source's connections. */
 struct crowd {
-	bool readers; /* what is read, or soon will be, is fetched from it, or was a moment ago */
+	bool readers; /* a reader's fetch from it is running, or one from any source ended a moment ago */
 	bool jobs;
 };
 struct crowd fetch_crowd(const struct cache *c, const struct source *s,
@@ -172,6 +180,8 @@ void loads_end(struct cache_object *o, int status, const struct err *err);
 uint64_t loads_may_take(struct cache_object *o);
 /* Whether all who want the whole of @o are jobs: nobody is expected to read it soon. Under object.lock. */
 bool loads_are_of_jobs(const struct cache_object *o);
+/* A fetch ended: lets loads that wait for the load window fetch, as far as it has room. Under no lock. */
+void loads_resume(struct cache *c);
 /* It takes @bytes. Under object.lock. */
 void loads_pay(struct cache_object *o, uint64_t bytes);
 /* Lets loads fetch again whose time has come by @now_ns. When the next one's does, or INT64_MAX. Under no lock. */

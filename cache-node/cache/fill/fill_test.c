@@ -342,7 +342,7 @@ static uint64_t running(struct source *s)
 	return n;
 }
 
-static void loads_have_one_fetch_under_way_while_somebody_reads(void **state)
+static void loads_start_with_one_fetch_while_somebody_reads(void **state)
 {
 	struct rig *rig = *state;
 	struct test_load loads[4];
@@ -963,7 +963,7 @@ int main(void)
 		T(a_load_goes_behind_others_until_somebody_waits_for_it),
 		T(a_failed_fetch_is_told_to_each_waiter_once_and_the_next_read_tries_anew),
 		T(loads_that_share_a_pace_take_no_more_than_it_together),
-		T(loads_have_one_fetch_under_way_while_somebody_reads),
+		T(loads_start_with_one_fetch_while_somebody_reads),
 		T(a_dataset_with_one_load_gets_its_part_beside_one_with_many),
 		T(a_load_that_waits_for_its_pace_delays_no_reader_and_can_be_cancelled),
 		T(a_load_that_fails_says_so_and_can_be_started_again),

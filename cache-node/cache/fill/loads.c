@@ -1,8 +1,8 @@
 /*
  * Loads: whole objects for jobs. Those that share a pace take from the sources what it allows together: each fetch of a load is
- * paid for when it starts, and is so small that the rate is held within a tenth of a second. While readers fetch from a source, all
- * jobs together have one small fetch of it under way: they go on, and take next to nothing from those who wait. An object whose
- * loads have to wait stands on scheduler.paced, from where the timer takes it.
+ * paid for when it starts, and is so small that the rate is held within a tenth of a second. While readers fetch, all jobs
+ * together stay within the load window, but each source may have one small fetch. An object whose loads have to wait stands
+ * on scheduler.paced, from where the timer or the end of a fetch takes it.
  */
 #include <errno.h>
 #include <pthread.h>
@@ -70,14 +70,18 @@ uint64_t loads_may_take(struct cache_object *o)
 	struct crowd crowd = {.readers = false};
 	if (loads_are_of_jobs(o))
 		crowd = fetch_crowd(c, o->source, now);
+	uint64_t room =
+		load_window_room(&c->scheduler->load_window) / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
+	o->throttled = false;
 	if (!reservation) {
 		most = 0;
 		due = MAX(due, now + ROOM_NS);
-	} else if (crowd.readers && crowd.jobs) {
+	} else if (crowd.readers && crowd.jobs && room < MIN(o->size, PLAN_WINDOW_MIN)) {
+		o->throttled = most > 0;
 		most = 0;
 		due = MAX(due, now + READERS_NS);
 	} else if (crowd.readers) {
-		most = MIN(most, PLAN_WINDOW_MIN);
+		most = MIN(most, MAX(room, PLAN_WINDOW_MIN));
 	}
 	if (!most) {
 		o->paced_ns = due;
@@ -126,19 +130,44 @@ static struct cache_object *take_due(struct cache *c, int64_t now_ns, int64_t *r
 	return found;
 }
 
+/* Takes the reference of scheduler.paced. */
+static void fetch_paced(struct cache_object *o)
+{
+	object_fetch_again(o);
+	(void)cache_put(o);
+}
+
+/* The object that has waited longest for the load window, with the reference of the list, if its next fetch fits; else NULL. */
+static struct cache_object *take_throttled(struct cache *c)
+{
+	struct scheduler *s = c->scheduler;
+
+	LOCK_GUARD(&s->lock);
+	list_for_each (l, &s->paced) {
+		struct cache_object *o = LIST_ENTRY(l, struct cache_object, paced);
+		if (!o->throttled)
+			continue;
+		uint64_t needed = MIN(sidecar_blocks(o->size) * SIDECAR_BLOCK_BYTES, PLAN_WINDOW_MIN);
+		if (load_window_room(&s->load_window) < needed)
+			return NULL;
+		list_remove(l);
+		return o;
+	}
+	return NULL;
+}
+
+void loads_resume(struct cache *c)
+{
+	for (struct cache_object *o; (o = take_throttled(c)) != NULL;)
+		fetch_paced(o);
+}
+
 int64_t loads_go_on(struct cache *c, int64_t now_ns)
 {
 	struct cache_object *o;
 	int64_t next;
-	while ((o = take_due(c, now_ns, &next)) != NULL) {
-		struct list launch;
-		list_init(&launch);
-		(void)pthread_mutex_lock(&o->lock);
-		fetch_collect(o, &launch);
-		(void)pthread_mutex_unlock(&o->lock);
-		fetch_launch(&launch);
-		(void)cache_put(o);
-	}
+	while ((o = take_due(c, now_ns, &next)) != NULL)
+		fetch_paced(o);
 	return next;
 }
 

@@ -29,6 +29,11 @@ static bool answer_gather(struct cache_object *o, const struct cache_read *r, st
 	a->count = 0;
 	a->body = NULL;
 	bool disk = false;
+	struct segment *exact = segment_exact(o, at, end);
+	if (exact) {
+		a->pieces[a->count++] = (struct piece){.segment = exact, .offset = at, .length = r->length};
+		at = end;
+	}
 	while (at < end) {
 		struct segment *s;
 		uint64_t to = MIN(fetch_available(o, at, &s), end);
@@ -82,7 +87,7 @@ static int piece_read(struct cache_object *o, struct body *b, const struct piece
 	uint64_t from = p->offset, to = p->offset + p->length, bad = 0;
 
 	CHECK(b);
-	if (atomic_load(&b->unverified) || !body_checked(b, p->offset, p->length)) {
+	if (!body_checked(b, p->offset, p->length)) {
 		from = from / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
 		to = MIN((to + SIDECAR_BLOCK_BYTES - 1) / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES, b->size);
 	}
@@ -212,6 +217,8 @@ static bool wait_advance(struct cache_object *o, struct wait *w)
 {
 	uint64_t end = read_end(w->read);
 	struct segment *s;
+	if (segment_exact(o, w->read->offset, end))
+		w->cursor = end;
 	for (uint64_t to; w->cursor < end; w->cursor = to) {
 		to = fetch_available(o, w->cursor, &s);
 		if (to == w->cursor)
@@ -304,6 +311,15 @@ static bool just_expired(const struct cache_object *o, int64_t now)
 	return o->expired_ns && now - o->expired_ns < EXPIRED_WINDOW_NS;
 }
 
+/* A peer sends any range at the same cost, so a random read that no tier will keep asks for its own bytes alone. */
+static bool wants_exact_range(const struct cache_object *o, const struct cache_read *r)
+{
+	return object_is_streamed(o) && o->route.remote && !r->until &&
+	       r->offset / CACHE_STRIPE_BYTES == (read_end(r) - 1) / CACHE_STRIPE_BYTES &&
+	       !plan_in_flight(o->plan, r->offset / SIDECAR_BLOCK_BYTES) &&
+	       plan_is_random(o->plan, r->offset, r->stream);
+}
+
 static struct wait *wait_new(struct cache_object *o, struct cache_read *r, int64_t started_ns)
 {
 	struct wait *w = mem_calloc(1, sizeof *w);
@@ -313,6 +329,7 @@ static struct wait *wait_new(struct cache_object *o, struct cache_read *r, int64
 	list_init(&w->timed);
 	w->object = cache_ref(o);
 	w->read = r;
+	w->fetch = wants_exact_range(o, r) ? WAIT_EXACT : WAIT_BLOCKS;
 	w->started_ns = started_ns;
 	w->trace = fetch_trace(o, "read", SPAN_INTERNAL, trace_current, r->offset, r->length);
 	return w;
@@ -333,6 +350,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	bool expired = !hit && just_expired(o, now);
 	if (!expired && (!hit || !object_is_sealed(o))) {
 		struct plan *plan = object_plan(o);
+		if (plan)
+			plan_in_memory(plan, o->bypass || object_is_streamed(o));
 		if (plan && r->until)
 			plan_read_until(plan, r->offset + r->length, r->until, r->stream);
 		else if (plan)

@@ -4,6 +4,7 @@
  * Life: made for an op, filled in order, arrived (full: with the writer, or already on the tier), settled (freed). A segment
  * that stands on the tier is of no more use, unless a reader who goes forward will be there soon: then it stays, on
  * scheduler.unread, until it was served whole, the reader is past it, scheduler.unread_max_ns are over, or buffers are short.
+ * One that is on no tier would have to be fetched again, so its time runs only while other objects lack room.
  * Without that, a reader slower than its source would read every byte back from the tier and sum it a second time. What is
  * unread counts against the room to read ahead, so a fetch keeps no further before its reader than memory holds.
  */
@@ -14,16 +15,27 @@
 #include "common/base/clock.h"
 #include "common/base/hash.h"
 #include "common/base/list.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define RENEWALS_MAX 8 /* extra periods for a segment that is on no tier, while its object is being read */
+#define RENEWALS_MAX 8 /* extra periods for a segment that is on no tier, while other objects lack room */
 #define AWAITED_PART 8 /* of all buffers, that may hold what nobody reads yet */
 
 static struct segment *segment_at(struct cache_object *o, uint64_t offset)
 {
 	list_for_each (l, &o->segments) {
 		struct segment *s = LIST_ENTRY(l, struct segment, link);
-		if (offset >= s->offset && offset < s->offset + s->filled)
+		if (!s->exact && offset >= s->offset && offset < s->offset + s->filled)
+			return s;
+	}
+	return NULL;
+}
+
+struct segment *segment_exact(struct cache_object *o, uint64_t from, uint64_t to)
+{
+	list_for_each (l, &o->segments) {
+		struct segment *s = LIST_ENTRY(l, struct segment, link);
+		if (s->exact && from >= s->offset && to <= s->offset + s->filled)
 			return s;
 	}
 	return NULL;
@@ -175,7 +187,7 @@ static void segment_settle(struct segment *s)
 		return;
 	if (s->stays && read_soon(s) && (s->kept || list_empty(&o->loads)))
 		return;
-	if (!s->kept && s->length && o->plan) {
+	if (!s->kept && !s->exact && s->length && o->plan) {
 		plan_lost(o->plan, s->offset / SIDECAR_BLOCK_BYTES, segment_blocks(s));
 		if (!list_empty(&o->loads)) /* they want it from the source again */
 			fetch_later(o);
@@ -233,18 +245,29 @@ static struct cache_object *oldest_unread(struct cache *c, int64_t before_ns, in
 	return o;
 }
 
+/* Whether another object than @o waits for room to fetch ahead. */
+static bool others_lack_room(const struct cache_object *o)
+{
+	struct scheduler *s = o->cache->scheduler;
+
+	LOCK_GUARD(&s->lock);
+	list_for_each (l, &s->budget_wait)
+		if (l != &o->budget_wait)
+			return true;
+	return false;
+}
+
 /* Lets go what waits in memory since before @before_ns for readers of @o. */
 static void object_expire(struct cache_object *o, int64_t before_ns, int64_t now_ns)
 {
 	struct cache *c = o->cache;
-	/* What is on no tier would be fetched again, so a slow reader gets more time. */
-	bool renew = clock_wall_ns() - atomic_load(&o->used_ns) < now_ns - before_ns;
+	bool renew = before_ns < now_ns && atomic_load(&o->openers), contended = others_lack_room(o);
 	(void)pthread_mutex_lock(&o->lock);
 	list_for_each (l, &o->segments) {
 		struct segment *s = LIST_ENTRY(l, struct segment, link);
 		(void)pthread_mutex_lock(&c->scheduler->lock);
 		bool expired = s->stays && s->unread_ns <= before_ns;
-		if (expired && renew && !s->kept && s->renewals++ < RENEWALS_MAX) {
+		if (expired && renew && !s->kept && (!contended || s->renewals++ < RENEWALS_MAX)) {
 			s->unread_ns = now_ns;
 			list_remove(&s->unread);
 			list_push_back(&c->scheduler->unread, &s->unread);

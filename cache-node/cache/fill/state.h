@@ -5,6 +5,7 @@
 #define CACHE_NODE_CACHE_FILL_STATE_H
 
 #include "cache-node/cache/fill/fair.h"
+#include "cache-node/cache/fill/load_window.h"
 #include "cache-node/cache/table/table.h"
 
 #define SEGMENT_BYTES \
@@ -35,23 +36,23 @@ struct scheduler {
 	atomic_uint sealing; /* objects that the sealers have */
 	struct timer *timer; /* private to timer.c */
 
-	pthread_mutex_t lock;             /* guards the fields below */
-	pthread_cond_t fetch_idle;        /* a fetch ended */
-	struct pool pool;                 /* fill buffers; its used_max covers both pools */
-	struct pool small;                /* fill buffers for objects of one block */
-	struct list ops;                  /* running fetches */
-	struct list buffer_wait;          /* fetches that wait for a buffer */
-	struct list queued;               /* segments that wait for a writer, oldest first */
-	struct list budget_wait;          /* objects that wait for read-ahead budget */
-	struct list paced;                /* objects whose loads wait for their rate limit */
-	struct fair fair;                 /* divides the budget of bytes in flight and unread */
-	const struct source *read_source; /* of the last foreground fetch; only compared */
-	int64_t read_ns;                  /* when that ended */
-	struct list unread;               /* segments that stay in memory for a reader, oldest first */
-	uint64_t awaited_bytes;           /* of those, bytes of objects that were not open yet */
-	int64_t unread_max_ns;            /* how long such a segment stays */
-	bool reclaim;                     /* release them all */
-	int64_t late_ns;                  /* how long a slow disk may hold buffers that readers need */
+	pthread_mutex_t lock;           /* guards the fields below */
+	pthread_cond_t fetch_idle;      /* a fetch ended */
+	struct pool pool;               /* fill buffers; its used_max covers both pools */
+	struct pool small;              /* fill buffers for objects of one block */
+	struct list ops;                /* running fetches */
+	struct list buffer_wait;        /* fetches that wait for a buffer */
+	struct list queued;             /* segments that wait for a writer, oldest first */
+	struct list budget_wait;        /* objects that wait for read-ahead budget */
+	struct list paced;              /* objects whose loads wait for their rate limit */
+	struct fair fair;               /* divides the budget of bytes in flight and unread */
+	struct load_window load_window; /* limits the fetches of jobs while there are readers */
+	int64_t readers_until_ns;       /* readers are expected to fetch again before this */
+	struct list unread;             /* segments that stay in memory for a reader, oldest first */
+	uint64_t awaited_bytes;         /* of those, bytes of objects that were not open yet */
+	int64_t unread_max_ns;          /* how long such a segment stays */
+	bool reclaim;                   /* release them all */
+	int64_t late_ns;                /* how long a slow disk may hold buffers that readers need */
 	int64_t turn_ns; /* period in which writers alternate between direct and buffered writes */
 	bool stopping;
 };

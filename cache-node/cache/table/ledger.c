@@ -263,6 +263,14 @@ uint32_t ledger_touch(struct cache_object *o)
 	return uses;
 }
 
+void ledger_touch_part(struct cache_object *o)
+{
+	LOCK_GUARD(&o->cache->table->lock);
+	struct policy *p = policy_of(o);
+	if (p)
+		policy_touch_part(p, index_key(&o->id));
+}
+
 void ledger_served(struct cache_object *o, uint64_t bytes)
 {
 	uint64_t before = atomic_fetch_add(&o->served, bytes);

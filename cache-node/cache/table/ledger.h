@@ -37,6 +37,8 @@ void ledger_remove(struct cache_object *o);
 
 /* Under no lock: it is used. How often that was since it came to its tier, or since its last turn there: policy_uses(). */
 uint32_t ledger_touch(struct cache_object *o);
+/* Under no lock: a part of it is used; see policy_touch_part(). */
+void ledger_touch_part(struct cache_object *o);
 /* Under no lock: @bytes of it were answered. */
 void ledger_served(struct cache_object *o, uint64_t bytes);
 /* Under no lock: it has no openers any more and may be a victim. */

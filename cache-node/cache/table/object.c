@@ -537,6 +537,15 @@ uint64_t cache_object_cached_bytes(struct cache_object *o)
 	return bytes;
 }
 
+bool cache_has_range(struct cache_object *o, uint64_t offset, uint64_t length)
+{
+	LOCK_GUARD(&o->lock);
+	bool has = o->body != NULL;
+	for (uint64_t b = offset / SIDECAR_BLOCK_BYTES; has && b < sidecar_blocks(offset + length); b++)
+		has = body_has(o->body, b);
+	return has;
+}
+
 const char *cache_object_tier(struct cache_object *o)
 {
 	(void)pthread_mutex_lock(&o->lock);

@@ -68,7 +68,8 @@ struct cache_object {
 	uint32_t waits_as;       /* scheduler.lock; the party of scheduler.fair that it is on the list for */
 	struct list paced;       /* scheduler.lock; the same */
 	int64_t paced_ns;        /* scheduler.lock; until when (CLOCK_MONOTONIC) */
-	uint32_t generation;     /* counts dropped bodies: segments of an older one are not kept */
+	bool throttled; /* scheduler.lock; it is on that list for lack of room in scheduler.load_window */
+	uint32_t generation; /* counts dropped bodies: segments of an older one are not kept */
 	bool bypass; /* the last bytes found no room on any tier: they stay in memory until they are read */
 	struct body *verifying; /* counted: a job verifies it; NULL: none does */
 	uint8_t losses;         /* times that a tier gave errors for it since it was sealed last */

@@ -7,9 +7,17 @@
 #define REORDER_MAX (8 * PLAN_WINDOW_MIN) /* bytes by which requests of one reader overtake each other */
 #define SPREAD_WINDOW \
 	(4 * PLAN_WINDOW_MIN) /* from this window on, a reader is taken to want the whole file */
-#define SPREAD_PIECE (2 * PLAN_WINDOW_MIN)
-#define SPREAD_BAND  (64 * PLAN_SPAN_MAX)
-#define RECORD_MAX   (8 * PLAN_WINDOW_MIN) /* who reads more in one piece is better served by a window */
+#define SPREAD_PIECE     (2 * PLAN_WINDOW_MIN)
+#define SPREAD_BAND      (64 * PLAN_SPAN_MAX)
+#define RECORD_MAX       (8 * PLAN_WINDOW_MIN) /* who reads more in one piece is better served by a window */
+#define FIRST_READ_BYTES (UINT64_C(128) << 10) /* a shorter first read may be for a header alone ... */
+#define SMALL_FILE_BYTES (4 * PLAN_WINDOW_MIN) /* ... unless the file is this small */
+#define RUN_SLACK_BYTES \
+	(PLAN_WINDOW_MIN / 2) /* by which a run may exceed the expected length without a new window */
+#define CURSORS 4             /* positions that a stream remembers having jumped away from */
+
+/* A jump to a cached block earns REUSE_HIT points, and a miss costs one. Jumps are widened from REUSE_ENOUGH on. */
+enum { REUSE_HIT = 16, REUSE_ENOUGH = 32, REUSE_MAX = 64 };
 
 /* How a stream gets from one record to the next. */
 struct steps {
@@ -21,14 +29,18 @@ struct steps {
 };
 
 struct stream {
-	uint64_t id;     /* 0: guessed */
-	uint64_t next;   /* offset behind its last read */
-	uint64_t window; /* bytes wanted ahead of next; 0: it jumps */
-	uint64_t grow;   /* the window doubles when next gets here */
-	uint64_t ahead;  /* asked for up to here */
-	uint64_t used;   /* number of its last read; 0: free */
-	uint64_t until;  /* not 0: its window ends exactly here */
-	uint32_t jumps;  /* one after the other */
+	uint64_t id;            /* 0: guessed */
+	uint64_t next;          /* offset behind its last read */
+	uint64_t window;        /* bytes wanted ahead of next; 0: it jumps */
+	uint64_t grow;          /* the window doubles when next gets here */
+	uint64_t ahead;         /* asked for up to here */
+	uint64_t used;          /* number of its last read; 0: free */
+	uint64_t until;         /* not 0: its window ends exactly here */
+	uint64_t run;           /* bytes read since its last jump */
+	uint64_t expected;      /* bytes of its last run that left a window unread; 0: none did */
+	uint64_t left[CURSORS]; /* where its last jumps started, newest first */
+	uint32_t reuse;         /* points; see REUSE_HIT */
+	bool waited;            /* a read missed since the window last grew */
 	struct steps steps;
 };
 
@@ -42,6 +54,7 @@ struct plan {
 	uint64_t reads;
 	uint64_t here_count; /* blocks */
 	bool calm;           /* nobody read since a fetch failed */
+	bool in_memory;      /* plan_in_memory() */
 	struct stream streams[PLAN_STREAMS];
 	uint64_t *here, *flying; /* bitmaps; no block is in both */
 };
@@ -97,6 +110,11 @@ void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most)
 	CHECK(is_span(worth) && is_span(most));
 	p->worth_bytes = worth;
 	p->span_bytes = MIN(worth, most);
+}
+
+void plan_in_memory(struct plan *p, bool in_memory)
+{
+	p->in_memory = in_memory;
 }
 
 void plan_here(struct plan *p, uint64_t first, uint64_t count)
@@ -227,47 +245,93 @@ static bool is_stream(const struct stream *s, uint64_t id, uint64_t offset)
 	return s->used && s->id == id && (id || continues(s, offset));
 }
 
+static bool jumped_from(const struct stream *s, uint64_t offset)
+{
+	for (unsigned i = 0; offset && i < CURSORS; i++)
+		if (s->left[i] == offset)
+			return true;
+	return false;
+}
+
+/* One handle may have several cursors: a read that resumes where the handle jumped away gets a stream of its own. */
 static struct stream *stream_of(struct plan *p, uint64_t id, uint64_t offset)
 {
-	struct stream *oldest = &p->streams[0];
+	struct stream *oldest = &p->streams[0], *latest = NULL;
+	bool resumes = false;
 	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
 		struct stream *s = &p->streams[i];
-		if (is_stream(s, id, offset))
+		if (is_stream(s, id, offset) && continues(s, offset))
 			return s;
+		if (is_stream(s, id, offset)) {
+			resumes |= jumped_from(s, offset);
+			latest = !latest || s->used > latest->used ? s : latest;
+		}
 		if (s->used < oldest->used)
 			oldest = s;
 	}
-	/* A new reader: one that begins at the front is believed to go on. */
+	if (latest && !resumes)
+		return latest;
 	*oldest = (struct stream){.id = id, .next = offset, .window = 0, .ahead = offset, .grow = offset};
 	return oldest;
+}
+
+static void note_jump(struct stream *s, uint64_t offset, uint64_t length, bool hit)
+{
+	uint32_t reuse = hit ? MIN(s->reuse + REUSE_HIT, (uint32_t)REUSE_MAX) : s->reuse - (s->reuse > 0);
+	struct stream after = {.id = s->id,
+			       .next = offset + length,
+			       .ahead = offset + length,
+			       .grow = offset + length,
+			       .used = s->used,
+			       .run = length,
+			       .expected = s->window ? s->run : s->expected,
+			       .left = {s->run ? s->next : 0},
+			       .reuse = is_stepping(s) ? 0 : reuse,
+			       .steps = s->steps};
+
+	for (unsigned i = 1; i < CURSORS; i++)
+		after.left[i] = s->left[i - 1];
+	*s = after;
+}
+
+/* Whether the first read of a stream shows that it will read on. */
+static bool begins_scan(const struct plan *p, uint64_t offset, uint64_t length)
+{
+	return offset == 0 && (length >= FIRST_READ_BYTES || p->size <= SMALL_FILE_BYTES);
 }
 
 void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream)
 {
 	CHECK(length > 0 && offset < p->size && length <= p->size - offset);
 	struct stream *s = stream_of(p, stream, offset);
-	bool fresh = s->used == 0;
 	uint64_t end = offset + length;
+	bool fresh = s->used == 0, hit = bit_get(p->here, (end - 1) / p->block_bytes);
 	s->used = ++p->reads;
 	p->calm = false;
 	note_step(&s->steps, offset, length, fresh);
-	if (is_stepping(s) || !continues(s, offset) || (fresh && offset != 0)) {
-		uint32_t jumps = is_stepping(s) ? 0 : MIN(s->jumps, PLAN_JUMPS - 1) + 1;
-		*s = (struct stream){.id = stream,
-				     .jumps = jumps,
-				     .next = end,
-				     .ahead = end,
-				     .grow = end,
-				     .used = s->used,
-				     .steps = s->steps};
+	if (is_stepping(s) || !continues(s, offset) || (fresh && !begins_scan(p, offset, length))) {
+		note_jump(s, offset, length, hit);
 		return;
 	}
 	s->next = MAX(s->next, end);
-	s->jumps = 0;
+	s->run += length;
+	s->waited |= !hit;
 	if (s->next < s->grow)
 		return;
-	s->window = s->window ? MIN(2 * s->window, PLAN_WINDOW_MAX) : PLAN_WINDOW_MIN;
+	if (!p->in_memory || s->waited || s->window < 2 * p->span_bytes)
+		s->window = s->window ? MIN(2 * s->window, PLAN_WINDOW_MAX) : PLAN_WINDOW_MIN;
+	s->waited = false;
 	s->grow = s->next + s->window / 2;
+}
+
+bool plan_is_random(const struct plan *p, uint64_t offset, uint64_t stream)
+{
+	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+		const struct stream *s = &p->streams[i];
+		if (is_stream(s, stream, offset) && s->used == p->reads)
+			return !s->window && !is_stepping(s);
+	}
+	return false;
 }
 
 void plan_read_until(struct plan *p, uint64_t next, uint64_t until, uint64_t stream)
@@ -324,8 +388,10 @@ static uint64_t window_end(const struct plan *p, const struct stream *s)
 		return 0;
 	if (s->until)
 		return s->until;
-	uint64_t left = p->size - s->next;
-	return left <= s->window + s->window / 2 ? p->size : s->next + s->window;
+	uint64_t left = p->size - s->next, ahead = left <= s->window + s->window / 2 ? left : s->window;
+	if (s->expected && s->run <= s->expected + MIN(s->expected, RUN_SLACK_BYTES))
+		ahead = MIN(ahead, s->expected - MIN(s->expected, s->run));
+	return s->next + ahead;
 }
 
 static bool absent(const struct plan *p, uint64_t block)
@@ -352,8 +418,8 @@ static void take_run(struct plan *p, uint64_t first, uint64_t end, enum plan_kin
 static uint64_t jump_end(const struct plan *p, const struct stream *s, uint64_t offset)
 {
 	uint64_t range = p->worth_bytes / PLAN_JUMP_PART;
-	if (s->jumps < PLAN_JUMPS || range <= p->block_bytes || offset < s->steps.at ||
-	    offset >= s->steps.at + s->steps.length)
+	if (s->reuse < REUSE_ENOUGH || s->window || p->in_memory || range <= p->block_bytes ||
+	    offset < s->steps.at || offset >= s->steps.at + s->steps.length)
 		return 0;
 	return block_end(p, (offset / range + 1) * range);
 }
@@ -370,7 +436,7 @@ bool plan_next_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t r
 	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
 		const struct stream *s = &p->streams[i];
 		uint64_t to = window_end(p, s);
-		if (to && s->next >= offset && continues(s, offset))
+		if (to > s->next && s->next >= offset && continues(s, offset))
 			more = MAX(more, block_end(p, to));
 		more = MAX(more, jump_end(p, s, offset));
 	}
@@ -515,7 +581,7 @@ bool plan_wants(const struct plan *p, uint64_t first, uint64_t count)
 	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
 		const struct stream *s = &p->streams[i];
 		uint64_t to = window_end(p, s);
-		if ((to && s->next < end && from < to) || steps_want(p, s, from, end))
+		if ((to > s->next && s->next < end && from < to) || steps_want(p, s, from, end))
 			return true;
 	}
 	return false;

@@ -3,9 +3,10 @@
  *
  * It knows no clock, lock, file or socket: its caller tells it of reads, arrivals and ends, and asks for the next span.
  * A block is absent, in flight (one span covers it: single flight) or here. Readers that go forward get a window ahead
- * of them that doubles from PLAN_WINDOW_MIN to PLAN_WINDOW_MAX each time half of it was read. Readers that go backwards, or
- * by equal steps, get as much before them as they read that way. Readers that jump get their own blocks alone; who keeps
- * jumping gets with them such neighbours as take next to no time, by what one fetch is worth (plan_span_bytes()). A load
+ * of them that doubles from PLAN_WINDOW_MIN to PLAN_WINDOW_MAX each time half of it was read. After a reader left a window
+ * unread, its next one ends where an equally long run would. Readers that go backwards, or by equal steps, get as much before
+ * them as they read that way. Readers that jump get their own blocks alone; while their jumps often land on cached blocks, they
+ * also get such neighbours as take next to no time, by what one fetch is worth (plan_span_bytes()). A load
  * gets all that is absent, from the front; so does a file of which three quarters are here, since only a complete one can
  * be passed through.
  *
@@ -23,8 +24,7 @@
 #define PLAN_WINDOW_MAX (UINT64_C(64) << 20) /* bytes */
 #define PLAN_SPAN_MAX   (UINT64_C(16) << 20) /* bytes */
 #define PLAN_STEPS_MAX  32                   /* that are read ahead of a reader who goes by equal ones */
-#define PLAN_JUMPS      4                    /* after so many a reader is known to jump ... */
-#define PLAN_JUMP_PART  16 /* ... and gets the rest of such a part of a fetch with its own blocks */
+#define PLAN_JUMP_PART  16                   /* a widened jump fetches the rest of such a part of a fetch */
 #define PLAN_STREAMS    16 /* readers told apart; the one that read longest ago is forgotten */
 #define PLAN_LOAD_BYTES (UINT64_C(32) << 20) /* what a load keeps in flight, ... */
 #define PLAN_LOAD_SPANS 2                    /* ... and so many fetches at least */
@@ -49,6 +49,13 @@ DEFINE_CLEANUP(struct plan *, plan_free)
  * nor than @most, and ends at a multiple of the lesser. Both are multiples of PLAN_WINDOW_MIN, the value at first, up to
  * PLAN_SPAN_MAX. */
 void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most);
+
+/* Whether read-ahead has to wait in memory, because no tier keeps it. Then a window grows beyond two fetches only while its reader
+ * has to wait, and jumps are never widened. False at first. */
+void plan_in_memory(struct plan *p, bool in_memory);
+
+/* Whether the reader that just read at @offset follows no pattern, so that nothing near that read is wanted. */
+bool plan_is_random(const struct plan *p, uint64_t offset, uint64_t stream);
 
 /* These blocks came, or went. */
 void plan_here(struct plan *p, uint64_t first, uint64_t count);

@@ -46,32 +46,103 @@ static void a_reader_that_jumps_fetches_only_its_own_blocks(void **state)
 	plan_free(p);
 }
 
-static void who_keeps_jumping_gets_neighbours_that_cost_next_to_nothing(void **state)
+/* Reads like a client whose fetches arrive at once. Returns the blocks that were fetched. */
+static uint64_t read_at(struct plan *p, uint64_t at, uint64_t length)
+{
+	uint64_t blocks = 0;
+	struct plan_span s;
+	bool more;
+
+	plan_read(p, at, length, 1);
+	while (plan_next_read(p, at, length, ROOM_ALL, &s) || plan_next(p, ROOM_ALL, &s, &more)) {
+		blocks += s.count;
+		plan_here(p, s.first, s.count);
+		plan_ended(p, &s);
+	}
+	plan_check(p);
+	return blocks;
+}
+
+static void jumps_are_widened_only_while_neighbours_get_used(void **state)
 {
 	static const struct {
-		uint64_t span, most; /* blocks of one read */
-	} cases[] = {{1 * MB, 1}, {4 * MB, 1}, {8 * MB, 2}, {16 * MB, 4}};
-	struct rng rng = rng_seeded(3);
+		uint64_t size, span;
+		bool in_memory;
+		uint64_t most; /* blocks of one read */
+	} cases[] = {{4096 * MB, 16 * MB, false, 1},
+		     {256 * MB, 16 * MB, false, 4},
+		     {256 * MB, 8 * MB, false, 2},
+		     {256 * MB, 4 * MB, false, 1},
+		     {256 * MB, 16 * MB, true, 1}};
 	for (size_t i = 0; i < LENGTH(cases); i++) {
-		struct plan *p = make(4096 * MB);
-		uint64_t most = 0;
+		CLEANUP(plan_free) struct plan *p = make(cases[i].size);
+		struct rng rng = rng_seeded(3);
+		uint64_t most = 0, half = cases[i].size / 2;
 		plan_span_bytes(p, cases[i].span, 2 * MB);
-		for (int k = 0; k < 200; k++) {
-			struct plan_span s;
-			uint64_t at = rng_below(&rng, 4096 * MB / BLOCK) * BLOCK;
-			plan_read(p, at, 4 * KB, 1);
-			if (!plan_next_read(p, at, 4 * KB, ROOM_ALL, &s))
-				continue;
-			assert_int_equal(s.first, at / BLOCK); /* nobody waits for a neighbour */
-			assert_int_equal(s.first / cases[i].most, (s.first + s.count - 1) / cases[i].most);
-			assert_true(k + 1 >= PLAN_JUMPS || s.count == 1);
-			most = MAX(most, s.count);
-			plan_here(p, s.first, s.count);
-			plan_ended(p, &s);
+		plan_in_memory(p, cases[i].in_memory);
+		for (uint64_t k = 0; k < 200;
+		     k++) { /* in alternate halves, so that no read continues another */
+			uint64_t at = k % 2 * half + rng_below(&rng, (half - 4 * MB) / BLOCK) * BLOCK;
+			uint64_t blocks = read_at(p, at, 4 * KB);
+			most = MAX(most, blocks);
 		}
 		assert_int_equal(most, cases[i].most);
-		plan_free(p);
 	}
+}
+
+static void a_header_costs_one_block_and_the_second_read_opens_a_window(void **state)
+{
+	CLEANUP(plan_free) struct plan *p = make(100 * MB);
+
+	assert_int_equal(read_at(p, 0, 16 * KB), 1);
+	assert_true(plan_is_random(p, 0, 1));
+	(void)read_at(p, 16 * KB, 64 * KB);
+	assert_false(plan_is_random(p, 16 * KB, 1));
+	assert_true(plan_wants(p, 3, 1));
+}
+
+static void short_runs_stop_getting_windows_and_a_long_one_gets_one_again(void **state)
+{
+	CLEANUP(plan_free) struct plan *p = make(1024 * MB);
+	uint64_t blocks = 0, at = 0;
+
+	for (uint64_t group = 1; group <= 50;
+	     group++) { /* two columns of each row group, whose sizes differ */
+		at += 6 * MB + group % 3 * BLOCK;
+		blocks += read_at(p, at, 64 * KB);
+		blocks += read_at(p, at + 2 * BLOCK, 64 * KB);
+	}
+	assert_in_range(blocks, 100, 110);
+	for (at = 600 * MB; at < 608 * MB; at += BLOCK)
+		(void)read_at(p, at, BLOCK);
+	assert_true(plan_is_here(p, 612 * MB / BLOCK));
+}
+
+static void cursors_that_alternate_on_one_handle_each_keep_a_window(void **state)
+{
+	for (uint64_t cursors = 2; cursors <= 4; cursors++) {
+		CLEANUP(plan_free) struct plan *p = make(1024 * MB);
+		for (uint64_t at = 0; at < 32 * MB; at += MB)
+			for (uint64_t k = 0; k < cursors; k++)
+				(void)read_at(p, k * (200 + k) * MB + at, MB);
+		for (uint64_t k = 0; k < cursors; k++)
+			assert_true(plan_is_here(p, (k * (200 + k) + 44) * MB / BLOCK));
+	}
+}
+
+static void a_window_in_memory_stays_small_while_its_reader_never_waits(void **state)
+{
+	CLEANUP(plan_free) struct plan *p = make(1024 * MB);
+
+	plan_span_bytes(p, 2 * MB, 2 * MB);
+	plan_in_memory(p, true);
+	for (uint64_t at = 0; at < 100 * MB; at += BLOCK)
+		(void)read_at(p, at, BLOCK);
+	assert_true(plan_is_here(p, 101 * MB / BLOCK));
+	assert_false(plan_is_here(p, 105 * MB / BLOCK));
+	for (uint64_t at = 100 * MB; at < 140 * MB; at += BLOCK) /* nothing arrives any more */
+		plan_read(p, at, BLOCK, 1);
+	assert_true(plan_wants(p, 170 * MB / BLOCK, 1));
 }
 
 /* Reads all of an object in order; every span arrives at once. Returns the number of spans. */
@@ -508,7 +579,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_reader_that_jumps_fetches_only_its_own_blocks),
-		cmocka_unit_test(who_keeps_jumping_gets_neighbours_that_cost_next_to_nothing),
+		cmocka_unit_test(jumps_are_widened_only_while_neighbours_get_used),
 		cmocka_unit_test(a_sequential_reader_gets_a_window_that_grows_to_its_limit),
 		cmocka_unit_test(the_window_doubles),
 		cmocka_unit_test(who_goes_by_equal_steps_waits_for_the_first_few_alone),
@@ -525,6 +596,10 @@ int main(void)
 		cmocka_unit_test(running_out_of_memory_is_an_error_and_leaks_nothing),
 		cmocka_unit_test(contended_readers_fetch_each_block_once_from_many_stripes),
 		cmocka_unit_test(random_histories_keep_single_flight_and_end_complete),
+		cmocka_unit_test(a_header_costs_one_block_and_the_second_read_opens_a_window),
+		cmocka_unit_test(short_runs_stop_getting_windows_and_a_long_one_gets_one_again),
+		cmocka_unit_test(cursors_that_alternate_on_one_handle_each_keep_a_window),
+		cmocka_unit_test(a_window_in_memory_stays_small_while_its_reader_never_waits),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -341,6 +341,13 @@ bool policy_touch(struct policy *p, uint64_t key)
 	return true;
 }
 
+void policy_touch_part(struct policy *p, uint64_t key)
+{
+	uint32_t i = find(p, key);
+	if (i != NONE && !p->entries[i].uses && !p->entries[i].expected)
+		(void)policy_touch(p, key);
+}
+
 uint32_t policy_uses(const struct policy *p, uint64_t key)
 {
 	uint32_t i = find(p, key);

@@ -60,6 +60,9 @@ void policy_prefetch(const struct policy *p, const uint64_t *keys, size_t count)
 /* It was used again. False: there is no such object (a ghost is none). */
 bool policy_touch(struct policy *p, uint64_t key);
 
+/* A part of it was used again. That counts only for an object without uses, and not as the use that policy_expect() announced. */
+void policy_touch_part(struct policy *p, uint64_t key);
+
 /* It came before the use that it came for: the next one does not count as another. Nothing for one that was used. */
 void policy_expect(struct policy *p, uint64_t key);
 
