@@ -103,6 +103,7 @@ struct cache_object_spec {
 		source_size; /* of a stripe: its offset in the source's object, and that object's size; else 0 */
 	struct cache_route route; /* this and the next replace those of a live object */
 	bool streamed;            /* reads leave no copy on a tier; loads of jobs still do */
+	bool inspects;            /* only cached bytes will be read: a live object keeps its own settings */
 };
 #define CACHE_DATASETS_MAX 4096
 
@@ -114,6 +115,31 @@ DEFINE_CLEANUP(struct cache_object *, cache_put)
 
 /* How many of the @size bytes of object @id the tiers hold. Cheap, and not a use of it. Exact for absent and complete objects. */
 uint64_t cache_peek(struct cache *c, const struct hash256 *id, uint64_t size);
+
+/* An object of which a tier holds something. */
+struct cache_entry {
+	struct hash256 id;
+	uint64_t size;
+	struct validator validator;
+	/* The file that it is a part of. Objects cached by older versions may have only the end of the key, and a stripe may pass for a
+	 * file; the id shows whether these are right. */
+	const char *key;
+	uint64_t base, file_size;
+	uint64_t bytes;  /* physical */
+	int64_t used_ns; /* last use or write, since 1970 */
+	bool complete;
+};
+
+/* @e is borrowed. It runs under no lock. A result other than 0 ends a walk, which returns it. */
+typedef int cache_visit_fn(void *ctx, const struct cache_entry *e);
+
+/* Visits the objects that @dataset is charged for and that were used since @since_ns, some perhaps twice. It reads their
+ * sidecars. The walk goes once around the index from *@cursor (any value), where it notes how far it got. 0 or -ENOMEM. */
+MUST_CHECK int cache_walk(struct cache *c, uint32_t dataset, int64_t since_ns, size_t *cursor,
+			  cache_visit_fn *visit, void *ctx);
+
+/* Visits the object @id, if it is cached. */
+MUST_CHECK int cache_visit(struct cache *c, const struct hash256 *id, cache_visit_fn *visit, void *ctx);
 
 /* Dataset @dataset reads the object, or loads it: its bytes are charged to all that do, in equal parts (docs/design/eviction.md).
  * Who only looks at it says nothing. */

@@ -165,6 +165,15 @@ void registry_each_unlocked(struct datasets *all, void (*visit)(void *ctx, struc
 
 /* ---- objects.c ---- */
 
+enum identity { IDENTITY_UNKNOWN, IDENTITY_UNSHARED, IDENTITY_SHARED };
+
+/* Finds the source of a cached object by recomputing its id. Unless it is unknown, *ret describes its file and borrows from @e. */
+enum identity objects_identify(struct node_dataset *d, const struct cache_entry *e, struct peer_request *ret);
+
+/* The object of @e, which is @file or one of its stripes, to look at; the caller puts it. 0 or -errno. */
+MUST_CHECK int objects_inspect(struct node_dataset *d, const struct peer_request *file,
+			       const struct cache_entry *e, struct cache_object **ret);
+
 /* Evicts the stripe that @q names, unless it is a whole file. */
 void objects_drop_stripe(struct node_dataset *d, const struct peer_request *q);
 

@@ -281,28 +281,87 @@ void objects_drop_stripe(struct node_dataset *d, const struct peer_request *q)
 	(void)evict(d, &s, true, false, &(uint64_t){0});
 }
 
+enum identity objects_identify(struct node_dataset *d, const struct cache_entry *e, struct peer_request *ret)
+{
+	struct peer_request f = {.key = e->key, .validator = e->validator, .size = e->file_size};
+
+	LOCK_GUARD(&d->lock);
+	for (const struct source_set *set = d->set; set; set = set->older)
+		for (f.source = 0; f.source < set->spec->source_count; f.source++) {
+			if (!set->domains[f.source])
+				continue;
+			f.config = set->config;
+			f.file = file_id(set, &f);
+			const struct hash256 id =
+				e->size == f.size ? f.file
+						  : stripe_id(&f.file, f.size, e->base / CACHE_STRIPE_BYTES);
+			if (hash256_compare(&id, &e->id) != 0)
+				continue;
+			*ret = f;
+			return is_shared(d, set, &f) ? IDENTITY_SHARED : IDENTITY_UNSHARED;
+		}
+	return IDENTITY_UNKNOWN;
+}
+
+int objects_inspect(struct node_dataset *d, const struct peer_request *file, const struct cache_entry *e,
+		    struct cache_object **ret)
+{
+	struct cache_object_spec spec;
+
+	int r = make_spec(d, file, &spec, NULL);
+	if (r)
+		return r;
+	if (e->size != file->size)
+		spec = stripe_spec(&spec, e->base / CACHE_STRIPE_BYTES);
+	spec.inspects = true;
+	return cache_get(d->all->config.cache, &spec, ret);
+}
+
+/* The object of @spec if it has the range of @q cached; else NULL. */
+static struct cache_object *get_if_cached(struct node_dataset *d, struct cache_object_spec spec,
+					  const struct peer_request *q)
+{
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+
+	spec.inspects = true;
+	if (!cache_peek(d->all->config.cache, &spec.id, spec.size) ||
+	    cache_get(d->all->config.cache, &spec, &o) != 0)
+		return NULL;
+	return cache_has_range(o, q->offset - spec.base, q->length) ? TAKE(o) : NULL;
+}
+
 enum peer_result datasets_peer_open(void *ctx, const struct peer_request *q, struct cache_object **ret,
 				    uint64_t *ret_base)
 {
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(ctx, q->dataset);
+	CLEANUP(cache_put) struct cache_object *o = NULL;
 	struct cache_object_spec spec;
 
 	/* The id is computed from this node's own view of the dataset, so a request cannot name another tenant's object. */
 	if (!d || make_spec(d, q, &spec, NULL) != 0 || !spec.route.remote ||
 	    hash256_compare(&spec.id, &q->file) != 0)
 		return PEER_REFUSED;
-	narrow_to_stripe(d, &spec, q->offset / CACHE_STRIPE_BYTES);
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
-	if (q->kind == PEER_PULL && is_cached(d, &spec))
+	bool may_fetch = q->kind != PEER_READ_CACHED && ring && ring->has_self;
+	if (q->size > CACHE_STRIPE_BYTES) {
+		o = get_if_cached(d, spec, q);
+		spec = o ? spec : stripe_spec(&spec, q->offset / CACHE_STRIPE_BYTES);
+	}
+	if (!o && (!may_fetch || peer_kind_is_pull(q->kind)))
+		o = get_if_cached(d, spec, q);
+	if (o && peer_kind_is_pull(q->kind)) {
+		cache_use(o, d->number);
 		return PEER_PRESENT;
-	if ((q->kind == PEER_READ_CACHED || !ring || !ring->has_self) && !is_cached(d, &spec))
+	}
+	if (!o && !may_fetch)
 		return PEER_MISS;
-	*(q->kind == PEER_PULL ? &spec.route.holder : &spec.route.failed) = q->node;
-	if (cache_get(d->all->config.cache, &spec, ret) != 0)
+	*(peer_kind_is_pull(q->kind) ? &spec.route.holder : &spec.route.failed) = q->node;
+	if (!o && cache_get(d->all->config.cache, &spec, &o) != 0)
 		return PEER_BUSY;
 	if (q->size < CACHE_PASSTHROUGH_MIN)
-		cache_share_files(*ret);
-	cache_use(*ret, d->number);
+		cache_share_files(o);
+	cache_use(o, d->number);
+	*ret = TAKE(o);
 	*ret_base = spec.base;
 	return PEER_OK;
 }

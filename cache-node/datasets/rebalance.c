@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/storage/sidecar.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
@@ -15,24 +16,41 @@
 #define BATCH_BYTES     (2 * CACHE_STRIPE_BYTES) /* ... of at most about this size */
 #define PULL_TIMEOUT_NS (120 * NS_PER_S)
 #define RETRY_MAX_NS    (3600 * NS_PER_S)
+#define RUNS_MAX        (CACHE_STRIPE_BYTES / SIDECAR_BLOCK_BYTES / 2) /* of cached blocks in one stripe */
+#define CONFIRM_TRIES   8                /* to hear that pulled ranges have reached a tier */
+#define CONFIRM_NS      (10 * NS_PER_MS) /* before the first of those; it doubles */
+
+_Static_assert(RUNS_MAX <= BATCH, "the offers of a stripe to one node fit a batch");
 
 struct pass {
 	struct node_dataset *dataset;
 	struct rebalance_state *state;
 	const struct ring *ring;
-	uint64_t config;
-	bool moves;      /* the ring changed; else the pass only creates replicas */
-	bool offers_all; /* also to nodes that owned the stripe before */
-	bool restores;   /* loads the stripes that this node inherits */
-	uint64_t number; /* of the current stripe in the version */
+	bool moves;             /* the ring changed; else the pass only creates replicas */
+	bool offers_all;        /* also to nodes that owned the stripe before */
+	bool restores;          /* loads the stripes that this node inherits */
+	uint64_t unknown_bytes; /* of objects whose sidecars do not say which file they belong to */
+	uint64_t unshared_bytes;
+	uint64_t config;            /* of the version whose manifest is scanned */
+	struct peer_request listed; /* the file that this scan is at */
+	uint64_t listed_base;       /* and the offset of its object */
 	uint64_t batch_bytes;
 	size_t count;
 	struct peer_exchange offers[BATCH];
 	struct {
-		uint64_t number;
-		bool drop; /* once the offer is taken */
+		bool continues; /* the stripe and node of the offer before */
+		bool drop;      /* once all offers of the stripe to that node are taken */
 		char key[SOURCE_KEY_MAX + 1];
 	} items[BATCH];
+};
+
+/* The cached ranges of a stripe, as offsets in the file. */
+struct runs {
+	size_t count;
+	struct {
+		uint64_t offset;
+		uint32_t length;
+	} items[RUNS_MAX];
 };
 
 static void sleep_ns(int64_t ns)
@@ -41,115 +59,217 @@ static void sleep_ns(int64_t ns)
 		(void)nanosleep(&(struct timespec){ns / NS_PER_S, ns % NS_PER_S}, NULL);
 }
 
-/* Returns the former value. */
-static bool set_replicated(struct rebalance_state *s, uint64_t number, bool value)
+static bool is_taken(const struct peer_exchange *x)
 {
-	uint8_t bit = (uint8_t)(1u << number % 8), *byte = &s->replicated[number / 8];
-	bool before = *byte & bit;
+	return x->result == PEER_PRESENT || (x->result == PEER_OK && x->call.request.kind == PEER_PULL);
+}
 
-	*byte = value ? *byte | bit : *byte & (uint8_t)~bit;
-	return before;
+static void exchange(struct pass *p, struct peer_exchange *offers, size_t count)
+{
+	peers_exchange(p->dataset->all->config.peers, offers, count);
+	for (size_t i = 0; i < count; i++)
+		offers[i].reply = mem_free(offers[i].reply);
+}
+
+/* A pulled range is answered before it is written, and a full node may never write it. */
+static void confirm_ranges(struct pass *p)
+{
+	for (size_t i = 0, tries = 0; i < p->count; i++)
+		while (p->offers[i].result == PEER_OK && !is_taken(&p->offers[i]) && tries < CONFIRM_TRIES) {
+			exchange(p, &p->offers[i], 1);
+			if (p->offers[i].result == PEER_OK)
+				sleep_ns(CONFIRM_NS << tries++);
+		}
 }
 
 static void flush(struct pass *p)
 {
-	struct datasets *all = p->dataset->all;
 	int64_t began_ns = clock_mono_ns();
-	uint64_t moved = 0;
+	uint64_t sent = 0, moved = 0;
+	bool pulled[BATCH], all_taken = true;
 
-	peers_exchange(all->config.peers, p->offers, p->count);
+	exchange(p, p->offers, p->count);
+	for (size_t i = 0; i < p->count; i++)
+		pulled[i] = p->offers[i].result == PEER_OK;
+	confirm_ranges(p);
 	for (size_t i = 0; i < p->count; i++) {
 		const struct peer_exchange *x = &p->offers[i];
-		(void)mem_free(x->reply);
-		moved += x->result == PEER_OK ? x->call.request.length : 0;
-		if (x->result != PEER_OK && x->result != PEER_PRESENT) {
-			p->state->failed++;
-			(void)set_replicated(p->state, p->items[i].number, false);
-		} else if (p->items[i].drop) {
+		sent += pulled[i] ? x->call.request.length : 0;
+		moved += pulled[i] && is_taken(x) ? x->call.request.length : 0;
+		all_taken = is_taken(x) && (all_taken || !p->items[i].continues);
+		if (i + 1 < p->count && p->items[i + 1].continues)
+			continue;
+		p->state->failed += !all_taken;
+		if (all_taken && p->items[i].drop)
 			objects_drop_stripe(p->dataset, &x->call.request);
-		}
 	}
 	p->count = p->batch_bytes = 0;
-	(void)atomic_fetch_add(&all->rebalancer.moved_bytes, moved);
-	sleep_ns((int64_t)(moved * NS_PER_S / RATE) - (clock_mono_ns() - began_ns));
+	(void)atomic_fetch_add(&p->dataset->all->rebalancer.moved_bytes, moved);
+	sleep_ns((int64_t)(sent * NS_PER_S / RATE) - (clock_mono_ns() - began_ns));
 }
 
-static void offer(struct pass *p, const struct peer_request *q, uint32_t node, bool drop)
+static void offer(struct pass *p, const struct peer_request *file, const struct runs *runs, uint32_t node,
+		  bool drop)
 {
-	size_t i = p->count++;
-
-	p->offers[i] = (struct peer_exchange){.node = p->ring->members->list->nodes[node],
-					      .call = {.request = *q, .timeout_ns = PULL_TIMEOUT_NS}};
-	p->offers[i].call.request.key = memcpy(p->items[i].key, q->key, strlen(q->key) + 1);
-	p->items[i].number = p->number;
-	p->items[i].drop = drop;
-	p->batch_bytes += q->length;
-	if (p->count == BATCH || p->batch_bytes >= BATCH_BYTES)
+	if (p->count + runs->count > BATCH || p->batch_bytes >= BATCH_BYTES)
 		flush(p);
+	for (size_t n = 0; n < runs->count; n++) {
+		size_t i = p->count++;
+		struct peer_request q = *file;
+		q.offset = runs->items[n].offset;
+		q.length = runs->items[n].length;
+		q.kind = q.length == stripe_bytes(q.size, q.offset / CACHE_STRIPE_BYTES) ? PEER_PULL
+											 : PEER_PULL_RANGE;
+		q.dataset = p->ring->dataset;
+		q.node = p->ring->members->weights[PEER_SELF].id;
+		q.key = memcpy(p->items[i].key, q.key, strlen(q.key) + 1);
+		p->offers[i] = (struct peer_exchange){.node = p->ring->members->list->nodes[node],
+						      .call = {.request = q, .timeout_ns = PULL_TIMEOUT_NS}};
+		p->items[i].continues = n > 0;
+		p->items[i].drop = drop;
+		p->batch_bytes += q.length;
+	}
 }
 
-static bool owned_before(const struct pass *p, const struct peer_request *q, uint32_t node)
+static struct runs whole_stripe(const struct peer_request *file, uint64_t stripe)
+{
+	return (struct runs){1, {{stripe * CACHE_STRIPE_BYTES, (uint32_t)stripe_bytes(file->size, stripe)}}};
+}
+
+/* @o starts at offset @base of the file. */
+static struct runs cached_runs(struct cache_object *o, uint64_t base, const struct peer_request *file,
+			       uint64_t stripe)
+{
+	uint64_t start = stripe * CACHE_STRIPE_BYTES, end = start + stripe_bytes(file->size, stripe);
+	struct runs runs = {.count = 0};
+	bool in_run = false;
+
+	for (uint64_t at = start; at < end; at += SIDECAR_BLOCK_BYTES) {
+		uint32_t length = (uint32_t)MIN(end - at, SIDECAR_BLOCK_BYTES);
+		bool cached = cache_has_range(o, at - base, length);
+		if (cached && !in_run)
+			runs.items[runs.count++].offset = at;
+		if (cached)
+			runs.items[runs.count - 1].length += length;
+		in_run = cached;
+	}
+	return runs;
+}
+
+static bool owned_before(const struct pass *p, const struct peer_request *file, uint64_t stripe,
+			 uint32_t node)
 {
 	const struct ring *old = p->state->settled;
 	struct ring_order o;
 
-	ring_rank(old, &q->file, q->offset / CACHE_STRIPE_BYTES, &o);
+	ring_rank(old, &file->file, stripe, &o);
 	for (size_t i = 0; i < o.count; i++)
 		if (o.owns[i] && old->members->weights[o.nodes[i]].id == p->ring->members->weights[node].id)
 			return true;
 	return false;
 }
 
-static void visit_stripe(struct pass *p, const struct peer_request *q, bool held)
+static void offer_stripe(struct pass *p, const struct peer_request *file, uint64_t stripe,
+			 const struct runs *runs, const struct cache_entry *e)
 {
-	bool replicated = set_replicated(p->state, p->number, held);
 	struct ring_order o;
 
-	if (held ? replicated && !p->moves : !p->restores)
-		return;
-	ring_rank(p->ring, &q->file, q->offset / CACHE_STRIPE_BYTES, &o);
-	bool owner = ring_owns(&o);
-	if (!held && owner && !owned_before(p, q, PEER_SELF))
-		offer(p, q, PEER_SELF, false);
-
-	for (size_t i = 0; held && i < o.count; i++)
+	ring_rank(p->ring, &file->file, stripe, &o);
+	bool owner = ring_owns(&o), replicates = owner && e->used_ns >= p->state->replicated_ns;
+	for (size_t i = 0; i < o.count; i++)
 		if (o.owns[i] && i != o.self &&
-		    ((owner && !replicated) ||
-		     (p->moves && (p->offers_all || !owned_before(p, q, o.nodes[i])))))
-			offer(p, q, o.nodes[i], !owner && i == 0);
+		    (replicates ||
+		     (p->moves && (p->offers_all || !owned_before(p, file, stripe, o.nodes[i])))))
+			offer(p, file, runs, o.nodes[i], !owner && i == 0 && e->size != file->size);
+}
+
+static bool ring_changed(const struct pass *p)
+{
+	CLEANUP(ring_unref) struct ring *now = node_dataset_ring(p->dataset);
+
+	return !now || now->mark != p->ring->mark;
+}
+
+/* Offers what is cached of @e, which is @file or one of its stripes. */
+static int offer_object(struct pass *p, const struct peer_request *file, const struct cache_entry *e)
+{
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+
+	if (!e->complete && objects_inspect(p->dataset, file, e, &o) != 0) {
+		p->state->failed++;
+		return 0;
+	}
+	for (uint64_t i = e->base / CACHE_STRIPE_BYTES; i < stripe_count(e->base + e->size); i++) {
+		const struct runs runs = o ? cached_runs(o, e->base, file, i) : whole_stripe(file, i);
+		if (ring_changed(p))
+			return -ECANCELED;
+		if (runs.count)
+			offer_stripe(p, file, i, &runs, e);
+	}
+	return 0;
+}
+
+static int visit_cached(void *ctx, const struct cache_entry *e)
+{
+	struct pass *p = ctx;
+	struct peer_request file;
+	enum identity identity = objects_identify(p->dataset, e, &file);
+
+	p->unknown_bytes += identity == IDENTITY_UNKNOWN ? e->bytes : 0;
+	p->unshared_bytes += identity == IDENTITY_UNSHARED ? e->bytes : 0;
+	return identity == IDENTITY_SHARED ? offer_object(p, &file, e) : 0;
+}
+
+/* An object of pass.listed, which the walk has offered already unless it could not identify it. */
+static int visit_listed(void *ctx, const struct cache_entry *e)
+{
+	struct pass *p = ctx;
+	struct cache_entry known = *e;
+
+	if (!e->size || objects_identify(p->dataset, e, &(struct peer_request){0}) != IDENTITY_UNKNOWN)
+		return 0;
+	p->unknown_bytes -= MIN(p->unknown_bytes, e->bytes);
+	known.base = p->listed_base;
+	return offer_object(p, &p->listed, &known);
+}
+
+static void restore_stripe(struct pass *p, uint64_t stripe)
+{
+	const struct runs runs = whole_stripe(&p->listed, stripe);
+	struct ring_order o;
+
+	ring_rank(p->ring, &p->listed.file, stripe, &o);
+	if (ring_owns(&o) && !owned_before(p, &p->listed, stripe, PEER_SELF))
+		offer(p, &p->listed, &runs, PEER_SELF, false);
 }
 
 static int visit_file(void *ctx, const struct manifest_found *f)
 {
 	struct pass *p = ctx;
 	struct cache *cache = p->dataset->all->config.cache;
+	struct peer_request *q = &p->listed;
 	size_t key_len;
 	bool shared;
-	struct peer_request q = {.kind = PEER_PULL,
-				 .dataset = p->ring->dataset,
-				 .key = manifest_key(f, &key_len),
-				 .config = p->config,
-				 .source = f->e.source,
-				 .validator = f->e.validator,
-				 .size = f->e.size,
-				 .node = p->ring->members->weights[PEER_SELF].id};
 
-	if (f->e.type != MANIFEST_FILE || !q.size ||
-	    node_dataset_file_id(p->dataset, p->config, f, &q.file, &shared) != 0 || !shared)
+	*q = (struct peer_request){.key = manifest_key(f, &key_len),
+				   .config = p->config,
+				   .source = f->e.source,
+				   .validator = f->e.validator,
+				   .size = f->e.size};
+	if (f->e.type != MANIFEST_FILE || !q->size ||
+	    node_dataset_file_id(p->dataset, p->config, f, &q->file, &shared) != 0 || !shared)
 		return 0;
-	bool whole = cache_peek(cache, &q.file, q.size) == q.size;
-	for (uint64_t i = 0; i < stripe_count(q.size); i++, p->number++) {
-		CLEANUP(ring_unref) struct ring *now = node_dataset_ring(p->dataset);
-		if (!now || now->mark != p->ring->mark)
-			return -ECANCELED;
-		if (p->number >= p->state->stripes)
-			return -ERR_CORRUPT;
-		const struct hash256 id = stripe_id(&q.file, q.size, i);
-		q.offset = i * CACHE_STRIPE_BYTES;
-		q.length = (uint32_t)stripe_bytes(q.size, i);
-		visit_stripe(p, &q, whole || cache_peek(cache, &id, q.length) == q.length);
+	p->listed_base = 0;
+	int r = p->unknown_bytes ? cache_visit(cache, &q->file, visit_listed, p) : 0;
+	for (uint64_t i = 0; !r && i < stripe_count(q->size); i++) {
+		const struct hash256 id = stripe_id(&q->file, q->size, i);
+		p->listed_base = i * CACHE_STRIPE_BYTES;
+		if (p->unknown_bytes && q->size > CACHE_STRIPE_BYTES)
+			r = cache_visit(cache, &id, visit_listed, p);
+		if (p->restores)
+			restore_stripe(p, i);
 	}
-	return 0;
+	return r || !ring_changed(p) ? r : -ECANCELED;
 }
 
 static bool lost_a_node(const struct ring *old, const struct ring *now)
@@ -190,43 +310,55 @@ static bool is_draining(const struct peer_members *m)
 	return m && m->list->nodes[PEER_SELF]->info->draining;
 }
 
-static int run_pass(struct node_dataset *d, const struct ring *ring, bool moves, bool holds_any)
+/* Only the manifest names what a lost node may have held, and the files of objects that older versions cached. */
+static int scan_manifest(struct pass *p)
 {
 	CLEANUP(manifest_free) struct manifest *m = NULL;
-	struct rebalance_state *s = &d->rebalance;
-	struct manifest_stats stats;
+	struct node_dataset *d = p->dataset;
 	struct catalog_head head;
 
 	if (node_dataset_head(d, &head, NULL) != 0)
 		return 0;
-	bool restores = moves && lost_a_node(s->settled, ring) && was_pinned_and_cached(d, &head);
-	if (!holds_any && !restores)
+	p->config = head.config;
+	p->restores = lost_a_node(p->state->settled, p->ring) && was_pinned_and_cached(d, &head);
+	if (!p->restores && !p->unknown_bytes)
 		return 0;
 	int r = node_dataset_open(d, &head.root, &m, NULL);
-	if (r)
-		return r;
-	manifest_stats_get(m, &stats);
-	if (!s->replicated || hash256_compare(&s->root, &head.root) != 0) {
-		(void)mem_free(s->replicated);
-		s->root = head.root;
-		s->stripes = stats.files + stats.bytes / CACHE_STRIPE_BYTES;
-		s->replicated = mem_calloc(s->stripes / 8 + 1, 1);
-	}
-	struct pass *p = s->replicated ? mem_calloc(1, sizeof *p) : NULL;
+	return r ? r : manifest_scan(m, 0, UINT64_MAX, visit_file, p);
+}
+
+static int run_pass(struct node_dataset *d, const struct ring *ring, bool moves, bool holds_any)
+{
+	struct rebalance_state *s = &d->rebalance;
+	int64_t began_ns = clock_wall_ns();
+	struct pass *p = mem_calloc(1, sizeof *p);
+	int r = 0;
+
 	if (!p)
 		return -ENOMEM;
 	p->dataset = d;
 	p->state = s;
 	p->ring = ring;
-	p->config = head.config;
 	p->moves = moves;
-	p->restores = restores;
 	p->offers_all = !s->offered_all || is_draining(ring->members);
-	r = manifest_scan(m, 0, UINT64_MAX, visit_file, p);
+	if (holds_any && ring->members->list->n_nodes > 1)
+		r = cache_walk(d->all->config.cache, d->number, moves ? INT64_MIN : s->replicated_ns,
+			       &s->cursor, visit_cached, p);
+	if (!r && moves)
+		r = scan_manifest(p);
 	flush(p);
+	if (!r && !s->failed)
+		s->replicated_ns = began_ns;
+	if (moves)
+		s->left_bytes = ring->count ? p->unknown_bytes + p->unshared_bytes : UINT64_MAX;
 	(void)mem_free(p);
 	return r;
 }
+
+/* The totals of one round over all datasets. */
+struct round {
+	uint64_t failed, left_bytes;
+};
 
 static void schedule(struct node_dataset *d, struct ring *ring, int64_t now_ns)
 {
@@ -239,6 +371,7 @@ static void schedule(struct node_dataset *d, struct ring *ring, int64_t now_ns)
 		syncing_check_preload(d);
 	}
 	s->seen = ring->mark;
+	s->draining = is_draining(ring->members);
 	s->retry_ns = 0;
 	s->due_ns = now_ns + (waits ? d->all->config.repair_delay_ns : 0);
 }
@@ -247,12 +380,13 @@ static void tend(void *ctx, struct node_dataset *d)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
 	struct rebalance_state *s = &d->rebalance;
+	struct round *round = ctx;
 	struct cache_dataset_stats held;
 	int64_t now_ns = clock_mono_ns();
 
 	if (!ring)
 		return;
-	if (!s->settled || ring->mark != s->seen)
+	if (!s->settled || ring->mark != s->seen || is_draining(ring->members) != s->draining)
 		schedule(d, ring, now_ns);
 	cache_dataset_stats_get(d->all->config.cache, d->number, &held);
 	bool moves = s->due_ns && now_ns >= s->due_ns;
@@ -275,7 +409,8 @@ static void tend(void *ctx, struct node_dataset *d)
 	}
 	if (moves)
 		syncing_check_preload(d);
-	*(uint64_t *)ctx += is_draining(ring->members) && ring->has_self ? held.cached_objects : s->failed;
+	round->failed += is_draining(ring->members) && ring->has_self ? held.cached_objects : s->failed;
+	round->left_bytes += MIN(s->left_bytes, held.cached_bytes);
 }
 
 static void *run(void *arg)
@@ -287,14 +422,15 @@ static void *run(void *arg)
 		sleep_ns(TICK_NS);
 		CLEANUP(peer_members_unref) struct peer_members *m = peers_members(all->config.peers);
 		struct cache_stats cache;
-		uint64_t failed = 0;
+		struct round round = {0};
 		cache_stats_get(all->config.cache, &cache);
 		if (!cache.restore_ns) /* what the tiers hold is not known yet */
 			continue;
 		if (!is_draining(m))
 			atomic_store(&all->rebalancer.drained, false);
-		registry_each_unlocked(all, tend, &failed);
-		atomic_store(&all->rebalancer.failed, failed);
+		registry_each_unlocked(all, tend, &round);
+		atomic_store(&all->rebalancer.failed, round.failed);
+		atomic_store(&all->rebalancer.left_bytes, round.left_bytes);
 		atomic_store(&all->rebalancer.drained, is_draining(m));
 	}
 	return NULL;
@@ -310,12 +446,12 @@ int rebalance_start(struct datasets *all)
 void rebalance_done(struct rebalance_state *s)
 {
 	s->settled = ring_unref(s->settled);
-	s->replicated = mem_free(s->replicated);
 }
 
 void datasets_drain_status(struct datasets *all, Larder__V1__DrainReply *ret)
 {
 	ret->finished = atomic_load(&all->rebalancer.drained);
 	ret->failed_stripes = atomic_load(&all->rebalancer.failed);
+	ret->left_bytes = atomic_load(&all->rebalancer.left_bytes);
 	ret->moved_bytes = atomic_load(&all->rebalancer.moved_bytes);
 }

@@ -84,6 +84,12 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 	struct reply *r = read->ctx;
 
 	(void)err; /* the reader asks the store itself, and gets the message there */
+	if (r->request.kind ==
+	    PEER_PULL_RANGE) { /* the read has cached the bytes, and nobody wants them sent */
+		r->at += read->length;
+		finish_step(r, status || r->at == r->end, status ? PEER_FAILED : PEER_OK);
+		return;
+	}
 	if (!status && issuing != r && atomic_load(&r->service->buffered) > BUFFERED_MAX) {
 		finish_step(r, false, PEER_OK);
 		return;

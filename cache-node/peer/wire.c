@@ -81,7 +81,7 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 		return 0;
 	}
 	if (len < FIXED_BYTES || bytes[0] < PEER_READ ||
-	    (bytes[0] > PEER_PULL && !peer_kind_is_for_blobs(bytes[0])))
+	    (bytes[0] > PEER_PULL && !peer_kind_is_pull(bytes[0]) && !peer_kind_is_for_blobs(bytes[0])))
 		return -EBADMSG;
 	*ret = (struct peer_request){.kind = bytes[0],
 				     .config = get_le64(bytes + 1),

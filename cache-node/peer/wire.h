@@ -26,8 +26,14 @@ enum peer_kind {
 	PEER_USAGE,       /* report what is cached of each dataset */
 	PEER_QUERY,       /* answer `query` in one chunk */
 	PEER_BLOB_READ, /* send a range of a staged blob: `config` is the namespace, and `file` starts with the blob's id */
-	PEER_BLOB_COPY /* store a synced copy of such a blob, which the node named `key` has */
+	PEER_BLOB_COPY, /* store a synced copy of such a blob, which the node named `key` has */
+	PEER_PULL_RANGE /* cache the range alone; `node` has it. Only PEER_PRESENT confirms that it reached a tier */
 };
+
+static inline bool peer_kind_is_pull(unsigned kind)
+{
+	return kind == PEER_PULL || kind == PEER_PULL_RANGE;
+}
 
 static inline bool peer_kind_is_for_blobs(unsigned kind)
 {
@@ -37,7 +43,7 @@ static inline bool peer_kind_is_for_blobs(unsigned kind)
 enum peer_result {
 	PEER_OK = 0,
 	PEER_CONTENDED, /* as OK; several nodes are reading from this one */
-	PEER_PRESENT,   /* PULL: the stripe was cached already */
+	PEER_PRESENT,   /* a pull: the stripe or range was cached already */
 	PEER_MISS,
 	PEER_BUSY,
 	PEER_REFUSED,    /* a malformed request, an unknown dataset, or an id that does not match */

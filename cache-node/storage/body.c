@@ -219,7 +219,22 @@ static void close_direct(struct body *b)
 	b->direct_fd = close_kept(b, b->direct_fd);
 }
 
-static int create_files(struct body *b)
+static size_t encode_origin(const struct body_spec *spec, uint8_t out[SIDECAR_ORIGIN_MAX])
+{
+	return sidecar_origin_encode(&(struct sidecar_origin){spec->file_size, spec->base, spec->key},
+				     spec->size, out);
+}
+
+/* Before the header, without which the sidecar does not count. */
+static int write_origin(const struct body *b, const struct body_spec *spec, int side_fd)
+{
+	uint8_t bytes[SIDECAR_ORIGIN_MAX];
+	size_t len = encode_origin(spec, bytes);
+
+	return len ? fd_pwrite_full(side_fd, bytes, len, b->side_len) : 0;
+}
+
+static int create_files(struct body *b, const struct body_spec *spec)
 {
 	b->fd = tier_open(b->tier, &b->id, TIER_PART, O_RDWR | O_CREAT | O_TRUNC);
 	if (b->fd < 0)
@@ -233,13 +248,16 @@ static int create_files(struct body *b)
 	int r = posix_fallocate(b->side_fd, 0, (off_t)b->side_len);
 	if (r)
 		return -r;
+	r = write_origin(b, spec, b->side_fd);
+	if (r)
+		return r;
 	b->side = mem_calloc(1, b->side_len);
 	open_direct(b);
 	return b->side ? write_header(b, b->side_fd, false) : -ENOMEM;
 }
 
 /* The data gets its final name at once: without its sidecar, which is written behind it and as a whole, that is worth nothing. */
-static int create_sealed_files(struct body *b, const struct body_whole *whole)
+static int create_sealed_files(struct body *b, const struct body_spec *spec, const struct body_whole *whole)
 {
 	b->side = mem_calloc(1, b->side_len);
 	if (!b->side)
@@ -258,7 +276,8 @@ static int create_sealed_files(struct body *b, const struct body_whole *whole)
 	for (uint64_t i = 0; i < b->blocks; i++)
 		sidecar_set(b->side, b->size, i, whole->crcs[i]);
 	CLEANUP(fd_close) int side_fd = tier_open(b->tier, &b->id, TIER_SIDE, O_WRONLY | O_CREAT | O_TRUNC);
-	return side_fd < 0 ? side_fd : fd_pwrite_full(side_fd, b->side, b->side_len, 0);
+	r = side_fd < 0 ? side_fd : write_origin(b, spec, side_fd);
+	return r ? r : fd_pwrite_full(side_fd, b->side, b->side_len, 0);
 }
 
 static struct journal_record record_of(struct body *b, enum journal_kind kind)
@@ -293,7 +312,7 @@ static int create(struct tier *t, const struct body_spec *spec, const struct bod
 	if (!atomic_load(&t->known))
 		tier_unlink_files(t, &b->id);
 	note(b, JOURNAL_OPEN); /* before there is a file that nobody knows */
-	r = tier_judge(t, whole ? create_sealed_files(b, whole) : create_files(b));
+	r = tier_judge(t, whole ? create_sealed_files(b, spec, whole) : create_files(b, spec));
 	if (r) {
 		tier_unlink(t, &b->id);
 		tier_give(t, b->share, charge);
@@ -339,6 +358,7 @@ void body_encode_packed(const struct tier *t, const struct body_spec *spec, uint
 	memset(ret, 0, PACK_BLOCK);
 	sidecar_encode(&h, ret);
 	sidecar_set(ret, spec->size, 0, crc);
+	(void)encode_origin(spec, ret + PACK_ORIGIN_AT);
 }
 
 int body_new_packed(struct tier *t, const struct body_spec *spec, const uint8_t record[PACK_BLOCK],
@@ -364,11 +384,11 @@ int body_new_packed(struct tier *t, const struct body_spec *spec, const uint8_t 
 	return 0;
 }
 
-/* Whether @fd is a file of @size bytes that only this user could have made. */
-static bool file_fits(int fd, uint64_t size, struct stat *ret)
+/* Whether @fd is a file of @size bytes, or up to @slack more, that only this user could have made. */
+static bool file_fits(int fd, uint64_t size, uint64_t slack, struct stat *ret)
 {
 	return fstat(fd, ret) == 0 && S_ISREG(ret->st_mode) && ret->st_uid == geteuid() &&
-	       ret->st_nlink == 1 && (uint64_t)ret->st_size == size;
+	       ret->st_nlink == 1 && (uint64_t)ret->st_size >= size && (uint64_t)ret->st_size - size <= slack;
 }
 
 /* 0; -ENOENT: there is no such pack; -ERR_CORRUPT; -errno. */
@@ -399,7 +419,8 @@ static int open_files(struct body *b, bool *ret_sealed)
 	b->side_fd = tier_open(b->tier, &b->id, TIER_SIDE, *ret_sealed ? O_RDONLY : O_RDWR);
 	if (b->side_fd < 0)
 		return b->side_fd == -ENOENT ? -ERR_CORRUPT : b->side_fd;
-	if (!file_fits(b->fd, b->size, &data) || !file_fits(b->side_fd, b->side_len, &side))
+	if (!file_fits(b->fd, b->size, 0, &data) ||
+	    !file_fits(b->side_fd, b->side_len, SIDECAR_ORIGIN_MAX, &side))
 		return -ERR_CORRUPT;
 	b->found_ns = tier_time(&data);
 	/* The process may have died between name and mode. */

@@ -64,8 +64,9 @@ struct body_spec {
 	struct hash256 id;
 	uint64_t size;
 	struct validator validator;
-	const char *key; /* borrowed */
-	uint16_t share;  /* that it is counted in; of an opened one: if its sidecar names none */
+	const char *key;          /* borrowed */
+	uint64_t base, file_size; /* of a stripe: its offset in the file, and the file's size */
+	uint16_t share;           /* that it is counted in; of an opened one: if its sidecar names none */
 	uint8_t boot[SIDECAR_BOOT_BYTES];
 	bool reserved;    /* of it, tier.reserved has as much */
 	uint64_t due;     /* of tier_due(), for a partial one: it is the body's on success */

@@ -56,6 +56,8 @@ static inline uint64_t pack_record_bytes(uint64_t size)
  * nobody outside of the node has seen: bytes of objects are other people's, and may look like a sidecar.
  */
 #define PACK_MARK_BYTES 16
+#define PACK_ORIGIN_AT  (SIDECAR_ONE_BYTES + PACK_MARK_BYTES) /* in the head of a record */
+_Static_assert(PACK_ORIGIN_AT + SIDECAR_ORIGIN_MAX <= PACK_BLOCK, "an origin fits the head of a record");
 
 /* Reads the tier's mark, or makes one, and finds numbers for its packs. 0; -errno: it can have no new ones. */
 MUST_CHECK int pack_start(struct tier *t);

@@ -39,7 +39,8 @@ static int open_side(struct tier *t, const struct hash256 *id, struct probe *p)
 	if (fstat(p->fd, &data) != 0 || fstat(p->side_fd, &side) != 0)
 		return -errno;
 	if ((uint64_t)data.st_size > SIDECAR_SIZE_MAX ||
-	    (uint64_t)side.st_size != sidecar_bytes((uint64_t)data.st_size))
+	    (uint64_t)side.st_size < sidecar_bytes((uint64_t)data.st_size) ||
+	    (uint64_t)side.st_size > sidecar_bytes((uint64_t)data.st_size) + SIDECAR_ORIGIN_MAX)
 		return -ERR_CORRUPT;
 	p->side_len = (size_t)side.st_size;
 	p->side = mem_alloc(p->side_len);

@@ -14,7 +14,8 @@
 #define KEY_MAX     (OWNERS_AT - KEY_AT - 1) /* bytes of a key that leave room for all owners */
 #define KEY_OLD_MAX \
 	(OWNER_AT - KEY_AT - 1) /* the same for one, as it was written before there could be more */
-#define CRC_AT (SIDECAR_HEADER_BYTES - 4)
+#define ORIGIN_KEY_AT 16u
+#define CRC_AT        (SIDECAR_HEADER_BYTES - 4)
 
 static size_t bitmap_bytes(uint64_t size)
 {
@@ -89,11 +90,42 @@ int sidecar_decode_header(const uint8_t bytes[SIDECAR_HEADER_BYTES], struct side
 	return 0;
 }
 
+size_t sidecar_origin_encode(const struct sidecar_origin *o, uint64_t size, uint8_t out[SIDECAR_ORIGIN_MAX])
+{
+	size_t key_len = o->key ? strlen(o->key) : 0;
+
+	if (!key_len || (o->file_size <= size && key_len <= KEY_MAX) ||
+	    ORIGIN_KEY_AT + key_len >= SIDECAR_ORIGIN_MAX)
+		return 0;
+	put_le64(out, MAX(o->file_size, size));
+	put_le64(out + 8, o->offset);
+	memcpy(out + ORIGIN_KEY_AT, o->key, key_len + 1);
+	return ORIGIN_KEY_AT + key_len + 1;
+}
+
+size_t sidecar_origin_decode(const uint8_t *bytes, size_t len, uint64_t size, struct sidecar_origin *ret)
+{
+	len = MIN(len, SIDECAR_ORIGIN_MAX);
+	const uint8_t *nul =
+		len > ORIGIN_KEY_AT ? memchr(bytes + ORIGIN_KEY_AT, 0, len - ORIGIN_KEY_AT) : NULL;
+	if (!nul || nul == bytes + ORIGIN_KEY_AT)
+		return 0;
+	const struct sidecar_origin o = {get_le64(bytes), get_le64(bytes + 8),
+					 (const char *)bytes + ORIGIN_KEY_AT};
+	if (o.file_size > SIDECAR_SIZE_MAX || o.file_size < size || o.offset > o.file_size - size)
+		return 0;
+	*ret = o;
+	return (size_t)(nul + 1 - bytes);
+}
+
 int sidecar_decode(const uint8_t *bytes, size_t len, struct sidecar_header *ret)
 {
 	struct sidecar_header h;
 	if (len < SIDECAR_HEADER_BYTES || sidecar_decode_header(bytes, &h) != 0 ||
-	    len != sidecar_bytes(h.size))
+	    len < sidecar_bytes(h.size))
+		return -ERR_CORRUPT;
+	size_t rest = len - sidecar_bytes(h.size);
+	if (sidecar_origin_decode(bytes + len - rest, rest, h.size, &(struct sidecar_origin){0}) != rest)
 		return -ERR_CORRUPT;
 	*ret = h;
 	return 0;

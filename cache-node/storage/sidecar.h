@@ -42,6 +42,21 @@ struct sidecar_header {
 	struct owners owners;        /* whose room it takes */
 };
 
+/* What an object is a part of. It follows the CRCs where the header does not tell it. It has no checksum: whoever uses it
+ * recomputes the object's id from it. */
+struct sidecar_origin {
+	uint64_t file_size;
+	uint64_t offset; /* of the object in the file */
+	const char *key; /* borrowed; NULL: there is no origin */
+};
+#define SIDECAR_ORIGIN_MAX 3584u /* bytes of an encoded one, so that it fits the head of a record in a pack */
+
+/* Returns the length; 0 if the header of an object of @size bytes tells all of it, or if the key is too long. */
+size_t sidecar_origin_encode(const struct sidecar_origin *o, uint64_t size, uint8_t out[SIDECAR_ORIGIN_MAX]);
+
+/* Decodes the origin at the start of @bytes; *ret borrows from them. Returns its length, or 0 if there is none. */
+size_t sidecar_origin_decode(const uint8_t *bytes, size_t len, uint64_t size, struct sidecar_origin *ret);
+
 /* Blocks of an object of @size bytes. */
 static inline uint64_t sidecar_blocks(uint64_t size)
 {
@@ -51,7 +66,7 @@ static inline uint64_t sidecar_blocks(uint64_t size)
 /* The same of an object of one block. */
 #define SIDECAR_ONE_BYTES (SIDECAR_HEADER_BYTES + 8u + 4u)
 
-/* Bytes of the whole sidecar of an object of @size bytes. */
+/* Bytes of the sidecar of an object of @size bytes, without its origin. */
 size_t sidecar_bytes(uint64_t size);
 
 /* Writes the header with its checksum, as docs/formats/sidecar.md says. */

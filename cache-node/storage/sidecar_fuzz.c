@@ -40,6 +40,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	for (uint64_t b = 0; b < sidecar_blocks(h.size); b++)
 		(void)sidecar_crc(data, h.size, b);
 	change(data, size, h.size);
+	struct sidecar_origin origin;
+	if (sidecar_origin_decode(data + sidecar_bytes(h.size), size - sidecar_bytes(h.size), h.size,
+				  &origin))
+		CHECK(origin.key[0] && origin.offset + h.size <= origin.file_size);
 	char name[SIDECAR_KEY_BYTES];
 	sidecar_name(name, h.key);
 	CHECK(strcmp(name, h.key + strlen(h.key) - strlen(name)) == 0); /* older ones held more of it */

@@ -354,6 +354,18 @@ bool tier_header(struct tier *t, const struct hash256 *id, pack_place place, str
 	       sidecar_decode_header(bytes, ret) == 0;
 }
 
+bool tier_origin(struct tier *t, const struct sidecar_header *h, pack_place place,
+		 uint8_t buf[SIDECAR_ORIGIN_MAX], struct sidecar_origin *ret)
+{
+	CLEANUP(fd_close)
+	int fd = place ? pack_open(t, pack_number(place), O_RDONLY)
+		       : tier_open(t, &h->id, TIER_SIDE, O_RDONLY);
+	uint64_t at = place ? pack_offset(place) + PACK_ORIGIN_AT : sidecar_bytes(h->size);
+	ssize_t len = fd < 0 ? 0 : pread(fd, buf, SIDECAR_ORIGIN_MAX, (off_t)at);
+
+	return len > 0 && sidecar_origin_decode(buf, (size_t)len, h->size, ret);
+}
+
 int tier_rename(struct tier *t, const struct hash256 *id, enum tier_file from, enum tier_file to)
 {
 	char old[TIER_PATH_BYTES], new[TIER_PATH_BYTES];

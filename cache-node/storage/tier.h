@@ -187,6 +187,9 @@ int64_t tier_time(const struct stat *st);
  * when the object is opened. */
 MUST_CHECK bool tier_header(struct tier *t, const struct hash256 *id, pack_place place,
 			    struct sidecar_header *ret);
+/* The origin of the object with that header; *ret borrows from @buf. False if it has none, or it cannot be read. */
+bool tier_origin(struct tier *t, const struct sidecar_header *h, pack_place place,
+		 uint8_t buf[SIDECAR_ORIGIN_MAX], struct sidecar_origin *ret);
 
 /* Gives a file of an object another name. 0, -errno. */
 MUST_CHECK int tier_rename(struct tier *t, const struct hash256 *id, enum tier_file from, enum tier_file to);

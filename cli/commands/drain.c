@@ -42,7 +42,7 @@ static int drain(struct rpc_client *c, bool undo, struct err *err)
 {
 	Larder__V1__DrainReply now = LARDER__V1__DRAIN_REPLY__INIT;
 	int64_t progress_ns = clock_mono_ns();
-	char moved[16];
+	char moved[16], left[16];
 
 	int r = ask(c, undo, false, &now, err);
 	if (!r)
@@ -65,7 +65,13 @@ static int drain(struct rpc_client *c, bool undo, struct err *err)
 				now.failed_stripes);
 	}
 	bytes_format(now.moved_bytes - MIN(first, now.moved_bytes), moved);
-	if (!r && !undo)
+	bytes_format(now.left_bytes, left);
+	if (!r && !undo && now.left_bytes)
+		(void)printf(
+			"drained: %s moved, %s left behind. Other nodes cannot use that data, because it is not shared or its "
+			"source is unknown; if you stop the node, it is fetched from the store again\n",
+			moved, left);
+	else if (!r && !undo)
 		(void)printf("drained: %s moved; the node can be stopped\n", moved);
 	return r;
 }

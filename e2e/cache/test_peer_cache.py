@@ -29,7 +29,8 @@ def start(folder, instance):
         def run(sizes, nodes=3, disk="512Mi", options=(), **spec):
             # On a busy machine neither a slow store nor a slow peer may cause a second fetch: the tests count bytes.
             options = ["--without", "hedging", "--peer-timeout", "20", *options]
-            c = stack.enter_context(peer_cluster.cluster(build_dir(), folder, instance.name, nodes, disk, options))
+            mounted = {"sync": spec["sync"]} if "sync" in spec else {}  # a mount keeps its mode
+            c = stack.enter_context(peer_cluster.cluster(build_dir(), folder, instance.name, nodes, disk, options, **mounted))
             stack.callback(lambda: print(c.log()[-4000:]))
             c.files = {name: random_bytes(size, f"{SEED}{name}") for name, size in sizes.items()}
             c.size = sum(sizes.values())
@@ -137,6 +138,43 @@ def test_a_drained_node_hands_its_stripes_over_and_gets_them_back(start):
     wait_for("its stripes to come back", lambda: leaving.status()["primary_bytes"] == owned)
     read_everywhere(c)
     assert c.store_bytes() == c.size
+
+
+def read_rows(c, node, name):
+    """Reads some pages of each stripe, past the page cache."""
+    data = c.files[name]
+    with open(node.mount / name, "rb", buffering=0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        for at in (mib * MIB for mib in (50, 3, 66, 21, 9, 38, 29, 59, 44)):
+            assert os.pread(f.fileno(), 4096, at) == data[at:at + 4096]
+
+
+@pytest.mark.parametrize("spec", [{}, {"sync": {"mode": "OnDemand"}}], ids=["snapshot", "on-demand"])
+def test_drains_hand_over_partial_stripes_and_files_with_long_keys(start, spec):
+    c = start(MODEL | {f"small/{'k' * 100}{i}": 100_000 + 50_000 * i for i in range(12)}, **spec)
+    *leaving, staying = c.nodes
+
+    def work(node):
+        read_rows(c, node, "model")
+        assert all((node.mount / name).read_bytes() == data for name, data in c.files.items() if name != "model")
+
+    work(leaving[0])
+    fetched = c.store_bytes()
+    assert fetched < c.size / 4
+    for node in leaving:
+        assert "the node can be stopped" in node.cli("drain")
+    with frozen(leaving[0].worker()), frozen(leaving[1].worker()):
+        work(staying)
+    assert c.store_bytes() == fetched
+
+
+def test_a_drain_says_what_it_leaves_behind(start):
+    c = start(SMALL, nodes=2, cache={"placement": "Local"})
+    read_all(c, c.nodes[1])
+    wait_for("the copy", lambda: held(c.nodes[1:]) == [c.size])
+    said = c.nodes[1].cli("drain")
+    assert "MiB left behind" in said and "can be stopped" not in said
 
 
 def test_a_selected_node_keeps_its_quota_while_it_drains(start):

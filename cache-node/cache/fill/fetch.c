@@ -105,6 +105,8 @@ void segment_end(struct segment *s, int r)
 	bool again = postponed || s->generation != o->generation;
 	bool kept = r == 0 && o->body == b;
 	s->kept = kept;
+	if (kept) /* before the count, so that a walk over recent objects finds it */
+		atomic_store(&o->used_ns, clock_wall_ns());
 	(void)atomic_fetch_add(&c->datasets[o->dataset].writes, kept);
 	o->bypass = r && r != -ENOENT && !postponed; /* ENOENT: evicted while it was filled */
 	if (o->bypass || postponed)

@@ -23,7 +23,12 @@
 
 static struct body_spec body_spec_of(const struct cache_object *o)
 {
-	struct body_spec s = {.id = o->id, .size = o->size, .validator = o->validator, .key = o->key};
+	struct body_spec s = {.id = o->id,
+			      .size = o->size,
+			      .validator = o->validator,
+			      .key = o->key,
+			      .base = o->base,
+			      .file_size = o->source_size};
 	uint16_t user = atomic_load(&o->users[0]); /* who reads it comes before who looked at it first */
 	s.share = cache_share_of(o->cache, user ? user - 1u : o->dataset);
 	return s;

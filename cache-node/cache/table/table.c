@@ -210,6 +210,7 @@ static struct cache_object *object_new(struct cache *c, const struct cache_objec
 	o->source_size = MAX(spec->source_size, spec->size);
 	o->source = spec->source;
 	o->validator = spec->validator;
+	o->route = spec->route;
 	memcpy(o->tiers, spec->tiers, sizeof o->tiers);
 	o->dataset = spec->dataset;
 	cache_note_tiers(c, o->dataset, o->tiers);
@@ -264,8 +265,10 @@ int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cach
 		object_lookup(o);
 	(void)pthread_mutex_lock(&o->lock);
 	int r = add_source(o, spec->source);
-	o->route = spec->route;
-	o->streamed = spec->streamed;
+	if (!spec->inspects) {
+		o->route = spec->route;
+		o->streamed = spec->streamed;
+	}
 	(void)pthread_mutex_unlock(&o->lock);
 	if (r)
 		(void)cache_put(o);
