@@ -73,7 +73,8 @@ struct cache_route {
 	uint64_t config;             /* of the dataset's version */
 	uint32_t dataset;
 	uint16_t source;
-	bool is_stripe; /* the object is one stripe of a larger file */
+	struct cache_object *split; /* private to the cache: the file whose local stripes are read */
+	bool is_stripe;             /* the object is one stripe of a larger file */
 	uint64_t holder,
 		failed; /* ids of a node that has the bytes, and of one that does not respond; or 0 */
 };
@@ -87,6 +88,15 @@ struct cache_remote {
 	void (*resume)(void *handle);
 };
 #define CACHE_REMOTE_CONTENDED 1 /* success; many nodes are reading from the node that answered */
+
+/* Whether reads leave an object on a tier (docs/design/peer-cache.md). Loads of jobs always do. */
+enum cache_keep {
+	CACHE_KEEP_ALWAYS = 0,
+	CACHE_KEEP_OR_SPLIT,  /* as that, but in stripes if it is too large for the tiers or its quota */
+	CACHE_KEEP_IF_ROOM,   /* a copy of what other nodes have: kept in unused space, or if it is hot */
+	CACHE_KEEP_IF_REREAD, /* the same, but not at its first read */
+	CACHE_KEEP_NEVER
+};
 
 /* What is needed to find or fetch an object. */
 struct cache_object_spec {
@@ -102,8 +112,8 @@ struct cache_object_spec {
 	uint64_t base,
 		source_size; /* of a stripe: its offset in the source's object, and that object's size; else 0 */
 	struct cache_route route; /* this and the next replace those of a live object */
-	bool streamed;            /* reads leave no copy on a tier; loads of jobs still do */
-	bool inspects;            /* only cached bytes will be read: a live object keeps its own settings */
+	enum cache_keep keep;
+	bool inspects; /* only cached bytes will be read: a live object keeps its own settings */
 };
 #define CACHE_DATASETS_MAX 4096
 

@@ -55,7 +55,8 @@ struct cache {
 	struct scrubber *scrubber;
 	struct sampler *sampler;
 	const struct cache_hooks *hooks;
-	struct cache_config config; /* without its tiers */
+	struct cache_remote local_stripes; /* serves files that are split (fill/split.c) */
+	struct cache_config config;        /* without its tiers */
 
 	struct counters counters;
 	struct histogram read_latency, fill_latency;

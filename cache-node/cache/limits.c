@@ -57,6 +57,7 @@ void cache_group_stats_get(struct cache *c, uint32_t group, struct cache_group_s
 void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes)
 {
 	sampler_record(o, offset, bytes, 0);
+	(void)atomic_fetch_add(&o->read_here, bytes);
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].direct_bytes, bytes);
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, bytes);
 }

@@ -100,18 +100,6 @@ static int make_spec(struct node_dataset *d, const struct peer_request *f, struc
 	return 0;
 }
 
-static struct cache_object_spec stripe_spec(const struct cache_object_spec *file, uint64_t stripe)
-{
-	struct cache_object_spec s = *file;
-
-	s.id = stripe_id(&file->id, file->size, stripe);
-	s.size = stripe_bytes(file->size, stripe);
-	s.base = stripe * CACHE_STRIPE_BYTES;
-	s.source_size = file->size;
-	s.route.is_stripe = true;
-	return s;
-}
-
 static bool is_cached(const struct node_dataset *d, const struct cache_object_spec *spec)
 {
 	return cache_peek(d->all->config.cache, &spec->id, spec->size) == spec->size;
@@ -123,26 +111,47 @@ static void narrow_to_stripe(const struct node_dataset *d, struct cache_object_s
 		*spec = stripe_spec(spec, stripe);
 }
 
-/* A reader keeps a copy only if the whole dataset fits beside its own stripes; else copies would push the stripes out. */
-static bool keeps_copy(struct node_dataset *d, const struct cache_object_spec *file)
+/* How a reader on this node keeps a whole file that is striped over @ring. */
+static enum cache_keep copy_rule(struct node_dataset *d, const struct ring *ring,
+				 const struct cache_object_spec *file)
 {
-	CLEANUP(ring_unref) struct ring *ring = file->route.remote ? node_dataset_ring(d) : NULL;
+	uint64_t room = node_dataset_room(d), needed = cache_bytes_needed(file->size);
 	struct ring_order order;
 
-	if (!ring_is_striped(ring))
-		return true;
 	(void)pthread_mutex_lock(&d->lock);
 	uint64_t bytes = d->stats.bytes + d->stats.files * cache_bytes_needed(0);
 	bool replicates = d->set->spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__REPLICATE;
+	bool pinned = d->set->spec->cache.pin;
 	(void)pthread_mutex_unlock(&d->lock);
-	if (ring->has_self && file->size > CACHE_STRIPE_BYTES)
+	if (ring->has_self && replicates)
+		return CACHE_KEEP_ALWAYS;
+	if (ring->has_self && file->size <= CACHE_STRIPE_BYTES) {
+		ring_rank(ring, &file->id, 0, &order);
+		if (ring_owns(&order))
+			return CACHE_KEEP_ALWAYS;
+	} else if (ring->has_self) { /* this node holds its own stripes too */
 		bytes += bytes / ring->count * MIN((size_t)ring->replicas, ring->count);
-	if ((replicates && ring->has_self) || bytes <= node_dataset_room(d))
-		return true;
-	if (!ring->has_self || file->size > CACHE_STRIPE_BYTES)
-		return false;
-	ring_rank(ring, &file->id, 0, &order);
-	return ring_owns(&order);
+		needed += needed / ring->count * MIN((size_t)ring->replicas, ring->count);
+	}
+	if (needed > room || (pinned && bytes > room)) /* a pinned copy would never yield to a stripe */
+		return CACHE_KEEP_NEVER;
+	return bytes <= room ? CACHE_KEEP_IF_ROOM : CACHE_KEEP_IF_REREAD;
+}
+
+/* Sets how a reader on this node keeps the whole file @f. */
+static void choose_keeping(struct node_dataset *d, const struct peer_request *f,
+			   struct cache_object_spec *spec)
+{
+	CLEANUP(ring_unref) struct ring *ring = spec->route.remote ? node_dataset_ring(d) : NULL;
+
+	if (ring_is_striped(ring)) {
+		spec->keep = copy_rule(d, ring, spec);
+		return;
+	}
+	LOCK_GUARD(&d->lock);
+	const struct source_set *set = sources_of_config(d, f->config);
+	if (set && !needs_whole_fetch(&set->spec->sources[f->source], f))
+		spec->keep = CACHE_KEEP_OR_SPLIT;
 }
 
 int node_dataset_stripe(struct node_dataset *d, uint64_t config, const struct manifest_found *entry,
@@ -155,7 +164,7 @@ int node_dataset_stripe(struct node_dataset *d, uint64_t config, const struct ma
 	if (r)
 		return r;
 	if (stripe == STRIPE_WHOLE)
-		spec.streamed = !keeps_copy(d, &spec);
+		choose_keeping(d, &f, &spec);
 	else
 		narrow_to_stripe(d, &spec, stripe);
 	r = cache_get(d->all->config.cache, &spec, ret);
@@ -202,6 +211,8 @@ int node_dataset_key_object(struct node_dataset *d, const struct peer_request *o
 		return r;
 	if (filler)
 		spec.route = (struct cache_route){.remote = filler, .file = spec.id};
+	else
+		choose_keeping(d, object, &spec);
 	r = cache_get(d->all->config.cache, &spec, ret);
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
@@ -266,7 +277,7 @@ int node_dataset_evict(struct node_dataset *d, uint64_t config, const struct man
 	}
 	if (r)
 		return r;
-	file.streamed = !keeps_copy(d, &file);
+	file.inspects = true;
 	return evict(d, &file, spare_shared, false, freed);
 }
 

@@ -42,18 +42,21 @@ static int count_file(void *ctx, const struct manifest_found *f)
 	if (r)
 		return r;
 	uint64_t whole = cache_peek(cache, &id, size);
-	for (uint64_t i = 0; shared && c->ring && i < stripe_count(size); i++) {
+	bool placed = shared && c->ring;
+	for (uint64_t i = 0; (placed || size > CACHE_STRIPE_BYTES) && i < stripe_count(size); i++) {
 		const struct hash256 stripe = stripe_id(&id, size, i);
 		uint64_t bytes = stripe_bytes(size, i),
 			 cached = whole == size ? bytes : cache_peek(cache, &stripe, bytes);
 		in_stripes += cached;
+		if (!placed)
+			continue;
 		ring_rank(c->ring, &id, i, &order);
 		c->usage->primary += ring_is_primary(&order) ? cached : 0;
 		c->usage->primary_total += ring_is_primary(&order) ? bytes : 0;
 	}
 	c->usage->total += size;
 	c->usage->local += MAX(whole, in_stripes);
-	c->usage->unshared += shared ? 0 : whole;
+	c->usage->unshared += shared ? 0 : MAX(whole, in_stripes);
 	return atomic_load(&c->dataset->all->usage.stop) ? -ECANCELED : 0;
 }
 

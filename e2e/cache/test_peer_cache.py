@@ -120,7 +120,7 @@ def test_each_zone_gets_a_replica_and_serves_its_own_readers(start):
     zones = [word for n, zone in enumerate("aabb", 1) for word in ("--label", f"{n}:topology.kubernetes.io/zone={zone}")]
     c = start(SHARDS, nodes=4, disk="52Mi", options=zones, cache={"replicas": 2})
     read_all(c, c.nodes[0])
-    wait_for("a replica in each zone", lambda: sum(held(c.nodes[:2])) == sum(held(c.nodes[2:])) == c.size)
+    wait_for("a replica in each zone", lambda: sum(held(c.nodes[:2])) >= sum(held(c.nodes[2:])) == c.size)
     with frozen(c.nodes[0].worker()), frozen(c.nodes[1].worker()):
         read_all(c, c.nodes[3])
     assert c.store_bytes() == c.size

@@ -458,7 +458,7 @@ static void op_report(struct op *op, int status, const struct err *err)
 	if (op->route.remote && status >= 0)
 		sampler_record(op->object, 0, 0, SIZING_FROM_PEER);
 	if (op->route.remote)
-		span_rename(op->trace, "peer fetch");
+		span_rename(op->trace, op->route.split ? "stripe read" : "peer fetch");
 	span_number(op->trace, "larder.first_byte_us", (uint64_t)op->first_ns / 1000);
 	span_end(op->trace, status == -EREMOTE ? 0 : status, err);
 }
@@ -527,7 +527,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 	histogram_add(&c->fill_latency, took_ns);
 	if (status == 0 && !op->route.remote)
 		source_took(op->source, op->end - op->from, op->first_ns, took_ns);
-	if (status == 0 && op->route.remote) /* a peer's bytes also clear an earlier read error */
+	if (status == 0 && op->route.remote &&
+	    !op->route.split) /* a peer's bytes also clear an earlier read error */
 		source_report_read(op->source, o->key, 0, NULL);
 	fetch_launch(&launch);
 	fetch_grant_budget(c);

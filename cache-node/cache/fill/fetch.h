@@ -197,6 +197,9 @@ void waits_again(struct cache_object *o);
 bool waits_lack(const struct cache_object *o, uint64_t from, uint64_t to);
 bool waits_touch(const struct cache_object *o, uint64_t from, uint64_t to);
 
+/* split.c: for cache.local_stripes. */
+extern const struct cache_remote split_ops;
+
 /* timer.c */
 MUST_CHECK int timer_start(struct cache *c);
 void timer_stop(struct cache *c);

@@ -238,6 +238,8 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	struct load *l = mem_calloc(1, sizeof *l);
 	(void)cache_ref(o); /* done() may put the caller's last reference */
 	atomic_store(&o->used_ns, clock_wall_ns());
+	if (!load->guess)
+		atomic_store(&o->spare, false);
 	if (load->guess && (load->by_opener || !atomic_load(&o->openers)))
 		atomic_store(&o->guessed, true);
 	(void)pthread_mutex_lock(&o->lock);

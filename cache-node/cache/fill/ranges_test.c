@@ -30,7 +30,7 @@ static struct cache_object *open_streamed(struct rig *rig, const char *key, uint
 					 .source = rig->source,
 					 .key = key,
 					 .route = {.remote = &remote},
-					 .streamed = true};
+					 .keep = CACHE_KEEP_NEVER};
 	struct cache_object *o = NULL;
 
 	spec.id = cache_object_id("domain", key, strlen(key), &spec.validator, size);

@@ -107,8 +107,10 @@ static void read_done(struct cache_object *o, struct cache_read *r, const struct
 {
 	struct cache *c = o->cache;
 	(void)atomic_fetch_add(&c->counters.read_bytes, r->length);
-	if (!r->for_peer)
+	if (!r->for_peer) {
 		(void)atomic_fetch_add(&c->datasets[o->dataset].served_bytes, r->length);
+		(void)atomic_fetch_add(&o->read_here, r->length);
+	}
 	histogram_add(&c->read_latency, clock_mono_ns() - started_ns);
 	ledger_served(o, r->length);
 	r->done(r, 0, iov, count, NULL);

@@ -44,6 +44,7 @@ int scheduler_start(struct cache *c)
 	if (!s)
 		return -ENOMEM;
 	c->scheduler = s;
+	c->local_stripes = split_ops;
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->fetch_idle, NULL);
 	list_init(&s->ops);

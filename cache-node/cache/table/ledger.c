@@ -190,7 +190,7 @@ void ledger_put(struct cache_object *o, struct tier *t, uint64_t bytes)
 	ASSERT_LOCKED(&o->cache->table->lock);
 	struct policy *p = list_in(o, t);
 	/* Without memory it is no victim until it is told of again, at its next bytes or when nobody refers to it. */
-	(void)!policy_put(p, index_key(&o->id), bytes);
+	(void)!(atomic_load(&o->spare) ? policy_put_spare : policy_put)(p, index_key(&o->id), bytes);
 	if (atomic_load(&o->guessed))
 		policy_expect(p, index_key(&o->id));
 }

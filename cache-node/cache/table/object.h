@@ -41,7 +41,9 @@ struct cache_object {
 		[OWNERS_MAX]; /* 1 + numbers of datasets that use it and are charged for it, once it is sealed */
 	uint16_t listed;      /* table.lock: 1 + number of the tier whose policy knows it; 0: none */
 	uint16_t share;       /* table.lock: of its body, and whose policy knows it */
-	atomic_uint_fast64_t served; /* bytes answered by the daemon since it is live */
+	atomic_uint_fast64_t served;    /* bytes answered by the daemon since it is live */
+	atomic_uint_fast64_t read_here; /* bytes that this node's readers got since it is live */
+	atomic_bool spare;              /* a copy that is not hot; see policy_put_spare() */
 	int64_t timeout_ns;
 	int64_t expired_ns; /* lock: when a wait last ran into its deadline; see EXPIRED_WINDOW_NS */
 	atomic_int openers;
@@ -60,7 +62,7 @@ struct cache_object {
 	struct source **spares; /* of others who got it; one takes over when that goes */
 	size_t spare_count;
 	struct cache_route route;
-	bool streamed;     /* as in cache_object_spec */
+	bool streamed;     /* reads leave nothing on a tier; loads of jobs still do */
 	struct body *body; /* counted; NULL: nothing on a tier */
 	struct plan *plan; /* NULL until somebody reads what is not sealed */
 	struct list segments, waits, loads, ops;

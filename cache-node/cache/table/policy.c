@@ -1,6 +1,7 @@
 /*
  * An entry's life: FREE -> SMALL -> MAIN -> SMALL (demoted) -> GHOST -> MAIN, SMALL or FREE; SMALL -> HELD -> SMALL. Victims leave
- * from the small queue alone. Entries refer to each other by their numbers, so that the array can move when it grows.
+ * from the small queue, or before that from SPARE, which the other rules do not see.
+ * Entries refer to each other by their numbers, so that the array can move when it grows.
  */
 #include "cache-node/cache/table/policy.h"
 
@@ -13,7 +14,7 @@
 #define CREDIT  UINT64_C(16) /* bytes that may leave the small queue for a byte used in the main queue */
 #define BACKOFF UINT64_C(8)  /* bytes of ghosts that are refused for each byte displaced by mistake */
 
-enum { FREE = 0, SMALL, MAIN, HELD, GHOST, QUEUES };
+enum { FREE = 0, SMALL, MAIN, HELD, GHOST, SPARE, QUEUES };
 
 struct entry {
 	uint64_t key;
@@ -37,10 +38,11 @@ struct policy {
 	uint32_t *buckets;     /* as many */
 	uint32_t room;         /* a power of two, or 0 */
 	struct queue queues[QUEUES];
-	uint64_t fruitless;  /* turns since the last victim */
-	uint64_t bytes_high; /* held at most, less what was removed: beyond it there is free room */
-	uint64_t credit;     /* bytes that may leave the small queue until the main queue counts as idle */
-	uint64_t backoff;    /* bytes of returning ghosts that the main queue still refuses */
+	uint64_t fruitless;      /* turns since the last victim */
+	uint64_t spares_refused; /* since the last victim */
+	uint64_t bytes_high;     /* held at most, less what was removed: beyond it there is free room */
+	uint64_t credit;  /* bytes that may leave the small queue until the main queue counts as idle */
+	uint64_t backoff; /* bytes of returning ghosts that the main queue still refuses */
 	uint64_t ghost_hits, evicted, demoted;
 };
 
@@ -295,8 +297,29 @@ int policy_put(struct policy *p, uint64_t key, uint64_t bytes)
 		p->ghost_hits++;
 		move(p, i, readmits(p, e) ? MAIN : SMALL);
 	}
+	if (e->queue == SPARE)
+		move(p, i, SMALL);
 	spread(p);
 	note_high(p);
+	return 0;
+}
+
+int policy_put_spare(struct policy *p, uint64_t key, uint64_t bytes)
+{
+	uint32_t i = find(p, key);
+	if (i != NONE && p->entries[i].queue == GHOST) {
+		release(p, i);
+		i = NONE;
+	}
+	if (i == NONE) {
+		int r = take_free(p, key, bytes, &i);
+		if (r == 0)
+			push(p, i, SPARE);
+		return r;
+	}
+	if (p->entries[i].queue != SPARE)
+		return policy_put(p, key, bytes);
+	resize(p, i, bytes);
 	return 0;
 }
 
@@ -359,7 +382,8 @@ void policy_remove(struct policy *p, uint64_t key)
 	uint32_t i = find(p, key);
 	if (i == NONE || p->entries[i].queue == GHOST)
 		return;
-	p->bytes_high -= MIN(p->bytes_high, p->entries[i].bytes);
+	if (p->entries[i].queue != SPARE)
+		p->bytes_high -= MIN(p->bytes_high, p->entries[i].bytes);
 	release(p, i);
 }
 
@@ -429,17 +453,36 @@ static bool turn(struct policy *p, policy_ask *ask, void *ctx, uint32_t *ret)
 	return *ret != NONE && (in_vain || !moves_on(p, *ret)) && may_go(p, *ret, ask, ctx);
 }
 
+/* Asks about the oldest spare object. True with a victim. */
+static bool spare_turn(struct policy *p, policy_ask *ask, void *ctx, uint64_t *ret_key)
+{
+	uint32_t i = p->queues[SPARE].tail;
+	if (ask(ctx, p->entries[i].key) != POLICY_GO) {
+		move(p, i, SPARE);
+		p->spares_refused++;
+		return false;
+	}
+	*ret_key = p->entries[i].key;
+	p->spares_refused = p->fruitless = 0;
+	p->evicted++;
+	release(p, i);
+	return true;
+}
+
 int policy_evict(struct policy *p, policy_ask *ask, void *ctx, uint32_t turns, uint64_t *ret_key)
 {
+	for (; turns > 0 && p->spares_refused < p->queues[SPARE].count; turns--)
+		if (spare_turn(p, ask, ctx, ret_key))
+			return 0;
 	for (; turns > 0; turns--, p->fruitless++) {
 		uint32_t i;
 		if (p->fruitless >= 2 * turns_max((uint64_t)p->queues[SMALL].count + p->queues[MAIN].count)) {
-			p->fruitless = 0;
+			p->spares_refused = p->fruitless = 0;
 			return -ENOENT;
 		}
 		if (!turn(p, ask, ctx, &i))
 			continue;
-		p->fruitless = 0;
+		p->spares_refused = p->fruitless = 0;
 		*ret_key = p->entries[i].key;
 		become_ghost(p, i);
 		return 0;
@@ -452,24 +495,24 @@ static uint32_t peek_queue(const struct policy *p, uint8_t queue, uint64_t *keys
 {
 	uint32_t i = p->queues[queue].tail;
 	for (uint32_t turns = 0; i != NONE && n < max && turns < 16 * max; turns++, i = p->entries[i].prev)
-		if (p->entries[i].uses < (queue == SMALL ? p->config.promote_at : 1))
+		if (queue == SPARE || p->entries[i].uses < (queue == SMALL ? p->config.promote_at : 1))
 			keys[n++] = p->entries[i].key;
 	return n;
 }
 
 uint32_t policy_peek(const struct policy *p, uint64_t *keys, uint32_t max)
 {
-	uint32_t n = peek_queue(p, SMALL, keys, 0, max);
+	uint32_t n = peek_queue(p, SMALL, keys, peek_queue(p, SPARE, keys, 0, max), max);
 	return peek_queue(p, MAIN, keys, n, max);
 }
 
 void policy_stats_get(const struct policy *p, struct policy_stats *ret)
 {
-	*ret = (struct policy_stats){.small = p->queues[SMALL].count,
+	*ret = (struct policy_stats){.small = (uint64_t)p->queues[SMALL].count + p->queues[SPARE].count,
 				     .main = p->queues[MAIN].count,
 				     .held = p->queues[HELD].count,
 				     .ghosts = p->queues[GHOST].count,
-				     .bytes = bytes_of(p),
+				     .bytes = bytes_of(p) + p->queues[SPARE].bytes,
 				     .ghost_hits = p->ghost_hits,
 				     .evicted = p->evicted,
 				     .demoted = p->demoted};

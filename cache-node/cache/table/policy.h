@@ -50,6 +50,10 @@ DEFINE_CLEANUP(struct policy *, policy_free)
  * not there, and will be no victim. */
 MUST_CHECK int policy_put(struct policy *p, uint64_t key, uint64_t bytes);
 
+/* The same for an object that only uses spare room: all such go, oldest first, before any other, and leave no ghost. A later
+ * policy_put() makes it an ordinary one; an ordinary one stays so. */
+MUST_CHECK int policy_put_spare(struct policy *p, uint64_t key, uint64_t bytes);
+
 /* The same for what a former process left: enters the main queue's old end. Told from the youngest to the oldest, objects leave
  * in the order they came. One that is there already stays where it is. 0, -ENOMEM, -EBUSY. */
 MUST_CHECK int policy_restore(struct policy *p, uint64_t key, uint64_t bytes);

@@ -5,6 +5,7 @@
 #define CACHE_NODE_CACHE_TABLE_STATE_H
 
 #include "cache-node/cache/table/policy.h"
+#include "cache-node/cache/table/reuse.h"
 #include "cache-node/cache/table/table.h"
 
 /* Objects that compete for room among each other, by tier: those of one share that has limits, or all others. */
@@ -27,6 +28,7 @@ struct object_table {
 	struct index index;
 	size_t objects_max; /* index entries above which eviction starts */
 	struct ledger ledger;
+	struct reuse reuse;
 	struct cache_departure left[CACHE_DEPARTURES]; /* a ring of the latest evictions */
 	uint64_t left_count;
 	bool evicting; /* the files of evicting_id are being removed; cache_get() of that id waits */

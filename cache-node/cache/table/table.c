@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "cache-node/cache/table/admission.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/state.h"
 #include "common/base/bytes.h"
@@ -263,12 +264,10 @@ int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cach
 	}
 	if (!atomic_load(&o->opened))
 		object_lookup(o);
+	if (!spec->inspects)
+		admission_apply(o, spec);
 	(void)pthread_mutex_lock(&o->lock);
 	int r = add_source(o, spec->source);
-	if (!spec->inspects) {
-		o->route = spec->route;
-		o->streamed = spec->streamed;
-	}
 	(void)pthread_mutex_unlock(&o->lock);
 	if (r)
 		(void)cache_put(o);
@@ -333,6 +332,7 @@ static void table_remove(struct cache *c, struct cache_object *o)
 		at = &(*at)->next;
 	*at = o->next;
 	c->table->live--;
+	admission_note_reads(o);
 	if (!o->body)
 		return;
 	struct index_entry e = {.id = o->id,
