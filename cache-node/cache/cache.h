@@ -131,8 +131,8 @@ struct cache_entry {
 	struct hash256 id;
 	uint64_t size;
 	struct validator validator;
-	/* The file that it is a part of. Objects cached by older versions may have only the end of the key, and a stripe may pass for a
-	 * file; the id shows whether these are right. */
+	/* The file that it is a part of. Objects cached by older versions may have only the end of the key,
+	 * and a stripe may pass for a file; the id shows whether these are right. */
 	const char *key;
 	uint64_t base, file_size;
 	uint64_t bytes;  /* physical */

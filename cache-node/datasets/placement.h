@@ -10,7 +10,7 @@
 
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/peer/peers.h"
-#include "cache-node/cache/stripe.h"
+#include "cache-node/cache/table/stripe.h"
 
 #define STRIPE_WHOLE UINT64_MAX
 

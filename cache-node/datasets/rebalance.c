@@ -86,7 +86,7 @@ static void flush(struct pass *p)
 {
 	int64_t began_ns = clock_mono_ns();
 	uint64_t sent = 0, moved = 0;
-	bool pulled[BATCH], all_taken = true;
+	bool pulled[BATCH] = {false}, all_taken = true;
 
 	exchange(p, p->offers, p->count);
 	for (size_t i = 0; i < p->count; i++)

@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "cache-node/peer/internal.h"
-#include "cache-node/cache/stripe.h"
+#include "cache-node/cache/table/stripe.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "cache-node/peer/ring.h"
-#include "cache-node/cache/stripe.h"
+#include "cache-node/cache/table/stripe.h"
 #include "common/base/rng.h"
 
 #define NODES_MAX 1001

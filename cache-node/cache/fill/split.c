@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "cache-node/cache/fill/fetch.h"
-#include "cache-node/cache/stripe.h"
+#include "cache-node/cache/table/stripe.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 

@@ -2,8 +2,8 @@
  * stripe - the pieces in which files are spread over nodes, or kept if no tier holds them whole.
  * A file of one stripe keeps its own cache id. Pure.
  */
-#ifndef CACHE_NODE_CACHE_STRIPE_H
-#define CACHE_NODE_CACHE_STRIPE_H
+#ifndef CACHE_NODE_CACHE_TABLE_STRIPE_H
+#define CACHE_NODE_CACHE_TABLE_STRIPE_H
 
 #include "cache-node/cache/cache.h"
 #include "common/base/bytes.h"
