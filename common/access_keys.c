@@ -47,14 +47,47 @@ static bool is_started(const struct access_key *key)
 	return key->id || key->secret || key->namespace_ || key->datasets;
 }
 
-/* Returns what is wrong with the line, or NULL. *@key moves on when another key starts. */
-static const char *parse_line(char *line, struct access_key **key)
+/* Without sections, restrictions between two keys could be meant for either. They belong to the first. */
+struct layout {
+	bool blank;    /* a blank line came after the last of our names */
+	bool trailing; /* restrictions came after the key's id and secret */
+	bool detached; /* a blank line came before one of those */
+	unsigned
+		doubt_line; /* the line of the key's id, if it may have been meant to get the restrictions above it */
+};
+
+#define AMBIGUOUS \
+	"the restriction above this key could belong to it or to the previous key; start each key with a [section] line"
+
+/* Notes that another key starts with an id in line @number. False if the restrictions above it look like its own. */
+static bool note_next_key(struct layout *l, unsigned number)
 {
+	bool looks_own = l->trailing && l->detached && !l->blank;
+
+	*l = (struct layout){.doubt_line = l->trailing && (l->detached || !l->blank) ? number : 0};
+	return !looks_own;
+}
+
+/* Whether a key that has ended has all rights, although it may have been meant to be restricted. */
+static bool is_in_doubt(const struct layout *l, const struct access_key *key)
+{
+	return l->doubt_line && !key->namespace_ && !key->datasets;
+}
+
+/* Returns what is wrong with line *@number, which it may set back; or NULL. *@key moves on when another key starts. */
+static const char *parse_line(char *line, unsigned *number, struct access_key **key, struct layout *l)
+{
+	l->blank |= !line[0];
 	/* A section ends a key, or a restriction above its id would go to the previous key. */
 	if (line[0] == '[' && is_started(*key)) {
 		if (!(*key)->id)
 			return "the lines before this section have no AWS_ACCESS_KEY_ID";
+		if (is_in_doubt(l, *key)) {
+			*number = l->doubt_line;
+			return AMBIGUOUS;
+		}
 		++*key;
+		*l = (struct layout){0};
 	}
 	if (!line[0] || strchr("#;[", line[0]))
 		return NULL;
@@ -71,8 +104,15 @@ static const char *parse_line(char *line, struct access_key **key)
 		return "the value must have 1 to 128 characters";
 	if (is_id && strpbrk(value, "/, \t"))
 		return "an access key id has no slash, comma or blank";
-	if (is_id && *slot)
+	if (is_id && *slot) {
+		*number = is_in_doubt(l, *key) ? l->doubt_line : *number;
+		if (is_in_doubt(l, *key) || !note_next_key(l, *number))
+			return AMBIGUOUS;
 		slot = &(++*key)->id;
+	}
+	l->trailing = !is_id && slot != &(*key)->secret && (*key)->id && (*key)->secret;
+	l->detached = l->trailing && (l->detached || l->blank);
+	l->blank = false;
 	if (*slot)
 		return "this name is given twice for one key";
 	*slot = value;
@@ -89,14 +129,17 @@ int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, st
 	CLEANUP(mem_free)
 	void *memory = mem_calloc(strlen(text) / sizeof "AWS_ACCESS_KEY_ID" + 1, sizeof **ret);
 	struct access_key *keys = memory, *last = keys;
+	struct layout layout = {0};
 
 	if (!keys)
 		return err_set(err, -ENOMEM, "out of memory");
 	for (unsigned number = 1; text; number++) {
-		const char *wrong = parse_line(trim(strsep(&text, "\n")), &last);
+		const char *wrong = parse_line(trim(strsep(&text, "\n")), &number, &last, &layout);
 		if (wrong)
 			return err_set(err, -EINVAL, "line %u: %s", number, wrong);
 	}
+	if (is_in_doubt(&layout, last))
+		return err_set(err, -EINVAL, "line %u: " AMBIGUOUS, layout.doubt_line);
 	*ret_count = (size_t)(last - keys) + is_started(last);
 	for (size_t i = 0; i < *ret_count; i++)
 		if (!keys[i].id || !keys[i].secret)

@@ -1,0 +1,71 @@
+/*
+ * Which key the restrictions of a keys file belong to.
+ */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+#include <cmocka.h>
+
+#include "common/access_keys.h"
+#include "common/base/mem.h"
+
+#define KEY(id)   "AWS_ACCESS_KEY_ID=" id "\nAWS_SECRET_ACCESS_KEY=s\n"
+#define DATASETS  "LARDER_DATASETS=default/data\n"
+#define NAMESPACE "LARDER_NAMESPACE=team\n"
+
+static void ambiguous_restrictions_are_refused(void **state)
+{
+	static const char *const files[][2] = {
+		{KEY("a") "\n# Analysts\n" DATASETS KEY("b"), "line 6: the restriction"},
+		{KEY("a") DATASETS KEY("b"), "line 4: the restriction"},
+		{KEY("a") "\n" DATASETS "\n" KEY("b") KEY("c") NAMESPACE, "line 6: the restriction"},
+		{KEY("a") DATASETS KEY("b") "[c]\n" KEY("c"), "line 4: the restriction"},
+		{NAMESPACE KEY("a") "\n" DATASETS KEY("b") NAMESPACE, "line 6: the restriction"},
+	};
+
+	for (size_t i = 0; i < LENGTH(files); i++) {
+		CLEANUP(free_str) char *text = mem_strdup(files[i][0]);
+		struct access_key *keys = NULL;
+		struct err err = {0};
+		size_t count;
+		assert_int_equal(access_keys_parse(text, &keys, &count, &err), -EINVAL);
+		assert_non_null(strstr(err.text, files[i][1]));
+	}
+}
+
+static void clear_restrictions_belong_to_their_key(void **state)
+{
+	static const struct {
+		const char *text;
+		bool a_writes, b_writes;
+	} files[] = {
+		{KEY("a") "# Optional\n" DATASETS "\n" KEY("b"), false, true},
+		{KEY("a") KEY("b") "\n" DATASETS, true, false},
+		{KEY("a") DATASETS KEY("b") NAMESPACE, false, false},
+		{DATASETS KEY("a") KEY("b"), false, true},
+		{KEY("a") "[b]\n" DATASETS KEY("b"), true, false},
+		{"[a]\n" KEY("a") "\n" DATASETS "[b]\n" KEY("b"), false, true},
+	};
+
+	for (size_t i = 0; i < LENGTH(files); i++) {
+		CLEANUP(free_str) char *text = mem_strdup(files[i].text);
+		struct access_key *keys = NULL;
+		size_t count;
+		assert_int_equal(access_keys_parse(text, &keys, &count, NULL), 0);
+		assert_int_equal(count, 2);
+		assert_int_equal(access_key_allows_write(&keys[0], "default/payroll"), files[i].a_writes);
+		assert_int_equal(access_key_allows_write(&keys[1], "default/payroll"), files[i].b_writes);
+		mem_free(keys);
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {cmocka_unit_test(ambiguous_restrictions_are_refused),
+					   cmocka_unit_test(clear_restrictions_belong_to_their_key)};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
