@@ -179,6 +179,14 @@
 	  "Declares that nobody else writes to the source, so that conditional writes are decided without the store.")             \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
 	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
+	X(WRITE_ENCRYPTION, "spec.write.encryption", TEXT, NULL, 0, 0, "option", ACTED,                                            \
+	  "Server-side encryption of new objects on S3: AES256, aws:kms or aws:kms:dsse (default: the bucket's).")                 \
+	X(WRITE_ENCRYPTION_KEY, "spec.write.encryptionKey", TEXT, NULL, 0, 0, "option", ACTED,                                     \
+	  "KMS key of new objects on S3 or Cloud Storage, or their encryption scope on Azure.")                                    \
+	X(WRITE_STORAGE_CLASS, "spec.write.storageClass", TEXT, NULL, 0, 0, "option", ACTED,                                       \
+	  "Storage class or access tier of new objects, as the store names it (default: the bucket's).")                           \
+	X(WRITE_ACL, "spec.write.acl", TEXT, NULL, 0, 0, "option", ACTED,                                                          \
+	  "Canned ACL of new objects on S3 or Cloud Storage, like bucket-owner-full-control.")                                     \
 	X(ACCESS, "spec.access", MAP, NULL, 0, 0, NULL, ACTED, "Owner and mode of files in new mounts.")                           \
 	X(UID, "spec.access.uid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Owner.")                                           \
 	X(GID, "spec.access.gid", NUMBER, "0", 0, UINT32_MAX - 1, NULL, ACTED, "Group.")                                           \

@@ -32,6 +32,7 @@
 	X(repo, 200, "^[_A-Za-z0-9][-_.A-Za-z0-9]*(/[_A-Za-z0-9][-_.A-Za-z0-9]*)?$",               \
 	  "a repository like openai-community/gpt2, without hf://")                                \
 	X(revision, 255, "^[-_./+=@A-Za-z0-9]+$", "a branch, tag or commit")                       \
+	X(option, 1000, "^[-_./:A-Za-z0-9]+$", "a name of the store: letters, digits and -_./:")   \
 	X(folder, 4095, "^/", "an absolute path")                                                  \
 	X(url, 2048, "^[Hh][Tt][Tt][Pp][Ss]?://[^/?#@ ]+([/?][^# ]*)?$",                           \
 	  "a URL like https://host/directory/, without a user name or a fragment")                 \

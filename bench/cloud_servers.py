@@ -56,6 +56,7 @@ class Store:
     put: Callable[..., object]  # (key, data)
     secret: dict[str, Any] = dataclasses.field(default_factory=dict)
     call: Any = None  # sends another authenticated request
+    folder: pathlib.Path | None = None  # has the configuration for native clients
 
 
 @contextlib.contextmanager
@@ -196,4 +197,4 @@ def hdfs(folder: pathlib.Path, krb5: pathlib.Path | None = None) -> Iterator[Sto
     subprocess.run([*java, f"{server}.namenode.NameNode", "-format"], check=True, capture_output=True)
     with daemon(folder, port, *java, f"{server}.namenode.NameNode"), daemon(folder, None, *java, f"{server}.datanode.DataNode"):
         programs.wait_until("HDFS to accept writes", is_writable, 120)
-        yield Store("hdfs", url, put, {"keytab": (krb5.parent / "reader.keytab").read_bytes()} if krb5 else {}, call)
+        yield Store("hdfs", url, put, {"keytab": (krb5.parent / "reader.keytab").read_bytes()} if krb5 else {}, call, folder)

@@ -91,8 +91,8 @@ int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err)
 	return r;
 }
 
-int node_publish(struct rpc_client *c, const char *dataset, const char *target, struct node_published *ret,
-		 struct err *err)
+int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
+		 struct node_published *ret, struct err *err)
 {
 	Larder__V1__PublishRequest q;
 	Larder__V1__DatasetName name;
@@ -111,6 +111,7 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	q.dataset = &name;
 	q.target = path;
 	q.writable = true;
+	q.check_store = check_store;
 	r = rpc_unary(c, "/larder.v1.Node/Publish", &q.base, &larder__v1__publish_reply__descriptor,
 		      NODE_CALL_NS, false, &reply, err);
 	if (r)
@@ -118,6 +119,7 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target, 
 	const Larder__V1__PublishReply *p = (const void *)reply;
 	*ret = (struct node_published){
 		.version = p->version, .files = p->files, .bytes = p->bytes, .writable = p->writable};
+	(void)snprintf(ret->store_refusal, sizeof ret->store_refusal, "%s", p->store_refusal);
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;
 }

@@ -37,10 +37,11 @@ bool node_path_is_pattern(struct rpc_client *c, const struct dataset_ref *ref);
 struct node_published {
 	uint64_t version, files, bytes;
 	bool writable;
+	char store_refusal[512]; /* why the store refuses writes or deletes; usually empty */
 };
 
-/* @dataset: "namespace/name". */
-MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const char *target,
+/* @dataset: "namespace/name". @check_store: tests writing if the mount is writable. */
+MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const char *target, bool check_store,
 			    struct node_published *ret, struct err *err);
 MUST_CHECK int node_unpublish(struct rpc_client *c, const char *target, bool lazy, struct err *err);
 

@@ -35,7 +35,7 @@ sim-quick: $(SIM_PROGRAM)
 # Most end-to-end tests wait more than they compute, so more of them run at once than there are CPUs.
 E2E_JOBS ?= 4
 ARGS ?=
-e2e-quick: build
+e2e-quick: build $(B)/common/source/write/write_test
 	@sh mk/e2e.sh $(B) -n $(E2E_JOBS) --dist worksteal -m 'not (slow or cluster or heavy)' $(ARGS)
 e2e-slow: build $(LIVE_TOOLS)
 	@sh mk/e2e.sh $(B) -m 'slow and not (cluster or heavy)' --ignore=e2e/cache/test_mixed_load.py $(ARGS)

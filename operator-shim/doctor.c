@@ -99,6 +99,7 @@ static bool try_dataset(const struct doctor *d, struct source_loop *loop, const 
 		const struct doctor_target t = {.source = s,
 						.secret = find_secret(d, set->namespace_, s->secret),
 						.ca = find_secret(d, set->namespace_, s->s3.ca_secret),
+						.writes = set->write.enabled ? &set->write.defaults : NULL,
 						.root_fd = roots[i]};
 		dataset_full_name(set, r.dataset);
 		(void)dataset_source_text(s, r.text, sizeof r.text);

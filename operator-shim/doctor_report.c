@@ -26,6 +26,7 @@ static const char *const step_names[] = {
 	[DOCTOR_CREDENTIALS] = "credentials",
 	[DOCTOR_LIST] = "list",
 	[DOCTOR_GET] = "get",
+	[DOCTOR_WRITE] = "write",
 };
 static const char *const finding_names[] = {
 	[DOCTOR_OK] = "ok", [DOCTOR_WARNING] = "warning", [DOCTOR_FAILED] = "failed"};

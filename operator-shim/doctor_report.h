@@ -24,7 +24,8 @@ enum doctor_step {
 	DOCTOR_PERMISSION,
 	DOCTOR_CREDENTIALS,
 	DOCTOR_LIST,
-	DOCTOR_GET
+	DOCTOR_GET,
+	DOCTOR_WRITE
 };
 
 struct doctor_row {

@@ -271,6 +271,33 @@ static void try_get(struct source *source, const struct doctor_target *t, struct
 		(void)doctor_add(r, DOCTOR_GET, DOCTOR_OK, "", "\"%.200s\" was read", w->key);
 }
 
+/* ---- write ---- */
+
+static void try_write(struct source *source, const struct doctor_target *t, struct doctor_report *r)
+{
+	const struct source_writer writer = {
+		.source = source, .timeout_ns = PATIENCE_NS, .defaults = t->writes};
+	struct err err = {0};
+	int rc = source_check_writable(&writer, 0, &err);
+
+	if (rc)
+		(void)doctor_add(
+			r, DOCTOR_WRITE, DOCTOR_FAILED,
+			t->source->kind == SOURCE_FILE
+				? "grant write access: setfacl -m u:UID:rwX, or larder up --run-as"
+			: source_is_refusal(rc)
+				? "grant write access; if the bucket demands encryption or an ACL, set it in spec.write"
+				: "check the store, and try again",
+			"%s", err_words(&err, rc));
+	else if (err.code)
+		(void)doctor_add(r, DOCTOR_WRITE, DOCTOR_WARNING,
+				 "grant the permission to delete, or deletes and renames will fail",
+				 "a temporary object was written, but not deleted: %.400s", err.text);
+	else
+		(void)doctor_add(r, DOCTOR_WRITE, DOCTOR_OK, "",
+				 "a temporary object was written and deleted");
+}
+
 /* ---- all of it ---- */
 
 /* Whether the Secrets that the source names were given. */
@@ -302,6 +329,7 @@ void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct 
 	dataset_source_config(t->source, t->secret, t->ca, &config);
 	config.label = r->text;
 	config.file.root_fd = t->root_fd;
+	config.file.writable = config.write_scope = t->writes != NULL;
 	int rc = w ? source_new(loop, &config, &source, &err) : -ENOMEM;
 	if (rc < 0) {
 		(void)doctor_add(r, DOCTOR_SETTINGS, DOCTOR_FAILED, "correct the setting named above", "%s",
@@ -310,6 +338,10 @@ void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct 
 	}
 	if (!file && (!try_server(source, t, r) || !have_secrets(t, r)))
 		return;
-	if (try_list(source, t, w, r))
+	if (!try_list(source, t, w, r))
+		return;
+	if (w->key || !t->writes) /* a new output directory is empty */
 		try_get(source, t, w, r);
+	if (t->writes)
+		try_write(source, t, r);
 }

@@ -718,6 +718,8 @@ static void serve_object(struct connection *c, const struct request *q)
 		answer_error(c, q, 403, refused, "the request was refused", "");
 	else if (subject && faults_take(c->server->faults, subject, &f) && do_fault(c, q, &f))
 		return;
+	else if (strcmp(q->query, "tagging=") == 0 || strcmp(q->query, "acl=") == 0)
+		answer_error(c, q, 501, "NotImplemented", "objects have no tags or ACLs here", "");
 	else if (writes_wanted(q))
 		change(c, q, &f);
 	else if (strcmp(q->method, "GET") == 0 || strcmp(q->method, "HEAD") == 0)

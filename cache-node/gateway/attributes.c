@@ -89,6 +89,7 @@ enum s3_code attributes_get(struct exchange *x, const struct object *o)
 				     : NULL; /* no ETag: a mount is changing the file */
 	const char *max_text = request_header(&x->request, "x-amz-max-parts");
 	const char *marker_text = request_header(&x->request, "x-amz-part-number-marker");
+	const char *class = metadata_get(o->headers, source_field_header(SOURCE_STORAGE_CLASS));
 	uint64_t max = PART_PAGE_MAX, marker = 0;
 	bool wanted[ATTRIBUTES] = {0};
 	struct markup out = {0};
@@ -109,7 +110,7 @@ enum s3_code attributes_get(struct exchange *x, const struct object *o)
 		add_checksum(h, &out);
 	if (wanted[PARTS])
 		add_parts(h, marker, MIN(max, PART_PAGE_MAX), &out);
-	markup_element(&out, "StorageClass", wanted[STORAGE_CLASS] ? "STANDARD" : NULL);
+	markup_element(&out, "StorageClass", wanted[STORAGE_CLASS] ? class ? class : "STANDARD" : NULL);
 	if (wanted[SIZE])
 		markup_number(&out, "ObjectSize", o->facts.size);
 	markup_text(&out, "</GetObjectAttributesResponse>");

@@ -72,18 +72,19 @@ static enum s3_code choose_metadata(struct exchange *x, const struct copy *c)
 	m->payload.checksum.kind = algorithm ? digest_find(algorithm) : metadata_algorithm(c->object.headers);
 	if (algorithm && !m->payload.checksum.kind)
 		return S3_FAIL(&x->err, S3_InvalidRequest, "The checksum algorithm is not supported.");
+	if (c->bucket.volume == x->bucket.volume)
+		metadata_inherit_storage(&m->metadata, c->object.headers);
 	if (directive && strcmp(directive, "REPLACE") == 0)
 		return S3_OK;
 	if (directive && strcmp(directive, "COPY") != 0)
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       "x-amz-metadata-directive must be COPY or REPLACE.");
 	if (c->bucket.volume == x->bucket.volume && strcmp(c->source.key, x->request.key) == 0 &&
-	    !algorithm && !request_header(&x->request, "x-amz-storage-class"))
+	    !algorithm && !request_header(&x->request, "x-amz-storage-class") &&
+	    !request_header(&x->request, "x-amz-server-side-encryption"))
 		return S3_FAIL(&x->err, S3_InvalidRequest,
 			       "An object can be copied to itself only to replace its metadata.");
-	const char *redirect = metadata_get(&m->metadata.headers, REDIRECT_HEADER); /* is never copied */
-	metadata_init(&m->metadata, c->object.headers);
-	metadata_replace(&m->metadata, REDIRECT_HEADER, redirect);
+	metadata_inherit(&m->metadata, c->object.headers);
 	return S3_OK;
 }
 

@@ -66,7 +66,8 @@ struct s3_bucket {
 struct object {
 	struct object_facts facts;
 	NsReply *reply;           /* owned; NULL in a read-only bucket */
-	const NsHeaders *headers; /* in the reply, or NULL */
+	const NsHeaders *headers; /* in the reply, the next, or NULL */
+	NsHeaders *stored;        /* owned; from the store */
 	struct volume_file *file; /* this or the next is open if there is content to read */
 	struct cache_object *cached;
 };
@@ -136,7 +137,11 @@ enum s3_code buffer_acquire(struct exchange *x, size_t needed, size_t wanted);
 void buffer_release(struct exchange *x);
 
 /* lookup.c: fills the zeroed *ret; object_close() follows in either case. 0, -ENOENT, -EWOULDBLOCK or another -errno. */
-enum { OBJECT_CONTENT = 1, OBJECT_NOWAIT = 2 };
+enum {
+	OBJECT_CONTENT = 1,
+	OBJECT_NOWAIT = 2,
+	OBJECT_ANY_HEADERS = 4 /* cached ones, or none in an outage */
+};
 MUST_CHECK int object_open(const struct s3_bucket *b, const char *key, unsigned flags, struct object *ret,
 			   struct err *err);
 void object_close(struct object *o);

@@ -6,10 +6,32 @@
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
+#include "cache-node/gateway/metadata.h"
+#include "common/message.h"
 
 #define OPEN_ATTEMPTS 16 /* while the key is being overwritten */
 
-static int open_in_volume(struct volume *v, const char *key, bool content, struct object *o)
+/* Tags that were set through the gateway replace those of the store. */
+static int use_stored_headers(struct volume *v, unsigned flags, struct object *o, struct err *err)
+{
+	const char *tags = metadata_get(o->headers, FIELD_TAGS);
+	struct metadata merged;
+
+	int r = volume_stored_headers(v, o->reply->inode, flags & OBJECT_ANY_HEADERS, &o->stored, err);
+	if (r || !o->stored)
+		return r;
+	if (tags) {
+		CLEANUP(message_free) ProtobufCMessage *plain = &o->stored->base;
+		metadata_init(&merged, o->stored);
+		metadata_replace(&merged, FIELD_TAGS, tags);
+		o->stored = message_copy(&merged.headers.base);
+	}
+	o->headers = o->stored;
+	return o->stored ? 0 : -ENOMEM;
+}
+
+static int open_in_volume(struct volume *v, const char *key, unsigned flags, struct object *o,
+			  struct err *err)
 {
 	int r = volume_keys_find(v, key, &o->reply);
 
@@ -18,8 +40,10 @@ static int open_in_volume(struct volume *v, const char *key, bool content, struc
 	const NsInode *n = o->reply->inode;
 	inode_facts_of(n, &o->facts);
 	o->headers = n->headers;
-	if (!content || !o->facts.size)
-		return 0;
+	if (!n->headers || !*n->headers->etag) /* no S3 client has put this content */
+		r = use_stored_headers(v, flags, o, err);
+	if (r || !(flags & OBJECT_CONTENT) || !o->facts.size)
+		return r;
 	r = volume_open(v, n->id, false, &o->file);
 	return r || volume_file_version(o->file) == n->version ? r : -ESTALE;
 }
@@ -52,7 +76,7 @@ int object_open(const struct s3_bucket *b, const char *key, unsigned flags, stru
 	int r = flags & OBJECT_NOWAIT ? -EWOULDBLOCK : -ESTALE;
 	for (int i = 0; r == -ESTALE && i < OPEN_ATTEMPTS; i++) {
 		object_close(ret);
-		r = open_in_volume(b->volume, key, flags & OBJECT_CONTENT, ret);
+		r = open_in_volume(b->volume, key, flags, ret, err);
 	}
 	return r;
 }
@@ -75,5 +99,6 @@ void object_close(struct object *o)
 		cache_close(o->cached);
 	(void)cache_put(o->cached);
 	(void)ns_reply_free(o->reply);
+	(void)message_free(o->stored ? &o->stored->base : NULL);
 	*o = (struct object){0};
 }

@@ -34,6 +34,29 @@ void metadata_init_all(struct metadata *m, const NsHeaders *from)
 		metadata_set(m, from->other[i], from->other[i + 1]);
 }
 
+void metadata_inherit(struct metadata *m, const NsHeaders *from)
+{
+	static const enum source_field own[] = {SOURCE_REDIRECT, SOURCE_STORAGE_CLASS, SOURCE_ENCRYPTION,
+						SOURCE_ENCRYPTION_KEY, SOURCE_BUCKET_KEY};
+	const char *values[LENGTH(own)];
+
+	for (size_t i = 0; i < LENGTH(own); i++)
+		values[i] = metadata_get(&m->headers, source_field_header(own[i]));
+	metadata_init(m, from);
+	for (size_t i = 0; i < LENGTH(own); i++)
+		metadata_replace(m, source_field_header(own[i]), values[i]);
+}
+
+void metadata_inherit_storage(struct metadata *m, const NsHeaders *from)
+{
+	bool encrypts = metadata_get(&m->headers, source_field_header(SOURCE_ENCRYPTION)) != NULL;
+
+	for (enum source_field f = SOURCE_STORAGE_CLASS;
+	     f <= (encrypts ? SOURCE_STORAGE_CLASS : SOURCE_BUCKET_KEY); f++)
+		if (!metadata_get(&m->headers, source_field_header(f)))
+			metadata_set(m, source_field_header(f), metadata_get(from, source_field_header(f)));
+}
+
 void metadata_replace(struct metadata *m, const char *name, const char *value)
 {
 	size_t count = m->headers.n_other;
@@ -180,10 +203,40 @@ static const char *content_encoding(struct metadata *m, const struct request *r)
 	return result;
 }
 
-enum s3_code metadata_parse(struct metadata *m, const struct request *r, struct err *err)
+static bool is_one_of(const char *value, const char *const *names)
 {
-	static const char *const stored[] = {"cache-control", "content-disposition", "content-language",
-					     "expires", REDIRECT_HEADER};
+	while (*names && strcmp(*names, value) != 0)
+		names++;
+	return *names != NULL;
+}
+
+static enum s3_code check_fields(const NsHeaders *h, bool can_encrypt, struct err *err)
+{
+	static const char *const methods[] = {"AES256", "aws:kms", "aws:kms:dsse", NULL};
+	const char *method = metadata_get(h, source_field_header(SOURCE_ENCRYPTION));
+
+	for (size_t i = 0; i + 1 < h->n_other; i += 2)
+		if (h->other[i][0] != ':' && !is_printable(h->other[i + 1], 0xff))
+			return S3_FAIL(err, S3_InvalidArgument, "%s has a control character.", h->other[i]);
+	if (method && !is_one_of(method, methods))
+		return S3_FAIL(err, S3_InvalidArgument,
+			       "x-amz-server-side-encryption must be AES256, aws:kms or aws:kms:dsse.");
+	if (metadata_get(h, source_field_header(SOURCE_ENCRYPTION_KEY)) &&
+	    (!method || strcmp(method, "AES256") == 0))
+		return S3_FAIL(err, S3_InvalidArgument,
+			       "A KMS key needs x-amz-server-side-encryption: aws:kms.");
+	return method && !can_encrypt ? S3_FAIL(err, S3_NotImplemented,
+						"This Dataset's store cannot encrypt single objects.")
+				      : S3_OK;
+}
+
+enum s3_code metadata_parse(struct metadata *m, const struct request *r, bool can_encrypt, struct err *err)
+{
+	static const enum source_field stored[] = {SOURCE_CACHE_CONTROL,    SOURCE_CONTENT_DISPOSITION,
+						   SOURCE_CONTENT_LANGUAGE, SOURCE_EXPIRES,
+						   SOURCE_REDIRECT,         SOURCE_STORAGE_CLASS,
+						   SOURCE_ENCRYPTION,       SOURCE_ENCRYPTION_KEY,
+						   SOURCE_BUCKET_KEY};
 	const char *type = request_header(r, "content-type");
 	enum s3_code code = tags_from_header(request_header(r, "x-amz-tagging"), m->tags, err);
 	size_t bytes = 0;
@@ -196,14 +249,15 @@ enum s3_code metadata_parse(struct metadata *m, const struct request *r, struct 
 	for (size_t i = 0; !code && i < r->header_count; i++)
 		code = add_user_field(m, &r->headers[i], err);
 	metadata_replace(m, FIELD_TAGS, m->tags);
-	for (size_t i = 0; i < LENGTH(stored); i++)
-		if (request_header(r, stored[i]))
-			metadata_set(m, stored[i], keep(m, NULL, request_header(r, stored[i])));
+	for (size_t i = 0; i < LENGTH(stored); i++) {
+		const char *name = source_field_header(stored[i]), *value = request_header(r, name);
+		metadata_set(m, name, value ? keep(m, NULL, value) : NULL);
+	}
 	metadata_set(m, "content-encoding", content_encoding(m, r));
 	for (size_t i = 0; i < m->headers.n_metadata; i++)
 		bytes += strlen(m->user[i]);
 	if (bytes > USER_BYTES_MAX || m->text_len == sizeof m->text - 1)
 		return S3_FAIL(err, S3_MetadataTooLarge,
 			       "User metadata can have 2 KiB, and all stored headers 6 KiB.");
-	return code;
+	return code ? code : check_fields(&m->headers, can_encrypt, err);
 }

@@ -26,7 +26,7 @@
 /* It points into itself. */
 struct metadata {
 	NsHeaders headers;
-	char *user[2 * SOURCE_METADATA_MAX], *other[32];
+	char *user[2 * SOURCE_METADATA_MAX], *other[48];
 	char text[6144], tags[TAGS_SIZE];
 	size_t text_len;
 };
@@ -38,7 +38,13 @@ void metadata_init(struct metadata *m, const NsHeaders *from);
 void metadata_init_all(struct metadata *m, const NsHeaders *from);
 
 /* Starts with the headers of a request. Refuses what a store would reject after the write was acknowledged. */
-enum s3_code metadata_parse(struct metadata *m, const struct request *r, struct err *err);
+enum s3_code metadata_parse(struct metadata *m, const struct request *r, bool can_encrypt, struct err *err);
+
+/* For a copy: takes the client's headers and tags of @from, except for the redirect, storage class and encryption. Accepts NULL. */
+void metadata_inherit(struct metadata *m, const NsHeaders *from);
+
+/* Takes the storage class and the encryption of @from, unless @m has its own. Accepts NULL. */
+void metadata_inherit_storage(struct metadata *m, const NsHeaders *from);
 
 /* Add to Headers.other, borrowing the strings. They do nothing for a NULL value or DIGEST_NONE. */
 void metadata_set(struct metadata *m, const char *name, const char *value);

@@ -65,8 +65,11 @@ static const struct operation *operation_of(const struct request *r)
 /* Ignoring one of these would break a promise to the client, or take another operation for a PutObject. */
 static const char *unsupported_feature(const struct request *r, const struct operation *o)
 {
-	static const char *const headers[] = {"x-amz-server-side-encryption", "x-amz-object-lock-",
-					      "x-amz-write-offset-bytes", "x-amz-if-match-",
+	static const char *const headers[] = {"x-amz-server-side-encryption-customer-",
+					      "x-amz-server-side-encryption-context",
+					      "x-amz-object-lock-",
+					      "x-amz-write-offset-bytes",
+					      "x-amz-if-match-",
 					      "x-amz-checksum-xxhash"};
 	const char *none_match = request_header(r, "if-none-match");
 

@@ -151,6 +151,11 @@ static void add_stored_headers(const struct exchange *x, struct MHD_Response *re
 		response_add(response, name, name ? h->metadata[i + 1] : NULL);
 	}
 	response_add(response, REDIRECT_HEADER, metadata_get(h, REDIRECT_HEADER));
+	for (enum source_field f = SOURCE_STORAGE_CLASS; f <= SOURCE_BUCKET_KEY; f++) {
+		const char *value = metadata_get(h, source_field_header(f));
+		if (value && strcmp(value, "STANDARD") != 0)
+			response_add(response, source_field_header(f), value);
+	}
 	if (h && request_header(&x->request, "x-amz-checksum-mode"))
 		add_checksum(x->download, response);
 }
@@ -271,7 +276,7 @@ static enum s3_code plan_response(struct exchange *x)
 
 static int open_object(struct exchange *x, unsigned flags)
 {
-	flags |= strcmp(x->request.method, "GET") == 0 ? OBJECT_CONTENT : 0;
+	flags |= OBJECT_ANY_HEADERS | (strcmp(x->request.method, "GET") == 0 ? OBJECT_CONTENT : 0);
 	return object_open(&x->bucket, x->request.key, flags, &x->download->object, &x->err);
 }
 

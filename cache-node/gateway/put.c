@@ -30,7 +30,8 @@ enum s3_code put_prepare(struct exchange *x)
 		return exchange_error(x, -EINVAL);
 	if (writes_marker(x) && request_query(&x->request, "uploads"))
 		return marker_has_data(x);
-	return metadata_parse(&x->mutation->metadata, &x->request, &x->err);
+	return metadata_parse(&x->mutation->metadata, &x->request, volume_can_encrypt(x->bucket.volume),
+			      &x->err);
 }
 
 enum s3_code put_open(struct exchange *x)

@@ -76,7 +76,7 @@ static void read_body(const struct request *r, char *body)
 	size_t len = strlen(body);
 
 	CHECK(signature_chain_init(&chain, &(struct signature){.date = "20260101T000000Z"}, "secret"));
-	if (metadata_parse(&m, r, NULL) == S3_OK) {
+	if (metadata_parse(&m, r, true, NULL) == S3_OK) {
 		CHECK(larder__ns__headers__get_packed_size(&m.headers) < 8192 + strlen(m.tags));
 		copy_metadata(&m, body);
 	}

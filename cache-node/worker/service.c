@@ -281,6 +281,12 @@ static void run_publish(struct rpc_task *t)
 		node_dataset_note_slow_publish(d);
 	reply.session = (ProtobufCBinaryData){at.found ? sizeof at.id : 0, at.id};
 	reply.writable = at.writable;
+	CLEANUP(volume_unref) struct volume *volume = NULL;
+	struct err refusal = {0};
+	if (q->check_store && at.writable &&
+	    volumes_get(service_of(t)->config.parts.volumes, d, &volume, NULL) == 0)
+		volume_check_store(volume, &refusal);
+	reply.store_refusal = refusal.text;
 	reply.version = head.version;
 	reply.files = stats.files;
 	reply.bytes = stats.bytes;

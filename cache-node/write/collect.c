@@ -8,6 +8,8 @@
 
 #define BATCH_MAX           256u
 #define STORE_TIDY_NS       (6 * 3600 * NS_PER_S)
+#define UNFINISHED_NS       (2 * 3600 * NS_PER_S) /* without another attempt */
+#define ABORTS_NS           (2 * NS_PER_S)
 #define ABANDONED_UPLOAD_NS (7 * 24 * 3600 * NS_PER_S)
 
 struct collection {
@@ -104,19 +106,74 @@ static int sweep_namespace(struct volume *v)
 	return r;
 }
 
-/* Only a node that uploads does this, so a dataset that is only read sends no write to its store. */
+/* ---- the store ---- */
+
+void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload)
+{
+	struct unfinished *oldest = v->unfinished;
+
+	if (!upload)
+		return;
+	(void)pthread_mutex_lock(&v->lock);
+	for (struct unfinished *u = v->unfinished;
+	     oldest->upload && u < v->unfinished + LENGTH(v->unfinished); u++)
+		if (!u->upload || u->kept_ns < oldest->kept_ns)
+			oldest = u;
+	struct source_upload *displaced = oldest->upload;
+	*oldest = (struct unfinished){upload, n->id, n->version, clock_mono_ns()};
+	(void)pthread_mutex_unlock(&v->lock);
+	(void)source_upload_free(displaced);
+}
+
+struct source_upload *unfinished_take(struct volume *v, const NsInode *n)
+{
+	struct unfinished found = {0};
+
+	(void)pthread_mutex_lock(&v->lock);
+	for (struct unfinished *u = v->unfinished; !found.upload && u < v->unfinished + LENGTH(v->unfinished);
+	     u++) {
+		if (u->upload && u->inode == n->id) {
+			found = *u;
+			u->upload = NULL;
+		}
+	}
+	(void)pthread_mutex_unlock(&v->lock);
+	return found.version == n->version ? found.upload : source_upload_free(found.upload);
+}
+
+/* A store that does not answer must not delay a shutdown. What is left has its record. */
+void unfinished_drop(struct volume *v, int64_t before_ns)
+{
+	int64_t deadline_ns = clock_mono_ns() + ABORTS_NS;
+
+	for (struct unfinished *u = v->unfinished; u < v->unfinished + LENGTH(v->unfinished); u++) {
+		(void)pthread_mutex_lock(&v->lock);
+		struct source_upload *upload = u->kept_ns < before_ns ? TAKE(u->upload) : NULL;
+		(void)pthread_mutex_unlock(&v->lock);
+		if (clock_mono_ns() < deadline_ns)
+			(void)source_upload_free(upload);
+		else
+			source_upload_abandon(upload);
+	}
+}
+
+/* Only a node that uploads lists temporary objects, so a dataset that is only read sends nothing for this. */
 static void tidy_store(struct volume *v)
 {
 	struct source_writer writer;
 	struct err err = {0};
 	uint64_t count;
 
-	if (!v->has_uploaded || clock_mono_ns() < v->store_tidy_ns || upload_writer(v, &writer, &err) != 0)
+	unfinished_drop(v, clock_mono_ns() - UNFINISHED_NS);
+	if (upload_writer(v, &writer, &err) != 0)
 		return;
-	v->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
-	int r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err);
+	int r = source_clean_recorded(&writer, &count, &err);
+	if (!r && v->has_uploaded && clock_mono_ns() >= v->store_tidy_ns) {
+		v->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
+		r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err);
+	}
 	if (r)
-		(void)volume_fail(v, "cannot clean up abandoned multipart uploads", err_words(&err, r));
+		(void)volume_fail(v, "cannot clean up abandoned uploads", err_words(&err, r));
 }
 
 int volume_tidy(struct volume *v)

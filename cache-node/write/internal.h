@@ -74,6 +74,7 @@ struct volume {
 		atomic_bool wanted, running;
 		_Atomic int64_t earliest_ns, latest_ns;
 	} collect, repair, tidy;
+	_Atomic int64_t describe_after_ns; /* the store is not asked for headers while it fails */
 	atomic_bool has_uploaded;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	int64_t started_ns, store_tidy_ns;
@@ -94,6 +95,11 @@ struct volume {
 	atomic_uint claim_count;
 	uint64_t ended_by_path[256]; /* by a hash: uploads_ended after the last upload there */
 	int64_t claim_at_ns, poll_at_ns;
+	struct unfinished {
+		struct source_upload *upload; /* owned; NULL: the slot is free */
+		uint64_t inode, version;
+		int64_t kept_ns;
+	} unfinished[2 * UPLOADS_MAX];
 	struct blob_id corrupt; /* the last blob that failed its checksum */
 	struct log_pace warnings;
 };
@@ -228,9 +234,23 @@ MUST_CHECK int send_content(const struct send_request *q, struct source_object *
 struct send_attributes {
 	struct source_attributes attributes;
 	struct source_metadata metadata[SOURCE_METADATA_MAX];
-	char like[NS_PATH_MAX + 1];
+	char like[NS_PATH_MAX + 1], tags[12 << 10];
 };
 void send_attributes_init(struct send_attributes *a, const struct send_request *q);
+
+/* ---- headers.c: between the headers of S3 clients and the attributes of objects ---- */
+
+/* Gives @a the content type, metadata, headers and tags of @h, which it borrows. */
+void headers_to_attributes(const NsHeaders *h, struct send_attributes *a);
+
+/* ---- collect.c: uploads that failed, whose parts the next attempt need not send again ---- */
+
+/* Takes @upload, which has the content of @n. Accepts NULL. */
+void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload);
+/* The upload that was kept for the content of @n, now the caller's; or NULL. */
+struct source_upload *unfinished_take(struct volume *v, const NsInode *n);
+/* Aborts those that were kept before @before_ns. */
+void unfinished_drop(struct volume *v, int64_t before_ns);
 
 /* ---- warm.c: fills the cache with an uploaded object from the data that was uploaded ---- */
 struct warming {

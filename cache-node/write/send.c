@@ -4,7 +4,10 @@
 #include <errno.h>
 
 #include "cache-node/write/file.h"
+#include "common/base/mem.h"
 #include "common/trace/trace.h"
+
+#define CHECK_TIMEOUT_NS (3 * NS_PER_S)
 
 struct sending {
 	const struct send_request *request;
@@ -21,18 +24,23 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 	const NsInode *n = inode_of(q);
 	const NsHeaders *h = q->headers || !n ? q->headers : n->headers;
 	const NsObject *original = q->copy_of || !n ? q->copy_of : n->object;
+	/* A write through a mount drops the ETag. */
+	bool is_put = n && !n->whole && !q->copy_of && h && h->etag && *h->etag;
 
-	a->attributes =
-		(struct source_attributes){.tag = q->tag,
-					   .metadata = a->metadata,
-					   .content_type = h && *h->content_type ? h->content_type : NULL};
-	for (size_t i = 0; h && i + 1 < h->n_metadata && i / 2 < SOURCE_METADATA_MAX; i += 2)
-		a->metadata[a->attributes.metadata_count++] =
-			(struct source_metadata){h->metadata[i], h->metadata[i + 1]};
+	a->attributes = (struct source_attributes){.tag = q->tag,
+						   .metadata = a->metadata,
+						   .replaces_headers = q->replaces_headers,
+						   .guesses_type = !is_put && !q->headers};
+	if (h)
+		headers_to_attributes(h, a);
 	if (n && !(n->defaults & NS_ATTR(MODE)))
 		a->attributes.mode = (n->mode & 0777) | S_IRUSR;
+	if (is_put)
+		return;
 	if (original && store_key_of(original->path, a->like, NULL) == 0)
 		a->attributes.like = a->like;
+	else if (!q->condition || q->condition->kind == SOURCE_IF_MATCH)
+		a->attributes.like = q->key;
 }
 
 static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
@@ -58,10 +66,54 @@ static int copy_object(const struct send_request *q, const NsObject *object,
 	return source_copy(q->writer, q->key, &from, q->condition, attributes, ret, err);
 }
 
+/* Fills @ranges, which has room for all extents, with the bytes that the file has in common with its object. Returns their sum. */
+static uint64_t find_unchanged(const struct content *c, struct source_range *ranges, size_t *count)
+{
+	const NsInode *n = c->reply->inode;
+	uint64_t bytes = 0;
+
+	*count = 0;
+	for (const struct extent *x = c->extents.items;
+	     n->object && x && x < c->extents.items + c->extents.count; x++) {
+		if (x->blob.lease || extent_end(x) > n->object->size)
+			continue;
+		if (!*count || ranges[*count - 1].offset + ranges[*count - 1].length != x->offset)
+			ranges[(*count)++] = (struct source_range){.offset = x->offset};
+		ranges[*count - 1].length += x->length;
+		bytes += x->length;
+	}
+	return bytes;
+}
+
+static int upload(const struct send_request *q, struct source_reuse *reuse,
+		  const struct source_attributes *attributes, struct source_object *ret, struct err *err)
+{
+	struct volume *v = q->content->volume;
+	const NsInode *n = q->content->reply->inode;
+	struct sending s = {.request = q};
+	char base[NS_PATH_MAX + 1];
+
+	if (n->object && store_key_of(n->object->path, base, NULL) == 0)
+		reuse->base = (struct source_original){
+			.key = base, .size = n->object->size, .validator = ns_validator(n->object)};
+	else
+		reuse->range_count = 0;
+	reuse->upload = unfinished_take(v, n);
+	int r = source_put_reusing(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, reuse,
+				   q->condition, attributes, ret, err);
+	reuse->base.key = NULL;
+	if (r && r != -ERR_CONFLICT && r != -ECANCELED && q->change)
+		unfinished_keep(v, n, TAKE(reuse->upload));
+	reuse->upload = source_upload_free(reuse->upload);
+	if (!r || s.read_err.code != r)
+		return r;
+	/* Nobody should take a local failure for the store's refusal. */
+	return err_set(err, source_is_refusal(r) && r != -EACCES ? -EIO : r, "%s", s.read_err.text);
+}
+
 static int transfer(const struct send_request *q, struct source_object *ret, struct err *err)
 {
 	const NsInode *n = inode_of(q);
-	struct sending s = {.request = q};
 	struct send_attributes a;
 	int r = -ENOENT;
 
@@ -69,18 +121,17 @@ static int transfer(const struct send_request *q, struct source_object *ret, str
 	if (q->copy_of)
 		return copy_object(q, q->copy_of, &a.attributes, ret, err);
 	CHECK(n);
+	CLEANUP(mem_free)
+	void *ranges = mem_calloc(q->content->extents.count + 1, sizeof(struct source_range));
+	struct source_reuse reuse = {.ranges = ranges};
+	if (!ranges)
+		return err_set(err, -ENOMEM, "out of memory");
 	if (n->whole && n->size)
 		r = copy_object(q, n->object, &a.attributes, ret, err);
-	else if (q->change)
+	else if (find_unchanged(q->content, ranges, &reuse.range_count) <= n->size / 2 && q->change)
 		r = stream_complete(q->content, q->change, q->condition, ret, err);
-	if (r != -ENOENT && r != -EOPNOTSUPP && r != -ESTALE)
-		return r;
-	r = source_put(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, q->condition,
-		       &a.attributes, ret, err);
-	if (!r || s.read_err.code != r)
-		return r;
-	/* Nobody should take a local failure for the store's refusal. */
-	return err_set(err, source_is_refusal(r) && r != -EACCES ? -EIO : r, "%s", s.read_err.text);
+	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE ? upload(q, &reuse, &a.attributes, ret, err)
+								: r;
 }
 
 int send_content(const struct send_request *q, struct source_object *ret, struct err *err)
@@ -95,4 +146,18 @@ int send_content(const struct send_request *q, struct source_object *ret, struct
 	int r = transfer(q, ret, err);
 	span_end(span, r, err);
 	return r;
+}
+
+void volume_check_store(struct volume *v, struct err *err)
+{
+	struct source_writer writer;
+
+	if (upload_writer(v, &writer, NULL) != 0)
+		return;
+	writer.timeout_ns = MIN(writer.timeout_ns, CHECK_TIMEOUT_NS);
+	int r = source_check_writable(&writer, v->channel->dataset, err);
+	if (source_is_refusal(err->code))
+		(void)err_wrap(err, err->code, "the store refuses %s", r ? "writes" : "deletes");
+	else
+		*err = (struct err){0};
 }

@@ -183,5 +183,8 @@ int stream_complete(struct content *c, const NsChange *change, const struct sour
 		if (s->outdated[i])
 			start_part(s, i, size);
 	await_parts(s);
-	return s->cancel ? -ENOENT : source_upload_complete(s->upload, (uint32_t)count, condition, ret, err);
+	int r = s->cancel ? -ENOENT : source_upload_complete(s->upload, (uint32_t)count, condition, ret, err);
+	if (!s->cancel && (source_is_refusal(r) || r == -ERR_UNREACHABLE))
+		unfinished_keep(c->volume, c->reply->inode, TAKE(s->upload));
+	return r;
 }

@@ -39,7 +39,10 @@ int upload_writer(struct volume *v, struct source_writer *ret, struct err *err)
 
 	if (!spec->source_count || spec->write.namespace_id != v->channel->dataset)
 		return err_set(err, -EROFS, "the dataset has no store");
-	*ret = (struct source_writer){.cancel = &v->stopping, .timeout_ns = spec->sources[0].timeout_ns};
+	*ret = (struct source_writer){.cancel = &v->stopping,
+				      .timeout_ns = spec->sources[0].timeout_ns,
+				      .defaults = &spec->write.defaults,
+				      .records_fd = &v->staging.dir_fd};
 	int r = node_dataset_source(v->dataset, config, 0, &ret->source, err);
 	if (!r && v->enforcing_store == config)
 		source_trust_conditions(ret->source);

@@ -69,6 +69,17 @@ MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsReque
 /* Whether this node has the whole object of @n in its cache. */
 bool volume_is_cached(struct volume *v, const NsInode *n);
 
+/* The headers, metadata and tags of the object of @n in the store, which the caller frees with message_free(). They may be five
+ * minutes old. NULL if the store has no headers, and with @best_effort also if it does not answer soon. */
+MUST_CHECK int volume_stored_headers(struct volume *v, const NsInode *n, bool best_effort, NsHeaders **ret,
+				     struct err *err);
+
+/* Whether the store can encrypt single objects on request. */
+bool volume_can_encrypt(struct volume *v);
+
+/* Tests writing to the store. @err gets a refusal, also one of the delete alone, and is empty otherwise. */
+void volume_check_store(struct volume *v, struct err *err);
+
 /* For statfs(2). */
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files);
 

@@ -23,6 +23,7 @@ static void volume_free(struct volume *v)
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);
 	files_free(v);
+	unfinished_drop(v, INT64_MAX);
 	directory_cache_done(&v->directories);
 	staging_close(&v->staging);
 	(void)datasets_unref(v->dataset);

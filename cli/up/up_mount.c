@@ -240,10 +240,13 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	if (r)
 		return r;
 	u->published[i] = true; /* also when the answer gets lost */
-	r = node_publish(u->node, t->dataset, t->target, &p, err);
+	r = node_publish(u->node, t->dataset, t->target, true, &p, err);
 	if (r)
 		return err_wrap(err, r, "mounting %s at %s", t->dataset, t->target);
 	bytes_format(p.bytes, bytes);
+	if (p.store_refusal
+		    [0]) /* not fatal: pending changes must stay reachable, and a full bucket must be emptied */
+		term_line(stderr, "larder: warning: %s: %s", t->dataset, p.store_refusal);
 	if (p.writable)
 		(void)printf("%s: writable at %s\n", t->dataset, t->target);
 	else
@@ -282,7 +285,7 @@ bool up_restore_mounts(struct up *u)
 		struct mount_entry before = {.id = -1}, after = {.id = -1};
 		(void)!mount_at(u->proc_fd, t->target, &before); /* none: -1 */
 		/* What is mounted already stays as it is. */
-		if (node_publish(u->node, t->dataset, t->target, &p, &err)) {
+		if (node_publish(u->node, t->dataset, t->target, false, &p, &err)) {
 			all = false;
 			continue;
 		}

@@ -149,6 +149,11 @@ static bool revision_valid(const char *text)
 	return is_word(text, 255, "-_./+=@");
 }
 
+static bool option_valid(const char *text)
+{
+	return is_word(text, 1000, "-_./:");
+}
+
 static bool url_valid(const char *text)
 {
 	return http_url_wrong(text) == NULL;
@@ -217,6 +222,14 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 		return &s->http.url;
 	case F_FILE_PATH:
 		return &s->file.path;
+	case F_WRITE_ENCRYPTION:
+		return &d->write.defaults.encryption;
+	case F_WRITE_ENCRYPTION_KEY:
+		return &d->write.defaults.encryption_key;
+	case F_WRITE_STORAGE_CLASS:
+		return &d->write.defaults.storage_class;
+	case F_WRITE_ACL:
+		return &d->write.defaults.acl;
 	case F_SECRET_NAME:
 	case F_SERVICE_ACCOUNT:
 		return &s->secret;

@@ -39,6 +39,10 @@ struct dataset *dataset_free(struct dataset *d)
 	dataset_list_done(&d->cache.node_selector);
 	dataset_list_done(&d->preload.paths);
 	dataset_list_done(&d->write.commit_files);
+	(void)mem_free(d->write.defaults.encryption);
+	(void)mem_free(d->write.defaults.encryption_key);
+	(void)mem_free(d->write.defaults.storage_class);
+	(void)mem_free(d->write.defaults.acl);
 	dataset_list_done(&d->unacted);
 	(void)mem_free(d->namespace_);
 	(void)mem_free(d->name);

@@ -19,6 +19,7 @@
 #include "common/base/err.h"
 #include "common/base/hash.h"
 #include "common/source/source.h"
+#include "common/source/write.h"
 
 #define DATASET_TEXT_MAX    (4u << 20) /* bytes of a YAML file */
 #define DATASET_SOURCES_MAX 32
@@ -113,6 +114,7 @@ struct dataset {
 		bool cache;
 		bool exclusive;                   /* nobody else writes to the source */
 		struct dataset_list commit_files; /* globs; none: the default list */
+		struct source_defaults defaults;  /* owned strings */
 		uint64_t namespace_id;            /* assigned by the masters; 0 before that */
 	} write;
 	struct {

@@ -15,6 +15,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	}
 	ret[count++] = "sync.mode";
 	ret[count++] = "write";
+	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
 	return count;
 }
 
@@ -29,6 +30,10 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 {
 	if (spec->write && lacks(features, count, "write"))
 		return "write";
+	const Larder__V1__WritePolicy *w = spec->write;
+	if (w && (*w->encryption || *w->encryption_key || *w->storage_class || *w->acl) &&
+	    lacks(features, count, "write.encryption"))
+		return "write.encryption";
 	for (size_t i = 0; i < spec->n_sources; i++) {
 		const Larder__V1__Source *s = spec->sources[i];
 		if (s->store_case == LARDER__V1__SOURCE__STORE_OTHER &&

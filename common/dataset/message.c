@@ -241,7 +241,14 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 	m->write->drop_uploaded = !d->write.cache;
 	m->write->namespace_id = d->write.namespace_id;
 	m->write->exclusive = d->write.exclusive;
-	return put_list(&m->write->n_commit_files, &m->write->commit_files, &d->write.commit_files);
+	int r = put_text(&m->write->encryption, d->write.defaults.encryption);
+	if (r == 0)
+		r = put_text(&m->write->encryption_key, d->write.defaults.encryption_key);
+	if (r == 0)
+		r = put_text(&m->write->storage_class, d->write.defaults.storage_class);
+	if (r == 0)
+		r = put_text(&m->write->acl, d->write.defaults.acl);
+	return r ? r : put_list(&m->write->n_commit_files, &m->write->commit_files, &d->write.commit_files);
 }
 
 static int put_version(Larder__V1__Dataset *m, const struct dataset *d)
@@ -503,6 +510,10 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		t->d->write.cache = !m->write->drop_uploaded;
 		t->d->write.exclusive = m->write->exclusive;
 		take_list(t, F_WRITE_COMMIT_FILES, m->write->n_commit_files, m->write->commit_files);
+		take_text(t, F_WRITE_ENCRYPTION, m->write->encryption);
+		take_text(t, F_WRITE_ENCRYPTION_KEY, m->write->encryption_key);
+		take_text(t, F_WRITE_STORAGE_CLASS, m->write->storage_class);
+		take_text(t, F_WRITE_ACL, m->write->acl);
 		t->d->write.namespace_id = m->write->namespace_id;
 	}
 	if (m->access) {

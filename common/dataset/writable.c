@@ -5,6 +5,7 @@
 
 #include "common/base/bytes.h"
 #include "common/dataset/stores.h"
+#include "common/source/write/description.h"
 
 static const char *conflicting_field(const struct dataset *d)
 {
@@ -25,6 +26,42 @@ static const char *conflicting_field(const struct dataset *d)
 	return s && (s->include.count || s->exclude.count) ? "include or exclude" : NULL;
 }
 
+static bool is_listed(const char *word, const char *const *words)
+{
+	while (*words && strcmp(*words, word) != 0)
+		words++;
+	return *words != NULL;
+}
+
+/* A store that lacks a setting would ignore it, and the user would rely on it. */
+static const char *defaults_error(const struct source_defaults *w, enum source_kind kind)
+{
+	static const char *const methods[] = {"AES256", "aws:kms", "aws:kms:dsse", NULL};
+	static const char *const acls[] = {"private",
+					   "public-read",
+					   "authenticated-read",
+					   "bucket-owner-read",
+					   "bucket-owner-full-control",
+					   NULL};
+	bool has_acls = kind == SOURCE_S3 || kind == SOURCE_GCS;
+
+	if (w->encryption && kind != SOURCE_S3)
+		return "encryption needs an s3 source; for gcs and azure, set only encryptionKey";
+	if (w->encryption && !is_listed(w->encryption, methods))
+		return "encryption must be AES256, aws:kms or aws:kms:dsse";
+	if (w->encryption && w->encryption_key && strcmp(w->encryption, "AES256") == 0)
+		return "encryptionKey needs the encryption aws:kms or aws:kms:dsse";
+	if ((w->encryption_key || w->storage_class) && !has_acls && kind != SOURCE_AZURE)
+		return "encryptionKey and storageClass need an s3, gcs or azure source";
+	if (w->storage_class && kind != SOURCE_GCS && storage_class_is_offline(w->storage_class))
+		return "storageClass must not be an archive, from which files cannot be read; use a lifecycle rule";
+	if (w->acl && !has_acls)
+		return "acl needs an s3 or gcs source";
+	return w->acl && !is_listed(w->acl, acls)
+		       ? "acl must be private, public-read, authenticated-read, bucket-owner-read or bucket-owner-full-control"
+		       : NULL;
+}
+
 int dataset_complete_write(struct dataset *d, struct err *err)
 {
 	const char *conflict = conflicting_field(d);
@@ -39,6 +76,9 @@ int dataset_complete_write(struct dataset *d, struct err *err)
 		return err_set(err, -EINVAL,
 			       "%s sources are read-only; spec.write needs s3, gcs, azure, hdfs or file",
 			       dataset_store_of(d->sources->kind)->name);
+	const char *wrong = defaults_error(&d->write.defaults, d->source_count ? d->sources->kind : 0);
+	if (wrong)
+		return err_set(err, -EINVAL, "spec.write.%s", wrong);
 	d->sync.mode = SYNC_ON_DEMAND;
 	d->write.default_replicas = !d->write.replicas;
 	if (d->write.default_replicas)

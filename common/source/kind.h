@@ -65,6 +65,8 @@ struct source {
 	char *label;
 	const struct write_driver *writes; /* NULL: read-only */
 	atomic_int conditions;             /* enum condition_support */
+	atomic_int copy_conditions;        /* the same for the target of a copy */
+	atomic_int deletes;                /* enum delete_support */
 	atomic_uint discovered;            /* capabilities that the store reported; 0: it was not asked yet */
 	struct blocking_pool blocking;
 	struct source_observer observer;

@@ -33,11 +33,21 @@
  * of such an error has the store's own code and text. */
 bool source_is_refusal(int code);
 
+/* What new objects get unless their attributes or their original say otherwise. Each member may be NULL. */
+struct source_defaults {
+	char *encryption;     /* a value of x-amz-server-side-encryption */
+	char *encryption_key; /* a KMS key of S3 or Cloud Storage, or an encryption scope of Azure */
+	char *storage_class;  /* as the store names it */
+	char *acl;            /* a canned ACL of S3 */
+};
+
 /* The source to write to and the limits of a call. One may serve many calls at once. */
 struct source_writer {
 	struct source *source;
 	const atomic_bool *cancel; /* once set, calls return -ECANCELED within about 100 ms; may be NULL */
 	int64_t timeout_ns; /* how long a request may fail or stall, not counting the body's read(); 0: 30 s */
+	const struct source_defaults *defaults; /* may be NULL */
+	const int *records_fd; /* a local directory in which unfinished uploads are recorded; may be NULL */
 };
 
 struct source_body {
@@ -58,6 +68,29 @@ struct source_metadata {
 	const char *name, *value; /* name: lower case, without a prefix such as x-amz-meta- */
 };
 
+/* Further attributes of an object. A store ignores those that it does not have. */
+enum source_field {
+	SOURCE_CACHE_CONTROL,
+	SOURCE_CONTENT_DISPOSITION,
+	SOURCE_CONTENT_ENCODING,
+	SOURCE_CONTENT_LANGUAGE,
+	SOURCE_EXPIRES,
+	SOURCE_REDIRECT,
+	SOURCE_CUSTOM_TIME,   /* of Cloud Storage */
+	SOURCE_TAGS,          /* URL-encoded: "a=1&b=2" */
+	SOURCE_STORAGE_CLASS, /* the store's name, or one of S3 */
+	SOURCE_ENCRYPTION,
+	SOURCE_ENCRYPTION_KEY,
+	SOURCE_BUCKET_KEY,
+	SOURCE_ACL,    /* canned */
+	SOURCE_GRANTS, /* an ACL in the driver's own form; callers leave it NULL */
+	SOURCE_GROUP,  /* of Data Lake Gen2; callers leave it NULL */
+	SOURCE_FIELDS
+};
+
+/* The lower-case S3 header of a field, or NULL if it has none. */
+const char *source_field_header(enum source_field field);
+
 /* Stored with an object. The pointer to it and each member may be NULL. File systems keep only the tag and the mode. */
 struct source_attributes {
 	/* Must identify the content: a write whose condition fails succeeds if the object has this tag and size already. */
@@ -69,6 +102,9 @@ struct source_attributes {
 		mode; /* permission bits, where the store has them; 0: those of like, else the store's default */
 	/* The key of an object or directory that gives what is not set here, and its group and ACL. It need not exist. */
 	const char *like;
+	bool replaces_headers; /* like gives only encryption, storage class and access rights */
+	bool guesses_type;     /* without a content type, it gets that of the key's extension */
+	const char *field[SOURCE_FIELDS];
 };
 
 struct source_object {
@@ -113,6 +149,21 @@ void source_trust_conditions(struct source *s);
 MUST_CHECK int source_head(const struct source_writer *w, const char *key, struct source_object *ret,
 			   struct err *err);
 
+/* An object with its attributes, which point into it. */
+struct source_description {
+	struct source_object object;
+	struct source_attributes attributes;
+	struct source_metadata metadata[96];
+	bool overflows; /* some attributes did not fit */
+	size_t text_len;
+	char text[24 << 10];
+};
+
+/* As source_head(), with headers and metadata, and with the tags if the store announces any. -EOPNOTSUPP where objects have no
+ * headers. */
+MUST_CHECK int source_describe(const struct source_writer *w, const char *key, struct source_description *ret,
+			       struct err *err);
+
 /* Writes an object of any size, in parallel parts if it is large. Creates missing parent directories. */
 MUST_CHECK int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
 			  const struct source_condition *condition,
@@ -127,8 +178,8 @@ struct source_original {
 	bool is_directory; /* only for a rename; size and validator are then unused */
 };
 
-/* Copies an object of any size inside the store. The copy gets @attributes, not those of the original. Even with
- * SOURCE_CAN_COPY, some names may give -EOPNOTSUPP. */
+/* Copies an object of any size inside the store. The original is the `like` of @attributes. Even with
+ * SOURCE_CAN_COPY, some objects may give -EOPNOTSUPP. */
 MUST_CHECK int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
 			   const struct source_condition *condition,
 			   const struct source_attributes *attributes, struct source_object *ret,
@@ -159,6 +210,28 @@ MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, stru
 /* A multipart upload, whose size need not be known at its start. */
 struct source_upload;
 
+struct source_range {
+	uint64_t offset, length;
+};
+
+/* Bytes of a body that the store has already. */
+struct source_reuse {
+	struct source_original
+		base; /* an object that equals the body in these ranges, which are sorted and disjoint */
+	const struct source_range *ranges;
+	size_t range_count;
+	/* In: NULL, or an unfinished upload of the same body. Out: NULL, or a failed upload that is worth continuing, which the
+	 * caller frees or passes in again. */
+	struct source_upload *upload;
+};
+
+/* As source_put(), but sends only what the store lacks. A continued upload may keep the tag with which it began. */
+MUST_CHECK int source_put_reusing(const struct source_writer *w, const char *key,
+				  const struct source_body *body, struct source_reuse *reuse,
+				  const struct source_condition *condition,
+				  const struct source_attributes *attributes, struct source_object *ret,
+				  struct err *err);
+
 /* Copies its arguments; w->cancel must outlive the upload. The caller frees *ret with source_upload_free(). */
 MUST_CHECK int source_upload_begin(const struct source_writer *w, const char *key,
 				   const struct source_attributes *attributes, struct source_upload **ret,
@@ -179,8 +252,14 @@ MUST_CHECK int source_upload_complete(struct source_upload *u, uint32_t count,
 struct source_upload *source_upload_free(struct source_upload *u);
 DEFINE_CLEANUP(struct source_upload *, source_upload_free)
 
-/* Removes multipart uploads and temporary files below the source that are older than @age_ns, and counts them. S3 does not tell
- * whose an upload is, so the age should be a day or more. */
+/* Frees @u without a request, and leaves what it has stored to source_clean_recorded(). Accepts NULL. */
+void source_upload_abandon(struct source_upload *u);
+
+/* Removes what the uploads recorded in w->records_fd have left in the store, except those that still run, and counts them. */
+MUST_CHECK int source_clean_recorded(const struct source_writer *w, uint64_t *ret_count, struct err *err);
+
+/* Removes Larder's temporary objects that are older than @age_ns from an object store, and counts them. They may be those of a
+ * node that is gone. It sends one listing, and nothing to a file system. */
 MUST_CHECK int source_clean_uploads(const struct source_writer *w, int64_t age_ns, uint64_t *ret_count,
 				    struct err *err);
 

@@ -136,7 +136,8 @@ def test_a_damaged_or_unfinished_body_changes_nothing(origin, instance):
             (data, {"Content-MD5": "A" * 22 + "=="}, "BadDigest"), (data, {"Content-MD5": "x"}, "InvalidDigest"),
             (data, {"x-amz-checksum-crc64nvme": "A" * 11 + "="}, "BadDigest"),
             (data, {"x-amz-content-sha256": "0" * 64}, "XAmzContentSHA256Mismatch"),
-            (data, {"x-amz-meta-a": "x" * 2048}, "MetadataTooLarge"), (data, {"x-amz-server-side-encryption": "AES256"}, "NotImplemented"),
+            (data, {"x-amz-meta-a": "x" * 2048}, "MetadataTooLarge"),
+            (data, {"x-amz-server-side-encryption-customer-algorithm": "AES256"}, "NotImplemented"),
             (data, chunked, "IncompleteBody"), (chunks[:-1], chunked, "IncompleteBody"), (chunks, chunked, "MalformedTrailerError"),
             ([*chunks, b"x-amz-checksum-crc32:AAAAAA==\r\n\r\n"], chunked, "BadDigest")):
         assert answer(send(instance, "f", body, headers)) == code

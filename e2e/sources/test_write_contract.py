@@ -10,11 +10,12 @@ import pytest
 from harness import build_dir
 from test_contract import start_store
 
-# unenforced: ignores some conditions. expires: drops abandoned uploads by itself, and does not list them.
+# unenforced: ignores some conditions. no-range-copies: lacks Put Block From URL.
 # missing-500: answers the completion of a dropped upload with status 500.
-# keeps-prefixes: lists the prefix of deleted objects.
-QUIRKS = {"versitygw": "", "versitygw+versions": "keeps-prefixes", "minio": "expires", "ceph": "unenforced missing-500",
-          "fake-gcs-server": "missing-500", "azurite": "expires", "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
+# few-headers: drops some headers of an object. keeps-prefixes: lists the prefix of deleted objects.
+QUIRKS = {"versitygw": "", "versitygw+versions": "keeps-prefixes", "minio": "", "ceph": "unenforced missing-500",
+          "fake-gcs-server": "missing-500 few-headers", "azurite": "no-range-copies",
+          "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
 
 
 @pytest.mark.heavy

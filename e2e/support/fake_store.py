@@ -52,6 +52,9 @@ class Request(http.server.BaseHTTPRequestHandler):
     def do_DELETE(self) -> None:
         self.do_GET()
 
+    def do_PATCH(self) -> None:
+        self.do_GET()
+
     def do_HEAD(self) -> None:
         self.do_GET()
 
@@ -60,7 +63,7 @@ class Request(http.server.BaseHTTPRequestHandler):
         self.send_response(status)
         for name, value in {"content_length": len(data), **headers}.items():
             if value is not None:
-                self.send_header(name.replace("_", "-"), str(value))
+                self.send_header(name if "-" in name else name.replace("_", "-"), str(value))
         self.end_headers()
         if self.command != "HEAD":
             if len(data) > 300 and self.cuts():

@@ -36,6 +36,7 @@ rgw data = {folder}
 rgw frontends = beast endpoint=127.0.0.1:{port} tcp_nodelay=1
 rgw thread pool size = 16
 """
+MINIO_KMS_KEY = "test-key"
 Keys = tuple[str, str]
 
 
@@ -50,7 +51,7 @@ def minio(folder: pathlib.Path, keys: Keys) -> Iterator[str]:
     port = free_port()
     with daemon(folder, port, programs.minio(), "server", "--address", f"127.0.0.1:{port}", folder / "data",
                 HOME=str(folder), MINIO_ROOT_USER=keys[0], MINIO_ROOT_PASSWORD=keys[1], MINIO_UPDATE="off",
-                MINIO_BROWSER="off", MINIO_CI_CD="1") as endpoint:
+                MINIO_BROWSER="off", MINIO_CI_CD="1", MINIO_KMS_SECRET_KEY=f"{MINIO_KMS_KEY}:{'A' * 43}=") as endpoint:
         wait_for("MinIO to initialize", lambda: minio_is_ready(port))  # it listens before it can serve buckets
         yield endpoint
 

@@ -12,6 +12,7 @@
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/kube/kube.h"
 #include "common/source/azure/azure_auth.h"
 #include "common/source/rest/rest.h"
 #include "common/source/s3/s3_error.h"
@@ -20,7 +21,7 @@
 
 #define API_VERSION "2021-12-02"
 
-enum { KEY_TEXT_MAX = 256 };
+enum { KEY_TEXT_MAX = 256, SAS_LIFE_S = 3600 };
 
 /* The parameters are in alphabetical order, which canonical_resource() relies on. */
 static char *page_url(struct rest_source *s, const struct rest_query *q)
@@ -90,8 +91,9 @@ static char *string_to_sign(struct web_fetch *f)
 	if (f->upload_bytes)
 		(void)snprintf(length, sizeof length, "%llu", (unsigned long long)f->upload_bytes);
 	CLEANUP(free_str)
-	char *text = mem_printf("%s\n\n\n%s\n\n\n\n\n%s\n%s\n\n%s\n", f->method ? f->method : "GET", length,
-				header(f, "If-Match: "), header(f, "If-None-Match: "), header(f, "Range: "));
+	char *text = mem_printf("%s\n\n\n%s\n%s\n\n\n\n%s\n%s\n\n%s\n", f->method ? f->method : "GET", length,
+				header(f, "Content-MD5: "), header(f, "If-Match: "),
+				header(f, "If-None-Match: "), header(f, "Range: "));
 	qsort(f->headers, f->header_count, sizeof *f->headers, by_name);
 	for (size_t i = 0; text && i < f->header_count; i++) {
 		const char *line = f->headers[i];
@@ -104,7 +106,8 @@ static char *string_to_sign(struct web_fetch *f)
 	return text && resource ? mem_printf("%s/%s%s", text, f->credential->access_key, resource) : NULL;
 }
 
-static int sign_with_key(struct web_fetch *f)
+/* The signature of @text in base64, owned by the caller. @text NULL: out of memory. */
+static int signature_of(struct web_fetch *f, const char *text, char **ret)
 {
 	const struct credential *c = f->credential;
 	char key[BASE64_DECODED_MAX(KEY_TEXT_MAX)];
@@ -114,13 +117,40 @@ static int sign_with_key(struct web_fetch *f)
 	if (strlen(c->secret_key) > KEY_TEXT_MAX || base64_decode(c->secret_key, key, &key_len) != 0)
 		return err_set(&f->err, -EACCES, "%.80s: the account key is not valid base64",
 			       f->source->base.label);
-	CLEANUP(free_str) char *text = string_to_sign(f);
 	bool good =
 		text && HMAC(EVP_sha256(), key, (int)key_len, (const uint8_t *)text, strlen(text), mac, NULL);
 	explicit_bzero(key, sizeof key);
-	CLEANUP(free_str) char *signature = good ? base64_encode(mac, sizeof mac, false) : NULL;
-	return web_fetch_header(
-		f, signature ? mem_printf("Authorization: SharedKey %s:%s", c->access_key, signature) : NULL);
+	*ret = good ? base64_encode(mac, sizeof mac, false) : NULL;
+	return *ret ? 0 : -ENOMEM;
+}
+
+static int sign_with_key(struct web_fetch *f)
+{
+	CLEANUP(free_str) char *text = string_to_sign(f);
+	CLEANUP(free_str) char *signature = NULL;
+	int rc = signature_of(f, text, &signature);
+
+	return rc ? rc
+		  : web_fetch_header(f, mem_printf("Authorization: SharedKey %s:%s",
+						   f->credential->access_key, signature));
+}
+
+int azure_read_sas(struct web_fetch *f, const char *key, char **ret)
+{
+	char *const *setting = rest_of(f->source)->setting, expiry[24];
+	time_t until = f->wall_ns / NS_PER_S + SAS_LIFE_S;
+	struct tm tm;
+
+	(void)strftime(expiry, sizeof expiry, "%Y-%m-%dT%H:%M:%SZ", gmtime_r(&until, &tm));
+	CLEANUP(free_str)
+	char *text =
+		mem_printf("r\n\n%s\n/blob/%s/%s/%s%s\n\n\n\n" API_VERSION "\nb\n\n\n\n\n\n\n", expiry,
+			   f->credential->access_key, setting[SOURCE_CONTAINER], setting[SOURCE_PREFIX], key);
+	CLEANUP(free_str) char *signature = NULL;
+	int rc = signature_of(f, text, &signature);
+	CLEANUP(free_str) char *escaped = rc ? NULL : http_url_escape(signature);
+	*ret = escaped ? mem_printf("sv=" API_VERSION "&sr=b&sp=r&se=%s&sig=%s", expiry, escaped) : NULL;
+	return rc || *ret ? rc : -ENOMEM;
 }
 
 static int sign(struct web_fetch *f)
@@ -142,11 +172,17 @@ static int sign(struct web_fetch *f)
 	return c->secret_key ? sign_with_key(f) : rest_sign_bearer(f);
 }
 
-/* The XML has the same form as S3's. After its first line, the message repeats the request id and the time. */
+/* The XML has the same form as S3's. After its first line, the message repeats the request id and the time. The Data Lake
+ * endpoint answers in JSON. */
 static void parse_error(const char *body, size_t len, struct rest_error *ret)
 {
 	struct s3_error e;
 
+	if (*body == '{') {
+		CLEANUP(kube_json_free) cJSON *json = cJSON_ParseWithLength(body, len);
+		rest_error_set(ret, json_text(json, "error.code"), json_text(json, "error.message"));
+		return;
+	}
 	s3_error_parse(body, len, &e);
 	e.message[strcspn(e.message, "?")] = '\0';
 	rest_error_set(ret, e.code, e.message);

@@ -17,4 +17,7 @@ MUST_CHECK int azure_token_federated(const char *tenant, const char *client, con
 /* The value of @name in a connection string (may be NULL), which the caller wipes; NULL if there is none. Pure. */
 MUST_CHECK char *azure_connection_value(const char *connection, const char *name);
 
+/* A SAS that allows reading the blob @key for an hour, signed with the account key of @f. The caller frees *ret. */
+MUST_CHECK int azure_read_sas(struct web_fetch *f, const char *key, char **ret);
+
 #endif

@@ -2,46 +2,130 @@
  * Writes to Azure as block blobs. Uncommitted blocks cannot be deleted; Azure drops them after a week.
  */
 #include <ctype.h>
+#include <inttypes.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <strings.h>
 
+#include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/azure/azure_auth.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
+#include "common/source/write/description.h"
 #include "common/source/write/web_call.h"
 
 enum { COPY_POLL_MS = 100, COPY_POLLS_MAX = 36000 };
+#define DATA_LAKE_CHECK_NS (5 * NS_PER_S)
 
-static char *blob_url(struct web_fetch *f, const char *key, const char *query)
+/* Flags of a call. */
+enum { TO_DATA_LAKE = 1, RENAMES = 2, COPIES_BLOCK = 4 };
+
+/* @key NULL: the container. */
+static char *blob_path(struct web_fetch *f, const char *key, const char *query)
 {
 	char *const *setting = rest_of(f->source)->setting;
 	CLEANUP(free_str)
-	char *name = mem_printf("/%s/%s%s", setting[SOURCE_CONTAINER], setting[SOURCE_PREFIX], key);
+	char *name = mem_printf("/%s%s%s%s", setting[SOURCE_CONTAINER], key ? "/" : "",
+				key ? setting[SOURCE_PREFIX] : "", key ? key : "");
 	CLEANUP(free_str) char *path = name ? http_url_below("", name, "") : NULL;
 
-	return path ? mem_printf("%s%s%s%s", f->source->origin, path, *query ? "?" : "", query) : NULL;
+	return path ? mem_printf("%s%s%s", path, *query ? "?" : "", query) : NULL;
+}
+
+/* The Data Lake endpoint of ACCOUNT.blob.SUFFIX is ACCOUNT.dfs.SUFFIX. NULL if the host has another form. */
+static const char *service_label(const char *origin)
+{
+	const char *label = strstr(origin, ".blob.");
+
+	return label && label < http_url_path(origin) ? label : NULL;
+}
+
+static char *call_url(const struct web_call *call, struct web_fetch *f)
+{
+	CLEANUP(free_str) char *path = blob_path(f, call->key, call_string(&call->target));
+	const char *origin = f->source->origin,
+		   *label = call->flags & TO_DATA_LAKE ? service_label(origin) : NULL;
+
+	if (!path)
+		return NULL;
+	return label ? mem_printf("%.*s.dfs.%s%s", (int)(label - origin), origin, label + strlen(".blob."),
+				  path)
+		     : mem_printf("%s%s", origin, path);
+}
+
+/* The source of a block needs credentials of its own. */
+static int add_source(const struct web_call *call, struct web_fetch *f)
+{
+	const struct credential *c = f->credential;
+	bool authorizes = call->flags & COPIES_BLOCK && !f->redirect && !c->session_token;
+	CLEANUP(free_str) char *own_sas = NULL;
+	int rc = authorizes && c->secret_key ? azure_read_sas(f, call->copy_of, &own_sas) : 0;
+	const char *sas = own_sas ? own_sas : c->session_token;
+	CLEANUP(free_str) char *path = blob_path(f, call->copy_of, sas && !f->redirect ? sas : "");
+
+	if (rc || !path)
+		return rc ? rc : -ENOMEM;
+	if (call->flags & RENAMES)
+		return web_fetch_header(f, mem_printf("x-ms-rename-source: %s", path));
+	rc = web_fetch_header(f, mem_printf("x-ms-copy-source: %s%s", f->source->origin, path));
+	return rc || !authorizes || sas || !c->token
+		       ? rc
+		       : web_fetch_header(f,
+					  mem_printf("x-ms-copy-source-authorization: Bearer %s", c->token));
 }
 
 static int address(const struct web_call *call, struct web_fetch *f)
 {
-	const char *sas = f->credential->session_token;
-	int rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect)
-					      : blob_url(f, call->key, call_string(&call->target)));
+	const struct credential *c = f->credential;
+	int rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect) : call_url(call, f));
 
-	if (rc == 0 && call->copy_of) {
-		CLEANUP(free_str) char *url = blob_url(f, call->copy_of, sas && !f->redirect ? sas : "");
-		rc = web_fetch_header(f, url ? mem_printf("x-ms-copy-source: %s", url) : NULL);
-	}
+	if (rc == 0 && call->copy_of)
+		rc = add_source(call, f);
+	/* sign() gives the token only to the Blob endpoint. */
+	if (rc == 0 && call->flags & TO_DATA_LAKE && !f->redirect && c->token && !c->session_token &&
+	    !c->secret_key)
+		rc = web_fetch_header(f, mem_printf("Authorization: Bearer %s", c->token));
 	return rc ? rc : f->source->kind->sign(f);
 }
 
-/* Metadata names must be C# identifiers, so other characters become underscores. */
+/* ---- attributes ---- */
+
+/* An S3 client names the classes of S3. NULL: the account's default. */
+static const char *access_tier(const char *name)
+{
+	static const char *const tiers[][2] = {
+		{"STANDARD", NULL},      {"REDUCED_REDUNDANCY", NULL}, {"INTELLIGENT_TIERING", NULL},
+		{"STANDARD_IA", "Cool"}, {"ONEZONE_IA", "Cool"},       {"GLACIER_IR", "Cold"},
+		{"GLACIER", "Archive"},  {"DEEP_ARCHIVE", "Archive"}};
+
+	for (size_t i = 0; name && i < LENGTH(tiers); i++)
+		if (strcmp(name, tiers[i][0]) == 0)
+			return tiers[i][1];
+	return name;
+}
+
+static void add_header(struct web_call *call, const char *name, const char *value)
+{
+	if (value && *value)
+		call_printf(call, &call->headers, "%s: %s\n", name, value);
+}
+
+/* Metadata names must be C# identifiers, so other characters become underscores. Copy Blob takes the headers of its source. */
 static void add_attributes(struct web_call *call, const struct source_attributes *a)
 {
-	if (a->content_type && !call->copy_of)
-		call_printf(call, &call->headers, "x-ms-blob-content-type: %s\n", a->content_type);
-	if (a->tag)
-		call_printf(call, &call->headers, "x-ms-meta-" WRITE_TAG_NAME ": %s\n", a->tag);
+	if (!call->copy_of) {
+		add_header(call, "x-ms-blob-content-type", a->content_type);
+		add_header(call, "x-ms-blob-cache-control", a->field[SOURCE_CACHE_CONTROL]);
+		add_header(call, "x-ms-blob-content-disposition", a->field[SOURCE_CONTENT_DISPOSITION]);
+		add_header(call, "x-ms-blob-content-encoding", a->field[SOURCE_CONTENT_ENCODING]);
+		add_header(call, "x-ms-blob-content-language", a->field[SOURCE_CONTENT_LANGUAGE]);
+		add_header(call, "x-ms-encryption-scope", a->field[SOURCE_ENCRYPTION_KEY]);
+	}
+	add_header(call, "x-ms-access-tier", access_tier(a->field[SOURCE_STORAGE_CLASS]));
+	add_header(call, "x-ms-tags", a->field[SOURCE_TAGS]);
+	add_header(call, "x-ms-meta-" WRITE_TAG_NAME, a->tag);
 	for (size_t i = 0; i < a->metadata_count; i++) {
 		const char *name = a->metadata[i].name;
 		call_printf(call, &call->headers, "x-ms-meta-%s", isdigit((unsigned char)*name) ? "_" : "");
@@ -50,6 +134,92 @@ static void add_attributes(struct web_call *call, const struct source_attributes
 		call_printf(call, &call->headers, ": %s\n", a->metadata[i].value);
 	}
 }
+
+static int head_blob(struct write_job *job, struct web_call *call, struct source_description *ret)
+{
+	int rc = web_call_head(job, call, ret);
+	const char *copy = call_header(call, "x-ms-copy-status");
+
+	if (rc)
+		return rc;
+	/* The target of a copy has its tag from the start, and keeps it if the copy fails. */
+	if (strcmp(copy, "pending") == 0)
+		return write_fail(job, -ERR_UNREACHABLE, "the store is still copying to this object");
+	job->result.incomplete = *copy && strcmp(copy, "success") != 0;
+	if (!job->result.size && strcasecmp(call_header(call, "x-ms-meta-hdi_isfolder"), "true") == 0)
+		job->result.type = SOURCE_TYPE_DIR;
+	return 0;
+}
+
+static int head(struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {0};
+
+	return head_blob(job, &call, NULL);
+}
+
+static int read_tags(const struct write_job *job, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+
+	call_printf(&call, &call.target, "comp=tags");
+	int rc = web_call_run(job, &call);
+	return rc || description_add_tags(ret, call_string(&call.reply))
+		       ? rc
+		       : write_fail(job, -ERR_CORRUPT, "the response is not a set of tags");
+}
+
+static int read_access(const struct write_job *job, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key, .flags = TO_DATA_LAKE};
+	int rc = source_discover(job->writer, job->err);
+
+	if (rc || !(source_capabilities(job->writer->source) & SOURCE_CAN_RENAME))
+		return rc;
+	call_printf(&call, &call.target, "action=getAccessControl");
+	rc = web_call_run(job, &call);
+	description_set(ret, SOURCE_GRANTS, call_header(&call, "x-ms-acl"));
+	description_set(ret, SOURCE_GROUP, call_header(&call, "x-ms-group"));
+	return rc == -EACCES ? 0 : rc;
+}
+
+static int describe(struct write_job *job, bool all, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {0};
+	int rc = head_blob(job, &call, ret);
+
+	if (strcmp(call_header(&call, "x-ms-access-tier-inferred"), "true") == 0)
+		ret->attributes.field[SOURCE_STORAGE_CLASS] = NULL;
+	if (rc == 0 && strtoul(call_header(&call, "x-ms-tag-count"), NULL, 10) &&
+	    (rc = read_tags(job, ret)) == -EACCES)
+		rc = 0;
+	return rc || !all ? rc : read_access(job, ret);
+}
+
+static int set_access(struct write_job *job, const char *group)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PATCH", .key = job->key, .flags = TO_DATA_LAKE};
+
+	call_printf(&call, &call.target, "action=setAccessControl");
+	add_header(&call, "Content-Length", "0");
+	add_header(&call, "x-ms-acl", job->attributes.field[SOURCE_GRANTS]);
+	add_header(&call, "x-ms-group", group);
+	return web_call_run(job, &call);
+}
+
+/* The Blob API cannot set the ACL of a Data Lake file, so it follows the write that ended with @rc. That may change the ETag. */
+static int restore_access(struct write_job *job, int rc)
+{
+	if (rc || !job->attributes.field[SOURCE_GRANTS])
+		return rc;
+	job->result.validator = (struct validator){0};
+	rc = set_access(job, job->attributes.field[SOURCE_GROUP]);
+	if (rc == -EACCES)
+		rc = set_access(job, NULL);
+	return rc ? err_wrap(job->err, -EIO, "the file was written, but its ACL could not be restored") : 0;
+}
+
+/* ---- blobs ---- */
 
 static int add_etag(struct write_job *job, struct web_call *call, const char *header,
 		    const struct validator *v)
@@ -75,6 +245,16 @@ static int run_conditional(struct write_job *job, struct web_call *call)
 	return rc;
 }
 
+static int add_checksum(const struct write_job *job, struct web_call *call)
+{
+	char sum[CALL_CHECKSUM_SIZE];
+	int rc = call_checksum(job, call, CALL_MD5, sum);
+
+	if (rc == 0)
+		add_header(call, "Content-MD5", sum);
+	return rc;
+}
+
 static int put(struct write_job *job, const struct source_body *body)
 {
 	WEB_CALL_CLEANUP struct web_call call = {
@@ -83,11 +263,12 @@ static int put(struct write_job *job, const struct source_body *body)
 	call_printf(&call, &call.headers, "x-ms-blob-type: BlockBlob\n");
 	if (job->key[strlen(job->key) - 1] == '/')
 		call_printf(&call, &call.headers, "x-ms-meta-hdi_isfolder: true\n");
-	return run_conditional(job, &call);
+	int rc = add_checksum(job, &call);
+	return rc ? rc : restore_access(job, run_conditional(job, &call));
 }
 
 /* Within one account Copy Blob usually ends before it responds, but it may go on in the background. */
-static int copy(struct write_job *job, const struct source_original *from)
+static int copy_blob(struct write_job *job, const struct source_original *from)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = job->key, .copy_of = from->key};
 	int rc = add_etag(job, &call, "x-ms-source-if-match", &from->validator);
@@ -96,16 +277,33 @@ static int copy(struct write_job *job, const struct source_original *from)
 		call_printf(&call, &call.headers, "x-ms-meta-lardercopy: true\n");
 	if (rc == 0)
 		rc = run_conditional(job, &call);
-	for (int i = 0; rc == 0 && strcmp(call.copy_status, "pending") == 0 && i < COPY_POLLS_MAX; i++) {
+	for (int i = 0;
+	     rc == 0 && strcmp(call_header(&call, "x-ms-copy-status"), "pending") == 0 && i < COPY_POLLS_MAX;
+	     i++) {
 		(void)poll(NULL, 0, COPY_POLL_MS);
 		web_call_done(&call);
 		call = (struct web_call){.method = "HEAD", .key = job->key};
 		rc = web_call_run(job, &call);
 		job->result.validator = (struct validator){0};
 	}
-	return rc || strcmp(call.copy_status, "success") == 0
+	return rc || strcmp(call_header(&call, "x-ms-copy-status"), "success") == 0
 		       ? rc
 		       : write_fail(job, -ERR_UNREACHABLE, "the store did not finish the copy");
+}
+
+/* Copy Blob can set neither an encryption scope nor headers. */
+static int copy(struct write_job *job, const struct source_original *from)
+{
+	const struct source_attributes *a = &job->attributes;
+	bool retyped = a->guesses_type && content_type_of(job->key) && !content_type_of(from->key);
+
+	if (!a->field[SOURCE_ENCRYPTION_KEY] && !a->replaces_headers && !retyped)
+		return restore_access(job, copy_blob(job, from));
+	if (from->size == 0)
+		return put(job, &(struct source_body){0});
+	int rc = upload_whole(job, NULL,
+			      &(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL});
+	return job->at_once || (source_is_refusal(rc) && rc != -ENOSPC) ? -EOPNOTSUPP : rc;
 }
 
 static int remove_blob(struct write_job *job)
@@ -115,6 +313,63 @@ static int remove_blob(struct write_job *job)
 	return run_conditional(job, &call);
 }
 
+/* ---- directories ---- */
+
+/* A directory is a blob with hdi_isfolder, or the marker "dir/". A hierarchical namespace refuses a final slash. */
+static int remove_directory(struct write_job *job)
+{
+	struct write_job blob = write_job_for(job, job->key);
+	int rc = head(&blob);
+
+	if (rc == 0 && blob.result.type == SOURCE_TYPE_DIR) {
+		blob.condition = (struct source_condition){SOURCE_IF_MATCH, blob.result.validator};
+		rc = remove_blob(&blob);
+	}
+	if (rc && rc != -ENOENT)
+		return rc == -ERR_CONFLICT ? write_fail(job, -EBUSY, "the directory has just changed") : rc;
+	rc = write_change_marker(job, false);
+	return rc == -EINVAL ? 0 : rc;
+}
+
+/* A private network may reach the Blob endpoint alone. Any answer of the other one will do. */
+static bool reaches_data_lake(const struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .flags = TO_DATA_LAKE};
+	struct source_writer brief = *job->writer;
+
+	if (!service_label(web_source_cast(brief.source)->origin))
+		return false;
+	brief.timeout_ns = DATA_LAKE_CHECK_NS;
+	call_printf(&call, &call.target, "resource=filesystem");
+	return web_call_run(&(struct write_job){.writer = &brief, .key = job->key}, &call) == 0 ||
+	       call.head.status / 100 == 4;
+}
+
+static int discover(struct write_job *job, unsigned *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+
+	call_printf(&call, &call.target, "comp=properties&restype=account");
+	int rc = web_call_run(job, &call);
+	if (rc == 0 && strcasecmp(call_header(&call, "x-ms-is-hns-enabled"), "true") == 0)
+		*ret = SOURCE_HAS_DIRECTORIES | (reaches_data_lake(job) ? SOURCE_CAN_RENAME : 0u);
+	return write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL)
+	       : source_is_refusal(rc)     ? 0
+					   : rc;
+}
+
+static int rename_path(struct write_job *job, const struct source_original *from)
+{
+	WEB_CALL_CLEANUP struct web_call call = {
+		.method = "PUT", .key = job->key, .copy_of = from->key, .flags = TO_DATA_LAKE | RENAMES};
+	int rc = from->is_directory ? 0 : add_etag(job, &call, "x-ms-source-if-match", &from->validator);
+
+	call_printf(&call, &call.target, "mode=legacy");
+	return rc ? rc : run_conditional(job, &call);
+}
+
+/* ---- blocks ---- */
+
 /* 32 hexadecimal digits, which are valid base64 as they are. */
 static void add_block_id(struct web_call *call, struct call_text *text, const struct source_upload *u,
 			 uint32_t index)
@@ -122,13 +377,37 @@ static void add_block_id(struct web_call *call, struct call_text *text, const st
 	call_printf(call, text, "%s%08x", u->name + strlen(SOURCE_TEMPORARY_PREFIX), index);
 }
 
-static void part_call(struct source_upload *u, uint32_t index, struct web_call *call)
+static int part_call(struct write_job *job, struct source_upload *u, uint32_t index, struct web_call *call)
 {
 	call->method = "PUT";
 	call->key = u->key;
 	call_printf(call, &call->target, "blockid=");
 	add_block_id(call, &call->target, u, index);
 	call_printf(call, &call->target, "&comp=block");
+	add_header(call, "x-ms-encryption-scope", u->kept->attributes.field[SOURCE_ENCRYPTION_KEY]);
+	return call->body ? add_checksum(job, call) : 0;
+}
+
+static void copy_range(struct source *s, const struct source_original *from, const struct planned_part *part,
+		       struct web_call *call)
+{
+	(void)s;
+	call->slow = true;
+	call->copy_of = from->key;
+	call->flags = COPIES_BLOCK;
+	call_printf(call, &call->headers, "x-ms-source-range: bytes=%" PRIu64 "-%" PRIu64 "\n", part->offset,
+		    part->offset + part->size - 1);
+	if (web_can_match(&from->validator))
+		call_printf(call, &call->headers, "x-ms-source-if-match: \"%.*s\"\n", from->validator.len,
+			    (const char *)from->validator.bytes);
+}
+
+/* Put Blob also replaces another type of blob, and another tool's blocks, whose ids have another length. */
+static bool adapt(struct write_job *job, const struct source_upload *u, int rc)
+{
+	(void)u;
+	job->at_once |= rc == -EMEDIUMTYPE;
+	return rc == -EMEDIUMTYPE;
 }
 
 static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
@@ -145,16 +424,22 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 		call_printf(&call, &call.text, "</Latest>");
 	}
 	call_printf(&call, &call.text, "</BlockList>");
-	return run_conditional(job, &call);
+	return restore_access(job, run_conditional(job, &call));
 }
 
 const struct write_driver azure_writes = {
 	.conditions = CONDITIONS_ENFORCED,
-	.head = web_call_head,
+	.head = head,
+	.describe = describe,
 	.put = put,
 	.copy = copy,
 	.remove = remove_blob,
+	.rename = rename_path,
+	.discover = discover,
+	.rmdir = remove_directory,
 	.part_call = part_call,
+	.copy_range = copy_range,
+	.adapt = adapt,
 	.omits_empty_parts = true,
 	.complete = complete,
 	.address = address,

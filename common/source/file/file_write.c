@@ -219,12 +219,20 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 	return publish(job, u, u->parts[count - 1].offset + u->parts[count - 1].size);
 }
 
-static void release(struct write_job *job, struct source_upload *u)
+/* File systems with reflinks or server-side copies move no data for this. */
+static int copy_part(struct write_job *job, struct source_upload *u, const struct source_original *from,
+		     const struct planned_part *part)
 {
-	(void)job;
-	u->fd = fd_close(u->fd);
-	if (!u->completed)
-		(void)unlinkat(u->dir_fd, u->name, 0);
+	CLEANUP(fd_close) int fd = file_open(root_of(job), from->key, 0, false);
+	off_t in = (off_t)part->offset, out = in, end = in + (off_t)part->size;
+
+	while (in < end) {
+		if (write_canceled(job->writer))
+			return write_fail(job, -ECANCELED, NULL);
+		if (fd < 0 || copy_file_range(fd, &in, u->fd, &out, (size_t)(end - in), 0) <= 0)
+			return write_fail(job, -EOPNOTSUPP, "the file system cannot copy the range");
+	}
+	return 0;
 }
 
 static int read_original(void *ctx, void *buffer, size_t len, uint64_t offset)
@@ -243,8 +251,7 @@ static int copy(struct write_job *job, const struct source_original *from)
 
 	if (fd < 0 || fstat(fd, &st) < 0)
 		return report(job, fd < 0 ? fd : -errno);
-	job->attributes.like = from->key;
-	int rc = upload_begin(job, &u);
+	int rc = upload_begin(job, false, &u);
 	if (rc)
 		return rc;
 	while ((uint64_t)copied < from->size && !write_canceled(job->writer) &&
@@ -371,5 +378,6 @@ const struct write_driver file_writes = {
 	.begin = begin,
 	.write_part = write_part,
 	.complete = complete,
-	.release = release,
+	.copy_part = copy_part,
+	.discard = write_discard_beside,
 };

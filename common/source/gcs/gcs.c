@@ -23,7 +23,8 @@ static char *page_url(struct rest_source *s, const struct rest_query *q)
 			  "&fields=kind,nextPageToken,prefixes,items(name,size,generation,updated,md5Hash)"
 			  "&maxResults=%d&prefix=%s%s%s%s",
 			  s->web.origin, s->setting[SOURCE_CONTAINER], q->first_only ? 1 : 1000, prefix,
-			  q->shallow ? "&delimiter=%2F" : "", *token ? "&pageToken=" : "", token);
+			  q->shallow ? "&delimiter=%2F&includeFoldersAsPrefixes=true" : "",
+			  *token ? "&pageToken=" : "", token);
 }
 
 int gcs_page_parse(struct rest_page *page, struct err *err)

@@ -159,6 +159,7 @@ static int put(struct write_job *job, const struct source_body *body)
 				      &access);
 	if (rc)
 		return rc;
+	int record_fd = record_open(job, name, NULL);
 	rc = create(&temporary, body, &access);
 	if (rc == 0 && tag && *tag)
 		rc = set_tag(&temporary, tag);
@@ -171,6 +172,8 @@ static int put(struct write_job *job, const struct source_body *body)
 	if (rc)
 		(void)hdfs_request(&(struct write_job){.writer = &brief, .key = key}, "DELETE", "DELETE",
 				   NULL);
+	record_close(job->writer, name, record_fd,
+		     rc == 0);          /* a DataNode may create the file after it was deleted */
 	job->result = temporary.result; /* a rename keeps inode and mtime */
 	return rc;
 }
@@ -216,5 +219,6 @@ const struct write_driver hdfs_writes = {
 	.rename = rename_key,
 	.mkdir = make_directory,
 	.rmdir = remove_directory,
+	.discard = write_discard_beside,
 	.address = address,
 };

@@ -26,7 +26,7 @@ struct s3_source *s3_of(const struct web_op *op)
 
 /* ---- requests ---- */
 
-enum { SIGNED_MAX = 6, CALL_HEADER_BYTES = 8192 };
+enum { SIGNED_MAX = 6, CALL_HEADER_BYTES = 24 << 10 };
 
 static const char *payload_hash(const struct web_fetch *f)
 {

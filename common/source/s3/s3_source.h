@@ -11,6 +11,9 @@
 #include "common/source/s3/s3_place.h"
 #include "common/source/web/web.h"
 
+/* Which checksum the store verifies. Uploads try CRC32C, which is far cheaper. */
+enum s3_sums { S3_SUMS_UNKNOWN, S3_SUMS_CRC32C, S3_SUMS_MD5 };
+
 struct s3_source {
 	struct web_source web;
 	struct s3_place place; /* the loop's thread changes it, when the bucket is in another region */
@@ -18,6 +21,8 @@ struct s3_source {
 	int64_t moved_ns;                      /* CLOCK_MONOTONIC */
 	atomic_bool no_sums;                   /* the store does not know the question for a checksum */
 	atomic_bool bare_etags, no_conditions; /* it rejects quotes in If-Match; any conditional write */
+	atomic_int put_sums, part_sums;        /* enum s3_sums */
+	atomic_bool no_tags, no_acls;          /* the store does not implement them */
 	char *bucket, *prefix;                 /* those of the place, for other threads */
 	bool requester_pays, skip_archived;
 	char *profile, *sts_region; /* for looking up the node's keys; else NULL */

@@ -1,22 +1,20 @@
 /*
  * Writes to S3. Query parameters are added in alphabetical order, as the signature needs them.
  */
-#include <endian.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
+#include <stdlib.h>
 
-#include "common/base/base64.h"
-#include "common/base/clock.h"
-#include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/source/s3/s3_source.h"
 #include "common/source/web/http_url.h"
 #include "common/source/web/xml_fields.h"
+#include "common/source/write/description.h"
 #include "common/source/write/web_call.h"
 
-enum { UPLOAD_PAGES_MAX = 1000, LIST_PAGES_MAX = 1000, CHECKSUM_CHUNK = 256 << 10 };
+enum { LIST_PAGES_MAX = 1000 };
+#define CRC_HEADER      "x-amz-checksum-crc32c"
 #define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
 
 static struct s3_source *s3_source_of(struct source *s)
@@ -42,6 +40,18 @@ static void add_attributes(struct web_call *call, const struct source_attributes
 	for (size_t i = 0; i < a->metadata_count; i++)
 		call_printf(call, &call->headers, "x-amz-meta-%s: %s\n", a->metadata[i].name,
 			    a->metadata[i].value);
+	for (enum source_field f = 0; f < SOURCE_FIELDS; f++)
+		if (source_field_header(f) && a->field[f] && *a->field[f])
+			call_printf(call, &call->headers, "%s: %s\n", source_field_header(f), a->field[f]);
+	if (a->field[SOURCE_ENCRYPTION_KEY] && !a->field[SOURCE_ENCRYPTION])
+		call_printf(call, &call->headers, "%s: aws:kms\n", source_field_header(SOURCE_ENCRYPTION));
+	if (a->field[SOURCE_GRANTS])
+		call_printf(call, &call->headers, "%s", a->field[SOURCE_GRANTS]);
+}
+
+static void note_version(struct write_job *job, const struct web_call *call)
+{
+	job->version = s3_version_validator(call->head.version, strlen(call->head.version));
 }
 
 /* ---- conditions ---- */
@@ -97,12 +107,12 @@ static int run_conditional(struct write_job *job, struct web_call *call)
 static int run_for_result(struct write_job *job, struct web_call *call, const char *root)
 {
 	char text[XML_FIELD_SIZE];
-	int rc = run_conditional(job, call);
 
+	call->result_root = root;
+	int rc = run_conditional(job, call);
 	if (rc)
 		return rc;
-	if (!xml_field(call_string(&call->reply), root, text, sizeof text))
-		return write_fail(job, -ERR_UNREACHABLE, "the store's response ended without a result");
+	note_version(job, call);
 	if (xml_field(call_string(&call->reply), "ETag", text, sizeof text))
 		job->result.validator = etag_validator(text, strlen(text));
 	return 0;
@@ -110,60 +120,56 @@ static int run_for_result(struct write_job *job, struct web_call *call, const ch
 
 /* ---- objects ---- */
 
-/* Without a checksum, versitygw stores whatever it received before the connection closed. Parts need none: only those that were
- * acknowledged are used. */
-static int add_checksum(const struct write_job *job, struct web_call *call)
+static bool tries_crc(struct s3_source *s, atomic_int *sums)
 {
-	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(call->length, (uint64_t)CHECKSUM_CHUNK));
-	int rc = buffer ? 0 : -ENOMEM;
-	uint32_t sum = 0;
-
-	for (uint64_t at = 0; rc == 0 && at < call->length; at += CHECKSUM_CHUNK) {
-		size_t len = MIN(call->length - at, (uint64_t)CHECKSUM_CHUNK);
-		rc = write_canceled(job->writer) ? -ECANCELED
-						 : call->body->read(call->body->ctx, buffer, len, at);
-		sum = rc ? 0 : crc32c(sum, buffer, len);
-	}
-	sum = htobe32(sum);
-	CLEANUP(free_str) char *text = base64_encode(&sum, sizeof sum, false);
-	if (rc || !text)
-		return write_fail(job, rc ? rc : -ENOMEM, NULL);
-	call_printf(call, &call->headers, "x-amz-checksum-crc32c: %s\n", text);
-	return 0;
+	return atomic_load(sums) != S3_SUMS_MD5 && !atomic_load(&s->no_sums);
 }
 
-static int send_object(struct write_job *job, const struct source_body *body, bool checksum)
+static int add_checksum(const struct write_job *job, struct web_call *call, bool crc)
+{
+	char sum[CALL_CHECKSUM_SIZE];
+	int rc = call_checksum(job, call, crc ? CALL_CRC32C : CALL_MD5, sum);
+
+	if (rc == 0)
+		call_printf(call, &call->headers, "%s: %s\n", crc ? CRC_HEADER : "content-md5", sum);
+	return rc;
+}
+
+static int send_object(struct write_job *job, const struct source_body *body, bool crc)
 {
 	WEB_CALL_CLEANUP struct web_call call = {
 		.method = "PUT", .key = job->key, .body = body, .length = body->size};
 	/* MinIO ignores If-Match if the object is gone. */
 	bool enforced = atomic_load(&job->writer->source->conditions) == CONDITIONS_ENFORCED &&
 			job->condition.kind != SOURCE_IF_MATCH;
-	int rc = checksum ? add_checksum(job, &call) : 0;
+	int rc = add_checksum(job, &call, crc);
 
 	add_attributes(&call, &job->attributes);
 	if (rc == 0 && !enforced && !job->is_probe)
 		rc = write_check_condition(job);
 	if (rc == 0)
 		rc = run_conditional(job, &call);
+	/* A store that has verified the CRC repeats it. */
+	if (rc == 0 && body->size)
+		atomic_store(&s3_source_of(job->writer->source)->put_sums,
+			     crc && *call_header(&call, CRC_HEADER) ? S3_SUMS_CRC32C : S3_SUMS_MD5);
 	job->result.validator = call.head.validator;
+	note_version(job, &call);
 	return rc;
 }
 
 static int put(struct write_job *job, const struct source_body *body)
 {
 	struct s3_source *s = s3_source_of(job->writer->source);
-	bool checksum = body->size && !atomic_load(&s->no_sums);
-	int rc = send_object(job, body, checksum);
+	bool crc = tries_crc(s, &s->put_sums), unsure = crc && atomic_load(&s->put_sums) == S3_SUMS_UNKNOWN;
+	int rc = send_object(job, body, crc);
 
-	if (checksum && (rc == -EOPNOTSUPP || rc == -EINVAL) && (rc = send_object(job, body, false)) == 0)
-		atomic_store(&s->no_sums, true);
-	return rc;
+	return unsure && (rc == -EOPNOTSUPP || rc == -EINVAL) ? send_object(job, body, false) : rc;
 }
 
 /* @part NULL: the whole object. */
 static void copy_range(struct source *source, const struct source_original *from,
-		       const struct upload_part *part, struct web_call *call)
+		       const struct planned_part *part, struct web_call *call)
 {
 	const struct s3_source *s = s3_source_of(source);
 
@@ -186,6 +192,8 @@ static int copy_at_once(struct write_job *job, const struct source_original *fro
 
 	copy_range(job->writer->source, from, NULL, &call);
 	call_printf(&call, &call.headers, "x-amz-metadata-directive: REPLACE\n");
+	if (job->attributes.field[SOURCE_TAGS])
+		call_printf(&call, &call.headers, "x-amz-tagging-directive: REPLACE\n");
 	add_attributes(&call, &job->attributes);
 	return run_for_result(job, &call, "CopyObjectResult");
 }
@@ -194,7 +202,15 @@ static int remove_object(struct write_job *job)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "DELETE", .key = job->key};
 
-	return run_conditional(job, &call);
+	if (job->is_probe && job->version.len) {
+		CLEANUP(free_str) char *query = s3_version_query(&job->version);
+		if (!query)
+			return write_fail(job, -ENOMEM, NULL);
+		call_printf(&call, &call.target, "%s", query);
+	}
+	int rc = run_conditional(job, &call);
+	note_version(job, &call);
+	return rc;
 }
 
 /* Ceph 16 ignores x-amz-copy-source-if-match, and a part copy misreads names with "%", so it could take another object. */
@@ -204,11 +220,17 @@ static int copy(struct write_job *job, const struct source_original *from)
 	bool enforced = atomic_load(&s->web.base.conditions) == CONDITIONS_ENFORCED;
 	struct source_original original = *from;
 
-	if (from->size > SINGLE_COPY_MAX) {
+	/* MinIO ignores conditions on a copy, but not on the completion of its parts. */
+	if (from->size > SINGLE_COPY_MAX || (enforced && job->condition.kind != SOURCE_IF_ANY &&
+					     !job->is_probe && !write_copy_is_conditional(job))) {
+		if (from->size == 0)
+			return put(job, &(struct source_body){0});
 		if (!enforced && (strpbrk(s->prefix, "%?") || strpbrk(from->key, "%?")))
 			return write_fail(job, -EOPNOTSUPP,
 					  "the store may not copy a large object correctly from this name");
-		return upload_whole(job, NULL, from);
+		return upload_whole(
+			job, NULL,
+			&(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL});
 	}
 	int rc = copy_at_once(job, from);
 	if (rc || enforced || validator_equal(&job->result.validator, &from->validator) ||
@@ -262,14 +284,74 @@ static int has_keys(struct write_job *job, bool *ret)
 	return rc;
 }
 
+/* ---- attributes ---- */
+
+/* If s3:ListBucket is limited to a prefix, Ceph answers 403 for a missing key. A listing tells, and has a body with the reason. */
+static int head_object(struct write_job *job, struct web_call *call, struct source_description *ret)
+{
+	char first[XML_FIELD_SIZE];
+	int rc = web_call_head(job, call, ret);
+
+	if (rc != -EACCES)
+		return rc;
+	const struct err denied = job->err ? *job->err : (struct err){0};
+	int listed = first_key(job, "", first);
+	if (listed)
+		return listed == -EACCES ? listed : err_set(job->err, rc, "%s", denied.text);
+	for (char *plus; (plus = strchr(first, '+'));)
+		*plus = ' ';
+	first[http_url_decode(first, strlen(first))] = '\0';
+	const char *key = text_after(first, s3_source_of(job->writer->source)->prefix);
+	return key && strcmp(key, job->key) == 0 ? rc : write_fail(job, -ENOENT, NULL);
+}
+
+static int head(struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {0};
+
+	return head_object(job, &call, NULL);
+}
+
+/* What the store does not implement or lets us not read is left out. */
+static int read_subresource(const struct write_job *job, const char *name, atomic_bool *unknown,
+			    bool (*parse)(struct source_description *, const char *),
+			    struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+
+	if (atomic_load(unknown))
+		return 0;
+	call_printf(&call, &call.target, "%s=", name);
+	int rc = web_call_run(job, &call);
+	if (rc == -EOPNOTSUPP || rc == -ERR_CORRUPT || (rc == 0 && !parse(ret, call_string(&call.reply))))
+		atomic_store(unknown, true);
+	return source_is_refusal(rc) || rc == -ERR_CORRUPT ? 0 : rc;
+}
+
+static int describe(struct write_job *job, bool all, struct source_description *ret)
+{
+	WEB_CALL_CLEANUP struct web_call call = {0};
+	struct s3_source *s = s3_source_of(job->writer->source);
+	int rc = head_object(job, &call, ret);
+
+	if (rc == 0 && (all || strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10)))
+		rc = read_subresource(job, "tagging", &s->no_tags, description_add_tags, ret);
+	return rc || !all ? rc : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
+}
+
 /* ---- multipart uploads ---- */
 
 static int begin(struct write_job *job, struct source_upload *u)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "POST", .key = job->key};
 	char id[XML_FIELD_SIZE];
+	struct s3_source *s = s3_source_of(job->writer->source);
 
+	/* MinIO gives copied parts no CRC, and then misses it. */
+	u->uses_crc = !u->has_copies && tries_crc(s, &s->part_sums) && tries_crc(s, &s->put_sums);
 	call_printf(&call, &call.target, "uploads=");
+	if (u->uses_crc)
+		call_printf(&call, &call.headers, "x-amz-checksum-algorithm: CRC32C\n");
 	add_attributes(&call, &job->attributes);
 	int rc = web_call_run(job, &call);
 	if (rc)
@@ -280,126 +362,91 @@ static int begin(struct write_job *job, struct source_upload *u)
 	return u->id ? 0 : write_fail(job, -ENOMEM, NULL);
 }
 
-static void part_call(struct source_upload *u, uint32_t index, struct web_call *call)
+static int part_call(struct write_job *job, struct source_upload *u, uint32_t index, struct web_call *call)
 {
 	call->method = "PUT";
 	call->key = u->key;
+	call->result_root = call->body ? NULL : "CopyPartResult";
 	call_printf(call, &call->target, "partNumber=%u&uploadId=%s", index + 1, u->id);
+	return call->body ? add_checksum(job, call, u->uses_crc) : 0;
+}
+
+static int part_done(struct write_job *job, struct upload_part *part, const struct web_call *call)
+{
+	if (part->copied)
+		return xml_field(call_string(&call->reply), "ETag", part->etag, sizeof part->etag)
+			       ? 0
+			       : write_fail(job, -ERR_CORRUPT, "the response to a part copy has no ETag");
+	(void)snprintf(part->etag, sizeof part->etag, "%s", call_header(call, "etag"));
+	if (!strstr(call_string(&call->headers), CRC_HEADER))
+		return 0;
+	(void)snprintf(part->checksum, sizeof part->checksum, "%s", call_header(call, CRC_HEADER));
+	if (!*part->checksum && part->size)
+		atomic_store(&s3_source_of(job->writer->source)->part_sums, S3_SUMS_MD5);
+	return 0;
 }
 
 static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
 {
-	WEB_CALL_CLEANUP struct web_call call = {.method = "POST", .key = job->key, .slow = true};
+	WEB_CALL_CLEANUP struct web_call call = {
+		.method = "POST", .key = job->key, .slow = true, .completes = true};
 
 	call_printf(&call, &call.target, "uploadId=%s", u->id);
 	call_printf(&call, &call.text,
 		    "<CompleteMultipartUpload xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">");
-	for (uint32_t i = 0; i < count; i++) {
-		if (!*u->parts[i].etag || strpbrk(u->parts[i].etag, "<>&"))
+	for (const struct upload_part *p = u->parts; p < u->parts + count; p++) {
+		if (!*p->etag || strpbrk(p->etag, "<>&") || strpbrk(p->checksum, "<>&"))
 			return write_fail(job, -ERR_CORRUPT, "the store gave a part no valid ETag");
-		call_printf(&call, &call.text, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>",
-			    i + 1, u->parts[i].etag);
+		call_printf(&call, &call.text, "<Part><PartNumber>%td</PartNumber><ETag>%s</ETag>",
+			    p - u->parts + 1, p->etag);
+		if (*p->checksum)
+			call_printf(&call, &call.text, "<ChecksumCRC32C>%s</ChecksumCRC32C>", p->checksum);
+		call_printf(&call, &call.text, "</Part>");
 	}
 	call_printf(&call, &call.text, "</CompleteMultipartUpload>");
-	return run_for_result(job, &call, "CompleteMultipartUploadResult");
+	int rc = run_for_result(job, &call, "CompleteMultipartUploadResult");
+	if (rc == 0 && *u->parts->checksum)
+		atomic_store(&s3_source_of(job->writer->source)->part_sums, S3_SUMS_CRC32C);
+	/* After this conflict, Amazon wants a new upload. */
+	job->again |= rc && strcmp(call.store_code, "ConditionalRequestConflict") == 0;
+	return rc;
 }
 
-static int abort_upload(const struct write_job *job, const char *key, const char *encoded_id)
+static bool adapt(struct write_job *job, const struct source_upload *u, int rc)
 {
-	WEB_CALL_CLEANUP struct web_call call = {.method = "DELETE", .key = key, .missing_ok = true};
+	atomic_int *sums = &s3_source_of(job->writer->source)->part_sums;
 
-	call_printf(&call, &call.target, "uploadId=%s", encoded_id);
+	if (!u->uses_crc || (rc != -EINVAL && rc != -EOPNOTSUPP) || atomic_load(sums) == S3_SUMS_CRC32C)
+		return false;
+	atomic_store(sums, S3_SUMS_MD5);
+	return true;
+}
+
+static int abort_upload(struct write_job *job, const char *name, const char *id)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "DELETE", .key = job->key, .missing_ok = true};
+
+	(void)name;
+	if (!id || !*id) /* the request would delete the object */
+		return 0;
+	call_printf(&call, &call.target, "uploadId=%s", id);
 	int rc = web_call_run(job, &call);
 	return rc == -ESTALE ? 0 : rc;
 }
 
-static void release(struct write_job *job, struct source_upload *u)
-{
-	if (!u->completed)
-		(void)abort_upload(job, u->key, u->id);
-}
-
-/* ---- abandoned uploads ---- */
-
-struct sweep {
-	struct write_job *job;
-	int64_t before_ns;
-	uint64_t aborted;
-	char key[XML_FIELD_SIZE], id[XML_FIELD_SIZE]; /* of the latest upload listed */
-	bool is_old, truncated;
-};
-
-static int visit_upload(void *ctx, const char *name, const char *text)
-{
-	struct sweep *s = ctx;
-	struct tm tm = {0};
-
-	if (strcmp(name, "Key") == 0)
-		(void)snprintf(s->key, sizeof s->key, "%s", text);
-	else if (strcmp(name, "UploadId") == 0)
-		(void)snprintf(s->id, sizeof s->id, "%s", text);
-	else if (strcmp(name, "Initiated") == 0)
-		s->is_old =
-			strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) && timegm(&tm) <= s->before_ns / NS_PER_S;
-	else if (strcmp(name, "IsTruncated") == 0)
-		s->truncated = strcmp(text, "true") == 0;
-	if (strcmp(name, "Upload") != 0 || !s->is_old)
-		return 0;
-	s->is_old = false;
-	const char *key = text_after(s->key, s3_source_of(s->job->writer->source)->prefix);
-	if (!key || !*key || !*s->id) /* without an id, the request would delete the object */
-		return 0;
-	CLEANUP(free_str) char *id = http_url_escape(s->id);
-	int rc = id ? abort_upload(s->job, key, id) : -ENOMEM;
-	s->aborted += rc == 0;
-	return rc;
-}
-
-static int sweep_page(struct sweep *s)
-{
-	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
-	const char *const parameters[][2] = {{"key-marker", s->key},
-					     {"prefix", s3_source_of(s->job->writer->source)->prefix},
-					     {"upload-id-marker", s->id}};
-
-	for (size_t i = 0; i < LENGTH(parameters); i++) {
-		if (!*parameters[i][1])
-			continue;
-		call_printf(&call, &call.target, "%s=", parameters[i][0]);
-		call_escape(&call, &call.target, parameters[i][1], false);
-		call_printf(&call, &call.target, "&");
-	}
-	call_printf(&call, &call.target, "uploads=");
-	s->truncated = false;
-	int rc = web_call_run(s->job, &call);
-	if (rc)
-		return rc;
-	rc = xml_fields(call_string(&call.reply), visit_upload, s);
-	return rc == -ERR_CORRUPT ? write_fail(s->job, rc, "the list of multipart uploads is malformed") : rc;
-}
-
-static int abort_older(struct write_job *job, int64_t before_ns, uint64_t *count)
-{
-	struct sweep s = {.job = job, .before_ns = before_ns, .truncated = true};
-	int rc = 0;
-
-	for (int page = 0; rc == 0 && s.truncated && page < UPLOAD_PAGES_MAX; page++)
-		rc = sweep_page(&s);
-	*count += s.aborted;
-	return rc;
-}
-
 const struct write_driver s3_writes = {
-	.head = web_call_head,
+	.head = head,
+	.describe = describe,
 	.put = put,
 	.copy = copy,
 	.remove = remove_object,
 	.has_keys = has_keys,
 	.begin = begin,
 	.part_call = part_call,
+	.part_done = part_done,
 	.copy_range = copy_range,
 	.complete = complete,
-	.release = release,
-	.abort_older = abort_older,
+	.adapt = adapt,
+	.discard = abort_upload,
 	.address = address,
 };

@@ -129,10 +129,16 @@ static void give_up(struct web_fetch *f)
 	web_fetch_end(f, code);
 }
 
+static int64_t stall_limit_ns(const struct web_fetch *f)
+{
+	return f->retry.failures ? f->stall_ns : f->first_stall_ns;
+}
+
 static void send_now(struct web_fetch *f)
 {
 	f->state = WEB_TRYING;
-	http_timer_set(loop_of(f), &f->timer, retry_limit_ns(&f->retry));
+	http_timer_set(loop_of(f), &f->timer,
+		       f->method ? clock_mono_ns() + stall_limit_ns(f) : retry_limit_ns(&f->retry));
 	http_transfer_start(f->source->pool, &f->transfer);
 }
 
@@ -193,6 +199,24 @@ static void try_again(struct web_fetch *f, int64_t now_ns)
 	}
 }
 
+static void try_later(struct web_fetch *f);
+
+/* Silence is one failed try of a call. */
+static void watch_call(struct web_fetch *f, int64_t now_ns)
+{
+	int64_t limit_ns =
+		(http_transfer_held(&f->transfer) ? now_ns : f->transfer.activity_ns) + stall_limit_ns(f);
+
+	if (now_ns < limit_ns) {
+		http_timer_set(loop_of(f), &f->timer, limit_ns);
+		return;
+	}
+	(void)err_set(&f->err, -ERR_UNREACHABLE, "%.80s: no response from %.100s within %lld ms for %.120s",
+		      label_of(f), f->source->origin, (long long)(stall_limit_ns(f) / NS_PER_MS), f->subject);
+	http_transfer_cancel(&f->transfer);
+	try_later(f);
+}
+
 static void on_timer(struct http_timer *timer)
 {
 	struct web_fetch *f = CONTAINER_OF(timer, struct web_fetch, timer);
@@ -212,9 +236,8 @@ static void on_timer(struct http_timer *timer)
 		retry_excuse(&f->retry, now_ns);
 	int64_t limit_ns = retry_limit_ns(&f->retry);
 	if (f->method && f->state == WEB_TRYING)
-		limit_ns =
-			(http_transfer_held(&f->transfer) ? now_ns : f->transfer.activity_ns) + f->stall_ns;
-	if (now_ns >= limit_ns)
+		watch_call(f, now_ns);
+	else if (now_ns >= limit_ns)
 		give_up(f);
 	else
 		http_timer_set(loop_of(f), timer, limit_ns);

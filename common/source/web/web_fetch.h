@@ -23,7 +23,7 @@
 #include "common/source/web/response.h"
 #include "common/source/web/retry.h"
 
-#define WEB_HEADERS_MAX 48
+#define WEB_HEADERS_MAX 128 /* a write repeats all metadata of an object */
 
 struct web_fetch;
 
@@ -95,7 +95,8 @@ struct web_fetch {
 	/* Only for a web_call. Its deadline starts at the first failure, and does not end a try that makes progress. */
 	const char *method;
 	uint64_t upload_bytes;
-	int64_t retry_ns, stall_ns;
+	int64_t retry_ns;
+	int64_t first_stall_ns, stall_ns; /* how long the first try, and a later one, may be silent */
 	struct retry retry;
 	struct http_transfer transfer;
 	/* Private from here. */

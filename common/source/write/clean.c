@@ -82,8 +82,6 @@ int source_clean_uploads(const struct source_writer *w, int64_t age_ns, uint64_t
 	int rc = write_validate(&job);
 
 	*ret_count = 0;
-	/* Object stores have their temporary objects at the top; file systems have them beside their targets. */
-	if (rc == 0)
-		rc = remove_temporaries(&s, d->mkdir ? "" : SOURCE_TEMPORARY_PREFIX, ret_count);
-	return rc == 0 && d->abort_older ? d->abort_older(&job, s.before_ns, ret_count) : rc;
+	/* Object stores have their temporary objects at the top. File systems have them anywhere, so only records find them. */
+	return rc || d->mkdir ? rc : remove_temporaries(&s, SOURCE_TEMPORARY_PREFIX, ret_count);
 }

@@ -7,6 +7,7 @@
 
 #include "common/source/kind.h"
 #include "common/source/write.h"
+#include "common/source/write/part_plan.h"
 
 #define WRITE_TAG_NAME \
 	"lardertag" /* Azure allows no hyphen, and some proxies drop headers with an underscore */
@@ -14,6 +15,8 @@
 
 enum { WRITE_NAME_SIZE = 48, WRITE_ETAG_SIZE = 104 };
 enum condition_support { CONDITIONS_UNKNOWN, CONDITIONS_ENFORCED, CONDITIONS_IGNORED };
+
+enum delete_support { DELETES_UNKNOWN, DELETES_ALLOWED, DELETES_REFUSED };
 
 struct web_call;
 struct web_fetch;
@@ -25,36 +28,46 @@ struct write_job {
 	struct source_condition condition;
 	struct source_attributes attributes;
 	struct source_object result; /* a driver that writes sets only the validator, if the store tells it */
-	struct validator version;    /* set by head() if listings may give this instead of result.validator */
-	bool is_probe;               /* leaves the condition to the store alone */
+	struct validator version;    /* the version id, which listings may give instead of result.validator */
+	bool is_probe; /* leaves the condition to the store alone; remove() deletes the version for good */
+	char first_tag[SOURCE_TAG_MAX + 1]; /* of an upload that is continued */
+	bool again;                         /* the attempt failed in a way that a new upload may avoid */
+	bool at_once;                       /* the next attempt must not use parts */
 	struct err *err;
 };
 
 struct upload_part {
 	uint64_t offset, size;
-	bool sent;
-	char etag[WRITE_ETAG_SIZE];
+	bool sent, copied;
+	char etag[WRITE_ETAG_SIZE], checksum[12]; /* S3 */
 };
 
 struct source_upload {
 	struct source_writer writer;
-	char *key, *strings; /* strings: those of attributes */
-	struct source_attributes attributes;
-	struct source_metadata metadata[SOURCE_METADATA_MAX];
-	char name[WRITE_NAME_SIZE]; /* unique, and hidden from listings */
+	char *key;
+	struct source_description *kept; /* holds the attributes */
+	char name[WRITE_NAME_SIZE];      /* unique, and hidden from listings */
 	bool begun, completed;
+	bool has_copies; /* some parts are copied inside the store */
+	int record_fd;
 	pthread_mutex_t lock; /* guards parts and part_count while parts are in flight */
 	struct upload_part *parts;
 	uint32_t part_count;
-	char *id;            /* S3: encoded for a query */
-	uint32_t composites; /* GCS: intermediate objects */
-	int dir_fd, fd;      /* file */
+	char *id;          /* S3: encoded for a query */
+	bool uses_crc;     /* S3: parts carry a CRC32C instead of an MD5 */
+	uint32_t composed; /* GCS: the count of a completion that has begun to merge the parts */
+	uint32_t levels;   /* GCS: rounds of merging that are done */
+	char *base_key;    /* GCS: the object that is part 0 */
+	struct validator base;
+	int dir_fd, fd; /* file */
 };
 
 /* Functions return as those of write.h do. */
 struct write_driver {
 	enum condition_support conditions; /* UNKNOWN: it depends on the server */
 	int (*head)(struct write_job *job);
+	/* As head(), and fills the empty @ret. @all: also what costs further requests. NULL: the driver handles `like` itself. */
+	int (*describe)(struct write_job *job, bool all, struct source_description *ret);
 	int (*put)(struct write_job *job,
 		   const struct source_body *body); /* NULL: as an upload of one part */
 	int (*copy)(struct write_job *job, const struct source_original *from); /* may be NULL */
@@ -65,22 +78,32 @@ struct write_driver {
 	uint8_t renamed_validator_len; /* if a rename changes a validator: how many of its first bytes stay */
 	int (*discover)(struct write_job *job, unsigned *ret_capabilities); /* may be NULL */
 	int (*has_keys)(struct write_job *job, bool *ret); /* may be NULL; the key has no final slash */
-	int (*mkdir)(struct write_job *job); /* NULL with rmdir: directories are marker objects */
-	int (*rmdir)(struct write_job *job);
+	int (*mkdir)(struct write_job *job);               /* NULL: directories are marker objects */
+	int (*rmdir)(struct write_job *job);               /* NULL: deletes the marker */
 
-	/* Multipart uploads need complete(), and part_call() or write_part(). part_call() sets all of @call but its body. */
+	/* Multipart uploads need complete(), and part_call() or write_part(). */
 	int (*begin)(struct write_job *job, struct source_upload *u);
-	void (*part_call)(struct source_upload *u, uint32_t index, struct web_call *call);
+	/* Fills @call, which has its body already unless the part is copied. */
+	int (*part_call)(struct write_job *job, struct source_upload *u, uint32_t index,
+			 struct web_call *call);
+	/* Notes the response in @part. May be NULL. */
+	int (*part_done)(struct write_job *job, struct upload_part *part, const struct web_call *call);
 	int (*write_part)(struct write_job *job, struct source_upload *u, uint64_t offset,
 			  const struct source_body *body);
-	/* Makes such a call copy a range of @from. Only for upload_whole(). */
+	/* Makes a part_call() copy a range of @from. */
 	void (*copy_range)(struct source *s, const struct source_original *from,
-			   const struct upload_part *part, struct web_call *call);
-	bool omits_empty_parts; /* complete() skips them, so they are not sent */
+			   const struct planned_part *part, struct web_call *call);
+	/* The alternative to copy_range(): takes the range without such a call. */
+	int (*copy_part)(struct write_job *job, struct source_upload *u, const struct source_original *from,
+			 const struct planned_part *part);
+	bool copies_whole_objects; /* only all of an object can be a part, and only the first */
+	bool omits_empty_parts;    /* complete() skips them, so they are not sent */
 	int (*complete)(struct write_job *job, struct source_upload *u, uint32_t count);
-	void (*release)(struct write_job *job,
-			struct source_upload *u); /* removes what is left in the store */
-	int (*abort_older)(struct write_job *job, int64_t before_ns, uint64_t *count);
+	/* A step of @u has failed with @rc. Returns true if the driver will do a new upload differently. May be NULL. */
+	bool (*adapt)(struct write_job *job, const struct source_upload *u, int rc);
+	/* Removes what the upload @name to the job's key has left in the store. NULL: the store does that itself. */
+	int (*discard)(struct write_job *job, const char *name, const char *id);
+	bool discards_completed; /* even a completed upload may leave something */
 
 	/* Sets the URL and credentials of one try of a call. Loop thread. */
 	int (*address)(const struct web_call *call, struct web_fetch *f);
@@ -130,12 +153,38 @@ MUST_CHECK int write_check_original(const struct write_job *job, struct source_o
 /* Turns the status @rc of writing @size bytes into the result of the call. */
 MUST_CHECK int write_finish(struct write_job *job, int rc, uint64_t size, struct source_object *ret);
 
-/* As source_upload_begin(), without validation. */
-MUST_CHECK int upload_begin(struct write_job *job, struct source_upload **ret);
+/* Puts or deletes the marker object of the job's directory. */
+MUST_CHECK int write_change_marker(struct write_job *job, bool create);
 
-/* Writes @body, or if that is NULL copies @from, as a multipart upload. */
+/* Completes the job's attributes from their `like` and the writer's defaults. They may then point into *ret, which the caller
+ * frees with mem_free(). @edited: the content is not that of `like`. */
+MUST_CHECK int write_resolve(struct write_job *job, bool edited, void **ret);
+
+/* As source_upload_begin(), with validated and resolved attributes. */
+MUST_CHECK int upload_begin(struct write_job *job, bool has_copies, struct source_upload **ret);
+
+/* Writes @body as a multipart upload. @reuse may be NULL. Without @body, it copies reuse->base. */
 MUST_CHECK int upload_whole(struct write_job *job, const struct source_body *body,
-			    const struct source_original *from);
+			    struct source_reuse *reuse);
+
+/* Whether upload_whole() would copy any bytes of a body of @size. */
+bool upload_can_reuse(const struct write_job *job, uint64_t size, const struct source_reuse *reuse);
+
+/* Records that the upload @name to the job's key may leave something in the store. @id may be NULL. Returns a descriptor that
+ * marks it as running, or -1 if it cannot be recorded. */
+int record_open(const struct write_job *job, const char *name, const char *id);
+
+/* Closes @fd, and removes the record if the store is @clean. */
+void record_close(const struct source_writer *w, const char *name, int fd, bool clean);
+
+/* A discard() for drivers whose upload is a file called @name beside its target. */
+MUST_CHECK int write_discard_beside(struct write_job *job, const char *name, const char *id);
+
+/* Whether the store is known to enforce conditions on the target of a copy. The first call probes it. */
+bool write_copy_is_conditional(const struct write_job *job);
+
+/* Whether the store lets us delete what we create. Until it is known, it sends a put and a delete. */
+MUST_CHECK int write_allows_deletes(const struct write_job *job, bool *ret);
 
 /* Runs a listing with the prefix, hints and entries() of @request, and waits for its end. */
 MUST_CHECK int write_list(const struct write_job *job, const struct source_list_request *request);

@@ -1,10 +1,26 @@
 /*
- * Finds out whether a store enforces conditions, by writes to a temporary object that it must reject.
+ * Finds out what a store allows and enforces, by writes to a temporary object.
  */
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "common/base/log.h"
+#include "common/source/write/description.h"
 #include "common/source/write/driver.h"
+
+/* A temporary object, and the versions of it that a versioned bucket would keep and bill. */
+struct probe {
+	struct write_job job;
+	char name[WRITE_NAME_SIZE];
+	struct validator versions[8];
+	size_t version_count;
+	bool has_unversioned; /* some write got no version id */
+};
+
+static const struct source_condition false_conditions[] = {
+	{.kind = SOURCE_IF_ABSENT},
+	{SOURCE_IF_MATCH, {VALIDATOR_STRONG, 32, "0123456789abcdef0123456789abcdef"}},
+};
 
 static int read_zeros(void *ctx, void *buffer, size_t len, uint64_t offset)
 {
@@ -16,52 +32,133 @@ static int read_zeros(void *ctx, void *buffer, size_t len, uint64_t offset)
 
 static const struct source_body one_byte = {.size = 1, .read = read_zeros};
 
-static int write_in_parts(struct write_job *job)
+static void probe_init(struct probe *p, const struct source_writer *w, struct err *err)
 {
-	CLEANUP(source_upload_free) struct source_upload *u = NULL;
-	int rc = upload_begin(job, &u);
-
-	if (rc == 0)
-		rc = source_upload_part(u, 0, 0, &one_byte, job->err);
-	return rc ? rc : write_driver_of(job)->complete(job, u, 1);
+	*p = (struct probe){.job = {.writer = w, .key = p->name, .is_probe = true, .err = err}};
+	write_temporary_name(p->name);
+	if (w->source->writes->describe)
+		attributes_inherit(&p->job.attributes, p->name, NULL, false, w->defaults);
 }
 
-/* The object exists. -ERR_CONFLICT if the store rejected every write; 0 if it accepted one. */
-static int try_false_conditions(struct write_job *job)
+/* Notes the version that a request with the result @rc has made. Returns @rc. */
+static int noted(struct probe *p, int rc)
 {
-	static const struct source_condition conditions[] = {
-		{.kind = SOURCE_IF_ABSENT},
-		{SOURCE_IF_MATCH, {VALIDATOR_STRONG, 32, "0123456789abcdef0123456789abcdef"}},
-	};
+	if (rc == 0 && p->job.version.len && p->version_count < LENGTH(p->versions))
+		p->versions[p->version_count++] = p->job.version;
+	else if (rc == 0)
+		p->has_unversioned = true;
+	p->job.version = (struct validator){0};
+	return rc;
+}
+
+static int put_one_byte(struct probe *p)
+{
+	const struct write_driver *d = write_driver_of(&p->job);
+
+	return noted(p, d->put ? d->put(&p->job, &one_byte) : upload_whole(&p->job, &one_byte, NULL));
+}
+
+/* Deleting a version needs a permission of its own. */
+static int remove_all(struct probe *p, struct err *err)
+{
+	const struct source_writer *w = p->job.writer, brief = write_cleanup_writer(w);
+	struct write_job job = {
+		.writer = write_canceled(w) ? &brief : w, .key = p->name, .is_probe = true, .err = err};
+	int rc = 0;
+
+	for (size_t i = 0; (rc == 0 || rc == -ENOENT) && i < p->version_count; i++) {
+		job.version = p->versions[i];
+		rc = w->source->writes->remove(&job);
+	}
+	job.version = (struct validator){0};
+	if (p->has_unversioned || (rc && rc != -ENOENT && rc != -ERR_UNREACHABLE))
+		rc = w->source->writes->remove(&job);
+	rc = rc == -ENOENT ? 0 : rc;
+	if (rc == 0 || source_is_refusal(rc))
+		atomic_store(&w->source->deletes, rc ? DELETES_REFUSED : DELETES_ALLOWED);
+	return rc;
+}
+
+/* ---- conditions ---- */
+
+/* In these the object exists. They return -ERR_CONFLICT if the store rejected every request, and 0 if it accepted one. */
+
+static int try_puts(struct probe *p)
+{
 	int rc = -ERR_CONFLICT;
 
-	for (size_t i = 0; rc == -ERR_CONFLICT && i < LENGTH(conditions); i++) {
-		job->condition = conditions[i];
-		rc = write_driver_of(job)->put(job, &one_byte);
+	for (size_t i = 0; rc == -ERR_CONFLICT && i < LENGTH(false_conditions); i++) {
+		p->job.condition = false_conditions[i];
+		rc = put_one_byte(p);
 		if (rc == -ERR_CONFLICT)
-			rc = write_in_parts(job);
+			rc = noted(p, upload_whole(&p->job, &one_byte, NULL));
+		if (rc == -ESTALE && p->job.again)
+			rc = noted(p, upload_whole(&p->job, &one_byte, NULL));
 	}
 	return rc;
 }
 
-static int probe(const struct source_writer *w, uint64_t id, struct err *err)
+static int try_copies(struct probe *p)
 {
-	const struct source_writer brief = write_cleanup_writer(w);
-	char name[WRITE_NAME_SIZE];
-	struct write_job job = {.writer = w, .key = name, .is_probe = true, .err = err};
+	const struct source_original self = {.key = p->name, .size = 1};
+	int rc = -ERR_CONFLICT;
 
-	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
-	int rc = w->source->writes->put(&job, &one_byte);
+	for (size_t i = 0; rc == -ERR_CONFLICT && i < LENGTH(false_conditions); i++) {
+		p->job.condition = false_conditions[i];
+		rc = noted(p, write_driver_of(&p->job)->copy(&p->job, &self));
+	}
+	atomic_store(&p->job.writer->source->copy_conditions,
+		     rc == -ERR_CONFLICT ? CONDITIONS_ENFORCED : CONDITIONS_IGNORED);
+	return rc;
+}
+
+static int try_delete(struct probe *p)
+{
+	p->job.condition = false_conditions[1];
+	return noted(p, write_driver_of(&p->job)->remove(&p->job));
+}
+
+static int probe_conditions(const struct source_writer *w, uint64_t id, struct err *err)
+{
+	struct probe p;
+
+	probe_init(&p, w, err);
+	(void)snprintf(p.name, sizeof p.name, SOURCE_TEMPORARY_PREFIX "%016" PRIx64, id);
+	int rc = put_one_byte(&p);
 	if (rc)
 		return rc;
-	rc = try_false_conditions(&job);
-	int removed = w->source->writes->remove(&(struct write_job){.writer = &brief, .key = name});
-	if (removed == -ERR_UNREACHABLE)
-		return err_set(err, removed, "cannot delete the temporary object %s", name);
+	rc = try_puts(&p);
+	p.job.err = NULL;
+	bool overwrites = rc == -ERR_CONFLICT && try_copies(&p) == 0;
+	if (rc == -ERR_CONFLICT && try_delete(&p) == 0)
+		log_write(
+			LOG_WARN,
+			"the store does not enforce conditional deletes; a delete or rename can remove a concurrent write",
+			LOG_STR("source", w->source->label),
+			LOG_STR("copies", overwrites ? "made in parts" : "conditional"), NULL);
+	if (remove_all(&p, NULL) == -ERR_UNREACHABLE)
+		return err_set(err, -ERR_UNREACHABLE, "cannot delete the temporary object %s", p.name);
 	if (rc && rc != -ERR_CONFLICT)
 		return rc;
 	atomic_store(&w->source->conditions, rc ? CONDITIONS_ENFORCED : CONDITIONS_IGNORED);
 	return 0;
+}
+
+bool write_copy_is_conditional(const struct write_job *job)
+{
+	struct source *s = job->writer->source;
+	int known = CONDITIONS_UNKNOWN;
+	struct probe p;
+
+	/* Other threads take the safe way meanwhile. */
+	if (!atomic_compare_exchange_strong(&s->copy_conditions, &known, CONDITIONS_IGNORED))
+		return known == CONDITIONS_ENFORCED;
+	probe_init(&p, job->writer, NULL);
+	if (put_one_byte(&p) != 0)
+		return false;
+	int rc = try_copies(&p);
+	(void)remove_all(&p, NULL);
+	return rc == -ERR_CONFLICT;
 }
 
 int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *ret_enforced, struct err *err)
@@ -72,46 +169,44 @@ int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *re
 	if (rc == 0 && s->writes->conditions != CONDITIONS_UNKNOWN)
 		atomic_store(&s->conditions, (int)s->writes->conditions);
 	if (rc == 0 && atomic_load(&s->conditions) == CONDITIONS_UNKNOWN)
-		rc = probe(w, id, err);
+		rc = probe_conditions(w, id, err);
 	*ret_enforced = atomic_load(&s->conditions) == CONDITIONS_ENFORCED;
 	return rc;
-}
-
-static int put_one_byte(struct write_job *job)
-{
-	const struct write_driver *d = write_driver_of(job);
-
-	return d->put ? d->put(job, &one_byte) : upload_whole(job, &one_byte, NULL);
-}
-
-int source_check_writable(const struct source_writer *w, uint64_t id, struct err *err)
-{
-	const struct source_writer brief = write_cleanup_writer(w);
-	char name[WRITE_NAME_SIZE];
-	struct write_job job = {.writer = w, .key = "write check", .err = err};
-	int rc = write_validate(&job);
-
-	if (rc)
-		return rc;
-	(void)snprintf(name, sizeof name, SOURCE_TEMPORARY_PREFIX "check-%016" PRIx64, id);
-	job.key = name;
-	rc = put_one_byte(&job);
-	/* A store that could not delete the object of an earlier check may not replace it either. */
-	if (source_is_refusal(rc) &&
-	    w->source->writes->head(&(struct write_job){.writer = w, .key = name}) == 0) {
-		write_temporary_name(name);
-		rc = put_one_byte(&job);
-	}
-	if (rc)
-		return rc;
-	job.writer = write_canceled(w) ? &brief : w;
-	rc = w->source->writes->remove(&job);
-	if (err && (rc == 0 || rc == -ENOENT))
-		*err = (struct err){0};
-	return 0;
 }
 
 void source_trust_conditions(struct source *s)
 {
 	atomic_store(&s->conditions, CONDITIONS_ENFORCED);
+}
+
+/* ---- permissions ---- */
+
+int source_check_writable(const struct source_writer *w, uint64_t id, struct err *err)
+{
+	struct probe p;
+	int rc = write_validate(&(struct write_job){.writer = w, .key = "write check", .err = err});
+
+	if (rc)
+		return rc;
+	probe_init(&p, w, err);
+	(void)snprintf(p.name, sizeof p.name, SOURCE_TEMPORARY_PREFIX "check-%016" PRIx64, id);
+	rc = put_one_byte(&p);
+	/* A store that could not delete the object of an earlier check may not replace it either. */
+	if (source_is_refusal(rc) &&
+	    w->source->writes->head(&(struct write_job){.writer = w, .key = p.name}) == 0) {
+		write_temporary_name(p.name);
+		rc = put_one_byte(&p);
+	}
+	if (rc == 0 && remove_all(&p, err) == 0 && err)
+		*err = (struct err){0};
+	return rc;
+}
+
+int write_allows_deletes(const struct write_job *job, bool *ret)
+{
+	atomic_int *known = &job->writer->source->deletes;
+	int rc = atomic_load(known) == DELETES_UNKNOWN ? source_check_writable(job->writer, 0, job->err) : 0;
+
+	*ret = atomic_load(known) != DELETES_REFUSED;
+	return rc;
 }

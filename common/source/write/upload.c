@@ -1,50 +1,37 @@
 /*
  * Multipart uploads: the record of their parts, and whole objects sent as parallel parts.
  */
+#include <stdio.h>
+
 #include "common/base/fd.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
-#include "common/source/web/xml_fields.h"
+#include "common/source/write/description.h"
 #include "common/source/write/web_call.h"
 
-enum { STRINGS_BYTES = 4096 }; /* holds any attributes that write_validate() accepts */
-
-/* Consecutive parts of equal size, but for the last. */
+/* Parts to send or copy. */
 struct part_run {
 	struct write_job *job;
 	struct source_upload *upload;
 	const struct source_body *body;
-	const struct source_original *from; /* if there is no body */
-	uint32_t first, count;
-	uint64_t offset, size, part_bytes;
+	uint64_t body_offset; /* where the body starts in the object */
+	const struct source_original *from;
+	struct planned_part *parts;
+	uint32_t count;
 };
 
-static const char *keep_string(char **end, const char *text)
+/* Passes on @rc, or turns it into the request to start anew. */
+static int adapted(struct write_job *job, const struct source_upload *u, int rc)
 {
-	char *copy = *end;
+	const struct write_driver *d = write_driver_of(job);
 
-	if (!text)
-		return NULL;
-	*end = mempcpy(copy, text, strlen(text) + 1);
-	return copy;
+	if (!rc || !d->adapt || !d->adapt(job, u, rc))
+		return rc;
+	job->again = true;
+	return -ESTALE;
 }
 
-static void keep_attributes(struct source_upload *u, const struct source_attributes *a)
-{
-	char *end = u->strings;
-
-	u->attributes.tag = keep_string(&end, a->tag);
-	u->attributes.content_type = keep_string(&end, a->content_type);
-	u->attributes.mode = a->mode;
-	u->attributes.metadata = u->metadata;
-	u->attributes.metadata_count = a->metadata_count;
-	for (size_t i = 0; i < a->metadata_count; i++) {
-		u->metadata[i].name = keep_string(&end, a->metadata[i].name);
-		u->metadata[i].value = keep_string(&end, a->metadata[i].value);
-	}
-}
-
-int upload_begin(struct write_job *job, struct source_upload **ret)
+int upload_begin(struct write_job *job, bool has_copies, struct source_upload **ret)
 {
 	const struct write_driver *d = write_driver_of(job);
 	CLEANUP(source_upload_free) struct source_upload *u = mem_alloc(sizeof *u);
@@ -52,19 +39,24 @@ int upload_begin(struct write_job *job, struct source_upload **ret)
 	if (u) {
 		*u = (struct source_upload){.writer = *job->writer,
 					    .key = mem_strdup(job->key),
-					    .strings = mem_alloc(STRINGS_BYTES),
+					    .kept = mem_alloc(sizeof *u->kept),
+					    .has_copies = has_copies,
+					    .record_fd = -1,
 					    .dir_fd = -1,
 					    .fd = -1};
 		(void)pthread_mutex_init(&u->lock, NULL);
 	}
-	if (!u || !u->key || !u->strings)
+	if (!u || !u->key || !u->kept)
 		return err_set(job->err, -ENOMEM, "out of memory");
-	keep_attributes(u, &job->attributes);
+	description_copy(u->kept, &job->attributes);
+	if (u->kept->overflows)
+		return write_fail(job, -EFBIG, "the object has too much metadata");
 	write_temporary_name(u->name);
-	int rc = d->begin ? d->begin(job, u) : 0;
+	int rc = d->begin ? adapted(job, u, d->begin(job, u)) : 0;
 	if (rc)
 		return rc;
 	u->begun = true;
+	u->record_fd = d->discard ? record_open(job, u->name, u->id) : -1;
 	*ret = TAKE(u);
 	return 0;
 }
@@ -73,14 +65,35 @@ int source_upload_begin(const struct source_writer *w, const char *key,
 			const struct source_attributes *attributes, struct source_upload **ret,
 			struct err *err)
 {
-	struct write_job job = {.writer = w, .key = key, .err = err};
-
-	if (attributes)
-		job.attributes = *attributes;
+	struct write_job job = write_job_of(w, key, NULL, attributes, err);
+	CLEANUP(mem_free) void *inherited = NULL;
 	int rc = write_validate(&job);
+
 	if (rc == 0 && !w->source->writes->complete)
 		rc = write_fail(&job, -EOPNOTSUPP, "this kind of store has no multipart uploads");
-	return rc ? rc : upload_begin(&job, ret);
+	if (rc == 0)
+		rc = write_resolve(&job, true, &inherited);
+	return rc ? rc : upload_begin(&job, false, ret);
+}
+
+static void upload_free(struct source_upload *u, bool clean)
+{
+	record_close(&u->writer, u->name, u->record_fd, clean);
+	(void)fd_close(u->fd);
+	(void)fd_close(u->dir_fd);
+	(void)pthread_mutex_destroy(&u->lock);
+	mem_free(u->parts);
+	mem_free(u->id);
+	mem_free(u->base_key);
+	mem_free(u->kept);
+	mem_free(u->key);
+	mem_free(u);
+}
+
+void source_upload_abandon(struct source_upload *u)
+{
+	if (u)
+		upload_free(u, false);
 }
 
 struct source_upload *source_upload_free(struct source_upload *u)
@@ -88,38 +101,37 @@ struct source_upload *source_upload_free(struct source_upload *u)
 	if (!u)
 		return NULL;
 	const struct source_writer brief = write_cleanup_writer(&u->writer);
-	if (u->begun && brief.source->writes->release)
-		brief.source->writes->release(&(struct write_job){.writer = &brief, .key = u->key}, u);
-	(void)fd_close(u->fd);
-	(void)fd_close(u->dir_fd);
-	(void)pthread_mutex_destroy(&u->lock);
-	mem_free(u->parts);
-	mem_free(u->id);
-	mem_free(u->strings);
-	mem_free(u->key);
-	return mem_free(u);
+	const struct write_driver *d = brief.source->writes;
+	bool leaves = u->begun && d->discard && (!u->completed || d->discards_completed);
+	u->fd = fd_close(u->fd); /* NFS would rename an open file instead of deleting it */
+	upload_free(u, !leaves || d->discard(&(struct write_job){.writer = &brief, .key = u->key}, u->name,
+					     u->id) == 0);
+	return NULL;
 }
 
 /* ---- parts ---- */
 
 /* Records @part as not sent, and with it all that it overlaps: in a file it overwrites them. */
-static int open_part(const struct part_run *run, uint32_t index, const struct upload_part *part)
+static int open_part(const struct part_run *run, const struct planned_part *part)
 {
 	struct source_upload *u = run->upload;
 	LOCK_GUARD(&u->lock);
 
-	if (index >= u->part_count) {
-		struct upload_part *more = mem_resize(u->parts, index + 1, sizeof *more);
+	if (u->composed)
+		return write_fail(run->job, -ESTALE, "the parts of the upload were merged already");
+	if (part->index >= u->part_count) {
+		struct upload_part *more = mem_resize(u->parts, part->index + 1, sizeof *more);
 		if (!more)
 			return write_fail(run->job, -ENOMEM, NULL);
-		memset(more + u->part_count, 0, (index + 1 - u->part_count) * sizeof *more);
+		memset(more + u->part_count, 0, (part->index + 1 - u->part_count) * sizeof *more);
 		u->parts = more;
-		u->part_count = index + 1;
+		u->part_count = part->index + 1;
 	}
 	for (struct upload_part *p = u->parts; p < u->parts + u->part_count; p++)
 		if (p->offset < part->offset + part->size && part->offset < p->offset + p->size)
 			p->sent = false;
-	u->parts[index] = *part;
+	u->parts[part->index] =
+		(struct upload_part){.offset = part->offset, .size = part->size, .copied = part->copied};
 	return 0;
 }
 
@@ -127,52 +139,86 @@ static int prepare_part(void *ctx, uint32_t i, struct web_call *call)
 {
 	const struct part_run *run = ctx;
 	const struct write_driver *d = write_driver_of(run->job);
-	uint64_t at = i * run->part_bytes;
-	const struct upload_part part = {.offset = run->offset + at,
-					 .size = MIN(run->part_bytes, run->size - at)};
+	const struct planned_part *part = &run->parts[i];
+	int rc = open_part(run, part);
 
-	d->part_call(run->upload, run->first + i, call);
-	if (run->body) {
-		call->body = run->body;
-		call->offset = at;
-		call->length = part.size;
+	if (part->copied) {
+		d->copy_range(run->job->writer->source, run->from, part, call);
 	} else {
-		d->copy_range(run->job->writer->source, run->from, &part, call);
+		call->body = run->body;
+		call->offset = part->offset - run->body_offset;
+		call->length = part->size;
 	}
-	return open_part(run, run->first + i, &part);
+	return rc ? rc : d->part_call(run->job, run->upload, part->index, call);
 }
 
 /* @call is NULL if the part needed none. */
 static int part_sent(void *ctx, uint32_t i, struct web_call *call)
 {
 	const struct part_run *run = ctx;
+	const struct write_driver *d = write_driver_of(run->job);
 	LOCK_GUARD(&run->upload->lock);
-	struct upload_part *part = &run->upload->parts[run->first + i];
+	struct upload_part *part = &run->upload->parts[run->parts[i].index];
+	int rc = call && d->part_done ? d->part_done(run->job, part, call) : 0;
 
-	if (call && run->body)
-		memcpy(part->etag, call->etag, sizeof part->etag);
-	else if (call && !xml_field(call_string(&call->reply), "ETag", part->etag, sizeof part->etag))
-		return write_fail(run->job, -ERR_CORRUPT, "the response to a part copy has no ETag");
-	part->sent = true;
-	return 0;
+	part->sent = rc == 0;
+	return rc;
+}
+
+/* A range of a body as a body of its own. */
+struct slice {
+	const struct source_body *body;
+	uint64_t offset;
+};
+
+static int read_slice(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	const struct slice *s = ctx;
+
+	return s->body->read(s->body->ctx, buffer, len, s->offset + offset);
+}
+
+static bool needs_call(const struct write_driver *d, const struct planned_part *part)
+{
+	return part->copied ? d->copy_range != NULL : d->part_call && (part->size || !d->omits_empty_parts);
+}
+
+static int place_without_call(struct part_run *run, uint32_t i)
+{
+	const struct write_driver *d = write_driver_of(run->job);
+	const struct planned_part *part = &run->parts[i];
+	struct slice slice = {run->body, part->offset - run->body_offset};
+	int rc = open_part(run, part);
+
+	if (rc == 0 && part->copied)
+		rc = d->copy_part(run->job, run->upload, run->from, part);
+	else if (rc == 0 && part->size)
+		rc = d->write_part(run->job, run->upload, part->offset,
+				   &(struct source_body){part->size, read_slice, &slice});
+	return rc ? rc : part_sent(run, i, NULL);
 }
 
 static int send_parts(struct part_run *run)
 {
-	const struct write_driver *d = write_driver_of(run->job);
+	uint32_t calls = 0;
+	int rc = 0;
 
-	if (d->part_call && (run->size || !d->omits_empty_parts))
-		return web_batch_run(run->job, &(struct web_batch){run->count, prepare_part, part_sent, run});
-	int rc = open_part(run, run->first, &(struct upload_part){.offset = run->offset, .size = run->size});
-	if (rc == 0 && run->size)
-		rc = d->write_part(run->job, run->upload, run->offset, run->body);
-	return rc ? rc : part_sent(run, 0, NULL);
+	for (uint32_t i = 0; rc == 0 && i < run->count; i++) {
+		if (needs_call(write_driver_of(run->job), &run->parts[i]))
+			run->parts[calls++] = run->parts[i];
+		else
+			rc = place_without_call(run, i);
+	}
+	if (rc == 0 && calls)
+		rc = web_batch_run(run->job, &(struct web_batch){calls, prepare_part, part_sent, run});
+	return adapted(run->job, run->upload, rc);
 }
 
 int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset,
 		       const struct source_body *body, struct err *err)
 {
 	struct write_job job = {.writer = &u->writer, .key = u->key, .err = err};
+	struct planned_part part = {.offset = offset, .size = body->size, .index = index};
 
 	if (index >= SOURCE_PARTS_MAX || body->size > SOURCE_PART_BYTES_MAX)
 		return write_fail(&job, -EFBIG, "an upload has at most 10,000 parts of 4,000 MiB");
@@ -180,24 +226,18 @@ int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset,
 		return write_fail(
 			&job, -EINVAL,
 			"a part must start at a multiple of 16 MiB, in an upload that is not complete");
-	return send_parts(&(struct part_run){.job = &job,
-					     .upload = u,
-					     .body = body,
-					     .first = index,
-					     .count = 1,
-					     .offset = offset,
-					     .size = body->size,
-					     .part_bytes = body->size});
+	return send_parts(&(struct part_run){
+		.job = &job, .upload = u, .body = body, .body_offset = offset, .parts = &part, .count = 1});
 }
 
 /* ---- completion ---- */
 
 static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
 {
-	int rc = write_check_condition(job);
+	int rc = job->is_probe ? 0 : write_check_condition(job);
 
 	if (rc == 0)
-		rc = write_driver_of(job)->complete(job, u, count);
+		rc = adapted(job, u, write_driver_of(job)->complete(job, u, count));
 	u->completed |= rc == 0;
 	return rc;
 }
@@ -205,11 +245,9 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 int source_upload_complete(struct source_upload *u, uint32_t count, const struct source_condition *condition,
 			   struct source_object *ret, struct err *err)
 {
-	struct write_job job = {.writer = &u->writer, .key = u->key, .attributes = u->attributes, .err = err};
+	struct write_job job = write_job_of(&u->writer, u->key, condition, &u->kept->attributes, err);
 	uint64_t size = 0;
 
-	if (condition)
-		job.condition = *condition;
 	for (uint32_t i = 0; i == 0 || i < count; i++) {
 		if (i >= MIN(count, u->part_count) || !u->parts[i].sent || u->parts[i].offset != size)
 			return write_fail(&job, -EINVAL,
@@ -219,28 +257,132 @@ int source_upload_complete(struct source_upload *u, uint32_t count, const struct
 	return write_finish(&job, u->completed ? 0 : complete(&job, u, count), size, ret);
 }
 
-int upload_whole(struct write_job *job, const struct source_body *body, const struct source_original *from)
-{
-	CLEANUP(source_upload_free) struct source_upload *u = NULL;
-	struct part_run run = {
-		.job = job, .body = body, .from = from, .count = 1, .size = body ? body->size : from->size};
+/* ---- whole objects ---- */
 
-	if (write_driver_of(job)->part_call) {
-		run.part_bytes = (run.size / (SOURCE_PARTS_MAX * SOURCE_PART_BYTES) + (body ? 1 : 4)) *
-				 SOURCE_PART_BYTES;
-		if (run.part_bytes > SOURCE_PART_BYTES_MAX)
-			return write_fail(job, -EFBIG, NULL);
-		run.count = (uint32_t)((run.size + run.part_bytes - 1) / run.part_bytes);
+/* Sets the parts of @run, which the caller frees. */
+static int plan(struct part_run *run, uint64_t size, const struct source_reuse *reuse)
+{
+	const struct write_driver *d = write_driver_of(run->job);
+	size_t ranges = reuse && (d->copy_range || d->copy_part) ? reuse->range_count : 0;
+
+	if (ranges && d->copies_whole_objects)
+		ranges = reuse->ranges->offset == 0 && reuse->ranges->length == reuse->base.size &&
+			 size > reuse->base.size;
+	const struct source_range *list = ranges ? reuse->ranges : NULL;
+	if (part_plan(size, list, ranges, d->copies_whole_objects, NULL) > SOURCE_PARTS_MAX)
+		ranges = 0;
+	size_t count = part_plan(size, list, ranges, d->copies_whole_objects, NULL);
+	if (size / SOURCE_PARTS_MAX > SOURCE_PART_BYTES_MAX - 4 * SOURCE_PART_BYTES)
+		return write_fail(run->job, -EFBIG, NULL);
+	if (!(run->parts = mem_calloc(count, sizeof *run->parts)))
+		return write_fail(run->job, -ENOMEM, NULL);
+	run->count = (uint32_t)part_plan(size, list, ranges, d->copies_whole_objects, run->parts);
+	return 0;
+}
+
+static bool has_copies(const struct part_run *run)
+{
+	for (uint32_t i = 0; i < run->count; i++)
+		if (run->parts[i].copied)
+			return true;
+	return false;
+}
+
+bool upload_can_reuse(const struct write_job *job, uint64_t size, const struct source_reuse *reuse)
+{
+	struct write_job quiet = {.writer = job->writer, .key = job->key};
+	struct part_run run = {.job = &quiet};
+	bool copies = reuse && reuse->range_count && size >= PART_BYTES_MIN && plan(&run, size, reuse) == 0 &&
+		      has_copies(&run);
+
+	mem_free(run.parts);
+	return copies;
+}
+
+/* Takes over the unfinished upload of @reuse if it fits, and leaves in @run the parts that it lacks. */
+static struct source_upload *resume(struct part_run *run, struct source_reuse *reuse)
+{
+	struct source_upload *u = reuse ? TAKE(reuse->upload) : NULL;
+	uint32_t missing = 0;
+
+	if (!u || u->completed || u->writer.source != run->job->writer->source ||
+	    strcmp(u->key, run->job->key) != 0 || u->has_copies != has_copies(run))
+		return source_upload_free(u);
+	u->writer = *run->job->writer;
+	for (const struct planned_part *p = run->parts; p < run->parts + run->count; p++) {
+		const struct upload_part *have = p->index < u->part_count ? &u->parts[p->index] : NULL;
+		if (!have || !have->sent || have->offset != p->offset || have->size != p->size)
+			run->parts[missing++] = *p;
 	}
-	int rc = body ? write_check_condition(job) : 0; /* before sending it all in vain */
-	if (rc == 0)
-		rc = upload_begin(job, &u);
-	run.upload = u;
-	if (rc == 0)
-		rc = send_parts(&run);
-	if (rc == 0 && !body) {
-		struct source_original original = *from;
+	run->count = missing;
+	return u;
+}
+
+static bool is_worth_continuing(const struct write_job *job, const struct source_upload *u, int rc)
+{
+	if (!u || !write_driver_of(job)->part_call || job->again ||
+	    !(source_is_refusal(rc) || rc == -ERR_UNREACHABLE))
+		return false;
+	for (uint32_t i = 0; i < u->part_count; i++)
+		if (u->parts[i].sent)
+			return true;
+	return false;
+}
+
+/* Whether an upload that failed with @rc might succeed if it sent everything. */
+static bool blames_copies(int rc, bool completing)
+{
+	return rc == -ESTALE || rc == -EOPNOTSUPP || rc == -EINVAL ||
+	       (!completing && (source_is_refusal(rc) || rc == -ERR_CONFLICT || rc == -ERR_CORRUPT));
+}
+
+static int send_and_complete(struct part_run *run, uint32_t total, struct source_reuse *reuse)
+{
+	struct write_job *job = run->job;
+	int rc = send_parts(run);
+
+	if (rc == 0 && run->upload->has_copies && reuse) { /* not every store checks the original of a part */
+		struct source_original original = reuse->base;
 		rc = write_check_original(job, &original);
 	}
-	return rc ? rc : complete(job, u, run.count);
+	bool completing = rc == 0;
+	if (completing)
+		rc = complete(job, run->upload, total);
+	if (run->body && run->upload->has_copies && reuse && blames_copies(rc, completing)) {
+		reuse->range_count = 0;
+		job->again = true;
+		return -ESTALE;
+	}
+	return rc;
+}
+
+int upload_whole(struct write_job *job, const struct source_body *body, struct source_reuse *reuse)
+{
+	uint64_t size = body ? body->size : reuse ? reuse->base.size : 0;
+	struct part_run run = {.job = job, .body = body, .from = reuse ? &reuse->base : NULL};
+	int rc = plan(&run, size, reuse);
+	CLEANUP(mem_free) void *parts = run.parts;
+	uint32_t total = run.count;
+
+	if (rc == 0 && body && !job->is_probe)
+		rc = write_check_condition(job); /* before sending it all in vain */
+	if (rc)
+		return rc;
+	CLEANUP(source_upload_free) struct source_upload *u = resume(&run, reuse);
+	bool resumed = u != NULL;
+	if (resumed && u->id) { /* the store has had its tag since the beginning */
+		(void)snprintf(job->first_tag, sizeof job->first_tag, "%s",
+			       u->kept->attributes.tag ? u->kept->attributes.tag : "");
+		job->attributes.tag = job->first_tag;
+	}
+	if (!u && (rc = upload_begin(job, has_copies(&run), &u)) != 0)
+		return rc;
+	run.upload = u;
+	rc = send_and_complete(&run, total, reuse);
+	job->again |= resumed && rc == -ESTALE;
+	if (body && reuse && is_worth_continuing(job, u, rc)) {
+		u->writer.cancel = NULL;
+		reuse->upload = TAKE(u);
+	}
+	return rc;
 }

@@ -1,15 +1,23 @@
 #include "common/source/write/web_call.h"
 
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
-#include <strings.h>
 
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/source/web/http_url.h"
+#include "common/source/web/xml_fields.h"
+#include "common/source/write/description.h"
 
-enum { CHUNK_BYTES = 256 << 10, RING_BYTES = 2 * CHUNK_BYTES, REPLY_MAX = 8 << 20, SLOW_FACTOR = 10 };
+enum {
+	CHUNK_BYTES = 256 << 10,
+	RING_BYTES = 2 * CHUNK_BYTES,
+	REPLY_MAX = 8 << 20,
+	HEADERS_MAX = 64 << 10,
+	SLOW_FACTOR = 10
+};
 /* A batch runs several calls only while the process has few, which bounds the memory of all rings. */
 enum { BATCH_SLOTS = 8, PROCESS_CALLS = 48 };
 #define CANCEL_POLL_NS (50 * NS_PER_MS)
@@ -28,6 +36,8 @@ struct slot {
 	struct web_call *call;
 	uint8_t *ring;
 	uint64_t size; /* of the request body */
+	bool unanswered,
+		uncertain; /* of this try, and of any earlier one: it may have changed the store; loop thread */
 	/* The rest is guarded by waiter->lock. */
 	struct web_op *op; /* NULL once it has ended */
 	uint64_t filled, sent;
@@ -81,6 +91,7 @@ void web_call_done(struct web_call *call)
 	mem_free(call->text.data);
 	mem_free(call->trailer.data);
 	mem_free(call->reply.data);
+	mem_free(call->received.data);
 	*call = (struct web_call){0};
 }
 
@@ -116,7 +127,10 @@ static int on_request(struct web_fetch *f)
 	rewind_body(s);
 	mem_free(call->reply.data);
 	call->reply = (struct call_text){0};
-	call->etag[0] = call->tag[0] = call->copy_status[0] = f->store_code[0] = '\0';
+	call->received.len = 0;
+	f->store_code[0] = '\0';
+	s->uncertain |= s->unanswered;
+	s->unanswered = !f->head_only && strcmp(call->method, "GET") != 0;
 	f->upload_bytes = call->body_after_redirect && !f->redirect ? 0 : s->size;
 	for (const char *p = call_string(&call->headers); rc == 0 && *p; p += strcspn(p, "\n") + 1)
 		rc = web_fetch_header(f, mem_strndup(p, strcspn(p, "\n")));
@@ -137,22 +151,21 @@ static size_t on_send(struct web_fetch *f, uint8_t *buffer, size_t len)
 	return len;
 }
 
-static bool is_named(const char *name, size_t len, const char *wanted)
-{
-	return len == strlen(wanted) && strncasecmp(name, wanted, len) == 0;
-}
-
 static void on_header(struct web_fetch *f, const char *name, size_t name_len, const char *value, size_t len)
 {
 	struct web_call *call = call_of(f);
+	struct call_text *text = &call->received;
 
-	if (is_named(name, name_len, "etag"))
-		response_copy_clean(call->etag, sizeof call->etag, value, len);
-	else if (is_named(name, name_len, "x-ms-copy-status"))
-		response_copy_clean(call->copy_status, sizeof call->copy_status, value, len);
-	else if (is_named(name, name_len, "x-amz-meta-" WRITE_TAG_NAME) ||
-		 is_named(name, name_len, "x-ms-meta-" WRITE_TAG_NAME))
-		response_copy_clean(call->tag, sizeof call->tag, value, len);
+	if (text->len + name_len + len > HEADERS_MAX || !reserve(call, text, name_len + len + 2)) {
+		f->head.bad = true;
+		return;
+	}
+	for (size_t i = 0; i < name_len; i++)
+		text->data[text->len++] = (char)(isgraph((uint8_t)name[i]) ? tolower((uint8_t)name[i]) : '_');
+	text->data[text->len++] = '\0';
+	for (size_t i = 0; i < len; i++)
+		text->data[text->len++] = (char)(iscntrl((uint8_t)value[i]) ? ' ' : value[i]);
+	text->data[text->len++] = '\0';
 }
 
 static enum http_taken on_body(struct web_fetch *f, const uint8_t *p, size_t len, size_t *ret_used)
@@ -203,7 +216,15 @@ static int write_error(const struct web_fetch *f)
 		{"InvalidPathException", EINVAL},
 		{"IllegalArgumentException", EINVAL},
 		{"UnsupportedOperationException", EOPNOTSUPP},
+		{"NotImplemented", EOPNOTSUPP},
 		{"LeaseIdMissing", EACCES},
+		{"BlobImmutableDueToPolicy", EACCES},
+		{"BlobImmutableDueToLegalHold", EACCES},
+		{"SnapshotsPresent", EACCES},
+		{"PathAlreadyExists", ERR_CONFLICT},
+		{"PathConflict", ENOTDIR},
+		{"InvalidBlobOrBlock", EMEDIUMTYPE},
+		{"InvalidBlobType", EMEDIUMTYPE},
 	};
 
 	for (size_t i = 0; i < LENGTH(known); i++)
@@ -223,10 +244,34 @@ static int write_error(const struct web_fetch *f)
 	}
 }
 
+/* Whether the store received other bytes than the checksum or the length announced. */
+static bool is_damage(const struct web_fetch *f)
+{
+	static const char *const codes[] = {"BadDigest", "XAmzContentChecksumMismatch", "IncompleteBody",
+					    "Md5Mismatch"};
+
+	for (size_t i = 0; i < LENGTH(codes); i++)
+		if (strcmp(f->store_code, codes[i]) == 0)
+			return true;
+	return f->head.status == 400 &&
+	       strstr(f->err.text, "Provided CRC32C"); /* Cloud Storage has no code for it */
+}
+
 static int on_refused(struct web_fetch *f, enum web_verdict *ret)
 {
+	struct slot *s = f->data;
 	int rc = f->source->kind->refused(web_op_of(f), f, ret), specific = write_error(f);
 
+	s->unanswered &= f->head.status >= 500 && f->head.status != 501 && f->head.status != 503 &&
+			 f->head.status != 507;
+	if (is_damage(f)) {
+		*ret = WEB_RETRY;
+		return f->err.code = -ERR_UNREACHABLE;
+	}
+	if (s->call->completes && strcmp(f->store_code, "ConditionalRequestConflict") == 0)
+		specific = -ESTALE;
+	if (!specific && rc == -ERR_CORRUPT && f->head.status / 100 == 4)
+		specific = f->head.status == 409 ? -EBUSY : f->head.status == 405 ? -EACCES : -EINVAL;
 	if (!specific)
 		return rc;
 	*ret = WEB_FAIL;
@@ -251,12 +296,23 @@ static void on_done(struct web_fetch *f, int status)
 			return;
 		}
 	}
+	if (status == 0 && s->call->result_root &&
+	    !xml_field(call_string(&s->call->reply), s->call->result_root, (char[XML_FIELD_SIZE]){0},
+		       XML_FIELD_SIZE)) {
+		(void)err_set(&f->err, -ERR_UNREACHABLE, "%.80s: %.200s: the response ended without a result",
+			      f->source->base.label, f->subject);
+		web_fetch_again(f);
+		return;
+	}
 	struct waiter *w = s->waiter;
 	pthread_mutex_lock(&w->lock);
 	s->call->head = f->head;
+	memcpy(s->call->store_code, f->store_code, sizeof f->store_code);
 	s->status = status == -ENOENT && s->call->missing_ok ? 0
 		    : status == -ETIMEDOUT                   ? -ERR_UNREACHABLE
 							     : status;
+	if (s->uncertain && (status == -EACCES || status == -ENOSPC)) /* so the refusal is not definite */
+		s->status = -ERR_UNREACHABLE;
 	s->err = f->err;
 	s->op = NULL;
 	wake(w);
@@ -353,6 +409,7 @@ static int slot_start(const struct write_job *job, struct slot *s, struct waiter
 	f->head_only = strcmp(call->method, "HEAD") == 0;
 	f->retry_ns = job->writer->timeout_ns ? job->writer->timeout_ns : SOURCE_OP_TIME_NS;
 	f->stall_ns = f->retry_ns * (call->slow ? SLOW_FACTOR : 1);
+	f->first_stall_ns = call->slow || s->size > RING_BYTES ? f->stall_ns : f->stall_ns / 3;
 	f->transfer.behind = s->size > RING_BYTES; /* leaves connections for readers */
 	s->op = op;
 	atomic_fetch_add(&calls_running, 1);
@@ -454,22 +511,41 @@ int web_batch_run(const struct write_job *job, const struct web_batch *batch)
 	return rc;
 }
 
-int web_call_head(struct write_job *job)
+/* ---- responses ---- */
+
+/* The string after @text in call->received. */
+static const char *after(const char *text)
 {
-	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key};
-	int rc = web_call_run(job, &call);
+	return text + strlen(text) + 1;
+}
+
+const char *call_header(const struct web_call *call, const char *name)
+{
+	const char *start = call_string(&call->received);
+
+	for (const char *p = start; p < start + call->received.len; p = after(after(p)))
+		if (strcmp(p, name) == 0)
+			return after(p);
+	return "";
+}
+
+int web_call_head(struct write_job *job, struct web_call *call, struct source_description *ret)
+{
+	*call = (struct web_call){.method = "HEAD", .key = job->key};
+	int rc = web_call_run(job, call);
 
 	if (rc)
 		return rc;
-	if (!call.head.has_length || call.head.bad)
+	if (!call->head.has_length || call->head.bad)
 		return write_fail(job, -ERR_CORRUPT, "the response to HEAD has no Content-Length");
-	/* The target of an Azure copy has its tag from the start, and keeps it if the copy fails. */
-	if (strcmp(call.copy_status, "pending") == 0)
-		return write_fail(job, -ERR_UNREACHABLE, "the store is still copying to this object");
 	job->result = (struct source_object){
-		.type = SOURCE_TYPE_FILE, .size = call.head.length, .validator = call.head.validator};
-	job->version = s3_version_validator(call.head.version, strlen(call.head.version));
-	job->result.incomplete = *call.copy_status && strcmp(call.copy_status, "success") != 0;
-	memcpy(job->result.tag, call.tag, sizeof call.tag);
+		.type = SOURCE_TYPE_FILE, .size = call->head.length, .validator = call->head.validator};
+	job->version = s3_version_validator(call->head.version, strlen(call->head.version));
+	const char *tag = call_header(call, "x-amz-meta-" WRITE_TAG_NAME),
+		   *start = call_string(&call->received);
+	(void)snprintf(job->result.tag, sizeof job->result.tag, "%s",
+		       *tag ? tag : call_header(call, "x-ms-meta-" WRITE_TAG_NAME));
+	for (const char *p = start; ret && p < start + call->received.len; p = after(after(p)))
+		description_add_header(ret, p, after(p));
 	return 0;
 }

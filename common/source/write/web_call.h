@@ -21,6 +21,8 @@ struct web_call {
 	struct call_text target;  /* the query, or whatever else the driver's address() takes */
 	struct call_text headers; /* "name: value\n" each */
 	const char *copy_of;      /* a key, for address() */
+	unsigned flags;           /* for address() */
+	const char *result_root;  /* the XML element without which a success is a failed try; may be NULL */
 	/* The request body is text, then length bytes of body from offset, then trailer. */
 	struct call_text text, trailer;
 	const struct source_body *body;
@@ -28,11 +30,14 @@ struct web_call {
 	bool body_after_redirect;
 	bool slow;       /* the store may work for minutes, and then report an error under status 200 */
 	bool missing_ok; /* status 404 is a success */
+	bool completes;  /* a conflict with another write ends the multipart upload */
 	bool out_of_memory;
 
 	struct response head;
 	struct call_text reply;
-	char etag[WRITE_ETAG_SIZE], tag[SOURCE_TAG_MAX + 1], copy_status[16]; /* response headers */
+	struct call_text
+		received;    /* response headers: lower-case names and values in turn, each with its NUL */
+	char store_code[64]; /* of a refusal */
 };
 
 /* Frees what the call holds. */
@@ -48,11 +53,21 @@ static inline const char *call_string(const struct call_text *text)
 	return text->data ? text->data : "";
 }
 
+/* The value of a response header, or "". @name is in lower case. */
+const char *call_header(const struct web_call *call, const char *name);
+
+enum { CALL_CHECKSUM_SIZE = 25 };
+enum call_checksum { CALL_CRC32C, CALL_MD5 };
+
+/* Reads the call's range of its body, and gives the checksum of that in base64. */
+MUST_CHECK int call_checksum(const struct write_job *job, const struct web_call *call,
+			     enum call_checksum kind, char ret[CALL_CHECKSUM_SIZE]);
+
 /* Sends the call, with retries. 0 for a status of 2xx, else an error of write.h. */
 MUST_CHECK int web_call_run(const struct write_job *job, struct web_call *call);
 
-/* A driver's head() for stores that answer HEAD. */
-MUST_CHECK int web_call_head(struct write_job *job);
+/* A driver's head() for stores that answer HEAD. The empty @call keeps the response. @ret gets the attributes; it may be NULL. */
+MUST_CHECK int web_call_head(struct write_job *job, struct web_call *call, struct source_description *ret);
 
 /* Calls that run side by side. The callbacks run on the calling thread. */
 struct web_batch {

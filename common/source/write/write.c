@@ -7,9 +7,10 @@
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/write/description.h"
 #include "common/source/write/driver.h"
 
-enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024 };
+enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10, ATTEMPTS_MAX = 4 };
 #define CLEANUP_NS (2 * NS_PER_S)
 
 int write_fail(const struct write_job *job, int code, const char *why)
@@ -31,7 +32,8 @@ bool source_is_refusal(int code)
 
 struct source_writer write_cleanup_writer(const struct source_writer *w)
 {
-	return (struct source_writer){.source = w->source, .timeout_ns = CLEANUP_NS};
+	return (struct source_writer){
+		.source = w->source, .timeout_ns = CLEANUP_NS, .records_fd = w->records_fd};
 }
 
 void write_temporary_name(char ret[WRITE_NAME_SIZE])
@@ -108,6 +110,9 @@ int write_validate(const struct write_job *job)
 	if (!is_header_value(a->tag, SOURCE_TAG_MAX, '!', '~') ||
 	    !is_header_value(a->content_type, CONTENT_TYPE_MAX, ' ', '~'))
 		return write_fail(job, -EINVAL, "the tag or content type is too long or not printable ASCII");
+	for (enum source_field f = 0; f < SOURCE_FIELDS; f++)
+		if (!is_header_value(a->field[f], f < SOURCE_GRANTS ? FIELD_BYTES_MAX : 0, ' ', 0xff))
+			return write_fail(job, -EINVAL, "a header is too long or has a control character");
 	if (!is_valid_metadata(a))
 		return write_fail(
 			job, -EINVAL,
@@ -226,19 +231,88 @@ int source_head(const struct source_writer *w, const char *key, struct source_ob
 	return rc;
 }
 
+int source_describe(const struct source_writer *w, const char *key, struct source_description *ret,
+		    struct err *err)
+{
+	struct write_job job = write_job_of(w, key, NULL, NULL, err);
+	int rc = write_validate(&job);
+
+	description_init(ret);
+	if (rc == 0)
+		rc = w->source->writes->describe
+			     ? w->source->writes->describe(&job, false, ret)
+			     : write_fail(&job, -EOPNOTSUPP, "this kind of store has no headers");
+	ret->object = job.result;
+	return rc;
+}
+
+int write_resolve(struct write_job *job, bool edited, void **ret)
+{
+	const struct write_driver *d = write_driver_of(job);
+	struct write_job like = write_job_for(job, job->attributes.like);
+	struct source_description *original = NULL;
+
+	if (!d->describe)
+		return 0;
+	if (like.key) {
+		if (!(*ret = original = mem_alloc(sizeof *original)))
+			return write_fail(job, -ENOMEM, NULL);
+		description_init(original);
+		int rc = d->describe(&like, true, original);
+		if (rc && rc != -ENOENT)
+			return rc;
+		if (original->overflows)
+			return write_fail(&like, -EFBIG,
+					  "the object has more metadata or grants than can be kept");
+		if (rc || like.result.type == SOURCE_TYPE_DIR)
+			original = NULL;
+	}
+	attributes_inherit(&job->attributes, job->key, original, edited, job->writer->defaults);
+	return 0;
+}
+
+static int put_once(struct write_job *job, const struct source_body *body, struct source_reuse *reuse)
+{
+	const struct write_driver *d = write_driver_of(job);
+	bool in_parts = d->complete && !job->at_once &&
+			(body->size > SOURCE_PART_BYTES || upload_can_reuse(job, body->size, reuse));
+
+	job->again = false;
+	return in_parts || !d->put ? upload_whole(job, body, reuse) : d->put(job, body);
+}
+
+int source_put_reusing(const struct source_writer *w, const char *key, const struct source_body *body,
+		       struct source_reuse *reuse, const struct source_condition *condition,
+		       const struct source_attributes *attributes, struct source_object *ret, struct err *err)
+{
+	struct write_job job = write_job_of(w, key, condition, attributes, err);
+	CLEANUP(mem_free) void *inherited = NULL;
+	int rc = write_validate(&job);
+
+	if (rc == 0)
+		rc = write_resolve(&job, true, &inherited);
+	if (rc == 0 && upload_can_reuse(&job, body->size, reuse) &&
+	    (rc = write_check_original(&job, &reuse->base)) == -ESTALE) {
+		reuse->range_count = 0;
+		rc = 0;
+	}
+	if (rc)
+		return rc;
+	for (int attempt = 1;; attempt++) {
+		job.attributes.tag = attributes ? attributes->tag : NULL;
+		rc = write_finish(&job, put_once(&job, body, reuse), body->size, ret);
+		if (rc == -EMEDIUMTYPE) /* even in one request */
+			return -EINVAL;
+		if (rc != -ESTALE || !job.again || attempt == ATTEMPTS_MAX)
+			return rc;
+	}
+}
+
 int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
 	       const struct source_condition *condition, const struct source_attributes *attributes,
 	       struct source_object *ret, struct err *err)
 {
-	const struct write_driver *d = w->source->writes;
-	struct write_job job = write_job_of(w, key, condition, attributes, err);
-	int rc = write_validate(&job);
-
-	if (rc)
-		return rc;
-	bool in_parts = !d->put || (d->complete && body->size > SOURCE_PART_BYTES);
-	rc = in_parts ? upload_whole(&job, body, NULL) : d->put(&job, body);
-	return write_finish(&job, rc, body->size, ret);
+	return source_put_reusing(w, key, body, NULL, condition, attributes, ret, err);
 }
 
 int write_check_original(const struct write_job *job, struct source_original *from)
@@ -257,6 +331,21 @@ int write_check_original(const struct write_job *job, struct source_original *fr
 	return 0;
 }
 
+static int copy_once(struct write_job *job, struct source_original *from)
+{
+	int rc = write_check_original(job, from);
+
+	job->again = false;
+	if (rc == 0)
+		rc = write_check_condition(job);
+	if (rc)
+		return rc;
+	rc = write_driver_of(job)->copy(job, from);
+	/* The store does not say which of the two objects it means. */
+	int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? write_check_original(job, from) : 0;
+	return stale ? stale : rc;
+}
+
 int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
 		const struct source_condition *condition, const struct source_attributes *attributes,
 		struct source_object *ret, struct err *err)
@@ -264,20 +353,20 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 	const struct write_driver *d = w->source->writes;
 	struct write_job job = write_job_of(w, key, condition, attributes, err);
 	struct source_original original = *from;
-	int rc = write_validate(&job);
+	CLEANUP(mem_free) void *inherited = NULL;
 
+	job.attributes.like = from->key;
+	int rc = write_validate(&job);
 	if (rc || !d->copy)
 		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
-	rc = write_check_original(&job, &original);
-	if (rc == 0)
-		rc = write_check_condition(&job);
-	if (rc == 0) {
-		rc = d->copy(&job, &original);
-		/* The store does not say which of the two objects it means. */
-		int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? write_check_original(&job, &original) : 0;
-		rc = stale ? stale : rc;
+	rc = write_resolve(&job, false, &inherited);
+	if (rc)
+		return rc;
+	for (int attempt = 1;; attempt++) {
+		rc = write_finish(&job, copy_once(&job, &original), from->size, ret);
+		if (rc != -ESTALE || !job.again || attempt == ATTEMPTS_MAX)
+			return rc;
 	}
-	return write_finish(&job, rc, from->size, ret);
 }
 
 int source_symlink(const struct source_writer *w, const char *key, const char *target,
@@ -315,13 +404,14 @@ int source_delete(const struct source_writer *w, const char *key, const struct s
 
 /* ---- directories ---- */
 
-static int change_marker(struct write_job *job, bool create)
+int write_change_marker(struct write_job *job, bool create)
 {
 	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
 	struct write_job marker = write_job_for(job, key);
 
 	if (!key)
 		return write_fail(job, -ENOMEM, NULL);
+	attributes_inherit(&marker.attributes, key, NULL, false, create ? job->writer->defaults : NULL);
 	if (create)
 		return write_driver_of(job)->put(&marker, &(struct source_body){0});
 	int rc = write_driver_of(job)->remove(&marker);
@@ -336,7 +426,7 @@ int source_mkdir(const struct source_writer *w, const char *key, const struct so
 
 	if (rc)
 		return rc;
-	return w->source->writes->mkdir ? w->source->writes->mkdir(&job) : change_marker(&job, true);
+	return w->source->writes->mkdir ? w->source->writes->mkdir(&job) : write_change_marker(&job, true);
 }
 
 int source_rmdir(const struct source_writer *w, const char *key, struct err *err)
@@ -347,8 +437,8 @@ int source_rmdir(const struct source_writer *w, const char *key, struct err *err
 
 	if (rc)
 		return rc;
-	rc = d->rmdir ? d->rmdir(&job) : change_marker(&job, false);
-	if (d->rmdir && rc == -ENOTEMPTY && (rc = write_clear_directory(&job)) == 0)
+	rc = d->rmdir ? d->rmdir(&job) : write_change_marker(&job, false);
+	if (d->rmdir && d->mkdir && rc == -ENOTEMPTY && (rc = write_clear_directory(&job)) == 0)
 		rc = d->rmdir(&job);
 	return rc == -ENOENT ? 0 : rc;
 }

@@ -24,6 +24,7 @@ static atomic_bool cancel;
 static _Thread_local struct err err;
 static char *directory;
 static unsigned port;
+static int records_fd;
 
 static void expect(int rc, int code, int line)
 {
@@ -146,10 +147,11 @@ static void check_object(const char *key, const struct source_object *o, uint64_
 
 static uint64_t cleaned(int64_t age_s)
 {
-	uint64_t count;
+	uint64_t recorded, count;
 
+	OK(source_clean_recorded(&w, &recorded, &err));
 	OK(source_clean_uploads(&w, age_s * NS_PER_S, &count, &err));
-	return count;
+	return recorded + count;
 }
 
 /* ---- every store ---- */
@@ -365,25 +367,125 @@ static void renames_are_conditional_and_repeatable(void **state)
 	check_object("far/away/c", &first, 7, 1);
 }
 
-static void abandoned_uploads_are_removed_by_age(void **state)
+static void only_abandoned_uploads_of_our_own_are_removed(void **state)
 {
 	CLEANUP(source_upload_free) struct source_upload *u = NULL;
+	CLEANUP(source_upload_free) struct source_upload *foreign = NULL;
 	struct source_object o;
 
-	if (can(SOURCE_CAN_MULTIPART) && !told("expires")) {
-		OK(source_upload_begin(&w, "left/a&b c", NULL, &u, &err));
-		OK(source_upload_part(u, 0, 0, BODY(5, 0), &err));
-	} else {
+	if (!can(SOURCE_HAS_DIRECTORIES)) {
 		OK(w.source->writes->put(
 			&(struct write_job){.writer = &w, .key = SOURCE_TEMPORARY_PREFIX "1", .err = &err},
 			BODY(1, 0)));
+		assert_int_equal(listed("", false, false).temporaries, 0);
+		assert_int_equal(cleaned(3600), 0);
+		assert_int_equal(cleaned(-5), 1);
 	}
-	assert_int_equal(listed("", false, false).temporaries, 0);
+	if (!can(SOURCE_CAN_MULTIPART) || !w.source->writes->discard)
+		return;
+	OK(source_upload_begin(&(struct source_writer){.source = w.source}, "left/foreign", NULL, &foreign,
+			       &err));
+	OK(source_upload_part(foreign, 0, 0, BODY(5, 0), &err));
+	OK(source_upload_begin(&w, "left/a&b c", NULL, &u, &err));
+	OK(source_upload_part(u, 0, 0, BODY(5, 0), &err));
 	assert_int_equal(cleaned(3600), 0);
-	assert_int_equal(cleaned(-5), 1);
-	assert_int_equal(listed("", false, true).temporaries, 0);
-	if (u && !told("missing-500"))
+	OK(close(u->record_fd)); /* as if its process had died */
+	u->record_fd = -1;
+	assert_int_equal(cleaned(3600), 1);
+	if (!told("missing-500"))
 		EXPECT(source_upload_complete(u, 1, NULL, &o, &err), -ESTALE);
+	OK(source_upload_complete(foreign, 1, NULL, &o, &err));
+	foreign = source_upload_free(foreign);
+	assert_int_equal(listed("", false, true).temporaries, 0);
+}
+
+static void check_attributes(const char *key, const struct source_attributes *wanted)
+{
+	static struct source_description d;
+
+	OK(source_describe(&w, key, &d, &err));
+	assert_string_equal(d.attributes.content_type, wanted->content_type);
+	assert_int_equal(d.attributes.metadata_count, wanted->metadata_count);
+	if (wanted->metadata_count)
+		assert_string_equal(d.attributes.metadata->value, wanted->metadata->value);
+	for (enum source_field f = 0; f <= SOURCE_CONTENT_LANGUAGE && !told("few-headers"); f++)
+		assert_string_equal(d.attributes.field[f] ? d.attributes.field[f] : "",
+				    wanted->field[f] ? wanted->field[f] : "");
+}
+
+static void copies_and_edits_keep_attributes(void **state)
+{
+	const struct source_attributes first = {.content_type = "text/x-test",
+						.metadata = &(struct source_metadata){"owner", "me"},
+						.metadata_count = 1,
+						.field = {[SOURCE_CACHE_CONTROL] = "max-age=1",
+							  [SOURCE_CONTENT_LANGUAGE] = "de",
+							  [SOURCE_CONTENT_DISPOSITION] = "inline"}};
+	const struct source_attributes other = {.content_type = "text/x-other", .replaces_headers = true};
+	struct source_object o;
+
+	if (!w.source->writes->describe)
+		return;
+	OK(source_put(&w, "attr/a", BODY(5, 0), NULL, &first, &o, &err));
+	const struct source_original from = {.key = "attr/a", .size = 5, .validator = o.validator};
+	OK(source_copy(&w, "attr/b", &from, ABSENT, TAG("copy"), &o, &err));
+	check_attributes("attr/b", &first);
+	for (uint64_t size = 1; size <= PART + 1; size += PART) {
+		OK(source_put(&w, "attr/b", BODY(size, 0), MATCH(o),
+			      &(struct source_attributes){.like = "attr/b"}, &o, &err));
+		check_attributes("attr/b", &first);
+	}
+	EXPECT(source_copy(&w, "attr/c", &from, ABSENT, &other, &o, &err),
+	       told("no-range-copies") ? -EOPNOTSUPP : 0);
+	if (!told("no-range-copies"))
+		check_attributes("attr/c", &other);
+	OK(source_put(&w, "attr/d.HTML", BODY(1, 0), NULL, &(struct source_attributes){.guesses_type = true},
+		      &o, &err));
+	check_attributes("attr/d.HTML", &(struct source_attributes){.content_type = "text/html"});
+}
+
+struct counted {
+	uint64_t seed, bytes;
+};
+
+static int read_counted(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	((struct counted *)ctx)->bytes += len;
+	return read_pattern(&((struct counted *)ctx)->seed, buffer, len, offset);
+}
+
+/* Makes "edit" @size bytes long, given that @ranges of *o are unchanged. Returns the bytes that were read for it. */
+static uint64_t edit(struct source_object *o, uint64_t size, const struct source_range *ranges, size_t count)
+{
+	struct source_reuse reuse = {
+		{.key = "edit", .size = o->size, .validator = o->validator}, ranges, count, NULL};
+	struct counted counted = {0};
+	char tag[WRITE_NAME_SIZE];
+
+	write_temporary_name(tag);
+	OK(source_put_reusing(&w, "edit", &(struct source_body){size, read_counted, &counted}, &reuse, NULL,
+			      TAG(tag), o, &err));
+	check_object("edit", o, size, 0);
+	return counted.bytes;
+}
+
+static void edits_send_only_what_has_changed(void **state)
+{
+	const uint64_t mib = 1 << 20, size = 12 * mib;
+	bool copies = config.kind != SOURCE_HDFS && !told("no-range-copies");
+	struct source_object o, outdated;
+
+	OK(source_put(&w, "edit", BODY(size, 0), NULL, NULL, &o, &err));
+	outdated = o;
+	assert_int_equal(edit(&o, size + 9, &(struct source_range){0, size}, 1) <= 18, copies);
+	const struct source_range around[] = {{0, 6 * mib}, {6 * mib + 1, 6 * mib + 8}};
+	assert_true(edit(&o, size + 9, around, 2) >= 6 * mib);
+	const struct source_range behind[] = {{1, size + 8}};
+	assert_int_equal(edit(&o, size + 9, behind, 1) <= 2 * PART_BYTES_MIN,
+			 copies && config.kind != SOURCE_GCS);
+	OK(source_put(&w, "edit", BODY(size, 5), NULL, NULL, &o, &err));
+	assert_true(edit(&outdated, size + 9, &(struct source_range){0, size}, 1) > size);
+	assert_int_equal(cleaned(-5), 0);
 }
 
 /* After 1 MiB, sets the flag @ctx, or fails if there is none. */
@@ -405,7 +507,9 @@ static int read_until_sent(void *ctx, void *buffer, size_t len, uint64_t offset)
 static void an_interrupted_write_changes_nothing(void **state)
 {
 	struct source_object old, o;
-	int passes = config.kind == SOURCE_S3 ? 2 : 1;
+	int passes = config.kind == SOURCE_FILE || config.kind == SOURCE_HDFS
+			     ? 1
+			     : 2; /* one is for the checksum */
 
 	OK(source_put(&w, "kept", BODY(5, 1), NULL, NULL, &old, &err));
 	EXPECT(source_put(&w, "kept", &(struct source_body){2 << 20, read_until_sent, &passes}, NULL, NULL,
@@ -421,8 +525,8 @@ static void an_interrupted_write_changes_nothing(void **state)
 		atomic_store(&cancel, false);
 	}
 	check_object("kept", &old, 5, 1);
-	if (config.kind != SOURCE_HDFS) /* a DataNode may create the temporary file after it was deleted */
-		assert_int_equal(cleaned(-5), 0);
+	/* A DataNode may create the temporary file after it was deleted, so the records stay. */
+	assert_int_equal(cleaned(-5), config.kind == SOURCE_HDFS ? 5 : 0);
 }
 
 static void bad_arguments_are_rejected(void **state)
@@ -475,6 +579,26 @@ static void links_do_not_lead_out_of_the_root(void **state)
 	EXPECT(source_delete(&w, "up/outside", NULL, &err), -EACCES);
 	OK(source_put(&w, "link", BODY(1, 0), NULL, NULL, &o, &err));
 	assert_int_equal(folder_count(directory, "outside"), 0);
+}
+
+static mode_t mode_of(const char *key)
+{
+	struct stat st;
+
+	OK(fstatat(config.file.root_fd, key, &st, 0));
+	return st.st_mode & 07777;
+}
+
+static void files_and_directories_get_and_keep_their_mode(void **state)
+{
+	struct source_object o;
+
+	OK(source_put(&w, "mode", BODY(1, 0), NULL, &(struct source_attributes){.mode = 0750}, &o, &err));
+	OK(source_put(&w, "mode", BODY(2, 0), NULL, NULL, &o, &err));
+	OK(source_put(&w, "mode2", BODY(1, 0), NULL, &(struct source_attributes){.like = "mode"}, &o, &err));
+	OK(source_mkdir(&w, "private", &(struct source_attributes){.mode = 0710}, &err));
+	OK(source_mkdir(&w, "private2", &(struct source_attributes){.like = "private"}, &err));
+	assert_true(mode_of("mode") == 0750 && mode_of("mode2") == 0750 && mode_of("private2") == 0710);
 }
 
 static void links_are_conditional_and_repeatable(void **state)
@@ -539,6 +663,12 @@ static void faults_and_lost_replies_are_survived(void **state)
 		{"{'match': 'partNumber', 'times': 2, 'lose_reply': true}", PART + 1},
 		{"{'match': '?uploadId', 'times': 1, 'lose_reply': true}", PART + 1},
 		{"{'match': '?uploadId', 'times': 1, 'status': 200, 'code': 'InternalError'}", PART + 1},
+		{"{'match': '?uploadId', 'times': 1, 'status': 200, 'body': '<?xml version=1.0?>  '}",
+		 PART + 1},
+		{"{'match': '?uploadId', 'times': 1, 'status': 409, 'code': 'ConditionalRequestConflict'}",
+		 PART + 1},
+		{"{'match': 'PUT ', 'times': 1, 'status': 400, 'code': 'BadDigest'}", 1},
+		{"{'match': 'HEAD ', 'times': 1, 'status': 403}", PART + 1},
 		{"{'match': 'PUT ', 'times': 1, 'status': 501}", 1},
 	};
 	struct source_object o;
@@ -563,6 +693,55 @@ static void an_outage_ends_at_the_timeout(void **state)
 		fault(rules[i]);
 		EXPECT(source_put(&w, "down", BODY(900000, 0), NULL, NULL, &o, &err), -ERR_UNREACHABLE);
 	}
+}
+
+static void conditions_are_dropped_if_the_store_does_not_implement_them(void **state)
+{
+	struct source_object o;
+
+	fault("{'match': 'PUT ', 'times': 1, 'status': 400, 'code': 'NotImplemented'}");
+	OK(source_put(&w, "unimplemented", BODY(1, 0), ABSENT, NULL, &o, &err));
+	EXPECT(source_put(&w, "unimplemented", BODY(1, 0), ABSENT, NULL, &o, &err), -ERR_CONFLICT);
+}
+
+static void a_silent_request_is_repeated(void **state)
+{
+	struct source_object o;
+
+	w.timeout_ns = 600 * NS_PER_MS;
+	fault("{'match': 'PUT ', 'times': 1, 'delay_ms': 900}");
+	OK(source_put(&w, "silent", BODY(5, 0), ABSENT, TAG("t"), &o, &err));
+}
+
+static void refusals_are_definite_and_have_the_stores_code(void **state)
+{
+	static const char *const rules[] = {"{'match': 'PUT ', 'status': 403, 'code': 'AccessDenied'}",
+					    "{'match': 'PUT ', 'status': 400, 'code': 'AccessDeniedByKms'}"};
+
+	for (size_t i = 0; i < LENGTH(rules); i++) {
+		fault(rules[i]);
+		assert_true(source_is_refusal(source_check_writable(&w, 1, &err)));
+		assert_non_null(strstr(err.text, "AccessDenied"));
+	}
+	fault("{'match': 'DELETE ', 'times': 1, 'status': 403, 'code': 'AccessDenied'}");
+	OK(source_check_writable(&w, 1, &err));
+	assert_int_equal(err.code, -EACCES);
+	assert_int_equal(cleaned(-5), 1);
+}
+
+static void a_refused_completion_is_repeated_alone(void **state)
+{
+	struct counted counted = {0};
+	const struct source_body body = {PART + 1, read_counted, &counted};
+	struct source_reuse reuse = {0};
+	struct source_object o;
+
+	fault("{'match': '?uploadId', 'times': 1, 'status': 403, 'code': 'AccessDenied'}");
+	EXPECT(source_put_reusing(&w, "again", &body, &reuse, ABSENT, TAG("1"), &o, &err), -EACCES);
+	counted.bytes = 0;
+	OK(source_put_reusing(&w, "again", &body, &reuse, ABSENT, TAG("2"), &o, &err));
+	assert_true(counted.bytes == 0 && !reuse.upload);
+	check_object("again", &o, PART + 1, 0);
 }
 
 static void ignored_conditions_are_detected_and_checked(void **state)
@@ -605,7 +784,7 @@ static void one_of_many_threads_creates_and_connections_are_reused(void **state)
 
 static int open_source(void **state)
 {
-	w = (struct source_writer){.cancel = &cancel};
+	w = (struct source_writer){.cancel = &cancel, .records_fd = &records_fd};
 	atomic_store(&cancel, false);
 	return source_new(loop, &config, &w.source, &err);
 }
@@ -627,7 +806,9 @@ static const struct CMUnitTest contract[] = {
 	T(a_directory_exists_while_it_has_keys),
 	T(the_write_check_leaves_nothing),
 	T(renames_are_conditional_and_repeatable),
-	T(abandoned_uploads_are_removed_by_age),
+	T(only_abandoned_uploads_of_our_own_are_removed),
+	T(copies_and_edits_keep_attributes),
+	T(edits_send_only_what_has_changed),
 	T(an_interrupted_write_changes_nothing),
 	T(bad_arguments_are_rejected),
 };
@@ -644,6 +825,7 @@ static int run_on_server(const char *kind, const char *url)
 	for (size_t i = 0; i < LENGTH(names); i++)
 		if (names[i] && strcmp(names[i], kind) == 0)
 			config.kind = (enum source_kind)i;
+	cmocka_set_test_filter(getenv("STORE_TESTS"));
 	config.s3.endpoint = config.setting[SOURCE_ENDPOINT] = url;
 	config.file.root_fd = config.kind == SOURCE_FILE ? folder_open(url) : -1;
 	config.setting[SOURCE_ACCOUNT] = "account";
@@ -662,9 +844,14 @@ static int run_locally(void)
 {
 	static const struct CMUnitTest file[] = {T(links_do_not_lead_out_of_the_root), T(read_only_sources),
 						 T(links_are_conditional_and_repeatable),
+						 T(files_and_directories_get_and_keep_their_mode),
 						 T(one_of_many_threads_creates_and_connections_are_reused)};
 	static const struct CMUnitTest s3[] = {T(one_of_many_threads_creates_and_connections_are_reused),
 					       T(faults_and_lost_replies_are_survived),
+					       T(conditions_are_dropped_if_the_store_does_not_implement_them),
+					       T(a_silent_request_is_repeated),
+					       T(refusals_are_definite_and_have_the_stores_code),
+					       T(a_refused_completion_is_repeated_alone),
 					       T(an_outage_ends_at_the_timeout),
 					       T(ignored_conditions_are_detected_and_checked)};
 	pid_t origin;
@@ -698,7 +885,10 @@ int main(void)
 	config.s3.bucket = config.setting[SOURCE_CONTAINER] = "bucket";
 	config.s3.prefix = "the prefix/";
 	config.file.writable = true;
+	CLEANUP(free_str) char *records = folder_new();
+	records_fd = folder_open(records);
 	int failed = kind && url ? run_on_server(kind, url) : run_locally();
 	source_loop_free(loop);
+	CHECK(remove_tree(records) == 0);
 	return failed;
 }

@@ -546,6 +546,26 @@ spec:
                         maxLength: 4095
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
+                    encryption:
+                      description: "Server-side encryption of new objects on S3: AES256, aws:kms or aws:kms:dsse (default: the bucket's). It is a name of the store: letters, digits and -_./:."
+                      type: string
+                      maxLength: 1000
+                      pattern: "^[-_./:A-Za-z0-9]+$"
+                    encryptionKey:
+                      description: "KMS key of new objects on S3 or Cloud Storage, or their encryption scope on Azure. It is a name of the store: letters, digits and -_./:."
+                      type: string
+                      maxLength: 1000
+                      pattern: "^[-_./:A-Za-z0-9]+$"
+                    storageClass:
+                      description: "Storage class or access tier of new objects, as the store names it (default: the bucket's). It is a name of the store: letters, digits and -_./:."
+                      type: string
+                      maxLength: 1000
+                      pattern: "^[-_./:A-Za-z0-9]+$"
+                    acl:
+                      description: "Canned ACL of new objects on S3 or Cloud Storage, like bucket-owner-full-control. It is a name of the store: letters, digits and -_./:."
+                      type: string
+                      maxLength: 1000
+                      pattern: "^[-_./:A-Za-z0-9]+$"
                 access:
                   description: Owner and mode of files in new mounts.
                   type: object

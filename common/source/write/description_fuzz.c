@@ -1,0 +1,37 @@
+/*
+ * Each input is tried as a tag set, an ACL, and lines of response headers.
+ *
+ * Decoders: common/source/write/description.c
+ */
+#include <string.h>
+
+#include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/source/write/description.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	static struct source_description d, copy;
+	CLEANUP(free_str) char *text = mem_calloc(size + 1, 1);
+
+	CHECK(text);
+	if (size)
+		memcpy(text, data, size);
+	description_init(&d);
+	if (description_add_tags(&d, text) && d.attributes.field[SOURCE_TAGS])
+		CHECK(!strpbrk(d.attributes.field[SOURCE_TAGS], "\r\n "));
+	/* No response may add a header of its choice to a request. */
+	if (description_add_grants(&d, text))
+		for (const char *line = d.attributes.field[SOURCE_GRANTS]; line && *line;
+		     line = strchr(line, '\n') + 1)
+			CHECK(text_after(line, "x-amz-grant-"));
+	for (char *rest = text; rest;) {
+		char *value = strsep(&rest, "\n"), *name = strsep(&value, ":");
+		description_add_header(&d, name, value ? value : "");
+	}
+	description_copy(&copy, &d.attributes);
+	CHECK(!copy.overflows && copy.attributes.metadata_count == d.attributes.metadata_count);
+	return 0;
+}

@@ -1,0 +1,42 @@
+#include "common/source/write/part_plan.h"
+
+struct plan {
+	struct planned_part *parts;
+	size_t count;
+	uint64_t at, size;
+};
+
+/* Adds parts of @step bytes up to @end. A remainder that is too short joins the part before it, unless the object ends there. */
+static void add_parts(struct plan *p, uint64_t end, uint64_t step, bool copied)
+{
+	while (p->at < end) {
+		uint64_t size = MIN(step, end - p->at);
+		if (end < p->size && end - p->at - size < PART_BYTES_MIN)
+			size = end - p->at;
+		if (p->parts)
+			p->parts[p->count] = (struct planned_part){p->at, size, (uint32_t)p->count, copied};
+		p->count++;
+		p->at += size;
+	}
+}
+
+size_t part_plan(uint64_t size, const struct source_range *ranges, size_t range_count, bool unsplit,
+		 struct planned_part *ret)
+{
+	uint64_t step = (size / (SOURCE_PARTS_MAX * SOURCE_PART_BYTES) + 1) * SOURCE_PART_BYTES;
+	struct plan p = {.parts = ret, .size = size};
+
+	for (size_t i = 0; i < range_count; i++) {
+		uint64_t start = ranges[i].offset, end = MIN(start + ranges[i].length, size);
+		if (start > p.at)
+			start = MAX(start, p.at + PART_BYTES_MIN);
+		if (start >= end || (end - start < PART_BYTES_MIN && end - start < size))
+			continue;
+		add_parts(&p, start, step, false);
+		add_parts(&p, end, unsplit ? UINT64_MAX : step + 3 * SOURCE_PART_BYTES, true);
+	}
+	add_parts(&p, size, step, false);
+	if (ret && !p.count)
+		*ret = (struct planned_part){0};
+	return MAX(p.count, (size_t)1);
+}
