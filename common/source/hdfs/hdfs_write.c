@@ -137,6 +137,19 @@ static int rename_into_place(struct write_job *job, const char *from)
 	return rc;
 }
 
+/* A copy or an edit of a file that is still being written would lack its synced data. */
+static int read_original(const struct write_job *job, struct hdfs_access *ret)
+{
+	const char *like = job->attributes.like;
+	const struct write_job original = write_job_for(job, like);
+	uint64_t size;
+	int rc = hdfs_access_read(job, like ? like : job->key, false, ret);
+
+	if (rc || !like || !rest_json_count(ret->status, "FileStatus.length", &size))
+		return rc ? rc : check_expected_closed(job);
+	return check_closed(&original, size);
+}
+
 static int put(struct write_job *job, const struct source_body *body)
 {
 	const char *slash = strrchr(job->key, '/'), *tag = job->attributes.tag;
@@ -153,14 +166,12 @@ static int put(struct write_job *job, const struct source_body *body)
 		return rc;
 	struct write_job temporary = write_job_for(job, key);
 	HDFS_ACCESS_CLEANUP struct hdfs_access access = {0};
-	rc = check_expected_closed(job);
-	if (rc == 0)
-		rc = hdfs_access_read(job, job->attributes.like ? job->attributes.like : job->key, false,
-				      &access);
+	rc = read_original(job, &access);
 	if (rc)
 		return rc;
 	int record_fd = record_open(job, name, NULL);
 	rc = create(&temporary, body, &access);
+	bool settled = rc == 0 || source_is_refusal(rc); /* else a DataNode may yet create the file */
 	if (rc == 0 && tag && *tag)
 		rc = set_tag(&temporary, tag);
 	if (rc == 0 && access.status)
@@ -169,11 +180,10 @@ static int put(struct write_job *job, const struct source_body *body)
 		rc = write_check_condition(job);
 	if (rc == 0)
 		rc = rename_into_place(job, key);
-	if (rc)
-		(void)hdfs_request(&(struct write_job){.writer = &brief, .key = key}, "DELETE", "DELETE",
-				   NULL);
-	record_close(job->writer, name, record_fd,
-		     rc == 0);          /* a DataNode may create the file after it was deleted */
+	int removed =
+		rc ? write_discard_beside(&(struct write_job){.writer = &brief, .key = job->key}, name, NULL)
+		   : 0;
+	record_close(job->writer, name, record_fd, settled && removed == 0);
 	job->result = temporary.result; /* a rename keeps inode and mtime */
 	return rc;
 }
