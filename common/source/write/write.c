@@ -291,7 +291,7 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 
 	if (rc == 0)
 		rc = write_resolve(&job, true, &inherited);
-	if (rc == 0 && upload_can_reuse(&job, body->size, reuse) &&
+	if (rc == 0 && reuse && upload_can_reuse(&job, body->size, reuse) &&
 	    (rc = write_check_original(&job, &reuse->base)) == -ESTALE) {
 		reuse->range_count = 0;
 		rc = 0;
