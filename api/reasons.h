@@ -68,6 +68,9 @@
 	X(WritesUnavailable, 1,                                                                              \
 	  "There are fewer nodes than `write.replicas`, or the Dataset's data group has no leader.",         \
 	  "Add nodes or lower `write.replicas`; or check the larder-master pods.")                           \
+	X(MetadataLost, 1,                                                                                   \
+	  "The masters no longer have the files and pending writes of this writable Dataset.",               \
+	  "Run `kubectl larder restore` with a backup, or accept the loss with the command in the message.") \
 	X(PodsRemain, 1, "Pods still have the dataset mounted; the message names them.",                     \
 	  "Delete those pods. The deletion then continues.")                                                 \
 	X(DatasetNotReady, 0, "The Dataset does not exist or is not ready; the message says which.",         \

@@ -51,70 +51,74 @@
 	X(kind, "status.failures[].httpStatus", NUMBER, NULL, "HTTP status from the store.")   \
 	X(kind, "status.failures[].message", TEXT, NULL, "What went wrong.")
 
-#define STATUS_FIELDS(X)                                                                                    \
-	X(Dataset, "status.version", NUMBER, NULL, "The version that new mounts show.")                     \
-	X(Dataset, "status.files", NUMBER, NULL, "Number of files in that version, if known.")              \
-	X(Dataset, "status.bytes", NUMBER, NULL, "Size of that version in bytes, if known.")                \
-	X(Dataset, "status.size", TEXT, NULL, "Human-readable size, like 137Gi, if known.")                 \
-	X(Dataset, "status.cachedBytes", NUMBER, NULL,                                                      \
-	  "Bytes of the current version that can be read without the store. For writable and OnDemand "     \
-	  "Datasets, the cache space used on all nodes.")                                                   \
-	X(Dataset, "status.cachedPercent", NUMBER, NULL,                                                    \
-	  "Percentage of the dataset that is cached. Absent for writable and OnDemand Datasets.")           \
-	X(Dataset, "status.holders", MAPS, "node",                                                          \
-	  "Nodes that cache part of the current version; at most 32.")                                      \
-	X(Dataset, "status.holders[].node", TEXT, NULL, "Name of the node.")                                \
-	X(Dataset, "status.holders[].bytes", NUMBER, NULL, "Bytes cached there, in stripes or copies.")     \
-	X(Dataset, "status.bytesRead", NUMBER, NULL,                                                        \
-	  "Bytes that applications read; a passthrough open counts the whole file.")                        \
-	X(Dataset, "status.bytesLoaded", NUMBER, NULL, "The part of bytesFrom.source that loads fetched.")  \
-	X(Dataset, "status.bytesFrom", MAP, NULL, "Bytes read, by origin.")                                 \
-	X(Dataset, "status.bytesFrom.source", NUMBER, NULL, "From the dataset's sources.")                  \
-	X(Dataset, "status.bytesFrom.peer", NUMBER, NULL, "From the caches of other nodes.")                \
-	X(Dataset, "status.bytesFrom.local", NUMBER, NULL,                                                  \
-	  "From the node's own cache; a file that is passed through counts whole at each open.")            \
-	X(Dataset, "status.write", MAP, NULL, "Uploads of a writable dataset.")                             \
-	X(Dataset, "status.write.pendingBytes", NUMBER, NULL, "Written bytes that are not uploaded yet.")   \
-	X(Dataset, "status.write.pendingChanges", NUMBER, NULL,                                             \
-	  "Uploads, renames and deletions that the store still lacks.")                                     \
-	X(Dataset, "status.write.oldestPendingTime", TIME, NULL,                                            \
-	  "When the oldest of those changes was made.")                                                     \
-	X(Dataset, "status.write.conflicts", NUMBER, NULL,                                                  \
-	  "Files that were renamed because someone else changed their object.")                             \
-	X(Dataset, "status.write.lastConflict", TEXT, NULL, "The last of those files.")                     \
-	X(Dataset, "status.write.lastError", TEXT, NULL, "Why uploads are failing.")                        \
-	X(Dataset, "status.sync", MAP, NULL,                                                                \
-	  "Outcome of the last sync requested with the annotation larder.dev/sync-request.")                \
-	X(Dataset, "status.sync.request", TEXT, NULL, "The annotation value that this outcome belongs to.") \
-	X(Dataset, "status.sync.result", ENUM, "Complete|Failed", "Whether the sync succeeded.")            \
-	X(Dataset, "status.sync.version", NUMBER, NULL, "The latest version after a successful sync.")      \
-	X(Dataset, "status.sync.message", TEXT, NULL, "What the sync found, or why it failed.")             \
-	X(Dataset, "status.sync.completionTime", TIME, NULL, "When the sync finished.")                     \
-	OPERATION_STATUS(X, DataLoad)                                                                       \
-	X(DataLoad, "status.bytes", NUMBER, NULL, "Size of the selected files in bytes.")                   \
-	X(DataLoad, "status.bytesDone", NUMBER, NULL, "Bytes cached so far.")                               \
-	X(DataLoad, "status.bytesPerSecond", NUMBER, NULL, "Current download rate.")                        \
-	X(DataLoad, "status.remaining", TEXT, NULL, "Estimated time remaining, like 3m20s.")                \
-	OPERATION_STATUS(X, DataEvict)                                                                      \
-	X(DataEvict, "status.bytesFreed", NUMBER, NULL,                                                     \
-	  "Bytes of cached data that were removed, over all nodes.")                                        \
-	X(DataEvict, "status.freed", TEXT, NULL, "Human-readable size, like 137Gi.")                        \
-	X(CacheNode, "status.version", TEXT, NULL, "Version of larder-node.")                               \
-	X(CacheNode, "status.without", TEXTS, NULL, "Optimizations that are disabled or unavailable.")      \
-	X(CacheNode, "status.bytes", NUMBER, NULL, "Total cache capacity in bytes.")                        \
-	X(CacheNode, "status.size", TEXT, NULL, "Human-readable size, like 7Ti.")                           \
-	X(CacheNode, "status.usedBytes", NUMBER, NULL, "Bytes in use.")                                     \
-	X(CacheNode, "status.usedPercent", NUMBER, NULL, "Percentage of the capacity in use.")              \
-	X(CacheNode, "status.tiers", MAPS, "name", "The node's cache tiers.")                               \
-	X(CacheNode, "status.tiers[].name", TEXT, NULL,                                                     \
-	  "The directory of a disk, or the name of the DRAM tier.")                                         \
-	X(CacheNode, "status.tiers[].kind", ENUM, "NVMe|DRAM", "Type of the tier.")                         \
-	X(CacheNode, "status.tiers[].bytes", NUMBER, NULL, "Capacity in bytes.")                            \
-	X(CacheNode, "status.tiers[].usedBytes", NUMBER, NULL, "Bytes in use.")                             \
-	X(CacheNode, "status.tiers[].state", ENUM, "Good|ReadOnly|Failed",                                  \
-	  "Whether it takes new data, only serves, or is not used.")                                        \
-	X(CacheNode, "status.tiers[].message", TEXT, NULL, "Why the tier is read-only or failed.")          \
-	X(CacheQuota, "status.usedBytes", NUMBER, NULL, "Cached bytes that count against this quota.")      \
+#define STATUS_FIELDS(X)                                                                                      \
+	X(Dataset, "status.version", NUMBER, NULL, "The version that new mounts show.")                       \
+	X(Dataset, "status.files", NUMBER, NULL, "Number of files in that version, if known.")                \
+	X(Dataset, "status.bytes", NUMBER, NULL, "Size of that version in bytes, if known.")                  \
+	X(Dataset, "status.size", TEXT, NULL, "Human-readable size, like 137Gi, if known.")                   \
+	X(Dataset, "status.cachedBytes", NUMBER, NULL,                                                        \
+	  "Bytes of the current version that can be read without the store. For writable and OnDemand "       \
+	  "Datasets, the cache space used on all nodes.")                                                     \
+	X(Dataset, "status.cachedPercent", NUMBER, NULL,                                                      \
+	  "Percentage of the dataset that is cached. Absent for writable and OnDemand Datasets.")             \
+	X(Dataset, "status.holders", MAPS, "node",                                                            \
+	  "Nodes that cache part of the current version; at most 32.")                                        \
+	X(Dataset, "status.holders[].node", TEXT, NULL, "Name of the node.")                                  \
+	X(Dataset, "status.holders[].bytes", NUMBER, NULL, "Bytes cached there, in stripes or copies.")       \
+	X(Dataset, "status.bytesRead", NUMBER, NULL,                                                          \
+	  "Bytes that applications read; a passthrough open counts the whole file.")                          \
+	X(Dataset, "status.bytesLoaded", NUMBER, NULL, "The part of bytesFrom.source that loads fetched.")    \
+	X(Dataset, "status.bytesFrom", MAP, NULL, "Bytes read, by origin.")                                   \
+	X(Dataset, "status.bytesFrom.source", NUMBER, NULL, "From the dataset's sources.")                    \
+	X(Dataset, "status.bytesFrom.peer", NUMBER, NULL, "From the caches of other nodes.")                  \
+	X(Dataset, "status.bytesFrom.local", NUMBER, NULL,                                                    \
+	  "From the node's own cache; a file that is passed through counts whole at each open.")              \
+	X(Dataset, "status.metadataId", TEXT, NULL,                                                           \
+	  "Identifies the metadata of a writable dataset on the masters, so that its loss is noticed.")       \
+	X(Dataset, "status.write", MAP, NULL, "Uploads of a writable dataset.")                               \
+	X(Dataset, "status.write.pendingBytes", NUMBER, NULL, "Written bytes that are not uploaded yet.")     \
+	X(Dataset, "status.write.pendingChanges", NUMBER, NULL,                                               \
+	  "Uploads, renames and deletions that the store still lacks.")                                       \
+	X(Dataset, "status.write.oldestPendingTime", TIME, NULL,                                              \
+	  "When the oldest of those changes was made.")                                                       \
+	X(Dataset, "status.write.conflicts", NUMBER, NULL,                                                    \
+	  "Files that were renamed because someone else changed their object.")                               \
+	X(Dataset, "status.write.lastConflict", TEXT, NULL, "The last of those files.")                       \
+	X(Dataset, "status.write.lastError", TEXT, NULL, "Why uploads are failing.")                          \
+	X(Dataset, "status.sync", MAP, NULL,                                                                  \
+	  "Outcome of the last sync requested with the annotation larder.dev/sync-request.")                  \
+	X(Dataset, "status.sync.request", TEXT, NULL, "The annotation value that this outcome belongs to.")   \
+	X(Dataset, "status.sync.result", ENUM, "Complete|Failed", "Whether the sync succeeded.")              \
+	X(Dataset, "status.sync.version", NUMBER, NULL, "The latest version after a successful sync.")        \
+	X(Dataset, "status.sync.message", TEXT, NULL, "What the sync found, or why it failed.")               \
+	X(Dataset, "status.sync.completionTime", TIME, NULL, "When the sync finished.")                       \
+	OPERATION_STATUS(X, DataLoad)                                                                         \
+	X(DataLoad, "status.bytes", NUMBER, NULL, "Size of the selected files in bytes.")                     \
+	X(DataLoad, "status.bytesDone", NUMBER, NULL, "Bytes cached so far.")                                 \
+	X(DataLoad, "status.bytesPerSecond", NUMBER, NULL, "Current download rate.")                          \
+	X(DataLoad, "status.remaining", TEXT, NULL, "Estimated time remaining, like 3m20s.")                  \
+	OPERATION_STATUS(X, DataEvict)                                                                        \
+	X(DataEvict, "status.bytesFreed", NUMBER, NULL,                                                       \
+	  "Bytes of cached data that were removed, over all nodes.")                                          \
+	X(DataEvict, "status.freed", TEXT, NULL, "Human-readable size, like 137Gi.")                          \
+	X(CacheNode, "status.version", TEXT, NULL, "Version of larder-node.")                                 \
+	X(CacheNode, "status.without", TEXTS, NULL, "Optimizations that are disabled or unavailable.")        \
+	X(CacheNode, "status.bytes", NUMBER, NULL, "Total cache capacity in bytes.")                          \
+	X(CacheNode, "status.size", TEXT, NULL, "Human-readable size, like 7Ti.")                             \
+	X(CacheNode, "status.usedBytes", NUMBER, NULL, "Bytes in use.")                                       \
+	X(CacheNode, "status.usedPercent", NUMBER, NULL, "Percentage of the capacity in use.")                \
+	X(CacheNode, "status.retainedDatasets", TEXTS, NULL,                                                  \
+	  "Writable datasets of the cluster whose data is kept although their Dataset is gone; at most 100.") \
+	X(CacheNode, "status.tiers", MAPS, "name", "The node's cache tiers.")                                 \
+	X(CacheNode, "status.tiers[].name", TEXT, NULL,                                                       \
+	  "The directory of a disk, or the name of the DRAM tier.")                                           \
+	X(CacheNode, "status.tiers[].kind", ENUM, "NVMe|DRAM", "Type of the tier.")                           \
+	X(CacheNode, "status.tiers[].bytes", NUMBER, NULL, "Capacity in bytes.")                              \
+	X(CacheNode, "status.tiers[].usedBytes", NUMBER, NULL, "Bytes in use.")                               \
+	X(CacheNode, "status.tiers[].state", ENUM, "Good|ReadOnly|Failed",                                    \
+	  "Whether it takes new data, only serves, or is not used.")                                          \
+	X(CacheNode, "status.tiers[].message", TEXT, NULL, "Why the tier is read-only or failed.")            \
+	X(CacheQuota, "status.usedBytes", NUMBER, NULL, "Cached bytes that count against this quota.")        \
 	X(CacheQuota, "status.used", TEXT, NULL, "Human-readable size, like 137Gi.")
 
 #endif

@@ -11,9 +11,15 @@
 
 #define ANNOTATION_SYNC    "larder.dev/sync-request"    /* of a Dataset: a new value asks for a sync */
 #define ANNOTATION_DISCARD "larder.dev/discard-pending" /* "true": its deletion does not wait for uploads */
+#define ANNOTATION_RETAIN  "larder.dev/retain"          /* "true": its Scratch files outlive the object */
+#define ANNOTATION_ACCEPT_LOSS \
+	"larder.dev/accept-loss" /* its status.metadataId: start again without that metadata */
 
 /* In a pod's FailedMount event, followed by a time. `kubectl larder doctor` looks for it. */
 #define VOLUME_LOST_MARKER "was lost, and was mounted again at "
+
+#define MASTER_CLAIM "state-larder-master-" /* followed by the number of a master of the chart */
+#define MASTERS_MAX  5                      /* that the chart can run */
 
 /* Parameters of a StorageClass, and attributes of a volume. */
 #define VOLUME_DATASET   "dataset"

@@ -1,6 +1,7 @@
 #include "operator-shim/deletion.h"
 
 #include <errno.h>
+#include <stdio.h>
 
 #include "common/base/clock.h"
 #include "common/master/data_groups.h"
@@ -8,13 +9,13 @@
 
 #define SEAL_NS NS_PER_S /* a data group without a quorum must not hold up other datasets */
 
-/* Leaves *@ret alone if the dataset is missing or read-only. */
-static int find_write_policy(struct masters *m, char *dataset, int64_t timeout_ns,
-			     Larder__V1__WritePolicy *ret, struct err *err)
+int deletion_look_up(struct masters *m, char *dataset, int64_t timeout_ns, struct written_dataset *ret,
+		     struct err *err)
 {
 	Larder__V1__DatasetsRequest lookup = LARDER__V1__DATASETS_REQUEST__INIT;
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 
+	*ret = (struct written_dataset){0};
 	lookup.dataset = dataset;
 	int r = masters_ask(m, "Datasets", &lookup.base, &larder__v1__datasets_reply__descriptor, timeout_ns,
 			    &reply, err);
@@ -23,29 +24,20 @@ static int find_write_policy(struct masters *m, char *dataset, int64_t timeout_n
 	const Larder__V1__DatasetsReply *found = (const void *)reply;
 	const Larder__V1__Dataset *spec = found->n_datasets ? found->datasets[0]->spec : NULL;
 	if (spec && spec->write) {
-		ret->mode = spec->write->mode;
+		ret->is_scratch = spec->write->mode == LARDER__V1__WRITE_POLICY__MODE__SCRATCH;
+		(void)snprintf(ret->uid, sizeof ret->uid, "%s", spec->uid);
 		ret->namespace_id = spec->write->namespace_id;
 	}
 	return 0;
 }
 
-int deletion_check_scratch(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
-{
-	Larder__V1__WritePolicy write = LARDER__V1__WRITE_POLICY__INIT;
-
-	int r = find_write_policy(m, dataset, timeout_ns, &write, err);
-	if (!r && write.mode == LARDER__V1__WRITE_POLICY__MODE__SCRATCH)
-		return err_set(err, -ENOTEMPTY, "its Scratch files are in no store");
-	return r;
-}
-
 int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
 {
-	Larder__V1__WritePolicy write = LARDER__V1__WRITE_POLICY__INIT;
+	struct written_dataset write;
 	Larder__V1__DataGroupRequest seal = LARDER__V1__DATA_GROUP_REQUEST__INIT;
 	Larder__V1__DataGroupReply *sealed = NULL;
 
-	int r = find_write_policy(m, dataset, timeout_ns - SEAL_NS, &write, err);
+	int r = deletion_look_up(m, dataset, timeout_ns - SEAL_NS, &write, err);
 	if (r || !write.namespace_id)
 		return r;
 	seal.namespace_id = write.namespace_id;

@@ -9,8 +9,16 @@
 
 #include "common/master/masters.h"
 
-/* -ENOTEMPTY for a Scratch dataset, which a mere change of its spec must not delete. */
-MUST_CHECK int deletion_check_scratch(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err);
+/* What the masters have of a writable dataset. All zero if it is missing or read-only. */
+struct written_dataset {
+	uint64_t namespace_id;
+	bool is_scratch;
+	char uid[40]; /* of its Kubernetes object; "": it has none */
+};
+
+/* Asks the masters for that. */
+MUST_CHECK int deletion_look_up(struct masters *m, char *dataset, int64_t timeout_ns,
+				struct written_dataset *ret, struct err *err);
 
 /* Ends all access to a writable dataset for good, if nothing is pending. */
 MUST_CHECK int deletion_seal(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err);

@@ -33,6 +33,8 @@ struct fetcher {
 	size_t count;
 	int64_t rest_ns; /* until then the API server is left alone: it did not answer */
 	int64_t sts_rest_ns[SOURCE_AZURE + 1]; /* the same of each cloud's token service */
+	fetcher_rescue_fn *rescue;             /* may be NULL */
+	void *rescue_ctx;
 };
 
 int fetcher_new(struct kube *kube, struct reconcile *reconcile, struct feeder *feeder, struct fetcher **ret)
@@ -54,6 +56,12 @@ struct fetcher *fetcher_free(struct fetcher *f)
 	list_for_each_safe (at, next, &f->all)
 		(void)mem_free(LIST_ENTRY(at, struct wanted, node));
 	return mem_free(f);
+}
+
+void fetcher_set_rescue(struct fetcher *f, fetcher_rescue_fn *rescue, void *ctx)
+{
+	f->rescue = rescue;
+	f->rescue_ctx = ctx;
 }
 
 /* ---- which ---- */
@@ -150,6 +158,17 @@ static int read_secret(struct fetcher *f, const struct wanted *w, struct secret 
 	return r ? r : kube_secret_read(answer, ret, err);
 }
 
+/* Returns what takes the place of the error @r. */
+static int try_rescue(struct fetcher *f, struct wanted *w, int r, struct secret **ret, struct err *err)
+{
+	struct err why = {0};
+	int rescued = f->rescue ? f->rescue(f->rescue_ctx, w->namespace_, w->name, ret, &why) : -ENOENT;
+
+	if (rescued == -ENOENT)
+		return r;
+	return rescued ? err_set(err, -ENOKEY, "%s", err_words(&why, rescued)) : 0;
+}
+
 /* One that is gone, or not ours to read any more, is forgotten; of one that went bad the last good state stays, as of a file. */
 static int fetch(struct fetcher *f, struct wanted *w)
 {
@@ -165,6 +184,8 @@ static int fetch(struct fetcher *f, struct wanted *w)
 	int r = dataset_account_of(w->name) ? identity_renew(&identity, &request, &s, &err)
 					    : read_secret(f, w, &s, &err);
 
+	if (!s && (r == -ENOENT || r == -EACCES))
+		r = try_rescue(f, w, r, &s, &err);
 	int taken = s ? take(f, w, s, &err) : 0;
 	if (taken)
 		r = taken;

@@ -39,4 +39,12 @@ bool fetcher_may_get(const struct fetcher *f, const char *namespace_, const char
 /* Why it was not to be had the last time, borrowed until the next run; NULL: it was, or was not asked for yet. */
 const struct err *fetcher_trouble(const struct fetcher *f, const char *namespace_, const char *name);
 
+/* Is asked about a credential that is missing or may not be read. 0 with a substitute in *ret, which the fetcher frees; -ENOENT if
+ * the credential is to be forgotten; or another error with a message, and then the last one stays in use. */
+typedef int fetcher_rescue_fn(void *ctx, const char *namespace_, const char *name, struct secret **ret,
+			      struct err *err);
+
+/* Sets that callback. Without one, such credentials are forgotten. */
+void fetcher_set_rescue(struct fetcher *f, fetcher_rescue_fn *rescue, void *ctx);
+
 #endif

@@ -375,6 +375,7 @@ void reconcile_adopt(struct reconcile *r, const Larder__V1__Dataset *spec)
 	if (!it || it->told || !it->dataset || !it->uid[0] || strcmp(it->uid, spec->uid) != 0 ||
 	    message_hash(&content.base, &hash) != 0 || hash256_compare(&hash, &it->wanted) != 0)
 		return;
+	it->refusal = mem_free(it->refusal);
 	it->told = true;
 	it->told_hash = hash;
 	it->generation = it->dataset->generation = spec->generation;

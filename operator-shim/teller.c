@@ -32,6 +32,7 @@ struct teller {
 	feeder_left_fn *left_ns; /* NULL: without end */
 	bool (*is_gone)(void *ctx, const char *namespace_,
 			const char *name); /* NULL: what no file names is */
+	const struct teller_guard *guard;  /* NULL: datasets come from files */
 	void *ctx;
 };
 
@@ -136,7 +137,13 @@ static int put_dataset(struct teller *t, const struct reconcile_action *a, struc
 {
 	Larder__V1__PutDatasetRequest q = LARDER__V1__PUT_DATASET_REQUEST__INIT;
 	ProtobufCMessage *reply = NULL;
-	int r = dataset_to_message(a->dataset, &q.dataset);
+	char name[DATASET_FULL_MAX];
+
+	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
+	int r = t->guard ? t->guard->check_put(t->ctx, name, err) : 0;
+	if (r != 0)
+		return r;
+	r = dataset_to_message(a->dataset, &q.dataset);
 	if (r != 0)
 		return err_set(err, r, "out of memory");
 	q.dataset->uid = (char *)(uintptr_t)a->uid; /* lent to a request, which only reads it */
@@ -149,17 +156,24 @@ static int put_dataset(struct teller *t, const struct reconcile_action *a, struc
 	return r;
 }
 
+/* The mere absence of a file or an object never deletes data that exists nowhere else. */
 static int delete_dataset(struct teller *t, const struct reconcile_action *a, struct err *err)
 {
+	struct written_dataset found = {0};
 	char name[DATASET_FULL_MAX];
 
 	(void)snprintf(name, sizeof name, "%s/%s", a->namespace_, a->name);
-	int r = a->is_replaced && !t->discards && !t->is_gone
-			? deletion_check_scratch(t->masters, name, CALL_NS, err)
-			: 0;
-	if (!r)
-		r = deletion_run(t->masters, name, t->discards, CALL_NS, err);
-	if (r == -ENOTEMPTY && a->is_replaced)
+	int r = t->discards ? 0 : deletion_look_up(t->masters, name, CALL_NS, &found, err);
+	if (r)
+		return r;
+	if (t->guard && found.namespace_id) {
+		if (!a->is_replaced) /* else the new object takes it over */
+			t->guard->retained(t->ctx, name);
+		return -EALREADY;
+	}
+	r = found.is_scratch ? err_set(err, -ENOTEMPTY, "its Scratch files are in no store")
+			     : deletion_run(t->masters, name, t->discards, CALL_NS, err);
+	if (r == -ENOTEMPTY && (a->is_replaced || found.is_scratch))
 		(void)err_set(&t->obstacle, r,
 			      "%s was writable in an earlier run, and %s. "
 			      "Start it as before to flush or copy its files, or add --discard-pending",
@@ -206,10 +220,14 @@ static int tell(struct teller *t, const struct reconcile_action *a)
 		reconcile_replace(t->reconcile, a);
 		return r;
 	}
+	if (r == -EALREADY && a->kind == RECONCILE_DELETE_DATASET) { /* it is kept on purpose */
+		reconcile_told(t->reconcile, a, true);
+		return 0;
+	}
 	if (r == 0)
 		log_write(LOG_INFO, said[a->kind], LOG_STR("namespace", a->namespace_),
 			  LOG_STR("name", a->name), NULL);
-	else if (r != -ENOTEMPTY || !before || before->code != r)
+	else if ((r != -ENOTEMPTY && r != -ENODATA) || !before || before->code != r)
 		log_write(LOG_WARN, "masters refuse", LOG_STR("call", said[a->kind]),
 			  LOG_STR("namespace", a->namespace_), LOG_STR("name", a->name),
 			  LOG_STR("error", err_words(&err, r)), NULL);
@@ -265,7 +283,8 @@ static bool tell_all(struct teller *t)
 		if (r == -ESTALE) /* somebody else told them since they were looked at */
 			t->cluster = 0;
 		well = well && !r;
-		all_put = all_put && (!r || (a.kind == RECONCILE_DELETE_DATASET && !a.is_replaced));
+		all_put = all_put &&
+			  (!r || (a.kind == RECONCILE_DELETE_DATASET && !a.is_replaced && !t->obstacle.code));
 	}
 	t->has_told = t->has_told || all_put;
 	return well;
@@ -301,6 +320,13 @@ void teller_asks_first(struct teller *t, feeder_left_fn *left_ns,
 	t->left_ns = left_ns;
 	t->is_gone = is_gone;
 	t->ctx = ctx;
+}
+
+void teller_set_guard(struct teller *t, const struct teller_guard *guard)
+{
+	t->guard = guard;
+	if (t->fetcher)
+		fetcher_set_rescue(t->fetcher, guard->rescue, t->ctx);
 }
 
 uint64_t teller_cluster(const struct teller *t)

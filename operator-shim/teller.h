@@ -30,16 +30,30 @@ bool teller_has_told(const struct teller *t);
 void teller_asks_first(struct teller *t, feeder_left_fn *left_ns,
 		       bool (*is_gone)(void *ctx, const char *namespace_, const char *name), void *ctx);
 
+/* How a controller protects written data. The callbacks get the context of teller_asks_first(). */
+struct teller_guard {
+	/* 0 if the masters may be given that dataset; else the error that becomes its refusal. */
+	int (*check_put)(void *ctx, char *dataset, struct err *err);
+	/* The masters keep that writable dataset, although its object is gone. */
+	void (*retained)(void *ctx, const char *dataset);
+	/* As fetcher_rescue_fn. */
+	int (*rescue)(void *ctx, const char *namespace_, const char *name, struct secret **ret,
+		      struct err *err);
+};
+
+/* After teller_asks_first(): the teller deletes no writable dataset. @guard is borrowed for its life. */
+void teller_set_guard(struct teller *t, const struct teller_guard *guard);
+
 /* Which the masters said they are; 0: none yet. */
 uint64_t teller_cluster(const struct teller *t);
 
 /* As fetcher_trouble(). */
 const struct err *teller_secret_trouble(const struct teller *t, const char *namespace_, const char *name);
 
-/* From now on, datasets are deleted even if they have pending writes. */
+/* From now on, datasets are deleted even if they have pending writes or Scratch files. */
 void teller_discard_pending(struct teller *t);
 
-/* Set once pending writes have kept a dataset from being replaced; else NULL. Borrowed. */
+/* Set once written data has kept a dataset from being replaced, or a Scratch dataset from being deleted; else NULL. Borrowed. */
 const struct err *teller_obstacle(const struct teller *t);
 
 #endif

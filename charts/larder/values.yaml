@@ -109,6 +109,9 @@ node:
   handoverSeconds: 300
   # While a writable Dataset exists, run an idle pod on each node that makes `kubectl drain` wait for its written data.
   drainGuard: true
+  # Grace period of that pod: the longest that Karpenter waits for a node to hand over its written data.
+  # = {"minimum": 60}
+  drainSeconds: 86400
   # Delete the cache and Larder's state from each node on `helm uninstall`.
   wipe: true
   # Annotations on the workload object of larder-node.
@@ -199,8 +202,8 @@ csi:
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
-  # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly` and `profile`.
-  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile"]}, "additionalProperties": {"type": "string"}}}
+  # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile` and `reclaimPolicy`.
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "reclaimPolicy"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}

@@ -272,11 +272,14 @@ static void look_at_object(struct findings *f, const char *check, const char *na
 	if (!ready)
 		add(f, "warning", check, name, REPORT_UNSEEN,
 		    "If this persists, check the larder-operator pods.");
+	else if (condition_holds(status, "InUse") &&
+		 json_is(condition_find(status, "Degraded"), "reason", "SecretUnavailable"))
+		add_condition(f, "warning", check, name, condition_find(status, "Degraded"));
+	else if (condition_holds(status, "InUse"))
+		add_condition(f, "warning", check, name, condition_find(status, "InUse"));
 	else if (!condition_holds(status, "Ready"))
 		add_condition(f, json_is(ready, "reason", "Listing") ? "warning" : "failed", check, name,
 			      ready);
-	else if (condition_holds(status, "InUse"))
-		add_condition(f, "warning", check, name, condition_find(status, "InUse"));
 	else if (condition_holds(status, "Degraded"))
 		add_condition(f, "warning", check, name, condition_find(status, "Degraded"));
 	else
@@ -287,6 +290,9 @@ void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes)
 {
 	json_for_each (node, cache_nodes)
 		look_at_object(f, "CacheNodes", json_text(node, "metadata.name"), node);
+	json_for_each (name, json_at(json_first(cache_nodes), "status.retainedDatasets"))
+		add(f, "warning", "retained", json_string(name), "the data is kept, but has no Dataset",
+		    "Create a writable Dataset of that name to use the data, and delete it to free the space.");
 	if (!json_first(cache_nodes))
 		add(f, "failed", "CacheNodes", NULL, "none found",
 		    "Check the larder-node and larder-master pods.");

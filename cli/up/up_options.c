@@ -70,7 +70,7 @@ const struct option_spec up_option_specs[] = {
 	{UP_WRITE, 0, "write", "MODE",
 	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
 	{UP_DISCARD, 0, "discard-pending", NULL,
-	 "drop the Datasets of earlier runs even if their writes are not uploaded"},
+	 "drop the Datasets of earlier runs even if they have Scratch files or pending writes"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},
 	{UP_STATE, 0, "state", "DIR", "state directory (default: /var/lib/larder/INSTANCE)"},
 	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, at least 64Mi)"},

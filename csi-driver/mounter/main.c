@@ -19,7 +19,7 @@
 
 static const char usage[] =
 	"usage: larder-mounter --client SOCKET:UID[:GID] --mount-root DIR [options]\n"
-	"       larder-mounter --wipe UID DIR... | --retire UID DIR... | --handover OWN OTHER | --idle\n"
+	"       larder-mounter --wipe UID DIR... | --retire UID DIR... | --handover OWN OTHER | --idle | --hold\n"
 	"  --client SOCKET:UID[:GID]  serve this user on a socket in a directory that only it can enter (repeatable)\n"
 	"  --mount-root DIR           allow mounts at or below DIR (repeatable)\n"
 	"  --place PATH               allow a bind mount or socket at exactly PATH; * matches one name (repeatable)\n"
@@ -30,6 +30,7 @@ static const char usage[] =
 	"  --wipe UID DIR...          unmount Larder's mounts in each DIR, and empty it if UID owns it\n"
 	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
 	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
+	"  --hold                     wait for SIGKILL, so that a drain waits for this pod\n"
 	"  --retire UID DIR...        --wipe, then --idle\n"
 	"  --handover OWN OTHER       preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
 	"  --log-format text|json     log format (default: text)\n"
@@ -205,6 +206,8 @@ int main(int argc, char **argv)
 		return wipe_all(argv[2], argv + 3, true);
 	if (argc == 2 && strcmp(argv[1], "--idle") == 0)
 		return idle(NULL, NULL);
+	if (argc == 2 && strcmp(argv[1], "--hold") == 0)
+		return signal(SIGTERM, SIG_IGN) == SIG_ERR || pause() < 0;
 	if (argc > 3 && strcmp(argv[1], "--retire") == 0)
 		return idle(argv[2], argv + 3);
 	if (argc == 4 && strcmp(argv[1], "--handover") == 0) {

@@ -88,6 +88,18 @@ def test_pending_writes_are_uploaded_after_the_masters_are_restored(up, origin, 
     assert (instance.mount / "a").read_bytes() == (origin.root / "bucket/out/a").read_bytes() == b"12345"
 
 
+def test_scratch_files_are_not_deleted_by_a_start_with_another_dataset(instance):
+    def scratch(name):
+        return f"{{apiVersion: larder.dev/v1alpha1, kind: Dataset, metadata: {{name: {name}}}, spec: {{write: {{mode: Scratch}}}}}}"
+    instance.start(scratch("work"))
+    (instance.mount / "a").write_bytes(b"the only copy")
+    instance.down()
+    refused = instance.try_up(scratch("other"))
+    assert refused.returncode == 1 and "default/work" in refused.stderr and "--discard-pending" in refused.stderr
+    instance.start(scratch("work"), ["--discard-pending"])
+    assert (instance.mount / "a").read_bytes() == b"the only copy"
+
+
 def test_more_replicas_than_nodes_are_refused(instance):
     done = instance.try_up("{apiVersion: larder.dev/v1alpha1, kind: Dataset, metadata: {name: a}, "
                            "spec: {write: {mode: Scratch, replicas: 2}}}")

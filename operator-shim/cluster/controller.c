@@ -102,8 +102,10 @@ static int connect_all(struct controller *c, struct err *err)
 		r = masters_new(&(struct masters_config){.addresses = o->masters, .tls = c->tls}, &c->masters,
 				err);
 	if (!r &&
-	    (r = teller_new(c->masters, c->kube, c->reconcile, (uint64_t)clock_wall_ns(), &c->teller)) == 0)
+	    (r = teller_new(c->masters, c->kube, c->reconcile, (uint64_t)clock_wall_ns(), &c->teller)) == 0) {
 		teller_asks_first(c->teller, time_left_ns, is_gone, c);
+		teller_set_guard(c->teller, &retention_guard);
+	}
 	return r;
 }
 
@@ -182,6 +184,7 @@ static void tick(struct controller *c)
 	const struct store_counts n = store_count(c->store);
 	c->figures.datasets = n.datasets;
 	c->figures.unready = n.unready;
+	c->figures.retained = (uint64_t)cJSON_GetArraySize(retention_datasets(c));
 	c->figures.nodes = c->fleet.count;
 	c->figures.live = c->fleet.live;
 	c->fleet_ns = clock_mono_ns() + TICK_NS + (int64_t)c->fleet.count * TICK_NODE_NS;
@@ -361,6 +364,8 @@ static void fill(void *ctx, struct page *p)
 	page_single(p, "operator_datasets", "gauge", "Datasets.", c->figures.datasets);
 	page_single(p, "operator_datasets_not_ready", "gauge", "Datasets that are not Ready.",
 		    c->figures.unready);
+	page_single(p, "operator_datasets_retained", "gauge",
+		    "Writable datasets that are kept without a Dataset.", c->figures.retained);
 	page_single(p, "operator_nodes", "gauge", "Registered cache nodes.", c->figures.nodes);
 	page_single(p, "operator_nodes_live", "gauge", "Cache nodes that send heartbeats.", c->figures.live);
 }
@@ -394,6 +399,7 @@ static void stop(struct controller *c)
 	(void)certify_free(c->certify);
 	(void)tls_free(c->tls);
 	fleet_done(&c->fleet);
+	(void)kube_json_free(c->retained);
 	(void)reconcile_free(c->reconcile);
 	(void)store_free(c->store);
 	(void)kube_free(c->kube);

@@ -122,7 +122,11 @@ static bool check_spec(struct controller *c, struct work *w, struct status *s)
 		r = err_set(&why, refusal->code, "the masters refuse this spec, which may be too large: %s",
 			    refusal->text);
 	if (!r && refusal && refusal->code == -ERR_CONFLICT)
-		r = err_set(&why, refusal->code, "%s", refusal->text);
+		r = err_set(&why, refusal->code, "%s%s", refusal->text,
+			    s->generation == 1
+				    ? "; the masters retain the data of an earlier Dataset of this name, "
+				      "so use its spec or another name"
+				    : "");
 	s->failed = s->failed || r == -ENOMEM;
 	if (!r) {
 		status_no_condition(s, "Stalled");
@@ -164,6 +168,8 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 		work_again(w, 2 * NS_PER_S);
 	}
 	writable_report(c, w, &s);
+	if (!users.count)
+		health_tell_secrets(c, w, &s);
 	r = api_status(c, w, &s, NS_PER_S, err);
 	return MIN(r, 0);
 }
@@ -197,7 +203,7 @@ static int tell(struct controller *c, struct work *w, const struct err *of_claim
 	struct status s;
 
 	status_init(&s, w->object, clock_wall_ns());
-	if (check_spec(c, w, &s)) {
+	if (check_spec(c, w, &s) && !retention_report_loss(c, w, &s)) {
 		health_tell(c, w, &s);
 		writable_report(c, w, &s);
 		sync_reconcile(c, w, &s);
@@ -233,6 +239,7 @@ int reconcile_dataset(struct controller *c, struct work *w, struct err *err)
 		w->memo->homes = w->memo->homes ? w->memo->homes : mem_strdup("");
 		return leave(c, w, err);
 	}
+	retention_forget(c, w->dataset);
 	int r = api_finalizer(c, w, true, err);
 	if (!r && (r = keep_claim(c, w, &of_claim)) != 0)
 		(void)err_set(err, r, "%s", err_words(&of_claim, r));

@@ -1,6 +1,9 @@
 /*
  * kubectl drain ignores DaemonSets, but waits until all other pods are gone. While a writable Dataset exists, each cache node
  * therefore has an idle pod with a finalizer, which stays until the node has handed over its written data.
+ *
+ * Karpenter ignores finalizers, and waits only for pods that still run. So the pod also ignores SIGTERM and has a long grace period,
+ * which its release cuts short.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -9,13 +12,15 @@
 #include "common/base/bytes.h"
 #include "operator-shim/cluster/internal.h"
 
-#define NOTICE_NS  (30 * NS_PER_S) /* for a node to report that it is cordoned */
-#define CREATE_MAX 20              /* in one round, so that other work goes on */
+#define NOTICE_NS       (30 * NS_PER_S) /* for a node to report that it is cordoned */
+#define CREATE_MAX      20              /* in one round, so that other work goes on */
+#define DEFAULT_GRACE_S 30              /* of Kubernetes */
 
 struct guards {
 	struct controller *c;
 	bool wanted;
-	cJSON *nodes; /* that have one, as members */
+	uint64_t grace_s; /* of the template */
+	cJSON *nodes;     /* that have one, as members */
 	struct err *err;
 };
 
@@ -29,6 +34,13 @@ static const Larder__V1__NodeStatus *status_of(const struct fleet_node *n)
 	return n->member->live && n->report ? n->report->node : NULL;
 }
 
+/* The deletionTimestamp of a pod is the end of its grace period. */
+static int64_t deleted_at_ns(const cJSON *pod)
+{
+	return json_time(pod, "metadata.deletionTimestamp") -
+	       (int64_t)json_number(pod, "metadata.deletionGracePeriodSeconds") * NS_PER_S;
+}
+
 static bool can_release(const struct guards *g, const cJSON *pod)
 {
 	const struct key key = key_of(KIND_NODE, "", json_text(pod, "spec.nodeName"));
@@ -39,11 +51,13 @@ static bool can_release(const struct guards *g, const cJSON *pod)
 	if (!n)
 		return g->c->fleet.is_known;
 	const Larder__V1__NodeStatus *status = status_of(n);
-	if (!status || g->c->masters_away.code || !resource_is_leaving(pod))
+	if (!status || g->c->masters_away.code)
 		return false;
-	/* Deleted without a drain, it is replaced. */
-	return status->draining ? status->writes_drained != 0
-				: clock_wall_ns() - json_time(pod, "metadata.deletionTimestamp") > NOTICE_NS;
+	if (status->draining)
+		return resource_is_leaving(pod) && status->writes_drained;
+	/* Made from an older template, or deleted without a drain, it is replaced. */
+	return json_number(pod, "spec.terminationGracePeriodSeconds") != g->grace_s ||
+	       (resource_is_leaving(pod) && clock_wall_ns() - deleted_at_ns(pod) > NOTICE_NS);
 }
 
 static int visit_guard(void *ctx, cJSON *pod)
@@ -56,8 +70,10 @@ static int visit_guard(void *ctx, cJSON *pod)
 	if (!can_release(g, pod))
 		return 0;
 	/* Deleted first, so that no live guard lacks its finalizer. */
-	return resource_is_leaving(pod) ? api_finalizer(g->c, &w, false, g->err)
-					: api_delete(g->c, KIND_GUARD, pod, g->err);
+	if (!resource_is_leaving(pod))
+		return api_delete_within(g->c, KIND_GUARD, pod, 1, g->err);
+	int r = api_finalizer(g->c, &w, false, g->err);
+	return r ? r : api_delete_within(g->c, KIND_GUARD, pod, 0, g->err);
 }
 
 /* kubectl drain refuses pods without a controller, so the CacheNode owns it. */
@@ -90,9 +106,17 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 {
 	const struct key all = key_of(KIND_GUARD, key_of_dataset(c->config->lease).namespace_, "");
 	CLEANUP(kube_json_free) cJSON *nodes = cJSON_CreateObject();
-	struct guards g = {
-		c, c->config->drain_guard && store_each(c->store, KIND_DATASET, NULL, is_writable, NULL),
-		nodes, err};
+	CLEANUP(kube_json_free)
+	cJSON *template = c->config->drain_guard ? cJSON_Parse(c->config->drain_guard) : NULL;
+	struct guards g = {.c = c,
+			   .wanted = c->config->drain_guard &&
+				     (json_first(retention_datasets(c)) ||
+				      store_each(c->store, KIND_DATASET, NULL, is_writable, NULL)),
+			   .grace_s = json_at(template, "spec.terminationGracePeriodSeconds")
+					      ? json_number(template, "spec.terminationGracePeriodSeconds")
+					      : DEFAULT_GRACE_S,
+			   .nodes = nodes,
+			   .err = err};
 	char version[32];
 
 	if (!g.wanted && c->has_no_guards)

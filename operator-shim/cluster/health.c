@@ -425,6 +425,14 @@ static void find_homes(struct controller *c, struct work *w, const struct view *
 	c->nodes_are_due = true;
 }
 
+void health_tell_secrets(const struct controller *c, const struct work *w, struct status *s)
+{
+	struct trouble trouble;
+
+	if (c->teller && has_secret_trouble(c, w, &trouble))
+		status_condition(s, "Degraded", true, trouble.reason, "%s", trouble.text);
+}
+
 /* One that was ready is so without masters, too. */
 static void tell_pending(const struct controller *c, const struct work *w, struct status *s)
 {
@@ -458,6 +466,8 @@ void health_tell(struct controller *c, struct work *w, struct status *s)
 		tell_pending(c, w, s);
 		return;
 	}
+	if (v.kept->spec->write)
+		retention_record(s, v.kept->spec->write->namespace_id);
 	/* A new operator has heard nothing for some seconds, which is not that nothing is cached. */
 	if (v.reports == c->fleet.live || clock_wall_ns() - c->fleet.began_ns > RESYNC_NS / 4 ||
 	    !condition_holds(s->json, "Ready")) {

@@ -24,7 +24,7 @@
 struct sweep {
 	struct controller *c;
 	enum kind kind;
-	bool is_used, has_pending;
+	bool is_used, has_pending, has_retained;
 	struct err *err;
 };
 
@@ -43,8 +43,24 @@ static int check_unused(void *ctx, const cJSON *dataset)
 		(void)printf("%s has writes that are not uploaded\n", name);
 		s->has_pending = true;
 	}
+	if (retention_applies(dataset)) {
+		(void)printf("%s has Scratch files that are to be retained\n", name);
+		s->has_retained = true;
+	}
 	s->is_used = s->is_used || users.count;
 	return r;
+}
+
+/* Every CacheNode has the same list. */
+static int check_retained(void *ctx, const cJSON *cache_node)
+{
+	struct sweep *s = ctx;
+
+	json_for_each (name, json_at(cache_node, "status.retainedDatasets")) {
+		(void)printf("%s is retained without a Dataset\n", json_string(name));
+		s->has_retained = true;
+	}
+	return 1;
 }
 
 static int delete_one(void *ctx, const cJSON *object)
@@ -80,22 +96,34 @@ static int visit_all(struct sweep *s, const enum kind *kinds, size_t count,
 	return r;
 }
 
-static int delete_authority(struct controller *c, const char *authority, struct err *err)
+/* Deletes an object of the core API group. 0 also if it is gone. */
+static int delete_named(struct controller *c, const char *namespace_, const char *plural, const char *name,
+			struct err *err)
 {
-	static const char *const plurals[] = {"secrets", "configmaps"};
-	const struct key k = key_of_dataset(authority);
+	CLEANUP(kube_json_free) cJSON *answer = NULL;
 	char path[RESOURCE_PATH_MAX];
-	int r = 0;
 
-	for (size_t i = 0; (!r || r == -ENOENT) && i < LENGTH(plurals); i++) {
-		CLEANUP(kube_json_free) cJSON *answer = NULL;
-		(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/%s/%s", k.namespace_, plurals[i],
-			       k.name);
-		r = kube_ask(c->kube,
-			     &(struct kube_request){.path = path, .timeout_ns = CALL_NS, .verb = KUBE_DELETE},
-			     &answer, err);
-	}
+	(void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/%s/%s", namespace_, plural, name);
+	int r = kube_ask(c->kube,
+			 &(struct kube_request){.path = path, .timeout_ns = CALL_NS, .verb = KUBE_DELETE},
+			 &answer, err);
 	return r == -ENOENT ? 0 : r;
+}
+
+/* The CA and the masters' claims, which Helm does not own. Kubernetes keeps a claim until its pod is gone. */
+static int delete_masters_state(struct controller *c, const char *authority, struct err *err)
+{
+	const struct key k = key_of_dataset(authority);
+	char claim[32];
+	int r = delete_named(c, k.namespace_, "secrets", k.name, err);
+
+	if (!r)
+		r = delete_named(c, k.namespace_, "configmaps", k.name, err);
+	for (int number = 1; !r && number <= MASTERS_MAX; number++) {
+		(void)snprintf(claim, sizeof claim, MASTER_CLAIM "%d", number);
+		r = delete_named(c, k.namespace_, "persistentvolumeclaims", claim, err);
+	}
+	return r;
 }
 
 static int clear(struct controller *c, struct err *err)
@@ -121,6 +149,15 @@ static int clear(struct controller *c, struct err *err)
 			err, -EBUSY,
 			"uninstall refused, and nothing was deleted: Datasets have pending writes. Run kubectl larder flush, "
 			"or annotate them with " ANNOTATION_DISCARD "=true, and run helm uninstall again");
+	if (!r)
+		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_retained, &s);
+	r = MIN(r, 0);
+	if (!r && s.has_retained)
+		return err_set(
+			err, -EBUSY,
+			"uninstall refused, and nothing was deleted: data is to be retained. To delete it, create the Datasets "
+			"that are missing, annotate all with " ANNOTATION_DISCARD
+			"=true, and run helm uninstall again");
 	if (!r)
 		r = visit_all(&s, kinds, 2, delete_one);
 	if (r)
@@ -170,7 +207,7 @@ int controller_uninstall(const struct kube_config *kubernetes, const char *autho
 	if (!r)
 		r = await_drain_guards(c.kube, key_of_dataset(authority).namespace_, err);
 	if (!r)
-		r = delete_authority(&c, authority, err);
+		r = delete_masters_state(&c, authority, err);
 	kube_stop(c.kube);
 	(void)reflectors_free(c.reflectors);
 	(void)store_free(c.store);

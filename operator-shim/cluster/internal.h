@@ -14,6 +14,7 @@
  *   rollout.c      replacement of outdated mounters
  *   s3_keys.c      access keys for the S3 gateway
  *   writable.c     status and deletion of writable Datasets, and those of dynamic volumes
+ *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
  *   hooks.c        the jobs of the chart: before an installation, and around its end
  *
@@ -59,6 +60,8 @@ struct controller {
 	uint64_t cluster;        /* whose grants were looked at */
 	struct fleet fleet;
 	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns; /* when each is due */
+	cJSON *retained;           /* owned: writable datasets without an object, as members; may be NULL */
+	uint64_t retained_cluster; /* whose masters have them */
 	bool has_no_guards;
 	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
 	bool jobs_are_due;  /* one may run whose object is gone */
@@ -67,7 +70,8 @@ struct controller {
 	struct told_event events[EVENTS_KEPT];
 	size_t event_count;
 	struct {
-		_Atomic uint64_t reconciles, failures, writes, datasets, unready, nodes, live, masters_answer;
+		_Atomic uint64_t reconciles, failures, writes, datasets, unready, nodes, live, masters_answer,
+			retained;
 	} figures;
 };
 
@@ -106,6 +110,13 @@ MUST_CHECK int api_apply(struct controller *c, const struct key *k, cJSON *objec
 
 /* Deletes @object, and no later one of its name; 0 also when it is gone or going. */
 MUST_CHECK int api_delete(struct controller *c, enum kind kind, const cJSON *object, struct err *err);
+
+/* Deletes the pod @object with that grace period, which also shortens a deletion in progress. 0 also when it is gone. */
+MUST_CHECK int api_delete_within(struct controller *c, enum kind kind, const cJSON *object, uint64_t grace_s,
+				 struct err *err);
+
+/* Sends the merge patch @patch, which it takes; NULL is -ENOMEM. */
+MUST_CHECK int api_merge(struct controller *c, const struct key *k, cJSON *patch, struct err *err);
 
 /* Sees to it that the object of @w has the finalizer, or has it not. */
 MUST_CHECK int api_finalizer(struct controller *c, const struct work *w, bool wanted, struct err *err);
@@ -162,6 +173,9 @@ MUST_CHECK int datasets_read_all(struct controller *c);
 /* Sets all that masters and nodes know of the dataset of @w. Where they cannot say, what @s has stays. */
 void health_tell(struct controller *c, struct work *w, struct status *s);
 
+/* Sets Degraded if a credential of the dataset of @w cannot be read. */
+void health_tell_secrets(const struct controller *c, const struct work *w, struct status *s);
+
 /* Issues missing S3 keys and updates the nodes' key file. */
 MUST_CHECK int s3_keys_reconcile(struct controller *c, struct err *err);
 
@@ -185,11 +199,34 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
 
-/* 0 once the Dataset of @w can go without losing writes; else -errno with a message. */
+/* Deletes the data of the Dataset of @w, unless it is retained. 0 once the object can go without losing writes; else -errno with a message. */
 MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err *err);
 
-/* Creates the Dataset that the PersistentVolume of @w describes, if it does. */
+/* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
+
+/* ---- retention.c ---- */
+
+/* For the teller, whose context is the controller. */
+extern const struct teller_guard retention_guard;
+
+/* Whether the Scratch files of that Dataset are to outlive it. */
+bool retention_applies(const cJSON *dataset);
+
+/* Records in @s which metadata the masters have for the dataset. */
+void retention_record(struct status *s, uint64_t namespace_id);
+
+/* Says in @s if the masters have lost the metadata of the dataset of @w. Returns whether they have. */
+bool retention_report_loss(struct controller *c, const struct work *w, struct status *s);
+
+/* That dataset has an object again. */
+void retention_forget(struct controller *c, const char *dataset);
+
+/* The datasets that the present masters retain, as members; borrowed. May be NULL. */
+const cJSON *retention_datasets(const struct controller *c);
+
+/* Lists the retained datasets in the status of a CacheNode. */
+void retention_list(const struct controller *c, struct status *s);
 
 /* ---- claims.c ---- */
 

@@ -72,6 +72,7 @@ int reconcile_cache_node(struct controller *c, struct work *w, struct err *err)
 					 : "no heartbeat from this node; check its larder-node pod");
 	if (n->report)
 		tell_tiers(&s, n->report);
+	retention_list(c, &s);
 	int r = api_status(c, w, &s, PACE_NS, err);
 	return MIN(r, 0);
 }

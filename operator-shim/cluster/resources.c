@@ -5,6 +5,7 @@
 
 #include "api/dataset_fields.h"
 #include "api/volume.h"
+#include "common/base/text.h"
 
 #define OF_LARDER "&labelSelector=app.kubernetes.io/part-of%3Dlarder"
 
@@ -68,6 +69,11 @@ const char *resource_label(const cJSON *object, const char *name)
 	return json_string(json_member(json_at(object, "metadata.labels"), name));
 }
 
+const char *resource_annotation(const cJSON *object, const char *name)
+{
+	return json_string(json_member(json_at(object, "metadata.annotations"), name));
+}
+
 const char *resource_daemon_node(const cJSON *pod)
 {
 	const cJSON *terms = json_at(
@@ -124,13 +130,13 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 	}
 }
 
-static void keep_requests(cJSON *object)
+/* Leaves only Larder's own annotations. */
+static void keep_requests(cJSON *annotations)
 {
-	for (cJSON *member = object->child, *next; member; member = next) {
+	for (cJSON *member = annotations ? annotations->child : NULL, *next; member; member = next) {
 		next = member->next;
-		if (strcmp(member->string, ANNOTATION_SYNC) != 0 &&
-		    strcmp(member->string, ANNOTATION_DISCARD) != 0)
-			cJSON_Delete(cJSON_DetachItemViaPointer(object, member));
+		if (!member->string || !text_after(member->string, "larder.dev/"))
+			cJSON_Delete(cJSON_DetachItemViaPointer(annotations, member));
 	}
 }
 
@@ -144,10 +150,9 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 	cJSON_DeleteItemFromObjectCaseSensitive(object, "kind");
 	cJSON_DeleteItemFromObjectCaseSensitive(metadata, "managedFields");
 	cJSON *annotations = cJSON_GetObjectItemCaseSensitive(metadata, "annotations");
-	if (kind == KIND_DATASET &&
-	    (json_member(annotations, ANNOTATION_SYNC) || json_member(annotations, ANNOTATION_DISCARD)))
+	if (kind == KIND_DATASET)
 		keep_requests(annotations);
-	else if (kind != KIND_VOLUME)
+	if (kind == KIND_DATASET ? !json_first(annotations) : kind != KIND_VOLUME)
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");
 	if (kind == KIND_NODE) /* their kubelets write all the time, and nothing that is kept changes */
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "resourceVersion");

@@ -68,6 +68,9 @@ MUST_CHECK bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DA
 /* The value of a label, or "". Borrowed from @object. */
 const char *resource_label(const cJSON *object, const char *name);
 
+/* The value of an annotation, or "". Borrowed from @object. */
+const char *resource_annotation(const cJSON *object, const char *name);
+
 /* The node that a DaemonSet's pod is meant for, even if it is not scheduled yet; or "". Borrowed from @pod. */
 const char *resource_daemon_node(const cJSON *pod);
 

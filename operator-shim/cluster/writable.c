@@ -10,11 +10,6 @@
 #define CALL_NS            (3 * NS_PER_S)
 #define ANNOTATION_CREATED "larder.dev/dataset-created" /* a deleted Dataset must not come back empty */
 
-static const char *annotation(const cJSON *object, const char *name)
-{
-	return json_string(json_member(json_at(object, "metadata.annotations"), name));
-}
-
 /* Every node reports the numbers of the whole cluster, a few seconds apart. Takes the report with the most pending changes. */
 static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, const struct key *dataset)
 {
@@ -66,53 +61,104 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 
 bool writable_is_discarded(const cJSON *dataset)
 {
-	return strcmp(annotation(dataset, ANNOTATION_DISCARD), "true") == 0;
+	return strcmp(resource_annotation(dataset, ANNOTATION_DISCARD), "true") == 0;
+}
+
+/* The data of an earlier object of the same name, which this one never took over, is not this one's to delete. */
+static int delete_data(struct controller *c, struct work *w, bool discard, struct err *err)
+{
+	struct written_dataset found;
+	int r = deletion_look_up(c->masters, w->dataset, CALL_NS, &found, err);
+
+	if (r || !found.namespace_id || (!discard && !json_is(w->object, "metadata.uid", found.uid)))
+		return r;
+	if (!discard)
+		r = deletion_seal(c->masters, w->dataset, CALL_NS, err);
+	return r ? r : deletion_run(c->masters, w->dataset, true, CALL_NS, err);
 }
 
 int writable_release(struct controller *c, struct work *w, struct err *err)
 {
 	bool discard = writable_is_discarded(w->object);
 
-	if (!discard && (!json_at(w->object, "spec.write") || !json_at(w->object, "spec.sources")))
+	if (!discard && (!json_at(w->object, "spec.write") || retention_applies(w->object)))
 		return 0;
 	if (c->masters_away.code)
 		return discard ? 0 : err_set(err, c->masters_away.code, "%s", c->masters_away.text);
-	if (lease_left_ns(c->lease) < CALL_NS)
+	if (lease_left_ns(c->lease) < 3 * CALL_NS)
 		return err_set(err, -ERR_LEASE_LOST, "this operator may have lost the leader Lease");
-	int r = discard ? deletion_run(c->masters, w->dataset, true, CALL_NS, err)
-			: deletion_seal(c->masters, w->dataset, CALL_NS, err);
+	int r = delete_data(c, w, discard, err);
 	if (r == -ENOTEMPTY)
 		sync_before_deletion(c, w);
 	return r;
 }
 
-int writable_provision(struct controller *c, const struct work *w, struct err *err)
+/* ---- dynamically provisioned volumes ---- */
+
+static bool volume_retains(const struct work *w)
+{
+	return json_is(w->object, "spec.persistentVolumeReclaimPolicy", "Retain");
+}
+
+/* The metadata that ties a Dataset to the volume of @w, or frees it from it. Owned by the caller; NULL: out of memory. */
+static cJSON *ownership(const struct work *w)
+{
+	if (volume_retains(w))
+		return json_make("{'annotations': {'" ANNOTATION_RETAIN "': 'true'}}");
+	return json_make(
+		"{'ownerReferences': [{'apiVersion': 'v1', 'kind': 'PersistentVolume', 'name': $s, 'uid': $s}]}",
+		w->key.name, json_text(w->object, "metadata.uid"));
+}
+
+static int create_dataset(struct controller *c, const struct work *w, const char *text, struct err *err)
 {
 	const struct key dataset = key_of_dataset(w->dataset);
-	const char *text = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SPEC),
-		   *uid = json_text(w->object, "metadata.uid");
+	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(text);
+	CLEANUP(kube_json_free) cJSON *metadata = ownership(w);
 	int r = 0;
 
-	if (!*text || *annotation(w->object, ANNOTATION_CREATED) || resource_is_leaving(w->object))
-		return 0;
-	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(text);
 	if (!cJSON_IsObject(spec))
 		return err_set(err, -EINVAL, "the attribute " VOLUME_SPEC " is not a JSON object");
-	if ((!json_member(spec, "volume") && !json_put(spec, "volume", cJSON_CreateObject())) ||
+	if (!metadata || (!json_member(spec, "volume") && !json_put(spec, "volume", cJSON_CreateObject())) ||
 	    !json_put(cJSON_GetObjectItemCaseSensitive(spec, "volume"), "create", cJSON_CreateFalse()))
 		return -ENOMEM;
 	if (!store_has(c->store, &dataset))
-		r = api_apply(
-			c, &dataset,
-			json_make(
-				"{'metadata': {'ownerReferences': [{'apiVersion': 'v1', 'kind': 'PersistentVolume',"
-				" 'name': $s, 'uid': $s}]}, 'spec': $j}",
-				w->key.name, uid, spec),
-			err);
+		r = api_apply(c, &dataset, json_make("{'metadata': $j, 'spec': $j}", metadata, spec), err);
 	return r ? r
 		 : api_apply(c, &w->key,
 			     json_make("{'metadata': {'uid': $s, 'annotations': {'" ANNOTATION_CREATED
 				       "': 'true'}}}",
-				       uid),
+				       json_text(w->object, "metadata.uid")),
 			     err);
+}
+
+/* The policy of a volume can change at any time. A Dataset that the user created to get retained data back is left alone. */
+static int follow_policy(struct controller *c, const struct work *w, struct err *err)
+{
+	const struct key key = key_of_dataset(w->dataset);
+	CLEANUP(kube_json_free) cJSON *dataset = NULL;
+
+	if (store_get(c->store, &key, &dataset) != 0 || resource_is_leaving(dataset))
+		return 0;
+	bool is_owned = json_is(json_first(json_at(dataset, "metadata.ownerReferences")), "uid",
+				json_text(w->object, "metadata.uid"));
+	if (volume_retains(w) ? !is_owned : is_owned || !*resource_annotation(dataset, ANNOTATION_RETAIN))
+		return 0;
+	CLEANUP(kube_json_free) cJSON *metadata = ownership(w);
+	bool good = volume_retains(w)
+			    ? json_put(metadata, "ownerReferences", cJSON_CreateNull())
+			    : json_put(metadata, "annotations",
+				       json_make("{'" ANNOTATION_RETAIN "': $j}", (const cJSON *)NULL));
+	return api_merge(c, &key, good ? json_make("{'metadata': $j}", metadata) : NULL, err);
+}
+
+int writable_provision(struct controller *c, const struct work *w, struct err *err)
+{
+	const char *text = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SPEC);
+
+	if (!*text)
+		return 0;
+	if (*resource_annotation(w->object, ANNOTATION_CREATED))
+		return follow_policy(c, w, err);
+	return resource_is_leaving(w->object) ? 0 : create_dataset(c, w, text, err);
 }

@@ -116,6 +116,24 @@ int api_delete(struct controller *c, enum kind kind, const cJSON *object, struct
 	return r == -ENOENT ? 0 : r;
 }
 
+int api_delete_within(struct controller *c, enum kind kind, const cJSON *object, uint64_t grace_s,
+		      struct err *err)
+{
+	const struct key k = key_of_object(kind, object);
+	char path[RESOURCE_PATH_MAX];
+	int r = ask(c, KUBE_DELETE, key_path(&k, "", path),
+		    json_make("{'preconditions': {'uid': $s}, 'gracePeriodSeconds': $u}",
+			      json_text(object, "metadata.uid"), grace_s),
+		    NULL, err);
+
+	return r == -ENOENT ? 0 : r;
+}
+
+int api_merge(struct controller *c, const struct key *k, cJSON *patch, struct err *err)
+{
+	return change(c, KUBE_MERGE, k, "?fieldManager=" FIELD_MANAGER, patch, err);
+}
+
 /* Not by applying: who has applied a copy of the object owns the finalizer too, and it would stay. */
 int api_finalizer(struct controller *c, const struct work *w, bool wanted, struct err *err)
 {
@@ -131,7 +149,7 @@ int api_finalizer(struct controller *c, const struct work *w, bool wanted, struc
 	cJSON *patch = list ? json_make("{'metadata': {'resourceVersion': $s, 'finalizers': $j}}",
 					json_text(w->object, "metadata.resourceVersion"), list)
 			    : NULL;
-	int r = change(c, KUBE_MERGE, &w->key, "?fieldManager=" FIELD_MANAGER, patch, err);
+	int r = api_merge(c, &w->key, patch, err);
 	return r == -ENOENT ? 0 : r;
 }
 
@@ -218,7 +236,8 @@ static bool is_worth_an_event(const cJSON *condition, const cJSON *status, const
 static bool has_news(const cJSON *status, const cJSON *before)
 {
 	static const char *const fields[] = {"observedGeneration", "version",          "run",
-					     "attempts",           "nextScheduleTime", "sync"};
+					     "attempts",           "nextScheduleTime", "sync",
+					     "metadataId",         "retainedDatasets"};
 	const cJSON *conditions = json_at(status, "conditions");
 	bool news = cJSON_GetArraySize(conditions) != cJSON_GetArraySize(json_at(before, "conditions"));
 

@@ -150,12 +150,12 @@ metadata:
 spec:
   {{- include "larder.pod" (list . "operator" (dict "tolerations" (list (dict "operator" "Exists" "effect" "NoExecute")))) | nindent 2 }}
   automountServiceAccountToken: false
-  terminationGracePeriodSeconds: 1
+  terminationGracePeriodSeconds: {{ .Values.node.drainSeconds | default 86400 | int }}
   containers:
     - name: guard
       {{- include "larder.image" (list . "mounter") | nindent 6 }}
       {{- include "larder.unprivileged" dict | nindent 6 }}
-      args: [--idle]
+      args: [--hold]
       # No requests, so that it also fits on a full node.
       resources: {requests: {cpu: "0", memory: "0"}, limits: {memory: 32Mi}}
 {{- end }}

@@ -26,8 +26,11 @@ apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {{- include "larder.meta" (list $ "csi" $name) | nindent 2 }}
 provisioner: csi.larder.dev
+{{- with $parameters.reclaimPolicy }}
+reclaimPolicy: {{ . }}
+{{- end }}
 parameters:
-  {{- range $key, $value := $parameters }}
+  {{- range $key, $value := omit $parameters "reclaimPolicy" }}
   {{ $key }}: {{ kindIs "map" $value | ternary (toJson $value) $value | quote }}
   {{- end }}
 {{- end }}

@@ -16,6 +16,10 @@
 {{- if $uninstalls }}
 {{- include "larder.hook" (dict "root" . "name" "uninstall" "when" "pre-delete" "args" (list (print "--uninstall=" $namespace "/larder-ca")) "rules" `
 - {apiGroups: [""], resources: [secrets, configmaps], resourceNames: [larder-ca], verbs: [delete]}
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  resourceNames: [state-larder-master-1, state-larder-master-2, state-larder-master-3, state-larder-master-4, state-larder-master-5]
+  verbs: [delete]
 ` "clusterRules" `
 - {apiGroups: [larder.dev], resources: [datasets, datasetgrants], verbs: [list, watch, delete]}
 - {apiGroups: [larder.dev], resources: [dataloads, dataevicts, cachequotas, cachenodes], verbs: [list, watch]}

@@ -82,7 +82,8 @@ kind: StatefulSet
   replicas: {{ $count }}
   ordinals: {start: 1}
   podManagementPolicy: Parallel
-  persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete, whenScaled: Retain}
+  # The claims have the only record of Scratch files and pending writes. The uninstall hook deletes them.
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

@@ -31,6 +31,11 @@
 {{- if ne $installed $class }}
 {{- fail (printf "master.storageClassName cannot be changed after installation; keep it at %q, or uninstall first" $installed) }}
 {{- end }}
+{{- else if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "state-larder-master-1" }}
+{{- /* The StatefulSet was deleted, and its claims are used again. */}}
+{{- if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "state-larder-master-%d" (add1 (int .Values.master.replicas))) }}
+{{- fail "master.replicas cannot be lowered, because the masters would lose their quorum; there are claims of more masters" }}
+{{- end }}
 {{- else if and (include "larder.connected" .) (include "larder.platform" (list . "preflight" true)) }}
 {{- $usable := false }}{{ $names := list }}
 {{- range (lookup "storage.k8s.io/v1" "StorageClass" "" "").items }}

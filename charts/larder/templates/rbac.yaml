@@ -49,6 +49,7 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
 - {apiGroups: [apps], resources: [daemonsets], verbs: [list, watch]}
 - {apiGroups: [apps], resources: [controllerrevisions], verbs: [list]}
 - {apiGroups: [""], resources: [pods], verbs: [delete]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [larder-upload-credentials], verbs: [get]}
 `) }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

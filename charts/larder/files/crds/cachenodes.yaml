@@ -127,6 +127,13 @@ spec:
                   description: Percentage of the capacity in use.
                   type: integer
                   format: int64
+                retainedDatasets:
+                  description: Writable datasets of the cluster whose data is kept although their Dataset is gone; at most 100.
+                  type: array
+                  maxItems: 256
+                  items:
+                    type: string
+                  x-kubernetes-list-type: atomic
                 tiers:
                   description: The node's cache tiers.
                   type: array

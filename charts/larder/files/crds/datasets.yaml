@@ -744,6 +744,9 @@ spec:
                       description: From the node's own cache; a file that is passed through counts whole at each open.
                       type: integer
                       format: int64
+                metadataId:
+                  description: Identifies the metadata of a writable dataset on the masters, so that its loss is noticed.
+                  type: string
                 write:
                   description: Uploads of a writable dataset.
                   type: object
