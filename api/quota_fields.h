@@ -19,6 +19,6 @@
 	X(CQ_FLOOR, "spec.floor", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                         \
 	  "Cached bytes that are protected from eviction by other namespaces.")                            \
 	X(CQ_LIMIT, "spec.limit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                         \
-	  "Maximum bytes to cache for these namespaces together.")
+	  "Maximum bytes to cache for these namespaces together. Their written data that is in no store has the same limit.")
 
 #endif

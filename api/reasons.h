@@ -66,8 +66,21 @@
 	X(UploadFailed, 1, "Uploads to the store are failing, and are being retried.",                       \
 	  "Fix the cause in the message. Until then the data is only on cache nodes.")                       \
 	X(WritesUnavailable, 1,                                                                              \
-	  "There are fewer nodes than `write.replicas`, or the Dataset's data group has no leader.",         \
+	  "There are fewer nodes than `write.replicas`, or the masters cannot serve the Dataset.",           \
 	  "Add nodes or lower `write.replicas`; or check the larder-master pods.")                           \
+	X(DataLost, 1, "Written data is on no running node, so reading some files fails with EIO.",          \
+	  "Bring the node or disk back, or delete or rewrite those files.")                                  \
+	X(UnderReplicated, 1, "Some written data has fewer copies than `write.replicas`.",                   \
+	  "Add nodes or free their staging space. Larder keeps retrying.")                                   \
+	X(StagingFull, 1,                                                                                    \
+	  "A node has no room for more written data of this Dataset, or a quota is used up.",                \
+	  "Delete Scratch files, let uploads finish, or raise the disk size or the quota.")                  \
+	X(DrainWaiting, 0, "The node is cordoned, and still mounts or holds data of a writable Dataset.",    \
+	  "Stop the pods that mount it, fix its uploads, or give another node room for its data.")           \
+	X(Drained, 0, "The node is cordoned, and has handed over all written data.", "")                     \
+	X(DiskStranded, 1,                                                                                   \
+	  "A disk that was removed from `node.disks` has written data, so the rollout has stopped.",         \
+	  "Add it to `node.retiredDisks`, or roll back.")                                                    \
 	X(MetadataLost, 1,                                                                                   \
 	  "The masters no longer have the files and pending writes of this writable Dataset.",               \
 	  "Run `kubectl larder restore` with a backup, or accept the loss with the command in the message.") \

@@ -10,28 +10,29 @@
 #define API_STATUS_FIELDS_H
 
 /* X(kind, type, what is so while its status is True) */
-#define CONDITIONS(X)                                                                                     \
-	X(Dataset, "Ready", "a version exists and the claim is usable")                                   \
-	X(Dataset, "Warm", "the files in spec.preload are cached")                                        \
-	X(Dataset, "Synced", "the last listing of the sources succeeded")                                 \
-	X(Dataset, "Degraded", "something needs attention")                                               \
-	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted or uploads are pending") \
-	X(Dataset, "Reconciling", "the current sources have not been listed yet")                         \
-	X(Dataset, "Stalled", "the spec is invalid")                                                      \
-	X(DataLoad, "Complete", "all selected files are cached")                                          \
-	X(DataLoad, "Failed", "it failed and will not be retried")                                        \
-	X(DataLoad, "Reconciling", "it is in progress")                                                   \
-	X(DataLoad, "Stalled", "the same as Failed, for tools that use kstatus")                          \
-	X(DataEvict, "Complete", "none of the selected files is cached")                                  \
-	X(DataEvict, "Failed", "it failed and will not be retried")                                       \
-	X(DataEvict, "Reconciling", "it is in progress")                                                  \
-	X(DataEvict, "Stalled", "the same as Failed, for tools that use kstatus")                         \
-	X(CacheNode, "Ready", "the node sends heartbeats")                                                \
-	X(CacheNode, "Degraded", "a tier has failed or is read-only")                                     \
-	X(DatasetGrant, "Ready", "the namespaces in spec.to may mount the dataset")                       \
-	X(DatasetGrant, "InUse", "pods in a revoked namespace still mount the dataset")                   \
-	X(DatasetGrant, "Stalled", "the spec is invalid")                                                 \
-	X(CacheQuota, "Ready", "the quota is enforced on all nodes")                                      \
+#define CONDITIONS(X)                                                                                        \
+	X(Dataset, "Ready", "a version exists and the claim is usable")                                      \
+	X(Dataset, "Warm", "the files in spec.preload are cached")                                           \
+	X(Dataset, "Synced", "the last listing of the sources succeeded")                                    \
+	X(Dataset, "Degraded", "something needs attention")                                                  \
+	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted or uploads are pending")    \
+	X(Dataset, "Reconciling", "the current sources have not been listed yet")                            \
+	X(Dataset, "Stalled", "the spec is invalid")                                                         \
+	X(DataLoad, "Complete", "all selected files are cached")                                             \
+	X(DataLoad, "Failed", "it failed and will not be retried")                                           \
+	X(DataLoad, "Reconciling", "it is in progress")                                                      \
+	X(DataLoad, "Stalled", "the same as Failed, for tools that use kstatus")                             \
+	X(DataEvict, "Complete", "none of the selected files is cached")                                     \
+	X(DataEvict, "Failed", "it failed and will not be retried")                                          \
+	X(DataEvict, "Reconciling", "it is in progress")                                                     \
+	X(DataEvict, "Stalled", "the same as Failed, for tools that use kstatus")                            \
+	X(CacheNode, "Ready", "the node sends heartbeats")                                                   \
+	X(CacheNode, "Drained", "it is cordoned and has no written data left; absent unless it is cordoned") \
+	X(CacheNode, "Degraded", "a tier has failed or is read-only, or a removed disk has written data")    \
+	X(DatasetGrant, "Ready", "the namespaces in spec.to may mount the dataset")                          \
+	X(DatasetGrant, "InUse", "pods in a revoked namespace still mount the dataset")                      \
+	X(DatasetGrant, "Stalled", "the spec is invalid")                                                    \
+	X(CacheQuota, "Ready", "the quota is enforced on all nodes")                                         \
 	X(CacheQuota, "Stalled", "the spec is invalid")
 
 #define OPERATION_STATUS(X, kind)                                                              \
@@ -77,6 +78,8 @@
 	  "Identifies the metadata of a writable dataset on the masters, so that its loss is noticed.")       \
 	X(Dataset, "status.write", MAP, NULL, "Uploads of a writable dataset.")                               \
 	X(Dataset, "status.write.pendingBytes", NUMBER, NULL, "Written bytes that are not uploaded yet.")     \
+	X(Dataset, "status.write.stagedBytes", NUMBER, NULL,                                                  \
+	  "Bytes that are on cache nodes and in no store, counted once.")                                     \
 	X(Dataset, "status.write.pendingChanges", NUMBER, NULL,                                               \
 	  "Uploads, renames and deletions that the store still lacks.")                                       \
 	X(Dataset, "status.write.oldestPendingTime", TIME, NULL,                                              \
@@ -107,6 +110,10 @@
 	X(CacheNode, "status.size", TEXT, NULL, "Human-readable size, like 7Ti.")                             \
 	X(CacheNode, "status.usedBytes", NUMBER, NULL, "Bytes in use.")                                       \
 	X(CacheNode, "status.usedPercent", NUMBER, NULL, "Percentage of the capacity in use.")                \
+	X(CacheNode, "status.stagedBytes", NUMBER, NULL,                                                      \
+	  "Written data on the node, in addition to usedBytes.")                                              \
+	X(CacheNode, "status.stagingLimitBytes", NUMBER, NULL,                                                \
+	  "Most written data that it takes; 0 if unlimited.")                                                 \
 	X(CacheNode, "status.retainedDatasets", TEXTS, NULL,                                                  \
 	  "Writable datasets of the cluster whose data is kept although their Dataset is gone; at most 100.") \
 	X(CacheNode, "status.tiers", MAPS, "name", "The node's cache tiers.")                                 \
@@ -119,6 +126,8 @@
 	  "Whether it takes new data, only serves, or is not used.")                                          \
 	X(CacheNode, "status.tiers[].message", TEXT, NULL, "Why the tier is read-only or failed.")            \
 	X(CacheQuota, "status.usedBytes", NUMBER, NULL, "Cached bytes that count against this quota.")        \
+	X(CacheQuota, "status.stagedBytes", NUMBER, NULL,                                                     \
+	  "Written bytes of these namespaces that are in no store.")                                          \
 	X(CacheQuota, "status.used", TEXT, NULL, "Human-readable size, like 137Gi.")
 
 #endif

@@ -12,6 +12,7 @@ struct cache_options cache_options_default(void)
 {
 	return (struct cache_options){.peer_timeout_ns = NS_PER_S,
 				      .repair_delay_ns = 300 * NS_PER_S,
+				      .masters_wait_ns = 600 * NS_PER_S,
 				      .keep_free_percent = 20,
 				      .keep_free_max = UINT64_C(20) << 30};
 }
@@ -91,6 +92,10 @@ int cache_options_set(struct cache_options *o, int id, const char *value, struct
 	case OPTION_REPAIR_DELAY:
 		r = read_number(value, 0, 86400, &n, err);
 		o->repair_delay_ns = (int64_t)n * NS_PER_S;
+		break;
+	case OPTION_MASTERS_WAIT:
+		r = read_number(value, 5, 86400, &n, err);
+		o->masters_wait_ns = (int64_t)n * NS_PER_S;
 		break;
 	case OPTION_S3:
 		o->s3 = value;

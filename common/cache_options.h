@@ -19,6 +19,7 @@ enum cache_option {
 	OPTION_REPAIR_DELAY,
 	OPTION_LABEL,
 	OPTION_KEEP_FREE,
+	OPTION_MASTERS_WAIT,
 	OPTION_WRITABLE_FILE_ROOT,
 	OPTION_S3,
 	OPTION_S3_KEYS,
@@ -38,6 +39,7 @@ enum cache_option {
 	{OPTION_REPAIR_DELAY, 0, "repair-delay", "SECONDS", "wait before a lost node's data is restored (default: 300)"}, \
 	{OPTION_LABEL, 0, "label", "KEY=VALUE", "node label, for cache.nodeSelector and zones (repeatable)"}, \
 	{OPTION_KEEP_FREE, 0, "keep-free", "PERCENT", "part of each cache disk to leave free (default: 20, at most 20Gi)"}, \
+	{OPTION_MASTERS_WAIT, 0, "masters-wait", "SECONDS", "how long writable mounts wait for the masters (default: 600)"}, \
 	{OPTION_WRITABLE_FILE_ROOT, 0, "writable-file-root", "DIR", "let file sources at or below DIR be written (repeatable)"}, \
 	{OPTION_S3, 0, "s3", "ADDR:PORT", "serve the Datasets by the S3 API at this address"}, \
 	{OPTION_S3_KEYS, 0, "s3-keys", "FILE", "with --s3: the clients' access keys (larder up makes one by default)"}, \
@@ -53,7 +55,7 @@ struct cache_options {
 	const char *peers;                                                         /* NULL: no peer cache */
 	const char *s3, *s3_keys, *s3_domain, *s3_tls_cert, *s3_tls_key, *s3_ldap; /* NULL: not given */
 	bool peer_plaintext, s3_audit;
-	int64_t peer_timeout_ns, repair_delay_ns;
+	int64_t peer_timeout_ns, repair_delay_ns, masters_wait_ns;
 	const char *labels[LABELS_PER_NODE_MAX];
 	size_t label_count;
 	const char *writable_roots[WRITABLE_ROOTS_MAX];

@@ -8,6 +8,7 @@
 #include "cache-node/datasets/pending.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/trace/exporter.h"
@@ -248,6 +249,13 @@ static void put_writes(struct page *p, const struct rows *rows)
 		{"write_conflicts_total", "counter",
 		 "Files renamed because someone else changed their object."},
 		{"write_available", "gauge", "1 if the masters can serve the dataset's metadata."},
+		{"write_staged_bytes", "gauge",
+		 "Bytes that are on cache nodes and in no store, in the whole cluster."},
+		{"write_free_bytes", "gauge", "Bytes that can still be written on this node."},
+		{"write_missing_blobs", "gauge",
+		 "Pieces of written data that this node should hold and no node has."},
+		{"write_underreplicated_blobs", "gauge",
+		 "Pieces of written data on this node that have too few copies."},
 	};
 	int64_t now_ns = clock_wall_ns();
 
@@ -258,9 +266,10 @@ static void put_writes(struct page *p, const struct rows *rows)
 			if (!w)
 				continue;
 			int64_t age_ns = w->oldest_pending_ns ? MAX(now_ns - w->oldest_pending_ns, 0) : 0;
-			const uint64_t values[] = {w->pending_bytes, w->pending_changes,
-						   (uint64_t)(age_ns / NS_PER_S), w->conflicts,
-						   w->available != 0};
+			const uint64_t values[] = {
+				w->pending_bytes, w->pending_changes, (uint64_t)(age_ns / NS_PER_S),
+				w->conflicts,     w->available != 0,  w->staged_bytes,
+				w->free_bytes,    w->missing_blobs,   w->short_blobs};
 			page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\"} %" PRIu64 "\n",
 				 metrics[m].name, rows->items[i]->namespace_, rows->items[i]->name,
 				 values[m]);
@@ -268,13 +277,15 @@ static void put_writes(struct page *p, const struct rows *rows)
 	}
 }
 
-static void put_datasets(struct page *p, struct datasets *datasets)
+static void put_datasets(struct page *p, struct datasets *datasets, struct volumes *volumes)
 {
 	struct rows rows = {0};
 
 	datasets_refresh_usage(datasets, NS_PER_S);
 	pending_refresh(datasets);
 	datasets_each(datasets, collect, &rows);
+	for (size_t i = 0; i < rows.count; i++)
+		volumes_describe(volumes, rows.items[i]->write);
 	put_dataset_reads(p, &rows);
 	put_writes(p, &rows);
 	dataset_rows(p, &rows, "dataset_version", "gauge",
@@ -449,13 +460,24 @@ static void put_mounts(struct page *p, struct mounts *mounts, struct node_memory
 		    "FUSE requests replayed after a worker restart.", atomic_load(&memory->recovered));
 }
 
+static void put_staging(struct page *p, struct volumes *volumes)
+{
+	uint64_t bytes, limit;
+
+	volumes_usage(volumes, &bytes, &limit);
+	page_single(p, "staging_used_bytes", "gauge", "Written data on this node's disks.", bytes);
+	page_single(p, "staging_limit_bytes", "gauge",
+		    "Most written data that this node takes; 0 if unlimited.", limit);
+}
+
 void metrics_fill(void *config, struct page *p)
 {
 	const struct metrics_config *c = config;
 
 	put_cache(p, c->cache);
 	put_chunks(p, c->catalog);
-	put_datasets(p, c->datasets);
+	put_datasets(p, c->datasets, c->volumes);
+	put_staging(p, c->volumes);
 	put_quotas(p, c->datasets);
 	put_jobs(p, c->jobs);
 	put_mounts(p, c->mounts, c->memory);

@@ -9,6 +9,7 @@
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/job/jobs.h"
 #include "cache-node/worker/mounts.h"
+#include "cache-node/worker/staging_places.h"
 #include "cache-node/supervisor/node_memory.h"
 #include "common/monitor/monitor.h"
 
@@ -19,6 +20,8 @@ struct metrics_config {
 	struct datasets *datasets;
 	struct jobs *jobs;
 	struct mounts *mounts;
+	struct volumes *volumes;
+	const struct stranded_disk *stranded;
 	struct node_memory *memory;
 };
 

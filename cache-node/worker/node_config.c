@@ -33,6 +33,7 @@ static const char usage[] =
 	"  --kube-node NAME        in a pod: take labels from this Node, and drain while it is cordoned\n"
 	"  --capabilities          require authorization by the masters for every mount\n"
 	"  --disk DIR:SIZE         cache directory and size (repeatable)\n"
+	"  --retired-disk DIR      former cache directory; its written data moves to the first --disk (repeatable)\n"
 	"  --dram SIZE             size of an in-memory cache tier\n"
 	"  --memory SIZE           fetch buffers (default: 32Mi per CPU, at least 64Mi)\n"
 	"  --scrub-days N          verify cached data every N days; 0 disables (default: 7)\n"
@@ -208,6 +209,11 @@ static int parse_option(struct node_config *c, int option, char *value)
 		return 0;
 	case 'd':
 		return parse_disk(c, value);
+	case 'r':
+		if (c->retired_count == NODE_RETIRED_MAX)
+			return complain("retired-disk", value, "at most 64 are allowed");
+		c->retired_disks[c->retired_count++] = value;
+		return 0;
 	case 'D':
 		return parse_size("dram", value, 0, &c->dram_bytes);
 	case 'M':
@@ -273,6 +279,7 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		{'n', 0, "chunks", "ADDR:PORT", NULL},
 		{'K', 0, "kube-node", "NAME", NULL},
 		{'T', 0, "trust", "FILE", NULL},
+		{'r', 0, "retired-disk", "DIR", NULL},
 		CACHE_OPTION_SPECS,
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);

@@ -15,6 +15,7 @@
 #include "common/master/masters.h"
 
 #define NODE_ADDRESSES_MAX 8
+#define NODE_RETIRED_MAX   64
 
 /* Fast features that are switched off, a bit each: WITHOUT_PASSTHROUGH and so on. */
 #define SWITCH_NUMBER(id, name, cost)  SWITCH_##id,
@@ -45,6 +46,8 @@ struct node_config {
 	const char *chunks;      /* the same: where other nodes get manifest chunks */
 	struct node_disk *disks; /* owned */
 	size_t disk_count;
+	const char *retired_disks[NODE_RETIRED_MAX]; /* whose staged data is to be moved */
+	size_t retired_count;
 	uint64_t dram_bytes;   /* 0: no DRAM tier */
 	uint64_t memory_bytes; /* buffers for fetches */
 	uint32_t scrub_days;   /* in which everything on the tiers is verified; 0: never */

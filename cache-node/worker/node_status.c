@@ -9,6 +9,7 @@
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/worker/tier_status.h"
+#include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
@@ -32,12 +33,18 @@ static int grow(void *list, size_t count)
 	return 0;
 }
 
+static bool has_write_trouble(const Larder__V1__WriteStatus *s)
+{
+	return s && (s->missing_blobs || s->short_blobs || s->staging_full);
+}
+
 /* Every node has every dataset; most have nothing to say of most. */
 static bool is_worth_a_report(struct node_dataset *d, const Larder__V1__DatasetStatus *s)
 {
 	return s->message[0] || s->cached_bytes || s->content_bytes || s->peer_bytes || s->source_bytes ||
 	       s->local_bytes || s->preload || s->denied || s->read_errors || s->n_unmatched ||
-	       s->slow_publishes || s->unreached[0] || s->unreached_admits || node_dataset_is_builder(d);
+	       s->slow_publishes || s->unreached[0] || s->unreached_admits || has_write_trouble(s->write) ||
+	       node_dataset_is_builder(d);
 }
 
 /* In the place of the newest version, where the spec pins another. */
@@ -170,6 +177,8 @@ static void add_node(struct status_work *w, const struct status_sources *c, stru
 	n->kills_with_read = atomic_load(&c->memory->kills_with_read);
 	n->requests_recovered = atomic_load(&c->memory->recovered);
 	n->reads_recovered = atomic_load(&c->memory->recovered_reads);
+	volumes_usage(c->volumes, &n->staged_bytes, &n->staging_limit_bytes);
+	n->stranded_disk = text_or_empty(stranded_disk_path(c->stranded));
 	struct cache_stats s;
 	cache_stats_get(c->cache, &s);
 	uint32_t without = c->node->without | (s.uring ? 0u : WITHOUT_IO_URING);
@@ -191,6 +200,12 @@ static int make(const struct status_sources *c, struct member *member, struct st
 	datasets_refresh_usage(c->datasets, w->is_report ? 100 * NS_PER_MS : 3 * NS_PER_S);
 	pending_refresh(c->datasets);
 	datasets_each(c->datasets, add_dataset, w);
+	for (size_t i = 0; i < w->reply.n_datasets; i++) {
+		Larder__V1__WriteStatus *write = w->reply.datasets[i]->write;
+		volumes_describe(c->volumes, write);
+		if (write && w->is_report) /* it changes with any use of the disk */
+			write->free_bytes = 0;
+	}
 	if (w->is_report)
 		make_report_of(c->datasets, &w->reply);
 	else
@@ -226,6 +241,7 @@ int node_status_report(void *sources, struct member *member, Larder__V1__StatusR
 	if (!r && member_is_draining(member)) {
 		(*ret)->node->draining = true;
 		(*ret)->node->writes_drained = !member_holds_writes(member, true, dataset);
+		(*ret)->node->drain_waits_for = text_or_empty(dataset);
 	}
 	return r;
 }

@@ -7,6 +7,7 @@
 #include "cache-node/cluster/member.h"
 #include "cache-node/worker/mounts.h"
 #include "cache-node/worker/node_config.h"
+#include "cache-node/worker/staging_places.h"
 #include "cache-node/supervisor/node_memory.h"
 
 struct status_sources {
@@ -14,6 +15,7 @@ struct status_sources {
 	struct datasets *datasets;
 	struct mounts *mounts;
 	struct volumes *volumes;
+	const struct stranded_disk *stranded; /* may be NULL */
 	struct cache *cache;
 	struct jobs *jobs;
 	struct node_memory *memory;

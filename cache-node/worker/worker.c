@@ -27,7 +27,7 @@
 #include "cache-node/worker/metrics.h"
 #include "cache-node/worker/mounts.h"
 #include "cache-node/worker/service.h"
-#include "cache-node/write/staging.h"
+#include "cache-node/worker/staging_places.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -56,6 +56,7 @@ struct worker {
 	struct mounts *mounts;
 	struct datasets *datasets;
 	struct volumes *volumes;
+	struct stranded_disk stranded;
 	struct jobs *jobs;
 	struct member *_Atomic member;
 	struct service *service;
@@ -193,25 +194,16 @@ static int start_core(struct worker *w, struct err *err)
 	return r || !peers.address ? r : peers_new(&peers, &w->peers);
 }
 
-/* Written data is staged on the first disk that works, unless another place still has some. */
 static int start_volumes(struct worker *w)
 {
 	const struct node_config *n = w->start->config;
-	struct volumes_config c = {
-		.datasets = w->datasets, .peers = w->peers, .disk_fd = w->state_fd, .bytes_max = UINT64_MAX};
+	struct volumes_config c = {.datasets = w->datasets,
+				   .peers = w->peers,
+				   .masters_wait_ns = n->cache.masters_wait_ns,
+				   .has_tenants = n->capabilities};
 
-	for (size_t i = n->disk_count; i-- > 0;) {
-		if (w->start->tier_fds[i] < 0)
-			continue;
-		if (staging_has_files(c.disk_fd)) {
-			if (staging_has_files(w->start->tier_fds[i]))
-				log_write(LOG_ERROR, "staged data is in two places; ignoring this disk's",
-					  LOG_STR("disk", n->disks[i].path), NULL);
-			continue;
-		}
-		c.disk_fd = w->start->tier_fds[i];
-		c.bytes_max = n->disks[i].bytes_max;
-	}
+	staging_places_find(&(struct staging_search){n, w->start->tier_fds, w->state_fd, w->mounter}, &c,
+			    &w->stranded);
 	int r = volumes_new(&c, &w->volumes);
 	mounts_attach_volumes(w->mounts, w->volumes);
 	return r;
@@ -289,6 +281,7 @@ static int start_member(struct worker *w)
 					   .datasets = w->datasets,
 					   .mounts = w->mounts,
 					   .volumes = w->volumes,
+					   .stranded = &w->stranded,
 					   .cache = w->cache,
 					   .jobs = w->jobs,
 					   .memory = w->memory,
@@ -348,6 +341,16 @@ static int start_gateway(struct worker *w, struct err *err)
 	return r == -EADDRINUSE && w->start->session_count ? start_gateway_later(&c, err) : r;
 }
 
+/* While the node is not ready, the operator keeps the mounter that still offers the disk. */
+static const char *why_unready(void *figures)
+{
+	const struct metrics_config *c = figures;
+
+	return *stranded_disk_path(c->stranded)
+		       ? "a removed cache disk has written data; add it to node.retiredDisks"
+		       : NULL;
+}
+
 static int start_service(struct worker *w, struct err *err)
 {
 	struct service_config c = {.parts = w->parts, .member = w->member, .console = &w->console};
@@ -366,10 +369,13 @@ static int start_service(struct worker *w, struct err *err)
 					     .datasets = w->datasets,
 					     .jobs = w->jobs,
 					     .mounts = w->mounts,
+					     .volumes = w->volumes,
+					     .stranded = &w->stranded,
 					     .memory = w->memory};
 	const struct monitor_config m = {.address = w->start->config->metrics,
 					 .program = "larder-node",
 					 .fill = metrics_fill,
+					 .unready = why_unready,
 					 .ctx = &w->figures};
 	return monitor_new(&m, &w->monitor, err);
 }

@@ -15,6 +15,9 @@
 
 #define OBJECT_KEY_MAX    ((size_t)1024)
 #define IMPORT_ROUNDS_MAX 4096u
+#define ATTEMPT_MS        5000u /* of a request that has a waiter; then it is sent again */
+
+static _Thread_local const struct volume_waiter *current_waiter;
 
 uint64_t random_id(void)
 {
@@ -91,6 +94,34 @@ static void note_reply(struct volume *v, const NsReply *reply)
 	}
 }
 
+void volume_set_waiter(const struct volume_waiter *waiter)
+{
+	current_waiter = waiter;
+}
+
+/* A signal does not end a short outage: the caller could not tell whether its change was made. */
+static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, struct err *err)
+{
+	const struct volume_waiter *waiter = current_waiter;
+	int64_t began_ns = clock_mono_ns();
+
+	for (;;) {
+		int r = ns_call(v->channel, q, waiter ? ATTEMPT_MS : STALL_TIMEOUT_NS / NS_PER_MS, ret, err);
+		int64_t now_ns = clock_mono_ns(), none = 0;
+		if (*ret && v->silent_since_ns)
+			v->silent_since_ns = 0;
+		if (*ret || r != -ETIMEDOUT)
+			return r;
+		(void)atomic_compare_exchange_strong(&v->silent_since_ns, &none, began_ns);
+		if (!waiter || v->stopping || now_ns - began_ns >= v->all->config.masters_wait_ns)
+			return r;
+		int64_t since_ns = v->silent_since_ns;
+		if (now_ns - (since_ns ? since_ns : began_ns) >= STALL_TIMEOUT_NS &&
+		    waiter->is_interrupted(waiter->ctx))
+			return -EINTR;
+	}
+}
+
 int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	const struct dataset *spec = volume_spec(v);
@@ -110,12 +141,12 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 	q.node = ns_text(volume_node(v));
 	q.path_max = path_max_of(spec);
 	q.write_back = spec->write.mode != WRITE_THROUGH;
-	int r = ns_call(v->channel, &q, STALL_TIMEOUT_NS / NS_PER_MS, ret, &err);
+	int r = call_patiently(v, &q, ret, &err);
 	if (pooled)
 		return_client(v, client);
 	if (!*ret) {
 		(void)volume_fail(v, "a metadata request failed", err_words(&err, r));
-		return -EIO;
+		return r == -EINTR ? r : -EIO;
 	}
 	note_reply(v, *ret);
 	directory_cache_note(&v->directories, &q, *ret);
@@ -175,9 +206,13 @@ int volume_await_upload(struct volume *v, NsRequest q)
 	     !v->stopping && clock_mono_ns() - active_ns < STALL_TIMEOUT_NS + NS_LEASE_NS / 2;) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
 		uint64_t ended = v->uploads_ended, progress = v->all->space.progress;
+		int64_t asked_ns = clock_mono_ns();
 		int r = volume_send(v, NULL, q, &reply);
 		if (r || !reply->pending)
 			return r;
+		if (clock_mono_ns() - asked_ns >
+		    ATTEMPT_MS * NS_PER_MS) /* no upload could end without the masters */
+			active_ns = clock_mono_ns();
 		await_path(v, reply->path, ended);
 		bool works = ended != v->uploads_ended || progress != v->all->space.progress;
 		if (reply->count || reply->totals->changes < fewest || (works && !reply->totals->failing))

@@ -67,7 +67,7 @@ int volume_collect(struct volume *v)
 {
 	struct collection c = {.volume = v};
 
-	int r = staging_each_name(v->staging.dir_fd, collect_name, &c);
+	int r = staging_each_file(&v->staging, collect_name, &c);
 	return r || !c.count ? r : collect_batch(&c);
 }
 

@@ -75,6 +75,10 @@ struct volume {
 		_Atomic int64_t earliest_ns, latest_ns;
 	} collect, repair, tidy;
 	_Atomic int64_t describe_after_ns; /* the store is not asked for headers while it fails */
+	_Atomic uint64_t tenant_limit,
+		tenant_others; /* of its CacheQuota (0: none), and what other datasets stage under it */
+	_Atomic uint64_t missing_blobs, short_blobs; /* as of the last repair; see WriteStatus */
+	_Atomic int64_t silent_since_ns;             /* when the masters stopped answering; 0: they answer */
 	atomic_bool has_uploaded;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	int64_t started_ns, store_tidy_ns;
@@ -136,6 +140,12 @@ struct space_wait {
 };
 /* After -ENOSPC: hurries uploads and waits a little. False when there is no hope for more room. */
 bool volume_wait_for_space(struct volume *v, struct space_wait *w);
+
+/* ---- space.c ---- */
+/* Brings the limits of all volumes up to date. */
+void volumes_share_space(struct volumes *all);
+/* The bytes that the dataset's quota and its CacheQuota still allow it to stage; UINT64_MAX without any. */
+uint64_t volume_quota_room(const struct volume *v);
 
 /* ---- directory_cache.c ---- */
 NsReply *directory_cache_find(struct directory_cache *c, uint64_t parent,

@@ -83,13 +83,9 @@ void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3])
 
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files)
 {
-	uint64_t quota = volume_spec(v)->cache.quota_bytes, staged = v->staged_bytes + v->uncommitted_bytes;
-
 	*ret_used = v->total_bytes;
 	*ret_files = v->total_files;
-	*ret_free = staging_room(&v->staging);
-	if (quota)
-		*ret_free = MIN(*ret_free, quota - MIN(quota, staged));
+	*ret_free = MIN(staging_room(&v->staging), volume_quota_room(v));
 }
 
 /* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */

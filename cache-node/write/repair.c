@@ -1,5 +1,6 @@
 /*
  * Keeps the blobs that this node holds at their number of copies: after the loss of a node or a disk, and for a drain.
+ * Also moves them off a former disk.
  */
 #include <errno.h>
 #include <string.h>
@@ -23,8 +24,20 @@ static int restore_own_copy(struct volume *v, const NsBlob *b)
 	return r;
 }
 
+/* Whether @b has exactly the holders in @h. */
+static bool has_holders(const NsBlob *b, const struct holders *h)
+{
+	size_t same = 0;
+
+	for (size_t i = 0; i < b->n_holders; i++)
+		for (size_t k = 0; k < h->count; k++)
+			same += strcmp(b->holders[i], h->names[k]) == 0;
+	return same == b->n_holders && same == h->count;
+}
+
 /* Holders are dropped only once enough others have confirmed their copies. */
-static int replace_holders(struct volume *v, const struct peer_members *members, const NsBlob *b)
+static int replace_holders(struct volume *v, const struct peer_members *members, const NsBlob *b,
+			   uint64_t *short_blobs)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	size_t wanted = volume_writes_through(v) ? 1 : volume_spec(v)->write.replicas;
@@ -32,9 +45,11 @@ static int replace_holders(struct volume *v, const struct peer_members *members,
 	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence};
 	NsRequest q = {NS_REQUEST(MOVE_BLOBS), .blobs = &moved, .n_blobs = 1, .gone = gone};
 	struct holders h = {0};
+	size_t live = 0;
 
 	for (size_t i = 0; i < MIN(b->n_holders, NS_HOLDERS_MAX); i++) {
 		const Larder__V1__ClusterNode *node = member_named(members, b->holders[i]);
+		live += node != NULL;
 		if (!node || node->info->draining)
 			gone[q.n_gone++] = b->holders[i];
 	}
@@ -44,20 +59,30 @@ static int replace_holders(struct volume *v, const struct peer_members *members,
 	if (!r)
 		r = replicas_spread(v, b, wanted, &h);
 	bool gained = h.count > b->n_holders - q.n_gone;
+	*short_blobs += r && MAX(live, h.count) < wanted;
 	if (r)
 		q.n_gone = 0;
 	moved->holders = h.names;
 	moved->n_holders = h.count;
-	if ((!r || gained) && volume_send(v, NULL, q, &reply) != 0)
+	if ((r ? gained : !has_holders(b, &h)) && volume_send(v, NULL, q, &reply) != 0)
 		r = -EIO;
 	holders_done(&h);
 	return r;
+}
+
+static bool has_other_holder(struct volume *v, const struct peer_members *members, const NsBlob *b)
+{
+	for (size_t i = 0; i < b->n_holders; i++)
+		if (strcmp(b->holders[i], volume_node(v)) != 0 && member_named(members, b->holders[i]))
+			return true;
+	return false;
 }
 
 int volume_repair(struct volume *v)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	uint64_t missing_blobs = 0, short_blobs = 0;
 	int failure = 0;
 
 	for (bool more = members != NULL; more && !v->stopping; more = page->more) {
@@ -69,11 +94,20 @@ int volume_repair(struct volume *v)
 			&page);
 		if (r)
 			return r;
-		for (size_t i = 0; i < page->n_blobs && !v->stopping; i++)
-			if ((r = restore_own_copy(v, page->blobs[i])) != 0 ||
-			    (r = replace_holders(v, members, page->blobs[i])) != 0)
+		for (size_t i = 0; i < page->n_blobs && !v->stopping; i++) {
+			r = restore_own_copy(v, page->blobs[i]);
+			missing_blobs += r && !has_other_holder(v, members, page->blobs[i]);
+			short_blobs += r && has_other_holder(v, members, page->blobs[i]);
+			if (r || (r = replace_holders(v, members, page->blobs[i], &short_blobs)) != 0)
 				failure = r;
+		}
 	}
-	return failure ? volume_fail(v, "some staged data has too few copies; retrying", err_text(failure))
-		       : 0;
+	v->missing_blobs = missing_blobs;
+	v->short_blobs = short_blobs;
+	int r = staging_gather(&v->staging, &v->stopping);
+	if (failure)
+		return volume_fail(v, "some staged data has too few copies; retrying", err_text(failure));
+	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data to the first cache disk; retrying",
+					      err_text(r))
+				: r;
 }

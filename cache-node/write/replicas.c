@@ -63,11 +63,12 @@ struct spreading {
 	struct holders *holders;
 	size_t wanted;
 	int error;
+	bool uses_draining;
 };
 
 static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
 {
-	if (!node || s->holders->count >= s->wanted || node->info->draining ||
+	if (!node || s->holders->count >= s->wanted || (node->info->draining && !s->uses_draining) ||
 	    strcmp(node->name, volume_node(s->volume)) == 0)
 		return;
 	for (size_t i = 0; i < s->holders->count; i++)
@@ -80,25 +81,58 @@ static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
 		s->error = -ENOSPC;
 }
 
+/* The nodes that the dataset's selector allows, best first. */
+static void try_ring(struct spreading *s, const struct ring *ring, const NsBlob *blob)
+{
+	const struct peer_members *m = ring->members;
+	const struct hash256 key =
+		hash256_of(&blob->lease, sizeof blob->lease); /* a file's blobs stay together */
+	struct ring_order order;
+
+	ring_rank(ring, &key, 0, &order);
+	for (size_t i = 0; i < blob->n_holders; i++)
+		try_node(s, member_named(m, blob->holders[i]));
+	for (int same_zone = 0; same_zone <= 1; same_zone++)
+		for (size_t i = 0; i < order.count; i++)
+			if ((strcmp(m->zones[order.nodes[i]], m->zones[PEER_SELF]) == 0) == same_zone)
+				try_node(s, m->list->nodes[order.nodes[i]]);
+}
+
+static bool is_draining(const Larder__V1__ClusterNode *node)
+{
+	return node->info->draining;
+}
+
+static bool ring_only_drains(const struct ring *ring)
+{
+	return !ring->count || is_draining(ring->members->list->nodes[ring->nodes[0].node]);
+}
+
+/* A node that hands its data over leaves itself out of @h. It may then go beyond the selector, but never to another draining node.
+ * Otherwise a copy on a draining node is better than none: that node hands it on before it goes. */
 int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h)
 {
-	struct spreading s = {
-		v, {.length = blob->size, .blob = {blob->lease, blob->sequence}}, h, wanted, -EHOSTUNREACH};
+	struct spreading s = {.volume = v,
+			      .whole = {.length = blob->size, .blob = {blob->lease, blob->sequence}},
+			      .holders = h,
+			      .wanted = wanted,
+			      .error = -EHOSTUNREACH};
 	CLEANUP(ring_unref) struct ring *ring = h->count < wanted ? node_dataset_ring(v->dataset) : NULL;
+	bool hands_over = !h->count;
 
-	if (ring) {
-		const struct peer_members *m = ring->members;
-		const struct hash256 key =
-			hash256_of(&blob->lease, sizeof blob->lease); /* a file's blobs stay together */
-		struct ring_order order;
-		ring_rank(ring, &key, 0, &order);
-		for (size_t i = 0; i < blob->n_holders; i++)
-			try_node(&s, member_named(m, blob->holders[i]));
-		for (int same_zone = 0; same_zone <= 1; same_zone++)
-			for (size_t i = 0; i < order.count; i++)
-				if ((strcmp(m->zones[order.nodes[i]], m->zones[PEER_SELF]) == 0) == same_zone)
-					try_node(&s, m->list->nodes[order.nodes[i]]);
-	}
+	if (!ring)
+		return h->count >= wanted ? 0 : s.error;
+	const Larder__V1__Changes *members = ring->members->list;
+	try_ring(&s, ring, blob);
+	bool lacks_nodes = ring_only_drains(ring) || ring->count < wanted;
+	for (size_t i = 0; hands_over && lacks_nodes && i < members->n_nodes; i++)
+		try_node(&s, members->nodes[(i + blob->lease) % members->n_nodes]);
+	s.uses_draining = !hands_over;
+	for (size_t i = 0; s.uses_draining && i < blob->n_holders; i++)
+		try_node(&s, member_named(ring->members, blob->holders[i]));
+	for (size_t i = 0; s.uses_draining && i < ring->count + ring->draining; i++)
+		if (is_draining(members->nodes[ring->nodes[i].node]))
+			try_node(&s, members->nodes[ring->nodes[i].node]);
 	return h->count >= wanted ? 0 : s.error;
 }
 

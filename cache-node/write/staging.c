@@ -21,6 +21,7 @@
 #define DATA_AT       UINT64_C(4096)
 #define COPY_PREFIX   "copy-"
 #define KEEP_FREE_MAX (UINT64_C(1) << 30) /* a master's log may lie on the same disk */
+#define RESERVE_MAX   (UINT64_C(16) << 30)
 
 struct name {
 	char text[40];
@@ -51,11 +52,11 @@ static uint64_t disk_bytes(uint64_t file_bytes)
 	return (file_bytes + DATA_AT - 1) / DATA_AT * DATA_AT;
 }
 
-static uint64_t disk_bytes_of(const struct staging *s, const char *name)
+static uint64_t disk_bytes_of(int dir_fd, const char *name)
 {
 	struct stat st;
 
-	return fstatat(s->dir_fd, name, &st, 0) == 0 ? disk_bytes((uint64_t)st.st_size) : 0;
+	return fstatat(dir_fd, name, &st, 0) == 0 ? disk_bytes((uint64_t)st.st_size) : 0;
 }
 
 static void charge(struct staging *s, uint64_t delta)
@@ -64,30 +65,62 @@ static void charge(struct staging *s, uint64_t delta)
 	s->space->bytes += delta;
 }
 
-static void delete_file(struct staging *s, const char *name)
+static void delete_in(struct staging *s, int dir_fd, const char *name)
 {
-	uint64_t bytes = disk_bytes_of(s, name);
+	uint64_t bytes = disk_bytes_of(dir_fd, name);
 
-	if (unlinkat(s->dir_fd, name, 0) == 0)
+	if (unlinkat(dir_fd, name, 0) == 0)
 		charge(s, -bytes);
 }
 
-static uint64_t room_in_limit(const struct staging *s)
+static void delete_file(struct staging *s, const char *name)
 {
-	uint64_t used = s->space->bytes;
-
-	return s->space->bytes_max - MIN(s->space->bytes_max, used);
+	for (size_t i = 0; i < s->other_count; i++)
+		delete_in(s, s->other_fds[i], name);
+	delete_in(s, s->dir_fd, name);
 }
 
-uint64_t staging_room(const struct staging *s)
+/* The cache evicts once less than keep_free_percent is free. Staging stops a little below that, so that it can displace the cache. */
+static uint64_t room_on_disk(const struct staging *s)
 {
 	struct statvfs fs;
 
 	if (fstatvfs(s->dir_fd, &fs) != 0 || !fs.f_blocks)
-		return room_in_limit(s);
-	uint64_t available = fs.f_bavail * fs.f_frsize,
-		 reserve = MIN(fs.f_blocks * fs.f_frsize / 50, KEEP_FREE_MAX);
-	return MIN(room_in_limit(s), available - MIN(available, reserve));
+		return UINT64_MAX / 2;
+	uint64_t size = fs.f_blocks * fs.f_frsize, available = fs.f_bavail * fs.f_frsize;
+	uint64_t margin = MAX(MIN(size / 50, KEEP_FREE_MAX), size / 125 * s->space->layout.keep_free_percent);
+	return available - MIN(available, margin);
+}
+
+/* The size of the staging area if its disk can take @on_disk more bytes. */
+static uint64_t capacity_of(const struct staging *s, uint64_t on_disk)
+{
+	uint64_t used = s->space->bytes;
+
+	return MIN(s->space->bytes_max, used + on_disk);
+}
+
+static uint64_t reserve_of(uint64_t capacity)
+{
+	return MIN(capacity / 4, RESERVE_MAX);
+}
+
+static uint64_t room_within(const struct staging *s, uint64_t capacity)
+{
+	uint64_t used = s->space->bytes, own = s->bytes, guaranteed = s->guaranteed_bytes;
+	uint64_t room = capacity - MIN(capacity, used);
+
+	return MAX(room - MIN(room, reserve_of(capacity)), MIN(room, guaranteed - MIN(guaranteed, own)));
+}
+
+uint64_t staging_reserve(const struct staging *s)
+{
+	return reserve_of(capacity_of(s, room_on_disk(s)));
+}
+
+uint64_t staging_room(const struct staging *s)
+{
+	return room_within(s, capacity_of(s, room_on_disk(s)));
 }
 
 /* ---- directories ---- */
@@ -115,16 +148,98 @@ static int make_directory(int parent_fd, const char *name)
 	return fd < 0 ? -errno : fd;
 }
 
+int staging_each_file(const struct staging *s, int (*visit)(void *ctx, const char *name), void *ctx)
+{
+	int r = staging_each_name(s->dir_fd, visit, ctx);
+
+	for (size_t i = 0; !r && i < s->other_count; i++)
+		r = staging_each_name(s->other_fds[i], visit, ctx);
+	return r;
+}
+
+/* Opens a file in whichever place has it. The main one is tried again last, because the file may just have been moved there. */
+static int open_anywhere(const struct staging *s, const char *name, int flags)
+{
+	int fd = openat(s->dir_fd, name, flags, 0600);
+
+	for (size_t i = 0; s->other_count && fd < 0 && errno == ENOENT && i <= s->other_count; i++)
+		fd = openat(i < s->other_count ? s->other_fds[i] : s->dir_fd, name, flags, 0600);
+	return fd;
+}
+
+static int copy_content(int from, int to)
+{
+	uint8_t block[BLOB_BLOCK_BYTES];
+	ssize_t n;
+	int r = 0;
+
+	while (!r && (n = read(from, block, sizeof block)) != 0)
+		r = n < 0 ? -errno : fd_write_full(to, block, (size_t)n);
+	return r ? r : fdatasync(to) != 0 ? -errno : 0;
+}
+
+/* Makes a durable copy of a file of @from_fd in the main place, where it replaces one of the same name. */
+static int copy_to_main(const struct staging *s, int from_fd, const char *name)
+{
+	char temporary[32];
+
+	(void)snprintf(temporary, sizeof temporary, COPY_PREFIX "%d", gettid());
+	CLEANUP(fd_close) int from = openat(from_fd, name, O_RDONLY | O_CLOEXEC);
+	CLEANUP(fd_close)
+	int to = from < 0 ? -1 : openat(s->dir_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	int r = to < 0 ? -errno : copy_content(from, to);
+	if (!r && (renameat(s->dir_fd, temporary, s->dir_fd, name) != 0 || fsync(s->dir_fd) != 0))
+		r = -errno;
+	if (r)
+		(void)unlinkat(s->dir_fd, temporary, 0);
+	return r;
+}
+
+/* One directory of a dataset, while its files are visited. */
+struct visit {
+	struct staging *staging;
+	int dir_fd;
+	const atomic_bool *stop;
+	int error; /* of the last file that stayed behind */
+};
+
+/* Of two journals of one file, the newer one is in use. */
+static int take_journal(const struct visit *v, const char *name)
+{
+	struct stat there, here;
+
+	if (fstatat(v->dir_fd, name, &there, 0) != 0)
+		return -errno;
+	bool is_stale = fstatat(v->staging->dir_fd, name, &here, 0) == 0 && here.st_mtime > there.st_mtime;
+	int r = is_stale ? 0 : copy_to_main(v->staging, v->dir_fd, name);
+	return r ? r : unlinkat(v->dir_fd, name, 0) != 0 ? -errno : 0;
+}
+
 static int count_file(void *ctx, const char *name)
 {
-	struct staging *s = ctx;
+	const struct visit *v = ctx;
 	struct blob_id id;
 
 	if (blob_parse_name(name, &id))
-		charge(s, disk_bytes_of(s, name));
+		charge(v->staging, disk_bytes_of(v->dir_fd, name));
 	else if (strncmp(name, COPY_PREFIX, strlen(COPY_PREFIX)) == 0)
-		(void)unlinkat(s->dir_fd, name, 0);
+		(void)unlinkat(v->dir_fd, name, 0);
+	else if (v->dir_fd != v->staging->dir_fd)
+		return take_journal(v, name);
 	return 0;
+}
+
+/* A place that cannot be opened is like a lost disk, and must not keep the dataset from using the others. */
+static int open_other(struct staging *s, int parent_fd, const char *name)
+{
+	char path[sizeof DIRECTORY + 20];
+
+	(void)snprintf(path, sizeof path, DIRECTORY "/%s", name);
+	int fd = openat(parent_fd, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0)
+		return 0;
+	s->other_fds[s->other_count++] = fd;
+	return staging_each_name(fd, count_file, &(struct visit){.staging = s, .dir_fd = fd});
 }
 
 int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct staging_space *space)
@@ -133,8 +248,14 @@ int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct stag
 	char name[20];
 
 	(void)snprintf(name, sizeof name, "%016" PRIx64, dataset);
-	*s = (struct staging){.dir_fd = top < 0 ? top : make_directory(top, name), .space = space};
-	int r = s->dir_fd < 0 ? s->dir_fd : staging_each_name(s->dir_fd, count_file, s);
+	*s = (struct staging){.dir_fd = top < 0 ? top : make_directory(top, name),
+			      .space = space,
+			      .guaranteed_bytes = UINT64_MAX};
+	int r = s->dir_fd < 0 ? s->dir_fd
+			      : staging_each_name(s->dir_fd, count_file,
+						  &(struct visit){.staging = s, .dir_fd = s->dir_fd});
+	for (size_t i = 0; !r && i < space->layout.other_count; i++)
+		r = open_other(s, space->layout.other_fds[i], name);
 	if (r)
 		staging_close(s);
 	return r;
@@ -144,6 +265,8 @@ void staging_close(struct staging *s)
 {
 	charge(s, -s->bytes);
 	s->dir_fd = fd_close(s->dir_fd);
+	while (s->other_count)
+		(void)fd_close(s->other_fds[--s->other_count]);
 }
 
 struct pruning {
@@ -212,7 +335,7 @@ static int open_writer(struct blob_writer *w, struct staging *s, struct blob_id 
 		(void)snprintf(w->name, sizeof w->name, COPY_PREFIX "%d", gettid());
 	else
 		memcpy(w->name, name.text, sizeof name.text);
-	w->fd = openat(s->dir_fd, w->name, O_RDWR | O_CLOEXEC | flags, 0600);
+	w->fd = open_anywhere(s, w->name, O_RDWR | O_CLOEXEC | flags);
 	return w->fd < 0 ? -errno : 0;
 }
 
@@ -275,7 +398,7 @@ int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
 	uint64_t more = disk_bytes(at + len) - disk_bytes(before);
 
 	CHECK(len && len <= BLOB_BYTES_MAX - w->header.size);
-	if (more > room_in_limit(w->staging))
+	if (more > room_within(w->staging, w->staging->space->bytes_max))
 		return -ENOSPC;
 	int r = fd_pwrite_full(w->fd, bytes, len, at);
 	if (r) {
@@ -299,7 +422,7 @@ int blob_seal(struct blob_writer *w)
 	if (strcmp(w->name, name.text) != 0) {
 		if (fdatasync(w->fd) != 0) /* it may replace a copy that is counted on */
 			return -errno;
-		uint64_t replaced = disk_bytes_of(s, name.text);
+		uint64_t replaced = disk_bytes_of(s->dir_fd, name.text);
 		if (renameat(s->dir_fd, w->name, s->dir_fd, name.text) != 0)
 			return -errno;
 		charge(s, -replaced);
@@ -314,14 +437,19 @@ static int open_blob(const struct staging *s, struct blob_id id)
 {
 	const struct name name = name_of(id);
 
-	return openat(s->dir_fd, name.text, O_RDONLY | O_CLOEXEC | O_NOATIME);
+	return open_anywhere(s, name.text, O_RDONLY | O_CLOEXEC | O_NOATIME);
 }
 
 int blob_sync(struct staging *s, struct blob_id id)
 {
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 
-	return fd < 0 || fdatasync(fd) != 0 || fsync(s->dir_fd) != 0 ? -errno : 0;
+	if (fd < 0 || fdatasync(fd) != 0 || fsync(s->dir_fd) != 0)
+		return -errno;
+	for (size_t i = 0; i < s->other_count; i++)
+		if (faccessat(s->other_fds[i], name_of(id).text, F_OK, 0) == 0 && fsync(s->other_fds[i]) != 0)
+			return -errno;
+	return 0;
 }
 
 void blob_abandon(struct blob_writer *w)
@@ -384,4 +512,51 @@ bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, 
 	for (uint32_t at = 0; verify && intact && at < size; at += BLOB_BLOCK_BYTES)
 		intact = read_verified(fd, &h, at, &first, 1) == 0;
 	return intact;
+}
+
+/* ---- moving between places ---- */
+
+/* An intact copy in the main place is never replaced. A blob that is not sealed may still have a writer, and stays for now. */
+static int move_blob(struct staging *s, int from_fd, const char *name, struct blob_id id)
+{
+	CLEANUP(fd_close) int fd = openat(from_fd, name, O_RDONLY | O_CLOEXEC);
+	uint64_t replaced = disk_bytes_of(s->dir_fd, name);
+	struct blob_header h;
+
+	if (fd < 0)
+		return errno == ENOENT ? 0 : -errno;
+	if (!read_header(fd, id, &h))
+		return -EBUSY;
+	if (!replaced || !blob_is_present(s, id, h.size, true)) {
+		int r = room_on_disk(s) < h.size ? -ENOSPC : copy_to_main(s, from_fd, name);
+		if (r)
+			return r;
+		charge(s, disk_bytes(DATA_AT + h.size) - replaced);
+	}
+	int r = blob_sync(s, id);
+	if (!r)
+		delete_in(s, from_fd, name);
+	return r;
+}
+
+static int gather_file(void *ctx, const char *name)
+{
+	struct visit *v = ctx;
+	struct blob_id id;
+	int r = blob_parse_name(name, &id) ? move_blob(v->staging, v->dir_fd, name, id) : 0;
+
+	v->error = r ? r : v->error;
+	return *v->stop ? -ECANCELED : 0;
+}
+
+int staging_gather(struct staging *s, const atomic_bool *stop)
+{
+	struct visit v = {.staging = s, .stop = stop};
+
+	for (size_t i = 0; s->space->layout.gathers && i < s->other_count; i++) {
+		v.dir_fd = s->other_fds[i];
+		int r = staging_each_name(v.dir_fd, gather_file, &v);
+		v.error = r ? r : v.error;
+	}
+	return v.error;
 }

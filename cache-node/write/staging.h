@@ -15,17 +15,34 @@
 
 #define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
 
+#define STAGING_OTHERS_MAX 16u
+
+/* Where a node has staged data besides the place that gets new blobs, and how that place may be filled. */
+struct staging_layout {
+	int other_fds
+		[STAGING_OTHERS_MAX]; /* directories like the parent_fd of staging_open(); borrowed for good */
+	size_t other_count;
+	bool gathers; /* blobs are moved from there to the main place */
+	uint32_t
+		keep_free_percent; /* of the main place's file system, as for the cache; 0: only a small margin */
+};
+
 /* Shared by the datasets of a node. */
 struct staging_space {
 	uint64_t bytes_max;
-	_Atomic uint64_t bytes;
+	struct staging_layout layout;
+	_Atomic uint64_t bytes;    /* in all places */
 	_Atomic uint64_t progress; /* advances while uploads or deletions make room */
 };
 
 struct staging {
-	int dir_fd;
+	int dir_fd;                        /* in the main place */
+	int other_fds[STAGING_OTHERS_MAX]; /* its directories in other places; owned */
+	size_t other_count;
 	struct staging_space *space;
 	_Atomic uint64_t bytes;
+	_Atomic uint64_t
+		guaranteed_bytes; /* beyond so many it leaves the reserve alone; at first UINT64_MAX */
 };
 
 struct blob_header {
@@ -43,9 +60,14 @@ struct blob_writer {
 	struct blob_header header;
 };
 
-/* Opens or makes the directory of @dataset below @parent_fd, and counts what it holds. 0 or -errno. */
+/* Opens or makes the directory of @dataset below @parent_fd, and counts what it holds there and in the other places. Journals are
+ * moved from those at once. 0 or -errno. */
 MUST_CHECK int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct staging_space *space);
 void staging_close(struct staging *s);
+
+/* Moves the sealed blobs from the other places to the main one, if the layout says so, until @stop is set. 0 if none is left to move;
+ * else -errno. Blobs stay readable throughout. */
+MUST_CHECK int staging_gather(struct staging *s, const atomic_bool *stop);
 
 /* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */
 void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), void *ctx);
@@ -56,7 +78,13 @@ bool staging_has_files(int parent_fd);
 /* Calls @visit with each name in a directory until it returns non-zero. Returns that, 0 or -errno. */
 int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), void *ctx);
 
-/* The bytes that can still be staged. */
+/* The same for the files of @s in all places. */
+int staging_each_file(const struct staging *s, int (*visit)(void *ctx, const char *name), void *ctx);
+
+/* The last part of the staging area, which is kept for datasets that upload and hold little. */
+uint64_t staging_reserve(const struct staging *s);
+
+/* The bytes that this dataset can still stage. */
 uint64_t staging_room(const struct staging *s);
 
 /* False if @name is not that of a blob. */

@@ -9,6 +9,7 @@
 
 #include "cache-node/write/staging.h"
 #include "common/base/err.h"
+#include "common/base/fd.h"
 #include "common/base/rng.h"
 #include "common/base/test_folder.h"
 
@@ -91,11 +92,61 @@ static void any_flipped_bit_is_noticed(void **state)
 	close(fd);
 }
 
+static void the_reserve_is_only_for_guaranteed_bytes(void **state)
+{
+	uint64_t used = space.bytes;
+
+	close(writer.fd);
+	space.bytes_max = 4 * used;
+	assert_int_equal(staging_reserve(&staging), used);
+	assert_int_equal(staging_room(&staging), 3 * used);
+	staging.guaranteed_bytes = 0;
+	assert_int_equal(staging_room(&staging), 2 * used);
+	space.bytes += 2 * used; /* of another dataset */
+	assert_int_equal(staging_room(&staging), 0);
+	staging.guaranteed_bytes = used + 4096;
+	assert_int_equal(staging_room(&staging), 4096);
+	space.bytes -= 2 * used;
+}
+
+static void blobs_stay_readable_while_they_move_to_another_place(void **state)
+{
+	char *folder = folder_new();
+	int new_fd = folder_open(folder);
+	atomic_bool stop = false;
+	uint64_t used = space.bytes;
+
+	close(writer.fd);
+	assert_int_equal(fd_write_file(staging.dir_fd, "journal-5", "entry", 5, 0600), 0);
+	staging_close(&staging);
+	space.layout = (struct staging_layout){.other_fds = {parent_fd}, .other_count = 1, .gathers = true};
+	assert_int_equal(staging_open(&staging, new_fd, 1, &space), 0);
+	assert_int_equal(unlinkat(staging.dir_fd, "journal-5", 0), 0);
+	assert_int_equal(staging_gather(&staging, &stop), -EBUSY); /* it is not sealed */
+	assert_int_equal(blob_resume(&writer, &staging, id), 0);
+	assert_int_equal(blob_seal(&writer), 0);
+	assert_true(blob_is_present(&staging, id, SIZE, true));
+	assert_false(staging_has_files(new_fd));
+
+	assert_int_equal(staging_gather(&staging, &stop), 0);
+	assert_false(staging_has_files(parent_fd));
+	assert_int_equal(blob_read(&staging, id, 0, got, SIZE, false), 0);
+	assert_memory_equal(got, data, SIZE);
+	assert_int_equal(space.bytes, used);
+	space.layout = (struct staging_layout){0};
+	close(new_fd);
+	blob_delete(&staging, id);
+	folder_free(folder);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(the_next_worker_seals_what_fitted, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(the_reserve_is_only_for_guaranteed_bytes, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(blobs_stay_readable_while_they_move_to_another_place, set_up,
+						tear_down),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

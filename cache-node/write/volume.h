@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/datasets/datasets.h"
+#include "cache-node/write/staging.h"
 #include "common/namespace/messages.h"
 
 #define VOLUME_IO_MAX (UINT32_C(1) << 20) /* bytes of one read or write */
@@ -26,6 +27,9 @@ struct volumes_config {
 	struct peers *peers; /* NULL: a single node */
 	int disk_fd;         /* the directory below which data is staged; borrowed for good */
 	uint64_t bytes_max;  /* of staged data */
+	struct staging_layout layout;
+	int64_t masters_wait_ns; /* see volume_set_waiter() */
+	bool has_tenants;        /* the namespaces of datasets must not crowd each other out */
 };
 
 /* The volumes of a worker, which live as long as the process. */
@@ -47,6 +51,16 @@ struct volume_once {
 	atomic_bool applied; /* false at first */
 	bool repeated;
 };
+
+/* Says whether the caller of a request has been interrupted. */
+struct volume_waiter {
+	bool (*is_interrupted)(const void *ctx);
+	const void *ctx;
+};
+
+/* Until it is called with NULL, this thread's calls wait out an outage of the masters for masters_wait_ns. If the outage has lasted
+ * 30 s, an interrupted call fails with -EINTR or -EIO, and may still take effect. @waiter is borrowed. */
+void volume_set_waiter(const struct volume_waiter *waiter);
 
 /* ---- names ---- */
 

@@ -63,6 +63,7 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	v->channel = channel;
 	init_volume(v);
 	r = staging_open(&v->staging, all->config.disk_fd, channel->dataset, &all->space);
+	v->staging.guaranteed_bytes = all->config.has_tenants ? 0 : UINT64_MAX;
 	if (!r)
 		r = volume_start_thread(v);
 	if (r)
@@ -203,8 +204,11 @@ static void *watch_datasets(void *arg)
 		if (remove_deleted(all))
 			round = 0;
 		start_missing(all);
-		if (round < 3 || round % PRUNE_ROUNDS == 0)
-			staging_prune(all->config.disk_fd, is_deleted, all);
+		volumes_share_space(all);
+		for (size_t i = 0;
+		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)
+			staging_prune(i ? all->space.layout.other_fds[i - 1] : all->config.disk_fd,
+				      is_deleted, all);
 		(void)sleep(WATCH_SECONDS);
 	}
 	return NULL;
@@ -220,6 +224,7 @@ int volumes_new(const struct volumes_config *config, struct volumes **ret)
 		return r ? r : -ENOMEM;
 	all->config = *config;
 	all->space.bytes_max = config->bytes_max;
+	all->space.layout = config->layout;
 	all->boot = crc32c(0, boot, sizeof boot);
 	(void)pthread_mutex_init(&all->lock, NULL);
 	list_init(&all->list);

@@ -176,8 +176,7 @@ static int append_within_quota(struct volume_file *f, const struct journal_entry
 	int r = too_many && e->length ? file_commit(f, NULL) : 0;
 	if (r)
 		return r;
-	if (e->length && spec->cache.quota_bytes &&
-	    v->staged_bytes + v->uncommitted_bytes + e->length > spec->cache.quota_bytes)
+	if (e->length > volume_quota_room(v))
 		return -ENOSPC;
 	r = file_append(f, *e, bytes);
 	return r && r != -ENOSPC ? volume_fail(v, "cannot stage written data", err_text(r)) : r;

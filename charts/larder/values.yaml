@@ -59,7 +59,7 @@ node:
   # Cache directories on each node (ext4 or XFS), with the maximum size of each.
   # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": @size}}}
   disks: [{"path": "/var/lib/larder/cache", "size": "20Gi"}]
-  # Paths that were removed from `disks`. Larder deletes its cached data there.
+  # Paths that were removed from `disks`. Larder moves written data from there to the first disk, and then deletes its cache.
   # = {"items": @path}
   retiredDisks: []
   # Percentage of each cache disk's file system to leave free. Keep it above the kubelet's eviction thresholds.
@@ -107,6 +107,9 @@ node:
   # How long a terminating mounter or CSI pod may wait for another pod to take over the node's mounts.
   # = {"minimum": 10}
   handoverSeconds: 300
+  # How long calls on a writable mount wait for the masters before they fail with EIO.
+  # = {"minimum": 5, "maximum": 86400}
+  mastersWaitSeconds: 600
   # While a writable Dataset exists, run an idle pod on each node that makes `kubectl drain` wait for its written data.
   drainGuard: true
   # Grace period of that pod: the longest that Karpenter waits for a node to hand over its written data.

@@ -282,6 +282,8 @@ static void look_at_object(struct findings *f, const char *check, const char *na
 			      ready);
 	else if (condition_holds(status, "Degraded"))
 		add_condition(f, "warning", check, name, condition_find(status, "Degraded"));
+	else if (json_is(condition_find(status, "Drained"), "status", "False"))
+		add_condition(f, "warning", check, name, condition_find(status, "Drained"));
 	else
 		add(f, "ok", check, name, "ready", "");
 }

@@ -2,11 +2,13 @@
  * larder-mounter - the only privileged program. See csi-driver/mounter.h for what it does for whom.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <getopt.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -15,7 +17,8 @@
 #include "csi-driver/handover.h"
 #include "csi-driver/mounter/state.h"
 
-#define CSI_EXIT_S 3 /* if larder-csi terminates too, it needs the mounter to remove its sockets */
+#define RETIRE_POLL_S 5u
+#define CSI_EXIT_S    3 /* if larder-csi terminates too, it needs the mounter to remove its sockets */
 
 static const char usage[] =
 	"usage: larder-mounter --client SOCKET:UID[:GID] --mount-root DIR [options]\n"
@@ -31,7 +34,7 @@ static const char usage[] =
 	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
 	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
 	"  --hold                     wait for SIGKILL, so that a drain waits for this pod\n"
-	"  --retire UID DIR...        --wipe, then --idle\n"
+	"  --retire UID DIR...        --wipe each DIR once it has no written data, then --idle\n"
 	"  --handover OWN OTHER       preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
 	"  --log-format text|json     log format (default: text)\n"
 	"  --log-level LEVEL          debug, info, warn or error (default: info)\n"
@@ -184,17 +187,38 @@ static int serve(int argc, char **argv)
 	return server_run(&m) ? 1 : 0;
 }
 
+/* An exit status, or -1 if @folder is still needed. */
+static int retire(const char *uid, char *folder)
+{
+	CLEANUP(fd_close) int fd = open(folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	/* A node locks the directory that it stages new data in. */
+	if ((fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) || has_staged_data(folder))
+		return -1;
+	return wipe_all(uid, (char *[]){folder, NULL}, false);
+}
+
 static void exit_now(UNUSED int number)
 {
 	_exit(0);
 }
 
-/* Wipes @folders, if any, and waits. A failed wipe is only logged, or the pod would never be ready. */
+/* Wipes each of @folders, if any, once the node has moved its written data away, and waits. A failed wipe is only logged, or the pod
+ * would never be ready. */
 static int idle(const char *uid, char **folders)
 {
 	(void)signal(SIGTERM, exit_now); /* process 1 has no default handler */
-	if (uid && wipe_all(uid, folders, false) == 2)
-		return 2;
+	for (bool waits = uid != NULL; waits; (void)sleep(waits ? RETIRE_POLL_S : 0)) {
+		waits = false;
+		for (char **at = folders; *at; at++) {
+			int status = **at ? retire(uid, *at) : 0;
+			if (status == 2)
+				return status;
+			waits = waits || status < 0;
+			if (status >= 0)
+				**at = 0;
+		}
+	}
 	return pause() < 0;
 }
 

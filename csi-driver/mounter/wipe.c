@@ -77,7 +77,7 @@ static int is_data(UNUSED const char *path, const struct stat *st, int type, UNU
 	return type == FTW_DNR || (type == FTW_F && st->st_size > 0);
 }
 
-static bool has_staged_data(const char *folder)
+bool has_staged_data(const char *folder)
 {
 	char staging[MOUNTER_PATH_MAX + sizeof "/staging"];
 

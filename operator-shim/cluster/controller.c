@@ -28,7 +28,7 @@ static void note_masters(struct controller *c, int r, const struct err *why)
 {
 	if (r && !c->masters_away.code)
 		log_write(LOG_WARN, "the masters are unreachable", LOG_STR("why", err_words(why, r)), NULL);
-	if (!r && c->masters_away.code)
+	if (!r != !c->masters_away.code)
 		for (enum kind kind = KIND_DATASET; kind <= KIND_CACHE_NODE; kind++)
 			store_want(c->store, kind, NULL);
 	c->masters_away = (struct err){0};

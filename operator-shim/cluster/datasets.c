@@ -279,6 +279,8 @@ int reconcile_quota(struct controller *c, struct work *w, struct err *err)
 		status_condition(&s, "Ready", true, REASON_Enforced,
 				 "each node enforces its share of the quota");
 		status_number(&s, "usedBytes", used_of(&c->fleet, w->key.name));
+		status_number(&s, "stagedBytes",
+			      writable_staged_by(&c->fleet, json_at(w->object, "spec.namespaces")));
 		status_size(&s, "used", used_of(&c->fleet, w->key.name));
 	} else {
 		status_condition(&s, "Ready", false, REASON_Pending,

@@ -196,6 +196,9 @@ MUST_CHECK int drain_guards_reconcile(struct controller *c, struct err *err);
 /* Sets status.write, and Degraded if writes are failing. Does nothing for a read-only Dataset. */
 void writable_report(const struct controller *c, const struct work *w, struct status *s);
 
+/* The bytes that the datasets of @namespaces, a list of names, have in no store. */
+uint64_t writable_staged_by(const struct fleet *fleet, const cJSON *namespaces);
+
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
 

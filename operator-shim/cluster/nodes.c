@@ -47,6 +47,23 @@ static void tell_tiers(struct status *s, const Larder__V1__StatusReply *report)
 		status_condition(s, "Degraded", false, REASON_Healthy, "%s", "");
 }
 
+static void tell_writes(struct status *s, const Larder__V1__NodeStatus *node)
+{
+	status_number(s, "stagedBytes", node->staged_bytes);
+	status_number(s, "stagingLimitBytes", node->staging_limit_bytes);
+	if (node->stranded_disk[0])
+		status_condition(s, "Degraded", true, REASON_DiskStranded,
+				 "%s has written data; add it to node.retiredDisks", node->stranded_disk);
+	if (!node->draining)
+		status_no_condition(s, "Drained");
+	else if (node->writes_drained)
+		status_condition(s, "Drained", true, REASON_Drained, "the node has no written data left");
+	else
+		status_condition(s, "Drained", false, REASON_DrainWaiting,
+				 "the node mounts or holds written data of %s",
+				 node->drain_waits_for[0] ? node->drain_waits_for : "a Dataset");
+}
+
 static int remove_node(struct controller *c, struct key k, struct err *err)
 {
 	Larder__V1__RemoveNodeRequest q = LARDER__V1__REMOVE_NODE_REQUEST__INIT;
@@ -70,8 +87,10 @@ int reconcile_cache_node(struct controller *c, struct work *w, struct err *err)
 	status_condition(&s, "Ready", n->member->live, n->member->live ? REASON_Serving : REASON_Lost, "%s",
 			 n->member->live ? "the node sends heartbeats"
 					 : "no heartbeat from this node; check its larder-node pod");
-	if (n->report)
+	if (n->report) {
 		tell_tiers(&s, n->report);
+		tell_writes(&s, n->report->node);
+	}
 	retention_list(c, &s);
 	int r = api_status(c, w, &s, PACE_NS, err);
 	return MIN(r, 0);

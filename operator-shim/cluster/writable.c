@@ -25,21 +25,72 @@ static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, con
 	return best;
 }
 
+/* What single nodes know, worst first. Returns whether data is lost. */
+static bool report_nodes(const struct fleet *fleet, const struct key *dataset, struct status *s)
+{
+	const char *missing = NULL, *lacking = NULL, *full = NULL;
+	unsigned long long missing_blobs = 0, short_blobs = 0;
+
+	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++) {
+		const Larder__V1__DatasetStatus *d = n->member->live ? fleet_dataset(n, dataset) : NULL;
+		if (!d || !d->write)
+			continue;
+		missing_blobs += d->write->missing_blobs;
+		short_blobs += d->write->short_blobs;
+		missing = d->write->missing_blobs ? n->member->name : missing;
+		lacking = d->write->short_blobs ? n->member->name : lacking;
+		full = d->write->staging_full ? n->member->name : full;
+	}
+	if (missing)
+		status_condition(
+			s, "Degraded", true, REASON_DataLost,
+			"%llu pieces of written data are on no running node; node %s should have some of them",
+			missing_blobs, missing);
+	else if (lacking)
+		status_condition(s, "Degraded", true, REASON_UnderReplicated,
+				 "%llu pieces of written data have too few copies, for example on node %s",
+				 short_blobs, lacking);
+	else if (full)
+		status_condition(s, "Degraded", true, REASON_StagingFull,
+				 "node %s has no room for more written data of this Dataset", full);
+	return missing != NULL;
+}
+
+uint64_t writable_staged_by(const struct fleet *fleet, const cJSON *namespaces)
+{
+	uint64_t bytes = 0;
+
+	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++)
+		for (size_t i = 0; n->member->live && n->report && i < n->report->n_datasets; i++) {
+			const Larder__V1__DatasetStatus *d = n->report->datasets[i];
+			const struct key k = key_of(KIND_DATASET, d->namespace_, d->name);
+			if (d->write && json_lists(namespaces, d->namespace_) &&
+			    find_status(fleet, &k) == d->write)
+				bytes += d->write->staged_bytes;
+		}
+	return bytes;
+}
+
 void writable_report(const struct controller *c, const struct work *w, struct status *s)
 {
 	const Larder__V1__WriteStatus *now =
 		json_at(w->object, "spec.write") ? find_status(&c->fleet, &w->key) : NULL;
 	char time[JSON_TIME_MAX];
 
+	if (c->masters_away.code && json_at(s->json, "write")) { /* the reports are old */
+		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
+				 "the masters are unreachable, so calls on its mounts wait");
+		return;
+	}
 	if (now && !now->available && json_at(s->json, "write")) /* not during its first election */
 		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
 				 "data group %u of the masters has no leader", now->group);
 	if (!now || !now->available)
 		return;
 	cJSON *write = json_make(
-		"{'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u, 'lastConflict': $s, 'lastError': $s}",
-		now->pending_bytes, now->pending_changes, now->conflicts, now->last_conflict,
-		now->last_error);
+		"{'stagedBytes': $u, 'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u, 'lastConflict': $s, 'lastError': $s}",
+		now->staged_bytes, now->pending_bytes, now->pending_changes, now->conflicts,
+		now->last_conflict, now->last_error);
 	if (now->oldest_pending_ns)
 		s->failed |=
 			!json_put(write, "oldestPendingTime",
@@ -51,6 +102,12 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 		status_number(s, "bytes", now->bytes);
 		status_size(s, "size", now->bytes);
 	}
+	if (now->quota_full)
+		status_condition(
+			s, "Degraded", true, REASON_StagingFull,
+			"its written data has reached spec.cache.quota or the limit of its CacheQuota");
+	if (report_nodes(&c->fleet, &w->key, s))
+		return;
 	if (now->last_error[0])
 		status_condition(s, "Degraded", true, REASON_UploadFailed, "%s", now->last_error);
 	else if (now->replicas > c->fleet.live)

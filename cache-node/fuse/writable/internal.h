@@ -46,6 +46,8 @@ struct rw_session {
 	bool writable;
 	uint32_t recovered;
 	_Atomic uint64_t requests, reads, opened, opened_passthrough, errors;
+	_Atomic uint64_t interrupted[RW_SLOTS],
+		interrupts; /* a ring of the ids of interrupted requests, and their count */
 
 	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t turn;

@@ -145,6 +145,16 @@ static int run(struct rw_request *r)
 	return op->run(r);
 }
 
+static bool is_interrupted(const void *request)
+{
+	const struct rw_request *r = request;
+
+	for (size_t i = 0; i < RW_SLOTS; i++)
+		if (r->session->interrupted[i] == r->in.unique)
+			return true;
+	return false;
+}
+
 void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request)
 {
 	struct rw_request r = {.session = s, .slot = slot, .arg = request + sizeof r.in};
@@ -153,9 +163,15 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *reques
 	r.inode = r.in.nodeid & RW_INODE_MASK;
 	r.began = shm_now_s();
 	s->requests++;
+	if (r.in.opcode == FUSE_INTERRUPT)
+		s->interrupted[s->interrupts++ % RW_SLOTS] =
+			((const struct fuse_interrupt_in *)r.arg)->unique;
 	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
 		return;
+	const struct volume_waiter waiter = {is_interrupted, &r};
+	volume_set_waiter(&waiter);
 	int result = run(&r);
+	volume_set_waiter(NULL);
 	if (result)
 		rw_handle_drop_unanswered(&r);
 	send_reply(&r, result);

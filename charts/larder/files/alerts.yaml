@@ -82,6 +82,27 @@ groups:
         annotations:
           summary: Written data has not reached the store for 30 minutes.
           description: It exists only on cache nodes. The Dataset's status.write has the amount and the last error.
+      - alert: LarderWrittenDataLost
+        expr: larder_write_missing_blobs > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Written data of a dataset is on no running node.
+          description: Reading some files fails with EIO. Bring the disk back, or delete or rewrite the files.
+      - alert: LarderWrittenDataUnderReplicated
+        expr: larder_write_underreplicated_blobs > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Written data has fewer copies than write.replicas.
+          description: Add nodes, or free staging space on them.
+      - alert: LarderStagingFull
+        expr: larder_write_free_bytes < 1048576
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A node takes no more written data of a dataset.
+          description: Writes wait for uploads or fail with ENOSPC. The Dataset's Degraded condition names the limit.
       - alert: LarderWriteConflicts
         expr: delta(larder_write_conflicts_total[1h]) > 0
         labels: {severity: warning}

@@ -107,9 +107,12 @@ spec:
   matchConstraints:
     namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}}
     resourceRules:
-      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets], resourceNames: [larder-master]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets, statefulsets/scale], resourceNames: [larder-master]}
   validations:
-    - expression: object.spec.replicas >= oldObject.spec.replicas
+    # kubectl larder restore stops the masters with this annotation. A Scale object has none, and omits a count of 0.
+    - expression: >-
+        object.spec.?replicas.orValue(0) >= oldObject.spec.?replicas.orValue(0) ||
+        'larder.dev/restoring' in object.metadata.?annotations.orValue({})
       message: master.replicas cannot be lowered, because the masters would lose their quorum
 ---
 apiVersion: admissionregistration.k8s.io/v1

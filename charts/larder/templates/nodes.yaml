@@ -44,6 +44,9 @@ kind: DaemonSet
             {{- range $node.disks }}
             - {{ print "--tier=" .path | quote }}
             {{- end }}
+            {{- range $node.retiredDisks }}
+            - {{ print "--tier=" . | quote }}
+            {{- end }}
             {{- $writable := $node.writableFileRoots | default list }}
             {{- $roots := concat ($node.fileRoots | default list) $writable | uniq }}
             {{- range $roots }}
@@ -58,6 +61,9 @@ kind: DaemonSet
           volumeMounts:
             {{- include "larder.hostMounts" $node | nindent 12 }}
             - {name: kubelet, mountPath: {{ $kubelet }}, mountPropagation: Bidirectional}
+            {{- range $i, $path := $node.retiredDisks }}
+            - {name: retired-{{ $i }}, mountPath: {{ quote $path }}}
+            {{- end }}
             {{- range $i, $path := $roots }}
             - {name: files-{{ $i }}, mountPath: {{ quote $path }}, readOnly: {{ not (has $path $writable) }}, mountPropagation: HostToContainer}
             {{- end }}
@@ -142,6 +148,10 @@ kind: DaemonSet
             {{- range $node.disks }}
             - {{ printf "--disk=%s:%sMi" .path (include "larder.mebibytes" .size) | quote }}
             {{- end }}
+            {{- range $node.retiredDisks }}
+            - {{ print "--retired-disk=" . | quote }}
+            {{- end }}
+            - --masters-wait={{ $node.mastersWaitSeconds | default 600 | int }}
             {{- if $dram }}
             - --dram={{ $dram }}Mi
             {{- end }}

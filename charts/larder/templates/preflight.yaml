@@ -18,6 +18,17 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- $mounter := lookup "apps/v1" "DaemonSet" $.Release.Namespace (list "larder-mounter" $pool.name | compact | join "-") }}
+{{- range $volume := dig "spec" "template" "spec" "volumes" list $mounter }}
+{{- if and (hasPrefix "disk-" .name) .hostPath (not (has .hostPath.path $paths)) }}
+{{- range (lookup "larder.dev/v1alpha1" "Dataset" "" "").items }}
+{{- if hasKey .spec "write" }}
+{{- fail (printf "%s may hold written data of Dataset %s/%s; add it to %s.retiredDisks, so that Larder moves that data"
+      $volume.hostPath.path .metadata.namespace .metadata.name $key) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- $class := .Values.master.storageClassName }}

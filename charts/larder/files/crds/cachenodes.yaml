@@ -57,7 +57,7 @@ spec:
                   type: integer
                   format: int64
                 conditions:
-                  description: "Conditions, for kubectl wait. Ready: the node sends heartbeats; Degraded: a tier has failed or is read-only."
+                  description: "Conditions, for kubectl wait. Ready: the node sends heartbeats; Drained: it is cordoned and has no written data left; absent unless it is cordoned; Degraded: a tier has failed or is read-only, or a removed disk has written data."
                   type: array
                   maxItems: 16
                   x-kubernetes-list-type: map
@@ -125,6 +125,14 @@ spec:
                   format: int64
                 usedPercent:
                   description: Percentage of the capacity in use.
+                  type: integer
+                  format: int64
+                stagedBytes:
+                  description: Written data on the node, in addition to usedBytes.
+                  type: integer
+                  format: int64
+                stagingLimitBytes:
+                  description: Most written data that it takes; 0 if unlimited.
                   type: integer
                   format: int64
                 retainedDatasets:

@@ -71,7 +71,7 @@ spec:
                   minimum: 1
                   pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
                 limit:
-                  description: Maximum bytes to cache for these namespaces together. It is an amount of bytes like 500Gi or 2G.
+                  description: Maximum bytes to cache for these namespaces together. Their written data that is in no store has the same limit. It is an amount of bytes like 500Gi or 2G.
                   x-kubernetes-int-or-string: true
                   anyOf:
                     - type: integer
@@ -141,6 +141,10 @@ spec:
                         maxLength: 32768
                 usedBytes:
                   description: Cached bytes that count against this quota.
+                  type: integer
+                  format: int64
+                stagedBytes:
+                  description: Written bytes of these namespaces that are in no store.
                   type: integer
                   format: int64
                 used:

@@ -755,6 +755,10 @@ spec:
                       description: Written bytes that are not uploaded yet.
                       type: integer
                       format: int64
+                    stagedBytes:
+                      description: Bytes that are on cache nodes and in no store, counted once.
+                      type: integer
+                      format: int64
                     pendingChanges:
                       description: Uploads, renames and deletions that the store still lacks.
                       type: integer

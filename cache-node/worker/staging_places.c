@@ -1,0 +1,140 @@
+#include "cache-node/worker/staging_places.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/file.h>
+
+#include "common/base/fd.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+
+#define RECORD       "staging-disks" /* one path on each line */
+#define RECORD_BYTES (16u << 10)
+
+struct finding {
+	const struct staging_search *search;
+	struct volumes_config *config;
+	struct stranded_disk *stranded;
+	char record[RECORD_BYTES]; /* the next one */
+	size_t record_len;
+};
+
+static void remember(struct finding *f, const char *path)
+{
+	size_t room = sizeof f->record - f->record_len;
+
+	if (strlen(path) + 1 < room)
+		f->record_len += (size_t)snprintf(f->record + f->record_len, room, "%s\n", path);
+}
+
+/* Whether the directory has staged data, and was added. */
+static bool add_other(struct finding *f, int fd, const char *path)
+{
+	struct staging_layout *layout = &f->config->layout;
+
+	if (!staging_has_files(fd))
+		return false;
+	if (layout->other_count == STAGING_OTHERS_MAX) {
+		log_write(LOG_ERROR, "too many disks have staged data; ignoring this one",
+			  LOG_STR("disk", path), NULL);
+		return false;
+	}
+	layout->other_fds[layout->other_count++] = fd;
+	return true;
+}
+
+static bool is_retired(const struct node_config *n, const char *path)
+{
+	for (size_t i = 0; i < n->retired_count; i++)
+		if (strcmp(n->retired_disks[i], path) == 0)
+			return true;
+	return false;
+}
+
+/* A disk that is out of reach stays in the record, because it may come back with its data. */
+static void add_former(struct finding *f, const char *path, bool is_recorded)
+{
+	const struct node_config *n = f->search->node;
+	struct err err = {0};
+	int fd = -1;
+
+	for (size_t i = 0; i < n->disk_count; i++)
+		if (strcmp(n->disks[i].path, path) == 0) {
+			if (f->search->tier_fds[i] < 0)
+				remember(f, path);
+			return;
+		}
+	int r = mounter_tier_open(f->search->mounter, path, 0, false, &fd, &err);
+	if (r && is_recorded) {
+		log_write(LOG_WARN, "a former cache disk is unavailable, along with any written data on it",
+			  LOG_STR("disk", path), LOG_STR("error", err_words(&err, r)), NULL);
+		remember(f, path);
+	}
+	if (r || !add_other(f, fd, path)) {
+		(void)fd_close(r ? -1 : fd);
+		return;
+	}
+	remember(f, path);
+	if (!is_retired(n, path)) {
+		(void)snprintf(f->stranded->path, sizeof f->stranded->path, "%s", path);
+		f->stranded->fd = fd;
+	}
+}
+
+/* The first disk that works gets new data. Without one the state directory does, within the same limit. */
+static void add_configured(struct finding *f)
+{
+	const struct node_config *n = f->search->node;
+	struct volumes_config *c = f->config;
+
+	c->disk_fd = f->search->state_fd;
+	c->bytes_max = n->disk_count ? n->disks[0].bytes_max : UINT64_MAX;
+	c->layout = (struct staging_layout){.gathers = !n->disk_count,
+					    .keep_free_percent =
+						    n->cache.keep_free_max ? 0 : n->cache.keep_free_percent};
+	for (size_t i = 0; i < n->disk_count; i++) {
+		int fd = f->search->tier_fds[i];
+		if (fd >= 0 && c->disk_fd == f->search->state_fd) {
+			c->disk_fd = fd;
+			c->bytes_max = n->disks[i].bytes_max;
+			c->layout.gathers = true;
+			(void)flock(fd, LOCK_SH | LOCK_NB); /* keeps a mounter from retiring it */
+			(void)add_other(f, f->search->state_fd, n->state);
+			remember(f, n->disks[i].path);
+		} else if (fd >= 0 && add_other(f, fd, n->disks[i].path)) {
+			remember(f, n->disks[i].path);
+		}
+	}
+}
+
+void staging_places_find(const struct staging_search *search, struct volumes_config *config,
+			 struct stranded_disk *ret_stranded)
+{
+	struct finding f = {.search = search, .config = config, .stranded = ret_stranded};
+	CLEANUP(free_str) char *before = NULL;
+	size_t len = 0;
+
+	*ret_stranded = (struct stranded_disk){.fd = -1};
+	add_configured(&f);
+	bool has_record = fd_read_file(search->state_fd, RECORD, RECORD_BYTES, &before, &len) == 0;
+	CLEANUP(free_str) char *lines = has_record ? mem_strdup(before) : NULL;
+	if (has_record && !lines)
+		return;
+	for (char *rest = lines; rest && *rest;)
+		add_former(&f, strsep(&rest, "\n"), true);
+	for (size_t i = 0; !has_record && i < search->node->retired_count;
+	     i++) /* after a version without the record */
+		add_former(&f, search->node->retired_disks[i], false);
+	int r = has_record && strcmp(before, f.record) == 0
+			? 0
+			: fd_write_file(search->state_fd, RECORD, f.record, f.record_len, 0600);
+	if (r)
+		log_write(LOG_WARN, "cannot record which disks have staged data",
+			  LOG_STR("error", err_text(r)), NULL);
+}
+
+const char *stranded_disk_path(const struct stranded_disk *d)
+{
+	return d && d->path[0] && staging_has_files(d->fd) ? d->path : "";
+}

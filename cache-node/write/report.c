@@ -1,0 +1,42 @@
+#include "cache-node/write/report.h"
+
+#include "cache-node/write/internal.h"
+
+static void describe(struct volume *v, Larder__V1__WriteStatus *status)
+{
+	uint64_t used, files;
+
+	volume_space(v, &used, &status->free_bytes, &files);
+	status->staged_bytes = v->staged_bytes;
+	status->missing_blobs = v->missing_blobs;
+	status->short_blobs = v->short_blobs;
+	status->staging_full = staging_room(&v->staging) < VOLUME_IO_MAX;
+	status->quota_full = volume_quota_room(v) < VOLUME_IO_MAX;
+}
+
+static struct volume *find(struct volumes *all, uint64_t namespace_id)
+{
+	LOCK_GUARD(&all->lock);
+	list_for_each (l, &all->list) {
+		struct volume *v = LIST_ENTRY(l, struct volume, link);
+		if (v->channel->dataset == namespace_id && !v->stopping) {
+			v->refs++;
+			return v;
+		}
+	}
+	return NULL;
+}
+
+void volumes_describe(struct volumes *all, Larder__V1__WriteStatus *status)
+{
+	CLEANUP(volume_unref) struct volume *v = all && status ? find(all, status->namespace_id) : NULL;
+
+	if (v)
+		describe(v, status);
+}
+
+void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit)
+{
+	*ret_bytes = all ? all->space.bytes : 0;
+	*ret_limit = all && all->space.bytes_max != UINT64_MAX ? all->space.bytes_max : 0;
+}

@@ -1,0 +1,15 @@
+/*
+ * report - what a node's volumes add to its status. Threads: any; nothing here asks the masters.
+ */
+#ifndef CACHE_NODE_WRITE_REPORT_H
+#define CACHE_NODE_WRITE_REPORT_H
+
+#include "cache-node/write/volume.h"
+
+/* Adds this node's view of the dataset's space and copies to @status, which may be NULL. */
+void volumes_describe(struct volumes *all, Larder__V1__WriteStatus *status);
+
+/* The bytes that this node has staged, and the most that it may stage (0: as much as the disk takes). */
+void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit);
+
+#endif
