@@ -8,6 +8,7 @@
 #include "common/base/process.h"
 #include "common/rpc/rpc.h"
 #include "metadata/backup/command.h"
+#include "metadata/backup/volume.h"
 #include "metadata/ca/command.h"
 #include "metadata/master/master.h"
 
@@ -22,6 +23,8 @@ int main(int argc, char **argv)
 	}
 	if (argc > 1 && backup_is_command(argv[1]))
 		return backup_command(argc - 1, argv + 1);
+	if (argc > 1 && strcmp(argv[1], "volume") == 0)
+		return volume_command(argc - 1, argv + 1);
 	int r = master_config_parse(argc, argv, &config);
 	if (r)
 		return r == 1 ? 0 : 2;

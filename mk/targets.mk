@@ -1,4 +1,4 @@
-.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-test sim referee mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-durability cluster-test sim referee mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -16,6 +16,7 @@ help:
 	@echo 'make cluster-up cluster-down    a Kubernetes of three nodes on this machine (root), which has those images'
 	@echo 'make push       publish images for amd64 and arm64, and the chart: REGISTRY=HOST/PATH [TAG=] [ARCHES=]'
 	@echo 'make cluster-writes    writable Datasets on such a cluster, with a PyTorch distributed checkpoint'
+	@echo 'make cluster-durability    written data under drains, disk moves, deletions and restores, on such a cluster'
 	@echo 'make cluster-smoke cluster-lifecycle    install, upgrade and uninstall on such a cluster: the main path; all ways'
 	@echo 'make check-arm64 old-kernel-test        unit tests under qemu-user; a mount under the kernel of Debian in QEMU'
 	@echo 'make cluster-test               the chart on such a cluster, from its installation to its end (root; ten minutes)'
@@ -71,6 +72,8 @@ cluster-lifecycle: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s e2e/k8s/test_lifecycle.py e2e/k8s/test_ipv6.py $(ARGS)
 cluster-writes: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_writable.py $(ARGS)
+cluster-durability: build $(IMAGES)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_durability.py $(ARGS)
 cluster-test: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s -k test_kubernetes.py
 

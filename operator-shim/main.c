@@ -12,6 +12,7 @@
 #include "common/base/quantity.h"
 #include "common/master/masters.h"
 #include "common/rpc/rpc.h"
+#include "operator-shim/backup.h"
 #include "operator-shim/check.h"
 #include "operator-shim/cluster/controller.h"
 #include "operator-shim/cluster/lease.h"
@@ -22,6 +23,7 @@ static const char usage[] =
 	"usage: larder-operator --files DIR --masters LIST --identity DIR [options]\n"
 	"       larder-operator --kubernetes URL --lease NS/NAME --holder NAME --masters LIST --identity DIR [options]\n"
 	"       larder-operator --kubernetes URL --privileged NS | --uninstall NS/NAME | --swept NS/NAME | --unlabel NS\n"
+	"       larder-operator --backup JSON [--keep N] --masters LIST --identity DIR [options]\n"
 	"       larder-operator --check FILE...\n"
 	"       larder-operator --probe [--run-as UID:GID] [--output text|json] FILE...\n"
 	"  --files DIR          watch DIR for *.yaml, *.yml and *.json files with Datasets, Secrets and CacheQuotas\n"
@@ -47,7 +49,13 @@ static const char usage[] =
 	"  --drain-guard JSON   template of the pods that make kubectl drain wait for written data\n"
 	"  --s3-endpoint URL    issue access keys for the S3 gateway at this URL\n"
 	"  --s3-namespaces LIST comma-separated namespaces that get one\n"
+	"  --s3-self-service    namespaces with a RoleBinding larder-s3 get one too\n"
+	"  --watch-backups      export the outcome of the CronJob larder-backup as metrics\n"
+	"as a backup job:\n"
+	"  --backup JSON        store a backup of the masters in this source, written as in a Dataset\n"
+	"  --keep N             delete all but the newest N backups of the same masters (default: 48)\n"
 	"as a Helm hook:\n"
+	"  --enlarge NS/SIZE    raise the masters' claims to this size\n"
 	"  --privileged NS      label the namespace as privileged for Pod Security, unless it has a level\n"
 	"  --unlabel NS         remove that label\n"
 	"  --uninstall NS/NAME  delete all Datasets, this CA Secret and the masters' claims, unless they are in use\n"
@@ -93,6 +101,20 @@ static int serve(const struct operator_config *c)
 	return r != 0;
 }
 
+static int run_backup(const struct operator_config *c, const char *source, uint64_t keep)
+{
+	struct err err = {0};
+
+	if (!c->masters || !c->identity)
+		return misuse("--backup needs --masters and --identity", "");
+	rpc_init();
+	int r = backup_run(c, source, keep, &err);
+	rpc_done();
+	if (r != 0)
+		log_write(LOG_ERROR, "the backup failed", LOG_STR("error", err_words(&err, r)), NULL);
+	return r != 0;
+}
+
 /* A job of the chart, about the object of that @name. */
 typedef int hook_fn(const struct kube_config *kubernetes, const char *name, struct err *err);
 
@@ -131,7 +153,8 @@ struct words {
 	struct operator_config config;
 	const char *masters[MASTERS_KNOWN_MAX + 1];
 	const char *desks[MASTERS_KNOWN_MAX + 1];
-	const char *format, *hooked, *guard;
+	const char *format, *hooked, *guard, *backup;
+	uint64_t keep;
 	hook_fn *hook;
 	enum log_level level;
 	struct doctor_options probe;
@@ -148,8 +171,33 @@ static hook_fn *hook_of(int option)
 		return controller_end_privilege;
 	case 'U':
 		return controller_uninstall;
+	case 'X':
+		return controller_enlarge_claims;
 	default:
 		return controller_await_sweep;
+	}
+}
+
+/* As take(), for the options of backups and S3 keys. */
+static int take_more(struct words *w, int c, char *value)
+{
+	switch (c) {
+	case 'B':
+		w->backup = value;
+		return -1;
+	case 'K':
+		return number_parse(value, UINT32_MAX, &w->keep) != 0 || !w->keep
+			       ? misuse("--keep takes a positive number, not ", value)
+			       : -1;
+	case 'w':
+		w->config.watches_backups = true;
+		return -1;
+	case 'Y':
+		w->config.s3_self_service = true;
+		return -1;
+	default:
+		(void)fputs(usage, stderr);
+		return 2;
 	}
 }
 
@@ -220,6 +268,7 @@ static int take(struct words *w, int c, char *value)
 	case 'N':
 	case 'U':
 	case 'S':
+	case 'X':
 		w->hook = hook_of(c);
 		w->hooked = value;
 		break;
@@ -271,8 +320,7 @@ static int take(struct words *w, int c, char *value)
 		(void)puts("larder-operator " LARDER_VERSION);
 		return 0;
 	default:
-		(void)fputs(usage, stderr);
-		return 2;
+		return take_more(w, c, value);
 	}
 	return -1;
 }
@@ -280,27 +328,49 @@ static int take(struct words *w, int c, char *value)
 int main(int argc, char **argv)
 {
 	static const struct option_spec options[] = {
-		{'f', 0, "files", "DIR", NULL},         {'m', 0, "masters", "LIST", NULL},
-		{'i', 0, "identity", "DIR", NULL},      {'k', 0, "kubernetes", "URL", NULL},
-		{'a', 0, "account", "DIR", NULL},       {'l', 0, "lease", "NS/NAME", NULL},
-		{'H', 0, "holder", "NAME", NULL},       {'s', 0, "lease-seconds", "N", NULL},
-		{'C', 0, "certify", "LIST", NULL},      {'t', 0, "token", "FILE", NULL},
-		{'T', 0, "trust", "FILE", NULL},        {'M', 0, "metrics", "ADDR:PORT", NULL},
-		{'A', 0, "add-masters", NULL, NULL},    {'P', 0, "privileged", "NS", NULL},
-		{'U', 0, "uninstall", "NS/NAME", NULL}, {'S', 0, "swept", "NS/NAME", NULL},
-		{'r', 0, "ready", "FILE", NULL},        {'F', 0, "log-format", "FORMAT", NULL},
-		{'L', 0, "log-level", "LEVEL", NULL},   {'c', 0, "check", NULL, NULL},
-		{'p', 0, "probe", NULL, NULL},          {'u', 0, "run-as", "UID:GID", NULL},
-		{'o', 0, "output", "text|json", NULL},  {'h', 0, "help", NULL, NULL},
-		{'V', 0, "version", NULL, NULL},        {'I', 0, "node-identity", NULL, NULL},
-		{'N', 0, "unlabel", "NS", NULL},        {'G', 0, "if-uninstalling", "NS/RELEASE/JOB", NULL},
-		{'n', 0, "label", "NAME", NULL},        {'e', 0, "standalone", NULL, NULL},
-		{'E', 0, "s3-endpoint", "URL", NULL},   {'W', 0, "s3-namespaces", "LIST", NULL},
-		{'O', 0, "nodes", "N", NULL},           {'D', 0, "discard-pending", NULL, NULL},
+		{'f', 0, "files", "DIR", NULL},
+		{'m', 0, "masters", "LIST", NULL},
+		{'i', 0, "identity", "DIR", NULL},
+		{'k', 0, "kubernetes", "URL", NULL},
+		{'a', 0, "account", "DIR", NULL},
+		{'l', 0, "lease", "NS/NAME", NULL},
+		{'H', 0, "holder", "NAME", NULL},
+		{'s', 0, "lease-seconds", "N", NULL},
+		{'C', 0, "certify", "LIST", NULL},
+		{'t', 0, "token", "FILE", NULL},
+		{'T', 0, "trust", "FILE", NULL},
+		{'M', 0, "metrics", "ADDR:PORT", NULL},
+		{'A', 0, "add-masters", NULL, NULL},
+		{'P', 0, "privileged", "NS", NULL},
+		{'U', 0, "uninstall", "NS/NAME", NULL},
+		{'S', 0, "swept", "NS/NAME", NULL},
+		{'r', 0, "ready", "FILE", NULL},
+		{'F', 0, "log-format", "FORMAT", NULL},
+		{'L', 0, "log-level", "LEVEL", NULL},
+		{'c', 0, "check", NULL, NULL},
+		{'p', 0, "probe", NULL, NULL},
+		{'u', 0, "run-as", "UID:GID", NULL},
+		{'o', 0, "output", "text|json", NULL},
+		{'h', 0, "help", NULL, NULL},
+		{'V', 0, "version", NULL, NULL},
+		{'I', 0, "node-identity", NULL, NULL},
+		{'N', 0, "unlabel", "NS", NULL},
+		{'G', 0, "if-uninstalling", "NS/RELEASE/JOB", NULL},
+		{'n', 0, "label", "NAME", NULL},
+		{'e', 0, "standalone", NULL, NULL},
+		{'E', 0, "s3-endpoint", "URL", NULL},
+		{'W', 0, "s3-namespaces", "LIST", NULL},
+		{'O', 0, "nodes", "N", NULL},
+		{'D', 0, "discard-pending", NULL, NULL},
 		{'g', 0, "drain-guard", "JSON", NULL},
+		{'B', 0, "backup", "JSON", NULL},
+		{'K', 0, "keep", "N", NULL},
+		{'w', 0, "watch-backups", NULL, NULL},
+		{'X', 0, "enlarge", "NS/SIZE", NULL},
+		{'Y', 0, "s3-self-service", NULL, NULL},
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
-	struct words w = {.format = "text", .level = LOG_INFO};
+	struct words w = {.format = "text", .level = LOG_INFO, .keep = 48};
 
 	for (int c; (c = options_scan(&args, "larder-operator")) != OPTIONS_END;) {
 		int status = take(&w, c, args.value);
@@ -318,6 +388,8 @@ int main(int argc, char **argv)
 		return check_files(&w.probe.input, stdout, stderr);
 	if (w.check || w.try)
 		return misuse("--check and --probe need files", "");
+	if (w.backup && !args.operand_count)
+		return run_backup(&w.config, w.backup, w.keep);
 	if (w.hook && w.config.kubernetes.server && !args.operand_count)
 		return run_hook(w.hook, &w.config.kubernetes, w.hooked, w.guard);
 	static const struct operator_config none;

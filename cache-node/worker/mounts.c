@@ -262,7 +262,7 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 	node_dataset_access_get(p->dataset, &now);
 	h->access.uid = now.uid;
 	h->access.gid = p->gid ? p->gid : now.gid;
-	h->access.mode = now.mode;
+	h->access.mode = now.mode | (p->gid && p->writable ? S_ISGID : 0); /* new files get the gid */
 	h->access.open_wait_ns = now.open_wait_ns;
 	atomic_store(&h->access.is_set, 1);
 	return &h->access;

@@ -12,6 +12,7 @@
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
+#include "cache-node/write/directories.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -269,6 +270,9 @@ static void run_publish(struct rpc_task *t)
 	if (!r)
 		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
 				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable}, &err);
+	if (!r && q->directory[0] && q->writable && node_dataset_channel(d) &&
+	    may_write(service_of(t), q->capability))
+		r = volumes_make_directories(service_of(t)->config.parts.volumes, d, q->directory, &err);
 	span_end(span, r, &err);
 	if (r) {
 		rpc_finish(t->call, r, &err);

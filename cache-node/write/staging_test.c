@@ -134,8 +134,10 @@ static void blobs_stay_readable_while_they_move_to_another_place(void **state)
 	assert_memory_equal(got, data, SIZE);
 	assert_int_equal(space.bytes, used);
 	space.layout = (struct staging_layout){0};
-	close(new_fd);
 	blob_delete(&staging, id);
+	staging_prune(new_fd, always, NULL);
+	assert_int_equal(unlinkat(new_fd, "staging", AT_REMOVEDIR), 0);
+	close(new_fd);
 	folder_free(folder);
 }
 

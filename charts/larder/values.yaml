@@ -149,6 +149,8 @@ s3:
   # Existing namespaces that get a Secret larder-s3 with the endpoint and an access key.
   # = {"items": {"type": "string", "pattern": "^[a-z0-9][-a-z0-9]{0,62}$"}, "uniqueItems": true, "maxItems": 500}
   namespaces: []
+  # Also give one to each namespace that binds the ClusterRole larder-s3 to the operator, in a RoleBinding named larder-s3.
+  selfService: true
   # A kubernetes.io/tls Secret for larder-s3.NAMESPACE.svc. Without one, the gateway serves plain HTTP.
   tlsSecret: ""
   # A Secret with the LDAP settings under the key ldap.yaml.
@@ -242,7 +244,8 @@ master:
   replicas: 3
   # StorageClass of the masters' volumes. If empty, the cluster's default. This cannot be changed after installation.
   storageClassName: ""
-  # Size of each master's volume. A million files take about 50 MB for each completely different version.
+  # Size of each master's volume. A million files take about 50 MB for each completely different version. It can be
+  # raised later if the StorageClass allows expansion.
   storage: "10Gi"
   # Resource requests and limits of each master. Request 1Gi more for each million files in writable Datasets.
   resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "6Gi"}}
@@ -323,6 +326,18 @@ operator:
   extraVolumes: []
   # Extra volume mounts.
   extraVolumeMounts: []
+
+backup:
+  # Cron schedule for backups of the masters, for example "0 * * * *". If empty, there are none.
+  schedule: ""
+  # Where they are stored, like the `s3` of a Dataset's source: bucket, and optionally prefix, region and endpoint.
+  s3: {}
+  # A Secret in Larder's namespace with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Without one, the job uses the identity of
+  # the operator's service account.
+  secretName: ""
+  # Number of backups to keep.
+  # = {"minimum": 1}
+  keep: 48
 
 podSecurity:
   # Label the namespace so that Pod Security admits the mounter, and remove the label on uninstall. An existing level is

@@ -4,17 +4,16 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "cli/up/child.h"
-#include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
-#include "common/rpc/rpc.h"
+#include "common/master/backup_file.h"
 
-#define ROUNDS   3u
-#define FETCH_NS (3600 * NS_PER_S) /* as long as a connection lives */
+#define ROUNDS 3u
 
 /* Its exit status, and in *ret what it printed, the caller's. What went wrong it has said itself. */
 static int run_master(const char *action, const char *file, const struct common_options *o, char **ret,
@@ -50,33 +49,26 @@ int master_backup_locally(const char *action, const struct common_options *o, st
 	return r;
 }
 
-static int receive(struct rpc_stream *stream, const char *path, struct err *err)
-{
-	CLEANUP(fd_close) int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-	int wrote = fd < 0 ? -errno : 0, r = 0;
-	ProtobufCMessage *m;
-
-	while (!wrote && (r = rpc_stream_next(stream, &m, err)) == 1) {
-		const Larder__V1__BackupPiece *piece = (const void *)m;
-		wrote = fd_write_full(fd, piece->bytes.data, piece->bytes.len);
-		protobuf_c_message_free_unpacked(m, NULL);
-	}
-	if (!wrote && !r && fsync(fd) < 0)
-		wrote = -errno;
-	return wrote ? err_set(err, wrote, "%s: %s", path, err_text(wrote)) : r;
-}
-
 static int fetch(const char *address, struct tls *tls, const char *path, struct err *err)
 {
-	const Larder__V1__Empty q = LARDER__V1__EMPTY__INIT;
-	CLEANUP(rpc_client_free) struct rpc_client *client = NULL;
-	CLEANUP(rpc_stream_free) struct rpc_stream *stream = NULL;
-	int r = rpc_client_new_secure(address, tls, TLS_MASTER, &client, err);
+	CLEANUP(fd_close) int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	uint64_t bytes;
 
-	if (!r)
-		r = rpc_stream_open(client, "/larder.v1.Master/Backup", &q.base,
-				    &larder__v1__backup_piece__descriptor, FETCH_NS, false, &stream, err);
-	return r ? r : receive(stream, path, err);
+	if (fd < 0)
+		return err_set(err, -errno, "%s: %s", path, err_text(errno));
+	int r = backup_file_fetch(address, tls, fd, &bytes, err);
+	return !r && fsync(fd) < 0 ? err_set(err, -errno, "%s: %s", path, err_text(errno)) : r;
+}
+
+/* Another master can be tried only while nothing has been written. */
+static int fetch_to_stdout(const Larder__V1__GroupReply *g, struct tls *tls, struct err *err)
+{
+	uint64_t bytes = 0;
+	int r = -ERR_UNREACHABLE;
+
+	for (size_t i = 0; r && !bytes && i < g->n_members; i++)
+		r = backup_file_fetch(g->members[i]->address, tls, STDOUT_FILENO, &bytes, err);
+	return r && bytes ? err_wrap(err, -EIO, "the backup is incomplete") : r;
 }
 
 /* An older backup of that name stays until the new one is whole. */
@@ -93,6 +85,8 @@ static int give_name(const char *part, const char *path, struct err *err)
 int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const struct common_options *o,
 			struct err *err)
 {
+	if (strcmp(o->operand, "-") == 0)
+		return fetch_to_stdout(g, tls, err);
 	CLEANUP(free_str) char *part = mem_printf("%s.%d.part", o->operand, (int)getpid());
 	CLEANUP(free_str) char *kept = NULL; /* what was said of the one that has a name */
 	/* The older one may be the last that has what this one lacks. */

@@ -12,7 +12,7 @@
 int master_backup_locally(const char *action, const struct common_options *o, struct err *err);
 
 /* Fetches one as @tls from the masters of @g, one after the other until it is complete; checks it, and names it o->operand,
- * with ".incomplete" if it stays so and there is an older one. */
+ * with ".incomplete" if it stays so and there is an older one. The operand "-" gets one on standard output, unchecked. */
 int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const struct common_options *o,
 			struct err *err);
 

@@ -78,8 +78,9 @@ static int make_pipe(int *ret_read, int *ret_write)
 	return 0;
 }
 
-static int spawn(struct kubectl *k, const char **argv, const char *input)
+static int spawn(struct kubectl *k, const char **argv, const struct kubectl_call *call)
 {
+	const char *input = call->input;
 	CLEANUP(fd_close) int in = input ? input_file(input) : -1;
 	CLEANUP(fd_close) int out = -1;
 	CLEANUP(fd_close) int error = -1;
@@ -93,7 +94,8 @@ static int spawn(struct kubectl *k, const char **argv, const char *input)
 	if (pid < 0)
 		return -errno;
 	if (pid == 0)
-		become(argv, parent, in, out, error);
+		become(argv, parent, call->input_fd ? *call->input_fd : in,
+		       call->output_fd ? *call->output_fd : out, error);
 	k->pid = pid;
 	return 0;
 }
@@ -111,7 +113,7 @@ int kubectl_start(const struct words *w, const struct kubectl_call *call, struct
 	k->room = READ_BYTES + 1;
 	k->out = mem_calloc(k->room, 1);
 	make_argv(w, call, argv);
-	int r = k->out ? spawn(k, argv, call->input) : -ENOMEM;
+	int r = k->out ? spawn(k, argv, call) : -ENOMEM;
 	if (r)
 		return err_set(err, r, "starting kubectl: %s", err_text(r));
 	*ret = TAKE(k);

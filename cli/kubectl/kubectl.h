@@ -22,6 +22,7 @@ struct kubectl_call {
 	const char *namespace_;                 /* NULL or "": that of the context */
 	const char *args[KUBECTL_ARGS_MAX + 1]; /* NULL-ended */
 	const char *input;                      /* its standard input; NULL: ours */
+	const int *input_fd, *output_fd;        /* unless NULL, files for its standard input and output */
 	bool lasts;                             /* a watch or a command, which --request-timeout is not for */
 	bool quiet;                             /* nothing of its standard error is shown */
 	int64_t timeout_ns;                     /* of kubectl_text() and kubectl_json(); 0: none */

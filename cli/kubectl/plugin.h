@@ -18,6 +18,8 @@ int plugin_top(const struct words *w);
 int plugin_ui(const struct words *w);
 int plugin_bundle(const struct words *w);
 int plugin_flush(const struct words *w);
+int plugin_backup(const struct words *w);
+int plugin_restore(const struct words *w);
 int plugin_doctor(const struct words *w);
 
 /* Writes how the last of @argv may go on, in the form that kubectl wants of its plug-ins: a line each, then ":" and a number. */

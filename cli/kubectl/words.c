@@ -121,6 +121,11 @@ static int take_dataset(struct words *w, const char *word, struct err *err)
 	return 0;
 }
 
+static bool takes_file(enum verb verb)
+{
+	return verb == VERB_backup || verb == VERB_restore;
+}
+
 /* @number: 0 is the command, 1 the dataset. */
 static int take_operand(struct words *w, int number, const char *word, struct err *err)
 {
@@ -130,6 +135,10 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	if (number > most || (number > 1 && (int)w->path_count == MIN(most - 1, WORDS_PATHS_MAX)))
 		return err_set(err, -EINVAL, "unexpected argument \"%.80s\"; %s", word,
 			       most > 2 ? "use --list for this many paths" : "see --help");
+	if (takes_file(w->verb)) {
+		w->file = word;
+		return 0;
+	}
 	if (number == 1)
 		return take_dataset(w, word, err);
 	if (!word[0]) /* a variable that is not set must not evict everything */
@@ -171,6 +180,11 @@ static int check_together(const struct words *w, int operands, struct err *err)
 		return err_set(err, -EINVAL,
 			       "--all-namespaces cannot be used with a dataset; write NAMESPACE/%s",
 			       w->dataset);
+	if (w->verb == VERB_restore && !w->given[WORD_DISCARD_NEWER])
+		return err_set(
+			err, -EINVAL,
+			"a restore loses Scratch files and pending writes that are newer than the backup; "
+			"add --discard-newer to confirm");
 	if (w->given[WORD_LIST] && w->path_count)
 		return err_set(err, -EINVAL, "paths and --list cannot be used together");
 	return 0;
@@ -273,5 +287,7 @@ const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, 
 	}
 	for (size_t i = 0; ret->verb == VERB_NONE && i < LENGTH(commands); i++)
 		words_offer(out, begun, commands[i].name, commands[i].summary);
+	if (operands == 1 && takes_file(ret->verb))
+		return "files";
 	return operands == 1 && commands[ret->verb].most ? "datasets.larder.dev" : "";
 }

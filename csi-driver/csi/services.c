@@ -45,7 +45,7 @@ static int need_both(const char *volume, const char *field, const char *path, st
 
 /* ---- who it is ---- */
 
-#define ABILITIES_MAX 4
+#define ABILITIES_MAX 5
 
 /* @types: the specification's numbers, ended by 0. */
 static int reply_abilities(struct rpc_call *call, const uint32_t *types)
@@ -94,10 +94,16 @@ static int controller_abilities(UNUSED struct services *s, struct rpc_call *call
 static int node_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
 			  UNUSED struct err *err)
 {
-	enum { STAGE_UNSTAGE = 1, VOLUME_STATS = 2, SINGLE_NODE_MULTI_WRITER = 5, MOUNT_GROUP = 6 };
+	enum {
+		STAGE_UNSTAGE = 1,
+		VOLUME_STATS = 2,
+		VOLUME_CONDITION = 4,
+		SINGLE_NODE_MULTI_WRITER = 5,
+		MOUNT_GROUP = 6
+	};
 
-	return reply_abilities(call, (const uint32_t[]){STAGE_UNSTAGE, VOLUME_STATS, SINGLE_NODE_MULTI_WRITER,
-							MOUNT_GROUP, 0});
+	return reply_abilities(call, (const uint32_t[]){STAGE_UNSTAGE, VOLUME_STATS, VOLUME_CONDITION,
+							SINGLE_NODE_MULTI_WRITER, MOUNT_GROUP, 0});
 }
 
 static int probe(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
@@ -347,15 +353,23 @@ static int measure(struct services *s, struct rpc_call *call, const void *reques
 	Csi__V1__Usage bytes = CSI__V1__USAGE__INIT, inodes = CSI__V1__USAGE__INIT,
 		       *both[] = {&bytes, &inodes};
 	Csi__V1__Stats stats = CSI__V1__STATS__INIT;
-	uint64_t size = 0, files = 0;
+	Csi__V1__Condition condition = CSI__V1__CONDITION__INIT;
+	struct volume_usage usage = {0};
 	int r = need_both(q->volume_id, "volume_path", q->path, err);
 
 	if (!r)
-		r = volumes_measure(s->volumes, q->volume_id, q->path, &size, &files, err);
+		r = volumes_measure(s->volumes, q->volume_id, q->path, &usage, err);
 	bytes.unit = CSI__V1__USAGE__UNIT__BYTES;
-	bytes.total = bytes.used = (int64_t)size;
+	bytes.used = (int64_t)usage.bytes;
+	bytes.available = (int64_t)usage.free_bytes;
+	bytes.total = bytes.used + bytes.available;
 	inodes.unit = CSI__V1__USAGE__UNIT__INODES;
-	inodes.total = inodes.used = (int64_t)files;
+	inodes.used = (int64_t)usage.files;
+	inodes.available = (int64_t)usage.free_files;
+	inodes.total = inodes.used + inodes.available;
+	condition.abnormal = usage.problem[0] != 0;
+	condition.message = condition.abnormal ? usage.problem : TEXT("healthy");
+	stats.condition = &condition;
 	stats.usage = both;
 	stats.n_usage = LENGTH(both);
 	return r ? r : reply(call, &stats.base);

@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "api/larder/v1/node.pb-c.h"
 #include "api/volume.h"
@@ -22,6 +23,8 @@
 #define CALL_NS  (20 * NS_PER_S) /* with that, and with a node that is being replaced */
 #define LOOK_NS  (3 * NS_PER_S)
 #define SWEEP_NS (2 * NS_PER_S) /* after a session could not be ended */
+
+#define NAMESPACE_FILES_ABOUT UINT64_C(2000000) /* the inodes that df shows for a writable mount */
 
 /* Starts the name of a read-write session; no namespace can. A lost session thus comes back with the same access. */
 #define WRITABLE_PREFIX "rw_"
@@ -171,12 +174,11 @@ static void *sweep(void *arg)
 	return NULL;
 }
 
-/* A pod's group is of no use where all have access, and would only keep it from sharing the others' page cache. */
+/* For a reader, the pod's group is of no use where all have access, and would only keep it from sharing the others' page cache. A
+ * writer's new files get that group. */
 static uint32_t group_of(const struct terms *t, const Larder__V1__AdmitReply *admitted)
 {
-	uint32_t needed = admitted->writable ? 0006 : 0004;
-
-	return (admitted->access->mode & needed) == needed ? 0 : t->gid;
+	return !admitted->writable && admitted->access->mode & S_IROTH ? 0 : t->gid;
 }
 
 /* Pods share a session if one that was made for either would be the same. */
@@ -187,7 +189,7 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 	uint32_t gid = group_of(t, admitted);
 	const uint64_t made_of[] = {a->uid,
 				    gid ? gid : a->gid,
-				    a->mode,
+				    a->mode | (gid && admitted->writable ? S_ISGID : 0),
 				    (uint64_t)(t->profile ? t->profile : admitted->volume->profile),
 				    (uint64_t)admitted->volume->open_wait_ns,
 				    admitted->volume->noexec != 0};
@@ -230,6 +232,7 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 	q.writable = text_after(p->session, WRITABLE_PREFIX) != NULL;
 	q.profile = t->profile;
 	q.gid = group_of(t, admitted);
+	q.directory = (char *)(uintptr_t)t->folder; /* only read */
 	int r = of_mounter(mounter_stage(v->c.mounter, folder, err), err);
 	if (!r)
 		r = ask_node(v, "Publish", &q.base, &larder__v1__publish_reply__descriptor, CALL_NS, &reply,
@@ -527,8 +530,20 @@ int volumes_unpublish(struct volumes *v, const char *volume, const char *path, s
 
 /* ---- looking ---- */
 
-int volumes_measure(struct volumes *v, const char *volume, const char *path, uint64_t *ret_bytes,
-		    uint64_t *ret_files, struct err *err)
+static void measure_writable(const Larder__V1__WriteStatus *w, struct volume_usage *ret)
+{
+	ret->bytes = w->bytes;
+	ret->files = w->files;
+	ret->free_bytes = w->free_bytes;
+	ret->free_files = NAMESPACE_FILES_ABOUT - MIN(w->files, NAMESPACE_FILES_ABOUT);
+	(void)snprintf(ret->problem, sizeof ret->problem, "%s",
+		       !w->available      ? "the masters cannot serve the dataset"
+		       : w->missing_blobs ? "some written data is on no running node"
+					  : w->last_error);
+}
+
+int volumes_measure(struct volumes *v, const char *volume, const char *path, struct volume_usage *ret,
+		    struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 	char dataset[DATASET_FULL_MAX] = "";
@@ -544,8 +559,10 @@ int volumes_measure(struct volumes *v, const char *volume, const char *path, uin
 	if (r)
 		return r;
 	const Larder__V1__StatusReply *status = (const void *)reply;
-	*ret_bytes = status->n_datasets ? status->datasets[0]->bytes : 0;
-	*ret_files = status->n_datasets ? status->datasets[0]->files : 0;
+	const Larder__V1__DatasetStatus *d = status->n_datasets ? status->datasets[0] : NULL;
+	*ret = (struct volume_usage){.bytes = d ? d->bytes : 0, .files = d ? d->files : 0};
+	if (d && d->write)
+		measure_writable(d->write, ret);
 	return 0;
 }
 

@@ -50,9 +50,15 @@ MUST_CHECK int volumes_publish(struct volumes *v, const struct volume_wish *w, s
 /* Needs the mounter, and neither node nor masters. 0 also where nothing is. */
 MUST_CHECK int volumes_unpublish(struct volumes *v, const char *volume, const char *path, struct err *err);
 
-/* Of the dataset that is published there. -ENOENT: that volume is not. */
-MUST_CHECK int volumes_measure(struct volumes *v, const char *volume, const char *path, uint64_t *ret_bytes,
-			       uint64_t *ret_files, struct err *err);
+/* The numbers of df. A read-only dataset has nothing free. */
+struct volume_usage {
+	uint64_t bytes, files, free_bytes, free_files;
+	char problem[256]; /* "": the volume is healthy */
+};
+
+/* Of the dataset that is published at @path. -ENOENT: none is. */
+MUST_CHECK int volumes_measure(struct volumes *v, const char *volume, const char *path,
+			       struct volume_usage *ret, struct err *err);
 
 /* How many there are. */
 struct volume_counts {

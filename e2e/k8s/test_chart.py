@@ -22,6 +22,7 @@ CHART = ROOT / "charts/larder"
 RULES = [rule for group in yaml.safe_load((CHART / "files/alerts.yaml").read_text())["groups"] for rule in group["rules"]]
 EVERYTHING = ["--set", "platform.helmHooks=true",
               "--set", "csi.provisionerImage=localhost/csi-provisioner:1,csi.inlineVolumes=true,csi.storageClasses.parts.dataset=data",
+              "--set", "backup.schedule=@hourly,backup.s3.bucket=backups,backup.secretName=keys",
               "--set", "monitoring.monitors=true,monitoring.alerts=true,monitoring.dashboard=true,networkPolicy.enabled=true",
               "--set", "node.dram=64Mi,node.fileRoots={/data},node.without={passthrough},credentials.namespaces={vision}",
               "--set", "credentials.nodeIdentity=true,operator.env[0].name=AWS_REGION,operator.env[0].value=eu-west-1",
@@ -106,6 +107,7 @@ def test_no_container_but_the_mounter_has_a_privilege(helm):
     objects, found = rendered(helm, *EVERYTHING), {}
     for one in objects:
         spec = one.get("spec") or {}
+        spec = spec.get("jobTemplate", {}).get("spec", spec)
         pod = spec.get("template", {}).get("spec", spec)
         assert not any(pod.get(name) for name in ("hostNetwork", "hostPID", "hostIPC"))
         found.update({(one["metadata"]["name"], each["name"]): each for each in pod.get("initContainers", []) + pod.get("containers", [])})
@@ -231,6 +233,7 @@ TROUBLES = {
     "LarderWrittenDataLost": (5, [{"larder_write_missing_blobs": "0x59 1x60"}]),
     "LarderWrittenDataUnderReplicated": (15, [{"larder_write_underreplicated_blobs": "0x59 1x60"}]),
     "LarderStagingFull": (5, [{"larder_write_free_bytes": "9000000x59 0x60"}]),
+    "LarderBackupFailing": (50, [{"larder_backup_behind": "0x59 1x60"}]),
     "LarderWriteConflicts": (0, [{"larder_write_conflicts_total": "4x59 5x60"}]),
     "LarderDataGroupUnavailable": (2, [{"larder_master_data_groups_unavailable": "0x59 1x60"}]),
     "LarderDataGroupNearlyFull": (15, [{"larder_master_data_group_max_bytes": "0x59 900000000x60"}]),

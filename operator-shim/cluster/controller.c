@@ -20,6 +20,7 @@
 #define STANDBY_MS   100             /* between looks at the Lease; less at first, when it may be free */
 #define GROUP_NS     (30 * NS_PER_S)
 #define HOMES_NS     (30 * NS_PER_S) /* from its beginning, or from when the masters are back */
+#define BACKUPS_NS   (30 * NS_PER_S)
 #define RAFT_PORT    "7069"
 
 /* ---- the masters ---- */
@@ -287,6 +288,21 @@ static void update_drain_guards(struct controller *c)
 			  LOG_STR("why", err_words(&err, r)), NULL);
 }
 
+/* A CronJob that cannot be read counts as one that fails. */
+static void look_at_backups(struct controller *c)
+{
+	const struct key k =
+		key_of(KIND_CRON_JOB, key_of_dataset(c->config->lease).namespace_, "larder-backup");
+	CLEANUP(kube_json_free) cJSON *job = NULL;
+	int r = api_get(c, &k, &job, NULL);
+	int64_t succeeded_ns = json_time(job, "status.lastSuccessfulTime");
+
+	c->backups_ns = clock_mono_ns() + BACKUPS_NS;
+	c->figures.backup_is_behind = r || succeeded_ns < json_time(job, "status.lastScheduleTime");
+	if (!r)
+		c->figures.backup_s = (uint64_t)(succeeded_ns / NS_PER_S);
+}
+
 /* Does what is due, and one object. Returns when more is. */
 static int64_t turn(struct controller *c)
 {
@@ -304,6 +320,8 @@ static int64_t turn(struct controller *c)
 		update_s3_keys(c);
 	if (clock_mono_ns() >= c->guards_ns)
 		update_drain_guards(c);
+	if (c->config->watches_backups && clock_mono_ns() >= c->backups_ns)
+		look_at_backups(c);
 	if (store_take(c->store, clock_mono_ns(), &w, &next_ns)) {
 		work_on(c, &w);
 		return 0;
@@ -368,6 +386,12 @@ static void fill(void *ctx, struct page *p)
 		    "Writable datasets that are kept without a Dataset.", c->figures.retained);
 	page_single(p, "operator_nodes", "gauge", "Registered cache nodes.", c->figures.nodes);
 	page_single(p, "operator_nodes_live", "gauge", "Cache nodes that send heartbeats.", c->figures.live);
+	if (!c->config->watches_backups)
+		return;
+	page_single(p, "backup_last_success_timestamp_seconds", "gauge",
+		    "When a scheduled backup last succeeded; 0 if never.", c->figures.backup_s);
+	page_single(p, "backup_behind", "gauge", "1 while the last scheduled backup has not succeeded.",
+		    c->figures.backup_is_behind);
 }
 
 static int start(struct controller *c, struct err *err)

@@ -33,4 +33,8 @@ MUST_CHECK int controller_allow_privilege(const struct kube_config *kubernetes, 
 MUST_CHECK int controller_end_privilege(const struct kube_config *kubernetes, const char *namespace_,
 					struct err *err);
 
+/* Raises the requests of the masters' claims that are smaller to the size in "NAMESPACE/SIZE". 0, or -errno with a message. */
+MUST_CHECK int controller_enlarge_claims(const struct kube_config *kubernetes, const char *wanted,
+					 struct err *err);
+
 #endif

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/quantity.h"
 #include "operator-shim/cluster/internal.h"
 
 #define WAIT_NS  (120 * NS_PER_S)
@@ -312,6 +313,48 @@ int controller_await_sweep(const struct kube_config *kubernetes, const char *swe
 		due_ns = clock_mono_ns() + CALL_NS;
 	}
 	return 0;
+}
+
+/* ---- before an upgrade ---- */
+
+static int enlarge_claim(struct kube *kube, const struct key *claim, const char *size, uint64_t bytes,
+			 struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *now = NULL;
+	CLEANUP(kube_json_free) cJSON *answer = NULL;
+	CLEANUP(kube_json_free)
+	cJSON *patch = json_make("{'spec': {'resources': {'requests': {'storage': $s}}}}", size);
+	char path[RESOURCE_PATH_MAX];
+	struct kube_request q = {.path = key_path(claim, "", path), .timeout_ns = CALL_NS};
+	uint64_t requested;
+
+	int r = patch ? kube_ask(kube, &q, &now, err) : -ENOMEM;
+	if (r || (bytes_parse(json_text(now, "spec.resources.requests.storage"), &requested) == 0 &&
+		  requested >= bytes))
+		return r == -ENOENT ? 0 : r;
+	q.body = patch;
+	q.verb = KUBE_MERGE;
+	r = kube_ask(kube, &q, &answer, err);
+	return r ? err_wrap(err, r, "cannot enlarge claim %s; its StorageClass needs allowVolumeExpansion",
+			    claim->name)
+		 : 0;
+}
+
+int controller_enlarge_claims(const struct kube_config *kubernetes, const char *wanted, struct err *err)
+{
+	const struct key parts = key_of_dataset(wanted);
+	struct key claim = key_of(KIND_CLAIM, parts.namespace_, "");
+	CLEANUP(kube_free) struct kube *kube = NULL;
+	uint64_t bytes;
+
+	if (bytes_parse(parts.name, &bytes) != 0)
+		return err_set(err, -EINVAL, "master.storage is \"%s\"; write a size like 20Gi", parts.name);
+	int r = kube_new(kubernetes, &kube, err);
+	for (int number = 1; !r && number <= MASTERS_MAX; number++) {
+		(void)snprintf(claim.name, sizeof claim.name, MASTER_CLAIM "%d", number);
+		r = enlarge_claim(kube, &claim, parts.name, bytes, err);
+	}
+	return r;
 }
 
 /* ---- Pod Security ---- */

@@ -59,7 +59,7 @@ struct controller {
 	struct err masters_away; /* why they did not answer when they were last asked; code 0: they did */
 	uint64_t cluster;        /* whose grants were looked at */
 	struct fleet fleet;
-	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns; /* when each is due */
+	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns, backups_ns; /* when each is due */
 	cJSON *retained;           /* owned: writable datasets without an object, as members; may be NULL */
 	uint64_t retained_cluster; /* whose masters have them */
 	bool has_no_guards;
@@ -71,7 +71,7 @@ struct controller {
 	size_t event_count;
 	struct {
 		_Atomic uint64_t reconciles, failures, writes, datasets, unready, nodes, live, masters_answer,
-			retained;
+			retained, backup_s, backup_is_behind;
 	} figures;
 };
 

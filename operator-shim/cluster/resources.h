@@ -37,8 +37,10 @@ enum kind {
 	/* Listed when needed, and never stored. */
 	KIND_REVISION = KINDS_WATCHED,
 	KIND_LIMIT_RANGE,
-	KIND_GUARD,   /* see drain.c */
-	KIND_ANY_POD, /* including finished ones */
+	KIND_GUARD, /* see drain.c */
+	KIND_CRON_JOB,
+	KIND_S3_BINDING, /* by which a namespace asks for an S3 key */
+	KIND_ANY_POD,    /* including finished ones */
 	KINDS
 };
 

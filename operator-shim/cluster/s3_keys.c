@@ -151,18 +151,43 @@ static int add_tenant(struct controller *c, const char *namespace_, const cJSON 
 	return *file ? 0 : -ENOMEM;
 }
 
+static int note_request(void *namespaces, cJSON *binding)
+{
+	if (!json_is(binding, "roleRef.kind", "ClusterRole") ||
+	    !json_is(binding, "roleRef.name", TENANT_SECRET))
+		return 0;
+	return json_put(namespaces, json_text(binding, "metadata.namespace"), cJSON_CreateTrue()) ? 0
+												  : -ENOMEM;
+}
+
+/* Adds the namespaces that get a key to @namespaces, as members. */
+static int find_tenants(struct controller *c, cJSON *namespaces, struct err *err)
+{
+	CLEANUP(free_str) char *list = mem_strdup(c->config->s3_namespaces ? c->config->s3_namespaces : "");
+	const struct key bindings = key_of(KIND_S3_BINDING, "", "");
+	char version[32];
+	bool good = list && namespaces;
+
+	for (char *rest = list; good && rest && *rest;)
+		good = json_put(namespaces, strsep(&rest, ","), cJSON_CreateTrue());
+	if (!good || !c->config->s3_self_service)
+		return good ? 0 : -ENOMEM;
+	return reflector_list(c->kube, &bindings, false, note_request, namespaces, version, err);
+}
+
 int s3_keys_reconcile(struct controller *c, struct err *err)
 {
 	const struct key lease = key_of_dataset(c->config->lease);
-	CLEANUP(free_str) char *list = mem_strdup(c->config->s3_namespaces ? c->config->s3_namespaces : "");
+	CLEANUP(kube_json_free) cJSON *namespaces = cJSON_CreateObject();
 	CLEANUP(text_wipe) char *file = mem_strdup("# Written by larder-operator.\n");
 	CLEANUP(kube_json_free) cJSON *secret = NULL;
-	int r = list && file ? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err) : -ENOMEM;
+	int r = file ? api_get_secret(c, lease.namespace_, NODES_SECRET, &secret, err) : -ENOMEM;
 
-	if (r == -ENOENT)
-		r = 0;
-	for (char *rest = list; !r && rest && *rest;)
-		r = add_tenant(c, strsep(&rest, ","), secret, &file, err);
+	if (!r || r == -ENOENT)
+		r = find_tenants(c, namespaces, err);
+	json_for_each (one, namespaces)
+		if (!r)
+			r = add_tenant(c, one->string, secret, &file, err);
 	if (r)
 		return r;
 	CLEANUP(kube_json_free) cJSON *values = json_make("{'keys': $s}", file);

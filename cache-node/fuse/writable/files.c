@@ -10,7 +10,7 @@ int rw_create(struct rw_request *r)
 {
 	const struct fuse_create_in *in = r->arg;
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG | (in->mode & 07777), .uid = r->in.uid,
-			      .gid = r->in.gid};
+			      .gid = rw_new_gid(r)};
 	const NsRequest q = {NS_REQUEST(CREATE), .inode = r->inode, .path = rw_next_name(r),
 			     .attributes = &attributes};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;

@@ -98,6 +98,8 @@ void rw_invalidate(struct rw_session *s, uint64_t inode, bool pages);
 
 /* names.c */
 void rw_reply_entry(struct rw_request *r, const NsInode *n);
+/* The group of a new file: the pod's fsGroup if the mount has one, else the caller's. */
+uint32_t rw_new_gid(const struct rw_request *r);
 
 /* handles.c */
 MUST_CHECK int rw_handles_adopt(struct rw_session *s);

@@ -43,6 +43,8 @@ static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
 		.blksize = 128u << 10,
 	};
 
+	if (S_ISDIR(n->mode) && n->defaults & NS_ATTR(MODE))
+		a.mode |= s->view.mode & S_ISGID;
 	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */
 		a.nlink = n->implicit || n->id == NS_ROOT ? 1 : 2 + (uint32_t)n->subdirectories;
 	split_time(n->atime, &a.atime, &a.atimensec);
@@ -171,12 +173,17 @@ int rw_setattr(struct rw_request *r)
 	return result ? result : rw_getattr(r);
 }
 
+uint32_t rw_new_gid(const struct rw_request *r)
+{
+	return r->session->view.mode & S_ISGID ? r->session->view.gid : r->in.gid;
+}
+
 static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 {
 	char *name = rw_next_name(r);
-	NsInode attributes = {NS_INIT(inode),   .mode = mode,
-			      .device = device, .uid = r->in.uid,
-			      .gid = r->in.gid, .target = S_ISLNK(mode) ? rw_next_name(r) : NULL};
+	NsInode attributes = {NS_INIT(inode),       .mode = mode,
+			      .device = device,     .uid = r->in.uid,
+			      .gid = rw_new_gid(r), .target = S_ISLNK(mode) ? rw_next_name(r) : NULL};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	int result = volume_change(
@@ -202,7 +209,10 @@ int rw_mknod(struct rw_request *r)
 
 int rw_mkdir(struct rw_request *r)
 {
-	return make_node(r, S_IFDIR | (((const struct fuse_mkdir_in *)r->arg)->mode & 07777), 0);
+	return make_node(r,
+			 S_IFDIR | (((const struct fuse_mkdir_in *)r->arg)->mode & 07777) |
+				 (r->session->view.mode & S_ISGID),
+			 0);
 }
 
 int rw_remove(struct rw_request *r)

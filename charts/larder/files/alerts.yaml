@@ -28,6 +28,13 @@ groups:
         annotations:
           summary: The certificate of this master ends within an hour.
           description: Its log says why it is not renewed.
+      - alert: LarderBackupFailing
+        expr: larder_backup_behind == 1
+        for: 50m
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled backups of the masters are failing.
+          description: The log of the last larder-backup Job says why.
       - alert: LarderOperatorIdle
         expr: max(larder_operator_is_leader) == 0 or larder_operator_masters_answer == 0
         for: 5m

@@ -152,6 +152,22 @@ subjects:
   - {kind: ServiceAccount, name: larder-{{ $account }}, namespace: {{ $root.Release.Namespace }}}
 {{- end }}
 
+{{/* The size in the claim template of the installed masters, which is immutable; or nothing. */}}
+{{- define "larder.installedStorage" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace "larder-master" }}
+{{- (first .spec.volumeClaimTemplates).spec.resources.requests.storage }}
+{{- end }}
+{{- end }}
+
+{{/* (list ROOT NAMES): those namespaces as a JSON list. An upgrade leaves out the ones that have been deleted. */}}
+{{- define "larder.liveNamespaces" -}}
+{{- $root := index . 0 }}{{ $checks := and $root.Release.IsUpgrade (include "larder.connected" $root) }}{{ $live := list }}
+{{- range index . 1 }}
+{{- if or (not $checks) (eq (lookup "v1" "Namespace" "" . | dig "status" "phase" "") "Active") }}{{ $live = append $live . }}{{ end }}
+{{- end }}
+{{- toJson $live }}
+{{- end }}
+
 {{/* (list ROOT COMPONENT) */}}
 {{- define "larder.budget" -}}
 apiVersion: policy/v1

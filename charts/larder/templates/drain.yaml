@@ -34,6 +34,12 @@ spec:
         !has(object.spec.volumes) && !has(object.spec.initContainers) &&
         object.spec.containers.all(c, !has(c.ports) && !has(c.envFrom) && (!has(c.env) || c.env.all(e, !has(e.valueFrom))) &&
         c.securityContext.runAsNonRoot && !c.securityContext.allowPrivilegeEscalation && !has(c.securityContext.capabilities.add))
+    {{- $guard := first (include "larder.drainGuard" . | fromYaml).spec.containers }}
+    - message: larder-operator may only run the chart's image and command in drain guard pods
+      expression: >-
+        oldObject != null ? object.spec.containers == oldObject.spec.containers :
+        object.spec.containers.all(c, c.image == {{ squote $guard.image }} && c.args == {{ toJson $guard.args }} && !has(c.command) &&
+        !has(c.lifecycle) && !has(c.livenessProbe) && !has(c.readinessProbe) && !has(c.startupProbe))
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -13,6 +13,15 @@
 {{- end }}
 {{- end }}
 
+{{- if not (has (include "larder.installedStorage" .) (list "" .Values.master.storage)) }}
+{{- include "larder.hook" (dict "root" . "name" "enlarge" "when" "pre-upgrade" "args" (list (print "--enlarge=" $namespace "/" .Values.master.storage)) "rules" `
+- apiGroups: [""]
+  resources: [persistentvolumeclaims]
+  resourceNames: [state-larder-master-1, state-larder-master-2, state-larder-master-3, state-larder-master-4, state-larder-master-5]
+  verbs: [get, patch]
+`) }}
+{{- end }}
+
 {{- if $uninstalls }}
 {{- include "larder.hook" (dict "root" . "name" "uninstall" "when" "pre-delete" "args" (list (print "--uninstall=" $namespace "/larder-ca")) "rules" `
 - {apiGroups: [""], resources: [secrets, configmaps], resourceNames: [larder-ca], verbs: [delete]}

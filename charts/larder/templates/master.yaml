@@ -93,7 +93,7 @@ kind: StatefulSet
         {{- with $master.storageClassName }}
         storageClassName: {{ . }}
         {{- end }}
-        resources: {requests: {storage: {{ $master.storage }}}}
+        resources: {requests: {storage: {{ include "larder.installedStorage" . | default $master.storage }}}}
 ---
 {{ include "larder.budget" (list . "master") }}
 {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}

@@ -19,7 +19,7 @@ spec:
       from:
         - podSelector:
             matchExpressions:
-              - {key: app.kubernetes.io/name, operator: In, values: [larder-master, larder-node, larder-operator]}
+              - {key: app.kubernetes.io/name, operator: In, values: [larder-master, larder-node, larder-operator, larder-backup]}
     {{- include "larder.items" (list .Values.networkPolicy.extraIngress 4) }}
 {{- end }}
 {{- end }}

@@ -30,10 +30,16 @@ kind: Deployment
             {{- end }}
             {{- if (.Values.s3).enabled }}
             - --s3-endpoint=http{{ if .Values.s3.tlsSecret }}s{{ end }}://larder-s3.{{ .Release.Namespace }}.svc
-            - --s3-namespaces={{ join "," .Values.s3.namespaces }}
+            - --s3-namespaces={{ include "larder.liveNamespaces" (list . .Values.s3.namespaces) | fromJsonArray | join "," }}
+            {{- if .Values.s3.selfService }}
+            - --s3-self-service
+            {{- end }}
             {{- end }}
             {{- if and (include "larder.guardsPossible" .) (dig "drainGuard" true .Values.node) (dig "enabled" true (.Values.peerCache | default dict)) }}
             - {{ include "larder.drainGuard" . | fromYaml | toJson | print "--drain-guard=" | quote }}
+            {{- end }}
+            {{- if (.Values.backup).schedule }}
+            - --watch-backups
             {{- end }}
             - --metrics=[$(POD_IP)]:7079
             {{- include "larder.identityArgs" . | nindent 12 }}

@@ -35,6 +35,9 @@
 {{- $masters := lookup "apps/v1" "StatefulSet" .Release.Namespace "larder-master" }}
 {{- if $masters }}
 {{- $running := int $masters.spec.replicas }}
+{{- if hasKey ($masters.metadata.annotations | default dict) "larder.dev/restoring" }}
+{{- fail "a restore of the masters was interrupted; run kubectl larder restore again first" }}
+{{- end }}
 {{- if gt $running (int .Values.master.replicas) }}
 {{- fail (printf "master.replicas cannot be lowered, because the masters would lose their quorum; keep it at %d" $running) }}
 {{- end }}

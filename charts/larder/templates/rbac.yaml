@@ -57,7 +57,7 @@ kind: ClusterRole
 metadata: {{- include "larder.meta" (list . "operator" "larder-credentials") | nindent 2 }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [get]}
-{{- range .Values.credentials.namespaces }}
+{{- range include "larder.liveNamespaces" (list . .Values.credentials.namespaces) | fromJsonArray }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -11,9 +11,31 @@ spec:
   {{- else if semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version }}
   trafficDistribution: PreferClose
   {{- end }}
+{{- if $s3.selfService }}
+---
+# A namespace asks for a key by binding this role, in a RoleBinding of the same name, to the operator.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{- include "larder.meta" (list . "s3") | nindent 2 }}
+rules:
+  - {apiGroups: [""], resources: [secrets], resourceNames: [larder-s3], verbs: [get, create, patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{- include "larder.meta" (list . "s3" "larder-s3-requests") | nindent 2 }}
+rules:
+  - {apiGroups: [rbac.authorization.k8s.io], resources: [rolebindings], resourceNames: [larder-s3], verbs: [list]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{- include "larder.meta" (list . "s3" "larder-s3-requests") | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: larder-s3-requests}
+subjects:
+  - {kind: ServiceAccount, name: larder-operator, namespace: {{ .Release.Namespace }}}
+{{- end }}
 {{- /* The operator fills these Secrets. The release owns them, so that they go with it. */}}
 {{- $secrets := list (list .Release.Namespace "larder-s3-keys") }}
-{{- range $s3.namespaces }}{{ $secrets = append $secrets (list . "larder-s3") }}{{ end }}
+{{- range include "larder.liveNamespaces" (list . $s3.namespaces) | fromJsonArray }}{{ $secrets = append $secrets (list . "larder-s3") }}{{ end }}
 {{- range $secrets }}
 {{- $meta := printf "namespace: %q\n%s" (first .) (include "larder.meta" (list $ "s3" (last .))) }}
 ---

@@ -1,0 +1,61 @@
+{{- /* (list ROOT NAME RULES VALIDATIONS): an admission policy for the operator's requests, and its binding. */}}
+{{- define "larder.operatorPolicy" }}
+{{- $root := index . 0 }}{{ $meta := include "larder.meta" (list $root "operator" (index . 1)) }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{- $meta | nindent 2 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules: {{- index . 2 | trim | nindent 6 }}
+  matchConditions:
+    - name: by-the-operator
+      expression: request.userInfo.username == 'system:serviceaccount:{{ $root.Release.Namespace }}:larder-operator'
+  validations: {{- index . 3 | trim | nindent 4 }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{- $meta | nindent 2 }}
+spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
+{{- end }}
+
+{{- /* RBAC cannot limit a right to Larder's own objects. These policies do. They need Kubernetes 1.30. */}}
+{{- if and (include "larder.enabled" .) (include "larder.guardsPossible" .) }}
+{{- include "larder.operatorPolicy" (list . "larder-volumes" `
+- {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [persistentvolumes]}
+` `
+- message: larder-operator may only manage volumes of csi.larder.dev
+  expression: >-
+    (object == null || object.spec.?csi.?driver.orValue('') == 'csi.larder.dev') &&
+    (oldObject == null || oldObject.spec.?csi.?driver.orValue('') == 'csi.larder.dev')
+`) }}
+{{- include "larder.operatorPolicy" (list . "larder-claims" `
+- {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [persistentvolumeclaims]}
+` `
+- message: larder-operator may only manage the claims that it created for Larder's volumes
+  expression: >-
+    (oldObject == null || 'larder.dev/owner' in oldObject.metadata.?labels.orValue({})) &&
+    (object == null || ('larder.dev/owner' in object.metadata.?labels.orValue({}) &&
+    object.spec.?volumeName.orValue('').startsWith('larder-')))
+`) }}
+{{- include "larder.operatorPolicy" (list . "larder-node-labels" `
+- {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [nodes]}
+` `
+- message: larder-operator may only change the *.home.larder.dev labels of nodes
+  expression: >-
+    object.spec == oldObject.spec &&
+    object.metadata.?annotations == oldObject.metadata.?annotations &&
+    object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+    object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
+    object.metadata.?labels.orValue({}).all(key, key.contains('.home.larder.dev/') ||
+    oldObject.metadata.?labels[?key] == object.metadata.?labels[?key]) &&
+    oldObject.metadata.?labels.orValue({}).all(key, key.contains('.home.larder.dev/') || key in object.metadata.?labels.orValue({}))
+`) }}
+{{- include "larder.operatorPolicy" (list . "larder-pod-deletion" `
+- {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
+` `
+- message: larder-operator may only delete mounter and drain guard pods
+  expression: oldObject.metadata.name.startsWith('larder-mounter-') || oldObject.metadata.name.startsWith('larder-drain-guard-')
+`) }}
+{{- end }}

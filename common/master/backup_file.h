@@ -1,0 +1,16 @@
+/*
+ * backup_file - a backup of the masters as a file (docs/formats/backup.md), for programs that only carry it.
+ */
+#ifndef COMMON_MASTER_BACKUP_FILE_H
+#define COMMON_MASTER_BACKUP_FILE_H
+
+#include "common/master/masters.h"
+
+/* Writes a backup of the master at @address to @fd. 0 or -errno with a message; *ret_bytes is what was written in either case. */
+MUST_CHECK int backup_file_fetch(const char *address, struct tls *tls, int fd, uint64_t *ret_bytes,
+				 struct err *err);
+
+/* 0 if the file at @fd is a backup and matches its checksum; else -ERR_CORRUPT or -errno, with a message. */
+MUST_CHECK int backup_file_check(int fd, struct err *err);
+
+#endif

@@ -1,0 +1,375 @@
+"""Written data survives what administrators do (make cluster-durability), with MinIO as the store.
+
+The tests share one installation, and the last one destroys and restores it.
+"""
+
+import contextlib
+import json
+import re
+import signal
+import subprocess
+import time
+
+import boto3
+import pytest
+
+import programs
+from harness import free_port, own_folder
+from installed import HERE, LONG, REGISTRY, claim, condition, larder, need_cluster_tools, pod, wait_for
+from lifecycle import CHART, WAIT, helm, own_cluster, uninstall
+
+pytestmark = pytest.mark.cluster
+KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest1"}
+DISK = "/var/lib/larder/cache"
+SCRATCH = {"write": {"mode": "Scratch"}}
+VALUES = {"node": {"disks": [{"path": DISK, "size": "256Mi"}], "maxUnavailable": "100%"},
+          "networkPolicy": {"enabled": True},
+          "csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1",
+                  "storageClasses": {"retained": {"datasetSpec": SCRATCH, "reclaimPolicy": "Retain"},
+                                     "scratch": {"datasetSpec": SCRATCH},
+                                     "homes": {"dataset": "shared", "subPath": "homes/${pvc.name}"}}}}
+
+
+class Minio:
+    def __init__(self, folder, stack):
+        port = free_port()
+        self.endpoint = f"http://{HERE}:{port}"
+        self.process = stack.enter_context(subprocess.Popen(
+            [programs.minio(), "server", "--quiet", "--address", f"{HERE}:{port}", folder / "data"],
+            env={"HOME": str(folder), "MINIO_ROOT_USER": "test", "MINIO_ROOT_PASSWORD": "testtest1", "MINIO_UPDATE": "off",
+                 "MINIO_BROWSER": "off", "MINIO_CI_CD": "1"}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        stack.callback(self.process.kill)
+        self.s3 = boto3.Session(*KEYS.values(), None, "us-east-1").client("s3", endpoint_url=self.endpoint)
+
+        def create_bucket():
+            with contextlib.suppress(Exception):
+                return self.s3.create_bucket(Bucket="bucket")
+        wait_for("MinIO", create_bucket, LONG)
+
+    def hold(self):
+        self.process.send_signal(signal.SIGSTOP)
+
+    def release(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    def keys(self, prefix):
+        return [one["Key"] for one in self.s3.list_objects_v2(Bucket="bucket", Prefix=prefix).get("Contents", [])]
+
+    def text(self, key):
+        wait_for(f"the upload of {key}", lambda: self.keys(key), LONG)
+        return self.s3.get_object(Bucket="bucket", Key=key)["Body"].read().decode()
+
+    def dataset(self, space, name, mode="WriteBack"):
+        """Also gives the namespace its credentials."""
+        space.apply(secret("keys", labels={"larder.dev/credentials": ""}), binding("larder-credentials"))
+        source = {"s3": {"bucket": "bucket", "prefix": f"{space.name}/", "endpoint": self.endpoint}, "secretRef": {"name": "keys"}}
+        return larder("Dataset", name, sources=[source], write={"mode": mode})
+
+
+def secret(name, **metadata):
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, **metadata}, "stringData": KEYS}
+
+
+def binding(role):
+    return {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": role},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
+            "subjects": [{"kind": "ServiceAccount", "name": "larder-operator", "namespace": "larder"}]}
+
+
+def pvc(name, storage_class, mode="ReadWriteMany", size="1Gi"):
+    spec = {"accessModes": [mode], "storageClassName": storage_class, "resources": {"requests": {"storage": size}}}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+
+
+def install(cluster):
+    values = [f"--set-json={key}={json.dumps(value)}" for key, value in VALUES.items()]
+    helm(cluster, "install", CHART, "--create-namespace", *values, *WAIT)
+
+
+def upgrade(cluster, *arguments, **options):
+    return helm(cluster, "upgrade", CHART, "--reuse-values", *arguments, **options)
+
+
+def start(space, *objects):
+    space.apply(*objects)
+    space.wait("pods", "Ready", "--all")
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    need_cluster_tools(nodes=True, csi=True)
+    with own_cluster() as one:
+        install(one)
+        yield one
+
+
+@pytest.fixture(scope="module")
+def store(cluster):
+    with own_folder() as folder, contextlib.ExitStack() as stack:
+        yield Minio(folder, stack)
+
+
+@pytest.fixture
+def space(cluster, store, request):
+    made = len(cluster.spaces)
+    yield cluster.space(request.node.name.replace("_", "-")[5:25].strip("-"))
+    store.release()
+    cluster.kubectl("uncordon", *cluster.nodes)
+    for name in cluster.spaces[made:]:
+        if cluster.kubectl("get", "crd/datasets.larder.dev", "--ignore-not-found"):
+            cluster.kubectl("delete", "pods,datasets", "--all", "-n", name, f"--timeout={LONG}s")
+
+
+def write_unstored_files(space, store):
+    """A Scratch file on n3 and a pending upload on n1, in pods named after their Datasets."""
+    datasets = larder("Dataset", "tmp", **SCRATCH), store.dataset(space, "out")
+    start(space, *datasets, pod("tmp", claim("tmp"), "n3"), pod("out", claim("out"), "n1"))
+    space.sh("out", "ls /data")
+    store.hold()
+    for name in "tmp", "out":
+        space.sh(name, f"echo {name} >/data/a")
+    return datasets
+
+
+def assert_unstored_files(space):
+    for name in "tmp", "out":
+        assert space.sh(name, "cat /data/a") == f"{name}\n"
+
+
+def test_volumes_behave_like_other_claims(cluster, space):
+    def as_user(name, uid, volume, mount=None):
+        return pod(name, claim(volume), "n1", mount, securityContext={"runAsUser": uid, "runAsGroup": uid, "fsGroup": 2000})
+    start(space, larder("Dataset", "shared", **SCRATCH), larder("Dataset", "private", access={"mode": "0660"}, **SCRATCH),
+          pvc("alice", "homes"), pod("home", claim("alice"), "n2"), as_user("first", 1000, "shared"), as_user("second", 1001, "shared"),
+          as_user("sub", 1001, "private", {"subPath": "new/dir"}))
+    assert space.sh("first", "umask 007; mkdir /data/d; echo a >/data/d/f; stat -c '%g %a' /data /data/d /data/d/f") == (
+        "2000 2777\n2000 2770\n2000 660\n")
+    assert space.sh("second", "cat /data/d/f") == "a\n"
+    space.sh("sub", "touch /data/x")
+    space.sh("home", "head -c 5000000 /dev/zero >/data/f")
+    assert space.sh("first", "wc -c </data/homes/alice/f") == "5000000\n"
+
+    def statistics():
+        pods = json.loads(cluster.kubectl("get", "--raw", "/api/v1/nodes/n2/proxy/stats/summary"))["pods"]
+        return [v for one in pods for v in one.get("volume", []) if "pvcRef" in v and v["pvcRef"]["name"] == "alice" and v["usedBytes"] > 5e6]
+    (found,) = wait_for("the kubelet's statistics", statistics, LONG)
+    assert 100 << 20 < found["availableBytes"] < found["capacityBytes"] < 256 << 20 and found["inodesFree"] and found["inodesUsed"]
+
+
+def test_the_operator_is_confined_to_its_own_objects(cluster, space):
+    def refusal(*words, text=None):
+        return cluster.kubectl(*words, "--as=system:serviceaccount:larder:larder-operator", "--dry-run=server", text=text, check=False)
+    space.apply(pvc("foreign", "none"))
+    volume = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "root"},
+              "spec": {"accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"}, "hostPath": {"path": "/mnt"}}}
+    assert "only manage volumes of csi.larder.dev" in refusal("create", "-f-", text=json.dumps(volume))
+    assert "only manage volumes of csi.larder.dev" in refusal("delete", "pv/n1-disk-12")
+    assert "only manage the claims" in refusal("delete", "-n", space.name, "pvc/foreign")
+    assert "only delete mounter and drain guard" in refusal("delete", "-n", "larder", "pod/larder-master-1")
+    for change in {"metadata": {"name": "n1"}, "spec": {"unschedulable": True}}, {"metadata": {"name": "n1", "labels": {"a": "b"}}}:
+        node = json.dumps({"apiVersion": "v1", "kind": "Node", **change})
+        assert "only change the *.home.larder.dev labels" in refusal("apply", "--server-side", "-f-", text=node)
+    space.apply(larder("Dataset", "tmp", **SCRATCH))
+    guard = wait_for("a guard", lambda: cluster.own("drain-guard"), LONG)[0]
+    guard["metadata"] = {"name": "larder-drain-guard-x", "namespace": "larder"}
+    guard["spec"]["containers"][0]["image"] = f"{REGISTRY}/busybox:1"
+    assert "only run the chart's image" in refusal("create", "-f-", text=json.dumps(guard))
+
+
+def test_retain_outlives_claim_volume_and_namespace(cluster, space):
+    start(space, pvc("a", "retained"), pvc("b", "scratch"), pod("a", claim("a"), "n1"), pod("b", claim("b"), "n1"))
+    names = {name: space.get(f"pvc/{name}")["spec"]["volumeName"] for name in "ab"}
+    cluster.kubectl("patch", "pv", names["b"], '-p{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}')
+    space.until(f"dataset/{names['b']}", lambda found: "ownerReferences" not in found["metadata"])
+    for name in names:
+        space.sh(name, f"echo {name} >/data/f")
+    space.kubectl("delete", "pods,pvc", "--all")
+    cluster.kubectl("delete", "pv", *names.values())
+    cluster.kubectl("delete", "namespace", space.name, f"--timeout={LONG}s")
+    cluster.home.until("cachenode/n1", lambda found: len(found["status"].get("retainedDatasets", [])) == 2)
+    assert f"{space.name}/{names['a']}" in cluster.kubectl("larder", "doctor", "-A", check=None)
+
+    cluster.space(space.name)
+    for name, dataset in names.items():
+        start(space, larder("Dataset", dataset, **SCRATCH), pod(name, claim(dataset), "n2"))
+        assert space.sh(name, "cat /data/f") == f"{name}\n"
+    space.kubectl("delete", "pods,datasets", "--all")
+    wait_for("the space to be freed", lambda: not cluster.inside("n1", "find", f"{DISK}/larder/staging", "-type", "f"), LONG)
+    assert "retainedDatasets" not in cluster.home.get("cachenode/n1")["status"]
+
+
+def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, store, space):
+    pinned = larder("Dataset", "pinned", cache={"nodeSelector": {"kubernetes.io/hostname": "n3"}}, **SCRATCH)
+    start(space, pinned, store.dataset(space, "out"), pod("pinned", claim("pinned"), "n3"), pod("out", claim("out"), "n1"))
+    checksum = space.sh("pinned", "head -c 20000000 /dev/urandom | tee /data/a | sha256sum")
+    space.kubectl("delete", "pod/pinned")
+    wait_for("the guards", lambda: len(cluster.own("drain-guard")) == 3, LONG)
+    cluster.kubectl("cordon", "n2", "n3")
+    cluster.home.reason("cachenode/n2", "Drained", "Drained")
+    cluster.home.reason("cachenode/n3", "Drained", "Drained")
+    space.sh("out", "echo a | dd of=/data/a conv=fsync")
+    assert store.text(f"{space.name}/a") == "a\n"
+    cluster.kubectl("uncordon", "n2", "n3")
+    start(space, pod("pinned", claim("pinned"), "n3"))
+    assert space.sh("pinned", "sha256sum </data/a") == checksum
+    space.sh("pinned", "cp /data/a /data/b")
+
+    # What Karpenter does: taint, evict, and wait while the pod is neither finished nor a minute past its grace period.
+    guard = f"pod/{cluster.own('drain-guard', 'n3')[0]['metadata']['name']}"
+    cluster.kubectl("taint", "node/n3", "karpenter.sh/disrupted:NoSchedule")
+    try:
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": guard[4:]}}
+        cluster.kubectl("create", "--raw", f"/api/v1/namespaces/larder/pods/{guard[4:]}/eviction", "-f-", text=json.dumps(eviction))
+        assert f"{space.name}/pinned" in cluster.home.reason("cachenode/n3", "Drained", "DrainWaiting")["message"]
+        time.sleep(10)
+        found = cluster.home.get(guard)
+        assert found["status"]["phase"] == "Running" and found["metadata"]["deletionGracePeriodSeconds"] == 86400
+        space.kubectl("delete", "pod/pinned")
+        cluster.home.kubectl("wait", "--for=delete", guard, f"--timeout={LONG}s")
+        wait_for("n3 to free its copies", lambda: not cluster.inside("n3", "find", f"{DISK}/larder/staging", "-type", "f"), LONG)
+        start(space, pod("reader", claim("pinned"), "n1"))
+        assert space.sh("reader", "sha256sum </data/b") == checksum
+    finally:
+        cluster.kubectl("taint", "node/n3", "karpenter.sh/disrupted-")
+    wait_for("a new guard", lambda: [one["status"]["phase"] for one in cluster.own("drain-guard", "n3")] == ["Running"], LONG)
+
+
+def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
+    other = cluster.space("uploader")
+    start(space, larder("Dataset", "tmp", **SCRATCH), pod("filler", claim("tmp"), "n3"))
+    start(other, store.dataset(other, "out", "WriteThrough"), pod("writer", claim("out"), "n3"))
+    assert "No space left" in space.sh("filler", "dd if=/dev/zero of=/data/fill bs=1M count=300", check=False)
+    other.sh("writer", "dd if=/dev/zero of=/data/a bs=1M count=20 conv=fsync")
+    assert "n3" in space.reason("dataset/tmp", "Degraded", "StagingFull")["message"]
+    cluster.home.until("cachenode/n3", lambda found: found["status"]["stagedBytes"] > 180 << 20)
+
+    space.sh("filler", "rm /data/fill")
+    space.apply(larder("CacheQuota", "small", namespaces=[space.name], limit="16Mi"))
+    wait_for("the quota", lambda: space.sh("filler", "df -k /data").split()[-3] == "16384", LONG)
+    assert "No space left" in space.sh("filler", "dd if=/dev/zero of=/data/fill bs=1M count=20", check=False)
+    space.until("cachequota/small", lambda found: found["status"].get("stagedBytes") == 16 << 20)
+    cluster.kubectl("delete", "cachequota/small")
+
+
+def test_a_disk_is_moved_under_writers(cluster, store, space):
+    write_unstored_files(space, store)
+    space.sh("tmp", "(echo before; until [ -e /dev/shm/go ]; do sleep 1 >&-; done; echo after) >/data/log 2>/dev/null &")
+
+    def disks(path):
+        return f"--set-json=node.disks={json.dumps([{'path': path, 'size': '256Mi'}])}"
+    assert "add it to node.retiredDisks" in upgrade(cluster, disks("/var/lib/larder/new"), check=False)
+    upgrade(cluster, disks("/var/lib/larder/new"), f"--set=node.retiredDisks={{{DISK}}}", *WAIT)
+    space.sh("tmp", "touch /dev/shm/go")
+    wait_for("the open file", lambda: space.sh("tmp", "cat /data/log") == "before\nafter\n", LONG)
+    for node in cluster.nodes:
+        wait_for("the old disk to be empty", lambda node=node: not cluster.inside(node, "find", DISK, "-type", "f"), LONG)
+    assert_unstored_files(space)
+
+    # A rollback bypasses the chart's check, and does not retire the newer disk.
+    helm(cluster, "rollback", *WAIT)
+    assert_unstored_files(space)
+    assert not cluster.inside("n3", "find", "/var/lib/larder/new/larder/staging", "-type", "f")
+    store.release()
+    assert store.text(f"{space.name}/a") == "out\n"
+
+
+def test_a_deleted_namespace_still_uploads(cluster, store, space):
+    write_unstored_files(space, store)
+    cluster.kubectl("delete", "namespace", space.name, "--wait=false")
+    space.reason("dataset/out", "InUse", "UploadsPending")
+    assert "larder-upload-credentials" in space.reason("dataset/out", "Degraded", "SecretUnavailable")["message"]
+    # Credentials are only in memory. A killed worker's would survive, so the nodes reboot.
+    for verb in "off", "on":
+        for node in cluster.nodes:
+            cluster.script("node", verb, node)
+    store.release()
+    cluster.home.apply(secret("larder-upload-credentials", annotations={"larder.dev/replaces": f"{space.name}/keys"}))
+    cluster.kubectl("wait", "--for=delete", f"namespace/{space.name}", f"--timeout={2 * LONG}s")
+    assert store.text(f"{space.name}/a") == "out\n"
+    cluster.home.kubectl("delete", "secret/larder-upload-credentials")
+    cluster.settle()
+
+
+def test_writers_outlast_the_deletion_of_the_masters(cluster, store, space):
+    write_unstored_files(space, store)
+    assert "cannot be lowered" in cluster.home.kubectl("scale", "statefulset/larder-master", "--replicas=0", check=False)
+    cluster.home.kubectl("delete", "statefulset/larder-master", "--cascade=foreground")
+    space.sh("tmp", "(echo late >/data/b; echo $? >/dev/shm/status) >/dev/null 2>&1 &")
+    space.reason("dataset/tmp", "Degraded", "WritesUnavailable")
+    assert "143" in space.sh("tmp", "timeout 1 stat /data/missing; echo $?")  # returns once the outage has lasted 30 s
+    time.sleep(10)
+    space.sh("tmp", "test ! -e /dev/shm/status")
+    upgrade(cluster, *WAIT)
+    wait_for("the waiting writer", lambda: space.sh("tmp", "cat /dev/shm/status", check=None) == "0\n", LONG)
+    assert_unstored_files(space)
+    assert space.sh("tmp", "cat /data/b") == "late\n"
+
+
+def test_settings_of_a_running_installation_change(cluster, store, space):
+    gone = cluster.space("gone")
+    cluster.home.apply(secret("backup-keys"))
+    s3 = {"bucket": "bucket", "prefix": "backups/", "endpoint": store.endpoint}
+    store.s3.put_object(Bucket="bucket", Key="backups/larder-0000000000000001-20200101T000000Z.backup", Body=b"of other masters")
+    backup = {"schedule": "0 0 1 1 *", "s3": s3, "secretName": "backup-keys", "keep": 2}
+    upgrade(cluster, "--set=s3.enabled=true,s3.namespaces={gone},credentials.namespaces={gone}", f"--set-json=backup={json.dumps(backup)}", *WAIT)
+    cluster.kubectl("delete", "namespace", gone.name)
+    assert "allowVolumeExpansion" in upgrade(cluster, "--set=master.storage=200Gi", check=False) + cluster.home.kubectl("logs", "job/larder-enlarge")
+    cluster.kubectl("patch", "storageclass/local", '-p{"allowVolumeExpansion":true}')
+    assert "Namespace gone does not exist" in upgrade(cluster, "--set=master.storage=200Gi", *WAIT)
+    assert {one["spec"]["resources"]["requests"]["storage"] for one in cluster.home.all("pvc")} == {"200Gi"}
+
+    space.apply(binding("larder-s3"))
+    wait_for("a key without an upgrade", lambda: "larder-s3" in space.kubectl("get", "secrets"), LONG)
+
+    for number in range(3):
+        cluster.home.kubectl("create", "job", f"backup-{number}", "--from=cronjob/larder-backup")
+        cluster.home.wait(f"job/backup-{number}", "Complete")
+    newest = re.search(r"larder-\w+-\w+\.backup", cluster.home.kubectl("logs", "job/backup-2"))[0]
+    assert len(store.keys("backups/")) == 3 and f"backups/{newest}" in store.keys("backups/")
+    with own_folder() as folder:
+        store.s3.download_file("bucket", f"backups/{newest}", str(folder / "backup"))
+        cluster.command("larder", "master", "verify", folder / "backup")
+    leader = cluster.home.get("lease/larder-operator")["spec"]["holderIdentity"]
+    assert "larder_backup_behind" in cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{leader}:7079/proxy/metrics")
+
+
+def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):
+    datasets = write_unstored_files(space, store)
+    space.apply(larder("Dataset", "given-up", **SCRATCH))
+    space.wait("dataset/given-up")
+    cluster.kubectl("larder", "backup", folder / "backup")
+    cluster.home.kubectl("delete", "statefulset/larder-master", "--cascade=foreground")
+    cluster.home.kubectl("delete", "pvc", "--all")
+    upgrade(cluster, "--set=master.storage=10Gi", *WAIT)
+    space.reason("dataset/tmp", "Ready", "MetadataLost")
+    message = space.reason("dataset/given-up", "Ready", "MetadataLost")["message"]
+    cluster.kubectl(*message.split(": kubectl ")[1].split())
+    space.wait("dataset/given-up")
+    assert condition(space.get("dataset/out"), "Ready")["reason"] == "MetadataLost"
+
+    (folder / "cut").write_bytes((folder / "backup").read_bytes()[:-1])
+    assert "truncated or damaged" in cluster.kubectl("larder", "restore", folder / "cut", "--discard-newer", check=False)
+    cluster.kubectl("larder", "restore", folder / "backup", "--discard-newer")
+    space.wait("datasets", "Ready", "--all")
+    assert_unstored_files(space)
+
+    # Now everything goes but the nodes' disks, and comes back as docs/guides/kubernetes-backup.md says.
+    space.kubectl("delete", "pods", "--all")
+    helm(cluster, "uninstall", "--no-hooks", "--wait=hookOnly")
+    for finalized, where in ("datasets", space), ("pods", cluster.home):
+        for name in where.kubectl("get", finalized, "-oname").split():
+            where.kubectl("patch", name, "--type=merge", '-p{"metadata":{"finalizers":null}}', check=None)
+    cluster.home.kubectl("delete", "pods", "--all", "--grace-period=1")
+    cluster.kubectl("delete", "namespace", "larder", space.name, f"--timeout={LONG}s")
+    wait_for("the CRDs to go", lambda: "larder.dev" not in cluster.kubectl("get", "crds"), LONG)
+    install(cluster)
+    cluster.kubectl("larder", "restore", folder / "backup", "--discard-newer")
+    cluster.home.until("cachenode/n1", lambda found: len(found["status"].get("retainedDatasets", [])) == 3)
+    again = cluster.space(space.name)
+    store.dataset(again, "out")
+    start(again, *datasets, larder("Dataset", "given-up", **SCRATCH), pod("tmp", claim("tmp"), "n2"), pod("out", claim("out"), "n2"))
+    assert_unstored_files(again)
+    store.release()
+    assert store.text(f"{space.name}/a") == "out\n"
+    again.kubectl("delete", "pods,datasets", "--all")
+    uninstall(cluster)
