@@ -69,7 +69,7 @@
 	  "There are fewer nodes than `write.replicas`, or the masters cannot serve the Dataset.",           \
 	  "Add nodes or lower `write.replicas`; or check the larder-master pods.")                           \
 	X(DataLost, 1, "Written data is on no running node, so reading some files fails with EIO.",          \
-	  "Bring the node or disk back, or delete or rewrite those files.")                                  \
+	  "Bring the node or disk back, or delete or rewrite the files that `kubectl larder lost` lists.")   \
 	X(UnderReplicated, 1, "Some written data has fewer copies than `write.replicas`.",                   \
 	  "Add nodes or free their staging space. Larder keeps retrying.")                                   \
 	X(StagingFull, 1,                                                                                    \

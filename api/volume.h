@@ -22,10 +22,11 @@
 #define MASTERS_MAX  5                      /* that the chart can run */
 
 /* Parameters of a StorageClass, and attributes of a volume. */
-#define VOLUME_DATASET   "dataset"
-#define VOLUME_SUB_PATH  "subPath"
-#define VOLUME_READ_ONLY "readOnly"
-#define VOLUME_PROFILE   "profile"
-#define VOLUME_SPEC      "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */
+#define VOLUME_DATASET      "dataset"
+#define VOLUME_SUB_PATH     "subPath"
+#define VOLUME_READ_ONLY    "readOnly"
+#define VOLUME_PROFILE      "profile"
+#define VOLUME_ENFORCE_SIZE "enforceSize" /* "true": the capacity is the quota of a Scratch datasetSpec */
+#define VOLUME_SPEC         "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */
 
 #endif

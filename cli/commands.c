@@ -96,6 +96,14 @@ const struct option_spec status_option_specs[] = {
 
 const struct option_spec drain_option_specs[] = {INSTANCE_SPEC, HELP_SPEC};
 
+const struct option_spec lost_option_specs[] = {
+	{OPTION_FORCE, 0, "remove", NULL,
+	 "delete them from a Scratch dataset, even if their node might come back"},
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
 const struct option_spec scrub_option_specs[] = {
 	BANDWIDTH_SPEC,
 	INSTANCE_SPEC,

@@ -33,6 +33,7 @@ int cat_command(const struct command *self, int argc, char **argv);
 int scrub_command(const struct command *self, int argc, char **argv);
 int flush_command(const struct command *self, int argc, char **argv);
 int drain_command(const struct command *self, int argc, char **argv);
+int lost_command(const struct command *self, int argc, char **argv);
 int versions_command(const struct command *self, int argc, char **argv);
 int diff_command(const struct command *self, int argc, char **argv);
 int jobs_command(const struct command *self, int argc, char **argv);
@@ -83,6 +84,8 @@ extern const struct option_spec load_option_specs[], evict_option_specs[], sync_
 enum { LOAD_OPTIONS = 8, EVICT_OPTIONS = 6, SYNC_OPTIONS = 4, JOBS_OPTIONS = 4 };
 extern const struct option_spec upgrade_option_specs[], master_option_specs[];
 enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
+extern const struct option_spec lost_option_specs[];
+enum { LOST_OPTIONS = 4 };
 extern const struct option_spec doctor_option_specs[];
 enum { DOCTOR_OPTIONS = 5 };
 

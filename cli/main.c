@@ -44,6 +44,8 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		 sync_option_specs, SYNC_OPTIONS},
 		{"flush", "DATASET", "wait until all pending writes are in the store", flush_command,
 		 common_option_specs, COMMON_BASIC},
+		{"lost", "DATASET", "list the files whose written data no running node has", lost_command,
+		 lost_option_specs, LOST_OPTIONS},
 		{"scrub", "", "verify the checksums of all cached data", scrub_command, scrub_option_specs,
 		 SCRUB_OPTIONS},
 		{"drain", "", "hand this node's cached and written data over to the other nodes",

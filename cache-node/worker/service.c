@@ -12,6 +12,7 @@
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
+#include "cache-node/worker/service_volumes.h"
 #include "cache-node/write/directories.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
@@ -589,6 +590,28 @@ static void flush(void *ctx, struct rpc_call *call, const ProtobufCMessage *requ
 	spawn(ctx, call, request, run_flush);
 }
 
+static void run_volume_call(struct rpc_task *t)
+{
+	const Larder__V1__AttachRequest *attach = (const void *)t->request;
+	const Larder__V1__LostRequest *lost = (const void *)t->request;
+	bool is_attach = t->request->descriptor == &larder__v1__attach_request__descriptor;
+	struct err err = {0};
+	CLEANUP(datasets_unref)
+	struct node_dataset *d = find(service_of(t), is_attach ? attach->dataset : lost->dataset, &err);
+
+	if (!d)
+		rpc_finish(t->call, err.code, &err);
+	else if (is_attach)
+		service_attach(service_of(t)->config.parts.volumes, d, attach, t->call);
+	else
+		service_lost(service_of(t)->config.parts.volumes, d, lost, t->call);
+}
+
+static void spawn_volume_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_volume_call);
+}
+
 /* ---- the service ---- */
 
 #define METHOD(name, in, out, is_stream, handler)                                                      \
@@ -602,6 +625,8 @@ static const struct rpc_method methods[] = {
 	METHOD("Admit", admit_request, admit_reply, false, admit_pod),
 	METHOD("Publish", publish_request, publish_reply, false, publish),
 	METHOD("Unpublish", unpublish_request, empty, false, unpublish),
+	METHOD("Attach", attach_request, empty, false, spawn_volume_call),
+	METHOD("Lost", lost_request, lost_file, true, spawn_volume_call),
 	METHOD("Status", status_request, status_reply, false, status),
 	METHOD("List", path_request, entry_batch, true, list),
 	METHOD("Stat", path_request, entry, false, stat_path),

@@ -202,6 +202,8 @@ MUST_CHECK int holders_add(struct holders *h, const char *name);
 MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h);
 /* Reads from this node's copy or another's. Errors as content_read(). */
 MUST_CHECK int replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, struct err *err);
+/* Reads one byte of @x, without retrying. Errors as content_read(), or -EHOSTUNREACH if a live holder does not answer. */
+MUST_CHECK int replicas_probe(struct content *c, const struct extent *x);
 /* Stores a synced copy of the blob of node @from. */
 MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size);
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out);

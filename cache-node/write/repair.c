@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/write/internal.h"
+#include "common/base/mem.h"
 
 static bool is_suspect(struct volume *v, struct blob_id id)
 {
@@ -78,6 +79,46 @@ static bool has_other_holder(struct volume *v, const struct peer_members *member
 	return false;
 }
 
+/* Masters of an older version ignore the list of names, so the holders are checked here too. */
+static int count_unheld(struct volume *v, const struct peer_members *members, char **names, uint64_t *count)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		int r = volume_send(
+			v, NULL,
+			(NsRequest){NS_REQUEST(HELD), .gone = names, .n_gone = members->list->n_nodes,
+				    .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
+			&page);
+		if (r)
+			return r;
+		for (size_t i = 0; i < page->n_blobs; i++) {
+			bool is_held = false;
+			for (size_t k = 0; k < page->blobs[i]->n_holders; k++)
+				is_held |= member_named(members, page->blobs[i]->holders[k]) != NULL;
+			*count += !is_held;
+		}
+	} while (page->more && !v->stopping);
+	return 0;
+}
+
+/* No holder can report a blob whose holders are all gone. The node with the first name does. */
+static int count_orphans(struct volume *v, const struct peer_members *members, uint64_t *count)
+{
+	CLEANUP(mem_free) void *memory = mem_calloc(members->list->n_nodes, sizeof(char *));
+	char **names = memory;
+
+	if (!names)
+		return -ENOMEM;
+	for (size_t i = 0; i < members->list->n_nodes; i++) {
+		names[i] = members->list->nodes[i]->name;
+		if (strcmp(names[i], volume_node(v)) < 0)
+			return 0;
+	}
+	return v->staged_bytes ? count_unheld(v, members, names, count) : 0;
+}
+
 int volume_repair(struct volume *v)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
@@ -102,9 +143,13 @@ int volume_repair(struct volume *v)
 				failure = r;
 		}
 	}
+	int r = members ? count_orphans(v, members, &missing_blobs) : 0;
+	if (r)
+		return r;
+	failure = missing_blobs ? -ENODATA : failure;
 	v->missing_blobs = missing_blobs;
 	v->short_blobs = short_blobs;
-	int r = staging_gather(&v->staging, &v->stopping);
+	r = staging_gather(&v->staging, &v->stopping);
 	if (failure)
 		return volume_fail(v, "some staged data has too few copies; retrying", err_text(failure));
 	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data to the first cache disk; retrying",

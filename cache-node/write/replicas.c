@@ -231,6 +231,14 @@ static int read_from_holders(struct content *c, const struct extent *x, uint8_t 
 	return r;
 }
 
+int replicas_probe(struct content *c, const struct extent *x)
+{
+	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
+	uint8_t byte;
+
+	return read_local(c->volume, &first, &byte) == PEER_OK ? 0 : read_from_holders(c, &first, &byte);
+}
+
 int replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, struct err *err)
 {
 	int64_t began_ns = clock_mono_ns();

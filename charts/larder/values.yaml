@@ -207,8 +207,9 @@ csi:
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
   provisionerImage: ""
-  # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile` and `reclaimPolicy`.
-  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "reclaimPolicy"]}, "additionalProperties": {"type": "string"}}}
+  # StorageClasses by name, each with `dataset` or `datasetSpec`, and optionally `subPath`, `readOnly`, `profile`,
+  # `reclaimPolicy` and `enforceSize`.
+  # = {"additionalProperties": {"oneOf": [{"required": ["dataset"]}, {"required": ["datasetSpec"]}], "properties": {"datasetSpec": {"type": "object"}, "enforceSize": {"type": "boolean"}, "reclaimPolicy": {"enum": ["Delete", "Retain"]}}, "propertyNames": {"enum": ["dataset", "datasetSpec", "subPath", "readOnly", "profile", "reclaimPolicy", "enforceSize"]}, "additionalProperties": {"type": "string"}}}
   storageClasses: {}
   # Resource requests and limits of each CSI container.
   resources: {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "256Mi"}}

@@ -1,5 +1,5 @@
 /*
- * kubectl larder ls and where run those commands of larder in a larder-node pod, preferably on a node that caches the dataset.
+ * kubectl larder ls, where and lost run those commands of larder in a larder-node pod, preferably on a node that caches the dataset.
  */
 #include <errno.h>
 
@@ -49,14 +49,15 @@ static int no_pod(const struct words *w, const char *home, struct err *err)
 
 static const char *command_name(const struct words *w)
 {
-	return w->verb == VERB_where ? "where" : "ls";
+	return w->verb == VERB_where ? "where" : w->verb == VERB_lost ? "lost" : "ls";
 }
 
 static int list_in(const struct words *w, const char *home, const cJSON *pod, const char *namespace_,
 		   struct err *err)
 {
 	CLEANUP(free_str)
-	char *what = mem_printf("%s/%s:/%s", namespace_, w->dataset, w->path_count ? w->paths[0] : "");
+	char *what = mem_printf("%s/%s%s%s", namespace_, w->dataset, w->verb == VERB_lost ? "" : ":/",
+				w->path_count ? w->paths[0] : "");
 	CLEANUP(kubectl_free) struct kubectl *k = NULL;
 	const char *args[8] = {command_name(w), what, w->json ? "--output=json" : "--output=text"}, *line;
 	size_t n = 3, len;
@@ -67,6 +68,8 @@ static int list_in(const struct words *w, const char *home, const cJSON *pod, co
 		args[n++] = "--after";
 		args[n++] = w->given[WORD_AFTER];
 	}
+	if (w->given[WORD_REMOVE])
+		args[n++] = "--remove";
 	if (w->given[WORD_LONG])
 		args[n++] = "--long";
 	if (w->given[WORD_RECURSIVE])
@@ -119,6 +122,11 @@ int plugin_ls(const struct words *w)
 }
 
 int plugin_where(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_lost(const struct words *w)
 {
 	return plugin_ls(w);
 }

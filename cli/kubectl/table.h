@@ -37,6 +37,9 @@
 	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                             \
 	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "         \
 	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")         \
+	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                       \
+	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You " \
+	  "need the same permissions as for ls.")                                                               \
 	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                       \
 	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "     \
 	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status.")         \
@@ -62,6 +65,8 @@
 #define PLUGIN_OPTIONS(X)                                                                                    \
 	X(LONG, 'l', "long", NULL, "ls", "", "show mode, size, time and the percentage cached on one node")  \
 	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                            \
+	X(REMOVE, 0, "remove", NULL, "lost", "",                                                             \
+	  "delete them from a Scratch Dataset, even if their node might come back")                          \
 	X(AFTER, 0, "after", "NAME", "where", "", "start after this entry")                                  \
 	X(LIST, 0, "list", "FILE", "load evict", "files",                                                    \
 	  "read paths from FILE, one per line; - is standard input")                                         \
@@ -86,8 +91,9 @@
 	  "required: give up what was written after the backup")                                             \
 	X(NODE, 0, "node", "NAME", "ls where top ui bundle doctor", "cachenodes.larder.dev",                 \
 	  "ask only this node")                                                                              \
-	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME", "ls where top ui bundle backup restore doctor",   \
-	  "namespaces", "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")   \
+	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                   \
+	  "ls where lost top ui bundle backup restore doctor", "namespaces",                                 \
+	  "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")                 \
 	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \
 	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                             \
 	  "namespace of the datasets (default: the context's)")                                              \

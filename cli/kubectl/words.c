@@ -108,8 +108,8 @@ static int take_option(struct words *w, int id, const char *value, struct err *e
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
-	int r = w->verb == VERB_status ? dataset_ref_parse_name(word, &ref, err)
-				       : dataset_ref_parse(word, &ref, err);
+	int r = w->verb == VERB_status || w->verb == VERB_lost ? dataset_ref_parse_name(word, &ref, err)
+							       : dataset_ref_parse(word, &ref, err);
 
 	if (r)
 		return r;

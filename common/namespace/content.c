@@ -254,7 +254,10 @@ void ns_op_held(struct txn *t)
 		if (!scan_next(t, &s))
 			return;
 		NsBlob *b = txn_decode(t, NS_TYPE(blob), s.value);
-		if (contains(b->holders, b->n_holders, t->q->node))
+		bool is_listed = false; /* q->gone names the running nodes, if it is given */
+		for (size_t k = 0; k < b->n_holders; k++)
+			is_listed |= contains(t->q->gone, t->q->n_gone, b->holders[k]);
+		if (t->q->n_gone ? !is_listed : contains(b->holders, b->n_holders, t->q->node))
 			t->reply.blobs[t->reply.n_blobs++] = b;
 	}
 	scan_suspend(t, &s);

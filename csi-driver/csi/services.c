@@ -193,6 +193,7 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 		{VOLUME_SUB_PATH, t->folder},
 		{VOLUME_READ_ONLY, t->read_only ? "true" : ""},
 		{VOLUME_SPEC, t->spec},
+		{VOLUME_ENFORCE_SIZE, t->enforces_size ? "true" : ""},
 		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
 	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
 

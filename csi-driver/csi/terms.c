@@ -103,9 +103,9 @@ static int take_spec(const char *text, struct terms *t, struct err *err)
 
 static int take_attribute(const char *key, const char *value, struct terms *t, struct err *err)
 {
-	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC };
-	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY, VOLUME_PROFILE,
-					   VOLUME_SPEC};
+	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC, ENFORCE_SIZE };
+	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY,
+					   VOLUME_PROFILE, VOLUME_SPEC,     VOLUME_ENFORCE_SIZE};
 	int r = choose("attribute", key, keys, LENGTH(keys), err);
 
 	switch (r) {
@@ -117,6 +117,11 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 		r = choose("value of " VOLUME_READ_ONLY, value, (const char *const[]){"false", "true"}, 2,
 			   err);
 		t->read_only = t->read_only || r == 1;
+		return MIN(r, 0);
+	case ENFORCE_SIZE:
+		r = choose("value of " VOLUME_ENFORCE_SIZE, value, (const char *const[]){"false", "true"}, 2,
+			   err);
+		t->enforces_size = r == 1;
 		return MIN(r, 0);
 	case SPEC:
 		return take_spec(value, t, err);
@@ -135,6 +140,13 @@ static bool is_ours(const char *key)
 	return !text_after(key, OF_CSI) && !text_after(key, "storage.kubernetes.io/");
 }
 
+static bool is_scratch(const struct terms *t)
+{
+	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(t->spec);
+
+	return json_is(spec, "write.mode", "Scratch");
+}
+
 /* @home: the namespace of a dataset that is named without one; NULL: it is not known. */
 static int complete(struct terms *t, const char *home, struct err *err)
 {
@@ -142,6 +154,9 @@ static int complete(struct terms *t, const char *home, struct err *err)
 		return err_set(err, -EINVAL,
 			       "the volume names no dataset; set the attribute \"" VOLUME_DATASET
 			       ": [NAMESPACE/]NAME\"");
+	if (t->enforces_size && !is_scratch(t))
+		return err_set(err, -EINVAL,
+			       VOLUME_ENFORCE_SIZE " needs a " VOLUME_SPEC " with write.mode Scratch");
 	if (!t->namespace_[0] && home && dataset_label_valid(home))
 		(void)snprintf(t->namespace_, sizeof t->namespace_, "%s", home);
 	return 0;
@@ -250,10 +265,11 @@ int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err)
 			       "block volumes are not supported; volumeMode must be Filesystem");
 	switch (use->access_mode->mode) {
 	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_SINGLE_WRITER:
-		ret->exclusive = true;
+		ret->exclusive = ret->single_node = true;
 		break;
 	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_WRITER:
 	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_MULTI_WRITER:
+		ret->single_node = true;
 		break;
 	case CSI__V1__ACCESS_MODE__MODE__SINGLE_NODE_READER_ONLY:
 	case CSI__V1__ACCESS_MODE__MODE__MULTI_NODE_READER_ONLY:

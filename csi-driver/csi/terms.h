@@ -31,8 +31,10 @@ struct terms {
 	bool needs_write;                    /* ReadWriteMany: a read-only mount would be a surprise */
 	char spec[TERMS_FOLDER_MAX];         /* of the Dataset that the operator creates for it; "": none */
 	bool noexec;
-	bool exclusive; /* for one pod alone */
-	uint32_t gid;   /* the pod's fsGroup; 0: none */
+	bool exclusive;     /* for one pod alone */
+	bool single_node;   /* writable on one node at a time */
+	bool enforces_size; /* the volume's capacity is the quota of its Dataset */
+	uint32_t gid;       /* the pod's fsGroup; 0: none */
 };
 
 /* Reads the attributes of a volume into a *ret that was all zero. */

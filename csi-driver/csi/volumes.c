@@ -98,6 +98,21 @@ static int ask_status(struct volumes *v, const char *dataset, ProtobufCMessage *
 	return ask_node(v, "Status", &q.base, &larder__v1__status_reply__descriptor, LOOK_NS, ret, err);
 }
 
+/* Reserves a single-node volume for this node, or gives it up. */
+static int ask_attach(struct volumes *v, const char *dataset, const char *volume, bool release,
+		      int64_t timeout_ns, struct err *err)
+{
+	Larder__V1__AttachRequest q = LARDER__V1__ATTACH_REQUEST__INIT;
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	char room[DATASET_FULL_MAX];
+	Larder__V1__DatasetName name = name_of(dataset, room);
+
+	q.dataset = &name;
+	q.volume = (char *)(uintptr_t)volume; /* only read */
+	q.release = release;
+	return ask_node(v, "Attach", &q.base, &larder__v1__empty__descriptor, timeout_ns, &reply, err);
+}
+
 static char *folder_of(const struct volumes *v, const char *session, char out[MOUNTER_PATH_MAX])
 {
 	(void)snprintf(out, MOUNTER_PATH_MAX, "%s/%s", v->c.mounts, session);
@@ -313,11 +328,17 @@ int volumes_stage(struct volumes *v, const struct volume_wish *w, struct err *er
 
 void volumes_unstage(struct volumes *v, const char *volume, const char *path)
 {
+	char dataset[DATASET_FULL_MAX] = "";
+
 	lock(v);
 	struct record *s = ledger_find(&v->ledger, RECORD_STAGED, path);
-	if (s && strcmp(s->volume, volume) == 0)
+	if (s && strcmp(s->volume, volume) == 0) {
+		memcpy(dataset, s->dataset, sizeof dataset);
 		ledger_remove(&v->ledger, s);
+	}
 	unlock(v);
+	if (dataset[0]) /* if this fails, the reservation expires */
+		(void)ask_attach(v, dataset, volume, true, LOOK_NS, NULL);
 }
 
 /* ---- publishing ---- */
@@ -409,6 +430,23 @@ static bool stays_bound(struct volumes *v, const struct record *p, const struct 
 	return r == 0 || r == -ERR_UNREACHABLE;
 }
 
+/* The staging record may lack the dataset's namespace, which unstaging needs to give the volume up. */
+static int attach(struct volumes *v, const struct record *p, const struct volume_wish *w, struct err *err)
+{
+	int r = 0;
+
+	if (!w->terms->single_node || w->terms->is_inline)
+		return 0;
+	lock(v);
+	struct record *staged = ledger_find(&v->ledger, RECORD_STAGED, w->staged);
+	if (staged && strcmp(staged->dataset, p->dataset) != 0) {
+		memcpy(staged->dataset, p->dataset, sizeof staged->dataset);
+		r = ledger_save(&v->ledger, staged, err);
+	}
+	unlock(v);
+	return r ? r : ask_attach(v, p->dataset, w->volume, false, p->done ? LOOK_NS : CALL_NS, err);
+}
+
 static int publish(struct volumes *v, struct record *p, const struct volume_wish *w, struct err *err)
 {
 	Larder__V1__AdmitRequest q = LARDER__V1__ADMIT_REQUEST__INIT;
@@ -434,7 +472,9 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 			"the volume is ReadWriteMany, but this pod may not write to %s; that needs spec.write in the Dataset "
 			"and, from another namespace, access: ReadWrite in the DatasetGrant",
 			p->dataset);
-	r = join_session(v, p, w->terms, admitted, id, err);
+	r = admitted->writable && !p->done ? attach(v, p, w, err) : 0;
+	if (!r)
+		r = join_session(v, p, w->terms, admitted, id, err);
 	return r ? r : bind_target(v, p, w->terms, id, err);
 }
 
@@ -477,6 +517,8 @@ int volumes_publish(struct volumes *v, const struct volume_wish *w, struct err *
 
 	if (r)
 		return r;
+	if (p->done && text_after(p->session, WRITABLE_PREFIX)) /* each republish renews the reservation */
+		(void)attach(v, p, w, NULL);
 	bool has_work = !p->done || has_died(v, p) || !stays_bound(v, p, w->terms);
 	if (has_work && p->done)
 		log_write(LOG_WARN, "a volume's mount was lost, along with its open files; mounting it again",

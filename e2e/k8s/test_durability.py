@@ -26,7 +26,7 @@ VALUES = {"node": {"disks": [{"path": DISK, "size": "256Mi"}], "maxUnavailable":
           "networkPolicy": {"enabled": True},
           "csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1",
                   "storageClasses": {"retained": {"datasetSpec": SCRATCH, "reclaimPolicy": "Retain"},
-                                     "scratch": {"datasetSpec": SCRATCH},
+                                     "scratch": {"datasetSpec": SCRATCH, "enforceSize": True},
                                      "homes": {"dataset": "shared", "subPath": "homes/${pvc.name}"}}}}
 
 
@@ -120,6 +120,11 @@ def space(cluster, store, request):
             cluster.kubectl("delete", "pods,datasets", "--all", "-n", name, f"--timeout={LONG}s")
 
 
+def running_guard(cluster, node):
+    return wait_for(f"a guard on {node}", lambda: [one for one in cluster.own("drain-guard", node) if one["status"]["phase"] == "Running"
+                                                   and "deletionTimestamp" not in one["metadata"]], LONG)[0]
+
+
 def write_unstored_files(space, store):
     """A Scratch file on n3 and a pending upload on n1, in pods named after their Datasets."""
     datasets = larder("Dataset", "tmp", **SCRATCH), store.dataset(space, "out")
@@ -156,6 +161,44 @@ def test_volumes_behave_like_other_claims(cluster, space):
     assert 100 << 20 < found["availableBytes"] < found["capacityBytes"] < 256 << 20 and found["inodesFree"] and found["inodesUsed"]
 
 
+def test_read_write_once_and_the_size_of_a_claim_are_enforced(cluster, space):
+    start(space, pvc("one", "scratch", "ReadWriteOnce", "10Mi"), pod("first", claim("one"), "n1"))
+    space.apply(pod("second", claim("one"), "n2"))
+    space.told("second", "ReadWriteOnce and in use on node n1")
+    assert "No space left" in space.sh("first", "dd if=/dev/zero of=/data/a bs=1M count=11", check=False)
+    space.apply(pvc("one", "scratch", "ReadWriteOnce", "30Mi"))
+    space.until("pvc/one", lambda found: found["status"]["capacity"]["storage"] == "30Mi")
+    wait_for("the new size", lambda: space.sh("first", "df -k /data").split()[-5] == "30720", LONG)
+    space.sh("first", "dd if=/dev/zero of=/data/b bs=1M count=15")
+    space.kubectl("delete", "pod/first")
+    space.wait("pod/second")
+    assert int(space.sh("second", "wc -c </data/b")) == 15 << 20
+
+
+def test_lost_files_are_reported_listed_and_removed(cluster, space):
+    start(space, larder("Dataset", "tmp", **SCRATCH), pod("n1", claim("tmp"), "n1"), pod("n3", claim("tmp"), "n3"))
+    space.sh("n1", "echo a >/data/kept")
+    space.sh("n3", "mkdir /data/d; echo a >/data/d/lost")
+    space.kubectl("delete", "pod/n3")
+    cluster.script("node", "off", "n3")
+    try:
+        assert "kubectl larder lost" in space.reason("dataset/tmp", "Degraded", "DataLost")["message"]
+        assert cluster.kubectl("larder", "lost", f"{space.name}/tmp") == "d/lost\n"
+    finally:
+        cluster.script("node", "on", "n3")
+    space.reason("dataset/tmp", "Degraded", "Healthy")
+    cluster.settle()
+
+    cluster.inside("n3", "find", f"{DISK}/larder/staging", "-type", "f", "-delete")
+    cluster.kubectl("cordon", "n3")
+    space.reason("dataset/tmp", "Degraded", "DataLost")
+    cluster.home.reason("cachenode/n3", "Drained", "DrainWaiting")
+    assert cluster.kubectl("larder", "lost", f"{space.name}/tmp", "--remove") == "removed d/lost\n"
+    cluster.home.reason("cachenode/n3", "Drained", "Drained")
+    space.reason("dataset/tmp", "Degraded", "Healthy")
+    assert space.sh("n1", "find /data -type f") == "/data/kept\n"
+
+
 def test_the_operator_is_confined_to_its_own_objects(cluster, space):
     def refusal(*words, text=None):
         return cluster.kubectl(*words, "--as=system:serviceaccount:larder:larder-operator", "--dry-run=server", text=text, check=False)
@@ -170,7 +213,7 @@ def test_the_operator_is_confined_to_its_own_objects(cluster, space):
         node = json.dumps({"apiVersion": "v1", "kind": "Node", **change})
         assert "only change the *.home.larder.dev labels" in refusal("apply", "--server-side", "-f-", text=node)
     space.apply(larder("Dataset", "tmp", **SCRATCH))
-    guard = wait_for("a guard", lambda: cluster.own("drain-guard"), LONG)[0]
+    guard = running_guard(cluster, "n1")
     guard["metadata"] = {"name": "larder-drain-guard-x", "namespace": "larder"}
     guard["spec"]["containers"][0]["image"] = f"{REGISTRY}/busybox:1"
     assert "only run the chart's image" in refusal("create", "-f-", text=json.dumps(guard))
@@ -203,7 +246,6 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
     start(space, pinned, store.dataset(space, "out"), pod("pinned", claim("pinned"), "n3"), pod("out", claim("out"), "n1"))
     checksum = space.sh("pinned", "head -c 20000000 /dev/urandom | tee /data/a | sha256sum")
     space.kubectl("delete", "pod/pinned")
-    wait_for("the guards", lambda: len(cluster.own("drain-guard")) == 3, LONG)
     cluster.kubectl("cordon", "n2", "n3")
     cluster.home.reason("cachenode/n2", "Drained", "Drained")
     cluster.home.reason("cachenode/n3", "Drained", "Drained")
@@ -215,7 +257,7 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
     space.sh("pinned", "cp /data/a /data/b")
 
     # What Karpenter does: taint, evict, and wait while the pod is neither finished nor a minute past its grace period.
-    guard = f"pod/{cluster.own('drain-guard', 'n3')[0]['metadata']['name']}"
+    guard = f"pod/{running_guard(cluster, 'n3')['metadata']['name']}"
     cluster.kubectl("taint", "node/n3", "karpenter.sh/disrupted:NoSchedule")
     try:
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": guard[4:]}}
@@ -231,7 +273,7 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
         assert space.sh("reader", "sha256sum </data/b") == checksum
     finally:
         cluster.kubectl("taint", "node/n3", "karpenter.sh/disrupted-")
-    wait_for("a new guard", lambda: [one["status"]["phase"] for one in cluster.own("drain-guard", "n3")] == ["Running"], LONG)
+    running_guard(cluster, "n3")
 
 
 def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):

@@ -473,8 +473,10 @@ int reconcile_volume(struct controller *c, struct work *w, struct err *err)
 {
 	if (!w->object)
 		return 0;
-	if (!*owner_of(w->object))
-		return writable_provision(c, w, err);
+	if (!*owner_of(w->object)) {
+		int r = writable_provision(c, w, err);
+		return r ? r : capacity_reconcile(c, w, err);
+	}
 	if (json_is(w->object, "status.phase", "Released"))
 		return api_delete(c, KIND_VOLUME, w->object, err);
 	int r = is_orphan(c, w, err);

@@ -14,6 +14,7 @@
  *   rollout.c      replacement of outdated mounters
  *   s3_keys.c      access keys for the S3 gateway
  *   writable.c     status and deletion of writable Datasets, and those of dynamic volumes
+ *   capacity.c     the size of a claim as a quota, and its expansion
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
  *   hooks.c        the jobs of the chart: before an installation, and around its end
@@ -118,6 +119,9 @@ MUST_CHECK int api_delete_within(struct controller *c, enum kind kind, const cJS
 /* Sends the merge patch @patch, which it takes; NULL is -ENOMEM. */
 MUST_CHECK int api_merge(struct controller *c, const struct key *k, cJSON *patch, struct err *err);
 
+/* The same for the status of an object that is not watched. */
+MUST_CHECK int api_merge_status(struct controller *c, const struct key *k, cJSON *patch, struct err *err);
+
 /* Sees to it that the object of @w has the finalizer, or has it not. */
 MUST_CHECK int api_finalizer(struct controller *c, const struct work *w, bool wanted, struct err *err);
 
@@ -207,6 +211,14 @@ MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err
 
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
+
+/* ---- capacity.c ---- */
+
+/* The capacity of a PersistentVolume that enforces it, borrowed; else NULL. */
+const char *capacity_of(const cJSON *volume);
+
+/* Keeps the capacity of such a volume, the quota of its Dataset and the status of its claim at the claim's request. */
+MUST_CHECK int capacity_reconcile(struct controller *c, struct work *w, struct err *err);
 
 /* ---- retention.c ---- */
 

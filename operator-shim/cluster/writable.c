@@ -28,7 +28,7 @@ static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, con
 /* What single nodes know, worst first. Returns whether data is lost. */
 static bool report_nodes(const struct fleet *fleet, const struct key *dataset, struct status *s)
 {
-	const char *missing = NULL, *lacking = NULL, *full = NULL;
+	const char *lacking = NULL, *full = NULL;
 	unsigned long long missing_blobs = 0, short_blobs = 0;
 
 	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++) {
@@ -37,15 +37,14 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 			continue;
 		missing_blobs += d->write->missing_blobs;
 		short_blobs += d->write->short_blobs;
-		missing = d->write->missing_blobs ? n->member->name : missing;
 		lacking = d->write->short_blobs ? n->member->name : lacking;
 		full = d->write->staging_full ? n->member->name : full;
 	}
-	if (missing)
+	if (missing_blobs)
 		status_condition(
 			s, "Degraded", true, REASON_DataLost,
-			"%llu pieces of written data are on no running node; node %s should have some of them",
-			missing_blobs, missing);
+			"%llu pieces of written data are on no running node; kubectl larder lost %s/%s lists the files",
+			missing_blobs, dataset->namespace_, dataset->name);
 	else if (lacking)
 		status_condition(s, "Degraded", true, REASON_UnderReplicated,
 				 "%llu pieces of written data have too few copies, for example on node %s",
@@ -53,7 +52,7 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 	else if (full)
 		status_condition(s, "Degraded", true, REASON_StagingFull,
 				 "node %s has no room for more written data of this Dataset", full);
-	return missing != NULL;
+	return missing_blobs != 0;
 }
 
 uint64_t writable_staged_by(const struct fleet *fleet, const cJSON *namespaces)
@@ -178,6 +177,11 @@ static int create_dataset(struct controller *c, const struct work *w, const char
 		return err_set(err, -EINVAL, "the attribute " VOLUME_SPEC " is not a JSON object");
 	if (!metadata || (!json_member(spec, "volume") && !json_put(spec, "volume", cJSON_CreateObject())) ||
 	    !json_put(cJSON_GetObjectItemCaseSensitive(spec, "volume"), "create", cJSON_CreateFalse()))
+		return -ENOMEM;
+	if (capacity_of(w->object) &&
+	    ((!json_member(spec, "cache") && !json_put(spec, "cache", cJSON_CreateObject())) ||
+	     !json_put(cJSON_GetObjectItemCaseSensitive(spec, "cache"), "quota",
+		       json_make("$s", capacity_of(w->object)))))
 		return -ENOMEM;
 	if (!store_has(c->store, &dataset))
 		r = api_apply(c, &dataset, json_make("{'metadata': $j, 'spec': $j}", metadata, spec), err);

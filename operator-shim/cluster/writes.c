@@ -134,6 +134,13 @@ int api_merge(struct controller *c, const struct key *k, cJSON *patch, struct er
 	return change(c, KUBE_MERGE, k, "?fieldManager=" FIELD_MANAGER, patch, err);
 }
 
+int api_merge_status(struct controller *c, const struct key *k, cJSON *patch, struct err *err)
+{
+	char path[RESOURCE_PATH_MAX];
+
+	return ask(c, KUBE_MERGE, key_path(k, "/status?fieldManager=" FIELD_MANAGER, path), patch, NULL, err);
+}
+
 /* Not by applying: who has applied a copy of the object owns the finalizer too, and it would stay. */
 int api_finalizer(struct controller *c, const struct work *w, bool wanted, struct err *err)
 {

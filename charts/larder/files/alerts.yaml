@@ -95,7 +95,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Written data of a dataset is on no running node.
-          description: Reading some files fails with EIO. Bring the disk back, or delete or rewrite the files.
+          description: Reading some files fails with EIO. Bring the node back, or delete or rewrite the files that kubectl larder lost lists.
       - alert: LarderWrittenDataUnderReplicated
         expr: larder_write_underreplicated_blobs > 0
         for: 15m

@@ -39,6 +39,12 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
     (object == null || ('larder.dev/owner' in object.metadata.?labels.orValue({}) &&
     object.spec.?volumeName.orValue('').startsWith('larder-')))
 `) }}
+{{- include "larder.operatorPolicy" (list . "larder-claim-status" `
+- {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [persistentvolumeclaims/status]}
+` `
+- message: larder-operator may only report the size of claims that csi.larder.dev provisioned
+  expression: oldObject.metadata.?annotations[?'volume.kubernetes.io/storage-provisioner'].orValue('') == 'csi.larder.dev'
+`) }}
 {{- include "larder.operatorPolicy" (list . "larder-node-labels" `
 - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [nodes]}
 ` `

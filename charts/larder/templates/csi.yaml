@@ -26,6 +26,9 @@ apiVersion: storage.k8s.io/v1
 kind: StorageClass
 metadata: {{- include "larder.meta" (list $ "csi" $name) | nindent 2 }}
 provisioner: csi.larder.dev
+{{- if $parameters.enforceSize }}
+allowVolumeExpansion: true
+{{- end }}
 {{- with $parameters.reclaimPolicy }}
 reclaimPolicy: {{ . }}
 {{- end }}

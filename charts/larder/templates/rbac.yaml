@@ -37,6 +37,7 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
   verbs: [patch]
 - {apiGroups: [""], resources: [persistentvolumes], verbs: [list, watch, create, patch, delete]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, list, watch, create, patch, delete]}
+- {apiGroups: [""], resources: [persistentvolumeclaims/status], verbs: [patch]}
 - {apiGroups: [""], resources: [namespaces], verbs: [get]}
 - {apiGroups: [""], resources: [limitranges], verbs: [list]}
 - {apiGroups: [""], resources: [nodes], verbs: [list, watch, patch]}

@@ -1,0 +1,44 @@
+#include "cache-node/worker/service_volumes.h"
+
+#include <string.h>
+
+#include "cache-node/write/attach.h"
+#include "cache-node/write/lost.h"
+
+void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V1__AttachRequest *q,
+		    struct rpc_call *call)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	Larder__V1__Empty reply = LARDER__V1__EMPTY__INIT;
+	struct err err = {0};
+
+	int r = volumes_get(all, d, &v, &err);
+	if (!r)
+		r = q->release ? volume_detach(v, q->volume) : volume_attach(v, q->volume, &err);
+	if (r && r != -EROFS)
+		rpc_finish(call, r, &err);
+	else
+		rpc_reply(call, &reply.base);
+}
+
+static int send_lost(void *call, const char *path, uint64_t size, bool removed)
+{
+	Larder__V1__LostFile file = LARDER__V1__LOST_FILE__INIT;
+
+	file.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)ns_text(path)};
+	file.size = size;
+	file.removed = removed;
+	return rpc_send(call, &file.base);
+}
+
+void service_lost(struct volumes *all, struct node_dataset *d, const Larder__V1__LostRequest *q,
+		  struct rpc_call *call)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	struct err err = {0};
+
+	int r = volumes_get(all, d, &v, &err);
+	if (!r)
+		r = volume_each_lost(v, q->remove, send_lost, call, &err);
+	rpc_finish(call, r, &err);
+}

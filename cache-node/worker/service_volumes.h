@@ -1,0 +1,19 @@
+/*
+ * service_volumes - the gRPC calls Attach and Lost, once their dataset is found. They block, and answer @call.
+ */
+#ifndef CACHE_NODE_WORKER_SERVICE_VOLUMES_H
+#define CACHE_NODE_WORKER_SERVICE_VOLUMES_H
+
+#include "api/larder/v1/node.pb-c.h"
+#include "cache-node/write/volume.h"
+#include "common/rpc/rpc.h"
+
+/* A read-only dataset needs no reservation. */
+void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V1__AttachRequest *q,
+		    struct rpc_call *call);
+
+/* Sends one message for each lost file. */
+void service_lost(struct volumes *all, struct node_dataset *d, const Larder__V1__LostRequest *q,
+		  struct rpc_call *call);
+
+#endif
