@@ -80,7 +80,8 @@ static void delete_file(struct staging *s, const char *name)
 	delete_in(s, s->dir_fd, name);
 }
 
-/* The cache evicts once less than keep_free_percent is free. Staging stops a little below that, so that it can displace the cache. */
+/* The cache evicts once less than keep_free_percent is free. Staging stops a little below that, so that it can
+ * displace the cache. */
 static uint64_t room_on_disk(const struct staging *s)
 {
 	struct statvfs fs;

@@ -65,8 +65,8 @@ struct blob_writer {
 MUST_CHECK int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct staging_space *space);
 void staging_close(struct staging *s);
 
-/* Moves the sealed blobs from the other places to the main one, if the layout says so, until @stop is set. 0 if none is left to move;
- * else -errno. Blobs stay readable throughout. */
+/* Moves the sealed blobs from the other places to the main one, if the layout says so, until @stop is set. 0 if none
+ * is left to move; else -errno. Blobs stay readable throughout. */
 MUST_CHECK int staging_gather(struct staging *s, const atomic_bool *stop);
 
 /* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */

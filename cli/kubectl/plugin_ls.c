@@ -1,5 +1,6 @@
 /*
- * kubectl larder ls, where and lost run those commands of larder in a larder-node pod, preferably on a node that caches the dataset.
+ * kubectl larder ls, where and lost run those commands of larder in a larder-node pod, preferably on a node that
+ * caches the dataset.
  */
 #include <errno.h>
 

@@ -33,7 +33,7 @@ static const char usage[] =
 	"  --wipe UID DIR...          unmount Larder's mounts in each DIR, and empty it if UID owns it\n"
 	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
 	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
-	"  --hold                     wait for SIGKILL, so that a drain waits for this pod\n"
+	"  --hold                     wait for a second SIGTERM, so that a drain waits for this pod\n"
 	"  --retire UID DIR...        --wipe each DIR once it has no written data, then --idle\n"
 	"  --handover OWN OTHER       preStop hook: wait until the process at socket OTHER holds all mounts of OWN\n"
 	"  --log-format text|json     log format (default: text)\n"
@@ -203,8 +203,8 @@ static void exit_now(UNUSED int number)
 	_exit(0);
 }
 
-/* Wipes each of @folders, if any, once the node has moved its written data away, and waits. A failed wipe is only logged, or the pod
- * would never be ready. */
+/* Wipes each of @folders, if any, once the node has moved its written data away, and waits. A failed wipe is only
+ * logged, or the pod would never be ready. */
 static int idle(const char *uid, char **folders)
 {
 	(void)signal(SIGTERM, exit_now); /* process 1 has no default handler */
@@ -222,6 +222,20 @@ static int idle(const char *uid, char **folders)
 	return pause() < 0;
 }
 
+/* The first SIGTERM is the eviction. The container runtime sends no other, but a machine that shuts down does. */
+static int hold(void)
+{
+	sigset_t set;
+	int number;
+
+	(void)sigemptyset(&set);
+	(void)sigaddset(&set, SIGTERM);
+	int r = sigprocmask(SIG_BLOCK, &set, NULL);
+	for (int count = 0; !r && count < 2; count++)
+		r = sigwait(&set, &number);
+	return r != 0;
+}
+
 int main(int argc, char **argv)
 {
 	if (argc > 3 && strcmp(argv[1], "--wipe") == 0)
@@ -231,7 +245,7 @@ int main(int argc, char **argv)
 	if (argc == 2 && strcmp(argv[1], "--idle") == 0)
 		return idle(NULL, NULL);
 	if (argc == 2 && strcmp(argv[1], "--hold") == 0)
-		return signal(SIGTERM, SIG_IGN) == SIG_ERR || pause() < 0;
+		return hold();
 	if (argc > 3 && strcmp(argv[1], "--retire") == 0)
 		return idle(argv[2], argv + 3);
 	if (argc == 4 && strcmp(argv[1], "--handover") == 0) {

@@ -156,7 +156,7 @@ def test_volumes_behave_like_other_claims(cluster, space):
 
     def statistics():
         pods = json.loads(cluster.kubectl("get", "--raw", "/api/v1/nodes/n2/proxy/stats/summary"))["pods"]
-        return [v for one in pods for v in one.get("volume", []) if "pvcRef" in v and v["pvcRef"]["name"] == "alice" and v["usedBytes"] > 5e6]
+        return [v for one in pods for v in one.get("volume", []) if v.get("pvcRef", {}).get("name") == "alice" and v["usedBytes"] > 5e6]
     (found,) = wait_for("the kubelet's statistics", statistics, LONG)
     assert 100 << 20 < found["availableBytes"] < found["capacityBytes"] < 256 << 20 and found["inodesFree"] and found["inodesUsed"]
 
@@ -197,6 +197,16 @@ def test_lost_files_are_reported_listed_and_removed(cluster, space):
     cluster.home.reason("cachenode/n3", "Drained", "Drained")
     space.reason("dataset/tmp", "Degraded", "Healthy")
     assert space.sh("n1", "find /data -type f") == "/data/kept\n"
+
+
+def test_a_load_that_cannot_fit_is_not_repeated(store, space):
+    dataset = store.dataset(space, "data")
+    dataset["spec"] = {"sources": dataset["spec"]["sources"], "cache": {"quota": "6Mi"}}
+    for number in range(6):
+        store.s3.put_object(Bucket="bucket", Key=f"{space.name}/{number}", Body=bytes([number]) * (4 << 20))
+    space.apply(dataset, larder("DataLoad", "all", dataset="data"))
+    space.reason("dataload/all", "Failed", "TooLarge")
+    assert space.get("dataload/all")["status"]["attempts"] == 1
 
 
 def test_the_operator_is_confined_to_its_own_objects(cluster, space):
@@ -311,6 +321,8 @@ def test_a_disk_is_moved_under_writers(cluster, store, space):
     helm(cluster, "rollback", *WAIT)
     assert_unstored_files(space)
     assert not cluster.inside("n3", "find", "/var/lib/larder/new/larder/staging", "-type", "f")
+    for node in cluster.nodes:
+        cluster.inside(node, "rm", "-r", "/var/lib/larder/new")
     store.release()
     assert store.text(f"{space.name}/a") == "out\n"
 
@@ -353,9 +365,11 @@ def test_settings_of_a_running_installation_change(cluster, store, space):
     s3 = {"bucket": "bucket", "prefix": "backups/", "endpoint": store.endpoint}
     store.s3.put_object(Bucket="bucket", Key="backups/larder-0000000000000001-20200101T000000Z.backup", Body=b"of other masters")
     backup = {"schedule": "0 0 1 1 *", "s3": s3, "secretName": "backup-keys", "keep": 2}
-    upgrade(cluster, "--set=s3.enabled=true,s3.namespaces={gone},credentials.namespaces={gone}", f"--set-json=backup={json.dumps(backup)}", *WAIT)
+    upgrade(cluster, "--set=s3.enabled=true,s3.namespaces={gone},credentials.namespaces={gone}",
+            f"--set-json=backup={json.dumps(backup)}", *WAIT)
     cluster.kubectl("delete", "namespace", gone.name)
-    assert "allowVolumeExpansion" in upgrade(cluster, "--set=master.storage=200Gi", check=False) + cluster.home.kubectl("logs", "job/larder-enlarge")
+    upgrade(cluster, "--set=master.storage=200Gi", check=False)
+    assert "allowVolumeExpansion" in cluster.home.kubectl("logs", "job/larder-enlarge")
     cluster.kubectl("patch", "storageclass/local", '-p{"allowVolumeExpansion":true}')
     assert "Namespace gone does not exist" in upgrade(cluster, "--set=master.storage=200Gi", *WAIT)
     assert {one["spec"]["resources"]["requests"]["storage"] for one in cluster.home.all("pvc")} == {"200Gi"}
@@ -401,7 +415,7 @@ def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):
     for finalized, where in ("datasets", space), ("pods", cluster.home):
         for name in where.kubectl("get", finalized, "-oname").split():
             where.kubectl("patch", name, "--type=merge", '-p{"metadata":{"finalizers":null}}', check=None)
-    cluster.home.kubectl("delete", "pods", "--all", "--grace-period=1")
+    cluster.home.kubectl("delete", "pods", "--all", "--force")
     cluster.kubectl("delete", "namespace", "larder", space.name, f"--timeout={LONG}s")
     wait_for("the CRDs to go", lambda: "larder.dev" not in cluster.kubectl("get", "crds"), LONG)
     install(cluster)

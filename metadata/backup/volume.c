@@ -25,9 +25,15 @@ static int fail(const char *what, int r)
 	return 1;
 }
 
-static void exit_now(UNUSED int number)
+/* Process 1 gets only the signals that it handles or blocks. */
+static int await_sigterm(void)
 {
-	_exit(0);
+	sigset_t set;
+	int number;
+
+	(void)sigemptyset(&set);
+	(void)sigaddset(&set, SIGTERM);
+	return sigprocmask(SIG_BLOCK, &set, NULL) != 0 || sigwait(&set, &number) != 0;
 }
 
 static int sync_directory(void)
@@ -79,8 +85,7 @@ static int restore(void)
 int volume_command(int argc, char **argv)
 {
 	if (argc == 2 && strcmp(argv[1], "wait") == 0)
-		return signal(SIGTERM, exit_now) == SIG_ERR ||
-		       pause() < 0; /* process 1 has no default handler */
+		return await_sigterm();
 	if (argc != 3 || (strcmp(argv[1], "clear") != 0 && strcmp(argv[1], "restore") != 0)) {
 		(void)fputs(usage, stderr);
 		return 2;

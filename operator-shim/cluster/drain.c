@@ -2,8 +2,8 @@
  * kubectl drain ignores DaemonSets, but waits until all other pods are gone. While a writable Dataset exists, each cache node
  * therefore has an idle pod with a finalizer, which stays until the node has handed over its written data.
  *
- * Karpenter ignores finalizers, and waits only for pods that still run. So the pod also ignores SIGTERM and has a long grace period,
- * which its release cuts short.
+ * Karpenter ignores finalizers, and waits only for pods that still run. So the pod also ignores SIGTERM and has a
+ * long grace period, which its release cuts short.
  */
 #include <errno.h>
 #include <stdio.h>

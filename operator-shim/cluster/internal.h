@@ -206,7 +206,8 @@ uint64_t writable_staged_by(const struct fleet *fleet, const cJSON *namespaces);
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
 
-/* Deletes the data of the Dataset of @w, unless it is retained. 0 once the object can go without losing writes; else -errno with a message. */
+/* Deletes the data of the Dataset of @w, unless it is retained. 0 once the object can go without losing writes; else
+ * -errno with a message. */
 MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err *err);
 
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */

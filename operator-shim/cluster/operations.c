@@ -15,6 +15,7 @@
 #include "common/base/bytes.h"
 #include "common/base/human.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/dataset/fields.h"
 #include "common/dataset/glob.h"
@@ -343,6 +344,26 @@ static void finish(struct operation *o)
 	o->w->memo->job = 0;
 }
 
+/* Whether the files of a load are larger than all caches together or than their Dataset's quota, so that no retry can help. */
+static bool can_never_fit(const struct operation *o, const Larder__V1__JobProgress *result)
+{
+	const struct fleet *fleet = &o->c->fleet;
+	const struct key key = key_of_dataset(o->w->dataset);
+	CLEANUP(kube_json_free) cJSON *dataset = NULL;
+	uint64_t room = 0, quota;
+
+	if (!o->is_load || !result || !result->n_failures || fleet->live < fleet->count ||
+	    (result->failures[0]->code != -ENOSPC && result->failures[0]->code != -EDQUOT))
+		return false;
+	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++)
+		room += n->member->capacity_bytes;
+	if (store_get(o->c->store, &key, &dataset) == 0 &&
+	    bytes_parse(json_text(dataset, "spec.cache.quota"), &quota) == 0)
+		room = MIN(room, quota);
+	/* With a node selector, each node loads everything and the total counts each copy. */
+	return room && !json_at(o->spec, "nodeSelector") && json_number(o->s->json, "bytes") > room;
+}
+
 static void tell_attempt_failed(struct operation *o, const Larder__V1__ClusterJob *job)
 {
 	const Larder__V1__JobProgress *p = job->result;
@@ -357,6 +378,9 @@ static void tell_attempt_failed(struct operation *o, const Larder__V1__ClusterJo
 					    : "it was cancelled");
 	if (attempts > json_number(o->spec, "backoffLimit")) {
 		tell_failed(o, REASON_BackOffLimitExceeded, words);
+		finish(o);
+	} else if (can_never_fit(o, p)) {
+		tell_failed(o, REASON_TooLarge, words);
 		finish(o);
 	} else if (wait_ns > 0 || cJSON_IsTrue(json_at(o->spec, "suspend"))) {
 		tell_busy(o, REASON_BackOff, words);

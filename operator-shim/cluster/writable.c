@@ -41,10 +41,10 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 		full = d->write->staging_full ? n->member->name : full;
 	}
 	if (missing_blobs)
-		status_condition(
-			s, "Degraded", true, REASON_DataLost,
-			"%llu pieces of written data are on no running node; kubectl larder lost %s/%s lists the files",
-			missing_blobs, dataset->namespace_, dataset->name);
+		status_condition(s, "Degraded", true, REASON_DataLost,
+				 "%llu pieces of written data are on no running node; "
+				 "kubectl larder lost %s/%s lists the files",
+				 missing_blobs, dataset->namespace_, dataset->name);
 	else if (lacking)
 		status_condition(s, "Degraded", true, REASON_UnderReplicated,
 				 "%llu pieces of written data have too few copies, for example on node %s",
@@ -86,10 +86,11 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 				 "data group %u of the masters has no leader", now->group);
 	if (!now || !now->available)
 		return;
-	cJSON *write = json_make(
-		"{'stagedBytes': $u, 'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u, 'lastConflict': $s, 'lastError': $s}",
-		now->staged_bytes, now->pending_bytes, now->pending_changes, now->conflicts,
-		now->last_conflict, now->last_error);
+	cJSON *write =
+		json_make("{'stagedBytes': $u, 'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u,"
+			  " 'lastConflict': $s, 'lastError': $s}",
+			  now->staged_bytes, now->pending_bytes, now->pending_changes, now->conflicts,
+			  now->last_conflict, now->last_error);
 	if (now->oldest_pending_ns)
 		s->failed |=
 			!json_put(write, "oldestPendingTime",
