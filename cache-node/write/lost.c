@@ -5,23 +5,31 @@
 #include "cache-node/write/internal.h"
 #include "common/base/mem.h"
 
+struct directory {
+	uint64_t id;
+	char *prefix; /* owned: its path and a slash; "" for the root */
+};
+
 struct search {
 	struct volume *volume;
 	bool remove;
 	lost_visit_fn *visit;
 	void *ctx;
-	uint64_t *directories; /* owned: those still to be listed */
+	struct directory *directories; /* owned: those still to be listed */
 	size_t count;
 };
 
-static int push(struct search *s, uint64_t dir)
+/* Takes @prefix, where NULL is -ENOMEM. */
+static int push(struct search *s, uint64_t id, char *prefix)
 {
-	uint64_t *more = mem_resize(s->directories, s->count + 1, sizeof *more);
+	struct directory *more = prefix ? mem_resize(s->directories, s->count + 1, sizeof *more) : NULL;
 
-	if (!more)
+	if (!more) {
+		(void)mem_free(prefix);
 		return -ENOMEM;
+	}
 	s->directories = more;
-	more[s->count++] = dir;
+	more[s->count++] = (struct directory){id, prefix};
 	return 0;
 }
 
@@ -39,7 +47,7 @@ static int probe(struct content *c)
 }
 
 /* A file that changes or disappears meanwhile is left out. */
-static int check_file(const struct search *s, uint64_t id)
+static int check_file(const struct search *s, const char *prefix, uint64_t id)
 {
 	CLEANUP(content_unref) struct content *c = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -55,11 +63,12 @@ static int check_file(const struct search *s, uint64_t id)
 		      : 0;
 	if (r)
 		return r == -ECANCELED || r == -ENOENT || r == -ESTALE ? 0 : r;
-	return s->visit(s->ctx, *c->reply->path ? c->reply->path : n->name, n->size, s->remove);
+	CLEANUP(free_str) char *path = mem_printf("%s%s", prefix, n->name);
+	return path ? s->visit(s->ctx, path, n->size, s->remove) : -ENOMEM;
 }
 
 /* Written files are always among the entries that the namespace knows. */
-static int check_directory(struct search *s, uint64_t dir)
+static int check_directory(struct search *s, uint64_t dir, const char *prefix)
 {
 	char from[NS_NAME_MAX + 3] = "";
 	int r = 0;
@@ -73,9 +82,10 @@ static int check_directory(struct search *s, uint64_t dir)
 			return r == -ENOENT || r == -ESTALE ? 0 : r;
 		for (size_t i = 0; !r && i < page->n_entries; i++) {
 			const NsInode *n = page->entries[i];
-			r = S_ISDIR(n->mode)                           ? push(s, n->id)
-			    : S_ISREG(n->mode) && !n->whole && n->size ? check_file(s, n->id)
-								       : 0;
+			if (S_ISDIR(n->mode))
+				r = push(s, n->id, mem_printf("%s%s/", prefix, n->name));
+			else if (S_ISREG(n->mode) && !n->whole && n->size)
+				r = check_file(s, prefix, n->id);
 		}
 		more = page->more && page->n_entries;
 		if (more)
@@ -93,9 +103,12 @@ int volume_each_lost(struct volume *v, bool remove, lost_visit_fn *visit, void *
 			err, -EINVAL,
 			"--remove works only in a Scratch dataset, because it would also delete older versions from the "
 			"store; rewrite or delete the files through a mount");
-	int r = push(&s, NS_ROOT);
-	while (!r && s.count)
-		r = check_directory(&s, s.directories[--s.count]);
+	int r = push(&s, NS_ROOT, mem_strdup(""));
+	while (s.count) {
+		const struct directory next = s.directories[--s.count];
+		r = r ? r : check_directory(&s, next.id, next.prefix);
+		(void)mem_free(next.prefix);
+	}
 	(void)mem_free(s.directories);
 	if (r == -EHOSTUNREACH)
 		return err_set(err, -EAGAIN, "a node that has written data does not respond; try again");

@@ -268,7 +268,7 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
 
     # What Karpenter does: taint, evict, and wait while the pod is neither finished nor a minute past its grace period.
     guard = f"pod/{running_guard(cluster, 'n3')['metadata']['name']}"
-    cluster.kubectl("taint", "node/n3", "karpenter.sh/disrupted:NoSchedule")
+    cluster.kubectl("taint", "nodes", "n3", "karpenter.sh/disrupted:NoSchedule")
     try:
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": guard[4:]}}
         cluster.kubectl("create", "--raw", f"/api/v1/namespaces/larder/pods/{guard[4:]}/eviction", "-f-", text=json.dumps(eviction))
@@ -282,7 +282,7 @@ def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, st
         start(space, pod("reader", claim("pinned"), "n1"))
         assert space.sh("reader", "sha256sum </data/b") == checksum
     finally:
-        cluster.kubectl("taint", "node/n3", "karpenter.sh/disrupted-")
+        cluster.kubectl("taint", "nodes", "n3", "karpenter.sh/disrupted-")
     running_guard(cluster, "n3")
 
 
