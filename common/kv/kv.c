@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/base/bytes.h"
+#include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/kv/kv.h"
 
@@ -20,7 +21,8 @@
 struct item {
 	atomic_uint refs;
 	uint32_t key_len, value_len;
-	uint8_t bytes[]; /* the key, then the value */
+	uint32_t checksum; /* of the key's length and the bytes */
+	uint8_t bytes[];   /* the key, then the value */
 };
 
 struct node {
@@ -43,7 +45,7 @@ struct recent {
 
 struct kv_view {
 	struct node *root; /* NULL: empty */
-	uint64_t count, bytes;
+	uint64_t count, bytes, checksum;
 	struct recent *recent; /* of kv.now; NULL in all others */
 };
 
@@ -318,6 +320,7 @@ static struct item *make_item(struct slice key, struct slice value)
 	memcpy(i->bytes, key.p, key.len);
 	if (value.len)
 		memcpy(i->bytes + key.len, value.p, value.len);
+	i->checksum = crc32c(i->key_len, i->bytes, key.len + value.len);
 	return i;
 }
 
@@ -333,6 +336,7 @@ static bool swap_in(struct kv *kv, struct slice key, struct item *item)
 		return false;
 	kv->swaps[kv->swap_count++] = (struct swap){p.node, p.node->item};
 	kv->now.bytes += counted(item) - counted(p.node->item);
+	kv->now.checksum += (uint64_t)item->checksum - p.node->item->checksum;
 	p.node->item = item;
 	return true;
 }
@@ -349,6 +353,7 @@ int kv_put(struct kv *kv, struct slice key, struct slice value)
 	bool failed = false;
 	const struct node *old = find(&kv->now, key, &w);
 	uint64_t more = counted(item), less = old ? counted(old->item) : 0;
+	uint64_t checksum = (uint64_t)item->checksum - (old ? old->item->checksum : 0);
 	struct node *n = old ? join(node_ref(old->left), item, node_ref(old->right), &failed)
 			     : join(NULL, item, NULL, &failed);
 	bool is_new = !old;
@@ -356,6 +361,7 @@ int kv_put(struct kv *kv, struct slice key, struct slice value)
 		return -ENOMEM;
 	kv->now.count += is_new;
 	kv->now.bytes += more - less;
+	kv->now.checksum += checksum;
 	return 0;
 }
 
@@ -385,12 +391,13 @@ int kv_delete(struct kv *kv, struct slice key)
 
 	if (!old)
 		return -ENOENT;
-	uint64_t less = counted(old->item);
+	uint64_t less = counted(old->item), checksum = old->item->checksum;
 	struct node *n = behead(old, &failed);
 	if (plant(&kv->now, &w, n, failed) != 0)
 		return -ENOMEM;
 	kv->now.count--;
 	kv->now.bytes -= less;
+	kv->now.checksum -= checksum;
 	return 0;
 }
 
@@ -398,7 +405,7 @@ static void become(struct kv_view *v, const struct kv_view *other)
 {
 	struct node *old = v->root;
 
-	*v = (struct kv_view){other->root, other->count, other->bytes, v->recent};
+	*v = (struct kv_view){other->root, other->count, other->bytes, other->checksum, v->recent};
 	if (v->root == old)
 		return;
 	(void)node_ref(v->root);
@@ -602,6 +609,11 @@ uint64_t kv_bytes(const struct kv_view *v)
 	return v->bytes;
 }
 
+uint64_t kv_checksum(const struct kv_view *v)
+{
+	return v->checksum;
+}
+
 /* ---- checking ---- */
 
 static void check_node(const struct node *n)
@@ -617,7 +629,7 @@ void kv_check(const struct kv_view *v)
 {
 	const struct node *up[HEIGHT_MAX], *n = v->root;
 	const struct item *last = NULL;
-	uint64_t count = 0, bytes = 0;
+	uint64_t count = 0, bytes = 0, checksum = 0;
 
 	for (uint32_t depth = 0; n || depth;) {
 		for (; n; n = n->left) {
@@ -630,8 +642,10 @@ void kv_check(const struct kv_view *v)
 		last = n->item;
 		count++;
 		bytes += counted(last);
+		checksum += last->checksum;
 		n = n->right;
 	}
 	CHECK(count == v->count);
 	CHECK(bytes == v->bytes);
+	CHECK(checksum == v->checksum);
 }

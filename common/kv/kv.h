@@ -86,6 +86,9 @@ void kv_diff(const struct kv_view *from, const struct kv_view *to, struct slice 
 uint64_t kv_count(const struct kv_view *v);
 uint64_t kv_bytes(const struct kv_view *v);
 
+/* The sum of the records' checksums, which does not depend on the order in which they were written. O(1). */
+uint64_t kv_checksum(const struct kv_view *v);
+
 /* Aborts if an invariant of the tree is broken. O(records). */
 void kv_check(const struct kv_view *v);
 
