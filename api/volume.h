@@ -9,7 +9,9 @@
 
 #define LABEL_HOME ".home.larder.dev/" /* of nodes, between the namespace and the name of a claim */
 
-#define ANNOTATION_SYNC    "larder.dev/sync-request"    /* of a Dataset: a new value asks for a sync */
+#define ANNOTATION_SYNC "larder.dev/sync-request" /* of a Dataset: a new value asks for a sync */
+#define SYNC_LISTS_ONLY \
+	"/list" /* ends such a value if writes that cannot be uploaded are not to fail the sync */
 #define ANNOTATION_DISCARD "larder.dev/discard-pending" /* "true": its deletion does not wait for uploads */
 #define ANNOTATION_RETAIN  "larder.dev/retain"          /* "true": its Scratch files outlive the object */
 #define ANNOTATION_ACCEPT_LOSS \

@@ -27,7 +27,11 @@ enum {
 	OPTION_CANCEL,
 	OPTION_MASTERS,
 	OPTION_IDENTITY,
-	OPTION_STATE
+	OPTION_STATE,
+	OPTION_RETRY,
+	OPTION_DISCARD,
+	OPTION_SAVE,
+	OPTION_ORPHAN
 };
 
 #define INSTANCE_SPEC                                                                     \
@@ -99,6 +103,20 @@ const struct option_spec drain_option_specs[] = {INSTANCE_SPEC, HELP_SPEC};
 const struct option_spec lost_option_specs[] = {
 	{OPTION_FORCE, 0, "remove", NULL,
 	 "delete them from a Scratch dataset, even if their node might come back"},
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
+const struct option_spec pending_option_specs[] = {
+	{OPTION_RETRY, 0, "retry", NULL, "try the change at PATH again now"},
+	{OPTION_FORCE, 0, "force", NULL,
+	 "with --retry: do not wait for the files that were closed before it"},
+	{OPTION_SAVE, 0, "save", "FILE", "copy the data to the new FILE (- for standard output)"},
+	{OPTION_DISCARD, 0, "discard", NULL,
+	 "give the change up and lose its data, after --save if that is given"},
+	{OPTION_ORPHAN, 0, "orphan", "ID",
+	 "act on staged data that has no owner; --discard also takes \"all\""},
 	INSTANCE_SPEC,
 	OUTPUT_SPEC,
 	HELP_SPEC,
@@ -227,6 +245,18 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		return 0;
 	case OPTION_STATE:
 		o->state = value;
+		return 0;
+	case OPTION_RETRY:
+		o->retry = true;
+		return 0;
+	case OPTION_DISCARD:
+		o->discard = true;
+		return 0;
+	case OPTION_SAVE:
+		o->save = value;
+		return 0;
+	case OPTION_ORPHAN:
+		o->orphan = value;
 		return 0;
 	case OPTION_OBJECTS:
 		o->objects = true;

@@ -32,6 +32,7 @@ int stat_command(const struct command *self, int argc, char **argv);
 int cat_command(const struct command *self, int argc, char **argv);
 int scrub_command(const struct command *self, int argc, char **argv);
 int flush_command(const struct command *self, int argc, char **argv);
+int pending_command(const struct command *self, int argc, char **argv);
 int drain_command(const struct command *self, int argc, char **argv);
 int lost_command(const struct command *self, int argc, char **argv);
 int versions_command(const struct command *self, int argc, char **argv);
@@ -67,6 +68,9 @@ struct common_options {
 	const char *masters;  /* "HOST:PORT,..."; NULL, as the next: not given */
 	const char *identity; /* folder of certificate and key */
 	const char *state;    /* folder of a master; NULL: none */
+	const char *save;     /* file to write, "-": standard output; NULL: none */
+	const char *orphan;   /* id of staged data without an owner; NULL: none */
+	bool retry, discard;
 	bool cluster, detach, json, long_form, recursive, force, objects, conflicts, help;
 	const char *operand;                       /* NULL: none */
 	const char *more[COMMON_OPERANDS_MAX - 1]; /* those after it */
@@ -86,6 +90,8 @@ extern const struct option_spec upgrade_option_specs[], master_option_specs[];
 enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
 extern const struct option_spec lost_option_specs[];
 enum { LOST_OPTIONS = 4 };
+extern const struct option_spec pending_option_specs[];
+enum { PENDING_OPTIONS = 8 };
 extern const struct option_spec doctor_option_specs[];
 enum { DOCTOR_OPTIONS = 5 };
 

@@ -45,4 +45,8 @@ MUST_CHECK int node_publish(struct rpc_client *c, const char *dataset, const cha
 			    struct node_published *ret, struct err *err);
 MUST_CHECK int node_unpublish(struct rpc_client *c, const char *target, bool lazy, struct err *err);
 
+/* Writes the content of a file to @fd. 0, or -errno with a message. */
+MUST_CHECK int node_cat(struct rpc_client *c, Larder__V1__DatasetName *dataset, ProtobufCBinaryData path,
+			int fd, struct err *err);
+
 #endif

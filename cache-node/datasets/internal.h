@@ -84,6 +84,7 @@ struct node_dataset {
 	struct reach reach;
 	struct usage_state usage;
 	struct namespace_usage writes; /* see pending_refresh() */
+	char format_obstacle[64];      /* as in WriteStatus */
 	bool writes_available;
 	struct rebalance_state rebalance;
 	struct catalog_head head; /* version 0: none */

@@ -40,7 +40,11 @@ static void store_usage(void *writes, struct node_dataset *d)
 						     .pending_changes = s->pending_changes,
 						     .pending_bytes = s->pending_bytes,
 						     .oldest_pending_ns = s->oldest_pending_ns,
-						     .conflicts = s->conflicts};
+						     .conflicts = s->conflicts,
+						     .open_conflicts = s->open_conflicts,
+						     .failed_changes = s->failed_changes,
+						     .refuses_writes = s->refuses_writes};
+		(void)snprintf(d->format_obstacle, sizeof d->format_obstacle, "%s", s->format_obstacle);
 		(void)snprintf(d->writes.last_conflict, sizeof d->writes.last_conflict, "%s",
 			       s->last_conflict);
 		(void)snprintf(d->writes.last_error, sizeof d->writes.last_error, "%s", s->last_error);
@@ -81,6 +85,10 @@ Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d)
 	s.pending_bytes = usage.pending_bytes;
 	s.oldest_pending_ns = usage.oldest_pending_ns;
 	s.conflicts = usage.conflicts;
+	s.open_conflicts = usage.open_conflicts;
+	s.failed_changes = usage.failed_changes;
+	s.refuses_writes = usage.refuses_writes;
+	s.format_obstacle = (char *)(uintptr_t)d->format_obstacle; /* only read */
 	s.last_conflict = escape_printable(usage.last_conflict);
 	s.last_error = escape_printable(usage.last_error);
 	return message_copy(&s.base);
@@ -88,14 +96,15 @@ Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d)
 
 /* ---- flushing ---- */
 
-int pending_flush(struct node_dataset *d, Larder__V1__FlushReply *reply, struct err *err)
+int pending_flush(struct node_dataset *d, const char *path, Larder__V1__FlushReply *reply, struct err *err)
 {
 	struct namespace_channel *channel = node_dataset_channel(d);
 	struct namespace_usage usage;
 
 	if (!channel)
 		return err_set(err, -EROFS, "%s is read-only, so there is nothing to flush", d->name);
-	int r = reply->started_ns ? 0 : namespace_start_flush(channel, FLUSH_MS, &reply->started_ns, err);
+	int r = reply->started_ns ? 0
+				  : namespace_start_flush(channel, path, FLUSH_MS, &reply->started_ns, err);
 	if (!r)
 		r = namespace_get_usage(channel, FLUSH_MS, &usage, err);
 	if (r)

@@ -116,6 +116,31 @@ static bool share_extents(struct exchange *x, struct copy *c)
 	return true;
 }
 
+/* 1 if the store cannot make this copy: the original is not there as it is, or needs a checksum that only its bytes give. */
+static int copy_in_store(struct exchange *x, struct copy *c)
+{
+	struct mutation *m = x->mutation;
+	const NsHeaders *h = c->object.headers;
+	const char *directive = request_header(&x->request, "x-amz-metadata-directive");
+
+	if (m->upload || c->bucket.volume != x->bucket.volume || !c->object.reply->inode->whole || !c->to ||
+	    m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h) ||
+	    x->request.key[strlen(x->request.key) - 1] == '/')
+		return 1;
+	const struct metadata before = m->metadata;
+	m->metadata.headers.etag = c->object.facts.etag;
+	metadata_set_checksum(&m->metadata, metadata_algorithm(h), metadata_get(h, FIELD_CHECKSUM), false);
+	m->copy_of = c->object.reply->inode->object;
+	m->replaces_headers = directive && strcmp(directive, "REPLACE") == 0;
+	int r = put_direct(x);
+	m->copy_of = NULL;
+	if (r != -EOPNOTSUPP && r != -ESTALE)
+		return r;
+	m->metadata = before;
+	x->err = (struct err){0};
+	return 1;
+}
+
 static enum s3_code copy_bytes(struct exchange *x, struct copy *c)
 {
 	struct mutation *m = x->mutation;
@@ -134,6 +159,15 @@ static enum s3_code copy_bytes(struct exchange *x, struct copy *c)
 	return code ? code : payload_finish(&m->payload, &x->err);
 }
 
+static enum s3_code copy_through_node(struct exchange *x, struct copy *c)
+{
+	enum s3_code code = share_extents(x, c) ? S3_OK : copy_bytes(x, c);
+
+	if (c->object.file) /* an open original would delay the upload of a copy onto itself */
+		volume_close(TAKE(c->object.file), false);
+	return code ? code : put_publish(x);
+}
+
 static enum s3_code run_copy(struct exchange *x, struct copy *c)
 {
 	struct mutation *m = x->mutation;
@@ -146,11 +180,11 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 		code = choose_metadata(x, c);
 	if (!code && !m->upload)
 		code = choose_tags(x, c);
-	if (!code && !share_extents(x, c))
-		code = copy_bytes(x, c);
-	if (c->object.file) /* an open original would delay the upload of a copy onto itself */
-		volume_close(TAKE(c->object.file), false);
-	if (code || (code = put_publish(x)) != S3_OK)
+	if (code)
+		return code;
+	int r = copy_in_store(x, c);
+	code = r > 0 ? copy_through_node(x, c) : store_error(x, r);
+	if (code)
 		return code;
 	markup_text(&out, m->upload ? XML_HEAD "<CopyPartResult" XML_NAMESPACE ">"
 				    : XML_HEAD "<CopyObjectResult" XML_NAMESPACE ">");

@@ -15,21 +15,31 @@
 	15 /* threads of a batch: each deletion waits for a commit, and in WriteThrough for the store */
 #define KEYS_PER_HELPER 4
 
-static int remove_key(struct volume *v, const char *key, const char *match)
+static int remove_key(struct volume *v, const char *key, const char *match, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct volume_object observed;
 	char path[KEY_BYTES];
-	const NsRequest q = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = path, .prefixes = true,
-			     .directory = key_to_path(key, path)};
+	NsRequest q = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = path, .prefixes = true,
+		       .directory = key_to_path(key, path)};
+	const struct direct_request direct = {
+		.key = key, .matches = match ? has_listed_etag : NULL, .ctx = ns_text(match)};
+	bool is_object = !q.directory && vfs_key_is_path(key, strlen(key));
+	int r;
 
-	int r = change_if_match(v, q, key, match, &reply);
+	if (is_object && volume_store_decides(v, match != NULL)) {
+		r = volume_delete_direct(v, &direct, err);
+	} else {
+		q.replaceable = is_object && !match ? volume_observe(v, key, &observed) : NULL;
+		r = change_if_match(v, q, key, match, &reply);
+	}
 	return key_is_absent(r) ? 0 : r;
 }
 
 enum s3_code delete_object(struct exchange *x)
 {
-	enum s3_code code = exchange_error(
-		x, remove_key(x->bucket.volume, x->request.key, request_header(&x->request, "if-match")));
+	enum s3_code code = store_error(x, remove_key(x->bucket.volume, x->request.key,
+						      request_header(&x->request, "if-match"), &x->err));
 
 	if (!code)
 		(void)respond_empty(x, 204);
@@ -39,7 +49,7 @@ enum s3_code delete_object(struct exchange *x)
 struct batch {
 	struct volume *volume;
 	struct deletion {
-		char *key, *version, *etag; /* owned */
+		char *key, *version, *etag, *reason; /* owned; the last is the store's, and may be NULL */
 		int result;
 	} items[BATCH_MAX + 1];
 	size_t count;
@@ -74,8 +84,11 @@ static void *remove_keys(void *ctx)
 
 	for (size_t i; (i = atomic_fetch_add(&b->next, 1)) < b->count;) {
 		struct deletion *d = &b->items[i];
+		struct err err = {0};
 		if (request_check_version(d->version, NULL) == S3_OK)
-			d->result = b->unavailable ? -EIO : remove_key(b->volume, d->key, d->etag);
+			d->result = b->unavailable ? -EIO : remove_key(b->volume, d->key, d->etag, &err);
+		if (d->result && err.code)
+			d->reason = mem_strdup(err.text);
 		if (d->result == -EIO)
 			b->unavailable = true;
 	}
@@ -101,8 +114,11 @@ static void respond_results(struct exchange *x, const struct batch *b)
 
 	markup_text(&out, XML_HEAD "<DeleteResult" XML_NAMESPACE ">");
 	for (const struct deletion *d = b->items; d < b->items + b->count; d++) {
+		x->err = (struct err){0};
+		if (d->reason)
+			(void)err_set(&x->err, d->result, "%s", d->reason);
 		enum s3_code code =
-			d->result ? exchange_error(x, d->result) : request_check_version(d->version, &x->err);
+			d->result ? store_error(x, d->result) : request_check_version(d->version, &x->err);
 		if (!code && b->quiet)
 			continue;
 		markup_text(&out, code ? "<Error>" : "<Deleted>");
@@ -129,6 +145,7 @@ enum s3_code delete_objects(struct exchange *x)
 		(void)mem_free(b.items[i].key);
 		(void)mem_free(b.items[i].version);
 		(void)mem_free(b.items[i].etag);
+		(void)mem_free(b.items[i].reason);
 	}
 	return valid ? S3_OK
 		     : S3_FAIL(&x->err, S3_MalformedXML,

@@ -206,12 +206,10 @@ static enum s3_code join_parts(struct exchange *x, struct completion *c)
 	return put_publish(x);
 }
 
-/* The earlier attempt may still be waiting for the store, or may have failed there. */
+/* With data groups of format 1, the earlier attempt may still be waiting for the store, or may have failed there. */
 static enum s3_code await_earlier_attempt(struct exchange *x, const NsInode *object)
 {
-	int r = volume_open(x->bucket.volume, object->id, true, &x->mutation->file);
-
-	return exchange_error(x, r ? -EIO : volume_sync(x->mutation->file));
+	return exchange_error(x, volume_await_stored(x->bucket.volume, object));
 }
 
 static void respond_completed(struct exchange *x, const NsHeaders *h)

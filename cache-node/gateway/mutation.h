@@ -7,6 +7,7 @@
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/metadata.h"
 #include "cache-node/gateway/payload.h"
+#include "cache-node/write/direct.h"
 
 #define PARTS_MAX              10000u
 #define PART_NAME              "%05u"
@@ -22,6 +23,8 @@ struct mutation {
 	struct volume_file *file; /* temporary until it is published */
 	uint64_t inode;           /* of that file */
 	int64_t mtime_s;          /* once it is published */
+	const NsObject *copy_of;  /* borrowed: the store copies this, and there is no file */
+	bool replaces_headers;    /* of that */
 	NsReply *upload;          /* owned: the directory of the multipart upload */
 	char part_name[12];       /* "": an object is written */
 };
@@ -44,6 +47,15 @@ mutation_step put_publish;
 /* Sends @q if @key has an ETag in the list @match, atomically; -ECANCELED if it has another. A NULL @match always holds. */
 MUST_CHECK int change_if_match(struct volume *v, NsRequest q, const char *key, const char *match,
 			       NsReply **ret);
+
+/* For direct_request.matches, with the list of an If-Match as @match. */
+bool has_listed_etag(void *match, const NsInode *n);
+
+/* Like exchange_error(), but passes on the store's own words, which x->err has after a refusal. */
+enum s3_code store_error(struct exchange *x, int error);
+
+/* Writes mutation.file or mutation.copy_of to the store, and then makes it visible. 0 or as volume_put_direct(). */
+MUST_CHECK int put_direct(struct exchange *x);
 
 /* Appends the ETag and checksum elements. */
 void markup_digests(struct markup *out, const NsHeaders *h, bool with_type);

@@ -1,10 +1,11 @@
 /*
- * PutObject and UploadPart: the data goes into a file without a name, which one rename publishes.
+ * PutObject and UploadPart: the data goes into a file without a name. One rename publishes that, or it goes to the store first.
  */
 #include <errno.h>
 #include <string.h>
 
 #include "cache-node/gateway/mutation.h"
+#include "common/base/clock.h"
 
 #define S3_KEY_MAX    1024
 #define RACE_ATTEMPTS 8
@@ -65,10 +66,23 @@ enum s3_code put_append(struct exchange *x, size_t len)
 	return exchange_error(x, volume_write(m->file, NULL, &offset, x->buffer, (uint32_t)len));
 }
 
-int change_if_match(struct volume *v, NsRequest q, const char *key, const char *match, NsReply **ret)
+bool has_listed_etag(void *match, const NsInode *n)
 {
 	struct object_facts facts;
 
+	inode_facts_of(n, &facts);
+	return request_lists_etag(match, facts.etag);
+}
+
+enum s3_code store_error(struct exchange *x, int error)
+{
+	if (error == -ENOSPC && x->err.code)
+		return S3_InsufficientStorage;
+	return error == -EPERM || error == -EROFS ? exchange_error(x, -EACCES) : exchange_error(x, error);
+}
+
+int change_if_match(struct volume *v, NsRequest q, const char *key, const char *match, NsReply **ret)
+{
 	if (!match)
 		return volume_change(v, NULL, q, ret);
 	for (int i = 0; i < RACE_ATTEMPTS; i++, *ret = ns_reply_free(*ret)) {
@@ -76,8 +90,7 @@ int change_if_match(struct volume *v, NsRequest q, const char *key, const char *
 		int r = volume_keys_find(v, key, &found);
 		if (r)
 			return r;
-		inode_facts_of(found->inode, &facts);
-		if (!request_lists_etag(match, facts.etag))
+		if (!has_listed_etag(ns_text(match), found->inode))
 			return -ECANCELED;
 		q.expected = found->inode;
 		r = volume_change(v, NULL, q, ret);
@@ -101,15 +114,65 @@ static int publish_marker(struct exchange *x, NsRequest q, NsReply **ret)
 			       ret);
 }
 
+static bool matches_request(void *exchange, const NsInode *n)
+{
+	const struct exchange *x = exchange;
+
+	return has_listed_etag(ns_text(request_header(&x->request, "if-match")), n);
+}
+
+/* Whether an earlier CompleteMultipartUpload with the same parts has made @n. */
+static bool is_same_completion(void *exchange, const NsInode *n)
+{
+	const struct exchange *x = exchange;
+	const NsHeaders *ours = &x->mutation->metadata.headers;
+	const char *id = metadata_get(ours, FIELD_UPLOAD), *other = metadata_get(n->headers, FIELD_UPLOAD);
+
+	return id && other && strcmp(id, other) == 0 && strcmp(ours->etag, n->headers->etag) == 0;
+}
+
+int put_direct(struct exchange *x)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct mutation *m = x->mutation;
+	const char *upload = metadata_get(&m->metadata.headers, FIELD_UPLOAD);
+	const struct direct_request q = {
+		.key = x->request.key,
+		.if_absent = request_header(&x->request, "if-none-match") != NULL,
+		.matches = request_header(&x->request, "if-match") ? matches_request : NULL,
+		.is_repetition = is_same_completion,
+		.ctx = x,
+		.file = m->file,
+		.copy_of = m->copy_of,
+		.headers = &m->metadata.headers,
+		.replaces_headers = m->replaces_headers,
+		.request_id = upload ? upload : request_header(&x->request, "amz-sdk-invocation-id")};
+
+	int r = m->file ? volume_sync(m->file) : 0;
+	if (!r)
+		r = volume_put_direct(x->bucket.volume, &q, &reply, &x->err);
+	m->mtime_s = (reply && reply->inode ? reply->inode->mtime : clock_wall_ns()) / NS_SECOND;
+	return r;
+}
+
+static bool is_conditional(const struct exchange *x)
+{
+	return request_header(&x->request, "if-match") || request_header(&x->request, "if-none-match");
+}
+
 static int publish_file(struct exchange *x, NsRequest q, NsReply **ret)
 {
 	struct mutation *m = x->mutation;
 	bool part = m->upload && m->part_name[0];
+	struct volume_object observed;
 
 	q.inode = m->inode;
 	q.to_inode = part ? m->upload->inode->id : NS_ROOT;
 	q.to_path = part ? m->part_name : ns_text(x->request.key);
+	q.commit = !part && is_conditional(x);
 	int r = volume_sync(m->file);
+	if (!r && !part && !q.commit)
+		q.replaceable = volume_observe(x->bucket.volume, x->request.key, &observed);
 	return r ? r
 		 : change_if_match(x->bucket.volume, q, x->request.key,
 				   part ? NULL : request_header(&x->request, "if-match"), ret);
@@ -127,6 +190,8 @@ enum s3_code put_publish(struct exchange *x)
 	enum s3_code code = writes_marker(x) && !m->upload ? S3_OK : put_open(x);
 	if (code)
 		return code;
+	if (m->file && !m->part_name[0] && volume_store_decides(x->bucket.volume, is_conditional(x)))
+		return store_error(x, put_direct(x));
 	int r = m->file ? publish_file(x, q, &reply) : publish_marker(x, q, &reply);
 	if (r == -ENOENT && m->part_name[0])
 		return S3_FAIL(&x->err, S3_NoSuchUpload, "The upload was completed or aborted meanwhile.");

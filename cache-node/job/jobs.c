@@ -204,7 +204,7 @@ static int run(struct entry *e, struct err *err)
 	if (!d)
 		return err->code;
 	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC)
-		return sync_job_run(d, spec, on_progress, e, err);
+		return sync_job_run(d, e->all->volumes, spec, on_progress, e, err);
 	return job_run(d, e->all->volumes, e->all->dir_fd, spec, on_progress, e, err);
 }
 

@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "cache-node/datasets/channel.h"
-#include "cache-node/datasets/pending.h"
+#include "cache-node/write/control.h"
 #include "common/base/clock.h"
 
 #define FLUSH_POLL_US    200000
@@ -29,30 +29,43 @@ static bool on_progress(void *ctx, const struct node_sync *now)
 	return w->progress(w->ctx, &p);
 }
 
-static int flush(struct node_dataset *d, struct sync_watch *w, struct err *err)
+/* Waits while uploads are under way. Then it fails if something is not in the store under its own name. */
+static int flush(struct volumes *volumes, struct node_dataset *d, int64_t failing_ns, struct sync_watch *w,
+		 struct err *err)
 {
 	Larder__V1__FlushReply state = LARDER__V1__FLUSH_REPLY__INIT;
 
-	for (int64_t healthy_ns = clock_mono_ns();; (void)usleep(FLUSH_POLL_US)) {
+	for (int64_t active_ns = clock_mono_ns();; (void)usleep(FLUSH_POLL_US)) {
 		struct err why = {0};
-		int r = pending_flush(d, &state, &why);
-		if (!r && state.status->last_error[0])
-			r = err_set(&why, -EIO, "uploads are failing: %s", state.status->last_error);
-		larder__v1__write_status__free_unpacked(TAKE(state.status), NULL);
-		if (state.finished)
-			return namespace_expire_listings(node_dataset_channel(d),
-							 FLUSH_FAILING_NS / NS_PER_MS, err);
-		if (!r)
-			healthy_ns = clock_mono_ns();
-		else if (r == -ENOENT || clock_mono_ns() - healthy_ns > FLUSH_FAILING_NS)
-			return err_set(err, r, "%s", err_words(&why, r));
+		int r = volumes_flush(volumes, d, "", &state, &why);
+		bool ended = r == -ENOENT || (!r && (state.finished || state.given_up));
+		if (state.active)
+			active_ns = clock_mono_ns();
+		if (!r && state.obstacle)
+			r = err_set(&why, -EIO, "%s; see larder pending", state.obstacle);
+		volumes_flush_reply_done(&state);
+		if (ended || (r && clock_mono_ns() - active_ns > failing_ns))
+			return r ? err_set(err, r, "%s", err_words(&why, r)) : 0;
 		if (!on_progress(w, &(struct node_sync){0}))
 			return err_set(err, -ECANCELED, "cancelled; the uploads continue");
 	}
 }
 
-int sync_job_run(struct node_dataset *d, const Larder__V1__JobSpec *spec, job_progress_fn progress, void *ctx,
-		 struct err *err)
+/* The listings expire even if an upload is stuck. */
+static int sync_writable(struct volumes *volumes, struct node_dataset *d, bool lists_only,
+			 struct sync_watch *w, struct err *err)
+{
+	struct err why = {0};
+	int flushed = flush(volumes, d, lists_only ? 0 : FLUSH_FAILING_NS, w, &why);
+
+	int r = flushed && flushed != -EIO ? 0
+					   : namespace_expire_listings(node_dataset_channel(d),
+								       FLUSH_FAILING_NS / NS_PER_MS, err);
+	return r || !flushed || (lists_only && flushed == -EIO) ? r : err_set(err, flushed, "%s", why.text);
+}
+
+int sync_job_run(struct node_dataset *d, struct volumes *volumes, const Larder__V1__JobSpec *spec,
+		 job_progress_fn progress, void *ctx, struct err *err)
 {
 	struct sync_watch w = {.progress = progress, .ctx = ctx, .id = spec->id};
 	Larder__V1__JobProgress p = LARDER__V1__JOB_PROGRESS__INIT;
@@ -60,7 +73,7 @@ int sync_job_run(struct node_dataset *d, const Larder__V1__JobSpec *spec, job_pr
 		.globs = spec->globs, .count = spec->n_globs, .progress = on_progress, .ctx = &w};
 	struct node_sync done;
 
-	int r = node_dataset_channel(d) ? flush(d, &w, err) : 0;
+	int r = node_dataset_channel(d) ? sync_writable(volumes, d, spec->lists_only, &w, err) : 0;
 	if (!r)
 		r = node_dataset_sync(d, &request, &done, err);
 	if (r)

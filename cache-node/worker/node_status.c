@@ -9,6 +9,7 @@
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/worker/tier_status.h"
+#include "cache-node/write/orphans.h"
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -178,6 +179,7 @@ static void add_node(struct status_work *w, const struct status_sources *c, stru
 	n->requests_recovered = atomic_load(&c->memory->recovered);
 	n->reads_recovered = atomic_load(&c->memory->recovered_reads);
 	volumes_usage(c->volumes, &n->staged_bytes, &n->staging_limit_bytes);
+	n->orphaned_bytes = orphans_bytes(c->volumes);
 	n->stranded_disk = text_or_empty(stranded_disk_path(c->stranded));
 	struct cache_stats s;
 	cache_stats_get(c->cache, &s);

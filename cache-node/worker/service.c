@@ -13,7 +13,9 @@
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
 #include "cache-node/worker/service_volumes.h"
+#include "cache-node/write/control.h"
 #include "cache-node/write/directories.h"
+#include "cache-node/write/orphans.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -575,14 +577,42 @@ static void run_flush(struct rpc_task *t)
 	Larder__V1__FlushReply reply = LARDER__V1__FLUSH_REPLY__INIT;
 	struct err err = {0};
 	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
+	char path[NS_PATH_MAX + 1];
 
 	reply.started_ns = q->started_ns;
-	int r = d ? pending_flush(d, &reply, &err) : err.code;
+	reply.obstacle = NULL;
+	int r = d ? volumes_parse_path(q->path, path, &err) : err.code;
+	if (!r)
+		r = volumes_flush(service_of(t)->config.parts.volumes, d, path, &reply, &err);
 	if (r)
 		rpc_finish(t->call, r, &err);
 	else
 		rpc_reply(t->call, &reply.base);
-	larder__v1__write_status__free_unpacked(reply.status, NULL);
+	volumes_flush_reply_done(&reply);
+}
+
+static void run_pending(struct rpc_task *t)
+{
+	const Larder__V1__PendingRequest *q = (const void *)t->request;
+	struct volumes *volumes = service_of(t)->config.parts.volumes;
+	Larder__V1__PendingReply *reply = NULL;
+	struct err err = {0};
+	CLEANUP(datasets_unref)
+	struct node_dataset *d = q->dataset ? find(service_of(t), q->dataset, &err) : NULL;
+
+	int r = !q->dataset ? orphans_handle(volumes, q, &reply, &err)
+		: d         ? volumes_pending(volumes, d, q, &reply, &err)
+			    : err.code;
+	if (r || !reply)
+		rpc_finish(t->call, r, &err);
+	else
+		rpc_reply(t->call, &reply->base);
+	larder__v1__pending_reply__free_unpacked(reply, NULL);
+}
+
+static void pending(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_pending);
 }
 
 static void flush(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
@@ -638,6 +668,7 @@ static const struct rpc_method methods[] = {
 	METHOD("CancelJob", job_request, job, false, cancel_job),
 	METHOD("Overview", empty, document, false, console),
 	METHOD("Browse", browse_request, document, false, console),
+	METHOD("Pending", pending_request, pending_reply, false, pending),
 	METHOD("Flush", flush_request, flush_reply, false, flush),
 	METHOD("Drain", drain_request, drain_reply, false, drain),
 };

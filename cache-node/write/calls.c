@@ -10,10 +10,8 @@
 #include "cache-node/write/internal.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
-#include "common/dataset/stores.h"
 #include "cache-node/datasets/channel.h"
 
-#define OBJECT_KEY_MAX    ((size_t)1024)
 #define IMPORT_ROUNDS_MAX 4096u
 #define ATTEMPT_MS        5000u /* of a request that has a waiter; then it is sent again */
 
@@ -50,17 +48,6 @@ bool volume_pause(struct volume *v, int64_t deadline_ns)
 const char *volume_node(const struct volume *v)
 {
 	return datasets_node_name(v->all->config.datasets);
-}
-
-static uint32_t path_max_of(const struct dataset *spec)
-{
-	if (!spec->source_count)
-		return 0;
-	const struct dataset_source *s = &spec->sources[0];
-	const char *prefix = s->kind == SOURCE_S3 ? s->s3.prefix : s->setting[SOURCE_PREFIX];
-	if (!dataset_store_of(s->kind)->flat)
-		return NS_PATH_MAX;
-	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
 }
 
 static struct volume_client take_client(struct volume *v)
@@ -122,9 +109,8 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 	}
 }
 
-int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+static int send_once(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
-	const struct dataset *spec = volume_spec(v);
 	bool pooled = !once && ns_is_mutation(&q);
 	struct volume_client client = {0};
 	struct err err = {0};
@@ -139,8 +125,7 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 	q.client = client.id;
 	q.client_sequence = client.sequence;
 	q.node = ns_text(volume_node(v));
-	q.path_max = path_max_of(spec);
-	q.write_back = spec->write.mode != WRITE_THROUGH;
+	volume_fit_request(v, &q);
 	int r = call_patiently(v, &q, ret, &err);
 	if (pooled)
 		return_client(v, client);
@@ -149,9 +134,23 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 		return r == -EINTR ? r : -EIO;
 	}
 	note_reply(v, *ret);
+	volume_note_format(v, *ret);
 	directory_cache_note(&v->directories, &q, *ret);
 	if (ns_is_mutation(&q))
 		volume_poll_soon(v, NS_PER_S);
+	return r;
+}
+
+/* A reservation ends with its operation, or expires with its node. */
+int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	if (ns_is_mutation(&q))
+		(void)volume_format(v);
+	int r = send_once(v, once, q, ret);
+	while (r == -EINPROGRESS && volume_pause(v, INT64_MAX)) {
+		(void)ns_reply_free(*ret);
+		r = send_once(v, once, q, ret);
+	}
 	return r;
 }
 
@@ -166,61 +165,17 @@ int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, N
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;
 		refreshed = reply->imports[0];
+		if (reply->stale && !q.time_ns)
+			q.time_ns = reply->now_ns;
 		for (size_t i = 0; i < reply->n_imports; i++) {
-			int failure = volume_import(v, reply->imports[i], r == -EAGAIN);
-			if (failure)
+			int failure = volume_import(v, reply->imports[i], r == -EAGAIN && !reply->stale);
+			q.importing |= failure && reply->stale;
+			if (failure && !reply->stale)
 				return r == -EAGAIN ? failure : r;
 		}
 		*ret = ns_reply_free(*ret);
 	}
 	return -EIO;
-}
-
-static uint64_t *ended_at(struct volume *v, const char *path)
-{
-	return &v->ended_by_path[crc32c(0, path, strlen(path)) % LENGTH(v->ended_by_path)];
-}
-
-void volume_upload_ended(struct volume *v, const char *path)
-{
-	LOCK_GUARD(&v->lock);
-	*ended_at(v, path) = ++v->uploads_ended;
-	(void)pthread_cond_broadcast(&v->changed);
-}
-
-/* Not for long, because another node may be doing the upload. */
-static void await_path(struct volume *v, const char *path, uint64_t ended_before)
-{
-	int64_t until_ns = clock_mono_ns() + 100 * NS_PER_MS;
-
-	LOCK_GUARD(&v->lock);
-	while (*ended_at(v, path) <= ended_before && clock_mono_ns() < until_ns)
-		clock_cond_wait_until(&v->changed, &v->lock, until_ns);
-}
-
-int volume_await_upload(struct volume *v, NsRequest q)
-{
-	uint64_t fewest = UINT64_MAX;
-
-	for (int64_t active_ns = clock_mono_ns();
-	     !v->stopping && clock_mono_ns() - active_ns < STALL_TIMEOUT_NS + NS_LEASE_NS / 2;) {
-		CLEANUP(ns_reply_free) NsReply *reply = NULL;
-		uint64_t ended = v->uploads_ended, progress = v->all->space.progress;
-		int64_t asked_ns = clock_mono_ns();
-		int r = volume_send(v, NULL, q, &reply);
-		if (r || !reply->pending)
-			return r;
-		if (clock_mono_ns() - asked_ns >
-		    ATTEMPT_MS * NS_PER_MS) /* no upload could end without the masters */
-			active_ns = clock_mono_ns();
-		await_path(v, reply->path, ended);
-		bool works = ended != v->uploads_ended || progress != v->all->space.progress;
-		if (reply->count || reply->totals->changes < fewest || (works && !reply->totals->failing))
-			active_ns = clock_mono_ns();
-		fewest = MIN(fewest, reply->totals->changes);
-	}
-	return volume_fail(v, "a write-through timed out",
-			   "it waits for another upload that makes no progress");
 }
 
 bool volume_wait_for_space(struct volume *v, struct space_wait *w)

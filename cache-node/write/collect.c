@@ -33,7 +33,9 @@ static int collect_batch(struct collection *c)
 		if (k < used->n_blobs && used->blobs[k]->lease == id.lease &&
 		    used->blobs[k]->sequence == id.sequence)
 			k++;
-		else if (!warm_needs_blob(id))
+		else if (!warm_needs_blob(id) &&
+			 (orphans_are_sorted_out(c->volume, used->totals->restored_ns) ||
+			  (r = orphans_keep(c->volume, id, used->totals->restored_ns)) == 0))
 			blob_delete(&c->volume->staging, id);
 	}
 	c->count = 0;
@@ -66,9 +68,12 @@ static int collect_name(void *ctx, const char *name)
 int volume_collect(struct volume *v)
 {
 	struct collection c = {.volume = v};
+	int64_t restored_ns = v->restored_ns;
 
 	int r = staging_each_file(&v->staging, collect_name, &c);
-	return r || !c.count ? r : collect_batch(&c);
+	if (!r && c.count)
+		r = collect_batch(&c);
+	return r || orphans_are_sorted_out(v, restored_ns) ? r : orphans_note_sorted_out(v, restored_ns);
 }
 
 /* A younger lease may belong to a file whose creator has not got the reply yet. */

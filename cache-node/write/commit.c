@@ -19,6 +19,8 @@
 #define FILE_EXTENTS_GOAL 16384u
 #define COMPACTIONS_MAX   128u /* in one commit */
 
+#define STAGED_OBJECT_BYTES_MAX (UINT64_C(1) << 20)
+
 /* ---- blobs ---- */
 
 static int replicate(struct staged *b, size_t wanted)
@@ -141,17 +143,14 @@ static struct extent most_fragmented(const struct extents *e)
 	return range;
 }
 
-static bool compact_one_chunk(struct volume_file *f)
+/* Writes a range of the file again, so that it lies in as few blobs as possible. */
+static bool rewrite(struct volume_file *f, struct extent range)
 {
-	CLEANUP(content_unref) struct content *c = file_content(f);
-	const struct extents e = merged_extents(f, c);
-	const struct extent range = most_fragmented(&e);
-
-	(void)mem_free(e.items);
 	CLEANUP(mem_free)
 	void *buffer = range.length && staging_room(&f->volume->staging) > range.length
 			       ? mem_alloc(VOLUME_IO_MAX)
 			       : NULL;
+
 	for (uint64_t at = range.offset; buffer && at < extent_end(&range); at += VOLUME_IO_MAX) {
 		uint32_t len = (uint32_t)MIN(VOLUME_IO_MAX, extent_end(&range) - at);
 		if (volume_read(f, 0, at, buffer, &len) != 0 || !len ||
@@ -160,6 +159,36 @@ static bool compact_one_chunk(struct volume_file *f)
 			return false;
 	}
 	return buffer != NULL;
+}
+
+static bool compact_one_chunk(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	const struct extents e = merged_extents(f, c);
+	const struct extent range = most_fragmented(&e);
+
+	(void)mem_free(e.items);
+	return rewrite(f, range);
+}
+
+/* An edit that is acknowledged before its upload should not depend on an object that someone else may replace meanwhile. */
+static void stage_small_object(struct volume_file *f)
+{
+	struct volume *v = f->volume;
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	const NsObject *object = c->reply->inode->object;
+
+	if (!object || object->size > STAGED_OBJECT_BYTES_MAX || !f->keep_bytes || !c->extents.count ||
+	    volume_writes_through(v) || volume_spec(v)->write.exclusive)
+		return;
+	bool is_needed = false;
+	for (size_t i = 0; i < c->extents.count; i++)
+		is_needed |= !c->extents.items[i].blob.lease;
+	int64_t began_ns = clock_mono_ns();
+	if (is_needed && (began_ns >= v->refresh_after_ns || content_is_at_hand(c)) &&
+	    !rewrite(f, (struct extent){.length = MIN(object->size, f->keep_bytes)}) &&
+	    clock_mono_ns() - began_ns > NS_PER_S) /* the next commits do not wait for a store that is down */
+		v->refresh_after_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 }
 
 /* ---- committing ---- */
@@ -185,11 +214,22 @@ static int adopt_commit(struct volume_file *f, NsReply *reply)
 	return file_refresh(f);
 }
 
-int file_commit(struct volume_file *f, NsRequest *progress)
+/* The namespace has gone back to the store's object, and has ended the lease. */
+static void note_reverted(struct volume_file *f)
+{
+	f->failed = true;
+	file_reset(f);
+	file_journal_delete(f);
+	(void)!file_refresh(f); /* it is gone if it was a new file */
+}
+
+static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	ASSERT_LOCKED(&f->op);
+	if (f->dirty_ns && !f->in_doubt)
+		stage_small_object(f);
 	for (unsigned i = 0; f->dirty_ns && !f->in_doubt && i < COMPACTIONS_MAX && compact_one_chunk(f);)
 		i++;
 	CLEANUP(mem_free) void *blobs = mem_calloc(f->blob_count + 1, sizeof(NsBlob *));
@@ -200,11 +240,20 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 		       .blobs = blobs,
 		       .extents = {f->overlay.count * sizeof(struct extent), (uint8_t *)f->overlay.items},
 		       .urgent = progress != NULL,
+		       .synced = reason >= COMMIT_SYNC,
+		       .closed = reason == COMMIT_CLOSE,
+		       .error = f->write_error,
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime}};
 	int r = blobs ? sync_blobs(f, &q) : -ENOMEM;
 	if (r)
 		return r;
 	r = volume_send(f->volume, NULL, q, &reply);
+	if (r == -ESTALE && !f->dirty_ns && !progress) /* another node has the file, and all of our writes */
+		return 0;
+	if (!r && reply->reverted) {
+		note_reverted(f);
+		return -q.error;
+	}
 	if (r && reply) {
 		f->failed = true;
 		(void)volume_fail(f->volume, "cannot commit written data",
@@ -220,44 +269,71 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 	f->in_doubt = r != 0;
 	if (r)
 		return r;
+	f->reported = f->dirty_ns ? reason : MAX(f->reported, reason);
 	file_reset(f);
 	file_journal_delete(f);
 	return 0;
 }
 
+int file_commit(struct volume_file *f, NsRequest *progress)
+{
+	return commit(f, COMMIT_PERIODIC, progress);
+}
+
 /* Commits, and fills in @progress if there is an upload to wait for. */
-static int commit_for_sync(struct volume_file *f, NsRequest *progress)
+static int commit_for_sync(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	LOCK_GUARD(&f->op);
 	if (f->failed || f->unlinked)
 		return f->failed ? -EIO : 0;
-	if (!volume_writes_through(f->volume) || f->temporary)
-		return f->dirty_ns ? file_commit(f, NULL) : 0;
+	bool is_news = f->lease && f->writers && f->reported < reason && !f->temporary &&
+		       f->volume->format >= 2 && volume_spec(f->volume)->source_count;
+	if (!volume_writes_through(f->volume) || f->temporary || reason == COMMIT_PERIODIC)
+		return f->dirty_ns || is_news ? commit(f, reason, NULL) : 0;
 	if (f->synced || (!f->writers && !f->dirty_ns))
 		return 0;
 	int r = f->writable ? 0 : file_prepare_write(f);
 	if (!r)
-		r = file_commit(f, progress);
+		r = commit(f, reason, progress);
 	progress->lease = f->lease;
 	progress->sequence = f->sequence;
 	return r;
 }
 
-int volume_sync(struct volume_file *f)
+static int sync_file(struct volume_file *f, enum commit_reason reason)
 {
 	char path[NS_PATH_MAX + 1] = "";
 	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
+	bool undone;
 
 	int r = file_load(f);
 	if (!r)
-		r = commit_for_sync(f, &progress);
+		r = commit_for_sync(f, reason, &progress);
 	if (r || !progress.time_ns)
 		return r;
-	r = volume_await_upload(f->volume, progress);
+	r = volume_await_upload(f->volume, progress,
+				(NsRequest){NS_INIT(request), .inode = f->id, .to_path = path}, &undone);
 	LOCK_GUARD(&f->op);
+	if (undone)
+		note_reverted(f);
 	if (!r && f->lease == progress.lease && f->sequence == progress.sequence)
 		f->synced = true;
 	return r;
+}
+
+int volume_sync(struct volume_file *f)
+{
+	return sync_file(f, COMMIT_SYNC);
+}
+
+int volume_sync_closed(struct volume_file *f)
+{
+	return sync_file(f, COMMIT_CLOSE);
+}
+
+int volume_publish(struct volume_file *f)
+{
+	return sync_file(f, COMMIT_PERIODIC);
 }
 
 int volume_concat(struct volume_file *f, NsInode **parts, size_t count)

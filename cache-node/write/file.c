@@ -124,6 +124,8 @@ static void begin_lease(struct volume_file *f, uint64_t lease)
 	f->lease = lease;
 	f->sequence = f->committed = 0;
 	f->synced = false;
+	f->reported = COMMIT_CLOSE;
+	f->flushed_ns = f->volume->flushed_ns;
 }
 
 static int acquire(struct volume_file *f)
@@ -174,6 +176,9 @@ static void release_if_closed(struct volume_file *f)
 	ASSERT_LOCKED(&f->op);
 	if (f->writers || load_locked(f) == -EIO || !commit_closed(f))
 		return;
+	if (f->dirty_ns || f->failed || f->write_error)
+		f->closed = false;
+	f->write_error = 0;
 	f->stream = stream_free(f->stream);
 	file_reset(f);
 	file_journal_delete(f);
@@ -182,7 +187,7 @@ static void release_if_closed(struct volume_file *f)
 	if (!f->lease)
 		f->lease = atomic_exchange(&f->orphan_lease, 0);
 	const NsRequest q = {NS_REQUEST(RELEASE), .lease = f->lease, .still_open = f->users != 0,
-			     .urgent = volume_writes_through(f->volume)};
+			     .closed = f->closed, .urgent = volume_writes_through(f->volume)};
 	if (!q.lease || volume_send(f->volume, NULL, q, &reply) != 0)
 		return;
 	if (reply->lease)
@@ -202,14 +207,34 @@ static bool commit_is_due(struct volume_file *f)
 	return dirty_ns && !f->unlinked && !f->failed && clock_mono_ns() - dirty_ns >= COMMIT_INTERVAL_NS;
 }
 
+static bool flush_is_due(struct volume_file *f)
+{
+	return f->lease && f->flushed_ns < f->volume->flushed_ns;
+}
+
+/* Commits what a flush is waiting for, and tells the namespace. */
+static void confirm_flush(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	uint64_t lease = f->lease;
+	const NsRequest q = {NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1,
+			     .time_ns = f->volume->flushed_ns};
+	bool needs_commit = f->dirty_ns && !f->unlinked && !f->failed && !f->temporary;
+
+	if ((!needs_commit || file_commit(f, NULL) == 0) && volume_send(f->volume, NULL, q, &reply) == 0)
+		f->flushed_ns = q.time_ns;
+}
+
 static void run_scheduled(struct work_item *work)
 {
 	CLEANUP(file_put) struct volume_file *f = CONTAINER_OF(work, struct volume_file, work);
 
 	(void)pthread_mutex_lock(&f->op);
 	if (f->writers && load_locked(f) == 0 && commit_is_due(f) && !f->temporary &&
-	    !volume_writes_through(f->volume))
+	    (!volume_writes_through(f->volume) || f->volume->format >= 2))
 		(void)!file_commit(f, NULL); /* the next fsync or close reports an error that lasts */
+	if (f->writers && f->loaded && flush_is_due(f))
+		confirm_flush(f);
 	release_if_closed(f);
 	(void)pthread_mutex_unlock(&f->op);
 	LOCK_GUARD(&f->volume->lock);
@@ -234,7 +259,7 @@ void file_schedule(struct volume_file *f)
 static bool needs_work(struct volume_file *f)
 {
 	if (f->writers)
-		return !f->loaded || commit_is_due(f);
+		return !f->loaded || commit_is_due(f) || flush_is_due(f);
 	return f->orphan_lease || (f->lease && !(f->unlinked && f->users));
 }
 
@@ -271,6 +296,8 @@ struct volume_file *volume_adopt(struct volume *v, uint64_t inode, bool write)
 
 void volume_close(struct volume_file *f, bool write)
 {
+	if (write)
+		f->closed = true;
 	f->writers -= write;
 	f->users--;
 	if (write) {
@@ -325,6 +352,7 @@ int file_open_created(struct volume *v, const NsReply *created, struct volume_fi
 	}
 	file_set_content(f, empty);
 	begin_lease(f, created->inode->lease);
+	f->reported = COMMIT_PERIODIC;
 	f->writable = f->loaded = true;
 	return 0;
 }
@@ -333,4 +361,14 @@ void volume_file_make_durable(struct volume_file *f)
 {
 	LOCK_GUARD(&f->op);
 	f->durable = true;
+}
+
+void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result)
+{
+	if (result) {
+		f->failed_offset = offset;
+		f->write_error = err_to_errno(result);
+	} else if (f->write_error && offset <= f->failed_offset && f->failed_offset - offset < len) {
+		f->write_error = 0;
+	}
 }

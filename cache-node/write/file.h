@@ -22,6 +22,9 @@ struct staged {
 	int result;             /* of making it durable; -EINPROGRESS before the first attempt */
 };
 
+/* Why writes are committed. Each includes the one before. */
+enum commit_reason { COMMIT_PERIODIC, COMMIT_SYNC, COMMIT_CLOSE };
+
 struct volume_file {
 	struct list link; /* this and the next two: volume.lock */
 	unsigned refs;
@@ -33,6 +36,11 @@ struct volume_file {
 	atomic_bool unlinked;          /* by this node */
 	_Atomic uint64_t orphan_lease; /* that came with the unlink */
 
+	atomic_int write_error;         /* the errno of a write that failed and was not made good */
+	_Atomic uint64_t failed_offset; /* of that write */
+	_Atomic int64_t flushed_ns;     /* the last flush for which its writes were committed */
+	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
+
 	pthread_mutex_t op; /* serializes writes and commits, and guards the fields down to `state` */
 	atomic_bool loaded; /* the journal of a former worker was replayed */
 	_Atomic uint64_t lease;
@@ -42,7 +50,8 @@ struct volume_file {
 	bool in_doubt; /* a commit got no reply */
 	bool synced;   /* WriteThrough: the store has everything */
 	uint64_t sequence, committed;
-	uint64_t last_call; /* the volume_once of the last replayed write */
+	enum commit_reason reported; /* the strongest that the namespace has heard of for `committed` */
+	uint64_t last_call;          /* the volume_once of the last replayed write */
 	int journal_fd;
 	uint64_t journal_bytes;
 	struct list blobs;

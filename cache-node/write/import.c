@@ -22,6 +22,7 @@ struct import {
 	struct volume *volume;
 	uint64_t dir;
 	int64_t began_ns;
+	bool had_removals;                        /* Larder has deleted something in or below the directory */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
 	struct directory listed;
@@ -124,6 +125,22 @@ static int compare_known(struct import *m, const NsInode *known)
 	return removable && !record ? add_to_batch(m, known->name, len, NULL) : 0;
 }
 
+/* On a versioned bucket, MinIO goes on listing a prefix that has only delete markers. */
+static bool is_phantom(struct import *m, const struct vfs_attr *listed)
+{
+	char path[NS_PATH_MAX + 1], key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct err err = {0};
+	bool has_keys = true;
+
+	if (!m->had_removals || listed->type != VFS_DIR ||
+	    volume_spec(m->volume)->sources[0].kind != SOURCE_S3)
+		return false;
+	(void)snprintf(path, sizeof path, "%.*s/", (int)listed->path_len, listed->path);
+	return store_key_of(path, key, &err) == 0 && upload_writer(m->volume, &writer, &err) == 0 &&
+	       source_has_keys(&writer, key, &has_keys, &err) == 0 && !has_keys;
+}
+
 static int send_differences(struct import *m)
 {
 	char from[NS_NAME_MAX + 3] = "";
@@ -143,7 +160,7 @@ static int send_differences(struct import *m)
 	}
 	for (size_t i = 0; !r && i < m->listed.count; i++) {
 		const struct vfs_attr e = vfs_record_attr(m->listed.items[i].record);
-		if (e.source != UNCHANGED && e.path_len > m->path_len)
+		if (e.source != UNCHANGED && e.path_len > m->path_len && !is_phantom(m, &e))
 			r = add_to_batch(m, e.path + m->path_len, e.path_len - m->path_len, &e);
 	}
 	return r ? r : send_batch(m, false);
@@ -183,6 +200,7 @@ static int run_import(struct import *m, bool required)
 	if (r || (required && start->inode->listed_ns))
 		return r;
 	m->began_ns = start->totals->clock_ns;
+	m->had_removals = start->inode->removed_ns != 0;
 	m->path_len = strnlen(start->path, NS_PATH_MAX);
 	memcpy(m->path, start->path, m->path_len);
 	r = list_store(m, required);

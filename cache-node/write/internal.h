@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/datasets/writable.h"
+#include "cache-node/write/direct.h"
 #include "cache-node/write/staging.h"
 #include "cache-node/write/volume.h"
 #include "common/base/clock.h"
@@ -31,6 +32,7 @@ struct volumes {
 	struct staging_space space;
 	uint32_t boot; /* a hash of the boot id */
 	atomic_bool started;
+	_Atomic uint64_t orphaned_bytes; /* as of the last look */
 
 	pthread_mutex_t lock;      /* guards the rest */
 	struct workqueue fallback; /* of the pools; started with the first volume */
@@ -66,6 +68,11 @@ struct volume {
 
 	_Atomic uint64_t staged_bytes, total_bytes, total_files; /* as of the last reply */
 	_Atomic uint64_t uncommitted_bytes, uploads_ended;
+	_Atomic uint32_t format;    /* of its data group; 0: not known yet */
+	_Atomic int64_t flushed_ns; /* the namespace's time of the last flush that this node has heard of */
+	_Atomic int64_t restored_ns,
+		sorted_out_ns;    /* the last restore that it has heard of, and that it has dealt with */
+	atomic_bool check_claims; /* a file was deleted, whose upload may be under way */
 	_Atomic int64_t refresh_after_ns; /* listings are not refreshed while the store fails */
 	struct periodic {
 		struct work_item work;
@@ -74,11 +81,11 @@ struct volume {
 		atomic_bool wanted, running;
 		_Atomic int64_t earliest_ns, latest_ns;
 	} collect, repair, tidy;
-	_Atomic int64_t describe_after_ns; /* the store is not asked for headers while it fails */
 	_Atomic uint64_t tenant_limit,
 		tenant_others; /* of its CacheQuota (0: none), and what other datasets stage under it */
 	_Atomic uint64_t missing_blobs, short_blobs; /* as of the last repair; see WriteStatus */
 	_Atomic int64_t silent_since_ns;             /* when the masters stopped answering; 0: they answer */
+	_Atomic int64_t describe_after_ns;           /* the store is not asked for headers while it fails */
 	atomic_bool has_uploaded;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	int64_t started_ns, store_tidy_ns;
@@ -96,7 +103,7 @@ struct volume {
 	} clients[CLIENTS_MAX]; /* idle ones */
 	size_t client_count;
 	struct list imports, claims;
-	atomic_uint claim_count;
+	atomic_uint claim_count;     /* of uploads; reservations do not count */
 	uint64_t ended_by_path[256]; /* by a hash: uploads_ended after the last upload there */
 	int64_t claim_at_ns, poll_at_ns;
 	struct unfinished {
@@ -123,9 +130,6 @@ static inline bool volume_writes_through(const struct volume *v)
 /* Sends a request. The second first imports the directories that it needs. */
 MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
 MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
-/* Waits until the store has what a PROGRESS request asks about. */
-MUST_CHECK int volume_await_upload(struct volume *v, NsRequest q);
-void volume_upload_ended(struct volume *v, const char *path);
 /* Logs, at a bounded rate; returns -EIO. */
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* Sleeps before another attempt; false if @deadline_ns has passed or the volume stops. */
@@ -146,6 +150,41 @@ bool volume_wait_for_space(struct volume *v, struct space_wait *w);
 void volumes_share_space(struct volumes *all);
 /* The bytes that the dataset's quota and its CacheQuota still allow it to stage; UINT64_MAX without any. */
 uint64_t volume_quota_room(const struct volume *v);
+/* ---- request.c ---- */
+/* The format of the data group. It asks if that is not known yet, and returns 0 if the masters do not answer. */
+uint32_t volume_format(struct volume *v);
+void volume_note_format(struct volume *v, const NsReply *reply);
+/* Adds the dataset's policy to @q, and removes what the format does not have. */
+void volume_fit_request(struct volume *v, NsRequest *q);
+
+/* ---- await.c ---- */
+/* Repeats a PROGRESS or RESERVE while its reply says pending and uploads advance. Fails with the error of a change that it waits
+ * for. *ret_asked_ns is the clock_boot_ns() before the last request. */
+MUST_CHECK int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns,
+			    struct err *err);
+/* Waits until the store has what a PROGRESS request asks about. If the store refuses that, it sends an UNDO with the fields of
+ * @undo, sets *ret_undone and returns the store's error. */
+MUST_CHECK int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone);
+/* Wakes those who wait for @path. */
+void volume_upload_ended(struct volume *v, const char *path);
+
+/* ---- orphans.c: after the restore at @restored_ns, the first collection keeps the blobs that the namespace does not know ---- */
+bool orphans_are_sorted_out(struct volume *v, int64_t restored_ns);
+/* Links the blob into the directory of orphans, so that it can be deleted from the staging directory. */
+MUST_CHECK int orphans_keep(struct volume *v, struct blob_id id, int64_t restored_ns);
+MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
+
+/* ---- names.c ---- */
+/* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */
+MUST_CHECK int volume_check_new_path(struct volume *v, const char *path);
+/* Lets go of a file that a request has deleted or replaced, once nobody here has it open. Accepts NULL. */
+void volume_release_orphan(struct volume *v, const NsLease *lease);
+
+/* ---- direct.c ---- */
+/* Makes a RENAME with the store's own rename. -EOPNOTSUPP if it has none, or the paths have pending uploads. */
+MUST_CHECK int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
+/* Fills @o, which borrows @path. */
+void volume_object_set(struct volume_object *o, const char *path, const struct source_object *from);
 
 /* ---- directory_cache.c ---- */
 NsReply *directory_cache_find(struct directory_cache *c, uint64_t parent,
@@ -209,13 +248,32 @@ MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id 
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out);
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
 
-/* ---- upload.c ---- */
+/* ---- claims.c ---- */
 struct claim {
-	struct list link;
-	struct work_item work;
+	struct list link;               /* volume.claims */
+	atomic_bool cancel;             /* the claim is lost, or its result is not wanted any more */
+	_Atomic int64_t valid_until_ns; /* by clock_boot_ns(); after it, another node may have taken over */
+	_Atomic uint64_t sent_bytes;    /* since the last renewal */
+	int64_t renewed_ns;             /* guarded by volume.lock */
 	struct volume *volume;
 	NsChange *change; /* owned */
 };
+/* Starts renewing @change, which it takes, and which was asked for at the clock_boot_ns() @asked_ns. */
+void claim_begin(struct claim *c, struct volume *v, NsChange *change, int64_t asked_ns);
+void claim_end(struct claim *c);
+/* A writer whose calls are canceled with the claim, and when that may have expired. */
+MUST_CHECK int claim_writer(struct claim *c, struct source_writer *ret, struct err *err);
+void claims_renew(struct volume *v);
+void claims_cancel_all(struct volume *v);
+
+/* ---- upload.c ---- */
+/* Tests whether the store enforces conditions, on an object named after @id, and puts the result into @report. */
+MUST_CHECK int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, NsRequest *report,
+			    struct err *err);
+/* The condition that the store has @known, or nothing if that is NULL. */
+struct source_condition upload_condition(const NsObject *known);
+/* What a program is told of the store's refusal @code. */
+int upload_refusal_code(int code);
 /* Claims the changes that are due and starts their uploads. */
 MUST_CHECK int uploads_claim(struct volume *v, bool restarted);
 MUST_CHECK int upload_writer(struct volume *v, struct source_writer *ret, struct err *err);
@@ -238,6 +296,7 @@ struct send_request {
 	const NsHeaders *headers; /* NULL: those of the inode */
 	/* Inherits no headers, metadata or tags from the original. A file that an S3 client has put never inherits. */
 	bool replaces_headers;
+	_Atomic uint64_t *sent_bytes; /* counts what is read for sending; may be NULL */
 };
 /* Copies what the store has already, and sends the rest. Errors are those of write.h and content_read(). */
 MUST_CHECK int send_content(const struct send_request *q, struct source_object *ret, struct err *err);
@@ -275,6 +334,8 @@ struct warming {
 /* From the first call to the end of the second, the blobs of @c stay and serve reads of @object. False: it is not to be cached. */
 bool warm_begin(struct warming *w, struct content *c, const NsObject *object);
 void warm_finish(struct warming *w);
+/* Both, the second on another thread. */
+void warm_in_background(struct content *c, const NsObject *object);
 /* A reference to the content from which the cache object @id is being filled, or NULL. */
 struct content *warm_find(struct volume *v, const struct hash256 *id);
 bool warm_needs_blob(struct blob_id id);

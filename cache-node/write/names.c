@@ -88,8 +88,7 @@ void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint
 	*ret_free = MIN(staging_room(&v->staging), volume_quota_room(v));
 }
 
-/* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */
-static int check_new_path(struct volume *v, const char *path)
+int volume_check_new_path(struct volume *v, const char *path)
 {
 	const struct dataset *spec = volume_spec(v);
 	size_t len = path ? strlen(path) : 0;
@@ -104,7 +103,7 @@ static int check_new_path(struct volume *v, const char *path)
 int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
 		  struct volume_file **ret_file)
 {
-	int r = check_new_path(v, q.path);
+	int r = volume_check_new_path(v, q.path);
 
 	*ret = NULL;
 	q.lease = random_id();
@@ -139,13 +138,14 @@ static int commit_before_rename(struct volume *v, const NsRequest *q)
 	return commit_first(v, found->inode->id);
 }
 
-static void release_orphan(struct volume *v, const NsLease *lease)
+void volume_release_orphan(struct volume *v, const NsLease *lease)
 {
 	bool ours = lease && strcmp(lease->node, volume_node(v)) == 0;
 	CLEANUP(file_put) struct volume_file *f = ours ? file_get(v, lease->inode, true) : NULL;
 
 	if (!f)
 		return;
+	v->check_claims = true;
 	f->unlinked = true;
 	f->orphan_lease = lease->id;
 	file_schedule(f);
@@ -154,20 +154,26 @@ static void release_orphan(struct volume *v, const NsLease *lease)
 static int await_store(struct volume *v, const NsReply *reply)
 {
 	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns};
+	NsRequest undo = {NS_INIT(request), .path = reply->path, .to_path = reply->to_path};
+	bool undone;
 	int r = 0;
 
 	if (*reply->to_path) {
-		q.inode = reply->inode->id;
+		q.inode = undo.inode = reply->inode->id;
 		q.lease =
 			*reply->path
 				? 0
 				: reply->inode->lease; /* a temporary file stays open until it is published */
-		r = volume_await_upload(v, q);
+		r = volume_await_upload(v, q, undo, &undone);
+	} else if (reply->inode) { /* a directory's marker */
+		undo = (NsRequest){NS_INIT(request), .inode = reply->inode->id, .to_path = reply->path};
 	}
+	if (*reply->path && *reply->to_path) /* once the copy is there, only the deletion can be given up */
+		undo = (NsRequest){NS_INIT(request), .path = reply->path};
 	q.inode = q.lease = 0;
 	q.path = *reply->path ? reply->path
 			      : reply->to_path; /* a PUT that was overwritten waits for its successor */
-	return r || !*q.path ? r : volume_await_upload(v, q);
+	return r || !*q.path ? r : volume_await_upload(v, q, undo, &undone);
 }
 
 /* Without group execute permission, setgid grants nothing. */
@@ -211,7 +217,7 @@ static int note_setid(struct volume *v, const NsInode *n)
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
-	int r = check_new_path(v, q.op == NS_OP(CREATE) ? q.path : q.to_path);
+	int r = volume_check_new_path(v, q.op == NS_OP(CREATE) ? q.path : q.to_path);
 
 	*ret = NULL;
 	q.lease = removes ? random_id() : 0;
@@ -220,13 +226,17 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		r = commit_first(v, q.inode);
 	if (!r && q.op == NS_OP(RENAME))
 		r = commit_before_rename(v, &q);
-	if (!r)
+	if (r)
+		return r;
+	r = q.op == NS_OP(RENAME) ? volume_rename_direct(v, once, q, ret) : -EOPNOTSUPP;
+	bool in_store = !r;
+	if (r == -EOPNOTSUPP)
 		r = volume_call(v, once, q, ret);
 	if (!r && q.op == NS_OP(SETATTR))
 		r = note_setid(v, (*ret)->inode);
 	if (r)
 		return r;
-	release_orphan(v, (*ret)->lease);
+	volume_release_orphan(v, (*ret)->lease);
 	directory_cache_wait_out(&v->directories, *ret);
-	return q.urgent ? await_store(v, *ret) : 0;
+	return q.urgent && !in_store ? await_store(v, *ret) : 0;
 }

@@ -48,6 +48,13 @@ uint64_t volume_file_version(struct volume_file *f)
 	return f->dirty_ns ? f->version : f->content ? f->content->reply->inode->version : 0;
 }
 
+bool volume_file_is_emptied(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return c && c->reply->inode->object && c->reply->inode->object->size && !file_size(f);
+}
+
 int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size)
 {
 	CLEANUP(content_unref) struct content *c = f->dirty_ns ? NULL : file_content(f);

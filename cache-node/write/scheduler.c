@@ -9,7 +9,6 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
-#include "common/message.h"
 
 #define BUSY_POLL_NS (NS_PER_S / 2)
 #define IDLE_POLL_NS (10 * NS_PER_S)
@@ -21,6 +20,7 @@ struct scheduler {
 	int64_t renew_at_ns;
 	uint64_t garbage;
 	struct peer_members *members; /* as of the last repair */
+	int64_t collected_for_ns;     /* the last restore after which it has started a collection */
 	bool has_claimed;
 };
 
@@ -59,29 +59,16 @@ static void start_if_due(struct periodic *p)
 	blocking_pool_add(&p->volume->chores, &p->work);
 }
 
-static void copy_claims(struct volume *v, NsRequest *q)
+static void renew_leases(struct volume *v, uint64_t *leases, size_t count)
 {
-	LOCK_GUARD(&v->lock);
-	list_for_each (l, &v->claims) {
-		q->changes[q->n_changes] = message_copy(&LIST_ENTRY(l, struct claim, link)->change->base);
-		q->n_changes += q->changes[q->n_changes] != NULL;
-	}
-}
+	NsRequest q = {NS_REQUEST(RENEW)};
 
-static void renew(struct volume *v, uint64_t *leases, size_t count)
-{
-	NsChange *claims[UPLOADS_MAX];
-	NsRequest q = {NS_REQUEST(RENEW), .changes = claims};
-
-	copy_claims(v, &q);
-	for (size_t done = 0; done < count || q.n_changes; done += q.n_leases) {
+	for (size_t done = 0; done < count; done += q.n_leases) {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
 		q.leases = leases + done;
 		q.n_leases = MIN(count - done, RENEW_BATCH);
 		(void)!volume_send(v, NULL, q,
 				   &reply); /* there are five more attempts before anything expires */
-		while (q.n_changes)
-			(void)message_free(&claims[--q.n_changes]->base);
 	}
 }
 
@@ -95,6 +82,9 @@ static void notice_changes(struct scheduler *s, const NsReply *poll)
 	if (members != s->members ||
 	    (members && poll->count && members->list->nodes[PEER_SELF]->info->draining))
 		v->repair.wanted = true;
+	if (v->format >= 2 &&
+	    atomic_exchange(&v->flushed_ns, poll->totals->flushed_ns) != poll->totals->flushed_ns)
+		volume_poll_soon(v, 0); /* commits the open files */
 	s->garbage = poll->totals->garbage;
 	(void)peer_members_unref(s->members);
 	s->members = members;
@@ -106,17 +96,29 @@ static void poll_namespace(struct scheduler *s)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	size_t lease_count;
 	CLEANUP(mem_free) void *leases = files_tend(v, &lease_count);
+	bool renews = leases && clock_mono_ns() >= s->renew_at_ns;
 
-	if (leases && clock_mono_ns() >= s->renew_at_ns) {
+	if (atomic_exchange(&v->check_claims, false) || renews)
+		claims_renew(v);
+	if (renews) {
 		s->renew_at_ns = clock_mono_ns() + RENEW_NS;
-		renew(v, leases, lease_count);
+		renew_leases(v, leases, lease_count);
 	}
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
-	if (r || lease_count || v->staging.bytes || reply->count || reply->totals->changes || v->tidy.wanted)
+	if (r || lease_count || v->staging.bytes || reply->count || reply->totals->changes ||
+	    v->tidy.wanted || !s->has_claimed)
 		volume_poll_soon(v, BUSY_POLL_NS);
 	if (r)
 		return;
-	if (!s->has_claimed)
+	/* An upload before the first collection after a restore would turn its blobs into orphans. */
+	v->restored_ns = reply->totals->restored_ns;
+	if (!v->collect.running && !orphans_are_sorted_out(v, v->restored_ns) &&
+	    s->collected_for_ns != v->restored_ns) {
+		s->collected_for_ns = v->restored_ns;
+		v->collect.wanted = true;
+		start_if_due(&v->collect);
+	}
+	if (!s->has_claimed && !(v->collect.running && v->sorted_out_ns != v->restored_ns))
 		s->has_claimed = !reply->totals->changes || uploads_claim(v, true) == 0;
 	notice_changes(s, reply);
 	start_if_due(&v->collect);
@@ -161,6 +163,7 @@ static void *run_scheduler(void *volume)
 		else if (uploads_claim(s.volume, false) != 0)
 			volume_poll_soon(s.volume, BUSY_POLL_NS);
 	}
+	claims_cancel_all(s.volume);
 	return peer_members_unref(s.members);
 }
 

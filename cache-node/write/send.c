@@ -50,6 +50,8 @@ static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
 
 	int r = content_read(q->content, 1 + offset / SOURCE_PART_BYTES, offset, buffer, (uint32_t)len,
 			     &s->read_err);
+	if (!r && q->sent_bytes)
+		*q->sent_bytes += len;
 	q->content->volume->all->space.progress += !r && !(q->change && q->change->error);
 	return r;
 }

@@ -18,18 +18,14 @@
 
 #define DIRECTORY     "staging"
 #define MAGIC         0x31424c4cu /* "LLB1" */
-#define DATA_AT       UINT64_C(4096)
+#define DATA_AT       ((uint64_t)BLOB_DATA_OFFSET)
 #define COPY_PREFIX   "copy-"
 #define KEEP_FREE_MAX (UINT64_C(1) << 30) /* a master's log may lie on the same disk */
 #define RESERVE_MAX   (UINT64_C(16) << 30)
 
-struct name {
-	char text[40];
-};
-
-static struct name name_of(struct blob_id id)
+struct blob_name blob_name_of(struct blob_id id)
 {
-	struct name n;
+	struct blob_name n;
 
 	(void)snprintf(n.text, sizeof n.text, "%016" PRIx64 "-%" PRIx64, id.lease, id.sequence);
 	return n;
@@ -41,7 +37,7 @@ bool blob_parse_name(const char *name, struct blob_id *ret)
 
 	ret->lease = strtoull(name, &end, 16);
 	ret->sequence = *end ? strtoull(end + 1, NULL, 16) : 0;
-	const struct name canonical = name_of(*ret);
+	const struct blob_name canonical = blob_name_of(*ret);
 	return strcmp(canonical.text, name) == 0;
 }
 
@@ -329,7 +325,7 @@ bool staging_has_files(int parent_fd)
 
 static int open_writer(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy, int flags)
 {
-	const struct name name = name_of(id);
+	const struct blob_name name = blob_name_of(id);
 
 	*w = (struct blob_writer){.staging = s, .header = {.magic = MAGIC, .id = id}};
 	if (copy)
@@ -413,7 +409,7 @@ int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
 
 int blob_seal(struct blob_writer *w)
 {
-	const struct name name = name_of(w->header.id);
+	const struct blob_name name = blob_name_of(w->header.id);
 	struct staging *s = w->staging;
 
 	w->header.checksum = checksum_of(&w->header);
@@ -436,7 +432,7 @@ int blob_seal(struct blob_writer *w)
 
 static int open_blob(const struct staging *s, struct blob_id id)
 {
-	const struct name name = name_of(id);
+	const struct blob_name name = blob_name_of(id);
 
 	return open_anywhere(s, name.text, O_RDONLY | O_CLOEXEC | O_NOATIME);
 }
@@ -448,7 +444,8 @@ int blob_sync(struct staging *s, struct blob_id id)
 	if (fd < 0 || fdatasync(fd) != 0 || fsync(s->dir_fd) != 0)
 		return -errno;
 	for (size_t i = 0; i < s->other_count; i++)
-		if (faccessat(s->other_fds[i], name_of(id).text, F_OK, 0) == 0 && fsync(s->other_fds[i]) != 0)
+		if (faccessat(s->other_fds[i], blob_name_of(id).text, F_OK, 0) == 0 &&
+		    fsync(s->other_fds[i]) != 0)
 			return -errno;
 	return 0;
 }
@@ -461,7 +458,7 @@ void blob_abandon(struct blob_writer *w)
 
 void blob_delete(struct staging *s, struct blob_id id)
 {
-	const struct name name = name_of(id);
+	const struct blob_name name = blob_name_of(id);
 
 	delete_file(s, name.text);
 	s->space->progress++;

@@ -14,6 +14,7 @@
 #include "common/namespace/extents.h"
 
 #define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
+#define BLOB_DATA_OFFSET 4096
 
 #define STAGING_OTHERS_MAX 16u
 
@@ -86,6 +87,13 @@ uint64_t staging_reserve(const struct staging *s);
 
 /* The bytes that this dataset can still stage. */
 uint64_t staging_room(const struct staging *s);
+
+struct blob_name {
+	char text[40];
+};
+
+/* The name of its file. */
+struct blob_name blob_name_of(struct blob_id id);
 
 /* False if @name is not that of a blob. */
 bool blob_parse_name(const char *name, struct blob_id *ret);

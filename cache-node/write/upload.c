@@ -16,8 +16,17 @@
 
 #define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
+#define RESENT_BYTES_MAX (UINT64_C(1) << 20)
+
+struct queued_upload {
+	struct work_item work;
+	struct claim claim;
+	int64_t restored_ns;
+};
+
 struct upload {
 	struct volume *volume;
+	struct claim *claim;
 	const NsChange *change;
 	struct source_writer writer;
 	struct source_condition condition;
@@ -28,8 +37,8 @@ struct upload {
 
 	NsRequest finish;
 	NsInode uploaded;
-	NsObject object;
-	uint8_t validator[VALIDATOR_BYTES_MAX + 1];
+	struct volume_object object;
+	int64_t restored_ns; /* as of the claim */
 };
 
 int upload_writer(struct volume *v, struct source_writer *ret, struct err *err)
@@ -49,23 +58,44 @@ int upload_writer(struct volume *v, struct source_writer *ret, struct err *err)
 	return r;
 }
 
-/* Copies keep an object's metadata, so a tag is valid only in its dataset and at its path. */
-static uint64_t tag_scope(const struct volume *v, const char *path)
+struct source_condition upload_condition(const NsObject *known)
 {
-	return v->channel->dataset ^ crc32c(0, path, strlen(path));
+	const struct validator validator = known ? ns_validator(known) : (struct validator){0};
+
+	return (struct source_condition){!known                             ? SOURCE_IF_ABSENT
+					 : validator.kind == VALIDATOR_NONE ? SOURCE_IF_ANY
+									    : SOURCE_IF_MATCH,
+					 validator};
+}
+
+/* The others would be taken for statements about the file system, such as that the file does not exist. */
+int upload_refusal_code(int code)
+{
+	if (code == -EDQUOT)
+		return -ENOSPC;
+	return code == -EACCES || code == -EPERM || code == -EROFS || code == -ENOSPC || code == -EFBIG
+		       ? code
+		       : -EIO;
+}
+
+/* Copies keep an object's metadata, so a tag is valid only in its dataset and at its path. A restore makes all earlier tags
+ * foreign, because the uploads that followed the backup are not those of the changes in it. */
+static uint64_t tag_scope(const struct volume *v, const char *path, int64_t restored_ns)
+{
+	return v->channel->dataset ^ crc32c(0, path, strlen(path)) ^ (uint64_t)restored_ns;
 }
 
 void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1])
 {
-	(void)snprintf(ret, SOURCE_TAG_MAX + 1, TAG_FORMAT, tag_scope(v, reply->path), reply->inode->id,
-		       version, (uint64_t)reply->totals->clock_ns);
+	(void)snprintf(ret, SOURCE_TAG_MAX + 1, TAG_FORMAT,
+		       tag_scope(v, reply->path, reply->totals->restored_ns), reply->inode->id, version,
+		       (uint64_t)reply->totals->clock_ns);
 }
 
 static void report_object(struct upload *u, const struct source_object *o)
 {
-	u->object = (NsObject){NS_INIT(object), .path = u->change->path, .size = o->size,
-			       .validator = ns_validator_encode(&o->validator, u->validator)};
-	u->uploaded.object = &u->object;
+	volume_object_set(&u->object, u->change->path, o);
+	u->uploaded.object = &u->object.message;
 }
 
 /* Whether @o is an upload whose result was never recorded. An older tag can also be on someone else's copy or edit. */
@@ -74,7 +104,8 @@ static bool is_unrecorded_upload(struct upload *u, const struct source_object *o
 	uint64_t scope, began_ns;
 
 	return sscanf(o->tag, TAG_FORMAT, &scope, &u->uploaded.id, &u->uploaded.version, &began_ns) == 4 &&
-	       scope == tag_scope(u->volume, u->change->path) && (int64_t)began_ns >= u->change->settled_ns;
+	       scope == tag_scope(u->volume, u->change->path, u->restored_ns) &&
+	       (int64_t)began_ns >= u->change->settled_ns;
 }
 
 /* Looks at what the store has, after an interrupted attempt or a failed condition. */
@@ -92,10 +123,11 @@ static int inspect(struct upload *u, bool refused)
 	if (expected && refused)
 		return err_set(&u->err, -EAGAIN, "the store refused a condition that holds");
 	u->finish.outcome = NS_OUTCOME(FOUND);
-	if (!absent && is_unrecorded_upload(u, &found))
+	if (!absent)
 		report_object(u, &found);
-	else if (!absent || expected)
-		u->finish.outcome = refused ? NS_OUTCOME(CONFLICT) : NS_OUTCOME(UNCHANGED);
+	if (absent ? expected : !is_unrecorded_upload(u, &found))
+		u->finish.outcome = refused || (!expected && u->volume->format >= 2) ? NS_OUTCOME(CONFLICT)
+										     : NS_OUTCOME(UNCHANGED);
 	if (!absent && found.incomplete) /* no file may adopt it, so the next attempt replaces it */
 		u->uploaded.id = 0;
 	return 0;
@@ -131,33 +163,77 @@ static int put_link(struct upload *u)
 	return r;
 }
 
-static int put(struct upload *u)
+static int send_file(struct upload *u)
 {
+	const NsInode *n = u->content->reply->inode;
+	char tag[SOURCE_TAG_MAX + 1];
 	struct source_object stored;
 
+	u->uploaded.id = n->id;
+	u->uploaded.version = n->version;
+	upload_tag(u->volume, u->content->reply, n->version, tag);
+	int r = send_content(&(struct send_request){.content = u->content,
+						    .writer = &u->writer,
+						    .key = u->key,
+						    .condition = &u->condition,
+						    .tag = tag,
+						    .change = u->change,
+						    .sent_bytes = &u->claim->sent_bytes},
+			     &stored, &u->err);
+	if (!r)
+		report_object(u, &stored);
+	return r;
+}
+
+/* The file was renamed after the claim, or its content is newer than what the namespace has let go ahead. */
+static bool is_outdated(const NsChange *claim, const NsReply *content)
+{
+	bool replaces = claim->object || claim->commit;
+
+	return strcmp(content->path, claim->path) != 0 ||
+	       (replaces && content->closed_ns != claim->closed_ns && content->totals->changes > 1) ||
+	       (content->inode->unfinished && !claim->unfinished && (replaces || claim->closed_ns));
+}
+
+/* Sends the whole object of a file, as it is, to the path of the change. */
+static int park(struct upload *u)
+{
+	CLEANUP(content_unref) struct content *file = NULL;
+
+	int r = content_fetch(u->volume, u->change->inode, &file);
+	if (r || !file->reply->inode->object ||
+	    file->reply->inode->object->seen_ns != u->change->parks->seen_ns) {
+		u->finish.outcome = NS_OUTCOME(UNCHANGED);
+		return r == -ESTALE ? 0 : r;
+	}
+	NsInode n = *file->reply->inode;
+	NsReply copy = *file->reply;
+	n.whole = true;
+	n.size = n.object->size;
+	copy.inode = &n;
+	copy.path = u->change->path;
+	const struct extents all = {mem_calloc(1, sizeof(struct extent)), n.size != 0};
+	NsReply *reply = all.items ? message_copy(&copy.base) : NULL;
+	if (!reply) {
+		(void)mem_free(all.items);
+		return -ENOMEM;
+	}
+	all.items->length = n.size;
+	u->content = content_new(u->volume, reply, all);
+	return u->content ? send_file(u) : -ENOMEM;
+}
+
+static int put(struct upload *u)
+{
 	int r = content_fetch(u->volume, u->change->inode, &u->content);
 	if (r == -EINVAL) /* not a regular file */
 		return put_link(u);
 	if (r)
 		return r;
-	if (strcmp(u->content->reply->path, u->change->path) != 0) {
-		u->finish.outcome = NS_OUTCOME(UNCHANGED);
-		return 0;
-	}
-	u->uploaded.id = u->change->inode;
-	u->uploaded.version = u->content->reply->inode->version;
-	char tag[SOURCE_TAG_MAX + 1];
-	upload_tag(u->volume, u->content->reply, u->uploaded.version, tag);
-	r = send_content(&(struct send_request){.content = u->content,
-						.writer = &u->writer,
-						.key = u->key,
-						.condition = &u->condition,
-						.tag = tag,
-						.change = u->change},
-			 &stored, &u->err);
-	if (!r)
-		report_object(u, &stored);
-	return r;
+	if (!is_outdated(u->change, u->content->reply))
+		return send_file(u);
+	u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return 0;
 }
 
 static int copy_extent(struct upload *u, const struct extent *x, uint8_t *buffer)
@@ -196,28 +272,44 @@ static int detach(struct upload *u)
 	return r ? r : volume_sync(u->copy);
 }
 
+static int make_directory(struct upload *u)
+{
+	CLEANUP(ns_reply_free) NsReply *dir = NULL;
+	struct source_attributes attributes = {0};
+	char like[NS_PATH_MAX + 1];
+
+	if (source_capabilities(u->writer.source) & SOURCE_HAS_DIRECTORIES &&
+	    volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode}, &dir) ==
+		    0 &&
+	    !(dir->inode->defaults & NS_ATTR(MODE)))
+		attributes.mode = (dir->inode->mode & 0777) | S_IRWXU;
+	if (store_key_of(u->change->like, like, NULL) == 0)
+		attributes.like = like;
+	return source_mkdir(&u->writer, u->key, &attributes, &u->err);
+}
+
 static int change_directory(struct upload *u)
 {
 	if (store_key_of(u->change->path, u->key, NULL) != 0) /* a piece of a long name */
 		return 0;
 	if (u->change->action == NS_ACTION(MKDIR))
-		return source_mkdir(&u->writer, u->key, NULL, &u->err);
+		return make_directory(u);
 	int r = source_rmdir(&u->writer, u->key, &u->err);
 	return r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r; /* what others have put there stays */
 }
 
 /* A store that refuses the probe is treated like one that ignores conditions. */
-static int probe_store(struct upload *u)
+int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, NsRequest *report,
+		 struct err *err)
 {
-	struct volume *v = u->volume;
 	bool enforced = false;
 
-	int r = source_probe_conditions(&u->writer, v->channel->dataset, &enforced, &u->err);
+	int r = source_probe_conditions(w, id, &enforced, err);
 	if (r == -ERR_UNREACHABLE || r == -ECANCELED)
 		return r;
-	(void)node_dataset_current_spec(v->dataset, &u->finish.store);
-	u->finish.conditions_enforced = enforced;
-	u->err = (struct err){0};
+	(void)node_dataset_current_spec(v->dataset, &report->store);
+	report->conditions_enforced = enforced;
+	*err = (struct err){0};
 	if (!r && !enforced)
 		log_write(
 			LOG_WARN,
@@ -226,28 +318,123 @@ static int probe_store(struct upload *u)
 	return 0;
 }
 
-static int perform(struct upload *u)
+/* After -ESTALE: finds out whether someone else has changed the object that the file takes bytes from. */
+static int inspect_source(struct upload *u)
+{
+	const NsObject *source = u->content ? u->content->reply->inode->object : NULL;
+	struct source_object found;
+	char key[NS_PATH_MAX + 1];
+	struct err err = {0};
+
+	if (!source || u->volume->format < 2 || u->change->action == NS_ACTION(DETACH) ||
+	    store_key_of(source->path, key, NULL) != 0)
+		return -ESTALE;
+	const struct validator known = ns_validator(source);
+	int r = source_head(&u->writer, key, &found, &err);
+	if (r ? r != -ENOENT && r != -ENOTDIR : validator_equal(&found.validator, &known))
+		return -ESTALE;
+	if (!r && strcmp(source->path, u->change->path) == 0 && is_unrecorded_upload(u, &found))
+		return inspect(u, false);
+	u->finish.outcome = NS_OUTCOME(STALE_SOURCE);
+	u->uploaded.object = u->content->reply->inode->object;
+	return 0;
+}
+
+static bool adds_object(const NsChange *c)
+{
+	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
+}
+
+/* The store's refusal of a tiny object, or 0. */
+static int test_store(struct upload *u, struct err *err)
+{
+	int r = volume_writes_through(u->volume) ? 0 : source_check_writable(&u->writer, random_id(), err);
+
+	u->finish.refuses_all = source_is_refusal(r);
+	return u->finish.refuses_all ? r : 0;
+}
+
+static int act(struct upload *u)
 {
 	Larder__Ns__Change__Action action = u->change->action;
 
-	int r = upload_writer(u->volume, &u->writer, &u->err);
-	if (!r && u->change->probe)
-		r = probe_store(u);
-	if (!r && (action == NS_ACTION(MKDIR) || action == NS_ACTION(RMDIR)))
+	if (action == NS_ACTION(MKDIR) || action == NS_ACTION(RMDIR))
 		return change_directory(u);
-	if (!r)
-		r = store_key_of(u->change->path, u->key, &u->err);
+	int r = store_key_of(u->change->path, u->key, &u->err);
 	if (r || action == NS_ACTION(CHECK))
 		return r ? r : inspect(u, false);
 	r = action == NS_ACTION(PUT)      ? put(u)
+	    : action == NS_ACTION(PARK)   ? park(u)
 	    : action == NS_ACTION(DETACH) ? detach(u)
-					  : source_delete(&u->writer, u->key, &u->condition, &u->err);
+	    : action == NS_ACTION(DELETE) ? source_delete(&u->writer, u->key, &u->condition, &u->err)
+					  : -EOPNOTSUPP;
 	if (r == -ERR_CONFLICT || r == -EISDIR)
 		return inspect(u, true);
-	if (r != -ESTALE || !content_has_moved(u))
+	if (r != -ESTALE)
 		return r;
+	if (action == NS_ACTION(PARK) || !content_has_moved(u))
+		return inspect_source(u);
 	u->finish.outcome = NS_OUTCOME(UNCHANGED);
 	return 0;
+}
+
+static int perform(struct upload *u)
+{
+	const NsChange *c = u->change;
+	struct err err = {0};
+
+	int r = claim_writer(u->claim, &u->writer, &u->err);
+	if (r)
+		return source_is_refusal(r) ? -EIO : r;
+	/* Unless someone has asked for it, a large file is not sent again while even a small one is refused. */
+	if (adds_object(c) && c->refused && c->bytes > RESENT_BYTES_MAX && c->urgent_ns < c->failed_ns &&
+	    (r = test_store(u, &u->err)) != 0)
+		return r;
+	r = c->probe ? upload_probe(u->volume, &u->writer, u->volume->channel->dataset, &u->finish, &u->err)
+		     : 0;
+	if (!r)
+		r = act(u);
+	if (source_is_refusal(r) && adds_object(c) && u->volume->format >= 2)
+		(void)test_store(u, &err);
+	return r;
+}
+
+/* Whether every node that should have data of the file is there to say that it has none. */
+static bool holders_are_live(struct upload *u)
+{
+	struct volume *v = u->volume;
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+
+	for (size_t i = 0; u->content && i < u->content->extents.count; i++) {
+		const struct blob_id id = u->content->extents.items[i].blob;
+		NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = id.lease, .sequence = id.sequence};
+		CLEANUP(ns_reply_free) NsReply *found = NULL;
+		if (!id.lease || (i && blob_id_compare(&id, &u->content->extents.items[i - 1].blob) == 0))
+			continue;
+		if (volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &blob, .n_blobs = 1},
+				&found) != 0)
+			return false;
+		for (size_t k = 0; found->n_blobs && k < found->blobs[0]->n_holders; k++)
+			if (strcmp(found->blobs[0]->holders[k], volume_node(v)) != 0 &&
+			    !member_named(members, found->blobs[0]->holders[k]))
+				return false;
+	}
+	return true;
+}
+
+static void describe_failure(struct upload *u, int result, NsRequest *q)
+{
+	bool current = u->volume->format >= 2;
+
+	q->outcome = result == -ENODATA ? NS_OUTCOME(LOST) : NS_OUTCOME(FAILED);
+	q->error = err_to_errno(result);
+	if (current && result == -ENODATA && holders_are_live(u)) {
+		q->outcome = NS_OUTCOME(REFUSED);
+		q->error = ENODATA;
+	} else if (current && source_is_refusal(result)) {
+		q->outcome = NS_OUTCOME(REFUSED);
+		q->error = -upload_refusal_code(result);
+	}
 }
 
 static void report(struct upload *u, int result)
@@ -263,13 +450,14 @@ static void report(struct upload *u, int result)
 	if (result) {
 		(void)snprintf(message, sizeof message, "%.200s: %.300s", u->change->path,
 			       err_words(&u->err, result));
-		(void)volume_fail(u->volume, "an upload failed", message);
-		q.outcome = result == -ENODATA ? NS_OUTCOME(LOST) : NS_OUTCOME(FAILED);
-		q.error = err_to_errno(result);
+		if (!u->claim->cancel)
+			(void)volume_fail(u->volume, "an upload failed", message);
+		describe_failure(u, result, &q);
 		q.message = message;
 	}
-	if (q.outcome == NS_OUTCOME(CONFLICT))
-		log_write(LOG_WARN, "someone else changed an object in the store; both versions are kept",
+	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
+	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable))
+		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
 			  LOG_STR("path", u->change->path), NULL);
 	for (bool answered = false; !answered;) {
@@ -282,23 +470,20 @@ static void report(struct upload *u, int result)
 
 static void run_claim(struct work_item *work)
 {
-	struct claim *claim = CONTAINER_OF(work, struct claim, work);
-	struct volume *v = claim->volume;
+	struct queued_upload *queued = CONTAINER_OF(work, struct queued_upload, work);
+	struct volume *v = queued->claim.volume;
 	struct upload u = {.volume = v,
-			   .change = claim->change,
-			   .condition.kind = SOURCE_IF_ABSENT,
+			   .claim = &queued->claim,
+			   .change = queued->claim.change,
+			   .condition = upload_condition(queued->claim.change->object),
 			   .finish = {NS_REQUEST(FINISH), .outcome = NS_OUTCOME(DONE)},
-			   .uploaded = {NS_INIT(inode)}};
+			   .uploaded = {NS_INIT(inode)},
+			   .restored_ns = queued->restored_ns};
 	struct warming warming;
 
-	if (u.change->object) {
-		u.condition.validator = ns_validator(u.change->object);
-		u.condition.kind =
-			u.condition.validator.kind == VALIDATOR_NONE ? SOURCE_IF_ANY : SOURCE_IF_MATCH;
-	}
 	int r = perform(&u);
 	bool warms = !r && u.content && u.finish.outcome == NS_OUTCOME(DONE) && u.uploaded.object &&
-		     warm_begin(&warming, u.content, &u.object);
+		     warm_begin(&warming, u.content, u.uploaded.object);
 	report(&u, r);
 	if (!r && !atomic_exchange(&v->has_uploaded, true))
 		v->tidy.wanted = true;
@@ -307,33 +492,32 @@ static void run_claim(struct work_item *work)
 	if (u.copy)
 		volume_close(u.copy, true);
 	(void)content_unref(u.content);
+	claim_end(&queued->claim);
+	(void)mem_free(queued);
 	LOCK_GUARD(&v->lock);
-	list_remove(&claim->link);
 	v->claim_count--;
 	(void)pthread_cond_signal(&v->wake);
-	(void)message_free(&claim->change->base);
-	(void)mem_free(claim);
 }
 
 int uploads_claim(struct volume *v, bool restarted)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int64_t asked_ns = clock_boot_ns();
 
 	NsRequest q = {NS_REQUEST(CLAIM), .count = UPLOADS_MAX - v->claim_count, .restarted = restarted};
 	(void)node_dataset_current_spec(v->dataset, &q.store);
 	int r = volume_send(v, NULL, q, &reply);
 	if (!r && reply->totals->conditions_enforced)
 		v->enforcing_store = reply->totals->probed_store;
-	LOCK_GUARD(&v->lock);
 	while (!r && reply->n_changes) {
-		struct claim *claim = mem_alloc(sizeof *claim);
-		if (!claim)
+		struct queued_upload *queued = mem_alloc(sizeof *queued);
+		if (!queued)
 			return -ENOMEM; /* the claims expire */
-		*claim = (struct claim){
-			.work.run = run_claim, .volume = v, .change = reply->changes[--reply->n_changes]};
-		list_push_back(&v->claims, &claim->link);
+		*queued = (struct queued_upload){.work.run = run_claim,
+						 .restored_ns = reply->totals->restored_ns};
+		claim_begin(&queued->claim, v, reply->changes[--reply->n_changes], asked_ns);
 		v->claim_count++;
-		blocking_pool_add(&v->uploads, &claim->work);
+		blocking_pool_add(&v->uploads, &queued->work);
 	}
 	return r;
 }

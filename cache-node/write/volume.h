@@ -80,6 +80,9 @@ void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
  * -ECANCELED: q.expected does not hold. */
 MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
 
+/* In WriteThrough, waits until the store has the file @n. */
+MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);
+
 /* Whether this node has the whole object of @n in its cache. */
 bool volume_is_cached(struct volume *v, const NsInode *n);
 
@@ -119,6 +122,9 @@ void volume_file_make_durable(struct volume_file *f);
 /* Changes whenever what volume_read() returns may have. Without uncommitted writes it is Inode.version. */
 uint64_t volume_file_version(struct volume_file *f);
 
+/* Whether it is empty now, and the store has an object with data for it. */
+bool volume_file_is_emptied(struct volume_file *f);
+
 /* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -errno. */
 MUST_CHECK int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size);
 
@@ -141,7 +147,17 @@ MUST_CHECK int volume_truncate(struct volume_file *f, struct volume_once *once, 
  * -ECANCELED if one has changed. */
 MUST_CHECK int volume_concat(struct volume_file *f, NsInode **parts, size_t count);
 
-/* Makes all writes durable as the dataset's mode promises, and visible on all nodes. */
+/* Notes the result of a program's write. Until one that failed is repeated, the file does not replace a stored one. */
+void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result);
+
+/* Makes all writes durable as the dataset's mode promises, and visible on all nodes. If the store refuses a write-through, or an
+ * earlier write of a file that replaces a stored one has failed, the file goes back to what the store has and this fails. */
 MUST_CHECK int volume_sync(struct volume_file *f);
+
+/* The same when a writer closes the file. Later deletions and commit files then wait for its upload. */
+MUST_CHECK int volume_sync_closed(struct volume_file *f);
+
+/* Makes the writes visible on all nodes, without counting as a sync. */
+MUST_CHECK int volume_publish(struct volume_file *f);
 
 #endif

@@ -8,6 +8,7 @@
 #include "cache-node/cache/boot.h"
 #include "cache-node/datasets/channel.h"
 #include "cache-node/write/file.h"
+#include "cache-node/write/orphans.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
@@ -204,6 +205,8 @@ static void *watch_datasets(void *arg)
 		if (remove_deleted(all))
 			round = 0;
 		start_missing(all);
+		if (round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
+			orphans_count(all);
 		volumes_share_space(all);
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)

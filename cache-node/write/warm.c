@@ -169,3 +169,30 @@ void warm_finish(struct warming *w)
 	(void)pthread_mutex_unlock(&lock);
 	v->collect.wanted = true;
 }
+
+struct background_warming {
+	struct work_item work;
+	struct warming warming;
+};
+
+static void finish_in_background(struct work_item *work)
+{
+	struct background_warming *b = CONTAINER_OF(work, struct background_warming, work);
+
+	warm_finish(&b->warming);
+	(void)content_unref(b->warming.content);
+	(void)mem_free(b);
+}
+
+void warm_in_background(struct content *c, const NsObject *object)
+{
+	struct background_warming *b = mem_alloc(sizeof *b);
+
+	if (!b || !warm_begin(&b->warming, c, object)) {
+		(void)mem_free(b);
+		return;
+	}
+	(void)content_ref(c);
+	b->work = (struct work_item){.run = finish_in_background};
+	blocking_pool_add(&c->volume->uploads, &b->work);
+}

@@ -250,6 +250,9 @@ master:
   storage: "10Gi"
   # Resource requests and limits of each master. Request 1Gi more for each million files in writable Datasets.
   resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "6Gi"}}
+  # Keep the metadata of writable Datasets in its old format after an upgrade, so that a rollback stays possible. Upload
+  # ordering and the undoing of refused writes stay off until this is false.
+  holdFormat: false
   # Node selector for the masters.
   nodeSelector: {}
   # Tolerations for the masters.

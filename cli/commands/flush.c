@@ -13,13 +13,13 @@
 #define POLL_US         50000
 #define QUIET_NS        NS_PER_S /* before progress is shown */
 #define FAILING_NS      (60 * NS_PER_S)
-#define STOP_FAILING_NS NS_PER_S
-#define STOP_STALLED_NS (20 * NS_PER_S)
+#define STOP_FAILING_NS (8 * NS_PER_S) /* a retry that sends data is noticed within 5 s */
 
 struct flush {
 	struct rpc_client *node;
 	Larder__V1__DatasetName name;
-	int64_t failing_ns, stalled_ns; /* give up after so long with errors, or with no finished upload */
+	const char *path;   /* NULL: everything */
+	int64_t failing_ns; /* give up after so long without an upload under way */
 	bool (*interrupted)(void *ctx);
 	void *ctx;
 	Larder__V1__FlushReply *last; /* owned; NULL before the first reply */
@@ -32,6 +32,8 @@ static int poll_once(struct flush *f, struct err *err)
 	ProtobufCMessage *reply = NULL;
 
 	q.dataset = &f->name;
+	q.path = (ProtobufCBinaryData){f->path ? strlen(f->path) : 0,
+				       (uint8_t *)(uintptr_t)f->path}; /* only read */
 	q.started_ns = f->last ? f->last->started_ns : 0;
 	int r = rpc_unary(f->node, "/larder.v1.Node/Flush", &q.base, &larder__v1__flush_reply__descriptor,
 			  NODE_CALL_NS, false, &reply, err);
@@ -39,9 +41,16 @@ static int poll_once(struct flush *f, struct err *err)
 		return r;
 	larder__v1__flush_reply__free_unpacked(f->last, NULL);
 	f->last = (void *)reply;
-	if (!f->last->finished && f->last->status->last_error[0])
-		return err_set(err, -EIO, "uploads are failing: %s", f->last->status->last_error);
-	return f->last->finished != 0;
+	const Larder__V1__FlushReply *now = f->last;
+	const char *why = now->obstacle[0] ? now->obstacle
+					   : now->status->last_error; /* the second from an older node */
+	if (now->finished && now->obstacle[0])
+		return err_set(err, -EEXIST, "conflict: %s. Rename or delete that copy; see larder pending",
+			       why);
+	if (!now->finished && !now->active && why[0])
+		return err_set(err, now->given_up ? -ECANCELED : -EIO,
+			       "uploads are failing: %s; see larder pending", why);
+	return now->finished != 0;
 }
 
 static void show_progress(struct progress_line *line, const struct flush *f)
@@ -58,7 +67,7 @@ static void show_progress(struct progress_line *line, const struct flush *f)
 static int wait_for_uploads(struct flush *f, struct err *err)
 {
 	struct progress_line line = progress_line_on(stderr);
-	int64_t began_ns = clock_mono_ns(), healthy_ns = began_ns, progress_ns = began_ns;
+	int64_t began_ns = clock_mono_ns(), healthy_ns = began_ns;
 	uint64_t fewest = UINT64_MAX;
 	int r;
 
@@ -66,14 +75,13 @@ static int wait_for_uploads(struct flush *f, struct err *err)
 		int64_t now_ns = clock_mono_ns();
 		if (f->last && f->last->status->pending_changes < fewest) {
 			fewest = f->last->status->pending_changes;
-			healthy_ns = progress_ns = now_ns;
+			healthy_ns = now_ns;
 		}
 		if (!r) {
 			healthy_ns = now_ns;
 			r = err_set(err, -EAGAIN, "the uploads have not finished");
 		}
-		if (now_ns - healthy_ns > f->failing_ns || now_ns - progress_ns > f->stalled_ns ||
-		    (f->interrupted && f->interrupted(f->ctx)))
+		if (now_ns - healthy_ns > f->failing_ns || (f->interrupted && f->interrupted(f->ctx)))
 			break;
 		if (f->last && now_ns - began_ns > QUIET_NS)
 			show_progress(&line, f);
@@ -83,32 +91,39 @@ static int wait_for_uploads(struct flush *f, struct err *err)
 	return MIN(r, 0);
 }
 
-void flush_before_stop(struct rpc_client *node, bool (*interrupted)(void *ctx), void *ctx)
+bool flush_before_stop(struct rpc_client *node, bool (*interrupted)(void *ctx), void *ctx)
 {
 	Larder__V1__StatusReply *status;
+	bool complete = true;
 
-	if (node_status(node, NULL, (struct node_status_more){0}, NODE_UNMOUNT_NS, &status, NULL) != 0)
-		return;
+	if (node_status(node, NULL, (struct node_status_more){0}, NODE_UNMOUNT_NS, &status, NULL) != 0) {
+		term_line(
+			stderr,
+			"larder: the node does not respond, so writes may be pending; run the same larder up again to upload them");
+		return false;
+	}
 	for (size_t i = 0; i < status->n_datasets; i++) {
 		const Larder__V1__DatasetStatus *d = status->datasets[i];
-		struct flush f = {node,
-				  LARDER__V1__DATASET_NAME__INIT,
-				  STOP_FAILING_NS,
-				  STOP_STALLED_NS,
-				  interrupted,
-				  ctx,
-				  NULL};
+		struct flush f = {.node = node,
+				  .name = LARDER__V1__DATASET_NAME__INIT,
+				  .failing_ns = STOP_FAILING_NS,
+				  .interrupted = interrupted,
+				  .ctx = ctx};
 		struct err err = {0};
 		f.name.namespace_ = d->namespace_;
 		f.name.name = d->name;
-		if (d->write && strcmp(d->write->mode, "Scratch") != 0 && wait_for_uploads(&f, &err) != 0)
-			term_line(stderr,
-				  "larder: warning: %s/%s: %s. Pending writes stay on disk; "
-				  "run the same larder up again to upload them",
-				  d->namespace_, d->name, err.text);
+		int r = d->write && strcmp(d->write->mode, "Scratch") != 0 ? wait_for_uploads(&f, &err) : 0;
+		if (r)
+			term_line(
+				stderr, "larder: %s/%s: %s%s", d->namespace_, d->name, err.text,
+				r == -EEXIST
+					? ""
+					: ". Pending writes stay on disk; run the same larder up again to upload them");
+		complete &= !r;
 		larder__v1__flush_reply__free_unpacked(f.last, NULL);
 	}
 	larder__v1__status_reply__free_unpacked(status, NULL);
+	return complete;
 }
 
 static void print_outcome(const struct flush *f, bool json)
@@ -120,7 +135,7 @@ static void print_outcome(const struct flush *f, bool json)
 		(void)putchar('\n');
 		return;
 	}
-	term_line(stdout, "%s/%s: %s", f->name.namespace_, f->name.name,
+	term_line(stdout, "%s/%s%s%s: %s", f->name.namespace_, f->name.name, *f->path ? ":/" : "", f->path,
 		  strcmp(s->mode, "Scratch") == 0 ? "a Scratch dataset has nothing to upload"
 						  : "all earlier writes are in the store");
 	if (s->conflicts)
@@ -132,8 +147,7 @@ static void print_outcome(const struct flush *f, bool json)
 
 int flush_command(const struct command *self, int argc, char **argv)
 {
-	struct flush f = {
-		.name = LARDER__V1__DATASET_NAME__INIT, .failing_ns = FAILING_NS, .stalled_ns = INT64_MAX};
+	struct flush f = {.name = LARDER__V1__DATASET_NAME__INIT, .failing_ns = FAILING_NS};
 	char instance[NAME_LABEL_MAX + 1];
 	struct common_options o;
 	struct dataset_ref ref;
@@ -142,16 +156,17 @@ int flush_command(const struct command *self, int argc, char **argv)
 
 	if (status >= 0)
 		return status;
-	int r = dataset_ref_parse_name(o.operand, &ref, &err);
+	int r = dataset_ref_parse(o.operand, &ref, &err);
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
 	f.name.namespace_ = ref.namespace_;
 	f.name.name = ref.name;
+	f.path = ref.path;
 	rpc_init();
 	r = node_connect(o.instance, instance, &f.node, &err);
 	if (!r)
 		r = wait_for_uploads(&f, &err);
-	if (!r && f.last)
+	if (f.last && (!r || (r == -EEXIST && o.json)))
 		print_outcome(&f, o.json);
 	larder__v1__flush_reply__free_unpacked(f.last, NULL);
 	(void)rpc_client_free(f.node);

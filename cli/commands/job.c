@@ -150,6 +150,7 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 
 	larder__v1__job_spec__init(&q);
 	q.kind = kind;
+	q.lists_only = kind == LARDER__V1__JOB_SPEC__KIND__SYNC;
 	q.bandwidth = o->bandwidth;
 	q.concurrency = o->concurrency;
 	q.detached = o->detach;

@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -99,6 +100,15 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)puts("everything is uploaded");
 	if (w->last_error[0])
 		say("  warning: uploads are failing: ", w->last_error);
+	if (w->refuses_writes)
+		(void)puts("  warning: the store refuses all uploads, so new writes fail");
+	if (w->failed_changes || w->open_conflicts)
+		(void)printf("  warning: %" PRIu64 " failed changes and %" PRIu64
+			     " conflict copies; see larder pending\n",
+			     w->failed_changes, w->open_conflicts);
+	if (w->format_obstacle[0] && !scratch)
+		say("  warning: upload ordering, undo of refused changes and larder pending are off: ",
+		    w->format_obstacle);
 	if (w->conflicts) {
 		(void)printf("  %s", human_count(w->conflicts, count));
 		say(" conflicts with changes in the store; the last: ", w->last_conflict);
@@ -242,7 +252,7 @@ static void print_quota(const Larder__V1__QuotaStatus *q)
 
 static void print_node(const Larder__V1__NodeStatus *n)
 {
-	char up[16];
+	char up[16], orphaned[16];
 	int64_t seconds = (clock_wall_ns() - n->started_ns) / NS_PER_S;
 
 	(void)printf("node: version %s, up %s, worker pid %u, supervisor pid %u", n->version,
@@ -254,6 +264,11 @@ static void print_node(const Larder__V1__NodeStatus *n)
 	for (size_t i = 0; i < n->n_without; i++)
 		(void)printf("%s%s", i ? ", " : "; without ", n->without[i]);
 	(void)fputc('\n', stdout);
+	bytes_format(n->orphaned_bytes, orphaned);
+	if (n->orphaned_bytes)
+		(void)printf(
+			"  warning: %s of staged data belong to no file that the masters know; see larder pending\n",
+			orphaned);
 	if (!n->masters[0])
 		return;
 	(void)fputs("  warning: heartbeats to the masters are failing: ", stdout);

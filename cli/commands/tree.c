@@ -237,24 +237,9 @@ static int cat(struct tree *t, struct err *err)
 {
 	Larder__V1__DatasetName name;
 	Larder__V1__PathRequest path;
-	Larder__V1__CatRequest q;
-	CLEANUP(rpc_stream_free) struct rpc_stream *s = NULL;
-	ProtobufCMessage *m;
 
-	larder__v1__cat_request__init(&q);
 	fill_path(t, &name, &path);
-	q.dataset = &name;
-	q.path = path.path;
-	int r = rpc_stream_open(t->client, "/larder.v1.Node/Cat", &q.base,
-				&larder__v1__data_chunk__descriptor, 0, false, &s, err);
-	while (!r && (r = rpc_stream_next(s, &m, err)) > 0) {
-		const Larder__V1__DataChunk *chunk = (const void *)m;
-		r = fd_write_full(STDOUT_FILENO, chunk->data.data, chunk->data.len);
-		if (r)
-			(void)err_set(err, r, "writing: %s", err_text(r));
-		protobuf_c_message_free_unpacked(m, NULL);
-	}
-	return r;
+	return node_cat(t->client, &name, path.path, STDOUT_FILENO, err);
 }
 
 int cat_command(const struct command *self, int argc, char **argv)

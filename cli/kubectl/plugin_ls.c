@@ -1,5 +1,5 @@
 /*
- * kubectl larder ls, where and lost run those commands of larder in a larder-node pod, preferably on a node that
+ * kubectl larder ls, where, pending and lost run those commands of larder in a larder-node pod, preferably on a node that
  * caches the dataset.
  */
 #include <errno.h>
@@ -50,7 +50,10 @@ static int no_pod(const struct words *w, const char *home, struct err *err)
 
 static const char *command_name(const struct words *w)
 {
-	return w->verb == VERB_where ? "where" : w->verb == VERB_lost ? "lost" : "ls";
+	return w->verb == VERB_where     ? "where"
+	       : w->verb == VERB_pending ? "pending"
+	       : w->verb == VERB_lost    ? "lost"
+					 : "ls";
 }
 
 static int list_in(const struct words *w, const char *home, const cJSON *pod, const char *namespace_,
@@ -71,6 +74,12 @@ static int list_in(const struct words *w, const char *home, const cJSON *pod, co
 	}
 	if (w->given[WORD_REMOVE])
 		args[n++] = "--remove";
+	if (w->given[WORD_RETRY])
+		args[n++] = "--retry";
+	if (w->given[WORD_FORCE])
+		args[n++] = "--force";
+	if (w->given[WORD_DISCARD])
+		args[n++] = "--discard";
 	if (w->given[WORD_LONG])
 		args[n++] = "--long";
 	if (w->given[WORD_RECURSIVE])
@@ -123,6 +132,11 @@ int plugin_ls(const struct words *w)
 }
 
 int plugin_where(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_pending(const struct words *w)
 {
 	return plugin_ls(w);
 }

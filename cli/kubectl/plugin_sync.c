@@ -2,6 +2,7 @@
  * kubectl larder sync, flush - set a Dataset's sync annotation and wait for the operator to report the outcome in status.sync.
  */
 #include <errno.h>
+#include <string.h>
 #include <inttypes.h>
 #include <unistd.h>
 
@@ -55,15 +56,16 @@ static int await_outcome(const struct words *w, cJSON **dataset, struct err *err
 
 static int request_sync(const struct words *w, bool flush, cJSON **ret, struct err *err)
 {
-	char now[JSON_TIME_MAX], annotation[sizeof ANNOTATION_SYNC + JSON_TIME_MAX];
+	char now[JSON_TIME_MAX], annotation[sizeof ANNOTATION_SYNC + JSON_TIME_MAX + sizeof SYNC_LISTS_ONLY];
 	const struct kubectl_call call = {
 		.namespace_ = w->namespace_,
 		.args = {"annotate", "--overwrite", "datasets.larder.dev", w->dataset, annotation}};
 	CLEANUP(cJSON_Delete) cJSON *before = NULL;
 	int r = plugin_dataset(w, &before, err); /* it suggests the nearest name */
 
-	(void)snprintf(annotation, sizeof annotation, ANNOTATION_SYNC "=%s",
-		       json_time_format(clock_wall_ns(), true, now));
+	(void)snprintf(annotation, sizeof annotation, ANNOTATION_SYNC "=%s%s",
+		       json_time_format(clock_wall_ns(), true, now),
+		       flush || !json_at(before, "spec.write") ? "" : SYNC_LISTS_ONLY);
 	if (!r && json_at(before, "metadata.deletionTimestamp"))
 		return err_set(err, -EINVAL, "dataset %s is being deleted", w->dataset);
 	if (!r && flush && !json_at(before, "spec.write"))
@@ -85,6 +87,8 @@ static int run(const struct words *w, bool flush)
 	int r = request_sync(w, flush, &dataset, &err);
 	if (!r && waits)
 		r = await_outcome(w, &dataset, &err);
+	if (!r && waits && flush && strstr(request_of(dataset), SYNC_LISTS_ONLY))
+		r = err_set(&err, -EAGAIN, "a sync has replaced the request for this flush; run it again");
 	if (r)
 		return plugin_fail(EXIT_FAILED, &err, r);
 	const cJSON *outcome = json_at(dataset, "status.sync");

@@ -37,6 +37,9 @@
 	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                             \
 	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "         \
 	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")         \
+	X(pending, "DATASET [PATH]", 1, 2, "list, retry or discard writes that are not in the store",           \
+	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "  \
+	  "reasons. You need the same permissions as for ls.")                                                  \
 	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                       \
 	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You " \
 	  "need the same permissions as for ls.")                                                               \
@@ -67,6 +70,9 @@
 	X(RECURSIVE, 'R', "recursive", NULL, "ls", "", "list subdirectories too")                            \
 	X(REMOVE, 0, "remove", NULL, "lost", "",                                                             \
 	  "delete them from a Scratch Dataset, even if their node might come back")                          \
+	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now")                        \
+	X(FORCE, 0, "force", NULL, "pending", "", "with --retry: do not wait for earlier files")             \
+	X(DISCARD, 0, "discard", NULL, "pending", "", "give up the change at PATH, and lose its data")       \
 	X(AFTER, 0, "after", "NAME", "where", "", "start after this entry")                                  \
 	X(LIST, 0, "list", "FILE", "load evict", "files",                                                    \
 	  "read paths from FILE, one per line; - is standard input")                                         \
@@ -92,7 +98,7 @@
 	X(NODE, 0, "node", "NAME", "ls where top ui bundle doctor", "cachenodes.larder.dev",                 \
 	  "ask only this node")                                                                              \
 	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                   \
-	  "ls where lost top ui bundle backup restore doctor", "namespaces",                                 \
+	  "ls where pending lost top ui bundle backup restore doctor", "namespaces",                         \
 	  "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")                 \
 	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \
 	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                             \

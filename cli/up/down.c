@@ -32,6 +32,7 @@ struct down {
 	int root_fd, run_fd, proc_fd;
 	struct record record;
 	bool force;
+	bool incomplete; /* writes are left that are not in the store */
 };
 
 /* Opens @pid of that file if it still runs @program for this instance; -1 where not. The descriptor is taken before the look:
@@ -56,25 +57,25 @@ static size_t tell_all_holders(const struct down *d)
 /* ---- up runs ---- */
 
 /* larder up does this too, but a daemon has no terminal for progress and warnings. */
-static void flush_writes(const struct down *d)
+static bool flush_writes(const struct down *d)
 {
 	char name[NAME_LABEL_MAX + 1], socket[INSTANCE_PATH_MAX], path[PATH_MAX], marker[PATH_MAX + 32];
 	struct rpc_client *node = NULL;
 
 	instance_path(d->name, "node/node.sock", socket); /* in a test cluster, a link to that of node 1 */
 	if (!realpath(socket, path))
-		return;
+		return true;
 	(void)snprintf(marker, sizeof marker, "%s/../" UP_WRITABLE, dirname(path));
 	if (access(marker, F_OK) < 0)
-		return;
+		return true;
 	rpc_init();
-	if (node_connect(d->name, name, &node, NULL) == 0)
-		flush_before_stop(node, NULL, NULL);
+	bool complete = node_connect(d->name, name, &node, NULL) == 0 && flush_before_stop(node, NULL, NULL);
 	(void)rpc_client_free(node);
 	rpc_done();
+	return complete;
 }
 
-static int stop_running(const struct down *d, struct err *err)
+static int stop_running(struct down *d, struct err *err)
 {
 	char lock[INSTANCE_PATH_MAX];
 	pid_t pid = 0;
@@ -83,8 +84,7 @@ static int stop_running(const struct down *d, struct err *err)
 		return err_set(err, -EBUSY,
 			       "%s is in use; stop these programs, or run: larder down %s --force",
 			       d->record.mount, d->name);
-	if (!d->force)
-		flush_writes(d);
+	d->incomplete = !d->force && !flush_writes(d);
 	instance_path(d->name, "lock", lock);
 	CLEANUP(fd_close) int fd = open_process(d, "up.pid", "larder", NULL);
 	if (fd < 0 || instance_pid_read(d->run_fd, "up.pid", &pid) || !proc_has_open(d->proc_fd, pid, lock))
@@ -138,7 +138,7 @@ static void end_members(const struct down *d)
 	}
 }
 
-static int clean_up(const struct down *d, struct err *err)
+static int clean_up(struct down *d, struct err *err)
 {
 	static const struct {
 		const char *file, *program;
@@ -159,6 +159,7 @@ static int clean_up(const struct down *d, struct err *err)
 
 	(void)fprintf(stderr, "larder: the larder up of instance %s was killed; cleaning up after it\n",
 		      d->name);
+	d->incomplete = !d->force && !flush_writes(d);
 	end_members(d);
 	for (size_t i = 0; !r && i < d->record.target_count; i++)
 		r = unmount_here(d->proc_fd, d->run, d->record.targets[i].target, true);
@@ -263,6 +264,9 @@ int down_command(const struct command *self, int argc, char **argv)
 	d.force = o.force;
 	d.root_fd = instance_root_open();
 	int r = run(&d, o.operand ? o.operand : o.instance, &err);
+	if (!r && d.incomplete)
+		r = err_set(&err, -EIO, "instance %s has stopped, but not all writes are in the store",
+			    d.name);
 	record_done(&d.record);
 	(void)fd_close(d.run_fd);
 	(void)fd_close(d.proc_fd);

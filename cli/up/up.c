@@ -125,12 +125,15 @@ static bool stop_is_forced(void *up)
 	return u->stops > 1;
 }
 
-static void undo(struct up *u, bool lazy)
+/* False if writes were left that are not in the store. */
+static bool undo(struct up *u, bool lazy)
 {
+	bool complete = true;
+
 	up_ui_stop(u);
 	up_unmount_all(u, lazy);
 	if (u->node && u->stops == 1 && !lazy && faccessat(u->run_fd, UP_WRITABLE, F_OK, 0) == 0)
-		flush_before_stop(u->node, stop_is_forced, u);
+		complete = flush_before_stop(u->node, stop_is_forced, u);
 	up_stop_members(u, lazy);
 	up_stop(u);
 	up_net_done(u);
@@ -142,6 +145,7 @@ static void undo(struct up *u, bool lazy)
 				 true)) /* of a node that died early */
 			(void)fprintf(stderr, "larder: %s stays mounted\n", u->record.targets[i].target);
 	up_clean(u);
+	return complete;
 }
 
 static void done(struct up *u)
@@ -254,9 +258,9 @@ static int run(struct up_options *o, int ready_fd)
 	} else {
 		supervise(&u, ready_fd);
 	}
-	undo(&u, r || u.stops > 1);
+	bool complete = undo(&u, r || u.stops > 1);
 	done(&u);
-	return r ? EXIT_FAILED : EXIT_GOOD;
+	return r || !complete ? EXIT_FAILED : EXIT_GOOD;
 }
 
 /* The parent ends when all is mounted or nothing is. Until then the daemon stays in our process group: Ctrl-C reaches it. */

@@ -16,14 +16,20 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "sync.mode";
 	ret[count++] = "write";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
+	ret[count++] = FEATURE_WRITE_FORMAT_2;
 	return count;
+}
+
+bool dataset_has_feature(char *const *features, size_t count, const char *name)
+{
+	while (count && strcmp(features[count - 1], name) != 0)
+		count--;
+	return count != 0;
 }
 
 static bool lacks(char *const *features, size_t count, const char *name)
 {
-	while (count && strcmp(features[count - 1], name) != 0)
-		count--;
-	return count == 0;
+	return !dataset_has_feature(features, count, name);
 }
 
 const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count)

@@ -8,10 +8,14 @@
 
 #include "common/dataset/dataset.h"
 
-#define DATASET_FEATURES_MAX 32
+#define DATASET_FEATURES_MAX   32
+#define FEATURE_WRITE_FORMAT_2 "write.format2" /* of no field: the node can use data groups of format 2 */
 
 /* The features of this build, as static strings. Returns how many. */
 size_t dataset_features(const char *ret[DATASET_FEATURES_MAX]);
+
+/* Whether @name is among @features. */
+bool dataset_has_feature(char *const *features, size_t count, const char *name);
 
 /* A feature that @spec needs and that is not among @features, borrowed from @spec or static; NULL if there is none. */
 const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count);

@@ -12,7 +12,7 @@
 #define KEY_PATH_BYTES ((size_t)400)    /* of a longer path, a key has this prefix and a hash */
 #define TAKEOVER_NS    (10 * NS_SECOND) /* a change that is overdue by so much is any node's to claim */
 
-static struct key with_path(struct key k, const char *path)
+struct key key_with_path(struct key k, const char *path)
 {
 	size_t len = strlen(path);
 
@@ -26,13 +26,13 @@ static struct key with_path(struct key k, const char *path)
 
 NsChange *change_find(struct txn *t, const char *path)
 {
-	return txn_get(t, with_path(key_table(t, TABLE_CHANGE), path), NS_TYPE(change));
+	return txn_get(t, key_with_path(key_table(t, TABLE_CHANGE), path), NS_TYPE(change));
 }
 
 NsChange *change_of_index(struct txn *t, const struct scan *s)
 {
 	struct key k = key_table(t, TABLE_CHANGE);
-	size_t at = k.len + (s->at.bytes[k.len - 1] == TABLE_QUEUE ? 16u : 8u);
+	size_t at = k.len + (s->at.bytes[k.len - 1] == TABLE_AGE ? 8u : 16u);
 
 	key_add(&k, s->at.bytes + at, s->at.len - at);
 	NsChange *c = txn_get(t, k, NS_TYPE(change));
@@ -72,18 +72,20 @@ static void index_change(struct txn *t, const NsChange *c, int64_t sign)
 		return;
 	struct key queue = key_id(t, TABLE_QUEUE, key_hash(c->node));
 	key_add_number(&queue, (uint64_t)c->due_ns);
-	txn_put_number(t, with_path(queue, c->path), sign > 0);
-	txn_put_number(t, with_path(key_id(t, TABLE_AGE, (uint64_t)c->since_ns), c->path), sign > 0);
+	txn_put_number(t, key_with_path(queue, c->path), sign > 0);
+	txn_put_number(t, key_with_path(key_id(t, TABLE_AGE, (uint64_t)c->since_ns), c->path), sign > 0);
 	t->totals->changes += (uint64_t)sign;
 	t->totals->change_bytes += (uint64_t)sign * c->bytes;
 	t->totals->failing += c->error ? (uint64_t)sign : 0;
+	t->totals->reservations += change_is_reserved(c) ? (uint64_t)sign : 0;
+	order_index(t, c, sign > 0);
 }
 
 void change_save(struct txn *t, const NsChange *c)
 {
 	index_change(t, change_find(t, c->path), -1);
 	index_change(t, c, 1);
-	txn_put(t, with_path(key_table(t, TABLE_CHANGE), c->path), &c->base);
+	txn_put(t, key_with_path(key_table(t, TABLE_CHANGE), c->path), &c->base);
 	if (!t->reply.due_ns || c->due_ns < t->reply.due_ns)
 		t->reply.due_ns = c->due_ns;
 }
@@ -91,7 +93,7 @@ void change_save(struct txn *t, const NsChange *c)
 void change_drop(struct txn *t, const char *path)
 {
 	index_change(t, change_find(t, path), -1);
-	txn_delete(t, with_path(key_table(t, TABLE_CHANGE), path));
+	txn_delete(t, key_with_path(key_table(t, TABLE_CHANGE), path));
 }
 
 /* A file is often renamed or deleted right after it was closed, which is free before the upload. */
@@ -116,7 +118,49 @@ void change_wake(struct txn *t, const char *path, int64_t due_ns)
 	change_save(t, c);
 }
 
-static NsChange *change_new(struct txn *t, char *path, const NsInode *before)
+void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns)
+{
+	bool retries = c->error && c->failed_ns < asked_ns && c->urgent_ns < asked_ns;
+
+	if (change_is_urgent(c) && !retries)
+		return;
+	c->urgent_ns = c->error ? MAX(c->since_ns, asked_ns) : t->now;
+	if (!c->claimed_ns && (!c->error || retries))
+		c->due_ns = MIN(c->due_ns, t->now);
+	change_save(t, c);
+}
+
+static NsInode *directory_of(struct txn *t, const char *path)
+{
+	bool exact;
+	NsInode *n = inode_nearest(t, path, &exact);
+
+	return exact ? inode_get(t, n->parent) : n;
+}
+
+void change_note_removal(struct txn *t, const char *path)
+{
+	NsInode *dir = directory_of(t, path);
+
+	dir->removed_ns = t->now;
+	inode_save(t, dir);
+}
+
+void change_expire_listing(struct txn *t, const char *path)
+{
+	NsInode *dir = directory_of(t, path);
+
+	dir->listed_ns = MIN(dir->listed_ns, LISTING_STALE);
+	inode_save(t, dir);
+}
+
+void change_yield(struct txn *t, const NsChange *c)
+{
+	change_expire_listing(t, c->path);
+	change_drop(t, c->path);
+}
+
+NsChange *change_new(struct txn *t, char *path, const NsInode *before)
 {
 	NsChange *c = txn_new(t, NS_TYPE(change));
 
@@ -130,12 +174,35 @@ static NsChange *change_new(struct txn *t, char *path, const NsInode *before)
 	return c;
 }
 
+/* Keeps what ordering and undoing need to know of a modification. */
+static void note_modification(struct txn *t, NsChange *c, const NsInode *before, bool has_data)
+{
+	if (before && !has_data && change_is_unmodified(c, before)) {
+		c->former = txn_alloc(t, sizeof *c->former);
+		*c->former = *before;
+		c->former->name = NULL;
+	}
+	if (!has_data && !path_ends_with(c->path, "/")) {
+		order_note_removal(t, c);
+	} else if (c->removed) {
+		c->removed = false;
+		c->closed_ns = 0;
+	}
+	if (has_data && t->q->op == NS_OP(CREATE))
+		c->commit = order_is_commit_file(t, c->path);
+	c->abandoned = false;
+	c->not_before_ns = 0;
+	if (t->q->urgent || (c->refused && !has_data && c->bytes))
+		failure_clear(c);
+}
+
 static void record(struct txn *t, char *path, const NsInode *before, const NsInode *after, int64_t since_ns)
 {
 	if (!path)
 		return;
 	size_t len = strlen(path);
 	txn_require(t, before || len <= t->q->path_max, -ENAMETOOLONG);
+	reserve_check(t, path);
 	NsChange *c = change_find(t, path);
 	if (!c)
 		c = change_new(t, path, before);
@@ -144,6 +211,8 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 		change_drop(t, path);
 		return;
 	}
+	if (t->format >= 2)
+		note_modification(t, c, before, has_data);
 	if (since_ns) {
 		c->since_ns = MIN(c->since_ns, since_ns);
 		c->next_since_ns = MIN(c->next_since_ns, since_ns);
@@ -155,7 +224,7 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 		c->error = 0;
 	}
 	c->urgent_ns = MAX(c->urgent_ns, t->totals->flushed_ns);
-	if (!c->claimed_ns) {
+	if (!c->claimed_ns && !c->refused) {
 		c->node = t->q->node;
 		schedule(t, c, t->now + change_delay(t));
 	}
@@ -167,6 +236,40 @@ void change_record(struct txn *t, char *path, const NsInode *before, const NsIno
 	record(t, path, before, after, 0);
 }
 
+void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns)
+{
+	record(t, inode_path(t, n), n, n, since_ns);
+}
+
+static void record_close(struct txn *t, const char *path, const NsInode *n, int64_t first_ns)
+{
+	NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+
+	if (!c || c->removed)
+		return;
+	order_note_close(t, c, n, first_ns);
+	change_save(t, c);
+}
+
+void change_record_close(struct txn *t, const NsInode *n)
+{
+	const char *path = inode_path(t, n);
+	const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+
+	if (c && c->closed_ns < c->touched_ns)
+		record_close(t, path, n, 0);
+}
+
+static void record_directory_move(struct txn *t, char *from, const char *to, const NsChange *old)
+{
+	NsChange *c = to && t->format >= 2 ? change_find(t, to) : NULL;
+
+	if (!c)
+		return;
+	c->like = old && *old->like ? old->like : from;
+	change_save(t, c);
+}
+
 /* Whoever waits for a file must also wait for it under its new name, so the change keeps its age. */
 void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
 {
@@ -174,6 +277,10 @@ void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
 
 	record(t, from, n, NULL, 0);
 	record(t, to, NULL, n, old ? old->since_ns : 0);
+	if (S_ISDIR(n->mode))
+		record_directory_move(t, from, to, old);
+	else if (!n->unfinished || (old && old->closed_ns))
+		record_close(t, to, n, old ? old->first_closed_ns : 0);
 }
 
 /* When the requesting node may next claim a change, or 0; *ret is at that change. Its own come first. */
@@ -211,12 +318,15 @@ void ns_op_flush(struct txn *t)
 
 	if (!t->q->closed_only)
 		t->totals->flushed_ns = MAX(t->totals->flushed_ns, MIN(until, t->now));
+	if (!t->q->closed_only && !t->q->cursor.len)
+		t->totals->refusal_retry_ns = 0;
 	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
 		if (!scan_next(t, &s) || (int64_t)key_number(&s.at, 0) > until)
 			return;
 		NsChange *c = change_of_index(t, &s);
 		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
-		if (t->q->closed_only && (!n || n->lease || c->error))
+		if ((t->q->closed_only && (!n || n->lease || c->error)) ||
+		    (t->format >= 2 && !path_is_within(c->path, t->q->path)))
 			continue;
 		c->urgent_ns = t->now;
 		if (!c->claimed_ns)
@@ -225,36 +335,4 @@ void ns_op_flush(struct txn *t)
 		t->reply.count++;
 	}
 	scan_suspend(t, &s);
-}
-
-static void report_progress(struct txn *t, const NsChange *c)
-{
-	if (!c || c->since_ns > t->q->time_ns)
-		return;
-	txn_require(t, !c->error, c->error == ENOSPC ? -ENOSPC : -EIO);
-	t->reply.pending = true;
-	t->reply.path = c->path;
-	t->reply.count += c->claimed_ns != 0;
-}
-
-void ns_op_progress(struct txn *t)
-{
-	const NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
-	/* The writer of a file that was replaced or deleted waits until the store reflects that. */
-	const char *path = n && (n->parent || !*t->q->path) ? inode_path(t, n) : t->q->path;
-
-	txn_require(t, !n || n->conflict_ns < t->q->time_ns, -ESTALE);
-	txn_require(t, !t->q->lease || lease_find(t, t->q->lease), -EIO);
-	if (!path || !*path)
-		return;
-	if (path[strlen(path) - 1] != '/') {
-		report_progress(t, change_find(t, path));
-		return;
-	}
-	struct scan s = change_scan(t, path);
-	/* The first change may only be waiting for the others, on any node. */
-	unsigned seen = 0;
-	for (const NsChange *c; (!t->reply.pending || (!t->reply.count && seen++ < PAGE_RECORDS)) &&
-				(c = change_next(t, &s, path));)
-		report_progress(t, c);
 }

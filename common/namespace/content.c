@@ -147,6 +147,11 @@ void ns_op_content(struct txn *t)
 	const NsChange *c = n->object ? change_find(t, n->object->path) : NULL;
 	t->reply.pending =
 		c && (c->claimed_ns || c->uncertain); /* the object may have been replaced by an upload */
+	if (t->format < 2)
+		return;
+	const NsChange *own = t->reply.path ? change_find(t, t->reply.path) : NULL;
+	t->reply.closed_ns = own ? own->closed_ns : 0;
+	t->reply.pending |= n->object && reserve_covers(t, n->object->path);
 }
 
 /* Puts the leased file into the reply. False if it has the request's writes already. */
@@ -164,9 +169,24 @@ static bool begin_write(struct txn *t)
 	return true;
 }
 
+/* An edit keeps the encryption, tags and headers of a file. The other fields, which start with a colon, describe its old bytes. */
+static size_t keep_headers_of_edit(NsHeaders *h)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i + 1 < h->n_other; i += 2) {
+		if (h->other[i][0] == ':' && strcmp(h->other[i], ":tags") != 0)
+			continue;
+		h->other[kept++] = h->other[i];
+		h->other[kept++] = h->other[i + 1];
+	}
+	return kept;
+}
+
 static void end_write(struct txn *t, const struct extents *e, uint64_t size)
 {
 	NsInode *n = t->reply.inode;
+	int64_t flushed_ns = t->format >= 2 ? lease_find(t, t->q->lease)->flushed_ns : INT64_MAX;
 
 	content_set(t, n, e, size);
 	n->must_keep |= t->q->write_back; /* the mode may change before the upload */
@@ -175,10 +195,31 @@ static void end_write(struct txn *t, const struct extents *e, uint64_t size)
 	n->ctime = t->now;
 	if (n->headers) {
 		n->headers->etag = NULL;
-		n->headers->n_other = 0;
+		n->headers->n_other = t->format >= 2 ? keep_headers_of_edit(n->headers) : 0;
 	}
 	inode_save(t, n);
-	change_record(t, inode_path(t, n), n, n);
+	/* A flush that began since the node last confirmed one waits for these writes too. */
+	change_record_write(
+		t, n, flushed_ns < t->totals->flushed_ns ? MAX(flushed_ns, t->totals->restored_ns) + 1 : 0);
+}
+
+/* A file is finished once its writer has synced or closed it without an earlier error. */
+static void note_sync(struct txn *t)
+{
+	NsInode *n = t->reply.inode;
+
+	if (t->format < 2 || (!t->q->synced && t->q->format >= 2))
+		return;
+	t->reply.reverted = t->q->error && undo_unfinished(t, n);
+	if (t->reply.reverted)
+		return;
+	if (n->unfinished) {
+		n->unfinished = false;
+		inode_save(t, n);
+		change_wake(t, inode_path(t, n), t->now + change_delay(t));
+	}
+	if (t->q->closed && t->q->write_back)
+		change_record_close(t, n);
 }
 
 void ns_op_commit(struct txn *t)
@@ -191,14 +232,17 @@ void ns_op_commit(struct txn *t)
 	if (!is_new) {
 		if (path && change_find(t, path))
 			change_record(t, path, t->reply.inode, t->reply.inode);
+		note_sync(t);
 		return;
 	}
 	txn_require(t, extents_are_staged(&top, size), -EINVAL);
 	const struct extents bottom = content_get(t, t->reply.inode);
 	struct extents e = extents_with_room(t, bottom.count + 2 * top.count);
 	t->reply.inode->edited &= t->q->keep_bytes != 0;
+	t->reply.inode->unfinished |= t->format >= 2 && !t->q->keep_bytes && t->reply.inode->size;
 	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), &top);
 	end_write(t, &e, size);
+	note_sync(t);
 }
 
 void ns_op_concat(struct txn *t)

@@ -2,15 +2,13 @@
  * Records what became of a claimed change.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <string.h>
 
 #include "common/namespace/internal.h"
 
 #define MESSAGE_BYTES 255
 
-/* The length of the longest prefix of at most @max bytes that does not split a UTF-8 character. */
-static int prefix_len(const char *text, size_t max)
+int text_prefix_len(const char *text, size_t max)
 {
 	size_t len = strnlen(text, max);
 
@@ -19,25 +17,9 @@ static int prefix_len(const char *text, size_t max)
 	return (int)len;
 }
 
-static char *shortened(struct txn *t, const char *text)
+char *text_shortened(struct txn *t, const char *text)
 {
-	return txn_printf(t, "%.*s", prefix_len(text, MESSAGE_BYTES), text);
-}
-
-static NsInode *directory_of(struct txn *t, const char *path)
-{
-	bool exact;
-	NsInode *n = inode_nearest(t, path, &exact);
-
-	return exact ? inode_get(t, n->parent) : n;
-}
-
-static void note_removal(struct txn *t, const char *path)
-{
-	NsInode *dir = directory_of(t, path);
-
-	dir->removed_ns = t->now;
-	inode_save(t, dir);
+	return txn_printf(t, "%.*s", text_prefix_len(text, MESSAGE_BYTES), text);
 }
 
 /* The store has an upload of inode a->id. If the file was written since, it still has every byte that the file took from its
@@ -69,50 +51,39 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 		change_wake(t, former->path, t->now);
 }
 
+static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
+{
+	NsInode *n = inode_find(t, c->inode);
+
+	copy->path = c->path;
+	copy->seen_ns = t->now;
+	if (n && same_object(n->object, c->parks)) {
+		c->user = n->id;
+		n->object = copy;
+		inode_save(t, n);
+	}
+	change_wake(t, c->parks->path, t->now);
+}
+
 static void record_store_state(struct txn *t, NsChange *c, const NsInode *target)
 {
 	const NsInode *a = t->q->attributes;
 
-	if (a->object)
+	if (a->object && c->parks)
+		adopt_parked(t, c, a->object);
+	else if (a->object)
 		adopt_upload(t, c, target, a);
 	else
-		note_removal(t, c->path);
+		change_note_removal(t, c->path);
 	c->object = a->object;
 	c->settled_ns = t->now;
 	c->uncertain = false;
 	if (t->q->outcome == NS_OUTCOME(DONE)) {
-		c->since_ns = c->next_since_ns;
-		c->error = 0;
+		if (c->action != NS_ACTION(PARK))
+			c->since_ns = c->next_since_ns;
+		failure_clear(c);
+		order_note_upload(c);
 	}
-}
-
-/* Gives up the path. The next use of its directory imports what the store has there. */
-static void yield_to_store(struct txn *t, const NsChange *c)
-{
-	NsInode *dir = directory_of(t, c->path);
-
-	dir->listed_ns = MIN(dir->listed_ns, LISTING_STALE);
-	inode_save(t, dir);
-	change_drop(t, c->path);
-}
-
-static void keep_both(struct txn *t, const NsChange *c, NsInode *ours)
-{
-	t->totals->conflicts++;
-	t->totals->last_conflict = shortened(t, c->path);
-	if (ours && !S_ISDIR(ours->mode)) {
-		const char *suffix = txn_printf(t, ".conflict-%" PRIx64, (uint64_t)t->now / 1000);
-		size_t dir_len = strlen(c->path) - strlen(ours->name);
-		size_t room = MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max));
-		char *name = txn_printf(t, "%.*s%s", prefix_len(ours->name, room - MIN(room, strlen(suffix))),
-					ours->name, suffix);
-		uint64_t dir = entry_remove(t, ours)->id;
-		txn_require(t, !entry_find(t, dir, name), -EEXIST);
-		ours->conflict_ns = t->now;
-		entry_add(t, dir, name, ours);
-		change_record_move(t, c->path, inode_path(t, ours), ours);
-	}
-	yield_to_store(t, c);
 }
 
 /* A write-through was never acknowledged and its data is gone, so the file goes back to its last upload. False if it had none. */
@@ -121,23 +92,50 @@ static bool roll_back(struct txn *t, const NsChange *c, NsInode *n)
 	if (!n->object) {
 		(void)entry_remove(t, n);
 		inode_destroy(t, n);
-		yield_to_store(t, c);
+		change_yield(t, c);
 		return false;
 	}
-	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
-	n->lease = 0;
-	n->version = (uint64_t)t->now;
-	content_set_object(t, n, n->object);
-	inode_save(t, n);
+	undo_edits(t, n);
 	return true;
 }
 
-static void record_failure(struct txn *t, NsChange *c)
+static void record_failure_format1(struct txn *t, NsChange *c)
 {
 	c->error = t->q->error ? t->q->error : EIO;
 	c->uncertain |= c->action != NS_ACTION(DETACH);
 	c->due_ns = t->now + MIN(MAX((t->now - c->touched_ns) / 4, NS_SECOND), 30 * NS_SECOND);
-	t->totals->last_error = shortened(t, t->q->message);
+	t->totals->last_error = text_shortened(t, t->q->message);
+}
+
+/* The backup has a file whose data was deleted afterwards, because it was uploaded or removed. */
+static bool is_lost_by_restore(const struct txn *t, const NsChange *c)
+{
+	return t->q->outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA && change_is_restored(t, c);
+}
+
+/* False if the change has ended. */
+static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
+{
+	bool refused = t->q->outcome == NS_OUTCOME(REFUSED);
+
+	/* A reader of a deleted file does not stop the deletion for good. */
+	if (c->action == NS_ACTION(DETACH) && (refused || t->q->error == ESTALE)) {
+		c->user = 0;
+	} else if (c->abandoned) {
+		change_give_back(t, c);
+		return false;
+	} else if (c->action == NS_ACTION(PUT) && (!target || target->id != c->inode)) {
+		c->uncertain = true;
+	} else if (c->action == NS_ACTION(PUT) && is_lost_by_restore(t, c)) {
+		t->totals->restore_lost_files |= !target->conflict_ns;
+		conflict_give_up(t, c, target);
+		return false;
+	} else {
+		failure_record(t, c, t->q->error, refused, t->q->message);
+		if (t->q->refuses_all && t->q->write_back)
+			failure_note_store_refuses(t, c);
+	}
+	return true;
 }
 
 static void record_detach(struct txn *t, const NsChange *c)
@@ -155,12 +153,21 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 {
 	const NsInode *a = t->q->attributes;
 	Larder__Ns__Request__Outcome outcome = t->q->outcome;
+	bool current = t->format >= 2;
+	bool lost = outcome == NS_OUTCOME(LOST) ||
+		    (current && outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA);
 
-	if (outcome == NS_OUTCOME(CONFLICT)) {
-		keep_both(t, c, target);
+	if (outcome == NS_OUTCOME(CONFLICT) && !current) {
+		conflict_keep_both(t, c, target, "");
 		return false;
 	}
-	if (outcome == NS_OUTCOME(LOST) && c->action == NS_ACTION(PUT) && target && target->id == a->id &&
+	/* If someone else has deleted an object that we have not modified, it stays deleted. */
+	if (outcome == NS_OUTCOME(CONFLICT) ||
+	    (current && outcome == NS_OUTCOME(FOUND) && !a->object && change_is_unmodified(c, target)))
+		return conflict_at_target(t, c, target);
+	if (outcome == NS_OUTCOME(STALE_SOURCE) && current)
+		return conflict_at_source(t, c);
+	if (lost && c->action == NS_ACTION(PUT) && target && target->id == a->id &&
 	    target->version == a->version && !target->must_keep && !t->q->write_back)
 		return roll_back(t, c, target);
 	if (outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND))
@@ -169,9 +176,24 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 		record_detach(t, c);
 	else if (outcome == NS_OUTCOME(UNCHANGED))
 		c->uncertain = c->action == NS_ACTION(PUT);
+	else if (current)
+		return record_failure(t, c, target);
 	else
-		record_failure(t, c);
+		record_failure_format1(t, c);
 	return true;
+}
+
+static void save_or_drop(struct txn *t, NsChange *c)
+{
+	Larder__Ns__Change__Action next = plan_action(t, c, change_target(t, c));
+	bool directory_done = t->q->outcome == NS_OUTCOME(DONE) && c->touched_ns < c->claimed_ns &&
+			      (next == NS_ACTION(MKDIR) || next == NS_ACTION(RMDIR));
+
+	c->claimed_ns = 0;
+	if (next == NS_ACTION(NOTHING) || directory_done)
+		change_drop(t, c->path);
+	else
+		change_save(t, c);
 }
 
 void ns_op_finish(struct txn *t)
@@ -180,19 +202,11 @@ void ns_op_finish(struct txn *t)
 	NsChange *c = change_find(t, t->q->changes[0]->path);
 	txn_require(t, c && c->claimed_ns && c->claimed_ns == t->q->changes[0]->claimed_ns, -ESTALE);
 	c->due_ns = t->now;
-	if (t->q->store) {
-		t->totals->probed_store = t->q->store;
-		t->totals->conditions_enforced = t->q->conditions_enforced;
-		t->totals->probe_path = NULL;
-	}
-	if (!apply_outcome(t, c, change_target(t, c)))
-		return;
-	Larder__Ns__Change__Action next = change_action(c, change_target(t, c));
-	bool directory_done = t->q->outcome == NS_OUTCOME(DONE) && c->touched_ns < c->claimed_ns &&
-			      (next == NS_ACTION(MKDIR) || next == NS_ACTION(RMDIR));
-	c->claimed_ns = 0;
-	if (next == NS_ACTION(NOTHING) || directory_done)
-		change_drop(t, c->path);
-	else
-		change_save(t, c);
+	claim_note_probe(t);
+	if (c->action == NS_ACTION(PUT) && t->q->outcome == NS_OUTCOME(DONE))
+		failure_note_store_accepts(t);
+	if (apply_outcome(t, c, change_target(t, c)))
+		save_or_drop(t, c);
+	if (t->format >= 2)
+		order_wake_next(t);
 }

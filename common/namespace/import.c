@@ -62,6 +62,7 @@ void ns_op_import(struct txn *t)
 	const char *path = inode_path(t, dir);
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
+	reserve_check(t, path);
 	for (size_t i = 0; i < t->q->n_entries; i++)
 		import_entry(t, dir, t->q->entries[i]);
 	dir = inode_get(t, dir->id);

@@ -160,6 +160,7 @@ NsInode *entry_remove(struct txn *t, NsInode *n)
 			t->totals->moves_began_ns = t->now;
 		t->totals->directory_moved_ns = t->now;
 	}
+	conflict_close(t, n);
 	txn_delete(t, entry_key(t, n->parent, n->name, S_ISDIR(n->mode)));
 	n->parent = 0;
 	n->ctime = t->now;

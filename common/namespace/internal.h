@@ -7,10 +7,13 @@
 #include "common/namespace/extents.h"
 #include "common/namespace/txn.h"
 
-#define PAGE_RECORDS  1024u /* that one request scans */
-#define LISTING_STALE 1     /* as listed_ns: complete, but to be refreshed at the next use */
-#define ALL_DEFAULTS  (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
-#define HOLD_NS       (600 * NS_SECOND) /* the longest delay for open, busy and temporary files */
+#define PAGE_RECORDS          1024u /* that one request scans */
+#define LISTING_STALE         1     /* as listed_ns: complete, but to be refreshed at the next use */
+#define ALL_DEFAULTS          (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
+#define HOLD_NS               (600 * NS_SECOND)   /* the longest delay for open, busy and temporary files */
+#define LISTED_MAX            128u                /* changes or conflicts in one reply */
+#define OPEN_UPLOAD_BYTES_MAX (UINT64_C(1) << 30) /* a larger file waits until it is closed */
+#define ORPHAN_GRACE_NS       NS_SECOND           /* an orphan that nobody has open is released sooner */
 
 /* inodes.c: inode records and directory entries. These record no change for the store. */
 NsInode *inode_find(struct txn *t, uint64_t id);
@@ -39,6 +42,8 @@ void lease_grant(struct txn *t, NsInode *n); /* the request's, in place of any o
 void lease_end(struct txn *t, const NsLease *lease);
 
 /* changes.c: the table of pending changes and its indexes. */
+struct key key_with_path(struct key k, const char *path);
+NsChange *change_new(struct txn *t, char *path, const NsInode *before); /* not saved yet */
 NsChange *change_find(struct txn *t, const char *path);
 NsChange *change_of_index(struct txn *t, const struct scan *s);
 struct scan change_scan(struct txn *t, const char *prefix);
@@ -53,6 +58,35 @@ int64_t change_next_due(struct txn *t, struct scan *ret);
 /* Records that @path, which held @before, now holds @after. Each may be NULL. */
 void change_record(struct txn *t, char *path, const NsInode *before, const NsInode *after);
 void change_record_move(struct txn *t, char *from, char *to, const NsInode *n);
+
+/* Records a write to @n that counts as made at @since_ns, unless that is 0. */
+void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns);
+
+/* Records that the writer of @n has closed it, if the store lacks its content. */
+void change_record_close(struct txn *t, const NsInode *n);
+
+/* Ends the delays of @c and saves it. One that has failed is tried again only if that was before @asked_ns. */
+void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns);
+
+/* Has the directory of @path listed in the store at its next use. */
+void change_expire_listing(struct txn *t, const char *path);
+
+/* Notes that the store has lost @path just now, which listings that are under way may still show. */
+void change_note_removal(struct txn *t, const char *path);
+
+/* Drops @c. The next use of its directory imports what the store has there. */
+void change_yield(struct txn *t, const NsChange *c);
+
+static inline bool change_is_reserved(const NsChange *c)
+{
+	return c->claimed_ns && c->action == NS_ACTION(RESERVED);
+}
+
+/* Whether @c comes from a backup. */
+static inline bool change_is_restored(const struct txn *t, const NsChange *c)
+{
+	return c->since_ns < t->totals->restored_ns;
+}
 
 static inline bool change_is_urgent(const NsChange *c)
 {
@@ -70,18 +104,211 @@ static inline bool is_stored_link(const NsInode *n)
 	return S_ISLNK(n->mode) && n->object;
 }
 
+/* Whether @target, which may be NULL, is exactly the object of @c. */
+static inline bool change_is_unmodified(const NsChange *c, const NsInode *target)
+{
+	return target && (target->whole || is_stored_link(target)) && same_object(target->object, c->object);
+}
+
 /* claim.c: the file, link or directory that the store should have for @c, or NULL; what makes it so. */
 NsInode *change_target(struct txn *t, const NsChange *c);
 Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target);
+
+/* Whether the upload is delayed because @target is open or has a temporary name. */
+bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* Whether the file of @c is open for writing. */
+bool change_awaits_close(struct txn *t, const NsChange *c);
+
+/* A file that has left the path but still refers to the object there, or NULL. */
+NsInode *change_other_user(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* Records the request's probe of the store, if it has one. */
+void claim_note_probe(struct txn *t);
+
+/* ---- plan.c, and plan_format1.c for format 1 ---- */
+
+/* Sets the action of @c, and returns how long it has to wait; 0 if it can start. */
+int64_t plan_change(struct txn *t, NsChange *c);
+int64_t plan_change_format1(struct txn *t, NsChange *c);
+
+/* The action that @c needs, once nothing makes it wait. */
+Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* Whether @target, which may be NULL, is unfinished, and is a commit file or would take the place of a complete one. */
+bool plan_awaits_writer(const NsChange *c, const NsInode *target);
+
+/* A change that a file system needs to be done before it can hold @path, or NULL. */
+NsChange *plan_change_in_the_way(struct txn *t, const char *path);
+
+/* The change that @c is waiting for in the end, or @c itself. */
+NsChange *plan_last_awaited(struct txn *t, NsChange *c);
+
+/* Where @object is copied if it is in the way of a cycle of renames. */
+char *plan_parking_path(struct txn *t, const NsObject *object);
+
+/* ---- order.c. The order_note_*() that take a change leave it to the caller to save it. ---- */
+bool path_ends_with(const char *path, const char *end);
+bool order_is_commit_file(const struct txn *t, const char *path);
+
+/* Adds @c to the index of closed files, or takes it out. */
+void order_index(struct txn *t, const NsChange *c, bool present);
+
+/* @first_ns: when the file was first closed under another name, or 0. */
+void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t first_ns);
+void order_note_removal(struct txn *t, NsChange *c);
+void order_note_upload(NsChange *c);
+
+/* The file at @path, which may be NULL, is about to be deleted and not replaced. */
+void order_note_drop(struct txn *t, const char *path);
+
+/* A change that has to reach the store before @c, or NULL. */
+NsChange *order_blocker(struct txn *t, const NsChange *c);
+
+/* The same for a commit file that was closed at @time_ns. */
+NsChange *order_commit_blocker(struct txn *t, int64_t time_ns);
+
+/* Ends the delays of the files that were closed before @waiter. */
+void order_hurry(struct txn *t, const NsChange *waiter);
+
+/* Makes the oldest overwrite and commit file due if they wait no longer. */
+void order_wake_next(struct txn *t);
+
+/* ---- failure.c. The caller saves @c. ---- */
+void failure_clear(NsChange *c);
+void failure_record(struct txn *t, NsChange *c, int error, bool refused, const char *message);
+
+/* The store has refused @c, and a test object too. */
+void failure_note_store_refuses(struct txn *t, NsChange *c);
+void failure_note_store_accepts(struct txn *t);
+
+/* How long the planned action of @c is put off because the store refuses all uploads; 0 if it is not. */
+int64_t failure_delay(struct txn *t, NsChange *c);
+
+/* Fails a request that would begin a write that can be acknowledged but not uploaded. */
+void failure_admit_write(struct txn *t);
+
+/* ---- conflict.c ---- */
+
+/* Gives @ours, which may be NULL, another name, and drops @c. */
+void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why);
+
+/* Deletes @ours, which has no data that exists only here, and ends @c. */
+void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours);
+
+/* Forgets the conflict of a file that is losing its name, if it has one. */
+void conflict_close(struct txn *t, const NsInode *copy);
+
+/* Apply the outcome CONFLICT. True if the caller still has to save or drop @c. */
+bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours);
+
+/* The same for the outcome STALE_SOURCE. */
+bool conflict_at_source(struct txn *t, NsChange *c);
+
+/* ---- undo.c ---- */
+
+/* Ends @c, whose path has no file, and puts the file back that was there. */
+void change_give_back(struct txn *t, const NsChange *c);
+
+/* Makes @n its object again, ends its lease and saves it. */
+void undo_edits(struct txn *t, NsInode *n);
+
+/* Gives up @n if it is unfinished and would replace a stored file. If this returns true, its lease has ended. */
+bool undo_unfinished(struct txn *t, NsInode *n);
+
+/* ---- progress.c ---- */
+
+/* Whether @path is @top or below it. Everything is within "". */
+bool path_is_within(const char *path, const char *top);
+
+/* Tells the caller that @c is pending, and whether it has failed after @since_ns. */
+void progress_report(struct txn *t, NsChange *c, int64_t since_ns);
+
+/* ---- reserve.c ---- */
+
+/* Whether @path or a directory above it is reserved. */
+bool reserve_covers(struct txn *t, const char *path);
+
+/* Fails a modification with -EINPROGRESS while that is so. */
+void reserve_check(struct txn *t, const char *path);
+
+/* Ends the reservation that the request has at @index of its changes, and returns that change. */
+NsChange *reserve_end(struct txn *t, size_t index);
+void reserve_expire(struct txn *t, NsChange *c);
+
+/* ---- finish.c ---- */
+
+/* The length of the longest prefix of at most @max bytes that does not split a UTF-8 character. */
+int text_prefix_len(const char *text, size_t max);
+
+/* @text cut to the length of a stored message. */
+char *text_shortened(struct txn *t, const char *text);
 
 /* One for each Request.Op. */
 typedef void ns_op(struct txn *t);
 ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_held, ns_op_leases,
 	ns_op_progress, ns_op_create, ns_op_setattr, ns_op_remove, ns_op_rename, ns_op_acquire, ns_op_commit,
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
-	ns_op_import, ns_op_sweep, ns_op_expire;
+	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
+	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry;
 
-/* tree.c: removes a directory below NS_UPLOADS with its parts. */
+/* One page of a step of namespace_upgrade() and namespace_restore(). */
+ns_op order_adopt_changes, restore_changes, restore_leases, restore_totals;
+
+/* ---- tree.c and rename.c ---- */
+
+/* The last component of a path. */
+struct place {
+	NsInode *dir;
+	char *name;
+	NsInode *found; /* NULL: the name is free */
+};
+
+/* Follows @path from the directory @start. */
+struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool make_parents);
+
+/* Asks the caller to list @dir in the store. */
+void tree_request_import(struct txn *t, const NsInode *dir);
+
+/* Whether the listing of @dir was too old at @time_ns. */
+bool tree_listing_is_old(const struct txn *t, const NsInode *dir, int64_t time_ns);
+
+/* Applies the request's attributes that are in @mask. The caller saves @n. */
+void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask);
+
+/* Checks the request's conditions against the file that it would replace or remove, which may be NULL. */
+void tree_check_expected(struct txn *t, const NsInode *found);
+
+/* Takes the name of @n away and records that. */
+void tree_unlink(struct txn *t, NsInode *n, bool directory);
+
+/* Removes the directory @id, or records its marker, if it has become empty. */
+void tree_after_removal(struct txn *t, uint64_t id);
+
+/* Lets the change at @path, which holds @n or nothing, replace or delete the request's `replaceable` object. */
+void tree_note_replaceable(struct txn *t, char *path, const NsInode *n);
+
+/* The file at @path below the root, or NULL. Fails if no file can be there. */
+NsInode *tree_find_key(struct txn *t, const char *path);
+
+/* Makes @path show @object, or nothing if that is NULL. The orphan @n, or else a new file, gets that content and name. */
+void tree_set_key(struct txn *t, char *path, NsInode *n, NsObject *object);
+
+struct rename {
+	NsInode *inode;
+	struct place to;
+};
+
+/* Resolves and checks the request's rename. */
+struct rename tree_check_rename(struct txn *t);
+
+/* Checks that a rename of @n from @from to @to is within the limits. */
+void tree_check_subtree(struct txn *t, NsInode *n, char *from, char *to);
+
+/* Renames @n to @path. False if that is taken, or its directory is gone. */
+bool tree_move_back(struct txn *t, NsInode *n, const char *path);
+
+/* Removes a directory below NS_UPLOADS with its parts. */
 void multipart_destroy(struct txn *t, NsInode *upload);
 
 #endif

@@ -20,8 +20,9 @@ bool lease_is_live(struct txn *t, uint64_t id)
 
 void lease_grant(struct txn *t, NsInode *n)
 {
-	const NsLease lease = {NS_INIT(lease), .id = t->q->lease, .inode = n->id, .node = t->q->node,
-			       .renewed_ns = t->now};
+	const NsLease lease = {NS_INIT(lease),       .id = t->q->lease,
+			       .inode = n->id,       .node = t->q->node,
+			       .renewed_ns = t->now, .flushed_ns = t->format >= 2 ? t->now : 0};
 
 	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
@@ -38,9 +39,15 @@ void lease_end(struct txn *t, const NsLease *lease)
 		inode_destroy(t, n);
 		return;
 	}
+	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && t->q->format < 2);
+	if (!closed && undo_unfinished(t, n))
+		return;
 	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
 	n->lease = 0;
+	n->unfinished = false;
 	inode_save(t, n);
+	if (t->q->write_back)
+		change_record_close(t, n);
 	change_wake(t, inode_path(t, n), t->now + change_delay(t));
 }
 
@@ -51,6 +58,7 @@ void ns_op_acquire(struct txn *t)
 
 	if (held && strcmp(held->node, t->q->node) != 0 && lease_is_live(t, held->id))
 		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
+	failure_admit_write(t);
 	n->edited = true;
 	lease_grant(t, n);
 	inode_save(t, n);
@@ -66,22 +74,43 @@ void ns_op_release(struct txn *t)
 		lease_end(t, lease);
 }
 
+/* Nobody wants the result of an upload whose file is gone. */
+static bool is_obsolete(struct txn *t, const NsChange *c)
+{
+	const NsInode *n = c->action == NS_ACTION(PUT) ? inode_find(t, c->inode) : NULL;
+
+	return c->action == NS_ACTION(PUT) && (!n || (!n->parent && c->removed));
+}
+
+static void renew_claim(struct txn *t, NsChange *claim)
+{
+	NsChange *c = change_find(t, claim->path);
+	bool holds = c && c->claimed_ns && c->claimed_ns == claim->claimed_ns;
+
+	if (t->format >= 2 && (!holds || is_obsolete(t, c)))
+		t->reply.changes[t->reply.n_changes++] = claim;
+	if (!holds)
+		return;
+	if (t->format >= 2 && claim->moving_ns)
+		c->moving_ns = t->now;
+	c->due_ns = t->now + NS_LEASE_NS;
+	change_save(t, c);
+}
+
 void ns_op_renew(struct txn *t)
 {
+	t->reply.changes = txn_alloc(t, t->q->n_changes * sizeof(NsChange *));
 	for (size_t i = 0; i < t->q->n_leases; i++) {
 		NsLease *lease = lease_find(t, t->q->leases[i]);
 		if (!lease)
 			continue;
 		lease->renewed_ns = t->now;
+		if (t->format >= 2)
+			lease->flushed_ns = MAX(lease->flushed_ns, t->q->time_ns);
 		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
 	}
-	for (size_t i = 0; i < t->q->n_changes; i++) {
-		NsChange *c = change_find(t, t->q->changes[i]->path);
-		if (!c || !c->claimed_ns || c->claimed_ns != t->q->changes[i]->claimed_ns)
-			continue;
-		c->due_ns = t->now + NS_LEASE_NS;
-		change_save(t, c);
-	}
+	for (size_t i = 0; i < t->q->n_changes; i++)
+		renew_claim(t, t->q->changes[i]);
 }
 
 void ns_op_leases(struct txn *t)

@@ -25,6 +25,13 @@ struct validator ns_validator(const NsObject *object)
 	return v;
 }
 
+bool ns_same_validator(const NsObject *a, const NsObject *b)
+{
+	const struct validator x = ns_validator(a), y = ns_validator(b);
+
+	return x.len && validator_equal(&x, &y);
+}
+
 NsReply *ns_reply_free(NsReply *reply)
 {
 	if (reply)
@@ -89,7 +96,10 @@ void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
 					.pending_changes = t->changes,
 					.pending_bytes = t->change_bytes,
 					.oldest_pending_ns = poll->oldest_ns,
-					.conflicts = t->conflicts};
+					.conflicts = t->conflicts,
+					.open_conflicts = t->open_conflicts,
+					.failed_changes = t->failing,
+					.refuses_writes = t->refusal && t->failing};
 	(void)snprintf(ret->last_conflict, sizeof ret->last_conflict, "%s", t->last_conflict);
 	(void)snprintf(ret->last_error, sizeof ret->last_error, "%s", t->failing ? t->last_error : "");
 }
@@ -105,10 +115,10 @@ int namespace_get_usage(struct namespace_channel *channel, unsigned timeout_ms, 
 	return r;
 }
 
-int namespace_start_flush(struct namespace_channel *channel, unsigned timeout_ms, int64_t *ret_ns,
-			  struct err *err)
+int namespace_start_flush(struct namespace_channel *channel, const char *path, unsigned timeout_ms,
+			  int64_t *ret_ns, struct err *err)
 {
-	NsRequest q = {NS_REQUEST(FLUSH)};
+	NsRequest q = {NS_REQUEST(FLUSH), .path = ns_text(path)};
 	uint64_t count;
 
 	int r = ns_flush(channel, &q, timeout_ms, &count, err);

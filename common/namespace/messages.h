@@ -14,6 +14,7 @@
 typedef Larder__Ns__Blob NsBlob;
 typedef Larder__Ns__Change NsChange;
 typedef Larder__Ns__Client NsClient;
+typedef Larder__Ns__Conflict NsConflict;
 typedef Larder__Ns__Headers NsHeaders;
 typedef Larder__Ns__Inode NsInode;
 typedef Larder__Ns__Lease NsLease;
@@ -56,6 +57,9 @@ static inline bool ns_is_mutation(const NsRequest *q)
 /* Convert between a validator and its field, which borrows @buffer. */
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1]);
 struct validator ns_validator(const NsObject *object);
+
+/* False also if they have none. */
+bool ns_same_validator(const NsObject *a, const NsObject *b);
 
 /* Accepts NULL; returns NULL. */
 NsReply *ns_reply_free(NsReply *reply);

@@ -10,31 +10,31 @@
 #include "common/namespace/internal.h"
 
 static ns_op *const operations[] = {
-	[NS_OP(POLL)] = ns_op_poll,
-	[NS_OP(LOOKUP)] = ns_op_lookup,
-	[NS_OP(LIST)] = ns_op_list,
-	[NS_OP(CONTENT)] = ns_op_content,
-	[NS_OP(LOCATE)] = ns_op_locate,
-	[NS_OP(HELD)] = ns_op_held,
-	[NS_OP(LEASES)] = ns_op_leases,
-	[NS_OP(PROGRESS)] = ns_op_progress,
-	[NS_OP(CREATE)] = ns_op_create,
-	[NS_OP(SETATTR)] = ns_op_setattr,
-	[NS_OP(REMOVE)] = ns_op_remove,
-	[NS_OP(RENAME)] = ns_op_rename,
-	[NS_OP(ACQUIRE)] = ns_op_acquire,
-	[NS_OP(COMMIT)] = ns_op_commit,
-	[NS_OP(RELEASE)] = ns_op_release,
-	[NS_OP(CONCAT)] = ns_op_concat,
-	[NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
-	[NS_OP(RENEW)] = ns_op_renew,
-	[NS_OP(CLAIM)] = ns_op_claim,
-	[NS_OP(FINISH)] = ns_op_finish,
-	[NS_OP(FLUSH)] = ns_op_flush,
-	[NS_OP(IMPORT)] = ns_op_import,
-	[NS_OP(SWEEP)] = ns_op_sweep,
-	[NS_OP(EXPIRE)] = ns_op_expire,
+	[NS_OP(POLL)] = ns_op_poll,       [NS_OP(LOOKUP)] = ns_op_lookup,
+	[NS_OP(LIST)] = ns_op_list,       [NS_OP(CONTENT)] = ns_op_content,
+	[NS_OP(LOCATE)] = ns_op_locate,   [NS_OP(HELD)] = ns_op_held,
+	[NS_OP(LEASES)] = ns_op_leases,   [NS_OP(PROGRESS)] = ns_op_progress,
+	[NS_OP(PENDING)] = ns_op_pending, [NS_OP(CONFLICTS)] = ns_op_conflicts,
+	[NS_OP(FLUSHED)] = ns_op_flushed, [NS_OP(CREATE)] = ns_op_create,
+	[NS_OP(SETATTR)] = ns_op_setattr, [NS_OP(REMOVE)] = ns_op_remove,
+	[NS_OP(RENAME)] = ns_op_rename,   [NS_OP(ACQUIRE)] = ns_op_acquire,
+	[NS_OP(COMMIT)] = ns_op_commit,   [NS_OP(RELEASE)] = ns_op_release,
+	[NS_OP(CONCAT)] = ns_op_concat,   [NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
+	[NS_OP(RENEW)] = ns_op_renew,     [NS_OP(CLAIM)] = ns_op_claim,
+	[NS_OP(FINISH)] = ns_op_finish,   [NS_OP(FLUSH)] = ns_op_flush,
+	[NS_OP(IMPORT)] = ns_op_import,   [NS_OP(SWEEP)] = ns_op_sweep,
+	[NS_OP(EXPIRE)] = ns_op_expire,   [NS_OP(RESERVE)] = ns_op_reserve,
+	[NS_OP(SETTLE)] = ns_op_settle,   [NS_OP(UNDO)] = ns_op_undo,
+	[NS_OP(DISCARD)] = ns_op_discard, [NS_OP(RETRY)] = ns_op_retry,
 };
+
+/* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
+static bool is_format_1(const NsRequest *q)
+{
+	return (q->op <= NS_OP(PROGRESS) || (q->op >= NS_OP(CREATE) && q->op <= NS_OP(EXPIRE))) &&
+	       !q->format && !q->synced && !q->closed && !q->commit && !q->n_commit_files &&
+	       !q->replaceable && !q->refuses_all && !q->only_writer;
+}
 
 static void load_totals(struct txn *t)
 {
@@ -50,6 +50,7 @@ static void decode_request(struct txn *t)
 	NsRequest *q = txn_decode(t, NS_TYPE(request), t->request);
 	txn_require(t, (size_t)q->op < LENGTH(operations) && operations[q->op] && !q->base.n_unknown_fields,
 		    -EOPNOTSUPP);
+	txn_require(t, t->format >= 2 || is_format_1(q), -EOPNOTSUPP);
 	txn_require(t,
 		    ns_is_mutation(q) == (t->kv != NULL) && strlen(q->node) <= NS_NAME_MAX &&
 			    q->path_max <= NS_PATH_MAX,
@@ -66,6 +67,8 @@ static void save(struct txn *t)
 
 	if (t->q->client)
 		txn_put(t, key_id(t, TABLE_CLIENT, t->q->client), &client.base);
+	if (!t->totals->failing)
+		t->totals->refusal = 0;
 	t->totals->clock_ns = t->now;
 	txn_put(t, key_table(t, TABLE_TOTALS), &t->totals->base);
 }
@@ -92,7 +95,7 @@ static void refuse(struct txn *t)
 	int error = t->reply.error;
 
 	load_totals(t);
-	if (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY)
+	if (t->kv && t->q && error != EAGAIN && error != EBUSY && error != EALREADY && error != EINPROGRESS)
 		save(t);
 }
 
@@ -104,10 +107,11 @@ static int run(struct txn *t)
 		if (t->kv)
 			kv_abort(t->kv);
 		t->reply = (NsReply){NS_INIT(reply), .error = -r, .n_imports = t->reply.n_imports,
-				     .imports = t->reply.imports};
+				     .imports = t->reply.imports, .stale = t->reply.stale};
 		r = txn_run(t, refuse);
 	}
 	t->reply.totals = t->totals;
+	t->reply.format = t->format >= 2 ? t->format : 0;
 	return r;
 }
 
@@ -121,13 +125,16 @@ static int answer(struct txn *t, struct namespace_reply *ret)
 	return r || ret->bytes ? r : -ENOMEM;
 }
 
-int namespace_apply(struct kv *kv, uint64_t dataset, int64_t now_ns, struct slice request,
+int namespace_apply(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns, struct slice request,
 		    struct namespace_reply *ret)
 {
-	int r = answer(
-		&(struct txn){
-			.kv = kv, .view = kv_now(kv), .dataset = dataset, .now = now_ns, .request = request},
-		ret);
+	int r = answer(&(struct txn){.kv = kv,
+				     .view = kv_now(kv),
+				     .format = format,
+				     .dataset = dataset,
+				     .now = now_ns,
+				     .request = request},
+		       ret);
 
 	if (!r)
 		return kv_commit(kv);
@@ -135,11 +142,70 @@ int namespace_apply(struct kv *kv, uint64_t dataset, int64_t now_ns, struct slic
 	return r;
 }
 
-int namespace_query(const struct kv_view *view, uint64_t dataset, int64_t now_ns, struct slice request,
-		    struct namespace_reply *ret)
+int namespace_query(const struct kv_view *view, uint32_t format, uint64_t dataset, int64_t now_ns,
+		    struct slice request, struct namespace_reply *ret)
 {
-	return answer(&(struct txn){.view = view, .dataset = dataset, .now = now_ns, .request = request},
+	return answer(&(struct txn){.view = view,
+				    .format = format,
+				    .dataset = dataset,
+				    .now = now_ns,
+				    .request = request},
 		      ret);
+}
+
+static void run_own_step(struct txn *t)
+{
+	load_totals(t);
+	t->own_step(t);
+	save(t);
+}
+
+/* Runs a step that no request caused, with one transaction for each page of it. */
+static int run_pages(struct kv *kv, uint64_t dataset, int64_t now_ns, ns_op *step)
+{
+	uint8_t cursor[KV_KEY_MAX];
+	NsRequest q = LARDER__NS__REQUEST__INIT;
+
+	q.format = NAMESPACE_FORMAT;
+	q.path_max = NS_PATH_MAX;
+	q.write_back = true;
+	q.cursor.data = cursor;
+	for (bool more = true; more;) {
+		struct txn t = {.kv = kv,
+				.view = kv_now(kv),
+				.format = NAMESPACE_FORMAT,
+				.dataset = dataset,
+				.now = now_ns,
+				.q = &q,
+				.reply = LARDER__NS__REPLY__INIT,
+				.own_step = step};
+		int r = txn_run(&t, run_own_step);
+		more = t.reply.more;
+		q.cursor.len = t.reply.cursor.len;
+		if (q.cursor.len)
+			memcpy(cursor, t.reply.cursor.data, q.cursor.len);
+		txn_done(&t);
+		if (r)
+			kv_abort(kv);
+		if (r || (r = kv_commit(kv)) != 0)
+			return r;
+	}
+	return 0;
+}
+
+int namespace_upgrade(struct kv *kv, uint64_t dataset)
+{
+	return run_pages(kv, dataset, 0, order_adopt_changes);
+}
+
+int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)
+{
+	ns_op *const steps[] = {restore_changes, restore_leases, restore_totals};
+	int r = 0;
+
+	for (size_t i = 0; !r && i < LENGTH(steps); i++)
+		r = run_pages(kv, dataset, now_ns, steps[i]);
+	return r;
 }
 
 int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit)

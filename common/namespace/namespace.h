@@ -13,6 +13,7 @@
 
 #include "common/kv/kv.h"
 
+#define NAMESPACE_FORMAT      2u /* the newest; the host says which one applies */
 #define NAMESPACE_REQUEST_MAX (512u << 10)
 #define NAMESPACE_REPLY_MAX   (3u << 20)
 #define NAMESPACE_BYTES_MAX \
@@ -25,12 +26,19 @@ struct namespace_reply {
 
 /* Applies a mutation as one transaction. @now_ns is the wall clock of whoever logged it. A dataset needs no creation: the first
  * mutation makes its root directory. 0, or -ENOMEM with nothing changed. */
-MUST_CHECK int namespace_apply(struct kv *kv, uint64_t dataset, int64_t now_ns, struct slice request,
-			       struct namespace_reply *ret);
+MUST_CHECK int namespace_apply(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns,
+			       struct slice request, struct namespace_reply *ret);
 
 /* Answers a query in bounded time. 0 or -ENOMEM. */
-MUST_CHECK int namespace_query(const struct kv_view *view, uint64_t dataset, int64_t now_ns,
+MUST_CHECK int namespace_query(const struct kv_view *view, uint32_t format, uint64_t dataset, int64_t now_ns,
 			       struct slice request, struct namespace_reply *ret);
+
+/* Converts the records of format 1 to format 2, in several transactions. Repeating it is harmless. 0 or -ENOMEM. */
+MUST_CHECK int namespace_upgrade(struct kv *kv, uint64_t dataset);
+
+/* Prepares records of format 2 that come from a backup: the store may have changed since, and takes precedence. Ends all leases,
+ * and cancels the pending changes except uploads of acknowledged data. Takes several transactions. 0 or -errno. */
+MUST_CHECK int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns);
 
 /* Deletes up to @limit records of a dataset, as one transaction. 1 if some remain, 0 if none, or -ENOMEM. */
 MUST_CHECK int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit);
@@ -42,6 +50,9 @@ struct namespace_usage {
 	uint64_t pending_bytes;
 	int64_t oldest_pending_ns; /* time of the oldest such change; 0: none */
 	uint64_t conflicts;        /* files that were renamed because someone else changed their object */
+	uint64_t open_conflicts;   /* their copies that still exist under that name */
+	uint64_t failed_changes;   /* pending ones whose last attempt failed */
+	bool refuses_writes;       /* the store refuses all uploads, so new writes fail */
 	char last_conflict[256];
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };

@@ -45,6 +45,7 @@ static struct world {
 	NsReply *replies[1 << 17];
 	size_t reply_count;
 	bool write_back;
+	uint32_t format;
 } w;
 
 static uint64_t below(uint64_t n)
@@ -59,9 +60,9 @@ static int deliver(struct namespace_channel *c, bool mutation, struct slice q, u
 	struct namespace_reply first;
 
 	if (!mutation)
-		return namespace_query(kv_now(w.kv), c->dataset, w.now, q, ret);
-	assert_int_equal(namespace_apply(w.kv, c->dataset, w.now, q, &first), 0);
-	assert_int_equal(namespace_apply(w.kv, c->dataset, w.now, q, ret), 0);
+		return namespace_query(kv_now(w.kv), w.format, c->dataset, w.now, q, ret);
+	assert_int_equal(namespace_apply(w.kv, w.format, c->dataset, w.now, q, &first), 0);
+	assert_int_equal(namespace_apply(w.kv, w.format, c->dataset, w.now, q, ret), 0);
 	assert_int_equal(first.len, ret->len);
 	assert_memory_equal(first.bytes, ret->bytes, first.len);
 	mem_free(first.bytes);
@@ -78,6 +79,10 @@ static NsReply *send(NsRequest q)
 	q.node = q.node ? q.node : ns_text("n1");
 	q.path_max = 16;
 	q.write_back = w.write_back;
+	q.format = w.format >= 2 && q.op != NS_OP(COMMIT) && q.op != NS_OP(RELEASE)
+			   ? w.format
+			   : 0; /* those are then syncs and closes */
+	q.only_writer = q.format != 0;
 	(void)!ns_call(&(struct namespace_channel){7, deliver}, &q, 0, reply, NULL);
 	CHECK(*reply);
 	return *reply;
@@ -225,6 +230,16 @@ static void act_on_store(struct job *j)
 		assert_true(matches(o, c->object));
 		store_object(&j->data);
 		j->has_object = true;
+	} else if (c->action == NS_ACTION(PARK)) {
+		const struct item *original = object_at(c->parks->path);
+		j->has_object = !o && matches(original, c->parks);
+		j->outcome = j->has_object ? NS_OUTCOME(DONE) : NS_OUTCOME(FAILED);
+		if (!j->has_object)
+			return;
+		j->data = *original;
+		j->data.began_ns = c->claimed_ns;
+		snprintf(j->data.path, PATH_BYTES, "%s", c->path);
+		store_object(&j->data);
 	} else if (c->action == NS_ACTION(DELETE)) {
 		CHECK(o && matches(o, c->object));
 		o->path[0] = '\0';
@@ -314,6 +329,7 @@ static int set_up(void **state)
 	memset(&w, 0, sizeof w);
 	w.rng = rng_seeded(1);
 	w.now = 1000 * NS_SECOND;
+	w.format = NAMESPACE_FORMAT;
 	assert_int_equal(kv_new(&w.kv), 0);
 	return SEND(IMPORT, .inode = NS_ROOT)->error;
 }
@@ -362,8 +378,14 @@ static void files_stay_readable_and_the_store_converges(void **state)
 		set_up(state);
 		w.rng = rng_seeded(seed);
 		w.write_back = seed % 2;
-		for (int i = 0; i < 1500; i++)
+		w.format = seed % 3 ? NAMESPACE_FORMAT : 1;
+		for (int i = 0; i < 1500; i++) {
+			if (i == 750 && w.format == 1) {
+				assert_int_equal(namespace_upgrade(w.kv, 7), 0);
+				w.format = NAMESPACE_FORMAT;
+			}
 			random_step();
+		}
 		flush_and_compare();
 		tear_down(state);
 	}
@@ -403,8 +425,10 @@ static void an_old_listing_brings_no_deleted_file_back(void **state)
 
 static void a_success_marker_is_uploaded_last(void **state)
 {
+	w.write_back = true;
 	write_file(ns_text("o/p/part"));
 	write_file(ns_text("o/_SUCCESS"));
+	ok(SEND(FLUSH, .count = 0));
 	const NsReply *claimed = ok(SEND(CLAIM, .count = 9));
 	assert_int_equal(claimed->n_changes, 1);
 	assert_string_equal(claimed->changes[0]->path, "o/p/part");

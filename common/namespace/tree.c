@@ -10,18 +10,10 @@
 #define IMPORTS_MAX              64u
 #define LISTING_TTL_NS           (10 * NS_SECOND)
 #define LISTING_TTL_PER_ENTRY_NS (NS_SECOND / 100) /* large directories are listed less often */
-#define RENAME_ENTRIES_MAX       25000u            /* bounds the time of one log entry */
 #define LIST_BYTES_MAX           (1u << 20)
 #define ATTRIBUTES_BYTES_MAX     (16u << 10)
 
-/* The last component of a path. */
-struct place {
-	NsInode *dir;
-	char *name;
-	NsInode *found; /* NULL: the name is free */
-};
-
-static void request_import(struct txn *t, const NsInode *dir)
+void tree_request_import(struct txn *t, const NsInode *dir)
 {
 	if (!t->reply.imports)
 		t->reply.imports = txn_alloc(t, IMPORTS_MAX * sizeof *t->reply.imports);
@@ -29,16 +21,20 @@ static void request_import(struct txn *t, const NsInode *dir)
 		t->reply.imports[t->reply.n_imports++] = dir->id;
 }
 
-/* The caller is about to rely on the entries of @dir. */
-static void need_listing(struct txn *t, const NsInode *dir)
+bool tree_listing_is_old(const struct txn *t, const NsInode *dir, int64_t time_ns)
 {
 	int64_t ttl = LISTING_TTL_NS + (int64_t)dir->entries * LISTING_TTL_PER_ENTRY_NS;
 
+	return dir->listed_ns < MAX(time_ns - ttl, t->totals->expired_ns);
+}
+
+/* The caller is about to rely on the entries of @dir. */
+static void need_listing(struct txn *t, const NsInode *dir)
+{
 	if (!t->q->path_max)
 		return;
-	if (!dir->listed_ns ||
-	    (!t->kv && dir->listed_ns < MAX(t->now - ttl, t->totals->expired_ns) && inode_path(t, dir)))
-		request_import(t, dir);
+	if (!dir->listed_ns || (!t->kv && tree_listing_is_old(t, dir, t->now) && inode_path(t, dir)))
+		tree_request_import(t, dir);
 	txn_require(t, dir->listed_ns, -EAGAIN);
 }
 
@@ -51,7 +47,7 @@ static NsInode *directory_get(struct txn *t, uint64_t id)
 	return dir;
 }
 
-static struct place resolve(struct txn *t, uint64_t start, const char *path, bool make_parents)
+struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool make_parents)
 {
 	struct place p = {.dir = directory_get(t, start)};
 	char *rest = txn_printf(t, "%s", path);
@@ -75,8 +71,8 @@ static struct place resolve(struct txn *t, uint64_t start, const char *path, boo
 
 void ns_op_lookup(struct txn *t)
 {
-	t->reply.inode =
-		*t->q->path ? resolve(t, t->q->inode, t->q->path, false).found : inode_get(t, t->q->inode);
+	t->reply.inode = *t->q->path ? tree_resolve(t, t->q->inode, t->q->path, false).found
+				     : inode_get(t, t->q->inode);
 	txn_require(t, t->reply.inode, -ENOENT);
 }
 
@@ -98,7 +94,7 @@ void ns_op_list(struct txn *t)
 	}
 }
 
-static void set_attributes(struct txn *t, NsInode *n, uint32_t mask)
+void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 {
 	const NsInode *a = t->q->attributes;
 
@@ -121,7 +117,7 @@ static void set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 	n->ctime = t->now;
 }
 
-static void check_expected(struct txn *t, const NsInode *found)
+void tree_check_expected(struct txn *t, const NsInode *found)
 {
 	const NsInode *e = t->q->expected;
 
@@ -133,8 +129,8 @@ void ns_op_setattr(struct txn *t)
 {
 	t->reply.inode = inode_get(t, t->q->inode);
 	if (t->q->expected)
-		check_expected(t, t->reply.inode);
-	set_attributes(t, t->reply.inode, t->q->mask);
+		tree_check_expected(t, t->reply.inode);
+	tree_set_attributes(t, t->reply.inode, t->q->mask);
 	inode_save(t, t->reply.inode);
 }
 
@@ -153,8 +149,8 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	txn_require(t, S_ISDIR(dir->mode), -ENOTDIR);
 	if (t->q->exclusive)
 		need_listing(t, dir);
-	check_expected(t, dir->implicit && dir->entries ? NULL : dir);
-	set_attributes(t, dir, NS_ATTR(IMPLICIT) | NS_ATTR(HEADERS));
+	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
+	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | NS_ATTR(HEADERS));
 	inode_save(t, t->reply.inode = dir);
 }
 
@@ -164,32 +160,37 @@ void ns_op_create(struct txn *t)
 	NsInode *n = t->reply.inode = inode_new(t, a->mode & S_IFMT);
 
 	txn_require(t, n->mode && (t->q->inode || t->q->lease), -EINVAL);
-	set_attributes(t, n, (ALL_DEFAULTS & ~a->defaults) | NS_ATTR(HEADERS));
+	tree_set_attributes(t, n, (ALL_DEFAULTS & ~a->defaults) | NS_ATTR(HEADERS));
 	n->device = a->device;
 	if (S_ISLNK(n->mode)) {
 		n->target = a->target;
 		n->size = strlen(a->target);
 	}
+	if (S_ISREG(n->mode) || S_ISDIR(n->mode))
+		failure_admit_write(t);
 	if (t->q->lease)
 		lease_grant(t, n);
+	n->unfinished = t->format >= 2 && t->q->lease;
 	if (!t->q->inode) {
 		inode_save(t, n);
 		return;
 	}
-	struct place p = resolve(t, t->q->inode, t->q->path, t->q->prefixes);
+	struct place p = tree_resolve(t, t->q->inode, t->q->path, t->q->prefixes);
 	if (p.found && t->q->prefixes && S_ISDIR(n->mode)) {
 		mark_directory(t, p.found);
 		return;
 	}
 	txn_require(t, !p.found, -EEXIST);
-	check_expected(t, NULL);
+	tree_check_expected(t, NULL);
 	inherit_group(p.dir, n);
 	entry_add(t, p.dir->id, p.name, n);
 	change_record(t, t->reply.path = inode_path(t, n), NULL, n);
+	if (S_ISREG(n->mode) && !n->lease && t->q->write_back)
+		change_record_close(t, n);
 }
 
 /* A regular file may be open, so it stays as an orphan until its writer, or else the caller, releases it. */
-static void unlink_inode(struct txn *t, NsInode *n, bool directory)
+void tree_unlink(struct txn *t, NsInode *n, bool directory)
 {
 	txn_require(t, S_ISDIR(n->mode) == directory, directory ? -ENOTDIR : -EISDIR);
 	if (directory) {
@@ -210,7 +211,7 @@ static void unlink_inode(struct txn *t, NsInode *n, bool directory)
 }
 
 /* A directory that became empty needs a marker in the store, unless it was only a prefix. */
-static void after_removal(struct txn *t, uint64_t id)
+void tree_after_removal(struct txn *t, uint64_t id)
 {
 	for (NsInode *dir; (dir = inode_get(t, id))->parent && !dir->entries && dir->listed_ns;) {
 		if (!t->q->prefixes || !dir->implicit) {
@@ -218,7 +219,7 @@ static void after_removal(struct txn *t, uint64_t id)
 			return;
 		}
 		id = dir->parent;
-		unlink_inode(t, dir, true);
+		tree_unlink(t, dir, true);
 	}
 }
 
@@ -232,12 +233,34 @@ void multipart_destroy(struct txn *t, NsInode *upload)
 	inode_destroy(t, upload);
 }
 
+void tree_note_replaceable(struct txn *t, char *path, const NsInode *n)
+{
+	NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (!path || !t->q->replaceable ||
+	    (c && c->object && ns_same_validator(c->object, t->q->replaceable)))
+		return;
+	if (!c)
+		c = change_new(t, path, NULL);
+	c->replaceable = t->q->replaceable;
+	c->uncertain = true;
+	c->node = *c->node ? c->node : t->q->node;
+	change_save(t, c);
+	if (!n)
+		change_record(t, path, NULL, NULL);
+}
+
 void ns_op_remove(struct txn *t)
 {
-	struct place p = resolve(t, t->q->inode, t->q->path, false);
+	if (t->q->replaceable && !tree_find_key(t, t->q->path)) {
+		reserve_check(t, t->q->path);
+		tree_note_replaceable(t, t->reply.path = t->q->path, NULL);
+		return;
+	}
+	struct place p = tree_resolve(t, t->q->inode, t->q->path, false);
 
 	txn_require(t, p.found, -ENOENT);
-	check_expected(t, p.found);
+	tree_check_expected(t, p.found);
 	if (p.dir->id == NS_UPLOADS) {
 		multipart_destroy(t, p.found);
 		return;
@@ -249,93 +272,55 @@ void ns_op_remove(struct txn *t)
 		return;
 	}
 	t->reply.path = inode_path(t, p.found);
-	unlink_inode(t, p.found, t->q->directory);
-	after_removal(t, p.dir->id);
+	order_note_drop(t, t->reply.path);
+	tree_unlink(t, p.found, t->q->directory);
+	tree_note_replaceable(t, t->reply.path, NULL);
+	tree_after_removal(t, p.dir->id);
 }
 
-struct move {
-	NsInode *inode;
-	char *from, *to;
-	struct move *next;
-};
-
-/* Lists everything below @first, breadth first. All of it must have been imported. */
-static void list_subtree(struct txn *t, struct move *first)
+NsInode *tree_find_key(struct txn *t, const char *path)
 {
-	struct move *last = first;
-	uint64_t entries = 0;
+	NsInode *n = inode_get(t, NS_ROOT);
 
-	for (const struct move *m = first; m; m = m->next) {
-		if (!S_ISDIR(m->inode->mode))
-			continue;
-		entries += m->inode->entries;
-		txn_require(t, m->from && m->to && entries <= RENAME_ENTRIES_MAX, -EXDEV);
-		if (!m->inode->listed_ns)
-			request_import(t, m->inode);
-		for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, m->inode->id)); scan_next(t, &s);) {
-			last = last->next = txn_alloc(t, sizeof *last);
-			last->inode = inode_get(t, get_le64(s.value.p));
-			const char *slash = S_ISDIR(last->inode->mode) ? "/" : "";
-			last->from = txn_printf(t, "%s%s%s", m->from, last->inode->name, slash);
-			last->to = txn_printf(t, "%s%s%s", m->to, last->inode->name, slash);
-		}
+	for (char *rest = txn_printf(t, "%s", path); n && rest;) {
+		txn_require(t, S_ISDIR(n->mode), -ENOTDIR);
+		n = tree_resolve(t, n->id, strsep(&rest, "/"), false).found;
 	}
-	txn_require(t, !t->reply.n_imports, -EAGAIN);
+	txn_require(t, !n || !S_ISDIR(n->mode), -EISDIR);
+	return n;
 }
 
-static void record_moves(struct txn *t, struct move *first)
+static bool shows(const NsInode *n, const NsObject *object)
 {
-	list_subtree(t, first);
-	for (const struct move *m = first; m; m = m->next) {
-		change_record_move(t, m->from, m->to, m->inode);
-		if (!S_ISDIR(m->inode->mode))
-			continue;
-		m->inode->removed_ns = t->now;
-		inode_save(t, m->inode);
+	return n && n->whole && strcmp(n->object->path, object->path) == 0 &&
+	       ns_same_validator(n->object, object);
+}
+
+void tree_set_key(struct txn *t, char *path, NsInode *n, NsObject *object)
+{
+	NsInode *old = tree_find_key(t, path);
+	uint64_t dir = old ? old->parent : 0;
+
+	txn_require(t, !n || (object && !n->parent && S_ISREG(n->mode)), -EINVAL);
+	if (object) {
+		object->path = path;
+		object->seen_ns = t->now;
 	}
-}
-
-/* Whoever waits for the upload of an overwritten object now waits for its successor. Accepts NULL. */
-static void inherit_age(struct txn *t, const NsChange *superseded)
-{
-	NsChange *c = superseded ? change_find(t, superseded->path) : NULL;
-
-	if (!c)
+	/* What was merely seen in the store takes no file from its writer. */
+	if (t->q->outcome == NS_OUTCOME(FOUND) && old && (old->lease || (object && shows(old, object))))
 		return;
-	c->since_ns = MIN(c->since_ns, superseded->since_ns);
-	change_save(t, c);
-	change_wake(t, c->path, c->due_ns);
-}
-
-void ns_op_rename(struct txn *t)
-{
-	const NsRequest *q = t->q;
-	struct place to = resolve(t, q->to_inode, q->to_path, q->prefixes);
-	NsInode *n = *q->path ? resolve(t, q->inode, q->path, false).found : inode_get(t, q->inode);
-
-	txn_require(t, n, -ENOENT);
-	txn_require(t, n->parent || S_ISREG(n->mode), -EINVAL);
-	check_expected(t, to.found);
-	t->reply.inode = n;
-	if (to.found && to.found->id == n->id)
+	if (old)
+		tree_unlink(t, old, false);
+	if (!object) {
+		if (dir)
+			tree_after_removal(t, dir);
 		return;
-	for (uint64_t id = to.dir->id; id && S_ISDIR(n->mode); id = inode_get(t, id)->parent)
-		txn_require(t, id != n->id, -EINVAL);
-	const char *replaced = to.found ? inode_path(t, to.found) : NULL;
-	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;
-	if (to.found)
-		unlink_inode(t, to.found, S_ISDIR(n->mode));
-	uint64_t from_dir = n->parent;
-	t->reply.path = inode_path(t, n);
-	if (from_dir)
-		(void)entry_remove(t, n);
-	set_attributes(t, n, q->mask);
-	n->moves += S_ISDIR(n->mode);
-	entry_add(t, to.dir->id, to.name, n);
-	t->reply.to_path = inode_path(t, n);
-	if (t->reply.path || t->reply.to_path)
-		record_moves(t, &(struct move){.inode = n, .from = t->reply.path, .to = t->reply.to_path});
-	inherit_age(t, superseded);
-	if (from_dir)
-		after_removal(t, from_dir);
+	}
+	struct place p = tree_resolve(t, NS_ROOT, path, true);
+	if (!n)
+		n = inode_new(t, S_IFREG);
+	tree_set_attributes(t, n, t->q->mask);
+	content_set_object(t, n, object);
+	n->unfinished = false;
+	entry_add(t, p.dir->id, p.name, t->reply.inode = n);
 }

@@ -20,7 +20,9 @@ enum table {
 	TABLE_EXTENTS = 'E',
 	TABLE_HOLDER = 'H',
 	TABLE_INODE = 'I',
+	TABLE_CONFLICT = 'K',
 	TABLE_LEASE = 'L',
+	TABLE_ORDER = 'O',
 	TABLE_QUEUE = 'Q',
 	TABLE_CLIENT = 'R',
 	TABLE_TOTALS = 'T',
@@ -30,9 +32,11 @@ struct txn {
 	struct kv *kv; /* NULL in a query */
 	const struct kv_view *view;
 	uint64_t dataset;
+	uint32_t format; /* of the data group; it selects the behavior */
 	int64_t now;
 	struct slice request;
 	const NsRequest *q;
+	void (*own_step)(struct txn *t); /* runs in place of the request's operation */
 	NsReply reply;
 	NsTotals *totals;
 	struct arena_block *arena;

@@ -21,8 +21,8 @@ def test_ls_stat_and_cat_show_what_the_mount_shows(instance, origin):
         origin.put(name, name.encode())
     root = instance.start(writable(origin)).mount
     text = random_bytes(MIB + 1, 1).hex()
-    (root / "d/new.tmp").write_text(text)
     (root / "d/gone").unlink()
+    (root / "d/new.tmp").write_text(text)
     (root / "link").symlink_to("old")
     os.mkfifo(root / "pipe")
     assert listed(instance, "data") == ["d/", "link", "many/", "old", "pipe"]

@@ -53,13 +53,13 @@ def test_a_write_through_starts_before_the_file_is_closed(instance, origin):
 
 def test_a_failed_write_through_fails_fsync_and_close_and_stays_pending(instance, origin):
     root = instance.start(writable(origin, "WriteThrough", source=GIVE_UP_SOON)).mount
-    origin.fault(match="PUT ", status=403)
+    origin.fault(match="PUT ", status=503)
     fd = os.open(root / "f", os.O_WRONLY | os.O_CREAT)
     os.write(fd, b"data")
     for call in (os.fsync, os.close):
         with pytest.raises(OSError, match=os.strerror(errno.EIO)):
             call(fd)
-    wait_for("the status", lambda: pending(instance), holds=lambda w: w["pending_bytes"] == 4 and "403" in w["last_error"])
+    wait_for("the status", lambda: pending(instance), holds=lambda w: w["pending_bytes"] == 4 and "503" in w["last_error"])
     origin.heal()
     flush(instance)
     assert (origin.root / "bucket/f").read_bytes() == b"data"
@@ -68,7 +68,7 @@ def test_a_failed_write_through_fails_fsync_and_close_and_stays_pending(instance
 def test_an_upload_whose_reply_was_lost_is_no_conflict(instance, origin):
     origin.put("log", b"0")
     root = instance.start(writable(origin, cache="false")).mount
-    origin.fault(match="PUT /bucket/log", lose_reply=True)
+    origin.fault(match="PUT bucket/log", lose_reply=True)
     with open(root / "log", "ab") as f:
         f.write(b"1")
     wait_for("the upload", lambda: (origin.root / "bucket/log").read_bytes() == b"01")
@@ -94,8 +94,8 @@ def test_what_someone_else_wrote_is_kept_beside_ours(instance, origin, mode, exi
             os.close(fd)
     else:
         os.close(fd)
-    instance.cli("flush", "data")
-    assert [(name[:11], data) for name, data in sorted(files_of(root).items())] == [("f", b"theirs"), ("f.conflict-", b"ours")]
+    assert "conflict" in instance.cli("flush", "data", check=1).stderr
+    assert [(name[:12], data) for name, data in sorted(files_of(root).items())] == [(".f.conflict-", b"ours"), ("f", b"theirs")]
     wait_for("the store to have both", lambda: not differences(root, origin.root / "bucket"))
     wait_for("the status", lambda: pending(instance)["conflicts"] == 1)
 

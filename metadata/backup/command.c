@@ -145,8 +145,10 @@ static int restore(const struct words *w, struct backup_summary *ret, struct err
 	int r = chunks < 0 ? chunks : read_file(w, chunks, ret, &s, &groups, err);
 	for (uint32_t i = 0; !r && i < DATA_GROUPS_MAX && groups.states[i]; i++) {
 		struct shard_state *state = groups.states[i];
-		r = shard_directory_create(dir, i + 1, &self,
-					   &(struct node_birth){&alone, state, state->index}, err);
+		r = shard_restore(state, clock_wall_ns());
+		if (!r)
+			r = shard_directory_create(dir, i + 1, &self,
+						   &(struct node_birth){&alone, state, state->index}, err);
 	}
 	backup_groups_done(&groups);
 	if (r)

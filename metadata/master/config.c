@@ -26,6 +26,7 @@ static const char usage[] =
 	"  --metrics ADDR:PORT     serve /metrics, /healthz and /readyz at this address\n"
 	"  --segment SIZE          log segment size, 4Mi to 64Mi; fixed once DIR exists (default: 8Mi)\n"
 	"  --snapshot-entries N    snapshot interval, a power of two; same on all masters, never lowered (default: 16384)\n"
+	"  --hold-format           keep the format of writable Datasets' metadata, so that a rollback stays possible\n"
 	"  --log-format text|json  log format (default: text)\n"
 	"  --log-level LEVEL       debug, info, warn or error (default: info)\n"
 	"  --version, --help\n"
@@ -120,6 +121,9 @@ static int take(struct master_config *c, int option, const char *value)
 	case 'f':
 		c->found = true;
 		return 0;
+	case 'H':
+		c->hold_format = true;
+		return 0;
 	case 'F':
 		c->json = strcmp(value, "json") == 0;
 		return c->json || strcmp(value, "text") == 0
@@ -144,6 +148,7 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 		{'p', 0, "api", "ADDRESS:PORT", NULL},
 		{'j', 0, "join", "HOST:PORT", NULL},
 		{'f', 0, "found", NULL, NULL},
+		{'H', 0, "hold-format", NULL, NULL},
 		{'F', 0, "log-format", "text|json", NULL},
 		{'c', 0, "ca", "DIR", NULL},
 		{'C', 0, "certify", "ADDRESS:PORT", NULL},

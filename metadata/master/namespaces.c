@@ -86,10 +86,12 @@ static int check_open(const struct ask *a, struct err *err)
 
 static int propose(struct ask *a, enum shard_command command, ProtobufCBinaryData request)
 {
+	const struct shard_state *state = node_state(replica_of(a));
+
 	a->entry = mem_alloc(SHARD_ENTRY_HEAD + request.len);
 	if (!a->entry)
 		return -ENOMEM;
-	shard_entry_head(command, id_of(a), time_of(a), a->entry);
+	shard_entry_head(state->format, command, id_of(a), time_of(a), a->entry);
 	if (request.len)
 		memcpy(a->entry + SHARD_ENTRY_HEAD, request.data, request.len);
 	a->r.entry = a->entry;
@@ -105,7 +107,7 @@ static int answer_query(struct ask *a)
 	const Larder__V1__DataGroupRequest *q = a->request;
 	const struct shard_state *state = node_state(replica_of(a));
 	struct namespace_reply reply = {0};
-	int r = namespace_query(kv_now(state->kv), q->namespace_id, time_of(a),
+	int r = namespace_query(kv_now(state->kv), state->format, q->namespace_id, time_of(a),
 				(struct slice){q->request.data, q->request.len}, &reply);
 
 	if (!r)
@@ -138,6 +140,8 @@ static int start_call(struct ask *a, struct err *err)
 	int r = redirect(a, err);
 	if (r)
 		return MIN(r, 0);
+	if (shards_raise_is_due(a->service->c.shards, namespace_group(id_of(a))))
+		return err_set(err, -EAGAIN, "the data group is changing its format; try again");
 	a->r.done = on_call_done;
 	if (!q->mutation) {
 		node_read(replica_of(a), &a->r);

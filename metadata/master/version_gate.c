@@ -49,6 +49,12 @@ int version_gate_node(const struct ask *a, struct err *err)
 	if (!is_leader(a->service) ||
 	    info->n_features >= dataset_features(known)) /* features are only ever added */
 		return 0;
+	if (shards_are_raised(a->service->c.shards) &&
+	    !dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_2))
+		return err_set(
+			err, -ERR_UNSUPPORTED,
+			"the metadata of writable Datasets has a format that node %s (version %.40s) does not support; upgrade that node",
+			rpc_peer(a->call)->name, info->version);
 	int r = state_view_new(node_state(a->service->c.node), &v);
 	for (bool first = true; !r && query_next(v, RECORD_ALL, first, &d); first = false) {
 		Larder__V1__Dataset *spec =

@@ -100,7 +100,8 @@ int writable_admit_delete(const struct ask *a, struct err *err)
 
 /* ---- status ---- */
 
-static bool add_write_status(const struct node *replica, uint64_t id, Larder__V1__WritesReply *reply)
+static bool add_write_status(struct shards *shards, const struct node *replica, uint64_t id,
+			     Larder__V1__WritesReply *reply)
 {
 	const struct shard_state *state = node_state(replica);
 	const struct raft_status raft = node_status(replica).raft;
@@ -122,9 +123,13 @@ static bool add_write_status(const struct node *replica, uint64_t id, Larder__V1
 	m->pending_bytes = usage.pending_bytes;
 	m->oldest_pending_ns = usage.oldest_pending_ns;
 	m->conflicts = usage.conflicts;
+	m->open_conflicts = usage.open_conflicts;
+	m->failed_changes = usage.failed_changes;
+	m->refuses_writes = usage.refuses_writes;
+	m->format_obstacle = mem_strdup(shards_format_obstacle(shards, m->group));
 	m->last_conflict = mem_strdup(escape_printable(usage.last_conflict));
 	m->last_error = mem_strdup(escape_printable(usage.last_error));
-	return m->last_conflict && m->last_error;
+	return m->format_obstacle && m->last_conflict && m->last_error;
 }
 
 static int read_writes(struct ask *a, const struct state_view *v, struct err *err)
@@ -139,7 +144,8 @@ static int read_writes(struct ask *a, const struct state_view *v, struct err *er
 	for (bool first = true; good && query_next(v, RECORD_ALL, first, &r); first = false) {
 		const struct node *replica =
 			shards_replica(a->service->c.shards, namespace_group(r.writable.namespace_id));
-		good = !replica || add_write_status(replica, r.writable.namespace_id, reply);
+		good = !replica ||
+		       add_write_status(a->service->c.shards, replica, r.writable.namespace_id, reply);
 	}
 	return ask_answer(a, &reply->base, good, err);
 }

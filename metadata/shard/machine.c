@@ -60,9 +60,10 @@ uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
 
 /* ---- entries ---- */
 
-void shard_entry_head(enum shard_command command, uint64_t id, int64_t time_ns, uint8_t out[SHARD_ENTRY_HEAD])
+void shard_entry_head(uint32_t format, enum shard_command command, uint64_t id, int64_t time_ns,
+		      uint8_t out[SHARD_ENTRY_HEAD])
 {
-	out[0] = SHARD_FORMAT;
+	out[0] = (uint8_t)format;
 	out[1] = (uint8_t)command;
 	put_le64(out + 2, id);
 	put_le64(out + 10, (uint64_t)time_ns);
@@ -73,7 +74,7 @@ static int mutate(struct shard_state *s, uint64_t id, struct slice request)
 	if (has_mark(s, MARK_SEALED, id))
 		return 0;
 	int r = set_mark(s, MARK_HAS_RECORDS, id, true);
-	return r ? r : namespace_apply(s->kv, id, s->time_ns, request, &s->reply);
+	return r ? r : namespace_apply(s->kv, s->format, id, s->time_ns, request, &s->reply);
 }
 
 static int seal(struct shard_state *s, uint64_t id)
@@ -93,9 +94,31 @@ static int drop(struct shard_state *s, uint64_t id)
 	return r ? MIN(r, 0) : set_mark(s, MARK_HAS_RECORDS, id, false);
 }
 
+static int raise_format(struct shard_state *s, uint32_t format)
+{
+	int r = 0;
+
+	for (uint64_t id = 0; !r && s->format < format && (id = shard_next_namespace(s, id)) != 0;)
+		r = has_mark(s, MARK_SEALED, id) ? 0 : namespace_upgrade(s->kv, id);
+	if (!r)
+		s->format = MAX(s->format, format);
+	return r;
+}
+
+int shard_restore(struct shard_state *s, int64_t now_ns)
+{
+	int r = raise_format(s, SHARD_FORMAT);
+
+	s->time_ns = MAX(s->time_ns, now_ns);
+	for (uint64_t id = 0; !r && (id = shard_next_namespace(s, id)) != 0;)
+		r = has_mark(s, MARK_SEALED, id) ? 0 : namespace_restore(s->kv, id, s->time_ns);
+	return r;
+}
+
 static int run(struct shard_state *s, const uint8_t *entry, size_t len)
 {
-	if (len < SHARD_ENTRY_HEAD || entry[0] != SHARD_FORMAT)
+	if (len < SHARD_ENTRY_HEAD || !entry[0] ||
+	    entry[0] > (entry[1] == SHARD_RAISE ? SHARD_FORMAT : s->format))
 		return -ERR_UNSUPPORTED;
 	uint64_t id = get_le64(entry + 2);
 	s->time_ns = MAX(s->time_ns, (int64_t)get_le64(entry + 10));
@@ -106,6 +129,8 @@ static int run(struct shard_state *s, const uint8_t *entry, size_t len)
 		return seal(s, id);
 	case SHARD_DROP:
 		return drop(s, id);
+	case SHARD_RAISE:
+		return raise_format(s, entry[0]);
 	default:
 		return -ERR_UNSUPPORTED;
 	}
@@ -135,6 +160,7 @@ static int make(void **ret)
 		(void)mem_free(s);
 		return -ENOMEM;
 	}
+	s->format = 1;
 	*ret = s;
 	return 0;
 }
@@ -150,12 +176,14 @@ static void *free_state(void *state)
 	return mem_free(s);
 }
 
-/* Covers the number and size of the records, not their content. */
+/* Masters that know only format 1 hash the number and size of the records, not their content. */
 static uint64_t hash(const void *state)
 {
 	const struct shard_state *s = state;
+	const struct kv_view *v = kv_now(s->kv);
 
-	return (kv_count(kv_now(s->kv)) << 32) ^ kv_bytes(kv_now(s->kv)) ^ (uint64_t)s->time_ns;
+	return (kv_count(v) << 32) ^ kv_bytes(v) ^ (uint64_t)s->time_ns ^
+	       (s->format >= 2 ? kv_checksum(v) : 0);
 }
 
 const struct machine shard_machine = {

@@ -9,19 +9,21 @@
 #include "common/namespace/namespace.h"
 #include "metadata/node/machine.h"
 
-#define SHARD_FORMAT     1u
-#define SHARD_ENTRY_HEAD 18u /* bytes before the request */
+#define SHARD_FORMAT     NAMESPACE_FORMAT /* the newest; a group starts with 1 */
+#define SHARD_ENTRY_HEAD 18u              /* bytes before the request */
 
 enum shard_command {
 	SHARD_MUTATE = 1, /* answered with the namespace's reply; not applied to a sealed namespace */
 	SHARD_SEAL = 2,   /* ends the namespace for good, unless it has pending changes */
 	SHARD_DROP = 3,   /* seals it in any case, and deletes some of its records */
+	SHARD_RAISE = 4,  /* raises the group to the format of this entry */
 };
 
 enum shard_phase { SHARD_UNUSED, SHARD_OPEN, SHARD_SEALED };
 
 struct shard_state {
 	struct kv *kv;
+	uint32_t format;              /* selects the behavior of all later entries */
 	uint64_t index;               /* of the last entry */
 	int64_t time_ns;              /* the latest in any entry */
 	struct namespace_reply reply; /* to the last entry; owned */
@@ -29,9 +31,12 @@ struct shard_state {
 
 extern const struct machine shard_machine;
 
-/* Writes the head of an entry. */
-void shard_entry_head(enum shard_command command, uint64_t id, int64_t time_ns,
+/* Writes the head of an entry, which masters that do not know @format cannot apply. */
+void shard_entry_head(uint32_t format, enum shard_command command, uint64_t id, int64_t time_ns,
 		      uint8_t out[SHARD_ENTRY_HEAD]);
+
+/* Prepares a state that was loaded from a backup, as namespace_restore() says, and raises its format. 0 or -errno. */
+MUST_CHECK int shard_restore(struct shard_state *s, int64_t now_ns);
 
 /* A namespace is unused until its first mutation. */
 enum shard_phase shard_phase_of(const struct shard_state *s, uint64_t id);

@@ -2,11 +2,13 @@
 
 #include <errno.h>
 
+#include "api/larder/v1/master.pb-c.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/dataset/features.h"
 #include "metadata/node/slew.h"
 #include "metadata/node/transport.h"
 #include "metadata/shard/directory.h"
@@ -41,6 +43,9 @@ struct shard {
 struct shards {
 	struct node *registry;
 	struct node_config config;
+	bool hold_format;
+	bool nodes_are_ready;     /* for the newest format */
+	int64_t nodes_checked_ns; /* when that was found out; 0: never */
 	int64_t maintain_ns;
 	struct shard groups[DATA_GROUPS_MAX];
 };
@@ -167,6 +172,87 @@ static void rebalance(struct shard *g, const struct node_status *status)
 		g->rebalance_ns = now_ns(g->all) + REBALANCE_NS;
 }
 
+/* ---- formats ---- */
+
+static uint32_t format_of(const struct shard *g)
+{
+	const struct shard_state *state = node_state(g->node);
+
+	return state->format;
+}
+
+static bool knows_newest_format(struct slice packed_info)
+{
+	Larder__V1__NodeInfo *info = larder__v1__node_info__unpack(NULL, packed_info.len, packed_info.p);
+	bool knows = info && dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_2);
+
+	larder__v1__node_info__free_unpacked(info, NULL);
+	return knows;
+}
+
+/* With no live node at all, the old ones may only be out of reach. */
+static bool nodes_are_ready(struct shards *all)
+{
+	CLEANUP(state_view_free) struct state_view *registry = NULL;
+	struct record m = {.kind = RECORD_MEMBER};
+	bool any = false, ready = true;
+
+	if ((all->nodes_checked_ns && now_ns(all) - all->nodes_checked_ns < MAINTAIN_NS) ||
+	    state_view_new(node_state(all->registry), &registry) != 0)
+		return all->nodes_are_ready;
+	for (bool first = true; ready && query_next(registry, RECORD_ALL, first, &m); first = false) {
+		any |= m.member.live;
+		ready = !m.member.live || knows_newest_format(m.member.info);
+	}
+	all->nodes_checked_ns = now_ns(all);
+	return all->nodes_are_ready = any && ready;
+}
+
+const char *shards_format_obstacle(struct shards *all, uint32_t number)
+{
+	const struct shard *g = &all->groups[number - 1];
+
+	if (format_of(g) == SHARD_FORMAT)
+		return "";
+	if (all->hold_format)
+		return "the masters run with --hold-format";
+	if (node_common_format(g->node) < SHARD_FORMAT)
+		return "not all masters are running and upgraded";
+	return nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
+}
+
+bool shards_raise_is_due(struct shards *all, uint32_t number)
+{
+	return format_of(&all->groups[number - 1]) < SHARD_FORMAT && !*shards_format_obstacle(all, number);
+}
+
+bool shards_are_raised(const struct shards *all)
+{
+	for (const struct shard *g = all->groups; g < all->groups + DATA_GROUPS_MAX; g++)
+		if (g->node && format_of(g) == SHARD_FORMAT)
+			return true;
+	return false;
+}
+
+static void on_raised(struct node_request *r, int status, const struct machine_answer *answer)
+{
+	struct shard *g = CONTAINER_OF(r, struct shard, request);
+
+	(void)answer;
+	g->busy = false;
+	if (!status)
+		log_write(LOG_INFO, "raised the format of a data group; older releases cannot read it",
+			  LOG_INT("group", g->number), LOG_INT("format", SHARD_FORMAT), NULL);
+}
+
+static void propose_raise(struct shard *g)
+{
+	g->busy = true;
+	shard_entry_head(SHARD_FORMAT, SHARD_RAISE, 0, 0, g->entry);
+	g->request = (struct node_request){.entry = g->entry, .len = sizeof g->entry, .done = on_raised};
+	node_propose(g->node, &g->request);
+}
+
 /* ---- following the registry ---- */
 
 static bool next_change(const struct shard *g, struct raft_change *ret)
@@ -202,7 +288,7 @@ static void drop_orphan(struct node_request *r, int status, const struct machine
 	g->busy = !status && shard_next_namespace(node_state(g->node), g->orphan - 1) == g->orphan;
 	if (!g->busy)
 		return;
-	shard_entry_head(SHARD_DROP, g->orphan, 0, g->entry);
+	shard_entry_head(format_of(g), SHARD_DROP, g->orphan, 0, g->entry);
 	*r = (struct node_request){.entry = g->entry, .len = sizeof g->entry, .done = drop_orphan};
 	node_propose(g->node, r);
 }
@@ -220,7 +306,10 @@ static void on_registry_current(struct node_request *r, int status, const struct
 		return;
 	if (next_change(g, &change))
 		(void)!node_change(g->node, &change); /* retried by maintain() */
-	if (g->orphan && !query_namespace(registry, g->orphan, &record))
+	g->all->nodes_checked_ns = 0;
+	if (shards_raise_is_due(g->all, g->number))
+		propose_raise(g);
+	else if (g->orphan && !query_namespace(registry, g->orphan, &record))
 		drop_orphan(r, 0, answer);
 }
 
@@ -253,7 +342,7 @@ static void maintain(struct shard *g, const struct state_view *registry)
 		g->sweep_ns = now + SWEEP_NS;
 		g->orphan = find_orphan(g, registry);
 	}
-	g->busy = g->orphan || next_change(g, &change);
+	g->busy = g->orphan || next_change(g, &change) || shards_raise_is_due(g->all, g->number);
 	g->request.done = on_registry_current;
 	if (g->busy)
 		node_read(g->all->registry, &g->request);
@@ -342,7 +431,7 @@ bool shards_hand_over(struct shards *all)
 	return busy;
 }
 
-int shards_new(struct node *registry, const struct node_config *config, struct shards **ret)
+int shards_new(struct node *registry, const struct node_config *config, bool hold_format, struct shards **ret)
 {
 	struct shards *all = mem_calloc(1, sizeof *all);
 
@@ -350,6 +439,7 @@ int shards_new(struct node *registry, const struct node_config *config, struct s
 		return -ENOMEM;
 	all->registry = registry;
 	all->config = *config;
+	all->hold_format = hold_format;
 	for (uint32_t i = 0; i < DATA_GROUPS_MAX; i++) {
 		all->groups[i] = (struct shard){.all = all, .number = i + 1};
 		/* Loading takes seconds, which would stall the loop later. */

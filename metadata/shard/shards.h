@@ -15,8 +15,10 @@
 
 struct shards;
 
-/* Opens the replicas on disk. @registry was made with @config and outlives them. 0 with *ret owned by the caller, or -ENOMEM. */
-MUST_CHECK int shards_new(struct node *registry, const struct node_config *config, struct shards **ret);
+/* Opens the replicas on disk. @registry was made with @config and outlives them. With @hold_format, no group is raised to a
+ * newer format. 0 with *ret owned by the caller, or -ENOMEM. */
+MUST_CHECK int shards_new(struct node *registry, const struct node_config *config, bool hold_format,
+			  struct shards **ret);
 
 /* NULL is fine; returns NULL. */
 struct shards *shards_free(struct shards *all);
@@ -32,6 +34,15 @@ const char *shards_error(const struct shards *all, uint32_t number);
 
 /* The time for the next request to that running replica. It follows the wall clock, but not its jumps. */
 int64_t shards_time_ns(struct shards *all, uint32_t number);
+
+/* Whether that running replica, a leader, is about to raise its group's format. */
+bool shards_raise_is_due(struct shards *all, uint32_t number);
+
+/* Why that running replica's group is not at the newest format; a static string, "" if it is. */
+const char *shards_format_obstacle(struct shards *all, uint32_t number);
+
+/* Whether any group here has the newest format. */
+bool shards_are_raised(const struct shards *all);
 
 /* Whether master @master_number is a voter (or with @votes false, is none) in all groups that run here. */
 bool shards_agree(const struct shards *all, uint64_t master_number, bool votes);

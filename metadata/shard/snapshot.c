@@ -31,7 +31,7 @@ int shard_view(void *state, void **ret)
 		return -ENOMEM;
 	}
 	put_le32(v->head, MAGIC);
-	put_le32(v->head + 4, SHARD_FORMAT);
+	put_le32(v->head + 4, s->format);
 	put_le64(v->head + 8, s->index);
 	put_le64(v->head + 16, (uint64_t)s->time_ns);
 	put_le64(v->head + 24, kv_count(v->map));
@@ -156,7 +156,8 @@ static int load_header(struct loader *l, struct err *err)
 
 	if (get_le32(l->buffer) != MAGIC)
 		return corrupt(err);
-	if (get_le32(l->buffer + 4) != SHARD_FORMAT)
+	s->format = get_le32(l->buffer + 4);
+	if (!s->format || s->format > SHARD_FORMAT)
 		return err_set(err, -ERR_UNSUPPORTED, "the data group requires a newer larder-master");
 	s->index = get_le64(l->buffer + 8);
 	s->time_ns = (int64_t)get_le64(l->buffer + 16);

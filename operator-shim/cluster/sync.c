@@ -30,7 +30,7 @@ static void name_owner(const struct work *w, const char *request, char out[OWNER
 	(void)snprintf(out, OWNER_MAX, "sync-%s", hex);
 }
 
-static int start_job(struct controller *c, struct work *w, char *owner)
+static int start_job(struct controller *c, struct work *w, char *owner, bool lists_only)
 {
 	Larder__V1__AddJobRequest q = LARDER__V1__ADD_JOB_REQUEST__INIT;
 	Larder__V1__JobSpec spec = LARDER__V1__JOB_SPEC__INIT;
@@ -41,6 +41,7 @@ static int start_job(struct controller *c, struct work *w, char *owner)
 	spec.namespace_ = w->key.namespace_;
 	spec.dataset = w->key.name;
 	spec.owner = owner;
+	spec.lists_only = lists_only;
 	q.spec = &spec;
 	if (!r)
 		r = ask_masters(c, "AddJob", &q.base, &larder__v1__add_job_reply__descriptor, &reply, NULL);
@@ -83,7 +84,7 @@ void sync_reconcile(struct controller *c, struct work *w, struct status *s)
 	int r = operations_find_job(c, w, owner, &found, NULL);
 	const Larder__V1__ClusterJob *job = (const void *)found;
 	if (!r && !job)
-		r = start_job(c, w, owner);
+		r = start_job(c, w, owner, strstr(request, SYNC_LISTS_ONLY) != NULL);
 	if (job && job->ended_ns)
 		put_outcome(s, request, job);
 	else
@@ -95,5 +96,5 @@ void sync_before_deletion(struct controller *c, struct work *w)
 	char owner[] = "sync-before-deletion";
 
 	if (!w->memo->flushed)
-		w->memo->flushed = start_job(c, w, owner) == 0;
+		w->memo->flushed = start_job(c, w, owner, false) == 0;
 }

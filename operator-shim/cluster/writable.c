@@ -114,6 +114,10 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
 				 "spec.write.replicas is %u, but the number of running cache nodes is %zu",
 				 now->replicas, c->fleet.live);
+	else if (now->open_conflicts)
+		status_condition(s, "Degraded", true, REASON_WriteConflict,
+				 "%llu files are stored under another name; the last: %s",
+				 (unsigned long long)now->open_conflicts, now->last_conflict);
 }
 
 bool writable_is_discarded(const cJSON *dataset)

@@ -74,6 +74,17 @@ int rw_read(struct rw_request *r)
 	return result;
 }
 
+static void note_writer(struct rw_request *r, const struct fuse_write_in *in)
+{
+	bool by_caller = !(in->write_flags & FUSE_WRITE_CACHE);
+	const struct rw_caller caller = {in->write_flags & FUSE_WRITE_LOCKOWNER ? in->lock_owner : 0,
+					 by_caller ? r->in.pid : 0};
+
+	LOCK_GUARD(&r->session->lock);
+	if (r->open->writers)
+		rw_writers_add(r->open->writers, caller);
+}
+
 /* The kernel appends at the size that it knows, which another mount may have changed. */
 int rw_write(struct rw_request *r)
 {
@@ -86,6 +97,8 @@ int rw_write(struct rw_request *r)
 	int result = in->write_flags & FUSE_WRITE_KILL_SUIDGID ? clear_setid(r, r->open->file) : 0;
 	if (!result)
 		result = volume_write(r->open->file, &r->slot->once, &offset, r->rest, in->size);
+	volume_note_write(r->open->file, offset == VOLUME_APPEND ? in->offset : offset, in->size, result);
+	note_writer(r, in);
 	r->drop_pages = offset != in->offset && offset != VOLUME_APPEND &&
 			!(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
@@ -100,10 +113,31 @@ int rw_fallocate(struct rw_request *r)
 			: volume_truncate(r->open->file, &r->slot->once, in->offset + in->length, true);
 }
 
+static enum rw_closer closer_of(struct rw_request *r)
+{
+	const struct fuse_flush_in *in = r->arg;
+
+	(void)pthread_mutex_lock(&r->session->lock);
+	const struct rw_writers writers = r->open->writers ? *r->open->writers : (struct rw_writers){0};
+	(void)pthread_mutex_unlock(&r->session->lock);
+	return rw_writers_classify(&writers, (struct rw_caller){in->lock_owner, r->in.pid});
+}
+
+/* A child process closes what it has inherited in the middle of its parent's work. The last close of all ends in a RELEASE. */
+static int flush(struct rw_request *r)
+{
+	struct volume_file *file = r->open->file;
+	enum rw_closer closer = closer_of(r);
+
+	if (closer == RW_CLOSER_HEIR)
+		return 0;
+	return closer == RW_CLOSER_UNKNOWN && volume_file_is_emptied(file) ? volume_publish(file)
+									   : volume_sync_closed(file);
+}
+
 int rw_sync(struct rw_request *r)
 {
-	bool wanted = r->in.opcode == FUSE_FSYNC ? r->session->writable
-						 : rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE;
-
-	return wanted ? volume_sync(r->open->file) : 0;
+	if (r->in.opcode == FUSE_FSYNC)
+		return r->session->writable ? volume_sync(r->open->file) : 0;
+	return rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE ? flush(r) : 0;
 }

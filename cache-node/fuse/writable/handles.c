@@ -9,6 +9,7 @@
 #include <pthread.h>
 
 #include "cache-node/fuse/writable/internal.h"
+#include "common/base/mem.h"
 
 static struct rw_inode *inode_of(struct rw_session *s, uint64_t id)
 {
@@ -98,6 +99,7 @@ static void drop_reference(struct rw_session *s, struct rw_open *o)
 	struct volume_file *file = o->file;
 	struct rw_listing *listing = o->listing;
 	if (last) {
+		o->writers = mem_free(o->writers);
 		count_handle(s, rw_handle_of(s, o), -1);
 		s->first_free = MIN(s->first_free, (uint32_t)(o - s->opens));
 	}
@@ -156,6 +158,8 @@ static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *
 	struct rw_handle *h = &s->memory->handles[index];
 	s->opens[index] = (struct rw_open){
 		.refs = 1, .file = file, .version = version, .knows_version = served && !write};
+	if (write && (s->opens[index].writers = mem_alloc(sizeof(struct rw_writers))))
+		*s->opens[index].writers = (struct rw_writers){.opener = r->in.pid, .complete = true};
 	if (write) /* its pages may hold writes that are never committed */
 		inode_of(s, inode)->id = 0;
 	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);

@@ -10,6 +10,7 @@
 #include "cache-node/fuse/shm.h"
 #include "cache-node/fuse/writable/memory.h"
 #include "cache-node/fuse/writable/session.h"
+#include "cache-node/fuse/writable/writers.h"
 #include "common/base/lock.h"
 #include "common/fuse_kernel.h"
 
@@ -24,6 +25,7 @@ struct rw_open {
 	struct rw_listing *_Atomic listing;
 	uint64_t version; /* of the file when it was opened */
 	bool knows_version;
+	struct rw_writers *writers; /* owned; guarded by rw_session.lock. NULL: they are unknown */
 };
 
 struct rw_thread {

@@ -57,6 +57,9 @@ kind: StatefulSet
             - --listen=[::]:7069
             - --certify=[::]:7068
             - --found
+            {{- if .Values.master.holdFormat }}
+            - --hold-format
+            {{- end }}
             {{- range include "larder.masters" (list . 7070) | splitList "," }}
             - --join={{ . }}
             {{- end }}

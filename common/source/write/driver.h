@@ -5,6 +5,7 @@
 #ifndef COMMON_SOURCE_WRITE_DRIVER_H
 #define COMMON_SOURCE_WRITE_DRIVER_H
 
+#include "common/base/clock.h"
 #include "common/source/kind.h"
 #include "common/source/write.h"
 #include "common/source/write/part_plan.h"
@@ -118,7 +119,7 @@ static inline const struct write_driver *write_driver_of(const struct write_job 
 
 static inline bool write_canceled(const struct source_writer *w)
 {
-	return w->cancel && atomic_load(w->cancel);
+	return (w->cancel && atomic_load(w->cancel)) || (w->deadline_ns && clock_boot_ns() > *w->deadline_ns);
 }
 
 /* An unconditional job for @key with the writer and error of @job. */

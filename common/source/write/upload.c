@@ -382,6 +382,7 @@ int upload_whole(struct write_job *job, const struct source_body *body, struct s
 	job->again |= resumed && rc == -ESTALE;
 	if (body && reuse && is_worth_continuing(job, u, rc)) {
 		u->writer.cancel = NULL;
+		u->writer.deadline_ns = NULL;
 		reuse->upload = TAKE(u);
 	}
 	return rc;

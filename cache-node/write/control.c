@@ -1,0 +1,292 @@
+#include "cache-node/write/control.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/datasets/pending.h"
+#include "cache-node/write/internal.h"
+#include "common/base/escape.h"
+#include "common/base/mem.h"
+#include "common/dataset/glob.h"
+#include "common/message.h"
+
+#define CALL_MS       5000u
+#define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
+#define CLAIM_WAIT_NS (10 * NS_PER_S)
+#define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
+
+enum { CURSOR_OF_CHANGES = 'C', CURSOR_OF_CONFLICTS = 'K' };
+
+static int ask(struct volume *v, NsRequest q, NsReply **ret, struct err *err)
+{
+	volume_fit_request(v, &q);
+	int r = ns_call(v->channel, &q, CALL_MS, ret, err);
+	if (*ret)
+		volume_note_format(v, *ret);
+	if (r == -EOPNOTSUPP)
+		return err_set(err, r, "the upgrade of masters and nodes is not complete; see larder status");
+	return r;
+}
+
+/* ---- flushing ---- */
+
+static int set_obstacle(Larder__V1__FlushReply *reply, const char *path, const char *message, bool final)
+{
+	bool names_path = strncmp(message, path, MIN(strlen(path), (size_t)200)) == 0;
+
+	reply->obstacle = names_path ? mem_strdup(message) : mem_printf("%s: %s", path, message);
+	if (!reply->obstacle)
+		return -ENOMEM;
+	(void)escape_printable(reply->obstacle);
+	reply->given_up = final;
+	return 0;
+}
+
+/* A file that is in the store under another name is not what its writer asked for. */
+static int find_conflict(struct volume *v, const char *path, Larder__V1__FlushReply *reply, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		int r = ask(v,
+			    (NsRequest){NS_REQUEST(CONFLICTS), .path = ns_text(path),
+					.cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
+			    &page, err);
+		if (r)
+			return r;
+	} while (!page->n_conflicts && page->more);
+	if (!page->n_conflicts)
+		return 0;
+	const NsConflict *first = page->conflicts[0];
+	CLEANUP(free_str) char *text = mem_printf("%s; ours is stored as %s", first->message, first->copy);
+	return text ? set_obstacle(reply, first->path, text, true) : -ENOMEM;
+}
+
+static int report_progress(struct volume *v, const char *path, Larder__V1__FlushReply *reply, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *now = NULL;
+
+	int r = ask(v, (NsRequest){NS_REQUEST(FLUSHED), .path = ns_text(path), .time_ns = reply->started_ns},
+		    &now, err);
+	if (r)
+		return r;
+	reply->finished = !now->pending;
+	reply->active = now->count != 0;
+	if (reply->finished)
+		return now->totals->open_conflicts ? find_conflict(v, path, reply, err) : 0;
+	if (reply->active || !now->n_changes)
+		return 0;
+	const NsChange *stuck = now->changes[0];
+	return set_obstacle(reply, stuck->path, stuck->message,
+			    stuck->error ? stuck->refused && !stuck->claimed_ns &&
+						   stuck->failed_ns > reply->started_ns
+					 : now->now_ns - reply->started_ns > OPEN_FILE_NS);
+}
+
+int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
+		  Larder__V1__FlushReply *reply, struct err *err)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	bool starts = !reply->started_ns;
+
+	reply->obstacle = NULL;
+	int r = pending_flush(d, path, reply, err);
+	if (r || (r = volumes_get(all, d, &v, err)) != 0)
+		return r;
+	if (starts)
+		volume_poll_soon(v, 0);
+	if (volume_format(v) >= 2 && volume_spec(v)->source_count)
+		return report_progress(v, path, reply, err);
+	reply->active = !reply->finished && !reply->status->last_error[0];
+	return reply->finished || reply->active ? 0
+						: set_obstacle(reply, "", reply->status->last_error, false);
+}
+
+void volumes_flush_reply_done(Larder__V1__FlushReply *reply)
+{
+	larder__v1__write_status__free_unpacked(TAKE(reply->status), NULL);
+	reply->obstacle = mem_free(reply->obstacle);
+	reply->active = reply->given_up = false;
+}
+
+/* ---- listing ---- */
+
+static ProtobufCBinaryData bytes_of(char *text)
+{
+	return (ProtobufCBinaryData){strlen(text), (uint8_t *)text};
+}
+
+static const char *action_of(const NsChange *c)
+{
+	switch (c->action) {
+	case NS_ACTION(DELETE):
+		return "delete";
+	case NS_ACTION(MKDIR):
+		return "mkdir";
+	case NS_ACTION(RMDIR):
+		return "rmdir";
+	case NS_ACTION(NOTHING):
+		return "check";
+	default:
+		return *c->like || c->parks ? "copy" : "upload";
+	}
+}
+
+static const char *state_of(const NsChange *c)
+{
+	if (c->error)
+		return c->claimed_ns ? "retrying" : c->refused ? "refused" : "failed";
+	if (c->claimed_ns)
+		return "running";
+	return *c->waits_for ? "waiting" : *c->message || c->unfinished ? "open" : "queued";
+}
+
+static Larder__V1__PendingItem item_of_change(NsChange *c)
+{
+	Larder__V1__PendingItem item = LARDER__V1__PENDING_ITEM__INIT;
+
+	item.path = bytes_of(c->path);
+	item.action = ns_text(action_of(c));
+	item.state = ns_text(state_of(c));
+	item.reason = escape_printable(c->message);
+	item.waits_for = bytes_of(c->claimed_ns ? ns_text("") : c->waits_for);
+	item.source = bytes_of(c->like);
+	item.bytes = c->bytes;
+	item.since_ns = c->since_ns;
+	item.node = c->node;
+	return item;
+}
+
+static Larder__V1__PendingItem item_of_conflict(NsConflict *k)
+{
+	Larder__V1__PendingItem item = LARDER__V1__PENDING_ITEM__INIT;
+
+	item.path = bytes_of(k->copy);
+	item.action = ns_text("upload");
+	item.state = ns_text("conflict");
+	item.reason = k->message;
+	item.source = bytes_of(k->path);
+	item.bytes = k->bytes;
+	item.since_ns = k->time_ns;
+	return item;
+}
+
+/* The changes come first, then the conflicts. The first byte of the cursor says which it continues. */
+static int list(struct volume *v, const Larder__V1__PendingRequest *q, char *path,
+		Larder__V1__PendingReply **ret, struct err *err)
+{
+	bool conflicts = q->cursor.len && q->cursor.data[0] == CURSOR_OF_CONFLICTS;
+	NsRequest request = {NS_INIT(request), .op = conflicts ? NS_OP(CONFLICTS) : NS_OP(PENDING),
+			     .path = path};
+	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	uint8_t cursor[1 + KV_KEY_MAX];
+
+	if (q->cursor.len)
+		request.cursor = (ProtobufCBinaryData){q->cursor.len - 1, q->cursor.data + 1};
+	int r = ask(v, request, &page, err);
+	if (r)
+		return r;
+	reply.n_items = page->n_changes + page->n_conflicts;
+	CLEANUP(mem_free) void *items = mem_calloc(reply.n_items + 1, sizeof(Larder__V1__PendingItem));
+	CLEANUP(mem_free) void *pointers = mem_calloc(reply.n_items + 1, sizeof(Larder__V1__PendingItem *));
+	if (!items || !pointers || page->cursor.len > KV_KEY_MAX)
+		return err_set(err, -ENOMEM, "out of memory");
+	reply.items = pointers;
+	for (size_t i = 0; i < reply.n_items; i++) {
+		reply.items[i] = (Larder__V1__PendingItem *)items + i;
+		*reply.items[i] =
+			conflicts ? item_of_conflict(page->conflicts[i]) : item_of_change(page->changes[i]);
+	}
+	cursor[0] = conflicts || !page->more ? CURSOR_OF_CONFLICTS : CURSOR_OF_CHANGES;
+	if (page->cursor.len)
+		memcpy(cursor + 1, page->cursor.data, page->cursor.len);
+	if (page->more || !conflicts)
+		reply.cursor = (ProtobufCBinaryData){1 + page->cursor.len, cursor};
+	*ret = message_copy(&reply.base);
+	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");
+}
+
+/* ---- retrying and discarding ---- */
+
+static int explain(int r, const char *path, struct err *err)
+{
+	switch (r) {
+	case -ENOENT:
+		return err_set(err, r, "%s has no pending change or conflict", path);
+	case -EBUSY:
+		return err_set(err, r, "%s is being uploaded; delete the file to stop that", path);
+	case -ENOTEMPTY:
+		return err_set(err, r, "the directory %s is not empty", path);
+	case -EXDEV:
+		return err_set(
+			err, r,
+			"%s is part of a rename that another pending change depends on; discard the later one first",
+			path);
+	case -EOPNOTSUPP:
+		return err_set(err, r, "the upgrade of masters and nodes is not complete; see larder status");
+	default:
+		return r ? err_set(err, r, "%s: %s", path, err_text(r)) : 0;
+	}
+}
+
+static int delete_conflict_copy(struct volume *v, char *path)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	CLEANUP(ns_reply_free) NsReply *removed = NULL;
+
+	int r = volume_lookup(v, NS_ROOT, path, &found);
+	if (r || !found->inode->conflict_ns || !strstr(found->inode->name, ".conflict-"))
+		return r ? r : -ENOENT;
+	return volume_change(
+		v, NULL,
+		(NsRequest){NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = path, .expected = found->inode},
+		&removed);
+}
+
+static int act(struct volume *v, const Larder__V1__PendingRequest *q, char *path)
+{
+	const NsRequest request = {NS_INIT(request),
+				   .op = q->action == ACTION(RETRY) ? NS_OP(RETRY) : NS_OP(DISCARD),
+				   .path = path, .exclusive = q->force};
+	int64_t deadline_ns = clock_mono_ns() + CLAIM_WAIT_NS;
+	int r;
+
+	do {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		r = volume_send(v, NULL, request, &reply);
+	} while (r == -EBUSY && volume_pause(v, deadline_ns));
+	return r == -ENOENT && q->action == ACTION(DISCARD) ? delete_conflict_copy(v, path) : r;
+}
+
+int volumes_pending(struct volumes *all, struct node_dataset *d, const Larder__V1__PendingRequest *q,
+		    Larder__V1__PendingReply **ret, struct err *err)
+{
+	const Larder__V1__PendingReply empty = LARDER__V1__PENDING_REPLY__INIT;
+	CLEANUP(volume_unref) struct volume *v = NULL;
+	char path[NS_PATH_MAX + 1];
+
+	int r = volumes_parse_path(q->path, path, err);
+	if (r || (r = volumes_get(all, d, &v, err)) != 0)
+		return r;
+	if (q->action == ACTION(LIST))
+		return list(v, q, path, ret, err);
+	if (!*path || (q->action != ACTION(RETRY) && q->action != ACTION(DISCARD)))
+		return err_set(err, -EINVAL, "name the path of one change to retry or discard");
+	r = explain(act(v, q, path), path, err);
+	if (!r && !(*ret = message_copy(&empty.base)))
+		r = err_set(err, -ENOMEM, "out of memory");
+	return r;
+}
+
+int volumes_parse_path(ProtobufCBinaryData bytes, char ret[NS_PATH_MAX + 1], struct err *err)
+{
+	if (bytes.len > NS_PATH_MAX || (bytes.len && memchr(bytes.data, 0, bytes.len)))
+		return err_set(err, -EINVAL, "a path has at most %u bytes, and no NUL", NS_PATH_MAX);
+	size_t len = bytes.len;
+	const char *path = len ? glob_trim((const char *)bytes.data, &len) : "";
+	*(char *)mempcpy(ret, path, len) = '\0';
+	return 0;
+}

@@ -1,0 +1,50 @@
+/*
+ * direct - S3 writes that the store decides before they are answered or visible (docs/design/writes.md).
+ *
+ * Threads and blocking: as in volume.h.
+ */
+#ifndef CACHE_NODE_WRITE_DIRECT_H
+#define CACHE_NODE_WRITE_DIRECT_H
+
+#include "cache-node/write/volume.h"
+
+struct direct_request {
+	const char *key;
+	bool if_absent;
+	/* Not NULL: the key must exist, and this must accept its ETag. */
+	bool (*matches)(void *ctx, const NsInode *n);
+	/* May be NULL. Whether the file at the key is the result of an earlier attempt, which ends this one with success. */
+	bool (*is_repetition)(void *ctx, const NsInode *n);
+	void *ctx;
+
+	/* Only for a put */
+	struct volume_file *file; /* a synced temporary file, or NULL and the next */
+	const NsObject *copy_of;  /* an object of this dataset, which the store copies */
+	NsHeaders *headers;
+	bool replaces_headers;  /* of copy_of */
+	const char *request_id; /* that the client repeats in its retries; may be NULL */
+};
+
+/* Whether a PUT or DELETE has to use this interface. */
+bool volume_store_decides(struct volume *v, bool conditional);
+
+/* Waits for the files that were closed before, writes the object, and records it. *ret may be NULL even after a success.
+ * -EEXIST, -ECANCELED or -ENOENT: a condition does not hold. -EOPNOTSUPP or -ESTALE: copy_of cannot be copied, or has changed.
+ * A refusal by the store has its message in @err. After -EIO the store may have changed. */
+MUST_CHECK int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply **ret,
+				 struct err *err);
+
+/* The same for a deletion. */
+MUST_CHECK int volume_delete_direct(struct volume *v, const struct direct_request *q, struct err *err);
+
+/* An object's message with its storage. Do not copy it. */
+struct volume_object {
+	NsObject message;
+	uint8_t validator[VALIDATOR_BYTES_MAX + 1];
+};
+
+/* What the store has at @path now, as Request.replaceable for a PUT or DELETE that is acknowledged before its upload. NULL if it
+ * has nothing, does not answer soon, or has no other writers. The result lies in @buffer and borrows @path. */
+NsObject *volume_observe(struct volume *v, const char *path, struct volume_object *buffer);
+
+#endif

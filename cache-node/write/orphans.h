@@ -1,0 +1,21 @@
+/*
+ * orphans - staged data that no file of the masters refers to, because their state was lost or restored from a backup.
+ *
+ * It may be the only copy of an acknowledged write, so only an administrator deletes it. Threads: any.
+ */
+#ifndef CACHE_NODE_WRITE_ORPHANS_H
+#define CACHE_NODE_WRITE_ORPHANS_H
+
+#include "cache-node/write/volume.h"
+
+/* Adds up the orphans on this node's disks. */
+void orphans_count(struct volumes *all);
+
+/* The result of the last count. */
+uint64_t orphans_bytes(const struct volumes *all);
+
+/* Lists, reads or discards orphans, and hands the reply to the caller. 0, or -errno with a message. */
+MUST_CHECK int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q,
+			      Larder__V1__PendingReply **ret, struct err *err);
+
+#endif

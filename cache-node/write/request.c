@@ -1,0 +1,64 @@
+/*
+ * Fits a request to the format of the data group, and adds the dataset's policy to it.
+ */
+#include <string.h>
+
+#include "cache-node/write/internal.h"
+#include "common/dataset/stores.h"
+
+#define OBJECT_KEY_MAX ((size_t)1024)
+
+uint32_t volume_format(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (!v->format)
+		(void)!volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)},
+				   &reply); /* the next request fails alike */
+	return v->format;
+}
+
+void volume_note_format(struct volume *v, const NsReply *reply)
+{
+	uint32_t format = MAX(reply->format, 1u);
+
+	for (uint32_t known = v->format;
+	     known < format && !atomic_compare_exchange_weak(&v->format, &known, format);)
+		;
+}
+
+static uint32_t path_max_of(const struct dataset *spec)
+{
+	if (!spec->source_count)
+		return 0;
+	const struct dataset_source *s = &spec->sources[0];
+	const char *prefix = s->kind == SOURCE_S3 ? s->s3.prefix : s->setting[SOURCE_PREFIX];
+	if (!dataset_store_of(s->kind)->flat)
+		return NS_PATH_MAX;
+	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
+}
+
+static bool classifies_files(const NsRequest *q)
+{
+	return q->op == NS_OP(CREATE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME) ||
+	       q->op == NS_OP(RESERVE) || q->closed;
+}
+
+void volume_fit_request(struct volume *v, NsRequest *q)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	q->path_max = path_max_of(spec);
+	q->write_back = spec->write.mode != WRITE_THROUGH;
+	if (v->format < 2) {
+		q->synced = q->closed = q->commit = q->refuses_all = false;
+		q->replaceable = NULL;
+		return;
+	}
+	q->format = NAMESPACE_FORMAT;
+	q->only_writer = spec->write.exclusive && q->op == NS_OP(RENAME);
+	if (classifies_files(q)) {
+		q->commit_files = spec->write.commit_files.items;
+		q->n_commit_files = spec->write.commit_files.count;
+	}
+}

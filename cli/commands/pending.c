@@ -1,0 +1,242 @@
+/*
+ * larder pending: lists the changes that the store lacks and the conflicts, and retries, saves or discards one of them.
+ */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/commands.h"
+#include "cli/names.h"
+#include "cli/node_client.h"
+#include "cli/output/json.h"
+#include "cli/output/terminal.h"
+#include "common/base/clock.h"
+#include "common/base/fd.h"
+#include "common/base/human.h"
+#include "common/base/quantity.h"
+#include "common/message.h"
+
+#define ACTION(name) LARDER__V1__PENDING_REQUEST__ACTION__##name
+
+struct pending {
+	const struct common_options *options;
+	struct rpc_client *node;
+	Larder__V1__DatasetName name;
+	Larder__V1__PendingRequest request;
+	uint64_t shown;
+};
+
+static int ask(struct pending *p, ProtobufCMessage **ret, struct err *err)
+{
+	return rpc_unary(p->node, "/larder.v1.Node/Pending", &p->request.base,
+			 &larder__v1__pending_reply__descriptor, NODE_CALL_NS, false, ret, err);
+}
+
+/* ---- listing ---- */
+
+static void print_row(struct pending *p, const char *state, const char *action, uint64_t size,
+		      int64_t since_ns)
+{
+	char bytes[16], age[16];
+
+	if (!p->shown++)
+		(void)printf("%-9s %-7s %10s %7s  %s\n", "STATE", "ACTION", "SIZE", "AGE", "PATH");
+	bytes_format(size, bytes);
+	(void)printf("%-9s %-7s %10s %7s  ", state, action, bytes,
+		     human_seconds((uint64_t)MAX((clock_wall_ns() - since_ns) / NS_PER_S, 0), age));
+}
+
+static void print_path(const char *before, ProtobufCBinaryData path, const char *after)
+{
+	if (!path.len)
+		return;
+	(void)fputs(before, stdout);
+	term_text(stdout, path.data, path.len);
+	(void)fputs(after, stdout);
+}
+
+static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
+{
+	print_row(p, item->state, item->action, item->bytes, item->since_ns);
+	(void)printf("%s/%s:", p->name.namespace_, p->name.name);
+	print_path("/", item->path, "\n");
+	print_path(strcmp(item->state, "conflict") == 0 ? "    written as /" : "    renamed from /",
+		   item->source, "\n");
+	print_path("    waits for /", item->waits_for, "\n");
+	if (item->reason[0])
+		term_line(stdout, "    %s", item->reason);
+}
+
+static void print_orphan(struct pending *p, const Larder__V1__Orphan *orphan)
+{
+	print_row(p, "orphaned", "-", orphan->bytes, orphan->written_ns);
+	term_line(stdout, "--orphan %s", orphan->id);
+}
+
+static void print_page(struct pending *p, const Larder__V1__PendingReply *page)
+{
+	for (size_t i = 0; i < page->n_items + page->n_orphans; i++) {
+		Larder__V1__PendingItem *item = i < page->n_items ? page->items[i] : NULL;
+		const Larder__V1__Orphan *orphan = item ? NULL : page->orphans[i - page->n_items];
+		if (p->options->json) {
+			if (item)
+				item->dataset = &p->name;
+			json_message(stdout, item ? &item->base : &orphan->base);
+			(void)putchar('\n');
+			if (item)
+				item->dataset = NULL;
+		} else if (item) {
+			print_item(p, item);
+		} else {
+			print_orphan(p, orphan);
+		}
+	}
+}
+
+static int list(struct pending *p, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *last = NULL;
+
+	do {
+		CLEANUP(message_free) ProtobufCMessage *previous = TAKE(last);
+		int r = ask(p, &last, err);
+		p->request.cursor = (ProtobufCBinaryData){0};
+		if (r)
+			return r;
+		const Larder__V1__PendingReply *page = (const void *)last;
+		print_page(p, page);
+		p->request.cursor = page->cursor;
+	} while (p->request.cursor.len);
+	return 0;
+}
+
+static int list_everything(struct pending *p, struct err *err)
+{
+	Larder__V1__StatusReply *status;
+
+	int r = node_status(p->node, NULL, (struct node_status_more){0}, NODE_CALL_NS, &status, err);
+	if (r)
+		return r;
+	p->request.dataset = &p->name;
+	for (size_t i = 0; !r && i < status->n_datasets; i++) {
+		p->name.namespace_ = status->datasets[i]->namespace_;
+		p->name.name = status->datasets[i]->name;
+		r = status->datasets[i]->write ? list(p, err) : 0;
+	}
+	larder__v1__status_reply__free_unpacked(status, NULL);
+	p->request.dataset = NULL;
+	return r ? r : list(p, err);
+}
+
+/* ---- saving ---- */
+
+static int write_data(int fd, ProtobufCBinaryData data, struct err *err)
+{
+	int r = fd_write_full(fd, data.data, data.len);
+
+	return r ? err_set(err, r, "cannot write the file: %s", err_text(r)) : 0;
+}
+
+static int copy_orphan(struct pending *p, int fd, struct err *err)
+{
+	p->request.action = ACTION(READ);
+	for (;;) {
+		CLEANUP(message_free) ProtobufCMessage *message = NULL;
+		int r = ask(p, &message, err);
+		const Larder__V1__PendingReply *reply = (const void *)message;
+		if (r || !reply->data.len || (r = write_data(fd, reply->data, err)) != 0)
+			return r;
+		p->request.offset += reply->data.len;
+	}
+}
+
+static int save(struct pending *p, const char *file, struct err *err)
+{
+	bool to_stdout = strcmp(file, "-") == 0;
+	CLEANUP(fd_close)
+	int fd = to_stdout ? dup(STDOUT_FILENO) : open(file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+
+	if (fd < 0)
+		return err_set(err, -errno, "%s: %s", file, err_text(-errno));
+	int r = p->options->orphan ? copy_orphan(p, fd, err)
+				   : node_cat(p->node, &p->name, p->request.path, fd, err);
+	if (!r && !to_stdout && fsync(fd) < 0)
+		r = err_set(err, -errno, "%s: %s", file, err_text(-errno));
+	if (r && !to_stdout)
+		(void)unlink(file);
+	return r;
+}
+
+/* ---- the command ---- */
+
+static int act(struct pending *p, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+
+	p->request.action = p->options->retry ? ACTION(RETRY) : ACTION(DISCARD);
+	p->request.force = p->options->force;
+	int r = ask(p, &reply, err);
+	if (!r && !p->options->json)
+		(void)puts(p->options->retry ? "it is tried again now; larder flush waits for the result"
+					     : "discarded");
+	return r;
+}
+
+static int run(struct pending *p, struct err *err)
+{
+	const struct common_options *o = p->options;
+	int r = o->save ? save(p, o->save, err) : 0;
+
+	if (!r && (o->retry || o->discard))
+		return act(p, err);
+	if (r || o->save)
+		return r;
+	r = o->operand || o->orphan ? list(p, err) : list_everything(p, err);
+	if (!r && !p->shown && !o->json)
+		(void)puts("no pending changes or conflicts");
+	return r;
+}
+
+static int check_options(const struct common_options *o, const struct dataset_ref *ref, struct err *err)
+{
+	if (o->operand && o->orphan)
+		return err_set(err, -EINVAL, "give either a dataset or --orphan");
+	if (o->retry && (o->discard || o->orphan))
+		return err_set(err, -EINVAL, "--retry goes with neither --discard nor --orphan");
+	if (o->force && !o->retry)
+		return err_set(err, -EINVAL, "--force goes only with --retry");
+	if ((o->retry || o->discard || o->save) && !o->orphan && (!o->operand || !ref->path[0]))
+		return err_set(err, -EINVAL, "name one change as DATASET:/PATH; larder pending lists them");
+	return 0;
+}
+
+int pending_command(const struct command *self, int argc, char **argv)
+{
+	struct common_options o;
+	struct pending p = {&o, NULL, LARDER__V1__DATASET_NAME__INIT, LARDER__V1__PENDING_REQUEST__INIT, 0};
+	char instance[NAME_LABEL_MAX + 1];
+	struct dataset_ref ref = {.path = ""};
+	struct err err = {0};
+	int status = common_options_read(self, argc, argv, 0, 1, &o);
+
+	if (status >= 0)
+		return status;
+	int r = o.operand ? dataset_ref_parse(o.operand, &ref, &err) : 0;
+	if (r || (r = check_options(&o, &ref, &err)) != 0)
+		return command_fail(EXIT_USAGE, &err, r);
+	p.name.namespace_ = ref.namespace_;
+	p.name.name = ref.name;
+	p.request.dataset = o.operand ? &p.name : NULL;
+	p.request.path =
+		(ProtobufCBinaryData){strlen(ref.path), (uint8_t *)(uintptr_t)ref.path}; /* only read */
+	p.request.orphan = (char *)(uintptr_t)o.orphan;
+	rpc_init();
+	r = node_connect(o.instance, instance, &p.node, &err);
+	if (!r)
+		r = run(&p, &err);
+	(void)rpc_client_free(p.node);
+	rpc_done();
+	return r ? command_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}

@@ -1,0 +1,164 @@
+/*
+ * What happens to a change when someone else has changed the store: their object stays, and so does our data.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+static void count(struct txn *t, const char *path)
+{
+	t->totals->conflicts++;
+	t->totals->last_conflict = text_shortened(t, path);
+}
+
+/* From format 2 on, a leading dot makes Hadoop, Spark, Arrow and their kin skip the copy when they read a table. */
+static char *name_of_copy(struct txn *t, const char *path, const NsInode *ours)
+{
+	const char *prefix = t->format >= 2 ? "." : "";
+	const char *suffix = txn_printf(t, ".conflict-%" PRIx64, (uint64_t)t->now / 1000);
+	size_t dir_len = strlen(path) - strlen(ours->name);
+	size_t room = MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max));
+
+	room -= MIN(room, strlen(prefix) + strlen(suffix));
+	return txn_printf(t, "%s%.*s%s", prefix, text_prefix_len(ours->name, room), ours->name, suffix);
+}
+
+void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why)
+{
+	count(t, c->path);
+	if (ours && !S_ISDIR(ours->mode)) {
+		const NsConflict record = {NS_INIT(conflict), .inode = ours->id, .path = c->path,
+					   .message = ns_text(why), .time_ns = t->now};
+		char *name = name_of_copy(t, c->path, ours);
+		uint64_t dir = entry_remove(t, ours)->id;
+		txn_require(t, !entry_find(t, dir, name), -EEXIST);
+		ours->conflict_ns = t->now;
+		entry_add(t, dir, name, ours);
+		change_record_move(t, c->path, inode_path(t, ours), ours);
+		if (t->format >= 2) {
+			txn_put(t, key_id(t, TABLE_CONFLICT, ours->id), &record.base);
+			t->totals->open_conflicts++;
+		}
+	}
+	change_yield(t, c);
+}
+
+void conflict_close(struct txn *t, const NsInode *copy)
+{
+	const struct key k = key_id(t, TABLE_CONFLICT, copy->id);
+
+	if (!copy->conflict_ns || !txn_get_bytes(t, k).len)
+		return;
+	txn_delete(t, k);
+	t->totals->open_conflicts--;
+}
+
+void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours)
+{
+	if (!ours->conflict_ns)
+		count(t, c->path);
+	(void)entry_remove(t, ours);
+	inode_destroy(t, ours);
+	change_give_back(t, c);
+}
+
+/* A rename that nobody has been told of yet fails instead, and its caller undoes it. If there is none, the next attempt ends it. */
+static bool fails_rename(struct txn *t, NsChange *c, const NsInode *ours, int error, const char *why)
+{
+	if (!c->synchronous || c->refused || !ours->whole || ours->conflict_ns ||
+	    strcmp(ours->object->path, c->path) == 0)
+		return false;
+	failure_record(t, c, error, true, txn_printf(t, "%s: %s", text_shortened(t, c->path), why));
+	return true;
+}
+
+bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
+{
+	static const char why[] = "someone else wrote this object in the store";
+	NsObject *theirs = t->q->attributes->object;
+
+	if (theirs && c->replaceable && ns_same_validator(theirs, c->replaceable)) {
+		theirs->path = c->path;
+		theirs->seen_ns = c->settled_ns = t->now;
+		c->object = theirs;
+		c->replaceable = NULL;
+		c->uncertain = false;
+		return true;
+	}
+	if (change_is_unmodified(c, ours) || (!ours && !c->object))
+		change_yield(t, c);
+	else if (ours && fails_rename(t, c, ours, EEXIST, why))
+		return true;
+	else if (ours && S_ISREG(ours->mode) && !ours->size && change_is_restored(t, c))
+		conflict_give_up(t, c, ours);
+	else
+		conflict_keep_both(t, c, ours, why);
+	return false;
+}
+
+static void keep_written_ranges(struct txn *t, NsInode *n)
+{
+	struct extents e = content_get(t, n);
+	size_t kept = 0;
+
+	for (size_t i = 0; i < e.count; i++)
+		if (e.items[i].blob.lease)
+			e.items[kept++] = e.items[i];
+	e.count = kept;
+	content_set(t, n, &e, n->size);
+	n->object = NULL;
+	inode_save(t, n);
+}
+
+bool conflict_at_source(struct txn *t, NsChange *c)
+{
+	static const char why[] =
+		"someone else changed the object during an edit; the copy has only the written ranges";
+	NsInode *n = inode_find(t, c->inode);
+	const NsChange *source = n && n->object ? change_find(t, n->object->path) : NULL;
+	const char *path = n ? inode_path(t, n) : NULL;
+	bool is_own = path && strcmp(path, c->path) == 0;
+	NsChange *own = is_own ? c : path ? change_find(t, path) : NULL;
+
+	/* An upload of ours that is not recorded yet may be what has replaced the object. */
+	if (!own || !same_object(n->object, t->q->attributes->object) || (!is_own && own->claimed_ns) ||
+	    (source && strcmp(source->path, c->path) != 0 && (source->claimed_ns || source->uncertain))) {
+		c->due_ns = t->now + NS_SECOND;
+		return true;
+	}
+	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
+		return true;
+	if (n->whole) {
+		conflict_give_up(t, own, n);
+		return !is_own;
+	}
+	keep_written_ranges(t, n);
+	NsConflict *known = txn_get(t, key_id(t, TABLE_CONFLICT, n->id), NS_TYPE(conflict));
+	if (!known) {
+		conflict_keep_both(t, own, n, why);
+		return !is_own;
+	}
+	known->message = ns_text(why);
+	txn_put(t, key_id(t, TABLE_CONFLICT, n->id), &known->base);
+	return true;
+}
+
+void ns_op_conflicts(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_CONFLICT);
+
+	t->reply.conflicts = txn_alloc(t, LISTED_MAX * sizeof(NsConflict *));
+	for (unsigned i = 0; i < PAGE_RECORDS && t->reply.n_conflicts < LISTED_MAX; i++) {
+		if (!scan_next(t, &s))
+			return;
+		NsConflict *k = txn_decode(t, NS_TYPE(conflict), s.value);
+		const NsInode *copy = inode_get(t, k->inode);
+		k->copy = inode_path(t, copy);
+		k->bytes = copy->size;
+		if (path_is_within(k->path, t->q->path) || (k->copy && path_is_within(k->copy, t->q->path)))
+			t->reply.conflicts[t->reply.n_conflicts++] = k;
+	}
+	scan_suspend(t, &s);
+}

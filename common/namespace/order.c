@@ -1,0 +1,299 @@
+/*
+ * The order in which changes reach the store, so that it is usable at every instant (docs/design/writes.md).
+ *
+ * Closed files that are not uploaded yet are indexed by class and time. A change compares its own time with the first entry of
+ * each class that it waits for. Times and classes strictly decrease along these waits, so they form no cycle by themselves.
+ */
+#include <string.h>
+
+#include "common/dataset/glob.h"
+#include "common/namespace/internal.h"
+
+#define COMMITS_POSTPONED_MAX 16u
+
+enum order_class {
+	CLASS_NONE,
+	CLASS_NEW,       /* by its first close */
+	CLASS_OVERWRITE, /* this class and the next two: by the last close */
+	CLASS_NEW_COMMIT,
+	CLASS_COMMIT_OVERWRITE,
+	CLASS_SUPERSEDED, /* a second entry for those three, by the first close, if that was an earlier one */
+	CLASS_COMMIT_DELETE, /* by the time of the deletion */
+	CLASS_COUNT,
+};
+#define SYNCHRONOUS 0x100u /* added to the class of a change that is not acknowledged yet */
+
+/* For each class: whether its entries are waited for if they are older, or also if they have the same time. */
+enum wait { NEVER, IF_OLDER, UNLESS_NEWER };
+typedef enum wait wait_rule[CLASS_COUNT];
+
+static const wait_rule overwrite_waits = {[CLASS_NEW] = UNLESS_NEWER, [CLASS_NEW_COMMIT] = IF_OLDER};
+static const wait_rule commit_waits = {[CLASS_NEW] = UNLESS_NEWER,
+				       [CLASS_OVERWRITE] = UNLESS_NEWER,
+				       [CLASS_NEW_COMMIT] = IF_OLDER,
+				       [CLASS_COMMIT_OVERWRITE] = IF_OLDER};
+static const wait_rule commit_delete_waits = {NEVER,        UNLESS_NEWER, UNLESS_NEWER,
+					      UNLESS_NEWER, UNLESS_NEWER, UNLESS_NEWER};
+static const wait_rule delete_waits = {NEVER,        UNLESS_NEWER, UNLESS_NEWER, UNLESS_NEWER,
+				       UNLESS_NEWER, UNLESS_NEWER, UNLESS_NEWER};
+
+/* ---- commit files ---- */
+
+/* Part of format 2: replicas must agree on it. docs/guides/writing.md says which program writes each. */
+static const char *const commit_names[] = {"_SUCCESS",
+					   "_metadata",
+					   "_common_metadata",
+					   ".metadata",
+					   ".snapshot_metadata",
+					   "commit_success.txt",
+					   "_CHECKPOINT_METADATA",
+					   "checkpoint",
+					   "latest",
+					   "LATEST",
+					   "latest_checkpointed_iteration.txt",
+					   "trainer_state.json",
+					   "version-hint.text",
+					   "_latest.manifest"};
+static const char *const commit_suffixes[] = {".index", ".index.json", ".metadata.json"};
+static const char *const commit_directories[] = {"_delta_log/", "_versions/", ".hoodie/", "_spark_metadata/"};
+
+bool path_ends_with(const char *path, const char *end)
+{
+	size_t len = strlen(path), end_len = strlen(end);
+
+	return len >= end_len && strcmp(path + len - end_len, end) == 0;
+}
+
+static bool has_directory(const char *path, const char *directory)
+{
+	for (const char *at = path; (at = strstr(at, directory)); at++)
+		if (at == path || at[-1] == '/')
+			return true;
+	return false;
+}
+
+static bool has_default_commit_name(const char *path)
+{
+	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
+
+	for (size_t i = 0; i < LENGTH(commit_names); i++)
+		if (strcmp(name, commit_names[i]) == 0)
+			return true;
+	for (size_t i = 0; i < LENGTH(commit_suffixes); i++)
+		if (path_ends_with(name, commit_suffixes[i]))
+			return true;
+	for (size_t i = 0; i < LENGTH(commit_directories); i++)
+		if (has_directory(path, commit_directories[i]))
+			return true;
+	return false;
+}
+
+bool order_is_commit_file(const struct txn *t, const char *path)
+{
+	for (size_t i = 0; i < t->q->n_commit_files; i++)
+		if (!glob_error(t->q->commit_files[i]) &&
+		    glob_match(t->q->commit_files[i], path, strlen(path)))
+			return true;
+	return !t->q->n_commit_files && has_default_commit_name(path);
+}
+
+/* ---- the index ---- */
+
+static enum order_class class_of(const NsChange *c)
+{
+	if (!c->closed_ns)
+		return CLASS_NONE;
+	if (c->removed)
+		return c->commit && c->object ? CLASS_COMMIT_DELETE : CLASS_NONE;
+	if (c->commit)
+		return c->object ? CLASS_COMMIT_OVERWRITE : CLASS_NEW_COMMIT;
+	return c->object ? CLASS_OVERWRITE : CLASS_NEW;
+}
+
+static struct key entry_key(struct txn *t, unsigned class, int64_t time_ns)
+{
+	struct key k = key_id(t, TABLE_ORDER, class);
+
+	key_add_number(&k, (uint64_t)time_ns);
+	return k;
+}
+
+void order_index(struct txn *t, const NsChange *c, bool present)
+{
+	enum order_class class = class_of(c);
+	bool superseded = !c->synchronous && !c->removed && c->first_closed_ns < c->closed_ns;
+
+	if (!class)
+		return;
+	int64_t time_ns = superseded && class == CLASS_NEW ? c->first_closed_ns : c->closed_ns;
+	txn_put_number(
+		t, key_with_path(entry_key(t, class | (c->synchronous ? SYNCHRONOUS : 0), time_ns), c->path),
+		present);
+	if (superseded && class != CLASS_NEW)
+		txn_put_number(t, key_with_path(entry_key(t, CLASS_SUPERSEDED, c->first_closed_ns), c->path),
+			       present);
+}
+
+static struct scan scan_class(struct txn *t, unsigned class, int64_t from_ns)
+{
+	struct scan s = scan_prefix(key_id(t, TABLE_ORDER, class));
+
+	s.at = entry_key(t, class, from_ns);
+	return s;
+}
+
+/* The next change of a scan, unless it is later than @until_ns. */
+static NsChange *next_until(struct txn *t, struct scan *s, int64_t until_ns)
+{
+	return scan_next(t, s) && (int64_t)key_number(&s->at, 1) <= until_ns ? change_of_index(t, s) : NULL;
+}
+
+/* ---- events ---- */
+
+void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t first_ns)
+{
+	/* Nothing waits for an earlier state of a log or a database, or a busy one would hold back every deletion. */
+	bool edited_in_place = n->edited && !n->whole && same_object(n->object, c->object);
+
+	if (!first_ns)
+		first_ns = t->now;
+	c->first_closed_ns =
+		c->first_closed_ns && !edited_in_place ? MIN(c->first_closed_ns, first_ns) : first_ns;
+	c->next_closed_ns = c->next_closed_ns ? MIN(c->next_closed_ns, first_ns) : first_ns;
+	c->closed_ns = t->now;
+	c->commit = t->q->commit || order_is_commit_file(t, c->path);
+	c->synchronous = !t->q->write_back;
+	c->forced = false;
+}
+
+void order_note_removal(struct txn *t, NsChange *c)
+{
+	c->removed = true;
+	c->closed_ns = t->now;
+	c->first_closed_ns = c->next_closed_ns = 0;
+	c->commit = order_is_commit_file(t, c->path);
+	c->synchronous = !t->q->write_back;
+	c->forced = false;
+}
+
+void order_note_upload(NsChange *c)
+{
+	c->first_closed_ns = c->next_closed_ns;
+	if (!c->next_closed_ns && !c->removed)
+		c->closed_ns = 0;
+}
+
+static NsChange *first_blocker(struct txn *t, const wait_rule rule, int64_t time_ns, bool synchronous)
+{
+	for (unsigned class = CLASS_NEW; class < CLASS_COUNT; class ++) {
+		int64_t until_ns = time_ns - (rule[class] == IF_OLDER);
+		if (rule[class] == NEVER)
+			continue;
+		struct scan acknowledged = scan_class(t, class, 0),
+			    same_request = scan_class(t, class | SYNCHRONOUS, time_ns);
+		NsChange *c = next_until(t, &acknowledged, until_ns);
+		if (c || (synchronous && (c = next_until(t, &same_request, until_ns))))
+			return c;
+	}
+	return NULL;
+}
+
+/* A commit file whose data is being deleted is probably about to be deleted too. */
+static void postpone_commits(struct txn *t, int64_t after_ns)
+{
+	for (unsigned class = CLASS_NEW_COMMIT; class <= CLASS_COMMIT_OVERWRITE; class ++) {
+		struct scan s = scan_class(t, class, after_ns);
+		NsChange *c;
+		for (unsigned i = 0; i < COMMITS_POSTPONED_MAX && (c = next_until(t, &s, INT64_MAX)); i++) {
+			c->not_before_ns = t->now + NS_SECOND;
+			change_save(t, c);
+		}
+	}
+}
+
+void order_note_drop(struct txn *t, const char *path)
+{
+	const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+	NsTotals *totals = t->totals;
+
+	if (!c || !c->first_closed_ns || c->synchronous || !c->bytes)
+		return;
+	bool earlier_drops_matter = totals->dropped_until_ns &&
+				    first_blocker(t, commit_delete_waits, totals->dropped_until_ns, false);
+	totals->dropped_from_ns =
+		earlier_drops_matter ? MIN(totals->dropped_from_ns, c->first_closed_ns) : c->first_closed_ns;
+	totals->dropped_until_ns = t->now;
+	postpone_commits(t, c->first_closed_ns);
+}
+
+/* ---- waiting ---- */
+
+/* A deletion that waited for a file that was then deleted itself, as the next checkpoint is, waits for that file's successors. */
+static int64_t time_of(const struct txn *t, const NsChange *c)
+{
+	int64_t time_ns = c->closed_ns ? c->closed_ns : c->touched_ns;
+
+	return c->removed && !c->synchronous && time_ns >= t->totals->dropped_from_ns
+		       ? MAX(time_ns, t->totals->dropped_until_ns)
+		       : time_ns;
+}
+
+NsChange *order_blocker(struct txn *t, const NsChange *c)
+{
+	if (c->forced || path_ends_with(c->path, "/") || (!c->removed && !c->commit && !c->object))
+		return NULL;
+	if (c->removed)
+		return first_blocker(t, c->commit ? commit_delete_waits : delete_waits, time_of(t, c),
+				     c->synchronous);
+	return first_blocker(t, c->commit ? commit_waits : overwrite_waits, time_of(t, c), c->synchronous);
+}
+
+NsChange *order_commit_blocker(struct txn *t, int64_t time_ns)
+{
+	return first_blocker(t, commit_waits, time_ns, false);
+}
+
+void order_hurry(struct txn *t, const NsChange *waiter)
+{
+	for (unsigned class = CLASS_NEW; class <= CLASS_SUPERSEDED; class ++) {
+		struct scan s = scan_class(t, class, 0);
+		NsChange *c;
+		for (unsigned i = 0;
+		     i < PAGE_RECORDS && (c = next_until(t, &s, time_of(t, waiter))) && !change_is_urgent(c);
+		     i++)
+			if (strcmp(c->path, waiter->path) != 0)
+				change_hurry(t, c, waiter->urgent_ns);
+	}
+}
+
+void order_wake_next(struct txn *t)
+{
+	for (unsigned class = CLASS_OVERWRITE; class <= CLASS_COMMIT_OVERWRITE; class ++) {
+		struct scan s = scan_class(t, class, 0);
+		const NsChange *c = next_until(t, &s, INT64_MAX);
+		if (c && *c->waits_for && !c->error && !order_blocker(t, c))
+			change_wake(t, c->path, t->now);
+	}
+}
+
+/* ---- from format 1 ---- */
+
+void order_adopt_changes(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_CHANGE);
+
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		NsChange *c = txn_decode(t, NS_TYPE(change), s.value);
+		const NsInode *n = change_target(t, c);
+		if (path_ends_with(c->path, "/") || (n && n->lease))
+			continue;
+		c->removed = !n;
+		c->closed_ns = c->touched_ns;
+		c->first_closed_ns = c->next_closed_ns = n ? MIN(c->since_ns, c->touched_ns) : 0;
+		c->commit = order_is_commit_file(t, c->path);
+		change_save(t, c);
+	}
+	scan_suspend(t, &s);
+}

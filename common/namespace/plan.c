@@ -1,0 +1,225 @@
+/*
+ * Decides what the store needs next for a pending change, and which other change that has to wait for.
+ *
+ * A change waits for three reasons: a renamed file still reads from its object, a file system cannot hold both paths at once, or
+ * order.c says so. Together these can form a cycle, which is found by following the waits, and broken by one of its members.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+#define CHAIN_MAX           32u /* waits that are followed; a longer chain of renames is treated as a cycle */
+#define RETRY_MIN_NS        (NS_SECOND / 50)
+#define RETRY_MAX_NS        (5 * NS_SECOND)
+#define RETRY_PER_CHANGE_NS (NS_SECOND / 2000) /* bounds the masters' work for many waiting changes */
+
+struct dependency {
+	NsChange *on; /* NULL: none */
+	enum { FOR_USER = 1, FOR_STRUCTURE, FOR_ORDER } reason;
+};
+
+static bool has_real_directories(const struct txn *t)
+{
+	return t->q->path_max == NS_PATH_MAX;
+}
+
+Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	const NsInode *user = c->parks && !c->object && !c->uncertain ? inode_find(t, c->inode) : NULL;
+
+	if (user && user->parent && same_object(user->object, c->parks))
+		return NS_ACTION(PARK);
+	/* A directory that came into being with its first file would not have its mode. */
+	if (t->format >= 2 && target && S_ISDIR(target->mode) && has_real_directories(t))
+		return NS_ACTION(MKDIR);
+	return change_action(c, target);
+}
+
+bool plan_awaits_writer(const NsChange *c, const NsInode *target)
+{
+	return target && target->unfinished && target->lease &&
+	       (c->object || target->object || c->closed_ns || c->commit);
+}
+
+static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	if (!plan_awaits_writer(c, target))
+		return change_is_held(t, c, target);
+	/* What is still open after so long is a log rather than a checkpoint. */
+	return !t->q->write_back || !lease_is_live(t, target->lease) || t->now - c->since_ns < HOLD_NS ||
+	       target->size > OPEN_UPLOAD_BYTES_MAX;
+}
+
+char *plan_parking_path(struct txn *t, const NsObject *object)
+{
+	return txn_printf(t, ".larder-moved-%" PRIx64 "-%" PRIx64, (uint64_t)object->seen_ns,
+			  key_hash(object->path));
+}
+
+static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	const NsInode *user = change_other_user(t, c, target);
+	const char *path = user ? inode_path(t, user) : NULL;
+
+	if (!path)
+		return NULL;
+	NsChange *parking = change_find(t, plan_parking_path(t, c->object));
+	return parking ? parking : change_find(t, path);
+}
+
+NsChange *plan_change_in_the_way(struct txn *t, const char *path)
+{
+	for (const char *slash = path; (slash = strchr(slash, '/')); slash++) {
+		NsChange *c = change_find(t, txn_printf(t, "%.*s", (int)(slash - path), path));
+		if (!c && slash[1] && has_real_directories(t))
+			c = change_find(t, txn_printf(t, "%.*s", (int)(slash + 1 - path), path));
+		if (c && (!path_ends_with(c->path, "/") || change_target(t, c)))
+			return c;
+	}
+	if (path_ends_with(path, "/"))
+		return NULL;
+	const char *as_directory = txn_printf(t, "%s/", path);
+	struct scan s = change_scan(t, as_directory);
+	return change_next(t, &s, as_directory);
+}
+
+/* File systems remove only empty directories. */
+static NsChange *change_inside(struct txn *t, const NsChange *c)
+{
+	struct scan s = change_scan(t, c->path);
+	NsChange *inner = NULL;
+
+	while (path_ends_with(c->path, "/") && (inner = change_next(t, &s, c->path)) &&
+	       strcmp(inner->path, c->path) == 0)
+		;
+	return inner;
+}
+
+static struct dependency dependency_of(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	NsChange *on = change_of_user(t, c, target);
+
+	if (on)
+		return (struct dependency){on, FOR_USER};
+	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
+	return on ? (struct dependency){on, FOR_STRUCTURE}
+		  : (struct dependency){order_blocker(t, c), FOR_ORDER};
+}
+
+static bool needs_no_turn(Larder__Ns__Change__Action action)
+{
+	return action == NS_ACTION(NOTHING) || action == NS_ACTION(CHECK) || action == NS_ACTION(PARK);
+}
+
+struct chain {
+	NsChange *end; /* which waits for no other change; NULL if there is none within reach */
+	bool is_cycle; /* it leads back to its start */
+	unsigned user_waits;
+};
+
+static struct chain follow(struct txn *t, const char *start, struct dependency next)
+{
+	struct chain chain = {0};
+
+	for (unsigned i = 0; i < CHAIN_MAX; i++) {
+		NsChange *c = next.on;
+		chain.user_waits += next.reason == FOR_USER;
+		chain.is_cycle = strcmp(c->path, start) == 0 || chain.user_waits == CHAIN_MAX;
+		if (chain.is_cycle)
+			break;
+		const NsInode *target = change_target(t, c);
+		if (c->claimed_ns || needs_no_turn(plan_action(t, c, target)) || is_held(t, c, target) ||
+		    !(next = dependency_of(t, c, target)).on) {
+			chain.end = c;
+			break;
+		}
+	}
+	return chain;
+}
+
+NsChange *plan_last_awaited(struct txn *t, NsChange *c)
+{
+	NsChange *end = *c->waits_for ? follow(t, "", (struct dependency){c, FOR_ORDER}).end : NULL;
+
+	return end ? end : c;
+}
+
+/* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
+static void park(struct txn *t, const NsChange *c)
+{
+	char *path = plan_parking_path(t, c->object);
+	const NsChange parking = {NS_INIT(change),         .path = path,         .parks = c->object,
+				  .inode = c->user,        .removed = true,      .forced = true,
+				  .since_ns = c->since_ns, .settled_ns = t->now, .touched_ns = t->now,
+				  .urgent_ns = t->now,     .due_ns = t->now,     .node = t->q->node};
+
+	if (!change_find(t, path))
+		change_save(t, &parking);
+}
+
+/* Whether @c has to wait, after doing what it can to shorten that. */
+static bool waits(struct txn *t, NsChange *c, const NsInode *target)
+{
+	const struct dependency d = dependency_of(t, c, target);
+
+	if (!d.on)
+		return false;
+	const struct chain chain = follow(t, c->path, d);
+	/* A deletion goes first if the files that it waits for cannot be stored without it. */
+	if (d.reason == FOR_ORDER && c->removed &&
+	    ((chain.is_cycle && !chain.user_waits) || (chain.end && chain.end->error == ENOSPC)))
+		return false;
+	c->waits_for = d.on->path;
+	if (d.reason == FOR_ORDER)
+		order_hurry(t, c);
+	if (chain.end)
+		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
+	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
+	if (d.reason == FOR_USER && chain.is_cycle)
+		park(t, c);
+	return true;
+}
+
+/* A file that was renamed and renamed back needs no copy if its first object is still there. */
+static void return_to_former_object(struct txn *t, NsChange *c, NsInode *target)
+{
+	const NsInode *former = c->former;
+
+	if (!former || !target || !target->whole || c->uncertain || former->id != target->id ||
+	    former->version != target->version || !same_object(former->object, c->object) ||
+	    same_object(target->object, c->object))
+		return;
+	change_wake(t, target->object->path, t->now);
+	target->object = c->object;
+	inode_save(t, target);
+}
+
+int64_t plan_change(struct txn *t, NsChange *c)
+{
+	NsInode *target = change_target(t, c);
+	int64_t longest_ns = MAX(RETRY_MAX_NS, (int64_t)t->totals->changes * RETRY_PER_CHANGE_NS);
+	int64_t retry_ns = MIN(MAX((t->now - c->touched_ns) / 8, RETRY_MIN_NS), longest_ns);
+
+	return_to_former_object(t, c, target);
+	c->action = plan_action(t, c, target);
+	c->waits_for = ns_text("");
+	c->unfinished = target && target->unfinished;
+	if (!c->parks || c->object)
+		c->inode = target ? target->id : 0;
+	if (needs_no_turn(c->action))
+		return 0;
+	if (is_held(t, c, target))
+		return NS_LEASE_NS;
+	if (t->now < c->not_before_ns)
+		return c->not_before_ns - t->now;
+	if (waits(t, c, target))
+		return retry_ns;
+	const NsInode *orphan = change_other_user(t, c, target);
+	if (!orphan)
+		return 0;
+	c->action = NS_ACTION(DETACH);
+	c->inode = orphan->id;
+	return t->now - orphan->ctime < ORPHAN_GRACE_NS ? retry_ns : 0;
+}

@@ -1,0 +1,186 @@
+/*
+ * Operations that the store has to decide, or does better by itself. A node reserves the paths, changes the store, and then records
+ * the result. Nobody sees such a change before the store has it, and a refused one leaves nothing to undo.
+ *
+ * A reservation is a claimed change, so it is renewed and expires like an upload.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+static bool is_reserved(struct txn *t, const char *path, size_t len, const char *end)
+{
+	const NsChange *c = change_find(t, txn_printf(t, "%.*s%s", (int)len, path, end));
+
+	return c && change_is_reserved(c);
+}
+
+bool reserve_covers(struct txn *t, const char *path)
+{
+	for (const char *at = path; t->totals->reservations && *at; at += *at == '/') {
+		at += strcspn(at, "/");
+		if (is_reserved(t, path, (size_t)(at - path), "") ||
+		    is_reserved(t, path, (size_t)(at - path), "/"))
+			return true;
+	}
+	return false;
+}
+
+void reserve_check(struct txn *t, const char *path)
+{
+	txn_require(t, t->q->op == NS_OP(FINISH) || t->q->op == NS_OP(CLAIM) || !reserve_covers(t, path),
+		    -EINPROGRESS);
+}
+
+static void await(struct txn *t, NsChange *c, int64_t since_ns)
+{
+	change_hurry(t, c, since_ns);
+	progress_report(t, c, since_ns);
+}
+
+static void claim(struct txn *t, char *path, const NsInode *n)
+{
+	NsChange *c = change_find(t, path);
+
+	txn_require(t, strlen(path) <= t->q->path_max, -ENAMETOOLONG);
+	if (!c) {
+		c = change_new(t, path, n);
+		c->touched_ns = t->now;
+		c->removed = !n;
+	}
+	c->action = NS_ACTION(RESERVED);
+	c->claimed_ns = c->next_since_ns = t->now;
+	c->due_ns = t->now + NS_LEASE_NS;
+	c->node = t->q->node;
+	c->probe = t->totals->probed_store != t->q->store;
+	change_save(t, c);
+	t->reply.changes[t->reply.n_changes++] = c;
+}
+
+/* An unconditional operation supersedes what is pending at its path. A conditional one needs the store to have that first. */
+static bool must_wait_for(struct txn *t, const NsChange *own)
+{
+	const NsInode *user = change_other_user(t, own, change_target(t, own));
+
+	return own->claimed_ns || t->q->exclusive || (user && user->parent);
+}
+
+static void reserve_key(struct txn *t, int64_t since_ns)
+{
+	char *path = t->q->path;
+	NsInode *n = tree_find_key(t, path);
+	NsChange *c = change_find(t, path);
+	const NsChange waiter = {NS_INIT(change), .path = path, .touched_ns = since_ns,
+				 .urgent_ns = since_ns};
+
+	if (!c || !must_wait_for(t, c))
+		c = plan_change_in_the_way(t, path);
+	bool is_ordered = t->q->commit || (t->q->write_back && (n || order_is_commit_file(t, path)));
+	if (!c && is_ordered && (c = order_commit_blocker(t, since_ns))) {
+		order_hurry(t, &waiter);
+		c = change_find(t, c->path);
+	}
+	if (c) {
+		await(t, c, since_ns);
+		return;
+	}
+	t->reply.changes = txn_alloc(t, sizeof(NsChange *));
+	claim(t, path, t->reply.inode = n);
+}
+
+static NsChange *first_change_within(struct txn *t, const char *path)
+{
+	struct scan s = change_scan(t, path);
+
+	return path_ends_with(path, "/") ? change_next(t, &s, path) : change_find(t, path);
+}
+
+/* -EXDEV if the rename should be recorded as changes instead. */
+static void reserve_rename(struct txn *t, int64_t since_ns)
+{
+	const struct rename r = tree_check_rename(t);
+	bool directory = S_ISDIR(r.inode->mode);
+	char *from = inode_path(t, r.inode), *dir = inode_path(t, r.to.dir);
+
+	txn_require(t, from && dir && (!r.to.found || (r.to.found->id != r.inode->id && !directory)), -EXDEV);
+	txn_require(t, directory || (r.inode->whole && !r.inode->lease), -EXDEV);
+	char *to = txn_printf(t, "%s%s%s", dir, r.to.name, directory ? "/" : "");
+	NsChange *c = first_change_within(t, from);
+	txn_require(t, !c || (!t->q->write_back && !change_awaits_close(t, c)), -EXDEV);
+	if (!c && !(c = first_change_within(t, to)))
+		c = plan_change_in_the_way(t, to);
+	txn_require(t, !c || !c->bytes || !t->q->write_back, -EXDEV);
+	txn_require(t, (!r.to.found && !order_is_commit_file(t, to)) || !order_commit_blocker(t, t->now),
+		    -EXDEV);
+	if (c) {
+		await(t, c, since_ns);
+		return;
+	}
+	tree_check_subtree(t, r.inode, from, to);
+	t->reply.inode = r.to.found;
+	t->reply.changes = txn_alloc(t, 2 * sizeof(NsChange *));
+	claim(t, from, r.inode);
+	claim(t, to, r.to.found);
+}
+
+void ns_op_reserve(struct txn *t)
+{
+	txn_require(t, t->q->path_max && *t->q->path, -EINVAL);
+	(*t->q->to_path ? reserve_rename : reserve_key)(t, t->q->time_ns ? t->q->time_ns : t->now);
+}
+
+NsChange *reserve_end(struct txn *t, size_t index)
+{
+	txn_require(t, index < t->q->n_changes, -EINVAL);
+	NsChange *c = change_find(t, t->q->changes[index]->path);
+	txn_require(t, c && change_is_reserved(c) && c->claimed_ns == t->q->changes[index]->claimed_ns,
+		    -ESTALE);
+	change_drop(t, c->path);
+	c->claimed_ns = 0;
+	c->action = NS_ACTION(NOTHING);
+	c->due_ns = t->now;
+	return c;
+}
+
+/* The store may or may not have changed. What was pending before the reservation is pending again. */
+static void release(struct txn *t, NsChange *c, bool uncertain)
+{
+	const NsInode *target = change_target(t, c);
+	bool was_pending = !path_ends_with(c->path, "/") &&
+			   (c->uncertain || (target ? !change_is_unmodified(c, target) : c->object != NULL));
+
+	c->uncertain |= uncertain;
+	if (was_pending)
+		change_save(t, c);
+	else if (uncertain)
+		change_expire_listing(t, c->path);
+}
+
+void reserve_expire(struct txn *t, NsChange *c)
+{
+	change_drop(t, c->path);
+	c->claimed_ns = 0;
+	c->action = NS_ACTION(NOTHING);
+	release(t, c, true);
+}
+
+void ns_op_settle(struct txn *t)
+{
+	Larder__Ns__Request__Outcome outcome = t->q->outcome;
+
+	claim_note_probe(t);
+	if (outcome != NS_OUTCOME(DONE) && outcome != NS_OUTCOME(FOUND)) {
+		for (size_t i = 0; i < t->q->n_changes; i++)
+			release(t, reserve_end(t, i), outcome != NS_OUTCOME(UNCHANGED));
+		return;
+	}
+	txn_require(t, t->q->n_changes == 1, -EINVAL);
+	char *path = reserve_end(t, 0)->path;
+	tree_set_key(t, path, t->q->inode ? inode_get(t, t->q->inode) : NULL, t->q->attributes->object);
+	change_drop(t, path);
+	if (!t->q->attributes->object)
+		change_note_removal(t, path);
+	if (outcome == NS_OUTCOME(FOUND))
+		change_expire_listing(t, path);
+}

@@ -1,0 +1,265 @@
+/*
+ * Ends changes without the store's help, by making the tree show again what the store has: after a refusal, on an administrator's
+ * request, and after a restore. None of this causes a write to the store, except that a partly copied directory is cleaned up.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+static void restore_former(struct txn *t, const NsChange *c)
+{
+	const char *slash = strrchr(c->path, '/');
+	char *name = ns_text(slash ? slash + 1 : c->path);
+	bool exact;
+	const NsInode *dir = inode_nearest(t, txn_printf(t, "%.*s", (int)(name - c->path), c->path), &exact);
+
+	if (!c->former || !same_object(c->former->object, c->object) || !exact ||
+	    entry_find(t, dir->id, name))
+		return;
+	NsInode n = *c->former;
+	n.id = inode_new(t, n.mode)->id;
+	n.lease = 0;
+	n.conflict_ns = 0;
+	if (S_ISREG(n.mode)) {
+		n.size = 0;
+		content_set_object(t, &n, c->object);
+	}
+	entry_add(t, dir->id, name, &n);
+	change_wake(t, inode_path(t, dir), t->now); /* an empty directory would have needed a marker */
+}
+
+void change_give_back(struct txn *t, const NsChange *c)
+{
+	const NsInode *user = change_other_user(t, c, NULL);
+
+	if (!user || !user->parent) {
+		restore_former(t, c);
+		change_yield(t, c);
+		return;
+	}
+	NsChange rest = *c; /* the object belongs to a renamed file, which still has to copy it */
+	order_note_removal(t, &rest);
+	failure_clear(&rest);
+	rest.bytes = 0;
+	rest.claimed_ns = 0;
+	rest.due_ns = t->now;
+	change_save(t, &rest);
+}
+
+void undo_edits(struct txn *t, NsInode *n)
+{
+	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	n->lease = 0;
+	n->unfinished = false;
+	n->version = (uint64_t)t->now;
+	content_set_object(t, n, n->object);
+	inode_save(t, n);
+}
+
+bool undo_unfinished(struct txn *t, NsInode *n)
+{
+	char *path = n->unfinished ? inode_path(t, n) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (!c || (!n->object && (!c->object || c->claimed_ns)))
+		return false;
+	if (n->object) {
+		undo_edits(t, n);
+		change_record(t, path, n, n);
+		return true;
+	}
+	(void)entry_remove(t, n);
+	inode_destroy(t, n);
+	change_give_back(t, c);
+	return true;
+}
+
+/* The source of a rename gets its file back, unless another file has taken its name. */
+static void discard_target(struct txn *t, NsInode *n)
+{
+	const NsChange *source = n->object ? change_find(t, n->object->path) : NULL;
+
+	txn_require(t, !n->entries, -ENOTEMPTY);
+	txn_require(t, !source || (!source->claimed_ns && !change_target(t, source)), -EXDEV);
+	(void)entry_remove(t, n);
+	inode_destroy(t, n);
+	if (source)
+		change_give_back(t, source);
+}
+
+static void discard(struct txn *t, const NsChange *c)
+{
+	NsInode *n = change_target(t, c);
+
+	if (n && S_ISREG(n->mode) && same_object(n->object, c->object)) {
+		undo_edits(t, n);
+		change_yield(t, c);
+		return;
+	}
+	if (n)
+		discard_target(t, n);
+	change_give_back(t, c);
+}
+
+static NsChange *change_named(struct txn *t)
+{
+	NsChange *c = change_find(t, t->q->path);
+
+	if (!c)
+		c = change_find(t, txn_printf(t, "%s/", t->q->path));
+	txn_require(t, c, -ENOENT);
+	return c;
+}
+
+void ns_op_discard(struct txn *t)
+{
+	const NsChange *c = change_named(t);
+	const NsInode *target = change_target(t, c), *user = change_other_user(t, c, target);
+
+	txn_require(t, !c->claimed_ns, -EBUSY);
+	txn_require(t, target || !user || !user->parent, -EXDEV);
+	order_note_drop(t, c->path);
+	discard(t, change_find(t, c->path));
+}
+
+void ns_op_retry(struct txn *t)
+{
+	NsChange *c = change_named(t);
+	NsInode *n = change_target(t, c);
+
+	if (n && n->unfinished && !lease_is_live(t, n->lease)) {
+		n->unfinished = false;
+		inode_save(t, n);
+	}
+	c->forced |= t->q->exclusive;
+	t->totals->refusal_retry_ns = 0;
+	c->urgent_ns = t->now;
+	c->due_ns = c->claimed_ns ? c->due_ns : t->now;
+	change_save(t, c);
+}
+
+/* ---- refusals ---- */
+
+/* The deletions of one request, at or below @path. One that is under way is given up if it fails. */
+static void undo_deletions(struct txn *t, const char *path)
+{
+	struct scan s = change_scan(t, path);
+
+	for (NsChange *c; (c = change_next(t, &s, path));) {
+		if (!path_is_within(c->path, path) || c->touched_ns != t->q->time_ns || change_target(t, c))
+			continue;
+		c->abandoned = true;
+		if (c->claimed_ns)
+			change_save(t, c);
+		else
+			change_give_back(t, c);
+	}
+}
+
+static void undo_rename(struct txn *t, NsInode *n)
+{
+	const NsChange *at_target = change_find(t, t->q->to_path);
+
+	if (!tree_move_back(t, n, t->q->path))
+		return;
+	if (n->object)
+		change_wake(t, plan_parking_path(t, n->object), t->now);
+	if (S_ISDIR(n->mode) || !at_target || at_target->claimed_ns)
+		return;
+	const NsChange *c = change_find(t, t->q->to_path);
+	change_give_back(t, c ? c : at_target);
+	change_expire_listing(t, t->q->path);
+}
+
+void ns_op_undo(struct txn *t)
+{
+	NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
+	const char *path = n ? inode_path(t, n) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (!*t->q->to_path) {
+		txn_require(t, *t->q->path, -EINVAL);
+		undo_deletions(t, t->q->path);
+	} else if (!path || strcmp(path, t->q->to_path) != 0) {
+		return; /* a later operation has built on it */
+	} else if (*t->q->path) {
+		undo_rename(t, n);
+	} else if (c && !c->claimed_ns && !n->must_keep && !n->entries) {
+		discard(t, c);
+	}
+}
+
+/* ---- after a restore ---- */
+
+/* Whatever else was pending may have been done and superseded since, and an object with the same bytes has the same validator. */
+static bool is_worth_uploading(const NsChange *c, const NsInode *n)
+{
+	if (!n || !S_ISREG(n->mode) || n->whole)
+		return false;
+	if (n->lease && (c->object || n->object) && (n->unfinished || !n->edited))
+		return false;
+	return n->size ? n->must_keep : !n->lease && !c->object;
+}
+
+static void restore_change(struct txn *t, NsChange *c)
+{
+	NsInode *n = change_target(t, c);
+
+	if (is_worth_uploading(c, n)) {
+		failure_clear(c);
+		c->claimed_ns = 0;
+		c->replaceable = NULL;
+		c->uncertain = true;
+		c->due_ns = t->now;
+		change_save(t, c);
+		return;
+	}
+	if (n && S_ISREG(n->mode) && same_object(n->object, c->object)) {
+		undo_edits(t, n);
+	} else if (n && !S_ISDIR(n->mode)) {
+		(void)entry_remove(t, n);
+		inode_destroy(t, n);
+	}
+	restore_former(t, c);
+	change_yield(t, c);
+}
+
+void restore_changes(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_CHANGE);
+
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		restore_change(t, txn_decode(t, NS_TYPE(change), s.value));
+	}
+	scan_suspend(t, &s);
+}
+
+/* A writer that is still running has made commits that the backup lacks. Its next one would leave a hole in the file. */
+void restore_leases(struct txn *t)
+{
+	struct scan s = scan_resume(t, TABLE_LEASE);
+
+	for (unsigned i = 0; i < PAGE_RECORDS; i++) {
+		if (!scan_next(t, &s))
+			return;
+		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
+		NsInode *n = inode_get(t, lease->inode);
+		txn_delete(t, s.at);
+		n->lease = 0;
+		n->unfinished = false;
+		if (n->parent)
+			inode_save(t, n);
+		else
+			inode_destroy(t, n);
+	}
+	scan_suspend(t, &s);
+}
+
+void restore_totals(struct txn *t)
+{
+	t->totals->restored_ns = t->totals->expired_ns = t->now;
+	t->totals->restore_lost_files = false;
+}
