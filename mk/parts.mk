@@ -80,7 +80,10 @@ TESTS := $(TEST_SRCS:%.c=$(B)/%)
 part_of = $(B)/$(firstword $(subst /, ,$(patsubst $(B)/%,%,$(1)))).a
 .SECONDEXPANSION:
 $(TESTS): $(B)/%: $(B)/%.o $$(call part_of,$$@) $(B)/common.a
-	$(call link,-lcmocka -lm)
+	$(call link,$(WRAPS) -lcmocka -lm)
+# The simulation of the write path replaces each call that its headers name in a WRAP().
+WRITE_SIM_WRAPS := $(shell sed -n 's/^WRAP(\(.*\));$$/\1/p' cache-node/write/test_*.h)
+$(B)/cache-node/write/simulation_test: private WRAPS := $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)
 
 # Tests that kill processes have files with failpoints (common/base/failpoint.h) in the place of those in the archives.
 FAILPOINT_OBJS := $(patsubst %.c,$(B)/failpoints/%.o,$(shell grep -l '^[[:blank:]]*FAILPOINT' metadata/node/*.c))

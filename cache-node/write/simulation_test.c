@@ -1,0 +1,662 @@
+/*
+ * The whole write path under seeded schedules: slow and failing requests, lost replies, refusals, stalled and killed nodes, another
+ * writer in the bucket, and restored backups. The rules of docs/design/writes.md are checked after every change to the store.
+ *
+ * Each schedule runs in a process of its own. SEED=N repeats one and shows it; LARDER_HISTORIES sets how many each test runs.
+ */
+#include <ftw.h>
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdlib.h>
+#include <sys/wait.h>
+#include <cmocka.h>
+
+#include "cache-node/write/test_world.h"
+
+#define SCHEDULES      100
+#define CONVERGENCE_NS (1800 * NS_PER_S)
+
+PRINTF(2, 3) static void require(bool holds, const char *format, ...)
+{
+	va_list args;
+
+	if (holds)
+		return;
+	va_start(args, format);
+	(void)vfprintf(stderr, format, args);
+	va_end(args);
+	(void)fputs("; the store has:\n", stderr);
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		if (*o->key)
+			(void)fprintf(stderr, "  %s = %s\n", o->key, o->text);
+	(void)fflush(stdout);
+	_exit(1);
+}
+
+struct text {
+	char s[TEXT_BYTES];
+};
+
+PRINTF(1, 2) static struct text text_of(const char *format, ...)
+{
+	struct text t;
+	va_list args;
+
+	va_start(args, format);
+	(void)vsnprintf(t.s, sizeof t.s, format, args);
+	va_end(args);
+	return t;
+}
+
+static int traced(int result, const char *call, const char *path, const char *more)
+{
+	require(result != -ENOSPC && result != -ENOMEM && result != -EOPNOTSUPP, "%s %s: %s", call, path,
+		err_text(result));
+	if (world.verbose)
+		printf("%.3f   %s %s %s: %s\n", (double)(fibers.now_ns % (1000 * NS_PER_S)) / 1e9, call, path,
+		       more, result ? err_text(result) : "ok");
+	return result;
+}
+
+/* ---- what a mount and the gateway do ---- */
+
+/* The calling fiber then belongs to that node, and stalls with it. */
+static struct volume *enter(unsigned node)
+{
+	fibers.current->group = node + 1;
+	return world.nodes[node].volume;
+}
+
+static int change(struct volume *v, NsRequest q)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_change(v, NULL, q, &reply);
+}
+
+static int find(struct volume *v, const char *path, NsInode *ret)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = volume_lookup(v, NS_ROOT, path, &reply);
+	*ret = (NsInode){.id = r ? 0 : reply->inode->id, .mode = r ? 0 : reply->inode->mode};
+	return r;
+}
+
+static int make_directory(struct volume *v, const char *path)
+{
+	return traced(
+		change(v, (NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text(path),
+				      .attributes = &(NsInode){NS_INIT(inode), .mode = S_IFDIR | 0755}}),
+		"mkdir", path, "");
+}
+
+static int remove_path(struct volume *v, const char *path, bool directory)
+{
+	NsInode n;
+	int r = find(v, path, &n);
+
+	return traced(r ? r
+			: change(v, (NsRequest){NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = ns_text(path),
+						.directory = directory}),
+		      "remove", path, "");
+}
+
+static int rename_path(struct volume *v, const char *from, const char *to)
+{
+	NsInode n;
+
+	(void)find(v, to, &n);
+	int r = find(v, from, &n);
+	return traced(r ? r
+			: change(v, (NsRequest){NS_REQUEST(RENAME), .inode = NS_ROOT, .path = ns_text(from),
+						.to_inode = NS_ROOT, .to_path = ns_text(to)}),
+		      "rename", from, to);
+}
+
+/* A NULL @path makes a temporary file. */
+static int create_file(struct volume *v, const char *path, struct volume_file **ret)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_create(v, NULL,
+			     (NsRequest){NS_REQUEST(CREATE), .inode = path ? NS_ROOT : 0,
+					 .path = ns_text(path),
+					 .attributes = &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}},
+			     &reply, ret);
+}
+
+static int append(struct volume_file *f, const char *text)
+{
+	uint64_t offset = VOLUME_APPEND;
+
+	return volume_write(f, NULL, &offset, (const uint8_t *)text, (uint32_t)strlen(text));
+}
+
+/* The writer is sometimes slow enough for its unfinished file to be committed. */
+static int write_file(struct volume *v, const char *path, const char *text, bool truncates)
+{
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	int r = find(v, path, &n);
+	r = r == -ENOENT ? create_file(v, path, &f) : r ? r : volume_open(v, n.id, true, &f);
+	if (r)
+		return traced(r, "open", path, "");
+	r = truncates ? volume_truncate(f, NULL, 0, false) : 0;
+	fiber_sleep(below(12) ? 0 : 7 * NS_PER_S);
+	if (!r)
+		r = append(f, text);
+	if (!r)
+		r = volume_sync_closed(f);
+	volume_close(f, true);
+	return traced(r, truncates ? "write" : "append", path, text);
+}
+
+static int read_file(struct volume *v, const char *path, struct text *ret)
+{
+	uint32_t len = TEXT_BYTES - 1;
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	int r = find(v, path, &n);
+	if (r || (r = volume_open(v, n.id, false, &f)) != 0)
+		return r;
+	r = volume_read(f, 0, 0, (uint8_t *)ret->s, &len);
+	for (uint32_t i = 0; i < len; i++)
+		if (!ret->s[i])
+			ret->s[i] = '_';
+	ret->s[len] = '\0';
+	volume_close(f, false);
+	return r;
+}
+
+static int put_object(struct volume *v, const char *key, const char *text, bool if_absent)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct volume_object observed;
+	struct volume_file *f = NULL;
+	struct err err = {0};
+
+	int r = create_file(v, NULL, &f);
+	if (r)
+		return traced(r, "put", key, text);
+	r = append(f, text);
+	if (!r)
+		r = volume_sync(f);
+	if (!r && volume_store_decides(v, if_absent))
+		r = volume_put_direct(
+			v,
+			&(struct direct_request){
+				.key = key, .if_absent = if_absent, .file = f, .request_id = text},
+			&reply, &err);
+	else if (!r)
+		r = change(v, (NsRequest){NS_REQUEST(RENAME), .inode = f->id, .to_inode = NS_ROOT,
+					  .to_path = ns_text(key), .prefixes = true,
+					  .replaceable = volume_observe(v, key, &observed)});
+	volume_close(f, true);
+	return traced(r, "put", key, text);
+}
+
+/* ---- faults, and their end ---- */
+
+static void *disturb(void *may_refuse)
+{
+	world.one_fault_in = below(2) ? 25 : 0;
+	for (;;) {
+		fiber_sleep((int64_t)below(8 * NS_PER_S));
+		if (below(12) == 0)
+			fibers.frozen_until_ns[1 + below(NODES)] = fibers.now_ns + 50 * NS_PER_S;
+		world.refused_verbs = may_refuse && below(3) == 0 ? (unsigned)below(8) : 0;
+	}
+	return NULL;
+}
+
+static struct fiber *start_faults(bool with_refusals)
+{
+	return fiber_start(0, disturb, with_refusals ? &world : NULL);
+}
+
+/* Between two operations, time passes and a worker may be killed. */
+static struct volume *next_client(void)
+{
+	unsigned node = (unsigned)below(NODES);
+
+	fibers.current->group = 0;
+	fiber_sleep((int64_t)below(below(4) ? 20 * NS_PER_MS : 2 * NS_PER_S));
+	if (below(30) == 0)
+		node_restart(node);
+	return enter(node);
+}
+
+static NsReply *ask(NsRequest q)
+{
+	NsReply *reply = NULL;
+
+	require(volume_send(enter(0), NULL, q, &reply) == 0, "a request failed");
+	return reply;
+}
+
+/* Once the store works, every change ends, and the tree and the store agree. */
+static void heal_and_converge(struct fiber *faults)
+{
+	int64_t deadline_ns = fibers.now_ns + CONVERGENCE_NS;
+	struct text read;
+
+	faults->alive = false;
+	world.refused_verbs = 0;
+	world.one_fault_in = 0;
+	for (bool pending = true; pending;) {
+		(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH)}));
+		fiber_sleep(3 * NS_PER_S);
+		CLEANUP(ns_reply_free) NsReply *left = ask((NsRequest){NS_REQUEST(PENDING)});
+		pending = left->n_changes != 0;
+		if (pending)
+			require(fibers.now_ns < deadline_ns, "%s never ends (waits for \"%s\"; %s)",
+				left->changes[0]->path, left->changes[0]->waits_for,
+				left->changes[0]->message);
+	}
+	fiber_sleep(STALL_TIMEOUT_NS); /* for so long after a failure, listings are not refreshed */
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(EXPIRE)}));
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		if (*o->key && o->key[strlen(o->key) - 1] != '/')
+			require(read_file(enter(1), o->key, &read) == 0 && strcmp(read.s, o->text) == 0,
+				"%s does not read as it is stored", o->key);
+}
+
+static size_t count_objects(const char *text)
+{
+	size_t count = 0;
+
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		count +=
+			*o->key && o->key[strlen(o->key) - 1] != '/' && (!text || strcmp(o->text, text) == 0);
+	return count;
+}
+
+/* ---- a training job that rotates checkpoints ---- */
+
+#define STEPS 6
+static const char *const shards[] = {"a", "b", "_SUCCESS"};
+static bool uses_pointer;
+
+static bool has_shard(unsigned step, size_t i)
+{
+	const struct object *o = object_at(text_of("step-%u/%s", step, shards[i]).s);
+
+	return o && strcmp(o->text, text_of("%u%s", step, shards[i]).s) == 0;
+}
+
+static void check_checkpoints(UNUSED const struct object *former)
+{
+	const struct object *latest = object_at("latest");
+	bool any = false;
+
+	for (unsigned step = 0; step <= STEPS; step++) {
+		bool complete = has_shard(step, 0) && has_shard(step, 1) && has_shard(step, 2);
+		require(complete || !object_at(text_of("step-%u/_SUCCESS", step).s),
+			"step %u has a marker, but not its data", step);
+		any |= complete &&
+		       (!uses_pointer || (latest && strcmp(latest->text, text_of("step-%u", step).s) == 0));
+	}
+	require(any, "no checkpoint can be resumed");
+}
+
+static int write_checkpoint(unsigned step, bool renames)
+{
+	const struct text final = text_of("step-%u", step),
+			  dir = renames ? text_of(below(2) ? "step-%u.tmp" : "tmp-%u", step) : final;
+	int r = make_directory(next_client(), dir.s);
+
+	for (size_t i = 0; !r && i < LENGTH(shards); i++)
+		r = write_file(next_client(), text_of("%s/%s", dir.s, shards[i]).s,
+			       text_of("%u%s", step, shards[i]).s, true);
+	if (!r && renames)
+		r = rename_path(next_client(), dir.s, final.s);
+	if (!r && uses_pointer)
+		r = write_file(next_client(), renames ? "latest.new" : "latest", final.s, true);
+	return r || !uses_pointer || !renames ? r : rename_path(next_client(), "latest.new", "latest");
+}
+
+static int delete_checkpoint(unsigned step)
+{
+	int r = 0;
+
+	for (size_t i = LENGTH(shards); !r && i--;)
+		r = remove_path(next_client(), text_of("step-%u/%s", step, shards[i]).s, false);
+	return r ? r : remove_path(next_client(), text_of("step-%u", step).s, true);
+}
+
+static void rotate_checkpoints(void)
+{
+	bool renames = below(2) == 0, with_refusals = below(2) == 0;
+	int r = 0;
+
+	uses_pointer = below(2) == 0;
+	for (size_t i = 0; i < LENGTH(shards); i++)
+		store_set(text_of("step-0/%s", shards[i]).s, text_of("0%s", shards[i]).s, NULL, true);
+	store_set("latest", "step-0", NULL, true);
+	world.check = check_checkpoints;
+	struct fiber *faults = start_faults(with_refusals);
+	for (unsigned step = 1; !r && step <= STEPS; step++)
+		if ((r = write_checkpoint(step, renames)) == 0)
+			r = delete_checkpoint(step - 1);
+	heal_and_converge(faults);
+	require(!r || with_refusals || world.spec.write.mode == WRITE_THROUGH, "a write-back failed: %s",
+		err_text(r));
+	require(r || (has_shard(STEPS, 2) && count_objects(NULL) == LENGTH(shards) + 1),
+		"the last checkpoint is not all that is left");
+}
+
+/* ---- renames of stored files ---- */
+
+#define STORED 4
+static const char *const names[] = {"a",   "b",          "c",           "d",     "a/x",
+				    "b/x", "a/_SUCCESS", "c/.metadata", "c/d/x", "t.tmp"};
+
+static void check_stored_bytes(UNUSED const struct object *former)
+{
+	for (unsigned i = 0; i < STORED; i++)
+		require(count_objects(text_of("stored-%u", i).s) != 0, "stored-%u is under no name", i);
+}
+
+static void rename_to_free_name(struct volume *v)
+{
+	const char *from = names[below(LENGTH(names))], *to = names[below(LENGTH(names))];
+	NsInode n;
+
+	if (strchr(to, '/') && find(v, from, &n) == 0)
+		(void)make_directory(v, text_of("%.*s", (int)(strrchr(to, '/') - to), to).s);
+	if (find(v, to, &n) == -ENOENT)
+		(void)rename_path(v, from, to);
+	else if (S_ISDIR(n.mode))
+		(void)remove_path(v, to, true);
+}
+
+static void shuffle_names(void)
+{
+	static const char *const first[STORED] = {"a/x", "a/_SUCCESS", "b", "d"};
+
+	for (unsigned i = 0; i < STORED; i++)
+		store_set(first[i], text_of("stored-%u", i).s, NULL, true);
+	world.check = check_stored_bytes;
+	struct fiber *faults = start_faults(true);
+	for (unsigned i = 0; i < 50; i++)
+		rename_to_free_name(next_client());
+	heal_and_converge(faults);
+	/* A write-through whose deletion was refused leaves the file under both names, and says so. */
+	require(world.spec.write.mode == WRITE_THROUGH || count_objects(NULL) == STORED,
+		"a copy was left behind");
+}
+
+/* ---- a table's log with three committers ---- */
+
+#define VERSIONS 12u
+static struct text acknowledged[VERSIONS];
+
+static void check_commits(const struct object *former)
+{
+	require(!former || strncmp(former->key, "log/", 4) != 0 || !former->key[4],
+		"a commit was replaced or deleted");
+	for (unsigned version = 0; version < VERSIONS; version++) {
+		const struct object *commit = object_at(text_of("log/%u", version).s);
+		require(!commit || commit->foreign || object_at(text_of("data/%s", commit->text).s),
+			"commit %u lacks its data", version);
+	}
+}
+
+static int commit_directly(const char *key, const char *id)
+{
+	fiber_sleep((int64_t)below(3 * NS_PER_S));
+	if (object_at(key))
+		return -EEXIST;
+	store_set(key, id, NULL, true);
+	return 0;
+}
+
+/* @node is NULL for the one that goes straight to the store. */
+static void *commit_to_table(void *node)
+{
+	struct volume *v = node ? enter((unsigned)((struct node *)node - world.nodes)) : NULL;
+
+	for (unsigned version = 0, commit = 0, attempts = 0; version < VERSIONS && attempts < 100;
+	     attempts++) {
+		const struct text id = text_of("%s-%u", v ? volume_node(v) : "others", commit),
+				  key = text_of("log/%u", version);
+		int r = v ? put_object(v, text_of("data/%s", id.s).s, id.s, false) : 0;
+		if (r) {
+			fiber_sleep(2 * NS_PER_S);
+			continue;
+		}
+		r = v ? put_object(v, key.s, id.s, true) : commit_directly(key.s, id.s);
+		const struct object *stored = object_at(key.s);
+		require(r || (stored && strcmp(stored->text, id.s) == 0),
+			"%s was acknowledged before it was stored", id.s);
+		require(r != -EEXIST || (stored && strcmp(stored->text, id.s) != 0),
+			"%s lost against itself or nobody", id.s);
+		if (!r)
+			acknowledged[version] = id;
+		commit += !r;
+		version += !r || r == -EEXIST;
+	}
+	return NULL;
+}
+
+static void race_commits(void)
+{
+	world.check = check_commits;
+	struct fiber *faults = start_faults(below(2) == 0);
+	const struct fiber *committers[] = {fiber_start(0, commit_to_table, &world.nodes[0]),
+					    fiber_start(0, commit_to_table, &world.nodes[1]),
+					    fiber_start(0, commit_to_table, NULL)};
+	for (size_t i = 0; i < LENGTH(committers); i++)
+		fiber_join(committers[i]);
+	heal_and_converge(faults);
+	for (unsigned version = 0; version < VERSIONS; version++)
+		require(!*acknowledged[version].s || strcmp(object_at(text_of("log/%u", version).s)->text,
+							    acknowledged[version].s) == 0,
+			"commit %u was lost", version);
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		require(!strstr(o->key, ".conflict-"), "a refused commit was stored");
+}
+
+/* ---- a bucket that others write to, and masters that are restored ---- */
+
+static const char *const shared[] = {"p", "q", "r", "latest"};
+static int64_t meant_until_ns[LENGTH(
+	shared)]; /* a user has meant to replace or delete what was at the path until then */
+static struct text last_written[LENGTH(shared)]; /* and acknowledged; "": nothing that still has to exist */
+
+static void check_only_what_was_meant(const struct object *former)
+{
+	for (size_t i = 0; former && former->foreign && i < LENGTH(shared); i++)
+		require(strcmp(former->key, shared[i]) != 0 || former->written_ns <= meant_until_ns[i],
+			"%s = %s was newer than anything that a user did there", former->key, former->text);
+}
+
+static void act_as_user(unsigned number)
+{
+	struct volume *v = next_client();
+	size_t i = below(LENGTH(shared)), k = below(LENGTH(shared));
+	const struct text text = text_of("u%u;", number);
+	uint64_t dice = below(5);
+	int r;
+
+	k = dice == 4 ? k : i;
+	meant_until_ns[i] = meant_until_ns[k] = INT64_MAX;
+	if (dice < 2)
+		r = write_file(v, shared[i], text.s, dice == 0);
+	else if (dice == 2)
+		r = put_object(v, shared[i], text.s, false);
+	else
+		r = dice == 3 ? remove_path(v, shared[i], false) : rename_path(v, shared[i], shared[k]);
+	meant_until_ns[i] = meant_until_ns[k] = fibers.now_ns;
+	last_written[k] = last_written[i] = !r && dice < 3 ? text : (struct text){""};
+}
+
+static void act_as_someone_else(unsigned number)
+{
+	size_t i = below(LENGTH(shared));
+	const struct object *o = object_at(shared[i]);
+
+	if (o && *last_written[i].s && strstr(o->text, last_written[i].s))
+		last_written[i] = (struct text){""};
+	fiber_sleep(1);
+	store_set(shared[i], below(4) ? text_of("o%u;", number).s : NULL, NULL, true);
+}
+
+static void restore(struct kv *backup, int64_t backup_ns)
+{
+	fibers.current->group = 0;
+	fibers_kill(1);
+	fibers_kill(2);
+	world.kv = backup;
+	CHECK(namespace_restore(backup, NAMESPACE, fibers.now_ns) == 0);
+	for (struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		o->foreign |= o->written_ns > backup_ns;
+	for (size_t i = 0; i < LENGTH(shared); i++) {
+		meant_until_ns[i] = MIN(meant_until_ns[i], backup_ns);
+		last_written[i] = (struct text){""};
+	}
+	for (unsigned node = 0; node < NODES; node++)
+		node_restart(node);
+	(void)traced(0, "restore", "", "");
+}
+
+struct backup {
+	struct kv *kv;
+	int64_t time_ns;
+};
+
+static void *back_up_soon(void *backup)
+{
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	*(struct backup *)backup = (struct backup){copy_of_records(), fibers.now_ns};
+	(void)traced(0, "backup", "", "");
+	return NULL;
+}
+
+static bool is_stored_somewhere(const char *text)
+{
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		if (strstr(o->text, text))
+			return true;
+	return false;
+}
+
+static void share_the_bucket(void)
+{
+	struct backup backup = {0};
+	struct fiber *faults = start_faults(below(2) == 0);
+	const struct fiber *backing_up = fiber_start(0, back_up_soon, &backup);
+	unsigned restores_at = 20 + (unsigned)below(30), others_in = below(2) ? 4 : 40;
+
+	world.check = check_only_what_was_meant;
+	for (unsigned i = 0; i < 35; i++) {
+		if (i == restores_at && backup.kv) {
+			restore(backup.kv, backup.time_ns);
+			fiber_sleep((int64_t)below(30 * NS_PER_S));
+		}
+		if (below(others_in))
+			act_as_user(i);
+		else
+			act_as_someone_else(i);
+	}
+	fiber_join(backing_up);
+	heal_and_converge(faults);
+	for (size_t i = 0; i < LENGTH(shared); i++)
+		require(!*last_written[i].s || is_stored_somewhere(last_written[i].s),
+			"the acknowledged write %s is lost", last_written[i].s);
+}
+
+/* ---- running schedules ---- */
+
+struct schedule {
+	void (*scenario)(void);
+	uint64_t seed;
+	char directory[64];
+};
+
+static void *run_scenario(void *schedule)
+{
+	const struct schedule *s = schedule;
+
+	world_start(s->directory, s->seed % 3 ? WRITE_BACK : WRITE_THROUGH);
+	s->scenario();
+	(void)fflush(stdout);
+	_exit(0);
+}
+
+static int remove_entry(const char *path, UNUSED const struct stat *st, UNUSED int type,
+			UNUSED struct FTW *position)
+{
+	return remove(path);
+}
+
+static bool passes(struct schedule *s)
+{
+	int status;
+
+	(void)snprintf(s->directory, sizeof s->directory, "%s/larder-simulation-XXXXXX",
+		       access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
+	assert_non_null(mkdtemp(s->directory));
+	(void)fflush(NULL);
+	pid_t child = fork();
+	if (!child) {
+		(void)signal(SIGSEGV, SIG_DFL); /* cmocka would go on in the child */
+		log_setup("simulation", world.verbose ? LOG_INFO : LOG_ERROR, false);
+		fibers_run(s->seed, run_scenario, s);
+	}
+	assert_int_equal(waitpid(child, &status, 0), child);
+	assert_int_equal(nftw(s->directory, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
+	return status == 0;
+}
+
+static void run_schedules(void (*scenario)(void))
+{
+	const char *given = getenv("SEED"), *count = getenv("LARDER_HISTORIES");
+	uint64_t first = given ? strtoull(given, NULL, 10) : 1;
+	uint64_t end = first + (count ? strtoull(count, NULL, 10) : given ? 1 : SCHEDULES);
+
+	world.verbose = given && !count;
+	print_message("seeds %" PRIu64 " to %" PRIu64 "\n", first, end - 1);
+	for (struct schedule s = {.scenario = scenario, .seed = first}; s.seed < end; s.seed++)
+		if (!passes(&s))
+			fail_msg("SEED=%" PRIu64, s.seed);
+}
+
+static void the_store_always_has_a_checkpoint_to_resume(void **state)
+{
+	run_schedules(rotate_checkpoints);
+}
+
+static void renames_never_take_bytes_out_of_the_store(void **state)
+{
+	run_schedules(shuffle_names);
+}
+
+static void the_store_decides_conditional_writes(void **state)
+{
+	run_schedules(race_commits);
+}
+
+static void newer_objects_survive_uploads_and_restores(void **state)
+{
+	run_schedules(share_the_bucket);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(the_store_always_has_a_checkpoint_to_resume),
+		cmocka_unit_test(renames_never_take_bytes_out_of_the_store),
+		cmocka_unit_test(the_store_decides_conditional_writes),
+		cmocka_unit_test(newer_objects_survive_uploads_and_restores),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,445 @@
+/*
+ * test_world - two real volumes and the real namespace, around a store in memory and stand-ins for the cache and the peers.
+ *
+ * The store is a write driver, so the code of common/source/write runs too. Its ETags depend only on the content, as those of S3
+ * do. Nothing is cached, so each read of an uploaded file goes to the store.
+ */
+#ifndef CACHE_NODE_WRITE_TEST_WORLD_H
+#define CACHE_NODE_WRITE_TEST_WORLD_H
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/datasets/channel.h"
+#include "cache-node/vfs/discover.h"
+#include "cache-node/vfs/vfs.h"
+#include "cache-node/write/file.h"
+#include "cache-node/write/test_fibers.h"
+#include "common/base/mem.h"
+#include "common/source/write/driver.h"
+
+#define NODES       2u
+#define OBJECTS_MAX 256u
+#define TEXT_BYTES  200u /* of a key or of an object */
+#define NAMESPACE   7u
+#define CACHED_MAX  4096u
+
+enum verb { VERB_PUT = 1, VERB_COPY = 2, VERB_DELETE = 4 };
+
+struct object {
+	char key[TEXT_BYTES]; /* "": the slot is free */
+	char text[TEXT_BYTES];
+	char tag[SOURCE_TAG_MAX + 1];
+	int64_t written_ns;
+	bool foreign; /* someone else wrote it, or a cluster whose state has been lost since */
+};
+
+/* Stands in for the node's datasets, and for its one dataset. */
+struct node {
+	char name[8];
+	int dir_fd;
+	struct volume *volume;
+};
+
+static struct {
+	struct kv *kv;
+	struct dataset spec;
+	struct dataset_source source_spec;
+	struct source source;
+	struct namespace_channel channel;
+	struct node nodes[NODES];
+	struct object objects[OBJECTS_MAX];
+	struct peer_request cached[CACHED_MAX];
+	size_t cached_count;
+
+	unsigned refused_verbs;
+	uint64_t one_fault_in; /* requests to the store; 0: there are none */
+	bool verbose;
+	/* Called after each change that Larder makes to the store, with the object that was there or NULL. */
+	void (*check)(const struct object *former);
+} world;
+
+/* ---- the store ---- */
+
+static struct object *object_at(const char *key)
+{
+	for (struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
+		if (strcmp(o->key, key) == 0)
+			return o;
+	return NULL;
+}
+
+static struct validator etag_of(const struct object *o)
+{
+	struct validator v = {.kind = VALIDATOR_STRONG};
+
+	v.len = (uint8_t)snprintf((char *)v.bytes, sizeof v.bytes, "%08x",
+				  crc32c(0, o->text, strlen(o->text)));
+	return v;
+}
+
+/* @text NULL deletes. */
+static void store_set(const char *key, const char *text, const char *tag, bool foreign)
+{
+	struct object *o = object_at(key);
+	const struct object former = o ? *o : (struct object){0};
+
+	if (world.verbose)
+		printf("%.3f %s: %s = %s\n", (double)(fibers.now_ns % (1000 * NS_PER_S)) / 1e9,
+		       foreign ? "others" : "larder", key, text ? text : "(deleted)");
+	o = o ? o : object_at("");
+	CHECK(o);
+	*o = (struct object){.written_ns = fibers.now_ns, .foreign = foreign};
+	(void)snprintf(o->key, sizeof o->key, "%s", text ? key : "");
+	(void)snprintf(o->text, sizeof o->text, "%s", text ? text : "");
+	(void)snprintf(o->tag, sizeof o->tag, "%s", tag ? tag : "");
+	if (!foreign && world.check)
+		world.check(*former.key ? &former : NULL);
+}
+
+static bool fault_strikes(void)
+{
+	return world.one_fault_in && below(world.one_fault_in) == 0;
+}
+
+static int send_request(struct write_job *job, unsigned verb)
+{
+	fiber_sleep((int64_t)below(below(10) ? 50 * NS_PER_MS : 4 * NS_PER_S));
+	if (write_canceled(job->writer))
+		return write_fail(job, -ECANCELED, NULL);
+	if (world.refused_verbs & verb)
+		return write_fail(job, -EACCES, "AccessDenied");
+	return fault_strikes() ? write_fail(job, -ERR_UNREACHABLE, NULL) : 0;
+}
+
+static bool is_temporary(const char *key)
+{
+	return strstr(key, SOURCE_TEMPORARY_PREFIX) != NULL;
+}
+
+static int change_object(struct write_job *job, const char *text)
+{
+	const struct object *o = object_at(job->key);
+	const struct validator etag = o ? etag_of(o) : (struct validator){0};
+
+	if (job->condition.kind == SOURCE_IF_ABSENT
+		    ? o != NULL
+		    : job->condition.kind == SOURCE_IF_MATCH &&
+			      !validator_equal(&etag, &job->condition.validator))
+		return write_fail(job, -ERR_CONFLICT, NULL);
+	if (is_temporary(job->key))
+		return 0;
+	store_set(job->key, text, job->attributes.tag, false);
+	if (text)
+		job->result.validator = etag_of(object_at(job->key));
+	fiber_sleep((int64_t)below(50 * NS_PER_MS));
+	return fault_strikes() ? write_fail(job, -ERR_UNREACHABLE, "the reply was lost") : 0;
+}
+
+static int model_head(struct write_job *job)
+{
+	int r = send_request(job, 0);
+	const struct object *o = object_at(job->key);
+
+	if (r || !o)
+		return r ? r : write_fail(job, -ENOENT, NULL);
+	job->result = (struct source_object){
+		.type = SOURCE_TYPE_FILE, .size = strlen(o->text), .validator = etag_of(o)};
+	memcpy(job->result.tag, o->tag, sizeof o->tag);
+	return 0;
+}
+
+static int model_put(struct write_job *job, const struct source_body *body)
+{
+	char text[TEXT_BYTES] = "";
+
+	CHECK(body->size < sizeof text);
+	int r = body->size ? body->read(body->ctx, text, body->size, 0) : 0;
+	for (uint64_t i = 0; i < body->size; i++)
+		if (!text[i])
+			text[i] = '_';
+	return r || (r = send_request(job, VERB_PUT)) != 0 ? r : change_object(job, text);
+}
+
+static int model_copy(struct write_job *job, const struct source_original *from)
+{
+	int r = send_request(job, VERB_COPY);
+	const struct object *o = object_at(from->key);
+	const struct object original = o ? *o : (struct object){0};
+	const struct validator etag = etag_of(&original);
+
+	if (!r && (!o || !validator_equal(&etag, &from->validator)))
+		r = write_fail(job, -ERR_CONFLICT, NULL);
+	return r ? r : change_object(job, original.text);
+}
+
+static int model_remove(struct write_job *job)
+{
+	int r = send_request(job, VERB_DELETE);
+
+	return r || !object_at(job->key) ? r : change_object(job, NULL);
+}
+
+static const struct write_driver model_driver = {.conditions = CONDITIONS_ENFORCED,
+						 .head = model_head,
+						 .put = model_put,
+						 .copy = model_copy,
+						 .remove = model_remove};
+
+/* ---- the masters ---- */
+
+/* A mutation sometimes arrives twice, as after a lost reply. */
+static int call_namespace(UNUSED struct namespace_channel *channel, bool mutation, struct slice request,
+			  UNUSED unsigned timeout_ms, struct namespace_reply *ret, UNUSED struct err *err)
+{
+	for (unsigned times = mutation && below(8) == 0 ? 2 : 1; times--;) {
+		fiber_sleep((int64_t)below(2 * NS_PER_MS));
+		CHECK((mutation ? namespace_apply(world.kv, NAMESPACE_FORMAT, NAMESPACE, fibers.now_ns,
+						  request, ret)
+				: namespace_query(kv_now(world.kv), NAMESPACE_FORMAT, NAMESPACE,
+						  fibers.now_ns, request, ret)) == 0);
+		if (times)
+			ret->bytes = mem_free(ret->bytes);
+	}
+	fiber_sleep((int64_t)below(2 * NS_PER_MS));
+	return 0;
+}
+
+static struct kv *copy_of_records(void)
+{
+	struct kv_record record = {.key = {"", 0}};
+	struct kv *copy;
+
+	CHECK(kv_new(&copy) == 0);
+	while (kv_next(kv_now(world.kv), record.key, true, &record) == 0)
+		CHECK(kv_put(copy, record.key, record.value) == 0);
+	CHECK(kv_commit(copy) == 0);
+	return copy;
+}
+
+/* ---- the rest of a node ---- */
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+WRAP(datasets_find);
+struct node_dataset *__wrap_datasets_find(struct datasets *all, UNUSED const char *name)
+{
+	return (void *)all;
+}
+
+WRAP(datasets_unref);
+struct node_dataset *__wrap_datasets_unref(UNUSED struct node_dataset *d)
+{
+	return NULL;
+}
+
+WRAP(datasets_node_name);
+const char *__wrap_datasets_node_name(struct datasets *all)
+{
+	return ((struct node *)(void *)all)->name;
+}
+
+WRAP(node_dataset_name);
+const char *__wrap_node_dataset_name(UNUSED const struct node_dataset *d)
+{
+	return "test/data";
+}
+
+WRAP(node_dataset_channel);
+struct namespace_channel *__wrap_node_dataset_channel(UNUSED struct node_dataset *d)
+{
+	return &world.channel;
+}
+
+WRAP(node_dataset_current_spec);
+const struct dataset *__wrap_node_dataset_current_spec(UNUSED struct node_dataset *d, uint64_t *ret_config)
+{
+	if (ret_config)
+		*ret_config = 1;
+	return &world.spec;
+}
+
+WRAP(node_dataset_source);
+int __wrap_node_dataset_source(UNUSED struct node_dataset *d, UNUSED uint64_t config, UNUSED size_t index,
+			       struct source **ret, UNUSED struct err *err)
+{
+	*ret = &world.source;
+	return 0;
+}
+
+WRAP(node_dataset_identify);
+int __wrap_node_dataset_identify(UNUSED struct node_dataset *d, UNUSED struct peer_request *object,
+				 UNUSED struct err *err)
+{
+	return 0;
+}
+
+WRAP(node_dataset_key_object);
+int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct peer_request *object,
+				   UNUSED struct cache_remote *filler, struct cache_object **ret,
+				   UNUSED struct err *err)
+{
+	CHECK(world.cached_count < CACHED_MAX);
+	struct peer_request *copy = &world.cached[world.cached_count++];
+	*copy = (struct peer_request){.key = mem_strdup(object->key), .validator = object->validator};
+	*ret = (void *)copy;
+	return 0;
+}
+
+WRAP(cache_open);
+void __wrap_cache_open(UNUSED struct cache_object *o)
+{
+}
+
+WRAP(cache_close);
+void __wrap_cache_close(UNUSED struct cache_object *o)
+{
+}
+
+WRAP(cache_put);
+struct cache_object *__wrap_cache_put(UNUSED struct cache_object *o)
+{
+	return NULL;
+}
+
+WRAP(content_is_at_hand);
+bool __wrap_content_is_at_hand(UNUSED struct content *c)
+{
+	return false;
+}
+
+WRAP(vfs_read);
+int __wrap_vfs_read(struct cache_object *cached, UNUSED uint64_t stream, uint64_t offset, void *buffer,
+		    uint32_t len, UNUSED struct err *err)
+{
+	const struct peer_request *wanted = (void *)cached;
+
+	fiber_sleep((int64_t)below(20 * NS_PER_MS));
+	const struct object *o = object_at(wanted->key);
+	const struct validator etag = o ? etag_of(o) : (struct validator){0};
+	if (!validator_equal(&etag, &wanted->validator))
+		return -ESTALE;
+	memcpy(buffer, o->text + offset, len);
+	return 0;
+}
+
+WRAP(discover_children);
+int __wrap_discover_children(UNUSED const struct discovery *how, const char *path, struct directory *ret,
+			     UNUSED struct err *err)
+{
+	size_t len = strlen(path), skipped = len ? len + 1 : 0;
+
+	fiber_sleep((int64_t)below(20 * NS_PER_MS));
+	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++) {
+		if (strncmp(o->key, path, len) != 0 || (len && o->key[len] != '/') || !o->key[skipped])
+			continue;
+		size_t path_len = skipped + strcspn(o->key + skipped, "/");
+		const struct vfs_attr e = {.type = o->key[path_len] ? VFS_DIR : VFS_FILE,
+					   .size = o->key[path_len] ? 0 : strlen(o->text),
+					   .validator = etag_of(o),
+					   .path = o->key,
+					   .key = o->key,
+					   .path_len = path_len,
+					   .key_len = path_len};
+		CHECK(directory_add(ret, &e) == 0);
+	}
+	fiber_sleep(
+		(int64_t)below(below(10) ? 20 * NS_PER_MS : 2 * NS_PER_S)); /* so the listing can be old */
+	return directory_merge(ret);
+}
+
+WRAP(replicas_read);
+int __wrap_replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, UNUSED struct err *err)
+{
+	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	for (size_t i = 0; i < NODES; i++)
+		if (blob_read(&world.nodes[i].volume->staging, x->blob, x->blob_offset, buffer, x->length,
+			      false) == 0)
+			return 0;
+	CHECK(volume_send(c->volume, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1},
+			  &reply) == 0);
+	return reply->n_blobs ? -ENODATA : -ESTALE;
+}
+
+WRAP(member_named);
+const Larder__V1__ClusterNode *__wrap_member_named(UNUSED const struct peer_members *members,
+						   UNUSED const char *name)
+{
+	static const Larder__V1__ClusterNode live = LARDER__V1__CLUSTER_NODE__INIT;
+
+	return &live;
+}
+
+WRAP(volume_repair);
+int __wrap_volume_repair(UNUSED struct volume *v)
+{
+	return 0;
+}
+
+WRAP(source_clean_uploads);
+int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int64_t age_ns,
+				uint64_t *ret_count, UNUSED struct err *err)
+{
+	*ret_count = 0;
+	return 0;
+}
+
+/* No power is cut here. */
+WRAP(fsync);
+int __wrap_fsync(UNUSED int fd)
+{
+	return 0;
+}
+
+WRAP(fdatasync);
+int __wrap_fdatasync(UNUSED int fd)
+{
+	return 0;
+}
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* Kills the worker of a node if it has one, and starts another. Its fibers are in the group of its index plus one. */
+static void node_restart(unsigned index)
+{
+	struct node *n = &world.nodes[index];
+	const struct volumes_config config = {
+		.datasets = (void *)n, .disk_fd = n->dir_fd, .bytes_max = UINT64_C(1) << 30};
+	unsigned own_group = fibers.current->group;
+	struct volumes *all;
+	struct volume *v;
+
+	fibers_kill(index + 1);
+	fibers.current->group = index + 1;
+	CHECK(volumes_new(&config, &all) == 0 && volumes_get(all, (void *)n, &v, NULL) == 0);
+	n->volume = v;
+	all->started = true;
+	fibers.current->group = own_group;
+}
+
+static void world_start(const char *directory, enum write_mode mode)
+{
+	static char label[] = "model";
+	char path[PATH_MAX];
+
+	CHECK(kv_new(&world.kv) == 0);
+	world.source =
+		(struct source){.label = label, .writes = &model_driver, .conditions = CONDITIONS_ENFORCED};
+	world.source_spec.kind = SOURCE_GCS; /* any flat store; it only sets the limits of names */
+	world.spec = (struct dataset){
+		.sources = &world.source_spec,
+		.source_count = 1,
+		.write = {.enabled = true, .mode = mode, .replicas = 1, .namespace_id = NAMESPACE}};
+	world.channel = (struct namespace_channel){NAMESPACE, call_namespace};
+	for (unsigned i = 0; i < NODES; i++) {
+		struct node *n = &world.nodes[i];
+		(void)snprintf(n->name, sizeof n->name, "n%u", i);
+		(void)snprintf(path, sizeof path, "%s/%s", directory, n->name);
+		CHECK(mkdir(path, 0700) == 0 &&
+		      (n->dir_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) >= 0);
+		node_restart(i);
+	}
+}
+
+#endif
