@@ -89,9 +89,9 @@ def instance(folder, request):
 
 
 @pytest.fixture
-def released(folder):
-    """A copy of the last release's programs, which cannot start from a private home directory."""
-    done = subprocess.run(["sh", ROOT / "mk/released.sh"], capture_output=True, text=True, check=False)
+def released(folder, request):
+    """A copy of a release's programs, which cannot start from a private home directory. The parameter is its commit."""
+    done = subprocess.run(["sh", ROOT / "mk/released.sh", getattr(request, "param", "")], capture_output=True, text=True, check=False)
     if done.returncode == 3:
         pytest.skip(done.stderr.strip())
     assert done.returncode == 0, done.stderr

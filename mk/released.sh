@@ -1,8 +1,8 @@
 #!/bin/sh
-# released.sh - prints the directory that holds the source of the last release, with its programs in build/. The compatibility
+# released.sh [COMMIT] - prints the directory that holds the source of a release, with its programs in build/. The compatibility
 # tests start from it. It is built from the git history on first use. Exits with 3 if this clone lacks the commit.
 set -eu
-commit=f15f34a
+commit=${1:-f15f34a}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder
 tree=$cache/released-$commit
 cd "$(dirname "$0")/.."

@@ -1,0 +1,108 @@
+"""S3 writes through the gateway while another client writes to the bucket, or the store refuses them."""
+import concurrent.futures
+import subprocess
+import sys
+
+import pytest
+
+import real_stores
+from harness import ROOT, build_dir, random_bytes, s3_dataset, wait_for
+from test_gateway import KEY_FILE, KEYS, client, error_of, get, serve
+from test_gateway_writes import begin, keys_of, part, put
+from writable import MIB, files_of, flush, writable
+
+MODES = ["WriteThrough", "WriteBack"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_conditions_are_the_stores_and_plain_writes_win(origin, instance, mode):
+    s3, bucket = serve(instance, writable(origin, mode)), origin.root / "bucket"
+    etags = {key: put(s3, key, b"ours") for key in ("t/changed", "t/replaced", "t/deleted", "t/kept")}
+    flush(instance)
+    for key in ("t/commit", "t/changed", "t/replaced", "t/deleted", "t/unseen"):
+        origin.put(key, b"theirs")
+    assert error_of(put, s3=s3, key="t/commit", IfNoneMatch="*") == "PreconditionFailed"
+    assert error_of(put, s3=s3, key="t/changed", IfMatch=etags["t/changed"]) == "PreconditionFailed"
+    assert get(s3, "t/commit") == get(s3, "t/changed") == b"theirs"
+    put(s3, "t/kept", b"next", IfMatch=etags["t/kept"])
+    put(s3, "t/won", b"first", IfNoneMatch="*")
+    assert (bucket / "t/kept").read_bytes() == b"next" and (bucket / "t/won").read_bytes() == b"first"
+    put(s3, "t/replaced", b"plain")
+    for key in ("t/deleted", "t/unseen"):
+        s3.delete_object(Bucket="data", Key=key)
+    flush(instance)
+    assert files_of(bucket) == {"t/commit": b"theirs", "t/changed": b"theirs", "t/kept": b"next", "t/won": b"first", "t/replaced": b"plain"}
+
+
+def test_a_conditional_put_waits_for_earlier_files_unless_the_dataset_is_exclusive(origin, instance):
+    s3, bucket = serve(instance, writable(origin)), origin.root / "bucket"
+    origin.fault(match="PUT bucket/part", status=403, code="AccessDenied")
+    put(s3, "part", b"data")
+    assert error_of(put, s3=s3, key="commit", IfNoneMatch="*") == "AccessDenied" and not files_of(bucket)
+    instance.down("--force")
+    instance.up_process.wait(60)
+    instance.log.close()
+
+    s3 = serve(instance, writable(origin).replace("cache: true", "exclusive: true"))
+    put(s3, "commit", IfNoneMatch="*")
+    assert error_of(put, s3=s3, key="commit", IfNoneMatch="*") == "PreconditionFailed"
+    wait_for("the commit to wait", lambda: "waits for /part" in instance.cli("pending", check=0).stdout)
+    origin.heal()
+    flush(instance)
+    assert files_of(bucket) == {"part": b"data", "commit": b""}
+
+
+def test_a_refused_write_through_fails_alike_each_time_and_leaves_nothing(origin, instance):
+    origin.put("old", b"old")
+    s3 = serve(instance, writable(origin, "WriteThrough"))
+    for method in ("PUT ", "DELETE "):
+        origin.fault(match=method, status=403, code="AccessDenied")
+    for _ in range(2):
+        assert error_of(s3.delete_object, Bucket="data", Key="old") == "AccessDenied"
+        assert error_of(put, s3=s3, key="commit", IfNoneMatch="*") == error_of(put, s3=s3, key="old") == "AccessDenied"
+    refused, = s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": "old"}]})["Errors"]
+    assert refused["Code"] == "AccessDenied" and "403" in refused["Message"]
+    origin.heal()
+    flush(instance)
+    assert keys_of(s3) == ["old"] and files_of(origin.root / "bucket") == {"old": b"old"}
+
+
+def test_repeated_completions_answer_once_the_store_has_the_object_and_copies_stay_in_it(origin, instance):
+    s3, data = serve(instance, writable(origin, "WriteThrough", cache="false")), random_bytes(2 * MIB, 1)
+    upload = begin(s3, "model")
+    parts = {"Parts": [part(s3, upload, 1, data)]}
+    origin.fault(match="PUT bucket/model", delay_ms=1000)
+
+    def complete(_):
+        s3.complete_multipart_upload(**upload, MultipartUpload=parts)
+        return (origin.root / "bucket/model").exists()
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        assert all(pool.map(complete, range(3)))
+    s3.copy_object(Bucket="data", Key="copy", CopySource="data/model")
+    moved = origin.stats()
+    assert moved["uploaded"] < 3 * MIB and moved["bytes"] == 0 and (origin.root / "bucket/copy").read_bytes() == data
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("mode", MODES)
+@pytest.mark.parametrize("table_format", ["delta", "lance"])
+def test_tables_keep_every_commit_of_a_gateway_writer_and_a_direct_one(folder, instance, mode, table_format):
+    subprocess.run(["sh", ROOT / "mk/venv.sh", build_dir(), "tables", ROOT / "e2e/gateway/tables-requirements.txt"], check=True)
+    (folder / "minio").mkdir()
+    with real_stores.minio(folder / "minio", KEYS) as endpoint:
+        store = client(endpoint)
+        store.create_bucket(Bucket="data")
+        (folder / "store-keys").write_text(KEY_FILE)
+        yaml = s3_dataset(endpoint, bucket="data").replace("anonymous: true", "secretRef: {name: store}")
+        serve(instance, yaml + f"  write: {{mode: {mode}, replicas: 1}}\n", "--secret", f"store={folder}/store-keys")
+
+        def table(at, *words):
+            command = [build_dir() / "tables/bin/python", ROOT / "e2e/gateway/table_writer.py", table_format, at, *KEYS, *words]
+            return subprocess.run(command, stdout=subprocess.PIPE, stderr=sys.stderr, text=True, check=True, timeout=600).stdout.split()
+        acknowledged = table(endpoint, "first", "1")
+        with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            for rows in pool.map(table, (endpoint, instance.endpoint), ("direct", "gateway"), ("12", "12")):
+                acknowledged += rows
+        flush(instance)
+        assert len(acknowledged) == 25 and sorted(table(endpoint)) == sorted(acknowledged)
+        assert not [key for key in keys_of(store) if ".conflict-" in key]

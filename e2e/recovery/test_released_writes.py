@@ -1,0 +1,66 @@
+"""Writable Datasets of release 6b83615: pending writes, Scratch data and open files survive an upgrade, and its backups restore."""
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from harness import build_dir, random_bytes, wait_for
+from test_upgrade import upgrade
+from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
+
+pytestmark = pytest.mark.parametrize("released", ["6b83615"], indirect=True)
+DATA = random_bytes(MIB + 1, 1)
+
+
+@pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
+def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instance, monkeypatch, mode):
+    for name in ("deleted", "moved", "edited"):
+        origin.put(name, b"stored")
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(writable(origin, mode, source=GIVE_UP_SOON)).mount
+    if mode == "Scratch":
+        for name in ("deleted", "moved", "edited"):
+            (root / name).write_bytes(b"stored")
+    origin.fault(match="PUT ", status=503)
+    origin.fault(match="DELETE ", status=503)
+    (root / "closed").write_bytes(DATA)
+    (root / "moved").rename(root / "target")
+    (root / "deleted").unlink()
+    writer, editor = os.open(root / "open", os.O_WRONLY | os.O_CREAT), os.open(root / "edited", os.O_WRONLY | os.O_TRUNC)
+    for fd in (writer, editor):
+        os.write(fd, b"before ")
+    done = upgrade(instance, build_dir())
+    assert done.returncode == 0, done.stderr + instance.output()
+    wait_for("format 2", lambda: instance.cli("pending").returncode == 0)
+    for fd in (writer, editor):
+        os.write(fd, b"after")
+        os.close(fd)
+    expected = {"closed": DATA, "target": b"stored", "open": b"before after", "edited": b"before after"}
+    assert files_of(root) == expected
+    origin.heal()
+    flush(instance)
+    assert mode == "Scratch" or files_of(origin.root / "bucket") == expected
+
+
+def test_pending_writes_in_a_backup_are_uploaded(released, origin, instance, folder, monkeypatch):
+    document, state = writable(origin, source=GIVE_UP_SOON), instance.state / "master"
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        root = instance.start(document).mount
+        origin.fault(match="PUT ", status=503)
+        (root / "closed").write_bytes(DATA)
+        (root / "link").symlink_to("closed")
+        instance.cli("master", "backup", folder / "backup", check=0)
+        instance.down("--force")
+        instance.up_process.wait(60)
+    shutil.rmtree(state)
+    subprocess.run([build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", state], check=True)
+    subprocess.run(["chown", "-R", "--reference", instance.state, state], check=True)
+    origin.heal()
+    instance.log.close()
+    instance.start(document)
+    flush(instance)
+    assert (root / "link").read_bytes() == (origin.root / "bucket/closed").read_bytes() == DATA
+    assert instance.cli("pending", check=0).stdout == "no pending changes or conflicts\n"

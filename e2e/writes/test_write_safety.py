@@ -1,0 +1,232 @@
+"""The rules that protect the bucket, through a mount: order, refusals, unfinished files, larder pending, and restored masters."""
+import errno
+import json
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+from harness import build_dir, file_dataset, random_bytes, wait_for
+from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
+
+DENIED = {"status": 403, "code": "AccessDenied"}
+
+
+def pending(instance, *words):
+    lines = instance.cli("pending", *words, "-o", "json", check=0).stdout.splitlines()
+    return {item.get("path") or item["id"]: item for item in map(json.loads, lines)}
+
+
+def await_states(instance, **states):
+    return wait_for(f"the states {states}", lambda: pending(instance), 60,
+                    lambda found: all(found.get(path, {}).get("state") == state for path, state in states.items()))
+
+
+def error_of(call, *arguments):
+    with pytest.raises(OSError) as raised:  # noqa: PT011
+        call(*arguments)
+    return errno.errorcode[raised.value.errno]
+
+
+def test_deletions_overwrites_and_commit_files_wait_for_a_refused_upload(instance, origin):
+    before = {"old": b"checkpoint 1", "pointer": b"old", "log": b"1"}
+    for name, data in before.items():
+        origin.put(name, data)
+    root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
+    origin.fault(match="PUT bucket/new", **DENIED)
+    for name, data in (("new", b"checkpoint 2"), ("_SUCCESS", b""), ("pointer", b"new"), ("other", b"independent")):
+        (root / name).write_bytes(data)
+    (root / "old").unlink()
+    listed = await_states(instance, new="refused", _SUCCESS="waiting", pointer="waiting", old="waiting")
+    assert "AccessDenied" in listed["new"]["reason"] and listed["pointer"]["waits_for"] == "new"
+    instance.cli("flush", "data:/other", check=0)
+    instance.cli("sync", "data", check=0)
+    assert "AccessDenied" in instance.cli("flush", "data", check=1).stderr
+    assert files_of(bucket) == before | {"other": b"independent"}
+
+    instance.cli("pending", "data:/old", "--discard", check=0)
+    assert (root / "old").read_bytes() == before["old"]
+    instance.cli("pending", "data:/pointer", "--retry", "--force", check=0)
+    wait_for("the forced overwrite", lambda: (bucket / "pointer").read_bytes() == b"new")
+    saved = instance.folder / "saved"
+    instance.cli("pending", "data:/new", "--save", saved, "--discard", check=0)
+    assert saved.read_bytes() == b"checkpoint 2" and not (root / "new").exists()
+    assert "no pending change" in instance.cli("pending", "data:/new", "--retry", check=1).stderr
+    flush(instance)
+    assert files_of(bucket) == files_of(root) and instance.cli("pending", check=0).stdout == "no pending changes or conflicts\n"
+
+
+def test_commit_files_can_be_named(instance, origin):
+    root = instance.start(writable(origin).replace("cache: true", "commitFiles: ['**/READY']")).mount
+    origin.fault(match="PUT bucket/data", **DENIED)
+    for name in ("data", "READY", "_SUCCESS"):
+        (root / name).write_bytes(b"x")
+    await_states(instance, data="refused", READY="waiting")
+    instance.cli("flush", "data:/_SUCCESS", check=0)
+    origin.heal()
+    flush(instance)
+
+
+def test_a_full_bucket_refuses_new_files_early_and_can_be_emptied(instance, origin):
+    origin.put("old", b"large")
+    root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
+    origin.fault(match="PUT ", status=400, code="XMinioAdminBucketQuotaExceeded")
+    (root / "new").write_bytes(b"acknowledged")
+    wait_for("the status", lambda: "new writes fail" in instance.cli("status", check=0).stdout)
+    assert error_of((root / "later").write_bytes, b"x") == "ENOSPC"
+    (root / "old").unlink()
+    wait_for("the deletion", lambda: not (bucket / "old").exists())
+    origin.heal()
+    wait_for("the upload, without a flush", lambda: (bucket / "new").exists(), 90)
+    flush(instance)
+    (root / "later").write_bytes(b"x")
+
+
+def test_a_refused_write_through_changes_nothing(instance, origin):
+    before = {"a": b"a", "b": b"b", "d/shard": b"shard", "d/_SUCCESS": b""}
+    for name, data in before.items():
+        origin.put(name, data)
+    root, bucket = instance.start(writable(origin, "WriteThrough")).mount, origin.root / "bucket"
+    (root / "a").chmod(0o600)
+    origin.fault(match="PUT ", **DENIED)
+    origin.fault(match="DELETE ", **DENIED)
+    calls = [(os.unlink, root / "a"), (os.rename, root / "a", root / "b"), (os.rename, root / "d", root / "e"),
+             ((root / "b").write_bytes, b"replaced"), ((root / "new").write_bytes, b"new")]
+    assert [error_of(*call) for call in calls] == ["EACCES"] * len(calls)
+    assert files_of(root) == before and (root / "a").stat().st_mode & 0o777 == 0o600
+    origin.heal()
+    flush(instance)
+    assert files_of(bucket) == before and sorted(os.listdir(root)) == ["a", "b", "d"]
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_a_file_whose_write_failed_does_not_replace_the_object(instance, origin, mode):
+    origin.put("model", b"good")
+    root = instance.start(writable(origin, mode), disk="16Mi").mount
+    assert error_of((root / "model").write_bytes, bytes(24 * MIB)) == "ENOSPC"
+    flush(instance)
+    assert (origin.root / "bucket/model").read_bytes() == (root / "model").read_bytes() == b"good"
+
+
+@pytest.mark.parametrize("flags", [os.O_WRONLY, os.O_RDWR])
+def test_child_processes_do_not_publish_an_unfinished_file(instance, origin, flags):
+    origin.put("model", b"good")
+    root, stored = instance.start(writable(origin, "WriteThrough")).mount, origin.root / "bucket/model"
+    fd = os.open(root / "model", flags | os.O_TRUNC)
+    for _ in range(3):
+        subprocess.run(["true"], check=True)
+        assert stored.read_bytes() == b"good"
+        os.write(fd, b"new")
+    subprocess.run(["echo", "child"], stdout=fd, check=True)
+    assert stored.read_bytes() == b"newnewnewchild\n"
+    os.write(fd, b"end")
+    os.close(fd)
+    assert stored.read_bytes() == b"newnewnewchild\nend"
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_flush_includes_an_open_log(instance, origin, mode):
+    root = instance.start(writable(origin, mode)).mount
+    writer = "import sys; f = open(sys.argv[1], 'wb', 0); f.write(b'step 1'); print(flush=True); sys.stdin.read()"
+    with subprocess.Popen([sys.executable, "-c", writer, root / "log"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as log:
+        log.stdout.readline()
+        flush(instance)
+        assert (origin.root / "bucket/log").read_bytes() == b"step 1"
+
+
+def test_the_upload_of_a_deleted_file_stops(instance, origin):
+    root = instance.start(writable(origin)).mount
+    origin.fault(match="PUT bucket/sparse", delay_ms=500)
+    with open(root / "sparse", "wb") as f:
+        f.truncate(100 << 30)
+    await_states(instance, sparse="running")
+    (root / "sparse").unlink()
+    flush(instance)
+    assert not files_of(origin.root / "bucket")
+
+
+def test_edits_and_renames_of_objects_that_others_replace_end(instance, origin):
+    large = random_bytes(2 * MIB, 1)
+    for name, data in (("small", b"head\n"), ("large", large), ("moved", b"first")):
+        origin.put(name, data)
+    root, bucket = instance.start(writable(origin, source=GIVE_UP_SOON)).mount, origin.root / "bucket"
+    (root / "blocker").write_bytes(b"")
+    flush(instance)
+    origin.fault(match="PUT bucket/", status=503)
+    for name in ("small", "large"):
+        with open(root / name, "ab") as f:
+            f.write(b"ours\n")
+    (root / "moved").rename(root / "target")
+    for name in ("small", "large", "moved"):
+        (bucket / "incoming").write_bytes(b"theirs")
+        (bucket / "incoming").rename(bucket / name)
+    origin.heal()
+    wait_for("two conflicts", lambda: [item["state"] for item in pending(instance).values()] == ["conflict"] * 2, 120)
+    copies = {item["source"]: path for path, item in pending(instance).items()}
+    assert files_of(bucket) == files_of(root) == {
+        "blocker": b"", "small": b"theirs", "large": b"theirs", "moved": b"theirs",
+        copies["small"]: b"head\nours\n", copies["large"]: bytes(len(large)) + b"ours\n"}
+    assert "conflict" in instance.cli("flush", "data", check=1).stderr
+    (root / copies["small"]).rename(root / "small")
+    instance.cli("pending", f"data:/{copies['large']}", "--discard", check=0)
+    flush(instance)
+    assert sorted(files_of(bucket)) == ["blocker", "large", "moved", "small"]
+
+
+def test_a_directory_store_renames_by_itself(instance, folder):
+    store = folder / "store"
+    (store / "a/private").mkdir(parents=True)
+    (store / "a/private/notes").write_text("notes")
+    (store / "a/private").chmod(0o700)
+    subprocess.run(["chown", "-R", "65532:65532", store], check=True)
+    inode = (store / "a/private/notes").stat().st_ino
+    root = instance.start(file_dataset(store, extra="  write: {mode: WriteBack, replicas: 1}\n")).mount
+    with open(root / "a/private/notes") as reader:
+        (root / "a").rename(root / "b")
+        (root / "b/private/notes").rename(root / "b/private/moved")
+        assert reader.read() == "notes"
+    (root / "own").mkdir(0o700)
+    (root / "own/file").write_text("")
+    flush(instance)
+    assert (store / "b/private/moved").stat().st_ino == inode and sorted(os.listdir(store)) == ["b", "own"]
+    assert [(store / name).stat().st_mode & 0o777 for name in ("b/private", "own")] == [0o700, 0o700]
+
+
+def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, origin, folder):
+    for name in ("result", "previous"):
+        origin.put(name, b"first")
+    document, bucket = writable(origin, source=GIVE_UP_SOON), origin.root / "bucket"
+    root = instance.start(document).mount
+    origin.fault(match="PUT ", status=503)
+    (root / "log").write_bytes(b"1")
+    (root / "result").unlink()
+    (root / "previous").rename(root / "renamed")
+    with open(root / "model", "wb") as model:
+        instance.cli("master", "backup", folder / "backup", check=0)
+        model.write(b"complete")
+    origin.heal()
+    for name, data in (("result", b"first"), ("previous", b"second"), ("log", b"12")):
+        (root / name).write_bytes(data)
+    wait_for("the uploads", lambda: instance.cli("flush", "data").returncode == 0, 120)
+    wait_for("the staged data to be freed", lambda: not list(instance.tier.glob("larder/staging/*/????????????????-*")))
+    stored = files_of(bucket)
+    origin.fault(match="PUT ", status=503)
+    (root / "unknown").write_bytes(b"written after the backup")
+    instance.down("--force")
+    instance.up_process.wait(60)
+    shutil.rmtree(instance.state / "master")
+    subprocess.run([build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", instance.state / "master"], check=True)
+    subprocess.run(["chown", "-R", "--reference", instance.state, instance.state / "master"], check=True)
+    origin.heal()
+
+    instance.log.close()
+    instance.start(document)
+    flush(instance)
+    assert files_of(bucket) == files_of(root) == stored
+    wait_for("the warning", lambda: "staged data belong to no file" in instance.cli("status", check=0).stdout)
+    orphan, = pending(instance)
+    assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "written after the backup"
+    instance.cli("pending", "--orphan", "all", "--discard", check=0)
+    assert not pending(instance)
