@@ -268,6 +268,9 @@ class Origin(Server):
     def bytes_sent(self):
         return json.loads(self.control("stats", "GET"))["bytes"]
 
+    def bytes_received(self):
+        return json.loads(self.control("stats", "GET"))["uploaded"]
+
 
 class Versitygw(Server):
     """The S3 server whose objects are files below its folder: ctx.work/s3, of one with another name ctx.work/NAME."""

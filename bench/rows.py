@@ -412,6 +412,10 @@ row("write-copies", "the same with two copies, both on that disk", "the same dis
 row("write-through", "1 GiB, WriteThrough over TLS", "s5cmd uploading the file", 0.7, 1.0)(writes.write_through)
 row("write-checkpoint", "512 MiB, WriteBack, two copies, store at 50 MB/s", "s5cmd uploading the file", 3, 10, unit="x")(writes.checkpoint)
 row("write-small", "4 KiB files by 32 writers, WriteBack, store 20 ms away", "s3fs", 3, 20, unit="x")(writes.small)
+row("write-append", "bytes sent for a line appended to 1 GiB", "", 32, 6, more_is_better=False, unit="MiB")(writes.appended_bytes)
+row("write-back-release", "as write-back", "release 6b83615", 0.85, 1.0, by_name=True)(writes.write_back_of_release)
+row("write-checkpoint-release", "as write-checkpoint", "release 6b83615", 0.85, 1.0, by_name=True)(writes.checkpoint_of_release)
+row("write-small-release", "as write-small", "release 6b83615", 0.85, 1.0, by_name=True)(writes.small_of_release)
 row("write-read", "warm read of a written file of 1 GiB", "native", 0.85, 1.0)(writes.read_back)
 
 

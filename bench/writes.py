@@ -1,16 +1,18 @@
 """Writes through a mount. Each pass ends with fsync and close; what reached the store is checked outside the timed part."""
 import concurrent.futures
 import contextlib
+import copy
 import importlib
 import json
 import os
 import pathlib
+import shutil
 import statistics
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import machine
@@ -22,6 +24,7 @@ from rounds import Figure
 MIB = 1 << 20
 BLOCK = os.urandom(MIB)
 WRITERS = 32
+RELEASE = "6b83615"
 WRITE_BACK = "  write: {mode: WriteBack, replicas: 1}\n"
 
 
@@ -87,15 +90,22 @@ def native_seconds(ctx: Context, size: int) -> float:
         return write_file(folder / "file", size)
 
 
+def write_back_pass(ctx: Context, root: pathlib.Path, store: programs.Origin, size: int) -> tuple[float, int]:
+    """Seconds, and the worker's peak memory."""
+    with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
+        seconds = write_file(larder.mount / "file", size)
+        flush(larder)
+        memory = machine.peak_memory(larder.worker())
+    check_file(root / programs.BUCKET / "file", size)
+    return seconds, memory
+
+
 def write_back(ctx: Context) -> Figure:
     size, pairs, memory = 2 * GIB, [], 0
     with machine.BackedMemory(3 * size), directory(ctx) as root, store_at(ctx, root) as store:
         for _ in range(ctx.rounds):
-            with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
-                ours = write_file(larder.mount / "file", size)
-                flush(larder)
-                memory = max(memory, machine.peak_memory(larder.worker()))
-            check_file(root / programs.BUCKET / "file", size)
+            ours, peak = write_back_pass(ctx, root, store, size)
+            memory = max(memory, peak)
             pairs.append((ours, native_seconds(ctx, size)))
     return figure(pairs, size / 1e6, "MB/s", memory)
 
@@ -139,15 +149,20 @@ def write_through(ctx: Context) -> Figure:
     return figure(pairs, GIB / 1e6, "MB/s", memory)
 
 
+def checkpoint_pass(cluster: Any, name: str, size: int) -> float:
+    seconds = write_file(cluster.nodes[0].mount / name, size)
+    cluster.nodes[0].cli("flush", "data", check=0)
+    check_file(cluster.bucket / name, size)
+    return seconds
+
+
 def checkpoint(ctx: Context) -> Figure:
     size, pairs = 512 * MIB, []
     programs.s5cmd()  # it cannot be downloaded from inside the cluster's network
     with machine.BackedMemory(8 * size), directory(ctx) as local, two_nodes(ctx, "--rate", "50000000") as c:
         write_file(local / "file", size)
         for i in range(ctx.rounds):
-            ours = write_file(c.nodes[0].mount / f"step-{i}", size)
-            c.nodes[0].cli("flush", "data", check=0)
-            check_file(c.bucket / f"step-{i}", size)
+            ours = checkpoint_pass(c, f"step-{i}", size)
             pairs.append((ours, s5cmd_seconds(c.origin.endpoint, local / "file", c.bucket.name)))
         return figure(pairs, size / 1e6, "MB/s", machine.peak_memory(c.nodes[0].worker_pid()))
 
@@ -169,14 +184,19 @@ def seconds_per_file(top: pathlib.Path, each: int) -> float:
     return (time.monotonic() - began) / (WRITERS * each)
 
 
+def small_pass(ctx: Context, store: programs.Origin, each: int) -> tuple[float, int]:
+    with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
+        seconds = seconds_per_file(larder.mount / "larder", each)
+        flush(larder)
+        return seconds, machine.peak_memory(larder.worker())
+
+
 def small(ctx: Context) -> Figure:
     each, pairs, memory = 64, [], 0
     for _ in range(ctx.rounds):
         with directory(ctx) as root, store_at(ctx, root) as store:
-            with programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
-                ours = seconds_per_file(larder.mount / "larder", each)
-                flush(larder)
-                memory = max(memory, machine.peak_memory(larder.worker()))
+            ours, peak = small_pass(ctx, store, each)
+            memory = max(memory, peak)
             with WritableS3fs(ctx, store) as s3fs:
                 pairs.append((ours, seconds_per_file(s3fs.mount / "s3fs", each)))
             if sum(path.read_bytes() == BLOCK[:4096] for path in root.glob(f"{programs.BUCKET}/*/*/[0-9]*")) != 2 * WRITERS * each:
@@ -197,3 +217,62 @@ def read_back(ctx: Context) -> Figure:
         os.sync()
         pairs = [(ctx.read(paths[0])["seconds"], ctx.read(paths[1])["seconds"]) for _ in range(3 * ctx.rounds)]
         return figure(pairs, GIB / 1e6, "MB/s", machine.peak_memory(larder.worker()))
+
+
+def appended_bytes(ctx: Context) -> Figure:
+    sent = []
+    with directory(ctx) as root, store_at(ctx, root) as store:
+        write_file(root / programs.BUCKET / "log", GIB)
+        with programs.Larder(ctx, store, spec="  write: {mode: WriteThrough}\n") as larder:
+            for _ in range(ctx.rounds):
+                before = store.bytes_received()
+                with open(larder.mount / "log", "ab") as log:
+                    log.write(b"one more line\n")
+                sent.append((store.bytes_received() - before) / MIB)
+        if (root / programs.BUCKET / "log").stat().st_size != GIB + 14 * ctx.rounds:
+            raise RuntimeError("the store lacks lines")
+    return Figure(sent)
+
+
+# ---- compared with the last release ----
+
+
+def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int]], amount: float, unit: str) -> Figure:
+    """Each round runs @one_pass with this build and with the release, and they take turns at going first."""
+    script = pathlib.Path(__file__).resolve().parents[1] / "mk/released.sh"
+    built = pathlib.Path(subprocess.check_output(["sh", script, RELEASE], text=True).strip(), "build")
+    pairs, memory = [], 0
+    with directory(ctx) as folder:
+        released = copy.copy(ctx)
+        released.build, released.larder = folder, folder / "bin/larder"
+        for part in ("bin", "libexec"):  # the daemons cannot start from a private home directory
+            shutil.copytree(built / part, folder / part)
+        (folder / "bench").symlink_to(ctx.build.resolve() / "bench")
+        for i in range(ctx.rounds):
+            results = {side: one_pass(side) for side in ((released, ctx) if i % 2 else (ctx, released))}
+            pairs.append((results[ctx][0], results[released][0]))
+            memory = max(memory, results[ctx][1])
+    return figure(pairs, amount, unit, memory)
+
+
+def write_back_of_release(ctx: Context) -> Figure:
+    size = 2 * GIB
+    with machine.BackedMemory(3 * size), directory(ctx) as root, store_at(ctx, root) as store:
+        return against_release(ctx, lambda side: write_back_pass(side, root, store, size), size / 1e6, "MB/s")
+
+
+def checkpoint_of_release(ctx: Context) -> Figure:
+    size = 512 * MIB
+
+    def one_pass(side: Context) -> tuple[float, int]:
+        with two_nodes(side, "--rate", "50000000") as c:
+            return checkpoint_pass(c, "step", size), machine.peak_memory(c.nodes[0].worker_pid())
+    with machine.BackedMemory(8 * size):
+        return against_release(ctx, one_pass, size / 1e6, "MB/s")
+
+
+def small_of_release(ctx: Context) -> Figure:
+    def one_pass(side: Context) -> tuple[float, int]:
+        with directory(ctx) as root, store_at(ctx, root) as store:
+            return small_pass(side, store, 64)
+    return against_release(ctx, one_pass, 1, "files/s")
