@@ -86,7 +86,7 @@ class Cluster:
             raise RuntimeError(self.log())
         self.pid = up.pid
         self.host = re.findall(r"this machine at ([0-9.]+)", self.log())[0]
-        self.nodes = [Node(larder, *found) for found in re.findall(r"node \d: instance (\S+) at ([0-9.]+), mounts at (.*)", self.log())]
+        self.nodes = [Node(larder, *found) for found in re.findall(r"node \d+: instance (\S+) at ([0-9.]+), mounts at (.*)", self.log())]
 
     def start_store(self, *options: str) -> None:
         store = self.spawn([self.build / "bench/larder-origin", "--listen", f"{self.host}:0", "--root", self.bucket.parent, *options],

@@ -121,19 +121,19 @@ static void remove_folders(const struct down *d)
 /* The nodes of a cluster are instances of their own, which outlive it. */
 static void end_members(const struct down *d)
 {
-	for (int number = '1'; number <= '0' + UP_NODES_MAX; number++) {
+	for (unsigned number = 1; number <= UP_NODES_MAX; number++) {
 		char file[16], name[NAME_LABEL_MAX + 1], folder[PATH_MAX + 8], *text = NULL;
 		char program[] = "/proc/self/exe", word[] = "down", force[] = "--force";
 		char *const args[] = {program, word, name, force, NULL};
 		int status;
-		(void)snprintf(file, sizeof file, "member-%c.pid", number);
+		(void)snprintf(file, sizeof file, "member-%u.pid", number);
 		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
 			return;
-		(void)snprintf(name, sizeof name, "%.61s-%c", d->name, number);
+		(void)snprintf(name, sizeof name, "%.*s-%u", number < 10 ? 61 : 60, d->name, number);
 		if (instance_look(d->root_fd, name) != INSTANCE_ABSENT)
 			(void)!child_output(args, 0, &text, &status); /* it says itself what stays */
 		(void)mem_free(text);
-		(void)snprintf(folder, sizeof folder, "%s/%c", d->record.mount, number);
+		(void)snprintf(folder, sizeof folder, "%s/%u", d->record.mount, number);
 		(void)rmdir(folder);
 	}
 }

@@ -48,8 +48,8 @@ static int set_program(struct up *u, size_t which, const char *folder, const cha
 	const char *role = which >= UP_MEMBER ? "member" : name + strlen("larder-");
 
 	if (u->o->nodes && which >= UP_MASTER)
-		(void)snprintf(u->pid_files[which], sizeof u->pid_files[which], "%.8s-%c.pid", role,
-			       (char)('1' + which - (which >= UP_MEMBER ? UP_MEMBER : UP_MASTER)));
+		(void)snprintf(u->pid_files[which], sizeof u->pid_files[which], "%.8s-%u.pid", role,
+			       (unsigned)(1 + which - (which >= UP_MEMBER ? UP_MEMBER : UP_MASTER)) % 100);
 	else
 		(void)snprintf(u->pid_files[which], sizeof u->pid_files[which], "%.8s.pid", role);
 	*c = (struct child){.name = name, .pid_file = u->pid_files[which], .error_fd = -1};

@@ -19,7 +19,7 @@
 
 static void name_of(const struct up *u, uint32_t number, char ret[NAME_LABEL_MAX + 1])
 {
-	(void)snprintf(ret, NAME_LABEL_MAX + 1, "%.61s-%c", u->o->name, (char)('0' + number));
+	(void)snprintf(ret, NAME_LABEL_MAX + 1, "%.*s-%u", number < 10 ? 61 : 60, u->o->name, number % 100);
 }
 
 int up_plan_members(struct up *u, struct err *err)

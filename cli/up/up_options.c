@@ -93,7 +93,7 @@ const struct option_spec up_option_specs[] = {
 	{UP_MASTER_COUNT, 0, "masters", "N",
 	 "run a local test cluster with 1, 3 or 5 masters, in network namespaces"},
 	{UP_NODE_COUNT, 0, "nodes", "N",
-	 "nodes in the test cluster (1 to 9); node I is instance INSTANCE-I and mounts at DIR/I"},
+	 "nodes in the test cluster (1 to 32); node I is instance INSTANCE-I and mounts at DIR/I"},
 	{UP_JOIN, 0, "join", "HOST:PORT,...",
 	 "join the cluster of these masters, which must already have the Datasets"},
 	{UP_IDENTITY, 0, "identity", "DIR", "with --join: tls.crt, tls.key and ca.crt of this node"},
@@ -276,27 +276,37 @@ static int set_masters(struct up_options *o, const char *value, struct err *err)
 	return 0;
 }
 
+/* The number of a node at the start of @text, if @end follows it; else 0. */
+static uint32_t node_number(const char *text, char end)
+{
+	size_t digits = strspn(text, "0123456789");
+
+	return digits && digits <= 2 && text[0] != '0' && text[digits] == end
+		       ? (uint32_t)strtoul(text, NULL, 10)
+		       : 0;
+}
+
 static int set_nodes(struct up_options *o, const char *value, struct err *err)
 {
-	if (value[0] < '1' || value[0] > '0' + UP_NODES_MAX || value[1])
+	o->nodes = node_number(value, 0);
+	if (!o->nodes || o->nodes > UP_NODES_MAX)
 		return err_set(err, -EINVAL, "--nodes \"%.80s\" must be 1 to %d", value, UP_NODES_MAX);
-	o->nodes = (uint32_t)(value[0] - '0');
 	return 0;
 }
 
 static int add_cache_option(struct up_options *o, int id, const char *value, struct err *err)
 {
 	struct cache_options checked = cache_options_default();
-	bool numbered = id == OPTION_LABEL && value[0] >= '1' && value[0] <= '9' && value[1] == ':';
+	uint32_t node = id == OPTION_LABEL ? node_number(value, ':') : 0;
 
 	if (o->cache_count == LENGTH(o->cache))
 		return err_set(err, -EINVAL, "too many --%s options", cache_option_name(id));
 	struct up_cache_option *c = &o->cache[o->cache_count++];
 	*c = (struct up_cache_option){cache_option_name(id),
 				      id == OPTION_PEER_PLAINTEXT ? NULL
-				      : numbered                  ? value + 2
+				      : node                      ? strchr(value, ':') + 1
 								  : value,
-				      numbered ? (uint32_t)(value[0] - '0') : 0};
+				      node};
 	if (id == OPTION_PEERS)
 		o->peers = value;
 	return cache_options_set(&checked, id, c->value, err);

@@ -21,7 +21,7 @@
 #define UP_FILES_MAX   64
 #define UP_SECRETS_MAX 64
 #define UP_MASTERS_MAX 5
-#define UP_NODES_MAX   9
+#define UP_NODES_MAX   32
 #define UP_UI_FILES    3
 #define UP_RUN_AS      65532u
 

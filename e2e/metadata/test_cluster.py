@@ -467,7 +467,7 @@ def test_versions_of_a_state_folder_without_masters_are_dropped_with_one_line_an
 
 @pytest.mark.parametrize("options, words", [
     (["--masters", "2"], '--masters "2" must be 1, 3 or 5'),
-    (["--nodes", "10"], '--nodes "10" must be 1 to 9'),
+    (["--nodes", "33"], '--nodes "33" must be 1 to 32'),
     (["--join", "m:7070"], "--join and --identity must be used together"),
     (["--chunks", "10.0.0.5:7069"], "--chunks needs --join"),
     (["--chunks", "0.0.0.0:7069"], '--chunks "0.0.0.0:7069" must be a numeric address that other nodes reach'),
