@@ -74,6 +74,7 @@ struct cache_route {
 	uint32_t dataset;
 	uint16_t source;
 	struct cache_object *split; /* private to the cache: the file whose local stripes are read */
+	bool is_copy;               /* set by the cache: it keeps the file although other nodes own it */
 	bool is_stripe;             /* the object is one stripe of a larger file */
 	uint64_t holder,
 		failed; /* ids of a node that has the bytes, and of one that does not respond; or 0 */
@@ -86,6 +87,8 @@ struct cache_remote {
 	int (*read)(const struct cache_route *route, const struct source_read_request *request, void **ret);
 	void (*cancel)(void *handle);
 	void (*resume)(void *handle);
+	/* The source delivered a reader's range in place of this remote. May be NULL. */
+	void (*source_answered)(struct cache_remote *remote, int64_t took_ns);
 };
 #define CACHE_REMOTE_CONTENDED 1 /* success; many nodes are reading from the node that answered */
 
@@ -251,6 +254,9 @@ MUST_CHECK int cache_evict(struct cache_object *o, bool force, uint64_t *ret_fre
 
 /* No object of @s may be fetched any more: cancels its fetches and waits for them. Before source_free(). */
 void cache_source_gone(struct cache *c, struct source *s);
+
+/* Starts again those fetches of @dataset that have a remote, but went to the source and got no byte yet. */
+void cache_reroute(struct cache *c, uint32_t dataset);
 
 /* Objects that are fetched from @former are from @s from now on; fetches that run go on. Without memory nothing changes. */
 void cache_source_follows(struct cache *c, struct source *s, const struct source *former);

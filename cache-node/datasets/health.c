@@ -29,6 +29,8 @@ static void on_read_retry(void *ctx, uint32_t source, const struct err *err)
 	struct node_dataset *d = ctx;
 
 	note_retry(d, &d->health.read_retry, source, err);
+	if (d->all->config.peers && (err->code == -ERR_UNREACHABLE || err->code == -ETIMEDOUT))
+		reach_doubt(d);
 }
 
 static void on_list_retry(void *ctx, uint32_t source, const struct err *err)

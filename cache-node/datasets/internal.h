@@ -42,6 +42,7 @@ struct reach {
 	uint64_t admits;              /* of pods that got the dataset while it was so */
 	uint64_t untold;              /* of pods for which it is not known yet */
 	int64_t asked_ns, due_ns;     /* the last question and the next; 0: none */
+	bool asking;                  /* reach_run() is waiting for an answer */
 };
 
 struct last_retry {
@@ -268,6 +269,9 @@ struct source_set *source_set_free(struct source_set *set, struct cache *cache);
 
 /* What is known may be out of date: the spec is another, or a listing has succeeded. node_dataset.lock is held. */
 void reach_forget(struct node_dataset *d);
+
+/* A read had to be repeated: the stores are asked soon. No lock is held. */
+void reach_doubt(struct node_dataset *d);
 
 /* Asks the stores, as is due. node_dataset.lock is held and given up meanwhile. */
 void reach_run(struct node_dataset *d);

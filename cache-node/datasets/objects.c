@@ -353,8 +353,11 @@ enum peer_result datasets_peer_open(void *ctx, const struct peer_request *q, str
 	    hash256_compare(&spec.id, &q->file) != 0)
 		return PEER_REFUSED;
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
-	bool may_fetch = q->kind != PEER_READ_CACHED && ring && ring->has_self;
-	if (q->size > CACHE_STRIPE_BYTES) {
+	bool cut_off = q->kind == PEER_READ && peers_is_cut_off(d->all->config.peers, d->number);
+	bool may_fetch = q->kind != PEER_READ_CACHED && ring && ring->has_self && !cut_off;
+	if (q->kind == PEER_READ_COPY) { /* the settings of this node's own readers stay */
+		spec.inspects = may_fetch = true;
+	} else if (q->size > CACHE_STRIPE_BYTES) {
 		o = get_if_cached(d, spec, q);
 		spec = o ? spec : stripe_spec(&spec, q->offset / CACHE_STRIPE_BYTES);
 	}
@@ -365,7 +368,7 @@ enum peer_result datasets_peer_open(void *ctx, const struct peer_request *q, str
 		return PEER_PRESENT;
 	}
 	if (!o && !may_fetch)
-		return PEER_MISS;
+		return cut_off ? PEER_FAILED : PEER_MISS;
 	*(peer_kind_is_pull(q->kind) ? &spec.route.holder : &spec.route.failed) = q->node;
 	if (!o && cache_get(d->all->config.cache, &spec, &o) != 0)
 		return PEER_BUSY;

@@ -6,6 +6,7 @@
 
 #include "cache-node/datasets/internal.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
 #include "common/source/contact.h"
 
 #define PAUSE_NS (5 * NS_PER_S)  /* between two questions, however many pods come */
@@ -44,6 +45,7 @@ static void note_answer(struct node_dataset *d, const struct source_set *asked, 
 		return;
 	if (!r) {
 		reach->why[0] = 0;
+		peers_set_cut_off(d->all->config.peers, d->number, false);
 		return;
 	}
 	if (!reach->why[0])
@@ -90,11 +92,34 @@ void node_dataset_note_admit(struct node_dataset *d)
 	(void)pthread_mutex_unlock(&d->lock);
 }
 
+void reach_doubt(struct node_dataset *d)
+{
+	struct reach *reach = &d->reach;
+
+	LOCK_GUARD(&d->lock);
+	if (!reach->due_ns && !reach->asking) {
+		reach->due_ns = MAX(clock_mono_ns(), reach->asked_ns + PAUSE_NS);
+		(void)pthread_cond_broadcast(&d->changed);
+	}
+}
+
+/* Reads that wait for the store go to other nodes instead. The lock is held, and given up meanwhile. */
+static void cut_off(struct node_dataset *d)
+{
+	if (!d->all->config.peers || peers_is_cut_off(d->all->config.peers, d->number))
+		return;
+	peers_set_cut_off(d->all->config.peers, d->number, true);
+	(void)pthread_mutex_unlock(&d->lock);
+	cache_reroute(d->all->config.cache, d->number);
+	(void)pthread_mutex_lock(&d->lock);
+}
+
 void reach_forget(struct node_dataset *d)
 {
 	if (d->reach.why[0] || d->reach.untold)
 		d->reach.due_ns = clock_mono_ns();
 	d->reach.why[0] = 0;
+	peers_set_cut_off(d->all->config.peers, d->number, false);
 }
 
 void reach_run(struct node_dataset *d)
@@ -104,6 +129,10 @@ void reach_run(struct node_dataset *d)
 
 	d->reach.due_ns = 0;
 	d->reach.asked_ns = clock_mono_ns();
+	d->reach.asking = true;
 	if (ask(d, INT64_MAX, &err) == 0) /* pods that have come meanwhile get a question of their own */
 		d->reach.untold -= MIN(untold, d->reach.untold);
+	d->reach.asking = false;
+	if (d->reach.why[0])
+		cut_off(d);
 }

@@ -107,6 +107,8 @@ static void warn_floor(Larder__V1__DatasetStatus *s, struct node_dataset *d,
 				(unsigned long long)wanted, (unsigned long long)c->floor));
 }
 
+#define SICK_NAMED_MAX 3 /* nodes in the warnings of a dataset */
+
 static void warn_placement(Larder__V1__DatasetStatus *s, struct node_dataset *d)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
@@ -116,6 +118,21 @@ static void warn_placement(Larder__V1__DatasetStatus *s, struct node_dataset *d)
 			s,
 			mem_strdup(
 				"spec.cache.nodeSelector matches no node that has a cache tier; every node reads from the store"));
+	for (size_t i = 0, named = 0; ring && i < ring->count && named < SICK_NAMED_MAX; i++) {
+		uint32_t node = ring->nodes[i].node;
+		enum health_state state = peers_health(d->all->config.peers, ring->members->weights[node].id);
+		if (state == HEALTH_GOOD)
+			continue;
+		named++;
+		dataset_status_warn(
+			s,
+			mem_printf(
+				"node %s %s, so its share is read from other nodes or the store; check its network, "
+				"its disks and its access to the store",
+				ring->members->list->nodes[node]->name,
+				state == HEALTH_SLOW ? "answers reads slowly"
+						     : "fails reads that succeed elsewhere"));
+	}
 }
 
 /* ---- conflicts ---- */

@@ -1,5 +1,6 @@
 /*
  * Fetches a range for the cache from other nodes, trying the steps of its route in turn and continuing where the last one stopped.
+ * It leaves a step that is late, and skips nodes that were (health.h), but never for the store unless it is this node's turn.
  *
  * A shared link cannot pause for one fetch. Data for which the cache has no buffer waits in a bounded overflow area; if
  * that is full too, the call is cancelled and repeated when there is a buffer.
@@ -11,11 +12,14 @@
 #include "cache-node/peer/internal.h"
 #include "cache-node/cache/table/stripe.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define OVERFLOW_MAX       ((size_t)32 << 20)
-#define READ_TIMEOUT_NS    (10 * NS_PER_S) /* leaves most of a read's default deadline for the store */
-#define LOAD_TIMEOUT_NS    (60 * NS_PER_S)
+#define OVERFLOW_MAX    ((size_t)32 << 20)
+#define READ_TIMEOUT_NS (10 * NS_PER_S) /* leaves most of a read's default deadline for the store */
+#define LOAD_TIMEOUT_NS (60 * NS_PER_S)
+#define FIRST_PATIENCE_NS \
+	(2 * NS_PER_S) /* before any answer is known to compare with, or the timeout of links */
 #define PROBE_TIMEOUT_NS   (3 * NS_PER_S)
 #define PROBE_MISSES       64u /* after so many vain searches in a row, only one fetch in PROBE_EVERY searches */
 #define PROBE_EVERY        16u
@@ -32,6 +36,16 @@ struct fetch {
 	const struct source_sink *sink;
 	void *ctx;
 	bool background;
+	bool copies;     /* it may be redirected to another reader */
+	bool cut_off;    /* this node cannot reach the store */
+	uint64_t holder; /* as in cache_route */
+	uint64_t failed; /* id of the first node that did not deliver; 0: none */
+	uint32_t parent; /* index of the reader that is asked in place of the current step; PEER_SELF: none */
+	unsigned errors; /* steps that ended with PEER_FAILED */
+	struct loop_timer late;
+	int64_t called_ns;  /* when the call in progress started ... */
+	uint64_t called_at; /* ... and at which offset */
+	struct health_suspect suspect;
 
 	struct ring_step steps[RING_STEPS_MAX];
 	size_t step, step_count;
@@ -48,11 +62,16 @@ static void stop_call(struct fetch *f)
 	if (f->transport)
 		f->transport->cancel(f->transport, &f->call);
 	f->transport = NULL;
+	loop_timer_set(f->loop->loop, &f->late, LOOP_NEVER);
 }
 
 static void finish(struct fetch *f, int status)
 {
 	stop_call(f);
+	if (status == -EREMOTE && f->suspect.node) {
+		LOCK_GUARD(&f->peers->health_lock);
+		health_defer(&f->peers->health, &f->suspect);
+	}
 	(void)atomic_fetch_sub(&f->peers->overflow_bytes, f->overflow_size);
 	(void)mem_free(f->overflow);
 	f->sink->done(f->ctx, status, NULL);
@@ -106,35 +125,93 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 	f->received += len - taken;
 }
 
+static uint64_t id_of(const struct fetch *f, uint32_t node)
+{
+	return f->ring->members->weights[node].id;
+}
+
 /* The current step ended with @result before the range was complete. */
 static void next_step(struct fetch *f, enum peer_result result)
 {
+	if (f->parent != PEER_SELF) { /* back to the owner */
+		f->parent = PEER_SELF;
+		f->copies = false;
+		return;
+	}
 	const struct ring_step *s = &f->steps[f->step++];
-
 	if (s->kind != PEER_READ)
 		return;
 	(void)atomic_fetch_add(&f->peers->failovers, 1);
-	if (result == PEER_FAILED) /* the reader gets the store's own answer soonest by asking it */
+	/* After two errors the fault is probably the store's, and the reader gets its own answer soonest by asking it. */
+	if (result == PEER_FAILED && (s->node == PEER_SELF || ++f->errors == 2))
 		f->step = f->step_count;
-	else if (!f->call.request.node) /* the next node need not wait for this one too */
-		f->call.request.node = f->ring->members->weights[s->node].id;
+	else if (!f->failed) /* the next node need not wait for this one too */
+		f->failed = id_of(f, s->node);
+}
+
+/* Whether leaving the current step keeps the store's readers few: another owner follows, or it is this node's turn. */
+static bool has_alternative(const struct fetch *f)
+{
+	for (size_t i = f->step + 1; i < f->step_count; i++)
+		if (f->steps[i].kind == PEER_READ)
+			return true;
+	return !f->cut_off &&
+	       ring_is_filler(f->ring, &f->call.request.file, f->received / CACHE_STRIPE_BYTES);
+}
+
+static bool is_avoided(const struct fetch *f, uint32_t node)
+{
+	LOCK_GUARD(&f->peers->health_lock);
+	return node != PEER_SELF && id_of(f, node) != f->holder &&
+	       health_avoids(&f->peers->health, id_of(f, node), clock_mono_ns());
+}
+
+static int64_t patience_ns(const struct fetch *f, uint32_t node)
+{
+	LOCK_GUARD(&f->peers->health_lock);
+	return health_patience(&f->peers->health, id_of(f, node),
+			       MAX(FIRST_PATIENCE_NS, f->peers->config.timeout_ns));
+}
+
+/* Fills in the kind of the request for the current step, and the node that it names. */
+static void choose_kind(struct fetch *f)
+{
+	const struct ring_step *s = &f->steps[f->step];
+	struct peer_request *q = &f->call.request;
+
+	q->kind = s->kind;
+	q->node = f->failed || !f->cut_off ? f->failed : id_of(f, PEER_SELF);
+	if (f->parent != PEER_SELF) {
+		q->kind = PEER_READ_COPY;
+	} else if (f->copies && s->kind == PEER_READ && s->node != PEER_SELF && !q->node) {
+		q->kind = PEER_READ_TO_COPY;
+		q->node = id_of(f, PEER_SELF);
+	}
 }
 
 static void start_call(struct fetch *f)
 {
 	const struct ring_step *s = &f->steps[f->step];
-	struct peer_transport *t = s->node == PEER_SELF ? f->loop->local : f->loop->network;
+	uint32_t node = f->parent != PEER_SELF ? f->parent : s->node;
+	struct peer_transport *t = node == PEER_SELF ? f->loop->local : f->loop->network;
 
-	f->call.request.kind = s->kind;
-	f->call.request.offset = f->received;
+	choose_kind(f);
+	f->call.request.offset = f->called_at = f->received;
 	f->call.request.length = (uint32_t)(f->end - f->received);
-	f->call.timeout_ns = f->background ? LOAD_TIMEOUT_NS : READ_TIMEOUT_NS;
+	f->call.timeout_ns = f->background && f->parent == PEER_SELF ? LOAD_TIMEOUT_NS : READ_TIMEOUT_NS;
 	if (s->kind == PEER_READ_CACHED)
 		f->call.timeout_ns = PROBE_TIMEOUT_NS;
-	if (t->start(t, f->ring->members->list->nodes[s->node], &f->call))
-		f->transport = t;
-	else
+	f->called_ns = loop_now_ns(f->loop->loop);
+	bool skips = is_avoided(f, node) && (node != s->node || s->kind != PEER_READ || has_alternative(f));
+	if (skips || !t->start(t, f->ring->members->list->nodes[node], &f->call)) {
 		next_step(f, PEER_UNREACHABLE);
+		return;
+	}
+	f->transport = t;
+	if (node != PEER_SELF && s->kind == PEER_READ && !f->background && !f->peers->config.without_hedging)
+		/* A parent may itself wait for its own. */
+		loop_timer_set(f->loop->loop, &f->late,
+			       f->called_ns + patience_ns(f, node) * (node == s->node ? 1 : 4));
 }
 
 /* Nodes of a group fetch in step, so that each byte from the store is passed on at once. A larger group would have too few owners
@@ -159,16 +236,87 @@ static void advance(struct fetch *f)
 					       : 0);
 }
 
+static void note_suspect(struct fetch *f, bool hedged, bool failed)
+{
+	const struct ring_step *s = &f->steps[f->step];
+
+	if (s->node != PEER_SELF && s->kind == PEER_READ && f->parent == PEER_SELF && !f->suspect.node &&
+	    !f->background)
+		f->suspect = (struct health_suspect){
+			id_of(f, s->node), loop_now_ns(f->loop->loop) - f->called_ns, hedged, failed};
+}
+
+static void note_answer(struct fetch *f)
+{
+	const struct ring_step *s = &f->steps[f->step];
+	int64_t took_ns = loop_now_ns(f->loop->loop) - f->called_ns;
+
+	if (s->kind == PEER_READ_CACHED)
+		atomic_store(&f->ring->probe_misses, 0);
+	LOCK_GUARD(&f->peers->health_lock);
+	if (s->node != PEER_SELF && f->parent == PEER_SELF)
+		health_answered(&f->peers->health, id_of(f, s->node), took_ns);
+	if (f->suspect.node)
+		health_judge(&f->peers->health, &f->suspect, took_ns, clock_mono_ns());
+}
+
+static bool may_hedge(struct fetch *f, bool *ret_hedged)
+{
+	if (f->parent != PEER_SELF)
+		return true;
+	if (!has_alternative(f))
+		return false;
+	LOCK_GUARD(&f->peers->health_lock);
+	return health_hedge(&f->peers->health, id_of(f, f->steps[f->step].node), clock_mono_ns(), ret_hedged);
+}
+
+static void on_late(struct loop_timer *timer)
+{
+	struct fetch *f = CONTAINER_OF(timer, struct fetch, late);
+	int64_t now_ns = loop_now_ns(f->loop->loop), waited_ns = now_ns - f->called_ns;
+	int64_t due_ns = f->called_ns +
+			 patience_ns(f, f->steps[f->step].node); /* others may have got slower meanwhile */
+	bool hedged = false, half_done = f->received - f->called_at >= f->end - f->received;
+
+	if (now_ns < due_ns || half_done || !may_hedge(f, &hedged)) {
+		loop_timer_set(f->loop->loop, timer,
+			       now_ns < due_ns ? due_ns : now_ns + MIN(waited_ns, NS_PER_S));
+		return;
+	}
+	note_suspect(f, hedged, false);
+	stop_call(f);
+	next_step(f, PEER_BUSY);
+	advance(f);
+}
+
+/* The owner did not serve a PEER_READ_TO_COPY itself. Without a parent, it is asked again with a plain read. */
+static void find_parent(struct fetch *f, enum peer_result result)
+{
+	for (uint32_t i = 1; result == PEER_REDIRECT && i < f->ring->members->list->n_nodes; i++)
+		if (id_of(f, i) == f->call.redirect)
+			f->parent = i;
+	f->copies = f->parent != PEER_SELF;
+	if (result == PEER_REFUSED)
+		atomic_store(&f->ring->without_trees, true);
+}
+
 static void on_done(struct peer_call *call, enum peer_result result)
 {
 	struct fetch *f = (struct fetch *)call;
 
 	f->transport = NULL;
+	stop_call(f);
 	f->contended = result == PEER_CONTENDED;
-	if (f->received < f->end)
+	if (f->received == f->end) {
+		note_answer(f);
+	} else if (call->request.kind == PEER_READ_TO_COPY &&
+		   (result == PEER_REDIRECT || result == PEER_REFUSED)) {
+		find_parent(f, result);
+	} else {
+		if (result == PEER_FAILED)
+			note_suspect(f, false, true);
 		next_step(f, result);
-	else if (call->request.kind == PEER_READ_CACHED)
-		atomic_store(&f->ring->probe_misses, 0);
+	}
 	advance(f);
 }
 
@@ -210,6 +358,11 @@ static size_t plan_steps(struct peers *p, struct ring *r, const struct cache_rou
 			return 1;
 	}
 	size_t count = r->members->list->n_nodes > 1 ? ring_route(r, route, stripe, whole, steps) : 0;
+	if (peers_is_cut_off(p, route->dataset)) {
+		while (count && (steps[count - 1].kind != PEER_READ || steps[count - 1].node == PEER_SELF))
+			count--;
+		return ring_add_substitutes(r, &route->file, stripe, steps, count);
+	}
 	return count && steps[0].kind == PEER_READ_CACHED && !search_is_worthwhile(r, route) ? 0 : count;
 }
 
@@ -220,6 +373,13 @@ static struct peer_loop *choose_loop(struct peers *p, const struct ring *r, uint
 
 	return &p->loops[(r->members->weights[node].id + atomic_fetch_add(&p->turn, 1) % lanes) %
 			 p->loop_count];
+}
+
+/* A file of many stripes already keeps all nodes sending. */
+static bool copies_along_tree(const struct ring *r, const struct cache_route *route, uint64_t size)
+{
+	return route->is_copy && r->members->list->n_nodes >= 4 &&
+	       2 * stripe_count(size) <= r->members->list->n_nodes && !atomic_load(&r->without_trees);
 }
 
 static int fetch_read(const struct cache_route *route, const struct source_read_request *q, void **ret)
@@ -240,6 +400,10 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 			    .sink = q->sink,
 			    .ctx = q->ctx,
 			    .background = q->behind,
+			    .copies = copies_along_tree(ring, route, q->object_size),
+			    .cut_off = peers_is_cut_off(p, route->dataset),
+			    .holder = route->holder,
+			    .failed = route->failed,
 			    .step_count = count,
 			    .delivered = q->offset,
 			    .received = q->offset,
@@ -252,10 +416,10 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 						.validator = q->validator,
 						.file = route->file,
 						.size = q->object_size,
-						.node = route->failed,
 						.trace = trace_current};
 	memcpy(f->steps, steps, count * sizeof *steps);
 	loop_task_init(&f->wake, on_wake);
+	loop_timer_init(&f->late, on_late);
 	*ret = f;
 	loop_post(f->loop->loop, &f->wake);
 	return 0;
@@ -274,5 +438,15 @@ static void fetch_cancel(void *handle)
 	fetch_resume(handle);
 }
 
-const struct cache_remote peer_fetch_ops = {
-	.read = fetch_read, .cancel = fetch_cancel, .resume = fetch_resume};
+static void note_store_answer(struct cache_remote *remote, int64_t took_ns)
+{
+	struct peers *p = (struct peers *)remote;
+
+	LOCK_GUARD(&p->health_lock);
+	health_store_answered(&p->health, took_ns, clock_mono_ns());
+}
+
+const struct cache_remote peer_fetch_ops = {.read = fetch_read,
+					    .cancel = fetch_cancel,
+					    .resume = fetch_resume,
+					    .source_answered = note_store_answer};

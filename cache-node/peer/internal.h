@@ -25,6 +25,7 @@ struct peer_dataset {
 	uint32_t replicas;
 	struct ring *ring; /* NULL until it is needed */
 	atomic_uint_fast64_t received_bytes;
+	atomic_bool cut_off;
 };
 
 struct peers {
@@ -44,6 +45,9 @@ struct peers {
 	unsigned listen_attempts;
 
 	struct peer_members *staged; /* of peers_update(): the watch sends a long list in several messages */
+
+	pthread_mutex_t health_lock; /* a leaf */
+	struct peer_health health;
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct peer_members *members;

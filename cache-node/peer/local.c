@@ -18,11 +18,12 @@ static bool on_data(struct peer_channel *ch, uint64_t number, uint8_t *bytes, ui
 	return true;
 }
 
-static bool on_end(struct peer_channel *ch, uint64_t number, enum peer_result result)
+static bool on_end(struct peer_channel *ch, uint64_t number, enum peer_result result, uint64_t redirect)
 {
 	struct peer_call *call = (struct peer_call *)(uintptr_t)number;
 
 	(void)ch;
+	call->redirect = redirect;
 	call->done(call, result);
 	return true;
 }

@@ -103,8 +103,27 @@ void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char 
 	d->selector = name ? message_copy(&wanted.base) : NULL;
 	d->name = d->selector ? mem_strdup(name) : NULL;
 	d->replicas = replicas;
-	if (!name)
+	if (!name) {
 		atomic_store(&d->received_bytes, 0);
+		atomic_store(&d->cut_off, false);
+	}
+}
+
+void peers_set_cut_off(struct peers *p, uint32_t number, bool cut_off)
+{
+	if (p)
+		atomic_store(&p->datasets[number].cut_off, cut_off);
+}
+
+bool peers_is_cut_off(struct peers *p, uint32_t number)
+{
+	return p && atomic_load(&p->datasets[number].cut_off);
+}
+
+enum health_state peers_health(struct peers *p, uint64_t node)
+{
+	LOCK_GUARD(&p->health_lock);
+	return health_state_of(&p->health, node, clock_mono_ns());
 }
 
 struct ring *peers_ring(struct peers *p, uint32_t number)
@@ -181,6 +200,8 @@ int peers_new(const struct peers_config *config, struct peers **ret)
 	p->tcp.plaintext = config->plaintext;
 	p->loop_count = MIN(MAX(cpus_available() / 2, 1u), PEER_LOOPS_MAX);
 	(void)pthread_mutex_init(&p->lock, NULL);
+	(void)pthread_mutex_init(&p->health_lock, NULL);
+	(void)pthread_mutex_init(&p->service.trees_lock, NULL);
 	load_members(p);
 	int r = workqueue_init(&p->service.workers, 4 * (int)p->loop_count, "peer-read");
 	for (unsigned i = 0; !r && i < p->loop_count; i++)

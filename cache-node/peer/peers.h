@@ -8,6 +8,7 @@
 
 #include <errno.h>
 
+#include "cache-node/peer/health.h"
 #include "cache-node/peer/ring.h"
 #include "cache-node/peer/transport.h"
 #include "common/tls/tls.h"
@@ -17,7 +18,8 @@ struct peers;
 struct peers_config {
 	const char *address; /* to listen at; borrowed for good */
 	bool plaintext;
-	int64_t timeout_ns; /* of silence, after which a node counts as down */
+	bool without_hedging; /* reads wait for a slow node until they time out */
+	int64_t timeout_ns;   /* of silence, after which a node counts as down */
 	int state_fd; /* directory in which the membership is saved, for a restart without masters; borrowed for good */
 	struct cache *cache;
 };
@@ -50,6 +52,15 @@ void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char 
 
 /* The current ring of a dataset; the caller unrefs it. NULL if there is none, or @p is NULL. */
 struct ring *peers_ring(struct peers *p, uint32_t number);
+
+/* Sets whether this node gets no answers from a store of dataset @number. Then it reads through other nodes. Accepts a NULL @p. */
+void peers_set_cut_off(struct peers *p, uint32_t number, bool cut_off);
+
+/* What peers_set_cut_off() said last. */
+bool peers_is_cut_off(struct peers *p, uint32_t number);
+
+/* What this node's reads have shown of the node with the id @node. */
+enum health_state peers_health(struct peers *p, uint64_t node);
 
 /* For struct cache_route. */
 struct cache_remote *peers_remote(struct peers *p);

@@ -4,7 +4,9 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/list.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/trace/trace.h"
 
@@ -35,6 +37,7 @@ struct reply {
 	uint32_t chunk_len;
 	bool last;
 	enum peer_result result;
+	uint64_t redirect; /* the node of PEER_REDIRECT */
 	struct span *trace;
 	struct peer_request request;
 	uint8_t encoded[];
@@ -109,10 +112,29 @@ static void on_loaded(struct cache_load *load, int status, const struct err *err
 	finish_step(load->ctx, true, status ? PEER_FAILED : PEER_OK);
 }
 
+/* Places the sender of a PEER_READ_TO_COPY in its stripe's tree. Unless it is redirected, the request becomes a plain read. */
+static bool redirects(struct reply *r)
+{
+	struct peer_request *q = &r->request;
+
+	if (q->kind != PEER_READ_TO_COPY)
+		return false;
+	LOCK_GUARD(&r->service->trees_lock);
+	r->redirect =
+		trees_parent(&r->service->trees, get_le64(q->file.bytes) + q->offset / CACHE_STRIPE_BYTES,
+			     q->node, clock_mono_ns());
+	q->kind = PEER_READ;
+	q->node = 0;
+	return r->redirect != 0;
+}
+
 static enum peer_result open_object(struct reply *r)
 {
 	const struct peer_handler *h = &r->service->handler;
 	uint64_t base = 0;
+
+	if (redirects(r))
+		return PEER_REDIRECT;
 	enum peer_result result = h->open(h->ctx, &r->request, &r->object, &base);
 
 	r->at = r->request.offset - base;
@@ -248,7 +270,7 @@ static bool send_ready(struct peer_channel *ch, struct reply *r)
 	if (sent)
 		chunk_free(r);
 	if (sent && r->channel && r->last)
-		sent = ch->end(ch, r->call, r->result);
+		sent = ch->end(ch, r->call, r->result, r->redirect);
 	r->busy = false;
 	if (!r->channel) {
 		reply_free(r);
@@ -323,8 +345,10 @@ int peer_reply_start(struct peer_channel *ch, uint64_t call, const uint8_t *requ
 	else if (peer_request_decode(memcpy(r->encoded, request, len), len, &r->request))
 		r->result = PEER_REFUSED;
 	else if (r->request.trace.state == TRACE_SAMPLED)
-		r->trace = span_start(r->request.kind == PEER_READ ? "peer serve" : "peer probe", SPAN_SERVER,
-				      r->request.trace);
+		r->trace = span_start(r->request.kind == PEER_READ || r->request.kind >= PEER_READ_TO_COPY
+					      ? "peer serve"
+					      : "peer probe",
+				      SPAN_SERVER, r->request.trace);
 	if (ch->count++ == 0)
 		(void)atomic_fetch_add(&ch->service->readers, 1);
 	list_push_back(&ch->all, &r->link);

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <stdatomic.h>
 
+#include "cache-node/peer/tree.h"
 #include "cache-node/peer/wire.h"
 #include "common/base/list.h"
 #include "common/base/workqueue.h"
@@ -44,7 +45,9 @@ struct peer_service {
 	struct workqueue workers;
 	peer_blob_fn *blobs; /* NULL: such requests are refused */
 	void *blobs_ctx;
-	struct blocking_pool copiers;    /* they wait for the workers of other nodes */
+	struct blocking_pool copiers; /* they wait for the workers of other nodes */
+	pthread_mutex_t trees_lock;   /* a leaf */
+	struct trees trees;
 	atomic_size_t buffered;          /* bytes of chunks that were read and not sent yet */
 	atomic_uint readers;             /* connections with a reply in progress */
 	atomic_uint_fast64_t sent_bytes; /* to other nodes */
@@ -56,7 +59,7 @@ struct peer_channel {
 	struct loop *loop;
 	/* Both return false if there is no room now; peer_channel_resume() tries again. data() may cancel its own call. */
 	bool (*data)(struct peer_channel *ch, uint64_t call, uint8_t *bytes, uint32_t len);
-	bool (*end)(struct peer_channel *ch, uint64_t call, enum peer_result result);
+	bool (*end)(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect);
 	/* Private from here. */
 	struct list all, runnable, ready;
 	uint32_t count, reading;

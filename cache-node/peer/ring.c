@@ -172,3 +172,22 @@ size_t ring_route(const struct ring *r, const struct cache_route *route, uint64_
 		add_holders(&s, &o, &route->file, stripe);
 	return s.count;
 }
+
+bool ring_is_filler(const struct ring *r, const struct hash256 *file, uint64_t stripe)
+{
+	struct ring_order o;
+
+	ring_rank(r, file, stripe, &o);
+	return o.self < MIN(o.count, (size_t)FILLERS_MAX);
+}
+
+size_t ring_add_substitutes(const struct ring *r, const struct hash256 *file, uint64_t stripe,
+			    struct ring_step steps[RING_STEPS_MAX], size_t count)
+{
+	struct ring_order o;
+
+	ring_rank(r, file, stripe, &o);
+	for (size_t i = o.self + 1; i < MIN(o.count, (size_t)FILLERS_MAX + 1) && count < RING_STEPS_MAX; i++)
+		steps[count++] = (struct ring_step){o.nodes[i], PEER_READ};
+	return count;
+}

@@ -19,13 +19,14 @@ struct ring {
 	atomic_uint refs;
 	struct peer_members *members; /* a reference */
 	char dataset[PEER_DATASET_MAX + 1];
-	uint32_t replicas;        /* 1 to PLACEMENT_REPLICAS_MAX */
-	uint64_t mark;            /* equal on nodes that agree on the placement */
-	uint64_t capacity;        /* bytes of the eligible nodes */
-	bool has_self;            /* this node is eligible */
-	atomic_uint probe_misses; /* consecutive searches for former owners that found nothing */
-	size_t count;             /* eligible nodes: selected, with a tier, not draining */
-	size_t draining;          /* nodes that follow those in `nodes`, in the order of the members */
+	uint32_t replicas;         /* 1 to PLACEMENT_REPLICAS_MAX */
+	uint64_t mark;             /* equal on nodes that agree on the placement */
+	uint64_t capacity;         /* bytes of the eligible nodes */
+	bool has_self;             /* this node is eligible */
+	atomic_uint probe_misses;  /* consecutive searches for former owners that found nothing */
+	atomic_bool without_trees; /* a node refused PEER_READ_TO_COPY, so it may run an older version */
+	size_t count;              /* eligible nodes: selected, with a tier, not draining */
+	size_t draining;           /* nodes that follow those in `nodes`, in the order of the members */
 	struct placement_rank nodes[];
 };
 
@@ -74,5 +75,12 @@ struct ring_step {
  * of several stripes. Returns the number of steps. */
 size_t ring_route(const struct ring *r, const struct cache_route *route, uint64_t stripe, bool whole,
 		  struct ring_step ret[RING_STEPS_MAX]);
+
+/* Whether this node is among those that may read the stripe from the store for others. */
+bool ring_is_filler(const struct ring *r, const struct hash256 *file, uint64_t stripe);
+
+/* For a node that cannot reach the store: appends the fillers that rank after it to the @count steps. Returns the new count. */
+size_t ring_add_substitutes(const struct ring *r, const struct hash256 *file, uint64_t stripe,
+			    struct ring_step steps[RING_STEPS_MAX], size_t count);
 
 #endif

@@ -145,7 +145,9 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 		return 0;
 	if (f->type == PEER_END) {
 		c->failing_ns = 0;
-		complete(call, MIN(bytes[0], (uint8_t)PEER_FAILED));
+		bool redirects = bytes[0] == PEER_REDIRECT && len > sizeof call->redirect;
+		call->redirect = redirects ? get_le64(bytes + 1) : 0;
+		complete(call, redirects ? PEER_REDIRECT : MIN(bytes[0], (uint8_t)PEER_FAILED));
 		return 0;
 	}
 	if (len > call->request.length)

@@ -47,12 +47,14 @@ static bool send_data(struct peer_channel *ch, uint64_t call, uint8_t *bytes, ui
 	return true;
 }
 
-static bool send_end(struct peer_channel *ch, uint64_t call, enum peer_result result)
+static bool send_end(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect)
 {
 	bool contended = result == PEER_OK && atomic_load(&ch->service->readers) >= CONTENDED_READERS;
-	uint8_t code = (uint8_t)(contended ? PEER_CONTENDED : result);
+	uint8_t body[1 + sizeof redirect] = {(uint8_t)(contended ? PEER_CONTENDED : result)};
 
-	return peer_tcp_send(((struct connection *)ch)->link, PEER_END, call, &code, 1);
+	put_le64(body + 1, redirect);
+	return peer_tcp_send(((struct connection *)ch)->link, PEER_END, call, body,
+			     result == PEER_REDIRECT ? sizeof body : 1);
 }
 
 /* Returns whether @l was still in its handshake. */

@@ -19,6 +19,7 @@ struct peer_call {
 	void (*data)(struct peer_call *call, const uint8_t *bytes, uint32_t len);
 	/* Once, last, and never from inside start(). */
 	void (*done)(struct peer_call *call, enum peer_result result);
+	uint64_t redirect; /* the node of PEER_REDIRECT, set before done() */
 	/* Private to the transport. */
 	struct list link;
 	void *connection;

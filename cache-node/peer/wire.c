@@ -80,8 +80,8 @@ int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *r
 		*ret = (struct peer_request){.kind = PEER_QUERY, .query = bytes + 1, .query_len = len - 1};
 		return 0;
 	}
-	if (len < FIXED_BYTES || bytes[0] < PEER_READ ||
-	    (bytes[0] > PEER_PULL && !peer_kind_is_pull(bytes[0]) && !peer_kind_is_for_blobs(bytes[0])))
+	if (len < FIXED_BYTES || bytes[0] < PEER_READ || bytes[0] == PEER_USAGE || bytes[0] == PEER_QUERY ||
+	    bytes[0] > PEER_READ_COPY)
 		return -EBADMSG;
 	*ret = (struct peer_request){.kind = bytes[0],
 				     .config = get_le64(bytes + 1),

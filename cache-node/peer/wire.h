@@ -27,7 +27,9 @@ enum peer_kind {
 	PEER_QUERY,       /* answer `query` in one chunk */
 	PEER_BLOB_READ, /* send a range of a staged blob: `config` is the namespace, and `file` starts with the blob's id */
 	PEER_BLOB_COPY, /* store a synced copy of such a blob, which the node named `key` has */
-	PEER_PULL_RANGE /* cache the range alone; `node` has it. Only PEER_PRESENT confirms that it reached a tier */
+	PEER_PULL_RANGE, /* cache the range alone; `node` has it. Only PEER_PRESENT confirms that it reached a tier */
+	PEER_READ_TO_COPY, /* as PEER_READ, by `node`, which keeps a copy of the file and follows PEER_REDIRECT */
+	PEER_READ_COPY     /* send a range from this node's copy of the file, fetching it if necessary */
 };
 
 static inline bool peer_kind_is_pull(unsigned kind)
@@ -46,9 +48,10 @@ enum peer_result {
 	PEER_PRESENT,   /* a pull: the stripe or range was cached already */
 	PEER_MISS,
 	PEER_BUSY,
-	PEER_REFUSED,    /* a malformed request, an unknown dataset, or an id that does not match */
-	PEER_FAILED,     /* reading from the store or storing failed, or took too long */
-	PEER_UNREACHABLE /* never sent: there is no connection */
+	PEER_REFUSED,     /* a malformed request, an unknown dataset, or an id that does not match */
+	PEER_FAILED,      /* reading from the store or storing failed, or took too long */
+	PEER_UNREACHABLE, /* never sent: there is no connection */
+	PEER_REDIRECT     /* ask the node whose id follows, with PEER_READ_COPY */
 };
 
 /* PEER_USAGE has only the kind, and PEER_QUERY only the query. */

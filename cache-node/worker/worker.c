@@ -189,6 +189,8 @@ static int start_core(struct worker *w, struct err *err)
 	const struct peers_config peers = {.address = w->start->config->cache.peers,
 					   .timeout_ns = w->start->config->cache.peer_timeout_ns,
 					   .plaintext = w->start->config->cache.peer_plaintext,
+					   .without_hedging =
+						   (w->start->config->without & WITHOUT_HEDGING) != 0,
 					   .state_fd = w->state_fd,
 					   .cache = w->cache};
 	return r || !peers.address ? r : peers_new(&peers, &w->peers);

@@ -141,7 +141,8 @@ static void on_loaded(struct cache_load *load, int status, const struct err *err
 
 static bool load_object(struct warming *w)
 {
-	static struct cache_remote remote = {start_transfer, cancel_transfer, resume_transfer};
+	static struct cache_remote remote = {
+		.read = start_transfer, .cancel = cancel_transfer, .resume = resume_transfer};
 	CLEANUP(cache_put) struct cache_object *o = NULL;
 	sem_t loaded;
 	struct cache_load load = {.done = on_loaded, .ctx = &loaded};

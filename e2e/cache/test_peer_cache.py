@@ -7,6 +7,8 @@ import signal
 import socket
 import ssl
 import struct
+import subprocess
+import urllib.request
 
 import pytest
 
@@ -26,9 +28,9 @@ SHARDS = {f"shard-{i}": MIB for i in range(48)}
 def start(folder, instance):
     print("seed", SEED)
     with contextlib.ExitStack() as stack:
-        def run(sizes, nodes=3, disk="512Mi", options=(), **spec):
+        def run(sizes, nodes=3, disk="512Mi", options=(), hedging=False, **spec):
             # On a busy machine neither a slow store nor a slow peer may cause a second fetch: the tests count bytes.
-            options = ["--without", "hedging", "--peer-timeout", "20", *options]
+            options = [*options] if hedging else ["--without", "hedging", "--peer-timeout", "20", *options]
             mounted = {"sync": spec["sync"]} if "sync" in spec else {}  # a mount keeps its mode
             c = stack.enter_context(peer_cluster.cluster(build_dir(), folder, instance.name, nodes, disk, options, **mounted))
             stack.callback(lambda: print(c.log()[-4000:]))
@@ -208,6 +210,45 @@ def test_what_a_lost_node_held_is_restored(start, cache, copies):
     with frozen(c.nodes[2].worker()):
         wait_for("the repair", lambda: sum(held(c.nodes[:2])) == copies * c.size, 180)
     assert c.store_bytes() == c.size + (lost if copies == 1 else 0)
+
+
+def sent_bytes(node):
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{node.host}:9100/metrics", timeout=30) as page:
+        return next(float(line.split()[1]) for line in page if line.startswith(b"larder_peer_sent_bytes_total"))
+
+
+@pytest.mark.parametrize("nodes", [6, pytest.param(24, marks=pytest.mark.slow)])
+def test_no_node_sends_more_than_two_copies_of_a_hot_file(start, nodes):
+    c = start({"adapter": 6 * MIB}, nodes=nodes, options=["--metrics", "127.0.0.1:9100"])
+    read_everywhere(c)
+    assert c.store_bytes() == c.size
+    assert max(map(sent_bytes, c.nodes)) <= 2 * c.size
+
+
+def warnings(node):
+    return " ".join(node.status()["warnings"])
+
+
+def test_a_node_on_a_slow_link_is_avoided_and_named(start):
+    c = start(SHARDS, hedging=True, options=["--peer-timeout", "20", "--metrics", "127.0.0.1:9100"])
+    reader, _, slow = c.nodes
+    device = subprocess.check_output([*slow.inside(), "ip", "route", "show", "default"], text=True).split()[4]
+    subprocess.run([*slow.inside(), "tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", "400kbit", "burst", "16k", "latency", "1s"],
+                   check=True)
+    read_all(c, reader)
+    assert "answers reads slowly" in warnings(reader)
+    subprocess.run([*slow.inside(), "tc", "qdisc", "del", "dev", device, "root"], check=True)
+    assert sent_bytes(slow) < c.size / 8
+
+
+def test_a_node_that_is_cut_off_from_the_store_reads_through_the_others(start):
+    c = start(MODEL | SMALL)
+    healthy, _, cut_off = c.nodes
+    subprocess.run([*cut_off.inside(), "ip", "rule", "add", "dport", c.endpoint.rsplit(":", 1)[1], "ipproto", "tcp", "prohibit"], check=True)
+    read_all(c, cut_off)
+    read_all(c, healthy)
+    assert c.store_bytes() == c.size
+    assert "cannot reach the store" in cut_off.status()["unreached"]
 
 
 def test_a_corrupt_stripe_is_fetched_again(start):

@@ -505,6 +505,7 @@ static void op_done(void *ctx, int status, const struct err *err)
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 
 	(void)pthread_mutex_lock(&o->lock);
+	struct cache_remote *remote = o->route.remote;
 	op_cut_segment(op);
 	list_remove(&op->link);
 	if (status >= CACHE_REMOTE_CONTENDED) {
@@ -530,6 +531,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 	if (status == 0 && op->route.remote &&
 	    !op->route.split) /* a peer's bytes also clear an earlier read error */
 		source_report_read(op->source, o->key, 0, NULL);
+	if (status == 0 && !op->route.remote && !op->of_job && remote && remote->source_answered)
+		remote->source_answered(remote, took_ns);
 	fetch_launch(&launch);
 	fetch_grant_budget(c);
 	loads_resume(c);
@@ -843,6 +846,19 @@ void fetch_cancel_unwanted(struct cache_object *o)
 		uint64_t first = op->at / SIDECAR_BLOCK_BYTES;
 		uint64_t end = op->span.first + op->span.count;
 		if (!waits_lack(o, op->at, op->end) && !plan_wants(o->plan, first, end - first))
+			op_cancel(op);
+	}
+}
+
+void fetch_cancel_unanswered(struct cache_object *o)
+{
+	ASSERT_LOCKED(&o->lock);
+	list_for_each (l, &o->ops) {
+		struct op *op = LIST_ENTRY(l, struct op, link);
+		(void)pthread_mutex_lock(&o->cache->scheduler->lock);
+		bool at_source = op->handle && !op->route.remote;
+		(void)pthread_mutex_unlock(&o->cache->scheduler->lock);
+		if (at_source && op->at == op->from)
 			op_cancel(op);
 	}
 }

@@ -104,6 +104,9 @@ void fetch_launch(struct list *launch);
 /* Cancels the ops nobody wants: no wait, no stream, no load. Under object.lock. */
 void fetch_cancel_unwanted(struct cache_object *o);
 
+/* Cancels the ops that the source has sent nothing yet; what is still wanted is fetched anew. Under object.lock. */
+void fetch_cancel_unanswered(struct cache_object *o);
+
 /* Cancels all ops of @o. Under object.lock. */
 void fetch_cancel_all(struct cache_object *o);
 

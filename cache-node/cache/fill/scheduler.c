@@ -136,6 +136,22 @@ void cache_source_follows(struct cache *c, struct source *s, const struct source
 	(void)mem_free(all);
 }
 
+void cache_reroute(struct cache *c, uint32_t dataset)
+{
+	struct cache_object **all;
+	size_t n;
+	if (cache_live_objects(c, &all, &n) != 0)
+		return;
+	for (size_t i = 0; i < n; i++) {
+		(void)pthread_mutex_lock(&all[i]->lock);
+		if (all[i]->route.remote && all[i]->route.dataset == dataset && !all[i]->route.split)
+			fetch_cancel_unanswered(all[i]);
+		(void)pthread_mutex_unlock(&all[i]->lock);
+		(void)cache_put(all[i]);
+	}
+	(void)mem_free(all);
+}
+
 void scheduler_cancel_all(struct cache *c)
 {
 	if (!c->scheduler)

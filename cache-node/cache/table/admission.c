@@ -116,4 +116,6 @@ void admission_apply(struct cache_object *o, const struct cache_object_spec *spe
 	o->streamed = form == FORM_STREAMED || form == FORM_SPLIT;
 	o->route = form == FORM_SPLIT ? (struct cache_route){.remote = &o->cache->local_stripes, .split = o}
 				      : spec->route;
+	o->route.is_copy =
+		!o->streamed && (spec->keep == CACHE_KEEP_IF_ROOM || spec->keep == CACHE_KEEP_IF_REREAD);
 }

@@ -1,0 +1,80 @@
+/*
+ * health - judges other nodes by how long they take to answer reads (docs/design/peer-cache.md). Pure; the owner locks.
+ *
+ * A read that is late moves on to the next owner. The first node is blamed only if the next one is much faster, so a slow store or
+ * a slow reader makes nobody look sick. Moves that prove nothing use up a budget.
+ */
+#ifndef CACHE_NODE_PEER_HEALTH_H
+#define CACHE_NODE_PEER_HEALTH_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/base/clock.h"
+
+#define HEALTH_RECENT          9  /* nodes whose times are the reference */
+#define HEALTH_TROUBLES        32 /* nodes whose faults are remembered */
+#define HEALTH_PATIENCE_MIN_NS (250 * NS_PER_MS)
+#define HEALTH_HEDGE_BURST     8  /* unproven moves at once ... */
+#define HEALTH_HEDGE_EVERY     20 /* ... and one for so many reads that were answered */
+
+struct health_time {
+	uint64_t node;   /* 0: the entry is free */
+	int64_t peak_ns; /* of its recent answers; it decays */
+};
+
+struct health_trouble {
+	uint64_t node;      /* 0: the entry is free */
+	uint32_t strikes;   /* since its last timely answer */
+	int64_t backoff_ns; /* how long it was last avoided */
+	int64_t avoided_until_ns;
+	int64_t blamed_ns; /* when it was last found slow */
+	int64_t failed_ns; /* when it last failed a read that succeeded elsewhere; 0: never */
+};
+
+/* A node that a read gave up on. */
+struct health_suspect {
+	uint64_t node; /* 0: none */
+	int64_t waited_ns;
+	bool hedged; /* the read took a token of the budget */
+	bool failed; /* the node answered with an error */
+};
+
+/* Zeroed at first. */
+struct peer_health {
+	struct health_time recent[HEALTH_RECENT]; /* newest first */
+	int64_t store_peak_ns; /* the same for this node's own reads from stores; 0: unknown */
+	uint32_t debt;         /* of the budget, in answered reads */
+	struct health_suspect pending[HEALTH_HEDGE_BURST]; /* whose reads went on to the store, newest last */
+	size_t pending_count;
+	struct health_trouble troubles[HEALTH_TROUBLES];
+};
+
+enum health_state { HEALTH_GOOD, HEALTH_SLOW, HEALTH_FAILING };
+
+/* How long a read from @node may take before it is late; @unknown_ns if there is nothing to compare with. */
+int64_t health_patience(const struct peer_health *h, uint64_t node, int64_t unknown_ns);
+
+/* Whether a late read may leave @node. If so, and it costs a token, *ret_hedged is set. */
+bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged);
+
+/* Whether to pass @node over. When its time is up, one caller gets false, to try it. */
+bool health_avoids(struct peer_health *h, uint64_t node, int64_t now_ns);
+
+/* @node completed a read in @took_ns. */
+void health_answered(struct peer_health *h, uint64_t node, int64_t took_ns);
+
+/* Another node completed, in @took_ns, the read that gave up on @s. */
+void health_judge(struct peer_health *h, const struct health_suspect *s, int64_t took_ns, int64_t now_ns);
+
+/* The read that gave up on @s goes to the store; a later health_store_answered() judges it. */
+void health_defer(struct peer_health *h, const struct health_suspect *s);
+
+/* This node completed a read from a store in @took_ns. */
+void health_store_answered(struct peer_health *h, int64_t took_ns, int64_t now_ns);
+
+/* What to report of @node. */
+enum health_state health_state_of(const struct peer_health *h, uint64_t node, int64_t now_ns);
+
+#endif
