@@ -157,6 +157,8 @@
 	  "Labels of the nodes that cache the dataset for the cluster (default: all nodes that have a tier).")                     \
 	X(SHARE_NODE_SOURCES, "spec.cache.shareNodeSources", BOOL, NULL, 0, 1, NULL, ACTED,                                        \
 	  "Declares that file sources and node identities give the same data on every node, so that nodes may share it.")          \
+	X(BACKGROUND_LOAD, "spec.cache.backgroundLoad", ENUM, NULL, 0, 1, "Auto|Never", ACTED,                                     \
+	  "Auto (default): shuffled reads of files that fit the cache start a load of the rest. Never: they do not.")              \
 	X(PIN, "spec.cache.pin", BOOL, "false", 0, 1, NULL, ACTED, "Never evict this dataset to make room.")                       \
 	X(TTL, "spec.cache.ttl", DURATION, NULL, FIELD_S, 87600 * FIELD_H, NULL, ACTED,                                            \
 	  "Evict files that have not been used for this long.")                                                                    \

@@ -191,6 +191,9 @@ MUST_CHECK int cache_object_file(struct cache_object *o);
 void cache_open(struct cache_object *o);
 void cache_close(struct cache_object *o);
 
+/* As cache_open(), on behalf of a reader that is expected: neither this nor that reader's open is a use of what it fetches. */
+void cache_hold(struct cache_object *o);
+
 /* As cache_open(), for one of the many ranges in which another node reads the object. It is a use only if all of the range is
  * cached already, which it returns: so the pass that fetches an object is none. */
 bool cache_open_range(struct cache_object *o, uint64_t offset, uint64_t length);
@@ -206,6 +209,7 @@ struct cache_read {
 		stream; /* tells one sequential reader of the object from another (an open handle's number); 0: none */
 	uint64_t until; /* not 0: the reader wants all up to this offset, and nothing read ahead */
 	bool for_peer;  /* does not count as a read of the dataset on this node */
+	bool prefetch;  /* the same, and nobody is blocked on it */
 	bool lend; /* done() gives @iov to a system call and looks at no byte of it: what lies in memory is not copied before */
 	/* Exactly once, perhaps before cache_read_start() returns. status 0: all @length bytes stand in @iov, valid until
 	 * done() returns. Else -EACCES, -ESTALE, -EIO, -ETIMEDOUT, -ECANCELED and words. */
@@ -237,6 +241,7 @@ struct cache_load {
 	void *ctx;
 	struct cache_pace *pace; /* NULL: no limit */
 	bool guess; /* somebody is expected to open it: that is the use that brought it, not a second one */
+	bool certain; /* with @guess: the reader said so, and a spare copy is kept even where reads would leave none */
 	bool by_opener; /* with @guess: that one has it open already, and opens it once more afterwards */
 };
 void cache_load_start(struct cache_object *o, struct cache_load *l);

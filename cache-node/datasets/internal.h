@@ -18,6 +18,7 @@
 #include "cache-node/datasets/read_errors.h"
 #include "cache-node/datasets/rebalance.h"
 #include "cache-node/datasets/resync.h"
+#include "cache-node/datasets/shuffle.h"
 #include "cache-node/datasets/usage.h"
 #include "cache-node/sync/sync.h"
 #include "common/base/list.h"
@@ -88,6 +89,9 @@ struct node_dataset {
 	char format_obstacle[64];      /* as in WriteStatus */
 	bool writes_available;
 	struct rebalance_state rebalance;
+	struct shuffle shuffle;
+	bool warming;             /* the background load of warming.c runs */
+	int64_t warm_after_ns;    /* the next one does not start before */
 	struct catalog_head head; /* version 0: none */
 	struct manifest_stats stats;
 	struct conflicts *

@@ -109,7 +109,7 @@ static int fetch(struct session *s, const struct vfs_entry *entry, uint64_t end)
 
 	if (!l)
 		return -EBUSY;
-	int r = vfs_open(s->view.fs, entry, VFS_READ, &l->object, &err);
+	int r = vfs_open(s->view.fs, entry, VFS_PREFETCH, &l->object, &err);
 	if (!r && s->no_open)
 		cache_share_files(l->object);
 	if (!r && end > MIN(cache_object_room(l->object) / AHEAD_SHARE, (uint64_t)AHEAD_BYTES_MAX))

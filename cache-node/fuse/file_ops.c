@@ -121,6 +121,7 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 		unused = open_locked(s, req, node, f, fi);
 	else
 		session_reply_error(s, req, -ESTALE);
+	prefetch_note(s, f->object, 0, 0);
 	bool last = open_file_drop(f);
 	(void)pthread_mutex_unlock(&s->opens.lock);
 	if (last)
@@ -158,6 +159,7 @@ static void hold_small(struct session *s, fuse_ino_t id)
 	if (!node || !atomic_load(&node->opens_cached))
 		open_file_let_go(s, f);
 	(void)pthread_mutex_unlock(&s->opens.lock);
+	prefetch_note(s, f->object, 0, 0);
 	ahead_opened(s, f->version, f->ordinal);
 	open_file_put(s, f);
 }
@@ -333,7 +335,11 @@ void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_
 	uint64_t len = MIN(MIN((uint64_t)size, left), (uint64_t)s->shm.h->max_read);
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
+	const struct cache_object *object = f->object;
 	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi);
+	prefetch_note(s, object, (uint64_t)off, len);
+	if (s->no_open && off == 0)
+		prefetch_note(s, object, 0, 0);
 	if (s->no_open && off == 0)
 		ahead_opened(s, version, ordinal);
 }

@@ -2,7 +2,7 @@
 
 #include "common/base/attr.h"
 
-enum { LATE_MAX = 32 };
+enum { LATE_MAX = 32, TRUST_MIN = -12, TRUST_MAX = 64, JUMP_COST = 2 };
 
 static struct order_stream *stream_of(struct order *o, uint64_t ordinal)
 {
@@ -30,6 +30,9 @@ bool order_opened(struct order *o, uint64_t ordinal, uint64_t *ret_from, uint64_
 {
 	struct order_stream *s = stream_of(o, ordinal);
 
+	/* Among few files, a shuffle also makes steps forward, but far more jumps. */
+	if (!s->used || (s->next > ordinal + ORDER_LATE / 4 && ordinal != s->last + 1))
+		o->trust = MAX(o->trust - JUMP_COST, TRUST_MIN);
 	if (ordinal < s->next && begins_anew(s, ordinal))
 		*s = (struct order_stream){.next = ordinal};
 	s->used = ++o->opens;
@@ -42,7 +45,8 @@ bool order_opened(struct order *o, uint64_t ordinal, uint64_t *ret_from, uint64_
 	s->next = ordinal + 1;
 	s->late = 0;
 	s->steps++;
-	if (s->steps < ORDER_SURE)
+	o->trust = MIN(o->trust + 1, TRUST_MAX);
+	if (s->steps < ORDER_SURE || o->trust < 0)
 		return false;
 	uint64_t window = MIN(2 * s->steps, (uint64_t)ORDER_AHEAD_MAX);
 	*ret_from = MAX(s->ahead, s->next);

@@ -29,6 +29,7 @@ struct order_stream {
 struct order { /* zeroed at first */
 	struct order_stream streams[ORDER_STREAMS];
 	uint64_t opens;
+	int32_t trust; /* steps forward raise it, jumps lower it; nothing is given out while it is negative */
 };
 
 /* The file at @ordinal was opened. True: the entries [*ret_from, *ret_to) are worth fetching; they are given out once. */

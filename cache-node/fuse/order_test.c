@@ -110,6 +110,18 @@ static void what_was_not_taken_comes_again(void **state)
 	assert_int_equal(from, second);
 }
 
+static void a_shuffle_of_few_files_is_not_taken_for_an_order(void **state)
+{
+	for (uint64_t files = 500; files <= 8000; files *= 4) {
+		struct rng rng = rng_seeded(files);
+		struct order o = {0};
+		uint64_t given = 0, from, to;
+		for (uint64_t i = 0; i < 4000; i++)
+			given += order_opened(&o, rng_below(&rng, files), &from, &to) ? to - from : 0;
+		assert_in_range(given, 0, 40);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -119,6 +131,7 @@ int main(void)
 		cmocka_unit_test(two_readers_in_two_places_do_not_disturb_each_other),
 		cmocka_unit_test(who_jumps_about_has_little_fetched_in_vain),
 		cmocka_unit_test(what_was_not_taken_comes_again),
+		cmocka_unit_test(a_shuffle_of_few_files_is_not_taken_for_an_order),
 	};
 	return cmocka_run_group_tests_name("order", tests, NULL, NULL);
 }

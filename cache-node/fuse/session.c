@@ -132,6 +132,7 @@ static const struct fuse_lowlevel_ops ops = {
 	.statfs = op_statfs,
 	.getxattr = op_getxattr,
 	.listxattr = op_listxattr,
+	.ioctl = op_ioctl,
 };
 
 /* libfuse never saw the kernel's INIT: it gets a copy, and the kernel ignores its answer. */
@@ -297,6 +298,7 @@ struct session *session_free(struct session *s)
 	if (s->live)
 		live_ops_stop(s);
 	open_waits_free(s);
+	prefetch_free(s);
 	bool served = s->notify.tells; /* else what a former worker left waits for another session */
 	for (uint32_t i = 0; served && i < s->parking.high;
 	     i++) /* ends the reads that run, passes the others over */

@@ -3,7 +3,8 @@
  * (lookup, getattr, readdir), lookups.c (the references that these give), attributes.c (extended ones), file_ops.c (open, read,
  * release), opens.c (the files in use), closed.c (those closed a moment ago), unopened.c (mounts for small files), open_wait.c
  * (opens that wait), killed.c (readers that the kernel does not tell of), backing.c (the mounter's part in it), switch.c (change of
- * version), ahead.c (the next files), store.c (the rest of mapped files), notify.c (messages to the kernel). Private to fuse/.
+ * version), prefetch.c (read orders),
+ * ahead.c (the next files), store.c (the rest of mapped files), notify.c (messages to the kernel). Private to fuse/.
  */
 #ifndef CACHE_NODE_FUSE_SESSION_IMPL_H
 #define CACHE_NODE_FUSE_SESSION_IMPL_H
@@ -106,7 +107,8 @@ struct session {
 
 	struct live_ops *live; /* NULL without SHM_LIVE */
 	struct ahead *ahead;
-	struct open_waits *waits; /* NULL: no open waits */
+	struct prefetch *_Atomic prefetch; /* NULL until a job gives its read order */
+	struct open_waits *waits;          /* NULL: no open waits */
 
 	struct {                   /* guarded by opens.lock */
 		struct list files; /* the one read longest ago first */
@@ -380,6 +382,16 @@ struct ahead *ahead_unref(struct ahead *a); /* NULL is fine; returns NULL */
 
 /* The file at @ordinal of the version at that place was opened: those that will be next are fetched. No lock is held. */
 void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal);
+
+/* ---- prefetch.c ---- */
+void op_ioctl(fuse_req_t req, fuse_ino_t id, unsigned int command, void *arg, struct fuse_file_info *fi,
+	      unsigned flags, const void *in, size_t in_len, size_t out_len);
+
+/* A reader reads a range of @object, or with @length 0 has opened it. @object is only compared. */
+void prefetch_note(struct session *s, const struct cache_object *object, uint64_t offset, uint64_t length);
+
+/* Cancels its fetches and ends its thread. No request is being served. */
+void prefetch_free(struct session *s);
 
 /* ---- backing.c ---- */
 

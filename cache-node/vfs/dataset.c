@@ -12,8 +12,10 @@ static int open_object(void *ctx, uint64_t config, const struct manifest_found *
 {
 	int r = node_dataset_object(ctx, config, entry, ret, err);
 
-	if (!r && access == VFS_READ)
+	if (!r && access != VFS_INSPECT)
 		cache_use(*ret, node_dataset_number(ctx));
+	if (!r && access == VFS_READ)
+		node_dataset_note_open(ctx, entry->e.ordinal, cache_object_state(*ret) == CACHE_ABSENT);
 	return r;
 }
 

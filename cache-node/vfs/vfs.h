@@ -61,8 +61,9 @@ struct vfs_stats {
 };
 
 enum vfs_access {
-	VFS_READ,   /* the dataset is charged for the cached bytes */
-	VFS_INSPECT /* only to ask what is cached */
+	VFS_READ,     /* the dataset is charged for the cached bytes */
+	VFS_PREFETCH, /* the same, but no reader has asked for the file yet */
+	VFS_INSPECT   /* only to ask what is cached */
 };
 
 /* A non-zero result stops the walk, which then returns it. */

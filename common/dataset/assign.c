@@ -323,6 +323,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_SHARE_NODE_SOURCES:
 		d->cache.share_node_sources = v != 0;
 		break;
+	case F_BACKGROUND_LOAD:
+		d->cache.background_load = (uint8_t)v;
+		break;
 	case F_PIN:
 		d->cache.pin = v != 0;
 		break;

@@ -99,7 +99,8 @@ struct dataset {
 		uint32_t replicas;                 /* 0: 1 */
 		struct dataset_list node_selector; /* "key=value" */
 		bool share_node_sources;
-		int64_t ttl_ns; /* 0: none */
+		uint8_t background_load; /* Larder__V1__CachePolicy__BackgroundLoad */
+		int64_t ttl_ns;          /* 0: none */
 	} cache;
 	struct {
 		bool enabled;

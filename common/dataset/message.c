@@ -164,6 +164,7 @@ static int put_cache(Larder__V1__Dataset *m, const struct dataset *d)
 	cache->placement = d->cache.placement;
 	cache->replicas = d->cache.replicas;
 	cache->share_node_sources = d->cache.share_node_sources;
+	cache->background_load = d->cache.background_load;
 	if (put_list(&cache->n_node_selector, &cache->node_selector, &d->cache.node_selector))
 		return -ENOMEM;
 	cache->ttl_ns = d->cache.ttl_ns;
@@ -493,6 +494,7 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_tiers(t, m->cache);
 		take_number(t, F_PIN, m->cache->pin ? 1 : 0);
 		take_number(t, F_PLACEMENT, (uint64_t)m->cache->placement);
+		take_number(t, F_BACKGROUND_LOAD, (uint64_t)m->cache->background_load);
 		take_number(t, F_REPLICAS, m->cache->replicas);
 		take_number(t, F_SHARE_NODE_SOURCES, m->cache->share_node_sources ? 1 : 0);
 		take_list(t, F_NODE_SELECTOR, m->cache->n_node_selector, m->cache->node_selector);

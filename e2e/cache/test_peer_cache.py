@@ -212,6 +212,14 @@ def test_what_a_lost_node_held_is_restored(start, cache, copies):
     assert c.store_bytes() == c.size + (lost if copies == 1 else 0)
 
 
+def test_shuffled_reads_on_one_node_make_all_owners_load(start):
+    c = start({f"d/{i}": 20_000 for i in range(600)})
+    for name in random.Random(SEED).sample(sorted(c.files), 100):
+        assert (c.nodes[0].mount / name).read_bytes() == c.files[name]
+    wait_for("the background load", lambda: c.nodes[0].status()["cached_percent"] >= 85)
+    assert c.nodes[0].status()["peer_bytes"] < c.size / 4 and c.store_bytes() <= c.size
+
+
 def sent_bytes(node):
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{node.host}:9100/metrics", timeout=30) as page:
         return next(float(line.split()[1]) for line in page if line.startswith(b"larder_peer_sent_bytes_total"))

@@ -109,6 +109,14 @@ void cache_open(struct cache_object *o)
 		mover_offer(o, uses, atomic_load(&o->rested_ns));
 }
 
+void cache_hold(struct cache_object *o)
+{
+	(void)atomic_fetch_add(&o->openers, 1);
+	atomic_store(&o->used_ns, clock_wall_ns());
+	if (!object_charged(o))
+		atomic_store(&o->guessed, true);
+}
+
 bool cache_open_range(struct cache_object *o, uint64_t offset, uint64_t length)
 {
 	bool first = atomic_fetch_add(&o->openers, 1) == 0, cached = cache_has_range(o, offset, length);

@@ -245,7 +245,8 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 	(void)pthread_mutex_lock(&o->lock);
 	bool sealed = o->size == 0 || object_is_sealed(o);
 	struct body *full = !sealed && o->body && body_full(o->body) ? body_ref(o->body) : NULL;
-	bool refused = load->guess && o->streamed; /* a prefetch must not leave a copy */
+	bool refused = load->guess && o->streamed &&
+		       (!load->certain || o->route.split); /* a guess must not leave a copy */
 	struct plan *plan = sealed || refused ? NULL : object_plan(o);
 	if (!refused)
 		sampler_record(o, 0, o->size, load->guess ? SIZING_PREFETCH : SIZING_LOAD);

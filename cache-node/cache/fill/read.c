@@ -22,6 +22,11 @@ static uint64_t read_end(const struct cache_read *r)
 	return r->offset + r->length;
 }
 
+static bool is_for_reader(const struct cache_read *r)
+{
+	return !r->for_peer && !r->prefetch;
+}
+
 /* What the bytes of a read are made of, with references; false when some are not here. Under object.lock. */
 static bool answer_gather(struct cache_object *o, const struct cache_read *r, struct answer *a)
 {
@@ -107,7 +112,7 @@ static void read_done(struct cache_object *o, struct cache_read *r, const struct
 {
 	struct cache *c = o->cache;
 	(void)atomic_fetch_add(&c->counters.read_bytes, r->length);
-	if (!r->for_peer) {
+	if (is_for_reader(r)) {
 		(void)atomic_fetch_add(&c->datasets[o->dataset].served_bytes, r->length);
 		(void)atomic_fetch_add(&o->read_here, r->length);
 	}
@@ -348,7 +353,7 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	const struct cache_read range = *r; /* once parked, @r may be answered and freed */
 	(void)pthread_mutex_lock(&o->lock);
 	bool hit = answer_gather(o, r, &a);
-	unsigned flags = (r->for_peer ? SIZING_FOR_PEER : 0u) | (o->streamed ? SIZING_STREAMED : 0u);
+	unsigned flags = (is_for_reader(r) ? 0u : SIZING_FOR_PEER) | (o->streamed ? SIZING_STREAMED : 0u);
 	bool expired = !hit && just_expired(o, now);
 	if (!expired && (!hit || !object_is_sealed(o))) {
 		struct plan *plan = object_plan(o);
@@ -372,7 +377,7 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	sampler_record(o, range.offset, range.length, flags);
 	(void)atomic_fetch_add(hit ? &c->counters.hit_bytes : &c->counters.miss_bytes, range.length);
 	if (hit) {
-		if (!r->for_peer)
+		if (is_for_reader(r))
 			(void)atomic_fetch_add(&c->datasets[o->dataset].local_bytes, r->length);
 		answered = answer_serve(o, r, &a, now);
 	}

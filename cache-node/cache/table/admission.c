@@ -111,7 +111,7 @@ void admission_apply(struct cache_object *o, const struct cache_object_spec *spe
 {
 	enum form form = form_of(o, spec->keep);
 
-	atomic_store(&o->spare, form == FORM_SPARE);
+	atomic_store(&o->spare, form == FORM_SPARE || form == FORM_STREAMED);
 	LOCK_GUARD(&o->lock);
 	o->streamed = form == FORM_STREAMED || form == FORM_SPLIT;
 	o->route = form == FORM_SPLIT ? (struct cache_route){.remote = &o->cache->local_stripes, .split = o}

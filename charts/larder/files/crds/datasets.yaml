@@ -480,6 +480,12 @@ spec:
                     shareNodeSources:
                       description: Declares that file sources and node identities give the same data on every node, so that nodes may share it.
                       type: boolean
+                    backgroundLoad:
+                      description: "Auto (default): shuffled reads of files that fit the cache start a load of the rest. Never: they do not."
+                      type: string
+                      enum:
+                        - Auto
+                        - Never
                     pin:
                       description: Never evict this dataset to make room.
                       type: boolean

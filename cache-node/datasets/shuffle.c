@@ -1,0 +1,34 @@
+#include "cache-node/datasets/shuffle.h"
+
+#include "common/base/attr.h"
+
+#define NEAR 2u /* an open so few entries from a recent one is in order, or a repetition */
+
+bool shuffle_note(struct shuffle *s, uint64_t ordinal, bool cold, int64_t now_ns)
+{
+	bool near = false;
+
+	if (now_ns - s->opened_ns > SHUFFLE_IDLE_NS)
+		*s = (struct shuffle){.opens = 0};
+	for (uint64_t i = 0; i < MIN(s->opens, SHUFFLE_RECENT); i++)
+		near |= ordinal + NEAR >= s->recent[i] && ordinal <= s->recent[i] + NEAR;
+	s->recent[s->opens++ % SHUFFLE_RECENT] = ordinal;
+	s->opened_ns = now_ns;
+	if (cold && near) {
+		s->evidence -= s->evidence > 0;
+	} else if (cold) {
+		s->first = s->evidence ? MIN(s->first, ordinal) : ordinal;
+		s->last = s->evidence ? MAX(s->last, ordinal) : ordinal;
+		s->evidence++;
+	}
+	return s->evidence >= MAX(SHUFFLE_OPENS_MIN, (s->last - s->first) / SHUFFLE_SAMPLE);
+}
+
+void shuffle_span(const struct shuffle *s, uint64_t *ret_from, uint64_t *ret_end)
+{
+	uint64_t margin = 3 * (s->last - s->first) /
+			  MAX(s->evidence, SHUFFLE_OPENS_MIN); /* a sample misses the very ends */
+
+	*ret_from = s->first - MIN(s->first, margin);
+	*ret_end = s->last + margin + 1;
+}

@@ -1,0 +1,33 @@
+/*
+ * shuffle - recognizes a reader that opens cold files in random order, and which part of the listing it draws from. Pure; the owner
+ * locks.
+ */
+#ifndef CACHE_NODE_DATASETS_SHUFFLE_H
+#define CACHE_NODE_DATASETS_SHUFFLE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/clock.h"
+
+#define SHUFFLE_RECENT    16u  /* opens that the next one is compared with */
+#define SHUFFLE_OPENS_MIN 32u  /* random opens of cold files before a shuffle is believed ... */
+#define SHUFFLE_SAMPLE    128u /* ... which must be at least one in so many of the entries that they span */
+#define SHUFFLE_IDLE_NS   (10 * NS_PER_S) /* without an open, after which it has ended */
+
+/* Zeroed at first. */
+struct shuffle {
+	uint64_t recent[SHUFFLE_RECENT]; /* a ring of ordinals */
+	uint64_t opens;
+	uint64_t evidence;    /* random opens of cold files, less those in order */
+	uint64_t first, last; /* the least and the greatest ordinal of the random ones */
+	int64_t opened_ns;
+};
+
+/* Notes an open. Returns whether the reads are shuffled. */
+bool shuffle_note(struct shuffle *s, uint64_t ordinal, bool cold, int64_t now_ns);
+
+/* The entries [*ret_from, *ret_end) that a recognized shuffle probably draws from. The end may lie beyond the listing. */
+void shuffle_span(const struct shuffle *s, uint64_t *ret_from, uint64_t *ret_end);
+
+#endif

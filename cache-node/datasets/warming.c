@@ -1,0 +1,310 @@
+/*
+ * The background load that shuffled reads start (docs/design/fetching.md). Its thread exists only while it runs. In a cluster it asks
+ * the owners to cache their stripes, so no data crosses the network before a reader wants it.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/lock.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+
+#define MULTIPLE    32u  /* of the bytes that this node's readers got since it started, which it may fetch */
+#define BATCH       256u /* files or stripes at once ... */
+#define BATCH_BYTES (UINT64_C(256) << 20) /* ... of at most about this size */
+#define CACHED_BATCHES \
+	4 /* in a row that the owners had already, after which another node is taken to be ahead */
+#define JUDGED_BYTES \
+	(UINT64_C(32) << 20) /* loaded on this node, from which on half of it must still be cached */
+#define POLL_NS         (20 * NS_PER_MS)
+#define PULL_TIMEOUT_NS (60 * NS_PER_S)
+#define PAUSE_NS        (60 * NS_PER_S)  /* before the next load ... */
+#define FAILED_PAUSE_NS (600 * NS_PER_S) /* ... and after one that failed */
+
+struct warming {
+	struct node_dataset *dataset; /* a reference */
+	struct catalog_head head;
+	struct ring *ring; /* a reference; may be NULL */
+	struct cache_dataset_stats before;
+	uint64_t spent; /* bytes */
+	unsigned cached_batches;
+	uint64_t batch_bytes;
+	size_t load_count, pull_count;
+	struct {
+		struct cache_load load;
+		struct cache_object *object;
+	} loads[BATCH];
+	struct peer_exchange pulls[BATCH];
+	char *keys[BATCH]; /* of the pulls; owned */
+
+	pthread_mutex_t lock; /* guards the rest */
+	pthread_cond_t changed;
+	size_t running;
+	int error; /* the first */
+};
+
+static bool is_wanted(struct node_dataset *d)
+{
+	LOCK_GUARD(&d->lock);
+	return !d->stop &&
+	       d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON &&
+	       clock_mono_ns() - d->shuffle.opened_ns < SHUFFLE_IDLE_NS;
+}
+
+static void on_loaded(struct cache_load *load, int status, const struct err *err)
+{
+	struct warming *w = load->ctx;
+
+	(void)err; /* whoever reads the file is told */
+	LOCK_GUARD(&w->lock);
+	if (!w->error && status != -ESTALE)
+		w->error = status;
+	if (--w->running == 0)
+		(void)pthread_cond_signal(&w->changed);
+}
+
+static bool loads_ended(struct warming *w)
+{
+	LOCK_GUARD(&w->lock);
+	if (w->running)
+		clock_cond_wait(&w->changed, &w->lock, POLL_NS);
+	return !w->running;
+}
+
+/* 0, -EALREADY if other nodes have done the work, or -EIO if most pulls failed. */
+static int finish_pulls(struct warming *w)
+{
+	size_t count = w->pull_count, present = 0, fetched = 0;
+
+	if (!count)
+		return 0;
+	peers_exchange(w->dataset->all->config.peers, w->pulls, count);
+	for (size_t i = 0; i < count; i++) {
+		present += w->pulls[i].result == PEER_PRESENT;
+		fetched += w->pulls[i].result == PEER_OK;
+		(void)mem_free(w->pulls[i].reply);
+		(void)mem_free(w->keys[i]);
+	}
+	w->pull_count = 0;
+	w->cached_batches = present == count ? w->cached_batches + 1 : 0;
+	return w->cached_batches == CACHED_BATCHES ? -EALREADY : 2 * (present + fetched) < count ? -EIO : 0;
+}
+
+/* Waits for what was started. 0, or why the load ends. */
+static int finish_batch(struct warming *w)
+{
+	struct cache_dataset_stats now;
+	int r = finish_pulls(w);
+
+	while (!loads_ended(w))
+		for (size_t i = 0, count = is_wanted(w->dataset) ? 0 : w->load_count; i < count; i++)
+			cache_load_cancel(w->loads[i].object, &w->loads[i].load);
+	for (size_t i = 0; i < w->load_count; i++)
+		(void)cache_put(w->loads[i].object);
+	w->load_count = w->batch_bytes = 0;
+	cache_dataset_stats_get(w->dataset->all->config.cache, w->dataset->number, &now);
+	uint64_t loaded = now.load_bytes - w->before.load_bytes;
+	if (loaded >= JUDGED_BYTES && now.cached_bytes < w->before.cached_bytes + loaded / 2)
+		return -ENOSPC; /* it is evicted before anybody reads it */
+	return r ? r : w->error;
+}
+
+static bool can_afford(const struct warming *w, uint64_t bytes)
+{
+	struct cache_dataset_stats now;
+
+	cache_dataset_stats_get(w->dataset->all->config.cache, w->dataset->number, &now);
+	return w->spent + bytes <= MULTIPLE * (now.read_bytes - w->before.read_bytes);
+}
+
+/* Waits until the batch and the budget have room for @bytes. 0, or why the load ends. */
+static int make_room(struct warming *w, uint64_t bytes)
+{
+	bool full = w->load_count + w->pull_count == BATCH || w->batch_bytes >= BATCH_BYTES;
+	int r = full || !can_afford(w, bytes) ? finish_batch(w) : 0;
+
+	while (!r && !can_afford(w, bytes) && is_wanted(w->dataset))
+		(void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
+	w->spent += bytes;
+	w->batch_bytes += bytes;
+	return r || is_wanted(w->dataset) ? r : -ECANCELED;
+}
+
+static int load_here(struct warming *w, const struct manifest_found *f, const struct hash256 *id)
+{
+	uint64_t missing = f->e.size - cache_peek(w->dataset->all->config.cache, id, f->e.size);
+	struct cache_object *o = NULL;
+
+	int r = missing ? make_room(w, missing) : 0;
+	if (!r && missing)
+		r = node_dataset_object(w->dataset, w->head.config, f, &o, NULL);
+	if (!o)
+		return r;
+	if (f->e.size < CACHE_PASSTHROUGH_MIN)
+		cache_share_files(o);
+	cache_use(o, w->dataset->number);
+	(void)pthread_mutex_lock(&w->lock);
+	w->running++;
+	(void)pthread_mutex_unlock(&w->lock);
+	w->loads[w->load_count].object = o;
+	w->loads[w->load_count].load = (struct cache_load){.done = on_loaded, .ctx = w};
+	cache_load_start(o, &w->loads[w->load_count++].load);
+	return 0;
+}
+
+static int load_on_owner(struct warming *w, const struct manifest_found *f, const struct hash256 *id,
+			 uint64_t stripe)
+{
+	struct ring_order order;
+	size_t key_len;
+
+	int r = make_room(w, stripe_bytes(f->e.size, stripe));
+	if (r)
+		return r;
+	const char *key = w->keys[w->pull_count] = mem_strdup(manifest_key(f, &key_len));
+	if (!key)
+		return -ENOMEM;
+	ring_rank(w->ring, id, stripe, &order);
+	w->pulls[w->pull_count++] = (struct peer_exchange){
+		.node = w->ring->members->list->nodes[order.nodes[0]],
+		.call = {.request = {.kind = PEER_PULL,
+				     .dataset = w->ring->dataset,
+				     .key = key,
+				     .config = w->head.config,
+				     .source = f->e.source,
+				     .validator = f->e.validator,
+				     .file = *id,
+				     .size = f->e.size,
+				     .offset = stripe * CACHE_STRIPE_BYTES,
+				     .length = (uint32_t)stripe_bytes(f->e.size, stripe)},
+			 .timeout_ns = PULL_TIMEOUT_NS}};
+	return 0;
+}
+
+static int visit_file(void *ctx, const struct manifest_found *f)
+{
+	struct warming *w = ctx;
+	struct hash256 id;
+	bool shared;
+
+	if (f->e.type != MANIFEST_FILE || !f->e.size)
+		return 0;
+	int r = node_dataset_file_id(w->dataset, w->head.config, f, &id, &shared);
+	if (!r && !(shared && ring_is_striped(w->ring)))
+		return load_here(w, f, &id);
+	for (uint64_t i = 0; !r && i < stripe_count(f->e.size); i++)
+		r = load_on_owner(w, f, &id, i);
+	return r;
+}
+
+/* Whether about @entries entries of the version fit the nodes that would cache them. */
+static bool fits(struct warming *w, const struct manifest_stats *stats, uint64_t entries)
+{
+	struct node_dataset *d = w->dataset;
+	uint64_t room = node_dataset_room(d), needed = stats->bytes + stats->files * cache_bytes_needed(1);
+
+	LOCK_GUARD(&d->lock);
+	const struct dataset *spec = d->set->spec;
+	bool shared = ring_is_striped(w->ring) &&
+		      spec->cache.placement != LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL;
+	for (size_t i = 0; i < spec->source_count; i++)
+		shared &=
+			spec->cache.share_node_sources || !dataset_source_depends_on_node(&spec->sources[i]);
+	if (shared) /* the nodes' shares are uneven */
+		room = MIN(w->ring->capacity,
+			   spec->cache.quota_bytes ? spec->cache.quota_bytes : UINT64_MAX) /
+		       w->ring->replicas / 4 * 3;
+	return needed / MAX(stats->entries, 1) * entries <= room;
+}
+
+static int warm(struct warming *w)
+{
+	CLEANUP(manifest_free) struct manifest *m = NULL;
+	struct node_dataset *d = w->dataset;
+	struct manifest_stats stats;
+	uint64_t from, end;
+
+	int r = node_dataset_head(d, &w->head, NULL);
+	if (!r)
+		r = node_dataset_open(d, &w->head.root, &m, NULL);
+	if (r)
+		return r;
+	manifest_stats_get(m, &stats);
+	(void)pthread_mutex_lock(&d->lock);
+	shuffle_span(&d->shuffle, &from, &end);
+	uint64_t start = d->shuffle.recent[0]; /* random, so that nodes start in different places */
+	(void)pthread_mutex_unlock(&d->lock);
+	end = MIN(end, stats.entries);
+	if (from >= end || !fits(w, &stats, end - from))
+		return 0;
+	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
+		  LOG_STR("dataset", d->name), LOG_INT("entries", end - from), NULL);
+	start = MIN(MAX(start, from), end);
+	r = manifest_scan(m, start, end, visit_file, w);
+	if (!r)
+		r = manifest_scan(m, from, start, visit_file, w);
+	int last = finish_batch(w);
+	return r ? r : last;
+}
+
+static void *run(void *arg)
+{
+	struct warming *w = arg;
+	struct node_dataset *d = w->dataset;
+
+	(void)pthread_setname_np(pthread_self(), "warming");
+	(void)pthread_mutex_init(&w->lock, NULL);
+	clock_cond_init(&w->changed);
+	w->ring = node_dataset_ring(d);
+	int r = warm(w);
+	bool failed = r && r != -ECANCELED && r != -EALREADY;
+	if (failed)
+		log_write(LOG_INFO, "the background load stopped", LOG_STR("dataset", d->name),
+			  LOG_STR("reason", err_text(r)), NULL);
+	(void)pthread_mutex_lock(&d->lock);
+	d->warming = false;
+	d->warm_after_ns = clock_mono_ns() + (failed ? FAILED_PAUSE_NS : r == -ECANCELED ? 0 : PAUSE_NS);
+	(void)pthread_mutex_unlock(&d->lock);
+	(void)ring_unref(w->ring);
+	(void)pthread_cond_destroy(&w->changed);
+	(void)pthread_mutex_destroy(&w->lock);
+	(void)mem_free(w);
+	(void)datasets_unref(d);
+	return NULL;
+}
+
+static bool start_thread(struct node_dataset *d)
+{
+	CLEANUP(datasets_unref) struct node_dataset *ref = datasets_find(d->all, d->name);
+	struct warming *w = ref == d ? mem_calloc(1, sizeof *w) : NULL;
+	pthread_t thread;
+
+	if (!w)
+		return false;
+	w->dataset = d;
+	cache_dataset_stats_get(d->all->config.cache, d->number, &w->before);
+	if (pthread_create(&thread, NULL, run, w) != 0) {
+		(void)mem_free(w);
+		return false;
+	}
+	(void)pthread_detach(thread);
+	return TAKE(ref) != NULL;
+}
+
+void node_dataset_note_open(struct node_dataset *d, uint64_t ordinal, bool cold)
+{
+	int64_t now_ns = clock_mono_ns();
+
+	(void)pthread_mutex_lock(&d->lock);
+	bool starts = shuffle_note(&d->shuffle, ordinal, cold, now_ns) && cold && !d->warming &&
+		      now_ns >= d->warm_after_ns &&
+		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
+	d->warming |= starts;
+	(void)pthread_mutex_unlock(&d->lock);
+	if (starts && !start_thread(d)) {
+		LOCK_GUARD(&d->lock);
+		d->warming = false;
+	}
+}

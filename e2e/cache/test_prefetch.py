@@ -1,0 +1,104 @@
+"""Fetching ahead of shuffled reads: by the job's own order, and by a background load."""
+import errno
+import os
+import pathlib
+import random
+import subprocess
+import sys
+
+import pytest
+from harness import both_profiles, random_bytes, s3_dataset, wait_for
+
+EXAMPLE = pathlib.Path(__file__).parents[2] / "examples/training"
+sys.path.insert(0, str(EXAMPLE))
+from larder_sampler import REPLACE, LarderSampler, send  # noqa: E402
+
+SEED = int(os.environ.get("SEED", "1"))
+KIB, MIB = 1 << 10, 1 << 20
+NEVER = "  cache: {backgroundLoad: Never}\n"
+
+
+def shuffled_files(origin, count, size):
+    print("seed", SEED)
+    files = {f"d/{i:04}": random_bytes(size, i) for i in range(count)}
+    for name, data in files.items():
+        origin.put(name, data)
+    return files, random.Random(SEED).sample(sorted(files), count)
+
+
+def fetched(origin):
+    return origin.stats()["bytes"]
+
+
+@both_profiles
+def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, instance):
+    size = 200 * KIB
+    files, names = shuffled_files(origin, 160, size)
+    instance.start(s3_dataset(origin.endpoint), disk="16Mi")
+    origin.reset()
+    for done, index in enumerate(LarderSampler(range(len(names)), str(instance.mount), names.__getitem__)):
+        wait_for("the next files to be fetched", lambda done=done: fetched(origin) >= min(done + 5, len(names)) * size)
+        assert fetched(origin) <= (done + 16) * size
+        assert (instance.mount / names[index]).read_bytes() == files[names[index]]
+    assert fetched(origin) == len(names) * size
+
+
+@pytest.mark.parametrize("mode", ["Snapshot", "OnDemand"])
+def test_an_unprivileged_job_gets_ranges_fetched(origin, instance, mode):
+    data = random_bytes(20 * MIB, SEED)
+    origin.put("d/table", data)
+    instance.start(s3_dataset(origin.endpoint, extra=f"  sync: {{mode: {mode}}}\n"))
+    origin.reset()
+    rows = [("table", mib * MIB + 5, 1000) for mib in (7, 2, 18, 11)]
+    program = (EXAMPLE / "larder_sampler.py").read_text() + f"os.setuid(65534); send(0, 1, next(chunks({rows})))"
+    directory = os.open(instance.mount / "d", os.O_RDONLY)
+    subprocess.run([sys.executable, "-c", program], stdin=directory, check=True)
+    os.close(directory)
+    wait_for("the ranges", lambda: fetched(origin) == MIB)
+    with open(instance.mount / "d/table", "rb", buffering=0) as f:
+        assert all(os.pread(f.fileno(), length, at) == data[at:at + length] for _, at, length in rows)
+    assert fetched(origin) == MIB
+
+
+def test_bad_and_oversized_lists_are_refused(origin, instance):
+    name = "n" * 200
+    for path in (name, "d/file"):
+        origin.put(path, random_bytes(MIB, SEED))
+    instance.start(s3_dataset(origin.endpoint), disk="16Mi")
+    directory = os.open(instance.mount, os.O_RDONLY)
+
+    def error_of(text, flags=0):
+        try:
+            return send(directory, 1, text, flags)
+        except OSError as error:
+            return errno.errorcode[error.errno]
+
+    try:
+        cases = {b"d/file": "EINVAL", b"../x\n": "EINVAL", b"/d/file\n": "EINVAL", b"d/file\t1\n": "EINVAL", b"d/file\nnone\n": "ENOENT",
+                 b"d\n": "EISDIR", b"d/file\t1048576\t1\n": "ERANGE"}
+        origin.reset()
+        assert {text: error_of(text) for text in cases} == cases
+        assert error_of(b"", 2) == "EINVAL" and fetched(origin) == 0
+        origin.fault(match=name, stall=True, truncate_at=0)
+        assert "ENOBUFS" in (error_of(f"{name}\n".encode() * 20) for _ in range(1100))
+        assert len((instance.mount / "d/file").read_bytes()) == MIB
+        assert error_of(b"d/file\n", REPLACE) is None
+    finally:
+        os.close(directory)
+    instance.down()
+
+
+@pytest.mark.parametrize(("extra", "disk", "loads"), [("", "64Mi", True), (NEVER, "64Mi", False), ("", "8Mi", False)],
+                         ids=["fits", "never", "too-large"])
+def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, instance, extra, disk, loads):
+    size = 16 * KIB
+    files, names = shuffled_files(origin, 800, size)
+    instance.start(s3_dataset(origin.endpoint, extra=extra), disk=disk)
+    origin.reset()
+    for done, name in enumerate(names[:120], 1):
+        assert (instance.mount / name).read_bytes() == files[name]
+        assert fetched(origin) <= (done + 32 * max(done - 31, 0) + 16) * size
+    if loads:
+        wait_for("the load", lambda: fetched(origin) >= 700 * size)
+    else:
+        assert instance.metric("larder_dataset_load_bytes_total") == 0
