@@ -22,6 +22,7 @@ import hots
 import machine
 import models
 import partials
+import patterns
 import peers
 import pods
 import programs
@@ -403,6 +404,39 @@ def peer_small(ctx):
 @row("peer-failover", "longest read while the owner is killed or frozen", "", 3, 0.5, more_is_better=False, unit="s")
 def peer_failover(ctx):
     return peers.failover(ctx)
+
+
+# ---- read patterns ----
+
+
+@row("load-beside", "a load beside one cold reader, store 30 ms away", "the load alone", 0.6, 0.9, by_name=True)
+def load_beside(ctx):
+    return patterns.load_beside_reader(ctx)
+
+
+@row("shuffle-order", "cold shuffled epoch with its order given, 4 readers", "no prefetch", 5, 15, unit="x", by_name=True)
+def shuffle_order(ctx):
+    return patterns.shuffled_epoch(ctx, with_order=True)
+
+
+@row("shuffle-load", "the same without the order", "no prefetch", 3, 10, unit="x", by_name=True)
+def shuffle_load(ctx):
+    return patterns.shuffled_epoch(ctx, with_order=False)
+
+
+@row("peer-scan", "hot set fetched again after a scan through a peer", "its size", 10, 0, more_is_better=False, unit="%", by_name=True)
+def peer_scan(ctx):
+    return patterns.scan_through_peers(ctx)
+
+
+@row("peer-rows", "warm 4 KiB rows from a peer: bytes moved", "bytes needed", 4, 1, more_is_better=False, by_name=True)
+def peer_rows(ctx):
+    return patterns.rows_from_peer(ctx)
+
+
+@row("peer-drain", "rows fetched again after two of three nodes drain", "the cold read", 5, 0, more_is_better=False, unit="%", by_name=True)
+def peer_drain(ctx):
+    return patterns.rows_after_drains(ctx)
 
 
 # ---- writes ----
