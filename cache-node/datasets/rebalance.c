@@ -293,7 +293,8 @@ static bool was_pinned_and_cached(struct node_dataset *d, const struct catalog_h
 	(void)pthread_mutex_lock(&d->lock);
 	bool pinned = d->set->spec->cache.pin;
 	(void)pthread_mutex_unlock(&d->lock);
-	if (!pinned || usage_count(d, head, d->rebalance.settled, &u) != 0 || u.primary < u.primary_total)
+	if (!pinned || usage_count(d, head, d->rebalance.settled, true, &u) != 0 ||
+	    u.primary < u.primary_total)
 		return false;
 	if (u.primary)
 		return true;

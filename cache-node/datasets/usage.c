@@ -24,6 +24,7 @@ struct count {
 	struct node_dataset *dataset;
 	const struct ring *ring;
 	uint64_t config;
+	bool with_total;
 	struct usage *usage;
 };
 
@@ -48,7 +49,8 @@ static int count_file(void *ctx, const struct manifest_found *f)
 		uint64_t bytes = stripe_bytes(size, i),
 			 cached = whole == size ? bytes : cache_peek(cache, &stripe, bytes);
 		in_stripes += cached;
-		if (!placed)
+		if (!placed ||
+		    (!cached && !c->with_total)) /* ranking costs time for each node of the cluster */
 			continue;
 		ring_rank(c->ring, &id, i, &order);
 		c->usage->primary += ring_is_primary(&order) ? cached : 0;
@@ -61,14 +63,15 @@ static int count_file(void *ctx, const struct manifest_found *f)
 }
 
 int usage_count(struct node_dataset *d, const struct catalog_head *head, const struct ring *ring,
-		struct usage *ret)
+		bool with_total, struct usage *ret)
 {
 	CLEANUP(manifest_free) struct manifest *m = NULL;
 
 	*ret = (struct usage){.version = head->version, .placement = ring ? ring->mark : 0};
 	int r = node_dataset_open(d, &head->root, &m, NULL);
 	return r ? r
-		 : manifest_scan(m, 0, UINT64_MAX, count_file, &(struct count){d, ring, head->config, ret});
+		 : manifest_scan(m, 0, UINT64_MAX, count_file,
+				 &(struct count){d, ring, head->config, with_total, ret});
 }
 
 static bool is_due(const struct usage_state *was, const struct usage_state *now)
@@ -97,7 +100,7 @@ static void refresh(void *ctx, struct node_dataset *d)
 	cache_dataset_stats_get(d->all->config.cache, d->number, &now.before);
 	if (!is_due(&d->usage, &now)) /* only this thread writes it */
 		return;
-	if (now.node_changes && usage_count(d, &head, ring, &now.last) != 0)
+	if (now.node_changes && usage_count(d, &head, ring, false, &now.last) != 0)
 		return;
 	now.took_ns = clock_mono_ns() - now.counted_ns;
 	LOCK_GUARD(&d->lock);

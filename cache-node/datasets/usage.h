@@ -45,9 +45,10 @@ struct usage_counter {
 void usage_init(struct usage_counter *c);
 void usage_stop(struct usage_counter *c);
 
-/* Counts a version under @ring (may be NULL), on the calling thread. 0 or -errno. */
+/* Counts a version under @ring (may be NULL), on the calling thread. usage.primary_total is right only @with_total, which
+ * ranks the nodes for every stripe. 0 or -errno. */
 MUST_CHECK int usage_count(struct node_dataset *d, const struct catalog_head *head, const struct ring *ring,
-			   struct usage *ret);
+			   bool with_total, struct usage *ret);
 
 /* Puts the last count into a status. Under node_dataset.lock. */
 void usage_describe(struct node_dataset *d, Larder__V1__DatasetStatus *s);
