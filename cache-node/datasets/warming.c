@@ -1,6 +1,6 @@
 /*
- * The background load that shuffled reads start (docs/design/fetching.md). Its thread exists only while it runs. In a cluster it asks
- * the owners to cache their stripes, so no data crosses the network before a reader wants it.
+ * The background load that shuffled reads start (docs/design/fetching.md). Its thread exists only while it runs. In a
+ * cluster it asks the owners to cache their stripes, so no data crosses the network before a reader wants it.
  */
 #include <errno.h>
 #include <pthread.h>

@@ -197,7 +197,7 @@ void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal)
 	struct next_files next = {.count = 0};
 	uint64_t to;
 
-	if (s->live || !next_are_wanted(a, ordinal, &next.from, &to))
+	if (s->live || prefetch_is_active(s) || !next_are_wanted(a, ordinal, &next.from, &to))
 		return;
 	/* To look for them would be in vain. */
 	if (atomic_load(&a->running) > RUNNING_MAX - RUNNING_MAX / 4 || slots_reads(s) > READS_ENOUGH) {

@@ -335,11 +335,10 @@ void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_
 	uint64_t len = MIN(MIN((uint64_t)size, left), (uint64_t)s->shm.h->max_read);
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
-	const struct cache_object *object = f->object;
-	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi);
-	prefetch_note(s, object, (uint64_t)off, len);
+	prefetch_note(s, f->object, (uint64_t)off, len);
 	if (s->no_open && off == 0)
-		prefetch_note(s, object, 0, 0);
+		prefetch_note(s, f->object, 0, 0);
+	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi);
 	if (s->no_open && off == 0)
 		ahead_opened(s, version, ordinal);
 }

@@ -1,6 +1,7 @@
 /*
- * Fetches ahead of a job along the lists that it gave (order_list.h). A mount's thread, which starts with its first list, takes the
- * lists in turn and fills one window. An item stays in the window, safe from eviction, until a reader gets to it or has passed it by.
+ * Fetches ahead of a job along the lists that it gave (order_list.h). A mount's thread, which starts with its first list, takes
+ * the lists in turn and fills one window. An item stays in the window, safe from eviction, until a reader gets to it or has
+ * passed it by.
  */
 #include <errno.h>
 #include <string.h>
@@ -371,12 +372,19 @@ static void *run(void *arg)
 	}
 }
 
+bool prefetch_is_active(struct session *s)
+{
+	const struct prefetch *p = atomic_load(&s->prefetch);
+
+	return p && atomic_load(&p->item_count);
+}
+
 void prefetch_note(struct session *s, const struct cache_object *object, uint64_t offset, uint64_t length)
 {
 	struct prefetch *p = atomic_load(&s->prefetch);
 	bool found = false;
 
-	if (!p || !atomic_load(&p->item_count))
+	if (!p || !prefetch_is_active(s))
 		return;
 	LOCK_GUARD(&p->lock);
 	uint64_t count = length ? ++p->reads : ++p->opens;

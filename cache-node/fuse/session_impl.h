@@ -390,6 +390,9 @@ void op_ioctl(fuse_req_t req, fuse_ino_t id, unsigned int command, void *arg, st
 /* A reader reads a range of @object, or with @length 0 has opened it. @object is only compared. */
 void prefetch_note(struct session *s, const struct cache_object *object, uint64_t offset, uint64_t length);
 
+/* Whether files are being fetched along an order that a job gave. */
+bool prefetch_is_active(struct session *s);
+
 /* Cancels its fetches and ends its thread. No request is being served. */
 void prefetch_free(struct session *s);
 

@@ -237,12 +237,13 @@ def warnings(node):
     return " ".join(node.status()["warnings"])
 
 
+@pytest.mark.slow
 def test_a_node_on_a_slow_link_is_avoided_and_named(start):
     c = start(SHARDS, hedging=True, options=["--peer-timeout", "20", "--metrics", "127.0.0.1:9100"])
     reader, _, slow = c.nodes
     device = subprocess.check_output([*slow.inside(), "ip", "route", "show", "default"], text=True).split()[4]
-    subprocess.run([*slow.inside(), "tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", "400kbit", "burst", "16k", "latency", "1s"],
-                   check=True)
+    subprocess.run([*slow.inside(), "tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", "400kbit", "burst", "16k",
+                    "latency", "1s"], check=True)
     read_all(c, reader)
     assert "answers reads slowly" in warnings(reader)
     subprocess.run([*slow.inside(), "tc", "qdisc", "del", "dev", device, "root"], check=True)
@@ -252,7 +253,8 @@ def test_a_node_on_a_slow_link_is_avoided_and_named(start):
 def test_a_node_that_is_cut_off_from_the_store_reads_through_the_others(start):
     c = start(MODEL | SMALL)
     healthy, _, cut_off = c.nodes
-    subprocess.run([*cut_off.inside(), "ip", "rule", "add", "dport", c.endpoint.rsplit(":", 1)[1], "ipproto", "tcp", "prohibit"], check=True)
+    port = c.endpoint.rsplit(":", 1)[1]
+    subprocess.run([*cut_off.inside(), "ip", "rule", "add", "dport", port, "ipproto", "tcp", "prohibit"], check=True)
     read_all(c, cut_off)
     read_all(c, healthy)
     assert c.store_bytes() == c.size
