@@ -256,7 +256,7 @@ def test_doctor_finds_the_chart_in_order_and_asks_the_machines(person):
 def test_kubectl_and_bash_complete_words_and_names(person):
     assert person.kube.kubectl("__complete", "larder", "load", "-n", person.space, "d").splitlines() == ["data", ":4"]
     assert person.kube.kubectl("__complete", "larder", "load", "--band").startswith("--bandwidth\tmaximum bytes per second")
-    for line, offered in ("kubectl-larder l", "ls load"), (f"kubectl-larder --namespace={person.elsewhere} ls b", "broken"):
+    for line, offered in ("kubectl-larder l", "ls load lost"), (f"kubectl-larder --namespace={person.elsewhere} ls b", "broken"):
         script = f'source {ROOT}/cli/kubectl/completion.bash; COMP_LINE=$1 COMP_POINT=${{#1}}; _kubectl_larder; echo "${{COMPREPLY[@]}}"'
         assert person.kube.command("bash", "-c", script, "-", line) == offered + "\n"
 
@@ -269,7 +269,7 @@ def test_the_manual_has_the_words_of_the_help():
     page = (ROOT / "docs/man/kubectl-larder.1").read_text().replace("\\-", "-")
     commands = re.findall(r"^  ([a-z]+) ", said("--help"), re.M)
     assert commands == re.findall(r"^\.SS (\w+)", page, re.M) == [
-        "status", "ls", "where", "load", "evict", "sync", "flush", "top", "ui", "bundle", "doctor"]
+        "status", "ls", "where", "load", "evict", "sync", "flush", "lost", "top", "ui", "bundle", "backup", "restore", "doctor"]
     assert {option for name in commands for option in re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", said(name, "--help"), re.M)} == set(
         re.findall(r"\\fB(--[a-z-]+)", page))
     assert re.fullmatch(r"kubectl-larder \d+\.\d+\.\d+\n", said("--version"))
