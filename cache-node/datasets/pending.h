@@ -14,8 +14,8 @@ void pending_refresh(struct datasets *all);
 /* The last known status, owned by the caller; NULL if @d is read-only or memory ran out. node_dataset.lock is held. */
 Larder__V1__WriteStatus *pending_describe(const struct node_dataset *d);
 
-/* Starts a flush of @path ("": everything) if reply->started_ns is 0, and fills in the progress of all changes. The caller frees reply->status. 0; with a message: -EROFS
- * (the dataset is read-only), -ETIMEDOUT, -ENOMEM. */
+/* Starts a flush of @path ("": everything) if reply->started_ns is 0, and fills in the progress of all changes. The caller
+ * frees reply->status. 0; with a message: -EROFS (the dataset is read-only), -ETIMEDOUT, -ENOMEM. */
 MUST_CHECK int pending_flush(struct node_dataset *d, const char *path, Larder__V1__FlushReply *reply,
 			     struct err *err);
 

@@ -248,7 +248,8 @@ static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *p
 	if (r)
 		return r;
 	r = volume_send(f->volume, NULL, q, &reply);
-	if (r == -ESTALE && !f->dirty_ns && !progress) /* another node has the file, and all of our writes */
+	/* The lease has ended, but a sync has acknowledged every write. */
+	if (r == -ESTALE && !f->dirty_ns && f->reported >= COMMIT_SYNC && !progress)
 		return 0;
 	if (!r && reply->reverted) {
 		note_reverted(f);
@@ -323,12 +324,17 @@ static int sync_file(struct volume_file *f, enum commit_reason reason)
 
 int volume_sync(struct volume_file *f)
 {
-	return sync_file(f, COMMIT_SYNC);
+	return f->sync_result = sync_file(f, COMMIT_SYNC);
 }
 
 int volume_sync_closed(struct volume_file *f)
 {
-	return sync_file(f, COMMIT_CLOSE);
+	return f->sync_result = sync_file(f, COMMIT_CLOSE);
+}
+
+int volume_sync_result(struct volume_file *f)
+{
+	return f->sync_result ? f->sync_result : f->failed ? -EIO : 0;
 }
 
 int volume_publish(struct volume_file *f)

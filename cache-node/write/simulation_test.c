@@ -344,8 +344,9 @@ static void rotate_checkpoints(void)
 		if ((r = write_checkpoint(step, renames)) == 0)
 			r = delete_checkpoint(step - 1);
 	heal_and_converge(faults);
-	require(!r || with_refusals || world.spec.write.mode == WRITE_THROUGH, "a write-back failed: %s",
-		err_text(r));
+	/* EIO: the file was given up while its node stalled for longer than a lease. */
+	require(!r || r == -EIO || with_refusals || world.spec.write.mode == WRITE_THROUGH,
+		"a write-back failed: %s", err_text(r));
 	require(r || (has_shard(STEPS, 2) && count_objects(NULL) == LENGTH(shards) + 1),
 		"the last checkpoint is not all that is left");
 }

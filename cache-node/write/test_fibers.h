@@ -1,14 +1,15 @@
 /*
  * test_fibers - runs threaded code on one thread, in a seeded order and in virtual time.
  *
- * The test is linked with --wrap for the calls below (WRITE_SIM_WRAPS in mk/parts.mk). Each thread becomes a fiber, which runs until
- * it waits, or is preempted where it takes a lock. The clock jumps to the next deadline whenever no fiber can run.
+ * The test is linked with --wrap for the calls below (WRITE_SIM_WRAPS in mk/parts.mk). Each thread becomes a fiber, which runs
+ * until it waits, or is preempted where it takes a lock. The clock jumps to the next deadline whenever no fiber can run.
  */
 #ifndef CACHE_NODE_WRITE_TEST_FIBERS_H
 #define CACHE_NODE_WRITE_TEST_FIBERS_H
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <sys/mman.h>
 #include <sys/random.h>
 #include <ucontext.h>
@@ -173,7 +174,20 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 
 /* ---- the calls that the code under test makes ---- */
 
+/* Each is replaced below. */
 WRAP(pthread_create);
+WRAP(pthread_detach);
+WRAP(pthread_setname_np);
+WRAP(pthread_mutex_lock);
+WRAP(pthread_mutex_unlock);
+WRAP(pthread_cond_wait);
+WRAP(pthread_cond_timedwait);
+WRAP(pthread_cond_signal);
+WRAP(pthread_cond_broadcast);
+WRAP(usleep);
+WRAP(clock_gettime);
+WRAP(getrandom);
+
 int __wrap_pthread_create(pthread_t *ret, UNUSED const pthread_attr_t *attributes, void *(*run)(void *),
 			  void *arg)
 {
@@ -181,19 +195,16 @@ int __wrap_pthread_create(pthread_t *ret, UNUSED const pthread_attr_t *attribute
 	return 0;
 }
 
-WRAP(pthread_detach);
 int __wrap_pthread_detach(UNUSED pthread_t thread)
 {
 	return 0;
 }
 
-WRAP(pthread_setname_np);
 int __wrap_pthread_setname_np(UNUSED pthread_t thread, UNUSED const char *name)
 {
 	return 0;
 }
 
-WRAP(pthread_mutex_lock);
 int __wrap_pthread_mutex_lock(pthread_mutex_t *lock)
 {
 	if (!fibers.current)
@@ -205,7 +216,6 @@ int __wrap_pthread_mutex_lock(pthread_mutex_t *lock)
 	return 0;
 }
 
-WRAP(pthread_mutex_unlock);
 int __wrap_pthread_mutex_unlock(pthread_mutex_t *lock)
 {
 	fibers_wake(lock);
@@ -220,41 +230,35 @@ static int fiber_await_condition(pthread_cond_t *condition, pthread_mutex_t *loc
 	return fibers.now_ns >= at_ns ? ETIMEDOUT : 0;
 }
 
-WRAP(pthread_cond_wait);
 int __wrap_pthread_cond_wait(pthread_cond_t *condition, pthread_mutex_t *lock)
 {
 	return fiber_await_condition(condition, lock, INT64_MAX);
 }
 
-WRAP(pthread_cond_timedwait);
 int __wrap_pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *lock, const struct timespec *at)
 {
 	return fiber_await_condition(condition, lock, at->tv_sec * NS_PER_S + at->tv_nsec);
 }
 
 /* Waking more than one is allowed. */
-WRAP(pthread_cond_signal);
 int __wrap_pthread_cond_signal(pthread_cond_t *condition)
 {
 	fibers_wake(condition);
 	return 0;
 }
 
-WRAP(pthread_cond_broadcast);
 int __wrap_pthread_cond_broadcast(pthread_cond_t *condition)
 {
 	fibers_wake(condition);
 	return 0;
 }
 
-WRAP(usleep);
 int __wrap_usleep(useconds_t us)
 {
 	fiber_sleep((int64_t)us * 1000);
 	return 0;
 }
 
-WRAP(clock_gettime);
 int __wrap_clock_gettime(clockid_t clock, struct timespec *ret)
 {
 	if (!fibers.current)
@@ -263,7 +267,6 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *ret)
 	return 0;
 }
 
-WRAP(getrandom);
 ssize_t __wrap_getrandom(void *buffer, size_t len, UNUSED unsigned flags)
 {
 	for (size_t i = 0; i < len; i++)

@@ -221,37 +221,54 @@ static struct kv *copy_of_records(void)
 /* ---- the rest of a node ---- */
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+/* What the write path asks of the rest of a worker; each is replaced below. */
 WRAP(datasets_find);
+WRAP(datasets_unref);
+WRAP(datasets_node_name);
+WRAP(node_dataset_name);
+WRAP(node_dataset_channel);
+WRAP(node_dataset_current_spec);
+WRAP(node_dataset_source);
+WRAP(node_dataset_identify);
+WRAP(node_dataset_key_object);
+WRAP(cache_open);
+WRAP(cache_close);
+WRAP(cache_put);
+WRAP(content_is_at_hand);
+WRAP(vfs_read);
+WRAP(discover_children);
+WRAP(replicas_read);
+WRAP(member_named);
+WRAP(volume_repair);
+WRAP(source_clean_uploads);
+WRAP(fsync);
+WRAP(fdatasync);
+
 struct node_dataset *__wrap_datasets_find(struct datasets *all, UNUSED const char *name)
 {
 	return (void *)all;
 }
 
-WRAP(datasets_unref);
 struct node_dataset *__wrap_datasets_unref(UNUSED struct node_dataset *d)
 {
 	return NULL;
 }
 
-WRAP(datasets_node_name);
 const char *__wrap_datasets_node_name(struct datasets *all)
 {
 	return ((struct node *)(void *)all)->name;
 }
 
-WRAP(node_dataset_name);
 const char *__wrap_node_dataset_name(UNUSED const struct node_dataset *d)
 {
 	return "test/data";
 }
 
-WRAP(node_dataset_channel);
 struct namespace_channel *__wrap_node_dataset_channel(UNUSED struct node_dataset *d)
 {
 	return &world.channel;
 }
 
-WRAP(node_dataset_current_spec);
 const struct dataset *__wrap_node_dataset_current_spec(UNUSED struct node_dataset *d, uint64_t *ret_config)
 {
 	if (ret_config)
@@ -259,7 +276,6 @@ const struct dataset *__wrap_node_dataset_current_spec(UNUSED struct node_datase
 	return &world.spec;
 }
 
-WRAP(node_dataset_source);
 int __wrap_node_dataset_source(UNUSED struct node_dataset *d, UNUSED uint64_t config, UNUSED size_t index,
 			       struct source **ret, UNUSED struct err *err)
 {
@@ -267,14 +283,12 @@ int __wrap_node_dataset_source(UNUSED struct node_dataset *d, UNUSED uint64_t co
 	return 0;
 }
 
-WRAP(node_dataset_identify);
 int __wrap_node_dataset_identify(UNUSED struct node_dataset *d, UNUSED struct peer_request *object,
 				 UNUSED struct err *err)
 {
 	return 0;
 }
 
-WRAP(node_dataset_key_object);
 int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct peer_request *object,
 				   UNUSED struct cache_remote *filler, struct cache_object **ret,
 				   UNUSED struct err *err)
@@ -286,29 +300,24 @@ int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct p
 	return 0;
 }
 
-WRAP(cache_open);
 void __wrap_cache_open(UNUSED struct cache_object *o)
 {
 }
 
-WRAP(cache_close);
 void __wrap_cache_close(UNUSED struct cache_object *o)
 {
 }
 
-WRAP(cache_put);
 struct cache_object *__wrap_cache_put(UNUSED struct cache_object *o)
 {
 	return NULL;
 }
 
-WRAP(content_is_at_hand);
 bool __wrap_content_is_at_hand(UNUSED struct content *c)
 {
 	return false;
 }
 
-WRAP(vfs_read);
 int __wrap_vfs_read(struct cache_object *cached, UNUSED uint64_t stream, uint64_t offset, void *buffer,
 		    uint32_t len, UNUSED struct err *err)
 {
@@ -323,7 +332,6 @@ int __wrap_vfs_read(struct cache_object *cached, UNUSED uint64_t stream, uint64_
 	return 0;
 }
 
-WRAP(discover_children);
 int __wrap_discover_children(UNUSED const struct discovery *how, const char *path, struct directory *ret,
 			     UNUSED struct err *err)
 {
@@ -348,7 +356,6 @@ int __wrap_discover_children(UNUSED const struct discovery *how, const char *pat
 	return directory_merge(ret);
 }
 
-WRAP(replicas_read);
 int __wrap_replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, UNUSED struct err *err)
 {
 	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
@@ -363,7 +370,6 @@ int __wrap_replicas_read(struct content *c, const struct extent *x, uint8_t *buf
 	return reply->n_blobs ? -ENODATA : -ESTALE;
 }
 
-WRAP(member_named);
 const Larder__V1__ClusterNode *__wrap_member_named(UNUSED const struct peer_members *members,
 						   UNUSED const char *name)
 {
@@ -372,13 +378,11 @@ const Larder__V1__ClusterNode *__wrap_member_named(UNUSED const struct peer_memb
 	return &live;
 }
 
-WRAP(volume_repair);
 int __wrap_volume_repair(UNUSED struct volume *v)
 {
 	return 0;
 }
 
-WRAP(source_clean_uploads);
 int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int64_t age_ns,
 				uint64_t *ret_count, UNUSED struct err *err)
 {
@@ -387,13 +391,11 @@ int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int
 }
 
 /* No power is cut here. */
-WRAP(fsync);
 int __wrap_fsync(UNUSED int fd)
 {
 	return 0;
 }
 
-WRAP(fdatasync);
 int __wrap_fdatasync(UNUSED int fd)
 {
 	return 0;

@@ -157,6 +157,9 @@ MUST_CHECK int volume_sync(struct volume_file *f);
 /* The same when a writer closes the file. Later deletions and commit files then wait for its upload. */
 MUST_CHECK int volume_sync_closed(struct volume_file *f);
 
+/* The error of the last sync, or of lost writes; else 0. */
+MUST_CHECK int volume_sync_result(struct volume_file *f);
+
 /* Makes the writes visible on all nodes, without counting as a sync. */
 MUST_CHECK int volume_publish(struct volume_file *f);
 

@@ -24,7 +24,8 @@ struct namespace_channel {
 MUST_CHECK int namespace_get_usage(struct namespace_channel *channel, unsigned timeout_ms,
 				   struct namespace_usage *ret, struct err *err);
 
-/* Makes the pending changes at or below @path ("": all) due for upload. They are in the store once oldest_pending_ns is 0 or later than *ret_ns. */
+/* Makes the pending changes at or below @path ("": all) due for upload. They are in the store once oldest_pending_ns is
+ * 0 or later than *ret_ns. */
 MUST_CHECK int namespace_start_flush(struct namespace_channel *channel, const char *path, unsigned timeout_ms,
 				     int64_t *ret_ns, struct err *err);
 

@@ -119,12 +119,26 @@ static bool ends_as_incomplete(struct txn *t, const NsChange *c)
 	return true;
 }
 
+/* After an outage of the masters every lease has expired, so a writer gets as long again to come back. */
+static bool gives_up_on_writer(struct txn *t, NsChange *c)
+{
+	NsInode *n = c->unfinished ? change_target(t, c) : NULL;
+
+	if (!plan_awaits_writer(c, n) || lease_is_live(t, n->lease))
+		c->writer_missing_ns = 0;
+	else if (!c->writer_missing_ns)
+		c->writer_missing_ns = t->now;
+	return c->writer_missing_ns && t->now - c->writer_missing_ns >= NS_LEASE_NS && undo_unfinished(t, n);
+}
+
 static void consider(struct txn *t, NsChange *c)
 {
 	if (change_is_reserved(c)) {
 		reserve_expire(t, c);
 		return;
 	}
+	if (!c->claimed_ns && gives_up_on_writer(t, c))
+		return;
 	c->uncertain |= c->claimed_ns != 0;
 	c->claimed_ns = 0;
 	int64_t wait_ns = t->format >= 2 ? plan_change(t, c) : plan_change_format1(t, c);

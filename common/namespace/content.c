@@ -239,7 +239,8 @@ void ns_op_commit(struct txn *t)
 	const struct extents bottom = content_get(t, t->reply.inode);
 	struct extents e = extents_with_room(t, bottom.count + 2 * top.count);
 	t->reply.inode->edited &= t->q->keep_bytes != 0;
-	t->reply.inode->unfinished |= t->format >= 2 && !t->q->keep_bytes && t->reply.inode->size;
+	if (!t->q->keep_bytes && t->reply.inode->size)
+		inode_begin_writing(t, t->reply.inode);
 	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), &top);
 	end_write(t, &e, size);
 	note_sync(t);

@@ -52,6 +52,12 @@ void inode_save(struct txn *t, const NsInode *n)
 	txn_put(t, key_id(t, TABLE_INODE, n->id), &n->base);
 }
 
+void inode_begin_writing(const struct txn *t, NsInode *n)
+{
+	n->unfinished = t->format >= 2;
+	n->unfinished_ns = n->unfinished ? t->now : 0;
+}
+
 void inode_destroy(struct txn *t, NsInode *n)
 {
 	if (S_ISREG(n->mode)) {

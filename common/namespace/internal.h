@@ -20,6 +20,7 @@ NsInode *inode_find(struct txn *t, uint64_t id);
 NsInode *inode_get(struct txn *t, uint64_t id);
 NsInode *inode_new(struct txn *t, uint32_t mode);
 void inode_save(struct txn *t, const NsInode *n);
+void inode_begin_writing(const struct txn *t, NsInode *n); /* marks it as unfinished; the caller saves it */
 void inode_destroy(struct txn *t, NsInode *n);
 char *inode_path(struct txn *t, const NsInode *n); /* as in a Change; NULL if it does not belong in a store */
 NsInode *inode_nearest(struct txn *t, const char *path,
@@ -213,7 +214,7 @@ void change_give_back(struct txn *t, const NsChange *c);
 /* Makes @n its object again, ends its lease and saves it. */
 void undo_edits(struct txn *t, NsInode *n);
 
-/* Gives up @n if it is unfinished and would replace a stored file. If this returns true, its lease has ended. */
+/* Gives up @n if it is unfinished and is a commit file or would replace a stored one. If this returns true, its lease has ended. */
 bool undo_unfinished(struct txn *t, NsInode *n);
 
 /* ---- progress.c ---- */

@@ -59,6 +59,12 @@ void ns_op_acquire(struct txn *t)
 	if (held && strcmp(held->node, t->q->node) != 0 && lease_is_live(t, held->id))
 		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
 	failure_admit_write(t);
+	/* The new writer would otherwise finish what a vanished one has left half written. */
+	if (held && strcmp(held->node, t->q->node) != 0 && undo_unfinished(t, n) &&
+	    !(n = t->reply.inode = inode_find(t, t->q->inode))) {
+		t->reply.error = ESTALE; /* without failing, which would take the undoing back */
+		return;
+	}
 	n->edited = true;
 	lease_grant(t, n);
 	inode_save(t, n);

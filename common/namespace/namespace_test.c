@@ -79,9 +79,9 @@ static NsReply *send(NsRequest q)
 	q.node = q.node ? q.node : ns_text("n1");
 	q.path_max = 16;
 	q.write_back = w.write_back;
-	q.format = w.format >= 2 && q.op != NS_OP(COMMIT) && q.op != NS_OP(RELEASE)
-			   ? w.format
-			   : 0; /* those are then syncs and closes */
+	if (w.format >= 2 && q.op != NS_OP(COMMIT) &&
+	    q.op != NS_OP(RELEASE)) /* without it, those are syncs and closes */
+		q.format = w.format;
 	q.only_writer = q.format != 0;
 	(void)!ns_call(&(struct namespace_channel){7, deliver}, &q, 0, reply, NULL);
 	CHECK(*reply);
@@ -576,10 +576,49 @@ static void headers_of_earlier_content_are_refused(void **state)
 	assert_int_equal(send(q)->error, ECANCELED);
 }
 
+/* Truncates and half writes the stored file "f" with the lease 1000, as a periodic commit shows it. */
+static uint64_t begin_rewrite(void)
+{
+	w.write_back = true;
+	write_file(ns_text("f"));
+	flush_and_compare();
+	const NsInode *n = ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("f")))->inode;
+	assert_true(n->size > 1);
+	ok(SEND(ACQUIRE, .inode = n->id, .lease = 1000));
+	ok(SEND(COMMIT, .format = 2, .lease = 1000, .sequence = 1, .attributes = INODE(.size = 1)));
+	ok(SEND(FLUSH, .count = 0));
+	return n->id;
+}
+
+static void the_rewrite_of_a_vanished_node_is_given_up(void **state)
+{
+	uint64_t id = begin_rewrite();
+
+	for (unsigned i = 0; i < 4; i++, w.now += NS_LEASE_NS)
+		assert_int_equal(ok(SEND(CLAIM, .count = 1, .node = ns_text("n1")))->n_changes, 0);
+	assert_true(ok(SEND(LOOKUP, .inode = id))->inode->whole);
+	assert_int_equal(SEND(COMMIT, .lease = 1000, .sequence = 2)->error, ESTALE);
+	flush_and_compare();
+}
+
+static void the_next_writer_does_not_finish_such_a_rewrite(void **state)
+{
+	uint64_t id = begin_rewrite();
+
+	w.now += 2 * NS_LEASE_NS;
+	assert_true(ok(SEND(ACQUIRE, .inode = id, .lease = 1001, .node = ns_text("n2")))->inode->whole);
+	ok(SEND(RELEASE, .lease = 1001));
+	flush_and_compare();
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(files_stay_readable_and_the_store_converges),
+		cmocka_unit_test_setup_teardown(the_rewrite_of_a_vanished_node_is_given_up, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(the_next_writer_does_not_finish_such_a_rewrite, set_up,
+						tear_down),
 		cmocka_unit_test_setup_teardown(headers_of_earlier_content_are_refused, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(a_holder_that_returns_during_a_repair_stays_one, set_up,
 						tear_down),

@@ -48,8 +48,8 @@ static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
 	if (!plan_awaits_writer(c, target))
 		return change_is_held(t, c, target);
 	/* What is still open after so long is a log rather than a checkpoint. */
-	return !t->q->write_back || !lease_is_live(t, target->lease) || t->now - c->since_ns < HOLD_NS ||
-	       target->size > OPEN_UPLOAD_BYTES_MAX;
+	return !t->q->write_back || !lease_is_live(t, target->lease) ||
+	       t->now - target->unfinished_ns < HOLD_NS || target->size > OPEN_UPLOAD_BYTES_MAX;
 }
 
 char *plan_parking_path(struct txn *t, const NsObject *object)

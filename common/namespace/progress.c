@@ -46,6 +46,13 @@ static void report_if_awaited(struct txn *t, NsChange *c)
 		progress_report(t, c, t->q->time_ns);
 }
 
+/* A file that is being rewritten in a renamed directory gets its new name in the store when its writer has finished. */
+static bool waits_for_writer(struct txn *t, NsChange *c)
+{
+	c = t->format >= 2 ? plan_last_awaited(t, c) : NULL;
+	return c && plan_awaits_writer(c, change_target(t, c));
+}
+
 void ns_op_progress(struct txn *t)
 {
 	const NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
@@ -65,7 +72,8 @@ void ns_op_progress(struct txn *t)
 	unsigned seen = 0;
 	for (NsChange *c; (!t->reply.pending || (!t->reply.count && seen++ < PAGE_RECORDS)) &&
 			  (c = change_next(t, &s, path));)
-		report_if_awaited(t, c);
+		if (!waits_for_writer(t, c))
+			report_if_awaited(t, c);
 }
 
 /* ---- flushes ---- */

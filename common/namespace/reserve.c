@@ -110,7 +110,10 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 	txn_require(t, !c || (!t->q->write_back && !change_awaits_close(t, c)), -EXDEV);
 	if (!c && !(c = first_change_within(t, to)))
 		c = plan_change_in_the_way(t, to);
-	txn_require(t, !c || !c->bytes || !t->q->write_back, -EXDEV);
+	/* A write-back waits only for a new directory above the target, which waits for nothing else. */
+	txn_require(t,
+		    !c || !t->q->write_back || (path_ends_with(c->path, "/") && path_is_within(dir, c->path)),
+		    -EXDEV);
 	txn_require(t, (!r.to.found && !order_is_commit_file(t, to)) || !order_commit_blocker(t, t->now),
 		    -EXDEV);
 	if (c) {

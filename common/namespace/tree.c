@@ -168,9 +168,10 @@ void ns_op_create(struct txn *t)
 	}
 	if (S_ISREG(n->mode) || S_ISDIR(n->mode))
 		failure_admit_write(t);
-	if (t->q->lease)
+	if (t->q->lease) {
 		lease_grant(t, n);
-	n->unfinished = t->format >= 2 && t->q->lease;
+		inode_begin_writing(t, n);
+	}
 	if (!t->q->inode) {
 		inode_save(t, n);
 		return;

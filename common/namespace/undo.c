@@ -62,7 +62,7 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	char *path = n->unfinished ? inode_path(t, n) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
 
-	if (!c || (!n->object && (!c->object || c->claimed_ns)))
+	if (!c || (!n->object && ((!c->object && !c->commit) || c->claimed_ns)))
 		return false;
 	if (n->object) {
 		undo_edits(t, n);

@@ -106,8 +106,20 @@ def test_a_file_whose_write_failed_does_not_replace_the_object(instance, origin,
     origin.put("model", b"good")
     root = instance.start(writable(origin, mode), disk="16Mi").mount
     assert error_of((root / "model").write_bytes, bytes(24 * MIB)) == "ENOSPC"
+    assert subprocess.run(["sh", "-c", 'head -c 24M /dev/zero > "$0"', root / "model"], check=False).returncode != 0
     flush(instance)
     assert (origin.root / "bucket/model").read_bytes() == (root / "model").read_bytes() == b"good"
+    (root / "model").write_bytes(b"")
+    flush(instance)
+    assert (origin.root / "bucket/model").read_bytes() == b""
+
+
+def test_a_parent_learns_that_the_output_of_its_child_was_refused(instance, origin):
+    root = instance.start(writable(origin, "WriteThrough")).mount
+    origin.fault(match="PUT ", **DENIED)
+    fd = os.open(root / "output", os.O_WRONLY | os.O_CREAT)
+    subprocess.run([sys.executable, "-c", "print('result')"], stdout=fd, check=True)
+    assert error_of(os.close, fd) in {"EACCES", "EIO"} and not (root / "output").exists()
 
 
 @pytest.mark.parametrize("flags", [os.O_WRONLY, os.O_RDWR])
@@ -217,7 +229,8 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
     instance.down("--force")
     instance.up_process.wait(60)
     shutil.rmtree(instance.state / "master")
-    subprocess.run([build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", instance.state / "master"], check=True)
+    restore = [build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", instance.state / "master"]
+    subprocess.run(restore, check=True)
     subprocess.run(["chown", "-R", "--reference", instance.state, instance.state / "master"], check=True)
     origin.heal()
 

@@ -53,7 +53,8 @@ int version_gate_node(const struct ask *a, struct err *err)
 	    !dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_2))
 		return err_set(
 			err, -ERR_UNSUPPORTED,
-			"the metadata of writable Datasets has a format that node %s (version %.40s) does not support; upgrade that node",
+			"the metadata of writable Datasets has a format that node %s (version %.40s) does not support; "
+			"upgrade that node",
 			rpc_peer(a->call)->name, info->version);
 	int r = state_view_new(node_state(a->service->c.node), &v);
 	for (bool first = true; !r && query_next(v, RECORD_ALL, first, &d); first = false) {

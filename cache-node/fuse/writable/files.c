@@ -129,10 +129,11 @@ static int flush(struct rw_request *r)
 	struct volume_file *file = r->open->file;
 	enum rw_closer closer = closer_of(r);
 
-	if (closer == RW_CLOSER_HEIR)
-		return 0;
-	return closer == RW_CLOSER_UNKNOWN && volume_file_is_emptied(file) ? volume_publish(file)
-									   : volume_sync_closed(file);
+	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
+		return volume_sync_result(file);
+	/* A shell closes its first descriptor of a redirection before anything is written. */
+	return closer == RW_CLOSER_OPENER && volume_file_is_emptied(file) ? volume_publish(file)
+									  : volume_sync_closed(file);
 }
 
 int rw_sync(struct rw_request *r)

@@ -52,9 +52,13 @@ int rw_handles_adopt(struct rw_session *s)
 
 void rw_handles_close(struct rw_session *s)
 {
-	for (uint32_t i = 0; i < handles_used(s); i++)
-		if (s->opens[i].refs)
-			rw_handle_put(s, &s->opens[i]);
+	for (uint32_t i = 0; i < handles_used(s); i++) {
+		if (!s->opens[i].refs)
+			continue;
+		if (rw_handle_of(s, &s->opens[i])->flags & RW_HANDLE_WRITE) /* its writer was cut off */
+			volume_note_write(s->opens[i].file, 0, 0, -ECONNABORTED);
+		rw_handle_put(s, &s->opens[i]);
+	}
 }
 
 struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh)

@@ -33,11 +33,9 @@ enum rw_closer rw_writers_classify(const struct rw_writers *w, struct rw_caller 
 {
 	if (!w->complete)
 		return RW_CLOSER_WRITER;
-	if (!w->count && (!w->opener || !closer.thread))
-		return RW_CLOSER_UNKNOWN;
 	if (!w->count)
 		return are_in_different_processes(w->opener, closer.thread) ? RW_CLOSER_HEIR
-									    : RW_CLOSER_WRITER;
+									    : RW_CLOSER_OPENER;
 	for (const struct rw_caller *c = w->callers; c < w->callers + w->count; c++)
 		if (c->owner ? c->owner == closer.owner
 			     : !are_in_different_processes(c->thread, closer.thread))

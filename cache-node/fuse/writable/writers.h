@@ -28,10 +28,11 @@ struct rw_writers {
 
 enum rw_closer {
 	RW_CLOSER_WRITER,
-	RW_CLOSER_HEIR,    /* another process than the writers, or than the opener if nothing was written */
-	RW_CLOSER_UNKNOWN, /* nothing was written, and the kernel does not name the processes */
+	RW_CLOSER_HEIR,   /* another process than the writers, or than the opener if nothing was written */
+	RW_CLOSER_OPENER, /* nothing was written, and it is not known to be another process */
 };
 
+/* Records that @caller wrote through the handle. */
 void rw_writers_add(struct rw_writers *w, struct rw_caller caller);
 
 /* May read /proc. */
