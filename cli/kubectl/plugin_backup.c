@@ -17,7 +17,7 @@
 #define MASTERS      "statefulset/larder-master"
 #define RESTORING    "larder.dev/restoring" /* on the stopped StatefulSet: its number of replicas */
 #define HELPER       "larder-restore"
-#define HELPERS      "--selector=app.kubernetes.io/name=" HELPER
+#define HELPERS      "--selector=app.kubernetes.io/name=larder-restore"
 #define TIMEOUT      "--timeout=15m"
 #define VOLUME_MOUNT "/var/lib/larder"
 
@@ -275,7 +275,7 @@ static int restore(const struct installation *in, int fd, struct err *err)
 int plugin_restore(const struct words *w)
 {
 	CLEANUP(fd_close) int fd = open(w->file, O_RDONLY | O_CLOEXEC);
-	struct installation in = {0};
+	struct installation in = {.words = w};
 	struct err err = {0};
 	int r = fd < 0 ? err_set(&err, -errno, "%s", err_text(errno)) : backup_file_check(fd, &err);
 
