@@ -39,8 +39,8 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		return;
 	if (original && store_key_of(original->path, a->like, NULL) == 0)
 		a->attributes.like = a->like;
-	else if (!q->condition || q->condition->kind == SOURCE_IF_MATCH)
-		a->attributes.like = q->key;
+	else /* an object at its key is that of a file that was deleted or replaced */
+		a->attributes.is_new = true;
 }
 
 static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)

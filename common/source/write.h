@@ -104,6 +104,7 @@ struct source_attributes {
 	/* The key of an object or directory that gives what is not set here, and its group and ACL. It need not exist. */
 	const char *like;
 	bool replaces_headers; /* like gives only encryption, storage class and access rights */
+	bool is_new;           /* without like, a file system does not keep the rights of the replaced file */
 	bool guesses_type;     /* without a content type, it gets that of the key's extension */
 	const char *field[SOURCE_FIELDS];
 };

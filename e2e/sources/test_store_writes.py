@@ -118,6 +118,19 @@ def test_data_lake_keeps_acls_loses_directories_and_ignores_foreign_blocks(insta
         assert (store.blobs["private"].data, store.blobs["private"].acl) == (b"34", "user::rw-,group::---,other::---")
 
 
+def test_a_new_file_takes_nothing_from_the_deleted_object_of_its_name(instance):
+    with DataLake() as store:
+        for name in ("recreated", "overwritten"):
+            store.add(name, Blob(b"old", acl="user::rw-,group::rw-,other::rw-"))
+        root = instance.start(document(fake_source("azure", store.url), write={"mode": "WriteBack"})).mount
+        (root / "recreated").unlink()
+        for name in ("recreated", "overwritten"):
+            (root / name).write_bytes(b"new")
+        flush(instance)
+        assert (store.blobs["recreated"].data, store.blobs["recreated"].acl) == (b"new", Blob(b"").acl)
+        assert store.blobs["overwritten"].acl == "user::rw-,group::rw-,other::rw-"
+
+
 def test_cloud_storage_bills_no_temporary_parts_and_loses_its_folders(instance):
     with CloudStorage() as store:
         store.folders.add("empty/")

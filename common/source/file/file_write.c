@@ -146,7 +146,7 @@ static int begin(struct write_job *job, struct source_upload *u)
 	u->dir_fd = make_prefix(job, (size_t)(name_of(job->key) - job->key));
 	if (u->dir_fd < 0)
 		return report(job, u->dir_fd);
-	CLEANUP(fd_close) int model = open_model(job, a->like ? a->like : job->key, S_IFREG, &old);
+	CLEANUP(fd_close) int model = open_model(job, write_model_key(job), S_IFREG, &old);
 	u->fd = openat(u->dir_fd, u->name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
 		       model >= 0 || a->mode ? 0600 : 0666);
 	if (u->fd < 0)

@@ -143,7 +143,7 @@ static int read_original(const struct write_job *job, struct hdfs_access *ret)
 	const char *like = job->attributes.like;
 	const struct write_job original = write_job_for(job, like);
 	uint64_t size;
-	int rc = hdfs_access_read(job, like ? like : job->key, false, ret);
+	int rc = hdfs_access_read(job, write_model_key(job), false, ret);
 
 	if (rc || !like || !rest_json_count(ret->status, "FileStatus.length", &size))
 		return rc ? rc : check_expected_closed(job);

@@ -128,6 +128,12 @@ static inline struct write_job write_job_for(const struct write_job *job, const 
 	return (struct write_job){.writer = job->writer, .key = key, .err = job->err};
 }
 
+/* The key of the file whose access rights a file system gives to the job's file, or NULL. */
+static inline const char *write_model_key(const struct write_job *job)
+{
+	return job->attributes.like || job->attributes.is_new ? job->attributes.like : job->key;
+}
+
 /* The job of a call of write.h. @condition and @attributes may be NULL. */
 struct write_job write_job_of(const struct source_writer *w, const char *key,
 			      const struct source_condition *condition,

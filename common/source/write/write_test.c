@@ -599,6 +599,8 @@ static void files_and_directories_get_and_keep_their_mode(void **state)
 	OK(source_mkdir(&w, "private", &(struct source_attributes){.mode = 0710}, &err));
 	OK(source_mkdir(&w, "private2", &(struct source_attributes){.like = "private"}, &err));
 	assert_true(mode_of("mode") == 0750 && mode_of("mode2") == 0750 && mode_of("private2") == 0710);
+	OK(source_put(&w, "mode", BODY(1, 0), NULL, &(struct source_attributes){.is_new = true}, &o, &err));
+	assert_int_equal(mode_of("mode") & 0111, 0);
 }
 
 static void links_are_conditional_and_repeatable(void **state)
