@@ -72,6 +72,13 @@ static int run_with_condition(struct write_job *job, struct web_call *call, cons
 	return rc;
 }
 
+/* Whether the store has refused to create an object that is absent now. Otherwise *rc may get the error of that check. */
+static bool was_refused_wrongly(struct write_job *job, int *rc)
+{
+	return *rc == -ERR_CONFLICT && job->condition.kind == SOURCE_IF_ABSENT &&
+	       (*rc = write_check_condition(job)) == 0;
+}
+
 static int run_conditional(struct write_job *job, struct web_call *call)
 {
 	struct s3_source *s = s3_source_of(job->writer->source);
@@ -87,9 +94,10 @@ static int run_conditional(struct write_job *job, struct web_call *call)
 		if (rc == 0)
 			atomic_store(&s->bare_etags, true);
 	}
-	/* versitygw takes a delete marker for an object. */
-	if (rc == -ERR_CONFLICT && job->condition.kind == SOURCE_IF_ABSENT &&
-	    (rc = write_check_condition(job)) == 0)
+	/* The object may just have been deleted, and another client may be about to create it again. */
+	if (was_refused_wrongly(job, &rc))
+		rc = run_with_condition(job, call, "");
+	if (was_refused_wrongly(job, &rc)) /* versitygw takes a delete marker for an object */
 		return web_call_run(job, call);
 	if (rc != -EOPNOTSUPP)
 		return rc;
@@ -181,7 +189,7 @@ static void copy_range(struct source *source, const struct source_original *from
 	if (web_can_match(&from->validator))
 		call_printf(call, &call->headers, "x-amz-copy-source-if-match: \"%.*s\"\n",
 			    from->validator.len, (const char *)from->validator.bytes);
-	if (part)
+	if (part && part->size < from->size) /* Amazon refuses any range of an object of up to 5 MB */
 		call_printf(call, &call->headers, "x-amz-copy-source-range: bytes=%" PRIu64 "-%" PRIu64 "\n",
 			    part->offset, part->offset + part->size - 1);
 }
