@@ -176,6 +176,9 @@ int stream_complete(struct content *c, const NsChange *change, const struct sour
 	if (!s || s->cancel || count > SOURCE_PARTS_MAX || strcmp(s->start->reply->path, change->path) != 0 ||
 	    s->start->reply->totals->clock_ns < change->settled_ns)
 		return -ENOENT;
+	if (volume_spec(c->volume)->sources->kind == SOURCE_FILE &&
+	    s->start->reply->inode->mode != c->reply->inode->mode)
+		return -ENOENT; /* the temporary file has the earlier mode */
 	for (uint32_t i = s->started; i < count; i++)
 		start_part(s, i, size);
 	await_parts(s);

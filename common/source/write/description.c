@@ -93,6 +93,24 @@ void description_copy(struct source_description *d, const struct source_attribut
 		description_add_metadata(d, a->metadata[i].name, a->metadata[i].value);
 }
 
+static bool same_text(const char *a, const char *b)
+{
+	return strcmp(a ? a : "", b ? b : "") == 0;
+}
+
+bool attributes_equal(const struct source_attributes *a, const struct source_attributes *b)
+{
+	bool equal = a->mode == b->mode && a->metadata_count == b->metadata_count &&
+		     same_text(a->content_type, b->content_type);
+
+	for (enum source_field f = 0; equal && f < SOURCE_FIELDS; f++)
+		equal = same_text(a->field[f], b->field[f]);
+	for (size_t i = 0; equal && i < a->metadata_count; i++)
+		equal = same_text(a->metadata[i].name, b->metadata[i].name) &&
+			same_text(a->metadata[i].value, b->metadata[i].value);
+	return equal;
+}
+
 /* ---- tags ---- */
 
 struct tag_parser {

@@ -30,6 +30,9 @@ bool description_add_grants(struct source_description *d, const char *xml);
 /* Makes @d hold a deep copy of @a, without its `like`. */
 void description_copy(struct source_description *d, const struct source_attributes *a);
 
+/* Whether @a and @b store the same with an object, apart from the tag. */
+bool attributes_equal(const struct source_attributes *a, const struct source_attributes *b);
+
 /* Gives @a, which is for @key, what it does not set: first from @original, then from @defaults. Both may be NULL. @edited: the
  * content differs from the original's. @a borrows from both, and the metadata of @original may be changed. */
 void attributes_inherit(struct source_attributes *a, const char *key, struct source_description *original,

@@ -306,7 +306,8 @@ static struct source_upload *resume(struct part_run *run, struct source_reuse *r
 	uint32_t missing = 0;
 
 	if (!u || u->completed || u->writer.source != run->job->writer->source ||
-	    strcmp(u->key, run->job->key) != 0 || u->has_copies != has_copies(run))
+	    strcmp(u->key, run->job->key) != 0 || u->has_copies != has_copies(run) ||
+	    !attributes_equal(&u->kept->attributes, &run->job->attributes))
 		return source_upload_free(u);
 	u->writer = *run->job->writer;
 	for (const struct planned_part *p = run->parts; p < run->parts + run->count; p++) {

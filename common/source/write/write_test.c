@@ -746,6 +746,20 @@ static void a_refused_completion_is_repeated_alone(void **state)
 	check_object("again", &o, PART + 1, 0);
 }
 
+static void an_upload_is_not_continued_with_outdated_attributes(void **state)
+{
+	const struct source_attributes changed = {.content_type = "text/x-new"};
+	struct counted counted = {0};
+	const struct source_body body = {PART + 1, read_counted, &counted};
+	struct source_reuse reuse = {0};
+	struct source_object o;
+
+	fault("{'match': '?uploadId', 'times': 1, 'status': 403, 'code': 'AccessDenied'}");
+	EXPECT(source_put_reusing(&w, "retyped", &body, &reuse, ABSENT, NULL, &o, &err), -EACCES);
+	OK(source_put_reusing(&w, "retyped", &body, &reuse, ABSENT, &changed, &o, &err));
+	check_attributes("retyped", &changed);
+}
+
 static void ignored_conditions_are_detected_and_checked(void **state)
 {
 	bool enforced;
@@ -854,6 +868,7 @@ static int run_locally(void)
 					       T(a_silent_request_is_repeated),
 					       T(refusals_are_definite_and_have_the_stores_code),
 					       T(a_refused_completion_is_repeated_alone),
+					       T(an_upload_is_not_continued_with_outdated_attributes),
 					       T(an_outage_ends_at_the_timeout),
 					       T(ignored_conditions_are_detected_and_checked)};
 	pid_t origin;
