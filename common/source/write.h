@@ -13,6 +13,7 @@
  *   -ENOTDIR, -EISDIR, -ENOTEMPTY   where directories are real
  *   -EBUSY           another client has the file open for writing, or the store reports a passing conflict
  *   -ERR_UNREACHABLE retries did not help. After this and -ECANCELED the change may still have happened
+ *   -EIO             a step failed, perhaps after the change was made
  *   -ECANCELED, -ERR_CORRUPT, -EOPNOTSUPP, -ENOMEM, or what the body's read() returned
  */
 #ifndef COMMON_SOURCE_WRITE_H

@@ -283,7 +283,7 @@ static int copy_blob(struct write_job *job, const struct source_original *from)
 		(void)poll(NULL, 0, COPY_POLL_MS);
 		web_call_done(&call);
 		call = (struct web_call){.method = "HEAD", .key = job->key};
-		rc = web_call_run(job, &call);
+		rc = write_after_change(job, web_call_run(job, &call));
 		job->result.validator = (struct validator){0};
 	}
 	return rc || strcmp(call_header(&call, "x-ms-copy-status"), "success") == 0

@@ -36,10 +36,10 @@ static int report(const struct write_job *job, int rc)
 	return rc ? write_fail(job, rc == -EDQUOT ? -ENOSPC : rc == -EPERM ? -EACCES : rc, err_text(rc)) : 0;
 }
 
-/* Some network file systems cannot sync a directory, and do not need to. */
+/* Some network file systems cannot sync a directory, and do not need to. The change was made, so no error is a refusal. */
 static int sync_directory(int fd)
 {
-	return fsync(fd) < 0 && errno != EINVAL ? -errno : 0;
+	return fsync(fd) < 0 && errno != EINVAL ? -EIO : 0;
 }
 
 /* Opens the directory named by the first @len bytes of the key. A descriptor or -errno. */

@@ -246,12 +246,13 @@ static int copy(struct write_job *job, const struct source_original *from)
 		return rc;
 	rc = write_check_original(job, &original);
 	if (rc != -ESTALE)
-		return rc;
+		return write_after_change(job, rc);
 	/* It carries our tag, but perhaps other content. */
 	const struct source_condition ours = {job->result.validator.len ? SOURCE_IF_MATCH : SOURCE_IF_ANY,
 					      job->result.validator};
 	rc = source_delete(job->writer, job->key, &ours, job->err);
-	return rc ? rc : write_fail(job, -ESTALE, "the original changed while it was copied");
+	return rc ? write_after_change(job, rc)
+		  : write_fail(job, -ESTALE, "the original changed while it was copied");
 }
 
 /* ---- listings of one key ---- */

@@ -145,6 +145,9 @@ struct source_writer write_cleanup_writer(const struct source_writer *w);
 /* Sets a message with the source and key; @why NULL is the text of @code. Returns @code. */
 int write_fail(const struct write_job *job, int code, const char *why);
 
+/* For a step that fails with @rc after the store was changed: turns a refusal, which means that nothing happened, into -EIO. */
+MUST_CHECK int write_after_change(const struct write_job *job, int rc);
+
 /* A random name that listings hide. */
 void write_temporary_name(char ret[WRITE_NAME_SIZE]);
 

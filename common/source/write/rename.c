@@ -82,5 +82,5 @@ int source_rename(const struct source_writer *w, const char *key, const struct s
 	rc = find_original(&job, from);
 	if (rc == 0)
 		*ret = job.result;
-	return rc;
+	return write_after_change(&job, rc);
 }

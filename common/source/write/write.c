@@ -30,6 +30,11 @@ bool source_is_refusal(int code)
 	return false;
 }
 
+int write_after_change(const struct write_job *job, int rc)
+{
+	return source_is_refusal(rc) ? err_wrap(job->err, -EIO, "the change was made, but not confirmed") : rc;
+}
+
 struct source_writer write_cleanup_writer(const struct source_writer *w)
 {
 	return (struct source_writer){
@@ -166,8 +171,10 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 	if (rc && rc != -ERR_CONFLICT && rc != -ENOENT && rc != -ESTALE)
 		return rc;
 	int found = write_driver_of(job)->head(&now);
-	if (found && found != -ENOENT)
-		return err_set(job->err, found, "%s", why.text);
+	if (found && found != -ENOENT) {
+		found = err_set(job->err, found, "%s", why.text);
+		return rc ? found : write_after_change(job, found);
+	}
 	if (found == 0 && (rc == 0 || *tag) && !now.result.incomplete && now.result.size == size &&
 	    strcmp(now.result.tag, tag) == 0) {
 		*ret = now.result;

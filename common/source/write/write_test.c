@@ -760,6 +760,15 @@ static void an_upload_is_not_continued_with_outdated_attributes(void **state)
 	check_attributes("retyped", &changed);
 }
 
+static void a_write_that_cannot_be_confirmed_is_no_refusal(void **state)
+{
+	struct write_job job = {.writer = &w, .key = "unconfirmed", .err = &err};
+	struct source_object o;
+
+	fault("{'status': 403, 'code': 'AccessDenied'}");
+	EXPECT(write_finish(&job, 0, 1, &o), -EIO);
+}
+
 static void ignored_conditions_are_detected_and_checked(void **state)
 {
 	bool enforced;
@@ -868,6 +877,7 @@ static int run_locally(void)
 					       T(a_silent_request_is_repeated),
 					       T(refusals_are_definite_and_have_the_stores_code),
 					       T(a_refused_completion_is_repeated_alone),
+					       T(a_write_that_cannot_be_confirmed_is_no_refusal),
 					       T(an_upload_is_not_continued_with_outdated_attributes),
 					       T(an_outage_ends_at_the_timeout),
 					       T(ignored_conditions_are_detected_and_checked)};
