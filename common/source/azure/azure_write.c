@@ -196,31 +196,6 @@ static int describe(struct write_job *job, bool all, struct source_description *
 	return rc || !all ? rc : read_access(job, ret);
 }
 
-static int set_access(struct write_job *job, const char *group)
-{
-	WEB_CALL_CLEANUP struct web_call call = {.method = "PATCH", .key = job->key, .flags = TO_DATA_LAKE};
-
-	call_printf(&call, &call.target, "action=setAccessControl");
-	add_header(&call, "Content-Length", "0");
-	add_header(&call, "x-ms-acl", job->attributes.field[SOURCE_GRANTS]);
-	add_header(&call, "x-ms-group", group);
-	return web_call_run(job, &call);
-}
-
-/* The Blob API cannot set the ACL of a Data Lake file, so it follows the write that ended with @rc. That may change the ETag. */
-static int restore_access(struct write_job *job, int rc)
-{
-	if (rc || !job->attributes.field[SOURCE_GRANTS])
-		return rc;
-	job->result.validator = (struct validator){0};
-	rc = set_access(job, job->attributes.field[SOURCE_GROUP]);
-	if (rc == -EACCES)
-		rc = set_access(job, NULL);
-	return rc ? err_wrap(job->err, -EIO, "the file was written, but its ACL could not be restored") : 0;
-}
-
-/* ---- blobs ---- */
-
 static int add_etag(struct write_job *job, struct web_call *call, const char *header,
 		    const struct validator *v)
 {
@@ -229,6 +204,72 @@ static int add_etag(struct write_job *job, struct web_call *call, const char *he
 	call_printf(call, &call->headers, "%s: \"%.*s\"\n", header, v->len, (const char *)v->bytes);
 	return 0;
 }
+
+/* @written is the version to change. @group NULL: it stays. */
+static int set_access(struct write_job *job, const struct validator *written, const char *acl,
+		      const char *group)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PATCH", .key = job->key, .flags = TO_DATA_LAKE};
+	int rc = add_etag(job, &call, "If-Match", written);
+
+	call_printf(&call, &call.target, "action=setAccessControl");
+	add_header(&call, "Content-Length", "0");
+	add_header(&call, "x-ms-acl", acl);
+	add_header(&call, "x-ms-group", group);
+	return rc ? rc : web_call_run(job, &call);
+}
+
+/* Leaves the owning group of a file's @acl only the rights that everyone has. */
+static void restrict_group(char *acl)
+{
+	char *group = strstr(acl, "group::");
+	const char *other = strstr(acl, "other::");
+
+	for (size_t i = strlen("group::"); group && other && group[i] && group[i] != ',' && other[i]; i++)
+		if (other[i] == '-')
+			group[i] = '-';
+}
+
+/* The rights of the old group must not go to another. */
+static int set_access_without_group(struct write_job *job, const struct validator *written)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key, .flags = TO_DATA_LAKE};
+	CLEANUP(free_str) char *acl = mem_strdup(job->attributes.field[SOURCE_GRANTS]);
+	const char *group = job->attributes.field[SOURCE_GROUP];
+
+	if (!acl)
+		return write_fail(job, -ENOMEM, NULL);
+	call_printf(&call, &call.target, "action=getAccessControl");
+	int rc = web_call_run(job, &call);
+	if (group && strcmp(group, call_header(&call, "x-ms-group")) != 0)
+		restrict_group(acl);
+	return rc ? rc : set_access(job, written, acl, NULL);
+}
+
+/* The Blob API cannot set the ACL of a Data Lake file, so it follows the write that ended with @status. That may change the ETag.
+ * The tag tells whether the file is ours: a conflict may be the answer to a repeated request, and another client may have
+ * replaced the file since. */
+static int restore_access(struct write_job *job, int status)
+{
+	const struct source_attributes *a = &job->attributes;
+	const char *tag = a->tag ? a->tag : "";
+	struct write_job now = write_job_for(job, job->key);
+
+	if (!a->field[SOURCE_GRANTS] || (status && (status != -ERR_CONFLICT || !*tag)))
+		return status;
+	job->result.validator = (struct validator){0};
+	int rc = head(&now);
+	if (rc == -ENOENT || (rc == 0 && strcmp(now.result.tag, tag) != 0))
+		return status;
+	if (rc == 0)
+		rc = set_access(job, &now.result.validator, a->field[SOURCE_GRANTS], a->field[SOURCE_GROUP]);
+	if (rc == -EACCES && now.result.validator.len)
+		rc = set_access_without_group(job, &now.result.validator);
+	return rc ? err_wrap(job->err, -EIO, "the file was written, but its ACL could not be restored")
+		  : status;
+}
+
+/* ---- blobs ---- */
 
 static int run_conditional(struct write_job *job, struct web_call *call)
 {

@@ -89,12 +89,14 @@ static int head(struct write_job *job)
 
 /* ---- uploads ---- */
 
-/* Copies the user's extended attributes and the ACLs. An ACL that @to inherited from its directory is removed. */
-static void copy_xattrs(int from, int to)
+/* Copies the user's extended attributes and the ACLs. An ACL that @to inherited from its directory is removed.
+ * False if @from may have an ACL that @to lacks. */
+static bool copy_xattrs(int from, int to)
 {
 	CLEANUP(mem_free) void *memory = mem_alloc(2 * XATTR_BYTES);
 	char *names = memory;
-	ssize_t len = names ? flistxattr(from, names, XATTR_BYTES) : 0;
+	ssize_t len = names ? flistxattr(from, names, XATTR_BYTES) : -1;
+	bool has_acl = len >= 0 || (names && errno == ENOTSUP);
 
 	(void)fremovexattr(to, "system.posix_acl_access");
 	for (ssize_t at = 0; at < len; at += (ssize_t)strlen(names + at) + 1) {
@@ -103,9 +105,10 @@ static void copy_xattrs(int from, int to)
 		    !(text_after(name, "user.") || text_after(name, "system.")))
 			continue;
 		ssize_t size = fgetxattr(from, name, names + XATTR_BYTES, XATTR_BYTES);
-		if (size >= 0)
-			(void)fsetxattr(to, name, names + XATTR_BYTES, (size_t)size, 0);
+		if (size < 0 || fsetxattr(to, name, names + XATTR_BYTES, (size_t)size, 0) < 0)
+			has_acl &= strcmp(name, "system.posix_acl_access") != 0;
 	}
+	return has_acl;
 }
 
 /* Opens the file or directory at @key, whose access rights are to be inherited. A descriptor, or -1 if there is none. */
@@ -126,10 +129,11 @@ static void set_access(int fd, int model, const struct stat *st, uint32_t mode, 
 	struct stat now;
 
 	if (model >= 0) {
-		copy_xattrs(model, fd);
+		bool has_acl = copy_xattrs(model, fd);
 		mode = mode ? mode : st->st_mode;
-		/* The rights of the old group must not go to another. */
-		if (fchown(fd, st->st_uid, st->st_gid) < 0 && fchown(fd, (uid_t)-1, st->st_gid) < 0)
+		/* The rights of the old group must not go to another, nor the mask of a lost ACL to the group. */
+		if ((fchown(fd, st->st_uid, st->st_gid) < 0 && fchown(fd, (uid_t)-1, st->st_gid) < 0) ||
+		    !has_acl)
 			mode &= ~(mode_t)S_IRWXG | (mode & S_IRWXO) << 3;
 	} else if (directory && fstat(fd, &now) == 0) {
 		needed |= now.st_mode & S_ISGID;

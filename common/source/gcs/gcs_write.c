@@ -152,9 +152,10 @@ static void add_key_and_acl(struct web_call *call, const struct source_attribute
 /* What the temporary pieces of an object share with it. All sources of a compose must have one storage class. */
 static struct source_attributes piece_attributes(const struct source_attributes *a)
 {
-	return (struct source_attributes){
-		.field = {[SOURCE_STORAGE_CLASS] = a->field[SOURCE_STORAGE_CLASS],
-			  [SOURCE_ENCRYPTION_KEY] = a->field[SOURCE_ENCRYPTION_KEY]}};
+	return (struct source_attributes){.field = {[SOURCE_STORAGE_CLASS] = a->field[SOURCE_STORAGE_CLASS],
+						    [SOURCE_ENCRYPTION_KEY] = a->field[SOURCE_ENCRYPTION_KEY],
+						    [SOURCE_ACL] = a->field[SOURCE_ACL],
+						    [SOURCE_GRANTS] = a->field[SOURCE_GRANTS]}};
 }
 
 static int take_resource(struct write_job *job, const cJSON *object)
