@@ -137,7 +137,7 @@ enum s3_code subresource_respond(struct exchange *x)
 }
 
 /* Headers are replaced as a whole, so the write is conditional: it must not bring back the ETag of earlier content. */
-static int store_tags(struct exchange *x, const char *tags)
+static int store_tags(struct exchange *x, const char *tags, const char *xml)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -145,6 +145,8 @@ static int store_tags(struct exchange *x, const char *tags)
 	NsInode attributes = {NS_INIT(inode), .headers = &m->headers};
 
 	int r = volume_keys_find(x->bucket.volume, x->request.key, &found);
+	if (!r)
+		r = volume_store_tags(x->bucket.volume, found->inode, xml, &x->err);
 	if (r)
 		return r;
 	metadata_init_all(m, found->inode->headers);
@@ -165,7 +167,7 @@ enum s3_code tagging_change(struct exchange *x)
 	if (code)
 		return code;
 	for (int i = 0; r == -EBUSY && i < RACE_ATTEMPTS; i++)
-		r = store_tags(x, tags);
+		r = store_tags(x, tags, put ? (const char *)x->buffer : NULL);
 	if (!r)
 		(void)respond_empty(x, put ? 200 : 204);
 	return exchange_error(x, r);

@@ -183,3 +183,24 @@ int volume_stored_headers(struct volume *v, const NsInode *n, bool best_effort, 
 		       ? 0
 		       : err_set(err, r, "%s", err_words(&why, r));
 }
+
+int volume_store_tags(struct volume *v, const NsInode *n, const char *xml, struct err *err)
+{
+	struct store_file file;
+	struct source_writer writer;
+	struct err why = {0};
+
+	if (!n->object || !volume_can_encrypt(v) || store_file_of(v, n->object, &file, NULL) != 0)
+		return 0;
+	const struct source_condition condition = upload_condition(n->object);
+	int r = upload_writer(v, &writer, &why);
+	if (!r)
+		r = source_set_tags(&writer, file.key, xml, &condition, &why);
+	if (r == -ERR_CONFLICT || r == -ENOENT)
+		return -EBUSY;
+	if (r && r != -EOPNOTSUPP)
+		return err_set(err, r == -EACCES ? r : -EIO, "%s", err_words(&why, r));
+	LOCK_GUARD(&cache.lock);
+	cache_drop(get_le64(file.id.file.bytes) % CACHE_SLOTS);
+	return 0;
+}

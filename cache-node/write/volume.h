@@ -91,6 +91,10 @@ bool volume_is_cached(struct volume *v, const NsInode *n);
 MUST_CHECK int volume_stored_headers(struct volume *v, const NsInode *n, bool best_effort, NsHeaders **ret,
 				     struct err *err);
 
+/* Gives the object of @n in the store the tags of the Tagging document @xml, or none if that is NULL. Does nothing if there is no
+ * object or the store has no tags. -EBUSY: the object has changed. */
+MUST_CHECK int volume_store_tags(struct volume *v, const NsInode *n, const char *xml, struct err *err);
+
 /* Whether the store can encrypt single objects on request. */
 bool volume_can_encrypt(struct volume *v);
 

@@ -200,6 +200,11 @@ MUST_CHECK int source_symlink(const struct source_writer *w, const char *key, co
 			      const struct source_condition *condition, struct source_object *ret,
 			      struct err *err);
 
+/* Replaces the tags of an object by the Tagging document @xml, or deletes them if it is NULL. The condition is checked by a stat.
+ * -EOPNOTSUPP unless the store is S3 and has tags. */
+MUST_CHECK int source_set_tags(const struct source_writer *w, const char *key, const char *xml,
+			       const struct source_condition *condition, struct err *err);
+
 /* Deletes an object. One that is gone already is a success under any condition. */
 MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
 			     const struct source_condition *condition, struct err *err);

@@ -183,6 +183,10 @@ def test_new_objects_get_the_settings_of_the_dataset_or_of_their_put_on_minio(st
     assert attributes(store.call, "new/put") == expected
     wait_for("the new key", lambda: (instance.mount / "d/direct").exists())
     assert attributes(s3, "d/direct", "data") == expected
+    s3.put_object_tagging(Bucket="data", Key="d/direct", Tagging={"TagSet": [{"Key": "k", "Value": "v"}]})
+    assert attributes(store.call, "new/d/direct") == (HEADERS, "me", {"k": "v"})
+    s3.delete_object_tagging(Bucket="data", Key="d/direct")
+    assert attributes(store.call, "new/d/direct") == attributes(s3, "d/direct", "data") == (HEADERS, "me", {})
     s3.put_object(Bucket="data", Key="put", Body=b"y")
     assert attributes(store.call, "new/put")[1:] == (None, {})
 

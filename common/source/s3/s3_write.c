@@ -348,6 +348,32 @@ static int describe(struct write_job *job, bool all, struct source_description *
 	return rc || !all ? rc : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
 }
 
+static int read_text(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	memcpy(buffer, *(const char **)ctx + offset, len);
+	return 0;
+}
+
+/* A store that does not know ?tagging would replace or delete the object, so it must first answer a GET with a tag set. */
+static int set_tags(struct write_job *job, const char *xml)
+{
+	const struct source_body body = {xml ? strlen(xml) : 0, read_text, (void *)&xml};
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+
+	call_printf(&call, &call.target, "tagging=");
+	int rc = web_call_run(job, &call);
+	if (rc == -ERR_CORRUPT || (rc == 0 && !xml_field(call_string(&call.reply), "Tagging",
+							 (char[XML_FIELD_SIZE]){0}, XML_FIELD_SIZE)))
+		return write_fail(job, -EOPNOTSUPP, "the store has no tags");
+	if (rc)
+		return rc;
+	call.method = xml ? "PUT" : "DELETE";
+	call.body = &body;
+	call.length = body.size;
+	rc = xml ? add_checksum(job, &call, false) : 0;
+	return rc ? rc : web_call_run(job, &call);
+}
+
 /* ---- multipart uploads ---- */
 
 static int begin(struct write_job *job, struct source_upload *u)
@@ -449,6 +475,7 @@ const struct write_driver s3_writes = {
 	.put = put,
 	.copy = copy,
 	.remove = remove_object,
+	.set_tags = set_tags,
 	.has_keys = has_keys,
 	.begin = begin,
 	.part_call = part_call,

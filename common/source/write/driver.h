@@ -74,6 +74,7 @@ struct write_driver {
 	int (*copy)(struct write_job *job, const struct source_original *from); /* may be NULL */
 	int (*symlink)(struct write_job *job, const char *target); /* may be NULL; sets all of the result */
 	int (*remove)(struct write_job *job);
+	int (*set_tags)(struct write_job *job, const char *xml); /* may be NULL */
 	/* May be NULL. Both names were checked just before. -ENOENT: @from or the parent of the key is missing. */
 	int (*rename)(struct write_job *job, const struct source_original *from);
 	uint8_t renamed_validator_len; /* if a rename changes a validator: how many of its first bytes stay */

@@ -32,7 +32,8 @@ bool source_is_refusal(int code)
 
 int write_after_change(const struct write_job *job, int rc)
 {
-	return source_is_refusal(rc) ? err_wrap(job->err, -EIO, "the change was made, but not confirmed") : rc;
+	return source_is_refusal(rc) ? err_wrap(job->err, -EIO, "the change was made, but not confirmed")
+				     : rc;
 }
 
 struct source_writer write_cleanup_writer(const struct source_writer *w)
@@ -389,6 +390,18 @@ int source_symlink(const struct source_writer *w, const char *key, const char *t
 	if (rc == 0)
 		*ret = job.result;
 	return rc;
+}
+
+int source_set_tags(const struct source_writer *w, const char *key, const char *xml,
+		    const struct source_condition *condition, struct err *err)
+{
+	struct write_job job = write_job_of(w, key, condition, NULL, err);
+	int rc = write_validate(&job);
+
+	if (rc || !w->source->writes->set_tags)
+		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot change tags");
+	rc = write_check_condition(&job);
+	return rc ? rc : w->source->writes->set_tags(&job, xml);
 }
 
 int source_delete(const struct source_writer *w, const char *key, const struct source_condition *condition,
