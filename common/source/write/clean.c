@@ -24,7 +24,8 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 		bool temporary = e->type != SOURCE_TYPE_DIR && source_is_temporary(e->key, e->key_len);
 		if (!temporary && s->only_temporaries)
 			return -ENOTEMPTY;
-		if (!temporary || e->mtime_ns >= s->before_ns)
+		/* One of unknown age may belong to a running upload. */
+		if (!temporary || e->mtime_ns >= s->before_ns || (e->mtime_ns <= 0 && !s->only_temporaries))
 			continue;
 		if (s->count == FOUND_MAX)
 			return -ENOBUFS;
