@@ -103,8 +103,9 @@ static enum order_class class_of(const NsChange *c)
 {
 	if (!c->closed_ns)
 		return CLASS_NONE;
-	if (c->removed)
-		return c->commit && c->object ? CLASS_COMMIT_DELETE : CLASS_NONE;
+	if (c->removed) /* an upload whose result is unknown may have created the object */
+		return c->commit && (c->object || c->uncertain || c->claimed_ns) ? CLASS_COMMIT_DELETE
+										 : CLASS_NONE;
 	if (c->commit)
 		return c->object ? CLASS_COMMIT_OVERWRITE : CLASS_NEW_COMMIT;
 	return c->object ? CLASS_OVERWRITE : CLASS_NEW;
