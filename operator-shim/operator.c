@@ -146,6 +146,8 @@ int operator_run(const struct operator_config *c, int end_fd, struct err *err)
 			 .ready = c->ready};
 	if (c->discards_pending)
 		teller_discard_pending(teller);
+	if (c->ready)
+		teller_stop_at_obstacle(teller);
 	r = run(&l);
 	if (r == -ENOTEMPTY)
 		return err_set(err, r, "%s", teller_obstacle(teller)->text);

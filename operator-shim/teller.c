@@ -24,7 +24,7 @@ struct teller {
 	struct feeder *feeder;
 	struct fetcher *fetcher; /* NULL: there is no API server */
 	struct rng rng;
-	bool complained, has_told, discards;
+	bool complained, has_told, discards, stops_at_obstacle;
 	struct err obstacle;
 	bool looked_whole;       /* at what the masters hold, while all files could be read */
 	uint64_t cluster;        /* 0: none was looked at yet */
@@ -278,7 +278,7 @@ static bool tell_all(struct teller *t)
 		if (t->left_ns && t->left_ns(t->ctx) < CALL_NS)
 			return false;
 		int r = tell(t, &a);
-		if (masters_gave_no_answer(r))
+		if (masters_gave_no_answer(r) || (t->stops_at_obstacle && t->obstacle.code))
 			return false;
 		if (r == -ESTALE) /* somebody else told them since they were looked at */
 			t->cluster = 0;
@@ -342,6 +342,11 @@ const struct err *teller_secret_trouble(const struct teller *t, const char *name
 void teller_discard_pending(struct teller *t)
 {
 	t->discards = true;
+}
+
+void teller_stop_at_obstacle(struct teller *t)
+{
+	t->stops_at_obstacle = true;
 }
 
 const struct err *teller_obstacle(const struct teller *t)

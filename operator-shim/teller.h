@@ -56,4 +56,7 @@ void teller_discard_pending(struct teller *t);
 /* Set once written data has kept a dataset from being replaced, or a Scratch dataset from being deleted; else NULL. Borrowed. */
 const struct err *teller_obstacle(const struct teller *t);
 
+/* Creates no Dataset after that. A refused start then leaves nothing that would be the next start's obstacle. */
+void teller_stop_at_obstacle(struct teller *t);
+
 #endif

@@ -96,7 +96,7 @@ def test_scratch_files_are_not_deleted_by_a_start_with_another_dataset(instance)
     instance.down()
     refused = instance.try_up(scratch("other"))
     assert refused.returncode == 1 and "default/work" in refused.stderr and "--discard-pending" in refused.stderr
-    instance.start(scratch("work"), ["--discard-pending"])
+    instance.start(scratch("work"))
     assert (instance.mount / "a").read_bytes() == b"the only copy"
 
 
