@@ -40,13 +40,10 @@ static void add_field(struct markup *out, const char *name, const char *value)
 static void write_line(const struct exchange *x, bool complete)
 {
 	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a long write to a pipe is not atomic */
-	char head[200], now[JSON_TIME_MAX], client[NI_MAXHOST] = "";
+	char head[200], now[JSON_TIME_MAX];
 	char trace_id[2 * sizeof x->trace.trace_id + 1];
 	struct markup out = {0};
 
-	(void)getnameinfo(
-		MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr,
-		sizeof(struct sockaddr_storage), client, sizeof client, NULL, 0, NI_NUMERICHOST);
 	(void)snprintf(head, sizeof head,
 		       "{\"time\":\"%s\",\"event\":\"s3 audit\",\"status\":%u,\"bytes\":%" PRIu64
 		       ",\"complete\":%s",
@@ -54,7 +51,7 @@ static void write_line(const struct exchange *x, bool complete)
 		       x->object_bytes + x->received_bytes, complete ? "true" : "false");
 	markup_text(&out, head);
 	add_field(&out, "request_id", x->id);
-	add_field(&out, "client", client);
+	add_field(&out, "client", x->client);
 	add_field(&out, "access_key", x->key ? x->key->id : NULL);
 	add_field(&out, "user", x->session.user);
 	add_field(&out, "method", x->request.method);
@@ -69,6 +66,15 @@ static void write_line(const struct exchange *x, bool complete)
 	if (!out.failed)
 		(void)!write(STDERR_FILENO, out.text, out.len);
 	(void)mem_free(out.text);
+}
+
+void audit_connect(struct exchange *x)
+{
+	if (x->gateway->config.audit)
+		(void)getnameinfo(MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)
+					  ->client_addr,
+				  sizeof(struct sockaddr_storage), x->client, sizeof x->client, NULL, 0,
+				  NI_NUMERICHOST);
 }
 
 void audit_begin(struct exchange *x)

@@ -78,6 +78,7 @@ static void *on_target(void *ctx, const char *target, struct MHD_Connection *con
 	x->gateway = ctx;
 	x->connection = connection;
 	memcpy(x->target, target, size);
+	audit_connect(x);
 	(void)snprintf(x->id, sizeof x->id, "%016" PRIX64,
 		       (uint64_t)atomic_fetch_add(&x->gateway->requests, 1));
 	return x;
@@ -110,6 +111,22 @@ static bool is_form_upload(const struct request *r)
 	return type && strcasestr(type, "multipart/form-data");
 }
 
+static void free_exchange(struct work_item *work)
+{
+	struct exchange *x = CONTAINER_OF(work, struct exchange, work);
+
+	if (x->response)
+		MHD_destroy_response(x->response);
+	login_release(x);
+	download_release(x);
+	mutation_release(x);
+	buffer_release(x);
+	bucket_release(x->gateway, &x->bucket);
+	identity_release(x);
+	keepalive_release(x);
+	(void)mem_free(x);
+}
+
 static void run_job(struct work_item *work)
 {
 	struct exchange *x = CONTAINER_OF(work, struct exchange, work);
@@ -118,7 +135,12 @@ static void run_job(struct work_item *work)
 	enum s3_code code = x->job(x);
 	if (code)
 		(void)respond_error(x, code);
-	MHD_resume_connection(x->connection);
+	if (!x->keepalive) {
+		MHD_resume_connection(x->connection);
+	} else if (keepalive_end_job(x)) {
+		audit_record(x, false);
+		free_exchange(work);
+	}
 }
 
 enum MHD_Result exchange_defer(struct exchange *x, enum s3_code (*job)(struct exchange *x))
@@ -134,6 +156,8 @@ enum MHD_Result exchange_defer(struct exchange *x, enum s3_code (*job)(struct ex
 /* Once there is a response, the rest of the body is discarded. */
 static enum MHD_Result continue_request(struct exchange *x, const char *body, size_t len, size_t *ret_left)
 {
+	if (keepalive_is_running(x))
+		return keepalive_respond(x);
 	if (x->status && (len || !x->holds_response))
 		return MHD_YES;
 	if (x->login)
@@ -189,21 +213,6 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 	return dispatch_request(x);
 }
 
-static void free_exchange(struct work_item *work)
-{
-	struct exchange *x = CONTAINER_OF(work, struct exchange, work);
-
-	if (x->response)
-		MHD_destroy_response(x->response);
-	login_release(x);
-	download_release(x);
-	mutation_release(x);
-	buffer_release(x);
-	bucket_release(x->gateway, &x->bucket);
-	identity_release(x);
-	(void)mem_free(x);
-}
-
 static void on_completed(void *ctx, struct MHD_Connection *connection, void **own,
 			 enum MHD_RequestTerminationCode how)
 {
@@ -213,8 +222,10 @@ static void on_completed(void *ctx, struct MHD_Connection *connection, void **ow
 	if (!x)
 		return;
 	set_idle(x, true);
-	audit_record(x, how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
 	*own = NULL;
+	if (!keepalive_end_connection(x))
+		return;
+	audit_record(x, how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
 	x->work.run = free_exchange;
 	if (mutation_is_open(x))
 		blocking_pool_add(&x->bucket.version->pool, &x->work);
@@ -245,6 +256,7 @@ static void *housekeeping(void *arg)
 		(void)sleep(1);
 		reload_files(arg);
 		buckets_expire(arg);
+		keepalive_tick(arg);
 	}
 	return NULL;
 }
@@ -284,6 +296,8 @@ int gateway_start(const struct gateway_config *config, struct err *err)
 	g->config = *config;
 	atomic_init(&g->requests, (uint64_t)clock_wall_ns());
 	(void)pthread_mutex_init(&g->lock, NULL);
+	(void)pthread_mutex_init(&g->keepalive_lock, NULL);
+	list_init(&g->keepalives);
 	list_init(&g->versions);
 	list_init(&g->idle);
 	(void)getrlimit(RLIMIT_NOFILE,

@@ -32,6 +32,8 @@ struct gateway {
 	atomic_uint_fast64_t requests;
 	atomic_uint logins; /* in progress */
 	struct workqueue login_queue;
+	pthread_mutex_t keepalive_lock;
+	struct list keepalives; /* whose jobs are running */
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct key_set *keys;
@@ -79,6 +81,7 @@ struct exchange {
 	struct request request;
 	struct err err;
 	char id[17];
+	char client[64]; /* its address, for the audit log */
 	struct span *span;
 	struct trace_context trace; /* of the span, or else the client's */
 	bool begun;                 /* the handler has seen its headers */
@@ -98,12 +101,26 @@ struct exchange {
 	const struct access_key *key;
 	struct s3_bucket bucket;
 	struct mutation *mutation;
-	struct download *download; /* private to object.c */
-	char target[];             /* followed by the scratch memory of request_parse() */
+	struct keepalive *keepalive; /* private to keepalive.c */
+	struct download *download;   /* private to object.c */
+	char target[];               /* followed by the scratch memory of request_parse() */
 };
 
 /* gateway.c: suspends the connection while @job runs on a thread of the bucket. An error of the job becomes the response. */
 enum MHD_Result exchange_defer(struct exchange *x, enum s3_code (*job)(struct exchange *x));
+
+/* keepalive.c: a job that may take long calls this once it has read the body, and holds no pointer to a header. It must answer in
+ * XML. If the connection resumes while the job is running, keepalive_respond() starts the response. */
+enum s3_code keepalive_begin(struct exchange *x);
+bool keepalive_is_running(struct exchange *x);
+enum MHD_Result keepalive_respond(struct exchange *x);
+void keepalive_set_result(struct exchange *x, const struct markup *out);
+void keepalive_tick(struct gateway *g); /* once a second */
+
+/* Each returns whether the other has ended too, and then the caller frees the exchange. */
+bool keepalive_end_job(struct exchange *x);
+bool keepalive_end_connection(struct exchange *x);
+void keepalive_release(struct exchange *x);
 
 /* dispatch.c: answers an authenticated request. */
 enum MHD_Result dispatch_request(struct exchange *x);
@@ -224,7 +241,10 @@ MUST_CHECK int login_reload(struct gateway *g, struct err *err);
 MUST_CHECK int certificate_reload(struct gateway *g, struct err *err);
 gnutls_certificate_retrieve_function2 certificate_select;
 
-/* audit.c: starts the span of a request whose headers were read. */
+/* audit.c: notes the client's address, since a job can outlive the connection. */
+void audit_connect(struct exchange *x);
+
+/* Starts the span of a request whose headers were read. */
 void audit_begin(struct exchange *x);
 
 /* Ends that span, and counts and logs a request; @complete if the whole response was sent. */

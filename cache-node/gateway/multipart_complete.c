@@ -261,6 +261,8 @@ enum s3_code multipart_complete(struct exchange *x)
 	enum s3_code code = read_list(x, &c);
 
 	if (!code)
+		code = keepalive_begin(x);
+	if (!code)
 		code = complete(x, &c, S3_OK);
 	if (code == S3_InvalidPart || code == S3_PreconditionFailed) { /* a concurrent attempt may have won */
 		if (x->mutation->file)

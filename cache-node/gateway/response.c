@@ -58,6 +58,7 @@ enum MHD_Result respond_xml(struct exchange *x, unsigned status, struct markup *
 		out->failed ? NULL
 			    : MHD_create_response_from_buffer(out->len, out->text, MHD_RESPMEM_MUST_COPY);
 
+	keepalive_set_result(x, out);
 	(void)mem_free(out->text);
 	if (response)
 		(void)MHD_add_response_header(response, "Content-Type", "application/xml");

@@ -1,7 +1,9 @@
 """S3 writes through the gateway while another client writes to the bucket, or the store refuses them."""
 import concurrent.futures
+import re
 import subprocess
 import sys
+import urllib.request
 
 import pytest
 
@@ -106,3 +108,27 @@ def test_tables_keep_every_commit_of_a_gateway_writer_and_a_direct_one(folder, i
         flush(instance)
         assert len(acknowledged) == 25 and sorted(table(endpoint)) == sorted(acknowledged)
         assert not [key for key in keys_of(store) if ".conflict-" in key]
+
+
+def test_a_slow_completion_sends_white_space_and_then_its_outcome(origin, instance):
+    s3 = serve(instance, writable(origin, "WriteThrough"), "--s3-audit")
+    put(s3, "first", b"the store is probed")
+    origin.fault(match="PUT bucket/slow", delay_ms=16_000)
+    uploads = {key: begin(s3, key) for key in ("slow-stored", "slow-lost", "slow-abandoned")}
+    bodies = {key: f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{part(s3, upload, 1, b'ours')['ETag']}</ETag></Part>"
+                   "</CompleteMultipartUpload>" for key, upload in uploads.items()}
+
+    def complete(key):
+        url = s3.generate_presigned_url("complete_multipart_upload", uploads[key])
+        headers = {"Content-Type": "application/xml", **({"If-None-Match": "*"} if key == "slow-lost" else {})}
+        with urllib.request.urlopen(urllib.request.Request(url, bodies[key].encode(), headers)) as response:
+            if key == "slow-lost":
+                (origin.root / "bucket" / key).write_bytes(b"theirs")
+            return None if key == "slow-abandoned" else response.read().decode()
+
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        stored, lost, _ = pool.map(complete, uploads)
+    assert re.match(r"<\?xml .*\n +<CompleteMultipartUploadResult", stored) and (origin.root / "bucket/slow-stored").read_bytes() == b"ours"
+    assert re.match(r"<\?xml .*\n +<Error><Code>PreconditionFailed", lost) and (origin.root / "bucket/slow-lost").read_bytes() == b"theirs"
+    wait_for("the abandoned request to be logged", lambda: re.search(r'"complete":false.*"POST".*"slow-abandoned"', instance.output()))
+    assert get(s3, "slow-abandoned") == b"ours"
