@@ -33,7 +33,7 @@ static bool add_other(struct finding *f, int fd, const char *path)
 {
 	struct staging_layout *layout = &f->config->layout;
 
-	if (!staging_has_files(fd))
+	if (staging_is_same_place(fd, f->config->disk_fd) || !staging_has_files(fd))
 		return false;
 	if (layout->other_count == STAGING_OTHERS_MAX) {
 		log_write(LOG_ERROR, "too many disks have staged data; ignoring this one",

@@ -226,6 +226,14 @@ static int count_file(void *ctx, const char *name)
 	return 0;
 }
 
+bool staging_is_same_place(int a, int b)
+{
+	struct stat first, second;
+
+	return fstat(a, &first) != 0 || fstat(b, &second) != 0 ||
+	       (first.st_dev == second.st_dev && first.st_ino == second.st_ino);
+}
+
 /* A place that cannot be opened is like a lost disk, and must not keep the dataset from using the others. */
 static int open_other(struct staging *s, int parent_fd, const char *name)
 {
@@ -233,8 +241,10 @@ static int open_other(struct staging *s, int parent_fd, const char *name)
 
 	(void)snprintf(path, sizeof path, DIRECTORY "/%s", name);
 	int fd = openat(parent_fd, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0)
+	if (fd < 0 || staging_is_same_place(fd, s->dir_fd)) {
+		(void)fd_close(fd < 0 ? -1 : fd);
 		return 0;
+	}
 	s->other_fds[s->other_count++] = fd;
 	return staging_each_name(fd, count_file, &(struct visit){.staging = s, .dir_fd = fd});
 }

@@ -76,6 +76,9 @@ void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), vo
 /* Whether any dataset has a staged file below @parent_fd. A directory that cannot be listed counts as having one. */
 bool staging_has_files(int parent_fd);
 
+/* Whether two directories may be one, as with a bind mount. Moving data between them would then delete it. */
+bool staging_is_same_place(int a, int b);
+
 /* Calls @visit with each name in a directory until it returns non-zero. Returns that, 0 or -errno. */
 int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), void *ctx);
 

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from harness import build_dir, file_dataset, random_bytes, wait_for
-from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
+from writable import GIVE_UP_SOON, MIB, SCRATCH, blobs, files_of, flush, writable
 
 DENIED = {"status": 403, "code": "AccessDenied"}
 
@@ -243,3 +243,23 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
     assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "written after the backup"
     instance.cli("pending", "--orphan", "all", "--discard", check=0)
     assert not pending(instance)
+
+
+def test_a_disk_that_is_named_by_two_paths_keeps_its_data(instance, folder):
+    alias, data = folder / "alias", random_bytes(MIB, 1)
+    scratch = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
+    instance.start(scratch)
+    (instance.mount / "only").write_bytes(data)
+    instance.down()
+    alias.mkdir()
+    subprocess.run(["mount", "--bind", instance.tier, alias], check=True)
+    try:
+        instance.log.close()
+        instance.start(scratch, ["--disk", f"{alias}:1Gi"])
+        (instance.mount / "removed").write_bytes(data)
+        (instance.mount / "removed").unlink()
+        wait_for("a round of collection", lambda: len(blobs(instance)) <= 1)
+        assert (instance.mount / "only").read_bytes() == data and blobs(instance)
+        instance.down()
+    finally:
+        subprocess.run(["umount", "-l", alias], check=True)
