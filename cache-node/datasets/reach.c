@@ -103,10 +103,12 @@ void reach_doubt(struct node_dataset *d)
 	}
 }
 
-/* Reads that wait for the store go to other nodes instead. The lock is held, and given up meanwhile. */
+/* Reads that wait for the store go to other nodes instead. Not with several sources, of which the others may be healthy.
+ * The lock is held, and given up meanwhile. */
 static void cut_off(struct node_dataset *d)
 {
-	if (!d->all->config.peers || peers_is_cut_off(d->all->config.peers, d->number))
+	if (!d->all->config.peers || d->set->spec->source_count > 1 ||
+	    peers_is_cut_off(d->all->config.peers, d->number))
 		return;
 	peers_set_cut_off(d->all->config.peers, d->number, true);
 	(void)pthread_mutex_unlock(&d->lock);

@@ -99,7 +99,8 @@ static void flush(struct pass *p)
 		all_taken = is_taken(x) && (all_taken || !p->items[i].continues);
 		if (i + 1 < p->count && p->items[i + 1].continues)
 			continue;
-		p->state->failed += !all_taken;
+		bool owner_is_older = x->result == PEER_REFUSED && x->call.request.kind == PEER_PULL_RANGE;
+		p->state->failed += !all_taken && !owner_is_older; /* it takes only whole stripes */
 		if (all_taken && p->items[i].drop)
 			objects_drop_stripe(p->dataset, &x->call.request);
 	}
