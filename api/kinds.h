@@ -89,6 +89,13 @@
 	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || size(self.sources) == 1",                        \
 	  "a writable Dataset has one source")                                                                         \
+	X(Dataset, "spec.write.encryption",                                                                            \
+	  "self == 'AES256' || self == 'aws:kms' || self == 'aws:kms:dsse'",                                           \
+	  "encryption must be AES256, aws:kms or aws:kms:dsse")                                                        \
+	X(Dataset, "spec.write.acl",                                                                                   \
+	  "self == 'private' || self == 'public-read' || self == 'authenticated-read' || "                             \
+	  "self == 'bucket-owner-read' || self == 'bucket-owner-full-control'",                                        \
+	  "acl must be private, public-read, authenticated-read, bucket-owner-read or bucket-owner-full-control")      \
 	X(Dataset, "spec.cache", NOT_ABOVE("floor", "quota"), "the floor must not exceed the quota")                   \
 	X(CacheQuota, "spec", "has(self.floor) || has(self.limit)", "a CacheQuota needs a floor or a limit")           \
 	X(CacheQuota, "spec", NOT_ABOVE("floor", "limit"), "the floor must not exceed the limit")                      \

@@ -167,7 +167,7 @@ def example(kind, path, number):
     """An object that is right but for "@", which stands at the path."""
     store = re.match(r"sources\[]\.(s3|http|file)\b", path)
     stores = {"s3": {"bucket": "data"}, "http": {"url": "https://h/a"}, "file": {"path": "/a"}}
-    name = store[1] if store else "s3" if "serviceAccount" in path else "file"
+    name = store[1] if store else "s3" if "serviceAccount" in path or path.startswith("write.") else "file"
     spec = {"sources": [{name: stores[name]}]} if kind == "Dataset" else {"namespaces": [f"n{number}"], "limit": "1Gi"}
     at = spec
     *parents, last = path.split(".")

@@ -557,6 +557,9 @@ spec:
                       type: string
                       maxLength: 1000
                       pattern: "^[-_./:A-Za-z0-9]+$"
+                      x-kubernetes-validations:
+                        - rule: "self == 'AES256' || self == 'aws:kms' || self == 'aws:kms:dsse'"
+                          message: "encryption must be AES256, aws:kms or aws:kms:dsse"
                     encryptionKey:
                       description: "KMS key of new objects on S3 or Cloud Storage, or their encryption scope on Azure. It is a name of the store: letters, digits and -_./:."
                       type: string
@@ -572,6 +575,9 @@ spec:
                       type: string
                       maxLength: 1000
                       pattern: "^[-_./:A-Za-z0-9]+$"
+                      x-kubernetes-validations:
+                        - rule: "self == 'private' || self == 'public-read' || self == 'authenticated-read' || self == 'bucket-owner-read' || self == 'bucket-owner-full-control'"
+                          message: acl must be private, public-read, authenticated-read, bucket-owner-read or bucket-owner-full-control
                 access:
                   description: Owner and mode of files in new mounts.
                   type: object
