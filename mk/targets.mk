@@ -1,4 +1,4 @@
-.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-durability cluster-test sim referee mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-durability cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -25,6 +25,7 @@ help:
 	@echo 'make coverage   the lines of each decoder that its corpus reaches; under $(COVERED) percent fails; ONLY="name ..."'
 	@echo 'make sim        simulates groups of masters that fail; SIM_SECONDS=$(SIM_SECONDS) SEED=$(SEED) PROFILE=$(PROFILE)'
 	@echo 'make mutants    plants defects in the consensus; the simulator must find each; MUTANT_STEPS=$(MUTANT_STEPS)'
+	@echo 'make write-mutants    takes safety rules out of the write path; its simulation must notice each'
 	@echo 'make referee    groups of our consensus core and that of etcd must agree; SEED=$(SEED) REFEREE_SEEDS=$(REFEREE_SEEDS)'
 	@echo 'make branches   unit tests and simulator together must take every branch of the consensus core'
 	@echo 'make bench      the benchmarks (root), into docs/benchmarks.md; ROW="hot-seq ..." or ROW=all for others, ROUNDS=$(ROUNDS)'
@@ -150,6 +151,11 @@ quoted = '$(subst ','\'',$(1))'
 mutants: $(SIM_PROGRAM)
 	@sh mk/mutants.sh $(B) $(MUTANT_STEPS) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS))  $(call quoted,$(LIBS))
+
+write-mutants: $(B)/cache-node/write/simulation_test
+	@sh mk/write-mutants.sh $(B) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS)) \
+		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS) $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)) \
+		$(call quoted,$(B)/cache-node.a $(B)/common.a $(LIBS) -lcmocka)
 
 # Histories of a million steps in groups that have members of etcd's raft too.
 REFEREE_SEEDS ?= 3

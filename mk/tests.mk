@@ -1,7 +1,7 @@
 # The test commands and their parts: docs/testing.md. Each part is a target that can run alone.
 TEST_QUICK += check sim-quick e2e-quick
 TEST_CI += check-asan tidy cluster-smoke
-TEST_ALL += check-asan tidy check-tsan check-clang coverage planted-asan sim mutants referee branches e2e-slow e2e-mixed e2e-cluster
+TEST_ALL += check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
 
 .PHONY: test ci test-all checkable check check-asan check-tsan check-clang planted-asan sim-quick e2e e2e-quick e2e-slow e2e-mixed \
 	e2e-cluster tidy tidy-changed

@@ -47,9 +47,9 @@ def minio_is_ready(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def minio(folder: pathlib.Path, keys: Keys) -> Iterator[str]:
+def minio(folder: pathlib.Path, keys: Keys, host: str = "127.0.0.1") -> Iterator[str]:
     port = free_port()
-    with daemon(folder, port, programs.minio(), "server", "--address", f"127.0.0.1:{port}", folder / "data",
+    with daemon(folder, port, programs.minio(), "server", "--address", f"{host}:{port}", folder / "data",
                 HOME=str(folder), MINIO_ROOT_USER=keys[0], MINIO_ROOT_PASSWORD=keys[1], MINIO_UPDATE="off",
                 MINIO_BROWSER="off", MINIO_CI_CD="1", MINIO_KMS_SECRET_KEY=f"{MINIO_KMS_KEY}:{'A' * 43}=") as endpoint:
         wait_for("MinIO to initialize", lambda: minio_is_ready(port))  # it listens before it can serve buckets

@@ -45,10 +45,10 @@ def blobs(node):
 
 
 class Cluster:
-    """Masters and nodes on hosts of their own. With @disks, each node has a disk that loses unsynced data in a power cut."""
+    """Masters and nodes on hosts of their own. With @disks, each of them has a disk that loses unsynced data in a power cut."""
 
     def __init__(self, folder, stack, nodes=2, masters=1, disks=False, tier="512Mi", store_options=(), quiet=False, **spec):
-        self.disks, self.tier, self.quiet = disks, tier, quiet
+        self.disks, self.tier, self.quiet, self.stack = disks, tier, quiet, stack
         stack.enter_context(power.own_mounts())
         self.network = Network()
         stack.callback(self.network.end)
@@ -56,8 +56,7 @@ class Cluster:
         stack.callback(self.group.end)
         self.addresses = ",".join(m.address for m in self.group.masters.values())
         (folder / "store").mkdir()
-        self.origin = Origin(folder / "store", *store_options, host=Network.address(9), before=self.network.enter(9))
-        stack.callback(self.origin.stop)
+        self.origin = self.start_store(folder / "store", store_options)
         self.bucket = folder / "store/bucket"
         self.document = writable(self.origin, **spec)
         (folder / "files").mkdir()
@@ -69,9 +68,17 @@ class Cluster:
         self.nodes = [self._node(folder / f"n{host}", stack, host) for host in range(11, 11 + nodes)]
         wait_for("the nodes to agree", lambda: len({n.json("status")["datasets"][0]["placement"] for n in self.nodes}) == 1)
 
+    def start_store(self, folder, options):
+        origin = Origin(folder, *options, host=Network.address(9), before=self.network.enter(9))
+        self.stack.callback(origin.stop)
+        return origin
+
     def _master(self, group, number):
         master = Master(group, number, Network.address(number))
         master.before = self.network.enter(number)
+        if self.disks:
+            disk = group.folder / f"master-disk-{number}"
+            master.state = self.stack.enter_context(power.made_disk(disk.with_suffix(".img"), disk, 1 << 30)) / "state"
         return master
 
     def _node(self, folder, stack, host):
@@ -91,6 +98,28 @@ class Cluster:
             node.log.close()
         return node.start(self.document, ["--join", self.addresses, "--identity", node.folder / "identity",
                                           "--peers", f"{Network.address(node.number)}:7071"], self.tier, timeout=120)
+
+    def crash_masters(self):
+        """Cuts the power of all masters at once, and starts them again. Needs @disks."""
+        masters = self.group.masters.values()
+        for master in masters:
+            power.shut_down(master.state.parent)
+        for master in masters:
+            master.end(signal.SIGKILL)
+            disk = master.state.parent
+            subprocess.run(["umount", disk], check=True)
+            subprocess.run(["mount", "-o", "loop", disk.with_suffix(".img"), disk], check=True)
+            master.start()
+
+    def restore_masters(self, backup):
+        for master in self.group.masters.values():
+            master.end()
+            shutil.rmtree(master.state)
+        first, *others = self.group.masters.values()
+        subprocess.run([build_dir() / "bin/larder", "master", "restore", backup, "1", "--state", first.state], check=True)
+        first.start()
+        for master in others:
+            self.group.run("add", str(master.number), master.start("--join", first.address).raft)
 
     def crash(self, node, lose_disk=False):
         """Cuts its power. No file of its mount may be open."""

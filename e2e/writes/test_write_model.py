@@ -1,26 +1,33 @@
 """Random operations on two nodes, with a local directory as the oracle, while workers, masters, disks, links and the store fail.
 
-Every fault ends well within the timeouts, so each operation must give the oracle's result. LARDER_WRITE_FAULTS sets their number."""
+Outages end well within the timeouts, so each operation must give the oracle's result. Between operations the store refuses
+changes, another client writes to it, and the masters are restored from a backup. LARDER_WRITE_FAULTS sets the number of faults."""
 import collections
 import concurrent.futures
 import contextlib
+import json
 import mmap
 import os
 import random
 import signal
 import threading
 import time
+import types
 
 import pytest
 
+import real_stores
 from harness import wait_for
+from network import ip
 from power import LIBC, checked
-from writable import MIB, Cluster, blobs, differences, flush
+from test_gateway import KEYS, client
+from writable import MIB, Cluster, blobs, differences, files_of, flush
 
 SEED = int(os.environ.get("SEED", "20261229"))
 FAULTS = int(os.environ.get("LARDER_WRITE_FAULTS", "0"))
 OUTAGE_SECONDS = 1
 CLONE_FILES = 0x400
+MINIO_ADDRESS = "10.70.9.1"
 
 
 def some_path(rng, names="xyz"):
@@ -72,9 +79,58 @@ def outcome(name, root, seed):
         return os.strerror(error.errno)
 
 
+class OnStandIn(Cluster):
+    def objects(self):
+        return files_of(self.bucket)
+
+    def put(self, key, data):
+        self.origin.request("PUT", f"/bucket/{key}", data)
+
+    def refuse(self, verb):
+        self.origin.fault(match=f"{verb} ", status=403, code="AccessDenied")
+
+    def fail(self, variant):
+        self.origin.fault(**({"status": 503} if variant % 2 else {"match": "PUT ", "lose_reply": True}))
+
+    def heal(self):
+        self.origin.heal()
+
+
+class OnMinio(Cluster):
+    """MinIO runs on the router of the test's network. Larder is anonymous, so the bucket policy decides what it may do."""
+
+    def start_store(self, folder, _):
+        local = self.stack.enter_context(real_stores.minio(folder, KEYS, host="0.0.0.0"))
+        self.s3 = client(local)
+        self.s3.create_bucket(Bucket="bucket")
+        self.heal()
+        return types.SimpleNamespace(root=folder, endpoint=local.replace("127.0.0.1", MINIO_ADDRESS))
+
+    def objects(self):
+        pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket="bucket")
+        keys = [item["Key"] for page in pages for item in page.get("Contents", ()) if not item["Key"].endswith("/")]
+        return {key: self.s3.get_object(Bucket="bucket", Key=key)["Body"].read() for key in keys}
+
+    def put(self, key, data):
+        self.s3.put_object(Bucket="bucket", Key=key, Body=data)
+
+    def refuse(self, *verbs):
+        actions = [("Allow", "s3:*"), *(("Deny", f"s3:{verb.title()}Object") for verb in verbs)]
+        self.s3.put_bucket_policy(Bucket="bucket", Policy=json.dumps({"Version": "2012-10-17", "Statement": [
+            {"Effect": effect, "Principal": "*", "Action": action, "Resource": ["arn:aws:s3:::bucket", "arn:aws:s3:::bucket/*"]}
+            for effect, action in actions]}))
+
+    def fail(self, _):
+        ip(f"address del {MINIO_ADDRESS}/32 dev lo")
+
+    def heal(self):
+        ip(f"address replace {MINIO_ADDRESS}/32 dev lo")
+        self.refuse()
+
+
 class Model:
-    def __init__(self, cluster, oracle):
-        self.c, self.oracle = cluster, oracle
+    def __init__(self, cluster, oracle, mode):
+        self.c, self.oracle, self.mode = cluster, oracle, mode
         self.turn = threading.Lock()  # a process dies with its machine, so the power is cut between operations
         self.stopped = False
         self.done = 0
@@ -83,6 +139,8 @@ class Model:
         while not self.stopped:
             name, node, seed = rng.choice(list(OPERATIONS)), rng.choice(self.c.nodes), rng.getrandbits(64)
             with self.turn:
+                if self.stopped:
+                    return
                 got, expected = outcome(name, node.mount, seed), outcome(name, self.oracle, seed)
             if got != expected:
                 pytest.fail(f"operation {self.done} ({name}) on {node.folder.name}: {got!r:.80}, expected {expected!r:.80}")
@@ -103,9 +161,77 @@ class Model:
         self.c.network.heal()
 
     def store_outage(self, node):
-        self.c.origin.fault(**({"status": 503} if node.number % 2 else {"match": "PUT ", "lose_reply": True}))
+        self.c.fail(node.number)
         time.sleep(OUTAGE_SECONDS)
-        self.c.origin.heal()
+        self.c.heal()
+
+    def stall_worker(self, node):
+        pid = wait_for("a worker", node.worker_pid)
+        os.kill(pid, signal.SIGSTOP)
+        time.sleep(OUTAGE_SECONDS)
+        os.kill(pid, signal.SIGCONT)
+
+    def write_both(self, node, name, data):
+        for root in node.mount, self.oracle:
+            (root / name).write_bytes(data)
+
+    def refusal(self, node):
+        """WriteThrough undoes a refused change; WriteBack keeps it for later. Neither calls it stored."""
+        with self.turn:
+            for verb, change in ("PUT", lambda path: path.write_bytes(b"new")), ("DELETE", os.unlink):
+                self.write_both(node, "guarded", b"old")
+                flush(node)
+                self.c.refuse(verb)
+                if self.mode == "WriteThrough":
+                    with pytest.raises(PermissionError):
+                        change(node.mount / "guarded")
+                else:
+                    change(node.mount / "guarded")
+                    change(self.oracle / "guarded")
+                    assert "guarded" in node.cli("flush", "data", check=1, timeout=300).stderr
+                assert self.c.objects()["guarded"] == b"old"
+                self.c.heal()
+                self.check()
+
+    def outside_writer(self, node):
+        """Another client replaces the object of a file that is being rewritten. Both versions survive."""
+        theirs = f"theirs {self.done}".encode()
+        with self.turn:
+            self.write_both(node, "shared", b"first")
+            flush(node)
+            with contextlib.suppress(OSError), open(node.mount / "shared", "wb", buffering=0) as f:
+                f.write(b"ours")
+                self.c.put("shared", theirs)
+            assert "conflict" in node.cli("flush", "data", check=1, timeout=300).stderr
+            copy, = node.mount.glob(".shared.conflict-*")
+            assert copy.read_bytes() == b"ours"
+            copy.unlink()
+            (self.oracle / "shared").write_bytes(theirs)
+            self.check()
+
+    def restore_backup(self, node):
+        """The backup has pending changes, and the store has moved on by the time it is restored. Their data may come back
+        under unused names. This ends the operations."""
+        backup = self.oracle.with_name(f"backup-{self.done}")
+        self.c.group.run("backup", backup)
+        wait_for("more operations", lambda goal=self.done + 25: self.done > goal or self.stopped, 300)
+        self.stopped = True
+        with self.turn:
+            self.check()
+            for each in self.c.nodes:
+                self.c.crash(each)
+            self.c.restore_masters(backup)
+            for each in self.c.nodes:
+                self.c.start(each)
+            node.cli("flush", "data", timeout=300)  # which fails if there are conflict copies
+            node.cli("sync", "data", check=0, timeout=300)
+            for name in files_of(node.mount).keys() - files_of(self.oracle).keys():
+                (node.mount / name).unlink()
+            self.check()
+            node.cli("pending", "--orphan", "all", "--discard")
+
+    def cut_masters_power(self, _):
+        self.c.crash_masters()
 
     def power_cut(self, _):
         with self.turn:
@@ -124,21 +250,25 @@ class Model:
         for node in self.c.nodes:
             assert differences(node.mount, self.oracle) == []
         flush(self.c.nodes[0])
-        assert differences(self.c.bucket, self.oracle) == []
+        stored, expected = self.c.objects(), files_of(self.oracle)
+        assert sorted(name for name in stored.keys() | expected.keys() if stored.get(name) != expected.get(name)) == []
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "WriteThrough"])
-def test_every_acknowledged_byte_survives(folder, mode):
+@pytest.mark.parametrize("cluster", [OnStandIn, pytest.param(OnMinio, marks=pytest.mark.heavy)])
+def test_every_acknowledged_byte_survives(folder, cluster, mode):
     print("seed", SEED)
     rng = random.Random(SEED)
     (folder / "oracle").mkdir()
     with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(1) as pool:
-        m = Model(Cluster(folder, stack, masters=3, disks=True, mode=mode, replicas=2), folder / "oracle")
-        kinds = [m.kill_worker, m.store_outage, m.partition, m.kill_leader, m.power_cut, m.lose_disk]
-        faults = kinds + rng.choices(kinds, (12, 2, 1, 1, 2, 2), k=max(FAULTS - len(kinds), 0))
+        m = Model(cluster(folder, stack, masters=3, disks=True, mode=mode, replicas=2), folder / "oracle", mode)
+        kinds = [m.kill_worker, m.store_outage, m.partition, m.kill_leader, m.power_cut, m.lose_disk,
+                 m.stall_worker, m.cut_masters_power, m.refusal, m.outside_writer]
+        faults = kinds + rng.choices(kinds, (12, 2, 1, 1, 2, 2, 1, 1, 1, 1), k=max(FAULTS - len(kinds), 0)) + [m.restore_backup]
         # A command that inherits an open file syncs it on exec, and so could not end a partition.
         checked(pool.submit(LIBC.unshare, CLONE_FILES).result())
         running = pool.submit(m.operate, random.Random(SEED + 1))
+        running.add_done_callback(lambda _: setattr(m, "stopped", True))
         try:
             for fault in faults:
                 wait_for("more operations", lambda goal=m.done + 25: m.done > goal or running.done(), 300)

@@ -1,0 +1,35 @@
+#!/bin/sh
+# write-mutants.sh BUILD COMPILE LINK LIBS - takes one safety rule at a time out of a copy of its source file, and expects the
+# simulation of the write path to fail.
+set -eu
+build=$1 compile=$2 link=$3 libs=$4
+dir=$build/write-mutants
+passed=0 failed=0
+mkdir -p "$dir"
+
+mutant() { # NAME TEST FILE SED-SCRIPT
+	sed "$4" "$3" >"$dir/$1.c"
+	if cmp -s "$3" "$dir/$1.c"; then
+		echo "$1: $3 no longer has the code that this script edits" >&2
+		exit 1
+	fi
+	eval "$compile -c -o $dir/$1.o $dir/$1.c"
+	eval "$link -o $dir/$1 $build/cache-node/write/simulation_test.o $dir/$1.o $libs"
+	LARDER_HISTORIES=300 "$dir/$1" "$2" >"$dir/$1.log" 2>&1 || true
+	violation=$(sed -n 's/; the store has:$//p' "$dir/$1.log")
+	if [ -z "$violation" ]; then
+		failed=$((failed + 1))
+		echo "  MISSED  $1"
+	else
+		passed=$((passed + 1))
+		echo "  found   $1: $violation"
+	fi
+}
+
+mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload.c 's/ ^ (uint64_t)restored_ns;/;/'
+mutant no-order 'the_store_always*' \
+	common/namespace/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
+mutant delete-before-copy 'renames*' common/namespace/plan.c 's/if (!d.on)$/if (!d.on || d.reason == FOR_USER)/; s/if (!orphan)$/if (true)/'
+
+echo "write-mutants: $passed passed, $failed failed, 0 skipped"
+[ "$failed" -eq 0 ]
