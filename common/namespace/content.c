@@ -222,6 +222,15 @@ static void note_sync(struct txn *t)
 		change_record_close(t, n);
 }
 
+/* Until its upload, it is unknown whether the data of a file from a backup still exists. If not, the file is given up. */
+static bool may_be_lost_by_restore(struct txn *t, const NsInode *n)
+{
+	const char *path = n->ctime <= t->totals->restored_ns && !n->whole ? inode_path(t, n) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+
+	return c && change_is_restored(t, c);
+}
+
 void ns_op_commit(struct txn *t)
 {
 	const struct extents top = extents_decode(t, (struct slice){t->q->extents.data, t->q->extents.len});
@@ -236,6 +245,7 @@ void ns_op_commit(struct txn *t)
 		return;
 	}
 	txn_require(t, extents_are_staged(&top, size), -EINVAL);
+	txn_require(t, !t->q->keep_bytes || !may_be_lost_by_restore(t, t->reply.inode), -ENODATA);
 	const struct extents bottom = content_get(t, t->reply.inode);
 	struct extents e = extents_with_room(t, bottom.count + 2 * top.count);
 	t->reply.inode->edited &= t->q->keep_bytes != 0;
