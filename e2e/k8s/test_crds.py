@@ -65,7 +65,8 @@ def holds(rule, value):
     text = re.sub(r"has\(self((?:\.\w+)*)\.(\w+)\)", r"('\2' in self\1)", rule)
     for cel, python in (("&&", " and "), ("||", " or "), (".filter(x, x == true).size()", ".count(True)"), (".endsWith(", ".endswith(")):
         text = text.replace(cel, python)
-    names = {"__builtins__": {}, "self": Self(value), "quantity": Quantity, "string": str, "size": len}
+    this = Self(value) if isinstance(value, dict) else value
+    names = {"__builtins__": {}, "self": this, "quantity": Quantity, "string": str, "size": len}
     return eval(re.sub("!(?!=)", " not ", text).strip(), names)  # pylint: disable=eval-used  # our own rules
 
 
