@@ -322,14 +322,22 @@ static int sync_file(struct volume_file *f, enum commit_reason reason)
 	return r;
 }
 
+/* A file that has failed keeps giving the first reason, since programs ignore the result of all closes but the last. */
+static int note_sync_result(struct volume_file *f, int r)
+{
+	if (r != -EIO || !f->failed || !f->sync_result)
+		f->sync_result = r;
+	return f->sync_result;
+}
+
 int volume_sync(struct volume_file *f)
 {
-	return f->sync_result = sync_file(f, COMMIT_SYNC);
+	return note_sync_result(f, sync_file(f, COMMIT_SYNC));
 }
 
 int volume_sync_closed(struct volume_file *f)
 {
-	return f->sync_result = sync_file(f, COMMIT_CLOSE);
+	return note_sync_result(f, sync_file(f, COMMIT_CLOSE));
 }
 
 int volume_sync_result(struct volume_file *f)

@@ -215,7 +215,10 @@ static int explain(int r, const char *path, struct err *err)
 {
 	switch (r) {
 	case -ENOENT:
-		return err_set(err, r, "%s has no pending change or conflict", path);
+		return err_set(
+			err, r,
+			"%s has no pending change or conflict; name the files of a directory one by one",
+			path);
 	case -EBUSY:
 		return err_set(err, r, "%s is being uploaded; delete the file to stop that", path);
 	case -ENOTEMPTY:

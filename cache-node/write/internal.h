@@ -73,6 +73,9 @@ struct volume {
 	_Atomic int64_t restored_ns,
 		sorted_out_ns;    /* the last restore that it has heard of, and that it has dealt with */
 	atomic_bool check_claims; /* a file was deleted, whose upload may be under way */
+	_Atomic uint64_t
+		half_moved; /* a directory that was copied, but whose old name could not be deleted, */
+	_Atomic int64_t half_moved_ns;    /* and when */
 	_Atomic int64_t refresh_after_ns; /* listings are not refreshed while the store fails */
 	struct periodic {
 		struct work_item work;

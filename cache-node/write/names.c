@@ -173,7 +173,14 @@ static int await_store(struct volume *v, const NsReply *reply)
 	q.inode = q.lease = 0;
 	q.path = *reply->path ? reply->path
 			      : reply->to_path; /* a PUT that was overwritten waits for its successor */
-	return r || !*q.path ? r : volume_await_upload(v, q, undo, &undone);
+	if (r || !*q.path)
+		return r;
+	r = volume_await_upload(v, q, undo, &undone);
+	if (undone && *reply->to_path && S_ISDIR(reply->inode->mode)) {
+		v->half_moved_ns = clock_mono_ns();
+		v->half_moved = reply->inode->id;
+	}
+	return r;
 }
 
 /* Without group execute permission, setgid grants nothing. */
@@ -217,11 +224,16 @@ static int note_setid(struct volume *v, const NsInode *n)
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
+	bool makes_directory = q.op == NS_OP(CREATE) && S_ISDIR(q.attributes->mode);
 	int r = volume_check_new_path(v, q.op == NS_OP(CREATE) ? q.path : q.to_path);
 
 	*ret = NULL;
 	q.lease = removes ? random_id() : 0;
-	q.urgent = (removes || q.prefixes) && volume_writes_through(v);
+	q.urgent = (removes || q.prefixes || makes_directory) && volume_writes_through(v);
+	/* After a failed rename, mv finds that the target is a directory now, and would copy everything into it once more. */
+	if (q.op == NS_OP(RENAME) && v->half_moved && q.to_inode == v->half_moved &&
+	    clock_mono_ns() - v->half_moved_ns < NS_PER_S)
+		return -EACCES;
 	if (!r && q.op == NS_OP(SETATTR) && q.mask & NS_ATTR(MTIME))
 		r = commit_first(v, q.inode);
 	if (!r && q.op == NS_OP(RENAME))

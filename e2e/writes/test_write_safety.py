@@ -93,12 +93,22 @@ def test_a_refused_write_through_changes_nothing(instance, origin):
     origin.fault(match="PUT ", **DENIED)
     origin.fault(match="DELETE ", **DENIED)
     calls = [(os.unlink, root / "a"), (os.rename, root / "a", root / "b"), (os.rename, root / "d", root / "e"),
-             ((root / "b").write_bytes, b"replaced"), ((root / "new").write_bytes, b"new")]
+             ((root / "b").write_bytes, b"replaced"), ((root / "new").write_bytes, b"new"), (os.mkdir, root / "empty")]
     assert [error_of(*call) for call in calls] == ["EACCES"] * len(calls)
+    assert "Permission denied" in subprocess.run(["touch", root / "touched"], capture_output=True, text=True, check=False).stderr
     assert files_of(root) == before and (root / "a").stat().st_mode & 0o777 == 0o600
     origin.heal()
     flush(instance)
     assert files_of(bucket) == before and sorted(os.listdir(root)) == ["a", "b", "d"]
+
+
+def test_mv_of_a_directory_that_cannot_be_deleted_leaves_two_names(instance, origin):
+    origin.put("d/x", b"x")
+    root = instance.start(writable(origin, "WriteThrough")).mount
+    origin.fault(match="DELETE bucket/d/", **DENIED)
+    assert "Permission denied" in subprocess.run(["mv", root / "d", root / "e"], capture_output=True, text=True, check=False).stderr
+    flush(instance)
+    assert sorted(files_of(origin.root / "bucket")) == ["d/x", "e/x"]
 
 
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
