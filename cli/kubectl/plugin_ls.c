@@ -3,12 +3,15 @@
  * caches the dataset.
  */
 #include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
 
 #include "api/volume.h"
 #include "cli/kubectl/plugin.h"
 #include "cli/kubectl/pods.h"
 #include "cli/kubectl/report.h"
 #include "cli/output/terminal.h"
+#include "common/base/fd.h"
 #include "common/base/mem.h"
 
 static int check_listed(const cJSON *dataset, struct err *err)
@@ -56,6 +59,26 @@ static const char *command_name(const struct words *w)
 					 : "ls";
 }
 
+/* Copies the file @what from the pod into the new local file of --save. */
+static int save_from(const struct words *w, const char *home, const cJSON *pod, const char *what,
+		     struct err *err)
+{
+	const char *file = w->given[WORD_SAVE], *args[] = {"pending", what, "--save", "-", NULL};
+	CLEANUP(fd_close) int fd = open(file, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+	CLEANUP(free_str) char *output = NULL;
+	struct kubectl_call call = plugin_exec(home, pod, args);
+
+	if (fd < 0)
+		return err_set(err, -EINVAL, "%s: %s", file, err_text(-errno));
+	call.output_fd = &fd;
+	int r = kubectl_text(w, &call, &output, err);
+	if (!r && fsync(fd) < 0)
+		r = err_set(err, -errno, "%s: %s", file, err_text(-errno));
+	if (r)
+		(void)unlink(file);
+	return r;
+}
+
 static int list_in(const struct words *w, const char *home, const cJSON *pod, const char *namespace_,
 		   struct err *err)
 {
@@ -68,6 +91,9 @@ static int list_in(const struct words *w, const char *home, const cJSON *pod, co
 
 	if (!what)
 		return err_set(err, -ENOMEM, "out of memory");
+	int r = w->given[WORD_SAVE] ? save_from(w, home, pod, what, err) : 0;
+	if (r || (w->given[WORD_SAVE] && !w->given[WORD_RETRY] && !w->given[WORD_DISCARD]))
+		return r;
 	if (w->given[WORD_AFTER]) {
 		args[n++] = "--after";
 		args[n++] = w->given[WORD_AFTER];
@@ -85,7 +111,7 @@ static int list_in(const struct words *w, const char *home, const cJSON *pod, co
 	if (w->given[WORD_RECURSIVE])
 		args[n] = "--recursive";
 	const struct kubectl_call call = plugin_exec(home, pod, args);
-	int r = kubectl_start(w, &call, &k, err);
+	r = kubectl_start(w, &call, &k, err);
 	if (r)
 		return r;
 	while ((r = kubectl_line(k, KUBECTL_NEVER, &line, &len, err)) > 0) {

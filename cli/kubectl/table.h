@@ -37,7 +37,7 @@
 	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                             \
 	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "         \
 	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")         \
-	X(pending, "DATASET [PATH]", 1, 2, "list, retry or discard writes that are not in the store",           \
+	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",     \
 	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "  \
 	  "reasons. You need the same permissions as for ls.")                                                  \
 	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                       \
@@ -72,6 +72,7 @@
 	  "delete them from a Scratch Dataset, even if their node might come back")                          \
 	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now")                        \
 	X(FORCE, 0, "force", NULL, "pending", "", "with --retry: do not wait for earlier files")             \
+	X(SAVE, 0, "save", "FILE", "pending", "", "first copy the file at PATH to a new local FILE")         \
 	X(DISCARD, 0, "discard", NULL, "pending", "", "give up the change at PATH, and lose its data")       \
 	X(AFTER, 0, "after", "NAME", "where", "", "start after this entry")                                  \
 	X(LIST, 0, "list", "FILE", "load evict", "files",                                                    \

@@ -66,6 +66,13 @@ def pods_share_a_writable_dataset(cluster, store):
     assert space.sh(cluster.nodes[1], "cat /data/d/a") == "saved\n"
     cluster.kubectl("larder", "flush", "writes/out")
     assert (store.root / "bucket/out/d/a").read_text() == "saved\n"
+    store.fault(match="PUT bucket/out/refused", status=403, code="AccessDenied")
+    space.sh(cluster.nodes[0], "echo unwanted >/data/refused")
+    wait_for("the refusal", lambda: "AccessDenied" in cluster.kubectl("larder", "pending", "writes/out"), 60)
+    cluster.kubectl("larder", "pending", "writes/out", "refused", "--save", store.root / "saved", "--discard")
+    store.heal()
+    cluster.kubectl("larder", "flush", "writes/out")
+    assert (store.root / "saved").read_text() == "unwanted\n" and not (store.root / "bucket/out/refused").exists()
     space.kubectl("delete", "pods", "--all")
 
 
