@@ -78,6 +78,8 @@ enum s3_code store_error(struct exchange *x, int error)
 {
 	if (error == -ENOSPC && x->err.code)
 		return S3_InsufficientStorage;
+	if (error == -EBADMSG && x->err.code) /* the store found the request invalid */
+		return S3_InvalidRequest;
 	return error == -EPERM || error == -EROFS ? exchange_error(x, -EACCES) : exchange_error(x, error);
 }
 

@@ -162,6 +162,7 @@ static int interpret(struct operation *o, const struct direct_request *q, int r)
 	if (r && r != -ESTALE && r != -EOPNOTSUPP)
 		(void)volume_fail(o->volume, "the store did not take a write", err_words(o->err, r));
 	return r == -ESTALE || r == -EOPNOTSUPP ? r
+	       : r == -EINVAL                   ? -EBADMSG
 	       : source_is_refusal(r)           ? upload_refusal_code(r)
 	       : r                              ? -EIO
 						: 0;

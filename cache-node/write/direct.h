@@ -30,7 +30,8 @@ bool volume_store_decides(struct volume *v, bool conditional);
 
 /* Waits for the files that were closed before, writes the object, and records it. *ret may be NULL even after a success.
  * -EEXIST, -ECANCELED or -ENOENT: a condition does not hold. -EOPNOTSUPP or -ESTALE: copy_of cannot be copied, or has changed.
- * A refusal by the store has its message in @err. After -EIO the store may have changed. */
+ * A refusal by the store has its message in @err; -EBADMSG if it found the request invalid.
+ * After -EIO the store may have changed. */
 MUST_CHECK int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply **ret,
 				 struct err *err);
 

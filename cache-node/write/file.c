@@ -179,6 +179,7 @@ static void release_if_closed(struct volume_file *f)
 	if (f->dirty_ns || f->failed || f->write_error)
 		f->closed = false;
 	f->write_error = f->sync_result = 0;
+	f->awaits_content = false;
 	f->stream = stream_free(f->stream);
 	file_reset(f);
 	file_journal_delete(f);

@@ -36,6 +36,7 @@ struct volume_file {
 	atomic_bool unlinked;          /* by this node */
 	_Atomic uint64_t orphan_lease; /* that came with the unlink */
 
+	atomic_bool awaits_content;     /* a commit file that this node has created with O_TRUNC */
 	atomic_int sync_result;         /* of the last sync, until the last writer closes */
 	atomic_int write_error;         /* the errno of a write that failed and was not made good */
 	_Atomic uint64_t failed_offset; /* of that write */

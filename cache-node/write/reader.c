@@ -7,6 +7,7 @@
 
 #include "cache-node/write/file.h"
 #include "common/base/clock.h"
+#include "common/namespace/namespace.h"
 
 struct content *file_content(struct volume_file *f)
 {
@@ -52,7 +53,18 @@ bool volume_file_is_emptied(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return c && c->reply->inode->object && c->reply->inode->object->size && !file_size(f);
+	return c && (f->awaits_content || (c->reply->inode->object && c->reply->inode->object->size)) &&
+	       !file_size(f);
+}
+
+void volume_file_note_truncating_create(struct volume_file *f, const char *path)
+{
+	const struct dataset_list *patterns = &volume_spec(f->volume)->write.commit_files;
+	const char *slash = strrchr(path, '/');
+
+	f->awaits_content =
+		strcmp(slash ? slash + 1 : path, "_SUCCESS") != 0 && /* which is meant to be empty */
+		namespace_is_commit_file(patterns->items, patterns->count, path);
 }
 
 int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size)

@@ -126,8 +126,9 @@ void volume_file_make_durable(struct volume_file *f);
 /* Changes whenever what volume_read() returns may have. Without uncommitted writes it is Inode.version. */
 uint64_t volume_file_version(struct volume_file *f);
 
-/* Whether it is empty now, and the store has an object with data for it. */
+/* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_is_emptied(struct volume_file *f);
+void volume_file_note_truncating_create(struct volume_file *f, const char *path);
 
 /* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -errno. */
 MUST_CHECK int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size);

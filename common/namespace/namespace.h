@@ -43,6 +43,9 @@ MUST_CHECK int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns
 /* Deletes up to @limit records of a dataset, as one transaction. 1 if some remain, 0 if none, or -ENOMEM. */
 MUST_CHECK int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit);
 
+/* Whether @path matches one of the @patterns or, if there are none, one of the default names. */
+bool namespace_is_commit_file(char *const *patterns, size_t count, const char *path);
+
 struct namespace_usage {
 	uint64_t files, bytes; /* of the files that were written or looked up */
 	uint64_t

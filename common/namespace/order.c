@@ -88,13 +88,17 @@ static bool has_default_commit_name(const char *path)
 	return false;
 }
 
+bool namespace_is_commit_file(char *const *patterns, size_t count, const char *path)
+{
+	for (size_t i = 0; i < count; i++)
+		if (!glob_error(patterns[i]) && glob_match(patterns[i], path, strlen(path)))
+			return true;
+	return !count && has_default_commit_name(path);
+}
+
 bool order_is_commit_file(const struct txn *t, const char *path)
 {
-	for (size_t i = 0; i < t->q->n_commit_files; i++)
-		if (!glob_error(t->q->commit_files[i]) &&
-		    glob_match(t->q->commit_files[i], path, strlen(path)))
-			return true;
-	return !t->q->n_commit_files && has_default_commit_name(path);
+	return namespace_is_commit_file(t->q->commit_files, t->q->n_commit_files, path);
 }
 
 /* ---- the index ---- */

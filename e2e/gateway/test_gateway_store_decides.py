@@ -110,6 +110,12 @@ def test_tables_keep_every_commit_of_a_gateway_writer_and_a_direct_one(folder, i
         assert not [key for key in keys_of(store) if ".conflict-" in key]
 
 
+def test_what_the_store_finds_invalid_is_the_clients_mistake(origin, instance):
+    s3 = serve(instance, writable(origin, "WriteThrough"))
+    origin.fault(match="PUT bucket/a", status=400, code="InvalidStorageClass")
+    assert error_of(put, s3=s3, key="a", StorageClass="STANDARD_IA") == "InvalidRequest"
+
+
 def test_a_slow_completion_sends_white_space_and_then_its_outcome(origin, instance):
     s3 = serve(instance, writable(origin, "WriteThrough"), "--s3-audit")
     put(s3, "first", b"the store is probed")

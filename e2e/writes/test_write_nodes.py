@@ -1,6 +1,7 @@
 """Writes on several nodes: who sees what, and what the loss of a node costs."""
 import concurrent.futures
 import contextlib
+import functools
 import errno
 import os
 
@@ -134,3 +135,27 @@ def test_a_writer_that_was_cut_off_cannot_overwrite_its_successor(cluster):
         assert writer.submit(os.close, fd).exception().errno == errno.EIO
     wait_for("the old writer's node to agree", lambda: (old.mount / "f").stat().st_size == 9, 90)
     assert (new.mount / "f").read_bytes() == b"successor"
+
+
+class HeldCluster(Cluster):
+    def _master(self, group, number):
+        master = super()._master(group, number)
+        master.start = functools.partial(master.start, "--hold-format")
+        return master
+
+
+def test_a_held_format_serves_writes_and_is_raised_later(folder):
+    with contextlib.ExitStack() as stack:
+        c = HeldCluster(folder, stack, nodes=1, mode="WriteThrough")
+        node, master = c.nodes[0], c.group.masters[1]
+        (node.mount / "d").mkdir()
+        (node.mount / "d/a").write_bytes(b"held")
+        (node.mount / "d").rename(node.mount / "e")
+        assert files_of(c.bucket) == {"e/a": b"held"}
+        wait_for("the reason", lambda: "--hold-format" in node.cli("status", check=0).stdout)
+        master.end()
+        del master.start
+        master.start()
+        wait_for("format 2", lambda: node.cli("pending").returncode == 0, 60)
+        (node.mount / "e/a").write_bytes(b"raised")
+        assert files_of(c.bucket) == files_of(node.mount) == {"e/a": b"raised"}

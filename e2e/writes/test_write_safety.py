@@ -102,6 +102,20 @@ def test_a_refused_write_through_changes_nothing(instance, origin):
     assert files_of(bucket) == before and sorted(os.listdir(root)) == ["a", "b", "d"]
 
 
+def test_a_redirection_stores_a_new_commit_file_only_when_it_is_complete(instance, origin):
+    root, bucket = instance.start(writable(origin, "WriteThrough")).mount, origin.root / "bucket"
+    script = '(touch "$0/started"; read -r line; echo "$line") > "$0/latest"'
+    with subprocess.Popen(["bash", "-c", script, root], stdin=subprocess.PIPE) as shell:
+        wait_for("the command to start", (bucket / "started").exists)
+        assert not (bucket / "latest").exists()
+        shell.communicate(b"step-1\n")
+    assert (bucket / "latest").read_bytes() == b"step-1\n"
+    for name in ("_SUCCESS", "checkpoint"):
+        (root / name).write_bytes(b"")
+    assert (bucket / "_SUCCESS").exists()
+    wait_for("an empty commit file", (bucket / "checkpoint").exists)
+
+
 def test_mv_of_a_directory_that_cannot_be_deleted_leaves_two_names(instance, origin):
     origin.put("d/x", b"x")
     root = instance.start(writable(origin, "WriteThrough")).mount

@@ -19,6 +19,8 @@ int rw_create(struct rw_request *r)
 	int result = volume_create(r->session->volume, &r->slot->once, q, &reply, &file);
 	if (result) /* if another node was first, the kernel looks again and checks the permissions of that file */
 		return result == -EEXIST && !(in->flags & O_EXCL) ? -ESTALE : result;
+	if (in->flags & O_TRUNC && *reply->path)
+		volume_file_note_truncating_create(file, reply->path);
 	rw_reply_entry(r, reply->inode);
 	return rw_handle_open(r, reply->inode->id, file, true, in->flags);
 }
