@@ -123,9 +123,9 @@ static int copy_in_store(struct exchange *x, struct copy *c)
 	const NsHeaders *h = c->object.headers;
 	const char *directive = request_header(&x->request, "x-amz-metadata-directive");
 
-	if (m->upload || c->bucket.volume != x->bucket.volume || !c->object.reply->inode->whole || !c->to ||
-	    m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h) ||
-	    x->request.key[strlen(x->request.key) - 1] == '/')
+	if (m->upload || c->bucket.volume != x->bucket.volume || !c->object.reply ||
+	    !c->object.reply->inode->whole || !c->to || m->payload.checksum.kind != metadata_algorithm(h) ||
+	    metadata_is_composite(h) || x->request.key[strlen(x->request.key) - 1] == '/')
 		return 1;
 	const struct metadata before = m->metadata;
 	m->metadata.headers.etag = c->object.facts.etag;
