@@ -190,7 +190,7 @@ static void make_tag(const struct direct_request *q, char ret[SOURCE_TAG_MAX + 1
 
 static int put_reserved(struct operation *o, const struct direct_request *q, struct content *content)
 {
-	uint64_t size = content ? content->reply->inode->size : q->copy_of->size;
+	uint64_t size = content ? content->reply->inode->size : q->copy_of ? q->copy_of->size : 0;
 	char tag[SOURCE_TAG_MAX + 1];
 	struct source_object stored;
 	/* As in the namespace, its unset strings are empty rather than NULL. */

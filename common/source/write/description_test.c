@@ -38,8 +38,8 @@ static void tags_and_grants_become_headers(void **state)
 
 static struct source_attributes inherited(struct source_attributes a, bool has_original)
 {
-	const struct source_defaults defaults = {NULL, (char[]){"dataset-key"}, (char[]){"STANDARD_IA"},
-						 (char[]){"public-read"}};
+	static char key[] = "dataset-key", storage_class[] = "STANDARD_IA", acl[] = "public-read";
+	const struct source_defaults defaults = {NULL, key, storage_class, acl};
 
 	attributes_inherit(&a, "a.html", has_original ? &d : NULL, true, &defaults);
 	return a;
