@@ -176,7 +176,7 @@ static int await_store(struct volume *v, const NsReply *reply)
 	if (r || !*q.path)
 		return r;
 	r = volume_await_upload(v, q, undo, &undone);
-	if (undone && *reply->to_path && S_ISDIR(reply->inode->mode)) {
+	if (undone && *reply->to_path && reply->inode && S_ISDIR(reply->inode->mode)) {
 		v->half_moved_ns = clock_mono_ns();
 		v->half_moved = reply->inode->id;
 	}

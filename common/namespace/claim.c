@@ -124,7 +124,7 @@ static bool gives_up_on_writer(struct txn *t, NsChange *c)
 {
 	NsInode *n = c->unfinished ? change_target(t, c) : NULL;
 
-	if (!plan_awaits_writer(c, n) || lease_is_live(t, n->lease))
+	if (!n || !plan_awaits_writer(c, n) || lease_is_live(t, n->lease))
 		c->writer_missing_ns = 0;
 	else if (!c->writer_missing_ns)
 		c->writer_missing_ns = t->now;
