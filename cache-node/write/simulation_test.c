@@ -15,7 +15,11 @@
 
 #include "cache-node/write/test_world.h"
 
-#define SCHEDULES      100
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#define SCHEDULES 15
+#else
+#define SCHEDULES 100
+#endif
 #define CONVERGENCE_NS (1800 * NS_PER_S)
 
 PRINTF(2, 3) static void require(bool holds, const char *format, ...)

@@ -82,7 +82,7 @@ static void explain_wait_for_writer(struct txn *t, NsChange *c)
 {
 	const NsInode *n = c->error || c->claimed_ns ? NULL : change_target(t, c);
 
-	if (plan_awaits_writer(c, n))
+	if (n && plan_awaits_writer(c, n))
 		c->message = ns_text(
 			lease_is_live(t, n->lease)
 				? "still open for writing; it is uploaded once it is synced or closed"
