@@ -242,7 +242,8 @@ def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int
     script = pathlib.Path(__file__).resolve().parents[1] / "mk/released.sh"
     built = pathlib.Path(subprocess.check_output(["sh", script, RELEASE], text=True).strip(), "build")
     pairs, memory = [], 0
-    with directory(ctx) as folder:
+    with directory(ctx) as root:
+        folder = root / "release"
         released = copy.copy(ctx)
         released.build, released.larder = folder, folder / "bin/larder"
         for part in ("bin", "libexec"):  # the daemons cannot start from a private home directory
