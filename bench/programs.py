@@ -135,7 +135,7 @@ def fake_gcs_server():
 
 
 def s5cmd():
-    return _go_program("s5cmd", S5CMD)
+    return shutil.which("s5cmd") or _go_program("s5cmd", S5CMD)
 
 
 def minio():
