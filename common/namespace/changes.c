@@ -118,6 +118,12 @@ void change_wake(struct txn *t, const char *path, int64_t due_ns)
 	change_save(t, c);
 }
 
+void change_wake_file(struct txn *t, const NsInode *n)
+{
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
+		change_wake(t, inode_path(t, name), t->now + change_delay(t));
+}
+
 void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns)
 {
 	bool retries = c->error && c->failed_ns < asked_ns && c->urgent_ns < asked_ns;
@@ -144,6 +150,7 @@ void change_note_removal(struct txn *t, const char *path)
 
 	dir->removed_ns = t->now;
 	inode_save(t, dir);
+	listing_note_removal(t, path);
 }
 
 void change_expire_listing(struct txn *t, const char *path)
@@ -152,6 +159,11 @@ void change_expire_listing(struct txn *t, const char *path)
 
 	dir->listed_ns = MIN(dir->listed_ns, LISTING_STALE);
 	inode_save(t, dir);
+	const char *name = path;
+	for (const NsInode *above = dir; above->parent; above = inode_get(t, above->parent))
+		name += strlen(above->name) + 1;
+	(void)txn_note(t, NS_ITEM(NAME), dir->id, txn_printf(t, "%.*s", (int)strcspn(name, "/"), name), true);
+	(void)txn_note(t, NS_ITEM(NAMES), dir->id, "", true);
 }
 
 void change_yield(struct txn *t, const NsChange *c)
@@ -181,6 +193,7 @@ static void note_modification(struct txn *t, NsChange *c, const NsInode *before,
 		c->former = txn_alloc(t, sizeof *c->former);
 		*c->former = *before;
 		c->former->name = NULL;
+		c->former->link_id = c->former->links = c->former->imported_bytes = 0;
 	}
 	if (!has_data && !path_ends_with(c->path, "/")) {
 		order_note_removal(t, c);
@@ -253,11 +266,12 @@ static void record_close(struct txn *t, const char *path, const NsInode *n, int6
 
 void change_record_close(struct txn *t, const NsInode *n)
 {
-	const char *path = inode_path(t, n);
-	const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
-
-	if (c && c->closed_ns < c->touched_ns)
-		record_close(t, path, n, 0);
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const char *path = inode_path(t, name);
+		const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
+		if (c && c->closed_ns < c->touched_ns)
+			record_close(t, path, name, 0);
+	}
 }
 
 static void record_directory_move(struct txn *t, char *from, const char *to, const NsChange *old)

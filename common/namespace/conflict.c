@@ -7,7 +7,7 @@
 
 #include "common/namespace/internal.h"
 
-static void count(struct txn *t, const char *path)
+void conflict_count(struct txn *t, const char *path)
 {
 	t->totals->conflicts++;
 	t->totals->last_conflict = text_shortened(t, path);
@@ -27,7 +27,7 @@ static char *name_of_copy(struct txn *t, const char *path, const NsInode *ours)
 
 void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why)
 {
-	count(t, c->path);
+	conflict_count(t, c->path);
 	if (ours && !S_ISDIR(ours->mode)) {
 		const NsConflict record = {NS_INIT(conflict), .inode = ours->id, .path = c->path,
 					   .message = ns_text(why), .time_ns = t->now};
@@ -58,7 +58,7 @@ void conflict_close(struct txn *t, const NsInode *copy)
 void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours)
 {
 	if (!ours->conflict_ns)
-		count(t, c->path);
+		conflict_count(t, c->path);
 	(void)entry_remove(t, ours);
 	inode_destroy(t, ours);
 	change_give_back(t, c);
@@ -130,7 +130,7 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	}
 	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
 		return true;
-	if (n->whole) {
+	if (n->whole || n->links > 1) { /* its other names have the data */
 		conflict_give_up(t, own, n);
 		return !is_own;
 	}

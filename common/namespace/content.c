@@ -118,6 +118,7 @@ void content_set_object(struct txn *t, NsInode *n, NsObject *object)
 {
 	content_set(t, n, &(struct extents){0}, object->size);
 	n->object = object;
+	object->version = n->link_id ? n->version : 0;
 	n->whole = true;
 	n->must_keep = false;
 }
@@ -137,9 +138,10 @@ void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
 
 void ns_op_content(struct txn *t)
 {
-	NsInode *n = t->reply.inode = inode_get(t, t->q->inode);
+	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
 	const struct extents e = content_get(t, n);
 
+	(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
 	txn_require(t, S_ISREG(n->mode), S_ISDIR(n->mode) ? -EISDIR : -EINVAL);
 	t->reply.extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
 	t->reply.path = inode_path(t, n);
@@ -160,7 +162,7 @@ static bool begin_write(struct txn *t)
 	NsLease *lease = lease_find(t, t->q->lease);
 
 	txn_require(t, lease, -ESTALE);
-	t->reply.inode = inode_get(t, lease->inode);
+	t->reply.inode = links_get(t, lease->inode);
 	if (t->q->sequence <= lease->sequence)
 		return false;
 	lease->sequence = t->q->sequence;
@@ -183,9 +185,8 @@ static size_t keep_headers_of_edit(NsHeaders *h)
 	return kept;
 }
 
-static void end_write(struct txn *t, const struct extents *e, uint64_t size)
+static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64_t size)
 {
-	NsInode *n = t->reply.inode;
 	int64_t flushed_ns = t->format >= 2 ? lease_find(t, t->q->lease)->flushed_ns : INT64_MAX;
 
 	content_set(t, n, e, size);
@@ -216,7 +217,7 @@ static void note_sync(struct txn *t)
 	if (n->unfinished) {
 		n->unfinished = false;
 		inode_save(t, n);
-		change_wake(t, inode_path(t, n), t->now + change_delay(t));
+		change_wake_file(t, n);
 	}
 	if (t->q->closed && t->q->write_back)
 		change_record_close(t, n);
@@ -229,6 +230,23 @@ static bool may_be_lost_by_restore(struct txn *t, const NsInode *n)
 	const NsChange *c = path ? change_find(t, path) : NULL;
 
 	return c && change_is_restored(t, c);
+}
+
+/* The names of a file have the same bytes, so each takes the writes over its own extents. */
+static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top)
+{
+	uint64_t size = t->q->attributes->size;
+	const struct extents bottom = content_get(t, n);
+	struct extents e = extents_with_room(t, bottom.count + 2 * top->count);
+
+	txn_require(t, !t->q->keep_bytes || !may_be_lost_by_restore(t, n), -ENODATA);
+	n->edited &= t->q->keep_bytes != 0;
+	if (!t->q->keep_bytes && n->size)
+		inode_begin_writing(t, n);
+	if (t->format >= 2 && t->q->mask)
+		tree_set_attributes(t, n, t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
+	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), top);
+	end_write(t, n, &e, size);
 }
 
 void ns_op_commit(struct txn *t)
@@ -245,14 +263,10 @@ void ns_op_commit(struct txn *t)
 		return;
 	}
 	txn_require(t, extents_are_staged(&top, size), -EINVAL);
-	txn_require(t, !t->q->keep_bytes || !may_be_lost_by_restore(t, t->reply.inode), -ENODATA);
-	const struct extents bottom = content_get(t, t->reply.inode);
-	struct extents e = extents_with_room(t, bottom.count + 2 * top.count);
-	t->reply.inode->edited &= t->q->keep_bytes != 0;
-	if (!t->q->keep_bytes && t->reply.inode->size)
-		inode_begin_writing(t, t->reply.inode);
-	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), &top);
-	end_write(t, &e, size);
+	overlay_writes(t, t->reply.inode, &top);
+	for (NsInode *name = NULL; (name = links_next(t, t->reply.inode, name ? name->id : 0));)
+		if (name->id != t->reply.inode->id)
+			overlay_writes(t, name, &top);
 	note_sync(t);
 }
 
@@ -277,7 +291,8 @@ void ns_op_concat(struct txn *t)
 		}
 		size += part->size;
 	}
-	end_write(t, &e, size);
+	txn_require(t, !t->reply.inode->link_id, -EINVAL);
+	end_write(t, t->reply.inode, &e, size);
 }
 
 void ns_op_locate(struct txn *t)

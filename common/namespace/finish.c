@@ -30,6 +30,7 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 
 	a->object->path = c->path;
 	a->object->seen_ns = t->now;
+	a->object->version = n && n->link_id ? a->version : 0;
 	c->user = a->id;
 	if (n && is_stored_link(n) && target && target->id == n->id) {
 		n->object = a->object;

@@ -5,13 +5,28 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/hash.h"
 #include "common/namespace/internal.h"
+
+#define DERIVED_IDS (UINT64_C(1) << 50) /* those that come from the clock are higher */
 
 static bool may_replace(struct txn *t, const NsInode *n)
 {
 	if (S_ISDIR(n->mode))
 		return !n->entries && n->ctime <= t->q->time_ns && n->removed_ns <= t->q->time_ns;
 	return n->object && n->object->seen_ns <= t->q->time_ns && !n->lease;
+}
+
+/* A file that is evicted and imported again gets the same id, so that open handles and locks still refer to it. */
+static void derive_id(struct txn *t, const NsInode *dir, NsInode *n, const char *name)
+{
+	const ProtobufCBinaryData validator = n->object->validator;
+	uint64_t seed = dir->id ^ (uint64_t)crc32c((uint32_t)n->object->size, validator.data, validator.len)
+					  << 32;
+	uint64_t id = ns_item_key(NS_ITEM(NAME), seed, name) % DERIVED_IDS;
+
+	if (validator.len > 1 && id > NS_UPLOADS && !links_find(t, id))
+		n->id = id;
 }
 
 static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *path)
@@ -28,6 +43,11 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 		n->object->path = path;
 		n->object->seen_ns = t->now;
 		n->target = listed->target;
+		if (S_ISREG(n->mode) && t->format >= 2) {
+			derive_id(t, dir, n, listed->name);
+			limits_note_import(t, n);
+			n->rights_unknown = listed->rights_unknown;
+		}
 		if (S_ISREG(n->mode))
 			content_set_object(t, n, n->object);
 		else
@@ -46,8 +66,11 @@ static void import_entry(struct txn *t, const NsInode *dir, const NsInode *liste
 	    (known && (!may_replace(t, known) || (S_ISDIR(known->mode) && S_ISDIR(listed->mode)))))
 		return;
 	/* A deletion, or the marker of an empty directory, reached the store during the listing. */
-	if (dir->removed_ns > t->q->time_ns && (known ? S_ISDIR(known->mode) : listed->mode != 0))
+	int64_t removed_ns = t->q->one_name ? listing_removed_ns(t, path) : dir->removed_ns;
+	if (removed_ns > t->q->time_ns && (known ? S_ISDIR(known->mode) : listed->mode != 0)) {
+		t->reply.stale = t->q->one_name;
 		return;
+	}
 	if (known) {
 		(void)entry_remove(t, known);
 		inode_destroy(t, known);
@@ -65,11 +88,44 @@ void ns_op_import(struct txn *t)
 	reserve_check(t, path);
 	for (size_t i = 0; i < t->q->n_entries; i++)
 		import_entry(t, dir, t->q->entries[i]);
+	if (t->format >= 2 && t->q->n_entries)
+		limits_after_import(t, dir->id);
 	dir = inode_get(t, dir->id);
-	if (t->q->more || (!dir->listed_ns && dir->removed_ns > t->q->time_ns))
+	if (t->q->more || t->q->one_name || (!dir->listed_ns && dir->removed_ns > t->q->time_ns))
 		return;
 	dir->listed_ns = t->now;
 	inode_save(t, dir);
+}
+
+static void describe(struct txn *t, NsInode *n, const NsInode *stored)
+{
+	n->rights_unknown = false;
+	if (*stored->target && n->imported_bytes) {
+		const NsInode link = {NS_INIT(inode),    .mode = S_IFLNK,     .name = n->name,
+				      .mtime = n->mtime, .object = n->object, .target = stored->target};
+		const NsInode *dir = entry_remove(t, n);
+		inode_destroy(t, n);
+		add(t, dir, &link, n->object->path);
+		return;
+	}
+	uint32_t given = n->defaults & ~stored->defaults;
+	if (given & NS_ATTR(MODE)) /* never setuid or setgid */
+		n->mode = (n->mode & S_IFMT) | (stored->mode & (S_ISDIR(n->mode) ? 03777u : 0777u));
+	if (given & NS_ATTR(UID))
+		n->uid = stored->uid;
+	if (given & NS_ATTR(GID))
+		n->gid = stored->gid;
+	n->defaults &= ~given;
+	inode_save(t, n);
+}
+
+void ns_op_describe(struct txn *t)
+{
+	for (size_t i = 0; i < t->q->n_entries; i++) {
+		NsInode *n = inode_find(t, t->q->entries[i]->id);
+		if (n && n->rights_unknown)
+			describe(t, n, t->q->entries[i]);
+	}
 }
 
 void ns_op_expire(struct txn *t)

@@ -35,7 +35,7 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 {
 	NsInode *n = txn_new(t, NS_TYPE(inode));
 
-	txn_require(t, kv_bytes(t->view) < NAMESPACE_BYTES_MAX, -ENOSPC);
+	txn_require(t, t->format >= 2 || kv_bytes(t->view) < NAMESPACE_BYTES_MAX, -ENOSPC);
 	/* Starting from the clock keeps the ids that mounts know from being used again after a restore from a backup. */
 	n->id = t->totals->last_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	n->mode = mode;
@@ -47,9 +47,29 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 	return n;
 }
 
-void inode_save(struct txn *t, const NsInode *n)
+static void note_change(struct txn *t, const NsInode *n, bool deleted)
+{
+	NsCacheItem *item = txn_note(t, NS_ITEM(INODE), n->id, "", true);
+
+	if (item) {
+		item->file = ns_file_id(n);
+		item->deleted = deleted;
+	}
+	if (n->link_id && (item = txn_note(t, NS_ITEM(INODE), n->link_id, "", true)))
+		item->file = n->link_id;
+}
+
+void inode_save_one(struct txn *t, const NsInode *n)
 {
 	txn_put(t, key_id(t, TABLE_INODE, n->id), &n->base);
+	note_change(t, n, false);
+}
+
+void inode_save(struct txn *t, const NsInode *n)
+{
+	inode_save_one(t, n);
+	if (n->links > 1)
+		links_share(t, n);
 }
 
 void inode_begin_writing(const struct txn *t, NsInode *n)
@@ -60,7 +80,17 @@ void inode_begin_writing(const struct txn *t, NsInode *n)
 
 void inode_destroy(struct txn *t, NsInode *n)
 {
+	note_change(t, n, true);
+	limits_keep(t, n);
+	if (n->link_id)
+		links_remove(t, n);
+	if (n->cached_ns) {
+		struct key k = key_id(t, TABLE_CACHED, (uint64_t)n->cached_ns);
+		key_add_number(&k, n->id);
+		txn_delete(t, k);
+	}
 	if (S_ISREG(n->mode)) {
+		txn_delete(t, key_id(t, TABLE_NEXT_WRITER, n->id));
 		content_set(t, n, &(struct extents){0}, 0);
 		t->totals->files--;
 		txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
@@ -126,12 +156,17 @@ static struct key entry_key(struct txn *t, uint64_t dir, const char *name, bool 
 	return k;
 }
 
-NsInode *entry_find(struct txn *t, uint64_t dir, const char *name)
+uint64_t entry_id(struct txn *t, uint64_t dir, const char *name)
 {
 	uint64_t id = txn_get_number(t, entry_key(t, dir, name, false));
 
-	if (!id)
-		id = txn_get_number(t, entry_key(t, dir, name, true));
+	return id ? id : txn_get_number(t, entry_key(t, dir, name, true));
+}
+
+NsInode *entry_find(struct txn *t, uint64_t dir, const char *name)
+{
+	uint64_t id = entry_id(t, dir, name);
+
 	return id ? inode_get(t, id) : NULL;
 }
 
@@ -139,9 +174,11 @@ static NsInode *count_entry(struct txn *t, const NsInode *n, int64_t delta)
 {
 	NsInode *dir = inode_get(t, n->parent);
 
+	(void)txn_note(t, NS_ITEM(NAME), dir->id, n->name, true);
+	(void)txn_note(t, NS_ITEM(NAMES), dir->id, "", true);
 	dir->entries += (uint64_t)delta;
 	dir->subdirectories += S_ISDIR(n->mode) ? (uint64_t)delta : 0;
-	if (t->q->op != NS_OP(IMPORT) && t->q->op != NS_OP(SWEEP))
+	if (t->q->op != NS_OP(IMPORT) && t->q->op != NS_OP(SWEEP) && t->q->op != NS_OP(DESCRIBE))
 		dir->mtime = dir->ctime = t->now;
 	inode_save(t, dir);
 	return dir;
@@ -167,6 +204,7 @@ NsInode *entry_remove(struct txn *t, NsInode *n)
 		t->totals->directory_moved_ns = t->now;
 	}
 	conflict_close(t, n);
+	limits_keep(t, n);
 	txn_delete(t, entry_key(t, n->parent, n->name, S_ISDIR(n->mode)));
 	n->parent = 0;
 	n->ctime = t->now;

@@ -15,17 +15,22 @@
 #define OPEN_UPLOAD_BYTES_MAX (UINT64_C(1) << 30) /* a larger file waits until it is closed */
 #define ORPHAN_GRACE_NS       NS_SECOND           /* an orphan that nobody has open is released sooner */
 
+/* namespace.c: runs the request of @t, commits it if it is a mutation, and encodes the reply. 0 or -ENOMEM. */
+MUST_CHECK int txn_answer(struct txn *t, struct namespace_reply *ret);
+
 /* inodes.c: inode records and directory entries. These record no change for the store. */
 NsInode *inode_find(struct txn *t, uint64_t id);
 NsInode *inode_get(struct txn *t, uint64_t id);
 NsInode *inode_new(struct txn *t, uint32_t mode);
-void inode_save(struct txn *t, const NsInode *n);
+void inode_save(struct txn *t, const NsInode *n);     /* its hard links get the same attributes and lease */
+void inode_save_one(struct txn *t, const NsInode *n); /* they stay as they are */
 void inode_begin_writing(const struct txn *t, NsInode *n); /* marks it as unfinished; the caller saves it */
 void inode_destroy(struct txn *t, NsInode *n);
 char *inode_path(struct txn *t, const NsInode *n); /* as in a Change; NULL if it does not belong in a store */
 NsInode *inode_nearest(struct txn *t, const char *path,
 		       bool *ret_exact); /* at such a path, else the deepest directory on it */
 NsInode *entry_find(struct txn *t, uint64_t dir, const char *name);
+uint64_t entry_id(struct txn *t, uint64_t dir, const char *name);    /* 0 if there is none */
 void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n); /* saves both */
 NsInode *entry_remove(struct txn *t,
 		      NsInode *n); /* saves and returns the directory; the caller saves or destroys @n */
@@ -35,6 +40,85 @@ struct extents content_get(struct txn *t, const NsInode *n);
 void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t size);
 void content_set_object(struct txn *t, NsInode *n, NsObject *object);
 void content_detach(struct txn *t, NsInode *n, const NsInode *copy);
+
+/* ---- links.c. Each name of a file with hard links has an inode record, extents and an object of its own. ---- */
+
+/* The inode with that id, or else another name of the file that has it. */
+NsInode *links_find(struct txn *t, uint64_t id);
+NsInode *links_get(struct txn *t, uint64_t id);
+
+/* The name of the file @n that follows the one with the id @after (0: the first), read afresh; NULL after the last. */
+NsInode *links_next(struct txn *t, const NsInode *n, uint64_t after);
+
+/* Gives the other names of @n its attributes and its lease. */
+void links_share(struct txn *t, const NsInode *n);
+
+/* Takes @n, which is being destroyed, out of its file. The lease stays with the other names. */
+void links_remove(struct txn *t, NsInode *n);
+
+/* Whether all names of @n have objects with the same content. */
+bool links_have_one_version(struct txn *t, const NsInode *n);
+
+/* Makes @n a file of its own, and counts that as a conflict. The caller saves @n. */
+void links_split(struct txn *t, NsInode *n);
+
+/* ---- locks.c ---- */
+
+/* Fails with -ENOLCK if one of the request's handles has lost a lock on the file @id. */
+void locks_check_fence(struct txn *t, uint64_t id);
+
+/* Renews the locks of the request's handles, and puts those that have lost one into the reply. */
+void locks_renew(struct txn *t);
+
+/* Drops the locks of the record at @s that nobody has renewed since @before_ns. */
+void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns);
+
+/* ---- limits.c ---- */
+
+/* The bytes of metadata that what the dataset has written may take. */
+uint64_t limits_of_dataset(const struct txn *t);
+
+/* Fails with -ENOSPC if they are used up. */
+void limits_admit(struct txn *t);
+
+/* Counts the new @n as a file that was only read. */
+void limits_note_import(struct txn *t, NsInode *n);
+
+/* Ends that, because it is being modified or destroyed. The caller saves @n. */
+void limits_keep(struct txn *t, NsInode *n);
+
+/* Puts the directory @id into the order of eviction, and evicts some files if there are too many. */
+void limits_after_import(struct txn *t, uint64_t id);
+void limits_evict(struct txn *t);
+
+/* ---- listings.c ---- */
+
+/* Asks the caller to list @dir in the store. */
+void listing_request(struct txn *t, const NsInode *dir);
+
+/* Whether the listing of @dir was too old at @time_ns. */
+bool listing_is_old(struct txn *t, const NsInode *dir, int64_t time_ns);
+
+/* The caller is about to rely on all entries of @dir. */
+void listing_need(struct txn *t, const NsInode *dir);
+
+/* The caller is about to rely on @name in @dir being @found, which may be NULL. */
+void listing_need_name(struct txn *t, const NsInode *dir, const char *name, const NsInode *found);
+
+/* For how much longer that needs no look at the store; 0 if it does. With a NULL @name, the same for all entries. */
+int64_t listing_lifetime(struct txn *t, const NsInode *dir, const char *name, const NsInode *found);
+
+/* Records when the store has last lost @path, or returns that time or a later one. */
+void listing_note_removal(struct txn *t, const char *path);
+int64_t listing_removed_ns(struct txn *t, const char *path);
+
+/* ---- items.c ---- */
+
+/* Notes the names on the way to @name and its inode, for the observer. */
+void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInode *found);
+
+/* Fills in the current value and the lifetime of @item. */
+void items_describe(struct txn *t, NsCacheItem *item);
 
 /* leases.c */
 NsLease *lease_find(struct txn *t, uint64_t id);
@@ -65,6 +149,9 @@ void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns);
 
 /* Records that the writer of @n has closed it, if the store lacks its content. */
 void change_record_close(struct txn *t, const NsInode *n);
+
+/* Has the changes of all names of @n planned again soon. */
+void change_wake_file(struct txn *t, const NsInode *n);
 
 /* Ends the delays of @c and saves it. One that has failed is tried again only if that was before @asked_ns. */
 void change_hurry(struct txn *t, NsChange *c, int64_t asked_ns);
@@ -191,6 +278,9 @@ void failure_admit_write(struct txn *t);
 
 /* ---- conflict.c ---- */
 
+/* Counts a conflict at @path for the status. */
+void conflict_count(struct txn *t, const char *path);
+
 /* Gives @ours, which may be NULL, another name, and drops @c. */
 void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why);
 
@@ -251,10 +341,11 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_progress, ns_op_create, ns_op_setattr, ns_op_remove, ns_op_rename, ns_op_acquire, ns_op_commit,
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
 	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
-	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry;
+	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
+	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
-ns_op order_adopt_changes, restore_changes, restore_leases, restore_totals;
+ns_op order_adopt_changes, limits_estimate_usage, restore_changes, restore_leases, restore_totals;
 
 /* ---- tree.c and rename.c ---- */
 
@@ -267,12 +358,6 @@ struct place {
 
 /* Follows @path from the directory @start. */
 struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool make_parents);
-
-/* Asks the caller to list @dir in the store. */
-void tree_request_import(struct txn *t, const NsInode *dir);
-
-/* Whether the listing of @dir was too old at @time_ns. */
-bool tree_listing_is_old(const struct txn *t, const NsInode *dir, int64_t time_ns);
 
 /* Applies the request's attributes that are in @mask. The caller saves @n. */
 void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask);

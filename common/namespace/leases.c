@@ -6,6 +6,8 @@
 
 #include "common/namespace/internal.h"
 
+#define TURN_NS (NS_SECOND / 4) /* a file stays reserved for the next writer so long after it last asked */
+
 NsLease *lease_find(struct txn *t, uint64_t id)
 {
 	return id ? txn_get(t, key_id(t, TABLE_LEASE, id), NS_TYPE(lease)) : NULL;
@@ -20,19 +22,20 @@ bool lease_is_live(struct txn *t, uint64_t id)
 
 void lease_grant(struct txn *t, NsInode *n)
 {
-	const NsLease lease = {NS_INIT(lease),       .id = t->q->lease,
-			       .inode = n->id,       .node = t->q->node,
-			       .renewed_ns = t->now, .flushed_ns = t->format >= 2 ? t->now : 0};
+	const NsLease lease = {NS_INIT(lease),         .id = t->q->lease,
+			       .inode = ns_file_id(n), .node = t->q->node,
+			       .renewed_ns = t->now,   .flushed_ns = t->format >= 2 ? t->now : 0};
 
 	txn_require(t, S_ISREG(n->mode) && lease.id && !lease_find(t, lease.id), -EINVAL);
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	txn_put(t, key_id(t, TABLE_LEASE, lease.id), &lease.base);
 	n->lease = lease.id;
+	limits_keep(t, n);
 }
 
 void lease_end(struct txn *t, const NsLease *lease)
 {
-	NsInode *n = inode_get(t, lease->inode);
+	NsInode *n = links_get(t, lease->inode);
 
 	t->totals->garbage++;
 	if (!n->parent) {
@@ -48,20 +51,47 @@ void lease_end(struct txn *t, const NsLease *lease)
 	inode_save(t, n);
 	if (t->q->write_back)
 		change_record_close(t, n);
-	change_wake(t, inode_path(t, n), t->now + change_delay(t));
+	change_wake_file(t, n);
+}
+
+/* Whether the requesting node has to wait. The first that waits is next, or a busy writer would take the file back at once. */
+static bool waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held)
+{
+	const struct key k = key_id(t, TABLE_NEXT_WRITER, n->id);
+	const NsLease *next = txn_get(t, k, NS_TYPE(lease));
+	const NsLease own = {NS_INIT(lease), .node = t->q->node, .renewed_ns = t->now};
+	bool is_next = !next || strcmp(next->node, t->q->node) == 0 || t->now - next->renewed_ns >= TURN_NS;
+
+	if (held && strcmp(held->node, t->q->node) == 0)
+		return false;
+	if (!held || !lease_is_live(t, held->id)) {
+		if (is_next)
+			txn_delete(t, k);
+		return !is_next;
+	}
+	if (is_next)
+		txn_put(t, k, &own.base);
+	(void)txn_note(t, NS_ITEM(RECALL), ns_file_id(n), held->node, false);
+	return true;
 }
 
 void ns_op_acquire(struct txn *t)
 {
-	NsInode *n = t->reply.inode = inode_get(t, t->q->inode);
-	const NsLease *held = lease_find(t, n->lease);
+	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
+	NsLease *held = lease_find(t, n->lease);
 
+	locks_check_fence(t, t->q->inode);
+	if (t->format >= 2 && n->parent && waits_for_turn(t, n, held)) {
+		t->reply.lease = held;
+		t->reply.error = EBUSY; /* without failing, which would forget who is next */
+		return;
+	}
 	if (held && strcmp(held->node, t->q->node) != 0 && lease_is_live(t, held->id))
 		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
 	failure_admit_write(t);
 	/* The new writer would otherwise finish what a vanished one has left half written. */
 	if (held && strcmp(held->node, t->q->node) != 0 && undo_unfinished(t, n) &&
-	    !(n = t->reply.inode = inode_find(t, t->q->inode))) {
+	    !(n = t->reply.inode = links_find(t, t->q->inode))) {
 		t->reply.error = ESTALE; /* without failing, which would take the undoing back */
 		return;
 	}
@@ -74,7 +104,7 @@ void ns_op_release(struct txn *t)
 {
 	NsLease *lease = lease_find(t, t->q->lease);
 
-	if (lease && t->q->still_open && !inode_get(t, lease->inode)->parent)
+	if (lease && t->q->still_open && !links_get(t, lease->inode)->parent)
 		t->reply.lease = lease;
 	else if (lease)
 		lease_end(t, lease);
@@ -117,6 +147,7 @@ void ns_op_renew(struct txn *t)
 	}
 	for (size_t i = 0; i < t->q->n_changes; i++)
 		renew_claim(t, t->q->changes[i]);
+	locks_renew(t);
 }
 
 void ns_op_leases(struct txn *t)

@@ -4,7 +4,18 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
 #include "common/base/mem.h"
+
+uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name)
+{
+	uint8_t seed[16];
+
+	put_le64(seed, id);
+	put_le64(seed + 8, (uint64_t)kind);
+	return siphash24(seed, name, strlen(name)) | UINT64_C(1) << 63;
+}
 
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1])
 {
@@ -99,7 +110,10 @@ void ns_usage_of(const NsReply *poll, struct namespace_usage *ret)
 					.conflicts = t->conflicts,
 					.open_conflicts = t->open_conflicts,
 					.failed_changes = t->failing,
-					.refuses_writes = t->refusal && t->failing};
+					.refuses_writes = t->refusal && t->failing,
+					.metadata_bytes =
+						t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
+					.metadata_limit = poll->metadata_limit};
 	(void)snprintf(ret->last_conflict, sizeof ret->last_conflict, "%s", t->last_conflict);
 	(void)snprintf(ret->last_error, sizeof ret->last_error, "%s", t->failing ? t->last_error : "");
 }

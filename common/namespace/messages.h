@@ -12,16 +12,21 @@
 #include "common/validator.h"
 
 typedef Larder__Ns__Blob NsBlob;
+typedef Larder__Ns__CacheItem NsCacheItem;
 typedef Larder__Ns__Change NsChange;
 typedef Larder__Ns__Client NsClient;
 typedef Larder__Ns__Conflict NsConflict;
 typedef Larder__Ns__Headers NsHeaders;
 typedef Larder__Ns__Inode NsInode;
 typedef Larder__Ns__Lease NsLease;
+typedef Larder__Ns__Lifetime NsLifetime;
+typedef Larder__Ns__Lock NsLock;
+typedef Larder__Ns__Locks NsLocks;
 typedef Larder__Ns__Object NsObject;
 typedef Larder__Ns__Reply NsReply;
 typedef Larder__Ns__Request NsRequest;
 typedef Larder__Ns__Totals NsTotals;
+typedef Larder__Ns__Xattr NsXattr;
 
 #define NS_TYPE(type) (&larder__ns__##type##__descriptor)
 #define NS_INIT(type) \
@@ -30,6 +35,8 @@ typedef Larder__Ns__Totals NsTotals;
 #define NS_REQUEST(name) NS_INIT(request), .op = NS_OP(name)
 #define NS_OUTCOME(name) LARDER__NS__REQUEST__OUTCOME__##name
 #define NS_ACTION(name)  LARDER__NS__CHANGE__ACTION__##name
+#define NS_ITEM(name)    LARDER__NS__CACHE_ITEM__KIND__##name
+#define NS_LOCK(name)    LARDER__NS__LOCK__TYPE__##name
 #define NS_ATTR(name)    ((uint32_t)LARDER__NS__ATTRIBUTE__##name)
 
 #define NS_ROOT        1u
@@ -42,6 +49,12 @@ typedef Larder__Ns__Totals NsTotals;
 	(30 * NS_SECOND) /* after this long without renewal, others may take over a lease or a claim */
 #define NS_MOVES_APART_NS (2 * NS_SECOND) /* directory moves within this time belong to one series */
 #define NS_SWEEP_NS       (600 * NS_SECOND)
+#define NS_SESSION_NS     (5 * NS_SECOND) /* read leases last so long after a WATCH was sent */
+#define NS_LINKS_MAX      1000u
+#define NS_XATTR_BYTES    (16u << 10) /* of all names and values of a file */
+
+/* Flags of an XATTR request, as those of setxattr(2). */
+enum { NS_XATTR_CREATE = 1, NS_XATTR_REPLACE = 2 };
 
 /* protobuf-c has no const strings; packing only reads them. */
 static inline char *ns_text(const char *text)
@@ -53,6 +66,15 @@ static inline bool ns_is_mutation(const NsRequest *q)
 {
 	return q->op >= NS_OP(CREATE);
 }
+
+/* The id that a mount shows for @n, which all its hard links share. */
+static inline uint64_t ns_file_id(const NsInode *n)
+{
+	return n->link_id ? n->link_id : n->id;
+}
+
+/* Identifies a cache item; not 0. @name is "" unless it is a NAME. */
+uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name);
 
 /* Convert between a validator and its field, which borrows @buffer. */
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1]);

@@ -10,22 +10,26 @@
 #include "common/namespace/internal.h"
 
 static ns_op *const operations[] = {
-	[NS_OP(POLL)] = ns_op_poll,       [NS_OP(LOOKUP)] = ns_op_lookup,
-	[NS_OP(LIST)] = ns_op_list,       [NS_OP(CONTENT)] = ns_op_content,
-	[NS_OP(LOCATE)] = ns_op_locate,   [NS_OP(HELD)] = ns_op_held,
-	[NS_OP(LEASES)] = ns_op_leases,   [NS_OP(PROGRESS)] = ns_op_progress,
-	[NS_OP(PENDING)] = ns_op_pending, [NS_OP(CONFLICTS)] = ns_op_conflicts,
-	[NS_OP(FLUSHED)] = ns_op_flushed, [NS_OP(CREATE)] = ns_op_create,
-	[NS_OP(SETATTR)] = ns_op_setattr, [NS_OP(REMOVE)] = ns_op_remove,
-	[NS_OP(RENAME)] = ns_op_rename,   [NS_OP(ACQUIRE)] = ns_op_acquire,
-	[NS_OP(COMMIT)] = ns_op_commit,   [NS_OP(RELEASE)] = ns_op_release,
-	[NS_OP(CONCAT)] = ns_op_concat,   [NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
-	[NS_OP(RENEW)] = ns_op_renew,     [NS_OP(CLAIM)] = ns_op_claim,
-	[NS_OP(FINISH)] = ns_op_finish,   [NS_OP(FLUSH)] = ns_op_flush,
-	[NS_OP(IMPORT)] = ns_op_import,   [NS_OP(SWEEP)] = ns_op_sweep,
-	[NS_OP(EXPIRE)] = ns_op_expire,   [NS_OP(RESERVE)] = ns_op_reserve,
-	[NS_OP(SETTLE)] = ns_op_settle,   [NS_OP(UNDO)] = ns_op_undo,
-	[NS_OP(DISCARD)] = ns_op_discard, [NS_OP(RETRY)] = ns_op_retry,
+	[NS_OP(POLL)] = ns_op_poll,           [NS_OP(LOOKUP)] = ns_op_lookup,
+	[NS_OP(LIST)] = ns_op_list,           [NS_OP(CONTENT)] = ns_op_content,
+	[NS_OP(LOCATE)] = ns_op_locate,       [NS_OP(HELD)] = ns_op_held,
+	[NS_OP(LEASES)] = ns_op_leases,       [NS_OP(PROGRESS)] = ns_op_progress,
+	[NS_OP(PENDING)] = ns_op_pending,     [NS_OP(CONFLICTS)] = ns_op_conflicts,
+	[NS_OP(FLUSHED)] = ns_op_flushed,     [NS_OP(CREATE)] = ns_op_create,
+	[NS_OP(SETATTR)] = ns_op_setattr,     [NS_OP(REMOVE)] = ns_op_remove,
+	[NS_OP(RENAME)] = ns_op_rename,       [NS_OP(ACQUIRE)] = ns_op_acquire,
+	[NS_OP(COMMIT)] = ns_op_commit,       [NS_OP(RELEASE)] = ns_op_release,
+	[NS_OP(CONCAT)] = ns_op_concat,       [NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
+	[NS_OP(RENEW)] = ns_op_renew,         [NS_OP(CLAIM)] = ns_op_claim,
+	[NS_OP(FINISH)] = ns_op_finish,       [NS_OP(FLUSH)] = ns_op_flush,
+	[NS_OP(IMPORT)] = ns_op_import,       [NS_OP(SWEEP)] = ns_op_sweep,
+	[NS_OP(EXPIRE)] = ns_op_expire,       [NS_OP(RESERVE)] = ns_op_reserve,
+	[NS_OP(SETTLE)] = ns_op_settle,       [NS_OP(UNDO)] = ns_op_undo,
+	[NS_OP(DISCARD)] = ns_op_discard,     [NS_OP(RETRY)] = ns_op_retry,
+	[NS_OP(TEST_LOCK)] = ns_op_test_lock, [NS_OP(WATCH)] = ns_op_watch,
+	[NS_OP(SESSION)] = ns_op_session,     [NS_OP(LOCK)] = ns_op_lock,
+	[NS_OP(LINK)] = ns_op_link,           [NS_OP(XATTR)] = ns_op_xattr,
+	[NS_OP(DESCRIBE)] = ns_op_describe,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
@@ -33,7 +37,9 @@ static bool is_format_1(const NsRequest *q)
 {
 	return (q->op <= NS_OP(PROGRESS) || (q->op >= NS_OP(CREATE) && q->op <= NS_OP(EXPIRE))) &&
 	       !q->format && !q->synced && !q->closed && !q->commit && !q->n_commit_files &&
-	       !q->replaceable && !q->refuses_all && !q->only_writer;
+	       !q->replaceable && !q->refuses_all && !q->only_writer && !q->session && !q->settled &&
+	       !q->n_locks && !q->n_checked && !q->n_lifetimes && !q->metadata_quota && !q->with_items &&
+	       !q->one_name;
 }
 
 static void load_totals(struct txn *t)
@@ -82,6 +88,7 @@ static void execute(struct txn *t)
 	if (last && last->sequence >= t->q->client_sequence) {
 		txn_require(t, last->sequence == t->q->client_sequence, -EALREADY);
 		t->reply = *last->reply;
+		t->replayed = true;
 		return;
 	}
 	operations[t->q->op](t);
@@ -106,12 +113,20 @@ static int run(struct txn *t)
 	if (r && r != -ENOMEM) {
 		if (t->kv)
 			kv_abort(t->kv);
-		t->reply = (NsReply){NS_INIT(reply), .error = -r, .n_imports = t->reply.n_imports,
-				     .imports = t->reply.imports, .stale = t->reply.stale};
+		for (struct txn_item *i = t->items; i; i = i->next)
+			i->item.changed = false;
+		t->reply = (NsReply){NS_INIT(reply),
+				     .error = -r,
+				     .n_imports = t->reply.n_imports,
+				     .imports = t->reply.imports,
+				     .stale = t->reply.stale,
+				     .import_name = t->reply.import_name,
+				     .import_entries = t->reply.import_entries};
 		r = txn_run(t, refuse);
 	}
 	t->reply.totals = t->totals;
 	t->reply.format = t->format >= 2 ? t->format : 0;
+	t->reply.metadata_limit = r || t->format == 1 ? 0 : limits_of_dataset(t);
 	return r;
 }
 
@@ -119,38 +134,46 @@ static int answer(struct txn *t, struct namespace_reply *ret)
 {
 	int r = run(t);
 
+	if (!r && t->observe && t->q)
+		t->observe(t);
 	ret->bytes = r ? NULL : mem_alloc(larder__ns__reply__get_packed_size(&t->reply));
 	ret->len = ret->bytes ? larder__ns__reply__pack(&t->reply, ret->bytes) : 0;
 	txn_done(t);
 	return r || ret->bytes ? r : -ENOMEM;
 }
 
+int txn_answer(struct txn *t, struct namespace_reply *ret)
+{
+	int r = answer(t, ret);
+
+	if (t->kv && !r)
+		return kv_commit(t->kv);
+	if (t->kv)
+		kv_abort(t->kv);
+	return r;
+}
+
 int namespace_apply(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns, struct slice request,
 		    struct namespace_reply *ret)
 {
-	int r = answer(&(struct txn){.kv = kv,
-				     .view = kv_now(kv),
-				     .format = format,
-				     .dataset = dataset,
-				     .now = now_ns,
-				     .request = request},
-		       ret);
-
-	if (!r)
-		return kv_commit(kv);
-	kv_abort(kv);
-	return r;
+	return txn_answer(&(struct txn){.kv = kv,
+					.view = kv_now(kv),
+					.format = format,
+					.dataset = dataset,
+					.now = now_ns,
+					.request = request},
+			  ret);
 }
 
 int namespace_query(const struct kv_view *view, uint32_t format, uint64_t dataset, int64_t now_ns,
 		    struct slice request, struct namespace_reply *ret)
 {
-	return answer(&(struct txn){.view = view,
-				    .format = format,
-				    .dataset = dataset,
-				    .now = now_ns,
-				    .request = request},
-		      ret);
+	return txn_answer(&(struct txn){.view = view,
+					.format = format,
+					.dataset = dataset,
+					.now = now_ns,
+					.request = request},
+			  ret);
 }
 
 static void run_own_step(struct txn *t)
@@ -195,7 +218,9 @@ static int run_pages(struct kv *kv, uint64_t dataset, int64_t now_ns, ns_op *ste
 
 int namespace_upgrade(struct kv *kv, uint64_t dataset)
 {
-	return run_pages(kv, dataset, 0, order_adopt_changes);
+	int r = run_pages(kv, dataset, 0, order_adopt_changes);
+
+	return r ? r : run_pages(kv, dataset, 0, limits_estimate_usage);
 }
 
 int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)

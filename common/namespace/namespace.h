@@ -17,7 +17,8 @@
 #define NAMESPACE_REQUEST_MAX (512u << 10)
 #define NAMESPACE_REPLY_MAX   (3u << 20)
 #define NAMESPACE_BYTES_MAX \
-	(UINT64_C(1) << 30) /* of kv_bytes(); beyond it, creating a file fails with ENOSPC */
+	(UINT64_C(1) << 30) /* of what one dataset has written; then creating a file fails with ENOSPC */
+#define NAMESPACE_FILE_BYTES 600u /* about what the records of a file take */
 
 struct namespace_reply {
 	uint8_t *bytes; /* the caller frees it with mem_free() */
@@ -56,6 +57,8 @@ struct namespace_usage {
 	uint64_t open_conflicts;   /* their copies that still exist under that name */
 	uint64_t failed_changes;   /* pending ones whose last attempt failed */
 	bool refuses_writes;       /* the store refuses all uploads, so new writes fail */
+	uint64_t metadata_bytes;   /* of the records of what was written; 0 in format 1 */
+	uint64_t metadata_limit;   /* the least of its quota and its share of what other datasets leave */
 	char last_conflict[256];
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };

@@ -55,7 +55,7 @@ static bool waits_for_writer(struct txn *t, NsChange *c)
 
 void ns_op_progress(struct txn *t)
 {
-	const NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
+	const NsInode *n = t->q->inode ? links_find(t, t->q->inode) : NULL;
 	/* The writer of a file that was replaced or deleted waits until the store reflects that. */
 	const char *path = n && (n->parent || !*t->q->path) ? inode_path(t, n) : t->q->path;
 
@@ -65,6 +65,9 @@ void ns_op_progress(struct txn *t)
 		return;
 	if (!path_ends_with(path, "/")) {
 		report_if_awaited(t, change_find(t, path));
+		for (const NsInode *name = NULL; n && n->links > 1 && !t->reply.pending &&
+						 (name = links_next(t, n, name ? name->id : 0));)
+			report_if_awaited(t, change_find(t, inode_path(t, name)));
 		return;
 	}
 	struct scan s = change_scan(t, path);
@@ -126,7 +129,7 @@ static void report_open_files(struct txn *t)
 		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
 		if (lease->flushed_ns >= t->q->time_ns || !lease_is_live(t, lease->id))
 			continue;
-		char *path = inode_path(t, inode_get(t, lease->inode));
+		char *path = inode_path(t, links_get(t, lease->inode));
 		if (!path || !path_is_within(path, t->q->path))
 			continue;
 		t->reply.pending = true;

@@ -16,10 +16,10 @@ struct move {
 };
 
 /* The request's time is that of its first attempt, so that listings do not expire again while others are refreshed. */
-static bool needs_refresh(const struct txn *t, const NsInode *dir)
+static bool needs_refresh(struct txn *t, const NsInode *dir)
 {
 	return t->q->format >= 2 && !t->q->importing && !t->q->only_writer &&
-	       tree_listing_is_old(t, dir, t->q->time_ns ? t->q->time_ns : t->now);
+	       listing_is_old(t, dir, t->q->time_ns ? t->q->time_ns : t->now);
 }
 
 /* Lists everything below @first, breadth first. If it is to be @complete, all of it must have been imported recently. */
@@ -36,7 +36,7 @@ static void list_subtree(struct txn *t, struct move *first, bool complete)
 		txn_require(t, m->from && m->to && entries <= RENAME_ENTRIES_MAX, -EXDEV);
 		unlisted |= !m->inode->listed_ns;
 		if (complete && (!m->inode->listed_ns || needs_refresh(t, m->inode)))
-			tree_request_import(t, m->inode);
+			listing_request(t, m->inode);
 		for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, m->inode->id)); scan_next(t, &s);) {
 			last = last->next = txn_alloc(t, sizeof *last);
 			last->inode = inode_get(t, get_le64(s.value.p));
@@ -45,6 +45,7 @@ static void list_subtree(struct txn *t, struct move *first, bool complete)
 			last->to = txn_printf(t, "%s%s%s", m->to, last->inode->name, slash);
 		}
 	}
+	t->reply.import_name = NULL;
 	t->reply.stale = t->reply.n_imports && !unlisted;
 	txn_require(t, !t->reply.n_imports, -EAGAIN);
 }
@@ -113,7 +114,7 @@ struct rename tree_check_rename(struct txn *t)
 	txn_require(t, n, -ENOENT);
 	txn_require(t, n->parent || S_ISREG(n->mode), -EINVAL);
 	tree_check_expected(t, to.found);
-	if (to.found && to.found->id == n->id)
+	if (to.found && ns_file_id(to.found) == ns_file_id(n))
 		return (struct rename){n, to};
 	for (uint64_t id = to.dir->id; id && S_ISDIR(n->mode); id = inode_get(t, id)->parent)
 		txn_require(t, id != n->id, -EINVAL);
@@ -168,7 +169,7 @@ void ns_op_rename(struct txn *t)
 	uint64_t from_dir = r.inode->parent;
 
 	t->reply.inode = r.inode;
-	if (r.to.found && r.to.found->id == r.inode->id)
+	if (r.to.found && ns_file_id(r.to.found) == ns_file_id(r.inode))
 		return;
 	const char *replaced = r.to.found ? inode_path(t, r.to.found) : NULL;
 	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;

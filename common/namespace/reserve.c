@@ -103,7 +103,10 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 	bool directory = S_ISDIR(r.inode->mode);
 	char *from = inode_path(t, r.inode), *dir = inode_path(t, r.to.dir);
 
-	txn_require(t, from && dir && (!r.to.found || (r.to.found->id != r.inode->id && !directory)), -EXDEV);
+	txn_require(t,
+		    from && dir &&
+			    (!r.to.found || (ns_file_id(r.to.found) != ns_file_id(r.inode) && !directory)),
+		    -EXDEV);
 	txn_require(t, directory || (r.inode->whole && !r.inode->lease), -EXDEV);
 	char *to = txn_printf(t, "%s%s%s", dir, r.to.name, directory ? "/" : "");
 	NsChange *c = first_change_within(t, from);

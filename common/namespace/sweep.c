@@ -38,15 +38,28 @@ static void sweep_lease(struct txn *t, const struct scan *s)
 		lease_end(t, lease);
 }
 
+static void sweep_locks(struct txn *t, const struct scan *s)
+{
+	locks_sweep(t, s, t->now - ABANDONED_NS);
+}
+
+/* A node that still uses its session records it again much sooner. */
+static void sweep_sessions(struct txn *t)
+{
+	for (struct scan s = scan_prefix(key_table(t, TABLE_SESSION)); scan_next(t, &s);)
+		if (t->now - (int64_t)get_le64(s.value.p) > IDLE_NS)
+			txn_delete(t, s.at);
+}
+
 /* Forgets an uploaded file of an idle directory, unless importing it again would lose its permissions or S3 metadata. */
 static void sweep_inode(struct txn *t, const struct scan *s)
 {
 	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
 	bool plain = n->defaults == ALL_DEFAULTS || (n->mode & 07555) == 0444;
 
-	if (!n->whole || n->lease || !n->parent || !plain || (n->headers && n->headers->n_metadata) ||
-	    t->now - n->ctime < IDLE_NS || t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS ||
-	    change_find(t, n->object->path))
+	if (!n->whole || n->lease || !n->parent || !plain || n->link_id || n->n_xattrs ||
+	    (n->headers && n->headers->n_metadata) || t->now - n->ctime < IDLE_NS ||
+	    t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS || change_find(t, n->object->path))
 		return;
 	const char *path = inode_path(t, n);
 	if (!path || change_find(t, path))
@@ -77,7 +90,12 @@ void ns_op_sweep(struct txn *t)
 	sweep_multipart_uploads(t);
 	sweep_table(t, TABLE_CLIENT, &t->totals->sweep_client, sweep_client);
 	sweep_table(t, TABLE_LEASE, &t->totals->sweep_lease, sweep_lease);
-	if (t->q->path_max && kv_bytes(t->view) > NAMESPACE_BYTES_MAX / 4 * 3) {
+	sweep_table(t, TABLE_LOCKS, &t->totals->sweep_lock, sweep_locks);
+	sweep_sessions(t);
+	limits_evict(t);
+	if (t->q->path_max &&
+	    (kv_bytes(t->view) > NAMESPACE_BYTES_MAX / 4 * 3 ||
+	     t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3)) {
 		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, sweep_inode);
 		t->reply.more = t->totals->sweep_inode != 0;
 	}

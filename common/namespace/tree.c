@@ -7,36 +7,8 @@
 #include "common/base/bytes.h"
 #include "common/namespace/internal.h"
 
-#define IMPORTS_MAX              64u
-#define LISTING_TTL_NS           (10 * NS_SECOND)
-#define LISTING_TTL_PER_ENTRY_NS (NS_SECOND / 100) /* large directories are listed less often */
-#define LIST_BYTES_MAX           (1u << 20)
-#define ATTRIBUTES_BYTES_MAX     (16u << 10)
-
-void tree_request_import(struct txn *t, const NsInode *dir)
-{
-	if (!t->reply.imports)
-		t->reply.imports = txn_alloc(t, IMPORTS_MAX * sizeof *t->reply.imports);
-	if (t->reply.n_imports < IMPORTS_MAX)
-		t->reply.imports[t->reply.n_imports++] = dir->id;
-}
-
-bool tree_listing_is_old(const struct txn *t, const NsInode *dir, int64_t time_ns)
-{
-	int64_t ttl = LISTING_TTL_NS + (int64_t)dir->entries * LISTING_TTL_PER_ENTRY_NS;
-
-	return dir->listed_ns < MAX(time_ns - ttl, t->totals->expired_ns);
-}
-
-/* The caller is about to rely on the entries of @dir. */
-static void need_listing(struct txn *t, const NsInode *dir)
-{
-	if (!t->q->path_max)
-		return;
-	if (!dir->listed_ns || (!t->kv && tree_listing_is_old(t, dir, t->now) && inode_path(t, dir)))
-		tree_request_import(t, dir);
-	txn_require(t, dir->listed_ns, -EAGAIN);
-}
+#define LIST_BYTES_MAX       (1u << 20)
+#define ATTRIBUTES_BYTES_MAX (16u << 10)
 
 static NsInode *directory_get(struct txn *t, uint64_t id)
 {
@@ -56,7 +28,8 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 		p.name = strsep(&rest, "/");
 		p.found = entry_find(t, p.dir->id, p.name);
 		if (!p.found || !S_ISDIR(p.found->mode))
-			need_listing(t, p.dir);
+			listing_need_name(t, p.dir, p.name, p.found);
+		items_note_name(t, p.dir->id, p.name, p.found);
 		if (!rest)
 			return p;
 		if (!p.found) {
@@ -72,8 +45,10 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 void ns_op_lookup(struct txn *t)
 {
 	t->reply.inode = *t->q->path ? tree_resolve(t, t->q->inode, t->q->path, false).found
-				     : inode_get(t, t->q->inode);
+				     : links_get(t, t->q->inode);
 	txn_require(t, t->reply.inode, -ENOENT);
+	if (!*t->q->path)
+		(void)txn_note(t, NS_ITEM(INODE), t->q->inode, "", false);
 }
 
 void ns_op_list(struct txn *t)
@@ -84,13 +59,15 @@ void ns_op_list(struct txn *t)
 	t->reply.inode = directory_get(t, t->q->inode);
 	t->reply.path = inode_path(t, t->reply.inode);
 	if (!t->q->importing)
-		need_listing(t, t->reply.inode);
+		listing_need(t, t->reply.inode);
 	key_add(&s.at, t->q->path, strnlen(t->q->path, NS_NAME_MAX + 2));
 	t->reply.entries = txn_alloc(t, limit * sizeof(NsInode *));
 	while ((t->reply.more = scan_next(t, &s)) && t->reply.n_entries < limit && bytes < LIST_BYTES_MAX) {
 		NsInode *n = inode_get(t, get_le64(s.value.p));
 		bytes += larder__ns__inode__get_packed_size(n);
 		t->reply.entries[t->reply.n_entries++] = n;
+		if (t->q->with_items && bytes < LIST_BYTES_MAX / 2)
+			items_note_name(t, n->parent, n->name, n);
 	}
 }
 
@@ -114,6 +91,7 @@ void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask)
 	if (mask & NS_ATTR(HEADERS))
 		n->headers = a->headers;
 	n->defaults &= ~mask;
+	limits_keep(t, n);
 	n->ctime = t->now;
 }
 
@@ -127,7 +105,7 @@ void tree_check_expected(struct txn *t, const NsInode *found)
 
 void ns_op_setattr(struct txn *t)
 {
-	t->reply.inode = inode_get(t, t->q->inode);
+	t->reply.inode = links_get(t, t->q->inode);
 	if (t->q->expected)
 		tree_check_expected(t, t->reply.inode);
 	tree_set_attributes(t, t->reply.inode, t->q->mask);
@@ -148,7 +126,7 @@ static void mark_directory(struct txn *t, NsInode *dir)
 {
 	txn_require(t, S_ISDIR(dir->mode), -ENOTDIR);
 	if (t->q->exclusive)
-		need_listing(t, dir);
+		listing_need(t, dir);
 	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
 	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | NS_ATTR(HEADERS));
 	inode_save(t, t->reply.inode = dir);
@@ -160,6 +138,7 @@ void ns_op_create(struct txn *t)
 	NsInode *n = t->reply.inode = inode_new(t, a->mode & S_IFMT);
 
 	txn_require(t, n->mode && (t->q->inode || t->q->lease), -EINVAL);
+	limits_admit(t);
 	tree_set_attributes(t, n, (ALL_DEFAULTS & ~a->defaults) | NS_ATTR(HEADERS));
 	n->device = a->device;
 	if (S_ISLNK(n->mode)) {
@@ -185,6 +164,8 @@ void ns_op_create(struct txn *t)
 	tree_check_expected(t, NULL);
 	inherit_group(p.dir, n);
 	entry_add(t, p.dir->id, p.name, n);
+	if (S_ISDIR(n->mode))
+		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", false);
 	change_record(t, t->reply.path = inode_path(t, n), NULL, n);
 	if (S_ISREG(n->mode) && !n->lease && t->q->write_back)
 		change_record_close(t, n);
@@ -196,11 +177,11 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 	txn_require(t, S_ISDIR(n->mode) == directory, directory ? -ENOTDIR : -EISDIR);
 	if (directory) {
 		txn_require(t, !n->entries, -ENOTEMPTY);
-		need_listing(t, n);
+		listing_need(t, n);
 	}
 	change_record(t, inode_path(t, n), n, NULL);
 	(void)entry_remove(t, n);
-	if (!S_ISREG(n->mode)) {
+	if (!S_ISREG(n->mode) || n->links > 1) {
 		inode_destroy(t, n);
 		return;
 	}

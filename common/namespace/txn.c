@@ -11,6 +11,7 @@
 
 #define BLOCK_BYTES     ((size_t)16 << 10)
 #define TABLE_KEY_BYTES 10u
+#define MERGED_ITEMS    32u /* an item is compared with so many earlier ones */
 
 struct arena_block {
 	struct arena_block *next;
@@ -73,6 +74,27 @@ void *txn_new(struct txn *t, const ProtobufCMessageDescriptor *type)
 
 	protobuf_c_message_init(type, message);
 	return message;
+}
+
+NsCacheItem *txn_note(struct txn *t, Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name,
+		      bool changed)
+{
+	if (!t->observe)
+		return NULL;
+	uint64_t key = ns_item_key(kind, id, name);
+	struct txn_item *same = t->items;
+	for (unsigned i = 0; same && same->key != key; i++)
+		same = i < MERGED_ITEMS ? same->next : NULL;
+	if (!same) {
+		size_t len = strlen(name);
+		same = txn_alloc(t, sizeof *same);
+		*same = (struct txn_item){t->items, {NS_INIT(cache_item), .kind = kind, .id = id}, key};
+		same->item.name = memcpy(txn_alloc(t, len + 1), name, len);
+		t->items = same;
+		t->item_count++;
+	}
+	same->item.changed |= changed;
+	return &same->item;
 }
 
 static void *arena_alloc(void *t, size_t size)
@@ -150,9 +172,15 @@ struct slice txn_get_bytes(struct txn *t, struct key k)
 void txn_put_bytes(struct txn *t, struct key k, struct slice value)
 {
 	const struct slice key = {k.bytes, k.len};
+	uint8_t table = k.bytes[TABLE_KEY_BYTES - 1];
+	uint64_t before = kv_bytes(t->view);
 	int r = value.len ? kv_put(t->kv, key, value) : kv_delete(t->kv, key);
 
 	txn_require(t, !r || r == -ENOENT, r);
+	if (t->format >= 2 && table != TABLE_CLIENT && table != TABLE_TOTALS) {
+		uint64_t sum = t->totals->metadata_bytes + kv_bytes(t->view);
+		t->totals->metadata_bytes = sum - MIN(sum, before);
+	}
 }
 
 void txn_delete(struct txn *t, struct key k)

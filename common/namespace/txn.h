@@ -18,6 +18,8 @@ enum table {
 	TABLE_CHANGE = 'C',
 	TABLE_ENTRY = 'D',
 	TABLE_EXTENTS = 'E',
+	TABLE_LOCKS = 'F',
+	TABLE_LINKS = 'G',
 	TABLE_HOLDER = 'H',
 	TABLE_INODE = 'I',
 	TABLE_CONFLICT = 'K',
@@ -25,7 +27,18 @@ enum table {
 	TABLE_ORDER = 'O',
 	TABLE_QUEUE = 'Q',
 	TABLE_CLIENT = 'R',
+	TABLE_SESSION = 'S',
 	TABLE_TOTALS = 'T',
+	TABLE_CACHED = 'U',
+	TABLE_NEXT_WRITER = 'W',
+	TABLE_REMOVAL = 'Z',
+};
+
+/* A cache item that the request has read or changed. */
+struct txn_item {
+	struct txn_item *next;
+	NsCacheItem item;
+	uint64_t key;
 };
 
 struct txn {
@@ -37,6 +50,12 @@ struct txn {
 	struct slice request;
 	const NsRequest *q;
 	void (*own_step)(struct txn *t); /* runs in place of the request's operation */
+	void (*observe)(
+		struct txn *t); /* runs after the transaction, and may add to the reply; may be NULL */
+	void *observer;
+	struct txn_item *items; /* the newest first; collected only for an observer */
+	size_t item_count;
+	bool replayed; /* the reply is that to an earlier delivery */
 	NsReply reply;
 	NsTotals *totals;
 	struct arena_block *arena;
@@ -66,6 +85,10 @@ static inline void txn_require(struct txn *t, bool condition, int code)
 	if (!condition)
 		txn_fail(t, code);
 }
+
+/* Tells the observer of a cache item. Returns it, or NULL if there is no observer. */
+NsCacheItem *txn_note(struct txn *t, Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name,
+		      bool changed);
 
 /* Frees the arena. */
 void txn_done(struct txn *t);

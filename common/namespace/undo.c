@@ -47,7 +47,7 @@ void change_give_back(struct txn *t, const NsChange *c)
 	change_save(t, &rest);
 }
 
-void undo_edits(struct txn *t, NsInode *n)
+static void return_to_object(struct txn *t, NsInode *n)
 {
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	n->lease = 0;
@@ -55,6 +55,19 @@ void undo_edits(struct txn *t, NsInode *n)
 	n->version = (uint64_t)t->now;
 	content_set_object(t, n, n->object);
 	inode_save(t, n);
+}
+
+void undo_edits(struct txn *t, NsInode *n)
+{
+	if (n->links > 1 && !links_have_one_version(t, n))
+		links_split(t, n);
+	return_to_object(t, n);
+	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		if (name->id == n->id)
+			continue;
+		return_to_object(t, name);
+		change_wake(t, inode_path(t, name), t->now);
+	}
 }
 
 bool undo_unfinished(struct txn *t, NsInode *n)
@@ -174,7 +187,7 @@ static void undo_rename(struct txn *t, NsInode *n)
 
 void ns_op_undo(struct txn *t)
 {
-	NsInode *n = t->q->inode ? inode_find(t, t->q->inode) : NULL;
+	NsInode *n = t->q->inode ? links_find(t, t->q->inode) : NULL;
 	const char *path = n ? inode_path(t, n) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
 
@@ -246,7 +259,7 @@ void restore_leases(struct txn *t)
 		if (!scan_next(t, &s))
 			return;
 		const NsLease *lease = txn_decode(t, NS_TYPE(lease), s.value);
-		NsInode *n = inode_get(t, lease->inode);
+		NsInode *n = links_get(t, lease->inode);
 		txn_delete(t, s.at);
 		n->lease = 0;
 		n->unfinished = false;

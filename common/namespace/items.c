@@ -1,0 +1,81 @@
+/*
+ * What nodes may cache under a read lease: the values of cache items, and the log's record of which nodes have sessions.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/hash.h"
+#include "common/namespace/internal.h"
+
+#define CACHED_EXTENTS_MAX 8u
+
+void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInode *found)
+{
+	if (!t->q->session)
+		return;
+	(void)txn_note(t, NS_ITEM(NAME), dir, name, false);
+	if (found)
+		(void)txn_note(t, NS_ITEM(INODE), found->id, "", false);
+	else if (!t->kv)
+		(void)txn_note(t, NS_ITEM(NAMES), dir, "", false);
+}
+
+static void describe_inode(struct txn *t, NsCacheItem *item)
+{
+	NsInode *n = item->inode = links_find(t, item->id);
+
+	if (!n)
+		return;
+	item->lifetime_ns = INT64_MAX;
+	if (!S_ISREG(n->mode) || txn_get_bytes(t, key_id(t, TABLE_EXTENTS, n->id)).len >
+					 CACHED_EXTENTS_MAX * sizeof(struct extent))
+		return;
+	const struct extents e = content_get(t, n);
+	item->extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
+	item->has_extents = true;
+}
+
+static void describe_name(struct txn *t, const NsInode *dir, NsCacheItem *item)
+{
+	const NsInode *found = entry_find(t, dir->id, item->name);
+
+	item->file = found ? found->id : 0;
+	item->lifetime_ns = listing_lifetime(t, dir, item->name, found);
+}
+
+static void describe_names(struct txn *t, const NsInode *dir, NsCacheItem *item)
+{
+	if (dir->entries > PAGE_RECORDS || !(item->lifetime_ns = listing_lifetime(t, dir, NULL, NULL)))
+		return;
+	item->name_hashes = txn_alloc(t, dir->entries * sizeof *item->name_hashes);
+	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir->id));
+	     item->n_name_hashes < dir->entries && scan_next(t, &s);)
+		item->name_hashes[item->n_name_hashes++] =
+			crc32c(0, s.at.bytes + s.prefix_len,
+			       s.at.len - s.prefix_len - (s.at.bytes[s.at.len - 1] == '/'));
+}
+
+void items_describe(struct txn *t, NsCacheItem *item)
+{
+	const NsInode *dir = item->kind == NS_ITEM(INODE) ? NULL : inode_find(t, item->id);
+
+	if (item->kind == NS_ITEM(INODE))
+		describe_inode(t, item);
+	else if (dir && item->kind == NS_ITEM(NAME))
+		describe_name(t, dir, item);
+	else if (dir)
+		describe_names(t, dir, item);
+}
+
+void ns_op_session(struct txn *t)
+{
+	txn_put_number(t, key_id(t, TABLE_SESSION, key_hash(t->q->node)),
+		       t->q->closed ? 0 : (uint64_t)t->now);
+}
+
+/* The observer does the rest. Without the record, the next leader would not know that it has to wait for this node. */
+void ns_op_watch(struct txn *t)
+{
+	txn_require(t, t->observe, -EOPNOTSUPP);
+	txn_require(t, txn_get_number(t, key_id(t, TABLE_SESSION, key_hash(t->q->node))), -ENOENT);
+}

@@ -1,0 +1,128 @@
+/*
+ * How much metadata a dataset may have. What was written counts against a limit. What was only read is a cache, which is evicted
+ * by directory, in the order of import.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/bytes.h"
+#include "common/namespace/internal.h"
+
+/* A dataset may take four fifths of what the others leave, so there is always room for one more. */
+#define GROUP_BYTES_MAX    (NAMESPACE_BYTES_MAX / 4 * 5)
+#define IMPORTED_BYTES_MIN (UINT64_C(8) << 20)
+#define RECORDS_BYTES      350u               /* of an imported file, besides its path and its name */
+#define EVICTED_MAX        (2 * PAGE_RECORDS) /* entries that one request looks at */
+#define SETTLE_NS          (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
+
+static uint64_t room_beside_others(const struct txn *t)
+{
+	uint64_t all = kv_bytes(t->view), others = all - MIN(all, t->totals->metadata_bytes);
+
+	return GROUP_BYTES_MAX - MIN(GROUP_BYTES_MAX, others);
+}
+
+uint64_t limits_of_dataset(const struct txn *t)
+{
+	uint64_t share = room_beside_others(t) / 5 * 4, quota = t->totals->metadata_quota;
+
+	return quota ? MIN(quota, share) : share;
+}
+
+void limits_admit(struct txn *t)
+{
+	if (t->format < 2)
+		return;
+	t->totals->metadata_quota = t->q->metadata_quota;
+	txn_require(t, t->totals->metadata_bytes < t->totals->imported_bytes + limits_of_dataset(t), -ENOSPC);
+}
+
+/* Measuring would stall all replicas for seconds. */
+void limits_estimate_usage(struct txn *t)
+{
+	t->totals->metadata_bytes = MAX(t->totals->metadata_bytes, t->totals->files * RECORDS_BYTES);
+}
+
+/* ---- files that were only read ---- */
+
+void limits_note_import(struct txn *t, NsInode *n)
+{
+	const char *path = n->object->path, *slash = strrchr(path, '/');
+
+	n->imported_bytes = (uint32_t)(RECORDS_BYTES + strlen(path) + 2 * strlen(slash ? slash : path));
+	t->totals->imported_bytes += n->imported_bytes;
+}
+
+void limits_keep(struct txn *t, NsInode *n)
+{
+	t->totals->imported_bytes -= MIN(t->totals->imported_bytes, n->imported_bytes);
+	n->imported_bytes = 0;
+}
+
+/* The value is a slash, followed by the name at which eviction goes on. */
+static struct key order_key(struct txn *t, const NsInode *dir)
+{
+	struct key k = key_id(t, TABLE_CACHED, (uint64_t)dir->cached_ns);
+
+	key_add_number(&k, dir->id);
+	return k;
+}
+
+static bool evict_file(struct txn *t, NsInode *n)
+{
+	const char *path = n->imported_bytes && n->whole ? inode_path(t, n) : NULL;
+
+	if (!path || change_find(t, path) || change_find(t, n->object->path))
+		return false;
+	(void)entry_remove(t, n);
+	inode_destroy(t, n);
+	return true;
+}
+
+/* Looks at up to *@budget entries of the directory at @order. */
+static void evict_directory(struct txn *t, const struct scan *order, unsigned *budget)
+{
+	uint64_t id = key_number(&order->at, 1);
+	struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, id));
+	bool evicted = false, more;
+
+	key_add(&s.at, (const char *)order->value.p + 1, order->value.len - 1);
+	for (; (more = scan_next(t, &s)) && *budget; --*budget)
+		evicted |= evict_file(t, inode_get(t, get_le64(s.value.p)));
+	const char *next = txn_printf(t, "/%.*s", (int)(s.at.len - s.prefix_len),
+				      (const char *)s.at.bytes + s.prefix_len);
+	txn_put_bytes(t, order->at, (struct slice){next, more ? strlen(next) : 0});
+	NsInode *dir = inode_get(t, id);
+	if (evicted) {
+		dir->listed_ns = 0;
+		dir->removed_ns = t->now;
+	}
+	dir->cached_ns = more ? dir->cached_ns : 0;
+	inode_save(t, dir);
+}
+
+void limits_evict(struct txn *t)
+{
+	uint64_t allowed = MAX(room_beside_others(t) / 8, IMPORTED_BYTES_MIN);
+	struct scan s = scan_prefix(key_table(t, TABLE_CACHED));
+
+	for (unsigned budget = EVICTED_MAX; budget && t->totals->imported_bytes > allowed &&
+					    scan_next(t, &s) &&
+					    t->now - (int64_t)key_number(&s.at, 0) >= SETTLE_NS;) {
+		budget--;
+		evict_directory(t, &s, &budget);
+	}
+}
+
+void limits_after_import(struct txn *t, uint64_t id)
+{
+	NsInode *dir = inode_get(t, id);
+
+	if (!dir->cached_ns || !t->q->one_name) {
+		txn_delete(t, order_key(t, dir));
+		dir->cached_ns = t->now;
+		txn_put_bytes(t, order_key(t, dir), (struct slice){"/", 1});
+		inode_save(t, dir);
+	}
+	limits_evict(t);
+}

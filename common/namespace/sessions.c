@@ -1,0 +1,510 @@
+/*
+ * A session is the set of keys that its node has cached, and the notices that it has yet to acknowledge. Whatever goes wrong with
+ * one, the remedy is to reset it: the node then drops its whole cache.
+ */
+#include "common/namespace/sessions.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/base/list.h"
+#include "common/base/mem.h"
+#include "common/namespace/internal.h"
+#include "common/namespace/keyset.h"
+
+#define EXPIRY_NS        (NS_SESSION_NS + NS_SESSION_NS / 10) /* clocks differ in their rates */
+#define WATCH_NS         NS_SECOND
+#define SESSION_KEYS_MAX ((size_t)190000)
+#define ALL_KEYS_MAX     ((size_t)8 << 20)
+#define NOTICES_MAX      4096u /* of a session */
+#define OWN_ITEMS_MAX \
+	64u /* that the reply to a mutation carries; with more, its sender gets notices like the others */
+#define CONTENDED_SLOTS 4096u
+#define CONTENDED_NS    (2 * NS_SECOND)
+
+struct notice {
+	struct list link;
+	uint64_t sequence;
+	NsCacheItem item;
+	char name[];
+};
+
+struct session {
+	uint64_t node; /* 0: the slot is free */
+	uint64_t id;
+	int64_t expires_ns;
+	struct keyset keys;
+	struct list *notices; /* owned; by sequence. They stay until they are settled */
+	size_t notice_count;
+	uint64_t reset;            /* the sequence number of its last reset, until that is settled; else 0 */
+	uint64_t dropped, settled; /* as its node has acknowledged */
+	uint64_t blocks_from;      /* the first notice or reset that it has not dropped; 0: none */
+};
+
+struct dataset_sessions {
+	struct list link;
+	uint64_t dataset, sequence;
+	struct session *items; /* owned */
+	size_t count;
+};
+
+struct sessions {
+	int64_t began_ns, now_ns, swept_ns;
+	uint64_t last_id, progress;
+	size_t key_count;
+	struct list datasets;
+	/* A key that is revoked again and again is not worth a lease. */
+	struct contended {
+		uint64_t key;
+		int64_t revoked_ns;
+		bool repeatedly;
+	} contended[CONTENDED_SLOTS];
+};
+
+/* One request, while it is observed. */
+struct observation {
+	struct sessions *all;
+	struct dataset_sessions *dataset;
+	struct session *own; /* of the sender, if the request names it */
+	struct sessions_wait *wait;
+};
+
+/* ---- single sessions ---- */
+
+static void drop_notices(struct session *n, uint64_t upto)
+{
+	list_for_each_safe (l, next, n->notices) {
+		struct notice *notice = LIST_ENTRY(l, struct notice, link);
+		if (notice->sequence > upto)
+			return;
+		list_remove(l);
+		n->notice_count--;
+		(void)mem_free(notice);
+	}
+}
+
+static void drop_keys(struct sessions *s, struct session *n)
+{
+	s->key_count -= n->keys.count;
+	keyset_clear(&n->keys);
+}
+
+static void end_session(struct sessions *s, struct session *n)
+{
+	if (!n->node)
+		return;
+	drop_keys(s, n);
+	drop_notices(n, UINT64_MAX);
+	(void)mem_free(n->notices);
+	*n = (struct session){0};
+	s->progress++;
+}
+
+static void reset_session(struct sessions *s, struct dataset_sessions *d, struct session *n)
+{
+	drop_keys(s, n);
+	drop_notices(n, UINT64_MAX);
+	n->id = ++s->last_id;
+	n->reset = ++d->sequence;
+	n->blocks_from = n->blocks_from ? n->blocks_from : n->reset;
+	s->progress++;
+}
+
+static struct session *find_session(const struct dataset_sessions *d, uint64_t node)
+{
+	for (size_t i = 0; i < d->count; i++)
+		if (d->items[i].node == node)
+			return &d->items[i];
+	return NULL;
+}
+
+/* It moves the others. */
+static struct session *add_session(struct sessions *s, struct dataset_sessions *d, uint64_t node,
+				   int64_t expires_ns)
+{
+	struct session *n = find_session(d, 0),
+		       *items = n ? d->items : mem_resize(d->items, d->count + 1, sizeof *n);
+
+	if (!items)
+		return NULL;
+	d->items = items;
+	n = n ? n : &items[d->count++];
+	*n = (struct session){
+		.notices = mem_alloc(sizeof *n->notices), .id = ++s->last_id, .expires_ns = expires_ns};
+	if (!n->notices)
+		return NULL;
+	list_init(n->notices);
+	n->node = node;
+	return n;
+}
+
+static void send_notice(struct sessions *s, struct dataset_sessions *d, struct session *n,
+			const NsCacheItem *item)
+{
+	size_t len = strlen(item->name);
+	struct notice *notice = n->notice_count < NOTICES_MAX ? mem_alloc(sizeof *notice + len + 1) : NULL;
+
+	if (!notice) {
+		reset_session(s, d, n);
+		return;
+	}
+	notice->sequence = ++d->sequence;
+	notice->item = *item;
+	notice->item.name = memcpy(notice->name, item->name, len + 1);
+	list_push_back(n->notices, &notice->link);
+	n->notice_count++;
+	if (!n->blocks_from && item->kind != NS_ITEM(RECALL))
+		n->blocks_from = notice->sequence;
+	s->progress++;
+}
+
+static void acknowledge(struct sessions *s, struct session *n, uint64_t dropped, uint64_t settled)
+{
+	bool was_waited_for = n->notice_count || n->reset;
+
+	n->dropped = MAX(n->dropped, dropped);
+	n->settled = MAX(n->settled, MIN(settled, n->dropped));
+	drop_notices(n, n->settled);
+	n->blocks_from = n->reset > n->dropped ? n->blocks_from : 0;
+	n->reset = n->reset > n->settled ? n->reset : 0;
+	list_for_each (l, n->notices) {
+		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
+		if (!n->blocks_from && notice->sequence > n->dropped && notice->item.kind != NS_ITEM(RECALL))
+			n->blocks_from = notice->sequence;
+	}
+	s->progress += was_waited_for;
+}
+
+/* ---- datasets ---- */
+
+static struct dataset_sessions *find_dataset(const struct sessions *s, uint64_t dataset)
+{
+	list_for_each (l, &s->datasets)
+		if (LIST_ENTRY(l, struct dataset_sessions, link)->dataset == dataset)
+			return LIST_ENTRY(l, struct dataset_sessions, link);
+	return NULL;
+}
+
+static void free_dataset(struct sessions *s, struct dataset_sessions *d)
+{
+	for (size_t i = 0; i < d->count; i++)
+		end_session(s, &d->items[i]);
+	list_remove(&d->link);
+	(void)mem_free(d->items);
+	(void)mem_free(d);
+}
+
+/* An earlier leader may have granted anything to the nodes that the log names. */
+static struct dataset_sessions *add_dataset(struct sessions *s, const struct kv_view *view, uint64_t dataset)
+{
+	struct dataset_sessions *d = mem_calloc(1, sizeof *d);
+	struct txn t = {.view = view, .dataset = dataset};
+
+	if (!d)
+		return NULL;
+	d->dataset = dataset;
+	list_push_back(&s->datasets, &d->link);
+	for (struct scan at = scan_prefix(key_table(&t, TABLE_SESSION));
+	     s->now_ns < s->began_ns + EXPIRY_NS && scan_next(&t, &at);) {
+		struct session *n = add_session(s, d, key_number(&at.at, 0), s->began_ns + EXPIRY_NS);
+		if (!n) {
+			free_dataset(s, d);
+			return NULL;
+		}
+		reset_session(s, d, n);
+	}
+	return d;
+}
+
+struct sessions *sessions_new(int64_t mono_ns)
+{
+	struct sessions *s = mem_calloc(1, sizeof *s);
+
+	if (!s)
+		return NULL;
+	s->began_ns = s->now_ns = mono_ns;
+	s->last_id =
+		ns_item_key(NS_ITEM(RECALL), (uint64_t)mono_ns, "") >> 1; /* unlike those of other leaders */
+	list_init(&s->datasets);
+	return s;
+}
+
+struct sessions *sessions_free(struct sessions *s)
+{
+	if (s)
+		list_for_each_safe (l, next, &s->datasets)
+			free_dataset(s, LIST_ENTRY(l, struct dataset_sessions, link));
+	return mem_free(s);
+}
+
+void sessions_advance(struct sessions *s, int64_t mono_ns)
+{
+	s->now_ns = MAX(s->now_ns, mono_ns);
+	if (s->now_ns - s->swept_ns < NS_SECOND / 10)
+		return;
+	s->swept_ns = s->now_ns;
+	list_for_each (l, &s->datasets) {
+		struct dataset_sessions *d = LIST_ENTRY(l, struct dataset_sessions, link);
+		for (size_t i = 0; i < d->count; i++)
+			if (d->items[i].expires_ns <= s->now_ns)
+				end_session(s, &d->items[i]);
+	}
+}
+
+uint64_t sessions_progress(const struct sessions *s)
+{
+	return s->progress;
+}
+
+/* ---- revoking and granting ---- */
+
+static void note_revocation(struct sessions *s, uint64_t key)
+{
+	struct contended *c = &s->contended[key % CONTENDED_SLOTS];
+
+	*c = (struct contended){key, s->now_ns, c->key == key && s->now_ns - c->revoked_ns < CONTENDED_NS};
+}
+
+static bool is_contended(const struct sessions *s, uint64_t key)
+{
+	const struct contended *c = &s->contended[key % CONTENDED_SLOTS];
+
+	return c->key == key && c->repeatedly && s->now_ns - c->revoked_ns < CONTENDED_NS;
+}
+
+static void revoke_key(const struct observation *o, const struct txn_item *changed)
+{
+	struct dataset_sessions *d = o->dataset;
+	bool any = false;
+
+	for (size_t i = 0; i < d->count; i++) {
+		if (&d->items[i] == o->own || !keyset_remove(&d->items[i].keys, changed->key))
+			continue;
+		o->all->key_count--;
+		send_notice(o->all, d, &d->items[i], &changed->item);
+		any = true;
+	}
+	if (any)
+		note_revocation(o->all, changed->key);
+}
+
+static void recall(const struct observation *o, const NsCacheItem *item)
+{
+	struct session *holder = find_session(o->dataset, key_hash(item->name));
+
+	if (holder && holder->notice_count < NOTICES_MAX / 2)
+		send_notice(o->all, o->dataset, holder, item);
+}
+
+static bool add_key(struct sessions *s, struct session *n, uint64_t key)
+{
+	size_t before = n->keys.count;
+	bool added = s->key_count < ALL_KEYS_MAX && keyset_add(&n->keys, key);
+
+	s->key_count += n->keys.count - before;
+	return added;
+}
+
+/* The sender learns of its own changes from the reply. The names of a directory stay leased to it, because each name that it has
+ * changed is an item of its own. */
+static void grant(struct txn *t)
+{
+	const struct observation *o = t->observer;
+
+	t->reply.items = txn_alloc(t, t->item_count * sizeof(NsCacheItem *));
+	for (struct txn_item *i = t->items; i; i = i->next) {
+		NsCacheItem *item = &i->item;
+		if (item->kind == NS_ITEM(RECALL) || (item->kind == NS_ITEM(NAMES) && item->changed))
+			continue;
+		if (!is_contended(o->all, i->key))
+			items_describe(t, item);
+		if (item->lifetime_ns && !add_key(o->all, o->own, i->key))
+			item->lifetime_ns = 0;
+		if (item->lifetime_ns || item->changed)
+			t->reply.items[t->reply.n_items++] = item;
+	}
+}
+
+static void watch(struct txn *t, struct observation *o)
+{
+	struct sessions *s = o->all;
+	struct session *n = find_session(o->dataset, o->wait->node);
+
+	if (n && n->id == t->q->session)
+		acknowledge(s, n, MIN(t->q->sequence, o->dataset->sequence), t->q->settled);
+	else if (n)
+		reset_session(s, o->dataset, n);
+	else if (!(n = add_session(s, o->dataset, o->wait->node, 0))) {
+		t->reply.error = ENOMEM;
+		return;
+	}
+	n->expires_ns = s->now_ns + EXPIRY_NS;
+	o->wait->watch_session = t->q->session;
+	/* A node whose kernel is not done has to come back soon to say so. */
+	o->wait->watch_until_ns = s->now_ns + (t->q->settled < t->q->sequence ? 0 : WATCH_NS);
+}
+
+/* Whether the reply can show a name or an attribute, or the request can have changed one. */
+static bool shows_the_tree(const struct txn *t)
+{
+	Larder__Ns__Request__Op op = t->q->op;
+
+	return t->item_count ||
+	       !(op == NS_OP(POLL) || op == NS_OP(LOCATE) || op == NS_OP(HELD) || op == NS_OP(LEASES) ||
+		 op == NS_OP(RENEW) || op == NS_OP(CLAIM) || op == NS_OP(FLUSH) || op == NS_OP(SWEEP) ||
+		 op == NS_OP(MOVE_BLOBS) || op == NS_OP(WATCH) || op == NS_OP(SESSION));
+}
+
+/* Returns whether anything has changed. */
+static bool notify_others(struct txn *t, const struct observation *o)
+{
+	struct dataset_sessions *d = o->dataset;
+	bool changed = t->replayed || t->q->op == NS_OP(EXPIRE);
+
+	for (size_t i = 0; t->q->op == NS_OP(EXPIRE) && !t->replayed && i < d->count; i++)
+		if (d->items[i].node)
+			reset_session(o->all, d, &d->items[i]);
+	for (struct txn_item *i = t->items; i; i = i->next) {
+		i->item.clock_ns = t->totals->clock_ns;
+		changed |= i->item.changed;
+		if (i->item.kind == NS_ITEM(RECALL))
+			recall(o, &i->item);
+		else if (i->item.changed)
+			revoke_key(o, i);
+	}
+	return changed;
+}
+
+static void observe(struct txn *t)
+{
+	struct observation *o = t->observer;
+	struct dataset_sessions *d = o->dataset;
+	uint64_t before = d->sequence;
+
+	*o->wait = (struct sessions_wait){.dataset = t->dataset, .node = key_hash(t->q->node)};
+	struct session *sender =
+		t->q->session || t->q->op == NS_OP(SESSION) ? find_session(d, o->wait->node) : NULL;
+	if (t->q->op == NS_OP(WATCH) && !t->reply.error)
+		watch(t, o);
+	if (t->q->op == NS_OP(SESSION) && t->q->closed && !t->replayed && !t->reply.error && sender)
+		end_session(o->all, sender);
+	if (!shows_the_tree(t) && !(t->replayed && t->q->op == NS_OP(CLAIM)))
+		return;
+	if (sender && sender->id == t->q->session && (!t->kv || t->item_count <= OWN_ITEMS_MAX))
+		o->own = sender;
+	bool changed = notify_others(t, o);
+	/* The first reply, which had the sender's own changes, may have been lost. */
+	if (o->own && o->own->id == t->q->session &&
+	    (t->replayed || o->own->keys.count > SESSION_KEYS_MAX || txn_run(t, grant) != 0)) {
+		t->reply.n_items = 0;
+		reset_session(o->all, d, o->own);
+	}
+	o->wait->dropped = d->sequence;
+	o->wait->settled_from = t->replayed ? 0 : before + 1;
+	o->wait->settled_upto = changed ? d->sequence : 0;
+}
+
+static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret,
+		  struct sessions_wait *ret_wait)
+{
+	struct observation o = {.all = s, .dataset = find_dataset(s, t->dataset), .wait = ret_wait};
+
+	*ret_wait = (struct sessions_wait){0};
+	if (!o.dataset && !(o.dataset = add_dataset(s, t->view, t->dataset)))
+		return -ENOMEM;
+	t->observe = observe;
+	t->observer = &o;
+	int r = txn_answer(t, ret);
+	t->observer = NULL;
+	return r;
+}
+
+int sessions_apply(struct sessions *s, struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns,
+		   struct slice request, struct namespace_reply *ret, struct sessions_wait *ret_wait)
+{
+	struct txn t = {.kv = kv,
+			.view = kv_now(kv),
+			.format = format,
+			.dataset = dataset,
+			.now = now_ns,
+			.request = request};
+
+	return answer(s, &t, ret, ret_wait);
+}
+
+int sessions_query(struct sessions *s, const struct kv_view *view, uint32_t format, uint64_t dataset,
+		   int64_t now_ns, struct slice request, struct namespace_reply *ret,
+		   struct sessions_wait *ret_wait)
+{
+	struct txn t = {
+		.view = view, .format = format, .dataset = dataset, .now = now_ns, .request = request};
+
+	return answer(s, &t, ret, ret_wait);
+}
+
+/* ---- releasing replies ---- */
+
+/* A node's own kernel is left out: it may be waiting for a directory that the caller has locked. */
+static bool holds_back(const struct session *n, const struct sessions_wait *w)
+{
+	if (n->blocks_from && n->blocks_from <= w->dropped)
+		return true;
+	if (!n->node || n->node == w->node || !w->settled_upto)
+		return false;
+	if (n->reset)
+		return true;
+	list_for_each (l, n->notices) {
+		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
+		if (notice->sequence >= w->settled_from && notice->sequence <= w->settled_upto &&
+		    notice->item.kind != NS_ITEM(RECALL))
+			return true;
+	}
+	return false;
+}
+
+/* Two encoded messages in a row decode as one. */
+static int append(struct namespace_reply *reply, const NsReply *more)
+{
+	uint8_t *bytes = mem_resize(reply->bytes, reply->len + larder__ns__reply__get_packed_size(more), 1);
+
+	if (!bytes)
+		return -ENOMEM;
+	reply->bytes = bytes;
+	reply->len += larder__ns__reply__pack(more, bytes + reply->len);
+	return 1;
+}
+
+static int release_watch(const struct sessions *s, const struct dataset_sessions *d,
+			 const struct sessions_wait *w, struct namespace_reply *reply)
+{
+	const struct session *n = find_session(d, w->node);
+	NsReply more = {NS_INIT(reply), .session = n ? n->id : 0, .sequence = n ? n->dropped : 0};
+
+	if (!n)
+		return 1;
+	uint64_t last = n->notice_count ? LIST_ENTRY(n->notices->prev, struct notice, link)->sequence : 0;
+	more.sequence = MAX(n->dropped, MAX(last, n->reset));
+	if (n->id == w->watch_session && more.sequence == n->dropped && s->now_ns < w->watch_until_ns)
+		return 0;
+	CLEANUP(mem_free) void *items = mem_calloc(n->notice_count + 1, sizeof(NsCacheItem *));
+	if (!items)
+		return -ENOMEM;
+	more.items = items;
+	list_for_each (l, n->notices)
+		if (LIST_ENTRY(l, struct notice, link)->sequence > n->dropped)
+			more.items[more.n_items++] = &LIST_ENTRY(l, struct notice, link)->item;
+	return append(reply, &more);
+}
+
+int sessions_release(struct sessions *s, const struct sessions_wait *wait, struct namespace_reply *reply)
+{
+	const struct dataset_sessions *d =
+		wait->dropped || wait->watch_until_ns ? find_dataset(s, wait->dataset) : NULL;
+
+	if (d && wait->watch_until_ns)
+		return release_watch(s, d, wait, reply);
+	for (size_t i = 0; d && i < d->count; i++)
+		if (holds_back(&d->items[i], wait))
+			return 0;
+	return 1;
+}
