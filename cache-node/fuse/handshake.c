@@ -55,6 +55,8 @@ static void make_reply(const struct fuse_init_in *in, struct handshake *h, struc
 		out->flags = (flags & ~(uint32_t)FUSE_ASYNC_DIO) | (in->flags & FUSE_ATOMIC_O_TRUNC);
 		out->max_background = out->congestion_threshold = RW_SLOTS / 4;
 	}
+	if (h->features & SHM_SHARED)
+		out->flags |= in->flags & (FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_HANDLE_KILLPRIV_V2);
 	if (h->features & SHM_WRITABLE)
 		out->max_write = VOLUME_IO_MAX;
 }

@@ -63,7 +63,9 @@ enum shm_features {
 	SHM_LIVE = 256,      /* names are also asked of the stores (live_ops.c); excludes NO_OPEN */
 	SHM_VOLUME = 512,    /* of a writable dataset (writable/memory.h); also a bit of the layout version */
 	SHM_WRITABLE = 1024, /* with SHM_VOLUME: mounted read-write */
-	SHM_NOEXEC = 32,     /* its files cannot be run as programs */
+	SHM_SHARED =
+		2048, /* with SHM_VOLUME: the kernel leaves locks and the clearing of setuid to the worker */
+	SHM_NOEXEC = 32, /* its files cannot be run as programs */
 	SHM_STORE = 16, /* the kernel is given the rest of files that were opened before they were complete */
 };
 

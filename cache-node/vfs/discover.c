@@ -64,6 +64,8 @@ static int add_entry(void *ctx, const struct source_entry *from)
 	    name_of_key(e.key, e.key_len, false, a->path + a->mount_len, &e.path_len) != 0)
 		return 0;
 	e.path_len += a->mount_len;
+	if (a->how->entries_max && a->found->count >= a->how->entries_max)
+		return -EOVERFLOW;
 	return e.path_len > VFS_PATH_MAX ? 0 : directory_add(a->found, &e);
 }
 

@@ -135,7 +135,7 @@ static struct cached *insert(struct vfs_live *live, const struct live_request *q
 
 static struct discovery discovery_of(struct vfs_live *live, const struct live_request *q)
 {
-	return (struct discovery){live->dataset, q->version.config, q->waited_ns, &live->stop};
+	return (struct discovery){live->dataset, q->version.config, q->waited_ns, &live->stop, 0};
 }
 
 /* 0, or -ENOENT if the manifest has no such directory. */

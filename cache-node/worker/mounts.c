@@ -500,6 +500,14 @@ static bool wants_small_files(const struct mount_point *p, bool tree_is_small)
 	return wants && p->all->config.features & SHM_NO_OPEN;
 }
 
+/* While an upgrade is not complete, the masters have no locks, and the kernel has to keep them. */
+static bool is_shareable(const struct mounts *m, struct node_dataset *d)
+{
+	CLEANUP(volume_unref) struct volume *v = NULL;
+
+	return volumes_get(m->volumes, d, &v, NULL) == 0 && volume_is_shareable(v);
+}
+
 static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 			    const struct catalog_head *head)
 {
@@ -515,7 +523,8 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
 		return SHM_VOLUME | (m->config.features & SHM_PASSTHROUGH) |
-		       (p->writable ? SHM_WRITABLE : 0u) | (access.noexec ? SHM_NOEXEC : 0u);
+		       (is_shareable(m, d) ? SHM_SHARED : 0u) | (p->writable ? SHM_WRITABLE : 0u) |
+		       (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u);
 }

@@ -13,6 +13,9 @@
 #include "cache-node/datasets/channel.h"
 
 #define IMPORT_ROUNDS_MAX 4096u
+#define CHECKED_MAX       4u     /* names of one request that are remembered as checked */
+#define RENAME_LISTED_MAX 30000u /* entries; the namespace renames no larger directory */
+#define REMOVE_LISTED_MAX 2000u
 #define ATTEMPT_MS        5000u /* of a request that has a waiter; then it is sent again */
 
 static _Thread_local const struct volume_waiter *current_waiter;
@@ -71,6 +74,9 @@ static void note_reply(struct volume *v, const NsReply *reply)
 	v->staged_bytes = reply->totals->staged_bytes;
 	v->total_bytes = reply->totals->bytes;
 	v->total_files = reply->totals->files;
+	v->metadata_bytes = reply->totals->metadata_bytes -
+			    MIN(reply->totals->metadata_bytes, reply->totals->imported_bytes);
+	v->metadata_limit = reply->metadata_limit;
 	if (!reply->due_ns)
 		return;
 	int64_t at_ns = clock_mono_ns() + (reply->due_ns - reply->now_ns);
@@ -86,6 +92,16 @@ void volume_set_waiter(const struct volume_waiter *waiter)
 	current_waiter = waiter;
 }
 
+struct volume_listener *volume_current_listener(void)
+{
+	return current_waiter ? current_waiter->listener : NULL;
+}
+
+bool volume_is_interrupted(void)
+{
+	return current_waiter && current_waiter->is_interrupted(current_waiter->ctx);
+}
+
 /* A signal does not end a short outage: the caller could not tell whether its change was made. */
 static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, struct err *err)
 {
@@ -95,6 +111,8 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 	for (;;) {
 		int r = ns_call(v->channel, q, waiter ? ATTEMPT_MS : STALL_TIMEOUT_NS / NS_PER_MS, ret, err);
 		int64_t now_ns = clock_mono_ns(), none = 0;
+		if (!*ret || now_ns - began_ns > NS_LEASE_NS / 4)
+			v->in_contact_since_ns = now_ns;
 		if (*ret && v->silent_since_ns)
 			v->silent_since_ns = 0;
 		if (*ret || r != -ETIMEDOUT)
@@ -126,17 +144,21 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 	q.client_sequence = client.sequence;
 	q.node = ns_text(volume_node(v));
 	volume_fit_request(v, &q);
+	if (q.op != NS_OP(WATCH))
+		q.session = lease_cache_session(&v->cache);
+	int64_t asked_ns = clock_boot_ns();
 	int r = call_patiently(v, &q, ret, &err);
+	watch_note_reply(v, &q, *ret, asked_ns);
 	if (pooled)
 		return_client(v, client);
 	if (!*ret) {
 		(void)volume_fail(v, "a metadata request failed", err_words(&err, r));
 		return r == -EINTR ? r : -EIO;
 	}
-	note_reply(v, *ret);
+	if (q.op != NS_OP(WATCH)) /* its totals are as old as its wait */
+		note_reply(v, *ret);
 	volume_note_format(v, *ret);
-	directory_cache_note(&v->directories, &q, *ret);
-	if (ns_is_mutation(&q))
+	if (ns_is_mutation(&q) && q.op != NS_OP(SESSION))
 		volume_poll_soon(v, NS_PER_S);
 	return r;
 }
@@ -154,25 +176,49 @@ int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, N
 	return r;
 }
 
+/* Lists the directories that @reply asks for. Sets q->importing if the request can do without one that has failed. */
+static int import_directories(struct volume *v, NsRequest *q, const NsReply *reply)
+{
+	bool required = reply->error == EAGAIN && !reply->stale;
+	size_t limit = v->format < 2            ? 0
+		       : q->op == NS_OP(REMOVE) ? REMOVE_LISTED_MAX
+		       : q->to_path             ? RENAME_LISTED_MAX
+						: 0;
+
+	if (reply->stale && !q->time_ns)
+		q->time_ns = reply->now_ns;
+	for (size_t i = 0; i < reply->n_imports; i++) {
+		int r = volume_import_small(v, reply->imports[i], required, limit);
+		if (r == -EOVERFLOW)
+			return q->op == NS_OP(REMOVE) ? -ENOTEMPTY : -EXDEV;
+		q->importing |= r && reply->stale;
+		if (r && !reply->stale)
+			return r;
+	}
+	return 0;
+}
+
 int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
 {
-	uint64_t refreshed = 0;
+	uint64_t refreshed = 0, checked[CHECKED_MAX];
 
-	for (unsigned round = 0; round < IMPORT_ROUNDS_MAX; round++) {
+	watch_use(v);
+	q.checked = checked;
+	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {
 		int r = volume_send(v, once, q, ret);
 		const NsReply *reply = *ret;
 		if (!reply || !reply->n_imports ||
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;
 		refreshed = reply->imports[0];
-		if (reply->stale && !q.time_ns)
-			q.time_ns = reply->now_ns;
-		for (size_t i = 0; i < reply->n_imports; i++) {
-			int failure = volume_import(v, reply->imports[i], r == -EAGAIN && !reply->stale);
-			q.importing |= failure && reply->stale;
-			if (failure && !reply->stale)
-				return r == -EAGAIN ? failure : r;
-		}
+		int result = *reply->import_name ? volume_import_name(v, &q, reply)
+						 : import_directories(v, &q, reply);
+		if (result < 0)
+			return r == -EAGAIN ? result : r;
+		if (result)
+			checked[checks++ % CHECKED_MAX] =
+				ns_item_key(NS_ITEM(NAME), refreshed, reply->import_name);
+		q.n_checked = MIN(checks, CHECKED_MAX);
 		*ret = ns_reply_free(*ret);
 	}
 	return -EIO;

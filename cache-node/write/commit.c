@@ -205,6 +205,7 @@ static int adopt_commit(struct volume_file *f, NsReply *reply)
 	for (int64_t seen = *bucket_ns;
 	     seen < reply->now_ns && !atomic_compare_exchange_weak(bucket_ns, &seen, reply->now_ns);)
 		;
+	f->volume->commits++;
 	struct content *c = content_new(f->volume, reply, e);
 	if (c && e.items) {
 		file_set_content(f, c);
@@ -243,7 +244,10 @@ static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *p
 		       .synced = reason >= COMMIT_SYNC,
 		       .closed = reason == COMMIT_CLOSE,
 		       .error = f->write_error,
-		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime}};
+		       .mask = f->attributes.mask,
+		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,
+						.mode = f->attributes.mode, .uid = f->attributes.uid,
+						.gid = f->attributes.gid, .atime = f->attributes.atime}};
 	int r = blobs ? sync_blobs(f, &q) : -ENOMEM;
 	if (r)
 		return r;
@@ -284,14 +288,14 @@ int file_commit(struct volume_file *f, NsRequest *progress)
 /* Commits, and fills in @progress if there is an upload to wait for. */
 static int commit_for_sync(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
-	LOCK_GUARD(&f->op);
+	ASSERT_LOCKED(&f->op);
 	if (f->failed || f->unlinked)
 		return f->failed ? -EIO : 0;
 	bool is_news = f->lease && f->writers && f->reported < reason && !f->temporary &&
 		       f->volume->format >= 2 && volume_spec(f->volume)->source_count;
 	if (!volume_writes_through(f->volume) || f->temporary || reason == COMMIT_PERIODIC)
 		return f->dirty_ns || is_news ? commit(f, reason, NULL) : 0;
-	if (f->synced || (!f->writers && !f->dirty_ns))
+	if (f->synced || (!f->dirty_ns && (!f->writers || (f->shared && !f->lease))))
 		return 0;
 	int r = f->writable ? 0 : file_prepare_write(f);
 	if (!r)
@@ -301,25 +305,39 @@ static int commit_for_sync(struct volume_file *f, enum commit_reason reason, NsR
 	return r;
 }
 
-static int sync_file(struct volume_file *f, enum commit_reason reason)
+/* Under `op`, which it releases during the upload if @lets_writers_go_on. */
+static int sync_locked(struct volume_file *f, enum commit_reason reason, bool lets_writers_go_on)
 {
 	char path[NS_PATH_MAX + 1] = "";
 	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
 	bool undone;
 
-	int r = file_load(f);
-	if (!r)
-		r = commit_for_sync(f, reason, &progress);
+	int r = commit_for_sync(f, reason, &progress);
 	if (r || !progress.time_ns)
 		return r;
+	f->awaited_uploads++;
+	if (lets_writers_go_on)
+		(void)pthread_mutex_unlock(&f->op);
 	r = volume_await_upload(f->volume, progress,
 				(NsRequest){NS_INIT(request), .inode = f->id, .to_path = path}, &undone);
-	LOCK_GUARD(&f->op);
+	if (lets_writers_go_on)
+		(void)pthread_mutex_lock(&f->op);
+	f->awaited_uploads--;
 	if (undone)
 		note_reverted(f);
 	if (!r && f->lease == progress.lease && f->sequence == progress.sequence)
 		f->synced = true;
 	return r;
+}
+
+static int sync_file(struct volume_file *f, enum commit_reason reason)
+{
+	int r = file_load(f);
+
+	if (r)
+		return r;
+	LOCK_GUARD(&f->op);
+	return sync_locked(f, reason, true);
 }
 
 /* A file that has failed keeps giving the first reason, since programs ignore the result of all closes but the last. */
@@ -328,6 +346,13 @@ static int note_sync_result(struct volume_file *f, int r)
 	if (r != -EIO || !f->failed || !f->sync_result)
 		f->sync_result = r;
 	return f->sync_result;
+}
+
+int file_sync_for_handover(struct volume_file *f)
+{
+	f->stream = stream_free(f->stream);
+	int r = sync_locked(f, COMMIT_SYNC, false);
+	return f->failed ? note_sync_result(f, r ? r : -EIO) : r;
 }
 
 int volume_sync(struct volume_file *f)

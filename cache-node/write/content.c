@@ -22,6 +22,15 @@ struct content *content_new(struct volume *v, NsReply *reply, struct extents ext
 	return c;
 }
 
+struct content *content_of_reply(struct volume *v, NsReply *reply)
+{
+	const struct extents extents = {(void *)reply->extents.data,
+					reply->extents.len / sizeof(struct extent)};
+
+	reply->extents = (ProtobufCBinaryData){0};
+	return content_new(v, reply, extents);
+}
+
 int content_fetch(struct volume *v, uint64_t inode, struct content **ret)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -29,10 +38,7 @@ int content_fetch(struct volume *v, uint64_t inode, struct content **ret)
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(CONTENT), .inode = inode}, &reply);
 	if (r)
 		return r;
-	const struct extents extents = {(void *)reply->extents.data,
-					reply->extents.len / sizeof(struct extent)};
-	reply->extents = (ProtobufCBinaryData){0};
-	*ret = content_new(v, TAKE(reply), extents);
+	*ret = content_of_reply(v, TAKE(reply));
 	return *ret ? 0 : -ENOMEM;
 }
 

@@ -251,6 +251,49 @@ int volume_put_direct(struct volume *v, const struct direct_request *q, NsReply 
 	return r;
 }
 
+/* Whether the name that was reserved is the result of the former worker's attempt. */
+static bool is_own_link(const struct operation *o, const struct volume_once *once, uint64_t file)
+{
+	return once && once->repeated && ns_file_id(o->reserved->inode) == file;
+}
+
+int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q, const char *path,
+		       NsReply **ret)
+{
+	struct volume *v = f->volume;
+	struct err err = {0};
+	CLEANUP(operation) struct operation o = {.volume = v, .err = &err};
+	CLEANUP(content_unref) struct content *content = NULL;
+	CLEANUP(ns_reply_free) NsReply *released = NULL;
+	char id[20];
+	const struct direct_request put = {.key = path, .if_absent = true, .request_id = id};
+
+	(void)snprintf(id, sizeof id, "%" PRIx64, once ? once->client + once->sequence : random_id());
+	int r = reserve_key(&o, &put, volume_is_commit_file(v, path));
+	if (r)
+		return r == -EISDIR ? -EEXIST : r;
+	if (o.reserved->inode) {
+		(void)settle(&o, 0, &released);
+		return is_own_link(&o, once, f->id) ? volume_lookup(v, q.to_inode, q.to_path, ret) : -EEXIST;
+	}
+	r = content_fetch(v, f->id, &content);
+	if (r || (r = put_reserved(&o, &put, content)) != 0) {
+		(void)settle(&o, r, &released);
+		return r == -EBADMSG ? -EINVAL : r;
+	}
+	q.changes = o.claimed;
+	q.n_changes = o.count;
+	q.expected = &(NsInode){NS_INIT(inode), .version = content->reply->inode->version};
+	q.attributes = &o.result;
+	q.store = o.settle.store;
+	q.conditions_enforced = o.settle.conditions_enforced;
+	r = volume_call(v, once, q, ret);
+	if (r)
+		(void)settle(&o, -EIO, &released);
+	volume_upload_ended(v, path);
+	return r ? -EIO : 0;
+}
+
 int volume_delete_direct(struct volume *v, const struct direct_request *q, struct err *err)
 {
 	CLEANUP(operation) struct operation o = {.volume = v, .err = err};

@@ -7,6 +7,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -14,7 +15,11 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define LEASE_WAIT_NS      (5 * NS_PER_S)
+#define LEASE_WAIT_NS  (5 * NS_PER_S)
+#define SHARED_WAIT_NS (20 * NS_LEASE_NS) /* for one holder, which may be uploading the file first */
+#define HOLD_MIN_NS \
+	(20 * NS_PER_MS) /* before a lease is handed over, so that each turn gets something done */
+#define RETRY_MAX_NS       (100 * NS_PER_MS)
 #define COMMIT_INTERVAL_NS (5 * NS_PER_S)
 #define CLOSED_RETRY_NS    (300 * NS_PER_S) /* for writes whose close has failed */
 
@@ -40,6 +45,7 @@ struct volume_file *file_get(struct volume *v, uint64_t id, bool create)
 				  .id = id,
 				  .journal_fd = -1,
 				  .work.run = run_scheduled,
+				  .locking = PTHREAD_MUTEX_INITIALIZER,
 				  .op = PTHREAD_MUTEX_INITIALIZER,
 				  .state = PTHREAD_MUTEX_INITIALIZER,
 				  .idle = PTHREAD_COND_INITIALIZER};
@@ -56,6 +62,7 @@ static void file_free(struct volume_file *f)
 	file_reset(f);
 	(void)content_unref(f->content);
 	(void)mem_free(f->overlay.items);
+	(void)mem_free(f->holders);
 	(void)mem_free(f);
 }
 
@@ -88,7 +95,7 @@ void files_free(struct volume *v)
 
 static int load_locked(struct volume_file *f)
 {
-	int r = f->loaded ? 0 : file_refresh(f);
+	int r = f->loaded ? 0 : file_revalidate(f);
 
 	if (r || f->loaded)
 		return r;
@@ -122,25 +129,48 @@ int file_load(struct volume_file *f)
 static void begin_lease(struct volume_file *f, uint64_t lease)
 {
 	f->lease = lease;
+	f->leased_ns = clock_mono_ns();
+	f->recalled = false;
 	f->sequence = f->committed = 0;
 	f->synced = false;
 	f->reported = COMMIT_CLOSE;
 	f->flushed_ns = f->volume->flushed_ns;
 }
 
+/* Each attempt asks the holder to hand the file over. A signal ends only a long wait, since many programs do not expect that. */
+static int await_lease(struct volume_file *f, uint64_t lease)
+{
+	int64_t began_ns = clock_mono_ns(), since_ns = began_ns;
+
+	for (uint64_t holder = 0;;) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		int r = file_send_acquire(f, (NsRequest){NS_REQUEST(ACQUIRE), .inode = f->id, .lease = lease},
+					  &reply);
+		if (r == -ESTALE && file_import_again(f))
+			continue;
+		int64_t now_ns = clock_mono_ns();
+		if (r == -EBUSY && reply->lease && reply->lease->id != holder) {
+			holder = reply->lease->id;
+			since_ns = now_ns;
+		}
+		if (r != -EBUSY || f->volume->stopping ||
+		    now_ns - since_ns >= (f->shared ? SHARED_WAIT_NS : LEASE_WAIT_NS))
+			return r;
+		if (now_ns - began_ns > LEASE_WAIT_NS && volume_is_interrupted())
+			return -EINTR;
+		(void)usleep((useconds_t)(MIN(NS_PER_MS + (now_ns - since_ns) / 4, RETRY_MAX_NS) / 1000));
+	}
+}
+
 static int acquire(struct volume_file *f)
 {
-	const NsRequest q = {NS_REQUEST(ACQUIRE), .inode = f->id, .lease = random_id()};
-	int64_t deadline_ns = clock_mono_ns() + LEASE_WAIT_NS;
-	int r;
+	uint64_t lease = random_id();
 
-	do {
-		CLEANUP(ns_reply_free) NsReply *reply = NULL;
-		r = volume_send(f->volume, NULL, q, &reply);
-	} while (r == -EBUSY && volume_pause(f->volume, deadline_ns));
+	watch_use(f->volume);
+	int r = await_lease(f, lease);
 	if (r)
 		return r;
-	begin_lease(f, q.lease);
+	begin_lease(f, lease);
 	r = file_refresh(f);
 	f->writable = !r;
 	return r;
@@ -199,6 +229,38 @@ static void release_if_closed(struct volume_file *f)
 	(void)atomic_compare_exchange_strong(&f->orphan_lease, &same, 0);
 }
 
+/* A file that has failed gives up its lease too, but keeps its error for its writers. */
+static void hand_over(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	ASSERT_LOCKED(&f->op);
+	if (!f->lease || !f->shared || f->temporary || f->unlinked || f->awaited_uploads ||
+	    (!f->unlocked && clock_mono_ns() - f->leased_ns < HOLD_MIN_NS) ||
+	    (file_sync_for_handover(f) != 0 && !f->failed))
+		return;
+	f->writable = false;
+	if (volume_send(f->volume, NULL,
+			(NsRequest){NS_REQUEST(RELEASE), .lease = f->lease, .still_open = true,
+				    .closed = !f->failed},
+			&reply) != 0)
+		return;
+	if (reply->lease)
+		f->unlinked = true;
+	else
+		f->lease = 0;
+}
+
+void file_recall(struct volume *v, uint64_t id)
+{
+	CLEANUP(file_put) struct volume_file *f = file_get(v, id, false);
+
+	if (!f)
+		return;
+	f->recalled = true;
+	file_schedule(f);
+}
+
 /* ---- background work ---- */
 
 static bool commit_is_due(struct volume_file *f)
@@ -236,6 +298,8 @@ static void run_scheduled(struct work_item *work)
 		(void)!file_commit(f, NULL); /* the next fsync or close reports an error that lasts */
 	if (f->writers && f->loaded && flush_is_due(f))
 		confirm_flush(f);
+	if (atomic_exchange(&f->recalled, false) && f->writers && f->loaded)
+		hand_over(f);
 	release_if_closed(f);
 	(void)pthread_mutex_unlock(&f->op);
 	LOCK_GUARD(&f->volume->lock);
@@ -273,8 +337,9 @@ uint64_t *files_tend(struct volume *v, size_t *ret_count)
 	for (size_t i = 0; leases && i < FILE_BUCKETS; i++) {
 		list_for_each (l, &v->buckets[i].files) {
 			struct volume_file *f = LIST_ENTRY(l, struct volume_file, link);
-			if (f->lease)
-				leases[(*ret_count)++] = f->lease;
+			uint64_t lease = f->lease ? f->lease : f->orphan_lease;
+			if (lease)
+				leases[(*ret_count)++] = lease;
 			if (needs_work(f))
 				schedule_locked(f);
 		}
@@ -310,22 +375,31 @@ void volume_close(struct volume_file *f, bool write)
 	(void)file_put(f);
 }
 
-static int open_adopted(struct volume_file *f, bool write)
+void volume_file_share(struct volume_file *f)
 {
-	if (write) {
+	f->shared = true;
+}
+
+static int open_adopted(struct volume_file *f, bool takes_lease)
+{
+	if (takes_lease) {
 		LOCK_GUARD(&f->op);
 		return file_prepare_write(f);
 	}
-	return f->loaded ? file_refresh(f) : file_load(f);
+	return f->loaded ? file_revalidate(f) : file_load(f);
 }
 
-int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file **ret)
+static int open_file(struct volume *v, uint64_t inode, bool write, bool shared, struct volume_file **ret)
 {
 	struct volume_file *f = volume_adopt(v, inode, write);
 
 	if (!f)
 		return -ENOMEM;
-	int r = open_adopted(f, write);
+	if (shared)
+		f->shared = true;
+	int r = open_adopted(f, write && !shared);
+	if (!r && write && f->failed)
+		r = -EIO;
 	CLEANUP(content_unref) struct content *c = file_content(f);
 	if (!r && !c->reply->inode->parent && f->users == 1) /* it was replaced since the caller's lookup */
 		r = -ESTALE;
@@ -334,6 +408,16 @@ int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file
 	else
 		*ret = f;
 	return r;
+}
+
+int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file **ret)
+{
+	return open_file(v, inode, write, false, ret);
+}
+
+int volume_open_shared(struct volume *v, uint64_t inode, bool write, struct volume_file **ret)
+{
+	return open_file(v, inode, write, write && volume_format(v) >= 2, ret);
 }
 
 int file_open_created(struct volume *v, const NsReply *created, struct volume_file **ret)

@@ -43,6 +43,19 @@ struct volume_file {
 	_Atomic int64_t flushed_ns;     /* the last flush for which its writes were committed */
 	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
 
+	atomic_bool shared;   /* its lease is taken at the first write, and handed over on request */
+	atomic_bool recalled; /* another node has asked for it */
+	atomic_bool unlocked; /* a lock was released since the last write, so that need not wait */
+
+	pthread_mutex_t locking; /* serializes lock requests; before `op` */
+	struct lock_holder {
+		uint64_t handle;
+		bool lost;
+	} * holders; /* owned; this and the next are changed under `locking` and volume.lock, `lost` under the second */
+	_Atomic size_t holder_count;
+	atomic_bool has_lost_lock;
+	bool only_flock; /* none of them has a lock of fcntl(2), which every close would release; `locking` */
+
 	pthread_mutex_t op; /* serializes writes and commits, and guards the fields down to `state` */
 	atomic_bool loaded; /* the journal of a former worker was replayed */
 	_Atomic uint64_t lease;
@@ -62,7 +75,9 @@ struct volume_file {
 	struct stream *stream;
 	_Atomic int64_t
 		dirty_ns; /* since when it has uncommitted writes; 0: it has none. Changed under both locks */
-	int64_t closed_ns; /* since when it fails to commit without a writer */
+	unsigned awaited_uploads; /* by syncs, which need the lease until they end */
+	int64_t leased_ns;        /* when it got the lease */
+	int64_t closed_ns;        /* since when it fails to commit without a writer */
 
 	pthread_mutex_t state; /* guards the rest; those after `content` are changed under both locks */
 	pthread_cond_t idle;
@@ -72,10 +87,16 @@ struct volume_file {
 	size_t overlay_capacity;
 	uint64_t keep_bytes, size,
 		version; /* with uncommitted writes: of the content that is left; of the file */
-	int64_t mtime;
+	int64_t mtime, ctime;
+	struct file_attributes {
+		uint32_t mask, mode, uid, gid;
+		int64_t atime;
+	} attributes; /* that were set since the last commit */
 };
 
-/* One write or truncation (docs/formats/staging.md). */
+#define JOURNAL_ATTRIBUTES UINT32_MAX /* as the length of an entry */
+
+/* One write, truncation or change of attributes (docs/formats/staging.md). */
 struct journal_entry {
 	uint32_t checksum, boot;
 	uint64_t lease, sequence, call;
@@ -104,15 +125,28 @@ MUST_CHECK int file_load(struct volume_file *f);
 /* Under `op`: gets the lease, and settles a commit that is in doubt. */
 MUST_CHECK int file_prepare_write(struct volume_file *f);
 
+/* Asks the node that writes the file @id to hand it over, if that is this one. */
+void file_recall(struct volume *v, uint64_t id);
+
+/* ---- locks.c ---- */
+/* Sends an ACQUIRE, which fails with -EIO if a handle of the file has lost a lock. */
+MUST_CHECK int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret);
+
 /* ---- reader.c ---- */
 struct content *file_content(struct volume_file *f);             /* a reference */
 void file_set_content(struct volume_file *f, struct content *c); /* takes @c; keeps a newer one */
 MUST_CHECK int file_refresh(struct volume_file *f);
+/* The same, from the cache if that has it. The content then lacks what only uploads and writers need. */
+MUST_CHECK int file_revalidate(struct volume_file *f);
+/* After -ESTALE: imports the file again if it may have been evicted. Returns whether it exists now. */
+bool file_import_again(struct volume_file *f);
 uint64_t file_size(struct volume_file *f);
 
 /* ---- writer.c and journal.c, under `op` ---- */
 MUST_CHECK int file_append(struct volume_file *f, struct journal_entry e, const uint8_t *bytes);
 MUST_CHECK int file_replay(struct volume_file *f, const struct journal_entry *e);
+/* Adds a change of attributes to the uncommitted writes. */
+MUST_CHECK int file_append_attributes(struct volume_file *f, const NsInode *wanted, uint32_t mask);
 /* Forgets the uncommitted writes. */
 void file_reset(struct volume_file *f);
 MUST_CHECK int file_journal_add(struct volume_file *f, struct journal_entry *e);
@@ -125,6 +159,9 @@ void file_sync_blob(struct staged *b);
 void file_await_blobs(struct volume_file *f, unsigned at_most);
 /* With @progress the upload is urgent; it gets the time to wait for, and the path, for which it has NS_PATH_MAX + 1 bytes. */
 MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
+
+/* Makes all writes as durable as a sync does, so that nothing that the next writer does can undo them. */
+MUST_CHECK int file_sync_for_handover(struct volume_file *f);
 
 /* ---- stream.c: a write-through of a large file starts while the file is written ---- */
 void stream_note_write(struct volume_file *f, uint64_t offset,

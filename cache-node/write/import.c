@@ -11,10 +11,14 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/manifest/name.h"
 #include "cache-node/vfs/live.h"
 
 #define BATCH_MAX          512u
 #define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
+#define NAMES_BEFORE_LIST  2u        /* of a directory that are asked for singly, before it is listed */
+#define ENTRIES_PER_NAME   2000u     /* of a listing that cost as many requests as asking for one name */
+#define LISTED_UNASKED_MAX 200000u   /* a larger directory is listed only for a readdir */
 #define UNCHANGED          UINT8_MAX /* as the source of a listed record: the namespace has it */
 
 struct import {
@@ -22,6 +26,8 @@ struct import {
 	struct volume *volume;
 	uint64_t dir;
 	int64_t began_ns;
+	size_t entries_max;                       /* 0: any number */
+	bool one_name;                            /* only the name at the end of `path` is looked at */
 	bool had_removals;                        /* Larder has deleted something in or below the directory */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
@@ -51,10 +57,10 @@ static int send_batch(struct import *m, bool more)
 	int r = volume_send(m->volume, NULL,
 			    (NsRequest){NS_REQUEST(IMPORT), .inode = m->dir, .path = m->path,
 					.time_ns = m->began_ns, .entries = m->batch, .n_entries = m->count,
-					.more = more},
+					.more = more, .one_name = m->one_name},
 			    &reply);
 	clear_batch(m);
-	return r;
+	return r || !reply->stale ? r : -ESTALE;
 }
 
 static uint32_t type_bits(enum vfs_type type)
@@ -169,14 +175,17 @@ static int send_differences(struct import *m)
 static int list_store(struct import *m, bool required)
 {
 	struct volume *v = m->volume;
-	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping};
+	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping, .entries_max = m->entries_max};
 	const struct dataset *spec = node_dataset_current_spec(v->dataset, &how.config);
-	CLEANUP(free_str) char *path = mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
+	CLEANUP(free_str)
+	char *path =
+		m->one_name ? mem_strdup(m->path) : mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
 	struct err err = {0};
 
 	if (!required && spec->source_count)
 		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
-	int r = path ? discover_children(&how, path, &m->listed, &err) : -ENOMEM;
+	int r = path ? (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, &err)
+		     : -ENOMEM;
 	for (int64_t until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	     r == -ENOBUFS && required && volume_pause(v, until_ns);) {
 		directory_done(&m->listed);
@@ -184,25 +193,36 @@ static int list_store(struct import *m, bool required)
 		if (directory_budget_used() == 0) /* large directories take turns */
 			r = discover_children(&how, path, &m->listed, &err);
 	}
-	if (!r)
-		return 0;
+	if (!r || (r == -EOVERFLOW && m->entries_max))
+		return r;
 	v->refresh_after_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
+}
+
+/* Gets the directory, and its first entry from the name @from on. */
+static int begin(struct import *m, const char *from, NsReply **ret)
+{
+	int r = volume_send(m->volume, NULL,
+			    (NsRequest){NS_REQUEST(LIST), .inode = m->dir, .path = ns_text(from), .count = 1,
+					.importing = true},
+			    ret);
+
+	if (r)
+		return r;
+	m->began_ns = (*ret)->totals->clock_ns;
+	m->had_removals = (*ret)->inode->removed_ns != 0;
+	m->path_len = strnlen((*ret)->path, NS_PATH_MAX);
+	memcpy(m->path, (*ret)->path, m->path_len);
+	return 0;
 }
 
 static int run_import(struct import *m, bool required)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
 
-	int r = volume_send(m->volume, NULL,
-			    (NsRequest){NS_REQUEST(LIST), .inode = m->dir, .count = 1, .importing = true},
-			    &start);
+	int r = begin(m, "", &start);
 	if (r || (required && start->inode->listed_ns))
 		return r;
-	m->began_ns = start->totals->clock_ns;
-	m->had_removals = start->inode->removed_ns != 0;
-	m->path_len = strnlen(start->path, NS_PATH_MAX);
-	memcpy(m->path, start->path, m->path_len);
 	r = list_store(m, required);
 	return r ? r : send_differences(m);
 }
@@ -229,7 +249,7 @@ static bool take_turn(struct import *m)
 	return first;
 }
 
-int volume_import(struct volume *v, uint64_t dir, bool required)
+int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max)
 {
 	int64_t failed_before = v->refresh_after_ns;
 
@@ -241,6 +261,7 @@ int volume_import(struct volume *v, uint64_t dir, bool required)
 		return -ENOMEM;
 	m->volume = v;
 	m->dir = dir;
+	m->entries_max = entries_max;
 	if (!take_turn(m))
 		return v->refresh_after_ns == failed_before ? 0 : -EIO;
 	int r = run_import(m, required);
@@ -250,4 +271,89 @@ int volume_import(struct volume *v, uint64_t dir, bool required)
 	list_remove(&m->link);
 	(void)pthread_cond_broadcast(&v->changed);
 	return r == -ESTALE || r == -ENOENT ? 0 : r; /* it was renamed or removed; the caller asks again */
+}
+
+int volume_import(struct volume *v, uint64_t dir, bool required)
+{
+	return volume_import_small(v, dir, required, 0);
+}
+
+/* ---- single names ---- */
+
+/* -EOPNOTSUPP for a name that stands for another in the store. */
+static int run_name_import(struct import *m, const char *name, bool required)
+{
+	CLEANUP(ns_reply_free) NsReply *start = NULL;
+	size_t len = strnlen(name, NS_NAME_MAX);
+
+	int r = begin(m, name, &start);
+	if (r)
+		return r;
+	memcpy(m->path + m->path_len, name, len);
+	if (name_is_marked(m->path, m->path_len + len))
+		return -EOPNOTSUPP;
+	if (m->path_len + len >= NS_PATH_MAX || (r = list_store(m, required)) != 0)
+		return r;
+	if (start->n_entries && strcmp(start->entries[0]->name, name) == 0)
+		r = compare_known(m, start->entries[0]);
+	const struct vfs_record *record = r ? NULL : directory_find(&m->listed, m->path, m->path_len + len);
+	const struct vfs_attr found = record ? vfs_record_attr(record) : (struct vfs_attr){0};
+	if (record && found.source != UNCHANGED && !is_phantom(m, &found))
+		r = add_to_batch(m, name, len, &found);
+	return r || !m->count ? r : send_batch(m, false);
+}
+
+static int import_one_name(struct volume *v, uint64_t dir, const char *name, bool required)
+{
+	if (!required && clock_mono_ns() < v->refresh_after_ns)
+		return -EIO;
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
+	struct import *m = memory;
+	if (!m)
+		return -ENOMEM;
+	m->volume = v;
+	m->dir = dir;
+	m->one_name = true;
+	int r = run_name_import(m, name, required);
+	clear_batch(m);
+	directory_done(&m->listed);
+	return r == -EOPNOTSUPP               ? volume_import(v, dir, required)
+	       : r == -ESTALE || r == -ENOENT ? 0
+	       : r                            ? r
+					      : 1;
+}
+
+/* How large a listing of the directory may be now, or 0. Listings then never cost much more than the single names before them.
+ * A writer does not wait for its third name, since a listed directory takes new files also while the store is away. */
+static size_t affordable_entries(struct volume *v, const NsReply *asked, bool writes)
+{
+	struct directory_misses *m = &v->misses[asked->imports[0] % MISS_SLOTS];
+	bool was_listed = asked->import_entries != UINT64_MAX;
+
+	LOCK_GUARD(&v->lock);
+	if (m->dir != asked->imports[0])
+		*m = (struct directory_misses){.dir = asked->imports[0]};
+	m->names = MAX(m->names + 1, writes || was_listed ? NAMES_BEFORE_LIST + 1 : 0);
+	size_t limit = MIN(m->names * ENTRIES_PER_NAME, LISTED_UNASKED_MAX);
+	if (m->names <= NAMES_BEFORE_LIST || limit < 4 * m->listed_max ||
+	    (was_listed && asked->import_entries >= limit))
+		return 0;
+	return m->listed_max = limit;
+}
+
+int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *asked)
+{
+	uint64_t dir = asked->imports[0], found;
+	bool required = asked->error == EAGAIN;
+	size_t limit = affordable_entries(v, asked, ns_is_mutation(q));
+	int r = limit ? volume_import_small(v, dir, required, limit) : -EOVERFLOW;
+
+	if (r != -EOVERFLOW) {
+		LOCK_GUARD(&v->lock);
+		v->misses[dir % MISS_SLOTS].dir = 0;
+		return r;
+	}
+	if (required && lease_cache_name(&v->cache, dir, asked->import_name, &found) && !found)
+		return 1;
+	return import_one_name(v, dir, asked->import_name, required);
 }

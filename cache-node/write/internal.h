@@ -13,6 +13,7 @@
 
 #include "cache-node/datasets/writable.h"
 #include "cache-node/write/direct.h"
+#include "cache-node/write/lease_cache.h"
 #include "cache-node/write/staging.h"
 #include "cache-node/write/volume.h"
 #include "common/base/clock.h"
@@ -39,19 +40,7 @@ struct volumes {
 	struct list list;
 };
 
-#define DIRECTORY_SLOTS 509u
-
-struct directory_cache {
-	pthread_mutex_t lock; /* a leaf */
-	struct cached_directory {
-		NsReply *reply; /* owned */
-		int64_t asked_ns;
-	} slots[DIRECTORY_SLOTS];
-	int64_t moved_ns,
-		modified_ns[DIRECTORY_SLOTS]; /* older replies are outdated; the second is by inode id */
-	int64_t series_ns,
-		safe_at_ns; /* the last series of moves, and when no node has older entries any more */
-};
+#define MISS_SLOTS 251u
 
 struct volume {
 	struct list link;
@@ -60,15 +49,25 @@ struct volume {
 	struct node_dataset *dataset; /* a reference */
 	struct namespace_channel *channel;
 	struct staging staging;
-	struct directory_cache directories;
+	struct lease_cache cache;
+	struct work_item watch;
+	atomic_bool watching;
+	_Atomic int64_t used_ns; /* when the cache was last wanted */
+	pthread_rwlock_t listeners_lock;
+	struct list listeners;
 	atomic_bool stopping;
 	pthread_t thread;
-	struct blocking_pool chores, uploads, tasks, blob_syncs, parts,
+	struct blocking_pool watcher, chores, uploads, tasks, blob_syncs, parts,
 		transfers; /* jobs start only those of later pools */
 
 	_Atomic uint64_t staged_bytes, total_bytes, total_files; /* as of the last reply */
 	_Atomic uint64_t uncommitted_bytes, uploads_ended;
-	_Atomic uint32_t format;    /* of its data group; 0: not known yet */
+	atomic_uint locked_files;                        /* on which a handle may hold a lock */
+	_Atomic uint64_t commits;                        /* by this node */
+	_Atomic uint64_t metadata_bytes, metadata_limit; /* as of the last reply */
+	_Atomic uint64_t metadata_quota;                 /* that its requests carry; 0: none */
+	_Atomic int64_t in_contact_since_ns;             /* with the masters, without a long wait */
+	_Atomic uint32_t format;                         /* of its data group; 0: not known yet */
 	_Atomic int64_t flushed_ns; /* the namespace's time of the last flush that this node has heard of */
 	_Atomic int64_t restored_ns,
 		sorted_out_ns;    /* the last restore that it has heard of, and that it has dealt with */
@@ -114,6 +113,11 @@ struct volume {
 		uint64_t inode, version;
 		int64_t kept_ns;
 	} unfinished[2 * UPLOADS_MAX];
+	struct directory_misses {
+		uint64_t dir;
+		size_t names,
+			listed_max; /* that the store was asked for singly; the limit of the last listing */
+	} misses[MISS_SLOTS];
 	struct blob_id corrupt; /* the last blob that failed its checksum */
 	struct log_pace warnings;
 };
@@ -137,6 +141,10 @@ MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsR
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* Sleeps before another attempt; false if @deadline_ns has passed or the volume stops. */
 bool volume_pause(struct volume *v, int64_t deadline_ns);
+/* The mount whose request this thread is serving, or NULL. */
+struct volume_listener *volume_current_listener(void);
+/* Whether the caller of that request has got a signal. */
+bool volume_is_interrupted(void);
 const char *volume_node(const struct volume *v);
 uint64_t random_id(void); /* not 0 */
 
@@ -157,6 +165,8 @@ uint64_t volume_quota_room(const struct volume *v);
 /* The format of the data group. It asks if that is not known yet, and returns 0 if the masters do not answer. */
 uint32_t volume_format(struct volume *v);
 void volume_note_format(struct volume *v, const NsReply *reply);
+/* Whether @path is a commit file by its name. */
+bool volume_is_commit_file(struct volume *v, const char *path);
 /* Adds the dataset's policy to @q, and removes what the format does not have. */
 void volume_fit_request(struct volume *v, NsRequest *q);
 
@@ -186,19 +196,30 @@ void volume_release_orphan(struct volume *v, const NsLease *lease);
 /* ---- direct.c ---- */
 /* Makes a RENAME with the store's own rename. -EOPNOTSUPP if it has none, or the paths have pending uploads. */
 MUST_CHECK int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
+/* Makes a LINK of the open file @f by a copy in the store, which decides whether the name is free. */
+MUST_CHECK int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q,
+				  const char *path, NsReply **ret);
 /* Fills @o, which borrows @path. */
 void volume_object_set(struct volume_object *o, const char *path, const struct source_object *from);
 
-/* ---- directory_cache.c ---- */
-NsReply *directory_cache_find(struct directory_cache *c, uint64_t parent,
-			      const char *name); /* a copy, or NULL */
-void directory_cache_add(struct directory_cache *c, const NsReply *lookup, int64_t asked_ns);
-void directory_cache_note(struct directory_cache *c, const NsRequest *q, const NsReply *reply);
-void directory_cache_wait_out(struct directory_cache *c, const NsReply *change);
-void directory_cache_done(struct directory_cache *c);
+/* ---- watch.c: the session in which this node holds read leases ---- */
+/* Keeps the session alive for a while, or starts one. */
+void watch_use(struct volume *v);
+/* Takes in the cache items of @reply, which is NULL if none came. It waits for the kernel of this node's other mounts. */
+void watch_note_reply(struct volume *v, const NsRequest *q, const NsReply *reply, int64_t asked_ns);
 
-/* ---- import.c: lists a directory of the store. A refresh that is not @required gives up soon. ---- */
+/* ---- import.c ---- */
+/* Lists a directory of the store. A refresh that is not @required gives up soon. */
 MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);
+/* The same, but -EOVERFLOW without any change if it has more than @entries_max entries. */
+MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max);
+/* Brings the name that @asked is about up to date, by the cheaper of asking for it and listing its directory. 1 if it was only that
+ * name, else 0 or -errno. */
+MUST_CHECK int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *asked);
+
+/* ---- locks.c ---- */
+/* Renews the locks of all open files, and learns which were lost. */
+void locks_renew_all(struct volume *v);
 
 /* ---- content.c: one committed state of a file; immutable and reference-counted ---- */
 struct content {
@@ -213,6 +234,8 @@ struct content {
 /* Takes @reply, and the memory of @extents, also if it returns NULL. */
 MUST_CHECK struct content *content_new(struct volume *v, NsReply *reply, struct extents extents);
 MUST_CHECK int content_fetch(struct volume *v, uint64_t inode, struct content **ret);
+/* Of a reply to CONTENT, which it takes. NULL: out of memory. */
+MUST_CHECK struct content *content_of_reply(struct volume *v, NsReply *reply);
 struct content *content_ref(struct content *c);
 struct content *content_unref(struct content *c);
 DEFINE_CLEANUP(struct content *, content_unref)

@@ -71,10 +71,11 @@ int file_journal_replay(struct volume_file *f)
 	     f->journal_bytes += sizeof e) {
 		if (!f->journal_bytes && e.boot != f->volume->all->boot)
 			break;
-		if (e.checksum != checksum_of(&e) || e.length > VOLUME_IO_MAX ||
+		if (e.checksum != checksum_of(&e) ||
+		    (e.length > VOLUME_IO_MAX && e.length != JOURNAL_ATTRIBUTES) ||
 		    e.blob_offset >= BLOB_BYTES_MAX)
 			return -ERR_CORRUPT;
-		f->last_call = e.call;
+		f->last_call = e.call ? e.call : f->last_call;
 		r = e.lease != f->lease ? -ESTALE : e.sequence > f->committed ? file_replay(f, &e) : 0;
 		if (r)
 			return r;

@@ -4,11 +4,47 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cache-node/write/file.h"
 #include "common/dataset/stores.h"
 #include "common/manifest/name.h"
+#include "common/message.h"
 #include "common/source/kind.h"
+
+#define OLD_NODES_CACHE_US \
+	105000 /* for so long, nodes that know only format 1 rely on the path of a directory */
+#define FORMAT_1_FILES_MAX UINT64_C(1500000)
+#define FORMAT_WAIT_MS     2000u
+
+/* Shows what this node has written or set since the last commit. Under `state`. */
+static void show_uncommitted(const struct volume_file *f, NsInode *n)
+{
+	const struct file_attributes *a = &f->attributes;
+
+	n->size = f->size;
+	n->mtime = f->mtime;
+	n->version = f->version;
+	n->ctime = MAX(n->ctime, f->ctime);
+	n->mode = a->mask & NS_ATTR(MODE) ? (n->mode & S_IFMT) | a->mode : n->mode;
+	n->uid = a->mask & NS_ATTR(UID) ? a->uid : n->uid;
+	n->gid = a->mask & NS_ATTR(GID) ? a->gid : n->gid;
+	n->atime = a->mask & NS_ATTR(ATIME) ? a->atime : n->atime;
+	n->defaults &= ~a->mask;
+}
+
+static void show_newer(const NsInode *newer, NsInode *n)
+{
+	n->size = newer->size;
+	n->version = newer->version;
+	n->mode = newer->mode;
+	n->uid = newer->uid;
+	n->gid = newer->gid;
+	n->defaults = newer->defaults;
+	n->atime = newer->atime;
+	n->mtime = newer->mtime;
+	n->ctime = newer->ctime;
+}
 
 /* Brings the attributes of an open file and its content into agreement, whichever is newer. */
 static int reconcile(struct volume_file *f, NsInode *n, int64_t clock_ns)
@@ -16,57 +52,99 @@ static int reconcile(struct volume_file *f, NsInode *n, int64_t clock_ns)
 	int r = file_load(f);
 
 	if (!r && !f->dirty_ns && volume_file_version(f) != n->version)
-		r = file_refresh(f);
+		r = file_revalidate(f);
 	if (r)
 		return r == -ESTALE ? 0 : r;
 	LOCK_GUARD(&f->state);
 	const NsReply *known = f->content->reply;
-	if (f->dirty_ns || (known->totals->clock_ns > clock_ns && known->inode->version != n->version)) {
-		n->size = f->dirty_ns ? f->size : known->inode->size;
-		n->mtime = f->dirty_ns ? f->mtime : known->inode->mtime;
-		n->version = f->dirty_ns ? f->version : known->inode->version;
-		n->ctime = MAX(n->ctime, n->mtime);
-		if (n->headers && *n->headers->etag)
-			*n->headers->etag = '\0';
-	}
+	bool is_newer = known->totals->clock_ns > clock_ns && known->inode->version != n->version;
+	if (is_newer)
+		show_newer(known->inode, n);
+	if (f->dirty_ns)
+		show_uncommitted(f, n);
+	if ((f->dirty_ns || is_newer) && n->headers && *n->headers->etag)
+		*n->headers->etag = '\0';
 	return 0;
 }
 
-/* 1 if the file may have been committed and closed since the reply was made, which would show the kernel too small a size. */
-static int add_local_writes(struct volume *v, NsReply *reply)
+/* 1 if the file may have been committed and closed since the lookup began, which would show the kernel too small a size. */
+static int add_local_writes(struct volume *v, NsReply *reply, uint64_t commits_before)
 {
-	NsInode *n = reply->inode;
+	uint64_t id = ns_file_id(reply->inode);
 
-	if (!S_ISREG(n->mode))
+	if (!S_ISREG(reply->inode->mode))
 		return 0;
-	CLEANUP(file_put) struct volume_file *f = file_get(v, n->id, false);
-	return f ? reconcile(f, n, reply->totals->clock_ns)
-		 : v->buckets[n->id % FILE_BUCKETS].commit_ns > reply->totals->clock_ns;
+	CLEANUP(file_put) struct volume_file *f = file_get(v, id, false);
+	return f ? reconcile(f, reply->inode, reply->totals->clock_ns)
+		 : v->commits != commits_before &&
+			       v->buckets[id % FILE_BUCKETS].commit_ns > reply->totals->clock_ns;
+}
+
+/* 1 if the cache cannot answer. */
+static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
+{
+	char name[NS_NAME_MAX + 1];
+
+	watch_use(v);
+	for (bool more = *path; more; path += more) {
+		size_t len = strcspn(path, "/");
+		if (!len || len > NS_NAME_MAX)
+			return 1;
+		*(char *)mempcpy(name, path, len) = '\0';
+		path += len;
+		more = *path;
+		if (!lease_cache_name(&v->cache, inode, name, &inode))
+			return 1;
+		if (!inode)
+			return -ENOENT;
+	}
+	*ret = lease_cache_inode(&v->cache, inode, false);
+	return !*ret;
+}
+
+/* A file that is open here was deleted on another node, or evicted. 1 if it is there again. */
+static int lookup_vanished(struct volume *v, uint64_t inode, NsReply **ret)
+{
+	CLEANUP(file_put) struct volume_file *f = file_get(v, inode, false);
+	CLEANUP(content_unref) struct content *c = f && f->users ? file_content(f) : NULL;
+
+	if (!c)
+		return -ESTALE;
+	if (file_import_again(f))
+		return 1;
+	(void)ns_reply_free(*ret);
+	*ret = message_copy(&c->reply->base);
+	if (!*ret)
+		return -ENOMEM;
+	(*ret)->inode->parent = 0;
+	return 0;
 }
 
 int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
 {
+	*ret = NULL;
 	for (int attempts = 3;; *ret = ns_reply_free(*ret)) {
-		int r = volume_call(
-			v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)}, ret);
+		uint64_t commits = v->commits;
+		int r = lookup_cached(v, inode, path, ret);
+		if (r > 0)
+			r = volume_call(
+				v, NULL,
+				(NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)}, ret);
 		if (!r)
-			r = add_local_writes(v, *ret);
+			r = add_local_writes(v, *ret, commits);
+		else if (r == -ESTALE && !*path)
+			r = lookup_vanished(v, inode, ret);
 		if (r <= 0 || !--attempts)
-			return MIN(r, 0);
+			return r <= 0 ? r : (*ret)->inode ? 0 : -ESTALE;
 	}
 }
 
-int volume_lookup_name(struct volume *v, uint64_t dir, const char *name, NsReply **ret)
+int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret)
 {
-	int64_t asked_ns = clock_boot_ns();
-
-	*ret = directory_cache_find(&v->directories, dir, name);
-	if (*ret)
-		return 0;
-	int r = volume_lookup(v, dir, name, ret);
-	if (!r)
-		directory_cache_add(&v->directories, *ret, asked_ns);
-	return r;
+	return volume_call(
+		v, NULL,
+		(NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .with_items = !*from},
+		ret);
 }
 
 int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret)
@@ -86,6 +164,26 @@ void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint
 	*ret_used = v->total_bytes;
 	*ret_files = v->total_files;
 	*ret_free = MIN(staging_room(&v->staging), volume_quota_room(v));
+}
+
+uint64_t volume_free_files(struct volume *v)
+{
+	uint64_t limit = v->metadata_limit, used = v->metadata_bytes, files = v->total_files;
+
+	if (v->format < 2)
+		return FORMAT_1_FILES_MAX - MIN(files, FORMAT_1_FILES_MAX);
+	return (limit - MIN(limit, used)) / NAMESPACE_FILE_BYTES;
+}
+
+bool volume_is_shareable(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct err err = {0};
+
+	if (v->format < 2 &&
+	    ns_call(v->channel, &(NsRequest){NS_REQUEST(POLL)}, FORMAT_WAIT_MS, &reply, &err) == 0)
+		volume_note_format(v, reply);
+	return v->format != 1;
 }
 
 int volume_check_new_path(struct volume *v, const char *path)
@@ -131,11 +229,9 @@ static int commit_before_rename(struct volume *v, const NsRequest *q)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 
-	if (!v->uncommitted_bytes ||
-	    volume_call(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = q->inode, .path = q->path},
-			&found) != 0)
+	if (!v->uncommitted_bytes || volume_lookup(v, q->inode, q->path ? q->path : "", &found) != 0)
 		return 0;
-	return commit_first(v, found->inode->id);
+	return commit_first(v, ns_file_id(found->inode));
 }
 
 void volume_release_orphan(struct volume *v, const NsLease *lease)
@@ -183,8 +279,7 @@ static int await_store(struct volume *v, const NsReply *reply)
 	return r;
 }
 
-/* Without group execute permission, setgid grants nothing. */
-static uint32_t setid_bits(uint32_t mode)
+uint32_t volume_setid_bits(uint32_t mode)
 {
 	return mode & (mode & S_IXGRP ? S_ISUID | S_ISGID : S_ISUID);
 }
@@ -200,23 +295,24 @@ int volume_clear_setid(struct volume_file *f)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	int r = file_load(f);
-	if (r || !setid_bits(known_mode(f)) || (r = file_refresh(f)) != 0)
+	if (r || !volume_setid_bits(known_mode(f)) || (r = file_refresh(f)) != 0)
 		return r;
 	uint32_t mode = known_mode(f);
-	if (!setid_bits(mode))
+	if (!volume_setid_bits(mode))
 		return 0;
-	r = volume_send(
-		f->volume, NULL,
-		(NsRequest){NS_REQUEST(SETATTR), .inode = f->id, .mask = NS_ATTR(MODE),
-			    .attributes = &(NsInode){NS_INIT(inode), .mode = mode & ~setid_bits(mode)}},
-		&reply);
+	r = volume_send(f->volume, NULL,
+			(NsRequest){NS_REQUEST(SETATTR), .inode = f->id, .mask = NS_ATTR(MODE),
+				    .attributes = &(NsInode){NS_INIT(inode),
+							     .mode = mode & ~volume_setid_bits(mode)}},
+			&reply);
 	return r ? r : 1;
 }
 
 /* An open file must know when it has bits to clear. */
 static int note_setid(struct volume *v, const NsInode *n)
 {
-	CLEANUP(file_put) struct volume_file *f = setid_bits(n->mode) ? file_get(v, n->id, false) : NULL;
+	CLEANUP(file_put)
+	struct volume_file *f = volume_setid_bits(n->mode) ? file_get(v, ns_file_id(n), false) : NULL;
 
 	return f ? file_refresh(f) : 0;
 }
@@ -229,12 +325,13 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 
 	*ret = NULL;
 	q.lease = removes ? random_id() : 0;
-	q.urgent = (removes || q.prefixes || makes_directory) && volume_writes_through(v);
+	q.urgent =
+		(removes || q.prefixes || makes_directory || q.op == NS_OP(LINK)) && volume_writes_through(v);
 	/* After a failed rename, mv finds that the target is a directory now, and would copy everything into it once more. */
 	if (q.op == NS_OP(RENAME) && v->half_moved && q.to_inode == v->half_moved &&
 	    clock_mono_ns() - v->half_moved_ns < NS_PER_S)
 		return -EACCES;
-	if (!r && q.op == NS_OP(SETATTR) && q.mask & NS_ATTR(MTIME))
+	if (!r && q.op == NS_OP(SETATTR) && q.mask != NS_ATTR(HEADERS))
 		r = commit_first(v, q.inode);
 	if (!r && q.op == NS_OP(RENAME))
 		r = commit_before_rename(v, &q);
@@ -249,6 +346,31 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	if (r)
 		return r;
 	volume_release_orphan(v, (*ret)->lease);
-	directory_cache_wait_out(&v->directories, *ret);
+	if (v->format < 2 && (*ret)->totals->directory_moved_ns >= (*ret)->now_ns)
+		(void)usleep(OLD_NODES_CACHE_US);
 	return q.urgent && !in_store ? await_store(v, *ret) : 0;
+}
+
+/* 1 if the change has to go to the masters now. */
+static int defer_attributes(struct volume_file *f, const NsInode *wanted, uint32_t mask)
+{
+	LOCK_GUARD(&f->op);
+	if (!f->dirty_ns || !f->writable || f->failed || f->in_doubt || f->unlinked ||
+	    f->volume->format < 2 || (mask & NS_ATTR(MODE) && volume_setid_bits(wanted->mode)) ||
+	    volume_setid_bits(known_mode(f)))
+		return 1;
+	return file_append_attributes(f, wanted, mask) != 0;
+}
+
+int volume_set_attributes(struct volume *v, struct volume_once *once, uint64_t inode, NsInode *wanted,
+			  uint32_t mask)
+{
+	CLEANUP(file_put) struct volume_file *f = file_get(v, inode, false);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (f && !defer_attributes(f, wanted, mask))
+		return 0;
+	return volume_change(
+		v, once, (NsRequest){NS_REQUEST(SETATTR), .inode = inode, .attributes = wanted, .mask = mask},
+		&reply);
 }

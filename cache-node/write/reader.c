@@ -7,7 +7,6 @@
 
 #include "cache-node/write/file.h"
 #include "common/base/clock.h"
-#include "common/namespace/namespace.h"
 
 struct content *file_content(struct volume_file *f)
 {
@@ -32,9 +31,39 @@ int file_refresh(struct volume_file *f)
 	struct content *c = NULL;
 
 	int r = content_fetch(f->volume, f->id, &c);
+	if (r == -ESTALE && file_import_again(f))
+		r = content_fetch(f->volume, f->id, &c);
 	if (!r)
 		file_set_content(f, c);
 	return r;
+}
+
+bool file_import_again(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	const NsInode *n = c ? c->reply->inode : NULL;
+
+	return n && n->imported_bytes && !f->unlinked &&
+	       volume_call(f->volume, NULL,
+			   (NsRequest){NS_REQUEST(LOOKUP), .inode = n->parent, .path = n->name},
+			   &found) == 0 &&
+	       found->inode->id == f->id;
+}
+
+int file_revalidate(struct volume_file *f)
+{
+	watch_use(f->volume);
+	CLEANUP(ns_reply_free) NsReply *cached = lease_cache_inode(&f->volume->cache, f->id, true);
+	if (!cached || (cached->inode->lease && !f->loaded)) /* it may be that of a former worker */
+		return file_refresh(f);
+	CLEANUP(content_unref) struct content *known = file_content(f);
+	if (known && known->reply->totals->clock_ns >= cached->totals->clock_ns)
+		return 0;
+	struct content *c = content_of_reply(f->volume, TAKE(cached));
+	if (c)
+		file_set_content(f, c);
+	return c ? 0 : -ENOMEM;
 }
 
 uint64_t file_size(struct volume_file *f)
@@ -49,7 +78,7 @@ uint64_t volume_file_version(struct volume_file *f)
 	return f->dirty_ns ? f->version : f->content ? f->content->reply->inode->version : 0;
 }
 
-bool volume_file_is_emptied(struct volume_file *f)
+bool volume_file_awaits_content(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
@@ -59,12 +88,11 @@ bool volume_file_is_emptied(struct volume_file *f)
 
 void volume_file_note_truncating_create(struct volume_file *f, const char *path)
 {
-	const struct dataset_list *patterns = &volume_spec(f->volume)->write.commit_files;
 	const char *slash = strrchr(path, '/');
 
 	f->awaits_content =
 		strcmp(slash ? slash + 1 : path, "_SUCCESS") != 0 && /* which is meant to be empty */
-		namespace_is_commit_file(patterns->items, patterns->count, path);
+		volume_is_commit_file(f->volume, path);
 }
 
 int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size)

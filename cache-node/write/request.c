@@ -38,10 +38,17 @@ static uint32_t path_max_of(const struct dataset *spec)
 	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
 }
 
+bool volume_is_commit_file(struct volume *v, const char *path)
+{
+	const struct dataset_list *patterns = &volume_spec(v)->write.commit_files;
+
+	return namespace_is_commit_file(patterns->items, patterns->count, path);
+}
+
 static bool classifies_files(const NsRequest *q)
 {
 	return q->op == NS_OP(CREATE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME) ||
-	       q->op == NS_OP(RESERVE) || q->closed;
+	       q->op == NS_OP(RESERVE) || q->op == NS_OP(LINK) || q->closed;
 }
 
 void volume_fit_request(struct volume *v, NsRequest *q)
@@ -52,10 +59,14 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->write_back = spec->write.mode != WRITE_THROUGH;
 	if (v->format < 2) {
 		q->synced = q->closed = q->commit = q->refuses_all = false;
+		q->with_items = q->one_name = false;
 		q->replaceable = NULL;
 		return;
 	}
 	q->format = NAMESPACE_FORMAT;
+	q->metadata_quota = q->op == NS_OP(CREATE) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR)
+				    ? v->metadata_quota
+				    : 0;
 	q->only_writer = spec->write.exclusive && q->op == NS_OP(RENAME);
 	if (classifies_files(q)) {
 		q->commit_files = spec->write.commit_files.items;

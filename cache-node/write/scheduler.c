@@ -103,7 +103,12 @@ static void poll_namespace(struct scheduler *s)
 	if (renews) {
 		s->renew_at_ns = clock_mono_ns() + RENEW_NS;
 		renew_leases(v, leases, lease_count);
+		locks_renew_all(v);
 	}
+	if (lease_count) /* recalls come through the session */
+		watch_use(v);
+	if (v->locked_files)
+		volume_poll_soon(v, RENEW_NS / 2);
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);
 	if (r || lease_count || v->staging.bytes || reply->count || reply->totals->changes ||
 	    v->tidy.wanted || !s->has_claimed)

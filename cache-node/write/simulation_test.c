@@ -85,7 +85,11 @@ static int find(struct volume *v, const char *path, NsInode *ret)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	int r = volume_lookup(v, NS_ROOT, path, &reply);
-	*ret = (NsInode){.id = r ? 0 : reply->inode->id, .mode = r ? 0 : reply->inode->mode};
+	*ret = r ? (NsInode){0}
+		 : (NsInode){.id = ns_file_id(reply->inode),
+			     .mode = reply->inode->mode,
+			     .size = reply->inode->size,
+			     .links = reply->inode->links};
 	return r;
 }
 
@@ -213,6 +217,8 @@ static void *disturb(void *may_refuse)
 		fiber_sleep((int64_t)below(8 * NS_PER_S));
 		if (below(12) == 0)
 			fibers.frozen_until_ns[1 + below(NODES)] = fibers.now_ns + 50 * NS_PER_S;
+		if (below(8) == 0)
+			elect_leader();
 		world.refused_verbs = may_refuse && below(3) == 0 ? (unsigned)below(8) : 0;
 	}
 	return NULL;
@@ -529,6 +535,7 @@ static void restore(struct kv *backup, int64_t backup_ns)
 	fibers_kill(1);
 	fibers_kill(2);
 	world.kv = backup;
+	elect_leader();
 	CHECK(namespace_restore(backup, NAMESPACE, fibers.now_ns) == 0);
 	for (struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
 		o->foreign |= o->written_ns > backup_ns;
@@ -585,6 +592,224 @@ static void share_the_bucket(void)
 	for (size_t i = 0; i < LENGTH(shared); i++)
 		require(!*last_written[i].s || is_stored_somewhere(last_written[i].s),
 			"the acknowledged write %s is lost", last_written[i].s);
+}
+
+/* ---- one tree, seen from both nodes ---- */
+
+#define NAMES 4u
+static const char *const visible[NAMES] = {"a", "b", "c", "_SUCCESS"};
+
+/* The files that the names should be. Names with the same number are hard links. */
+static struct expected_file {
+	unsigned number; /* 0: none */
+	struct text text;
+} expected[NAMES];
+
+static void check_name(unsigned node, size_t i)
+{
+	unsigned links = 0;
+	struct text read;
+	NsInode n;
+
+	for (size_t k = 0; k < NAMES; k++)
+		links += expected[k].number == expected[i].number;
+	int r = find(enter(node), visible[i], &n);
+	require(r == (expected[i].number ? 0 : -ENOENT), "n%u looks up %s: %s", node, visible[i],
+		r ? err_text(r) : "it exists");
+	if (r)
+		return;
+	require(n.size == strlen(expected[i].text.s) && MAX(n.links, 1u) == links,
+		"n%u has old attributes of %s", node, visible[i]);
+	r = read_file(enter(node), visible[i], &read);
+	require(!r && strcmp(read.s, expected[i].text.s) == 0, "n%u reads %s as %s instead of %s", node,
+		visible[i], r ? err_text(r) : read.s, expected[i].text.s);
+}
+
+static int link_path(struct volume *v, const char *from, const char *to)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsInode n;
+
+	int r = find(v, from, &n);
+	return traced(r ? r : volume_link(v, NULL, n.id, NS_ROOT, to, &reply), "link", from, to);
+}
+
+static int edit_expected(struct volume *v, size_t i, unsigned number)
+{
+	bool truncates = below(2) || strlen(expected[i].text.s) > TEXT_BYTES / 2;
+	const struct text added = text_of("%u;", number),
+			  all = text_of("%s%s", truncates ? "" : expected[i].text.s, added.s);
+
+	expected[i].number = expected[i].number ? expected[i].number : number;
+	for (size_t k = 0; k < NAMES; k++)
+		if (expected[k].number == expected[i].number)
+			expected[k].text = all;
+	return write_file(v, visible[i], added.s, truncates);
+}
+
+static int change_expected(struct volume *v, unsigned number)
+{
+	size_t i = below(NAMES), k = below(NAMES);
+	uint64_t dice = below(6);
+
+	if (!expected[i].number || dice < 2)
+		return edit_expected(v, i, number);
+	if (dice < 4 && !expected[k].number) {
+		expected[k] = expected[i];
+		return link_path(v, visible[i], visible[k]);
+	}
+	if (dice < 5 && expected[k].number != expected[i].number) {
+		expected[k] = expected[i];
+		expected[i] = (struct expected_file){0};
+		return rename_path(v, visible[i], visible[k]);
+	}
+	expected[i] = (struct expected_file){0};
+	return remove_path(v, visible[i], false);
+}
+
+/* A stall is longer than a read lease, but shorter than a write lease. */
+static void *stall_and_elect(UNUSED void *unused)
+{
+	for (;;) {
+		fiber_sleep((int64_t)below(10 * NS_PER_S));
+		if (below(3) == 0)
+			elect_leader();
+		else if (below(2))
+			fibers.frozen_until_ns[1 + below(NODES)] =
+				fibers.now_ns + (int64_t)below(7 * NS_PER_S);
+		fiber_sleep(8 * NS_PER_S);
+	}
+	return NULL;
+}
+
+static void look_from_both_nodes(void)
+{
+	struct fiber *faults = fiber_start(0, stall_and_elect, NULL);
+
+	for (unsigned number = 1; number <= 40; number++) {
+		int r = change_expected(next_client(), number);
+		require(!r, "a change failed: %s", err_text(r));
+		for (unsigned looks = 0; looks < 8; looks++)
+			check_name((unsigned)below(NODES), below(NAMES));
+	}
+	heal_and_converge(faults);
+	for (size_t i = 0; i < NAMES; i++) {
+		const struct object *o = object_at(visible[i]);
+		require(expected[i].number ? o && strcmp(o->text, expected[i].text.s) == 0 : !o,
+			"%s is not stored as %s", visible[i], expected[i].text.s);
+	}
+	NsInode n;
+	uint64_t queries = 0;
+	for (unsigned round = 0; round < 103; round++) {
+		queries = round == 3 ? world.queries : queries;
+		for (size_t i = 0; i < NAMES; i++)
+			(void)find(enter(0), visible[i], &n);
+	}
+	require(world.queries - queries < 20, "warm lookups ask the masters");
+}
+
+/* ---- a counter and a log that both nodes write ---- */
+
+#define INCREMENTS 10u
+static unsigned increments, unsure_increments, lines[NODES];
+
+static int take_lock(struct volume_file *f, NsLock lock)
+{
+	NsLock conflict;
+	int r;
+
+	while ((r = volume_lock(f, lock, &conflict)) == -EAGAIN)
+		fiber_sleep((int64_t)below(200 * NS_PER_MS));
+	return r;
+}
+
+static int increment(struct volume_file *f, uint64_t handle)
+{
+	NsLock lock = {.type = NS_LOCK(EXCLUSIVE), .owner = handle, .handle = handle, .last = INT64_MAX};
+	char digits[5] = "";
+	uint32_t len = 4;
+	uint64_t offset = 0;
+
+	int r = take_lock(f, lock);
+	if (r || (r = volume_read(f, 0, 0, (uint8_t *)digits, &len)) != 0)
+		return r;
+	const struct text next = text_of("%04lu", strtoul(digits, NULL, 10) + 1);
+	fiber_sleep((int64_t)below(below(4) ? 10 * NS_PER_MS : 3 * NS_PER_S));
+	r = volume_lock_is_lost(f, handle) ? -EIO
+					   : volume_write(f, NULL, &offset, (const uint8_t *)next.s, 4);
+	lock.type = NS_LOCK(UNLOCKED);
+	if (r || (r = take_lock(f, lock)) != 0)
+		return r;
+	return volume_sync(f);
+}
+
+static struct volume_file *open_shared(struct volume *v, const char *path)
+{
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	require(find(v, path, &n) == 0 && volume_open_shared(v, n.id, true, &f) == 0, "cannot open %s", path);
+	return f;
+}
+
+static void *count_and_log(void *node)
+{
+	unsigned index = (unsigned)((struct node *)node - world.nodes);
+	struct volume *v = enter(index);
+
+	for (unsigned i = 0; i < INCREMENTS; i++) {
+		struct volume_file *counter = open_shared(v, "counter"), *log = open_shared(v, "log");
+		uint64_t handle = random_id();
+		int r = traced(increment(counter, handle), "increment", volume_node(v), "");
+		require(!r || r == -EIO, "an increment failed: %s", err_text(r));
+		increments += !r;
+		unsure_increments += r != 0;
+		volume_unlock_handle(counter, handle);
+		volume_close(counter, true);
+		r = append(log, index ? "b" : "a");
+		fiber_sleep((int64_t)below(NS_PER_S));
+		lines[index] += !r && volume_sync_closed(log) == 0;
+		volume_close(log, true);
+	}
+	return NULL;
+}
+
+/* Stalls that are longer than a lock lasts. */
+static void *stall_for_long(UNUSED void *unused)
+{
+	for (;;) {
+		fiber_sleep((int64_t)below(20 * NS_PER_S));
+		elect_leader();
+		fibers.frozen_until_ns[1 + below(NODES)] =
+			fibers.now_ns + (below(2) ? 70 * NS_PER_S : NS_PER_S);
+		fiber_sleep(80 * NS_PER_S);
+	}
+	return NULL;
+}
+
+static void share_files(void)
+{
+	bool stalls = below(2);
+
+	require(write_file(enter(0), "counter", "0000", true) == 0 &&
+			write_file(enter(1), "log", ">", true) == 0,
+		"cannot begin");
+	struct fiber *faults = fiber_start(0, stalls ? stall_for_long : stall_and_elect, NULL);
+	const struct fiber *writers[] = {fiber_start(0, count_and_log, &world.nodes[0]),
+					 fiber_start(0, count_and_log, &world.nodes[1])};
+	for (size_t i = 0; i < LENGTH(writers); i++)
+		fiber_join(writers[i]);
+	heal_and_converge(faults);
+	unsigned long counted = strtoul(object_at("counter")->text, NULL, 10);
+	require(counted >= increments && counted <= increments + unsure_increments &&
+			(stalls || counted == NODES * INCREMENTS),
+		"%u increments were acknowledged", increments);
+	unsigned found[NODES] = {0};
+	for (const char *at = object_at("log")->text + 1; *at; at++)
+		found[*at == 'b']++;
+	for (unsigned i = 0; i < NODES; i++)
+		require(found[i] >= lines[i] && found[i] <= INCREMENTS && (stalls || found[i] == INCREMENTS),
+			"n%u has appended %u times", i, lines[i]);
 }
 
 /* ---- running schedules ---- */
@@ -663,6 +888,16 @@ static void newer_objects_survive_uploads_and_restores(void **state)
 	run_schedules(share_the_bucket);
 }
 
+static void every_node_sees_each_change_once_it_has_returned(void **state)
+{
+	run_schedules(look_from_both_nodes);
+}
+
+static void locked_increments_and_appends_are_never_lost(void **state)
+{
+	run_schedules(share_files);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -670,6 +905,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(renames_never_take_bytes_out_of_the_store),
 		cmocka_unit_test(the_store_decides_conditional_writes),
 		cmocka_unit_test(newer_objects_survive_uploads_and_restores),
+		cmocka_unit_test(every_node_sees_each_change_once_it_has_returned),
+		cmocka_unit_test(locked_increments_and_appends_are_never_lost),
 	};
 
 	if (argc > 1)

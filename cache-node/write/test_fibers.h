@@ -29,9 +29,10 @@
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,bugprone-macro-parentheses): the linker's names */
 #define WRAP(name) __typeof__(name) __wrap_##name, __real_##name
 
-#define FIBERS_MAX  512u
-#define GROUPS_MAX  4u
-#define STACK_BYTES ((size_t)1 << 20)
+#define FIBERS_MAX      512u
+#define GROUPS_MAX      4u
+#define FIBERS_START_NS (1800000000 * NS_PER_S)
+#define STACK_BYTES     ((size_t)1 << 20)
 
 struct fiber {
 	ucontext_t context;
@@ -166,7 +167,7 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 	static struct fiber origin;
 
 	fibers.rng = rng_seeded(seed);
-	fibers.now_ns = 1800000000 * NS_PER_S;
+	fibers.now_ns = FIBERS_START_NS;
 	fibers.current = &origin;
 	(void)fiber_start(0, run, arg);
 	fiber_wait(NULL, INT64_MAX);

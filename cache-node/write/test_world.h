@@ -17,6 +17,7 @@
 #include "cache-node/write/file.h"
 #include "cache-node/write/test_fibers.h"
 #include "common/base/mem.h"
+#include "common/namespace/sessions.h"
 #include "common/source/write/driver.h"
 
 #define NODES       2u
@@ -44,6 +45,8 @@ struct node {
 
 static struct {
 	struct kv *kv;
+	struct sessions *sessions;
+	uint64_t term;
 	struct dataset spec;
 	struct dataset_source source_spec;
 	struct source source;
@@ -54,7 +57,8 @@ static struct {
 	size_t cached_count;
 
 	unsigned refused_verbs;
-	uint64_t one_fault_in; /* requests to the store; 0: there are none */
+	uint64_t one_fault_in;               /* requests to the store; 0: there are none */
+	uint64_t one_lost_reply_in, queries; /* of the masters */
 	bool verbose;
 	/* Called after each change that Larder makes to the store, with the object that was there or NULL. */
 	void (*check)(const struct object *former);
@@ -189,20 +193,55 @@ static const struct write_driver model_driver = {.conditions = CONDITIONS_ENFORC
 
 /* ---- the masters ---- */
 
+/* The leader's clock is up to 5% faster than those of the nodes. */
+static int64_t leader_clock_ns(void)
+{
+	return fibers.now_ns + (fibers.now_ns - FIBERS_START_NS) / 20;
+}
+
+/* The new leader knows no lease, and the replies that the old one was holding back are never sent. */
+static void elect_leader(void)
+{
+	(void)sessions_free(world.sessions);
+	world.sessions = sessions_new(leader_clock_ns());
+	CHECK(world.sessions);
+	world.term++;
+	fibers_wake(&world.sessions);
+}
+
+/* False if the leader has changed first. */
+static bool await_release(const struct sessions_wait *wait, struct namespace_reply *reply)
+{
+	for (uint64_t term = world.term; term == world.term;
+	     fiber_wait(&world.sessions, fibers.now_ns + NS_PER_S / 2)) {
+		sessions_advance(world.sessions, leader_clock_ns());
+		if (sessions_release(world.sessions, wait, reply) == 1)
+			return true;
+	}
+	return false;
+}
+
 /* A mutation sometimes arrives twice, as after a lost reply. */
 static int call_namespace(UNUSED struct namespace_channel *channel, bool mutation, struct slice request,
 			  UNUSED unsigned timeout_ms, struct namespace_reply *ret, UNUSED struct err *err)
 {
-	for (unsigned times = mutation && below(8) == 0 ? 2 : 1; times--;) {
+	for (bool lost = mutation && below(world.one_lost_reply_in) == 0;; lost = false) {
+		struct sessions_wait wait;
 		fiber_sleep((int64_t)below(2 * NS_PER_MS));
-		CHECK((mutation ? namespace_apply(world.kv, NAMESPACE_FORMAT, NAMESPACE, fibers.now_ns,
-						  request, ret)
-				: namespace_query(kv_now(world.kv), NAMESPACE_FORMAT, NAMESPACE,
-						  fibers.now_ns, request, ret)) == 0);
-		if (times)
-			ret->bytes = mem_free(ret->bytes);
+		sessions_advance(world.sessions, leader_clock_ns());
+		uint64_t progress = sessions_progress(world.sessions);
+		CHECK((mutation ? sessions_apply(world.sessions, world.kv, NAMESPACE_FORMAT, NAMESPACE,
+						 fibers.now_ns, request, ret, &wait)
+				: sessions_query(world.sessions, kv_now(world.kv), NAMESPACE_FORMAT,
+						 NAMESPACE, fibers.now_ns, request, ret, &wait)) == 0);
+		if (progress != sessions_progress(world.sessions))
+			fibers_wake(&world.sessions);
+		if (!lost && await_release(&wait, ret))
+			break;
+		ret->bytes = mem_free(ret->bytes);
 	}
-	fiber_sleep((int64_t)below(2 * NS_PER_MS));
+	world.queries += !mutation;
+	fiber_sleep((int64_t)below(below(50) ? 2 * NS_PER_MS : 100 * NS_PER_MS));
 	return 0;
 }
 
@@ -237,6 +276,7 @@ WRAP(cache_put);
 WRAP(content_is_at_hand);
 WRAP(vfs_read);
 WRAP(discover_children);
+WRAP(discover_entry);
 WRAP(replicas_read);
 WRAP(member_named);
 WRAP(volume_repair);
@@ -332,16 +372,18 @@ int __wrap_vfs_read(struct cache_object *cached, UNUSED uint64_t stream, uint64_
 	return 0;
 }
 
-int __wrap_discover_children(UNUSED const struct discovery *how, const char *path, struct directory *ret,
-			     UNUSED struct err *err)
+/* Lists the directory that has the first @len bytes of @path. If @path is longer, only that entry. */
+static int list_objects(const char *path, size_t len, struct directory *ret)
 {
-	size_t len = strlen(path), skipped = len ? len + 1 : 0;
+	size_t skipped = len ? len + 1 : 0;
 
 	fiber_sleep((int64_t)below(20 * NS_PER_MS));
 	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++) {
 		if (strncmp(o->key, path, len) != 0 || (len && o->key[len] != '/') || !o->key[skipped])
 			continue;
 		size_t path_len = skipped + strcspn(o->key + skipped, "/");
+		if (path[len] && (path_len != strlen(path) || strncmp(o->key, path, path_len) != 0))
+			continue;
 		const struct vfs_attr e = {.type = o->key[path_len] ? VFS_DIR : VFS_FILE,
 					   .size = o->key[path_len] ? 0 : strlen(o->text),
 					   .validator = etag_of(o),
@@ -354,6 +396,20 @@ int __wrap_discover_children(UNUSED const struct discovery *how, const char *pat
 	fiber_sleep(
 		(int64_t)below(below(10) ? 20 * NS_PER_MS : 2 * NS_PER_S)); /* so the listing can be old */
 	return directory_merge(ret);
+}
+
+int __wrap_discover_children(UNUSED const struct discovery *how, const char *path, struct directory *ret,
+			     UNUSED struct err *err)
+{
+	return list_objects(path, strlen(path), ret);
+}
+
+int __wrap_discover_entry(UNUSED const struct discovery *how, const char *path, struct directory *ret,
+			  UNUSED struct err *err)
+{
+	const char *slash = strrchr(path, '/');
+
+	return list_objects(path, slash ? (size_t)(slash - path) : 0, ret);
 }
 
 int __wrap_replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, UNUSED struct err *err)
@@ -426,6 +482,8 @@ static void world_start(const char *directory, enum write_mode mode)
 	char path[PATH_MAX];
 
 	CHECK(kv_new(&world.kv) == 0);
+	elect_leader();
+	world.one_lost_reply_in = below(2) ? 8 : 200;
 	world.source =
 		(struct source){.label = label, .writes = &model_driver, .conditions = CONDITIONS_ENFORCED};
 	world.source_spec.kind = SOURCE_GCS; /* any flat store; it only sets the limits of names */

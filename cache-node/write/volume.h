@@ -13,6 +13,7 @@
 
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/write/staging.h"
+#include "common/base/list.h"
 #include "common/namespace/messages.h"
 
 #define VOLUME_IO_MAX (UINT32_C(1) << 20) /* bytes of one read or write */
@@ -52,10 +53,29 @@ struct volume_once {
 	bool repeated;
 };
 
+/* A mount, whose kernel caches names and attributes. Times are those of clock_boot_ns(). */
+struct volume_listener {
+	struct list link;
+	/* Starts dropping what the kernel has of @item, or with NULL of everything. Does not wait. */
+	void (*invalidate)(struct volume_listener *l, const NsCacheItem *item);
+	/* Waits until that is done or @until_ns has come. Returns 0, or when the rest has expired by itself. */
+	int64_t (*await)(struct volume_listener *l, int64_t until_ns);
+};
+
+/* @l is borrowed until the second call, which waits for calls to it. */
+void volume_add_listener(struct volume *v, struct volume_listener *l);
+void volume_remove_listener(struct volume *v, struct volume_listener *l);
+
+/* Until when the listeners will be told if the inode @id differs from what @reply shows; 0 if they may not be. With a @name,
+ * that has to lead from the directory @dir to it as well. */
+int64_t volume_lease_end(struct volume *v, uint64_t dir, const char *name, uint64_t id, const NsReply *reply);
+
 /* Says whether the caller of a request has been interrupted. */
 struct volume_waiter {
 	bool (*is_interrupted)(const void *ctx);
 	const void *ctx;
+	struct volume_listener
+		*listener; /* of its mount, whose kernel knows what the request changes; may be NULL */
 };
 
 /* Until it is called with NULL, this thread's calls wait out an outage of the masters for masters_wait_ns. If the outage has lasted
@@ -67,11 +87,11 @@ void volume_set_waiter(const struct volume_waiter *waiter);
 /* Finds @path below the directory @inode, or with "" that inode. Size and mtime include this node's uncommitted writes. */
 MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret);
 
-/* The same for one step of a path. The attributes of a directory may lack what others changed in the last 100 ms. */
-MUST_CHECK int volume_lookup_name(struct volume *v, uint64_t dir, const char *name, NsReply **ret);
-
 /* Lists up to @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/". */
 MUST_CHECK int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret);
+
+/* The same, and caches the entries for the lookups that follow a readdir. */
+MUST_CHECK int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret);
 
 /* Writes the @from that follows @last. */
 void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
@@ -79,6 +99,17 @@ void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
 /* Sends a CREATE, SETATTR, REMOVE or RENAME, and supplies its lease. WriteThrough waits until the store has the last two.
  * -ECANCELED: q.expected does not hold. */
 MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
+
+/* Sets the attributes of @wanted that are in @mask. While this node is writing the file, they go out with its next commit. */
+MUST_CHECK int volume_set_attributes(struct volume *v, struct volume_once *once, uint64_t inode,
+				     NsInode *wanted, uint32_t mask);
+
+/* Gives the file @inode the further name @name in the directory @dir. The reply has the new name's record. */
+MUST_CHECK int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint64_t dir,
+			   const char *name, NsReply **ret);
+
+/* Whether locks, hard links and extended attributes are available, or will be once the masters answer. Does not block for long. */
+bool volume_is_shareable(struct volume *v);
 
 /* In WriteThrough, waits until the store has the file @n. */
 MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);
@@ -104,6 +135,9 @@ void volume_check_store(struct volume *v, struct err *err);
 /* For statfs(2). */
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files);
 
+/* About how many more files the masters take. */
+uint64_t volume_free_files(struct volume *v);
+
 /* ---- files: all users of an inode on this node share one struct volume_file ---- */
 
 /* Sends a CREATE and opens the file for writing. With q.inode 0 it is temporary: it vanishes on close, unless it was synced
@@ -113,6 +147,12 @@ MUST_CHECK int volume_create(struct volume *v, struct volume_once *once, NsReque
 
 /* Sees all that was synced before. -EBUSY if another node keeps it open for writing for 5 s; -ESTALE if it was deleted. */
 MUST_CHECK int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);
+
+/* The same, but the right to write is taken at the first write, and handed to other nodes whenever they ask. */
+MUST_CHECK int volume_open_shared(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);
+
+/* Makes a file that was created or adopted behave so too. */
+void volume_file_share(struct volume_file *f);
 
 /* Takes over an open file of a former worker, without waiting for anything. NULL if memory is exhausted. */
 MUST_CHECK struct volume_file *volume_adopt(struct volume *v, uint64_t inode, bool write);
@@ -127,7 +167,7 @@ void volume_file_make_durable(struct volume_file *f);
 uint64_t volume_file_version(struct volume_file *f);
 
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
-bool volume_file_is_emptied(struct volume_file *f);
+bool volume_file_awaits_content(struct volume_file *f);
 void volume_file_note_truncating_create(struct volume_file *f, const char *path);
 
 /* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -errno. */
@@ -140,6 +180,9 @@ MUST_CHECK int volume_read(struct volume_file *f, uint64_t stream, uint64_t offs
 /* Writes all or nothing; this survives the worker, but not the machine. Unless repeated, it resolves VOLUME_APPEND. */
 MUST_CHECK int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offset,
 			    const uint8_t *bytes, uint32_t len);
+
+/* The setuid and setgid bits of @mode that grant something. Without group execute permission, setgid does not. */
+uint32_t volume_setid_bits(uint32_t mode);
 
 /* Clears setuid and setgid, as a write by an unprivileged user must. 1 if the mode changed, else 0 or -errno. */
 MUST_CHECK int volume_clear_setid(struct volume_file *f);
@@ -167,5 +210,26 @@ MUST_CHECK int volume_sync_result(struct volume_file *f);
 
 /* Makes the writes visible on all nodes, without counting as a sync. */
 MUST_CHECK int volume_publish(struct volume_file *f);
+
+/* ---- locks, which hold across nodes ---- */
+
+/* Takes or releases @lock without waiting. Releasing publishes the writes first, and taking brings the file up to date.
+ * -EAGAIN with *ret_conflict, which lacks its node; -EIO if the handle has lost a lock. */
+MUST_CHECK int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict);
+
+/* 0 if @lock could be taken now; else as above. */
+MUST_CHECK int volume_test_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict);
+
+/* Releases all that were taken through @handle. */
+void volume_unlock_handle(struct volume_file *f, uint64_t handle);
+
+/* Keeps alive those that @handle may have taken under a former worker. 0 or -ENOMEM. */
+MUST_CHECK int volume_adopt_locks(struct volume_file *f, uint64_t handle);
+
+/* Whether a handle on this node may hold a lock on the file. */
+bool volume_has_locks(struct volume_file *f);
+
+/* Whether another node has taken a lock from @handle, which must then neither read nor write. */
+bool volume_lock_is_lost(struct volume_file *f, uint64_t handle);
 
 #endif

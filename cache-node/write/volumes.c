@@ -18,14 +18,14 @@
 
 static void volume_free(struct volume *v)
 {
-	struct blocking_pool *pools[] = {&v->chores,     &v->uploads, &v->tasks,
-					 &v->blob_syncs, &v->parts,   &v->transfers};
+	struct blocking_pool *pools[] = {&v->watcher,    &v->chores, &v->uploads,  &v->tasks,
+					 &v->blob_syncs, &v->parts,  &v->transfers};
 
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);
 	files_free(v);
 	unfinished_drop(v, INT64_MAX);
-	directory_cache_done(&v->directories);
+	lease_cache_done(&v->cache);
 	staging_close(&v->staging);
 	(void)datasets_unref(v->dataset);
 	(void)mem_free(v);
@@ -36,13 +36,17 @@ static void init_volume(struct volume *v)
 	struct workqueue *fallback = &v->all->fallback;
 
 	(void)pthread_mutex_init(&v->lock, NULL);
-	(void)pthread_mutex_init(&v->directories.lock, NULL);
+	lease_cache_init(&v->cache);
+	(void)pthread_rwlock_init(&v->listeners_lock, NULL);
+	list_init(&v->listeners);
+	v->in_contact_since_ns = clock_mono_ns();
 	clock_cond_init(&v->wake);
 	clock_cond_init(&v->changed);
 	list_init(&v->imports);
 	list_init(&v->claims);
 	for (size_t i = 0; i < FILE_BUCKETS; i++)
 		list_init(&v->buckets[i].files);
+	blocking_pool_init(&v->watcher, 1, fallback);
 	blocking_pool_init(&v->chores, 3, fallback);
 	blocking_pool_init(&v->uploads, UPLOADS_MAX, fallback);
 	blocking_pool_init(&v->tasks, 16, fallback);

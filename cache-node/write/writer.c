@@ -36,6 +36,46 @@ static uint32_t head_bytes(const struct journal_entry *e)
 	return MIN(e->length, BLOB_BYTES_MAX - e->blob_offset);
 }
 
+/* The entry has the access time as its offset, owner and group as its blob, and mode and mask as its offset in that. */
+static void apply_attributes(struct volume_file *f, const struct journal_entry *e)
+{
+	LOCK_GUARD(&f->state);
+	if (!f->dirty_ns) { /* the writes before it were committed by a former worker */
+		f->keep_bytes = f->size = f->content->reply->inode->size;
+		f->dirty_ns = clock_mono_ns();
+	}
+	f->attributes = (struct file_attributes){.mask = e->blob_offset >> 16,
+						 .mode = e->blob_offset & 07777,
+						 .uid = (uint32_t)e->blob,
+						 .gid = (uint32_t)(e->blob >> 32),
+						 .atime = (int64_t)e->offset};
+	f->sequence = e->sequence;
+	f->version = e->lease + e->sequence;
+	f->mtime = e->mtime;
+	f->ctime = clock_wall_ns();
+}
+
+int file_append_attributes(struct volume_file *f, const NsInode *wanted, uint32_t mask)
+{
+	const struct file_attributes *a = &f->attributes;
+	uint64_t uid = mask & NS_ATTR(UID) ? wanted->uid : a->uid,
+		 gid = mask & NS_ATTR(GID) ? wanted->gid : a->gid;
+	struct journal_entry e = {.lease = f->lease,
+				  .sequence = f->sequence + 1,
+				  .mtime = mask & NS_ATTR(MTIME) ? wanted->mtime : f->mtime,
+				  .offset = (uint64_t)(mask & NS_ATTR(ATIME) ? wanted->atime : a->atime),
+				  .blob = uid | gid << 32,
+				  .blob_offset = (mask & NS_ATTR(MODE) ? wanted->mode & 07777 : a->mode) |
+						 ((a->mask | mask) & ~NS_ATTR(MTIME)) << 16,
+				  .length = JOURNAL_ATTRIBUTES};
+
+	ASSERT_LOCKED(&f->op);
+	int r = file_journal_add(f, &e);
+	if (!r)
+		apply_attributes(f, &e);
+	return r;
+}
+
 static void apply(struct volume_file *f, const struct journal_entry *e)
 {
 	uint32_t head = head_bytes(e);
@@ -59,7 +99,8 @@ static void apply(struct volume_file *f, const struct journal_entry *e)
 	f->sequence = e->sequence;
 	f->version = e->lease + e->sequence;
 	f->mtime = e->mtime;
-	f->synced = false;
+	f->ctime = clock_wall_ns();
+	f->synced = f->unlocked = false;
 	f->uncommitted_bytes += e->length;
 	f->volume->uncommitted_bytes += e->length;
 }
@@ -129,8 +170,11 @@ int file_append(struct volume_file *f, struct journal_entry e, const uint8_t *by
 
 int file_replay(struct volume_file *f, const struct journal_entry *e)
 {
+	if (e->length == JOURNAL_ATTRIBUTES) {
+		apply_attributes(f, e);
+		return 0;
+	}
 	int r = reserve_overlay(f);
-
 	if (!r && e->length && (e->blob == e->sequence || e->length > head_bytes(e))) {
 		struct staged *b = mem_calloc(1, sizeof *b);
 		r = b ? blob_resume(&b->writer, &f->volume->staging, (struct blob_id){e->lease, e->sequence})
@@ -162,6 +206,7 @@ void file_reset(struct volume_file *f)
 	f->committed = f->sequence;
 	LOCK_GUARD(&f->state);
 	f->overlay.count = 0;
+	f->attributes = (struct file_attributes){0};
 	f->dirty_ns = 0;
 }
 
@@ -229,11 +274,32 @@ int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offs
 	return r ? r : modify(f, once, *offset, bytes, len);
 }
 
+static bool is_empty_and_idle(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return f->shared && f->loaded && !f->lease && !f->failed && c && !c->reply->inode->size &&
+	       !c->reply->inode->lease;
+}
+
+/* Lock files are opened with O_TRUNC again and again, which should cost neither a lease nor an upload. */
+static int touch(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_send(f->volume, NULL,
+			   (NsRequest){NS_REQUEST(SETATTR), .inode = f->id, .mask = NS_ATTR(MTIME),
+				       .attributes = &(NsInode){NS_INIT(inode), .mtime = clock_wall_ns()}},
+			   &reply);
+}
+
 int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t size, bool grow_only)
 {
 	if (was_applied(f, once))
 		return 0;
 	LOCK_GUARD(&f->op);
+	if (!size && is_empty_and_idle(f))
+		return touch(f);
 	int r = file_prepare_write(f);
 	return r || (grow_only && size <= file_size(f)) ? r : modify(f, once, size, NULL, 0);
 }

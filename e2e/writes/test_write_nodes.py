@@ -39,8 +39,6 @@ def test_nodes_see_closed_files_and_take_turns_writing(cluster):
     with open(a / "f", "ab", buffering=0) as writer, open(b / "f", "rb", buffering=0) as follower:
         assert follower.read() == b"9"
         writer.write(b"unsynced")
-        with pytest.raises(OSError, match=os.strerror(errno.EBUSY)):
-            os.open(b / "f", os.O_WRONLY)
         assert wait_for("the periodic commit", follower.read) == b"unsynced"
 
 

@@ -94,6 +94,7 @@ struct ask {
 	uint64_t mark;            /* of an act, for its next call */
 	struct named *named;      /* of a command that names chunks; else NULL */
 	struct kube_pod *pod;     /* whose token the request has, once that is known; else NULL */
+	struct held_reply *held;  /* of a request to a namespace, while it waits for nodes; else NULL */
 };
 
 /* A state that watchers know, or are being told. */
@@ -161,6 +162,10 @@ struct service {
 	bool feed_ended;
 
 	struct list asks, acts;
+	struct list held;            /* of struct held_reply */
+	_Atomic uint32_t held_count; /* these do not count as load */
+	uint64_t held_progress;      /* of all sessions, when those were last looked at */
+	struct loop_timer held_timer;
 	uint32_t answers; /* in this turn of the loop */
 	bool leads;
 	struct roster *roster;
@@ -348,6 +353,13 @@ void backing_done(struct service *s);
 /* ---- namespaces.c ---- */
 
 extern const struct method call_namespace, seal_namespace;
+
+/* Sends the held replies that are ready. The first is for each turn of the loop, and the second for service.held_timer. */
+void namespaces_turn(struct service *s);
+void namespaces_on_timer(struct loop_timer *t);
+
+/* Frees what @a holds of a reply, if anything. */
+void namespaces_forget(struct ask *a);
 
 /* ---- writable.c ---- */
 

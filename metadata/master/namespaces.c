@@ -100,6 +100,109 @@ static int propose(struct ask *a, enum shard_command command, ProtobufCBinaryDat
 	return 0;
 }
 
+/* ---- replies that wait for nodes ---- */
+
+#define HELD_CHECK_NS (50 * NS_PER_MS)
+
+struct held_reply {
+	struct list link; /* service.held */
+	struct ask *ask;
+	struct namespace_reply reply; /* owned */
+	struct sessions_wait wait;
+	uint64_t sessions_ended; /* of the group, when the reply was made */
+};
+
+void namespaces_forget(struct ask *a)
+{
+	if (!a->held)
+		return;
+	list_remove(&a->held->link);
+	a->service->held_count--;
+	(void)mem_free(a->held->reply.bytes);
+	a->held = mem_free(a->held);
+}
+
+/* Answers the call if its reply is ready, or will never be. */
+static bool release(struct held_reply *h)
+{
+	const struct node *replica = replica_of(h->ask);
+	const struct shard_state *state = replica ? node_state(replica) : NULL;
+	struct err err = {0};
+	int r = state && state->sessions && state->sessions_ended == h->sessions_ended
+			? sessions_release(state->sessions, &h->wait, &h->reply)
+			: no_leader(h->ask, &err);
+
+	if (r > 0)
+		respond(h->ask, h->reply.bytes, h->reply.len);
+	else if (r)
+		ask_fail(h->ask, r, &err);
+	return r != 0;
+}
+
+/* Takes the bytes of @reply. */
+static int respond_when_ready(struct ask *a, struct namespace_reply reply, const struct sessions_wait *wait)
+{
+	const struct shard_state *state = node_state(replica_of(a));
+	struct service *s = a->service;
+
+	a->held = reply.bytes ? mem_alloc(sizeof *a->held) : NULL;
+	if (!a->held) {
+		(void)mem_free(reply.bytes);
+		return -ENOMEM;
+	}
+	*a->held = (struct held_reply){
+		.ask = a, .reply = reply, .wait = *wait, .sessions_ended = state->sessions_ended};
+	list_push_back(&s->held, &a->held->link);
+	s->held_count++;
+	if (!release(a->held) && s->held_timer.at_ns == LOOP_NEVER)
+		loop_timer_set(s->c.loop, &s->held_timer, loop_now_ns(s->c.loop) + HELD_CHECK_NS);
+	return 0;
+}
+
+/* Tells all sessions the time, and ends those of groups that this master no longer leads. Returns the sum of their progress. */
+static uint64_t advance_sessions(const struct service *s)
+{
+	uint64_t progress = 0;
+
+	for (uint32_t number = 1; number <= DATA_GROUPS_MAX; number++) {
+		const struct node *replica = shards_replica(s->c.shards, number);
+		struct shard_state *state = replica ? node_state(replica) : NULL;
+		if (state && state->sessions && node_status(replica).raft.role != RAFT_LEADER)
+			shard_end_sessions(state);
+		if (state && state->sessions)
+			sessions_advance(state->sessions, loop_now_ns(s->c.loop));
+		if (state)
+			progress += (state->sessions_ended << 32) +
+				    (state->sessions ? sessions_progress(state->sessions) : 0);
+	}
+	return progress;
+}
+
+static void release_all(struct service *s)
+{
+	list_for_each_safe (l, next, &s->held)
+		(void)release(LIST_ENTRY(l, struct held_reply, link));
+}
+
+void namespaces_turn(struct service *s)
+{
+	uint64_t before = s->held_progress;
+
+	s->held_progress = s->c.shards ? advance_sessions(s) : 0;
+	if (s->held_progress != before)
+		release_all(s);
+}
+
+void namespaces_on_timer(struct loop_timer *t)
+{
+	struct service *s = CONTAINER_OF(t, struct service, held_timer);
+
+	s->held_progress = advance_sessions(s);
+	release_all(s);
+	if (s->held_count)
+		loop_timer_set(s->c.loop, t, loop_now_ns(s->c.loop) + HELD_CHECK_NS);
+}
+
 /* ---- CallNamespace ---- */
 
 static int answer_query(struct ask *a)
@@ -107,13 +210,12 @@ static int answer_query(struct ask *a)
 	const Larder__V1__DataGroupRequest *q = a->request;
 	const struct shard_state *state = node_state(replica_of(a));
 	struct namespace_reply reply = {0};
-	int r = namespace_query(kv_now(state->kv), state->format, q->namespace_id, time_of(a),
-				(struct slice){q->request.data, q->request.len}, &reply);
+	struct sessions_wait wait;
 
-	if (!r)
-		respond(a, reply.bytes, reply.len);
-	(void)mem_free(reply.bytes);
-	return r;
+	sessions_advance(state->sessions, clock_mono_ns());
+	int r = sessions_query(state->sessions, kv_now(state->kv), state->format, q->namespace_id, time_of(a),
+			       (struct slice){q->request.data, q->request.len}, &reply, &wait);
+	return r ? r : respond_when_ready(a, reply, &wait);
 }
 
 static void on_call_done(struct node_request *request, int status, const struct machine_answer *answer)
@@ -121,10 +223,16 @@ static void on_call_done(struct node_request *request, int status, const struct 
 	struct ask *a = CONTAINER_OF(request, struct ask, r);
 	struct err err = {0};
 	int r = status ? explain(a, status, &err) : check_open(a, &err);
+	const struct shard_state *state = r ? NULL : node_state(replica_of(a));
 
-	if (!r && a->entry)
-		respond(a, answer->bytes, answer->len);
-	else if (!r)
+	/* The term has changed. The client repeats the call, and then gets the first reply. */
+	if (state && !state->sessions)
+		r = err_set(&err, -EAGAIN, "the data group's leader has changed; try again");
+	else if (state && a->entry)
+		r = respond_when_ready(
+			a, (struct namespace_reply){mem_dup(answer->bytes, answer->len), answer->len},
+			&state->wait);
+	else if (state)
 		r = answer_query(a);
 	if (r)
 		ask_fail(a, r, &err);
@@ -142,6 +250,9 @@ static int start_call(struct ask *a, struct err *err)
 		return MIN(r, 0);
 	if (shards_raise_is_due(a->service->c.shards, namespace_group(id_of(a))))
 		return err_set(err, -EAGAIN, "the data group is changing its format; try again");
+	struct shard_state *state = node_state(replica_of(a));
+	if (!state->sessions && !(state->sessions = sessions_new(clock_mono_ns())))
+		return -ENOMEM;
 	a->r.done = on_call_done;
 	if (!q->mutation) {
 		node_read(replica_of(a), &a->r);

@@ -37,6 +37,7 @@ struct rpc_call *ask_release(struct ask *a)
 	s->waiting--;
 	s->bytes -= a->len;
 	(void)pthread_mutex_unlock(&s->lock);
+	namespaces_forget(a);
 	(void)named_free(a->named);
 	(void)mem_free(a->pod);
 	(void)mem_free(a->entry);
@@ -323,7 +324,7 @@ static int post(struct ask *a, struct err *err)
 	(void)pthread_mutex_lock(&s->lock);
 	if (s->closed) {
 		r = err_set(err, -ERR_NOT_LEADER, "this master is shutting down; try another");
-	} else if (s->waiting >= WAITING_MAX || s->bytes + a->len > BYTES_MAX) {
+	} else if (s->waiting >= WAITING_MAX + s->held_count || s->bytes + a->len > BYTES_MAX) {
 		r = err_set(err, -EAGAIN, "the masters are overloaded; try again");
 		s->refused++;
 	} else {
@@ -484,6 +485,8 @@ int service_new(const struct service_config *c, struct service **ret, struct err
 	list_init(&s->asks);
 	list_init(&s->acts);
 	list_init(&s->own);
+	list_init(&s->held);
+	loop_timer_init(&s->held_timer, namespaces_on_timer);
 	feed_init(&s->feed);
 	vault_init(&s->vault, (uint64_t)clock_wall_ns());
 	loop_task_init(&s->mail_task, on_mail);
@@ -512,12 +515,13 @@ void service_turn(struct service *s)
 	heads_turn(s);
 	feed_turn(s);
 	vault_turn(s);
+	namespaces_turn(s);
 }
 
 bool service_is_busy(struct service *s)
 {
 	(void)pthread_mutex_lock(&s->lock);
-	bool busy = s->waiting > 0;
+	bool busy = s->waiting > s->held_count;
 	(void)pthread_mutex_unlock(&s->lock);
 	return busy;
 }
@@ -546,6 +550,7 @@ struct service *service_free(struct service *s)
 	(void)pthread_mutex_unlock(&s->lock);
 	loop_timer_set(s->c.loop, &s->second, LOOP_NEVER);
 	loop_timer_set(s->c.loop, &s->look, LOOP_NEVER);
+	loop_timer_set(s->c.loop, &s->held_timer, LOOP_NEVER);
 	refuse_all(s, &s->asks);
 	refuse_all(s, &s->acts);
 	forget_own(s);

@@ -74,7 +74,17 @@ static int mutate(struct shard_state *s, uint64_t id, struct slice request)
 	if (has_mark(s, MARK_SEALED, id))
 		return 0;
 	int r = set_mark(s, MARK_HAS_RECORDS, id, true);
-	return r ? r : namespace_apply(s->kv, s->format, id, s->time_ns, request, &s->reply);
+	if (r)
+		return r;
+	return s->sessions ? sessions_apply(s->sessions, s->kv, s->format, id, s->time_ns, request, &s->reply,
+					    &s->wait)
+			   : namespace_apply(s->kv, s->format, id, s->time_ns, request, &s->reply);
+}
+
+void shard_end_sessions(struct shard_state *s)
+{
+	s->sessions_ended += s->sessions != NULL;
+	s->sessions = sessions_free(s->sessions);
 }
 
 static int seal(struct shard_state *s, uint64_t id)
@@ -144,6 +154,8 @@ static int apply(void *state, uint64_t index, const void *entry, size_t len, str
 
 	(void)mem_free(s->reply.bytes);
 	s->reply = (struct namespace_reply){0};
+	if (!len) /* each term begins with such an entry */
+		shard_end_sessions(s);
 	int r = len ? run(s, entry, len) : 0;
 	if (r)
 		return r;
@@ -171,6 +183,7 @@ static void *free_state(void *state)
 
 	if (s) {
 		(void)kv_free(s->kv);
+		(void)sessions_free(s->sessions);
 		(void)mem_free(s->reply.bytes);
 	}
 	return mem_free(s);

@@ -6,7 +6,7 @@
 #ifndef METADATA_SHARD_MACHINE_H
 #define METADATA_SHARD_MACHINE_H
 
-#include "common/namespace/namespace.h"
+#include "common/namespace/sessions.h"
 #include "metadata/node/machine.h"
 
 #define SHARD_FORMAT     NAMESPACE_FORMAT /* the newest; a group starts with 1 */
@@ -27,6 +27,11 @@ struct shard_state {
 	uint64_t index;               /* of the last entry */
 	int64_t time_ns;              /* the latest in any entry */
 	struct namespace_reply reply; /* to the last entry; owned */
+
+	/* Not replicated. The leader's read leases; owned, and NULL on others. They end with each term. */
+	struct sessions *sessions;
+	uint64_t sessions_ended;   /* how often they have */
+	struct sessions_wait wait; /* of the reply to the last entry */
 };
 
 extern const struct machine shard_machine;
@@ -37,6 +42,9 @@ void shard_entry_head(uint32_t format, enum shard_command command, uint64_t id, 
 
 /* Prepares a state that was loaded from a backup, as namespace_restore() says, and raises its format. 0 or -errno. */
 MUST_CHECK int shard_restore(struct shard_state *s, int64_t now_ns);
+
+/* Forgets the read leases. Their successor first waits until all nodes have dropped theirs. */
+void shard_end_sessions(struct shard_state *s);
 
 /* A namespace is unused until its first mutation. */
 enum shard_phase shard_phase_of(const struct shard_state *s, uint64_t id);

@@ -53,7 +53,7 @@ static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *p
 			       add_entry(l, "..", MAX(page->inode->parent, NS_ROOT), S_IFDIR, 2));
 	for (size_t i = 0; ok && i < page->n_entries; i++) {
 		const NsInode *n = page->entries[i];
-		ok = add_entry(l, n->name, n->id, n->mode,
+		ok = add_entry(l, n->name, ns_file_id(n), n->mode,
 			       3 + (siphash24(s->shm.h->session, n->name, strlen(n->name)) >> 2));
 	}
 	return ok ? 0 : -ENOMEM;
@@ -72,7 +72,7 @@ static int fill_listing(struct rw_session *s, uint64_t dir, struct rw_listing *l
 
 	for (bool more = true; more;) {
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
-		int r = volume_list(s->volume, dir, from, 0, &page);
+		int r = volume_list_for_lookups(s->volume, dir, from, &page);
 		if (!r)
 			r = add_page(s, l, page);
 		if (r)

@@ -11,17 +11,22 @@ int rw_create(struct rw_request *r)
 	const struct fuse_create_in *in = r->arg;
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG | (in->mode & 07777), .uid = r->in.uid,
 			      .gid = rw_new_gid(r)};
-	const NsRequest q = {NS_REQUEST(CREATE), .inode = r->inode, .path = rw_next_name(r),
+	char *name = r->in.opcode == FUSE_TMPFILE ? NULL : rw_next_name(r);
+	const NsRequest q = {NS_REQUEST(CREATE), .inode = name ? r->inode : 0, .path = name,
 			     .attributes = &attributes};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_file *file = NULL;
 
+	if (!name && !r->session->shared)
+		return -EOPNOTSUPP;
 	int result = volume_create(r->session->volume, &r->slot->once, q, &reply, &file);
 	if (result) /* if another node was first, the kernel looks again and checks the permissions of that file */
 		return result == -EEXIST && !(in->flags & O_EXCL) ? -ESTALE : result;
 	if (in->flags & O_TRUNC && *reply->path)
 		volume_file_note_truncating_create(file, reply->path);
-	rw_reply_entry(r, reply->inode);
+	if (r->session->shared)
+		volume_file_share(file);
+	rw_reply_entry(r, name, reply);
 	return rw_handle_open(r, reply->inode->id, file, true, in->flags);
 }
 
@@ -31,16 +36,26 @@ static int clear_setid(struct rw_request *r, struct volume_file *file)
 	int result = volume_clear_setid(file);
 
 	if (result > 0)
-		rw_invalidate(r->session, r->inode, false);
+		kernel_cache_drop_attributes(r->session->kernel_cache, r->inode);
 	return MIN(result, 0);
 }
 
-/* Also for root: on a mount that allows id mapping, the kernel does not say who opens a file. */
+/* Unless the kernel says when, also for root: on a mount that allows id mapping, it does not say who opens a file. */
 static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 {
-	int result = clear_setid(r, file);
+	const struct fuse_open_in *in = r->arg;
+	int result = !r->session->kills_setid || in->open_flags & FUSE_OPEN_KILL_SUIDGID
+			     ? clear_setid(r, file)
+			     : 0;
 
 	return result ? result : volume_truncate(file, &r->slot->once, 0, false);
+}
+
+/* Where the kernel keeps the locks, only the lease keeps two nodes from holding the same lock file. */
+int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret)
+{
+	return (r->session->shared ? volume_open_shared : volume_open)(r->session->volume, r->inode, write,
+								       ret);
 }
 
 int rw_open(struct rw_request *r)
@@ -51,16 +66,15 @@ int rw_open(struct rw_request *r)
 
 	if (r->in.nodeid != r->inode)
 		return rw_open_passthrough(r, write);
-	int result = write && !r->session->writable ? -EROFS
-						    : volume_open(r->session->volume, r->inode, write, &file);
+	int result = write && !r->session->writable ? -EROFS : rw_open_file(r, write, &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && (result = truncate_on_open(r, file)) != 0) {
 		volume_close(file, write);
 		return result;
 	}
-	if (write) /* it may have waited for another node's writer */
-		rw_invalidate(r->session, r->inode, false);
+	if (write && !r->session->shared) /* it may have waited for another node's writer */
+		kernel_cache_drop_attributes(r->session->kernel_cache, r->inode);
 	return rw_handle_open(r, r->inode, file, write, in->flags);
 }
 
@@ -101,8 +115,9 @@ int rw_write(struct rw_request *r)
 		result = volume_write(r->open->file, &r->slot->once, &offset, r->rest, in->size);
 	volume_note_write(r->open->file, offset == VOLUME_APPEND ? in->offset : offset, in->size, result);
 	note_writer(r, in);
-	r->drop_pages = offset != in->offset && offset != VOLUME_APPEND &&
-			!(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT);
+	if (offset != in->offset && offset != VOLUME_APPEND &&
+	    !(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT))
+		kernel_cache_drop_pages(r->session->kernel_cache, r->in.nodeid, false);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
 	return result;
 }
@@ -111,8 +126,12 @@ int rw_fallocate(struct rw_request *r)
 {
 	const struct fuse_fallocate_in *in = r->arg;
 
-	return in->mode ? -EOPNOTSUPP
-			: volume_truncate(r->open->file, &r->slot->once, in->offset + in->length, true);
+	int result = in->mode                               ? -EOPNOTSUPP
+		     : r->session->kills_setid && r->in.uid ? clear_setid(r, r->open->file)
+							    : 0;
+
+	return result ? result
+		      : volume_truncate(r->open->file, &r->slot->once, in->offset + in->length, true);
 }
 
 static enum rw_closer closer_of(struct rw_request *r)
@@ -134,13 +153,15 @@ static int flush(struct rw_request *r)
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
 	/* A shell closes its first descriptor of a redirection before anything is written. */
-	return closer == RW_CLOSER_OPENER && volume_file_is_emptied(file) ? volume_publish(file)
-									  : volume_sync_closed(file);
+	return closer == RW_CLOSER_OPENER && volume_file_awaits_content(file) ? volume_publish(file)
+									      : volume_sync_closed(file);
 }
 
 int rw_sync(struct rw_request *r)
 {
 	if (r->in.opcode == FUSE_FSYNC)
 		return r->session->writable ? volume_sync(r->open->file) : 0;
-	return rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE ? flush(r) : 0;
+	int result = rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE ? flush(r) : 0;
+	rw_unlock_owner(r, ((const struct fuse_flush_in *)r->arg)->lock_owner);
+	return result;
 }

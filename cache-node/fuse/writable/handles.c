@@ -45,7 +45,13 @@ int rw_handles_adopt(struct rw_session *s)
 		    !(s->opens[i].file = volume_adopt(s->volume, h->inode, h->flags & RW_HANDLE_WRITE)))
 			return -ENOMEM;
 		s->opens[i].refs = 1;
+		s->opens[i].lock_handle = fh_of(s, i) ^ s->mount_id;
 		count_handle(s, h, 1);
+		if (s->shared && h->flags & RW_HANDLE_WRITE)
+			volume_file_share(s->opens[i].file);
+		if (h->flags & RW_HANDLE_LOCKS &&
+		    volume_adopt_locks(s->opens[i].file, s->opens[i].lock_handle) != 0)
+			return -ENOMEM;
 	}
 	return 0;
 }
@@ -57,6 +63,7 @@ void rw_handles_close(struct rw_session *s)
 			continue;
 		if (rw_handle_of(s, &s->opens[i])->flags & RW_HANDLE_WRITE) /* its writer was cut off */
 			volume_note_write(s->opens[i].file, 0, 0, -ECONNABORTED);
+		rw_unlock_handle(s, &s->opens[i]);
 		rw_handle_put(s, &s->opens[i]);
 	}
 }
@@ -130,19 +137,21 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o)
 /* The file is closed after the reply, when the request drops its own reference. */
 int rw_release(struct rw_request *r)
 {
+	rw_unlock_handle(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;
 	rw_handle_put(r->session, r->open);
 	return 0;
 }
 
-static bool wants_direct_io(struct rw_session *s, uint64_t inode, uint32_t open_flags)
+/* Only a direct write names its process, which tells an inherited close from the writer's where that @replaces a stored file. */
+static bool wants_direct_io(struct rw_session *s, uint64_t inode, uint32_t open_flags, bool replaces)
 {
 	const struct fuse_init_in *kernel = &s->shm.h->offered;
 	const struct rw_inode *n = inode_of(s, inode);
 
 	if (!(kernel->flags & FUSE_INIT_EXT) || !(kernel->flags2 & FUSE_INIT2_DIRECT_IO_ALLOW_MMAP))
 		return false;
-	return n->direct_writers || ((open_flags & O_ACCMODE) == O_WRONLY && !n->cached_opens);
+	return n->direct_writers || (((open_flags & O_ACCMODE) == O_WRONLY || replaces) && !n->cached_opens);
 }
 
 static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
@@ -150,6 +159,8 @@ static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *
 {
 	struct rw_session *s = r->session;
 	uint64_t version = file ? volume_file_version(file) : 0;
+	bool replaces = write && volume_file_awaits_content(file),
+	     flushes = write || (file && volume_has_locks(file));
 
 	LOCK_GUARD(&s->lock);
 	while (s->first_free < RW_HANDLES && s->opens[s->first_free].refs)
@@ -157,11 +168,15 @@ static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *
 	uint32_t index = s->first_free;
 	if (index == RW_HANDLES)
 		return -ENFILE;
-	bool served = file && !r->backing.id, direct = served && wants_direct_io(s, inode, open_flags);
+	bool served = file && !r->backing.id,
+	     direct = served && wants_direct_io(s, inode, open_flags, replaces);
 	bool unchanged = served && inode_of(s, inode)->id == inode && inode_of(s, inode)->version == version;
 	struct rw_handle *h = &s->memory->handles[index];
-	s->opens[index] = (struct rw_open){
-		.refs = 1, .file = file, .version = version, .knows_version = served && !write};
+	s->opens[index] = (struct rw_open){.refs = 1,
+					   .file = file,
+					   .version = version,
+					   .pages_version = version,
+					   .knows_version = served && !write};
 	if (write && (s->opens[index].writers = mem_alloc(sizeof(struct rw_writers))))
 		*s->opens[index].writers = (struct rw_writers){.opener = r->in.pid, .complete = true};
 	if (write) /* its pages may hold writes that are never committed */
@@ -172,6 +187,7 @@ static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *
 	h->flags = (file ? 0u : RW_HANDLE_DIRECTORY) | (write ? RW_HANDLE_WRITE : 0u) |
 		   (direct ? RW_HANDLE_DIRECT : 0u);
 	h->unique = r->in.unique;
+	s->opens[index].lock_handle = fh_of(s, index) ^ s->mount_id;
 	count_handle(s, h, 1);
 	s->opened += served;
 	s->opened_passthrough += r->backing.id != 0;
@@ -179,7 +195,7 @@ static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *
 		.fh = fh_of(s, index),
 		.backing_id = r->backing.id,
 		.open_flags = (r->backing.id ? FOPEN_PASSTHROUGH : 0u) | (direct ? FOPEN_DIRECT_IO : 0u) |
-			      (unchanged ? FOPEN_KEEP_CACHE : 0u) | (write ? 0u : FOPEN_NOFLUSH)};
+			      (unchanged ? FOPEN_KEEP_CACHE : 0u) | (flushes ? 0u : FOPEN_NOFLUSH)};
 	rw_reply_add(r, &out, sizeof out);
 	return 0;
 }

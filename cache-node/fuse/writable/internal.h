@@ -8,6 +8,7 @@
 #include <pthread.h>
 
 #include "cache-node/fuse/shm.h"
+#include "cache-node/fuse/writable/kernel_cache.h"
 #include "cache-node/fuse/writable/memory.h"
 #include "cache-node/fuse/writable/session.h"
 #include "cache-node/fuse/writable/writers.h"
@@ -25,13 +26,24 @@ struct rw_open {
 	struct rw_listing *_Atomic listing;
 	uint64_t version; /* of the file when it was opened */
 	bool knows_version;
-	struct rw_writers *writers; /* owned; guarded by rw_session.lock. NULL: they are unknown */
+	uint64_t lock_handle;           /* its id in the whole cluster */
+	_Atomic uint64_t pages_version; /* of the file when it was opened or last locked */
+	struct rw_writers *writers;     /* owned; guarded by rw_session.lock. NULL: they are unknown */
 };
 
 struct rw_thread {
 	struct rw_session *session;
 	pthread_t id;
 	bool started;
+};
+
+/* The thread that retries the lock requests in the parking places of the session memory. */
+struct rw_lock_waiters {
+	pthread_mutex_t lock; /* guards the rest and the places; before rw_session.lock */
+	pthread_cond_t wake;
+	pthread_t thread;
+	bool started, stopping;
+	bool has_news; /* a request has come or was interrupted, or a lock was released here */
 };
 
 struct rw_session {
@@ -46,6 +58,11 @@ struct rw_session {
 	struct mounter_client *mounter;
 	pthread_mutex_t backing_lock; /* held while a passthrough handle comes or goes; before `lock` */
 	bool writable;
+	bool shared; /* it has SHM_SHARED */
+	bool kills_setid; /* the kernel says when setuid and setgid are to be cleared, and leaves it to the worker */
+	uint64_t mount_id; /* random, and the same for each worker */
+	struct kernel_cache *kernel_cache;
+	struct rw_lock_waiters waiters;
 	uint32_t recovered;
 	_Atomic uint64_t requests, reads, opened, opened_passthrough, errors;
 	_Atomic uint64_t interrupted[RW_SLOTS],
@@ -81,14 +98,14 @@ struct rw_request {
 	uint32_t began;            /* shm_now_s() */
 	size_t reply_len;
 	uint8_t *large_reply; /* instead of the slot's */
-	bool drop_pages;      /* after the reply */
+	bool parked;          /* another thread sends the reply */
 };
 
 /* Each returns 0, or the -errno to answer with. */
 typedef int rw_op(struct rw_request *r);
 rw_op rw_lookup, rw_getattr, rw_setattr, rw_readlink, rw_symlink, rw_mknod, rw_mkdir, rw_remove, rw_rename,
 	rw_statfs, rw_create, rw_open, rw_read, rw_write, rw_sync, rw_fallocate, rw_release, rw_opendir,
-	rw_readdir;
+	rw_readdir, rw_link, rw_getlk, rw_setlk, rw_getxattr, rw_listxattr, rw_setxattr, rw_removexattr;
 
 /* request.c */
 void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request);
@@ -96,12 +113,29 @@ void rw_send_stored(struct rw_session *s, const struct rw_slot *slot);
 void rw_reply_add(struct rw_request *r, const void *bytes, size_t len);
 uint8_t *rw_reply_large(struct rw_request *r); /* VOLUME_IO_MAX bytes, or NULL */
 char *rw_next_name(struct rw_request *r);
-void rw_invalidate(struct rw_session *s, uint64_t inode, bool pages);
+bool rw_is_interrupted(struct rw_session *s, uint64_t unique);
 
 /* names.c */
-void rw_reply_entry(struct rw_request *r, const NsInode *n);
+/* Replies with the inode of @reply, which the kernel may cache as @name in the request's directory. @name is NULL for a temporary
+ * file. */
+void rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply);
 /* The group of a new file: the pod's fsGroup if the mount has one, else the caller's. */
 uint32_t rw_new_gid(const struct rw_request *r);
+
+/* files.c */
+/* Opens the request's inode as the mount's kind of sharing demands. */
+MUST_CHECK int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret);
+
+/* locks.c */
+void rw_lock_waiters_init(struct rw_session *s);
+/* Takes over the requests that a former worker has parked. */
+void rw_lock_waiters_resume(struct rw_session *s);
+void rw_lock_waiters_stop(struct rw_session *s);
+/* Ends the wait of the request @unique, if it is parked. */
+void rw_lock_interrupt(struct rw_session *s, uint64_t unique);
+/* Release the fcntl(2) locks of the process that closes a descriptor, and all locks of a handle that ends. */
+void rw_unlock_owner(struct rw_request *r, uint64_t owner);
+void rw_unlock_handle(struct rw_session *s, const struct rw_open *o);
 
 /* handles.c */
 MUST_CHECK int rw_handles_adopt(struct rw_session *s);

@@ -31,7 +31,12 @@ struct rw_slot {
 	uint8_t request[12032];
 };
 
-enum rw_handle_flags { RW_HANDLE_DIRECTORY = 1, RW_HANDLE_WRITE = 2, RW_HANDLE_DIRECT = 4 };
+enum rw_handle_flags {
+	RW_HANDLE_DIRECTORY = 1,
+	RW_HANDLE_WRITE = 2,
+	RW_HANDLE_DIRECT = 4,
+	RW_HANDLE_LOCKS = 8 /* it may hold some */
+};
 
 /* The cache file that the kernel reads for a node id, and the version and size of its content. */
 struct rw_backing {

@@ -1,5 +1,5 @@
 /*
- * The operations on names and attributes. The kernel caches no name, so the volume resolves every path.
+ * The operations on names and attributes.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -8,9 +8,7 @@
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/clock.h"
 
-#define ATTRIBUTE_SECONDS 1
-#define BLOCK_BYTES       4096u
-#define FILES_MAX         UINT64_C(2000000) /* about what NAMESPACE_BYTES_MAX holds */
+#define BLOCK_BYTES 4096u
 
 static void split_time(int64_t ns, uint64_t *ret_seconds, uint32_t *ret_ns)
 {
@@ -32,13 +30,13 @@ static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
 								     : VFS_FILE,
 					  .mode = n->mode & 0777};
 	struct fuse_attr a = {
-		.ino = n->id,
+		.ino = ns_file_id(n),
 		.size = S_ISDIR(n->mode) ? BLOCK_BYTES : n->size,
 		.blocks = (n->size + 511) / 512,
 		.mode = n->defaults & NS_ATTR(MODE) ? vfs_mode(&imported, s->view.mode) : n->mode,
 		.uid = n->defaults & NS_ATTR(UID) ? s->view.uid : n->uid,
 		.gid = n->defaults & NS_ATTR(GID) ? s->view.gid : n->gid,
-		.nlink = n->parent != 0,
+		.nlink = n->parent ? MAX(n->links, 1u) : 0,
 		.rdev = n->device,
 		.blksize = 128u << 10,
 	};
@@ -82,14 +80,27 @@ static void keep_nodeid(struct rw_session *s, uint64_t from_nodeid, uint64_t to_
 		*own = moved;
 }
 
-void rw_reply_entry(struct rw_request *r, const NsInode *n)
+static bool is_passthrough_nodeid(const NsInode *n, uint64_t nodeid)
 {
-	const struct fuse_entry_out out = {
+	return !S_ISDIR(n->mode) && nodeid != ns_file_id(n);
+}
+
+void rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply)
+{
+	const NsInode *n = reply->inode;
+	struct fuse_entry_out out = {
 		.nodeid = S_ISDIR(n->mode) ? directory_nodeid(r->session, r->in.nodeid, n->id, n->moves)
 					   : rw_file_nodeid(r->session, n, r->began),
-		.attr_valid = ATTRIBUTE_SECONDS,
 		.attr = attr_of(r->session, n)};
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
+	struct kernel_timeouts valid = {.attributes_ns = NS_PER_S};
 
+	if (!name)
+		out.attr.nlink = 1; /* which the kernel takes away */
+	else if (!is_passthrough_nodeid(n, out.nodeid))
+		valid = kernel_cache_grant(r->session->kernel_cache, &entry, out.nodeid, n->id, reply);
+	split_time(valid.entry_ns, &out.entry_valid, &out.entry_valid_nsec);
+	split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
 	rw_reply_add(r, &out, sizeof out);
 }
 
@@ -97,9 +108,10 @@ int rw_lookup(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = volume_lookup_name(r->session->volume, r->inode, rw_next_name(r), &reply);
+	const char *name = rw_next_name(r);
+	int result = volume_lookup(r->session->volume, r->inode, name, &reply);
 	if (!result)
-		rw_reply_entry(r, reply->inode);
+		rw_reply_entry(r, name, reply);
 	return result;
 }
 
@@ -114,8 +126,12 @@ int rw_getattr(struct rw_request *r)
 	if (S_ISREG(reply->inode->mode) && r->in.nodeid != r->inode &&
 	    rw_find_backing(r->session, r->in.nodeid, &opened))
 		reply->inode->size = opened.size;
-	const struct fuse_attr_out out = {.attr_valid = ATTRIBUTE_SECONDS,
-					  .attr = attr_of(r->session, reply->inode)};
+	struct fuse_attr_out out = {.attr = attr_of(r->session, reply->inode)};
+	split_time(is_passthrough_nodeid(reply->inode, r->in.nodeid)
+			   ? NS_PER_S
+			   : kernel_cache_grant(r->session->kernel_cache, NULL, r->in.nodeid, r->inode, reply)
+				     .attributes_ns,
+		   &out.attr_valid, &out.attr_valid_nsec);
 	rw_reply_add(r, &out, sizeof out);
 	return 0;
 }
@@ -136,14 +152,32 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 {
 	struct volume_file *file = NULL;
 
-	int result = volume_open(r->session->volume, r->inode, true, &file);
+	int result = rw_open_file(r, true, &file);
 	if (result)
 		return result;
-	result = volume_truncate(file, &r->slot->once, in->size, false);
+	struct rw_open *by = in->valid & FATTR_FH ? rw_handle_get(r->session, in->fh) : NULL;
+	result = by && volume_lock_is_lost(file, by->lock_handle)
+			 ? -EIO
+			 : volume_truncate(file, &r->slot->once, in->size, false);
+	if (by)
+		rw_handle_put(r->session, by);
 	if (!result && !(in->valid & FATTR_FH)) /* no close will follow */
 		result = volume_sync(file);
 	volume_close(file, true);
 	return result;
+}
+
+/* Adds the clearing of setuid and setgid to a change of owner or size. */
+static int add_setid_change(struct rw_request *r, NsInode *wanted, uint32_t *mask)
+{
+	CLEANUP(ns_reply_free) NsReply *now = NULL;
+
+	int result = volume_lookup(r->session->volume, r->inode, "", &now);
+	if (result || *mask & NS_ATTR(MODE))
+		return result;
+	wanted->mode = now->inode->mode & ~volume_setid_bits(now->inode->mode);
+	*mask |= wanted->mode != now->inode->mode ? NS_ATTR(MODE) : 0;
+	return 0;
 }
 
 int rw_setattr(struct rw_request *r)
@@ -162,14 +196,12 @@ int rw_setattr(struct rw_request *r)
 		(in->valid & FATTR_MODE ? NS_ATTR(MODE) : 0) | (in->valid & FATTR_UID ? NS_ATTR(UID) : 0) |
 		(in->valid & FATTR_GID ? NS_ATTR(GID) : 0) | (in->valid & FATTR_ATIME ? NS_ATTR(ATIME) : 0) |
 		(in->valid & FATTR_MTIME && !resizes ? NS_ATTR(MTIME) : 0);
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = resizes ? set_size(r, in) : 0;
+	int result = in->valid & FATTR_KILL_SUIDGID ? add_setid_change(r, &wanted, &mask) : 0;
+	if (!result && resizes)
+		result = set_size(r, in);
 	if (!result && (mask || !resizes))
-		result = volume_change(r->session->volume, &r->slot->once,
-				       (NsRequest){NS_REQUEST(SETATTR), .inode = r->inode,
-						   .attributes = &wanted, .mask = mask},
-				       &reply);
+		result = volume_set_attributes(r->session->volume, &r->slot->once, r->inode, &wanted, mask);
 	return result ? result : rw_getattr(r);
 }
 
@@ -191,7 +223,20 @@ static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 		(NsRequest){NS_REQUEST(CREATE), .inode = r->inode, .path = name, .attributes = &attributes},
 		&reply);
 	if (!result)
-		rw_reply_entry(r, reply->inode);
+		rw_reply_entry(r, name, reply);
+	return result;
+}
+
+int rw_link(struct rw_request *r)
+{
+	const struct fuse_link_in *in = r->arg;
+	const char *name = rw_next_name(r);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = volume_link(r->session->volume, &r->slot->once, in->oldnodeid & RW_INODE_MASK, r->inode,
+				 name, &reply);
+	if (!result)
+		rw_reply_entry(r, name, reply);
 	return result;
 }
 
@@ -238,6 +283,10 @@ int rw_rename(struct rw_request *r)
 	int result = volume_change(r->session->volume, &r->slot->once, q, &reply);
 	if (!result && S_ISDIR(reply->inode->mode))
 		keep_nodeid(r->session, r->in.nodeid, to_nodeid, reply->inode);
+	if (!result)
+		kernel_cache_rename(r->session->kernel_cache,
+				    &(struct kernel_entry){r->in.nodeid, r->inode, q.path},
+				    &(struct kernel_entry){to_nodeid, q.to_inode, q.to_path}, reply);
 	return result;
 }
 
@@ -246,14 +295,15 @@ int rw_statfs(struct rw_request *r)
 	uint64_t used, available, files;
 
 	volume_space(r->session->volume, &used, &available, &files);
+	uint64_t free_files = volume_free_files(r->session->volume);
 	const struct fuse_statfs_out out = {{.bsize = BLOCK_BYTES,
 					     .frsize = BLOCK_BYTES,
 					     .namelen = NS_NAME_MAX,
 					     .blocks = (used + available) / BLOCK_BYTES,
 					     .bfree = available / BLOCK_BYTES,
 					     .bavail = available / BLOCK_BYTES,
-					     .files = MAX(files, FILES_MAX),
-					     .ffree = FILES_MAX - MIN(files, FILES_MAX)}};
+					     .files = files + free_files,
+					     .ffree = free_files}};
 	rw_reply_add(r, &out, sizeof out);
 	return 0;
 }

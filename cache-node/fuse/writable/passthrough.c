@@ -28,10 +28,10 @@ static _Atomic uint32_t *bar_of(struct rw_session *s, uint64_t inode)
 uint64_t rw_file_nodeid(struct rw_session *s, const NsInode *n, uint32_t asked_at)
 {
 	bool passes = s->shm.h->features & SHM_PASSTHROUGH && n->size >= PASSTHROUGH_BYTES_MIN && n->whole &&
-		      !n->edited && !n->lease && asked_at >= *bar_of(s, n->id) &&
+		      !n->edited && !n->lease && !n->link_id && asked_at >= *bar_of(s, n->id) &&
 		      !rw_has_cached_opens(s, n->id) && volume_is_cached(s->volume, n);
 
-	return passes ? nodeid_of(s, n->id, n->version) : n->id;
+	return passes ? nodeid_of(s, n->id, n->version) : ns_file_id(n);
 }
 
 /* All opens of a node id must share one backing file. */

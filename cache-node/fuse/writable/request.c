@@ -11,15 +11,10 @@
 
 enum {
 	WRITES = 1,
-	HAS_FILE = 2,
-	HAS_DIRECTORY = 4
-}; /* the last two: the fixed part starts with such a handle */
-
-static int no_hard_links(struct rw_request *r)
-{
-	(void)r;
-	return -EPERM;
-}
+	HAS_FILE = 2,      /* the fixed part starts with the handle of a file */
+	HAS_DIRECTORY = 4, /* or of a directory */
+	IS_FENCED = 8,     /* it fails once that handle has lost a lock */
+};
 
 /* What is missing gets ENOSYS, on which the kernel falls back or tells the caller. */
 static const struct operation {
@@ -38,15 +33,23 @@ static const struct operation {
 	[FUSE_RMDIR] = {rw_remove, 0, WRITES},
 	[FUSE_RENAME] = {rw_rename, sizeof(struct fuse_rename_in), WRITES},
 	[FUSE_RENAME2] = {rw_rename, sizeof(struct fuse_rename2_in), WRITES},
-	[FUSE_LINK] = {no_hard_links, 0, WRITES},
+	[FUSE_LINK] = {rw_link, sizeof(struct fuse_link_in), WRITES},
+	[FUSE_TMPFILE] = {rw_create, sizeof(struct fuse_create_in), WRITES},
+	[FUSE_GETXATTR] = {rw_getxattr, sizeof(struct fuse_getxattr_in), 0},
+	[FUSE_LISTXATTR] = {rw_listxattr, sizeof(struct fuse_getxattr_in), 0},
+	[FUSE_SETXATTR] = {rw_setxattr, FUSE_COMPAT_SETXATTR_IN_SIZE, WRITES},
+	[FUSE_REMOVEXATTR] = {rw_removexattr, 0, WRITES},
+	[FUSE_GETLK] = {rw_getlk, sizeof(struct fuse_lk_in), HAS_FILE},
+	[FUSE_SETLK] = {rw_setlk, sizeof(struct fuse_lk_in), HAS_FILE},
+	[FUSE_SETLKW] = {rw_setlk, sizeof(struct fuse_lk_in), HAS_FILE},
 	[FUSE_STATFS] = {rw_statfs, 0, 0},
 	[FUSE_CREATE] = {rw_create, sizeof(struct fuse_create_in), WRITES},
 	[FUSE_OPEN] = {rw_open, sizeof(struct fuse_open_in), 0},
-	[FUSE_READ] = {rw_read, sizeof(struct fuse_read_in), HAS_FILE},
-	[FUSE_WRITE] = {rw_write, sizeof(struct fuse_write_in), HAS_FILE | WRITES},
-	[FUSE_FALLOCATE] = {rw_fallocate, sizeof(struct fuse_fallocate_in), HAS_FILE | WRITES},
-	[FUSE_FLUSH] = {rw_sync, sizeof(struct fuse_flush_in), HAS_FILE},
-	[FUSE_FSYNC] = {rw_sync, sizeof(struct fuse_fsync_in), HAS_FILE},
+	[FUSE_READ] = {rw_read, sizeof(struct fuse_read_in), HAS_FILE | IS_FENCED},
+	[FUSE_WRITE] = {rw_write, sizeof(struct fuse_write_in), HAS_FILE | WRITES | IS_FENCED},
+	[FUSE_FALLOCATE] = {rw_fallocate, sizeof(struct fuse_fallocate_in), HAS_FILE | WRITES | IS_FENCED},
+	[FUSE_FLUSH] = {rw_sync, sizeof(struct fuse_flush_in), HAS_FILE | IS_FENCED},
+	[FUSE_FSYNC] = {rw_sync, sizeof(struct fuse_fsync_in), HAS_FILE | IS_FENCED},
 	[FUSE_RELEASE] = {rw_release, sizeof(struct fuse_release_in), HAS_FILE},
 	[FUSE_OPENDIR] = {rw_opendir, 0, 0},
 	[FUSE_READDIR] = {rw_readdir, sizeof(struct fuse_read_in), HAS_DIRECTORY},
@@ -91,17 +94,6 @@ void rw_send_stored(struct rw_session *s, const struct rw_slot *slot)
 	(void)!write(s->dev_fd, out, MIN(out->len, sizeof slot->reply));
 }
 
-void rw_invalidate(struct rw_session *s, uint64_t inode, bool pages)
-{
-	const struct {
-		struct fuse_out_header header;
-		struct fuse_notify_inval_inode_out body;
-	} message = {{.len = sizeof message, .error = FUSE_NOTIFY_INVAL_INODE},
-		     {.ino = inode, .off = pages ? 0 : -1}};
-
-	(void)!write(s->dev_fd, &message, sizeof message);
-}
-
 static void send_reply(struct rw_request *r, int result)
 {
 	struct rw_session *s = r->session;
@@ -141,18 +133,31 @@ static int run(struct rw_request *r)
 		r->open = rw_handle_get(r->session, *(const uint64_t *)r->arg);
 		if (!r->open || !r->open->file != !(op->flags & HAS_FILE))
 			return -EBADF;
+		if (op->flags & IS_FENCED && volume_lock_is_lost(r->open->file, r->open->lock_handle))
+			return -EIO;
 	}
 	return op->run(r);
+}
+
+bool rw_is_interrupted(struct rw_session *s, uint64_t unique)
+{
+	for (size_t i = 0; i < RW_SLOTS; i++)
+		if (s->interrupted[i] == unique)
+			return true;
+	return false;
 }
 
 static bool is_interrupted(const void *request)
 {
 	const struct rw_request *r = request;
 
-	for (size_t i = 0; i < RW_SLOTS; i++)
-		if (r->session->interrupted[i] == r->in.unique)
-			return true;
-	return false;
+	return rw_is_interrupted(r->session, r->in.unique);
+}
+
+static void interrupt(struct rw_session *s, uint64_t unique)
+{
+	s->interrupted[s->interrupts++ % RW_SLOTS] = unique;
+	rw_lock_interrupt(s, unique);
 }
 
 void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request)
@@ -164,19 +169,17 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *reques
 	r.began = shm_now_s();
 	s->requests++;
 	if (r.in.opcode == FUSE_INTERRUPT)
-		s->interrupted[s->interrupts++ % RW_SLOTS] =
-			((const struct fuse_interrupt_in *)r.arg)->unique;
+		interrupt(s, ((const struct fuse_interrupt_in *)r.arg)->unique);
 	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
 		return;
-	const struct volume_waiter waiter = {is_interrupted, &r};
+	const struct volume_waiter waiter = {is_interrupted, &r, kernel_cache_listener(s->kernel_cache)};
 	volume_set_waiter(&waiter);
 	int result = run(&r);
 	volume_set_waiter(NULL);
 	if (result)
 		rw_handle_drop_unanswered(&r);
-	send_reply(&r, result);
-	if (r.drop_pages)
-		rw_invalidate(s, r.in.nodeid, true);
+	if (!r.parked)
+		send_reply(&r, result);
 	if (r.open)
 		rw_handle_put(s, r.open);
 }

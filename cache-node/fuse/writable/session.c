@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cache-node/fuse/writable/internal.h"
+#include "common/base/bytes.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
@@ -191,6 +192,7 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->turn, NULL);
 	(void)pthread_mutex_init(&s->backing_lock, NULL);
+	rw_lock_waiters_init(s);
 	s->mounter = config->mounter;
 	s->view = config->view;
 	s->volume = volume;
@@ -203,9 +205,14 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 		return r;
 	s->memory = s->shm.volume;
 	s->writable = s->shm.h->features & SHM_WRITABLE;
+	s->shared = s->shm.h->features & SHM_SHARED;
+	s->kills_setid = s->shared && s->shm.h->offered.flags & FUSE_HANDLE_KILLPRIV_V2;
+	s->mount_id = get_le64(s->shm.h->session);
+	s->kernel_cache = kernel_cache_new(volume, s->dev_fd, &s->shm.h->offered, s->shm.h->current == 0);
 	pin_version(s, &config->version);
-	if (rw_handles_adopt(s) != 0 || !start_threads(s))
+	if (!s->kernel_cache || rw_handles_adopt(s) != 0 || !start_threads(s))
 		return err_set(err, -ENOMEM, "cannot start a mount: out of memory or threads");
+	rw_lock_waiters_resume(s);
 	*ret = TAKE(s);
 	return 0;
 }
@@ -226,8 +233,10 @@ struct rw_session *rw_session_free(struct rw_session *s)
 	for (size_t turn = 0, i = 0; turn < 2 * RW_SLOTS; i = ++turn % RW_SLOTS)
 		if (!joined[i] && is_started(s, &s->threads[i]))
 			joined[i] = pthread_join(s->threads[i].id, NULL) == 0;
+	rw_lock_waiters_stop(s);
 	if (s->memory)
 		rw_handles_close(s);
+	(void)kernel_cache_free(s->kernel_cache);
 	while (s->spare_count)
 		(void)mem_free(s->spare_replies[--s->spare_count]);
 	(void)vfs_tree_close(s->pinned);

@@ -1,0 +1,316 @@
+/*
+ * Dropping a name takes the lock of its directory, which a request to this worker may hold. So it is done by a thread of its own,
+ * like that of fuse/notify.c, and counts as done at the latest when the name has timed out.
+ */
+#include "cache-node/fuse/writable/kernel_cache.h"
+
+#include <errno.h>
+#include <linux/close_range.h>
+#include <pthread.h>
+#include <string.h>
+#include <sys/uio.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+
+#define TIMEOUT_NS      NS_PER_S
+#define MARGIN_NS       (100 * NS_PER_MS) /* the kernel starts a timeout when the caller runs again */
+#define REMEMBERED_NS   (2 * NS_PER_S)    /* beyond that, a grant is still revoked but no longer waited for */
+#define PAGES_WAIT_NS   (30 * NS_PER_S)
+#define GRANT_SETS      32768u
+#define GRANT_WAYS      4u
+#define HAS_EXPIRE_ONLY (1u << 3) /* in the upper half of the INIT flags */
+
+/* That the kernel may cache a name or the attributes of an inode. */
+struct grant {
+	uint64_t key;    /* of the cache item */
+	uint64_t nodeid; /* of the inode, or of the name's directory */
+	int64_t until_ns;
+};
+
+struct notification {
+	struct list link;
+	uint64_t nodeid;
+	char name[]; /* "": the pages of the inode */
+};
+
+struct kernel_cache {
+	struct volume_listener listener;
+	struct volume *volume;
+	int dev_fd;
+	uint32_t entry_flags;
+	pthread_t thread;
+
+	pthread_mutex_t lock; /* a leaf; guards the rest */
+	pthread_cond_t work, progress;
+	bool stopping;
+	struct list queue;
+	uint64_t queued, sent;    /* counts of notifications */
+	int64_t granted_until_ns; /* the end of all grants */
+	int64_t queued_until_ns;  /* of those that the queue revokes */
+	int64_t blind_until_ns;   /* of those that cannot be revoked */
+	struct grant grants[GRANT_SETS][GRANT_WAYS];
+};
+
+/* ---- notifications ---- */
+
+static int send_inode(const struct kernel_cache *k, uint64_t nodeid, bool pages)
+{
+	const struct {
+		struct fuse_out_header header;
+		struct fuse_notify_inval_inode_out body;
+	} message = {{.len = sizeof message, .error = FUSE_NOTIFY_INVAL_INODE},
+		     {.ino = nodeid, .off = pages ? 0 : -1}};
+
+	return write(k->dev_fd, &message, sizeof message) < 0 ? -errno : 0;
+}
+
+static void send_entry(const struct kernel_cache *k, struct notification *n)
+{
+	size_t len = strlen(n->name);
+	struct fuse_notify_inval_entry_out body = {
+		.parent = n->nodeid, .namelen = (uint32_t)len, .flags = k->entry_flags};
+	struct fuse_out_header header = {.len = (uint32_t)(sizeof header + sizeof body + len + 1),
+					 .error = FUSE_NOTIFY_INVAL_ENTRY};
+
+	(void)!writev(k->dev_fd,
+		      (struct iovec[]){{&header, sizeof header}, {&body, sizeof body}, {n->name, len + 1}},
+		      3);
+}
+
+/* Frees @done. NULL when the mount ends. */
+static struct notification *next_notification(struct kernel_cache *k, struct notification *done)
+{
+	LOCK_GUARD(&k->lock);
+	k->sent += done != NULL;
+	(void)mem_free(done);
+	(void)pthread_cond_broadcast(&k->progress);
+	while (!k->stopping && list_empty(&k->queue))
+		(void)pthread_cond_wait(&k->work, &k->lock);
+	if (list_empty(&k->queue))
+		return NULL;
+	struct notification *n = LIST_ENTRY(k->queue.next, struct notification, link);
+	list_remove(&n->link);
+	return n;
+}
+
+/* A killed worker may be left with this thread, which must then keep no other descriptor open. */
+static void *run_notifier(void *arg)
+{
+	struct kernel_cache *k = arg;
+	unsigned device = (unsigned)k->dev_fd;
+
+	(void)pthread_setname_np(pthread_self(), "fuse-tell");
+	if (close_range(device + 1, ~0u, CLOSE_RANGE_UNSHARE) == 0 && device > STDERR_FILENO + 1)
+		(void)close_range(STDERR_FILENO + 1, device - 1, 0);
+	for (struct notification *n = NULL; (n = next_notification(k, n));) {
+		if (*n->name)
+			send_entry(k, n);
+		else
+			(void)send_inode(k, n->nodeid, true);
+	}
+	return NULL;
+}
+
+static void enqueue(struct kernel_cache *k, uint64_t nodeid, const char *name, int64_t until_ns)
+{
+	size_t len = strlen(name);
+	struct notification *n = mem_alloc(sizeof *n + len + 1);
+
+	ASSERT_LOCKED(&k->lock);
+	if (!n) {
+		k->blind_until_ns = MAX(k->blind_until_ns, until_ns);
+		return;
+	}
+	n->nodeid = nodeid;
+	memcpy(n->name, name, len + 1);
+	list_push_back(&k->queue, &n->link);
+	k->queued++;
+	k->queued_until_ns = MAX(k->queued_until_ns, until_ns);
+	(void)pthread_cond_signal(&k->work);
+}
+
+static void wait_until(struct kernel_cache *k, int64_t boot_ns)
+{
+	clock_cond_wait_until(&k->progress, &k->lock, clock_mono_ns() + (boot_ns - clock_boot_ns()));
+}
+
+void kernel_cache_drop_attributes(struct kernel_cache *k, uint64_t nodeid)
+{
+	(void)send_inode(k, nodeid, false);
+}
+
+void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, bool wait)
+{
+	int64_t until_ns = clock_boot_ns() + PAGES_WAIT_NS;
+
+	LOCK_GUARD(&k->lock);
+	enqueue(k, nodeid, "", 0);
+	for (uint64_t own = k->queued; wait && k->sent < own && clock_boot_ns() < until_ns;)
+		wait_until(k, until_ns);
+}
+
+/* ---- grants ---- */
+
+static struct grant *find_grant(struct kernel_cache *k, uint64_t key, int64_t now_ns)
+{
+	for (struct grant *set = k->grants[key % GRANT_SETS], *g = set; g < set + GRANT_WAYS; g++)
+		if (g->key == key && now_ns < g->until_ns + REMEMBERED_NS)
+			return g;
+	return NULL;
+}
+
+static bool add_grant(struct kernel_cache *k, struct grant wanted, int64_t now_ns)
+{
+	struct grant *set = k->grants[wanted.key % GRANT_SETS], *g = find_grant(k, wanted.key, now_ns);
+
+	for (size_t i = 0; !g && i < GRANT_WAYS; i++)
+		if (!set[i].key || now_ns >= set[i].until_ns + REMEMBERED_NS)
+			*(g = &set[i]) = wanted;
+	if (!g || g->nodeid != wanted.nodeid)
+		return false;
+	g->until_ns = MAX(g->until_ns, wanted.until_ns);
+	k->granted_until_ns = MAX(k->granted_until_ns, wanted.until_ns);
+	return true;
+}
+
+static uint64_t key_of(const struct kernel_entry *e)
+{
+	return ns_item_key(NS_ITEM(NAME), e->dir, e->name);
+}
+
+static int64_t lease_end(const struct kernel_cache *k, const struct kernel_entry *e, uint64_t id,
+			 const NsReply *reply)
+{
+	return volume_lease_end(k->volume, e ? e->dir : 0, e ? e->name : NULL, id, reply);
+}
+
+struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
+					  uint64_t nodeid, uint64_t id, const NsReply *reply)
+{
+	int64_t now_ns = clock_boot_ns(), end_ns = lease_end(k, entry, id, reply);
+	int64_t until_ns = MIN(end_ns, now_ns + TIMEOUT_NS + MARGIN_NS),
+		timeout_ns = until_ns - MARGIN_NS - now_ns;
+	uint64_t key = ns_item_key(NS_ITEM(INODE), ns_file_id(reply->inode), "");
+
+	(void)pthread_mutex_lock(&k->lock);
+	bool granted =
+		timeout_ns > 0 && add_grant(k, (struct grant){key, nodeid, until_ns}, now_ns) &&
+		(!entry || add_grant(k, (struct grant){key_of(entry), entry->dir_nodeid, until_ns}, now_ns));
+	const struct grant *g = find_grant(k, key, now_ns);
+	bool has_cached_name = (g && now_ns < g->until_ns) || now_ns < k->blind_until_ns;
+	(void)pthread_mutex_unlock(&k->lock);
+	/* A notice that came since the first look has found no grant to revoke. */
+	if (granted && lease_end(k, entry, id, reply))
+		return (struct kernel_timeouts){timeout_ns, timeout_ns};
+	/* Without a cached name, every path lookup brings new attributes, and only fstat(2) sees these. */
+	return (struct kernel_timeouts){0, has_cached_name ? 0 : TIMEOUT_NS};
+}
+
+void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,
+			 const struct kernel_entry *to, const NsReply *reply)
+{
+	int64_t now_ns = clock_boot_ns();
+
+	(void)pthread_mutex_lock(&k->lock);
+	const struct grant *old = find_grant(k, key_of(from), now_ns);
+	int64_t until_ns = old ? old->until_ns : 0;
+	bool granted = old && add_grant(k, (struct grant){key_of(to), to->dir_nodeid, until_ns}, now_ns);
+	(void)pthread_mutex_unlock(&k->lock);
+	if (!until_ns || (granted && lease_end(k, to, reply->inode->id, reply)))
+		return;
+	LOCK_GUARD(&k->lock);
+	enqueue(k, to->dir_nodeid, to->name, until_ns);
+}
+
+/* ---- the listener ---- */
+
+static void revoke_inode(struct kernel_cache *k, const NsCacheItem *item)
+{
+	(void)pthread_mutex_lock(&k->lock);
+	const struct grant *found = find_grant(
+		k, ns_item_key(NS_ITEM(INODE), item->file ? item->file : item->id, ""), clock_boot_ns());
+	const struct grant g = found ? *found : (struct grant){0};
+	(void)pthread_mutex_unlock(&k->lock);
+	/* If the kernel does not know an inode that was just granted, its caller has yet to take in the reply. */
+	if (!found || send_inode(k, g.nodeid, false) != -ENOENT || item->deleted ||
+	    g.until_ns - clock_boot_ns() < TIMEOUT_NS - MARGIN_NS)
+		return;
+	LOCK_GUARD(&k->lock);
+	k->blind_until_ns = MAX(k->blind_until_ns, g.until_ns);
+}
+
+static void invalidate(struct volume_listener *listener, const NsCacheItem *item)
+{
+	struct kernel_cache *k = CONTAINER_OF(listener, struct kernel_cache, listener);
+
+	if (item && item->kind == NS_ITEM(INODE)) {
+		revoke_inode(k, item);
+		return;
+	}
+	LOCK_GUARD(&k->lock);
+	const struct grant *g =
+		item ? find_grant(k, ns_item_key(item->kind, item->id, item->name), clock_boot_ns()) : NULL;
+	if (g)
+		enqueue(k, g->nodeid, item->name, g->until_ns);
+	else if (!item)
+		k->blind_until_ns = MAX(k->blind_until_ns, k->granted_until_ns);
+}
+
+static int64_t await(struct volume_listener *listener, int64_t until_ns)
+{
+	struct kernel_cache *k = CONTAINER_OF(listener, struct kernel_cache, listener);
+
+	LOCK_GUARD(&k->lock);
+	for (uint64_t awaited = k->queued;;) {
+		int64_t now_ns = clock_boot_ns();
+		int64_t expiry_ns = MAX(k->blind_until_ns, k->sent < awaited ? k->queued_until_ns : 0);
+		if (expiry_ns <= now_ns || until_ns <= now_ns)
+			return expiry_ns <= now_ns ? 0 : expiry_ns;
+		wait_until(k, MIN(until_ns, expiry_ns));
+	}
+}
+
+struct kernel_cache *kernel_cache_new(struct volume *volume, int dev_fd, const struct fuse_init_in *kernel,
+				      bool inherited)
+{
+	struct kernel_cache *k = mem_calloc(1, sizeof *k);
+
+	if (!k)
+		return NULL;
+	k->listener = (struct volume_listener){.invalidate = invalidate, .await = await};
+	k->volume = volume;
+	k->dev_fd = dev_fd;
+	/* Otherwise a name that turns out to be unchanged is still cut off from processes that have it as their directory. */
+	k->entry_flags =
+		kernel->flags & FUSE_INIT_EXT && kernel->flags2 & HAS_EXPIRE_ONLY ? FUSE_EXPIRE_ONLY : 0;
+	k->granted_until_ns = k->blind_until_ns = inherited ? clock_boot_ns() + TIMEOUT_NS + MARGIN_NS : 0;
+	(void)pthread_mutex_init(&k->lock, NULL);
+	(void)pthread_cond_init(&k->work, NULL);
+	clock_cond_init(&k->progress);
+	list_init(&k->queue);
+	if (pthread_create(&k->thread, NULL, run_notifier, k) != 0)
+		return mem_free(k);
+	volume_add_listener(volume, &k->listener);
+	return k;
+}
+
+struct kernel_cache *kernel_cache_free(struct kernel_cache *k)
+{
+	if (!k)
+		return NULL;
+	volume_remove_listener(k->volume, &k->listener);
+	(void)pthread_mutex_lock(&k->lock);
+	k->stopping = true;
+	(void)pthread_cond_signal(&k->work);
+	(void)pthread_mutex_unlock(&k->lock);
+	(void)pthread_join(k->thread, NULL);
+	return mem_free(k);
+}
+
+struct volume_listener *kernel_cache_listener(struct kernel_cache *k)
+{
+	return &k->listener;
+}

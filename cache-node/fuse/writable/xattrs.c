@@ -1,0 +1,114 @@
+/*
+ * Extended attributes. Only those of the user namespace exist; for the others, EOPNOTSUPP stops programs from asking for each file.
+ */
+#include <errno.h>
+#include <string.h>
+#include <sys/xattr.h>
+
+#include "cache-node/fuse/writable/internal.h"
+
+#define PREFIX "user."
+
+_Static_assert((int)NS_XATTR_CREATE == (int)XATTR_CREATE && (int)NS_XATTR_REPLACE == (int)XATTR_REPLACE,
+	       "the flags are passed on");
+
+static int check_name(const char *name)
+{
+	return strncmp(name, PREFIX, strlen(PREFIX)) != 0 ? -EOPNOTSUPP : name[strlen(PREFIX)] ? 0 : -EINVAL;
+}
+
+/* Answers with @len, or makes room for so many bytes. Returns 1 if the caller has to fill that. */
+static int begin_reply(struct rw_request *r, size_t len)
+{
+	uint32_t room = ((const struct fuse_getxattr_in *)r->arg)->size;
+
+	if (!room) {
+		rw_reply_add(r, &(struct fuse_getxattr_out){.size = (uint32_t)len},
+			     sizeof(struct fuse_getxattr_out));
+		return 0;
+	}
+	if (len > room)
+		return -ERANGE;
+	r->reply_len = len;
+	return !len ? 0 : rw_reply_large(r) ? 1 : -ENOMEM;
+}
+
+/* The data is NULL if there is none. As on other mounts, a stored file also tells its key and its ETag. */
+static struct slice value_of(const NsInode *n, const char *name)
+{
+	for (size_t i = 0; i < n->n_xattrs; i++)
+		if (strcmp(n->xattrs[i]->name, name) == 0)
+			return (struct slice){n->xattrs[i]->value.len ? (const void *)n->xattrs[i]->value.data
+								      : "",
+					      n->xattrs[i]->value.len};
+	if (!n->whole)
+		return (struct slice){0};
+	const ProtobufCBinaryData validator = n->object->validator;
+	if (strcmp(name, PREFIX "larder.key") == 0)
+		return (struct slice){n->object->path, strlen(n->object->path)};
+	bool is_etag = strcmp(name, PREFIX "larder.etag") == 0 && validator.len > 1;
+	for (size_t i = 1; is_etag && i < validator.len; i++)
+		is_etag = validator.data[i] > ' ' && validator.data[i] <= '~';
+	return is_etag ? (struct slice){validator.data + 1, validator.len - 1} : (struct slice){0};
+}
+
+int rw_getxattr(struct rw_request *r)
+{
+	const char *name = rw_next_name(r);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = check_name(name);
+	if (result || (result = volume_lookup(r->session->volume, r->inode, "", &reply)) != 0)
+		return result;
+	const struct slice value = value_of(reply->inode, name);
+	if (!value.p)
+		return -ENODATA;
+	if ((result = begin_reply(r, value.len)) > 0)
+		memcpy(r->large_reply, value.p, value.len);
+	return MIN(result, 0);
+}
+
+int rw_listxattr(struct rw_request *r)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	size_t len = 0;
+
+	int result = volume_lookup(r->session->volume, r->inode, "", &reply);
+	if (result)
+		return result;
+	for (size_t i = 0; i < reply->inode->n_xattrs; i++)
+		len += strlen(reply->inode->xattrs[i]->name) + 1;
+	result = begin_reply(r, len);
+	char *at = (char *)r->large_reply;
+	for (size_t i = 0; result > 0 && i < reply->inode->n_xattrs; i++)
+		at = stpcpy(at, reply->inode->xattrs[i]->name) + 1;
+	return MIN(result, 0);
+}
+
+static int change(struct rw_request *r, NsXattr *xattr, uint32_t flags, bool removes)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int result = check_name(xattr->name);
+	return result ? result
+		      : volume_change(r->session->volume, &r->slot->once,
+				      (NsRequest){NS_REQUEST(XATTR), .inode = r->inode, .count = flags,
+						  .closed = removes,
+						  .attributes = &(NsInode){NS_INIT(inode), .xattrs = &xattr,
+									   .n_xattrs = 1}},
+				      &reply);
+}
+
+int rw_setxattr(struct rw_request *r)
+{
+	const struct fuse_setxattr_in *in = r->arg;
+	NsXattr xattr = {NS_INIT(xattr), .name = rw_next_name(r)};
+
+	xattr.value = (ProtobufCBinaryData){in->size, (uint8_t *)ns_text((const char *)r->rest)};
+	return in->size > r->rest_len ? -EINVAL : change(r, &xattr, in->flags, false);
+}
+
+int rw_removexattr(struct rw_request *r)
+{
+	return change(r, &(NsXattr){NS_INIT(xattr), .name = rw_next_name(r)}, 0, true);
+}

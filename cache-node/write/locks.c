@@ -1,0 +1,242 @@
+/*
+ * Locks, which the masters arbitrate. This node remembers only which handles may hold some, in order to renew them.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <string.h>
+
+#include "cache-node/write/file.h"
+#include "common/base/mem.h"
+
+#define RENEWED_MAX ((size_t)4096) /* handles in one request */
+
+/* ---- the handles of a file ---- */
+
+static struct lock_holder *find_holder(const struct volume_file *f, uint64_t handle)
+{
+	for (size_t i = 0; i < f->holder_count; i++)
+		if (f->holders[i].handle == handle)
+			return &f->holders[i];
+	return NULL;
+}
+
+static int add_holder(struct volume_file *f, uint64_t handle)
+{
+	LOCK_GUARD(&f->volume->lock);
+	if (find_holder(f, handle))
+		return 0;
+	struct lock_holder *holders = mem_resize(f->holders, f->holder_count + 1, sizeof *holders);
+	if (!holders)
+		return -ENOMEM;
+	f->holders = holders;
+	f->volume->locked_files += !f->holder_count;
+	holders[f->holder_count++] = (struct lock_holder){.handle = handle};
+	return 0;
+}
+
+/* Removes @handle, or with 0 all that have lost nothing. */
+static void remove_holders(struct volume_file *f, uint64_t handle)
+{
+	size_t kept = 0;
+
+	LOCK_GUARD(&f->volume->lock);
+	for (size_t i = 0; i < f->holder_count; i++)
+		if (handle ? f->holders[i].handle != handle : f->holders[i].lost)
+			f->holders[kept++] = f->holders[i];
+	f->volume->locked_files -= f->holder_count && !kept;
+	f->holder_count = kept;
+}
+
+static void note_lost(struct volume_file *f, uint64_t handle)
+{
+	(void)pthread_mutex_lock(&f->volume->lock);
+	struct lock_holder *h = find_holder(f, handle);
+	bool is_news = h && !h->lost;
+	if (h)
+		f->has_lost_lock = h->lost = true;
+	(void)pthread_mutex_unlock(&f->volume->lock);
+	if (is_news)
+		(void)volume_fail(
+			f->volume, "a file lock was lost",
+			"this node was silent for 30 s, and another took it; the file fails until it is closed");
+}
+
+int volume_adopt_locks(struct volume_file *f, uint64_t handle)
+{
+	return add_holder(f, handle);
+}
+
+bool volume_has_locks(struct volume_file *f)
+{
+	return f->holder_count != 0;
+}
+
+bool volume_lock_is_lost(struct volume_file *f, uint64_t handle)
+{
+	if (!f->has_lost_lock)
+		return false;
+	LOCK_GUARD(&f->volume->lock);
+	const struct lock_holder *h = find_holder(f, handle);
+	return h && h->lost;
+}
+
+/* ---- renewing ---- */
+
+/* A list of handles for a request. */
+struct holder_list {
+	NsLock *items, **pointers; /* owned */
+	size_t count;
+};
+
+static void cleanup_holder_list(struct holder_list *l)
+{
+	(void)mem_free(l->items);
+	(void)mem_free(l->pointers);
+}
+
+/* Adds those of @f, under volume.lock. */
+static int list_holders(const struct volume_file *f, bool with_lost, struct holder_list *l)
+{
+	NsLock *items =
+		f->holder_count ? mem_resize(l->items, l->count + f->holder_count, sizeof *items) : l->items;
+
+	if (f->holder_count && !items)
+		return -ENOMEM;
+	l->items = items;
+	for (size_t i = 0; items && i < f->holder_count; i++)
+		if (with_lost || !f->holders[i].lost)
+			items[l->count++] =
+				(NsLock){NS_INIT(lock), .inode = f->id, .handle = f->holders[i].handle};
+	return 0;
+}
+
+static int finish_list(struct holder_list *l)
+{
+	l->pointers = l->count ? mem_calloc(l->count, sizeof(NsLock *)) : NULL;
+	for (size_t i = 0; l->pointers && i < l->count; i++)
+		l->pointers[i] = &l->items[i];
+	return l->count && !l->pointers ? -ENOMEM : 0;
+}
+
+static int list_all_holders(struct volume *v, struct holder_list *l)
+{
+	int r = 0;
+
+	LOCK_GUARD(&v->lock);
+	for (size_t i = 0; i < FILE_BUCKETS; i++)
+		list_for_each (at, &v->buckets[i].files)
+			r = r ? r : list_holders(LIST_ENTRY(at, struct volume_file, link), true, l);
+	return r ? r : finish_list(l);
+}
+
+void locks_renew_all(struct volume *v)
+{
+	CLEANUP(holder_list) struct holder_list all = {0};
+
+	if (!v->locked_files || list_all_holders(v, &all) != 0)
+		return;
+	for (size_t done = 0; done < all.count; done += RENEWED_MAX) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		const NsRequest q = {NS_REQUEST(RENEW), .locks = all.pointers + done,
+				     .n_locks = MIN(all.count - done, RENEWED_MAX)};
+		if (volume_send(v, NULL, q, &reply) != 0)
+			return; /* there are five more attempts before anything expires */
+		for (size_t i = 0; i < reply->n_locks; i++) {
+			CLEANUP(file_put) struct volume_file *f = file_get(v, reply->locks[i]->inode, false);
+			if (f)
+				note_lost(f, reply->locks[i]->handle);
+		}
+	}
+}
+
+int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret)
+{
+	CLEANUP(holder_list) struct holder_list own = {0};
+
+	(void)pthread_mutex_lock(&f->volume->lock);
+	int r = list_holders(f, false, &own);
+	(void)pthread_mutex_unlock(&f->volume->lock);
+	if (r || (r = finish_list(&own)) != 0)
+		return r;
+	q.locks = own.pointers;
+	q.n_locks = own.count;
+	r = volume_send(f->volume, NULL, q, ret);
+	if (r == -ENOLCK)
+		locks_renew_all(f->volume);
+	return r == -ENOLCK ? -EIO : r;
+}
+
+/* ---- requests ---- */
+
+static int ask(struct volume_file *f, NsRequest q, NsLock lock, NsLock *ret_conflict)
+{
+	struct volume *v = f->volume;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	lock.base.descriptor = NS_TYPE(lock);
+	q.inode = f->id;
+	q.locks = &(NsLock *){&lock};
+	q.n_locks = 1;
+	q.exclusive = clock_mono_ns() - v->in_contact_since_ns >= NS_LEASE_NS;
+	int r = volume_send(v, NULL, q, &reply);
+	if (r == -ESTALE)
+		note_lost(f, lock.handle);
+	if (r)
+		return r == -ESTALE ? -EIO : r == -EOPNOTSUPP ? -ENOLCK : r;
+	if (ns_is_mutation(&q) && !reply->count)
+		remove_holders(f, 0);
+	if (!reply->n_locks)
+		return 0;
+	const NsLock *l = reply->locks[0];
+	*ret_conflict = (NsLock){.type = l->type,
+				 .flock = l->flock,
+				 .owner = l->owner,
+				 .first = l->first,
+				 .last = l->last,
+				 .pid = strcmp(l->node, volume_node(v)) == 0 ? l->pid : 0};
+	return -EAGAIN;
+}
+
+int volume_test_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
+{
+	return ask(f, (NsRequest){NS_REQUEST(TEST_LOCK)}, lock, ret_conflict);
+}
+
+/* The next sync or close reports it if the writes are lost. */
+static void publish_before_unlock(struct volume_file *f)
+{
+	if (f->dirty_ns || !f->loaded)
+		(void)!volume_publish(f);
+	f->unlocked = true;
+}
+
+int volume_lock(struct volume_file *f, NsLock lock, NsLock *ret_conflict)
+{
+	bool takes = lock.type != NS_LOCK(UNLOCKED);
+
+	LOCK_GUARD(&f->locking);
+	if (!takes && (!f->holder_count || (f->only_flock && !lock.flock)))
+		return 0;
+	f->only_flock = lock.flock && (f->only_flock || !f->holder_count);
+	if (lock.type != NS_LOCK(EXCLUSIVE) && f->holder_count)
+		publish_before_unlock(f);
+	int r = takes ? add_holder(f, lock.handle) : 0;
+	if (r || (r = ask(f, (NsRequest){NS_REQUEST(LOCK)}, lock, ret_conflict)) != 0 || !takes)
+		return r;
+	r = f->loaded ? file_revalidate(f) : file_load(f);
+	return r == -ESTALE ? 0 : r;
+}
+
+void volume_unlock_handle(struct volume_file *f, uint64_t handle)
+{
+	NsLock unused;
+
+	LOCK_GUARD(&f->locking);
+	if (!find_holder(f, handle))
+		return;
+	publish_before_unlock(f);
+	/* If this fails, they are no longer renewed, and expire. */
+	(void)ask(f, (NsRequest){NS_REQUEST(LOCK), .closed = true}, (NsLock){.handle = handle}, &unused);
+	remove_holders(f, handle);
+}
