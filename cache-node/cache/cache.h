@@ -178,6 +178,9 @@ uint64_t cache_object_room(struct cache_object *o);
 /* Physical bytes of a complete object of @size bytes in files of its own. */
 uint64_t cache_bytes_needed(uint64_t size);
 
+/* About the same after a load or a read, which put a tiny object into a page with others. */
+uint64_t cache_bytes_when_loaded(uint64_t size);
+
 #define CACHE_PASSTHROUGH_MIN (UINT64_C(128) << 10) /* bytes; a smaller object is never passed through */
 
 /* Nobody will ask for its file: if it is small, it may lie with others in one (docs/design/storage.md). */

@@ -64,7 +64,7 @@ static int file_make(struct session *s, uint16_t version, const struct vfs_entry
 		return r;
 	}
 	store_file_init(s, f);
-	if (f->object && s->no_open)
+	if (f->object && (s->no_open || cache_bytes_when_loaded(f->size) < cache_bytes_needed(f->size)))
 		cache_share_files(f->object);
 	*ret = f;
 	return 0;

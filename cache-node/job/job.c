@@ -401,7 +401,7 @@ static void count_one(struct job *j, const struct manifest_found *f)
 	j->pieces_missing++;
 	j->striped |= j->piece.stripe != STRIPE_WHOLE;
 	j->bytes_total += j->piece.bytes;
-	j->bytes_needed += f->e.size ? cache_bytes_needed(j->piece.bytes) : 0;
+	j->bytes_needed += f->e.size ? cache_bytes_when_loaded(j->piece.bytes) : 0;
 	(void)pthread_mutex_unlock(&j->lock);
 }
 

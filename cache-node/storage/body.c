@@ -9,6 +9,7 @@
 
 #include "cache-node/storage/holes.h"
 #include "cache-node/storage/linger.h"
+#include "cache-node/storage/pack_cells.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -79,7 +80,7 @@ static int open_again(struct body *b, enum tier_file file, int flags)
 /* Where its first byte stands in the file that use_data() gives. */
 static uint64_t first_byte(const struct body *b)
 {
-	return b->place ? pack_offset(b->place) + PACK_BLOCK : 0;
+	return b->place ? pack_data_offset(b->place) : 0;
 }
 
 /* The descriptor of its bytes: the one that is kept, or *@own, which is new. */
@@ -129,7 +130,7 @@ struct body *body_unref(struct body *b)
 		return NULL;
 	due_less(b, UINT64_MAX);
 	if (b->place && b->unlinked) /* who read it meanwhile had to find it there */
-		pack_release(b->tier, b->place, pack_record_bytes(b->size));
+		pack_release(b->tier, b->place, b->record_bytes);
 	tier_keeps_less(b->tier, b->kept);
 	view_forget(b);
 	(void)mem_free(b->side);
@@ -345,8 +346,16 @@ int body_create_sealed(struct tier *t, const struct body_spec *spec, const struc
 	return create(t, spec, whole, ret);
 }
 
-void body_encode_packed(const struct tier *t, const struct body_spec *spec, uint32_t crc,
-			uint8_t ret[PACK_BLOCK])
+uint64_t body_record_bytes(const struct body_spec *spec)
+{
+	uint8_t origin[SIDECAR_ORIGIN_MAX];
+	uint32_t bytes = pack_cells_bytes(spec->size, encode_origin(spec, origin));
+
+	return bytes ? bytes : pack_record_bytes(spec->size);
+}
+
+uint32_t body_encode_packed(const struct tier *t, const struct body_spec *spec, uint32_t crc,
+			    uint8_t ret[PACK_BLOCK])
 {
 	CHECK(spec->size > 0 && spec->size <= PACK_OBJECT_MAX);
 	struct sidecar_header h = {
@@ -358,7 +367,7 @@ void body_encode_packed(const struct tier *t, const struct body_spec *spec, uint
 	memset(ret, 0, PACK_BLOCK);
 	sidecar_encode(&h, ret);
 	sidecar_set(ret, spec->size, 0, crc);
-	(void)encode_origin(spec, ret + PACK_ORIGIN_AT);
+	return (uint32_t)encode_origin(spec, ret + PACK_ORIGIN_AT);
 }
 
 int body_new_packed(struct tier *t, const struct body_spec *spec, const uint8_t record[PACK_BLOCK],
@@ -374,7 +383,7 @@ int body_new_packed(struct tier *t, const struct body_spec *spec, const uint8_t 
 		return -ENOMEM;
 	}
 	memcpy(b->side, record, b->side_len);
-	b->charged = pack_record_bytes(spec->size);
+	b->charged = b->record_bytes = body_record_bytes(spec);
 	atomic_store(&b->have, b->blocks);
 	atomic_store(&b->sealed, true);
 	tier_came(t, spec->share, true);
@@ -514,6 +523,7 @@ int body_open(struct tier *t, const struct body_spec *spec, uint64_t charged, bo
 		return -ENOMEM;
 	bool sealed = false;
 	const char *why = NULL;
+	b->record_bytes = charged;
 	int r = tier_state(t) == TIER_FAILED ? -EIO : spec->place ? open_packed(b) : open_files(b, &sealed);
 	sealed |= spec->place != 0;
 	if (r == 0)

@@ -31,8 +31,9 @@ struct body {
 	_Atomic uint16_t
 		share; /* number of the share that it is counted in; changed before others use it, or when sealed */
 	uint64_t size, blocks;
-	pack_place place; /* 0: it has files of its own; else no descriptor stays open */
-	int64_t found_ns; /* when the bytes that it was opened with were written last, since 1970 */
+	pack_place place;      /* 0: it has files of its own; else no descriptor stays open */
+	uint64_t record_bytes; /* in its pack */
+	int64_t found_ns;      /* when the bytes that it was opened with were written last, since 1970 */
 	uint8_t boot[SIDECAR_BOOT_BYTES]; /* this boot */
 	int fd;        /* -1: this process has few left, and the file is opened for each use */
 	int direct_fd; /* the same file for writes past the page cache; -1: none are possible, or it is sealed */
@@ -87,11 +88,14 @@ struct body_whole {
 MUST_CHECK int body_create_sealed(struct tier *t, const struct body_spec *spec,
 				  const struct body_whole *whole, struct body **ret);
 
+/* Bytes that the record of an object takes in a pack; less than PACK_BLOCK if it goes into cells. */
+uint64_t body_record_bytes(const struct body_spec *spec);
+
 /* The record of an object of at most PACK_OBJECT_MAX bytes with CRC32C @crc: its first PACK_BLOCK bytes, before those of the
- * object. */
-void body_encode_packed(const struct tier *t, const struct body_spec *spec, uint32_t crc,
-			uint8_t ret[PACK_BLOCK]);
-/* The sealed body whose record was appended to a pack, at @spec->place; pack_record_bytes() of the tier's room were taken for
+ * object. Returns the length of its origin. */
+uint32_t body_encode_packed(const struct tier *t, const struct body_spec *spec, uint32_t crc,
+			    uint8_t ret[PACK_BLOCK]);
+/* The sealed body whose record was appended to a pack, at @spec->place; body_record_bytes() of the tier's room were taken for
  * spec->share. 0, -ENOMEM: the caller gives back record and room. */
 MUST_CHECK int body_new_packed(struct tier *t, const struct body_spec *spec, const uint8_t record[PACK_BLOCK],
 			       struct body **ret);

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "cache-node/storage/holes.h"
+#include "cache-node/storage/pack_cells.h"
 #include "cache-node/storage/tier.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
@@ -21,7 +22,6 @@
 
 #define MAGIC       "LDRPACK\1" /* the version is its last byte */
 #define MARK_FILE   "packs"     /* below dir_fd */
-#define NUMBER_MAX  (UINT64_MAX >> 16)
 #define NAME_DIGITS 12
 #define PATH_BYTES  (sizeof PACK_FOLDER + 1 + NAME_DIGITS + 1)
 
@@ -29,7 +29,7 @@ enum { AT_MARK = 8, AT_CRC = AT_MARK + PACK_MARK_BYTES };
 
 static void path_of(uint64_t number, char out[PATH_BYTES])
 {
-	(void)snprintf(out, PATH_BYTES, PACK_FOLDER "/%0*" PRIx64, NAME_DIGITS, number & NUMBER_MAX);
+	(void)snprintf(out, PATH_BYTES, PACK_FOLDER "/%0*" PRIx64, NAME_DIGITS, number & PACK_NUMBER_MAX);
 }
 
 uint64_t pack_parse(const char *name)
@@ -135,7 +135,7 @@ static uint64_t last_number(const struct tier *t)
 int pack_start(struct tier *t)
 {
 	/* By the clock, for those that were there and are gone; clocks go back, and numbers do not. */
-	uint64_t now = (uint64_t)(clock_wall_ns() / NS_PER_MS) & NUMBER_MAX;
+	uint64_t now = (uint64_t)(clock_wall_ns() / NS_PER_MS) & PACK_NUMBER_MAX;
 	atomic_store(&t->next_pack, MAX(MAX(now, last_number(t) + 1), atomic_load(&t->next_pack)));
 	pack_disown(t);
 	return have_mark(t);
@@ -144,6 +144,7 @@ int pack_start(struct tier *t)
 void pack_disown(struct tier *t)
 {
 	atomic_store(&t->own_packs, atomic_load(&t->next_pack));
+	pack_cells_forget(t);
 }
 
 bool pack_is_own(const struct tier *t, uint64_t number)
@@ -200,8 +201,7 @@ static int write_all(int fd, struct iovec *v, int count, uint64_t at)
 	return 0;
 }
 
-/* The pack that @bytes more go to. */
-static int make_room(struct tier *t, struct pack_end *end, uint64_t bytes)
+int pack_make_room(struct tier *t, struct pack_end *end, uint64_t bytes)
 {
 	uint64_t number;
 	if (end->fd >= 0 && end->bytes + bytes <= PACK_BYTES_MAX && pack_is_own(t, atomic_load(&end->number)))
@@ -230,7 +230,7 @@ int pack_append(struct tier *t, struct pack_end *end, struct pack_record *record
 	CHECK(count > 0 && count <= PACK_BATCH);
 	for (int i = 0; i < count; i++)
 		bytes += pack_record_bytes(records[i].size);
-	int r = make_room(t, end, bytes);
+	int r = pack_make_room(t, end, bytes);
 	if (r)
 		return tier_judge(t, r);
 	bytes = end->bytes;
@@ -262,7 +262,9 @@ void pack_release(struct tier *t, pack_place at, uint64_t bytes)
 	if (tier_state(t) == TIER_FAILED) /* it is found when the device works again */
 		return;
 	CLEANUP(fd_close) int fd = pack_open(t, pack_number(at), O_RDWR);
-	int r = fd < 0 ? fd : holes_punch(fd, pack_offset(at), pack_offset(at) + bytes);
+	int r = fd < 0              ? fd
+		: pack_in_cells(at) ? pack_cells_release(t, fd, at, bytes)
+				    : holes_punch(fd, pack_offset(at), pack_offset(at) + bytes);
 	if (r && r != -ENOENT)
 		(void)tier_judge(t, r); /* its room is found by the next process */
 	if (r == 0 && !grows(t, pack_number(at)) && pack_is_empty(fd))

@@ -3,14 +3,15 @@
  *
  * A pack only grows, by whole batches that its one writer appends: past the page cache or, where the disk does not keep up, through
  * it (behind.h). No pack is written both ways. What is in it are records: an object's sidecar in a block of its own, then its
- * bytes. Who leaves is punched out, and a pack without records is removed. The layout is docs/formats/pack.md; why:
- * docs/design/storage.md.
+ * bytes. Who leaves is punched out, and a pack without records is removed. Records smaller than a block share one (pack_cells.h).
+ * The layout is docs/formats/pack.md; why: docs/design/storage.md.
  *
  * Threads: pack_append() and pack_close() of one end from one thread; all else from any.
  */
 #ifndef CACHE_NODE_STORAGE_PACK_H
 #define CACHE_NODE_STORAGE_PACK_H
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -19,25 +20,39 @@
 #include "cache-node/storage/sidecar.h"
 #include "common/base/attr.h"
 
-#define PACK_BLOCK      4096u               /* records begin and end at multiples of it */
+#define PACK_BLOCK      4096u               /* records fill whole blocks, or cells of one */
 #define PACK_BYTES_MAX  (UINT64_C(1) << 28) /* of a pack */
 #define PACK_OBJECT_MAX SIDECAR_BLOCK_BYTES /* larger objects have files of their own */
 #define PACK_ENDS       4                   /* packs that grow at once */
+#define PACK_CELL       136u                /* bytes; a record of 1 KiB takes a third of a block */
+#define PACK_CELL_SHIFT 59                  /* of a pack_place */
+#define PACK_NUMBER_MAX ((UINT64_C(1) << (PACK_CELL_SHIFT - 16)) - 1)
 
 struct tier;
 
-/* Where a record stands: the number of its pack, which no other ever had, then its first block there (16 bits). 0: the object has
- * files of its own. */
+/* Where a record stands: its first cell plus one, or 0 if it has whole blocks (5 bits); the number of its pack, which no other ever
+ * had; its first block there (16 bits). 0: the object has files of its own. */
 typedef uint64_t pack_place;
 
 static inline uint64_t pack_number(pack_place p)
 {
-	return p >> 16;
+	return p >> 16 & PACK_NUMBER_MAX;
+}
+
+static inline bool pack_in_cells(pack_place p)
+{
+	return p >> PACK_CELL_SHIFT != 0;
+}
+
+/* The place of the first block of a record. */
+static inline pack_place pack_block_of(pack_place p)
+{
+	return p & ((UINT64_C(1) << PACK_CELL_SHIFT) - 1);
 }
 
 static inline uint64_t pack_offset(pack_place p)
 {
-	return (p & 0xffff) * PACK_BLOCK;
+	return (p & 0xffff) * PACK_BLOCK + (pack_in_cells(p) ? ((p >> PACK_CELL_SHIFT) - 1) * PACK_CELL : 0);
 }
 
 static inline pack_place pack_place_of(uint64_t number, uint64_t offset)
@@ -45,7 +60,7 @@ static inline pack_place pack_place_of(uint64_t number, uint64_t offset)
 	return number << 16 | offset / PACK_BLOCK;
 }
 
-/* Bytes of the record of an object of @size bytes. */
+/* Bytes of the record of an object of @size bytes, in whole blocks. */
 static inline uint64_t pack_record_bytes(uint64_t size)
 {
 	return PACK_BLOCK + (size + PACK_BLOCK - 1) / PACK_BLOCK * PACK_BLOCK;
@@ -58,6 +73,13 @@ static inline uint64_t pack_record_bytes(uint64_t size)
 #define PACK_MARK_BYTES 16
 #define PACK_ORIGIN_AT  (SIDECAR_ONE_BYTES + PACK_MARK_BYTES) /* in the head of a record */
 _Static_assert(PACK_ORIGIN_AT + SIDECAR_ORIGIN_MAX <= PACK_BLOCK, "an origin fits the head of a record");
+#define PACK_CELLS_HEAD (PACK_ORIGIN_AT + 2) /* bytes before the object's, in a record in cells */
+
+/* Offset of the object's bytes in its pack. */
+static inline uint64_t pack_data_offset(pack_place p)
+{
+	return pack_offset(p) + (pack_in_cells(p) ? PACK_CELLS_HEAD : PACK_BLOCK);
+}
 
 /* Reads the tier's mark, or makes one, and finds numbers for its packs. 0; -errno: it can have no new ones. */
 MUST_CHECK int pack_start(struct tier *t);
@@ -75,13 +97,23 @@ struct pack_end {
 	bool buffered;           /* its packs are written through the page cache; set for good */
 	_Atomic uint64_t number; /* 0: none */
 	uint64_t bytes;
+	pack_place block;    /* the one whose cells are being filled; 0: none. Guarded by tier.cells.lock */
+	uint32_t block_used; /* its bytes that were given out */
+};
+
+/* A tier's account of blocks that are divided into cells. */
+struct pack_cells {
+	pthread_mutex_t lock; /* a leaf; guards the rest, and is held while such a block changes */
+	uint64_t unused;      /* bytes of those blocks that no record takes; tier.used contains them */
+	pack_place
+		counted; /* of packs that are not this process's own, blocks before this one are in `unused` */
 };
 
 struct pack_record {
 	uint8_t *head; /* PACK_BLOCK bytes: the sidecar, then zeros, where the mark comes */
 	uint8_t *
 		bytes; /* of the object; there is room behind them up to the next block, and zeros come there */
-	uint32_t size;
+	uint32_t size, origin_bytes;
 	pack_place place; /* set by pack_append() */
 };
 #define PACK_BATCH 32 /* records at once, at most */
@@ -89,6 +121,8 @@ struct pack_record {
 /* Appends records; all memory is aligned to PACK_BLOCK. 0; -EOPNOTSUPP: the file system cannot have packs; -errno: nothing of them
  * counts, and the next go to another pack. */
 MUST_CHECK int pack_append(struct tier *t, struct pack_end *end, struct pack_record *records, int count);
+/* Makes sure that the pack of @end has room for @bytes more, by starting another if need be. Errors as pack_append(). */
+MUST_CHECK int pack_make_room(struct tier *t, struct pack_end *end, uint64_t bytes);
 /* It grows no more. */
 void pack_close(struct tier *t, struct pack_end *end);
 

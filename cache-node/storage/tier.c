@@ -13,6 +13,7 @@
 
 #include "cache-node/storage/residency.h"
 #include "cache-node/storage/trust.h"
+#include "cache-node/storage/pack_cells.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -33,6 +34,7 @@ int tier_init(struct tier *t, const struct cache_tier_config *config, struct err
 			   .bytes_max = config->bytes_max,
 			   .usual = RESIDENCY_ALL};
 	(void)pthread_mutex_init(&t->lingerers_lock, NULL); /* cannot fail without attributes */
+	(void)pthread_mutex_init(&t->cells.lock, NULL);
 	for (size_t i = 0; i < PACK_ENDS; i++)
 		t->ends[i] = (struct pack_end){.fd = -1, .buffered = i % 2};
 	(void)snprintf(t->name, sizeof t->name, "%s", config->name ? config->name : "");
@@ -127,6 +129,7 @@ void tier_done(struct tier *t)
 	t->lingerers = mem_free(t->lingerers);
 	behind_done(&t->behind);
 	(void)pthread_mutex_destroy(&t->lingerers_lock);
+	(void)pthread_mutex_destroy(&t->cells.lock);
 	t->objects_fd = fd_close(t->objects_fd);
 	t->dir_fd = fd_close(t->dir_fd);
 }
@@ -361,7 +364,9 @@ bool tier_origin(struct tier *t, const struct sidecar_header *h, pack_place plac
 	int fd = place ? pack_open(t, pack_number(place), O_RDONLY)
 		       : tier_open(t, &h->id, TIER_SIDE, O_RDONLY);
 	uint64_t at = place ? pack_offset(place) + PACK_ORIGIN_AT : sidecar_bytes(h->size);
-	ssize_t len = fd < 0 ? 0 : pread(fd, buf, SIDECAR_ORIGIN_MAX, (off_t)at);
+	ssize_t len = fd < 0                 ? 0
+		      : pack_in_cells(place) ? (ssize_t)pack_cells_origin(fd, place, h->size, buf)
+					     : pread(fd, buf, SIDECAR_ORIGIN_MAX, (off_t)at);
 
 	return len > 0 && sidecar_origin_decode(buf, (size_t)len, h->size, ret);
 }

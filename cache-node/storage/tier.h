@@ -64,6 +64,7 @@ struct tier {
 	pthread_mutex_t lingerers_lock;
 	atomic_uint_fast64_t lingering;  /* bytes of them, which `used` contains */
 	struct pack_end ends[PACK_ENDS]; /* each of one writer */
+	struct pack_cells cells;
 	uint8_t pack_mark[PACK_MARK_BYTES];
 	_Atomic uint64_t next_pack, own_packs; /* numbers */
 	atomic_bool without_packs;             /* its file system cannot have them */

@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 
+import pytest
 from harness import both_profiles, build_dir, random_bytes, s3_dataset, wait_for
 from loads import fill, run_load
 from masters import Group
@@ -44,6 +45,33 @@ def test_state_and_cache_of_the_release_open_whole(released, origin, instance, m
     assert len(before) == 2 and versions(instance) == before
     assert instance.cli("diff", "data", "1", "2", check=0).stdout == "- removed\n"
     assert contents(instance) == FILES
+
+
+@pytest.mark.parametrize("with_index", [True, False])
+def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, monkeypatch, with_index):
+    files = {name: data for name, data in FILES.items() if name.startswith("small/")}
+    for name, data in files.items():
+        origin.put(name, data)
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        instance.profile = "SmallFiles"
+        instance.start(s3_dataset(origin.endpoint))
+        assert contents(instance) == files
+        instance.cli("load", "data", check=0)
+        instance.down()
+        instance.up_process.wait(60)
+    packs = list(instance.folder.rglob("objects/packs/*"))
+    assert sum(pack.stat().st_blocks * 512 for pack in packs) >= len(files) * 8192
+    if not with_index:
+        (packs[0].parents[2] / "index").unlink()
+    origin.reset()
+
+    instance.start(s3_dataset(origin.endpoint))
+    wait_for("the packs to be found", lambda: instance.json("status")["datasets"][0]["cached_bytes"] == len(files) * 8192)
+    assert contents(instance) == files and origin.stats()["bytes"] == 0
+    wait_for("the eviction", lambda: instance.cli("evict", "data") and not any(pack.exists() for pack in packs))
+    instance.cli("load", "data", check=0)
+    assert instance.json("status")["datasets"][0]["cached_bytes"] < len(files) * 1400
 
 
 def test_a_backup_of_the_release_restores_whole(released, folder, monkeypatch):

@@ -13,6 +13,7 @@
 #include "cache-node/cache/evict/restore.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/state.h"
+#include "cache-node/storage/pack_cells.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
@@ -70,7 +71,7 @@ static int add_live(struct cache *c, size_t tier, struct known *k)
 		(void)pthread_mutex_lock(&o->lock);
 		const struct body *b = o->body;
 		if (r == 0 && b && b->place && b->tier == &c->storage.tiers[tier])
-			r = add(k, &o->id, b->place, pack_record_bytes(b->size));
+			r = add(k, &o->id, b->place, b->record_bytes);
 		(void)pthread_mutex_unlock(&o->lock);
 		(void)cache_put(o);
 	}
@@ -81,6 +82,9 @@ static int add_live(struct cache *c, size_t tier, struct known *k)
 static int by_place(const void *a, const void *b)
 {
 	const struct packed *x = a, *y = b;
+	pack_place p = pack_block_of(x->place), q = pack_block_of(y->place);
+	if (p != q)
+		return p < q ? -1 : 1;
 	return x->place < y->place ? -1 : x->place > y->place;
 }
 
@@ -161,7 +165,7 @@ static bool waited_for(struct cache *c, const struct hash256 *id)
 
 /* A record that nobody noted becomes an object of the tier, unless that is known to lie elsewhere. False: the record is of no use.
  * Under table.lock. */
-static bool take_over(struct look *l, const struct sidecar_header *h, pack_place place)
+static bool take_over(struct look *l, const struct sidecar_header *h, pack_place place, uint64_t bytes)
 {
 	struct cache *c = l->c;
 	struct tier *t = &c->storage.tiers[l->tier];
@@ -171,7 +175,7 @@ static bool take_over(struct look *l, const struct sidecar_header *h, pack_place
 	if (o || w.tier) /* elsewhere it was fetched anew by now */
 		return w.tier == t && w.place == place;
 	struct index_entry e = {.id = h->id,
-				.bytes = pack_record_bytes(h->size),
+				.bytes = bytes,
 				.used_ns = fstat(l->fd, &st) == 0 ? tier_time(&st) : 0,
 				.place = place,
 				.share = share_of_owners(&c->storage.shares, &h->owners),
@@ -196,18 +200,74 @@ static int distrust(const struct look *l, struct sidecar_header *h, pack_place p
 	return fd_pwrite_full(l->fd, bytes, sizeof bytes, pack_offset(place));
 }
 
+/* Keeps a record that nobody noted, if it is of use. Returns whether it stays. */
+static bool adopt(struct look *l, struct sidecar_header *h, pack_place place, uint64_t bytes)
+{
+	struct cache *c = l->c;
+
+	if (!l->fixed && distrust(l, h, place) != 0)
+		return false;
+	(void)pthread_mutex_lock(&c->table->lock);
+	while (waited_for(c, &h->id))
+		;
+	bool stays = take_over(l, h, place, bytes);
+	(void)pthread_mutex_unlock(&c->table->lock);
+	return stays;
+}
+
+static uint64_t first_block(const struct packed *p)
+{
+	return pack_offset(pack_block_of(p->place));
+}
+
+/* Goes over the block of cells at @at, whose known records begin with number @next. Returns the first one behind it. */
+static size_t look_at_cells(struct look *l, uint64_t at, size_t next)
+{
+	struct tier *t = &l->c->storage.tiers[l->tier];
+	struct pack_cells_record found[PACK_CELLS_RECORDS_MAX];
+	pack_place block = pack_place_of(l->number, at);
+	int count = pack_cells_find(t, l->fd, block, found);
+	bool used = count < 0; /* the device does not say what is there */
+
+	for (; next < l->count && first_block(&l->known[next]) == at; next++) {
+		struct sidecar_header h;
+		used = true;
+		if (pack_header(l->fd, l->known[next].place, &h) == -ERR_CORRUPT)
+			forget(l, &l->known[next]);
+	}
+	for (int i = 0; i < count; i++) {
+		struct pack_cells_record *f = &found[i];
+		if (packs_has(l->c, l->tier, &(struct packed){.place = f->place, .id = f->header.id}) ||
+		    adopt(l, &f->header, f->place, f->bytes))
+			used = true;
+		else if (!l->fixed)
+			pack_release(t, f->place, f->bytes);
+	}
+	if (!used && !l->fixed)
+		pack_release(t, block, PACK_BLOCK);
+	pack_cells_count(t, l->fd, block);
+	return next;
+}
+
+static bool has_cells(const struct look *l, uint64_t at)
+{
+	struct pack_cells_record found[PACK_CELLS_RECORDS_MAX];
+
+	return pack_cells_find(&l->c->storage.tiers[l->tier], l->fd, pack_place_of(l->number, at), found) > 0;
+}
+
 /* How many bytes from @at on, at most @bytes, begin no record. Objects are other people's bytes, but nobody knows the mark. */
 static uint64_t without_record(const struct look *l, uint64_t at, uint64_t bytes)
 {
 	struct sidecar_header h;
 	uint64_t n = PACK_BLOCK;
-	while (n < bytes &&
+	while (n < bytes && !has_cells(l, at + n) &&
 	       pack_find(&l->c->storage.tiers[l->tier], l->fd, pack_place_of(l->number, at + n), &h) != 0)
 		n += PACK_BLOCK;
 	return MIN(n, bytes);
 }
 
-/* @bytes from @at on that nobody knows of. How many of them were dealt with; 0: they are to be looked at again. */
+/* @bytes from @at on that nobody knows of. How many of them were dealt with. */
 static uint64_t look_at_stretch(struct look *l, uint64_t at, uint64_t bytes)
 {
 	struct cache *c = l->c;
@@ -216,16 +276,13 @@ static uint64_t look_at_stretch(struct look *l, uint64_t at, uint64_t bytes)
 	int r = pack_find(&c->storage.tiers[l->tier], l->fd, place, &h);
 	if (r && r != -ERR_CORRUPT && r != -ENODATA)
 		return bytes; /* the device does not say what is there */
-	uint64_t record = r ? without_record(l, at, bytes) : pack_record_bytes(h.size);
-	bool stays = r == 0 && packs_has(c, l->tier, &(struct packed){.place = place, .id = h.id});
-	if (r == 0 && !stays && record <= bytes && (l->fixed || distrust(l, &h, place) == 0)) {
-		(void)pthread_mutex_lock(&c->table->lock);
-		bool again = waited_for(c, &h.id);
-		stays = !again && take_over(l, &h, place);
-		(void)pthread_mutex_unlock(&c->table->lock);
-		if (again)
-			return 0;
+	if (r && has_cells(l, at)) {
+		(void)look_at_cells(l, at, l->count);
+		return PACK_BLOCK;
 	}
+	uint64_t record = r ? without_record(l, at, bytes) : pack_record_bytes(h.size);
+	bool stays = r == 0 && (packs_has(c, l->tier, &(struct packed){.place = place, .id = h.id}) ||
+				(record <= bytes && adopt(l, &h, place, record)));
 	record = MIN(record, bytes);
 	if (!stays && !l->fixed)
 		pack_release(&c->storage.tiers[l->tier], place, record);
@@ -235,13 +292,18 @@ static uint64_t look_at_stretch(struct look *l, uint64_t at, uint64_t bytes)
 /* Goes over the bytes [@at, @end) that the file has, with the first known record that is not behind them. The next one. */
 static size_t look_at_bytes(struct look *l, uint64_t at, uint64_t end, size_t next)
 {
-	for (; next < l->count && pack_offset(l->known[next].place) < at; next++)
+	for (; next < l->count && first_block(&l->known[next]) < at; next++)
 		forget(l, &l->known[next]);
 	while (at < end) {
 		const struct packed *p = next < l->count ? &l->known[next] : NULL;
-		uint64_t from = p ? MIN(pack_offset(p->place), end) : end;
+		uint64_t from = p ? MIN(first_block(p), end) : end;
 		if (at < from) {
 			at += look_at_stretch(l, at, from - at);
+			continue;
+		}
+		if (pack_in_cells(p->place)) {
+			next = look_at_cells(l, at, next);
+			at += PACK_BLOCK;
 			continue;
 		}
 		if (p->bytes > end - at) /* the rest of it was lost */

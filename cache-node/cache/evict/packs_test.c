@@ -5,12 +5,15 @@
 #include "cache-node/cache/evict/packs.h"
 #include "cache-node/cache/evict/restore.h"
 #include "cache-node/cache/fill/test_rig.h"
+#include "common/base/rng.h"
 
 enum { N = 100 };
 
+static uint64_t size_max = PACK_OBJECT_MAX;
+
 static uint64_t size_of(uint64_t i)
 {
-	return 1 + i * 2603 % PACK_OBJECT_MAX;
+	return 1 + i * 2603 % size_max;
 }
 
 static struct cache_object *get(struct rig *rig, uint64_t i)
@@ -142,9 +145,9 @@ static void who_leaves_gives_its_room_back_and_an_empty_pack_goes(void **state)
 	fill(rig, N);
 	for (uint64_t i = 0; i < N; i++) {
 		struct cache_object *o = get(rig, i);
-		uint64_t freed;
+		uint64_t freed, bytes = o->body->record_bytes;
 		assert_int_equal(cache_evict(o, false, &freed), 0);
-		assert_int_equal(freed, pack_record_bytes(size_of(i)));
+		assert_int_equal(freed, bytes);
 		cache_put(o);
 		if (i % 10 == 0)
 			assert_int_equal(packs_of(rig).bytes, tier_of(rig).bytes_used);
@@ -171,13 +174,15 @@ static void what_is_read_while_it_leaves_is_there_to_the_end(void **state)
 	cache_put(o);
 }
 
-/* Turns a bit of record @i, @at bytes into it. */
+/* Turns a bit of record @i, @at bytes into it. The object's bytes count from PACK_BLOCK on. */
 static void rot(struct rig *rig, uint64_t i, uint64_t at)
 {
 	struct cache_object *o = get(rig, i);
 	pack_place place = o->body->place;
 	cache_put(o);
 	uint8_t byte;
+	if (at >= PACK_BLOCK)
+		at -= PACK_BLOCK - (pack_data_offset(place) - pack_offset(place));
 	int fd = pack_open(&rig->cache->storage.tiers[0], pack_number(place), O_RDWR);
 	assert_true(fd >= 0);
 	assert_int_equal(pread(fd, &byte, 1, (off_t)(pack_offset(place) + at)), 1);
@@ -221,7 +226,7 @@ static void what_a_log_claims_and_no_pack_has_is_forgotten(void **state)
 	fill(rig, N);
 	struct cache_object *o = get(rig, 7);
 	pack_place place = o->body->place;
-	pack_release(&rig->cache->storage.tiers[0], place, pack_record_bytes(size_of(7)));
+	pack_release(&rig->cache->storage.tiers[0], place, o->body->record_bytes);
 	cache_put(o);
 	rig_wait_for_nobody(rig);
 	reopen(rig);
@@ -283,8 +288,8 @@ static void a_lost_record_does_not_hide_an_unknown_one_of_its_size(void **state)
 	cache_settle(rig->cache);
 	fill(rig, 1);
 	struct cache_object *o = get(rig, 0);
-	append_unnoted(t, cache_writer_number(o), &(struct hash256){{1}});
-	pack_release(t, o->body->place, pack_record_bytes(o->size));
+	append_unnoted(t, 2 * cache_writer_number(o) + 1, &(struct hash256){{1}});
+	pack_release(t, o->body->place, o->body->record_bytes);
 	cache_put(o);
 	reopen(rig);
 	cache_put(get(rig, 0));
@@ -450,6 +455,62 @@ static void a_load_of_small_objects_does_not_wait_for_their_batch_to_fill(void *
 	fill(rig, 1);
 }
 
+static void tiny_objects_take_little_more_than_their_size(void **state)
+{
+	struct rig *rig = *state;
+	for (uint64_t i = 0; i < 3 * N; i++) { /* one at a time, so that no batch helps */
+		struct cache_object *o = rig_get(rig, rig_name("tiny", i), KB);
+		cache_share_files(o);
+		assert_int_equal(rig_load(o), 0);
+		cache_put(o);
+	}
+	assert_in_range(packs_of(rig).bytes, N * PACK_BLOCK, (N + WRITERS) * PACK_BLOCK);
+}
+
+static void blocks_are_charged_until_their_last_record_leaves(void **state)
+{
+	struct rig *rig = *state;
+	struct rng rng = rng_seeded(1);
+	uint64_t left[N];
+	fill(rig, N);
+	for (uint64_t i = 0; i < N; i++)
+		left[i] = i;
+	for (uint64_t count = N; count; count--) {
+		uint64_t at = rng_below(&rng, count), freed, before = fetched(rig);
+		struct cache_object *o = get(rig, left[at]);
+		rig_read(o, rig_name("p", left[at]), 0, (uint32_t)size_of(left[at]));
+		assert_int_equal(fetched(rig), before);
+		assert_int_equal(cache_evict(o, false, &freed), 0);
+		cache_put(o);
+		left[at] = left[count - 1];
+		rig_wait_for_nobody(rig);
+		if (count % 40 == 0)
+			reopen(rig);
+		assert_int_equal(packs_of(rig).bytes, tier_of(rig).bytes_used);
+	}
+	assert_int_equal(tier_of(rig).bytes_used, 0);
+}
+
+static int has_key(void *ctx, const struct cache_entry *e)
+{
+	return strcmp(e->key, ctx) == 0;
+}
+
+static void a_tiny_object_keeps_a_long_key(void **state)
+{
+	struct rig *rig = *state;
+	char key[100] = {0};
+	memset(key, 'k', sizeof key - 1);
+	struct cache_object *o = rig_get(rig, key, KB);
+	const struct hash256 id = o->id;
+	cache_share_files(o);
+	assert_int_equal(rig_load(o), 0);
+	assert_true(pack_in_cells(o->body->place));
+	cache_put(o);
+	reopen(rig);
+	assert_int_equal(cache_visit(rig->cache, &id, has_key, key), 1);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, rig_setup, rig_teardown)
@@ -472,5 +533,18 @@ int main(void)
 		TEST(where_the_disk_does_not_keep_up_packs_go_through_the_page_cache),
 		TEST(a_load_of_small_objects_does_not_wait_for_their_batch_to_fill),
 	};
-	return cmocka_run_group_tests(tests, NULL, NULL);
+	const struct CMUnitTest in_cells[] = {
+		TEST(small_objects_share_a_file_and_are_read_from_it),
+		TEST(the_next_process_has_them_by_its_log_and_without_it),
+		TEST(a_flipped_bit_is_found_by_the_reader_of_the_next_boot),
+		TEST(a_flipped_bit_is_found_by_the_scrubber),
+		TEST(what_a_log_claims_and_no_pack_has_is_forgotten),
+		TEST(what_a_killed_process_wrote_and_did_not_note_is_verified_or_goes),
+		TEST(tiny_objects_take_little_more_than_their_size),
+		TEST(blocks_are_charged_until_their_last_record_leaves),
+		TEST(a_tiny_object_keeps_a_long_key),
+	};
+	int failed = cmocka_run_group_tests(tests, NULL, NULL);
+	size_max = 1500;
+	return failed + cmocka_run_group_tests(in_cells, NULL, NULL);
 }

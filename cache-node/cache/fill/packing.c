@@ -7,6 +7,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/storage/pack_cells.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 
@@ -20,7 +21,7 @@ static void packed(struct packing *p, struct segment *s, const struct pack_recor
 {
 	struct cache_object *o = s->object;
 	if (result) {
-		tier_give(p->tier, s->spec.share, pack_record_bytes(o->size));
+		tier_give(p->tier, s->spec.share, body_record_bytes(&s->spec));
 		segment_write_alone(s);
 		return;
 	}
@@ -36,11 +37,25 @@ static int append(struct packing *p, struct segment *const *segments, struct pac
 	CHECK(count > 0);
 	for (int i = 0; i < count; i++) {
 		records[i].head = heads + (size_t)i * PACK_BLOCK;
-		body_encode_packed(p->tier, &segments[i]->spec, segments[i]->crcs[0], records[i].head);
+		(void)body_encode_packed(p->tier, &segments[i]->spec, segments[i]->crcs[0], records[i].head);
 	}
 	/* Not before readers are about to wait for buffers: until then the copies would take the processors from them. */
 	bool buffered = writers_are_behind(p->cache, 3);
 	return pack_append(p->tier, &p->ends[buffered], records, count);
+}
+
+/* A record in cells costs only a short copy into the page cache, so it waits for no batch. */
+static void pack_in_cells_now(struct packing *p, struct segment *s)
+{
+	uint8_t head[PACK_BLOCK];
+	struct pack_record record = {.head = head, .bytes = s->data, .size = s->length};
+
+	record.origin_bytes = body_encode_packed(p->tier, &s->spec, s->crcs[0], head);
+	int r = pack_cells_append(p->tier, &p->ends[1], &record);
+	if (r == -EOPNOTSUPP)
+		atomic_store(&p->tier->without_packs, true);
+	packed(p, s, &record, r);
+	tier_noted(p->tier);
 }
 
 /* Writes what is staged as one batch. */
@@ -99,6 +114,10 @@ bool packing_takes(struct segment *s)
 		pack_staged(p);
 	p->tier = t;
 	p->ends = &t->ends[2 * writer];
+	if (body_record_bytes(&s->spec) < PACK_BLOCK) {
+		pack_in_cells_now(p, s);
+		return true;
+	}
 	list_push_back(&p->staged, &s->queued);
 	p->awaited |= s->of_job;
 	if (++p->count == PACK_BATCH) {

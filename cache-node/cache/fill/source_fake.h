@@ -42,7 +42,7 @@ struct source_op {
 	struct source_read_request request;
 	uint64_t at; /* bytes delivered */
 	bool busy, paused, resumed, cancelled;
-	char key[64];
+	char key[128];
 };
 
 uint32_t source_reads_beside(const struct source *s)

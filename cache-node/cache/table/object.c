@@ -16,6 +16,7 @@
 #include "cache-node/cache/table/state.h"
 #include "cache-node/storage/linger.h"
 #include "common/base/bytes.h"
+#include "cache-node/storage/pack_cells.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
@@ -120,6 +121,13 @@ void object_lookup(struct cache_object *o)
 uint64_t cache_bytes_needed(uint64_t size)
 {
 	return tier_round(size) + tier_round(sidecar_bytes(size));
+}
+
+uint64_t cache_bytes_when_loaded(uint64_t size)
+{
+	uint32_t cells = pack_cells_bytes(size, 0);
+
+	return cells ? PACK_BLOCK / (PACK_BLOCK / cells) : cache_bytes_needed(size);
 }
 
 static bool tier_fits(const struct tier *t, const struct cache_object *o)
@@ -305,7 +313,7 @@ bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier *
 	bool has_files = o->body != NULL;
 	(void)pthread_mutex_unlock(&o->lock);
 	struct body_spec spec = body_spec_of(o);
-	uint64_t bytes = pack_record_bytes(o->size);
+	uint64_t bytes = body_record_bytes(&spec);
 	if (has_files || !share_fits(&c->storage.shares, spec.share, bytes))
 		return false;
 	for (size_t i = 0; i < c->storage.tier_count; i++) {
@@ -344,8 +352,8 @@ int object_take_record(struct cache_object *o, struct tier *t, const struct body
 	}
 	(void)pthread_mutex_unlock(&o->file_lock);
 	if (r) {
-		pack_release(t, spec->place, pack_record_bytes(spec->size));
-		tier_give(t, spec->share, pack_record_bytes(spec->size));
+		pack_release(t, spec->place, body_record_bytes(spec));
+		tier_give(t, spec->share, body_record_bytes(spec));
 	}
 	return r;
 }
