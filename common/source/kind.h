@@ -55,8 +55,9 @@ struct source_limits {
 	pthread_mutex_t lock; /* guards the rest; no other lock is taken under it */
 	struct bucket request_rate, byte_rate;
 	struct throttle throttle;
-	struct budget retry_budget, hedge_budget;
+	struct budget retry_budget, hedge_budget, body_budget;
 	struct latency latency;
+	struct body_rate body_rate;
 };
 
 struct source {

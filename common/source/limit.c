@@ -163,3 +163,29 @@ int64_t hedge_at(const struct latency *l, int64_t sent_ns)
 
 	return p98_ns == INT64_MAX ? INT64_MAX : sent_ns + MAX(p98_ns, HEDGE_LEAST_NS);
 }
+
+/* ---- body_rate ---- */
+
+#define BODY_RATE_SAMPLES_MAX 16u /* in the means */
+#define BODY_SLOW_PART        16  /* a body is slow below this part of the usual rate */
+#define BODY_WINDOW_LEAST_NS  NS_PER_S
+
+void body_rate_add(struct body_rate *r, uint64_t bytes, int64_t first_byte_ns, int64_t took_ns)
+{
+	r->samples = MIN(r->samples + 1, BODY_RATE_SAMPLES_MAX);
+	r->bytes = (r->bytes * (r->samples - 1) + bytes) / r->samples;
+	r->took_ns += (took_ns - r->took_ns) / r->samples;
+	r->first_byte_ns += (first_byte_ns - r->first_byte_ns) / r->samples;
+}
+
+int64_t body_rate_window_ns(const struct body_rate *r)
+{
+	return MAX(4 * r->first_byte_ns, BODY_WINDOW_LEAST_NS);
+}
+
+bool body_rate_is_slow(const struct body_rate *r, uint64_t bytes, int64_t window_ns, uint64_t left)
+{
+	double usual = (double)r->bytes * (double)window_ns / (double)MAX(r->took_ns, 1);
+
+	return r->samples >= BODY_RATE_SAMPLES_MIN && left > bytes && (double)bytes <= usual / BODY_SLOW_PART;
+}

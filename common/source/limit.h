@@ -1,9 +1,9 @@
 /*
- * limit - the four rules by which a source holds itself back. All pure: now is an argument, in nanoseconds of one clock.
+ * limit - the rules by which a source holds itself back. All pure: now is an argument, in nanoseconds of one clock.
  *
  * bucket: so many units a second (requests, bytes). throttle: how many requests at once a store that says "slow down" gets.
  * budget: retries and second requests are a share of the requests, so that a store in trouble is not asked ever more.
- * latency: the moving 98th percentile of the time to the first byte.
+ * latency: the moving 98th percentile of the time to the first byte. body_rate: when a response's body is too slow to wait for.
  */
 #ifndef COMMON_SOURCE_LIMIT_H
 #define COMMON_SOURCE_LIMIT_H
@@ -89,5 +89,26 @@ int64_t latency_p98(const struct latency *l);
 
 /* When a request sent at @sent_ns without a first byte deserves a second one beside it: not before 5 ms. INT64_MAX: never. */
 int64_t hedge_at(const struct latency *l, int64_t sent_ns);
+
+/* ---- body_rate ---- */
+
+#define BODY_RATE_SAMPLES_MIN 4 /* before that no body is slow */
+
+/* Moving means over finished reads; zeroed at first. */
+struct body_rate {
+	uint64_t bytes;
+	int64_t took_ns; /* from the request to the last byte */
+	int64_t first_byte_ns;
+	uint32_t samples;
+};
+
+/* One more finished read. */
+void body_rate_add(struct body_rate *r, uint64_t bytes, int64_t first_byte_ns, int64_t took_ns);
+
+/* How long a body is watched before it is judged: several times what a new request would cost, and at least a second. */
+int64_t body_rate_window_ns(const struct body_rate *r);
+
+/* Whether a body that brought @bytes in @window_ns, and lacks @left more, should be requested again. */
+bool body_rate_is_slow(const struct body_rate *r, uint64_t bytes, int64_t window_ns, uint64_t left);
 
 #endif

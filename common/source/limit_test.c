@@ -136,6 +136,23 @@ static void old_times_fade(void **state)
 	latency_add(&l, -1);
 }
 
+static void a_body_is_slow_only_beside_the_usual_rate(void **state)
+{
+	struct body_rate r = {.samples = 0};
+
+	assert_false(body_rate_is_slow(&r, 0, 500 * MS, 1 << 20));
+	for (int i = 0; i < 20; i++)
+		body_rate_add(&r, 4 << 20, 30 * MS, 100 * MS);
+	assert_true(body_rate_is_slow(&r, 0, 500 * MS, 1));
+	assert_true(body_rate_is_slow(&r, 100 << 10, 500 * MS, 4 << 20));
+	assert_false(body_rate_is_slow(&r, 100 << 10, 500 * MS, 50 << 10)); /* it is about to end */
+	assert_false(body_rate_is_slow(&r, 2 << 20, 500 * MS, 8 << 20));
+	for (int i = 0; i < 40; i++) /* the whole store has become slow */
+		body_rate_add(&r, 4 << 20, 1000 * MS, 20000 * MS);
+	assert_false(body_rate_is_slow(&r, 100 << 10, 500 * MS, 4 << 20));
+	assert_true(body_rate_window_ns(&r) > 3000 * MS);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -145,6 +162,7 @@ int main(void)
 		cmocka_unit_test(retries_are_a_share_of_requests_plus_a_floor),
 		cmocka_unit_test(the_percentile_is_right_within_a_bucket),
 		cmocka_unit_test(old_times_fade),
+		cmocka_unit_test(a_body_is_slow_only_beside_the_usual_rate),
 	};
 	return cmocka_run_group_tests_name("limit", tests, NULL, NULL);
 }

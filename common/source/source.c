@@ -24,6 +24,8 @@ enum {
 enum { SHARD_LIGHT_LOAD = 2 };
 /* Retries: a fifth of the requests, and ten a second in any case. Hedged requests: one in fifty, ten saved up at most. */
 enum { RETRY_SHARE_MILLI = 200, RETRY_FLOOR = 10, RETRY_CAP = 100, HEDGE_SHARE_MILLI = 20, HEDGE_CAP = 10 };
+/* Slow bodies that are requested again: one read in twenty, four saved up at most. */
+enum { BODY_SHARE_MILLI = 50, BODY_CAP = 4 };
 #define BURST_NS (100 * NS_PER_MS)
 
 static uint32_t default_connections(const struct source_loop *loop)
@@ -49,6 +51,9 @@ static void limits_init(struct source_limits *l, const struct source_config *c, 
 	budget_init(&l->retry_budget, RETRY_SHARE_MILLI, RETRY_FLOOR, RETRY_CAP);
 	budget_init(&l->hedge_budget, c->without_hedging ? 0 : HEDGE_SHARE_MILLI, 0, HEDGE_CAP);
 	l->hedge_budget.tokens_micro = 0; /* they must be earned */
+	budget_init(&l->body_budget, c->without_hedging ? 0 : BODY_SHARE_MILLI, 0, BODY_CAP);
+	if (c->without_hedging)
+		l->body_budget.tokens_micro = 0;
 }
 
 struct source_limits *source_limits_lock(struct source *s)

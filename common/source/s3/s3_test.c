@@ -15,6 +15,7 @@
 
 #include "bench/origin/synthetic.h"
 #include "common/base/fd.h"
+#include "common/source/limit.h"
 
 #define BIG_SIZE (40u << 20)
 #define BIG_SPEC "bench/data/big:40M"
@@ -404,6 +405,30 @@ static void a_slow_answer_gets_a_second_request_within_the_budget(void **state)
 	source_free(s);
 }
 
+static void a_stalled_body_is_requested_again_from_where_it_stopped(void **state)
+{
+	struct source_config c = config_of();
+	struct source_stats stats;
+
+	c.connect_timeout_ns = 10 * NS_PER_S;
+	struct source *s = make_source(&c);
+	for (uint64_t i = 0; i <= BODY_RATE_SAMPLES_MIN; i++) {
+		struct waiter w;
+		const struct source_read_request r = read_of(i, 1 << 20);
+		if (i == BODY_RATE_SAMPLES_MIN)
+			fault("{\"match\": \"data/big\", \"stall\": true, \"truncate_at\": 5000, \"times\": 1}");
+		waiter_init(&w);
+		assert_int_equal(read_and_wait(s, &r, &w), 0);
+		assert_bytes(&w, i);
+		waiter_clear(&w);
+	}
+	source_stats_get(s, &stats);
+	assert_int_equal(stats.hedges, 1);
+	assert_int_equal(stats.retries, 0);
+	assert_int_equal(stats.bytes, (BODY_RATE_SAMPLES_MIN + 1) << 20);
+	source_free(s);
+}
+
 static void long_reads_earn_fewer_second_requests(void **state)
 {
 	const struct source_config c = config_of();
@@ -608,10 +633,19 @@ static void a_closed_connection_is_tried_again(void **state)
 
 static void a_silent_connection_is_given_up_and_the_read_goes_on(void **state)
 {
+	struct source_config c = config_of();
 	int64_t start_ns = clock_mono_ns();
+	const struct source_read_request r = read_of(0, 200000);
+	struct waiter w;
 
+	c.without_hedging = true;
+	struct source *s = make_source(&c);
 	fault("{\"match\": \"data/big\", \"stall\": true, \"truncate_at\": 5000, \"times\": 1}");
-	assert_reads(0, 200000);
+	waiter_init(&w);
+	assert_int_equal(read_and_wait(s, &r, &w), 0);
+	assert_bytes(&w, 0);
+	waiter_clear(&w);
+	source_free(s);
 	assert_true(clock_mono_ns() - start_ns >= 600 * NS_PER_MS); /* twice the connect timeout */
 	assert_int_equal(stat_of_origin("bytes"), 200000);
 }
@@ -913,6 +947,7 @@ int main(int argc, char **argv)
 		TEST(requests_and_bytes_a_second_are_limited),
 		TEST(a_store_that_says_slow_down_gets_fewer_requests_at_once),
 		TEST(a_slow_answer_gets_a_second_request_within_the_budget),
+		TEST(a_stalled_body_is_requested_again_from_where_it_stopped),
 		TEST(long_reads_earn_fewer_second_requests),
 		TEST(without_hedging_a_slow_answer_is_waited_for),
 		TEST(a_store_that_moves_to_another_address_is_found),

@@ -123,20 +123,79 @@ static struct web_fetch *other_of(struct web_op *op, const struct web_fetch *f)
 static void earn_hedge(struct web_op *op)
 {
 	struct web_source *s = web_source_of(op);
+	struct source_limits *limits = source_limits_lock(&s->base);
 
-	if (op->want.read.length < LONG_READ_BYTES || ++s->long_reads % LONG_READS_AS_ONE == 0) {
-		budget_request(&source_limits_lock(&s->base)->hedge_budget);
-		source_limits_unlock(&s->base);
-	}
+	if (op->want.read.length < LONG_READ_BYTES || ++s->long_reads % LONG_READS_AS_ONE == 0)
+		budget_request(&limits->hedge_budget);
+	budget_request(&limits->body_budget);
+	source_limits_unlock(&s->base);
 }
 
 static void plan_hedge(struct web_op *op, const struct web_fetch *f)
 {
-	if (op->kind == WEB_READ && f == &op->fetch && !op->second && op->delivered == 0) {
+	if (op->kind == WEB_READ && f == &op->fetch && !op->second && !op->winner) {
 		int64_t at_ns = hedge_at(&source_limits_lock(op->base.source)->latency, f->sent_ns);
 		source_limits_unlock(op->base.source);
 		http_timer_set(loop_of(op), &op->hedge, at_ns);
 	}
+}
+
+/* A body that stalls or trickles is given up, and its rest is requested on another connection. The two are not raced, because
+ * the slow one has almost nothing on its way. */
+static void watch_body(struct web_op *op)
+{
+	int64_t window_ns = body_rate_window_ns(&source_limits_lock(op->base.source)->body_rate);
+
+	source_limits_unlock(op->base.source);
+	op->watch.since_ns = clock_mono_ns();
+	op->watch.delivered = op->delivered;
+	op->watch.source_bytes = atomic_load(&op->base.source->bytes);
+	op->winner->was_paused = false;
+	http_timer_set(loop_of(op), &op->hedge,
+		       op->watch.since_ns + (window_ns << MIN(op->watch.restarts, 4u)));
+}
+
+static bool gives_up_body(struct web_op *op)
+{
+	const struct web_fetch *f = op->winner;
+	int64_t watched_ns = clock_mono_ns() - op->watch.since_ns;
+
+	/* A server that ignores ranges would begin again at the first byte. */
+	if (!web_fetch_sent(f) || f->was_paused || (f->source->kind->whole_ok && !f->head.has_range))
+		return false;
+	struct source_limits *limits = source_limits_lock(op->base.source);
+	int64_t window_ns = body_rate_window_ns(&limits->body_rate) << MIN(op->watch.restarts, 4u);
+	bool we_stalled = watched_ns > window_ns + window_ns / 2; /* then the bytes may wait in the socket */
+	uint64_t own = op->delivered - op->watch.delivered,
+		 others = atomic_load(&op->base.source->bytes) - op->watch.source_bytes - own;
+	bool slow = !we_stalled && body_rate_is_slow(&limits->body_rate, own, watched_ns,
+						     op->want.read.length - op->delivered);
+	/* If no other read did better, the whole store may have paused: it gets a second window. */
+	bool gives_up = slow && (op->watch.was_slow || others > 16 * own) &&
+			budget_take(&limits->body_budget, 0) == 0;
+	source_limits_unlock(op->base.source);
+	op->watch.was_slow = slow && !gives_up;
+	return gives_up;
+}
+
+static void judge_body(struct web_op *op)
+{
+	if (gives_up_body(op)) {
+		op->watch.restarts++;
+		atomic_fetch_add(&op->base.source->hedges, 1);
+		web_fetch_stop(op->winner);
+		web_fetch_start(op->winner, op->want.read.deadline_ns);
+	}
+	watch_body(op);
+}
+
+static void note_body(struct web_op *op, const struct web_fetch *f)
+{
+	if (op->watch.restarts)
+		return;
+	body_rate_add(&source_limits_lock(op->base.source)->body_rate, op->delivered, op->watch.first_byte_ns,
+		      clock_mono_ns() - f->sent_ns);
+	source_limits_unlock(op->base.source);
 }
 
 static const struct web_fetch_ops fetch_ops;
@@ -146,7 +205,11 @@ static void on_hedge(struct http_timer *timer)
 	struct web_op *op = CONTAINER_OF(timer, struct web_op, hedge);
 	struct web_source *s = web_source_of(op);
 
-	if (op->winner || op->second || op->fetch.head.status || !web_fetch_sent(&op->fetch))
+	if (op->winner) {
+		judge_body(op);
+		return;
+	}
+	if (op->second || op->fetch.head.status || !web_fetch_sent(&op->fetch))
 		return;
 	bool allowed = budget_take(&source_limits_lock(&s->base)->hedge_budget, 0) == 0;
 	source_limits_unlock(&s->base);
@@ -233,6 +296,10 @@ static int on_head(struct web_fetch *f)
 	if (rc == 0 && !wins(op, f))
 		return err_set(&f->err, -ECANCELED, "the other hedged request responded first");
 	op->skip = skip;
+	if (rc == 0) {
+		op->watch.first_byte_ns = clock_mono_ns() - f->sent_ns;
+		watch_body(op);
+	}
 	if (rc == 0 && web_source_of(op)->kind->learn)
 		web_source_of(op)->kind->learn(op, f);
 	if (rc == 0 && op->delivered == 0)
@@ -349,6 +416,7 @@ static void on_done(struct web_fetch *f, int status)
 		int rc = web_source_of(op)->kind->entry(op, &entry);
 		web_op_end(op, rc, rc == 0 ? &entry : NULL, &f->err);
 	} else if (op->delivered == op->want.read.length) {
+		note_body(op, f);
 		web_op_end(op, 0, NULL, NULL);
 	} else {
 		/* Only without a Content-Length: the end of the connection was the end of the body. */

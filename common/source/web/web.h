@@ -37,8 +37,15 @@ struct web_op {
 	struct web_fetch *
 		second; /* READ: of the same bytes, where the first was slow to answer; NULL: there is none */
 	struct web_fetch *winner; /* READ: the one whose head came first and was right */
-	struct http_timer hedge;
-	void *data; /* the kind's, for this operation; NULL at first */
+	struct http_timer hedge;  /* READ: when to send the second; with a winner, when to judge its body */
+	struct {
+		int64_t since_ns, first_byte_ns;
+		uint64_t delivered;    /* at since_ns */
+		uint64_t source_bytes; /* of all reads, at since_ns */
+		unsigned restarts;
+		bool was_slow; /* in the window before */
+	} watch;               /* READ: of the winner's body */
+	void *data;            /* the kind's, for this operation; NULL at first */
 };
 
 struct web_kind {

@@ -403,9 +403,11 @@ static enum http_taken on_body(struct http_transfer *t, const uint8_t *p, size_t
 	f->bytes_came = true;
 	if (paced(f)) {
 		*ret_used = 0;
+		f->was_paused = true;
 		return HTTP_PAUSED;
 	}
 	enum http_taken taken = f->ops->body(f, p, len, ret_used);
+	f->was_paused |= taken == HTTP_PAUSED;
 	if (taken == HTTP_ABORTED && f->enough)
 		t->abort_code = -ECANCELED;
 	(void)take_bandwidth(&f->source->base, http_now_ns(loop_of(f)),
@@ -543,5 +545,6 @@ void web_fetch_resume(struct web_fetch *f)
 {
 	if (!f->retry.deadline_ns)
 		retry_excuse(&f->retry, http_now_ns(loop_of(f)));
+	f->was_paused |= http_transfer_held(&f->transfer);
 	http_transfer_resume(&f->transfer);
 }

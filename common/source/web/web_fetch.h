@@ -79,6 +79,7 @@ struct web_fetch {
 	const char *subject; /* what errors name; borrowed until done() */
 	bool head_only;      /* HEAD */
 	bool enough;         /* set by body() with HTTP_ABORTED: the rest is not wanted, that is no error */
+	bool was_paused;     /* set when the body waits for the sink or for bandwidth; the owner resets it */
 	int64_t sent_ns, wall_ns;
 	struct response head;
 	uint8_t *error_body; /* RESPONSE_ERROR_MAX bytes, once there was an error */
