@@ -172,6 +172,12 @@ static void note_step(struct steps *t, uint64_t offset, uint64_t length, bool fi
 			t->same = 0;
 		return;
 	}
+	if (!first && offset > t->at &&
+	    offset + length <= t->at + t->length) { /* out of order within the record */
+		t->run = MAX(t->run, offset + length - t->at);
+		t->joined = true;
+		return;
+	}
 	int64_t by = first ? 0 : (int64_t)(offset - t->at);
 	t->same = by != 0 && by == t->by ? t->same + 1 : by != 0;
 	t->length = t->joined && t->run <= RECORD_MAX ? MAX(t->run, length) : length;
@@ -221,8 +227,10 @@ static bool stretch_get(const struct plan *p, const struct stream *s, uint64_t k
 /* Whether a stepping stream will read some of these bytes. */
 static bool steps_want(const struct plan *p, const struct stream *s, uint64_t from, uint64_t to)
 {
-	uint64_t start, end;
+	uint64_t start = s->steps.at, end = start + s->steps.length;
 
+	if (is_stepping(s) && s->steps.length > p->block_bytes && start < to && from < end)
+		return true; /* the record that it is in */
 	for (uint64_t k = 1; is_stepping(s) && stretch_get(p, s, k, &start, &end); k++)
 		if (start < to && from < end)
 			return true;

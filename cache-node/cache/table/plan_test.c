@@ -575,6 +575,28 @@ static void contended_readers_fetch_each_block_once_from_many_stripes(void **sta
 	}
 }
 
+/* The kernel reads a mapped slice in requests of 1 MiB, which overtake each other. */
+static void long_records_keep_their_stride_when_requests_come_out_of_order(void **state)
+{
+	static const uint64_t order[] = {0, 1, 2, 4, 3, 5};
+	const uint64_t mib = 1 << 20, block = 256 << 10;
+	struct plan *p;
+
+	assert_int_equal(plan_new(1024 * mib, (uint32_t)block, &p), 0);
+	plan_in_memory(p, true);
+	for (uint64_t record = 1; record < 10; record++)
+		for (uint64_t i = 0; i < LENGTH(order); i++) {
+			uint64_t start = record * 16 * mib;
+			plan_read(p, start + (record < 5 ? i : order[i]) * mib, mib, 1);
+			if (record < 5)
+				continue;
+			assert_true(plan_reads_soon(p, (start + 5 * mib) / block, 1));
+			assert_true(plan_reads_soon(p, (start + 16 * mib) / block, 1));
+			assert_false(plan_wants(p, (start + 6 * mib) / block, 10 * mib / block));
+		}
+	plan_free(p);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -600,6 +622,7 @@ int main(void)
 		cmocka_unit_test(short_runs_stop_getting_windows_and_a_long_one_gets_one_again),
 		cmocka_unit_test(cursors_that_alternate_on_one_handle_each_keep_a_window),
 		cmocka_unit_test(a_window_in_memory_stays_small_while_its_reader_never_waits),
+		cmocka_unit_test(long_records_keep_their_stride_when_requests_come_out_of_order),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
