@@ -133,6 +133,26 @@ size_t placement_homes(const struct hash256 *object, uint64_t span, const struct
 	return n;
 }
 
+bool placement_is_home(const struct hash256 *object, uint64_t span, const struct placement_node *nodes,
+		       const struct placement_rank *ranks, size_t home_count, uint64_t most, uint32_t node,
+		       uint32_t top)
+{
+	unsigned shift = weight_shift(most);
+	uint64_t id = nodes[node].id, own = cost_of(negative_log2(draw(object, id, span)),
+						    MAX(nodes[node].share_bytes >> shift, 1));
+	uint32_t before = 0;
+
+	for (size_t i = 0; i < home_count && before < top; i++) {
+		const struct placement_node *other = &nodes[ranks[i].node];
+		uint64_t weight = MAX(other->share_bytes >> shift, 1), x = draw(object, other->id, span);
+		if (cost_of(~x >> (64 - LOG_BITS), weight) > own)
+			continue;
+		uint64_t cost = cost_of(negative_log2(x), weight);
+		before += cost < own || (cost == own && other->id < id);
+	}
+	return before < top;
+}
+
 uint64_t placement_mark(uint64_t id)
 {
 	uint8_t bytes[8];

@@ -188,6 +188,28 @@ static void replicas_are_different_nodes_and_the_first_ones_of_more(void **state
 	assert_int_equal(placement_homes(&key, 0, nodes, ranks, 2, 4, few), 2);
 }
 
+static void the_short_question_agrees_with_the_whole_ranking(void **state)
+{
+	enum { COUNT = 40, TOP = 3 };
+	struct placement_node nodes[COUNT];
+	struct placement_rank ranks[COUNT];
+	uint32_t homes[TOP];
+
+	for (uint32_t i = 0; i < COUNT; i++) {
+		nodes[i] =
+			(struct placement_node){.id = 7 * i + 1, .share_bytes = (UINT64_C(1) + i % 4) << 40};
+		ranks[i].node = i;
+	}
+	for (uint64_t span = 0; span < 300; span++) {
+		const struct hash256 object = hash256_of(&span, sizeof span);
+		assert_int_equal(placement_homes(&object, span, nodes, ranks, COUNT, TOP, homes), TOP);
+		for (uint32_t i = 0; i < COUNT; i++)
+			assert_int_equal(placement_is_home(&object, span, nodes, ranks, COUNT,
+							   UINT64_C(4) << 40, i, TOP),
+					 i == homes[0] || i == homes[1] || i == homes[2]);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -199,6 +221,7 @@ int main(void)
 		cmocka_unit_test(first_places_are_as_many_as_the_weights_say),
 		cmocka_unit_test(a_member_that_leaves_moves_only_what_it_held),
 		cmocka_unit_test(replicas_are_different_nodes_and_the_first_ones_of_more),
+		cmocka_unit_test(the_short_question_agrees_with_the_whole_ranking),
 
 	};
 	return cmocka_run_group_tests_name("placement", tests, NULL, NULL);

@@ -113,16 +113,22 @@ MUST_CHECK int catalog_collect(struct catalog *c, struct catalog_collected *ret,
 /* ---- what asks the masters: where they do not answer within some seconds, -ERR_NOT_LEADER with words ---- */
 
 struct catalog_followed {
-	bool anew;        /* it is another life: nothing that was held is any more */
-	uint64_t added;   /* versions that were fetched */
-	uint64_t dropped; /* that the masters keep no more */
-	uint64_t open;    /* the same, but they stay while they are open */
+	bool anew;                   /* it is another life: nothing that was held is any more */
+	uint64_t added;              /* versions that were fetched */
+	uint64_t dropped;            /* that the masters keep no more */
+	uint64_t open;               /* the same, but they stay while they are open */
+	struct catalog_head skipped; /* the newest, if catalog_follow_small() left it out; else version 0 */
+	struct manifest_stats stats; /* of that one */
 };
 
 /* Holds the versions that the masters keep, the newest first, and no others. *ret is set also where a part failed. 0; -ENOENT with
  * words: they know no such dataset; -errno with words. */
 MUST_CHECK int catalog_follow(struct catalog *c, const char *dataset, struct catalog_followed *ret,
 			      struct err *err);
+
+/* The same, but fetches no version if the newest has more than @entries_max entries and is not held yet. */
+MUST_CHECK int catalog_follow_small(struct catalog *c, const char *dataset, uint64_t entries_max,
+				    struct catalog_followed *ret, struct err *err);
 
 /* The right to build the next version of a dataset: one in the cluster has it. It is renewed until it is dropped. */
 struct catalog_lease {

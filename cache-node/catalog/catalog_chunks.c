@@ -343,6 +343,11 @@ int catalog_chunks_fetch(struct catalog *c, const struct hash256 *root, struct e
 	return r ? err_set(err, r, "fetching a manifest: %s", err_words(&said, r)) : 0;
 }
 
+int catalog_root_fetch(struct catalog *c, const struct hash256 *root, struct err *err)
+{
+	return fetch_one(&(struct transfer){.catalog = c, .err = err}, root);
+}
+
 static int know(void *ctx, const struct hash256 *hash)
 {
 	return hash_set_add(ctx, hash);

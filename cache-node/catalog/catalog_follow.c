@@ -47,16 +47,23 @@ static void fetch_note(struct catalog *c, const char *dataset, const Larder__V1_
 	(void)mem_free(bytes);
 }
 
+static bool is_held(struct catalog *c, const char *dataset, const struct catalog_head *head)
+{
+	struct catalog_head held;
+
+	return catalog_version_get(c, dataset, head->version, &held) == 0 &&
+	       hash256_compare(&held.root, &head->root) == 0;
+}
+
 static int hold(struct catalog *c, const char *dataset, const Larder__V1__KeptVersion *v, bool newest,
 		struct catalog_followed *done, struct err *err)
 {
-	struct catalog_head head, held;
+	struct catalog_head head;
 	int r = head_of(v, &head, err);
 
 	if (r)
 		return r;
-	if (catalog_version_get(c, dataset, head.version, &held) ||
-	    hash256_compare(&held.root, &head.root) != 0) {
+	if (!is_held(c, dataset, &head)) {
 		catalog_puts_begin(c);
 		r = catalog_chunks_fetch(c, &head.root, err);
 		if (!r)
@@ -105,7 +112,7 @@ int catalog_follow_kept(struct catalog *c, const char *dataset, const Larder__V1
 	done->anew = done->anew || r;
 	r = 0;
 	/* One that no master can give does not keep the others away. */
-	for (size_t i = 0; i < kept->n_versions && (!r || r == -ENOENT); i++) {
+	for (size_t i = 0; !done->skipped.version && i < kept->n_versions && (!r || r == -ENOENT); i++) {
 		int one = hold(c, dataset, kept->versions[i], i == 0, done, err);
 		r = one ? one : r;
 	}
@@ -116,7 +123,23 @@ int catalog_follow_kept(struct catalog *c, const char *dataset, const Larder__V1
 	return dropped ? err_set(err, dropped, "old versions of %s: %s", dataset, err_text(dropped)) : 0;
 }
 
-int catalog_follow(struct catalog *c, const char *dataset, struct catalog_followed *ret, struct err *err)
+/* A root that cannot be had is left to catalog_follow_kept(), which says why. */
+static void skip_if_large(struct catalog *c, const char *dataset, const Larder__V1__KeptVersion *v,
+			  uint64_t entries_max, struct catalog_followed *done)
+{
+	CLEANUP(manifest_free) struct manifest *m = NULL;
+	struct catalog_head head;
+
+	if (head_of(v, &head, NULL) || is_held(c, dataset, &head) ||
+	    catalog_root_fetch(c, &head.root, NULL) || catalog_open(c, dataset, &head.root, &m, NULL))
+		return;
+	manifest_stats_get(m, &done->stats);
+	if (done->stats.entries > entries_max)
+		done->skipped = head;
+}
+
+int catalog_follow_small(struct catalog *c, const char *dataset, uint64_t entries_max,
+			 struct catalog_followed *ret, struct err *err)
 {
 	Larder__V1__KeptVersionsReply *kept;
 	struct catalog_head newest;
@@ -125,7 +148,16 @@ int catalog_follow(struct catalog *c, const char *dataset, struct catalog_follow
 	int r = catalog_kept(c, dataset, &kept, err);
 	if (r)
 		return r;
+	catalog_puts_begin(c);
+	if (kept->n_versions && entries_max < UINT64_MAX)
+		skip_if_large(c, dataset, kept->versions[0], entries_max, ret);
 	r = catalog_follow_kept(c, dataset, kept, ret, &newest, err);
+	catalog_puts_end(c);
 	larder__v1__kept_versions_reply__free_unpacked(kept, NULL);
 	return r;
+}
+
+int catalog_follow(struct catalog *c, const char *dataset, struct catalog_followed *ret, struct err *err)
+{
+	return catalog_follow_small(c, dataset, UINT64_MAX, ret, err);
 }

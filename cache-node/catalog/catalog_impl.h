@@ -120,6 +120,9 @@ MUST_CHECK int catalog_chunk_open(struct catalog *c, const struct hash256 *hash)
  * with words. */
 MUST_CHECK int catalog_chunks_fetch(struct catalog *c, const struct hash256 *root, struct err *err);
 
+/* The same of the root alone. */
+MUST_CHECK int catalog_root_fetch(struct catalog *c, const struct hash256 *root, struct err *err);
+
 /* Gives the masters the root and all that it names, but for what @known (a root; NULL: none) does. 0; -errno with words. */
 MUST_CHECK int catalog_chunks_give(struct catalog *c, const struct chunks_build *b,
 				   const struct hash256 *root, const struct hash256 *known, struct err *err);

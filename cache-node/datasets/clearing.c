@@ -1,13 +1,14 @@
 /*
  * What the cache holds of deleted datasets goes by a thread of its own: it takes minutes where there are many files, and who
  * deletes has to go on hearing the masters (docs/design/eviction.md). The catalog has forgotten them by then; their manifests stay
- * readable because they are open.
+ * readable because they are open. A walk over the cache then finds what no manifest on this node lists.
  */
 #include <errno.h>
 #include <string.h>
 #include <sys/prctl.h>
 
 #include "cache-node/datasets/internal.h"
+#include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
@@ -23,8 +24,9 @@ struct clearing {
 	struct list link;             /* guarded by datasets.lock */
 	struct node_dataset *dataset; /* a reference */
 	_Atomic bool called_off;
-	uint64_t next; /* the ordinal in the last version */
-	size_t count;  /* of versions that are left */
+	int64_t deleted_ns; /* since 1970; what is used later belongs to a dataset of the same name */
+	uint64_t next;      /* the ordinal in the last version */
+	size_t count;       /* of versions that are left */
 	struct former_version versions[];
 };
 
@@ -39,11 +41,13 @@ struct clearing *clearing_new(struct node_dataset *d)
 	for (size_t i = 0; c && i < count; i++) {
 		struct former_version *v = &c->versions[c->count];
 		v->config = heads[i].config;
-		c->count += node_dataset_open(d, &heads[i].root, &v->manifest, NULL) == 0;
+		c->count += versions_open_held(d, &heads[i].root, &v->manifest) == 0;
 	}
 	(void)mem_free(heads);
-	if (c)
+	if (c) {
 		c->dataset = d;
+		c->deleted_ns = clock_wall_ns();
+	}
 	return c;
 }
 
@@ -94,6 +98,17 @@ static void take_turn(struct clearing *c)
 	c->next = 0;
 }
 
+static int evict_unlisted(void *ctx, const struct cache_entry *e)
+{
+	struct clearing *c = ctx;
+
+	if (atomic_load(&c->called_off))
+		return -ECANCELED;
+	if (e->used_ns <= c->deleted_ns)
+		objects_evict_cached(c->dataset, e);
+	return 0;
+}
+
 static void finish(struct clearing *c)
 {
 	struct catalog_collected collected;
@@ -115,6 +130,9 @@ static void clear_some(struct datasets *all)
 	(void)pthread_mutex_unlock(&all->lock);
 	if (c->count)
 		take_turn(c);
+	if (!c->count) /* what it misses stays until room is needed */
+		(void)!cache_walk(all->config.cache, c->dataset->number, INT64_MIN, &(size_t){0},
+				  evict_unlisted, c);
 	(void)pthread_mutex_lock(&all->lock);
 	if (c->count)
 		return;

@@ -1,7 +1,7 @@
 /*
  * datasets - what the masters told this node of: datasets, their credentials, their sources, and the syncs that give them versions.
  *
- * A dataset is found by name and counted; each has a thread that syncs it when it is new, changed, asked for, or due, and
+ * A dataset is found by name and counted; a thread syncs it when it is new, changed, asked for, or due, and
  * follows the versions that other nodes build. What
  * was told is saved in the node memory, so a new worker knows it without asking.
  */
@@ -166,7 +166,8 @@ MUST_CHECK int node_dataset_version(struct node_dataset *d, uint64_t version, st
 MUST_CHECK int node_dataset_versions(struct node_dataset *d, struct catalog_head **ret, size_t *ret_count,
 				     uint64_t *ret_pinned);
 
-/* Opens the manifest of @root; the caller frees it. */
+/* Opens the manifest of @root; the caller frees it. At a node's first use of a large dataset, this and the two above wait some
+ * seconds for its manifest, and fail with -EAGAIN if that takes longer. node_dataset_wait() waits until its deadline. */
 MUST_CHECK int node_dataset_open(struct node_dataset *d, const struct hash256 *root, struct manifest **ret,
 				 struct err *err);
 

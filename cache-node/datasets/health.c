@@ -47,7 +47,7 @@ static uint64_t request_resync(struct node_dataset *d)
 	uint64_t version = d->head.version;
 	if (!d->set->spec->version) {
 		d->resync.stale_version = version;
-		(void)pthread_cond_broadcast(&d->changed);
+		syncing_wake(d);
 	}
 	(void)pthread_mutex_unlock(&d->lock);
 	return version;

@@ -18,12 +18,14 @@
 #include "cache-node/datasets/read_errors.h"
 #include "cache-node/datasets/rebalance.h"
 #include "cache-node/datasets/resync.h"
+#include "cache-node/datasets/scheduler.h"
 #include "cache-node/datasets/shuffle.h"
 #include "cache-node/datasets/usage.h"
 #include "cache-node/sync/sync.h"
 #include "common/base/list.h"
 
 #define DATASET_ERROR_TEXT 512
+#define SMALL_ENTRIES_MAX  50000u /* of a manifest that every node holds, and scans to count what is cached */
 
 /* A spec and its sources. */
 struct source_set {
@@ -73,6 +75,10 @@ struct node_dataset {
 	struct catalog_life
 		told;     /* guarded by datasets.lock: whose spec it has; its versions may be further */
 	int follow_error; /* its thread's: as logged last */
+	uint64_t
+		builder_of; /* guarded by datasets.lock: datasets.member_changes when is_builder was computed */
+	bool is_builder;
+	struct scheduled_task task; /* its thread */
 	struct dataset_health health;
 
 	pthread_mutex_t lock; /* guards all below */
@@ -93,6 +99,8 @@ struct node_dataset {
 	bool warming;             /* the background load of warming.c runs */
 	int64_t warm_after_ns;    /* the next one does not start before */
 	struct catalog_head head; /* version 0: none */
+	bool used;     /* since this worker started; from then on it fetches manifests of any size */
+	bool detached; /* the head's manifest is large and was not fetched */
 	struct manifest_stats stats;
 	struct conflicts *
 		conflicts; /* of the head's version; NULL: not known. Set by the dataset's thread once it runs */
@@ -105,7 +113,7 @@ struct node_dataset {
 	bool due_all;                  /* the sync that is due is of everything, whatever sync.paths says */
 	bool made_version;             /* by the last sync */
 	struct dataset_list want;
-	bool stop, thread_started;
+	bool stop;
 	bool ahead;        /* what is loaded ahead may have to change */
 	bool announce;     /* mounts are to be told of the version that they show */
 	bool by_hand;      /* somebody waits for the next sync: it is this node's to do */
@@ -115,7 +123,6 @@ struct node_dataset {
 	int64_t due_ns;    /* next sync by itself; 0: none */
 	int64_t retry_ns;
 	int64_t source_retry_ns; /* when to try again to make the sources; 0: not needed */
-	pthread_t thread;
 };
 
 struct told_secret {
@@ -128,6 +135,7 @@ struct datasets {
 	struct datasets_config config;
 	char node_name[256];             /* set before the next */
 	struct masters *_Atomic masters; /* NULL: not connected yet */
+	struct task_scheduler scheduler;
 	struct usage_counter usage;
 	struct rebalancer rebalancer;
 	pthread_mutex_t lock;    /* guards all below */
@@ -139,6 +147,8 @@ struct datasets {
 	uint64_t quotas_generation;
 	struct placement_node *members; /* the nodes that live; NULL: this one alone, as far as is known */
 	size_t member_count;
+	uint64_t member_changes;
+	uint32_t follows_uncollected;  /* since unused manifest chunks were last removed */
 	uint32_t self;                 /* among them */
 	_Atomic uint64_t others_share; /* of all their capacity, in 2^32 */
 	bool strays;                   /* of who tells: versions may be held of datasets that are not known */
@@ -180,6 +190,9 @@ enum identity objects_identify(struct node_dataset *d, const struct cache_entry 
 MUST_CHECK int objects_inspect(struct node_dataset *d, const struct peer_request *file,
 			       const struct cache_entry *e, struct cache_object **ret);
 
+/* Evicts the object of @e, unless it is unknown, in use, or also another dataset's. */
+void objects_evict_cached(struct node_dataset *d, const struct cache_entry *e);
+
 /* Evicts the stripe that @q names, unless it is a whole file. */
 void objects_drop_stripe(struct node_dataset *d, const struct peer_request *q);
 
@@ -202,6 +215,9 @@ void quotas_done(struct datasets *all);
 /* The newest version that is held counts, if its sources are known: a mount need not wait for a listing.
  * node_dataset.lock is held. */
 void versions_adopt_head(struct node_dataset *d);
+
+/* Opens a manifest for background work, which does not count as a use of the dataset. Not the head's, while it is detached. */
+MUST_CHECK int versions_open_held(struct node_dataset *d, const struct hash256 *root, struct manifest **ret);
 
 /* The version that mounts show. node_dataset.lock is held. 0, -ENOENT with words. */
 MUST_CHECK int versions_shown(struct node_dataset *d, struct catalog_head *ret, struct err *err);
@@ -326,10 +342,13 @@ void syncing_check_preload(struct node_dataset *d);
 /* Frees globs that were asked for. */
 void syncing_forget(struct dataset_list *list);
 
-/* Starts the dataset's thread. 0, -errno with words. */
-MUST_CHECK int syncing_start(struct node_dataset *d, struct err *err);
+/* Starts the thread that gives datasets a thread while they have work. 0, -errno with a message. */
+MUST_CHECK int syncing_start(struct datasets *all, struct err *err);
 
-/* Ends it: a running sync is cancelled, whoever waits for one is told. */
+/* Something changed: wakes who waits for that, and schedules the dataset's thread. node_dataset.lock is held. */
+void syncing_wake(struct node_dataset *d);
+
+/* Ends the dataset's thread for good: a running sync is cancelled, whoever waits for one is told. */
 void syncing_stop(struct node_dataset *d);
 
 /* Waits for a change until @mono_ns (CLOCK_MONOTONIC) at most. node_dataset.lock is held. */

@@ -52,6 +52,7 @@ int datasets_put_members(struct datasets *all, const struct placement_node *node
 	all->members = copy;
 	all->member_count = count;
 	all->self = self;
+	all->member_changes++;
 	if (atomic_exchange(&all->others_share, others) != others)
 		quotas_tell_cache(all);
 	(void)pthread_mutex_unlock(&all->lock);
@@ -60,17 +61,20 @@ int datasets_put_members(struct datasets *all, const struct placement_node *node
 
 bool node_dataset_is_builder(struct node_dataset *d)
 {
-	const struct hash256 key = hash256_of(d->name, strlen(d->name));
 	struct datasets *all = d->all;
 
-	(void)pthread_mutex_lock(&all->lock);
-	struct placement_rank *ranks =
-		all->member_count > 1 ? mem_calloc(all->member_count, sizeof *ranks) : NULL;
-	bool is = !ranks || !placement_order(&key, all->members, all->member_count, ranks) ||
-		  ranks[0].node == all->self;
-	(void)pthread_mutex_unlock(&all->lock);
+	LOCK_GUARD(&all->lock);
+	if (all->member_count <= 1)
+		return true;
+	if (d->builder_of == all->member_changes)
+		return d->is_builder;
+	const struct hash256 key = hash256_of(d->name, strlen(d->name));
+	struct placement_rank *ranks = mem_calloc(all->member_count, sizeof *ranks);
+	d->is_builder = !ranks || !placement_order(&key, all->members, all->member_count, ranks) ||
+			ranks[0].node == all->self;
+	d->builder_of = ranks ? all->member_changes : 0;
 	(void)mem_free(ranks);
-	return is;
+	return d->is_builder;
 }
 
 uint64_t members_dataset_share(struct node_dataset *d, const struct dataset *spec, uint64_t bytes)

@@ -328,6 +328,16 @@ int objects_inspect(struct node_dataset *d, const struct peer_request *file, con
 	return cache_get(d->all->config.cache, &spec, ret);
 }
 
+void objects_evict_cached(struct node_dataset *d, const struct cache_entry *e)
+{
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+	struct peer_request file;
+
+	if (objects_identify(d, e, &file) != IDENTITY_UNKNOWN && objects_inspect(d, &file, e, &o) == 0 &&
+	    !cache_is_others(o, d->number))
+		(void)!cache_evict(o, false, &(uint64_t){0});
+}
+
 /* The object of @spec if it has the range of @q cached; else NULL. */
 static struct cache_object *get_if_cached(struct node_dataset *d, struct cache_object_spec spec,
 					  const struct peer_request *q)

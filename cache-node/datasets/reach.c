@@ -53,7 +53,7 @@ static void note_answer(struct node_dataset *d, const struct source_set *asked, 
 	reach->admits += reach->untold;
 	reach->untold = 0;
 	reach->due_ns = clock_mono_ns() + AGAIN_NS;
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 }
 
 /* The lock is held, and given up meanwhile. */
@@ -87,7 +87,7 @@ void node_dataset_note_admit(struct node_dataset *d)
 	} else {
 		reach->untold++;
 		reach->due_ns = MAX(clock_mono_ns(), reach->asked_ns + PAUSE_NS);
-		(void)pthread_cond_broadcast(&d->changed);
+		syncing_wake(d);
 	}
 	(void)pthread_mutex_unlock(&d->lock);
 }
@@ -99,7 +99,7 @@ void reach_doubt(struct node_dataset *d)
 	LOCK_GUARD(&d->lock);
 	if (!reach->due_ns && !reach->asking) {
 		reach->due_ns = MAX(clock_mono_ns(), reach->asked_ns + PAUSE_NS);
-		(void)pthread_cond_broadcast(&d->changed);
+		syncing_wake(d);
 	}
 }
 

@@ -239,6 +239,9 @@ static void restore_stripe(struct pass *p, uint64_t stripe)
 	const struct runs runs = whole_stripe(&p->listed, stripe);
 	struct ring_order o;
 
+	if (!ring_is_among(p->ring, &p->listed.file, stripe,
+			   p->ring->replicas > 1 ? PLACEMENT_REPLICAS_MAX : 1))
+		return;
 	ring_rank(p->ring, &p->listed.file, stripe, &o);
 	if (ring_owns(&o) && !owned_before(p, &p->listed, stripe, PEER_SELF))
 		offer(p, &p->listed, &runs, PEER_SELF, false);
@@ -319,13 +322,16 @@ static int scan_manifest(struct pass *p)
 	struct node_dataset *d = p->dataset;
 	struct catalog_head head;
 
-	if (node_dataset_head(d, &head, NULL) != 0)
+	(void)pthread_mutex_lock(&d->lock);
+	bool held = !d->detached && versions_shown(d, &head, NULL) == 0;
+	(void)pthread_mutex_unlock(&d->lock);
+	if (!held)
 		return 0;
 	p->config = head.config;
 	p->restores = lost_a_node(p->state->settled, p->ring) && was_pinned_and_cached(d, &head);
 	if (!p->restores && !p->unknown_bytes)
 		return 0;
-	int r = node_dataset_open(d, &head.root, &m, NULL);
+	int r = versions_open_held(d, &head.root, &m);
 	return r ? r : manifest_scan(m, 0, UINT64_MAX, visit_file, p);
 }
 

@@ -111,15 +111,12 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 	(void)pthread_mutex_init(&d->health.lock, NULL);
 	(void)pthread_mutex_init(&d->lock, NULL);
 	(void)pthread_cond_init(&d->changed, NULL);
+	list_init(&d->task.link);
 	int r = tell_cache(d, set->spec);
-	if (r)
-		(void)err_set(err, r, "out of memory");
-	else
-		r = syncing_start(d, err); /* it has nothing to do yet */
 	if (r) {
 		d->set = NULL;
 		destroy(d);
-		return r;
+		return err_set(err, r, "out of memory");
 	}
 	list_push_back(&all->list, &d->link);
 	all->count++;
@@ -255,7 +252,7 @@ void datasets_retain(struct datasets *all)
 	list_for_each (l, &all->list) {
 		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
 		(void)pthread_mutex_lock(&d->lock);
-		(void)pthread_cond_broadcast(&d->changed);
+		syncing_wake(d);
 		(void)pthread_mutex_unlock(&d->lock);
 	}
 	(void)pthread_mutex_unlock(&all->lock);
@@ -318,6 +315,7 @@ void node_dataset_access_get(struct node_dataset *d, struct node_dataset_access 
 
 static void free_empty(struct datasets *all)
 {
+	task_scheduler_stop(&all->scheduler);
 	(void)pthread_mutex_destroy(&all->lock);
 	(void)pthread_cond_destroy(&all->returned);
 	(void)mem_free(all);
@@ -329,6 +327,11 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 
 	if (!all)
 		return err_set(err, -ENOMEM, "out of memory");
+	int r = syncing_start(all, err);
+	if (r) {
+		(void)mem_free(all);
+		return r;
+	}
 	all->config = *config;
 	usage_init(&all->usage);
 	if (config->peers)
@@ -338,7 +341,7 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 	list_init(&all->secrets);
 	(void)pthread_mutex_init(&all->lock, NULL);
 	(void)pthread_cond_init(&all->returned, NULL);
-	int r = clearer_start(all, err);
+	r = clearer_start(all, err);
 	if (r) {
 		free_empty(all);
 		return r;

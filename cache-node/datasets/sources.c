@@ -148,7 +148,7 @@ static void make_later_ones(struct node_dataset *d, size_t failed)
 		if (!d->set->list[i] && sources_credential(d->all, d->set, i, &credential, &err) == 0)
 			(void)make_newest(d, i, &credential, &err); /* its turn to be told comes */
 	}
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 }
 
 /* Makes the sources that are missing, as far as their credentials are known. Both locks are held. */
@@ -189,7 +189,7 @@ void sources_make(struct node_dataset *d)
 		syncing_want(d);
 	else if (set->spec->sync.interval_ns)
 		d->due_ns = clock_mono_ns() + set->spec->sync.interval_ns;
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 }
 
 int source_set_new(struct dataset *spec, Larder__V1__Dataset *message, struct source_set **ret)

@@ -118,7 +118,8 @@ static void warn_placement(Larder__V1__DatasetStatus *s, struct node_dataset *d)
 			s,
 			mem_strdup(
 				"spec.cache.nodeSelector matches no node that has a cache tier; every node reads from the store"));
-	for (size_t i = 0, named = 0; ring && i < ring->count && named < SICK_NAMED_MAX; i++) {
+	bool reads = d->used || s->cached_bytes || s->source_bytes;
+	for (size_t i = 0, named = 0; reads && ring && i < ring->count && named < SICK_NAMED_MAX; i++) {
 		uint32_t node = ring->nodes[i].node;
 		enum health_state state = peers_health(d->all->config.peers, ring->members->weights[node].id);
 		if (state == HEALTH_GOOD)

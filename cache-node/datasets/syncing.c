@@ -1,5 +1,5 @@
 /*
- * The thread of a dataset: it syncs it when it is new, changed, asked for, or due, follows the masters, makes sources
+ * The thread of a dataset, which exists only while it has work (scheduler.h): it syncs it when it is new, changed, asked for, or due, follows the masters, makes sources
  * that could not be made, and asks whether their stores answer.
  *
  * A sync that nobody waits for is of one node, the first in the dataset's order. The others step in where no version of the spec
@@ -91,6 +91,7 @@ static void note_result(struct node_dataset *d, const struct sync_result *result
 {
 	d->made_version = result->moved;
 	d->head = result->head;
+	d->detached = false;
 	d->stats = result->stats;
 	(void)conflicts_free(d->conflicts);
 	d->conflicts = result->conflicts;
@@ -180,7 +181,7 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 		d->announce = d->ahead = true;
 		d->follow_ns = 1;
 	}
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 }
 
 /* Whether the sync that is due is left to another node, for now or for good: not one that failed here, of which the other knows
@@ -197,7 +198,7 @@ static bool leave_to_another(struct node_dataset *d)
 		d->finished = d->wanted;
 		d->want_all = d->deferred = false;
 		d->due_ns = every_ns ? clock_mono_ns() + every_ns : 0;
-		(void)pthread_cond_broadcast(&d->changed);
+		syncing_wake(d);
 		return true;
 	}
 	if (d->deferred)
@@ -241,7 +242,7 @@ static void sync_in_turn(struct node_dataset *d)
 static void announce(struct node_dataset *d)
 {
 	struct catalog_head shown;
-	bool known = versions_shown(d, &shown, NULL) == 0;
+	bool known = !d->detached && versions_shown(d, &shown, NULL) == 0;
 
 	d->announce = false;
 	(void)pthread_mutex_unlock(&d->lock);
@@ -327,44 +328,48 @@ static bool step(struct node_dataset *d)
 	return true;
 }
 
-static void *sync_main(void *arg)
+/* When step() has something to do; 0: never. node_dataset.lock is held. */
+static int64_t next_step(const struct node_dataset *d)
 {
-	struct node_dataset *d = arg;
+	if (d->stop)
+		return 0;
+	return d->announce || (d->ahead && atomic_load(&d->all->retains)) ? 1 : next_event(d);
+}
+
+static void *sync_main(void *task)
+{
+	struct node_dataset *d = CONTAINER_OF(task, struct node_dataset, task);
 
 	(void)prctl(PR_SET_NAME, "sync");
-	(void)pthread_mutex_lock(&d->lock);
-	while (!d->stop) {
-		if (step(d))
-			continue;
-		int64_t at = next_event(d);
-		if (at)
-			node_dataset_wait_until(d, at);
-		else
-			(void)pthread_cond_wait(&d->changed, &d->lock);
-	}
-	(void)pthread_mutex_unlock(&d->lock);
+	LOCK_GUARD(&d->lock);
+	while (!d->stop && step(d))
+		;
+	task_scheduler_ended(&d->all->scheduler, &d->task, next_step(d));
 	return NULL;
 }
 
-int syncing_start(struct node_dataset *d, struct err *err)
+int syncing_start(struct datasets *all, struct err *err)
 {
-	int r = pthread_create(&d->thread, NULL, sync_main, d);
+	int r = task_scheduler_start(&all->scheduler, sync_main);
 
-	d->thread_started = r == 0;
-	return r ? err_set(err, -r, "cannot start a dataset's sync thread: %s", err_text(r)) : 0;
+	return r ? err_set(err, r, "cannot start the sync scheduler: %s", err_text(r)) : 0;
+}
+
+void syncing_wake(struct node_dataset *d)
+{
+	(void)pthread_cond_broadcast(&d->changed);
+	task_scheduler_set(&d->all->scheduler, &d->task, next_step(d));
 }
 
 void syncing_stop(struct node_dataset *d)
 {
-	if (!d->thread_started)
-		return;
 	(void)pthread_mutex_lock(&d->lock);
 	d->stop = true;
 	atomic_store(&d->progress.stop, true);
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 	(void)pthread_mutex_unlock(&d->lock);
-	(void)pthread_join(d->thread, NULL);
-	d->thread_started = false;
+	task_scheduler_cancel(&d->all->scheduler, &d->task);
+	LOCK_GUARD(&d->lock); /* the thread has let go of it */
 }
 
 /* One turn of waiting. The lock is held, and given up meanwhile. */
@@ -395,9 +400,10 @@ int node_dataset_sync(struct node_dataset *d, const struct node_sync_request *re
 			return err_set(err, -EINVAL, "\"%.150s\": %s", request->globs[i], wrong);
 	}
 	(void)pthread_mutex_lock(&d->lock);
+	d->used = true;
 	want_globs(d, request->globs, request->count);
 	uint64_t ticket = d->wanted;
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 	while (d->finished < ticket && !r)
 		r = wait_for_sync(d, request, err);
 	if (!r && d->last_error)
@@ -414,5 +420,5 @@ void syncing_check_preload(struct node_dataset *d)
 {
 	LOCK_GUARD(&d->lock);
 	d->ahead = true;
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 }

@@ -47,7 +47,7 @@ int datasets_told(struct datasets *all, uint64_t cluster, const Larder__V1__Kept
 		d->told = life;
 	(void)pthread_mutex_lock(&d->lock);
 	d->follow_ns = 1; /* at once */
-	(void)pthread_cond_broadcast(&d->changed);
+	syncing_wake(d);
 	(void)pthread_mutex_unlock(&d->lock);
 	(void)pthread_mutex_unlock(&all->lock);
 	return r;

@@ -12,11 +12,14 @@
 #include "common/base/human.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/manifest/name.h"
 #include "common/message.h"
 
-#define CHEAP_NS     (200 * NS_PER_MS) /* a count that takes less is repeated whenever it is wanted */
-#define OTHERS_NS    (60 * NS_PER_S) /* other datasets may cache the same objects; that shows within this time */
-#define RECORD_BYTES 40u             /* of a dataset in the answer to PEER_USAGE */
+#define CHEAP_NS  (200 * NS_PER_MS) /* a count that takes less is repeated whenever it is wanted */
+#define OTHERS_NS (60 * NS_PER_S) /* other datasets may cache the same objects; that shows within this time */
+#define ENTRIES_PER_OBJECT \
+	16u              /* of a manifest are scanned in the time that a walk needs for one cached object */
+#define RECORD_BYTES 40u /* of a dataset in the answer to PEER_USAGE */
 
 _Static_assert(CACHE_DATASETS_MAX *RECORD_BYTES <= PEER_CHUNK_BYTES, "the answer is one frame");
 
@@ -26,6 +29,8 @@ struct count {
 	uint64_t config;
 	bool with_total;
 	struct usage *usage;
+	struct manifest *manifest; /* NULL: this node does not hold it */
+	int64_t committed_ns;      /* of the version */
 };
 
 static int count_file(void *ctx, const struct manifest_found *f)
@@ -33,7 +38,6 @@ static int count_file(void *ctx, const struct manifest_found *f)
 	const struct count *c = ctx;
 	struct cache *cache = c->dataset->all->config.cache;
 	uint64_t size = f->e.size, in_stripes = 0;
-	struct ring_order order;
 	struct hash256 id;
 	bool shared;
 
@@ -49,12 +53,10 @@ static int count_file(void *ctx, const struct manifest_found *f)
 		uint64_t bytes = stripe_bytes(size, i),
 			 cached = whole == size ? bytes : cache_peek(cache, &stripe, bytes);
 		in_stripes += cached;
-		if (!placed ||
-		    (!cached && !c->with_total)) /* ranking costs time for each node of the cluster */
+		if (!placed || (!cached && !c->with_total) || !ring_is_among(c->ring, &id, i, 1))
 			continue;
-		ring_rank(c->ring, &id, i, &order);
-		c->usage->primary += ring_is_primary(&order) ? cached : 0;
-		c->usage->primary_total += ring_is_primary(&order) ? bytes : 0;
+		c->usage->primary += cached;
+		c->usage->primary_total += bytes;
 	}
 	c->usage->total += size;
 	c->usage->local += MAX(whole, in_stripes);
@@ -62,19 +64,85 @@ static int count_file(void *ctx, const struct manifest_found *f)
 	return atomic_load(&c->dataset->all->usage.stop) ? -ECANCELED : 0;
 }
 
+/* Whether the version has @file, as far as its key tells its path. */
+static bool is_listed(const struct count *c, const struct peer_request *file)
+{
+	char key[MANIFEST_PATH_MAX + 1], path[MANIFEST_PATH_MAX + 1];
+	struct manifest_found f;
+	size_t len;
+
+	(void)pthread_mutex_lock(&c->dataset->lock);
+	const struct dataset_source *s =
+		&sources_of_config(c->dataset, file->config)->spec->sources[file->source];
+	(void)pthread_mutex_unlock(&c->dataset->lock);
+	if (s->kind == SOURCE_HTTP) /* its index may give a file any path */
+		return true;
+	(void)snprintf(key, sizeof key, "%s%s%s", s->mount_path + 1, s->mount_path[1] ? "/" : "", file->key);
+	return name_of_key(key, strlen(key), false, path, &len) == 0 &&
+	       manifest_lookup(c->manifest, path, len, &f) == 0 && f.e.size == file->size &&
+	       validator_equal(&f.e.validator, &file->validator);
+}
+
+/* An object that was used since the version was made is taken to be part of it, and so is any if the manifest is not here. */
+static int count_object(void *ctx, const struct cache_entry *e)
+{
+	const struct count *c = ctx;
+	struct cache *cache = c->dataset->all->config.cache;
+	struct peer_request file;
+
+	if (atomic_load(&c->dataset->all->usage.stop))
+		return -ECANCELED;
+	enum identity identity = objects_identify(c->dataset, e, &file);
+	if (identity == IDENTITY_UNKNOWN ||
+	    (e->size != file.size && cache_peek(cache, &file.file, file.size) == file.size) ||
+	    (c->manifest && e->used_ns < c->committed_ns && !is_listed(c, &file)))
+		return 0;
+	uint64_t cached = e->complete ? e->size : cache_peek(cache, &e->id, e->size);
+	c->usage->local += cached;
+	c->usage->unshared += identity == IDENTITY_UNSHARED ? cached : 0;
+	if (identity != IDENTITY_SHARED || !c->ring || (!e->complete && e->size > CACHE_STRIPE_BYTES))
+		return 0;
+	for (uint64_t i = e->base / CACHE_STRIPE_BYTES; i < stripe_count(e->base + e->size); i++)
+		if (ring_is_among(c->ring, &file.file, i, 1))
+			c->usage->primary += MIN(cached, stripe_bytes(file.size, i));
+	return 0;
+}
+
 int usage_count(struct node_dataset *d, const struct catalog_head *head, const struct ring *ring,
 		bool with_total, struct usage *ret)
 {
 	CLEANUP(manifest_free) struct manifest *m = NULL;
+	struct cache_dataset_stats held;
 
 	*ret = (struct usage){.version = head->version, .placement = ring ? ring->mark : 0};
-	int r = node_dataset_open(d, &head->root, &m, NULL);
-	return r ? r
-		 : manifest_scan(m, 0, UINT64_MAX, count_file,
-				 &(struct count){d, ring, head->config, with_total, ret});
+	(void)pthread_mutex_lock(&d->lock);
+	bool detached = d->detached;
+	struct manifest_stats stats = d->stats;
+	(void)pthread_mutex_unlock(&d->lock);
+	int r = detached ? 0 : versions_open_held(d, &head->root, &m);
+	if (r)
+		return r;
+	if (m)
+		manifest_stats_get(m, &stats);
+	cache_dataset_stats_get(d->all->config.cache, d->number, &held);
+	struct count c = {d, ring, head->config, with_total, ret, m, head->committed_ns};
+	if (m &&
+	    (with_total || stats.entries <= MAX(SMALL_ENTRIES_MAX, ENTRIES_PER_OBJECT * held.cached_objects)))
+		return manifest_scan(m, 0, UINT64_MAX, count_file, &c);
+	if (held.cached_objects)
+		r = cache_walk(d->all->config.cache, d->number, INT64_MIN, &(size_t){0}, count_object, &c);
+	ret->total = stats.bytes;
+	ret->local = MIN(ret->local, ret->total);
+	return r;
 }
 
-static bool is_due(const struct usage_state *was, const struct usage_state *now)
+/* What one round over all datasets shares. */
+struct round {
+	uint64_t node_changes;
+	int64_t others_ns; /* OTHERS_NS, or more if there are many datasets */
+};
+
+static bool is_due(const struct usage_state *was, const struct usage_state *now, const struct round *round)
 {
 	int64_t age_ns = now->counted_ns - was->counted_ns;
 
@@ -82,15 +150,17 @@ static bool is_due(const struct usage_state *was, const struct usage_state *now)
 		return true;
 	if (was->took_ns > CHEAP_NS && age_ns < 10 * was->took_ns)
 		return false;
-	return was->last.placement != now->last.placement || was->before.writes != now->before.writes ||
+	return (was->last.placement != now->last.placement && was->last.local) ||
+	       was->before.writes != now->before.writes ||
 	       was->before.cached_bytes != now->before.cached_bytes ||
-	       (was->node_changes != now->node_changes && (was->last.local || age_ns > OTHERS_NS));
+	       (was->node_changes != now->node_changes && (was->last.local || age_ns > round->others_ns));
 }
 
 static void refresh(void *ctx, struct node_dataset *d)
 {
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
-	struct usage_state now = {.node_changes = *(const uint64_t *)ctx, .counted_ns = clock_mono_ns()};
+	const struct round *round = ctx;
+	struct usage_state now = {.node_changes = round->node_changes, .counted_ns = clock_mono_ns()};
 	struct catalog_head head;
 
 	if (node_dataset_head(d, &head, NULL) != 0)
@@ -98,8 +168,12 @@ static void refresh(void *ctx, struct node_dataset *d)
 	now.root = head.root;
 	now.last = (struct usage){.version = head.version, .placement = ring ? ring->mark : 0};
 	cache_dataset_stats_get(d->all->config.cache, d->number, &now.before);
-	if (!is_due(&d->usage, &now)) /* only this thread writes it */
+	if (!is_due(&d->usage, &now, round)) { /* only this thread writes it */
+		LOCK_GUARD(&d->lock);
+		if (!d->usage.last.local) /* nothing counts the same under any placement */
+			d->usage.last.placement = now.last.placement;
 		return;
+	}
 	if (now.node_changes && usage_count(d, &head, ring, false, &now.last) != 0)
 		return;
 	now.took_ns = clock_mono_ns() - now.counted_ns;
@@ -122,6 +196,16 @@ static uint64_t node_changes(struct cache *cache)
 	return sum;
 }
 
+static void refresh_all(struct datasets *all)
+{
+	struct round round = {.node_changes = node_changes(all->config.cache)};
+
+	(void)pthread_mutex_lock(&all->lock);
+	round.others_ns = OTHERS_NS * (1 + all->count / 16);
+	(void)pthread_mutex_unlock(&all->lock);
+	registry_each_unlocked(all, refresh, &round);
+}
+
 static void *run(void *arg)
 {
 	struct datasets *all = arg;
@@ -136,8 +220,7 @@ static void *run(void *arg)
 			continue;
 		}
 		(void)pthread_mutex_unlock(&c->lock);
-		uint64_t changes = node_changes(all->config.cache);
-		registry_each_unlocked(all, refresh, &changes);
+		refresh_all(all);
 		(void)pthread_mutex_lock(&c->lock);
 		c->done = round;
 		(void)pthread_cond_broadcast(&c->changed);

@@ -1,8 +1,9 @@
 /*
- * usage - counts how much of a dataset's current version is cached, by looking up each file of its manifest. Private to datasets/.
+ * usage - counts how much of a dataset's current version is cached, Private to datasets/.
  *
  * The cache's own counters cannot tell: they include older versions and file system overhead. One thread counts, only when a status
- * is wanted and the cache has changed, and spends at most a tenth of its time on a large dataset.
+ * is wanted and the cache has changed, and spends at most a tenth of its time on a large dataset. It walks what is cached, so a
+ * node's work follows its own share. It scans the manifest instead only where that is about as short, since it needs no disk.
  */
 #ifndef CACHE_NODE_DATASETS_USAGE_H
 #define CACHE_NODE_DATASETS_USAGE_H
@@ -46,7 +47,7 @@ void usage_init(struct usage_counter *c);
 void usage_stop(struct usage_counter *c);
 
 /* Counts a version under @ring (may be NULL), on the calling thread. usage.primary_total is right only @with_total, which
- * ranks the nodes for every stripe. 0 or -errno. */
+ * scans the manifest. 0 or -errno. */
 MUST_CHECK int usage_count(struct node_dataset *d, const struct catalog_head *head, const struct ring *ring,
 			   bool with_total, struct usage *ret);
 

@@ -7,9 +7,43 @@
 
 #include "cache-node/datasets/internal.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/message.h"
+
+#define ATTACH_NS \
+	(10 * NS_PER_S) /* that a first use waits for a manifest, unless it has a deadline of its own */
+
+/* This node uses the dataset, so it fetches its manifest if it has not yet. The lock is held. */
+static void begin_use(struct node_dataset *d)
+{
+	if (d->detached && !d->used) {
+		d->follow_ns = 1;
+		syncing_wake(d);
+	}
+	d->used = true;
+}
+
+static int not_attached(const struct node_dataset *d, struct err *err)
+{
+	return err_set(
+		err, -EAGAIN,
+		"this node is still fetching the listing of %s (%llu files) from the masters; try again",
+		d->name, (unsigned long long)d->stats.files);
+}
+
+/* As begin_use(), and waits for the manifest. 0, or -EAGAIN with a message. No lock is held. */
+static int attach(struct node_dataset *d, struct err *err)
+{
+	int64_t deadline_ns = clock_mono_ns() + ATTACH_NS;
+
+	LOCK_GUARD(&d->lock);
+	begin_use(d);
+	while (d->detached && !d->stop && clock_mono_ns() < deadline_ns)
+		node_dataset_wait_until(d, deadline_ns);
+	return d->detached ? not_attached(d, err) : 0;
+}
 
 static struct conflicts *read_conflicts(struct node_dataset *d, uint64_t version)
 {
@@ -31,7 +65,7 @@ void versions_adopt_head(struct node_dataset *d)
 
 	/* Of other sources, or unreadable: a sync makes the next one. */
 	if (catalog_head_get(d->all->config.catalog, d->name, &head) || !sources_of_config(d, head.config) ||
-	    node_dataset_open(d, &head.root, &m, NULL))
+	    versions_open_held(d, &head.root, &m))
 		return;
 	if (head.version != d->head.version && d->sources_ready && head.config == d->set->config) {
 		d->last_error = 0; /* another node could list what this one could not */
@@ -47,6 +81,7 @@ void versions_adopt_head(struct node_dataset *d)
 		syncing_forget(&d->unmatched); /* the node that listed it reports them */
 	}
 	d->head = head;
+	d->detached = false;
 	if (d->sources_ready || !d->last_error)
 		d->phase = LARDER__V1__DATASET_STATUS__PHASE__READY;
 }
@@ -90,8 +125,12 @@ int versions_shown(struct node_dataset *d, struct catalog_head *ret, struct err 
 
 int node_dataset_version(struct node_dataset *d, uint64_t version, struct catalog_head *ret, struct err *err)
 {
+	int r = attach(d, err);
+
+	if (r)
+		return r;
 	(void)pthread_mutex_lock(&d->lock);
-	int r = kept_locked(d, version, ret, err);
+	r = kept_locked(d, version, ret, err);
 	(void)pthread_mutex_unlock(&d->lock);
 	return r;
 }
@@ -99,6 +138,10 @@ int node_dataset_version(struct node_dataset *d, uint64_t version, struct catalo
 int node_dataset_versions(struct node_dataset *d, struct catalog_head **ret, size_t *ret_count,
 			  uint64_t *ret_pinned)
 {
+	int r = attach(d, NULL);
+
+	if (r)
+		return r;
 	(void)pthread_mutex_lock(&d->lock);
 	*ret_pinned = d->set->spec->version;
 	(void)pthread_mutex_unlock(&d->lock);
@@ -126,9 +169,10 @@ int node_dataset_wait(struct node_dataset *d, int64_t deadline_ns, bool (*stop)(
 	int r;
 
 	(void)pthread_mutex_lock(&d->lock);
-	while ((r = versions_shown(d, ret, err)) != 0) {
+	begin_use(d);
+	while ((r = d->detached ? not_attached(d, err) : versions_shown(d, ret, err)) != 0) {
 		int64_t now = clock_mono_ns();
-		if (d->head.version && d->finished >= d->wanted)
+		if (!d->detached && d->head.version && d->finished >= d->wanted)
 			break; /* listed, and the version that the spec pins is not among those kept */
 		if (d->stop || is_lasting(d->last_error)) {
 			r = d->stop ? err_set(err, -ENOENT, "%s is being deleted", d->name) : d->last_error;
@@ -220,7 +264,14 @@ uint64_t node_dataset_room(struct node_dataset *d)
 int node_dataset_open(struct node_dataset *d, const struct hash256 *root, struct manifest **ret,
 		      struct err *err)
 {
-	return catalog_open(d->all->config.catalog, d->name, root, ret, err);
+	int r = attach(d, err);
+
+	return r ? r : catalog_open(d->all->config.catalog, d->name, root, ret, err);
+}
+
+int versions_open_held(struct node_dataset *d, const struct hash256 *root, struct manifest **ret)
+{
+	return catalog_open(d->all->config.catalog, d->name, root, ret, NULL);
 }
 
 /* Until source @i of the newest spec is there, if the mounter is all that is missing. The lock is held. */

@@ -203,7 +203,8 @@ static int visit_file(void *ctx, const struct manifest_found *f)
 static bool fits(struct warming *w, const struct manifest_stats *stats, uint64_t entries)
 {
 	struct node_dataset *d = w->dataset;
-	uint64_t room = node_dataset_room(d), needed = stats->bytes + stats->files * cache_bytes_needed(1);
+	uint64_t room = node_dataset_room(d),
+		 needed = stats->files * cache_bytes_when_loaded(stats->bytes / MAX(stats->files, 1) + 1);
 
 	LOCK_GUARD(&d->lock);
 	const struct dataset *spec = d->set->spec;

@@ -60,9 +60,10 @@ struct peer_channel {
 	/* Both return false if there is no room now; peer_channel_resume() tries again. data() may cancel its own call. */
 	bool (*data)(struct peer_channel *ch, uint64_t call, uint8_t *bytes, uint32_t len);
 	bool (*end)(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect);
+	uint32_t count; /* of the calls that are being answered; read-only */
 	/* Private from here. */
 	struct list all, runnable, ready;
-	uint32_t count, reading;
+	uint32_t reading;
 };
 
 /* Initializes the private fields; cancels all replies. */

@@ -51,6 +51,7 @@ struct ring *ring_new(struct peer_members *members, const char *dataset, char *c
 		r->mark += siphash24(key, facts, sizeof facts);
 		r->nodes[r->count++].node = i;
 		r->capacity += MIN(n->capacity_bytes, UINT64_MAX - r->capacity);
+		r->largest = MAX(r->largest, n->capacity_bytes);
 		r->has_self |= i == PEER_SELF;
 	}
 	for (uint32_t i = 0; i < list->n_nodes; i++)
@@ -100,6 +101,12 @@ void ring_rank(const struct ring *r, const struct hash256 *file, uint64_t stripe
 		owners += !ret->owns[i];
 		ret->owns[i] = true;
 	}
+}
+
+bool ring_is_among(const struct ring *r, const struct hash256 *file, uint64_t stripe, uint32_t top)
+{
+	return r->has_self && placement_is_home(file, stripe, r->members->weights, r->nodes, r->count,
+						r->largest, PEER_SELF, top);
 }
 
 struct steps {

@@ -22,6 +22,7 @@ struct ring {
 	uint32_t replicas;         /* 1 to PLACEMENT_REPLICAS_MAX */
 	uint64_t mark;             /* equal on nodes that agree on the placement */
 	uint64_t capacity;         /* bytes of the eligible nodes */
+	uint64_t largest;          /* capacity of the largest one */
 	bool has_self;             /* this node is eligible */
 	atomic_uint probe_misses;  /* consecutive searches for former owners that found nothing */
 	atomic_bool without_trees; /* a node refused PEER_READ_TO_COPY, so it may run an older version */
@@ -55,6 +56,9 @@ struct ring_order {
 
 /* Ranks the nodes, and picks the owners from different zones as far as there are any. */
 void ring_rank(const struct ring *r, const struct hash256 *file, uint64_t stripe, struct ring_order *ret);
+
+/* Whether this node is among the best @top for a stripe. In a large cluster that is far cheaper than ring_rank(). */
+bool ring_is_among(const struct ring *r, const struct hash256 *file, uint64_t stripe, uint32_t top);
 
 static inline bool ring_owns(const struct ring_order *o)
 {

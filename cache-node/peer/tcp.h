@@ -12,7 +12,9 @@
 #include "common/base/log.h"
 #include "common/frame/link.h"
 
-#define PEER_DATA_FRAME_MAX (FRAME_HEADER_BYTES + PEER_CALL_BYTES + PEER_CHUNK_BYTES)
+#define PEER_DATA_FRAME_MAX   (FRAME_HEADER_BYTES + PEER_CALL_BYTES + PEER_CHUNK_BYTES)
+#define PEER_QUIET_PING_NS    (10 * NS_PER_S) /* on a link without calls */
+#define PEER_QUIET_SILENCE_NS (40 * NS_PER_S)
 
 /* Shared by the loops of a node. */
 struct peer_tcp_config {
@@ -58,8 +60,10 @@ static inline bool peer_tcp_send(struct link *l, enum peer_frame type, uint64_t 
 /* The first frame on a link, so there is room for it. */
 static inline void peer_tcp_send_hello(struct link *l, bool plaintext)
 {
-	(void)peer_tcp_send(l, PEER_HELLO,
-			    PEER_VERSION | (uint64_t)(plaintext ? PEER_HELLO_PLAINTEXT : 0) << 32, NULL, 0);
+	(void)peer_tcp_send(
+		l, PEER_HELLO,
+		PEER_VERSION | (uint64_t)(PEER_HELLO_QUIET | (plaintext ? PEER_HELLO_PLAINTEXT : 0)) << 32,
+		NULL, 0);
 }
 
 /* Checks a greeting. Both sides speak the lower version, which is 1. 0 or -EPROTO with a message. */

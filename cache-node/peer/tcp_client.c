@@ -24,7 +24,7 @@ struct client {
 	struct peer_transport transport;
 	struct loop *loop;
 	const struct peer_tcp_config *config;
-	struct link_limits limits;
+	struct link_limits limits, quiet_limits;
 	struct list connections;
 	uint64_t calls;
 };
@@ -38,6 +38,7 @@ struct connection {
 	struct list unsent, sent; /* calls */
 	int64_t used_ns;
 	int64_t failing_ns; /* first failure since a call was last answered; 0: none */
+	bool quiet;         /* the link has no calls, so the server need not ping often */
 	bool down;          /* calls are refused until a link opens */
 };
 
@@ -74,8 +75,10 @@ static void on_failure(struct connection *c, int why, const struct err *err)
 		list_push_back(&c->unsent, l);
 	}
 	c->link = link_free(c->link);
+	c->quiet = false;
 	if (!c->failing_ns)
 		c->failing_ns = now_ns(c);
+	loop_timer_set(c->client->loop, &c->timer, now_ns(c) + TICK_NS);
 	if (c->down)
 		return;
 	if (why != -ETIMEDOUT && now_ns(c) - c->failing_ns < RESTART_NS) {
@@ -214,7 +217,11 @@ static void on_timer(struct loop_timer *timer)
 		(void)mem_free(c);
 		return;
 	}
-	loop_timer_set(c->client->loop, timer, now_ns(c) + TICK_NS);
+	if (!c->quiet && c->link && link_is_open(c->link) && list_empty(&c->sent) && list_empty(&c->unsent)) {
+		c->quiet = true;
+		link_retime(c->link, &c->client->quiet_limits);
+	}
+	loop_timer_set(c->client->loop, timer, now_ns(c) + (c->quiet ? PEER_QUIET_PING_NS : TICK_NS));
 	expire_calls(c, &c->sent);
 	expire_calls(c, &c->unsent);
 	if (!c->link)
@@ -254,6 +261,11 @@ static bool client_start(struct peer_transport *t, const Larder__V1__ClusterNode
 	c->used_ns = call->progress_ns = now_ns(c);
 	if (c->down)
 		return false;
+	if (c->quiet) {
+		c->quiet = false;
+		link_retime(c->link, &client->limits);
+		loop_timer_set(client->loop, &c->timer, now_ns(c) + TICK_NS);
+	}
 	call->connection = c;
 	call->number = ++client->calls;
 	list_push_back(&c->unsent, &call->link);
@@ -276,6 +288,8 @@ struct peer_transport *peer_tcp_client_new(struct loop *loop, const struct peer_
 					 .silence_ns = config->timeout_ns,
 					 .bulk = true,
 					 .ping_ns = 5 * NS_PER_S};
+	c->quiet_limits = c->limits;
+	c->quiet_limits.silence_ns = MAX(config->timeout_ns, PEER_QUIET_SILENCE_NS);
 	list_init(&c->connections);
 	return &c->transport;
 }

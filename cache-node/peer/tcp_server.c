@@ -12,20 +12,20 @@
 #include "common/base/mem.h"
 #include "common/frame/listener.h"
 
-#define CONTENDED_READERS 4u /* from so many connections on, readers are asked to spread out */
+#define CONTENDED_READERS 4u             /* from so many connections on, readers are asked to spread out */
+#define QUIET_AFTER_NS    (2 * NS_PER_S) /* without a call; by then the client expects no pings */
 
 _Static_assert(FRAME_HEADER_BYTES + PEER_CALL_BYTES <= PEER_HEADROOM,
 	       "a frame is built in front of its chunk");
 
-static const struct link_limits limits = {
-	.body_max = PEER_CALL_BYTES + PEER_REQUEST_MAX,
-	.queue_bytes_max = 2 * PEER_DATA_FRAME_MAX,
-	.greet_ns = 5 * NS_PER_S,
-	.frame_ns = 10 * NS_PER_S,
-	.silence_ns = 30 * NS_PER_S,
-	.bulk = true,
-	.ping_ns = 150 * NS_PER_MS,
-};
+#define LIMITS(ping)                                                                                        \
+	{                                                                                                   \
+		.body_max = PEER_CALL_BYTES + PEER_REQUEST_MAX, .queue_bytes_max = 2 * PEER_DATA_FRAME_MAX, \
+		.greet_ns = 5 * NS_PER_S, .frame_ns = 10 * NS_PER_S, .silence_ns = PEER_QUIET_SILENCE_NS,   \
+		.bulk = true, .ping_ns = (ping)                                                             \
+	}
+
+static const struct link_limits limits = LIMITS(150 * NS_PER_MS), quiet_limits = LIMITS(PEER_QUIET_PING_NS);
 
 struct connection {
 	struct peer_channel channel;
@@ -33,7 +33,32 @@ struct connection {
 	struct link *link;
 	struct loop_task adopt;
 	int fd; /* until the link has it */
+	struct loop_timer idle;
+	bool quiet;    /* pings are rare */
+	bool was_used; /* since the timer was set */
 };
+
+static void on_idle(struct loop_timer *timer)
+{
+	struct connection *c = CONTAINER_OF(timer, struct connection, idle);
+
+	c->quiet = !c->was_used && !c->channel.count;
+	c->was_used = c->channel.count > 0;
+	if (c->quiet)
+		link_retime(c->link, &quiet_limits);
+	else
+		loop_timer_set(c->server->loop, timer, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
+}
+
+static void note_use(struct connection *c)
+{
+	c->was_used = true;
+	if (!c->quiet)
+		return;
+	c->quiet = false;
+	link_retime(c->link, &limits);
+	loop_timer_set(c->server->loop, &c->idle, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
+}
 
 static bool send_data(struct peer_channel *ch, uint64_t call, uint8_t *bytes, uint32_t len)
 {
@@ -80,6 +105,7 @@ static void on_closed(struct link *l, int why, const struct err *err)
 		log_write(LOG_WARN, "closed a connection to the peer cache port",
 			  LOG_STR("address", link_address(l)), LOG_STR("error", err_words(err, why)),
 			  LOG_INT("more", more), NULL);
+	loop_timer_set(s->loop, &c->idle, LOOP_NEVER);
 	peer_channel_done(&c->channel);
 	(void)link_free(l);
 	(void)mem_free(c);
@@ -100,6 +126,8 @@ static int on_hello(struct connection *c, const struct frame *f, struct err *err
 	plaintext &= c->server->config->plaintext;
 	peer_tcp_send_hello(c->link, plaintext);
 	link_open(c->link);
+	if (get_le32(f->body + 4) & PEER_HELLO_QUIET)
+		loop_timer_set(c->server->loop, &c->idle, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
 	return plaintext ? link_stop_encrypting(c->link, err) : 0;
 }
 
@@ -111,6 +139,7 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 		return on_hello(c, f, err);
 	if (f->len < PEER_CALL_BYTES || (f->type != PEER_REQUEST && f->type != PEER_CANCEL))
 		return err_set(err, -EPROTO, "unexpected frame of type %u and %u bytes", f->type, f->len);
+	note_use(c);
 	if (f->type == PEER_CANCEL) {
 		peer_reply_cancel(&c->channel, get_le64(f->body));
 		return 0;
@@ -163,6 +192,7 @@ void peer_tcp_server_adopt(struct peer_tcp_server *s, int fd)
 		.server = s,
 		.fd = fd};
 	peer_channel_init(&c->channel);
+	loop_timer_init(&c->idle, on_idle);
 	loop_task_init(&c->adopt, on_adopt);
 	loop_post(s->loop, &c->adopt);
 }

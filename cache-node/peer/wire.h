@@ -12,6 +12,7 @@
 #define PEER_VERSION         1u
 #define PEER_HELLO_BYTES     8u /* version and flags */
 #define PEER_HELLO_PLAINTEXT 1u
+#define PEER_HELLO_QUIET     2u /* the client needs frequent pings only while it has calls */
 #define PEER_CALL_BYTES      8u /* the call number, with which every frame but the greeting starts */
 #define PEER_CHUNK_BYTES     (256u << 10) /* the most data in one frame */
 #define PEER_DATASET_MAX     320u         /* bytes of a dataset's name */

@@ -618,6 +618,15 @@ void link_narrow(struct link *l, const struct link_limits *limits)
 	l->c.limits = limits;
 }
 
+void link_retime(struct link *l, const struct link_limits *limits)
+{
+	CHECK(limits->queue_bytes_max == l->c.limits->queue_bytes_max);
+	l->c.limits = limits;
+	l->heard_ns = now_ns(l);
+	if (l->state == LINK_OPEN && !l->ending)
+		set_check(l);
+}
+
 void *link_owner(const struct link *l)
 {
 	return l->c.owner;

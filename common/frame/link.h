@@ -83,6 +83,9 @@ void link_hand_over(struct link *l, const struct link_ops *ops, void *owner);
 /* In greet(): @limits, which are borrowed and allow no longer queue, hold from here on. */
 void link_narrow(struct link *l, const struct link_limits *limits);
 
+/* @limits, which are borrowed and differ only in their times, hold from here on. Silence is counted from now. */
+void link_retime(struct link *l, const struct link_limits *limits);
+
 /* Room for a frame of @bytes, header included, at the end of the queue; NULL: it is full, or the link has ended. What
  * is written there is sent by link_commit(), which must follow before any other call. */
 MUST_CHECK uint8_t *link_reserve(struct link *l, size_t bytes);

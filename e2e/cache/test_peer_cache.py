@@ -1,13 +1,17 @@
 """One cache out of all nodes: the store is read once, capacity adds up, and nodes may come and go under readers."""
 import concurrent.futures
 import contextlib
+import json
 import os
+import pathlib
 import random
+import re
 import signal
 import socket
 import ssl
 import struct
 import subprocess
+import time
 import urllib.request
 
 import pytest
@@ -259,6 +263,58 @@ def test_a_node_that_is_cut_off_from_the_store_reads_through_the_others(start):
     read_all(c, healthy)
     assert c.store_bytes() == c.size
     assert "cannot reach the store" in cut_off.status()["unreached"]
+
+
+@pytest.mark.slow
+def test_links_without_calls_fall_silent_and_still_notice_a_frozen_node(start):
+    c = start(SHARDS, nodes=2, disk="16Mi", options=["--peer-timeout", "1"])
+    reader, owner = c.nodes
+
+    def segments():
+        sockets = subprocess.check_output([*owner.inside(), "ss", "-Hti", "sport", "7071"], text=True)
+        return re.findall(r"data_segs_out:(\d+)", sockets)
+
+    def is_silent():
+        before = segments()
+        time.sleep(1.5)
+        return before and segments() == before
+
+    read_all(c, reader)
+    wait_for("the pings to stop", is_silent)
+    read_all(c, reader)
+    assert "unreachable" not in c.log()
+    wait_for("the pings to stop again", is_silent)
+    with frozen(owner.worker()):
+        read_all(c, reader)
+    assert "peer is unreachable" in c.log()
+
+
+def test_a_node_fetches_a_large_manifest_only_when_it_uses_the_dataset(start):
+    c = start({"f": 1})
+    c.start_store("--synthetic", "large/d/f:1000x60000")
+    source = {"mountPath": "/", "anonymous": True, "s3": {"bucket": "large", "endpoint": c.endpoint}}
+    document = peer_cluster.DOCUMENT.format(spec=json.dumps({"sources": [source]})).replace("name: data", "name: large")
+    c.put_file("large.yaml", document)
+
+    def status(node):
+        return next((s for s in json.loads(node.cli("status", "--output", "json"))["datasets"] if s["name"] == "large"), {})
+
+    def holders():
+        return [node for node in c.nodes if any(path.stat().st_size > 100_000 for path in state_of(node).rglob("chunks/*/*"))]
+
+    def state_of(node):
+        return pathlib.Path(re.search(r"--state[=\0]([^\0]+)", pathlib.Path(f"/proc/{node.supervisor()}/cmdline").read_text())[1])
+
+    wait_for("all nodes to know its size", lambda: all(status(node).get("files") == 60000 for node in c.nodes))
+    (builder,) = holders()
+    reader, other = (node for node in c.nodes if node is not builder)
+    for i in range(30):
+        assert reader.cli("stat", f"large:/d/f-{i:07}")
+        subprocess.run([reader.larder, "cat", f"large:/d/f-{i:07}", "--instance", reader.name], stdout=subprocess.DEVNULL, check=True)
+    wait_for("each file to be counted once", lambda: sum(status(node)["primary_bytes"] for node in c.nodes) == 30_000)
+    assert status(other)["primary_bytes"] and set(holders()) == {builder, reader}
+    (c.run / "files/large.yaml").unlink()
+    wait_for("its bytes to go", lambda: not any(t["bytes_used"] for t in json.loads(other.cli("status", "--output", "json"))["tiers"]))
 
 
 def test_a_corrupt_stripe_is_fetched_again(start):

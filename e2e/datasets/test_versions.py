@@ -239,7 +239,7 @@ def test_old_versions_leave_and_their_chunks_with_them(folder, instance):
         for i in range(1, 5):
             next_version(instance, folder, "a", b"%d" % i * 10 * i)
         wait_for("versions between to leave", lambda: numbers(instance) == [5, 4, 1])
-        assert stored(instance) == 6
+        wait_for("their chunks", lambda: stored(instance) == 6)
         instance.kill_worker()
         wait_for("the next worker to answer", lambda: instance.cli("versions", "data").returncode == 0)
         assert numbers(instance) == [5, 4, 1]
