@@ -94,13 +94,17 @@ class Cluster:
         assert store.stdout
         self.endpoint = f"http://{self.host}:{int(store.stdout.readline().rsplit(':', 1)[1])}"
 
+    def put_file(self, name: str, documents: str) -> None:
+        """Gives the operator a file of Datasets."""
+        draft = self.run / "files/.new"
+        draft.write_text(documents)
+        draft.chmod(0o644)
+        draft.rename(self.run / "files" / name)
+
     def serve(self, **spec: object) -> None:
         """Points the Dataset at the store, and waits until all nodes show it and agree on the owners."""
         source = {"mountPath": "/", "anonymous": True, "s3": {"bucket": "bucket", "endpoint": self.endpoint, "region": "us-east-1"}}
-        draft = self.run / "files/.new"
-        draft.write_text(DOCUMENT.format(spec=json.dumps({"sources": [source], **spec})))
-        draft.chmod(0o644)
-        draft.rename(self.run / "files/000.yaml")
+        self.put_file("000.yaml", DOCUMENT.format(spec=json.dumps({"sources": [source], **spec})))
         until("all nodes to show the store", lambda: all(os.listdir(node.mount) for node in self.nodes))
         until("the nodes to agree", lambda: len({node.status()["placement"] for node in self.nodes}) == 1)
 

@@ -10,6 +10,7 @@ import statistics
 import time
 
 import alluxio
+import changes
 import clouds
 import colds
 import disks
@@ -30,6 +31,7 @@ import rounds
 import smalls
 import tls
 import tracing
+import training
 import trees
 import writes
 from context import COLD, COLD_BYTES, GIB, HOT, HOT_BYTES, SECTION_S, byte_rate, forget, op_rate
@@ -408,35 +410,47 @@ def peer_failover(ctx):
 
 # ---- read patterns ----
 
+for _name, _title, _against, _floor, _target, _unit, _run in (
+    ("load-beside", "a load beside one cold reader, store 30 ms away", "the load alone", 0.6, 0.9, "", patterns.load_beside_reader),
+    ("shuffle-order", "cold shuffled epoch with its order given, 4 readers, store 30 ms away", "release 6b83615", 5, 15, "x",
+     functools.partial(patterns.shuffled_epoch, with_order=True)),
+    ("shuffle-load", "the same without the order", "release 6b83615", 3, 10, "x", functools.partial(patterns.shuffled_epoch, with_order=False)),
+    ("shuffle-torch", "cold PyTorch DataLoader epoch with LarderSampler, data twice the quota", "without it", 2, 5, "x", training.sampler),
+    ("epoch-hits", "hit ratio of shuffled epochs on 4 nodes that hold half of the data", "the cached share", 0.85, 1, "", patterns.epoch_hits),
+    ("epoch-hits-file", "the same for one file larger than a node's tier", "the cached share", 0.85, 1, "", patterns.large_file_hits),
+    ("dlio-cold", "DLIO's UNet3D, scaled down, first epoch: accelerator utilization", "local files; rclone", None, None, "%",
+     functools.partial(training.utilization, epoch=0)),
+    ("dlio-warm", "its second epoch", "local files; rclone", 90, 95, "%", functools.partial(training.utilization, epoch=1)),
+):
+    row(_name, _title, _against, _floor, _target, unit=_unit, by_name=True)(_run)
 
-@row("load-beside", "a load beside one cold reader, store 30 ms away", "the load alone", 0.6, 0.9, by_name=True)
-def load_beside(ctx):
-    return patterns.load_beside_reader(ctx)
-
-
-@row("shuffle-order", "cold shuffled epoch with its order given, 4 readers", "no prefetch", 5, 15, unit="x", by_name=True)
-def shuffle_order(ctx):
-    return patterns.shuffled_epoch(ctx, with_order=True)
-
-
-@row("shuffle-load", "the same without the order", "no prefetch", 3, 10, unit="x", by_name=True)
-def shuffle_load(ctx):
-    return patterns.shuffled_epoch(ctx, with_order=False)
-
-
-@row("peer-scan", "hot set fetched again after a scan through a peer", "its size", 10, 0, more_is_better=False, unit="%", by_name=True)
-def peer_scan(ctx):
-    return patterns.scan_through_peers(ctx)
-
-
-@row("peer-rows", "warm 4 KiB rows from a peer: bytes moved", "bytes needed", 4, 1, more_is_better=False, by_name=True)
-def peer_rows(ctx):
-    return patterns.rows_from_peer(ctx)
-
-
-@row("peer-drain", "rows fetched again after two of three nodes drain", "the cold read", 5, 0, more_is_better=False, unit="%", by_name=True)
-def peer_drain(ctx):
-    return patterns.rows_after_drains(ctx)
+for _name, _title, _against, _floor, _target, _unit, _run in (
+    ("load-reader", "median latency of a cold reader beside a load", "the reader alone", 2, 1.2, "", patterns.reader_beside_load),
+    ("peer-scan", "hot set fetched again after a scan through a peer", "its size", 10, 0, "%", patterns.scan_through_peers),
+    ("peer-slow", "warm epoch with one of 4 nodes at 1% of its link: time", "a healthy cluster", 2, 1.2, "",
+     functools.partial(changes.epoch_with_sick_node, sicken=changes.slow_link, warm=True)),
+    ("peer-cut-off", "cold epoch with one of 4 nodes cut off from the store: time", "a healthy cluster", 2, 1.2, "",
+     functools.partial(changes.epoch_with_sick_node, sicken=changes.cut_off, warm=False)),
+    ("peer-rows", "warm 4 KiB rows from a peer: bytes moved", "bytes needed", 4, 1, "", patterns.rows_from_peer),
+    ("peer-pause", "a reader that pauses 2.5 s after each 8 MiB from a peer: bytes moved", "bytes needed", 1.1, 1, "", patterns.pausing_reader),
+    ("peer-slices", "a mapped quarter of each 16 MiB tensor from a peer: bytes moved", "bytes needed", 2, 1, "", patterns.tensor_slices),
+    ("cold-columns", "2 of 100 Parquet columns in chunks of 64 KiB, by pyarrow: bytes moved", "bytes needed", 5, 2, "", patterns.parquet_columns),
+    ("cold-rows", "cold 4 KiB rows of a large file, and headers of many: bytes moved", "one block a read", 2, 1, "", patterns.cold_rows),
+    ("partial-cpu", "warm random 4 KiB reads of a partly cached file: CPU time", "a complete file without passthrough", 1.5, 1, "",
+     patterns.partial_file_cpu),
+    ("peer-drain", "fetched again after all 3 nodes are replaced by drains; worst of Snapshot, OnDemand, writable", "the cold read", 5, 0, "%",
+     functools.partial(changes.refetched, replace=True)),
+    ("peer-double", "the same after 3 nodes become 6", "the cold read", 5, 0, "%", functools.partial(changes.refetched, replace=False)),
+    ("peer-hot-sent", "24 nodes read one file of 6 MiB, also on starved CPUs: copies sent by the busiest", "", 6, 2, "",
+     functools.partial(changes.hot_file, from_store=False)),
+    ("peer-hot-store", "the same: copies from the store", "", 1.5, 1, "", functools.partial(changes.hot_file, from_store=True)),
+    ("disk-tiny", "disk space for 200,000 objects of 1 KiB, with the index", "their size", 2, 1.3, "", patterns.tiny_objects),
+    ("idle-cpu", "a worker with 1,000 idle Datasets: CPU time", "one core", 2, 1, "%", changes.idle_datasets),
+    ("idle-threads", "the same: threads per Dataset", "", 0.01, 0, "", changes.idle_threads),
+    ("scale-work", "CPU time to count and rebalance a node's 10,000 files at 1,000 nodes and 100 M files", "10 nodes and 1 M files", 100, 10, "",
+     changes.background_work),
+):
+    row(_name, _title, _against, _floor, _target, more_is_better=False, unit=_unit, by_name=True)(_run)
 
 
 # ---- writes ----

@@ -49,13 +49,17 @@ def store_at(ctx: Context, root: pathlib.Path) -> Iterator[programs.Origin]:
         store.stop()
 
 
+def two_nodes(ctx: Context, *store_options: str) -> contextlib.AbstractContextManager[Any]:
+    return writable_nodes(ctx, 2, *store_options)
+
+
 @contextlib.contextmanager
-def two_nodes(ctx: Context, *store_options: str) -> Iterator[Any]:
+def writable_nodes(ctx: Context, count: int, *store_options: str) -> Iterator[Any]:
     """The cluster of the end-to-end tests, with two copies."""
     os.environ["LARDER_BUILD"] = str(ctx.build)
     sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e/support"))
     with directory(ctx) as folder, contextlib.ExitStack() as stack:
-        yield importlib.import_module("writable").Cluster(folder, stack, replicas=2, tier="8Gi", store_options=store_options, quiet=True)
+        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=2, tier="8Gi", store_options=store_options, quiet=True)
 
 
 def write_file(path: pathlib.Path, size: int) -> float:

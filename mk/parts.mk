@@ -34,6 +34,7 @@ PROGRAMS := $(B)/bin/larder $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-la
 	$(LIBEXEC)/larder-node $(LIBEXEC)/larder-operator $(LIBEXEC)/larder-mounter \
 	$(LIBEXEC)/larder-keeper $(LIBEXEC)/larder-master $(LIBEXEC)/larder-csi
 BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory through names tables policy load namespace)
+SCALE_PROGRAM := $(B)/bench/larder-scale
 
 define link
 	@mkdir -p $(@D)
@@ -58,6 +59,8 @@ $(LIBEXEC)/larder-master: $(B)/metadata/main.o $(B)/metadata.a $(B)/common.a
 	$(call link)
 $(BENCH_PROGRAMS): $(B)/bench/larder-%: $(B)/bench/%/main.o $(B)/bench.a $(B)/common.a
 	$(call link,-lm)
+$(SCALE_PROGRAM): $(B)/bench/scale/main.o $(B)/cache-node.a $(B)/common.a
+	$(call link)
 # The simulator runs the node's own policy.
 $(B)/bench/larder-policy $(B)/bench/policy/sim_test: $(B)/cache-node/cache/table/policy.o
 SIM_PROGRAM := $(B)/metadata/larder-sim

@@ -28,6 +28,7 @@ LAYER_EXCEPTIONS = {
     ("cache-node/*", "csi-driver/mounter_client.h"): "its client, which the CSI driver has too",
     ("cli/*", "csi-driver/mounter.h"): "the wire contract with the mounter",
     ("bench/policy/*", "cache-node/cache/table/policy.h"): "the simulator runs the node's own policy",
+    ("bench/scale/*", "cache-node/*"): "it measures the node's own background work",
     ("bench/load/heads.c", "metadata/chunk/test_roots.h"): "the smallest manifests that masters take",
     ("common/source/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
     ("common/http/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
@@ -254,7 +255,7 @@ def check_layer(path, top, line, what, found):
     if "/" not in what:
         found.add(path, line, f'includes "{what}"', "name the path from the top of the tree")
         return
-    if any(fnmatch.fnmatchcase(path, w) and what == h for w, h in LAYER_EXCEPTIONS):
+    if any(fnmatch.fnmatchcase(path, w) and fnmatch.fnmatchcase(what, h) for w, h in LAYER_EXCEPTIONS):
         return
     if what.split("/")[0] not in MAY_INCLUDE.get(top, (top, "common", "api")):
         found.add(path, line, f"{top} includes {what}", f"{top} may know {', '.join(MAY_INCLUDE.get(top, ()))}")
