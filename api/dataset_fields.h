@@ -112,6 +112,12 @@
 	  "URL of the Hub or a mirror (default: https://huggingface.co).")                                                         \
 	X(HF_SHORT, "spec.sources[].hf", MAP, NULL, 0, 0, "huggingFace", REFUSED,                                                  \
 	  "The URL scheme of huggingFace.")                                                                                        \
+	X(PVC, "spec.sources[].pvc", MAP, NULL, 0, 0, NULL, ACTED,                                                                 \
+	  "A PersistentVolumeClaim in the Dataset's namespace, read-only. Only in Kubernetes.")                                    \
+	X(PVC_CLAIM, "spec.sources[].pvc.claimName", TEXT, NULL, 0, 0, "subdomain", NEEDED,                                        \
+	  "Name of a ReadWriteMany or ReadOnlyMany claim.")                                                                        \
+	X(PVC_PATH, "spec.sources[].pvc.path", TEXT, NULL, 0, 0, "directory", ACTED,                                               \
+	  "Directory of the volume (default: its root).")                                                                          \
 	X(SECRET_REF, "spec.sources[].secretRef", MAP, NULL, 0, 0, NULL, ACTED,                                                    \
 	  "Secret that holds the credentials.")                                                                                    \
 	X(SECRET_NAME, "spec.sources[].secretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                                     \
@@ -179,6 +185,8 @@
 	  "Keep written data in the cache after its upload.")                                                                      \
 	X(WRITE_EXCLUSIVE, "spec.write.exclusive", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
 	  "Declares that nobody else writes to the source, so that conditional writes are decided without the store.")             \
+	X(WRITE_METADATA_LIMIT, "spec.write.metadataLimit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                       \
+	  "Maximum bytes of metadata on the masters; a file takes about 500. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
 	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
 	X(WRITE_ENCRYPTION, "spec.write.encryption", TEXT, NULL, 0, 0, "option", ACTED,                                            \

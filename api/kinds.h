@@ -65,8 +65,8 @@
 #define RULES(X)                                                                                                       \
 	X(Dataset, "spec.sources[]",                                                                                   \
 	  "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), "            \
-	  "has(self.huggingFace)].filter(x, x == true).size() == 1",                                                   \
-	  "a source has exactly one store: s3, http, file, gcs, azure, hdfs or huggingFace")                           \
+	  "has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1",                                    \
+	  "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc")                      \
 	X(Dataset, "spec.sources[]", "!has(self.secretRef) || !has(self.anonymous) || !self.anonymous",                \
 	  "a source has secretRef or anonymous: true, not both")                                                       \
 	X(Dataset, "spec.sources[]",                                                                                   \
@@ -89,6 +89,10 @@
 	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || size(self.sources) == 1",                        \
 	  "a writable Dataset has one source")                                                                         \
+	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || !has(self.sources[0].pvc)",                      \
+	  "pvc sources are read-only")                                                                                 \
+	X(Dataset, "spec.sources[]", "!has(self.pvc) || !has(self.secretRef)",                                         \
+	  "a pvc source takes no secretRef")                                                                           \
 	X(Dataset, "spec.write.encryption",                                                                            \
 	  "self == 'AES256' || self == 'aws:kms' || self == 'aws:kms:dsse'",                                           \
 	  "encryption must be AES256, aws:kms or aws:kms:dsse")                                                        \
@@ -97,7 +101,9 @@
 	  "self == 'bucket-owner-read' || self == 'bucket-owner-full-control'",                                        \
 	  "acl must be private, public-read, authenticated-read, bucket-owner-read or bucket-owner-full-control")      \
 	X(Dataset, "spec.cache", NOT_ABOVE("floor", "quota"), "the floor must not exceed the quota")                   \
-	X(CacheQuota, "spec", "has(self.floor) || has(self.limit)", "a CacheQuota needs a floor or a limit")           \
+	X(CacheQuota, "spec",                                                                                          \
+	  "has(self.floor) || has(self.limit) || has(self.metadataLimit) || has(self.datasetLimit)",                   \
+	  "a CacheQuota needs a floor or a limit")                                                                     \
 	X(CacheQuota, "spec", NOT_ABOVE("floor", "limit"), "the floor must not exceed the limit")                      \
 	X(DataLoad, "spec", "!has(self.paths) || !has(self.list)", "give paths or list, not both")                     \
 	X(DataEvict, "spec", "!has(self.paths) || !has(self.list)", "give paths or list, not both")                    \

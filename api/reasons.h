@@ -37,6 +37,14 @@
 	  "The message says which.")                                                                                 \
 	X(ReadFailed, 1, "Reads of some files fail. The message has the node, the first key and the cause.",         \
 	  "Fix the cause in the store. If the object was changed or deleted, run `kubectl larder sync`.")            \
+	X(SourceMounting, 0, "A node has not mounted the claim of a `pvc` source yet.",                              \
+	  "If this persists, describe the larder-source pods in the Dataset's namespace.")                           \
+	X(SourceClaimUnavailable, 1,                                                                                 \
+	  "The claim of a `pvc` source is missing or cannot be shared, or Larder may not mount it.",                 \
+	  "Do what the message says.")                                                                               \
+	X(QuotaExceeded, 1,                                                                                          \
+	  "The namespace has as many Datasets as the `datasetLimit` of its CacheQuota allows.",                      \
+	  "Delete a Dataset, or raise the limit.")                                                                   \
 	X(ClaimTaken, 1, "A PersistentVolumeClaim of the same name belongs to something else.",                      \
 	  "Delete that claim, or set `volume.create: false`.")                                                       \
 	X(ClaimTerminating, 1,                                                                                       \
@@ -78,6 +86,9 @@
 	X(StagingFull, 1,                                                                                            \
 	  "A node has no room for more written data of this Dataset, or a quota is used up.",                        \
 	  "Delete Scratch files, let uploads finish, or raise the disk size or the quota.")                          \
+	X(MetadataFull, 1,                                                                                           \
+	  "The Dataset has reached a limit on metadata, so creating a file fails with ENOSPC.",                      \
+	  "Delete files, or raise the `metadataLimit` of the Dataset or its CacheQuota.")                            \
 	X(DrainWaiting, 0, "The node is cordoned, and still mounts or holds data of a writable Dataset.",            \
 	  "Stop the pods that mount it, fix its uploads, or give another node room for its data.")                   \
 	X(Drained, 0, "The node is cordoned, and has handed over all written data.", "")                             \

@@ -76,10 +76,15 @@
 	  "From the node's own cache; a file that is passed through counts whole at each open.")              \
 	X(Dataset, "status.metadataId", TEXT, NULL,                                                           \
 	  "Identifies the metadata of a writable dataset on the masters, so that its loss is noticed.")       \
+	X(Dataset, "status.sourceClaims", TEXTS, NULL,                                                        \
+	  "Claims that Larder has mounted for its pvc sources.")                                              \
 	X(Dataset, "status.write", MAP, NULL, "Uploads of a writable dataset.")                               \
 	X(Dataset, "status.write.pendingBytes", NUMBER, NULL, "Written bytes that are not uploaded yet.")     \
 	X(Dataset, "status.write.stagedBytes", NUMBER, NULL,                                                  \
 	  "Bytes that are on cache nodes and in no store, counted once.")                                     \
+	X(Dataset, "status.write.metadataBytes", NUMBER, NULL, "Bytes of metadata on the masters.")           \
+	X(Dataset, "status.write.metadataLimitBytes", NUMBER, NULL,                                           \
+	  "Most that it can have now, given its own limit and its CacheQuota.")                               \
 	X(Dataset, "status.write.pendingChanges", NUMBER, NULL,                                               \
 	  "Uploads, renames and deletions that the store still lacks.")                                       \
 	X(Dataset, "status.write.oldestPendingTime", TIME, NULL,                                              \
@@ -128,6 +133,8 @@
 	X(CacheQuota, "status.usedBytes", NUMBER, NULL, "Cached bytes that count against this quota.")        \
 	X(CacheQuota, "status.stagedBytes", NUMBER, NULL,                                                     \
 	  "Written bytes of these namespaces that are in no store.")                                          \
+	X(CacheQuota, "status.metadataBytes", NUMBER, NULL, "Bytes of metadata of their writable Datasets.")  \
+	X(CacheQuota, "status.datasets", NUMBER, NULL, "Number of their Datasets, without those that wait.")  \
 	X(CacheQuota, "status.used", TEXT, NULL, "Human-readable size, like 137Gi.")
 
 #endif

@@ -11,7 +11,8 @@
 #define API_TEXT_FORMS_H
 
 #define FORM_LABEL     "[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
-#define FORM_COMPONENT "/([^/.]|[.][^/.]|[.][.][^/])[^/]*" /* neither empty nor . nor .. */
+#define FORM_NAME      "([^/.]|[.][^/.]|[.][.][^/])[^/]*" /* neither empty nor . nor .. */
+#define FORM_COMPONENT "/" FORM_NAME
 
 #define TEXT_FORMS(X)                                                                              \
 	X(label, 63, "^" FORM_LABEL "$", "a DNS label: 1 to 63 of a-z, 0-9 and '-'")               \
@@ -33,6 +34,8 @@
 	  "a repository like openai-community/gpt2, without hf://")                                \
 	X(revision, 255, "^[-_./+=@A-Za-z0-9]+$", "a branch, tag or commit")                       \
 	X(option, 1000, "^[-_./:A-Za-z0-9]+$", "a name of the store: letters, digits and -_./:")   \
+	X(directory, 1024, "^/?(" FORM_NAME "/)*(" FORM_NAME ")?$",                                \
+	  "a path like data/train, without . or ..")                                               \
 	X(folder, 4095, "^/", "an absolute path")                                                  \
 	X(url, 2048, "^[Hh][Tt][Tt][Pp][Ss]?://[^/?#@ ]+([/?][^# ]*)?$",                           \
 	  "a URL like https://host/directory/, without a user name or a fragment")                 \

@@ -20,6 +20,9 @@
 /* In a pod's FailedMount event, followed by a time. `kubectl larder doctor` looks for it. */
 #define VOLUME_LOST_MARKER "was lost, and was mounted again at "
 
+/* The Service that runs commands for users who may not exec in Larder's namespace, and the audience of their tokens. */
+#define BROWSER_NAME "larder-browser"
+
 #define MASTER_CLAIM "state-larder-master-" /* followed by the number of a master of the chart */
 #define MASTERS_MAX  5                      /* that the chart can run */
 
@@ -28,7 +31,9 @@
 #define VOLUME_SUB_PATH     "subPath"
 #define VOLUME_READ_ONLY    "readOnly"
 #define VOLUME_PROFILE      "profile"
-#define VOLUME_ENFORCE_SIZE "enforceSize" /* "true": the capacity is the quota of a Scratch datasetSpec */
-#define VOLUME_SPEC         "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */
+#define VOLUME_ENFORCE_SIZE "enforceSize" /* "true": the capacity is a limit */
+#define VOLUME_SIZE \
+	"size" /* in bytes; set by the driver where that limit is on a directory, and not a Scratch quota */
+#define VOLUME_SPEC "datasetSpec" /* JSON: the operator creates the Dataset, which ends with the volume */
 
 #endif

@@ -80,6 +80,9 @@ enum mounter_op {
 	 * where they were. -> value: how many. The status is that of one that failed; it stays as it was, and answers errors.
 	 * */
 	MOUNTER_BIND_AGAIN = 19,
+	/* path: "/NAMESPACE/NAME" of a DaemonSet that mounts a claim for pvc sources. -> fds: an O_PATH descriptor of a read-only
+	 * copy of that mount, which outlasts the pod. ENOMEDIUM: no pod of it has the claim mounted here. */
+	MOUNTER_CLAIM_OPEN = 20,
 };
 
 enum mounter_flags {

@@ -320,6 +320,15 @@ int mounter_root_open(struct mounter_client *c, const char *path, int *ret_dir_f
 	return at_path(c, MOUNTER_ROOT_OPEN, 0, path, ret_dir_fd, err);
 }
 
+int mounter_claim_open(struct mounter_client *c, const char *namespace_, const char *holder, int *ret_dir_fd,
+		       struct err *err)
+{
+	char path[256];
+
+	(void)snprintf(path, sizeof path, "/%s/%s", namespace_, holder);
+	return at_path(c, MOUNTER_CLAIM_OPEN, 0, path, ret_dir_fd, err);
+}
+
 int mounter_bind(struct mounter_client *c, const uint8_t *session, const char *folder, const char *path,
 		 bool noexec, struct err *err)
 {

@@ -64,6 +64,9 @@ MUST_CHECK int mounter_tier_open(struct mounter_client *c, const char *path, uin
 MUST_CHECK int mounter_root_open(struct mounter_client *c, const char *path, int *ret_dir_fd,
 				 struct err *err);
 
+/* The claim that the DaemonSet @holder of that namespace has mounted. */
+MUST_CHECK int mounter_claim_open(struct mounter_client *c, const char *namespace_, const char *holder,
+				  int *ret_dir_fd, struct err *err);
 /* @session NULL: the client's own state. @fd stays the caller's. */
 MUST_CHECK int mounter_keep(struct mounter_client *c, const uint8_t *session, int fd, struct err *err);
 

@@ -1,4 +1,4 @@
-.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-durability cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-durability cluster-tenants cluster-conformance cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -17,6 +17,8 @@ help:
 	@echo 'make push       publish images for amd64 and arm64, and the chart: REGISTRY=HOST/PATH [TAG=] [ARCHES=]'
 	@echo 'make cluster-writes    writable Datasets on such a cluster, with a PyTorch distributed checkpoint'
 	@echo 'make cluster-durability    written data under drains, disk moves, deletions and restores, on such a cluster'
+	@echo 'make cluster-tenants       claims as sources, claim sizes, quotas and the plugin without exec, on such a cluster'
+	@echo 'make cluster-conformance   csi-sanity and the external storage suite of Kubernetes, on such a cluster'
 	@echo 'make cluster-smoke cluster-lifecycle    install, upgrade and uninstall on such a cluster: the main path; all ways'
 	@echo 'make check-arm64 old-kernel-test        unit tests under qemu-user; a mount under the kernel of Debian in QEMU'
 	@echo 'make cluster-test               the chart on such a cluster, from its installation to its end (root; ten minutes)'
@@ -75,6 +77,12 @@ cluster-writes: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_writable.py $(ARGS)
 cluster-durability: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_durability.py $(ARGS)
+cluster-tenants: build $(IMAGES)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py $(ARGS)
+
+cluster-conformance: build $(IMAGES)
+	@sh mk/e2e.sh $(B) -s e2e/k8s/test_csi_sanity.py e2e/k8s/test_storage_suite.py $(ARGS)
+
 cluster-test: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s -k test_kubernetes.py
 

@@ -55,7 +55,8 @@ ONLY_IN = [
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*")),
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),
-    (r"microhttpd\.h", ("common/monitor/*", "cli/console/server.c", "cache-node/gateway/*", "bench/origin/*", "*_test.c")),
+    (r"microhttpd\.h", ("common/monitor/*", "cli/console/server.c", "cache-node/gateway/*", "operator-shim/browser.c",
+                        "bench/origin/*", "*_test.c")),
     (r"openssl/(ssl|x509|pem)", ("common/tls/*", "common/http/trust.c", "bench/load/*")),  # it speaks with etcd too
     (r"openssl/", ("common/*", "bench/load/*")),
     (r"nghttp2/", ("bench/load/*",)),

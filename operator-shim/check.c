@@ -77,10 +77,16 @@ static bool quotas_fit(struct dataset_file *const *files, size_t at, const struc
 	return true;
 }
 
-/* Whether every Secret that @d names is in one of the files. */
+/* Whether @d works without Kubernetes: every Secret that it names is in one of the files. */
 static bool has_credentials(const struct dataset *d, const char *label, struct dataset_file *const *files,
 			    size_t count, FILE *errors)
 {
+	for (size_t i = 0; i < d->source_count; i++)
+		if (d->sources[i].kind == SOURCE_PVC) {
+			(void)fprintf(errors, "%s: Dataset %s: a pvc source needs Kubernetes; use file\n",
+				      label, d->name);
+			return false;
+		}
 	for (size_t i = 0; i < 2 * d->source_count; i++) {
 		const char *name = i % 2 ? d->sources[i / 2].s3.ca_secret : d->sources[i / 2].secret;
 		if (!name || has_secret(files, count, d->namespace_, name))

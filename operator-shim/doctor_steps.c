@@ -324,6 +324,12 @@ void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct 
 	struct err err = {0};
 	bool file = t->source->kind == SOURCE_FILE;
 
+	if (t->source->kind == SOURCE_PVC) {
+		(void)doctor_add(r, DOCTOR_SETTINGS, DOCTOR_FAILED,
+				 "apply the Dataset, and run kubectl larder doctor",
+				 "a pvc source can be tested only in Kubernetes");
+		return;
+	}
 	if (file && !try_root(t, r))
 		return;
 	dataset_source_config(t->source, t->secret, t->ca, &config);

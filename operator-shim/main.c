@@ -13,6 +13,7 @@
 #include "common/master/masters.h"
 #include "common/rpc/rpc.h"
 #include "operator-shim/backup.h"
+#include "operator-shim/browser.h"
 #include "operator-shim/check.h"
 #include "operator-shim/cluster/controller.h"
 #include "operator-shim/cluster/lease.h"
@@ -47,10 +48,14 @@ static const char usage[] =
 	"  --node-identity      let sources without credentials use the nodes' identity\n"
 	"  --metrics ADDR:PORT  serve /metrics, /healthz and /readyz\n"
 	"  --drain-guard JSON   template of the pods that make kubectl drain wait for written data\n"
+	"  --source-pod JSON    template of the pods that mount the claims of pvc sources\n"
+	"  --tolerate LIST      comma-separated keys of taints with which a node still gets locality labels\n"
 	"  --s3-endpoint URL    issue access keys for the S3 gateway at this URL\n"
 	"  --s3-namespaces LIST comma-separated namespaces that get one\n"
 	"  --s3-self-service    namespaces with a RoleBinding larder-s3 get one too\n"
 	"  --watch-backups      export the outcome of the CronJob larder-backup as metrics\n"
+	"beside a node, with --kubernetes and --identity:\n"
+	"  --browser PORT       run ls, where, pending and lost for users who prove their namespace with a token\n"
 	"as a backup job:\n"
 	"  --backup JSON        store a backup of the masters in this source, written as in a Dataset\n"
 	"  --keep N             delete all but the newest N backups of the same masters (default: 48)\n"
@@ -115,6 +120,20 @@ static int run_backup(const struct operator_config *c, const char *source, uint6
 	return r != 0;
 }
 
+static int run_browser(const struct operator_config *c, uint16_t port)
+{
+	struct err err = {0};
+
+	if (!c->kubernetes.server || !c->identity)
+		return misuse("--browser needs --kubernetes and --identity", "");
+	CLEANUP(fd_close) int end = process_become_server();
+	int r = browser_run(c, port, end, &err);
+	if (r != 0)
+		log_write(LOG_ERROR, "exiting after a fatal error", LOG_STR("error", err_words(&err, r)),
+			  NULL);
+	return r != 0;
+}
+
 /* A job of the chart, about the object of that @name. */
 typedef int hook_fn(const struct kube_config *kubernetes, const char *name, struct err *err);
 
@@ -154,7 +173,7 @@ struct words {
 	const char *masters[MASTERS_KNOWN_MAX + 1];
 	const char *desks[MASTERS_KNOWN_MAX + 1];
 	const char *format, *hooked, *guard, *backup;
-	uint64_t keep;
+	uint64_t keep, browser_port;
 	hook_fn *hook;
 	enum log_level level;
 	struct doctor_options probe;
@@ -178,7 +197,7 @@ static hook_fn *hook_of(int option)
 	}
 }
 
-/* As take(), for the options of backups and S3 keys. */
+/* As take(), for the options that it does not know. */
 static int take_more(struct words *w, int c, char *value)
 {
 	switch (c) {
@@ -192,6 +211,16 @@ static int take_more(struct words *w, int c, char *value)
 	case 'w':
 		w->config.watches_backups = true;
 		return -1;
+	case 'J':
+		w->config.source_pod = value;
+		return -1;
+	case 'Q':
+		w->config.tolerated_taints = value;
+		return -1;
+	case 'b':
+		return number_parse(value, UINT16_MAX, &w->browser_port) != 0 || !w->browser_port
+			       ? misuse("--browser takes a port, not ", value)
+			       : -1;
 	case 'Y':
 		w->config.s3_self_service = true;
 		return -1;
@@ -365,6 +394,9 @@ static const struct option_spec options[] = {
 	{'K', 0, "keep", "N", NULL},
 	{'w', 0, "watch-backups", NULL, NULL},
 	{'X', 0, "enlarge", "NS/SIZE", NULL},
+	{'J', 0, "source-pod", "JSON", NULL},
+	{'Q', 0, "tolerate", "LIST", NULL},
+	{'b', 0, "browser", "PORT", NULL},
 	{'Y', 0, "s3-self-service", NULL, NULL},
 };
 
@@ -391,6 +423,8 @@ int main(int argc, char **argv)
 		return misuse("--check and --probe need files", "");
 	if (w.backup && !args.operand_count)
 		return run_backup(&w.config, w.backup, w.keep);
+	if (w.browser_port && !args.operand_count)
+		return run_browser(&w.config, (uint16_t)w.browser_port);
 	if (w.hook && w.config.kubernetes.server && !args.operand_count)
 		return run_hook(w.hook, &w.config.kubernetes, w.hooked, w.guard);
 	static const struct operator_config none;

@@ -211,6 +211,57 @@ static void sweep(struct reconcile *r)
 	r->item_count = kept;
 }
 
+static const struct quota *quota_in(const struct dataset_file *f, const char *namespace_)
+{
+	for (size_t i = 0; f && i < f->quota_count; i++)
+		if (quota_has(f->quotas[i], namespace_))
+			return f->quotas[i];
+	return NULL;
+}
+
+const struct quota *reconcile_quota_of(const struct reconcile *r, const char *namespace_)
+{
+	const struct quota *q = NULL;
+
+	for (size_t i = 0; !q && i < r->file_count; i++)
+		q = quota_in(r->files[i].content, namespace_);
+	return q;
+}
+
+size_t reconcile_count_datasets(const struct reconcile *r, const struct quota *q)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < r->item_count; i++)
+		count += r->items[i].dataset && quota_has(q, r->items[i].namespace_);
+	return count;
+}
+
+/* Nodes learn the metadata limit of a quota from the specs of its datasets. Returns whether @d has changed. */
+static bool copy_quota(struct dataset *d, const struct quota *q)
+{
+	uint64_t limit = q && d->write.enabled ? q->metadata_limit : 0;
+	const char *name = limit ? q->name : "";
+
+	if (d->write.quota_metadata_limit == limit && strcmp(d->write.quota, name) == 0)
+		return false;
+	d->write.quota_metadata_limit = limit;
+	(void)snprintf(d->write.quota, sizeof d->write.quota, "%s", name);
+	return true;
+}
+
+static void follow_quotas(struct reconcile *r, uint64_t now)
+{
+	for (struct item *it = r->items; it < r->items + r->item_count; it++) {
+		if (!it->dataset || !it->dataset->write.enabled ||
+		    !copy_quota(it->dataset, reconcile_quota_of(r, it->namespace_)))
+			continue;
+		if (hash_dataset(it->dataset, &it->wanted) != 0) /* any other value has it told again */
+			it->wanted = hash256_of(&it->wanted, sizeof it->wanted);
+		it->dataset->generation = it->generation = MAX(it->generation + 1, now);
+	}
+}
+
 /* Everything that may fail: room, items and hashes for all of @content. Hashes go to @hashes, datasets first. */
 static int prepare(struct reconcile *r, const struct dataset_file *content, struct hash256 *hashes)
 {
@@ -225,7 +276,9 @@ static int prepare(struct reconcile *r, const struct dataset_file *content, stru
 	int s = 0;
 	for (size_t i = 0; i < content->dataset_count && s == 0; i++) {
 		struct dataset *d = content->datasets[i];
+		const struct quota *q = quota_in(content, d->namespace_);
 		dataset_fit_replicas(d, r->nodes);
+		(void)copy_quota(d, q ? q : reconcile_quota_of(r, d->namespace_));
 		s = need_item(r, false, d->namespace_, d->name) ? hash_dataset(d, hashes++) : -ENOMEM;
 	}
 	for (size_t i = 0; i < content->secret_count && s == 0; i++) {
@@ -269,11 +322,15 @@ static void set_content(struct reconcile *r, struct dataset_file *content, const
 
 static void remove_file(struct reconcile *r, struct source_file *f, uint64_t now)
 {
+	bool had_quotas = f->content && f->content->quota_count;
+
 	unset_content(r, f->content);
 	quota_set_change(&r->quotas, f->content, NULL, NULL, now);
 	(void)mem_free(f->name);
 	(void)dataset_file_free(f->content);
 	*f = r->files[--r->file_count];
+	if (had_quotas)
+		follow_quotas(r, now);
 	sweep(r);
 }
 
@@ -315,11 +372,14 @@ int reconcile_file(struct reconcile *r, const char *name, struct dataset_file *c
 	if (s == 0)
 		s = quota_set_prepare(&r->quotas, f->content, content, &quotas);
 	if (s == 0) {
+		bool has_quotas = content->quota_count || (f->content && f->content->quota_count);
 		unset_content(r, f->content);
 		set_content(r, content, hashes, now);
 		quota_set_change(&r->quotas, f->content, content, quotas, now);
 		(void)dataset_file_free(f->content);
 		f->content = content;
+		if (has_quotas)
+			follow_quotas(r, now);
 	}
 	sweep(r);
 	(void)mem_free(hashes);

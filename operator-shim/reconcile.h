@@ -47,6 +47,12 @@ MUST_CHECK int reconcile_found(struct reconcile *r, const char *namespace_, cons
 /* The same of their quotas. */
 void reconcile_found_quotas(struct reconcile *r, uint64_t generation);
 
+/* The quota of that namespace, borrowed until the next reconcile_file(); NULL if it has none. */
+const struct quota *reconcile_quota_of(const struct reconcile *r, const char *namespace_);
+
+/* How many datasets the files have in the namespaces of @q. */
+size_t reconcile_count_datasets(const struct reconcile *r, const struct quota *q);
+
 /* Whether a file has that Secret. */
 bool reconcile_has_secret(struct reconcile *r, const char *namespace_, const char *name);
 

@@ -122,6 +122,30 @@ static void a_node_that_lost_its_memory_is_told_everything(void **state)
 	"---\napiVersion: larder.dev/v1alpha1\nkind: CacheQuota\nmetadata: {name: " name "}\n" \
 	"spec: {namespaces: [" namespace "], limit: " limit "}\n"
 
+static void writable_datasets_follow_the_metadata_limit_of_their_quota(void **state)
+{
+	static const char scratch[] = "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: w}\n"
+				      "spec: {write: {mode: Scratch}}\n" DATASET("a", "/a");
+	static const char limited[] = QUOTA("q", "default", "1k, metadataLimit: 1Mi");
+	struct reconcile_action a;
+	struct reconcile *r;
+	assert_int_equal(reconcile_new(&r), 0);
+	assert_int_equal(says(r, "d", scratch, 1, NULL), 0);
+	(void)round_of(r, NULL);
+	assert_int_equal(says(r, "q", limited, 2, NULL), 0);
+	reconcile_round(r);
+	while (reconcile_next(r, &a) && a.kind == RECONCILE_PUT_QUOTAS)
+		reconcile_told(r, &a, true);
+	assert_string_equal(a.dataset->write.quota, "q");
+	assert_int_equal(a.dataset->write.quota_metadata_limit, 1 << 20);
+	reconcile_told(r, &a, true);
+	assert_int_equal(says(r, "d", scratch, 3, NULL), 0);
+	assert_string_equal(round_of(r, NULL), "");
+	assert_int_equal(says(r, "q", NULL, 4, NULL), 0);
+	assert_string_equal(round_of(r, NULL), "put default/w");
+	(void)reconcile_free(r);
+}
+
 /* The quotas that a round tells of before all else, or "-": it tells of none. */
 static const char *quotas_of(struct reconcile *r, bool well, uint64_t *ret_generation)
 {
@@ -332,6 +356,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(credentials_come_before_datasets),
+		cmocka_unit_test(writable_datasets_follow_the_metadata_limit_of_their_quota),
 		cmocka_unit_test(only_what_changed_is_told_again),
 		cmocka_unit_test(a_dataset_that_moved_to_another_file_is_not_deleted),
 		cmocka_unit_test(what_failed_is_tried_once_a_round_until_it_goes_well),

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/claim_root.h"
 #include "cache-node/datasets/internal.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -49,6 +50,11 @@ static int configure_source(struct node_dataset *d, const struct dataset *spec, 
 	c->credential = *credential;
 	c->write_scope = spec->write.enabled;
 	c->without_hedging = d->all->config.without_hedging;
+	if (s->kind == SOURCE_PVC) {
+		int r = claim_root_open(d->all->config.mounter, spec->namespace_, s, root_fd, err);
+		c->file.root_fd = *root_fd;
+		return r;
+	}
 	if (s->kind != SOURCE_FILE)
 		return 0;
 	int r = mounter_root_open(d->all->config.mounter, s->file.path, root_fd, err);
@@ -118,7 +124,7 @@ static bool awaits_mounter(struct source_set *set, size_t i, int r)
 	const struct dataset_source *s = &set->spec->sources[i];
 	int64_t now = clock_mono_ns();
 
-	if (s->kind != SOURCE_FILE || (r != -ENOTCONN && r != -ECONNRESET))
+	if ((s->kind != SOURCE_FILE && s->kind != SOURCE_PVC) || (r != -ENOTCONN && r != -ECONNRESET))
 		set->mounter_due_ns = 0;
 	else if (!set->mounter_due_ns)
 		set->mounter_due_ns = now + MIN(s->timeout_ns, MOUNTER_WAIT_NS);

@@ -77,7 +77,13 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 		s->retries += st.retries;
 		s->hedges += st.hedges;
 		s->request_bytes = MAX(s->request_bytes, source_request_bytes(d->set->read[i]));
-		if (st.denied)
+		if (st.denied && d->set->spec->sources[i].kind == SOURCE_PVC)
+			dataset_status_recount(
+				s,
+				mem_printf(
+					"%llu reads of source %zu were denied: make the files readable by uid 65532",
+					(unsigned long long)st.denied, i));
+		else if (st.denied)
 			dataset_status_recount(
 				s,
 				d->set->spec->sources[i].kind == SOURCE_FILE

@@ -131,8 +131,8 @@ static int add_listed(struct listing *l, const struct source_entry *e, struct er
 	struct source_entry directory = {.type = SOURCE_TYPE_DIR, .key = e->path ? e->path : e->key};
 	size_t len = e->path ? e->path_len : e->key_len;
 
-	if (e->size || e->type != SOURCE_TYPE_FILE || l->source->kind == SOURCE_FILE || len < n ||
-	    memcmp(directory.key + len - n, suffix, n) != 0)
+	if (e->size || e->type != SOURCE_TYPE_FILE || l->source->kind == SOURCE_FILE ||
+	    l->source->kind == SOURCE_PVC || len < n || memcmp(directory.key + len - n, suffix, n) != 0)
 		return add_entry(l, e, err);
 	len -= n;
 	directory.key_len = len - (len && directory.key[len - 1] == '/');

@@ -256,6 +256,9 @@ static void put_writes(struct page *p, const struct rows *rows)
 		 "Pieces of written data that this node should hold and no node has."},
 		{"write_underreplicated_blobs", "gauge",
 		 "Pieces of written data on this node that have too few copies."},
+		{"write_metadata_bytes", "gauge", "Bytes of the dataset's metadata on the masters."},
+		{"write_metadata_limit_bytes", "gauge",
+		 "Most metadata that it can have now, given its own limit and its CacheQuota."},
 	};
 	int64_t now_ns = clock_wall_ns();
 
@@ -269,7 +272,8 @@ static void put_writes(struct page *p, const struct rows *rows)
 			const uint64_t values[] = {
 				w->pending_bytes, w->pending_changes, (uint64_t)(age_ns / NS_PER_S),
 				w->conflicts,     w->available != 0,  w->staged_bytes,
-				w->free_bytes,    w->missing_blobs,   w->short_blobs};
+				w->free_bytes,    w->missing_blobs,   w->short_blobs,
+				w->metadata_used, w->metadata_allowed};
 			page_put(p, "larder_%s{" LABEL ",namespace=\"%s\",dataset=\"%s\"} %" PRIu64 "\n",
 				 metrics[m].name, rows->items[i]->namespace_, rows->items[i]->name,
 				 values[m]);

@@ -115,10 +115,32 @@ static bool repeats_read_error(const Larder__V1__DatasetStatus *s, size_t warnin
 	return warning < 64 && s->history_warnings >> warning & 1;
 }
 
+/* What a node says of its own share of the written data. */
+static void add_staging_problems(struct overview *o, struct origin from, const Larder__V1__WriteStatus *w)
+{
+	char text[128];
+
+	(void)snprintf(text, sizeof text, "%llu pieces of written data are lost: no running node has them",
+		       (unsigned long long)w->missing_blobs);
+	if (w->missing_blobs)
+		add_problem(
+			o, from, 0, text,
+			"Bring the node or disk back, or delete or rewrite the files that larder lost lists.");
+	(void)snprintf(text, sizeof text, "%llu pieces of written data have too few copies",
+		       (unsigned long long)w->short_blobs);
+	if (w->short_blobs)
+		add_problem(o, from, 0, text, "Add nodes, or free their staging space.");
+	if (w->staging_full)
+		add_problem(o, from, 0, "the node's staging area is full for this dataset",
+			    "Delete Scratch files, let uploads finish, or enlarge the node's first disk.");
+}
+
 static void add_dataset_problems(struct overview *o, struct origin from, const Larder__V1__DatasetStatus *s)
 {
 	char text[1024];
 
+	if (s->write)
+		add_staging_problems(o, from, s->write);
 	if (s->message[0])
 		add_problem(o, from, 0, s->message, s->code ? remedy_for(s->code) : "");
 	for (size_t i = 0; i < s->n_failing; i++) {
@@ -155,6 +177,16 @@ static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__Writ
 	(void)put(o, dataset, "uploads",
 		  json_make("{'bytes':$u,'changes':$u,'oldest_ms':$u,'conflicts':$u}", w->pending_bytes,
 			    w->pending_changes, to_ms(w->oldest_pending_ns), w->conflicts));
+	if (!w->available)
+		add_problem(o, from, 0,
+			    "the masters have no quorum for this dataset, so calls on its mounts wait",
+			    "Run larder master status, and start the masters that are down.");
+	if (w->quota_full)
+		add_problem(o, from, 0, "its written data has reached its quota",
+			    "Delete files, or raise cache.quota or the limit of its CacheQuota.");
+	if (w->metadata_full)
+		add_problem(o, from, 0, "its metadata has reached its limit, so no file can be created",
+			    "Delete files, or raise the metadataLimit of the Dataset or its CacheQuota.");
 	if (w->last_error[0])
 		add_problem(
 			o, from, 0, w->last_error,
@@ -266,6 +298,17 @@ static void add_tier(struct overview *o, cJSON *node, const Larder__V1__TierStat
 		    "Otherwise check dmesg, and replace the disk if it has failed.");
 }
 
+static void add_drain(struct overview *o, const char *node, const char *dataset)
+{
+	char text[512];
+
+	(void)snprintf(text, sizeof text, "the drain of %.253s waits for %s", node,
+		       dataset[0] ? dataset : "a writable dataset");
+	add_problem(
+		o, (struct origin){"", node}, 0, text,
+		"Stop what mounts the dataset there, fix its uploads, or give another node room for its data.");
+}
+
 void overview_add_report(void *overview, const char *name, const Larder__V1__PeerReport *report)
 {
 	const Larder__V1__StatusReply *s =
@@ -286,6 +329,8 @@ void overview_add_report(void *overview, const char *name, const Larder__V1__Pee
 		add_tier(o, node, s->tiers[i]);
 	if (s->node->masters[0])
 		overview_add_masters_error(o, name, s->node->masters);
+	if (s->node->draining && !s->node->writes_drained)
+		add_drain(o, name, s->node->drain_waits_for);
 	add_datasets(o, node, report);
 	for (size_t i = 0; report->jobs && i < report->jobs->n_jobs; i++)
 		add_job(o, name, report->jobs->jobs[i]);

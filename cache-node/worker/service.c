@@ -9,6 +9,7 @@
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
@@ -189,6 +190,17 @@ static int wait_for_version(struct rpc_task *t, struct node_dataset *d, int64_t 
 	return r ? r : node_dataset_wait(d, until_ns, call_is_gone, t->call, &head, err);
 }
 
+/* On a new node, a pod can be scheduled before the claim of a pvc source is mounted there. */
+static int wait_for_claims(struct rpc_task *t, struct node_dataset *d, int64_t until_ns, struct err *err)
+{
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+
+	for (size_t i = 0; i < spec->source_count; i++)
+		if (spec->sources[i].kind == SOURCE_PVC)
+			return node_dataset_wait_sources(d, until_ns, call_is_gone, t->call, err);
+	return 0;
+}
+
 /* Who may not read a dataset is told nothing of it. */
 static void run_admit(struct rpc_task *t)
 {
@@ -211,7 +223,8 @@ static void run_admit(struct rpc_task *t)
 			"the request has no pod token; the CSIDriver must request one for the audience \"larder\"");
 	if (!r && !(d = find_soon(t, q->dataset, capability.len ? until_ns : now_ns, &err)))
 		r = err.code;
-	if (!r && (r = wait_for_version(t, d, until_ns, &err)) != 0)
+	if (!r && ((r = wait_for_version(t, d, until_ns, &err)) != 0 ||
+		   (r = wait_for_claims(t, d, until_ns, &err)) != 0))
 		r = err_wrap(&err, r == -ETIMEDOUT ? -ERR_UNREACHABLE : r, "dataset %s is not ready", full);
 	(void)atomic_fetch_sub(&service_of(t)->admitting, 1);
 	if (r) {
@@ -637,6 +650,23 @@ static void run_volume_call(struct rpc_task *t)
 		service_lost(service_of(t)->config.parts.volumes, d, lost, t->call);
 }
 
+static void run_limit_size(struct rpc_task *t)
+{
+	const Larder__V1__SizeRequest *q = (const void *)t->request;
+	struct err err = {0};
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), q->dataset, &err);
+
+	if (d)
+		service_limit_size(service_of(t)->config.parts.volumes, d, q, t->call);
+	else
+		rpc_finish(t->call, err.code, &err);
+}
+
+static void limit_size(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_limit_size);
+}
+
 static void spawn_volume_call(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
 	spawn(ctx, call, request, run_volume_call);
@@ -656,6 +686,7 @@ static const struct rpc_method methods[] = {
 	METHOD("Publish", publish_request, publish_reply, false, publish),
 	METHOD("Unpublish", unpublish_request, empty, false, unpublish),
 	METHOD("Attach", attach_request, empty, false, spawn_volume_call),
+	METHOD("LimitSize", size_request, size_reply, false, limit_size),
 	METHOD("Lost", lost_request, lost_file, true, spawn_volume_call),
 	METHOD("Status", status_request, status_reply, false, status),
 	METHOD("List", path_request, entry_batch, true, list),

@@ -85,6 +85,8 @@ struct volume {
 	} collect, repair, tidy;
 	_Atomic uint64_t tenant_limit,
 		tenant_others; /* of its CacheQuota (0: none), and what other datasets stage under it */
+	struct size_limits *_Atomic size_limits;     /* owned; NULL until a directory is known to have one */
+	_Atomic int64_t unlimited_until_ns;          /* when to look for such a directory again */
 	_Atomic uint64_t missing_blobs, short_blobs; /* as of the last repair; see WriteStatus */
 	_Atomic int64_t silent_since_ns;             /* when the masters stopped answering; 0: they answer */
 	_Atomic int64_t describe_after_ns;           /* the store is not asked for headers while it fails */

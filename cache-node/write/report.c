@@ -8,6 +8,7 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 
 	volume_space(v, &used, &status->free_bytes, &files);
 	status->staged_bytes = v->staged_bytes;
+	status->free_files = 2000000 - MIN(files, 2000000u);
 	status->missing_blobs = v->missing_blobs;
 	status->short_blobs = v->short_blobs;
 	status->staging_full = staging_room(&v->staging) < VOLUME_IO_MAX;

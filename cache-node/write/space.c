@@ -88,6 +88,16 @@ static uint64_t guarantee_for(const struct shares *s, const struct share *one, b
 	return half - MIN(half, siblings);
 }
 
+static uint64_t bytes_of_siblings(const struct shares *s, const struct share *one)
+{
+	uint64_t bytes = 0;
+
+	for (const struct share *other = s->items; other < s->items + s->count; other++)
+		if (other != one && strcmp(other->spec->namespace_, one->spec->namespace_) == 0)
+			bytes += other->volume->staging.bytes;
+	return bytes;
+}
+
 void volumes_share_space(struct volumes *all)
 {
 	struct shares s = take_shares(all);
@@ -100,6 +110,7 @@ void volumes_share_space(struct volumes *all)
 	for (const struct share *one = s.items; one < s.items + s.count; one++) {
 		one->volume->tenant_limit = one->limit;
 		one->volume->tenant_others = one->others;
+		one->volume->staging.sibling_bytes = bytes_of_siblings(&s, one);
 		one->volume->staging.guaranteed_bytes = guarantee_for(&s, one, all->config.has_tenants);
 	}
 	for (size_t i = 0; i < s.count; i++)

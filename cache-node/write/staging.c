@@ -106,8 +106,13 @@ static uint64_t room_within(const struct staging *s, uint64_t capacity)
 {
 	uint64_t used = s->space->bytes, own = s->bytes, guaranteed = s->guaranteed_bytes;
 	uint64_t room = capacity - MIN(capacity, used);
+	uint64_t shared = room - MIN(room, reserve_of(capacity)), tenant = own + s->sibling_bytes;
 
-	return MAX(room - MIN(room, reserve_of(capacity)), MIN(room, guaranteed - MIN(guaranteed, own)));
+	/* In the last part before the reserve, a tenant grows only while it holds less than is free, so some room is left. */
+	if (s->space->has_tenants)
+		shared = MAX(shared - MIN(shared, reserve_of(capacity) / 2),
+			     (shared - MIN(shared, tenant)) / 2);
+	return MAX(shared, MIN(room, guaranteed - MIN(guaranteed, own)));
 }
 
 uint64_t staging_reserve(const struct staging *s)

@@ -32,6 +32,7 @@ struct staging_layout {
 struct staging_space {
 	uint64_t bytes_max;
 	struct staging_layout layout;
+	bool has_tenants;          /* no namespace may take all of the area */
 	_Atomic uint64_t bytes;    /* in all places */
 	_Atomic uint64_t progress; /* advances while uploads or deletions make room */
 };
@@ -43,7 +44,8 @@ struct staging {
 	struct staging_space *space;
 	_Atomic uint64_t bytes;
 	_Atomic uint64_t
-		guaranteed_bytes; /* beyond so many it leaves the reserve alone; at first UINT64_MAX */
+		guaranteed_bytes;       /* beyond so many it leaves the reserve alone; at first UINT64_MAX */
+	_Atomic uint64_t sibling_bytes; /* of the other datasets of its namespace on this node */
 };
 
 struct blob_header {

@@ -109,6 +109,25 @@ static void the_reserve_is_only_for_guaranteed_bytes(void **state)
 	space.bytes -= 2 * used;
 }
 
+static void each_tenant_leaves_room_for_the_next(void **state)
+{
+	uint64_t used = space.bytes;
+
+	close(writer.fd);
+	space.has_tenants = true;
+	space.bytes_max = 32 * used;
+	staging.guaranteed_bytes = 0;
+	assert_int_equal(staging_room(&staging), 19 * used); /* 8 are for uploads, and 4 for other tenants */
+	space.bytes += 19 * used;
+	staging.sibling_bytes = 19 * used;
+	assert_int_equal(staging_room(&staging), 0);
+	staging.sibling_bytes =
+		0; /* they are another tenant's: it may grow until it holds as much as is free */
+	assert_int_equal(staging_room(&staging), 3 * used / 2);
+	space.bytes -= 19 * used;
+	space.has_tenants = false;
+}
+
 static void blobs_stay_readable_while_they_move_to_another_place(void **state)
 {
 	char *folder = folder_new();
@@ -146,6 +165,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(the_next_worker_seals_what_fitted, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(each_tenant_leaves_room_for_the_next, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(the_reserve_is_only_for_guaranteed_bytes, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(blobs_stay_readable_while_they_move_to_another_place, set_up,
 						tear_down),

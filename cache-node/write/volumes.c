@@ -27,6 +27,7 @@ static void volume_free(struct volume *v)
 	unfinished_drop(v, INT64_MAX);
 	lease_cache_done(&v->cache);
 	staging_close(&v->staging);
+	(void)mem_free(v->size_limits);
 	(void)datasets_unref(v->dataset);
 	(void)mem_free(v);
 }
@@ -69,6 +70,7 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	init_volume(v);
 	r = staging_open(&v->staging, all->config.disk_fd, channel->dataset, &all->space);
 	v->staging.guaranteed_bytes = all->config.has_tenants ? 0 : UINT64_MAX;
+	v->staging.sibling_bytes = all->space.bytes; /* the worst case, until the next round */
 	if (!r)
 		r = volume_start_thread(v);
 	if (r)
@@ -232,6 +234,7 @@ int volumes_new(const struct volumes_config *config, struct volumes **ret)
 	all->config = *config;
 	all->space.bytes_max = config->bytes_max;
 	all->space.layout = config->layout;
+	all->space.has_tenants = config->has_tenants;
 	all->boot = crc32c(0, boot, sizeof boot);
 	(void)pthread_mutex_init(&all->lock, NULL);
 	list_init(&all->list);

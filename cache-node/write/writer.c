@@ -4,6 +4,7 @@
 #include <errno.h>
 
 #include "cache-node/write/file.h"
+#include "cache-node/write/size_limit.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/list.h"
@@ -267,8 +268,11 @@ int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offs
 	CHECK(len <= VOLUME_IO_MAX);
 	if (!len || was_applied(f, once))
 		return 0;
+	int r = size_limit_charge(f, *offset, len);
+	if (r)
+		return r;
 	LOCK_GUARD(&f->op);
-	int r = file_prepare_write(f);
+	r = file_prepare_write(f);
 	if (!r && *offset == VOLUME_APPEND)
 		*offset = file_size(f);
 	return r ? r : modify(f, once, *offset, bytes, len);
@@ -297,9 +301,12 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 {
 	if (was_applied(f, once))
 		return 0;
+	int r = size_limit_charge(f, size, 0);
+	if (r)
+		return r;
 	LOCK_GUARD(&f->op);
 	if (!size && is_empty_and_idle(f))
 		return touch(f);
-	int r = file_prepare_write(f);
+	r = file_prepare_write(f);
 	return r || (grow_only && size <= file_size(f)) ? r : modify(f, once, size, NULL, 0);
 }

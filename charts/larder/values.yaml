@@ -203,6 +203,9 @@ csi:
   # The kubelet's root directory.
   # = {"pattern": "^(/[^/]+)+$"}
   kubeletDir: "/var/lib/kubelet"
+  # The kubelet's podLogsDir. The names in it tell larder-mounter which pod has mounted the claim of a `pvc` source.
+  # = {"pattern": "^(/[^/]+)+$"}
+  podLogsDir: "/var/log/pods"
   # Let pods mount a dataset of their namespace as an inline `csi` volume. This cannot be changed after installation.
   inlineVolumes: false
   # Image of the Kubernetes external-provisioner. Required only for `storageClasses`.
@@ -331,6 +334,14 @@ operator:
   # Extra volume mounts.
   extraVolumeMounts: []
 
+browser:
+  # Run larder-browser, through which users with the edit role in a namespace run `kubectl larder ls`, `where`, `pending` and
+  # `lost` on its Datasets. Without it, these commands need pods/exec in Larder's namespace.
+  enabled: true
+  # Groups that may reach it through the API server. Each request must still prove its namespace.
+  # = {"minItems": 1, "items": {"type": "string"}}
+  groups: ["system:authenticated"]
+
 backup:
   # Cron schedule for backups of the masters, for example "0 * * * *". If empty, there are none.
   schedule: ""
@@ -366,9 +377,13 @@ locality:
   # Weight of that preference among the pod's other node affinities.
   # = {"minimum": 1, "maximum": 100}
   weight: 50
+  # Keys of the taints that your readers tolerate. A node with any other NoSchedule or NoExecute taint gets no locality labels,
+  # unless all cache nodes have one.
+  # = {"items": {"type": "string", "pattern": "^[^,]+$"}}
+  toleratedTaints: ["nvidia.com/gpu", "amd.com/gpu", "google.com/tpu", "aws.amazon.com/neuron"]
 
 networkPolicy:
-  # Allow only Larder's own pods to reach its ports. The metrics port stays open to all.
+  # Allow only Larder's own pods to reach its ports. Those of metrics, the gateway and the browser stay open to all.
   enabled: false
   # Extra ingress rules for that NetworkPolicy.
   extraIngress: []

@@ -163,6 +163,7 @@ void findings_pods(struct findings *f, const cJSON *pods)
 	for (size_t i = 0; i < LENGTH(needed); i++)
 		look_at_component(f, pods, needed[i], true);
 	look_at_component(f, pods, "larder-provisioner", false);
+	look_at_component(f, pods, BROWSER_NAME, false);
 }
 
 void findings_daemon_sets(struct findings *f, const cJSON *sets)
@@ -268,6 +269,7 @@ static void add_condition(struct findings *f, const char *finding, const char *c
 static void look_at_object(struct findings *f, const char *check, const char *name, const cJSON *object)
 {
 	const cJSON *status = json_at(object, "status"), *ready = condition_find(status, "Ready");
+	bool is_draining = json_is(condition_find(status, "Drained"), "status", "False");
 
 	if (!ready)
 		add(f, "warning", check, name, REPORT_UNSEEN,
@@ -278,14 +280,21 @@ static void look_at_object(struct findings *f, const char *check, const char *na
 	else if (condition_holds(status, "InUse"))
 		add_condition(f, "warning", check, name, condition_find(status, "InUse"));
 	else if (!condition_holds(status, "Ready"))
-		add_condition(f, json_is(ready, "reason", "Listing") ? "warning" : "failed", check, name,
-			      ready);
+		add_condition(f,
+			      json_is(ready, "reason", "Listing") ||
+					      json_is(ready, "reason", "SourceMounting")
+				      ? "warning"
+				      : "failed",
+			      check, name, ready);
 	else if (condition_holds(status, "Degraded"))
-		add_condition(f, "warning", check, name, condition_find(status, "Degraded"));
-	else if (json_is(condition_find(status, "Drained"), "status", "False"))
-		add_condition(f, "warning", check, name, condition_find(status, "Drained"));
-	else
+		add_condition(f,
+			      json_is(condition_find(status, "Degraded"), "reason", "DataLost") ? "failed"
+												: "warning",
+			      check, name, condition_find(status, "Degraded"));
+	else if (!is_draining)
 		add(f, "ok", check, name, "ready", "");
+	if (is_draining)
+		add_condition(f, "warning", check, name, condition_find(status, "Drained"));
 }
 
 void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes)

@@ -6,6 +6,7 @@
 
 #include "cli/console/server.h"
 #include "cli/console/top.h"
+#include "cli/kubectl/browser.h"
 #include "cli/kubectl/plugin.h"
 #include "cli/kubectl/pods.h"
 #include "cli/kubectl/tenant_view.h"
@@ -96,8 +97,20 @@ static int cluster_browse(void *ctx, const struct dataset_ref *where, const char
 	CLEANUP(free_str) char *start = mem_printf("--after=%s", after);
 	const char *const args[] = {"where", path, start, "--output=json", NULL};
 
-	int r = path && start ? run_in_pod(ctx, args, ret, err) : -ENOMEM;
-	return r == -EACCES ? err_wrap(err, r, "browsing needs pods/exec in Larder's namespace") : r;
+	CLEANUP(free_str) char *text = NULL;
+	struct cluster *c = ctx;
+	int r = !path || !start ? -ENOMEM : c->forbidden ? -EACCES : run_in_pod(c, args, ret, err);
+	if (r != -EACCES)
+		return r;
+	r = browser_ask(c->words, c->home, where->namespace_, args, &text, err);
+	if (r)
+		return r == -EACCES
+			       ? err_wrap(
+					 err, r,
+					 "browsing needs pods/exec in Larder's namespace, or the edit role in the Dataset's")
+			       : r;
+	*ret = cJSON_Parse(text);
+	return *ret ? 0 : err_set(err, -EPROTO, "larder in the pod did not print JSON");
 }
 
 static struct access_key scope_of(const struct words *w)

@@ -1,12 +1,14 @@
 /*
  * kubectl larder ls, where, pending and lost run those commands of larder in a larder-node pod, preferably on a node that
- * caches the dataset.
+ * caches the dataset. For users who may not exec there, larder-browser runs them.
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "api/volume.h"
+#include "cli/kubectl/browser.h"
 #include "cli/kubectl/plugin.h"
 #include "cli/kubectl/pods.h"
 #include "cli/kubectl/report.h"
@@ -79,44 +81,83 @@ static int save_from(const struct words *w, const char *home, const cJSON *pod, 
 	return r;
 }
 
-static int list_in(const struct words *w, const char *home, const cJSON *pod, const char *namespace_,
-		   struct err *err)
-{
-	CLEANUP(free_str)
-	char *what = mem_printf("%s/%s%s%s", namespace_, w->dataset, w->verb == VERB_lost ? "" : ":/",
-				w->path_count ? w->paths[0] : "");
-	CLEANUP(kubectl_free) struct kubectl *k = NULL;
-	const char *args[8] = {command_name(w), what, w->json ? "--output=json" : "--output=text"}, *line;
-	size_t n = 3, len;
+/* The arguments of larder. */
+struct command_line {
+	const char *args[8];
+	char *what, *after; /* owned */
+};
 
-	if (!what)
-		return err_set(err, -ENOMEM, "out of memory");
-	int r = w->given[WORD_SAVE] ? save_from(w, home, pod, what, err) : 0;
+static int command_line_init(struct command_line *c, const struct words *w, const char *namespace_)
+{
+	static const struct {
+		int word;
+		const char *option;
+	} flags[] = {{WORD_REMOVE, "--remove"},   {WORD_RETRY, "--retry"}, {WORD_FORCE, "--force"},
+		     {WORD_DISCARD, "--discard"}, {WORD_LONG, "--long"},   {WORD_RECURSIVE, "--recursive"}};
+	size_t n = 3;
+
+	c->what = mem_printf("%s/%s%s%s", namespace_, w->dataset, w->verb == VERB_lost ? "" : ":/",
+			     w->path_count ? w->paths[0] : "");
+	c->after = mem_printf("--after=%s", w->given[WORD_AFTER] ? w->given[WORD_AFTER] : "");
+	c->args[0] = command_name(w);
+	c->args[1] = c->what;
+	c->args[2] = w->json ? "--output=json" : "--output=text";
+	if (w->given[WORD_AFTER])
+		c->args[n++] = c->after;
+	for (size_t i = 0; i < LENGTH(flags) && n + 1 < LENGTH(c->args); i++)
+		if (w->given[flags[i].word])
+			c->args[n++] = flags[i].option;
+	c->args[n] = NULL;
+	return c->what && c->after ? 0 : -ENOMEM;
+}
+
+static void print_line(const struct words *w, const char *line, size_t len)
+{
+	(w->json ? term_json : term_text)(stdout, line, len);
+	(void)putchar('\n');
+}
+
+static int run_in(const struct words *w, const char *home, const cJSON *pod, const struct command_line *c,
+		  struct err *err)
+{
+	const struct kubectl_call call = plugin_exec(home, pod, c->args);
+	CLEANUP(kubectl_free) struct kubectl *k = NULL;
+	const char *line;
+	size_t len;
+
+	int r = w->given[WORD_SAVE] ? save_from(w, home, pod, c->what, err) : 0;
 	if (r || (w->given[WORD_SAVE] && !w->given[WORD_RETRY] && !w->given[WORD_DISCARD]))
 		return r;
-	if (w->given[WORD_AFTER]) {
-		args[n++] = "--after";
-		args[n++] = w->given[WORD_AFTER];
-	}
-	if (w->given[WORD_REMOVE])
-		args[n++] = "--remove";
-	if (w->given[WORD_RETRY])
-		args[n++] = "--retry";
-	if (w->given[WORD_FORCE])
-		args[n++] = "--force";
-	if (w->given[WORD_DISCARD])
-		args[n++] = "--discard";
-	if (w->given[WORD_LONG])
-		args[n++] = "--long";
-	if (w->given[WORD_RECURSIVE])
-		args[n] = "--recursive";
-	const struct kubectl_call call = plugin_exec(home, pod, args);
 	r = kubectl_start(w, &call, &k, err);
 	if (r)
 		return r;
-	while ((r = kubectl_line(k, KUBECTL_NEVER, &line, &len, err)) > 0) {
-		(w->json ? term_json : term_text)(stdout, line, len);
-		(void)putchar('\n');
+	while ((r = kubectl_line(k, KUBECTL_NEVER, &line, &len, err)) > 0)
+		print_line(w, line, len);
+	return r;
+}
+
+static int run_by_exec(const struct words *w, const char *home, const char *namespace_,
+		       const struct command_line *c, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *pods = NULL;
+
+	int r = plugin_list(w, "pods", home, "--selector", PODS_OF_NODES, &pods, err);
+	if (r)
+		return r;
+	CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, namespace_);
+	const cJSON *pod = pods_choose(pods, homes, w->given[WORD_NODE]);
+	return pod ? run_in(w, home, pod, c, err) : no_pod(w, home, err);
+}
+
+static int run_by_browser(const struct words *w, const char *home, const char *namespace_,
+			  const struct command_line *c, struct err *err)
+{
+	CLEANUP(free_str) char *output = NULL;
+
+	int r = browser_ask(w, home, namespace_, c->args, &output, err);
+	for (size_t at = 0, len; !r && output[at]; at += len + (output[at + len] != 0)) {
+		len = strcspn(output + at, "\n");
+		print_line(w, output + at, len);
 	}
 	return r;
 }
@@ -124,23 +165,26 @@ static int list_in(const struct words *w, const char *home, const cJSON *pod, co
 static int list(const struct words *w, const char *namespace_, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
-	CLEANUP(cJSON_Delete) cJSON *pods = NULL;
-	int r = w->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(w, &driver, err);
+	bool needs_exec = w->given[WORD_SAVE] || w->given[WORD_NODE];
+	struct command_line c;
 
+	int r = w->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(w, &driver, err);
 	if (r && r != -EACCES && r != -ENOENT)
 		return r;
 	const char *home = plugin_home(w, driver);
-	r = plugin_list(w, "pods", home, "--selector", PODS_OF_NODES, &pods, err);
-	if (!r) {
-		CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, namespace_);
-		const cJSON *pod = pods_choose(pods, homes, w->given[WORD_NODE]);
-		r = pod ? list_in(w, home, pod, namespace_, err) : no_pod(w, home, err);
-	}
+	r = command_line_init(&c, w, namespace_);
+	if (!r)
+		r = run_by_exec(w, home, namespace_, &c, err);
+	if (r == -EACCES && !needs_exec)
+		r = run_by_browser(w, home, namespace_, &c, err);
+	(void)mem_free(c.what);
+	(void)mem_free(c.after);
 	return r == -EACCES
 		       ? err_wrap(
 				 err, r,
-				 "%s needs permission to get and list pods and to create pods/exec in Larder's namespace",
-				 command_name(w))
+				 "%s needs %spermission to get and list pods and to create pods/exec in Larder's namespace",
+				 command_name(w),
+				 needs_exec ? "" : "the edit role in the Dataset's namespace, or ")
 		       : r;
 }
 

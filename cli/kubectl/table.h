@@ -20,7 +20,8 @@
 	  "skipped.")                                                                                           \
 	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                       \
 	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "        \
-	  "permission to get and list pods and to create pods/exec in Larder's namespace.")                     \
+	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "         \
+	  "pods/exec in Larder's namespace. --node and --save need the latter.")                                \
 	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                    \
 	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "      \
 	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")             \

@@ -6,7 +6,7 @@
 #include "common/base/clock.h"
 
 #define NOTE \
-	"Figures are estimates from the status of your Datasets. Rates, sizing and files need pods/exec in Larder's namespace."
+	"Figures are estimates from the status of your Datasets. Rates and sizing need pods/exec in Larder's namespace."
 
 static uint64_t time_ms(const cJSON *object, const char *path)
 {

@@ -164,6 +164,19 @@ static bool prefix_valid(const char *text)
 	return strlen(text) <= 1024;
 }
 
+static bool directory_valid(const char *text)
+{
+	if (strlen(text) > 1024)
+		return false;
+	text += *text == '/';
+	for (size_t n; *text; text += n + (text[n] != 0)) {
+		n = strcspn(text, "/");
+		if (n <= 2 && strncmp(text, "..", n) == 0)
+			return false;
+	}
+	return true;
+}
+
 static bool region_valid(const char *text)
 {
 	return is_word(text, 63, "-_");
@@ -341,6 +354,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 	case F_WRITE_REPLICAS:
 		d->write.replicas = (uint32_t)v;
 		break;
+	case F_WRITE_METADATA_LIMIT:
+		d->write.metadata_limit = (uint64_t)v;
+		break;
 	case F_WRITE_EXCLUSIVE:
 		d->write.exclusive = v != 0;
 		break;
@@ -384,8 +400,9 @@ static struct dataset_source *source_at(struct dataset *d, size_t source, enum f
 static char *normal_text(enum field_id id, const char *text)
 {
 	enum source_setting setting = dataset_setting_by_field(id);
-	size_t len = strlen(text);
 
+	text += id == F_PVC_PATH && *text == '/';
+	size_t len = strlen(text);
 	if (id == F_SERVICE_ACCOUNT)
 		return mem_printf(DATASET_ACCOUNT_PREFIX "%s", text);
 	if ((id == F_PREFIX || setting == SOURCE_PREFIX) && len > 0 && text[len - 1] != '/')
@@ -629,10 +646,10 @@ static int check_store(const struct dataset *d, size_t i, struct err *err)
 	default:
 		if (s->kind)
 			return check_settings(s, i, err);
-		return err_set(
-			err, -EINVAL,
-			"spec.sources[%zu] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace",
-			i);
+		return err_set(err, -EINVAL,
+			       "spec.sources[%zu] has no store; it needs exactly one of: "
+			       "s3, http, file, gcs, azure, hdfs, huggingFace, pvc",
+			       i);
 	}
 }
 
@@ -653,6 +670,8 @@ static int check_source(const struct dataset *d, size_t i, struct err *err)
 	if (d->sync.mode != SYNC_SNAPSHOT && dataset_store_of(s->kind)->snapshot_only)
 		return err_set(err, -EINVAL, "spec.sources[%zu].%s needs spec.sync.mode: Snapshot", i,
 			       dataset_store_of(s->kind)->name);
+	if (s->secret && s->kind == SOURCE_PVC)
+		return err_set(err, -EINVAL, "spec.sources[%zu] is a pvc, which takes no secretRef", i);
 	if (s->secret && s->anonymous)
 		return err_set(err, -EINVAL,
 			       "spec.sources[%zu] has both secretRef and anonymous: true; use only one", i);

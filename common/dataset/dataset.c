@@ -58,7 +58,7 @@ void dataset_source_config(const struct dataset_source *s, const struct secret *
 			   const struct secret *ca, struct source_config *ret)
 {
 	*ret = (struct source_config){
-		.kind = s->kind,
+		.kind = s->kind == SOURCE_PVC ? SOURCE_FILE : s->kind,
 		.s3 = {.bucket = s->s3.bucket,
 		       .prefix = s->s3.prefix,
 		       .region = s->s3.region,

@@ -116,7 +116,11 @@ struct dataset {
 		bool exclusive;                   /* nobody else writes to the source */
 		struct dataset_list commit_files; /* globs; none: the default list */
 		struct source_defaults defaults;  /* owned strings */
-		uint64_t namespace_id;            /* assigned by the masters; 0 before that */
+		uint64_t metadata_limit;          /* bytes; 0: the built-in limit */
+		char quota[DATASET_LABEL_MAX +
+			   1]; /* its CacheQuota, if that limits metadata; set by the operator */
+		uint64_t quota_metadata_limit; /* of that quota */
+		uint64_t namespace_id;         /* assigned by the masters; 0 before that */
 	} write;
 	struct {
 		uint32_t uid, gid;
@@ -200,9 +204,10 @@ void dataset_source_config(const struct dataset_source *s, const struct secret *
 
 /* A CacheQuota: what the datasets of some namespaces may hold together, and are promised. */
 struct quota {
-	char *name;                        /* a DNS label */
-	struct dataset_list namespaces;    /* DNS labels, at least one */
-	uint64_t floor_bytes, limit_bytes; /* 0: none; not both. The floor is at most the limit */
+	char *name;                             /* a DNS label */
+	struct dataset_list namespaces;         /* DNS labels, at least one */
+	uint64_t floor_bytes, limit_bytes;      /* 0: none. The floor is at most the limit */
+	uint64_t metadata_limit, dataset_limit; /* 0: none. Only the operator knows them */
 };
 
 /* NULL is fine; returns NULL. */

@@ -190,8 +190,10 @@ static const struct mistake {
 	 "combined with s3.profile or anonymous: true"},
 	{NAMED "spec:\n  sources: [{" S3 ", file: {path: /a}}]\n",
 	 "d.yaml:5:57: spec.sources[0].file: a source has exactly one store; this one has s3 and file"},
+	{NAMED "spec:\n  sources: [{pvc: {claimName: a}, secretRef: {name: b}}]\n",
+	 "d.yaml:5:13: spec.sources[0] is a pvc, which takes no secretRef"},
 	{NAMED "spec:\n  sources: [{mountPath: /}]\n",
-	 "d.yaml:5:13: spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace"},
+	 "d.yaml:5:13: spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace, pvc"},
 	{NAMED "spec:\n  sources: [{s3: {bucket: data, profile: p}, anonymous: true}]\n",
 	 "d.yaml:5:13: spec.sources[0] has both s3.profile and anonymous: true; use only one"},
 	{NAMED "spec:\n  sources: [{s3: {bucket: data, profile: p}, secretRef: {name: x}}]\n",
@@ -295,7 +297,7 @@ static const struct mistake {
 	{QUOTA("q", "namespace: [a], limit: 1Gi"),
 	 "d.yaml:4:8: unknown field \"spec.namespace\"; did you mean \"namespaces\"?"},
 	{QUOTA("q", "namespaces: [a], quota: 1Gi"),
-	 "d.yaml:4:25: unknown field \"spec.quota\"; has: namespaces, floor, limit"},
+	 "d.yaml:4:25: unknown field \"spec.quota\"; has: namespaces, floor, limit, metadataLimit, datasetLimit"},
 	{QUOTA("q", "namespaces: [a, B], limit: 1Gi"),
 	 "d.yaml:4:24: spec.namespaces: \"B\" is not a DNS label: 1 to 63 of a-z, 0-9 and '-'"},
 	{QUOTA("q", "namespaces: [a, a], limit: 1Gi"), "d.yaml:4:24: spec.namespaces: a is listed twice"},
@@ -656,7 +658,7 @@ static void a_source_without_a_store_is_refused_in_a_message_too(void **state)
 	m.n_sources = 1;
 	m.sources = sources;
 	refused(&m,
-		"spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace");
+		"spec.sources[0] has no store; it needs exactly one of: s3, http, file, gcs, azure, hdfs, huggingFace, pvc");
 }
 
 static void an_http_source_survives_the_way_through_a_message(void **state)

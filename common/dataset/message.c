@@ -242,7 +242,11 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 	m->write->drop_uploaded = !d->write.cache;
 	m->write->namespace_id = d->write.namespace_id;
 	m->write->exclusive = d->write.exclusive;
+	m->write->metadata_limit = d->write.metadata_limit;
+	m->write->quota_metadata_limit = d->write.quota_metadata_limit;
 	int r = put_text(&m->write->encryption, d->write.defaults.encryption);
+	if (r == 0)
+		r = put_text(&m->write->quota, d->write.quota);
 	if (r == 0)
 		r = put_text(&m->write->encryption_key, d->write.defaults.encryption_key);
 	if (r == 0)
@@ -516,6 +520,9 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_text(t, F_WRITE_ENCRYPTION_KEY, m->write->encryption_key);
 		take_text(t, F_WRITE_STORAGE_CLASS, m->write->storage_class);
 		take_text(t, F_WRITE_ACL, m->write->acl);
+		take_number(t, F_WRITE_METADATA_LIMIT, m->write->metadata_limit);
+		(void)snprintf(t->d->write.quota, sizeof t->d->write.quota, "%s", m->write->quota);
+		t->d->write.quota_metadata_limit = m->write->quota_metadata_limit;
 		t->d->write.namespace_id = m->write->namespace_id;
 	}
 	if (m->access) {

@@ -46,8 +46,9 @@ static int assign_name(struct quota *q, const char *text, struct err *err)
 int quota_assign(struct quota *q, enum field_id id, const char *text, struct err *err)
 {
 	int64_t v = 0;
-	int r = field_get(id)->type == FIELD_TYPE_QUANTITY ? field_number(id, text, &v, err)
-							   : field_text(id, text, err);
+	bool is_number =
+		field_get(id)->type == FIELD_TYPE_QUANTITY || field_get(id)->type == FIELD_TYPE_NUMBER;
+	int r = is_number ? field_number(id, text, &v, err) : field_text(id, text, err);
 
 	if (r != 0)
 		return r;
@@ -62,6 +63,12 @@ int quota_assign(struct quota *q, enum field_id id, const char *text, struct err
 	case F_CQ_LIMIT:
 		q->limit_bytes = (uint64_t)v;
 		return 0;
+	case F_CQ_METADATA_LIMIT:
+		q->metadata_limit = (uint64_t)v;
+		return 0;
+	case F_CQ_DATASET_LIMIT:
+		q->dataset_limit = (uint64_t)v;
+		return 0;
 	default: /* what the parser of documents looks at itself */
 		return 0;
 	}
@@ -74,7 +81,7 @@ int quota_check(const struct quota *q, struct err *err)
 	if (q->namespaces.count == 0)
 		return err_set(err, -EINVAL,
 			       "spec.namespaces is missing; a CacheQuota needs at least one namespace");
-	if (!q->floor_bytes && !q->limit_bytes)
+	if (!q->floor_bytes && !q->limit_bytes && !q->metadata_limit && !q->dataset_limit)
 		return err_set(err, -EINVAL,
 			       "spec has neither floor nor limit; a CacheQuota needs one of them");
 	if (q->limit_bytes && q->floor_bytes > q->limit_bytes)
@@ -136,7 +143,9 @@ int quotas_to_message(const struct quota *const *quotas, size_t count, uint64_t 
 	m->quotas = count ? mem_calloc(count, sizeof *m->quotas) : NULL;
 	int r = count && !m->quotas ? -ENOMEM : 0;
 	for (size_t i = 0; i < count && r == 0; i++) {
-		r = quota_to_message(quotas[i], &m->quotas[i]);
+		if (!quotas[i]->floor_bytes && !quotas[i]->limit_bytes)
+			continue;
+		r = quota_to_message(quotas[i], &m->quotas[m->n_quotas]);
 		m->n_quotas += r == 0;
 	}
 	if (r == 0)

@@ -192,6 +192,12 @@ static const struct dataset_store stores[] = {
 				    [SOURCE_REVISION] = F_HF_REVISION,
 				    [SOURCE_REPO_TYPE] = F_HF_TYPE},
 		       BY_SETTINGS},
+	[SOURCE_PVC] = {.name = "pvc",
+			.scheme = "pvc",
+			.field = F_PVC,
+			.settings = {[SOURCE_CONTAINER] = F_PVC_CLAIM, [SOURCE_PREFIX] = F_PVC_PATH},
+			.any_encoding = true,
+			BY_SETTINGS},
 };
 
 const struct dataset_store *dataset_store_of(enum source_kind kind)
@@ -235,6 +241,17 @@ int dataset_store_check_path(enum source_kind kind, const char *path)
 	return 0;
 }
 
+struct holder_name dataset_claim_holder(const char *claim)
+{
+	const struct hash256 hash = hash256_of(claim, strlen(claim));
+	struct holder_name name;
+	char hex[HASH256_HEX];
+
+	hash256_hex(&hash, hex);
+	(void)snprintf(name.text, sizeof name.text, "larder-source-%.16s", hex);
+	return name;
+}
+
 size_t dataset_source_text(const struct dataset_source *s, char *out, size_t len)
 {
 	int n = stores[s->kind].text(s, out, len);
@@ -261,6 +278,8 @@ char *dataset_trust_domain(const struct dataset *d, size_t source)
 
 	if (!place || s->kind == SOURCE_FILE)
 		return TAKE(place);
+	if (s->kind == SOURCE_PVC)
+		return mem_printf("%s|namespace|%s", place, d->namespace_);
 	if (dataset_source_uses_node_identity(s))
 		return mem_printf("%s|node|%s", place, or_empty(s->s3.profile));
 	return s->secret ? mem_printf("%s|secret|%s|%s", place, d->namespace_, s->secret)

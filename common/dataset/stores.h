@@ -34,6 +34,13 @@ const struct dataset_store *dataset_store_of(enum source_kind kind);
 /* 0 if the store can hold @path under that very name; else -EINVAL, or -EILSEQ for its encoding. */
 MUST_CHECK int dataset_store_check_path(enum source_kind kind, const char *path);
 
+struct holder_name {
+	char text[32];
+};
+
+/* The name of the DaemonSet that mounts @claim for pvc sources. */
+struct holder_name dataset_claim_holder(const char *claim);
+
 /* The kind whose field is @id, or 0. */
 enum source_kind dataset_store_by_field(enum field_id id);
 

@@ -72,7 +72,8 @@ int dataset_complete_write(struct dataset *d, struct err *err)
 			"spec.write.mode: Scratch uploads nothing; remove spec.sources, or use WriteBack");
 	if (conflict)
 		return err_set(err, -EINVAL, "spec.write cannot be combined with %s", conflict);
-	if (d->source_count && dataset_store_of(d->sources->kind)->snapshot_only)
+	if (d->source_count &&
+	    (dataset_store_of(d->sources->kind)->snapshot_only || d->sources->kind == SOURCE_PVC))
 		return err_set(err, -EINVAL,
 			       "%s sources are read-only; spec.write needs s3, gcs, azure, hdfs or file",
 			       dataset_store_of(d->sources->kind)->name);

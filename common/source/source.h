@@ -52,7 +52,8 @@ enum source_kind {
 	SOURCE_GCS = 4,
 	SOURCE_AZURE = 5,
 	SOURCE_HDFS = 6,
-	SOURCE_HF = 7
+	SOURCE_HF = 7,
+	SOURCE_PVC = 8 /* only in a spec: it is read as SOURCE_FILE */
 };
 
 /* The settings of every kind but S3, HTTP and file. The order is part of trust domains: append only. */

@@ -61,6 +61,7 @@ static void record_free(struct ledger *l, struct record *r)
 	list_remove(&r->link);
 	l->count--;
 	(void)mem_free(r->path);
+	(void)mem_free(r->limited);
 	(void)mem_free(r);
 }
 

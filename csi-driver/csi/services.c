@@ -45,7 +45,7 @@ static int need_both(const char *volume, const char *field, const char *path, st
 
 /* ---- who it is ---- */
 
-#define ABILITIES_MAX 5
+#define ABILITIES_MAX 6
 
 /* @types: the specification's numbers, ended by 0. */
 static int reply_abilities(struct rpc_call *call, const uint32_t *types)
@@ -78,9 +78,19 @@ static int plugin_info(UNUSED struct services *s, struct rpc_call *call, UNUSED 
 static int plugin_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
 			    UNUSED struct err *err)
 {
-	enum { CONTROLLER_SERVICE = 1 };
+	enum { CONTROLLER_SERVICE = 1, ONLINE = 1 };
+	Csi__V1__AbilityType controller = CSI__V1__ABILITY_TYPE__INIT, online = CSI__V1__ABILITY_TYPE__INIT;
+	Csi__V1__Ability service = CSI__V1__ABILITY__INIT, expansion = CSI__V1__ABILITY__INIT,
+			 *both[] = {&service, &expansion};
+	Csi__V1__Abilities all = CSI__V1__ABILITIES__INIT;
 
-	return reply_abilities(call, (const uint32_t[]){CONTROLLER_SERVICE, 0});
+	controller.type = CONTROLLER_SERVICE;
+	online.type = ONLINE;
+	service.which = &controller;
+	expansion.expansion = &online;
+	all.abilities = both;
+	all.n_abilities = LENGTH(both);
+	return reply(call, &all.base);
 }
 
 static int controller_abilities(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
@@ -97,13 +107,15 @@ static int node_abilities(UNUSED struct services *s, struct rpc_call *call, UNUS
 	enum {
 		STAGE_UNSTAGE = 1,
 		VOLUME_STATS = 2,
+		EXPAND_VOLUME = 3,
 		VOLUME_CONDITION = 4,
 		SINGLE_NODE_MULTI_WRITER = 5,
 		MOUNT_GROUP = 6
 	};
 
-	return reply_abilities(call, (const uint32_t[]){STAGE_UNSTAGE, VOLUME_STATS, VOLUME_CONDITION,
-							SINGLE_NODE_MULTI_WRITER, MOUNT_GROUP, 0});
+	return reply_abilities(call, (const uint32_t[]){STAGE_UNSTAGE, VOLUME_STATS, EXPAND_VOLUME,
+							VOLUME_CONDITION, SINGLE_NODE_MULTI_WRITER,
+							MOUNT_GROUP, 0});
 }
 
 static int probe(UNUSED struct services *s, struct rpc_call *call, UNUSED const void *q,
@@ -187,18 +199,21 @@ static int reply_volume(struct rpc_call *call, const struct terms *t, uint64_t n
 {
 	Csi__V1__CreateReply made = CSI__V1__CREATE_REPLY__INIT;
 	Csi__V1__Volume volume = CSI__V1__VOLUME__INIT;
-	char id[128], dataset[DATASET_FULL_MAX];
+	char id[128], dataset[DATASET_FULL_MAX], size[24] = "";
 	const char *const attributes[][2] = {
 		{VOLUME_DATASET, dataset},
 		{VOLUME_SUB_PATH, t->folder},
 		{VOLUME_READ_ONLY, t->read_only ? "true" : ""},
 		{VOLUME_SPEC, t->spec},
 		{VOLUME_ENFORCE_SIZE, t->enforces_size ? "true" : ""},
+		{VOLUME_SIZE, size},
 		{VOLUME_PROFILE, t->profile ? terms_profile_name(t->profile) : ""}};
 	Csi__V1__Pair pairs[LENGTH(attributes)], *list[LENGTH(attributes)];
 
 	(void)snprintf(dataset, sizeof dataset, "%s%s%s", t->namespace_, t->namespace_[0] ? "/" : "",
 		       t->name);
+	if (terms_limit_directory(t))
+		(void)snprintf(size, sizeof size, "%" PRId64, bytes);
 	(void)snprintf(id, sizeof id, "%.110s/%016" PRIx64, dataset, name);
 	for (size_t i = 0; i < LENGTH(attributes); i++) {
 		csi__v1__pair__init(&pairs[i]);
@@ -229,6 +244,8 @@ static int create_volume(struct services *s, struct rpc_call *call, const void *
 			    "Larder volumes support neither dataSource nor a VolumeAttributesClass");
 	if (!r)
 		r = terms_of_class((struct pairs){q->parameters, q->n_parameters}, &t, err);
+	if (!r && t.enforces_size && !bytes)
+		r = err_set(err, -EINVAL, VOLUME_ENFORCE_SIZE " needs a request for a size");
 	if (!r && !note_made(s, name, terms_hash(&t, (uint64_t)bytes)))
 		r = err_set(err, -EEXIST, "volume %.140s already exists with a different size or parameters",
 			    q->name);
@@ -376,6 +393,18 @@ static int measure(struct services *s, struct rpc_call *call, const void *reques
 	return r ? r : reply(call, &stats.base);
 }
 
+static int expand(struct services *s, struct rpc_call *call, const void *request, struct err *err)
+{
+	const Csi__V1__ExpandRequest *q = request;
+	Csi__V1__ExpandReply expanded = CSI__V1__EXPAND_REPLY__INIT;
+	int r = need_both(q->volume_id, "volume_path", q->path, err);
+
+	expanded.capacity_bytes = q->capacity_range ? MAX(q->capacity_range->required_bytes, 0) : 0;
+	if (!r)
+		r = volumes_expand(s->volumes, q->volume_id, q->path, (uint64_t)expanded.capacity_bytes, err);
+	return r ? r : reply(call, &expanded.base);
+}
+
 /* ---- all of them ---- */
 
 static const char *name_of(const struct rpc_method *m)
@@ -429,6 +458,7 @@ const struct rpc_method services_methods[SERVICES_METHODS] = {
 	METHOD("/csi.v1.Node/NodePublishVolume", csi__v1__publish_request, publish, true),
 	METHOD("/csi.v1.Node/NodeUnpublishVolume", csi__v1__volume_at, unpublish, true),
 	METHOD("/csi.v1.Node/NodeGetVolumeStats", csi__v1__volume_at, measure, true),
+	METHOD("/csi.v1.Node/NodeExpandVolume", csi__v1__expand_request, expand, true),
 	METHOD("/pluginregistration.Registration/GetInfo", pluginregistration__nothing, plugin, true),
 	METHOD("/pluginregistration.Registration/NotifyRegistrationStatus", pluginregistration__outcome,
 	       registered, true),

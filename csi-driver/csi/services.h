@@ -13,7 +13,7 @@
 #include "csi-driver/csi/driver.h"
 #include "csi-driver/csi/volumes.h"
 
-#define SERVICES_METHODS 16
+#define SERVICES_METHODS 17
 #define SERVICES_MADE    1024 /* volumes whose making is remembered */
 
 /* The ctx of the server. */

@@ -103,9 +103,10 @@ static int take_spec(const char *text, struct terms *t, struct err *err)
 
 static int take_attribute(const char *key, const char *value, struct terms *t, struct err *err)
 {
-	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC, ENFORCE_SIZE };
+	enum { DATASET, SUB_PATH, READ_ONLY, PROFILE, SPEC, ENFORCE_SIZE, SIZE };
 	static const char *const keys[] = {VOLUME_DATASET, VOLUME_SUB_PATH, VOLUME_READ_ONLY,
-					   VOLUME_PROFILE, VOLUME_SPEC,     VOLUME_ENFORCE_SIZE};
+					   VOLUME_PROFILE, VOLUME_SPEC,     VOLUME_ENFORCE_SIZE,
+					   VOLUME_SIZE};
 	int r = choose("attribute", key, keys, LENGTH(keys), err);
 
 	switch (r) {
@@ -123,6 +124,11 @@ static int take_attribute(const char *key, const char *value, struct terms *t, s
 			   err);
 		t->enforces_size = r == 1;
 		return MIN(r, 0);
+	case SIZE:
+		return number_parse(value, INT64_MAX, &t->size) != 0 || !t->size
+			       ? err_set(err, -EINVAL,
+					 VOLUME_SIZE " \"%.40s\" is not a positive number of bytes", value)
+			       : 0;
 	case SPEC:
 		return take_spec(value, t, err);
 	case PROFILE:
@@ -140,11 +146,28 @@ static bool is_ours(const char *key)
 	return !text_after(key, OF_CSI) && !text_after(key, "storage.kubernetes.io/");
 }
 
-static bool is_scratch(const struct terms *t)
+bool terms_limit_directory(const struct terms *t)
+{
+	CLEANUP(kube_json_free) cJSON *spec = t->enforces_size ? cJSON_Parse(t->spec) : NULL;
+
+	return t->enforces_size && !json_is(spec, "write.mode", "Scratch");
+}
+
+/* Claims that share a directory could not each have a limit. */
+static int check_class_size(const struct terms *t, const char *sub_path, struct err *err)
 {
 	CLEANUP(kube_json_free) cJSON *spec = cJSON_Parse(t->spec);
 
-	return json_is(spec, "write.mode", "Scratch");
+	if (t->size)
+		return err_set(err, -EINVAL,
+			       "a StorageClass has no " VOLUME_SIZE "; set " VOLUME_ENFORCE_SIZE
+			       ", and the claim's request");
+	if (!t->enforces_size || json_at(spec, "write") ||
+	    (!spec && sub_path && (strstr(sub_path, "${pvc.name}") || strstr(sub_path, "${pv.name}"))))
+		return 0;
+	return err_set(err, -EINVAL,
+		       VOLUME_ENFORCE_SIZE " needs a writable " VOLUME_SPEC ", or a " VOLUME_SUB_PATH
+					   " with ${pvc.name} or ${pv.name}");
 }
 
 /* @home: the namespace of a dataset that is named without one; NULL: it is not known. */
@@ -154,9 +177,6 @@ static int complete(struct terms *t, const char *home, struct err *err)
 		return err_set(err, -EINVAL,
 			       "the volume names no dataset; set the attribute \"" VOLUME_DATASET
 			       ": [NAMESPACE/]NAME\"");
-	if (t->enforces_size && !is_scratch(t))
-		return err_set(err, -EINVAL,
-			       VOLUME_ENFORCE_SIZE " needs a " VOLUME_SPEC " with write.mode Scratch");
 	if (!t->namespace_[0] && home && dataset_label_valid(home))
 		(void)snprintf(t->namespace_, sizeof t->namespace_, "%s", home);
 	return 0;
@@ -171,6 +191,10 @@ int terms_of_volume(struct pairs attributes, struct terms *ret, struct err *err)
 		if (is_ours(attributes.items[i]->key))
 			r = take_attribute(attributes.items[i]->key, attributes.items[i]->value, ret, err);
 	ret->is_inline = ephemeral && strcmp(ephemeral, "true") == 0;
+	if (!r && (terms_limit_directory(ret) != (ret->size != 0) || (ret->size && ret->is_inline)))
+		return err_set(err, -EINVAL,
+			       VOLUME_ENFORCE_SIZE " and " VOLUME_SIZE
+						   " are for the volumes of a StorageClass");
 	if (!r && ret->is_inline && ret->spec[0])
 		return err_set(err, -EINVAL,
 			       "an inline volume cannot have a " VOLUME_SPEC "; use an ephemeral claim");
@@ -233,6 +257,8 @@ int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err)
 			       "a StorageClass has " VOLUME_DATASET " or " VOLUME_SPEC ", not both");
 	if (!r && ret->spec[0] && (r = expand(parameters, "${pv.name}", value, err)) == 0)
 		r = take_dataset(value, ret, err);
+	if (!r)
+		r = check_class_size(ret, pairs_get(parameters, VOLUME_SUB_PATH), err);
 	return r ? r : complete(ret, pairs_get(parameters, OF_CSI "pvc/namespace"), err);
 }
 

@@ -33,7 +33,8 @@ struct terms {
 	bool noexec;
 	bool exclusive;     /* for one pod alone */
 	bool single_node;   /* writable on one node at a time */
-	bool enforces_size; /* the volume's capacity is the quota of its Dataset */
+	bool enforces_size; /* the volume's capacity is a limit */
+	uint64_t size;      /* that capacity when it was provisioned, if it limits a directory; else 0 */
 	uint32_t gid;       /* the pod's fsGroup; 0: none */
 };
 
@@ -42,6 +43,9 @@ MUST_CHECK int terms_of_volume(struct pairs attributes, struct terms *ret, struc
 
 /* The same of the parameters of a StorageClass, in which ${pvc.name}, ${pvc.namespace} and ${pv.name} stand for those. */
 MUST_CHECK int terms_of_class(struct pairs parameters, struct terms *ret, struct err *err);
+
+/* Whether the capacity is the limit of the volume's directory. That of a Scratch datasetSpec is the Dataset's quota instead. */
+bool terms_limit_directory(const struct terms *t);
 
 /* Adds how the volume is used. */
 MUST_CHECK int terms_of_use(const Csi__V1__Use *use, struct terms *ret, struct err *err);

@@ -48,6 +48,8 @@ static void a_volume_names_a_folder_inside_a_dataset(UNUSED void **state)
 		{"dataset a readOnly flase", "did you mean \"false\""},
 		{"dataset a datasetSpec {}x", "must be a JSON object"},
 		{"dataset a datasetSpec {\"write\":{}}", "spec.sources is missing"},
+		{"dataset a enforceSize true", "for the volumes of a StorageClass"},
+		{"dataset a size 1Gi", "not a positive number"},
 		{"dataset a profile smallfiles", "did you mean \"SmallFiles\""},
 		{"dataset other/a " OF_CSI "ephemeral true", "its pod's namespace"},
 	};
@@ -80,6 +82,13 @@ static void a_class_has_the_names_of_its_claim_put_in(UNUSED void **state)
 		0);
 	assert_string_equal(terms.name, "pvc-1");
 	assert_non_null(strstr(terms.spec, "\"/pvc-1\""));
+	assert_refused(read_terms(terms_of_class, "dataset a subPath same enforceSize true"),
+		       "subPath with ${pvc.name}");
+	assert_refused(read_terms(terms_of_class, "dataset a size 1"), "has no size");
+	assert_int_equal(read_terms(terms_of_class,
+				    "dataset a subPath ${pv.name} enforceSize true " OF_CSI "pv/name pvc-1"),
+			 0);
+	assert_true(terms_limit_directory(&terms));
 	memset(text + strlen(text), 'x', TERMS_FOLDER_MAX + 9);
 	assert_refused(read_terms(terms_of_class, text), "more than 1023 bytes");
 }

@@ -24,8 +24,6 @@
 #define LOOK_NS  (3 * NS_PER_S)
 #define SWEEP_NS (2 * NS_PER_S) /* after a session could not be ended */
 
-#define NAMESPACE_FILES_ABOUT UINT64_C(2000000) /* the inodes that df shows for a writable mount */
-
 /* Starts the name of a read-write session; no namespace can. A lost session thus comes back with the same access. */
 #define WRITABLE_PREFIX "rw_"
 
@@ -111,6 +109,21 @@ static int ask_attach(struct volumes *v, const char *dataset, const char *volume
 	q.volume = (char *)(uintptr_t)volume; /* only read */
 	q.release = release;
 	return ask_node(v, "Attach", &q.base, &larder__v1__empty__descriptor, timeout_ns, &reply, err);
+}
+
+/* Sets the limit of a directory, or with 0 @bytes measures it. The caller frees the SizeReply. */
+static int ask_size(struct volumes *v, const char *dataset, const char *volume, const char *directory,
+		    uint64_t bytes, int64_t timeout_ns, ProtobufCMessage **ret, struct err *err)
+{
+	Larder__V1__SizeRequest q = LARDER__V1__SIZE_REQUEST__INIT;
+	char room[DATASET_FULL_MAX];
+	Larder__V1__DatasetName name = name_of(dataset, room);
+
+	q.dataset = &name;
+	q.volume = (char *)(uintptr_t)volume; /* both only read */
+	q.directory = (char *)(uintptr_t)directory;
+	q.bytes = bytes;
+	return ask_node(v, "LimitSize", &q.base, &larder__v1__size_reply__descriptor, timeout_ns, ret, err);
 }
 
 static char *folder_of(const struct volumes *v, const char *session, char out[MOUNTER_PATH_MAX])
@@ -447,6 +460,27 @@ static int attach(struct volumes *v, const struct record *p, const struct volume
 	return r ? r : ask_attach(v, p->dataset, w->volume, false, p->done ? LOOK_NS : CALL_NS, err);
 }
 
+static bool has_limit(const struct record *p, const struct terms *t)
+{
+	return t->size && text_after(p->session, WRITABLE_PREFIX);
+}
+
+static int limit_size(struct volumes *v, const struct record *p, const struct terms *t, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+
+	return has_limit(p, t) ? ask_size(v, p->dataset, p->volume, t->folder, t->size, CALL_NS, &reply, err)
+			       : 0;
+}
+
+/* The lock is held. */
+static void note_limit(struct record *p, const struct terms *t)
+{
+	if (has_limit(p, t) && !p->limited)
+		p->limited = mem_strdup(t->folder);
+	p->knows_limit = p->limited || !has_limit(p, t);
+}
+
 static int publish(struct volumes *v, struct record *p, const struct volume_wish *w, struct err *err)
 {
 	Larder__V1__AdmitRequest q = LARDER__V1__ADMIT_REQUEST__INIT;
@@ -475,6 +509,8 @@ static int publish(struct volumes *v, struct record *p, const struct volume_wish
 	r = admitted->writable && !p->done ? attach(v, p, w, err) : 0;
 	if (!r)
 		r = join_session(v, p, w->terms, admitted, id, err);
+	if (!r)
+		r = limit_size(v, p, w->terms, err);
 	return r ? r : bind_target(v, p, w->terms, id, err);
 }
 
@@ -536,6 +572,8 @@ int volumes_publish(struct volumes *v, const struct volume_wish *w, struct err *
 		log_write(LOG_INFO, "published", LOG_STR("dataset", p->dataset), LOG_STR("target", p->path),
 			  NULL);
 	}
+	if (p->done)
+		note_limit(p, w->terms);
 	if (!r)
 		r = track_session(v, p, err);
 	if (goes)
@@ -577,27 +615,48 @@ static void measure_writable(const Larder__V1__WriteStatus *w, struct volume_usa
 	ret->bytes = w->bytes;
 	ret->files = w->files;
 	ret->free_bytes = w->free_bytes;
-	ret->free_files = NAMESPACE_FILES_ABOUT - MIN(w->files, NAMESPACE_FILES_ABOUT);
+	ret->free_files = w->free_files;
 	(void)snprintf(ret->problem, sizeof ret->problem, "%s",
 		       !w->available      ? "the masters cannot serve the dataset"
 		       : w->missing_blobs ? "some written data is on no running node"
+		       : w->metadata_full ? "the dataset has reached its limit on metadata"
 					  : w->last_error);
+}
+
+/* What a call needs of a record once the lock is given up. */
+struct published {
+	char dataset[DATASET_FULL_MAX], directory[TERMS_FOLDER_MAX];
+	bool knows_limit, has_limit;
+};
+
+static int find_published(struct volumes *v, const char *volume, const char *path, struct published *ret,
+			  struct err *err)
+{
+	*ret = (struct published){.has_limit = false};
+	lock(v);
+	const struct record *p = ledger_find(&v->ledger, RECORD_PUBLISHED, path);
+	if (p && p->done && strcmp(p->volume, volume) == 0) {
+		memcpy(ret->dataset, p->dataset, sizeof ret->dataset);
+		(void)snprintf(ret->directory, sizeof ret->directory, "%s", p->limited ? p->limited : "");
+		ret->knows_limit = p->knows_limit;
+		ret->has_limit = p->limited != NULL;
+	}
+	unlock(v);
+	return ret->dataset[0]
+		       ? 0
+		       : err_set(err, -ENOENT, "volume %.140s is not published at %.300s", volume, path);
 }
 
 int volumes_measure(struct volumes *v, const char *volume, const char *path, struct volume_usage *ret,
 		    struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
-	char dataset[DATASET_FULL_MAX] = "";
+	CLEANUP(message_free) ProtobufCMessage *measured = NULL;
+	struct published p;
 
-	lock(v);
-	const struct record *p = ledger_find(&v->ledger, RECORD_PUBLISHED, path);
-	if (p && p->done && strcmp(p->volume, volume) == 0)
-		memcpy(dataset, p->dataset, sizeof dataset);
-	unlock(v);
-	if (!dataset[0])
-		return err_set(err, -ENOENT, "volume %.140s is not published at %.300s", volume, path);
-	int r = ask_status(v, dataset, &reply, err);
+	int r = find_published(v, volume, path, &p, err);
+	if (!r)
+		r = ask_status(v, p.dataset, &reply, err);
 	if (r)
 		return r;
 	const Larder__V1__StatusReply *status = (const void *)reply;
@@ -605,7 +664,27 @@ int volumes_measure(struct volumes *v, const char *volume, const char *path, str
 	*ret = (struct volume_usage){.bytes = d ? d->bytes : 0, .files = d ? d->files : 0};
 	if (d && d->write)
 		measure_writable(d->write, ret);
-	return 0;
+	if (p.has_limit && d && d->write && d->write->available)
+		r = ask_size(v, p.dataset, volume, p.directory, 0, CALL_NS, &measured, err);
+	const Larder__V1__SizeReply *size = (const void *)measured;
+	if (size) {
+		ret->bytes = size->used_bytes;
+		ret->free_bytes = size->free_bytes;
+	}
+	return r;
+}
+
+int volumes_expand(struct volumes *v, const char *volume, const char *path, uint64_t bytes, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+	struct published p;
+
+	int r = find_published(v, volume, path, &p, err);
+	if (!r && !p.knows_limit)
+		return err_set(err, -EAGAIN, "larder-csi has just restarted; try again in a minute");
+	return r || !p.has_limit || !bytes
+		       ? r
+		       : ask_size(v, p.dataset, volume, p.directory, bytes, CALL_NS, &reply, err);
 }
 
 struct volume_counts volumes_count(struct volumes *v)

@@ -60,6 +60,11 @@ struct volume_usage {
 MUST_CHECK int volumes_measure(struct volumes *v, const char *volume, const char *path,
 			       struct volume_usage *ret, struct err *err);
 
+/* Raises the limit of a volume that limits its directory; any other needs nothing. -ENOENT as above; -EAGAIN until the kubelet has
+ * republished it to a new driver. */
+MUST_CHECK int volumes_expand(struct volumes *v, const char *volume, const char *path, uint64_t bytes,
+			      struct err *err);
+
 /* How many there are. */
 struct volume_counts {
 	uint64_t published, sessions;

@@ -30,6 +30,8 @@ static const char usage[] =
 	"  --tier DIR                 allow DIR as a disk tier (repeatable)\n"
 	"  --dram DIR                 mount point for the tmpfs of the DRAM tier\n"
 	"  --file-root DIR            allow file sources at or below DIR (repeatable)\n"
+	"  --pods DIR                 the kubelet's directory of pods; with --pod-logs, allows pvc sources\n"
+	"  --pod-logs DIR             the kubelet's directory of pod logs\n"
 	"  --wipe UID DIR...          unmount Larder's mounts in each DIR, and empty it if UID owns it\n"
 	"  --force-wipe UID DIR...    --wipe, even if DIR has writes that are not uploaded\n"
 	"  --idle                     wait for SIGTERM, because a DaemonSet's containers must not exit\n"
@@ -104,6 +106,7 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 		{"file-root", required_argument, NULL, 'f'}, {"log-format", required_argument, NULL, 'l'},
 		{"log-level", required_argument, NULL, 'L'}, {"help", no_argument, NULL, 'h'},
 		{"place", required_argument, NULL, 'b'},     {"folder", required_argument, NULL, 'F'},
+		{"pods", required_argument, NULL, 'p'},      {"pod-logs", required_argument, NULL, 'P'},
 		{"version", no_argument, NULL, 'v'},         {0}};
 	int r = 0;
 
@@ -118,6 +121,8 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 			r = add_root(&m->files, optarg, false);
 		else if (c == 't' || c == 'd')
 			r = add_tier(m, optarg, c == 'd');
+		else if (c == 'p' || c == 'P')
+			*(c == 'p' ? &m->pods : &m->pod_logs) = optarg;
 		else if (c == 'l')
 			*json = strcmp(optarg, "json") == 0;
 		else if (c == 'L')

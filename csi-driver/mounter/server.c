@@ -81,8 +81,9 @@ static bool serve_peer(struct server *s, int peer, size_t client)
 	*x = (struct exchange){
 		.client = client, .peer = peer, .request = request, .fds = fds, .fd_count = count};
 	exchange_run(s->m, x);
-	/* Nothing is kept when a client first starts, and a new mounter is asked until it has been refilled. */
-	if (x->reply.status &&
+	/* Nothing is kept when a client first starts, and a new mounter is asked until it has been refilled.
+	 * A claim is asked for until its pod has started. */
+	if (x->reply.status && !(request->op == MOUNTER_CLAIM_OPEN && x->reply.status == -ENOMEDIUM) &&
 	    !(request->op == MOUNTER_FETCH && (x->reply.status == -ENOENT || x->reply.status == -ENODATA)))
 		log_write(LOG_WARN, "request refused", LOG_INT("client", x->client),
 			  LOG_INT("op", request->op), LOG_INT("status", x->reply.status),
@@ -137,6 +138,7 @@ static const int calls[] = {
 	SYS_socket, SYS_bind, SYS_listen, SYS_accept4, SYS_getsockopt, SYS_recvmsg, SYS_sendmsg,
 	/* names */
 	SYS_statx, SYS_newfstatat, SYS_fstat, SYS_statfs, SYS_mkdirat, SYS_unlinkat, SYS_fchown, SYS_fchmodat,
+	SYS_getdents64,
 	/* mounts */
 	SYS_fsopen, SYS_fsconfig, SYS_fsmount, SYS_move_mount, SYS_open_tree, SYS_mount_setattr, SYS_mount,
 	SYS_umount2,

@@ -8,6 +8,7 @@
  *   places.c   what lies below the folders allowed at start: opened, made, mounted on, taken away
  *   mounts.c   mount, unmount, abort
  *   binds.c    folders of sessions bound on other places
+ *   claims.c   the claims of pvc sources
  *   tiers.c    tier directories
  *   wipe.c     what is left on a node when Larder is uninstalled
  *   ops.c      one request in, one reply out
@@ -82,7 +83,8 @@ struct mounter {
 	struct roots mounts, files; /* for targets; for roots of file sources */
 	struct tier *tiers;         /* room for one a word of the command line */
 	size_t tier_count;
-	struct session *sessions; /* MOUNTER_SESSIONS_MAX */
+	const char *pods, *pod_logs; /* the kubelet's directories; NULL: there are no pvc sources */
+	struct session *sessions;    /* MOUNTER_SESSIONS_MAX */
 };
 
 /* A request being answered: who asks, what came, what goes back. */
@@ -228,6 +230,11 @@ int tier_has(const struct mounter *m, size_t client, dev_t dev);
 
 /* Takes away the tmpfs of a DRAM tier, if one is at @path. 0 or -errno. */
 MUST_CHECK int dram_unmount(const char *path);
+
+/* ---- claims.c ---- */
+
+/* The operation CLAIM_OPEN. */
+int open_claim(struct mounter *m, struct exchange *x);
 
 /* ---- wipe.c ---- */
 

@@ -163,7 +163,7 @@ def test_on_openshift_every_pod_may_use_the_scc_that_it_needs(helm):
     for name, template in pod_templates(objects).items():
         enough = ["privileged"] if "hostPath" in json.dumps(template) else ["privileged", "nonroot-v2"]
         assert any((template["spec"]["serviceAccountName"], scc) in granted for scc in enough), name
-        assert ("spc_t" in json.dumps(template)) == (name in ("larder-node", "larder-csi"))
+        assert ("spc_t" in json.dumps(template)) == (name in ("larder-node", "larder-csi", "larder-browser"))
     assert "spc_t" not in json.dumps(rendered(helm))
 
 
@@ -233,6 +233,8 @@ TROUBLES = {
     "LarderWrittenDataLost": (5, [{"larder_write_missing_blobs": "0x59 1x60"}]),
     "LarderWrittenDataUnderReplicated": (15, [{"larder_write_underreplicated_blobs": "0x59 1x60"}]),
     "LarderStagingFull": (5, [{"larder_write_free_bytes": "9000000x59 0x60"}]),
+    "LarderMetadataNearlyFull": (5, [{"larder_write_metadata_bytes": "80x59 95x60", "larder_write_metadata_limit_bytes": "100x120"}]),
+    "LarderDrainWaiting": (30, [{"larder_operator_nodes_drain_waiting": "0x59 1x60"}]),
     "LarderBackupFailing": (50, [{"larder_backup_behind": "0x59 1x60"}]),
     "LarderWriteConflicts": (0, [{"larder_write_conflicts_total": "4x59 5x60"}]),
     "LarderDataGroupUnavailable": (2, [{"larder_master_data_groups_unavailable": "0x59 1x60"}]),

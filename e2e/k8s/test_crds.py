@@ -62,7 +62,7 @@ def holds(rule, value):
     """A rule about an object that is new: what compares it with the old one holds."""
     if "oldSelf" in rule:
         return True
-    text = re.sub(r"has\(self((?:\.\w+)*)\.(\w+)\)", r"('\2' in self\1)", rule)
+    text = re.sub(r"has\(self((?:\.\w+|\[0\])*)\.(\w+)\)", r"('\2' in self\1)", rule)
     for cel, python in (("&&", " and "), ("||", " or "), (".filter(x, x == true).size()", ".count(True)"), (".endsWith(", ".endswith(")):
         text = text.replace(cel, python)
     this = Self(value) if isinstance(value, dict) else value
@@ -212,6 +212,8 @@ MISTAKES = [
     (SOURCE + "{http: {url: 'https://h/a/', index: Single}}", "does not end in a slash"),
     (SOURCE + "{file: {path: /a}}\n  - {file: {path: /b}, mountPath: /}", "twice"),
     (SOURCE + "{file: {path: /a}}\n  cache: {floor: 1Ti, quota: 1023Gi}", "the floor must not exceed"),
+    (SOURCE + "{pvc: {claimName: a}}\n  write: {}", "pvc sources are read-only"),
+    (SOURCE + "{pvc: {claimName: a}, secretRef: {name: a}}", "takes no secretRef"),
     (SOURCE + "{hf: {}}", "unknown field hf"),
     (QUOTA + "{namespaces: [a]}", "a floor or a limit"),
     (QUOTA + "{namespaces: [a], floor: 1001, limit: 1k}", "the floor must not exceed"),

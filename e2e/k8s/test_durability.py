@@ -6,79 +6,23 @@ The tests share one installation, and the last one destroys and restores it.
 import contextlib
 import json
 import re
-import signal
-import subprocess
 import time
 
-import boto3
 import pytest
 
-import programs
-from harness import free_port, own_folder
-from installed import HERE, LONG, REGISTRY, claim, condition, larder, need_cluster_tools, pod, wait_for
+from harness import own_folder
+from installed import LONG, REGISTRY, Space, claim, condition, larder, need_cluster_tools, pod, wait_for
 from lifecycle import CHART, WAIT, helm, own_cluster, uninstall
+from volumes import SCRATCH, Minio, assert_reported, binding, pvc, secret, start
 
 pytestmark = pytest.mark.cluster
-KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest1"}
 DISK = "/var/lib/larder/cache"
-SCRATCH = {"write": {"mode": "Scratch"}}
 VALUES = {"node": {"disks": [{"path": DISK, "size": "256Mi"}], "maxUnavailable": "100%"},
           "networkPolicy": {"enabled": True},
           "csi": {"provisionerImage": f"{REGISTRY}/csi-provisioner:1",
                   "storageClasses": {"retained": {"datasetSpec": SCRATCH, "reclaimPolicy": "Retain"},
                                      "scratch": {"datasetSpec": SCRATCH, "enforceSize": True},
                                      "homes": {"dataset": "shared", "subPath": "homes/${pvc.name}"}}}}
-
-
-class Minio:
-    def __init__(self, folder, stack):
-        port = free_port()
-        self.endpoint = f"http://{HERE}:{port}"
-        self.process = stack.enter_context(subprocess.Popen(
-            [programs.minio(), "server", "--quiet", "--address", f"{HERE}:{port}", folder / "data"],
-            env={"HOME": str(folder), "MINIO_ROOT_USER": "test", "MINIO_ROOT_PASSWORD": "testtest1", "MINIO_UPDATE": "off",
-                 "MINIO_BROWSER": "off", "MINIO_CI_CD": "1"}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        stack.callback(self.process.kill)
-        self.s3 = boto3.Session(*KEYS.values(), None, "us-east-1").client("s3", endpoint_url=self.endpoint)
-
-        def create_bucket():
-            with contextlib.suppress(Exception):
-                return self.s3.create_bucket(Bucket="bucket")
-        wait_for("MinIO", create_bucket, LONG)
-
-    def hold(self):
-        self.process.send_signal(signal.SIGSTOP)
-
-    def release(self):
-        self.process.send_signal(signal.SIGCONT)
-
-    def keys(self, prefix):
-        return [one["Key"] for one in self.s3.list_objects_v2(Bucket="bucket", Prefix=prefix).get("Contents", [])]
-
-    def text(self, key):
-        wait_for(f"the upload of {key}", lambda: self.keys(key), LONG)
-        return self.s3.get_object(Bucket="bucket", Key=key)["Body"].read().decode()
-
-    def dataset(self, space, name, mode="WriteBack"):
-        """Also gives the namespace its credentials."""
-        space.apply(secret("keys", labels={"larder.dev/credentials": ""}), binding("larder-credentials"))
-        source = {"s3": {"bucket": "bucket", "prefix": f"{space.name}/", "endpoint": self.endpoint}, "secretRef": {"name": "keys"}}
-        return larder("Dataset", name, sources=[source], write={"mode": mode})
-
-
-def secret(name, **metadata):
-    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, **metadata}, "stringData": KEYS}
-
-
-def binding(role):
-    return {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": role},
-            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
-            "subjects": [{"kind": "ServiceAccount", "name": "larder-operator", "namespace": "larder"}]}
-
-
-def pvc(name, storage_class, mode="ReadWriteMany", size="1Gi"):
-    spec = {"accessModes": [mode], "storageClassName": storage_class, "resources": {"requests": {"storage": size}}}
-    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
 
 
 def install(cluster):
@@ -88,11 +32,6 @@ def install(cluster):
 
 def upgrade(cluster, *arguments, **options):
     return helm(cluster, "upgrade", CHART, "--reuse-values", *arguments, **options)
-
-
-def start(space, *objects):
-    space.apply(*objects)
-    space.wait("pods", "Ready", "--all")
 
 
 @pytest.fixture(scope="module")
@@ -193,10 +132,26 @@ def test_lost_files_are_reported_listed_and_removed(cluster, space):
     cluster.kubectl("cordon", "n3")
     space.reason("dataset/tmp", "Degraded", "DataLost")
     cluster.home.reason("cachenode/n3", "Drained", "DrainWaiting")
+    assert_reported(cluster, space, "tmp", "DataLost", "written data are lost", r"write_missing_blobs\{.*\} [1-9]")
+    assert_reported(cluster, Space(cluster, "default"), "n3", "DrainWaiting", f"the drain of n3 waits for {space.name}/tmp",
+                    r"operator_nodes_drain_waiting\{.*\} 1")
     assert cluster.kubectl("larder", "lost", f"{space.name}/tmp", "--remove") == "removed d/lost\n"
     cluster.home.reason("cachenode/n3", "Drained", "Drained")
     space.reason("dataset/tmp", "Degraded", "Healthy")
     assert space.sh("n1", "find /data -type f") == "/data/kept\n"
+
+
+def test_too_few_copies_are_reported(cluster, space):
+    start(space, larder("Dataset", "tmp", write={"mode": "Scratch", "replicas": 3}), pod("user", claim("tmp"), "n1"))
+    space.sh("user", "echo a >/data/f")
+    cluster.script("node", "off", "n2")
+    try:
+        space.reason("dataset/tmp", "Degraded", "UnderReplicated")
+        assert_reported(cluster, space, "tmp", "UnderReplicated", "too few copies")
+    finally:
+        cluster.script("node", "on", "n2")
+    space.reason("dataset/tmp", "Degraded", "Healthy")
+    cluster.settle()
 
 
 def test_a_load_that_cannot_fit_is_not_repeated(store, space):
@@ -222,6 +177,11 @@ def test_the_operator_is_confined_to_its_own_objects(cluster, space):
     for change in {"metadata": {"name": "n1"}, "spec": {"unschedulable": True}}, {"metadata": {"name": "n1", "labels": {"a": "b"}}}:
         node = json.dumps({"apiVersion": "v1", "kind": "Node", **change})
         assert "only change the *.home.larder.dev labels" in refusal("apply", "--server-side", "-f-", text=node)
+    space.apply(binding("larder-sources"))
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": f"{REGISTRY}/busybox:1"}]}}
+    daemons = {"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "larder-source-x", "namespace": space.name},
+               "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}}
+    assert "only run the chart's idle" in refusal("create", "-f-", text=json.dumps(daemons))
     space.apply(larder("Dataset", "tmp", **SCRATCH))
     guard = running_guard(cluster, "n1")
     guard["metadata"] = {"name": "larder-drain-guard-x", "namespace": "larder"}
@@ -293,8 +253,16 @@ def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
     assert "No space left" in space.sh("filler", "dd if=/dev/zero of=/data/fill bs=1M count=300", check=False)
     other.sh("writer", "dd if=/dev/zero of=/data/a bs=1M count=20 conv=fsync")
     assert "n3" in space.reason("dataset/tmp", "Degraded", "StagingFull")["message"]
-    cluster.home.until("cachenode/n3", lambda found: found["status"]["stagedBytes"] > 180 << 20)
+    cluster.home.until("cachenode/n3", lambda found: found["status"]["stagedBytes"] > 150 << 20)
 
+    # Neither a second Dataset of the filler gets more, nor does a later tenant get nothing.
+    later = cluster.space("later")
+    for one in space, later:
+        start(one, larder("Dataset", "more", **SCRATCH), pod("more", claim("more"), "n3"))
+    assert "No space left" in space.sh("more", "dd if=/dev/zero of=/data/a bs=1M count=4", check=False)
+    later.sh("more", "dd if=/dev/zero of=/data/a bs=1M count=10 conv=fsync")
+    assert_reported(cluster, space, "tmp", "StagingFull", "staging area is full", r"write_free_bytes\{.*\} \d{1,6}")
+    space.kubectl("delete", "pod/more", "dataset/more")
     space.sh("filler", "rm /data/fill")
     space.apply(larder("CacheQuota", "small", namespaces=[space.name], limit="16Mi"))
     wait_for("the quota", lambda: space.sh("filler", "df -k /data").split()[-3] == "16384", LONG)
@@ -350,6 +318,7 @@ def test_writers_outlast_the_deletion_of_the_masters(cluster, store, space):
     cluster.home.kubectl("delete", "statefulset/larder-master", "--cascade=foreground")
     space.sh("tmp", "(echo late >/data/b; echo $? >/dev/shm/status) >/dev/null 2>&1 &")
     space.reason("dataset/tmp", "Degraded", "WritesUnavailable")
+    assert_reported(cluster, space, "tmp", "WritesUnavailable", "no quorum", r"write_available\{.*\} 0")
     assert "143" in space.sh("tmp", "timeout 1 stat /data/missing; echo $?")  # returns once the outage has lasted 30 s
     time.sleep(10)
     space.sh("tmp", "test ! -e /dev/shm/status")

@@ -593,13 +593,13 @@ def test_accounts_have_the_rights_that_are_written_down(cluster):
         return {f"{' '.join(what.split())} [{' '.join(sorted(set(verbs.split())))}]" for what, _, verbs in rows}
 
     everybody = rights("default")
-    told = [f"{name}: {right}" for name in ("master", "operator", "node", "csi", "mounter") for right in sorted(rights(f"larder-{name}") - everybody)]
+    told = [f"{name}: {right}" for name in ("browser", "master", "operator", "node", "csi", "mounter") for right in sorted(rights(f"larder-{name}") - everybody)]
     assert told == (ROOT / "e2e/k8s/rights.txt").read_text().splitlines()[1:], "\n".join(told)
 
 
 def test_no_pod_but_the_mounter_has_a_capability(cluster):
     cluster.need_own()
-    for name in "master", "operator", "node", "csi":
+    for name in "browser", "master", "operator", "node", "csi":
         pids = [pid for one in cluster.own(name) for pid in cluster.pids(one)]
         assert pids
         for pid in pids:

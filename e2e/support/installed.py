@@ -10,6 +10,7 @@ import os
 import pathlib
 import re
 import subprocess
+import sys
 import time
 import unittest  # pytest knows its skips, and the benchmarks have no pytest
 
@@ -55,6 +56,21 @@ def readme_blocks():
     """The commands of its chapter on Kubernetes."""
     chapter = (ROOT / "README.md").read_text().split("\n## In Kubernetes\n")[1].split("\n## ")[0]
     return re.findall(r"```sh\n(.*?)```", chapter, re.S)
+
+
+def released_chart(cluster, folder, commit):
+    """Loads the images of that release, with the tag `released`, and returns its chart. @folder gets their files."""
+    found = subprocess.run(["sh", ROOT / "mk/released.sh", commit], stdout=subprocess.PIPE, text=True, check=False)
+    if found.returncode == 3:
+        raise unittest.SkipTest("this clone lacks the released commit")
+    found.check_returncode()
+    tree = pathlib.Path(found.stdout.strip())
+    for name in "bin", "libexec":
+        (folder / name).symlink_to(tree / "build" / name)
+    for name in "mounter", "node", "csi", "master", "operator":
+        subprocess.run([sys.executable, "-B", tree / "images/make.py", folder, "released", f"larder-{name}"], check=True)
+    cluster.script("load-image", *folder.glob("images/*.tar"))
+    return tree / "charts/larder"
 
 
 def larder(kind, name, **spec):

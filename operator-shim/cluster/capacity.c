@@ -1,14 +1,17 @@
 /*
- * Volumes of a class with enforceSize: their capacity is the quota of their Dataset, and grows with the claim's request. That takes
- * three patches and no call to the driver, so there is no external-resizer. Claims are polled, because a watch would cover those of
- * every other driver too.
+ * Volumes of a class with enforceSize grow with their claim's request. That needs no call to the driver's controller, so there is
+ * no external-resizer. The capacity of a Scratch Dataset's own volume is that Dataset's quota. Any other limits a directory, and
+ * the kubelet passes its new size to the driver.
+ *
+ * Claims are polled, because a watch would keep those of every other driver in memory too.
  */
 #include <errno.h>
 
+#include "common/base/log.h"
 #include "common/base/quantity.h"
 #include "operator-shim/cluster/internal.h"
 
-#define POLL_NS (30 * NS_PER_S)
+#define POLL_NS (10 * NS_PER_S) /* and longer, so that polling takes at most a fiftieth of the time */
 
 static uint64_t bytes_at(const cJSON *object, const char *path)
 {
@@ -17,11 +20,40 @@ static uint64_t bytes_at(const cJSON *object, const char *path)
 	return bytes_parse(json_text(object, path), &bytes) == 0 ? bytes : 0;
 }
 
+static bool enforces_size(const cJSON *volume)
+{
+	return json_is(volume, "spec.csi.volumeAttributes." VOLUME_ENFORCE_SIZE, "true");
+}
+
 const char *capacity_of(const cJSON *volume)
 {
-	return json_is(volume, "spec.csi.volumeAttributes." VOLUME_ENFORCE_SIZE, "true")
+	return enforces_size(volume) && !json_at(volume, "spec.csi.volumeAttributes." VOLUME_SIZE)
 		       ? json_text(volume, "spec.capacity.storage")
 		       : NULL;
+}
+
+static int note_request(void *store, cJSON *claim)
+{
+	const struct key volume = key_of(KIND_VOLUME, "", json_text(claim, "spec.volumeName"));
+
+	if (bytes_at(claim, "spec.resources.requests.storage") > bytes_at(claim, "status.capacity.storage") &&
+	    store_has(store, &volume))
+		store_want_one(store, &volume);
+	return 0;
+}
+
+int64_t capacity_find_requests(struct controller *c)
+{
+	const struct key all = key_of(KIND_ANY_CLAIM, "", "");
+	int64_t began_ns = clock_mono_ns();
+	struct err err = {0};
+	char version[32];
+
+	int r = reflector_list(c->kube, &all, false, note_request, c->store, version, &err);
+	if (r)
+		log_write(LOG_WARN, "cannot list claims to expand; will retry",
+			  LOG_STR("why", err_words(&err, r)), NULL);
+	return POLL_NS + MIN(50 * (clock_mono_ns() - began_ns), 5 * RESYNC_NS);
 }
 
 static int set_quota(struct controller *c, const struct work *w, const char *size, struct err *err)
@@ -34,16 +66,38 @@ static int set_quota(struct controller *c, const struct work *w, const char *siz
 	return api_merge(c, &key, json_make("{'spec': {'cache': {'quota': $s}}}", size), err);
 }
 
+/* The status by which a resizer leaves the rest to the kubelet. */
+static int hand_to_kubelet(struct controller *c, const struct key *key, const cJSON *claim, const char *size,
+			   struct err *err)
+{
+	char now[JSON_TIME_MAX];
+
+	if (json_is(claim, "status.allocatedResources.storage", size))
+		return 0;
+	return api_merge_status(
+		c, key,
+		json_make(
+			"{'status': {'allocatedResources': {'storage': $s},"
+			" 'allocatedResourceStatuses': {'storage': 'NodeResizePending'},"
+			" 'conditions': [{'type': 'FileSystemResizePending', 'status': 'True', 'lastTransitionTime': $s,"
+			" 'message': 'The new size takes effect on a node that mounts the volume.'}]}}",
+			size, json_time_format(clock_wall_ns(), false, now)),
+		err);
+}
+
 int capacity_reconcile(struct controller *c, struct work *w, struct err *err)
 {
 	const struct key key = key_of(KIND_CLAIM, json_text(w->object, "spec.claimRef.namespace"),
 				      json_text(w->object, "spec.claimRef.name"));
-	const char *size = capacity_of(w->object);
+	const char *size = json_text(w->object, "spec.capacity.storage");
+	bool is_quota = capacity_of(w->object) != NULL;
 	CLEANUP(kube_json_free) cJSON *claim = NULL;
 
-	if (!size || !json_is(w->object, "status.phase", "Bound"))
+	if (!enforces_size(w->object) || !json_is(w->object, "status.phase", "Bound"))
 		return 0;
-	work_again(w, POLL_NS);
+	c->has_sized_volumes = true;
+	if (is_quota) /* a tenant can edit the Dataset */
+		work_again(w, RESYNC_NS / 2);
 	int r = api_get(c, &key, &claim, err);
 	if (r || !json_is(claim, "spec.volumeName", w->key.name))
 		return r == -ENOENT ? 0 : r;
@@ -52,9 +106,11 @@ int capacity_reconcile(struct controller *c, struct work *w, struct err *err)
 		size = json_text(claim, "spec.resources.requests.storage");
 		r = api_merge(c, &w->key, json_make("{'spec': {'capacity': {'storage': $s}}}", size), err);
 	}
-	if (!r)
+	if (!r && is_quota)
 		r = set_quota(c, w, size, err);
 	if (r || !json_is(claim, "status.phase", "Bound") || json_is(claim, "status.capacity.storage", size))
 		return r;
-	return api_merge_status(c, &key, json_make("{'status': {'capacity': {'storage': $s}}}", size), err);
+	return is_quota ? api_merge_status(c, &key,
+					   json_make("{'status': {'capacity': {'storage': $s}}}", size), err)
+			: hand_to_kubelet(c, &key, claim, size, err);
 }

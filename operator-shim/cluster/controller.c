@@ -160,6 +160,16 @@ static void grow_group(struct controller *c)
 	c->group_ns = clock_mono_ns() + (is_whole ? GROUP_NS : 0);
 }
 
+static uint64_t count_draining(const struct fleet *f)
+{
+	uint64_t count = 0;
+
+	for (const struct fleet_node *n = f->nodes; n < f->nodes + f->count; n++)
+		count += n->member->live && n->report && n->report->node->draining &&
+			 !n->report->node->writes_drained;
+	return count;
+}
+
 static void tick(struct controller *c)
 {
 	struct err err = {0};
@@ -188,6 +198,7 @@ static void tick(struct controller *c)
 	c->figures.retained = (uint64_t)cJSON_GetArraySize(retention_datasets(c));
 	c->figures.nodes = c->fleet.count;
 	c->figures.live = c->fleet.live;
+	c->figures.draining = count_draining(&c->fleet);
 	c->fleet_ns = clock_mono_ns() + TICK_NS + (int64_t)c->fleet.count * TICK_NODE_NS;
 }
 
@@ -322,6 +333,8 @@ static int64_t turn(struct controller *c)
 		update_drain_guards(c);
 	if (c->config->watches_backups && clock_mono_ns() >= c->backups_ns)
 		look_at_backups(c);
+	if (c->has_sized_volumes && clock_mono_ns() >= c->sizes_ns)
+		c->sizes_ns = capacity_find_requests(c) + clock_mono_ns();
 	if (store_take(c->store, clock_mono_ns(), &w, &next_ns)) {
 		work_on(c, &w);
 		return 0;
@@ -386,6 +399,9 @@ static void fill(void *ctx, struct page *p)
 		    "Writable datasets that are kept without a Dataset.", c->figures.retained);
 	page_single(p, "operator_nodes", "gauge", "Registered cache nodes.", c->figures.nodes);
 	page_single(p, "operator_nodes_live", "gauge", "Cache nodes that send heartbeats.", c->figures.live);
+	page_single(p, "operator_nodes_drain_waiting", "gauge",
+		    "Cordoned nodes that still mount or hold data of a writable Dataset.",
+		    c->figures.draining);
 	if (!c->config->watches_backups)
 		return;
 	page_single(p, "backup_last_success_timestamp_seconds", "gauge",
@@ -424,6 +440,7 @@ static void stop(struct controller *c)
 	(void)tls_free(c->tls);
 	fleet_done(&c->fleet);
 	(void)kube_json_free(c->retained);
+	(void)kube_json_free(c->closed_nodes);
 	(void)reconcile_free(c->reconcile);
 	(void)store_free(c->store);
 	(void)kube_free(c->kube);

@@ -51,6 +51,25 @@ static int check_credentials(const struct dataset *d, struct err *err)
 	return 0;
 }
 
+/* Its status tells a new operator what the last one decided. */
+static bool is_admitted(const cJSON *dataset, const struct memo *memo)
+{
+	const cJSON *ready = condition_find(json_at(dataset, "status"), "Ready");
+
+	return memo->read || json_at(dataset, "status.version") ||
+	       (ready && !json_is(ready, "reason", "QuotaExceeded") && !json_is(ready, "reason", "Invalid"));
+}
+
+static int check_count(struct controller *c, const struct key *k, struct err *err)
+{
+	const struct quota *q = reconcile_quota_of(c->reconcile, k->namespace_);
+
+	if (!q || !q->dataset_limit || reconcile_count_datasets(c->reconcile, q) < q->dataset_limit)
+		return 0;
+	return err_set(err, -EDQUOT, "CacheQuota %s allows %llu Datasets, and its namespaces have that many",
+		       q->name, (unsigned long long)q->dataset_limit);
+}
+
 /* Hands on what @object says, or with NULL that it is gone. Of one that is refused the last good spec stays. */
 static int hand_on(struct controller *c, const struct key *k, const cJSON *object, struct memo *memo,
 		   struct err *err)
@@ -67,6 +86,8 @@ static int hand_on(struct controller *c, const struct key *k, const cJSON *objec
 	int r = object ? parse(k, object, file, &content, err) : 0;
 	if (!r && content && content->dataset_count && !c->config->lends_identity)
 		r = check_credentials(content->datasets[0], err);
+	if (!r && object && k->kind == KIND_DATASET && !is_admitted(object, memo))
+		r = check_count(c, k, err);
 	if (!r)
 		r = reconcile_file(c->reconcile, file, content, now_ms, err);
 	bool replaces =
@@ -95,15 +116,19 @@ static int read_one(void *ctx, const cJSON *object)
 	const struct key k = key_of_object(of->kind, object);
 	struct err err = {0};
 
-	if (of->ready && !condition_holds(json_at(object, "status"), "Ready"))
+	if (of->ready && !(of->kind == KIND_DATASET ? is_admitted(object, memo_of(of->c, of->kind, object))
+						    : condition_holds(json_at(object, "status"), "Ready")))
 		return 0;
 	return hand_on(of->c, &k, object, memo_of(of->c, of->kind, object), &err) == -ENOMEM ? -ENOMEM : 0;
 }
 
-/* Of two quotas with a namespace in common, the one that holds goes on to. */
+/* Of two quotas with a namespace in common, the one that holds goes on to. Admitted Datasets count before those that wait. */
 int datasets_read_all(struct controller *c)
 {
-	struct reading all[] = {{c, KIND_QUOTA, true}, {c, KIND_QUOTA, false}, {c, KIND_DATASET, false}};
+	struct reading all[] = {{c, KIND_QUOTA, true},
+				{c, KIND_QUOTA, false},
+				{c, KIND_DATASET, true},
+				{c, KIND_DATASET, false}};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(all); i++)
@@ -131,6 +156,11 @@ static bool check_spec(struct controller *c, struct work *w, struct status *s)
 	if (!r) {
 		status_no_condition(s, "Stalled");
 		return true;
+	}
+	if (r == -EDQUOT) {
+		status_condition(s, "Ready", false, REASON_QuotaExceeded, "%s", why.text);
+		status_no_condition(s, "Stalled");
+		return false;
 	}
 	status_condition(s, "Ready", false, REASON_Invalid, "%s", err_words(&why, r));
 	status_condition(s, "Stalled", true, REASON_Invalid, "%s", err_words(&why, r));
@@ -206,6 +236,7 @@ static int tell(struct controller *c, struct work *w, const struct err *of_claim
 	if (check_spec(c, w, &s) && !retention_report_loss(c, w, &s)) {
 		health_tell(c, w, &s);
 		writable_report(c, w, &s);
+		source_claims_reconcile(c, w, &s);
 		sync_reconcile(c, w, &s);
 	} else if (!w->memo->homes) {
 		w->memo->homes = mem_strdup("");
@@ -263,6 +294,19 @@ static uint64_t used_of(const struct fleet *f, const char *quota)
 	return bytes;
 }
 
+static void tell_tenant_usage(struct controller *c, struct work *w, struct status *s)
+{
+	const cJSON *namespaces = json_at(w->object, "spec.namespaces");
+	const struct written_totals written = writable_totals(&c->fleet, namespaces);
+	const struct quota *q = reconcile_quota_of(c->reconcile, json_string(json_first(namespaces)));
+
+	status_number(s, "stagedBytes", written.staged_bytes);
+	status_number(s, "metadataBytes", written.metadata_bytes);
+	if (q)
+		status_number(s, "datasets", reconcile_count_datasets(c->reconcile, q));
+	work_again(w, RESYNC_NS / 2);
+}
+
 int reconcile_quota(struct controller *c, struct work *w, struct err *err)
 {
 	struct status s;
@@ -279,8 +323,7 @@ int reconcile_quota(struct controller *c, struct work *w, struct err *err)
 		status_condition(&s, "Ready", true, REASON_Enforced,
 				 "each node enforces its share of the quota");
 		status_number(&s, "usedBytes", used_of(&c->fleet, w->key.name));
-		status_number(&s, "stagedBytes",
-			      writable_staged_by(&c->fleet, json_at(w->object, "spec.namespaces")));
+		tell_tenant_usage(c, w, &s);
 		status_size(&s, "used", used_of(&c->fleet, w->key.name));
 	} else {
 		status_condition(&s, "Ready", false, REASON_Pending,

@@ -7,6 +7,7 @@
 
 #include "common/base/human.h"
 #include "common/base/mem.h"
+#include "common/placement.h"
 #include "operator-shim/cluster/internal.h"
 
 /* What a node says, borrowed. */
@@ -214,6 +215,8 @@ static enum reason reason_of(int code)
 	case ENOENT:
 	case ENOTDIR:
 		return REASON_SourceNotFound;
+	case ENOMEDIUM:
+		return REASON_SourceMounting;
 	case ERR_UNREACHABLE:
 	case ETIMEDOUT:
 		return REASON_SourceUnreachable;
@@ -393,7 +396,8 @@ static char *nodes_with_copies(const struct controller *c, const struct work *w,
 	for (const struct fleet_node *n = c->fleet.nodes; names && n < c->fleet.nodes + c->fleet.count; n++) {
 		const Larder__V1__DatasetStatus *s = n->member->live ? fleet_dataset(n, &w->key) : NULL;
 		if (!s || s->shown_version != v->version || s->content_bytes <= s->primary_bytes ||
-		    s->content_bytes < v->cached_bytes / 10 * 9)
+		    s->content_bytes < v->cached_bytes / 10 * 9 ||
+		    json_member(c->closed_nodes, n->member->name))
 			continue;
 		CLEANUP(free_str) char *before = names;
 		names = mem_printf("%s%s\n", before, n->member->name);
@@ -401,22 +405,43 @@ static char *nodes_with_copies(const struct controller *c, const struct work *w,
 	return names;
 }
 
-/* While no node has a copy, pods prefer the nodes that the masters name, so that they share the copy that arises there. */
-static void find_homes(struct controller *c, struct work *w, const struct view *v, uint64_t bytes)
+/* The nodes that the masters name, without closed ones; further ones take their place.
+ * As nodes_with_copies(); NULL after an error. */
+static char *ask_homes(struct controller *c, struct work *w, uint64_t bytes)
 {
 	Larder__V1__HomesRequest q = LARDER__V1__HOMES_REQUEST__INIT;
-	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
-	CLEANUP(free_str) char *homes = nodes_with_copies(c, w, v);
+	char *homes = mem_strdup("");
+	size_t wanted = 0;
 
 	q.dataset = w->dataset;
 	q.bytes = bytes;
-	if (bytes && homes && !*homes &&
-	    ask_masters(c, "Homes", &q.base, &larder__v1__homes_reply__descriptor, &reply, NULL) != 0)
-		return;
-	const Larder__V1__HomesReply *is = (const void *)reply;
-	for (size_t i = 0; homes && is && i < is->n_homes; i++) {
-		CLEANUP(free_str) char *before = homes;
-		homes = mem_printf("%s%s\n", before, is->homes[i]->node);
+	for (q.replicas = 1; homes && !*homes && q.replicas <= PLACEMENT_REPLICAS_MAX; q.replicas *= 4) {
+		CLEANUP(message_free) ProtobufCMessage *reply = NULL;
+		if (ask_masters(c, "Homes", &q.base, &larder__v1__homes_reply__descriptor, &reply, NULL) != 0)
+			return mem_free(homes);
+		const Larder__V1__HomesReply *is = (const void *)reply;
+		if (!is->n_homes)
+			break;
+		wanted = wanted ? wanted : is->n_homes;
+		for (size_t i = 0, found = 0; homes && i < is->n_homes && found < wanted; i++) {
+			if (json_member(c->closed_nodes, is->homes[i]->node))
+				continue;
+			CLEANUP(free_str) char *before = homes;
+			homes = mem_printf("%s%s\n", before, is->homes[i]->node);
+			found++;
+		}
+	}
+	return homes;
+}
+
+/* While no node has a copy, pods prefer the nodes that the masters name, so that they share the copy that arises there. */
+static void find_homes(struct controller *c, struct work *w, const struct view *v, uint64_t bytes)
+{
+	CLEANUP(free_str) char *homes = nodes_with_copies(c, w, v);
+
+	if (bytes && homes && !*homes) {
+		(void)mem_free(homes);
+		homes = ask_homes(c, w, bytes);
 	}
 	if (!homes || (w->memo->homes && strcmp(homes, w->memo->homes) == 0))
 		return;

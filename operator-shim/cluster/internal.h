@@ -14,6 +14,7 @@
  *   rollout.c      replacement of outdated mounters
  *   s3_keys.c      access keys for the S3 gateway
  *   writable.c     status and deletion of writable Datasets, and those of dynamic volumes
+ *   source_claims.c  the pods that mount the claims of pvc sources
  *   capacity.c     the size of a claim as a quota, and its expansion
  *   retention.c    written data and credentials that outlive their objects; metadata that the masters have lost
  *   drain.c        the pods that make kubectl drain wait for written data
@@ -60,19 +61,22 @@ struct controller {
 	struct err masters_away; /* why they did not answer when they were last asked; code 0: they did */
 	uint64_t cluster;        /* whose grants were looked at */
 	struct fleet fleet;
-	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns, backups_ns; /* when each is due */
+	int64_t tell_ns, fleet_ns, group_ns, nodes_ns, s3_ns, guards_ns, backups_ns,
+		sizes_ns;          /* when each is due */
 	cJSON *retained;           /* owned: writable datasets without an object, as members; may be NULL */
 	uint64_t retained_cluster; /* whose masters have them */
+	cJSON *closed_nodes;       /* owned: those that get no locality labels, as members; may be NULL */
 	bool has_no_guards;
-	int64_t homes_ns;   /* until when labels wait for the homes of all datasets to be known */
-	bool jobs_are_due;  /* one may run whose object is gone */
-	bool nodes_are_due; /* labels or CacheNodes may have to change */
-	int nodes_failures; /* in a row, to change them */
+	bool has_sized_volumes; /* a volume has had enforceSize */
+	int64_t homes_ns;       /* until when labels wait for the homes of all datasets to be known */
+	bool jobs_are_due;      /* one may run whose object is gone */
+	bool nodes_are_due;     /* labels or CacheNodes may have to change */
+	int nodes_failures;     /* in a row, to change them */
 	struct told_event events[EVENTS_KEPT];
 	size_t event_count;
 	struct {
 		_Atomic uint64_t reconciles, failures, writes, datasets, unready, nodes, live, masters_answer,
-			retained, backup_s, backup_is_behind;
+			draining, retained, backup_s, backup_is_behind;
 	} figures;
 };
 
@@ -200,8 +204,12 @@ MUST_CHECK int drain_guards_reconcile(struct controller *c, struct err *err);
 /* Sets status.write, and Degraded if writes are failing. Does nothing for a read-only Dataset. */
 void writable_report(const struct controller *c, const struct work *w, struct status *s);
 
-/* The bytes that the datasets of @namespaces, a list of names, have in no store. */
-uint64_t writable_staged_by(const struct fleet *fleet, const cJSON *namespaces);
+struct written_totals {
+	uint64_t staged_bytes, metadata_bytes;
+};
+
+/* Of the datasets of @namespaces, a list of names. */
+struct written_totals writable_totals(const struct fleet *fleet, const cJSON *namespaces);
 
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
@@ -213,12 +221,20 @@ MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err
 /* Creates the Dataset that the PersistentVolume of @w describes, if it does, and applies its reclaim policy. */
 MUST_CHECK int writable_provision(struct controller *c, const struct work *w, struct err *err);
 
+/* ---- source_claims.c ---- */
+
+/* Has the claims of the pvc sources of @w mounted on all cache nodes, releases former ones, and says in @s what prevents that. */
+void source_claims_reconcile(struct controller *c, struct work *w, struct status *s);
+
 /* ---- capacity.c ---- */
 
-/* The capacity of a PersistentVolume that enforces it, borrowed; else NULL. */
+/* The capacity of a PersistentVolume if that is the quota of its Dataset, borrowed; else NULL. */
 const char *capacity_of(const cJSON *volume);
 
-/* Keeps the capacity of such a volume, the quota of its Dataset and the status of its claim at the claim's request. */
+/* Makes the volumes due whose claims ask for more than they have. Returns the time until the next look. */
+int64_t capacity_find_requests(struct controller *c);
+
+/* Brings a volume with enforceSize, its limit and the status of its claim up to the claim's request. */
 MUST_CHECK int capacity_reconcile(struct controller *c, struct work *w, struct err *err);
 
 /* ---- retention.c ---- */

@@ -202,10 +202,61 @@ static int label_node(void *ctx, const cJSON *node)
 			 l->err);
 }
 
+static bool is_tolerated(const struct controller *c, const char *key)
+{
+	size_t len = strlen(key);
+
+	for (const char *at = c->config->tolerated_taints; at; at = strchr(at, ',')) {
+		at += *at == ',';
+		if (strncmp(at, key, len) == 0 && (!at[len] || at[len] == ','))
+			return true;
+	}
+	return false;
+}
+
+struct closing {
+	const struct controller *c;
+	cJSON *closed;
+	size_t open; /* cache nodes */
+};
+
+static int note_closed(void *ctx, const cJSON *node)
+{
+	struct closing *k = ctx;
+	const char *name = json_text(node, "metadata.name");
+	bool is_closed = cJSON_IsTrue(json_at(node, "spec.unschedulable"));
+
+	if (!fleet_find(&k->c->fleet, name))
+		return 0;
+	json_for_each (taint, json_at(node, "spec.taints"))
+		is_closed |= !json_is(taint, "effect", "PreferNoSchedule") &&
+			     !is_tolerated(k->c, json_text(taint, "key"));
+	k->open += !is_closed;
+	return !is_closed || json_put(k->closed, name, cJSON_CreateTrue()) ? 0 : -ENOMEM;
+}
+
+/* A label on a node that pods cannot use would steer none. If all cache nodes are tainted, their pods must tolerate that. */
+static int find_closed_nodes(struct controller *c)
+{
+	CLEANUP(kube_json_free) cJSON *closed = cJSON_CreateObject();
+	struct closing k = {.c = c, .closed = closed};
+
+	int r = closed ? store_each(c->store, KIND_NODE, NULL, note_closed, &k) : -ENOMEM;
+	if (r)
+		return r;
+	if (!k.open || !json_first(closed))
+		closed = kube_json_free(closed);
+	if ((closed || c->closed_nodes) && !cJSON_Compare(closed, c->closed_nodes, true))
+		store_want(c->store, KIND_DATASET, NULL);
+	(void)kube_json_free(c->closed_nodes);
+	c->closed_nodes = TAKE(closed);
+	return 0;
+}
+
 int nodes_tend(struct controller *c, bool labels, struct err *err)
 {
 	struct labelling l = {.c = c, .err = err};
-	int r = 0;
+	int r = find_closed_nodes(c);
 
 	for (size_t i = 0; !r && i < c->fleet.count; i++)
 		r = tend_cache_node(c, &c->fleet.nodes[i], err);

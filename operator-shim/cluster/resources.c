@@ -16,7 +16,7 @@ const struct resource resources[KINDS] = {
 	[KIND_LOAD] = {"DataLoad", DATASET_API_VERSION, "dataloads", "", false},
 	[KIND_EVICT] = {"DataEvict", DATASET_API_VERSION, "dataevicts", "", false},
 	[KIND_CACHE_NODE] = {"CacheNode", DATASET_API_VERSION, "cachenodes", "", false},
-	[KIND_NODE] = {"Node", "v1", "nodes", "", true},
+	[KIND_NODE] = {"Node", "v1", "nodes", "", false},
 	[KIND_VOLUME] = {"PersistentVolume", "v1", "persistentvolumes", "", false},
 	[KIND_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims",
 			"&labelSelector=" LABEL_OWNER, true},
@@ -30,6 +30,8 @@ const struct resource resources[KINDS] = {
 	[KIND_CRON_JOB] = {"CronJob", "batch/v1", "cronjobs", "", false},
 	[KIND_S3_BINDING] = {"RoleBinding", "rbac.authorization.k8s.io/v1", "rolebindings",
 			     "&fieldSelector=metadata.name%3Dlarder-s3", false},
+	[KIND_HOLDER] = {"DaemonSet", "apps/v1", "daemonsets", "", false},
+	[KIND_ANY_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims", "", false},
 	[KIND_ANY_POD] = {"Pod", "v1", "pods", "", false},
 };
 
@@ -157,7 +159,9 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 		keep_requests(annotations);
 	if (kind == KIND_DATASET ? !json_first(annotations) : kind != KIND_VOLUME)
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");
-	if (kind == KIND_NODE) /* their kubelets write all the time, and nothing that is kept changes */
+	if (kind == KIND_NODE) { /* their kubelets write all the time, and nothing that is kept changes */
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "resourceVersion");
+		cJSON_DeleteItemFromObjectCaseSensitive(object, "status");
+	}
 	return is_ours;
 }

@@ -40,6 +40,8 @@ enum kind {
 	KIND_GUARD, /* see drain.c */
 	KIND_CRON_JOB,
 	KIND_S3_BINDING, /* by which a namespace asks for an S3 key */
+	KIND_HOLDER,     /* see source_claims.c */
+	KIND_ANY_CLAIM,  /* including those that Larder has not created */
 	KIND_ANY_POD,    /* including finished ones */
 	KINDS
 };

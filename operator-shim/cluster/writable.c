@@ -55,19 +55,21 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 	return missing_blobs != 0;
 }
 
-uint64_t writable_staged_by(const struct fleet *fleet, const cJSON *namespaces)
+struct written_totals writable_totals(const struct fleet *fleet, const cJSON *namespaces)
 {
-	uint64_t bytes = 0;
+	struct written_totals sum = {0};
 
 	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++)
 		for (size_t i = 0; n->member->live && n->report && i < n->report->n_datasets; i++) {
 			const Larder__V1__DatasetStatus *d = n->report->datasets[i];
 			const struct key k = key_of(KIND_DATASET, d->namespace_, d->name);
-			if (d->write && json_lists(namespaces, d->namespace_) &&
-			    find_status(fleet, &k) == d->write)
-				bytes += d->write->staged_bytes;
+			if (!d->write || !json_lists(namespaces, d->namespace_) ||
+			    find_status(fleet, &k) != d->write)
+				continue;
+			sum.staged_bytes += d->write->staged_bytes;
+			sum.metadata_bytes += d->write->metadata_used;
 		}
-	return bytes;
+	return sum;
 }
 
 void writable_report(const struct controller *c, const struct work *w, struct status *s)
@@ -86,11 +88,11 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 				 "data group %u of the masters has no leader", now->group);
 	if (!now || !now->available)
 		return;
-	cJSON *write =
-		json_make("{'stagedBytes': $u, 'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u,"
-			  " 'lastConflict': $s, 'lastError': $s}",
-			  now->staged_bytes, now->pending_bytes, now->pending_changes, now->conflicts,
-			  now->last_conflict, now->last_error);
+	cJSON *write = json_make(
+		"{'stagedBytes': $u, 'pendingBytes': $u, 'pendingChanges': $u, 'conflicts': $u,"
+		" 'lastConflict': $s, 'lastError': $s, 'metadataBytes': $u, 'metadataLimitBytes': $u}",
+		now->staged_bytes, now->pending_bytes, now->pending_changes, now->conflicts,
+		now->last_conflict, now->last_error, now->metadata_used, now->metadata_allowed);
 	if (now->oldest_pending_ns)
 		s->failed |=
 			!json_put(write, "oldestPendingTime",
@@ -106,6 +108,11 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 		status_condition(
 			s, "Degraded", true, REASON_StagingFull,
 			"its written data has reached spec.cache.quota or the limit of its CacheQuota");
+	if (now->metadata_full)
+		status_condition(
+			s, "Degraded", true, REASON_MetadataFull,
+			"its metadata takes %llu of the %llu bytes that it may have, so no file can be created",
+			(unsigned long long)now->metadata_used, (unsigned long long)now->metadata_allowed);
 	if (report_nodes(&c->fleet, &w->key, s))
 		return;
 	if (now->last_error[0])

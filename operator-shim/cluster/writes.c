@@ -235,7 +235,7 @@ static bool is_worth_an_event(const cJSON *condition, const cJSON *status, const
 		       !json_is(was, "message", json_text(condition, "message"));
 	return condition_is_news(condition, before) &&
 	       (reason_warns(json_text(was, "reason")) || json_is(condition, "reason", "Committed") ||
-		json_is(condition, "reason", "Done"));
+		json_is(condition, "reason", "Done") || json_is(condition, "type", "Drained"));
 }
 
 /* ---- statuses ---- */
@@ -244,7 +244,7 @@ static bool has_news(const cJSON *status, const cJSON *before)
 {
 	static const char *const fields[] = {"observedGeneration", "version",          "run",
 					     "attempts",           "nextScheduleTime", "sync",
-					     "metadataId",         "retainedDatasets"};
+					     "metadataId",         "retainedDatasets", "sourceClaims"};
 	const cJSON *conditions = json_at(status, "conditions");
 	bool news = cJSON_GetArraySize(conditions) != cJSON_GetArraySize(json_at(before, "conditions"));
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/write/size_limit.h"
 #include "common/base/clock.h"
 
 #define BLOCK_BYTES 4096u
@@ -295,6 +296,7 @@ int rw_statfs(struct rw_request *r)
 	uint64_t used, available, files;
 
 	volume_space(r->session->volume, &used, &available, &files);
+	size_limit_apply(r->session->volume, r->inode, &used, &available);
 	uint64_t free_files = volume_free_files(r->session->volume);
 	const struct fuse_statfs_out out = {{.bsize = BLOCK_BYTES,
 					     .frsize = BLOCK_BYTES,

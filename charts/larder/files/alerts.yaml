@@ -110,6 +110,20 @@ groups:
         annotations:
           summary: A node takes no more written data of a dataset.
           description: Writes wait for uploads or fail with ENOSPC. The Dataset's Degraded condition names the limit.
+      - alert: LarderMetadataNearlyFull
+        expr: max without (instance, pod, node) (larder_write_metadata_bytes / (larder_write_metadata_limit_bytes > 0)) > 0.9
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A dataset has used 90% of the metadata that it may have.
+          description: At the limit, creating a file fails with ENOSPC. Delete files, or raise the metadataLimit of the Dataset or its CacheQuota.
+      - alert: LarderDrainWaiting
+        expr: larder_operator_nodes_drain_waiting > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: A cordoned node still mounts or holds written data.
+          description: The Drained condition of its CacheNode names the Dataset.
       - alert: LarderWriteConflicts
         expr: delta(larder_write_conflicts_total[1h]) > 0
         labels: {severity: warning}

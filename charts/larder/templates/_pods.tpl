@@ -159,3 +159,29 @@ spec:
       # No requests, so that it also fits on a full node.
       resources: {requests: {cpu: "0", memory: "0"}, limits: {memory: 32Mi}}
 {{- end }}
+
+{{/* ROOT: the pod that mounts the claim of a pvc source, in the claim's namespace. The operator adds the volume. */}}
+{{- define "larder.sourcePod" -}}
+{{- $image := include "larder.image" (list . "mounter") | fromYaml }}
+{{- $context := (include "larder.unprivileged" dict | fromYaml).securityContext }}
+{{- /* OpenShift assigns each namespace its own user ids. */}}
+{{- if include "larder.openshift" . }}{{ $context = omit $context "runAsUser" "runAsGroup" }}{{ end -}}
+metadata:
+  labels: {{ merge (dict "app.kubernetes.io/name" "larder-source") (.Values.commonLabels | default dict) | toJson }}
+  annotations: {cluster-autoscaler.kubernetes.io/enable-ds-eviction: "false", sidecar.istio.io/inject: "false", linkerd.io/inject: disabled}
+spec:
+  nodeSelector: {{ merge (dict "kubernetes.io/os" "linux") (.Values.node.nodeSelector | default dict) | toJson }}
+  tolerations: {{ toJson .Values.node.tolerations }}
+  {{- include "larder.hostAffinity" (list . dict list) | nindent 2 }}
+  automountServiceAccountToken: false
+  enableServiceLinks: false
+  terminationGracePeriodSeconds: 1
+  containers:
+    - name: larder-source
+      image: {{ $image.image }}
+      imagePullPolicy: IfNotPresent # every cache node has it, and the namespace has no pull Secret for it
+      securityContext: {{ toJson $context }}
+      args: [--idle]
+      resources: {requests: {cpu: "0", memory: "0"}, limits: {cpu: 100m, memory: 32Mi}}
+      volumeMounts: [{name: source, mountPath: /source, subPath: ".", readOnly: true}]
+{{- end }}

@@ -58,6 +58,31 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
     oldObject.metadata.?labels[?key] == object.metadata.?labels[?key]) &&
     oldObject.metadata.?labels.orValue({}).all(key, key.contains('.home.larder.dev/') || key in object.metadata.?labels.orValue({}))
 `) }}
+{{- $source := first (include "larder.sourcePod" . | fromYaml).spec.containers }}
+{{- include "larder.operatorPolicy" (list . "larder-sources" `
+- {apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [daemonsets]}
+` (printf `
+- message: larder-operator may only manage the larder-source DaemonSets
+  expression: >-
+    (object == null ? oldObject : object).metadata.name.startsWith('larder-source-')
+- message: larder-operator may only run the chart's idle, unprivileged container with one read-only claim
+  expression: >-
+    object == null || [object.spec.template.spec].all(pod,
+    !has(pod.hostPID) && !has(pod.hostIPC) && !has(pod.hostNetwork) && !has(pod.initContainers) && !has(pod.serviceAccountName) &&
+    !has(pod.securityContext.fsGroup) && !has(pod.priorityClassName) && pod.automountServiceAccountToken == false &&
+    pod.volumes.all(v, v.persistentVolumeClaim.readOnly) &&
+    pod.containers.all(c, c.image == %s && c.args == %s && !has(c.command) && !has(c.env) && !has(c.envFrom) && !has(c.ports) &&
+    !has(c.lifecycle) && !has(c.livenessProbe) && !has(c.readinessProbe) && !has(c.startupProbe) &&
+    c.volumeMounts.all(m, m.mountPath == '/source') &&
+    c.securityContext.runAsNonRoot && !c.securityContext.allowPrivilegeEscalation && !has(c.securityContext.capabilities.add)))
+` (squote $source.image) (toJson $source.args))) }}
+---
+# A namespace lets Larder read its claims by binding this role to the operator.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{- include "larder.meta" (list . "operator" "larder-sources") | nindent 2 }}
+rules:
+  - {apiGroups: [apps], resources: [daemonsets], verbs: [get, create, patch, delete]}
 {{- include "larder.operatorPolicy" (list . "larder-pod-deletion" `
 - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [pods]}
 ` `

@@ -50,7 +50,7 @@ kind: DaemonSet
       {{- /* No node has this label. The sweep Job removes the selector once it has verified the uninstall. */}}
       {{- $selector := merge (dict "larder.dev/sweeper" "disabled") ($pool.nodeSelector | default dict) }}
       {{- include "larder.pod" (list $ "sweep" (dict "nodeSelector" $selector "tolerations" $pool.tolerations)) | nindent 6 }}
-      {{- include "larder.hostAffinity" (list $ $pool (list "larder-mounter" "larder-node" "larder-csi")) | nindent 6 }}
+      {{- include "larder.hostAffinity" (list $ $pool (list "larder-mounter" "larder-node" "larder-csi" "larder-browser")) | nindent 6 }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 1
       initContainers:

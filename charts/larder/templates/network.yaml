@@ -13,6 +13,9 @@ spec:
     {{- if (.Values.s3).enabled }}
     - ports: [{port: 7072}]
     {{- end }}
+    {{- if dig "enabled" true (.Values.browser | default dict) }}
+    - ports: [{port: 7073}]
+    {{- end }}
     - ports: [{port: 7071}]
       from: [{podSelector: {matchLabels: {app.kubernetes.io/name: larder-node}}}]
     - ports: [{port: 7068, endPort: 7070}]

@@ -40,6 +40,8 @@ kind: DaemonSet
             - --place={{ $kubelet }}/pods/*/volumes/kubernetes.io~csi/*/mount
             - --place={{ $kubelet }}/plugins/csi.larder.dev.sock
             - --place={{ $kubelet }}/plugins_registry/csi.larder.dev-reg.sock
+            - --pods={{ $kubelet }}/pods
+            - --pod-logs=/var/log/pods
             - --dram={{ $run }}/dram
             {{- range $node.disks }}
             - {{ print "--tier=" .path | quote }}
@@ -61,6 +63,7 @@ kind: DaemonSet
           volumeMounts:
             {{- include "larder.hostMounts" $node | nindent 12 }}
             - {name: kubelet, mountPath: {{ $kubelet }}, mountPropagation: Bidirectional}
+            - {name: pod-logs, mountPath: /var/log/pods, readOnly: true}
             {{- range $i, $path := $node.retiredDisks }}
             - {name: retired-{{ $i }}, mountPath: {{ quote $path }}}
             {{- end }}
@@ -82,6 +85,7 @@ kind: DaemonSet
       volumes:
         {{- include "larder.hostVolumes" $node | nindent 8 }}
         - {name: kubelet, hostPath: {path: {{ $kubelet }}, type: Directory}}
+        - {name: pod-logs, hostPath: {path: {{ $csi.podLogsDir | default "/var/log/pods" }}, type: DirectoryOrCreate}}
         {{- range $i, $path := $roots }}
         - {name: files-{{ $i }}, hostPath: {path: {{ quote $path }}, type: DirectoryOrCreate}}
         {{- end }}

@@ -38,6 +38,12 @@ kind: Deployment
             {{- if and (include "larder.guardsPossible" .) (dig "drainGuard" true .Values.node) (dig "enabled" true (.Values.peerCache | default dict)) }}
             - {{ include "larder.drainGuard" . | fromYaml | toJson | print "--drain-guard=" | quote }}
             {{- end }}
+            {{- if include "larder.guardsPossible" . }}
+            - {{ include "larder.sourcePod" . | fromYaml | toJson | print "--source-pod=" | quote }}
+            {{- end }}
+            {{- with dig "toleratedTaints" (list "nvidia.com/gpu" "amd.com/gpu" "google.com/tpu" "aws.amazon.com/neuron") .Values.locality }}
+            - {{ join "," . | print "--tolerate=" | quote }}
+            {{- end }}
             {{- if (.Values.backup).schedule }}
             - --watch-backups
             {{- end }}

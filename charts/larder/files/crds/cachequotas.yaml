@@ -78,8 +78,22 @@ spec:
                     - type: string
                   minimum: 1
                   pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                metadataLimit:
+                  description: Maximum bytes of metadata that the writable Datasets of these namespaces keep on the masters together. It is an amount of bytes like 500Gi or 2G.
+                  x-kubernetes-int-or-string: true
+                  anyOf:
+                    - type: integer
+                    - type: string
+                  minimum: 1
+                  pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
+                datasetLimit:
+                  description: Maximum number of Datasets in these namespaces. Further ones wait. Only in Kubernetes.
+                  type: integer
+                  format: int64
+                  minimum: 1
+                  maximum: 1000000
               x-kubernetes-validations:
-                - rule: "has(self.floor) || has(self.limit)"
+                - rule: "has(self.floor) || has(self.limit) || has(self.metadataLimit) || has(self.datasetLimit)"
                   message: a CacheQuota needs a floor or a limit
                 - rule: "!has(self.floor) || !has(self.limit) || quantity(string(self.floor)).compareTo(quantity(string(self.limit))) <= 0"
                   message: the floor must not exceed the limit
@@ -145,6 +159,14 @@ spec:
                   format: int64
                 stagedBytes:
                   description: Written bytes of these namespaces that are in no store.
+                  type: integer
+                  format: int64
+                metadataBytes:
+                  description: Bytes of metadata of their writable Datasets.
+                  type: integer
+                  format: int64
+                datasets:
+                  description: Number of their Datasets, without those that wait.
                   type: integer
                   format: int64
                 used:

@@ -316,6 +316,22 @@ spec:
                             type: string
                             maxLength: 300
                             pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                      pvc:
+                        description: A PersistentVolumeClaim in the Dataset's namespace, read-only. Only in Kubernetes.
+                        type: object
+                        required:
+                          - claimName
+                        properties:
+                          claimName:
+                            description: "Name of a ReadWriteMany or ReadOnlyMany claim. It is a name: a-z, 0-9, '-' and '.'."
+                            type: string
+                            maxLength: 253
+                            pattern: "^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$"
+                          path:
+                            description: "Directory of the volume (default: its root). It is a path like data/train, without . or ..."
+                            type: string
+                            maxLength: 1024
+                            pattern: "^/?(([^/.]|[.][^/.]|[.][.][^/])[^/]*/)*(([^/.]|[.][^/.]|[.][.][^/])[^/]*)?$"
                       secretRef:
                         description: Secret that holds the credentials.
                         type: object
@@ -359,14 +375,16 @@ spec:
                         pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                         default: "30s"
                     x-kubernetes-validations:
-                      - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace)].filter(x, x == true).size() == 1"
-                        message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs or huggingFace"
+                      - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1"
+                        message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc"
                       - rule: "!has(self.secretRef) || !has(self.anonymous) || !self.anonymous"
                         message: "a source has secretRef or anonymous: true, not both"
                       - rule: "!has(self.s3) || !has(self.s3.profile) || !(has(self.secretRef) || has(self.anonymous) && self.anonymous)"
                         message: "a source has s3.profile or one of secretRef and anonymous: true, not both"
                       - rule: "!has(self.serviceAccountName) || (has(self.s3) && !has(self.s3.profile) || has(self.gcs) || has(self.azure)) && !has(self.secretRef) && !(has(self.anonymous) && self.anonymous)"
                         message: "serviceAccountName requires s3, gcs or azure, and cannot be combined with secretRef, s3.profile or anonymous: true"
+                      - rule: "!has(self.pvc) || !has(self.secretRef)"
+                        message: a pvc source takes no secretRef
                   x-kubernetes-list-type: map
                   x-kubernetes-list-map-keys:
                     - mountPath
@@ -543,6 +561,14 @@ spec:
                     exclusive:
                       description: Declares that nobody else writes to the source, so that conditional writes are decided without the store.
                       type: boolean
+                    metadataLimit:
+                      description: Maximum bytes of metadata on the masters; a file takes about 500. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
+                      x-kubernetes-int-or-string: true
+                      anyOf:
+                        - type: integer
+                        - type: string
+                      minimum: 1
+                      pattern: "^([0-9]+|[0-9]+([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi|e3|e6|e9|e12))$"
                     commitFiles:
                       description: "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats). Each is a pattern of paths like train or **/*.{jpg,png}."
                       type: array
@@ -634,6 +660,8 @@ spec:
                   message: write cannot be added, removed, or changed to or from Scratch; create another Dataset
                 - rule: "!has(self.write) || !has(self.sources) || size(self.sources) == 1"
                   message: a writable Dataset has one source
+                - rule: "!has(self.write) || !has(self.sources) || !has(self.sources[0].pvc)"
+                  message: pvc sources are read-only
             status:
               description: Status, as reported by Larder.
               type: object
@@ -759,6 +787,13 @@ spec:
                 metadataId:
                   description: Identifies the metadata of a writable dataset on the masters, so that its loss is noticed.
                   type: string
+                sourceClaims:
+                  description: Claims that Larder has mounted for its pvc sources.
+                  type: array
+                  maxItems: 256
+                  items:
+                    type: string
+                  x-kubernetes-list-type: atomic
                 write:
                   description: Uploads of a writable dataset.
                   type: object
@@ -769,6 +804,14 @@ spec:
                       format: int64
                     stagedBytes:
                       description: Bytes that are on cache nodes and in no store, counted once.
+                      type: integer
+                      format: int64
+                    metadataBytes:
+                      description: Bytes of metadata on the masters.
+                      type: integer
+                      format: int64
+                    metadataLimitBytes:
+                      description: Most that it can have now, given its own limit and its CacheQuota.
                       type: integer
                       format: int64
                     pendingChanges:

@@ -1,0 +1,18 @@
+/*
+ * claim_root - opens the directory of a pvc source.
+ *
+ * Sources are made under the lock of all datasets, and a claim's server, which belongs to a tenant, may never answer. So the lookup
+ * runs in a thread of its own, and a later call picks up its result. Threads: any.
+ */
+#ifndef CACHE_NODE_DATASETS_CLAIM_ROOT_H
+#define CACHE_NODE_DATASETS_CLAIM_ROOT_H
+
+#include "common/dataset/dataset.h"
+#include "csi-driver/mounter_client.h"
+
+/* 0 with *ret_fd owned by the caller. With a message: -ENOMEDIUM (the claim is not mounted on this node yet), -ETIMEDOUT (the
+ * lookup goes on), or the error of the mounter or the lookup. */
+MUST_CHECK int claim_root_open(struct mounter_client *mounter, const char *namespace_,
+			       const struct dataset_source *s, int *ret_fd, struct err *err);
+
+#endif

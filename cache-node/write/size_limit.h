@@ -1,0 +1,21 @@
+/*
+ * size_limit - limits the sum of the file sizes below a directory to the size of its claim (docs/design/kubernetes.md).
+ *
+ * The limit is an attribute of the directory. Each node that writes there adds up the sizes from time to time, and in between
+ * counts its own writes. Threads and blocking are as in volume.h.
+ */
+#ifndef CACHE_NODE_WRITE_SIZE_LIMIT_H
+#define CACHE_NODE_WRITE_SIZE_LIMIT_H
+
+#include "cache-node/write/volume.h"
+
+/* Gives @dir the limit @bytes for the CSI volume @id. A larger limit of the same volume stays. */
+MUST_CHECK int size_limit_set(struct volume *v, const NsInode *dir, const char *id, uint64_t bytes);
+
+/* Counts a write of @len bytes at @offset, which may be VOLUME_APPEND. -ENOSPC if it does not fit. No lock of @f may be held. */
+MUST_CHECK int size_limit_charge(struct volume_file *f, uint64_t offset, uint64_t len);
+
+/* If @inode is at or below a limited directory, replaces the numbers of the whole volume by those of that directory. */
+void size_limit_apply(struct volume *v, uint64_t inode, uint64_t *used_bytes, uint64_t *free_bytes);
+
+#endif

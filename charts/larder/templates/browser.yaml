@@ -1,0 +1,72 @@
+{{- $browser := .Values.browser | default dict }}
+{{- if and (include "larder.enabled" .) (dig "enabled" true $browser) }}
+{{- $selinux := include "larder.openshift" . | empty | ternary dict (dict "seLinuxOptions" (dict "type" "spc_t")) }}
+{{- $operator := .Values.operator }}
+{{- $annotations := merge (dict "cluster-autoscaler.kubernetes.io/safe-to-evict" "true") ($operator.podAnnotations | default dict) }}
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{- include "larder.local" (list . "browser") | nindent 2 }}
+---
+{{ include "larder.rights" (list . "browser" "ClusterRole" `
+- {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
+`) }}
+{{- /* Users find Larder's namespace in the CSIDriver, and reach the Service through the API server. */}}
+{{- range $kind, $rule := dict
+      "ClusterRole" "{apiGroups: [storage.k8s.io], resources: [csidrivers], resourceNames: [csi.larder.dev], verbs: [get]}"
+      "Role" `{apiGroups: [""], resources: [services/proxy], resourceNames: ["https:larder-browser:443"], verbs: [create]}` }}
+{{- $meta := include (eq $kind "Role" | ternary "larder.local" "larder.meta") (list $ "browser" "larder-browser-users") }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}
+metadata: {{- $meta | nindent 2 }}
+rules:
+  - {{ $rule }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: {{ $kind }}Binding
+metadata: {{- $meta | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: larder-browser-users}
+subjects:
+  {{- range $browser.groups | default (list "system:authenticated") }}
+  - {apiGroup: rbac.authorization.k8s.io, kind: Group, name: {{ quote . }}}
+  {{- end }}
+{{- end }}
+---
+apiVersion: v1
+kind: Service
+metadata: {{- include "larder.local" (list . "browser") | nindent 2 }}
+spec:
+  selector: {{- include "larder.selector" "browser" | nindent 4 }}
+  ports: [{port: 443, targetPort: https}]
+---
+apiVersion: apps/v1
+kind: Deployment
+{{ include "larder.workload" (list $ "browser" (dict "podLabels" $operator.podLabels "podAnnotations" $annotations)) }}
+    spec:
+      {{- /* It runs on a cache node, whose socket it uses. Unlike the DaemonSets, it must leave a node that is drained or down. */}}
+      {{- $tolerations := list }}
+      {{- range .Values.node.tolerations }}{{ if .key }}{{ $tolerations = append $tolerations . }}{{ end }}{{ end }}
+      {{- range (.Values.locality).toleratedTaints }}{{ $tolerations = append $tolerations (dict "key" . "operator" "Exists") }}{{ end }}
+      {{- $placement := dict "nodeSelector" .Values.node.nodeSelector "tolerations" (concat $tolerations ($operator.tolerations | default list)) }}
+      {{- include "larder.pod" (list . "browser" $placement) | nindent 6 }}
+      {{- include "larder.hostAffinity" (list . dict list) | nindent 6 }}
+      {{- include "larder.securityContext" (list $selinux $operator.podSecurityContext) | nindent 6 }}
+      terminationGracePeriodSeconds: 5
+      containers:
+        - name: browser
+          {{- include "larder.image" (list . "operator") | nindent 10 }}
+          {{- include "larder.unprivileged" dict | nindent 10 }}
+          args:
+            - --browser=7073
+            - --kubernetes=pod
+            - --identity=/dev/shm # an emptyDir would make kubectl drain ask for --delete-emptydir-data
+            {{- include "larder.logArgs" . | nindent 12 }}
+          ports: [{name: https, containerPort: 7073}]
+          readinessProbe: {tcpSocket: {port: https}, periodSeconds: 5}
+          resources: {{ toJson $operator.resources }}
+          volumeMounts:
+            - {name: run, mountPath: /run/larder/default/node, readOnly: true}
+      volumes:
+        - {name: run, hostPath: {path: /run/larder/kubernetes/node, type: DirectoryOrCreate}}
+  replicas: 1
+{{- end }}

@@ -1,0 +1,69 @@
+#include "cli/kubectl/browser.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "api/volume.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/base/text_file.h"
+
+#define TIMEOUT_NS (90 * NS_PER_S)
+
+/* Whoever may create it could also run a pod that mounts the namespace's datasets. No other service accepts it. */
+static int create_token(const struct words *w, const char *namespace_, char **ret, struct err *err)
+{
+	const struct kubectl_call call = {
+		.namespace_ = namespace_,
+		.args = {"create", "token", "default", "--audience=" BROWSER_NAME, "--duration=10m"}};
+	int r = kubectl_text(w, &call, ret, err);
+
+	if (!r)
+		(*ret)[strcspn(*ret, "\n")] = 0;
+	return r;
+}
+
+/* The caller wipes it; NULL: out of memory. Not by json_make(), which changes paths that are not UTF-8. */
+static char *format_request(const char *token, const char *const *args)
+{
+	CLEANUP(cJSON_Delete) cJSON *request = json_make("{'token': $s, 'args': []}", token);
+
+	for (; *args; args++)
+		if (!json_put(cJSON_GetObjectItem(request, "args"), NULL, cJSON_CreateString(*args)))
+			return NULL;
+	char *printed = cJSON_PrintUnformatted(request), *text = printed ? mem_strdup(printed) : NULL;
+	cJSON_free(printed);
+	return text;
+}
+
+int browser_ask(const struct words *w, const char *home, const char *namespace_, const char *const *args,
+		char **ret, struct err *err)
+{
+	CLEANUP(text_wipe) char *token = NULL;
+	CLEANUP(free_str) char *response = NULL;
+
+	int r = create_token(w, namespace_, &token, err);
+	if (r)
+		return r;
+	CLEANUP(text_wipe) char *request = format_request(token, args);
+	CLEANUP(free_str)
+	char *url = mem_printf("/api/v1/namespaces/%s/services/https:" BROWSER_NAME ":443/proxy/run", home);
+	const struct kubectl_call call = {.args = {"create", "--raw", url, "--filename=-"},
+					  .input = request,
+					  .lasts = true,
+					  .timeout_ns = TIMEOUT_NS};
+	r = request && url ? kubectl_text(w, &call, &response, err) : -ENOMEM;
+	if (r)
+		return r == -EACCES
+			       ? r
+			       : err_wrap(err, r, "cannot reach the Service " BROWSER_NAME " in namespace %s",
+					  home);
+	const char *output = text_after(response, "0\n"), *error = text_after(response, "1\n");
+	if (output)
+		return (*ret = mem_strdup(output)) ? 0 : -ENOMEM;
+	if (!error)
+		return err_set(err, -EPROTO, BROWSER_NAME " returned \"%.80s\"", response);
+	error = text_after(error, "larder: ") ? text_after(error, "larder: ") : error;
+	return err_set(err, -EREMOTE, "%.*s", (int)strcspn(error, "\n"), error);
+}

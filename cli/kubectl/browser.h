@@ -1,0 +1,14 @@
+/*
+ * browser - runs a larder command through the Service larder-browser, for users who may not exec in Larder's namespace.
+ */
+#ifndef CLI_KUBECTL_BROWSER_H
+#define CLI_KUBECTL_BROWSER_H
+
+#include "cli/kubectl/kubectl.h"
+
+/* Runs @args (NULL-ended), which are about a dataset of @namespace_. @home is Larder's namespace. 0 with the output in *ret, which
+ * the caller frees; -EREMOTE with the command's error; errors of kubectl_text(). */
+MUST_CHECK int browser_ask(const struct words *w, const char *home, const char *namespace_,
+			   const char *const *args, char **ret, struct err *err);
+
+#endif

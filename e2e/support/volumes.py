@@ -1,0 +1,92 @@
+"""What the cluster tests of volumes share: MinIO, the objects of a tenant, and how a problem must be reported."""
+
+import contextlib
+import json
+import re
+import signal
+import subprocess
+
+import boto3
+
+from harness import free_port
+from installed import HERE, LONG, larder, wait_for
+
+import programs  # of bench/, which harness has put on the path
+
+KEYS = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "testtest1"}
+SCRATCH = {"write": {"mode": "Scratch"}}
+
+
+class Minio:
+    def __init__(self, folder, stack):
+        port = free_port()
+        self.endpoint = f"http://{HERE}:{port}"
+        self.process = stack.enter_context(subprocess.Popen(
+            [programs.minio(), "server", "--quiet", "--address", f"{HERE}:{port}", folder / "data"],
+            env={"HOME": str(folder), "MINIO_ROOT_USER": "test", "MINIO_ROOT_PASSWORD": "testtest1", "MINIO_UPDATE": "off",
+                 "MINIO_BROWSER": "off", "MINIO_CI_CD": "1"}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        stack.callback(self.process.kill)
+        self.s3 = boto3.Session(*KEYS.values(), None, "us-east-1").client("s3", endpoint_url=self.endpoint)
+
+        def create_bucket():
+            with contextlib.suppress(Exception):
+                return self.s3.create_bucket(Bucket="bucket")
+        wait_for("MinIO", create_bucket, LONG)
+
+    def hold(self):
+        self.process.send_signal(signal.SIGSTOP)
+
+    def release(self):
+        self.process.send_signal(signal.SIGCONT)
+
+    def keys(self, prefix):
+        return [one["Key"] for one in self.s3.list_objects_v2(Bucket="bucket", Prefix=prefix).get("Contents", [])]
+
+    def text(self, key):
+        wait_for(f"the upload of {key}", lambda: self.keys(key), LONG)
+        return self.s3.get_object(Bucket="bucket", Key=key)["Body"].read().decode()
+
+    def dataset(self, space, name, mode="WriteBack"):
+        """Also gives the namespace its credentials."""
+        space.apply(secret("keys", labels={"larder.dev/credentials": ""}), binding("larder-credentials"))
+        source = {"s3": {"bucket": "bucket", "prefix": f"{space.name}/", "endpoint": self.endpoint}, "secretRef": {"name": "keys"}}
+        return larder("Dataset", name, sources=[source], write={"mode": mode})
+
+
+def secret(name, **metadata):
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name, **metadata}, "stringData": KEYS}
+
+
+def binding(role):
+    return {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": role},
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
+            "subjects": [{"kind": "ServiceAccount", "name": "larder-operator", "namespace": "larder"}]}
+
+
+def pvc(name, storage_class, mode="ReadWriteMany", size="1Gi"):
+    spec = {"accessModes": [mode], "storageClassName": storage_class, "resources": {"requests": {"storage": size}}}
+    return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": spec}
+
+
+def start(space, *objects):
+    space.apply(*objects)
+    space.wait("pods", "Ready", "--all")
+
+
+def console_problems(cluster):
+    view = json.loads(cluster.kubectl("larder", "top", "--node=n1", "--count=1", "--interval=1", "-ojson"))
+    return "\n".join(problem["message"] for problem in view["problems"])
+
+
+def assert_reported(cluster, where, name, reason, console, metric=None):
+    """Beside its condition, a problem has an event, a line in doctor and in the console, and a metric."""
+    wait_for(f"the event {reason}", lambda: where.all("events", f"--field-selector=involvedObject.name={name},reason={reason}"), LONG)
+    assert reason in cluster.kubectl("larder", "doctor", "-A", "--node=n1", check=None)
+    wait_for(f"the console to show {reason}", lambda: console in console_problems(cluster), LONG)
+
+    def metrics():
+        pods = [one["metadata"]["name"] for one in cluster.own("node") + cluster.own("operator")]
+        return "".join(cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{pod}:7079/proxy/metrics") for pod in pods)
+
+    if metric:
+        wait_for(metric, lambda: re.search(rf"^larder_{metric}$", metrics(), re.M), LONG)

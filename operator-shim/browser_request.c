@@ -1,0 +1,84 @@
+#include "operator-shim/browser_request.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "api/volume.h"
+#include "common/base/text.h"
+#include "common/kube/json.h"
+
+static bool is_among(const char *word, const char *const *words)
+{
+	while (*words && strcmp(*words, word) != 0)
+		words++;
+	return *words != NULL;
+}
+
+/* Copies the DNS label before the first of @ends. Returns what follows the label, or NULL if there is none. */
+static const char *take_label(const char *text, const char *ends, char out[DATASET_LABEL_MAX + 1])
+{
+	size_t len = strcspn(text, ends);
+
+	if (len > DATASET_LABEL_MAX)
+		return NULL;
+	memcpy(out, text, len);
+	out[len] = 0;
+	return dataset_label_valid(out) ? text + len : NULL;
+}
+
+static bool take_dataset(const char *text, char namespace_[DATASET_LABEL_MAX + 1])
+{
+	char name[DATASET_LABEL_MAX + 1];
+	const char *rest = take_label(text, "/", namespace_);
+
+	return rest && *rest && take_label(rest + 1, ":", name);
+}
+
+/* None of these names a file, an instance or another dataset, or takes the next argument as its value. */
+static bool is_allowed_option(const char *word)
+{
+	static const char *const options[] = {"--output=text", "--output=json", "--long",
+					      "--recursive",   "--remove",      "--retry",
+					      "--force",       "--discard",     NULL};
+
+	return is_among(word, options) || text_after(word, "--after=");
+}
+
+int browser_request_parse(const char *text, size_t len, struct browser_request *ret, struct err *err)
+{
+	static const char *const commands[] = {"ls", "where", "pending", "lost", NULL};
+	size_t count = 1;
+
+	*ret = (struct browser_request){.json = cJSON_ParseWithLength(text, len), .argv = {"larder"}};
+	ret->token = json_text(ret->json, "token");
+	json_for_each (arg, json_at(ret->json, "args")) {
+		if (count > BROWSER_ARGS_MAX)
+			return err_set(err, -EINVAL, "the request has more than %d arguments",
+				       BROWSER_ARGS_MAX);
+		if (count > 2 && !is_allowed_option(json_string(arg)))
+			return err_set(err, -EINVAL, "\"%.40s\" needs pods/exec in Larder's namespace",
+				       json_string(arg));
+		ret->argv[count++] = json_string(arg);
+	}
+	if (count < 3 || !is_among(ret->argv[1], commands) || !take_dataset(ret->argv[2], ret->namespace_))
+		return err_set(
+			err, -EINVAL,
+			"the request must name ls, where, pending or lost, and NAMESPACE/NAME[:/PATH]");
+	return 0;
+}
+
+int browser_check_review(const cJSON *review, const char *namespace_, struct err *err)
+{
+	char prefix[DATASET_LABEL_MAX + 32];
+
+	(void)snprintf(prefix, sizeof prefix, "system:serviceaccount:%s:", namespace_);
+	if (cJSON_IsTrue(json_at(review, "status.authenticated")) &&
+	    json_lists(json_at(review, "status.audiences"), BROWSER_NAME) &&
+	    text_after(json_text(review, "status.user.username"), prefix))
+		return 0;
+	return err_set(
+		err, -EACCES,
+		"the request needs a token of a service account in namespace %s, for the audience " BROWSER_NAME,
+		namespace_);
+}

@@ -1,0 +1,27 @@
+/*
+ * browser_request - checks a request to the browser: {"token": "...", "args": ["ls", "NAMESPACE/NAME:/PATH", "--long"]}. Pure.
+ */
+#ifndef OPERATOR_SHIM_BROWSER_REQUEST_H
+#define OPERATOR_SHIM_BROWSER_REQUEST_H
+
+#include "common/dataset/dataset.h"
+#include "common/kube/kube.h"
+
+#define BROWSER_REQUEST_MAX (32u << 10) /* bytes */
+#define BROWSER_ARGS_MAX    8
+
+struct browser_request {
+	cJSON *json; /* owned, also after an error; free it with kube_json_free(). The strings below lie in it */
+	const char *token;
+	const char *argv[BROWSER_ARGS_MAX + 2]; /* of larder; ended by NULL */
+	char namespace_[DATASET_LABEL_MAX + 1]; /* of the one dataset that the command is about */
+};
+
+/* 0, or -EINVAL with a message. */
+MUST_CHECK int browser_request_parse(const char *text, size_t len, struct browser_request *ret,
+				     struct err *err);
+
+/* Whether the TokenReview @review shows a service account of @namespace_. 0, or -EACCES with a message. */
+MUST_CHECK int browser_check_review(const cJSON *review, const char *namespace_, struct err *err);
+
+#endif

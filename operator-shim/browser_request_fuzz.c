@@ -1,0 +1,27 @@
+/*
+ * Any bytes as a request to the browser, and as the TokenReview of one.
+ *
+ * Decoders: operator-shim/browser_request.c
+ */
+#include <string.h>
+
+#include "common/base/text.h"
+#include "operator-shim/browser_request.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+	struct browser_request q;
+
+	if (browser_request_parse((const char *)data, size, &q, NULL) == 0) {
+		const char *rest = text_after(q.argv[2], q.namespace_);
+		CHECK(q.namespace_[0] && rest && *rest == '/' && !q.argv[BROWSER_ARGS_MAX + 1]);
+		for (size_t i = 3; q.argv[i]; i++)
+			CHECK(text_after(q.argv[i], "--") && !text_after(q.argv[i], "--save") &&
+			      !text_after(q.argv[i], "--instance"));
+	}
+	(void)!browser_check_review(q.json, "a", NULL);
+	(void)kube_json_free(q.json);
+	return 0;
+}
