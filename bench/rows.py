@@ -971,6 +971,8 @@ row("pod-crowd", f"{pods.CROWD} of them at once", "", 2, 0.5, False, "s")(pods.c
 for _name, _must, _goal in ("operator", 24, 12), ("csi", 32, 20), ("mounter", 2, 1), ("node", 32, 16), ("master", 32, 16):
     row(f"idle-{_name}", f"the pod of larder-{_name}, at rest after that", "RssAnon", _must, _goal, False, "MiB")(functools.partial(pods.memory, _name))
 row("idle-requests", "requests to the API server a minute: 3 nodes, 10 Datasets", "", 60, 20, False)(pods.requests_a_minute)
+row("pod-start-release", "time from pod creation to first byte", "release 6b83615", 1.2, 1.0, False, by_name=True)(pods.start_of_release)
+row("idle-release", "memory of all pods but the masters, at rest", "release 6b83615", 1.2, 1.0, False, by_name=True)(pods.memory_of_release)
 row("image-mounter", "the mounter's image, unpacked", "", 2, 1, False, "MB")(functools.partial(pods.image_size, ["mounter"]))
 row("image-others", "the largest of the others", "", 60, 40, False, "MB")(
     functools.partial(pods.image_size, ["node", "csi", "master", "operator"]))

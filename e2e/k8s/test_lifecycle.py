@@ -1,17 +1,13 @@
 """Ways to install, change and remove Larder on a real cluster (make cluster-lifecycle). Each class has its own cluster."""
 
+import hashlib
 import json
-import pathlib
-import re
 import shutil
-import subprocess
-import sys
-import time
 
 import pytest
 
 from harness import ROOT
-from installed import LONG, claim, pod, wait_for
+from installed import LONG, claim, larder, pod, released_chart, wait_for
 from lifecycle import CHART, WAIT, ColdReaders, dataset, helm, own_cluster, own_store, pod_uids, uninstall
 
 pytestmark = pytest.mark.cluster
@@ -117,54 +113,73 @@ class TestChanges:
 
 
 class TestReleasedVersion:
-    @staticmethod
-    def released_chart(cluster, folder):
-        """Also loads the released images, with the tag `released`."""
-        found = subprocess.run(["sh", ROOT / "mk/released.sh"], stdout=subprocess.PIPE, text=True, check=False)
-        if found.returncode == 3:
-            pytest.skip("this clone lacks the released commit")
-        found.check_returncode()
-        tree = pathlib.Path(found.stdout.strip())
-        for name in "bin", "libexec":
-            (folder / name).symlink_to(tree / "build" / name)
-        for name in COMPONENTS:
-            subprocess.run([sys.executable, "-B", tree / "images/make.py", folder, "released", f"larder-{name}"], check=True)
-        cluster.script("load-image", *folder.glob("images/*.tar"))
-        return tree / CHART
-
-    @staticmethod
-    def report_costs(cluster, space, version):
-        """Printed for comparison only: both depend on the machine."""
-        kib = dict.fromkeys(COMPONENTS, 0)
-        for name in COMPONENTS:
-            for pid in [pid for one in cluster.own(name) for pid in cluster.pids(one)]:
-                kib[name] += int(re.search(r"Pss_Anon: +(\d+)", pathlib.Path(f"/proc/{pid}/smaps_rollup").read_text())[1])
-        seconds = []
-        for n in range(5):
-            began = time.monotonic()
-            space.apply(pod(f"{version}-{n}", claim("data"), "n1"))
-            space.wait(f"pod/{version}-{n}")
-            seconds.append(round(time.monotonic() - began, 1))
-        print(f"\n{version}: anonymous memory in KiB {kib}, pod start in seconds {sorted(seconds)}")
-
     def test_upgrade_and_rollback_keep_mounts(self, cluster, store, folder):
         no_priority = ",".join(f"{name}.priorityClassName=" for name in ("node", "master", "operator"))  # that chart has no quota
-        chart = self.released_chart(cluster, folder)
+        chart = released_chart(cluster, folder, "f15f34a")
         helm(cluster, "install", chart, "--create-namespace", f"--set=image.tag=released,{no_priority}", *WAIT)
         readers = ColdReaders(cluster, store, "released")
-        self.report_costs(cluster, readers.space, "released")
         before, authority = pod_uids(cluster), cluster.home.get("secret/larder-ca")["data"]
 
         helm(cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
         assert not before & pod_uids(cluster)
         assert cluster.home.get("secret/larder-ca")["data"] == authority
         readers.check()
-        self.report_costs(cluster, readers.space, "current")
 
         helm(cluster, "rollback", *WAIT)
         for name in "master", "node", "csi", "mounter":
             assert all(one["spec"]["containers"][0]["image"].endswith(":released") for one in cluster.own(name)), name
         readers.stop()
+
+
+class TestUpgradeUnderWriters:
+    # Prints the number of each file once it is synced and closed. Any other line is an error.
+    SCRIPT = """cd /data; exec 3>>log; i=0; until [ -e /dev/shm/stop ]; do i=$((i + 1))
+        yes $i | head -c 100000 | dd of=$i.tmp conv=fsync status=none && mv $i.tmp $i && echo $i >&3 && echo $i || echo failed; sleep 0.3
+        done 2>&1; exec 3>&-; echo stopped; sleep 86400"""
+    MODES = {"through": "WriteThrough", "back": "WriteBack", "scratch": "Scratch"}
+
+    def test_no_write_fails_or_is_lost_in_an_upgrade_from_6b83615(self, cluster, store, folder):
+        def written(name):
+            lines = space.kubectl("logs", name).removesuffix("stopped\n").splitlines()
+            assert lines == [str(number + 1) for number in range(len(lines))], name
+            return len(lines)
+
+        def await_progress():
+            for name, before in [(name, written(name)) for name in self.MODES]:
+                wait_for(f"the writer {name}", lambda name=name, before=before: written(name) > before + 3, LONG)
+
+        helm(cluster, "install", released_chart(cluster, folder, "6b83615"), "--create-namespace", "--set=image.tag=released", *WAIT)
+        space = cluster.space("writers")
+        for (name, mode), node in zip(self.MODES.items(), cluster.nodes, strict=True):
+            writer = pod(name, claim(name), node, restartPolicy="Never")
+            writer["spec"]["containers"][0]["command"] = ["sh", "-c", self.SCRIPT]
+            write = {"write": {"mode": mode}}
+            space.apply(larder("Dataset", name, **write) if mode == "Scratch" else dataset(store, name, name, **write), writer)
+        space.wait("pods", "Ready", "--all")
+        store.fault(match="PUT bucket/back/", status=503, code="SlowDown")
+        await_progress()
+        before = pod_uids(cluster)
+
+        helm(cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
+        cluster.settle()
+        assert not before & pod_uids(cluster)
+        await_progress()
+        assert not (store.root / "bucket/back/1").exists()
+        store.heal()
+        for name, node in zip(self.MODES, cluster.nodes[1:] + cluster.nodes[:1], strict=True):
+            space.sh(name, "touch /dev/shm/stop")
+            wait_for("the writer to stop", lambda name=name: space.kubectl("logs", name).endswith("stopped\n"), LONG)
+            count = written(name)
+            lines = [f"{number + 1}\n" for number in range(count)]
+            expected = "".join([(line * 50000)[:100000] for line in lines] + lines).encode()
+            space.apply(pod(f"reader-{name}", claim(name), node))
+            space.wait(f"pod/reader-{name}")
+            read = space.sh(f"reader-{name}", f"cd /data; cat $(seq {count}) log | sha256sum")
+            assert read.split()[0] == hashlib.sha256(expected).hexdigest()
+            if name != "scratch":
+                cluster.kubectl("larder", "flush", f"{space.name}/{name}")
+                assert b"".join((store.root / "bucket" / name / str(key)).read_bytes() for key in [*range(1, count + 1), "log"]) == expected
+            print(f"\n{self.MODES[name]}: {count} files")
 
 
 class TestOtherInstallers:
