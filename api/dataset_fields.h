@@ -186,7 +186,7 @@
 	X(WRITE_EXCLUSIVE, "spec.write.exclusive", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
 	  "Declares that nobody else writes to the source, so that conditional writes are decided without the store.")             \
 	X(WRITE_METADATA_LIMIT, "spec.write.metadataLimit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                       \
-	  "Maximum bytes of metadata on the masters; a file takes about 500. It can only lower the built-in limit.")               \
+	  "Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
 	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
 	X(WRITE_ENCRYPTION, "spec.write.encryption", TEXT, NULL, 0, 0, "option", ACTED,                                            \

@@ -205,8 +205,8 @@ static int make(const struct status_sources *c, struct member *member, struct st
 	for (size_t i = 0; i < w->reply.n_datasets; i++) {
 		Larder__V1__WriteStatus *write = w->reply.datasets[i]->write;
 		volumes_describe(c->volumes, write);
-		if (write && w->is_report) /* it changes with any use of the disk */
-			write->free_bytes = 0;
+		if (write && w->is_report) /* these change with any use of the disk or the group */
+			write->free_bytes = write->free_files = 0;
 	}
 	if (w->is_report)
 		make_report_of(c->datasets, &w->reply);

@@ -76,7 +76,9 @@ static void note_reply(struct volume *v, const NsReply *reply)
 	v->total_files = reply->totals->files;
 	v->metadata_bytes = reply->totals->metadata_bytes -
 			    MIN(reply->totals->metadata_bytes, reply->totals->imported_bytes);
-	v->metadata_limit = reply->metadata_limit;
+	/* The reply's limit includes the quota of the last create, which may have been raised since. */
+	bool hides_share = reply->metadata_limit && reply->metadata_limit == reply->totals->metadata_quota;
+	v->metadata_share = hides_share ? NAMESPACE_BYTES_MAX : reply->metadata_limit;
 	if (!reply->due_ns)
 		return;
 	int64_t at_ns = clock_mono_ns() + (reply->due_ns - reply->now_ns);

@@ -64,7 +64,7 @@ struct volume {
 	_Atomic uint64_t uncommitted_bytes, uploads_ended;
 	atomic_uint locked_files;                        /* on which a handle may hold a lock */
 	_Atomic uint64_t commits;                        /* by this node */
-	_Atomic uint64_t metadata_bytes, metadata_limit; /* as of the last reply */
+	_Atomic uint64_t metadata_bytes, metadata_share; /* as of the last reply; the share of its group */
 	_Atomic uint64_t metadata_quota;                 /* that its requests carry; 0: none */
 	_Atomic int64_t in_contact_since_ns;             /* with the masters, without a long wait */
 	_Atomic uint32_t format;                         /* of its data group; 0: not known yet */
@@ -163,6 +163,8 @@ bool volume_wait_for_space(struct volume *v, struct space_wait *w);
 void volumes_share_space(struct volumes *all);
 /* The bytes that the dataset's quota and its CacheQuota still allow it to stage; UINT64_MAX without any. */
 uint64_t volume_quota_room(const struct volume *v);
+/* The most bytes of metadata that the dataset can have now; 0: not known. */
+uint64_t volume_metadata_limit(const struct volume *v);
 /* ---- request.c ---- */
 /* The format of the data group. It asks if that is not known yet, and returns 0 if the masters do not answer. */
 uint32_t volume_format(struct volume *v);

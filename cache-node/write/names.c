@@ -168,7 +168,7 @@ void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint
 
 uint64_t volume_free_files(struct volume *v)
 {
-	uint64_t limit = v->metadata_limit, used = v->metadata_bytes, files = v->total_files;
+	uint64_t limit = volume_metadata_limit(v), used = v->metadata_bytes, files = v->total_files;
 
 	if (v->format < 2)
 		return FORMAT_1_FILES_MAX - MIN(files, FORMAT_1_FILES_MAX);

@@ -2,13 +2,27 @@
 
 #include "cache-node/write/internal.h"
 
+/* Every write of another dataset changes the share of a group. Rounding keeps that from changing every Dataset's status. */
+#define SHARE_STEP_BYTES (UINT64_C(32) << 20)
+
+static void describe_metadata(struct volume *v, Larder__V1__WriteStatus *status)
+{
+	uint64_t limit = volume_metadata_limit(v);
+	bool is_large_share = limit != v->metadata_quota && limit > 8 * SHARE_STEP_BYTES;
+
+	status->free_files = volume_free_files(v);
+	status->metadata_used = v->metadata_bytes;
+	status->metadata_allowed = is_large_share ? limit - limit % SHARE_STEP_BYTES : limit;
+	status->metadata_full = limit && !status->free_files;
+}
+
 static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 {
 	uint64_t used, files;
 
 	volume_space(v, &used, &status->free_bytes, &files);
 	status->staged_bytes = v->staged_bytes;
-	status->free_files = 2000000 - MIN(files, 2000000u);
+	describe_metadata(v, status);
 	status->missing_blobs = v->missing_blobs;
 	status->short_blobs = v->short_blobs;
 	status->staging_full = staging_room(&v->staging) < VOLUME_IO_MAX;

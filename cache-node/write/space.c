@@ -3,6 +3,8 @@
  *
  * Scratch data never leaves by itself, so it may not use the area's reserve. With several tenants, uploads use it only while their
  * tenant holds less than half of it. The limit of a CacheQuota applies to what its tenants stage in the whole cluster.
+ *
+ * A CacheQuota's limit on metadata is divided here too: each dataset may have what the others leave.
  */
 #include <string.h>
 
@@ -98,6 +100,28 @@ static uint64_t bytes_of_siblings(const struct shares *s, const struct share *on
 	return bytes;
 }
 
+/* 0: none. */
+static uint64_t metadata_quota_for(const struct shares *s, const struct share *one)
+{
+	uint64_t own = one->spec->write.metadata_limit, shared = one->spec->write.quota_metadata_limit;
+
+	if (!shared)
+		return own;
+	for (const struct share *other = s->items; other < s->items + s->count; other++) {
+		uint64_t used = other->volume->metadata_bytes;
+		if (other != one && strcmp(other->spec->write.quota, one->spec->write.quota) == 0)
+			shared -= MIN(shared - 1, used);
+	}
+	return own ? MIN(own, shared) : shared;
+}
+
+uint64_t volume_metadata_limit(const struct volume *v)
+{
+	uint64_t quota = v->metadata_quota, share = v->metadata_share;
+
+	return quota ? MIN(quota, share) : share;
+}
+
 void volumes_share_space(struct volumes *all)
 {
 	struct shares s = take_shares(all);
@@ -110,6 +134,7 @@ void volumes_share_space(struct volumes *all)
 	for (const struct share *one = s.items; one < s.items + s.count; one++) {
 		one->volume->tenant_limit = one->limit;
 		one->volume->tenant_others = one->others;
+		one->volume->metadata_quota = metadata_quota_for(&s, one);
 		one->volume->staging.sibling_bytes = bytes_of_siblings(&s, one);
 		one->volume->staging.guaranteed_bytes = guarantee_for(&s, one, all->config.has_tenants);
 	}

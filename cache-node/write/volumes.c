@@ -71,6 +71,7 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	r = staging_open(&v->staging, all->config.disk_fd, channel->dataset, &all->space);
 	v->staging.guaranteed_bytes = all->config.has_tenants ? 0 : UINT64_MAX;
 	v->staging.sibling_bytes = all->space.bytes; /* the worst case, until the next round */
+	v->metadata_quota = volume_spec(v)->write.metadata_limit;
 	if (!r)
 		r = volume_start_thread(v);
 	if (r)

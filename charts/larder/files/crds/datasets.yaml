@@ -562,7 +562,7 @@ spec:
                       description: Declares that nobody else writes to the source, so that conditional writes are decided without the store.
                       type: boolean
                     metadataLimit:
-                      description: Maximum bytes of metadata on the masters; a file takes about 500. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
+                      description: Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
