@@ -42,6 +42,7 @@ struct mount_point {
 	char *target;
 	Larder__V1__Volume__Profile profile; /* as the publish that makes it wishes, and the next */
 	uint32_t gid;
+	bool force_gid;
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
@@ -263,6 +264,8 @@ static const struct shm_access *access_of(struct mount_point *p, struct shm_head
 	h->access.uid = now.uid;
 	h->access.gid = p->gid ? p->gid : now.gid;
 	h->access.mode = now.mode | (p->gid && p->writable ? S_ISGID : 0); /* new files get the gid */
+	if (p->force_gid && h->access.mode & S_ISGID)
+		h->access.mode |= S_ISVTX; /* and all files show it */
 	h->access.open_wait_ns = now.open_wait_ns;
 	atomic_store(&h->access.is_set, 1);
 	return &h->access;
@@ -599,6 +602,7 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 			       r == -ENOENT ? "it was deleted" : err_text(r));
 	p->profile = permit->profile;
 	p->gid = permit->gid;
+	p->force_gid = permit->force_gid;
 	p->writable = permit->writable;
 	r = reserve(m, p, &version, err);
 	if (r)

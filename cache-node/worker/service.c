@@ -284,8 +284,10 @@ static void run_publish(struct rpc_task *t)
 	if (!r)
 		r = node_dataset_open(d, &head.root, &m, &err);
 	if (!r)
-		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
-				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable}, &err);
+		r = mounts_publish(
+			service_of(t)->config.parts.mounts, d, q->target, &head,
+			&(struct mounts_permit){admit, t, q->profile, q->gid, q->writable, q->force_gid},
+			&err);
 	if (!r && q->directory[0] && q->writable && node_dataset_channel(d) &&
 	    may_write(service_of(t), q->capability))
 		r = volumes_make_directories(service_of(t)->config.parts.volumes, d, q->directory, &err);

@@ -209,6 +209,12 @@ static uint32_t group_of(const struct terms *t, const Larder__V1__AdmitReply *ad
 	return !admitted->writable && admitted->access->mode & S_IROTH ? 0 : t->gid;
 }
 
+/* Kubernetes gives existing files to the pod's group too, but by default only on volumes of a single node. */
+static bool forces_group(const struct terms *t, const Larder__V1__AdmitReply *admitted)
+{
+	return admitted->writable && t->gid && t->single_node;
+}
+
 /* Pods share a session if one that was made for either would be the same. */
 static void name_session(const struct terms *t, const Larder__V1__AdmitReply *admitted,
 			 char out[LEDGER_SESSION_MAX])
@@ -217,7 +223,8 @@ static void name_session(const struct terms *t, const Larder__V1__AdmitReply *ad
 	uint32_t gid = group_of(t, admitted);
 	const uint64_t made_of[] = {a->uid,
 				    gid ? gid : a->gid,
-				    a->mode | (gid && admitted->writable ? S_ISGID : 0),
+				    a->mode | (gid && admitted->writable ? S_ISGID : 0) |
+					    (forces_group(t, admitted) ? S_ISVTX : 0),
 				    (uint64_t)(t->profile ? t->profile : admitted->volume->profile),
 				    (uint64_t)admitted->volume->open_wait_ns,
 				    admitted->volume->noexec != 0};
@@ -260,6 +267,7 @@ static int open_session(struct volumes *v, const struct record *p, const struct 
 	q.writable = text_after(p->session, WRITABLE_PREFIX) != NULL;
 	q.profile = t->profile;
 	q.gid = group_of(t, admitted);
+	q.force_gid = forces_group(t, admitted);
 	q.directory = (char *)(uintptr_t)t->folder; /* only read */
 	int r = of_mounter(mounter_stage(v->c.mounter, folder, err), err);
 	if (!r)

@@ -110,7 +110,12 @@ int capacity_reconcile(struct controller *c, struct work *w, struct err *err)
 		r = set_quota(c, w, size, err);
 	if (r || !json_is(claim, "status.phase", "Bound") || json_is(claim, "status.capacity.storage", size))
 		return r;
-	return is_quota ? api_merge_status(c, &key,
-					   json_make("{'status': {'capacity': {'storage': $s}}}", size), err)
-			: hand_to_kubelet(c, &key, claim, size, err);
+	return is_quota
+		       ? api_merge_status(
+				 c, &key,
+				 json_make(
+					 "{'status': {'capacity': {'storage': $s}, 'allocatedResources': {'storage': $s}}}",
+					 size, size),
+				 err)
+		       : hand_to_kubelet(c, &key, claim, size, err);
 }

@@ -36,7 +36,7 @@ static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
 		.blocks = (n->size + 511) / 512,
 		.mode = n->defaults & NS_ATTR(MODE) ? vfs_mode(&imported, s->view.mode) : n->mode,
 		.uid = n->defaults & NS_ATTR(UID) ? s->view.uid : n->uid,
-		.gid = n->defaults & NS_ATTR(GID) ? s->view.gid : n->gid,
+		.gid = n->defaults & NS_ATTR(GID) || s->view.mode & S_ISVTX ? s->view.gid : n->gid,
 		.nlink = n->parent ? MAX(n->links, 1u) : 0,
 		.rdev = n->device,
 		.blksize = 128u << 10,
