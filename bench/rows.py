@@ -21,6 +21,7 @@ import gateway
 import groups
 import hots
 import machine
+import metadata
 import models
 import partials
 import patterns
@@ -465,6 +466,11 @@ row("write-back-release", "as write-back", "release 6b83615", 0.85, 1.0, by_name
 row("write-checkpoint-release", "as write-checkpoint", "release 6b83615", 0.85, 1.0, by_name=True)(writes.checkpoint_of_release)
 row("write-small-release", "as write-small", "release 6b83615", 0.85, 1.0, by_name=True)(writes.small_of_release)
 row("write-read", "warm read of a written file of 1 GiB", "native", 0.85, 1.0)(writes.read_back)
+row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.85, 1.0)(metadata.scratch_read)
+row("write-stat", "warm stat of 2,000 written files, three levels deep", "native", 0.5, 1.0)(metadata.warm_stat)
+row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.5)(metadata.warm_read)
+row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)
+row("write-rename", "time of a rename while two other nodes cache the name", "while none does", 3, 1.5, False, "x")(metadata.watched_rename)
 
 
 # ---- S3 gateway ----

@@ -129,8 +129,12 @@ static int commit(struct change *c, const char *path, const char *root)
 	if (rc)
 		return refuse_errno(c, rc);
 	CLEANUP(fd_close) int fd = open_object(c, path, &o);
-	if (path[strlen(path) - 1] == '/')
+	if (path[strlen(path) - 1] == '/') {
+		char metadata[WRITES_METADATA_SIZE];
+		writes_metadata(c->fd, metadata);
 		(void)fsetxattr(fd, MARKER_XATTR, "1", 1, 0);
+		(void)fsetxattr(fd, METADATA_XATTR, metadata, strlen(metadata), 0);
+	}
 	if (root)
 		c->reply.body = mem_printf("<%s><ETag>&quot;%s&quot;</ETag></%s>", root, o.etag, root);
 	else if (crc) /* unverified, so that a benchmark measures the client alone */

@@ -16,7 +16,8 @@
 #define CHECKED_MAX       4u     /* names of one request that are remembered as checked */
 #define RENAME_LISTED_MAX 30000u /* entries; the namespace renames no larger directory */
 #define REMOVE_LISTED_MAX 2000u
-#define ATTEMPT_MS        5000u /* of a request that has a waiter; then it is sent again */
+#define CLAIM_PAUSE_NS    (50 * NS_PER_MS) /* lets the files of a steady writer be claimed together */
+#define ATTEMPT_MS        5000u            /* of a request that has a waiter; then it is sent again */
 
 static _Thread_local const struct volume_waiter *current_waiter;
 
@@ -69,7 +70,7 @@ static void return_client(struct volume *v, struct volume_client c)
 		v->clients[v->client_count++] = c;
 }
 
-static void note_reply(struct volume *v, const NsReply *reply)
+static void note_reply(struct volume *v, const NsRequest *q, const NsReply *reply)
 {
 	v->staged_bytes = reply->totals->staged_bytes;
 	v->total_bytes = reply->totals->bytes;
@@ -81,7 +82,9 @@ static void note_reply(struct volume *v, const NsReply *reply)
 	v->metadata_share = hides_share ? NAMESPACE_BYTES_MAX : reply->metadata_limit;
 	if (!reply->due_ns)
 		return;
-	int64_t at_ns = clock_mono_ns() + (reply->due_ns - reply->now_ns);
+	int64_t wait_ns = reply->due_ns - reply->now_ns;
+	int64_t at_ns =
+		clock_mono_ns() + (wait_ns > 0 && q->write_back ? MAX(wait_ns, CLAIM_PAUSE_NS) : wait_ns);
 	LOCK_GUARD(&v->lock);
 	if (at_ns < v->claim_at_ns) {
 		v->claim_at_ns = at_ns;
@@ -104,6 +107,17 @@ bool volume_is_interrupted(void)
 	return current_waiter && current_waiter->is_interrupted(current_waiter->ctx);
 }
 
+/* Nobody waits for the end of a lease after a close, nor for the result of a write-back. */
+static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q)
+{
+	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
+	    q->op == NS_OP(POLL) || q->op == NS_OP(RENEW))
+		return v->channel;
+	bool is_lazy =
+		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
+	return is_lazy ? &v->batcher.lazy : &v->batcher.prompt;
+}
+
 /* A signal does not end a short outage: the caller could not tell whether its change was made. */
 static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, struct err *err)
 {
@@ -111,7 +125,8 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 	int64_t began_ns = clock_mono_ns();
 
 	for (;;) {
-		int r = ns_call(v->channel, q, waiter ? ATTEMPT_MS : STALL_TIMEOUT_NS / NS_PER_MS, ret, err);
+		int r = ns_call(channel_for(v, q), q, waiter ? ATTEMPT_MS : STALL_TIMEOUT_NS / NS_PER_MS, ret,
+				err);
 		int64_t now_ns = clock_mono_ns(), none = 0;
 		if (!*ret || now_ns - began_ns > NS_LEASE_NS / 4)
 			v->in_contact_since_ns = now_ns;
@@ -158,7 +173,7 @@ static int send_once(struct volume *v, const struct volume_once *once, NsRequest
 		return r == -EINTR ? r : -EIO;
 	}
 	if (q.op != NS_OP(WATCH)) /* its totals are as old as its wait */
-		note_reply(v, *ret);
+		note_reply(v, &q, *ret);
 	volume_note_format(v, *ret);
 	if (ns_is_mutation(&q) && q.op != NS_OP(SESSION))
 		volume_poll_soon(v, NS_PER_S);

@@ -171,7 +171,7 @@ static int acquire(struct volume_file *f)
 	if (r)
 		return r;
 	begin_lease(f, lease);
-	r = file_refresh(f);
+	r = file_revalidate(f);
 	f->writable = !r;
 	return r;
 }

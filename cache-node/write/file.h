@@ -75,9 +75,10 @@ struct volume_file {
 	struct stream *stream;
 	_Atomic int64_t
 		dirty_ns; /* since when it has uncommitted writes; 0: it has none. Changed under both locks */
-	unsigned awaited_uploads; /* by syncs, which need the lease until they end */
-	int64_t leased_ns;        /* when it got the lease */
-	int64_t closed_ns;        /* since when it fails to commit without a writer */
+	unsigned awaited_uploads;     /* by syncs, which need the lease until they end */
+	uint64_t spill_checked_bytes; /* the size of the file when spill_is_due() last looked */
+	int64_t leased_ns;            /* when it got the lease */
+	int64_t closed_ns;            /* since when it fails to commit without a writer */
 
 	pthread_mutex_t state; /* guards the rest; those after `content` are changed under both locks */
 	pthread_cond_t idle;

@@ -92,7 +92,9 @@ static int add_to_batch(struct import *m, const char *name, size_t len, const st
 
 static bool is_unchanged(const NsInode *known, const struct vfs_attr *listed)
 {
-	if ((known->mode & S_IFMT) != type_bits(listed->type))
+	bool is_link_object = S_ISLNK(known->mode) && known->object && listed->type == VFS_FILE;
+
+	if ((known->mode & S_IFMT) != type_bits(listed->type) && !is_link_object)
 		return false;
 	if (listed->type == VFS_DIR || !known->object)
 		return true;
@@ -353,7 +355,8 @@ int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *aske
 		v->misses[dir % MISS_SLOTS].dir = 0;
 		return r;
 	}
-	if (required && lease_cache_name(&v->cache, dir, asked->import_name, &found) && !found)
+	if (required && lease_cache_name(&v->cache, dir, asked->import_name, &found) &&
+	    (!found || ns_is_mutation(q)))
 		return 1;
 	return import_one_name(v, dir, asked->import_name, required);
 }

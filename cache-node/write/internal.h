@@ -12,6 +12,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/datasets/writable.h"
+#include "cache-node/write/batcher.h"
 #include "cache-node/write/direct.h"
 #include "cache-node/write/lease_cache.h"
 #include "cache-node/write/staging.h"
@@ -48,6 +49,7 @@ struct volume {
 	struct volumes *all;
 	struct node_dataset *dataset; /* a reference */
 	struct namespace_channel *channel;
+	struct batcher batcher;
 	struct staging staging;
 	struct lease_cache cache;
 	struct work_item watch;
@@ -120,6 +122,16 @@ struct volume {
 		size_t names,
 			listed_max; /* that the store was asked for singly; the limit of the last listing */
 	} misses[MISS_SLOTS];
+	struct directory_lookups {
+		uint64_t dir;
+		int64_t first_ns;
+		unsigned count; /* that the cache could not answer since then */
+	} lookups[MISS_SLOTS];
+	struct directory_rights {
+		uint64_t dir;
+		size_t asked,
+			plain; /* entries whose rights the store was asked for; those in a row that had none */
+	} rights[MISS_SLOTS];
 	struct blob_id corrupt; /* the last blob that failed its checksum */
 	struct log_pace warnings;
 };
@@ -231,6 +243,7 @@ struct content {
 	struct volume *volume;
 	NsReply *reply;         /* owned; has the inode */
 	struct extents extents; /* owned */
+	bool sent_old_rights;   /* its upload had begun before its mode or owner changed */
 	struct cache_object *_Atomic object;
 	_Atomic uint64_t holder; /* id of the node that had the last remote blob */
 };
@@ -335,6 +348,7 @@ MUST_CHECK int send_content(const struct send_request *q, struct source_object *
 struct send_attributes {
 	struct source_attributes attributes;
 	struct source_metadata metadata[SOURCE_METADATA_MAX];
+	char rights[3][12]; /* the values of mode, owner and group */
 	char like[NS_PATH_MAX + 1], tags[12 << 10];
 };
 void send_attributes_init(struct send_attributes *a, const struct send_request *q);
@@ -343,6 +357,20 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 
 /* Gives @a the content type, metadata, headers and tags of @h, which it borrows. */
 void headers_to_attributes(const NsHeaders *h, struct send_attributes *a);
+
+/* ---- rights.c: modes, owners and symbolic links in the metadata of objects ---- */
+
+/* Whether the store keeps them so. */
+bool volume_stores_rights(const struct volume *v);
+/* Adds those of @n to the metadata of @a. */
+void rights_to_attributes(const NsInode *n, struct send_attributes *a);
+
+/* ---- spill.c, under volume_file.op: moves the staged data of an open file into a temporary object ---- */
+
+/* Whether the file should do that now, before the staging area is full. */
+bool spill_is_due(struct volume_file *f);
+/* -ENOSPC if that is impossible or would free too little. */
+MUST_CHECK int spill_file(struct volume_file *f);
 
 /* ---- collect.c: uploads that failed, whose parts the next attempt need not send again ---- */
 

@@ -15,6 +15,9 @@
 #define OLD_NODES_CACHE_US \
 	105000 /* for so long, nodes that know only format 1 rely on the path of a directory */
 #define FORMAT_1_FILES_MAX UINT64_C(1500000)
+#define WALK_LOOKUPS       3u
+#define WALK_NS            NS_PER_S
+#define WALKED_ENTRIES_MAX 256u
 #define FORMAT_WAIT_MS     2000u
 
 /* Shows what this node has written or set since the last commit. Under `state`. */
@@ -102,6 +105,43 @@ static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsR
 	return !*ret;
 }
 
+/* Whether so many names of @dir have just been looked up that the others will be too. */
+static bool is_being_walked(struct volume *v, uint64_t dir)
+{
+	struct directory_lookups *d = &v->lookups[dir % MISS_SLOTS];
+	int64_t now_ns = clock_mono_ns();
+
+	LOCK_GUARD(&v->lock);
+	if (d->dir != dir || now_ns - d->first_ns > WALK_NS)
+		*d = (struct directory_lookups){.dir = dir, .first_ns = now_ns};
+	return ++d->count == WALK_LOOKUPS;
+}
+
+/* Caches all entries of a small directory with one request. */
+static void cache_siblings(struct volume *v, const NsInode *found)
+{
+	CLEANUP(ns_reply_free)
+	NsReply *dir =
+		is_being_walked(v, found->parent) ? lease_cache_inode(&v->cache, found->parent, false) : NULL;
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	if (dir && dir->inode->entries > WALK_LOOKUPS && dir->inode->entries <= WALKED_ENTRIES_MAX)
+		(void)!volume_send(v, NULL,
+				   (NsRequest){NS_REQUEST(LIST), .inode = found->parent, .importing = true,
+					       .with_items = true},
+				   &page);
+}
+
+static int lookup_uncached(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
+{
+	int r = volume_call(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)},
+			    ret);
+
+	if (!r && *path)
+		cache_siblings(v, (*ret)->inode);
+	return r;
+}
+
 /* A file that is open here was deleted on another node, or evicted. 1 if it is there again. */
 static int lookup_vanished(struct volume *v, uint64_t inode, NsReply **ret)
 {
@@ -127,9 +167,7 @@ int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **
 		uint64_t commits = v->commits;
 		int r = lookup_cached(v, inode, path, ret);
 		if (r > 0)
-			r = volume_call(
-				v, NULL,
-				(NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)}, ret);
+			r = lookup_uncached(v, inode, path, ret);
 		if (!r)
 			r = add_local_writes(v, *ret, commits);
 		else if (r == -ESTALE && !*path)
@@ -261,7 +299,7 @@ static int await_store(struct volume *v, const NsReply *reply)
 				? 0
 				: reply->inode->lease; /* a temporary file stays open until it is published */
 		r = volume_await_upload(v, q, undo, &undone);
-	} else if (reply->inode) { /* a directory's marker */
+	} else if (reply->inode) { /* a directory's marker, or a symbolic link */
 		undo = (NsRequest){NS_INIT(request), .inode = reply->inode->id, .to_path = reply->path};
 	}
 	if (*reply->path && *reply->to_path) /* once the copy is there, only the deletion can be given up */
@@ -320,13 +358,13 @@ static int note_setid(struct volume *v, const NsInode *n)
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
-	bool makes_directory = q.op == NS_OP(CREATE) && S_ISDIR(q.attributes->mode);
+	bool makes_object =
+		q.op == NS_OP(CREATE) && (S_ISDIR(q.attributes->mode) || S_ISLNK(q.attributes->mode));
 	int r = volume_check_new_path(v, q.op == NS_OP(CREATE) ? q.path : q.to_path);
 
 	*ret = NULL;
 	q.lease = removes ? random_id() : 0;
-	q.urgent =
-		(removes || q.prefixes || makes_directory || q.op == NS_OP(LINK)) && volume_writes_through(v);
+	q.urgent = (removes || q.prefixes || makes_object || q.op == NS_OP(LINK)) && volume_writes_through(v);
 	/* After a failed rename, mv finds that the target is a directory now, and would copy everything into it once more. */
 	if (q.op == NS_OP(RENAME) && v->half_moved && q.to_inode == v->half_moved &&
 	    clock_mono_ns() - v->half_moved_ns < NS_PER_S)

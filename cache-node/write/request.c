@@ -67,6 +67,9 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->metadata_quota = q->op == NS_OP(CREATE) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR)
 				    ? v->metadata_quota
 				    : 0;
+	q->stores_rights = volume_stores_rights(v);
+	q->stores_links = q->stores_rights || (spec->source_count && spec->sources->kind == SOURCE_FILE &&
+					       spec->sources->file.symlinks == SOURCE_SYMLINKS_KEEP);
 	q->only_writer = spec->write.exclusive && q->op == NS_OP(RENAME);
 	if (classifies_files(q)) {
 		q->commit_files = spec->write.commit_files.items;

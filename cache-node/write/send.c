@@ -35,6 +35,8 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		headers_to_attributes(h, a);
 	if (n && !(n->defaults & NS_ATTR(MODE)))
 		a->attributes.mode = (n->mode & 0777) | S_IRUSR;
+	if (n && !q->copy_of && volume_stores_rights(q->content->volume))
+		rights_to_attributes(n, a);
 	if (is_put)
 		return;
 	if (original && store_key_of(original->path, a->like, NULL) == 0)
@@ -101,6 +103,7 @@ static int upload(const struct send_request *q, struct source_reuse *reuse,
 	else
 		reuse->range_count = 0;
 	reuse->upload = unfinished_take(v, n);
+	q->content->sent_old_rights = reuse->upload != NULL; /* they may have changed since */
 	int r = source_put_reusing(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, reuse,
 				   q->condition, attributes, ret, err);
 	reuse->base.key = NULL;

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/placement.h"
 #include "cache-node/vfs/discover.h"
 #include "cache-node/vfs/vfs.h"
 #include "cache-node/write/file.h"
@@ -270,6 +271,7 @@ WRAP(node_dataset_current_spec);
 WRAP(node_dataset_source);
 WRAP(node_dataset_identify);
 WRAP(node_dataset_key_object);
+WRAP(node_dataset_ring);
 WRAP(cache_open);
 WRAP(cache_close);
 WRAP(cache_put);
@@ -338,6 +340,11 @@ int __wrap_node_dataset_key_object(UNUSED struct node_dataset *d, const struct p
 	*copy = (struct peer_request){.key = mem_strdup(object->key), .validator = object->validator};
 	*ret = (void *)copy;
 	return 0;
+}
+
+struct ring *__wrap_node_dataset_ring(UNUSED struct node_dataset *d)
+{
+	return NULL;
 }
 
 void __wrap_cache_open(UNUSED struct cache_object *o)

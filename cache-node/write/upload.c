@@ -148,6 +148,27 @@ static bool content_has_moved(struct upload *u)
 	       (a->object ? a->object->seen_ns : 0) != (b->object ? b->object->seen_ns : 0);
 }
 
+static int read_target(void *target, void *buffer, size_t len, uint64_t offset)
+{
+	memcpy(buffer, (const char *)target + offset, len);
+	return 0;
+}
+
+/* An object that has the target as its content, and the type in its mode. */
+static int put_link_object(struct upload *u, NsReply link, struct source_object *ret)
+{
+	struct send_attributes a = {.attributes.metadata = a.metadata};
+	char tag[SOURCE_TAG_MAX + 1];
+
+	link.path = u->change->path;
+	upload_tag(u->volume, &link, 0, tag);
+	a.attributes.tag = tag;
+	rights_to_attributes(link.inode, &a);
+	return source_put(&u->writer, u->key,
+			  &(struct source_body){strlen(link.inode->target), read_target, link.inode->target},
+			  &u->condition, &a.attributes, ret, &u->err);
+}
+
 static int put_link(struct upload *u)
 {
 	CLEANUP(ns_reply_free) NsReply *link = NULL;
@@ -157,7 +178,9 @@ static int put_link(struct upload *u)
 	int r = volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode},
 			    &link);
 	if (!r)
-		r = source_symlink(&u->writer, u->key, link->inode->target, &u->condition, &stored, &u->err);
+		r = volume_stores_rights(u->volume) ? put_link_object(u, *link, &stored)
+						    : source_symlink(&u->writer, u->key, link->inode->target,
+								     &u->condition, &stored, &u->err);
 	if (!r)
 		report_object(u, &stored);
 	return r;
@@ -171,7 +194,9 @@ static int send_file(struct upload *u)
 
 	u->uploaded.id = n->id;
 	u->uploaded.version = n->version;
-	upload_tag(u->volume, u->content->reply, n->version, tag);
+	NsReply at = *u->content->reply;
+	at.path = u->change->path;
+	upload_tag(u->volume, &at, n->version, tag);
 	int r = send_content(&(struct send_request){.content = u->content,
 						    .writer = &u->writer,
 						    .key = u->key,
@@ -180,9 +205,14 @@ static int send_file(struct upload *u)
 						    .change = u->change,
 						    .sent_bytes = &u->claim->sent_bytes},
 			     &stored, &u->err);
-	if (!r)
-		report_object(u, &stored);
-	return r;
+	if (r)
+		return r;
+	report_object(u, &stored);
+	u->uploaded.mode = u->content->sent_old_rights ? 0 : n->mode;
+	u->uploaded.uid = n->uid;
+	u->uploaded.gid = n->gid;
+	u->uploaded.defaults = n->defaults;
+	return 0;
 }
 
 /* The file was renamed after the claim, or its content is newer than what the namespace has let go ahead. */
@@ -221,6 +251,16 @@ static int park(struct upload *u)
 	all.items->length = n.size;
 	u->content = content_new(u->volume, reply, all);
 	return u->content ? send_file(u) : -ENOMEM;
+}
+
+static int spill(struct upload *u)
+{
+	int r = content_fetch(u->volume, u->change->inode, &u->content);
+
+	if (!r && u->content->reply->inode->version == u->change->parks->version)
+		return send_file(u);
+	u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return r == -ESTALE ? 0 : r;
 }
 
 static int put(struct upload *u)
@@ -275,17 +315,20 @@ static int detach(struct upload *u)
 static int make_directory(struct upload *u)
 {
 	CLEANUP(ns_reply_free) NsReply *dir = NULL;
-	struct source_attributes attributes = {0};
-	char like[NS_PATH_MAX + 1];
+	struct send_attributes a = {.attributes.metadata = a.metadata};
+	bool is_real = source_capabilities(u->writer.source) & SOURCE_HAS_DIRECTORIES;
 
-	if (source_capabilities(u->writer.source) & SOURCE_HAS_DIRECTORIES &&
-	    volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode}, &dir) ==
-		    0 &&
-	    !(dir->inode->defaults & NS_ATTR(MODE)))
-		attributes.mode = (dir->inode->mode & 0777) | S_IRWXU;
-	if (store_key_of(u->change->like, like, NULL) == 0)
-		attributes.like = like;
-	return source_mkdir(&u->writer, u->key, &attributes, &u->err);
+	int r = volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode},
+			    &dir);
+	if (r && r != -ESTALE)
+		return r;
+	if (!r && is_real && !(dir->inode->defaults & NS_ATTR(MODE)))
+		a.attributes.mode = (dir->inode->mode & 0777) | S_IRWXU;
+	if (!r && volume_stores_rights(u->volume))
+		rights_to_attributes(dir->inode, &a);
+	if (store_key_of(u->change->like, a.like, NULL) == 0)
+		a.attributes.like = a.like;
+	return source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
 }
 
 static int change_directory(struct upload *u)
@@ -364,9 +407,10 @@ static int act(struct upload *u)
 	if (r || action == NS_ACTION(CHECK))
 		return r ? r : inspect(u, false);
 	r = action == NS_ACTION(PUT)      ? put(u)
-	    : action == NS_ACTION(PARK)   ? park(u)
+	    : action == NS_ACTION(PARK)   ? (u->change->spills ? spill : park)(u)
 	    : action == NS_ACTION(DETACH) ? detach(u)
-	    : action == NS_ACTION(DELETE) ? source_delete(&u->writer, u->key, &u->condition, &u->err)
+	    : action == NS_ACTION(DELETE) ? (u->change->parks ? source_delete_temporary : source_delete)(
+						    &u->writer, u->key, &u->condition, &u->err)
 					  : -EOPNOTSUPP;
 	if (r == -ERR_CONFLICT || r == -EISDIR)
 		return inspect(u, true);
@@ -482,8 +526,8 @@ static void run_claim(struct work_item *work)
 	struct warming warming;
 
 	int r = perform(&u);
-	bool warms = !r && u.content && u.finish.outcome == NS_OUTCOME(DONE) && u.uploaded.object &&
-		     warm_begin(&warming, u.content, u.uploaded.object);
+	bool warms = !r && u.content && !u.change->spills && u.finish.outcome == NS_OUTCOME(DONE) &&
+		     u.uploaded.object && warm_begin(&warming, u.content, u.uploaded.object);
 	report(&u, r);
 	if (!r && !atomic_exchange(&v->has_uploaded, true))
 		v->tidy.wanted = true;

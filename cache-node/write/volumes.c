@@ -37,6 +37,7 @@ static void init_volume(struct volume *v)
 	struct workqueue *fallback = &v->all->fallback;
 
 	(void)pthread_mutex_init(&v->lock, NULL);
+	batcher_init(&v->batcher, v->channel);
 	lease_cache_init(&v->cache);
 	(void)pthread_rwlock_init(&v->listeners_lock, NULL);
 	list_init(&v->listeners);

@@ -108,7 +108,7 @@ int walk_object_entry(const char *path, const NsInode *n, struct manifest_found 
 	ret->key[0] = '\0';
 	ret->e = (struct manifest_entry){
 		.type = MANIFEST_FILE, .path = ret->path, .path_len = strlen(ret->path), .key = ret->key};
-	if (!n->object)
+	if (!n->object || !S_ISREG(n->mode))
 		return 0;
 	int r = store_key_of(n->object->path, ret->key, NULL);
 	ret->e.key_len = r ? 0 : strlen(ret->key);

@@ -239,11 +239,20 @@ static int modify(struct volume_file *f, struct volume_once *once, uint64_t offs
 
 	if (offset > FILE_BYTES_MAX - len)
 		return -EFBIG;
-	int r = append_within_quota(f, &e, bytes);
+	if (len && spill_is_due(f))
+		(void)!spill_file(f); /* the write may still fit */
+	int r = f->failed ? -EIO : append_within_quota(f, &e, bytes);
 	if (r == -ENOSPC && f->dirty_ns && file_commit(f, NULL) != 0) /* frees what was overwritten */
 		return r;
-	while (r == -ENOSPC && volume_wait_for_space(f->volume, &wait))
-		r = append_within_quota(f, &e, bytes);
+	for (bool may_spill = true; r == -ENOSPC; r = append_within_quota(f, &e, bytes)) {
+		if (volume_wait_for_space(f->volume, &wait) && (wait.uploads || !may_spill))
+			continue;
+		if (!may_spill)
+			break;
+		may_spill = false;
+		if (spill_file(f) == 0)
+			wait = (struct space_wait){0};
+	}
 	if (r)
 		return r;
 	if (once)

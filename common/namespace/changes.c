@@ -254,6 +254,32 @@ void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns)
 	record(t, inode_path(t, n), n, n, since_ns);
 }
 
+/* A pending upload takes them along, and is not put off for that. */
+void change_record_rights(struct txn *t, const NsInode *n)
+{
+	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		char *path =
+			name->parent && (S_ISREG(n->mode) || S_ISDIR(n->mode)) ? inode_path(t, name) : NULL;
+		if (!path)
+			continue;
+		name->rights_pending = true;
+		inode_save_one(t, name);
+		if (S_ISDIR(n->mode) || !change_find(t, path))
+			record(t, path, name, name, 0);
+	}
+}
+
+void change_record_link(struct txn *t, NsInode *n)
+{
+	char *path = inode_path(t, n);
+
+	if (!path || strlen(path) > t->q->path_max)
+		return;
+	n->object = txn_new(t, NS_TYPE(object));
+	inode_save(t, n);
+	change_record_move(t, NULL, path, n);
+}
+
 static void record_close(struct txn *t, const char *path, const NsInode *n, int64_t first_ns)
 {
 	NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;

@@ -35,12 +35,15 @@ NsInode *change_target(struct txn *t, const NsChange *c)
 Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target)
 {
 	if (path_ends_with(c->path, "/"))
-		return !target ? NS_ACTION(RMDIR) : target->entries ? NS_ACTION(NOTHING) : NS_ACTION(MKDIR);
+		return !target                                      ? NS_ACTION(RMDIR)
+		       : target->entries && !target->rights_pending ? NS_ACTION(NOTHING)
+								    : NS_ACTION(MKDIR);
 	if (c->uncertain)
 		return NS_ACTION(CHECK);
 	if (!target)
 		return c->object ? NS_ACTION(DELETE) : NS_ACTION(NOTHING);
-	return change_is_unmodified(c, target) ? NS_ACTION(NOTHING) : NS_ACTION(PUT);
+	return change_is_unmodified(c, target) && !target->rights_pending ? NS_ACTION(NOTHING)
+									  : NS_ACTION(PUT);
 }
 
 bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)

@@ -38,6 +38,10 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	}
 	if (!n || !S_ISREG(n->mode))
 		return;
+	if (n->rights_pending && target && target->id == n->id && ns_same_rights(n, a)) {
+		n->rights_pending = false;
+		inode_save(t, n);
+	}
 	const NsObject *former = n->object;
 	bool overwritten = same_object(former, c->object), is_here = target && target->id == n->id;
 	int64_t began_ns = t->q->outcome == NS_OUTCOME(DONE) ? c->claimed_ns : c->since_ns;
@@ -66,11 +70,31 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 	change_wake(t, c->parks->path, t->now);
 }
 
+static void adopt_spilled(struct txn *t, NsChange *c, const NsInode *uploaded)
+{
+	NsInode *n = inode_find(t, c->inode);
+	NsObject *object = uploaded->object;
+
+	object->path = c->path;
+	object->seen_ns = t->now;
+	object->spilled = true;
+	c->since_ns = t->now; /* its writer goes on */
+	if (!n || n->whole || n->link_id || n->version != uploaded->version || n->size != object->size)
+		return;
+	if (n->object)
+		change_wake(t, n->object->path, t->now);
+	c->user = n->id;
+	content_set_object(t, n, object);
+	inode_save(t, n);
+}
+
 static void record_store_state(struct txn *t, NsChange *c, const NsInode *target)
 {
 	const NsInode *a = t->q->attributes;
 
-	if (a->object && c->parks)
+	if (a->object && c->spills)
+		adopt_spilled(t, c, a);
+	else if (a->object && c->parks)
 		adopt_parked(t, c, a->object);
 	else if (a->object)
 		adopt_upload(t, c, target, a);
@@ -90,7 +114,7 @@ static void record_store_state(struct txn *t, NsChange *c, const NsInode *target
 /* A write-through was never acknowledged and its data is gone, so the file goes back to its last upload. False if it had none. */
 static bool roll_back(struct txn *t, const NsChange *c, NsInode *n)
 {
-	if (!n->object) {
+	if (!has_stored_version(n)) {
 		(void)entry_remove(t, n);
 		inode_destroy(t, n);
 		change_yield(t, c);
@@ -122,6 +146,10 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 	/* A reader of a deleted file does not stop the deletion for good. */
 	if (c->action == NS_ACTION(DETACH) && (refused || t->q->error == ESTALE)) {
 		c->user = 0;
+	} else if (c->spills &&
+		   c->action == NS_ACTION(PARK)) { /* its writer is told, and asks again if it wants to */
+		failure_record(t, c, t->q->error, refused, t->q->message);
+		c->inode = 0;
 	} else if (c->abandoned) {
 		change_give_back(t, c);
 		return false;
@@ -186,11 +214,16 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 
 static void save_or_drop(struct txn *t, NsChange *c)
 {
-	Larder__Ns__Change__Action next = plan_action(t, c, change_target(t, c));
+	NsInode *target = change_target(t, c);
+	Larder__Ns__Change__Action next = plan_action(t, c, target);
 	bool directory_done = t->q->outcome == NS_OUTCOME(DONE) && c->touched_ns < c->claimed_ns &&
 			      (next == NS_ACTION(MKDIR) || next == NS_ACTION(RMDIR));
 
 	c->claimed_ns = 0;
+	if (directory_done && target && target->rights_pending) {
+		target->rights_pending = false;
+		inode_save(t, target);
+	}
 	if (next == NS_ACTION(NOTHING) || directory_done)
 		change_drop(t, c->path);
 	else

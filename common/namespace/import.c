@@ -37,6 +37,7 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 	if (S_ISDIR(n->mode)) {
 		n->listed_ns = 0;
 		n->implicit = true;
+		n->rights_unknown = t->q->stores_rights;
 	} else {
 		txn_require(t, listed->object && strlen(listed->target) <= NS_PATH_MAX, -EINVAL);
 		n->object = listed->object;
@@ -46,7 +47,7 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 		if (S_ISREG(n->mode) && t->format >= 2) {
 			derive_id(t, dir, n, listed->name);
 			limits_note_import(t, n);
-			n->rights_unknown = listed->rights_unknown;
+			n->rights_unknown = t->q->stores_rights;
 		}
 		if (S_ISREG(n->mode))
 			content_set_object(t, n, n->object);

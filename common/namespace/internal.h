@@ -150,6 +150,12 @@ void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns);
 /* Records that the writer of @n has closed it, if the store lacks its content. */
 void change_record_close(struct txn *t, const NsInode *n);
 
+/* Records that the store lacks the mode or the owner of @n, under all its names. */
+void change_record_rights(struct txn *t, const NsInode *n);
+
+/* Records that it lacks the symbolic link @n, which it saves. */
+void change_record_link(struct txn *t, NsInode *n);
+
 /* Has the changes of all names of @n planned again soon. */
 void change_wake_file(struct txn *t, const NsInode *n);
 
@@ -186,7 +192,13 @@ static inline bool same_object(const NsObject *a, const NsObject *b)
 	return a && b && a->seen_ns == b->seen_ns && strcmp(a->path, b->path) == 0;
 }
 
-/* A symbolic link that came from the store stays there when it moves. Until then its object is that of its former path. */
+/* Whether the store has @n as it was at some time, rather than nothing or a temporary object. */
+static inline bool has_stored_version(const NsInode *n)
+{
+	return n->object && !n->object->spilled;
+}
+
+/* A symbolic link that belongs in the store. Until it is there, its object is that of its former path, or has no path. */
 static inline bool is_stored_link(const NsInode *n)
 {
 	return S_ISLNK(n->mode) && n->object;
@@ -342,7 +354,7 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
 	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
 	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
-	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe;
+	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
 ns_op order_adopt_changes, limits_estimate_usage, restore_changes, restore_leases, restore_totals;

@@ -41,6 +41,8 @@ void limits_admit(struct txn *t)
 void limits_estimate_usage(struct txn *t)
 {
 	t->totals->metadata_bytes = MAX(t->totals->metadata_bytes, t->totals->files * RECORDS_BYTES);
+	t->totals->swept_ns = 0;
+	t->totals->sweep_link = NS_ROOT; /* format 1 has uploaded none */
 }
 
 /* ---- files that were only read ---- */

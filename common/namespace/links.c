@@ -93,7 +93,7 @@ void links_remove(struct txn *t, NsInode *n)
 bool links_have_one_version(struct txn *t, const NsInode *n)
 {
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
-		if (!name->object || name->object->version != n->object->version)
+		if (!has_stored_version(name) || name->object->version != n->object->version)
 			return false;
 	return true;
 }
@@ -145,7 +145,7 @@ static NsInode *add_member(struct txn *t, NsInode *source)
 	txn_put_number(t, member_key(t, source->link_id, id), 1);
 	*n = *source;
 	n->id = id;
-	n->object = NULL;
+	n->object = is_stored_link(source) ? txn_new(t, NS_TYPE(object)) : NULL;
 	n->whole = n->rights_pending = false;
 	n->conflict_ns = 0;
 	n->size = S_ISREG(n->mode) ? 0 : n->size;

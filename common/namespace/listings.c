@@ -82,9 +82,10 @@ void listing_need_name(struct txn *t, const NsInode *dir, const char *name, cons
 		listing_need(t, dir);
 		return;
 	}
-	bool is_known = found || dir->listed_ns;
+	/* A removal has to know whether it leaves the directory empty, so the caller should try to list it first. */
+	bool is_known = dir->listed_ns || (found && !t->kv);
 	if (!t->q->path_max || (t->kv && is_known) || was_checked(t, dir, name) ||
-	    listing_lifetime(t, dir, name, found) || (is_known && !inode_path(t, dir)))
+	    (is_known && (listing_lifetime(t, dir, name, found) || !inode_path(t, dir))))
 		return;
 	if (!is_known)
 		t->reply.n_imports = 0;

@@ -47,11 +47,12 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_SECOND      INT64_C(1000000000)
 #define NS_LEASE_NS \
 	(30 * NS_SECOND) /* after this long without renewal, others may take over a lease or a claim */
-#define NS_MOVES_APART_NS (2 * NS_SECOND) /* directory moves within this time belong to one series */
-#define NS_SWEEP_NS       (600 * NS_SECOND)
-#define NS_SESSION_NS     (5 * NS_SECOND) /* read leases last so long after a WATCH was sent */
-#define NS_LINKS_MAX      1000u
-#define NS_XATTR_BYTES    (16u << 10) /* of all names and values of a file */
+#define NS_MOVES_APART_NS   (2 * NS_SECOND) /* directory moves within this time belong to one series */
+#define NS_SWEEP_NS         (600 * NS_SECOND)
+#define NS_SESSION_NS       (5 * NS_SECOND)  /* read leases last so long after a WATCH was sent */
+#define NS_TEMPORARY_PREFIX ".larder-moved-" /* of the objects that a change with `parks` makes */
+#define NS_LINKS_MAX        1000u
+#define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
 
 /* Flags of an XATTR request, as those of setxattr(2). */
 enum { NS_XATTR_CREATE = 1, NS_XATTR_REPLACE = 2 };
@@ -71,6 +72,18 @@ static inline bool ns_is_mutation(const NsRequest *q)
 static inline uint64_t ns_file_id(const NsInode *n)
 {
 	return n->link_id ? n->link_id : n->id;
+}
+
+/* Whether two inodes have the same mode and owner. */
+static inline bool ns_same_rights(const NsInode *a, const NsInode *b)
+{
+	return a->mode == b->mode && a->uid == b->uid && a->gid == b->gid && a->defaults == b->defaults;
+}
+
+/* Whether @n is a directory that keeps someone out. Only then is its mode worth a marker in the store. */
+static inline bool ns_is_unusual_directory(const NsInode *n)
+{
+	return S_ISDIR(n->mode) && !(n->defaults & NS_ATTR(MODE)) && (n->mode & 01555) != 0555;
 }
 
 /* Identifies a cache item; not 0. @name is "" unless it is a NAME. */

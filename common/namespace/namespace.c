@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/namespace/batch.h"
 #include "common/namespace/internal.h"
 
 static ns_op *const operations[] = {
@@ -29,7 +30,7 @@ static ns_op *const operations[] = {
 	[NS_OP(TEST_LOCK)] = ns_op_test_lock, [NS_OP(WATCH)] = ns_op_watch,
 	[NS_OP(SESSION)] = ns_op_session,     [NS_OP(LOCK)] = ns_op_lock,
 	[NS_OP(LINK)] = ns_op_link,           [NS_OP(XATTR)] = ns_op_xattr,
-	[NS_OP(DESCRIBE)] = ns_op_describe,
+	[NS_OP(DESCRIBE)] = ns_op_describe,   [NS_OP(SPILL)] = ns_op_spill,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
@@ -39,7 +40,7 @@ static bool is_format_1(const NsRequest *q)
 	       !q->format && !q->synced && !q->closed && !q->commit && !q->n_commit_files &&
 	       !q->replaceable && !q->refuses_all && !q->only_writer && !q->session && !q->settled &&
 	       !q->n_locks && !q->n_checked && !q->n_lifetimes && !q->metadata_quota && !q->with_items &&
-	       !q->one_name;
+	       !q->one_name && !q->stores_links && !q->stores_rights;
 }
 
 static void load_totals(struct txn *t)
@@ -142,7 +143,7 @@ static int answer(struct txn *t, struct namespace_reply *ret)
 	return r || ret->bytes ? r : -ENOMEM;
 }
 
-int txn_answer(struct txn *t, struct namespace_reply *ret)
+static int answer_and_commit(struct txn *t, struct namespace_reply *ret)
 {
 	int r = answer(t, ret);
 
@@ -151,6 +152,35 @@ int txn_answer(struct txn *t, struct namespace_reply *ret)
 	if (t->kv)
 		kv_abort(t->kv);
 	return r;
+}
+
+/* Each request is a transaction of its own. A reply that does not fit is left empty, and its sender asks again. */
+static int answer_batch(const struct txn *model, struct namespace_reply *ret)
+{
+	struct slice rest = model->request;
+	struct txn t = *model;
+	int r = 0;
+
+	*ret = (struct namespace_reply){0};
+	for (unsigned i = 0; !r && i < BATCH_PARTS_MAX && batch_next(&rest, &t.request); i++, t = *model) {
+		struct namespace_reply part = {0};
+		r = answer_and_commit(&t, &part);
+		if (!r)
+			r = batch_add(ret, (struct slice){part.bytes,
+							  ret->len + part.len < NAMESPACE_REPLY_MAX ? part.len
+												    : 0});
+		(void)mem_free(part.bytes);
+	}
+	if (r)
+		ret->bytes = mem_free(ret->bytes);
+	return r;
+}
+
+int txn_answer(struct txn *t, struct namespace_reply *ret)
+{
+	struct slice rest = t->request, first;
+
+	return t->format >= 2 && batch_next(&rest, &first) ? answer_batch(t, ret) : answer_and_commit(t, ret);
 }
 
 int namespace_apply(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns, struct slice request,

@@ -1,7 +1,7 @@
 /*
  * Any sequence of requests, each behind its length in one byte: all get a reply, and two replicas give the same.
  *
- * Decoders: common/namespace/namespace.c common/namespace/content.c
+ * Decoders: common/namespace/namespace.c common/namespace/content.c common/namespace/batch.c
  */
 #include <errno.h>
 #include <string.h>

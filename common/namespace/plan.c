@@ -29,7 +29,9 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 {
 	const NsInode *user = c->parks && !c->object && !c->uncertain ? inode_find(t, c->inode) : NULL;
 
-	if (user && user->parent && same_object(user->object, c->parks))
+	if (user && user->parent &&
+	    (c->spills ? !user->whole && user->version == c->parks->version
+		       : same_object(user->object, c->parks)))
 		return NS_ACTION(PARK);
 	/* A directory that came into being with its first file would not have its mode. */
 	if (t->format >= 2 && target && S_ISDIR(target->mode) && has_real_directories(t))
@@ -54,7 +56,7 @@ static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
 
 char *plan_parking_path(struct txn *t, const NsObject *object)
 {
-	return txn_printf(t, ".larder-moved-%" PRIx64 "-%" PRIx64, (uint64_t)object->seen_ns,
+	return txn_printf(t, NS_TEMPORARY_PREFIX "%" PRIx64 "-%" PRIx64, (uint64_t)object->seen_ns,
 			  key_hash(object->path));
 }
 
@@ -146,17 +148,41 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 	return end ? end : c;
 }
 
+/* A change that makes a temporary object for the file @inode, and deletes it once that file no longer needs it. */
+static NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode, int64_t since_ns)
+{
+	return (NsChange){NS_INIT(change),      .path = plan_parking_path(t, parks),
+			  .parks = parks,       .inode = inode,
+			  .removed = true,      .forced = true,
+			  .since_ns = since_ns, .settled_ns = t->now,
+			  .touched_ns = t->now, .urgent_ns = t->now,
+			  .due_ns = t->now,     .node = t->q->node};
+}
+
 /* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
 static void park(struct txn *t, const NsChange *c)
 {
-	char *path = plan_parking_path(t, c->object);
-	const NsChange parking = {NS_INIT(change),         .path = path,         .parks = c->object,
-				  .inode = c->user,        .removed = true,      .forced = true,
-				  .since_ns = c->since_ns, .settled_ns = t->now, .touched_ns = t->now,
-				  .urgent_ns = t->now,     .due_ns = t->now,     .node = t->q->node};
+	const NsChange parking = temporary_change(t, c->object, c->user, c->since_ns);
 
-	if (!change_find(t, path))
+	if (!change_find(t, parking.path))
 		change_save(t, &parking);
+}
+
+void ns_op_spill(struct txn *t)
+{
+	const NsLease *lease = lease_find(t, t->q->lease);
+
+	txn_require(t, lease, -ESTALE);
+	const NsInode *n = links_get(t, lease->inode);
+	char *path = inode_path(t, n);
+	txn_require(t, path && !n->link_id && !n->whole, -ENOSPC);
+	failure_admit_write(t);
+	NsChange spilling = temporary_change(
+		t, &(NsObject){NS_INIT(object), .path = path, .seen_ns = t->now, .version = n->version},
+		n->id, t->now);
+	spilling.spills = true;
+	change_save(t, &spilling);
+	t->reply.path = spilling.path;
 }
 
 /* Whether @c has to wait, after doing what it can to shorten that. */

@@ -86,6 +86,7 @@ static void record_moves(struct txn *t, struct move *first)
 		change_record_move(t, m->from, m->to, m->inode);
 		if (!S_ISDIR(m->inode->mode))
 			continue;
+		m->inode->rights_pending = t->q->stores_rights && ns_is_unusual_directory(m->inode);
 		m->inode->removed_ns = t->now;
 		inode_save(t, m->inode);
 	}

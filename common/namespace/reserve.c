@@ -153,8 +153,10 @@ NsChange *reserve_end(struct txn *t, size_t index)
 static void release(struct txn *t, NsChange *c, bool uncertain)
 {
 	const NsInode *target = change_target(t, c);
-	bool was_pending = !path_ends_with(c->path, "/") &&
-			   (c->uncertain || (target ? !change_is_unmodified(c, target) : c->object != NULL));
+	bool was_pending =
+		!path_ends_with(c->path, "/") &&
+		(c->uncertain ||
+		 (target ? !change_is_unmodified(c, target) || target->rights_pending : c->object != NULL));
 
 	c->uncertain |= uncertain;
 	if (was_pending)

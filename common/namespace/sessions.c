@@ -381,7 +381,9 @@ static void observe(struct txn *t)
 	struct dataset_sessions *d = o->dataset;
 	uint64_t before = d->sequence;
 
-	*o->wait = (struct sessions_wait){.dataset = t->dataset, .node = key_hash(t->q->node)};
+	o->own = NULL;
+	o->wait->dataset = t->dataset;
+	o->wait->node = key_hash(t->q->node);
 	struct session *sender =
 		t->q->session || t->q->op == NS_OP(SESSION) ? find_session(d, o->wait->node) : NULL;
 	if (t->q->op == NS_OP(WATCH) && !t->reply.error)
@@ -400,8 +402,10 @@ static void observe(struct txn *t)
 		reset_session(o->all, d, o->own);
 	}
 	o->wait->dropped = d->sequence;
-	o->wait->settled_from = t->replayed ? 0 : before + 1;
-	o->wait->settled_upto = changed ? d->sequence : 0;
+	if (changed && (t->replayed || !o->wait->settled_upto)) /* a batch waits for all of its requests */
+		o->wait->settled_from = t->replayed ? 0 : before + 1;
+	if (changed)
+		o->wait->settled_upto = d->sequence;
 }
 
 static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret,

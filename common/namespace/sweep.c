@@ -51,6 +51,15 @@ static void sweep_sessions(struct txn *t)
 			txn_delete(t, s.at);
 }
 
+static void sweep_link(struct txn *t, const struct scan *s)
+{
+	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
+	const char *path = S_ISLNK(n->mode) && !n->object ? inode_path(t, n) : NULL;
+
+	if (path && !reserve_covers(t, path))
+		change_record_link(t, n);
+}
+
 /* Forgets an uploaded file of an idle directory, unless importing it again would lose its permissions or S3 metadata. */
 static void sweep_inode(struct txn *t, const struct scan *s)
 {
@@ -98,6 +107,10 @@ void ns_op_sweep(struct txn *t)
 	     t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3)) {
 		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, sweep_inode);
 		t->reply.more = t->totals->sweep_inode != 0;
+	}
+	if (t->totals->sweep_link && t->q->stores_links) {
+		sweep_table(t, TABLE_INODE, &t->totals->sweep_link, sweep_link);
+		t->reply.more |= t->totals->sweep_link != 0;
 	}
 	if (!t->reply.more)
 		t->totals->swept_ns = t->now;

@@ -105,11 +105,16 @@ void tree_check_expected(struct txn *t, const NsInode *found)
 
 void ns_op_setattr(struct txn *t)
 {
-	t->reply.inode = links_get(t, t->q->inode);
+	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
+	const NsInode before = *n;
+
 	if (t->q->expected)
-		tree_check_expected(t, t->reply.inode);
-	tree_set_attributes(t, t->reply.inode, t->q->mask);
-	inode_save(t, t->reply.inode);
+		tree_check_expected(t, n);
+	tree_set_attributes(t, n, t->q->mask);
+	inode_save(t, n);
+	if (t->q->stores_rights && !ns_same_rights(&before, n) &&
+	    (!S_ISDIR(n->mode) || ns_is_unusual_directory(&before) || ns_is_unusual_directory(n)))
+		change_record_rights(t, n);
 }
 
 static void inherit_group(const NsInode *dir, NsInode *n)
@@ -145,7 +150,8 @@ void ns_op_create(struct txn *t)
 		n->target = a->target;
 		n->size = strlen(a->target);
 	}
-	if (S_ISREG(n->mode) || S_ISDIR(n->mode))
+	if (S_ISREG(n->mode) || S_ISDIR(n->mode) ||
+	    (S_ISLNK(n->mode) && t->q->stores_links && t->q->inode != NS_UPLOADS))
 		failure_admit_write(t);
 	if (t->q->lease) {
 		lease_grant(t, n);
@@ -163,10 +169,13 @@ void ns_op_create(struct txn *t)
 	txn_require(t, !p.found, -EEXIST);
 	tree_check_expected(t, NULL);
 	inherit_group(p.dir, n);
+	n->rights_pending = t->q->stores_rights && ns_is_unusual_directory(n);
 	entry_add(t, p.dir->id, p.name, n);
 	if (S_ISDIR(n->mode))
 		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", false);
 	change_record(t, t->reply.path = inode_path(t, n), NULL, n);
+	if (S_ISLNK(n->mode) && t->q->stores_links)
+		change_record_link(t, n);
 	if (S_ISREG(n->mode) && !n->lease && t->q->write_back)
 		change_record_close(t, n);
 }

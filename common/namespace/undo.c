@@ -33,12 +33,12 @@ void change_give_back(struct txn *t, const NsChange *c)
 {
 	const NsInode *user = change_other_user(t, c, NULL);
 
-	if (!user || !user->parent) {
+	if (!c->spills && (!user || !user->parent)) {
 		restore_former(t, c);
 		change_yield(t, c);
 		return;
 	}
-	NsChange rest = *c; /* the object belongs to a renamed file, which still has to copy it */
+	NsChange rest = *c; /* a temporary object, or that of a renamed file, which still has to copy it */
 	order_note_removal(t, &rest);
 	failure_clear(&rest);
 	rest.bytes = 0;
@@ -51,7 +51,7 @@ static void return_to_object(struct txn *t, NsInode *n)
 {
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	n->lease = 0;
-	n->unfinished = false;
+	n->unfinished = n->rights_pending = false;
 	n->version = (uint64_t)t->now;
 	content_set_object(t, n, n->object);
 	inode_save(t, n);
@@ -75,9 +75,9 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	char *path = n->unfinished ? inode_path(t, n) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
 
-	if (!c || (!n->object && ((!c->object && !c->commit) || c->claimed_ns)))
+	if (!c || (!has_stored_version(n) && ((!c->object && !c->commit) || c->claimed_ns)))
 		return false;
-	if (n->object) {
+	if (has_stored_version(n)) {
 		undo_edits(t, n);
 		change_record(t, path, n, n);
 		return true;
@@ -219,7 +219,7 @@ static void restore_change(struct txn *t, NsChange *c)
 {
 	NsInode *n = change_target(t, c);
 
-	if (is_worth_uploading(c, n)) {
+	if (is_worth_uploading(c, n) && !(n->object && n->object->spilled)) {
 		failure_clear(c);
 		c->claimed_ns = 0;
 		c->replaceable = NULL;

@@ -104,6 +104,7 @@ struct source_attributes {
 		mode; /* permission bits, where the store has them; 0: those of like, else the store's default */
 	/* The key of an object or directory that gives what is not set here, and its group and ACL. It need not exist. */
 	const char *like;
+	bool adds_metadata;    /* like also gives the metadata that has other names */
 	bool replaces_headers; /* like gives only encryption, storage class and access rights */
 	bool is_new;           /* without like, a file system does not keep the rights of the replaced file */
 	bool guesses_type;     /* without a content type, it gets that of the key's extension */
@@ -167,6 +168,10 @@ struct source_description {
 MUST_CHECK int source_describe(const struct source_writer *w, const char *key, struct source_description *ret,
 			       struct err *err);
 
+/* The same for the marker of the directory @key, which has no final slash. */
+MUST_CHECK int source_describe_marker(const struct source_writer *w, const char *key,
+				      struct source_description *ret, struct err *err);
+
 /* Writes an object of any size, in parallel parts if it is large. Creates missing parent directories. */
 MUST_CHECK int source_put(const struct source_writer *w, const char *key, const struct source_body *body,
 			  const struct source_condition *condition,
@@ -209,8 +214,12 @@ MUST_CHECK int source_set_tags(const struct source_writer *w, const char *key, c
 MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
 			     const struct source_condition *condition, struct err *err);
 
+/* The same for a temporary object of Larder's, of which a versioned S3 bucket then keeps no version either. */
+MUST_CHECK int source_delete_temporary(const struct source_writer *w, const char *key,
+				       const struct source_condition *condition, struct err *err);
+
 /* @key has no final slash. Both are idempotent. Object stores get or lose the marker "key/", whatever is below. Of
- * @attributes, real directories take mode and like, also if they exist. */
+ * @attributes, real directories take mode and like, also if they exist, and markers the metadata. */
 MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key,
 			    const struct source_attributes *attributes, struct err *err);
 MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, struct err *err);

@@ -52,7 +52,7 @@ def test_content_names_and_attributes_outlast_a_restart(instance, origin, mode):
     expected = {"moved/e/large": large, "log": b"onetwo", "mapped": bytes(5000) + b"mm" + bytes(8)}
     if mode == "WriteBack":
         flush(instance)
-    assert files_of(origin.root / "bucket") == ({} if mode == "Scratch" else expected)
+    assert files_of(origin.root / "bucket") == ({} if mode == "Scratch" else expected | {"link": b"log"})
     instance.down()
     instance.end()
     instance.start(writable(origin, mode))

@@ -19,8 +19,6 @@ expected_failures = []
 [dummy_auth]
 entries = [["nobody","nogroup"],["daemon","daemon"]]
 """
-NEED_HARD_LINKS = ("link::changed_ctime_success", "link::remove_link", "link::share_metadata", "rename::preserve_metadata",
-                   "rename::to_multiply_linked", "unlink::unchanged_ctime_failed", "unlink::update_ctime_success")
 
 
 @pytest.mark.heavy
@@ -30,8 +28,8 @@ def test_pjdfstest(instance, origin, folder, mode):
     (folder / "config.toml").write_text(CONFIG)
     command = [cargo_program("pjdfstest", "0.2.2"), "-c", folder / "config.toml", "-p", root, "-s", folder]
     output = subprocess.run(command, capture_output=True, text=True, timeout=900, check=False).stdout
-    failed = [name for name in re.findall(r"^(\S+) +FAILED$", output, re.MULTILINE) if not name.startswith(NEED_HARD_LINKS)]
+    failed = re.findall(r"^(\S+) +FAILED$", output, re.MULTILINE)
     if mode != "Scratch":  # these first make a path of 4,095 bytes, which is too long for a key
         failed = [name for name in failed if not name.endswith("::enametoolong_path")]
-    assert not failed and f" {349 if mode == 'Scratch' else 335} passed" in output, output
+    assert not failed and f" {384 if mode == 'Scratch' else 370} passed" in output, output
     flush(instance)

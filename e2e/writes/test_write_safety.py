@@ -129,8 +129,10 @@ def test_mv_of_a_directory_that_cannot_be_deleted_leaves_two_names(instance, ori
 def test_a_file_whose_write_failed_does_not_replace_the_object(instance, origin, mode):
     origin.put("model", b"good")
     root = instance.start(writable(origin, mode), disk="16Mi").mount
+    origin.fault(match="bucket/.larder-moved-", **DENIED)
     assert error_of((root / "model").write_bytes, bytes(24 * MIB)) == "ENOSPC"
     assert subprocess.run(["sh", "-c", 'head -c 24M /dev/zero > "$0"', root / "model"], check=False).returncode != 0
+    origin.heal()
     flush(instance)
     assert (origin.root / "bucket/model").read_bytes() == (root / "model").read_bytes() == b"good"
     (root / "model").write_bytes(b"")

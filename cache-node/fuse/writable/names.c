@@ -110,7 +110,7 @@ int rw_lookup(struct rw_request *r)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	const char *name = rw_next_name(r);
-	int result = volume_lookup(r->session->volume, r->inode, name, &reply);
+	int result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply);
 	if (!result)
 		rw_reply_entry(r, name, reply);
 	return result;

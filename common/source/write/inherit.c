@@ -7,6 +7,8 @@
 #include "common/base/text.h"
 #include "common/source/write/description.h"
 
+#define MERGED_BYTES_MAX 1800u /* S3 takes 2 KiB of metadata, with the tag */
+
 const char *content_type_of(const char *key)
 {
 	static const char *const types[][2] = {
@@ -85,6 +87,26 @@ static void drop_content_hashes(struct source_description *d)
 	d->attributes.metadata_count = count;
 }
 
+/* Sets the pairs of @a in @d, if there is room, and lets @a have the result. */
+static void merge_metadata(struct source_attributes *a, struct source_description *d)
+{
+	size_t *count = &d->attributes.metadata_count, bytes = 0;
+
+	for (size_t i = 0; i < *count; i++)
+		bytes += strlen(d->metadata[i].name) + strlen(d->metadata[i].value);
+	for (const struct source_metadata *own = a->metadata; own < a->metadata + a->metadata_count; own++) {
+		size_t at = 0;
+		while (at < *count && strcmp(d->metadata[at].name, own->name) != 0)
+			at++;
+		if (at == *count && (at == LENGTH(d->metadata) || bytes > MERGED_BYTES_MAX))
+			continue;
+		d->metadata[at] = *own;
+		*count += at == *count;
+	}
+	a->metadata = d->metadata;
+	a->metadata_count = *count;
+}
+
 static void inherit_headers(struct source_attributes *a, const char *key,
 			    const struct source_attributes *from)
 {
@@ -155,6 +177,8 @@ void attributes_inherit(struct source_attributes *a, const char *key, struct sou
 	defaults = defaults ? defaults : &no_defaults;
 	if (original && edited)
 		drop_content_hashes(original);
+	if (original && a->adds_metadata && !a->replaces_headers)
+		merge_metadata(a, original);
 	if (!a->replaces_headers)
 		inherit_headers(a, key, from);
 	else if (!a->field[SOURCE_TAGS] && from->field[SOURCE_TAGS])

@@ -254,6 +254,20 @@ int source_describe(const struct source_writer *w, const char *key, struct sourc
 	return rc;
 }
 
+int source_describe_marker(const struct source_writer *w, const char *key, struct source_description *ret,
+			   struct err *err)
+{
+	const struct write_job job = write_job_of(w, key, NULL, NULL, err);
+	CLEANUP(free_str) char *marker_key = mem_printf("%s/", key);
+	struct write_job marker = write_job_for(&job, marker_key);
+	int rc = write_validate(&job);
+
+	description_init(ret);
+	if (rc || !marker_key || !w->source->writes->describe)
+		return rc ? rc : write_fail(&job, marker_key ? -EOPNOTSUPP : -ENOMEM, NULL);
+	return w->source->writes->describe(&marker, false, ret);
+}
+
 int write_resolve(struct write_job *job, bool edited, void **ret)
 {
 	const struct write_driver *d = write_driver_of(job);
@@ -422,6 +436,22 @@ int source_delete(const struct source_writer *w, const char *key, const struct s
 	return rc == -ENOENT ? 0 : rc;
 }
 
+/* Deleting a version needs a permission of its own. Without it, the ordinary deletion follows. */
+int source_delete_temporary(const struct source_writer *w, const char *key,
+			    const struct source_condition *condition, struct err *err)
+{
+	struct write_job job = write_job_of(w, key, condition, NULL, NULL);
+
+	if (write_validate(&job) == 0 && w->source->writes->head(&job) == 0 && job.version.len &&
+	    compare(&job, &job) == 0) {
+		job.is_probe = true;
+		job.condition.kind = SOURCE_IF_ANY;
+		if (w->source->writes->remove(&job) == 0)
+			return 0;
+	}
+	return source_delete(w, key, condition, err);
+}
+
 /* ---- directories ---- */
 
 int write_change_marker(struct write_job *job, bool create)
@@ -431,6 +461,8 @@ int write_change_marker(struct write_job *job, bool create)
 
 	if (!key)
 		return write_fail(job, -ENOMEM, NULL);
+	marker.attributes.metadata = job->attributes.metadata;
+	marker.attributes.metadata_count = job->attributes.metadata_count;
 	attributes_inherit(&marker.attributes, key, NULL, false, create ? job->writer->defaults : NULL);
 	if (create)
 		return write_driver_of(job)->put(&marker, &(struct source_body){0});

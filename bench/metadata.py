@@ -1,0 +1,131 @@
+"""Names and small files on a writable mount: 2,000 files of 4 KiB, three levels deep."""
+import contextlib
+import itertools
+import os
+import pathlib
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+
+import machine
+import programs
+import writes
+from context import GIB, Context
+from rounds import Figure
+
+NAMES = [f"tree/{a}/{b}/{c}" for a, b, c in itertools.product(range(10), range(10), range(20))]
+CONTENT = writes.BLOCK[:4096]
+PASS_SECONDS = 2.0
+RENAMES = 100
+
+
+def make_archive(folder: pathlib.Path) -> pathlib.Path:
+    """Leaves the tree in @folder too."""
+    for name in NAMES:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_bytes(CONTENT)
+    subprocess.run(["tar", "-cf", folder / "tree.tar", "-C", folder, "tree"], check=True)
+    return folder / "tree.tar"
+
+
+def extract(archive: pathlib.Path, target: pathlib.Path) -> float:
+    os.sync()
+    began = time.monotonic()
+    subprocess.run(["tar", "-xf", archive, "-C", target], check=True)
+    return time.monotonic() - began
+
+
+def stat_file(path: str) -> None:
+    if os.stat(path).st_size != len(CONTENT):
+        raise RuntimeError(f"wrong size of {path}")
+
+
+def read_file(path: str) -> None:
+    fd = os.open(path, os.O_RDONLY)
+    data = os.read(fd, len(CONTENT))
+    os.close(fd)
+    if data != CONTENT:
+        raise RuntimeError(f"wrong bytes in {path}")
+
+
+def seconds_per_call(root: pathlib.Path, call: Callable[[str], None]) -> float:
+    """Over more time than the kernel keeps a name, so that renewing them counts."""
+    paths = [f"{root}/{name}" for name in NAMES]
+    calls, began = 0, time.monotonic()
+    while time.monotonic() - began < PASS_SECONDS:
+        for path in paths:
+            call(path)
+        calls += len(paths)
+    return (time.monotonic() - began) / calls
+
+
+@contextlib.contextmanager
+def mounted(ctx: Context) -> Iterator[programs.Larder]:
+    with writes.directory(ctx) as root, writes.store_at(ctx, root) as store, programs.Larder(ctx, store, spec=writes.WRITE_BACK) as larder:
+        yield larder
+
+
+def warm(ctx: Context, call: Callable[[str], None]) -> Figure:
+    with writes.directory(ctx) as native, mounted(ctx) as larder:
+        extract(make_archive(native), larder.mount)
+        writes.flush(larder)
+        seconds_per_call(larder.mount, call)
+        pairs = [(seconds_per_call(larder.mount, call), seconds_per_call(native, call)) for _ in range(ctx.rounds)]
+        return writes.figure(pairs, 1, "files/s", machine.peak_memory(larder.worker()))
+
+
+def warm_stat(ctx: Context) -> Figure:
+    return warm(ctx, stat_file)
+
+
+def warm_read(ctx: Context) -> Figure:
+    return warm(ctx, read_file)
+
+
+def tar_of_release(ctx: Context) -> Figure:
+    def one_pass(side: Context) -> tuple[float, int]:
+        with mounted(side) as larder:
+            seconds = extract(archive, larder.mount)
+            writes.flush(larder)
+            return seconds, machine.peak_memory(larder.worker())
+    with writes.directory(ctx) as native:
+        archive = make_archive(native)
+        return writes.against_release(ctx, one_pass, len(NAMES), "files/s")
+
+
+def rename_seconds(directory: pathlib.Path, watchers: list[pathlib.Path]) -> float:
+    """Each file is renamed once, right after the @watchers have looked at it and at its new name."""
+    directory.mkdir()
+    for i in range(RENAMES):
+        (directory / f"old-{i}").touch()
+    seconds = 0.0
+    for i in range(RENAMES):
+        for root in watchers:
+            if not (root / directory.name / f"old-{i}").exists() or (root / directory.name / f"new-{i}").exists():
+                raise RuntimeError("a node shows a wrong name")
+        began = time.monotonic()
+        (directory / f"old-{i}").rename(directory / f"new-{i}")
+        seconds += time.monotonic() - began
+    return seconds / RENAMES
+
+
+def watched_rename(ctx: Context) -> Figure:
+    with writes.directory(ctx) as root, writes.store_at(ctx, root) as store, \
+            programs.Larder(ctx, store, "--nodes", "3", spec=writes.WRITE_BACK) as larder:
+        first, *others = (larder.mount / str(node) for node in (1, 2, 3))
+        pairs = [(rename_seconds(first / f"watched-{i}", others), rename_seconds(first / f"alone-{i}", [])) for i in range(ctx.rounds)]
+    return Figure([watched / alone for watched, alone in pairs])
+
+
+def scratch_read(ctx: Context) -> Figure:
+    with machine.BackedMemory(5 * GIB), writes.directory(ctx) as root, writes.store_at(ctx, root) as store:
+        larder = programs.Larder(ctx, store)
+        larder.file.write_text("apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: bench}\nspec: {write: {mode: Scratch}}\n")
+        with larder:
+            paths = larder.mount / "file", root / "native"
+            for path in paths:
+                writes.write_file(path, GIB)
+            if len({ctx.sum_of(path) for path in paths}) != 1:
+                raise RuntimeError("wrong bytes in the written file")
+            pairs = [(ctx.read(paths[0])["seconds"], ctx.read(paths[1])["seconds"]) for _ in range(3 * ctx.rounds)]
+            return writes.figure(pairs, GIB / 1e6, "MB/s", machine.peak_memory(larder.worker()))

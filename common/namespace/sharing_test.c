@@ -1,0 +1,231 @@
+/*
+ * Locks against a model of single bytes, the set of leased keys, and the limits of metadata.
+ */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <cmocka.h>
+
+#include "common/base/rng.h"
+#include "common/namespace/keyset.h"
+#include "common/namespace/messages.h"
+
+#define BYTES      12u
+#define OWNERS     3u
+#define FILE_ID    77u
+#define INODE(...) (&(NsInode){NS_INIT(inode), __VA_ARGS__})
+
+static struct {
+	struct kv *kv;
+	int64_t now;
+	uint64_t dataset;
+	NsReply *reply;
+} w;
+
+static int deliver(struct namespace_channel *c, bool mutation, struct slice q, unsigned ms,
+		   struct namespace_reply *ret, struct err *err)
+{
+	return mutation ? namespace_apply(w.kv, NAMESPACE_FORMAT, c->dataset, w.now, q, ret)
+			: namespace_query(kv_now(w.kv), NAMESPACE_FORMAT, c->dataset, w.now, q, ret);
+}
+
+/* The reply lasts until the next request. */
+static const NsReply *ask(NsRequest q)
+{
+	w.reply = ns_reply_free(w.reply);
+	q.format = NAMESPACE_FORMAT;
+	q.node = q.node ? q.node : ns_text("n1");
+	(void)!ns_call(&(struct namespace_channel){w.dataset, deliver}, &q, 0, &w.reply, NULL);
+	CHECK(w.reply);
+	return w.reply;
+}
+
+static int set_up(void **state)
+{
+	w.now = 1800000000 * NS_SECOND;
+	w.dataset = 1;
+	return kv_new(&w.kv);
+}
+
+static int tear_down(void **state)
+{
+	w.reply = ns_reply_free(w.reply);
+	w.kv = kv_free(w.kv);
+	return 0;
+}
+
+static const NsReply *ask_lock(NsRequest q, NsLock lock)
+{
+	lock.base.descriptor = NS_TYPE(lock);
+	lock.inode = q.inode = FILE_ID;
+	lock.handle = lock.owner;
+	q.locks = &(NsLock *){&lock};
+	q.n_locks = 1;
+	return ask(q);
+}
+
+static bool is_free(Larder__Ns__Lock__Type held[OWNERS][BYTES], const NsLock *l)
+{
+	for (uint64_t other = 0; other < OWNERS; other++)
+		for (uint64_t at = l->first; other != l->owner && at <= l->last; at++)
+			if (l->type && held[other][at] && MAX(l->type, held[other][at]) == NS_LOCK(EXCLUSIVE))
+				return false;
+	return true;
+}
+
+static void byte_range_locks_agree_with_a_model(void **state)
+{
+	Larder__Ns__Lock__Type held[OWNERS][BYTES] = {0};
+	struct rng rng = rng_seeded(1);
+
+	print_message("seed 1\n");
+	for (unsigned step = 0; step < 20000; step++) {
+		NsLock l = {
+			.owner = rng_below(&rng, OWNERS),
+			.first = rng_below(&rng, BYTES),
+			.type = (Larder__Ns__Lock__Type)(rng_below(&rng, 2) ? 0 : 1 + rng_below(&rng, 2))};
+		l.last = l.first + rng_below(&rng, BYTES - l.first);
+		bool expected = is_free(held, &l);
+		assert_int_equal(!ask_lock((NsRequest){NS_REQUEST(TEST_LOCK)}, l)->n_locks, expected);
+		assert_int_equal(!ask_lock((NsRequest){NS_REQUEST(LOCK)}, l)->n_locks, expected);
+		uint64_t ranges = 0;
+		for (uint64_t at = l.first; expected && at <= l.last; at++)
+			held[l.owner][at] = l.type;
+		for (size_t owner = 0; owner < OWNERS; owner++)
+			for (size_t at = 0; at < BYTES; at++)
+				ranges += held[owner][at] && (!at || held[owner][at - 1] != held[owner][at]);
+		assert_int_equal(w.reply->count, ranges);
+	}
+}
+
+static void a_silent_holder_is_fenced_only_by_a_node_that_has_reached_the_masters(void **state)
+{
+	const NsLock first = {.type = NS_LOCK(EXCLUSIVE), .flock = true, .owner = 1};
+	const NsLock second = {.type = NS_LOCK(SHARED), .flock = true, .owner = 2};
+	const NsRequest take = {NS_REQUEST(LOCK), .node = ns_text("n2"), .exclusive = true};
+
+	assert_int_equal(ask_lock((NsRequest){NS_REQUEST(LOCK)}, first)->n_locks, 0);
+	w.now += NS_LEASE_NS - NS_SECOND;
+	assert_int_equal(ask_lock((NsRequest){NS_REQUEST(RENEW)}, first)->n_locks, 0);
+	w.now += NS_LEASE_NS - NS_SECOND;
+	assert_int_equal(ask_lock(take, second)->n_locks, 1);
+	w.now += 2 * NS_SECOND;
+	assert_int_equal(ask_lock((NsRequest){NS_REQUEST(LOCK), .node = ns_text("n2")}, second)->n_locks, 1);
+	assert_int_equal(ask_lock(take, second)->n_locks, 0);
+	assert_int_equal(ask_lock((NsRequest){NS_REQUEST(RENEW)}, first)->n_locks, 1);
+	assert_int_equal(ask_lock((NsRequest){NS_REQUEST(LOCK)}, first)->error, ESTALE);
+	assert_int_equal(ask_lock((NsRequest){NS_REQUEST(LOCK), .closed = true}, first)->count, 0);
+}
+
+static void a_key_set_agrees_with_an_array(void **state)
+{
+	bool present[500] = {0};
+	struct keyset set = {0};
+	struct rng rng = rng_seeded(1);
+
+	print_message("seed 1\n");
+	for (unsigned step = 0; step < 100000; step++) {
+		uint64_t i = rng_below(&rng, LENGTH(present)),
+			 key = (i + 1) << 20 | (i * 37 % 50 + 1000); /* many collide */
+		bool adds = rng_below(&rng, 2);
+		assert_true(adds ? keyset_add(&set, key) : keyset_remove(&set, key) == present[i]);
+		present[i] = adds;
+	}
+	keyset_clear(&set);
+}
+
+static int make_link(unsigned number, uint64_t quota)
+{
+	char name[16];
+
+	(void)snprintf(name, sizeof name, "%u", number);
+	return ask((NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = name, .metadata_quota = quota,
+			       .attributes = INODE(.mode = S_IFLNK, .target = name)})
+		->error;
+}
+
+static void a_quota_stops_one_dataset_until_it_deletes_something(void **state)
+{
+	unsigned count = 0;
+
+	while (make_link(count, 50000) == 0)
+		count++;
+	assert_int_equal(w.reply->error, ENOSPC);
+	assert_in_range(w.reply->totals->metadata_bytes, 50000, 51000);
+	assert_int_equal(ask((NsRequest){NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = ns_text("0")})->error,
+			 0);
+	assert_int_equal(ask((NsRequest){NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = ns_text("1")})->error,
+			 0);
+	assert_int_equal(make_link(count, 50000), 0);
+	w.dataset = 2;
+	assert_int_equal(make_link(0, 0), 0);
+	assert_in_range(w.reply->metadata_limit, NAMESPACE_BYTES_MAX - 60000, NAMESPACE_BYTES_MAX - 30000);
+}
+
+static const NsReply *look_up(uint64_t dir, const char *path)
+{
+	return ask((NsRequest){NS_REQUEST(LOOKUP), .inode = dir, .path = ns_text(path),
+			       .path_max = NS_PATH_MAX});
+}
+
+static void import_file(uint64_t dir, const char *path, const char *name)
+{
+	NsInode *entry =
+		INODE(.name = ns_text(name), .mode = S_IFREG,
+		      .object = &(NsObject){NS_INIT(object), .validator = {3, (uint8_t *)ns_text("\1ab")}});
+
+	assert_int_equal(ask((NsRequest){NS_REQUEST(IMPORT), .inode = dir, .path = ns_text(path),
+					 .path_max = NS_PATH_MAX, .time_ns = w.now, .one_name = true,
+					 .entries = &entry, .n_entries = 1})
+				 ->error,
+			 0);
+}
+
+/* A long path makes each file count for much. */
+static void files_that_were_only_read_are_evicted_and_return_with_their_ids(void **state)
+{
+	char path[NS_PATH_MAX] = "", name[NS_NAME_MAX + 1];
+	uint64_t dir = NS_ROOT;
+
+	(void)snprintf(name, sizeof name, "%0250d", 0);
+	for (size_t depth = 0; depth < 15; depth++) {
+		dir = ask((NsRequest){NS_REQUEST(CREATE), .inode = dir, .path = name,
+				      .attributes = INODE(.mode = S_IFDIR)})
+			      ->inode->id;
+		(void)snprintf(path + 251 * depth, 252, "%s/", name);
+	}
+	w.now += NS_SECOND;
+	import_file(dir, path, "a-read");
+	import_file(dir, path, "a-changed");
+	uint64_t id = look_up(dir, "a-read")->inode->id, changed = look_up(dir, "a-changed")->inode->id;
+	assert_int_equal(ask((NsRequest){NS_REQUEST(SETATTR), .inode = changed, .mask = NS_ATTR(UID)})->error,
+			 0);
+	for (unsigned i = 0; i < 46000; i++, w.now += NS_SECOND / 100) {
+		(void)snprintf(name, sizeof name, "f%u", i);
+		import_file(dir, path, name);
+	}
+	assert_in_range(kv_bytes(kv_now(w.kv)), 140u << 20, 170u << 20);
+	assert_int_equal(ask((NsRequest){NS_REQUEST(LOOKUP), .inode = changed})->error, 0);
+	assert_int_equal(look_up(dir, "a-read")->error, EAGAIN);
+	import_file(dir, path, "a-read");
+	assert_int_equal(look_up(dir, "a-read")->inode->id, id);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(byte_range_locks_agree_with_a_model, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(
+			a_silent_holder_is_fenced_only_by_a_node_that_has_reached_the_masters, set_up,
+			tear_down),
+		cmocka_unit_test(a_key_set_agrees_with_an_array),
+		cmocka_unit_test_setup_teardown(a_quota_stops_one_dataset_until_it_deletes_something, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(
+			files_that_were_only_read_are_evicted_and_return_with_their_ids, set_up, tear_down),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,66 @@
+"""The bucket is enough: what a new cluster finds there, and files that are larger than the staging area."""
+import os
+import stat
+
+import pytest
+
+from harness import random_bytes
+from writable import MIB, files_of, flush, writable
+
+
+def rights_of(root):
+    return {str(path.relative_to(root)): (s.st_mode, s.st_uid, s.st_gid, stat.S_ISLNK(s.st_mode) and os.readlink(path))
+            for path in root.rglob("*") for s in [path.lstat()]}
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_another_dataset_on_the_bucket_shows_links_modes_and_owners(instance, origin, mode):
+    origin.put("theirs", b"data")
+    document = writable(origin, mode)
+    mount = instance.start(document + "---\n" + document.replace("name: data", "name: later")).mount
+    root = mount / "data"
+    (root / "private").mkdir(0o700)
+    for name, bits in (("private/token", 0o600), ("run.sh", 0o755), ("changed", 0o644), ("moved", 0o640)):
+        os.close(os.open(root / name, os.O_WRONLY | os.O_CREAT, bits))
+    (root / "link").symlink_to("private/token")
+    flush(instance)
+    (root / "changed").chmod(0o4711)
+    os.chown(root / "theirs", 12, 34)
+    (root / "moved").rename(root / "private/moved")
+    (root / "link").rename(root / "latest")
+    (root / "private").rename(root / "secret")
+    flush(instance)
+    expected = rights_of(root)
+    expected["changed"] = (stat.S_IFREG | 0o711, *expected["changed"][1:])
+    assert expected["secret"][0] == stat.S_IFDIR | 0o700 and expected["latest"][3] == "private/token"
+    instance.cli("sync", "later", check=0)
+    assert rights_of(mount / "later") == expected
+    assert files_of(origin.root / "bucket") == {"theirs": b"data", "latest": b"private/token"} | dict.fromkeys(
+        ("secret/token", "secret/moved", "run.sh", "changed"), b"")
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_a_file_can_be_larger_than_the_staging_area(instance, origin, mode):
+    origin.put("archive", b"the previous one")
+    root = instance.start(writable(origin, mode), disk="24Mi").mount
+    data = bytearray(random_bytes(60 * MIB, 6))
+    with open(root / "archive", "w+b", buffering=0) as f:
+        for at in range(0, len(data), MIB):
+            f.write(data[at:at + MIB])
+        assert (origin.root / "bucket/archive").read_bytes() == b"the previous one"
+        data[3:9] = b"header"
+        os.pwrite(f.fileno(), b"header", 3)
+        assert os.pread(f.fileno(), 2 * MIB, 0) == data[:2 * MIB]
+    flush(instance)
+    assert files_of(origin.root / "bucket") == files_of(root) == {"archive": data}
+
+
+def test_a_name_is_found_without_listing_its_directory(instance, origin):
+    for i in range(1100):
+        origin.put(f"large/{i:04}", b"x")
+    root = instance.start(writable(origin)).mount
+    assert (root / "large/1050").read_bytes() == b"x" and not (root / "large/missing").exists()
+    assert instance.json("status")["datasets"][0]["write"]["files"] == 1
+    (root / "large/1050").unlink()
+    (root / "large/new").touch()
+    assert sorted(os.listdir(root / "large")) == [f"{i:04}" for i in range(1100) if i != 1050] + ["new"]
