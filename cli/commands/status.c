@@ -285,6 +285,9 @@ static void print_mount(const Larder__V1__Mount *m)
 			     m->passthrough ? "with passthrough" : "without passthrough", m->opens);
 	if (strcmp(m->profile, m->profile_anew) != 0)
 		(void)printf("; a new mount would use %s", m->profile_anew);
+	if (m->local_locks)
+		(void)fputs("; its file locks cover only this mount, so mount it again after the upgrade",
+			    stdout);
 	(void)fputc('\n', stdout);
 }
 

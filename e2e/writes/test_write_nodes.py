@@ -157,3 +157,4 @@ def test_a_held_format_serves_writes_and_is_raised_later(folder):
         wait_for("format 2", lambda: node.cli("pending").returncode == 0, 60)
         (node.mount / "e/a").write_bytes(b"raised")
         assert files_of(c.bucket) == files_of(node.mount) == {"e/a": b"raised"}
+        assert "locks cover only this mount" in node.cli("status", check=0).stdout

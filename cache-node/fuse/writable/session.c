@@ -253,6 +253,7 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret)
 				      .passthrough = s->shm.h->features & SHM_PASSTHROUGH,
 				      .opens_passthrough = s->opened_passthrough,
 				      .writable = s->writable,
+				      .local_locks = !s->shared,
 				      .opens = s->open_count,
 				      .recovered = s->recovered,
 				      .requests = s->requests,
