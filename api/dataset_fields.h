@@ -141,6 +141,33 @@
 	  "Time between listings. With 0, sources are listed only on request and when the spec changes.")                          \
 	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
 	  "Glob patterns that limit periodic listings.")                                                                           \
+	X(FRESHNESS, "spec.freshness", MAP, NULL, 0, 0, NULL, ACTED,                                                               \
+	  "How long answers of the store are reused, in the sync modes Lookup and OnDemand.")                                      \
+	X(FRESHNESS_PRESET, "spec.freshness.preset", ENUM, NULL, 0, 1, "Default|Tables", ACTED,                                    \
+	  "Tables: every lifetime is 0s, except for the immutable files of Iceberg, Delta Lake, Hudi and Lance.")                  \
+	X(LISTINGS, "spec.freshness.listings", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                                     \
+	  "Lifetime of a listing (default: 1m).")                                                                                  \
+	X(ATTRIBUTES, "spec.freshness.attributes", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                                 \
+	  "Lifetime of a file's size and version (default: 1m).")                                                                  \
+	X(MISSES, "spec.freshness.misses", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                                         \
+	  "Lifetime of the answer that a name does not exist (default: 1s in mounts, otherwise 0s).")                              \
+	X(RULES, "spec.freshness.rules", MAPS, NULL, 0, 32, NULL, ACTED,                                                           \
+	  "Lifetimes for some paths. The first rule that matches and sets a lifetime applies.")                                    \
+	X(RULE_PATHS, "spec.freshness.rules[].paths", TEXTS, NULL, 1, 256, "glob", NEEDED,                                         \
+	  "Glob patterns of files or directories.")                                                                                \
+	X(RULE_LISTINGS, "spec.freshness.rules[].listings", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                        \
+	  "Lifetime of listings of these directories.")                                                                            \
+	X(RULE_ATTRIBUTES, "spec.freshness.rules[].attributes", DURATION, NULL, 0, 8760 * FIELD_H, NULL,                           \
+	  ACTED, "Lifetime of the size and version of these files.")                                                               \
+	X(RULE_MISSES, "spec.freshness.rules[].misses", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                            \
+	  "Lifetime of the answer that one of these names does not exist.")                                                        \
+	X(GATEWAY, "spec.gateway", MAP, NULL, 0, 0, NULL, ACTED, "How the S3 gateway serves the dataset.")                         \
+	X(GATEWAY_BUCKET, "spec.gateway.bucket", TEXT, NULL, 0, 0, "bucket", ACTED,                                                \
+	  "A further bucket name for the dataset, usually that of its source. Datasets with different prefixes can share one.")    \
+	X(GATEWAY_PREFIX, "spec.gateway.prefix", TEXT, NULL, 0, 0, "prefix", ACTED,                                                \
+	  "Where the dataset appears in that bucket (default: the prefix of its only source, if that is mounted at /).")           \
+	X(GATEWAY_HEADERS, "spec.gateway.headers", ENUM, NULL, 0, 1, "Store|None", ACTED,                                          \
+	  "Store (default): responses carry the headers of the store's object, at one request per object. None: they do not.")     \
 	X(RETENTION, "spec.retention", MAP, NULL, 0, 0, NULL, ACTED, "Retention of old versions.")                                 \
 	X(RETENTION_VERSIONS, "spec.retention.versions", NUMBER, "10", 1, 10000, NULL, ACTED,                                      \
 	  "Maximum versions to keep, including the latest. Versions in use are always kept.")                                      \

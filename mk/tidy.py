@@ -35,9 +35,15 @@ LAYER_EXCEPTIONS = {
 }
 
 # The layers of the node, highest first. A file includes only its own layer and later ones; the longest prefix names its layer.
-NODE_LAYERS = ("worker/", "cluster/", "job/", "gateway/", "fuse/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
+NODE_LAYERS = ("worker/", "cluster/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
                "storage/")
+
+# These see a dataset's files only through cache-node/tree, so that a feature works for every kind of Dataset.
+TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/worker/listing", "cache-node/worker/directory_page",
+              "cache-node/worker/browse", "cache-node/worker/console", "cache-node/worker/overview")
+BEHIND_TREE = re.compile(r"\b(volumes?_\w+(?=\()|Ns(Inode|Request|Reply)|node_dataset_(channel|sync_mode|open)|discover_\w+|"
+                         r"vfs_(?!mode\b)\w+(?=\()|manifest_(?!key\b)\w+(?=\())\b")
 
 # Headers with private state, and the only folders that may include them.
 NODE_PRIVATE = {
@@ -45,6 +51,9 @@ NODE_PRIVATE = {
     "cache-node/cache/fill/fetch.h": ("cache/fill/",),
     "cache-node/cache/table/state.h": ("cache/table/", "cache/evict/", "cache/health.c", "cache/scrub.c"),
     "cache-node/cache/internal.h": ("cache/",),
+    "cache-node/tree/backend.h": ("tree/",),
+    "cache-node/vfs/live_cache.h": ("vfs/",),
+    "cache-node/vfs/live_listing.h": ("vfs/",),
 }
 
 # Foreign headers and the only places that know them.
@@ -131,6 +140,7 @@ TESTED_ELSEWHERE = {
     "cli/up": "e2e: it starts the daemons",
     **{f"common/source/{kind}": "common/source/rest and e2e/sources" for kind in ("azure", "gcs", "hdfs", "hf")},
     "cache-node/vfs": "cache-node/fuse and cache-node/worker: their tests run on the snapshot backend",
+    "cache-node/tree": "e2e/datasets/test_kinds.py, and the tests of cache-node/gateway, job and worker",
     "cache-node/sync": "e2e: sync writes a real catalog",
     "common/monitor": "e2e/cache/test_metrics.py",
     "e2e/support": "e2e/metadata/test_master_faults.py: it is their disk",
@@ -247,6 +257,8 @@ def check_node_layer(path, line, what, found):
         found.add(path, line, f"{NODE_LAYERS[own]} includes {what}", "include only lower layers; use a callback to call up")
     if what in NODE_PRIVATE and not path.removeprefix("cache-node/").startswith(NODE_PRIVATE[what]):
         found.add(path, line, f"includes the private header {what}", "use the module's functions")
+    if path.startswith(TREE_USERS) and what.startswith(("cache-node/write/", "cache-node/vfs/")) and what != "cache-node/vfs/ino.h":
+        found.add(path, line, f"a user of trees includes {what}", "use cache-node/tree/tree.h")
     if path.startswith(("cache-node/fuse/", "cache-node/gateway/")) and what.startswith("common/manifest/"):
         found.add(path, line, f"a front end includes {what}", "use cache-node/vfs/vfs.h")
 
@@ -267,6 +279,8 @@ def check_layer(path, top, line, what, found):
 
 
 def check_calls(path, code, found):
+    for m in BEHIND_TREE.finditer(code) if path.startswith(TREE_USERS) and not is_test(path) else ():
+        found.add(path, line_of(code, m.start()), f"uses {m.group(1)}, which serves one kind of Dataset", "use cache-node/tree/tree.h")
     if matches(path, CORES) and not is_test(path):
         for m in CORE_CALLS.finditer(code):
             found.add(path, line_of(code, m.start()), f"a core or codec calls {m.group(1)}()",

@@ -66,6 +66,7 @@ struct node_dataset {
 	struct list link;
 	struct datasets *all;
 	char name[DATASET_FULL_MAX];
+	uint64_t serial; /* see node_dataset_serial() */
 	uint32_t number; /* for the cache's statistics */
 	uint32_t refs;   /* guarded by datasets.lock */
 	int mounts;      /* guarded by datasets.lock */

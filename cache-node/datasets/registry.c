@@ -6,12 +6,25 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/datasets/sync_mode.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/message.h"
 
 #define DATASETS_MAX 1024
+
+static _Atomic uint64_t changes; /* raised under datasets.lock */
+
+uint64_t datasets_change_count(void)
+{
+	return changes;
+}
+
+uint64_t node_dataset_serial(const struct node_dataset *d)
+{
+	return d->serial;
+}
 
 void registry_tiers_of(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KINDS + 1])
 {
@@ -105,6 +118,7 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 	d->all = all;
 	dataset_full_name(set->spec, d->name);
 	d->number = all->next_number++ % CACHE_DATASETS_MAX;
+	d->serial = ++changes;
 	d->set = set;
 	clearings_call_off(all, d); /* they would take what this one fetches */
 	d->told = catalog_life_get(all->config.catalog, d->name);
@@ -132,6 +146,7 @@ static int add(struct datasets *all, struct source_set *set, struct err *err)
 static void replace(struct node_dataset *d, struct source_set *set)
 {
 	(void)pthread_mutex_lock(&d->lock);
+	changes++;
 	set->older = d->set;
 	d->set = set;
 	d->announce = d->announce || set->spec->version != set->older->spec->version;
@@ -220,6 +235,7 @@ int datasets_delete(struct datasets *all, const char *namespace_, const char *na
 			? err_set(err, -EBUSY, "%s is mounted %d times; unmount it first", full, d->mounts)
 			: 0;
 	if (!r) {
+		changes++;
 		d->deleted = d->deleting = true;
 		d->refs++;
 		all->count--;

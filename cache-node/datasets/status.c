@@ -8,6 +8,7 @@
 #include "cache-node/datasets/pending.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/dataset/effect.h"
 
 #define CONFLICT_SHOWN_MAX 1024 /* bytes of a path: four hundred of them go into one message */
 
@@ -96,6 +97,12 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 						  "%llu requests to source %zu were denied: check its Secret",
 						  (unsigned long long)st.denied, i));
 	}
+}
+
+/* Such a field does not degrade the dataset. */
+static void warn_ineffective(void *status, const char *field, const char *reason)
+{
+	dataset_status_recount(status, mem_printf("spec.%s has no effect %s", field, reason));
 }
 
 /* More is promised than the tiers hold. */
@@ -240,6 +247,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	    !d->unmatched.count) /* another worker listed it */
 		dataset_status_warn(s, mem_strdup("the dataset is empty; check its prefixes and patterns"));
 	add_warnings(d, s);
+	dataset_each_ineffective(d->set->spec, warn_ineffective, s);
 	dataset_health_report(d, s);
 	add_conflicts(d, named, s);
 	warn_floor(s, d, &c);

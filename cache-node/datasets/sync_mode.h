@@ -11,6 +11,12 @@
 #include "cache-node/datasets/datasets.h"
 #include "common/dataset/dataset.h"
 
+/* A number that no other dataset of this process has or had. */
+uint64_t node_dataset_serial(const struct node_dataset *d);
+
+/* Grows whenever a dataset is added, changed or deleted. */
+uint64_t datasets_change_count(void);
+
 /* How that version is to be shown now. */
 enum sync_mode node_dataset_sync_mode(struct node_dataset *d, uint64_t config);
 

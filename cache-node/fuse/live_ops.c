@@ -18,8 +18,6 @@
 #include "common/base/mem.h"
 #include "common/source/blocking.h"
 
-#define NEGATIVE_TTL_NS NS_PER_S
-
 enum { THREADS = 64, DOT_COOKIES = 2 };
 
 struct live_ops {
@@ -47,7 +45,7 @@ struct call {
 	/* The answer. */
 	struct vfs_record *record;
 	int64_t expires_ns;
-	struct live_listing *listing;
+	struct live_cursor cursor;
 	struct err err;
 };
 
@@ -122,7 +120,7 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 
 static int reply_entry(const struct call *c, struct lookups *lookups)
 {
-	struct fuse_entry_param p = {.entry_timeout = seconds_until(c->arrived_ns + NEGATIVE_TTL_NS)};
+	struct fuse_entry_param p = {.entry_timeout = seconds_until(c->expires_ns)};
 
 	if (c->record)
 		p = describe(c, c->record, lookups);
@@ -159,25 +157,26 @@ static size_t put_dots(const struct call *c, char *buf)
 
 static int reply_listing(struct call *c, struct lookups *lookups)
 {
-	const struct directory *d = &c->listing->entries;
 	CLEANUP(free_str) char *buf = mem_alloc(c->size);
 
 	if (!buf)
 		return -ENOMEM;
 	size_t used = put_dots(c, buf), skip = *c->path ? strlen(c->path) + 1 : 0;
-	c->expires_ns = c->listing->expires_ns;
-	bool with_nodes =
-		c->plus && c->expires_ns > clock_mono_ns() && nodes_eighths(c->s->nodes) < NODES_CROWDED;
-	for (size_t i = directory_after(d, c->cookie); i < d->count; i++) {
-		const struct vfs_record *record = d->items[i].record;
+	bool with_nodes = c->plus && nodes_eighths(c->s->nodes) < NODES_CROWDED;
+	int64_t now_ns = clock_mono_ns();
+	uint64_t cookie;
+	for (const struct vfs_record *record;
+	     (record = live_cursor_next(&c->cursor, &cookie, &c->expires_ns));) {
 		struct fuse_entry_param p = {0};
 		char name[VFS_NAME_MAX + 1];
 		(void)snprintf(name, sizeof name, "%.*s", (int)(record->path_len - skip),
 			       record->text + skip);
 		if (put_name(c, NULL, 0, name, &p, 0) > c->size - used)
 			break;
-		p = describe(c, record, with_nodes && lookups_have_room(lookups) ? lookups : NULL);
-		used += put_name(c, buf + used, c->size - used, name, &p, d->items[i].cookie);
+		p = describe(c, record,
+			     with_nodes && c->expires_ns > now_ns && lookups_have_room(lookups) ? lookups
+												: NULL);
+		used += put_name(c, buf + used, c->size - used, name, &p, cookie);
 	}
 	lookups_end(c->s, lookups, fuse_reply_buf(c->req, buf, used) == 0);
 	return 0;
@@ -188,8 +187,7 @@ static int reply_listing(struct call *c, struct lookups *lookups)
 static void drop_answer(struct call *c)
 {
 	c->record = vfs_record_free(c->record);
-	if (c->listing)
-		vfs_live_release(c->s->view.live, TAKE(c->listing));
+	live_cursor_done(&c->cursor);
 }
 
 static int ask(struct call *c, struct vfs_tree *tree)
@@ -199,7 +197,8 @@ static int ask(struct call *c, struct vfs_tree *tree)
 	drop_answer(c);
 	c->q.tree = tree;
 	return c->is_lookup ? vfs_live_lookup(live, &c->q, &c->record, &c->expires_ns, &c->err)
-			    : vfs_live_list(live, &c->q, &c->listing, &c->err);
+			    : vfs_live_readdir(live, &c->q, c->cookie > DOT_COOKIES ? c->cookie : 0,
+					       &c->cursor, &c->err);
 }
 
 /* Replies with the answer at hand if that is for the current version, else with what is known without a store. */
@@ -215,7 +214,7 @@ static int try_reply(struct call *c, struct lookups *lookups)
 		r = ask(c, tree);
 	}
 	if (!r)
-		r = c->listing ? reply_listing(c, lookups) : reply_entry(c, lookups);
+		r = c->is_lookup ? reply_entry(c, lookups) : reply_listing(c, lookups);
 	(void)pthread_rwlock_unlock(&s->tree);
 	return r;
 }
@@ -288,7 +287,7 @@ static void begin(struct call *c, const char *name)
 	int r = path_of(c->s, c->dir, name, &c->path);
 
 	c->arrived_ns = clock_mono_ns();
-	c->q = (struct live_request){.path = c->path, .resumes = c->cookie > 0};
+	c->q = (struct live_request){.path = c->path, .asked_ns = c->arrived_ns, .resumes = c->cookie > 0};
 	if (!r)
 		r = try_reply(c, &lookups);
 	finish(c, r == -EWOULDBLOCK ? defer(c) : r);

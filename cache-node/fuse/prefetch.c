@@ -166,7 +166,9 @@ static int resolve(struct session *s, const char *path, bool ask, struct vfs_ent
 	int64_t expires_ns;
 
 	(void)pthread_rwlock_rdlock(&s->tree);
-	struct live_request q = {.path = path, .tree = s->trees[s->shm.h->current % SHM_VERSIONS_MAX]};
+	struct live_request q = {.path = path,
+				 .asked_ns = clock_mono_ns(),
+				 .tree = s->trees[s->shm.h->current % SHM_VERSIONS_MAX]};
 	q.version = q.tree->version;
 	int r = s->live ? vfs_live_lookup(s->view.live, &q, &record, &expires_ns, &err)
 			: vfs_resolve(q.tree, path, strlen(path), ret);

@@ -1,5 +1,6 @@
 /*
  * Buckets are datasets: NAME in the key's namespace, or NAMESPACE.NAME. The suffix --vN pins version N.
+ * Datasets can also share a bucket name of their choice (routes.h).
  */
 #include <errno.h>
 #include <pthread.h>
@@ -8,9 +9,8 @@
 #include <string.h>
 
 #include "cache-node/datasets/catch_up.h"
-#include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/internal.h"
-#include "cache-node/vfs/dataset.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
@@ -18,7 +18,7 @@
 #include "common/base/quantity.h"
 
 #define PAGE_MAX    10000u
-#define THREADS_MAX 64 /* of one bucket */
+#define THREADS_MAX 64 /* of one dataset */
 #define IDLE_NS     (60 * NS_PER_S)
 
 static const char *home_namespace(const struct access_key *key)
@@ -74,112 +74,133 @@ static enum s3_code find_dataset(struct exchange *x, const char *bucket, struct 
 		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not read Dataset %s.", full);
 }
 
-static struct open_version *use_open(struct gateway *g, struct node_dataset *d,
-				     const struct vfs_version *version, bool live)
+static struct dataset_threads *use_threads(struct gateway *g, const char *dataset)
 {
 	LOCK_GUARD(&g->lock);
-	list_for_each (l, &g->versions) {
-		struct open_version *v = LIST_ENTRY(l, struct open_version, link);
-		bool same = v->keys.tree ? memcmp(&v->keys.tree->version, version, sizeof *version) == 0
-					 : !version->number;
-		if (same && v->live_dataset == (live ? d : NULL) &&
-		    strcmp(v->dataset, node_dataset_name(d)) == 0) {
-			v->users++;
-			return v;
+	list_for_each (l, &g->threads) {
+		struct dataset_threads *t = LIST_ENTRY(l, struct dataset_threads, link);
+		if (strcmp(t->dataset, dataset) == 0) {
+			t->users++;
+			return t;
 		}
 	}
-	return NULL;
+	struct dataset_threads *t = mem_calloc(1, sizeof *t);
+	if (!t)
+		return NULL;
+	blocking_pool_init(&t->pool, THREADS_MAX, &g->login_queue);
+	(void)snprintf(t->dataset, sizeof t->dataset, "%s", dataset);
+	t->users = 1;
+	list_push_back(&g->threads, &t->link);
+	return t;
 }
 
-static void close_version(struct open_version *v)
+static enum s3_code open_tree(struct exchange *x, struct s3_bucket *b, uint64_t version)
 {
-	blocking_pool_done(&v->pool);
-	(void)vfs_live_free(v->live);
-	vfs_keys_done(&v->keys);
-	(void)datasets_unref(v->live_dataset);
-	(void)mem_free(v);
-}
+	unsigned flags =
+		TREE_FOR_GATEWAY | (request_query(&x->request, "continuation-token") ? TREE_RESUMES : 0u);
 
-static int add_version(struct exchange *x, struct s3_bucket *b, const struct vfs_version *version, bool live)
-{
-	struct open_version *v = mem_calloc(1, sizeof *v);
-	struct gateway *g = x->gateway;
-	struct vfs_tree *tree = NULL;
-
-	if (!v)
-		return err_set(&x->err, -ENOMEM, "out of memory");
-	struct vfs *fs = vfs_dataset_init(&v->backend, b->dataset);
-	int r = b->volume ? 0 : vfs_tree_open(fs, version, &tree, &x->err);
-	vfs_keys_init(&v->keys, tree);
-	blocking_pool_init(&v->pool, THREADS_MAX, &g->login_queue);
-	(void)snprintf(v->dataset, sizeof v->dataset, "%s", node_dataset_name(b->dataset));
-	if (!r && live) {
-		v->live_dataset = datasets_find(g->config.datasets, v->dataset);
-		v->live = v->live_dataset == b->dataset ? vfs_live_new(fs, b->dataset) : NULL;
-		r = v->live ? 0 : err_set(&x->err, -EAGAIN, "cannot open the Dataset");
-	}
-	if (r) {
-		close_version(v);
-		return r;
-	}
-	v->users = 1;
-	b->version = v;
-	LOCK_GUARD(&g->lock);
-	list_push_back(&g->versions, &v->link);
-	return 0;
-}
-
-static int open_version(struct exchange *x, struct s3_bucket *b, uint64_t number)
-{
-	struct node_dataset *d = b->dataset;
-	struct catalog_head head = {0};
-	int r;
-
-	if (node_dataset_channel(d))
-		r = number ? err_set(&x->err, -ENOENT, "A writable Dataset has no versions.")
-			   : volumes_get(x->gateway->config.volumes, d, &b->volume, &x->err);
-	else
-		r = number ? node_dataset_version(d, number, &head, &x->err)
-			   : node_dataset_head(d, &head, &x->err);
-	if (!r && number)
-		r = node_dataset_need_listing(d, head.config, &x->err);
+	int r = tree_open(x->gateway->config.volumes, b->dataset, version, flags, &b->tree, &x->err);
+	if (r == -ERR_UNSUPPORTED) /* a version of OnDemand; a 503 would be retried in vain */
+		return S3_NotImplemented;
 	if (r)
-		return r;
-	const struct vfs_version version = {head.version, head.root, head.config};
-	bool live = !number && !b->volume && node_dataset_sync_mode(d, head.config) != SYNC_SNAPSHOT;
-	b->version = use_open(x->gateway, d, &version, live);
-	return b->version ? 0 : add_version(x, b, &version, live);
+		return r == -ENOENT && version ? S3_NoSuchBucket : S3_ServiceUnavailable;
+	b->threads = use_threads(x->gateway, node_dataset_name(b->dataset));
+	return exchange_error(x, b->threads ? 0 : -ENOMEM);
 }
 
-enum s3_code bucket_open(struct exchange *x, const char *name, struct s3_bucket *ret)
+static enum s3_code find_by_name(struct exchange *x, const char *name, struct s3_bucket *ret,
+				 uint64_t *ret_version)
 {
 	char bucket[sizeof x->request.bucket];
 
 	(void)snprintf(bucket, sizeof bucket, "%s", name);
 	char *dash = strrchr(bucket, '-');
-	uint64_t number = 0;
-
 	enum s3_code code = find_dataset(x, bucket, ret);
 	if (code && dash && dash > bucket && strncmp(dash - 1, "--v", 3) == 0 &&
-	    number_parse(dash + 2, INT64_MAX, &number) == 0 && number) {
+	    number_parse(dash + 2, INT64_MAX, ret_version) == 0 && *ret_version) {
 		dash[-1] = 0;
 		code = find_dataset(x, bucket, ret);
 	}
-	int r = code ? 0 : open_version(x, ret, number);
-	if (r == -ERR_UNSUPPORTED) /* a version of OnDemand; a 503 would be retried in vain */
-		return S3_NotImplemented;
-	return !r ? code : r == -ENOENT && number ? S3_NoSuchBucket : S3_ServiceUnavailable;
+	return code;
+}
+
+enum s3_code bucket_routes(struct exchange *x, const char *name, struct routes *ret)
+{
+	struct gateway *g = x->gateway;
+
+	return exchange_error(
+		x, routes_find(&g->routes, g->config.datasets, name, x->key, home_namespace(x->key), ret));
+}
+
+enum s3_code bucket_open_route(struct exchange *x, const struct route *route, struct s3_bucket *ret)
+{
+	if (route->rival)
+		return S3_FAIL(&x->err, S3_InvalidRequest,
+			       "Datasets %s and %s have the same spec.gateway.bucket and prefix.",
+			       route->dataset, route->rival);
+	ret->is_shared = true;
+	ret->dataset = datasets_find(x->gateway->config.datasets, route->dataset);
+	return ret->dataset ? open_tree(x, ret, 0)
+			    : S3_FAIL(&x->err, S3_ServiceUnavailable, "Dataset %s was just deleted.",
+				      route->dataset);
+}
+
+/* A key that no dataset covers may well exist in the store, so it is refused and not reported missing. */
+static enum s3_code open_shared(struct exchange *x, const struct routes *routes, const char *key,
+				struct s3_bucket *ret)
+{
+	const struct route *lister =
+		*key ? NULL : routes_owner(routes, request_query_or_empty(&x->request, "prefix"));
+	const struct route *route = lister ? lister : routes_resolve(routes, key, &ret->key);
+
+	if (route)
+		return bucket_open_route(x, route, ret);
+	if (!datasets_caught_up(x->gateway->config.datasets))
+		return not_caught_up(x);
+	return S3_FAIL(&x->err, S3_AccessDenied,
+		       "No Dataset that this key may read covers that key of the bucket.");
+}
+
+enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, struct s3_bucket *ret)
+{
+	struct routes routes = {0};
+	uint64_t version = 0;
+
+	enum s3_code code = bucket_routes(x, name, &routes);
+	if (!code && !routes.at_home)
+		code = find_by_name(x, name, ret, &version);
+	ret->key = key;
+	if (ret->dataset) {
+		code = open_tree(x, ret, version);
+	} else if (routes.count) {
+		x->err = (struct err){0};
+		code = open_shared(x, &routes, key, ret);
+	}
+	routes_done(&routes);
+	return code;
+}
+
+enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *b)
+{
+	const char *name = node_dataset_name(b->dataset);
+
+	if (!tree_is_writable(b->tree))
+		return S3_FAIL(&x->err, S3_AccessDenied, "Dataset %s is read-only; set spec.write.", name);
+	return access_key_allows_write(x->key, name)
+		       ? S3_OK
+		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not write to Dataset %s.", name);
 }
 
 void bucket_release(struct gateway *g, struct s3_bucket *b)
 {
-	b->volume = volume_unref(b->volume);
+	b->tree = tree_close(b->tree);
 	b->dataset = datasets_unref(b->dataset);
-	if (!b->version)
+	if (!b->threads)
 		return;
 	LOCK_GUARD(&g->lock);
-	b->version->users--;
-	b->version->used_ns = clock_mono_ns();
+	b->threads->users--;
+	b->threads->used_ns = clock_mono_ns();
+	b->threads = NULL;
 }
 
 void buckets_expire(struct gateway *g)
@@ -188,20 +209,24 @@ void buckets_expire(struct gateway *g)
 
 	list_init(&expired);
 	(void)pthread_mutex_lock(&g->lock);
-	list_for_each_safe (l, next, &g->versions) {
-		const struct open_version *v = LIST_ENTRY(l, struct open_version, link);
-		if (!v->users && clock_mono_ns() - v->used_ns > IDLE_NS) {
+	list_for_each_safe (l, next, &g->threads) {
+		const struct dataset_threads *t = LIST_ENTRY(l, struct dataset_threads, link);
+		if (!t->users && clock_mono_ns() - t->used_ns > IDLE_NS) {
 			list_remove(l);
 			list_push_back(&expired, l);
 		}
 	}
 	(void)pthread_mutex_unlock(&g->lock);
-	list_for_each_safe (l, next, &expired)
-		close_version(LIST_ENTRY(l, struct open_version, link));
+	list_for_each_safe (l, next, &expired) {
+		struct dataset_threads *t = LIST_ENTRY(l, struct dataset_threads, link);
+		blocking_pool_done(&t->pool);
+		(void)mem_free(t);
+	}
+	trees_expire();
 }
 
 struct listed_bucket {
-	char name[DATASET_FULL_MAX];
+	char name[256];
 	int64_t created_s;
 };
 
@@ -213,20 +238,13 @@ struct bucket_list {
 	bool failed;
 };
 
-static void add_bucket(void *ctx, struct node_dataset *d)
+static void add_name(struct bucket_list *list, struct node_dataset *d, const char *bucket)
 {
-	struct bucket_list *list = ctx;
 	struct catalog_head head = {0};
-	char name[DATASET_FULL_MAX];
 
-	if (!access_key_allows(list->key, node_dataset_name(d)))
-		return;
-	(void)snprintf(name, sizeof name, "%s", node_dataset_name(d));
-	char *slash = name + strcspn(name, "/");
-	*slash = 0;
-	bool at_home = strcmp(name, home_namespace(list->key)) == 0;
-	*slash = '.';
-	const char *bucket = at_home ? slash + 1 : name;
+	for (size_t i = 0; i < list->count; i++)
+		if (strcmp(list->items[i].name, bucket) == 0)
+			return;
 	if (strncmp(bucket, list->prefix, strlen(list->prefix)) != 0 || strcmp(bucket, list->after) <= 0)
 		return;
 	struct listed_bucket *items = mem_resize(list->items, list->count + 1, sizeof *items);
@@ -237,6 +255,24 @@ static void add_bucket(void *ctx, struct node_dataset *d)
 	(void)!node_dataset_head(d, &head, NULL);
 	(void)snprintf(items[list->count].name, sizeof items->name, "%s", bucket);
 	items[list->count++].created_s = head.committed_ns / NS_PER_S;
+}
+
+static void add_bucket(void *ctx, struct node_dataset *d)
+{
+	struct bucket_list *list = ctx;
+	const char *shared = node_dataset_current_spec(d, NULL)->gateway.bucket;
+	char name[DATASET_FULL_MAX];
+
+	if (!access_key_allows(list->key, node_dataset_name(d)))
+		return;
+	(void)snprintf(name, sizeof name, "%s", node_dataset_name(d));
+	char *slash = name + strcspn(name, "/");
+	*slash = 0;
+	bool at_home = strcmp(name, home_namespace(list->key)) == 0;
+	*slash = '.';
+	add_name(list, d, at_home ? slash + 1 : name);
+	if (shared)
+		add_name(list, d, shared);
 }
 
 static int compare_buckets(const void *a, const void *b)

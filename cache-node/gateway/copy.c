@@ -36,12 +36,13 @@ static enum s3_code open_source(struct exchange *x, struct copy *c)
 		if (strncasecmp(h->name, conditions, strlen(conditions)) == 0)
 			c->source.headers[c->source.header_count++] =
 				(struct request_field){h->name + strlen(conditions), h->value};
-	enum s3_code code = bucket_open(x, c->source.bucket, &c->bucket);
-	if (!code)
-		code = request_check_version(request_query(&c->source, "versionId"), &x->err);
+	enum s3_code code = bucket_open(x, c->source.bucket, c->source.key, &c->bucket);
 	if (!code)
 		code = exchange_error(
-			x, object_open(&c->bucket, c->source.key, OBJECT_CONTENT, &c->object, &x->err));
+			x, c->bucket.key ? object_open(&c->bucket, OBJECT_CONTENT, &c->object, &x->err)
+					 : -ENOENT);
+	if (!code)
+		code = object_check_version(&c->object, &c->source, &x->err);
 	if (!code && request_conditions(&c->source, c->object.facts.etag, c->object.facts.mtime_s) != 200)
 		code = exchange_error(x, -ECANCELED);
 	return code;
@@ -52,7 +53,7 @@ static enum s3_code choose_range(struct exchange *x, struct copy *c)
 	const char *range = request_header(&c->source, "range"), *dash = range ? strchr(range, '-') : NULL;
 	unsigned status = request_range(&c->source, "", 0, c->object.facts.size, &c->from, &c->to);
 
-	if (range && (!x->mutation->upload || status == 200 || !dash || dash[-1] == '=' || !dash[1]))
+	if (range && (!put_is_part(x->mutation) || status == 200 || !dash || dash[-1] == '=' || !dash[1]))
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       "x-amz-copy-source-range must be bytes=FIRST-LAST, and is only for parts.");
 	if (dash && (status == 416 || strtoull(dash + 1, NULL, 10) >= c->to))
@@ -72,14 +73,14 @@ static enum s3_code choose_metadata(struct exchange *x, const struct copy *c)
 	m->payload.checksum.kind = algorithm ? digest_find(algorithm) : metadata_algorithm(c->object.headers);
 	if (algorithm && !m->payload.checksum.kind)
 		return S3_FAIL(&x->err, S3_InvalidRequest, "The checksum algorithm is not supported.");
-	if (c->bucket.volume == x->bucket.volume)
+	if (c->bucket.dataset == x->bucket.dataset)
 		metadata_inherit_storage(&m->metadata, c->object.headers);
 	if (directive && strcmp(directive, "REPLACE") == 0)
 		return S3_OK;
 	if (directive && strcmp(directive, "COPY") != 0)
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       "x-amz-metadata-directive must be COPY or REPLACE.");
-	if (c->bucket.volume == x->bucket.volume && strcmp(c->source.key, x->request.key) == 0 &&
+	if (c->bucket.dataset == x->bucket.dataset && strcmp(c->bucket.key, x->bucket.key) == 0 &&
 	    !algorithm && !request_header(&x->request, "x-amz-storage-class") &&
 	    !request_header(&x->request, "x-amz-server-side-encryption"))
 		return S3_FAIL(&x->err, S3_InvalidRequest,
@@ -107,9 +108,12 @@ static bool share_extents(struct exchange *x, struct copy *c)
 	struct mutation *m = x->mutation;
 	const NsHeaders *h = c->object.headers;
 
-	if (m->upload || !c->to || c->bucket.volume != x->bucket.volume || c->object.reply->inode->whole ||
-	    m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h) || put_open(x) ||
-	    volume_concat(m->file, &c->object.reply->inode, 1))
+	if (put_is_part(m) || !c->to || c->bucket.dataset != x->bucket.dataset ||
+	    tree_is_stored(&c->object.entry.a) || m->payload.checksum.kind != metadata_algorithm(h) ||
+	    metadata_is_composite(h) || put_open(x))
+		return false;
+	const struct tree_part original = tree_part_of(&c->object.entry.a);
+	if (tree_draft_join(&m->draft, &original, 1) != 0)
 		return false;
 	m->metadata.headers.etag = c->object.facts.etag;
 	metadata_set_checksum(&m->metadata, metadata_algorithm(h), metadata_get(h, FIELD_CHECKSUM), false);
@@ -123,17 +127,14 @@ static int copy_in_store(struct exchange *x, struct copy *c)
 	const NsHeaders *h = c->object.headers;
 	const char *directive = request_header(&x->request, "x-amz-metadata-directive");
 
-	if (m->upload || c->bucket.volume != x->bucket.volume || !c->object.reply ||
-	    !c->object.reply->inode->whole || !c->to || m->payload.checksum.kind != metadata_algorithm(h) ||
-	    metadata_is_composite(h) || x->request.key[strlen(x->request.key) - 1] == '/')
+	if (put_is_part(m) || c->bucket.dataset != x->bucket.dataset || !tree_is_stored(&c->object.entry.a) ||
+	    !c->to || m->payload.checksum.kind != metadata_algorithm(h) || metadata_is_composite(h) ||
+	    x->request.key[strlen(x->request.key) - 1] == '/')
 		return 1;
 	const struct metadata before = m->metadata;
 	m->metadata.headers.etag = c->object.facts.etag;
 	metadata_set_checksum(&m->metadata, metadata_algorithm(h), metadata_get(h, FIELD_CHECKSUM), false);
-	m->copy_of = c->object.reply->inode->object;
-	m->replaces_headers = directive && strcmp(directive, "REPLACE") == 0;
-	int r = put_direct(x);
-	m->copy_of = NULL;
+	int r = put_object(x, &c->object.entry.a, directive && strcmp(directive, "REPLACE") == 0);
 	if (r != -EOPNOTSUPP && r != -ESTALE)
 		return r;
 	m->metadata = before;
@@ -145,7 +146,7 @@ static enum s3_code copy_bytes(struct exchange *x, struct copy *c)
 {
 	struct mutation *m = x->mutation;
 	enum digest_kind kind = m->payload.checksum.kind;
-	enum s3_code code = buffer_acquire(x, CHUNK_BYTES, MIN(c->to - c->from, (uint64_t)VOLUME_IO_MAX));
+	enum s3_code code = buffer_acquire(x, CHUNK_BYTES, MIN(c->to - c->from, (uint64_t)VFS_READ_MAX));
 
 	m->payload = (struct payload){
 		.expected_length = c->to - c->from, .md5.kind = DIGEST_MD5, .checksum.kind = kind};
@@ -163,8 +164,7 @@ static enum s3_code copy_through_node(struct exchange *x, struct copy *c)
 {
 	enum s3_code code = share_extents(x, c) ? S3_OK : copy_bytes(x, c);
 
-	if (c->object.file) /* an open original would delay the upload of a copy onto itself */
-		volume_close(TAKE(c->object.file), false);
+	tree_file_close(&c->object.file); /* an open original would delay the upload of a copy onto itself */
 	return code ? code : put_publish(x);
 }
 
@@ -176,9 +176,9 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 	enum s3_code code = open_source(x, c);
 	if (!code)
 		code = choose_range(x, c);
-	if (!code && !m->upload)
+	if (!code && !put_is_part(m))
 		code = choose_metadata(x, c);
-	if (!code && !m->upload)
+	if (!code && !put_is_part(m))
 		code = choose_tags(x, c);
 	if (code)
 		return code;
@@ -186,11 +186,11 @@ static enum s3_code run_copy(struct exchange *x, struct copy *c)
 	code = r > 0 ? copy_through_node(x, c) : store_error(x, r);
 	if (code)
 		return code;
-	markup_text(&out, m->upload ? XML_HEAD "<CopyPartResult" XML_NAMESPACE ">"
-				    : XML_HEAD "<CopyObjectResult" XML_NAMESPACE ">");
+	markup_text(&out, put_is_part(m) ? XML_HEAD "<CopyPartResult" XML_NAMESPACE ">"
+					 : XML_HEAD "<CopyObjectResult" XML_NAMESPACE ">");
 	markup_time(&out, "LastModified", m->mtime_s);
-	markup_digests(&out, &m->metadata.headers, !m->upload);
-	markup_text(&out, m->upload ? "</CopyPartResult>" : "</CopyObjectResult>");
+	markup_digests(&out, &m->metadata.headers, !put_is_part(m));
+	markup_text(&out, put_is_part(m) ? "</CopyPartResult>" : "</CopyObjectResult>");
 	(void)respond_xml(x, 200, &out);
 	return S3_OK;
 }

@@ -15,30 +15,18 @@
 	15 /* threads of a batch: each deletion waits for a commit, and in WriteThrough for the store */
 #define KEYS_PER_HELPER 4
 
-static int remove_key(struct volume *v, const char *key, const char *match, struct err *err)
+static int remove_key(struct file_tree *t, const char *key, const char *match, struct err *err)
 {
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	struct volume_object observed;
-	char path[KEY_BYTES];
-	NsRequest q = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = path, .prefixes = true,
-		       .directory = key_to_path(key, path)};
-	const struct direct_request direct = {
-		.key = key, .matches = match ? has_listed_etag : NULL, .ctx = ns_text(match)};
-	bool is_object = !q.directory && vfs_key_is_path(key, strlen(key));
-	int r;
-
-	if (is_object && volume_store_decides(v, match != NULL)) {
-		r = volume_delete_direct(v, &direct, err);
-	} else {
-		q.replaceable = is_object && !match ? volume_observe(v, key, &observed) : NULL;
-		r = change_if_match(v, q, key, match, &reply);
-	}
-	return key_is_absent(r) ? 0 : r;
+	return tree_delete(t,
+			   &(struct tree_change){.key = key,
+						 .matches = match ? has_listed_etag : NULL,
+						 .ctx = ns_text(match)},
+			   err);
 }
 
 enum s3_code delete_object(struct exchange *x)
 {
-	enum s3_code code = store_error(x, remove_key(x->bucket.volume, x->request.key,
+	enum s3_code code = store_error(x, remove_key(x->bucket.tree, x->bucket.key,
 						      request_header(&x->request, "if-match"), &x->err));
 
 	if (!code)
@@ -47,10 +35,13 @@ enum s3_code delete_object(struct exchange *x)
 }
 
 struct batch {
-	struct volume *volume;
+	struct s3_bucket *datasets; /* owned; of a shared bucket, one for each route */
+	size_t dataset_count;
 	struct deletion {
 		char *key, *version, *etag, *reason; /* owned; the last is the store's, and may be NULL */
 		int result;
+		struct file_tree *tree; /* NULL: there is nothing to do */
+		const char *inner_key;  /* in that tree */
 	} items[BATCH_MAX + 1];
 	size_t count;
 	bool quiet;
@@ -78,6 +69,44 @@ static int read_element(void *ctx, const char *name, const char *text)
 	return 0;
 }
 
+static void route_key(struct exchange *x, const struct routes *routes, struct batch *b, struct deletion *d)
+{
+	const struct route *route = routes_resolve(routes, d->key, &d->inner_key);
+	struct s3_bucket *to = route ? &b->datasets[route - routes->items] : NULL;
+	enum s3_code code = to ? S3_OK
+			       : S3_FAIL(&x->err, S3_AccessDenied,
+					 "No Dataset that this key may read covers that key of the bucket.");
+
+	if (to && !to->threads) {
+		bucket_release(x->gateway, to);
+		code = bucket_open_route(x, route, to);
+	}
+	if (!code)
+		code = bucket_authorize_write(x, to);
+	d->tree = code || !d->inner_key ? NULL : to->tree;
+	d->result = !code ? 0 : code == S3_AccessDenied ? -EACCES : -EAGAIN;
+	d->reason = code ? mem_strdup(x->err.text) : NULL;
+}
+
+/* Finds the tree of each key. */
+static enum s3_code route_keys(struct exchange *x, struct batch *b)
+{
+	struct routes routes = {0};
+
+	enum s3_code code = x->bucket.is_shared ? bucket_routes(x, x->request.bucket, &routes) : S3_OK;
+	if (!code && routes.count && !(b->datasets = mem_calloc(routes.count, sizeof *b->datasets)))
+		code = exchange_error(x, -ENOMEM);
+	b->dataset_count = code ? 0 : routes.count;
+	for (struct deletion *d = b->items; !code && d < b->items + b->count; d++) {
+		d->tree = x->bucket.tree;
+		d->inner_key = d->key;
+		if (x->bucket.is_shared)
+			route_key(x, &routes, b, d);
+	}
+	routes_done(&routes);
+	return code;
+}
+
 static void *remove_keys(void *ctx)
 {
 	struct batch *b = ctx;
@@ -85,9 +114,9 @@ static void *remove_keys(void *ctx)
 	for (size_t i; (i = atomic_fetch_add(&b->next, 1)) < b->count;) {
 		struct deletion *d = &b->items[i];
 		struct err err = {0};
-		if (request_check_version(d->version, NULL) == S3_OK)
-			d->result = b->unavailable ? -EIO : remove_key(b->volume, d->key, d->etag, &err);
-		if (d->result && err.code)
+		if (d->tree && request_check_version(d->version, NULL) == S3_OK)
+			d->result = b->unavailable ? -EIO : remove_key(d->tree, d->inner_key, d->etag, &err);
+		if (d->tree && d->result && err.code)
 			d->reason = mem_strdup(err.text);
 		if (d->result == -EIO)
 			b->unavailable = true;
@@ -134,10 +163,15 @@ static void respond_results(struct exchange *x, const struct batch *b)
 
 enum s3_code delete_objects(struct exchange *x)
 {
-	struct batch b = {.volume = x->bucket.volume};
+	struct batch b = {.count = 0};
 	bool valid = xml_fields((const char *)x->buffer, read_element, &b) == 0 && b.count;
+	enum s3_code code =
+		valid ? route_keys(x, &b)
+		      : S3_FAIL(&x->err, S3_MalformedXML,
+				"Expected 1 to %d objects, each with a Key and at most an ETag and a VersionId.",
+				BATCH_MAX);
 
-	if (valid) {
+	if (!code) {
 		remove_in_parallel(&b);
 		respond_results(x, &b);
 	}
@@ -147,8 +181,8 @@ enum s3_code delete_objects(struct exchange *x)
 		(void)mem_free(b.items[i].etag);
 		(void)mem_free(b.items[i].reason);
 	}
-	return valid ? S3_OK
-		     : S3_FAIL(&x->err, S3_MalformedXML,
-			       "Expected 1 to %d objects, each with a Key and at most an ETag and a VersionId.",
-			       BATCH_MAX);
+	for (size_t i = 0; i < b.dataset_count; i++)
+		bucket_release(x->gateway, &b.datasets[i]);
+	(void)mem_free(b.datasets);
+	return code;
 }

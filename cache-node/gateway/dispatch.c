@@ -5,37 +5,34 @@
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
-#include "common/base/mem.h"
 
 static enum s3_code authorize_write(struct exchange *x)
 {
-	const char *method = x->request.method, *name = node_dataset_name(x->bucket.dataset);
+	const char *method = x->request.method;
 
 	if (strcmp(method, "PUT") != 0 && strcmp(method, "POST") != 0 && strcmp(method, "DELETE") != 0)
 		return S3_FAIL(&x->err, S3_MethodNotAllowed, "The method is not allowed.");
-	if (!x->bucket.volume)
-		return S3_FAIL(&x->err, S3_AccessDenied, "Dataset %s is read-only; set spec.write.", name);
-	return access_key_allows_write(x->key, name)
-		       ? S3_OK
-		       : S3_FAIL(&x->err, S3_AccessDenied, "This key may not write to Dataset %s.", name);
+	/* DeleteObjects checks each key, and no other operation on a bucket changes anything. */
+	return x->bucket.is_shared && !x->request.key[0] ? S3_OK : bucket_authorize_write(x, &x->bucket);
 }
 
-static enum s3_code list_objects(struct exchange *x)
+/* Clients probe, create and delete the markers of a table's parent directories. These exist only by implication. */
+static enum MHD_Result dispatch_parent(struct exchange *x)
 {
-	const struct s3_bucket *b = &x->bucket;
-	struct key_source source = {NULL, &b->version->keys};
-	struct markup out = {0};
+	const struct request *r = &x->request;
+	const char *length = request_header(r, "x-amz-decoded-content-length");
+	bool is_empty = length ? strcmp(length, "0") == 0 : x->begun;
 
-	if (b->volume)
-		source = (struct key_source){volume_keys_list, b->volume};
-	else if (b->version->live)
-		source = (struct key_source){live_keys_list, b->version};
-	enum s3_code code = gateway_list(&x->request, &source, &out, &x->err);
-	if (code)
-		(void)mem_free(out.text);
-	else
-		(void)respond_xml(x, 200, &out);
-	return code;
+	if (request_is_read(r))
+		return respond_error(x, exchange_error(x, -ENOENT));
+	if (strcmp(r->method, "DELETE") == 0)
+		return respond_empty(x, 204);
+	if (strcmp(r->method, "PUT") == 0 && is_empty && r->key[strlen(r->key) - 1] == '/' &&
+	    !request_header(r, "x-amz-copy-source"))
+		return respond_empty(x, 200);
+	return respond_error(x,
+			     S3_FAIL(&x->err, S3_AccessDenied, "The key lies above the prefix of Dataset %s.",
+				     node_dataset_name(x->bucket.dataset)));
 }
 
 static enum MHD_Result dispatch_read(struct exchange *x)
@@ -63,16 +60,18 @@ enum MHD_Result dispatch_request(struct exchange *x)
 		return read ? buckets_list(x)
 			    : respond_error(x, S3_FAIL(&x->err, S3_MethodNotAllowed,
 						       "The request names no bucket."));
-	enum s3_code code = bucket_open(x, r->bucket, &x->bucket);
+	enum s3_code code = bucket_open(x, r->bucket, r->key, &x->bucket);
 	if (code == S3_NoSuchBucket && !r->key[0] && !sub && strcmp(r->method, "PUT") == 0)
 		code = S3_FAIL(&x->err, S3_AccessDenied,
 			       "A bucket is a Dataset, and cannot be created by the S3 API.");
 	if (!code && !read)
 		code = authorize_write(x);
-	if (!code)
+	if (!code && (!read || !r->key[0]))
 		code = request_check_version(request_query(r, "versionId"), &x->err);
 	if (code)
 		return respond_error(x, code);
+	if (!x->bucket.key)
+		return dispatch_parent(x);
 	if (sub && read)
 		return exchange_defer(x, subresource_respond);
 	return read ? dispatch_read(x) : mutation_start(x);

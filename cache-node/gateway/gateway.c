@@ -149,7 +149,7 @@ enum MHD_Result exchange_defer(struct exchange *x, enum s3_code (*job)(struct ex
 	x->work.run = run_job;
 	x->holds_response = true;
 	MHD_suspend_connection(x->connection);
-	blocking_pool_add(&x->bucket.version->pool, &x->work);
+	blocking_pool_add(&x->bucket.threads->pool, &x->work);
 	return MHD_YES;
 }
 
@@ -228,7 +228,7 @@ static void on_completed(void *ctx, struct MHD_Connection *connection, void **ow
 	audit_record(x, how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
 	x->work.run = free_exchange;
 	if (mutation_is_open(x))
-		blocking_pool_add(&x->bucket.version->pool, &x->work);
+		blocking_pool_add(&x->bucket.threads->pool, &x->work);
 	else
 		free_exchange(&x->work);
 }
@@ -298,7 +298,8 @@ int gateway_start(const struct gateway_config *config, struct err *err)
 	(void)pthread_mutex_init(&g->lock, NULL);
 	(void)pthread_mutex_init(&g->keepalive_lock, NULL);
 	list_init(&g->keepalives);
-	list_init(&g->versions);
+	list_init(&g->threads);
+	route_cache_init(&g->routes);
 	list_init(&g->idle);
 	(void)getrlimit(RLIMIT_NOFILE,
 			&files); /* a connection may hold two descriptors, and mounts need theirs */

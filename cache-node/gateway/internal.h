@@ -12,11 +12,10 @@
 
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/gateway/listing.h"
+#include "cache-node/gateway/routes.h"
 #include "cache-node/gateway/session.h"
 #include "cache-node/gateway/signature.h"
-#include "cache-node/vfs/dataset.h"
-#include "cache-node/vfs/live.h"
-#include "cache-node/write/volume.h"
+#include "cache-node/tree/change.h"
 #include "common/access_keys.h"
 #include "common/base/list.h"
 #include "common/base/workqueue.h"
@@ -34,44 +33,42 @@ struct gateway {
 	struct workqueue login_queue;
 	pthread_mutex_t keepalive_lock;
 	struct list keepalives; /* whose jobs are running */
+	struct route_cache routes;
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct key_set *keys;
 	struct hash256 signing_key; /* of temporary keys */
 	bool has_signing_key;
-	struct list versions; /* that are open */
-	struct list idle; /* connections without an authenticated request in progress, the longest first */
+	struct list threads; /* of datasets that had a request lately */
+	struct list idle;    /* connections without an authenticated request in progress, the longest first */
 	unsigned connections, connections_max;
 	size_t buffer_bytes, tenant_bytes[4096];
 };
 
-/* A version of a dataset, kept open between requests. A writable dataset has one, without a tree. */
-struct open_version {
+/* The threads of one dataset, so that a dataset that hangs delays no other. */
+struct dataset_threads {
 	struct list link;
-	struct vfs_keys keys;
-	struct blocking_pool pool;         /* its own, so that a dataset that hangs delays no other */
-	struct vfs_live *live;             /* for Lookup and OnDemand, with the next two; else NULL */
-	struct node_dataset *live_dataset; /* a reference */
-	struct vfs_dataset backend;
+	struct blocking_pool pool;
 	char dataset[DATASET_FULL_MAX];
 	unsigned users; /* this and the next are guarded by gateway.lock */
 	int64_t used_ns;
 };
 
-/* Each is a reference. */
+/* The dataset that a request is for. */
 struct s3_bucket {
-	struct node_dataset *dataset;
-	struct open_version *version;
-	struct volume *volume; /* NULL: read-only */
+	struct node_dataset *dataset;    /* a reference */
+	struct file_tree *tree;          /* owned */
+	struct dataset_threads *threads; /* a reference */
+	const char *key; /* in the dataset. NULL: it names the dataset's prefix or a directory above that */
+	bool is_shared;  /* the bucket was named by spec.gateway.bucket */
 };
 
 struct object {
+	struct tree_entry entry;
 	struct object_facts facts;
-	NsReply *reply;           /* owned; NULL in a read-only bucket */
-	const NsHeaders *headers; /* in the reply, the next, or NULL */
+	const NsHeaders *headers; /* in the entry, the next, or NULL */
 	NsHeaders *stored;        /* owned; from the store */
-	struct volume_file *file; /* this or the next is open if there is content to read */
-	struct cache_object *cached;
+	struct tree_file file;    /* open if there is content to read */
 };
 
 /* One request and its response. */
@@ -159,34 +156,17 @@ enum {
 	OBJECT_NOWAIT = 2,
 	OBJECT_ANY_HEADERS = 4 /* cached ones, or none in an outage */
 };
-MUST_CHECK int object_open(const struct s3_bucket *b, const char *key, unsigned flags, struct object *ret,
-			   struct err *err);
+MUST_CHECK int object_open(const struct s3_bucket *b, unsigned flags, struct object *ret, struct err *err);
 void object_close(struct object *o);
+
+/* The version id of @o in the store, in @buffer or borrowed from @o; NULL if it is not known. */
+const char *object_version_id(const struct object *o, char buffer[VALIDATOR_BYTES_MAX + 1]);
+
+/* Refuses a versionId in @r unless it is that of @o. */
+enum s3_code object_check_version(const struct object *o, const struct request *r, struct err *err);
 
 /* Blocks until it has all @len bytes. -ESTALE if the object has changed since it was opened. */
 MUST_CHECK int object_read(struct object *o, uint64_t offset, uint8_t *buffer, uint32_t len, struct err *err);
-
-/* volume_keys.c and live_keys.c: these block. 0, -ENOENT or another -errno. */
-MUST_CHECK int volume_keys_find(struct volume *v, const char *key, NsReply **ret);
-MUST_CHECK int live_keys_find(struct open_version *v, const char *key, struct vfs_entry *ret,
-			      struct err *err);
-directory_lister volume_keys_list, live_keys_list;
-
-/* Forgets what a listing said about @key. */
-void live_keys_invalidate(struct open_version *v, const char *key);
-
-/* Visits the entries of @dir from the name @from on, until @visit returns non-zero. Returns that, 0 or -errno. */
-typedef int inode_visitor(void *ctx, const NsInode *n);
-MUST_CHECK int volume_each(struct volume *v, uint64_t dir, const char *from, inode_visitor *visit, void *ctx);
-
-/* The ETag does not change when the file is uploaded. */
-void inode_facts_of(const NsInode *n, struct object_facts *ret);
-
-/* Drops the slash of a directory marker, and says whether there was one. */
-bool key_to_path(const char *key, char ret[KEY_BYTES]);
-
-/* Whether an error of the volume means that there is no such key. */
-bool key_is_absent(int error);
 
 /* mutation.c: answers an authorized PUT, POST or DELETE. mutation_continue() gets the body, and then a @len of 0. */
 enum MHD_Result mutation_start(struct exchange *x);
@@ -195,6 +175,9 @@ enum MHD_Result mutation_continue(struct exchange *x, const char *body, size_t l
 /* The second blocks if the first is true. */
 bool mutation_is_open(const struct exchange *x);
 void mutation_release(struct exchange *x);
+
+/* list_objects.c: the job that answers ListObjects and its relatives. */
+enum s3_code list_objects(struct exchange *x);
 
 /* subresource.c: the subresource that the request names, or NULL; and the job that answers it. */
 const char *subresource_name(const struct request *r);
@@ -214,14 +197,26 @@ MUST_CHECK int identity_reload(struct gateway *g, struct err *err);
 enum s3_code identity_authenticate(struct exchange *x);
 void identity_release(struct exchange *x);
 
-/* buckets.c: fills the zeroed *ret if the key may read that bucket; bucket_release() follows in either case. */
-enum s3_code bucket_open(struct exchange *x, const char *name, struct s3_bucket *ret);
+/* buckets.c: fills the zeroed *ret with the dataset that has @key in the bucket @name, or with "" any dataset of it, if the
+ * access key may read it. *ret borrows @key; bucket_release() follows in either case. */
+enum s3_code bucket_open(struct exchange *x, const char *name, const char *key, struct s3_bucket *ret);
+
+/* The same for one dataset of a shared bucket. */
+enum s3_code bucket_open_route(struct exchange *x, const struct route *route, struct s3_bucket *ret);
+
+/* The routes of the shared bucket @name that the access key may use; routes_done() follows in either case. */
+enum s3_code bucket_routes(struct exchange *x, const char *name, struct routes *ret);
+
+/* Refuses unless the access key may write to @b. */
+enum s3_code bucket_authorize_write(struct exchange *x, const struct s3_bucket *b);
+
+/* Gives back what @b holds. */
 void bucket_release(struct gateway *g, struct s3_bucket *b);
 
 /* Answers ListBuckets. */
 enum MHD_Result buckets_list(struct exchange *x);
 
-/* Closes versions that were not used for a while: an open one cannot be deleted. */
+/* Ends the threads and closes the versions that were not used for a while. */
 void buckets_expire(struct gateway *g);
 
 /* object.c: answers GetObject and HeadObject. If the connection was suspended, download_continue() is called after it resumes. */

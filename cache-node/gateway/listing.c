@@ -8,39 +8,15 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-#define KEYS_MAX  1000u
-#define EMPTY_MD5 "d41d8cd98f00b204e9800998ecf8427e"
+#define KEYS_MAX 1000u
 
 enum { PAGE_ENDS = 1, PAGE_SEEKS };
 
-/* Clients take an ETag without a dash for the MD5 of the data, and fail the download if it is something else. */
-static bool clients_accept(const char *etag, size_t len)
+void object_facts_of(const struct tree_attr *a, struct object_facts *ret)
 {
-	if (!strchr(etag, '-'))
-		return len == 32 && strspn(etag, "0123456789abcdefABCDEF") == len;
-	return strspn(etag, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_.") == len;
-}
-
-void object_facts_of(const struct vfs_attr *e, struct object_facts *ret)
-{
-	const struct validator *v = &e->validator;
-	size_t quotes = v->len > 2 && v->bytes[0] == '"', len = v->len - 2 * quotes;
-
-	*ret = (struct object_facts){.etag = EMPTY_MD5, .mtime_s = MAX(e->mtime_ns / NS_PER_S, 0)};
-	if (e->type != VFS_FILE)
-		return;
-	ret->size = e->size;
-	if (etag_is_known(&e->etag)) {
-		etag_format(&e->etag, ret->etag);
-		return;
-	}
-	memcpy(ret->etag, v->bytes + quotes, len);
-	ret->etag[len] = 0;
-	if (v->kind == VALIDATOR_STRONG && clients_accept(ret->etag, len))
-		return;
-	const struct hash256 id = cache_object_id("etag", e->key, e->key_len, v, e->size);
-	hex_encode(id.bytes, 16, ret->etag);
-	memcpy(ret->etag + 32, "-1", 3);
+	tree_etag(a, ret->etag);
+	ret->size = a->e.type == VFS_FILE ? a->e.size : 0;
+	ret->mtime_s = MAX(a->e.mtime_ns / NS_PER_S, 0);
 }
 
 struct key_page {
@@ -70,7 +46,8 @@ static void add_object(struct key_page *p, const char *key, const struct object_
 	markup_text(o, p->versions ? "</Version>" : "</Contents>");
 }
 
-int key_page_add(struct key_page *p, const char *key, const struct object_facts *facts)
+/* Offers the next key, or with NULL @facts a directory "a/b/". */
+static int key_page_add(struct key_page *p, const char *key, const struct object_facts *facts)
 {
 	size_t len = strlen(p->prefix);
 
@@ -103,31 +80,31 @@ int key_page_add(struct key_page *p, const char *key, const struct object_facts 
 	return len ? PAGE_SEEKS : PAGE_ENDS;
 }
 
-static int visit(void *page, const char *key, const struct vfs_attr *e)
+/* A full page ends without a further request to the store, at the price of a last page that may be empty. */
+static int visit(void *page, const char *key, const struct tree_attr *a)
 {
+	struct key_page *p = page;
 	struct object_facts facts;
 
-	object_facts_of(e, &facts);
-	return key_page_add(page, key, &facts);
+	if (!key) {
+		p->truncated = p->count == p->max;
+		return p->truncated ? PAGE_ENDS : 0;
+	}
+	if (a)
+		object_facts_of(a, &facts);
+	return key_page_add(p, key, a ? &facts : NULL);
 }
 
-/* Lists the rest of the directory in which `from` lies, and then moves on to what follows that directory. */
-static int scan_directory(const struct key_source *source, struct key_page *p, struct err *err)
+static int scan(bucket_scanner *scanner, void *ctx, struct key_page *p, struct err *err)
 {
-	const char *slash = strrchr(p->from, '/');
-	size_t len = slash ? (size_t)(slash - p->from) + 1 : 0;
-	char dir[KEY_BYTES], name[KEY_BYTES];
+	char from[KEY_BYTES], after[KEY_BYTES]; /* the page's own change meanwhile */
 
-	if (strncmp(p->from, p->prefix, strlen(p->prefix)) != 0)
-		return PAGE_ENDS;
-	*(char *)mempcpy(dir, p->from, len) = 0;
-	(void)snprintf(name, sizeof name, "%s", p->from + len);
-	int r = source->list(source->ctx, dir, name, p, err);
-	if (r || !len)
-		return r;
-	dir[len - 1]++;
-	memcpy(p->from, dir, len + 1);
-	return PAGE_SEEKS;
+	(void)snprintf(from, sizeof from, "%s", p->from);
+	(void)snprintf(after, sizeof after, "%s", p->last);
+	const struct tree_scan q = {
+		p->prefix,         from,  after, p->delimiter && strcmp(p->delimiter, "/") == 0,
+		p->max - p->count, visit, p};
+	return scanner(ctx, &q, err);
 }
 
 static enum s3_code read_parameters(const struct request *r, struct key_page *p, struct err *err)
@@ -187,7 +164,7 @@ static void move_into(struct markup *out, struct markup *part)
 	(void)mem_free(part->text);
 }
 
-enum s3_code gateway_list(const struct request *r, const struct key_source *source, struct markup *out,
+enum s3_code gateway_list(const struct request *r, bucket_scanner *scanner, void *ctx, struct markup *out,
 			  struct err *err)
 {
 	struct key_page p = {.count = 0};
@@ -197,8 +174,7 @@ enum s3_code gateway_list(const struct request *r, const struct key_source *sour
 		return code;
 	int result = p.max ? PAGE_SEEKS : PAGE_ENDS;
 	while (result == PAGE_SEEKS)
-		result = source->list ? scan_directory(source, &p, err)
-				      : vfs_keys_scan(source->ctx, p.from, visit, &p);
+		result = scan(scanner, ctx, &p, err);
 	markup_text(out, p.versions ? XML_HEAD "<ListVersionsResult" XML_NAMESPACE ">"
 				    : XML_HEAD "<ListBucketResult" XML_NAMESPACE ">");
 	markup_element(out, "Name", r->bucket);
@@ -214,6 +190,6 @@ enum s3_code gateway_list(const struct request *r, const struct key_source *sour
 	if (result >= 0)
 		return S3_OK;
 	const struct err cause = *err;
-	return S3_FAIL(err, source->list ? S3_ServiceUnavailable : S3_InternalError,
+	return S3_FAIL(err, result == -ERR_CORRUPT ? S3_InternalError : S3_ServiceUnavailable,
 		       "Cannot list the dataset: %s", err_words(&cause, result));
 }

@@ -1,28 +1,33 @@
 /*
- * Finds, opens and reads an object in any kind of bucket.
+ * Finds, opens and reads an object.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/metadata.h"
 #include "common/message.h"
+#include "common/source/web/response.h"
 
 #define OPEN_ATTEMPTS 16 /* while the key is being overwritten */
 
 /* Tags that were set through the gateway replace those of the store. */
-static int use_stored_headers(struct volume *v, unsigned flags, struct object *o, struct err *err)
+static int use_stored_headers(struct file_tree *t, unsigned flags, struct object *o, struct err *err)
 {
 	const char *tags = metadata_get(o->headers, FIELD_TAGS);
+	enum headers_effort effort = flags & OBJECT_NOWAIT        ? HEADERS_CACHED
+				     : flags & OBJECT_ANY_HEADERS ? HEADERS_BEST_EFFORT
+								  : HEADERS_CURRENT;
 	struct metadata merged;
 
-	int r = volume_stored_headers(v, o->reply->inode, flags & OBJECT_ANY_HEADERS, &o->stored, err);
+	int r = tree_stored_headers(t, &o->entry.a, effort, &o->stored, err);
 	if (r || !o->stored)
 		return r;
 	if (tags) {
 		CLEANUP(message_free) ProtobufCMessage *plain = &o->stored->base;
-		metadata_init(&merged, o->stored);
+		metadata_init_all(&merged, o->stored);
 		metadata_replace(&merged, FIELD_TAGS, tags);
 		o->stored = message_copy(&merged.headers.base);
 	}
@@ -30,75 +35,74 @@ static int use_stored_headers(struct volume *v, unsigned flags, struct object *o
 	return o->stored ? 0 : -ENOMEM;
 }
 
-static int open_in_volume(struct volume *v, const char *key, unsigned flags, struct object *o,
-			  struct err *err)
+/* A copy within a writable dataset must keep the store's headers, even if responses leave them out. */
+static bool needs_stored_headers(const struct s3_bucket *b, unsigned flags, const struct object *o)
 {
-	int r = volume_keys_find(v, key, &o->reply);
+	if (o->headers && *o->headers->etag) /* an S3 client has put this content */
+		return false;
+	return !node_dataset_current_spec(b->dataset, NULL)->gateway.hides_headers ||
+	       (!(flags & OBJECT_ANY_HEADERS) && tree_is_writable(b->tree));
+}
+
+static int open_once(const struct s3_bucket *b, unsigned flags, struct object *o, struct err *err)
+{
+	int r = tree_find_object(b->tree, b->key, flags & OBJECT_NOWAIT ? TREE_NOWAIT : 0, &o->entry, err);
 
 	if (r)
 		return r;
-	const NsInode *n = o->reply->inode;
-	inode_facts_of(n, &o->facts);
-	o->headers = n->headers;
-	if (!n->headers || !*n->headers->etag) /* no S3 client has put this content */
-		r = use_stored_headers(v, flags, o, err);
+	object_facts_of(&o->entry.a, &o->facts);
+	o->headers = o->entry.a.headers;
+	r = needs_stored_headers(b, flags, o) ? use_stored_headers(b->tree, flags, o, err) : 0;
 	if (r || !(flags & OBJECT_CONTENT) || !o->facts.size)
 		return r;
-	r = volume_open(v, n->id, false, &o->file);
-	return r || volume_file_version(o->file) == n->version ? r : -ESTALE;
+	return tree_file_open(b->tree, &o->entry.a, TREE_EXACT, &o->file, err);
 }
 
-static int open_in_tree(const struct s3_bucket *b, const char *key, unsigned flags, struct object *o,
-			struct err *err)
+int object_open(const struct s3_bucket *b, unsigned flags, struct object *ret, struct err *err)
 {
-	struct vfs_dataset backend;
-	struct vfs_entry entry;
+	int r = -ESTALE;
 
-	int r = vfs_keys_find(&b->version->keys, key, &entry);
-	if (r == -ENOENT && b->version->live)
-		r = flags & OBJECT_NOWAIT ? -EWOULDBLOCK : live_keys_find(b->version, key, &entry, err);
-	if (r)
-		return r;
-	object_facts_of(&entry.e, &o->facts);
-	if (!(flags & OBJECT_CONTENT) || !o->facts.size)
-		return 0;
-	if (vfs_open(vfs_dataset_init(&backend, b->dataset), &entry, VFS_READ, &o->cached, err))
-		return -EIO;
-	cache_open(o->cached);
-	return 0;
-}
-
-int object_open(const struct s3_bucket *b, const char *key, unsigned flags, struct object *ret,
-		struct err *err)
-{
-	if (!b->volume)
-		return open_in_tree(b, key, flags, ret, err);
-	int r = flags & OBJECT_NOWAIT ? -EWOULDBLOCK : -ESTALE;
 	for (int i = 0; r == -ESTALE && i < OPEN_ATTEMPTS; i++) {
 		object_close(ret);
-		r = open_in_volume(b->volume, key, flags, ret, err);
+		r = open_once(b, flags, ret, err);
 	}
 	return r;
+}
+
+const char *object_version_id(const struct object *o, char buffer[VALIDATOR_BYTES_MAX + 1])
+{
+	size_t len;
+	const char *id = s3_version_of(&o->entry.a.e.validator, &len);
+
+	if (o->entry.a.is_staged)
+		return NULL;
+	if (!id)
+		return metadata_get(o->stored, HEADERS_VERSION);
+	*(char *)mempcpy(buffer, id, len) = '\0';
+	return buffer;
+}
+
+enum s3_code object_check_version(const struct object *o, const struct request *r, struct err *err)
+{
+	char buffer[VALIDATOR_BYTES_MAX + 1];
+	const char *wanted = request_query(r, "versionId"),
+		   *own = wanted ? object_version_id(o, buffer) : NULL;
+
+	return own && strcmp(own, wanted) == 0 ? S3_OK : request_check_version(wanted, err);
 }
 
 int object_read(struct object *o, uint64_t offset, uint8_t *buffer, uint32_t len, struct err *err)
 {
 	uint32_t got = len;
 
-	if (o->cached)
-		return vfs_read(o->cached, (uintptr_t)o, offset, buffer, len, err);
-	int r = volume_read(o->file, (uintptr_t)o, offset, buffer, &got);
-	return r || (got == len && volume_file_version(o->file) == o->reply->inode->version) ? r : -ESTALE;
+	int r = tree_file_read(&o->file, offset, buffer, &got, err);
+	return r || got == len ? r : -ESTALE;
 }
 
 void object_close(struct object *o)
 {
-	if (o->file)
-		volume_close(o->file, false);
-	if (o->cached)
-		cache_close(o->cached);
-	(void)cache_put(o->cached);
-	(void)ns_reply_free(o->reply);
+	tree_file_close(&o->file);
+	tree_entry_done(&o->entry);
 	(void)message_free(o->stored ? &o->stored->base : NULL);
 	*o = (struct object){0};
 }

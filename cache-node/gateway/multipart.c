@@ -1,5 +1,5 @@
 /*
- * Starts, finds and aborts multipart uploads. An upload is a directory below NS_UPLOADS, with a file for each part.
+ * Starts, finds and aborts multipart uploads.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -39,9 +39,7 @@ static enum s3_code choose_checksum(struct exchange *x)
 
 enum s3_code multipart_create(struct exchange *x)
 {
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	NsHeaders *h = &x->mutation->metadata.headers;
-	NsInode attributes = {NS_INIT(inode), .mode = S_IFDIR, .headers = h};
 	struct markup out = {0};
 	char id[UPLOAD_ID_SIZE];
 	uint64_t nonce;
@@ -50,10 +48,9 @@ enum s3_code multipart_create(struct exchange *x)
 		return exchange_error(x, -EIO);
 	(void)snprintf(id, sizeof id, "%016" PRIx64 "%016" PRIx64, (uint64_t)clock_wall_ns(),
 		       nonce); /* sorts by age */
-	metadata_set(&x->mutation->metadata, FIELD_KEY, x->request.key);
-	const NsRequest q = {NS_REQUEST(CREATE), .inode = NS_UPLOADS, .path = id, .attributes = &attributes};
+	metadata_set(&x->mutation->metadata, FIELD_KEY, x->bucket.key);
 	enum s3_code code = choose_checksum(x);
-	if (code || (code = exchange_error(x, volume_change(x->bucket.volume, NULL, q, &reply))) != S3_OK)
+	if (code || (code = exchange_error(x, tree_upload_create(x->bucket.tree, id, h))) != S3_OK)
 		return code;
 	multipart_begin_result(x, "InitiateMultipartUploadResult", &out);
 	markup_element(&out, "UploadId", id);
@@ -65,15 +62,15 @@ enum s3_code multipart_create(struct exchange *x)
 	return S3_OK;
 }
 
-enum s3_code multipart_find(struct exchange *x, NsReply **ret)
+enum s3_code multipart_find(struct exchange *x, struct tree_entry *ret)
 {
 	const char *id = request_query(&x->request, "uploadId");
-	int r = id && x->bucket.volume ? volume_lookup(x->bucket.volume, NS_UPLOADS, id, ret) : -ENOENT;
-	const char *key = r ? NULL : metadata_get((*ret)->inode->headers, FIELD_KEY);
+	int r = id && tree_is_writable(x->bucket.tree) ? tree_upload_find(x->bucket.tree, id, ret) : -ENOENT;
+	const char *key = r ? NULL : metadata_get(ret->a.headers, FIELD_KEY);
 
-	if (r && !key_is_absent(r))
+	if (r && r != -ENOENT)
 		return exchange_error(x, r);
-	return key && strcmp(key, x->request.key) == 0
+	return key && strcmp(key, x->bucket.key) == 0
 		       ? S3_OK
 		       : S3_FAIL(&x->err, S3_NoSuchUpload,
 				 "The upload does not exist; it may have been completed or aborted.");
@@ -90,7 +87,7 @@ enum s3_code multipart_prepare_part(struct exchange *x)
 	(void)snprintf(m->part_name, sizeof m->part_name, PART_NAME, (unsigned)number);
 	metadata_init(&m->metadata, NULL);
 	enum s3_code code = multipart_find(x, &m->upload);
-	enum digest_kind kind = code ? DIGEST_NONE : metadata_algorithm(m->upload->inode->headers);
+	enum digest_kind kind = code ? DIGEST_NONE : metadata_algorithm(m->upload.a.headers);
 	if (!kind)
 		return code;
 	if (m->payload.checksum.kind && m->payload.checksum.kind != kind)
@@ -103,12 +100,7 @@ enum s3_code multipart_prepare_part(struct exchange *x)
 
 int multipart_remove(struct exchange *x)
 {
-	const NsRequest q = {NS_REQUEST(REMOVE), .inode = NS_UPLOADS,
-			     .path = x->mutation->upload->inode->name, .directory = true};
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-	int r = volume_change(x->bucket.volume, NULL, q, &reply);
-	return r == -ENOENT ? 0 : r;
+	return tree_upload_remove(x->bucket.tree, &x->mutation->upload.a);
 }
 
 enum s3_code multipart_abort(struct exchange *x)

@@ -20,7 +20,7 @@ struct part {
 	uint64_t number;
 	uint8_t md5[16];
 	struct digest_value checksum;
-	NsInode inode; /* id, version and size of the stored part */
+	struct tree_part stored;
 };
 
 struct completion {
@@ -31,6 +31,7 @@ struct completion {
 	struct digest checksum;
 	char etag[DIGEST_TEXT_SIZE], checksum_text[DIGEST_TEXT_SIZE];
 	struct markup layout, sums;
+	struct tree_entry object; /* that the key has already */
 };
 
 static int count_part(void *count, const char *name, const char *text)
@@ -89,13 +90,13 @@ static enum s3_code read_list(struct exchange *x, struct completion *c)
 		       : exchange_error(x, -ENOMEM);
 }
 
-static int match_part(void *ctx, const NsInode *n)
+static int match_part(void *ctx, const struct tree_attr *n)
 {
 	struct completion *c = ctx;
 	struct part *p = &c->parts[c->found];
 	char etag[33];
 
-	if (c->found == c->count || !n->headers || strtoull(n->name, NULL, 10) != p->number)
+	if (c->found == c->count || !n->headers || strtoull(n->e.path, NULL, 10) != p->number)
 		return 0;
 	const struct digest_value sum =
 		digest_parse(metadata_algorithm(n->headers), metadata_get(n->headers, FIELD_CHECKSUM));
@@ -105,13 +106,13 @@ static int match_part(void *ctx, const NsInode *n)
 	if (c->composite)
 		digest_add(&c->checksum, sum.bytes, sum.len);
 	else if (c->checksum.kind)
-		digest_combine(&c->checksum, &sum, n->size);
+		digest_combine(&c->checksum, &sum, n->e.size);
 	if (c->checksum.kind && sum.len && c->sums.len <= LAYOUT_BYTES_MAX) {
 		markup_text(&c->sums, metadata_get(n->headers, FIELD_CHECKSUM));
 		markup_text(&c->sums, ",");
 	}
-	p->inode = (NsInode){NS_INIT(inode), .id = n->id, .version = n->version, .size = n->size};
-	c->size += n->size;
+	p->stored = tree_part_of(n);
+	c->size += n->e.size;
 	c->found++;
 	return 0;
 }
@@ -124,17 +125,17 @@ static enum s3_code invalid_part(struct exchange *x)
 static enum s3_code check_parts(struct exchange *x, struct completion *c)
 {
 	const char *size = request_header(&x->request, "x-amz-mp-object-size");
-	const NsInode *upload = x->mutation->upload->inode;
+	const struct tree_attr *upload = &x->mutation->upload.a;
 
 	c->checksum.kind = metadata_algorithm(upload->headers);
 	c->composite = metadata_is_composite(upload->headers);
-	int r = volume_each(x->bucket.volume, upload->id, "", match_part, c);
+	int r = tree_upload_list(x->bucket.tree, upload, "", match_part, c);
 	if (r)
 		return r == -ENOENT ? invalid_part(x) : exchange_error(x, r);
 	if (c->invalid || c->found < c->count)
 		return invalid_part(x);
 	for (size_t i = 0; i + 1 < c->count; i++)
-		if (c->parts[i].inode.size < PART_BYTES_MIN)
+		if (c->parts[i].stored.size < PART_BYTES_MIN)
 			return S3_FAIL(&x->err, S3_EntityTooSmall,
 				       "Each part but the last needs at least 5 MiB.");
 	if (size && strtoull(size, NULL, 10) != c->size)
@@ -170,9 +171,10 @@ static const char *layout_of(struct completion *c)
 	char run[48];
 
 	for (size_t first = 0, next = 1; first < c->count; first = next++) {
-		while (next < c->count && c->parts[next].inode.size == c->parts[first].inode.size)
+		while (next < c->count && c->parts[next].stored.size == c->parts[first].stored.size)
 			next++;
-		(void)snprintf(run, sizeof run, "%zu*%" PRIu64 ",", next - first, c->parts[first].inode.size);
+		(void)snprintf(run, sizeof run, "%zu*%" PRIu64 ",", next - first,
+			       c->parts[first].stored.size);
 		markup_text(&c->layout, run);
 	}
 	return c->layout.failed || c->layout.len > LAYOUT_BYTES_MAX ? NULL : c->layout.text;
@@ -180,11 +182,11 @@ static const char *layout_of(struct completion *c)
 
 static enum s3_code join_parts(struct exchange *x, struct completion *c)
 {
-	CLEANUP(mem_free) void *memory = mem_calloc(c->count, sizeof(NsInode *));
+	CLEANUP(mem_free) void *memory = mem_calloc(c->count, sizeof(struct tree_part));
 	struct mutation *m = x->mutation;
-	NsInode **inodes = memory;
+	struct tree_part *parts = memory;
 
-	if (!inodes)
+	if (!parts)
 		return exchange_error(x, -ENOMEM);
 	enum s3_code code = check_parts(x, c);
 	if (!code)
@@ -192,13 +194,13 @@ static enum s3_code join_parts(struct exchange *x, struct completion *c)
 	if (code || (code = put_open(x)) != S3_OK)
 		return code;
 	for (size_t i = 0; i < c->count; i++)
-		inodes[i] = &c->parts[i].inode;
-	int r = volume_concat(m->file, inodes, c->count);
+		parts[i] = c->parts[i].stored;
+	int r = tree_draft_join(&m->draft, parts, c->count);
 	if (r)
 		return r == -ECANCELED || r == -ENOENT ? invalid_part(x) : exchange_error(x, r);
-	metadata_init(&m->metadata, m->upload->inode->headers);
+	metadata_init(&m->metadata, m->upload.a.headers);
 	m->metadata.headers.etag = c->etag;
-	metadata_set(&m->metadata, FIELD_UPLOAD, m->upload->inode->name);
+	metadata_set(&m->metadata, FIELD_UPLOAD, m->upload.a.e.path);
 	metadata_set(&m->metadata, FIELD_PARTS, layout_of(c));
 	if (!c->sums.failed && c->layout.len + c->sums.len <= LAYOUT_BYTES_MAX)
 		metadata_set(&m->metadata, FIELD_PART_SUMS, c->sums.text);
@@ -207,9 +209,9 @@ static enum s3_code join_parts(struct exchange *x, struct completion *c)
 }
 
 /* With data groups of format 1, the earlier attempt may still be waiting for the store, or may have failed there. */
-static enum s3_code await_earlier_attempt(struct exchange *x, const NsInode *object)
+static enum s3_code await_earlier_attempt(struct exchange *x, const struct tree_attr *object)
 {
-	return exchange_error(x, volume_await_stored(x->bucket.volume, object));
+	return exchange_error(x, tree_await_stored(x->bucket.tree, object));
 }
 
 static void respond_completed(struct exchange *x, const NsHeaders *h)
@@ -231,27 +233,27 @@ static void respond_completed(struct exchange *x, const NsHeaders *h)
  * upload turns out to be completed or gone. */
 static enum s3_code complete(struct exchange *x, struct completion *c, enum s3_code failure)
 {
-	CLEANUP(ns_reply_free) NsReply *object = NULL;
+	const struct tree_attr *object = &c->object.a;
 	enum s3_code code = multipart_find(x, &x->mutation->upload);
 
 	if (code && code != S3_NoSuchUpload)
 		return code;
-	int r = volume_keys_find(x->bucket.volume, x->request.key, &object);
+	int r = tree_find_object(x->bucket.tree, x->bucket.key, 0, &c->object, &x->err);
 	if (r && r != -ENOENT)
 		return exchange_error(x, r);
-	const char *id = r ? NULL : metadata_get(object->inode->headers, FIELD_UPLOAD);
+	const char *id = r ? NULL : metadata_get(object->headers, FIELD_UPLOAD);
 	bool repeated = id && strcmp(id, request_query(&x->request, "uploadId")) == 0 &&
-			strcmp(object->inode->headers->etag, c->etag) == 0;
+			strcmp(object->headers->etag, c->etag) == 0;
 	if (!code && !repeated && failure)
 		return failure;
 	if (!code) {
-		code = repeated ? await_earlier_attempt(x, object->inode) : join_parts(x, c);
+		code = repeated ? await_earlier_attempt(x, object) : join_parts(x, c);
 		if (code || (code = exchange_error(x, multipart_remove(x))) != S3_OK)
 			return code;
 	} else if (!repeated) {
 		return code;
 	}
-	respond_completed(x, repeated ? object->inode->headers : &x->mutation->metadata.headers);
+	respond_completed(x, repeated ? object->headers : &x->mutation->metadata.headers);
 	return S3_OK;
 }
 
@@ -265,11 +267,12 @@ enum s3_code multipart_complete(struct exchange *x)
 	if (!code)
 		code = complete(x, &c, S3_OK);
 	if (code == S3_InvalidPart || code == S3_PreconditionFailed) { /* a concurrent attempt may have won */
-		if (x->mutation->file)
-			volume_close(TAKE(x->mutation->file), true);
-		x->mutation->upload = ns_reply_free(x->mutation->upload);
+		tree_draft_close(&x->mutation->draft);
+		tree_entry_done(&x->mutation->upload);
+		tree_entry_done(&c.object);
 		code = complete(x, &c, code);
 	}
+	tree_entry_done(&c.object);
 	(void)digest_finish(&c.checksum);
 	(void)mem_free(c.layout.text);
 	(void)mem_free(c.sums.text);

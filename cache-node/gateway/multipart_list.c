@@ -32,42 +32,41 @@ struct part_page {
 	uint64_t room, last;
 };
 
-static int add_part(void *ctx, const NsInode *n)
+static int add_part(void *ctx, const struct tree_attr *n)
 {
 	struct part_page *p = ctx;
 
 	if (!p->room--)
 		return 1;
-	p->last = strtoull(n->name, NULL, 10);
+	p->last = strtoull(n->e.path, NULL, 10);
 	markup_text(&p->out, "<Part>");
 	markup_number(&p->out, "PartNumber", p->last);
-	markup_time(&p->out, "LastModified", n->mtime / NS_SECOND);
+	markup_time(&p->out, "LastModified", n->e.mtime_ns / NS_SECOND);
 	markup_digests(&p->out, n->headers, false);
-	markup_number(&p->out, "Size", n->size);
+	markup_number(&p->out, "Size", n->e.size);
 	markup_text(&p->out, "</Part>");
 	return 0;
 }
 
-enum s3_code multipart_list_parts(struct exchange *x)
+static enum s3_code list_parts(struct exchange *x, struct tree_entry *upload)
 {
-	CLEANUP(ns_reply_free) NsReply *upload = NULL;
 	struct part_page p = {.room = PAGE_MAX};
 	char from[12];
 
 	if (read_number(x, "max-parts", PAGE_MAX, &p.room) ||
 	    read_number(x, "part-number-marker", PARTS_MAX, &p.last))
 		return S3_InvalidArgument;
-	enum s3_code code = multipart_find(x, &upload);
+	enum s3_code code = multipart_find(x, upload);
 	if (code)
 		return code;
 	multipart_begin_result(x, "ListPartsResult", &p.out);
-	markup_element(&p.out, "UploadId", upload->inode->name);
-	markup_element(&p.out, "ChecksumAlgorithm", metadata_get(upload->inode->headers, FIELD_ALGORITHM));
-	markup_element(&p.out, "ChecksumType", metadata_get(upload->inode->headers, FIELD_CHECKSUM_TYPE));
+	markup_element(&p.out, "UploadId", upload->a.e.path);
+	markup_element(&p.out, "ChecksumAlgorithm", metadata_get(upload->a.headers, FIELD_ALGORITHM));
+	markup_element(&p.out, "ChecksumType", metadata_get(upload->a.headers, FIELD_CHECKSUM_TYPE));
 	markup_number(&p.out, "PartNumberMarker", p.last);
 	markup_number(&p.out, "MaxParts", p.room);
 	(void)snprintf(from, sizeof from, PART_NAME, (unsigned)p.last + 1);
-	int r = p.room ? volume_each(x->bucket.volume, upload->inode->id, from, add_part, &p) : 0;
+	int r = p.room ? tree_upload_list(x->bucket.tree, &upload->a, from, add_part, &p) : 0;
 	if (r < 0) {
 		(void)mem_free(p.out.text);
 		return exchange_error(x, r == -ENOENT ? -ESTALE : r);
@@ -79,7 +78,17 @@ enum s3_code multipart_list_parts(struct exchange *x)
 	return S3_OK;
 }
 
+enum s3_code multipart_list_parts(struct exchange *x)
+{
+	struct tree_entry upload = {0};
+	enum s3_code code = list_parts(x, &upload);
+
+	tree_entry_done(&upload);
+	return code;
+}
+
 struct upload_page {
+	const char *base; /* of the keys of the dataset that is being listed */
 	const char *prefix, *delimiter, *key_marker, *id_marker;
 	uint64_t max, count; /* one more than `max` shows that the page is truncated */
 	struct listed_upload {
@@ -92,12 +101,15 @@ struct upload_page {
 };
 
 /* Uploads come in the order of their ids; the page keeps those with the first keys. */
-static int add_upload(void *ctx, const NsInode *n)
+static int add_upload(void *ctx, const struct tree_attr *n)
 {
 	struct upload_page *p = ctx;
-	const char *full = metadata_get(n->headers, FIELD_KEY);
+	const char *inner = metadata_get(n->headers, FIELD_KEY);
+	CLEANUP(free_str) char *full = inner ? mem_printf("%s%s", p->base, inner) : NULL;
 	size_t at = p->count;
 
+	if (inner && !full)
+		return -ENOMEM;
 	if (!full || strncmp(full, p->prefix, strlen(p->prefix)) != 0)
 		return 0;
 	const char *cut = *p->delimiter ? strstr(full + strlen(p->prefix), p->delimiter) : NULL;
@@ -106,7 +118,7 @@ static int add_upload(void *ctx, const NsInode *n)
 	if (!key)
 		return -ENOMEM;
 	int order = strcmp(key, p->key_marker);
-	if (order < 0 || (order == 0 && (cut || !*p->id_marker || strcmp(n->name, p->id_marker) <= 0)))
+	if (order < 0 || (order == 0 && (cut || !*p->id_marker || strcmp(n->e.path, p->id_marker) <= 0)))
 		return 0;
 	while (at && strcmp(p->items[at - 1].key, key) > 0)
 		at--;
@@ -114,10 +126,10 @@ static int add_upload(void *ctx, const NsInode *n)
 		return 0;
 	memmove(p->items + at + 1, p->items + at, (p->count++ - at) * sizeof *p->items);
 	p->items[at] = (struct listed_upload){.key = TAKE(key),
-					      .created_s = n->atime / NS_SECOND,
+					      .created_s = n->created_ns / NS_SECOND,
 					      .checksum = metadata_algorithm(n->headers),
 					      .composite = metadata_is_composite(n->headers)};
-	(void)snprintf(p->items[at].id, UPLOAD_ID_SIZE, "%s", cut ? "" : n->name);
+	(void)snprintf(p->items[at].id, UPLOAD_ID_SIZE, "%s", cut ? "" : n->e.path);
 	if (p->count > p->max + 1)
 		(void)mem_free(p->items[--p->count].key);
 	return 0;
@@ -164,6 +176,30 @@ static void respond_uploads(struct exchange *x, const struct upload_page *p)
 	(void)respond_xml(x, 200, &out);
 }
 
+static enum s3_code add_uploads(struct exchange *x, struct file_tree *t, const char *base,
+				struct upload_page *p)
+{
+	p->base = base;
+	return tree_is_writable(t) ? exchange_error(x, tree_upload_list(t, NULL, "", add_upload, p)) : S3_OK;
+}
+
+static enum s3_code add_shared_uploads(struct exchange *x, struct upload_page *p)
+{
+	struct routes routes = {0};
+
+	enum s3_code code = bucket_routes(x, x->request.bucket, &routes);
+	for (const struct route *route = routes.items; !code && route < routes.items + routes.count;
+	     route++) {
+		struct s3_bucket b = {0};
+		if (prefixes_overlap(route->prefix, p->prefix) &&
+		    (code = bucket_open_route(x, route, &b)) == S3_OK)
+			code = add_uploads(x, b.tree, route->prefix, p);
+		bucket_release(x->gateway, &b);
+	}
+	routes_done(&routes);
+	return code;
+}
+
 enum s3_code multipart_list_uploads(struct exchange *x)
 {
 	const struct request *r = &x->request;
@@ -174,8 +210,9 @@ enum s3_code multipart_list_uploads(struct exchange *x)
 				.max = PAGE_MAX};
 
 	enum s3_code code = read_number(x, "max-uploads", PAGE_MAX, &p.max);
-	if (!code && p.max && x->bucket.volume)
-		code = exchange_error(x, volume_each(x->bucket.volume, NS_UPLOADS, "", add_upload, &p));
+	if (!code && p.max)
+		code = x->bucket.is_shared ? add_shared_uploads(x, &p)
+					   : add_uploads(x, x->bucket.tree, "", &p);
 	if (!code)
 		respond_uploads(x, &p);
 	while (p.count)

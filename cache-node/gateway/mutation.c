@@ -109,7 +109,7 @@ static enum s3_code acquire_body_buffer(struct exchange *x)
 		return length > XML_BYTES_MAX ? xml_too_long(x) : buffer_acquire(x, length, length);
 	if (x->begun && !header)
 		return S3_FAIL(&x->err, S3_MissingContentLength, "The request needs a Content-Length.");
-	return buffer_acquire(x, CHUNK_BYTES, MIN(length, (uint64_t)VOLUME_IO_MAX));
+	return buffer_acquire(x, CHUNK_BYTES, MIN(length, (uint64_t)VFS_READ_MAX));
 }
 
 static enum s3_code consume_buffer(struct exchange *x)
@@ -127,12 +127,6 @@ static enum s3_code consume_buffer(struct exchange *x)
 	return code;
 }
 
-static void close_file(struct mutation *m)
-{
-	if (m->file)
-		volume_close(TAKE(m->file), true);
-}
-
 static enum s3_code finish(struct exchange *x)
 {
 	enum s3_code code = consume_buffer(x);
@@ -141,7 +135,7 @@ static enum s3_code finish(struct exchange *x)
 		code = payload_finish(&x->mutation->payload, &x->err);
 	if (!code)
 		code = x->mutation->operation->finish(x);
-	close_file(x->mutation);
+	tree_draft_close(&x->mutation->draft);
 	return code;
 }
 
@@ -198,15 +192,15 @@ enum MHD_Result mutation_continue(struct exchange *x, const char *body, size_t l
 
 bool mutation_is_open(const struct exchange *x)
 {
-	return x->mutation && x->mutation->file;
+	return x->mutation && x->mutation->draft.file;
 }
 
 void mutation_release(struct exchange *x)
 {
 	if (!x->mutation)
 		return;
-	close_file(x->mutation);
+	tree_draft_close(&x->mutation->draft);
 	payload_done(&x->mutation->payload);
-	(void)ns_reply_free(x->mutation->upload);
+	tree_entry_done(&x->mutation->upload);
 	x->mutation = mem_free(x->mutation);
 }

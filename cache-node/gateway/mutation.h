@@ -7,12 +7,10 @@
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/metadata.h"
 #include "cache-node/gateway/payload.h"
-#include "cache-node/write/direct.h"
 
-#define PARTS_MAX              10000u
-#define PART_NAME              "%05u"
-#define UPLOAD_ID_SIZE         33
-#define DEFAULT_OWNER_AND_MODE (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
+#define PARTS_MAX      10000u
+#define PART_NAME      "%05u"
+#define UPLOAD_ID_SIZE 33
 
 struct mutation {
 	const struct operation *operation;
@@ -20,12 +18,9 @@ struct mutation {
 	size_t buffered; /* bytes of exchange.buffer that are not decoded yet */
 	struct payload payload;
 	struct metadata metadata;
-	struct volume_file *file; /* temporary until it is published */
-	uint64_t inode;           /* of that file */
+	struct tree_draft draft;
 	int64_t mtime_s;          /* once it is published */
-	const NsObject *copy_of;  /* borrowed: the store copies this, and there is no file */
-	bool replaces_headers;    /* of that */
-	NsReply *upload;          /* owned: the directory of the multipart upload */
+	struct tree_entry upload; /* the multipart upload, if one was found */
 	char part_name[12];       /* "": an object is written */
 };
 
@@ -35,7 +30,7 @@ typedef enum s3_code mutation_step(struct exchange *x);
 mutation_step put_prepare, put_finish, copy_finish, delete_object, delete_objects, tagging_change;
 mutation_step multipart_create, multipart_prepare_part, multipart_complete, multipart_abort;
 
-/* put.c: creates mutation.file unless it exists. */
+/* put.c: creates mutation.draft unless it exists. */
 mutation_step put_open;
 
 /* Decodes @len bytes of exchange.buffer and appends them to that file. */
@@ -44,24 +39,23 @@ enum s3_code put_append(struct exchange *x, size_t len);
 /* Makes the file durable, and then visible with mutation.metadata if the request's conditions hold. */
 mutation_step put_publish;
 
-/* Sends @q if @key has an ETag in the list @match, atomically; -ECANCELED if it has another. A NULL @match always holds. */
-MUST_CHECK int change_if_match(struct volume *v, NsRequest q, const char *key, const char *match,
-			       NsReply **ret);
-
-/* For direct_request.matches, with the list of an If-Match as @match. */
-bool has_listed_etag(void *match, const NsInode *n);
+/* For tree_change.matches, with the list of an If-Match as @match. */
+tree_test_fn has_listed_etag;
 
 /* Like exchange_error(), but passes on the store's own words, which x->err has after a refusal. */
 enum s3_code store_error(struct exchange *x, int error);
 
-/* Writes mutation.file or mutation.copy_of to the store, and then makes it visible. 0 or as volume_put_direct(). */
-MUST_CHECK int put_direct(struct exchange *x);
+/* Writes the object from mutation.draft, or has the store copy @copy_of if that is not NULL. 0 or as tree_put(). */
+MUST_CHECK int put_object(struct exchange *x, const struct tree_attr *copy_of, bool replaces_headers);
+
+/* Whether the request writes a part of a multipart upload. */
+bool put_is_part(const struct mutation *m);
 
 /* Appends the ETag and checksum elements. */
 void markup_digests(struct markup *out, const NsHeaders *h, bool with_type);
 
-/* multipart.c: finds the request's upload; the caller frees *ret in either case. */
-enum s3_code multipart_find(struct exchange *x, NsReply **ret);
+/* multipart.c: finds the request's upload; the caller passes *ret to tree_entry_done() in either case. */
+enum s3_code multipart_find(struct exchange *x, struct tree_entry *ret);
 
 /* Removes that upload and its parts. 0 or -errno. */
 int multipart_remove(struct exchange *x);

@@ -14,6 +14,7 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
+#define MAX_TEXT        (96 + VALIDATOR_BYTES_MAX)
 #define BLOCK_BYTES     (32u << 10)         /* that libmicrohttpd asks for at a time */
 #define READ_ATTEMPTS   8                   /* of the first chunk, while the key is being overwritten */
 #define EXACT_RANGE_MAX (UINT64_C(8) << 20) /* a range up to this is fetched at once, and nothing after it */
@@ -23,6 +24,7 @@ struct download {
 	unsigned status;
 	uint64_t from, to, part, parts;
 	bool has_body;
+	bool is_direct;         /* the body goes out by sendfile(), so the cache does not see the reads */
 	struct cache_read read; /* its range is what exchange.buffer holds */
 	pthread_mutex_t lock;   /* guards the fields below */
 	bool reading, suspended;
@@ -49,7 +51,7 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 		MHD_resume_connection(x->connection);
 }
 
-static enum s3_code read_from_volume(struct exchange *x)
+static enum s3_code read_blocking(struct exchange *x)
 {
 	struct download *d = x->download;
 
@@ -64,9 +66,9 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 	struct download *d = x->download;
 	uint64_t left = d->to - offset;
 
-	if (d->object.file) {
+	if (!d->object.file.object) {
 		d->read.offset = offset;
-		(void)exchange_defer(x, read_from_volume);
+		(void)exchange_defer(x, read_blocking);
 		return false;
 	}
 	d->read = (struct cache_read){
@@ -79,7 +81,7 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 	d->reading = true;
 	d->suspended = false;
 	TRACE_SCOPE(span_context(x->span));
-	cache_read_start(d->object.cached, &d->read);
+	cache_read_start(d->object.file.object, &d->read);
 	LOCK_GUARD(&d->lock);
 	d->suspended = d->reading;
 	if (d->suspended)
@@ -163,7 +165,7 @@ static void add_stored_headers(const struct exchange *x, struct MHD_Response *re
 static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *response)
 {
 	const struct download *d = x->download;
-	char text[96];
+	char text[MAX_TEXT];
 
 	if (!response)
 		return MHD_NO;
@@ -183,6 +185,7 @@ static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *r
 		(void)snprintf(text, sizeof text, "%u", tags);
 		response_add(response, "x-amz-tagging-count", text);
 	}
+	response_add(response, "x-amz-version-id", object_version_id(&d->object, text));
 	add_stored_headers(x, response);
 	x->object_bytes = d->has_body ? d->to - d->from : 0;
 	return respond(x, d->status, response);
@@ -194,7 +197,7 @@ static enum MHD_Result send_buffered(struct exchange *x)
 	uint64_t length = d->to - d->from;
 
 	if (d->error)
-		live_keys_invalidate(x->bucket.version, x->request.key);
+		tree_invalidate(x->bucket.tree, &d->object.entry.a);
 	if (d->error) /* clients retry a 503, and an object that changed in the store is resynced meanwhile */
 		return respond_error(x, d->error == -EACCES ? S3_AccessDenied : S3_ServiceUnavailable);
 	if (d->read.length == length)
@@ -204,23 +207,30 @@ static enum MHD_Result send_buffered(struct exchange *x)
 		x, MHD_create_response_from_callback(length, x->buffer ? BLOCK_BYTES : 1, produce, x, NULL));
 }
 
-/* A complete file goes out by sendfile(). Else the first chunk is read before the headers, so that an error gets its status. */
+/* Answers by sendfile() if the cache has the complete file. */
+static bool send_file(struct exchange *x)
+{
+	struct download *d = x->download;
+	CLEANUP(fd_close) int fd = tree_file_descriptor(&d->object.file);
+	struct MHD_Response *response =
+		fd < 0 ? NULL : MHD_create_response_from_fd_at_offset64(d->to - d->from, fd, d->from);
+
+	if (!response)
+		return false;
+	(void)fd_take(&fd);
+	d->is_direct = true;
+	(void)respond_object(x, response);
+	return true;
+}
+
+/* The first chunk is read before the headers, so that an error gets its status. */
 static enum MHD_Result send_cached(struct exchange *x)
 {
 	struct download *d = x->download;
 	uint64_t length = d->to - d->from;
 
-	bool small = d->object.facts.size < CACHE_PASSTHROUGH_MIN;
-	if (small)
-		cache_share_files(d->object.cached);
-	CLEANUP(fd_close) int fd = small ? -1 : cache_object_file(d->object.cached);
-	struct MHD_Response *response =
-		fd < 0 ? NULL : MHD_create_response_from_fd_at_offset64(length, fd, d->from);
-	if (response) {
-		(void)fd_take(&fd);
-		cache_count_direct_read(d->object.cached, d->from, length);
-		return respond_object(x, response);
-	}
+	if (send_file(x))
+		return MHD_YES;
 	size_t size = MIN(MAX(length, BLOCK_BYTES), CHUNK_BYTES);
 	if (buffer_acquire(x, size, size))
 		return respond_error(x, S3_SlowDown);
@@ -259,6 +269,8 @@ static enum s3_code plan_response(struct exchange *x)
 	const struct object_facts *facts = &d->object.facts;
 	const char *part = request_query(&x->request, "partNumber");
 
+	if (object_check_version(&d->object, &x->request, &x->err))
+		return S3_NoSuchVersion;
 	d->from = d->to = 0;
 	d->status = request_conditions(&x->request, facts->etag, facts->mtime_s);
 	if (d->status == 200)
@@ -270,33 +282,14 @@ static enum s3_code plan_response(struct exchange *x)
 		return S3_FAIL(&x->err, S3_InvalidRange,
 			       "The range lies outside the object's %" PRIu64 " bytes.", facts->size);
 	enum s3_code code = part && d->status != 304 ? choose_part(x, part) : S3_OK;
-	d->has_body = d->from < d->to && (d->object.file || d->object.cached);
+	d->has_body = d->from < d->to && d->object.file.ops;
 	return code;
 }
 
 static int open_object(struct exchange *x, unsigned flags)
 {
 	flags |= OBJECT_ANY_HEADERS | (strcmp(x->request.method, "GET") == 0 ? OBJECT_CONTENT : 0);
-	return object_open(&x->bucket, x->request.key, flags, &x->download->object, &x->err);
-}
-
-/* Answers by sendfile() if all of a large written file is wanted, and cached. */
-static bool send_volume_file(struct exchange *x)
-{
-	const struct download *d = x->download;
-	uint64_t version, size = d->object.facts.size;
-
-	if (size <= VOLUME_IO_MAX || d->to - d->from != size)
-		return false;
-	CLEANUP(fd_close) int fd = volume_cache_file(d->object.file, &version, &size);
-	struct MHD_Response *response = fd < 0 || version != d->object.reply->inode->version
-						? NULL
-						: MHD_create_response_from_fd64(size, fd);
-	if (!response)
-		return false;
-	(void)fd_take(&fd);
-	(void)respond_object(x, response);
-	return true;
+	return object_open(&x->bucket, flags, &x->download->object, &x->err);
 }
 
 static enum s3_code open_blocking(struct exchange *x)
@@ -306,12 +299,12 @@ static enum s3_code open_blocking(struct exchange *x)
 	for (int attempt = 1;; attempt++) {
 		int r = open_object(x, 0);
 		enum s3_code code = r ? exchange_error(x, r) : plan_response(x);
-		if (code || !d->has_body || !d->object.file || send_volume_file(x))
+		if (code || !d->has_body || d->object.file.object || send_file(x))
 			return code;
-		if (buffer_acquire(x, CHUNK_BYTES, MIN(d->to - d->from, VOLUME_IO_MAX)))
+		if (buffer_acquire(x, CHUNK_BYTES, MIN(d->to - d->from, VFS_READ_MAX)))
 			return S3_SlowDown;
 		d->read.offset = d->from;
-		(void)read_from_volume(x);
+		(void)read_blocking(x);
 		if (d->error != -ESTALE || attempt == READ_ATTEMPTS)
 			return exchange_error(x, d->error);
 		d->error = 0;
@@ -339,6 +332,8 @@ void download_release(struct exchange *x)
 
 	if (!d)
 		return;
+	if (d->is_direct && d->object.file.object)
+		cache_count_direct_read(d->object.file.object, d->from, x->object_bytes);
 	object_close(&d->object);
 	(void)pthread_mutex_destroy(&d->lock);
 	x->download = mem_free(d);

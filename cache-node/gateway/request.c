@@ -131,9 +131,9 @@ enum s3_code request_check_version(const char *version, struct err *err)
 {
 	if (!version || !*version || strcmp(version, "null") == 0)
 		return S3_OK;
-	return S3_FAIL(
-		err, S3_NoSuchVersion,
-		"Objects have no versions of their own; use the bucket NAME--vN for version N of a Dataset.");
+	return S3_FAIL(err, S3_NoSuchVersion,
+		       "Only the version of an object that the Dataset shows can be read; "
+		       "use the bucket NAME--vN for version N of a Dataset.");
 }
 
 int64_t request_time(const char *text, const char *format)

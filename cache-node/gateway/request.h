@@ -72,7 +72,7 @@
 enum s3_code { S3_OK = 0, GATEWAY_ERRORS(GATEWAY_ERROR_ID) };
 
 /* Sets the message and yields @code. */
-#define S3_FAIL(err, code, ...) ((void)err_set(err, -EINVAL, __VA_ARGS__), (code))
+#define S3_FAIL(err, code, ...) ((void)err_set(err, -EINVAL, __VA_ARGS__), (enum s3_code)(code))
 
 struct request_field {
 	const char *name, *value;

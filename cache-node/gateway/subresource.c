@@ -128,7 +128,9 @@ enum s3_code subresource_respond(struct exchange *x)
 
 	CHECK(sub);
 	if (x->request.key[0])
-		code = exchange_error(x, object_open(&x->bucket, x->request.key, 0, &object, &x->err));
+		code = exchange_error(x, object_open(&x->bucket, 0, &object, &x->err));
+	if (!code && x->request.key[0])
+		code = object_check_version(&object, &x->request, &x->err);
 	if (!code)
 		code = request_is_read(&x->request) ? respond_to_read(x, sub, &object)
 						    : respond_to_write(x, sub);
@@ -136,25 +138,19 @@ enum s3_code subresource_respond(struct exchange *x)
 	return code;
 }
 
-/* Headers are replaced as a whole, so the write is conditional: it must not bring back the ETag of earlier content. */
 static int store_tags(struct exchange *x, const char *tags, const char *xml)
 {
-	CLEANUP(ns_reply_free) NsReply *found = NULL;
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct metadata *m = &x->mutation->metadata;
-	NsInode attributes = {NS_INIT(inode), .headers = &m->headers};
+	struct tree_entry found = {0};
 
-	int r = volume_keys_find(x->bucket.volume, x->request.key, &found);
-	if (!r)
-		r = volume_store_tags(x->bucket.volume, found->inode, xml, &x->err);
-	if (r)
-		return r;
-	metadata_init_all(m, found->inode->headers);
-	metadata_replace(m, FIELD_TAGS, tags);
-	const NsRequest q = {NS_REQUEST(SETATTR), .inode = found->inode->id, .expected = found->inode,
-			     .attributes = &attributes, .mask = NS_ATTR(HEADERS)};
-	r = volume_change(x->bucket.volume, NULL, q, &reply);
-	return r == -ECANCELED || r == -ENOENT || r == -ESTALE ? -EBUSY : r;
+	int r = tree_find_object(x->bucket.tree, x->bucket.key, 0, &found, &x->err);
+	if (!r) {
+		metadata_init_all(m, found.a.headers);
+		metadata_replace(m, FIELD_TAGS, tags);
+		r = tree_set_tags(x->bucket.tree, &found.a, &m->headers, xml, &x->err);
+	}
+	tree_entry_done(&found);
+	return r;
 }
 
 enum s3_code tagging_change(struct exchange *x)

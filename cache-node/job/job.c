@@ -1,5 +1,5 @@
 /*
- * The calling thread walks the manifest and starts loads, at most `concurrency` at once; their ends come on threads of the
+ * The calling thread walks the selection and starts loads, at most `concurrency` at once; their ends come on threads of the
  * cache. A walk before that counts what is wanted, and one after it checks what is still cached.
  */
 #include "cache-node/job/job.h"
@@ -9,16 +9,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/datasets/channel.h"
-#include "cache-node/datasets/sync_mode.h"
-#include "cache-node/datasets/writable.h"
 #include "cache-node/job/selection.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
-#include "common/dataset/glob.h"
 
 #define PROGRESS_NS  (500 * NS_PER_MS)
 #define LOOK_ENTRIES 4096u /* of a walk, between two looks at the clock */
@@ -28,10 +24,9 @@ struct job {
 	const Larder__V1__JobSpec *spec;
 	job_progress_fn progress;
 	void *ctx;
-	struct manifest *manifest;
-	FILE *selection; /* of a writable dataset, which has no manifest and only head.config */
-	struct catalog_head head;
-	struct manifest_found found; /* of a path of the list */
+	struct file_tree *tree;
+	struct selection selection;
+	uint64_t config; /* of the file that a walk is at */
 	struct cache_pace pace;
 	uint64_t bytes_freed; /* by an eviction, which has only one thread */
 	struct part part;
@@ -107,7 +102,7 @@ static bool tell(struct job *j, bool over)
 	p.bytes_total = j->bytes_total;
 	p.objects_failed = j->failed;
 	p.bytes_per_second = seconds > 0 ? (uint64_t)((double)(p.bytes_done - held) / seconds) : 0;
-	p.version = j->head.version;
+	p.version = j->tree ? tree_version(j->tree) : 0;
 	p.n_failures = j->failure_count;
 	p.failures = failures;
 	j->told_ns = now;
@@ -242,7 +237,7 @@ static void load_one(struct job *j, const struct manifest_found *f)
 	struct cache_object *o = NULL;
 	struct err err = {0};
 
-	int r = f->e.size ? node_dataset_stripe(j->dataset, j->head.config, f, j->piece.stripe, &o, &err) : 0;
+	int r = f->e.size ? node_dataset_stripe(j->dataset, j->config, f, j->piece.stripe, &o, &err) : 0;
 	if (r || !o) {
 		note_done(j, f, r, &err);
 		return;
@@ -266,8 +261,7 @@ static void evict_one(struct job *j, const struct manifest_found *f)
 {
 	struct err err = {0};
 
-	int r = f->e.size ? node_dataset_evict(j->dataset, j->head.config, f, false, &j->bytes_freed, &err)
-			  : 0;
+	int r = f->e.size ? node_dataset_evict(j->dataset, j->config, f, false, &j->bytes_freed, &err) : 0;
 	if (r == -EBUSY)
 		(void)err_set(&err, r, "it is open; close it and evict again");
 	note_done(j, f, r, &err);
@@ -290,20 +284,13 @@ static void finish_loads(struct job *j)
 
 /* ---- walking ---- */
 
-static bool matches(const struct job *j, const struct manifest_entry *e)
+/* An entry may have taken a request to the store, unless the tree is a manifest. */
+static bool goes_on(void *job)
 {
-	if (e->type != MANIFEST_FILE)
-		return false;
-	for (size_t i = 0; i < j->spec->n_globs; i++)
-		if (glob_selects(j->spec->globs[i], e->path, e->path_len))
-			return true;
-	return j->spec->n_globs == 0;
-}
+	struct job *j = job;
 
-static bool goes_on(struct job *j)
-{
 	(void)pthread_mutex_lock(&j->lock);
-	if (++j->walked % LOOK_ENTRIES == 0)
+	if (++j->walked % LOOK_ENTRIES == 0 || !tree_is_immutable(j->tree))
 		tell_if_due(j);
 	bool cancelled = j->cancelled;
 	(void)pthread_mutex_unlock(&j->lock);
@@ -315,79 +302,21 @@ struct walk {
 	visit_fn visit;
 };
 
-static void visit_pieces(struct job *j, const struct manifest_found *f, visit_fn visit)
-{
-	j->matched++;
-	for (uint64_t cursor = 0; part_next(&j->part, j->head.config, f, &cursor, &j->piece);)
-		visit(j, f);
-}
-
-static int visit_entry(void *ctx, const struct manifest_found *f)
+static int visit_pieces(void *ctx, uint64_t config, const struct manifest_found *f)
 {
 	const struct walk *w = ctx;
+	struct job *j = w->job;
 
-	if (!goes_on(w->job))
-		return -ECANCELED;
-	if (matches(w->job, &f->e))
-		visit_pieces(w->job, f, w->visit);
+	j->config = config;
+	j->matched++;
+	for (uint64_t cursor = 0; part_next(&j->part, config, f, &cursor, &j->piece);)
+		w->visit(j, f);
 	return 0;
-}
-
-/* Blanks at the end of a line belong to the name if such a file exists. */
-static int look_up_listed(struct job *j, const char *path, size_t len)
-{
-	int r = manifest_lookup(j->manifest, path, len, &j->found);
-	size_t trimmed = len;
-
-	while (trimmed > 1 && strchr(" \t/", path[trimmed - 1]))
-		trimmed--;
-	return r == -ENOENT && trimmed < len ? manifest_lookup(j->manifest, path, trimmed, &j->found) : r;
-}
-
-/* A path of the list: a file, a folder, or nothing. */
-static int visit_path(struct job *j, const ProtobufCBinaryData *path, visit_fn visit)
-{
-	const struct manifest_entry *e = &j->found.e;
-	struct walk w = {.job = j, .visit = visit};
-	int r = goes_on(j) ? look_up_listed(j, (const char *)path->data, path->len) : -ECANCELED;
-
-	if (r == -ENOENT || r == -ENOTDIR) {
-		j->found.e = (struct manifest_entry){.path = j->found.path, .path_len = path->len};
-		memcpy(j->found.path, path->data, path->len);
-		j->found.path[path->len] = 0;
-		visit_pieces(j, &j->found, visit); /* whose type is none */
-		return 0;
-	}
-	if (r || e->type == MANIFEST_FILE) {
-		if (!r)
-			visit_pieces(j, &j->found, visit);
-		return r;
-	}
-	return manifest_scan(j->manifest, e->ordinal + 1, e->end, visit_entry, &w);
-}
-
-static int walk_selection(struct job *j, visit_fn visit)
-{
-	int r = fseek(j->selection, 0, SEEK_SET) == 0 ? 1 : -errno;
-
-	while (r > 0 && (r = goes_on(j) ? selection_next(j->selection, &j->found) : -ECANCELED) > 0)
-		visit_pieces(j, &j->found, visit);
-	return r;
-}
-
-static int walk_manifest(struct job *j, visit_fn visit)
-{
-	struct walk w = {.job = j, .visit = visit};
-	int r = j->spec->n_paths ? 0 : manifest_scan(j->manifest, 0, UINT64_MAX, visit_entry, &w);
-
-	for (size_t i = 0; i < j->spec->n_paths && !r; i++)
-		r = visit_path(j, &j->spec->paths[i], visit);
-	return r;
 }
 
 static int walk(struct job *j, visit_fn visit, struct err *err)
 {
-	int r = j->selection ? walk_selection(j, visit) : walk_manifest(j, visit);
+	int r = selection_visit(&j->selection, visit_pieces, &(struct walk){j, visit});
 
 	return r ? err_set(err, r, "%s",
 			   r == -ECANCELED ? "the job was cancelled" : "the list of files cannot be read")
@@ -410,11 +339,12 @@ static void work_on_one(struct job *j, const struct manifest_found *f)
 	struct err err = {0};
 
 	if (f->e.type != MANIFEST_FILE) {
-		if (j->selection)
+		if (!tree_is_immutable(j->tree))
 			(void)err_set(&err, -ENOENT, "is not in %s", node_dataset_name(j->dataset));
 		else
 			(void)err_set(&err, -ENOENT, "is not in version %llu of %s",
-				      (unsigned long long)j->head.version, node_dataset_name(j->dataset));
+				      (unsigned long long)tree_version(j->tree),
+				      node_dataset_name(j->dataset));
 		(void)pthread_mutex_lock(&j->lock);
 		note_failure(j, f->e.path, "", -ENOENT, &err);
 		(void)pthread_mutex_unlock(&j->lock);
@@ -461,7 +391,7 @@ static void verify_one(struct job *j, const struct manifest_found *f)
 
 	if (f->e.type != MANIFEST_FILE || has_named_failure(j, f->e.path))
 		return;
-	int r = f->e.size ? node_dataset_stripe(j->dataset, j->head.config, f, j->piece.stripe, &o, &err) : 0;
+	int r = f->e.size ? node_dataset_stripe(j->dataset, j->config, f, j->piece.stripe, &o, &err) : 0;
 	if (!r && (!o || cache_object_state(o) == CACHE_COMPLETE)) {
 		j->objects_cached += j->piece.counts;
 		j->pieces_missing--;
@@ -503,32 +433,13 @@ static int check_room(const struct job *j, struct err *err)
 		wanted, most);
 }
 
-/* Listing a directory of the store is slow, so this looks at the clock each time. */
-static bool keeps_selecting(void *ctx)
-{
-	struct job *j = ctx;
-
-	LOCK_GUARD(&j->lock);
-	tell_if_due(j);
-	return !j->cancelled;
-}
-
+/* A preload is of a version, so it need not ask the store for further names. */
 static int select_files(struct job *j, struct volumes *volumes, int temp_dir_fd, struct err *err)
 {
-	CLEANUP(volume_unref) struct volume *v = NULL;
-	int r = volumes_get(volumes, j->dataset, &v, err);
-	const struct selection_request q = {v, j->spec, temp_dir_fd, keeps_selecting, j};
+	int r = tree_open(volumes, j->dataset, 0, j->spec->preload ? TREE_LISTED : 0, &j->tree, err);
 
-	(void)node_dataset_current_spec(j->dataset, &j->head.config);
-	return r ? r : selection_make(&q, &j->selection, err);
-}
-
-static int open_manifest(struct job *j, struct err *err)
-{
-	int r = node_dataset_head(j->dataset, &j->head, err);
-	if (!r)
-		r = node_dataset_need_listing(j->dataset, j->head.config, err);
-	return r ? r : node_dataset_open(j->dataset, &j->head.root, &j->manifest, err);
+	j->selection = (struct selection){.tree = j->tree, .spec = j->spec, .proceeds = goes_on, .ctx = j};
+	return r ? r : selection_prepare(&j->selection, temp_dir_fd, err);
 }
 
 static int run(struct job *j, struct err *err)
@@ -568,9 +479,8 @@ static void job_done(struct job *j)
 		(void)mem_free(j->failures[i].key);
 		(void)mem_free(j->failures[i].message);
 	}
-	(void)manifest_free(j->manifest);
-	if (j->selection)
-		(void)fclose(j->selection);
+	selection_done(&j->selection);
+	(void)tree_close(j->tree);
 	part_done(&j->part);
 	(void)pthread_mutex_destroy(&j->lock);
 	(void)pthread_cond_destroy(&j->changed);
@@ -594,7 +504,7 @@ int job_run(struct node_dataset *d, struct volumes *volumes, int temp_dir_fd, co
 	list_init(&j->loads);
 	(void)pthread_mutex_init(&j->lock, NULL);
 	(void)pthread_cond_init(&j->changed, NULL);
-	r = node_dataset_channel(d) ? select_files(j, volumes, temp_dir_fd, err) : open_manifest(j, err);
+	r = select_files(j, volumes, temp_dir_fd, err);
 	if (!r)
 		r = run(j, err);
 	job_done(j);

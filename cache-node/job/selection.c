@@ -3,20 +3,89 @@
 #include <errno.h>
 #include <string.h>
 
-#include "cache-node/write/walk.h"
 #include "common/base/fd.h"
+#include "common/base/mem.h"
 #include "common/dataset/glob.h"
 #include "common/manifest/spool.h"
 
+/* ---- walking the tree ---- */
+
 struct selector {
-	const struct selection_request *request;
-	FILE *file;
+	const struct selection *selection;
+	selection_visit_fn *visit;
+	void *ctx;
 };
 
-/* A record is the struct, whose pointers the reader replaces, then the path and the key. */
-static int append(FILE *file, const struct manifest_entry *e)
+static bool is_selected(const Larder__V1__JobSpec *spec, const struct vfs_attr *e)
 {
-	bool written = fwrite(e, sizeof *e, 1, file) == 1 &&
+	for (size_t i = 0; i < spec->n_globs; i++)
+		if ((e->type == VFS_DIR ? glob_may_select_below : glob_selects)(spec->globs[i], e->path,
+										e->path_len))
+			return true;
+	return !spec->n_globs || !e->path_len;
+}
+
+static int select_entry(void *ctx, const struct tree_attr *a)
+{
+	const struct selector *s = ctx;
+	struct manifest_found object;
+
+	if (!s->selection->proceeds(s->selection->ctx))
+		return -ECANCELED;
+	if (!is_selected(s->selection->spec, &a->e))
+		return 0;
+	if (a->e.type != VFS_FILE || a->is_special)
+		return TREE_DESCEND;
+	tree_describe_object(a, &object);
+	return s->visit(s->ctx, a->e.config, &object);
+}
+
+static int select_missing(const struct selector *s, const char *path)
+{
+	struct manifest_found missing;
+
+	missing.e = (struct manifest_entry){.path = path, .path_len = strlen(path), .key = ""};
+	return s->selection->proceeds(s->selection->ctx) ? s->visit(s->ctx, 0, &missing) : -ECANCELED;
+}
+
+/* Blanks at the end of a line belong to the name if such a file exists. */
+static int select_listed(struct selector *s, ProtobufCBinaryData bytes, struct err *err)
+{
+	CLEANUP(free_str) char *path = mem_strndup(bytes.len ? (const char *)bytes.data : "", bytes.len);
+	size_t len = bytes.len;
+
+	while (len > 1 && strchr(" \t/", bytes.data[len - 1]))
+		len--;
+	CLEANUP(free_str) char *trimmed = path ? mem_strndup(path, strnlen(path, len)) : NULL;
+	if (!trimmed)
+		return err_set(err, -ENOMEM, "out of memory");
+	if (strlen(path) != bytes.len)
+		return select_missing(s, path);
+	int r = tree_walk(s->selection->tree, path, select_entry, s, err);
+	if (r == -ENOENT && len < bytes.len)
+		r = tree_walk(s->selection->tree, trimmed, select_entry, s, err);
+	if (r != -ENOENT)
+		return r;
+	r = select_missing(s, path);
+	return r ? err_set(err, r, "%s", err_text(r)) : 0;
+}
+
+static int walk_tree(const struct selection *selection, selection_visit_fn *visit, void *ctx, struct err *err)
+{
+	struct selector s = {selection, visit, ctx};
+	int r = selection->spec->n_paths ? 0 : tree_walk(selection->tree, "", select_entry, &s, err);
+
+	for (size_t i = 0; !r && i < selection->spec->n_paths; i++)
+		r = select_listed(&s, selection->spec->paths[i], err);
+	return r;
+}
+
+/* ---- the temporary file: for each file the config, the struct, the path and the key ---- */
+
+static int save(void *file, uint64_t config, const struct manifest_found *f)
+{
+	const struct manifest_entry *e = &f->e;
+	bool written = fwrite(&config, sizeof config, 1, file) == 1 && fwrite(e, sizeof *e, 1, file) == 1 &&
 		       fwrite(e->path, 1, e->path_len, file) == e->path_len &&
 		       fwrite(e->key, 1, e->key_len, file) == e->key_len;
 
@@ -31,55 +100,22 @@ static bool read_string(FILE *file, size_t len, char ret[MANIFEST_PATH_MAX + 1])
 	return fread(ret, 1, len, file) == len;
 }
 
-int selection_next(FILE *selection, struct manifest_found *ret)
+static int replay(const struct selection *s, selection_visit_fn *visit, void *ctx)
 {
-	if (fread(&ret->e, sizeof ret->e, 1, selection) != 1)
-		return ferror(selection) ? -EIO : 0;
-	ret->e.path = ret->path;
-	ret->e.key = ret->key;
-	if (!read_string(selection, ret->e.path_len, ret->path))
-		return -EIO;
-	return read_string(selection, ret->e.key_len, ret->key) ? 1 : -EIO;
-}
+	int r = fseek(s->saved, 0, SEEK_SET) == 0 ? 0 : -errno;
+	struct manifest_found f;
+	uint64_t config;
 
-static bool is_selected(const Larder__V1__JobSpec *spec, const char *path, bool directory)
-{
-	for (size_t i = 0; i < spec->n_globs; i++)
-		if ((directory ? glob_may_select_below : glob_selects)(spec->globs[i], path, strlen(path)))
-			return true;
-	return !spec->n_globs || !*path;
-}
-
-static int select_inode(void *ctx, const char *path, const NsInode *n)
-{
-	const struct selector *s = ctx;
-	struct manifest_found found;
-
-	if (!s->request->proceed(s->request->ctx))
-		return -ECANCELED;
-	if (!is_selected(s->request->spec, path, S_ISDIR(n->mode)))
-		return 0;
-	if (!S_ISREG(n->mode))
-		return WALK_DESCEND;
-	int r = walk_object_entry(path, n, &found);
-	return r ? r : append(s->file, &found.e);
-}
-
-/* Blanks at the end of a line belong to the name if such a file exists. */
-static int select_listed(struct selector *s, ProtobufCBinaryData path, struct err *err)
-{
-	const struct manifest_entry missing = {
-		.path = (const char *)path.data, .path_len = path.len, .key = ""};
-	int r = volume_walk(s->request->volume, path, select_inode, s, err);
-
-	while (path.len > 1 && strchr(" \t/", path.data[path.len - 1]))
-		path.len--;
-	if (r == -ENOENT && path.len < missing.path_len)
-		r = volume_walk(s->request->volume, path, select_inode, s, err);
-	if (r != -ENOENT)
-		return r;
-	r = s->request->proceed(s->request->ctx) ? append(s->file, &missing) : -ECANCELED;
-	return r ? err_set(err, r, "%s", err_text(r)) : 0;
+	while (!r && fread(&config, sizeof config, 1, s->saved) == 1) {
+		if (fread(&f.e, sizeof f.e, 1, s->saved) != 1 ||
+		    !read_string(s->saved, f.e.path_len, f.path) ||
+		    !read_string(s->saved, f.e.key_len, f.key))
+			return -EIO;
+		f.e.path = f.path;
+		f.e.key = f.key;
+		r = s->proceeds(s->ctx) ? visit(ctx, config, &f) : -ECANCELED;
+	}
+	return !r && ferror(s->saved) ? -EIO : r;
 }
 
 static int cannot_save(int r, struct err *err)
@@ -87,19 +123,27 @@ static int cannot_save(int r, struct err *err)
 	return err_set(err, r, "cannot save the list of files in the state directory: %s", err_text(r));
 }
 
-int selection_make(const struct selection_request *q, FILE **ret, struct err *err)
+int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err)
 {
-	int fd = spool_file(q->temp_dir_fd);
-	struct selector s = {q, fd < 0 ? NULL : fdopen(fd, "w+")};
-
-	*ret = s.file;
-	if (!s.file) {
+	if (tree_is_immutable(s->tree))
+		return 0;
+	int fd = spool_file(temp_dir_fd);
+	s->saved = fd < 0 ? NULL : fdopen(fd, "w+");
+	if (!s->saved) {
 		(void)fd_close(fd);
 		return cannot_save(fd < 0 ? fd : -ENOMEM, err);
 	}
-	int r = q->spec->n_paths ? 0
-				 : volume_walk(q->volume, (ProtobufCBinaryData){0}, select_inode, &s, err);
-	for (size_t i = 0; !r && i < q->spec->n_paths; i++)
-		r = select_listed(&s, q->spec->paths[i], err);
-	return !r && fflush(s.file) != 0 ? cannot_save(-errno, err) : r;
+	int r = walk_tree(s, save, s->saved, err);
+	return !r && fflush(s->saved) != 0 ? cannot_save(-errno, err) : r;
+}
+
+void selection_done(struct selection *s)
+{
+	if (s->saved)
+		(void)fclose(TAKE(s->saved));
+}
+
+int selection_visit(struct selection *s, selection_visit_fn *visit, void *ctx)
+{
+	return s->saved ? replay(s, visit, ctx) : walk_tree(s, visit, ctx, NULL);
 }

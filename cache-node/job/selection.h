@@ -1,26 +1,34 @@
 /*
- * selection - the files of a writable dataset that a job works on. A job passes over them three times while the dataset may
- * change, so they are listed once, into a temporary file.
+ * selection - the files that a job works on, by its globs or its list of paths.
+ *
+ * A job passes over them three times. If the tree can change meanwhile, they are listed once, into a temporary file.
  */
 #ifndef CACHE_NODE_JOB_SELECTION_H
 #define CACHE_NODE_JOB_SELECTION_H
 
+#include <errno.h>
 #include <stdio.h>
 
-#include "cache-node/write/volume.h"
+#include "cache-node/tree/tree.h"
 
-struct selection_request {
-	struct volume *volume;
+struct selection {
+	struct file_tree *tree; /* borrowed */
 	const Larder__V1__JobSpec *spec;
-	int temp_dir_fd;
-	bool (*proceed)(void *ctx); /* asked at each entry; false gives -ECANCELED */
+	bool (*proceeds)(void *ctx); /* asked at each entry; false gives -ECANCELED */
 	void *ctx;
+	FILE *saved; /* private; NULL at first */
 };
 
-/* Lists what the globs or paths of the spec select. The caller closes *ret unless it is NULL, also after a failure. */
-MUST_CHECK int selection_make(const struct selection_request *q, FILE **ret, struct err *err);
+/* Lists the files now if the tree can change. 0, or -errno with a message; selection_done() follows in either case. */
+MUST_CHECK int selection_prepare(struct selection *s, int temp_dir_fd, struct err *err);
 
-/* 1 with the next file, 0 at the end, or -EIO. A listed path that does not exist has the type 0. */
-MUST_CHECK int selection_next(FILE *selection, struct manifest_found *ret);
+/* Frees the temporary file. */
+void selection_done(struct selection *s);
+
+/* Borrows a file of the sources @config. A listed path that does not exist has the type 0. A result other than 0 ends the pass. */
+typedef int selection_visit_fn(void *ctx, uint64_t config, const struct manifest_found *f);
+
+/* Makes one pass. 0 or -errno. */
+MUST_CHECK int selection_visit(struct selection *s, selection_visit_fn *visit, void *ctx);
 
 #endif

@@ -65,6 +65,14 @@ static bool skip_all(void *ctx, const char *path, size_t len)
 	return true;
 }
 
+static bool has_enough(void *ctx)
+{
+	struct query *q = ctx;
+
+	LOCK_GUARD(&q->answer.lock);
+	return q->abandoned || q->request.has_enough(q->request.ctx);
+}
+
 struct query *query_start(const struct query_request *request)
 {
 	struct query *q = mem_calloc(1, sizeof *q);
@@ -78,7 +86,9 @@ struct query *query_start(const struct query_request *request)
 		.key = request->key, .deadline_ns = q->deadline_ns, .done = on_stat, .ctx = q};
 	const struct source_list_request list = {.prefix = request->key,
 						 .deadline_ns = request->timeout_ns,
-						 .shallow = true,
+						 .shallow = request->kind != QUERY_BELOW,
+						 .start_after = request->start_after,
+						 .has_enough = request->has_enough ? has_enough : NULL,
 						 .first_only = request->kind == QUERY_ANY,
 						 .skips = skip_all,
 						 .entries = on_entries,

@@ -12,6 +12,7 @@ enum query_kind {
 	QUERY_STAT,  /* the entry with that key */
 	QUERY_LEVEL, /* the entries directly below a prefix; a store may also send deeper ones */
 	QUERY_ANY,   /* at most one of those */
+	QUERY_BELOW, /* all keys of a flat store that have a prefix */
 };
 
 struct query_request {
@@ -21,6 +22,8 @@ struct query_request {
 	int64_t timeout_ns; /* without any new entry */
 	/* On the source's thread, and never after query_finish(). A negative result ends the query. May be NULL. */
 	int (*entry)(void *ctx, const struct source_entry *e);
+	const char *start_after;       /* as in struct source_list_request */
+	bool (*has_enough)(void *ctx); /* as there; called like entry() */
 	void *ctx;
 };
 

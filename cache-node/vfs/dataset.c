@@ -19,6 +19,28 @@ static int open_object(void *ctx, uint64_t config, const struct manifest_found *
 	return r;
 }
 
+void vfs_describe_object(const struct vfs_attr *e, struct manifest_found *ret)
+{
+	ret->e = (struct manifest_entry){.type = MANIFEST_FILE,
+					 .source = e->source,
+					 .size = e->size,
+					 .validator = e->validator,
+					 .ordinal = e->ref,
+					 .path = e->path,
+					 .path_len = e->path_len,
+					 .key = e->key,
+					 .key_len = e->key_len};
+}
+
+int vfs_dataset_open(struct node_dataset *d, const struct vfs_attr *e, enum vfs_access access,
+		     struct cache_object **ret, struct err *err)
+{
+	struct manifest_found object;
+
+	vfs_describe_object(e, &object);
+	return open_object(d, e->config, &object, access, ret, err);
+}
+
 struct vfs *vfs_dataset_init(struct vfs_dataset *v, struct node_dataset *d)
 {
 	v->snapshot = (struct vfs_snapshot){.fs = {&vfs_snapshot_ops},

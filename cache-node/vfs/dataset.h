@@ -19,4 +19,11 @@ struct vfs *vfs_dataset_init(struct vfs_dataset *v, struct node_dataset *d);
 MUST_CHECK int vfs_dataset_tree(struct node_dataset *d, uint64_t number, struct vfs_tree **ret,
 				struct err *err);
 
+/* Describes the object of the file @e to the calls of datasets.h. Only ret->e is set, and it borrows the strings of @e. */
+void vfs_describe_object(const struct vfs_attr *e, struct manifest_found *ret);
+
+/* As vfs_open(), for any attributes whose key is NUL-terminated. */
+MUST_CHECK int vfs_dataset_open(struct node_dataset *d, const struct vfs_attr *e, enum vfs_access access,
+				struct cache_object **ret, struct err *err);
+
 #endif

@@ -30,7 +30,7 @@ static size_t cost_of(const struct vfs_record *r)
 	return sizeof(struct directory_item) + vfs_record_size(r) + ALLOCATION_OVERHEAD;
 }
 
-static uint64_t cookie_of(const char *path, size_t len)
+uint64_t directory_cookie(const char *path, size_t len)
 {
 	static const uint8_t key[16] = "larder cookies.";
 
@@ -56,7 +56,7 @@ static int append(struct directory *d, struct vfs_record *record)
 		d->items = more;
 		d->capacity = 2 * d->capacity + 4;
 	}
-	d->items[d->count].cookie = cookie_of(r->text, r->path_len);
+	d->items[d->count].cookie = directory_cookie(r->text, r->path_len);
 	d->items[d->count++].record = TAKE(r);
 	return 0;
 }
@@ -134,6 +134,26 @@ int directory_merge(struct directory *d)
 	return r;
 }
 
+void directory_sort(struct directory *d)
+{
+	tidy(d);
+}
+
+void directory_filter(struct directory *d, bool (*keeps)(void *ctx, const struct vfs_record *r), void *ctx)
+{
+	size_t kept = 0;
+
+	for (size_t i = 0; i < d->count; i++) {
+		if (keeps(ctx, d->items[i].record)) {
+			d->items[kept++] = d->items[i];
+			continue;
+		}
+		set_bytes(d, d->bytes - cost_of(d->items[i].record));
+		(void)vfs_record_free(d->items[i].record);
+	}
+	d->count = kept;
+}
+
 int directory_narrow(struct directory *d, const char *path, size_t len)
 {
 	size_t skip = len ? len + 1 : 0;
@@ -190,7 +210,7 @@ size_t directory_after(const struct directory *d, uint64_t cookie)
 
 const struct vfs_record *directory_find(const struct directory *d, const char *path, size_t len)
 {
-	uint64_t cookie = cookie_of(path, len);
+	uint64_t cookie = directory_cookie(path, len);
 
 	for (size_t i = directory_after(d, cookie - 1); i < d->count && d->items[i].cookie == cookie; i++)
 		if (compare_path(d->items[i].record, path, len) == 0)

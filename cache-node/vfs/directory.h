@@ -23,12 +23,21 @@ struct directory {
 	size_t count, capacity, bytes;
 };
 
+/* The cookie of the entry with that path. */
+uint64_t directory_cookie(const char *path, size_t len);
+
 /* Adds a copy of @e. 0; -ENOMEM; -EOVERFLOW beyond DIRECTORY_BYTES_MAX; -ENOBUFS while others hold the budget. */
 MUST_CHECK int directory_add(struct directory *d, const struct vfs_attr *e);
 
 /* Sorts and leaves one entry per path: a directory, else the file of the last source. A file that loses to a directory gets the
  * suffix of name.h, unless it is an empty object. Returns as directory_add(). */
 MUST_CHECK int directory_merge(struct directory *d);
+
+/* Only sorts, which is enough for the functions that need a merged directory if the paths are distinct. */
+void directory_sort(struct directory *d);
+
+/* Keeps the entries that @keeps accepts. */
+void directory_filter(struct directory *d, bool (*keeps)(void *ctx, const struct vfs_record *r), void *ctx);
 
 /* Keeps only the children of @path; deeper entries become the directory that holds them. Returns as directory_add(). */
 MUST_CHECK int directory_narrow(struct directory *d, const char *path, size_t len);

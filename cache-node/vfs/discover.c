@@ -24,6 +24,7 @@ struct asking {
 	size_t mount_len;
 	char key[VFS_PATH_MAX + 2];
 	size_t key_len;
+	bool keeps_keys; /* entries get their keys as paths */
 };
 
 static bool is_shown(struct asking *a, const struct vfs_attr *e)
@@ -60,9 +61,14 @@ static int add_entry(void *ctx, const struct source_entry *from)
 	if (dataset_store_of(a->filter.source->kind)
 		    ->flat) /* HEAD has whole seconds, a listing may have more */
 		e.mtime_ns -= e.mtime_ns % NS_PER_S;
-	if (MAX(e.key_len, e.target_len) > VFS_PATH_MAX || !is_shown(a, &e) ||
-	    name_of_key(e.key, e.key_len, false, a->path + a->mount_len, &e.path_len) != 0)
+	if (MAX(e.key_len, e.target_len) > VFS_PATH_MAX || !is_shown(a, &e))
 		return 0;
+	if (a->keeps_keys) {
+		e.path = e.key;
+		e.path_len = e.key_len;
+	} else if (name_of_key(e.key, e.key_len, false, a->path + a->mount_len, &e.path_len) != 0) {
+		return 0;
+	}
 	e.path_len += a->mount_len;
 	if (a->how->entries_max && a->found->count >= a->how->entries_max)
 		return -EOVERFLOW;
@@ -132,6 +138,15 @@ static int stat_source(struct asking *a, struct err *err)
 	return r == -ENOENT || r == -ENOTDIR ? 0 : MIN(r, 0);
 }
 
+static int prepare_request(struct asking *a, struct err *err)
+{
+	a->request = (struct query_request){
+		.key = a->key, .timeout_ns = a->filter.source->timeout_ns - a->how->waited_ns, .ctx = a};
+	if (a->request.timeout_ns <= 0)
+		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");
+	return node_dataset_source(a->how->dataset, a->how->config, a->index, &a->request.source, err);
+}
+
 static int ask_source(struct asking *a, const char *path, size_t len, bool children, struct err *err)
 {
 	const struct dataset_source *s = a->filter.source;
@@ -154,11 +169,7 @@ static int ask_source(struct asking *a, const char *path, size_t len, bool child
 	    (name_to_key(path + a->mount_len, len - a->mount_len, a->key, &a->key_len, &beside) != 0 ||
 	     beside || (!dataset_store_of(s->kind)->flat && !manifest_path_valid(a->key, a->key_len))))
 		return 0;
-	a->request = (struct query_request){
-		.key = a->key, .timeout_ns = s->timeout_ns - a->how->waited_ns, .ctx = a};
-	if (a->request.timeout_ns <= 0)
-		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");
-	int r = node_dataset_source(a->how->dataset, a->how->config, a->index, &a->request.source, err);
+	int r = prepare_request(a, err);
 	if (r)
 		return r;
 	return children ? list_source(a, len == at, err) : stat_source(a, err);
@@ -194,4 +205,202 @@ int discover_children(const struct discovery *how, const char *path, struct dire
 int discover_entry(const struct discovery *how, const char *path, struct directory *ret, struct err *err)
 {
 	return ask_all(how, path, strlen(path), false, ret, err);
+}
+
+/* ---- ranges of one flat store ---- */
+
+#define KEY_BYTES (SOURCE_KEY_MAX + 2)
+
+struct ranging {
+	struct asking asking;
+	struct discover_range range;
+	size_t count;
+	bool unordered, truncated;
+	char key[KEY_BYTES];       /* of the current entry or its group, with the slash of a directory */
+	char last[KEY_BYTES];      /* the greatest of those */
+	char last_file[KEY_BYTES]; /* groups come in a list of their own, so only files tell the order */
+};
+
+bool discover_can_seek(struct node_dataset *d, uint64_t config)
+{
+	const struct dataset *spec = node_dataset_spec_of(d, config);
+
+	return spec && spec->source_count == 1 && dataset_store_of(spec->sources->kind)->seekable &&
+	       strcmp(spec->sources->mount_path, "/") == 0;
+}
+
+/* The caller frees *ret, also after a failure. */
+static int ranging_new(const struct discovery *how, const char *key, struct directory *found, void **ret,
+		       struct err *err)
+{
+	struct ranging *g = *ret = mem_calloc(1, sizeof *g);
+
+	if (!g)
+		return -ENOMEM;
+	struct asking *a = &g->asking;
+	a->how = how;
+	a->found = found;
+	a->filter.source = node_dataset_spec_of(how->dataset, how->config)->sources;
+	a->key_len = strlen(key);
+	if (a->key_len > VFS_PATH_MAX)
+		return -ENAMETOOLONG;
+	memcpy(a->key, key, a->key_len + 1);
+	return prepare_request(a, err);
+}
+
+/* A store may ignore the delimiter or the start, so both are applied here too. */
+static int add_in_range(void *ctx, const struct source_entry *e)
+{
+	struct ranging *g = CONTAINER_OF(ctx, struct ranging, asking);
+	size_t skip = g->asking.key_len, len = e->key_len + (e->type == SOURCE_TYPE_DIR);
+
+	if (e->key_len > VFS_PATH_MAX || len < skip)
+		return 0;
+	*(char *)mempcpy(g->key, e->key, e->key_len) = '/';
+	const char *slash = g->range.by_level ? memchr(g->key + skip, '/', len - skip) : NULL;
+	len = slash ? (size_t)(slash - g->key) + 1 : len;
+	g->key[len] = '\0';
+	if (!slash) {
+		g->unordered |= strcmp(g->key, g->last_file) < 0;
+		memcpy(g->last_file, g->key, len + 1);
+	}
+	int order = strcmp(g->key, g->last);
+	if (!order || strcmp(g->key, g->range.after) <= 0)
+		return 0;
+	if (order > 0)
+		memcpy(g->last, g->key, len + 1);
+	g->count++;
+	if (len == skip && !g->asking.keeps_keys) /* the directory's own marker */
+		return 0;
+	return slash ? add_directory(&g->asking, g->key, len - 1) : add_entry(&g->asking, e);
+}
+
+/* Only a listing in key order can be continued from a key. */
+static bool has_enough(void *ctx)
+{
+	struct ranging *g = CONTAINER_OF(ctx, struct ranging, asking);
+
+	g->truncated = !g->unordered && g->count >= g->range.enough;
+	return g->truncated;
+}
+
+static int list_range(struct ranging *g, const struct discover_range *range, struct err *err)
+{
+	struct asking *a = &g->asking;
+
+	g->range = *range;
+	a->request.start_after =
+		strcmp(range->after, range->prefix) >= 0 && *range->after ? range->after : NULL;
+	a->request.has_enough = has_enough;
+	int r = query_finish(start(a, range->by_level ? QUERY_LEVEL : QUERY_BELOW, add_in_range),
+			     a->how->stop, err);
+	return MIN(r, 0);
+}
+
+static int copy_last(const struct ranging *g, size_t skip, char **ret)
+{
+	*ret = g->truncated ? mem_strdup(g->last + skip) : NULL;
+	return g->truncated && !*ret ? -ENOMEM : 0;
+}
+
+int discover_keys(const struct discovery *how, const struct discover_range *range, struct directory *ret,
+		  char **ret_last, struct err *err)
+{
+	CLEANUP(mem_free) void *memory = NULL;
+
+	int r = ranging_new(how, range->prefix, ret, &memory, err);
+	if (r)
+		return r == -ENAMETOOLONG ? 0 : r;
+	struct ranging *g = memory;
+	g->asking.keeps_keys = true;
+	r = list_range(g, range, err);
+	directory_sort(ret);
+	return r ? r : copy_last(g, 0, ret_last);
+}
+
+int discover_object(const struct discovery *how, const char *key, struct directory *ret, struct err *err)
+{
+	CLEANUP(mem_free) void *memory = NULL;
+
+	int r = ranging_new(how, key, ret, &memory, err);
+	if (r)
+		return r == -ENAMETOOLONG ? 0 : r;
+	struct asking *a = memory;
+	a->keeps_keys = true;
+	r = query_finish(start(a, QUERY_STAT, add_entry), how->stop, err);
+	return r == -ENOENT ? 0 : MIN(r, 0);
+}
+
+static bool is_other_directory(void *path, const struct vfs_record *r)
+{
+	return r->type != VFS_DIR || strlen(path) != r->path_len || memcmp(path, r->text, r->path_len) != 0;
+}
+
+/* The file "a" is renamed if there is a directory "a/", which may lie in the next window: "a-1" sorts between them. */
+static int rename_before_directory(struct ranging *g, size_t len, struct err *err)
+{
+	struct asking *a = &g->asking;
+	size_t path_len;
+
+	if (name_of_key(g->last, len, false, a->path, &path_len) != 0 ||
+	    !directory_find(a->found, a->path, path_len))
+		return 0;
+	memcpy(a->key, g->last, len);
+	a->key_len = len;
+	make_prefix(a);
+	a->request.start_after = NULL;
+	a->request.has_enough = NULL;
+	int r = query_finish(start(a, QUERY_ANY, NULL), a->how->stop, err);
+	if (r <= 0)
+		return r;
+	r = add_directory(a, a->key, len);
+	if (!r)
+		r = directory_merge(a->found);
+	directory_filter(a->found, is_other_directory, a->path);
+	return r;
+}
+
+/* A long name is shown as a directory with its first piece, which the previous window has if it ended in such a name. */
+static void drop_repeated_piece(struct ranging *g, const char *path)
+{
+	char *before = g->asking.path;
+	size_t len = strlen(g->range.after), skip = *path ? strlen(path) + 1 : 0;
+
+	if (!len ||
+	    name_of_key(g->range.after, len - (g->range.after[len - 1] == '/'), false, before, &len) != 0 ||
+	    len <= skip)
+		return;
+	len = skip + strcspn(before + skip, "/");
+	before[len] = '\0';
+	if (name_is_piece(before, len))
+		directory_filter(g->asking.found, is_other_directory, before);
+}
+
+int discover_window(const struct discovery *how, const char *path, const char *after, size_t enough,
+		    struct directory *ret, char **ret_last, struct err *err)
+{
+	CLEANUP(mem_free) void *memory = NULL;
+	char prefix[KEY_BYTES] = "";
+	size_t skip = 0;
+	bool beside = false;
+
+	if (*path && (name_to_key(path, strlen(path), prefix, &skip, &beside) != 0 || beside))
+		return discover_children(how, path, ret, err);
+	if (*path)
+		memcpy(prefix + skip++, "/", 2);
+	CLEANUP(free_str) char *start_after = mem_printf("%s%s", *after ? prefix : "", after);
+	int r = start_after ? ranging_new(how, prefix, ret, &memory, err) : -ENOMEM;
+	struct ranging *g = memory;
+	if (r || (skip && sync_filter_skips_directory(&g->asking.filter, prefix, skip - 1)))
+		return r == -ENAMETOOLONG ? 0 : r;
+	r = list_range(g, &(struct discover_range){prefix, start_after, true, enough}, err);
+	if (!r)
+		r = directory_merge(ret);
+	for (size_t len = skip + 1, end = g->truncated ? strlen(g->last) : 0; !r && len <= end; len++)
+		if ((uint8_t)g->last[len] < '/' && g->last[len - 1] != '/')
+			r = rename_before_directory(g, len, err);
+	if (!r)
+		r = directory_narrow(ret, path, strlen(path));
+	drop_repeated_piece(g, path);
+	return r ? r : copy_last(g, skip, ret_last);
 }

@@ -25,4 +25,29 @@ MUST_CHECK int discover_children(const struct discovery *how, const char *path, 
 MUST_CHECK int discover_entry(const struct discovery *how, const char *path, struct directory *ret,
 			      struct err *err);
 
+/* Whether the dataset is exactly one bucket or prefix whose listings can start at any key. The calls below need that. */
+bool discover_can_seek(struct node_dataset *d, uint64_t config);
+
+/* A part of a listing of the store. */
+struct discover_range {
+	const char *prefix;
+	const char *after; /* only greater keys are wanted; may be "" */
+	bool by_level;     /* keys that have a slash after the prefix are grouped */
+	size_t enough;     /* the listing ends with the page that brings it to so many keys */
+};
+
+/* Fills the empty @ret with entries whose paths are the keys themselves. A group or a marker is a directory, without its slash.
+ * *ret_last is NULL if no more keys follow, else the last key that was seen. The caller frees both, also after a failure. */
+MUST_CHECK int discover_keys(const struct discovery *how, const struct discover_range *range,
+			     struct directory *ret, char **ret_last, struct err *err);
+
+/* As discover_children(), for about @enough children that follow the name @after. That name and *ret_last are as in keys, with
+ * the slash of a directory. Consecutive windows show each path once. */
+MUST_CHECK int discover_window(const struct discovery *how, const char *path, const char *after,
+			       size_t enough, struct directory *ret, char **ret_last, struct err *err);
+
+/* Fills the empty @ret with the object @key, if there is one, as discover_keys() would. It costs one request. */
+MUST_CHECK int discover_object(const struct discovery *how, const char *key, struct directory *ret,
+			       struct err *err);
+
 #endif

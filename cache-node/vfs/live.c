@@ -1,379 +1,296 @@
+/*
+ * Lookups of single names and objects. The newest answer counts, whether it came for that name or with a listing of its directory.
+ */
 #include "cache-node/vfs/live.h"
 
 #include <errno.h>
-#include <malloc.h>
-#include <poll.h>
-#include <pthread.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/sync/scope.h"
-#include "common/base/clock.h"
-#include "common/base/list.h"
-#include "common/base/lock.h"
-#include "common/base/log.h"
+#include "cache-node/vfs/live_listing.h"
 #include "common/base/mem.h"
+#include "common/dataset/freshness.h"
 #include "common/manifest/name.h"
 
-enum { CACHE_BYTES = 32 << 20, BUCKETS = 4096, BUDGET_POLL_MS = 100 };
-#define FALLBACK_TTL_NS NS_PER_S /* of a listing that has only the manifest */
-#define BUDGET_WAIT_NS  (300 * NS_PER_S)
-#define IN_USE_NS       NS_PER_S /* a reader between two READDIRs holds no reference */
+/* A directory of at most so many entries is listed again to answer a miss. That one request answers the next misses too. */
+#define RELISTED_MAX 500
 
-/* Guarded by the lock, except that only its loader touches the entries until it is loaded, and nobody changes them later. */
-struct cached {
-	struct live_listing listing;
-	struct list bucket, age;
-	struct vfs_version version;
-	int64_t used_ns;
-	size_t bytes;
-	unsigned refs; /* one is the cache's, while it is linked */
-	bool loading;
-	int status;
-	size_t path_len;
-	char path[];
+/* ---- lifetimes ---- */
+
+const struct freshness *live_freshness(struct node_dataset *d)
+{
+	return &node_dataset_current_spec(d, NULL)->freshness;
+}
+
+static int64_t lifetime_of(const struct freshness *f, enum vfs_type type, const char *path, size_t len)
+{
+	return type == VFS_DIR ? freshness_of_directory(f, path, len)
+			       : freshness_of(f, LIFETIME_ATTRIBUTES, path, len);
+}
+
+int64_t live_record_lifetime(const struct freshness *f, const struct vfs_record *record)
+{
+	int64_t ns = lifetime_of(f, record->type, record->text, record->path_len);
+
+	return ns == LIFETIME_UNSET ? LIVE_TTL_NS : ns;
+}
+
+bool vfs_live_trusts_manifest(struct node_dataset *d, const struct vfs_attr *e)
+{
+	int64_t ns = lifetime_of(live_freshness(d), e->type, e->path, e->path_len);
+
+	return ns == LIFETIME_UNSET || ns >= LIFETIME_IMMUTABLE_NS;
+}
+
+bool vfs_live_may_fall_back(struct node_dataset *d, const char *path)
+{
+	return freshness_of(live_freshness(d), LIFETIME_LISTING, path, strlen(path)) == LIFETIME_UNSET;
+}
+
+/* ---- the cache ---- */
+
+/* One name while it is looked up. */
+struct search {
+	struct vfs_live *live;
+	const struct live_request *q;
+	const struct freshness *freshness;
+	bool wants_object; /* a directory of that name does not matter */
+	size_t len;
+	struct live_key own, parent;
 };
 
-struct vfs_live {
-	struct list link; /* in instances */
-	struct vfs *fs;
-	struct node_dataset *dataset;
-	_Atomic bool stop;
-	pthread_mutex_t lock;
-	pthread_cond_t loaded;
-	struct list by_age, buckets[BUCKETS]; /* the least recently used first */
-	size_t bytes;
-};
-
-static pthread_mutex_t instances_lock = PTHREAD_MUTEX_INITIALIZER; /* taken before the lock of an instance */
-static struct list instances = {&instances, &instances};
-static pthread_mutex_t retry_lock =
-	PTHREAD_MUTEX_INITIALIZER; /* held while a listing that ran out of budget is repeated */
-
-/* ---- the cache of listings; the lock is held ---- */
-
-static struct list *bucket_of(struct vfs_live *live, const char *path, size_t len)
+static struct search search_of(struct vfs_live *live, const struct live_request *q, bool wants_object)
 {
-	static const uint8_t key[16] = "larder listings";
-
-	return &live->buckets[siphash24(key, path, len) % BUCKETS];
-}
-
-static struct cached *find(struct vfs_live *live, const char *path, size_t len)
-{
-	struct list *bucket = bucket_of(live, path, len);
-
-	list_for_each (at, bucket) {
-		struct cached *c = LIST_ENTRY(at, struct cached, bucket);
-		if (c->path_len == len && memcmp(c->path, path, len) == 0)
-			return c;
-	}
-	return NULL;
-}
-
-static void unref(struct cached *c)
-{
-	if (--c->refs)
-		return;
-	directory_done(&c->listing.entries);
-	(void)mem_free(c);
-}
-
-static void evict(struct vfs_live *live, struct cached *c)
-{
-	list_remove(&c->bucket);
-	list_remove(&c->age);
-	live->bytes -= c->bytes;
-	unref(c);
-}
-
-/* Large directories that are being read may exceed the budget, or they would be listed again for every page. */
-static void shrink(struct vfs_live *live)
-{
-	int64_t now_ns = clock_mono_ns();
-
-	list_for_each_safe (at, next, &live->by_age) {
-		struct cached *c = LIST_ENTRY(at, struct cached, age);
-		if (live->bytes <= CACHE_BYTES)
-			break;
-		if (!c->loading && (c->bytes < CACHE_BYTES / 8 || now_ns - c->used_ns > IN_USE_NS))
-			evict(live, c);
-	}
-}
-
-static void touch(struct vfs_live *live, struct cached *c)
-{
-	c->used_ns = clock_mono_ns();
-	list_remove(&c->age);
-	list_push_back(&live->by_age, &c->age);
-}
-
-static bool is_usable(const struct cached *c, const struct live_request *q)
-{
-	return c && memcmp(&c->version, &q->version, sizeof q->version) == 0 && !c->status &&
-	       (c->loading || q->resumes || clock_mono_ns() < c->listing.expires_ns);
-}
-
-/* With a reference for the caller, who loads it. */
-static struct cached *insert(struct vfs_live *live, const struct live_request *q)
-{
+	const char *slash = strrchr(q->path, '/');
 	size_t len = strlen(q->path);
-	struct cached *old = find(live, q->path, len), *c = mem_calloc(1, sizeof *c + len);
 
-	if (!c)
-		return NULL;
-	if (old)
-		evict(live, old);
-	shrink(live);
-	*c = (struct cached){.version = q->version, .refs = 2, .loading = true, .path_len = len};
-	memcpy(c->path, q->path, len);
-	list_push_back(bucket_of(live, q->path, len), &c->bucket);
-	list_push_back(&live->by_age, &c->age);
-	return c;
+	return (struct search){
+		live,
+		q,
+		live_freshness(live->dataset),
+		wants_object,
+		len,
+		live_key_of(live, q, wants_object ? LIVE_OBJECT : LIVE_NAME, q->path, len),
+		live_key_of(live, q, LIVE_DIRECTORY, q->path, slash ? (size_t)(slash - q->path) : 0)};
 }
 
-/* ---- listing ---- */
-
-static struct discovery discovery_of(struct vfs_live *live, const struct live_request *q)
+static int64_t miss_lifetime(const struct search *s)
 {
-	return (struct discovery){live->dataset, q->version.config, q->waited_ns, &live->stop, 0};
+	int64_t ns = freshness_of(s->freshness, LIFETIME_MISS, s->q->path, s->len);
+
+	return ns != LIFETIME_UNSET ? ns : s->q->rechecks_misses ? 0 : LIVE_MISS_TTL_NS;
 }
 
-/* 0, or -ENOENT if the manifest has no such directory. */
-static int list_manifest(struct vfs_live *live, const struct live_request *q, struct directory *ret,
-			 struct err *err)
+static const struct vfs_record *record_in(const struct search *s, const struct live_item *c)
 {
-	CLEANUP(vfs_tree_close) struct vfs_tree *tree = NULL;
-	struct vfs_entry f;
-
-	if (vfs_tree_open(live->fs, &q->version, &tree, err) != 0)
-		return -EIO;
-	int r = vfs_resolve(tree, q->path, strlen(q->path), &f);
-	if (r || f.e.type != VFS_DIR)
-		return r && r != -ENOTDIR ? r : -ENOENT;
-	uint64_t dir = f.e.ref;
-	memset(&f, 0, sizeof f);
-	for (uint64_t from = dir + 1; !r && (r = vfs_readdir(tree, dir, from, &f)) == 0; from = f.e.end) {
-		if (f.e.type == VFS_DIR)
-			f.e.mtime_ns = vfs_mtime(tree, &f.e);
-		r = directory_add(ret, &f.e);
-	}
-	return r == -ENOENT ? directory_merge(ret) : r;
+	return directory_find(&c->entries, s->q->path, s->len);
 }
 
-static int load(struct vfs_live *live, const struct live_request *q, struct live_listing *ret,
-		struct err *err)
+static bool is_about_name(const void *ctx, const struct live_item *c)
 {
-	enum sync_mode mode = node_dataset_sync_mode(live->dataset, q->version.config);
-	const struct discovery how = discovery_of(live, q);
-	struct directory found = {0};
-	int listed = mode == SYNC_ON_DEMAND ? -ENOENT : list_manifest(live, q, &ret->entries, err);
+	const struct search *s = ctx;
 
-	if (listed && listed != -ENOENT)
-		return listed;
-	int r = mode == SYNC_SNAPSHOT ? 0 : discover_children(&how, q->path, &found, err);
-	ret->expires_ns = clock_mono_ns() + (r ? FALLBACK_TTL_NS : LIVE_TTL_NS);
-	if (!r) {
-		r = directory_complete(&ret->entries, &found);
-	} else if (ret->entries.count && r != -EOVERFLOW && r != -ENOMEM && r != -ENOBUFS) {
-		log_write(LOG_WARN, "cannot list a directory in the store; showing the last sync",
-			  LOG_STR("path", q->path), LOG_STR("error", err_words(err, r)), NULL);
-		r = 0;
-	}
-	directory_done(&found);
-	return r;
+	return c->key.kind == LIVE_NAME || (c->key.kind == LIVE_OBJECT && s->wants_object);
 }
 
-void vfs_live_reclaim(void)
+static bool is_complete(const struct live_item *c)
 {
-	LOCK_GUARD(&instances_lock);
-	list_for_each (instance, &instances) {
-		struct vfs_live *live = LIST_ENTRY(instance, struct vfs_live, link);
-		(void)pthread_mutex_lock(&live->lock);
-		list_for_each_safe (at, next, &live->by_age) {
-			struct cached *c = LIST_ENTRY(at, struct cached, age);
-			if (c->bytes > DIRECTORY_SMALL_BYTES && clock_mono_ns() - c->used_ns > IN_USE_NS)
-				evict(live, c);
-		}
-		(void)pthread_mutex_unlock(&live->lock);
-	}
+	return !c->last && !*c->key.after;
 }
 
-/* Listings that run out of the budget give up their memory and start again, one at a time, when there is more room. */
-static int load_within_budget(struct vfs_live *live, const struct live_request *q, struct live_listing *ret,
-			      struct err *err)
+/* Whether @c lists the directory of the name, and either has the name or is complete. */
+static bool covers_name(const void *ctx, const struct live_item *c)
 {
-	int r = load(live, q, ret, err);
-	int64_t until_ns = clock_mono_ns() + BUDGET_WAIT_NS;
-	size_t most = DIRECTORY_BYTES_MAX / 2;
+	const struct search *s = ctx;
+	size_t len = s->parent.path_len;
 
-	while (r == -ENOBUFS) {
-		directory_done(&ret->entries);
-		if (live->stop || clock_mono_ns() > until_ns)
-			return err_set(err, -ENOMEM, "too many large directories are being listed at once");
-		(void)poll(NULL, 0, BUDGET_POLL_MS);
-		if (pthread_mutex_trylock(&retry_lock) != 0)
-			continue;
-		vfs_live_reclaim();
-		if (directory_budget_used() <= most) {
-			most = directory_budget_used() / 2;
-			(void)malloc_trim(0); /* the next listing may use another thread's arena */
-			r = load(live, q, ret, err);
-		}
-		(void)pthread_mutex_unlock(&retry_lock);
-	}
-	return r;
+	if (c->key.kind == LIVE_DIRECTORY)
+		return !c->is_fallback && c->key.root == s->parent.root &&
+		       (is_complete(c) || record_in(s, c));
+	return s->wants_object && c->key.kind >= LIVE_KEYS_LEVEL && c->key.path_len == len + (len > 0) &&
+	       is_complete(c) && !record_in(s, c);
 }
 
-/* The lock is held, and given up meanwhile. */
-static void load_cached(struct vfs_live *live, const struct live_request *q, struct cached *c,
-			struct err *err)
+static int copy_record(const struct vfs_record *record, struct vfs_record **ret)
 {
-	(void)pthread_mutex_unlock(&live->lock);
-	int r = load_within_budget(live, q, &c->listing, err);
-	if (r)
-		directory_done(&c->listing.entries);
-	(void)pthread_mutex_lock(&live->lock);
-	c->status = r == -EWOULDBLOCK ? -EIO : r;
-	c->loading = false;
-	if (!list_empty(&c->age)) {
-		c->bytes = sizeof *c + c->path_len + c->listing.entries.bytes;
-		live->bytes += c->bytes;
-		touch(live, c);
-	}
-	(void)pthread_cond_broadcast(&live->loaded);
+	*ret = record ? mem_dup(record, MAX(vfs_record_size(record), sizeof *record)) : NULL;
+	return record && !*ret ? -ENOMEM : 0;
 }
 
-int vfs_live_list(struct vfs_live *live, const struct live_request *q, struct live_listing **ret,
-		  struct err *err)
+static int from_cache(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns)
 {
-	LOCK_GUARD(&live->lock);
-	struct cached *c = find(live, q->path, strlen(q->path));
-	bool usable = is_usable(c, q);
+	CLEANUP(live_item_unref) struct live_item *own = live_cache_find(&s->own, is_about_name, s);
+	CLEANUP(live_item_unref) struct live_item *listing = live_cache_find(&s->parent, covers_name, s);
+	const struct vfs_record *listed = listing ? record_in(s, listing) : NULL;
+	bool by_listing = listing && !(s->wants_object && listed && listed->type != VFS_FILE) &&
+			  (!own || listing->began_ns > own->began_ns);
 
-	if (q->tree && (!usable || c->loading))
+	if (!by_listing && !own)
 		return -EWOULDBLOCK;
-	if (usable) {
-		c->refs++;
-		touch(live, c);
-	} else if ((c = insert(live, q))) {
-		load_cached(live, q, c, err);
-	} else {
-		return -ENOMEM;
-	}
-	while (c->loading)
-		(void)pthread_cond_wait(&live->loaded, &live->lock);
-	int r = c->status;
-	if (r)
-		unref(c);
-	else
-		*ret = &c->listing;
-	return r;
+	const struct vfs_record *record = by_listing ? listed : record_in(s, own);
+	int64_t expires_ns = (by_listing ? listing : own)->began_ns +
+			     (record ? live_record_lifetime(s->freshness, record) : miss_lifetime(s));
+	if (expires_ns < s->q->asked_ns || (s->wants_object && record && record->type != VFS_FILE))
+		return -EWOULDBLOCK;
+	*ret_expires_ns = expires_ns;
+	return copy_record(record, ret);
 }
 
-void vfs_live_release(struct vfs_live *live, struct live_listing *listing)
+struct news {
+	const struct search *search;
+	const struct vfs_record *record; /* NULL: the name is absent */
+};
+
+static bool contradicts(const void *ctx, const struct live_item *c)
 {
-	LOCK_GUARD(&live->lock);
-	unref(CONTAINER_OF(listing, struct cached, listing));
+	const struct news *n = ctx;
+	const struct vfs_record *known = record_in(n->search, c);
+
+	if (c->key.kind < LIVE_DIRECTORY || (n->search->wants_object && known && known->type != VFS_FILE))
+		return false;
+	if (!known)
+		return n->record && is_complete(c) && c->key.kind != LIVE_KEYS_BELOW;
+	return !n->record || vfs_record_identity(known) != vfs_record_identity(n->record);
 }
 
-/* ---- lookup ---- */
-
-static size_t parent_length(const char *path)
+static void remember(const struct search *s, const struct vfs_record *record, int64_t began_ns)
 {
-	const char *slash = strrchr(path, '/');
+	live_cache_put(&s->own, record, began_ns);
+	live_cache_expire(&s->parent, contradicts, &(struct news){s, record});
+}
 
-	return slash ? (size_t)(slash - path) : 0;
+static bool is_name(const void *ctx, const struct live_item *c)
+{
+	(void)ctx;
+	return c->key.kind < LIVE_DIRECTORY;
+}
+
+static bool is_listing(const void *ctx, const struct live_item *c)
+{
+	return !is_name(ctx, c);
 }
 
 void vfs_live_invalidate(struct vfs_live *live, const char *path)
 {
-	LOCK_GUARD(&live->lock);
-	struct cached *c = find(live, path, parent_length(path));
+	const struct live_request q = {.path = path};
+	const struct search s = search_of(live, &q, false);
 
-	if (c)
-		c->listing.expires_ns = 0;
+	live_cache_expire(&s.own, is_name, NULL);
+	live_cache_expire(&s.parent, is_listing, NULL);
 }
 
-static int copy_from(const struct directory *d, const char *path, struct vfs_record **ret)
-{
-	const struct vfs_record *found = directory_find(d, path, strlen(path));
+/* ---- the stores ---- */
 
-	*ret = found ? mem_dup(found, MAX(vfs_record_size(found), sizeof *found)) : NULL;
-	return found && !*ret ? -ENOMEM : 0;
+static bool is_likely_miss(const void *ctx, const struct live_item *c)
+{
+	return c->key.kind == LIVE_DIRECTORY && !c->is_fallback && is_complete(c) &&
+	       c->entries.count <= RELISTED_MAX && !record_in(ctx, c);
 }
 
-static int from_cache(struct vfs_live *live, const struct live_request *q, struct vfs_record **ret,
-		      int64_t *ret_expires_ns)
+static int from_new_listing(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns,
+			    struct err *err)
 {
-	LOCK_GUARD(&live->lock);
-	struct cached *c = find(live, q->path, parent_length(q->path));
+	CLEANUP(live_item_unref)
+	struct live_item *old = miss_lifetime(s) ? live_cache_find(&s->parent, is_likely_miss, s) : NULL;
+	struct live_request q = *s->q;
 
-	if (!is_usable(c, q) || c->loading || copy_from(&c->listing.entries, q->path, ret) != 0 || !*ret)
+	if (!old)
 		return -EWOULDBLOCK;
-	touch(live, c);
-	*ret_expires_ns = c->listing.expires_ns;
-	return 0;
+	q.path = old->key.path;
+	int r = live_list_anew(s->live, &q, q.asked_ns - miss_lifetime(s), err);
+	return r ? r : from_cache(s, ret, ret_expires_ns);
 }
 
 /* What an escaped name stands for shows only in a listing. */
-static int from_stores(struct vfs_live *live, const struct live_request *q, struct vfs_record **ret,
+static int from_stores(const struct search *s, struct vfs_record **ret, int64_t *ret_expires_ns,
 		       struct err *err)
 {
-	const struct discovery how = discovery_of(live, q);
-	size_t len = strlen(q->path), start = scope_parent(q->path, len);
-	CLEANUP(free_str) char *parent = mem_strndup(q->path, parent_length(q->path));
+	const struct discovery how = live_discovery(s->live, s->q);
+	const char *path = s->q->path;
+	size_t start = scope_parent(path, s->len);
+	CLEANUP(free_str) char *parent = mem_strndup(path, s->parent.path_len);
+	int64_t began_ns = clock_mono_ns();
 	struct directory found = {0};
 
 	if (!parent)
 		return -ENOMEM;
 	start += start > 0;
-	int r = name_is_marked(q->path + start, len - start) ? discover_children(&how, parent, &found, err)
-							     : discover_entry(&how, q->path, &found, err);
+	int r = name_is_marked(path + start, s->len - start) ? discover_children(&how, parent, &found, err)
+							     : discover_entry(&how, path, &found, err);
 	if (!r)
-		r = copy_from(&found, q->path, ret);
-	if (*ret)
-		vfs_live_invalidate(live, q->path);
+		r = copy_record(directory_find(&found, path, s->len), ret);
 	directory_done(&found);
-	return r == -EWOULDBLOCK ? -EIO : r;
+	if (r)
+		return r == -EWOULDBLOCK ? -EIO : r;
+	remember(s, *ret, began_ns);
+	*ret_expires_ns = began_ns + (*ret ? live_record_lifetime(s->freshness, *ret) : miss_lifetime(s));
+	return 0;
+}
+
+/* -ENOENT if the manifest does not decide. */
+static int from_manifest(const struct search *s, bool is_frozen, struct vfs_record **ret)
+{
+	struct vfs_entry f;
+
+	int r = vfs_resolve(s->q->tree, s->q->path, s->len, &f);
+	if (r || (s->len && !is_frozen && !vfs_live_trusts_manifest(s->live->dataset, &f.e)))
+		return r && r != -ENOTDIR ? r : -ENOENT;
+	if (f.e.type == VFS_DIR)
+		f.e.mtime_ns = vfs_mtime(s->q->tree, &f.e);
+	*ret = vfs_record_new(&f.e);
+	return *ret ? 0 : -ENOMEM;
 }
 
 int vfs_live_lookup(struct vfs_live *live, const struct live_request *q, struct vfs_record **ret,
 		    int64_t *ret_expires_ns, struct err *err)
 {
-	struct vfs_entry f;
+	const struct search s = search_of(live, q, false);
+	bool is_frozen = node_dataset_sync_mode(live->dataset, q->version.config) == SYNC_SNAPSHOT;
 
 	*ret = NULL;
-	*ret_expires_ns = clock_mono_ns() + LIVE_TTL_NS;
-	if (!q->tree)
-		return node_dataset_sync_mode(live->dataset, q->version.config) == SYNC_SNAPSHOT
-			       ? 0
-			       : from_stores(live, q, ret, err);
-	int r = vfs_resolve(q->tree, q->path, strlen(q->path), &f);
-	if (r)
-		return r == -ENOENT || r == -ENOTDIR ? from_cache(live, q, ret, ret_expires_ns) : r;
-	if (f.e.type == VFS_DIR)
-		f.e.mtime_ns = vfs_mtime(q->tree, &f.e);
-	*ret = vfs_record_new(&f.e);
-	return *ret ? 0 : -ENOMEM;
+	int r = q->tree ? from_manifest(&s, is_frozen, ret) : -ENOENT;
+	*ret_expires_ns = q->asked_ns + (*ret ? LIVE_TTL_NS : LIVE_MISS_TTL_NS);
+	if (r != -ENOENT || is_frozen)
+		return r == -ENOENT ? 0 : r;
+	r = from_cache(&s, ret, ret_expires_ns);
+	if (r != -EWOULDBLOCK || q->tree)
+		return r;
+	r = from_new_listing(&s, ret, ret_expires_ns, err);
+	return r == -EWOULDBLOCK ? from_stores(&s, ret, ret_expires_ns, err) : r;
 }
 
-/* ---- life ---- */
+int vfs_live_find_object(struct vfs_live *live, const struct live_request *q, struct vfs_record **ret,
+			 struct err *err)
+{
+	const struct search s = search_of(live, q, true);
+	const struct discovery how = live_discovery(live, q);
+	bool cacheable = name_is_plain(
+		q->path, s.len); /* other keys could be taken for the paths of directories or escaped names */
+	int64_t expires_ns, began_ns = clock_mono_ns();
+	struct directory found = {0};
+
+	*ret = NULL;
+	int r = cacheable ? from_cache(&s, ret, &expires_ns) : -EWOULDBLOCK;
+	if (r != -EWOULDBLOCK || q->tree)
+		return r;
+	r = discover_object(&how, q->path, &found, err);
+	if (!r)
+		r = copy_record(found.count ? found.items->record : NULL, ret);
+	if (!r && cacheable)
+		remember(&s, *ret, began_ns);
+	directory_done(&found);
+	return r == -EWOULDBLOCK ? -EIO : r;
+}
+
+/* ---- users ---- */
 
 struct vfs_live *vfs_live_new(struct vfs *fs, struct node_dataset *d)
 {
-	struct vfs_live *live = mem_calloc(1, sizeof *live);
+	struct vfs_live *live = mem_alloc(sizeof *live);
 
-	if (!live)
-		return NULL;
-	live->fs = fs;
-	live->dataset = d;
-	(void)pthread_mutex_init(&live->lock, NULL);
-	(void)pthread_cond_init(&live->loaded, NULL);
-	list_init(&live->by_age);
-	for (size_t i = 0; i < BUCKETS; i++)
-		list_init(&live->buckets[i]);
-	LOCK_GUARD(&instances_lock);
-	list_push_back(&instances, &live->link);
+	if (live)
+		*live = (struct vfs_live){.fs = fs, .dataset = d};
 	return live;
 }
 
@@ -384,14 +301,5 @@ void vfs_live_stop(struct vfs_live *live)
 
 struct vfs_live *vfs_live_free(struct vfs_live *live)
 {
-	if (!live)
-		return NULL;
-	(void)pthread_mutex_lock(&instances_lock);
-	list_remove(&live->link);
-	(void)pthread_mutex_unlock(&instances_lock);
-	list_for_each_safe (at, next, &live->by_age)
-		evict(live, LIST_ENTRY(at, struct cached, age));
-	(void)pthread_cond_destroy(&live->loaded);
-	(void)pthread_mutex_destroy(&live->lock);
 	return mem_free(live);
 }

@@ -1,7 +1,9 @@
 /*
- * live - the namespace of the sync modes Lookup and OnDemand: the manifest first, then the stores.
+ * live - the namespace of the sync modes Lookup and OnDemand: the manifest, and what the stores say.
  *
- * Its entries are records (record.h) and not references into a tree. Listings are cached for a minute, in bounded memory.
+ * Its entries are records (record.h) and not references into a tree. Answers of the stores are kept in one cache per node,
+ * for as long as spec.freshness allows. Calls return 0, -EWOULDBLOCK (see live_request.tree) or -errno with a message.
+ *
  * Threads: all calls from any thread.
  */
 #ifndef CACHE_NODE_VFS_LIVE_H
@@ -12,47 +14,99 @@
 #include "cache-node/vfs/discover.h"
 #include "common/base/clock.h"
 
-#define LIVE_TTL_NS (60 * NS_PER_S)
+#define LIVE_TTL_NS      (60 * NS_PER_S) /* the default lifetime of listings and attributes */
+#define LIVE_MISS_TTL_NS NS_PER_S        /* the default lifetime of a miss in a mount */
 
-struct vfs_live;
+/* One user of the namespace. It holds no resources. */
+struct vfs_live {
+	struct vfs *fs;
+	struct node_dataset *dataset;
+	_Atomic bool stop;
+};
 
 struct live_request {
 	struct vfs_version version;
 	const char *path;
 	struct vfs_tree
 		*tree; /* of that version. Given: the call returns -EWOULDBLOCK in place of asking a store */
-	int64_t waited_ns; /* counts against the timeouts of the sources */
-	bool resumes;      /* a listing of any age will do */
-};
-
-struct live_listing {
-	struct directory entries;
-	_Atomic int64_t expires_ns; /* CLOCK_MONOTONIC */
+	int64_t asked_ns;     /* when the user asked (CLOCK_MONOTONIC); lifetimes count up to this time */
+	int64_t waited_ns;    /* counts against the timeouts of the sources */
+	bool resumes;         /* the call continues a listing, so a copy of any age will do */
+	bool rechecks_misses; /* misses are not reused unless the spec says so */
 };
 
 /* @fs, the snapshot backend of @d, and @d must outlive the result. NULL: out of memory. */
 MUST_CHECK struct vfs_live *vfs_live_new(struct vfs *fs, struct node_dataset *d);
 
-/* Makes calls that wait for a store fail soon. */
+/* Makes this user's calls that wait for a store fail soon. */
 void vfs_live_stop(struct vfs_live *live);
 
 /* Accepts NULL; returns NULL. */
 struct vfs_live *vfs_live_free(struct vfs_live *live);
 
-/* Finds a path. Call it with a tree first: only then is the manifest consulted. 0 with *ret owned by the caller, or NULL if there
- * is no such name; -EWOULDBLOCK; -errno with a message. */
+/* ---- names ---- */
+
+/* Finds a path. Call it with a tree first: only then is the manifest consulted. *ret is owned by the caller, and NULL if there is
+ * no such name. Either answer may be reused until *ret_expires_ns. */
 MUST_CHECK int vfs_live_lookup(struct vfs_live *live, const struct live_request *q, struct vfs_record **ret,
 			       int64_t *ret_expires_ns, struct err *err);
 
-/* Lists a directory. 0, and the caller passes *ret to vfs_live_release(); -EWOULDBLOCK; -errno with a message. */
-MUST_CHECK int vfs_live_list(struct vfs_live *live, const struct live_request *q, struct live_listing **ret,
-			     struct err *err);
-void vfs_live_release(struct vfs_live *live, struct live_listing *listing);
+/* Finds the object whose key is q->path, without the manifest. *ret is as above, with the key as its path. The dataset must
+ * satisfy discover_can_seek(). */
+MUST_CHECK int vfs_live_find_object(struct vfs_live *live, const struct live_request *q,
+				    struct vfs_record **ret, struct err *err);
 
-/* @path has changed in the store: the listing of its directory expires. */
+/* Whether an entry of the manifest is shown without asking the store whether it has changed. */
+bool vfs_live_trusts_manifest(struct node_dataset *d, const struct vfs_attr *e);
+
+/* Whether the manifest is shown in place of a listing of @path that failed. */
+bool vfs_live_may_fall_back(struct node_dataset *d, const char *path);
+
+/* ---- listings ---- */
+
+/* A position in a directory, for a mount. Zero it before its first use. */
+struct live_cursor {
+	struct live_item *item; /* a reference */
+	size_t next;
+	bool streams;
+};
+
+/* Places @ret after the entry with @cookie, or with 0 at the start. -ESTALE if a streamed listing cannot find that entry again. */
+MUST_CHECK int vfs_live_readdir(struct vfs_live *live, const struct live_request *q, uint64_t cookie,
+				struct live_cursor *ret, struct err *err);
+
+/* The next entry that is at hand, borrowed from @c, or NULL. Only a first result of NULL means the end of the directory. */
+const struct vfs_record *live_cursor_next(struct live_cursor *c, uint64_t *ret_cookie,
+					  int64_t *ret_expires_ns);
+
+/* Releases the listing, if there is one. */
+void live_cursor_done(struct live_cursor *c);
+
+/* Gets an entry and its name or key, with the slash of a directory. A non-zero result ends the listing, which returns it. */
+typedef int live_visit_fn(void *ctx, const char *name, const struct vfs_record *record);
+
+/* Visits the children of q->path whose names, as in keys, are not less than @from, in that order. */
+MUST_CHECK int vfs_live_list(struct vfs_live *live, const struct live_request *q, const char *from,
+			     live_visit_fn *visit, void *ctx, struct err *err);
+
+/* Visits the keys of @range that are not less than @from, in order, as the store lists them. Before each further request it calls
+ * @visit with NULL for both. The dataset must satisfy discover_can_seek(). */
+MUST_CHECK int vfs_live_scan(struct vfs_live *live, const struct live_request *q,
+			     const struct discover_range *range, const char *from, live_visit_fn *visit,
+			     void *ctx, struct err *err);
+
+/* ---- the cache ---- */
+
+/* @path has changed in the store: what is known of it and the listing of its directory expire. */
 void vfs_live_invalidate(struct vfs_live *live, const char *path);
 
-/* Drops the large listings of all mounts that nobody is reading, to make room after -ENOBUFS from directory_add(). */
+/* Everything that is known of @d expires. */
+void vfs_live_forget(struct node_dataset *d);
+
+/* Drops the large listings that nobody is reading, to make room after -ENOBUFS from directory_add(). */
 void vfs_live_reclaim(void);
+
+/* Drops the large listings that were not used for ten minutes. */
+void vfs_live_trim(void);
 
 #endif

@@ -5,7 +5,6 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/storage/sidecar.h"
-#include "cache-node/vfs/vfs.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -37,10 +36,10 @@ static char *to_string(ProtobufCBinaryData bytes)
 	return mem_strndup(bytes.len ? (const char *)bytes.data : "", bytes.len);
 }
 
-int browse_init(struct browse *b, struct directory_pager *pager, const Larder__V1__BrowseRequest *q,
+int browse_init(struct browse *b, const struct status_sources *parts, const Larder__V1__BrowseRequest *q,
 		struct err *err)
 {
-	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(pager->datasets, q->dataset);
+	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(parts->datasets, q->dataset);
 	CLEANUP(free_str) char *path = to_string(q->path);
 	CLEANUP(free_str) char *after = to_string(q->after);
 	struct directory_page page = {
@@ -53,7 +52,7 @@ int browse_init(struct browse *b, struct directory_pager *pager, const Larder__V
 	*b = (struct browse){.json = json_make("{'entries':[]}"),
 			     .placement = ring ? ring->mark : 0,
 			     .query = LARDER__V1__PEER_QUERY__INIT};
-	int r = path && after ? directory_pager_list(pager, &page, &cause) : -ENOMEM;
+	int r = path && after ? directory_page_list(parts->volumes, &page, &cause) : -ENOMEM;
 	if (r) {
 		cJSON_Delete(b->json);
 		return err_set(err, r, "cannot list that path of %s: %s", node_dataset_name(d),

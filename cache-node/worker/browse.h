@@ -25,7 +25,7 @@ struct browse {
 };
 
 /* Lists the page. @q must outlive @b. 0, and browse_finish() must follow; -errno with a message. */
-MUST_CHECK int browse_init(struct browse *b, struct directory_pager *pager,
+MUST_CHECK int browse_init(struct browse *b, const struct status_sources *parts,
 			   const Larder__V1__BrowseRequest *q, struct err *err);
 
 /* Adds a node's @report, which may be NULL, to a struct browse. */

@@ -72,7 +72,6 @@ static size_t answer_peer(void *ctx, const uint8_t *bytes, size_t len, uint8_t o
 void console_init(struct console *c, struct status_sources *parts, struct member *member, struct peers *peers)
 {
 	*c = (struct console){.parts = parts, .member = member, .peers = peers, .handler = {answer_peer, c}};
-	directory_pager_init(&c->pager, parts->datasets, parts->volumes);
 	if (peers)
 		peers_set_query_handler(peers, &c->handler);
 }
@@ -173,7 +172,7 @@ static int make_page(struct console *c, const Larder__V1__BrowseRequest *request
 {
 	struct browse page;
 
-	int r = browse_init(&page, &c->pager, request, err);
+	int r = browse_init(&page, c->parts, request, err);
 	if (r)
 		return r;
 	gather(c, &page.query, browse_add_report, &page);

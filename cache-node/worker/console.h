@@ -16,7 +16,6 @@ struct console {
 	struct member *member;
 	struct peers *peers; /* NULL: no peer cache */
 	struct peer_query_handler handler;
-	struct directory_pager pager;
 };
 
 /* Starts answering other nodes. @c and the other arguments must live as long as the process. */

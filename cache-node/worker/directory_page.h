@@ -1,14 +1,12 @@
 /*
- * directory_page - lists one page of a directory for the console, from a version, from the stores, or from a writable dataset.
+ * directory_page - lists one page of a directory for the console.
  *
  * Threads: all calls from any thread. A listing may wait for the masters or a store.
  */
 #ifndef CACHE_NODE_WORKER_DIRECTORY_PAGE_H
 #define CACHE_NODE_WORKER_DIRECTORY_PAGE_H
 
-#include <pthread.h>
-
-#include "cache-node/write/volume.h"
+#include "cache-node/tree/tree.h"
 
 #define PAGE_ENTRIES 100u
 
@@ -31,21 +29,7 @@ struct directory_page {
 	bool more;        /* result: another page follows */
 };
 
-struct directory_pager {
-	struct datasets *datasets;
-	struct volumes *volumes;
-	pthread_mutex_t lock;
-	struct store_listings *
-		listings; /* of the dataset that was browsed last, so that its next page needs no new listing */
-};
-
-/* All arguments must live as long as the process. */
-void directory_pager_init(struct directory_pager *p, struct datasets *datasets, struct volumes *volumes);
-
 /* Calls page->add() for at most PAGE_ENTRIES entries. 0, or -errno, possibly with a message. */
-MUST_CHECK int directory_pager_list(struct directory_pager *p, struct directory_page *page, struct err *err);
-
-/* Frees listings that were not used for a minute. */
-void directory_pager_expire(struct directory_pager *p);
+MUST_CHECK int directory_page_list(struct volumes *volumes, struct directory_page *page, struct err *err);
 
 #endif

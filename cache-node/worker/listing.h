@@ -1,5 +1,5 @@
 /*
- * listing - the tree of a dataset for people: children, globs, one entry, the bytes of a file. Always of the head.
+ * listing - the tree of a dataset for people: children, globs, one entry, the bytes of a file. It shows what mounts show.
  */
 #ifndef CACHE_NODE_WORKER_LISTING_H
 #define CACHE_NODE_WORKER_LISTING_H
@@ -9,20 +9,15 @@
 
 #include "api/larder/v1/node.pb-c.h"
 #include "cache-node/datasets/datasets.h"
+#include "cache-node/tree/tree.h"
 #include "cache-node/vfs/ino.h"
-#include "cache-node/vfs/vfs.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
 #define LISTING_BATCH 256 /* entries of one message */
 
-struct volumes;
-
 /* Initializes a message from the attributes of an entry; borrows from @e. */
 void listing_describe(const struct vfs_attr *e, const uint8_t ino_key[INO_KEY_BYTES], Larder__V1__Entry *out);
-
-/* Adds how much of a file is cached. @o is NULL for an empty one. */
-void listing_describe_cached(struct cache_object *o, Larder__V1__Entry *out);
 
 /* Sends the children of a directory (or all below it), or what matches a glob. @send takes a borrowed message; false: stop.
  * 0, -ENOENT (no such path, no match), -EINVAL (bad glob), -ECANCELED. */

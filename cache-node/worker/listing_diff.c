@@ -3,8 +3,6 @@
  */
 #include <errno.h>
 
-#include "cache-node/vfs/dataset.h"
-#include "cache-node/vfs/ino.h"
 #include "cache-node/worker/listing.h"
 #include "common/base/mem.h"
 #include "common/message.h"
@@ -13,16 +11,13 @@
 
 static void describe_version(struct node_dataset *d, const struct catalog_head *head, Larder__V1__Version *v)
 {
-	CLEANUP(vfs_tree_close) struct vfs_tree *m = NULL;
 	struct vfs_stats stats = {0};
 	struct err err = {0};
 
-	if (vfs_dataset_tree(d, head->version, &m, &err)) {
+	if (tree_version_stats(d, head->version, &stats, &err)) {
 		char *text = mem_strdup(err.text);
 		if (text)
 			v->message = text;
-	} else {
-		vfs_statfs(m, &stats);
 	}
 	v->version = head->version;
 	v->committed_ns = head->committed_ns;
@@ -126,8 +121,6 @@ static int on_change(void *ctx, const struct vfs_attr *old, const struct vfs_att
 int listing_diff(struct node_dataset *d, const Larder__V1__DiffRequest *q,
 		 bool (*send)(void *ctx, const Larder__V1__ChangeBatch *batch), void *ctx, struct err *err)
 {
-	CLEANUP(vfs_tree_close) struct vfs_tree *from = NULL;
-	CLEANUP(vfs_tree_close) struct vfs_tree *to = NULL;
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct differ));
 	struct differ *x = memory;
 
@@ -138,11 +131,7 @@ int listing_diff(struct node_dataset *d, const Larder__V1__DiffRequest *q,
 	ino_key_of(node_dataset_name(d), x->ino_key);
 	if (!q->from || !q->to)
 		return err_set(err, -ENOENT, "version 0 does not exist; versions start at 1");
-	int r = vfs_dataset_tree(d, q->from, &from, err);
-	if (!r)
-		r = vfs_dataset_tree(d, q->to, &to, err);
-	if (!r)
-		r = vfs_diff(from, to, on_change, x, err);
+	int r = tree_diff_versions(d, q->from, q->to, on_change, x, err);
 	flush(x);
 	return !r && x->refused ? -ECANCELED : r;
 }

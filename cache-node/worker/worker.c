@@ -23,6 +23,7 @@
 #include "cache-node/peer/peers.h"
 #include "cache-node/supervisor/control.h"
 #include "cache-node/supervisor/node_memory.h"
+#include "cache-node/tree/tree.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/metrics.h"
 #include "cache-node/worker/mounts.h"
@@ -433,7 +434,7 @@ int worker_main(const struct worker_start *start)
 	(void)sigaddset(&signals, SIGTERM);
 	(void)sigaddset(&signals, SIGINT);
 	while (sigtimedwait(&signals, NULL, &(struct timespec){.tv_sec = TRIM_S}) < 0) {
-		directory_pager_expire(&w->console.pager);
+		trees_trim();
 		(void)malloc_trim(0);
 	}
 	stop(w);

@@ -241,6 +241,10 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 		return &d->write.defaults.encryption_key;
 	case F_WRITE_STORAGE_CLASS:
 		return &d->write.defaults.storage_class;
+	case F_GATEWAY_BUCKET:
+		return &d->gateway.bucket;
+	case F_GATEWAY_PREFIX:
+		return &d->gateway.prefix;
 	case F_WRITE_ACL:
 		return &d->write.defaults.acl;
 	case F_SECRET_NAME:
@@ -249,6 +253,12 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 	default:
 		return NULL;
 	}
+}
+
+static struct freshness_rule *last_rule(struct dataset *d)
+{
+	CHECK(d->freshness.rule_count);
+	return &d->freshness.rules[d->freshness.rule_count - 1];
 }
 
 static struct dataset_list *list_slot(struct dataset *d, struct dataset_source *s, enum field_id id)
@@ -262,6 +272,8 @@ static struct dataset_list *list_slot(struct dataset *d, struct dataset_source *
 		return &d->sync.paths;
 	case F_WRITE_COMMIT_FILES:
 		return &d->write.commit_files;
+	case F_RULE_PATHS:
+		return &last_rule(d)->paths;
 	case F_PRELOAD_PATHS:
 		return &d->preload.paths;
 	default:
@@ -311,6 +323,22 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_SYNC_INTERVAL:
 		d->sync.interval_ns = v;
+		break;
+	case F_FRESHNESS_PRESET:
+		d->freshness.for_tables = v != 0;
+		break;
+	case F_LISTINGS:
+	case F_ATTRIBUTES:
+	case F_MISSES:
+		d->freshness.lifetimes_ns[id - F_LISTINGS] = v;
+		break;
+	case F_RULE_LISTINGS:
+	case F_RULE_ATTRIBUTES:
+	case F_RULE_MISSES:
+		last_rule(d)->lifetimes_ns[id - F_RULE_LISTINGS] = v;
+		break;
+	case F_GATEWAY_HEADERS:
+		d->gateway.hides_headers = v != 0;
 		break;
 	case F_RETENTION_VERSIONS:
 		d->retention.versions = (uint32_t)v;
@@ -405,7 +433,8 @@ static char *normal_text(enum field_id id, const char *text)
 	size_t len = strlen(text);
 	if (id == F_SERVICE_ACCOUNT)
 		return mem_printf(DATASET_ACCOUNT_PREFIX "%s", text);
-	if ((id == F_PREFIX || setting == SOURCE_PREFIX) && len > 0 && text[len - 1] != '/')
+	if ((id == F_PREFIX || id == F_GATEWAY_PREFIX || setting == SOURCE_PREFIX) && len > 0 &&
+	    text[len - 1] != '/')
 		return mem_printf("%s/", text);
 	while ((id == F_ENDPOINT || setting == SOURCE_ENDPOINT || id == F_FILE_PATH) && len > 1 &&
 	       text[len - 1] == '/')
@@ -578,7 +607,24 @@ struct dataset *dataset_new(void)
 	CLEANUP(dataset_free) struct dataset *d = mem_calloc(1, sizeof *d);
 	if (!d || assign_defaults(d, 0, false) != 0)
 		return NULL;
+	for (size_t i = 0; i < LIFETIME_KINDS; i++)
+		d->freshness.lifetimes_ns[i] = LIFETIME_UNSET;
 	return TAKE(d);
+}
+
+int dataset_add_rule(struct dataset *d, struct err *err)
+{
+	struct freshness *f = &d->freshness;
+
+	if (f->rule_count >= (size_t)field_get(F_RULES)->max)
+		return err_set(err, -EINVAL, "has more than %d rules", (int)field_get(F_RULES)->max);
+	struct freshness_rule *rules = mem_resize(f->rules, f->rule_count + 1, sizeof *rules);
+	if (!rules)
+		return err_set(err, -ENOMEM, "out of memory");
+	f->rules = rules;
+	rules[f->rule_count++] =
+		(struct freshness_rule){.lifetimes_ns = {LIFETIME_UNSET, LIFETIME_UNSET, LIFETIME_UNSET}};
+	return 0;
 }
 
 int dataset_add_source(struct dataset *d, struct err *err)
@@ -691,10 +737,12 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 		return err_set(err, -EINVAL, "metadata.name is missing");
 	if (d->source_count == 0 && d->write.mode != WRITE_SCRATCH)
 		return err_set(err, -EINVAL, "spec.sources is missing; a Dataset needs at least one source");
-	if (d->sync.mode == SYNC_ON_DEMAND && (d->version || d->preload.enabled))
+	if (d->sync.mode == SYNC_ON_DEMAND && d->version)
 		return err_set(err, -EINVAL,
-			       "spec.%s needs a listing, which spec.sync.mode: OnDemand does not make",
-			       d->version ? "version" : "preload");
+			       "spec.version needs a listing, which spec.sync.mode: OnDemand does not make");
+	for (size_t i = 0; i < d->freshness.rule_count; i++)
+		if (!d->freshness.rules[i].paths.count)
+			return err_set(err, -EINVAL, "spec.freshness.rules[%zu].paths is empty", i);
 	if (d->cache.quota_bytes && d->cache.floor_bytes > d->cache.quota_bytes)
 		return err_set(
 			err, -EINVAL,

@@ -16,6 +16,9 @@ MUST_CHECK struct dataset *dataset_new(void);
 /* Adds a source with its defaults. 0, -EINVAL (too many), -ENOMEM. */
 MUST_CHECK int dataset_add_source(struct dataset *d, struct err *err);
 
+/* Appends an empty rule to spec.freshness. The fields of a rule are assigned to the last one. 0, or -errno with a message. */
+MUST_CHECK int dataset_add_rule(struct dataset *d, struct err *err);
+
 /* A scalar as text, of any type. @source counts for fields of a source. Fields that nothing acts on are only checked. */
 MUST_CHECK int dataset_assign(struct dataset *d, size_t source, enum field_id id, const char *text,
 			      struct err *err);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/dataset/stores.h"
 #include "common/dataset/assign.h"
 #include "common/dataset/glob.h"
 
@@ -36,6 +37,11 @@ struct dataset *dataset_free(struct dataset *d)
 		source_done(&d->sources[i]);
 	(void)mem_free(d->sources);
 	dataset_list_done(&d->sync.paths);
+	for (size_t i = 0; i < d->freshness.rule_count; i++)
+		dataset_list_done(&d->freshness.rules[i].paths);
+	(void)mem_free(d->freshness.rules);
+	(void)mem_free(d->gateway.bucket);
+	(void)mem_free(d->gateway.prefix);
 	dataset_list_done(&d->cache.node_selector);
 	dataset_list_done(&d->preload.paths);
 	dataset_list_done(&d->write.commit_files);
@@ -47,6 +53,17 @@ struct dataset *dataset_free(struct dataset *d)
 	(void)mem_free(d->namespace_);
 	(void)mem_free(d->name);
 	return mem_free(d);
+}
+
+const char *dataset_gateway_prefix(const struct dataset *d)
+{
+	if (d->gateway.prefix && *d->gateway.prefix)
+		return d->gateway.prefix + (*d->gateway.prefix == '/');
+	if (d->source_count != 1 || strcmp(d->sources->mount_path, "/") != 0)
+		return "";
+	const char *prefix =
+		d->sources->kind == SOURCE_S3 ? d->sources->s3.prefix : d->sources->setting[SOURCE_PREFIX];
+	return prefix && dataset_store_of(d->sources->kind)->flat ? prefix : "";
 }
 
 void dataset_full_name(const struct dataset *d, char out[DATASET_FULL_MAX])

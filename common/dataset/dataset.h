@@ -67,6 +67,22 @@ struct dataset_source {
 
 enum sync_mode { SYNC_SNAPSHOT, SYNC_LOOKUP, SYNC_ON_DEMAND };
 
+enum lifetime_kind { LIFETIME_LISTING, LIFETIME_ATTRIBUTES, LIFETIME_MISS, LIFETIME_KINDS };
+#define LIFETIME_UNSET INT64_C(-1)
+
+struct freshness_rule {
+	struct dataset_list paths; /* globs */
+	int64_t lifetimes_ns[LIFETIME_KINDS];
+};
+
+/* spec.freshness; freshness.h evaluates it. */
+struct freshness {
+	bool for_tables;
+	int64_t lifetimes_ns[LIFETIME_KINDS];
+	struct freshness_rule *rules;
+	size_t rule_count;
+};
+
 enum write_mode { WRITE_THROUGH, WRITE_BACK, WRITE_SCRATCH };
 #define WRITE_REPLICAS_MAX 5
 
@@ -84,6 +100,12 @@ struct dataset {
 		int64_t interval_ns;       /* 0: on request and on a change of the spec only */
 		struct dataset_list paths; /* globs; none: everything */
 	} sync;
+	struct freshness freshness;
+	struct {
+		char *bucket; /* NULL: none */
+		char *prefix; /* as given; see dataset_gateway_prefix() */
+		bool hides_headers;
+	} gateway;
 	struct {
 		uint32_t versions; /* most that are kept, the newest included; at least 1 */
 		int64_t age_ns;    /* how long after a newer one took its place; 0: without end */
@@ -152,6 +174,9 @@ MUST_CHECK char *dataset_trust_domain(const struct dataset *d, size_t source);
 
 /* Hash of all that a manifest depends on: stores, mount paths, include and exclude. A changed one needs a new sync. */
 uint64_t dataset_config_hash(const struct dataset *d);
+
+/* What precedes the dataset's keys in gateway.bucket: "", or text that ends in a slash. It is borrowed from @d. */
+const char *dataset_gateway_prefix(const struct dataset *d);
 
 /* Whether a path below the source's root (no slash at its start) is part of the dataset by include and exclude. */
 bool dataset_source_takes(const struct dataset_source *s, const char *path, size_t len);

@@ -14,6 +14,9 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 			ret[count++] = dataset_store_of(kind)->name;
 	}
 	ret[count++] = "sync.mode";
+	ret[count++] = "freshness";
+	ret[count++] = "gateway";
+	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
 	ret[count++] = "write";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
 	ret[count++] = FEATURE_WRITE_FORMAT_2;
@@ -36,6 +39,14 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 {
 	if (spec->write && lacks(features, count, "write"))
 		return "write";
+	if (spec->freshness && lacks(features, count, "freshness"))
+		return "freshness";
+	if (spec->gateway && lacks(features, count, "gateway"))
+		return "gateway";
+	if (spec->preload && spec->preload->enabled && spec->sync &&
+	    spec->sync->mode == LARDER__V1__SYNC__MODE__ON_DEMAND &&
+	    lacks(features, count, "preload.unlisted"))
+		return "preload.unlisted";
 	const Larder__V1__WritePolicy *w = spec->write;
 	if (w && (*w->encryption || *w->encryption_key || *w->storage_class || *w->acl) &&
 	    lacks(features, count, "write.encryption"))

@@ -51,7 +51,7 @@ enum field_id field_needed(enum field_kind kind, const char *parent, enum field_
 
 bool field_of_source(enum field_id id)
 {
-	return strchr(field_get(id)->path, '[') != NULL;
+	return id > F_SOURCES && id < F_VERSION;
 }
 
 void field_path(enum field_id id, size_t source, char out[FIELD_PATH_MAX])

@@ -4,6 +4,7 @@
 
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
+#include "common/dataset/freshness.h"
 #include "common/dataset/secret.h"
 #include "common/dataset/stores.h"
 
@@ -190,6 +191,52 @@ static int put_sync(Larder__V1__Dataset *m, const struct dataset *d)
 	return put_list(&m->sync->n_paths, &m->sync->paths, &d->sync.paths);
 }
 
+static int put_lifetimes(size_t *count, int64_t **slot, const int64_t lifetimes_ns[LIFETIME_KINDS])
+{
+	*slot = mem_dup(lifetimes_ns, LIFETIME_KINDS * sizeof *lifetimes_ns);
+	*count = *slot ? LIFETIME_KINDS : 0;
+	return *slot ? 0 : -ENOMEM;
+}
+
+static int put_rule(Larder__V1__Freshness *m, const struct freshness_rule *from)
+{
+	Larder__V1__Freshness__Rule *rule = mem_alloc(sizeof *rule);
+
+	if (!rule)
+		return -ENOMEM;
+	larder__v1__freshness__rule__init(rule);
+	m->rules[m->n_rules++] = rule;
+	int r = put_list(&rule->n_paths, &rule->paths, &from->paths);
+	return r ? r : put_lifetimes(&rule->n_lifetimes_ns, &rule->lifetimes_ns, from->lifetimes_ns);
+}
+
+static int put_freshness(Larder__V1__Dataset *m, const struct freshness *from)
+{
+	Larder__V1__Freshness *to = m->freshness = mem_alloc(sizeof *to);
+
+	if (!to)
+		return -ENOMEM;
+	larder__v1__freshness__init(to);
+	to->preset = (Larder__V1__Freshness__Preset)from->for_tables;
+	if (from->rule_count && !(to->rules = mem_calloc(from->rule_count, sizeof *to->rules)))
+		return -ENOMEM;
+	int r = put_lifetimes(&to->n_lifetimes_ns, &to->lifetimes_ns, from->lifetimes_ns);
+	for (size_t i = 0; r == 0 && i < from->rule_count; i++)
+		r = put_rule(to, &from->rules[i]);
+	return r;
+}
+
+static int put_gateway(Larder__V1__Dataset *m, const struct dataset *d)
+{
+	m->gateway = mem_alloc(sizeof *m->gateway);
+	if (!m->gateway)
+		return -ENOMEM;
+	larder__v1__gateway_policy__init(m->gateway);
+	m->gateway->hides_headers = d->gateway.hides_headers;
+	int r = put_text(&m->gateway->bucket, d->gateway.bucket);
+	return r ? r : put_text(&m->gateway->prefix, d->gateway.prefix);
+}
+
 static int put_retention(Larder__V1__Dataset *m, const struct dataset *d)
 {
 	m->retention = mem_calloc(1, sizeof *m->retention);
@@ -280,6 +327,10 @@ int dataset_to_message(const struct dataset *d, Larder__V1__Dataset **ret)
 		r = put_sources(m, d);
 	if (r == 0)
 		r = put_sync(m, d);
+	if (r == 0 && freshness_is_set(&d->freshness))
+		r = put_freshness(m, &d->freshness);
+	if (r == 0 && (d->gateway.bucket || d->gateway.prefix || d->gateway.hides_headers))
+		r = put_gateway(m, d);
 	if (r == 0)
 		r = put_retention(m, d);
 	if (r == 0)
@@ -537,6 +588,34 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 	}
 }
 
+/* @first is the field of the first lifetime. */
+static void take_lifetimes(struct taking *t, enum field_id first, size_t count, const int64_t *lifetimes_ns)
+{
+	for (unsigned i = 0; i < MIN(count, (size_t)LIFETIME_KINDS) && t->status == 0; i++)
+		if (lifetimes_ns[i] != LIFETIME_UNSET)
+			named(t, first + i,
+			      dataset_assign_number(t->d, 0, first + i, lifetimes_ns[i], t->err));
+}
+
+static void take_freshness(struct taking *t, const Larder__V1__Freshness *m)
+{
+	take_number(t, F_FRESHNESS_PRESET, (uint64_t)m->preset);
+	take_lifetimes(t, F_LISTINGS, m->n_lifetimes_ns, m->lifetimes_ns);
+	for (t->source = 0; t->source < m->n_rules && t->status == 0; t->source++) {
+		const Larder__V1__Freshness__Rule *rule = m->rules[t->source];
+		named(t, F_RULES, dataset_add_rule(t->d, t->err));
+		take_list(t, F_RULE_PATHS, rule->n_paths, rule->paths);
+		take_lifetimes(t, F_RULE_LISTINGS, rule->n_lifetimes_ns, rule->lifetimes_ns);
+	}
+}
+
+static void take_gateway(struct taking *t, const Larder__V1__GatewayPolicy *m)
+{
+	take_text(t, F_GATEWAY_BUCKET, m->bucket);
+	take_text(t, F_GATEWAY_PREFIX, m->prefix);
+	t->d->gateway.hides_headers = m->hides_headers;
+}
+
 static void take_unacted(struct taking *t, const Larder__V1__Dataset *m)
 {
 	for (size_t i = 0; i < m->n_unacted && t->status == 0; i++) {
@@ -563,6 +642,10 @@ int dataset_from_message(const Larder__V1__Dataset *m, struct dataset **ret, str
 	for (size_t i = 0; i < m->n_sources && t.status == 0; i++)
 		take_source(&t, m->sources[i]);
 	take_policies(&t, m);
+	if (m->freshness)
+		take_freshness(&t, m->freshness);
+	if (m->gateway)
+		take_gateway(&t, m->gateway);
 	take_unacted(&t, m);
 	int r = t.status == 0 ? dataset_check(d, &source, err) : t.status;
 	if (r == 0)

@@ -20,7 +20,7 @@ struct parse {
 	struct dataset *d;
 	struct quota *q;
 	struct secret *s;
-	size_t source; /* that is being read */
+	size_t source; /* index of the source or rule that is being read */
 	size_t source_lines[DATASET_SOURCES_MAX], source_columns[DATASET_SOURCES_MAX];
 	struct err *err;
 };
@@ -217,6 +217,24 @@ static int read_sources(struct parse *p, const struct node *n)
 	return r;
 }
 
+static int read_rules(struct parse *p, const struct node *n, const char *path)
+{
+	int r = expect(p, n, NODE_LIST, path);
+
+	for (const struct node *item = n->first; item && r == 0; item = item->next) {
+		struct err why = {0};
+		r = expect(p, item, NODE_MAP, path);
+		if (r != 0)
+			break;
+		r = dataset_add_rule(p->d, &why);
+		if (r != 0)
+			return fail_value(p, item, path, r, &why);
+		p->source = p->d->freshness.rule_count - 1;
+		r = read_map(p, item, "spec.freshness.rules[]");
+	}
+	return r;
+}
+
 static int read_submap(struct parse *p, const struct node *n, enum field_id id, const char *path)
 {
 	struct err why = {0};
@@ -248,7 +266,7 @@ static int read_field(struct parse *p, const struct node *n, enum field_id id)
 	case FIELD_TYPE_MAP:
 		return read_submap(p, n, id, path);
 	case FIELD_TYPE_MAPS:
-		return read_sources(p, n);
+		return id == F_RULES ? read_rules(p, n, path) : read_sources(p, n);
 	case FIELD_TYPE_FREE:
 		return id == F_NODE_SELECTOR ? read_selector(p, n, path) : read_free(p, n, path);
 	case FIELD_TYPE_TEXTS:

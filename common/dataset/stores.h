@@ -16,6 +16,7 @@ struct dataset_store {
 	enum field_id field;
 	enum field_id settings[SOURCE_SETTINGS]; /* the field behind each setting; 0: none */
 	bool flat;          /* keys are any strings, and directories only prefixes or markers */
+	bool seekable;      /* a listing can start after any key */
 	bool has_identity;  /* nodes and service accounts can have an identity there */
 	bool snapshot_only; /* it cannot cheaply be asked for one name or one directory */
 	bool signs_time;    /* it rejects requests from a wrong clock */

@@ -13,8 +13,6 @@ static const char *conflicting_field(const struct dataset *d)
 
 	if (d->version)
 		return "a pinned spec.version";
-	if (d->preload.enabled)
-		return "spec.preload";
 	if (d->sync.mode == SYNC_LOOKUP)
 		return "spec.sync.mode: Lookup";
 	if (d->source_count > 1)

@@ -255,6 +255,11 @@ struct source_list_request {
 	int64_t deadline_ns; /* CLOCK_MONOTONIC a page may take at most from its first try, as a duration; 0: 30 s */
 	/* Hints for flat stores: group what lies deeper into directories, and pin by ETag; send pages of one entry. */
 	bool shallow, first_only;
+	/* For S3 and Cloud Storage: a hint that only greater keys are wanted, or NULL. With it, the prefix may end anywhere. */
+	const char *start_after;
+	/* For the same stores: asked after each page but the last; true ends the listing with success. With it, entries are pinned
+	 * by ETag. May be NULL. */
+	bool (*has_enough)(void *ctx);
 	bool temporaries; /* also lists the temporary files of uploads */
 	/* Whether a file is wanted at all: a store that must ask for each one's size asks for no other. NULL: all are. */
 	bool (*wanted)(void *ctx, const char *path, size_t len);

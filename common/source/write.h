@@ -158,7 +158,8 @@ struct source_description {
 	struct source_object object;
 	struct source_attributes attributes;
 	struct source_metadata metadata[96];
-	bool overflows; /* some attributes did not fit */
+	const char *version_id; /* of S3; NULL if it has none */
+	bool overflows;         /* some attributes did not fit */
 	size_t text_len;
 	char text[24 << 10];
 };

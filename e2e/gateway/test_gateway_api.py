@@ -63,7 +63,7 @@ def test_buckets_read_as_unconfigured(s3):
         assert error_of(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == (refusal or "NotImplemented")
         reply = s3.get_object(Bucket=bucket, Key="old", PartNumber=1)
         assert (reply["Body"].read(), reply["ContentRange"]) == (b"old", "bytes 0-2/3")
-        assert reply["ContentType"] == ("binary" if refusal else "application") + "/octet-stream"  # a writable Dataset shows the store's
+        assert reply["ContentType"] == "application/octet-stream"  # the store's
         found = s3.get_object_attributes(Bucket=bucket, Key="old", ObjectAttributes=["ETag", "ObjectSize", "ObjectParts"])
         del found["ResponseMetadata"]
         assert found == {"ETag": reply["ETag"].strip('"'), "ObjectSize": 3, "LastModified": reply["LastModified"]}

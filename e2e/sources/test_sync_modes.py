@@ -134,9 +134,8 @@ def test_on_demand_lists_nothing_and_claims_nothing(store, instance):
     assert all("maxResults=1&" in path for path, _ in store.log if "?" in path) and len(store.log) < 10
     status = instance.cli("status", check=0).stdout
     assert "listed on demand" in status and "% cached" not in status and "is empty" not in status
-    for command in ("ls", "load"):
-        done = instance.cli(command, "data")
-        assert done.returncode and "has no listing" in done.stdout + done.stderr
+    done = instance.cli("diff", "data", "1", "1")
+    assert done.returncode and "has no listing" in done.stdout + done.stderr
 
 
 def test_a_snapshot_mount_keeps_its_files_when_the_mode_becomes_on_demand(store, instance):
@@ -175,3 +174,54 @@ def test_large_listings_at_once_share_one_memory_budget(folder, instance):
         assert set(pool.map(lambda name: len(os.listdir(instance.mount / name)), names)) == {count}
     status = pathlib.Path(f"/proc/{instance.worker_pid()}/status").read_text()
     assert int(status.partition("VmHWM:")[2].split()[0]) < 320 << 10
+
+
+def lists(store):
+    return sum("list-type" in path or "/o?" in path for path, _ in store.log)
+
+
+def s3_with_start_after(r):
+    if "start-after" in r.query:
+        r.query.setdefault("continuation-token", r.query["start-after"])
+    return False
+
+
+def test_a_large_directory_streams_and_resumes_after_a_kill(instance):
+    files = ["part", *(f"part-{i:05}" for i in range(25_000))]  # the directory "part" sorts two windows after the file
+    with FakeStore({**{f"d/{name}": b"x" for name in files}, "d/part/inner": b"x"}, s3_with_start_after) as store:
+        instance.start(document(source("s3", store.url), sync={"mode": "OnDemand"}))
+        store.log.clear()
+        with os.scandir(instance.mount / "d") as listing:
+            names = [next(listing).name]
+            assert lists(store) <= 13
+            names += [next(listing).name for _ in range(12_000)]
+            store.objects["d/a-new-name-before-all"] = b"x"
+            instance.kill_worker()
+            names += [entry.name for entry in listing]
+        assert names == ["part%~f", *files[1:], "part"]
+
+
+@both_modes
+def test_misses_are_answered_from_a_listing(store, instance, mode):
+    instance.start(document(source("gcs", store.url), sync={"mode": mode}, freshness={"misses": "1h"}))
+    assert os.listdir(instance.mount / "d") == ["old"]
+    store.log.clear()
+    assert not any((instance.mount / f"d/module{i}.so").exists() for i in range(50)) and store.log == []
+
+
+@both_modes
+def test_with_lifetimes_of_zero_a_mount_follows_the_store(store, instance, mode):
+    store.objects.update({"kept/file": b"1", "d/part-0123456789ab.parquet": b"data"})
+    rules = [{"paths": ["kept"], "listings": "1h", "attributes": "1h"}]
+    instance.start(document(source("gcs", store.url), sync={"mode": mode}, freshness={"preset": "Tables", "rules": rules}))
+    assert (instance.mount / "kept/file").read_bytes() == b"1" and os.listdir(instance.mount / "kept") == ["file"]
+    for i in range(3):
+        assert not (instance.mount / f"d/{i}").exists()
+        store.objects.update({f"d/{i}": b"x", "d/old": b"version %d" % i, f"kept/{i}": b"x"})
+        store.objects.pop(f"d/{i - 1}", None)
+        assert (instance.mount / f"d/{i}").exists() and (instance.mount / "d/old").read_bytes() == b"version %d" % i
+        assert sorted(os.listdir(instance.mount / "d")) == [str(i), "old", "part-0123456789ab.parquet"]
+    assert (instance.mount / "d/part-0123456789ab.parquet").read_bytes() == b"data"
+    store.log.clear()
+    assert (instance.mount / "d/part-0123456789ab.parquet").read_bytes() == b"data" and os.listdir(instance.mount / "kept") == ["file"]
+    assert store.log == []

@@ -16,15 +16,18 @@ static char *page_url(struct rest_source *s, const struct rest_query *q)
 {
 	CLEANUP(free_str) char *prefix = http_url_escape(q->prefix);
 	CLEANUP(free_str) char *token = http_url_escape(q->token);
+	CLEANUP(free_str)
+	char *first = mem_printf("%s%s", s->setting[SOURCE_PREFIX], q->start_after ? q->start_after : "");
+	CLEANUP(free_str) char *offset = first ? http_url_escape(q->start_after ? first : "") : NULL;
 
-	if (!prefix || !token)
+	if (!prefix || !token || !offset)
 		return NULL;
 	return mem_printf("%s/storage/v1/b/%s/o?prettyPrint=false"
 			  "&fields=kind,nextPageToken,prefixes,items(name,size,generation,updated,md5Hash)"
-			  "&maxResults=%d&prefix=%s%s%s%s",
+			  "&maxResults=%d&prefix=%s%s%s%s%s%s",
 			  s->web.origin, s->setting[SOURCE_CONTAINER], q->first_only ? 1 : 1000, prefix,
 			  q->shallow ? "&delimiter=%2F&includeFoldersAsPrefixes=true" : "",
-			  *token ? "&pageToken=" : "", token);
+			  *offset ? "&startOffset=" : "", offset, *token ? "&pageToken=" : "", token);
 }
 
 int gcs_page_parse(struct rest_page *page, struct err *err)

@@ -86,8 +86,12 @@ static int on_request(struct web_fetch *f)
 	struct cursor *c = f->data;
 	struct rest_source *s = rest_of(f->source);
 	const struct web_op *op = web_op_of(f);
-	const struct rest_query q = {c->at->prefix, c->token ? c->token : "", c->page.commit, c->page.shallow,
-				     op->kind == WEB_STAT || op->want.list.first_only};
+	const struct rest_query q = {c->at->prefix,
+				     c->token ? c->token : "",
+				     c->page.commit,
+				     c->page.shallow,
+				     op->kind == WEB_STAT || op->want.list.first_only,
+				     op->start_after};
 	int rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect) : s->kind->page_url(s, &q));
 
 	c->len = 0;
@@ -260,6 +264,9 @@ static void on_done(struct web_fetch *f, int status)
 	mem_free(c->token);
 	c->token = TAKE(c->page.next);
 	rest_page_clear(&c->page);
+	if (c->token && op->kind == WEB_LIST && op->want.list.has_enough &&
+	    op->want.list.has_enough(op->want.list.ctx))
+		c->token = mem_free(c->token);
 	if (!c->token)
 		c->at = mem_free(c->at);
 	advance(op);

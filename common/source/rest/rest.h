@@ -30,8 +30,9 @@ struct rest_query {
 	const char *prefix; /* including the source's own */
 	const char *token;  /* "" for the first page */
 	const char *commit;
-	bool shallow;    /* by delimiter */
-	bool first_only; /* only the first name matters */
+	bool shallow;            /* by delimiter */
+	bool first_only;         /* only the first name matters */
+	const char *start_after; /* below the source's prefix; may be NULL */
 };
 
 enum rest_layout {

@@ -149,9 +149,10 @@ static void advance(struct listing *l)
 	int rc = l->use_versions ? merge_versions(l) : 0;
 	if (rc == 0 && l->use_versions && o->merged < o->page.count)
 		return; /* waits for the probe or for more versions */
-	bool last = !o->page.token;
+	const struct source_list_request *r = &l->op->want.list;
 	if (rc == 0)
 		rc = deliver_page(l->op, &o->page);
+	bool last = !o->page.token || (rc == 0 && r->has_enough && r->has_enough(r->ctx));
 	if (rc == 0 && !last)
 		rc = request_next_page(o);
 	if (rc != 0 || last)
@@ -173,6 +174,8 @@ static int page_request(struct web_fetch *f)
 		query = s3_place_level_query(place, op->key, c->token, op->want.list.first_only ? 1 : 1000);
 	else
 		query = s3_place_list_query(place, op->key, c->token);
+	if (op->start_after && !c->token && c == &listing_of(f)->objects)
+		query = s3_place_start_after(place, query, op->start_after);
 	s3_list_reset(c->parser);
 	return s3_fill_request(op, f, place->bucket_path, query);
 }
@@ -348,7 +351,7 @@ void s3_list_start(struct web_op *op)
 	l->op = op;
 	if (op->want.list.shallow)
 		s3_list_take_prefixes(l->objects.parser);
-	else
+	else if (!op->want.list.has_enough)
 		start_fetch(&op->fetch);
 	start_fetch(&l->objects.fetch);
 }

@@ -254,6 +254,14 @@ char *s3_place_level_query(const struct s3_place *place, const char *prefix, con
 	return list_query(place, prefix, token, "delimiter=%2F&", keys);
 }
 
+char *s3_place_start_after(const struct s3_place *place, char *query, const char *key)
+{
+	CLEANUP(free_str) char *before = query;
+	CLEANUP(free_str) char *value = encoded(place->prefix, key, 0);
+
+	return before && value ? mem_printf("%s&start-after=%s", before, value) : NULL;
+}
+
 char *s3_place_versions_query(const struct s3_place *place, const char *prefix, const char *token)
 {
 	CLEANUP(free_str) char *p = encoded(place->prefix, prefix, 0);

@@ -79,6 +79,7 @@ void web_op_end(struct web_op *op, int status, const struct source_entry *entry,
 		break;
 	}
 	mem_free(op->key);
+	mem_free(op->start_after);
 	source_op_end(&op->base);
 	http_unpost(loop, &op->task); /* now nobody can post it again */
 	mem_free(op);
@@ -560,6 +561,12 @@ static int list_start(struct source *s, const struct source_list_request *r, str
 		return -ENOMEM;
 	op->want.list = *r;
 	op->want.list.prefix = op->key;
+	if (r->start_after && !(op->start_after = mem_strdup(r->start_after))) {
+		mem_free(op->key);
+		mem_free(op);
+		return -ENOMEM;
+	}
+	op->want.list.start_after = op->start_after;
 	if (!op->want.list.deadline_ns)
 		op->want.list.deadline_ns = SOURCE_OP_TIME_NS;
 	return op_start(op, ret);

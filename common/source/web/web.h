@@ -29,6 +29,7 @@ struct web_op {
 		struct source_read_request read;
 	} want;
 	char *key;          /* READ, STAT: the key; LIST: the prefix below the source's */
+	char *start_after;  /* LIST: as in the request; may be NULL */
 	uint64_t delivered; /* READ: bytes given to the sink */
 	uint64_t skip;      /* READ: bytes of this body that come before those wanted */
 	struct checksum

@@ -33,6 +33,7 @@ void description_init(struct source_description *d)
 {
 	d->object = (struct source_object){0};
 	d->attributes = (struct source_attributes){.metadata = d->metadata};
+	d->version_id = NULL;
 	d->overflows = false;
 	d->text_len = 0;
 }
@@ -72,6 +73,8 @@ void description_add_header(struct source_description *d, const char *name, cons
 		description_add_metadata(d, own, value);
 	else if (strcmp(name, "content-type") == 0 && *value)
 		d->attributes.content_type = description_keep(d, value);
+	else if (strcmp(name, "x-amz-version-id") == 0 && *value)
+		d->version_id = description_keep(d, value);
 	else if (strcmp(name, "x-ms-access-tier") == 0)
 		description_set(d, SOURCE_STORAGE_CLASS, value);
 	else if (strcmp(name, "x-ms-encryption-scope") == 0)

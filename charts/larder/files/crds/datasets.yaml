@@ -422,6 +422,80 @@ spec:
                         maxLength: 4095
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
+                freshness:
+                  description: How long answers of the store are reused, in the sync modes Lookup and OnDemand.
+                  type: object
+                  properties:
+                    preset:
+                      description: "Tables: every lifetime is 0s, except for the immutable files of Iceberg, Delta Lake, Hudi and Lance."
+                      type: string
+                      enum:
+                        - Default
+                        - Tables
+                    listings:
+                      description: "Lifetime of a listing (default: 1m). It is a duration like 30s, 10m or 1h30m."
+                      type: string
+                      pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                    attributes:
+                      description: "Lifetime of a file's size and version (default: 1m). It is a duration like 30s, 10m or 1h30m."
+                      type: string
+                      pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                    misses:
+                      description: "Lifetime of the answer that a name does not exist (default: 1s in mounts, otherwise 0s). It is a duration like 30s, 10m or 1h30m."
+                      type: string
+                      pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                    rules:
+                      description: Lifetimes for some paths. The first rule that matches and sets a lifetime applies.
+                      type: array
+                      maxItems: 32
+                      items:
+                        type: object
+                        required:
+                          - paths
+                        properties:
+                          paths:
+                            description: "Glob patterns of files or directories. Each is a pattern of paths like train or **/*.{jpg,png}."
+                            type: array
+                            maxItems: 256
+                            minItems: 1
+                            items:
+                              type: string
+                              maxLength: 4095
+                              pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
+                            x-kubernetes-list-type: atomic
+                          listings:
+                            description: Lifetime of listings of these directories. It is a duration like 30s, 10m or 1h30m.
+                            type: string
+                            pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                          attributes:
+                            description: Lifetime of the size and version of these files. It is a duration like 30s, 10m or 1h30m.
+                            type: string
+                            pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                          misses:
+                            description: Lifetime of the answer that one of these names does not exist. It is a duration like 30s, 10m or 1h30m.
+                            type: string
+                            pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
+                      x-kubernetes-list-type: atomic
+                gateway:
+                  description: How the S3 gateway serves the dataset.
+                  type: object
+                  properties:
+                    bucket:
+                      description: "A further bucket name for the dataset, usually that of its source. Datasets with different prefixes can share one. It is the name of a bucket: letters, digits, '-', '.', '_' and ':', without s3:// or a path."
+                      type: string
+                      maxLength: 255
+                      pattern: "^[-._:A-Za-z0-9]+$"
+                    prefix:
+                      description: "Where the dataset appears in that bucket (default: the prefix of its only source, if that is mounted at /). It is a prefix of keys: at most 1024 bytes."
+                      type: string
+                      maxLength: 1024
+                      pattern: "^"
+                    headers:
+                      description: "Store (default): responses carry the headers of the store's object, at one request per object. None: they do not."
+                      type: string
+                      enum:
+                        - Store
+                        - None
                 retention:
                   description: Retention of old versions.
                   type: object

@@ -1,0 +1,304 @@
+/*
+ * A draft is an orphan of the volume. One rename publishes it, or it goes to the store first where the store must decide.
+ */
+#include "cache-node/tree/change.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/tree/backend.h"
+#include "cache-node/write/direct.h"
+#include "common/base/mem.h"
+
+#define RACE_ATTEMPTS          8
+#define DEFAULT_OWNER_AND_MODE (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
+
+bool tree_is_writable(const struct file_tree *t)
+{
+	return t->volume != NULL;
+}
+
+bool tree_can_encrypt(struct file_tree *t)
+{
+	return volume_can_encrypt(t->volume);
+}
+
+bool tree_can_hold_key(const char *key, size_t len)
+{
+	return vfs_key_is_path(key, len);
+}
+
+bool tree_is_stored(const struct tree_attr *a)
+{
+	return a->record && a->record->whole;
+}
+
+static int change(struct file_tree *t, NsRequest q)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_change(t->volume, NULL, q, &reply);
+}
+
+/* ---- drafts ---- */
+
+int tree_draft_open(struct file_tree *t, bool is_part, struct tree_draft *ret)
+{
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG, .defaults = DEFAULT_OWNER_AND_MODE};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = volume_create(t->volume, NULL, (NsRequest){NS_REQUEST(CREATE), .attributes = &attributes},
+			      &reply, &ret->file);
+	if (r)
+		return r;
+	ret->inode = reply->inode->id;
+	if (is_part)
+		volume_file_make_durable(ret->file);
+	return 0;
+}
+
+int tree_draft_write(struct tree_draft *d, uint64_t offset, const uint8_t *bytes, uint32_t len)
+{
+	return volume_write(d->file, NULL, &offset, bytes, len);
+}
+
+struct tree_part tree_part_of(const struct tree_attr *a)
+{
+	return (struct tree_part){a->inode, a->record->version, a->e.size};
+}
+
+int tree_draft_join(struct tree_draft *d, const struct tree_part *parts, size_t count)
+{
+	CLEANUP(mem_free) void *inode_memory = mem_calloc(count, sizeof(NsInode));
+	CLEANUP(mem_free) void *pointer_memory = mem_calloc(count, sizeof(NsInode *));
+	NsInode *inodes = inode_memory, **pointers = (NsInode **)pointer_memory;
+
+	if (!inodes || !pointers)
+		return -ENOMEM;
+	for (size_t i = 0; i < count; i++) {
+		inodes[i] = (NsInode){NS_INIT(inode), .id = parts[i].inode, .version = parts[i].version,
+				      .size = parts[i].size};
+		pointers[i] = &inodes[i];
+	}
+	return volume_concat(d->file, pointers, count);
+}
+
+void tree_draft_close(struct tree_draft *d)
+{
+	if (d->file)
+		volume_close(TAKE(d->file), true);
+}
+
+/* ---- changes that the store decides ---- */
+
+struct tester {
+	struct file_tree *tree;
+	const struct tree_change *change;
+};
+
+static bool passes(const struct tester *x, tree_test_fn *test, const NsInode *n)
+{
+	char key[VFS_PATH_MAX + 1];
+	struct tree_attr a;
+
+	return volume_attr_of(x->tree, n, x->change->key, key, &a) == 0 && test(x->change->ctx, &a);
+}
+
+static bool inode_matches(void *ctx, const NsInode *n)
+{
+	const struct tester *x = ctx;
+
+	return passes(x, x->change->matches, n);
+}
+
+static bool inode_is_repetition(void *ctx, const NsInode *n)
+{
+	const struct tester *x = ctx;
+
+	return passes(x, x->change->is_repetition, n);
+}
+
+static struct direct_request direct_request_of(struct tester *x)
+{
+	const struct tree_change *q = x->change;
+
+	return (struct direct_request){.key = q->key,
+				       .if_absent = q->if_absent,
+				       .matches = q->matches ? inode_matches : NULL,
+				       .is_repetition = q->is_repetition ? inode_is_repetition : NULL,
+				       .ctx = x,
+				       .file = q->draft ? q->draft->file : NULL,
+				       .copy_of = q->copy_of ? q->copy_of->record->object : NULL,
+				       .headers = q->headers,
+				       .replaces_headers = q->replaces_headers,
+				       .request_id = q->request_id};
+}
+
+/* ---- changes that the masters decide ---- */
+
+/* Sends @request if the key passes q->matches, atomically. */
+static int change_if_match(struct file_tree *t, const struct tree_change *q, NsRequest request, NsReply **ret)
+{
+	if (!q->matches)
+		return volume_change(t->volume, NULL, request, ret);
+	for (int i = 0; i < RACE_ATTEMPTS; i++, *ret = ns_reply_free(*ret)) {
+		struct tree_entry found = {0};
+		int r = tree_find_object(t, q->key, 0, &found, NULL);
+		bool matches = !r && q->matches(q->ctx, &found.a);
+		if (matches) {
+			request.expected = found.reply->inode;
+			r = volume_change(t->volume, NULL, request, ret);
+		}
+		tree_entry_done(&found);
+		if (!matches || r != -ECANCELED)
+			return r || matches ? r : -ECANCELED;
+	}
+	return -EBUSY;
+}
+
+static NsRequest publication(const struct tree_change *q, NsInode *attributes)
+{
+	*attributes = (NsInode){NS_INIT(inode), .headers = q->headers};
+	return (NsRequest){NS_REQUEST(RENAME),       .inode = q->draft ? q->draft->inode : 0,
+			   .attributes = attributes, .mask = NS_ATTR(HEADERS),
+			   .prefixes = true,         .exclusive = q->if_absent};
+}
+
+static int put_marker(struct file_tree *t, const struct tree_change *q, NsReply **ret)
+{
+	char path[TREE_KEY_BYTES];
+	NsInode attributes;
+	NsRequest request = publication(q, &attributes);
+
+	(void)volume_path_of_key(q->key, path);
+	request.op = NS_OP(CREATE);
+	request.inode = NS_ROOT;
+	request.path = path;
+	attributes.mode = S_IFDIR;
+	attributes.defaults = DEFAULT_OWNER_AND_MODE;
+	return change_if_match(t, q, request, ret);
+}
+
+static int put_draft(struct file_tree *t, const struct tree_change *q, NsReply **ret)
+{
+	struct volume_object observed;
+	NsInode attributes;
+	NsRequest request = publication(q, &attributes);
+
+	request.to_inode = NS_ROOT;
+	request.to_path = ns_text(q->key);
+	request.commit = q->if_absent || q->matches;
+	if (!request.commit)
+		request.replaceable = volume_observe(t->volume, q->key, &observed);
+	return change_if_match(t, q, request, ret);
+}
+
+/* ---- objects ---- */
+
+int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtime_ns, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct tester tester = {t, q};
+	const struct direct_request direct = direct_request_of(&tester);
+
+	int r = q->draft ? volume_sync(q->draft->file) : 0;
+	if (r)
+		return r;
+	if (q->copy_of || (q->draft && volume_store_decides(t->volume, q->if_absent || q->matches)))
+		r = volume_put_direct(t->volume, &direct, &reply, err);
+	else
+		r = q->draft ? put_draft(t, q, &reply) : put_marker(t, q, &reply);
+	*ret_mtime_ns = reply && reply->inode ? reply->inode->mtime : clock_wall_ns();
+	return r;
+}
+
+int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct volume_object observed;
+	char path[TREE_KEY_BYTES];
+	NsRequest request = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = path, .prefixes = true,
+			     .directory = volume_path_of_key(q->key, path)};
+	struct tester tester = {t, q};
+	const struct direct_request direct = direct_request_of(&tester);
+	bool is_object = !request.directory && vfs_key_is_path(q->key, strlen(q->key));
+	int r;
+
+	if (is_object && volume_store_decides(t->volume, q->matches != NULL)) {
+		r = volume_delete_direct(t->volume, &direct, err);
+	} else {
+		request.replaceable =
+			is_object && !q->matches ? volume_observe(t->volume, q->key, &observed) : NULL;
+		r = change_if_match(t, q, request, &reply);
+	}
+	return volume_lacks_path(r) ? 0 : r;
+}
+
+/* Headers are replaced as a whole, so the write is conditional: it must not bring back the ETag of earlier content. */
+int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsHeaders *headers, const char *xml,
+		  struct err *err)
+{
+	NsInode expected = *a->record, attributes = {NS_INIT(inode), .headers = headers};
+
+	int r = volume_store_tags(t->volume, a->record, xml, err);
+	if (r)
+		return r;
+	r = change(t, (NsRequest){NS_REQUEST(SETATTR), .inode = a->inode, .expected = &expected,
+				  .attributes = &attributes, .mask = NS_ATTR(HEADERS)});
+	return r == -ECANCELED || r == -ENOENT || r == -ESTALE ? -EBUSY : r;
+}
+
+int tree_await_stored(struct file_tree *t, const struct tree_attr *a)
+{
+	return volume_await_stored(t->volume, a->record);
+}
+
+/* ---- multipart uploads ---- */
+
+int tree_upload_create(struct file_tree *t, const char *id, NsHeaders *headers)
+{
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFDIR, .headers = headers};
+
+	return change(t, (NsRequest){NS_REQUEST(CREATE), .inode = NS_UPLOADS, .path = ns_text(id),
+				     .attributes = &attributes});
+}
+
+int tree_upload_find(struct file_tree *t, const char *id, struct tree_entry *ret)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	int r = volume_lookup(t->volume, NS_UPLOADS, id, &found);
+	return volume_lacks_path(r) ? -ENOENT : r ? r : volume_entry_set(t, &found, id, ret);
+}
+
+int tree_upload_list(struct file_tree *t, const struct tree_attr *upload, const char *from,
+		     tree_visit_fn *visit, void *ctx)
+{
+	return volume_visit(t, upload ? upload->inode : NS_UPLOADS, "", from, visit, ctx);
+}
+
+int tree_upload_put(struct file_tree *t, const struct tree_attr *upload, const struct tree_change *q,
+		    int64_t *ret_mtime_ns)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsInode attributes;
+	NsRequest request = publication(q, &attributes);
+
+	CHECK(q->draft);
+	request.to_inode = upload->inode;
+	request.to_path = ns_text(q->key);
+	int r = volume_sync(q->draft->file);
+	if (!r)
+		r = volume_change(t->volume, NULL, request, &reply);
+	if (!r)
+		*ret_mtime_ns = reply->inode->mtime;
+	return r;
+}
+
+int tree_upload_remove(struct file_tree *t, const struct tree_attr *upload)
+{
+	int r = change(t, (NsRequest){NS_REQUEST(REMOVE), .inode = NS_UPLOADS,
+				      .path = ns_text(upload->e.path), .directory = true});
+
+	return r == -ENOENT ? 0 : r;
+}

@@ -1,0 +1,264 @@
+#include "cache-node/tree/tree.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/writable.h"
+#include "cache-node/tree/backend.h"
+#include "cache-node/write/volume.h"
+#include "common/base/mem.h"
+
+/* ---- trees ---- */
+
+static int open_writable(struct file_tree *t, struct volumes *volumes, uint64_t version, struct err *err)
+{
+	t->ops = &volume_tree_ops;
+	(void)node_dataset_current_spec(t->dataset, &t->config);
+	return version ? err_set(err, -ENOENT, "A writable Dataset has no versions.")
+		       : volumes_get(volumes, t->dataset, &t->volume, err);
+}
+
+static int open_read_only(struct file_tree *t, uint64_t version, struct err *err)
+{
+	struct node_dataset *d = t->dataset;
+	struct catalog_head head = {0};
+
+	int r = version ? node_dataset_version(d, version, &head, err) : node_dataset_head(d, &head, err);
+	if (!r && version)
+		r = node_dataset_need_listing(d, head.config, err);
+	if (r)
+		return r;
+	enum sync_mode mode = version ? SYNC_SNAPSHOT : node_dataset_sync_mode(d, head.config);
+	t->ops = mode == SYNC_SNAPSHOT || (mode == SYNC_LOOKUP && t->flags & TREE_LISTED) ? &listed_tree_ops
+											  : &live_tree_ops;
+	t->config = head.config;
+	t->live.fs = vfs_dataset_init(&t->backend, d);
+	t->live.dataset = d;
+	return tree_version_acquire(t, &(struct vfs_version){head.version, head.root, head.config}, err);
+}
+
+int tree_open(struct volumes *volumes, struct node_dataset *d, uint64_t version, unsigned flags,
+	      struct file_tree **ret, struct err *err)
+{
+	CLEANUP(tree_close) struct file_tree *t = mem_calloc(1, sizeof *t);
+
+	if (!t)
+		return err_set(err, -ENOMEM, "out of memory");
+	t->dataset = d;
+	t->flags = flags;
+	t->opened_ns = clock_mono_ns();
+	int r = node_dataset_channel(d) ? open_writable(t, volumes, version, err)
+					: open_read_only(t, version, err);
+	if (!r)
+		*ret = TAKE(t);
+	return r;
+}
+
+struct file_tree *tree_close(struct file_tree *t)
+{
+	if (!t)
+		return NULL;
+	(void)volume_unref(t->volume);
+	tree_version_release(t);
+	return mem_free(t);
+}
+
+uint64_t tree_version(const struct file_tree *t)
+{
+	return t->keys ? t->keys->tree->version.number : 0;
+}
+
+bool tree_is_immutable(const struct file_tree *t)
+{
+	return t->ops == &listed_tree_ops;
+}
+
+void trees_trim(void)
+{
+	vfs_live_trim();
+}
+
+/* ---- entries ---- */
+
+static const char *keep(char **at, const char *text, size_t len)
+{
+	char *copy = *at;
+
+	if (len)
+		memcpy(copy, text, len);
+	copy[len] = '\0';
+	*at += len + 1;
+	return copy;
+}
+
+int tree_entry_set(struct tree_entry *entry, const struct tree_attr *a)
+{
+	char *at = entry->strings = mem_alloc(a->e.path_len + a->e.key_len + a->e.target_len + 3);
+
+	if (!at)
+		return -ENOMEM;
+	entry->a = *a;
+	entry->a.e.path = keep(&at, a->e.path, a->e.path_len);
+	entry->a.e.key = keep(&at, a->e.key, a->e.key_len);
+	entry->a.e.target = keep(&at, a->e.target, a->e.target_len);
+	return 0;
+}
+
+void tree_entry_done(struct tree_entry *entry)
+{
+	(void)mem_free(entry->strings);
+	(void)ns_reply_free(entry->reply);
+	*entry = (struct tree_entry){0};
+}
+
+int64_t tree_mtime(struct file_tree *t, const struct tree_attr *a)
+{
+	return t->keys ? vfs_mtime(t->keys->tree, &a->e) : a->e.mtime_ns;
+}
+
+void tree_describe_object(const struct tree_attr *a, struct manifest_found *ret)
+{
+	vfs_describe_object(&a->e, ret);
+	ret->e.size = a->stored_size;
+}
+
+/* ---- by path ---- */
+
+/* Stores would interpret names that the kernel never passes to a mount. */
+static bool is_valid_path(const char *path)
+{
+	if (strlen(path) > VFS_PATH_MAX)
+		return false;
+	for (bool more = *path != 0; more;) {
+		size_t len = strcspn(path, "/");
+		if (len > VFS_NAME_MAX || (len <= 2 && strspn(path, ".") == len))
+			return false;
+		more = path[len] != 0;
+		path += len + 1;
+	}
+	return true;
+}
+
+int tree_explain(const struct file_tree *t, const char *path, int r, const struct err *cause, struct err *err)
+{
+	if (r >= 0)
+		return r;
+	return err_set(err, r, "%s:/%.200s: %s%s", node_dataset_name(t->dataset), path, err_words(cause, r),
+		       r == -EIO && !cause->code ? "; see the node's log" : "");
+}
+
+int tree_stat(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err)
+{
+	struct err cause = {0};
+	int r = is_valid_path(path) ? t->ops->stat(t, path, ret, &cause) : -ENOENT;
+
+	if (r == -ENOENT || r == -ENOTDIR)
+		return err_set(err, -ENOENT, "there is no \"%.200s\" in %s", path,
+			       node_dataset_name(t->dataset));
+	return tree_explain(t, path, r, &cause, err);
+}
+
+int tree_list(struct file_tree *t, const struct tree_attr *dir, const char *after, tree_visit_fn *visit,
+	      void *ctx, struct err *err)
+{
+	size_t len = strcspn(after, "/");
+	struct err cause = {0};
+
+	CHECK(dir->e.type == VFS_DIR);
+	int r = len > VFS_NAME_MAX || (after[len] && after[len + 1])
+			? -ENOENT
+			: t->ops->list(t, dir, after, visit, ctx, &cause);
+	return tree_explain(t, dir->e.path, r, &cause, err);
+}
+
+int tree_walk(struct file_tree *t, const char *path, tree_visit_fn *visit, void *ctx, struct err *err)
+{
+	struct tree_entry top = {0};
+
+	int r = tree_stat(t, path, &top, err);
+	if (!r) {
+		r = visit(ctx, &top.a);
+		r = r == TREE_DESCEND && top.a.e.type == VFS_DIR
+			    ? t->ops->walk(t, &top.a, visit, ctx, err)
+			    : tree_explain(t, path, MIN(r, 0), &(struct err){0}, err);
+	}
+	tree_entry_done(&top);
+	return r;
+}
+
+/* ---- by key ---- */
+
+int tree_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,
+		     struct err *err)
+{
+	return *key ? t->ops->find_object(t, key, flags, ret, err) : -ENOENT;
+}
+
+int tree_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
+{
+	return t->ops->scan(t, scan, err);
+}
+
+/* Lists the rest of the directory in which the position lies, and then moves on to what follows that directory. */
+int tree_scan_directories(struct file_tree *t, directory_scanner *scanner, const struct tree_scan *scan,
+			  struct err *err)
+{
+	char at[TREE_KEY_BYTES], dir[TREE_KEY_BYTES];
+
+	(void)snprintf(at, sizeof at, "%s", scan->from);
+	while (strncmp(at, scan->prefix, strlen(scan->prefix)) == 0) {
+		const char *slash = strrchr(at, '/');
+		size_t len = slash ? (size_t)(slash - at) + 1 : 0;
+		*(char *)mempcpy(dir, at, len) = '\0';
+		int r = scanner(t, dir, at + len, scan, err);
+		if (r || !len)
+			return r;
+		at[len - 1]++;
+		at[len] = '\0';
+	}
+	return 0;
+}
+
+int tree_stored_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,
+			NsHeaders **ret, struct err *err)
+{
+	*ret = NULL;
+	return t->ops->stored_headers(t, a, effort, ret, err);
+}
+
+void tree_invalidate(struct file_tree *t, const struct tree_attr *a)
+{
+	if (t->ops->invalidate)
+		t->ops->invalidate(t, a);
+}
+
+/* ---- content ---- */
+
+int tree_file_open(struct file_tree *t, const struct tree_attr *a, unsigned flags, struct tree_file *ret,
+		   struct err *err)
+{
+	if (a->e.type != VFS_FILE || a->is_special)
+		return err_set(err, -EISDIR, "\"%.200s\" is not a file", a->e.path);
+	ret->size = a->e.size;
+	ret->exact = flags & TREE_EXACT;
+	return t->ops->file_open(t, a, ret, err);
+}
+
+int tree_file_read(struct tree_file *f, uint64_t offset, uint8_t *buffer, uint32_t *len, struct err *err)
+{
+	return f->ops->read(f, offset, buffer, len, err);
+}
+
+int tree_file_descriptor(struct tree_file *f)
+{
+	return f->ops->descriptor(f);
+}
+
+void tree_file_close(struct tree_file *f)
+{
+	if (f->ops)
+		f->ops->close(f);
+	*f = (struct tree_file){0};
+}

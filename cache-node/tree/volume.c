@@ -1,0 +1,289 @@
+/*
+ * The tree of a writable dataset, as it is now. A directory is the key "name/" if it was created explicitly or is empty.
+ */
+#include "cache-node/write/volume.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/tree/backend.h"
+#include "cache-node/write/walk.h"
+#include "common/base/fd.h"
+
+#define FIRST_PAGE 32 /* entries; a recursive scan leaves a directory at its first subdirectory */
+
+_Static_assert(NS_PATH_MAX == VFS_PATH_MAX, "the same limit for paths");
+_Static_assert(VOLUME_IO_MAX == VFS_READ_MAX, "the same limit for reads");
+
+/* ---- attributes ---- */
+
+int volume_attr_of(const struct file_tree *t, const NsInode *n, const char *path, char key[VFS_PATH_MAX + 1],
+		   struct tree_attr *ret)
+{
+	struct manifest_found object;
+
+	int r = walk_object_entry(path, n, &object);
+	if (r)
+		return r;
+	memcpy(key, object.key, object.e.key_len + 1);
+	enum vfs_type type = S_ISDIR(n->mode) ? VFS_DIR : S_ISLNK(n->mode) ? VFS_SYMLINK : VFS_FILE;
+	*ret = (struct tree_attr){.e = {.type = type,
+					.mode = n->mode & 07777,
+					.size = n->size,
+					.mtime_ns = n->mtime,
+					.validator = object.e.validator,
+					.config = t->config,
+					.path = path,
+					.path_len = strlen(path),
+					.key = key,
+					.key_len = object.e.key_len,
+					.target = n->target,
+					.target_len = n->target ? strlen(n->target) : 0},
+				  .inode = n->id,
+				  .stored_size = S_ISREG(n->mode) ? object.e.size : 0,
+				  .has_own_mode = !(n->defaults & NS_ATTR(MODE)),
+				  .is_special = type == VFS_FILE && !S_ISREG(n->mode),
+				  .is_staged = walk_is_staged(n),
+				  .created_ns = n->atime,
+				  .headers = n->headers,
+				  .record = n};
+	return 0;
+}
+
+int volume_entry_set(const struct file_tree *t, NsReply **reply, const char *path, struct tree_entry *entry)
+{
+	char key[VFS_PATH_MAX + 1];
+	struct tree_attr a;
+
+	entry->reply = TAKE(*reply);
+	int r = volume_attr_of(t, entry->reply->inode, path, key, &a);
+	return r ? r : tree_entry_set(entry, &a);
+}
+
+bool volume_lacks_path(int error)
+{
+	return error == -ENOENT || error == -ENOTDIR || error == -EISDIR || error == -EINVAL ||
+	       error == -ENAMETOOLONG;
+}
+
+/* ---- by path ---- */
+
+static int volume_stat(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+
+	(void)err;
+	int r = volume_lookup(t->volume, NS_ROOT, path, &found);
+	return volume_lacks_path(r) ? -ENOENT : r ? r : volume_entry_set(t, &found, path, ret);
+}
+
+struct visitor {
+	struct file_tree *tree;
+	tree_visit_fn *visit;
+	void *ctx;
+};
+
+static int visit_inode(void *ctx, const char *path, const NsInode *n)
+{
+	const struct visitor *v = ctx;
+	char key[VFS_PATH_MAX + 1];
+	struct tree_attr a;
+
+	int r = volume_attr_of(v->tree, n, path, key, &a);
+	return r ? r : v->visit(v->ctx, &a);
+}
+
+static int visit_child(struct visitor *v, const char *dir, const NsInode *n)
+{
+	char path[VFS_PATH_MAX + 1];
+
+	if (snprintf(path, sizeof path, "%s%s%s", dir, *dir ? "/" : "", n->name) >= (int)sizeof path)
+		return -ENAMETOOLONG;
+	return visit_inode(v, path, n);
+}
+
+int volume_visit(struct file_tree *t, uint64_t dir, const char *path, const char *from, tree_visit_fn *visit,
+		 void *ctx)
+{
+	char next[NS_NAME_MAX + 3];
+
+	for (uint32_t count = FIRST_PAGE;; count = 0, from = next) {
+		CLEANUP(ns_reply_free) NsReply *page = NULL;
+		int r = volume_list(t->volume, dir, from, count, &page);
+		for (size_t i = 0; !r && i < page->n_entries; i++)
+			r = visit_child(&(struct visitor){t, visit, ctx}, path, page->entries[i]);
+		if (r || !page->more || !page->n_entries)
+			return r;
+		volume_list_after(page->entries[page->n_entries - 1], next);
+	}
+}
+
+static int volume_children(struct file_tree *t, const struct tree_attr *dir, const char *after,
+			   tree_visit_fn *visit, void *ctx, struct err *err)
+{
+	char from[NS_NAME_MAX + 3];
+
+	(void)err;
+	(void)snprintf(from, sizeof from, "%s%s", after, *after ? "\1" : "");
+	return volume_visit(t, dir->inode, dir->e.path, from, visit, ctx);
+}
+
+struct walk {
+	struct visitor visitor;
+	bool entered;
+};
+
+static int walk_inode(void *ctx, const char *path, const NsInode *n)
+{
+	struct walk *w = ctx;
+	int r = w->entered ? visit_inode(&w->visitor, path, n) : TREE_DESCEND;
+
+	w->entered = true;
+	return r == TREE_DESCEND ? WALK_DESCEND : MIN(r, 0);
+}
+
+static int volume_walk_below(struct file_tree *t, const struct tree_attr *dir, tree_visit_fn *visit,
+			     void *ctx, struct err *err)
+{
+	const ProtobufCBinaryData path = {dir->e.path_len, (uint8_t *)ns_text(dir->e.path)};
+
+	return volume_walk(t->volume, path, walk_inode, &(struct walk){{t, visit, ctx}, false}, err);
+}
+
+/* ---- by key ---- */
+
+bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES])
+{
+	size_t len = strnlen(key, TREE_KEY_BYTES - 1);
+	bool marker = len > 1 && key[len - 1] == '/';
+
+	*(char *)mempcpy(ret, key, len - marker) = 0;
+	return marker;
+}
+
+/* Finds the file, or the directory if @key ends in a slash. */
+static int find_inode(struct file_tree *t, const char *key, struct tree_entry *ret)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	char path[TREE_KEY_BYTES];
+	uint32_t type = volume_path_of_key(key, path) ? S_IFDIR : S_IFREG;
+
+	int r = volume_lookup(t->volume, NS_ROOT, path, &found);
+	if (volume_lacks_path(r) || (!r && (found->inode->mode & S_IFMT) != type))
+		return -ENOENT;
+	if (!r && type == S_IFDIR && !found->inode->listed_ns) { /* a listing tells whether it is empty */
+		uint64_t id = found->inode->id;
+		found = ns_reply_free(found);
+		r = volume_list(t->volume, id, "", 1, &found);
+	}
+	return r ? r : volume_entry_set(t, &found, path, ret);
+}
+
+static bool is_marker(const struct tree_entry *dir)
+{
+	return !dir->a.record->implicit || (!dir->a.record->entries && !dir->reply->n_entries);
+}
+
+static int volume_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,
+			      struct err *err)
+{
+	(void)err;
+	int r = flags & TREE_NOWAIT ? -EWOULDBLOCK : find_inode(t, key, ret);
+	return r || ret->a.e.type == VFS_FILE || is_marker(ret) ? r : -ENOENT;
+}
+
+static int scan_child(void *ctx, const struct tree_attr *a)
+{
+	const struct tree_scan *scan = ctx;
+	char key[TREE_KEY_BYTES];
+
+	if (a->e.type != VFS_DIR)
+		return a->e.type == VFS_FILE && !a->is_special ? scan->visit(scan->ctx, a->e.path, a) : 0;
+	(void)snprintf(key, sizeof key, "%s/", a->e.path);
+	return scan->visit(scan->ctx, key, NULL);
+}
+
+static int scan_directory(struct file_tree *t, const char *dir, const char *from,
+			  const struct tree_scan *scan, struct err *err)
+{
+	struct tree_entry found = {0};
+	struct tree_scan copy = *scan;
+
+	(void)err;
+	int r = *dir ? find_inode(t, dir, &found) : 0;
+	if (!r && found.reply && !*from && is_marker(&found))
+		r = scan->visit(scan->ctx, dir, &found.a);
+	if (!r)
+		r = volume_visit(t, *dir ? found.a.inode : NS_ROOT, *dir ? found.a.e.path : "", from,
+				 scan_child, &copy);
+	tree_entry_done(&found);
+	return r == -ENOENT ? 0 : r;
+}
+
+static int volume_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
+{
+	return tree_scan_directories(t, scan_directory, scan, err);
+}
+
+static int volume_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,
+			  NsHeaders **ret, struct err *err)
+{
+	return effort == HEADERS_CACHED
+		       ? -EWOULDBLOCK
+		       : volume_stored_headers(t->volume, a->record, effort == HEADERS_BEST_EFFORT, ret, err);
+}
+
+/* ---- content ---- */
+
+static bool has_changed(struct tree_file *f)
+{
+	return f->exact && volume_file_version(f->written) != f->version;
+}
+
+static int written_read(struct tree_file *f, uint64_t offset, uint8_t *buffer, uint32_t *len, struct err *err)
+{
+	(void)err;
+	int r = volume_read(f->written, (uintptr_t)f, offset, buffer, len);
+	return r || !has_changed(f) ? r : -ESTALE;
+}
+
+static int written_descriptor(struct tree_file *f)
+{
+	uint64_t version = 0, size;
+	int fd = f->size <= VOLUME_IO_MAX ? -EAGAIN : volume_cache_file(f->written, &version, &size);
+
+	if (fd < 0 || version == f->version)
+		return fd;
+	(void)fd_close(fd);
+	return -ESTALE;
+}
+
+static void written_close(struct tree_file *f)
+{
+	volume_close(f->written, false);
+}
+
+static int volume_file_open(struct file_tree *t, const struct tree_attr *a, struct tree_file *ret,
+			    struct err *err)
+{
+	static const struct tree_file_ops ops = {written_read, written_descriptor, written_close};
+
+	(void)err;
+	int r = volume_open(t->volume, a->inode, false, &ret->written);
+	if (r)
+		return r;
+	ret->ops = &ops;
+	ret->version = a->record->version;
+	return has_changed(ret) ? -ESTALE : 0;
+}
+
+const struct file_tree_ops volume_tree_ops = {
+	.stat = volume_stat,
+	.list = volume_children,
+	.walk = volume_walk_below,
+	.find_object = volume_find_object,
+	.scan = volume_scan,
+	.stored_headers = volume_headers,
+	.file_open = volume_file_open,
+};

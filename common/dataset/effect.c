@@ -1,0 +1,56 @@
+#include "common/dataset/effect.h"
+
+#include "common/dataset/freshness.h"
+
+#define DEFAULT_VERSIONS 10u /* the API server fills this in, so it cannot be told from a given value */
+
+/* A field has no effect if it is set and has a reason. */
+struct ineffective {
+	const char *field;
+	bool is_set;
+	const char *reason;
+};
+
+static const char *reason_if(bool condition, const char *reason)
+{
+	return condition ? reason : NULL;
+}
+
+void dataset_each_ineffective(const struct dataset *d,
+			      void (*visit)(void *ctx, const char *field, const char *reason), void *ctx)
+{
+	const char *writable = reason_if(d->write.enabled, "in a writable Dataset");
+	const char *scratch =
+		reason_if(d->write.mode == WRITE_SCRATCH, "in write.mode Scratch, which has no store");
+	const char *unlisted =
+		writable ? writable : reason_if(d->sync.mode == SYNC_ON_DEMAND, "in sync.mode OnDemand");
+	const char *live =
+		unlisted ? unlisted : reason_if(d->sync.mode == SYNC_LOOKUP, "in sync.mode Lookup");
+	const char *frozen = d->version ? "while spec.version is pinned"
+					: reason_if(!live, "in sync.mode Snapshot; use Lookup or OnDemand");
+	const char *local = reason_if(d->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__LOCAL,
+				      "with cache.placement Local");
+	const struct ineffective fields[] = {
+		{"sync.interval", d->sync.interval_ns != 0, unlisted},
+		{"sync.paths", d->sync.paths.count != 0,
+		 unlisted ? unlisted : reason_if(!d->sync.interval_ns, "without sync.interval")},
+		{"freshness", freshness_is_set(&d->freshness), writable ? writable : frozen},
+		{"gateway.prefix", d->gateway.prefix != NULL,
+		 reason_if(!d->gateway.bucket, "without gateway.bucket")},
+		{"retention", d->retention.versions != DEFAULT_VERSIONS || d->retention.age_ns, unlisted},
+		{"cache.replicas", d->cache.replicas > 1, scratch},
+		{"cache.placement", d->cache.placement != 0, scratch},
+		{"cache.ttl", d->cache.ttl_ns != 0, scratch},
+		{"cache.shareNodeSources", d->cache.share_node_sources, scratch ? scratch : local},
+		{"preload", d->preload.enabled, scratch},
+		{"write.cache", !d->write.cache, scratch},
+		{"write.exclusive", d->write.exclusive, scratch},
+		{"write.commitFiles", d->write.commit_files.count != 0, scratch},
+		{"volume.profile", d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES, live},
+		{"volume.openWait", d->volume.open_wait_ns != 0, writable},
+	};
+
+	for (size_t i = 0; i < LENGTH(fields); i++)
+		if (fields[i].is_set && fields[i].reason)
+			visit(ctx, fields[i].field, fields[i].reason);
+}

@@ -1,0 +1,111 @@
+#include "common/dataset/freshness.h"
+
+#include <string.h>
+
+#include "common/base/bytes.h"
+#include "common/dataset/glob.h"
+
+static bool ends_with(const char *path, size_t len, const char *suffix)
+{
+	size_t n = strlen(suffix);
+
+	return len >= n && memcmp(path + len - n, suffix, n) == 0;
+}
+
+/* Whether the last component has 12 hexadecimal digits in a row, as a UUID or the number of a checkpoint does. */
+static bool has_unique_name(const char *path, size_t len)
+{
+	size_t run = 0;
+
+	while (run < 12 && len && path[--len] != '/')
+		run = hex_digit(path[len]) >= 0 ? run + 1 : 0;
+	return run == 12;
+}
+
+/* Table formats write these once. Names such as part-0.parquet are left out, since plain writers replace them. */
+static bool is_immutable_table_file(const char *path, size_t len)
+{
+	static const char *const suffixes[] = {".parquet", ".orc",   ".avro",         ".lance",
+					       ".puffin",  ".hfile", ".metadata.json"};
+	static const char *const patterns[] = {"**/_delta_log/[0-9]*.{json,crc}", "**/deletion_vector_*.bin",
+					       "**/_versions/[0-9]*.manifest",
+					       "**/{_transactions,_deletions,_indices}/**"};
+
+	for (size_t i = 0; i < LENGTH(suffixes); i++)
+		if (ends_with(path, len, suffixes[i]))
+			return has_unique_name(path, len);
+	for (size_t i = 0; i < LENGTH(patterns); i++)
+		if (glob_match(patterns[i], path, len))
+			return true;
+	return false;
+}
+
+bool freshness_is_set(const struct freshness *f)
+{
+	for (size_t i = 0; i < LIFETIME_KINDS; i++)
+		if (f->lifetimes_ns[i] != LIFETIME_UNSET)
+			return true;
+	return f->for_tables || f->rule_count;
+}
+
+static bool any_pattern(const struct freshness_rule *rule, bool (*test)(const char *, const char *, size_t),
+			const char *path, size_t len)
+{
+	for (size_t i = 0; i < rule->paths.count; i++)
+		if (test(rule->paths.items[i], path, len))
+			return true;
+	return false;
+}
+
+static int64_t by_rules(const struct freshness *f, enum lifetime_kind kind, const char *path, size_t len)
+{
+	for (size_t i = 0; i < f->rule_count; i++) {
+		const struct freshness_rule *rule = &f->rules[i];
+		if (rule->lifetimes_ns[kind] != LIFETIME_UNSET &&
+		    (any_pattern(rule, glob_selects, path, len) ||
+		     (kind == LIFETIME_LISTING && any_pattern(rule, glob_selects_all_below, path, len))))
+			return rule->lifetimes_ns[kind];
+	}
+	return LIFETIME_UNSET;
+}
+
+static int64_t without_rules(const struct freshness *f, enum lifetime_kind kind)
+{
+	return f->lifetimes_ns[kind] == LIFETIME_UNSET && f->for_tables ? 0 : f->lifetimes_ns[kind];
+}
+
+int64_t freshness_of(const struct freshness *f, enum lifetime_kind kind, const char *path, size_t len)
+{
+	int64_t ns = by_rules(f, kind, path, len);
+
+	if (ns != LIFETIME_UNSET)
+		return ns;
+	if (kind == LIFETIME_ATTRIBUTES && f->for_tables && is_immutable_table_file(path, len))
+		return MAX(LIFETIME_IMMUTABLE_NS, f->lifetimes_ns[kind]);
+	return without_rules(f, kind);
+}
+
+int64_t freshness_of_directory(const struct freshness *f, const char *path, size_t len)
+{
+	int64_t ns = by_rules(f, LIFETIME_ATTRIBUTES, path, len);
+
+	return ns == LIFETIME_UNSET ? f->lifetimes_ns[LIFETIME_ATTRIBUTES] : ns;
+}
+
+int64_t freshness_of_subtree(const struct freshness *f, const char *path, size_t len, int64_t default_ns)
+{
+	int64_t shortest_ns = INT64_MAX, rest_ns = without_rules(f, LIFETIME_LISTING);
+
+	for (size_t i = 0; i < f->rule_count; i++) {
+		const struct freshness_rule *rule = &f->rules[i];
+		int64_t ns = rule->lifetimes_ns[LIFETIME_LISTING];
+		if (ns == LIFETIME_UNSET)
+			continue;
+		if (any_pattern(rule, glob_selects_all_below, path, len))
+			return MIN(shortest_ns, ns);
+		if (!len || any_pattern(rule, glob_selects, path, len) ||
+		    any_pattern(rule, glob_may_select_below, path, len))
+			shortest_ns = MIN(shortest_ns, ns);
+	}
+	return MIN(shortest_ns, rest_ns == LIFETIME_UNSET ? default_ns : rest_ns);
+}

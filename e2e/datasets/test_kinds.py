@@ -1,0 +1,62 @@
+"""Every feature that works by path works for every kind of Dataset (docs/guides/dataset-kinds.md)."""
+import json
+import os
+
+from fake_clouds import source
+from harness import wait_for
+
+KINDS = {"snapshot": {}, "lookup": {"sync": {"mode": "Lookup"}}, "demand": {"sync": {"mode": "OnDemand"}}, "writable": {"write": {}}}
+
+
+def datasets(specs):
+    return json.dumps({"kind": "List", "items": [
+        {"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": name}, "spec": spec} for name, spec in specs.items()]})
+
+
+def on(origin, prefix, **spec):
+    return {"sources": [{**source("s3", origin.endpoint, prefix), "anonymous": True}], **spec}
+
+
+def test_the_feature_table(origin, instance):
+    for kind in KINDS:
+        for path in ("a-b", "a/one", "a/deep/two", "warm/three"):
+            origin.put(f"{kind}/{path}", f"{kind} {path}".encode())
+    instance.start(datasets({kind: on(origin, kind, preload={"paths": ["warm"]}, **spec) for kind, spec in KINDS.items()}))
+
+    def run(*words, check=0):
+        return instance.cli(*words, check=check).stdout
+
+    def state(kind, path):
+        return instance.json("stat", f"{kind}:/{path}")["cache_state"]
+
+    for kind in KINDS:
+        wait_for(f"the preload of {kind}", lambda kind=kind: state(kind, "warm/three") == "complete")
+        origin.put(f"{kind}/a/new", b"new")
+        if kind in ("snapshot", "writable"):
+            run("sync", kind)
+        assert run("cat", f"{kind}:/a/new") == "new", kind
+        assert run("ls", f"{kind}:/").split() == ["a-b", "a/", "warm/"], kind
+        assert run("ls", "-R", f"{kind}:/a").split() == ["deep/", "deep/two", "new", "one"], kind
+        assert run("ls", f"{kind}:/**/t*").split() == ["a/deep/two", "warm/three"], kind
+        assert instance.json("stat", f"{kind}:/a/one")["size"] == len(f"{kind} a/one"), kind
+        assert 'there is no "a/none"' in instance.cli("stat", f"{kind}:/a/none", check=1).stderr, kind
+        assert "is not a file" in instance.cli("cat", f"{kind}:/a", check=1).stderr, kind
+        run("load", f"{kind}:/a")
+        assert [state(kind, path) for path in ("a-b", "a/one", "a/deep/two")] == ["absent", "complete", "complete"], kind
+        origin.reset()
+        assert (instance.mount / kind / "a/deep/two").read_text() == f"{kind} a/deep/two" and origin.stats()["bytes"] == 0, kind
+        run("evict", f"{kind}:/a/one")
+        assert [state(kind, path) for path in ("a/one", "a/new")] == ["absent", "complete"], kind
+        assert sorted(os.listdir(instance.mount / kind / "a")) == ["deep", "new", "one"], kind
+
+
+def test_a_field_without_effect_gets_a_warning(origin, instance):
+    origin.put("f", b"x")
+    instance.start(datasets({
+        "snapshot": on(origin, "", freshness={"listings": "0s"}, gateway={"prefix": "p"}),
+        "demand": on(origin, "", sync={"mode": "OnDemand", "interval": "1h"}, volume={"profile": "SmallFiles"}),
+        "scratch": {"write": {"mode": "Scratch"}, "preload": {}, "volume": {"openWait": "1s"}},
+        "plain": on(origin, "", sync={"interval": "1h", "paths": ["f"]}, retention={"versions": 3})}))
+    found = {d["name"]: [w.split()[0] for w in d["warnings"] if "has no effect" in w] for d in instance.json("status")["datasets"]}
+    assert found == {"snapshot": ["spec.freshness", "spec.gateway.prefix"], "demand": ["spec.sync.interval", "spec.volume.profile"],
+                     "scratch": ["spec.preload", "spec.volume.openWait"], "plain": []}

@@ -1,0 +1,121 @@
+"""Datasets under the name and keys of their bucket, compared with that bucket on a real MinIO."""
+import json
+import random
+
+import pytest
+
+import real_stores
+from harness import wait_for
+from relay import Relay
+from test_gateway import KEY_FILE, KEYS, SEED, client, error_of, get, serve
+
+pytestmark = pytest.mark.heavy
+BUCKET = "corp.data.lake"
+ON_DEMAND = {"sync": {"mode": "OnDemand"}, "freshness": {"preset": "Tables"}}
+
+
+@pytest.fixture
+def store(folder):
+    (folder / "minio").mkdir()
+    with real_stores.minio(folder / "minio", KEYS) as endpoint:
+        s3 = client(endpoint)
+        s3.create_bucket(Bucket=BUCKET)
+        with Relay(endpoint) as s3.relay:  # the way of Larder's requests
+            yield s3
+
+
+def dataset(store, name, prefix="", namespace="default", **spec):
+    source = {"s3": {"bucket": BUCKET, "prefix": prefix, "endpoint": store.relay.url}, "secretRef": {"name": f"{name}-keys"}}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": f"{name}-keys", "namespace": namespace},
+              "stringData": {"AWS_ACCESS_KEY_ID": KEYS[0], "AWS_SECRET_ACCESS_KEY": KEYS[1]}}
+    return [secret, {"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": name, "namespace": namespace},
+                     "spec": {"sources": [source], "gateway": {"bucket": BUCKET}, **spec}}]
+
+
+def start(instance, *datasets):
+    return serve(instance, json.dumps({"kind": "List", "items": [item for one in datasets for item in one]}))
+
+
+def listing(s3, page=1000, **arguments):
+    objects, prefixes = [], []
+    for one in s3.get_paginator("list_objects_v2").paginate(Bucket=BUCKET, PaginationConfig={"PageSize": page}, **arguments):
+        objects += [(o["Key"], o["Size"], o["ETag"]) for o in one.get("Contents", [])]
+        prefixes += [p["Prefix"] for p in one.get("CommonPrefixes", [])]
+    return objects, prefixes
+
+
+def test_four_kinds_of_dataset_together_list_as_their_bucket(store, instance):
+    print("seed", SEED)
+    rng, names = random.Random(SEED), ["a", "a-b", "a b", "é", "k=v", "z~"]
+    tops = ["", "wh/", "wh/a/", "wh/a/a/", "wh/a-b/", "zz/"]
+    keys = sorted({rng.choice(tops) + "/".join(rng.choices(names, k=rng.randint(1, 3))) + ".bin" for _ in range(90)})
+    for key in keys:
+        store.put_object(Bucket=BUCKET, Key=key, Body=key.encode())
+    ours = start(instance, dataset(store, "root", **ON_DEMAND), dataset(store, "snapshot", "wh/a/"),
+                 dataset(store, "writable", "wh/a/a/", write={}), dataset(store, "lookup", "wh/a-b/", sync={"mode": "Lookup"}))
+    assert BUCKET in [bucket["Name"] for bucket in ours.list_buckets()["Buckets"]]
+    for _ in range(60):
+        arguments = {"Prefix": rng.choice(keys)[:rng.randint(0, 9)], "Delimiter": rng.choice(["", "/"])}
+        if not arguments["Delimiter"] and rng.random() < 0.3:
+            arguments["StartAfter"] = rng.choice([key for key in keys if key.startswith(arguments["Prefix"])])
+        assert listing(ours, rng.choice([2, 7, 1000]), **arguments) == listing(store, **arguments), arguments
+    assert all(get(ours, key, BUCKET) == key.encode() for key in keys)
+
+
+def test_writes_and_rights_follow_the_prefix(store, instance):
+    for key in ("wh/sales/old", "wh/logs/old", "wh/secret/old", "private"):
+        store.put_object(Bucket=BUCKET, Key=key, Body=key.encode())
+    capture = dataset(store, "capture", "wh/secret/", "other", gateway={"bucket": BUCKET, "prefix": "wh/logs/"})
+    ours = start(instance, dataset(store, "sales", "wh/sales/", write={}), dataset(store, "logs", "wh/logs/"),
+                 dataset(store, "secret", "wh/secret/", "other"), capture)
+    assert get(ours, "wh/logs/old", BUCKET) == b"wh/logs/old" and get(ours, "wh/secret/old", BUCKET) == b"wh/secret/old"
+    instance.keys.write_text(KEY_FILE + "LARDER_NAMESPACE=default\n")
+    wait_for("the new keys", lambda: error_of(get, s3=ours, key="wh/secret/old", bucket=BUCKET) == "AccessDenied")
+    assert listing(ours, Prefix="wh/", Delimiter="/") == ([], ["wh/logs/", "wh/sales/"])
+    assert error_of(ours.list_objects_v2, Bucket=BUCKET, Prefix="private") == "AccessDenied"
+    assert [error_of(get, s3=ours, key=key, bucket=BUCKET) for key in ("private", "wh", "wh/sales", "wh/sales/")] == [
+        "AccessDenied", *["NoSuchKey"] * 3]
+    assert [error_of(ours.put_object, Bucket=BUCKET, Key=key, Body=b"x") for key in ("wh/sales/new", "wh/logs/new", "wh/new", "wh/sales")] == [
+        None, *["AccessDenied"] * 3]
+    ours.put_object(Bucket=BUCKET, Key="wh/sales/")
+    ours.put_object(Bucket=BUCKET, Key="wh/")
+    ours.copy_object(Bucket=BUCKET, Key="wh/sales/copy", CopySource={"Bucket": BUCKET, "Key": "wh/logs/old"})
+    upload = ours.create_multipart_upload(Bucket=BUCKET, Key="wh/sales/parts")["UploadId"]
+    assert [u["Key"] for u in ours.list_multipart_uploads(Bucket=BUCKET)["Uploads"]] == ["wh/sales/parts"]
+    tag = ours.upload_part(Bucket=BUCKET, Key="wh/sales/parts", UploadId=upload, PartNumber=1, Body=b"x")["ETag"]
+    ours.complete_multipart_upload(Bucket=BUCKET, Key="wh/sales/parts", UploadId=upload,
+                                   MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": tag}]})
+    reply = ours.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key} for key in ("wh/sales/old", "wh/logs/old", "private")]})
+    assert [(e["Key"], e["Code"]) for e in reply["Errors"]] == [("wh/logs/old", "AccessDenied"), ("private", "AccessDenied")]
+    assert [key for key, _, _ in listing(store)[0]] == [
+        "private", "wh/logs/old", "wh/sales/copy", "wh/sales/new", "wh/sales/parts", "wh/secret/old"]
+
+
+@pytest.mark.parametrize("spec", [{}, ON_DEMAND], ids=["snapshot", "on-demand"])
+def test_objects_have_the_headers_and_version_of_the_store(store, instance, spec):
+    headers = {"ContentType": "application/json", "ContentEncoding": "gzip", "CacheControl": "max-age=5", "Metadata": {"origin": "camera"}}
+    key = "part-0123456789ab.parquet"
+    store.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
+    old, new = (store.put_object(Bucket=BUCKET, Key=key, Body=body, **headers)["VersionId"] for body in (b"old", b"new"))
+    ours = start(instance, dataset(store, "data", **spec), dataset(store, "bare", gateway={"headers": "None"}))
+    reply = ours.get_object(Bucket=BUCKET, Key=key)
+    assert {name: reply[name] for name in headers} == headers and (reply["VersionId"], reply["Body"].read()) == (new, b"new")
+    before = store.relay.requests
+    assert ours.head_object(Bucket=BUCKET, Key=key)["Metadata"] == headers["Metadata"] and get(ours, key, BUCKET, VersionId=new) == b"new"
+    assert error_of(get, s3=ours, key=key, bucket=BUCKET, VersionId=old) == "NoSuchVersion"
+    assert ours.head_object(Bucket="bare", Key=key)["Metadata"] == {} and store.relay.requests == before
+
+
+@pytest.mark.parametrize("mode", ["Lookup", "OnDemand"])
+def test_commits_are_seen_at_once_and_a_recursive_listing_is_one_request(store, instance, mode):
+    for day in range(30):
+        store.put_object(Bucket=BUCKET, Key=f"t/day={day}/0", Body=b"x")
+    ours = start(instance, dataset(store, "data", sync={"mode": mode}, freshness={"preset": "Tables"}))
+    for commit in range(1, 4):
+        assert error_of(get, s3=ours, key=f"t/day=0/{commit}", bucket=BUCKET) == "NoSuchKey"
+        store.put_object(Bucket=BUCKET, Key=f"t/day=0/{commit}", Body=b"x")
+        store.put_object(Bucket=BUCKET, Key="t/pointer", Body=b"%d" % commit)
+        store.delete_object(Bucket=BUCKET, Key=f"t/day=0/{commit - 1}")
+        assert get(ours, "t/pointer", BUCKET) == b"%d" % commit and get(ours, f"t/day=0/{commit}", BUCKET) == b"x"
+        before = store.relay.requests
+        assert listing(ours, Prefix="t/") == listing(store, Prefix="t/") and store.relay.requests == before + 1
