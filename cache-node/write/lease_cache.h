@@ -21,6 +21,7 @@ struct lease_cache {
 	size_t bucket_count, count, bytes;
 };
 
+/* It starts empty, without a session. */
 void lease_cache_init(struct lease_cache *c);
 
 /* Empties it and forgets its session. It stays usable. */
@@ -37,7 +38,7 @@ bool lease_cache_renew(struct lease_cache *c, uint64_t named, uint64_t session, 
  * or unleased for it. */
 bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem *item, int64_t asked_ns);
 
-/* Finds the inode that @name is in @dir, or 0 if there is none. Returns until when that holds unless revoked; 0 if it is unknown. */
+/* Finds the inode that @name is in @dir, or 0 if there is none. Returns until when that holds unless revoked; 0 if unknown. */
 int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, uint64_t *ret);
 
 /* A reply with the inode @id and the clock, and if wanted its extents, which the caller frees; NULL if they are unknown. */

@@ -1,6 +1,6 @@
 /*
- * Keeps modes, owners and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid` and `gid` in decimal, and a link as
- * an object with its target. Listings lack metadata, so a mount asks for it at the first lookup of a name that came from the store.
+ * Keeps modes, owners and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid` and `gid` in decimal, and a link
+ * as an object with its target. Listings lack metadata, so a mount asks for it at the first lookup of a name from the store.
  */
 #include <errno.h>
 #include <pthread.h>

@@ -87,7 +87,7 @@ void volume_set_waiter(const struct volume_waiter *waiter);
 /* Finds @path below the directory @inode, or with "" that inode. Size and mtime include this node's uncommitted writes. */
 MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret);
 
-/* The same for one name, and also has the mode, the owner and the symbolic link that the store keeps in the metadata of an object. */
+/* The same for one name, with the mode, the owner and the symbolic link that the store keeps in the metadata of an object. */
 MUST_CHECK int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, NsReply **ret);
 
 /* Lists up to @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/". */

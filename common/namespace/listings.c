@@ -1,5 +1,5 @@
 /*
- * Whether what the namespace knows of a directory of the store is complete and recent enough, and what the caller has to fetch if not.
+ * Whether the namespace's copy of a directory of the store is complete and recent enough, and what the caller must fetch if not.
  */
 #include <errno.h>
 #include <string.h>

@@ -71,11 +71,11 @@ struct observation {
 
 /* ---- single sessions ---- */
 
-static void drop_notices(struct session *n, uint64_t upto)
+static void drop_notices(struct session *n, uint64_t last)
 {
 	list_for_each_safe (l, next, n->notices) {
 		struct notice *notice = LIST_ENTRY(l, struct notice, link);
-		if (notice->sequence > upto)
+		if (notice->sequence > last)
 			return;
 		list_remove(l);
 		n->notice_count--;

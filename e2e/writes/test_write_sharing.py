@@ -47,12 +47,14 @@ def test_each_change_is_seen_at_once_by_a_node_that_has_cached_the_old_state(roo
         for name in ("f", "g", "d", "d/f", "e", "e/f"):
             with contextlib.suppress(FileNotFoundError):
                 s = (root / name).stat()
-                found[name] = (s.st_mode, s.st_size, s.st_nlink, s.st_mtime_ns, s.st_ino, (root / name).is_file() and (root / name).read_bytes())
+                content = (root / name).is_file() and (root / name).read_bytes()
+                found[name] = (s.st_mode, s.st_size, s.st_nlink, s.st_mtime_ns, s.st_ino, content)
         return found
     changes = [lambda r: (r / "f").write_bytes(b"one"), lambda r: (r / "f").write_bytes(b"longer"), lambda r: (r / "f").chmod(0o600),
                lambda r: (r / "f").rename(r / "g"), lambda r: (r / "d").mkdir(), lambda r: os.link(r / "g", r / "d/f"),
                lambda r: (r / "g").write_bytes(b"both"), lambda r: (r / "d").rename(r / "e"), lambda r: os.utime(r / "e/f", (1, 2)),
-               lambda r: (r / "g").unlink(), lambda r: (r / "e/f").rename(r / "f"), lambda r: (r / "e").rmdir(), lambda r: (r / "f").unlink()]
+               lambda r: (r / "g").unlink(), lambda r: (r / "e/f").rename(r / "f"), lambda r: (r / "e").rmdir(),
+               lambda r: (r / "f").unlink()]
     for writers in ((a,), (b,), (a, b)):
         for i, change in enumerate(changes):
             before = shown(a), shown(b)
@@ -78,7 +80,8 @@ def test_warm_lookups_need_no_master(shared_cluster, roots):
 
 def test_locked_increments_and_appends_from_all_nodes_add_up(roots):
     (roots[0] / "counter").write_text("0")
-    script = 'exec 3>> log; for i in $(seq 15); do flock lock sh -c "n=\\$(cat counter); echo \\$((n + 1)) > counter"; echo "$0 $i" >&3; done'
+    increment = "n=$(cat counter); echo $((n + 1)) > counter"
+    script = f"exec 3>> log; for i in $(seq 15); do flock lock sh -c '{increment}'; echo $0 $i >&3; done"
     writers = [subprocess.Popen(["sh", "-ec", script, str(i)], cwd=root) for i, root in enumerate(roots * 2)]
     assert [w.wait(120) for w in writers] == [0] * 4
     assert (roots[1] / "counter").read_text() == "60\n"
@@ -130,7 +133,8 @@ def test_locks_and_their_waiters_survive_a_killed_worker_and_signals_end_a_wait(
     program = "import fcntl, sys; f = open('lock'); print(flush=True); fcntl.flock(f, fcntl.LOCK_EX)"
     with open(roots[0] / "lock") as held, contextlib.ExitStack() as stack:
         fcntl.flock(held, fcntl.LOCK_EX)
-        waiters = [stack.enter_context(subprocess.Popen([sys.executable, "-Sc", program], cwd=roots[1], stdout=subprocess.PIPE)) for _ in range(3)]
+        waiters = [stack.enter_context(subprocess.Popen([sys.executable, "-Sc", program], cwd=roots[1], stdout=subprocess.PIPE))
+                   for _ in range(3)]
         stack.callback(fcntl.flock, held, fcntl.LOCK_UN)
         wait_for("the waiters", lambda: all(w.stdout.readline() for w in waiters))
         for node in shared_cluster.nodes:

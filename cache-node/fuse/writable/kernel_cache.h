@@ -34,7 +34,7 @@ struct kernel_cache *kernel_cache_free(struct kernel_cache *k);
 /* The listener that it has added to the volume. */
 struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 
-/* For how long the kernel may keep the attributes of @nodeid, which @reply has for the inode @id, and @entry unless that is NULL. */
+/* How long the kernel may keep the attributes of @nodeid, which @reply has for the inode @id, and @entry unless that is NULL. */
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
 

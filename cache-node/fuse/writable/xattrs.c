@@ -81,7 +81,7 @@ int rw_listxattr(struct rw_request *r)
 	result = begin_reply(r, len);
 	char *at = (char *)r->large_reply;
 	for (size_t i = 0; result > 0 && i < reply->inode->n_xattrs; i++)
-		at = stpcpy(at, reply->inode->xattrs[i]->name) + 1;
+		at = mempcpy(at, reply->inode->xattrs[i]->name, strlen(reply->inode->xattrs[i]->name) + 1);
 	return MIN(result, 0);
 }
 
