@@ -91,6 +91,7 @@ struct volume {
 	_Atomic int64_t unlimited_until_ns;          /* when to look for such a directory again */
 	_Atomic uint64_t missing_blobs, short_blobs; /* as of the last repair; see WriteStatus */
 	_Atomic int64_t silent_since_ns;             /* when the masters stopped answering; 0: they answer */
+	_Atomic int64_t describe_after_ns;           /* the store is not asked for modes while it fails */
 	atomic_bool has_uploaded;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	int64_t started_ns, store_tidy_ns;

@@ -36,6 +36,8 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 	n->atime = n->mtime = listed->mtime ? listed->mtime : dir->mtime;
 	if (S_ISDIR(n->mode)) {
 		n->listed_ns = 0;
+		if (t->format >= 2) /* after removals, each subdirectory costs an importer a request */
+			n->removed_ns = dir->removed_ns;
 		n->implicit = true;
 		n->rights_unknown = t->q->stores_rights;
 	} else {
