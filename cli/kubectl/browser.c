@@ -14,9 +14,9 @@
 /* Whoever may create it could also run a pod that mounts the namespace's datasets. No other service accepts it. */
 static int create_token(const struct words *w, const char *namespace_, char **ret, struct err *err)
 {
-	const struct kubectl_call call = {
-		.namespace_ = namespace_,
-		.args = {"create", "token", "default", "--audience=" BROWSER_NAME, "--duration=10m"}};
+	static const char audience[] = "--audience=" BROWSER_NAME;
+	const struct kubectl_call call = {.namespace_ = namespace_,
+					  .args = {"create", "token", "default", audience, "--duration=10m"}};
 	int r = kubectl_text(w, &call, ret, err);
 
 	if (!r)

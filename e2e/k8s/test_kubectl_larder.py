@@ -241,7 +241,8 @@ def test_ls_runs_on_a_home_or_says_which_right_is_missing(person, pods):
     assert person.json("where", "data:/odd", "--after=\x1b[2J\x9b")["entries"] == []
     assert person.run("ls", "data", "none", status=1)[1] == f'kubectl larder: there is no "none" in {person.space}/data\n'
     assert re.fullmatch(r'kubectl larder: ls needs permission .*"ann" cannot create resource "pods/exec" .* "cache"; ask .*\n',
-                        person.run("ls", "data", "--as=ann", "--larder-namespace=cache", status=1)[1])
+                        person.run("ls", "data", "--node=n1", "--as=ann", "--larder-namespace=cache", status=1)[1])
+    assert "ls needs the edit role" in person.run("ls", "data", "--as=ann", "--larder-namespace=cache", status=1)[1]
 
 
 @pytest.mark.usefixtures("pods")

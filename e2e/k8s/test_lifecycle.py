@@ -150,6 +150,7 @@ class TestUpgradeUnderWriters:
 
         helm(cluster, "install", released_chart(cluster, folder, "6b83615"), "--create-namespace", "--set=image.tag=released", *WAIT)
         space = cluster.space("writers")
+        (store.root / "bucket").mkdir()
         for (name, mode), node in zip(self.MODES.items(), cluster.nodes, strict=True):
             writer = pod(name, claim(name), node, restartPolicy="Never")
             writer["spec"]["containers"][0]["command"] = ["sh", "-c", self.SCRIPT]
@@ -158,13 +159,13 @@ class TestUpgradeUnderWriters:
         space.wait("pods", "Ready", "--all")
         store.fault(match="PUT bucket/back/", status=503, code="SlowDown")
         await_progress()
-        before = pod_uids(cluster)
+        before, pending = pod_uids(cluster), written("back")
 
         helm(cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
         cluster.settle()
         assert not before & pod_uids(cluster)
         await_progress()
-        assert not (store.root / "bucket/back/1").exists()
+        assert not (store.root / f"bucket/back/{pending}").exists()
         store.heal()
         for name, node in zip(self.MODES, cluster.nodes[1:] + cluster.nodes[:1], strict=True):
             space.sh(name, "touch /dev/shm/stop")

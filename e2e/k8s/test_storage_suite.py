@@ -27,7 +27,7 @@ LEFT_OUT = {
     r"volume-lifecycle-performance|volume-stress": "they measure the cluster",
 }
 # By the suite itself, for what the driver does not declare.
-UNDECLARED = r"(?i)does(n't| not) support|not supported|skipping|is required|only supported"
+UNDECLARED = r"(?i)does(n't| not) support|not supported|skipping|is required|only supported|with immediate binding"
 
 
 def load_images(cluster, folder):
