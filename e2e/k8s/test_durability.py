@@ -146,8 +146,8 @@ def test_too_few_copies_are_reported(cluster, space):
     space.sh("user", "echo a >/data/f")
     cluster.script("node", "off", "n2")
     try:
-        space.reason("dataset/tmp", "Degraded", "UnderReplicated")
-        assert_reported(cluster, space, "tmp", "UnderReplicated", "too few copies")
+        space.until("dataset/tmp", lambda found: "replicas is 3" in condition(found, "Degraded")["message"])
+        assert_reported(cluster, space, "tmp", "WritesUnavailable", "too few copies")
     finally:
         cluster.script("node", "on", "n2")
     space.reason("dataset/tmp", "Degraded", "Healthy")
