@@ -6,9 +6,13 @@
 #include <string.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/table/admission.h"
 #include "cache-node/cache/table/stripe.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+
+#define READMIT_BYTES \
+	(16 * CACHE_STRIPE_BYTES) /* bypass the cache for each evicted stripe that it takes back */
 
 /* One range on its way from a stripe to a sink. Its steps run on a replier, one at a time. */
 struct relay {
@@ -57,6 +61,21 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 	schedule(r);
 }
 
+/* Shuffled reads ask for an evicted stripe again at once. Taken back each time, it would displace a full one for a single block. */
+static bool is_admitted(struct cache_object *stripe, uint64_t bytes)
+{
+	struct split_history *h = &stripe->cache->scheduler->splits;
+	uint64_t key = index_key(&stripe->id);
+
+	if (atomic_exchange(&h->keys[key % LENGTH(h->keys)], key) != key || atomic_load(&stripe->openers) ||
+	    cache_object_state(stripe) != CACHE_ABSENT || admission_is_free(stripe))
+		return true;
+	if (atomic_fetch_add(&h->bypassed, bytes) < READMIT_BYTES)
+		return false;
+	atomic_store(&h->bypassed, 0);
+	return true;
+}
+
 static int open_stripe(struct relay *r)
 {
 	struct cache_object *f = r->file;
@@ -75,6 +94,10 @@ static int open_stripe(struct relay *r)
 	int rc = spec.source ? cache_get(f->cache, &spec, &r->stripe) : -EREMOTE;
 	if (rc)
 		return rc;
+	if (!is_admitted(r->stripe, r->end - r->at)) {
+		r->stripe = cache_put(r->stripe);
+		return -EREMOTE;
+	}
 	for (size_t i = 0; i < OWNERS_MAX; i++) {
 		uint16_t user = atomic_load(&f->users[i]);
 		if (user)

@@ -25,7 +25,14 @@ struct packing {
 	struct cache *cache;
 };
 
+/* Which stripes of split files were cached lately (split.c). */
+struct split_history {
+	_Atomic uint64_t keys[4096]; /* by their low bits */
+	_Atomic uint64_t bypassed;   /* bytes since an evicted stripe was last taken back */
+};
+
 struct scheduler {
+	struct split_history splits;
 	/* An object always has the same writer, because a file system serializes the writes to one file. */
 	struct io *writers[WRITERS];
 	struct packing packings[WRITERS]; /* each is private to its writer */

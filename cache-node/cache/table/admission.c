@@ -76,6 +76,11 @@ static bool next_victim_is_stale(struct cache *c)
 	return false;
 }
 
+bool admission_is_free(struct cache_object *o)
+{
+	return (fits_quota(o) && fits_free_space(o)) || next_victim_is_stale(o->cache);
+}
+
 enum form { FORM_WHOLE, FORM_SPARE, FORM_SPLIT, FORM_STREAMED };
 
 static enum form form_of_copy(struct cache_object *o, enum cache_keep keep)

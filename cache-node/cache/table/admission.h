@@ -12,4 +12,7 @@ void admission_apply(struct cache_object *o, const struct cache_object_spec *spe
 /* Remembers how much was read of an object that stops being live. Under table.lock. */
 void admission_note_reads(struct cache_object *o);
 
+/* Whether an absent object would take only free space, or space whose content is long unused. */
+bool admission_is_free(struct cache_object *o);
+
 #endif
