@@ -123,7 +123,7 @@ def hot_file_copies(ctx: Context) -> list[tuple[float, float]]:
           concurrent.futures.ThreadPoolExecutor(24) as pool):
         for number, name in enumerate(shuffled(c.nodes[0], "d")):
             sent, fetched = list(map(sent_bytes, c.nodes)), c.store_bytes()
-            loops = [c.spawn([sys.executable, "-c", "while True: pass"]) for _ in range(number % 2 * 8 * (os.cpu_count() or 1))]
+            loops = [c.spawn([sys.executable, "-c", "while True: pass"]) for _ in range(number % 2 * 2 * (os.cpu_count() or 1))]
             list(pool.map(functools.partial(read_file, name=name), c.nodes))
             for loop in loops:
                 loop.kill()

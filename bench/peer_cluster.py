@@ -83,7 +83,7 @@ class Cluster:
         self.stack.callback(lambda: subprocess.run([larder, "down", self.name, "--force"], capture_output=True, timeout=180, check=False))
         until("the cluster to start", lambda: up.poll() is not None or "this machine at " in self.log())
         if up.poll() is not None:
-            raise RuntimeError(self.log())
+            raise RuntimeError(self.log()[-2000:])
         self.pid = up.pid
         self.host = re.findall(r"this machine at ([0-9.]+)", self.log())[0]
         self.nodes = [Node(larder, *found) for found in re.findall(r"node \d+: instance (\S+) at ([0-9.]+), mounts at (.*)", self.log())]

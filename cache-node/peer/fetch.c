@@ -17,6 +17,8 @@
 
 #define OVERFLOW_MAX    ((size_t)32 << 20)
 #define READ_TIMEOUT_NS (10 * NS_PER_S) /* leaves most of a read's default deadline for the store */
+#define STEPS_TIMEOUT_NS \
+	(20 * NS_PER_S) /* of all steps without a byte; the store gets the rest of that deadline */
 #define LOAD_TIMEOUT_NS (60 * NS_PER_S)
 #define FIRST_PATIENCE_NS \
 	(2 * NS_PER_S) /* before any answer is known to compare with, or the timeout of links */
@@ -43,8 +45,10 @@ struct fetch {
 	uint32_t parent; /* index of the reader that is asked in place of the current step; PEER_SELF: none */
 	unsigned errors; /* steps that ended with PEER_FAILED */
 	struct loop_timer late;
-	int64_t called_ns;  /* when the call in progress started ... */
-	uint64_t called_at; /* ... and at which offset */
+	int64_t called_ns;   /* when the call in progress started ... */
+	uint64_t called_at;  /* ... and at which offset */
+	uint64_t answers;    /* peer_health.answers then */
+	int64_t progress_ns; /* when the fetch began, or last got bytes or buffers */
 	struct health_suspect suspect;
 
 	struct ring_step steps[RING_STEPS_MAX];
@@ -107,6 +111,7 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 
 	if (f->transport == f->loop->network)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].received_bytes, len);
+	f->progress_ns = loop_now_ns(f->loop->loop);
 	size_t taken = f->delivered == f->received ? deliver(f, bytes, len) : 0;
 	f->received += taken;
 	if (taken == len)
@@ -169,8 +174,19 @@ static bool is_avoided(const struct fetch *f, uint32_t node)
 static int64_t patience_ns(const struct fetch *f, uint32_t node)
 {
 	LOCK_GUARD(&f->peers->health_lock);
-	return health_patience(&f->peers->health, id_of(f, node),
-			       MAX(FIRST_PATIENCE_NS, f->peers->config.timeout_ns));
+	const struct peer_health *h = &f->peers->health;
+	int64_t timeout_ns = f->peers->config.timeout_ns,
+		usual_ns = health_patience(h, id_of(f, node), MAX(FIRST_PATIENCE_NS, timeout_ns));
+
+	return f->received > f->called_at || f->parent != PEER_SELF
+		       ? usual_ns
+		       : MIN(usual_ns, health_patience_in_silence(h, id_of(f, node), f->answers, timeout_ns));
+}
+
+static uint64_t answers_so_far(const struct fetch *f)
+{
+	LOCK_GUARD(&f->peers->health_lock);
+	return f->peers->health.answers;
 }
 
 /* Fills in the kind of the request for the current step, and the node that it names. */
@@ -202,8 +218,12 @@ static void start_call(struct fetch *f)
 	if (s->kind == PEER_READ_CACHED)
 		f->call.timeout_ns = PROBE_TIMEOUT_NS;
 	f->called_ns = loop_now_ns(f->loop->loop);
+	f->answers = answers_so_far(f);
+	if (!f->background && !f->cut_off && node != PEER_SELF)
+		f->call.timeout_ns =
+			MIN(f->call.timeout_ns, f->progress_ns + STEPS_TIMEOUT_NS - f->called_ns);
 	bool skips = is_avoided(f, node) && (node != s->node || s->kind != PEER_READ || has_alternative(f));
-	if (skips || !t->start(t, f->ring->members->list->nodes[node], &f->call)) {
+	if (skips || f->call.timeout_ns <= 0 || !t->start(t, f->ring->members->list->nodes[node], &f->call)) {
 		next_step(f, PEER_UNREACHABLE);
 		return;
 	}
@@ -211,7 +231,9 @@ static void start_call(struct fetch *f)
 	if (node != PEER_SELF && s->kind == PEER_READ && !f->background && !f->peers->config.without_hedging)
 		/* A parent may itself wait for its own. */
 		loop_timer_set(f->loop->loop, &f->late,
-			       f->called_ns + patience_ns(f, node) * (node == s->node ? 1 : 4));
+			       f->called_ns + (node == s->node ? MIN(patience_ns(f, node),
+								     f->peers->config.timeout_ns)
+							       : 4 * patience_ns(f, node)));
 }
 
 /* Nodes of a group fetch in step, so that each byte from the store is passed on at once. A larger group would have too few owners
@@ -279,8 +301,9 @@ static void on_late(struct loop_timer *timer)
 	bool hedged = false, half_done = f->received - f->called_at >= f->end - f->received;
 
 	if (now_ns < due_ns || half_done || !may_hedge(f, &hedged)) {
-		loop_timer_set(f->loop->loop, timer,
-			       now_ns < due_ns ? due_ns : now_ns + MIN(waited_ns, NS_PER_S));
+		loop_timer_set(
+			f->loop->loop, timer,
+			MIN(now_ns < due_ns ? due_ns : INT64_MAX, now_ns + MIN(waited_ns, NS_PER_S / 2)));
 		return;
 	}
 	note_suspect(f, hedged, false);
@@ -329,6 +352,8 @@ static void on_wake(struct loop_task *task)
 		finish(f, -ECANCELED);
 		return;
 	}
+	if (!f->transport)
+		f->progress_ns = loop_now_ns(f->loop->loop);
 	/* While the cache is short of buffers, get one before asking for more data. */
 	bool asks = !f->transport && f->delivered == f->received && f->received < f->end;
 	bool short_of_buffers = f->paused || atomic_load(&f->peers->overflow_bytes) > OVERFLOW_MAX / 2;

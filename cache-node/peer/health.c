@@ -5,6 +5,7 @@
 #include "common/base/attr.h"
 
 #define STRIKES        2 /* in a row, after which a node is avoided */
+#define OVERTAKEN_BY   2 /* answers of other nodes */
 #define BACKOFF_MIN_NS (5 * NS_PER_S)
 #define BACKOFF_MAX_NS (60 * NS_PER_S)
 #define REPORT_NS \
@@ -61,6 +62,16 @@ int64_t health_patience(const struct peer_health *h, uint64_t node, int64_t unkn
 	return MAX(MAX(4 * sorted[count / 2], 3 * h->store_peak_ns), HEALTH_PATIENCE_MIN_NS);
 }
 
+int64_t health_patience_in_silence(const struct peer_health *h, uint64_t node, uint64_t since,
+				   int64_t least_ns)
+{
+	bool silent = h->answers >= since + OVERTAKEN_BY;
+
+	for (const struct health_time *t = h->recent; t < h->recent + HEALTH_RECENT; t++)
+		silent &= t->node != node || t->answer <= since;
+	return silent ? MAX(least_ns, h->store_peak_ns) : INT64_MAX;
+}
+
 bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged)
 {
 	size_t i = find_trouble(h, node);
@@ -100,7 +111,7 @@ void health_answered(struct peer_health *h, uint64_t node, int64_t took_ns)
 		at++;
 	int64_t peak_ns = decayed_peak(h->recent[at].node == node ? h->recent[at].peak_ns : 0, took_ns);
 	memmove(h->recent + 1, h->recent, at * sizeof *h->recent);
-	h->recent[0] = (struct health_time){node, peak_ns};
+	h->recent[0] = (struct health_time){node, peak_ns, ++h->answers};
 	h->debt -= h->debt > 0;
 }
 

@@ -22,6 +22,7 @@
 struct health_time {
 	uint64_t node;   /* 0: the entry is free */
 	int64_t peak_ns; /* of its recent answers; it decays */
+	uint64_t answer; /* peer_health.answers after its last one */
 };
 
 struct health_trouble {
@@ -43,6 +44,7 @@ struct health_suspect {
 
 /* Zeroed at first. */
 struct peer_health {
+	uint64_t answers;                         /* of all nodes so far */
 	struct health_time recent[HEALTH_RECENT]; /* newest first */
 	int64_t store_peak_ns; /* the same for this node's own reads from stores; 0: unknown */
 	uint32_t debt;         /* of the budget, in answered reads */
@@ -55,6 +57,11 @@ enum health_state { HEALTH_GOOD, HEALTH_SLOW, HEALTH_FAILING };
 
 /* How long a read from @node may take before it is late; @unknown_ns if there is nothing to compare with. */
 int64_t health_patience(const struct peer_health *h, uint64_t node, int64_t unknown_ns);
+
+/* A bound on that for a read that has got no byte, and began when peer_health.answers was @since: @least_ns or the store's recent peak
+ * if other nodes have answered meanwhile and @node has not; else INT64_MAX. */
+int64_t health_patience_in_silence(const struct peer_health *h, uint64_t node, uint64_t since,
+				   int64_t least_ns);
 
 /* Whether a late read may leave @node. If so, and it costs a token, *ret_hedged is set. */
 bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged);

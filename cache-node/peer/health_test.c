@@ -104,12 +104,28 @@ static void a_node_that_fails_at_once_is_reported_but_still_asked(void **state)
 	assert_int_equal(health_state_of(&h, 7, 100 * NS_PER_S), HEALTH_GOOD);
 }
 
+static void a_node_that_others_overtake_in_silence_gets_less_patience(void **state)
+{
+	struct peer_health h = {.answers = 0};
+
+	health_answered(&h, 1, NS_PER_S);
+	uint64_t since = h.answers;
+	assert_int_equal(health_patience_in_silence(&h, 1, since, NS_PER_S),
+			 INT64_MAX); /* the store may be slow */
+	health_answered(&h, 2, NS_PER_S);
+	health_answered(&h, 3, NS_PER_S);
+	assert_int_equal(health_patience(&h, 1, 0), 4 * NS_PER_S);
+	assert_int_equal(health_patience_in_silence(&h, 1, since, NS_PER_S), NS_PER_S);
+	assert_int_equal(health_patience_in_silence(&h, 2, since, NS_PER_S), INT64_MAX);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_slow_node_is_avoided_and_used_again_when_it_recovers),
 		cmocka_unit_test(when_all_get_slow_few_reads_move_and_nobody_is_blamed),
 		cmocka_unit_test(a_node_that_fails_at_once_is_reported_but_still_asked),
+		cmocka_unit_test(a_node_that_others_overtake_in_silence_gets_less_patience),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }
