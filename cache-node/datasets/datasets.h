@@ -178,8 +178,8 @@ MUST_CHECK int node_dataset_object(struct node_dataset *d, uint64_t config,
 				   const struct manifest_found *entry, struct cache_object **ret,
 				   struct err *err);
 
-/* A reader opened the file at @ordinal of a version; @cold: this node has none of it. Shuffled opens start a background load. */
-void node_dataset_note_open(struct node_dataset *d, uint64_t ordinal, bool cold);
+/* A reader opened the file @e, whose strings end in NUL; @cold: this node has none of it. Shuffled opens start a background load. */
+void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, bool cold);
 
 struct node_sync {
 	uint64_t objects, bytes; /* found so far; at the end: files and bytes of the version */

@@ -218,6 +218,9 @@ int node_dataset_key_object(struct node_dataset *d, const struct peer_request *o
 		return err_set(err, r, "%s", err_text(r));
 	cache_share_files(*ret);
 	cache_use(*ret, d->number);
+	if (!filler)
+		node_dataset_note_open(d, &(struct manifest_entry){.path = object->key},
+				       cache_object_state(*ret) == CACHE_ABSENT);
 	return 0;
 }
 

@@ -1,5 +1,8 @@
 #include "cache-node/datasets/shuffle.h"
 
+#include <stdio.h>
+#include <string.h>
+
 #include "common/base/attr.h"
 
 #define NEAR 2u /* an open so few entries from a recent one is in order, or a repetition */
@@ -22,6 +25,35 @@ bool shuffle_note(struct shuffle *s, uint64_t ordinal, bool cold, int64_t now_ns
 		s->evidence++;
 	}
 	return s->evidence >= MAX(SHUFFLE_OPENS_MIN, (s->last - s->first) / SHUFFLE_SAMPLE);
+}
+
+/* Shortens @directory until @key lies below it. */
+static void widen(char *directory, const char *key)
+{
+	size_t len = 0;
+
+	for (size_t i = 0; directory[i] && directory[i] == key[i]; i++)
+		len = key[i] == '/' ? i + 1 : len;
+	directory[len] = 0;
+}
+
+/* Threads that read in order overtake each other, so a key is compared with one that was opened some time ago. */
+bool shuffle_note_key(struct shuffle *s, uint16_t source, const char *key, bool cold, int64_t now_ns)
+{
+	if (now_ns - s->opened_ns > SHUFFLE_IDLE_NS || (cold && source != s->source))
+		*s = (struct shuffle){.source = source};
+	s->opened_ns = now_ns;
+	if (!cold)
+		return false;
+	if (!s->evidence)
+		(void)snprintf(s->directory, sizeof s->directory, "%s", key);
+	widen(s->directory, key);
+	s->descents += strncmp(key, s->milestones[0], SHUFFLE_KEY_BYTES - 1) < 0;
+	if (s->evidence++ % (SHUFFLE_RECENT / 2) == 0) {
+		memcpy(s->milestones[0], s->milestones[1], SHUFFLE_KEY_BYTES);
+		(void)snprintf(s->milestones[1], SHUFFLE_KEY_BYTES, "%s", key);
+	}
+	return s->evidence >= MAX(SHUFFLE_OPENS_MIN, s->needed) && s->descents >= s->evidence / 5;
 }
 
 void shuffle_span(const struct shuffle *s, uint64_t *ret_from, uint64_t *ret_end)

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <cmocka.h>
 
 #include "cache-node/datasets/shuffle.h"
@@ -37,11 +38,29 @@ static void readers_in_order_and_readers_of_cached_files_are_no_shuffle(void **s
 	}
 }
 
+static void without_a_listing_keys_tell_a_shuffle_and_its_directory(void **state)
+{
+	struct shuffle random = {.opens = 0}, ordered = {.opens = 0};
+	struct rng rng = rng_seeded(1);
+	bool recognized = false;
+	char key[64];
+
+	for (unsigned i = 0; i < 200; i++) {
+		snprintf(key, sizeof key, "set/train/n%02u/%u", (unsigned)rng_below(&rng, 50), i);
+		recognized = shuffle_note_key(&random, 0, key, true, 0);
+		snprintf(key, sizeof key, "set/train/%04u", i ^ 3); /* four threads */
+		assert_false(shuffle_note_key(&ordered, 0, key, true, 0));
+	}
+	assert_true(recognized);
+	assert_string_equal(random.directory, "set/train/");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_shuffle_is_recognized_with_the_part_of_the_listing_that_it_draws_from),
 		cmocka_unit_test(readers_in_order_and_readers_of_cached_files_are_no_shuffle),
+		cmocka_unit_test(without_a_listing_keys_tell_a_shuffle_and_its_directory),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/datasets/survey.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -160,13 +161,16 @@ static int load_on_owner(struct warming *w, const struct manifest_found *f, cons
 	struct ring_order order;
 	size_t key_len;
 
+	ring_rank(w->ring, id, stripe, &order);
+	if (peers_health(w->dataset->all->config.peers, w->ring->members->weights[order.nodes[0]].id) !=
+	    HEALTH_GOOD)
+		return 0; /* it would hold up the batch */
 	int r = make_room(w, stripe_bytes(f->e.size, stripe));
 	if (r)
 		return r;
 	const char *key = w->keys[w->pull_count] = mem_strdup(manifest_key(f, &key_len));
 	if (!key)
 		return -ENOMEM;
-	ring_rank(w->ring, id, stripe, &order);
 	w->pulls[w->pull_count++] = (struct peer_exchange){
 		.node = w->ring->members->list->nodes[order.nodes[0]],
 		.call = {.request = {.kind = PEER_PULL,
@@ -250,6 +254,64 @@ static int warm(struct warming *w)
 	return r ? r : last;
 }
 
+/* The lock is held. */
+static bool has_listing(const struct node_dataset *d)
+{
+	return d->set->spec->sync.mode != SYNC_ON_DEMAND && !d->set->spec->write.enabled;
+}
+
+static int visit_surveyed(struct warming *w, uint16_t source, const struct survey_list *files, uint64_t start)
+{
+	struct manifest_found f;
+	int r = 0;
+
+	for (size_t i = 0; !r && i < files->count; i++) {
+		const struct survey_file *file = files->items[(start + i) % files->count];
+		f.e = (struct manifest_entry){.type = MANIFEST_FILE,
+					      .source = source,
+					      .size = file->size,
+					      .validator = file->validator,
+					      .path = file->key,
+					      .path_len = strlen(file->key)};
+		r = visit_file(w, &f);
+	}
+	int last = finish_batch(w);
+	return r ? r : last;
+}
+
+/* As warm(), but asks the store what lies in the directory that the shuffle draws from. */
+static int warm_unlisted(struct warming *w, struct survey_list *files)
+{
+	struct node_dataset *d = w->dataset;
+	struct manifest_stats stats = {.entries = 0};
+
+	(void)pthread_mutex_lock(&d->lock);
+	const struct shuffle shuffle = d->shuffle;
+	const struct source_set *set = d->set;
+	struct source *source = shuffle.source < set->spec->source_count ? set->list[shuffle.source] : NULL;
+	(void)pthread_mutex_unlock(&d->lock);
+	if (!source)
+		return 0;
+	w->head.config = set->config;
+	int r = survey_run(&(struct survey_request){source, &set->spec->sources[shuffle.source],
+						    shuffle.directory, shuffle.evidence * SHUFFLE_SAMPLE,
+						    &d->progress.stop},
+			   files);
+	if (r == -E2BIG) { /* too few of them were opened so far */
+		LOCK_GUARD(&d->lock);
+		d->shuffle.needed = 2 * shuffle.evidence;
+		return -ECANCELED;
+	}
+	stats.entries = stats.files = files->count;
+	for (size_t i = 0; i < files->count; i++)
+		stats.bytes += files->items[i]->size;
+	if (r || !fits(w, &stats, stats.entries))
+		return r ? r : -ENOSPC; /* the longer pause, since listing costs requests */
+	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
+		  LOG_STR("dataset", d->name), LOG_INT("entries", files->count), NULL);
+	return visit_surveyed(w, shuffle.source, files, (uint64_t)shuffle.opened_ns);
+}
+
 static void *run(void *arg)
 {
 	struct warming *w = arg;
@@ -259,7 +321,12 @@ static void *run(void *arg)
 	(void)pthread_mutex_init(&w->lock, NULL);
 	clock_cond_init(&w->changed);
 	w->ring = node_dataset_ring(d);
-	int r = warm(w);
+	(void)pthread_mutex_lock(&d->lock);
+	bool listed = has_listing(d);
+	(void)pthread_mutex_unlock(&d->lock);
+	struct survey_list files = {.items = NULL};
+	int r = listed ? warm(w) : warm_unlisted(w, &files);
+	survey_list_done(&files);
 	bool failed = r && r != -ECANCELED && r != -EALREADY;
 	if (failed)
 		log_write(LOG_INFO, "the background load stopped", LOG_STR("dataset", d->name),
@@ -294,13 +361,15 @@ static bool start_thread(struct node_dataset *d)
 	return TAKE(ref) != NULL;
 }
 
-void node_dataset_note_open(struct node_dataset *d, uint64_t ordinal, bool cold)
+void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, bool cold)
 {
 	int64_t now_ns = clock_mono_ns();
 
 	(void)pthread_mutex_lock(&d->lock);
-	bool starts = shuffle_note(&d->shuffle, ordinal, cold, now_ns) && cold && !d->warming &&
-		      now_ns >= d->warm_after_ns &&
+	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, cold, now_ns)
+				       : shuffle_note_key(&d->shuffle, e->source,
+							  e->key_len ? e->key : e->path, cold, now_ns);
+	bool starts = shuffled && cold && !d->warming && now_ns >= d->warm_after_ns &&
 		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
 	d->warming |= starts;
 	(void)pthread_mutex_unlock(&d->lock);

@@ -102,6 +102,11 @@ int volume_walk(struct volume *v, ProtobufCBinaryData path, walk_visit_fn *visit
 		 : 0;
 }
 
+struct node_dataset *volume_dataset(const struct volume *v)
+{
+	return v->dataset;
+}
+
 int walk_object_entry(const char *path, const NsInode *n, struct manifest_found *ret)
 {
 	(void)snprintf(ret->path, sizeof ret->path, "%s", path);

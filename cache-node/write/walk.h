@@ -16,6 +16,9 @@ typedef int walk_visit_fn(void *ctx, const char *path, const NsInode *n);
 MUST_CHECK int volume_walk(struct volume *v, ProtobufCBinaryData path, walk_visit_fn *visit, void *ctx,
 			   struct err *err);
 
+/* The dataset of @v, which lives as long. */
+struct node_dataset *volume_dataset(const struct volume *v);
+
 /* Describes the object behind the regular file @n as a manifest would. Its size is 0 if the store has none of the data. */
 MUST_CHECK int walk_object_entry(const char *path, const NsInode *n, struct manifest_found *ret);
 

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from harness import both_profiles, random_bytes, s3_dataset, wait_for
+from harness import random_bytes, s3_dataset, wait_for
 
 EXAMPLE = pathlib.Path(__file__).parents[2] / "examples/training"
 sys.path.insert(0, str(EXAMPLE))
@@ -15,6 +15,7 @@ from larder_sampler import REPLACE, LarderSampler, send  # noqa: E402
 
 SEED = int(os.environ.get("SEED", "1"))
 KIB, MIB = 1 << 10, 1 << 20
+KINDS = {"Snapshot": "", "OnDemand": "  sync: {mode: OnDemand}\n", "writable": "  write: {mode: WriteBack, replicas: 1}\n"}
 NEVER = "  cache: {backgroundLoad: Never}\n"
 
 
@@ -30,11 +31,12 @@ def fetched(origin):
     return origin.stats()["bytes"]
 
 
-@both_profiles
-def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, instance):
+@pytest.mark.parametrize(("kind", "profile"), [("Snapshot", "LargeFiles"), ("Snapshot", "SmallFiles"), ("writable", None)])
+def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, instance, kind, profile):
+    instance.profile = profile
     size = 200 * KIB
     files, names = shuffled_files(origin, 160, size)
-    instance.start(s3_dataset(origin.endpoint), disk="16Mi")
+    instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]), disk="16Mi")
     origin.reset()
     for done, index in enumerate(LarderSampler(range(len(names)), str(instance.mount), names.__getitem__)):
         wait_for("the next files to be fetched", lambda done=done: fetched(origin) >= min(done + 5, len(names)) * size)
@@ -43,11 +45,11 @@ def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, in
     assert fetched(origin) == len(names) * size
 
 
-@pytest.mark.parametrize("mode", ["Snapshot", "OnDemand"])
-def test_an_unprivileged_job_gets_ranges_fetched(origin, instance, mode):
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_unprivileged_job_gets_ranges_fetched(origin, instance, kind):
     data = random_bytes(20 * MIB, SEED)
     origin.put("d/table", data)
-    instance.start(s3_dataset(origin.endpoint, extra=f"  sync: {{mode: {mode}}}\n"))
+    instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]))
     origin.reset()
     rows = [("table", mib * MIB + 5, 1000) for mib in (7, 2, 18, 11)]
     directory = os.open(instance.mount / "d", os.O_RDONLY)
@@ -60,11 +62,12 @@ def test_an_unprivileged_job_gets_ranges_fetched(origin, instance, mode):
     assert fetched(origin) == MIB
 
 
-def test_bad_and_oversized_lists_are_refused(origin, instance):
+@pytest.mark.parametrize("kind", ["Snapshot", pytest.param("writable", marks=pytest.mark.slow)])
+def test_bad_and_oversized_lists_are_refused(origin, instance, kind):
     name = "n" * 200
     for path in (name, "d/file"):
         origin.put(path, random_bytes(MIB, SEED))
-    instance.start(s3_dataset(origin.endpoint), disk="16Mi")
+    instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]), disk="16Mi")
     directory = os.open(instance.mount, os.O_RDONLY)
 
     def error_of(text, flags=0):
@@ -88,8 +91,9 @@ def test_bad_and_oversized_lists_are_refused(origin, instance):
     instance.down()
 
 
-@pytest.mark.parametrize(("extra", "disk", "loads"), [("", "64Mi", True), (NEVER, "64Mi", False), ("", "8Mi", False)],
-                         ids=["fits", "never", "too-large"])
+@pytest.mark.parametrize(("extra", "disk", "loads"), [("", "64Mi", True), (NEVER, "64Mi", False), ("", "8Mi", False),
+                                                      (KINDS["OnDemand"], "64Mi", True), (KINDS["writable"], "64Mi", True)],
+                         ids=["fits", "never", "too-large", "on-demand", "writable"])
 def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, instance, extra, disk, loads):
     size = 16 * KIB
     files, names = shuffled_files(origin, 800, size)
@@ -100,5 +104,7 @@ def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, inst
         assert done % 8 or fetched(origin) <= (done + 32 * max(done - 31, 0) + 16) * size
     if loads:
         wait_for("the load", lambda: fetched(origin) >= 700 * size)
+        assert all((instance.mount / name).read_bytes() == files[name] for name in names)
+        assert fetched(origin) <= 1.03 * len(names) * size, "readers find what was loaded"
     else:
         assert instance.metric("larder_dataset_load_bytes_total") == 0

@@ -64,6 +64,7 @@ int rw_open(struct rw_request *r)
 	bool write = (in->flags & O_ACCMODE) != O_RDONLY || in->flags & O_TRUNC;
 	struct volume_file *file = NULL;
 
+	order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	if (r->in.nodeid != r->inode)
 		return rw_open_passthrough(r, write);
 	int result = write && !r->session->writable ? -EROFS : rw_open_file(r, write, &file);
@@ -87,6 +88,7 @@ int rw_read(struct rw_request *r)
 	int result = buffer ? volume_read(r->open->file, in->fh, in->offset, buffer, &len) : -ENOMEM;
 	r->reply_len = len;
 	r->session->reads++;
+	order_window_note(&r->session->prefetch, r->inode, in->offset, MAX(len, 1u));
 	return result;
 }
 

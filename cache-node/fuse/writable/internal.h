@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <pthread.h>
 
+#include "cache-node/fuse/order_window.h"
 #include "cache-node/fuse/shm.h"
 #include "cache-node/fuse/writable/kernel_cache.h"
 #include "cache-node/fuse/writable/memory.h"
@@ -62,6 +63,7 @@ struct rw_session {
 	bool kills_setid; /* the kernel says when setuid and setgid are to be cleared, and leaves it to the worker */
 	uint64_t mount_id; /* random, and the same for each worker */
 	struct kernel_cache *kernel_cache;
+	struct prefetch *_Atomic prefetch; /* see order_window.h */
 	struct rw_lock_waiters waiters;
 	uint32_t recovered;
 	_Atomic uint64_t requests, reads, opened, opened_passthrough, errors;
@@ -105,7 +107,8 @@ struct rw_request {
 typedef int rw_op(struct rw_request *r);
 rw_op rw_lookup, rw_getattr, rw_setattr, rw_readlink, rw_symlink, rw_mknod, rw_mkdir, rw_remove, rw_rename,
 	rw_statfs, rw_create, rw_open, rw_read, rw_write, rw_sync, rw_fallocate, rw_release, rw_opendir,
-	rw_readdir, rw_link, rw_getlk, rw_setlk, rw_getxattr, rw_listxattr, rw_setxattr, rw_removexattr;
+	rw_readdir, rw_ioctl, rw_link, rw_getlk, rw_setlk, rw_getxattr, rw_listxattr, rw_setxattr,
+	rw_removexattr;
 
 /* request.c */
 void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request);

@@ -42,6 +42,7 @@ static const struct operation {
 	[FUSE_GETLK] = {rw_getlk, sizeof(struct fuse_lk_in), HAS_FILE},
 	[FUSE_SETLK] = {rw_setlk, sizeof(struct fuse_lk_in), HAS_FILE},
 	[FUSE_SETLKW] = {rw_setlk, sizeof(struct fuse_lk_in), HAS_FILE},
+	[FUSE_IOCTL] = {rw_ioctl, sizeof(struct fuse_ioctl_in), 0},
 	[FUSE_STATFS] = {rw_statfs, 0, 0},
 	[FUSE_CREATE] = {rw_create, sizeof(struct fuse_create_in), WRITES},
 	[FUSE_OPEN] = {rw_open, sizeof(struct fuse_open_in), 0},

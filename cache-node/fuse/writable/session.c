@@ -234,6 +234,7 @@ struct rw_session *rw_session_free(struct rw_session *s)
 		if (!joined[i] && is_started(s, &s->threads[i]))
 			joined[i] = pthread_join(s->threads[i].id, NULL) == 0;
 	rw_lock_waiters_stop(s);
+	order_window_free(&s->prefetch);
 	if (s->memory)
 		rw_handles_close(s);
 	(void)kernel_cache_free(s->kernel_cache);
