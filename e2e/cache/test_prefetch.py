@@ -92,12 +92,14 @@ def test_bad_and_oversized_lists_are_refused(origin, instance, kind):
 
 
 @pytest.mark.parametrize(("extra", "disk", "loads"), [("", "64Mi", True), (NEVER, "64Mi", False), ("", "8Mi", False),
-                                                      (KINDS["OnDemand"], "64Mi", True), (KINDS["writable"], "64Mi", True)],
+                                                      *(pytest.param(KINDS[kind], "64Mi", True, marks=pytest.mark.slow)
+                                                        for kind in ("OnDemand", "writable"))],
                          ids=["fits", "never", "too-large", "on-demand", "writable"])
 def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, instance, extra, disk, loads):
     size = 16 * KIB
     files, names = shuffled_files(origin, 800, size)
     instance.start(s3_dataset(origin.endpoint, extra=extra), disk=disk)
+    os.listdir(instance.mount / "d")
     origin.reset()
     for done, name in enumerate(names[:120], 1):
         assert (instance.mount / name).read_bytes() == files[name]
