@@ -271,8 +271,8 @@ static int visit_surveyed(struct warming *w, uint16_t source, const struct surve
 					      .source = source,
 					      .size = file->size,
 					      .validator = file->validator,
-					      .path = file->key,
-					      .path_len = strlen(file->key)};
+					      .key = file->key,
+					      .key_len = strlen(file->key)};
 		r = visit_file(w, &f);
 	}
 	int last = finish_batch(w);
