@@ -11,6 +11,7 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/dataset/freshness.h"
 #include "common/manifest/name.h"
 #include "cache-node/vfs/live.h"
 
@@ -25,7 +26,7 @@ struct import {
 	struct list link; /* volume.imports */
 	struct volume *volume;
 	uint64_t dir;
-	int64_t began_ns;
+	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
 	size_t entries_max;                       /* 0: any number */
 	bool one_name;                            /* only the name at the end of `path` is looked at */
 	bool had_removals;                        /* Larder has deleted something in or below the directory */
@@ -229,11 +230,14 @@ static int run_import(struct import *m, bool required)
 	return r ? r : send_differences(m);
 }
 
-static bool is_running(struct volume *v, uint64_t dir)
+/* Whether an import of @dir is running that started no later than @time_ns. */
+static bool is_running(struct volume *v, uint64_t dir, int64_t time_ns)
 {
-	list_for_each (l, &v->imports)
-		if (LIST_ENTRY(l, struct import, link)->dir == dir)
+	list_for_each (l, &v->imports) {
+		const struct import *m = LIST_ENTRY(l, struct import, link);
+		if (m->dir == dir && m->started_ns <= time_ns)
 			return true;
+	}
 	return false;
 }
 
@@ -241,12 +245,17 @@ static bool is_running(struct volume *v, uint64_t dir)
 static bool take_turn(struct import *m)
 {
 	struct volume *v = m->volume;
+	/* A listing that is under way may be older than spec.freshness allows. */
+	int64_t outdated_ns = freshness_is_set(&volume_spec(v)->freshness) ? clock_mono_ns() : 0;
 
 	LOCK_GUARD(&v->lock);
-	bool first = !is_running(v, m->dir);
+	while (is_running(v, m->dir, outdated_ns))
+		(void)pthread_cond_wait(&v->changed, &v->lock);
+	m->started_ns = clock_mono_ns();
+	bool first = !is_running(v, m->dir, m->started_ns);
 	if (first)
 		list_push_back(&v->imports, &m->link);
-	while (!first && is_running(v, m->dir))
+	while (!first && is_running(v, m->dir, m->started_ns))
 		(void)pthread_cond_wait(&v->changed, &v->lock);
 	return first;
 }

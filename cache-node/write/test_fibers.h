@@ -3,6 +3,9 @@
  *
  * The test is linked with --wrap for the calls below (WRITE_SIM_WRAPS in mk/parts.mk). Each thread becomes a fiber, which runs
  * until it waits, or is preempted where it takes a lock. The clock jumps to the next deadline whenever no fiber can run.
+ *
+ * ThreadSanitizer is told that only the test's own fibers (group 0) synchronize at a switch, so it sees the others as threads.
+ * The test itself is not instrumented, since it shares its state without locks.
  */
 #ifndef CACHE_NODE_WRITE_TEST_FIBERS_H
 #define CACHE_NODE_WRITE_TEST_FIBERS_H
@@ -18,16 +21,32 @@
 #include "common/base/attr.h"
 #include "common/base/clock.h"
 #include "common/base/rng.h"
+#include "common/trace/trace.h"
 
 #ifdef __SANITIZE_ADDRESS__
 #include <sanitizer/common_interface_defs.h>
 #endif
-#ifdef __SANITIZE_THREAD__
+#ifdef FIBERS_WITH_TSAN
 #include <sanitizer/tsan_interface.h>
 #endif
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp,bugprone-macro-parentheses): the linker's names */
 #define WRAP(name) __typeof__(name) __wrap_##name, __real_##name
+
+#ifdef FIBERS_WITH_TSAN
+void __tsan_ignore_thread_begin(void);
+void __tsan_ignore_thread_end(void);
+const char *__tsan_default_options(void);
+void AnnotateBenignRaceSized(const char *file, int line, const void *p, size_t size, const char *why);
+
+const char *__tsan_default_options(void)
+{
+	return "ignore_interceptors_accesses=1:halt_on_error=1:report_thread_leaks=0";
+}
+#else
+#define __tsan_ignore_thread_begin() ((void)0)
+#define __tsan_ignore_thread_end()   ((void)0)
+#endif
 
 #define FIBERS_MAX      512u
 #define GROUPS_MAX      4u
@@ -84,7 +103,19 @@ static void fiber_arrived(void)
 #ifdef __SANITIZE_ADDRESS__
 	__sanitizer_finish_switch_fiber(fibers.current->sanitizer, NULL, NULL);
 #endif
+#ifdef FIBERS_WITH_TSAN
+	if (!fibers.current->group)
+		__tsan_acquire(&fibers);
+#endif
 }
+
+/* ThreadSanitizer does not look at @statement, which stands for the work of another process. */
+#define ELSEWHERE(statement)                  \
+	do {                                  \
+		__tsan_ignore_thread_begin(); \
+		statement;                    \
+		__tsan_ignore_thread_end();   \
+	} while (0)
 
 /* Lets the others run until @at_ns, or until fibers_wake(@object). */
 static void fiber_wait(const void *object, int64_t at_ns)
@@ -99,8 +130,10 @@ static void fiber_wait(const void *object, int64_t at_ns)
 #ifdef __SANITIZE_ADDRESS__
 		__sanitizer_start_switch_fiber(&self->sanitizer, next->stack, STACK_BYTES);
 #endif
-#ifdef __SANITIZE_THREAD__
-		__tsan_switch_to_fiber(next->sanitizer, 0);
+#ifdef FIBERS_WITH_TSAN
+		if (!self->group)
+			__tsan_release(&fibers);
+		__tsan_switch_to_fiber(next->sanitizer, __tsan_switch_to_fiber_no_sync);
 #endif
 		CHECK(swapcontext(&self->context, &next->context) == 0);
 		fiber_arrived();
@@ -141,7 +174,7 @@ static struct fiber *fiber_start(unsigned group, void *(*run)(void *arg), void *
 	CHECK(f->stack != MAP_FAILED && getcontext(&f->context) == 0);
 	f->context.uc_stack = (stack_t){.ss_sp = f->stack, .ss_size = STACK_BYTES};
 	makecontext(&f->context, fiber_main, 0);
-#ifdef __SANITIZE_THREAD__
+#ifdef FIBERS_WITH_TSAN
 	f->sanitizer = __tsan_create_fiber(0);
 #endif
 	return f;
@@ -169,6 +202,10 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 	fibers.rng = rng_seeded(seed);
 	fibers.now_ns = FIBERS_START_NS;
 	fibers.current = &origin;
+#ifdef FIBERS_WITH_TSAN
+	AnnotateBenignRaceSized(__FILE__, __LINE__, &errno, sizeof errno, "thread-local");
+	AnnotateBenignRaceSized(__FILE__, __LINE__, &trace_current, sizeof trace_current, "thread-local");
+#endif
 	(void)fiber_start(0, run, arg);
 	fiber_wait(NULL, INT64_MAX);
 }

@@ -215,11 +215,26 @@ static bool await_release(const struct sessions_wait *wait, struct namespace_rep
 {
 	for (uint64_t term = world.term; term == world.term;
 	     fiber_wait(&world.sessions, fibers.now_ns + NS_PER_S / 2)) {
-		sessions_advance(world.sessions, leader_clock_ns());
-		if (sessions_release(world.sessions, wait, reply) == 1)
+		int released;
+		ELSEWHERE(sessions_advance(world.sessions, leader_clock_ns()));
+		ELSEWHERE(released = sessions_release(world.sessions, wait, reply));
+		if (released == 1)
 			return true;
 	}
 	return false;
+}
+
+static void serve_request(bool mutation, struct slice request, struct namespace_reply *ret,
+			  struct sessions_wait *ret_wait)
+{
+	sessions_advance(world.sessions, leader_clock_ns());
+	uint64_t progress = sessions_progress(world.sessions);
+	CHECK((mutation ? sessions_apply(world.sessions, world.kv, NAMESPACE_FORMAT, NAMESPACE, fibers.now_ns,
+					 request, ret, ret_wait)
+			: sessions_query(world.sessions, kv_now(world.kv), NAMESPACE_FORMAT, NAMESPACE,
+					 fibers.now_ns, request, ret, ret_wait)) == 0);
+	if (progress != sessions_progress(world.sessions))
+		fibers_wake(&world.sessions);
 }
 
 /* A mutation sometimes arrives twice, as after a lost reply. */
@@ -229,14 +244,7 @@ static int call_namespace(UNUSED struct namespace_channel *channel, bool mutatio
 	for (bool lost = mutation && below(world.one_lost_reply_in) == 0;; lost = false) {
 		struct sessions_wait wait;
 		fiber_sleep((int64_t)below(2 * NS_PER_MS));
-		sessions_advance(world.sessions, leader_clock_ns());
-		uint64_t progress = sessions_progress(world.sessions);
-		CHECK((mutation ? sessions_apply(world.sessions, world.kv, NAMESPACE_FORMAT, NAMESPACE,
-						 fibers.now_ns, request, ret, &wait)
-				: sessions_query(world.sessions, kv_now(world.kv), NAMESPACE_FORMAT,
-						 NAMESPACE, fibers.now_ns, request, ret, &wait)) == 0);
-		if (progress != sessions_progress(world.sessions))
-			fibers_wake(&world.sessions);
+		ELSEWHERE(serve_request(mutation, request, ret, &wait));
 		if (!lost && await_release(&wait, ret))
 			break;
 		ret->bytes = mem_free(ret->bytes);
@@ -424,10 +432,13 @@ int __wrap_replicas_read(struct content *c, const struct extent *x, uint8_t *buf
 	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	for (size_t i = 0; i < NODES; i++)
-		if (blob_read(&world.nodes[i].volume->staging, x->blob, x->blob_offset, buffer, x->length,
-			      false) == 0)
+	for (size_t i = 0; i < NODES; i++) {
+		int r;
+		ELSEWHERE(r = blob_read(&world.nodes[i].volume->staging, x->blob, x->blob_offset, buffer,
+					x->length, false));
+		if (!r)
 			return 0;
+	}
 	CHECK(volume_send(c->volume, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1},
 			  &reply) == 0);
 	return reply->n_blobs ? -ENODATA : -ESTALE;

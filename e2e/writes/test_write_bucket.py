@@ -64,3 +64,11 @@ def test_a_name_is_found_without_listing_its_directory(instance, origin):
     (root / "large/1050").unlink()
     (root / "large/new").touch()
     assert sorted(os.listdir(root / "large")) == [f"{i:04}" for i in range(1100) if i != 1050] + ["new"]
+
+
+def test_listing_a_directory_costs_no_request_for_each_subdirectory(instance, origin):
+    for i in range(50):
+        origin.put(f"train/{i}/image", b"x")
+    root = instance.start(writable(origin)).mount
+    before = origin.stats()["requests"]
+    assert len(os.listdir(root / "train")) == 50 and origin.stats()["requests"] - before < 10
