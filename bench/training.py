@@ -21,7 +21,19 @@ PIP = ("hydra-core==1.3.8", "pandas==3.1.2", "psutil==7.2.2", "h5py==3.16.0")
 DLIO = "dlio-benchmark==2.0.0"  # without its dependencies, among which are TensorFlow and CUDA
 # Of UNet3D's 168 files of 140 MiB and 0.323 s a step. An accelerator takes 70 MB/s.
 WORKLOAD = {"dataset.num_files_train": 840, "dataset.record_length": 512 << 10, "dataset.record_length_stdev": 0,
-            "dataset.record_length_resize": 16384, "train.epochs": 2, "train.computation_time": 0.05, "workflow.checkpoint": False}
+            "dataset.record_length_resize": 16384, "train.epochs": 2, "train.computation_time": 0.05, "workflow.checkpoint": False,
+            "checkpoint.model_size": 1024}
+# DLIO's own stand-in for its optional tracer cannot be called, and the tracer has to be compiled.
+NO_TRACER = """
+import contextlib
+DFTRACER_ENABLE, dftracer = False, None
+class dft_fn(contextlib.nullcontext):
+    def __init__(self, *args, **kwargs):
+        super().__init__(self)
+    def update(self, **kwargs):
+        pass
+    log = log_init = log_static = iter = staticmethod(lambda wrapped: wrapped)
+"""
 EPOCH = """
 import pathlib, sys, time, torch
 from larder_sampler import LarderSampler
@@ -62,6 +74,9 @@ def dlio(work: pathlib.Path, data: pathlib.Path, generate: bool = False) -> list
     settings = {**WORKLOAD, "dataset.data_folder": data, "workflow.generate_data": generate, "workflow.train": not generate}
     with tempfile.TemporaryDirectory(dir=work) as name:
         folder = pathlib.Path(name)
+        (folder / "dftracer").mkdir()
+        (folder / "dftracer/logger.py").write_text(NO_TRACER)
+        (folder / "tensorflow.py").touch()  # imported for a profiler that is not used
         run(folder, "-m", "dlio_benchmark.main", "workload=unet3d_h100", f"hydra.run.dir={folder}",
             *(f"++workload.{key}={value}" for key, value in settings.items()))
         return [] if generate else list(json.loads((folder / "summary.json").read_text())["metric"]["train_au_percentage"])
