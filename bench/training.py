@@ -22,7 +22,7 @@ DLIO = "dlio-benchmark==2.0.0"  # without its dependencies, among which are Tens
 # Of UNet3D's 168 files of 140 MiB and 0.323 s a step. An accelerator takes 70 MB/s.
 WORKLOAD = {"dataset.num_files_train": 840, "dataset.record_length": 512 << 10, "dataset.record_length_stdev": 0,
             "dataset.record_length_resize": 16384, "train.epochs": 2, "train.computation_time": 0.05, "workflow.checkpoint": False,
-            "checkpoint.model_size": 1024}
+            "checkpoint.model_size": 1024, "dataset.num_files_eval": 1}  # DLIO lists "valid", and rclone shows no empty directory
 # DLIO's own stand-in for its optional tracer cannot be called, and the tracer has to be compiled.
 NO_TRACER = """
 import contextlib
@@ -48,6 +48,12 @@ began, total = time.monotonic(), sum(loader)
 print(time.monotonic() - began)
 assert total == sum((root / name).stat().st_size for name in names)
 """
+
+
+class ListedRclone(programs.Rclone):
+    """Lists the whole bucket when it mounts: larder-origin does not list by directory."""
+
+    options = [*programs.Rclone.options, "--vfs-refresh", "--fast-list", "--s3-list-version 2"]
 
 
 def python() -> pathlib.Path:
@@ -105,7 +111,7 @@ def utilizations(ctx: Context) -> tuple[list[dict[str, list[float]]], int]:
             with programs.Larder(ctx, store) as larder:
                 ours = dlio(ctx.work, larder.mount)
                 memory = max(memory, machine.peak_memory(larder.worker()))
-            with programs.Rclone(ctx, store) as rclone:
+            with ListedRclone(ctx, store) as rclone:
                 theirs = dlio(ctx.work, rclone.mount)
             rounds.append({"larder": ours, "rclone": theirs, "local": dlio(ctx.work, local)})
     return rounds, memory

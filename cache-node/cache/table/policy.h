@@ -39,7 +39,7 @@ struct policy_config {
 		idle_of_100; /* bytes, of the bytes held, after which an unused main queue counts as idle; 0: it never does */
 };
 #define POLICY_DEFAULT \
-	((struct policy_config){.small_of_100 = 10, .ghost_of_100 = 60, .promote_at = 1, .idle_of_100 = 400})
+	((struct policy_config){.small_of_100 = 5, .ghost_of_100 = 60, .promote_at = 1, .idle_of_100 = 400})
 
 /* An empty policy. 0 and *ret is the caller's; -EINVAL, -ENOMEM. */
 MUST_CHECK int policy_new(const struct policy_config *config, struct policy **ret);
