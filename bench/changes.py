@@ -54,7 +54,8 @@ def epoch_with_sick_node(ctx: Context, sicken: Callable[[Cluster, Node], None], 
             list(pool.map(lambda item: read_file(c.nodes[item[0] % 3], item[1]), enumerate(names)))
             return time.monotonic() - began
     pairs = [(seconds(True), seconds(False)) for _ in range(ctx.rounds)]
-    return Figure([sick / healthy for sick, healthy in pairs], [], *(f"{statistics.median(side):.1f} s" for side in zip(*pairs, strict=True)))
+    medians = (f"{statistics.median(side):.1f} s" for side in zip(*pairs, strict=True))
+    return Figure([sick / healthy for sick, healthy in pairs], [], *medians)
 
 
 # ---- changing nodes ----

@@ -34,7 +34,8 @@ import sys, random, pyarrow, pyarrow.parquet as parquet
 path, wanted = sys.argv[2], ["c17", "c71"]
 if sys.argv[1] == "write":
     rows, groups = 8192, 40
-    column = lambda: pyarrow.Array.from_buffers(pyarrow.int64(), rows * groups, [None, pyarrow.py_buffer(random.randbytes(8 * rows * groups))])
+    count = rows * groups
+    column = lambda: pyarrow.Array.from_buffers(pyarrow.int64(), count, [None, pyarrow.py_buffer(random.randbytes(8 * count))])
     parquet.write_table(pyarrow.table({f"c{i}": column() for i in range(100)}), path, rows, use_dictionary=False, compression="none")
 else:
     parquet.read_table(path, columns=wanted)
