@@ -110,9 +110,8 @@ def rename_seconds(directory: pathlib.Path, watchers: list[pathlib.Path]) -> flo
 
 
 def watched_rename(ctx: Context) -> Figure:
-    with writes.directory(ctx) as root, writes.store_at(ctx, root) as store, \
-            programs.Larder(ctx, store, "--nodes", "3", spec=writes.WRITE_BACK) as larder:
-        first, *others = (larder.mount / str(node) for node in (1, 2, 3))
+    with writes.writable_nodes(ctx, 3) as cluster:
+        first, *others = (node.mount for node in cluster.nodes)
         pairs = [(rename_seconds(first / f"watched-{i}", others), rename_seconds(first / f"alone-{i}", [])) for i in range(ctx.rounds)]
     return Figure([watched / alone for watched, alone in pairs])
 
