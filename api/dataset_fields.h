@@ -142,7 +142,7 @@
 	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
 	  "Glob patterns that limit periodic listings.")                                                                           \
 	X(FRESHNESS, "spec.freshness", MAP, NULL, 0, 0, NULL, ACTED,                                                               \
-	  "How long answers of the store are reused, in the sync modes Lookup and OnDemand.")                                      \
+	  "How long answers of the store are reused, in Lookup, OnDemand and writable Datasets.")                                  \
 	X(FRESHNESS_PRESET, "spec.freshness.preset", ENUM, NULL, 0, 1, "Default|Tables", ACTED,                                    \
 	  "Tables: every lifetime is 0s, except for the immutable files of Iceberg, Delta Lake, Hudi and Lance.")                  \
 	X(LISTINGS, "spec.freshness.listings", DURATION, NULL, 0, 8760 * FIELD_H, NULL, ACTED,                                     \

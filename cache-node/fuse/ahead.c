@@ -3,6 +3,8 @@
  * within (cache/fill/plan.h). What is on its way belongs to a counted structure of its own, so that a session ends without
  * waiting for it.
  */
+#include "cache-node/fuse/ahead.h"
+
 #include <errno.h>
 
 #include "cache-node/fuse/order.h"
@@ -101,16 +103,16 @@ static void on_loaded(struct cache_load *load, int status, const struct err *err
 }
 
 /* Starts to fetch a file, unless it is here. 0; -errno: it and the rest had better wait. */
-static int fetch(struct session *s, const struct vfs_entry *entry, uint64_t end)
+static int fetch(struct ahead *a, struct vfs *fs, bool shares_files, const struct vfs_entry *entry,
+		 uint64_t end)
 {
-	struct ahead *a = s->ahead;
 	struct ahead_load *l = atomic_load(&a->running) < RUNNING_MAX ? mem_calloc(1, sizeof *l) : NULL;
 	struct err err = {0};
 
 	if (!l)
 		return -EBUSY;
-	int r = vfs_open(s->view.fs, entry, VFS_PREFETCH, &l->object, &err);
-	if (!r && s->no_open)
+	int r = vfs_open(fs, entry, VFS_PREFETCH, &l->object, &err);
+	if (!r && shares_files)
 		cache_share_files(l->object);
 	if (!r && end > MIN(cache_object_room(l->object) / AHEAD_SHARE, (uint64_t)AHEAD_BYTES_MAX))
 		r = -EBUSY;
@@ -209,11 +211,51 @@ void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal)
 	for (size_t i = 0; i < next.count; i++) {
 		int r = entry_at(s, version, next.files[i].ordinal, &entry);
 		if (!r)
-			r = fetch(s, &entry, next.files[i].end);
+			r = fetch(a, s->view.fs, s->no_open, &entry, next.files[i].end);
 		bool enough = !r && atomic_load(&a->here) >= HERE_ENOUGH;
 		if (r || enough) {
 			give_back(a, next.files[i].ordinal + enough);
 			return;
 		}
 	}
+}
+
+/* ---- without ordinals ---- */
+
+struct follower {
+	struct ahead *ahead;
+	struct vfs *fs;
+	uint64_t place; /* of the last entry that was met */
+	uint64_t opened;
+};
+
+static bool follow(void *ctx, const struct vfs_record *record, uint64_t config)
+{
+	struct follower *f = ctx;
+	struct vfs_entry entry;
+
+	f->place++;
+	if (record->type != VFS_FILE || record->size == 0 || record->size > SMALL_BYTES)
+		return true;
+	int r = vfs_record_entry(record, config, &entry);
+	if (!r)
+		r = fetch(f->ahead, f->fs, false, &entry,
+			  (f->place - f->opened) * record->size); /* as if all were alike */
+	bool enough = !r && atomic_load(&f->ahead->here) >= HERE_ENOUGH;
+	if (r || enough)
+		give_back(f->ahead, f->place + enough);
+	return !r && !enough;
+}
+
+void ahead_opened_at(struct ahead *a, struct vfs *fs, uint64_t place, ahead_finder *find, void *ctx)
+{
+	uint64_t from, to;
+
+	if (!next_are_wanted(a, place, &from, &to))
+		return;
+	if (atomic_load(&a->running) > RUNNING_MAX - RUNNING_MAX / 4)
+		give_back(a, from);
+	else
+		find(ctx, (size_t)(from - place - 1), (size_t)(to - from), follow,
+		     &(struct follower){a, fs, from - 1, place});
 }

@@ -131,6 +131,7 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	backing_close(s, spare);
 	backing_close(s, unused);
 	ahead_opened(s, version, ordinal);
+	live_opened(s, id);
 }
 
 /* The answer for a small file that was open before does not depend on its tier, and the kernel may well have its pages: the opener
@@ -161,6 +162,7 @@ static void hold_small(struct session *s, fuse_ino_t id)
 	(void)pthread_mutex_unlock(&s->opens.lock);
 	prefetch_note(s, f->object, 0, 0);
 	ahead_opened(s, f->version, f->ordinal);
+	live_opened(s, id);
 	open_file_put(s, f);
 }
 

@@ -23,7 +23,8 @@ enum { THREADS = 64, DOT_COOKIES = 2 };
 struct live_ops {
 	struct blocking_pool pool;
 	struct workqueue fallback;
-	pthread_mutex_t lock; /* guards the rest */
+	struct ahead *by_name; /* for readers that sort; session.ahead follows the order of READDIR */
+	pthread_mutex_t lock;  /* guards the rest */
 	uint16_t free[SHM_WAITING];
 	uint32_t free_count;
 	bool left_over[SHM_WAITING];
@@ -86,6 +87,40 @@ void live_changed(struct session *s, uint64_t id)
 	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	vfs_live_invalidate(s->view.live, path);
 	notify_entry(s, node->parent, name, strlen(name));
+}
+
+static void visit_neighbours(void *ctx, size_t skip, size_t count, vfs_record_visit_fn *visit,
+			     void *visit_ctx)
+{
+	struct live_cursor *c = ctx;
+	const struct vfs_record *record;
+	uint64_t cookie;
+	int64_t expires_ns;
+
+	c->next += skip;
+	while (count-- && (record = live_cursor_next(c, &cookie, &expires_ns)) &&
+	       visit(visit_ctx, record, live_cursor_config(c)))
+		;
+}
+
+void live_opened(struct session *s, uint64_t id)
+{
+	CLEANUP(free_str) char *path = NULL;
+
+	if (!s->live || prefetch_is_active(s) || path_of(s, id, "", &path) != 0)
+		return;
+	(void)pthread_rwlock_rdlock(&s->tree);
+	const struct live_request q = {.version = s->trees[s->shm.h->current % SHM_VERSIONS_MAX]->version,
+				       .path = path};
+	(void)pthread_rwlock_unlock(&s->tree);
+	for (int by_name = 0; by_name < 2; by_name++) {
+		struct live_cursor c = {0};
+		uint64_t place;
+		if (vfs_live_locate(s->view.live, &q, by_name, &c, &place))
+			ahead_opened_at(by_name ? s->live->by_name : s->ahead, s->view.fs, place,
+					visit_neighbours, &c);
+		live_cursor_done(&c);
+	}
 }
 
 /* ---- replies; session.tree is held ---- */
@@ -336,8 +371,13 @@ int live_ops_new(struct session *s)
 	if (!s->shm.waiting)
 		return 0;
 	struct live_ops *live = s->view.live ? mem_calloc(1, sizeof *live) : NULL;
-	int r = live ? workqueue_init(&live->fallback, 1, "fuse-names") : -ENOMEM;
+	if (!live)
+		return -ENOMEM;
+	int r = ahead_new(&live->by_name);
+	if (!r)
+		r = workqueue_init(&live->fallback, 1, "fuse-names");
 	if (r) {
+		(void)ahead_unref(live->by_name);
 		(void)mem_free(live);
 		return r;
 	}
@@ -361,7 +401,9 @@ void live_ops_stop(struct session *s)
 
 void live_ops_free(struct session *s)
 {
-	if (s->live)
-		(void)pthread_mutex_destroy(&s->live->lock);
+	if (!s->live)
+		return;
+	(void)ahead_unref(s->live->by_name);
+	(void)pthread_mutex_destroy(&s->live->lock);
 	s->live = mem_free(s->live);
 }

@@ -14,6 +14,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/fuse/ahead.h"
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/fuse/session.h"
 #include "cache-node/fuse/shm.h"
@@ -376,12 +377,12 @@ int64_t closed_expire(struct session *s);
 bool closed_are_many(const struct session *s);
 
 /* ---- ahead.c ---- */
-struct ahead;
-MUST_CHECK int ahead_new(struct ahead **ret);
-struct ahead *ahead_unref(struct ahead *a); /* NULL is fine; returns NULL */
 
 /* The file at @ordinal of the version at that place was opened: those that will be next are fetched. No lock is held. */
 void ahead_opened(struct session *s, uint16_t version, uint64_t ordinal);
+
+/* live_ops.c: the same for the node @id of a mount with SHM_LIVE. */
+void live_opened(struct session *s, uint64_t id);
 
 /* ---- prefetch.c ---- */
 void op_ioctl(fuse_req_t req, fuse_ino_t id, unsigned int command, void *arg, struct fuse_file_info *fi,

@@ -15,6 +15,7 @@
 
 /* A directory of at most so many entries is listed again to answer a miss. That one request answers the next misses too. */
 #define RELISTED_MAX 500
+#define SORTED_MAX   50000 /* entries of a listing that is sorted for the sake of an open */
 
 /* ---- lifetimes ---- */
 
@@ -178,6 +179,33 @@ void vfs_live_invalidate(struct vfs_live *live, const char *path)
 
 	live_cache_expire(&s.own, is_name, NULL);
 	live_cache_expire(&s.parent, is_listing, NULL);
+}
+
+static bool lists_name(const void *ctx, const struct live_item *c)
+{
+	return c->key.kind == LIVE_DIRECTORY && record_in(ctx, c);
+}
+
+bool vfs_live_locate(struct vfs_live *live, const struct live_request *q, bool by_name,
+		     struct live_cursor *ret, uint64_t *ret_place)
+{
+	const struct search s = search_of(live, q, false);
+	struct live_item *item = ret->item = live_cache_find(&s.parent, lists_name, &s);
+	char name[LIVE_NAME_BYTES];
+
+	if (!item || (by_name && (item->entries.count > SORTED_MAX || !live_item_order(item))))
+		return false;
+	live_item_name(item, record_in(&s, item), name);
+	ret->streams = by_name;
+	ret->next = by_name ? live_item_seek(item, name) + 1
+			    : directory_after(&item->entries, directory_cookie(q->path, s.len));
+	*ret_place = directory_cookie(q->path, s.parent.path_len) + ret->next;
+	return true;
+}
+
+uint64_t live_cursor_config(const struct live_cursor *c)
+{
+	return c->item->key.config;
 }
 
 /* ---- the stores ---- */

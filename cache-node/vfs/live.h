@@ -79,6 +79,14 @@ MUST_CHECK int vfs_live_readdir(struct vfs_live *live, const struct live_request
 const struct vfs_record *live_cursor_next(struct live_cursor *c, uint64_t *ret_cookie,
 					  int64_t *ret_expires_ns);
 
+/* Places the zeroed @ret after the file q->path in a cached listing of any age: in the order of names, or else that of cookies.
+ * Entries that follow each other have consecutive places. False if there is no such listing; it never asks a store. */
+bool vfs_live_locate(struct vfs_live *live, const struct live_request *q, bool by_name,
+		     struct live_cursor *ret, uint64_t *ret_place);
+
+/* The hash of the sources that the entries of a placed cursor refer to. */
+uint64_t live_cursor_config(const struct live_cursor *c);
+
 /* Releases the listing, if there is one. */
 void live_cursor_done(struct live_cursor *c);
 

@@ -23,6 +23,9 @@ struct vfs_record {
 #define VFS_RECORD_MAX \
 	(sizeof(struct vfs_record) + 3 * (size_t)VFS_PATH_MAX + VALIDATOR_BYTES_MAX + sizeof(struct etag))
 
+/* Borrows @r, an entry of the sources @config. False ends the visit. */
+typedef bool vfs_record_visit_fn(void *ctx, const struct vfs_record *r, uint64_t config);
+
 /* Its length in bytes; only the fixed part is read. */
 size_t vfs_record_size(const struct vfs_record *r);
 

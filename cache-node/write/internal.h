@@ -132,7 +132,8 @@ struct volume {
 		size_t asked,
 			plain; /* entries whose rights the store was asked for; those in a row that had none */
 	} rights[MISS_SLOTS];
-	struct blob_id corrupt; /* the last blob that failed its checksum */
+	struct lifetimes *_Atomic lifetimes; /* private to lifetimes.c */
+	struct blob_id corrupt;              /* the last blob that failed its checksum */
 	struct log_pace warnings;
 };
 
@@ -185,6 +186,11 @@ void volume_note_format(struct volume *v, const NsReply *reply);
 bool volume_is_commit_file(struct volume *v, const char *path);
 /* Adds the dataset's policy to @q, and removes what the format does not have. */
 void volume_fit_request(struct volume *v, NsRequest *q);
+
+/* ---- lifetimes.c ---- */
+/* Adds spec.freshness to @q, which then borrows from @v until the second call. */
+void volume_add_lifetimes(struct volume *v, NsRequest *q);
+void volume_free_lifetimes(struct volume *v);
 
 /* ---- await.c ---- */
 /* Repeats a PROGRESS or RESERVE while its reply says pending and uploads advance. Fails with the error of a change that it waits

@@ -64,6 +64,7 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 		return;
 	}
 	q->format = NAMESPACE_FORMAT;
+	volume_add_lifetimes(v, q);
 	q->metadata_quota = q->op == NS_OP(CREATE) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR)
 				    ? v->metadata_quota
 				    : 0;

@@ -25,6 +25,7 @@ static void volume_free(struct volume *v)
 		blocking_pool_done(pools[i]);
 	files_free(v);
 	unfinished_drop(v, INT64_MAX);
+	volume_free_lifetimes(v);
 	lease_cache_done(&v->cache);
 	staging_close(&v->staging);
 	(void)mem_free(v->size_limits);

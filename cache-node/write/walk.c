@@ -126,3 +126,26 @@ bool walk_is_staged(const NsInode *n)
 {
 	return S_ISREG(n->mode) && (!n->whole || n->size != (n->object ? n->object->size : 0));
 }
+
+bool walk_visit_object(struct volume *v, uint64_t inode, vfs_record_visit_fn *visit, void *ctx)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	struct manifest_found object;
+	uint64_t config;
+
+	if (!node_dataset_current_spec(v->dataset, &config)->source_count ||
+	    volume_lookup(v, inode, "", &found) != 0)
+		return false;
+	const NsInode *n = found->inode;
+	if (walk_object_entry(n->object ? n->object->path : n->name, n, &object) != 0)
+		return false;
+	CLEANUP(vfs_record_free)
+	struct vfs_record *record = vfs_record_new(&(struct vfs_attr){.type = VFS_FILE,
+								      .size = n->whole ? object.e.size : 0,
+								      .validator = object.e.validator,
+								      .path = object.path,
+								      .path_len = object.e.path_len,
+								      .key = object.key,
+								      .key_len = object.e.key_len});
+	return record && visit(ctx, record, config);
+}

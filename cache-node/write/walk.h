@@ -4,6 +4,7 @@
 #ifndef CACHE_NODE_WRITE_WALK_H
 #define CACHE_NODE_WRITE_WALK_H
 
+#include "cache-node/vfs/record.h"
 #include "cache-node/write/volume.h"
 
 enum { WALK_DESCEND = 1 };
@@ -21,6 +22,10 @@ struct node_dataset *volume_dataset(const struct volume *v);
 
 /* Describes the object behind the regular file @n as a manifest would. Its size is 0 if the store has none of the data. */
 MUST_CHECK int walk_object_entry(const char *path, const NsInode *n, struct manifest_found *ret);
+
+/* Visits the object of the file @inode, with the size 0 unless it is just an object of the store. False after an error, or if
+ * @visit says so. */
+bool walk_visit_object(struct volume *v, uint64_t inode, vfs_record_visit_fn *visit, void *ctx);
 
 /* Whether @n is a regular file that differs from its object. Of uncommitted writes, only those that change the size count. */
 bool walk_is_staged(const NsInode *n);

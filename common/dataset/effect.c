@@ -16,6 +16,17 @@ static const char *reason_if(bool condition, const char *reason)
 	return condition ? reason : NULL;
 }
 
+static bool has_rule_for_files(const struct freshness *f)
+{
+	size_t len;
+
+	for (size_t r = 0; r < f->rule_count; r++)
+		for (size_t i = 0; i < f->rules[r].paths.count; i++)
+			if (!freshness_directories(f->rules[r].paths.items[i], &len))
+				return true;
+	return false;
+}
+
 void dataset_each_ineffective(const struct dataset *d,
 			      void (*visit)(void *ctx, const char *field, const char *reason), void *ctx)
 {
@@ -34,7 +45,10 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"sync.interval", d->sync.interval_ns != 0, unlisted},
 		{"sync.paths", d->sync.paths.count != 0,
 		 unlisted ? unlisted : reason_if(!d->sync.interval_ns, "without sync.interval")},
-		{"freshness", freshness_is_set(&d->freshness), writable ? writable : frozen},
+		{"freshness", freshness_is_set(&d->freshness), writable ? scratch : frozen},
+		{"freshness.rules", has_rule_for_files(&d->freshness),
+		 reason_if(writable && !scratch,
+			   "for patterns of files in a writable Dataset; name directories")},
 		{"gateway.prefix", d->gateway.prefix != NULL,
 		 reason_if(!d->gateway.bucket, "without gateway.bucket")},
 		{"retention", d->retention.versions != DEFAULT_VERSIONS || d->retention.age_ns, unlisted},

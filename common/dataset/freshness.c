@@ -5,6 +5,8 @@
 #include "common/base/bytes.h"
 #include "common/dataset/glob.h"
 
+#define WRITABLE_DEFAULT_NS (10 * NS_PER_S)
+
 static bool ends_with(const char *path, size_t len, const char *suffix)
 {
 	size_t n = strlen(suffix);
@@ -108,4 +110,34 @@ int64_t freshness_of_subtree(const struct freshness *f, const char *path, size_t
 			shortest_ns = MIN(shortest_ns, ns);
 	}
 	return MIN(shortest_ns, rest_ns == LIFETIME_UNSET ? default_ns : rest_ns);
+}
+
+int64_t freshness_of_writable(const struct freshness *f, const struct freshness_rule *rule)
+{
+	int64_t shortest_ns = INT64_MAX;
+	bool has_listings = false;
+
+	for (enum lifetime_kind kind = 0; kind < LIFETIME_KINDS; kind++) {
+		int64_t ns = rule && rule->lifetimes_ns[kind] != LIFETIME_UNSET ? rule->lifetimes_ns[kind]
+										: without_rules(f, kind);
+		has_listings |= kind == LIFETIME_LISTING && ns != LIFETIME_UNSET;
+		shortest_ns = ns == LIFETIME_UNSET ? shortest_ns : MIN(shortest_ns, ns);
+	}
+	return has_listings || shortest_ns < WRITABLE_DEFAULT_NS ? shortest_ns : LIFETIME_UNSET;
+}
+
+const char *freshness_directories(const char *pattern, size_t *ret_len)
+{
+	size_t len = strlen(pattern);
+	bool has_slash = ends_with(pattern, len, "/");
+	const char *start = glob_trim(pattern, &len), *slash = memrchr(start, '/', len);
+	const char *last = slash ? slash + 1 : start;
+	size_t last_len = len - (size_t)(last - start);
+
+	if (last_len == 2 && memcmp(last, "**", 2) == 0)
+		len = slash ? (size_t)(slash - start) : 0;
+	else if (!has_slash && memchr(last, '*', last_len))
+		return NULL;
+	*ret_len = len;
+	return start;
 }

@@ -24,4 +24,11 @@ int64_t freshness_of_directory(const struct freshness *f, const char *path, size
 /* The shortest lifetime of a listing at or below a directory. @default_ns stands for those that are not set. */
 int64_t freshness_of_subtree(const struct freshness *f, const char *path, size_t len, int64_t default_ns);
 
+/* A writable dataset has one lifetime for each directory: the shortest of the three kinds. This is the one of the directories that
+ * @rule selects, or with NULL of all others. */
+int64_t freshness_of_writable(const struct freshness *f, const struct freshness_rule *rule);
+
+/* The start of @pattern that names whole directories, with its length in *ret_len; 0 for all. NULL if it selects single files. */
+const char *freshness_directories(const char *pattern, size_t *ret_len);
+
 #endif

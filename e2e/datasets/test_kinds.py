@@ -50,6 +50,36 @@ def test_the_feature_table(origin, instance):
         assert sorted(os.listdir(instance.mount / kind / "a")) == ["deep", "new", "one"], kind
 
 
+def test_the_next_files_are_prefetched(origin, instance):
+    for kind in KINDS:
+        for i in range(60):
+            origin.put(f"{kind}/{'listed' if i < 30 else 'sorted'}/{i:02}", b"x" * 100)
+    instance.start(datasets({kind: on(origin, kind, **spec) for kind, spec in KINDS.items()}))
+    for kind in KINDS:
+        for folder, order in (("listed", list), ("sorted", sorted)):
+            names = order(os.listdir(instance.mount / kind / folder))
+            for name in names[:8]:
+                (instance.mount / kind / folder / name).read_bytes()
+            path = f"{kind}:/{folder}/{names[10]}"
+            wait_for(f"the prefetch of {path}", lambda path=path: instance.json("stat", path)["cache_state"] == "complete")
+
+
+def test_a_writable_dataset_is_as_fresh_as_its_spec_says(origin, instance):
+    for folder in ("", "now/", "archive/", "archive/deep/"):
+        origin.put(f"{folder}old", b"1")
+    instance.start(datasets({"data": on(origin, "", write={}, freshness={
+        "listings": "0s", "rules": [{"paths": ["archive"], "listings": "1h"}]})}))
+    for folder in ("", "now/", "archive/", "archive/deep/"):
+        assert "old" in os.listdir(instance.mount / folder) and not (instance.mount / folder / "new").exists()
+        assert (instance.mount / folder / "old").read_bytes() == b"1"
+        for name in ("old", "new", "third"):
+            origin.put(folder + name, b"22")
+        is_fresh = "archive" not in folder
+        assert (instance.mount / folder / "new").exists() == is_fresh, folder
+        assert (instance.mount / folder / "old").stat().st_size == 1 + is_fresh, folder
+        assert ("third" in os.listdir(instance.mount / folder)) == is_fresh, folder
+
+
 def test_a_field_without_effect_gets_a_warning(origin, instance):
     origin.put("f", b"x")
     instance.start(datasets({

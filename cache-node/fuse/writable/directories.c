@@ -82,6 +82,7 @@ static int fill_listing(struct rw_session *s, uint64_t dir, struct rw_listing *l
 			volume_list_after(page->entries[page->n_entries - 1], from);
 	}
 	qsort(l->entries, l->count, sizeof *l->entries, by_cookie);
+	next_files_listed(s->next_files, dir, l->entries, l->count);
 	return 0;
 }
 

@@ -65,6 +65,8 @@ int rw_open(struct rw_request *r)
 	struct volume_file *file = NULL;
 
 	order_window_note(&r->session->prefetch, r->inode, 0, 0);
+	if (!write && !order_window_is_active(&r->session->prefetch))
+		next_files_opened(r->session->next_files, r->inode);
 	if (r->in.nodeid != r->inode)
 		return rw_open_passthrough(r, write);
 	int result = write && !r->session->writable ? -EROFS : rw_open_file(r, write, &file);

@@ -11,6 +11,7 @@
 #include "cache-node/fuse/shm.h"
 #include "cache-node/fuse/writable/kernel_cache.h"
 #include "cache-node/fuse/writable/memory.h"
+#include "cache-node/fuse/writable/next_files.h"
 #include "cache-node/fuse/writable/session.h"
 #include "cache-node/fuse/writable/writers.h"
 #include "common/base/lock.h"
@@ -64,6 +65,7 @@ struct rw_session {
 	uint64_t mount_id; /* random, and the same for each worker */
 	struct kernel_cache *kernel_cache;
 	struct prefetch *_Atomic prefetch; /* see order_window.h */
+	struct next_files *next_files;
 	struct rw_lock_waiters waiters;
 	uint32_t recovered;
 	_Atomic uint64_t requests, reads, opened, opened_passthrough, errors;

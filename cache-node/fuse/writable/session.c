@@ -210,7 +210,8 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 	s->mount_id = get_le64(s->shm.h->session);
 	s->kernel_cache = kernel_cache_new(volume, s->dev_fd, &s->shm.h->offered, s->shm.h->current == 0);
 	pin_version(s, &config->version);
-	if (!s->kernel_cache || rw_handles_adopt(s) != 0 || !start_threads(s))
+	if (!s->kernel_cache || next_files_new(volume, s->view.fs, &s->next_files) != 0 ||
+	    rw_handles_adopt(s) != 0 || !start_threads(s))
 		return err_set(err, -ENOMEM, "cannot start a mount: out of memory or threads");
 	rw_lock_waiters_resume(s);
 	*ret = TAKE(s);
@@ -238,6 +239,7 @@ struct rw_session *rw_session_free(struct rw_session *s)
 	if (s->memory)
 		rw_handles_close(s);
 	(void)kernel_cache_free(s->kernel_cache);
+	(void)next_files_free(s->next_files);
 	while (s->spare_count)
 		(void)mem_free(s->spare_replies[--s->spare_count]);
 	(void)vfs_tree_close(s->pinned);

@@ -423,7 +423,7 @@ spec:
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
                 freshness:
-                  description: How long answers of the store are reused, in the sync modes Lookup and OnDemand.
+                  description: How long answers of the store are reused, in Lookup, OnDemand and writable Datasets.
                   type: object
                   properties:
                     preset:

@@ -1,0 +1,25 @@
+/*
+ * ahead - fetches the small files that follow the one that was opened, for mounts whose entries have no ordinals.
+ *
+ * Threads: all calls from any thread.
+ */
+#ifndef CACHE_NODE_FUSE_AHEAD_H
+#define CACHE_NODE_FUSE_AHEAD_H
+
+#include "cache-node/vfs/record.h"
+
+struct ahead;
+
+/* 0 or -ENOMEM. */
+MUST_CHECK int ahead_new(struct ahead **ret);
+
+/* Accepts NULL; returns NULL. Fetches that are running keep it alive. */
+struct ahead *ahead_unref(struct ahead *a);
+
+/* Of the entries that follow the opened file, passes over @skip and visits up to @count. */
+typedef void ahead_finder(void *ctx, size_t skip, size_t count, vfs_record_visit_fn *visit, void *visit_ctx);
+
+/* A file of @fs was opened. Files that follow each other have consecutive numbers as their @place. */
+void ahead_opened_at(struct ahead *a, struct vfs *fs, uint64_t place, ahead_finder *find, void *ctx);
+
+#endif

@@ -1,0 +1,89 @@
+/*
+ * spec.freshness in the form in which the masters apply it: patterns of directories, each with one lifetime.
+ */
+#include "cache-node/write/internal.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+#include "common/dataset/freshness.h"
+
+/* Requests may refer to it as long as the volume lives, like to its spec. */
+struct lifetimes {
+	struct lifetimes *older;
+	const struct freshness *of;
+	NsLifetime **items;
+	size_t count;
+};
+
+static struct lifetimes *free_one(struct lifetimes *l)
+{
+	struct lifetimes *older = l->older;
+
+	for (size_t i = 0; i < l->count; i++) {
+		(void)mem_free(l->items[i]->pattern);
+		(void)mem_free(l->items[i]);
+	}
+	(void)mem_free((void *)l->items);
+	(void)mem_free(l);
+	return older;
+}
+
+void volume_free_lifetimes(struct volume *v)
+{
+	for (struct lifetimes *l = v->lifetimes; l;)
+		l = free_one(l);
+}
+
+/* Adds the directories that @pattern selects. False: out of memory. */
+static bool add(struct lifetimes *l, const char *pattern, int64_t ns)
+{
+	size_t len = 0;
+	const char *start = freshness_directories(pattern, &len);
+
+	if (!start || ns == LIFETIME_UNSET)
+		return true;
+	NsLifetime **more = mem_resize((void *)l->items, l->count + 1, sizeof *more);
+	if (!more)
+		return false;
+	l->items = more;
+	NsLifetime *item = mem_alloc(sizeof *item);
+	if (!item)
+		return false;
+	*item = (NsLifetime){NS_INIT(lifetime), .ns = ns,
+			     .pattern = mem_printf("%.*s%s", (int)len, start, len ? "{,/**}" : "")};
+	more[l->count++] = item;
+	return item->pattern != NULL;
+}
+
+static struct lifetimes *lifetimes_new(const struct freshness *f)
+{
+	struct lifetimes *l = mem_calloc(1, sizeof *l);
+	bool ok = true;
+
+	if (!l)
+		return NULL;
+	l->of = f;
+	for (size_t r = 0; r < f->rule_count; r++)
+		for (size_t i = 0; ok && i < f->rules[r].paths.count; i++)
+			ok = add(l, f->rules[r].paths.items[i], freshness_of_writable(f, &f->rules[r]));
+	return ok && add(l, "**", freshness_of_writable(f, NULL)) ? l : free_one(l);
+}
+
+void volume_add_lifetimes(struct volume *v, NsRequest *q)
+{
+	static pthread_mutex_t making = PTHREAD_MUTEX_INITIALIZER;
+	const struct freshness *f = &volume_spec(v)->freshness;
+	struct lifetimes *l = v->lifetimes;
+
+	if (!freshness_is_set(f))
+		return;
+	if (!l || l->of != f) {
+		LOCK_GUARD(&making);
+		l = lifetimes_new(f);
+		if (!l) /* the defaults apply to this request */
+			return;
+		l->older = v->lifetimes;
+		v->lifetimes = l;
+	}
+	q->lifetimes = l->items;
+	q->n_lifetimes = l->count;
+}
