@@ -82,6 +82,18 @@ static bool has_name(const struct listing *l, const struct source_entry *e, size
 	return len > 0 || (e->type == SOURCE_TYPE_DIR && dataset_store_of(l->source->kind)->flat);
 }
 
+/* The Hub lists every file with the time of the commit. A file keeps its mtime for as long as it keeps its content. */
+static int64_t mtime_in_repository(const struct build *b, const struct manifest_entry *e)
+{
+	struct manifest_found old;
+
+	if (!b->before || manifest_lookup(b->before, e->path, e->path_len, &old) != 0)
+		return e->mtime_ns;
+	if (validator_equal(&old.e.validator, &e->validator))
+		return old.e.mtime_ns;
+	return e->mtime_ns == old.e.mtime_ns ? e->mtime_ns + NS_PER_S : e->mtime_ns;
+}
+
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
 {
 	static const enum manifest_type types[] = {[SOURCE_TYPE_FILE] = MANIFEST_FILE,
@@ -120,6 +132,8 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 		.target = e->target,
 		.target_len = e->target_len,
 	};
+	if (l->source->kind == SOURCE_HF)
+		m.mtime_ns = mtime_in_repository(l->build, &m);
 	return manifest_builder_add(l->build->builder, &m, err);
 }
 
@@ -196,7 +210,8 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	const struct sync_request *q = b->request;
 	struct listing l = {.build = b, .source = &q->dataset->sources[index], .index = (uint16_t)index};
 	struct source_list_request request = {.prefix = prefix,
-					      .deadline_ns = PAGE_TIMEOUT_NS,
+					      .deadline_ns = MAX(PAGE_TIMEOUT_NS, l.source->timeout_ns),
+					      .patient = true,
 					      .wanted = is_wanted,
 					      .skips = is_skipped,
 					      .entries = on_entries,
@@ -497,7 +512,10 @@ static int probe_all(const struct sync_request *q, struct err *err)
 
 	for (size_t i = 0; i < q->dataset->source_count && r >= 0; i++) {
 		const struct query_request probe = {
-			.kind = QUERY_ANY, .source = q->sources[i], .key = "", .timeout_ns = PAGE_TIMEOUT_NS};
+			.kind = QUERY_ANY,
+			.source = q->sources[i],
+			.key = "",
+			.timeout_ns = MAX(PAGE_TIMEOUT_NS, q->dataset->sources[i].timeout_ns)};
 		r = query_finish(query_start(&probe), &q->progress->stop, err);
 	}
 	return MIN(r, 0);

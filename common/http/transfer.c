@@ -211,6 +211,10 @@ static int set_options(struct http_transfer *t, const struct http_request *r)
 	/* Each new connection resolves the name and picks one of its addresses at random. */
 	(void)curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L);
 	(void)curl_easy_setopt(e, CURLOPT_DNS_SHUFFLE_ADDRESSES, 1L);
+#if LIBCURL_VERSION_NUM >= 0x075700
+	/* Else ending a transfer waits for its resolver thread, and the whole loop stands still while DNS is silent. */
+	(void)curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L);
+#endif
 	(void)curl_easy_setopt(e, CURLOPT_MAXLIFETIME_CONN, HTTP_CONNECTION_LIFE_S);
 	(void)curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS,
 			       (long)(t->pool->config.connect_timeout_ns / NS_PER_MS));

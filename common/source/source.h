@@ -260,6 +260,7 @@ struct source_list_request {
 	/* For the same stores: asked after each page but the last; true ends the listing with success. With it, entries are pinned
 	 * by ETag. May be NULL. */
 	bool (*has_enough)(void *ctx);
+	bool patient; /* no program waits for it, so it may wait for the end of a rate limit beyond the deadline */
 	bool temporaries; /* also lists the temporary files of uploads */
 	/* Whether a file is wanted at all: a store that must ask for each one's size asks for no other. NULL: all are. */
 	bool (*wanted)(void *ctx, const char *path, size_t len);

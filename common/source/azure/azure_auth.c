@@ -76,7 +76,9 @@ static int from_managed_identity(const char *client, struct oauth_token *ret, st
 	int rc = oauth_request((struct http_call){.url = url, .header = "Metadata: true", .no_proxy = true},
 			       ret, err);
 
-	return rc ? err_wrap(err, -EACCES, "no Azure credentials; set secretRef or anonymous: true") : 0;
+	return rc ? err_wrap(err, rc == -ERR_UNREACHABLE ? rc : -EACCES,
+			     "no Azure credentials; set secretRef or anonymous: true")
+		  : 0;
 }
 
 static int token_of_node(struct oauth_token *ret, struct err *err)

@@ -173,7 +173,7 @@ static int from_metadata_server(struct oauth_token *ret, struct err *err)
 		err);
 
 	return rc ? err_wrap(
-			    err, -EACCES,
+			    err, rc == -ERR_UNREACHABLE ? rc : -EACCES,
 			    "no Google credentials; set secretRef, GOOGLE_APPLICATION_CREDENTIALS or anonymous: true")
 		  : 0;
 }

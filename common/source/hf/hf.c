@@ -14,7 +14,7 @@
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 
-enum { TARGETS = 64, COMMIT_MIN = 40, COMMIT_SIZE = 65, HISTORY_MAX = 20 };
+enum { TARGETS = 512, COMMIT_MIN = 40, COMMIT_SIZE = 65, HISTORY_MAX = 20 };
 enum step { RESOLVE, DOWNLOAD, DOWNLOAD_REMEMBERED, LIST_COMMITS };
 
 /* The data of a fetch that searches earlier commits. */
@@ -118,7 +118,7 @@ int hf_page_parse(struct rest_page *page, struct err *err)
 	if (!*page->commit) {
 		(void)snprintf(page->commit, sizeof page->commit, "%s", json_text(json, "sha"));
 		page->mtime_ns =
-			json_time(json, "createdAt"); /* the commit's time would change every entry */
+			json_time(json, *json_text(json, "lastModified") ? "lastModified" : "createdAt");
 		return rest_page_continue(page, "recursive=true&expand=false");
 	}
 	json_for_each (item, json) {
@@ -338,6 +338,7 @@ static const struct rest_kind hub = {
 		.list = rest_list_start,
 		.stop = rest_list_stop,
 		.done = done,
+		.limits_by_route = true,
 		.whole_ok = true},
 	.size = sizeof(struct hf_source),
 	.layout = REST_TREE,

@@ -69,6 +69,7 @@ static void advance(struct web_op *op)
 			c->guard = (struct s3_guard){0};
 			c->fetch.subject = *c->at->prefix ? c->at->prefix : "the listing";
 		}
+		c->fetch.patient = op->kind != WEB_STAT && op->want.list.patient;
 		if (c->at && !web_fetch_runs(&c->fetch))
 			web_fetch_start(&c->fetch, op->kind == WEB_STAT
 							   ? op->want.stat.deadline_ns

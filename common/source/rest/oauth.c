@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <poll.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -56,6 +57,19 @@ static int parse_reply(const struct http_reply *reply, struct oauth_token *ret, 
 	return ret->value ? 0 : -ENOMEM;
 }
 
+/* One that has answered before will be back; Azure's gives 404 and 410 while it is updated. Otherwise this machine has none, and
+ * waiting would only hide that. */
+static int judge_metadata_service(int rc, long status)
+{
+	static atomic_bool has_answered;
+
+	if (rc == 0)
+		has_answered = true;
+	if (rc != -ERR_UNREACHABLE && status != 404 && status != 410)
+		return rc;
+	return has_answered ? -ERR_UNREACHABLE : -EACCES;
+}
+
 int oauth_request(struct http_call call, struct oauth_token *ret, struct err *err)
 {
 	CLEANUP(http_reply_free) struct http_reply *reply = mem_calloc(1, sizeof *reply);
@@ -72,6 +86,8 @@ int oauth_request(struct http_call call, struct oauth_token *ret, struct err *er
 		if (rc == 0)
 			rc = parse_reply(reply, ret, err);
 	}
+	if (call.no_proxy)
+		rc = judge_metadata_service(rc, reply->status);
 	return rc ? err_wrap(err, rc, "token request to %.*s", (int)(http_url_path(call.url) - call.url),
 			     call.url)
 		  : 0;

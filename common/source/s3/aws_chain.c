@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -76,6 +77,9 @@ static int exchange(const struct aws_chain *c, const struct web_identity *w, str
 	explicit_bzero(body, strlen(body));
 	if (rc == 0)
 		rc = aws_sts_parse(a->text, a->len, ret, err);
+	if (rc < 0 && (a->status >= 500 || a->status == 429 || strstr(a->text, "<Code>Throttling") ||
+		       strstr(a->text, "<Code>IDPCommunicationError")))
+		rc = -ERR_UNREACHABLE;
 	return rc < 0 ? err_wrap(err, rc, "web identity: STS at %.100s: HTTP %ld", url, a->status) : 0;
 }
 
@@ -254,7 +258,8 @@ static int ask_metadata(const char *base, const char *path, const char *method, 
 	int rc = url ? http_call_run(&q, a, err) : -ENOMEM;
 
 	if (rc == 0 && a->status != 200)
-		rc = err_set(err, -EACCES, "HTTP %ld for %s", a->status, path);
+		rc = err_set(err, a->status >= 500 || a->status == 429 ? -ERR_UNREACHABLE : -EACCES,
+			     "HTTP %ld for %s", a->status, path);
 	return rc;
 }
 
@@ -309,6 +314,7 @@ static const char *hint(bool denied)
 
 int aws_chain_find(const struct aws_chain *c, struct aws_keys *ret, struct err *err)
 {
+	static atomic_bool has_metadata; /* it has answered before, so it will be back */
 	const char *access = var(c, "AWS_ACCESS_KEY_ID"), *role = var(c, "AWS_ROLE_ARN"),
 		   *file = var(c, "AWS_WEB_IDENTITY_TOKEN_FILE"), *named = var(c, "AWS_PROFILE"),
 		   *off = var(c, "AWS_EC2_METADATA_DISABLED");
@@ -338,8 +344,10 @@ int aws_chain_find(const struct aws_chain *c, struct aws_keys *ret, struct err *
 			err, -EACCES,
 			"no AWS credentials in the environment or the shared files, and instance metadata is disabled");
 	rc = from_metadata(c, ret, err);
+	if (rc == 0)
+		has_metadata = true;
 	return rc < 0 ? err_wrap(
-				err, rc == -ERR_UNREACHABLE ? -EACCES : rc,
+				err, rc == -ERR_UNREACHABLE && !has_metadata ? -EACCES : rc,
 				"no AWS credentials in the environment or the shared files%s, and instance metadata",
 				hint(denied))
 		      : 0;

@@ -99,7 +99,8 @@ static int take_setting(struct aws_profile *p, const char *line, size_t len)
 	if (value_len == 0 || value_len > AWS_VALUE_MAX || memchr(value, '\0', value_len))
 		return 0;
 	for (size_t i = 0; i < LENGTH(slots); i++)
-		if (is(name, name_len, slots[i].name) && !*slots[i].slot) {
+		if (name_len == strlen(slots[i].name) && strncasecmp(name, slots[i].name, name_len) == 0 &&
+		    !*slots[i].slot) {
 			*slots[i].slot = mem_strndup(value, value_len);
 			return *slots[i].slot ? 0 : -ENOMEM;
 		}

@@ -83,8 +83,9 @@ struct web_kind {
 	/* Frees what the kind's source has besides struct web_source. */
 	void (*done)(struct web_source *s);
 	const struct write_driver *writes; /* NULL: read-only */
-	bool range_in_url;                 /* request() asks for the range: no Range or If-Match is added */
-	bool may_decompress; /* the store may decompress gzip objects unless the client accepts gzip */
+	bool limits_by_route; /* a rate limit concerns one kind of request, so it holds back no others */
+	bool range_in_url;    /* request() asks for the range: no Range or If-Match is added */
+	bool may_decompress;  /* the store may decompress gzip objects unless the client accepts gzip */
 	bool whole_get; /* a whole object is asked for without a range: the store then sends its checksum */
 	bool whole_ok;  /* a whole body may answer a ranged read */
 };

@@ -10,8 +10,9 @@
 #include "common/base/mem.h"
 #include "common/source/web/http_url.h"
 #include "common/source/web/refresher.h"
+#include "common/source/web/web.h"
 
-enum { REDIRECTS_MAX = 5 };
+enum { REDIRECTS_MAX = 5, LIMIT_WAITS_MAX = 3, LIMIT_WINDOW_MAX_S = 360 };
 
 static struct http_loop *loop_of(const struct web_fetch *f)
 {
@@ -243,8 +244,25 @@ static void on_timer(struct http_timer *timer)
 		http_timer_set(loop_of(f), timer, limit_ns);
 }
 
+/* The wait that a rate limit announces does not count against the time of a fetch that can afford it. */
+static void excuse_rate_limit(struct web_fetch *f)
+{
+	int64_t wait_ns = f->head.retry_after_s * NS_PER_S, now_ns = http_now_ns(loop_of(f));
+
+	if (f->head.status != 429 || f->method || (f->retry.deadline_ns && !f->patient) ||
+	    f->head.retry_after_s > LIMIT_WINDOW_MAX_S ||
+	    now_ns + wait_ns + RETRY_CAP_NS < retry_limit_ns(&f->retry) || !wait_ns ||
+	    f->limit_waits++ >= LIMIT_WAITS_MAX)
+		return;
+	if (f->retry.deadline_ns)
+		f->retry.deadline_ns += wait_ns;
+	else
+		retry_excuse(&f->retry, now_ns + wait_ns);
+}
+
 static void try_later(struct web_fetch *f)
 {
+	excuse_rate_limit(f);
 	if (f->method && f->retry.failures == 0)
 		f->retry.deadline_ns = http_now_ns(loop_of(f)) + f->retry_ns;
 	int64_t at_ns = retry_failed(&f->retry, http_now_ns(loop_of(f)), f->head.retry_after_s * NS_PER_S);
@@ -422,7 +440,8 @@ static void heed(struct web_fetch *f)
 	struct throttle *throttle = &source_limits_lock(&s->base)->throttle;
 
 	if (f->head.status == 429 || f->head.status == 503)
-		throttle_slow(throttle, clock_mono_ns(), f->sent_ns, f->head.retry_after_s * NS_PER_S);
+		throttle_slow(throttle, clock_mono_ns(), f->sent_ns,
+			      s->kind->limits_by_route ? 0 : f->head.retry_after_s * NS_PER_S);
 	else if (web_fetch_succeeded(f))
 		throttle_good(throttle);
 	uint32_t window = throttle_window(throttle);
@@ -460,6 +479,9 @@ static void on_done(struct http_transfer *t, int status, const char *words)
 		try_now(f);
 	} else if (status == -ERR_UNREACHABLE) {
 		(void)err_set(&f->err, status, "%.80s: %.200s for %.120s", label_of(f), words, f->subject);
+		if (!f->method &&
+		    !f->head.status) /* the store may just be slow, so the next try waits longer */
+			f->stall_ns = MAX(f->stall_ns, 2 * (clock_mono_ns() - f->sent_ns));
 		if (t->permanent)
 			web_fetch_end(f, status);
 		else
@@ -512,6 +534,7 @@ void web_fetch_start(struct web_fetch *f, int64_t deadline_ns)
 {
 	CHECK(f->state == WEB_IDLE);
 	f->err = (struct err){0};
+	f->limit_waits = 0;
 	/* The jitter needs no more than that two fetches differ. */
 	retry_init(&f->retry, clock_mono_ns(), deadline_ns, ++f->source->seed ^ (uint64_t)(uintptr_t)f);
 	budget_request(&source_limits_lock(&f->source->base)->retry_budget);
@@ -527,7 +550,10 @@ void web_fetch_unpark(struct web_fetch *f, int status, const struct err *err)
 		return;
 	}
 	(void)err_set(&f->err, status, "%.80s: %.350s", label_of(f), err_words(err, status));
-	web_fetch_end(f, status);
+	if (status == -ERR_UNREACHABLE)
+		try_later(f);
+	else
+		web_fetch_end(f, status);
 }
 
 void web_fetch_again(struct web_fetch *f)

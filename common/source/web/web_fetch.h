@@ -93,6 +93,7 @@ struct web_fetch {
 	bool probing; /* set by request(): even a successful response goes to refused(), with its body */
 	const char *remedy;  /* of the last refusal; static, or NULL */
 	char store_code[64]; /* of the last refusal */
+	bool patient;        /* its deadline moves while it waits for the end of a rate limit */
 	/* Only for a web_call. Its deadline starts at the first failure, and does not end a try that makes progress. */
 	const char *method;
 	uint64_t upload_bytes;
@@ -104,9 +105,10 @@ struct web_fetch {
 	enum { WEB_IDLE, WEB_QUEUED, WEB_TRYING, WEB_WAITING } state;
 	int64_t go_ns; /* QUEUED: when it may be sent; INT64_MAX: when somebody unparks it */
 	struct http_timer timer, pace;
-	struct list node;   /* of who parked it */
-	bool bytes_came;    /* in this try */
-	unsigned redirects; /* followed in a row */
+	struct list node;     /* of who parked it */
+	bool bytes_came;      /* in this try */
+	unsigned limit_waits; /* how often it has waited for the end of a rate limit */
+	unsigned redirects;   /* followed in a row */
 	char *url, *headers[WEB_HEADERS_MAX];
 	size_t header_count;
 };
