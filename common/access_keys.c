@@ -6,6 +6,8 @@
 
 #include "common/base/mem.h"
 
+#define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyz0123456789-."
+
 static char *trim(char *s)
 {
 	s += strspn(s, " \t");
@@ -74,6 +76,27 @@ static bool is_in_doubt(const struct layout *l, const struct access_key *key)
 	return l->doubt_line && !key->namespace_ && !key->datasets;
 }
 
+bool access_grant_is_valid(const char *text, size_t len)
+{
+	len -= len > 3 && memcmp(text + len - 3, ":rw", 3) == 0 ? 3 : 0;
+	size_t first = strspn(text, NAME_CHARACTERS);
+	return first && first + 1 < len && text[first] == '/' &&
+	       first + 1 + strspn(text + first + 1, NAME_CHARACTERS) == len;
+}
+
+/* A restriction that matches nothing would lock its user out without a word. */
+static const char *check_restriction(const struct access_key *key, const char *const *slot, const char *value)
+{
+	if (slot == &key->namespace_ && value[strspn(value, NAME_CHARACTERS)])
+		return "LARDER_NAMESPACE takes the name of one namespace";
+	for (size_t len; slot == &key->datasets && *(value += strspn(value, ", ")); value += len) {
+		len = strcspn(value, ", ");
+		if (!access_grant_is_valid(value, len))
+			return "LARDER_DATASETS takes NAMESPACE/NAME or NAMESPACE/NAME:rw, separated by commas";
+	}
+	return NULL;
+}
+
 /* Returns what is wrong with line *@number, which it may set back; or NULL. *@key moves on when another key starts. */
 static const char *parse_line(char *line, unsigned *number, struct access_key **key, struct layout *l)
 {
@@ -116,7 +139,7 @@ static const char *parse_line(char *line, unsigned *number, struct access_key **
 	if (*slot)
 		return "this name is given twice for one key";
 	*slot = value;
-	return NULL;
+	return check_restriction(*key, slot, value);
 }
 
 int access_key_compare(const void *a, const void *b)

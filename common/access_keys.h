@@ -37,4 +37,7 @@ bool access_key_allows_write(const struct access_key *key, const char *dataset);
 /* Orders keys by id, for bsearch(). */
 int access_key_compare(const void *a, const void *b);
 
+/* Whether the first @len bytes of the string @text are NAMESPACE/NAME or NAMESPACE/NAME:rw. */
+bool access_grant_is_valid(const char *text, size_t len);
+
 #endif

@@ -16,7 +16,7 @@
 #define DATASETS  "LARDER_DATASETS=default/data\n"
 #define NAMESPACE "LARDER_NAMESPACE=team\n"
 
-static void ambiguous_restrictions_are_refused(void **state)
+static void ambiguous_and_malformed_restrictions_are_refused(void **state)
 {
 	static const char *const files[][2] = {
 		{KEY("a") "\n# Analysts\n" DATASETS KEY("b"), "line 6: the restriction"},
@@ -24,6 +24,12 @@ static void ambiguous_restrictions_are_refused(void **state)
 		{KEY("a") "\n" DATASETS "\n" KEY("b") KEY("c") NAMESPACE, "line 6: the restriction"},
 		{KEY("a") DATASETS KEY("b") "[c]\n" KEY("c"), "line 4: the restriction"},
 		{NAMESPACE KEY("a") "\n" DATASETS KEY("b") NAMESPACE, "line 6: the restriction"},
+		{KEY("a") "LARDER_DATASETS=a/b,data\n", "line 3: LARDER_DATASETS"},
+		{KEY("a") "LARDER_DATASETS=default.data\n", "line 3: LARDER_DATASETS"},
+		{KEY("a") "LARDER_DATASETS=default/*\n", "line 3: LARDER_DATASETS"},
+		{KEY("a") "LARDER_DATASETS=default/data:RW\n", "line 3: LARDER_DATASETS"},
+		{KEY("a") "LARDER_DATASETS=default/:rw\n", "line 3: LARDER_DATASETS"},
+		{KEY("a") "LARDER_NAMESPACE=a,b\n", "line 3: LARDER_NAMESPACE"},
 	};
 
 	for (size_t i = 0; i < LENGTH(files); i++) {
@@ -64,7 +70,7 @@ static void clear_restrictions_belong_to_their_key(void **state)
 
 int main(void)
 {
-	const struct CMUnitTest tests[] = {cmocka_unit_test(ambiguous_restrictions_are_refused),
+	const struct CMUnitTest tests[] = {cmocka_unit_test(ambiguous_and_malformed_restrictions_are_refused),
 					   cmocka_unit_test(clear_restrictions_belong_to_their_key)};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

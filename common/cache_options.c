@@ -116,6 +116,9 @@ int cache_options_set(struct cache_options *o, int id, const char *value, struct
 	case OPTION_S3_LDAP:
 		o->s3_ldap = value;
 		break;
+	case OPTION_S3_CORS:
+		o->s3_cors = value;
+		break;
 	case OPTION_S3_AUDIT:
 		o->s3_audit = true;
 		break;

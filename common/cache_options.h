@@ -27,7 +27,8 @@ enum cache_option {
 	OPTION_S3_TLS_CERT,
 	OPTION_S3_TLS_KEY,
 	OPTION_S3_LDAP,
-	OPTION_S3_AUDIT
+	OPTION_S3_AUDIT,
+	OPTION_S3_CORS
 };
 
 /* Rows for a table of struct option_spec, in the order of the enum. */
@@ -47,13 +48,15 @@ enum cache_option {
 	{OPTION_S3_TLS_CERT, 0, "s3-tls-cert", "FILE", "with --s3: serve HTTPS with this PEM certificate chain"}, \
 	{OPTION_S3_TLS_KEY, 0, "s3-tls-key", "FILE", "with --s3-tls-cert: its private key"}, \
 	{OPTION_S3_LDAP, 0, "s3-ldap", "FILE", "with --s3: give temporary keys to LDAP users, by these settings"}, \
-	{OPTION_S3_AUDIT, 0, "s3-audit", NULL, "with --s3: log each request as a line of JSON"}
+	{OPTION_S3_AUDIT, 0, "s3-audit", NULL, "with --s3: log each request as a line of JSON"}, \
+	{OPTION_S3_CORS, 0, "s3-cors", "ORIGINS", "with --s3: web pages that may use it, separated by commas, or *"}
 /* clang-format on */
 
 /* Strings are borrowed from the command line. */
 struct cache_options {
 	const char *peers;                                                         /* NULL: no peer cache */
 	const char *s3, *s3_keys, *s3_domain, *s3_tls_cert, *s3_tls_key, *s3_ldap; /* NULL: not given */
+	const char *s3_cors;
 	bool peer_plaintext, s3_audit;
 	int64_t peer_timeout_ns, repair_delay_ns, masters_wait_ns;
 	const char *labels[LABELS_PER_NODE_MAX];

@@ -1,9 +1,9 @@
 /*
- * What finished requests leave behind: metrics, and the optional audit log.
+ * What finished requests leave behind: a span, and a line of the optional audit log.
  */
+#include <ctype.h>
 #include <inttypes.h>
 #include <netdb.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -17,9 +17,6 @@
 #include "common/kube/json.h"
 
 #define FIELD_BYTES_MAX 1024 /* the longest S3 key */
-
-static _Atomic uint64_t responses[6]; /* by the first digit of the status */
-static _Atomic uint64_t sent_bytes;
 
 static void append(void *out, const char *bytes, size_t len)
 {
@@ -36,10 +33,32 @@ static void add_field(struct markup *out, const char *name, const char *value)
 	escape_json(value, strnlen(value, FIELD_BYTES_MAX), ESCAPE_EXACT, append, out);
 }
 
-/* The query is left out: it may hold a signature or a password. */
-static void write_line(const struct exchange *x, bool complete)
+/* Ends the line, writes it and frees @out. */
+static void emit(struct markup *out)
 {
 	static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* a long write to a pipe is not atomic */
+
+	markup_text(out, "}\n");
+	LOCK_GUARD(&lock);
+	if (!out->failed)
+		(void)!write(STDERR_FILENO, out->text, out->len);
+	(void)mem_free(out->text);
+}
+
+static void add_caller(struct markup *out, const struct exchange *x)
+{
+	add_field(out, "request_id", x->id);
+	add_field(out, "client", x->client);
+	add_field(out, "access_key", x->key ? x->key->id : NULL);
+	add_field(out, "unknown_access_key", x->key ? NULL : x->claimed_key);
+	add_field(out, "user", x->session.user);
+	add_field(out, "operation", x->operation);
+	add_field(out, "bucket", x->request.bucket);
+}
+
+/* Most of the query is left out: it may hold a signature or a password. */
+static void write_line(const struct exchange *x, bool complete)
+{
 	char head[200], now[JSON_TIME_MAX];
 	char trace_id[2 * sizeof x->trace.trace_id + 1];
 	struct markup out = {0};
@@ -50,22 +69,65 @@ static void write_line(const struct exchange *x, bool complete)
 		       json_time_format(clock_wall_ns(), true, now), x->status,
 		       x->object_bytes + x->received_bytes, complete ? "true" : "false");
 	markup_text(&out, head);
-	add_field(&out, "request_id", x->id);
-	add_field(&out, "client", x->client);
-	add_field(&out, "access_key", x->key ? x->key->id : NULL);
-	add_field(&out, "user", x->session.user);
+	add_caller(&out, x);
 	add_field(&out, "method", x->request.method);
-	add_field(&out, "bucket", x->request.bucket);
 	add_field(&out, "dataset", x->bucket.dataset ? node_dataset_name(x->bucket.dataset) : NULL);
 	add_field(&out, "key", x->request.key);
+	add_field(&out, "prefix", x->login ? NULL : request_query(&x->request, "prefix"));
+	add_field(&out, "copy_source", x->copy_source);
 	add_field(&out, "error", x->error_code);
 	hex_encode(x->trace.trace_id, sizeof x->trace.trace_id, trace_id);
 	add_field(&out, "trace_id", get_le64(x->trace.span_id) ? trace_id : NULL);
-	markup_text(&out, "}\n");
-	LOCK_GUARD(&lock);
-	if (!out.failed)
-		(void)!write(STDERR_FILENO, out.text, out.len);
-	(void)mem_free(out.text);
+	emit(&out);
+}
+
+void audit_deletion(const struct exchange *x, const char *key, enum s3_code code)
+{
+	char now[JSON_TIME_MAX];
+	struct markup out = {0};
+
+	if (!x->gateway->config.audit)
+		return;
+	markup_text(&out, "{\"event\":\"s3 audit key\"");
+	add_field(&out, "time", json_time_format(clock_wall_ns(), true, now));
+	add_caller(&out, x);
+	add_field(&out, "key", key);
+	add_field(&out, "error", code ? error_name(code) : NULL);
+	emit(&out);
+}
+
+static const char *read_name(const struct request *r)
+{
+	bool head = strcmp(r->method, "HEAD") == 0;
+
+	if (!r->bucket[0])
+		return "ListBuckets";
+	if (r->key[0])
+		return request_query(r, "uploadId") ? "ListParts" : head ? "HeadObject" : "GetObject";
+	if (head)
+		return "HeadBucket";
+	if (request_query(r, "uploads"))
+		return "ListMultipartUploads";
+	if (request_query(r, "versions"))
+		return "ListObjectVersions";
+	return request_query(r, "list-type") ? "ListObjectsV2" : "ListObjects";
+}
+
+void audit_describe(struct exchange *x)
+{
+	const struct request *r = &x->request;
+
+	if (!x->gateway->config.audit)
+		return;
+	const char *sub = subresource_name(r), *source = request_header(r, "x-amz-copy-source");
+	const char *name = request_is_read(r) ? read_name(r) : mutation_name(r);
+	const char *verb = request_is_read(r) ? "Get" : strcmp(r->method, "DELETE") == 0 ? "Delete" : "Put";
+	if (sub)
+		(void)snprintf(x->operation, sizeof x->operation, "%s%s%c%.40s", verb,
+			       r->key[0] ? "Object" : "Bucket", toupper((uint8_t)*sub), sub + 1);
+	else if (name)
+		(void)snprintf(x->operation, sizeof x->operation, "%s", name);
+	x->copy_source = source ? mem_strdup(source) : NULL;
 }
 
 void audit_connect(struct exchange *x)
@@ -79,6 +141,7 @@ void audit_connect(struct exchange *x)
 
 void audit_begin(struct exchange *x)
 {
+	x->began_ns = clock_mono_ns();
 	x->trace = trace_from_header(request_header(&x->request, "traceparent"));
 	x->span = span_start("s3 request", SPAN_SERVER, x->trace);
 	if (x->span || x->trace.state == TRACE_NONE)
@@ -101,19 +164,7 @@ void audit_record(const struct exchange *x, bool complete)
 		end_span(x);
 	if (!x->status)
 		return;
-	(void)atomic_fetch_add(&responses[x->status / 100], 1);
-	(void)atomic_fetch_add(&sent_bytes, complete ? x->object_bytes : 0);
+	statistics_add(x);
 	if (x->gateway->config.audit)
 		write_line(x, complete);
-}
-
-void gateway_metrics(struct page *p)
-{
-	page_head(p, "s3_requests_total", "counter",
-		  "Requests that the S3 gateway answered, by status class.");
-	for (unsigned i = 2; i < LENGTH(responses); i++)
-		page_put(p, "larder_s3_requests_total{program=\"%s\",status=\"%uxx\"} %" PRIu64 "\n",
-			 p->program, i, atomic_load(&responses[i]));
-	page_single(p, "s3_sent_bytes_total", "counter",
-		    "Object bytes in completed responses of the S3 gateway.", atomic_load(&sent_bytes));
 }

@@ -148,6 +148,7 @@ static void respond_results(struct exchange *x, const struct batch *b)
 			(void)err_set(&x->err, d->result, "%s", d->reason);
 		enum s3_code code =
 			d->result ? store_error(x, d->result) : request_check_version(d->version, &x->err);
+		audit_deletion(x, d->key, code);
 		if (!code && b->quiet)
 			continue;
 		markup_text(&out, code ? "<Error>" : "<Deleted>");

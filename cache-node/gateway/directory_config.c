@@ -3,6 +3,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/access_keys.h"
+
 #define SIGNING_KEY_MIN 32
 
 static bool are_groups(const struct node *groups)
@@ -11,7 +13,7 @@ static bool are_groups(const struct node *groups)
 		if (group->kind != NODE_LIST)
 			return false;
 		for (const struct node *n = group->first; n; n = n->next)
-			if (n->kind != NODE_SCALAR || !strchr(n->text, '/') || strpbrk(n->text, ", *"))
+			if (n->kind != NODE_SCALAR || !access_grant_is_valid(n->text, strlen(n->text)))
 				return false;
 	}
 	return groups->kind == NODE_MAP;
@@ -31,9 +33,11 @@ static int set_field(struct directory_config *c, const struct node *n, struct er
 		return are_groups(n)
 			       ? 0
 			       : err_set(err, -EINVAL,
-					 "line %zu: groups must map each DN to a list of NAMESPACE/NAME",
+					 "line %zu: groups must map each DN to a list of NAMESPACE/NAME or NAMESPACE/NAME:rw",
 					 n->line);
 	}
+	if (strcmp(n->key, "caCert") == 0 && n->kind == NODE_SCALAR && !strstr(n->text, "-----BEGIN"))
+		return err_set(err, -EINVAL, "line %zu: caCert takes the PEM text, not a path", n->line);
 	for (size_t i = 0; i < LENGTH(fields); i++)
 		if (strcmp(n->key, fields[i].name) == 0 && n->kind == NODE_SCALAR) {
 			*fields[i].value = n->text;

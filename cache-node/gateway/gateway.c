@@ -124,6 +124,8 @@ static void free_exchange(struct work_item *work)
 	bucket_release(x->gateway, &x->bucket);
 	identity_release(x);
 	keepalive_release(x);
+	(void)mem_free(x->copy_source);
+	(void)mem_free(x->origin);
 	(void)mem_free(x);
 }
 
@@ -198,11 +200,17 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 					  x->target + strlen(x->target) + 1, &x->err);
 	if (!code && g->config.ldap && strcmp(method, "POST") == 0 && !x->request.bucket[0])
 		return login_start(x);
+	cors_note_origin(x);
+	if (!code && anonymous_is_wanted(x))
+		return anonymous_respond(x);
+	bool is_parsed = !code;
 	if (!code && is_form_upload(&x->request))
 		code = S3_FAIL(&x->err, S3_NotImplemented,
 			       "PostObject is not implemented; use a presigned PUT.");
 	if (!code)
 		code = identity_authenticate(x);
+	if (is_parsed)
+		audit_describe(x);
 	if (!code && !x->begun && request_is_read(&x->request))
 		code = S3_FAIL(&x->err, S3_InvalidRequest, "A %s request must not have a body.", method);
 	if (code)
@@ -225,6 +233,8 @@ static void on_completed(void *ctx, struct MHD_Connection *connection, void **ow
 	*own = NULL;
 	if (!keepalive_end_connection(x))
 		return;
+	if (how != MHD_REQUEST_TERMINATED_COMPLETED_OK)
+		download_cut_short(x);
 	audit_record(x, how == MHD_REQUEST_TERMINATED_COMPLETED_OK);
 	x->work.run = free_exchange;
 	if (mutation_is_open(x))
@@ -233,20 +243,33 @@ static void on_completed(void *ctx, struct MHD_Connection *connection, void **ow
 		free_exchange(&x->work);
 }
 
+static int (*const reloaders[])(struct gateway *, struct err *) = {identity_reload, certificate_reload,
+								   login_reload};
+static pthread_mutex_t file_errors_lock = PTHREAD_MUTEX_INITIALIZER;
+static struct err file_errors[LENGTH(reloaders)];
+
 /* An error is logged once and is not fatal: mounts must not depend on these files. One thread at a time. */
 static void reload_files(struct gateway *g)
 {
-	static int (*const reload[])(struct gateway *, struct err *) = {identity_reload, certificate_reload,
-									login_reload};
-
-	for (unsigned i = 0; i < LENGTH(reload); i++) {
+	for (size_t i = 0; i < LENGTH(reloaders); i++) {
 		struct err err = {0};
-		unsigned failed = reload[i](g, &err) ? 1u << i : 0;
-		if (failed & ~g->failed_files)
+		if (reloaders[i](g, &err) == 0)
+			err = (struct err){0};
+		else if (!file_errors[i].code)
 			log_write(LOG_ERROR, "the S3 gateway cannot load a file", LOG_STR("error", err.text),
 				  NULL);
-		g->failed_files = (g->failed_files & ~(1u << i)) | failed;
+		LOCK_GUARD(&file_errors_lock);
+		file_errors[i] = err;
 	}
+}
+
+struct err gateway_file_error(void)
+{
+	LOCK_GUARD(&file_errors_lock);
+	for (size_t i = 0; i < LENGTH(file_errors); i++)
+		if (file_errors[i].code)
+			return file_errors[i];
+	return (struct err){0};
 }
 
 static void *housekeeping(void *arg)

@@ -19,6 +19,7 @@ struct gateway_config {
 	const char *domain;             /* for virtual-host addressing; NULL: "localhost" */
 	const char *tls_cert, *tls_key; /* paths, read again likewise; NULL: plain HTTP */
 	const char *ldap;               /* path of the LDAP settings, likewise; NULL: no logins */
+	const char *cors;               /* origins of web pages, separated by commas, or "*"; NULL: none */
 	bool audit;
 	struct datasets *datasets;
 	struct volumes *volumes;
@@ -29,5 +30,11 @@ MUST_CHECK int gateway_start(const struct gateway_config *config, struct err *er
 
 /* Appends the gateway's counters; all are zero without a gateway. */
 void gateway_metrics(struct page *p);
+
+/* What is wrong with the key file, the certificate or the LDAP settings; its text is empty if nothing is. */
+struct err gateway_file_error(void);
+
+/* A sentence on the requests that have failed, if one did in the last minute; else its text is empty. */
+struct err gateway_recent_failures(void);
 
 #endif

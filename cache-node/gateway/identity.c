@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <pthread.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -86,6 +87,8 @@ enum s3_code identity_authenticate(struct exchange *x)
 	enum s3_code code = signature_parse(&x->request, clock_wall_ns() / NS_PER_S, &signature, &x->err);
 	if (code)
 		return code;
+	/* Only as much as an id of AWS has, in case the client has sent its secret in place of the id. */
+	(void)snprintf(x->claimed_key, sizeof x->claimed_key, "%.20s", signature.access_key);
 	(void)pthread_mutex_lock(&g->lock);
 	struct key_set *s = x->key_set = g->keys;
 	if (s)

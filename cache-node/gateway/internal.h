@@ -27,7 +27,6 @@
 
 struct gateway {
 	struct gateway_config config;
-	unsigned failed_files; /* bits, private to reload_files() */
 	atomic_uint_fast64_t requests;
 	atomic_uint logins; /* in progress */
 	struct workqueue login_queue;
@@ -78,7 +77,11 @@ struct exchange {
 	struct request request;
 	struct err err;
 	char id[17];
-	char client[64]; /* its address, for the audit log */
+	char client[64];                     /* its address, for the audit log */
+	char operation[64], claimed_key[21]; /* likewise; the second is the start of the id, known or not */
+	char *copy_source;                   /* likewise; owned */
+	char *origin;                        /* owned: of a web page that may read the response; else NULL */
+	int64_t began_ns, answered_ns;
 	struct span *span;
 	struct trace_context trace; /* of the span, or else the client's */
 	bool begun;                 /* the handler has seen its headers */
@@ -137,6 +140,9 @@ enum MHD_Result respond_empty(struct exchange *x, unsigned status);
 /* Translates 0 or the -errno of an operation on a key, and sets the message. */
 enum s3_code exchange_error(struct exchange *x, int error);
 
+/* The name of @code, which is not S3_OK. */
+const char *error_name(enum s3_code code);
+
 /* Appends the elements Code and Message. */
 void markup_error(struct markup *out, enum s3_code code, struct err *err);
 
@@ -171,6 +177,9 @@ MUST_CHECK int object_read(struct object *o, uint64_t offset, uint8_t *buffer, u
 /* mutation.c: answers an authorized PUT, POST or DELETE. mutation_continue() gets the body, and then a @len of 0. */
 enum MHD_Result mutation_start(struct exchange *x);
 enum MHD_Result mutation_continue(struct exchange *x, const char *body, size_t len, size_t *ret_left);
+
+/* The name that the S3 API has for such a request, unless it concerns a subresource; NULL if it is unknown. */
+const char *mutation_name(const struct request *r);
 
 /* The second blocks if the first is true. */
 bool mutation_is_open(const struct exchange *x);
@@ -224,6 +233,9 @@ enum MHD_Result download_start(struct exchange *x);
 enum MHD_Result download_continue(struct exchange *x);
 void download_release(struct exchange *x);
 
+/* The connection has ended early: lowers exchange.object_bytes to what the client got. */
+void download_cut_short(struct exchange *x);
+
 /* login.c: answers POST /. login_continue() gets the rest of the library's calls, with the body if there is one. */
 enum MHD_Result login_start(struct exchange *x);
 enum MHD_Result login_continue(struct exchange *x, const char *body, size_t len);
@@ -242,7 +254,24 @@ void audit_connect(struct exchange *x);
 /* Starts the span of a request whose headers were read. */
 void audit_begin(struct exchange *x);
 
+/* Notes what the audit log says of a parsed request, since a job can outlive its headers. */
+void audit_describe(struct exchange *x);
+
+/* Logs one key of DeleteObjects. */
+void audit_deletion(const struct exchange *x, const char *key, enum s3_code code);
+
 /* Ends that span, and counts and logs a request; @complete if the whole response was sent. */
 void audit_record(const struct exchange *x, bool complete);
+
+/* statistics.c: counts a request that was answered. */
+void statistics_add(const struct exchange *x);
+
+/* anonymous.c: sets exchange.origin. */
+void cors_note_origin(struct exchange *x);
+void cors_add_headers(const struct exchange *x, struct MHD_Response *response);
+
+/* Whether the request is a health check or a CORS preflight, which need no key; and the answer to it. */
+bool anonymous_is_wanted(const struct exchange *x);
+enum MHD_Result anonymous_respond(struct exchange *x);
 
 #endif

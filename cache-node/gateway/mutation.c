@@ -27,24 +27,24 @@ static enum s3_code delete_bucket(struct exchange *x)
 
 /* The first that matches applies. */
 static const struct operation {
-	const char *method, *parameter, *header;
+	const char *name, *method, *parameter, *header;
 	bool has_key;
 	mutation_step *prepare, *finish;
 } operations[] = {
-	{"PUT", "tagging", NULL, true, NULL, tagging_change},
-	{"DELETE", "tagging", NULL, true, NULL, tagging_change},
-	{"PUT", "uploadId", "x-amz-copy-source", true, multipart_prepare_part, copy_finish},
-	{"PUT", "uploadId", NULL, true, multipart_prepare_part, put_finish},
-	{"PUT", "partNumber", NULL, true, multipart_prepare_part, put_finish},
-	{"PUT", NULL, "x-amz-copy-source", true, put_prepare, copy_finish},
-	{"PUT", NULL, NULL, true, put_prepare, put_finish},
-	{"PUT", NULL, NULL, false, NULL, create_bucket},
-	{"POST", "uploads", NULL, true, put_prepare, multipart_create},
-	{"POST", "uploadId", NULL, true, NULL, multipart_complete},
-	{"POST", "delete", NULL, false, NULL, delete_objects},
-	{"DELETE", "uploadId", NULL, true, NULL, multipart_abort},
-	{"DELETE", NULL, NULL, true, NULL, delete_object},
-	{"DELETE", NULL, NULL, false, NULL, delete_bucket},
+	{"PutObjectTagging", "PUT", "tagging", NULL, true, NULL, tagging_change},
+	{"DeleteObjectTagging", "DELETE", "tagging", NULL, true, NULL, tagging_change},
+	{"UploadPartCopy", "PUT", "uploadId", "x-amz-copy-source", true, multipart_prepare_part, copy_finish},
+	{"UploadPart", "PUT", "uploadId", NULL, true, multipart_prepare_part, put_finish},
+	{"UploadPart", "PUT", "partNumber", NULL, true, multipart_prepare_part, put_finish},
+	{"CopyObject", "PUT", NULL, "x-amz-copy-source", true, put_prepare, copy_finish},
+	{"PutObject", "PUT", NULL, NULL, true, put_prepare, put_finish},
+	{"CreateBucket", "PUT", NULL, NULL, false, NULL, create_bucket},
+	{"CreateMultipartUpload", "POST", "uploads", NULL, true, put_prepare, multipart_create},
+	{"CompleteMultipartUpload", "POST", "uploadId", NULL, true, NULL, multipart_complete},
+	{"DeleteObjects", "POST", "delete", NULL, false, NULL, delete_objects},
+	{"AbortMultipartUpload", "DELETE", "uploadId", NULL, true, NULL, multipart_abort},
+	{"DeleteObject", "DELETE", NULL, NULL, true, NULL, delete_object},
+	{"DeleteBucket", "DELETE", NULL, NULL, false, NULL, delete_bucket},
 };
 
 static const struct operation *operation_of(const struct request *r)
@@ -137,6 +137,13 @@ static enum s3_code finish(struct exchange *x)
 		code = x->mutation->operation->finish(x);
 	tree_draft_close(&x->mutation->draft);
 	return code;
+}
+
+const char *mutation_name(const struct request *r)
+{
+	const struct operation *o = operation_of(r);
+
+	return o ? o->name : NULL;
 }
 
 enum MHD_Result mutation_start(struct exchange *x)

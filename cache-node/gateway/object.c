@@ -3,6 +3,8 @@
  */
 #include <errno.h>
 #include <inttypes.h>
+#include <linux/tcp.h>
+#include <netinet/in.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -20,6 +22,7 @@
 #define EXACT_RANGE_MAX (UINT64_C(8) << 20) /* a range up to this is fetched at once, and nothing after it */
 
 struct download {
+	uint64_t acknowledged; /* bytes of the connection before the response; UINT64_MAX for a small one */
 	struct object object;
 	unsigned status;
 	uint64_t from, to, part, parts;
@@ -162,6 +165,16 @@ static void add_stored_headers(const struct exchange *x, struct MHD_Response *re
 		add_checksum(x->download, response);
 }
 
+/* What the client has received on this connection, with headers and TLS framing. The library does not tell how far it got. */
+static uint64_t acknowledged_bytes(const struct exchange *x)
+{
+	int fd = MHD_get_connection_info(x->connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+	struct tcp_info info = {0};
+
+	(void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof info});
+	return info.tcpi_bytes_acked;
+}
+
 static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *response)
 {
 	const struct download *d = x->download;
@@ -188,6 +201,7 @@ static enum MHD_Result respond_object(struct exchange *x, struct MHD_Response *r
 	response_add(response, "x-amz-version-id", object_version_id(&d->object, text));
 	add_stored_headers(x, response);
 	x->object_bytes = d->has_body ? d->to - d->from : 0;
+	x->download->acknowledged = x->object_bytes > CHUNK_BYTES ? acknowledged_bytes(x) : UINT64_MAX;
 	return respond(x, d->status, response);
 }
 
@@ -324,6 +338,14 @@ enum MHD_Result download_start(struct exchange *x)
 		return exchange_defer(x, open_blocking);
 	enum s3_code code = r ? exchange_error(x, r) : plan_response(x);
 	return code ? respond_error(x, code) : download_continue(x);
+}
+
+void download_cut_short(struct exchange *x)
+{
+	if (!x->download || !x->object_bytes)
+		return;
+	uint64_t now = acknowledged_bytes(x), before = x->download->acknowledged;
+	x->object_bytes = MIN(x->object_bytes, now > before ? now - before : 0);
 }
 
 void download_release(struct exchange *x)

@@ -7,6 +7,7 @@
 
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/metadata.h"
+#include "common/base/clock.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
 
@@ -40,6 +41,7 @@ static const struct {
 enum MHD_Result respond(struct exchange *x, unsigned status, struct MHD_Response *response)
 {
 	x->status = status;
+	x->answered_ns = clock_mono_ns();
 	if (!response)
 		return MHD_NO;
 	if (x->holds_response) {
@@ -47,6 +49,7 @@ enum MHD_Result respond(struct exchange *x, unsigned status, struct MHD_Response
 		return MHD_YES;
 	}
 	(void)MHD_add_response_header(response, "x-amz-request-id", x->id);
+	cors_add_headers(x, response);
 	enum MHD_Result result = MHD_queue_response(x->connection, status, response);
 	MHD_destroy_response(response);
 	return result;
@@ -96,6 +99,11 @@ enum MHD_Result respond_error(struct exchange *x, enum s3_code code)
 enum MHD_Result respond_empty(struct exchange *x, unsigned status)
 {
 	return respond(x, status, MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT));
+}
+
+const char *error_name(enum s3_code code)
+{
+	return errors[code].name;
 }
 
 void markup_error(struct markup *out, enum s3_code code, struct err *err)

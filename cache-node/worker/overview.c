@@ -331,6 +331,13 @@ void overview_add_report(void *overview, const char *name, const Larder__V1__Pee
 		overview_add_masters_error(o, name, s->node->masters);
 	if (s->node->draining && !s->node->writes_drained)
 		add_drain(o, name, s->node->drain_waits_for);
+	if (s->node->gateway_file_error[0])
+		add_problem(o, (struct origin){"", name}, 0, s->node->gateway_file_error,
+			    "Correct the file. The S3 gateway reads it again within two seconds.");
+	if (s->node->gateway_failures[0])
+		add_problem(
+			o, (struct origin){"", name}, 0, s->node->gateway_failures,
+			"The metric larder_s3_dataset_requests_total and the audit log name the Datasets and keys.");
 	add_datasets(o, node, report);
 	for (size_t i = 0; report->jobs && i < report->jobs->n_jobs; i++)
 		add_job(o, name, report->jobs->jobs[i]);

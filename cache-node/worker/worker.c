@@ -327,6 +327,7 @@ static int start_gateway(struct worker *w, struct err *err)
 					 .tls_cert = o->s3_tls_cert,
 					 .tls_key = o->s3_tls_key,
 					 .ldap = o->s3_ldap,
+					 .cors = o->s3_cors,
 					 .audit = o->s3_audit,
 					 .volumes = w->volumes,
 					 .datasets = w->datasets};

@@ -269,6 +269,10 @@ static void print_node(const Larder__V1__NodeStatus *n)
 		(void)printf(
 			"  warning: %s of staged data belong to no file that the masters know; see larder pending\n",
 			orphaned);
+	if (n->gateway_file_error[0])
+		term_line(stdout, "  warning: %s", n->gateway_file_error);
+	if (n->gateway_failures[0])
+		term_line(stdout, "  warning: %s", n->gateway_failures);
 	if (!n->masters[0])
 		return;
 	(void)fputs("  warning: heartbeats to the masters are failing: ", stdout);

@@ -203,7 +203,7 @@ static int recover(struct down *d, const char *mount, struct err *err)
 		return err_set(
 			err, -EBUSY,
 			"instance %s still serves %s, although its larder up was killed; stop it with larder down %s",
-			d->name, d->record.mount, d->name);
+			d->name, *d->record.mount ? d->record.mount : "the S3 API", d->name);
 	return clean_up(d, err);
 }
 
@@ -221,7 +221,7 @@ int down_recover(int proc_fd, const char *name, const char *mount, struct err *e
 	int r = run_fd < 0 ? 0 : recover(&d, mount, err);
 	record_done(&d.record);
 	/* A service manager or a container runtime may have removed the run directory. The mounts still name it. */
-	while (!r && run_fd < 0 && mount_made_by(proc_fd, d.run, mount, &m) == 0 &&
+	while (!r && run_fd < 0 && *mount && mount_made_by(proc_fd, d.run, mount, &m) == 0 &&
 	       check_mount_point(proc_fd, m.point, NULL) == -ENOTCONN) {
 		term_line(stderr, "larder: removing the stale mount at %s", m.point);
 		if (umount2(m.point, UMOUNT_NOFOLLOW | MNT_DETACH) < 0)

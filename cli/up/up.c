@@ -107,7 +107,7 @@ static int begin(struct up *u, struct err *err)
 		r = up_plan_members(u, err);
 	if (r)
 		return r;
-	u->published = mem_calloc(u->record.target_count, sizeof *u->published);
+	u->published = mem_calloc(u->record.target_count + 1, sizeof *u->published);
 	r = u->published ? record_write(&u->record, u->run_fd) : -ENOMEM;
 	if (r)
 		return err_set(err, r, "writing %s/instance.json: %s", u->run, err_text(r));
@@ -154,6 +154,7 @@ static void done(struct up *u)
 		child_done(&u->children[i]);
 	record_done(&u->record);
 	(void)mem_free(u->published);
+	(void)mem_free(u->unmounted);
 	const int fds[] = {u->lock_fd,   u->run_fd,    u->root_fd, u->proc_fd,
 			   u->signal_fd, u->listen_fd, u->log_fd};
 	for (size_t i = 0; i < LENGTH(fds); i++)
@@ -207,16 +208,18 @@ static void notify_service_manager(void)
 
 static void supervise(struct up *u, int ready_fd)
 {
+	const char *ends = *u->o->mount ? "unmounts" : "stops it";
+
 	u->starting = u->restore = false;
 	notify_service_manager();
 	if (ready_fd >= 0) {
-		(void)printf("ready; larder down%s%s unmounts\n",
+		(void)printf("ready; larder down%s%s %s\n",
 			     strcmp(u->o->name, INSTANCE_DEFAULT) != 0 ? " " : "",
-			     strcmp(u->o->name, INSTANCE_DEFAULT) != 0 ? u->o->name : "");
+			     strcmp(u->o->name, INSTANCE_DEFAULT) != 0 ? u->o->name : "", ends);
 		(void)fflush(stdout);
 		leave_terminal(u, ready_fd);
 	} else {
-		(void)puts("ready; Ctrl-C unmounts");
+		(void)printf("ready; Ctrl-C %s\n", ends);
 		(void)fflush(stdout);
 	}
 	while (!u->stops) {

@@ -84,7 +84,9 @@ struct up {
 	size_t document_count;
 	int64_t refresh_deadline_ns; /* until when mounting waits for a newer version than that of the last run */
 	struct record record;
-	bool *published; /* one for each target of the record; owned */
+	bool *published;                       /* one for each target of the record; owned */
+	char (*unmounted)[RECORD_DATASET_MAX]; /* owned: the Datasets, if there is no --mount */
+	size_t unmounted_count;
 	int stops; /* signals that asked for the end so far; from the second on mounts are detached although busy */
 	struct progress_line line;
 };

@@ -257,13 +257,43 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	return r ? err_set(err, r, "writing to %s: %s", u->run, err_text(r)) : 0;
 }
 
+/* Any of them may be writable, and then has to be flushed before the node stops. */
+static int serve_unmounted(struct up *u, struct err *err)
+{
+	for (size_t i = 0; i < u->unmounted_count; i++) {
+		int r = wait_version(u, u->unmounted[i], err);
+		if (r)
+			return r;
+		(void)printf("%s: served by the S3 API\n", u->unmounted[i]);
+	}
+	int r = u->unmounted_count ? fd_write_file(u->run_fd, UP_WRITABLE, "", 0, 0644) : 0;
+	return r ? err_set(err, r, "writing to %s: %s", u->run, err_text(r)) : 0;
+}
+
+/* Only the node reads the LDAP settings and the certificate. */
+static int check_gateway(struct up *u, struct err *err)
+{
+	Larder__V1__StatusReply *status;
+
+	int r = node_status(u->node, NULL, (struct node_status_more){.objects = false}, NODE_CALL_NS, &status,
+			    err);
+	if (r)
+		return err_wrap(err, r, "asking larder-node for its status");
+	if (status->node && status->node->gateway_file_error[0])
+		r = err_set(err, -EINVAL, "%s", status->node->gateway_file_error);
+	larder__v1__status_reply__free_unpacked(status, NULL);
+	return r;
+}
+
 int up_mount_all(struct up *u, struct err *err)
 {
-	int r = 0;
+	int r = up_cache_option(u->o, OPTION_S3) ? check_gateway(u, err) : 0;
 
 	u->refresh_deadline_ns = clock_mono_ns() + REFRESH_NS;
 	for (size_t i = 0; !r && i < u->record.target_count; i++)
 		r = mount_one(u, i, err);
+	if (!r)
+		r = serve_unmounted(u, err);
 	progress_line_clear(&u->line);
 	return r;
 }

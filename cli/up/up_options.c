@@ -60,7 +60,8 @@ enum {
 const struct option_spec up_option_specs[] = {
 	{UP_FILE, 'f', "file", "FILE",
 	 "Datasets, Secrets and CacheQuotas as YAML or JSON; also a directory or - (repeatable)"},
-	{UP_MOUNT, 0, "mount", "DIR", "an empty directory; several Datasets are mounted at DIR/NAME"},
+	{UP_MOUNT, 0, "mount", "DIR",
+	 "an empty directory; several Datasets go to DIR/NAME. Optional with --s3"},
 	{UP_PROFILE, 0, "profile", "NAME", "with an s3:// URL: profile in ~/.aws (default: $AWS_PROFILE)"},
 	{UP_REGION, 0, "region", "REGION",
 	 "with an s3:// URL: region (default: $AWS_REGION, or the profile's)"},
@@ -484,7 +485,9 @@ static int complete(struct up_options *o, struct err *err)
 			err, -EINVAL,
 			"--profile, --region, --endpoint-url and --no-sign-request need a URL; with -f, "
 			"set them in the Dataset");
-	if (!o->mount[0])
+	for (size_t i = 0; i < o->cache_count; i++)
+		o->url.serves_s3 |= strcmp(o->cache[i].name, cache_option_name(OPTION_S3)) == 0;
+	if (!o->mount[0] && (!o->url.serves_s3 || o->nodes || o->masters))
 		return err_set(err, -EINVAL, "up needs a directory to mount on: --mount DIR");
 	if (!o->state[0])
 		(void)snprintf(o->state, sizeof o->state, "/var/lib/larder/%s", o->name);

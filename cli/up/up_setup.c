@@ -109,9 +109,9 @@ static int choose_default_disk(struct up *u, struct err *err)
 static int check_outside(const struct up *u, struct err *err)
 {
 	char address[32];
-	int r = check_fuse_device("/dev/fuse", err);
+	int r = *u->o->mount ? check_fuse_device("/dev/fuse", err) : 0;
 
-	if (!r)
+	if (!r && *u->o->mount)
 		r = check_mount_point(u->proc_fd, u->o->mount, err);
 	for (size_t i = 0; !r && i < u->o->disk_count; i++)
 		r = check_disk(u->o->disks[i].path, err);
@@ -213,6 +213,8 @@ int up_prepare(struct up *u, struct err *err)
 		r = up_make_folder(u, "files", 0700, true, err);
 	if (!r)
 		r = up_make_folder(u, "dram", 0755, false, err);
+	if (!r && !*o->mount) /* larder-mounter needs a mount root */
+		r = up_make_folder(u, "no-mounts", 0700, false, err);
 	if (!r)
 		r = make_log(u, err);
 	for (size_t i = 0; !r && i < o->file_count; i++)
@@ -276,7 +278,11 @@ static int take_lines(struct up *u, char *text, struct err *err)
 		for (size_t j = 0; j < i; j++)
 			if (strcmp(names[i], names[j]) == 0)
 				return err_set(err, -EEXIST, "Dataset %s is given twice", names[i]);
-	return record_plan(&u->record, names, count, err);
+	if (*u->o->mount)
+		return record_plan(&u->record, names, count, err);
+	u->unmounted = TAKE(memory);
+	u->unmounted_count = count;
+	return 0;
 }
 
 int up_read_datasets(struct up *u, struct err *err)

@@ -39,7 +39,7 @@ static void describe_mounter(struct up *u, struct child *c)
 
 	c->precious = true;
 	child_arg(c, "--client=%s/mounter/mounter.sock:%u:%u", u->run, o->uid, o->gid);
-	child_arg(c, "--mount-root=%s", o->mount);
+	child_arg(c, "--mount-root=%s%s", *o->mount ? o->mount : u->run, *o->mount ? "" : "/no-mounts");
 	for (size_t i = 0; i < o->disk_count; i++)
 		child_arg(c, "--tier=%s", o->disks[i].path);
 	if (o->dram_bytes)

@@ -20,6 +20,7 @@
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/dataset/glob.h"
+#include "common/kube/json.h"
 #include "common/source/azure/azure_auth.h"
 #include "common/source/web/http_url.h"
 
@@ -270,7 +271,8 @@ static int describe_hdfs(struct document *d, const char *location, struct err *e
 	return keytab ? add_keytab(d, keytab, err) : 0;
 }
 
-/* [models/|datasets/|spaces/]OWNER/NAME[@REVISION][/PREFIX], with %2F for a slash in the revision */
+/* [models/|datasets/|spaces/]OWNER/NAME[@REVISION][/PREFIX], with %2F for a slash in the revision.
+ * refs/pr/N and refs/convert/NAME need none, as in huggingface_hub. */
 static int describe_hub(struct document *d, const char *location, struct err *err)
 {
 	const char *type = text_after(location, "datasets/") ? "Dataset"
@@ -284,7 +286,9 @@ static int describe_hub(struct document *d, const char *location, struct err *er
 
 	if (*end == '/' && end[1])
 		end += 1 + strcspn(end + 1, "@/");
-	const char *prefix = strchrnul(end, '/');
+	const char *special = text_after(end, "@refs/pr/") ? text_after(end, "@refs/pr/")
+							   : text_after(end, "@refs/convert/");
+	const char *prefix = strchrnul(special ? special : end, '/');
 	CLEANUP(free_str) char *repo = mem_strndup(start, (size_t)(end - start));
 	CLEANUP(free_str) char *revision = mem_strndup(end, (size_t)(prefix - end));
 	if (!repo || !revision)
@@ -403,6 +407,23 @@ static void describe_write(struct document *d, cJSON *spec)
 		(void)add(d, access, "gid", cJSON_CreateNumber((double)id));
 }
 
+/* S3 clients then need no change but the endpoint. Without a mount they are the only users, and expect a store's consistency. */
+static void describe_gateway(struct document *d, cJSON *spec)
+{
+	const char *bucket = json_text(d->source, "s3.bucket");
+
+	if (!*bucket)
+		return;
+	if (!bucket[strspn(bucket, "abcdefghijklmnopqrstuvwxyz0123456789.-")] &&
+	    (!*d->mount || strcmp(bucket, d->name) != 0))
+		add_text(d, add_map(d, spec, "gateway"), "bucket", bucket);
+	if (*d->mount)
+		return;
+	add_text(d, add_map(d, spec, "freshness"), "preset", "Tables");
+	if (!d->options->write)
+		add_text(d, add_map(d, spec, "sync"), "mode", "OnDemand");
+}
+
 int url_dataset_make(const struct url_options *options, const char *mount, char **ret, struct err *err)
 {
 	struct document d = {.options = options, .mount = mount};
@@ -421,6 +442,8 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 			(void)add(&d, d.source, "anonymous", cJSON_CreateTrue());
 		set_name(&d, options->url, strlen(options->url));
 		r = describe_source(&d, err);
+		if (!r && options->serves_s3)
+			describe_gateway(&d, spec);
 	}
 	add_text(&d, add_map(&d, dataset, "metadata"), "name", options->url ? d.name : "scratch");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);

@@ -15,10 +15,11 @@ struct url_options {
 	const char *profile, *region, *endpoint;
 	const char *write; /* a value of spec.write.mode; Scratch has no URL */
 	bool anonymous;
+	bool serves_s3;
 };
 
 /* A document with the Dataset, which is named after the last component of the URL, and the Secrets it needs. @mount is the
- * absolute mount point. 0 with *ret owned by the caller (text_wipe()); -errno with a message. */
+ * absolute mount point, or "". 0 with *ret owned by the caller (text_wipe()); -errno with a message. */
 MUST_CHECK int url_dataset_make(const struct url_options *options, const char *mount, char **ret,
 				struct err *err);
 

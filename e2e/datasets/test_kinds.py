@@ -10,7 +10,8 @@ KINDS = {"snapshot": {}, "lookup": {"sync": {"mode": "Lookup"}}, "demand": {"syn
 
 def datasets(specs):
     return json.dumps({"kind": "List", "items": [
-        {"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": name}, "spec": spec} for name, spec in specs.items()]})
+        {"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": name}, "spec": spec}
+        for name, spec in specs.items()]})
 
 
 def on(origin, prefix, **spec):

@@ -1,11 +1,12 @@
 """Datasets under the name and keys of their bucket, compared with that bucket on a real MinIO."""
 import json
 import random
+import subprocess
 
 import pytest
 
 import real_stores
-from harness import wait_for
+from harness import free_port, wait_for
 from relay import Relay
 from test_gateway import KEY_FILE, KEYS, SEED, client, error_of, get, serve
 
@@ -34,6 +35,16 @@ def dataset(store, name, prefix="", namespace="default", **spec):
 
 def start(instance, *datasets):
     return serve(instance, json.dumps({"kind": "List", "items": [item for one in datasets for item in one]}))
+
+
+def up_without_mount(instance, *words):
+    instance.endpoint, keys = f"http://127.0.0.1:{free_port()}", instance.folder / "keys"
+    keys.write_text(KEY_FILE)
+    command = instance.command("", ["--s3", instance.endpoint.removeprefix("http://"), "--s3-keys", keys, "--daemon"])
+    command[command.index("-f"):command.index("--mount") + 2] = words
+    done = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
+    assert done.returncode == 0 and "served by the S3 API" in done.stdout, done.stdout + done.stderr
+    return client(instance.endpoint)
 
 
 def listing(s3, page=1000, **arguments):
@@ -75,7 +86,8 @@ def test_writes_and_rights_follow_the_prefix(store, instance):
     assert error_of(ours.list_objects_v2, Bucket=BUCKET, Prefix="private") == "AccessDenied"
     assert [error_of(get, s3=ours, key=key, bucket=BUCKET) for key in ("private", "wh", "wh/sales", "wh/sales/")] == [
         "AccessDenied", *["NoSuchKey"] * 3]
-    assert [error_of(ours.put_object, Bucket=BUCKET, Key=key, Body=b"x") for key in ("wh/sales/new", "wh/logs/new", "wh/new", "wh/sales")] == [
+    assert [error_of(ours.put_object, Bucket=BUCKET, Key=key, Body=b"x") for key in ("wh/sales/new", "wh/logs/new", "wh/new", "wh/sales")] == \
+        [
         None, *["AccessDenied"] * 3]
     ours.put_object(Bucket=BUCKET, Key="wh/sales/")
     ours.put_object(Bucket=BUCKET, Key="wh/")
@@ -119,3 +131,18 @@ def test_commits_are_seen_at_once_and_a_recursive_listing_is_one_request(store, 
         assert get(ours, "t/pointer", BUCKET) == b"%d" % commit and get(ours, f"t/day=0/{commit}", BUCKET) == b"x"
         before = store.relay.requests
         assert listing(ours, Prefix="t/") == listing(store, Prefix="t/") and store.relay.requests == before + 1
+
+
+@pytest.mark.parametrize("options", [[], ["--write", "WriteBack"]])
+def test_up_serves_a_bucket_without_yaml_or_mount(store, instance, monkeypatch, options):
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", KEYS[0])
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", KEYS[1])
+    ours = up_without_mount(instance, f"s3://{BUCKET}/wh", "--endpoint-url", store.relay.url, *options)
+    for version in (b"1", b"22", b"333"):
+        store.put_object(Bucket=BUCKET, Key="wh/t/hint", Body=version)
+        store.put_object(Bucket=BUCKET, Key=f"wh/t/{len(version)}", Body=version)
+        assert get(ours, "wh/t/hint", BUCKET) == version and listing(ours, Prefix="wh/") == listing(store, Prefix="wh/")
+    if options:
+        ours.put_object(Bucket=BUCKET, Key="wh/written", Body=b"w")
+    instance.down()
+    assert not options or get(store, "wh/written", BUCKET) == b"w"

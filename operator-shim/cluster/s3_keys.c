@@ -90,7 +90,8 @@ static int add_grant(void *ctx, const cJSON *grant)
 	const char *dataset = json_text(grant, "spec.dataset");
 	struct tenant *t = ctx;
 
-	if (resource_is_leaving(grant) || dataset[strspn(dataset, "abcdefghijklmnopqrstuvwxyz0123456789.-")])
+	if (resource_is_leaving(grant) || !*dataset ||
+	    dataset[strspn(dataset, "abcdefghijklmnopqrstuvwxyz0123456789.-")])
 		return 0;
 	json_for_each (to, json_at(grant, "spec.to"))
 		if (json_is(to, "namespace", t->namespace_) && !json_first(json_at(to, "serviceAccounts"))) {

@@ -1,0 +1,185 @@
+/*
+ * The gateway's metrics, in total and by Dataset and access key.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/gateway/internal.h"
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+
+#define SERIES_MAX  256 /* pairs of Dataset and key; further ones are counted together */
+#define LABELS_MAX  (DATASET_FULL_MAX + ACCESS_KEY_MAX + 32)
+#define FAILURES_NS (60 * NS_PER_S)
+
+static const struct {
+	int64_t ns;
+	const char *label;
+} bounds[] = {{NS_PER_MS, "0.001"}, {10 * NS_PER_MS, "0.01"}, {100 * NS_PER_MS, "0.1"},
+	      {NS_PER_S, "1"},      {10 * NS_PER_S, "10"},    {INT64_MAX, "+Inf"}};
+
+struct series {
+	char labels[LABELS_MAX];
+	_Atomic uint64_t responses[6]; /* by the first digit of the status */
+	_Atomic uint64_t sent_bytes, received_bytes, waited_ns, waits[LENGTH(bounds)];
+};
+
+static struct series *_Atomic table[SERIES_MAX]; /* by hash, and then the next free place; never freed */
+static struct series others = {.labels = "dataset=\"(other)\",key=\"(other)\""};
+static _Atomic uint64_t responses[6], sent_bytes;
+
+static struct {
+	pthread_mutex_t lock;
+	uint64_t count; /* since the last minute without any */
+	int64_t last_ns;
+	const char *last_code;
+} failures = {.lock = PTHREAD_MUTEX_INITIALIZER};
+
+/* Temporary keys are too many to count singly. */
+static void write_labels(const struct exchange *x, char ret[LABELS_MAX])
+{
+	char key[ACCESS_KEY_MAX + 1];
+
+	(void)snprintf(key, sizeof key, "%s", x->session.user ? "(ldap)" : x->key ? x->key->id : "");
+	for (char *p = key; *p; p++)
+		if (*p < ' ' || *p > '~' || *p == '"' || *p == '\\')
+			*p = '_';
+	(void)snprintf(ret, LABELS_MAX, "dataset=\"%s\",key=\"%s\"",
+		       x->bucket.tree ? node_dataset_name(x->bucket.dataset) : "", key);
+}
+
+static struct series *series_of(const char *labels)
+{
+	size_t hash = 0;
+
+	for (const char *p = labels; *p; p++)
+		hash = (hash * 31 + (uint8_t)*p) % SERIES_MAX;
+	for (size_t i = 0; i < SERIES_MAX; i++) {
+		struct series *_Atomic *place = &table[(hash + i) % SERIES_MAX];
+		struct series *s = *place, *made = s ? NULL : mem_calloc(1, sizeof *made);
+		if (made) {
+			(void)snprintf(made->labels, sizeof made->labels, "%s", labels);
+			if (atomic_compare_exchange_strong(place, &s, made))
+				return made;
+			(void)mem_free(made);
+		}
+		if (s && strcmp(s->labels, labels) == 0)
+			return s;
+	}
+	return &others;
+}
+
+/* Clients probe for features and keys as a matter of course, and anybody may send a request without a signature. */
+static bool is_failure(const struct exchange *x)
+{
+	return x->error_code && (x->status >= 500 ? x->status != 501 : x->status == 403 && x->claimed_key[0]);
+}
+
+static void note_failure(const char *code)
+{
+	int64_t now_ns = clock_mono_ns();
+
+	LOCK_GUARD(&failures.lock);
+	failures.count = now_ns - failures.last_ns < FAILURES_NS ? failures.count + 1 : 1;
+	failures.last_ns = now_ns;
+	failures.last_code = code;
+}
+
+void statistics_add(const struct exchange *x)
+{
+	int64_t waited_ns = x->began_ns ? MAX(x->answered_ns - x->began_ns, 0) : 0;
+	char labels[LABELS_MAX];
+	size_t bound = 0;
+
+	write_labels(x, labels);
+	struct series *s = series_of(labels);
+	while (waited_ns > bounds[bound].ns)
+		bound++;
+	responses[x->status / 100]++;
+	sent_bytes += x->object_bytes;
+	s->responses[x->status / 100]++;
+	s->sent_bytes += x->object_bytes;
+	s->received_bytes += x->received_bytes;
+	s->waited_ns += (uint64_t)waited_ns;
+	s->waits[bound]++;
+	if (is_failure(x))
+		note_failure(x->error_code);
+}
+
+struct err gateway_recent_failures(void)
+{
+	struct err found = {0};
+
+	LOCK_GUARD(&failures.lock);
+	if (failures.count && clock_mono_ns() - failures.last_ns < FAILURES_NS)
+		(void)err_set(&found, -EIO, "S3 requests are failing: %" PRIu64 " so far, the last with %s",
+			      failures.count, failures.last_code);
+	return found;
+}
+
+static void put_requests(struct page *p, const struct series *s)
+{
+	for (unsigned i = 2; i < LENGTH(s->responses); i++)
+		page_put(p,
+			 "larder_s3_dataset_requests_total{program=\"%s\",%s,status=\"%uxx\"} %" PRIu64 "\n",
+			 p->program, s->labels, i, atomic_load(&s->responses[i]));
+}
+
+static void put_bytes(struct page *p, const struct series *s)
+{
+	for (int sent = 0; sent < 2; sent++)
+		page_put(p, "larder_s3_dataset_bytes_total{program=\"%s\",%s,direction=\"%s\"} %" PRIu64 "\n",
+			 p->program, s->labels, sent ? "sent" : "received",
+			 atomic_load(sent ? &s->sent_bytes : &s->received_bytes));
+}
+
+static void put_waits(struct page *p, const struct series *s)
+{
+	uint64_t count = 0;
+
+	for (size_t i = 0; i < LENGTH(bounds); i++) {
+		count += s->waits[i];
+		page_put(p, "larder_s3_response_seconds_bucket{program=\"%s\",%s,le=\"%s\"} %" PRIu64 "\n",
+			 p->program, s->labels, bounds[i].label, count);
+	}
+	page_put(p, "larder_s3_response_seconds_sum{program=\"%s\",%s} %.6f\n", p->program, s->labels,
+		 (double)s->waited_ns / (double)NS_PER_S);
+	page_put(p, "larder_s3_response_seconds_count{program=\"%s\",%s} %" PRIu64 "\n", p->program,
+		 s->labels, count);
+}
+
+static void put_all(struct page *p, void (*put)(struct page *, const struct series *))
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < SERIES_MAX; i++) {
+		const struct series *s = table[i];
+		count += s != NULL;
+		if (s)
+			put(p, s);
+	}
+	if (count == SERIES_MAX)
+		put(p, &others);
+}
+
+void gateway_metrics(struct page *p)
+{
+	page_head(p, "s3_requests_total", "counter",
+		  "Requests that the S3 gateway answered, by status class.");
+	for (unsigned i = 2; i < LENGTH(responses); i++)
+		page_put(p, "larder_s3_requests_total{program=\"%s\",status=\"%uxx\"} %" PRIu64 "\n",
+			 p->program, i, atomic_load(&responses[i]));
+	page_single(p, "s3_sent_bytes_total", "counter", "Object bytes that the S3 gateway sent.",
+		    atomic_load(&sent_bytes));
+	page_head(p, "s3_dataset_requests_total", "counter",
+		  "S3 requests by Dataset, access key and status class.");
+	put_all(p, put_requests);
+	page_head(p, "s3_dataset_bytes_total", "counter",
+		  "Object bytes of S3 requests, by Dataset and access key.");
+	put_all(p, put_bytes);
+	page_head(p, "s3_response_seconds", "histogram",
+		  "Time from the headers of an S3 request to its response.");
+	put_all(p, put_waits);
+}

@@ -1,0 +1,82 @@
+"""What an operator sees of the S3 gateway: audit log, metrics, problems and the health check. Also CORS."""
+import json
+import socket
+import urllib.parse
+
+import requests
+
+from harness import free_port, s3_dataset, wait_for
+from test_gateway import KEY_FILE, client, error_of, get, serve
+
+SCRATCH = json.dumps({"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": "data"},
+                      "spec": {"write": {"mode": "Scratch", "replicas": 1}}})
+
+
+def audit(instance):
+    return [json.loads(line) for line in instance.output().splitlines() if '"s3 audit' in line]
+
+
+def problems(instance):
+    return " ".join(problem["message"] for problem in instance.json("top")["problems"])
+
+
+def test_the_audit_log_and_the_metrics_name_operations_and_keys(instance):
+    s3 = serve(instance, SCRATCH, "--s3-audit")
+    s3.put_object(Bucket="data", Key="a", Body=b"12345")
+    s3.copy_object(Bucket="data", Key="b", CopySource="data/a")
+    assert get(s3, "b") == b"12345" and not problems(instance)
+    s3.delete_object_tagging(Bucket="data", Key="b")
+    s3.list_objects_v2(Bucket="data", Prefix="p/")
+    s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": "a"}, {"Key": "b"}], "Quiet": True})
+    assert error_of(client(instance.endpoint, ("stranger", "x")).list_buckets) == "InvalidAccessKeyId"
+    wait_for("the lines", lambda: len(audit(instance)) == 9)
+    fields = ("operation", "key", "copy_source", "prefix", "unknown_access_key")
+    assert sorted(" ".join(line[name] for name in fields if name in line) for line in audit(instance)) == [
+        "CopyObject b data/a", "DeleteObjectTagging b", "DeleteObjects", "DeleteObjects a", "DeleteObjects b", "GetObject b",
+        "ListBuckets stranger", "ListObjectsV2 p/", "PutObject a"]
+    own = {"dataset": "default/data", "key": "client"}
+    assert instance.metric("larder_s3_dataset_requests_total", status="2xx", **own) == 6
+    assert instance.metric("larder_s3_dataset_bytes_total", direction="sent", **own) == 5
+    assert instance.metric("larder_s3_response_seconds_count", **own) == 6
+    assert "the last with InvalidAccessKeyId" in problems(instance)
+
+
+def test_only_bytes_that_were_sent_count(origin, instance):
+    size = 48 << 20
+    origin.put("large", bytes(size))
+    s3 = serve(instance, s3_dataset(origin.endpoint), "--s3-audit")
+    instance.cli("load", "data", check=0)
+    url = urllib.parse.urlsplit(s3.generate_presigned_url("get_object", {"Bucket": "data", "Key": "large"}))
+    with socket.create_connection(("127.0.0.1", instance.port)) as connection:
+        connection.sendall(f"GET {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\n\r\n".encode())
+        assert len(connection.recv(1 << 20, socket.MSG_WAITALL)) == 1 << 20
+    wait_for("the line", lambda: audit(instance))
+    line = audit(instance)[0]
+    assert not line["complete"] and 1 << 19 < line["bytes"] < size // 2
+    assert instance.metric("larder_s3_sent_bytes_total") == line["bytes"]
+
+
+def test_a_broken_key_file_is_a_problem_and_fails_the_health_check(instance):
+    serve(instance, SCRATCH)
+    assert requests.get(f"{instance.endpoint}/healthz").status_code == 200
+    instance.keys.write_text(KEY_FILE + "LARDER_DATASETS=data\n")
+    wait_for("the health check to fail", lambda: requests.get(f"{instance.endpoint}/healthz").status_code == 503)
+    assert "line 3: LARDER_DATASETS takes NAMESPACE/NAME" in problems(instance)
+    instance.keys.write_text(KEY_FILE)
+    wait_for("the problem to go", lambda: not problems(instance))
+
+
+def test_up_refuses_a_mistake_in_the_ldap_settings(instance, folder):
+    (folder / "ldap.yaml").write_text("url: ldaps://localhost\ncaCert: /etc/ca.pem\n")
+    done = instance.try_up(SCRATCH, ["--s3", f"127.0.0.1:{free_port()}", "--s3-ldap", folder / "ldap.yaml"])
+    assert done.returncode == 1 and "line 2: caCert takes the PEM text" in done.stderr
+
+
+def test_only_the_listed_origins_pass_cors(instance):
+    s3 = serve(instance, SCRATCH, "--s3-cors", "https://a.example,https://b.example")
+    url = s3.generate_presigned_url("put_object", {"Bucket": "data", "Key": "k"})
+    for origin, allowed in (("https://b.example", True), ("https://b.example.org", False)):
+        preflight = requests.options(url, headers={"Origin": origin, "Access-Control-Request-Method": "PUT"})
+        put = requests.put(url, data=b"x", headers={"Origin": origin})
+        assert (preflight.status_code, put.status_code) == (200 if allowed else 403, 200)
+        assert {one.headers.get("Access-Control-Allow-Origin") for one in (preflight, put)} == {origin if allowed else None}
