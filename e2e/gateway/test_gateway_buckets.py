@@ -86,8 +86,8 @@ def test_writes_and_rights_follow_the_prefix(store, instance):
     assert error_of(ours.list_objects_v2, Bucket=BUCKET, Prefix="private") == "AccessDenied"
     assert [error_of(get, s3=ours, key=key, bucket=BUCKET) for key in ("private", "wh", "wh/sales", "wh/sales/")] == [
         "AccessDenied", *["NoSuchKey"] * 3]
-    assert [error_of(ours.put_object, Bucket=BUCKET, Key=key, Body=b"x") for key in ("wh/sales/new", "wh/logs/new", "wh/new", "wh/sales")] == \
-        [
+    keys = ("wh/sales/new", "wh/logs/new", "wh/new", "wh/sales")
+    assert [error_of(ours.put_object, Bucket=BUCKET, Key=key, Body=b"x") for key in keys] == [
         None, *["AccessDenied"] * 3]
     ours.put_object(Bucket=BUCKET, Key="wh/sales/")
     ours.put_object(Bucket=BUCKET, Key="wh/")
