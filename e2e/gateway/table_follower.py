@@ -1,0 +1,47 @@
+"""table_follower.py delta|lance|iceberg URL STORE GATEWAY KEY SECRET COMMITS: commits directly to the store, and after each commit
+reads the table through the gateway. Only the endpoint differs. Fails at the first result that is not the latest."""
+import sys
+import tempfile
+from collections.abc import Callable
+
+import deltalake
+import lance
+import pyarrow as pa
+from pyiceberg.catalog.sql import SqlCatalog
+
+Table = tuple[Callable[[pa.Table, str], object], Callable[[], pa.Table]]  # how to write and how to read
+
+
+def options(endpoint: str) -> dict[str, str]:
+    return {"aws_endpoint": endpoint, "aws_access_key_id": KEY, "aws_secret_access_key": SECRET, "aws_region": "us-east-1",
+            "allow_http": "true", "aws_allow_http": "true"}
+
+
+def delta_table(endpoint: str) -> Table:
+    return (lambda rows, mode: deltalake.write_deltalake(URL, rows, mode=mode, storage_options=options(endpoint)),
+            lambda: deltalake.DeltaTable(URL, storage_options=options(endpoint)).to_pyarrow_table())
+
+
+def lance_table(endpoint: str) -> Table:
+    return (lambda rows, mode: lance.write_dataset(rows, URL, mode=mode, storage_options=options(endpoint)),
+            lambda: lance.dataset(URL, storage_options=options(endpoint)).to_table())
+
+
+def iceberg_table(endpoint: str) -> Table:
+    catalog = SqlCatalog("lake", uri=f"sqlite:///{FOLDER}/catalog.db", warehouse=URL, **{
+        "s3.endpoint": endpoint, "s3.access-key-id": KEY, "s3.secret-access-key": SECRET, "s3.region": "us-east-1"})
+    if endpoint == STORE:
+        catalog.create_namespace("db")
+        catalog.create_table("db.t", pa.schema([("row", pa.int64())]))
+    return (lambda rows, mode: getattr(catalog.load_table("db.t"), mode)(rows), lambda: catalog.load_table("db.t").scan().to_arrow())
+
+
+if __name__ == "__main__":
+    FORMAT, URL, STORE, GATEWAY, KEY, SECRET, COMMITS = sys.argv[1:]
+    with tempfile.TemporaryDirectory() as FOLDER:
+        table = {"delta": delta_table, "lance": lance_table, "iceberg": iceberg_table}[FORMAT]
+        write, read = table(STORE)[0], table(GATEWAY)[1]
+        for number in range(int(COMMITS)):
+            write(pa.table({"row": [number]}), "append" if number % 5 else "overwrite")
+            if (found := sorted(read()["row"].to_pylist())) != list(range(number - number % 5, number + 1)):
+                sys.exit(f"after commit {number} the gateway shows {found}")
