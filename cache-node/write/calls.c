@@ -211,6 +211,8 @@ static int import_directories(struct volume *v, NsRequest *q, const NsReply *rep
 		q->importing |= r && reply->stale;
 		if (r && !reply->stale)
 			return r;
+		if (limit == RENAME_LISTED_MAX && !rights_describe_directory(v, reply->imports[i]))
+			return -EXDEV;
 	}
 	return 0;
 }

@@ -371,6 +371,9 @@ bool volume_stores_rights(const struct volume *v);
 /* Adds those of @n to the metadata of @a. */
 void rights_to_attributes(const NsInode *n, struct send_attributes *a);
 
+/* Has the namespace learn the mode and owner of @dir from its marker, unless it knows them. False if the store does not answer. */
+bool rights_describe_directory(struct volume *v, uint64_t dir);
+
 /* ---- spill.c, under volume_file.op: moves the staged data of an open file into a temporary object ---- */
 
 /* Whether the file should do that now, before the staging area is full. */

@@ -30,7 +30,8 @@ bool volume_stores_rights(const struct volume *v)
 
 void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 {
-	const uint32_t values[] = {n->mode, n->uid, n->gid};
+	const uint32_t values[] = {S_ISLNK(n->mode) ? S_IFLNK | 0777 : n->mode, n->uid, n->gid};
+	uint32_t unset = n->defaults & ~(S_ISLNK(n->mode) ? (uint32_t)NS_ATTR(MODE) : 0);
 	size_t *count = &a->attributes.metadata_count;
 
 	a->attributes.adds_metadata = !*count;
@@ -38,7 +39,7 @@ void rights_to_attributes(const NsInode *n, struct send_attributes *a)
 		size_t at = 0;
 		while (at < *count && strcmp(a->metadata[at].name, names[i]) != 0)
 			at++;
-		if (n->defaults & bits[i] || at == SOURCE_METADATA_MAX)
+		if (unset & bits[i] || at == SOURCE_METADATA_MAX)
 			continue;
 		(void)snprintf(a->rights[i], sizeof a->rights[i], "%u", values[i]);
 		a->metadata[at] = (struct source_metadata){names[i], a->rights[i]};
@@ -116,9 +117,14 @@ static int ask_store(struct question *q, struct source_description *d)
 		return 0;
 	int r = upload_writer(q->batch->volume, &writer, &err);
 	writer.timeout_ns = TIMEOUT_NS;
-	if (r ||
-	    (r = (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &err)) != 0)
-		return r == -ERR_UNREACHABLE || r == -ECANCELED || r == -ENOMEM ? r : 0;
+	if (!r)
+		r = (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &err);
+	/* Most directories have no marker, which S3 answers with 403 if a policy confines listings to a prefix. */
+	if (r)
+		return r == -ERR_UNREACHABLE || r == -ECANCELED || r == -ENOMEM ||
+				       (r == -EACCES && !S_ISDIR(n->mode))
+			       ? r
+			       : 0;
 	take_metadata(&d->attributes, &q->answer);
 	return S_ISLNK(q->answer.mode) && S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX
 		       ? read_target(q)
@@ -210,6 +216,14 @@ static bool describe(struct volume *v, const NsInode *n, uint32_t count)
 		count_answer(v, n->parent, &questions[i].answer);
 	}
 	return !asked || (q.n_entries && volume_send(v, NULL, q, &reply) == 0);
+}
+
+bool rights_describe_directory(struct volume *v, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = dir}, &reply) != 0 ||
+	       !reply->inode->rights_unknown || describe(v, reply->inode, 1);
 }
 
 int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, NsReply **ret)

@@ -53,7 +53,7 @@ bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)
 	if (!target || change_is_urgent(c))
 		return false;
 	/* While a renamed object is held, its old key would be deleted and leave the only copy in the staging area. */
-	if (target->object && strcmp(target->object->path, c->path) != 0)
+	if (has_stored_version(target) && strcmp(target->object->path, c->path) != 0)
 		return false;
 	if (lease_is_live(t, target->lease))
 		return young || !t->q->write_back || target->size > OPEN_UPLOAD_BYTES_MAX;

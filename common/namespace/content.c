@@ -243,8 +243,11 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top)
 	n->edited &= t->q->keep_bytes != 0;
 	if (!t->q->keep_bytes && n->size)
 		inode_begin_writing(t, n);
-	if (t->format >= 2 && t->q->mask)
+	if (t->format >= 2 && t->q->mask) {
 		tree_set_attributes(t, n, t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
+		n->rights_pending |=
+			t->q->stores_rights && t->q->mask & ALL_DEFAULTS; /* an upload may have begun */
+	}
 	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), top);
 	end_write(t, n, &e, size);
 }

@@ -62,7 +62,7 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 
 	copy->path = c->path;
 	copy->seen_ns = t->now;
-	if (n && same_object(n->object, c->parks)) {
+	if (n && same_object(n->object, c->parks) && (t->format < 2 || t->q->attributes->id == n->id)) {
 		c->user = n->id;
 		n->object = copy;
 		inode_save(t, n);
@@ -79,7 +79,8 @@ static void adopt_spilled(struct txn *t, NsChange *c, const NsInode *uploaded)
 	object->seen_ns = t->now;
 	object->spilled = true;
 	c->since_ns = t->now; /* its writer goes on */
-	if (!n || n->whole || n->link_id || n->version != uploaded->version || n->size != object->size)
+	if (!n || n->id != uploaded->id || n->whole || n->link_id || n->version != uploaded->version ||
+	    n->size != object->size)
 		return;
 	if (n->object)
 		change_wake(t, n->object->path, t->now);

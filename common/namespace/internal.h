@@ -70,6 +70,9 @@ void locks_check_fence(struct txn *t, uint64_t id);
 /* Renews the locks of the request's handles, and puts those that have lost one into the reply. */
 void locks_renew(struct txn *t);
 
+/* A locked file must not be evicted, since it may come back with another id. */
+bool locks_exist(struct txn *t, uint64_t id);
+
 /* Drops the locks of the record at @s that nobody has renewed since @before_ns. */
 void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns);
 

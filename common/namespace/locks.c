@@ -22,6 +22,11 @@ static NsLocks *load(struct txn *t, uint64_t id)
 	return all;
 }
 
+bool locks_exist(struct txn *t, uint64_t id)
+{
+	return txn_get_bytes(t, key_id(t, TABLE_LOCKS, id)).len != 0;
+}
+
 /* Leaves out those that were unlocked. */
 static void store(struct txn *t, uint64_t id, NsLocks *all)
 {

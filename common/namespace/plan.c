@@ -198,6 +198,8 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 	    ((chain.is_cycle && !chain.user_waits) || (chain.end && chain.end->error == ENOSPC)))
 		return false;
 	c->waits_for = d.on->path;
+	if (c->spills && c->object) /* the file is still being written */
+		return true;
 	if (d.reason == FOR_ORDER)
 		order_hurry(t, c);
 	if (chain.end)

@@ -35,7 +35,9 @@ static void list_subtree(struct txn *t, struct move *first, bool complete)
 		entries += m->inode->entries;
 		txn_require(t, m->from && m->to && entries <= RENAME_ENTRIES_MAX, -EXDEV);
 		unlisted |= !m->inode->listed_ns;
-		if (complete && (!m->inode->listed_ns || needs_refresh(t, m->inode)))
+		bool lacks_rights =
+			m->inode->rights_unknown && t->q->stores_rights; /* its marker is written anew */
+		if (complete && (!m->inode->listed_ns || lacks_rights || needs_refresh(t, m->inode)))
 			listing_request(t, m->inode);
 		for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, m->inode->id)); scan_next(t, &s);) {
 			last = last->next = txn_alloc(t, sizeof *last);

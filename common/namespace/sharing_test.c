@@ -205,6 +205,7 @@ static void files_that_were_only_read_are_evicted_and_return_with_their_ids(void
 	for (unsigned i = 0; i < 46000; i++, w.now += NS_SECOND / 100) {
 		(void)snprintf(name, sizeof name, "f%u", i);
 		import_file(dir, path, name);
+		assert_int_equal(look_up(dir, name)->error, 0);
 	}
 	assert_in_range(kv_bytes(kv_now(w.kv)), 140u << 20, 170u << 20);
 	assert_int_equal(ask((NsRequest){NS_REQUEST(LOOKUP), .inode = changed})->error, 0);

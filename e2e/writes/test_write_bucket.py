@@ -39,6 +39,34 @@ def test_another_dataset_on_the_bucket_shows_links_modes_and_owners(instance, or
         ("secret/token", "secret/moved", "run.sh", "changed"), b"")
 
 
+def test_links_and_modes_outlast_renames_by_a_later_dataset_and_streamed_uploads(instance, origin):
+    document = writable(origin, "WriteThrough")
+    mount = instance.start("---\n".join(document.replace("name: data", f"name: {name}") for name in ("data", "later", "last"))).mount
+    (mount / "data/a/secret").mkdir(0o700, parents=True)
+    (mount / "data/a/link").symlink_to("secret")
+    with open(mount / "data/a/large", "wb", buffering=0) as f:
+        f.write(bytes(40 * MIB))
+        os.fchmod(f.fileno(), 0o750)
+    flush(instance)
+    expected = rights_of(mount / "data/a")
+    instance.cli("sync", "later", check=0)
+    assert (mount / "later/a/link").is_symlink()
+    (mount / "later/a").rename(mount / "later/b")
+    instance.cli("flush", "later", check=0)
+    instance.cli("sync", "last", check=0)
+    assert rights_of(mount / "last/b") == expected
+
+
+def test_an_append_beyond_the_staging_area_is_published_at_its_close(instance, origin):
+    origin.put("log", b"first")
+    root = instance.start(writable(origin, "WriteThrough"), disk="24Mi").mount
+    with open(root / "log", "ab", buffering=0) as f:
+        for _ in range(60):
+            f.write(bytes(MIB))
+        assert (origin.root / "bucket/log").stat().st_size == len(b"first")
+    assert (origin.root / "bucket/log").read_bytes() == b"first" + bytes(60 * MIB)
+
+
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_a_file_can_be_larger_than_the_staging_area(instance, origin, mode):
     origin.put("archive", b"the previous one")
