@@ -53,8 +53,8 @@ size_t placement_homes(const struct hash256 *object, uint64_t span, const struct
 		       const struct placement_rank *ranks, size_t home_count, uint32_t replicas,
 		       uint32_t *ret);
 
-/* Whether the node at index @node, one of the @home_count, is among the first @top that placement_homes() would give. @most is their
- * largest share. For most objects it answers after about @top times ln(@home_count) draws. */
+/* Whether the node at index @node, one of the @home_count, is among the first @top that placement_homes() would give. @most is
+ * their largest share. For most objects it answers after about @top times ln(@home_count) draws. */
 bool placement_is_home(const struct hash256 *object, uint64_t span, const struct placement_node *nodes,
 		       const struct placement_rank *ranks, size_t home_count, uint64_t most, uint32_t node,
 		       uint32_t top);

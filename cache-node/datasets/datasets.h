@@ -178,7 +178,7 @@ MUST_CHECK int node_dataset_object(struct node_dataset *d, uint64_t config,
 				   const struct manifest_found *entry, struct cache_object **ret,
 				   struct err *err);
 
-/* A reader opened the file @e, whose strings end in NUL; @cold: this node has none of it. Shuffled opens start a background load. */
+/* A reader opened @e, whose strings end in NUL; @cold: this node has none of it. Shuffled opens start a background load. */
 void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, bool cold);
 
 struct node_sync {

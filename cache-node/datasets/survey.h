@@ -28,7 +28,7 @@ struct survey_request {
 	const _Atomic bool *stop;
 };
 
-/* Fills the zeroed @ret with the files that are not empty. Blocks. 0; -E2BIG beyond entries_max; -EOVERFLOW beyond 32 MiB of memory;
+/* Fills the zeroed @ret with the files that are not empty. Blocks. 0; -E2BIG beyond entries_max; -EOVERFLOW beyond 32 MiB;
  * another -errno. The caller frees @ret, also after a failure. */
 MUST_CHECK int survey_run(const struct survey_request *q, struct survey_list *ret);
 void survey_list_done(struct survey_list *l);

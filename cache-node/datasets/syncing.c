@@ -1,6 +1,6 @@
 /*
- * The thread of a dataset, which exists only while it has work (scheduler.h): it syncs it when it is new, changed, asked for, or due, follows the masters, makes sources
- * that could not be made, and asks whether their stores answer.
+ * The thread of a dataset, which exists only while it has work (scheduler.h): it syncs it when it is new, changed, asked for, or
+ * due, follows the masters, makes sources that could not be made, and asks whether their stores answer.
  *
  * A sync that nobody waits for is of one node, the first in the dataset's order. The others step in where no version of the spec
  * has come after a while: that node may be gone, or unable, and then each has its own reason to show.

@@ -58,7 +58,7 @@ enum health_state { HEALTH_GOOD, HEALTH_SLOW, HEALTH_FAILING };
 /* How long a read from @node may take before it is late; @unknown_ns if there is nothing to compare with. */
 int64_t health_patience(const struct peer_health *h, uint64_t node, int64_t unknown_ns);
 
-/* A bound on that for a read that has got no byte, and began when peer_health.answers was @since: @least_ns or the store's recent peak
+/* A bound on that for a read without a byte yet, begun when peer_health.answers was @since: @least_ns or the store's recent peak
  * if other nodes have answered meanwhile and @node has not; else INT64_MAX. */
 int64_t health_patience_in_silence(const struct peer_health *h, uint64_t node, uint64_t since,
 				   int64_t least_ns);

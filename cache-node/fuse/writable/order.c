@@ -1,5 +1,5 @@
 /*
- * A job's read order (order_window.h) on a writable mount. Only what the store has is fetched; staged data is in the cluster already.
+ * A job's read order (order_window.h) on a writable mount. Only what the store has is fetched; the cluster has the staged data.
  */
 #include <errno.h>
 
