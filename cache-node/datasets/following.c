@@ -98,9 +98,12 @@ void following_run(struct node_dataset *d)
 	if (r && r != d->follow_error)
 		log_write(LOG_WARN, "cannot fetch all retained versions from the masters",
 			  LOG_STR("dataset", d->name), LOG_STR("error", err_words(&err, r)), NULL);
-	d->follow_error = r;
 	(void)pthread_mutex_lock(&d->lock);
-	following_note(d, &done);
+	d->follow_error = r;
+	if (r && d->detached && !done.added && !done.anew) /* what this node holds is older than its head */
+		syncing_wake(d);
+	else
+		following_note(d, &done);
 	if (!d->follow_ns && (r || done.open))
 		d->follow_ns = clock_mono_ns() + (r && r != -ENODATA ? FAILED_RETRY_NS : IN_USE_RETRY_NS);
 }

@@ -33,14 +33,14 @@ static int not_attached(const struct node_dataset *d, struct err *err)
 		d->name, (unsigned long long)d->stats.files);
 }
 
-/* As begin_use(), and waits for the manifest. 0, or -EAGAIN with a message. No lock is held. */
+/* As begin_use(), and waits for the manifest unless the masters are failing. 0, or -EAGAIN with a message. No lock is held. */
 static int attach(struct node_dataset *d, struct err *err)
 {
 	int64_t deadline_ns = clock_mono_ns() + ATTACH_NS;
 
 	LOCK_GUARD(&d->lock);
 	begin_use(d);
-	while (d->detached && !d->stop && clock_mono_ns() < deadline_ns)
+	while (d->detached && !d->stop && !d->follow_error && clock_mono_ns() < deadline_ns)
 		node_dataset_wait_until(d, deadline_ns);
 	return d->detached ? not_attached(d, err) : 0;
 }

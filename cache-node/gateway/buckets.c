@@ -153,10 +153,12 @@ static enum s3_code open_shared(struct exchange *x, const struct routes *routes,
 		*key ? NULL : routes_owner(routes, request_query_or_empty(&x->request, "prefix"));
 	const struct route *route = lister ? lister : routes_resolve(routes, key, &ret->key);
 
+	/* A dataset that this node has yet to hear of may add keys to a listing, or be the one to write to. */
+	if ((!route || !*key || !request_is_read(&x->request)) &&
+	    !datasets_caught_up(x->gateway->config.datasets))
+		return not_caught_up(x);
 	if (route)
 		return bucket_open_route(x, route, ret);
-	if (!datasets_caught_up(x->gateway->config.datasets))
-		return not_caught_up(x);
 	return S3_FAIL(&x->err, S3_AccessDenied,
 		       "No Dataset that this key may read covers that key of the bucket.");
 }

@@ -311,8 +311,10 @@ int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t si
 	if (was_applied(f, once))
 		return 0;
 	int r = size_limit_charge(f, size, 0);
-	if (r)
+	if (r) { /* as a failed write: what the file has so far must not replace a stored object */
+		volume_note_write(f, file_load(f) == 0 ? file_size(f) : 0, 0, r);
 		return r;
+	}
 	LOCK_GUARD(&f->op);
 	if (!size && is_empty_and_idle(f))
 		return touch(f);

@@ -126,6 +126,15 @@ static void inherit_group(const NsInode *dir, NsInode *n)
 	n->mode |= S_ISDIR(n->mode) ? S_ISGID : 0;
 }
 
+/* Such headers hold a claim's size limit, and do not belong to the directory's marker. */
+static bool has_own_headers(const struct txn *t, const NsInode *dir)
+{
+	for (size_t i = 0; t->format >= 2 && dir->headers && i < dir->headers->n_other; i += 2)
+		if (strncmp(dir->headers->other[i], "larder-", strlen("larder-")) == 0)
+			return true;
+	return false;
+}
+
 /* An S3 client puts the marker of a directory that exists. */
 static void mark_directory(struct txn *t, NsInode *dir)
 {
@@ -133,7 +142,7 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	if (t->q->exclusive)
 		listing_need(t, dir);
 	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
-	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | NS_ATTR(HEADERS));
+	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | (has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
 	inode_save(t, t->reply.inode = dir);
 }
 
@@ -258,7 +267,7 @@ void ns_op_remove(struct txn *t)
 	}
 	if (t->q->prefixes && t->q->directory && p.found->entries) { /* only its marker goes */
 		p.found->implicit = true;
-		p.found->headers = NULL;
+		p.found->headers = has_own_headers(t, p.found) ? p.found->headers : NULL;
 		inode_save(t, p.found);
 		return;
 	}
