@@ -292,11 +292,13 @@ static int set_headers(struct volume *v, const NsInode *dir, const char *id, uin
 			   &reply);
 }
 
-/* Makes the next write look for limits, and measure @dir. */
+/* Makes the next write look for its limit, and measure @dir. */
 static void forget(struct volume *v, uint64_t dir)
 {
 	LOCK_GUARD(&v->lock);
 	v->unlimited_until_ns = 0;
+	if (!v->size_limits)
+		v->size_limits = mem_calloc(1, sizeof(struct size_limits));
 	for (size_t i = 0; v->size_limits && i < SLOTS; i++) {
 		struct usage *u = &v->size_limits->usages[i];
 		v->size_limits->ancestors[i].until_ns = 0;
