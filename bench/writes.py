@@ -59,7 +59,8 @@ def writable_nodes(ctx: Context, count: int, *store_options: str) -> Iterator[An
     os.environ["LARDER_BUILD"] = str(ctx.build)
     sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e/support"))
     with directory(ctx) as folder, contextlib.ExitStack() as stack:
-        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=2, tier="8Gi", store_options=store_options, quiet=True)
+        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=2, tier="8Gi",
+                                                          store_options=store_options, quiet=True)
 
 
 def write_file(path: pathlib.Path, size: int) -> float:

@@ -43,7 +43,7 @@ NODE_LAYERS = ("worker/", "cluster/", "job/", "gateway/", "fuse/", "tree/", "wri
 TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/worker/listing", "cache-node/worker/directory_page",
               "cache-node/worker/browse", "cache-node/worker/console", "cache-node/worker/overview")
 BEHIND_TREE = re.compile(r"\b(volumes?_\w+(?=\()|Ns(Inode|Request|Reply)|node_dataset_(channel|sync_mode|open)|discover_\w+|"
-                         r"vfs_(?!mode\b)\w+(?=\()|manifest_(?!key\b)\w+(?=\())\b")
+                         r"vfs_(?!mode\b)\w+(?=\()|manifest_(?!key\b|path_valid\b)\w+(?=\())\b")
 
 # Headers with private state, and the only folders that may include them.
 NODE_PRIVATE = {

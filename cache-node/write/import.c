@@ -291,6 +291,29 @@ int volume_import(struct volume *v, uint64_t dir, bool required)
 
 /* ---- single names ---- */
 
+/* In Cloud Storage with a hierarchical namespace, an empty folder is neither an object nor a prefix of one. */
+static int add_empty_folder(struct import *m)
+{
+	char key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct err err = {0};
+	bool exists = false;
+
+	if (volume_spec(m->volume)->sources[0].kind != SOURCE_GCS || store_key_of(m->path, key, &err) != 0)
+		return 0;
+	int r = upload_writer(m->volume, &writer, &err);
+	if (!r && (r = source_discover(&writer, &err)) == 0 &&
+	    source_capabilities(writer.source) & SOURCE_HAS_DIRECTORIES)
+		r = source_has_keys(&writer, key, &exists, &err);
+	if (r)
+		return volume_fail(m->volume, "cannot look for a folder in the store", err_words(&err, r));
+	if (!exists)
+		return 0;
+	r = directory_add(&m->listed,
+			  &(struct vfs_attr){.type = VFS_DIR, .path = m->path, .path_len = strlen(m->path)});
+	return r ? r : directory_merge(&m->listed);
+}
+
 /* -EOPNOTSUPP for a name that stands for another in the store. */
 static int run_name_import(struct import *m, const char *name, bool required)
 {
@@ -303,7 +326,8 @@ static int run_name_import(struct import *m, const char *name, bool required)
 	memcpy(m->path + m->path_len, name, len);
 	if (name_is_marked(m->path, m->path_len + len))
 		return -EOPNOTSUPP;
-	if (m->path_len + len >= NS_PATH_MAX || (r = list_store(m, required)) != 0)
+	if (m->path_len + len >= NS_PATH_MAX || (r = list_store(m, required)) != 0 ||
+	    (!m->listed.count && (r = add_empty_folder(m)) != 0))
 		return r;
 	if (start->n_entries && strcmp(start->entries[0]->name, name) == 0)
 		r = compare_known(m, start->entries[0]);

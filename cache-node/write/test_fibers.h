@@ -34,6 +34,7 @@
 #define WRAP(name) __typeof__(name) __wrap_##name, __real_##name
 
 #ifdef FIBERS_WITH_TSAN
+/* Parts of its runtime that the header lacks. */
 void __tsan_ignore_thread_begin(void);
 void __tsan_ignore_thread_end(void);
 const char *__tsan_default_options(void);

@@ -368,7 +368,7 @@ def test_bad_requests_are_refused(start):
     assert Peer(node, None).ask(1, hello) is None
     assert Peer(node, c.run / "identity/operator").ask(1, hello) is None
     peer = Peer(node, c.run / "identity/node-2")
-    assert peer.ask(1, hello) == (1, hello)
+    assert peer.ask(1, hello) == (1, struct.pack("<II", 1, 2))  # it offers to ping less often
     invented = struct.pack("<BQQQQIH32sBB", 1, 0, 100_000, 0, 0, 10, 0, b"", 2, 1) + b"xdefault/data\0small/0\0"
     for request in (b"", b"\1garbage", invented):
         assert peer.ask(2, call + request) == (4, call + b"\5")

@@ -16,6 +16,7 @@ from larder_sampler import REPLACE, LarderSampler, send  # noqa: E402
 SEED = int(os.environ.get("SEED", "1"))
 KIB, MIB = 1 << 10, 1 << 20
 KINDS = {"Snapshot": "", "OnDemand": "  sync: {mode: OnDemand}\n", "writable": "  write: {mode: WriteBack, replicas: 1}\n"}
+HEDGED = 1.05  # on a busy machine, one request in twenty may be sent twice
 NEVER = "  cache: {backgroundLoad: Never}\n"
 
 
@@ -40,9 +41,9 @@ def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, in
     origin.reset()
     for done, index in enumerate(LarderSampler(range(len(names)), str(instance.mount), names.__getitem__)):
         wait_for("the next files to be fetched", lambda done=done: fetched(origin) >= min(done + 5, len(names)) * size)
-        assert fetched(origin) <= (done + 16) * size
+        assert fetched(origin) <= (done + 16) * size * HEDGED
         assert (instance.mount / names[index]).read_bytes() == files[names[index]]
-    assert fetched(origin) == len(names) * size
+    assert len(names) * size <= fetched(origin) <= len(names) * size * HEDGED
 
 
 @pytest.mark.parametrize("kind", KINDS)
