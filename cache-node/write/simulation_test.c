@@ -85,11 +85,12 @@ static int find(struct volume *v, const char *path, NsInode *ret)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	int r = volume_lookup(v, NS_ROOT, path, &reply);
-	*ret = r ? (NsInode){0}
-		 : (NsInode){.id = ns_file_id(reply->inode),
-			     .mode = reply->inode->mode,
-			     .size = reply->inode->size,
-			     .links = reply->inode->links};
+	*ret = (NsInode){0};
+	if (!r)
+		*ret = (NsInode){.id = ns_file_id(reply->inode),
+				 .mode = reply->inode->mode,
+				 .size = reply->inode->size,
+				 .links = reply->inode->links};
 	return r;
 }
 

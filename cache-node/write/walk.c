@@ -130,7 +130,7 @@ bool walk_is_staged(const NsInode *n)
 bool walk_visit_object(struct volume *v, uint64_t inode, vfs_record_visit_fn *visit, void *ctx)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
-	struct manifest_found object;
+	struct manifest_found object = {0};
 	uint64_t config;
 
 	if (!node_dataset_current_spec(v->dataset, &config)->source_count ||

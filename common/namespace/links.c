@@ -49,7 +49,8 @@ NsInode *links_next(struct txn *t, const NsInode *n, uint64_t after)
 
 void links_share(struct txn *t, const NsInode *n)
 {
-	for (NsInode *other = NULL; (other = member_after(t, n->link_id, other ? other->id : 0));) {
+	for (NsInode *other = member_after(t, n->link_id, 0); other;
+	     other = member_after(t, n->link_id, other->id)) {
 		if (other->id == n->id)
 			continue;
 		/* Whatever else is shared changes together with ctime. */
@@ -92,7 +93,7 @@ void links_remove(struct txn *t, NsInode *n)
 
 bool links_have_one_version(struct txn *t, const NsInode *n)
 {
-	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));)
+	for (const NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id))
 		if (!has_stored_version(name) || name->object->version != n->object->version)
 			return false;
 	return true;

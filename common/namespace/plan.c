@@ -177,9 +177,8 @@ void ns_op_spill(struct txn *t)
 	char *path = inode_path(t, n);
 	txn_require(t, path && !n->link_id && !n->whole, -ENOSPC);
 	failure_admit_write(t);
-	NsChange spilling = temporary_change(
-		t, &(NsObject){NS_INIT(object), .path = path, .seen_ns = t->now, .version = n->version},
-		n->id, t->now);
+	NsObject content = {NS_INIT(object), .path = path, .seen_ns = t->now, .version = n->version};
+	NsChange spilling = temporary_change(t, &content, n->id, t->now);
 	spilling.spills = true;
 	change_save(t, &spilling);
 	t->reply.path = spilling.path;

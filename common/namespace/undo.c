@@ -62,7 +62,7 @@ void undo_edits(struct txn *t, NsInode *n)
 	if (n->links > 1 && !links_have_one_version(t, n))
 		links_split(t, n);
 	return_to_object(t, n);
-	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+	for (NsInode *name = links_next(t, n, 0); name; name = links_next(t, n, name->id)) {
 		if (name->id == n->id)
 			continue;
 		return_to_object(t, name);
