@@ -34,7 +34,7 @@ static int resolve(struct session *s, const char *path, bool ask, struct vfs_ent
 static int find(void *mount, uint64_t dir, const char *path, bool open, struct order_file *ret)
 {
 	struct session *s = mount;
-	struct vfs_entry entry;
+	struct vfs_entry entry = {0};
 
 	(void)dir; /* the path begins at the root */
 	int r = resolve(s, path, open, &entry);

@@ -80,8 +80,9 @@ static enum s3_code choose_metadata(struct exchange *x, const struct copy *c)
 	if (directive && strcmp(directive, "COPY") != 0)
 		return S3_FAIL(&x->err, S3_InvalidArgument,
 			       "x-amz-metadata-directive must be COPY or REPLACE.");
-	if (c->bucket.dataset == x->bucket.dataset && strcmp(c->bucket.key, x->bucket.key) == 0 &&
-	    !algorithm && !request_header(&x->request, "x-amz-storage-class") &&
+	if (c->bucket.key && c->bucket.dataset == x->bucket.dataset &&
+	    strcmp(c->bucket.key, x->bucket.key) == 0 && !algorithm &&
+	    !request_header(&x->request, "x-amz-storage-class") &&
 	    !request_header(&x->request, "x-amz-server-side-encryption"))
 		return S3_FAIL(&x->err, S3_InvalidRequest,
 			       "An object can be copied to itself only to replace its metadata.");

@@ -29,7 +29,7 @@ static NsLock lock_of(const struct rw_session *s, const struct rw_open *o, const
 	return (NsLock){.type = in->lk.type == F_RDLCK   ? NS_LOCK(SHARED)
 				: in->lk.type == F_WRLCK ? NS_LOCK(EXCLUSIVE)
 							 : NS_LOCK(UNLOCKED),
-			.flock = in->lk_flags & FUSE_LK_FLOCK,
+			.flock = (in->lk_flags & FUSE_LK_FLOCK) != 0,
 			.owner = in->owner ^ s->mount_id,
 			.handle = o->lock_handle,
 			.first = in->lk.start,

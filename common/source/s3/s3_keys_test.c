@@ -299,9 +299,9 @@ static void what_is_missing_is_named(void **state)
 	     "no AWS credentials in the environment or the shared files, and instance metadata is disabled");
 	unsetenv("AWS_EC2_METADATA_DISABLED");
 	atomic_store(&fx.refusing, 1);
-	once(NULL, -EACCES, "instance metadata: HTTP 500 for api/token");
+	once(NULL, -ERR_UNREACHABLE, "instance metadata: HTTP 500 for api/token");
 	setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", "http://127.0.0.1:1", 1);
-	once(NULL, -EACCES, "onnect");
+	once(NULL, -ERR_UNREACHABLE, "onnect"); /* it has answered this process before */
 	once("none", -EACCES, "the AWS credentials and config files have no profile \"none\"");
 	setenv("AWS_SHARED_CREDENTIALS_FILE", file_with("credentials", "[half]\naws_access_key_id=A\n"), 1);
 	once("half", -EACCES, "profile half has neither a pair of keys");
