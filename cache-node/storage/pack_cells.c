@@ -160,7 +160,7 @@ int pack_cells_find(const struct tier *t, int fd, pack_place block,
 		if (bytes && at + bytes <= PACK_BLOCK)
 			ret[count++] = (struct pack_cells_record){place_in(block, at), bytes, h};
 	}
-	return r ? r : count;
+	return r < 0 ? r : count;
 }
 
 void pack_cells_count(struct tier *t, int fd, pack_place block)

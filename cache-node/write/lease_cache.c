@@ -178,7 +178,8 @@ bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem 
 	count_item(c, e, 1);
 	if (old)
 		count_item(c, old, SIZE_MAX);
-	unused = old;
+	(void)mem_free(old);
+	(void)TAKE(unused);
 	return differs;
 }
 

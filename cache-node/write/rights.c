@@ -177,7 +177,8 @@ static uint32_t batch_size(struct volume *v, const NsInode *n)
 	LOCK_GUARD(&v->lock);
 	if (d->dir != n->parent)
 		*d = (struct directory_rights){.dir = n->parent};
-	return d->plain >= PLAIN_FILES_MAX ? 0 : (uint32_t)MIN(1 + d->asked++ / 2, BATCH_MAX);
+	d->asked++;
+	return d->plain >= PLAIN_FILES_MAX ? 0 : (uint32_t)MIN((d->asked + 1) / 2, BATCH_MAX);
 }
 
 static void count_answer(struct volume *v, uint64_t dir, const NsInode *answer)

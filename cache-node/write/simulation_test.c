@@ -702,6 +702,8 @@ static void look_from_both_nodes(void)
 	NsInode n;
 	uint64_t queries = 0;
 	for (unsigned round = 0; round < 103; round++) {
+		if (round == 1) /* the last stall ends, and the node gets a session */
+			fiber_sleep(8 * NS_PER_S);
 		queries = round == 3 ? world.queries : queries;
 		for (size_t i = 0; i < NAMES; i++)
 			(void)find(enter(0), visible[i], &n);

@@ -37,7 +37,7 @@ static void invalidate(struct volume *v, const NsCacheItem *item, const struct v
 	(void)pthread_rwlock_rdlock(&v->listeners_lock);
 	list_for_each (at, &v->listeners) {
 		struct volume_listener *l = LIST_ENTRY(at, struct volume_listener, link);
-		if (l != except)
+		if (!except || l != except)
 			l->invalidate(l, item);
 	}
 	(void)pthread_rwlock_unlock(&v->listeners_lock);
@@ -51,7 +51,7 @@ static int64_t await_listeners(struct volume *v, int64_t until_ns, const struct 
 	(void)pthread_rwlock_rdlock(&v->listeners_lock);
 	list_for_each (at, &v->listeners) {
 		struct volume_listener *l = LIST_ENTRY(at, struct volume_listener, link);
-		int64_t own_ns = l == except ? 0 : l->await(l, until_ns);
+		int64_t own_ns = except && l == except ? 0 : l->await(l, until_ns);
 		expiry_ns = MAX(expiry_ns, own_ns);
 	}
 	(void)pthread_rwlock_unlock(&v->listeners_lock);

@@ -101,7 +101,8 @@ static void apply(struct volume_file *f, const struct journal_entry *e)
 	f->version = e->lease + e->sequence;
 	f->mtime = e->mtime;
 	f->ctime = clock_wall_ns();
-	f->synced = f->unlocked = false;
+	f->synced = false;
+	f->unlocked = false;
 	f->uncommitted_bytes += e->length;
 	f->volume->uncommitted_bytes += e->length;
 }
