@@ -508,6 +508,7 @@ static void world_start(const char *directory, enum write_mode mode)
 	world.spec = (struct dataset){
 		.sources = &world.source_spec,
 		.source_count = 1,
+		.freshness.lifetimes_ns = {LIFETIME_UNSET, LIFETIME_UNSET, LIFETIME_UNSET},
 		.write = {.enabled = true, .mode = mode, .replicas = 1, .namespace_id = NAMESPACE}};
 	world.channel = (struct namespace_channel){NAMESPACE, call_namespace};
 	for (unsigned i = 0; i < NODES; i++) {
