@@ -15,7 +15,7 @@ mutant() { # NAME TEST FILE SED-SCRIPT
 	fi
 	eval "$compile -c -o $dir/$1.o $dir/$1.c"
 	eval "$link -o $dir/$1 $build/cache-node/write/simulation_test.o $dir/$1.o $libs"
-	LARDER_HISTORIES=300 "$dir/$1" "$2" >"$dir/$1.log" 2>&1 || true
+	LARDER_HISTORIES=3000 "$dir/$1" "$2" >"$dir/$1.log" 2>&1 || true
 	violation=$(sed -n 's/; the store has:$//p' "$dir/$1.log")
 	if [ -z "$violation" ]; then
 		failed=$((failed + 1))

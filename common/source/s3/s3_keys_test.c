@@ -224,6 +224,7 @@ static void reads_key(struct source *s, const char *key, int code, const char *w
 		.key = key,
 		.length = 1,
 		.object_size = 1,
+		.deadline_ns = code == -ERR_UNREACHABLE ? clock_mono_ns() + 5 * NS_PER_S : 0,
 		.validator = {.kind = VALIDATOR_STRONG, .len = 1, .bytes = "e"}};
 	struct waiter w;
 
