@@ -314,10 +314,10 @@ def test_small_files_pay_for_their_own_bytes_of_a_bandwidth(origin, instance):
 
 def test_a_preload_of_small_files_counts_the_blocks_that_they_take(origin, instance):
     for i in range(200):
-        origin.put(f"f{i}", bytes(4200))  # 820 KiB in all
+        origin.put(f"f{i}", bytes(4200))  # two blocks, and one for its sidecar
     instance.start(s3_dataset(origin.endpoint, extra="  cache: {quota: 1Mi}\n  preload: {}\n"))
     wait_for_preload(instance, 1)
-    assert " MiB, but the cache can hold only 921.6 KiB" in instance.cli("status", check=0).stdout
+    assert "2.3 MiB, but the cache can hold only 921.6 KiB" in instance.cli("status", check=0).stdout
     assert origin.stats()["bytes"] == 0
 
 
