@@ -46,7 +46,9 @@ struct recent {
 struct kv_view {
 	struct node *root; /* NULL: empty */
 	uint64_t count, bytes, checksum;
-	struct recent *recent; /* of kv.now; NULL in all others */
+	struct recent *recent;            /* of kv.now; NULL in all others */
+	const struct kv_backend *backend; /* NULL: the records are in this tree */
+	void *arg;
 };
 
 struct swap {
@@ -293,9 +295,18 @@ int kv_new(struct kv **ret)
 	return 0;
 }
 
+int kv_new_with_backend(const struct kv_backend *backend, void *arg, struct kv **ret)
+{
+	int r = kv_new(ret);
+
+	if (!r)
+		(*ret)->now = (struct kv_view){.backend = backend, .arg = arg};
+	return r;
+}
+
 struct kv *kv_free(struct kv *kv)
 {
-	if (kv) {
+	if (kv && !kv->now.backend) {
 		kv_abort(kv);
 		node_drop(kv->committed.root);
 		node_drop(kv->now.root);
@@ -344,6 +355,8 @@ static bool swap_in(struct kv *kv, struct slice key, struct item *item)
 int kv_put(struct kv *kv, struct slice key, struct slice value)
 {
 	CHECK(key.len > 0 && key.len <= KV_KEY_MAX && value.len <= KV_VALUE_MAX);
+	if (kv->now.backend)
+		return kv->now.backend->put(kv->now.arg, key, value);
 	struct item *item = make_item(key, value);
 	if (!item)
 		return -ENOMEM;
@@ -385,6 +398,8 @@ static struct node *behead(const struct node *n, bool *failed)
 
 int kv_delete(struct kv *kv, struct slice key)
 {
+	if (kv->now.backend)
+		return kv->now.backend->remove(kv->now.arg, key);
 	struct way w;
 	bool failed = false;
 	const struct node *old = find(&kv->now, key, &w);
@@ -405,7 +420,8 @@ static void become(struct kv_view *v, const struct kv_view *other)
 {
 	struct node *old = v->root;
 
-	*v = (struct kv_view){other->root, other->count, other->bytes, other->checksum, v->recent};
+	*v = (struct kv_view){other->root, other->count, other->bytes, other->checksum,
+			      v->recent,   NULL,         NULL};
 	if (v->root == old)
 		return;
 	(void)node_ref(v->root);
@@ -414,6 +430,8 @@ static void become(struct kv_view *v, const struct kv_view *other)
 
 int kv_commit(struct kv *kv)
 {
+	if (kv->now.backend)
+		return kv->now.backend->commit(kv->now.arg);
 	while (kv->swap_count)
 		item_drop(kv->swaps[--kv->swap_count].was);
 	become(&kv->committed, &kv->now);
@@ -423,6 +441,10 @@ int kv_commit(struct kv *kv)
 
 void kv_abort(struct kv *kv)
 {
+	if (kv->now.backend) {
+		kv->now.backend->abort(kv->now.arg);
+		return;
+	}
 	while (kv->swap_count) {
 		const struct swap *s = &kv->swaps[--kv->swap_count];
 		item_drop(s->node->item);
@@ -432,7 +454,20 @@ void kv_abort(struct kv *kv)
 	kv->recent.count = 0;
 }
 
+void kv_revert(struct kv *kv, const struct kv_view *v)
+{
+	CHECK(!kv->now.backend);
+	kv_abort(kv);
+	become(&kv->committed, v);
+	become(&kv->now, v);
+}
+
 /* ---- reading ---- */
+
+int kv_error(const struct kv_view *v)
+{
+	return v->backend ? v->backend->error(v->arg) : 0;
+}
 
 const struct kv_view *kv_now(const struct kv *kv)
 {
@@ -445,7 +480,7 @@ int kv_view_new(struct kv *kv, struct kv_view **ret)
 
 	if (!v)
 		return -ENOMEM;
-	CHECK(!kv->swap_count && kv->now.root == kv->committed.root);
+	CHECK(!kv->now.backend && !kv->swap_count && kv->now.root == kv->committed.root);
 	become(v, &kv->committed);
 	kv->recent.count = 0;
 	*ret = v;
@@ -461,6 +496,8 @@ struct kv_view *kv_view_free(struct kv_view *v)
 
 int kv_get(const struct kv_view *v, struct slice key, struct slice *ret)
 {
+	if (v->backend)
+		return v->backend->get(v->arg, key, ret);
 	const struct node *n = place_of(v, key).node;
 
 	if (!n)
@@ -471,8 +508,16 @@ int kv_get(const struct kv_view *v, struct slice key, struct slice *ret)
 
 int kv_next(const struct kv_view *v, struct slice from, bool after, struct kv_record *ret)
 {
+	return kv_next_within(v, from, 0, after, ret);
+}
+
+int kv_next_within(const struct kv_view *v, struct slice from, size_t prefix_len, bool after,
+		   struct kv_record *ret)
+{
 	const struct item *best = NULL;
 
+	if (v->backend)
+		return v->backend->next_within(v->arg, from, prefix_len, after, ret);
 	for (const struct node *n = v->root; n;) {
 		int order = compare(from, n->item);
 		if (order < 0 || (order == 0 && !after)) {
@@ -482,7 +527,8 @@ int kv_next(const struct kv_view *v, struct slice from, bool after, struct kv_re
 			n = n->right;
 		}
 	}
-	if (!best)
+	if (!best || best->key_len < prefix_len ||
+	    (prefix_len && memcmp(best->bytes, from.p, prefix_len) != 0))
 		return -ENOENT;
 	*ret = (struct kv_record){{best->bytes, best->key_len}, value_of(best)};
 	return 0;
@@ -599,19 +645,34 @@ void kv_diff(const struct kv_view *from, const struct kv_view *to, struct slice 
 	}
 }
 
+struct kv_totals kv_totals(const struct kv_view *v)
+{
+	return v->backend ? v->backend->totals(v->arg) : (struct kv_totals){v->count, v->bytes, v->checksum};
+}
+
+void kv_totals_add(struct kv_totals *totals, const struct kv_record *record)
+{
+	uint32_t checksum = crc32c((uint32_t)record->key.len, record->key.p, record->key.len);
+
+	totals->count++;
+	totals->bytes += KV_RECORD_BYTES + record->key.len + record->value.len;
+	totals->checksum +=
+		record->value.len ? crc32c(checksum, record->value.p, record->value.len) : checksum;
+}
+
 uint64_t kv_count(const struct kv_view *v)
 {
-	return v->count;
+	return kv_totals(v).count;
 }
 
 uint64_t kv_bytes(const struct kv_view *v)
 {
-	return v->bytes;
+	return kv_totals(v).bytes;
 }
 
 uint64_t kv_checksum(const struct kv_view *v)
 {
-	return v->checksum;
+	return kv_totals(v).checksum;
 }
 
 /* ---- checking ---- */

@@ -3,8 +3,8 @@
  *
  * What the masters agree on lives behind this header. This one is in memory: a balanced tree whose nodes never change
  * under a view, so that a change makes new nodes on the way to its place and a view is a second reference to an old root.
- * Snapshots and queries therefore cost the writer little. A store on disk can take its place; so keys are short, and reads
- * may fail.
+ * Snapshots and queries therefore cost the writer little. A backend on disk (metadata/store) can take its place, so keys are
+ * short, and reads may fail.
  *
  * Threads: one thread owns a struct kv. A struct kv_view may be read and freed by any thread meanwhile.
  */
@@ -41,6 +41,28 @@ MUST_CHECK int kv_new(struct kv **ret);
 struct kv *kv_free(struct kv *kv);
 DEFINE_CLEANUP(struct kv *, kv_free)
 
+/* What kv_count(), kv_bytes() and kv_checksum() return. */
+struct kv_totals {
+	uint64_t count, bytes, checksum;
+};
+
+/* Another implementation of the functions with these names. */
+struct kv_backend {
+	int (*put)(void *arg, struct slice key, struct slice value);
+	int (*remove)(void *arg, struct slice key);
+	int (*commit)(void *arg);
+	void (*abort)(void *arg);
+	int (*get)(void *arg, struct slice key, struct slice *ret);
+	int (*next_within)(void *arg, struct slice from, size_t prefix_len, bool after,
+			   struct kv_record *ret);
+	struct kv_totals (*totals)(const void *arg);
+	int (*error)(const void *arg);
+};
+
+/* As kv_new(), for a map that forwards to @backend; both arguments outlive it. Its only view is kv_now(), and it supports neither
+ * kv_diff() nor kv_check(). */
+MUST_CHECK int kv_new_with_backend(const struct kv_backend *backend, void *arg, struct kv **ret);
+
 /* ---- writing: all changes since the last commit or abort are one transaction ---- */
 
 /* Puts a record in the place of any that has the key. Copies both. 0; -ENOMEM: nothing changed. */
@@ -55,7 +77,14 @@ MUST_CHECK int kv_commit(struct kv *kv);
 /* The changes are undone. */
 void kv_abort(struct kv *kv);
 
+/* Aborts, and undoes all transactions since @v was taken of this map. */
+void kv_revert(struct kv *kv, const struct kv_view *v);
+
 /* ---- reading ---- */
+
+/* The error of a backend's failed read, or 0. From then on all reads, changes and commits fail with it, so that a caller who
+ * took it for a missing record cannot store the result. A map in memory has none. */
+int kv_error(const struct kv_view *v);
 
 /* The map as its owner sees it, with the changes of the open transaction: borrowed as long as the map lives, and for its
  * owner's thread alone, since reading it leaves hints. */
@@ -75,6 +104,10 @@ MUST_CHECK int kv_get(const struct kv_view *v, struct slice key, struct slice *r
  * shorter one before those that it begins. Borrowed as above. O(log records), so a walk keeps no place but the last key. */
 MUST_CHECK int kv_next(const struct kv_view *v, struct slice from, bool after, struct kv_record *ret);
 
+/* As kv_next(), among the keys that begin with the first @prefix_len bytes of @from. */
+MUST_CHECK int kv_next_within(const struct kv_view *v, struct slice from, size_t prefix_len, bool after,
+			      struct kv_record *ret);
+
 /* Tells, in the order of their keys, in which records behind @after (len 0: in all) two views differ: how each one is in @from
  * and in @to, NULL where it is not there. Either view may be NULL: an empty one. What the trees share is passed over, so this costs
  * what has changed, not what there is. Stops when @told answers false. */
@@ -88,6 +121,12 @@ uint64_t kv_bytes(const struct kv_view *v);
 
 /* The sum of the records' checksums, which does not depend on the order in which they were written. O(1). */
 uint64_t kv_checksum(const struct kv_view *v);
+
+/* All three at once. */
+struct kv_totals kv_totals(const struct kv_view *v);
+
+/* Counts one more record in @totals. */
+void kv_totals_add(struct kv_totals *totals, const struct kv_record *record);
 
 /* Aborts if an invariant of the tree is broken. O(records). */
 void kv_check(const struct kv_view *v);

@@ -111,7 +111,7 @@ static int run(struct txn *t)
 {
 	t->reply = (NsReply){NS_INIT(reply)};
 	int r = txn_run(t, execute);
-	if (r && r != -ENOMEM) {
+	if (r && r != -ENOMEM && !kv_error(t->view)) {
 		if (t->kv)
 			kv_abort(t->kv);
 		for (struct txn_item *i = t->items; i; i = i->next)
@@ -137,6 +137,8 @@ static int answer(struct txn *t, struct namespace_reply *ret)
 
 	if (!r && t->observe && t->q)
 		t->observe(t);
+	if (kv_error(t->view))
+		r = kv_error(t->view);
 	ret->bytes = r ? NULL : mem_alloc(larder__ns__reply__get_packed_size(&t->reply));
 	ret->len = ret->bytes ? larder__ns__reply__pack(&t->reply, ret->bytes) : 0;
 	txn_done(t);

@@ -6,7 +6,8 @@
  * 'N' and the dataset's id. A snapshot is therefore the list of records, and a host may keep records of its own under other keys.
  *
  * The functions are deterministic and make no system calls. A malformed or refused request gets a reply with an error code.
- * Mutations carry a request id, and a repeated one gets the first reply.
+ * Mutations carry a request id, and a repeated one gets the first reply. A failed read of the kv never becomes a reply: the
+ * function returns kv_error().
  */
 #ifndef COMMON_NAMESPACE_NAMESPACE_H
 #define COMMON_NAMESPACE_NAMESPACE_H
@@ -63,7 +64,7 @@ struct namespace_usage {
 	char last_error[256]; /* why uploads fail; "" if they do not */
 };
 
-/* As namespace_get_usage(), for the host. */
+/* As namespace_get_usage(), for the host, which checks kv_error() afterwards. */
 void namespace_usage(const struct kv_view *view, uint64_t dataset, struct namespace_usage *ret);
 
 #endif

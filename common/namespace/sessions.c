@@ -213,7 +213,10 @@ static struct dataset_sessions *add_dataset(struct sessions *s, const struct kv_
 		}
 		reset_session(s, d, n);
 	}
-	return d;
+	if (!kv_error(view))
+		return d;
+	free_dataset(s, d);
+	return NULL;
 }
 
 struct sessions *sessions_new(int64_t mono_ns)
@@ -397,7 +400,8 @@ static void observe(struct txn *t)
 	bool changed = notify_others(t, o);
 	/* The first reply, which had the sender's own changes, may have been lost. */
 	if (o->own && o->own->id == t->q->session &&
-	    (t->replayed || o->own->keys.count > SESSION_KEYS_MAX || txn_run(t, grant) != 0)) {
+	    (t->replayed || o->own->keys.count > SESSION_KEYS_MAX ||
+	     (txn_run(t, grant) != 0 && !kv_error(t->view)))) {
 		t->reply.n_items = 0;
 		reset_session(o->all, d, o->own);
 	}
@@ -415,7 +419,7 @@ static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret
 
 	*ret_wait = (struct sessions_wait){0};
 	if (!o.dataset && !(o.dataset = add_dataset(s, t->view, t->dataset)))
-		return -ENOMEM;
+		return kv_error(t->view) ? kv_error(t->view) : -ENOMEM;
 	t->observe = observe;
 	t->observer = &o;
 	int r = txn_answer(t, ret);

@@ -22,8 +22,10 @@ struct arena_block {
 int txn_run(struct txn *t, void (*step)(struct txn *t))
 {
 	t->failure = 0;
+	t->running = true;
 	if (setjmp(t->unwind) == 0)
 		step(t);
+	t->running = false;
 	return t->failure;
 }
 
@@ -165,8 +167,10 @@ uint64_t key_hash(const char *text)
 struct slice txn_get_bytes(struct txn *t, struct key k)
 {
 	struct slice value;
+	int r = kv_get(t->view, (struct slice){k.bytes, k.len}, &value);
 
-	return kv_get(t->view, (struct slice){k.bytes, k.len}, &value) == 0 ? value : (struct slice){0};
+	txn_require(t, !r || r == -ENOENT, r);
+	return r ? (struct slice){0} : value;
 }
 
 void txn_put_bytes(struct txn *t, struct key k, struct slice value)
@@ -225,9 +229,11 @@ struct scan scan_prefix(struct key prefix)
 bool scan_next(struct txn *t, struct scan *s)
 {
 	struct kv_record next;
+	int r = kv_next_within(t->view, (struct slice){s->at.bytes, s->at.len}, s->prefix_len, s->after,
+			       &next);
 
-	if (kv_next(t->view, (struct slice){s->at.bytes, s->at.len}, s->after, &next) != 0 ||
-	    next.key.len < s->prefix_len || memcmp(next.key.p, s->at.bytes, s->prefix_len) != 0)
+	txn_require(t, !r || r == -ENOENT || !t->running, r);
+	if (r)
 		return false;
 	s->at.len = 0;
 	key_add(&s->at, next.key.p, next.key.len);

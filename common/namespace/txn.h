@@ -60,6 +60,7 @@ struct txn {
 	NsTotals *totals;
 	struct arena_block *arena;
 	int failure;
+	bool running; /* inside txn_run() */
 	jmp_buf unwind;
 };
 
@@ -116,7 +117,7 @@ uint64_t txn_get_number(struct txn *t, struct key k);
 void txn_put_number(struct txn *t, struct key k, uint64_t number);
 void txn_delete(struct txn *t, struct key k);
 
-/* scan_next() returns false at the end. */
+/* scan_next() returns false at the end. A read error fails the step; outside txn_run(), the caller checks kv_error(). */
 struct scan scan_prefix(struct key prefix);
 bool scan_next(struct txn *t, struct scan *s);
 
