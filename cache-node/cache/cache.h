@@ -87,8 +87,11 @@ struct cache_remote {
 	int (*read)(const struct cache_route *route, const struct source_read_request *request, void **ret);
 	void (*cancel)(void *handle);
 	void (*resume)(void *handle);
+	/* Like source_op_hurry(). May be NULL. */
+	void (*hurry)(void *handle);
 	/* The source delivered a reader's range in place of this remote. May be NULL. */
 	void (*source_answered)(struct cache_remote *remote, int64_t took_ns);
+	bool is_optional; /* a fetch that stalls here for a read's timeout moves to the source */
 };
 #define CACHE_REMOTE_CONTENDED 1 /* success; many nodes are reading from the node that answered */
 
@@ -111,7 +114,7 @@ struct cache_object_spec {
 	struct validator validator;
 	uint8_t tiers[CACHE_TIER_KINDS + 1]; /* enum cache_tier_kind by preference, 0-ended; all 0: any */
 	uint32_t dataset;   /* number of the dataset for statistics; below CACHE_DATASETS_MAX */
-	int64_t timeout_ns; /* a foreground read waits at most so long; 0: 30 s */
+	int64_t timeout_ns; /* a read fails when the source stalls for so long; 0: 30 s */
 	uint64_t base,
 		source_size; /* of a stripe: its offset in the source's object, and that object's size; else 0 */
 	struct cache_route route; /* this and the next replace those of a live object */

@@ -15,11 +15,10 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define OVERFLOW_MAX    ((size_t)32 << 20)
-#define READ_TIMEOUT_NS (10 * NS_PER_S) /* leaves most of a read's default deadline for the store */
-#define STEPS_TIMEOUT_NS \
-	(20 * NS_PER_S) /* of all steps without a byte; the store gets the rest of that deadline */
-#define LOAD_TIMEOUT_NS (60 * NS_PER_S)
+#define OVERFLOW_MAX     ((size_t)32 << 20)
+#define READ_TIMEOUT_NS  (10 * NS_PER_S) /* of one step without a byte */
+#define STEPS_TIMEOUT_NS (20 * NS_PER_S) /* of all steps without a byte */
+#define LOAD_TIMEOUT_NS  (60 * NS_PER_S)
 #define FIRST_PATIENCE_NS \
 	(2 * NS_PER_S) /* before any answer is known to compare with, or the timeout of links */
 #define PROBE_TIMEOUT_NS   (3 * NS_PER_S)
@@ -34,6 +33,7 @@ struct fetch {
 	struct ring *ring; /* a reference */
 	struct loop_task wake;
 	atomic_bool cancelled;
+	atomic_bool hurried; /* a reader waits for this background fetch */
 	uint32_t dataset;
 	const struct source_sink *sink;
 	void *ctx;
@@ -205,6 +205,18 @@ static void choose_kind(struct fetch *f)
 	}
 }
 
+/* Sets the timer that hedges a reader's call to @node. A parent may itself wait for its own. */
+static void plan_hedge(struct fetch *f, uint32_t node)
+{
+	const struct ring_step *s = &f->steps[f->step];
+
+	if (node != PEER_SELF && s->kind == PEER_READ && !f->background && !f->peers->config.without_hedging)
+		loop_timer_set(f->loop->loop, &f->late,
+			       f->called_ns + (node == s->node ? MIN(patience_ns(f, node),
+								     f->peers->config.timeout_ns)
+							       : 4 * patience_ns(f, node)));
+}
+
 static void start_call(struct fetch *f)
 {
 	const struct ring_step *s = &f->steps[f->step];
@@ -228,12 +240,7 @@ static void start_call(struct fetch *f)
 		return;
 	}
 	f->transport = t;
-	if (node != PEER_SELF && s->kind == PEER_READ && !f->background && !f->peers->config.without_hedging)
-		/* A parent may itself wait for its own. */
-		loop_timer_set(f->loop->loop, &f->late,
-			       f->called_ns + (node == s->node ? MIN(patience_ns(f, node),
-								     f->peers->config.timeout_ns)
-							       : 4 * patience_ns(f, node)));
+	plan_hedge(f, node);
 }
 
 /* Nodes of a group fetch in step, so that each byte from the store is passed on at once. A larger group would have too few owners
@@ -343,6 +350,18 @@ static void on_done(struct peer_call *call, enum peer_result result)
 	advance(f);
 }
 
+/* From now on the fetch has a reader's timeouts. */
+static void leave_background(struct fetch *f)
+{
+	f->background = false;
+	f->progress_ns = loop_now_ns(f->loop->loop);
+	if (f->transport) {
+		f->call.timeout_ns = MIN(f->call.timeout_ns, f->progress_ns - f->called_ns + READ_TIMEOUT_NS);
+		f->called_ns = f->progress_ns;
+		plan_hedge(f, f->parent != PEER_SELF ? f->parent : f->steps[f->step].node);
+	}
+}
+
 static void on_wake(struct loop_task *task)
 {
 	struct fetch *f = CONTAINER_OF(task, struct fetch, wake);
@@ -352,6 +371,8 @@ static void on_wake(struct loop_task *task)
 		finish(f, -ECANCELED);
 		return;
 	}
+	if (f->background && atomic_load(&f->hurried))
+		leave_background(f);
 	if (!f->transport)
 		f->progress_ns = loop_now_ns(f->loop->loop);
 	/* While the cache is short of buffers, get one before asking for more data. */
@@ -463,6 +484,12 @@ static void fetch_cancel(void *handle)
 	fetch_resume(handle);
 }
 
+static void fetch_hurry(void *handle)
+{
+	atomic_store(&((struct fetch *)handle)->hurried, true);
+	fetch_resume(handle);
+}
+
 static void note_store_answer(struct cache_remote *remote, int64_t took_ns)
 {
 	struct peers *p = (struct peers *)remote;
@@ -474,4 +501,6 @@ static void note_store_answer(struct cache_remote *remote, int64_t took_ns)
 const struct cache_remote peer_fetch_ops = {.read = fetch_read,
 					    .cancel = fetch_cancel,
 					    .resume = fetch_resume,
-					    .source_answered = note_store_answer};
+					    .hurry = fetch_hurry,
+					    .source_answered = note_store_answer,
+					    .is_optional = true};

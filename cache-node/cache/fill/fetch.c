@@ -33,6 +33,7 @@ struct op {
 	bool launching, ended, cancelled; /* scheduler.lock */
 	bool behind;                      /* scheduler.lock: no reader waits for it */
 	bool over;                        /* scheduler.lock: the source is done with it */
+	bool abandoned;                   /* scheduler.lock: cancelled so that the source takes over */
 	bool of_job;                      /* nobody is about to read it; set for good */
 	bool exact;                       /* for the range of one read; its span is not marked in the plan */
 	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */
@@ -45,6 +46,7 @@ struct op {
 	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */
 	struct segment *segment;      /* object.lock: being filled */
 	int64_t started_ns, first_ns; /* first_ns: after started_ns; 0: no byte came yet */
+	_Atomic int64_t progress_ns;  /* when it was made, or last completed a block */
 };
 
 /* These three need op.handle, and scheduler.lock. */
@@ -68,6 +70,8 @@ static void transfer_hurry(const struct op *op)
 {
 	if (!op->route.remote)
 		source_op_hurry(op->handle);
+	else if (op->route.remote->hurry)
+		op->route.remote->hurry(op->handle);
 }
 
 static uint64_t span_first(const struct plan_span *s)
@@ -347,6 +351,8 @@ static void op_filled(void *ctx, size_t len)
 	}
 	(void)pthread_mutex_lock(&o->lock);
 	s->filled += (uint32_t)len;
+	if (op->at % SIDECAR_BLOCK_BYTES + len >= SIDECAR_BLOCK_BYTES)
+		atomic_store(&op->progress_ns, clock_mono_ns());
 	op->at += len;
 	waits_arrived(o, s);
 	if (s->filled == s->length) {
@@ -484,6 +490,13 @@ static void op_feed_load_window(const struct op *op, int status, int64_t took_ns
 	load_window_observe(&s->load_window, &sample, now_ns);
 }
 
+/* A source's own timers also run out while this process is stopped or starved. Such a fetch is repeated. */
+static bool timed_out_in_pause(const struct op *op, int status)
+{
+	return (status == -ERR_UNREACHABLE || status == -ETIMEDOUT) &&
+	       timer_resumed_ns(op->object->cache, clock_mono_ns()) > atomic_load(&op->progress_ns);
+}
+
 static void op_done(void *ctx, int status, const struct err *err)
 {
 	struct op *op = ctx;
@@ -501,7 +514,9 @@ static void op_done(void *ctx, int status, const struct err *err)
 	op->in_flight = 0;
 	op->over = true;
 	op_feed_load_window(op, status, took_ns);
-	bool cancelled = op->cancelled;
+	bool cancelled = op->cancelled && !op->abandoned;
+	if (op->abandoned && status == -ECANCELED)
+		status = -EREMOTE;
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 
 	(void)pthread_mutex_lock(&o->lock);
@@ -516,7 +531,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 		op_release_range(op);
 	if (status == 0 && op->at < op->end)
 		status = -ERR_CORRUPT;
-	if (status && status != -EREMOTE && !(cancelled && status == -ECANCELED))
+	if (status && status != -EREMOTE && !(cancelled && status == -ECANCELED) &&
+	    !timed_out_in_pause(op, status))
 		op_fail(op, status, err);
 	if (status)
 		waits_again(o);
@@ -594,6 +610,7 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->from = op->at = from;
 	op->end = to;
 	op->launching = true;
+	atomic_store(&op->progress_ns, clock_mono_ns());
 	op->trace = fetch_trace(o, "store fetch", SPAN_CLIENT, op_parent(op), op->at, op->end - op->at);
 	list_init(&op->buffer_wait);
 	list_push_back(&o->ops, &op->link);
@@ -835,6 +852,7 @@ static void op_cancel(struct op *op)
 	if (!op->cancelled && op->handle)
 		transfer_cancel(op);
 	op->cancelled = true;
+	op->abandoned = false;
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 }
 
@@ -861,6 +879,49 @@ void fetch_cancel_unanswered(struct cache_object *o)
 		if (at_source && op->at == op->from)
 			op_cancel(op);
 	}
+}
+
+/* A fetch without a byte may be queued for a connection. It then progresses with the older fetches from its source. Under
+ * object.lock and scheduler.lock. */
+static int64_t op_progress_ns(const struct op *op)
+{
+	int64_t latest_ns = atomic_load(&op->progress_ns);
+
+	if (op->at > op->from)
+		return latest_ns;
+	list_for_each (l, &op->object->cache->scheduler->ops) {
+		const struct op *older = LIST_ENTRY(l, struct op, all);
+		if (older == op)
+			break;
+		if (older->source == op->source && older->handle && !older->route.remote)
+			latest_ns = MAX(latest_ns, atomic_load(&older->progress_ns));
+	}
+	return latest_ns;
+}
+
+int64_t fetch_stalled_since(const struct wait *w, int64_t since_ns, int64_t now_ns, bool leaves_peers)
+{
+	struct cache_object *o = w->object;
+	int64_t earliest_ns = now_ns;
+
+	ASSERT_LOCKED(&o->lock);
+	LOCK_GUARD(&o->cache->scheduler->lock);
+	list_for_each (l, &o->ops) {
+		struct op *op = LIST_ENTRY(l, struct op, link);
+		if (op->end <= w->cursor || op->at >= w->read->offset + w->read->length || !op->handle ||
+		    op->cancelled || !list_empty(&op->buffer_wait))
+			continue;
+		bool from_peers = op->route.remote && op->route.remote->is_optional;
+		int64_t stalled_ns =
+			MAX(since_ns, from_peers ? atomic_load(&op->progress_ns) : op_progress_ns(op));
+		if (from_peers && (leaves_peers || now_ns - stalled_ns >= o->timeout_ns)) {
+			transfer_cancel(op);
+			op->cancelled = op->abandoned = true;
+		} else {
+			earliest_ns = MIN(earliest_ns, stalled_ns);
+		}
+	}
+	return earliest_ns;
 }
 
 void fetch_cancel_all(struct cache_object *o)

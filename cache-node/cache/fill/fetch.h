@@ -74,6 +74,7 @@ struct wait {
 	uint64_t cursor; /* all before it has arrived */
 	enum wait_fetch fetch;
 	int64_t started_ns;
+	unsigned extensions; /* of its deadline */
 	int status;
 	struct span *trace;
 	struct answer answer;
@@ -106,6 +107,11 @@ void fetch_cancel_unwanted(struct cache_object *o);
 
 /* Cancels the ops that the source has sent nothing yet; what is still wanted is fetched anew. Under object.lock. */
 void fetch_cancel_unanswered(struct cache_object *o);
+
+/* Since when the source has delivered no block to a fetch that @w needs, at least @since_ns; @now_ns if @w only waits for peers or
+ * buffers. A fetch from peers that has stalled for the object's timeout moves to the source, and with @leaves_peers any does. Under
+ * object.lock. */
+int64_t fetch_stalled_since(const struct wait *w, int64_t since_ns, int64_t now_ns, bool leaves_peers);
 
 /* Cancels all ops of @o. Under object.lock. */
 void fetch_cancel_all(struct cache_object *o);
@@ -213,7 +219,9 @@ void timer_at(struct cache *c, int64_t when_ns);
 void timer_buffer_wait(struct cache *c);
 void timer_add(struct wait *w);
 void timer_remove(struct wait *w);
-/* read.c: ends the waits whose time is over. */
+/* When this process last resumed after it had not run for a while, as far as reads were waiting; 0: never. */
+int64_t timer_resumed_ns(struct cache *c, int64_t now_ns);
+/* read.c: ends the waits whose time is over, or extends their deadlines if the source is not at fault. */
 void waits_expire(struct cache_object *o, int64_t now_ns);
 
 #endif

@@ -21,7 +21,8 @@ static void peer_resume(void *handle)
 	source_op_resume(handle);
 }
 
-static struct cache_remote remote = {.read = peer_read, .cancel = peer_cancel, .resume = peer_resume};
+static struct cache_remote remote = {
+	.read = peer_read, .cancel = peer_cancel, .resume = peer_resume, .is_optional = true};
 
 /* An open object that is read from `peer`, and of which no copy is kept. */
 static struct cache_object *open_streamed(struct rig *rig, const char *key, uint64_t size)
@@ -191,6 +192,31 @@ static void the_pass_in_which_a_peer_fetches_an_object_is_no_use(void **state)
 	assert_int_equal(uses_of(o), 1);
 }
 
+static void a_read_that_peers_stall_comes_from_the_store_which_gets_its_whole_timeout(void **state)
+{
+	struct rig *rig = *state;
+	struct cache_object *o = open_streamed(rig, "table", 512 * MB);
+	struct test_read t;
+
+	o->timeout_ns = 300 * NS_PER_MS;
+	fake_allow(peer, 0);
+	rig_read(o, "table", row(1), 10 * KB); /* an exact range */
+	rig_read(o, "table", 0, MB);           /* whole blocks */
+	assert_int_equal(fake_count(peer, &peer->delivered), 0);
+	close_and_put(o);
+
+	o = open_streamed(rig, "lost", 512 * MB);
+	o->timeout_ns = 20 * NS_PER_MS;
+	fake_allow(rig->source, 0);
+	int64_t began_ns = clock_mono_ns();
+	test_read_start(&t, o, "lost", row(2), 10 * KB, 1);
+	assert_int_equal(test_read_wait(&t), -EIO);
+	assert_true(clock_mono_ns() - began_ns >= 2 * o->timeout_ns);
+	fake_allow(rig->source, UINT64_MAX);
+	fake_allow(peer, UINT64_MAX);
+	close_and_put(o);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -198,6 +224,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(random_reads_of_a_streamed_file_take_only_their_bytes_from_a_peer),
 		T(an_exact_range_that_no_peer_completes_comes_from_the_store),
+		T(a_read_that_peers_stall_comes_from_the_store_which_gets_its_whole_timeout),
 		T(overlapping_and_cancelled_exact_reads_all_end_with_right_bytes),
 		T(read_ahead_without_a_tier_waits_for_a_reader_that_pauses),
 		T(a_block_of_a_reopened_partial_file_is_verified_once),

@@ -287,6 +287,25 @@ static void set_expired(const struct cache_object *o, struct err *err)
 		      (long long)(o->timeout_ns / NS_PER_MS));
 }
 
+#define EXTENSIONS_MAX 10u /* of one wait, so that every read ends */
+
+/* The timeout is the source's. Time spent on peers, on buffers or without a CPU does not count. Under object.lock. */
+static bool wait_extend(struct wait *w, int64_t now_ns)
+{
+	struct cache_object *o = w->object;
+	int64_t since_ns = MAX(w->started_ns, timer_resumed_ns(o->cache, now_ns));
+
+	if (w->extensions++ >= EXTENSIONS_MAX)
+		return false;
+	since_ns = fetch_stalled_since(w, since_ns, now_ns, w->extensions >= EXTENSIONS_MAX / 2);
+	if (since_ns + o->timeout_ns <= now_ns)
+		return false;
+	timer_remove(w);
+	w->read->deadline_ns = since_ns + o->timeout_ns;
+	timer_add(w);
+	return true;
+}
+
 void waits_expire(struct cache_object *o, int64_t now_ns)
 {
 	struct err err;
@@ -294,7 +313,7 @@ void waits_expire(struct cache_object *o, int64_t now_ns)
 	(void)pthread_mutex_lock(&o->lock);
 	list_for_each_safe (l, next, &o->waits) {
 		struct wait *w = LIST_ENTRY(l, struct wait, link);
-		if (w->read->deadline_ns > now_ns)
+		if (w->read->deadline_ns > now_ns || wait_extend(w, now_ns))
 			continue;
 		w->status = -EIO;
 		w->err = err;

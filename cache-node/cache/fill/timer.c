@@ -8,19 +8,41 @@
 #include "cache-node/cache/fill/fetch.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 
 #define BUFFER_RETRY_NS (50 * NS_PER_MS) /* a resume that met a source not yet paused is repeated */
 #define TRIM_NS         (2 * NS_PER_S)
+#define TICK_NS         (250 * NS_PER_MS) /* the thread wakes so often while reads wait ... */
+#define PAUSED_NS       (3 * TICK_NS) /* ... and after a gap this long, the process was stopped or starved */
 
 struct timer {
 	pthread_mutex_t lock; /* guards all fields */
 	pthread_cond_t wake;
-	struct list waits; /* by deadline */
-	int64_t next;      /* when the thread wakes */
+	struct list waits;  /* by deadline */
+	int64_t next;       /* when the thread wakes */
+	int64_t ran_ns;     /* when the process was last seen running while reads waited */
+	int64_t resumed_ns; /* the end of the last gap */
 	bool stop, runs;
 	pthread_t thread;
 };
+
+/* Under timer.lock. */
+static void note_running(struct timer *t, int64_t now)
+{
+	if (!list_empty(&t->waits) && now - t->ran_ns > PAUSED_NS)
+		t->resumed_ns = now;
+	t->ran_ns = MAX(t->ran_ns, now);
+}
+
+int64_t timer_resumed_ns(struct cache *c, int64_t now_ns)
+{
+	struct timer *t = c->scheduler->timer;
+
+	LOCK_GUARD(&t->lock);
+	note_running(t, now_ns);
+	return t->resumed_ns;
+}
 
 /* An object with a wait whose time is over, with a reference; else NULL and when the next one's is. Under timer.lock. */
 static struct cache_object *first_late(struct cache *c, int64_t now, int64_t *next)
@@ -31,7 +53,7 @@ static struct cache_object *first_late(struct cache *c, int64_t now, int64_t *ne
 	struct wait *w = LIST_ENTRY(t->waits.next, struct wait, timed);
 	if (w->read->deadline_ns <= now)
 		return cache_ref(w->object);
-	*next = MIN(*next, w->read->deadline_ns);
+	*next = MIN(now + TICK_NS, w->read->deadline_ns);
 	return NULL;
 }
 
@@ -62,6 +84,7 @@ static void *run(void *arg)
 	while (!t->stop) {
 		int64_t now = clock_mono_ns();
 		t->next = INT64_MAX;
+		note_running(t, now);
 		struct cache_object *late = first_late(c, now, &t->next);
 		(void)pthread_mutex_unlock(&t->lock);
 		if (late) {
@@ -111,15 +134,16 @@ void timer_add(struct wait *w)
 {
 	struct cache *c = w->object->cache;
 	struct timer *t = c->scheduler->timer;
-	int64_t deadline = w->read->deadline_ns;
+	int64_t deadline = w->read->deadline_ns, now = clock_mono_ns();
 	(void)pthread_mutex_lock(&t->lock);
+	note_running(t, now);
 	struct list *at = &t->waits; /* most have the same timeout, so the place is at the end */
 	while (at->prev != &t->waits &&
 	       LIST_ENTRY(at->prev, struct wait, timed)->read->deadline_ns > deadline)
 		at = at->prev;
 	list_add_before(at, &w->timed);
 	(void)pthread_mutex_unlock(&t->lock);
-	timer_at(c, deadline);
+	timer_at(c, MIN(deadline, now + TICK_NS));
 }
 
 void timer_remove(struct wait *w)
