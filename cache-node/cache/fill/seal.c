@@ -84,7 +84,7 @@ struct pass {
 	uint32_t writes;             /* body.writes at the beginning */
 	bool keep;                   /* its pages */
 	bool bad;                    /* a block was */
-	bool unread;                 /* not all could be read, and the body is not to blame */
+	bool unread;                 /* not all was read, and the body is not to blame */
 };
 
 static void drop_block(struct pass *p, uint64_t block, int code)
@@ -150,7 +150,9 @@ static void run(struct work_item *job)
 	struct cache_object *o = p->object;
 	struct cache *c = o->cache;
 
-	if (take_turn(p)) {
+	if (atomic_load(&o->is_split_stripe) && !p->next) {
+		p->unread = true;
+	} else if (take_turn(p)) {
 		workqueue_add(&c->scheduler->sealers, job);
 		return;
 	}

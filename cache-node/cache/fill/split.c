@@ -98,6 +98,7 @@ static int open_stripe(struct relay *r)
 		r->stripe = cache_put(r->stripe);
 		return -EREMOTE;
 	}
+	atomic_store(&r->stripe->is_split_stripe, true);
 	for (size_t i = 0; i < OWNERS_MAX; i++) {
 		uint16_t user = atomic_load(&f->users[i]);
 		if (user)
