@@ -16,7 +16,6 @@ from larder_sampler import REPLACE, LarderSampler, send  # noqa: E402
 SEED = int(os.environ.get("SEED", "1"))
 KIB, MIB = 1 << 10, 1 << 20
 KINDS = {"Snapshot": "", "OnDemand": "  sync: {mode: OnDemand}\n", "writable": "  write: {mode: WriteBack, replicas: 1}\n"}
-HEDGED = 1.05  # on a busy machine, one request in twenty may be sent twice
 NEVER = "  cache: {backgroundLoad: Never}\n"
 
 
@@ -32,6 +31,13 @@ def fetched(origin):
     return origin.stats()["bytes"]
 
 
+def fetched_once(origin, instance, request_size):
+    """The bytes that the store sent, less one request for each hedge, retry and cancelled fetch that the node counted."""
+    sent = fetched(origin)  # first: a request is counted before it reaches the store
+    metrics = {key.split("{")[0]: value for key, value in instance.metrics().items()}
+    return sent - request_size * sum(metrics[f"larder_{name}_total"] for name in ("dataset_hedges", "dataset_retries", "fetches_cancelled"))
+
+
 @pytest.mark.parametrize(("kind", "profile"), [("Snapshot", "LargeFiles"), ("Snapshot", "SmallFiles"), ("writable", None)])
 def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, instance, kind, profile):
     instance.profile = profile
@@ -41,9 +47,10 @@ def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, in
     origin.reset()
     for done, index in enumerate(LarderSampler(range(len(names)), str(instance.mount), names.__getitem__)):
         wait_for("the next files to be fetched", lambda done=done: fetched(origin) >= min(done + 5, len(names)) * size)
-        assert fetched(origin) <= (done + 16) * size * HEDGED
+        assert fetched_once(origin, instance, size) <= (done + 16) * size
         assert (instance.mount / names[index]).read_bytes() == files[names[index]]
-    assert len(names) * size <= fetched(origin) <= len(names) * size * HEDGED
+    assert fetched_once(origin, instance, size) <= len(names) * size
+    wait_for("the store to count its last response", lambda: fetched(origin) >= len(names) * size)
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -57,10 +64,10 @@ def test_an_unprivileged_job_gets_ranges_fetched(origin, instance, kind):
     program = f"from larder_sampler import *; os.setuid(65534); send({directory}, 1, next(chunks({rows})))"
     subprocess.run([sys.executable, "-B", "-c", program], cwd=EXAMPLE, pass_fds=[directory], check=True)
     os.close(directory)
-    wait_for("the ranges", lambda: fetched(origin) == MIB)
+    wait_for("the ranges", lambda: fetched(origin) >= MIB)
     with open(instance.mount / "d/table", "rb", buffering=0) as f:
         assert all(os.pread(f.fileno(), length, at) == data[at:at + length] for _, at, length in rows)
-    assert fetched(origin) == MIB
+    assert fetched_once(origin, instance, MIB // 4) <= MIB
 
 
 @pytest.mark.parametrize("kind", ["Snapshot", pytest.param("writable", marks=pytest.mark.slow)])
@@ -104,10 +111,10 @@ def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, inst
     origin.reset()
     for done, name in enumerate(names[:120], 1):
         assert (instance.mount / name).read_bytes() == files[name]
-        assert done % 8 or fetched(origin) <= (done + 32 * max(done - 31, 0) + 16) * size
+        assert done % 8 or fetched_once(origin, instance, size) <= (done + 32 * max(done - 31, 0) + 16) * size
     if loads:
         wait_for("the load", lambda: fetched(origin) >= 700 * size)
         assert all((instance.mount / name).read_bytes() == files[name] for name in names)
-        assert fetched(origin) <= 1.03 * len(names) * size, "readers find what was loaded"
+        assert fetched_once(origin, instance, size) <= len(names) * size, "readers find what was loaded"
     else:
         assert instance.metric("larder_dataset_load_bytes_total") == 0
