@@ -124,7 +124,7 @@ def hot_file_copies(ctx: Context) -> list[tuple[float, float]]:
           concurrent.futures.ThreadPoolExecutor(24) as pool):
         for number, name in enumerate(shuffled(c.nodes[0], "d")):
             sent, fetched = list(map(sent_bytes, c.nodes)), c.store_bytes()
-            loops = [c.spawn([sys.executable, "-c", "while True: pass"]) for _ in range(number % 2 * 2 * (os.cpu_count() or 1))]
+            loops = [c.spawn([sys.executable, "-c", "while True: pass"]) for _ in range(number % 2 * 8 * (os.cpu_count() or 1))]
             list(pool.map(functools.partial(read_file, name=name), c.nodes))
             for loop in loops:
                 loop.kill()
@@ -181,5 +181,5 @@ def background_work(ctx: Context) -> Figure:
         with tempfile.TemporaryDirectory(dir=ctx.work) as folder:
             return dict(ctx.tool("larder-scale", folder, nodes, files, 10_000, timeout=3600))
     small, large = measure(10, 1_000_000), measure(1000, 100_000_000)
-    ours, baseline = (one["count"] + one["rebalance"] for one in (large, small))
+    ours, baseline = (one["count"] + one["rebalance"] + one["count_after_sync"] for one in (large, small))
     return Figure([ours / baseline], [f"CPU seconds at 10 nodes: {small}; at 1,000: {large}"], f"{ours:.2f} s", f"{baseline:.2f} s")

@@ -2,7 +2,8 @@
  * larder-scale - the background work of one node in a large cluster, with the node's own code in one process.
  *
  * It builds a manifest of FILES files, gives the node a membership of NODES nodes, and caches OBJECTS files that the node owns.
- * Then it measures the CPU time of counting them and of a rebalancing pass. It has no masters and opens no connection.
+ * Then it measures the CPU time of counting them, of a rebalancing pass, and of counting after a sync.
+ * It has no masters and opens no connection.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -21,9 +22,10 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-#define NAME       "default/data"
-#define FILE_BYTES 1000u
-#define KEY_BYTES  48
+#define NAME          "default/data"
+#define FILE_BYTES    1000u
+#define KEY_BYTES     48
+#define CHANGED_FILES 100000u
 
 static const char document[] =
 	"apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: data}\nspec:\n  sources:\n"
@@ -53,23 +55,31 @@ static size_t key_of(uint64_t file, char ret[KEY_BYTES])
 	return (size_t)snprintf(ret, KEY_BYTES, "%06" PRIu64 "/%04" PRIu64, file / 10000, file % 10000);
 }
 
+/* The version after @previous, in which the first CHANGED_FILES files are overwritten; with NULL, the first version. */
 static struct catalog_head build_version(struct catalog *catalog, int dir_fd, const struct dataset *spec,
-					 uint64_t files)
+					 uint64_t files, const struct catalog_head *previous)
 {
+	CLEANUP(manifest_free) struct manifest *before = NULL;
 	CLEANUP(manifest_builder_free) struct manifest_builder *b = NULL;
 	const struct manifest_sink sink = catalog_chunk_sink(catalog);
-	struct catalog_head head = {
-		.version = 1, .config = dataset_config_hash(spec), .committed_ns = clock_wall_ns()};
+	struct catalog_head head = {.version = previous ? previous->version + 1 : 1,
+				    .config = dataset_config_hash(spec),
+				    .committed_ns = clock_wall_ns()};
 	struct manifest_stats stats;
 	char key[KEY_BYTES];
 	struct manifest_entry e = {
 		.type = MANIFEST_FILE, .size = FILE_BYTES, .validator = validator, .path = key};
 
-	must(manifest_builder_new(
-		     &(struct manifest_builder_config){.temp_dir_fd = dir_fd, .memory_max = 256u << 20}, &b),
+	must(previous ? catalog_open(catalog, NAME, &previous->root, &before, &err) : 0,
+	     "the previous version");
+	must(manifest_builder_new(&(struct manifest_builder_config){.temp_dir_fd = dir_fd,
+								    .memory_max = 256u << 20,
+								    .before = before},
+				  &b),
 	     "a builder");
 	for (uint64_t i = 0; i < files; i++) {
 		e.path_len = key_of(i, key);
+		e.validator.bytes[0] = previous && i < CHANGED_FILES ? 'E' : validator.bytes[0];
 		must(manifest_builder_add(b, &e, &err), "adding a file");
 	}
 	must(manifest_builder_finish(b, &sink, &head.root, &stats, &err), "building the manifest");
@@ -173,8 +183,10 @@ static void cache_file(struct node_dataset *d, const struct peer_request *file, 
 	must(read(done[0], &byte, 1) == 1 ? 0 : -EIO, "waiting for a file");
 }
 
-/* Caches the first file that this node owns in each of @objects equal parts of the listing. Returns how many there were. */
-static uint64_t fill(struct node_dataset *d, const struct ring *ring, uint64_t files, uint64_t objects)
+/* Caches the first file that this node owns in each of @objects equal parts of the listing. Returns how many there were, and
+ * adds those that the second version overwrites to *@changed. */
+static uint64_t fill(struct node_dataset *d, const struct ring *ring, uint64_t files, uint64_t objects,
+		     uint64_t *changed)
 {
 	char key[KEY_BYTES];
 	struct peer_request file = {.key = key, .validator = validator, .size = FILE_BYTES};
@@ -189,6 +201,7 @@ static uint64_t fill(struct node_dataset *d, const struct ring *ring, uint64_t f
 			continue;
 		cache_file(d, &file, done);
 		cached++;
+		*changed += i < CHANGED_FILES;
 		i = MAX(i, cached * (files / objects) - 1);
 	}
 	return cached;
@@ -241,18 +254,18 @@ int main(int argc, char **argv)
 	save_members(dir_fd, nodes);
 	const struct datasets_config config = start_parts(dir_fd);
 	must(dataset_file_parse("spec", document, sizeof document - 1, &parsed, &err), "the spec");
-	struct catalog_head head = build_version(config.catalog, dir_fd, parsed->datasets[0], files);
+	struct catalog_head head = build_version(config.catalog, dir_fd, parsed->datasets[0], files, NULL);
 	must(dataset_to_message(parsed->datasets[0], &message), "the spec");
 	must(datasets_new(&config, &all, &err), "the datasets");
 	must(datasets_put(all, message, &err), "the dataset");
 
 	struct node_dataset *d = datasets_find(all, NAME);
 	const struct ring *ring = node_dataset_ring(d);
-	uint64_t cached = fill(d, ring, files, objects);
+	uint64_t changed = 0, cached = fill(d, ring, files, objects, &changed);
 	double count = count_seconds(d, &head, ring, cached), rebalance = rebalance_seconds(d);
-	head.committed_ns = clock_wall_ns();
+	head = build_version(config.catalog, dir_fd, parsed->datasets[0], files, &head);
 	(void)printf("{\"objects\": %" PRIu64
 		     ", \"count\": %.6f, \"rebalance\": %.6f, \"count_after_sync\": %.6f}\n",
-		     cached, count, rebalance, count_seconds(d, &head, ring, cached));
+		     cached, count, rebalance, count_seconds(d, &head, ring, cached - changed));
 	_exit(fflush(stdout) != 0); /* the threads of a node live as long as its process */
 }

@@ -91,6 +91,7 @@ struct node_dataset {
 	int last_error;
 	uint64_t slow_publishes; /* see node_dataset_note_slow_publish() */
 	struct reach reach;
+	struct usage_suspects suspects;
 	struct usage_state usage;
 	struct namespace_usage writes; /* see pending_refresh() */
 	char format_obstacle[64];      /* as in WriteStatus */
@@ -138,6 +139,7 @@ struct datasets {
 	struct masters *_Atomic masters; /* NULL: not connected yet */
 	struct task_scheduler scheduler;
 	struct usage_counter usage;
+	struct dataset_walker walker;
 	struct rebalancer rebalancer;
 	pthread_mutex_t lock;    /* guards all below */
 	pthread_cond_t returned; /* a reference came back */

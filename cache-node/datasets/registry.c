@@ -59,6 +59,7 @@ static void destroy(struct node_dataset *d)
 	cache_dataset_forget(d->all->config.cache, d->number);
 	peers_set_dataset(d->all->config.peers, d->number, NULL, NULL, 0, 0);
 	rebalance_done(&d->rebalance);
+	(void)mem_free(d->suspects.hashes);
 	(void)source_set_free(d->set, d->all->config.cache);
 	syncing_forget(&d->want);
 	(void)conflicts_free(d->conflicts);

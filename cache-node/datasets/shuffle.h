@@ -34,7 +34,7 @@ struct shuffle {
 /* Notes an open. Returns whether the reads are shuffled. */
 bool shuffle_note(struct shuffle *s, uint64_t ordinal, bool cold, int64_t now_ns);
 
-/* The same for a dataset without a listing, by the file's key in source number @source. */
+/* The same for a dataset without a listing, by the file's path @key and the number of its source. */
 bool shuffle_note_key(struct shuffle *s, uint16_t source, const char *key, bool cold, int64_t now_ns);
 
 /* The entries [*ret_from, *ret_end) that a recognized shuffle probably draws from. The end may lie beyond the listing. */

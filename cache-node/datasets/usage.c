@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
@@ -18,8 +19,9 @@
 #define CHEAP_NS  (200 * NS_PER_MS) /* a count that takes less is repeated whenever it is wanted */
 #define OTHERS_NS (60 * NS_PER_S) /* other datasets may cache the same objects; that shows within this time */
 #define ENTRIES_PER_OBJECT \
-	16u              /* of a manifest are scanned in the time that a walk needs for one cached object */
-#define RECORD_BYTES 40u /* of a dataset in the answer to PEER_USAGE */
+	16u /* of a manifest are scanned in the time that a walk needs for one cached object */
+#define SUSPECTS_MAX (1u << 18) /* and changes of one sync; beyond, a count looks up every object again */
+#define RECORD_BYTES 40u        /* of a dataset in the answer to PEER_USAGE */
 
 _Static_assert(CACHE_DATASETS_MAX *RECORD_BYTES <= PEER_CHUNK_BYTES, "the answer is one frame");
 
@@ -31,7 +33,93 @@ struct count {
 	struct usage *usage;
 	struct manifest *manifest; /* NULL: this node does not hold it */
 	int64_t committed_ns;      /* of the version */
+	bool knows_suspects;       /* else this count looks up every object, and collects them */
+	bool lost_suspect;         /* there was no room for one */
+	size_t changes;            /* that the comparison with the previous version has found */
 };
+
+static uint64_t name_hash(const char *name, size_t len)
+{
+	const struct hash256 hash = hash256_of(name, len);
+
+	return get_le64(hash.bytes);
+}
+
+/* ---- suspects ---- */
+
+static int compare_hashes(const void *a, const void *b)
+{
+	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+static int add_suspect(struct usage_suspects *s, const char *key, size_t len)
+{
+	if (s->count == s->room) {
+		size_t room = MAX(2 * s->room, (size_t)64);
+		uint64_t *more = room <= SUSPECTS_MAX ? mem_resize(s->hashes, room, sizeof *more) : NULL;
+		if (!more)
+			return -ENOMEM;
+		s->hashes = more;
+		s->room = room;
+	}
+	s->hashes[s->count++] = name_hash(key, len);
+	return 0;
+}
+
+static bool is_suspect(const struct usage_suspects *s, const char *key)
+{
+	uint64_t hash = s->count ? name_hash(key, strlen(key)) : 0;
+
+	return s->count && bsearch(&hash, s->hashes, s->count, sizeof hash, compare_hashes);
+}
+
+static int note_change(void *ctx, enum manifest_change kind, const struct manifest_entry *old,
+		       const struct manifest_entry *new_)
+{
+	struct count *c = ctx;
+
+	(void)kind, (void)new_;
+	if (++c->changes > SUSPECTS_MAX)
+		return -E2BIG;
+	if (!old || old->type != MANIFEST_FILE)
+		return 0;
+	return old->key ? add_suspect(&c->dataset->suspects, old->key, old->key_len)
+			: add_suspect(&c->dataset->suspects, old->path, old->path_len);
+}
+
+/* The suspects are now complete for @head. */
+static void settle_suspects(struct usage_suspects *s, const struct catalog_head *head)
+{
+	if (s->count)
+		qsort(s->hashes, s->count, sizeof *s->hashes, compare_hashes);
+	s->version = head->version;
+	s->config = head->config;
+	s->root = head->root;
+}
+
+/* Carries the suspects over from the previous version, at the cost of the chunks that differ. False: they were discarded. */
+static bool update_suspects(struct count *c, const struct catalog_head *head)
+{
+	CLEANUP(manifest_free) struct manifest *old = NULL;
+	struct usage_suspects *s = &c->dataset->suspects;
+	bool usable = s->version && s->config == head->config;
+
+	if (usable && s->version == head->version && hash256_compare(&s->root, &head->root) == 0)
+		return true;
+	if (usable && s->version + 1 == head->version &&
+	    versions_open_held(c->dataset, &s->root, &old) == 0 &&
+	    manifest_diff_run(old, c->manifest, &(struct manifest_diff){note_change, c}, NULL) == 0) {
+		settle_suspects(s, head);
+		return true;
+	}
+	(void)mem_free(s->hashes);
+	*s = (struct usage_suspects){.version = 0};
+	return false;
+}
+
+/* ---- counting ---- */
 
 static int count_file(void *ctx, const struct manifest_found *f)
 {
@@ -83,10 +171,21 @@ static bool is_listed(const struct count *c, const struct peer_request *file)
 	       validator_equal(&f.e.validator, &file->validator);
 }
 
+static bool is_outdated(struct count *c, const struct peer_request *file)
+{
+	struct usage_suspects *s = &c->dataset->suspects;
+
+	if ((c->knows_suspects && !is_suspect(s, file->key)) || is_listed(c, file))
+		return false;
+	if (!c->knows_suspects && add_suspect(s, file->key, strlen(file->key)) != 0)
+		c->lost_suspect = true;
+	return true;
+}
+
 /* An object that was used since the version was made is taken to be part of it, and so is any if the manifest is not here. */
 static int count_object(void *ctx, const struct cache_entry *e)
 {
-	const struct count *c = ctx;
+	struct count *c = ctx;
 	struct cache *cache = c->dataset->all->config.cache;
 	struct peer_request file;
 
@@ -95,7 +194,7 @@ static int count_object(void *ctx, const struct cache_entry *e)
 	enum identity identity = objects_identify(c->dataset, e, &file);
 	if (identity == IDENTITY_UNKNOWN ||
 	    (e->size != file.size && cache_peek(cache, &file.file, file.size) == file.size) ||
-	    (c->manifest && e->used_ns < c->committed_ns && !is_listed(c, &file)))
+	    (c->manifest && e->used_ns < c->committed_ns && is_outdated(c, &file)))
 		return 0;
 	uint64_t cached = e->complete ? e->size : cache_peek(cache, &e->id, e->size);
 	c->usage->local += cached;
@@ -125,12 +224,21 @@ int usage_count(struct node_dataset *d, const struct catalog_head *head, const s
 	if (m)
 		manifest_stats_get(m, &stats);
 	cache_dataset_stats_get(d->all->config.cache, d->number, &held);
-	struct count c = {d, ring, head->config, with_total, ret, m, head->committed_ns};
+	struct count c = {.dataset = d,
+			  .ring = ring,
+			  .config = head->config,
+			  .with_total = with_total,
+			  .usage = ret,
+			  .manifest = m,
+			  .committed_ns = head->committed_ns};
 	if (m &&
 	    (with_total || stats.entries <= MAX(SMALL_ENTRIES_MAX, ENTRIES_PER_OBJECT * held.cached_objects)))
 		return manifest_scan(m, 0, UINT64_MAX, count_file, &c);
+	c.knows_suspects = m && update_suspects(&c, head);
 	if (held.cached_objects)
 		r = cache_walk(d->all->config.cache, d->number, INT64_MIN, &(size_t){0}, count_object, &c);
+	if (m && !r && !c.knows_suspects && !c.lost_suspect)
+		settle_suspects(&d->suspects, head);
 	ret->total = stats.bytes;
 	ret->local = MIN(ret->local, ret->total);
 	return r;
@@ -286,13 +394,6 @@ void usage_describe(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 
 /* ---- the other nodes ---- */
 
-static uint64_t name_hash(const char *name)
-{
-	const struct hash256 hash = hash256_of(name, strlen(name));
-
-	return get_le64(hash.bytes);
-}
-
 struct answer {
 	uint8_t *bytes;
 	size_t len;
@@ -305,8 +406,8 @@ static void add_record(void *ctx, struct node_dataset *d)
 
 	LOCK_GUARD(&d->lock);
 	usage_describe(d, &s);
-	const uint64_t fields[RECORD_BYTES / 8] = {name_hash(d->name), s.shown_version, s.placement,
-						   s.content_bytes, s.primary_bytes};
+	const uint64_t fields[RECORD_BYTES / 8] = {name_hash(d->name, strlen(d->name)), s.shown_version,
+						   s.placement, s.content_bytes, s.primary_bytes};
 	for (size_t i = 0; s.content_bytes && i < LENGTH(fields); i++, a->len += 8)
 		put_le64(a->bytes + a->len, fields[i]);
 }
@@ -341,7 +442,7 @@ static void add_answers(Larder__V1__DatasetStatus *s, const struct peer_exchange
 	char name[DATASET_FULL_MAX];
 
 	(void)snprintf(name, sizeof name, "%s/%s", s->namespace_, s->name);
-	uint64_t hash = name_hash(name);
+	uint64_t hash = name_hash(name, strlen(name));
 	for (size_t i = 0; i < count; i++)
 		for (size_t at = 0; at + RECORD_BYTES <= answers[i].reply_len; at += RECORD_BYTES) {
 			const uint8_t *record = answers[i].reply + at;

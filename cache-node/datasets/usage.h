@@ -3,7 +3,7 @@
  *
  * The cache's own counters cannot tell: they include older versions and file system overhead. One thread counts, only when a status
  * is wanted and the cache has changed, and spends at most a tenth of its time on a large dataset. It walks what is cached, so a
- * node's work follows its own share. It scans the manifest instead only where that is about as short, since it needs no disk.
+ * node's work follows its own share, and looks up only the keys that a sync changed. It scans the manifest instead only where that is about as short, since it needs no disk.
  */
 #ifndef CACHE_NODE_DATASETS_USAGE_H
 #define CACHE_NODE_DATASETS_USAGE_H
@@ -30,6 +30,15 @@ struct usage_state {
 	struct cache_dataset_stats before; /* when the count began */
 	uint64_t node_changes;             /* the same for the whole cache */
 	int64_t counted_ns, took_ns;
+};
+
+/* The keys that may be cached although a version lacks them, so that a count looks only those up in its manifest. In a dataset;
+ * only the counting thread uses it. */
+struct usage_suspects {
+	uint64_t version, config; /* that they are complete for; version 0: none */
+	struct hash256 root;
+	uint64_t *hashes; /* of the keys; owned */
+	size_t count, room;
 };
 
 /* In struct datasets. */

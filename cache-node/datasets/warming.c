@@ -7,7 +7,6 @@
 #include <string.h>
 
 #include "cache-node/datasets/internal.h"
-#include "cache-node/datasets/survey.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -19,10 +18,11 @@
 	4 /* in a row that the owners had already, after which another node is taken to be ahead */
 #define JUDGED_BYTES \
 	(UINT64_C(32) << 20) /* loaded on this node, from which on half of it must still be cached */
-#define POLL_NS         (20 * NS_PER_MS)
-#define PULL_TIMEOUT_NS (60 * NS_PER_S)
-#define PAUSE_NS        (60 * NS_PER_S)  /* before the next load ... */
-#define FAILED_PAUSE_NS (600 * NS_PER_S) /* ... and after one that failed */
+#define FOUND_MEMORY_MAX ((size_t)32 << 20) /* for the files of a dataset that has no manifest */
+#define POLL_NS          (20 * NS_PER_MS)
+#define PULL_TIMEOUT_NS  (60 * NS_PER_S)
+#define PAUSE_NS         (60 * NS_PER_S)  /* before the next load ... */
+#define FAILED_PAUSE_NS  (600 * NS_PER_S) /* ... and after one that failed */
 
 struct warming {
 	struct node_dataset *dataset; /* a reference */
@@ -260,56 +260,106 @@ static bool has_listing(const struct node_dataset *d)
 	return d->set->spec->sync.mode != SYNC_ON_DEMAND && !d->set->spec->write.enabled;
 }
 
-static int visit_surveyed(struct warming *w, uint16_t source, const struct survey_list *files, uint64_t start)
+/* A file of a dataset that has no manifest. */
+struct found_file {
+	struct found_file *next;
+	uint64_t size;
+	uint16_t source;
+	struct validator validator;
+	char key[];
+};
+
+/* What a walk has found. */
+struct found_files {
+	struct node_dataset *dataset;
+	struct found_file *first; /* owned */
+	struct manifest_stats stats;
+	uint64_t entries_left;
+	size_t memory;
+};
+
+/* -E2BIG once no entries are left, -EOVERFLOW beyond FOUND_MEMORY_MAX. */
+static int add_found(void *ctx, const struct manifest_found *object)
 {
+	struct found_files *files = ctx;
+	size_t len;
+
+	if (!is_wanted(files->dataset))
+		return -ECANCELED;
+	if (!files->entries_left--)
+		return -E2BIG;
+	if (!object)
+		return 0;
+	const char *key = manifest_key(object, &len);
+	files->memory += sizeof(struct found_file) + len + 1;
+	if (files->memory > FOUND_MEMORY_MAX)
+		return -EOVERFLOW;
+	struct found_file *f = mem_calloc(1, sizeof *f + len + 1);
+	if (!f)
+		return -ENOMEM;
+	f->next = files->first;
+	f->size = object->e.size;
+	f->source = object->e.source;
+	f->validator = object->e.validator;
+	memcpy(f->key, key, len);
+	files->first = f;
+	files->stats.entries = ++files->stats.files;
+	files->stats.bytes += f->size;
+	return 0;
+}
+
+/* Visits all files, from number @start on and around. */
+static int visit_found(struct warming *w, const struct found_files *files, uint64_t start)
+{
+	const struct found_file *file = files->first;
 	struct manifest_found f;
 	int r = 0;
 
-	for (size_t i = 0; !r && i < files->count; i++) {
-		const struct survey_file *file = files->items[(start + i) % files->count];
+	for (uint64_t i = 0; !r && i < start + files->stats.files; i++) {
 		f.e = (struct manifest_entry){.type = MANIFEST_FILE,
-					      .source = source,
+					      .source = file->source,
 					      .size = file->size,
 					      .validator = file->validator,
 					      .key = file->key,
 					      .key_len = strlen(file->key)};
-		r = visit_file(w, &f);
+		r = i < start ? 0 : visit_file(w, &f);
+		file = file->next ? file->next : files->first;
 	}
 	int last = finish_batch(w);
 	return r ? r : last;
 }
 
-/* As warm(), but asks the store what lies in the directory that the shuffle draws from. */
-static int warm_unlisted(struct warming *w, struct survey_list *files)
+/* As warm(), but walks the directory that the shuffle draws from. */
+static int warm_unlisted(struct warming *w, struct found_files *files)
 {
 	struct node_dataset *d = w->dataset;
-	struct manifest_stats stats = {.entries = 0};
+	const struct dataset_walker *walker = &d->all->walker;
 
 	(void)pthread_mutex_lock(&d->lock);
-	const struct shuffle shuffle = d->shuffle;
-	const struct source_set *set = d->set;
-	struct source *source = shuffle.source < set->spec->source_count ? set->list[shuffle.source] : NULL;
+	struct shuffle shuffle = d->shuffle;
+	w->head.config = d->set->config;
 	(void)pthread_mutex_unlock(&d->lock);
-	if (!source)
+	if (!walker->walk)
 		return 0;
-	w->head.config = set->config;
-	int r = survey_run(&(struct survey_request){source, &set->spec->sources[shuffle.source],
-						    shuffle.directory, shuffle.evidence * SHUFFLE_SAMPLE,
-						    &d->progress.stop},
-			   files);
+	if (*shuffle.directory) /* paths have no slash at their end */
+		shuffle.directory[strlen(shuffle.directory) - 1] = 0;
+	files->entries_left = shuffle.evidence * SHUFFLE_SAMPLE;
+	int r = walker->walk(walker->ctx, d, shuffle.directory, add_found, files);
 	if (r == -E2BIG) { /* too few of them were opened so far */
 		LOCK_GUARD(&d->lock);
 		d->shuffle.needed = 2 * shuffle.evidence;
 		return -ECANCELED;
 	}
-	stats.entries = stats.files = files->count;
-	for (size_t i = 0; i < files->count; i++)
-		stats.bytes += files->items[i]->size;
-	if (r || !fits(w, &stats, stats.entries))
+	if (r || !files->first || !fits(w, &files->stats, files->stats.entries))
 		return r ? r : -ENOSPC; /* the longer pause, since listing costs requests */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
-		  LOG_STR("dataset", d->name), LOG_INT("entries", files->count), NULL);
-	return visit_surveyed(w, shuffle.source, files, (uint64_t)shuffle.opened_ns);
+		  LOG_STR("dataset", d->name), LOG_INT("entries", files->stats.files), NULL);
+	return visit_found(w, files, (uint64_t)shuffle.opened_ns % files->stats.files);
+}
+
+void datasets_set_walker(struct datasets *all, struct dataset_walker walker)
+{
+	all->walker = walker;
 }
 
 static void *run(void *arg)
@@ -324,9 +374,12 @@ static void *run(void *arg)
 	(void)pthread_mutex_lock(&d->lock);
 	bool listed = has_listing(d);
 	(void)pthread_mutex_unlock(&d->lock);
-	struct survey_list files = {.items = NULL};
+	struct found_files files = {.dataset = d};
 	int r = listed ? warm(w) : warm_unlisted(w, &files);
-	survey_list_done(&files);
+	for (struct found_file *f = files.first, *next; f; f = next) {
+		next = f->next;
+		(void)mem_free(f);
+	}
 	bool failed = r && r != -ECANCELED && r != -EALREADY;
 	if (failed)
 		log_write(LOG_INFO, "the background load stopped", LOG_STR("dataset", d->name),
@@ -367,8 +420,7 @@ void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry 
 
 	(void)pthread_mutex_lock(&d->lock);
 	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, cold, now_ns)
-				       : shuffle_note_key(&d->shuffle, e->source,
-							  e->key_len ? e->key : e->path, cold, now_ns);
+				       : shuffle_note_key(&d->shuffle, e->source, e->path, cold, now_ns);
 	bool starts = shuffled && cold && !d->warming && now_ns >= d->warm_after_ns &&
 		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
 	d->warming |= starts;

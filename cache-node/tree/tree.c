@@ -188,6 +188,31 @@ int tree_walk(struct file_tree *t, const char *path, tree_visit_fn *visit, void 
 	return r;
 }
 
+struct object_visitor {
+	int (*visit)(void *ctx, const struct manifest_found *object);
+	void *ctx;
+};
+
+static int visit_object(void *ctx, const struct tree_attr *a)
+{
+	const struct object_visitor *v = ctx;
+	struct manifest_found object;
+
+	tree_describe_object(a, &object);
+	int r = v->visit(v->ctx, a->stored_size && !a->is_staged ? &object : NULL);
+	return r < 0 ? r : TREE_DESCEND;
+}
+
+int tree_walk_objects(void *volumes, struct node_dataset *d, const char *path,
+		      int (*visit)(void *ctx, const struct manifest_found *object), void *ctx)
+{
+	CLEANUP(tree_close) struct file_tree *t = NULL;
+	struct err err = {0};
+
+	int r = tree_open(volumes, d, 0, 0, &t, &err);
+	return r ? r : tree_walk(t, path, visit_object, &(struct object_visitor){visit, ctx}, &err);
+}
+
 /* ---- by key ---- */
 
 int tree_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,
