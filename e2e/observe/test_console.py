@@ -119,6 +119,7 @@ def test_files_outside_the_version_show_the_nodes_that_cache_them(folder, instan
         c.serve(sync={"mode": mode})
         for n in range(101):
             assert request(f"{c.endpoint}/bucket/new/{n:03}", "x" * 998, "PUT")[0] == 200
+        wait_for("the last listing to expire", (c.nodes[1].mount / "new/099").exists)
         assert len((c.nodes[1].mount / "new/099").read_bytes()) == 1000
         url = console_url(c.log()) + "api/files?dataset=data&path=new"
         entries = wait_for("the reader's copy", lambda: get(url)["entries"], 60, lambda found: "node-2" in str(found[99]["nodes"]))
