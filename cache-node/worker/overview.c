@@ -132,7 +132,7 @@ static void add_staging_problems(struct overview *o, struct origin from, const L
 		add_problem(o, from, 0, text, "Add nodes, or free their staging space.");
 	if (w->staging_full)
 		add_problem(o, from, 0, "the node's staging area is full for this dataset",
-			    "Delete Scratch files, let uploads finish, or enlarge the node's first disk.");
+			    "Delete Scratch files, let uploads finish, or enlarge the node's disks.");
 }
 
 static void add_dataset_problems(struct overview *o, struct origin from, const Larder__V1__DatasetStatus *s)

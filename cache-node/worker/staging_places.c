@@ -28,12 +28,22 @@ static void remember(struct finding *f, const char *path)
 		f->record_len += (size_t)snprintf(f->record + f->record_len, room, "%s\n", path);
 }
 
+static bool is_known(const struct finding *f, int fd)
+{
+	const struct staging_layout *layout = &f->config->layout;
+	bool known = staging_is_same_place(fd, f->config->disk_fd);
+
+	for (size_t i = 0; i < layout->other_count; i++)
+		known |= staging_is_same_place(fd, layout->other_fds[i]);
+	return known;
+}
+
 /* Whether the directory has staged data, and was added. */
 static bool add_other(struct finding *f, int fd, const char *path)
 {
 	struct staging_layout *layout = &f->config->layout;
 
-	if (staging_is_same_place(fd, f->config->disk_fd) || !staging_has_files(fd))
+	if (is_known(f, fd) || !staging_has_files(fd))
 		return false;
 	if (layout->other_count == STAGING_OTHERS_MAX) {
 		log_write(LOG_ERROR, "too many disks have staged data; ignoring this one",
@@ -82,7 +92,17 @@ static void add_former(struct finding *f, const char *path, bool is_recorded)
 	}
 }
 
-/* The first disk that works gets new data. Without one the state directory does, within the same limit. */
+static void add_disk(struct finding *f, int fd, uint64_t bytes_max)
+{
+	struct staging_layout *layout = &f->config->layout;
+
+	if (is_known(f, fd) || layout->other_count == STAGING_OTHERS_MAX)
+		return;
+	layout->disk_bytes_max[layout->disk_count++] = bytes_max;
+	layout->other_fds[layout->other_count++] = fd;
+}
+
+/* All disks that work get new data, and the first one is the main place. Without any the state directory is, within its limit. */
 static void add_configured(struct finding *f)
 {
 	const struct node_config *n = f->search->node;
@@ -95,17 +115,18 @@ static void add_configured(struct finding *f)
 						    n->cache.keep_free_max ? 0 : n->cache.keep_free_percent};
 	for (size_t i = 0; i < n->disk_count; i++) {
 		int fd = f->search->tier_fds[i];
-		if (fd >= 0 && c->disk_fd == f->search->state_fd) {
+		if (fd < 0)
+			continue;
+		if (c->disk_fd == f->search->state_fd) {
 			c->disk_fd = fd;
 			c->bytes_max = n->disks[i].bytes_max;
 			c->layout.gathers = true;
-			(void)flock(fd, LOCK_SH | LOCK_NB); /* keeps a mounter from retiring it */
-			(void)add_other(f, f->search->state_fd, n->state);
-			remember(f, n->disks[i].path);
-		} else if (fd >= 0 && add_other(f, fd, n->disks[i].path)) {
-			remember(f, n->disks[i].path);
 		}
+		add_disk(f, fd, n->disks[i].bytes_max);
+		(void)flock(fd, LOCK_SH | LOCK_NB); /* keeps a mounter from retiring it */
+		remember(f, n->disks[i].path);
 	}
+	(void)add_other(f, f->search->state_fd, n->state);
 }
 
 void staging_places_find(const struct staging_search *search, struct volumes_config *config,

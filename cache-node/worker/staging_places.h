@@ -1,5 +1,5 @@
 /*
- * staging_places - finds the directories in which this node has staged data, and chooses the one that gets new data.
+ * staging_places - finds the directories in which this node has staged data, and chooses those that get new data.
  *
  * The state directory records which disks were used, so that a disk that is no longer configured is still found.
  */

@@ -64,7 +64,9 @@ int orphans_keep(struct volume *v, struct blob_id id, int64_t restored_ns)
 
 	int r = link_aside(v, v->staging.dir_fd, name.text, restored_ns);
 	for (size_t i = 0; !r && i < v->staging.other_count; i++)
-		r = link_aside(v, v->staging.other_fds[i], name.text, restored_ns);
+		r = v->staging.other_fds[i] < 0
+			    ? 0
+			    : link_aside(v, v->staging.other_fds[i], name.text, restored_ns);
 	return r;
 }
 

@@ -152,7 +152,7 @@ int volume_repair(struct volume *v)
 	r = staging_gather(&v->staging, &v->stopping);
 	if (failure)
 		return volume_fail(v, "some staged data has too few copies; retrying", err_text(failure));
-	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data to the first cache disk; retrying",
+	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data off a former cache disk; retrying",
 					      err_text(r))
 				: r;
 }

@@ -53,5 +53,6 @@ void volumes_describe(struct volumes *all, Larder__V1__WriteStatus *status)
 void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit)
 {
 	*ret_bytes = all ? all->space.bytes : 0;
-	*ret_limit = all && all->space.bytes_max != UINT64_MAX ? all->space.bytes_max : 0;
+	*ret_limit =
+		all && staging_space_limit(&all->space) != UINT64_MAX ? staging_space_limit(&all->space) : 0;
 }

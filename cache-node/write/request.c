@@ -25,6 +25,8 @@ void volume_note_format(struct volume *v, const NsReply *reply)
 	for (uint32_t known = v->format;
 	     known < format && !atomic_compare_exchange_weak(&v->format, &known, format);)
 		;
+	if (format >= 2 && !v->staging.spreads)
+		v->staging.spreads = true;
 }
 
 static uint32_t path_max_of(const struct dataset *spec)

@@ -9,19 +9,17 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/statvfs.h>
 #include <unistd.h>
 
+#include "cache-node/write/staging_disks.h"
 #include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/hash.h"
 
-#define DIRECTORY     "staging"
-#define MAGIC         0x31424c4cu /* "LLB1" */
-#define DATA_AT       ((uint64_t)BLOB_DATA_OFFSET)
-#define COPY_PREFIX   "copy-"
-#define KEEP_FREE_MAX (UINT64_C(1) << 30) /* a master's log may lie on the same disk */
-#define RESERVE_MAX   (UINT64_C(16) << 30)
+#define DIRECTORY   "staging"
+#define MAGIC       0x31424c4cu /* "LLB1" */
+#define DATA_AT     ((uint64_t)BLOB_DATA_OFFSET)
+#define COPY_PREFIX "copy-"
 
 struct blob_name blob_name_of(struct blob_id id)
 {
@@ -41,7 +39,7 @@ bool blob_parse_name(const char *name, struct blob_id *ret)
 	return strcmp(canonical.text, name) == 0;
 }
 
-/* ---- space ---- */
+/* ---- files ---- */
 
 static uint64_t disk_bytes(uint64_t file_bytes)
 {
@@ -55,74 +53,35 @@ static uint64_t disk_bytes_of(int dir_fd, const char *name)
 	return fstatat(dir_fd, name, &st, 0) == 0 ? disk_bytes((uint64_t)st.st_size) : 0;
 }
 
-static void charge(struct staging *s, uint64_t delta)
+static void delete_in(struct staging *s, size_t place, const char *name)
 {
-	s->bytes += delta;
-	s->space->bytes += delta;
-}
-
-static void delete_in(struct staging *s, int dir_fd, const char *name)
-{
+	int dir_fd = staging_place_fd(s, place);
 	uint64_t bytes = disk_bytes_of(dir_fd, name);
 
 	if (unlinkat(dir_fd, name, 0) == 0)
-		charge(s, -bytes);
+		staging_charge(s, place, -bytes);
 }
 
 static void delete_file(struct staging *s, const char *name)
 {
-	for (size_t i = 0; i < s->other_count; i++)
-		delete_in(s, s->other_fds[i], name);
-	delete_in(s, s->dir_fd, name);
+	for (size_t place = s->other_count + 1; place--;)
+		delete_in(s, place, name);
 }
 
-/* The cache evicts once less than keep_free_percent is free. Staging stops a little below that, so that it can
- * displace the cache. */
-static uint64_t room_on_disk(const struct staging *s)
+static bool has_file(const struct staging *s, size_t place, const char *name)
 {
-	struct statvfs fs;
-
-	if (fstatvfs(s->dir_fd, &fs) != 0 || !fs.f_blocks)
-		return UINT64_MAX / 2;
-	uint64_t size = fs.f_blocks * fs.f_frsize, available = fs.f_bavail * fs.f_frsize;
-	uint64_t margin = MAX(MIN(size / 50, KEEP_FREE_MAX), size / 125 * s->space->layout.keep_free_percent);
-	return available - MIN(available, margin);
+	return faccessat(staging_place_fd(s, place), name, F_OK, 0) == 0;
 }
 
-/* The size of the staging area if its disk can take @on_disk more bytes. */
-static uint64_t capacity_of(const struct staging *s, uint64_t on_disk)
+/* Where a further copy of @name belongs. It replaces the one that readers find first, unless that is on a former disk. */
+static size_t place_for_copy(const struct staging *s, const char *name)
 {
-	uint64_t used = s->space->bytes;
+	size_t count = staging_writable_places(s);
 
-	return MIN(s->space->bytes_max, used + on_disk);
-}
-
-static uint64_t reserve_of(uint64_t capacity)
-{
-	return MIN(capacity / 4, RESERVE_MAX);
-}
-
-static uint64_t room_within(const struct staging *s, uint64_t capacity)
-{
-	uint64_t used = s->space->bytes, own = s->bytes, guaranteed = s->guaranteed_bytes;
-	uint64_t room = capacity - MIN(capacity, used);
-	uint64_t shared = room - MIN(room, reserve_of(capacity)), tenant = own + s->sibling_bytes;
-
-	/* In the last part before the reserve, a tenant grows only while it holds less than is free, so some room is left. */
-	if (s->space->has_tenants)
-		shared = MAX(shared - MIN(shared, reserve_of(capacity) / 2),
-			     (shared - MIN(shared, tenant)) / 2);
-	return MAX(shared, MIN(room, guaranteed - MIN(guaranteed, own)));
-}
-
-uint64_t staging_reserve(const struct staging *s)
-{
-	return reserve_of(capacity_of(s, room_on_disk(s)));
-}
-
-uint64_t staging_room(const struct staging *s)
-{
-	return room_within(s, capacity_of(s, room_on_disk(s)));
+	for (size_t place = 0; count > 1 && place < count; place++)
+		if (has_file(s, place, name))
+			return place;
+	return staging_choose_place(s);
 }
 
 /* ---- directories ---- */
@@ -155,18 +114,26 @@ int staging_each_file(const struct staging *s, int (*visit)(void *ctx, const cha
 	int r = staging_each_name(s->dir_fd, visit, ctx);
 
 	for (size_t i = 0; !r && i < s->other_count; i++)
-		r = staging_each_name(s->other_fds[i], visit, ctx);
+		r = s->other_fds[i] < 0 ? 0 : staging_each_name(s->other_fds[i], visit, ctx);
 	return r;
 }
 
-/* Opens a file in whichever place has it. The main one is tried again last, because the file may just have been moved there. */
-static int open_anywhere(const struct staging *s, const char *name, int flags)
+/* Opens a file in whichever place has it. All are tried twice, because the file may just have been moved. A disk that fails
+ * does not hide the others. */
+static int open_anywhere(const struct staging *s, const char *name, int flags, size_t *ret_place)
 {
-	int fd = openat(s->dir_fd, name, flags, 0600);
+	size_t count = s->other_count + 1;
+	int error = ENOENT;
 
-	for (size_t i = 0; s->other_count && fd < 0 && errno == ENOENT && i <= s->other_count; i++)
-		fd = openat(i < s->other_count ? s->other_fds[i] : s->dir_fd, name, flags, 0600);
-	return fd;
+	for (size_t i = 0; i < 2 * count - 1; i++) {
+		int dir_fd = staging_place_fd(s, *ret_place = i % count);
+		int fd = dir_fd < 0 ? -1 : openat(dir_fd, name, flags);
+		if (fd >= 0)
+			return fd;
+		error = dir_fd < 0 || errno == ENOENT ? error : errno;
+	}
+	errno = error;
+	return -1;
 }
 
 static int copy_content(int from, int to)
@@ -180,26 +147,27 @@ static int copy_content(int from, int to)
 	return r ? r : fdatasync(to) != 0 ? -errno : 0;
 }
 
-/* Makes a durable copy of a file of @from_fd in the main place, where it replaces one of the same name. */
-static int copy_to_main(const struct staging *s, int from_fd, const char *name)
+/* Makes a durable copy of a file of @from_fd in @to_fd, where it replaces one of the same name. */
+static int copy_file(int from_fd, int to_fd, const char *name)
 {
 	char temporary[32];
 
 	(void)snprintf(temporary, sizeof temporary, COPY_PREFIX "%d", gettid());
 	CLEANUP(fd_close) int from = openat(from_fd, name, O_RDONLY | O_CLOEXEC);
 	CLEANUP(fd_close)
-	int to = from < 0 ? -1 : openat(s->dir_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+	int to = from < 0 ? -1 : openat(to_fd, temporary, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
 	int r = to < 0 ? -errno : copy_content(from, to);
-	if (!r && (renameat(s->dir_fd, temporary, s->dir_fd, name) != 0 || fsync(s->dir_fd) != 0))
+	if (!r && (renameat(to_fd, temporary, to_fd, name) != 0 || fsync(to_fd) != 0))
 		r = -errno;
 	if (r)
-		(void)unlinkat(s->dir_fd, temporary, 0);
+		(void)unlinkat(to_fd, temporary, 0);
 	return r;
 }
 
 /* One directory of a dataset, while its files are visited. */
 struct visit {
 	struct staging *staging;
+	size_t place;
 	int dir_fd;
 	const atomic_bool *stop;
 	int error; /* of the last file that stayed behind */
@@ -213,7 +181,7 @@ static int take_journal(const struct visit *v, const char *name)
 	if (fstatat(v->dir_fd, name, &there, 0) != 0)
 		return -errno;
 	bool is_stale = fstatat(v->staging->dir_fd, name, &here, 0) == 0 && here.st_mtime > there.st_mtime;
-	int r = is_stale ? 0 : copy_to_main(v->staging, v->dir_fd, name);
+	int r = is_stale ? 0 : copy_file(v->dir_fd, v->staging->dir_fd, name);
 	return r ? r : unlinkat(v->dir_fd, name, 0) != 0 ? -errno : 0;
 }
 
@@ -223,7 +191,7 @@ static int count_file(void *ctx, const char *name)
 	struct blob_id id;
 
 	if (blob_parse_name(name, &id))
-		charge(v->staging, disk_bytes_of(v->dir_fd, name));
+		staging_charge(v->staging, v->place, disk_bytes_of(v->dir_fd, name));
 	else if (strncmp(name, COPY_PREFIX, strlen(COPY_PREFIX)) == 0)
 		(void)unlinkat(v->dir_fd, name, 0);
 	else if (v->dir_fd != v->staging->dir_fd)
@@ -239,35 +207,44 @@ bool staging_is_same_place(int a, int b)
 	       (first.st_dev == second.st_dev && first.st_ino == second.st_ino);
 }
 
-/* A place that cannot be opened is like a lost disk, and must not keep the dataset from using the others. */
-static int open_other(struct staging *s, int parent_fd, const char *name)
+static int open_directory(int parent_fd, const char *name, bool make)
 {
-	char path[sizeof DIRECTORY + 20];
+	const int flags = O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC;
+	CLEANUP(fd_close)
+	int top = make ? make_directory(parent_fd, DIRECTORY) : openat(parent_fd, DIRECTORY, flags);
 
-	(void)snprintf(path, sizeof path, DIRECTORY "/%s", name);
-	int fd = openat(parent_fd, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-	if (fd < 0 || staging_is_same_place(fd, s->dir_fd)) {
-		(void)fd_close(fd < 0 ? -1 : fd);
+	if (top < 0)
+		return top;
+	return make ? make_directory(top, name) : openat(top, name, flags);
+}
+
+/* A place that cannot be opened is like a lost disk, and must not keep the dataset from using the others. */
+static int open_other(struct staging *s, const char *name)
+{
+	const struct staging_layout *layout = &s->space->layout;
+	size_t index = s->other_count++;
+	int fd = open_directory(layout->other_fds[index], name, index < layout->disk_count);
+
+	s->other_fds[index] = fd < 0 ? -1 : staging_is_same_place(fd, s->dir_fd) ? fd_close(fd) : fd;
+	if (s->other_fds[index] < 0)
 		return 0;
-	}
-	s->other_fds[s->other_count++] = fd;
-	return staging_each_name(fd, count_file, &(struct visit){.staging = s, .dir_fd = fd});
+	return staging_each_name(fd, count_file,
+				 &(struct visit){.staging = s, .place = index + 1, .dir_fd = fd});
 }
 
 int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct staging_space *space)
 {
-	CLEANUP(fd_close) int top = make_directory(parent_fd, DIRECTORY);
 	char name[20];
 
 	(void)snprintf(name, sizeof name, "%016" PRIx64, dataset);
-	*s = (struct staging){.dir_fd = top < 0 ? top : make_directory(top, name),
+	*s = (struct staging){.dir_fd = open_directory(parent_fd, name, true),
 			      .space = space,
 			      .guaranteed_bytes = UINT64_MAX};
 	int r = s->dir_fd < 0 ? s->dir_fd
 			      : staging_each_name(s->dir_fd, count_file,
 						  &(struct visit){.staging = s, .dir_fd = s->dir_fd});
 	for (size_t i = 0; !r && i < space->layout.other_count; i++)
-		r = open_other(s, space->layout.other_fds[i], name);
+		r = open_other(s, name);
 	if (r)
 		staging_close(s);
 	return r;
@@ -275,7 +252,8 @@ int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct stag
 
 void staging_close(struct staging *s)
 {
-	charge(s, -s->bytes);
+	for (size_t place = 0; place <= s->other_count; place++)
+		staging_charge(s, place, -s->place_bytes[place]);
 	s->dir_fd = fd_close(s->dir_fd);
 	while (s->other_count)
 		(void)fd_close(s->other_fds[--s->other_count]);
@@ -338,27 +316,37 @@ bool staging_has_files(int parent_fd)
 
 /* ---- writing ---- */
 
-static int open_writer(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy, int flags)
+static int create_in(struct blob_writer *w, size_t place)
+{
+	w->place = place;
+	w->fd = openat(staging_place_fd(w->staging, place), w->name, O_RDWR | O_CLOEXEC | O_CREAT | O_EXCL,
+		       0600);
+	return w->fd < 0 ? staging_note_result(w->staging, place, -errno) : 0;
+}
+
+static void init_writer(struct blob_writer *w, struct staging *s, struct blob_id id)
 {
 	const struct blob_name name = blob_name_of(id);
 
-	*w = (struct blob_writer){.staging = s, .header = {.magic = MAGIC, .id = id}};
-	if (copy)
-		(void)snprintf(w->name, sizeof w->name, COPY_PREFIX "%d", gettid());
-	else
-		memcpy(w->name, name.text, sizeof name.text);
-	w->fd = open_anywhere(s, w->name, O_RDWR | O_CLOEXEC | flags);
-	return w->fd < 0 ? -errno : 0;
+	*w = (struct blob_writer){.staging = s, .fd = -1, .header = {.magic = MAGIC, .id = id}};
+	memcpy(w->name, name.text, sizeof name.text);
 }
 
+/* A file of that name is left over from a worker that died before it journaled the first write. */
 int blob_create(struct blob_writer *w, struct staging *s, struct blob_id id, bool copy)
 {
-	int r = staging_room(s) ? open_writer(w, s, id, copy, O_CREAT | O_EXCL) : -ENOSPC;
-
+	if (!staging_room(s))
+		return -ENOSPC;
+	init_writer(w, s, id);
+	size_t place = copy ? place_for_copy(s, w->name) : staging_choose_place(s);
+	if (copy)
+		(void)snprintf(w->name, sizeof w->name, COPY_PREFIX "%d", gettid());
+	int r = s->other_count ? -EEXIST : create_in(w, place);
 	if (r != -EEXIST)
 		return r;
-	delete_file(s, w->name); /* a worker died before it journaled the first write */
-	return open_writer(w, s, id, copy, O_CREAT | O_EXCL);
+	delete_file(s, w->name);
+	r = create_in(w, place);
+	return r && !copy && staging_choose_place(s) != place ? create_in(w, staging_choose_place(s)) : r;
 }
 
 static void add_checksums(struct blob_header *h, const uint8_t *bytes, uint32_t len)
@@ -387,9 +375,10 @@ int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id)
 	uint8_t block[BLOB_BLOCK_BYTES];
 	struct blob_header sealed;
 
-	int r = open_writer(w, s, id, false, 0);
-	if (r)
-		return r;
+	init_writer(w, s, id);
+	w->fd = open_anywhere(s, w->name, O_RDWR | O_CLOEXEC, &w->place);
+	if (w->fd < 0)
+		return -errno;
 	if (read_header(w->fd, id, &sealed)) {
 		w->header = sealed;
 		return 0;
@@ -410,14 +399,14 @@ int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
 	uint64_t more = disk_bytes(at + len) - disk_bytes(before);
 
 	CHECK(len && len <= BLOB_BYTES_MAX - w->header.size);
-	if (more > room_within(w->staging, w->staging->space->bytes_max))
+	if (more > staging_room_by_limits(w->staging))
 		return -ENOSPC;
 	int r = fd_pwrite_full(w->fd, bytes, len, at);
 	if (r) {
 		(void)!ftruncate(w->fd, (off_t)before);
-		return r == -EDQUOT ? -ENOSPC : r;
+		return r == -EDQUOT ? -ENOSPC : staging_note_result(w->staging, w->place, r);
 	}
-	charge(w->staging, more);
+	staging_charge(w->staging, w->place, more);
 	add_checksums(&w->header, bytes, len);
 	return 0;
 }
@@ -426,6 +415,7 @@ int blob_seal(struct blob_writer *w)
 {
 	const struct blob_name name = blob_name_of(w->header.id);
 	struct staging *s = w->staging;
+	int dir_fd = staging_place_fd(s, w->place);
 
 	w->header.checksum = checksum_of(&w->header);
 	int r = fd_pwrite_full(w->fd, &w->header, sizeof w->header, 0);
@@ -434,11 +424,11 @@ int blob_seal(struct blob_writer *w)
 	if (strcmp(w->name, name.text) != 0) {
 		if (fdatasync(w->fd) != 0) /* it may replace a copy that is counted on */
 			return -errno;
-		uint64_t replaced = disk_bytes_of(s->dir_fd, name.text);
-		if (renameat(s->dir_fd, w->name, s->dir_fd, name.text) != 0)
+		uint64_t replaced = disk_bytes_of(dir_fd, name.text);
+		if (renameat(dir_fd, w->name, dir_fd, name.text) != 0)
 			return -errno;
-		charge(s, -replaced);
-		if (fsync(s->dir_fd) != 0)
+		staging_charge(s, w->place, -replaced);
+		if (fsync(dir_fd) != 0)
 			return -errno;
 	}
 	w->fd = fd_close(w->fd);
@@ -449,20 +439,20 @@ static int open_blob(const struct staging *s, struct blob_id id)
 {
 	const struct blob_name name = blob_name_of(id);
 
-	return open_anywhere(s, name.text, O_RDONLY | O_CLOEXEC | O_NOATIME);
+	return open_anywhere(s, name.text, O_RDONLY | O_CLOEXEC | O_NOATIME, &(size_t){0});
 }
 
 int blob_sync(struct staging *s, struct blob_id id)
 {
-	CLEANUP(fd_close) int fd = open_blob(s, id);
+	const struct blob_name name = blob_name_of(id);
+	size_t place;
+	CLEANUP(fd_close) int fd = open_anywhere(s, name.text, O_RDONLY | O_CLOEXEC | O_NOATIME, &place);
 
-	if (fd < 0 || fdatasync(fd) != 0 || fsync(s->dir_fd) != 0)
+	if (fd < 0)
 		return -errno;
-	for (size_t i = 0; i < s->other_count; i++)
-		if (faccessat(s->other_fds[i], blob_name_of(id).text, F_OK, 0) == 0 &&
-		    fsync(s->other_fds[i]) != 0)
-			return -errno;
-	return 0;
+	return fdatasync(fd) != 0 || fsync(staging_place_fd(s, place)) != 0
+		       ? staging_note_result(s, place, -errno)
+		       : 0;
 }
 
 void blob_abandon(struct blob_writer *w)
@@ -529,26 +519,32 @@ bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, 
 
 /* ---- moving between places ---- */
 
-/* An intact copy in the main place is never replaced. A blob that is not sealed may still have a writer, and stays for now. */
-static int move_blob(struct staging *s, int from_fd, const char *name, struct blob_id id)
+/* An intact copy in a writable place is never replaced; readers find it first. A blob that is not sealed may still have a writer,
+ * and stays for now. */
+static int move_blob(struct staging *s, size_t from, const char *name, struct blob_id id)
 {
-	CLEANUP(fd_close) int fd = openat(from_fd, name, O_RDONLY | O_CLOEXEC);
-	uint64_t replaced = disk_bytes_of(s->dir_fd, name);
+	CLEANUP(fd_close) int fd = openat(staging_place_fd(s, from), name, O_RDONLY | O_CLOEXEC);
 	struct blob_header h;
 
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
 	if (!read_header(fd, id, &h))
 		return -EBUSY;
+	size_t to = place_for_copy(s, name);
+	if (to >= from) /* that place has just become writable */
+		return 0;
+	uint64_t replaced = disk_bytes_of(staging_place_fd(s, to), name);
 	if (!replaced || !blob_is_present(s, id, h.size, true)) {
-		int r = room_on_disk(s) < h.size ? -ENOSPC : copy_to_main(s, from_fd, name);
+		int r = staging_room_on_disk(s, to) < h.size
+				? -ENOSPC
+				: copy_file(staging_place_fd(s, from), staging_place_fd(s, to), name);
 		if (r)
 			return r;
-		charge(s, disk_bytes(DATA_AT + h.size) - replaced);
+		staging_charge(s, to, disk_bytes(DATA_AT + h.size) - replaced);
 	}
 	int r = blob_sync(s, id);
 	if (!r)
-		delete_in(s, from_fd, name);
+		delete_in(s, from, name);
 	return r;
 }
 
@@ -556,7 +552,7 @@ static int gather_file(void *ctx, const char *name)
 {
 	struct visit *v = ctx;
 	struct blob_id id;
-	int r = blob_parse_name(name, &id) ? move_blob(v->staging, v->dir_fd, name, id) : 0;
+	int r = blob_parse_name(name, &id) ? move_blob(v->staging, v->place, name, id) : 0;
 
 	v->error = r ? r : v->error;
 	return *v->stop ? -ECANCELED : 0;
@@ -566,9 +562,10 @@ int staging_gather(struct staging *s, const atomic_bool *stop)
 {
 	struct visit v = {.staging = s, .stop = stop};
 
-	for (size_t i = 0; s->space->layout.gathers && i < s->other_count; i++) {
-		v.dir_fd = s->other_fds[i];
-		int r = staging_each_name(v.dir_fd, gather_file, &v);
+	for (v.place = staging_writable_places(s); s->space->layout.gathers && v.place <= s->other_count;
+	     v.place++) {
+		v.dir_fd = staging_place_fd(s, v.place);
+		int r = v.dir_fd < 0 ? 0 : staging_each_name(v.dir_fd, gather_file, &v);
 		v.error = r ? r : v.error;
 	}
 	return v.error;

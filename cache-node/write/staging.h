@@ -16,33 +16,41 @@
 #define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
 #define BLOB_DATA_OFFSET 4096
 
-#define STAGING_OTHERS_MAX 16u
+#define STAGING_OTHERS_MAX 32u
+#define STAGING_PLACES_MAX (STAGING_OTHERS_MAX + 1)
 
-/* Where a node has staged data besides the place that gets new blobs, and how that place may be filled. */
+/* Where a node has staged data besides the main place, and how the places may be filled. */
 struct staging_layout {
 	int other_fds
 		[STAGING_OTHERS_MAX]; /* directories like the parent_fd of staging_open(); borrowed for good */
 	size_t other_count;
-	bool gathers; /* blobs are moved from there to the main place */
-	uint32_t
-		keep_free_percent; /* of the main place's file system, as for the cache; 0: only a small margin */
+	size_t disk_count; /* so many of them, the first, take new blobs too */
+	uint64_t disk_bytes_max[STAGING_OTHERS_MAX];
+	bool gathers;               /* blobs are moved from the rest to those that do */
+	uint32_t keep_free_percent; /* of each file system, as for the cache; 0: only a small margin */
 };
 
 /* Shared by the datasets of a node. */
 struct staging_space {
-	uint64_t bytes_max;
+	uint64_t bytes_max; /* of the main place */
 	struct staging_layout layout;
 	bool has_tenants;          /* no namespace may take all of the area */
 	_Atomic uint64_t bytes;    /* in all places */
 	_Atomic uint64_t progress; /* advances while uploads or deletions make room */
+	struct {
+		_Atomic uint64_t bytes;
+		_Atomic int64_t avoided_until_ns;
+	} places[STAGING_PLACES_MAX];
 };
 
 struct staging {
 	int dir_fd;                        /* in the main place */
-	int other_fds[STAGING_OTHERS_MAX]; /* its directories in other places; owned */
+	int other_fds[STAGING_OTHERS_MAX]; /* its directories in the other places, or -1; owned */
 	size_t other_count;
 	struct staging_space *space;
-	_Atomic uint64_t bytes;
+	atomic_bool
+		spreads; /* false: only the main place is written, which is all that older releases read. Never reset */
+	_Atomic uint64_t bytes, place_bytes[STAGING_PLACES_MAX];
 	_Atomic uint64_t
 		guaranteed_bytes;       /* beyond so many it leaves the reserve alone; at first UINT64_MAX */
 	_Atomic uint64_t sibling_bytes; /* of the other datasets of its namespace on this node */
@@ -59,6 +67,7 @@ struct blob_header {
 struct blob_writer {
 	struct staging *staging;
 	int fd;
+	size_t place;
 	char name[64];
 	struct blob_header header;
 };
@@ -68,7 +77,7 @@ struct blob_writer {
 MUST_CHECK int staging_open(struct staging *s, int parent_fd, uint64_t dataset, struct staging_space *space);
 void staging_close(struct staging *s);
 
-/* Moves the sealed blobs from the other places to the main one, if the layout says so, until @stop is set. 0 if none
+/* Moves the sealed blobs to the places that take new ones, if the layout says so, until @stop is set. 0 if none
  * is left to move; else -errno. Blobs stay readable throughout. */
 MUST_CHECK int staging_gather(struct staging *s, const atomic_bool *stop);
 
@@ -86,6 +95,9 @@ int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), voi
 
 /* The same for the files of @s in all places. */
 int staging_each_file(const struct staging *s, int (*visit)(void *ctx, const char *name), void *ctx);
+
+/* The configured size of all disks together. */
+uint64_t staging_space_limit(const struct staging_space *space);
 
 /* The last part of the staging area, which is kept for datasets that upload and hold little. */
 uint64_t staging_reserve(const struct staging *s);

@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <cmocka.h>
 
-#include "cache-node/write/staging.h"
+#include "cache-node/write/staging_disks.h"
 #include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/rng.h"
@@ -160,10 +160,67 @@ static void blobs_stay_readable_while_they_move_to_another_place(void **state)
 	folder_free(folder);
 }
 
+static void write_blob(uint64_t sequence, bool copy, size_t expected_place)
+{
+	assert_int_equal(blob_create(&writer, &staging, (struct blob_id){1, sequence}, copy), 0);
+	assert_int_equal(writer.place, expected_place);
+	assert_int_equal(blob_append(&writer, data, SIZE), 0);
+	assert_int_equal(blob_seal(&writer), 0);
+	assert_int_equal(blob_sync(&staging, writer.header.id), 0);
+}
+
+static void blobs_go_to_the_disk_with_most_room(void **state)
+{
+	char *folder = folder_new();
+	int second_fd = folder_open(folder);
+	atomic_bool stop = false;
+	uint64_t used = space.bytes;
+
+	assert_int_equal(blob_seal(&writer), 0);
+	staging_close(&staging);
+	space.bytes_max = 3 * used;
+	space.layout = (struct staging_layout){.other_fds = {second_fd},
+					       .other_count = 1,
+					       .disk_count = 1,
+					       .disk_bytes_max = {3 * used},
+					       .gathers = true};
+	assert_int_equal(staging_open(&staging, parent_fd, 1, &space), 0);
+	assert_int_equal(staging_room(&staging), 2 * used);
+	write_blob(1, false, 0);
+	staging.spreads = true;
+	assert_int_equal(staging_room(&staging), 4 * used);
+	write_blob(2, false, 1);
+	write_blob(1, true, 0); /* a copy replaces the blob where it is */
+	assert_int_equal(staging_note_result(&staging, 1, -EIO), -EIO);
+	write_blob(3, false, 0);
+	assert_int_equal(staging_room(&staging), 0);
+	space.places[1].avoided_until_ns = 0;
+	write_blob(4, true, 1);
+	assert_int_equal(staging_gather(&staging, &stop), 0);
+	assert_int_equal(space.places[1].bytes, 2 * used);
+
+	staging_close(&staging);
+	space.layout.disk_count = 0; /* it is retired */
+	assert_int_equal(staging_open(&staging, parent_fd, 1, &space), 0);
+	staging.spreads = true;
+	assert_int_equal(staging_gather(&staging, &stop), 0);
+	assert_false(staging_has_files(second_fd));
+	for (struct blob_id b = {1, 1}; b.sequence <= 4; b.sequence++) {
+		assert_true(blob_is_present(&staging, b, SIZE, true));
+		blob_delete(&staging, b);
+	}
+	space.layout = (struct staging_layout){0};
+	staging_prune(second_fd, always, NULL);
+	assert_int_equal(unlinkat(second_fd, "staging", AT_REMOVEDIR), 0);
+	close(second_fd);
+	folder_free(folder);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(the_next_worker_seals_what_fitted, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(blobs_go_to_the_disk_with_most_room, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(each_tenant_leaves_room_for_the_next, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(the_reserve_is_only_for_guaranteed_bytes, set_up, tear_down),

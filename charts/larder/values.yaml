@@ -59,7 +59,7 @@ node:
   # Cache directories on each node (ext4 or XFS), with the maximum size of each.
   # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": @size}}}
   disks: [{"path": "/var/lib/larder/cache", "size": "20Gi"}]
-  # Paths that were removed from `disks`. Larder moves written data from there to the first disk, and then deletes its cache.
+  # Paths that were removed from `disks`. Larder moves written data from there to the other disks, and then deletes its cache.
   # = {"items": @path}
   retiredDisks: []
   # Percentage of each cache disk's file system to leave free. Keep it above the kubelet's eviction thresholds.
