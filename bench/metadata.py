@@ -1,13 +1,17 @@
 """Names and small files on a writable mount: 2,000 files of 4 KiB, three levels deep."""
 import contextlib
+import functools
 import itertools
 import os
 import pathlib
+import statistics
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 
+import clouds
 import machine
+import moosefs
 import programs
 import writes
 from context import GIB, Context
@@ -91,6 +95,50 @@ def tar_of_release(ctx: Context) -> Figure:
     with writes.directory(ctx) as native:
         archive = make_archive(native)
         return writes.against_release(ctx, one_pass, len(NAMES), "files/s")
+
+
+def workload_seconds(root: pathlib.Path, archive: pathlib.Path, flush: Callable[[], object]) -> dict[str, float]:
+    """For each file, in a new file system."""
+    seconds = {"tar": extract(archive, root) / len(NAMES)}
+    flush()
+    for name, call in (("stat", stat_file), ("open", read_file)):
+        seconds_per_call(root, call)
+        seconds[name] = seconds_per_call(root, call)
+    return seconds | {"small": writes.seconds_per_file(root / "small", 64)}
+
+
+@functools.cache
+def rounds_with_peers(ctx: Context) -> list[dict[str, dict[str, float]]]:
+    results = []
+    with writes.directory(ctx) as native:
+        archive = make_archive(native)
+        for _ in range(ctx.rounds):
+            with mounted(ctx) as larder:
+                one = workload_seconds(larder.mount, archive, functools.partial(writes.flush, larder))
+                writes.flush(larder)
+            with writes.two_nodes(ctx, "--first-byte-ms", "20") as cluster:
+                node = cluster.nodes[0]
+                two = workload_seconds(node.mount, archive, functools.partial(node.cli, "flush", "data", check=0))
+            with moosefs.mounted(ctx) as root:
+                results.append({"one": one, "two": two, "moosefs": workload_seconds(root, archive, os.sync)})
+    return results
+
+
+def compared(workload: str, ours: str, theirs: str, ctx: Context) -> Figure:
+    pairs = [(result[ours][workload], result[theirs][workload]) for result in rounds_with_peers(ctx)]
+    return Figure([other / own for own, other in pairs], [], *(f"{1 / statistics.median(side):.0f} files/s" for side in zip(*pairs, strict=True)))
+
+
+def first_open(ctx: Context) -> Figure:
+    def seconds(origin: programs.Origin) -> float:
+        with programs.Larder(ctx, origin, spec=writes.WRITE_BACK) as larder:
+            began = time.monotonic()
+            (larder.mount / "d/x-0000050").read_bytes()
+            return time.monotonic() - began
+
+    with clouds.keys(ctx, 10_000_000) as many, clouds.keys(ctx, 100) as few:
+        pairs = [(seconds(many), seconds(few)) for _ in range(ctx.rounds)]
+    return Figure([large / small for large, small in pairs], [], *(f"{statistics.median(side) * 1e3:.0f} ms" for side in zip(*pairs, strict=True)))
 
 
 def rename_seconds(directory: pathlib.Path, watchers: list[pathlib.Path]) -> float:

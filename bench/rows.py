@@ -471,6 +471,12 @@ row("write-stat", "warm stat of 2,000 written files, three levels deep", "native
 row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.5)(metadata.warm_read)
 row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)
 row("write-rename", "time of a rename while two other nodes cache the name", "while none does", 3, 1.5, False, "x")(metadata.watched_rename)
+row("write-first-open", "first open and read among 10 M keys of a directory", "100 keys", 2, 1, False)(metadata.first_open)
+for _workload in "stat", "open", "tar", "small":
+    row(f"write-{_workload}-copies", f"as write-{_workload}, with two copies", "one copy", None, None, by_name=True)(
+        functools.partial(metadata.compared, _workload, "two", "one"))
+    row(f"write-{_workload}-moosefs", f"as write-{_workload}", "MooseFS with its defaults", None, None, unit="x", by_name=True)(
+        functools.partial(metadata.compared, _workload, "one", "moosefs"))
 
 
 # ---- S3 gateway ----
