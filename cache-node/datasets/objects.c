@@ -10,6 +10,7 @@
 #include "cache-node/datasets/writable.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/empty.h"
 
 struct ring *node_dataset_ring(struct node_dataset *d)
 {
@@ -201,24 +202,43 @@ bool node_dataset_has_object(struct node_dataset *d, const struct peer_request *
 	return cache_peek(d->all->config.cache, &object->file, object->size) == object->size;
 }
 
+/* The copy of a Scratch file has no source to fall back on. */
+static int spec_for_writes(struct node_dataset *d, const struct peer_request *f,
+			   struct cache_object_spec *ret, struct err *err)
+{
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+
+	if (spec->source_count)
+		return make_spec(d, f, ret, err);
+	*ret = (struct cache_object_spec){.id = f->file,
+					  .size = f->size,
+					  .source = source_empty(),
+					  .key = f->key,
+					  .validator = f->validator,
+					  .dataset = d->number};
+	registry_tiers_of(spec, ret->tiers);
+	return 0;
+}
+
 int node_dataset_key_object(struct node_dataset *d, const struct peer_request *object,
 			    struct cache_remote *filler, struct cache_object **ret, struct err *err)
 {
 	struct cache_object_spec spec;
 
-	int r = make_spec(d, object, &spec, err);
+	int r = spec_for_writes(d, object, &spec, err);
 	if (r)
 		return r;
+	bool is_stored = spec.source != source_empty();
 	if (filler)
 		spec.route = (struct cache_route){.remote = filler, .file = spec.id};
-	else
+	else if (is_stored)
 		choose_keeping(d, object, &spec);
 	r = cache_get(d->all->config.cache, &spec, ret);
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
 	cache_share_files(*ret);
 	cache_use(*ret, d->number);
-	if (!filler)
+	if (!filler && is_stored)
 		node_dataset_note_open(d, &(struct manifest_entry){.path = object->key},
 				       cache_object_state(*ret) == CACHE_ABSENT);
 	return 0;

@@ -3,49 +3,11 @@
  * for them where no signal reaches, and sends no INTERRUPT. So we look for ourselves, while such reads wait
  * (docs/design/fuse.md).
  */
-#include <fcntl.h>
-#include <signal.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-
 #include "cache-node/fuse/session_impl.h"
+#include "cache-node/fuse/signals.h"
 #include "common/base/clock.h"
-#include "common/base/fd.h"
-#include "common/base/mem.h"
 
-#define LOOK_NS      (250 * NS_PER_MS)
-#define STATUS_BYTES (1u << 20) /* a process may be in 65,536 groups */
-
-#define BIT_OF(signal) (UINT64_C(1) << ((signal)-1))
-
-/* What does not end a process by default: signal(7). */
-#define HARMLESS                                                                                   \
-	(BIT_OF(SIGCHLD) | BIT_OF(SIGCONT) | BIT_OF(SIGURG) | BIT_OF(SIGWINCH) | BIT_OF(SIGSTOP) | \
-	 BIT_OF(SIGTSTP) | BIT_OF(SIGTTIN) | BIT_OF(SIGTTOU))
-
-static uint64_t signals(const char *status, const char *field)
-{
-	const char *at = strstr(status, field);
-
-	return at ? strtoull(at + strlen(field), NULL, 16) : 0;
-}
-
-/* Whether a signal is pending that will end it. False also where that cannot be seen. */
-static bool is_killed(pid_t thread)
-{
-	CLEANUP(free_str) char *status = NULL;
-	char path[32];
-	size_t len;
-
-	(void)snprintf(path, sizeof path, "/proc/%d/status", (int)thread);
-	if (fd_read_file(AT_FDCWD, path, STATUS_BYTES, &status, &len) != 0)
-		return false;
-	uint64_t pending = signals(status, "\nSigPnd:") | signals(status, "\nShdPnd:");
-	uint64_t borne = signals(status, "\nSigBlk:") | signals(status, "\nSigIgn:") |
-			 signals(status, "\nSigCgt:") | HARMLESS;
-	return (pending & ~borne) != 0;
-}
+#define LOOK_NS (250 * NS_PER_MS)
 
 static void look_soon(struct session *s)
 {
@@ -77,7 +39,7 @@ int64_t killed_look(struct session *s)
 		pid_t thread = atomic_load(&op->direct_reader);
 		if (thread)
 			look_soon(s); /* also after a cancel, which misses a read that is between two waits */
-		if (thread && is_killed(thread))
+		if (thread && signal_is_fatal(thread))
 			notify_cancel(s, op);
 		read_op_unref(op);
 	}

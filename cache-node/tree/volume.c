@@ -79,6 +79,13 @@ static int volume_stat(struct file_tree *t, const char *path, struct tree_entry 
 	return volume_lacks_path(r) ? -ENOENT : r ? r : volume_entry_set(t, &found, path, ret);
 }
 
+/* The entries of a large directory are listed without one. */
+static int inode_of(struct file_tree *t, const struct tree_attr *a, uint64_t *ret)
+{
+	*ret = a->inode;
+	return a->inode ? 0 : volume_entry_id(t->volume, a->record, ret);
+}
+
 struct visitor {
 	struct file_tree *tree;
 	tree_visit_fn *visit;
@@ -107,16 +114,15 @@ static int visit_child(struct visitor *v, const char *dir, const NsInode *n)
 int volume_visit(struct file_tree *t, uint64_t dir, const char *path, const char *from, tree_visit_fn *visit,
 		 void *ctx)
 {
-	char next[NS_NAME_MAX + 3];
+	char next[VOLUME_CURSOR_BYTES];
 
 	for (uint32_t count = FIRST_PAGE;; count = 0, from = next) {
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
 		int r = volume_list(t->volume, dir, from, count, &page);
 		for (size_t i = 0; !r && i < page->n_entries; i++)
 			r = visit_child(&(struct visitor){t, visit, ctx}, path, page->entries[i]);
-		if (r || !page->more || !page->n_entries)
+		if (r || !volume_list_next(page, next))
 			return r;
-		volume_list_after(page->entries[page->n_entries - 1], next);
 	}
 }
 
@@ -124,10 +130,12 @@ static int volume_children(struct file_tree *t, const struct tree_attr *dir, con
 			   tree_visit_fn *visit, void *ctx, struct err *err)
 {
 	char from[NS_NAME_MAX + 3];
+	uint64_t id;
 
 	(void)err;
 	(void)snprintf(from, sizeof from, "%s%s", after, *after ? "\1" : "");
-	return volume_visit(t, dir->inode, dir->e.path, from, visit, ctx);
+	int r = inode_of(t, dir, &id);
+	return r ? r : volume_visit(t, id, dir->e.path, from, visit, ctx);
 }
 
 struct walk {
@@ -269,9 +277,12 @@ static int volume_file_open(struct file_tree *t, const struct tree_attr *a, stru
 			    struct err *err)
 {
 	static const struct tree_file_ops ops = {written_read, written_descriptor, written_close};
+	uint64_t id;
 
 	(void)err;
-	int r = volume_open(t->volume, a->inode, false, &ret->written);
+	int r = inode_of(t, a, &id);
+	if (!r)
+		r = volume_open(t->volume, id, false, &ret->written);
 	if (r)
 		return r;
 	ret->ops = &ops;

@@ -39,9 +39,10 @@ static const NsChange *failure_in(const NsReply *reply)
 int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
 {
 	uint64_t fewest = UINT64_MAX;
+	int64_t began_ns = clock_mono_ns();
 
 	*ret = NULL;
-	for (int64_t active_ns = clock_mono_ns();
+	for (int64_t active_ns = began_ns;
 	     !v->stopping && clock_mono_ns() - active_ns < STALL_TIMEOUT_NS + NS_LEASE_NS / 2;) {
 		uint64_t ended = v->uploads_ended, progress = v->all->space.progress;
 		*ret = ns_reply_free(*ret);
@@ -53,6 +54,8 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 			return r;
 		if (failed)
 			return err_set(err, failed->refused ? -failed->error : -EIO, "%s", failed->message);
+		if (volume_wait_is_canceled(began_ns))
+			return err_set(err, -EINTR, "the caller was interrupted");
 		q.time_ns = q.time_ns ? q.time_ns : reply->now_ns;
 		/* No upload could end while the masters did not answer. */
 		bool was_delayed = clock_boot_ns() - *ret_asked_ns > NS_LEASE_NS / 6;

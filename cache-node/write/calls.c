@@ -17,7 +17,9 @@
 #define RENAME_LISTED_MAX 30000u /* entries; the namespace renames no larger directory */
 #define REMOVE_LISTED_MAX 2000u
 #define CLAIM_PAUSE_NS    (50 * NS_PER_MS) /* lets the files of a steady writer be claimed together */
-#define ATTEMPT_MS        5000u            /* of a request that has a waiter; then it is sent again */
+#define KILLED_WAIT_NS \
+	NS_PER_S         /* also a dying process sees a quick upload through, and undoes a refused one */
+#define ATTEMPT_MS 5000u /* of a request that has a waiter; then it is sent again */
 
 static _Thread_local const struct volume_waiter *current_waiter;
 
@@ -107,11 +109,22 @@ bool volume_is_interrupted(void)
 	return current_waiter && current_waiter->is_interrupted(current_waiter->ctx);
 }
 
+bool volume_wait_is_canceled(int64_t began_ns)
+{
+	const struct volume_waiter *w = current_waiter;
+	int64_t waited_ns = clock_mono_ns() - began_ns;
+
+	if (!w || waited_ns < KILLED_WAIT_NS)
+		return false;
+	return (w->patience_ns && waited_ns >= w->patience_ns && w->is_interrupted(w->ctx)) ||
+	       w->is_killed(w->ctx);
+}
+
 /* Nobody waits for the end of a lease after a close, nor for the result of a write-back. */
 static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q)
 {
 	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
-	    q->op == NS_OP(POLL) || q->op == NS_OP(RENEW))
+	    q->op == NS_OP(DELETED) || q->op == NS_OP(POLL) || q->op == NS_OP(RENEW))
 		return v->channel;
 	bool is_lazy =
 		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
@@ -230,10 +243,11 @@ int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, N
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;
 		refreshed = reply->imports[0];
-		int result = *reply->import_name ? volume_import_name(v, &q, reply)
-						 : import_directories(v, &q, reply);
+		int result = *reply->import_name   ? volume_import_name(v, &q, reply)
+			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, reply)
+						   : import_directories(v, &q, reply);
 		if (result < 0)
-			return r == -EAGAIN ? result : r;
+			return r == -EAGAIN || (result == -EOVERFLOW && q.op == NS_OP(LIST)) ? result : r;
 		if (result)
 			checked[checks++ % CHECKED_MAX] =
 				ns_item_key(NS_ITEM(NAME), refreshed, reply->import_name);
@@ -260,6 +274,7 @@ bool volume_wait_for_space(struct volume *v, struct space_wait *w)
 		v->collect.earliest_ns = 0;
 		volume_poll_soon(v, 0);
 	}
-	return volume_pause(v, MIN(w->since_ns + (w->uploads ? STALL_TIMEOUT_NS : 3 * NS_PER_S),
+	return !volume_wait_is_canceled(w->began_ns) &&
+	       volume_pause(v, MIN(w->since_ns + (w->uploads ? STALL_TIMEOUT_NS : 3 * NS_PER_S),
 				   w->began_ns + 20 * STALL_TIMEOUT_NS));
 }

@@ -33,6 +33,8 @@ static int replicate(struct staged *b, size_t wanted)
 	do
 		r = replicas_spread(v, &b->message, wanted, &b->holders);
 	while (r == -ENOSPC ? volume_wait_for_space(v, &wait) : r && volume_pause(v, deadline_ns));
+	if (r == -ENOSPC && volume_wait_is_canceled(wait.began_ns))
+		return -EINTR;
 	if (r && r != -ENOSPC)
 		return volume_fail(v, "cannot replicate written data",
 				   "fewer nodes are reachable than spec.write.replicas asks for");
@@ -343,6 +345,8 @@ static int sync_file(struct volume_file *f, enum commit_reason reason)
 /* A file that has failed keeps giving the first reason, since programs ignore the result of all closes but the last. */
 static int note_sync_result(struct volume_file *f, int r)
 {
+	if (r == -EINTR) /* that concerns only the caller */
+		return r;
 	if (r != -EIO || !f->failed || !f->sync_result)
 		f->sync_result = r;
 	return f->sync_result;

@@ -2,7 +2,9 @@
  * Reads a committed state of a file: its blobs from their holders, and its object through the cache.
  */
 #include <errno.h>
+#include <inttypes.h>
 #include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/vfs/vfs.h"
@@ -79,6 +81,28 @@ int store_file_of(struct volume *v, const NsObject *object, struct store_file *r
 	return r ? r : node_dataset_identify(v->dataset, &ret->id, err);
 }
 
+void scratch_file_of(struct volume *v, const NsInode *n, struct store_file *ret)
+{
+	(void)snprintf(ret->key, sizeof ret->key, "%" PRIx64 "/%" PRIx64 "/%" PRIx64, v->channel->dataset,
+		       n->id, n->version);
+	ret->id = (struct peer_request){.key = ret->key, .validator.kind = VALIDATOR_STRONG, .size = n->size};
+	ret->id.file = cache_object_id("scratch", ret->key, strlen(ret->key), &ret->id.validator, n->size);
+}
+
+static bool is_scratch(const struct volume *v)
+{
+	return !volume_spec(v)->source_count;
+}
+
+/* The cache's name for the object of @n, or for its copy. */
+static int cached_file_of(struct volume *v, const NsInode *n, struct store_file *ret, struct err *err)
+{
+	if (!is_scratch(v))
+		return n->object ? store_file_of(v, n->object, ret, err) : -ESTALE;
+	scratch_file_of(v, n, ret);
+	return 0;
+}
+
 /* Opens the cache object, but with @ret_warm not while it is being filled from an upload: then that is what to read instead. */
 static int open_object(struct content *c, struct content **ret_warm, struct err *err)
 {
@@ -87,8 +111,7 @@ static int open_object(struct content *c, struct content **ret_warm, struct err 
 
 	if (c->object)
 		return 0;
-	int r = c->reply->inode->object ? store_file_of(c->volume, c->reply->inode->object, &file, err)
-					: -ESTALE;
+	int r = cached_file_of(c->volume, c->reply->inode, &file, err);
 	if (r)
 		return r;
 	CLEANUP(content_unref) struct content *warm = ret_warm ? warm_find(c->volume, &file.id.file) : NULL;
@@ -158,13 +181,14 @@ bool volume_is_cached(struct volume *v, const NsInode *n)
 {
 	struct store_file file;
 
-	return n->object && store_file_of(v, n->object, &file, NULL) == 0 &&
+	return (n->whole || is_scratch(v)) && cached_file_of(v, n, &file, NULL) == 0 &&
 	       node_dataset_has_object(v->dataset, &file.id);
 }
 
 int content_cache_file(struct content *c)
 {
-	int r = c->reply->inode->whole ? open_object(c, NULL, NULL) : -EAGAIN;
+	const NsInode *n = c->reply->inode;
+	int r = n->whole || volume_is_cached(c->volume, n) ? open_object(c, NULL, NULL) : -EAGAIN;
 
 	if (!r && (r = cache_object_file(c->object)) >= 0)
 		cache_passed_through(c->object);

@@ -156,7 +156,8 @@ static int await_lease(struct volume_file *f, uint64_t lease)
 		if (r != -EBUSY || f->volume->stopping ||
 		    now_ns - since_ns >= (f->shared ? SHARED_WAIT_NS : LEASE_WAIT_NS))
 			return r;
-		if (now_ns - began_ns > LEASE_WAIT_NS && volume_is_interrupted())
+		if ((now_ns - began_ns > LEASE_WAIT_NS && volume_is_interrupted()) ||
+		    volume_wait_is_canceled(began_ns))
 			return -EINTR;
 		(void)usleep((useconds_t)(MIN(NS_PER_MS + (now_ns - since_ns) / 4, RETRY_MAX_NS) / 1000));
 	}

@@ -12,15 +12,18 @@
 #include "common/base/list.h"
 #include "common/base/mem.h"
 #include "common/dataset/freshness.h"
+#include "common/dataset/stores.h"
 #include "common/manifest/name.h"
 #include "cache-node/vfs/live.h"
 
 #define BATCH_MAX          512u
 #define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
-#define NAMES_BEFORE_LIST  2u        /* of a directory that are asked for singly, before it is listed */
-#define ENTRIES_PER_NAME   2000u     /* of a listing that cost as many requests as asking for one name */
-#define LISTED_UNASKED_MAX 200000u   /* a larger directory is listed only for a readdir */
-#define UNCHANGED          UINT8_MAX /* as the source of a listed record: the namespace has it */
+#define NAMES_BEFORE_LIST  2u    /* of a directory that are asked for singly, before it is listed */
+#define ENTRIES_PER_NAME   2000u /* of a listing that cost as many requests as asking for one name */
+#define LISTED_UNASKED_MAX \
+	200000u /* a larger directory is imported only where the store cannot list a part */
+#define LARGE_NS  (600 * NS_PER_S) /* until a directory that was too large is tried again */
+#define UNCHANGED UINT8_MAX        /* as the source of a listed record: the namespace has it */
 
 struct import {
 	struct list link; /* volume.imports */
@@ -134,20 +137,24 @@ static int compare_known(struct import *m, const NsInode *known)
 	return removable && !record ? add_to_batch(m, known->name, len, NULL) : 0;
 }
 
-/* On a versioned bucket, MinIO goes on listing a prefix that has only delete markers. */
-static bool is_phantom(struct import *m, const struct vfs_attr *listed)
+bool import_is_phantom(struct volume *v, const char *path, size_t len)
 {
-	char path[NS_PATH_MAX + 1], key[NS_PATH_MAX + 1];
+	char directory[NS_PATH_MAX + 1], key[NS_PATH_MAX + 1];
 	struct source_writer writer;
 	struct err err = {0};
 	bool has_keys = true;
 
-	if (!m->had_removals || listed->type != VFS_DIR ||
-	    volume_spec(m->volume)->sources[0].kind != SOURCE_S3)
+	if (volume_spec(v)->sources[0].kind != SOURCE_S3)
 		return false;
-	(void)snprintf(path, sizeof path, "%.*s/", (int)listed->path_len, listed->path);
-	return store_key_of(path, key, &err) == 0 && upload_writer(m->volume, &writer, &err) == 0 &&
+	(void)snprintf(directory, sizeof directory, "%.*s/", (int)len, path);
+	return store_key_of(directory, key, &err) == 0 && upload_writer(v, &writer, &err) == 0 &&
 	       source_has_keys(&writer, key, &has_keys, &err) == 0 && !has_keys;
+}
+
+static bool is_phantom(struct import *m, const struct vfs_attr *listed)
+{
+	return m->had_removals && listed->type == VFS_DIR &&
+	       import_is_phantom(m->volume, listed->path, listed->path_len);
 }
 
 static int send_differences(struct import *m)
@@ -287,6 +294,30 @@ int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t en
 int volume_import(struct volume *v, uint64_t dir, bool required)
 {
 	return volume_import_small(v, dir, required, 0);
+}
+
+static bool was_too_large(struct volume *v, uint64_t dir)
+{
+	LOCK_GUARD(&v->lock);
+	const struct large_directory *d = &v->large[dir % MISS_SLOTS];
+	return d->dir == dir && clock_mono_ns() < d->until_ns;
+}
+
+int volume_import_for_listing(struct volume *v, const NsReply *asked)
+{
+	uint64_t dir = asked->imports[0];
+	bool required = asked->error == EAGAIN;
+	size_t limit = required ? VOLUME_IMPORTED_MAX : LISTED_UNASKED_MAX;
+
+	if (v->format < 2 || !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
+		return volume_import(v, dir, required);
+	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))
+		return -EOVERFLOW;
+	int r = volume_import_small(v, dir, required, limit);
+	LOCK_GUARD(&v->lock);
+	if (r == -EOVERFLOW)
+		v->large[dir % MISS_SLOTS] = (struct large_directory){dir, clock_mono_ns() + LARGE_NS};
+	return r;
 }
 
 /* ---- single names ---- */

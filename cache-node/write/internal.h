@@ -59,7 +59,7 @@ struct volume {
 	struct list listeners;
 	atomic_bool stopping;
 	pthread_t thread;
-	struct blocking_pool watcher, chores, uploads, tasks, blob_syncs, parts,
+	struct blocking_pool watcher, refreshes, chores, uploads, tasks, blob_syncs, parts,
 		transfers; /* jobs start only those of later pools */
 
 	_Atomic uint64_t staged_bytes, total_bytes, total_files; /* as of the last reply */
@@ -127,13 +127,20 @@ struct volume {
 		int64_t first_ns;
 		unsigned count; /* that the cache could not answer since then */
 	} lookups[MISS_SLOTS];
+	struct directory_lookups
+		expiring[MISS_SLOTS]; /* the same for names that the cache will soon not answer */
+	atomic_uint refresh_count;    /* queued or running */
 	struct directory_rights {
 		uint64_t dir;
-		size_t asked,
-			plain; /* entries whose rights the store was asked for; those in a row that had none */
+		size_t asked; /* entries whose rights the store was asked for */
 	} rights[MISS_SLOTS];
-	struct lifetimes *_Atomic lifetimes; /* private to lifetimes.c */
-	struct blob_id corrupt;              /* the last blob that failed its checksum */
+	struct large_directory {
+		uint64_t dir;
+		int64_t until_ns; /* a listing does not try to import it */
+	} large[MISS_SLOTS];
+	_Atomic uint64_t read_versions[MISS_SLOTS]; /* of Scratch files that were opened for reading */
+	struct lifetimes *_Atomic lifetimes;        /* private to lifetimes.c */
+	struct blob_id corrupt;                     /* the last blob that failed its checksum */
 	struct log_pace warnings;
 };
 
@@ -160,6 +167,8 @@ bool volume_pause(struct volume *v, int64_t deadline_ns);
 struct volume_listener *volume_current_listener(void);
 /* Whether the caller of that request has got a signal. */
 bool volume_is_interrupted(void);
+/* Whether that caller's signal should end a wait that began at the clock_mono_ns() @began_ns. */
+bool volume_wait_is_canceled(int64_t began_ns);
 const char *volume_node(const struct volume *v);
 uint64_t random_id(void); /* not 0 */
 
@@ -239,6 +248,19 @@ MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required
  * name, else 0 or -errno. */
 MUST_CHECK int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *asked);
 
+/* Imports a directory for the LIST that @asked answers. -EOVERFLOW if it should be merged with the store's pages instead. */
+MUST_CHECK int volume_import_for_listing(struct volume *v, const NsReply *asked);
+/* Whether the store lists the directory @path, but has no keys below it. A versioned MinIO bucket does so with delete markers. */
+bool import_is_phantom(struct volume *v, const char *path, size_t len);
+
+/* ---- listing.c ---- */
+/* Writes the name from which the namespace lists what follows @last. */
+void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
+
+/* ---- refresh.c ---- */
+/* The cache has answered for @name in @dir. */
+void refresh_note_lookup(struct volume *v, uint64_t dir, const char *name);
+
 /* ---- locks.c ---- */
 /* Renews the locks of all open files, and learns which were lost. */
 void locks_renew_all(struct volume *v);
@@ -275,6 +297,8 @@ struct store_file {
 	struct peer_request id;
 	char key[NS_PATH_MAX + 1];
 };
+/* The cache's name for a copy of the Scratch file @n. */
+void scratch_file_of(struct volume *v, const NsInode *n, struct store_file *ret);
 MUST_CHECK int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err);
 MUST_CHECK int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret,
 			     struct err *err);
@@ -398,7 +422,8 @@ struct warming {
 	unsigned users;
 	atomic_bool failed;
 };
-/* From the first call to the end of the second, the blobs of @c stay and serve reads of @object. False: it is not to be cached. */
+/* From the first call to the end of the second, the blobs of @c stay and serve reads of @object, which is NULL for a Scratch file.
+ * False: it is not to be cached. */
 bool warm_begin(struct warming *w, struct content *c, const NsObject *object);
 void warm_finish(struct warming *w);
 /* Both, the second on another thread. */

@@ -17,8 +17,9 @@ struct cached_item {
 	struct cached_item *next;
 	uint64_t key;
 	int64_t clock_ns;
-	int64_t until_ns; /* 0: it was revoked */
-	uint64_t value;   /* of a name: its inode. Of an inode: a hash of what stat(2) shows */
+	int64_t until_ns;  /* 0: it was revoked */
+	uint64_t value;    /* of a name: its inode. Of an inode: a hash of what stat(2) shows */
+	uint16_t ahead_ms; /* so long before until_ns, it expires soon */
 	bool has_extents;
 	uint32_t len;
 	_Alignas(4) uint8_t bytes[]; /* an encoded reply, or the hashes of names */
@@ -137,6 +138,7 @@ static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64
 		.clock_ns = item->clock_ns,
 		.until_ns = item->lifetime_ns ? asked_ns + MIN(item->lifetime_ns, INT64_MAX - asked_ns) : 0,
 		.value = is_inode ? hash_of_attributes(item->inode) : item->file,
+		.ahead_ms = (uint16_t)(MIN(item->lifetime_ns / 3, LEASE_CACHE_AHEAD_NS) / NS_PER_MS),
 		.has_extents = item->has_extents,
 		.len = (uint32_t)len};
 	if (is_inode)
@@ -222,6 +224,17 @@ int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, 
 	/* What this node itself has changed since the names were read is an item of its own. */
 	return names && (!e || e->clock_ns <= names->clock_ns) && !may_have(names, name) ? end_of(c, names)
 											 : 0;
+}
+
+bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *name)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
+	int64_t now_ns = clock_boot_ns();
+
+	if (!e || e->until_ns <= now_ns)
+		e = find(c, NS_ITEM(NAMES), dir, "");
+	return e && e->until_ns - now_ns < e->ahead_ms * NS_PER_MS;
 }
 
 NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents)

@@ -13,6 +13,8 @@
 
 #include "common/namespace/messages.h"
 
+#define LEASE_CACHE_AHEAD_NS (3 * NS_SECOND)
+
 struct lease_cache {
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	uint64_t session;     /* 0: none, and the cache is empty */
@@ -40,6 +42,9 @@ bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem 
 
 /* Finds the inode that @name is in @dir, or 0 if there is none. Returns until when that holds unless revoked; 0 if unknown. */
 int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, uint64_t *ret);
+
+/* Whether the answer about @name in @dir is in the last third of its lifetime, and ends within LEASE_CACHE_AHEAD_NS. */
+bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *name);
 
 /* A reply with the inode @id and the clock, and if wanted its extents, which the caller frees; NULL if they are unknown. */
 NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents);

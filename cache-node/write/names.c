@@ -96,8 +96,10 @@ static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsR
 		*(char *)mempcpy(name, path, len) = '\0';
 		path += len;
 		more = *path;
-		if (!lease_cache_name(&v->cache, inode, name, &inode))
+		uint64_t dir = inode;
+		if (!lease_cache_name(&v->cache, dir, name, &inode))
 			return 1;
+		refresh_note_lookup(v, dir, name);
 		if (!inode)
 			return -ENOENT;
 	}
@@ -175,26 +177,6 @@ int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **
 		if (r <= 0 || !--attempts)
 			return r <= 0 ? r : (*ret)->inode ? 0 : -ESTALE;
 	}
-}
-
-int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret)
-{
-	return volume_call(
-		v, NULL,
-		(NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .with_items = !*from},
-		ret);
-}
-
-int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret)
-{
-	return volume_call(v, NULL,
-			   (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .count = count},
-			   ret);
-}
-
-void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3])
-{
-	(void)snprintf(ret, NS_NAME_MAX + 3, "%s%s\1", last->name, S_ISDIR(last->mode) ? "/" : "");
 }
 
 void volume_space(struct volume *v, uint64_t *ret_used, uint64_t *ret_free, uint64_t *ret_files)

@@ -14,8 +14,6 @@
 #define BATCH_MAX  16u
 #define TIMEOUT_NS (2 * NS_PER_S)
 #define OUTAGE_NS  (10 * NS_PER_S)
-#define PLAIN_FILES_MAX \
-	256u /* in a row; then the rest of that directory is taken to be someone else's as well */
 
 static const char *const names[] = {"mode", "uid", "gid"};
 static const uint32_t bits[] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
@@ -169,7 +167,7 @@ static size_t ask_all(struct volume *v, const NsReply *page, struct question *qu
 	return count;
 }
 
-/* How many entries to ask for now; more, the more of that directory were looked up already. 0 if it is not worth asking. */
+/* How many entries to ask for now; more, the more of that directory were looked up already. */
 static uint32_t batch_size(struct volume *v, const NsInode *n)
 {
 	struct directory_rights *d = &v->rights[n->parent % MISS_SLOTS];
@@ -178,16 +176,7 @@ static uint32_t batch_size(struct volume *v, const NsInode *n)
 	if (d->dir != n->parent)
 		*d = (struct directory_rights){.dir = n->parent};
 	d->asked++;
-	return d->plain >= PLAIN_FILES_MAX ? 0 : (uint32_t)MIN((d->asked + 1) / 2, BATCH_MAX);
-}
-
-static void count_answer(struct volume *v, uint64_t dir, const NsInode *answer)
-{
-	struct directory_rights *d = &v->rights[dir % MISS_SLOTS];
-
-	LOCK_GUARD(&v->lock);
-	if (d->dir == dir)
-		d->plain = answer->defaults & NS_ATTR(MODE) ? d->plain + 1 : 0;
+	return (uint32_t)MIN((d->asked + 1) / 2, BATCH_MAX);
 }
 
 /* Has the namespace learn the rights of @n and of up to @count - 1 entries after it. Returns whether it has learned any. */
@@ -211,10 +200,8 @@ static bool describe(struct volume *v, const NsInode *n, uint32_t count)
 	for (size_t i = 0; i < asked; i++) {
 		if (questions[i].result == -ERR_UNREACHABLE)
 			v->describe_after_ns = clock_mono_ns() + OUTAGE_NS;
-		if (questions[i].result)
-			continue;
-		answers[q.n_entries++] = &questions[i].answer;
-		count_answer(v, n->parent, &questions[i].answer);
+		if (!questions[i].result)
+			answers[q.n_entries++] = &questions[i].answer;
 	}
 	return !asked || (q.n_entries && volume_send(v, NULL, q, &reply) == 0);
 }
@@ -233,8 +220,7 @@ int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, 
 
 	if (r || !(*ret)->inode->rights_unknown || clock_mono_ns() < v->describe_after_ns)
 		return r;
-	uint32_t count = batch_size(v, (*ret)->inode);
-	if (!count || !describe(v, (*ret)->inode, count))
+	if (!describe(v, (*ret)->inode, batch_size(v, (*ret)->inode)))
 		return 0;
 	*ret = ns_reply_free(*ret);
 	return volume_lookup(v, dir, name, ret);

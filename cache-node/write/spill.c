@@ -53,6 +53,8 @@ int spill_file(struct volume_file *f)
 	int r = volume_await(v,
 			     (NsRequest){NS_REQUEST(PROGRESS), .path = begun->path, .time_ns = begun->now_ns},
 			     &ended, &asked_ns, &err);
+	if (r == -EINTR)
+		return r;
 	if (r) {
 		(void)volume_fail(v, "cannot move a large file from the staging area to the store",
 				  err_words(&err, r));

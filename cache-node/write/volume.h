@@ -16,8 +16,10 @@
 #include "common/base/list.h"
 #include "common/namespace/messages.h"
 
-#define VOLUME_IO_MAX (UINT32_C(1) << 20) /* bytes of one read or write */
-#define VOLUME_APPEND UINT64_MAX          /* as an offset: at the end of the file */
+#define VOLUME_IO_MAX       (UINT32_C(1) << 20) /* bytes of one read or write */
+#define VOLUME_APPEND       UINT64_MAX          /* as an offset: at the end of the file */
+#define VOLUME_CURSOR_BYTES (NS_PATH_MAX + 8)
+#define VOLUME_IMPORTED_MAX 50000u /* entries; a larger directory is listed without importing it */
 
 struct volumes;
 struct volume;
@@ -73,7 +75,10 @@ int64_t volume_lease_end(struct volume *v, uint64_t dir, const char *name, uint6
 /* Says whether the caller of a request has been interrupted. */
 struct volume_waiter {
 	bool (*is_interrupted)(const void *ctx);
+	bool (*is_killed)(
+		const void *ctx); /* by a signal that ends its process; false also if that is unknown */
 	const void *ctx;
+	int64_t patience_ns; /* any signal ends a longer wait for the store or for room; 0: only a fatal one does */
 	struct volume_listener
 		*listener; /* of its mount, whose kernel knows what the request changes; may be NULL */
 };
@@ -90,14 +95,21 @@ MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path,
 /* The same for one name, with the mode, the owner and the symbolic link that the store keeps in the metadata of an object. */
 MUST_CHECK int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, NsReply **ret);
 
-/* Lists up to @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/". */
+/* Lists about @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/".
+ * In a large directory, an entry that only the store knows has the id 0. */
 MUST_CHECK int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret);
 
 /* The same, and caches the entries for the lookups that follow a readdir. */
 MUST_CHECK int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret);
 
-/* Writes the @from that follows @last. */
-void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
+/* Whether another page follows @page. It then writes the @from for that. */
+bool volume_list_next(const NsReply *page, char ret[VOLUME_CURSOR_BYTES]);
+
+/* Whether the directory of the first @page is too long to keep all its names in memory. */
+bool volume_list_is_long(const NsReply *page);
+
+/* The id of a listed @entry, which it looks up if that is 0. */
+MUST_CHECK int volume_entry_id(struct volume *v, const NsInode *entry, uint64_t *ret);
 
 /* Sends a CREATE, SETATTR, REMOVE or RENAME, and supplies its lease. WriteThrough waits until the store has the last two.
  * -ECANCELED: q.expected does not hold. */
@@ -117,7 +129,13 @@ bool volume_is_shareable(struct volume *v);
 /* In WriteThrough, waits until the store has the file @n. */
 MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);
 
-/* Whether this node has the whole object of @n in its cache. */
+/* Readers with passthrough keep the content that they opened, so it is not for small files, nor for those that are edited. */
+static inline bool volume_suits_passthrough(const NsInode *n)
+{
+	return n->size >= UINT64_C(64) << 20 && !n->edited && !n->lease && !n->link_id;
+}
+
+/* Whether this node has exactly the content of @n in its cache. */
 bool volume_is_cached(struct volume *v, const NsInode *n);
 
 /* The headers, metadata and tags of the object of @n in the store, which the caller frees with message_free(). They may be five
@@ -175,6 +193,9 @@ void volume_file_note_truncating_create(struct volume_file *f, const char *path)
 
 /* A read-only descriptor of the cache file that has exactly its content, which the caller closes; else -errno. */
 MUST_CHECK int volume_cache_file(struct volume_file *f, uint64_t *ret_version, uint64_t *ret_size);
+
+/* A reader has opened it. Once that is repeated, a Scratch file is copied to the cache, so that it has such a file too. */
+void volume_note_reader(struct volume_file *f);
 
 /* Reads *@len bytes, or sets it to fewer at the end of the file. Reads with the same non-zero @stream share read-ahead. */
 MUST_CHECK int volume_read(struct volume_file *f, uint64_t stream, uint64_t offset, uint8_t *buffer,

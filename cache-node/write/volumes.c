@@ -18,8 +18,8 @@
 
 static void volume_free(struct volume *v)
 {
-	struct blocking_pool *pools[] = {&v->watcher,    &v->chores, &v->uploads,  &v->tasks,
-					 &v->blob_syncs, &v->parts,  &v->transfers};
+	struct blocking_pool *pools[] = {&v->watcher, &v->refreshes,  &v->chores, &v->uploads,
+					 &v->tasks,   &v->blob_syncs, &v->parts,  &v->transfers};
 
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);
@@ -50,6 +50,7 @@ static void init_volume(struct volume *v)
 	for (size_t i = 0; i < FILE_BUCKETS; i++)
 		list_init(&v->buckets[i].files);
 	blocking_pool_init(&v->watcher, 1, fallback);
+	blocking_pool_init(&v->refreshes, 8, fallback);
 	blocking_pool_init(&v->chores, 3, fallback);
 	blocking_pool_init(&v->uploads, UPLOADS_MAX, fallback);
 	blocking_pool_init(&v->tasks, 16, fallback);

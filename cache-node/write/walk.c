@@ -31,10 +31,14 @@ static int enter(struct walker *w, const NsInode *n)
 
 	if (r != WALK_DESCEND || !S_ISDIR(n->mode))
 		return MIN(r, 0);
+	uint64_t dir;
+	r = volume_entry_id(w->volume, n, &dir);
+	if (r)
+		return r == -ENOENT ? 0 : r;
 	struct level *l = mem_alloc(sizeof *l);
 	if (!l)
 		return -ENOMEM;
-	*l = (struct level){.parent = w->top, .dir = n->id, .path_len = strlen(w->path)};
+	*l = (struct level){.parent = w->top, .dir = dir, .path_len = strlen(w->path)};
 	w->top = l;
 	return 0;
 }
@@ -51,12 +55,10 @@ static void leave(struct walker *w)
 /* -ENOENT after the last page, or if the directory was removed. */
 static int next_page(struct volume *v, struct level *l)
 {
-	char from[NS_NAME_MAX + 3] = "";
+	char from[VOLUME_CURSOR_BYTES] = "";
 
-	if (l->page && (!l->page->more || !l->next))
+	if (l->page && !volume_list_next(l->page, from))
 		return -ENOENT;
-	if (l->page)
-		volume_list_after(l->page->entries[l->next - 1], from);
 	l->page = ns_reply_free(l->page);
 	l->next = 0;
 	return volume_list(v, l->dir, from, 0, &l->page);

@@ -1,14 +1,17 @@
 /*
  * Loads an uploaded object into the cache from the data that was uploaded, so that the store is not asked for it.
+ * A large Scratch file is copied there in the same way, since passthrough needs it in one piece.
  */
 #include <errno.h>
 #include <pthread.h>
 #include <semaphore.h>
 #include <stdatomic.h>
 
-#include "cache-node/write/internal.h"
+#include "cache-node/write/file.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+
+#define SCRATCH_SHARE 2u /* a copy of a Scratch file takes at most this part of the cache */
 
 /* One range that the cache has asked for. */
 struct transfer {
@@ -121,13 +124,18 @@ static void cancel_transfer(void *handle)
 bool warm_begin(struct warming *w, struct content *c, const NsObject *object)
 {
 	struct volume *v = c->volume;
+	uint64_t size = object ? object->size : c->reply->inode->size;
 
 	*w = (struct warming){.content = c};
-	if (!object->size || !volume_spec(v)->write.cache ||
-	    cache_bytes_needed(object->size) > node_dataset_room(v->dataset) || !content_is_at_hand(c) ||
-	    store_file_of(v, object, &w->file, NULL) != 0)
+	if (!size || (object && !volume_spec(v)->write.cache) ||
+	    cache_bytes_needed(size) > node_dataset_room(v->dataset) || !content_is_at_hand(c) ||
+	    (object && store_file_of(v, object, &w->file, NULL) != 0))
 		return false;
+	if (!object)
+		scratch_file_of(v, c->reply->inode, &w->file);
 	LOCK_GUARD(&lock);
+	if (!object && find(&w->file.id.file))
+		return false;
 	list_push_back(&warmings, &w->link);
 	return true;
 }
@@ -196,4 +204,26 @@ void warm_in_background(struct content *c, const NsObject *object)
 	(void)content_ref(c);
 	b->work = (struct work_item){.run = finish_in_background};
 	blocking_pool_add(&c->volume->uploads, &b->work);
+}
+
+static bool is_mostly_holes(const struct content *c)
+{
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < c->extents.count; i++)
+		bytes += c->extents.items[i].length;
+	return bytes < c->reply->inode->size / 2;
+}
+
+void volume_note_reader(struct volume_file *f)
+{
+	struct volume *v = f->volume;
+	CLEANUP(content_unref) struct content *c = f->writers ? NULL : file_content(f);
+	const NsInode *n = c ? c->reply->inode : NULL;
+
+	if (n && volume_suits_passthrough(n) && !volume_spec(v)->source_count &&
+	    atomic_exchange(&v->read_versions[n->id % MISS_SLOTS], n->version) == n->version &&
+	    cache_bytes_needed(n->size) <= node_dataset_room(v->dataset) / SCRATCH_SHARE &&
+	    !is_mostly_holes(c) && !volume_is_cached(v, n))
+		warm_in_background(c, NULL);
 }

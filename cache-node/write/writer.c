@@ -248,10 +248,15 @@ static int modify(struct volume_file *f, struct volume_once *once, uint64_t offs
 	for (bool may_spill = true; r == -ENOSPC; r = append_within_quota(f, &e, bytes)) {
 		if (volume_wait_for_space(f->volume, &wait) && (wait.uploads || !may_spill))
 			continue;
+		if (volume_wait_is_canceled(wait.began_ns))
+			return -EINTR;
 		if (!may_spill)
 			break;
 		may_spill = false;
-		if (spill_file(f) == 0)
+		r = spill_file(f);
+		if (r == -EINTR)
+			return r;
+		if (!r)
 			wait = (struct space_wait){0};
 	}
 	if (r)

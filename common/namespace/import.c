@@ -5,10 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "common/base/hash.h"
 #include "common/namespace/internal.h"
-
-#define DERIVED_IDS (UINT64_C(1) << 50) /* those that come from the clock are higher */
 
 static bool may_replace(struct txn *t, const NsInode *n)
 {
@@ -20,12 +17,9 @@ static bool may_replace(struct txn *t, const NsInode *n)
 /* A file that is evicted and imported again gets the same id, so that open handles and locks still refer to it. */
 static void derive_id(struct txn *t, const NsInode *dir, NsInode *n, const char *name)
 {
-	const ProtobufCBinaryData validator = n->object->validator;
-	uint64_t seed = dir->id ^ (uint64_t)crc32c((uint32_t)n->object->size, validator.data, validator.len)
-					  << 32;
-	uint64_t id = ns_item_key(NS_ITEM(NAME), seed, name) % DERIVED_IDS;
+	uint64_t id = ns_derived_id(dir->id, name, n->object);
 
-	if (validator.len > 1 && id > NS_UPLOADS && !links_find(t, id))
+	if (n->object->validator.len > 1 && id > NS_UPLOADS && !links_find(t, id))
 		n->id = id;
 }
 
@@ -59,13 +53,17 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 	entry_add(t, dir->id, listed->name, n);
 }
 
+static bool has_changes(struct txn *t, const char *path)
+{
+	return change_find(t, path) || change_exists_below(t, txn_printf(t, "%s/", path));
+}
+
 static void import_entry(struct txn *t, const NsInode *dir, const NsInode *listed)
 {
 	char *path = txn_printf(t, "%s%s", t->q->path, listed->name);
 	NsInode *known = entry_find(t, dir->id, listed->name);
 
-	if (strlen(path) >= NS_PATH_MAX || change_find(t, path) ||
-	    change_exists_below(t, txn_printf(t, "%s/", path)) ||
+	if (strlen(path) >= NS_PATH_MAX || has_changes(t, path) ||
 	    (known && (!may_replace(t, known) || (S_ISDIR(known->mode) && S_ISDIR(listed->mode)))))
 		return;
 	/* A deletion, or the marker of an empty directory, reached the store during the listing. */
@@ -98,6 +96,25 @@ void ns_op_import(struct txn *t)
 		return;
 	dir->listed_ns = t->now;
 	inode_save(t, dir);
+}
+
+void ns_op_deleted(struct txn *t)
+{
+	const NsInode *dir = inode_get(t, t->q->inode);
+	const char *dir_path = inode_path(t, dir);
+
+	txn_require(t, S_ISDIR(dir->mode) && dir_path, -ESTALE);
+	t->reply.entries = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
+	for (size_t i = 0; i < t->q->n_entries; i++) {
+		NsInode *listed = t->q->entries[i];
+		const char *path = txn_printf(t, "%s%s", dir_path, listed->name);
+		const NsInode *known = entry_find(t, dir->id, listed->name);
+		bool is_deleted = !known && has_changes(t, path);
+		if (is_deleted || (known ? S_ISDIR(known->mode) != S_ISDIR(listed->mode)
+					 : listing_removed_ns(t, path) > t->q->time_ns))
+			t->reply.entries[t->reply.n_entries++] = listed;
+		listed->mode = is_deleted ? 0 : listed->mode;
+	}
 }
 
 static void describe(struct txn *t, NsInode *n, const NsInode *stored)

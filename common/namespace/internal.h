@@ -357,7 +357,7 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
 	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
 	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
-	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill;
+	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
 ns_op order_adopt_changes, limits_estimate_usage, restore_changes, restore_leases, restore_totals;

@@ -17,6 +17,15 @@ uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *
 	return siphash24(seed, name, strlen(name)) | UINT64_C(1) << 63;
 }
 
+uint64_t ns_derived_id(uint64_t dir, const char *name, const NsObject *object)
+{
+	const uint64_t range = UINT64_C(1) << 50; /* ids that come from the clock are higher */
+	uint64_t content =
+		object ? crc32c((uint32_t)object->size, object->validator.data, object->validator.len) : 0;
+
+	return ns_item_key(NS_ITEM(NAME), dir ^ content << 32, name) % range;
+}
+
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1])
 {
 	buffer[0] = v->kind;

@@ -89,6 +89,9 @@ static inline bool ns_is_unusual_directory(const NsInode *n)
 /* Identifies a cache item; not 0. @name is "" unless it is a NAME. */
 uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name);
 
+/* The id that @name in the directory @dir gets when it is imported with @object. Without one, it is only some number. */
+uint64_t ns_derived_id(uint64_t dir, const char *name, const NsObject *object);
+
 /* Convert between a validator and its field, which borrows @buffer. */
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1]);
 struct validator ns_validator(const NsObject *object);

@@ -31,6 +31,7 @@ static ns_op *const operations[] = {
 	[NS_OP(SESSION)] = ns_op_session,     [NS_OP(LOCK)] = ns_op_lock,
 	[NS_OP(LINK)] = ns_op_link,           [NS_OP(XATTR)] = ns_op_xattr,
 	[NS_OP(DESCRIBE)] = ns_op_describe,   [NS_OP(SPILL)] = ns_op_spill,
+	[NS_OP(DELETED)] = ns_op_deleted,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */

@@ -57,6 +57,17 @@ def test_links_and_modes_outlast_renames_by_a_later_dataset_and_streamed_uploads
     assert rights_of(mount / "last/b") == expected
 
 
+def test_a_link_is_found_among_many_plain_objects(instance, origin):
+    for i in range(300):
+        origin.put(f"{i:03}", b"x")
+    document = writable(origin)
+    mount = instance.start(document + "---\n" + document.replace("name: data", "name: later")).mount
+    (mount / "data/link").symlink_to("000")
+    flush(instance)
+    instance.cli("sync", "later", check=0)
+    assert [path.name for path in sorted((mount / "later").iterdir()) if path.is_symlink()] == ["link"]
+
+
 def test_an_append_beyond_the_staging_area_is_published_at_its_close(instance, origin):
     origin.put("log", b"first")
     root = instance.start(writable(origin, "WriteThrough"), disk="24Mi").mount

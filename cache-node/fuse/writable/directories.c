@@ -1,6 +1,9 @@
 /*
- * Directory listings. A handle keeps a copy of the names in the order of their hashes, which are the readdir cookies. So a listing
- * continues in a newer copy, or in another worker, without losing or repeating a name.
+ * Directory listings. The readdir cookie of a name is its hash.
+ *
+ * A handle keeps a copy of the names in the order of those hashes. So a listing continues in a newer copy, or in another worker,
+ * without losing or repeating a name. A long directory is streamed in the order of names instead, and the handle keeps one page.
+ * Another worker then has to search for the cookie from the start.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -11,17 +14,28 @@
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/mem.h"
 
+#define FIRST_HASHED   UINT64_C(3) /* after "." and ".." */
+#define FIRST_STREAMED (FIRST_HASHED + (UINT64_C(1) << 62))
+
 struct rw_listing {
 	struct fuse_dirent **entries; /* owned */
 	size_t count;
+	bool streams, more;
+	uint64_t previous;                /* while it streams: the last cookie before `entries` */
+	char cursor[VOLUME_CURSOR_BYTES]; /* of the next page */
 };
+
+static void drop_entries(struct rw_listing *l)
+{
+	while (l->count)
+		(void)mem_free(l->entries[--l->count]);
+}
 
 struct rw_listing *rw_listing_free(struct rw_listing *l)
 {
 	if (!l)
 		return NULL;
-	while (l->count)
-		(void)mem_free(l->entries[--l->count]);
+	drop_entries(l);
 	(void)mem_free(l->entries);
 	return mem_free(l);
 }
@@ -49,14 +63,25 @@ static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *p
 	if (!entries)
 		return -ENOMEM;
 	l->entries = entries;
-	bool ok = l->count || (add_entry(l, ".", page->inode->id, S_IFDIR, 1) &&
-			       add_entry(l, "..", MAX(page->inode->parent, NS_ROOT), S_IFDIR, 2));
+	bool ok = *l->cursor || (add_entry(l, ".", page->inode->id, S_IFDIR, 1) &&
+				 add_entry(l, "..", MAX(page->inode->parent, NS_ROOT), S_IFDIR, 2));
 	for (size_t i = 0; ok && i < page->n_entries; i++) {
 		const NsInode *n = page->entries[i];
-		ok = add_entry(l, n->name, ns_file_id(n), n->mode,
-			       3 + (siphash24(s->shm.h->session, n->name, strlen(n->name)) >> 2));
+		uint64_t hash = siphash24(s->shm.h->session, n->name, strlen(n->name));
+		ok = add_entry(l, n->name,
+			       n->id ? ns_file_id(n) : ns_derived_id(n->parent, n->name, n->object), n->mode,
+			       l->streams ? FIRST_STREAMED + (hash >> 3) : FIRST_HASHED + (hash >> 2));
 	}
+	l->more = volume_list_next(page, l->cursor);
 	return ok ? 0 : -ENOMEM;
+}
+
+static int add_next_page(struct rw_request *r, struct rw_listing *l)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	int result = volume_list_for_lookups(r->session->volume, r->inode, l->cursor, &page);
+
+	return result ? result : add_page(r->session, l, page);
 }
 
 static int by_cookie(const void *a, const void *b)
@@ -66,34 +91,53 @@ static int by_cookie(const void *a, const void *b)
 	return (x > y) - (x < y);
 }
 
-static int fill_listing(struct rw_session *s, uint64_t dir, struct rw_listing *l)
+/* A listing that is resumed at @cookie keeps its kind. */
+static int begin_listing(struct rw_request *r, struct rw_listing *l, uint64_t cookie)
 {
-	char from[NS_NAME_MAX + 3] = "";
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
 
-	for (bool more = true; more;) {
-		CLEANUP(ns_reply_free) NsReply *page = NULL;
-		int r = volume_list_for_lookups(s->volume, dir, from, &page);
-		if (!r)
-			r = add_page(s, l, page);
-		if (r)
-			return r;
-		more = page->more;
-		if (more)
-			volume_list_after(page->entries[page->n_entries - 1], from);
-	}
+	int result = volume_list_for_lookups(r->session->volume, r->inode, "", &page);
+	if (result)
+		return result;
+	l->streams = cookie < FIRST_HASHED ? volume_list_is_long(page) : cookie >= FIRST_STREAMED;
+	result = add_page(r->session, l, page);
+	while (!result && !l->streams && l->more)
+		result = add_next_page(r, l);
+	if (result || l->streams)
+		return result;
 	qsort(l->entries, l->count, sizeof *l->entries, by_cookie);
-	next_files_listed(s->next_files, dir, l->entries, l->count);
+	next_files_listed(r->session->next_files, r->inode, l->entries, l->count);
 	return 0;
 }
 
+/* The index of the entry that follows @cookie; SIZE_MAX if that is on another page. */
 static size_t first_after(const struct rw_listing *l, uint64_t cookie)
 {
 	size_t first = 0;
 
+	if (l->streams) {
+		while (first < l->count && l->entries[first]->off != cookie)
+			first++;
+		return first < l->count ? first + 1 : cookie == l->previous ? 0 : SIZE_MAX;
+	}
 	for (size_t step = l->count; step; step /= 2)
 		while (first + step <= l->count && l->entries[first + step - 1]->off <= cookie)
 			first += step;
 	return first;
+}
+
+/* Goes on to the page with the entry that follows @cookie. -ESTALE if the name of @cookie is gone. */
+static int seek(struct rw_request *r, struct rw_listing *l, uint64_t cookie, size_t *ret)
+{
+	while ((*ret = first_after(l, cookie)) >= l->count && l->more) {
+		if (l->count)
+			l->previous = l->entries[l->count - 1]->off;
+		drop_entries(l);
+		int result = add_next_page(r, l);
+		if (result)
+			return result;
+	}
+	return *ret == SIZE_MAX ? -ESTALE : 0;
 }
 
 int rw_opendir(struct rw_request *r)
@@ -106,17 +150,19 @@ int rw_readdir(struct rw_request *r)
 {
 	const struct fuse_read_in *in = r->arg;
 	CLEANUP(rw_listing_free) struct rw_listing *l = atomic_exchange(&r->open->listing, NULL);
+	size_t first;
 
-	if (!l || !in->offset) {
+	if (!l || !in->offset || first_after(l, in->offset) == SIZE_MAX) {
 		(void)rw_listing_free(l);
 		l = mem_calloc(1, sizeof *l);
-		int result = l ? fill_listing(r->session, r->inode, l) : -ENOMEM;
+		int result = l ? begin_listing(r, l, in->offset) : -ENOMEM;
 		if (result)
 			return result;
 	}
-	if (!rw_reply_large(r))
-		return -ENOMEM;
-	for (size_t i = first_after(l, in->offset); i < l->count; i++) {
+	int result = seek(r, l, in->offset, &first);
+	if (result || !rw_reply_large(r))
+		return result ? result : -ENOMEM;
+	for (size_t i = first; i < l->count; i++) {
 		size_t len = FUSE_DIRENT_SIZE(l->entries[i]);
 		if (r->reply_len + len > MIN(in->size, VOLUME_IO_MAX))
 			break;

@@ -78,6 +78,8 @@ int rw_open(struct rw_request *r)
 	}
 	if (write && !r->session->shared) /* it may have waited for another node's writer */
 		kernel_cache_drop_attributes(r->session->kernel_cache, r->inode);
+	if (!write && r->session->shm.h->features & SHM_PASSTHROUGH)
+		volume_note_reader(file);
 	return rw_handle_open(r, r->inode, file, write, in->flags);
 }
 

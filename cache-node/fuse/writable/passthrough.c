@@ -1,5 +1,5 @@
 /*
- * Passthrough for large files that are uploaded and cached.
+ * Passthrough for large files that are uploaded and cached, and for Scratch files that have a copy in the cache.
  *
  * The kernel would open the shared cache file with a writer's flags. So such a file gets a second node id, which is only opened
  * for reading with passthrough. Any other open of it gets ESTALE, on which the kernel looks again and finds the ordinary node id.
@@ -10,9 +10,7 @@
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/fd.h"
 
-/* Readers keep the content that they opened, so this is not for small files, nor for those that are edited in place. */
-#define PASSTHROUGH_BYTES_MIN (UINT64_C(64) << 20)
-#define BAR_SECONDS           5u
+#define BAR_SECONDS 5u
 
 static uint64_t nodeid_of(const struct rw_session *s, uint64_t inode, uint64_t version)
 {
@@ -27,9 +25,9 @@ static _Atomic uint32_t *bar_of(struct rw_session *s, uint64_t inode)
 
 uint64_t rw_file_nodeid(struct rw_session *s, const NsInode *n, uint32_t asked_at)
 {
-	bool passes = s->shm.h->features & SHM_PASSTHROUGH && n->size >= PASSTHROUGH_BYTES_MIN && n->whole &&
-		      !n->edited && !n->lease && !n->link_id && asked_at >= *bar_of(s, n->id) &&
-		      !rw_has_cached_opens(s, n->id) && volume_is_cached(s->volume, n);
+	bool passes = s->shm.h->features & SHM_PASSTHROUGH && volume_suits_passthrough(n) &&
+		      asked_at >= *bar_of(s, n->id) && !rw_has_cached_opens(s, n->id) &&
+		      volume_is_cached(s->volume, n);
 
 	return passes ? nodeid_of(s, n->id, n->version) : ns_file_id(n);
 }

@@ -6,7 +6,9 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/signals.h"
 #include "cache-node/fuse/writable/internal.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 
 enum {
@@ -155,6 +157,19 @@ static bool is_interrupted(const void *request)
 	return rw_is_interrupted(r->session, r->in.unique);
 }
 
+static bool is_killed(const void *request)
+{
+	const struct rw_request *r = request;
+
+	return r->in.pid && signal_is_fatal((pid_t)r->in.pid);
+}
+
+/* Programs take EINTR from close(2) for success, and cannot repeat a rename that has happened. Some do not repeat a write. */
+static int64_t patience_of(uint32_t opcode)
+{
+	return opcode == FUSE_FSYNC ? 5 * NS_PER_S : opcode == FUSE_WRITE ? 30 * NS_PER_S : 0;
+}
+
 static void interrupt(struct rw_session *s, uint64_t unique)
 {
 	s->interrupted[s->interrupts++ % RW_SLOTS] = unique;
@@ -173,7 +188,8 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *reques
 		interrupt(s, ((const struct fuse_interrupt_in *)r.arg)->unique);
 	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
 		return;
-	const struct volume_waiter waiter = {is_interrupted, &r, kernel_cache_listener(s->kernel_cache)};
+	const struct volume_waiter waiter = {is_interrupted, is_killed, &r, patience_of(r.in.opcode),
+					     kernel_cache_listener(s->kernel_cache)};
 	volume_set_waiter(&waiter);
 	int result = run(&r);
 	volume_set_waiter(NULL);
