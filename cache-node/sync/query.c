@@ -9,12 +9,18 @@
 #include "common/base/mem.h"
 
 #define POLL_NS (100 * NS_PER_MS)
+#define OVERDUE_NS \
+	(500 *     \
+	 NS_PER_MS) /* a timeout that is noticed so late ran out while this process was stopped or starved */
+#define REPEATS_MAX 3u /* of such a query */
 
 struct query {
 	struct query_request request;
+	char *key, *start_after; /* of the request; owned */
 	struct source_op *op;
 	struct answer answer; /* its lock guards the rest */
 	int64_t deadline_ns;
+	int64_t ended_ns;
 	bool found, abandoned;
 	struct err err;
 };
@@ -22,6 +28,8 @@ struct query {
 static void query_free(struct query *q)
 {
 	answer_over(&q->answer);
+	(void)mem_free(q->key);
+	(void)mem_free(q->start_after);
 	(void)mem_free(q);
 }
 
@@ -44,6 +52,7 @@ static void on_done(void *ctx, int status, const struct err *err)
 
 	(void)pthread_mutex_lock(&q->answer.lock);
 	bool abandoned = q->abandoned;
+	q->ended_ns = clock_mono_ns();
 	if (status && err)
 		q->err = *err;
 	answer_came(&q->answer, q->found && q->request.kind == QUERY_ANY ? 0 : status);
@@ -82,6 +91,13 @@ struct query *query_start(const struct query_request *request)
 	q->request = *request;
 	q->deadline_ns = clock_mono_ns() + request->timeout_ns;
 	answer_init(&q->answer);
+	q->request.key = q->key = request->key ? mem_strdup(request->key) : NULL;
+	q->request.start_after = q->start_after =
+		request->start_after ? mem_strdup(request->start_after) : NULL;
+	if ((request->key && !q->key) || (request->start_after && !q->start_after)) {
+		query_free(q);
+		return NULL;
+	}
 	const struct source_stat_request stat = {
 		.key = request->key, .deadline_ns = q->deadline_ns, .done = on_stat, .ctx = q};
 	const struct source_list_request list = {.prefix = request->key,
@@ -101,7 +117,19 @@ struct query *query_start(const struct query_request *request)
 	return NULL;
 }
 
-int query_finish(struct query *q, const _Atomic bool *stop, struct err *err)
+/* Whether @q timed out through no fault of the source, and has reported nothing yet. Its lock is held. */
+static bool is_overdue(const struct query *q)
+{
+	bool timed_out =
+		!q->answer.done || q->answer.status == -ETIMEDOUT || q->answer.status == -ERR_UNREACHABLE;
+
+	return timed_out && !q->found &&
+	       (q->answer.done ? q->ended_ns : clock_mono_ns()) > q->deadline_ns + OVERDUE_NS;
+}
+
+/* As query_finish(). If @q was overdue and @ret_repeated is not NULL, that gets the same query, started again. */
+static int finish_once(struct query *q, const _Atomic bool *stop, struct query **ret_repeated,
+		       struct err *err)
 {
 	if (!q)
 		return err_set(err, -ENOMEM, "out of memory");
@@ -109,6 +137,8 @@ int query_finish(struct query *q, const _Atomic bool *stop, struct err *err)
 	/* A little longer than the source, which has the better message. */
 	while (!q->answer.done && !*stop && clock_mono_ns() < q->deadline_ns + POLL_NS)
 		clock_cond_wait(&q->answer.ended, &q->answer.lock, POLL_NS);
+	if (ret_repeated && !*stop && is_overdue(q))
+		*ret_repeated = query_start(&q->request);
 	bool done = q->answer.done;
 	q->abandoned = !done;
 	if (!done)
@@ -120,4 +150,16 @@ int query_finish(struct query *q, const _Atomic bool *stop, struct err *err)
 				 : q->found;
 	query_free(q);
 	return r;
+}
+
+int query_finish(struct query *q, const _Atomic bool *stop, struct err *err)
+{
+	for (unsigned repeats = 0;; repeats++) {
+		struct query *repeated = NULL;
+		struct err why = {0};
+		int r = finish_once(q, stop, repeats < REPEATS_MAX ? &repeated : NULL, &why);
+		if (!repeated)
+			return r < 0 ? err_set(err, r, "%s", why.text) : r;
+		q = repeated;
+	}
 }

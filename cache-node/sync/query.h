@@ -1,6 +1,7 @@
 /*
  * query - asks a source for one name or one directory, and waits no longer than a timeout.
  *
+ * A query whose timeout ran out while this process was stopped or starved is repeated.
  * A file system that hangs cannot be interrupted, so a query that times out is abandoned and frees itself later.
  */
 #ifndef CACHE_NODE_SYNC_QUERY_H

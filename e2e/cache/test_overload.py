@@ -1,6 +1,7 @@
 """A source's timeout measures the store alone: stalled peers and a stalled worker delay a read, but do not fail it."""
 import concurrent.futures
 import os
+import pathlib
 import signal
 import time
 
@@ -36,17 +37,14 @@ def test_a_read_outlasts_peers_that_stall_for_longer_than_its_timeout(folder, in
             os.kill(stalled, signal.SIGCONT)
 
 
-@pytest.mark.parametrize("pause", [2.5, pytest.param(32, marks=pytest.mark.slow)], ids=["read-timeout", "store-client-timeout"])
-def test_a_read_outlasts_a_stall_of_its_own_worker(origin, instance, pause):
-    data = random_bytes(4 * KIB, 1)
-    origin.put("file", data)
-    instance.start(s3_dataset(origin.endpoint, source="      timeout: 2s\n"))
+def read_during_stall(origin, instance, is_waiting, pause):
+    """Reads "file", and stalls the worker for @pause seconds while that waits for the store."""
     worker, store = instance.worker_pid(), origin.process.pid
     os.kill(store, signal.SIGSTOP)  # holds the response back until the worker has stalled
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         try:
             read = pool.submit(read_direct, instance.mount / "file")
-            wait_for("the fetch", lambda: instance.metric("larder_fetches_total") > 0)
+            wait_for("the request", is_waiting)
             os.kill(worker, signal.SIGSTOP)
             time.sleep(pause)
             os.kill(worker, signal.SIGCONT)
@@ -54,4 +52,25 @@ def test_a_read_outlasts_a_stall_of_its_own_worker(origin, instance, pause):
         finally:
             os.kill(worker, signal.SIGCONT)
             os.kill(store, signal.SIGCONT)
-        assert read.result() == data
+        return read.result()
+
+
+@pytest.mark.parametrize("pause", [2.5, pytest.param(32, marks=pytest.mark.slow)], ids=["read-timeout", "store-client-timeout"])
+def test_a_read_outlasts_a_stall_of_its_own_worker(origin, instance, pause):
+    data = random_bytes(4 * KIB, 1)
+    origin.put("file", data)
+    instance.start(s3_dataset(origin.endpoint, source="      timeout: 2s\n"))
+    assert read_during_stall(origin, instance, lambda: instance.metric("larder_fetches_total") > 0, pause) == data
+
+
+@pytest.mark.slow
+def test_a_lookup_outlasts_a_stall_of_its_own_worker(origin, instance):
+    origin.put("other", b"")
+    instance.start(s3_dataset(origin.endpoint, source="      timeout: 2s\n", extra="  sync: {mode: OnDemand}\n"))
+    origin.put("file", b"new")
+    port = f":{int(origin.endpoint.rsplit(':', 1)[1]):04X}"
+
+    def store_has_unread_bytes():
+        sockets = (line.split() for line in pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
+        return any(fields[1].endswith(port) and int(fields[4].split(":")[1], 16) for fields in sockets)
+    assert read_during_stall(origin, instance, store_has_unread_bytes, 3.5) == b"new"
