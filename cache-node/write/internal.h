@@ -108,6 +108,8 @@ struct volume {
 		uint64_t id, sequence;
 	} clients[CLIENTS_MAX]; /* idle ones */
 	size_t client_count;
+	int spare_journals[64]; /* owned descriptors */
+	size_t spare_count;
 	struct list imports, claims;
 	atomic_uint claim_count;     /* of uploads; reservations do not count */
 	uint64_t ended_by_path[256]; /* by a hash: uploads_ended after the last upload there */
@@ -252,6 +254,10 @@ MUST_CHECK int volume_import_name(struct volume *v, const NsRequest *q, const Ns
 MUST_CHECK int volume_import_for_listing(struct volume *v, const NsReply *asked);
 /* Whether the store lists the directory @path, but has no keys below it. A versioned MinIO bucket does so with delete markers. */
 bool import_is_phantom(struct volume *v, const char *path, size_t len);
+
+/* ---- journal.c ---- */
+/* Deletes the empty journals that were kept for the next files. */
+void journals_drop_spares(struct volume *v);
 
 /* ---- listing.c ---- */
 /* Writes the name from which the namespace lists what follows @last. */

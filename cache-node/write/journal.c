@@ -1,6 +1,8 @@
 /*
  * The log of a file's uncommitted writes, from which the next worker restores them. It is never synced: after a reboot no process
  * has the file open, and nothing was promised for them.
+ *
+ * Emptied journals are renamed and used again, which costs much less than a new inode for every small file.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -13,8 +15,9 @@
 #include "common/base/fd.h"
 #include "common/base/text.h"
 
-#define PREFIX     "journal-"
-#define NAME_BYTES 32
+#define PREFIX       "journal-"
+#define SPARE_PREFIX "copy-journal-" /* which the next worker deletes, like an incomplete replica */
+#define NAME_BYTES   32
 
 _Static_assert(sizeof(struct journal_entry) == 64,
 	       "an entry never crosses a page, so kill -9 cannot tear it");
@@ -47,8 +50,81 @@ static int open_journal(struct volume_file *f, int flags)
 	return f->journal_fd < 0 ? -errno : 0;
 }
 
+/* ---- spare journals ---- */
+
+static const char *spare_name(int spare, char ret[NAME_BYTES])
+{
+	(void)snprintf(ret, NAME_BYTES, SPARE_PREFIX "%d", spare);
+	return ret;
+}
+
+static bool take_spare(struct volume *v, int *ret)
+{
+	LOCK_GUARD(&v->lock);
+	if (!v->spare_count)
+		return false;
+	*ret = v->spare_journals[--v->spare_count];
+	return true;
+}
+
+static bool add_spare(struct volume *v, int spare)
+{
+	LOCK_GUARD(&v->lock);
+	if (v->spare_count == LENGTH(v->spare_journals))
+		return false;
+	v->spare_journals[v->spare_count++] = spare;
+	return true;
+}
+
+static void delete_spare(struct volume *v, int spare)
+{
+	char name[NAME_BYTES];
+
+	(void)unlinkat(v->staging.dir_fd, spare_name(spare, name), 0);
+	(void)fd_close(spare);
+}
+
+void journals_drop_spares(struct volume *v)
+{
+	for (int spare; take_spare(v, &spare);)
+		delete_spare(v, spare);
+}
+
+static void reuse_spare(struct volume_file *f)
+{
+	struct volume *v = f->volume;
+	char from[NAME_BYTES], to[NAME_BYTES];
+	int spare;
+
+	if (f->journal_fd >= 0 || !take_spare(v, &spare))
+		return;
+	if (renameat2(v->staging.dir_fd, spare_name(spare, from), v->staging.dir_fd, name_of(f, to),
+		      RENAME_NOREPLACE) == 0)
+		f->journal_fd = spare;
+	else
+		delete_spare(v, spare);
+}
+
+/* Takes the journal from @f, unless it cannot be renamed. */
+static void keep_as_spare(struct volume_file *f)
+{
+	struct volume *v = f->volume;
+	int spare = f->journal_fd;
+	char from[NAME_BYTES], to[NAME_BYTES];
+
+	if (spare < 0 ||
+	    renameat(v->staging.dir_fd, name_of(f, from), v->staging.dir_fd, spare_name(spare, to)) != 0)
+		return;
+	f->journal_fd = -1;
+	if (ftruncate(spare, 0) != 0 || !add_spare(v, spare))
+		delete_spare(v, spare);
+}
+
+/* ---- entries ---- */
+
 int file_journal_add(struct volume_file *f, struct journal_entry *e)
 {
+	reuse_spare(f);
 	int r = open_journal(f, O_CREAT | O_EXCL);
 
 	e->boot = f->volume->all->boot;
@@ -91,6 +167,7 @@ void file_journal_delete(struct volume_file *f)
 {
 	char name[NAME_BYTES];
 
+	keep_as_spare(f);
 	if (f->journal_fd >= 0 || !f->loaded || f->failed)
 		(void)unlinkat(f->volume->staging.dir_fd, name_of(f, name), 0);
 	f->journal_fd = fd_close(f->journal_fd);

@@ -107,6 +107,8 @@ static void poll_namespace(struct scheduler *s)
 	}
 	if (lease_count) /* recalls come through the session */
 		watch_use(v);
+	else
+		journals_drop_spares(v);
 	if (v->locked_files)
 		volume_poll_soon(v, RENEW_NS / 2);
 	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)}, &reply);

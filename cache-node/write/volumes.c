@@ -24,6 +24,7 @@ static void volume_free(struct volume *v)
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);
 	files_free(v);
+	journals_drop_spares(v);
 	unfinished_drop(v, INT64_MAX);
 	volume_free_lifetimes(v);
 	lease_cache_done(&v->cache);
