@@ -458,7 +458,12 @@ void datasets_add_cluster_usage(struct datasets *all, Larder__V1__DatasetStatus 
 				size_t count)
 {
 	CLEANUP(peer_members_unref) struct peer_members *m = peers_members(all->config.peers);
-	size_t others = m && count ? m->list->n_nodes - 1 : 0;
+	bool has_data =
+		false; /* else no node holds any, and nodes that are starting need not connect to all others */
+
+	for (size_t i = 0; i < count; i++)
+		has_data |= statuses[i]->shown_bytes > 0;
+	size_t others = m && has_data ? m->list->n_nodes - 1 : 0;
 	struct peer_exchange *x = others ? mem_calloc(others, sizeof *x) : NULL;
 
 	if (!x)

@@ -18,11 +18,12 @@
 
 #define TOLD_NS (30 * NS_PER_S) /* a node hears from the masters within a second, or after an election */
 #define REFRESH_NS \
-	(5 * NS_PER_S) /* for the listing after a restart, before the previous version is mounted */
-#define EXPLAIN_FIRST_NS (2 * NS_PER_S)
-#define EXPLAIN_AGAIN_NS (10 * NS_PER_S)
-#define POLL_MS          20
-#define BUSY_MS          1000 /* between two attempts to unmount */
+	(5 * NS_PER_S)         /* for the listing after a restart, before the previous version is mounted */
+#define STATUS_TIMEOUTS_MAX 6u /* a node responds late while many others start on the same machine */
+#define EXPLAIN_FIRST_NS    (2 * NS_PER_S)
+#define EXPLAIN_AGAIN_NS    (10 * NS_PER_S)
+#define POLL_MS             20
+#define BUSY_MS             1000 /* between two attempts to unmount */
 
 /* ---- unmounting ---- */
 
@@ -196,6 +197,7 @@ static int judge(struct up *u, const char *name, const Larder__V1__DatasetStatus
 static int wait_version(struct up *u, const char *name, struct err *err)
 {
 	int64_t deadline = clock_mono_ns() + TOLD_NS, explain_ns = clock_mono_ns() + EXPLAIN_FIRST_NS;
+	unsigned timeouts = 0;
 
 	for (;;) {
 		Larder__V1__StatusReply *status;
@@ -204,6 +206,10 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 			return r;
 		r = node_status(u->node, NULL, (struct node_status_more){.objects = false}, NODE_CALL_NS,
 				&status, err);
+		if (r == -ETIMEDOUT && ++timeouts < STATUS_TIMEOUTS_MAX) {
+			deadline += NODE_CALL_NS;
+			continue;
+		}
 		if (r)
 			return err_wrap(err, r, "asking larder-node for its status");
 		const Larder__V1__DatasetStatus *d = find_status(status, name);
