@@ -3,7 +3,8 @@
  *
  * The cache's own counters cannot tell: they include older versions and file system overhead. One thread counts, only when a status
  * is wanted and the cache has changed, and spends at most a tenth of its time on a large dataset. It walks what is cached, so a
- * node's work follows its own share, and looks up only the keys that a sync changed. It scans the manifest instead only where that is about as short, since it needs no disk.
+ * node's work follows its own share, and looks up only the keys that a sync changed.
+ * It scans the manifest instead only where that is about as short, since it needs no disk.
  */
 #ifndef CACHE_NODE_DATASETS_USAGE_H
 #define CACHE_NODE_DATASETS_USAGE_H

@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/evict/evictor.h"
+#include "cache-node/cache/fill/op.h"
 #include "cache-node/cache/fill/reservation.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
@@ -19,45 +20,7 @@
 #define REMOTE_SPAN_BYTES    (UINT64_C(2) << 20)
 #define WAITERS_COMPARED_MAX 1024 /* of them are compared; who is behind them moves up */
 
-/* One read of the source. Life: made under object.lock, launched, ended by its sink's done(). The launcher and done() may
- * run at once; the second of them frees it. */
-struct op {
-	struct list link;            /* object.ops */
-	struct list all;             /* scheduler.ops; scheduler.lock */
-	struct list buffer_wait;     /* scheduler.buffer_wait; scheduler.lock */
-	struct list launch;          /* on its way to the source */
-	struct cache_object *object; /* counted */
-	struct source *source;
-	struct cache_route route;         /* with a remote, that is asked instead of the source */
-	void *handle;                     /* scheduler.lock; NULL until the source named it */
-	bool launching, ended, cancelled; /* scheduler.lock */
-	bool behind;                      /* scheduler.lock: no reader waits for it */
-	bool over;                        /* scheduler.lock: the source is done with it */
-	bool abandoned;                   /* scheduler.lock: cancelled so that the source takes over */
-	bool of_job;                      /* nobody is about to read it; set for good */
-	bool exact;                       /* for the range of one read; its span is not marked in the plan */
-	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */
-	uint64_t beside;                  /* of a reader's: the cost of the jobs' fetches when it started */
-	uint32_t party;                   /* that its bytes are counted to (fair.h) */
-	struct span *trace;
-	struct plan_span span;
-	uint64_t from;                /* its first byte */
-	uint64_t at, end;             /* object.lock: bytes before @at were delivered */
-	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */
-	struct segment *segment;      /* object.lock: being filled */
-	int64_t started_ns, first_ns; /* first_ns: after started_ns; 0: no byte came yet */
-	_Atomic int64_t progress_ns;  /* when it was made, or last completed a block */
-};
-
-/* These three need op.handle, and scheduler.lock. */
-static void transfer_cancel(const struct op *op)
-{
-	if (op->route.remote)
-		op->route.remote->cancel(op->handle);
-	else
-		source_op_cancel(op->handle);
-}
-
+/* These two need op.handle, and scheduler.lock. */
 static void transfer_resume(const struct op *op)
 {
 	if (op->route.remote)
@@ -843,92 +806,6 @@ void fetch_launch(struct list *launch)
 		list_remove(l);
 		launch_one(op);
 	}
-}
-
-static void op_cancel(struct op *op)
-{
-	struct cache *c = op->object->cache;
-	(void)pthread_mutex_lock(&c->scheduler->lock);
-	if (!op->cancelled && op->handle)
-		transfer_cancel(op);
-	op->cancelled = true;
-	op->abandoned = false;
-	(void)pthread_mutex_unlock(&c->scheduler->lock);
-}
-
-void fetch_cancel_unwanted(struct cache_object *o)
-{
-	ASSERT_LOCKED(&o->lock);
-	list_for_each (l, &o->ops) {
-		struct op *op = LIST_ENTRY(l, struct op, link);
-		uint64_t first = op->at / SIDECAR_BLOCK_BYTES;
-		uint64_t end = op->span.first + op->span.count;
-		if (!waits_lack(o, op->at, op->end) && !plan_wants(o->plan, first, end - first))
-			op_cancel(op);
-	}
-}
-
-void fetch_cancel_unanswered(struct cache_object *o)
-{
-	ASSERT_LOCKED(&o->lock);
-	list_for_each (l, &o->ops) {
-		struct op *op = LIST_ENTRY(l, struct op, link);
-		(void)pthread_mutex_lock(&o->cache->scheduler->lock);
-		bool at_source = op->handle && !op->route.remote;
-		(void)pthread_mutex_unlock(&o->cache->scheduler->lock);
-		if (at_source && op->at == op->from)
-			op_cancel(op);
-	}
-}
-
-/* A fetch without a byte may be queued for a connection. It then progresses with the older fetches from its source. Under
- * object.lock and scheduler.lock. */
-static int64_t op_progress_ns(const struct op *op)
-{
-	int64_t latest_ns = atomic_load(&op->progress_ns);
-
-	if (op->at > op->from)
-		return latest_ns;
-	list_for_each (l, &op->object->cache->scheduler->ops) {
-		const struct op *older = LIST_ENTRY(l, struct op, all);
-		if (older == op)
-			break;
-		if (older->source == op->source && older->handle && !older->route.remote)
-			latest_ns = MAX(latest_ns, atomic_load(&older->progress_ns));
-	}
-	return latest_ns;
-}
-
-int64_t fetch_stalled_since(const struct wait *w, int64_t since_ns, int64_t now_ns, bool leaves_peers)
-{
-	struct cache_object *o = w->object;
-	int64_t earliest_ns = now_ns;
-
-	ASSERT_LOCKED(&o->lock);
-	LOCK_GUARD(&o->cache->scheduler->lock);
-	list_for_each (l, &o->ops) {
-		struct op *op = LIST_ENTRY(l, struct op, link);
-		if (op->end <= w->cursor || op->at >= w->read->offset + w->read->length || !op->handle ||
-		    op->cancelled || !list_empty(&op->buffer_wait))
-			continue;
-		bool from_peers = op->route.remote && op->route.remote->is_optional;
-		int64_t stalled_ns =
-			MAX(since_ns, from_peers ? atomic_load(&op->progress_ns) : op_progress_ns(op));
-		if (from_peers && (leaves_peers || now_ns - stalled_ns >= o->timeout_ns)) {
-			transfer_cancel(op);
-			op->cancelled = op->abandoned = true;
-		} else {
-			earliest_ns = MIN(earliest_ns, stalled_ns);
-		}
-	}
-	return earliest_ns;
-}
-
-void fetch_cancel_all(struct cache_object *o)
-{
-	ASSERT_LOCKED(&o->lock);
-	list_for_each (l, &o->ops)
-		op_cancel(LIST_ENTRY(l, struct op, link));
 }
 
 /* Whose turn it is, off the list, with the list's reference; of one party who is waiting longest. NULL: nobody is. Under

@@ -1,0 +1,42 @@
+/*
+ * op - one fetch in flight. Private to fetch.c and cancel.c.
+ */
+#ifndef CACHE_NODE_CACHE_FILL_OP_H
+#define CACHE_NODE_CACHE_FILL_OP_H
+
+#include "cache-node/cache/fill/fetch.h"
+
+/* One read of the source. Life: made under object.lock, launched, ended by its sink's done(). The launcher and done() may
+ * run at once; the second of them frees it. */
+struct op {
+	struct list link;            /* object.ops */
+	struct list all;             /* scheduler.ops; scheduler.lock */
+	struct list buffer_wait;     /* scheduler.buffer_wait; scheduler.lock */
+	struct list launch;          /* on its way to the source */
+	struct cache_object *object; /* counted */
+	struct source *source;
+	struct cache_route route;         /* with a remote, that is asked instead of the source */
+	void *handle;                     /* scheduler.lock; NULL until the source named it */
+	bool launching, ended, cancelled; /* scheduler.lock */
+	bool behind;                      /* scheduler.lock: no reader waits for it */
+	bool over;                        /* scheduler.lock: the source is done with it */
+	bool abandoned;                   /* scheduler.lock: cancelled so that the source takes over */
+	bool of_job;                      /* nobody is about to read it; set for good */
+	bool exact;                       /* for the range of one read; its span is not marked in the plan */
+	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */
+	uint64_t beside;                  /* of a reader's: the cost of the jobs' fetches when it started */
+	uint32_t party;                   /* that its bytes are counted to (fair.h) */
+	struct span *trace;
+	struct plan_span span;
+	uint64_t from;                /* its first byte */
+	uint64_t at, end;             /* object.lock: bytes before @at were delivered */
+	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */
+	struct segment *segment;      /* object.lock: being filled */
+	int64_t started_ns, first_ns; /* first_ns: after started_ns; 0: no byte came yet */
+	_Atomic int64_t progress_ns;  /* when it was made, or last completed a block */
+};
+
+/* Cancels the transfer of @op, which has a handle. Under scheduler.lock. */
+void transfer_cancel(const struct op *op);
+
+#endif
