@@ -132,9 +132,10 @@ def test_lost_files_are_reported_listed_and_removed(cluster, space):
     cluster.kubectl("cordon", "n3")
     space.reason("dataset/tmp", "Degraded", "DataLost")
     cluster.home.reason("cachenode/n3", "Drained", "DrainWaiting")
-    assert_reported(cluster, space, "tmp", "DataLost", "written data are lost", r"write_missing_blobs\{.*\} [1-9]")
+    assert_reported(cluster, space, "tmp", "DataLost", "written data are lost", r"write_missing_blobs\{.*\} [1-9]",
+                    "LarderWrittenDataLost")
     assert_reported(cluster, Space(cluster, "default"), "n3", "DrainWaiting", f"the drain of n3 waits for {space.name}/tmp",
-                    r"operator_nodes_drain_waiting\{.*\} 1")
+                    r"operator_nodes_drain_waiting\{.*\} 1", "LarderDrainWaiting")
     assert cluster.kubectl("larder", "lost", f"{space.name}/tmp", "--remove") == "removed d/lost\n"
     cluster.home.reason("cachenode/n3", "Drained", "Drained")
     space.reason("dataset/tmp", "Degraded", "Healthy")
@@ -142,14 +143,39 @@ def test_lost_files_are_reported_listed_and_removed(cluster, space):
 
 
 def test_too_few_copies_are_reported(cluster, space):
-    start(space, larder("Dataset", "tmp", write={"mode": "Scratch", "replicas": 3}), pod("user", claim("tmp"), "n1"))
-    space.sh("user", "echo a >/data/f")
+    cluster.kubectl("label", "nodes", "n1", "n2", "tests/pool=a")
+    start(space, larder("Dataset", "tmp", write={"mode": "Scratch", "replicas": 3}), pod("user", claim("tmp"), "n1"),
+          larder("Dataset", "pair", write={"mode": "Scratch", "replicas": 2}, cache={"nodeSelector": {"tests/pool": "a"}}),
+          pod("pair", claim("pair"), "n1"))
+    for name in "user", "pair":
+        space.sh(name, "echo a >/data/f")
     cluster.script("node", "off", "n2")
     try:
         space.until("dataset/tmp", lambda found: "replicas is 3" in condition(found, "Degraded")["message"])
         assert_reported(cluster, space, "tmp", "WritesUnavailable", "too few copies")
+        assert "on node n1" in space.reason("dataset/pair", "Degraded", "UnderReplicated")["message"]
+        assert_reported(cluster, space, "pair", "UnderReplicated", "too few copies", alert="LarderWrittenDataUnderReplicated")
+        cluster.kubectl("label", "nodes", "n3", "tests/pool=a")
+        space.reason("dataset/pair", "Degraded", "Healthy")
     finally:
         cluster.script("node", "on", "n2")
+    space.reason("dataset/tmp", "Degraded", "Healthy")
+    cluster.settle()
+
+
+def test_a_lost_quorum_is_reported_and_waited_out(cluster, space):
+    start(space, larder("Dataset", "tmp", **SCRATCH), pod("user", claim("tmp"), "n1"))
+    space.until("dataset/tmp", lambda found: "write" in found["status"])
+    cluster.kubectl("taint", "nodes", "--all", "tests/closed:NoSchedule")
+    try:
+        cluster.home.kubectl("delete", "pods", *(one["metadata"]["name"] for one in cluster.own("master")[:2]))
+        space.sh("user", "(echo late >/data/f; echo $? >/dev/shm/status) >/dev/null 2>&1 &")
+        space.reason("dataset/tmp", "Degraded", "WritesUnavailable")
+        assert_reported(cluster, space, "tmp", "WritesUnavailable", "no quorum", r"write_available\{.*\} 0", "LarderMasterWithoutLeader")
+        space.sh("user", "test ! -e /dev/shm/status")
+    finally:
+        cluster.kubectl("taint", "nodes", "--all", "tests/closed-")
+    wait_for("the waiting writer", lambda: space.sh("user", "cat /dev/shm/status /data/f", check=None) == "0\nlate\n", LONG)
     space.reason("dataset/tmp", "Degraded", "Healthy")
     cluster.settle()
 
@@ -261,7 +287,7 @@ def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
         start(one, larder("Dataset", "more", **SCRATCH), pod("more", claim("more"), "n3"))
     assert "No space left" in space.sh("more", "dd if=/dev/zero of=/data/a bs=1M count=4", check=False)
     later.sh("more", "dd if=/dev/zero of=/data/a bs=1M count=10 conv=fsync")
-    assert_reported(cluster, space, "tmp", "StagingFull", "staging area is full", r"write_free_bytes\{.*\} \d{1,6}")
+    assert_reported(cluster, space, "tmp", "StagingFull", "staging area is full", r"write_free_bytes\{.*\} \d{1,6}", "LarderStagingFull")
     space.kubectl("delete", "pod/more", "dataset/more")
     space.sh("filler", "rm /data/fill")
     space.apply(larder("CacheQuota", "small", namespaces=[space.name], limit="16Mi"))
@@ -318,7 +344,7 @@ def test_writers_outlast_the_deletion_of_the_masters(cluster, store, space):
     cluster.home.kubectl("delete", "statefulset/larder-master", "--cascade=foreground")
     space.sh("tmp", "(echo late >/data/b; echo $? >/dev/shm/status) >/dev/null 2>&1 &")
     space.reason("dataset/tmp", "Degraded", "WritesUnavailable")
-    assert_reported(cluster, space, "tmp", "WritesUnavailable", "no quorum", r"write_available\{.*\} 0")
+    assert_reported(cluster, space, "tmp", "WritesUnavailable", "no quorum", r"write_available\{.*\} 0", "LarderOperatorIdle")
     assert "143" in space.sh("tmp", "timeout 1 stat /data/missing; echo $?")  # returns once the outage has lasted 30 s
     time.sleep(10)
     space.sh("tmp", "test ! -e /dev/shm/status")

@@ -7,8 +7,10 @@ import signal
 import subprocess
 
 import boto3
+import yaml
 
-from harness import free_port
+import observe
+from harness import ROOT, free_port, own_folder
 from installed import HERE, LONG, larder, wait_for
 
 import programs  # of bench/, which harness has put on the path
@@ -78,8 +80,18 @@ def console_problems(cluster):
     return "\n".join(problem["message"] for problem in view["problems"])
 
 
-def assert_reported(cluster, where, name, reason, console, metric=None):
-    """Beside its condition, a problem has an event, a line in doctor and in the console, and a metric."""
+def await_alert(cluster, alert):
+    """Until a Prometheus that scrapes Larder's pods finds the alert's expression true. test_chart.py checks the alert's delay."""
+    rules = yaml.safe_load((ROOT / "charts/larder/files/alerts.yaml").read_text())["groups"][0]["rules"]
+    (expression,) = [rule["expr"] for rule in rules if rule["alert"] == alert]
+    targets = [f"{one['status']['podIP']}:{port['containerPort']}" for one in cluster.home.all("pods") if "podIP" in one["status"]
+               for container in one["spec"]["containers"] for port in container.get("ports", []) if port.get("name") == "metrics"]
+    with own_folder() as folder, observe.prometheus(folder, targets) as ask:
+        wait_for(alert, lambda: ask(expression), LONG)
+
+
+def assert_reported(cluster, where, name, reason, console, metric=None, alert=None):
+    """Beside its condition, a problem has an event, a line in doctor and in the console, a metric and an alert."""
     wait_for(f"the event {reason}", lambda: where.all("events", f"--field-selector=involvedObject.name={name},reason={reason}"), LONG)
     assert reason in cluster.kubectl("larder", "doctor", "-A", "--node=n1", check=None)
     wait_for(f"the console to show {reason}", lambda: console in console_problems(cluster), LONG)
@@ -90,3 +102,5 @@ def assert_reported(cluster, where, name, reason, console, metric=None):
 
     if metric:
         wait_for(metric, lambda: re.search(rf"^larder_{metric}$", metrics(), re.M), LONG)
+    if alert:
+        await_alert(cluster, alert)
