@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 
 import pytest
 
@@ -180,6 +181,14 @@ def test_the_size_limits_a_directory_and_a_dataset_with_a_store(cluster, store, 
     assert kib(space, "alice") == [30720, 24576, 6144]
 
 
+def test_a_selector_with_fewer_nodes_than_replicas_is_reported(cluster, space):
+    cluster.kubectl("label", "nodes", "n1", "tests/pool=a")
+    space.apply(larder("Dataset", "pair", write={"mode": "Scratch", "replicas": 2}, cache={"nodeSelector": {"tests/pool": "a"}}))
+    assert "nodeSelector matches 1 of" in space.reason("dataset/pair", "Degraded", "WritesUnavailable")["message"]
+    cluster.kubectl("label", "nodes", "n2", "tests/pool=a")
+    space.reason("dataset/pair", "Degraded", "Healthy")
+
+
 def test_a_quota_limits_the_number_of_datasets(cluster, space):
     space.apply(larder("CacheQuota", "two", namespaces=[space.name], datasetLimit=2))
     space.wait("cachequota/two")
@@ -200,6 +209,10 @@ def test_metadata_is_limited_for_a_dataset_and_for_a_quota(cluster, space):
     def free_inodes(name):
         return int(space.sh(name, "stat -f -c %d /data"))
 
+    def abnormal(node, name):
+        metrics = cluster.kubectl("get", "--raw", f"/api/v1/nodes/{node}/proxy/metrics")
+        return re.findall(rf'^kubelet_volume_stats_health_status_abnormal{{.*persistentvolumeclaim="{name}"}} (\d)$', metrics, re.M)
+
     def fill(name):
         """The number of files that fit."""
         said = space.sh(name, "i=0; while [ $i -lt 9000 ] && true >/data/file-$i; do i=$((i + 1)); done; echo $i", check=None)
@@ -212,7 +225,10 @@ def test_metadata_is_limited_for_a_dataset_and_for_a_quota(cluster, space):
     promised = free_inodes("own")
     assert promised / 2 < fill("own") < promised * 4 and free_inodes("own") == 0
     space.reason("dataset/own", "Degraded", "MetadataFull")
-    assert_reported(cluster, space, "own", "MetadataFull", "its metadata has reached its limit", r"write_metadata_limit_bytes\{.*\} 102400")
+    assert_reported(cluster, space, "own", "MetadataFull", "its metadata has reached its limit", r"write_metadata_limit_bytes\{.*\} 102400",
+                    "LarderMetadataNearlyFull")
+    wait_for("the kubelet to see an abnormal volume", lambda: abnormal("n1", "own"), LONG, lambda values: values == ["1"])
+    assert abnormal("n2", "rest") == ["0"]
     wait_for("the other node to hear of it", lambda: free_inodes("rest") < 2.2 * promised, LONG)
     fill("rest")
     space.reason("dataset/rest", "Degraded", "MetadataFull")

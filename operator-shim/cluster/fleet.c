@@ -106,7 +106,17 @@ static int ask_nodes(struct fleet *next, struct masters *m, struct err *err)
 	return r;
 }
 
-/* Whether other nodes live than before. */
+static bool labels_differ(const Larder__V1__NodeInfo *a, const Larder__V1__NodeInfo *b)
+{
+	if (!a || !b)
+		return a != b;
+	bool differ = a->n_labels != b->n_labels;
+	for (size_t i = 0; !differ && i < a->n_labels; i++)
+		differ = strcmp(a->labels[i], b->labels[i]) != 0;
+	return differ;
+}
+
+/* Returns whether the set of running nodes, or the labels of a node, changed. */
 static bool replace_nodes(struct fleet *f, struct fleet *next)
 {
 	bool others = next->count != f->count;
@@ -115,7 +125,8 @@ static bool replace_nodes(struct fleet *f, struct fleet *next)
 	for (struct fleet_node *n = next->nodes; n < next->nodes + next->count; n++) {
 		struct fleet_node *was = find(f, n->member->name);
 		others = others || !was || was->member->live != n->member->live ||
-			 was->member->incarnation != n->member->incarnation;
+			 was->member->incarnation != n->member->incarnation ||
+			 labels_differ(was->member->info, n->member->info);
 		n->report = was ? TAKE(was->report) : NULL;
 		f->live += n->member->live != 0;
 	}

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/text.h"
 #include "operator-shim/cluster/internal.h"
 #include "operator-shim/deletion.h"
 
@@ -53,6 +54,35 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 		status_condition(s, "Degraded", true, REASON_StagingFull,
 				 "node %s has no room for more written data of this Dataset", full);
 	return missing_blobs != 0;
+}
+
+static bool has_label(const Larder__V1__NodeInfo *info, const cJSON *label)
+{
+	for (size_t i = 0; info && cJSON_IsString(label) && i < info->n_labels; i++) {
+		const char *rest = text_after(info->labels[i], label->string);
+		if (rest && *rest == '=' && strcmp(rest + 1, label->valuestring) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* A writer keeps one copy itself. All other copies go to running nodes that the Dataset's selector matches. */
+static void report_selector(const struct fleet *fleet, const cJSON *dataset, uint32_t replicas,
+			    struct status *s)
+{
+	size_t selected = 0;
+
+	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++) {
+		bool matches = n->member->live && n->member->capacity_bytes > 1; /* 1: it has no tier */
+		json_for_each (label, json_at(dataset, "spec.cache.nodeSelector"))
+			matches = matches && has_label(n->member->info, label);
+		selected += matches;
+	}
+	if (replicas > MAX(selected, 1) && selected < fleet->live)
+		status_condition(
+			s, "Degraded", true, REASON_WritesUnavailable,
+			"spec.write.replicas is %u, but spec.cache.nodeSelector matches %zu of the running cache nodes",
+			replicas, selected);
 }
 
 struct written_totals writable_totals(const struct fleet *fleet, const cJSON *namespaces)
@@ -113,6 +143,7 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 			s, "Degraded", true, REASON_MetadataFull,
 			"its metadata takes %llu of the %llu bytes that it may have, so no file can be created",
 			(unsigned long long)now->metadata_used, (unsigned long long)now->metadata_allowed);
+	report_selector(&c->fleet, w->object, now->replicas, s);
 	if (report_nodes(&c->fleet, &w->key, s))
 		return;
 	if (now->last_error[0])
