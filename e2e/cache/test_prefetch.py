@@ -47,7 +47,8 @@ def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, in
     origin.reset()
     for done, index in enumerate(LarderSampler(range(len(names)), str(instance.mount), names.__getitem__)):
         wait_for("the next files to be fetched", lambda done=done: fetched(origin) >= min(done + 5, len(names)) * size)
-        assert fetched_once(origin, instance, size) <= (done + 16) * size
+        bound = (done + 16) * size
+        assert fetched(origin) <= bound or fetched_once(origin, instance, size) <= bound
         assert (instance.mount / names[index]).read_bytes() == files[names[index]]
     assert fetched_once(origin, instance, size) <= len(names) * size
     wait_for("the store to count its last response", lambda: fetched(origin) >= len(names) * size)
@@ -111,7 +112,8 @@ def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, inst
     origin.reset()
     for done, name in enumerate(names[:120], 1):
         assert (instance.mount / name).read_bytes() == files[name]
-        assert done % 8 or fetched_once(origin, instance, size) <= (done + 32 * max(done - 31, 0) + 16) * size
+        bound = (done + 32 * max(done - 31, 0) + 16) * size
+        assert done % 8 or fetched(origin) <= bound or fetched_once(origin, instance, size) <= bound
     if loads:
         wait_for("the load", lambda: fetched(origin) >= 700 * size)
         assert all((instance.mount / name).read_bytes() == files[name] for name in names)
