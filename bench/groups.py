@@ -1,6 +1,7 @@
 """Three masters, and three members of etcd, on the loopback and the same disk, with certificates of one authority; one load for both."""
 
 import contextlib
+import json
 import multiprocessing
 import os
 import pathlib
@@ -12,8 +13,10 @@ import tempfile
 import time
 import urllib.request
 
+import machine
 import programs
 import rounds
+from context import Context
 from rounds import Figure
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "e2e/support"))
@@ -25,10 +28,12 @@ CROWD = ("--clients", 256, "--connections", 4)
 KEYS = 1000
 KILLS = 100
 RESTART_ENTRIES = 1_000_000
+WRITTEN_FILES = int(os.environ.get("LARDER_FILES", "10000000"))
+WRITTEN_RESTART_S = 10
 
 
 @contextlib.contextmanager
-def group(ctx, *words):
+def group(ctx, *words, count=3):
     """Each is started with @words."""
     os.environ["LARDER_BUILD"] = str(ctx.build)
 
@@ -37,7 +42,7 @@ def group(ctx, *words):
             return super().start(*words, *more)
 
     with tempfile.TemporaryDirectory(dir=ctx.work) as folder:
-        made = masters.Group(pathlib.Path(folder), kind=Master)
+        made = masters.Group(pathlib.Path(folder), count, kind=Master)
         try:
             yield made
         finally:
@@ -186,6 +191,43 @@ def restart(ctx):
             programs.wait_until("the master", lambda: three.standing().get(master.number, {}).get("applied", 0) >= was["applied"], 120)
             times.append(time.monotonic() - began)
     return Figure(times, ["its files are in the page cache"])
+
+
+def written_files(ctx: Context) -> Figure:
+    """Millions of files in one Scratch Dataset, or 0 if the master needed 1 GiB or over 10 s to restart. It runs once."""
+    words = ("--metadata-limit", str(WRITTEN_FILES * 800)) if WRITTEN_FILES > 10_000_000 else ()
+    with group(ctx, *words, count=1) as one:
+        master = one.masters[1]
+
+        def tool(*more: object) -> bytes:
+            command = [ctx.build / "bench/larder-namespace", master.address, one.authority.identity("node", "n"), *more]
+            return subprocess.run(list(map(str, command)), stdout=subprocess.PIPE, check=True).stdout
+
+        def replica() -> dict[str, int]:
+            return dict(next(iter(one.standing().get(1, {}).get("data_groups", [])), {}))
+
+        namespace = int(tool("create", one.authority.identity("operator", "o")))
+        rate = json.loads(tool(namespace, WRITTEN_FILES, "batched"))["files_per_second"]
+        before, memory = replica(), machine.peak_memory(master.process.pid)
+        master.end(signal.SIGKILL)
+        disk = 0
+        for path in filter(pathlib.Path.is_file, master.state.rglob("*")):
+            disk += path.stat().st_blocks * 512
+            with path.open("rb") as file:
+                os.fsync(file.fileno())
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        began = time.monotonic()
+        master.start()
+        programs.wait_until("the master", lambda: replica().get("applied", 0) > before["applied"], 600)
+        seconds = time.monotonic() - began
+        if replica()["hash"] != before["hash"]:
+            raise RuntimeError("the state has changed in the restart")
+        memory = max(memory, machine.peak_memory(master.process.pid))
+        one.run("backup", one.folder / "backup")  # reads every record, and checks their number and checksum
+    fits = memory < 1024 and seconds <= WRITTEN_RESTART_S
+    return Figure([WRITTEN_FILES / 1e6 * fits],
+                  [f"peak memory {memory} MiB; restart after kill -9 with a cold page cache {seconds:.1f} s; disk {disk >> 20} MiB; "
+                   f"state {before['state_bytes'] >> 20} MiB; {rate} files/s, by batched calls to one master, without FUSE or file data"])
 
 
 def failovers(ctx):

@@ -923,6 +923,8 @@ row("master-sim", "steps of the simulator a second, one core", "", 100, 400, uni
 row("master-empty", "a master that holds nothing", "RssAnon", 32, 16, False, "MiB")(lambda ctx: groups.memory(ctx, 0))
 row("master-full", "one with 100,000 datasets", "RssAnon", 256, 96, False, "MiB")(lambda ctx: groups.memory(ctx, 100_000))
 row("master-restart", "a start with 1 M entries since the snapshot", "", 5, 1, False, "s")(groups.restart)
+row("write-files", "written files in one Dataset, master under 1 GiB and restarting in 10 s", "", 10, 50, unit="M", by_name=True)(
+    groups.written_files)
 
 
 @row("master-fail", "leader killed: time to the next commit, p50", "", 2, 0.5, False, "s")

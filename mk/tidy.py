@@ -62,6 +62,7 @@ ONLY_IN = [
     (r"curl/", ("common/http/*", "common/source/*", "common/trace/exporter.c", "bench/ranges/*", "bench/files/*")),  # what to compare with
     (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*")),  # what to compare with
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*")),
+    (r"rocksdb/", ("metadata/store/database.c",)),
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),
     (r"microhttpd\.h", ("common/monitor/*", "cli/console/server.c", "cache-node/gateway/*", "operator-shim/browser.c",

@@ -1,16 +1,22 @@
 /*
- * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES - fills a Scratch namespace with the requests that nodes send for files of
- * 4 KiB with two copies, and prints rate and latency as JSON. No file data is written.
+ * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched] - fills a Scratch namespace with the requests that nodes send for files of
+ * 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call carries
+ * 64 requests.
+ * larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY - registers as a node, creates a Scratch dataset, and prints its id.
  */
+#include <errno.h>
 #include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
+#include "common/dataset/features.h"
 #include "common/master/data_groups.h"
+#include "common/namespace/batch.h"
 #include "common/namespace/extents.h"
 #include "common/namespace/messages.h"
 #include "common/rpc/rpc.h"
@@ -22,6 +28,9 @@ struct writer {
 	struct masters *masters;
 	uint64_t number, files, sequence;
 	pthread_t thread;
+	bool is_batched;
+	struct namespace_reply batch; /* the requests that are not sent yet */
+	unsigned batch_count;
 };
 
 static int call(struct namespace_channel *channel, bool mutation, struct slice request, unsigned timeout_ms,
@@ -51,6 +60,39 @@ static void exit_on_error(int r, const struct err *err)
 	_Exit(1);
 }
 
+static void send_batch(struct writer *w)
+{
+	struct namespace_reply replies = {0};
+	struct err err = {0};
+
+	if (!w->batch_count)
+		return;
+	exit_on_error(call(&w->channel, true, (struct slice){w->batch.bytes, w->batch.len}, TIMEOUT_MS,
+			   &replies, &err),
+		      &err);
+	for (struct slice rest = {replies.bytes, replies.len}, one; batch_next(&rest, &one);
+	     w->batch_count--) {
+		CLEANUP(ns_reply_free) NsReply *reply = larder__ns__reply__unpack(NULL, one.len, one.p);
+		exit_on_error(reply ? -reply->error : -EBADMSG, NULL);
+	}
+	exit_on_error(w->batch_count ? -EBADMSG : 0, NULL);
+	(void)mem_free(replies.bytes);
+	(void)mem_free(w->batch.bytes);
+	w->batch = (struct namespace_reply){0};
+}
+
+/* Each place in a batch is a client of its own, so that a repeated batch gets its first replies. */
+static void add_to_batch(struct writer *w, NsRequest *q)
+{
+	uint8_t bytes[1024];
+
+	q->client = q->client * BATCH_PARTS_MAX + w->batch_count;
+	CHECK(larder__ns__request__get_packed_size(q) <= sizeof bytes);
+	exit_on_error(batch_add(&w->batch, (struct slice){bytes, larder__ns__request__pack(q, bytes)}), NULL);
+	if (++w->batch_count == BATCH_PARTS_MAX)
+		send_batch(w);
+}
+
 static void request(struct writer *w, NsRequest q)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -60,7 +102,10 @@ static void request(struct writer *w, NsRequest q)
 	q.inode = NS_ROOT;
 	q.client = w->number;
 	q.client_sequence = ++w->sequence;
-	exit_on_error(ns_call(&w->channel, &q, TIMEOUT_MS, &reply, &err), &err);
+	if (w->is_batched)
+		add_to_batch(w, &q);
+	else
+		exit_on_error(ns_call(&w->channel, &q, TIMEOUT_MS, &reply, &err), &err);
 }
 
 static void *write_files(void *writer)
@@ -86,6 +131,8 @@ static void *write_files(void *writer)
 								.mtime = clock_wall_ns()}});
 		request(w, (NsRequest){NS_REQUEST(RELEASE), .lease = lease});
 	}
+	send_batch(w);
+	w->is_batched = false;
 	return NULL;
 }
 
@@ -98,7 +145,17 @@ static double mean_us(struct writer *w, NsRequest q)
 	return (double)(clock_mono_ns() - began_ns) / PROBES / 1e3;
 }
 
-static void measure(struct masters *masters, uint64_t id, uint64_t files)
+static uint64_t count_files(struct writer *w)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsRequest q = {NS_REQUEST(POLL)};
+	struct err err = {0};
+
+	exit_on_error(ns_call(&w->channel, &q, TIMEOUT_MS, &reply, &err), &err);
+	return reply->totals->files;
+}
+
+static void measure(struct masters *masters, uint64_t id, uint64_t files, bool is_batched)
 {
 	struct writer writers[WRITERS];
 	int64_t began_ns = clock_mono_ns();
@@ -107,6 +164,7 @@ static void measure(struct masters *masters, uint64_t id, uint64_t files)
 		writers[i] = (struct writer){.channel = {id, call},
 					     .masters = masters,
 					     .number = i + 1,
+					     .is_batched = is_batched,
 					     .files = (files + i) / WRITERS};
 		exit_on_error(-pthread_create(&writers[i].thread, NULL, write_files, &writers[i]), NULL);
 	}
@@ -115,31 +173,110 @@ static void measure(struct masters *masters, uint64_t id, uint64_t files)
 	double rate = (double)files * 1e9 / (double)(clock_mono_ns() - began_ns);
 	double query_us = mean_us(writers, (NsRequest){NS_REQUEST(LOOKUP)}),
 	       mutation_us = mean_us(writers, (NsRequest){NS_REQUEST(RENEW)});
-	(void)printf("{\"files_per_second\": %.0f, \"query_us\": %.0f, \"mutation_us\": %.0f}\n", rate,
-		     query_us, mutation_us);
+	(void)printf(
+		"{\"files_per_second\": %.0f, \"query_us\": %.0f, \"mutation_us\": %.0f, \"files\": %" PRIu64
+		"}\n",
+		rate, query_us, mutation_us, count_files(writers));
+}
+
+/* A connection to the masters under one identity. */
+struct client {
+	struct tls *tls;
+	struct masters *masters;
+};
+
+static struct client connect_as(const char *const *addresses, const char *identity)
+{
+	struct client c = {0};
+	struct err err = {0};
+
+	exit_on_error(tls_open(identity, &c.tls, &err), &err);
+	exit_on_error(
+		masters_new(&(struct masters_config){.addresses = addresses, .tls = c.tls}, &c.masters, &err),
+		&err);
+	return c;
+}
+
+static void disconnect(struct client c)
+{
+	(void)masters_free(c.masters);
+	(void)tls_free(c.tls);
+}
+
+/* The caller frees the reply. */
+static void *ask(struct client c, const char *method, ProtobufCMessage *q,
+		 const ProtobufCMessageDescriptor *reply_type)
+{
+	ProtobufCMessage *reply = NULL;
+	struct err err = {0};
+
+	exit_on_error(masters_ask(c.masters, method, q, reply_type, TIMEOUT_MS * NS_PER_MS, &reply, &err),
+		      &err);
+	return reply;
+}
+
+/* A data group gets the newest format only while a node that knows it is alive. */
+static void register_node(struct client node)
+{
+	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
+	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
+	char *features[] = {ns_text("write"), ns_text(FEATURE_WRITE_FORMAT_2)};
+
+	info.features = features;
+	info.n_features = LENGTH(features);
+	q.info = &info;
+	q.instance = q.capacity_bytes = 1;
+	protobuf_c_message_free_unpacked(
+		ask(node, "RegisterNode", &q.base, &larder__v1__register_reply__descriptor), NULL);
+}
+
+static void create_dataset(struct client admin)
+{
+	Larder__V1__PutDatasetRequest put = LARDER__V1__PUT_DATASET_REQUEST__INIT;
+	Larder__V1__DatasetsRequest get = LARDER__V1__DATASETS_REQUEST__INIT;
+	Larder__V1__Dataset spec = LARDER__V1__DATASET__INIT;
+	Larder__V1__WritePolicy policy = LARDER__V1__WRITE_POLICY__INIT;
+
+	policy.mode = LARDER__V1__WRITE_POLICY__MODE__SCRATCH;
+	spec.namespace_ = ns_text("bench");
+	spec.name = ns_text("files");
+	spec.write = &policy;
+	put.dataset = &spec;
+	get.dataset = ns_text("bench/files");
+	protobuf_c_message_free_unpacked(
+		ask(admin, "PutDataset", &put.base, &larder__v1__put_dataset_reply__descriptor), NULL);
+	Larder__V1__DatasetsReply *reply =
+		ask(admin, "Datasets", &get.base, &larder__v1__datasets_reply__descriptor);
+	exit_on_error(reply->n_datasets == 1 ? 0 : -ENOENT, NULL);
+	(void)printf("%" PRIu64 "\n", reply->datasets[0]->spec->write->namespace_id);
+	larder__v1__datasets_reply__free_unpacked(reply, NULL);
 }
 
 int main(int argc, char **argv)
 {
 	const char *addresses[MASTERS_KNOWN_MAX + 1];
-	struct masters *masters = NULL;
-	struct tls *tls = NULL;
-	struct err err = {0};
-	uint64_t files;
+	bool is_batched = argc == 6 && strcmp(argv[5], "batched") == 0,
+	     creates = argc == 5 && strcmp(argv[3], "create") == 0;
+	uint64_t files = 0;
 
-	if (argc != 5 || masters_split(argv[1], addresses) != 0 ||
-	    number_parse(argv[4], UINT32_MAX, &files) != 0) {
-		(void)fputs("usage: larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES\n", stderr);
+	if (argc != 5 + is_batched || masters_split(argv[1], addresses) != 0 ||
+	    (!creates && number_parse(argv[4], UINT32_MAX, &files) != 0)) {
+		(void)fputs("usage: larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched]\n"
+			    "       larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY\n",
+			    stderr);
 		return 2;
 	}
 	rpc_init();
-	exit_on_error(tls_open(argv[2], &tls, &err), &err);
-	exit_on_error(
-		masters_new(&(struct masters_config){.addresses = addresses, .tls = tls}, &masters, &err),
-		&err);
-	measure(masters, strtoull(argv[3], NULL, 10), files);
-	(void)masters_free(masters);
-	(void)tls_free(tls);
+	const struct client node = connect_as(addresses, argv[2]);
+	if (creates) {
+		const struct client admin = connect_as(addresses, argv[4]);
+		register_node(node);
+		create_dataset(admin);
+		disconnect(admin);
+	} else {
+		measure(node.masters, strtoull(argv[3], NULL, 10), files, is_batched);
+	}
+	disconnect(node);
 	rpc_done();
 	return 0;
 }

@@ -81,7 +81,8 @@ static void note_reply(struct volume *v, const NsRequest *q, const NsReply *repl
 			    MIN(reply->totals->metadata_bytes, reply->totals->imported_bytes);
 	/* The reply's limit includes the quota of the last create, which may have been raised since. */
 	bool hides_share = reply->metadata_limit && reply->metadata_limit == reply->totals->metadata_quota;
-	v->metadata_share = hides_share ? NAMESPACE_BYTES_MAX : reply->metadata_limit;
+	v->metadata_share =
+		hides_share ? MAX(NAMESPACE_BYTES_MAX, reply->metadata_limit) : reply->metadata_limit;
 	if (!reply->due_ns)
 		return;
 	int64_t wait_ns = reply->due_ns - reply->now_ns;

@@ -248,14 +248,17 @@ master:
   replicas: 3
   # StorageClass of the masters' volumes. If empty, the cluster's default. This cannot be changed after installation.
   storageClassName: ""
-  # Size of each master's volume. A million files take about 50 MB for each completely different version. It can be
-  # raised later if the StorageClass allows expansion.
+  # Size of each master's volume. A million files take about 50 MB for each completely different version, and a
+  # million written files up to 500 MB. It can be raised later if the StorageClass allows expansion.
   storage: "10Gi"
-  # Resource requests and limits of each master. Request 1Gi more for each million files in writable Datasets.
+  # Resource requests and limits of each master. With writable Datasets, request 600Mi for each of them, up to one for
+  # each master, however many files they have.
   resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "6Gi"}}
   # Keep the metadata of writable Datasets in its old format after an upgrade, so that a rollback stays possible. Upload
   # ordering and the undoing of refused writes stay off until this is false.
   holdFormat: false
+  # Maximum metadata of one writable Dataset, like 40Gi; a file takes about 700 bytes. If empty, 8Gi. Raise `storage` with it.
+  metadataLimit: ""
   # Node selector for the masters.
   nodeSelector: {}
   # Tolerations for the masters.

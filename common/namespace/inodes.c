@@ -35,7 +35,7 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 {
 	NsInode *n = txn_new(t, NS_TYPE(inode));
 
-	txn_require(t, t->format >= 2 || kv_bytes(t->view) < NAMESPACE_BYTES_MAX, -ENOSPC);
+	txn_require(t, t->format >= 2 || kv_bytes(t->view) < NAMESPACE_FORMAT_1_BYTES_MAX, -ENOSPC);
 	/* Starting from the clock keeps the ids that mounts know from being used again after a restore from a backup. */
 	n->id = t->totals->last_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	n->mode = mode;

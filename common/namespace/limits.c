@@ -8,18 +8,37 @@
 #include "common/base/bytes.h"
 #include "common/namespace/internal.h"
 
-/* A dataset may take four fifths of what the others leave, so there is always room for one more. */
-#define GROUP_BYTES_MAX    (NAMESPACE_BYTES_MAX / 4 * 5)
+#define LIMIT_KEY          ((struct slice){"L", 1})
+#define IMPORTED_BYTES_MAX (UINT64_C(160) << 20)
 #define IMPORTED_BYTES_MIN (UINT64_C(8) << 20)
 #define RECORDS_BYTES      350u               /* of an imported file, besides its path and its name */
 #define EVICTED_MAX        (2 * PAGE_RECORDS) /* entries that one request looks at */
 #define SETTLE_NS          (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
 
+uint64_t namespace_limit(const struct kv_view *view)
+{
+	struct slice value;
+
+	return kv_get(view, LIMIT_KEY, &value) == 0 && value.len == 8 ? get_le64(value.p)
+								      : NAMESPACE_BYTES_MAX;
+}
+
+int namespace_set_limit(struct kv *kv, uint64_t bytes)
+{
+	uint8_t value[8];
+
+	put_le64(value, bytes);
+	int r = kv_put(kv, LIMIT_KEY, (struct slice){value, sizeof value});
+	return r ? r : kv_commit(kv);
+}
+
+/* A dataset may take four fifths of what the others leave, so there is always room for one more. */
 static uint64_t room_beside_others(const struct txn *t)
 {
 	uint64_t all = kv_bytes(t->view), others = all - MIN(all, t->totals->metadata_bytes);
+	uint64_t limit = namespace_limit(t->view) / 4 * 5;
 
-	return GROUP_BYTES_MAX - MIN(GROUP_BYTES_MAX, others);
+	return limit - MIN(limit, others);
 }
 
 uint64_t limits_of_dataset(const struct txn *t)
@@ -106,7 +125,8 @@ static void evict_directory(struct txn *t, const struct scan *order, unsigned *b
 
 void limits_evict(struct txn *t)
 {
-	uint64_t allowed = MAX(room_beside_others(t) / 8, IMPORTED_BYTES_MIN);
+	uint64_t share = room_beside_others(t) / 8,
+		 allowed = MAX(MIN(share, IMPORTED_BYTES_MAX), IMPORTED_BYTES_MIN);
 	struct scan s = scan_prefix(key_table(t, TABLE_CACHED));
 
 	for (unsigned budget = EVICTED_MAX; budget && t->totals->imported_bytes > allowed &&

@@ -14,12 +14,12 @@
 
 #include "common/kv/kv.h"
 
-#define NAMESPACE_FORMAT      2u /* the newest; the host says which one applies */
-#define NAMESPACE_REQUEST_MAX (512u << 10)
-#define NAMESPACE_REPLY_MAX   (3u << 20)
-#define NAMESPACE_BYTES_MAX \
-	(UINT64_C(1) << 30) /* of what one dataset has written; then creating a file fails with ENOSPC */
-#define NAMESPACE_FILE_BYTES 600u /* about what the records of a file take */
+#define NAMESPACE_FORMAT             2u /* the newest; the host says which one applies */
+#define NAMESPACE_REQUEST_MAX        (512u << 10)
+#define NAMESPACE_REPLY_MAX          (3u << 20)
+#define NAMESPACE_BYTES_MAX          (UINT64_C(8) << 30) /* the default of namespace_limit() */
+#define NAMESPACE_FORMAT_1_BYTES_MAX (UINT64_C(1) << 30) /* of all datasets of a kv together */
+#define NAMESPACE_FILE_BYTES         600u                /* about what the records of a file take */
 
 struct namespace_reply {
 	uint8_t *bytes; /* the caller frees it with mem_free() */
@@ -44,6 +44,13 @@ MUST_CHECK int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns
 
 /* Deletes up to @limit records of a dataset, as one transaction. 1 if some remain, 0 if none, or -ENOMEM. */
 MUST_CHECK int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit);
+
+/* How many bytes of records one dataset of format 2 may write; then creating a file fails with ENOSPC. All datasets of the kv
+ * together get a quarter more. The caller checks kv_error(). */
+uint64_t namespace_limit(const struct kv_view *view);
+
+/* Changes that limit, as one transaction. It is kept under the key 'L'. 0 or -errno. */
+MUST_CHECK int namespace_set_limit(struct kv *kv, uint64_t bytes);
 
 /* Whether @path matches one of the @patterns or, if there are none, one of the default names. */
 bool namespace_is_commit_file(char *const *patterns, size_t count, const char *path);

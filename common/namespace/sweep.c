@@ -103,7 +103,8 @@ void ns_op_sweep(struct txn *t)
 	sweep_sessions(t);
 	limits_evict(t);
 	if (t->q->path_max &&
-	    (kv_bytes(t->view) > NAMESPACE_BYTES_MAX / 4 * 3 ||
+	    (kv_bytes(t->view) >
+		     (t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX) / 4 * 3 ||
 	     t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3)) {
 		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, sweep_inode);
 		t->reply.more = t->totals->sweep_inode != 0;

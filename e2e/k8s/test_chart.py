@@ -238,7 +238,8 @@ TROUBLES = {
     "LarderBackupFailing": (50, [{"larder_backup_behind": "0x59 1x60"}]),
     "LarderWriteConflicts": (0, [{"larder_write_conflicts_total": "4x59 5x60"}]),
     "LarderDataGroupUnavailable": (2, [{"larder_master_data_groups_unavailable": "0x59 1x60"}]),
-    "LarderDataGroupNearlyFull": (15, [{"larder_master_data_group_max_bytes": "0x59 900000000x60"}]),
+    "LarderDataGroupNearlyFull": (15, [{"larder_master_data_group_max_bytes": "0x59 900000000x60",
+                                       "larder_master_data_group_limit_bytes": "1073741824x120"}]),
     "LarderPublishFails": (30, [{'larder_csi_failures_total{call="NodePublishVolume"}': "0x59 1+1x60",
                                  'larder_csi_failures_total{call="NodeGetVolumeStats"}': "0+1x120"}])}
 

@@ -66,6 +66,12 @@ def single(folder):
     masters.end()
 
 
+def announce_node(masters, api):  # noqa: F811
+    """Registers a node that knows format 2, so that data groups are raised to it and use a store."""
+    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": ["write", "write.format2"]})
+    Client(masters, api, "node", "n").ask("RegisterNode", request)
+
+
 def settled(group, number, voters):  # noqa: F811
     """The data groups, once the replicas of that master have a leader and these voters."""
     return wait_for("the data groups", lambda: group.of(number)["data_groups"], 90,
@@ -138,6 +144,7 @@ def test_a_restored_backup_moves_to_a_new_master(single, api, folder, online):  
 
 
 def test_faults_every_disk_is_replaced_under_load(group, api):  # noqa: F811
+    announce_node(group, api)
     spaces = [Namespace(group, api, name) for name in "abcd"]
     wait_for("a leader on each master", lambda: sorted(one["leader"] for one in group.of(1)["data_groups"]) == [1, 2, 3])
     done, stop = [], threading.Event()
@@ -180,8 +187,9 @@ def test_faults_a_group_without_a_quorum_stops_no_other(group, api):  # noqa: F8
 
 
 def test_faults_many_files_survive_a_crash_and_reach_a_new_master(single, api):  # noqa: F811
-    """Enough for a snapshot. With LARDER_FILES=1000000 and -s, it prints the figures of docs/benchmarks.md."""
-    out, first, files = Namespace(single, api, "out"), single.masters[1], int(os.environ.get("LARDER_FILES", "50000"))
+    """Enough for a checkpoint. With -s it prints times and memory; LARDER_FILES sets the size."""
+    announce_node(single, api)
+    out, first, files = Namespace(single, api, "out"), single.masters[1], int(os.environ.get("LARDER_FILES", "64000"))
 
     def report(event, master, began):
         assert out.call(False, op="POLL").totals.files == files
@@ -190,7 +198,7 @@ def test_faults_many_files_survive_a_crash_and_reach_a_new_master(single, api): 
               "state:", single.of(master.number)["data_groups"][0]["state_bytes"] >> 20)
     began = time.monotonic()
     subprocess.run([build_dir() / "bench/larder-namespace", first.address, single.authority.identity("node", "n"), str(out.id),
-                    str(files)], check=True)
+                    str(files), "batched"], check=True)
     report("filled", first, began)
     first.end(signal.SIGKILL)
     report("restarted", first.start(), time.monotonic())

@@ -24,6 +24,8 @@ typedef int backup_sink(void *arg, const void *bytes, size_t len);
 /* Views or states of shard_machine, from data group 1 on; owned. */
 struct backup_groups {
 	void *views[DATA_GROUPS_MAX], *states[DATA_GROUPS_MAX];
+	const int *
+		stores_fd; /* for backup_read(): the directory for temporary stores; NULL: states are in memory */
 };
 
 /* Frees them. */

@@ -142,6 +142,8 @@ static int restore(const struct words *w, struct backup_summary *ret, struct err
 			       "%s already contains a master's state; restore into an empty directory",
 			       w->state);
 	CLEANUP(fd_close) int chunks = chunk_folder_open(dir, err);
+	db_remove_others(dir, ""); /* of an interrupted restore */
+	groups.stores_fd = &dir;
 	int r = chunks < 0 ? chunks : read_file(w, chunks, ret, &s, &groups, err);
 	for (uint32_t i = 0; !r && i < DATA_GROUPS_MAX && groups.states[i]; i++) {
 		struct shard_state *state = groups.states[i];

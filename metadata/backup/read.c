@@ -27,6 +27,7 @@ struct input {
 	struct names roots, named, seen;
 	struct span *spans; /* as .roots */
 	void *group_loaders[DATA_GROUPS_MAX];
+	const struct backup_groups *wanted; /* NULL: the groups are only checked */
 	struct backup_groups groups;
 	struct backup_summary is;
 };
@@ -100,12 +101,20 @@ static int take_chunk(struct input *in, const uint8_t *bytes, size_t len, struct
 	return r ? err_set(err, r, "chunk %s: %s", name, err_text(r)) : 0;
 }
 
+static int start_group(const struct input *in, void **ret)
+{
+	if (!in->wanted)
+		return shard_checker_new(ret);
+	return in->wanted->stores_fd ? shard_store.loader_new(*in->wanted->stores_fd, ret)
+				     : shard_loader_new(ret);
+}
+
 static int load_group(struct input *in, const uint8_t *bytes, size_t len, struct err *err)
 {
 	if (!bytes[0] || bytes[0] > query_group_count(in->view))
 		return err_set(err, -ERR_CORRUPT, "it has an unknown data group");
 	void **loader = &in->group_loaders[bytes[0] - 1];
-	int r = *loader ? 0 : shard_loader_new(loader);
+	int r = *loader ? 0 : start_group(in, loader);
 	return r ? r : shard_loader_write(*loader, bytes + 1, len - 1, err);
 }
 
@@ -192,7 +201,7 @@ static void count_versions(struct input *in)
 int backup_read(int fd, int chunks_fd, struct backup_summary *ret, struct state **ret_state,
 		struct backup_groups *ret_groups, struct err *err)
 {
-	struct input in = {.fd = fd, .chunks_fd = chunks_fd};
+	struct input in = {.fd = fd, .chunks_fd = chunks_fd, .wanted = ret_groups};
 	int r = hash256_sum_new(&in.sum) == 0 && state_loader_new(&in.loader) == 0
 			? read_head(&in, err)
 			: err_set(err, -ENOMEM, "out of memory");

@@ -131,6 +131,8 @@ static int put_group(struct output *o, uint32_t number, void *view)
 		bytes[0] = (uint8_t)number;
 		r = put_block(o, BLOCK_GROUP, piece, len + 1);
 	}
+	if (!r)
+		r = shard_saver_error(saver);
 	(void)shard_saver_free(saver);
 	return r;
 }

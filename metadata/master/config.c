@@ -27,6 +27,7 @@ static const char usage[] =
 	"  --segment SIZE          log segment size, 4Mi to 64Mi; fixed once DIR exists (default: 8Mi)\n"
 	"  --snapshot-entries N    snapshot interval, a power of two; same on all masters, never lowered (default: 16384)\n"
 	"  --hold-format           keep the format of writable Datasets' metadata, so that a rollback stays possible\n"
+	"  --metadata-limit SIZE   metadata of one writable Dataset, 1Mi to 1Ti; same on all masters (default: 8Gi)\n"
 	"  --log-format text|json  log format (default: text)\n"
 	"  --log-level LEVEL       debug, info, warn or error (default: info)\n"
 	"  --version, --help\n"
@@ -77,6 +78,13 @@ static int take_entries(const char *value, uint64_t *ret)
 		       : complain("snapshot-entries", value, "must be a power of two from 16384 to 1048576");
 }
 
+static int take_metadata_limit(const char *value, uint64_t *ret)
+{
+	return bytes_parse(value, ret) == 0 && *ret >= MIB && *ret <= MIB * MIB
+		       ? 0
+		       : complain("metadata-limit", value, "must be a size from 1Mi to 1Ti");
+}
+
 static int take(struct master_config *c, int option, const char *value)
 {
 	switch (option) {
@@ -124,6 +132,8 @@ static int take(struct master_config *c, int option, const char *value)
 	case 'H':
 		c->hold_format = true;
 		return 0;
+	case 'M':
+		return take_metadata_limit(value, &c->metadata_limit);
 	case 'F':
 		c->json = strcmp(value, "json") == 0;
 		return c->json || strcmp(value, "text") == 0
@@ -149,6 +159,7 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 		{'j', 0, "join", "HOST:PORT", NULL},
 		{'f', 0, "found", NULL, NULL},
 		{'H', 0, "hold-format", NULL, NULL},
+		{'M', 0, "metadata-limit", "SIZE", NULL},
 		{'F', 0, "log-format", "text|json", NULL},
 		{'c', 0, "ca", "DIR", NULL},
 		{'C', 0, "certify", "ADDRESS:PORT", NULL},

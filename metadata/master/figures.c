@@ -77,8 +77,10 @@ static void fill(void *ctx, struct page *p)
 	page_single(p, "master_data_groups_unavailable", "gauge",
 		    "Data groups whose replica here has stopped or has no leader.",
 		    shards.stopped + shards.leaderless);
-	page_single(p, "master_data_group_max_bytes", "gauge",
-		    "State size of the largest data group; the limit is 1 GiB.", shards.largest_bytes);
+	page_single(p, "master_data_group_max_bytes", "gauge", "State size of the largest data group.",
+		    shards.largest_bytes);
+	page_single(p, "master_data_group_limit_bytes", "gauge",
+		    "Limit on the metadata of one Dataset in that group.", shards.limit_bytes);
 	page_single(p, "certificate_end_timestamp_seconds", "gauge",
 		    "Expiry time of this master's certificate.", (uint64_t)tls_expiry_s(f->tls));
 }

@@ -356,6 +356,9 @@ extern const struct method call_namespace, seal_namespace;
 
 /* Sends the held replies that are ready. The first is for each turn of the loop, and the second for service.held_timer. */
 void namespaces_turn(struct service *s);
+
+/* Turns the kv_error() of a read in namespace @id into an error on which the client retries. */
+int say_unreadable(uint64_t id, int status, struct err *err);
 void namespaces_on_timer(struct loop_timer *t);
 
 /* Frees what @a holds of a reply, if anything. */

@@ -202,7 +202,9 @@ static int start_node(struct master *m, struct err *err)
 	};
 
 	int r = node_new(&c, &m->node, err);
-	return r ? r : shards_new(m->node, &c, m->c->hold_format, &m->shards);
+	return r ? r
+		 : shards_new(m->node, &c, (struct shards_policy){m->c->hold_format, m->c->metadata_limit},
+			      &m->shards);
 }
 
 static int start_depot(struct master *m, struct err *err)

@@ -35,7 +35,8 @@ struct master_config {
 		*operators;  /* service accounts, "NAMESPACE/NAME", whose pods get certificates; NULL: none */
 	const char *metrics; /* ADDR:PORT, or NULL */
 	bool found;
-	bool hold_format; /* of the data groups, so that a rollback stays possible */
+	bool hold_format;        /* of the data groups, so that a rollback stays possible */
+	uint64_t metadata_limit; /* bytes of one writable dataset; 0: the default */
 	const char *join[MASTER_JOIN_MAX +
 			 1]; /* "HOST:PORT" of the API of masters that are there; ended by NULL */
 	bool json;

@@ -67,14 +67,25 @@ static int explain(const struct ask *a, int status, struct err *err)
 	return status == -EAGAIN ? no_leader(a, err) : say_status(a->service, status, err);
 }
 
+int say_unreadable(uint64_t id, int status, struct err *err)
+{
+	if (status == -EINPROGRESS)
+		return err_set(err, -EAGAIN, "data group %u is waiting for its disk; try again",
+			       namespace_group(id));
+	return err_set(err, -ERR_NOT_LEADER, "data group %u cannot read its store on this master: %s",
+		       namespace_group(id), err_text(status));
+}
+
 /* An unknown id is not reported as deleted, because nodes would then discard their staged data. The masters may merely be behind,
  * or have been restored from an older backup. */
 static int check_open(const struct ask *a, struct err *err)
 {
-	enum shard_phase phase = shard_phase_of(node_state(replica_of(a)), id_of(a));
+	int phase = shard_phase_of(node_state(replica_of(a)), id_of(a));
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 	struct record record;
 
+	if (phase < 0)
+		return say_unreadable(id_of(a), phase, err);
 	if (phase != SHARD_UNUSED)
 		return phase == SHARD_OPEN ? 0 : err_set(err, -ENOENT, "the dataset was deleted");
 	int r = state_view_new(node_state(a->service->c.node), &v);
@@ -205,7 +216,7 @@ void namespaces_on_timer(struct loop_timer *t)
 
 /* ---- CallNamespace ---- */
 
-static int answer_query(struct ask *a)
+static int answer_query(struct ask *a, struct err *err)
 {
 	const Larder__V1__DataGroupRequest *q = a->request;
 	const struct shard_state *state = node_state(replica_of(a));
@@ -213,8 +224,10 @@ static int answer_query(struct ask *a)
 	struct sessions_wait wait;
 
 	sessions_advance(state->sessions, clock_mono_ns());
-	int r = sessions_query(state->sessions, kv_now(state->kv), state->format, q->namespace_id, time_of(a),
-			       (struct slice){q->request.data, q->request.len}, &reply, &wait);
+	int r = sessions_query(state->sessions, shard_records(state), state->format, q->namespace_id,
+			       time_of(a), (struct slice){q->request.data, q->request.len}, &reply, &wait);
+	if (r && kv_error(kv_now(state->kv)))
+		return say_unreadable(id_of(a), r, err);
 	return r ? r : respond_when_ready(a, reply, &wait);
 }
 
@@ -233,7 +246,7 @@ static void on_call_done(struct node_request *request, int status, const struct 
 			a, (struct namespace_reply){mem_dup(answer->bytes, answer->len), answer->len},
 			&state->wait);
 	else if (state)
-		r = answer_query(a);
+		r = answer_query(a, &err);
 	if (r)
 		ask_fail(a, r, &err);
 }
@@ -275,6 +288,8 @@ static int check_sealed(const struct ask *a, struct err *err)
 	if (shard_phase_of(state, id_of(a)) == SHARD_SEALED)
 		return 0;
 	namespace_usage(kv_now(state->kv), id_of(a), &usage);
+	if (kv_error(kv_now(state->kv)))
+		return say_unreadable(id_of(a), kv_error(kv_now(state->kv)), err);
 	bytes_format(usage.pending_bytes, bytes);
 	return err_set(err, -ENOTEMPTY, "%" PRIu64 " changes (%s) are not uploaded yet",
 		       usage.pending_changes, bytes);

@@ -77,7 +77,10 @@ int writable_admit_put(const struct ask *a, struct err *err)
 	}
 	uint64_t id = record.writable.namespace_id;
 	const struct node *replica = shards_replica(a->service->c.shards, namespace_group(id));
-	if (replica && shard_phase_of(node_state(replica), id) == SHARD_SEALED)
+	int phase = replica ? shard_phase_of(node_state(replica), id) : SHARD_OPEN;
+	if (phase < 0)
+		return say_unreadable(id, phase, err);
+	if (phase == SHARD_SEALED)
 		return err_set(err, -ERR_CONFLICT, "the deletion of %s was interrupted; delete it again",
 			       name);
 	return 0;
@@ -112,7 +115,7 @@ static bool add_write_status(struct shards *shards, const struct node *replica, 
 		(void)mem_free(m);
 		return false;
 	}
-	namespace_usage(kv_now(state->kv), id, &usage);
+	namespace_usage(shard_records(state), id, &usage);
 	larder__v1__write_status__init(m);
 	m->namespace_id = id;
 	m->group = namespace_group(id);
@@ -142,10 +145,17 @@ static int read_writes(struct ask *a, const struct state_view *v, struct err *er
 		return -ENOMEM;
 	larder__v1__writes_reply__init(reply);
 	for (bool first = true; good && query_next(v, RECORD_ALL, first, &r); first = false) {
-		const struct node *replica =
-			shards_replica(a->service->c.shards, namespace_group(r.writable.namespace_id));
-		good = !replica ||
-		       add_write_status(a->service->c.shards, replica, r.writable.namespace_id, reply);
+		uint64_t id = r.writable.namespace_id;
+		const struct node *replica = shards_replica(a->service->c.shards, namespace_group(id));
+		if (!replica)
+			continue;
+		const struct shard_state *state = node_state(replica);
+		good = add_write_status(a->service->c.shards, replica, id, reply);
+		int error = kv_error(kv_now(state->kv));
+		if (error) {
+			larder__v1__writes_reply__free_unpacked(reply, NULL);
+			return say_unreadable(id, error, err);
+		}
 	}
 	return ask_answer(a, &reply->base, good, err);
 }

@@ -124,8 +124,11 @@ static bool is_fitter(const struct node *n, const struct raft_member *m)
 
 	if (!c || c->full || raft_progress(n->core, m->id, &has) != 0)
 		return false;
-	return n->condition.own.full ? has >= is.commit
-				     : slow_ns && slow_ns / SLOWER >= c->sync_ns && has > is.stable;
+	bool cannot_apply =
+		n->stalled_ns && loop_now_ns(n->c.loop) - n->stalled_ns > 2 * n->c.raft.election_ns;
+	return n->condition.own.full || cannot_apply
+		       ? has >= is.commit
+		       : slow_ns && slow_ns / SLOWER >= c->sync_ns && has > is.stable;
 }
 
 /* ---- whether states are equal ---- */
@@ -285,6 +288,7 @@ void node_on_condition(struct loop_timer *t)
 		return;
 	loop_timer_set(n->c.loop, t, loop_now_ns(n->c.loop) + 2 * n->c.raft.heartbeat_ns);
 	look_at_disk(n);
+	export_expire(n);
 	choose_mark(n);
 	n->condition.own.repairing = raft_status(n->core).repairing;
 	raft_members(n->core, &all);

@@ -2,10 +2,15 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "common/base/clock.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "metadata/node/internal.h"
 #include "metadata/node/member.h"
+
+/* A machine with a store is interrupted after APPLY_NS, so that the groups on this loop keep sending heartbeats. */
+#define APPLY_NS  (50 * NS_PER_MS)
+#define RESUME_NS (2 * NS_PER_MS)
 
 void driver_work_soon(struct node *n)
 {
@@ -135,14 +140,24 @@ static void hear_time(struct node *n, uint64_t term)
 		slew_hear(&n->heard, n->c.machine->time_ns(n->state), loop_now_ns(n->c.loop));
 }
 
-static void apply(struct node *n, uint64_t first, uint64_t last)
+static void apply(struct node *n)
 {
-	for (uint64_t i = first; i <= last; i++) {
+	uint64_t before = n->applied;
+	int64_t until_ns = n->c.machine->store ? clock_mono_ns() + APPLY_NS : 0;
+
+	for (uint64_t i = before + 1; i <= n->applicable && n->resume.at_ns == LOOP_NEVER; i++) {
 		const struct raft_entry *e = raft_entry(n->core, i);
 		bool is_command = e->kind == RAFT_NORMAL;
 		struct machine_answer a = {NULL, 0};
 		int r = n->c.machine->apply(n->state, i, is_command ? e->data : NULL, is_command ? e->len : 0,
 					    &a);
+		n->stalled_ns = r != -EINPROGRESS ? 0
+				: n->stalled_ns   ? n->stalled_ns
+						  : loop_now_ns(n->c.loop);
+		if (n->stalled_ns || (until_ns && i < n->applicable && clock_mono_ns() > until_ns))
+			loop_timer_set(n->c.loop, &n->resume, loop_now_ns(n->c.loop) + RESUME_NS);
+		if (n->stalled_ns)
+			break;
 		if (r) {
 			driver_fail(n, r,
 				    r == -ERR_UNSUPPORTED
@@ -163,7 +178,7 @@ static void apply(struct node *n, uint64_t first, uint64_t last)
 		}
 		node_answer(n, e, &a);
 	}
-	if (first <= last)
+	if (n->applied > before)
 		node_moved(n);
 }
 
@@ -186,7 +201,10 @@ static void restore(struct node *n, const struct raft_snapshot *s)
 {
 	CHECK(n->incoming != NULL && s->index == n->offered_snapshot.index);
 	FAILPOINT(STATE_SWAP);
-	(void)n->c.machine->free(n->state);
+	node_dispose(n, n->c.machine->free, n->state);
+	n->checkpoints.is_overtaken = true;
+	n->loaded = *s;
+	n->stalled_ns = 0;
 	n->state = n->incoming;
 	n->incoming = NULL;
 	n->applied = n->saved_index = s->index;
@@ -215,7 +233,9 @@ int driver_step(struct node *n, struct raft_event *e)
 	outbox_send(n, &d);
 	if (d.batch.number)
 		write_batch(n, &d);
-	apply(n, d.apply_first, d.apply_last);
+	if (d.apply_first <= d.apply_last)
+		n->applicable = d.apply_last;
+	apply(n);
 	for (uint32_t i = 0; i < d.read_count; i++)
 		node_read_told(n, &d.reads[i]);
 	n->proposed = d.proposed;

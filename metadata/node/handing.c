@@ -21,25 +21,41 @@ static void save_later(struct node *n, const char *why)
 	log_write(LOG_ERROR, "cannot take a snapshot", LOG_STR("why", why), NULL);
 }
 
+bool node_describe_applied(const struct node *n, struct raft_snapshot *ret)
+{
+	const struct raft_entry *e = raft_entry(n->core, n->applied);
+
+	if (!e) { /* right behind a restore, whose file is enough for a state in memory */
+		*ret = n->loaded;
+		return node_uses_store(n) && n->loaded.index == n->applied;
+	}
+	*ret = (struct raft_snapshot){.index = n->applied, .term = e->term};
+	return raft_members_at(n->core, n->applied, &ret->members) == 0;
+}
+
+static bool is_save_due(const struct node *n)
+{
+	return n->applied - n->saved_index >= n->c.snapshot_entries ||
+	       n->since_bytes >= n->c.snapshot_bytes ||
+	       (node_uses_store(n) && n->c.machine->store->is_due(n->state));
+}
+
 void node_save_if_due(struct node *n)
 {
-	struct raft_snapshot s = {.index = n->applied};
+	struct raft_snapshot s;
 	void *view = NULL;
 
 	if (n->has_segments && n->applied > n->recovered) {
 		n->has_segments = false;
 		n->since_bytes = n->c.snapshot_bytes;
 	}
-	if (n->saving || n->failed || loop_now_ns(n->c.loop) < n->save_not_before_ns ||
-	    (n->applied - n->saved_index < n->c.snapshot_entries && n->since_bytes < n->c.snapshot_bytes))
+	if (n->saving || n->failed || loop_now_ns(n->c.loop) < n->save_not_before_ns || !is_save_due(n) ||
+	    !node_describe_applied(n, &s))
 		return;
-	const struct raft_entry *e = raft_entry(n->core, n->applied);
-	if (!e || raft_members_at(n->core, n->applied, &s.members) != 0)
-		return; /* right behind a restore */
-	s.term = e->term;
 	int r = n->c.machine->view(n->state, &view);
 	if (r == 0)
-		r = snapshots_save(n->snapshots, &s, view);
+		r = node_uses_store(n) ? checkpoint_start(n, &s, view)
+				       : snapshots_save(n->snapshots, &s, view);
 	n->saving = r == 0;
 	n->since_bytes = 0;
 	if (r)
@@ -69,6 +85,9 @@ static void compact(struct node *n, uint64_t index)
 		return; /* one of a leader overtook it */
 	struct raft_event old = {.kind = RAFT_COMPACT,
 				 .index = crowd_the_log(n, before, index) ? index : before};
+	uint64_t exported = export_index(n); /* its receiver will need the entries after it */
+	if (exported && exported < old.index && !crowd_the_log(n, exported, index))
+		old.index = exported;
 	n->saved_index = index;
 	if (driver_step(n, &taken) != 0 || old.index == 0 || driver_step(n, &old) != 0)
 		return;
@@ -114,6 +133,7 @@ static void renew(struct node *n)
 	if (n->renewed_ns && now - n->renewed_ns < RENEW_NS)
 		return;
 	n->renewed_ns = now;
+	export_drop(n);
 	n->since_bytes = n->c.snapshot_bytes;
 }
 
@@ -165,8 +185,10 @@ static int begin(struct node *n, struct handing *h, const struct raft_message *m
 	struct raft_message sent = *m;
 	struct raft_snapshot what;
 	struct stream_file f;
-	int r = address ? snapshots_newest(n->snapshots, &f, &what) : -EHOSTUNREACH;
 
+	if (!address)
+		return -EHOSTUNREACH;
+	int r = node_uses_store(n) ? export_open(n, &f, &what) : snapshots_newest(n->snapshots, &f, &what);
 	if (r)
 		return r;
 	sent.snapshot = &what; /* perhaps a newer one than the core meant */
@@ -186,10 +208,12 @@ void node_hand_over(struct node *n, const struct raft_message *m)
 		return;
 	if (r == -ERR_CORRUPT || r == -ERR_UNSUPPORTED || r == -EIO)
 		renew(n);
-	if (!n->complained_ns || loop_now_ns(n->c.loop) - n->complained_ns > COMPLAIN_NS)
+	if (r != -EINPROGRESS &&
+	    (!n->complained_ns || loop_now_ns(n->c.loop) - n->complained_ns > COMPLAIN_NS))
 		log_write(LOG_WARN, "cannot start a snapshot transfer",
 			  LOG_INT("member", member_number(m->to)), LOG_STR("why", err_text(r)), NULL);
-	n->complained_ns = loop_now_ns(n->c.loop);
+	if (r != -EINPROGRESS)
+		n->complained_ns = loop_now_ns(n->c.loop);
 	driver_note(n->unhanded, &n->unhanded_count, m->to);
 	driver_work_soon(n);
 }
@@ -273,7 +297,7 @@ static void on_taken(void *owner, int status, void *state, const struct err *err
 	} else {
 		n->incoming = state;
 		(void)driver_step(n, &e);
-		n->incoming = n->c.machine->free(n->incoming);
+		node_dispose(n, n->c.machine->free, TAKE(n->incoming));
 	}
 	if (n->in)
 		stream_in_answer(n->in, status);

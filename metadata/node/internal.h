@@ -5,10 +5,14 @@
  *   outbox.c   messages to the others, and appends that can wait
  *   request.c  proposals and reads
  *   handing.c  snapshots: when to take one, to and from other members
+ *   checkpoints.c  in their place, for a machine with a store
  *   condition.c  disks that are full or slow, formats that programs know
  */
 #ifndef METADATA_NODE_INTERNAL_H
 #define METADATA_NODE_INTERNAL_H
+
+#include <pthread.h>
+#include <stdatomic.h>
 
 #include "common/base/list.h"
 #include "common/frame/loop.h"
@@ -69,6 +73,36 @@ struct condition {
 	uint64_t differs_from;         /* a member whose state was another after the same entry; 0: none */
 };
 
+/* Work on a view, on a thread of its own. The thread owns the fields from .view on until it has been joined. */
+struct store_job {
+	pthread_t thread;
+	bool running;
+	struct loop_task ended;
+	struct raft_snapshot what;
+	void *view;
+	int status;
+	struct err err;
+};
+
+struct checkpoints {
+	int dir_fd; /* of the snapshots; -1 for a machine without a store */
+
+	struct store_job checkpoint;
+	char current
+		[MACHINE_STORE_NAME_BYTES]; /* that the pointer names, or ""; this and the next two are the job's */
+	bool is_written;                    /* the store has the checkpoint */
+	bool is_first;                      /* the pointer did not name that store */
+	bool is_overtaken;                  /* a leader's snapshot has replaced the state meanwhile */
+
+	struct store_job export;
+	struct stream_file file; /* the job's result; .fd -1: none */
+	atomic_bool cancel;
+	int64_t export_used_ns, export_not_before_ns;
+
+	pthread_t disposer; /* the last one, which joins the one before it */
+	bool has_disposer;
+};
+
 struct node {
 	struct node_config c;
 	uint64_t id, cluster;
@@ -79,7 +113,11 @@ struct node {
 	struct transport *transport;
 	bool moved; /* members are elsewhere than the disk says */
 	void *state;
+	bool read_only; /* it only salvages */
 	uint64_t applied;
+	uint64_t applicable; /* the last entry that the core has handed out; with a store, .applied can lag */
+	struct loop_timer resume; /* applying goes on then */
+	int64_t stalled_ns;       /* since when the next entry has been waiting for the disk; 0: it is not */
 	struct loop_timer deadline; /* of the core */
 	struct loop_timer work;     /* what may not be done inside a step: soon after */
 
@@ -122,10 +160,12 @@ struct node {
 
 	/* Snapshots. */
 	struct snapshots *snapshots;
-	uint64_t saved_index;    /* of the newest one */
-	uint32_t segments_found; /* at its start */
-	bool has_segments;       /* too many, at its start: a snapshot is due behind .recovered */
-	uint64_t since_bytes;    /* applied since the newest */
+	struct checkpoints checkpoints;
+	struct raft_snapshot loaded; /* that the state was last loaded from */
+	uint64_t saved_index;        /* of the newest one */
+	uint32_t segments_found;     /* at its start */
+	bool has_segments;           /* too many, at its start: a snapshot is due behind .recovered */
+	uint64_t since_bytes;        /* applied since the newest */
 	bool saving;
 	int64_t save_not_before_ns; /* after one that failed */
 	int64_t renewed_ns;         /* when one was taken last because a member refused the newest */
@@ -221,9 +261,41 @@ MUST_CHECK int node_clear_folder(int dir_fd);
  * with little in them. 1: it did, and the log must be opened anew; 0: it is as it was; -errno with words. */
 MUST_CHECK int node_pack_log(struct node *n, const struct raft_snapshot *s, struct err *err);
 
+/* ---- checkpoints.c ---- */
+
+/* As snapshots_load() into n->state, for a machine with a store. @dir_fd is the snapshots directory. */
+MUST_CHECK int checkpoints_load(struct node *n, int dir_fd, struct raft_snapshot *ret, struct err *err);
+
+/* Waits for the threads, and closes the files. */
+void checkpoints_done(struct node *n);
+
+/* Whether the state is saved by checkpoints. */
+bool node_uses_store(const struct node *n);
+
+/* Calls @free_garbage; on another thread for a machine with a store, because it can take seconds. */
+void node_dispose(struct node *n, void *(*free_garbage)(void *garbage), void *garbage);
+
+/* As snapshots_save(), for a state that uses a store. */
+MUST_CHECK int checkpoint_start(struct node *n, const struct raft_snapshot *what, void *view);
+
+/* As snapshots_newest(), for such a state. -EINPROGRESS: the file is not ready; ask again. */
+MUST_CHECK int export_open(struct node *n, struct stream_file *ret, struct raft_snapshot *ret_what);
+
+/* The last entry in the exported snapshot, ready or not; 0: there is none. */
+uint64_t export_index(const struct node *n);
+
+/* Deletes the exported snapshot, unless it is still being written. */
+void export_drop(struct node *n);
+
+/* Deletes it if no member has needed it for a while. */
+void export_expire(struct node *n);
+
 /* ---- handing.c ---- */
 
 extern const struct snapshots_ops node_snapshots_ops;
+
+/* Describes the state as a snapshot. Returns whether that is possible now. */
+bool node_describe_applied(const struct node *n, struct raft_snapshot *ret);
 
 /* Takes a snapshot if enough was applied since the last. */
 void node_save_if_due(struct node *n);

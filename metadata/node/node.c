@@ -102,6 +102,13 @@ static void on_deadline(struct loop_timer *t)
 	(void)driver_step(n, &e); /* that it came too early is no error */
 }
 
+static void on_resume(struct loop_timer *t)
+{
+	struct node *n = CONTAINER_OF(t, struct node, resume);
+
+	on_deadline(&n->deadline); /* each step applies what is left */
+}
+
 static void write_addresses(struct node *n)
 {
 	int r = addresses_write(n->dir_fd, n->transport);
@@ -175,13 +182,17 @@ static int open_snapshots(struct node *n, struct raft_snapshot *ret, struct err 
 		r = snapshots_open(fd, n->c.loop, n->c.machine, &node_snapshots_ops, n, &n->snapshots, err);
 	if (r)
 		return r;
-	r = snapshots_load(n->snapshots, ret, &n->state, err);
+	if (!n->read_only)
+		snapshots_allow_stores(n->snapshots);
+	r = n->c.machine->store ? checkpoints_load(n, fd, ret, err)
+				: snapshots_load(n->snapshots, ret, &n->state, err);
 	if (r == -ENOENT) { /* a new member, to whom a leader gives all */
 		*ret = (struct raft_snapshot){0};
 		r = n->c.machine->make(&n->state);
 		if (r)
 			return err_set(err, r, "%s", err_text(r));
 	}
+	n->loaded = *ret;
 	n->applied = n->saved_index = ret->index;
 	return r;
 }
@@ -338,7 +349,7 @@ static struct node *allocate(const struct node_config *c)
 	if (!n)
 		return NULL;
 	n->c = *c;
-	n->dir_fd = n->synced_fd = n->in_fd = -1;
+	n->dir_fd = n->synced_fd = n->in_fd = n->checkpoints.dir_fd = n->checkpoints.file.fd = -1;
 	n->last_group = (uint64_t)clock_wall_ns();
 	for (uint32_t i = 0; i < RAFT_MEMBERS_MAX; i++)
 		n->out[i].fd = -1;
@@ -350,6 +361,7 @@ static struct node *allocate(const struct node_config *c)
 	loop_watch_init(&n->synced, driver_on_synced);
 	loop_timer_init(&n->deadline, on_deadline);
 	loop_timer_init(&n->work, on_work);
+	loop_timer_init(&n->resume, on_resume);
 	loop_timer_init(&n->outbox.timer, outbox_on_timer);
 	loop_timer_init(&n->patience, node_on_patience);
 	loop_timer_init(&n->condition.timer, node_on_condition);
@@ -372,7 +384,8 @@ static int check_links(const struct node_config *c, struct err *err)
 }
 
 /* Reads the folder. 0 and hands *ret to the caller; with words. */
-static int open_disk(const struct node_config *c, struct raft_snapshot *s, struct node **ret, struct err *err)
+static int open_disk(const struct node_config *c, bool read_only, struct raft_snapshot *s, struct node **ret,
+		     struct err *err)
 {
 	struct member is;
 	int r = member_read(c->dir_fd, &is, err);
@@ -382,6 +395,7 @@ static int open_disk(const struct node_config *c, struct raft_snapshot *s, struc
 	CLEANUP(node_free) struct node *n = allocate(c);
 	if (!n)
 		return err_set(err, -ENOMEM, "out of memory");
+	n->read_only = read_only;
 	n->id = is.id;
 	n->cluster = is.cluster;
 	n->dir_fd = fcntl(c->dir_fd, F_DUPFD_CLOEXEC, 0);
@@ -423,7 +437,7 @@ int node_salvage(int dir_fd, const struct machine *m, uint64_t *ret_cluster, voi
 	if (r == 0)
 		r = check_unused(dir_fd, err);
 	if (r == 0)
-		r = open_disk(&c, &s, &n, err);
+		r = open_disk(&c, true, &s, &n, err);
 	if (r)
 		return r;
 	CHECK(n);
@@ -449,7 +463,7 @@ int node_new(const struct node_config *c, struct node **ret, struct err *err)
 	CHECK(c->snapshot_entries <= c->raft.log_entries_max / 8 &&
 	      c->snapshot_bytes <= c->raft.log_bytes_max / 8);
 	if (r == 0)
-		r = open_disk(c, &s, &n, err);
+		r = open_disk(c, false, &s, &n, err);
 	if (r)
 		return r;
 	CHECK(n);
@@ -480,6 +494,8 @@ struct node *node_free(struct node *n)
 	n->wal = wal_free(n->wal);
 	n->files = wal_files_free(n->files);
 	n->snapshots = snapshots_free(n->snapshots);
+	checkpoints_done(n);
+	loop_timer_set(n->c.loop, &n->resume, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->deadline, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->work, LOOP_NEVER);
 	loop_timer_set(n->c.loop, &n->outbox.timer, LOOP_NEVER);

@@ -71,7 +71,7 @@ static int put_state(struct output *o, const struct machine *m, void *saver)
 
 	while (r == 0 && (n = m->saver_read(saver, piece, PIECE_BYTES)) > 0)
 		r = put(o, piece, n);
-	return r;
+	return r || !m->saver_error ? r : m->saver_error(saver);
 }
 
 int snapshot_write(const struct snapshot_folder *f, int file, const struct raft_snapshot *s, void *view,
@@ -171,7 +171,8 @@ static int read_known(const struct snapshot_folder *f, int file, struct raft_sna
 	if (r == 0)
 		r = hash256_sum_new(&sum);
 	if (r == 0)
-		r = m->loader_new(&loader);
+		r = m->store && f->stores_fd ? m->store->loader_new(*f->stores_fd, &loader)
+					     : m->loader_new(&loader);
 	if (r)
 		return err_set(err, r, "%s", err_text(r));
 	hash256_sum_add(sum, header, sizeof header);

@@ -45,6 +45,8 @@ struct snapshot_folder {
 	const struct snapshot_ops *ops;
 	void *folder;
 	const struct machine *machine; /* whose states lie there */
+	const int
+		*stores_fd; /* the directory in which loading may make a store; NULL: it loads into memory */
 };
 
 /* The header, and back: 0; -ERR_CORRUPT, -ERR_UNSUPPORTED (another version). Pure. */

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/base/failpoint.h"
@@ -25,12 +26,18 @@ static bool has_end(const char *name, const char *end)
 	return len >= end_len && strcmp(name + len - end_len, end) == 0;
 }
 
+static bool is_snapshot(const char *name)
+{
+	return strlen(name) < SNAPSHOT_NAME_MAX && has_end(name, ".snap") &&
+	       strcmp(name, SNAPSHOT_POINTER) != 0;
+}
+
 static void note_name(void *arg, const char *name)
 {
 	struct names *n = arg;
 	int at = KEPT;
 
-	if (strlen(name) >= SNAPSHOT_NAME_MAX || !has_end(name, ".snap"))
+	if (!is_snapshot(name))
 		return;
 	n->count++;
 	for (; at > 0 && strcmp(n->newest[at - 1], name) < 0; at--)
@@ -56,7 +63,7 @@ struct pruning {
 static void prune_one(void *arg, const char *name)
 {
 	const struct pruning *p = arg;
-	bool kept = !has_end(name, p->end);
+	bool kept = !has_end(name, p->end) || strcmp(name, SNAPSHOT_POINTER) == 0;
 
 	for (int i = 0; i < KEPT; i++)
 		kept = kept || (p->keep[i] && strcmp(name, p->keep[i]) == 0);
@@ -67,6 +74,24 @@ static void prune_one(void *arg, const char *name)
 void snapshot_folder_drop_parts(const struct snapshot_folder *f, const char *part)
 {
 	(void)f->ops->list(f->folder, prune_one, &(struct pruning){f, ".part", {part, NULL}});
+}
+
+struct obsolete {
+	const struct snapshot_folder *f;
+	uint64_t until;
+};
+
+static void drop_if_obsolete(void *arg, const char *name)
+{
+	const struct obsolete *o = arg;
+
+	if (is_snapshot(name) && strtoull(name, NULL, 16) <= o->until)
+		(void)o->f->ops->remove(o->f->folder, name);
+}
+
+void snapshot_folder_drop_until(const struct snapshot_folder *f, uint64_t index)
+{
+	(void)f->ops->list(f->folder, drop_if_obsolete, &(struct obsolete){f, index});
 }
 
 /* Gives a whole and durable file its name, durably, and lets the old ones go. */

@@ -12,6 +12,7 @@
 
 #define SNAPSHOT_NAME_MAX (HASH256_HEX + 8)
 #define SNAPSHOT_NEW_PART "new.part"
+#define SNAPSHOT_POINTER  "store.snap" /* names the store; not a snapshot, except to older releases */
 
 /* Writes @view, which it takes in any case, as @what. 0: it is durable under its name; or -errno with words. */
 MUST_CHECK int snapshot_folder_save(const struct snapshot_folder *f, const struct raft_snapshot *what,
@@ -31,6 +32,9 @@ MUST_CHECK int snapshot_folder_load(const struct snapshot_folder *f, snapshot_da
 /* Opens the newest one, of which only the header is checked. Its number, which the caller closes; or -errno. */
 MUST_CHECK int snapshot_folder_newest(const struct snapshot_folder *f, struct raft_snapshot *ret,
 				      uint64_t *ret_bytes, struct hash256 *ret_digest);
+
+/* Removes the snapshots up to entry @index, which a store has made obsolete. */
+void snapshot_folder_drop_until(const struct snapshot_folder *f, uint64_t index);
 
 /* Removes all that are not whole yet, but for @part. */
 void snapshot_folder_drop_parts(const struct snapshot_folder *f, const char *part);

@@ -19,7 +19,8 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct snapshot_folder files = {&snapshot_dir_ops, NULL, &test_machine}; /* no name is used */
+static const struct snapshot_folder files = {&snapshot_dir_ops, NULL, &test_machine,
+					     NULL}; /* no name is used */
 
 static int file_of(const uint8_t *data, size_t size)
 {

@@ -120,7 +120,7 @@ int snapshots_open(int dir_fd, struct loop *l, const struct machine *m, const st
 	if (!s)
 		return err_set(err, -ENOMEM, "out of memory");
 	s->loop = l;
-	s->folder = (struct snapshot_folder){&snapshot_dir_ops, &s->dir_fd, m};
+	s->folder = (struct snapshot_folder){&snapshot_dir_ops, &s->dir_fd, m, NULL};
 	s->ops = ops;
 	s->owner = owner;
 	(void)pthread_mutex_init(&s->lock, NULL);
@@ -155,6 +155,11 @@ struct snapshots *snapshots_free(struct snapshots *s)
 	(void)pthread_cond_destroy(&s->wake);
 	(void)pthread_mutex_destroy(&s->lock);
 	return mem_free(s);
+}
+
+void snapshots_allow_stores(struct snapshots *s)
+{
+	s->folder.stores_fd = &s->dir_fd;
 }
 
 static void tell_damaged(const char *name, const char *why)

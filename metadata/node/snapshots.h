@@ -37,6 +37,9 @@ MUST_CHECK int snapshots_open(int dir_fd, struct loop *l, const struct machine *
 struct snapshots *snapshots_free(struct snapshots *s);
 DEFINE_CLEANUP(struct snapshots *, snapshots_free)
 
+/* Lets loading put a state into a new store in the directory. Call it before any other function. */
+void snapshots_allow_stores(struct snapshots *s);
+
 /* At start: loads the newest that is whole. 0 and hands the state to the caller; -ENOENT: there never was one; with
  * words: -ERR_CORRUPT (none is whole), -ERR_UNSUPPORTED, -ENOMEM, or an error of the disk. */
 MUST_CHECK int snapshots_load(struct snapshots *s, struct raft_snapshot *ret, void **ret_state,

@@ -6,7 +6,8 @@
 #include "common/base/mem.h"
 #include "metadata/shard/snapshot.h"
 
-#define DROP_RECORDS 4096u /* by one entry, so that other requests wait only milliseconds */
+#define DROP_RECORDS      4096u /* by one entry, so that other requests wait only milliseconds */
+#define PENDING_BYTES_MAX (UINT64_C(128) << 20) /* in memory; then entries wait for a checkpoint */
 
 /* Empty records beside those of the namespaces. */
 enum mark { MARK_HAS_RECORDS = 'D', MARK_SEALED = 'T' };
@@ -19,6 +20,7 @@ static struct slice mark_key(enum mark mark, uint64_t id, uint8_t key[MARK_BYTES
 	return (struct slice){key, MARK_BYTES};
 }
 
+/* After a read error the kv refuses all changes, and the callers return kv_error(). */
 static bool has_mark(const struct shard_state *s, enum mark mark, uint64_t id)
 {
 	uint8_t key[MARK_BYTES];
@@ -38,11 +40,21 @@ static int set_mark(struct shard_state *s, enum mark mark, uint64_t id, bool set
 	return r ? r : kv_commit(s->kv);
 }
 
-enum shard_phase shard_phase_of(const struct shard_state *s, uint64_t id)
+const struct kv_view *shard_records(const struct shard_state *s)
 {
+	store_release(s->store);
+	return kv_now(s->kv);
+}
+
+int shard_phase_of(const struct shard_state *s, uint64_t id)
+{
+	const struct kv_view *records = shard_records(s);
+
 	if (has_mark(s, MARK_SEALED, id))
 		return SHARD_SEALED;
-	return has_mark(s, MARK_HAS_RECORDS, id) ? SHARD_OPEN : SHARD_UNUSED;
+	if (has_mark(s, MARK_HAS_RECORDS, id))
+		return SHARD_OPEN;
+	return kv_error(records) ? kv_error(records) : SHARD_UNUSED;
 }
 
 uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
@@ -50,12 +62,10 @@ uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after)
 	uint8_t from[MARK_BYTES];
 	struct kv_record found;
 
-	if (kv_next(kv_now(s->kv), mark_key(MARK_HAS_RECORDS, after, from), true, &found) != 0)
+	if (kv_next_within(kv_now(s->kv), mark_key(MARK_HAS_RECORDS, after, from), 1, true, &found) != 0)
 		return 0;
 	const uint8_t *key = found.key.p;
-	return found.key.len == MARK_BYTES && key[0] == MARK_HAS_RECORDS
-		       ? __builtin_bswap64(get_le64(key + 1))
-		       : 0;
+	return found.key.len == MARK_BYTES ? __builtin_bswap64(get_le64(key + 1)) : 0;
 }
 
 /* ---- entries ---- */
@@ -85,6 +95,7 @@ void shard_end_sessions(struct shard_state *s)
 {
 	s->sessions_ended += s->sessions != NULL;
 	s->sessions = sessions_free(s->sessions);
+	s->abandoned = (struct sessions_wait){0};
 }
 
 static int seal(struct shard_state *s, uint64_t id)
@@ -122,7 +133,7 @@ int shard_restore(struct shard_state *s, int64_t now_ns)
 	s->time_ns = MAX(s->time_ns, now_ns);
 	for (uint64_t id = 0; !r && (id = shard_next_namespace(s, id)) != 0;)
 		r = has_mark(s, MARK_SEALED, id) ? 0 : namespace_restore(s->kv, id, s->time_ns);
-	return r;
+	return r ? r : kv_error(kv_now(s->kv));
 }
 
 static int run(struct shard_state *s, const uint8_t *entry, size_t len)
@@ -141,9 +152,38 @@ static int run(struct shard_state *s, const uint8_t *entry, size_t len)
 		return drop(s, id);
 	case SHARD_RAISE:
 		return raise_format(s, entry[0]);
+	case SHARD_LIMIT:
+		return s->format >= 2 ? namespace_set_limit(s->kv, id) : -ERR_UNSUPPORTED;
 	default:
 		return -ERR_UNSUPPORTED;
 	}
+}
+
+/* Applies all of an entry or, if the disk is slow, none of it. */
+static int run_atomically(struct shard_state *s, const uint8_t *entry, size_t len)
+{
+	const struct kv_view *records = shard_records(s);
+	int64_t time_ns = s->time_ns;
+
+	if (s->is_running && store_base(s->store) && store_pending_bytes(s->store) > PENDING_BYTES_MAX)
+		return -EINPROGRESS;
+	int r = store_begin(s->store);
+	if (r)
+		return r;
+	s->wait = (struct sessions_wait){0};
+	r = run(s, entry, len);
+	if (kv_error(records))
+		r = kv_error(records);
+	store_end(s->store, !r);
+	/* An abandoned attempt has revoked leases too, and the reply has to wait for those notices. */
+	if (s->abandoned.settled_upto) {
+		s->wait.settled_from = s->abandoned.settled_from;
+		s->wait.settled_upto = MAX(s->wait.settled_upto, s->abandoned.settled_upto);
+	}
+	s->abandoned = r ? s->wait : (struct sessions_wait){0};
+	if (r)
+		s->time_ns = time_ns;
+	return r;
 }
 
 /* ---- struct machine ---- */
@@ -156,7 +196,7 @@ static int apply(void *state, uint64_t index, const void *entry, size_t len, str
 	s->reply = (struct namespace_reply){0};
 	if (!len) /* each term begins with such an entry */
 		shard_end_sessions(s);
-	int r = len ? run(s, entry, len) : 0;
+	int r = len ? run_atomically(s, entry, len) : 0;
 	if (r)
 		return r;
 	s->index = index;
@@ -164,17 +204,27 @@ static int apply(void *state, uint64_t index, const void *entry, size_t len, str
 	return 0;
 }
 
-static int make(void **ret)
+int shard_state_new(struct db_snapshot *base, struct shard_state **ret)
 {
 	struct shard_state *s = mem_calloc(1, sizeof *s);
 
-	if (!s || kv_new(&s->kv) != 0) {
+	if (!s || store_new(base, &s->store) != 0) {
 		(void)mem_free(s);
 		return -ENOMEM;
 	}
+	s->kv = store_kv(s->store);
 	s->format = 1;
 	*ret = s;
 	return 0;
+}
+
+static int make(void **ret)
+{
+	struct shard_state *s = NULL;
+	int r = shard_state_new(NULL, &s);
+
+	*ret = s;
+	return r;
 }
 
 static void *free_state(void *state)
@@ -182,7 +232,7 @@ static void *free_state(void *state)
 	struct shard_state *s = state;
 
 	if (s) {
-		(void)kv_free(s->kv);
+		(void)store_free(s->store);
 		(void)sessions_free(s->sessions);
 		(void)mem_free(s->reply.bytes);
 	}
@@ -201,6 +251,7 @@ static uint64_t hash(const void *state)
 
 const struct machine shard_machine = {
 	.format = SHARD_FORMAT,
+	.store = &shard_store,
 	.make = make,
 	.free = free_state,
 	.apply = apply,
@@ -209,6 +260,7 @@ const struct machine shard_machine = {
 	.view_free = shard_view_free,
 	.saver_new = shard_saver_new,
 	.saver_read = shard_saver_read,
+	.saver_error = shard_saver_error,
 	.saver_free = shard_saver_free,
 	.loader_new = shard_loader_new,
 	.loader_write = shard_loader_write,

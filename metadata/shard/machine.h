@@ -8,6 +8,7 @@
 
 #include "common/namespace/sessions.h"
 #include "metadata/node/machine.h"
+#include "metadata/store/store.h"
 
 #define SHARD_FORMAT     NAMESPACE_FORMAT /* the newest; a group starts with 1 */
 #define SHARD_ENTRY_HEAD 18u              /* bytes before the request */
@@ -17,12 +18,14 @@ enum shard_command {
 	SHARD_SEAL = 2,   /* ends the namespace for good, unless it has pending changes */
 	SHARD_DROP = 3,   /* seals it in any case, and deletes some of its records */
 	SHARD_RAISE = 4,  /* raises the group to the format of this entry */
+	SHARD_LIMIT = 5,  /* from format 2 on: sets namespace_limit() to the number in the place of the id */
 };
 
 enum shard_phase { SHARD_UNUSED, SHARD_OPEN, SHARD_SEALED };
 
 struct shard_state {
-	struct kv *kv;
+	struct store *store;          /* owned; it gets a database from format 2 on */
+	struct kv *kv;                /* of the store */
 	uint32_t format;              /* selects the behavior of all later entries */
 	uint64_t index;               /* of the last entry */
 	int64_t time_ns;              /* the latest in any entry */
@@ -30,8 +33,11 @@ struct shard_state {
 
 	/* Not replicated. The leader's read leases; owned, and NULL on others. They end with each term. */
 	struct sessions *sessions;
-	uint64_t sessions_ended;   /* how often they have */
-	struct sessions_wait wait; /* of the reply to the last entry */
+	uint64_t sessions_ended;        /* how often they have */
+	struct sessions_wait wait;      /* of the reply to the last entry */
+	struct sessions_wait abandoned; /* of the attempts to apply the next entry */
+
+	bool is_running; /* a replica takes checkpoints of it, so an entry can wait for one */
 };
 
 extern const struct machine shard_machine;
@@ -46,10 +52,16 @@ MUST_CHECK int shard_restore(struct shard_state *s, int64_t now_ns);
 /* Forgets the read leases. Their successor first waits until all nodes have dropped theirs. */
 void shard_end_sessions(struct shard_state *s);
 
-/* A namespace is unused until its first mutation. */
-enum shard_phase shard_phase_of(const struct shard_state *s, uint64_t id);
+/* Makes a state over @base (NULL: empty), at format 1. 0 with *ret owned by the caller, or -ENOMEM. */
+MUST_CHECK int shard_state_new(struct db_snapshot *base, struct shard_state **ret);
 
-/* The lowest id above @after of a namespace that has records; 0 if there is none. */
+/* The records, for one query between two entries. Its reads can fail, as kv_error() says; -EINPROGRESS is worth a retry. */
+const struct kv_view *shard_records(const struct shard_state *s);
+
+/* Returns an enum shard_phase, or such an error. A namespace is unused until its first mutation. */
+MUST_CHECK int shard_phase_of(const struct shard_state *s, uint64_t id);
+
+/* The lowest id above @after of a namespace that has records; 0 if there is none, or on a read error. */
 uint64_t shard_next_namespace(const struct shard_state *s, uint64_t after);
 
 #endif

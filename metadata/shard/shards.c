@@ -23,7 +23,9 @@
 #define SLOW_SYNC_NS (20 * NS_PER_MS) /* more than the leader's: such a disk gets no leadership */
 #define LAG_ENTRIES  1000u            /* that a member may lack and still count as caught up */
 
-/* The state can be a gigabyte, so snapshots are rarer than in the registry. */
+#define DISK_WAIT_NS (50 * NS_PER_MS) /* for each group in one turn of the loop */
+
+/* At format 1 these are full snapshots of up to a gigabyte, so they are rarer than in the registry. */
 #define SNAPSHOT_ENTRIES (1u << 17)
 #define SNAPSHOT_BYTES   (UINT64_C(32) << 20)
 
@@ -43,7 +45,7 @@ struct shard {
 struct shards {
 	struct node *registry;
 	struct node_config config;
-	bool hold_format;
+	struct shards_policy policy;
 	bool nodes_are_ready;     /* for the newest format */
 	int64_t nodes_checked_ns; /* when that was found out; 0: never */
 	int64_t maintain_ns;
@@ -62,6 +64,8 @@ static void on_failed(void *owner, int why, const struct err *err)
 	struct shard *g = owner;
 	bool permanent = why == -ERR_CORRUPT || why == -ERR_UNSUPPORTED || why == -ENOENT;
 
+	if (g->node && g->error.code)
+		return; /* the store and the driver can both report one failure */
 	(void)err_set(&g->error, why, "%s", err_words(err, why));
 	g->restart_ns = permanent ? LOOP_NEVER : now_ns(g->all) + RESTART_NS;
 	log_write(LOG_ERROR, "this master's replica of a data group has stopped", LOG_INT("group", g->number),
@@ -74,6 +78,23 @@ static void stop(struct shard *g)
 		node_forget(g->node, &g->request);
 	g->busy = false;
 	g->node = node_free(g->node);
+}
+
+/* Stops the replica if its store has failed, and renews its time to wait for the disk. */
+static void tend_store(struct shard *g)
+{
+	struct shard_state *state = node_state(g->node);
+	struct err err;
+	int r = store_failure(state->store, &err);
+
+	if (r) {
+		on_failed(g, r, &err);
+		stop(g); /* at once: the driver would still answer requests */
+		return;
+	}
+	state->is_running = true;
+	store_set_budget(state->store, DISK_WAIT_NS);
+	store_release(state->store);
 }
 
 static void start(struct shard *g)
@@ -98,6 +119,8 @@ static void start(struct shard *g)
 	int r = fd < 0 ? fd : node_new(&c, &g->node, &err);
 	if (r)
 		on_failed(g, r, &err);
+	else
+		tend_store(g);
 }
 
 /* A disk that is not among the founders starts empty, and waits for the leader to add it. */
@@ -214,7 +237,7 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 
 	if (format_of(g) == SHARD_FORMAT)
 		return "";
-	if (all->hold_format)
+	if (all->policy.hold_format)
 		return "the masters run with --hold-format";
 	if (node_common_format(g->node) < SHARD_FORMAT)
 		return "not all masters are running and upgraded";
@@ -250,6 +273,31 @@ static void propose_raise(struct shard *g)
 	g->busy = true;
 	shard_entry_head(SHARD_FORMAT, SHARD_RAISE, 0, 0, g->entry);
 	g->request = (struct node_request){.entry = g->entry, .len = sizeof g->entry, .done = on_raised};
+	node_propose(g->node, &g->request);
+}
+
+/* ---- the size limit ---- */
+
+static bool limit_is_outdated(const struct shard *g)
+{
+	const struct kv_view *records = shard_records(node_state(g->node));
+
+	return format_of(g) >= 2 && namespace_limit(records) != g->all->policy.metadata_limit &&
+	       !kv_error(records);
+}
+
+static void on_limit_set(struct node_request *r, int status, const struct machine_answer *answer)
+{
+	(void)status; /* retried by maintain() */
+	(void)answer;
+	CONTAINER_OF(r, struct shard, request)->busy = false;
+}
+
+static void propose_limit(struct shard *g)
+{
+	g->busy = true;
+	shard_entry_head(format_of(g), SHARD_LIMIT, g->all->policy.metadata_limit, 0, g->entry);
+	g->request = (struct node_request){.entry = g->entry, .len = sizeof g->entry, .done = on_limit_set};
 	node_propose(g->node, &g->request);
 }
 
@@ -346,6 +394,8 @@ static void maintain(struct shard *g, const struct state_view *registry)
 	g->request.done = on_registry_current;
 	if (g->busy)
 		node_read(g->all->registry, &g->request);
+	else if (limit_is_outdated(g))
+		propose_limit(g);
 }
 
 /* ---- interface ---- */
@@ -354,6 +404,9 @@ void shards_turn(struct shards *all)
 {
 	CLEANUP(state_view_free) struct state_view *registry = NULL;
 
+	for (struct shard *g = all->groups; g < all->groups + DATA_GROUPS_MAX; g++)
+		if (g->node)
+			tend_store(g);
 	if (now_ns(all) < all->maintain_ns || state_view_new(node_state(all->registry), &registry) != 0)
 		return;
 	all->maintain_ns = now_ns(all) + MAINTAIN_NS;
@@ -416,7 +469,11 @@ struct shards_health shards_health(const struct shards *all)
 		h.leaderless += !s.raft.leader;
 		h.joining +=
 			s.raft.leader && (s.raft.repairing || !membership_has_voter(&s.members, s.raft.id));
-		h.largest_bytes = MAX(h.largest_bytes, kv_bytes(kv_now(state->kv)));
+		if (kv_bytes(kv_now(state->kv)) < h.largest_bytes)
+			continue;
+		h.largest_bytes = kv_bytes(kv_now(state->kv));
+		h.limit_bytes =
+			state->format >= 2 ? all->policy.metadata_limit : NAMESPACE_FORMAT_1_BYTES_MAX;
 	}
 	return h;
 }
@@ -431,7 +488,8 @@ bool shards_hand_over(struct shards *all)
 	return busy;
 }
 
-int shards_new(struct node *registry, const struct node_config *config, bool hold_format, struct shards **ret)
+int shards_new(struct node *registry, const struct node_config *config, struct shards_policy policy,
+	       struct shards **ret)
 {
 	struct shards *all = mem_calloc(1, sizeof *all);
 
@@ -439,7 +497,9 @@ int shards_new(struct node *registry, const struct node_config *config, bool hol
 		return -ENOMEM;
 	all->registry = registry;
 	all->config = *config;
-	all->hold_format = hold_format;
+	all->policy = policy;
+	if (!policy.metadata_limit)
+		all->policy.metadata_limit = NAMESPACE_BYTES_MAX;
 	for (uint32_t i = 0; i < DATA_GROUPS_MAX; i++) {
 		all->groups[i] = (struct shard){.all = all, .number = i + 1};
 		/* Loading takes seconds, which would stall the loop later. */

@@ -15,10 +15,16 @@
 
 struct shards;
 
-/* Opens the replicas on disk. @registry was made with @config and outlives them. With @hold_format, no group is raised to a
- * newer format. 0 with *ret owned by the caller, or -ENOMEM. */
-MUST_CHECK int shards_new(struct node *registry, const struct node_config *config, bool hold_format,
-			  struct shards **ret);
+/* What a master does with the groups that it leads. */
+struct shards_policy {
+	bool hold_format;        /* it raises none to a newer format */
+	uint64_t metadata_limit; /* it sets namespace_limit() to this; 0: to the default */
+};
+
+/* Opens the replicas on disk. @registry was made with @config and outlives them.
+ * 0 with *ret owned by the caller, or -ENOMEM. */
+MUST_CHECK int shards_new(struct node *registry, const struct node_config *config,
+			  struct shards_policy policy, struct shards **ret);
 
 /* NULL is fine; returns NULL. */
 struct shards *shards_free(struct shards *all);
@@ -51,6 +57,7 @@ struct shards_health {
 	uint32_t groups, stopped, leaderless;
 	uint32_t joining;       /* replicas that have a leader, but no vote yet or an incomplete log */
 	uint64_t largest_bytes; /* of a group's state */
+	uint64_t limit_bytes;   /* of one dataset in that group */
 };
 
 /* Of this master's replicas. */

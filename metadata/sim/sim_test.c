@@ -145,7 +145,7 @@ static void a_snapshot_that_a_member_started_from_is_lost_with_the_power(void **
 
 	for (uint32_t i = 0; i < 200; i++) {
 		struct album a = {.full = false};
-		const struct snapshot_folder f = {&album_ops, &a, &group0_machine};
+		const struct snapshot_folder f = {&album_ops, &a, &group0_machine, NULL};
 		assert_int_equal(save_empty(&f, 1), 0);
 		a.ends_in = 1 + i % 10;
 		int rc = save_empty(&f, 2);

@@ -10,7 +10,7 @@
 
 static struct snapshot_folder folder_of(struct node *n)
 {
-	return (struct snapshot_folder){&album_ops, &n->album, &group0_machine};
+	return (struct snapshot_folder){&album_ops, &n->album, &group0_machine, NULL};
 }
 
 /* Before a file is written: there may be no space, and the process may end between any two steps. */

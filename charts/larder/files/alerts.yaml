@@ -138,7 +138,7 @@ groups:
           summary: This master's replica of a data group has stopped or has no leader.
           description: Without a majority of replicas, the group's writable Datasets cannot be used. See the master's log.
       - alert: LarderDataGroupNearlyFull
-        expr: larder_master_data_group_max_bytes > 0.8 * 1073741824
+        expr: larder_master_data_group_max_bytes > 0.8 * larder_master_data_group_limit_bytes
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -57,6 +57,9 @@ kind: StatefulSet
             - --listen=[::]:7069
             - --certify=[::]:7068
             - --found
+            {{- with .Values.master.metadataLimit }}
+            - --metadata-limit={{ . }}
+            {{- end }}
             {{- if .Values.master.holdFormat }}
             - --hold-format
             {{- end }}

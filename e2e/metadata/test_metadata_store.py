@@ -1,0 +1,317 @@
+"""Data groups on RocksDB, in real masters: migration from the released master, crashes, and disks that are slow, full or damaged."""
+
+import json
+import os
+import shutil
+import signal
+import stat
+import subprocess
+import threading
+
+import pytest
+
+from basics import build_dir, wait_for
+from loads import own
+from masters import Group, Master
+from power import made_disk, shut_down
+from test_data_groups import Namespace, announce_node, single, writable  # noqa: F401
+from test_masters import api, dataset, group, grpc  # noqa: F401
+
+WRITERS = 32  # of larder-namespace
+CHECKPOINT_FILES = 64000  # more than a checkpoint holds
+
+
+def fill(space, files, *more):
+    masters = space.node.group
+    addresses = ",".join(m.address for m in masters.masters.values())
+    command = [build_dir() / "bench/larder-namespace", addresses, masters.authority.identity("node", "n"), str(space.id), str(files), *more]
+    assert json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)["files"] == files
+
+
+def file_name(number):
+    return f"part-{number % WRITERS + 1:05}-{number // WRITERS:08}.parquet"
+
+
+def assert_whole(space, files):
+    assert space.call(False, op="POLL").totals.files == files
+    assert all(space.has(file_name(number)) for number in range(0, files, files // 50))
+
+
+def stored(master, pattern):
+    try:
+        return sorted((master.state / "group-1/snapshots").glob(pattern))
+    except FileNotFoundError:  # a store was deleted meanwhile
+        return []
+
+
+def wait_for_store(master):
+    wait_for("only a store", lambda: [path.name[:6] for path in stored(master, "*")] == ["store-", "store."], 90)
+
+
+def replica(master):
+    return wait_for("the data group", lambda: master.group.of(master.number)["data_groups"])[0]
+
+
+def wait_until_equal(masters):
+    def states():
+        return {(one["applied"], one["hash"], one["error"]) for one in map(replica, masters.masters.values())}
+    wait_for("equal replicas", states, 120, lambda found: len(found) == 1)
+    assert not any(master.said("state differs") for master in masters.masters.values())
+
+
+def preload_faults(master):
+    """Returns the files that control its syncs and its reads of tables (disk_faults.c)."""
+    syncs, reads = (master.group.folder / f"{kind}-{master.number}" for kind in ("syncs", "reads"))
+    master.before = ["env", f"LD_PRELOAD={build_dir()}/live/disk_faults.so", f"LARDER_DISK_FAULTS={syncs}", f"LARDER_READ_FAULTS={reads}"]
+    return syncs, reads
+
+
+def restart(master, *words, program=None):
+    master.end(signal.SIGKILL)
+    master.program = (program or build_dir()) / "libexec/larder/larder-master"
+    master.start(*words)
+
+
+@pytest.fixture
+def old_group(folder, released, request):
+    """Masters of the release; the test's parameter `count` says how many."""
+    class OldMaster(Master):
+        def __init__(self, *args):
+            super().__init__(*args)
+            self.program = released / "libexec/larder/larder-master"
+    masters = Group(folder, request.getfixturevalue("count"), kind=OldMaster)
+    yield masters
+    masters.end()
+
+
+def test_a_restart_needs_only_the_store_and_the_log(single, api):  # noqa: F811
+    announce_node(single, api)
+    out, master = Namespace(single, api, "out"), single.masters[1]
+    fill(out, 1600, "batched")
+    for name in "abc":  # some of these starts take a checkpoint
+        wait_for_store(master)
+        restart(master)
+        out.mkdir(name)
+    assert all(map(out.has, "abc")) and out.has(file_name(1599))
+
+
+def test_the_limit_follows_the_flag(single, api):  # noqa: F811
+    announce_node(single, api)
+    out = Namespace(single, api, "out")
+    for words, limit in ((), 8 << 30), (("--metadata-limit", "40Gi"), 40 << 30), ((), 8 << 30):
+        restart(single.masters[1], *words)
+        wait_for("the limit", lambda limit=limit: limit - 4096 < out.call(False, op="POLL").metadata_limit <= limit)
+
+
+@pytest.mark.parametrize(("released", "count"), [("6b83615", 1)], indirect=["released"])
+def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, released, api, count):  # noqa: F811
+    out, master, files = Namespace(old_group, api, "out"), old_group.masters[1], 48000  # enough for a snapshot
+    fill(out, files)
+    old_group.run("backup", old_group.folder / "backup")
+    restart(master, "--hold-format")
+    announce_node(old_group, api)
+    out.mkdir("held")
+    restart(master, program=released)
+    assert out.has("held") and not stored(master, "store*")
+
+    syncs, _ = preload_faults(master)
+    syncs.write_text("100000")
+    restart(master)
+    announce_node(old_group, api)
+    for step in "store-*", "store-*/batch.tmp", "store-*/*.sst", "store.snap":
+        before = stored(master, step)
+        wait_for(step, lambda step=step, before=before: set(stored(master, step)) - set(before) or stored(master, "store.snap"), 90)
+        restart(master)
+    syncs.unlink()
+    assert out.has("held")
+    out.mkdir("migrated")
+    wait_for_store(master)
+
+    restart(master, program=released)
+    wait_for("the release to refuse the store", lambda: "not supported in this version" in replica(master)["error"])
+    restart(master)
+    assert out.has("migrated") and out.call(False, op="POLL").format == 2
+    assert all(out.has(file_name(number)) for number in range(0, files, 997))
+
+    master.end()
+    shutil.rmtree(master.state)
+    subprocess.run([master.program, "restore", old_group.folder / "backup", "1", "--state", master.state], check=True)
+    master.start()
+    wait_for_store(master)
+    assert_whole(out, files)
+
+
+@pytest.mark.parametrize(("released", "count"), [("6b83615", 3)], indirect=["released"])
+def test_faults_masters_of_both_versions_work_together(old_group, api, count):  # noqa: F811
+    out = Namespace(old_group, api, "out")
+    for master in old_group.masters.values():
+        assert not any(stored(one, "store*") for one in old_group.masters.values())
+        restart(master)
+        announce_node(old_group, api)
+        out.mkdir(str(master.number))
+        wait_until_equal(old_group)
+    for master in old_group.masters.values():
+        wait_for_store(master)
+    assert all(map(out.has, "123"))
+
+
+@pytest.mark.parametrize("online", [True, False])
+def test_faults_a_backup_of_a_store_is_restored(single, api, folder, online):  # noqa: F811
+    announce_node(single, api)
+    out, master = Namespace(single, api, "out"), single.masters[1]
+    fill(out, CHECKPOINT_FILES, "batched")
+    if online:
+        single.run("backup", folder / "backup")
+    master.end(signal.SIGKILL)
+    if not online:
+        before = stored(master, "*/*")
+        subprocess.run([master.program, "backup", folder / "backup", "--state", master.state], check=True)
+        assert stored(master, "*/*") == before
+    shutil.rmtree(master.state)
+    subprocess.run([master.program, "restore", folder / "backup", "1", "--state", master.state], check=True)
+    assert not list(master.state.glob("store-*"))
+    master.start()
+    wait_for_store(master)
+    assert_whole(out, CHECKPOINT_FILES)
+
+
+def test_faults_a_follower_that_fell_behind_replaces_its_store(group, api):  # noqa: F811
+    announce_node(group, api)
+    out = Namespace(group, api, "out")
+    for master in group.masters.values():
+        wait_for_store(master)
+    behind = group.masters[3]
+    first = stored(behind, "store-*")
+    behind.end(signal.SIGKILL)
+    fill(out, 3 * CHECKPOINT_FILES, "batched")
+    behind.start()
+    wait_for("a second store", lambda: set(stored(behind, "store-*")) - set(first), 90)
+    restart(behind)  # while it loads the snapshot
+    wait_until_equal(group)
+    wait_for_store(behind)
+    assert stored(behind, "store-*") != first
+    restart(behind)
+    wait_until_equal(group)
+
+
+def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # noqa: F811
+    announce_node(group, api)
+    out = Namespace(group, api, "out")
+    fill(out, CHECKPOINT_FILES, "batched")
+    reads = [preload_faults(master)[1] for master in group.masters.values()]
+    for master in group.masters.values():
+        restart(master)  # empties its block cache
+        wait_until_equal(group)
+    group.settle()
+    term = group.term()
+    for file in reads:
+        file.write_text("2500000")  # more than any election timeout
+    with pytest.raises(grpc.RpcError, match="waiting for its disk"):
+        out.node.at = replica(group.masters[1])["leader"] - 1
+        out.has(file_name(77), timeout=0)
+    removal = threading.Thread(target=lambda: out.call(True, op="REMOVE", path=file_name(9999), client=out.client, client_sequence=1))
+    removal.start()
+    for number in range(20):
+        out.operator.change("PutDataset", dataset(api, f"other-{number}"))
+        removal.join(0.4)
+    assert group.term() == term
+    for file in reads:
+        file.unlink()
+    removal.join()
+    assert out.has(file_name(77)) and not out.has(file_name(9999))
+    wait_until_equal(group)
+
+
+@pytest.mark.parametrize("fault", ["checksum", "EIO"])
+def test_faults_a_read_error_stops_the_replica_and_is_no_absence(single, api, fault):  # noqa: F811
+    announce_node(single, api)
+    out, master = Namespace(single, api, "out"), single.masters[1]
+    fill(out, CHECKPOINT_FILES, "batched")
+    wait_for("a large table", lambda: any(path.stat().st_size > 1 << 20 for path in stored(master, "*/*.sst")))
+    _, reads = preload_faults(master)
+    restart(master)
+    out.mkdir("a")
+    if fault == "EIO":
+        reads.write_text("-5")
+    else:
+        with max(stored(master, "*/*.sst"), key=lambda path: path.stat().st_size).open("r+b") as table:
+            table.seek(16 << 10)
+            table.write(bytes(512 << 10))
+    with pytest.raises(grpc.RpcError, match="data group 1"):
+        for number in range(0, CHECKPOINT_FILES, 101):
+            assert out.has(file_name(number), timeout=2)
+    assert ("Corruption" if fault == "checksum" else "Input/output error") in replica(master)["error"]
+    out.operator.change("PutDataset", dataset(api, "read-only"))
+    if fault == "EIO":
+        reads.unlink()
+        assert out.has(file_name(number)) and out.has("a")
+
+
+@pytest.fixture
+def on_disk(folder):
+    """One master, whose state is on a small file system."""
+    with made_disk(folder / "image", folder / "disk", 256 << 20) as disk:
+        class DiskMaster(Master):
+            def __init__(self, *args):
+                super().__init__(*args)
+                self.state = disk / "state"
+        masters = Group(folder, 1, kind=DiskMaster)
+        yield masters
+        masters.end()
+
+
+def make_links(space, made, until):
+    """Adds large records, and notes the names of those that were acknowledged."""
+    while not until():
+        name = f"link-{next(space.sequence)}"
+        reply = space.call(True, 5, op="CREATE", path=name, attributes={"mode": stat.S_IFLNK | 0o777, "target": os.urandom(2000).hex()})
+        assert reply.error == 0
+        made.append(name)
+
+
+def test_faults_a_full_disk_loses_nothing_and_recovers(on_disk, api, folder):  # noqa: F811
+    announce_node(on_disk, api)
+    out, master, ballast, made = Namespace(on_disk, api, "out"), on_disk.masters[1], folder / "disk/ballast", []
+    wait_for_store(master)
+    make_links(out, made, lambda: len(made) == 7500)  # a little less than makes a checkpoint due
+    subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=64k"], capture_output=True, check=False)
+    make_links(out, made, lambda: len(made) % 20 == 0 and master.said("No space left on device"))
+    assert out.has(made[0])
+    ballast.unlink()
+    wait_for("the checkpoint", lambda: sum(path.stat().st_size for path in stored(master, "*/*.sst")) > 1 << 20, 90)
+    make_links(out, made, lambda: len(made) % 20 == 19)
+    restart(master)
+    assert all(map(out.has, made[::37] + made[-40:]))
+
+
+def test_faults_a_power_cut_loses_nothing(on_disk, api, folder):  # noqa: F811
+    announce_node(on_disk, api)
+    out, master, made = Namespace(on_disk, api, "out"), on_disk.masters[1], []
+    wait_for_store(master)
+    for moment in "*/batch.tmp", "*/*.sst", "*/*.sst":
+        before = set(stored(master, moment))
+        make_links(out, made, lambda moment=moment, before=before: set(stored(master, moment)) - before)
+        shut_down(folder / "disk")
+        master.end(signal.SIGKILL)
+        subprocess.run(["umount", folder / "disk"], check=True)
+        subprocess.run(["mount", "-o", "loop", folder / "image", folder / "disk"], check=True)
+        master.start()
+        assert all(map(out.has, made[::97] + made[-40:]))
+    on_disk.run("backup", folder / "backup")  # checks all records against the state's checksum
+
+
+def test_faults_a_thousand_datasets_share_one_store(single, api):  # noqa: F811
+    def usage():
+        return *own(master), len(os.listdir(f"/proc/{master.process.pid}/task"))
+    announce_node(single, api)
+    out, master = Namespace(single, api, "out"), single.masters[1]
+    out.mkdir("a")
+    wait_for_store(master)
+    before = usage()
+    for number in range(1000):
+        out.operator.change("PutDataset", writable(api, f"d{number}"))
+        out.id = out.operator.ask("Datasets", api[0].DatasetsRequest(dataset=f"vision/d{number}")).datasets[0].spec.write.namespace_id
+        out.mkdir("a")
+    memory, descriptors, threads = (now - then for now, then in zip(usage(), before, strict=True))
+    print(f"1,000 Datasets: {memory >> 10} KiB, {descriptors} descriptors, {threads} threads; before: {before}")
+    assert memory < 32 << 20 and descriptors < 10 and threads < 10
