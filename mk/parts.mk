@@ -60,6 +60,9 @@ $(LIBEXEC)/larder-master: $(B)/metadata/main.o $(B)/metadata.a $(B)/common.a
 	$(call link)
 $(BENCH_PROGRAMS): $(B)/bench/larder-%: $(B)/bench/%/main.o $(B)/bench.a $(B)/common.a
 	$(call link,-lm)
+SEED_PROGRAM := $(B)/bench/larder-seed
+$(SEED_PROGRAM): $(B)/bench/seed/main.o $(B)/metadata.a $(B)/common.a
+	$(call link)
 $(SCALE_PROGRAM): $(B)/bench/scale/main.o $(B)/cache-node.a $(B)/common.a
 	$(call link)
 # The simulator runs the node's own policy.

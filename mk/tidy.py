@@ -29,6 +29,7 @@ LAYER_EXCEPTIONS = {
     ("cli/*", "csi-driver/mounter.h"): "the wire contract with the mounter",
     ("bench/policy/*", "cache-node/cache/table/policy.h"): "the simulator runs the node's own policy",
     ("bench/scale/*", "cache-node/*"): "it measures the node's own background work",
+    ("bench/seed/*", "metadata/store/store.h"): "it fills the store of a stopped master",
     ("bench/load/heads.c", "metadata/chunk/test_roots.h"): "the smallest manifests that masters take",
     ("common/source/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",
     ("common/http/*_test.c", "bench/origin/synthetic.h"): "what the test origin serves",

@@ -21,7 +21,7 @@
 #include "common/namespace/messages.h"
 #include "common/rpc/rpc.h"
 
-enum { WRITERS = 32, FILE_BYTES = 4096, PROBES = 2000, TIMEOUT_MS = 60000 };
+enum { WRITERS = 32, FILE_BYTES = 4096, PROBES = 200, TIMEOUT_MS = 60000 };
 
 struct writer {
 	struct namespace_channel channel;

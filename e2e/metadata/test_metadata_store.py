@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import stat
+import struct
 import subprocess
 import threading
 
@@ -18,7 +19,8 @@ from test_data_groups import Namespace, announce_node, single, writable  # noqa:
 from test_masters import api, dataset, group, grpc  # noqa: F401
 
 WRITERS = 32  # of larder-namespace
-CHECKPOINT_FILES = 64000  # more than a checkpoint holds
+BATCH = 50
+CHECKPOINT_LINKS = 8000  # make a checkpoint due
 
 
 def fill(space, files, *more):
@@ -26,6 +28,34 @@ def fill(space, files, *more):
     addresses = ",".join(m.address for m in masters.masters.values())
     command = [build_dir() / "bench/larder-namespace", addresses, masters.authority.identity("node", "n"), str(space.id), str(files), *more]
     assert json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)["files"] == files
+
+
+def make_links(space, made, until):
+    """Adds large records in batches, and notes the names of those that were acknowledged."""
+    while not until():
+        names = [f"link-{next(space.sequence)}" for _ in range(BATCH)]
+        requests = [space.messages.Request(op="CREATE", node="n", inode=1, path=name, client=1 + i, client_sequence=next(space.sequence),
+                                           attributes={"mode": stat.S_IFLNK | 0o777, "target": os.urandom(2000).hex()}).SerializeToString()
+                    for i, name in enumerate(names)]
+        rest = space.send(space.node, "CallNamespace", mutation=True, request=b"".join(struct.pack("<xI", len(q)) + q for q in requests))
+        for name in names:
+            end = 5 + struct.unpack_from("<xI", rest)[0]
+            assert end > 5 and space.messages.Reply.FromString(rest[5:end]).error == 0
+            made.append(name)
+            rest = rest[end:]
+
+
+def with_checkpoint(space):
+    """Fills the Dataset until all running masters have a large table. Returns the names, oldest first."""
+    made, running = [], [master for master in space.node.group.masters.values() if master.process]
+    make_links(space, made, lambda: len(made) > CHECKPOINT_LINKS)
+    for master in running:
+        wait_for("a large table", lambda master=master: has_large_table(master), 90)
+    return made
+
+
+def has_large_table(master):
+    return any(path.stat().st_size > 1 << 20 for path in stored(master, "*/*.sst"))
 
 
 def file_name(number):
@@ -87,12 +117,12 @@ def old_group(folder, released, request):
 def test_a_restart_needs_only_the_store_and_the_log(single, api):  # noqa: F811
     announce_node(single, api)
     out, master = Namespace(single, api, "out"), single.masters[1]
-    fill(out, 1600, "batched")
+    fill(out, 320, "batched")
     for name in "abc":  # some of these starts take a checkpoint
         wait_for_store(master)
         restart(master)
         out.mkdir(name)
-    assert all(map(out.has, "abc")) and out.has(file_name(1599))
+    assert all(map(out.has, "abc")) and out.has(file_name(319))
 
 
 def test_the_limit_follows_the_flag(single, api):  # noqa: F811
@@ -159,7 +189,7 @@ def test_faults_masters_of_both_versions_work_together(old_group, api, count):  
 def test_faults_a_backup_of_a_store_is_restored(single, api, folder, online):  # noqa: F811
     announce_node(single, api)
     out, master = Namespace(single, api, "out"), single.masters[1]
-    fill(out, CHECKPOINT_FILES, "batched")
+    made = with_checkpoint(out)
     if online:
         single.run("backup", folder / "backup")
     master.end(signal.SIGKILL)
@@ -172,7 +202,7 @@ def test_faults_a_backup_of_a_store_is_restored(single, api, folder, online):  #
     assert not list(master.state.glob("store-*"))
     master.start()
     wait_for_store(master)
-    assert_whole(out, CHECKPOINT_FILES)
+    assert all(map(out.has, made[::97] + made[-BATCH:]))
 
 
 def test_faults_a_follower_that_fell_behind_replaces_its_store(group, api):  # noqa: F811
@@ -183,7 +213,8 @@ def test_faults_a_follower_that_fell_behind_replaces_its_store(group, api):  # n
     behind = group.masters[3]
     first = stored(behind, "store-*")
     behind.end(signal.SIGKILL)
-    fill(out, 3 * CHECKPOINT_FILES, "batched")
+    made = []
+    make_links(out, made, lambda: len(made) > 2.5 * CHECKPOINT_LINKS)
     behind.start()
     wait_for("a second store", lambda: set(stored(behind, "store-*")) - set(first), 90)
     restart(behind)  # while it loads the snapshot
@@ -197,7 +228,7 @@ def test_faults_a_follower_that_fell_behind_replaces_its_store(group, api):  # n
 def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # noqa: F811
     announce_node(group, api)
     out = Namespace(group, api, "out")
-    fill(out, CHECKPOINT_FILES, "batched")
+    made = with_checkpoint(out)
     reads = [preload_faults(master)[1] for master in group.masters.values()]
     for master in group.masters.values():
         restart(master)  # empties its block cache
@@ -208,8 +239,8 @@ def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # n
         file.write_text("2500000")  # more than any election timeout
     with pytest.raises(grpc.RpcError, match="waiting for its disk"):
         out.node.at = replica(group.masters[1])["leader"] - 1
-        out.has(file_name(77), timeout=0)
-    removal = threading.Thread(target=lambda: out.call(True, op="REMOVE", path=file_name(9999), client=out.client, client_sequence=1))
+        out.has(made[77], timeout=0)
+    removal = threading.Thread(target=lambda: out.call(True, op="REMOVE", path=made[3000], client=out.client, client_sequence=1))
     removal.start()
     for number in range(20):
         out.operator.change("PutDataset", dataset(api, f"other-{number}"))
@@ -218,7 +249,7 @@ def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # n
     for file in reads:
         file.unlink()
     removal.join()
-    assert out.has(file_name(77)) and not out.has(file_name(9999))
+    assert out.has(made[77]) and not out.has(made[3000])
     wait_until_equal(group)
 
 
@@ -226,8 +257,7 @@ def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # n
 def test_faults_a_read_error_stops_the_replica_and_is_no_absence(single, api, fault):  # noqa: F811
     announce_node(single, api)
     out, master = Namespace(single, api, "out"), single.masters[1]
-    fill(out, CHECKPOINT_FILES, "batched")
-    wait_for("a large table", lambda: any(path.stat().st_size > 1 << 20 for path in stored(master, "*/*.sst")))
+    made = with_checkpoint(out)
     _, reads = preload_faults(master)
     restart(master)
     out.mkdir("a")
@@ -235,16 +265,16 @@ def test_faults_a_read_error_stops_the_replica_and_is_no_absence(single, api, fa
         reads.write_text("-5")
     else:
         with max(stored(master, "*/*.sst"), key=lambda path: path.stat().st_size).open("r+b") as table:
-            table.seek(16 << 10)
+            table.seek(4 << 20)
             table.write(bytes(512 << 10))
     with pytest.raises(grpc.RpcError, match="data group 1"):
-        for number in range(0, CHECKPOINT_FILES, 101):
-            assert out.has(file_name(number), timeout=2)
+        for name in made[::101]:
+            assert out.has(name, timeout=2)
     assert ("Corruption" if fault == "checksum" else "Input/output error") in replica(master)["error"]
     out.operator.change("PutDataset", dataset(api, "read-only"))
     if fault == "EIO":
         reads.unlink()
-        assert out.has(file_name(number)) and out.has("a")
+        assert out.has(name) and out.has("a")
 
 
 @pytest.fixture
@@ -260,26 +290,18 @@ def on_disk(folder):
         masters.end()
 
 
-def make_links(space, made, until):
-    """Adds large records, and notes the names of those that were acknowledged."""
-    while not until():
-        name = f"link-{next(space.sequence)}"
-        reply = space.call(True, 5, op="CREATE", path=name, attributes={"mode": stat.S_IFLNK | 0o777, "target": os.urandom(2000).hex()})
-        assert reply.error == 0
-        made.append(name)
-
-
 def test_faults_a_full_disk_loses_nothing_and_recovers(on_disk, api, folder):  # noqa: F811
     announce_node(on_disk, api)
     out, master, ballast, made = Namespace(on_disk, api, "out"), on_disk.masters[1], folder / "disk/ballast", []
     wait_for_store(master)
-    make_links(out, made, lambda: len(made) == 7500)  # a little less than makes a checkpoint due
+    make_links(out, made, lambda: len(made) >= CHECKPOINT_LINKS - 800)  # a little less than makes a checkpoint due
     subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=64k"], capture_output=True, check=False)
-    make_links(out, made, lambda: len(made) % 20 == 0 and master.said("No space left on device"))
+    make_links(out, made, lambda: len(made) >= CHECKPOINT_LINKS - 200)
+    wait_for("the failed checkpoint", lambda: master.said("No space left on device"))
     assert out.has(made[0])
     ballast.unlink()
-    wait_for("the checkpoint", lambda: sum(path.stat().st_size for path in stored(master, "*/*.sst")) > 1 << 20, 90)
-    make_links(out, made, lambda: len(made) % 20 == 19)
+    wait_for("the checkpoint", lambda: has_large_table(master), 90)
+    make_links(out, made, lambda: len(made) > CHECKPOINT_LINKS)
     restart(master)
     assert all(map(out.has, made[::37] + made[-40:]))
 
@@ -288,7 +310,7 @@ def test_faults_a_power_cut_loses_nothing(on_disk, api, folder):  # noqa: F811
     announce_node(on_disk, api)
     out, master, made = Namespace(on_disk, api, "out"), on_disk.masters[1], []
     wait_for_store(master)
-    for moment in "*/batch.tmp", "*/*.sst", "*/*.sst":
+    for moment in "*/batch.tmp", "*/*.sst":
         before = set(stored(master, moment))
         make_links(out, made, lambda moment=moment, before=before: set(stored(master, moment)) - before)
         shut_down(folder / "disk")

@@ -32,7 +32,7 @@ struct overlay_view {
 struct store {
 	struct kv *kv; /* forwards to this store */
 	struct overlay overlay;
-	struct overlay_view savepoint; /* of store_begin(); NULL outside, and without a database */
+	struct overlay_view savepoint; /* of store_begin(); NULL outside; .written only if undoable */
 	bool has_hidden;               /* the open transaction has added to .overlay.hidden */
 	struct db_snapshot *base;      /* owned; NULL: none */
 	struct db_reader *reader;
@@ -323,9 +323,12 @@ void store_release(struct store *s)
 		s->error = 0;
 }
 
-int store_begin(struct store *s)
+int store_begin(struct store *s, bool undoable)
 {
-	return s->base ? overlay_view_init(&s->savepoint, &s->overlay) : 0;
+	if (!s->base)
+		return 0;
+	return undoable ? overlay_view_init(&s->savepoint, &s->overlay)
+			: kv_view_new(s->overlay.hidden, &s->savepoint.hidden);
 }
 
 void store_end(struct store *s, bool keep)
@@ -491,7 +494,7 @@ int store_adopt(struct store *s, struct store_view *v)
 {
 	struct rebase r = {0};
 
-	CHECK(v->checkpoint && v->base == s->base && !s->savepoint.written);
+	CHECK(v->checkpoint && v->base == s->base && !s->savepoint.hidden);
 	r.failed = overlay_init(&r.overlay) != 0;
 	if (!r.failed)
 		kv_diff(v->overlay.written, kv_now(s->overlay.written), (struct slice){0}, carry_written, &r);

@@ -211,7 +211,7 @@ static void transact_as_group(void)
 	CLEANUP(kv_view_free) struct kv_view *before = NULL;
 
 	assert_int_equal(kv_view_new(w.model, &before), 0);
-	assert_int_equal(store_begin(w.store), 0);
+	assert_int_equal(store_begin(w.store, true), 0);
 	bool keep = true;
 	for (unsigned i = 0; keep && i < 3; i++)
 		keep = transact();
