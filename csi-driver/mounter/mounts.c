@@ -34,7 +34,8 @@ static int configure(int fs, int dev_fd, const char *mark, const struct mounter_
 static int make_mount(const struct mounter *m, struct exchange *x, int dev_fd)
 {
 	const struct mounter_request *q = x->request;
-	unsigned attributes = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV;
+	/* Reads never update access times, so every mount is noatime. */
+	unsigned attributes = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOATIME;
 	char mark[MOUNTER_MARK_MAX];
 
 	attributes |= q->flags & MOUNTER_RW ? 0u : MOUNT_ATTR_RDONLY;

@@ -25,6 +25,7 @@ LEFT_OUT = {
     r"\[Disruptive\]": "they restart the kubelet by SSH",
     r"\[Feature:Windows\]": "Larder runs only on Linux",
     r"volume-lifecycle-performance|volume-stress": "they measure the cluster",
+    r"any volume data source": "it needs the images of Kubernetes' example populator and its validator",
 }
 # By the suite itself, for what the driver does not declare.
 UNDECLARED = r"(?i)does(n't| not) support|not supported|skipping|is required|only supported|with immediate binding"

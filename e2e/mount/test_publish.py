@@ -78,7 +78,7 @@ def test_folders_of_a_mount_are_bound_where_pods_look_and_unbound(published):
         (part / "new").write_bytes(b"")
     assert raised.value.errno == errno.EROFS
     options = [line.split()[5] for line in open("/proc/self/mountinfo", encoding="utf-8") if f" {part} " in line]
-    assert len(options) == 1 and {"ro", "nosuid", "nodev"} <= set(options[0].split(","))
+    assert len(options) == 1 and {"ro", "nosuid", "nodev", "noatime"} <= set(options[0].split(","))
     assert published.call(BIND, "pod-b", "sub/deep")[0] == 0  # once more is no error, and binds nothing twice
     assert len([line for line in open("/proc/self/mountinfo", encoding="utf-8") if f" {part} " in line]) == 1
     assert published.call(BIND, "pod-b", "sub")[0] == -errno.EBUSY
