@@ -141,6 +141,12 @@
 	  "Time between listings. With 0, sources are listed only on request and when the spec changes.")                          \
 	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
 	  "Glob patterns that limit periodic listings.")                                                                           \
+	X(SYNC_EVENTS, "spec.sync.events", MAP, NULL, 0, 0, NULL, ACTED,                                                           \
+	  "Follow the change events of the one s3, gcs or azure source. Without an interval, it is also listed once a day.")       \
+	X(SYNC_QUEUE, "spec.sync.events.queue", TEXT, NULL, 0, 0, "base_url", ACTED,                                               \
+	  "URL of an SQS queue, Pub/Sub subscription or Azure Storage queue that only this Dataset reads.")                        \
+	X(SYNC_WEBHOOK, "spec.sync.events.webhook", BOOL, NULL, 0, 1, NULL, ACTED,                                                 \
+	  "Accept events at /_events/NAME of the S3 gateway, from keys that may read the Dataset.")                                \
 	X(FRESHNESS, "spec.freshness", MAP, NULL, 0, 0, NULL, ACTED,                                                               \
 	  "How long answers of the store are reused, in Lookup, OnDemand and writable Datasets.")                                  \
 	X(FRESHNESS_PRESET, "spec.freshness.preset", ENUM, NULL, 0, 1, "Default|Tables", ACTED,                                    \

@@ -91,6 +91,10 @@
 	  "a writable Dataset has one source")                                                                         \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || !has(self.sources[0].pvc)",                      \
 	  "pvc sources are read-only")                                                                                 \
+	X(Dataset, "spec",                                                                                             \
+	  "!has(self.sync) || !has(self.sync.events) || has(self.sources) && size(self.sources) == 1 && "              \
+	  "(has(self.sources[0].s3) || has(self.sources[0].gcs) || has(self.sources[0].azure))",                       \
+	  "sync.events needs exactly one source, of the kind s3, gcs or azure")                                        \
 	X(Dataset, "spec.sources[]", "!has(self.pvc) || !has(self.secretRef)",                                         \
 	  "a pvc source takes no secretRef")                                                                           \
 	X(Dataset, "spec.write.encryption",                                                                            \

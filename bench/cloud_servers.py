@@ -101,6 +101,16 @@ def azure_signature(text: str) -> str:
 
 
 @contextlib.contextmanager
+def azure_queues(folder: pathlib.Path) -> Iterator[str]:
+    """Without TLS, for the account of azure(), which installs the program."""
+    port = free_port()
+    with daemon(folder, port, programs.cache_folder() / "azurite/node_modules/.bin/azurite-queue", "--queueHost", "127.0.0.1",
+                "--queuePort", str(port), "--inMemoryPersistence", "--disableTelemetry", "--skipApiVersionCheck",
+                AZURITE_ACCOUNTS=f"account:{AZURE_KEY}") as url:
+        yield f"{url}/account"
+
+
+@contextlib.contextmanager
 def azure(folder: pathlib.Path) -> Iterator[Store]:
     """With TLS and OAuth. The account is "account"."""
     home, port, ca, key = programs.cache_folder() / "azurite", free_port(), folder / "azurite.crt", folder / "azurite.key"

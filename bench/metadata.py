@@ -126,7 +126,8 @@ def rounds_with_peers(ctx: Context) -> list[dict[str, dict[str, float]]]:
 
 def compared(workload: str, ours: str, theirs: str, ctx: Context) -> Figure:
     pairs = [(result[ours][workload], result[theirs][workload]) for result in rounds_with_peers(ctx)]
-    return Figure([other / own for own, other in pairs], [], *(f"{1 / statistics.median(side):.0f} files/s" for side in zip(*pairs, strict=True)))
+    medians = (f"{1 / statistics.median(side):.0f} files/s" for side in zip(*pairs, strict=True))
+    return Figure([other / own for own, other in pairs], [], *medians)
 
 
 def first_open(ctx: Context) -> Figure:
@@ -138,7 +139,8 @@ def first_open(ctx: Context) -> Figure:
 
     with clouds.keys(ctx, 10_000_000) as many, clouds.keys(ctx, 100) as few:
         pairs = [(seconds(many), seconds(few)) for _ in range(ctx.rounds)]
-    return Figure([large / small for large, small in pairs], [], *(f"{statistics.median(side) * 1e3:.0f} ms" for side in zip(*pairs, strict=True)))
+    medians = (f"{statistics.median(side) * 1e3:.0f} ms" for side in zip(*pairs, strict=True))
+    return Figure([large / small for large, small in pairs], [], *medians)
 
 
 def rename_seconds(directory: pathlib.Path, watchers: list[pathlib.Path]) -> float:

@@ -39,7 +39,8 @@ def mounted(ctx: Context) -> Iterator[pathlib.Path]:
         (folder / "disks").write_text(f"{folder}/chunks\n")
         start(stack, folder, "mfsmaster", {"EXPORTS_FILENAME": folder / "exports"})
         programs.wait_until("mfsmaster", lambda: programs.answers(CLIENT_PORT, HOST))
-        start(stack, folder, "mfschunkserver", {"MASTER_HOST": HOST, "MASTER_PORT": CHUNKSERVER_PORT, "HDD_CONF_FILENAME": folder / "disks"})
+        start(stack, folder, "mfschunkserver",
+              {"MASTER_HOST": HOST, "MASTER_PORT": CHUNKSERVER_PORT, "HDD_CONF_FILENAME": folder / "disks"})
         mount = folder / "mount"
         stack.callback(programs.end, subprocess.Popen(["mfsmount", mount, "-f", "-H", HOST], stdout=subprocess.DEVNULL,
                                                       stderr=subprocess.DEVNULL))

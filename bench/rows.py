@@ -20,6 +20,7 @@ import folders
 import gateway
 import groups
 import hots
+import listings
 import machine
 import metadata
 import models
@@ -740,6 +741,13 @@ def cold_listing(ctx):
     finally:
         origin.stop()
     return Figure.of_rounds(done, "k keys/s", 1e3)
+
+
+row("list-tree", "`larder up` on 1 M keys in 1,000 directories, 30 ms a page", "one paginator", 4, 15, unit="x", by_name=True)(
+    functools.partial(listings.listing, False))
+row("list-flat", "the same in one directory", "one paginator", None, None, unit="x", by_name=True)(functools.partial(listings.listing, True))
+row("event-time", "one new key among 1 M: from its event to the mount", "", 5, 1, False, "s")(listings.event_seconds)
+row("event-requests", "the same: requests to the store", "", 5, 1, False)(listings.event_requests)
 
 
 @row("find", "`find` with sizes over 100,000 files", "rclone or s3fs, the faster", 3.0, 10.0,

@@ -103,9 +103,9 @@ static int exchange_google(struct account *a, const char *provider, struct err *
 
 	if (r)
 		return r;
-	/* All Datasets of the service account share this token, and some may be writable. */
+	/* All Datasets of the service account share this token, and some may be writable or follow events. */
 	r = google_token_federated(provider, json_text(answer, "status.token"), annotation(a, GOOGLE_ACCOUNT),
-				   true, &token, err);
+				   GOOGLE_WRITE_SCOPE " " GOOGLE_PUBSUB_SCOPE, &token, err);
 	CLEANUP(text_wipe) char *value = token.value;
 	return r ? exchange_error(r, err) : keep(a, SECRET_GOOGLE_TOKEN, value, token.expiry_ns, err);
 }

@@ -17,7 +17,7 @@
 #include "common/base/fd.h"
 #include "common/base/quantity.h"
 
-enum { SYNTHETIC_MAX = 64, CONNECTIONS_MAX = 4096, BACKLOG = 1024 };
+enum { SYNTHETIC_MAX = 1024, CONNECTIONS_MAX = 4096, BACKLOG = 1024 };
 
 static void usage(FILE *to)
 {
@@ -25,6 +25,7 @@ static void usage(FILE *to)
 		    "  --root DIR               serve files; the first folder is the bucket\n"
 		    "  --synthetic B/KEY:SIZE   serve a made-up object (64M, 2G ...); SIZExCOUNT for many\n"
 		    "  --order bytes|folders    of listings; folders: as a walk of them (default bytes)\n"
+		    "  --delimiter              listings honor the delimiter /\n"
 		    "  --first-byte-ms N        wait before every answer\n"
 		    "  --rate N                 body bytes a second in all\n"
 		    "  --connection-rate N      body bytes a second of each connection\n"
@@ -102,6 +103,9 @@ static int take_option(struct options *o, int c, const char *name, const char *v
 	case 'o':
 		o->by_folders = strcmp(value, "folders") == 0;
 		return o->by_folders || strcmp(value, "bytes") == 0 ? 0 : bad(name, value);
+	case 'd':
+		o->server.groups = true;
+		break;
 	case 'a':
 		return take_auth(o, value);
 	default:
@@ -117,6 +121,7 @@ static int parse_options(int argc, char **argv, struct options *ret)
 		{"root", required_argument, NULL, 'r'},
 		{"synthetic", required_argument, NULL, 's'},
 		{"order", required_argument, NULL, 'o'},
+		{"delimiter", no_argument, NULL, 'd'},
 		{"first-byte-ms", required_argument, NULL, 'f'},
 		{"rate", required_argument, NULL, 'R'},
 		{"connection-rate", required_argument, NULL, 'C'},

@@ -464,6 +464,50 @@ static bool begins_after(const struct request *q, char *ret)
 	return true;
 }
 
+struct level {
+	struct page *page;
+	size_t prefix_len;
+};
+
+static void add_entry_or_prefix(void *ctx, const char *key, const struct store_object *o)
+{
+	const struct level *l = ctx;
+	struct page *p = l->page;
+	const char *slash = strchr(key + l->prefix_len, '/');
+	char encoded[3 * STORE_KEY_MAX + 1];
+
+	if (!slash) {
+		add_entry(p, key, o);
+		return;
+	}
+	(void)snprintf(p->last, sizeof p->last, "%.*s", (int)(slash + 1 - key), key);
+	(void)http_url_encode(p->last, strlen(p->last), 1, encoded);
+	p->starts[p->count++] = p->t.len;
+	text_add(&p->t, "<CommonPrefixes><Prefix>");
+	text_add_escaped(&p->t, p->encode ? encoded : p->last);
+	text_add(&p->t, "</Prefix></CommonPrefixes>");
+	(void)snprintf(p->last, sizeof p->last, "%.*s\xff", (int)(slash + 1 - key), key);
+}
+
+/* As store_list_run() for a page with a delimiter. It asks for one key at a time, so that it can skip a directory. */
+static int list_level(struct store *s, const struct store_list *whole, bool *ret_more)
+{
+	struct page *p = whole->ctx;
+	struct store_list one = *whole;
+	char after[sizeof p->last];
+	int rc = 0;
+
+	one.max = 1;
+	one.entry = add_entry_or_prefix;
+	one.ctx = &(struct level){p, strlen(whole->prefix)};
+	for (*ret_more = true; !rc && *ret_more && p->count < whole->max; one.fresh = false) {
+		rc = store_list_run(s, &one, ret_more);
+		one.after = memcpy(after, p->last, sizeof after);
+	}
+	one.max = 0;
+	return rc || !*ret_more ? rc : store_list_run(s, &one, ret_more);
+}
+
 static void send_listing(struct connection *c, const struct request *q, const char *bucket,
 			 const struct fault *f)
 {
@@ -488,7 +532,9 @@ static void send_listing(struct connection *c, const struct request *q, const ch
 		 "<ListBucketResult xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Name>%s</Name>%s",
 		 bucket, p.encode ? "<EncodingType>url</EncodingType>" : "");
 	size_t begin = p.t.len;
-	if (store_list_run(c->server->config.store, &list, &more) < 0) {
+	bool groups = c->server->config.groups && request_param(q, "delimiter", word, sizeof word) &&
+		      strcmp(word, "/") == 0;
+	if ((groups ? list_level : store_list_run)(c->server->config.store, &list, &more) < 0) {
 		mem_free(p.t.s);
 		answer_error(c, q, 404, "NoSuchBucket", "The specified bucket does not exist", "");
 		return;

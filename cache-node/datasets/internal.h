@@ -34,6 +34,7 @@ struct source_set {
 	Larder__V1__Dataset *message; /* the spec as told, for saving */
 	uint64_t config;              /* hash that versions listed by it carry */
 	struct source *read[DATASET_SOURCES_MAX], *list[DATASET_SOURCES_MAX];
+	struct source *queue;               /* of change events; may be NULL */
 	char *domains[DATASET_SOURCES_MAX]; /* trust domains */
 	struct dataset_channel channel;     /* set on first use */
 	int64_t mounter_due_ns; /* a source lacks only the mounter: until when readers wait for that; 0: none does */
@@ -60,6 +61,20 @@ struct dataset_health {
 	_Atomic bool has_errors; /* spares successful reads the lock */
 	struct read_errors errors;
 	struct last_retry read_retry, list_retry;
+};
+
+/* Change events. Times are monotonic, except those that say "since". */
+struct dataset_events {
+	struct changed_keys pending, taken; /* the second by the sync that is running */
+	int64_t pending_since_ns, taken_since_ns;
+	uint64_t added, taken_up_to, applied; /* numbers of batches */
+	int64_t due_ns;                       /* of the next sync for them */
+	int64_t lag_ns, refused_ns;
+	uint64_t messages, refused;
+	bool has_marker;
+	struct event_consumer *consumer; /* owned; NULL: this node does not read the queue */
+	int64_t check_ns;                /* when event_consumer_check() is due; 0: never */
+	char queue_error[DATASET_ERROR_TEXT];
 };
 
 struct node_dataset {
@@ -109,6 +124,7 @@ struct node_dataset {
 	struct sync_progress progress;
 	int64_t sync_began_ns; /* of the sync that is running; 0: none is */
 	struct resync resync;
+	struct dataset_events events;
 	struct dataset_list unmatched; /* warnings of the last full listing by this node */
 	uint64_t wanted, finished;     /* syncs asked for, and done */
 	bool want_all;                 /* they are of everything; else of these globs */
@@ -287,6 +303,45 @@ void sources_make(struct node_dataset *d);
 
 /* Ends the sources of @set and of all older ones; returns NULL. Nothing reads from them any more. */
 struct source_set *source_set_free(struct source_set *set, struct cache *cache);
+
+/* ---- events.c; node_dataset.lock is held, except for the first ---- */
+
+/* What some messages have said. Starts zeroed. */
+struct event_batch {
+	struct changed_keys keys;
+	int64_t oldest_ns; /* since 1970; 0: not known */
+	uint64_t messages, refused;
+};
+
+/* Adds a message for the dataset @spec. Returns as notification_parse(). */
+int event_batch_add(struct event_batch *batch, const struct dataset *spec, const char *message, size_t len);
+
+/* Takes the keys of @batch, and schedules a sync for them. */
+void events_add(struct node_dataset *d, struct event_batch *batch);
+
+/* The sources of a spec are ready. */
+void events_restart(struct node_dataset *d);
+
+/* When a sync for events is due; 0: none is. */
+int64_t events_due(const struct node_dataset *d);
+
+/* Around a sync that covers the pending keys. It may use events.taken without the lock. */
+void events_take(struct node_dataset *d);
+void events_sync_ended(struct node_dataset *d, int result, int64_t began_ns);
+
+void events_report(const struct node_dataset *d, Larder__V1__DatasetStatus *s);
+
+/* Frees the keys, once no thread runs. */
+void events_done(struct node_dataset *d);
+
+/* ---- event_consumer.c ---- */
+
+/* The observer for source_set.queue. */
+struct source_observer event_consumer_observer(struct node_dataset *d);
+
+/* Start or stop the thread as needed, and stop it. node_dataset.lock is held and given up meanwhile. */
+void event_consumer_check(struct node_dataset *d);
+void event_consumer_stop(struct node_dataset *d);
 
 /* ---- reach.c ---- */
 

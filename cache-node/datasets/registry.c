@@ -62,6 +62,7 @@ static void destroy(struct node_dataset *d)
 	(void)mem_free(d->suspects.hashes);
 	(void)source_set_free(d->set, d->all->config.cache);
 	syncing_forget(&d->want);
+	events_done(d);
 	(void)conflicts_free(d->conflicts);
 	syncing_forget(&d->unmatched);
 	(void)pthread_mutex_destroy(&d->health.lock);

@@ -50,7 +50,8 @@ static bool give_secret(struct datasets *all, const struct source_set *set, cons
 		if (sources_credential(all, set, i, &c, NULL))
 			continue; /* its other secret was not told yet: no source is made */
 		if ((set->read[i] && source_set_credential(set->read[i], &c)) ||
-		    (set->list[i] && source_set_credential(set->list[i], &c)))
+		    (set->list[i] && source_set_credential(set->list[i], &c)) ||
+		    (set->queue && source_set_credential(set->queue, &c)))
 			log_write(LOG_ERROR, "cannot apply new credentials: out of memory",
 				  LOG_STR("dataset", set->spec->name), NULL);
 	}

@@ -14,6 +14,7 @@
 #include "common/base/mem.h"
 #include "common/cache_options.h"
 #include "common/message.h"
+#include "common/source/events/queue.h"
 
 #define SOURCE_RETRY_NS  (2 * NS_PER_S)   /* after a source could not be made */
 #define MOUNTER_RETRY_NS (20 * NS_PER_MS) /* while readers wait for the next mounter */
@@ -33,6 +34,7 @@ struct source_set *source_set_free(struct source_set *set, struct cache *cache)
 			(void)source_free(set->list[i]);
 			(void)mem_free(set->domains[i]);
 		}
+		(void)source_free(set->queue);
 		(void)dataset_free(set->spec);
 		(void)mem_free(set);
 		set = older;
@@ -79,6 +81,9 @@ static int make_source(struct node_dataset *d, struct source_set *set, size_t i,
 	c.label = label;
 	c.observer = dataset_health_observer(d, i, false);
 	r = set->read[i] ? 0 : source_new(d->all->config.read_loop, &c, &set->read[i], err);
+	c.observer = event_consumer_observer(d);
+	if (!r && set == d->set && !set->queue && set->spec->sync.queue && dataset_follows_events(set->spec))
+		r = queue_source_new(d->all->config.sync_loop, &c, set->spec->sync.queue, &set->queue, err);
 	c.observer = dataset_health_observer(d, i, true);
 	return r || set != d->set ? r : source_new(d->all->config.sync_loop, &c, &set->list[i], err);
 }
@@ -193,8 +198,9 @@ void sources_make(struct node_dataset *d)
 		d->phase = LARDER__V1__DATASET_STATUS__PHASE__READY;
 	if (!d->all->loading || !d->head.version) /* a new worker lists nothing anew: its predecessor did */
 		syncing_want(d);
-	else if (set->spec->sync.interval_ns)
-		d->due_ns = clock_mono_ns() + set->spec->sync.interval_ns;
+	else if (dataset_sync_interval(set->spec))
+		d->due_ns = clock_mono_ns() + dataset_sync_interval(set->spec);
+	events_restart(d);
 	syncing_wake(d);
 }
 

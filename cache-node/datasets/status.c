@@ -249,6 +249,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	add_warnings(d, s);
 	dataset_each_ineffective(d->set->spec, warn_ineffective, s);
 	dataset_health_report(d, s);
+	events_report(d, s);
 	add_conflicts(d, named, s);
 	warn_floor(s, d, &c);
 	warn_placement(s, d);

@@ -71,6 +71,17 @@ static bool needs_resync(const struct node_dataset *d)
 	return at && at <= clock_mono_ns();
 }
 
+static bool has_due_events(const struct node_dataset *d)
+{
+	return events_due(d) && events_due(d) <= clock_mono_ns();
+}
+
+/* Whether a sync is due for another reason than events. */
+static bool is_listing_due(const struct node_dataset *d)
+{
+	return d->wanted > d->finished || needs_resync(d) || (d->due_ns && d->due_ns <= clock_mono_ns());
+}
+
 /* What the sync that begins now lists: a borrowed list in *ret, whose memory is in *ret_taken. None: all. The lock is held. */
 static bool take_wanted(struct node_dataset *d, bool resync, struct sync_scope *ret,
 			struct dataset_list *ret_taken)
@@ -118,6 +129,15 @@ static void note_failure(struct node_dataset *d, int r, const struct err *err)
 		d->retry_ns && r != -ERR_NOT_LEADER ? MIN(2 * d->retry_ns, RETRY_LAST_NS) : RETRY_FIRST_NS;
 }
 
+/* After a sync that listed @all or a part, and came to @r. */
+static void schedule_next(struct node_dataset *d, const struct dataset *spec, bool all, int r)
+{
+	d->due_all = all ? r != 0
+			 : d->due_all; /* what failed is listed again, not less, whatever part came between */
+	int64_t wait = r ? d->retry_ns : d->due_all ? RETRY_FIRST_NS : dataset_sync_interval(spec);
+	d->due_ns = wait ? clock_mono_ns() + wait : 0;
+}
+
 /* One sync with @lease, which it drops; or, with NULL, one that fails as @why says, which else is empty. node_dataset.lock is
  * held and given up meanwhile. */
 static void sync_once(struct node_dataset *d, const struct catalog_lease *lease, const struct err *why)
@@ -133,12 +153,16 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 				 .temp_dir_fd = d->all->config.temp_dir_fd,
 				 .memory_max = SYNC_MEMORY,
 				 .progress = &d->progress};
-	struct dataset_list taken;
+	struct dataset_list taken = {0};
 	struct sync_result result = {.moved = false};
 	struct err err = *why;
-	bool resync = needs_resync(d), all = take_wanted(d, resync, &q.scope, &taken);
+	bool resync = needs_resync(d), of_events = !is_listing_due(d),
+	     all = !of_events && take_wanted(d, resync, &q.scope, &taken);
 
-	d->sync_began_ns = clock_mono_ns();
+	int64_t began_ns = d->sync_began_ns = clock_mono_ns();
+	if (all || of_events)
+		events_take(d);
+	q.keys = of_events ? &d->events.taken : NULL;
 	if (all)
 		d->resync.stale_version = 0;
 	atomic_store(&d->progress.objects, 0);
@@ -168,15 +192,15 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 			  LOG_STR("error", err_words(&err, r)), NULL);
 	} else {
 		note_result(d, &result);
-		log_write(LOG_INFO, result.moved ? "new version" : "nothing changed",
+		log_write(of_events ? LOG_DEBUG : LOG_INFO, result.moved ? "new version" : "nothing changed",
 			  LOG_STR("dataset", d->name), LOG_INT("version", result.head.version),
 			  LOG_INT("files", result.stats.files), LOG_INT("bytes", result.stats.bytes), NULL);
 	}
-	d->due_all = all ? r != 0
-			 : d->due_all; /* what failed is listed again, not less, whatever part came between */
-	int64_t wait = r ? d->retry_ns : d->due_all ? RETRY_FIRST_NS : set->spec->sync.interval_ns;
-	d->due_ns = wait ? clock_mono_ns() + wait : 0;
-	d->finished = ticket;
+	events_sync_ended(d, r, began_ns);
+	if (!of_events) {
+		schedule_next(d, set->spec, all, r);
+		d->finished = ticket;
+	}
 	if (!r && result.moved) {
 		d->announce = d->ahead = true;
 		d->follow_ns = 1;
@@ -191,10 +215,11 @@ static bool leave_to_another(struct node_dataset *d)
 	(void)pthread_mutex_unlock(&d->lock);
 	bool is_builder = node_dataset_is_builder(d);
 	(void)pthread_mutex_lock(&d->lock);
-	if (is_builder || needs_resync(d) || d->by_hand || d->last_error || !d->sources_ready)
+	if (is_builder || !is_listing_due(d) || needs_resync(d) || d->by_hand || d->last_error ||
+	    !d->sources_ready)
 		return !d->sources_ready;
 	if (d->head.version && d->head.config == d->set->config) {
-		int64_t every_ns = d->set->spec->sync.interval_ns;
+		int64_t every_ns = dataset_sync_interval(d->set->spec);
 		d->finished = d->wanted;
 		d->want_all = d->deferred = false;
 		d->due_ns = every_ns ? clock_mono_ns() + every_ns : 0;
@@ -223,8 +248,7 @@ static void sync_in_turn(struct node_dataset *d)
 	(void)pthread_mutex_lock(&d->lock);
 	if (followed.anew || followed.added)
 		following_note(d, &followed);
-	bool still_due =
-		d->wanted > d->finished || needs_resync(d) || (d->due_ns && d->due_ns <= clock_mono_ns());
+	bool still_due = is_listing_due(d) || has_due_events(d);
 	/* With a spec that is replaced, here or only at the masters, a version of the new one could be undone. */
 	if (r != -EBUSY && still_due && d->sources_ready &&
 	    (r || lease.generation <= d->set->spec->generation)) {
@@ -289,6 +313,7 @@ static int64_t sync_due(const struct node_dataset *d)
 	int64_t at =
 		d->wanted > d->finished ? 1 : earlier(d->due_ns, resync_due(&d->resync, d->head.version));
 
+	at = earlier(at, events_due(d));
 	return at && d->sources_ready ? MAX(at, d->turn_ns) : 0;
 }
 
@@ -303,7 +328,7 @@ static int64_t next_event(const struct node_dataset *d)
 {
 	int64_t at = d->sources_ready ? sync_due(d) : d->source_retry_ns;
 
-	return earlier(earlier(at, follow_due(d)), d->reach.due_ns);
+	return earlier(earlier(earlier(at, follow_due(d)), d->reach.due_ns), d->events.check_ns);
 }
 
 /* One thing that is due. False: nothing is. node_dataset.lock is held, and given up meanwhile. */
@@ -321,6 +346,8 @@ static bool step(struct node_dataset *d)
 		following_run(d);
 	else if (d->reach.due_ns && now >= d->reach.due_ns)
 		reach_run(d);
+	else if (d->events.check_ns && now >= d->events.check_ns)
+		event_consumer_check(d);
 	else if (sync_due(d) && now >= sync_due(d))
 		sync_in_turn(d);
 	else
@@ -370,6 +397,7 @@ void syncing_stop(struct node_dataset *d)
 	(void)pthread_mutex_unlock(&d->lock);
 	task_scheduler_cancel(&d->all->scheduler, &d->task);
 	LOCK_GUARD(&d->lock); /* the thread has let go of it */
+	event_consumer_stop(d);
 }
 
 /* One turn of waiting. The lock is held, and given up meanwhile. */

@@ -124,6 +124,7 @@ static void free_exchange(struct work_item *work)
 	bucket_release(x->gateway, &x->bucket);
 	identity_release(x);
 	keepalive_release(x);
+	(void)mem_free(x->event);
 	(void)mem_free(x->copy_source);
 	(void)mem_free(x->origin);
 	(void)mem_free(x);
@@ -164,6 +165,8 @@ static enum MHD_Result continue_request(struct exchange *x, const char *body, si
 		return MHD_YES;
 	if (x->login)
 		return login_continue(x, body, len);
+	if (x->is_webhook)
+		return webhook_continue(x, body, len);
 	if (x->mutation && !x->status)
 		return mutation_continue(x, body, len, ret_left);
 	x->holds_response = false;
@@ -200,6 +203,8 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *connection, 
 					  x->target + strlen(x->target) + 1, &x->err);
 	if (!code && g->config.ldap && strcmp(method, "POST") == 0 && !x->request.bucket[0])
 		return login_start(x);
+	if (!code && webhook_is_wanted(&x->request))
+		return webhook_start(x);
 	cors_note_origin(x);
 	if (!code && anonymous_is_wanted(x))
 		return anonymous_respond(x);

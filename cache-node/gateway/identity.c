@@ -10,9 +10,11 @@
 
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/signature.h"
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/base/text_file.h"
 
 struct key_set {
@@ -79,16 +81,13 @@ static void find_temporary_key(struct exchange *x, const struct signature *signa
 		x->session.user = NULL;
 }
 
-enum s3_code identity_authenticate(struct exchange *x)
+/* Sets exchange.key if the key file has @id. */
+static enum s3_code find_key(struct exchange *x, const char *id)
 {
 	struct gateway *g = x->gateway;
-	struct signature signature;
 
-	enum s3_code code = signature_parse(&x->request, clock_wall_ns() / NS_PER_S, &signature, &x->err);
-	if (code)
-		return code;
 	/* Only as much as an id of AWS has, in case the client has sent its secret in place of the id. */
-	(void)snprintf(x->claimed_key, sizeof x->claimed_key, "%.20s", signature.access_key);
+	(void)snprintf(x->claimed_key, sizeof x->claimed_key, "%.20s", id);
 	(void)pthread_mutex_lock(&g->lock);
 	struct key_set *s = x->key_set = g->keys;
 	if (s)
@@ -97,8 +96,45 @@ enum s3_code identity_authenticate(struct exchange *x)
 	if (!s)
 		return S3_FAIL(&x->err, S3_ServiceUnavailable,
 			       "The gateway cannot read its keys; see the node's log.");
-	x->key = bsearch(&(struct access_key){.id = signature.access_key}, s->keys, s->count, sizeof *s->keys,
+	x->key = bsearch(&(struct access_key){.id = id}, s->keys, s->count, sizeof *s->keys,
 			 access_key_compare);
+	return S3_OK;
+}
+
+enum s3_code identity_authenticate_plain(struct exchange *x)
+{
+	const char *header = request_header(&x->request, "authorization");
+	const char *bearer = header ? text_after(header, "Bearer ") : NULL,
+		   *basic = header ? text_after(header, "Basic ") : NULL;
+	CLEANUP(text_wipe)
+	char *id = bearer ? mem_strdup(bearer) : basic ? mem_calloc(strlen(basic) + 4, 1) : NULL;
+	size_t len;
+
+	char *colon = id && (bearer || base64_decode(basic, id, &len) == 0) ? strchr(id, ':') : NULL;
+	if (!colon)
+		return S3_FAIL(&x->err, S3_AccessDenied,
+			       "Expected the header Authorization: Bearer ACCESS_KEY_ID:SECRET_ACCESS_KEY.");
+	*colon = '\0';
+	const struct hash256 given = hash256_of(colon + 1, strlen(colon + 1));
+	enum s3_code code = find_key(x, id);
+	*colon = ':';
+	if (code)
+		return code;
+	const struct hash256 expected =
+		x->key ? hash256_of(x->key->secret, strlen(x->key->secret)) : (struct hash256){0};
+	if (gnutls_memcmp(&given, &expected, sizeof given) == 0)
+		return S3_OK;
+	x->key = NULL;
+	return S3_FAIL(&x->err, S3_AccessDenied, "The access key id or its secret is wrong.");
+}
+
+enum s3_code identity_authenticate(struct exchange *x)
+{
+	struct signature signature;
+
+	enum s3_code code = signature_parse(&x->request, clock_wall_ns() / NS_PER_S, &signature, &x->err);
+	if (code || (code = find_key(x, signature.access_key)) != S3_OK)
+		return code;
 	if (!x->key)
 		find_temporary_key(x, &signature);
 	if (x->session.user && x->session.expiry_s <= clock_wall_ns() / NS_PER_S)

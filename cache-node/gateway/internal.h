@@ -98,6 +98,8 @@ struct exchange {
 	size_t buffer_size;
 	struct signature_chain chain;
 	struct login *login; /* private to login.c */
+	bool is_webhook;
+	char *event; /* owned: its body so far */
 	const struct access_key *key;
 	struct s3_bucket bucket;
 	struct mutation *mutation;
@@ -205,6 +207,14 @@ MUST_CHECK int identity_reload(struct gateway *g, struct err *err);
 /* Verifies the signature and sets exchange.key; identity_release() follows in either case. */
 enum s3_code identity_authenticate(struct exchange *x);
 void identity_release(struct exchange *x);
+
+/* The same for a request that carries ID:SECRET itself, by the Bearer or the Basic scheme. */
+enum s3_code identity_authenticate_plain(struct exchange *x);
+
+/* webhook.c: takes change events. webhook_continue() gets the body, and then a @len of 0. */
+bool webhook_is_wanted(const struct request *r);
+enum MHD_Result webhook_start(struct exchange *x);
+enum MHD_Result webhook_continue(struct exchange *x, const char *body, size_t len);
 
 /* buckets.c: fills the zeroed *ret with the dataset that has @key in the bucket @name, or with "" any dataset of it, if the
  * access key may read it. *ret borrows @key; bucket_release() follows in either case. */

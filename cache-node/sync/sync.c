@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/sync/answer.h"
+#include "cache-node/sync/fanout.h"
 #include "cache-node/sync/filter.h"
 #include "cache-node/sync/look.h"
 #include "cache-node/sync/put_ahead.h"
@@ -19,13 +20,16 @@
 #include "common/manifest/name.h"
 
 #define PAGE_TIMEOUT_NS (30 * NS_PER_S) /* a page of a listing, with its retries */
+#define KEYS_PER_PAGE   1000u
+#define KEYS_LISTED_MIN 16u /* so many changed keys are listed singly even in a small dataset */
 
 /* A tree while it is built. */
 struct build {
 	const struct sync_request *request;
 	struct manifest_builder *builder;
-	struct sync_scope scope; /* what is listed; all: count 0 */
-	bool whole;              /* else of a part */
+	struct sync_scope scope;   /* what is listed; all: count 0 */
+	bool whole;                /* else of a part */
+	struct changed_keys *keys; /* that part, if it is not the scope */
 	struct manifest *before;
 	struct scope_root *roots;
 	size_t root_count;
@@ -140,7 +144,7 @@ static int add_entry(struct listing *l, const struct source_entry *e, struct err
 /* Hadoop's S3 clients and EMR mark the directory "a" by an empty object "a_$folder$". It is shown as that directory. */
 static int add_listed(struct listing *l, const struct source_entry *e, struct err *err)
 {
-	static const char suffix[] = "_$folder$";
+	static const char suffix[] = HADOOP_MARKER_SUFFIX;
 	const size_t n = sizeof suffix - 1;
 	struct source_entry directory = {.type = SOURCE_TYPE_DIR, .key = e->path ? e->path : e->key};
 	size_t len = e->path ? e->path_len : e->key_len;
@@ -230,12 +234,16 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 	if (l.mount_len)
 		path[l.mount_len++] = '/';
 	answer_init(&l.answer);
-	r = source_list(q->sources[index], &request, &op);
-	if (!r) {
+	const struct dataset_store *store = dataset_store_of(l.source->kind);
+	struct err why = {0};
+	if (store->flat)
+		r = fanout_list(&(struct fanout_request){q->sources[index], &request, b->keys,
+							 store->seekable, &q->progress->stop},
+				&why);
+	else if ((r = source_list(q->sources[index], &request, &op)) == 0)
 		r = answer_wait(&l.answer, op, &q->progress->stop);
-		if (r)
-			(void)err_set(err, r, "%s", err_words(&l.err, r));
-	}
+	if (r)
+		(void)err_set(err, r, "%s", err_words(l.err.code ? &l.err : &why, r));
 	answer_over(&l.answer);
 	if (!r && b->whole)
 		sync_filter_report(&l.filter, index, b->unmatched);
@@ -421,6 +429,14 @@ static bool is_file_listed(const struct keeping *k, const char *path, size_t len
 	return sync_scope_has(&k->build->scope, path, len) && was_listed(k, path, len, false);
 }
 
+static bool has_changed(const struct build *b, const struct manifest_found *f)
+{
+	size_t len;
+	const char *key = manifest_key(f, &len);
+
+	return changed_keys_cover(b->keys, key, len, f->e.type == MANIFEST_DIR);
+}
+
 static int keep_entry(void *ctx, const struct manifest_found *f)
 {
 	const struct keeping *k = ctx;
@@ -435,8 +451,9 @@ static int keep_entry(void *ctx, const struct manifest_found *f)
 	if (e.type != MANIFEST_DIR && name_is_beside(e.path, e.path_len) &&
 	    name_without_folder(e.path, e.path_len, alone, &e.path_len) == 0)
 		e.path = alone;
-	if (e.type == MANIFEST_DIR ? was_listed(k, e.path, e.path_len, true)
-				   : is_file_listed(k, e.path, e.path_len))
+	if (k->build->keys           ? has_changed(k->build, f)
+	    : e.type == MANIFEST_DIR ? was_listed(k, e.path, e.path_len, true)
+				     : is_file_listed(k, e.path, e.path_len))
 		return 0;
 	return manifest_builder_add(k->build->builder, &e, k->err);
 }
@@ -482,6 +499,84 @@ static int list_part(const struct build *b, size_t index, struct err *err)
 	return r && !err->code ? err_set(err, r, "previous version: %s", err_text(r)) : r;
 }
 
+/* ---- keys that events have named ---- */
+
+/* Finds what the version before has at the path of @key. */
+static bool find_key(const struct build *b, const char *key, size_t key_len, struct manifest_found *ret)
+{
+	char path[2 * (MANIFEST_PATH_MAX + 1)];
+	size_t at, len;
+
+	if (shown_mount(b->request->dataset->sources, path, &at) != 0)
+		return false;
+	path[at] = '/';
+	at += at > 0;
+	return name_of_key(key, key_len, false, path + at, &len) == 0 && at + len <= MANIFEST_PATH_MAX &&
+	       manifest_lookup(b->before, path, at + len, ret) == 0;
+}
+
+/* Adds the directories of the version before that the deletion of @key and its like may leave empty. An empty object of such a
+ * name was hidden, and a directory of Azure's hierarchical namespace stays. @removed_max bounds the entries that can go. */
+static void add_emptied(const struct build *b, const char *key, uint64_t removed_max, struct changed_keys *to)
+{
+	struct manifest_found f;
+
+	for (const char *slash = key; *slash && (slash = strchr(slash + 1, '/'));) {
+		if (!find_key(b, key, (size_t)(slash - key), &f) || f.e.type != MANIFEST_DIR)
+			return;
+		if (f.e.end - f.e.ordinal - 1 <= removed_max) {
+			changed_keys_add(to, key, (size_t)(slash - key) + 1, true);
+			return;
+		}
+	}
+}
+
+/* How many entries of the version before can go with @k: its own, and a directory for each slash. */
+static uint64_t removable_with(const struct build *b, const struct changed_key *k)
+{
+	struct manifest_found f;
+
+	if (!find_key(b, k->key, strlen(k->key), &f))
+		return 0;
+	uint64_t count = k->is_directory ? f.e.end - f.e.ordinal + 1 : 1;
+	for (size_t i = 0; i < f.e.path_len; i++)
+		count += f.e.path[i] == '/';
+	return count;
+}
+
+/* False if the whole source has to be listed, or if that costs no more requests. */
+static bool prepare_keys(struct build *b)
+{
+	const struct sync_request *q = b->request;
+	struct changed_keys emptied = {0};
+	struct manifest_found root;
+	uint64_t removed_max = 0;
+
+	changed_keys_sort(q->keys);
+	if (q->conflicts->of[CONFLICT_LEFT_OUT].count || manifest_lookup(b->before, "", 0, &root) != 0 ||
+	    q->keys->count > KEYS_LISTED_MIN + root.e.end / KEYS_PER_PAGE)
+		return false;
+	for (size_t i = 0; i < q->keys->count; i++)
+		removed_max += removable_with(b, &q->keys->items[i]);
+	for (size_t i = 0; removed_max && i < q->keys->count; i++)
+		add_emptied(b, q->keys->items[i].key, removed_max, &emptied);
+	changed_keys_merge(q->keys, &emptied);
+	changed_keys_sort(q->keys);
+	b->keys = q->keys->all ? NULL : q->keys;
+	return b->keys != NULL;
+}
+
+static int list_keys(const struct build *b, struct err *err)
+{
+	struct keeping k = {.build = b, .err = err};
+	uint64_t found;
+
+	int r = manifest_scan(b->before, 0, UINT64_MAX, keep_entry, &k);
+	if (r)
+		return err->code ? r : err_set(err, r, "previous version: %s", err_text(r));
+	return list_prefix(b, 0, "", &found, err);
+}
+
 /* ---- building ---- */
 
 /* Opens the version before, if there is one that can be read: little that changed is written as a delta over it, and it has what
@@ -493,9 +588,9 @@ static int open_before(struct build *b, struct err *err)
 	int r = l->is_held ? catalog_open(q->catalog, l->dataset, &l->newest.root, &b->before, NULL)
 			   : -ENOENT;
 
-	b->whole =
-		r || !q->scope.count || !q->conflicts || l->newest.config != dataset_config_hash(q->dataset);
-	if (b->whole)
+	b->whole = r || !q->conflicts || l->newest.config != dataset_config_hash(q->dataset) ||
+		   (q->keys ? !prepare_keys(b) : !q->scope.count);
+	if (b->whole || b->keys)
 		return 0;
 	b->roots = mem_calloc(q->scope.count, sizeof *b->roots);
 	if (!b->roots)
@@ -528,6 +623,8 @@ static int list_all(const struct build *b, struct err *err)
 
 	if (b->request->dataset->sync.mode == SYNC_ON_DEMAND)
 		return probe_all(b->request, err);
+	if (b->keys)
+		return list_keys(b, err);
 
 	for (size_t i = 0; i < b->request->dataset->source_count && !r; i++)
 		r = b->whole ? list_prefix(b, i, "", &found, err) : list_part(b, i, err);

@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "cache-node/catalog/catalog.h"
+#include "cache-node/sync/changed_keys.h"
 #include "cache-node/sync/scope.h"
 #include "common/base/attr.h"
 #include "common/base/err.h"
@@ -37,6 +38,9 @@ struct sync_request {
 	const struct dataset *dataset;
 	struct source *const *sources; /* one for each of the dataset's */
 	struct sync_scope scope;
+	/* If not NULL, it replaces the scope: only these keys of the one source are listed, unless listing all is cheaper. Borrowed,
+	 * and may be added to. */
+	struct changed_keys *keys;
 	/* Of the version at the head, borrowed; NULL: not known, then the sync is of the whole, as a part lists none of what is
 	 * outside it. */
 	const struct conflicts *conflicts;

@@ -281,6 +281,22 @@ static void put_writes(struct page *p, const struct rows *rows)
 	}
 }
 
+static void put_events(struct page *p, const struct rows *rows)
+{
+	dataset_rows(p, rows, "dataset_events_total", "counter",
+		     "Change event messages that this node received.",
+		     offsetof(Larder__V1__DatasetStatus, events));
+	page_head(p, "dataset_event_lag_seconds", "gauge",
+		  "Time from a change in the store to the version that has it.");
+	for (size_t i = 0; i < rows->count; i++)
+		if (rows->items[i]->follows_events)
+			page_put(p,
+				 "larder_dataset_event_lag_seconds{" LABEL
+				 ",namespace=\"%s\",dataset=\"%s\"} %.3f\n",
+				 rows->items[i]->namespace_, rows->items[i]->name,
+				 (double)rows->items[i]->event_lag_ns / 1e9);
+}
+
 static void put_datasets(struct page *p, struct datasets *datasets, struct volumes *volumes)
 {
 	struct rows rows = {0};
@@ -292,6 +308,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 		volumes_describe(volumes, rows.items[i]->write);
 	put_dataset_reads(p, &rows);
 	put_writes(p, &rows);
+	put_events(p, &rows);
 	dataset_rows(p, &rows, "dataset_version", "gauge",
 		     "Latest version of the dataset; 0 if there is none yet.",
 		     offsetof(Larder__V1__DatasetStatus, version));

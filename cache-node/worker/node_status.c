@@ -45,8 +45,8 @@ static bool is_worth_a_report(struct node_dataset *d, const Larder__V1__DatasetS
 {
 	return s->message[0] || s->cached_bytes || s->content_bytes || s->peer_bytes || s->source_bytes ||
 	       s->local_bytes || s->preload || s->denied || s->read_errors || s->n_unmatched ||
-	       s->slow_publishes || s->unreached[0] || s->unreached_admits || has_write_trouble(s->write) ||
-	       node_dataset_is_builder(d);
+	       s->slow_publishes || s->unreached[0] || s->unreached_admits || s->events ||
+	       has_write_trouble(s->write) || node_dataset_is_builder(d);
 }
 
 /* In the place of the newest version, where the spec pins another. */

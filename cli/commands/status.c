@@ -139,6 +139,9 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	(void)fputc('\n', stdout);
 	if (d->write)
 		print_writes(d->write);
+	if (d->follows_events)
+		(void)printf("  change events: %llu received, lag %.1f s\n", (unsigned long long)d->events,
+			     (double)d->event_lag_ns / 1e9);
 	print_holders(d);
 	if (d->message[0])
 		say("  ", d->message);

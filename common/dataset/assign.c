@@ -9,6 +9,7 @@
 #include "common/dataset/glob.h"
 #include "common/dataset/stores.h"
 #include "common/dataset/writable.h"
+#include "common/source/events/queue.h"
 #include "common/manifest/key.h"
 #include "common/source/web/http_url.h"
 
@@ -241,6 +242,8 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 		return &d->write.defaults.encryption_key;
 	case F_WRITE_STORAGE_CLASS:
 		return &d->write.defaults.storage_class;
+	case F_SYNC_QUEUE:
+		return &d->sync.queue;
 	case F_GATEWAY_BUCKET:
 		return &d->gateway.bucket;
 	case F_GATEWAY_PREFIX:
@@ -320,6 +323,9 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_SYNC_MODE:
 		d->sync.mode = (enum sync_mode)v;
+		break;
+	case F_SYNC_WEBHOOK:
+		d->sync.webhook = v != 0;
 		break;
 	case F_SYNC_INTERVAL:
 		d->sync.interval_ns = v;
@@ -730,6 +736,17 @@ static int check_source(const struct dataset *d, size_t i, struct err *err)
 	return 0;
 }
 
+static int check_events(const struct dataset *d, struct err *err)
+{
+	if (!d->sync.queue && !d->sync.webhook)
+		return 0;
+	if (d->source_count != 1 || !dataset_store_of(d->sources->kind)->flat)
+		return err_set(err, -EINVAL,
+			       "spec.sync.events needs exactly one source, of the kind s3, gcs or azure");
+	const char *wrong = d->sync.queue ? queue_url_error(d->sources->kind, d->sync.queue) : NULL;
+	return wrong ? err_set(err, -EINVAL, "spec.sync.events.queue %s", wrong) : 0;
+}
+
 int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 {
 	*ret_source = SIZE_MAX;
@@ -754,5 +771,8 @@ int dataset_check(struct dataset *d, size_t *ret_source, struct err *err)
 		if (r != 0)
 			return r;
 	}
-	return d->write.enabled ? dataset_complete_write(d, err) : 0;
+	int r = check_events(d, err);
+	if (r)
+		*ret_source = SIZE_MAX;
+	return !r && d->write.enabled ? dataset_complete_write(d, err) : r;
 }

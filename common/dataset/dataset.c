@@ -37,6 +37,7 @@ struct dataset *dataset_free(struct dataset *d)
 		source_done(&d->sources[i]);
 	(void)mem_free(d->sources);
 	dataset_list_done(&d->sync.paths);
+	(void)mem_free(d->sync.queue);
 	for (size_t i = 0; i < d->freshness.rule_count; i++)
 		dataset_list_done(&d->freshness.rules[i].paths);
 	(void)mem_free(d->freshness.rules);
@@ -53,6 +54,17 @@ struct dataset *dataset_free(struct dataset *d)
 	(void)mem_free(d->namespace_);
 	(void)mem_free(d->name);
 	return mem_free(d);
+}
+
+bool dataset_follows_events(const struct dataset *d)
+{
+	return (d->sync.queue || d->sync.webhook) && d->sync.mode != SYNC_ON_DEMAND;
+}
+
+/* Events can be lost, or expire. */
+int64_t dataset_sync_interval(const struct dataset *d)
+{
+	return d->sync.interval_ns || !dataset_follows_events(d) ? d->sync.interval_ns : 24 * FIELD_H;
 }
 
 const char *dataset_gateway_prefix(const struct dataset *d)

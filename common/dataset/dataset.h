@@ -99,6 +99,8 @@ struct dataset {
 		enum sync_mode mode;
 		int64_t interval_ns;       /* 0: on request and on a change of the spec only */
 		struct dataset_list paths; /* globs; none: everything */
+		char *queue;               /* URL of the queue with change events; may be NULL */
+		bool webhook;
 	} sync;
 	struct freshness freshness;
 	struct {
@@ -174,6 +176,12 @@ MUST_CHECK char *dataset_trust_domain(const struct dataset *d, size_t source);
 
 /* Hash of all that a manifest depends on: stores, mount paths, include and exclude. A changed one needs a new sync. */
 uint64_t dataset_config_hash(const struct dataset *d);
+
+/* Whether change events keep its versions fresh. */
+bool dataset_follows_events(const struct dataset *d);
+
+/* The time between periodic syncs; 0: there are none. */
+int64_t dataset_sync_interval(const struct dataset *d);
 
 /* What precedes the dataset's keys in gateway.bucket: "", or text that ends in a slash. It is borrowed from @d. */
 const char *dataset_gateway_prefix(const struct dataset *d);

@@ -14,6 +14,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 			ret[count++] = dataset_store_of(kind)->name;
 	}
 	ret[count++] = "sync.mode";
+	ret[count++] = "sync.events";
 	ret[count++] = "freshness";
 	ret[count++] = "gateway";
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
@@ -41,6 +42,9 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		return "write";
 	if (spec->freshness && lacks(features, count, "freshness"))
 		return "freshness";
+	if (spec->sync && (*spec->sync->queue || spec->sync->webhook) &&
+	    lacks(features, count, "sync.events"))
+		return "sync.events";
 	if (spec->gateway && lacks(features, count, "gateway"))
 		return "gateway";
 	if (spec->preload && spec->preload->enabled && spec->sync &&

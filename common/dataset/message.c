@@ -188,7 +188,9 @@ static int put_sync(Larder__V1__Dataset *m, const struct dataset *d)
 	larder__v1__sync__init(m->sync);
 	m->sync->mode = (Larder__V1__Sync__Mode)d->sync.mode;
 	m->sync->interval_ns = d->sync.interval_ns;
-	return put_list(&m->sync->n_paths, &m->sync->paths, &d->sync.paths);
+	m->sync->webhook = d->sync.webhook;
+	int r = put_text(&m->sync->queue, d->sync.queue);
+	return r ? r : put_list(&m->sync->n_paths, &m->sync->paths, &d->sync.paths);
 }
 
 static int put_lifetimes(size_t *count, int64_t **slot, const int64_t lifetimes_ns[LIFETIME_KINDS])
@@ -537,6 +539,8 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		take_number(t, F_SYNC_MODE, (uint64_t)m->sync->mode);
 		take_duration(t, F_SYNC_INTERVAL, m->sync->interval_ns);
 		take_list(t, F_SYNC_PATHS, m->sync->n_paths, m->sync->paths);
+		take_text(t, F_SYNC_QUEUE, m->sync->queue);
+		t->d->sync.webhook = m->sync->webhook;
 	}
 	if (m->retention) {
 		take_number(t, F_RETENTION_VERSIONS, m->retention->versions);

@@ -266,8 +266,9 @@ int source_set_credential(struct source *s, const struct source_credential *c)
 int source_list(struct source *s, const struct source_list_request *request, struct source_op **ret)
 {
 	pthread_mutex_lock(&s->lock);
-	memset(s->noticed, 0, sizeof s->noticed);
-	if (!request->prefix || !*request->prefix)
+	if (!request->continues)
+		memset(s->noticed, 0, sizeof s->noticed);
+	if (!request->continues && (!request->prefix || !*request->prefix))
 		memset(s->notices, 0, sizeof s->notices);
 	pthread_mutex_unlock(&s->lock);
 	return s->kind->list(s, request, ret);

@@ -152,6 +152,7 @@ struct source_config {
 	const char *setting[SOURCE_SETTINGS];
 	bool node_identity; /* with those settings: use the credentials that this machine has */
 	bool write_scope;   /* access tokens are requested for writing too */
+	bool is_queue;      /* see events/queue.h */
 	struct source_credential credential;
 	struct source_observer observer;
 	uint32_t connections_max; /* 0: 32 per thread of the loop, at least 64; opened on demand */
@@ -260,6 +261,8 @@ struct source_list_request {
 	/* For the same stores: asked after each page but the last; true ends the listing with success. With it, entries are pinned
 	 * by ETag. May be NULL. */
 	bool (*has_enough)(void *ctx);
+	bool pins_versions; /* with has_enough(): pins as a listing without it does */
+	bool continues; /* it is one of many: it adds to the notices of the last listing, and relies on what that found out */
 	bool patient; /* no program waits for it, so it may wait for the end of a rate limit beyond the deadline */
 	bool temporaries; /* also lists the temporary files of uploads */
 	/* Whether a file is wanted at all: a store that must ask for each one's size asks for no other. NULL: all are. */

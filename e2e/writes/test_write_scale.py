@@ -26,7 +26,7 @@ os.close(fd)
 @pytest.fixture
 def large(folder):
     (folder / "large").mkdir()
-    origin = Origin(folder / "large", "--synthetic", f"bucket/d/x:10x{KEYS}")
+    origin = Origin(folder / "large", "--delimiter", "--synthetic", f"bucket/d/x:10x{KEYS}")
     yield origin
     origin.stop()
 

@@ -122,9 +122,10 @@ static int from_storage_secret(const char *account, const struct credential *giv
 int azure_credential_lookup(struct web_source *web, const struct credential *given, struct credential **ret,
 			    int64_t *ret_expiry_ns, struct err *err)
 {
-	static const char *const domains[] = {".blob.core.windows.net", ".blob.storage.azure.net",
+	static const char *const domains[] = {".blob.core.windows.net",       ".blob.storage.azure.net",
 					      ".blob.core.usgovcloudapi.net", ".blob.core.chinacloudapi.cn",
-					      NULL};
+					      ".queue.core.windows.net",      ".queue.core.usgovcloudapi.net",
+					      ".queue.core.chinacloudapi.cn", NULL};
 	const struct rest_source *s = rest_of(web);
 	char *const *keys = given->store;
 	const char *issued = keys[STORE_KEY_AZURE_TOKEN];

@@ -91,15 +91,18 @@ static int lookup(struct web_source *web, const struct credential *given, struct
 		  int64_t *ret_expiry_ns, struct err *err)
 {
 	static const char *const domains[] = {"//storage.googleapis.com", ".p.googleapis.com",
-					      ".rep.googleapis.com", NULL};
+					      ".rep.googleapis.com", "//pubsub.googleapis.com", NULL};
 	const char *key = given->store[STORE_KEY_GOOGLE_KEY], *issued = given->store[STORE_KEY_GOOGLE_TOKEN];
-	bool of_node = rest_of(web)->node_identity, write = rest_of(web)->write_scope;
+	bool of_node = rest_of(web)->node_identity;
+	const char *scope = rest_of(web)->is_queue      ? GOOGLE_PUBSUB_SCOPE
+			    : rest_of(web)->write_scope ? GOOGLE_WRITE_SCOPE
+							: GOOGLE_READ_SCOPE;
 	struct oauth_token token = {.expiry_ns = INT64_MAX};
 	int rc = of_node || issued ? oauth_check_endpoint(web->origin, domains, err) : 0;
 
 	if (rc == 0 && (of_node || key))
-		rc = key ? google_token_from_key(key, write, &token, err)
-			 : google_token_of_node(write, &token, err);
+		rc = key ? google_token_from_key(key, scope, &token, err)
+			 : google_token_of_node(scope, &token, err);
 	CLEANUP(text_wipe) char *fresh = token.value;
 	const struct source_credential found = {.token = fresh    ? fresh
 							 : issued ? issued

@@ -14,18 +14,11 @@
 #include "common/kube/kube.h"
 #include "common/source/web/http_url.h"
 
-#define READ_SCOPE     "https://www.googleapis.com/auth/devstorage.read_only"
-#define WRITE_SCOPE    "https://www.googleapis.com/auth/devstorage.read_write"
 #define PLATFORM_SCOPE "https://www.googleapis.com/auth/cloud-platform"
 #define OAUTH_ORIGIN   "https://oauth2.googleapis.com"
 #define JWT_HEADER     "eyJhbGciOiJSUzI1NiIsInR5cCI6IkpXVCJ9" /* {"alg":"RS256","typ":"JWT"} */
 
 enum { JWT_LIFE_S = 3600, SIGNATURE_MAX = 1024 };
-
-static const char *storage_scope(bool write)
-{
-	return write ? WRITE_SCOPE : READ_SCOPE;
-}
 
 static const char *origin(const char *usual)
 {
@@ -53,12 +46,12 @@ static char *sign(const char *pem, const char *text)
 	return good ? base64_encode(signature, len, true) : NULL;
 }
 
-static char *unsigned_jwt(const char *issuer, bool write)
+static char *unsigned_jwt(const char *issuer, const char *scopes)
 {
 	uint64_t now_s = (uint64_t)(clock_wall_ns() / NS_PER_S);
 	CLEANUP(kube_json_free)
-	cJSON *claims = json_make("{'iss': $s, 'scope': $s, 'aud': $s, 'iat': $u, 'exp': $u}", issuer,
-				  storage_scope(write), OAUTH_ORIGIN "/token", now_s, now_s + JWT_LIFE_S);
+	cJSON *claims = json_make("{'iss': $s, 'scope': $s, 'aud': $s, 'iat': $u, 'exp': $u}", issuer, scopes,
+				  OAUTH_ORIGIN "/token", now_s, now_s + JWT_LIFE_S);
 	char *text = cJSON_PrintUnformatted(claims);
 	CLEANUP(free_str) char *encoded = text ? base64_encode(text, strlen(text), true) : NULL;
 
@@ -66,10 +59,10 @@ static char *unsigned_jwt(const char *issuer, bool write)
 	return encoded ? mem_printf(JWT_HEADER ".%s", encoded) : NULL;
 }
 
-static int from_service_account(const char *url, const cJSON *key, bool write, struct oauth_token *ret,
-				struct err *err)
+static int from_service_account(const char *url, const cJSON *key, const char *scopes,
+				struct oauth_token *ret, struct err *err)
 {
-	CLEANUP(free_str) char *text = unsigned_jwt(json_text(key, "client_email"), write);
+	CLEANUP(free_str) char *text = unsigned_jwt(json_text(key, "client_email"), scopes);
 
 	if (!text)
 		return -ENOMEM;
@@ -82,13 +75,13 @@ static int from_service_account(const char *url, const cJSON *key, bool write, s
 	return oauth_post(url, form, ret, err);
 }
 
-int google_token_from_key(const char *text, bool write, struct oauth_token *ret, struct err *err)
+int google_token_from_key(const char *text, const char *scopes, struct oauth_token *ret, struct err *err)
 {
 	CLEANUP(kube_json_free) cJSON *key = cJSON_Parse(text);
 	CLEANUP(free_str) char *url = mem_printf("%s/token", origin(OAUTH_ORIGIN));
 
 	if (json_is(key, "type", "service_account"))
-		return from_service_account(url, key, write, ret, err);
+		return from_service_account(url, key, scopes, ret, err);
 	if (!json_is(key, "type", "authorized_user"))
 		return err_set(err, -EACCES,
 			       "key.json must be JSON of type service_account or authorized_user; "
@@ -105,13 +98,15 @@ int google_token_from_key(const char *text, bool write, struct oauth_token *ret,
 	return oauth_post(url, form, ret, err);
 }
 
-static int impersonate(const char *account, const char *token, bool write, struct oauth_token *ret,
+static int impersonate(const char *account, const char *token, const char *scopes, struct oauth_token *ret,
 		       struct err *err)
 {
 	CLEANUP(free_str) char *name = http_url_escape(account);
 	CLEANUP(text_wipe) char *header = mem_printf("Authorization: Bearer %s", token);
+	int first = (int)strcspn(scopes, " ");
 	CLEANUP(free_str)
-	char *body = mem_printf("{\"scope\":[\"%s\"],\"lifetime\":\"3600s\"}", storage_scope(write));
+	char *body = mem_printf("{\"scope\":[\"%.*s%s%s\"],\"lifetime\":\"3600s\"}", first, scopes,
+				scopes[first] ? "\",\"" : "", scopes + first + (scopes[first] != 0));
 
 	if (!name || !header || !body)
 		return -ENOMEM;
@@ -122,7 +117,7 @@ static int impersonate(const char *account, const char *token, bool write, struc
 	return oauth_request(call, ret, err);
 }
 
-int google_token_federated(const char *audience, const char *jwt, const char *account, bool write,
+int google_token_federated(const char *audience, const char *jwt, const char *account, const char *scopes,
 			   struct oauth_token *ret, struct err *err)
 {
 	CLEANUP(free_str) char *url = mem_printf("%s/v1/token", origin("https://sts.googleapis.com"));
@@ -131,7 +126,7 @@ int google_token_federated(const char *audience, const char *jwt, const char *ac
 				    "audience",
 				    audience,
 				    "scope",
-				    *account ? PLATFORM_SCOPE : storage_scope(write),
+				    *account ? PLATFORM_SCOPE : scopes,
 				    "requested_token_type",
 				    "urn:ietf:params:oauth:token-type:access_token",
 				    "subject_token_type",
@@ -144,10 +139,11 @@ int google_token_federated(const char *audience, const char *jwt, const char *ac
 	if (rc || !*account)
 		return rc;
 	CLEANUP(text_wipe) char *federated = TAKE(ret->value);
-	return impersonate(account, federated, write, ret, err);
+	return impersonate(account, federated, scopes, ret, err);
 }
 
-static int from_external_account(const cJSON *config, bool write, struct oauth_token *ret, struct err *err)
+static int from_external_account(const cJSON *config, const char *scopes, struct oauth_token *ret,
+				 struct err *err)
 {
 	const char *file = json_text(config, "credential_source.file");
 	const char *last = strrchr(json_text(config, "service_account_impersonation_url"), '/');
@@ -160,7 +156,8 @@ static int from_external_account(const cJSON *config, bool write, struct oauth_t
 			err, -EACCES,
 			"an external_account needs credential_source.file, with a token in text format");
 	int rc = account ? oauth_read_file(file, &jwt, err) : -ENOMEM;
-	return rc ? rc : google_token_federated(json_text(config, "audience"), jwt, account, write, ret, err);
+	return rc ? rc
+		  : google_token_federated(json_text(config, "audience"), jwt, account, scopes, ret, err);
 }
 
 static int from_metadata_server(struct oauth_token *ret, struct err *err)
@@ -178,7 +175,7 @@ static int from_metadata_server(struct oauth_token *ret, struct err *err)
 		  : 0;
 }
 
-int google_token_of_node(bool write, struct oauth_token *ret, struct err *err)
+int google_token_of_node(const char *scopes, struct oauth_token *ret, struct err *err)
 {
 	const char *path = oauth_env("GOOGLE_APPLICATION_CREDENTIALS", NULL);
 	CLEANUP(text_wipe) char *text = NULL;
@@ -189,6 +186,6 @@ int google_token_of_node(bool write, struct oauth_token *ret, struct err *err)
 	if (rc)
 		return rc;
 	CLEANUP(kube_json_free) cJSON *config = cJSON_Parse(text);
-	return json_is(config, "type", "external_account") ? from_external_account(config, write, ret, err)
-							   : google_token_from_key(text, write, ret, err);
+	return json_is(config, "type", "external_account") ? from_external_account(config, scopes, ret, err)
+							   : google_token_from_key(text, scopes, ret, err);
 }

@@ -88,7 +88,9 @@ int rest_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 		op->base.archived = true;
 		source_notice_add(op->base.source, SOURCE_NOTICE_ARCHIVED_READ, 1, op->key, strlen(op->key));
 	}
-	f->remedy = remedy->text;
+	f->remedy = !rest_of(f->source)->is_queue || !remedy->text
+			    ? remedy->text
+			    : "check the URL, and that the source's identity may receive and delete messages";
 	describe(f, code, &e);
 	web_fetch_note_refusal(f, e.code);
 	if (remedy->action == REST_LOG_IN && refresher_refused(f->source->refresher, f, false))
@@ -114,6 +116,7 @@ int rest_source_new(const struct rest_kind *kind, const char *endpoint, struct s
 	s->kind = kind;
 	s->node_identity = config->node_identity;
 	s->write_scope = config->write_scope;
+	s->is_queue = config->is_queue;
 	int rc =
 		web_source_init(&s->web, loop, config, &kind->web, mem_strdup(given ? given : endpoint), err);
 	for (size_t i = 0; rc == 0 && i < SOURCE_SETTINGS; i++)

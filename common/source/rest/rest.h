@@ -45,7 +45,7 @@ struct rest_source {
 	struct web_source web; /* its origin is the endpoint */
 	const struct rest_kind *kind;
 	char *setting[SOURCE_SETTINGS]; /* never NULL */
-	bool node_identity, write_scope;
+	bool node_identity, write_scope, is_queue;
 };
 
 struct rest_kind {

@@ -9,6 +9,8 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/kube/json.h"
+#include "common/kube/kube.h"
 #include "common/source/s3/aws_chain.h"
 #include "common/source/s3/s3_error.h"
 #include "common/source/s3/s3_sign.h"
@@ -30,7 +32,7 @@ enum { SIGNED_MAX = 6, CALL_HEADER_BYTES = 24 << 10 };
 
 static const char *payload_hash(const struct web_fetch *f)
 {
-	return f->upload_bytes ? S3_UNSIGNED_PAYLOAD : S3_EMPTY_SHA256;
+	return *f->body_sha256 ? f->body_sha256 : f->upload_bytes ? S3_UNSIGNED_PAYLOAD : S3_EMPTY_SHA256;
 }
 
 static int by_name(const void *a, const void *b)
@@ -106,7 +108,7 @@ static int sign_request(struct web_op *op, struct web_fetch *f, const char *path
 		.payload_hash = payload_hash(f),
 		.date = date,
 		.region = place->region,
-		.service = "s3",
+		.service = s3_of(op)->is_queue ? "sqs" : "s3",
 		.access_key = c->access_key,
 		.secret_key = c->secret_key,
 	};
@@ -207,12 +209,27 @@ static bool keys_are_old(struct web_op *op, struct web_fetch *f, const struct s3
 	       refresher_refused(keys, f, s3_error_is_of_expiry(e->code));
 }
 
+/* SQS answers in JSON, with a type like "com.amazonaws.sqs#QueueDoesNotExist". */
+static void parse_queue_error(const struct web_fetch *f, struct s3_error *ret)
+{
+	CLEANUP(kube_json_free)
+	cJSON *json = cJSON_ParseWithLength((const char *)f->error_body, f->error_len);
+	const char *type = json_text(json, "__type"),
+		   *code = strchr(type, '#') ? strchr(type, '#') + 1 : type;
+	const char *message = json_text(json, json_member(json, "message") ? "message" : "Message");
+
+	response_copy_clean(ret->code, sizeof ret->code, code, strlen(code));
+	response_copy_clean(ret->message, sizeof ret->message, message, strlen(message));
+}
+
 int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind kind, enum web_verdict *ret)
 {
 	struct s3_error e = {0};
 	bool retry;
 
-	if (f->error_body)
+	if (f->error_body && s3_of(op)->is_queue && *f->error_body == '{')
+		parse_queue_error(f, &e);
+	else if (f->error_body)
 		s3_error_parse(f->error_body, f->error_len, &e);
 	if (web_fetch_succeeded(
 		    f)) { /* a store may find out late and send <Error> under the 200 of a listing */
@@ -330,6 +347,7 @@ int source_s3_new(struct source_loop *loop, const struct source_config *config, 
 	}
 	s->requester_pays = config->s3.requester_pays;
 	s->skip_archived = config->s3.skip_archived;
+	s->is_queue = config->is_queue;
 	rc = web_source_init(&s->web, loop, config, &s3_kind, mem_strdup(s->place.origin), err);
 	s->bucket = mem_strdup(s->place.bucket);
 	s->prefix = mem_strdup(s->place.prefix);

@@ -35,7 +35,8 @@ struct listing {
 	struct web_op *op;
 	struct cursor objects, versions;
 	bool use_versions;
-	char *probe_key; /* NULL until the first version id is seen */
+	bool reads_versions; /* an earlier listing has probed that */
+	char *probe_key;     /* NULL until the first version id is seen */
 	struct validator probe_version;
 	char versioning[1024]; /* the response to GetBucketVersioning */
 	size_t versioning_len;
@@ -101,7 +102,7 @@ static int merge_versions(struct listing *l)
 		int order = compare_keys(object, version);
 		if (order == 0 && object->type == SOURCE_TYPE_FILE && object->size == version->size &&
 		    s3_version_of(&version->validator, &id_len)) {
-			if (!l->probe_key)
+			if (!l->probe_key && !l->reads_versions)
 				return probe_read_by_version(l, version);
 			object->validator = version->validator;
 			object->etag = version->etag;
@@ -303,9 +304,13 @@ static void probe_done(struct web_fetch *f, int status)
 		/* Reads check the id in the response, so a store that does not echo it is read by ETag. */
 		struct validator echoed = s3_version_validator(f->head.version, strlen(f->head.version));
 		l->use_versions = status == 0 && validator_equal(&echoed, &l->probe_version);
+		s3_of(l->op)->versions = l->use_versions ? S3_VERSIONS_READABLE : S3_VERSIONS_UNKNOWN;
 	} else if (status == 0 && s3_versioning_enabled(l->versioning, l->versioning_len)) {
 		l->use_versions = true;
 		start_fetch(&l->versions.fetch);
+		s3_of(l->op)->versions = S3_VERSIONS_UNKNOWN;
+	} else {
+		s3_of(l->op)->versions = S3_VERSIONS_UNUSED;
 	}
 	advance(l);
 }
@@ -349,10 +354,14 @@ void s3_list_start(struct web_op *op)
 		return;
 	}
 	l->op = op;
-	if (op->want.list.shallow)
+	const struct source_list_request *r = &op->want.list;
+	bool pins = !r->shallow && (!r->has_enough || r->pins_versions);
+	enum s3_versions known = r->continues ? s3_of(op)->versions : S3_VERSIONS_UNKNOWN;
+	if (r->shallow)
 		s3_list_take_prefixes(l->objects.parser);
-	else if (!op->want.list.has_enough)
-		start_fetch(&op->fetch);
+	l->use_versions = l->reads_versions = pins && known == S3_VERSIONS_READABLE;
+	if (pins && known != S3_VERSIONS_UNUSED)
+		start_fetch(l->use_versions ? &l->versions.fetch : &op->fetch);
 	start_fetch(&l->objects.fetch);
 }
 

@@ -24,7 +24,12 @@ struct s3_source {
 	atomic_int put_sums, part_sums;        /* enum s3_sums */
 	atomic_bool no_tags, no_acls;          /* the store does not implement them */
 	char *bucket, *prefix;                 /* those of the place, for other threads */
-	bool requester_pays, skip_archived;
+	enum s3_versions {
+		S3_VERSIONS_UNKNOWN,
+		S3_VERSIONS_UNUSED,
+		S3_VERSIONS_READABLE
+	} versions; /* as of the last probe; loop thread */
+	bool requester_pays, skip_archived, is_queue;
 	char *profile, *sts_region; /* for looking up the node's keys; else NULL */
 };
 

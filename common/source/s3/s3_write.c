@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/bytes.h"
+#include "common/base/hash.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/source/s3/s3_source.h"
@@ -22,8 +24,19 @@ static struct s3_source *s3_source_of(struct source *s)
 	return CONTAINER_OF(s, struct s3_source, web.base);
 }
 
+static int address_queue(const struct web_call *call, struct web_fetch *f)
+{
+	const struct hash256 hash = hash256_of(call_string(&call->text), call->text.len);
+
+	hex_encode(hash.bytes, sizeof hash.bytes, f->body_sha256);
+	f->body_sha256[2 * sizeof hash.bytes] = '\0';
+	return s3_fill_request(web_op_of(f), f, "/", "");
+}
+
 static int address(const struct web_call *call, struct web_fetch *f)
 {
+	if (s3_of(web_op_of(f))->is_queue)
+		return address_queue(call, f);
 	const struct s3_place *place = &s3_of(web_op_of(f))->place;
 	CLEANUP(free_str)
 	char *path = call->key ? s3_place_key_path(place, call->key) : mem_strdup(place->bucket_path);

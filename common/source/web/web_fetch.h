@@ -97,6 +97,7 @@ struct web_fetch {
 	/* Only for a web_call. Its deadline starts at the first failure, and does not end a try that makes progress. */
 	const char *method;
 	uint64_t upload_bytes;
+	char body_sha256[65]; /* in hex, where a signature must cover the body; else "" */
 	int64_t retry_ns;
 	int64_t first_stall_ns, stall_ns; /* how long the first try, and a later one, may be silent */
 	struct retry retry;

@@ -422,6 +422,18 @@ spec:
                         maxLength: 4095
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
+                    events:
+                      description: Follow the change events of the one s3, gcs or azure source. Without an interval, it is also listed once a day.
+                      type: object
+                      properties:
+                        queue:
+                          description: "URL of an SQS queue, Pub/Sub subscription or Azure Storage queue that only this Dataset reads. It is a URL like https://host:port or https://host/path."
+                          type: string
+                          maxLength: 300
+                          pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                        webhook:
+                          description: Accept events at /_events/NAME of the S3 gateway, from keys that may read the Dataset.
+                          type: boolean
                 freshness:
                   description: How long answers of the store are reused, in Lookup, OnDemand and writable Datasets.
                   type: object
@@ -736,6 +748,8 @@ spec:
                   message: a writable Dataset has one source
                 - rule: "!has(self.write) || !has(self.sources) || !has(self.sources[0].pvc)"
                   message: pvc sources are read-only
+                - rule: "!has(self.sync) || !has(self.sync.events) || has(self.sources) && size(self.sources) == 1 && (has(self.sources[0].s3) || has(self.sources[0].gcs) || has(self.sources[0].azure))"
+                  message: sync.events needs exactly one source, of the kind s3, gcs or azure
             status:
               description: Status, as reported by Larder.
               type: object

@@ -1,0 +1,216 @@
+/*
+ * The keys that events have named, until a sync has applied them.
+ */
+#include "cache-node/datasets/events.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/clock.h"
+#include "common/base/fd.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/source/events/notification.h"
+#include "common/source/kind.h"
+
+#define GATHER_NS     (20 * NS_PER_MS) /* for the other events of a burst */
+#define PAUSE_NS      NS_PER_S         /* at least, from one sync's start to the next's */
+#define LATE_NS       (60 * NS_PER_S)
+#define REMEMBERED_NS (900 * NS_PER_S) /* for so long, status warns of a refused message */
+
+/* ---- a file that tells the next worker of acknowledged events that were never applied ---- */
+
+struct marker_name {
+	char text[32];
+};
+
+static struct marker_name marker_of(const struct node_dataset *d)
+{
+	struct marker_name name;
+
+	(void)snprintf(name.text, sizeof name.text, "pending-events-%08x",
+		       crc32c(0, d->name, strlen(d->name)));
+	return name;
+}
+
+static void set_marker(struct node_dataset *d, bool wanted)
+{
+	const struct marker_name name = marker_of(d);
+	int dir_fd = d->all->config.temp_dir_fd;
+
+	if (wanted && !d->events.has_marker) {
+		CLEANUP(fd_close) int fd = openat(dir_fd, name.text, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+		d->events.has_marker = fd >= 0;
+	} else if (!wanted && d->events.has_marker) {
+		(void)unlinkat(dir_fd, name.text, 0);
+		d->events.has_marker = false;
+	}
+}
+
+void events_restart(struct node_dataset *d)
+{
+	const struct marker_name name = marker_of(d);
+	struct dataset_events *e = &d->events;
+
+	e->check_ns = d->set->queue || e->consumer ? 1 : 0;
+	if (e->has_marker || !d->set->spec->sync.webhook ||
+	    faccessat(d->all->config.temp_dir_fd, name.text, F_OK, 0) != 0)
+		return;
+	e->has_marker = true;
+	events_add(d, &(struct event_batch){.keys.all = true});
+}
+
+/* ---- collecting ---- */
+
+struct collector {
+	struct event_batch *batch;
+	const char *prefix;
+};
+
+static int collect_key(void *ctx, const struct notified_key *k)
+{
+	const struct collector *c = ctx;
+	const char *key = text_after(k->key, c->prefix), *below = text_after(c->prefix, k->key);
+
+	if (k->is_directory && below && *below == '/') /* the source's whole prefix */
+		key = "";
+	else if (!key || !*key || source_is_temporary(key, strlen(key)) || strlen(key) > SOURCE_KEY_MAX)
+		return 0;
+	changed_keys_add(&c->batch->keys, key, strlen(key), k->is_directory);
+	if (k->time_ns && (!c->batch->oldest_ns || k->time_ns < c->batch->oldest_ns))
+		c->batch->oldest_ns = k->time_ns;
+	return 0;
+}
+
+int event_batch_add(struct event_batch *batch, const struct dataset *spec, const char *message, size_t len)
+{
+	const struct dataset_source *s = spec->sources;
+	const char *prefix = s->kind == SOURCE_S3 ? s->s3.prefix : s->setting[SOURCE_PREFIX];
+
+	int r = notification_parse(message, len,
+				   s->kind == SOURCE_S3 ? s->s3.bucket : s->setting[SOURCE_CONTAINER],
+				   collect_key, &(struct collector){batch, prefix ? prefix : ""});
+	batch->messages++;
+	batch->refused += r != 0;
+	return r;
+}
+
+static int64_t earliest_time(int64_t a_ns, int64_t b_ns)
+{
+	return a_ns && b_ns ? MIN(a_ns, b_ns) : MAX(a_ns, b_ns);
+}
+
+void events_add(struct node_dataset *d, struct event_batch *batch)
+{
+	struct dataset_events *e = &d->events;
+	int64_t now_ns = clock_wall_ns();
+
+	e->messages += batch->messages;
+	e->refused += batch->refused;
+	e->refused_ns = batch->refused ? clock_mono_ns() : e->refused_ns;
+	if (!changed_keys_any(&batch->keys))
+		return;
+	if (!changed_keys_any(&e->pending))
+		e->due_ns = MAX(e->due_ns, clock_mono_ns() + GATHER_NS);
+	changed_keys_merge(&e->pending, &batch->keys);
+	e->pending_since_ns =
+		earliest_time(e->pending_since_ns, MIN(earliest_time(batch->oldest_ns, now_ns), now_ns));
+	e->added++;
+	d->used = true; /* a partial sync needs the manifest */
+	syncing_wake(d);
+}
+
+int node_dataset_notify(struct node_dataset *d, const char *message, size_t len)
+{
+	struct event_batch batch = {0};
+
+	LOCK_GUARD(&d->lock);
+	if (!d->set->spec->sync.webhook || !dataset_follows_events(d->set->spec))
+		return -EOPNOTSUPP;
+	int r = event_batch_add(&batch, d->set->spec, message, len);
+	if (changed_keys_any(&batch.keys))
+		set_marker(d, true);
+	events_add(d, &batch);
+	return r;
+}
+
+/* ---- applying ---- */
+
+int64_t events_due(const struct node_dataset *d)
+{
+	return changed_keys_any(&d->events.pending) ? d->events.due_ns : 0;
+}
+
+void events_take(struct node_dataset *d)
+{
+	struct dataset_events *e = &d->events;
+
+	e->taken = e->pending;
+	e->pending = (struct changed_keys){0};
+	e->taken_since_ns = e->pending_since_ns;
+	e->pending_since_ns = 0;
+	e->taken_up_to = e->added;
+}
+
+void events_sync_ended(struct node_dataset *d, int result, int64_t began_ns)
+{
+	struct dataset_events *e = &d->events;
+	int64_t now_ns = clock_mono_ns();
+
+	if (!changed_keys_any(&e->taken))
+		return;
+	if (result) {
+		if (result == -EACCES || result == -ENOENT ||
+		    result == -ERR_CORRUPT) /* perhaps only for one key */
+			changed_keys_add(&e->pending, "", 0, true);
+		changed_keys_merge(&e->pending, &e->taken);
+		e->pending_since_ns = earliest_time(e->pending_since_ns, e->taken_since_ns);
+	} else {
+		changed_keys_done(&e->taken);
+		e->lag_ns = MAX(clock_wall_ns() - e->taken_since_ns, 0);
+		e->applied = e->taken_up_to;
+		set_marker(d, e->has_marker && changed_keys_any(&e->pending));
+	}
+	e->taken_since_ns = 0;
+	/* Syncs take at most half of the time. */
+	e->due_ns = result ? now_ns + d->retry_ns
+			   : MAX(began_ns + PAUSE_NS, now_ns + MIN(now_ns - began_ns, LATE_NS));
+}
+
+void events_done(struct node_dataset *d)
+{
+	if (d->deleted)
+		set_marker(d, false);
+	changed_keys_done(&d->events.pending);
+	changed_keys_done(&d->events.taken);
+}
+
+/* ---- status ---- */
+
+void events_report(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
+{
+	const struct dataset_events *e = &d->events;
+	int64_t since_ns = earliest_time(e->pending_since_ns, e->taken_since_ns),
+		waiting_ns = since_ns ? clock_wall_ns() - since_ns : 0;
+
+	s->follows_events =
+		dataset_follows_events(d->set->spec) && (d->set->spec->sync.webhook || e->consumer);
+	s->events = e->messages;
+	s->events_refused = e->refused;
+	s->event_lag_ns = MAX(e->lag_ns, waiting_ns);
+	if (e->consumer && e->queue_error[0])
+		dataset_status_warn(s, mem_printf("change events are not received: %s", e->queue_error));
+	if (waiting_ns > LATE_NS)
+		dataset_status_warn(s, mem_strdup("change events have been waiting for more than a minute"));
+	if (e->refused_ns && clock_mono_ns() - e->refused_ns < REMEMBERED_NS)
+		dataset_status_warn(
+			s,
+			mem_strdup(
+				"some messages are no change events of this Dataset's bucket, and were ignored; "
+				"give each Dataset a queue or webhook of its own"));
+}

@@ -1,0 +1,45 @@
+/*
+ * changed_keys - the keys of a flat store that events have named, and that a sync therefore lists again. Pure.
+ */
+#ifndef CACHE_NODE_SYNC_CHANGED_KEYS_H
+#define CACHE_NODE_SYNC_CHANGED_KEYS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "common/base/attr.h"
+
+#define CHANGED_BYTES_MAX    ((size_t)8 << 20) /* beyond that, everything counts as changed */
+#define HADOOP_MARKER_SUFFIX "_$folder$"
+
+/* Starts zeroed. Keys are relative to the source's prefix. */
+struct changed_keys {
+	struct changed_key {
+		char *key;         /* owned; without a directory's slash */
+		bool is_directory; /* also its markers, and everything below it */
+	} * items;
+	size_t count, capacity, bytes;
+	bool all; /* then there are no items */
+};
+
+/* Adds the first @len bytes of @key. A directory marker counts as its directory. If memory is short, everything has changed. */
+void changed_keys_add(struct changed_keys *c, const char *key, size_t len, bool is_directory);
+
+/* Moves the keys of @from into @to. */
+void changed_keys_merge(struct changed_keys *to, struct changed_keys *from);
+
+/* Sorts the keys, and removes those that others cover. */
+void changed_keys_sort(struct changed_keys *c);
+
+/* Whether the sorted @c covers the file or directory with @key. */
+bool changed_keys_cover(const struct changed_keys *c, const char *key, size_t len, bool is_directory);
+
+/* Frees the keys, and zeroes @c. */
+void changed_keys_done(struct changed_keys *c);
+
+static inline bool changed_keys_any(const struct changed_keys *c)
+{
+	return c->all || c->count;
+}
+
+#endif

@@ -1,0 +1,26 @@
+/*
+ * fanout - lists several prefixes or keys of a flat store at once, and divides a long listing at its directories.
+ *
+ * Every part is paged by the store's own tokens. The directories come from a listing by delimiter, so no key is guessed.
+ */
+#ifndef CACHE_NODE_SYNC_FANOUT_H
+#define CACHE_NODE_SYNC_FANOUT_H
+
+#include <stdatomic.h>
+
+#include "cache-node/sync/changed_keys.h"
+#include "common/source/source.h"
+
+struct fanout_request {
+	struct source *source;
+	/* Its deadline, its callbacks but done() and has_enough(), and their context. Entries may come twice. */
+	const struct source_list_request *list;
+	const struct changed_keys *keys; /* NULL: everything below list->prefix */
+	bool may_divide; /* the store's listings by delimiter show nothing but files and prefixes */
+	const _Atomic bool *stop;
+};
+
+/* Blocks until all is listed. 0, or the first error with a message. */
+MUST_CHECK int fanout_list(const struct fanout_request *request, struct err *err);
+
+#endif

@@ -1,0 +1,32 @@
+/*
+ * notification - finds the changed keys in a store's event message (docs/guides/events.md). Pure.
+ *
+ * It reads S3 notifications, also inside SNS or from EventBridge, Pub/Sub messages of Cloud Storage, and Event Grid events.
+ * What happened to a key is not reported: messages may be late or out of order, so the caller asks the store.
+ */
+#ifndef COMMON_SOURCE_EVENTS_NOTIFICATION_H
+#define COMMON_SOURCE_EVENTS_NOTIFICATION_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/base/attr.h"
+
+#define NOTIFICATION_BYTES_MAX ((size_t)1 << 20)
+
+struct notified_key {
+	const char *key;   /* in the whole bucket */
+	bool is_directory; /* anything below it may have changed too */
+	int64_t time_ns;   /* since 1970; 0: not known */
+};
+
+/* Borrows @k. 0, or -errno to stop. */
+typedef int notification_visit_fn(void *ctx, const struct notified_key *k);
+
+/* Visits the keys that the JSON @text names. 0, also for a test message; -EXDEV if it concerns another bucket; -EBADMSG if it is
+ * no notification; -EMSGSIZE; -ENOMEM; or what @visit returned. */
+MUST_CHECK int notification_parse(const char *text, size_t len, const char *bucket,
+				  notification_visit_fn *visit, void *ctx);
+
+#endif
