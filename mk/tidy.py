@@ -134,6 +134,7 @@ EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.
 TESTED_ELSEWHERE = {
     "bench/namespace": "e2e/metadata/test_data_groups.py",
     "bench/scale": "make bench ROW=scale-work: it only times the node's code",
+    "bench/seed": "make bench ROW=write-files: it only prepares that row",
     "bench/memory": "e2e/tooling/test_bench.py: it is a mount",
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",

@@ -1,6 +1,6 @@
 /*
- * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched] - fills a Scratch namespace with the requests that nodes send for files of
- * 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call carries
+ * larder-namespace MASTERS IDENTITY NAMESPACE_ID FILES [batched] - fills a Scratch namespace with the requests that nodes send for
+ * files of 4 KiB with two copies, and prints rate and latency as JSON. No file data is written. With `batched`, each call carries
  * 64 requests.
  * larder-namespace MASTERS IDENTITY create OPERATOR_IDENTITY - registers as a node, creates a Scratch dataset, and prints its id.
  */

@@ -20,7 +20,8 @@ from test_masters import api, dataset, group, grpc  # noqa: F401
 
 WRITERS = 32  # of larder-namespace
 BATCH = 50
-CHECKPOINT_LINKS = 8000  # make a checkpoint due
+CHECKPOINT_LINKS = 2000  # make a checkpoint due
+LOG_LINKS = 20000  # more than the log keeps for a member that lags
 
 
 def fill(space, files, *more):
@@ -214,7 +215,7 @@ def test_faults_a_follower_that_fell_behind_replaces_its_store(group, api):  # n
     first = stored(behind, "store-*")
     behind.end(signal.SIGKILL)
     made = []
-    make_links(out, made, lambda: len(made) > 2.5 * CHECKPOINT_LINKS)
+    make_links(out, made, lambda: len(made) > LOG_LINKS)
     behind.start()
     wait_for("a second store", lambda: set(stored(behind, "store-*")) - set(first), 90)
     restart(behind)  # while it loads the snapshot
@@ -240,7 +241,7 @@ def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # n
     with pytest.raises(grpc.RpcError, match="waiting for its disk"):
         out.node.at = replica(group.masters[1])["leader"] - 1
         out.has(made[77], timeout=0)
-    removal = threading.Thread(target=lambda: out.call(True, op="REMOVE", path=made[3000], client=out.client, client_sequence=1))
+    removal = threading.Thread(target=lambda: out.call(True, op="REMOVE", path=made[1000], client=out.client, client_sequence=1))
     removal.start()
     for number in range(20):
         out.operator.change("PutDataset", dataset(api, f"other-{number}"))
@@ -249,7 +250,7 @@ def test_faults_slow_reads_cause_no_election_and_no_divergence(group, api):  # n
     for file in reads:
         file.unlink()
     removal.join()
-    assert out.has(made[77]) and not out.has(made[3000])
+    assert out.has(made[77]) and not out.has(made[1000])
     wait_until_equal(group)
 
 
@@ -294,14 +295,14 @@ def test_faults_a_full_disk_loses_nothing_and_recovers(on_disk, api, folder):  #
     announce_node(on_disk, api)
     out, master, ballast, made = Namespace(on_disk, api, "out"), on_disk.masters[1], folder / "disk/ballast", []
     wait_for_store(master)
-    make_links(out, made, lambda: len(made) >= CHECKPOINT_LINKS - 800)  # a little less than makes a checkpoint due
+    make_links(out, made, lambda: len(made) >= CHECKPOINT_LINKS - 300)  # a little less than makes a checkpoint due
     subprocess.run(["dd", "if=/dev/zero", f"of={ballast}", "bs=64k"], capture_output=True, check=False)
-    make_links(out, made, lambda: len(made) >= CHECKPOINT_LINKS - 200)
+    make_links(out, made, lambda: len(made) >= CHECKPOINT_LINKS)
     wait_for("the failed checkpoint", lambda: master.said("No space left on device"))
     assert out.has(made[0])
     ballast.unlink()
     wait_for("the checkpoint", lambda: has_large_table(master), 90)
-    make_links(out, made, lambda: len(made) > CHECKPOINT_LINKS)
+    make_links(out, made, lambda: len(made) > CHECKPOINT_LINKS + 200)
     restart(master)
     assert all(map(out.has, made[::37] + made[-40:]))
 

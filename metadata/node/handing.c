@@ -74,6 +74,19 @@ static bool crowd_the_log(const struct node *n, uint64_t from, uint64_t to)
 	return to - from > n->c.raft.log_entries_max / 2 || bytes > n->c.raft.log_bytes_max / 2;
 }
 
+/* Checkpoints are frequent and a transfer is long, so a member may lag by a quarter of what the log in memory can hold. Returns
+ * the last entry before those. */
+static uint64_t before_trailing_entries(const struct node *n, uint64_t index)
+{
+	uint64_t at = index, bytes = 0;
+
+	for (const struct raft_entry *e; index - at < n->c.raft.log_entries_max / 4 &&
+					 bytes < n->c.raft.log_bytes_max / 4 && (e = raft_entry(n->core, at));
+	     at--)
+		bytes += e->len;
+	return at;
+}
+
 /* The log goes back to the snapshot before this one, so that a member can start if the newest file has rotted. In memory it does
  * so only while that leaves room for the entries that make the next snapshot due. */
 static void compact(struct node *n, uint64_t index)
@@ -85,6 +98,8 @@ static void compact(struct node *n, uint64_t index)
 		return; /* one of a leader overtook it */
 	struct raft_event old = {.kind = RAFT_COMPACT,
 				 .index = crowd_the_log(n, before, index) ? index : before};
+	if (node_uses_store(n))
+		old.index = before_trailing_entries(n, index);
 	uint64_t exported = export_index(n); /* its receiver will need the entries after it */
 	if (exported && exported < old.index && !crowd_the_log(n, exported, index))
 		old.index = exported;

@@ -12,7 +12,7 @@
 #define LENGTHS_BYTES 6u /* before each record */
 #define STORE_FORMAT \
 	2u /* the first that uses a store; releases that know only format 1 need snapshot files */
-#define CHECKPOINT_BYTES (UINT64_C(32) << 20)  /* of changes in memory */
+#define CHECKPOINT_BYTES (UINT64_C(8) << 20)   /* of changes in memory, which a restart has to apply again */
 #define BATCH_BYTES      (UINT64_C(256) << 20) /* that a loader writes as one table */
 #define LABEL_MAX        512u
 

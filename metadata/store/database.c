@@ -187,7 +187,7 @@ static rocksdb_options_t *make_options(bool create)
 	rocksdb_options_set_create_if_missing(o, create);
 	rocksdb_options_set_compression(o, rocksdb_lz4_compression);
 	rocksdb_options_set_level_compaction_dynamic_level_bytes(o, 1);
-	rocksdb_options_set_max_bytes_for_level_base(o, TABLE_BYTES);
+	rocksdb_options_set_max_bytes_for_level_base(o, TABLE_BYTES / 2);
 	rocksdb_options_set_target_file_size_base(o, TABLE_BYTES);
 	rocksdb_options_set_max_compaction_bytes(o, 8 * (uint64_t)TABLE_BYTES);
 	rocksdb_options_add_compact_on_deletion_collector_factory(o, 8 * (size_t)SKIPPED_MAX,

@@ -1,7 +1,7 @@
 /*
  * Two maps in memory lie over the database: the records that were written, and the database's records that those replace or that
- * were deleted. The second keeps their old values, so each total is the database's plus the first map's minus the second's. A record
- * that is deleted before the next checkpoint, like most leases, never reaches the disk.
+ * were deleted. The second keeps their old values, so each total is the database's plus the first map's minus the second's.
+ * A record that is deleted before the next checkpoint, like most leases, never reaches the disk.
  */
 #include "metadata/store/store.h"
 
