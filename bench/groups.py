@@ -236,7 +236,8 @@ def written_files(ctx: Context) -> Figure:
     return Figure([WRITTEN_FILES / 1e6 * fits],
                   [f"peak memory {memory} MiB; restart after kill -9 with a cold page cache {seconds:.1f} s; disk {disk >> 20} MiB; "
                    f"state {before['state_bytes'] >> 20} MiB; {seeded} files were put directly into the store, and then "
-                   f"{CALLED_FILES} created by batched calls to one master, at {filled['files_per_second']} a second, without FUSE or file data"])
+                   f"{CALLED_FILES} created by batched calls to one master, at {filled['files_per_second']} a second, "
+                   "without FUSE or file data"])
 
 
 def failovers(ctx):
