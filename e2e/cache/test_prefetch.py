@@ -11,7 +11,7 @@ from harness import random_bytes, s3_dataset, wait_for
 
 EXAMPLE = pathlib.Path(__file__).parents[2] / "examples/training"
 sys.path.insert(0, str(EXAMPLE))
-from larder_sampler import REPLACE, LarderSampler, send  # noqa: E402
+from larder_sampler import REPLACE, LarderSampler, chunks, send  # noqa: E402
 
 SEED = int(os.environ.get("SEED", "1"))
 KIB, MIB = 1 << 10, 1 << 20
@@ -52,6 +52,24 @@ def test_the_window_stays_ahead_of_a_job_whose_data_exceeds_the_cache(origin, in
         assert (instance.mount / names[index]).read_bytes() == files[names[index]]
     assert fetched_once(origin, instance, size) <= len(names) * size
     wait_for("the store to count its last response", lambda: fetched(origin) >= len(names) * size)
+
+
+def test_the_sampler_takes_the_paths_that_datasets_hold():
+    items = ["d/a", "./d//a", "/data/d/a", pathlib.Path("/data/d/a"), (pathlib.Path("d/a"), 5, 10)]
+    assert list(chunks(items, "/data/")) == [b"d/a\n" * 4 + b"d/a\t5\t10\n"]
+    for bad in ("/database/a", "../a", "", "a\tb", "a\nb", "a" * 5000):
+        with pytest.raises(ValueError, match=r"not below|contains a tab"):
+            list(chunks([bad], "/data"))
+
+
+def test_the_sampler_passes_the_epoch_on(tmp_path):
+    class Rotating(list):
+        def set_epoch(self, epoch):
+            self[:] = [epoch, 0]
+
+    sampler = LarderSampler(Rotating(), tmp_path, str)
+    sampler.set_epoch(3)
+    assert list(sampler) == [3, 0]
 
 
 @pytest.mark.parametrize("kind", KINDS)
