@@ -212,7 +212,8 @@ def written_files(ctx: Context) -> Figure:
         programs.wait_until("the store", (stores / "store.snap").exists, 60)
         master.end()
         seeded = WRITTEN_FILES - CALLED_FILES
-        subprocess.run([ctx.build / "bench/larder-seed", stores, next(stores.glob("store-*")).name, str(namespace), str(seeded)], check=True)
+        store = next(stores.glob("store-*")).name
+        subprocess.run([ctx.build / "bench/larder-seed", stores, store, str(namespace), str(seeded)], check=True)
         master.start()
         filled = json.loads(tool(namespace, CALLED_FILES, "batched"))
         if filled["files"] != WRITTEN_FILES:

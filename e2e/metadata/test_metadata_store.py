@@ -206,6 +206,19 @@ def test_faults_a_backup_of_a_store_is_restored(single, api, folder, online):  #
     assert all(map(out.has, made[::97] + made[-BATCH:]))
 
 
+def test_faults_a_deleted_dataset_leaves_the_store(single, api):  # noqa: F811
+    announce_node(single, api)
+    out, other, master = Namespace(single, api, "out"), Namespace(single, api, "other"), single.masters[1]
+    other.mkdir("a")
+    fill(out, 16000, "batched")
+    wait_for("a large table", lambda: any(path.stat().st_size > 100000 for path in stored(master, "*/*.sst")), 90)
+    out.delete(discard_writes=True)
+    wait_for("only the other Dataset to remain", lambda: replica(master)["state_bytes"] < 2048, 90)
+    restart(master)
+    assert other.has("a")
+    single.run("backup", single.folder / "backup")  # checks all records against the state's checksum
+
+
 def test_faults_a_follower_that_fell_behind_replaces_its_store(group, api):  # noqa: F811
     announce_node(group, api)
     out = Namespace(group, api, "out")
