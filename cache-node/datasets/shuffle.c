@@ -6,8 +6,22 @@
 #include "common/base/attr.h"
 
 #define NEAR 2u /* an open so few entries from a recent one is in order, or a repetition */
+#define PRELUDE \
+	4u /* first opens that do not count for the directory: a job reads its labels or settings first */
 
-bool shuffle_note(struct shuffle *s, uint64_t ordinal, bool cold, int64_t now_ns)
+/* Shortens the directory until the file at @path lies below it. */
+static void note_directory(struct shuffle *s, const char *path)
+{
+	size_t len = 0;
+
+	if (s->evidence <= PRELUDE)
+		(void)snprintf(s->directory, sizeof s->directory, "%s", path);
+	for (size_t i = 0; s->directory[i] && s->directory[i] == path[i]; i++)
+		len = path[i] == '/' ? i + 1 : len;
+	s->directory[len] = 0;
+}
+
+bool shuffle_note(struct shuffle *s, uint64_t ordinal, const char *path, bool cold, int64_t now_ns)
 {
 	bool near = false;
 
@@ -22,19 +36,10 @@ bool shuffle_note(struct shuffle *s, uint64_t ordinal, bool cold, int64_t now_ns
 	} else if (cold) {
 		s->first = s->evidence ? MIN(s->first, ordinal) : ordinal;
 		s->last = s->evidence ? MAX(s->last, ordinal) : ordinal;
+		note_directory(s, path);
 		s->evidence++;
 	}
 	return s->evidence >= MAX(SHUFFLE_OPENS_MIN, (s->last - s->first) / SHUFFLE_SAMPLE);
-}
-
-/* Shortens @directory until @key lies below it. */
-static void widen(char *directory, const char *key)
-{
-	size_t len = 0;
-
-	for (size_t i = 0; directory[i] && directory[i] == key[i]; i++)
-		len = key[i] == '/' ? i + 1 : len;
-	directory[len] = 0;
 }
 
 /* Threads that read in order overtake each other, so a key is compared with one that was opened some time ago. */
@@ -45,9 +50,7 @@ bool shuffle_note_key(struct shuffle *s, uint16_t source, const char *key, bool 
 	s->opened_ns = now_ns;
 	if (!cold)
 		return false;
-	if (!s->evidence)
-		(void)snprintf(s->directory, sizeof s->directory, "%s", key);
-	widen(s->directory, key);
+	note_directory(s, key);
 	s->descents += strncmp(key, s->milestones[0], SHUFFLE_KEY_BYTES - 1) < 0;
 	if (s->evidence++ % (SHUFFLE_RECENT / 2) == 0) {
 		memcpy(s->milestones[0], s->milestones[1], SHUFFLE_KEY_BYTES);

@@ -17,13 +17,13 @@ static void a_shuffle_is_recognized_with_the_part_of_the_listing_that_it_draws_f
 		uint64_t first = rng_below(&rng, 1000000), files = 1000 + rng_below(&rng, 100000), opens = 1,
 			 from, end;
 		print_message("seed %llu\n", (unsigned long long)seed);
-		while (!shuffle_note(&s, first + rng_below(&rng, files), true, 0))
+		while (!shuffle_note(&s, first + rng_below(&rng, files), "a", true, 0))
 			assert_true(++opens < 60 + files / 100);
 		assert_true(opens >= SHUFFLE_OPENS_MIN && opens >= files / 200);
 		shuffle_span(&s, &from, &end);
 		assert_in_range(end - from, files * 8 / 10, files * 12 / 10);
 		assert_true(from + files / 10 >= first && end <= first + files + files / 10);
-		assert_false(shuffle_note(&s, first, true, 2 * SHUFFLE_IDLE_NS));
+		assert_false(shuffle_note(&s, first, "a", true, 2 * SHUFFLE_IDLE_NS));
 	}
 }
 
@@ -33,8 +33,8 @@ static void readers_in_order_and_readers_of_cached_files_are_no_shuffle(void **s
 	struct rng rng = rng_seeded(1);
 
 	for (uint64_t i = 0; i < 20000; i++) {
-		assert_false(shuffle_note(&ordered, i % 8 * 3000 + i / 8, true, 0));
-		assert_false(shuffle_note(&warm, rng_below(&rng, 3000), false, 0));
+		assert_false(shuffle_note(&ordered, i % 8 * 3000 + i / 8, "a", true, 0));
+		assert_false(shuffle_note(&warm, rng_below(&rng, 3000), "a", false, 0));
 	}
 }
 
@@ -45,6 +45,7 @@ static void without_a_listing_keys_tell_a_shuffle_and_its_directory(void **state
 	bool recognized = false;
 	char key[64];
 
+	assert_false(shuffle_note_key(&random, 0, "labels.csv", true, 0));
 	for (unsigned i = 0; i < 200; i++) {
 		snprintf(key, sizeof key, "set/train/n%02u/%u", (unsigned)rng_below(&rng, 50), i);
 		recognized = shuffle_note_key(&random, 0, key, true, 0);

@@ -203,12 +203,11 @@ static int visit_file(void *ctx, const struct manifest_found *f)
 	return r;
 }
 
-/* Whether about @entries entries of the version fit the nodes that would cache them. */
-static bool fits(struct warming *w, const struct manifest_stats *stats, uint64_t entries)
+/* Whether files that take @needed bytes on a tier fit the nodes that would cache them. */
+static bool fits(struct warming *w, uint64_t needed)
 {
 	struct node_dataset *d = w->dataset;
-	uint64_t room = node_dataset_room(d),
-		 needed = stats->files * cache_bytes_when_loaded(stats->bytes / MAX(stats->files, 1) + 1);
+	uint64_t room = node_dataset_room(d);
 
 	LOCK_GUARD(&d->lock);
 	const struct dataset *spec = d->set->spec;
@@ -221,7 +220,30 @@ static bool fits(struct warming *w, const struct manifest_stats *stats, uint64_t
 		room = MIN(w->ring->capacity,
 			   spec->cache.quota_bytes ? spec->cache.quota_bytes : UINT64_MAX) /
 		       w->ring->replicas / 4 * 3;
-	return needed / MAX(stats->entries, 1) * entries <= room;
+	return needed <= room;
+}
+
+/* Adds what a file takes on a tier to the uint64_t at @sum. */
+static int add_needed(void *sum, const struct manifest_found *f)
+{
+	if (f->e.type == MANIFEST_FILE && f->e.size)
+		*(uint64_t *)sum += cache_bytes_when_loaded(f->e.size);
+	return 0;
+}
+
+/* Narrows the entries [*from, *end) to those below @directory, which is as in struct shuffle. 0 or -errno. */
+static int keep_to_directory(struct manifest *m, const char *directory, uint64_t *from, uint64_t *end)
+{
+	struct manifest_found f;
+
+	if (!*directory)
+		return 0;
+	int r = manifest_lookup(m, directory, strlen(directory) - 1, &f);
+	if (r)
+		return r;
+	*from = MAX(*from, f.e.ordinal);
+	*end = MIN(*end, f.e.end);
+	return 0;
 }
 
 static int warm(struct warming *w)
@@ -229,7 +251,7 @@ static int warm(struct warming *w)
 	CLEANUP(manifest_free) struct manifest *m = NULL;
 	struct node_dataset *d = w->dataset;
 	struct manifest_stats stats;
-	uint64_t from, end;
+	uint64_t from, end, needed = 0;
 
 	int r = node_dataset_head(d, &w->head, NULL);
 	if (!r)
@@ -238,15 +260,19 @@ static int warm(struct warming *w)
 		return r;
 	manifest_stats_get(m, &stats);
 	(void)pthread_mutex_lock(&d->lock);
-	shuffle_span(&d->shuffle, &from, &end);
-	uint64_t start = d->shuffle.recent[0]; /* random, so that nodes start in different places */
+	const struct shuffle shuffle = d->shuffle;
 	(void)pthread_mutex_unlock(&d->lock);
+	shuffle_span(&shuffle, &from, &end);
 	end = MIN(end, stats.entries);
-	if (from >= end || !fits(w, &stats, end - from))
-		return 0;
+	r = keep_to_directory(m, shuffle.directory, &from, &end);
+	if (!r && from < end)
+		r = manifest_scan(m, from, end, add_needed, &needed);
+	if (r || !needed || !fits(w, needed))
+		return r == -ENOENT ? 0 : r; /* the readers may be at an older version */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
 		  LOG_STR("dataset", d->name), LOG_INT("entries", end - from), NULL);
-	start = MIN(MAX(start, from), end);
+	/* The start is random, so that nodes begin in different places. */
+	uint64_t start = MIN(MAX(shuffle.recent[0], from), end);
 	r = manifest_scan(m, start, end, visit_file, w);
 	if (!r)
 		r = manifest_scan(m, from, start, visit_file, w);
@@ -273,7 +299,8 @@ struct found_file {
 struct found_files {
 	struct node_dataset *dataset;
 	struct found_file *first; /* owned */
-	struct manifest_stats stats;
+	uint64_t count;
+	uint64_t needed; /* bytes on a tier */
 	uint64_t entries_left;
 	size_t memory;
 };
@@ -303,9 +330,8 @@ static int add_found(void *ctx, const struct manifest_found *object)
 	f->validator = object->e.validator;
 	memcpy(f->key, key, len);
 	files->first = f;
-	files->stats.entries = ++files->stats.files;
-	files->stats.bytes += f->size;
-	return 0;
+	files->count++;
+	return add_needed(&files->needed, object);
 }
 
 /* Visits all files, from number @start on and around. */
@@ -315,7 +341,7 @@ static int visit_found(struct warming *w, const struct found_files *files, uint6
 	struct manifest_found f;
 	int r = 0;
 
-	for (uint64_t i = 0; !r && i < start + files->stats.files; i++) {
+	for (uint64_t i = 0; !r && i < start + files->count; i++) {
 		f.e = (struct manifest_entry){.type = MANIFEST_FILE,
 					      .source = file->source,
 					      .size = file->size,
@@ -350,11 +376,11 @@ static int warm_unlisted(struct warming *w, struct found_files *files)
 		d->shuffle.needed = 2 * shuffle.evidence;
 		return -ECANCELED;
 	}
-	if (r || !files->first || !fits(w, &files->stats, files->stats.entries))
+	if (r || !files->first || !fits(w, files->needed))
 		return r ? r : -ENOSPC; /* the longer pause, since listing costs requests */
 	log_write(LOG_INFO, "reads are shuffled; loading the files in the background",
-		  LOG_STR("dataset", d->name), LOG_INT("entries", files->stats.files), NULL);
-	return visit_found(w, files, (uint64_t)shuffle.opened_ns % files->stats.files);
+		  LOG_STR("dataset", d->name), LOG_INT("entries", files->count), NULL);
+	return visit_found(w, files, (uint64_t)shuffle.opened_ns % files->count);
 }
 
 void datasets_set_walker(struct datasets *all, struct dataset_walker walker)
@@ -419,7 +445,7 @@ void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry 
 	int64_t now_ns = clock_mono_ns();
 
 	(void)pthread_mutex_lock(&d->lock);
-	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, cold, now_ns)
+	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, e->path, cold, now_ns)
 				       : shuffle_note_key(&d->shuffle, e->source, e->path, cold, now_ns);
 	bool starts = shuffled && cold && !d->warming && now_ns >= d->warm_after_ns &&
 		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;

@@ -138,3 +138,22 @@ def test_shuffled_reads_start_a_bounded_load_of_a_dataset_that_fits(origin, inst
         assert fetched_once(origin, instance, size) <= len(names) * size, "readers find what was loaded"
     else:
         assert instance.metric("larder_dataset_load_bytes_total") == 0
+
+
+@pytest.mark.parametrize("kind", ["Snapshot", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("OnDemand", "writable"))])
+def test_the_load_keeps_to_the_directory_of_the_shuffle(origin, instance, kind):
+    size = 16 * KIB
+    files, names = shuffled_files(origin, 300, size)
+    neighbours = [f"{directory}/{i}" for directory in "ce" for i in range(20)]
+    for name in neighbours:  # they do not fit the cache, so they must not count for whether the shuffle does
+        origin.put(name, bytes(MIB // 2))
+    origin.put("labels", b"1")
+    instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]), disk="16Mi")
+    assert (instance.mount / "labels").read_bytes() == b"1"
+    assert all((instance.mount / name).read_bytes() == files[name] for name in names[:120])
+
+    def cached():
+        return {e["path"] for e in instance.json("ls", "-R", "data") if e["type"] == "FILE" and e["cached_bytes"]}
+    wait_for("the load", lambda: len(cached()) >= 280)
+    assert all((instance.mount / name).read_bytes() == files[name] for name in names)
+    assert cached().isdisjoint(neighbours)
