@@ -32,7 +32,7 @@ struct count {
 	bool with_total;
 	struct usage *usage;
 	struct manifest *manifest; /* NULL: this node does not hold it */
-	int64_t committed_ns;      /* of the version */
+	int64_t current_ns;        /* an object that was used since then is part of the version */
 	bool knows_suspects;       /* else this count looks up every object, and collects them */
 	bool lost_suspect;         /* there was no room for one */
 	size_t changes;            /* that the comparison with the previous version has found */
@@ -182,7 +182,7 @@ static bool is_outdated(struct count *c, const struct peer_request *file)
 	return true;
 }
 
-/* An object that was used since the version was made is taken to be part of it, and so is any if the manifest is not here. */
+/* If the manifest is not here, every object is taken to be part of the version. */
 static int count_object(void *ctx, const struct cache_entry *e)
 {
 	struct count *c = ctx;
@@ -194,7 +194,7 @@ static int count_object(void *ctx, const struct cache_entry *e)
 	enum identity identity = objects_identify(c->dataset, e, &file);
 	if (identity == IDENTITY_UNKNOWN ||
 	    (e->size != file.size && cache_peek(cache, &file.file, file.size) == file.size) ||
-	    (c->manifest && e->used_ns < c->committed_ns && is_outdated(c, &file)))
+	    (c->manifest && e->used_ns < c->current_ns && is_outdated(c, &file)))
 		return 0;
 	uint64_t cached = e->complete ? e->size : cache_peek(cache, &e->id, e->size);
 	c->usage->local += cached;
@@ -230,7 +230,8 @@ int usage_count(struct node_dataset *d, const struct catalog_head *head, const s
 			  .with_total = with_total,
 			  .usage = ret,
 			  .manifest = m,
-			  .committed_ns = head->committed_ns};
+			  /* Readers may still be at an older version, unless there is none. */
+			  .current_ns = head->version == 1 ? head->committed_ns : INT64_MAX};
 	if (m &&
 	    (with_total || stats.entries <= MAX(SMALL_ENTRIES_MAX, ENTRIES_PER_OBJECT * held.cached_objects)))
 		return manifest_scan(m, 0, UINT64_MAX, count_file, &c);

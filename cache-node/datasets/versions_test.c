@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <semaphore.h>
 
+#include "cache-node/datasets/internal.h"
 #include "cache-node/worker/test_node.h"
 
 static int setup(void **state)
@@ -441,6 +442,43 @@ static void status_counts_files_and_bytes(void **state)
 	datasets_unref(d);
 }
 
+/* Bytes of version @head that are cached. */
+static uint64_t counted(struct node_dataset *d, const struct catalog_head *head)
+{
+	struct usage u;
+
+	assert_int_equal(usage_count(d, head, NULL, false, &u), 0);
+	return u.local;
+}
+
+static void an_overwritten_file_that_is_still_read_is_not_counted_as_cached(void **state)
+{
+	struct test_node *t = *state;
+	CLEANUP(fd_close) int dir = test_open_folder(t, "data");
+	char name[16], text[64];
+
+	test_file(t, "data/f", "hello", 5);
+	test_file(t, "data/empty", "", 0);
+	for (unsigned i = 0; i < SMALL_ENTRIES_MAX; i++) { /* so that a count walks the cache */
+		snprintf(name, sizeof name, "%u", i);
+		assert_int_equal(linkat(dir, "empty", dir, name, 0), 0);
+	}
+	test_put_folder(t, "x", "data", 1);
+	(void)hold(t, "default/x");
+	CLEANUP(datasets_unref) struct node_dataset *d = test_find(t, "default/x");
+	const struct catalog_head first = test_head(d);
+	test_file(t, "data/f", "changed", 7);
+	struct catalog_head head = test_sync(d);
+	assert_int_equal(read_file(d, &first, "f", text), 0);
+	uint64_t while_read = counted(d, &head);
+	test_file(t, "data/g", "new", 3);
+	head = test_sync(d);
+	assert_int_equal(head.version, 3);
+	assert_int_equal(counted(d, &head), 0);
+	assert_int_equal(while_read, 0);
+	assert_int_equal(counted(d, &first), 5);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -459,6 +497,7 @@ int main(void)
 		T(a_new_worker_goes_on_showing_the_old_head_while_the_new_spec_cannot_be_listed),
 		T(specs_too_many_to_be_saved_cost_the_oldest_their_versions_and_no_dataset),
 		T(status_counts_files_and_bytes),
+		T(an_overwritten_file_that_is_still_read_is_not_counted_as_cached),
 #undef T
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
