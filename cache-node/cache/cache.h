@@ -175,6 +175,16 @@ uint64_t cache_object_cached_bytes(struct cache_object *o);
 /* Name of the tier it lies in; "" when ABSENT. Static for the life of the cache. */
 const char *cache_object_tier(struct cache_object *o);
 
+/* What this node has of a file, whole or in stripes. */
+struct cache_file_usage {
+	enum cache_state state;
+	uint64_t bytes;
+	const char *tier; /* as cache_object_tier(); of the first cached stripe */
+};
+
+/* Describes the file whose whole object is @o, for display. Takes time for each stripe, unless @o is complete. */
+struct cache_file_usage cache_file_usage(struct cache_object *o);
+
 /* Physical bytes that the tiers may hold of all its dataset: their limits, and its quota. */
 uint64_t cache_object_room(struct cache_object *o);
 

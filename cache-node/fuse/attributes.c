@@ -61,12 +61,12 @@ static const char *source_of(struct asked *a, size_t *ret_len)
 
 static const char *cached_of(struct asked *a, size_t *ret_len)
 {
-	return number(a, a->object ? cache_object_cached_bytes(a->object) : 0, ret_len);
+	return number(a, a->object ? cache_file_usage(a->object).bytes : 0, ret_len);
 }
 
 static const char *tier_of(struct asked *a, size_t *ret_len)
 {
-	const char *tier = a->object ? cache_object_tier(a->object) : "";
+	const char *tier = a->object ? cache_file_usage(a->object).tier : "";
 
 	*ret_len = strlen(tier);
 	return *tier ? tier : NULL;

@@ -107,13 +107,13 @@ static void count_object(struct cache *cache, const struct ring *ring,
 	if (!size || size > SIDECAR_SIZE_MAX)
 		return;
 	memcpy(&file, object, sizeof file);
-	for (uint64_t i = 0; ring && i < stripe_count(size); i++) {
+	for (uint64_t i = 0; (ring || size > CACHE_STRIPE_BYTES) && i < stripe_count(size); i++) {
 		const struct hash256 id = stripe_id(&file, size, i);
 		uint64_t bytes = cache_peek(cache, &id, stripe_bytes(size, i));
-		if (!bytes)
+		*cached += bytes;
+		if (!bytes || !ring)
 			continue;
 		ring_rank(ring, &file, i, &order);
-		*cached += bytes;
 		*primary += ring_is_primary(&order) ? bytes : 0;
 	}
 	uint64_t whole = cache_peek(cache, &file, size);

@@ -53,9 +53,10 @@ static void describe_cached(struct view *v, const struct tree_attr *a, Larder__V
 	if (a->is_staged || !a->e.size) {
 		out->cache_state = ns_text(a->is_staged ? "staged" : states[CACHE_COMPLETE]);
 	} else if (node_dataset_object(v->dataset, a->e.config, &object, &o, NULL) == 0) {
-		out->cache_state = ns_text(states[cache_object_state(o)]);
-		out->cached_bytes = cache_object_cached_bytes(o);
-		out->tier = ns_text(cache_object_tier(o));
+		const struct cache_file_usage usage = cache_file_usage(o);
+		out->cache_state = ns_text(states[usage.state]);
+		out->cached_bytes = usage.bytes;
+		out->tier = ns_text(usage.tier);
 	}
 }
 

@@ -2,6 +2,7 @@
 import os
 import subprocess
 
+import pytest
 from harness import random_bytes, s3_dataset, wait_for
 
 MIB = 1 << 20
@@ -33,6 +34,23 @@ def test_a_file_larger_than_the_cache_is_read_ahead(origin, instance):
     instance.start(s3_dataset(origin.endpoint), disk="32Mi")
     right = (instance.mount / "model").read_bytes() == data
     assert right and instance.metric("larder_read_ahead_bytes_total") > len(data) / 4
+
+
+@pytest.mark.parametrize("extra", ["", *(pytest.param(extra, marks=pytest.mark.slow) for extra in (
+    "  sync: {mode: OnDemand}\n", "  write: {mode: WriteBack, replicas: 1}\n"))], ids=["snapshot", "on-demand", "writable"])
+def test_a_file_that_is_cached_in_stripes_is_shown_as_partly_cached(origin, instance, extra):
+    origin.put("model", bytes(128 * MIB))
+    instance.start(s3_dataset(origin.endpoint, extra=extra), disk="96Mi")
+    with open(instance.mount / "model", "rb") as f:
+        assert len(f.read(20 * MIB)) == 20 * MIB
+
+    def all_agree():
+        entry = instance.json("stat", "data:/model")
+        figures = {e["cached_bytes"] for e in (entry, *instance.json("ls", "data"), *instance.json("where", "data")["entries"])}
+        if "write" not in extra:
+            figures.add(int(os.getxattr(instance.mount / "model", "user.larder.cached")))
+        return len(figures) == 1 and 20 * MIB <= figures.pop() <= 96 * MIB and entry["cache_state"] == "partial" and entry["tier"]
+    wait_for("the stripes in stat, ls, where and the attribute", all_agree)
 
 
 def test_a_tier_leaves_space_free_and_evicts_when_others_fill_the_disk(origin, instance, request):

@@ -8,6 +8,7 @@
 #include "cache-node/cache/table/admission.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/state.h"
+#include "cache-node/cache/table/stripe.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -276,7 +277,8 @@ int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cach
 	return r;
 }
 
-uint64_t cache_peek(struct cache *c, const struct hash256 *id, uint64_t size)
+/* As cache_peek(). Sets *@tier if the result is not 0. */
+static uint64_t peek(struct cache *c, const struct hash256 *id, uint64_t size, const char **tier)
 {
 	uint64_t bytes = 0;
 
@@ -289,14 +291,41 @@ uint64_t cache_peek(struct cache *c, const struct hash256 *id, uint64_t size)
 		bytes = size;
 	else if (e)
 		bytes = MIN(e->bytes - MIN(e->bytes, tier_round(sidecar_bytes(size))), size - 1);
+	if (bytes)
+		*tier = c->storage.tiers[e->tier].name;
 	(void)pthread_mutex_unlock(&c->table->lock);
 	if (!o)
 		return bytes;
 	if (!atomic_load(&o->opened))
 		object_lookup(o);
 	bytes = cache_object_cached_bytes(o);
+	if (bytes)
+		*tier = cache_object_tier(o);
 	(void)cache_put(o);
 	return bytes;
+}
+
+uint64_t cache_peek(struct cache *c, const struct hash256 *id, uint64_t size)
+{
+	const char *tier;
+
+	return peek(c, id, size, &tier);
+}
+
+struct cache_file_usage cache_file_usage(struct cache_object *o)
+{
+	const struct cache_file_usage whole = {cache_object_state(o), cache_object_cached_bytes(o),
+					       cache_object_tier(o)};
+	struct cache_file_usage striped = {.tier = ""};
+
+	if (whole.state == CACHE_COMPLETE || o->size <= CACHE_STRIPE_BYTES)
+		return whole;
+	for (uint64_t i = stripe_count(o->size); i-- > 0;) {
+		const struct hash256 id = stripe_id(&o->id, o->size, i);
+		striped.bytes += peek(o->cache, &id, stripe_bytes(o->size, i), &striped.tier);
+	}
+	striped.state = striped.bytes == o->size ? CACHE_COMPLETE : CACHE_PARTIAL;
+	return striped.bytes > whole.bytes ? striped : whole;
 }
 
 struct cache_object *cache_ref(struct cache_object *o)
