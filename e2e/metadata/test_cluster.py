@@ -352,7 +352,8 @@ def test_a_job_of_the_cluster_is_shared_out_and_so_is_a_quota(cluster, folder):
     assert (end["state"], end["objects_done"], end["bytes_done"]) == ("COMPLETE", 60, 60 << 16)
     shares = [cached(node) for node in cluster.nodes]
     assert all(shares) and sum(map(len, shares)) == len(set.union(*shares)) == 60
-    cluster.cli("evict", "data", "--cluster", check=0)
+    end = cluster.nodes[0].json("evict", "data:/many", "--cluster")
+    assert [end[key] for key in ("objects_total", "objects_done", "bytes_total", "bytes_done", "bytes_freed")] == [60] * 2 + [60 << 16] * 3
     assert [cached(node) for node in cluster.nodes] == [set()] * 3
 
 

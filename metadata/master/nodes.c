@@ -274,10 +274,10 @@ static bool is_done(const struct service *s, const struct state_view *v, uint64_
 	return true;
 }
 
-static void end_one(struct service *s, const struct tally_job *j)
+static void end_one(struct service *s, const struct tally_job *j, bool same_files)
 {
 	struct command c = {.kind = COMMAND_JOB_END};
-	Larder__V1__JobProgress *sum = tally_sum(s->tally, j->job, NULL);
+	Larder__V1__JobProgress *sum = tally_sum(s->tally, j->job, same_files, NULL);
 	size_t len = sum ? protobuf_c_message_get_packed_size(&sum->base) : 0;
 	CLEANUP(mem_free) void *report = len ? mem_alloc(len) : NULL;
 
@@ -302,7 +302,7 @@ static void end_jobs(struct service *s, const struct state_view *v, uint32_t liv
 		if (!query_get(v, &r) || r.job.phase != JOB_RUNS)
 			tally_forget(s->tally, j.job);
 		else if (r.job.kind != JOB_SYNC && live && j.ended >= live && is_done(s, v, j.job))
-			end_one(s, &j);
+			end_one(s, &j, r.job.kind == JOB_EVICT);
 	}
 }
 

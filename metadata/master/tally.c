@@ -160,16 +160,31 @@ static bool take_failures(Larder__V1__JobProgress *sum, Larder__V1__JobProgress 
 	return true;
 }
 
-static bool add(Larder__V1__JobProgress *sum, Larder__V1__JobProgress *p, size_t *bytes)
+/* Joins a node's progress through the same files as the others' into *@total and *@done. */
+static void join_progress(uint64_t *total, uint64_t *done, uint64_t node_total, uint64_t node_done)
+{
+	uint64_t left = MAX(*total - MIN(*total, *done), node_total - MIN(node_total, node_done));
+
+	*total = MAX(*total, node_total);
+	*done = *total - left;
+}
+
+static bool add(Larder__V1__JobProgress *sum, Larder__V1__JobProgress *p, bool same_files, size_t *bytes)
 {
 	sum->state = join_states(sum->state, p->state);
-	sum->objects_total += p->objects_total;
-	sum->objects_done += p->objects_done;
+	if (same_files) {
+		join_progress(&sum->objects_total, &sum->objects_done, p->objects_total, p->objects_done);
+		join_progress(&sum->bytes_total, &sum->bytes_done, p->bytes_total, p->bytes_done);
+		sum->bytes_per_second = MAX(sum->bytes_per_second, p->bytes_per_second);
+	} else {
+		sum->objects_total += p->objects_total;
+		sum->objects_done += p->objects_done;
+		sum->bytes_total += p->bytes_total;
+		sum->bytes_done += p->bytes_done;
+		sum->bytes_per_second += p->bytes_per_second;
+	}
 	sum->objects_failed += p->objects_failed;
-	sum->bytes_total += p->bytes_total;
-	sum->bytes_done += p->bytes_done;
 	sum->bytes_freed += p->bytes_freed;
-	sum->bytes_per_second += p->bytes_per_second;
 	sum->version = MAX(sum->version, p->version);
 	sum->changed = sum->changed || p->changed;
 	if (!sum->message[0] && p->message[0]) { /* the first that says why */
@@ -180,7 +195,7 @@ static bool add(Larder__V1__JobProgress *sum, Larder__V1__JobProgress *p, size_t
 	return take_failures(sum, p, bytes);
 }
 
-Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, uint32_t *ret_nodes)
+Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, bool same_files, uint32_t *ret_nodes)
 {
 	Larder__V1__JobProgress *sum = NULL;
 	uint8_t first[KEY_MAX];
@@ -198,7 +213,7 @@ Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, uint32_t
 			bytes = r.value.len;
 			continue;
 		}
-		good = good && add(sum, p, &bytes);
+		good = good && add(sum, p, same_files, &bytes);
 		if (p)
 			larder__v1__job_progress__free_unpacked(p, NULL);
 	}

@@ -32,16 +32,20 @@ static void shares_add_up(void **state)
 
 	assert_int_equal(tally_new(&t), 0);
 	assert_false(tally_next(t, &j));
-	assert_null(tally_sum(t, 7, &nodes));
+	assert_null(tally_sum(t, 7, false, &nodes));
 	hear(t, 7, "a", STATE(RUNNING), 3);
 	hear(t, 7, "b", STATE(COMPLETE), 10);
 	hear(t, 9, "a", STATE(FAILED), 1);
 	hear(t, 7, "a", STATE(RUNNING), 4); /* not added to what it said before */
-	Larder__V1__JobProgress *sum = tally_sum(t, 7, &nodes);
+	Larder__V1__JobProgress *sum = tally_sum(t, 7, false, &nodes);
 	assert_int_equal(nodes, 2);
 	assert_int_equal(sum->objects_total, 20);
 	assert_int_equal(sum->objects_done, 14);
 	assert_int_equal(sum->state, STATE(RUNNING));
+	larder__v1__job_progress__free_unpacked(sum, NULL);
+	sum = tally_sum(t, 7, true, NULL);
+	assert_int_equal(sum->objects_total, 10);
+	assert_int_equal(sum->objects_done, 4);
 	larder__v1__job_progress__free_unpacked(sum, NULL);
 
 	assert_true(tally_next(t, &j));
@@ -80,7 +84,7 @@ static void a_job_ended_as_its_shares_did(void **state)
 	for (uint64_t i = 0; i < LENGTH(rows); i++) {
 		hear(t, i + 1, "a", rows[i].a, 0);
 		hear(t, i + 1, "b", rows[i].b, 0);
-		Larder__V1__JobProgress *sum = tally_sum(t, i + 1, NULL);
+		Larder__V1__JobProgress *sum = tally_sum(t, i + 1, false, NULL);
 		assert_int_equal(sum->state, rows[i].sum);
 		larder__v1__job_progress__free_unpacked(sum, NULL);
 	}
@@ -106,7 +110,7 @@ static void failures_are_bounded(void **state)
 		(void)snprintf(name, sizeof name, "n%d", i);
 		assert_int_equal(tally_hear(t, 1, S("vision/set"), S(name), &p), 0);
 	}
-	Larder__V1__JobProgress *sum = tally_sum(t, 1, NULL);
+	Larder__V1__JobProgress *sum = tally_sum(t, 1, false, NULL);
 	assert_true(sum->n_failures > 10 && sum->n_failures <= TALLY_FAILURES);
 	assert_true(protobuf_c_message_get_packed_size(&sum->base) <= TALLY_BYTES + 1024);
 	larder__v1__job_progress__free_unpacked(sum, NULL);

@@ -132,7 +132,7 @@ Larder__V1__ClusterJob *tell_job(const struct service *s, const struct record *j
 	if (job->job.report.len)
 		m->result = unpack(&larder__v1__job_progress__descriptor, job->job.report);
 	else if (s->leads && job->job.phase == JOB_RUNS)
-		m->result = tally_sum(s->tally, job->number, &m->nodes);
+		m->result = tally_sum(s->tally, job->number, job->job.kind == JOB_EVICT, &m->nodes);
 	return whole(&m->base, m->dataset && m->spec && (m->result || !job->job.report.len));
 }
 
