@@ -21,9 +21,11 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "metadata/store/key.h"
 
 #define NAME_PREFIX       "store-"
+#define NAME_DIGITS       16 /* hexadecimal, after the prefix */
 #define BATCH_FILE        "/batch.tmp"
 #define RECORD_TAG        'r' /* begins the key of each record */
 #define LABEL_KEY         "s" /* sorts after all records */
@@ -137,6 +139,14 @@ void db_remove(int parent_fd, const char *name)
 	(void)unlinkat(parent_fd, name, AT_REMOVEDIR);
 }
 
+/* Whether db_create() could have chosen @name. A restore works in a directory that may also have the user's files. */
+static bool is_database_name(const char *name)
+{
+	const char *digits = text_after(name, NAME_PREFIX);
+
+	return digits && strspn(digits, "0123456789abcdef") == NAME_DIGITS && !digits[NAME_DIGITS];
+}
+
 void db_remove_others(int parent_fd, const char *keep)
 {
 	DIR *d = open_directory(parent_fd, ".");
@@ -144,7 +154,7 @@ void db_remove_others(int parent_fd, const char *keep)
 	if (!d)
 		return;
 	for (const struct dirent *e; (e = readdir(d));)
-		if (strncmp(e->d_name, NAME_PREFIX, strlen(NAME_PREFIX)) == 0 && strcmp(e->d_name, keep) != 0)
+		if (is_database_name(e->d_name) && strcmp(e->d_name, keep) != 0)
 			db_remove(parent_fd, e->d_name);
 	(void)closedir(d);
 }
@@ -285,7 +295,7 @@ int db_create(int parent_fd, struct db_snapshot **ret, struct err *err)
 
 	if (getrandom(&random, sizeof random, 0) < 0)
 		return err_set(err, -errno, "getrandom: %s", err_text(-errno));
-	(void)snprintf(name, sizeof name, NAME_PREFIX "%016" PRIx64, random);
+	(void)snprintf(name, sizeof name, NAME_PREFIX "%0*" PRIx64, NAME_DIGITS, random);
 	return open_database(parent_fd, name, OPEN_CREATE, ret, err);
 }
 

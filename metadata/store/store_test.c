@@ -345,6 +345,15 @@ static void a_batch_file_left_by_a_crash_is_not_overwritten(void **state)
 	adopt_checkpoint();
 }
 
+static void only_databases_are_removed(void **state)
+{
+	assert_int_equal(mkdirat(w.dir_fd, "store-0123456789abcdef", 0700), 0);
+	assert_int_equal(mkdirat(w.dir_fd, "store-2024", 0700), 0);
+	db_remove_others(w.dir_fd, "");
+	assert_int_equal(faccessat(w.dir_fd, "store-0123456789abcdef", F_OK, 0), -1);
+	assert_int_equal(unlinkat(w.dir_fd, "store-2024", AT_REMOVEDIR), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -355,6 +364,7 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_batch_file_left_by_a_crash_is_not_overwritten, set_up,
 						tear_down),
+		cmocka_unit_test_setup_teardown(only_databases_are_removed, set_up, tear_down),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);
