@@ -65,7 +65,7 @@ def test_a_link_is_found_among_many_plain_objects(instance, origin):
     (mount / "data/link").symlink_to("000")
     flush(instance)
     instance.cli("sync", "later", check=0)
-    assert [path.name for path in sorted((mount / "later").iterdir()) if path.is_symlink()] == ["link"]
+    assert [entry.name for entry in os.scandir(mount / "later") if entry.is_symlink()] == ["link"]  # trusts d_type
 
 
 def test_an_append_beyond_the_staging_area_is_published_at_its_close(instance, origin):

@@ -55,6 +55,12 @@ static bool add_entry(struct rw_listing *l, const char *name, uint64_t inode, ui
 	return true;
 }
 
+/* A small object may turn out to be a symbolic link at its lookup. Programs trust a type, and call lstat if there is none. */
+static uint32_t listed_mode(const NsInode *n)
+{
+	return n->rights_unknown && S_ISREG(n->mode) && n->size && n->size <= NS_PATH_MAX ? 0 : n->mode;
+}
+
 static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *page)
 {
 	struct fuse_dirent **entries =
@@ -69,7 +75,8 @@ static int add_page(struct rw_session *s, struct rw_listing *l, const NsReply *p
 		const NsInode *n = page->entries[i];
 		uint64_t hash = siphash24(s->shm.h->session, n->name, strlen(n->name));
 		ok = add_entry(l, n->name,
-			       n->id ? ns_file_id(n) : ns_derived_id(n->parent, n->name, n->object), n->mode,
+			       n->id ? ns_file_id(n) : ns_derived_id(n->parent, n->name, n->object),
+			       listed_mode(n),
 			       l->streams ? FIRST_STREAMED + (hash >> 3) : FIRST_HASHED + (hash >> 2));
 	}
 	l->more = volume_list_next(page, l->cursor);

@@ -84,7 +84,7 @@ static struct known_directory *known_directory_new(uint64_t dir, struct fuse_dir
 	uint32_t files = 0;
 
 	for (uint32_t i = 0; d && i < count; i++)
-		if (entries[i]->type == DT_REG) {
+		if (entries[i]->type == DT_REG || entries[i]->type == DT_UNKNOWN) {
 			d->files[files] = (struct known_file){.inode = entries[i]->ino, .place = {files, i}};
 			files++;
 		}
