@@ -329,6 +329,7 @@ int64_t events_due(const struct node_dataset *d);
 void events_take(struct node_dataset *d);
 void events_sync_ended(struct node_dataset *d, int result, int64_t began_ns);
 
+/* Adds the source of events, its lag and its last error to the status. */
 void events_report(const struct node_dataset *d, Larder__V1__DatasetStatus *s);
 
 /* Frees the keys, once no thread runs. */

@@ -38,8 +38,8 @@ struct sync_request {
 	const struct dataset *dataset;
 	struct source *const *sources; /* one for each of the dataset's */
 	struct sync_scope scope;
-	/* If not NULL, it replaces the scope: only these keys of the one source are listed, unless listing all is cheaper. Borrowed,
-	 * and may be added to. */
+	/* If not NULL, it replaces the scope: only these keys of the one source are listed, unless listing all is cheaper.
+	 * Borrowed, and may be added to. */
 	struct changed_keys *keys;
 	/* Of the version at the head, borrowed; NULL: not known, then the sync is of the whole, as a part lists none of what is
 	 * outside it. */

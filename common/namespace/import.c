@@ -30,8 +30,11 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 	n->atime = n->mtime = listed->mtime ? listed->mtime : dir->mtime;
 	if (S_ISDIR(n->mode)) {
 		n->listed_ns = 0;
-		if (t->format >= 2) /* after removals, each subdirectory costs an importer a request */
+		if (t->format >= 2) {
+			/* After removals, each subdirectory costs an importer a request. */
 			n->removed_ns = dir->removed_ns;
+			limits_note_import(t, n, path);
+		}
 		n->implicit = true;
 		n->rights_unknown = t->q->stores_rights;
 	} else {
@@ -42,7 +45,7 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 		n->target = listed->target;
 		if (S_ISREG(n->mode) && t->format >= 2) {
 			derive_id(t, dir, n, listed->name);
-			limits_note_import(t, n);
+			limits_note_import(t, n, path);
 			n->rights_unknown = t->q->stores_rights;
 		}
 		if (S_ISREG(n->mode))
@@ -120,7 +123,7 @@ void ns_op_deleted(struct txn *t)
 static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 {
 	n->rights_unknown = false;
-	if (*stored->target && n->imported_bytes) {
+	if (*stored->target && n->imported_bytes && S_ISREG(n->mode)) {
 		const NsInode link = {NS_INIT(inode),    .mode = S_IFLNK,     .name = n->name,
 				      .mtime = n->mtime, .object = n->object, .target = stored->target};
 		const NsInode *dir = entry_remove(t, n);

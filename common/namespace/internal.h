@@ -84,11 +84,14 @@ uint64_t limits_of_dataset(const struct txn *t);
 /* Fails with -ENOSPC if they are used up. */
 void limits_admit(struct txn *t);
 
-/* Counts the new @n as a file that was only read. */
-void limits_note_import(struct txn *t, NsInode *n);
+/* Counts the new @n at @path as a file or directory that was only read. */
+void limits_note_import(struct txn *t, NsInode *n, const char *path);
 
 /* Ends that, because it is being modified or destroyed. The caller saves @n. */
 void limits_keep(struct txn *t, NsInode *n);
+
+/* Whether the directories that were only read take more than their share. */
+bool limits_has_too_many_directories(const struct txn *t);
 
 /* Puts the directory @id into the order of eviction, and evicts some files if there are too many. */
 void limits_after_import(struct txn *t, uint64_t id);

@@ -1,6 +1,7 @@
 /*
  * How much metadata a dataset may have. What was written counts against a limit. What was only read is a cache, which is evicted
- * by directory, in the order of import.
+ * by directory, in the order of import. The directories themselves stay much longer: one may be a working directory or the source
+ * of a bind mount, and unlike an open file it cannot be found again by its id.
  */
 #include <errno.h>
 #include <string.h>
@@ -12,6 +13,7 @@
 #define IMPORTED_BYTES_MAX (UINT64_C(160) << 20)
 #define IMPORTED_BYTES_MIN (UINT64_C(8) << 20)
 #define RECORDS_BYTES      350u               /* of an imported file, besides its path and its name */
+#define DIRECTORY_BYTES    150u               /* the same for a directory */
 #define EVICTED_MAX        (2 * PAGE_RECORDS) /* entries that one request looks at */
 #define SETTLE_NS          (10 * NS_SECOND) /* since the last import; its caller has yet to read the entries */
 
@@ -66,17 +68,27 @@ void limits_estimate_usage(struct txn *t)
 
 /* ---- files that were only read ---- */
 
-void limits_note_import(struct txn *t, NsInode *n)
+void limits_note_import(struct txn *t, NsInode *n, const char *path)
 {
-	const char *path = n->object->path, *slash = strrchr(path, '/');
+	const char *slash = strrchr(path, '/');
+	size_t names = 2 * strlen(slash ? slash : path);
 
-	n->imported_bytes = (uint32_t)(RECORDS_BYTES + strlen(path) + 2 * strlen(slash ? slash : path));
+	n->imported_bytes =
+		(uint32_t)(S_ISDIR(n->mode) ? DIRECTORY_BYTES + names : RECORDS_BYTES + strlen(path) + names);
 	t->totals->imported_bytes += n->imported_bytes;
+	t->totals->directory_bytes += S_ISDIR(n->mode) ? n->imported_bytes : 0;
+}
+
+bool limits_has_too_many_directories(const struct txn *t)
+{
+	return t->totals->directory_bytes > room_beside_others(t) / 8;
 }
 
 void limits_keep(struct txn *t, NsInode *n)
 {
 	t->totals->imported_bytes -= MIN(t->totals->imported_bytes, n->imported_bytes);
+	if (S_ISDIR(n->mode))
+		t->totals->directory_bytes -= MIN(t->totals->directory_bytes, n->imported_bytes);
 	n->imported_bytes = 0;
 }
 
@@ -126,7 +138,8 @@ static void evict_directory(struct txn *t, const struct scan *order, unsigned *b
 void limits_evict(struct txn *t)
 {
 	uint64_t share = room_beside_others(t) / 8,
-		 allowed = MAX(MIN(share, IMPORTED_BYTES_MAX), IMPORTED_BYTES_MIN);
+		 allowed =
+			 MAX(MIN(share, IMPORTED_BYTES_MAX), IMPORTED_BYTES_MIN) + t->totals->directory_bytes;
 	struct scan s = scan_prefix(key_table(t, TABLE_CACHED));
 
 	for (unsigned budget = EVICTED_MAX; budget && t->totals->imported_bytes > allowed &&

@@ -214,6 +214,52 @@ static void files_that_were_only_read_are_evicted_and_return_with_their_ids(void
 	assert_int_equal(look_up(dir, "a-read")->inode->id, id);
 }
 
+static void import_directory(const char *name)
+{
+	NsInode *entry = INODE(.name = ns_text(name), .mode = S_IFDIR);
+
+	assert_int_equal(
+		ask((NsRequest){NS_REQUEST(IMPORT), .inode = NS_ROOT, .path_max = NS_PATH_MAX,
+				.time_ns = w.now, .one_name = true, .entries = &entry, .n_entries = 1})
+			->error,
+		0);
+}
+
+static uint64_t sweep_and_count_directory_bytes(void)
+{
+	while (ask((NsRequest){NS_REQUEST(SWEEP), .path_max = NS_PATH_MAX})->more)
+		;
+	return w.reply->totals->directory_bytes;
+}
+
+static void directories_that_were_only_read_take_no_quota_and_are_bounded(void **state)
+{
+	const uint64_t limit = 400000;
+	char name[16];
+
+	assert_int_equal(namespace_set_limit(w.kv, limit), 0);
+	import_directory("changed");
+	uint64_t changed = look_up(NS_ROOT, "changed")->inode->id;
+	assert_int_equal(ask((NsRequest){NS_REQUEST(SETATTR), .inode = changed, .mask = NS_ATTR(UID)})->error,
+			 0);
+	import_directory("in-use");
+	import_file(look_up(NS_ROOT, "in-use")->inode->id, "in-use/", "file");
+	for (unsigned i = 0; i < 1000; i++) {
+		(void)snprintf(name, sizeof name, "d%u", i);
+		import_directory(name);
+	}
+	assert_int_equal(make_link(0, 10000), 0);
+	assert_in_range(sweep_and_count_directory_bytes(), w.reply->totals->metadata_bytes - 1000, limit);
+
+	w.now += 3601 * NS_SECOND;
+	assert_in_range(sweep_and_count_directory_bytes(), limit / 8, limit / 6);
+	assert_int_equal(look_up(NS_ROOT, "changed")->inode->id, changed);
+	assert_int_equal(look_up(NS_ROOT, "in-use/file")->error, 0);
+	assert_int_equal(look_up(NS_ROOT, "d0")->error, EAGAIN);
+	import_directory("d0");
+	assert_int_equal(look_up(NS_ROOT, "d0")->error, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -226,6 +272,8 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(
 			files_that_were_only_read_are_evicted_and_return_with_their_ids, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(directories_that_were_only_read_take_no_quota_and_are_bounded,
+						set_up, tear_down),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

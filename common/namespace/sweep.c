@@ -60,24 +60,46 @@ static void sweep_link(struct txn *t, const struct scan *s)
 		change_record_link(t, n);
 }
 
-/* Forgets an uploaded file of an idle directory, unless importing it again would lose its permissions or S3 metadata. */
+/* Removes @n, which the store has, so that the next use imports it again. */
+static void forget(struct txn *t, NsInode *n)
+{
+	NsInode *dir = entry_remove(t, n);
+
+	inode_destroy(t, n);
+	dir->listed_ns = 0;
+	dir->removed_ns = t->now;
+	inode_save(t, dir);
+}
+
+/* Forgets an idle directory that was only read and whose entries have been evicted. */
+static void sweep_directory(struct txn *t, const struct scan *s)
+{
+	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
+
+	if (!S_ISDIR(n->mode) || !n->imported_bytes || n->entries || !n->parent ||
+	    t->now - MAX(n->ctime, MAX(n->listed_ns, n->cached_ns)) < IDLE_NS ||
+	    !limits_has_too_many_directories(t))
+		return;
+	const char *path = inode_path(t, n);
+	if (path && !change_exists_below(t, path) && !reserve_covers(t, path) && !locks_exist(t, n->id))
+		forget(t, n);
+}
+
+/* Also forgets an uploaded file of an idle directory, unless importing it again would lose its permissions or S3 metadata. */
 static void sweep_inode(struct txn *t, const struct scan *s)
 {
 	NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
 	bool plain = n->defaults == ALL_DEFAULTS || (n->mode & 07555) == 0444;
 
+	if (S_ISDIR(n->mode))
+		sweep_directory(t, s);
 	if (!n->whole || n->lease || !n->parent || !plain || n->link_id || n->n_xattrs ||
 	    (n->headers && n->headers->n_metadata) || t->now - n->ctime < IDLE_NS ||
 	    t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS || change_find(t, n->object->path))
 		return;
 	const char *path = inode_path(t, n);
-	if (!path || change_find(t, path) || locks_exist(t, n->id))
-		return;
-	NsInode *dir = entry_remove(t, n);
-	inode_destroy(t, n);
-	dir->listed_ns = 0;
-	dir->removed_ns = t->now;
-	inode_save(t, dir);
+	if (path && !change_find(t, path) && !locks_exist(t, n->id))
+		forget(t, n);
 }
 
 /* Their names sort by age. */
@@ -102,11 +124,11 @@ void ns_op_sweep(struct txn *t)
 	sweep_table(t, TABLE_LOCKS, &t->totals->sweep_lock, sweep_locks);
 	sweep_sessions(t);
 	limits_evict(t);
-	if (t->q->path_max &&
-	    (kv_bytes(t->view) >
-		     (t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX) / 4 * 3 ||
-	     t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3)) {
-		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, sweep_inode);
+	uint64_t limit = t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;
+	bool is_full = kv_bytes(t->view) > limit / 4 * 3 ||
+		       t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3;
+	if (t->q->path_max && (is_full || limits_has_too_many_directories(t))) {
+		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, is_full ? sweep_inode : sweep_directory);
 		t->reply.more = t->totals->sweep_inode != 0;
 	}
 	if (t->totals->sweep_link && t->q->stores_links) {

@@ -38,12 +38,15 @@ def shows(instance, files):
     wait_for(f"the mount to show {files}", same, 60)
 
 
+TOKEN = ":".join(KEYS)
+
+
 def records(*keys, bucket="bucket"):
     return json.dumps({"Records": [{"eventSource": "aws:s3", "s3": {"bucket": {"name": bucket},
                                     "object": {"key": urllib.parse.quote_plus(key)}}} for key in keys]}).encode()
 
 
-def post(instance, body, token=":".join(KEYS), dataset="data"):
+def post(instance, body, token=TOKEN, dataset="data"):
     request = urllib.request.Request(f"{instance.endpoint}/_events/{dataset}", body, {"Authorization": f"Bearer {token}"})
     try:
         with urllib.request.urlopen(request) as response:
