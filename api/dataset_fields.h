@@ -50,6 +50,10 @@
 	  "Maximum bytes per second.")                                                                                             \
 	X(PROFILE_NAME, "spec.sources[].s3.profile", TEXT, NULL, 0, 0, "profile", ACTED,                                           \
 	  "Profile in the node's ~/.aws files to take credentials from.")                                                          \
+	X(ROLE_ARN, "spec.sources[].s3.roleArn", TEXT, NULL, 0, 0, "aws_name", ACTED,                                              \
+	  "IAM role to assume with the source's credentials.")                                                                     \
+	X(EXTERNAL_ID, "spec.sources[].s3.externalId", TEXT, NULL, 0, 0, "aws_name", ACTED,                                        \
+	  "External id that the role's trust policy asks for.")                                                                    \
 	X(CA_SECRET, "spec.sources[].s3.caSecretRef", MAP, NULL, 0, 0, NULL, ACTED,                                                \
 	  "Secret whose ca.crt is trusted in addition to the system's CA certificates.")                                           \
 	X(CA_SECRET_NAME, "spec.sources[].s3.caSecretRef.name", TEXT, NULL, 0, 0, "subdomain", NEEDED,                             \

@@ -78,6 +78,11 @@
 	  "!(has(self.anonymous) && self.anonymous)",                                                                  \
 	  "serviceAccountName requires s3, gcs or azure, and cannot be "                                               \
 	  "combined with secretRef, s3.profile or anonymous: true")                                                    \
+	X(Dataset, "spec.sources[]",                                                                                   \
+	  "!has(self.s3) || !has(self.s3.roleArn) || !(has(self.anonymous) && self.anonymous)",                        \
+	  "s3.roleArn cannot be combined with anonymous: true")                                                        \
+	X(Dataset, "spec.sources[].s3", "!has(self.externalId) || has(self.roleArn)",                                  \
+	  "externalId requires roleArn")                                                                               \
 	X(Dataset, "spec.sources[].http", "self.index != 'Nginx' || self.url.endsWith('/')",                           \
 	  "index: Nginx requires a url that ends in a slash")                                                          \
 	X(Dataset, "spec.sources[].http", "self.index != 'Single' || !self.url.endsWith('/')",                         \

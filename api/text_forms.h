@@ -28,6 +28,7 @@
 	  "a URL like https://host:port or https://host/path")                                     \
 	X(profile, 128, "^[-_./@+=,: A-Za-z0-9]+$",                                                \
 	  "the name of a profile: letters, digits, spaces and -_./@+=,:")                          \
+	X(aws_name, 1224, "^[-_./@+=,:A-Za-z0-9]+$", "letters, digits and -_./@+=,:")              \
 	X(container, 63, "^[-$a-z0-9]+$", "the name of a container: a-z, 0-9 and '-'")             \
 	X(user, 255, "^[-_.@$A-Za-z0-9]+$", "a user name: letters, digits and -_.@$")              \
 	X(repo, 200, "^[_A-Za-z0-9][-_.A-Za-z0-9]*(/[_A-Za-z0-9][-_.A-Za-z0-9]*)?$",               \

@@ -50,6 +50,19 @@ void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text)
 		s->history_warnings |= UINT64_C(1) << at;
 }
 
+static void count_requests(struct source *source, Larder__V1__DatasetStatus *s)
+{
+	struct source_stats stats = {0};
+
+	if (source)
+		source_stats_get(source, &stats);
+	s->store_gets += stats.by_kind[SOURCE_REQUEST_GET];
+	s->store_heads += stats.by_kind[SOURCE_REQUEST_HEAD];
+	s->store_lists += stats.by_kind[SOURCE_REQUEST_LIST];
+	s->store_writes += stats.by_kind[SOURCE_REQUEST_WRITE];
+	s->store_deletes += stats.by_kind[SOURCE_REQUEST_DELETE];
+}
+
 static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
 	if (d->reach.why[0])
@@ -73,6 +86,8 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 				dataset_status_warn(s, source_notice_text(d->set->list[i], kind, i));
 			dataset_status_warn(s, source_notice_text(d->set->read[i], kind, i));
 		}
+		count_requests(d->set->list[i], s);
+		count_requests(d->set->read[i], s);
 		source_stats_get(d->set->read[i], &st);
 		s->denied += st.denied;
 		s->retries += st.retries;

@@ -1,23 +1,29 @@
 #include "cache-node/gateway/directory.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <ldap.h>
+#include <netdb.h>
+#include <openldap.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
 #define TIMEOUT_S 5
+#define LOGIN_NS  (20 * NS_PER_S) /* after which no further server is tried */
 #define USER_MAX  128
 /* None of these needs escaping in a DN or a filter. */
 #define USER_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-@"
 
 /* The static functions return LDAP result codes. */
-static int secure(LDAP *ldap, const struct directory_config *c)
+static int secure(LDAP *ldap, const struct directory_config *c, bool is_ldaps)
 {
 	const struct timeval timeout = {.tv_sec = TIMEOUT_S};
 	char authorities[64] = "/etc/ssl/certs/ca-certificates.crt";
@@ -38,7 +44,7 @@ static int secure(LDAP *ldap, const struct directory_config *c)
 	    ldap_set_option(ldap, LDAP_OPT_X_TLS_CACERTFILE, authorities) ||
 	    ldap_set_option(ldap, LDAP_OPT_X_TLS_NEWCTX, &(int){0}))
 		return LDAP_LOCAL_ERROR;
-	return strncmp(c->url, "ldaps:", 6) == 0 ? LDAP_SUCCESS : ldap_start_tls_s(ldap, NULL, NULL);
+	return is_ldaps ? ldap_install_tls(ldap) : ldap_start_tls_s(ldap, NULL, NULL);
 }
 
 /* A group that the user cannot see counts as one that they are not in. */
@@ -58,45 +64,133 @@ static int add_group(LDAP *ldap, const struct node *group, const char *filter, s
 	return r == LDAP_NO_SUCH_OBJECT || r == LDAP_INSUFFICIENT_ACCESS ? LDAP_SUCCESS : r;
 }
 
-static int bind_and_search(LDAP *ldap, const struct directory_config *c, const char *user,
-			   const char *password, struct markup *datasets)
+static int add_term(struct markup *filter, const char *attribute, struct berval *value)
 {
-	const char *at = strstr(c->user_dn, USER_PLACEHOLDER);
-	CLEANUP(free_str)
-	char *dn = mem_printf("%.*s%s%s", (int)(at - c->user_dn), c->user_dn, user,
-			      at + strlen(USER_PLACEHOLDER));
-	struct berval escaped, credentials;
+	struct berval escaped;
 
-	if (!dn || ldap_bv2escaped_filter_value(&(struct berval){strlen(dn), dn}, &escaped))
+	if (ldap_bv2escaped_filter_value(value, &escaped))
 		return LDAP_NO_MEMORY;
-	CLEANUP(free_str)
-	char *filter = mem_printf("(|(member=%s)(uniqueMember=%s)(memberUid=%s))", escaped.bv_val,
-				  escaped.bv_val, user);
+	CLEANUP(free_str) char *term = mem_printf("(%s=%s)", attribute, escaped.bv_val ? escaped.bv_val : "");
 	ber_memfree(escaped.bv_val);
-	if (!filter)
-		return LDAP_NO_MEMORY;
-	int r = ldap_sasl_bind_s(ldap, dn, LDAP_SASL_SIMPLE, ber_str2bv(password, 0, 0, &credentials), NULL,
-				 NULL, NULL);
-	for (const struct node *group = c->groups->first; group && !r; group = group->next)
-		r = add_group(ldap, group, filter, datasets);
+	if (term)
+		markup_text(filter, term);
+	return term ? LDAP_SUCCESS : LDAP_NO_MEMORY;
+}
+
+/* Active Directory lists all security groups of the bound user, nested and primary ones too, in its root entry. */
+static int add_token_groups(LDAP *ldap, struct markup *filter)
+{
+	char name[] = "tokenGroups", *attributes[] = {name, NULL};
+	LDAPMessage *found = NULL;
+
+	int r = ldap_search_ext_s(ldap, "", LDAP_SCOPE_BASE, "(objectClass=*)", attributes, 0, NULL, NULL,
+				  NULL, 1, &found);
+	LDAPMessage *entry = r ? NULL : ldap_first_entry(ldap, found);
+	struct berval **ids = entry ? ldap_get_values_len(ldap, entry, name) : NULL;
+	for (size_t i = 0; !r && ids && ids[i]; i++)
+		r = add_term(filter, "objectSid", ids[i]);
+	ldap_value_free_len(ids);
+	(void)ldap_msgfree(found);
+	return r == LDAP_NO_SUCH_OBJECT || r == LDAP_INSUFFICIENT_ACCESS ? LDAP_SUCCESS : r;
+}
+
+struct login {
+	const struct directory_config *config;
+	const char *user, *password;
+	struct markup *datasets;
+	int64_t deadline_ns;
+};
+
+static int bind_and_search(LDAP *ldap, const struct login *l)
+{
+	const char *pattern = l->config->user_dn, *at = strstr(pattern, USER_PLACEHOLDER);
+	CLEANUP(free_str)
+	char *name =
+		mem_printf("%.*s%s%s", (int)(at - pattern), pattern, l->user, at + strlen(USER_PLACEHOLDER));
+	struct markup filter = {0};
+	struct berval value;
+
+	int r = name ? ldap_sasl_bind_s(ldap, name, LDAP_SASL_SIMPLE, ber_str2bv(l->password, 0, 0, &value),
+					NULL, NULL, NULL)
+		     : LDAP_NO_MEMORY;
+	markup_text(&filter, "(|");
+	if (!r)
+		r = add_term(&filter, "memberUid", ber_str2bv(l->user, 0, 0, &value));
+	if (!r && strchr(name, '=') && (r = add_term(&filter, "member", ber_str2bv(name, 0, 0, &value))) == 0)
+		r = add_term(&filter, "uniqueMember", &value);
+	if (!r)
+		r = add_token_groups(ldap, &filter);
+	markup_text(&filter, ")");
+	CLEANUP(free_str) char *text = filter.text;
+	if (!r && filter.failed)
+		r = LDAP_NO_MEMORY;
+	for (const struct node *group = l->config->groups->first; group && !r; group = group->next)
+		r = add_group(ldap, group, text, l->datasets);
+	return r;
+}
+
+/* libldap would stop at the first address of a name. */
+static int log_in_at(const struct login *l, const char *url, const struct addrinfo *address)
+{
+	const struct timeval timeout = {.tv_sec = TIMEOUT_S};
+	CLEANUP(fd_close) int fd = socket(address->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+	LDAP *ldap = NULL;
+
+	if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) < 0 ||
+	    connect(fd, address->ai_addr, address->ai_addrlen) < 0 || fcntl(fd, F_SETFL, O_NONBLOCK) < 0)
+		return LDAP_SERVER_DOWN;
+	int r = ldap_init_fd(fd, LDAP_PROTO_TCP, url, &ldap);
+	if (r)
+		return r;
+	(void)fd_take(&fd);
+	r = secure(ldap, l->config, strncmp(url, "ldaps:", 6) == 0);
+	if (!r)
+		r = bind_and_search(ldap, l);
+	(void)ldap_unbind_ext_s(ldap, NULL, NULL);
+	return r;
+}
+
+/* A wrong password is not tried elsewhere, since each attempt counts toward locking the account. */
+static bool should_try_next(const struct login *l, int result)
+{
+	return result != LDAP_SUCCESS && result != LDAP_INVALID_CREDENTIALS &&
+	       clock_mono_ns() < l->deadline_ns;
+}
+
+static int log_in_at_any_address(const struct login *l, const char *url)
+{
+	struct addrinfo *addresses = NULL;
+	LDAPURLDesc *parts = NULL;
+	char port[16];
+	int r = LDAP_SERVER_DOWN;
+
+	if (!url || ldap_url_parse(url, &parts))
+		return LDAP_PARAM_ERROR;
+	(void)snprintf(port, sizeof port, "%d", parts->lud_port);
+	if (getaddrinfo(parts->lud_host, port, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &addresses) ==
+	    0) {
+		for (const struct addrinfo *a = addresses; a && should_try_next(l, r); a = a->ai_next)
+			r = log_in_at(l, url, a);
+		freeaddrinfo(addresses);
+	}
+	ldap_free_urldesc(parts);
 	return r;
 }
 
 int directory_login(const struct directory_config *c, const char *user, const char *password,
 		    struct markup *datasets, struct err *err)
 {
+	const struct login l = {c, user, password, datasets, clock_mono_ns() + LOGIN_NS};
 	size_t len = strspn(user, USER_CHARACTERS);
-	LDAP *ldap = NULL;
 
 	/* A bind with an empty password is anonymous, and succeeds on many servers. */
 	int r = !len || len > USER_MAX || user[len] || !password[0] ? LDAP_INVALID_CREDENTIALS
-								    : ldap_initialize(&ldap, c->url);
-	if (!r)
-		r = secure(ldap, c);
-	if (!r)
-		r = bind_and_search(ldap, c, user, password, datasets);
-	if (ldap)
-		(void)ldap_unbind_ext_s(ldap, NULL, NULL);
+								    : LDAP_SERVER_DOWN;
+	for (const char *at = c->url; *at && should_try_next(&l, r); at += len + strspn(at + len, " ")) {
+		len = strcspn(at, " ");
+		CLEANUP(free_str) char *url = mem_strndup(at, len);
+		r = log_in_at_any_address(&l, url);
+	}
 	if (r == LDAP_INVALID_CREDENTIALS)
 		return err_set(err, -EACCES, "The user name or password is wrong.");
 	return r ? err_set(err, -EIO, "LDAP failed: %s. Check the server's address and certificate.",

@@ -19,6 +19,17 @@ static bool are_groups(const struct node *groups)
 	return groups->kind == NODE_MAP;
 }
 
+static bool are_urls(const char *text)
+{
+	do {
+		if (strncmp(text, "ldaps://", 8) != 0 && strncmp(text, "ldap://", 7) != 0)
+			return false;
+		text += strcspn(text, ", ");
+		text += strspn(text, " ");
+	} while (*text);
+	return true;
+}
+
 static int set_field(struct directory_config *c, const struct node *n, struct err *err)
 {
 	const struct {
@@ -62,9 +73,8 @@ int directory_config_parse(const char *text, size_t len, struct directory_config
 		return r;
 	if (!ret->url || !ret->user_dn || !ret->signing_key || !ret->groups)
 		return err_set(err, -EINVAL, "url, userDN, signingKey and groups are required");
-	if ((strncmp(ret->url, "ldaps://", 8) != 0 && strncmp(ret->url, "ldap://", 7) != 0) ||
-	    strpbrk(ret->url, ", "))
-		return err_set(err, -EINVAL, "url must be one ldaps:// or ldap:// URL");
+	if (!are_urls(ret->url))
+		return err_set(err, -EINVAL, "url must be ldaps:// or ldap:// URLs, separated by spaces");
 	if (!strstr(ret->user_dn, USER_PLACEHOLDER))
 		return err_set(err, -EINVAL, "userDN must contain " USER_PLACEHOLDER);
 	return strlen(ret->signing_key) < SIGNING_KEY_MIN

@@ -281,6 +281,24 @@ static void put_writes(struct page *p, const struct rows *rows)
 	}
 }
 
+static void put_store_requests(struct page *p, const struct rows *rows)
+{
+	static const char *const kinds[] = {"get", "head", "list", "write", "delete"};
+
+	page_head(p, "dataset_store_requests_total", "counter",
+		  "HTTP requests to the dataset's stores, by kind.");
+	for (size_t i = 0; i < rows->count; i++) {
+		const Larder__V1__DatasetStatus *d = rows->items[i];
+		const uint64_t counts[] = {d->store_gets, d->store_heads, d->store_lists, d->store_writes,
+					   d->store_deletes};
+		for (size_t k = 0; k < LENGTH(kinds); k++)
+			page_put(p,
+				 "larder_dataset_store_requests_total{" LABEL
+				 ",namespace=\"%s\",dataset=\"%s\",kind=\"%s\"} %" PRIu64 "\n",
+				 d->namespace_, d->name, kinds[k], counts[k]);
+	}
+}
+
 static void put_events(struct page *p, const struct rows *rows)
 {
 	dataset_rows(p, rows, "dataset_events_total", "counter",
@@ -357,6 +375,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 	dataset_rows(p, &rows, "dataset_hedges_total", "counter",
 		     "Hedged requests sent because the first was slow.",
 		     offsetof(Larder__V1__DatasetStatus, hedges));
+	put_store_requests(p, &rows);
 	dataset_rows(p, &rows, "dataset_request_bytes", "gauge",
 		     "Largest request size chosen from the sources' latency and bandwidth.",
 		     offsetof(Larder__V1__DatasetStatus, request_bytes));

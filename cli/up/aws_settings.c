@@ -4,11 +4,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/up/aws_process.h"
 #include "common/base/ini.h"
 #include "common/base/mem.h"
 #include "common/base/text_file.h"
+#include "common/source/s3/aws_chain.h"
 
-#define SHARED_FILE_MAX (1u << 20)
+#define SHARED_FILE_MAX     (1u << 20)
+#define SOURCE_PROFILES_MAX 8
 
 struct lookup {
 	const char *profile;
@@ -82,20 +85,15 @@ static char *find_endpoint(struct lookup *l, const char *option)
 	return url ? copy(l, url, len) : setting(l, NULL, NULL, "endpoint_url");
 }
 
-static int find_keys(struct lookup *l, bool required, struct aws_settings *ret, struct err *err)
+static bool has_setting(const struct lookup *l, const char *key)
 {
-	static const char *const unsupported[] = {"role_arn", "sso_session", "sso_start_url", "login_session",
-						  "credential_process"};
 	size_t len;
 
-	/* Going on without these would read the bucket under another identity than the AWS CLI does. */
-	for (size_t i = 0; i < LENGTH(unsupported); i++)
-		if (in_profile(l, NULL, unsupported[i], &len))
-			return err_set(
-				err, -ERR_UNSUPPORTED,
-				"AWS profile \"%.80s\" uses %s, which is not supported; put its keys into the environment "
-				"with: aws configure export-credentials --format env",
-				l->profile, unsupported[i]);
+	return in_profile(l, NULL, key, &len) != NULL;
+}
+
+static int read_keys(struct lookup *l, bool required, struct aws_keys *ret, struct err *err)
+{
 	ret->access_key = setting(l, NULL, NULL, "aws_access_key_id");
 	ret->secret_key = setting(l, NULL, NULL, "aws_secret_access_key");
 	ret->session_token = setting(l, NULL, NULL, "aws_session_token");
@@ -106,6 +104,102 @@ static int find_keys(struct lookup *l, bool required, struct aws_settings *ret, 
 	return 0;
 }
 
+/* The keys of a profile that assumes no role with those of another. */
+static int find_own_keys(struct lookup *l, const struct aws_chain *chain, bool is_source, bool required,
+			 struct aws_keys *ret, struct err *err)
+{
+	static const char *const by_aws_cli[] = {"role_arn", "sso_session", "sso_start_url", "login_session"};
+	CLEANUP(free_str) char *process = setting(l, NULL, NULL, "credential_process");
+	bool has_keys = has_setting(l, "aws_access_key_id");
+	int r;
+
+	if (is_source && has_keys)
+		return read_keys(l, true, ret, err);
+	if (has_setting(l, "role_arn") && has_setting(l, "web_identity_token_file")) {
+		const struct aws_chain own = {l->profile, chain->region, chain->ca_pem, chain->env};
+		return aws_chain_find(&own, ret, err);
+	}
+	for (size_t i = 0; i < LENGTH(by_aws_cli); i++) {
+		if (!has_setting(l, by_aws_cli[i]))
+			continue;
+		r = aws_process_run("exec aws configure export-credentials --format process --profile \"$1\"",
+				    l->profile, ret, err);
+		return r ? err_wrap(
+				   err, r,
+				   "AWS profile \"%.80s\" needs version 2 of the AWS CLI and a valid login: aws configure export-credentials",
+				   l->profile)
+			 : 0;
+	}
+	if (has_keys || !process)
+		return read_keys(l, required || is_source, ret, err);
+	r = aws_process_run(process, l->profile, ret, err);
+	return r ? err_wrap(err, r, "AWS profile \"%.80s\": credential_process", l->profile) : 0;
+}
+
+static int assume_role(struct lookup *l, const struct aws_chain *chain, const char *store,
+		       struct aws_keys *keys, struct err *err)
+{
+	CLEANUP(free_str) char *arn = setting(l, NULL, NULL, "role_arn");
+	CLEANUP(free_str) char *external_id = setting(l, NULL, NULL, "external_id");
+	CLEANUP(free_str) char *session = setting(l, NULL, NULL, "role_session_name");
+	struct aws_keys source = *keys;
+	const struct source_credential with = {.access_key = source.access_key,
+					       .secret_key = source.secret_key,
+					       .session_token = source.session_token};
+
+	*keys = (struct aws_keys){0};
+	int r = arn ? aws_chain_assume(chain,
+				       &(struct aws_role){.arn = arn,
+							  .external_id = external_id,
+							  .session = session,
+							  .store = store},
+				       &with, keys, err)
+		    : -ENOMEM;
+	aws_keys_done(&source);
+	return r ? err_wrap(err, r, "AWS profile \"%.80s\"", l->profile) : 0;
+}
+
+/* A source profile's own keys take precedence over its role, so a profile can be its own source. */
+static bool uses_source_profile(const struct lookup *l, bool is_source)
+{
+	return has_setting(l, "role_arn") && has_setting(l, "source_profile") &&
+	       !has_setting(l, "mfa_serial") && !(is_source && has_setting(l, "aws_access_key_id"));
+}
+
+static int find_keys(struct lookup *l, bool required, struct aws_settings *ret, struct err *err)
+{
+	CLEANUP(free_str) char *certificates = NULL;
+	char *sources[SOURCE_PROFILES_MAX] = {0};
+	const char *first = l->profile;
+	size_t depth = 0, len;
+
+	int r = ret->ca_bundle ? text_file_read(ret->ca_bundle, SHARED_FILE_MAX, &certificates, &len) : 0;
+	if (r)
+		return err_set(err, r, "CA bundle %s: %s", ret->ca_bundle, err_text(r));
+	const struct aws_chain chain = {NULL, ret->region ? ret->region : "us-east-1", certificates,
+					aws_chain_getenv};
+	while (!r && uses_source_profile(l, depth > 0)) {
+		if (depth == LENGTH(sources))
+			r = err_set(
+				err, -ELOOP,
+				"AWS profile \"%.80s\": source_profile forms a loop, or a chain of over %d",
+				first, SOURCE_PROFILES_MAX);
+		else if ((sources[depth] = setting(l, NULL, NULL, "source_profile")))
+			l->profile = sources[depth++];
+		else
+			r = -ENOMEM;
+	}
+	if (!r)
+		r = find_own_keys(l, &chain, depth > 0, required, &ret->keys, err);
+	while (depth--) {
+		l->profile = depth ? sources[depth - 1] : first;
+		(void)mem_free(sources[depth]);
+		if (!r)
+			r = assume_role(l, &chain, ret->endpoint, &ret->keys, err);
+	}
+	return r;
+}
+
 int aws_settings_find(const struct url_options *options, struct aws_settings *ret, struct err *err)
 {
 	CLEANUP(text_wipe) char *credentials = NULL;
@@ -113,7 +207,7 @@ int aws_settings_find(const struct url_options *options, struct aws_settings *re
 	const char *named = or_env(or_env(options->profile, "AWS_PROFILE"), "AWS_DEFAULT_PROFILE");
 	size_t len;
 
-	*ret = (struct aws_settings){.region = NULL};
+	*ret = (struct aws_settings){.keys.expiry_ns = INT64_MAX};
 	int r = read_shared_file("AWS_SHARED_CREDENTIALS_FILE", "credentials", &credentials, err);
 	if (!r)
 		r = read_shared_file("AWS_CONFIG_FILE", "config", &config, err);
@@ -142,9 +236,9 @@ int aws_settings_find(const struct url_options *options, struct aws_settings *re
 
 void aws_settings_done(struct aws_settings *s)
 {
-	char *const owned[] = {s->region,     s->endpoint,   s->addressing_style, s->ca_bundle,
-			       s->access_key, s->secret_key, s->session_token};
+	char *const owned[] = {s->region, s->endpoint, s->addressing_style, s->ca_bundle};
 
 	for (size_t i = 0; i < LENGTH(owned); i++)
 		(void)text_wipe(owned[i]);
+	aws_keys_done(&s->keys);
 }

@@ -6,11 +6,12 @@
 #define CLI_UP_AWS_SETTINGS_H
 
 #include "cli/up/url_dataset.h"
+#include "common/source/s3/aws_text.h"
 
 /* Owned strings; NULL: not set. Without keys, the node looks in its environment and asks the machine's identity. */
 struct aws_settings {
 	char *region, *endpoint, *addressing_style, *ca_bundle;
-	char *access_key, *secret_key, *session_token;
+	struct aws_keys keys;
 };
 
 /* 0, or -errno with a message. The caller calls aws_settings_done() either way. */

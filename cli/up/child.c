@@ -55,6 +55,12 @@ static void spare_from_oom(void)
 	(void)fd_close(fd);
 }
 
+static bool change_user(uid_t uid, gid_t gid)
+{
+	return syscall(SYS_setgroups, 0, NULL) == 0 && syscall(SYS_setresgid, gid, gid, gid) == 0 &&
+	       syscall(SYS_setresuid, uid, uid, uid) == 0;
+}
+
 /* Between fork and exec only what is async-signal-safe: threads of gRPC may hold any lock. */
 NORETURN static void become(const struct child *c)
 {
@@ -78,9 +84,7 @@ NORETURN static void become(const struct child *c)
 	int directory_fd = open(directory, O_PATH | O_CLOEXEC);
 	if (c->precious)
 		spare_from_oom();
-	if (c->uid &&
-	    (syscall(SYS_setgroups, 0, NULL) < 0 || syscall(SYS_setresgid, c->gid, c->gid, c->gid) < 0 ||
-	     syscall(SYS_setresuid, c->uid, c->uid, c->uid) < 0))
+	if (c->uid && !change_user(c->uid, c->gid))
 		_exit(126);
 	if (c->program_fd > 0)
 		(void)syscall(SYS_execveat, c->program_fd, "", c->args, environ, AT_EMPTY_PATH);
@@ -183,6 +187,12 @@ static int read_output(int fd, char **ret)
 
 int child_output(char *const *args, unsigned seconds_max, char **ret, int *ret_status)
 {
+	return child_output_as(args, 0, 0, seconds_max, ret, ret_status);
+}
+
+int child_output_as(char *const *args, uid_t uid, gid_t gid, unsigned seconds_max, char **ret,
+		    int *ret_status)
+{
 	int pipe_fds[2];
 
 	if (pipe2(pipe_fds, O_CLOEXEC) < 0)
@@ -194,7 +204,7 @@ int child_output(char *const *args, unsigned seconds_max, char **ret, int *ret_s
 		return -errno;
 	if (pid == 0) {
 		(void)alarm(seconds_max); /* outlives execv() */
-		if (dup2(out, STDOUT_FILENO) >= 0)
+		if (dup2(out, STDOUT_FILENO) >= 0 && (!uid || change_user(uid, gid)))
 			(void)execv(args[0], args);
 		_exit(127);
 	}

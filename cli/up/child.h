@@ -61,6 +61,10 @@ void child_done(struct child *c);
  * caller's, NUL-ended; waitpid()'s status *ret_status (127: it cannot be run). 0 or -errno. */
 MUST_CHECK int child_output(char *const *args, unsigned seconds_max, char **ret, int *ret_status);
 
+/* The same, run as @uid and @gid unless @uid is 0. */
+MUST_CHECK int child_output_as(char *const *args, uid_t uid, gid_t gid, unsigned seconds_max, char **ret,
+			       int *ret_status);
+
 /* "/usr/local/libexec/larder" beside the folder of the running program. 0 or -errno with words. */
 MUST_CHECK int libexec_folder(char ret[PATH_MAX], struct err *err);
 

@@ -225,11 +225,12 @@ static void supervise(struct up *u, int ready_fd)
 	while (!u->stops) {
 		up_ui_supervise(u);
 		(void)!up_turn(u,
-			       u->restore                                     ? RESTORE_MS
-			       : u->o->ui || up_cache_option(u->o, OPTION_S3) ? 1000
-									      : -1,
+			       u->restore                                                         ? RESTORE_MS
+			       : u->o->ui || u->renew_keys_ns || up_cache_option(u->o, OPTION_S3) ? 1000
+												  : -1,
 			       NULL); /* it tells by u->stops */
 		up_s3_refresh(u);
+		up_renew_keys(u);
 		up_hear(u);
 		if (u->restore && !u->stops)
 			u->restore = !up_restore_mounts(u);

@@ -15,11 +15,15 @@
 #include "cli/up/up.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/text_file.h"
+#include "common/source/web/refresher.h"
 
 #define FILE_BYTES_MAX (64u << 20)
 #define TIER_MAX       (100ULL << 30)
+#define URL_DOCUMENT   "files/url.json"
+#define RENEW_RETRY_NS (30 * NS_PER_S)
 
 /* ---- folders ---- */
 
@@ -174,14 +178,49 @@ static int copy_secret(struct up *u, size_t i, struct err *err)
 	return r;
 }
 
+static int make_url_document(struct up *u, char **ret, struct err *err)
+{
+	int64_t expiry_ns;
+	int r = url_dataset_make(&u->o->url, u->o->mount, ret, &expiry_ns, err);
+	int64_t now_ns = clock_wall_ns();
+
+	if (r)
+		return r;
+	if (expiry_ns <= now_ns)
+		return err_set(err, -EACCES, "the keys of the AWS profile have expired already");
+	u->renew_keys_ns =
+		expiry_ns == INT64_MAX ? 0 : MAX(refresher_renew_at(now_ns, expiry_ns), now_ns + NS_PER_S);
+	return 0;
+}
+
 static int add_url(struct up *u, struct err *err)
 {
 	CLEANUP(text_wipe) char *document = NULL;
-	int r = url_dataset_make(&u->o->url, u->o->mount, &document, err);
+	int r = make_url_document(u, &document, err);
 
 	return r ? r
-		 : add_document(u, "files/url.json", "(Dataset for the URL)", document, strlen(document),
-				err);
+		 : add_document(u, URL_DOCUMENT, "(Dataset for the URL)", document, strlen(document), err);
+}
+
+/* The operator ignores hidden files, and must never see one that it cannot read. */
+void up_renew_keys(struct up *u)
+{
+	static const char next[] = "files/.url";
+	CLEANUP(text_wipe) char *document = NULL;
+	struct err err = {0};
+
+	if (!u->renew_keys_ns || clock_wall_ns() < u->renew_keys_ns)
+		return;
+	int r = make_url_document(u, &document, &err);
+	if (!r && (r = fd_write_file(u->run_fd, next, document, strlen(document), 0600)) == 0 &&
+	    (fchownat(u->run_fd, next, u->o->uid, u->o->gid, AT_SYMLINK_NOFOLLOW) < 0 ||
+	     renameat(u->run_fd, next, u->run_fd, URL_DOCUMENT) < 0))
+		r = -errno;
+	if (!r)
+		return;
+	log_write(LOG_ERROR, "cannot renew the keys of the AWS profile", LOG_STR("error", err_words(&err, r)),
+		  NULL);
+	u->renew_keys_ns = clock_wall_ns() + RENEW_RETRY_NS;
 }
 
 static int make_log(struct up *u, struct err *err)

@@ -35,6 +35,7 @@ struct document {
 	cJSON *source;      /* spec.sources[0] */
 	cJSON *credentials; /* the stringData of its Secret, once it has one */
 	char name[NAME_LABEL_MAX + 1];
+	int64_t expiry_ns; /* of its keys */
 	bool out_of_memory;
 };
 
@@ -111,11 +112,12 @@ static int add_aws_settings(struct document *d, cJSON *s3, const struct aws_sett
 		 strcmp(style, "path") == 0      ? "Path"
 		 : strcmp(style, "virtual") == 0 ? "VirtualHost"
 						 : NULL);
-	if (aws->access_key) {
+	if (aws->keys.access_key) {
+		d->expiry_ns = aws->keys.expiry_ns;
 		cJSON *data = add_secret(d, d->source, "secretRef", "aws-profile");
-		add_text(d, data, "AWS_ACCESS_KEY_ID", aws->access_key);
-		add_text(d, data, "AWS_SECRET_ACCESS_KEY", aws->secret_key);
-		add_text(d, data, "AWS_SESSION_TOKEN", aws->session_token);
+		add_text(d, data, "AWS_ACCESS_KEY_ID", aws->keys.access_key);
+		add_text(d, data, "AWS_SECRET_ACCESS_KEY", aws->keys.secret_key);
+		add_text(d, data, "AWS_SESSION_TOKEN", aws->keys.session_token);
 	}
 	if (!aws->ca_bundle)
 		return 0;
@@ -424,9 +426,10 @@ static void describe_gateway(struct document *d, cJSON *spec)
 		add_text(d, add_map(d, spec, "sync"), "mode", "OnDemand");
 }
 
-int url_dataset_make(const struct url_options *options, const char *mount, char **ret, struct err *err)
+int url_dataset_make(const struct url_options *options, const char *mount, char **ret, int64_t *ret_expiry_ns,
+		     struct err *err)
 {
-	struct document d = {.options = options, .mount = mount};
+	struct document d = {.options = options, .mount = mount, .expiry_ns = INT64_MAX};
 	cJSON *list = cJSON_CreateObject();
 
 	add_text(&d, list, "kind", "List");
@@ -448,6 +451,7 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 	add_text(&d, add_map(&d, dataset, "metadata"), "name", options->url ? d.name : "scratch");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
 	*ret = text ? mem_strdup(text) : NULL;
+	*ret_expiry_ns = d.expiry_ns;
 	cJSON_free(text);
 	cJSON_Delete(list);
 	if (r && r != -ENOMEM)

@@ -5,6 +5,7 @@
 #define CLI_UP_URL_DATASET_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
@@ -19,8 +20,9 @@ struct url_options {
 };
 
 /* A document with the Dataset, which is named after the last component of the URL, and the Secrets it needs. @mount is the
- * absolute mount point, or "". 0 with *ret owned by the caller (text_wipe()); -errno with a message. */
+ * absolute mount point, or "". 0 with *ret owned by the caller (text_wipe()),
+ * and in *ret_expiry_ns when its keys expire, since 1970 (INT64_MAX: never); -errno with a message. */
 MUST_CHECK int url_dataset_make(const struct url_options *options, const char *mount, char **ret,
-				struct err *err);
+				int64_t *ret_expiry_ns, struct err *err);
 
 #endif

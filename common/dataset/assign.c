@@ -127,6 +127,11 @@ static bool profile_valid(const char *text)
 	return is_word(text, 128, "-_./@+=,: ");
 }
 
+static bool aws_name_valid(const char *text)
+{
+	return is_word(text, 1224, "-_./@+=,:");
+}
+
 static bool container_valid(const char *text)
 {
 	return is_word(text, 63, "-$") && !strpbrk(text, "ABCDEFGHIJKLMNOPQRSTUVWXYZ");
@@ -228,6 +233,10 @@ static char **text_slot(struct dataset *d, struct dataset_source *s, enum field_
 		return &s->s3.endpoint;
 	case F_PROFILE_NAME:
 		return &s->s3.profile;
+	case F_ROLE_ARN:
+		return &s->s3.role_arn;
+	case F_EXTERNAL_ID:
+		return &s->s3.external_id;
 	case F_CA_SECRET_NAME:
 		return &s->s3.ca_secret;
 	case F_PROXY:
@@ -690,6 +699,10 @@ static int check_store(const struct dataset *d, size_t i, struct err *err)
 			return err_set(err, -EINVAL,
 				       "spec.sources[%zu] has both s3.profile and %s; use only one", i,
 				       s->secret ? "secretRef" : "anonymous: true");
+		if (s->s3.role_arn ? s->anonymous : s->s3.external_id != NULL)
+			return err_set(err, -EINVAL, "spec.sources[%zu].s3.%s", i,
+				       s->s3.role_arn ? "roleArn cannot be combined with anonymous: true"
+						      : "externalId requires roleArn");
 		return 0;
 	case SOURCE_HTTP:
 		return check_http(s, i, err);

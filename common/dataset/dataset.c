@@ -18,9 +18,9 @@ void dataset_list_done(struct dataset_list *l)
 
 static void source_done(struct dataset_source *s)
 {
-	char *const owned[] = {s->mount_path,  s->s3.bucket,  s->s3.prefix,    s->s3.region,
-			       s->s3.endpoint, s->s3.profile, s->s3.ca_secret, s->s3.proxy,
-			       s->http.url,    s->file.path,  s->secret};
+	char *const owned[] = {s->mount_path, s->s3.bucket,    s->s3.prefix,     s->s3.region, s->s3.endpoint,
+			       s->s3.profile, s->s3.ca_secret, s->s3.proxy,      s->http.url,  s->file.path,
+			       s->secret,     s->s3.role_arn,  s->s3.external_id};
 	for (size_t i = 0; i < LENGTH(owned); i++)
 		(void)mem_free(owned[i]);
 	for (size_t i = 0; i < SOURCE_SETTINGS; i++)
@@ -95,6 +95,8 @@ void dataset_source_config(const struct dataset_source *s, const struct secret *
 		       .addressing = s->s3.addressing,
 		       .find_keys = dataset_source_uses_node_identity(s),
 		       .profile = s->s3.profile,
+		       .role_arn = s->s3.role_arn,
+		       .external_id = s->s3.external_id,
 		       .requester_pays = s->s3.requester_pays,
 		       .skip_archived = s->s3.skip_archived,
 		       .proxy = s->s3.proxy},

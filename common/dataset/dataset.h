@@ -45,6 +45,7 @@ struct dataset_source {
 		uint32_t connections;                    /* 0: the source's default */
 		uint64_t requests_per_second, bandwidth; /* 0: no limit */
 		char *profile;                           /* NULL: none */
+		char *role_arn, *external_id;            /* NULL: none */
 		char *ca_secret;                         /* name of a Secret with ca.crt; NULL: none */
 		char *proxy;                             /* NULL: as the environment says */
 		bool requester_pays, skip_archived;

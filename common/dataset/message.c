@@ -54,6 +54,10 @@ static int put_s3(Larder__V1__Source *m, const struct dataset_source *s)
 	if (r == 0)
 		r = put_text(&s3->profile, s->s3.profile);
 	if (r == 0)
+		r = put_text(&s3->role_arn, s->s3.role_arn);
+	if (r == 0)
+		r = put_text(&s3->external_id, s->s3.external_id);
+	if (r == 0)
 		r = put_text(&s3->ca_secret, s->s3.ca_secret);
 	if (r == 0)
 		r = put_text(&s3->proxy, s->s3.proxy);
@@ -483,6 +487,8 @@ static void take_store(struct taking *t, const Larder__V1__Source *m)
 		take_number(t, F_REQUESTER_PAYS, m->s3->requester_pays ? 1 : 0);
 		take_number(t, F_SKIP_ARCHIVED, m->s3->skip_archived ? 1 : 0);
 		take_text(t, F_PROFILE_NAME, m->s3->profile);
+		take_text(t, F_ROLE_ARN, m->s3->role_arn);
+		take_text(t, F_EXTERNAL_ID, m->s3->external_id);
 		take_text(t, F_CA_SECRET_NAME, m->s3->ca_secret);
 		take_text(t, F_PROXY, m->s3->proxy);
 		break;

@@ -280,6 +280,12 @@ char *dataset_trust_domain(const struct dataset *d, size_t source)
 
 	if (!place || s->kind == SOURCE_FILE)
 		return TAKE(place);
+	if (s->s3.role_arn) { /* in front, since the place ends in a prefix of any text */
+		CLEANUP(free_str) char *plain = place;
+		place = mem_printf("role|%s|%s|%s", s->s3.role_arn, or_empty(s->s3.external_id), plain);
+		if (!place)
+			return NULL;
+	}
 	if (s->kind == SOURCE_PVC)
 		return mem_printf("%s|namespace|%s", place, d->namespace_);
 	if (dataset_source_uses_node_identity(s))

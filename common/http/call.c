@@ -33,6 +33,12 @@ static CURLcode set_up(CURL *e, const struct http_call *q, struct curl_slist *he
 	(void)curl_easy_setopt(e, CURLOPT_HTTPHEADER, headers);
 	if (q->no_proxy)
 		(void)curl_easy_setopt(e, CURLOPT_NOPROXY, "*");
+	if (rc == CURLE_OK && q->proxy)
+		rc = curl_easy_setopt(e, CURLOPT_PROXY, q->proxy);
+	if (rc == CURLE_OK && q->aws_scope &&
+	    (rc = curl_easy_setopt(e, CURLOPT_AWS_SIGV4, q->aws_scope)) == CURLE_OK &&
+	    (rc = curl_easy_setopt(e, CURLOPT_USERNAME, q->access_key)) == CURLE_OK)
+		rc = curl_easy_setopt(e, CURLOPT_PASSWORD, q->secret_key);
 	if (rc == CURLE_OK && q->body)
 		rc = curl_easy_setopt(e, CURLOPT_COPYPOSTFIELDS, q->body);
 	if (rc == CURLE_OK)
@@ -47,7 +53,9 @@ int http_call_run(const struct http_call *q, struct http_reply *ret, struct err 
 	char words[CURL_ERROR_SIZE] = "";
 	CURL *e = curl_easy_init();
 	struct curl_slist *headers =
-		curl_slist_append(NULL, q->json ? "Content-Type: application/json" : "Expect:");
+		curl_slist_append(NULL, q->json        ? "Content-Type: application/json"
+					: q->aws_scope ? "Content-Type: application/x-www-form-urlencoded"
+						       : "Expect:");
 	struct http_guard_use use = {.guard = q->guard};
 
 	ret->len = 0;

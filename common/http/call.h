@@ -15,6 +15,9 @@ struct http_call {
 	const char *header, *body; /* NULL: none */
 	bool json;                 /* the body is JSON, not a form */
 	const char *ca_pem;
+	const char *aws_scope, *access_key,
+		*secret_key; /* signs it for "aws:amz:REGION:SERVICE"; NULL: unsigned */
+	const char *proxy;   /* NULL: as the environment says */
 	long time_ms;
 	bool no_proxy;
 	const struct http_guard *guard; /* required if the URL comes from a Dataset */

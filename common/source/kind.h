@@ -91,6 +91,7 @@ struct source {
 	uint64_t noticed[SOURCE_NOTICE_KINDS];             /* the same; counts of the latest listing alone */
 	_Atomic uint64_t requests, retries, hedges, errors, bytes, denied, first_byte_ns_sum,
 		first_byte_count;
+	_Atomic uint64_t by_kind[SOURCE_REQUEST_KINDS];
 };
 
 /* One receiving thread. source_loop_new() makes an array of them. */

@@ -321,6 +321,8 @@ void source_stats_get(struct source *s, struct source_stats *ret)
 				     .too_long = source_notice_get(s, SOURCE_NOTICE_TOO_LONG).count};
 	for (; s; s = s->next_shard) {
 		ret->requests += atomic_load(&s->requests);
+		for (size_t i = 0; i < SOURCE_REQUEST_KINDS; i++)
+			ret->by_kind[i] += atomic_load(&s->by_kind[i]);
 		ret->retries += atomic_load(&s->retries);
 		ret->hedges += atomic_load(&s->hedges);
 		ret->errors += atomic_load(&s->errors);

@@ -136,7 +136,8 @@ struct source_config {
 		enum source_addressing addressing; /* AUTO: path style where an endpoint is given */
 		bool find_keys; /* the credential has none: they are looked for where this machine keeps them */
 		const char *profile; /* with find_keys: of the shared files; NULL: the whole chain */
-		const char *proxy;   /* URL of an HTTP proxy; NULL: as the environment says */
+		const char *role_arn, *external_id; /* a role to assume with those keys; NULL: none */
+		const char *proxy;                  /* URL of an HTTP proxy; NULL: as the environment says */
 		bool requester_pays;
 		bool skip_archived; /* listings leave out archived objects */
 	} s3;
@@ -162,11 +163,22 @@ struct source_config {
 };
 
 /* Counters of a source since it was made; monotonic. */
+/* Stores bill requests by these kinds. */
+enum source_request_kind {
+	SOURCE_REQUEST_GET,
+	SOURCE_REQUEST_HEAD,
+	SOURCE_REQUEST_LIST,
+	SOURCE_REQUEST_WRITE, /* PUT, POST and PATCH */
+	SOURCE_REQUEST_DELETE,
+	SOURCE_REQUEST_KINDS
+};
+
 struct source_stats {
-	uint64_t requests, retries, errors; /* requests sent; repeated; operations that failed */
-	uint64_t hedges;                    /* second requests beside a slow first one */
-	uint64_t bytes;                     /* body bytes delivered */
-	uint64_t denied;                    /* operations that ended in -EACCES */
+	uint64_t by_kind[SOURCE_REQUEST_KINDS]; /* HTTP requests sent */
+	uint64_t requests, retries, errors;     /* requests sent; repeated; operations that failed */
+	uint64_t hedges;                        /* second requests beside a slow first one */
+	uint64_t bytes;                         /* body bytes delivered */
+	uint64_t denied;                        /* operations that ended in -EACCES */
 	uint64_t
 		left_out; /* by the last listing of a file source: sockets, pipes, devices, links as the source says */
 	uint64_t too_long; /* the same: names whose path is longer than a key may be */

@@ -78,10 +78,13 @@ def test_a_directory_or_a_file(path, names, instance, folder):
     (["http://me:pw@127.0.0.1:1/"], "must not contain a user name"),
     (["s3://bucket", "--profile", "none"], 'AWS profile "none" is not in'),
     (["s3://bucket", "--profile", "sso"], "aws configure export-credentials"),
+    (["s3://bucket", "--profile", "loop"], "source_profile forms a loop"),
+    (["s3://bucket", "--profile", "process"], "credential_process: its output is not a JSON object"),
     (["s3://a b"], "is not the name of a bucket"),
 ])
 def test_mistakes(words, message, instance, folder):
-    write(folder / ".aws/config", b"[profile sso]\nsso_session = x\n")
+    write(folder / ".aws/config", b"[profile sso]\nsso_session = x\n[profile loop]\nrole_arn = r\nsource_profile = loop\n"
+                                  b"[profile process]\ncredential_process = echo {\n")
     done = instance.daemon(*words, cwd=folder, env=environment(folder, AWS_ENDPOINT_URL="http://127.0.0.1:1"))
     assert done.returncode == 1 and message in done.stderr, done.stderr
     assert leftovers(instance) == []

@@ -7,6 +7,7 @@ import requests
 
 from harness import free_port, s3_dataset, wait_for
 from test_gateway import KEY_FILE, client, error_of, get, serve
+from writable import writable
 
 SCRATCH = json.dumps({"apiVersion": "larder.dev/v1alpha1", "kind": "Dataset", "metadata": {"name": "data"},
                       "spec": {"write": {"mode": "Scratch", "replicas": 1}}})
@@ -18,6 +19,22 @@ def audit(instance):
 
 def problems(instance):
     return " ".join(problem["message"] for problem in instance.json("top")["problems"])
+
+
+def test_store_requests_are_counted_by_kind(instance, origin):
+    def counts():
+        return {kind: instance.metric("larder_dataset_store_requests_total", kind=kind)
+                for kind in ("get", "head", "list", "write", "delete")}
+
+    origin.put("stored", b"1")
+    origin.reset()
+    s3 = serve(instance, writable(origin, "WriteThrough"))
+    assert get(s3, "stored") == b"1"
+    s3.list_objects_v2(Bucket="data")
+    s3.put_object(Bucket="data", Key="new", Body=b"2")
+    s3.delete_object(Bucket="data", Key="stored")
+    assert all(counts().values()), counts()
+    wait_for("the store to count as many", lambda: sum(counts().values()) == origin.stats()["requests"])
 
 
 def test_the_audit_log_and_the_metrics_name_operations_and_keys(instance):

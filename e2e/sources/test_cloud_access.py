@@ -1,5 +1,6 @@
 """Identities, errors, URLs and the address guard of GCS, Azure, HDFS and Hugging Face sources. All servers are on loopback."""
 
+import base64
 import json
 import os
 import re
@@ -112,6 +113,20 @@ def test_hdfs_fails_over(serve, instance):
     instance.cli("sync", "data", check=0)
     assert contents(instance) == nodes[0].objects
     assert "2 entries" in doctor(instance)
+
+
+def test_knox_gets_the_password_and_other_servers_do_not(serve, instance):
+    def knox(r):
+        if r.headers["Authorization"] != "Basic " + base64.b64encode(b"me:p:w").decode():
+            return r.reply(401)
+        if r.key == "far" and r.query["op"] == "OPEN":
+            return r.reply(307, location=f"{other.url}{r.path}&namenoderpcaddress=nn")
+        return fake_clouds.hdfs(r)  # which redirects to itself
+
+    objects = {"near": b"1", "far": b"2"}
+    other = serve(objects, lambda r: r.reply(400) if r.headers["Authorization"] else fake_clouds.hdfs(r))
+    instance.start(document({**source("hdfs", serve(objects, knox).url), "secret": {"username": "me", "password": "p:w"}}))
+    assert contents(instance) == objects
 
 
 def test_hub_downloads_reuse_the_cdn_url_until_it_expires_and_survive_commits(serve, instance):

@@ -192,11 +192,26 @@ static void read_head(const struct web_op *op, struct response *head)
 
 /* ---- credentials and errors ---- */
 
-/* The NameNode itself puts the credentials into a redirect. */
+static bool is_at_name_node(const struct web_fetch *f)
+{
+	size_t at = 0;
+
+	do {
+		const char *node = f->source->origin + at;
+		CLEANUP(free_str) char *url = mem_printf("%.*s/", (int)strcspn(node, " "), node);
+		if (url && http_url_same_origin(f->url, url))
+			return true;
+	} while ((at = next_name_node(f->source, at)));
+	return false;
+}
+
+/* The NameNode itself puts the credentials into a redirect. Knox redirects to itself, and wants the password again. */
 static int sign(struct web_fetch *f)
 {
 	const char *token = f->credential->token, *user = rest_of(f->source)->setting[SOURCE_ACCOUNT];
 
+	if (f->credential->username)
+		return is_at_name_node(f) ? web_fetch_basic_auth(f) : 0;
 	if (f->redirect || (!token && !*user))
 		return 0;
 	CLEANUP(text_wipe) char *value = http_url_escape(token ? token : user);
@@ -262,8 +277,11 @@ static int lookup(struct web_source *web, const struct credential *given, struct
 	int rc;
 
 	if (!given->store[STORE_KEY_KEYTAB])
-		return credential_new(
-			&(struct source_credential){.token = given->token, .ca_pem = given->ca_pem}, ret);
+		return credential_new(&(struct source_credential){.username = given->username,
+								  .password = given->password,
+								  .token = given->token,
+								  .ca_pem = given->ca_pem},
+				      ret);
 	*ret_expiry_ns = clock_wall_ns() + TOKEN_LIFE_NS;
 	do
 		rc = get_delegation_token(web, at, given, ret, err);
@@ -286,7 +304,8 @@ static const struct rest_remedy remedies[] = {
 	{"PathIsNotEmptyDirectoryException", 0, REST_BY_STATUS, "the directory has entries"},
 	{"DSQuotaExceededException", 0, REST_BY_STATUS, "raise the space quota"},
 	{"NSQuotaExceededException", 0, REST_BY_STATUS, "raise the name quota"},
-	{NULL, 401, REST_LOG_IN, "set hdfs.user or, with Kerberos, a Secret with a keytab"},
+	{NULL, 401, REST_LOG_IN,
+	 "set hdfs.user, or a Secret with a keytab (Kerberos) or a username and password (Knox)"},
 	{NULL, 403, REST_LOG_IN, "check the keytab or token in the Secret"},
 	{NULL, 404, REST_BY_STATUS, "check hdfs.path, and that hdfs.nameNodes has the HTTP port"},
 	{0},

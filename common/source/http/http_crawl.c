@@ -585,6 +585,7 @@ void http_crawl_start(struct web_op *op)
 		struct worker *w = &c->workers[c->worker_count];
 		w->crawl = c;
 		web_fetch_init(&w->fetch, web_source_of(op), &crawl_ops, w);
+		w->fetch.is_listing = true;
 		w->fetch.subject = "";
 	}
 	if (begin(c) < 0) {

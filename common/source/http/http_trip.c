@@ -1,6 +1,5 @@
 /* The way of one request: credentials, redirects, and what statuses mean. */
 #include <errno.h>
-#include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -15,23 +14,6 @@ void http_trip_done(struct http_trip *trip)
 
 /* ---- requests ---- */
 
-static char *basic(const struct credential *c)
-{
-	CLEANUP(free_str) char *pair = mem_printf("%s:%s", c->username, c->password ? c->password : "");
-	size_t len = pair ? strlen(pair) : 0;
-	CLEANUP(free_str) char *code = pair ? mem_alloc((len + 2) / 3 * 4 + 1) : NULL;
-	char *line = NULL;
-
-	if (code) {
-		(void)EVP_EncodeBlock((uint8_t *)code, (const uint8_t *)pair, (int)len);
-		line = mem_printf("Authorization: Basic %s", code);
-		explicit_bzero(code, strlen(code));
-	}
-	if (pair)
-		explicit_bzero(pair, len);
-	return line;
-}
-
 /* A credential goes to the server it was given for, and to no other that one leads to. */
 static int add_credential(const struct http_site *site, const struct http_trip *trip, struct web_fetch *f)
 {
@@ -39,7 +21,8 @@ static int add_credential(const struct http_site *site, const struct http_trip *
 
 	if ((!c->username && !c->token) || !http_url_same_origin(trip->url, site->base))
 		return 0;
-	return web_fetch_header(f, c->token ? mem_printf("Authorization: Bearer %s", c->token) : basic(c));
+	return c->token ? web_fetch_header(f, mem_printf("Authorization: Bearer %s", c->token))
+			: web_fetch_basic_auth(f);
 }
 
 int http_trip_request(const struct http_site *site, struct http_trip *trip, struct web_fetch *f, char *url)

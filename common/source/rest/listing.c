@@ -295,6 +295,7 @@ void rest_list_start(struct web_op *op)
 	l->cursor_count = count;
 	for (struct cursor *c = l->cursors; c < l->cursors + count; c++) {
 		web_fetch_init(&c->fetch, web_source_of(op), &ops, op);
+		c->fetch.is_listing = true;
 		c->fetch.data = c;
 		c->page.shallow = op->kind == WEB_LIST && op->want.list.shallow;
 	}

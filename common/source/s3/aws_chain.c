@@ -11,6 +11,7 @@
 
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/text_file.h"
 #include "common/http/call.h"
 #include "common/source/s3/aws_partition.h"
 #include "common/source/web/http_url.h"
@@ -60,27 +61,38 @@ struct web_identity {
 	long time_ms;
 };
 
-static int exchange(const struct aws_chain *c, const struct web_identity *w, struct aws_keys *ret,
-		    struct err *err)
+static char *sts_url(const struct aws_chain *c, const char *role)
 {
-	const char *given = var(c, "AWS_ENDPOINT_URL_STS"), *region = aws_sts_region(w->role, c->region);
-	CLEANUP(free_str)
-	char *url = given ? mem_printf("%s/", given)
-			  : mem_printf("https://sts.%s.%s/", region, aws_dns_suffix(region));
-	CLEANUP(free_str) char *body = sts_body(w->role, w->session, w->token);
+	const char *given = var(c, "AWS_ENDPOINT_URL_STS"), *region = aws_sts_region(role, c->region);
+
+	return given ? mem_printf("%s/", given)
+		     : mem_printf("https://sts.%s.%s/", region, aws_dns_suffix(region));
+}
+
+static int call_sts(const struct http_call *q, const char *step, struct aws_keys *ret, struct err *err)
+{
 	CLEANUP(http_reply_free) struct http_reply *a = mem_calloc(1, sizeof *a);
-	if (!url || !body || !a)
+
+	if (!q->url || !q->body || !a)
 		return -ENOMEM;
-	const struct http_call q = {
-		.method = "POST", .url = url, .body = body, .ca_pem = c->ca_pem, .time_ms = w->time_ms};
-	int rc = http_call_run(&q, a, err);
-	explicit_bzero(body, strlen(body));
+	int rc = http_call_run(q, a, err);
 	if (rc == 0)
 		rc = aws_sts_parse(a->text, a->len, ret, err);
 	if (rc < 0 && (a->status >= 500 || a->status == 429 || strstr(a->text, "<Code>Throttling") ||
 		       strstr(a->text, "<Code>IDPCommunicationError")))
 		rc = -ERR_UNREACHABLE;
-	return rc < 0 ? err_wrap(err, rc, "web identity: STS at %.100s: HTTP %ld", url, a->status) : 0;
+	return rc < 0 ? err_wrap(err, rc, "%s: STS at %.100s: HTTP %ld", step, q->url, a->status) : 0;
+}
+
+static int exchange(const struct aws_chain *c, const struct web_identity *w, struct aws_keys *ret,
+		    struct err *err)
+{
+	CLEANUP(free_str) char *url = sts_url(c, w->role);
+	CLEANUP(text_wipe) char *body = sts_body(w->role, w->session, w->token);
+	const struct http_call q = {
+		.method = "POST", .url = url, .body = body, .ca_pem = c->ca_pem, .time_ms = w->time_ms};
+
+	return call_sts(&q, "web identity", ret, err);
 }
 
 static int from_web_identity(const struct aws_chain *c, const char *role, const char *file,
@@ -105,6 +117,49 @@ int aws_chain_exchange(const char *role, const char *token, const char *region, 
 
 	c.region = own ? own : region;
 	return exchange(&c, &(struct web_identity){role, NULL, token, time_ms}, ret, err);
+}
+
+/* ---- roles ---- */
+
+static char *assume_role_body(const struct aws_role *role)
+{
+	CLEANUP(free_str) char *arn = http_url_escape(role->arn);
+	CLEANUP(free_str) char *session = http_url_escape(role->session ? role->session : "larder");
+	CLEANUP(free_str) char *id = http_url_escape(role->external_id ? role->external_id : "");
+
+	return arn && session && id
+		       ? mem_printf("Action=AssumeRole&Version=2011-06-15&RoleArn=%s&RoleSessionName=%s%s%s",
+				    arn, session, *id ? "&ExternalId=" : "", id)
+		       : NULL;
+}
+
+int aws_chain_assume(const struct aws_chain *c, const struct aws_role *role,
+		     const struct source_credential *keys, struct aws_keys *ret, struct err *err)
+{
+	bool at_store = role->store && !var(c, "AWS_ENDPOINT_URL_STS") && !strstr(role->store, ".amazonaws.");
+	CLEANUP(free_str) char *url = at_store ? mem_printf("%s/", role->store) : sts_url(c, role->arn);
+	CLEANUP(free_str) char *body = assume_role_body(role);
+	CLEANUP(free_str)
+	char *scope =
+		mem_printf("aws:amz:%s:sts", at_store ? c->region : aws_sts_region(role->arn, c->region));
+	CLEANUP(text_wipe)
+	char *token =
+		keys->session_token ? mem_printf("X-Amz-Security-Token: %s", keys->session_token) : NULL;
+	const struct http_call q = {.method = "POST",
+				    .url = url,
+				    .header = token,
+				    .body = body,
+				    .ca_pem = c->ca_pem,
+				    .aws_scope = scope,
+				    .access_key = keys->access_key,
+				    .secret_key = keys->secret_key,
+				    .proxy = role->proxy,
+				    .time_ms = STS_TIME_MS,
+				    .guard = at_store || role->proxy ? role->guard : NULL};
+
+	if (!keys->access_key || !keys->secret_key)
+		return err_set(err, -EACCES, "AssumeRole needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+	return scope && (token || !keys->session_token) ? call_sts(&q, "AssumeRole", ret, err) : -ENOMEM;
 }
 
 /* ---- shared files ---- */

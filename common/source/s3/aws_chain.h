@@ -17,7 +17,9 @@
 
 #include "common/base/attr.h"
 #include "common/base/err.h"
+#include "common/http/guard.h"
 #include "common/source/s3/aws_text.h"
+#include "common/source/source.h"
 
 struct aws_chain {
 	const char *profile, *region;         /* profile NULL: see above; region: of STS */
@@ -33,6 +35,17 @@ MUST_CHECK int aws_chain_find(const struct aws_chain *c, struct aws_keys *ret, s
  * Returns as aws_chain_find(). */
 MUST_CHECK int aws_chain_exchange(const char *role, const char *token, const char *region, long time_ms,
 				  struct aws_keys *ret, struct err *err);
+
+struct aws_role {
+	const char *arn, *external_id, *session; /* the last two may be NULL */
+	const char *store; /* the S3 endpoint, or NULL. Other stores than Amazon's answer STS calls there. */
+	const char *proxy; /* NULL: as the environment says */
+	const struct http_guard *guard; /* for those two, if they come from a Dataset */
+};
+
+/* Exchanges @keys for those of @role. Returns as aws_chain_find(). */
+MUST_CHECK int aws_chain_assume(const struct aws_chain *c, const struct aws_role *role,
+				const struct source_credential *keys, struct aws_keys *ret, struct err *err);
 
 /* Whether the container token may be sent to @url: https, or http to loopback or to the ECS or EKS agent. Pure. */
 bool aws_container_url_allowed(const char *url);

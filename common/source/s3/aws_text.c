@@ -143,7 +143,9 @@ static int64_t parse_time(const char *text)
 
 	if (!rest || tm.tm_year < 70 || tm.tm_year > 300)
 		return 0;
-	return (int64_t)timegm(&tm) * NS_PER_S;
+	struct tm zone = {0};
+	(void)strptime(rest + strspn(rest, ".0123456789"), "%z", &zone);
+	return MAX((int64_t)timegm(&tm) - zone.tm_gmtoff, 0) * NS_PER_S;
 }
 
 static bool plain(const char *value)
@@ -182,6 +184,26 @@ int aws_metadata_parse(const char *text, size_t len, struct aws_keys *ret, struc
 	for (size_t i = 0; i < LENGTH(names); i++)
 		values[i] = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(j, names[i]));
 	int rc = make_keys(values[0], values[1], values[2], values[3], ret, err);
+	cJSON_Delete(j);
+	return rc;
+}
+
+int aws_process_parse(const char *text, size_t len, struct aws_keys *ret, struct err *err)
+{
+	cJSON *j = cJSON_ParseWithLength(text, len);
+	const char *names[] = {"AccessKeyId", "SecretAccessKey", "SessionToken", "Expiration"}, *values[4];
+
+	for (size_t i = 0; i < LENGTH(names); i++)
+		values[i] = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(j, names[i]));
+	bool has_token = values[2] && *values[2];
+	int rc = cJSON_GetNumberValue(cJSON_GetObjectItemCaseSensitive(j, "Version")) == 1
+			 ? make_keys(values[0], values[1], has_token ? values[2] : "-",
+				     values[3] ? values[3] : "2000-01-01T00:00:00Z", ret, err)
+			 : err_set(err, -ERR_CORRUPT, "its output is not a JSON object with \"Version\": 1");
+	if (rc == 0 && !has_token)
+		ret->session_token = wipe(ret->session_token);
+	if (rc == 0 && !values[3])
+		ret->expiry_ns = INT64_MAX;
 	cJSON_Delete(j);
 	return rc;
 }

@@ -38,7 +38,10 @@ MUST_CHECK int aws_profile_parse(const char *text, size_t len, const char *name,
 /* The JSON of instance metadata. 0 with *ret owned by the caller; -ERR_CORRUPT with words, -ENOMEM. */
 MUST_CHECK int aws_metadata_parse(const char *text, size_t len, struct aws_keys *ret, struct err *err);
 
-/* The XML of AssumeRoleWithWebIdentity; a refusal is -EACCES with its code and message. */
+/* The JSON that a credential_process prints. Returns as aws_metadata_parse(). */
+MUST_CHECK int aws_process_parse(const char *text, size_t len, struct aws_keys *ret, struct err *err);
+
+/* The XML of AssumeRole and AssumeRoleWithWebIdentity; a refusal is -EACCES with its code and message. */
 MUST_CHECK int aws_sts_parse(const char *text, size_t len, struct aws_keys *ret, struct err *err);
 
 #endif

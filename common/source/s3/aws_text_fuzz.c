@@ -1,5 +1,5 @@
 /*
- * Shared files, the JSON of instance metadata, the XML of STS: each input is tried as all three.
+ * Shared files, the JSON of instance metadata and of a credential_process, the XML of STS: each input is tried as all.
  *
  * Decoders: common/source/s3/aws_text.c
  */
@@ -21,6 +21,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	aws_profile_done(&p);
 	if (aws_metadata_parse(text, size, &k, NULL) == 0)
 		CHECK(k.access_key && k.secret_key && k.session_token && k.expiry_ns > 0);
+	aws_keys_done(&k);
+	if (aws_process_parse(text, size, &k, NULL) == 0)
+		CHECK(k.access_key && k.secret_key);
 	aws_keys_done(&k);
 	if (aws_sts_parse(text, size, &k, NULL) == 0)
 		CHECK(k.access_key && k.secret_key && k.session_token && k.expiry_ns > 0);

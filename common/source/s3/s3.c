@@ -294,8 +294,10 @@ static void s3_done(struct web_source *web)
 
 	mem_free(s->bucket);
 	mem_free(s->prefix);
-	mem_free(s->profile);
-	mem_free(s->sts_region);
+	char *const login[] = {s->login.profile,     s->login.region,   s->login.role_arn,
+			       s->login.external_id, s->login.endpoint, s->login.proxy};
+	for (size_t i = 0; i < LENGTH(login); i++)
+		mem_free(login[i]);
 	s3_place_done(&s->place);
 }
 
@@ -311,26 +313,62 @@ static const struct web_kind s3_kind = {
 	.may_decompress = true,
 };
 
+static struct source_credential as_credential(const struct aws_keys *keys, const char *ca_pem)
+{
+	return (struct source_credential){.access_key = keys->access_key,
+					  .secret_key = keys->secret_key,
+					  .session_token = keys->session_token,
+					  .ca_pem = ca_pem};
+}
+
 static int find_keys(struct web_source *web, const struct credential *given, struct credential **ret,
 		     int64_t *ret_expiry_ns, struct err *err)
 {
 	const struct s3_source *s = CONTAINER_OF(web, struct s3_source, web);
-	const struct aws_chain chain = {.profile = *s->profile ? s->profile : NULL,
-					.region = s->sts_region,
-					.ca_pem = given->ca_pem,
-					.env = aws_chain_getenv};
-	struct aws_keys keys = {0};
-	int rc = aws_chain_find(&chain, &keys, err);
-	const struct source_credential found = {.access_key = keys.access_key,
-						.secret_key = keys.secret_key,
-						.session_token = keys.session_token,
-						.ca_pem = given->ca_pem};
+	const struct s3_login *l = &s->login;
+	const struct aws_chain chain = {
+		.profile = l->profile, .region = l->region, .ca_pem = given->ca_pem, .env = aws_chain_getenv};
+	const struct aws_role role = {.arn = l->role_arn,
+				      .external_id = l->external_id,
+				      .store = l->endpoint,
+				      .proxy = l->proxy,
+				      .guard = &web->guard};
+	struct source_credential found = {.access_key = given->access_key,
+					  .secret_key = given->secret_key,
+					  .session_token = given->session_token};
+	struct aws_keys own = {0}, assumed = {0};
+	int rc = 0;
 
+	if (s->uses_node_keys && (rc = aws_chain_find(&chain, &own, err)) == 0)
+		found = as_credential(&own, given->ca_pem);
+	if (rc == 0 && role.arn && (rc = aws_chain_assume(&chain, &role, &found, &assumed, err)) == 0)
+		found = as_credential(&assumed, given->ca_pem);
 	if (rc == 0)
 		rc = credential_new(&found, ret);
-	*ret_expiry_ns = keys.expiry_ns;
-	aws_keys_done(&keys);
+	*ret_expiry_ns = role.arn ? assumed.expiry_ns : own.expiry_ns;
+	aws_keys_done(&own);
+	aws_keys_done(&assumed);
 	return rc;
+}
+
+static int set_up_login(struct s3_source *s, const struct source_config *config)
+{
+	const struct {
+		char **copy;
+		const char *text;
+	} settings[] = {{&s->login.profile, config->s3.profile},
+			{&s->login.region, s->place.region},
+			{&s->login.role_arn, config->s3.role_arn},
+			{&s->login.external_id, config->s3.external_id},
+			{&s->login.endpoint, s->place.amazon ? NULL : config->s3.endpoint},
+			{&s->login.proxy, config->s3.proxy}};
+
+	s->uses_node_keys = config->s3.find_keys;
+	for (size_t i = 0; i < LENGTH(settings); i++)
+		if (settings[i].text && *settings[i].text &&
+		    !(*settings[i].copy = mem_strdup(settings[i].text)))
+			return -ENOMEM;
+	return refresher_attach(&s->web, find_keys);
 }
 
 int source_s3_new(struct source_loop *loop, const struct source_config *config, struct source **ret,
@@ -353,11 +391,8 @@ int source_s3_new(struct source_loop *loop, const struct source_config *config, 
 	s->prefix = mem_strdup(s->place.prefix);
 	if (rc == 0 && (!s->bucket || !s->prefix))
 		rc = -ENOMEM;
-	if (rc == 0 && config->s3.find_keys) {
-		s->profile = mem_strdup(config->s3.profile ? config->s3.profile : "");
-		s->sts_region = mem_strdup(s->place.region);
-		rc = s->profile && s->sts_region ? refresher_attach(&s->web, find_keys) : -ENOMEM;
-	}
+	if (rc == 0 && (config->s3.find_keys || config->s3.role_arn))
+		rc = set_up_login(s, config);
 	if (rc < 0) {
 		web_source_done(&s->web);
 		mem_free(s);

@@ -30,7 +30,10 @@ struct s3_source {
 		S3_VERSIONS_READABLE
 	} versions; /* as of the last probe; loop thread */
 	bool requester_pays, skip_archived, is_queue;
-	char *profile, *sts_region; /* for looking up the node's keys; else NULL */
+	bool uses_node_keys;
+	struct s3_login {
+		char *profile, *region, *role_arn, *external_id, *endpoint, *proxy; /* owned; NULL: none */
+	} login; /* for the refresher's thread */
 };
 
 /* The source that an operation is of. */

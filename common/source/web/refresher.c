@@ -91,6 +91,7 @@ static bool same_credential(const struct credential *a, const struct credential 
 {
 	return same_text(a->access_key, b->access_key) && same_text(a->secret_key, b->secret_key) &&
 	       same_text(a->session_token, b->session_token) && same_text(a->token, b->token) &&
+	       same_text(a->username, b->username) && same_text(a->password, b->password) &&
 	       same_text(a->ca_pem, b->ca_pem);
 }
 

@@ -6,8 +6,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/base64.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/base/text_file.h"
 #include "common/source/web/http_url.h"
 #include "common/source/web/refresher.h"
 #include "common/source/web/web.h"
@@ -58,6 +60,17 @@ struct credential *web_credential_now(struct web_source *s)
 	return c;
 }
 
+static enum source_request_kind request_kind(const struct web_fetch *f)
+{
+	const char *method = f->head_only ? "HEAD" : f->method ? f->method : "GET";
+
+	if (strcmp(method, "GET") == 0)
+		return f->is_listing ? SOURCE_REQUEST_LIST : SOURCE_REQUEST_GET;
+	return strcmp(method, "HEAD") == 0     ? SOURCE_REQUEST_HEAD
+	       : strcmp(method, "DELETE") == 0 ? SOURCE_REQUEST_DELETE
+					       : SOURCE_REQUEST_WRITE;
+}
+
 static int on_request(struct http_transfer *t, struct http_request *ret)
 {
 	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
@@ -72,6 +85,7 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 	if (!f->retry.deadline_ns)
 		retry_excuse(&f->retry, f->sent_ns); /* the time in the queue does not count */
 	int rc = f->ops->request(f);
+	atomic_fetch_add(&f->source->base.by_kind[request_kind(f)], rc == 0);
 	f->redirects = f->redirect ? f->redirects + 1 : 0;
 	f->redirect = mem_free(f->redirect);
 	ret->head = f->head_only;
@@ -329,6 +343,15 @@ bool web_fetch_redirected(const struct web_fetch *f)
 	int status = f->head.status;
 
 	return status == 301 || status == 302 || status == 303 || status == 307 || status == 308;
+}
+
+int web_fetch_basic_auth(struct web_fetch *f)
+{
+	const struct credential *c = f->credential;
+	CLEANUP(text_wipe) char *pair = mem_printf("%s:%s", c->username, c->password ? c->password : "");
+	CLEANUP(text_wipe) char *code = pair ? base64_encode(pair, strlen(pair), false) : NULL;
+
+	return web_fetch_header(f, code ? mem_printf("Authorization: Basic %s", code) : NULL);
 }
 
 int web_fetch_follow(struct web_fetch *f, enum web_verdict *ret)

@@ -78,8 +78,9 @@ struct web_fetch {
 	void *data;          /* its owner's */
 	const char *subject; /* what errors name; borrowed until done() */
 	bool head_only;      /* HEAD */
-	bool enough;         /* set by body() with HTTP_ABORTED: the rest is not wanted, that is no error */
-	bool was_paused;     /* set when the body waits for the sink or for bandwidth; the owner resets it */
+	bool is_listing;
+	bool enough;     /* set by body() with HTTP_ABORTED: the rest is not wanted, that is no error */
+	bool was_paused; /* set when the body waits for the sink or for bandwidth; the owner resets it */
 	int64_t sent_ns, wall_ns;
 	struct response head;
 	uint8_t *error_body; /* RESPONSE_ERROR_MAX bytes, once there was an error */
@@ -146,6 +147,9 @@ void web_fetch_resume(struct web_fetch *f);
 /* From request(): takes over @url, a header line. NULL: out of memory. 0 or -ENOMEM. */
 MUST_CHECK int web_fetch_url(struct web_fetch *f, char *url);
 MUST_CHECK int web_fetch_header(struct web_fetch *f, char *line);
+
+/* Adds the header for the username and password of f->credential. 0 or -ENOMEM. */
+MUST_CHECK int web_fetch_basic_auth(struct web_fetch *f);
 
 /* The rest of the header line of this try that starts with @name, borrowed; NULL if there is none. */
 const char *web_fetch_find_header(const struct web_fetch *f, const char *name);

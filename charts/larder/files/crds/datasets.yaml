@@ -126,6 +126,16 @@ spec:
                             type: string
                             maxLength: 128
                             pattern: "^[-_./@+=,: A-Za-z0-9]+$"
+                          roleArn:
+                            description: "IAM role to assume with the source's credentials. It is letters, digits and -_./@+=,:."
+                            type: string
+                            maxLength: 1224
+                            pattern: "^[-_./@+=,:A-Za-z0-9]+$"
+                          externalId:
+                            description: "External id that the role's trust policy asks for. It is letters, digits and -_./@+=,:."
+                            type: string
+                            maxLength: 1224
+                            pattern: "^[-_./@+=,:A-Za-z0-9]+$"
                           caSecretRef:
                             description: Secret whose ca.crt is trusted in addition to the system's CA certificates.
                             type: object
@@ -162,6 +172,9 @@ spec:
                           skipArchived:
                             description: Leave out objects in the storage classes GLACIER and DEEP_ARCHIVE.
                             type: boolean
+                        x-kubernetes-validations:
+                          - rule: "!has(self.externalId) || has(self.roleArn)"
+                            message: externalId requires roleArn
                       file:
                         description: A directory on the node.
                         type: object
@@ -383,6 +396,8 @@ spec:
                         message: "a source has s3.profile or one of secretRef and anonymous: true, not both"
                       - rule: "!has(self.serviceAccountName) || (has(self.s3) && !has(self.s3.profile) || has(self.gcs) || has(self.azure)) && !has(self.secretRef) && !(has(self.anonymous) && self.anonymous)"
                         message: "serviceAccountName requires s3, gcs or azure, and cannot be combined with secretRef, s3.profile or anonymous: true"
+                      - rule: "!has(self.s3) || !has(self.s3.roleArn) || !(has(self.anonymous) && self.anonymous)"
+                        message: "s3.roleArn cannot be combined with anonymous: true"
                       - rule: "!has(self.pvc) || !has(self.secretRef)"
                         message: a pvc source takes no secretRef
                   x-kubernetes-list-type: map
