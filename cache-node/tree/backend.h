@@ -50,7 +50,8 @@ struct file_tree {
 	struct vfs_dataset backend;
 	struct vfs_live live;
 
-	struct volume *volume; /* a reference; NULL in a read-only dataset */
+	struct volume *volume;     /* a reference; NULL in a read-only dataset */
+	struct flat_listing *flat; /* owned; of a recursive scan of it */
 };
 
 /* tree.c: makes the zeroed @entry a copy of @a, whose strings need no NUL. 0 or -ENOMEM. */

@@ -7,6 +7,7 @@
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/tree/backend.h"
+#include "cache-node/write/flat_listing.h"
 #include "cache-node/write/volume.h"
 #include "common/base/mem.h"
 
@@ -60,6 +61,7 @@ struct file_tree *tree_close(struct file_tree *t)
 {
 	if (!t)
 		return NULL;
+	(void)flat_listing_free(t->flat);
 	(void)volume_unref(t->volume);
 	tree_version_release(t);
 	return mem_free(t);

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cache-node/tree/backend.h"
+#include "cache-node/write/flat_listing.h"
 #include "cache-node/write/walk.h"
 #include "common/base/fd.h"
 
@@ -232,7 +233,12 @@ static int scan_directory(struct file_tree *t, const char *dir, const char *from
 
 static int volume_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
 {
-	return tree_scan_directories(t, scan_directory, scan, err);
+	int r = scan->by_level ? 0 : flat_listing_enter(&t->flat, scan->prefix);
+
+	if (!r)
+		r = tree_scan_directories(t, scan_directory, scan, err);
+	flat_listing_leave();
+	return r;
 }
 
 static int volume_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,

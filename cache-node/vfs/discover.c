@@ -318,6 +318,30 @@ int discover_keys(const struct discovery *how, const struct discover_range *rang
 	return r ? r : copy_last(g, 0, ret_last);
 }
 
+int discover_children_in(const struct discovery *how, const struct directory *keys, const char *prefix,
+			 struct directory *ret, struct err *err)
+{
+	CLEANUP(mem_free) void *memory = NULL;
+	size_t len = strlen(prefix);
+
+	int r = ranging_new(how, prefix, ret, &memory, err);
+	for (size_t i = 0; !r && i < keys->count; i++) {
+		const struct vfs_attr e = vfs_record_attr(keys->items[i].record);
+		if (e.key_len >= len && memcmp(e.key, prefix, len) == 0)
+			r = add_child(memory,
+				      &(struct source_entry){.type = e.type == VFS_DIR ? SOURCE_TYPE_DIR
+										       : SOURCE_TYPE_FILE,
+							     .key = e.key,
+							     .key_len = e.key_len,
+							     .size = e.size,
+							     .mode = e.mode,
+							     .mtime_ns = e.mtime_ns,
+							     .validator = e.validator,
+							     .etag = e.etag});
+	}
+	return r ? r : directory_merge(ret);
+}
+
 int discover_object(const struct discovery *how, const char *key, struct directory *ret, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = NULL;

@@ -46,6 +46,11 @@ MUST_CHECK int discover_keys(const struct discovery *how, const struct discover_
 MUST_CHECK int discover_window(const struct discovery *how, const char *path, const char *after,
 			       size_t enough, struct directory *ret, char **ret_last, struct err *err);
 
+/* As discover_children() for the directory with the key @prefix, which is "" or ends in a slash, but without a request: @keys comes
+ * from discover_keys() without `by_level`, and must have all keys with that prefix. */
+MUST_CHECK int discover_children_in(const struct discovery *how, const struct directory *keys,
+				    const char *prefix, struct directory *ret, struct err *err);
+
 /* Fills the empty @ret with the object @key, if there is one, as discover_keys() would. It costs one request. */
 MUST_CHECK int discover_object(const struct discovery *how, const char *key, struct directory *ret,
 			       struct err *err);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/vfs/discover.h"
+#include "cache-node/write/flat_listing.h"
 #include "cache-node/write/internal.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -226,6 +227,21 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 	return 0;
 }
 
+/* Only S3, since the empty folders of other stores have no keys. */
+static bool list_from_keys(struct import *m, const NsInode *dir, bool required)
+{
+	struct discovery how = {.dataset = m->volume->dataset, .stop = &m->volume->stopping};
+	const struct dataset *spec = node_dataset_current_spec(how.dataset, &how.config);
+
+	if (m->volume->format < 2 || !spec->source_count || spec->sources->kind != SOURCE_S3 ||
+	    spec->sources->exclude.count)
+		return false;
+	if (!required)
+		how.waited_ns = MAX(spec->sources->timeout_ns - REFRESH_TIMEOUT_NS, 0);
+	m->path[m->path_len] = '\0';
+	return flat_listing_get(&how, dir, m->path, &m->began_ns, &m->listed);
+}
+
 static int run_import(struct import *m, bool required)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
@@ -233,8 +249,12 @@ static int run_import(struct import *m, bool required)
 	int r = begin(m, "", &start);
 	if (r || (required && start->inode->listed_ns))
 		return r;
-	r = list_store(m, required);
-	return r ? r : send_differences(m);
+	bool is_flat = list_from_keys(m, start->inode, required);
+	m->had_removals &= !is_flat; /* keys have no phantom directories */
+	r = is_flat ? 0 : list_store(m, required);
+	if (!r && (r = send_differences(m)) == 0)
+		flat_listing_note_import(m->dir, m->path);
+	return r;
 }
 
 /* Whether an import of @dir is running that started no later than @time_ns. */
@@ -309,6 +329,8 @@ int volume_import_for_listing(struct volume *v, const NsReply *asked)
 	bool required = asked->error == EAGAIN;
 	size_t limit = required ? VOLUME_IMPORTED_MAX : LISTED_UNASKED_MAX;
 
+	if (!required && flat_listing_has_imported(dir))
+		return 0;
 	if (v->format < 2 || !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
 		return volume_import(v, dir, required);
 	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))

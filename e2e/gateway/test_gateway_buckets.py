@@ -133,6 +133,23 @@ def test_commits_are_seen_at_once_and_a_recursive_listing_is_one_request(store, 
         assert listing(ours, Prefix="t/") == listing(store, Prefix="t/") and store.relay.requests == before + 1
 
 
+def test_a_recursive_listing_of_a_writable_dataset_takes_few_requests(store, instance):
+    for day in range(30):
+        store.put_object(Bucket=BUCKET, Key=f"t/day={day}/hour=0/0", Body=b"x")
+    for key in ("t/day=1-", "t/day=2/hour=0/a b", "t/empty/", "u"):
+        store.put_object(Bucket=BUCKET, Key=key)
+    ours = start(instance, dataset(store, "data", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"}))
+    for commit in range(1, 4):
+        ours.put_object(Bucket=BUCKET, Key=f"t/day=9/ours-{commit}", Body=b"x")
+        ours.delete_object(Bucket=BUCKET, Key=f"t/day=2{commit}/hour=0/0")
+        store.put_object(Bucket=BUCKET, Key=f"t/day=0/hour=0/{commit}", Body=b"x")
+        store.delete_object(Bucket=BUCKET, Key=f"t/day=0/hour=0/{commit - 1}")
+        store.delete_object(Bucket=BUCKET, Key=f"t/day=1{commit}/hour=0/0")
+        before = store.relay.requests
+        assert listing(ours, Prefix="t/") == listing(store, Prefix="t/") and store.relay.requests <= before + 10
+        assert listing(ours, Prefix="t/", MaxKeys=7) == listing(store, Prefix="t/")
+
+
 @pytest.mark.parametrize("options", [[], ["--write", "WriteBack"]])
 def test_up_serves_a_bucket_without_yaml_or_mount(store, instance, monkeypatch, options):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", KEYS[0])
