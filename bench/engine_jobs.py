@@ -13,6 +13,7 @@ import time
 from typing import Any
 
 ROWS, PARTITIONS, IMAGES = 24_000_000, 48, 2000
+DELTA_FILE_ROWS = 100_000
 QUERY = "SELECT shop, count(*), sum(amount), max(customer) FROM {} WHERE month >= 12 GROUP BY shop ORDER BY shop"
 
 
@@ -65,6 +66,26 @@ def query_trino(location: str) -> Any:
     return trino_session(location).execute(QUERY.format("sales")).fetchall()
 
 
+def make_delta_table(folder: pathlib.Path) -> None:
+    """One commit and one file for each partition."""
+    import deltalake
+    import pyarrow
+    rows = random.Random(1)
+    for month in range(PARTITIONS):
+        columns = {"month": [month] * DELTA_FILE_ROWS, "shop": rows.choices(range(100), k=DELTA_FILE_ROWS),
+                   "amount": rows.choices(range(100_000), k=DELTA_FILE_ROWS)}
+        deltalake.write_deltalake(folder, pyarrow.table(columns), mode="append", partition_by=["month"])
+
+
+def query_delta(location: str) -> Any:
+    """@location is the URL of a bucket. The table is loaded anew, as by a job that wants its latest commit."""
+    import deltalake
+    endpoint, _, bucket = location.rpartition("/")
+    options = {"aws_endpoint": endpoint, "aws_region": "us-east-1", "allow_http": "true"}
+    rows = deltalake.DeltaTable(f"s3://{bucket}/data", storage_options=options).to_pyarrow_table(filters=[("month", ">=", 12)])
+    return rows.group_by("shop").aggregate([("amount", "sum")]).sort_by("shop").to_pydict()
+
+
 def make_images(folder: pathlib.Path) -> None:
     """JPEG files of 500 by 375 pixels and about 100 KB."""
     from PIL import Image
@@ -104,7 +125,8 @@ def epoch(location: str) -> Any:
     return sum(int(batch[:, -1].sum()) for batch in loader())
 
 
-JOBS = {"duckdb": (make_table, query_duckdb), "trino": (make_table, query_trino), "dataloader": (make_images, epoch)}
+JOBS = {"duckdb": (make_table, query_duckdb), "trino": (make_table, query_trino), "delta": (make_delta_table, query_delta),
+        "dataloader": (make_images, epoch)}
 
 
 def main() -> None:

@@ -23,7 +23,7 @@ ENV = {**CREDENTIALS, "AWS_EC2_METADATA_DISABLED": "true", "OMP_NUM_THREADS": "1
 class Job:
     """A workload of engine_jobs.py, with its data in local files, in the store and behind Larder."""
 
-    def __init__(self, ctx: Context, stack: contextlib.ExitStack, name: str, environment: str) -> None:
+    def __init__(self, ctx: Context, stack: contextlib.ExitStack, name: str, environment: str, spec: str = "") -> None:
         ctx.drop_hot()
         self.rounds = ctx.rounds
         self.folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir=ctx.work)))
@@ -38,7 +38,8 @@ class Job:
         (self.folder / "keys").write_text("".join(f"{key}={value}\n" for key, value in CREDENTIALS.items()))
         address = f"127.0.0.1:{free_port()}"
         self.gateway = f"http://{address}"
-        self.mount = stack.enter_context(programs.Larder(ctx, self.store, "--s3", address, "--s3-keys", self.folder / "keys")).mount
+        larder = programs.Larder(ctx, self.store, "--s3", address, "--s3-keys", self.folder / "keys", spec=spec)
+        self.mount = stack.enter_context(larder).mount
 
     def _reply(self) -> Any:
         assert self.process.stdout
@@ -86,6 +87,13 @@ def trino(ctx: Context) -> Figure:
         job = Job(ctx, stack, "trino", "engines")
         address = stack.enter_context(server.running(job.folder / "trino", ENV, larder=job.gateway, store=job.store.url))
         gateway, store = job.seconds(f"{address}/larder/{BUCKET}", f"{address}/store/{BUCKET}", warm_up=8)  # for the JIT compiler
+    return speedup(gateway, store)
+
+
+def delta(ctx: Context) -> Figure:
+    with contextlib.ExitStack() as stack:
+        job = Job(ctx, stack, "delta", "tables", "  sync: {mode: OnDemand}\n  freshness: {preset: Tables}\n")
+        gateway, store = job.seconds(*(f"{url}/{BUCKET}" for url in (job.gateway, job.store.url)))
     return speedup(gateway, store)
 
 

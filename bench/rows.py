@@ -508,6 +508,10 @@ def s3_memory(ctx):
     return gateway.memory(ctx)
 
 
+row("sql-delta", "warm query of a Delta table of 48 commits through the gateway, preset Tables", "the store 20 ms away", 2, 5, unit="x",
+    by_name=True)(engines.delta)
+
+
 @row("sql-duckdb", "warm SQL over partitioned Parquet, DuckDB through the gateway", "local files", 0.7, 0.95)
 def sql_duckdb(ctx):
     return engines.duckdb(ctx)
@@ -748,6 +752,8 @@ row("list-tree", "`larder up` on 1 M keys in 1,000 directories, 30 ms a page", "
 row("list-flat", "the same in one directory", "one paginator", None, None, unit="x", by_name=True)(functools.partial(listings.listing, True))
 row("event-time", "one new key among 1 M: from its event to the mount", "", 5, 1, False, "s")(listings.event_seconds)
 row("event-requests", "the same: requests to the store", "", 5, 1, False)(listings.event_requests)
+row("lookup-import", "warm Python import of 120 files in 40 packages from a Lookup mount: requests to the store", "release 6b83615",
+    0.25, 0.05, False, by_name=True)(listings.import_requests)
 
 
 @row("find", "`find` with sizes over 100,000 files", "rclone or s3fs, the faster", 3.0, 10.0,

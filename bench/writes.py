@@ -242,11 +242,11 @@ def appended_bytes(ctx: Context) -> Figure:
 # ---- compared with the last release ----
 
 
-def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int]], amount: float, unit: str) -> Figure:
-    """Each round runs @one_pass with this build and with the release, and they take turns at going first."""
+@contextlib.contextmanager
+def released_context(ctx: Context) -> Iterator[Context]:
+    """A copy of @ctx that runs the programs of the release."""
     script = pathlib.Path(__file__).resolve().parents[1] / "mk/released.sh"
     built = pathlib.Path(subprocess.check_output(["sh", script, RELEASE], text=True).strip(), "build")
-    pairs, memory = [], 0
     with directory(ctx) as root:
         folder = root / "release"
         released = copy.copy(ctx)
@@ -254,6 +254,13 @@ def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int
         for part in ("bin", "libexec"):  # the daemons cannot start from a private home directory
             shutil.copytree(built / part, folder / part)
         (folder / "bench").symlink_to(ctx.build.resolve() / "bench")
+        yield released
+
+
+def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int]], amount: float, unit: str) -> Figure:
+    """Each round runs @one_pass with this build and with the release, and they take turns at going first."""
+    pairs, memory = [], 0
+    with released_context(ctx) as released:
         for i in range(ctx.rounds):
             results = {side: one_pass(side) for side in ((released, ctx) if i % 2 else (ctx, released))}
             pairs.append((results[ctx][0], results[released][0]))

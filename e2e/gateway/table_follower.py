@@ -1,12 +1,18 @@
-"""table_follower.py delta|lance|iceberg URL STORE GATEWAY KEY SECRET COMMITS: commits directly to the store, and after each commit
-reads the table through the gateway. Only the endpoint differs. Fails at the first result that is not the latest."""
+"""table_follower.py delta|lance|iceberg|duckdb URL STORE GATEWAY KEY SECRET COMMITS: commits directly to the store, and after each
+commit reads the table through the gateway. Only the endpoint differs. Fails at the first result that is not the latest."""
+import pathlib
 import sys
 import tempfile
+import uuid
 from collections.abc import Callable
 
 import deltalake
+import duckdb
+import duckdb_extension_httpfs
 import lance
 import pyarrow as pa
+import pyarrow.fs
+import pyarrow.parquet
 from pyiceberg.catalog.sql import SqlCatalog
 
 Table = tuple[Callable[[pa.Table, str], object], Callable[[], pa.Table]]  # how to write and how to read
@@ -36,10 +42,25 @@ def iceberg_table(endpoint: str) -> Table:
     return (lambda rows, mode: getattr(catalog.load_table("db.t"), mode)(rows), lambda: catalog.load_table("db.t").scan().to_arrow())
 
 
+def parquet_table(endpoint: str) -> Table:
+    """A directory of Parquet files, which DuckDB reads."""
+    files = pyarrow.fs.S3FileSystem(access_key=KEY, secret_key=SECRET, endpoint_override=endpoint, region="us-east-1")
+    directory, session = URL.removeprefix("s3://"), duckdb.connect()
+    session.load_extension(str(next(pathlib.Path(duckdb_extension_httpfs.__path__[0]).rglob("httpfs.duckdb_extension"))))
+    session.execute("CREATE SECRET (TYPE s3, URL_STYLE 'path', REGION 'us-east-1', USE_SSL false, ENDPOINT ?, KEY_ID ?, SECRET ?)",
+                    [endpoint.removeprefix("http://"), KEY, SECRET])
+
+    def write(rows: pa.Table, mode: str) -> None:
+        if mode == "overwrite":
+            files.delete_dir_contents(directory, missing_dir_ok=True)
+        pyarrow.parquet.write_table(rows, f"{directory}/{uuid.uuid4()}.parquet", filesystem=files)
+    return write, lambda: pa.table(session.execute("SELECT * FROM read_parquet(?)", [f"{URL}/*.parquet"]).arrow())
+
+
 if __name__ == "__main__":
     FORMAT, URL, STORE, GATEWAY, KEY, SECRET, COMMITS = sys.argv[1:]
     with tempfile.TemporaryDirectory() as FOLDER:
-        table = {"delta": delta_table, "lance": lance_table, "iceberg": iceberg_table}[FORMAT]
+        table = {"delta": delta_table, "lance": lance_table, "iceberg": iceberg_table, "duckdb": parquet_table}[FORMAT]
         write, read = table(STORE)[0], table(GATEWAY)[1]
         for number in range(int(COMMITS)):
             write(pa.table({"row": [number]}), "append" if number % 5 else "overwrite")

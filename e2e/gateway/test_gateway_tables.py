@@ -13,7 +13,7 @@ pytestmark = pytest.mark.heavy
 COMMITS = os.environ.get("LARDER_COMMITS", "200")
 
 
-@pytest.mark.parametrize("table_format", ["delta", "lance", "iceberg"])
+@pytest.mark.parametrize("table_format", ["delta", "lance", "iceberg", "duckdb"])
 def test_no_query_is_stale_or_fails_while_another_writer_commits(store, instance, monkeypatch, table_format):
     subprocess.run(["sh", ROOT / "mk/venv.sh", build_dir(), "tables", ROOT / "e2e/gateway/tables-requirements.txt"], check=True)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", KEYS[0])
