@@ -465,7 +465,7 @@ row("write-small", "4 KiB files by 32 writers, WriteBack, store 20 ms away", "s3
 row("write-append", "bytes sent for a line appended to 1 GiB", "", 32, 6, more_is_better=False, unit="MiB")(writes.appended_bytes)
 row("write-back-release", "as write-back", "release 6b83615", 0.85, 1.0, by_name=True)(writes.write_back_of_release)
 row("write-checkpoint-release", "as write-checkpoint", "release 6b83615", 0.85, 1.0, by_name=True)(writes.checkpoint_of_release)
-row("write-small-release", "as write-small", "release 6b83615", 0.85, 1.0, by_name=True)(writes.small_of_release)
+row("write-small-release", "as write-small", "release 6b83615", 3, 10, unit="x", by_name=True)(writes.small_of_release)
 row("write-read", "warm read of a written file of 1 GiB", "native", 0.85, 1.0)(writes.read_back)
 row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.85, 1.0)(metadata.scratch_read)
 row("write-stat", "warm stat of 2,000 written files, three levels deep", "native", 0.5, 1.0)(metadata.warm_stat)
