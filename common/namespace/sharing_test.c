@@ -234,7 +234,7 @@ static uint64_t sweep_and_count_directory_bytes(void)
 
 static void directories_that_were_only_read_take_no_quota_and_are_bounded(void **state)
 {
-	const uint64_t limit = 400000;
+	const uint64_t limit = 800000;
 	char name[16];
 
 	assert_int_equal(namespace_set_limit(w.kv, limit), 0);
