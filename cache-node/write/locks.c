@@ -59,7 +59,7 @@ static void note_lost(struct volume_file *f, uint64_t handle)
 	if (is_news)
 		(void)volume_fail(
 			f->volume, "a file lock was lost",
-			"this node was silent for 30 s, and another took it; the file fails until it is closed");
+			"this node did not renew it for 30 s; writes to the file fail here until its holder closes it");
 }
 
 int volume_adopt_locks(struct volume_file *f, uint64_t handle)
@@ -96,7 +96,7 @@ static void cleanup_holder_list(struct holder_list *l)
 }
 
 /* Adds those of @f, under volume.lock. */
-static int list_holders(const struct volume_file *f, bool with_lost, struct holder_list *l)
+static int list_holders(const struct volume_file *f, struct holder_list *l)
 {
 	NsLock *items =
 		f->holder_count ? mem_resize(l->items, l->count + f->holder_count, sizeof *items) : l->items;
@@ -105,9 +105,7 @@ static int list_holders(const struct volume_file *f, bool with_lost, struct hold
 		return -ENOMEM;
 	l->items = items;
 	for (size_t i = 0; items && i < f->holder_count; i++)
-		if (with_lost || !f->holders[i].lost)
-			items[l->count++] =
-				(NsLock){NS_INIT(lock), .inode = f->id, .handle = f->holders[i].handle};
+		items[l->count++] = (NsLock){NS_INIT(lock), .inode = f->id, .handle = f->holders[i].handle};
 	return 0;
 }
 
@@ -126,7 +124,7 @@ static int list_all_holders(struct volume *v, struct holder_list *l)
 	LOCK_GUARD(&v->lock);
 	for (size_t i = 0; i < FILE_BUCKETS; i++)
 		list_for_each (at, &v->buckets[i].files)
-			r = r ? r : list_holders(LIST_ENTRY(at, struct volume_file, link), true, l);
+			r = r ? r : list_holders(LIST_ENTRY(at, struct volume_file, link), l);
 	return r ? r : finish_list(l);
 }
 
@@ -150,12 +148,13 @@ void locks_renew_all(struct volume *v)
 	}
 }
 
+/* Handles that are known to have lost their locks count too: one may have begun this write before that became known. */
 int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret)
 {
 	CLEANUP(holder_list) struct holder_list own = {0};
 
 	(void)pthread_mutex_lock(&f->volume->lock);
-	int r = list_holders(f, false, &own);
+	int r = list_holders(f, &own);
 	(void)pthread_mutex_unlock(&f->volume->lock);
 	if (r || (r = finish_list(&own)) != 0)
 		return r;
