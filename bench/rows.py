@@ -511,20 +511,9 @@ def s3_memory(ctx):
 row("sql-delta", "warm query of a Delta table of 48 commits through the gateway, preset Tables", "the store 20 ms away", 2, 5, unit="x",
     by_name=True)(engines.delta)
 
-
-@row("sql-duckdb", "warm SQL over partitioned Parquet, DuckDB through the gateway", "local files", 0.7, 0.95)
-def sql_duckdb(ctx):
-    return engines.duckdb(ctx)
-
-
-@row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway", "the store 20 ms away", None, None)
-def sql_trino(ctx):
-    return engines.trino(ctx)
-
-
-@row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)
-def dataloader(ctx):
-    return engines.dataloader(ctx)
+row("sql-duckdb", "warm SQL over partitioned Parquet, DuckDB through the gateway", "local files", 0.7, 0.95)(engines.duckdb)
+row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway", "the store 20 ms away", None, None)(engines.trino)
+row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
 
 @row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.8, 1.1)

@@ -126,7 +126,7 @@ static int find_own_keys(struct lookup *l, const struct aws_chain *chain, bool i
 				    l->profile, ret, err);
 		return r ? err_wrap(
 				   err, r,
-				   "AWS profile \"%.80s\" needs version 2 of the AWS CLI and a valid login: aws configure export-credentials",
+				   "AWS profile \"%.80s\" needs AWS CLI 2 and a login: aws configure export-credentials",
 				   l->profile)
 			 : 0;
 	}
