@@ -33,7 +33,9 @@ struct histogram {
 struct dataset_counters {
 	atomic_uint_fast64_t source_bytes, served_bytes, local_bytes, writes;
 	atomic_uint_fast64_t direct_bytes, passthrough_bytes, load_bytes;
-	char name[128]; /* for spans; set before the dataset has objects */
+	atomic_uint_fast64_t unfinished_files;    /* partial_reads.h: begun since one was read through */
+	atomic_int_fast64_t whole_reads_until_ns; /* partial_reads.h; CLOCK_MONOTONIC */
+	char name[128];                           /* for spans; set before the dataset has objects */
 	_Atomic uint32_t
 		tier_kinds; /* a bit for each enum cache_tier_kind that its objects may lie on; 0: any */
 };

@@ -7,6 +7,7 @@
 
 #include <errno.h>
 
+#include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/fuse/order.h"
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/mem.h"
@@ -117,6 +118,8 @@ static int fetch(struct ahead *a, struct vfs *fs, bool shares_files, const struc
 	if (!r && end > MIN(cache_object_room(l->object) / AHEAD_SHARE, (uint64_t)AHEAD_BYTES_MAX))
 		r = -EBUSY;
 	bool here = !r && cache_object_state(l->object) == CACHE_COMPLETE;
+	if (!r && !here && !partial_reads_allow_prefetch(l->object))
+		r = -EBUSY;
 	atomic_store(&a->here, here ? atomic_load(&a->here) + 1 : 0);
 	if (r || here) {
 		(void)cache_put(l->object);

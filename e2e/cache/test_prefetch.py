@@ -1,4 +1,5 @@
 """Fetching ahead of shuffled reads: by the job's own order, and by a background load."""
+import contextlib
 import errno
 import os
 import pathlib
@@ -157,3 +158,20 @@ def test_the_load_keeps_to_the_directory_of_the_shuffle(origin, instance, kind):
     wait_for("the load", lambda: len(cached()) >= 280)
     assert all((instance.mount / name).read_bytes() == files[name] for name in names)
     assert cached().isdisjoint(neighbours)
+
+
+@pytest.mark.parametrize("kind", ["Snapshot", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("OnDemand", "writable"))])
+def test_files_are_fetched_whole_only_for_readers_of_whole_files(origin, instance, kind):
+    data = random_bytes(4_100_000, SEED)
+    for i in range(20):
+        origin.put(f"d/{i:02}", data)
+    instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]), disk="1Gi")
+    paths = sorted((instance.mount / "d").iterdir())
+    origin.reset()
+    with contextlib.ExitStack() as stack:
+        files = [stack.enter_context(open(path, "rb")) for path in paths[:12]]
+        for at in range(0, 300_000, 100_000):
+            assert all(f.read(100_000) == data[at:at + 100_000] for f in files)
+    assert fetched_once(origin, instance, MIB) <= 12 * 2 * MIB  # the kernel reads ahead too
+    assert all(path.read_bytes() == data for path in paths[12:17])
+    wait_for("the next file", lambda: instance.json("stat", "data:/d/17")["cache_state"] == "complete")

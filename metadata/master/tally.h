@@ -32,8 +32,8 @@ MUST_CHECK int tally_hear(struct tally *t, uint64_t job, struct slice dataset, s
 bool tally_has_ended(const struct tally *t, uint64_t job, struct slice name);
 
 /* All shares of @job together: running as long as one of them is. Wholly on the heap, for its free_unpacked(); NULL: nobody told of
- * it, or out of memory. @ret_nodes: how many told of it, NULL: of no interest. With @same_files, every node goes through the same files,
- * as in an eviction: they count once, and are done as far as on the slowest node. */
+ * it, or out of memory. @ret_nodes: how many told of it, NULL: of no interest. With @same_files, every node goes through the
+ * same files, as in an eviction: they count once, and are done as far as on the slowest node. */
 Larder__V1__JobProgress *tally_sum(const struct tally *t, uint64_t job, bool same_files, uint32_t *ret_nodes);
 
 /* The job is over: nothing of it is of interest any more. */

@@ -10,6 +10,7 @@
 
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/cache/table/sampler.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"
@@ -374,10 +375,13 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	bool hit = answer_gather(o, r, &a);
 	unsigned flags = (is_for_reader(r) ? 0u : SIZING_FOR_PEER) | (o->streamed ? SIZING_STREAMED : 0u);
 	bool expired = !hit && just_expired(o, now);
+	bool wasteful = is_for_reader(r) && partial_reads_note(o, r, hit);
 	if (!expired && (!hit || !object_is_sealed(o))) {
 		struct plan *plan = object_plan(o);
-		if (plan)
+		if (plan) {
 			plan_in_memory(plan, o->bypass || object_is_streamed(o));
+			plan_suspend_windows(plan, wasteful);
+		}
 		if (plan && r->until)
 			plan_read_until(plan, r->offset + r->length, r->until, r->stream);
 		else if (plan)

@@ -55,6 +55,7 @@ struct plan {
 	uint64_t here_count; /* blocks */
 	bool calm;           /* nobody read since a fetch failed */
 	bool in_memory;      /* plan_in_memory() */
+	bool suspended;      /* plan_suspend_windows() */
 	struct stream streams[PLAN_STREAMS];
 	uint64_t *here, *flying; /* bitmaps; no block is in both */
 };
@@ -115,6 +116,11 @@ void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most)
 void plan_in_memory(struct plan *p, bool in_memory)
 {
 	p->in_memory = in_memory;
+}
+
+void plan_suspend_windows(struct plan *p, bool suspended)
+{
+	p->suspended = suspended;
 }
 
 void plan_here(struct plan *p, uint64_t first, uint64_t count)
@@ -396,6 +402,8 @@ static uint64_t window_end(const struct plan *p, const struct stream *s)
 		return 0;
 	if (s->until)
 		return s->until;
+	if (p->suspended)
+		return s->next;
 	uint64_t left = p->size - s->next, ahead = left <= s->window + s->window / 2 ? left : s->window;
 	if (s->expected && s->run <= s->expected + MIN(s->expected, RUN_SLACK_BYTES))
 		ahead = MIN(ahead, s->expected - MIN(s->expected, s->run));

@@ -54,6 +54,9 @@ void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most);
  * has to wait, and jumps are never widened. False at first. */
 void plan_in_memory(struct plan *p, bool in_memory);
 
+/* While @suspended, readers that go forward get no window, unless they said how far they will read. False at first. */
+void plan_suspend_windows(struct plan *p, bool suspended);
+
 /* Whether the reader that just read at @offset follows no pattern, so that nothing near that read is wanted. */
 bool plan_is_random(const struct plan *p, uint64_t offset, uint64_t stream);
 
