@@ -30,10 +30,11 @@ struct import {
 	struct list link; /* volume.imports */
 	struct volume *volume;
 	uint64_t dir;
-	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
-	size_t entries_max;                       /* 0: any number */
-	bool one_name;                            /* only the name at the end of `path` is looked at */
-	bool had_removals;                        /* Larder has deleted something in or below the directory */
+	int64_t began_ns, started_ns; /* by the masters' clock, and by the monotonic one */
+	size_t entries_max;           /* 0: any number */
+	bool one_name;                /* only the name at the end of `path` is looked at */
+	bool has_fallback;            /* the caller needs only one name, and can ask for that instead */
+	bool had_removals;            /* Larder has deleted something in or below the directory */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
 	struct directory listed;
@@ -193,10 +194,14 @@ static int list_store(struct import *m, bool required)
 		m->one_name ? mem_strdup(m->path) : mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
 	struct err err = {0};
 
-	if (!required && spec->source_count)
+	int64_t began_ns = clock_mono_ns();
+	if ((!required || m->has_fallback) && spec->source_count)
 		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
 	int r = path ? (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, &err)
 		     : -ENOMEM;
+	/* MinIO reads a whole directory before it sends the first page, so a large one shows as a timeout. */
+	if (r && m->has_fallback && clock_mono_ns() - began_ns > REFRESH_TIMEOUT_NS / 4 * 3)
+		return -EOVERFLOW;
 	for (int64_t until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	     r == -ENOBUFS && required && volume_pause(v, until_ns);) {
 		directory_done(&m->listed);
@@ -287,7 +292,8 @@ static bool take_turn(struct import *m)
 	return first;
 }
 
-int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max)
+static int import_directory(struct volume *v, uint64_t dir, bool required, size_t entries_max,
+			    bool has_fallback)
 {
 	int64_t failed_before = v->refresh_after_ns;
 
@@ -300,6 +306,7 @@ int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t en
 	m->volume = v;
 	m->dir = dir;
 	m->entries_max = entries_max;
+	m->has_fallback = has_fallback;
 	if (!take_turn(m))
 		return v->refresh_after_ns == failed_before ? 0 : -EIO;
 	int r = run_import(m, required);
@@ -309,6 +316,11 @@ int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t en
 	list_remove(&m->link);
 	(void)pthread_cond_broadcast(&v->changed);
 	return r == -ESTALE || r == -ENOENT ? 0 : r; /* it was renamed or removed; the caller asks again */
+}
+
+int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max)
+{
+	return import_directory(v, dir, required, entries_max, false);
 }
 
 int volume_import(struct volume *v, uint64_t dir, bool required)
@@ -434,7 +446,7 @@ int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *aske
 	uint64_t dir = asked->imports[0], found;
 	bool required = asked->error == EAGAIN;
 	size_t limit = affordable_entries(v, asked, ns_is_mutation(q));
-	int r = limit ? volume_import_small(v, dir, required, limit) : -EOVERFLOW;
+	int r = limit ? import_directory(v, dir, required, limit, required) : -EOVERFLOW;
 
 	if (r != -EOVERFLOW) {
 		LOCK_GUARD(&v->lock);

@@ -114,3 +114,13 @@ def test_a_signal_ends_the_wait_for_an_upload_which_goes_on(instance, origin):
     origin.heal()
     flush(instance)
     assert (origin.root / "bucket/file").read_bytes() == b"data"
+
+
+@pytest.mark.slow
+def test_a_file_is_written_in_a_directory_that_the_store_is_too_slow_to_list(instance, origin):
+    origin.put("d/old", b"old")
+    d = instance.start(writable(origin)).mount / "d"
+    assert d.is_dir()
+    origin.fault(match="max-keys=1000&prefix=d%2F", stall=True)
+    (d / "new").write_bytes(b"new")
+    assert (d / "old").read_bytes() == b"old"
