@@ -144,13 +144,17 @@ static void look_at_component(struct findings *f, const cJSON *pods, const char 
 		(void)snprintf(detail, sizeof detail, "%zu ready", ready);
 		add(f, "ok", "pods", component, detail, "");
 	} else if (!count && is_needed) {
+		bool needs_host =
+			strcmp(component, "larder-master") != 0 && strcmp(component, "larder-operator") != 0;
 		(void)snprintf(detail, sizeof detail, "none in the namespace %s", f->home);
 		(void)snprintf(
 			remedy, sizeof remedy,
-			"See kubectl -n %s get events; the namespace needs the label "
-			"pod-security.kubernetes.io/enforce=privileged. If Larder is in another namespace, use "
-			"--larder-namespace.",
-			f->home);
+			"See kubectl -n %s get events%s. If the workload was deleted, run helm upgrade. "
+			"If Larder is in another namespace, use --larder-namespace.",
+			f->home,
+			needs_host
+				? "; the namespace needs the label pod-security.kubernetes.io/enforce=privileged"
+				: "");
 		add(f, "failed", "pods", component, detail, remedy);
 	}
 }

@@ -56,7 +56,11 @@ static void pods_that_are_missing_or_not_ready_say_why(void **state)
 	assert_has(text, "ok       pods        larder-operator, larder-csi: 1 ready\n");
 	assert_has(text, "-> kubectl -n home logs --all-containers n\n");
 	assert_has(text, "failed   pods        larder-mounter: none in the namespace home\n");
+	assert_has(text, "enforce=privileged");
 	assert_null(strstr(text, "provisioner"));
+
+	assert_has(judged(findings_pods, "[]"),
+		   "-> See kubectl -n home get events. If the workload was deleted, run helm upgrade.");
 }
 
 static void a_node_without_the_driver_is_a_warning_while_another_has_it(void **state)

@@ -48,6 +48,21 @@ const char *plugin_scope(const struct words *w)
 	return w->given[WORD_ALL_NAMESPACES] ? KUBECTL_ALL : w->namespace_;
 }
 
+/* Returns the name in @names of the Dataset that a StorageClass created for the claim named w->dataset, or NULL. */
+static const char *dataset_of_claim(const struct words *w, const char *const *names, size_t count)
+{
+	const struct kubectl_call call = {.namespace_ = w->namespace_,
+					  .args = {"get", "persistentvolumeclaims", w->dataset}};
+	CLEANUP(cJSON_Delete) cJSON *claim = NULL;
+	struct err ignored = {0};
+
+	if (count && kubectl_json(w, &call, &claim, &ignored) == 0)
+		for (size_t i = 0; i < count; i++)
+			if (json_is(claim, "spec.volumeName", names[i]))
+				return names[i];
+	return NULL;
+}
+
 static int no_dataset(const struct words *w, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *all = NULL;
@@ -58,7 +73,11 @@ static int no_dataset(const struct words *w, struct err *err)
 		json_for_each (dataset, all)
 			if (count < LENGTH(names))
 				names[count++] = json_text(dataset, "metadata.name");
-	const char *meant = count ? nearest_word(w->dataset, names, count) : NULL;
+	const char *meant = dataset_of_claim(w, names, count);
+	if (meant)
+		return err_set(err, -ENOENT, "\"%s\" is a claim; use the name of its dataset, %.63s",
+			       w->dataset, meant);
+	meant = count ? nearest_word(w->dataset, names, count) : NULL;
 	if (meant)
 		return err_set(err, -ENOENT,
 			       "there is no dataset \"%s\" in the namespace %s; did you mean \"%.63s\"?",
