@@ -176,11 +176,30 @@ static int delete_data(struct controller *c, struct work *w, bool discard, struc
 	return r ? r : deletion_run(c->masters, w->dataset, true, CALL_NS, err);
 }
 
+static bool volume_retains(const cJSON *volume)
+{
+	return json_is(volume, "spec.persistentVolumeReclaimPolicy", "Retain");
+}
+
+/* Returns whether the volume that owns a Scratch Dataset was changed to Retain too late for follow_policy() to annotate it. */
+static bool owner_retains(const struct controller *c, const cJSON *dataset)
+{
+	const cJSON *owner = json_first(json_at(dataset, "metadata.ownerReferences"));
+	CLEANUP(kube_json_free) cJSON *volume = NULL;
+
+	if (!json_is(dataset, "spec.write.mode", "Scratch") || !json_is(owner, "kind", "PersistentVolume"))
+		return false;
+	const struct key key = key_of(KIND_VOLUME, "", json_text(owner, "name"));
+	return store_get(c->store, &key, &volume) == 0 &&
+	       json_is(volume, "metadata.uid", json_text(owner, "uid")) && volume_retains(volume);
+}
+
 int writable_release(struct controller *c, struct work *w, struct err *err)
 {
 	bool discard = writable_is_discarded(w->object);
 
-	if (!discard && (!json_at(w->object, "spec.write") || retention_applies(w->object)))
+	if (!discard && (!json_at(w->object, "spec.write") || retention_applies(w->object) ||
+			 owner_retains(c, w->object)))
 		return 0;
 	if (c->masters_away.code)
 		return discard ? 0 : err_set(err, c->masters_away.code, "%s", c->masters_away.text);
@@ -194,15 +213,10 @@ int writable_release(struct controller *c, struct work *w, struct err *err)
 
 /* ---- dynamically provisioned volumes ---- */
 
-static bool volume_retains(const struct work *w)
-{
-	return json_is(w->object, "spec.persistentVolumeReclaimPolicy", "Retain");
-}
-
 /* The metadata that ties a Dataset to the volume of @w, or frees it from it. Owned by the caller; NULL: out of memory. */
 static cJSON *ownership(const struct work *w)
 {
-	if (volume_retains(w))
+	if (volume_retains(w->object))
 		return json_make("{'annotations': {'" ANNOTATION_RETAIN "': 'true'}}");
 	return json_make(
 		"{'ownerReferences': [{'apiVersion': 'v1', 'kind': 'PersistentVolume', 'name': $s, 'uid': $s}]}",
@@ -246,10 +260,11 @@ static int follow_policy(struct controller *c, const struct work *w, struct err 
 		return 0;
 	bool is_owned = json_is(json_first(json_at(dataset, "metadata.ownerReferences")), "uid",
 				json_text(w->object, "metadata.uid"));
-	if (volume_retains(w) ? !is_owned : is_owned || !*resource_annotation(dataset, ANNOTATION_RETAIN))
+	if (volume_retains(w->object) ? !is_owned
+				      : is_owned || !*resource_annotation(dataset, ANNOTATION_RETAIN))
 		return 0;
 	CLEANUP(kube_json_free) cJSON *metadata = ownership(w);
-	bool good = volume_retains(w)
+	bool good = volume_retains(w->object)
 			    ? json_put(metadata, "ownerReferences", cJSON_CreateNull())
 			    : json_put(metadata, "annotations",
 				       json_make("{'" ANNOTATION_RETAIN "': $j}", (const cJSON *)NULL));
