@@ -237,6 +237,40 @@ def test_retain_outlives_claim_volume_and_namespace(cluster, space):
     assert "retainedDatasets" not in cluster.home.get("cachenode/n1")["status"]
 
 
+def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
+    start(space, pvc("a", "scratch"), pod("a", claim("a"), "n1"))
+    name = space.get("pvc/a")["spec"]["volumeName"]
+    assert f"use the name of its dataset, {name}" in space.kubectl("larder", "ls", "a", check=False)
+    space.sh("a", "echo a >/data/f")
+    space.kubectl("delete", "pod/a")
+    cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")
+    try:
+        wait_for("the operators to stop", lambda: not cluster.own("operator"), LONG)
+        cluster.kubectl("patch", "pv", name, '-p{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}')
+        cluster.kubectl("delete", "namespace", space.name, "--wait=false")
+        space.until(f"dataset/{name}", lambda found: "deletionTimestamp" in found["metadata"])
+    finally:
+        cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=2")
+    cluster.kubectl("wait", "--for=delete", f"namespace/{space.name}", f"--timeout={LONG}s")
+    cluster.space(space.name)
+    start(space, larder("Dataset", name, **SCRATCH), pod("a", claim(name), "n2"))
+    assert space.sh("a", "cat /data/f") == "a\n"
+    cluster.kubectl("delete", "pv", name)
+
+
+def test_larders_namespace_cannot_be_deleted_over_written_data(cluster, space):
+    def deletion():
+        return cluster.kubectl("delete", "namespace", "larder", "--dry-run=server", check=None)
+    start(space, larder("Dataset", "tmp", **SCRATCH), pod("tmp", claim("tmp"), "n3"))
+    space.sh("tmp", "echo a >/data/f")
+    wait_for("the refusal", lambda: "run helm uninstall first" in deletion(), LONG)
+    cluster.kubectl("annotate", "namespace", "larder", "larder.dev/discard-pending=true")
+    assert "deleted (server dry run)" in deletion()
+    cluster.kubectl("annotate", "namespace", "larder", "larder.dev/discard-pending-")
+    space.kubectl("delete", "pod/tmp", "dataset/tmp")
+    wait_for("the refusal to end", lambda: "deleted (server dry run)" in deletion(), LONG)
+
+
 def test_cordons_fail_no_write_and_the_guard_runs_until_the_handover(cluster, store, space):
     pinned = larder("Dataset", "pinned", cache={"nodeSelector": {"kubernetes.io/hostname": "n3"}}, **SCRATCH)
     start(space, pinned, store.dataset(space, "out"), pod("pinned", claim("pinned"), "n3"), pod("out", claim("out"), "n1"))

@@ -125,5 +125,31 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata: {{- include "larder.meta" (list . "master" "larder-quorum") | nindent 2 }}
 spec: {policyName: larder-quorum, validationActions: [Deny]}
+---
+# Deleting this namespace deletes the masters' claims, without the checks of the uninstall hook.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {{- include "larder.meta" (list . "master" "larder-namespace") | nindent 2 }}
+spec:
+  failurePolicy: Ignore
+  paramKind: {apiVersion: larder.dev/v1alpha1, kind: CacheNode}
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [DELETE], resources: [namespaces], resourceNames: [{{ quote .Release.Namespace }}]}
+  validations:
+    - expression: >-
+        params.?status.?stagedBytes.orValue(0) == 0 || has(oldObject.metadata.deletionTimestamp) ||
+        oldObject.metadata.?annotations[?'larder.dev/discard-pending'].orValue('') == 'true'
+      message: >-
+        Larder's nodes hold written data, and the masters in this namespace have the only record of it; run helm uninstall first,
+        or annotate the namespace with larder.dev/discard-pending=true
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {{- include "larder.meta" (list . "master" "larder-namespace") | nindent 2 }}
+spec:
+  policyName: larder-namespace
+  paramRef: {selector: {}, parameterNotFoundAction: Allow}
+  validationActions: [Deny]
 {{- end }}
 {{- end }}
