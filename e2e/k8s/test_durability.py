@@ -240,7 +240,7 @@ def test_retain_outlives_claim_volume_and_namespace(cluster, space):
 def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
     start(space, pvc("a", "scratch"), pod("a", claim("a"), "n1"))
     name = space.get("pvc/a")["spec"]["volumeName"]
-    assert f"use the name of its dataset, {name}" in space.kubectl("larder", "ls", "a", check=False)
+    assert f"use the name of its dataset, {name}" in cluster.kubectl("larder", "ls", f"{space.name}/a", check=False)
     space.sh("a", "echo a >/data/f")
     space.kubectl("delete", "pod/a")
     cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")
@@ -252,10 +252,10 @@ def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
     finally:
         cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=2")
     cluster.kubectl("wait", "--for=delete", f"namespace/{space.name}", f"--timeout={LONG}s")
+    cluster.kubectl("delete", "pv", name)
     cluster.space(space.name)
     start(space, larder("Dataset", name, **SCRATCH), pod("a", claim(name), "n2"))
     assert space.sh("a", "cat /data/f") == "a\n"
-    cluster.kubectl("delete", "pv", name)
 
 
 def test_larders_namespace_cannot_be_deleted_over_written_data(cluster, space):
