@@ -202,6 +202,7 @@ static void choose_between_sources(struct merge *m)
 {
 	for (size_t i = 0; i < m->count; i++) {
 		struct row *own = m->sorted[i], *next = i + 1 < m->count ? m->sorted[i + 1] : NULL;
+		CHECK(own);
 		if (own->is_only_stored || !own->shown || own->shown == &own->stored)
 			continue;
 		bool is_mirror = mirrors_store(m, own->shown);
@@ -267,7 +268,7 @@ static int make_reply(struct merge *m, NsReply **ret)
 		return -ENOMEM;
 	page.entries = memory;
 	page.n_entries = page.n_items = 0;
-	page.more = *m->end;
+	page.more = *m->end != '\0';
 	page.to_path = page.more ? cursor : NULL;
 	for (size_t i = 0; i < m->count; i++)
 		if (m->sorted[i]->shown)

@@ -220,6 +220,7 @@ static void operation_init(struct operation *op, const struct queue *q, struct e
 		.queue = q,
 		.service = service_of(q->kind),
 		.writer = {.source = q->source, .cancel = q->cancel, .timeout_ns = TIMEOUT_NS}};
+	CHECK(op->service);
 	op->job = (struct write_job){.writer = &op->writer, .key = strrchr(q->url, '/') + 1, .err = err};
 }
 
