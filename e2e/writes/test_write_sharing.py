@@ -226,3 +226,19 @@ def test_attributes_of_a_file_that_is_being_written_survive_a_killed_worker(inst
         instance.kill_worker()
     s = (root / "f").stat()
     assert (s.st_mode & 0o7777, s.st_uid, s.st_gid, s.st_atime, s.st_mtime, s.st_size) == (0o640, 12, 34, 5, 7, 4)
+
+
+def test_only_one_of_two_nodes_renames_a_file_to_the_same_name(roots):
+    def claim(root, name):
+        try:
+            os.rename(root / f"new/{name}", root / f"cur/{name}")
+        except FileNotFoundError:
+            return 0
+        return 1
+
+    for name in ("new", "cur"):
+        (roots[0] / name).mkdir()
+    with concurrent.futures.ThreadPoolExecutor(2) as pool:
+        for name in range(60):
+            (roots[0] / f"new/{name}").touch()
+            assert sum(pool.map(claim, roots[:2], [name] * 2)) == 1, name

@@ -20,6 +20,7 @@
 #define REMEMBERED_NS   (2 * NS_PER_S)    /* beyond that, a grant is still revoked but no longer waited for */
 #define PAGES_WAIT_NS   (30 * NS_PER_S)
 #define GRANT_SETS      32768u
+#define NAME_SLOTS      16384u
 #define GRANT_WAYS      4u
 #define HAS_EXPIRE_ONLY (1u << 3) /* in the upper half of the INIT flags */
 
@@ -52,6 +53,10 @@ struct kernel_cache {
 	int64_t queued_until_ns;  /* of those that the queue revokes */
 	int64_t blind_until_ns;   /* of those that cannot be revoked */
 	struct grant grants[GRANT_SETS][GRANT_WAYS];
+	struct last_name {
+		uint64_t id, key;
+		int64_t until_ns;
+	} names[NAME_SLOTS];
 };
 
 /* ---- notifications ---- */
@@ -209,11 +214,26 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 	return (struct kernel_timeouts){0, has_cached_name ? 0 : TIMEOUT_NS};
 }
 
+bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *entry, const NsInode *n)
+{
+	int64_t now_ns = clock_boot_ns();
+	const struct last_name name = {n->id, key_of(entry), now_ns + TIMEOUT_NS + REMEMBERED_NS};
+
+	if (S_ISDIR(n->mode) || n->link_id)
+		return false;
+	LOCK_GUARD(&k->lock);
+	struct last_name *last = &k->names[ns_item_key(NS_ITEM(INODE), n->id, "") % NAME_SLOTS];
+	bool has_moved = last->id == name.id && last->key != name.key && now_ns < last->until_ns;
+	*last = name;
+	return has_moved;
+}
+
 void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,
 			 const struct kernel_entry *to, const NsReply *reply)
 {
 	int64_t now_ns = clock_boot_ns();
 
+	(void)kernel_cache_note_name(k, to, reply->inode);
 	(void)pthread_mutex_lock(&k->lock);
 	const struct grant *old = find_grant(k, key_of(from), now_ns);
 	int64_t until_ns = old ? old->until_ns : 0;

@@ -38,6 +38,9 @@ struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
 
+/* Notes that the kernel gets @n under @entry. True if it got that file under another name just before, and the file has one name. */
+bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *entry, const NsInode *n);
+
 /* The kernel is about to move an entry, which keeps its timeout. @reply is that to the RENAME. */
 void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,
 			 const struct kernel_entry *to, const NsReply *reply);

@@ -96,6 +96,8 @@ void rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply
 	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
 	struct kernel_timeouts valid = {.attributes_ns = NS_PER_S};
 
+	if (name && r->in.opcode != FUSE_LOOKUP)
+		(void)kernel_cache_note_name(r->session->kernel_cache, &entry, n);
 	if (!name)
 		out.attr.nlink = 1; /* which the kernel takes away */
 	else if (!is_passthrough_nodeid(n, out.nodeid))
@@ -111,9 +113,14 @@ int rw_lookup(struct rw_request *r)
 
 	const char *name = rw_next_name(r);
 	int result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply);
-	if (!result)
-		rw_reply_entry(r, name, reply);
-	return result;
+	if (result)
+		return result;
+	/* A rename that finds one inode under both names succeeds without asking. On ESTALE the kernel looks both up again. */
+	if (kernel_cache_note_name(r->session->kernel_cache,
+				   &(struct kernel_entry){r->in.nodeid, r->inode, name}, reply->inode))
+		return -ESTALE;
+	rw_reply_entry(r, name, reply);
+	return 0;
 }
 
 int rw_getattr(struct rw_request *r)
