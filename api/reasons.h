@@ -71,6 +71,9 @@
 	  "The message names the node and the cause.")                                                               \
 	X(UploadsPending, 1, "The Dataset is being deleted, and may have writes that are not in the store.",         \
 	  "Wait, or fix the upload error. The annotation `larder.dev/discard-pending=true` gives them up.")          \
+	X(ClaimBound, 1,                                                                                             \
+	  "The Dataset is being deleted, but holds the Scratch files of a claim that is still Bound.",               \
+	  "Delete the claim, or annotate the Dataset with `larder.dev/retain=true` and create it again.")            \
 	X(UploadFailed, 1, "Uploads to the store are failing, and are being retried.",                               \
 	  "Fix the cause in the message; see `kubectl larder pending`. Until then the data is only on cache nodes.") \
 	X(WriteConflict, 1,                                                                                          \

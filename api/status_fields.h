@@ -15,7 +15,7 @@
 	X(Dataset, "Warm", "the files in spec.preload are cached")                                           \
 	X(Dataset, "Synced", "the last listing of the sources succeeded")                                    \
 	X(Dataset, "Degraded", "something needs attention")                                                  \
-	X(Dataset, "InUse", "it is being deleted, and pods still have it mounted or uploads are pending")    \
+	X(Dataset, "InUse", "it is being deleted, and pods, a claim or pending uploads still need it")       \
 	X(Dataset, "Reconciling", "the current sources have not been listed yet")                            \
 	X(Dataset, "Stalled", "the spec is invalid")                                                         \
 	X(DataLoad, "Complete", "all selected files are cached")                                             \

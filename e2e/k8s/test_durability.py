@@ -258,6 +258,21 @@ def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
     assert space.sh("a", "cat /data/f") == "a\n"
 
 
+def test_a_bound_claim_keeps_its_scratch_files(cluster, space):
+    start(space, pvc("a", "scratch"), pvc("b", "scratch"), pod("a", claim("a"), "n1"), pod("b", claim("b"), "n1"))
+    kept, deleted = (space.get(f"pvc/{one}")["spec"]["volumeName"] for one in "ab")
+    space.sh("a", "echo a >/data/f")
+    space.kubectl("delete", "pod/a", "pod/b")
+    space.kubectl("delete", f"dataset/{kept}", f"dataset/{deleted}", "--wait=false")
+    for name in (kept, deleted):
+        space.reason(f"dataset/{name}", "InUse", "ClaimBound")
+    space.kubectl("annotate", f"dataset/{kept}", "larder.dev/retain=true")
+    space.kubectl("delete", "pvc/b")
+    space.kubectl("wait", "--for=delete", f"dataset/{kept}", f"dataset/{deleted}", f"--timeout={LONG}s")
+    start(space, larder("Dataset", kept, volume={"create": False}, **SCRATCH), pod("a", claim("a"), "n1"))
+    assert space.sh("a", "cat /data/f") == "a\n"
+
+
 def test_larders_namespace_cannot_be_deleted_over_written_data(cluster, space):
     def deletion():
         return cluster.kubectl("delete", "namespace", "larder", "--dry-run=server", check=None)

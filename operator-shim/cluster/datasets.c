@@ -182,13 +182,20 @@ static int leave(struct controller *c, struct work *w, struct err *err)
 	int r = users_find(c->kube, c->store, w->dataset, NULL, &users, err);
 	if (r)
 		return r;
-	if (!users.count && (r = writable_release(c, w, &pending)) == 0) {
+	bool is_claimed = writable_has_bound_claim(c, w->object);
+	if (!users.count && !is_claimed && (r = writable_release(c, w, &pending)) == 0) {
 		r = claims_delete_others(c, w, NULL, "", err);
 		return r ? r : api_finalizer(c, w, false, err);
 	}
 	status_init(&s, w->object, clock_wall_ns());
 	if (users.count) {
 		users_tell(c, w, &users, &s);
+	} else if (is_claimed) {
+		status_condition(
+			&s, "InUse", true, REASON_ClaimBound,
+			"its files belong to a Bound claim; delete that, or keep them with the annotation " ANNOTATION_RETAIN
+			"=true");
+		work_again(w, 2 * NS_PER_S);
 	} else {
 		status_condition(
 			&s, "InUse", true, REASON_UploadsPending,

@@ -25,7 +25,7 @@
 struct sweep {
 	struct controller *c;
 	enum kind kind;
-	bool is_used, has_pending, has_retained;
+	bool is_used, has_pending, has_retained, has_claims;
 	struct err *err;
 };
 
@@ -47,6 +47,10 @@ static int check_unused(void *ctx, const cJSON *dataset)
 	if (retention_applies(dataset)) {
 		(void)printf("%s has Scratch files that are to be retained\n", name);
 		s->has_retained = true;
+	}
+	if (writable_has_bound_claim(s->c, dataset)) {
+		(void)printf("%s has the Scratch files of a Bound claim\n", name);
+		s->has_claims = true;
 	}
 	s->is_used = s->is_used || users.count;
 	return r;
@@ -150,6 +154,11 @@ static int clear(struct controller *c, struct err *err)
 			err, -EBUSY,
 			"uninstall refused, and nothing was deleted: Datasets have pending writes. Run kubectl larder flush, "
 			"or annotate them with " ANNOTATION_DISCARD "=true, and run helm uninstall again");
+	if (!r && s.has_claims)
+		return err_set(
+			err, -EBUSY,
+			"uninstall refused, and nothing was deleted: Bound claims have Scratch files. Delete those claims, "
+			"and run helm uninstall again");
 	if (!r)
 		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_retained, &s);
 	r = MIN(r, 0);

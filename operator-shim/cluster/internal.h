@@ -214,6 +214,9 @@ struct written_totals writable_totals(const struct fleet *fleet, const cJSON *na
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
 
+/* Whether deleting that Dataset would erase the Scratch files of a dynamically provisioned claim that still exists. */
+bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset);
+
 /* Deletes the data of the Dataset of @w, unless it is retained. 0 once the object can go without losing writes; else
  * -errno with a message. */
 MUST_CHECK int writable_release(struct controller *c, struct work *w, struct err *err);

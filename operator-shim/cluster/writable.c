@@ -181,17 +181,35 @@ static bool volume_retains(const cJSON *volume)
 	return json_is(volume, "spec.persistentVolumeReclaimPolicy", "Retain");
 }
 
-/* Returns whether the volume that owns a Scratch Dataset was changed to Retain too late for follow_policy() to annotate it. */
-static bool owner_retains(const struct controller *c, const cJSON *dataset)
+/* The volume that owns a Scratch Dataset, or NULL. Owned by the caller. */
+static cJSON *owning_volume(const struct controller *c, const cJSON *dataset)
 {
 	const cJSON *owner = json_first(json_at(dataset, "metadata.ownerReferences"));
 	CLEANUP(kube_json_free) cJSON *volume = NULL;
 
 	if (!json_is(dataset, "spec.write.mode", "Scratch") || !json_is(owner, "kind", "PersistentVolume"))
-		return false;
+		return NULL;
 	const struct key key = key_of(KIND_VOLUME, "", json_text(owner, "name"));
 	return store_get(c->store, &key, &volume) == 0 &&
-	       json_is(volume, "metadata.uid", json_text(owner, "uid")) && volume_retains(volume);
+			       json_is(volume, "metadata.uid", json_text(owner, "uid"))
+		       ? TAKE(volume)
+		       : NULL;
+}
+
+/* Returns whether that volume was changed to Retain too late for follow_policy() to annotate the Dataset. */
+static bool owner_retains(const struct controller *c, const cJSON *dataset)
+{
+	CLEANUP(kube_json_free) cJSON *volume = owning_volume(c, dataset);
+
+	return volume && volume_retains(volume);
+}
+
+bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset)
+{
+	CLEANUP(kube_json_free) cJSON *volume = owning_volume(c, dataset);
+
+	return volume && json_is(volume, "status.phase", "Bound") && !volume_retains(volume) &&
+	       !retention_applies(dataset) && !writable_is_discarded(dataset);
 }
 
 int writable_release(struct controller *c, struct work *w, struct err *err)
