@@ -74,7 +74,7 @@ bool flat_listing_has_imported(uint64_t id)
 
 static bool covers(const struct flat_listing *l, const char *key)
 {
-	return l->after && (!*key || strcmp(l->after, key) < 0) &&
+	return l->after && (*key ? strcmp(l->after, key) < 0 : !*l->after) &&
 	       (!l->last || strncmp(l->last, key, strlen(key)) > 0);
 }
 

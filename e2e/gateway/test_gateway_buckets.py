@@ -136,9 +136,11 @@ def test_commits_are_seen_at_once_and_a_recursive_listing_is_one_request(store, 
 def test_a_recursive_listing_of_a_writable_dataset_takes_few_requests(store, instance):
     for day in range(30):
         store.put_object(Bucket=BUCKET, Key=f"t/day={day}/hour=0/0", Body=b"x")
-    for key in ("t/day=1-", "t/day=2/hour=0/a b", "t/empty/", "u"):
+    for key in ("t/day=1-", "t/day=2/hour=0/a b", "t/empty/", "a", "u"):
         store.put_object(Bucket=BUCKET, Key=key)
     ours = start(instance, dataset(store, "data", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"}))
+    assert listing(ours, StartAfter="t/day=9/hour=0/") == listing(store, StartAfter="t/day=9/hour=0/")
+    assert listing(ours) == listing(store)
     for commit in range(1, 4):
         ours.put_object(Bucket=BUCKET, Key=f"t/day=9/ours-{commit}", Body=b"x")
         ours.delete_object(Bucket=BUCKET, Key=f"t/day=2{commit}/hour=0/0")
