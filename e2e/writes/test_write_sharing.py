@@ -242,3 +242,12 @@ def test_only_one_of_two_nodes_renames_a_file_to_the_same_name(roots):
         for name in range(60):
             (roots[0] / f"new/{name}").touch()
             assert sum(pool.map(claim, roots[:2], [name] * 2)) == 1, name
+
+
+def test_a_rename_between_two_files_that_another_node_has_just_moved(roots):
+    for name in "ab":
+        (roots[0] / f"{name}.tmp").write_text(name)
+        (roots[1] / f"{name}.tmp").stat()
+        (roots[0] / f"{name}.tmp").rename(roots[0] / name)
+    (roots[1] / "a").rename(roots[1] / "b")
+    assert files_of(roots[0]) == {"b": b"a"}

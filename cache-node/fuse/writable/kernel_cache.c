@@ -20,6 +20,8 @@
 #define REMEMBERED_NS   (2 * NS_PER_S)    /* beyond that, a grant is still revoked but no longer waited for */
 #define PAGES_WAIT_NS   (30 * NS_PER_S)
 #define GRANT_SETS      32768u
+#define REPEAT_NS       NS_PER_S /* in which the kernel has repeated a call */
+#define THREAD_SLOTS    256u
 #define NAME_SLOTS      16384u
 #define GRANT_WAYS      4u
 #define HAS_EXPIRE_ONLY (1u << 3) /* in the upper half of the INIT flags */
@@ -57,6 +59,11 @@ struct kernel_cache {
 		uint64_t id, key;
 		int64_t until_ns;
 	} names[NAME_SLOTS];
+	struct refusal {
+		uint64_t key;
+		int64_t until_ns;
+		bool is_repeated; /* the thread has looked that name up again */
+	} refusals[THREAD_SLOTS];
 };
 
 /* ---- notifications ---- */
@@ -226,6 +233,21 @@ bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *e
 	bool has_moved = last->id == name.id && last->key != name.key && now_ns < last->until_ns;
 	*last = name;
 	return has_moved;
+}
+
+bool kernel_cache_refuses(struct kernel_cache *k, uint32_t pid, const struct kernel_entry *entry,
+			  bool has_moved)
+{
+	struct refusal *last = &k->refusals[pid % THREAD_SLOTS];
+	int64_t now_ns = clock_boot_ns();
+	uint64_t key = key_of(entry);
+
+	LOCK_GUARD(&k->lock);
+	last->is_repeated |= last->key == key;
+	if (!has_moved || (last->is_repeated && now_ns < last->until_ns))
+		return false;
+	*last = (struct refusal){.key = key, .until_ns = now_ns + REPEAT_NS};
+	return true;
 }
 
 void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,

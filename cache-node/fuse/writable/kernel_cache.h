@@ -41,6 +41,11 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 /* Notes that the kernel gets @n under @entry. True if it got that file under another name just before, and the file has one name. */
 bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *entry, const NsInode *n);
 
+/* Whether a lookup of @entry by the thread @pid, whose file @has_moved, gets ESTALE. The kernel repeats a call only once, so not
+ * if this is such a repetition. */
+bool kernel_cache_refuses(struct kernel_cache *k, uint32_t pid, const struct kernel_entry *entry,
+			  bool has_moved);
+
 /* The kernel is about to move an entry, which keeps its timeout. @reply is that to the RENAME. */
 void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,
 			 const struct kernel_entry *to, const NsReply *reply);

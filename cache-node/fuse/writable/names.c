@@ -116,8 +116,9 @@ int rw_lookup(struct rw_request *r)
 	if (result)
 		return result;
 	/* A rename that finds one inode under both names succeeds without asking. On ESTALE the kernel looks both up again. */
-	if (kernel_cache_note_name(r->session->kernel_cache,
-				   &(struct kernel_entry){r->in.nodeid, r->inode, name}, reply->inode))
+	struct kernel_cache *k = r->session->kernel_cache;
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
+	if (kernel_cache_refuses(k, r->in.pid, &entry, kernel_cache_note_name(k, &entry, reply->inode)))
 		return -ESTALE;
 	rw_reply_entry(r, name, reply);
 	return 0;
