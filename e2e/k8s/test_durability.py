@@ -56,7 +56,7 @@ def space(cluster, store, request):
     cluster.kubectl("uncordon", *cluster.nodes)
     for name in cluster.spaces[made:]:
         if cluster.kubectl("get", "crd/datasets.larder.dev", "--ignore-not-found"):
-            cluster.kubectl("delete", "pods,datasets", "--all", "-n", name, f"--timeout={LONG}s")
+            cluster.kubectl("delete", "pods,pvc,datasets", "--all", "-n", name, f"--timeout={LONG}s")
 
 
 def running_guard(cluster, node):
@@ -271,6 +271,9 @@ def test_a_bound_claim_keeps_its_scratch_files(cluster, space):
     space.kubectl("wait", "--for=delete", f"dataset/{kept}", f"dataset/{deleted}", f"--timeout={LONG}s")
     start(space, larder("Dataset", kept, volume={"create": False}, **SCRATCH), pod("a", claim("a"), "n1"))
     assert space.sh("a", "cat /data/f") == "a\n"
+    space.kubectl("delete", "pod/a")
+    space.kubectl("delete", f"dataset/{kept}", "--wait=false")
+    space.reason(f"dataset/{kept}", "InUse", "ClaimBound")
 
 
 def test_larders_namespace_cannot_be_deleted_over_written_data(cluster, space):

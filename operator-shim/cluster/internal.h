@@ -214,6 +214,9 @@ struct written_totals writable_totals(const struct fleet *fleet, const cJSON *na
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
 
+/* Whether the volume that owns that Dataset was changed to Retain too late for the Dataset to get its annotation. */
+bool writable_owner_retains(const struct controller *c, const cJSON *dataset);
+
 /* Whether deleting that Dataset would erase the Scratch files of a dynamically provisioned claim that still exists. */
 bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset);
 

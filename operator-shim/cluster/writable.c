@@ -181,34 +181,40 @@ static bool volume_retains(const cJSON *volume)
 	return json_is(volume, "spec.persistentVolumeReclaimPolicy", "Retain");
 }
 
-/* The volume that owns a Scratch Dataset, or NULL. Owned by the caller. */
-static cJSON *owning_volume(const struct controller *c, const cJSON *dataset)
+static bool is_owned_by(const cJSON *dataset, const cJSON *volume)
 {
-	const cJSON *owner = json_first(json_at(dataset, "metadata.ownerReferences"));
+	return json_is(json_first(json_at(dataset, "metadata.ownerReferences")), "uid",
+		       json_text(volume, "metadata.uid"));
+}
+
+/* The dynamically provisioned volume of a Scratch Dataset, which has the same name; or NULL. Owned by the caller. */
+static cJSON *provisioned_volume(const struct controller *c, const cJSON *dataset)
+{
+	const struct key key = key_of(KIND_VOLUME, "", json_text(dataset, "metadata.name"));
 	CLEANUP(kube_json_free) cJSON *volume = NULL;
 
-	if (!json_is(dataset, "spec.write.mode", "Scratch") || !json_is(owner, "kind", "PersistentVolume"))
+	if (!json_is(dataset, "spec.write.mode", "Scratch") || store_get(c->store, &key, &volume) != 0)
 		return NULL;
-	const struct key key = key_of(KIND_VOLUME, "", json_text(owner, "name"));
-	return store_get(c->store, &key, &volume) == 0 &&
-			       json_is(volume, "metadata.uid", json_text(owner, "uid"))
+	const char *name = text_after(json_text(volume, "spec.csi.volumeAttributes." VOLUME_DATASET),
+				      json_text(dataset, "metadata.namespace"));
+	return name && *name == '/' && json_is(dataset, "metadata.name", name + 1) &&
+			       *json_text(volume, "spec.csi.volumeAttributes." VOLUME_SPEC)
 		       ? TAKE(volume)
 		       : NULL;
 }
 
-/* Returns whether that volume was changed to Retain too late for follow_policy() to annotate the Dataset. */
-static bool owner_retains(const struct controller *c, const cJSON *dataset)
+bool writable_owner_retains(const struct controller *c, const cJSON *dataset)
 {
-	CLEANUP(kube_json_free) cJSON *volume = owning_volume(c, dataset);
+	CLEANUP(kube_json_free) cJSON *volume = provisioned_volume(c, dataset);
 
-	return volume && volume_retains(volume);
+	return volume && volume_retains(volume) && is_owned_by(dataset, volume);
 }
 
 bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset)
 {
-	CLEANUP(kube_json_free) cJSON *volume = owning_volume(c, dataset);
+	CLEANUP(kube_json_free) cJSON *volume = provisioned_volume(c, dataset);
 
-	return volume && json_is(volume, "status.phase", "Bound") && !volume_retains(volume) &&
+	return volume && json_is(volume, "status.phase", "Bound") && !writable_owner_retains(c, dataset) &&
 	       !retention_applies(dataset) && !writable_is_discarded(dataset);
 }
 
@@ -217,7 +223,7 @@ int writable_release(struct controller *c, struct work *w, struct err *err)
 	bool discard = writable_is_discarded(w->object);
 
 	if (!discard && (!json_at(w->object, "spec.write") || retention_applies(w->object) ||
-			 owner_retains(c, w->object)))
+			 writable_owner_retains(c, w->object)))
 		return 0;
 	if (c->masters_away.code)
 		return discard ? 0 : err_set(err, c->masters_away.code, "%s", c->masters_away.text);
@@ -235,7 +241,9 @@ int writable_release(struct controller *c, struct work *w, struct err *err)
 static cJSON *ownership(const struct work *w)
 {
 	if (volume_retains(w->object))
-		return json_make("{'annotations': {'" ANNOTATION_RETAIN "': 'true'}}");
+		return json_make("{'annotations': {'" ANNOTATION_RETAIN "': 'true', '" ANNOTATION_RETAINED_BY
+				 "': $s}}",
+				 w->key.name);
 	return json_make(
 		"{'ownerReferences': [{'apiVersion': 'v1', 'kind': 'PersistentVolume', 'name': $s, 'uid': $s}]}",
 		w->key.name, json_text(w->object, "metadata.uid"));
@@ -276,16 +284,16 @@ static int follow_policy(struct controller *c, const struct work *w, struct err 
 
 	if (store_get(c->store, &key, &dataset) != 0 || resource_is_leaving(dataset))
 		return 0;
-	bool is_owned = json_is(json_first(json_at(dataset, "metadata.ownerReferences")), "uid",
-				json_text(w->object, "metadata.uid"));
+	bool is_owned = is_owned_by(dataset, w->object);
 	if (volume_retains(w->object) ? !is_owned
-				      : is_owned || !*resource_annotation(dataset, ANNOTATION_RETAIN))
+				      : is_owned || !*resource_annotation(dataset, ANNOTATION_RETAINED_BY))
 		return 0;
 	CLEANUP(kube_json_free) cJSON *metadata = ownership(w);
-	bool good = volume_retains(w->object)
-			    ? json_put(metadata, "ownerReferences", cJSON_CreateNull())
-			    : json_put(metadata, "annotations",
-				       json_make("{'" ANNOTATION_RETAIN "': $j}", (const cJSON *)NULL));
+	bool good = volume_retains(w->object) ? json_put(metadata, "ownerReferences", cJSON_CreateNull())
+					      : json_put(metadata, "annotations",
+							 json_make("{'" ANNOTATION_RETAIN
+								   "': $j, '" ANNOTATION_RETAINED_BY "': $j}",
+								   (const cJSON *)NULL, (const cJSON *)NULL));
 	return api_merge(c, &key, good ? json_make("{'metadata': $j}", metadata) : NULL, err);
 }
 
