@@ -1,6 +1,6 @@
 /*
  * The thread that reads a dataset's queue. It deletes a message only after a version has what the message is about, and never
- * deletes one that is meant for somebody else.
+ * deletes one that is no change event of its bucket.
  */
 #include <errno.h>
 #include <pthread.h>

@@ -39,7 +39,7 @@ credentials:
   # = {"items": {"type": "string"}}
   namespaces: []
   # Let a source without credentials use the identity of larder-node (its service account, instance profile or node.env).
-  # Anyone who can create a Dataset can then read everything that this identity can.
+  # Anyone who can create a Dataset can then read everything that this identity can, assume its roles and empty its queues.
   nodeIdentity: false
 
 sources:

@@ -15,6 +15,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	}
 	ret[count++] = "sync.mode";
 	ret[count++] = "sync.events";
+	ret[count++] = "s3.roleArn";
 	ret[count++] = "freshness";
 	ret[count++] = "gateway";
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
@@ -57,6 +58,9 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		return "write.encryption";
 	for (size_t i = 0; i < spec->n_sources; i++) {
 		const Larder__V1__Source *s = spec->sources[i];
+		if (s->store_case == LARDER__V1__SOURCE__STORE_S3 && *s->s3->role_arn &&
+		    lacks(features, count, "s3.roleArn"))
+			return "s3.roleArn";
 		if (s->store_case == LARDER__V1__SOURCE__STORE_OTHER &&
 		    lacks(features, count, s->other->kind))
 			return s->other->kind;

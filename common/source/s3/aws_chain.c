@@ -121,6 +121,12 @@ int aws_chain_exchange(const char *role, const char *token, const char *region, 
 
 /* ---- roles ---- */
 
+/* The names of load balancers and virtual machines end in the same domain. */
+static bool is_amazon_service(const char *url)
+{
+	return strstr(url, ".amazonaws.") && !strstr(url, ".elb.") && !strstr(url, "://ec2-");
+}
+
 static char *assume_role_body(const struct aws_role *role)
 {
 	CLEANUP(free_str) char *arn = http_url_escape(role->arn);
@@ -136,7 +142,7 @@ static char *assume_role_body(const struct aws_role *role)
 int aws_chain_assume(const struct aws_chain *c, const struct aws_role *role,
 		     const struct source_credential *keys, struct aws_keys *ret, struct err *err)
 {
-	bool at_store = role->store && !var(c, "AWS_ENDPOINT_URL_STS") && !strstr(role->store, ".amazonaws.");
+	bool at_store = role->store && !var(c, "AWS_ENDPOINT_URL_STS") && !is_amazon_service(role->store);
 	CLEANUP(free_str) char *url = at_store ? mem_printf("%s/", role->store) : sts_url(c, role->arn);
 	CLEANUP(free_str) char *body = assume_role_body(role);
 	CLEANUP(free_str)
