@@ -30,7 +30,7 @@ void changed_keys_add(struct changed_keys *c, const char *key, size_t len, bool 
 {
 	const size_t suffix = strlen(HADOOP_MARKER_SUFFIX), whole = len;
 
-	if (len >= suffix && memcmp(key + len - suffix, HADOOP_MARKER_SUFFIX, suffix) == 0)
+	if (len >= suffix && memcmp(&key[len - suffix], HADOOP_MARKER_SUFFIX, suffix) == 0)
 		len -= suffix;
 	len -= len && key[len - 1] == '/';
 	c->bytes += len + 2 * sizeof *c->items;

@@ -170,7 +170,9 @@ struct slice txn_get_bytes(struct txn *t, struct key k)
 	int r = kv_get(t->view, (struct slice){k.bytes, k.len}, &value);
 
 	txn_require(t, !r || r == -ENOENT, r);
-	return r ? (struct slice){0} : value;
+	if (r)
+		return (struct slice){0};
+	return value;
 }
 
 void txn_put_bytes(struct txn *t, struct key k, struct slice value)

@@ -38,7 +38,7 @@ struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
 
-/* Notes that the kernel gets @n under @entry. True if it got that file under another name just before, and the file has one name. */
+/* Notes that the kernel gets @n under @entry. True if it got that file under another name just before, and it has no links. */
 bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *entry, const NsInode *n);
 
 /* Whether a lookup of @entry by the thread @pid, whose file @has_moved, gets ESTALE. The kernel repeats a call only once, so not
