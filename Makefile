@@ -6,7 +6,7 @@ DESTDIR ?=
 SANITIZE ?=
 COVERAGE ?=
 V ?=
-VERSION := 0.1.0
+VERSION := $(shell sed -n 's/^.define LARDER_VERSION "\(.*\)"$$/\1/p' common/base/version.h)
 
 .DEFAULT_GOAL := build
 .SUFFIXES:
@@ -30,7 +30,7 @@ ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
 -include $(B)/config.mk
 endif
 
-CPPFLAGS += -D_GNU_SOURCE -DLARDER_VERSION='"$(VERSION)"' -I. -isystem $(B)/gen
+CPPFLAGS += -D_GNU_SOURCE -I. -isystem $(B)/gen
 CFLAGS ?= -O2 -g
 BASE_CFLAGS = -std=c17 -pthread -fPIE -fno-common -ffile-prefix-map=$(CURDIR)=. $(HARDEN_CC)
 # Developers export WERROR=1. For everyone else, a new compiler's warning must not stop the build.

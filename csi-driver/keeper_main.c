@@ -9,6 +9,7 @@
 
 #include "common/base/log.h"
 #include "common/base/options.h"
+#include "common/base/version.h"
 #include "csi-driver/keeper.h"
 
 static const char usage[] = "usage: larder-keeper --socket PATH [options]\n"
@@ -32,7 +33,7 @@ int main(int argc, char **argv)
 
 	for (int c; (c = options_scan(&args, "larder-keeper")) != OPTIONS_END;) {
 		if (c == 'h' || c == 'v')
-			return fputs(c == 'h' ? usage : "larder-keeper " LARDER_VERSION "\n", stdout) < 0;
+			return (c == 'h' ? fputs(usage, stdout) : version_print("larder-keeper", false)) < 0;
 		if (c == 's')
 			socket = args.value;
 		else if (c == 'f')

@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/options.h"
 #include "common/base/process.h"
+#include "common/base/version.h"
 #include "common/rpc/rpc.h"
 #include "csi-driver/csi/driver.h"
 #include "csi-driver/handover.h"
@@ -76,7 +77,7 @@ int main(int argc, char **argv)
 	while ((o = options_scan(&args, "larder-csi")) != OPTIONS_END && o <= (int)LENGTH(values))
 		*values[o - 1] = args.value;
 	if (o == 'h' || o == 'v')
-		return fputs(o == 'h' ? usage : "larder-csi " LARDER_VERSION "\n", stdout) < 0;
+		return (o == 'h' ? fputs(usage, stdout) : version_print("larder-csi", false)) < 0;
 	bool json = strcmp(format, "json") == 0;
 	if (o != OPTIONS_END || args.operand_count || !is_whole(&c) ||
 	    log_level_parse(level_name, &level) != 0 || (!json && strcmp(format, "text") != 0)) {

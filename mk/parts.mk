@@ -43,6 +43,7 @@ define link
 	$(Q)$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS) $(1)
 endef
 
+$(filter-out %/kubectl_complete-larder,$(PROGRAMS)): $(B)/gen/commit.o
 $(B)/bin/larder: $(B)/cli/main.o $(B)/cli.a $(B)/common.a
 	$(call link)
 $(B)/bin/kubectl-larder: $(B)/cli/kubectl/main.o $(B)/cli.a $(B)/common.a

@@ -30,6 +30,13 @@ $(B)/gen/%.pb-c.o: $(B)/gen/%.pb-c.c $(B)/flags | $(PB_HEADERS)
 	$(call say,CC,$<)
 	$(Q)$(CC) $(CPPFLAGS) $(CFLAGS) $(BASE_CFLAGS) -w -MD -MP -c -o $@ $<
 
+# The commit is the only input that changes with every commit, so it has an object of its own.
+$(B)/gen/commit.c: FORCE
+	@mkdir -p $(@D)
+	@sh mk/commit.sh $@
+$(B)/gen/commit.o: $(B)/gen/commit.c $(B)/flags
+	$(Q)$(CC) $(CFLAGS) $(BASE_CFLAGS) -c -o $@ $<
+
 %.a:
 	$(call say,AR,$@)
 	@rm -f $@

@@ -46,7 +46,7 @@ def c_files(files):
 def compile_flags(build):
     """What rules.mk gives the compiler, as far as a reader of the code needs it."""
     pkg = run(["pkg-config", "--cflags"] + PKGS).stdout
-    return (["-std=c17", "-pthread", "-D_GNU_SOURCE", '-DLARDER_VERSION="tidy"', "-I.", "-isystem", f"{build}/gen"]
+    return (["-std=c17", "-pthread", "-D_GNU_SOURCE", "-I.", "-isystem", f"{build}/gen"]
             + shlex.split(pkg))
 
 

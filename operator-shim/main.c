@@ -10,6 +10,7 @@
 #include "common/base/options.h"
 #include "common/base/process.h"
 #include "common/base/quantity.h"
+#include "common/base/version.h"
 #include "common/master/masters.h"
 #include "common/rpc/rpc.h"
 #include "operator-shim/backup.h"
@@ -346,7 +347,7 @@ static int take(struct words *w, int c, char *value)
 		(void)fputs(usage, stdout);
 		return 0;
 	case 'V':
-		(void)puts("larder-operator " LARDER_VERSION);
+		(void)version_print("larder-operator", false);
 		return 0;
 	default:
 		return take_more(w, c, value);

@@ -16,6 +16,7 @@
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 #include "common/dataset/features.h"
 #include "common/message.h"
 #include "common/rpc/rpc.h"

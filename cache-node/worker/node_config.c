@@ -10,6 +10,7 @@
 #include "common/base/meminfo.h"
 #include "common/base/options.h"
 #include "common/base/quantity.h"
+#include "common/base/version.h"
 #include "common/master/neighbours.h"
 
 #define MEMORY_DEFAULT     (64ULL << 20)
@@ -294,7 +295,7 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		if (c == 'h')
 			return print_help();
 		if (c == 'v')
-			return puts("larder-node " LARDER_VERSION) < 0 ? 2 : 1;
+			return version_print("larder-node", false) ? 2 : 1;
 		if (parse_option(ret, c, args.value))
 			return 2;
 	}

@@ -14,6 +14,7 @@
 #include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 
 struct status_work {
 	Larder__V1__StatusReply reply;

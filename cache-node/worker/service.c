@@ -20,6 +20,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 #include "common/capability/capability.h"
 #include "common/rpc/tasks.h"
 #include "common/trace/trace.h"

@@ -1,6 +1,7 @@
 /* The node's service, called over a unix socket as the CLI does; what it serves it hears from a master. */
 #include "cache-node/worker/service.h"
 #include "cache-node/worker/test_supervisor.h"
+#include "common/base/version.h"
 #include "common/rpc/rpc.h"
 
 #define CALL_NS TEST_WAIT_NS

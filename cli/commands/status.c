@@ -10,6 +10,7 @@
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
 #include "common/base/quantity.h"
+#include "common/base/version.h"
 
 static const char *phase_name(Larder__V1__DatasetStatus__Phase phase)
 {
@@ -399,9 +400,6 @@ int version_command(const struct command *self, int argc, char **argv)
 
 	if (status >= 0)
 		return status;
-	if (o.json)
-		(void)puts("{\"version\": \"" LARDER_VERSION "\"}");
-	else
-		(void)puts("larder " LARDER_VERSION);
+	(void)version_print("larder", o.json);
 	return EXIT_GOOD;
 }

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cli/kubectl/plugin.h"
+#include "common/base/version.h"
 
 static int run(int argc, char **argv)
 {
@@ -28,8 +29,7 @@ static int run(int argc, char **argv)
 	if (w.given[WORD_HELP])
 		words_help(w.verb, stdout);
 	else if (w.given[WORD_VERSION])
-		(void)puts(w.json ? "{\"version\": \"" LARDER_VERSION "\"}"
-				  : "kubectl-larder " LARDER_VERSION);
+		(void)version_print("kubectl-larder", w.json);
 	else
 		return commands[w.verb](&w);
 	return EXIT_GOOD;

@@ -8,6 +8,7 @@
 
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 
 #define RECORD_BYTES_MAX (4u << 20)
 

@@ -21,6 +21,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
+#include "common/base/version.h"
 
 #define READY_NS      (30 * NS_PER_S)
 #define STOP_MS       10000

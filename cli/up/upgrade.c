@@ -18,6 +18,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 
 #define TRY_S         10 /* for a program to tell its version */
 #define DRAIN_POLL_US 200000

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/base/version.h"
 
 struct monitor {
 	struct monitor_config config;

@@ -9,6 +9,7 @@
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 
 #define QUEUE_BYTES_MAX ((size_t)3 << 20)
 #define LOG_EVERY_NS    (300 * NS_PER_S)

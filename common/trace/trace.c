@@ -13,6 +13,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/rng.h"
+#include "common/base/version.h"
 #include "common/trace/exporter.h"
 
 #define ATTRIBUTES_MAX 8

@@ -10,6 +10,7 @@
 #include "common/base/bytes.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 
 #define TEXT(text) ((char *)(uintptr_t)(text)) /* of a reply, which only reads it */
 

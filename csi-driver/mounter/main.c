@@ -14,6 +14,7 @@
 
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 #include "csi-driver/handover.h"
 #include "csi-driver/mounter/state.h"
 
@@ -130,7 +131,7 @@ static int parse(struct mounter *m, int argc, char **argv, bool *json, enum log_
 		else if (c == 'h')
 			r = fputs(usage, stdout) < 0 ? -EIO : 1;
 		else if (c == 'v')
-			r = puts("larder-mounter " LARDER_VERSION) < 0 ? -EIO : 1;
+			r = version_print("larder-mounter", false) ? -EIO : 1;
 		else
 			return -EINVAL;
 		if (r == -EINVAL)

@@ -273,4 +273,4 @@ def test_the_manual_has_the_words_of_the_help():
         "status", "ls", "where", "load", "evict", "sync", "flush", "pending", "lost", "top", "ui", "bundle", "backup", "restore", "doctor"]
     assert {option for name in commands for option in re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", said(name, "--help"), re.M)} == set(
         re.findall(r"\\fB(--[a-z-]+)", page))
-    assert re.fullmatch(r"kubectl-larder \d+\.\d+\.\d+\n", said("--version"))
+    assert re.fullmatch(r"kubectl-larder \d+\.\d+\.\d+( \(commit [0-9a-f]{10}\))?\n", said("--version"))

@@ -4,6 +4,7 @@
 
 #include "common/base/options.h"
 #include "common/base/quantity.h"
+#include "common/base/version.h"
 #include "metadata/master/master.h"
 
 static const char usage[] =
@@ -183,8 +184,9 @@ int master_config_parse(int argc, char **argv, struct master_config *ret)
 				      .level = LOG_INFO};
 	for (int c; (c = options_scan(&args, "larder-master")) != OPTIONS_END;) {
 		if (c == 'h' || c == 'v')
-			return fputs(c == 'h' ? usage : "larder-master " LARDER_VERSION "\n", stdout) < 0 ? 2
-													  : 1;
+			return (c == 'h' ? fputs(usage, stdout) : version_print("larder-master", false)) < 0
+				       ? 2
+				       : 1;
 		if (take(ret, c, args.value))
 			return 2;
 	}

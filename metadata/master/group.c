@@ -7,6 +7,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/version.h"
 #include "common/frame/resolve.h"
 #include "metadata/ca/desk.h"
 #include "metadata/master/internal.h"
