@@ -28,12 +28,20 @@
 #define SMALL_ENTRIES_MAX  50000u /* of a manifest that every node holds, and scans to count what is cached */
 
 /* A spec and its sources. */
+/* Names one source of a dataset, for its callbacks. */
+struct source_place {
+	struct node_dataset *dataset;
+	const struct source_set *set;
+	size_t index;
+};
+
 struct source_set {
 	struct source_set *older; /* of a replaced spec */
 	struct dataset *spec;
 	Larder__V1__Dataset *message; /* the spec as told, for saving */
 	uint64_t config;              /* hash that versions listed by it carry */
 	struct source *read[DATASET_SOURCES_MAX], *list[DATASET_SOURCES_MAX];
+	struct source_place places[DATASET_SOURCES_MAX];
 	struct source *queue;               /* of change events; may be NULL */
 	char *domains[DATASET_SOURCES_MAX]; /* trust domains */
 	struct dataset_channel channel;     /* set on first use */
@@ -123,6 +131,7 @@ struct node_dataset {
 		conflicts; /* of the head's version; NULL: not known. Set by the dataset's thread once it runs */
 	struct sync_progress progress;
 	int64_t sync_began_ns; /* of the sync that is running; 0: none is */
+	int64_t synced_ns;     /* when the last successful one ended, since 1970 */
 	struct resync resync;
 	struct dataset_events events;
 	struct dataset_list unmatched; /* warnings of the last full listing by this node */
@@ -354,6 +363,11 @@ void reach_doubt(struct node_dataset *d);
 
 /* Asks the stores, as is due. node_dataset.lock is held and given up meanwhile. */
 void reach_run(struct node_dataset *d);
+
+/* ---- commits.c ---- */
+
+/* Lets the new set->read[@i] find the commits that its files were listed at, if it is of the Hugging Face Hub. */
+void commits_pin_reads(struct node_dataset *d, struct source_set *set, size_t i);
 
 /* ---- health.c ---- */
 

@@ -80,7 +80,8 @@ static int make_source(struct node_dataset *d, struct source_set *set, size_t i,
 		return err_wrap(err, r, "%s", label);
 	c.label = label;
 	c.observer = dataset_health_observer(d, i, false);
-	r = set->read[i] ? 0 : source_new(d->all->config.read_loop, &c, &set->read[i], err);
+	if (!set->read[i] && (r = source_new(d->all->config.read_loop, &c, &set->read[i], err)) == 0)
+		commits_pin_reads(d, set, i);
 	c.observer = event_consumer_observer(d);
 	if (!r && set == d->set && !set->queue && set->spec->sync.queue && dataset_follows_events(set->spec))
 		r = queue_source_new(d->all->config.sync_loop, &c, set->spec->sync.queue, &set->queue, err);

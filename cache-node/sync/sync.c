@@ -9,6 +9,7 @@
 #include "cache-node/sync/answer.h"
 #include "cache-node/sync/fanout.h"
 #include "cache-node/sync/filter.h"
+#include "cache-node/sync/listed_commit.h"
 #include "cache-node/sync/look.h"
 #include "cache-node/sync/put_ahead.h"
 #include "cache-node/sync/query.h"
@@ -23,6 +24,11 @@
 #define KEYS_PER_PAGE   1000u
 #define KEYS_LISTED_MIN 16u /* so many changed keys are listed singly even in a small dataset */
 
+/* What the listing of a Hugging Face source has found. */
+struct hub_listing {
+	bool has_files, has_new_content;
+};
+
 /* A tree while it is built. */
 struct build {
 	const struct sync_request *request;
@@ -34,6 +40,7 @@ struct build {
 	struct scope_root *roots;
 	size_t root_count;
 	struct dataset_list *unmatched; /* of the result */
+	struct hub_listing *hub;        /* one for each source */
 };
 
 /* One listing on its way: its pages come on the source's thread, the caller waits. */
@@ -90,12 +97,29 @@ static bool has_name(const struct listing *l, const struct source_entry *e, size
 static int64_t mtime_in_repository(const struct build *b, const struct manifest_entry *e)
 {
 	struct manifest_found old;
+	bool is_known = b->before && manifest_lookup(b->before, e->path, e->path_len, &old) == 0;
 
-	if (!b->before || manifest_lookup(b->before, e->path, e->path_len, &old) != 0)
-		return e->mtime_ns;
-	if (validator_equal(&old.e.validator, &e->validator))
+	b->hub[e->source].has_files = true;
+	if (is_known && validator_equal(&old.e.validator, &e->validator))
 		return old.e.mtime_ns;
-	return e->mtime_ns == old.e.mtime_ns ? e->mtime_ns + NS_PER_S : e->mtime_ns;
+	b->hub[e->source].has_new_content = true;
+	return is_known && e->mtime_ns == old.e.mtime_ns ? e->mtime_ns + NS_PER_S : e->mtime_ns;
+}
+
+/* The earlier commit stays while it has all of the content, so that a commit to other paths makes no new version. */
+static int record_commit(const struct build *b, size_t index, struct err *err)
+{
+	const struct sync_request *q = b->request;
+	struct hf_commit commit = {""};
+
+	if (q->dataset->sources[index].kind != SOURCE_HF || (b->whole && !b->hub[index].has_files))
+		return 0;
+	if (b->before && !b->hub[index].has_new_content &&
+	    q->lease->newest.config == dataset_config_hash(q->dataset))
+		commit = listed_commit_get(b->before, q->dataset, index);
+	if (!*commit.id && b->hub[index].has_files)
+		commit = hf_listed_commit(q->sources[index]);
+	return listed_commit_add(b->builder, q->dataset, index, &commit, err);
 }
 
 static int add_entry(struct listing *l, const struct source_entry *e, struct err *err)
@@ -626,8 +650,11 @@ static int list_all(const struct build *b, struct err *err)
 	if (b->keys)
 		return list_keys(b, err);
 
-	for (size_t i = 0; i < b->request->dataset->source_count && !r; i++)
+	for (size_t i = 0; i < b->request->dataset->source_count && !r; i++) {
 		r = b->whole ? list_prefix(b, i, "", &found, err) : list_part(b, i, err);
+		if (!r)
+			r = record_commit(b, i, err);
+	}
 	return r;
 }
 
@@ -685,7 +712,8 @@ static int run_build(struct build *b, struct sync_result *ret, struct hash256 *r
 
 static int build(const struct sync_request *q, struct sync_result *ret, struct hash256 *root, struct err *err)
 {
-	struct build b = {.request = q, .unmatched = &ret->unmatched};
+	struct hub_listing hub[DATASET_SOURCES_MAX] = {0};
+	struct build b = {.request = q, .unmatched = &ret->unmatched, .hub = hub};
 
 	atomic_store(&q->progress->objects, 0);
 	atomic_store(&q->progress->bytes, 0);

@@ -147,7 +147,45 @@ def test_hub_downloads_reuse_the_cdn_url_until_it_expires_and_survive_commits(se
     assert contents(instance) == objects and len(cdn.log) == downloads
 
 
-def test_hub_files_are_read_at_the_listed_commit_after_the_branch_moved(serve, instance):
+@pytest.mark.parametrize("mount_path", ["/", "/a/b"])
+def test_hub_files_are_read_at_the_listed_commit_however_far_the_branch_moved(serve, instance, mount_path):
+    """This Hub has no list of commits."""
+    listed, history = {"d/changed": random_bytes(5000, 1), "d/removed": b"old", "same": b"x"}, {}
+
+    def hook(r):
+        if match := re.search("/(tree|resolve)/([0-9a-f]{40})", r.path):
+            if match[1] == "tree":
+                history[match[2]] = serve(dict(r.server.objects), fake_clouds.hub)
+            else:
+                return r.reply(307, location=history[match[2]].url + r.path.replace(match[2], "main"))
+        return fake_clouds.hub(r)
+
+    hub = serve(dict(listed), hook)
+    instance.start(document({**source("huggingFace", hub.url), "mountPath": mount_path}, version=1))
+    root = instance.mount / mount_path[1:]
+    assert sorted(os.listdir(root / "d")) == ["changed", "removed"]
+    hub.objects = {"d/changed": random_bytes(5000, 2), "same": b"x"}
+    instance.cli("sync", "data", check=0)
+    instance.kill_worker()
+    assert {name: (root / name).read_bytes() for name in listed} == listed
+    assert not [path for path, _ in hub.log if "/resolve/main/" in path or "/commits/" in path]
+
+
+def test_a_syntax_error_in_a_google_key_is_named_with_its_line(serve, instance):
+    key = '{\n  "type": "service_account",\n  "client_email": "a@example.org",\n}\n'
+    done = instance.try_up(document({**source("gcs", serve({}, HOOKS["gcs"]).url), "secret": {"key.json": key}}))
+    assert done.returncode == 1 and "key.json is not valid JSON: syntax error in line 4" in done.stderr, done.stderr
+
+
+def test_a_commit_outside_the_prefix_makes_no_version(serve, instance):
+    hub = serve({"d/a": b"a"}, fake_clouds.hub)
+    instance.start(document(source("huggingFace", hub.url, "d")))
+    hub.objects["README.md"] = b"new"
+    instance.cli("sync", "data", check=0)
+    assert instance.json("status")["datasets"][0]["version"] == 1 and contents(instance) == {"a": b"a"}
+
+
+def test_hub_files_are_found_in_the_latest_commits_if_the_listed_one_is_gone(serve, instance):
     listed = {"changed": random_bytes(5000, 1), "removed": b"old"}
     old, commits = serve(listed, fake_clouds.hub), [f"{i:040x}" for i in range(30)]
 

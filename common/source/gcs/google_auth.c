@@ -75,11 +75,26 @@ static int from_service_account(const char *url, const cJSON *key, const char *s
 	return oauth_post(url, form, ret, err);
 }
 
+static unsigned line_of(const char *text, const char *at)
+{
+	unsigned line = 1;
+
+	for (; text < at; text++)
+		line += *text == '\n';
+	return line;
+}
+
 int google_token_from_key(const char *text, const char *scopes, struct oauth_token *ret, struct err *err)
 {
-	CLEANUP(kube_json_free) cJSON *key = cJSON_Parse(text);
+	const char *end = text;
+	CLEANUP(kube_json_free) cJSON *key = cJSON_ParseWithOpts(text, &end, false);
 	CLEANUP(free_str) char *url = mem_printf("%s/token", origin(OAUTH_ORIGIN));
 
+	if (!key)
+		return err_set(
+			err, -EACCES,
+			"key.json is not valid JSON: syntax error in line %u, or at the end of the line before",
+			line_of(text, end));
 	if (json_is(key, "type", "service_account"))
 		return from_service_account(url, key, scopes, ret, err);
 	if (!json_is(key, "type", "authorized_user"))

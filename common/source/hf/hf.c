@@ -3,25 +3,29 @@
  *
  * A listing is of one commit. The validator is the hash of a file's content, so a new commit keeps unchanged files cached. A read
  * resolves the path with HEAD, compares the hash, and downloads from an immutable URL: the CDN's, or one that names the commit.
- * If the branch has moved on since the listing, its latest commits are searched for that hash.
+ * It resolves at the commit where the last file was found, then at those that listed this file, then at the branch, and last at
+ * the branch's latest commits. The last two serve manifests that record no commit, and repositories whose history was squashed.
  */
+#include "common/source/hf/hf.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/kube/kube.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 
-enum { TARGETS = 512, COMMIT_MIN = 40, COMMIT_SIZE = 65, HISTORY_MAX = 20 };
+enum { TARGETS = 512, COMMIT_MIN = 40, LISTED_MAX = 3, HISTORY_MAX = 20 };
 enum step { RESOLVE, DOWNLOAD, DOWNLOAD_REMEMBERED, LIST_COMMITS };
 
-/* The data of a fetch that searches earlier commits. */
-struct history {
-	char commits[HISTORY_MAX + 1][COMMIT_SIZE];
+/* The data of a fetch: the revisions at which it looks for its content. An empty one is the branch. */
+struct search {
+	struct hf_commit revisions[1 + LISTED_MAX + 1 + HISTORY_MAX];
 	size_t count, at;
-	bool listed;
+	bool has_branch, has_history;
 };
 
 struct hf_source {
@@ -32,7 +36,10 @@ struct hf_source {
 		char *url;
 	} targets[TARGETS];
 	unsigned replaced;
-	char found_at[COMMIT_SIZE]; /* where the last search ended; the next one starts there */
+	struct hf_commit found_at; /* where the last search ended; the next one starts there */
+	hf_commit_finder *find_commits;
+	void *finder_ctx;
+	struct hf_commit listed; /* guarded by the lock of the base */
 };
 
 static struct hf_source *hf_of(struct web_source *web)
@@ -129,7 +136,35 @@ int hf_page_parse(struct rest_page *page, struct err *err)
 	return follow_link(page, err);
 }
 
+static void note_listed_commit(struct rest_source *rest, const char *commit)
+{
+	LOCK_GUARD(&rest->web.base.lock);
+	(void)snprintf(hf_of(&rest->web)->listed.id, HF_COMMIT_SIZE, "%s", commit);
+}
+
+static char *next_page_url(struct rest_source *s, const struct rest_query *q)
+{
+	if (*q->commit)
+		note_listed_commit(s, q->commit);
+	return page_url(s, q);
+}
+
+struct hf_commit hf_listed_commit(struct source *s)
+{
+	LOCK_GUARD(&s->lock);
+	return hf_of(CONTAINER_OF(s, struct web_source, base))->listed;
+}
+
 /* ---- reading ---- */
+
+void hf_set_commit_finder(struct source *s, hf_commit_finder *find, void *ctx)
+{
+	for (; s; s = s->next_shard) {
+		struct hf_source *shard = hf_of(CONTAINER_OF(s, struct web_source, base));
+		shard->find_commits = find;
+		shard->finder_ctx = ctx;
+	}
+}
 
 static struct target *find_target(const struct web_op *op)
 {
@@ -174,51 +209,87 @@ static char *commits_url(const struct rest_source *s)
 			: NULL;
 }
 
+static void add_revision(struct search *s, const char *id)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (strcmp(s->revisions[i].id, id) == 0)
+			return;
+	if (s->count < LENGTH(s->revisions))
+		(void)snprintf(s->revisions[s->count++].id, HF_COMMIT_SIZE, "%s", id);
+}
+
+static void add_listed_and_branch(const struct web_op *op, struct search *s)
+{
+	const struct hf_source *hf = hf_of(web_source_of(op));
+	struct hf_commit listed[LISTED_MAX];
+	size_t count = hf->find_commits ? hf->find_commits(hf->finder_ctx, op->key, &op->want.read.validator,
+							   listed, LENGTH(listed))
+					: 0;
+
+	for (size_t i = 0; i < count; i++)
+		if (is_commit(listed[i].id))
+			add_revision(s, listed[i].id);
+	add_revision(s, "");
+	s->has_branch = true;
+}
+
+/* NULL: out of memory. */
+static struct search *begin_search(struct web_fetch *f)
+{
+	const struct hf_source *hf = hf_of(f->source);
+	struct search *s = f->data = mem_calloc(1, sizeof *s);
+
+	if (s && is_commit(hf->rest.setting[SOURCE_REVISION])) {
+		add_revision(s, "");
+		s->has_branch = s->has_history = true;
+	} else if (s && *hf->found_at.id) {
+		add_revision(s, hf->found_at.id);
+	}
+	return s;
+}
+
 static int read_request(struct web_op *op, struct web_fetch *f)
 {
 	const struct target *known = f->redirect || f->retry.failures ? NULL : find_target(op);
 	const char *url = known ? known->url : f->redirect;
+	struct search *s = f->data ? f->data : begin_search(f);
 
+	if (!s)
+		return -ENOMEM;
 	if (known)
 		f->step = DOWNLOAD_REMEMBERED;
-	const struct history *h = f->data;
-	if (f->step == RESOLVE && h && h->at == h->count)
+	if (f->step == RESOLVE && s->at == s->count && !s->has_branch)
+		add_listed_and_branch(op, s);
+	if (f->step == RESOLVE && s->at == s->count)
 		f->step = LIST_COMMITS;
 	f->head_only = f->step == RESOLVE;
 	f->probing = f->step == RESOLVE || f->step == LIST_COMMITS;
 	if (url)
 		return web_fetch_url(f, mem_strdup(url));
-	const struct rest_source *s = rest_of(f->source);
-	return web_fetch_url(f, f->step == LIST_COMMITS ? commits_url(s)
-							: resolve_url(op, h ? h->commits[h->at]
-									    : s->setting[SOURCE_REVISION]));
+	const struct rest_source *rest = rest_of(f->source);
+	if (f->step == LIST_COMMITS)
+		return web_fetch_url(f, commits_url(rest));
+	const char *commit = s->revisions[s->at].id;
+	return web_fetch_url(f, resolve_url(op, *commit ? commit : rest->setting[SOURCE_REVISION]));
 }
 
-static void forget_history(struct web_fetch *f)
+static void forget_search(struct web_fetch *f)
 {
 	f->data = mem_free(f->data);
 }
 
-static int try_earlier_commit(struct web_fetch *f, enum web_verdict *ret)
+static int try_next_revision(struct web_fetch *f, enum web_verdict *ret)
 {
-	struct history *h = f->data;
+	struct search *s = f->data;
 
-	if (h) {
-		h->at++;
-	} else {
-		f->data = h = mem_calloc(1, sizeof *h);
-		if (!h)
-			return -ENOMEM;
-		memcpy(h->commits[0], hf_of(f->source)->found_at, COMMIT_SIZE);
-		h->count = *h->commits[0] != '\0';
-	}
-	return h->listed && h->at == h->count ? rest_changed(f) : rest_next_step(f, RESOLVE, ret);
+	s->at++;
+	return s->has_history && s->at == s->count ? rest_changed(f) : rest_next_step(f, RESOLVE, ret);
 }
 
 /* Only the start of the response is kept, so the items of its array are parsed one by one. */
 static int commits_listed(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 {
-	struct history *h = f->data;
+	struct search *s = f->data;
 	const char *text = (const char *)f->error_body, *end;
 
 	if (f->head.status == 401) /* a mirror without this call */
@@ -227,16 +298,25 @@ static int commits_listed(struct web_op *op, struct web_fetch *f, enum web_verdi
 		int rc = rest_refused(op, f, ret);
 		return *ret == WEB_FAIL ? rest_changed(f) : rc;
 	}
-	h->listed = true;
-	for (size_t at = 1; at < f->error_len && h->count < LENGTH(h->commits);
-	     at = (size_t)(end - text) + 1) {
+	s->has_history = true;
+	for (size_t at = 1; at < f->error_len; at = (size_t)(end - text) + 1) {
 		CLEANUP(kube_json_free)
 		cJSON *item = cJSON_ParseWithLengthOpts(text + at, f->error_len - at, &end, false);
 		if (!is_commit(json_text(item, "id")))
 			break;
-		(void)snprintf(h->commits[h->count++], COMMIT_SIZE, "%s", json_text(item, "id"));
+		add_revision(s, json_text(item, "id"));
 	}
-	return h->at == h->count ? rest_changed(f) : rest_next_step(f, RESOLVE, ret);
+	return s->at == s->count ? rest_changed(f) : rest_next_step(f, RESOLVE, ret);
+}
+
+/* A commit may be gone, or unknown to a mirror. What the branch then answers is the error that the user needs to see. */
+static bool lacks_file(const struct web_fetch *f)
+{
+	const struct search *s = f->data;
+	int status = f->head.status;
+
+	return strcmp(f->head.error_code, "EntryNotFound") == 0 ||
+	       (*s->revisions[s->at].id && (status == 401 || status == 403 || status == 404));
 }
 
 /* The Hub has said which content the path has now. */
@@ -251,9 +331,9 @@ static int resolved(struct web_op *op, struct web_fetch *f, enum web_verdict *re
 			       "%.80s: %.200s: the response has no ETag or X-Repo-Commit", web_label_of(op),
 			       op->key);
 	if (!validator_equal(&now, &op->want.read.validator))
-		return try_earlier_commit(f, ret);
-	if (f->data && is_commit(head->version))
-		(void)snprintf(hf_of(f->source)->found_at, COMMIT_SIZE, "%s", head->version);
+		return try_next_revision(f, ret);
+	if (is_commit(head->version))
+		(void)snprintf(hf_of(f->source)->found_at.id, HF_COMMIT_SIZE, "%s", head->version);
 	f->step = DOWNLOAD;
 	if (to_cdn)
 		return web_fetch_follow(f, ret);
@@ -265,8 +345,8 @@ static int read_refused(struct web_op *op, struct web_fetch *f, enum web_verdict
 {
 	if (f->step == LIST_COMMITS)
 		return commits_listed(op, f, ret);
-	if (f->step == RESOLVE && strcmp(f->head.error_code, "EntryNotFound") == 0)
-		return try_earlier_commit(f, ret);
+	if (f->step == RESOLVE && lacks_file(f))
+		return try_next_revision(f, ret);
 	if (f->step == RESOLVE && (web_fetch_succeeded(f) || (web_fetch_redirected(f) && f->head.linked.len)))
 		return resolved(op, f, ret);
 	if (f->step != DOWNLOAD_REMEMBERED || f->head.status / 100 != 4 || f->head.status == 429)
@@ -332,7 +412,7 @@ static const struct rest_kind hub = {
 	.web = {.request = read_request,
 		.sign = rest_sign_bearer,
 		.read_head = read_head,
-		.fetch_done = forget_history,
+		.fetch_done = forget_search,
 		.learn = remember_target,
 		.refused = read_refused,
 		.list = rest_list_start,
@@ -342,7 +422,7 @@ static const struct rest_kind hub = {
 		.whole_ok = true},
 	.size = sizeof(struct hf_source),
 	.layout = REST_TREE,
-	.page_url = page_url,
+	.page_url = next_page_url,
 	.parse_page = hf_page_parse,
 	.parse_error = parse_error,
 	.remedies = remedies,
