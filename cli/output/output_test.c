@@ -106,7 +106,8 @@ static void a_secret_file_becomes_a_secret(void **state)
 {
 	const struct dataset_ref name = {.namespace_ = "v", .name = "keys"};
 	static const char text[] =
-		"# mine\n\nexport AWS_ACCESS_KEY_ID = AK\r\nAWS_SECRET_ACCESS_KEY=\"a=b#c\" # for \"prod\"\ntoken='x'";
+		"# mine\n\nexport AWS_ACCESS_KEY_ID = AK\r\nAWS_SECRET_ACCESS_KEY=\"a=b#c\" # for \"prod\"\ntoken='x'"
+		"\nAZURE_STORAGE_SAS_TOKEN=sv=1&sig=a%2B # until May\npassword=a #b";
 	char *document;
 	struct err err;
 
@@ -119,6 +120,9 @@ static void a_secret_file_becomes_a_secret(void **state)
 	assert_string_equal(cJSON_GetObjectItem(data, "AWS_ACCESS_KEY_ID")->valuestring, "AK");
 	assert_string_equal(cJSON_GetObjectItem(data, "AWS_SECRET_ACCESS_KEY")->valuestring, "a=b#c");
 	assert_string_equal(cJSON_GetObjectItem(data, "token")->valuestring, "x");
+	assert_string_equal(cJSON_GetObjectItem(data, "AZURE_STORAGE_SAS_TOKEN")->valuestring,
+			    "sv=1&sig=a%2B");
+	assert_string_equal(cJSON_GetObjectItem(data, "password")->valuestring, "a #b");
 	cJSON_Delete(j);
 	(void)mem_free(document);
 }

@@ -1,24 +1,13 @@
 #include "cli/up/aws_process.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
 
 #include "cli/up/child.h"
-#include "common/base/quantity.h"
 #include "common/base/text_file.h"
 
 #define RUN_SECONDS_MAX 60
-
-/* 0 without sudo. */
-static uint32_t caller_id(const char *variable)
-{
-	const char *text = getenv(variable);
-	uint64_t id;
-
-	return text && number_parse(text, UINT32_MAX - 1, &id) == 0 ? (uint32_t)id : 0;
-}
 
 int aws_process_run(const char *command, const char *profile, struct aws_keys *ret, struct err *err)
 {
@@ -26,7 +15,7 @@ int aws_process_run(const char *command, const char *profile, struct aws_keys *r
 	CLEANUP(text_wipe) char *output = NULL;
 	int status = 0;
 
-	int r = child_output_as((char *const *)(uintptr_t)args, caller_id("SUDO_UID"), caller_id("SUDO_GID"),
+	int r = child_output_as((char *const *)(uintptr_t)args, sudo_caller_uid(), sudo_caller_gid(),
 				RUN_SECONDS_MAX, &output, &status);
 	if (r)
 		return err_set(err, r, "%s", err_text(r));

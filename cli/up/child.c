@@ -7,6 +7,7 @@
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -17,6 +18,7 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/base/process.h"
+#include "common/base/quantity.h"
 
 #define OUTPUT_BYTES_MAX (4u << 20)
 
@@ -214,6 +216,24 @@ int child_output_as(char *const *args, uid_t uid, gid_t gid, unsigned seconds_ma
 		waited = waitpid(pid, ret_status, 0);
 	while (waited < 0 && errno == EINTR);
 	return r ? r : waited < 0 ? -errno : 0;
+}
+
+static uint32_t id_from_environment(const char *variable)
+{
+	const char *text = getenv(variable);
+	uint64_t id;
+
+	return text && number_parse(text, UINT32_MAX - 1, &id) == 0 ? (uint32_t)id : 0;
+}
+
+uid_t sudo_caller_uid(void)
+{
+	return id_from_environment("SUDO_UID");
+}
+
+gid_t sudo_caller_gid(void)
+{
+	return id_from_environment("SUDO_GID");
 }
 
 int libexec_folder(char ret[PATH_MAX], struct err *err)

@@ -65,6 +65,10 @@ MUST_CHECK int child_output(char *const *args, unsigned seconds_max, char **ret,
 MUST_CHECK int child_output_as(char *const *args, uid_t uid, gid_t gid, unsigned seconds_max, char **ret,
 			       int *ret_status);
 
+/* The user and group who called sudo; 0 without it. */
+uid_t sudo_caller_uid(void);
+gid_t sudo_caller_gid(void);
+
 /* "/usr/local/libexec/larder" beside the folder of the running program. 0 or -errno with words. */
 MUST_CHECK int libexec_folder(char ret[PATH_MAX], struct err *err);
 

@@ -48,7 +48,13 @@ static char *strip(char *text)
 	return text;
 }
 
-/* Removes quotes, and a comment after the value. Passwords may contain " #", so only quoted values and AWS keys have comments. */
+static bool cannot_have_blanks(const char *key)
+{
+	return text_after(key, "AWS_") || text_after(key, "AZURE_") || text_after(key, "GOOGLE_") ||
+	       text_after(key, "HF_");
+}
+
+/* Removes quotes, and a comment after the value. Passwords may contain " #", so only quoted values and cloud keys have comments. */
 static char *unquote(const char *key, char *value)
 {
 	size_t len = strlen(value);
@@ -63,7 +69,7 @@ static char *unquote(const char *key, char *value)
 		return value + 1;
 	}
 	char *blank = value + strcspn(value, " \t");
-	if (text_after(key, "AWS_") && blank[strspn(blank, " \t")] == '#')
+	if (cannot_have_blanks(key) && blank[strspn(blank, " \t")] == '#')
 		*blank = 0;
 	return value;
 }

@@ -225,7 +225,7 @@ static void supervise(struct up *u, int ready_fd)
 	while (!u->stops) {
 		up_ui_supervise(u);
 		(void)!up_turn(u,
-			       u->restore                                                         ? RESTORE_MS
+			       u->restore || u->key_renewal                                       ? RESTORE_MS
 			       : u->o->ui || u->renew_keys_ns || up_cache_option(u->o, OPTION_S3) ? 1000
 												  : -1,
 			       NULL); /* it tells by u->stops */

@@ -84,6 +84,7 @@ struct up {
 	size_t document_count;
 	int64_t refresh_deadline_ns; /* until when mounting waits for a newer version than that of the last run */
 	int64_t renew_keys_ns;       /* when to renew the keys of an AWS profile, since 1970; 0: never */
+	struct key_renewal *key_renewal; /* NULL: none is running */
 	struct record record;
 	bool *published;                       /* one for each target of the record; owned */
 	char (*unmounted)[RECORD_DATASET_MAX]; /* owned: the Datasets, if there is no --mount */
@@ -104,7 +105,7 @@ MUST_CHECK int up_read_datasets(struct up *u, struct err *err);
 MUST_CHECK int up_make_folder(const struct up *u, const char *name, mode_t mode, bool for_node,
 			      struct err *err);
 
-/* Gives the operator new keys for `larder up s3://`, if the old ones are about to expire. */
+/* Gives the operator new keys for `larder up s3://`, if the old ones are about to expire. It never waits for them. */
 void up_renew_keys(struct up *u);
 
 /* Removes the run folder. */

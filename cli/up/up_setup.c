@@ -11,6 +11,7 @@
 
 #include "cli/doctor/checks.h"
 #include "cli/host/mountinfo.h"
+#include "cli/up/key_renewal.h"
 #include "cli/up/secret_file.h"
 #include "cli/up/up.h"
 #include "common/base/clock.h"
@@ -178,14 +179,10 @@ static int copy_secret(struct up *u, size_t i, struct err *err)
 	return r;
 }
 
-static int make_url_document(struct up *u, char **ret, struct err *err)
+static int schedule_renewal(struct up *u, int64_t expiry_ns, struct err *err)
 {
-	int64_t expiry_ns;
-	int r = url_dataset_make(&u->o->url, u->o->mount, ret, &expiry_ns, err);
 	int64_t now_ns = clock_wall_ns();
 
-	if (r)
-		return r;
 	if (expiry_ns <= now_ns)
 		return err_set(err, -EACCES, "the keys of the AWS profile have expired already");
 	u->renew_keys_ns =
@@ -196,8 +193,11 @@ static int make_url_document(struct up *u, char **ret, struct err *err)
 static int add_url(struct up *u, struct err *err)
 {
 	CLEANUP(text_wipe) char *document = NULL;
-	int r = make_url_document(u, &document, err);
+	int64_t expiry_ns;
+	int r = url_dataset_make(&u->o->url, u->o->mount, &document, &expiry_ns, err);
 
+	if (!r)
+		r = schedule_renewal(u, expiry_ns, err);
 	return r ? r
 		 : add_document(u, URL_DOCUMENT, "(Dataset for the URL)", document, strlen(document), err);
 }
@@ -208,10 +208,17 @@ void up_renew_keys(struct up *u)
 	static const char next[] = "files/.url";
 	CLEANUP(text_wipe) char *document = NULL;
 	struct err err = {0};
+	int64_t expiry_ns = 0;
 
-	if (!u->renew_keys_ns || clock_wall_ns() < u->renew_keys_ns)
+	if (!u->key_renewal && (!u->renew_keys_ns || clock_wall_ns() < u->renew_keys_ns))
 		return;
-	int r = make_url_document(u, &document, &err);
+	int r = u->key_renewal ? 0 : key_renewal_start(&u->o->url, u->o->mount, &u->key_renewal);
+	if (!r)
+		r = key_renewal_collect(&u->key_renewal, &document, &expiry_ns, &err);
+	if (r == -EINPROGRESS)
+		return;
+	if (!r)
+		r = schedule_renewal(u, expiry_ns, &err);
 	if (!r && (r = fd_write_file(u->run_fd, next, document, strlen(document), 0600)) == 0 &&
 	    (fchownat(u->run_fd, next, u->o->uid, u->o->gid, AT_SYMLINK_NOFOLLOW) < 0 ||
 	     renameat(u->run_fd, next, u->run_fd, URL_DOCUMENT) < 0))

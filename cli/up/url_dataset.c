@@ -13,10 +13,10 @@
 #include "api/dataset_fields.h"
 #include "cli/names.h"
 #include "cli/up/aws_settings.h"
+#include "cli/up/child.h"
 #include "common/base/base64.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
-#include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/dataset/glob.h"
@@ -399,14 +399,11 @@ static int describe_source(struct document *d, struct err *err)
 static void describe_write(struct document *d, cJSON *spec)
 {
 	cJSON *access = add_map(d, spec, "access");
-	uint64_t id;
 
 	add_text(d, add_map(d, spec, "write"), "mode", d->options->write);
 	add_text(d, access, "mode", "0644");
-	if (number_parse(oauth_env("SUDO_UID", "0"), UINT32_MAX - 1, &id) == 0)
-		(void)add(d, access, "uid", cJSON_CreateNumber((double)id));
-	if (number_parse(oauth_env("SUDO_GID", "0"), UINT32_MAX - 1, &id) == 0)
-		(void)add(d, access, "gid", cJSON_CreateNumber((double)id));
+	(void)add(d, access, "uid", cJSON_CreateNumber(sudo_caller_uid()));
+	(void)add(d, access, "gid", cJSON_CreateNumber(sudo_caller_gid()));
 }
 
 /* S3 clients then need no change but the endpoint. Without a mount they are the only users, and expect a store's consistency. */

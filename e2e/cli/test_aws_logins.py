@@ -1,6 +1,7 @@
 """Roles and the AWS CLI's kinds of profile, with a real MinIO and with moto checking IAM policies."""
 import json
 import os
+import signal
 import urllib.request
 
 import boto3
@@ -95,6 +96,24 @@ def test_a_chain_of_profiles_ends_in_a_program_that_runs_as_the_sudo_user(instan
                                                           SUDO_GID=str(NOBODY)))
     assert done.returncode == 0, done.stderr
     assert (instance.mount / "a").read_bytes() == b"a"
+
+
+@pytest.mark.slow
+def test_a_slow_credential_process_delays_no_restart_and_no_exit(instance, folder, minio):
+    """The program answers its first call, with keys that expire in three seconds. The next call waits until the test ends."""
+    output = json.dumps({"Version": 1, "AccessKeyId": ROOT[0], "SecretAccessKey": ROOT[1], "Expiration": "SOON"})
+    (folder / "keys.sh").write_text(f"cd {folder}\ntest -e asked && exec cat pipe\ntouch asked\n"
+                                    f"echo '{output}' | sed s/SOON/$(date -u -d +3seconds +%FT%TZ)/\n")
+    (folder / "config").write_text(f"[default]\nendpoint_url = {minio}\ncredential_process = sh {folder}/keys.sh\n")
+    os.mkfifo(folder / "pipe")
+    done = instance.daemon("s3://bucket", env=environment(folder, AWS_CONFIG_FILE=str(folder / "config")))
+    assert done.returncode == 0, done.stderr
+    with open(folder / "pipe", "w"):  # returns once the second call reads
+        killed = instance.supervisor_pid()
+        os.kill(killed, signal.SIGKILL)
+        wait_for("the node's restart", lambda: instance.supervisor_pid() not in (0, killed), 20)
+        assert (instance.mount / "a").read_bytes() == b"a"
+        instance.down()
 
 
 @pytest.mark.slow

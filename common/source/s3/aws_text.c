@@ -1,14 +1,15 @@
 #include "common/source/s3/aws_text.h"
 
 #include <cjson/cJSON.h>
-#include <ctype.h>
 #include <errno.h>
 #include <expat.h>
 #include <string.h>
 #include <time.h>
 
 #include "common/base/clock.h"
+#include "common/base/ini.h"
 #include "common/base/mem.h"
+#include "common/base/text_file.h"
 #include "common/source/web/response.h"
 
 static char *wipe(char *secret)
@@ -39,47 +40,24 @@ void aws_profile_done(struct aws_profile *p)
 
 /* ---- profiles ---- */
 
-static void trim(const char **p, size_t *len)
+static const char *find_setting(const char *text, const char *name, bool config, const char *key,
+				size_t *ret_len)
 {
-	while (*len > 0 && isspace((unsigned char)**p)) {
-		(*p)++;
-		(*len)--;
-	}
-	while (*len > 0 && isspace((unsigned char)(*p)[*len - 1]))
-		(*len)--;
+	const char *value =
+		config ? ini_find(text, &(struct ini_query){"profile", name, NULL, key}, ret_len) : NULL;
+
+	if (value || (config && strcmp(name, "default") != 0))
+		return value;
+	return ini_find(text, &(struct ini_query){NULL, name, NULL, key}, ret_len);
 }
 
-static bool is(const char *p, size_t len, const char *text)
-{
-	return len == strlen(text) && memcmp(p, text, len) == 0;
-}
-
-/* Whether "[...]" is the section of @name. */
-static bool section_is(const char *p, size_t len, const char *name, bool config)
-{
-	const char *end = memchr(p, ']', len);
-
-	if (!end)
-		return false;
-	len = (size_t)(end - p) - 1;
-	p++;
-	trim(&p, &len);
-	if (config && !is(p, len, "default")) {
-		if (len < 8 || memcmp(p, "profile", 7) != 0 || !isspace((unsigned char)p[7]))
-			return false;
-		p += 8;
-		len -= 8;
-		trim(&p, &len);
-	}
-	return is(p, len, name);
-}
-
-static int take_setting(struct aws_profile *p, const char *line, size_t len)
+int aws_profile_parse(const char *bytes, size_t len, const char *name, bool config, struct aws_profile *p,
+		      bool *ret_found)
 {
 	const struct {
-		const char *name;
-		char **slot;
-	} slots[] = {
+		const char *key;
+		char **value;
+	} settings[] = {
 		{"aws_access_key_id", &p->access_key},
 		{"aws_secret_access_key", &p->secret_key},
 		{"aws_session_token", &p->session_token},
@@ -88,49 +66,20 @@ static int take_setting(struct aws_profile *p, const char *line, size_t len)
 		{"role_session_name", &p->session_name},
 		{"region", &p->region},
 	};
-	const char *equal = memchr(line, '=', len);
-
-	if (!equal)
-		return 0;
-	const char *name = line, *value = equal + 1;
-	size_t name_len = (size_t)(equal - line), value_len = len - name_len - 1;
-	trim(&name, &name_len);
-	trim(&value, &value_len);
-	if (value_len == 0 || value_len > AWS_VALUE_MAX || memchr(value, '\0', value_len))
-		return 0;
-	for (size_t i = 0; i < LENGTH(slots); i++)
-		if (name_len == strlen(slots[i].name) && strncasecmp(name, slots[i].name, name_len) == 0 &&
-		    !*slots[i].slot) {
-			*slots[i].slot = mem_strndup(value, value_len);
-			return *slots[i].slot ? 0 : -ENOMEM;
-		}
-	return 0;
-}
-
-int aws_profile_parse(const char *text, size_t len, const char *name, bool config, struct aws_profile *p,
-		      bool *ret_found)
-{
-	const char *end = text + len;
-	bool mine = false;
-	int rc = 0;
+	CLEANUP(text_wipe) char *text = NULL;
 
 	*ret_found = false;
-	while (rc == 0 && text < end) {
-		const char *eol = memchr(text, '\n', (size_t)(end - text)), *line = text;
-		size_t n = (size_t)((eol ? eol : end) - text);
-		bool nested = n > 0 && isspace((unsigned char)*line); /* a setting below another: not ours */
-		text += n + (eol != NULL);
-		trim(&line, &n);
-		if (n == 0 || *line == '#' || *line == ';')
-			continue;
-		if (*line == '[') {
-			mine = section_is(line, n, name, config);
-			*ret_found |= mine;
-		} else if (mine && !nested) {
-			rc = take_setting(p, line, n);
-		}
+	int rc = text_decode(bytes, len, &text, &len);
+	if (rc)
+		return rc == -ENOMEM ? rc : 0;
+	*ret_found = find_setting(text, name, config, NULL, &len) != NULL;
+	for (size_t i = 0; i < LENGTH(settings); i++) {
+		const char *value = find_setting(text, name, config, settings[i].key, &len);
+		if (value && len <= AWS_VALUE_MAX && !*settings[i].value &&
+		    !(*settings[i].value = mem_strndup(value, len)))
+			return -ENOMEM;
 	}
-	return rc;
+	return 0;
 }
 
 /* ---- answers ---- */

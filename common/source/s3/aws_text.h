@@ -32,7 +32,7 @@ void aws_profile_done(struct aws_profile *p);
 
 /* Takes the section of @name of a shared file into @p; what is there already stays, so the credentials file is read first.
  * @config: sections but the default are called "profile NAME". *ret_found: there is such a section. 0 or -ENOMEM. */
-MUST_CHECK int aws_profile_parse(const char *text, size_t len, const char *name, bool config,
+MUST_CHECK int aws_profile_parse(const char *bytes, size_t len, const char *name, bool config,
 				 struct aws_profile *p, bool *ret_found);
 
 /* The JSON of instance metadata. 0 with *ret owned by the caller; -ERR_CORRUPT with words, -ENOMEM. */
