@@ -1,7 +1,9 @@
 """Traces, read back from Jaeger, and logs with their trace ids, read back from OpenSearch."""
 import contextlib
+import http.server
 import json
 import socket
+import threading
 
 import boto3
 import botocore.config
@@ -47,6 +49,28 @@ def test_a_hung_collector_costs_only_spans(origin, instance, silent_collector, m
         assert sent.startswith(b"POST /v1/traces ") and b"api-key: a b\r\n" in sent and b"application/x-protobuf" in sent
         wait_for("dropped spans", lambda: instance.metric("larder_spans_dropped_total") >= 70)
         assert instance.metric("larder_spans_exported_total") == 0 and instance.interrupt() == 0
+
+
+def test_a_busy_collector_gets_the_batch_again_and_rejected_spans_count_as_dropped(origin, instance, monkeypatch):
+    bodies = []
+
+    class Collector(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
+            self.send_response(503 if len(bodies) == 1 else 200)
+            self.end_headers()
+            self.wfile.write(b"\x0a\x02\x08\x01" if len(bodies) == 2 else b"")  # partial_success {rejected_spans: 1}
+
+    origin.put("f", b"x")
+    with http.server.HTTPServer(("127.0.0.1", 0), Collector) as server:
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        monkeypatch.setenv("OTEL_EXPORTER_OTLP_ENDPOINT", f"http://127.0.0.1:{server.server_port}")
+        monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")
+        instance.start(s3_dataset(origin.endpoint))
+        assert (instance.mount / "f").read_bytes() == b"x"
+        wait_for("exported spans", lambda: instance.metric("larder_spans_exported_total"))
+        assert bodies[0] == bodies[1] and instance.metric("larder_spans_dropped_total") == 1
+        server.shutdown()
 
 
 @pytest.mark.parametrize("sampler", ["always_on", "always_off", "sometimes"])
