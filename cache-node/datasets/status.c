@@ -239,6 +239,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	s->phase = d->phase;
 	s->version = d->head.version;
 	s->committed_ns = d->head.committed_ns;
+	s->synced_ns = d->synced_ns;
 	s->files = d->stats.files;
 	s->bytes = d->stats.bytes;
 	s->cached_bytes = c.cached_bytes;

@@ -192,6 +192,7 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 			  LOG_STR("error", err_words(&err, r)), NULL);
 	} else {
 		note_result(d, &result);
+		d->synced_ns = clock_wall_ns();
 		log_write(of_events ? LOG_DEBUG : LOG_INFO, result.moved ? "new version" : "nothing changed",
 			  LOG_STR("dataset", d->name), LOG_INT("version", result.head.version),
 			  LOG_INT("files", result.stats.files), LOG_INT("bytes", result.stats.bytes), NULL);

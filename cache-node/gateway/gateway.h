@@ -31,6 +31,9 @@ MUST_CHECK int gateway_start(const struct gateway_config *config, struct err *er
 /* Appends the gateway's counters; all are zero without a gateway. */
 void gateway_metrics(struct page *p);
 
+/* Fills in report->gateway, which is freed with @report. 0 or -ENOMEM. */
+MUST_CHECK int gateway_report(Larder__V1__PeerReport *report);
+
 /* What is wrong with the key file, the certificate or the LDAP settings; its text is empty if nothing is. */
 struct err gateway_file_error(void);
 

@@ -9,9 +9,10 @@
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/message.h"
 
 #define SERIES_MAX  256 /* pairs of Dataset and key; further ones are counted together */
-#define LABELS_MAX  (DATASET_FULL_MAX + ACCESS_KEY_MAX + 32)
+#define LABELS      "program=\"%s\",dataset=\"%s\",key=\"%s\""
 #define FAILURES_NS (60 * NS_PER_S)
 
 static const struct {
@@ -20,14 +21,19 @@ static const struct {
 } bounds[] = {{NS_PER_MS, "0.001"}, {10 * NS_PER_MS, "0.01"}, {100 * NS_PER_MS, "0.1"},
 	      {NS_PER_S, "1"},      {10 * NS_PER_S, "10"},    {INT64_MAX, "+Inf"}};
 
+struct series_name {
+	char dataset[DATASET_FULL_MAX], key[ACCESS_KEY_MAX + 1];
+};
+
 struct series {
-	char labels[LABELS_MAX];
+	struct series_name name;
+	_Atomic uint64_t failures;
 	_Atomic uint64_t responses[6]; /* by the first digit of the status */
 	_Atomic uint64_t sent_bytes, received_bytes, waited_ns, waits[LENGTH(bounds)];
 };
 
 static struct series *_Atomic table[SERIES_MAX]; /* by hash, and then the next free place; never freed */
-static struct series others = {.labels = "dataset=\"(other)\",key=\"(other)\""};
+static struct series others = {.name = {"(other)", "(other)"}};
 static _Atomic uint64_t responses[6], sent_bytes;
 
 static struct {
@@ -38,34 +44,40 @@ static struct {
 } failures = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* Temporary keys are too many to count singly. */
-static void write_labels(const struct exchange *x, char ret[LABELS_MAX])
+static void write_name(const struct exchange *x, struct series_name *ret)
 {
-	char key[ACCESS_KEY_MAX + 1];
-
-	(void)snprintf(key, sizeof key, "%s", x->session.user ? "(ldap)" : x->key ? x->key->id : "");
-	for (char *p = key; *p; p++)
+	(void)snprintf(ret->dataset, sizeof ret->dataset, "%s",
+		       x->bucket.tree ? node_dataset_name(x->bucket.dataset) : "");
+	(void)snprintf(ret->key, sizeof ret->key, "%s",
+		       x->session.user ? "(ldap)"
+		       : x->key        ? x->key->id
+				       : "");
+	for (char *p = ret->key; *p; p++)
 		if (*p < ' ' || *p > '~' || *p == '"' || *p == '\\')
 			*p = '_';
-	(void)snprintf(ret, LABELS_MAX, "dataset=\"%s\",key=\"%s\"",
-		       x->bucket.tree ? node_dataset_name(x->bucket.dataset) : "", key);
 }
 
-static struct series *series_of(const char *labels)
+static size_t add_to_hash(size_t hash, const char *text)
 {
-	size_t hash = 0;
+	for (; *text; text++)
+		hash = (hash * 31 + (uint8_t)*text) % SERIES_MAX;
+	return hash;
+}
 
-	for (const char *p = labels; *p; p++)
-		hash = (hash * 31 + (uint8_t)*p) % SERIES_MAX;
+static struct series *series_of(const struct series_name *name)
+{
+	size_t hash = add_to_hash(add_to_hash(0, name->dataset), name->key);
+
 	for (size_t i = 0; i < SERIES_MAX; i++) {
 		struct series *_Atomic *place = &table[(hash + i) % SERIES_MAX];
 		struct series *s = *place, *made = s ? NULL : mem_calloc(1, sizeof *made);
 		if (made) {
-			(void)snprintf(made->labels, sizeof made->labels, "%s", labels);
+			made->name = *name;
 			if (atomic_compare_exchange_strong(place, &s, made))
 				return made;
 			(void)mem_free(made);
 		}
-		if (s && strcmp(s->labels, labels) == 0)
+		if (s && strcmp(s->name.dataset, name->dataset) == 0 && strcmp(s->name.key, name->key) == 0)
 			return s;
 	}
 	return &others;
@@ -90,11 +102,11 @@ static void note_failure(const char *code)
 void statistics_add(const struct exchange *x)
 {
 	int64_t waited_ns = x->began_ns ? MAX(x->answered_ns - x->began_ns, 0) : 0;
-	char labels[LABELS_MAX];
+	struct series_name name = {0};
 	size_t bound = 0;
 
-	write_labels(x, labels);
-	struct series *s = series_of(labels);
+	write_name(x, &name);
+	struct series *s = series_of(&name);
 	while (waited_ns > bounds[bound].ns)
 		bound++;
 	responses[x->status / 100]++;
@@ -104,6 +116,7 @@ void statistics_add(const struct exchange *x)
 	s->received_bytes += x->received_bytes;
 	s->waited_ns += (uint64_t)waited_ns;
 	s->waits[bound]++;
+	s->failures += is_failure(x);
 	if (is_failure(x))
 		note_failure(x->error_code);
 }
@@ -122,16 +135,15 @@ struct err gateway_recent_failures(void)
 static void put_requests(struct page *p, const struct series *s)
 {
 	for (unsigned i = 2; i < LENGTH(s->responses); i++)
-		page_put(p,
-			 "larder_s3_dataset_requests_total{program=\"%s\",%s,status=\"%uxx\"} %" PRIu64 "\n",
-			 p->program, s->labels, i, atomic_load(&s->responses[i]));
+		page_put(p, "larder_s3_dataset_requests_total{" LABELS ",status=\"%uxx\"} %" PRIu64 "\n",
+			 p->program, s->name.dataset, s->name.key, i, atomic_load(&s->responses[i]));
 }
 
 static void put_bytes(struct page *p, const struct series *s)
 {
 	for (int sent = 0; sent < 2; sent++)
-		page_put(p, "larder_s3_dataset_bytes_total{program=\"%s\",%s,direction=\"%s\"} %" PRIu64 "\n",
-			 p->program, s->labels, sent ? "sent" : "received",
+		page_put(p, "larder_s3_dataset_bytes_total{" LABELS ",direction=\"%s\"} %" PRIu64 "\n",
+			 p->program, s->name.dataset, s->name.key, sent ? "sent" : "received",
 			 atomic_load(sent ? &s->sent_bytes : &s->received_bytes));
 }
 
@@ -141,13 +153,13 @@ static void put_waits(struct page *p, const struct series *s)
 
 	for (size_t i = 0; i < LENGTH(bounds); i++) {
 		count += s->waits[i];
-		page_put(p, "larder_s3_response_seconds_bucket{program=\"%s\",%s,le=\"%s\"} %" PRIu64 "\n",
-			 p->program, s->labels, bounds[i].label, count);
+		page_put(p, "larder_s3_response_seconds_bucket{" LABELS ",le=\"%s\"} %" PRIu64 "\n",
+			 p->program, s->name.dataset, s->name.key, bounds[i].label, count);
 	}
-	page_put(p, "larder_s3_response_seconds_sum{program=\"%s\",%s} %.6f\n", p->program, s->labels,
-		 (double)s->waited_ns / (double)NS_PER_S);
-	page_put(p, "larder_s3_response_seconds_count{program=\"%s\",%s} %" PRIu64 "\n", p->program,
-		 s->labels, count);
+	page_put(p, "larder_s3_response_seconds_sum{" LABELS "} %.6f\n", p->program, s->name.dataset,
+		 s->name.key, (double)s->waited_ns / (double)NS_PER_S);
+	page_put(p, "larder_s3_response_seconds_count{" LABELS "} %" PRIu64 "\n", p->program, s->name.dataset,
+		 s->name.key, count);
 }
 
 static void put_all(struct page *p, void (*put)(struct page *, const struct series *))
@@ -162,6 +174,38 @@ static void put_all(struct page *p, void (*put)(struct page *, const struct seri
 	}
 	if (count == SERIES_MAX)
 		put(p, &others);
+}
+
+static int add_use(Larder__V1__PeerReport *report, const struct series *s)
+{
+	struct series_name name = s->name;
+	Larder__V1__GatewayUse use = LARDER__V1__GATEWAY_USE__INIT;
+
+	use.dataset = name.dataset;
+	use.key = name.key;
+	for (size_t i = 0; i < LENGTH(s->responses); i++)
+		use.requests += s->responses[i];
+	use.errors = s->failures;
+	use.sent_bytes = s->sent_bytes;
+	use.received_bytes = s->received_bytes;
+	use.waited_ns = s->waited_ns;
+	Larder__V1__GatewayUse *copy = message_copy(&use.base);
+	if (!copy)
+		return -ENOMEM;
+	report->gateway[report->n_gateway++] = copy;
+	return 0;
+}
+
+int gateway_report(Larder__V1__PeerReport *report)
+{
+	report->gateway = mem_calloc(SERIES_MAX + 1, sizeof *report->gateway);
+	int r = report->gateway ? 0 : -ENOMEM;
+
+	for (size_t i = 0; !r && i < SERIES_MAX; i++) {
+		const struct series *s = table[i];
+		r = s ? add_use(report, s) : 0;
+	}
+	return !r && report->n_gateway == SERIES_MAX ? add_use(report, &others) : r;
 }
 
 void gateway_metrics(struct page *p)

@@ -112,19 +112,25 @@ static int visit_child(struct visitor *v, const char *dir, const NsInode *n)
 	return visit_inode(v, path, n);
 }
 
-int volume_visit(struct file_tree *t, uint64_t dir, const char *path, const char *from, tree_visit_fn *visit,
-		 void *ctx)
+static int visit_pages(struct visitor *v, struct flat_listing *flat, uint64_t dir, const char *path,
+		       const char *from)
 {
 	char next[VOLUME_CURSOR_BYTES];
 
 	for (uint32_t count = FIRST_PAGE;; count = 0, from = next) {
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
-		int r = volume_list(t->volume, dir, from, count, &page);
+		int r = volume_list_flat(v->tree->volume, flat, dir, from, count, &page);
 		for (size_t i = 0; !r && i < page->n_entries; i++)
-			r = visit_child(&(struct visitor){t, visit, ctx}, path, page->entries[i]);
+			r = visit_child(v, path, page->entries[i]);
 		if (r || !volume_list_next(page, next))
 			return r;
 	}
+}
+
+int volume_visit(struct file_tree *t, uint64_t dir, const char *path, const char *from, tree_visit_fn *visit,
+		 void *ctx)
+{
+	return visit_pages(&(struct visitor){t, visit, ctx}, NULL, dir, path, from);
 }
 
 static int volume_children(struct file_tree *t, const struct tree_attr *dir, const char *after,
@@ -173,19 +179,19 @@ bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES])
 }
 
 /* Finds the file, or the directory if @key ends in a slash. */
-static int find_inode(struct file_tree *t, const char *key, struct tree_entry *ret)
+static int find_inode(struct file_tree *t, struct flat_listing *flat, const char *key, struct tree_entry *ret)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	char path[TREE_KEY_BYTES];
 	uint32_t type = volume_path_of_key(key, path) ? S_IFDIR : S_IFREG;
 
-	int r = volume_lookup(t->volume, NS_ROOT, path, &found);
+	int r = volume_lookup_flat(t->volume, flat, NS_ROOT, path, &found);
 	if (volume_lacks_path(r) || (!r && (found->inode->mode & S_IFMT) != type))
 		return -ENOENT;
 	if (!r && type == S_IFDIR && !found->inode->listed_ns) { /* a listing tells whether it is empty */
 		uint64_t id = found->inode->id;
 		found = ns_reply_free(found);
-		r = volume_list(t->volume, id, "", 1, &found);
+		r = volume_list_flat(t->volume, flat, id, "", 1, &found);
 	}
 	return r ? r : volume_entry_set(t, &found, path, ret);
 }
@@ -199,7 +205,7 @@ static int volume_find_object(struct file_tree *t, const char *key, unsigned fla
 			      struct err *err)
 {
 	(void)err;
-	int r = flags & TREE_NOWAIT ? -EWOULDBLOCK : find_inode(t, key, ret);
+	int r = flags & TREE_NOWAIT ? -EWOULDBLOCK : find_inode(t, NULL, key, ret);
 	return r || ret->a.e.type == VFS_FILE || is_marker(ret) ? r : -ENOENT;
 }
 
@@ -219,26 +225,24 @@ static int scan_directory(struct file_tree *t, const char *dir, const char *from
 {
 	struct tree_entry found = {0};
 	struct tree_scan copy = *scan;
+	struct flat_listing *flat = scan->by_level ? NULL : t->flat;
 
 	(void)err;
-	int r = *dir ? find_inode(t, dir, &found) : 0;
+	int r = *dir ? find_inode(t, flat, dir, &found) : 0;
 	if (!r && found.reply && !*from && is_marker(&found))
 		r = scan->visit(scan->ctx, dir, &found.a);
 	if (!r)
-		r = volume_visit(t, *dir ? found.a.inode : NS_ROOT, *dir ? found.a.e.path : "", from,
-				 scan_child, &copy);
+		r = visit_pages(&(struct visitor){t, scan_child, &copy}, flat, *dir ? found.a.inode : NS_ROOT,
+				*dir ? found.a.e.path : "", from);
 	tree_entry_done(&found);
 	return r == -ENOENT ? 0 : r;
 }
 
 static int volume_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
 {
-	int r = scan->by_level ? 0 : flat_listing_enter(&t->flat, scan->prefix);
+	int r = scan->by_level ? 0 : flat_listing_prepare(&t->flat, scan->prefix);
 
-	if (!r)
-		r = tree_scan_directories(t, scan_directory, scan, err);
-	flat_listing_leave();
-	return r;
+	return r ? r : tree_scan_directories(t, scan_directory, scan, err);
 }
 
 static int volume_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
+#include "cache-node/gateway/gateway.h"
 #include "cache-node/worker/browse.h"
 #include "cache-node/worker/overview.h"
 #include "common/base/clock.h"
@@ -53,7 +55,7 @@ static ProtobufCMessage *make_report(const struct console *c, const Larder__V1__
 	bool failed = *q->dataset ? browse_count(c->parts, q, report) != 0
 				  : node_status_report(c->parts, c->member, &report->status) ||
 					    jobs_list(c->parts->jobs, "", &report->jobs, NULL) ||
-					    add_sizing(c, report);
+					    add_sizing(c, report) || gateway_report(report);
 	return failed ? message_free(&report->base) : &report->base;
 }
 
@@ -148,6 +150,11 @@ static int ask_masters(struct masters *masters, struct overview *o, struct err *
 	}
 }
 
+static void add_spec(void *overview, struct node_dataset *d)
+{
+	overview_add_spec(overview, node_dataset_name(d), node_dataset_current_spec(d, NULL));
+}
+
 static cJSON *make_overview(const struct console *c)
 {
 	const Larder__V1__StatusRequest all = LARDER__V1__STATUS_REQUEST__INIT;
@@ -160,6 +167,7 @@ static cJSON *make_overview(const struct console *c)
 		return NULL;
 	overview_init(&o, status, clock_wall_ns());
 	(void)message_free(&status->base);
+	datasets_each(c->parts->datasets, add_spec, &o);
 	gather(c, &query, overview_add_report, &o);
 	struct err err = member_trouble(c->member);
 	if (masters && !err.code && ask_masters(masters, &o, &err) != 0)

@@ -262,6 +262,9 @@ static void put_writes(struct page *p, const struct rows *rows)
 	};
 	int64_t now_ns = clock_wall_ns();
 
+	dataset_rows(p, rows, "dataset_written_bytes_total", "counter",
+		     "Bytes that applications wrote on this node.",
+		     offsetof(Larder__V1__DatasetStatus, written_bytes));
 	for (size_t m = 0; m < LENGTH(metrics); m++) {
 		page_head(p, metrics[m].name, metrics[m].type, metrics[m].help);
 		for (size_t i = 0; i < rows->count; i++) {
@@ -299,6 +302,21 @@ static void put_store_requests(struct page *p, const struct rows *rows)
 	}
 }
 
+static void put_sync_times(struct page *p, const struct rows *rows)
+{
+	page_head(p, "dataset_last_sync_timestamp_seconds", "gauge",
+		  "When this node last synced the dataset, or its newest version was made.");
+	for (size_t i = 0; i < rows->count; i++) {
+		const Larder__V1__DatasetStatus *d = rows->items[i];
+		if (d->version && !d->on_demand && !d->write)
+			page_put(p,
+				 "larder_dataset_last_sync_timestamp_seconds{" LABEL
+				 ",namespace=\"%s\",dataset=\"%s\"} %" PRId64 "\n",
+				 d->namespace_, d->name,
+				 (int64_t)(MAX(d->synced_ns, d->committed_ns) / NS_PER_S));
+	}
+}
+
 static void put_events(struct page *p, const struct rows *rows)
 {
 	dataset_rows(p, rows, "dataset_events_total", "counter",
@@ -323,7 +341,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 	pending_refresh(datasets);
 	datasets_each(datasets, collect, &rows);
 	for (size_t i = 0; i < rows.count; i++)
-		volumes_describe(volumes, rows.items[i]->write);
+		volumes_describe(volumes, rows.items[i]);
 	put_dataset_reads(p, &rows);
 	put_writes(p, &rows);
 	put_events(p, &rows);
@@ -376,6 +394,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 		     "Hedged requests sent because the first was slow.",
 		     offsetof(Larder__V1__DatasetStatus, hedges));
 	put_store_requests(p, &rows);
+	put_sync_times(p, &rows);
 	dataset_rows(p, &rows, "dataset_request_bytes", "gauge",
 		     "Largest request size chosen from the sources' latency and bandwidth.",
 		     offsetof(Larder__V1__DatasetStatus, request_bytes));

@@ -168,15 +168,48 @@ static void add_traffic(struct overview *o, cJSON *to, const Larder__V1__Dataset
 	add_to(o, to, "peer_bytes", s->peer_bytes);
 	add_to(o, to, "store_bytes", s->source_bytes);
 	add_to(o, to, "load_bytes", s->load_bytes);
+	add_to(o, to, "written_bytes", s->written_bytes);
+}
+
+static void add_store_requests(struct overview *o, cJSON *dataset, const Larder__V1__DatasetStatus *s)
+{
+	cJSON *sums = member_of(dataset, "store_requests");
+
+	if (!sums && !(sums = put(o, dataset, "store_requests", cJSON_CreateObject())))
+		return;
+	add_to(o, sums, "get", s->store_gets);
+	add_to(o, sums, "head", s->store_heads);
+	add_to(o, sums, "list", s->store_lists);
+	add_to(o, sums, "write", s->store_writes);
+	add_to(o, sums, "delete", s->store_deletes);
+}
+
+/* Only the node that ran a sync knows of it, if it made no version. */
+static void add_sync_time(struct overview *o, cJSON *dataset, const Larder__V1__DatasetStatus *s)
+{
+	uint64_t known_ms = json_number(dataset, "synced_ms"), ms = to_ms(MAX(s->synced_ns, s->committed_ns));
+
+	if (ms > known_ms && !s->on_demand && !s->write)
+		add_to(o, dataset, "synced_ms", ms - known_ms);
 }
 
 static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__WriteStatus *w)
 {
 	const struct origin from = {json_text(dataset, "name"), ""};
+	char text[1024];
 
 	(void)put(o, dataset, "uploads",
-		  json_make("{'bytes':$u,'changes':$u,'oldest_ms':$u,'conflicts':$u}", w->pending_bytes,
-			    w->pending_changes, to_ms(w->oldest_pending_ns), w->conflicts));
+		  json_make("{'bytes':$u,'changes':$u,'oldest_ms':$u,'conflicts':$u,'staged_bytes':$u}",
+			    w->pending_bytes, w->pending_changes, to_ms(w->oldest_pending_ns), w->conflicts,
+			    w->staged_bytes));
+	(void)put(o, dataset, "mode", json_make("$s", w->mode));
+	(void)snprintf(
+		text, sizeof text,
+		"writes that lost against another writer are kept as conflict copies: %llu; the last is %.800s",
+		(unsigned long long)w->open_conflicts, w->last_conflict);
+	if (w->open_conflicts)
+		add_problem(o, from, 0, text,
+			    "Compare each copy with its file, and then rename or delete the copy.");
 	if (!w->available)
 		add_problem(o, from, 0,
 			    "the masters have no quorum for this dataset, so calls on its mounts wait",
@@ -200,7 +233,7 @@ void overview_init(struct overview *o, const Larder__V1__StatusReply *status, in
 
 	*o = (struct overview){
 		.json = json_make(
-			"{'time_ms':$u,'datasets':[],'nodes':[],'masters':[],'jobs':[],'problems':[]}",
+			"{'time_ms':$u,'datasets':[],'nodes':[],'masters':[],'jobs':[],'gateway':[],'problems':[]}",
 			to_ms(now_ns))};
 	for (size_t i = 0; i < status->n_datasets; i++) {
 		const Larder__V1__DatasetStatus *s = status->datasets[i];
@@ -216,9 +249,45 @@ void overview_init(struct overview *o, const Larder__V1__StatusReply *status, in
 			add_to(o, dataset, "cached_percent", s->cached_percent);
 		}
 		add_traffic(o, dataset, &idle);
+		add_store_requests(o, dataset, &idle);
+		add_sync_time(o, dataset, s);
 		if (s->write)
 			add_write(o, dataset, s->write);
 	}
+}
+
+void overview_add_spec(struct overview *o, const char *name, const struct dataset *spec)
+{
+	static const char *const modes[] = {
+		[SYNC_SNAPSHOT] = "Snapshot", [SYNC_LOOKUP] = "Lookup", [SYNC_ON_DEMAND] = "OnDemand"};
+	cJSON *dataset = find(o, "datasets", name);
+	cJSON *sources = dataset ? put(o, dataset, "sources", cJSON_CreateArray()) : NULL;
+	char text[256];
+
+	for (size_t i = 0; sources && i < spec->source_count; i++) {
+		(void)dataset_source_text(&spec->sources[i], text, sizeof text);
+		(void)put(o, sources, NULL, json_make("$s", text));
+	}
+	if (dataset && !member_of(dataset, "mode"))
+		(void)put(o, dataset, "mode", json_make("$s", modes[spec->sync.mode]));
+}
+
+static void add_gateway_use(struct overview *o, const Larder__V1__GatewayUse *use)
+{
+	char name[2 * NAME_BYTES + 2];
+
+	(void)snprintf(name, sizeof name, "%s %s", *use->dataset ? use->dataset : "-",
+		       *use->key ? use->key : "-");
+	cJSON *sum = find(o, "gateway", name);
+	if (!sum &&
+	    !(sum = append(o, "gateway",
+			   json_make("{'name':$s,'dataset':$s,'key':$s}", name, use->dataset, use->key))))
+		return;
+	add_to(o, sum, "requests", use->requests);
+	add_to(o, sum, "errors", use->errors);
+	add_to(o, sum, "sent_bytes", use->sent_bytes);
+	add_to(o, sum, "received_bytes", use->received_bytes);
+	add_to(o, sum, "waited_us", use->waited_ns / 1000);
 }
 
 static void add_datasets(struct overview *o, cJSON *node, const Larder__V1__PeerReport *report)
@@ -234,6 +303,8 @@ static void add_datasets(struct overview *o, cJSON *node, const Larder__V1__Peer
 			continue;
 		add_traffic(o, dataset, s);
 		add_traffic(o, node, s);
+		add_store_requests(o, dataset, s);
+		add_sync_time(o, dataset, s);
 		add_to(o, dataset, "space_bytes", s->charged_bytes);
 		add_dataset_problems(o, (struct origin){name, json_text(node, "name")}, s);
 		if (!member_of(dataset, "sample"))
@@ -339,6 +410,8 @@ void overview_add_report(void *overview, const char *name, const Larder__V1__Pee
 			o, (struct origin){"", name}, 0, s->node->gateway_failures,
 			"The metric larder_s3_dataset_requests_total and the audit log name the Datasets and keys.");
 	add_datasets(o, node, report);
+	for (size_t i = 0; i < report->n_gateway; i++)
+		add_gateway_use(o, report->gateway[i]);
 	for (size_t i = 0; report->jobs && i < report->jobs->n_jobs; i++)
 		add_job(o, name, report->jobs->jobs[i]);
 }

@@ -6,6 +6,7 @@
 
 #include "api/larder/v1/master.pb-c.h"
 #include "api/larder/v1/node.pb-c.h"
+#include "common/dataset/dataset.h"
 #include "common/kube/json.h"
 
 struct overview {
@@ -16,6 +17,9 @@ struct overview {
 
 /* Starts with the datasets of this node's @status. overview_finish() must follow. */
 void overview_init(struct overview *o, const Larder__V1__StatusReply *status, int64_t now_ns);
+
+/* Adds the sources and the mode of the dataset @name. */
+void overview_add_spec(struct overview *o, const char *name, const struct dataset *spec);
 
 /* Adds a node's @report to a struct overview; NULL: the node did not answer. */
 void overview_add_report(void *overview, const char *name, const Larder__V1__PeerReport *report);

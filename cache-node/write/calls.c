@@ -231,7 +231,8 @@ static int import_directories(struct volume *v, NsRequest *q, const NsReply *rep
 	return 0;
 }
 
-int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+static int call_importing(struct volume *v, struct flat_listing *flat, const struct volume_once *once,
+			  NsRequest q, NsReply **ret)
 {
 	uint64_t refreshed = 0, checked[CHECKED_MAX];
 
@@ -244,8 +245,8 @@ int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, N
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;
 		refreshed = reply->imports[0];
-		int result = *reply->import_name   ? volume_import_name(v, &q, reply)
-			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, reply)
+		int result = *reply->import_name   ? volume_import_name(v, flat, &q, reply)
+			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, flat, reply)
 						   : import_directories(v, &q, reply);
 		if (result < 0)
 			return r == -EAGAIN || (result == -EOVERFLOW && q.op == NS_OP(LIST)) ? result : r;
@@ -256,6 +257,16 @@ int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, N
 		*ret = ns_reply_free(*ret);
 	}
 	return -EIO;
+}
+
+int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	return call_importing(v, NULL, once, q, ret);
+}
+
+int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret)
+{
+	return call_importing(v, flat, NULL, q, ret);
 }
 
 bool volume_wait_for_space(struct volume *v, struct space_wait *w)

@@ -21,8 +21,6 @@ struct flat_listing {
 	uint64_t imported[DEPTH_MAX]; /* the last directory at each depth */
 };
 
-static _Thread_local struct flat_listing *current;
-
 static void drop_keys(struct flat_listing *l)
 {
 	directory_done(&l->keys);
@@ -39,35 +37,29 @@ struct flat_listing *flat_listing_free(struct flat_listing *l)
 	return mem_free(l);
 }
 
-int flat_listing_enter(struct flat_listing **l, const char *prefix)
+int flat_listing_prepare(struct flat_listing **l, const char *prefix)
 {
 	if (*l && strcmp((*l)->prefix, prefix) != 0)
 		*l = flat_listing_free(*l);
 	if (!*l && (*l = mem_calloc(1, sizeof **l)) && !((*l)->prefix = mem_strdup(prefix)))
 		*l = flat_listing_free(*l);
-	current = *l;
 	return *l ? 0 : -ENOMEM;
 }
 
-void flat_listing_leave(void)
-{
-	current = NULL;
-}
-
-void flat_listing_note_import(uint64_t id, const char *path)
+void flat_listing_note_import(struct flat_listing *l, uint64_t id, const char *path)
 {
 	size_t depth = 0;
 
 	for (; *path; path++)
 		depth += *path == '/';
-	if (current && depth < DEPTH_MAX)
-		current->imported[depth] = id;
+	if (l && depth < DEPTH_MAX)
+		l->imported[depth] = id;
 }
 
-bool flat_listing_has_imported(uint64_t id)
+bool flat_listing_has_imported(const struct flat_listing *l, uint64_t id)
 {
-	for (size_t depth = 0; current && depth < DEPTH_MAX; depth++)
-		if (current->imported[depth] == id)
+	for (size_t depth = 0; l && depth < DEPTH_MAX; depth++)
+		if (l->imported[depth] == id)
 			return true;
 	return false;
 }
@@ -100,10 +92,9 @@ static void fetch(struct flat_listing *l, const struct discovery *how, const cha
 				  &l->keys, &l->last, &ignored) != 0;
 }
 
-bool flat_listing_get(const struct discovery *how, const NsInode *dir, const char *path, int64_t *began_ns,
-		      struct directory *ret)
+bool flat_listing_get(struct flat_listing *l, const struct discovery *how, const NsInode *dir,
+		      const char *path, int64_t *began_ns, struct directory *ret)
 {
-	struct flat_listing *l = current;
 	char key[VFS_PATH_MAX + 2];
 	size_t len = strlen(path), key_len = 0;
 	struct err ignored = {0};

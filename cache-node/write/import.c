@@ -29,6 +29,7 @@
 struct import {
 	struct list link; /* volume.imports */
 	struct volume *volume;
+	struct flat_listing *flat; /* borrowed; NULL outside a recursive listing */
 	uint64_t dir;
 	int64_t began_ns, started_ns; /* by the masters' clock, and by the monotonic one */
 	size_t entries_max;           /* 0: any number */
@@ -47,6 +48,9 @@ struct import {
 	NsInode *batch[BATCH_MAX];
 	size_t count, bytes;
 };
+
+static int import_directory(struct volume *v, struct flat_listing *flat, uint64_t dir, bool required,
+			    size_t entries_max, bool has_fallback);
 
 static void clear_batch(struct import *m)
 {
@@ -121,7 +125,7 @@ static bool empty_directory(struct import *m, const NsInode *dir)
 			&reply) != 0 ||
 	    reply->pending)
 		return false;
-	return !dir->entries || volume_import(m->volume, dir->id, false) == 0;
+	return !dir->entries || import_directory(m->volume, m->flat, dir->id, false, 0, false) == 0;
 }
 
 static int compare_known(struct import *m, const NsInode *known)
@@ -244,7 +248,7 @@ static bool list_from_keys(struct import *m, const NsInode *dir, bool required)
 	if (!required)
 		how.waited_ns = MAX(spec->sources->timeout_ns - REFRESH_TIMEOUT_NS, 0);
 	m->path[m->path_len] = '\0';
-	return flat_listing_get(&how, dir, m->path, &m->began_ns, &m->listed);
+	return flat_listing_get(m->flat, &how, dir, m->path, &m->began_ns, &m->listed);
 }
 
 static int run_import(struct import *m, bool required)
@@ -258,7 +262,7 @@ static int run_import(struct import *m, bool required)
 	m->had_removals &= !is_flat; /* keys have no phantom directories */
 	r = is_flat ? 0 : list_store(m, required);
 	if (!r && (r = send_differences(m)) == 0)
-		flat_listing_note_import(m->dir, m->path);
+		flat_listing_note_import(m->flat, m->dir, m->path);
 	return r;
 }
 
@@ -292,8 +296,8 @@ static bool take_turn(struct import *m)
 	return first;
 }
 
-static int import_directory(struct volume *v, uint64_t dir, bool required, size_t entries_max,
-			    bool has_fallback)
+static int import_directory(struct volume *v, struct flat_listing *flat, uint64_t dir, bool required,
+			    size_t entries_max, bool has_fallback)
 {
 	int64_t failed_before = v->refresh_after_ns;
 
@@ -305,6 +309,7 @@ static int import_directory(struct volume *v, uint64_t dir, bool required, size_
 		return -ENOMEM;
 	m->volume = v;
 	m->dir = dir;
+	m->flat = flat;
 	m->entries_max = entries_max;
 	m->has_fallback = has_fallback;
 	if (!take_turn(m))
@@ -320,7 +325,7 @@ static int import_directory(struct volume *v, uint64_t dir, bool required, size_
 
 int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max)
 {
-	return import_directory(v, dir, required, entries_max, false);
+	return import_directory(v, NULL, dir, required, entries_max, false);
 }
 
 int volume_import(struct volume *v, uint64_t dir, bool required)
@@ -335,19 +340,19 @@ static bool was_too_large(struct volume *v, uint64_t dir)
 	return d->dir == dir && clock_mono_ns() < d->until_ns;
 }
 
-int volume_import_for_listing(struct volume *v, const NsReply *asked)
+int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const NsReply *asked)
 {
 	uint64_t dir = asked->imports[0];
 	bool required = asked->error == EAGAIN;
 	size_t limit = required ? VOLUME_IMPORTED_MAX : LISTED_UNASKED_MAX;
 
-	if (!required && flat_listing_has_imported(dir))
+	if (!required && flat_listing_has_imported(flat, dir))
 		return 0;
 	if (v->format < 2 || !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
 		return volume_import(v, dir, required);
 	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))
 		return -EOVERFLOW;
-	int r = volume_import_small(v, dir, required, limit);
+	int r = import_directory(v, flat, dir, required, limit, false);
 	LOCK_GUARD(&v->lock);
 	if (r == -EOVERFLOW)
 		v->large[dir % MISS_SLOTS] = (struct large_directory){dir, clock_mono_ns() + LARGE_NS};
@@ -441,12 +446,12 @@ static size_t affordable_entries(struct volume *v, const NsReply *asked, bool wr
 	return m->listed_max = limit;
 }
 
-int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *asked)
+int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q, const NsReply *asked)
 {
 	uint64_t dir = asked->imports[0], found;
 	bool required = asked->error == EAGAIN;
 	size_t limit = affordable_entries(v, asked, ns_is_mutation(q));
-	int r = limit ? import_directory(v, dir, required, limit, required) : -EOVERFLOW;
+	int r = limit ? import_directory(v, flat, dir, required, limit, required) : -EOVERFLOW;
 
 	if (r != -EOVERFLOW) {
 		LOCK_GUARD(&v->lock);

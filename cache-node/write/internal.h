@@ -63,6 +63,7 @@ struct volume {
 		transfers; /* jobs start only those of later pools */
 
 	_Atomic uint64_t staged_bytes, total_bytes, total_files; /* as of the last reply */
+	_Atomic uint64_t written_bytes; /* on this node, since the volume was opened */
 	_Atomic uint64_t uncommitted_bytes, uploads_ended;
 	atomic_uint locked_files;                        /* on which a handle may hold a lock */
 	_Atomic uint64_t commits;                        /* by this node */
@@ -161,6 +162,8 @@ static inline bool volume_writes_through(const struct volume *v)
 /* Sends a request. The second first imports the directories that it needs. */
 MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
 MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+/* volume_call() for a LIST or LOOKUP that imports from the keys of @flat where it can. @flat may be NULL. */
+MUST_CHECK int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret);
 /* Logs, at a bounded rate; returns -EIO. */
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* Sleeps before another attempt; false if @deadline_ns has passed or the volume stops. */
@@ -248,10 +251,11 @@ MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);
 MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max);
 /* Brings the name that @asked is about up to date, by the cheaper of asking for it and listing its directory. 1 if it was only that
  * name, else 0 or -errno. */
-MUST_CHECK int volume_import_name(struct volume *v, const NsRequest *q, const NsReply *asked);
+MUST_CHECK int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q,
+				  const NsReply *asked);
 
 /* Imports a directory for the LIST that @asked answers. -EOVERFLOW if it should be merged with the store's pages instead. */
-MUST_CHECK int volume_import_for_listing(struct volume *v, const NsReply *asked);
+MUST_CHECK int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const NsReply *asked);
 /* Whether the store lists the directory @path, but has no keys below it. A versioned MinIO bucket does so with delete markers. */
 bool import_is_phantom(struct volume *v, const char *path, size_t len);
 

@@ -300,11 +300,11 @@ static int merge_page(struct volume *v, const NsRequest *q, const char *cursor, 
 	return r ? r : make_reply(&m, ret);
 }
 
-static int list(struct volume *v, NsRequest q, NsReply **ret)
+static int list(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret)
 {
 	char cursor[VOLUME_CURSOR_BYTES];
 
-	int r = volume_call(v, NULL, q, ret);
+	int r = volume_call_flat(v, flat, q, ret);
 	if (r != -EOVERFLOW)
 		return r;
 	(void)snprintf(cursor, sizeof cursor, "%s", q.path);
@@ -317,15 +317,21 @@ static int list(struct volume *v, NsRequest q, NsReply **ret)
 
 int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret)
 {
-	return list(v,
+	return list(v, NULL,
 		    (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .with_items = !*from},
 		    ret);
 }
 
 int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret)
 {
-	return list(v, (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .count = count},
-		    ret);
+	return volume_list_flat(v, NULL, dir, from, count, ret);
+}
+
+int volume_list_flat(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *from,
+		     uint32_t count, NsReply **ret)
+{
+	return list(v, flat,
+		    (NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(from), .count = count}, ret);
 }
 
 void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3])

@@ -134,10 +134,11 @@ static void cache_siblings(struct volume *v, const NsInode *found)
 				   &page);
 }
 
-static int lookup_uncached(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
+static int lookup_uncached(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
+			   NsReply **ret)
 {
-	int r = volume_call(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)},
-			    ret);
+	int r = volume_call_flat(v, flat,
+				 (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)}, ret);
 
 	if (!r && *path)
 		cache_siblings(v, (*ret)->inode);
@@ -164,12 +165,18 @@ static int lookup_vanished(struct volume *v, uint64_t inode, NsReply **ret)
 
 int volume_lookup(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
 {
+	return volume_lookup_flat(v, NULL, inode, path, ret);
+}
+
+int volume_lookup_flat(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
+		       NsReply **ret)
+{
 	*ret = NULL;
 	for (int attempts = 3;; *ret = ns_reply_free(*ret)) {
 		uint64_t commits = v->commits;
 		int r = lookup_cached(v, inode, path, ret);
 		if (r > 0)
-			r = lookup_uncached(v, inode, path, ret);
+			r = lookup_uncached(v, flat, inode, path, ret);
 		if (!r)
 			r = add_local_writes(v, *ret, commits);
 		else if (r == -ESTALE && !*path)

@@ -42,12 +42,15 @@ static struct volume *find(struct volumes *all, uint64_t namespace_id)
 	return NULL;
 }
 
-void volumes_describe(struct volumes *all, Larder__V1__WriteStatus *status)
+void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 {
-	CLEANUP(volume_unref) struct volume *v = all && status ? find(all, status->namespace_id) : NULL;
+	CLEANUP(volume_unref)
+	struct volume *v = all && status->write ? find(all, status->write->namespace_id) : NULL;
 
-	if (v)
-		describe(v, status);
+	if (!v)
+		return;
+	describe(v, status->write);
+	status->written_bytes = v->written_bytes;
 }
 
 void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit)

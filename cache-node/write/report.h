@@ -4,10 +4,11 @@
 #ifndef CACHE_NODE_WRITE_REPORT_H
 #define CACHE_NODE_WRITE_REPORT_H
 
+#include "api/larder/v1/node.pb-c.h"
 #include "cache-node/write/volume.h"
 
-/* Adds this node's view of the dataset's space and copies to @status, which may be NULL. */
-void volumes_describe(struct volumes *all, Larder__V1__WriteStatus *status);
+/* Adds this node's view of the dataset's space and copies to @status, if it is writable. */
+void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status);
 
 /* The bytes that this node has staged, and the most that it may stage (0: as much as the disk takes). */
 void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit);

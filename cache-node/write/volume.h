@@ -99,7 +99,15 @@ MUST_CHECK int volume_lookup_with_rights(struct volume *v, uint64_t dir, const c
  * In a large directory, an entry that only the store knows has the id 0. */
 MUST_CHECK int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret);
 
-/* The same, and caches the entries for the lookups that follow a readdir. */
+struct flat_listing;
+
+/* volume_lookup() and volume_list() as steps of the recursive listing @flat, which may be NULL. */
+MUST_CHECK int volume_lookup_flat(struct volume *v, struct flat_listing *flat, uint64_t inode,
+				  const char *path, NsReply **ret);
+MUST_CHECK int volume_list_flat(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *from,
+				uint32_t count, NsReply **ret);
+
+/* volume_list(), and caches the entries for the lookups that follow a readdir. */
 MUST_CHECK int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret);
 
 /* Whether another page follows @page. It then writes the @from for that. */

@@ -290,7 +290,9 @@ int volume_write(struct volume_file *f, struct volume_once *once, uint64_t *offs
 	r = file_prepare_write(f);
 	if (!r && *offset == VOLUME_APPEND)
 		*offset = file_size(f);
-	return r ? r : modify(f, once, *offset, bytes, len);
+	if (!r && (r = modify(f, once, *offset, bytes, len)) == 0)
+		f->volume->written_bytes += len;
+	return r;
 }
 
 static bool is_empty_and_idle(struct volume_file *f)

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cli/console/view.h"
@@ -72,9 +73,42 @@ static void print_sizing(const cJSON *d, int width)
 
 static void print_uploads(const cJSON *d, int width)
 {
-	term_line(stdout, "%-*s %12s %10" PRIu64 " %10" PRIu64, width, json_text(d, "name"),
+	term_line(stdout, "%-*s %12s %10" PRIu64 " %10" PRIu64 " %10s %10s", width, json_text(d, "name"),
 		  size(d, "uploads.bytes").text, json_number(d, "uploads.changes"),
-		  json_number(d, "uploads.conflicts"));
+		  json_number(d, "uploads.conflicts"), size(d, "uploads.staged_bytes").text,
+		  size(d, "rates.written").text);
+}
+
+static void print_store_requests(const cJSON *d, int width)
+{
+	const cJSON *n = json_at(d, "store_requests");
+
+	term_line(stdout, "%-*s %10" PRIu64 " %10" PRIu64 " %10" PRIu64 " %10" PRIu64 " %10" PRIu64, width,
+		  json_text(d, "name"), json_number(n, "get"), json_number(n, "head"), json_number(n, "list"),
+		  json_number(n, "write"), json_number(n, "delete"));
+}
+
+static void print_source(const cJSON *d, int width)
+{
+	const cJSON *sources = json_at(d, "sources");
+	time_t synced = (time_t)(json_number(d, "synced_ms") / 1000);
+	struct cell when = {"-"}, more = {""};
+	struct tm local;
+
+	if (synced && localtime_r(&synced, &local))
+		(void)strftime(when.text, sizeof when.text, "%F %T", &local);
+	if (cJSON_GetArraySize(sources) > 1)
+		(void)snprintf(more.text, sizeof more.text, " and %d more", cJSON_GetArraySize(sources) - 1);
+	term_line(stdout, "%-*s %-12s %-19s %s%s", width, json_text(d, "name"), json_text(d, "mode"),
+		  when.text, sources->child ? json_string(sources->child) : "-", more.text);
+}
+
+static void print_gateway_use(const cJSON *use, int width)
+{
+	term_line(stdout, "%-*s %10" PRIu64 " %7" PRIu64 " %7" PRIu64 " %7.1f ms %10s %10s", width,
+		  json_text(use, "name"), json_number(use, "requests"), json_number(use, "rates.requests"),
+		  json_number(use, "errors"), (double)json_number(use, "latency_us") / 1000,
+		  size(use, "rates.sent").text, size(use, "rates.received").text);
 }
 
 static void print_node(const cJSON *n, int width)
@@ -115,7 +149,13 @@ static const struct section {
 	{"datasets", "name", "DATASET", "CACHED   HIT    LOCAL/s     PEER/s    STORE/s      SAVED",
 	 print_dataset},
 	{"datasets", "sizing", "ESTIMATED HIT AT", "  0.5x    1x    2x    4x", print_sizing},
-	{"datasets", "uploads", "PENDING UPLOADS", "       BYTES    CHANGES  CONFLICTS", print_uploads},
+	{"datasets", "uploads", "PENDING UPLOADS", "       BYTES    CHANGES  CONFLICTS     STAGED  WRITTEN/s",
+	 print_uploads},
+	{"datasets", "sources", "SOURCES", "MODE         LAST SYNC           LOCATION", print_source},
+	{"datasets", "store_requests", "STORE REQUESTS",
+	 "       GET       HEAD       LIST      WRITE     DELETE", print_store_requests},
+	{"gateway", "name", "S3 GATEWAY, BY KEY",
+	 "  REQUESTS   REQ/s  ERRORS    LATENCY     SENT/s RECEIVED/s", print_gateway_use},
 	{"nodes", "name", "NODE", "       STATE    LOCAL/s     PEER/s    STORE/s CACHE USED", print_node},
 	{"jobs", "id", "JOBS", "", print_job},
 	{"problems", "message", "PROBLEMS", "", print_problem},
@@ -124,6 +164,7 @@ static const struct section {
 static uint64_t activity(const cJSON *item)
 {
 	return json_number(item, "rates.read") + json_number(item, "rates.store") +
+	       json_number(item, "rates.written") + json_number(item, "rates.requests") +
 	       json_is(item, "state", "RUNNING");
 }
 
@@ -166,7 +207,7 @@ static void print_frame(const cJSON *overview, bool full_screen)
 	size_t rows_max = SIZE_MAX;
 
 	if (full_screen && ioctl(STDOUT_FILENO, TIOCGWINSZ, &window) == 0) {
-		rows_max = MAX(window.ws_row / 6u, 3u);
+		rows_max = MAX(window.ws_row / 10u, 3u);
 		(void)fputs("\033[H\033[J", stdout);
 	}
 	(void)printf("read %s, hit ratio %s, %s not fetched from the store\n", size(total, "read_bytes").text,

@@ -3,9 +3,9 @@
 #define RATE_WINDOW_MS_MAX 3700000 /* just over the longest --interval */
 #define WORTH_POINTS       5       /* of hit ratio, for which another cache size is advised */
 
-static const char *const counters[] = {"read_bytes", "estimated_bytes", "peer_bytes", "store_bytes",
-				       "load_bytes", "saved_bytes",     "space_bytes"};
-static const char *const rates[] = {"read", "local", "peer", "store"};
+static const char *const counters[] = {"read_bytes", "estimated_bytes", "peer_bytes",  "store_bytes",
+				       "load_bytes", "saved_bytes",     "space_bytes", "written_bytes"};
+static const char *const rates[] = {"read", "local", "peer", "store", "written"};
 
 static cJSON *first_of(cJSON *overview, const char *list)
 {
@@ -66,22 +66,46 @@ static uint64_t rate_of(const cJSON *now, const cJSON *before, const char *count
 			  (double)ms);
 }
 
+/* The item of the same name among @earlier_items, or NULL. */
+static const cJSON *earlier(const cJSON *item, const cJSON *earlier_items)
+{
+	json_for_each (before, earlier_items)
+		if (json_is(before, "name", json_text(item, "name")))
+			return before;
+	return NULL;
+}
+
 static void add_rates(cJSON *item, const cJSON *earlier_items, uint64_t ms)
 {
-	const char *name = json_text(item, "name");
+	const cJSON *before = earlier(item, earlier_items);
 
-	json_for_each (before, earlier_items) {
-		if (!json_is(before, "name", name))
-			continue;
-		uint64_t read = rate_of(item, before, "read_bytes", ms),
-			 peer = rate_of(item, before, "peer_bytes", ms);
-		uint64_t store = rate_of(item, before, "store_bytes", ms);
-		uint64_t local = minus(read, peer + minus(store, rate_of(item, before, "load_bytes", ms)));
-		(void)!json_put(
-			item, "rates",
-			json_make("{'read':$u,'local':$u,'peer':$u,'store':$u}", read, local, peer, store));
+	if (!before)
 		return;
-	}
+	uint64_t read = rate_of(item, before, "read_bytes", ms),
+		 peer = rate_of(item, before, "peer_bytes", ms);
+	uint64_t store = rate_of(item, before, "store_bytes", ms);
+	uint64_t local = minus(read, peer + minus(store, rate_of(item, before, "load_bytes", ms)));
+	(void)!json_put(item, "rates",
+			json_make("{'read':$u,'local':$u,'peer':$u,'store':$u,'written':$u}", read, local,
+				  peer, store, rate_of(item, before, "written_bytes", ms)));
+}
+
+/* The latency is the mean since the earlier overview if there were requests, else that of all. @ms 0: none is comparable. */
+static void add_gateway_rates(cJSON *use, const cJSON *earlier_uses, uint64_t ms)
+{
+	const cJSON *before = ms ? earlier(use, earlier_uses) : NULL;
+	const cJSON *since = json_number(use, "requests") > json_number(before, "requests") ? before : NULL;
+	uint64_t requests = json_number(use, "requests") - json_number(since, "requests");
+
+	if (requests)
+		set_number(use, "latency_us",
+			   minus(json_number(use, "waited_us"), json_number(since, "waited_us")) / requests);
+	if (ms)
+		(void)!json_put(use, "rates",
+				json_make("{'requests':$u,'sent':$u,'received':$u}",
+					  rate_of(use, before, "requests", ms),
+					  rate_of(use, before, "sent_bytes", ms),
+					  rate_of(use, before, "received_bytes", ms)));
 }
 
 void view_derive(cJSON *overview, const cJSON *before)
@@ -103,6 +127,8 @@ void view_derive(cJSON *overview, const cJSON *before)
 	}
 	for (cJSON *node = first_of(overview, "nodes"); comparable && node; node = node->next)
 		add_rates(node, json_at(before, "nodes"), ms);
+	for (cJSON *use = first_of(overview, "gateway"); use; use = use->next)
+		add_gateway_rates(use, json_at(before, "gateway"), comparable ? ms : 0);
 }
 
 static void keep_allowed(cJSON *overview, const char *list, const char *field, const struct access_key *key)
@@ -126,6 +152,7 @@ void view_filter(cJSON *overview, const struct access_key *key)
 	if (key && (key->namespace_ || key->datasets)) {
 		keep_allowed(overview, "datasets", "name", key);
 		keep_allowed(overview, "jobs", "dataset", key);
+		keep_allowed(overview, "gateway", "dataset", key);
 		keep_allowed(overview, "problems", "dataset", key);
 		cJSON_DeleteItemFromObject(overview, "nodes");
 		cJSON_DeleteItemFromObject(overview, "masters");

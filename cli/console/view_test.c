@@ -57,10 +57,30 @@ static void a_changed_set_of_nodes_gives_no_rate_and_one_miss_no_100_percent(voi
 	cJSON_Delete(v);
 }
 
+static void gateway_latency_is_of_the_last_interval_and_a_tenant_sees_only_its_rows(void **state)
+{
+	cJSON *before = json_make(
+		"{'time_ms':1000,'epoch':7,'gateway':[{'name':'a/b k','requests':10,'waited_us':90000}]}");
+	cJSON *now = json_make(
+		"{'time_ms':3000,'epoch':7,'gateway':[{'name':'c/d k','dataset':'c/d','requests':1},"
+		"{'name':'a/b k','dataset':'a/b','requests':30,'waited_us':92000}]}");
+	char tenant[] = "a";
+
+	view_derive(now, before);
+	view_restrict(now, &(struct access_key){.namespace_ = tenant});
+	const cJSON *uses = json_at(now, "gateway");
+	assert_int_equal(cJSON_GetArraySize(uses), 1);
+	assert_int_equal(json_number(uses->child, "latency_us"), 100);
+	assert_int_equal(json_number(uses->child, "rates.requests"), 10);
+	cJSON_Delete(before);
+	cJSON_Delete(now);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_load_costs_savings_but_is_no_miss),
+		cmocka_unit_test(gateway_latency_is_of_the_last_interval_and_a_tenant_sees_only_its_rows),
 		cmocka_unit_test(read_ahead_makes_nothing_negative),
 		cmocka_unit_test(a_changed_set_of_nodes_gives_no_rate_and_one_miss_no_100_percent),
 	};

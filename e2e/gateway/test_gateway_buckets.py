@@ -1,4 +1,5 @@
 """Datasets under the name and keys of their bucket, compared with that bucket on a real MinIO."""
+import concurrent.futures
 import json
 import random
 import subprocess
@@ -150,6 +151,22 @@ def test_a_recursive_listing_of_a_writable_dataset_takes_few_requests(store, ins
         before = store.relay.requests
         assert listing(ours, Prefix="t/") == listing(store, Prefix="t/") and store.relay.requests <= before + 10
         assert listing(ours, Prefix="t/", MaxKeys=7) == listing(store, Prefix="t/")
+
+
+@pytest.mark.parametrize("sizes", [[5] * 460, [3, 2300, 3], [700, 700, 700]], ids=["small", "one-large", "medium"])
+def test_a_recursive_listing_of_a_writable_dataset_takes_a_few_requests_per_page(store, instance, sizes):
+    keys = [f"t/day={day:03}/{number}" for day, size in enumerate(sizes) for number in range(size)]
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: store.put_object(Bucket=BUCKET, Key=key), keys))
+    ours = start(instance, dataset(store, "data", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"}))
+    counts = []
+    for commit in range(2):
+        store.delete_object(Bucket=BUCKET, Key=keys[1500 + commit])
+        before = store.relay.requests
+        assert listing(ours, Prefix="t/") == listing(store, Prefix="t/")
+        counts.append(store.relay.requests - before)
+    pages, largest_directory = len(keys) // 1000 + 1, max(sizes) // 1000 + 1
+    assert max(counts) <= pages * (5 + largest_directory), store.relay.log
 
 
 @pytest.mark.parametrize("options", [[], ["--write", "WriteBack"]])

@@ -35,6 +35,15 @@ def test_store_requests_are_counted_by_kind(instance, origin):
     s3.delete_object(Bucket="data", Key="stored")
     assert all(counts().values()), counts()
     wait_for("the store to count as many", lambda: sum(counts().values()) == origin.stats()["requests"])
+    seen = instance.json("top", "--interval=0.1")
+    (data,), (use,) = seen["datasets"], seen["gateway"]
+    assert (data["store_requests"], data["mode"], data["sources"]) == (counts(), "WriteThrough", ["s3://bucket/"])
+    assert data["written_bytes"] == instance.metric("larder_dataset_written_bytes_total") == 1
+    assert [use[name] for name in ("dataset", "key", "requests", "errors", "sent_bytes", "received_bytes")] == [
+        "default/data", "client", 4, 0, 1, 1] and use["latency_us"] > 0
+    text = instance.cli("top", "--interval=0.1", check=0).stdout
+    assert text.split("STORE REQUESTS")[1].splitlines()[1].split() == ["default/data", *(f"{n:.0f}" for n in counts().values())]
+    assert text.split("S3 GATEWAY")[1].splitlines()[1].split()[:3] == ["default/data", "client", "4"]
 
 
 def test_the_audit_log_and_the_metrics_name_operations_and_keys(instance):

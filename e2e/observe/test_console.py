@@ -42,6 +42,17 @@ def test_a_cold_read_is_a_miss_and_a_load_is_not(origin, instance):
     assert ("~75%" in text) == ("are estimates" in text) == instance.json("status")["mounts"][0]["passthrough"]
 
 
+def test_a_sync_that_changes_nothing_is_the_last_sync_and_names_cannot_reverse_the_text(origin, instance):
+    origin.put("%E2%80%AEvsc.txt", b"x")
+    instance.start(s3_dataset(origin.endpoint))
+    first = top(instance)["datasets"][0]
+    instance.cli("sync", "data", check=0)
+    second = top(instance)["datasets"][0]
+    assert second["synced_ms"] > first["synced_ms"] and (second["version"], second["mode"]) == (1, "Snapshot")
+    assert instance.metric("larder_dataset_last_sync_timestamp_seconds") == second["synced_ms"] // 1000
+    assert "\\u202evsc.txt" in instance.cli("where", "data:/", check=0).stdout
+
+
 def test_top_redraws_a_terminal_and_shows_an_error_with_its_remedy(origin, instance):
     origin.put("bad%1B%5B31m", b"data")
     instance.start(s3_dataset(origin.endpoint))

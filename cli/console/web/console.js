@@ -19,6 +19,9 @@ const previousPage = new Map(); // location.hash to that of the page before it
 const $ = (selector) => document.querySelector(selector);
 const present = (children) => children.flat(Infinity).filter((child) => child || child === 0);
 
+// These characters reorder the text around them, so that one file name looks like another.
+const showBidiControls = (text) => text.replace(/[\u202a-\u202e\u2066-\u2069]/g, (c) => `\\u${c.charCodeAt(0).toString(16)}`);
+
 // el("td.number", {title: "optional attributes"}, ...children)
 function el(selector, ...children) {
   const [tag, ...classes] = selector.split(".");
@@ -28,7 +31,7 @@ function el(selector, ...children) {
   node.classList.add(...classes);
   Object.assign(node.style, style);
   for (const [name, value] of Object.entries(attributes)) node.setAttribute(name, value);
-  node.append(...present(children));
+  node.append(...present(children).map((child) => (typeof child === "string" ? showBidiControls(child) : child)));
   return node;
 }
 
@@ -156,6 +159,37 @@ function uploadsCard(datasets) {
     "#Changes": (d) => d.uploads.changes,
     "#Oldest": (d) => age(d.uploads.oldest_ms),
     "#Conflicts": (d) => d.uploads.conflicts,
+    "#Staged": (d) => size(d.uploads.staged_bytes),
+    "#Writing": (d) => rate(d.rates?.written),
+  }));
+}
+
+function storesCard(datasets) {
+  const stored = datasets.filter((d) => d.sources?.length);
+  const requests = (kind) => (d) => d.store_requests[kind].toLocaleString("en");
+  return stored.length > 0 && card("Requests to the stores", null, table(byName(stored), {
+    Dataset: (d) => [datasetLink(d.name), d.sources.map((source) => el("small", el("bdi", source)))],
+    Mode: (d) => d.mode,
+    "#Last sync": (d) => d.synced_ms ? `${age(d.synced_ms)} ago` : "–",
+    "#GET": requests("get"),
+    "#HEAD": requests("head"),
+    "#List": requests("list"),
+    "#Write": requests("write"),
+    "#Delete": requests("delete"),
+  }));
+}
+
+function gatewayCard(dataset) {
+  const uses = (overview.gateway ?? []).filter((use) => !dataset || use.dataset === dataset);
+  return uses.length > 0 && card("S3 gateway", null, table(byName(uses), {
+    Dataset: (use) => (use.dataset.includes("/") ? datasetLink(use.dataset) : use.dataset || "–"),
+    "Access key": (use) => use.key || "–",
+    "#Requests": (use) => use.requests.toLocaleString("en"),
+    "#Per second": (use) => use.rates?.requests ?? "–",
+    "#Errors": (use) => (use.errors ? el("span.bad", use.errors.toLocaleString("en")) : 0),
+    "#Latency": (use) => `${((use.latency_us ?? 0) / 1000).toFixed(1)} ms`,
+    "#Sending": (use) => rate(use.rates?.sent),
+    "#Receiving": (use) => rate(use.rates?.received),
   }));
 }
 
@@ -191,7 +225,8 @@ function overviewPage() {
       "#Reading": (d) => rate(d.rates?.read),
       "#From the store": (d) => rate(d.rates?.store),
     })),
-    uploadsCard(datasets.filter((d) => d.uploads?.changes)),
+    uploadsCard(datasets.filter((d) => d.uploads?.changes || d.rates?.written)),
+    gatewayCard(),
     jobsCard(jobs.filter((j) => j.state === "RUNNING")),
   ];
 }
@@ -205,6 +240,8 @@ function datasetPage(name) {
     problemsCard(overview.problems.filter((p) => p.dataset === name)),
     el("div.split", throughputCard(d), sizingCard(d)),
     uploadsCard([d]),
+    gatewayCard(name),
+    storesCard([d]),
     jobsCard(overview.jobs.filter((j) => j.dataset === name && j.state === "RUNNING")),
   ];
 }
@@ -235,6 +272,7 @@ function activityPage() {
     problemsCard(overview.problems) || card("Problems", null, empty("No recent errors.")),
     jobsCard(overview.jobs) || card("Jobs", null, empty("No recent loads, evictions or syncs.")),
     uploadsCard(overview.datasets),
+    storesCard(overview.datasets),
   ];
 }
 
