@@ -1,6 +1,10 @@
-"""table_follower.py delta|lance|iceberg|duckdb URL STORE GATEWAY KEY SECRET COMMITS: commits directly to the store, and after each
+"""table_follower.py delta|lance|iceberg|duckdb|spark URL STORE GATEWAY KEY SECRET COMMITS: commits directly to the store, and after each
 commit reads the table through the gateway. Only the endpoint differs. Fails at the first result that is not the latest."""
+import contextlib
+import functools
 import pathlib
+import sqlite3
+import subprocess
 import sys
 import tempfile
 import uuid
@@ -42,6 +46,21 @@ def iceberg_table(endpoint: str) -> Table:
     return (lambda rows, mode: getattr(catalog.load_table("db.t"), mode)(rows), lambda: catalog.load_table("db.t").scan().to_arrow())
 
 
+def spark_table(endpoint: str) -> Table:
+    """pyiceberg writes, and one Spark session reads the metadata file that the catalog names. `python` must have pyspark."""
+    @functools.cache
+    def session() -> "subprocess.Popen[str]":
+        return subprocess.Popen(["python", pathlib.Path(__file__).parent.parent / "engines/spark_iceberg_reader.py", endpoint],
+                                stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+
+    def read() -> pa.Table:
+        with contextlib.closing(sqlite3.connect(f"{FOLDER}/catalog.db")) as catalog:
+            print(*catalog.execute("SELECT metadata_location FROM iceberg_tables").fetchone(), file=session().stdin, flush=True)
+        line = next(line for line in session().stdout or () if line.startswith("rows"))
+        return pa.table({"row": [int(row) for row in line.split()[1:]]})
+    return iceberg_table(endpoint)[0], read
+
+
 def parquet_table(endpoint: str) -> Table:
     """A directory of Parquet files, which DuckDB reads."""
     files = pyarrow.fs.S3FileSystem(access_key=KEY, secret_key=SECRET, endpoint_override=endpoint, region="us-east-1")
@@ -60,7 +79,8 @@ def parquet_table(endpoint: str) -> Table:
 if __name__ == "__main__":
     FORMAT, URL, STORE, GATEWAY, KEY, SECRET, COMMITS = sys.argv[1:]
     with tempfile.TemporaryDirectory() as FOLDER:
-        table = {"delta": delta_table, "lance": lance_table, "iceberg": iceberg_table, "duckdb": parquet_table}[FORMAT]
+        table = {"delta": delta_table, "lance": lance_table, "iceberg": iceberg_table, "duckdb": parquet_table,
+                 "spark": spark_table}[FORMAT]
         write, read = table(STORE)[0], table(GATEWAY)[1]
         for number in range(int(COMMITS)):
             write(pa.table({"row": [number]}), "append" if number % 5 else "overwrite")

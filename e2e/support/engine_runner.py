@@ -2,16 +2,23 @@
 import json
 import os
 import shlex
+import shutil
 import subprocess
 
+import boto3
 import pytest
 
 import programs
+import real_stores
 from engine_programs import EXAMPLES, SqlServer, maven, python_environment
-from harness import Instance, Origin, build_dir, free_port, leftovers
+from fake_clouds import document, source
+from harness import Instance, build_dir, free_port, leftovers
 from network import Network
+from relay import Relay
 
 S3A = ("org.apache.hadoop:hadoop-aws:3.3.4", "com.amazonaws:aws-java-sdk-bundle:1.12.262")
+ICEBERG = "org.apache.iceberg:iceberg-spark-runtime-3.5_2.12:1.9.2"
+STORE_KEYS = ("store-key", "store-secret")
 ENVIRONMENTS = {"airflow": "airflow", "tensorflow": "tensorflow", **dict.fromkeys(("pytorch", "ray", "checkpoints"), "training")}
 READS_CSV = ("airflow", "mapreduce", "tensorflow")
 
@@ -34,10 +41,13 @@ class Engine:
         except programs.Missing as missing:
             pytest.fail(f"{missing}; install it, or leave this engine out with ARGS=\"-k 'not {self.name}'\"", pytrace=False)
         stack.callback(Network().end)
-        self.bucket = folder / "s3/bucket"
-        self.bucket.mkdir(parents=True)
-        self.origin = Origin(self.bucket.parent)
-        stack.callback(self.origin.stop)
+        self.bucket = folder / "bucket"  # a local copy: start() uploads it, and download() renews it
+        for directory in (self.bucket, folder / "minio"):
+            directory.mkdir()
+        endpoint = stack.enter_context(real_stores.minio(folder / "minio", STORE_KEYS))
+        self.store = boto3.resource("s3", "us-east-1", endpoint_url=endpoint, aws_access_key_id=STORE_KEYS[0],
+                                    aws_secret_access_key=STORE_KEYS[1]).create_bucket(Bucket="bucket")
+        self.relay = stack.enter_context(Relay(endpoint))
         self.larder = Instance(folder)
         stack.callback(self._stop)
 
@@ -57,7 +67,7 @@ class Engine:
         if self.name in ("trino", "presto"):
             self.server = SqlServer(self.name)
         elif self.name == "spark":
-            jars = ":".join(str(maven(artifact)) for artifact in S3A)
+            jars = ":".join(str(maven(artifact)) for artifact in (*S3A, ICEBERG))
             self.env.update(SPARK_LOCAL_IP="127.0.0.1",
                             PYSPARK_SUBMIT_ARGS=f"--driver-class-path '{jars}' --conf spark.ui.enabled=false pyspark-shell")
         elif self.name == "mapreduce":
@@ -84,13 +94,31 @@ class Engine:
         return done.stdout
 
     def make_table(self):
-        """Writes sales/ into the bucket, and returns what an example must print."""
+        """Writes sales/ into self.bucket, and returns what an example must print."""
         return self.command(self.tools / "bin/python", EXAMPLES / "make_table.py", self.bucket / "sales",
                             "csv" if self.name in READS_CSV else "parquet").split()
 
-    def start(self, dataset):
-        self.larder.start(dataset, ["--s3", self.address], "1Gi", timeout=120)
-        self.env.update(line.split("=") for line in (self.larder.state / "s3-keys").read_text().split())
+    def download(self):
+        shutil.rmtree(self.bucket)
+        for stored in self.store.objects.all():
+            if not stored.key.endswith("/"):
+                (self.bucket / stored.key).parent.mkdir(parents=True, exist_ok=True)
+                self.store.download_file(stored.key, str(self.bucket / stored.key))
+
+    def store_reads(self):
+        """Larder's requests for the data of an object."""
+        return [line for line in self.relay.log if line.startswith("GET /bucket/") and not line.startswith("GET /bucket/?")]
+
+    def start(self, **spec):
+        """Serves the bucket as the Dataset "data"."""
+        for path in self.bucket.rglob("*"):
+            if path.is_file():
+                self.store.upload_file(str(path), str(path.relative_to(self.bucket)))
+        secret = dict(zip(("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"), STORE_KEYS, strict=True))
+        dataset = document({**source("s3", self.relay.url), "secret": secret}, **spec)
+        (keys := self.folder / "s3-keys").write_text("".join(f"{name}={value}\n" for name, value in secret.items()))
+        self.larder.start(dataset, ["--s3", self.address, "--s3-keys", keys], "1Gi", timeout=120)
+        self.env.update(secret)
         if self.server:
             self.env["SQL_SERVER"] = self.stack.enter_context(
                 self.server.running(self.folder / self.name, self.env, larder=self.env["AWS_ENDPOINT_URL"]))
