@@ -7,28 +7,30 @@ import pathlib
 import page
 
 DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
-# Rows whose figure is Larder's speed over the baseline's.
+# Rows whose figure is Larder's speed over the baseline's. The chart shows those that the page has.
 ROWS = {
     "hot-seq": ("Cached sequential reads", "local ext4"),
     "hot-rand4k": ("Cached random 4 KiB reads", "local ext4"),
     "hot-files100k": ("Cached small files", "local ext4"),
+    "large-files100k": ("The same in a Lookup or OnDemand mount", "local ext4"),
     "hot-peers": ("Cached small files", "rclone or s3fs"),
-    "alluxio-kept": ("Cached small files", "Alluxio with kernel_cache"),
     "tls-large": ("Cold large file over TLS", "s5cmd"),
     "tls-small": ("Cold small files over TLS", "s5cmd"),
-    "peer-shaped": ("Reads from a peer at 2 Gbit/s", "iperf3"),
+    "peer-unshaped": ("Reads from a peer over TLS", "curl from nginx"),
     "s3-4k": ("Cached 4 KiB GETs by S3", "MinIO"),
-    "write-back": ("Write-back of a large file", "local ext4"),
-    "write-small": ("Write-back of small files", "s3fs"),
+    "sql-delta": ("Delta query through the gateway", "the store 20 ms away"),
+    "write-checkpoint": ("Checkpoint to a slow store", "s5cmd"),
+    "write-copies": ("Write-back, two copies on one disk", "local ext4"),
+    "write-tar-moosefs": ("Extracting small files, one copy", "MooseFS"),
 }
 WIDTH, LEFT, RIGHT, TOP, STEP = 860, 400, 790, 50, 28
 GREY = 'fill="#5f6b7c"'
 
 
 def draw(benchmarks: str) -> str:
-    medians = {row[0]: row[5] for row in page.read_table(benchmarks, "Results")}
-    ratios = {name: float(medians[name].split()[0].removesuffix("x")) for name in ROWS if name in medians}
-    low, high = math.floor(math.log2(min(0.5, *ratios.values()))), math.ceil(math.log2(max(2, *ratios.values())))
+    medians = {name: cells[page.COLUMNS.index("Median (range)")] for name, cells in page.read(benchmarks).rows.items()}
+    ratios = {name: float(medians[name].split()[0].rstrip("x,")) for name in ROWS if name in medians}
+    low, high = math.floor(math.log2(min([0.5, *ratios.values()]))), math.ceil(math.log2(max([2, *ratios.values()])))
     bottom = TOP + STEP * len(ratios)
 
     def x(ratio: float) -> int:

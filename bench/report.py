@@ -4,6 +4,7 @@ import datetime
 import subprocess
 
 import machine
+import page
 import programs
 import rounds
 
@@ -72,13 +73,21 @@ def notes(results):
     return lines
 
 
-def commit(root):
-    def git(*words):
-        done = subprocess.run(["git", "-C", str(root), *words], capture_output=True, text=True, check=False)
-        return done.stdout.strip()
+def git(root, *words):
+    return subprocess.run(["git", "-C", str(root), *words], capture_output=True, text=True, check=False).stdout.strip()
 
-    changed = " with changes" if git("status", "--porcelain", "--untracked-files=no", "--", ":!docs/benchmarks.md") else ""
-    return (git("rev-parse", "--short=12", "HEAD") or "unknown") + changed
+
+def head(root):
+    return git(root, "rev-parse", "--short=12", "HEAD") or "unknown"
+
+
+def has_changes(root):
+    """Whether files other than the documentation differ from the commit."""
+    return bool(git(root, "status", "--porcelain", "--untracked-files=no", "--", ":!docs", ":!*.md"))
+
+
+def commit(root):
+    return head(root) + " with changes" * has_changes(root)
 
 
 def versions(ctx):
@@ -89,11 +98,18 @@ def versions(ctx):
             ("s3fs", f"{programs.S3fs.version()}: {', '.join(f'`{o}`' for o in programs.S3fs.options)}")]
 
 
-def run_cells(ctx, root, note):
-    """This run's line in the table of runs."""
+def page_run(ctx, root, note):
+    """A run for docs/benchmarks.md, without rows yet."""
     facts = dict(machine.facts(ctx.work))
-    return [datetime.date.today().isoformat(), commit(root), f"{facts['processor']}, {facts['memory']}, Linux {facts['kernel']}",
-            f"{ctx.rounds} rounds" + (f"; {note}" if note else "")]
+    notes = [note] * bool(note) + ["The tree had uncommitted changes."] * has_changes(root)
+    return page.Run(head(root), {"Date": [datetime.date.today().isoformat()], "Rounds": [str(ctx.rounds)], "Notes": notes,
+                                 "Machine": [f"{facts['processor']}, {facts['memory']}, Linux {facts['kernel']}"]}, {})
+
+
+def page_cells(done, titles):
+    row, figure = done.row, done.figure
+    return [row.name, page.workload_of(row.name, titles), row.against, "higher" if row.more_is_better else "lower",
+            value_of(row, figure) + ", unsteady" * (not figure.steady), figure.ours or "", figure.limit or ""]
 
 
 def render(ctx, root, results):

@@ -21,21 +21,24 @@ import rows
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
-# What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
+# What `make bench` runs without ROW=: the questions that users ask, in about 25 minutes with 3 rounds. Shell patterns.
 DEFAULT_ROWS = [
-    "hot-seq", "hot-rand4k", "hot-mmapseq", "hot-files100k", "hot-peers", "rclone-seq",
-    "ls-first", "find",
-    "*tls*", "cold-listing", "model-cold", "single-flight",
-    "peer-once", "peer-shaped", "peer-small", "s3-large", "s3-4k", "write-back", "write-small",
-    "restart", "master-commits",
-    "memory-idle", "memory-serving",
-    "pod-seq", "pod-start",
+    "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-peers",
+    "tls-large", "tls-small", "gcs-*", "azure-*", "hdfs-*",
+    "store-cpu*", "peer-cpu*", "peer-fabric*", "in-flight*", "thread-share*",
+    "peer-once", "peer-unshaped", "peer-small",
+    "write-copies", "write-checkpoint", "write-small-copies", "write-tar-copies", "write-tar-moosefs", "write-stat-moosefs", "write-open-moosefs",
+    "s3-large", "s3-4k", "sql-delta",
+    "list-tree", "list-flat", "event-time", "event-requests", "lookup-import",
+    "restart", "memory-serving",
 ]
+# Long rows that count bytes or requests, or that a fixed delay dominates. The default run gives them one round.
+ONE_ROUND = {"peer-once", "list-tree", "list-flat", "lookup-import"}
 
 
 def is_selected(row, names):
     if not names:
-        return not row.by_name and any(fnmatch.fnmatchcase(row.name, pattern) for pattern in DEFAULT_ROWS)
+        return any(fnmatch.fnmatchcase(row.name, pattern) for pattern in DEFAULT_ROWS)
     return row.name in names or ("all" in names and not row.by_name)
 
 
@@ -75,6 +78,14 @@ def say(done):
     print(f"{done.row.name:15} {report.verdict_text(done).strip('*'):12} {text} [{done.seconds:.0f} s]", flush=True)
 
 
+def record(run, done):
+    """Writes the page after each row, so that an interrupted run keeps what it has measured."""
+    path, titles = ROOT / "docs/benchmarks.md", {row.name: row.title for row in rows.ROWS}
+    run.rows[done.row.name] = report.page_cells(done, titles)
+    path.write_text(page.update(path.read_text(encoding="utf-8"), run, list(titles)), encoding="utf-8")
+    headlines.main()
+
+
 def parse():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--row", action="append", help="only this row (repeatable): all, " + ", ".join(r.name for r in rows.ROWS))
@@ -83,7 +94,8 @@ def parse():
     parser.add_argument("--larder", type=pathlib.Path, help="the program (default: of the build)")
     parser.add_argument("--work", type=pathlib.Path, help="folder for caches and copies (default: below the build)")
     parser.add_argument("--out", type=pathlib.Path, help="write the full report to this file")
-    parser.add_argument("--update", action="store_true", help="update these rows in docs/benchmarks.md (default without --row or --out)")
+    parser.add_argument("--update", action="store_true",
+                        help="write these rows to docs/benchmarks.md, which drops those of other commits (default without --row or --out)")
     parser.add_argument("--note", help='remark on this run for that page, like "shared machine"')
     parser.add_argument("--verbose", action="store_true")
     options = parser.parse_args()
@@ -108,22 +120,21 @@ def main():
     ctx.work.chmod(0o755)  # the worker, who is not root, reaches its tier below it
     results, selected = [], [row for row in rows.ROWS if is_selected(row, options.row)]
     try:
+        run = report.page_run(ctx, ROOT, options.note)
         with contextlib.suppress(KeyboardInterrupt):  # the finished rows are still reported
             for row in selected:
+                ctx.rounds = 1 if row.name in ONE_ROUND and not options.row else options.rounds
                 results.append(run_row(ctx, row, options.verbose))
                 say(results[-1])
+                if results[-1].figure and (options.update or not (options.row or options.out)):
+                    record(run, results[-1])
+        ctx.rounds = options.rounds
         text = report.render(ctx, ROOT, results)
-        run = report.run_cells(ctx, ROOT, options.note)
     finally:
         ctx.close()
     print("\n" + text)
     if options.out:
         options.out.write_text(text, encoding="utf-8")
-    if options.update or not (options.row or options.out):
-        path = ROOT / "docs/benchmarks.md"
-        measured = [report.cells_of(done) for done in results if done.figure]
-        path.write_text(page.update(path.read_text(encoding="utf-8"), measured, run, [r.name for r in rows.ROWS]), encoding="utf-8")
-        headlines.main()
     if len(results) < len(selected):
         return 130
     return 1 if any(report.verdict_of(d) not in ("must", "goal", "shown") for d in results) else 0
