@@ -25,7 +25,7 @@ endif
 include mk/packages.mk
 
 # Targets that need no compiler flags must not wait for (or fail in) the probe.
-PLAIN := cluster-down help crds deps run test ci test-all fuzz soak bench bare dist clean uninstall
+PLAIN := cluster-down help crds deps run test ci ci-checks test-all fuzz soak bench bare dist clean uninstall
 ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
 -include $(B)/config.mk
 endif

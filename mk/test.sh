@@ -5,7 +5,7 @@ set -u
 make=$1
 build=$2
 shift 2
-logs=$build/test
+logs=${TEST_LOGS:-$build/test}
 rm -rf "$logs"
 mkdir -p "$logs"
 passed=0 failed=0 skipped=0 summary=

@@ -3,7 +3,7 @@ TEST_QUICK += check sim-quick e2e-quick
 TEST_CI += check-asan tidy cluster-smoke
 TEST_ALL += check-asan tidy check-tsan check-clang coverage planted-asan sim mutants write-mutants referee branches e2e-slow e2e-mixed e2e-cluster
 
-.PHONY: test ci test-all checkable check check-asan check-tsan check-clang planted-asan sim-quick e2e e2e-quick e2e-slow e2e-mixed \
+.PHONY: test ci ci-checks test-all checkable check check-asan check-tsan check-clang planted-asan sim-quick e2e e2e-quick e2e-slow e2e-mixed \
 	e2e-cluster tidy tidy-changed
 
 test:
@@ -11,6 +11,9 @@ test:
 	@sh mk/test.sh $(MAKE) $(B) $(TEST_QUICK)
 ci: deps
 	@sh mk/test.sh $(MAKE) $(B) $(TEST_QUICK) $(TEST_CI)
+# What CI runs after `make test`.
+ci-checks: deps
+	@TEST_LOGS=$(B)/ci sh mk/test.sh $(MAKE) $(B) $(TEST_CI)
 test-all: deps
 	@sh mk/test.sh $(MAKE) $(B) $(TEST_QUICK) $(TEST_ALL)
 
