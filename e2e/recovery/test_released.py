@@ -1,4 +1,4 @@
-"""The two promises to users of the last release: what it stored opens whole, and its live mounts survive the upgrade."""
+"""The two promises to users of each release: what it stored opens whole, and its live mounts survive the upgrade."""
 
 import json
 import mmap
@@ -12,6 +12,7 @@ from loads import fill, run_load
 from masters import Group
 from test_upgrade import programs_of, upgrade
 
+pytestmark = pytest.mark.parametrize("released", ["f15f34a", "6b83615"], indirect=True)
 # Small files are stored in packs, large ones in files of their own.
 FILES = {"large": random_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}
 
@@ -45,6 +46,20 @@ def test_state_and_cache_of_the_release_open_whole(released, origin, instance, m
     assert len(before) == 2 and versions(instance) == before
     assert instance.cli("diff", "data", "1", "2", check=0).stdout == "- removed\n"
     assert contents(instance) == FILES
+
+
+def test_read_only_datasets_roll_back_to_the_release(released, origin, instance, monkeypatch):
+    for name, data in FILES.items():
+        origin.put(name, data)
+    instance.start(s3_dataset(origin.endpoint))
+    instance.cli("load", "data", check=0)
+    before = versions(instance)
+    instance.down()
+    instance.up_process.wait(60)
+
+    monkeypatch.setenv("LARDER_BUILD", str(released))
+    instance.start(s3_dataset(origin.endpoint))
+    assert versions(instance) == before and contents(instance) == FILES
 
 
 @pytest.mark.parametrize("with_index", [True, False])
