@@ -33,6 +33,7 @@ help:
 	@echo 'make bench      the benchmarks (root), into docs/benchmarks.md; ROW="hot-seq ..." or ROW=all for others, ROUNDS=$(ROUNDS)'
 	@echo 'make mount-suite  the tests of a mount without each switch; WITHOUT=all: without all at once'
 	@echo 'make soak       the long tests: kills, cycles, fuzzing (SECONDS=600 a target), ...; STEP="fuzz planted ..."'
+	@echo 'make soak-platform  three tenants through an upgrade and faults, on the test cluster; DURATION=$(DURATION) SEED=$(SEED)'
 	@echo 'make planted    off-by-ones in decoders that must be found: SANITIZE=address B=build/asan'
 	@echo 'make bare       run and test in bare Debian trees (root); SUITES="$(SUITES)" BARE_COMMANDS='
 	@echo 'make dist       a Debian package, the chart, a source archive and checksums, into $(B)/dist/'
@@ -45,11 +46,12 @@ deps:
 
 build: $(PROGRAMS) $(BENCH_PROGRAMS)
 
+# The script replaces the recipe's shell and gets SIGTERM when make ends in any way, so that it unmounts and cleans up.
 run:
 	@sh mk/deps.sh $(BUILD_PACKAGES) $(RUN_PACKAGES)
-	@echo 'larder: building (about a minute the first time)'
-	@$(MAKE) $(PARALLEL) -s QUIET=1 $(B)/bin/larder $(B)/bench/larder-origin $(addprefix $(LIBEXEC)/larder-,node operator mounter keeper master)
-	@B=$(B) bash e2e/run/run.sh
+	@echo 'larder: building (a few minutes the first time)'
+	@$(MAKE) $(PARALLEL) -s QUIET=1 PROBE_NOTES= $(B)/bin/larder $(B)/bench/larder-origin $(addprefix $(LIBEXEC)/larder-,node operator mounter keeper master)
+	@B=$(B) exec setpriv --pdeathsig TERM bash e2e/run/run.sh
 
 crds:
 	@CC='$(CC)' python3 -B mk/crds.py
@@ -80,6 +82,12 @@ cluster-durability: build $(IMAGES)
 cluster-tenants: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_tenants.py $(ARGS)
 
+# One day of a platform with three tenants, in DURATION seconds. Every fault is injected once, even if that takes longer.
+DURATION ?= 3600
+.PHONY: soak-platform
+soak-platform: $(IMAGES) $(B)/bin/kubectl-larder
+	@SEED=$(SEED) LARDER_SOAK_SECONDS=$(DURATION) LARDER_PART=soak-platform sh mk/e2e.sh $(B) -s --tb=short e2e/k8s/test_platform.py
+
 cluster-conformance: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s e2e/k8s/test_csi_sanity.py e2e/k8s/test_storage_suite.py $(ARGS)
 
@@ -101,7 +109,7 @@ fuzz:
 	@sh mk/fuzz.sh $(B)/fuzz $(SECONDS) $(SEED) $(FUZZ_JOBS) $(FUZZERS:$(B)/%=$(B)/fuzz/%)
 fuzzers: $(FUZZERS)
 
-# The default rows update docs/benchmarks.md; rows named by ROW do so only with UPDATE=1.
+# The default rows are written to docs/benchmarks.md; rows named by ROW only with UPDATE=1. Rows of other commits leave the page.
 ROW ?=
 ROUNDS ?= 5
 bench:

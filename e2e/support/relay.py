@@ -1,4 +1,4 @@
-"""A TCP relay in front of a real store, which counts HTTP requests and can delay them."""
+"""A TCP relay in front of a real store, which counts HTTP requests and can delay or throttle them."""
 import contextlib
 import re
 import socket
@@ -6,15 +6,18 @@ import socketserver
 import threading
 import time
 import urllib.parse
+from collections.abc import Callable
 
 REQUEST_LINE = re.compile(rb"(GET|HEAD|PUT|POST|DELETE) \S+ HTTP/1\.1\r\n")
+SLOW_DOWN = (b"HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Type: application/xml\r\n\r\n"
+             b"<Error><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>")
 
 
 class Connection(socketserver.BaseRequestHandler):
     server: "Relay"
 
     def handle(self) -> None:
-        with socket.create_connection(self.server.target) as store:
+        with contextlib.suppress(ConnectionRefusedError), socket.create_connection(self.server.target) as store:
             for end in (store, self.request):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             responses = threading.Thread(target=self.copy, args=(store, self.request), daemon=True)
@@ -26,11 +29,22 @@ class Connection(socketserver.BaseRequestHandler):
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
                 if source is self.request and REQUEST_LINE.match(data):
-                    self.server.log.append(data.partition(b" HTTP/")[0].decode())
+                    request, throttles = data.partition(b" HTTP/")[0].decode(), self.server.throttles
+                    self.server.log.append(request)
+                    if throttles and throttles(request):
+                        self.refuse()
+                        break
                     time.sleep(self.server.delay)
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
+
+    def refuse(self) -> None:
+        """Discards the rest of the request, since closing with unread data would reset the connection."""
+        self.request.sendall(SLOW_DOWN)
+        self.request.shutdown(socket.SHUT_WR)
+        while self.request.recv(1 << 20):
+            pass
 
 
 class Relay(socketserver.ThreadingTCPServer):
@@ -39,12 +53,13 @@ class Relay(socketserver.ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 256
 
-    def __init__(self, url: str, delay: float = 0) -> None:
-        super().__init__(("127.0.0.1", 0), Connection)
+    def __init__(self, url: str, delay: float = 0, host: str = "127.0.0.1") -> None:
+        super().__init__((host, 0), Connection)
         parts = urllib.parse.urlsplit(url)
         self.target, self.delay = (parts.hostname or "", parts.port or 80), delay
         self.log: list[str] = []
-        self.url = f"http://127.0.0.1:{self.server_address[1]}"
+        self.throttles: Callable[[str], bool] | None = None  # which requests, given as "METHOD PATH", get 503 SlowDown
+        self.url = f"http://{host}:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
 
     @property

@@ -21,19 +21,31 @@ SCRATCH = {"write": {"mode": "Scratch"}}
 
 class Minio:
     def __init__(self, folder, stack):
-        port = free_port()
-        self.endpoint = f"http://{HERE}:{port}"
-        self.process = stack.enter_context(subprocess.Popen(
-            [programs.minio(), "server", "--quiet", "--address", f"{HERE}:{port}", folder / "data"],
-            env={"HOME": str(folder), "MINIO_ROOT_USER": "test", "MINIO_ROOT_PASSWORD": "testtest1", "MINIO_UPDATE": "off",
-                 "MINIO_BROWSER": "off", "MINIO_CI_CD": "1"}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
-        stack.callback(self.process.kill)
-        self.s3 = boto3.Session(*KEYS.values(), None, "us-east-1").client("s3", endpoint_url=self.endpoint)
+        self.folder, self.stack = folder, stack
+        self.endpoint = f"http://{HERE}:{free_port()}"
+        self.start(KEYS)
+        self.s3.create_bucket(Bucket="bucket")
 
-        def create_bucket():
+    def start(self, credentials):
+        self.credentials = credentials
+        user, password = credentials.values()
+        self.process = self.stack.enter_context(subprocess.Popen(
+            [programs.minio(), "server", "--quiet", "--address", self.endpoint.removeprefix("http://"), self.folder / "data"],
+            env={"HOME": str(self.folder), "MINIO_ROOT_USER": user, "MINIO_ROOT_PASSWORD": password, "MINIO_UPDATE": "off",
+                 "MINIO_BROWSER": "off", "MINIO_CI_CD": "1"}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+        self.stack.callback(self.process.kill)
+        self.s3 = boto3.Session(user, password, None, "us-east-1").client("s3", endpoint_url=self.endpoint)
+
+        def list_buckets():
             with contextlib.suppress(Exception):
-                return self.s3.create_bucket(Bucket="bucket")
-        wait_for("MinIO", create_bucket, LONG)
+                return self.s3.list_buckets()
+        wait_for("MinIO", list_buckets, LONG)
+
+    def rotate(self, password):
+        """Restarts MinIO with another secret key, which revokes the old one."""
+        self.process.terminate()
+        self.process.wait()
+        self.start({**KEYS, "AWS_SECRET_ACCESS_KEY": password})
 
     def hold(self):
         self.process.send_signal(signal.SIGSTOP)

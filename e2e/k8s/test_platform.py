@@ -1,0 +1,376 @@
+"""One day of a platform in an hour (make soak-platform): three tenants work while Larder is upgraded and faults are injected.
+
+The run starts on release 6b83615. Each fault must show in status and then clear, and excuses only the errors that it names.
+No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.
+"""
+
+import contextlib
+import json
+import os
+import pathlib
+import random
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+import urllib.request
+
+import pytest
+
+from harness import ROOT, build_dir
+from installed import HERE, LONG, claim, condition, larder, pod, released_chart, wait_for
+from levels import Levels, staged_bytes
+from lifecycle import CHART, WAIT, helm, own_cluster, pod_uids
+from platform_tenants import KEPT_CHECKPOINTS, MODEL_BYTES, MODELS, SAMPLES, SHARDS, Journal, content
+from relay import Relay
+from volumes import Minio, binding, secret
+
+pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
+SECONDS = int(os.environ.get("LARDER_SOAK_SECONDS", "3600"))
+SEED = int(os.environ.get("SEED", "1"))
+REPLICAS = {"training": 1, "serving": 3, "tables": 1}
+VALUES = {"image": {"tag": "released"}, "node": {"disks": [{"path": "/var/lib/larder/cache", "size": "256Mi"}]},
+          "s3": {"enabled": True, "namespaces": ["tables"]}}
+# A gateway's connections end with its pod, and it answers 503 while it cannot reach the masters or the store.
+GATEWAY = {("tables", "gateway"), ("tables", "query")}
+
+
+def workload(role, journal, claims, **spec):
+    """The pods run this machine's Python, from host directories."""
+    prefix = pathlib.Path(sys.base_prefix).resolve()
+    python = pathlib.Path("/python") / pathlib.Path(sys.executable).resolve().relative_to(prefix)
+    paths = {"python": prefix, "lib": "/usr/lib", "lib64": "/usr/lib64", "job": ROOT / "e2e/k8s", "journal": journal,
+             "packages": next((build_dir() / "tables").resolve().glob("lib/*/site-packages"))}
+    volumes = [{"name": name, "hostPath": {"path": str(path)}} for name, path in paths.items()]
+    volumes += [{"name": name, **claim(name)} for name in claims]
+    template = pod(role, {}, volumes=volumes, terminationGracePeriodSeconds=30, **spec)["spec"]
+    template["containers"][0].update(
+        command=[str(python), "-B", "/job/platform_tenants.py", role, str(SEED)],
+        env=[{"name": "LD_LIBRARY_PATH", "value": "/python/lib"}, {"name": "PYTHONPATH", "value": "/packages"}],
+        envFrom=[{"secretRef": {"name": "larder-s3"}}] * (role == "tables"),
+        volumeMounts=[{"name": one["name"], "mountPath": f"/{one['name']}", "readOnly": one["name"] not in ("journal", "checkpoints")}
+                      for one in volumes])
+    labels = {"role": role}
+    return {"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": role},  # which never runs two pods of one name
+            "spec": {"replicas": REPLICAS[role], "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
+                     "template": {"metadata": {"labels": labels}, "spec": template}}}
+
+
+def metric(found, name, label=""):
+    """The sum of that metric's series in a pod of Larder, of those whose labels contain @label."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{found['status']['podIP']}:7079/metrics", timeout=60) as response:
+        series = re.findall(rf"^larder_{name}({{.*}})? (\S+)$", response.read().decode(), re.M)
+    return sum(float(value) for labels, value in series if label in labels)
+
+
+class Platform:
+    def __init__(self, cluster, folder, stack):
+        self.cluster, self.folder, self.rng = cluster, folder, random.Random(SEED)
+        self.store = Minio(folder, stack)
+        self.relay = stack.enter_context(Relay(self.store.endpoint, host=HERE))
+        self.spaces = {role: cluster.space(role) for role in REPLICAS}
+        self.journals = {role: Journal(folder / "journal", role) for role in REPLICAS}
+        (folder / "journal").mkdir()
+        for journal in self.journals.values():
+            journal.path.touch()
+            journal.path.chmod(0o666)
+        self.excuses = []  # (start, end, the pairs of role and operation that may fail in between)
+        self.levels = Levels(cluster)
+        self.started = time.time()
+
+    def say(self, text):
+        print(f"{time.time() - self.started:6.0f} s  {text}", flush=True)
+
+    def dataset(self, role, name, **spec):
+        source = {"s3": {"bucket": "bucket", "prefix": f"{name if role != 'tables' else role}/", "endpoint": self.relay.url},
+                  "secretRef": {"name": "keys"}}
+        self.spaces[role].apply(larder("Dataset", name, sources=[source], **spec))
+
+    def give_keys(self):
+        for space in self.spaces.values():
+            space.apply({**secret("keys", labels={"larder.dev/credentials": ""}), "stringData": self.store.credentials})
+
+    def let_the_direct_writer_in(self):
+        (self.folder / "store.json").write_text(json.dumps([self.store.endpoint, *self.store.credentials.values()]))
+        (self.folder / "store.json").rename(self.folder / "journal/store.json")
+
+    def install_the_release(self):
+        for prefix, names in ("samples", SAMPLES), ("models", MODELS):
+            for name in names:
+                self.store.s3.put_object(Bucket="bucket", Key=f"{prefix}/{name}", Body=content(SEED, name))
+        (self.folder / "released").mkdir()
+        chart = released_chart(self.cluster, self.folder / "released", "6b83615")
+        helm(self.cluster, "install", chart, "--create-namespace", *(f"--set-json={k}={json.dumps(v)}" for k, v in VALUES.items()), *WAIT)
+        self.give_keys()
+        for space in self.spaces.values():
+            space.apply(binding("larder-credentials"))
+        self.dataset("training", "samples", cache={"quota": "30Mi"})  # less than the samples, so that every epoch needs the store
+        self.dataset("training", "checkpoints", write={"mode": "WriteBack"})
+        self.dataset("serving", "models")
+        self.dataset("tables", "lake", write={"mode": "WriteThrough"})
+        for space in self.spaces.values():
+            space.wait("datasets", "Ready", "--all")
+        # The trainer's node is the one that gets replaced. n1 never is, so its processes run from the upgrade to the end.
+        not_n1 = {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "NotIn", "values": ["n1"]}]}]}
+        spread = [{"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
+                   "labelSelector": {"matchLabels": {"role": "serving"}}}]
+        journal = self.folder / "journal"
+        self.spaces["training"].apply(workload("training", journal, ["samples", "checkpoints"],
+                                                 affinity={"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": not_n1}}))
+        self.spaces["serving"].apply(workload("serving", journal, ["models"], topologySpreadConstraints=spread))
+        self.spaces["tables"].apply(workload("tables", journal, []))
+        with self.fault("start on 6b83615", GATEWAY):  # the gateway's key takes a while to reach the nodes
+            pass
+        fetched = sum(metric(one, "dataset_source_bytes_total", "models") for one in self.cluster.own("node"))
+        assert 1 <= fetched / sum(MODEL_BYTES.values()) < 1.5, "three servers share one copy of the models"
+
+    def await_progress(self):
+        since = time.time()
+        for role, journal in self.journals.items():
+            def pods(journal=journal):
+                self.check_journals(excused_since=self.fault_started)
+                return {entry["pod"] for entry in journal.events("progress") if entry["time"] > since}
+            wait_for(f"progress of all {role} pods", pods, LONG, lambda found, role=role: len(found) == REPLICAS[role])
+
+    def problems(self):
+        """What the status of Datasets and CacheNodes says is wrong."""
+        found = []
+        for plural in "datasets", "cachenodes":
+            for one in self.cluster.ask("GET", f"/apis/larder.dev/v1alpha1/{plural}")["items"]:
+                ready, degraded = condition(one, "Ready"), condition(one, "Degraded")
+                bad = [ready] * (ready.get("status") != "True") + [degraded] * (degraded.get("status") == "True")
+                found += [f"{one['metadata']['name']} {each.get('reason')}: {each.get('message')}" for each in bad]
+        return found
+
+    def await_problem(self, pattern):
+        found = wait_for(f"status to show {pattern}", self.problems, LONG, lambda lines: any(re.match(pattern, line) for line in lines))
+        self.say(f"  status: {next(line for line in found if re.match(pattern, line))[:200]}")
+
+    @contextlib.contextmanager
+    def fault(self, name, excused=frozenset()):
+        """The body injects a fault and ends it. Afterwards status must be clear, and every pod must make progress."""
+        self.say(name)
+        self.fault_started = time.time()
+        yield
+        ended = time.time()
+        self.await_progress()
+        self.cluster.settle()
+        wait_for("status to clear", self.problems, 2 * LONG, lambda lines: not lines)
+        assert len(self.cluster.home.all("cachenodes")) == len(self.cluster.nodes)
+        self.await_progress()
+        self.excuses.append((self.fault_started, time.time(), excused))
+        self.say(f"  cleared after {time.time() - ended:.0f} s")
+        self.check_journals()
+        for one in self.cluster.own("node"):
+            assert not metric(one, "worker_restarts_total"), f"a worker crashed on {one['spec']['nodeName']}"
+        for space in self.spaces.values():
+            assert not any(status["restartCount"] for one in space.all("pods") for status in one["status"]["containerStatuses"])
+
+    def check_journals(self, excused_since=float("inf")):
+        for role, journal in self.journals.items():
+            assert journal.events("wrong") == [], role
+            unexcused = [error for error in journal.events("error") if error["time"] < excused_since and not any(
+                error["started"] <= end and error["time"] >= start and (role, error["what"]) in what for start, end, what in self.excuses)]
+            assert unexcused == [], role
+
+    def stored(self, key):
+        try:
+            return self.store.s3.get_object(Bucket="bucket", Key=f"checkpoints/{key}")["Body"].read()
+        except self.store.s3.exceptions.NoSuchKey:
+            return None
+
+    def check_that_the_bucket_can_resume(self):
+        """At any moment, `latest` in the store names a checkpoint that is whole there."""
+        latest = self.stored("latest")
+        names = [f"step-{int(latest)}/{shard}" for shard in SHARDS]
+        whole = all(self.stored(name) == content(SEED, name) for name in names)
+        assert whole or self.stored("latest") != latest, f"the store's latest is {latest}, which is not whole"
+
+    def rest(self, seconds):
+        end = time.time() + seconds
+        while True:
+            self.check_journals()
+            self.check_that_the_bucket_can_resume()
+            if time.time() >= end:
+                return
+            time.sleep(min(10, max(0, end - time.time())))
+
+    def upgrade(self):
+        with self.fault("upgrade", GATEWAY):
+            before = pod_uids(self.cluster)
+            helm(self.cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
+            self.cluster.settle()
+            wait_for("the last pod of the release", lambda: not before & pod_uids(self.cluster), LONG)
+            # The release has no spec.freshness, without which the gateway does not see a direct writer's commit at once.
+            self.dataset("tables", "lake", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"})
+            self.spaces["tables"].until("dataset/lake", lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
+        self.let_the_direct_writer_in()
+
+    def trainer_node(self):
+        return self.spaces["training"].get("pod/training-0")["spec"]["nodeName"]
+
+    def power_off(self, node):
+        """The cluster's script aborts the node's mounts just before it kills its processes, which a real power cut does not do.
+        The tenants are stopped first, so that they cannot record that as an error."""
+        for one in [one for space in self.spaces.values() for one in space.all("pods", f"--field-selector=spec.nodeName={node}")]:
+            for pid in self.cluster.pids(one):
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGSTOP)
+        self.cluster.script("node", "off", node)
+
+    def replace(self, node):
+        """Cuts the node's power, and once status shows that, brings a machine of the same name with empty disks."""
+        self.power_off(node)
+        self.await_problem(f"{node} Lost")
+        self.cluster.kubectl("delete", "node", node)
+        self.cluster.kubectl("delete", "pods", "-A", f"--field-selector=spec.nodeName={node}", "--force", "--wait=false")
+        disk = self.cluster.run / "nodes" / node
+        for path in [disk / "var/lib/larder", disk / "var/lib/kubelet", *disk.glob("mnt/disk-*/*")]:
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+        self.cluster.script("node", "on", node)
+        wait_for("the new node", lambda: self.cluster.kubectl("get", "node", node, "--ignore-not-found"), LONG)
+
+    def drain_a_node(self):
+        node = self.trainer_node()
+        with self.fault(f"drain and replace {node}", GATEWAY):
+            self.cluster.kubectl("drain", node, "--ignore-daemonsets", "--delete-emptydir-data", f"--timeout={LONG}s")
+            self.cluster.home.reason(f"cachenode/{node}", "Drained", "Drained")
+            self.replace(node)
+
+    def lose_a_node(self):
+        """Uploads are held back first, so the node takes acknowledged data with it that the store lacks."""
+        node = self.trainer_node()
+        with self.fault(f"lose {node} with its disks", GATEWAY):
+            self.relay.throttles = lambda request: request.startswith("PUT /bucket/checkpoints/")
+            acknowledged = len(self.journals["training"].events("ack"))
+            wait_for("a checkpoint", lambda: len(self.journals["training"].events("ack")) > acknowledged, LONG)
+            time.sleep(self.rng.uniform(0, 6))
+            assert staged_bytes(self.cluster, node)
+            self.power_off(node)
+            self.relay.throttles = None
+            self.replace(node)
+
+    def kill(self, masters):
+        for pid in [pid for one in masters for pid in self.cluster.pids(one)]:
+            os.kill(pid, signal.SIGKILL)
+
+    def kill_the_leader(self):
+        with self.fault("kill the leading master", GATEWAY):
+            masters = self.cluster.own("master")
+            leader = wait_for("a leader", lambda: [one for one in masters if metric(one, "master_is_leader")], LONG)[0]
+            term = metric(leader, "master_term")
+            self.kill([leader])
+            masters.remove(leader)
+            wait_for("a new term in the metrics", lambda: metric(masters[0], "master_term") > term, LONG)
+
+    def kill_the_quorum(self):
+        masters = self.rng.sample(self.cluster.own("master"), self.rng.choice([2, 3]))
+        with self.fault(f"kill {len(masters)} masters", GATEWAY):
+            self.cluster.kubectl("taint", "nodes", "--all", "tests/closed:NoSchedule")
+            self.kill(masters)
+            self.cluster.home.kubectl("delete", "pods", *(one["metadata"]["name"] for one in masters))
+            self.await_problem("checkpoints WritesUnavailable")
+            self.cluster.kubectl("taint", "nodes", "--all", "tests/closed-")
+
+    def throttle_the_store(self):
+        with self.fault("throttle the store: SlowDown for all writes and a fifth of the reads", GATEWAY):
+            rng = random.Random(SEED)
+            self.relay.throttles = lambda request: not request.startswith(("GET", "HEAD")) or rng.random() < 0.2
+            self.await_problem("checkpoints UploadFailed")
+            self.check_that_the_bucket_can_resume()
+            self.relay.throttles = None
+
+    def rotate_credentials(self):
+        """The store revokes the old keys before the Secrets have the new ones, so whatever needs the store may fail."""
+        excused = GATEWAY | {("tables", "direct"), ("serving", "read"), *(("training", what) for what in ("read", "restore", "checkpoint"))}
+        with self.fault("rotate the store's credentials", excused):
+            self.store.rotate(f"secret-{self.rng.getrandbits(64):x}")
+            self.let_the_direct_writer_in()
+            self.await_problem("checkpoints (UploadFailed|SourceDenied|ReadFailed).*403")
+            self.give_keys()
+
+    def audit(self):
+        """Stops the tenants. The store must then hold every acknowledged write, and the nodes no staged data."""
+        for role, space in self.spaces.items():
+            space.kubectl("delete", f"statefulset/{role}", "--cascade=foreground")
+        for name in "training/checkpoints", "tables/lake":
+            self.cluster.kubectl("larder", "flush", name)
+        steps = [entry["step"] for entry in self.journals["training"].events("ack")]
+        kept = [f"step-{step}/{shard}" for step in steps[-KEPT_CHECKPOINTS:] for shard in SHARDS]
+        for name in kept + [f"metrics/{step}.json" for step in steps]:
+            assert self.stored(name) == content(SEED, name), name
+        assert sorted(self.store.keys("checkpoints/step-")) == sorted(f"checkpoints/{name}" for name in kept)
+        assert int(self.stored("latest")) == steps[-1]
+        logged = [int(line) for line in self.stored("log").split()]
+        assert logged == sorted(set(logged)) and set(logged) >= set(steps)
+        assert not self.store.keys("checkpoints/.")  # conflict copies and temporary objects
+        subprocess.run([build_dir() / "tables/bin/python", "-B", ROOT / "e2e/k8s/platform_tenants.py", "audit-tables", str(SEED)],
+                       env={"JOURNAL": str(self.folder / "journal")}, check=True)
+        self.check_journals()
+        rows = [entry["row"] for entry in self.journals["tables"].events("ack")]
+        assert {row.split("-")[0] for row in rows} == {"gateway", "direct"}
+        wait_for("staging to be empty", lambda: {node: staged_bytes(self.cluster, node) for node in self.cluster.nodes}, LONG,
+                 lambda staged: not any(staged.values()))
+        errors = {role: len(journal.events("error")) for role, journal in self.journals.items()}
+        self.say(f"verified {len(steps)} checkpoints and {len(rows)} commits; excused errors: {errors}")
+
+    @contextlib.contextmanager
+    def sampling(self):
+        stop = threading.Event()
+
+        def sample():
+            while not stop.wait(5):
+                self.levels.sample()
+        thread = threading.Thread(target=sample)
+        thread.start()
+        try:
+            yield
+            assert thread.is_alive()
+        finally:
+            stop.set()
+            thread.join()
+
+    def inject(self, faults, until, pause):
+        """Each of @faults once, and then more rounds of them while there is time."""
+        required = len(faults)
+        while True:
+            for fault in self.rng.sample(faults, len(faults)):
+                if required <= 0 and time.time() > until - 60:
+                    return self.rest(until - time.time())
+                fault()
+                self.rest(pause)
+                required -= 1
+
+
+@pytest.fixture
+def cluster():
+    subprocess.run(["sh", ROOT / "mk/venv.sh", build_dir(), "tables", ROOT / "e2e/gateway/tables-requirements.txt"], check=True)
+    with own_cluster() as one:
+        try:
+            yield one
+        finally:
+            kept = build_dir() / "soak-platform"
+            shutil.rmtree(kept, ignore_errors=True)
+            for node in one.nodes:
+                shutil.copytree(one.run / "nodes" / node / "var/log/pods", kept / node)
+
+
+def test_a_day_of_a_platform(cluster, folder):
+    print(f"\nSEED={SEED}, {SECONDS} s; the pods' logs will be in {build_dir() / 'soak-platform'}")
+    with contextlib.ExitStack() as stack:
+        platform = Platform(cluster, folder, stack)
+        platform.install_the_release()
+        time.sleep(SECONDS / 30)
+        platform.upgrade()
+        of_the_store = [platform.throttle_the_store, platform.rotate_credentials]
+        restarts = [platform.drain_a_node, platform.lose_a_node, platform.kill_the_leader, platform.kill_the_quorum]
+        with platform.sampling():
+            platform.inject(restarts + of_the_store * (SECONDS >= 1200), platform.started + SECONDS * 2 / 3, SECONDS / 120)
+            calm_since = time.time() + 10
+            platform.inject(of_the_store, platform.started + SECONDS, SECONDS / 30)
+        platform.levels.check(calm_since)
+        platform.audit()
