@@ -95,6 +95,9 @@ struct cache_remote {
 };
 #define CACHE_REMOTE_CONTENDED 1 /* success; many nodes are reading from the node that answered */
 
+/* Like @sink->filled(), for a remote that has verified the @len bytes against their CRC32C: the cache need not compute it again. */
+void cache_sink_filled(const struct source_sink *sink, void *ctx, size_t len, uint32_t checksum);
+
 /* Whether reads leave an object on a tier (docs/design/peer-cache.md). Loads of jobs always do. */
 enum cache_keep {
 	CACHE_KEEP_ALWAYS = 0,
@@ -232,6 +235,10 @@ struct cache_read {
 	void (*done)(struct cache_read *r, int status, const struct iovec *iov, int iov_count,
 		     const struct err *err);
 	void *ctx;
+	/* Optional; called before whole blocks are read from a tier, perhaps more than once. If it returns a buffer of @length bytes,
+	 * they are read into that. When @iov then points to it, @checksums has the stored CRC32C of each block. */
+	uint8_t *(*buffer)(struct cache_read *r);
+	uint32_t *checksums;
 	/* Private to the cache from here. */
 	struct cache_object *object;
 	void *priv[6];

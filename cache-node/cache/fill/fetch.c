@@ -295,16 +295,19 @@ static uint8_t *op_space(void *ctx, size_t *ret_len)
 	return at;
 }
 
-static void op_filled(void *ctx, size_t len)
+/* @checksum is the CRC32C of the @len bytes, or NULL if that is unknown. */
+static void op_advance(struct op *op, size_t len, const uint32_t *checksum)
 {
-	struct op *op = ctx;
 	struct cache_object *o = op->object;
 	if (!op->first_ns)
 		op->first_ns = clock_mono_ns() - op->started_ns;
 	struct segment *s = op->segment; /* changed by this thread alone */
 	CHECK(s);
 	CHECK(len <= s->length - s->filled);
-	segment_sum(s, len);
+	if (checksum && s->filled % SIDECAR_BLOCK_BYTES == 0 && len && len <= SIDECAR_BLOCK_BYTES)
+		s->crcs[s->filled / SIDECAR_BLOCK_BYTES] = *checksum;
+	else
+		segment_sum(s, len);
 	/* First: who has got the bytes finds them counted. */
 	if (!op->route.remote) {
 		(void)atomic_fetch_add(&o->cache->counters.fetched_bytes, len);
@@ -323,6 +326,19 @@ static void op_filled(void *ctx, size_t len)
 		segment_to_writer(op, s);
 	}
 	(void)pthread_mutex_unlock(&o->lock);
+}
+
+static void op_filled(void *ctx, size_t len)
+{
+	op_advance(ctx, len, NULL);
+}
+
+void cache_sink_filled(const struct source_sink *sink, void *ctx, size_t len, uint32_t checksum)
+{
+	if (sink->filled == op_filled)
+		op_advance(ctx, len, &checksum);
+	else
+		sink->filled(ctx, len);
 }
 
 /* The transfer ended within a segment: what is whole of it is kept. */

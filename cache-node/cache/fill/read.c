@@ -122,9 +122,37 @@ static void read_done(struct cache_object *o, struct cache_read *r, const struct
 	r->done(r, 0, iov, count, NULL);
 }
 
+/* The reader's own buffer, if it offers one and the answer is whole blocks on the tier; else NULL. */
+static uint8_t *readers_buffer(struct cache_read *r, const struct answer *a)
+{
+	bool whole = r->buffer && a->count == 1 && a->body && r->offset % SIDECAR_BLOCK_BYTES == 0 &&
+		     (r->length % SIDECAR_BLOCK_BYTES == 0 || read_end(r) == a->body->size);
+
+	return whole ? r->buffer(r) : NULL;
+}
+
+/* Like answer_serve(), for the @buffer of readers_buffer(). */
+static bool answer_serve_into(struct cache_object *o, struct cache_read *r, struct answer *a, uint8_t *buffer,
+			      int64_t started_ns)
+{
+	struct iovec iov;
+	bool good = piece_read(o, a->body, &a->pieces[0], &buffer, &iov) == 0;
+
+	for (uint64_t i = 0; good && i < sidecar_blocks(r->length); i++)
+		r->checksums[i] =
+			sidecar_crc(a->body->side, a->body->size, r->offset / SIDECAR_BLOCK_BYTES + i);
+	if (good)
+		read_done(o, r, &iov, 1, started_ns);
+	answer_release(o, a);
+	return good;
+}
+
 /* Answers a read. False when bytes on the tier turned out to be bad: it is a miss then. -ENOMEM is an answer too. */
 static bool answer_serve(struct cache_object *o, struct cache_read *r, struct answer *a, int64_t started_ns)
 {
+	uint8_t *buffer = readers_buffer(r, a);
+	if (buffer)
+		return answer_serve_into(o, r, a, buffer, started_ns);
 	struct cache *c = o->cache;
 	struct iovec iov[PIECES_MAX];
 	struct view views[PIECES_MAX] = {{.map = NULL}};
