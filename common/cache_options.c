@@ -1,6 +1,7 @@
 #include "common/cache_options.h"
 
 #include <errno.h>
+#include <net/if.h>
 #include <string.h>
 
 #include "common/base/clock.h"
@@ -40,6 +41,21 @@ static int check_listen_address(const char *value, struct err *err)
 	return resolve_socket_path(value) || resolve_numeric(value, &address, &len, NULL)
 		       ? err_set(err, -EINVAL, "must be a numeric address and a port, such as 127.0.0.1:9000")
 		       : 0;
+}
+
+static int check_interfaces(const char *value, struct err *err)
+{
+	for (int count = 0; count < PEER_INTERFACES_MAX; count++) {
+		size_t len = strcspn(value, ",/: \t\n");
+		if (!len || len >= IF_NAMESIZE || (value[len] && value[len] != ','))
+			break;
+		if (!value[len])
+			return 0;
+		value += len + 1;
+	}
+	return err_set(err, -EINVAL,
+		       "must be up to %d interface names, separated by commas, such as eth1,eth2",
+		       PEER_INTERFACES_MAX);
 }
 
 static int add_label(struct cache_options *o, const char *value, struct err *err)
@@ -84,6 +100,13 @@ int cache_options_set(struct cache_options *o, int id, const char *value, struct
 		break;
 	case OPTION_PEER_PLAINTEXT:
 		o->peer_plaintext = true;
+		break;
+	case OPTION_PEER_INTERFACES:
+		o->peer_interfaces = value;
+		r = check_interfaces(value, err);
+		break;
+	case OPTION_RDMA:
+		o->rdma = true;
 		break;
 	case OPTION_PEER_TIMEOUT:
 		r = read_number(value, 1, 60, &n, err);

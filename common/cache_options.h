@@ -9,12 +9,15 @@
 #include "common/base/label.h"
 #include "common/base/options.h"
 
-#define PEER_PORT          "7071"
-#define WRITABLE_ROOTS_MAX 16
+#define PEER_PORT           "7071"
+#define PEER_INTERFACES_MAX 16
+#define WRITABLE_ROOTS_MAX  16
 
 enum cache_option {
 	OPTION_PEERS = 1000,
 	OPTION_PEER_PLAINTEXT,
+	OPTION_PEER_INTERFACES,
+	OPTION_RDMA,
 	OPTION_PEER_TIMEOUT,
 	OPTION_REPAIR_DELAY,
 	OPTION_LABEL,
@@ -36,6 +39,8 @@ enum cache_option {
 #define CACHE_OPTION_SPECS \
 	{OPTION_PEERS, 0, "peers", "ADDR:PORT", "share the cache with the other nodes at this address (port " PEER_PORT ")"}, \
 	{OPTION_PEER_PLAINTEXT, 0, "peer-plaintext", NULL, "authenticate peers by TLS, but send data unencrypted"}, \
+	{OPTION_PEER_INTERFACES, 0, "peer-interfaces", "NAME,...", "more network interfaces on which to serve peers"}, \
+	{OPTION_RDMA, 0, "rdma", NULL, "move data between nodes by RDMA, unencrypted (experimental)"}, \
 	{OPTION_PEER_TIMEOUT, 0, "peer-timeout", "SECONDS", "silence after which a peer counts as down (default: 1)"}, \
 	{OPTION_REPAIR_DELAY, 0, "repair-delay", "SECONDS", "wait before a lost node's data is restored (default: 300)"}, \
 	{OPTION_LABEL, 0, "label", "KEY=VALUE", "node label, for cache.nodeSelector and zones (repeatable)"}, \
@@ -57,7 +62,8 @@ struct cache_options {
 	const char *peers;                                                         /* NULL: no peer cache */
 	const char *s3, *s3_keys, *s3_domain, *s3_tls_cert, *s3_tls_key, *s3_ldap; /* NULL: not given */
 	const char *s3_cors;
-	bool peer_plaintext, s3_audit;
+	const char *peer_interfaces; /* names, separated by commas; NULL: none */
+	bool peer_plaintext, rdma, s3_audit;
 	int64_t peer_timeout_ns, repair_delay_ns, masters_wait_ns;
 	const char *labels[LABELS_PER_NODE_MAX];
 	size_t label_count;

@@ -304,9 +304,9 @@ static int add_cache_option(struct up_options *o, int id, const char *value, str
 		return err_set(err, -EINVAL, "too many --%s options", cache_option_name(id));
 	struct up_cache_option *c = &o->cache[o->cache_count++];
 	*c = (struct up_cache_option){cache_option_name(id),
-				      id == OPTION_PEER_PLAINTEXT ? NULL
-				      : node                      ? strchr(value, ':') + 1
-								  : value,
+				      id == OPTION_PEER_PLAINTEXT || id == OPTION_RDMA ? NULL
+				      : node ? strchr(value, ':') + 1
+					     : value,
 				      node};
 	if (id == OPTION_PEERS)
 		o->peers = value;
