@@ -12,6 +12,7 @@
 #include "cache-node/worker/node_config.h"
 #include "cache-node/supervisor/supervisor.h"
 #include "cache-node/worker/worker.h"
+#include "common/fabric/devices.h"
 
 /* Nothing here needs a privilege: what does is the mounter's. */
 static int drop_privileges(const struct node_config *c)
@@ -37,6 +38,8 @@ static int run(const struct node_config *config)
 {
 	log_setup("larder-node", config->level, config->json);
 	raise_limits();
+	if (config->cache.rdma)
+		fabric_prepare_process();
 	if (config->without & WITHOUT_HUGE)
 		(void)prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); /* the worker inherits it */
 	int r = drop_privileges(config);

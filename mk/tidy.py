@@ -132,6 +132,7 @@ EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.
 
 # Folders without a unit test of their own, and what tests them.
 TESTED_ELSEWHERE = {
+    "common/fabric": "cache-node/peer/transfer_test.c",
     "bench/namespace": "e2e/metadata/test_data_groups.py",
     "bench/scale": "make bench ROW=scale-work: it only times the node's code",
     "bench/seed": "make bench ROW=write-files: it only prepares that row",

@@ -235,8 +235,8 @@ struct cache_read {
 	void (*done)(struct cache_read *r, int status, const struct iovec *iov, int iov_count,
 		     const struct err *err);
 	void *ctx;
-	/* Optional; called before whole blocks are read from a tier, perhaps more than once. If it returns a buffer of @length bytes,
-	 * they are read into that. When @iov then points to it, @checksums has the stored CRC32C of each block. */
+	/* Optional; called before whole blocks are read from a tier, perhaps more than once. If it returns a buffer of @length
+	 * bytes, they are read into that. When @iov then points to it, @checksums has the stored CRC32C of each block. */
 	uint8_t *(*buffer)(struct cache_read *r);
 	uint32_t *checksums;
 	/* Private to the cache from here. */

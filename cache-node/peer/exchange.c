@@ -22,12 +22,34 @@ static void count_down(struct batch *b)
 		(void)sem_post(&b->finished);
 }
 
+static uint8_t *on_space(struct peer_call *call, uint32_t len)
+{
+	struct peer_exchange *x = CONTAINER_OF(call, struct peer_exchange, call);
+
+	(void)len; /* it is within the requested range */
+	return x->into ? x->into + x->reply_len : NULL;
+}
+
+/* A node of an older release sends no checksums. */
+static void keep_checksum(struct peer_exchange *x, uint32_t len)
+{
+	bool is_block =
+		len == PEER_BLOB_PIECE_BYTES || (len < PEER_BLOB_PIECE_BYTES && !x->call.request.length);
+
+	if (!x->checksums || !x->call.checksum || !is_block || x->checksummed != x->reply_len)
+		return;
+	x->checksums[x->checksummed / PEER_BLOB_PIECE_BYTES] = *x->call.checksum;
+	x->checksummed += len;
+}
+
 static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 {
 	struct peer_exchange *x = CONTAINER_OF(call, struct peer_exchange, call);
 
 	if (x->into) {
-		memcpy(x->into + x->reply_len, bytes, len);
+		if (bytes != x->into + x->reply_len)
+			memcpy(x->into + x->reply_len, bytes, len);
+		keep_checksum(x, len);
 		x->reply_len += len;
 		return;
 	}
@@ -52,6 +74,7 @@ static void on_start(struct loop_task *task)
 		struct peer_exchange *x = &b->all[i];
 		x->batch = b;
 		x->result = PEER_UNREACHABLE;
+		x->call.space = on_space;
 		x->call.data = on_data;
 		x->call.done = on_done;
 		b->pending += b->transport->start(b->transport, x->node, &x->call);

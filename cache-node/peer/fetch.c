@@ -15,7 +15,6 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define OVERFLOW_MAX     ((size_t)32 << 20)
 #define READ_TIMEOUT_NS  (10 * NS_PER_S) /* of one step without a byte */
 #define STEPS_TIMEOUT_NS (20 * NS_PER_S) /* of all steps without a byte */
 #define LOAD_TIMEOUT_NS  (60 * NS_PER_S)
@@ -25,6 +24,7 @@
 #define PROBE_MISSES       64u /* after so many vain searches in a row, only one fetch in PROBE_EVERY searches */
 #define PROBE_EVERY        16u
 #define SPREAD_GROUP_NODES 8u
+#define LANES_LEAST        4u /* loops that connect to one node, however large the cluster */
 
 struct fetch {
 	struct peer_call call;
@@ -84,15 +84,29 @@ static void finish(struct fetch *f, int status)
 	(void)mem_free(f);
 }
 
-/* Returns how many bytes the sink took. */
-static size_t deliver(struct fetch *f, const uint8_t *bytes, size_t len)
+/* Lets the transport receive straight into the cache's buffer. */
+static uint8_t *on_space(struct peer_call *call, uint32_t len)
+{
+	struct fetch *f = (struct fetch *)call;
+	size_t room = 0;
+	uint8_t *to = f->delivered == f->received ? f->sink->space(f->ctx, &room) : NULL;
+
+	return room >= len ? to : NULL;
+}
+
+/* Returns how many bytes the sink took. @checksum is their CRC32C, or NULL. */
+static size_t deliver(struct fetch *f, const uint8_t *bytes, size_t len, const uint32_t *checksum)
 {
 	size_t done = 0, room = 0;
 
 	for (uint8_t *to; done < len && (to = f->sink->space(f->ctx, &room)) != NULL;) {
 		size_t n = MIN(room, len - done);
-		memcpy(to, bytes + done, n);
-		f->sink->filled(f->ctx, n);
+		if (to != bytes + done)
+			memcpy(to, bytes + done, n);
+		if (checksum && n == len)
+			cache_sink_filled(f->sink, f->ctx, n, *checksum);
+		else
+			f->sink->filled(f->ctx, n);
 		done += n;
 	}
 	f->delivered += done;
@@ -112,11 +126,11 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 	if (f->transport == f->loop->network)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].received_bytes, len);
 	f->progress_ns = loop_now_ns(f->loop->loop);
-	size_t taken = f->delivered == f->received ? deliver(f, bytes, len) : 0;
+	size_t taken = f->delivered == f->received ? deliver(f, bytes, len, call->checksum) : 0;
 	f->received += taken;
 	if (taken == len)
 		return;
-	if (!f->overflow && atomic_load(&p->overflow_bytes) + (f->end - f->received) <= OVERFLOW_MAX) {
+	if (!f->overflow && atomic_load(&p->overflow_bytes) + (f->end - f->received) <= p->overflow_max) {
 		f->overflow = mem_alloc(f->end - f->received);
 		f->overflow_size = f->overflow ? f->end - f->received : 0;
 		(void)atomic_fetch_add(&p->overflow_bytes, f->overflow_size);
@@ -254,7 +268,7 @@ static int spread_group(const struct ring *r)
 static void advance(struct fetch *f)
 {
 	if (f->delivered < f->received)
-		(void)deliver(f, overflow_at(f, f->delivered), f->received - f->delivered);
+		(void)deliver(f, overflow_at(f, f->delivered), f->received - f->delivered, NULL);
 	if (f->transport || f->delivered < f->received)
 		return;
 	while (!f->transport && f->received < f->end && f->step < f->step_count)
@@ -377,7 +391,8 @@ static void on_wake(struct loop_task *task)
 		f->progress_ns = loop_now_ns(f->loop->loop);
 	/* While the cache is short of buffers, get one before asking for more data. */
 	bool asks = !f->transport && f->delivered == f->received && f->received < f->end;
-	bool short_of_buffers = f->paused || atomic_load(&f->peers->overflow_bytes) > OVERFLOW_MAX / 2;
+	bool short_of_buffers =
+		f->paused || atomic_load(&f->peers->overflow_bytes) > f->peers->overflow_max / 2;
 	if (!asks || !short_of_buffers || f->sink->space(f->ctx, &room))
 		advance(f);
 }
@@ -412,10 +427,10 @@ static size_t plan_steps(struct peers *p, struct ring *r, const struct cache_rou
 	return count && steps[0].kind == PEER_READ_CACHED && !search_is_worthwhile(r, route) ? 0 : count;
 }
 
-/* In a small cluster all loops connect to each node; in a large one, one loop does. */
+/* In a small cluster all loops connect to each node; in a large one, a few do. */
 static struct peer_loop *choose_loop(struct peers *p, const struct ring *r, uint32_t node)
 {
-	size_t lanes = MAX(4 * (size_t)p->loop_count / r->members->list->n_nodes, (size_t)1);
+	size_t lanes = MAX(4 * (size_t)p->loop_count / r->members->list->n_nodes, (size_t)LANES_LEAST);
 
 	return &p->loops[(r->members->weights[node].id + atomic_fetch_add(&p->turn, 1) % lanes) %
 			 p->loop_count];
@@ -438,7 +453,7 @@ static int fetch_read(const struct cache_route *route, const struct source_read_
 
 	if (!f)
 		return -EREMOTE;
-	*f = (struct fetch){.call = {.data = on_data, .done = on_done},
+	*f = (struct fetch){.call = {.space = on_space, .data = on_data, .done = on_done},
 			    .peers = p,
 			    .loop = choose_loop(p, ring, steps[0].node),
 			    .ring = ring_ref(ring),

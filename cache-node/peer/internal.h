@@ -1,9 +1,10 @@
 /*
- * internal - the state that peers.c and fetch.c share.
+ * internal - the state that the files behind peers.h share.
  */
 #ifndef CACHE_NODE_PEER_INTERNAL_H
 #define CACHE_NODE_PEER_INTERNAL_H
 
+#include <net/if.h>
 #include <pthread.h>
 #include <stdatomic.h>
 
@@ -11,12 +12,23 @@
 #include "cache-node/peer/tcp.h"
 #include "common/frame/listener.h"
 
-#define PEER_LOOPS_MAX 16u
-
 struct peer_loop {
+	struct peers *peers;
 	struct loop *loop;
 	struct peer_transport *network, *local;
 	struct peer_tcp_server server;
+	struct peer_replier replier;
+	struct peer_rdma rdma;
+	struct loop_task open_rdma;
+};
+
+/* A socket that peers connect to. It belongs to the first loop. */
+struct peer_listener {
+	struct listener listener;
+	struct peers *peers;
+	char interface[IF_NAMESIZE]; /* "": it is at the address of --peers */
+	struct loop_timer retry;
+	unsigned attempts;
 };
 
 struct peer_dataset {
@@ -33,16 +45,19 @@ struct peers {
 	struct peers_config config;
 	struct peer_tcp_config tcp;
 	struct peer_service service;
-	struct peer_loop loops[PEER_LOOPS_MAX];
+	struct peer_loop *loops;
 	unsigned loop_count;
-	atomic_uint turn;             /* spreads connections and fetches over the loops */
+	atomic_uint turn;             /* spreads fetches over the loops */
 	atomic_size_t overflow_bytes; /* see fetch.c */
+	size_t overflow_max;
+	struct peer_landing_budget landing_budget;
 	atomic_uint_fast64_t failovers;
 
-	struct listener listener; /* this and the next three belong to the first loop */
+	struct peer_listener
+		listeners[1 + PEER_ADDRESSES_MAX]; /* this and the next three belong to the first loop */
+	size_t listener_count;
 	struct loop_task listen;
-	struct loop_timer relisten;
-	unsigned listen_attempts;
+	unsigned accepted;
 
 	struct peer_members *staged; /* of peers_update(): the watch sends a long list in several messages */
 
@@ -51,9 +66,17 @@ struct peers {
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct peer_members *members;
+	struct fabric_devices devices; /* set once; none until then */
+	struct err rdma_error;
 	struct peer_dataset datasets[CACHE_DATASETS_MAX];
 };
 
 extern const struct cache_remote peer_fetch_ops;
+
+/* Prepares the listeners, which open when `listen` is posted to the first loop. */
+void peer_listeners_init(struct peers *p);
+
+/* Loads libfabric in the background, which may take a second, and then opens an endpoint on each loop. 0 or -errno. */
+MUST_CHECK int peer_rdma_start(struct peers *p);
 
 #endif

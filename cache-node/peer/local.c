@@ -6,15 +6,23 @@
 
 struct local {
 	struct peer_transport transport;
-	struct peer_channel channel; /* a call's number is its address */
+	struct peer_channel channel;  /* a call's number is its address */
+	struct peer_call *delivering; /* gets the pieces of a chunk; NULL once it is cancelled */
 };
 
-static bool on_data(struct peer_channel *ch, uint64_t number, uint8_t *bytes, uint32_t len)
+static bool on_data(struct peer_channel *ch, uint64_t number, struct peer_chunk *chunk)
 {
-	struct peer_call *call = (struct peer_call *)(uintptr_t)number;
+	struct local *l = CONTAINER_OF(ch, struct local, channel);
 
-	(void)ch;
-	call->data(call, bytes, len);
+	l->delivering = (struct peer_call *)(uintptr_t)number;
+	for (uint32_t at = 0; l->delivering && at < chunk->len;) {
+		const struct peer_piece piece = peer_chunk_piece(chunk, at);
+		l->delivering->checksum = &piece.checksum;
+		l->delivering->data(l->delivering, chunk->bytes + at, piece.len);
+		at += piece.len;
+	}
+	l->delivering = NULL;
+	(void)peer_chunk_free(chunk);
 	return true;
 }
 
@@ -39,17 +47,21 @@ static bool local_start(struct peer_transport *t, const Larder__V1__ClusterNode 
 
 static void local_cancel(struct peer_transport *t, struct peer_call *call)
 {
-	peer_reply_cancel(&((struct local *)t)->channel, (uintptr_t)call);
+	struct local *l = (struct local *)t;
+
+	if (l->delivering == call)
+		l->delivering = NULL;
+	peer_reply_cancel(&l->channel, (uintptr_t)call);
 }
 
-struct peer_transport *peer_local_transport_new(struct loop *loop, struct peer_service *service)
+struct peer_transport *peer_local_transport_new(struct peer_replier *replier)
 {
 	struct local *l = mem_alloc(sizeof *l);
 
 	if (!l)
 		return NULL;
 	*l = (struct local){.transport = {local_start, local_cancel},
-			    .channel = {.service = service, .loop = loop, .data = on_data, .end = on_end}};
+			    .channel = {.replier = replier, .data = on_data, .end = on_end}};
 	peer_channel_init(&l->channel);
 	return &l->transport;
 }

@@ -13,10 +13,13 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define MEMBERS_FILE          "peers" /* docs/formats/peer.md */
-#define MEMBERS_FILE_MAX      ((size_t)64 << 20)
-#define RELISTEN_NS           (50 * NS_PER_MS)
-#define LISTEN_ATTEMPTS_QUIET 60 /* the worker before may still have the port */
+#define MEMBERS_FILE     "peers" /* docs/formats/peer.md */
+#define MEMBERS_FILE_MAX ((size_t)64 << 20)
+
+/* The least limits of the transport's buffers. With a large --memory they are parts of that. */
+#define SEND_BUFFERS_LEAST ((size_t)24 << 20)
+#define OVERFLOW_LEAST     ((size_t)32 << 20)
+#define LANDING_LEAST      ((size_t)32 << 20)
 
 /* ---- membership ---- */
 
@@ -140,30 +143,6 @@ struct ring *peers_ring(struct peers *p, uint32_t number)
 
 /* ---- threads ---- */
 
-static void on_accepted(struct listener *listener, int fd)
-{
-	struct peers *p = CONTAINER_OF(listener, struct peers, listener);
-
-	peer_tcp_server_adopt(&p->loops[atomic_fetch_add(&p->turn, 1) % p->loop_count].server, fd);
-}
-
-static void on_relisten(struct loop_timer *timer)
-{
-	struct peers *p = CONTAINER_OF(timer, struct peers, relisten);
-	struct err err = {0};
-
-	if (listener_open(&p->listener, p->config.address, &err) == 0)
-		return;
-	if (++p->listen_attempts == LISTEN_ATTEMPTS_QUIET)
-		log_write(LOG_ERROR, "cannot listen for peers; retrying", LOG_STR("error", err.text), NULL);
-	loop_timer_set(p->loops[0].loop, timer, loop_now_ns(p->loops[0].loop) + RELISTEN_NS);
-}
-
-static void on_listen(struct loop_task *task)
-{
-	on_relisten(&CONTAINER_OF(task, struct peers, listen)->relisten);
-}
-
 static void *run_loop(void *loop)
 {
 	(void)pthread_setname_np(pthread_self(), "peer-net");
@@ -181,9 +160,17 @@ static int start_loop(struct peers *p, struct peer_loop *l)
 	int r = loop_new(NULL, &l->loop);
 	if (r)
 		return r;
-	l->server = (struct peer_tcp_server){.loop = l->loop, .config = &p->tcp, .service = &p->service};
-	l->network = peer_tcp_client_new(l->loop, &p->tcp);
-	l->local = peer_local_transport_new(l->loop, &p->service);
+	r = peer_replier_init(&l->replier, &p->service, l->loop);
+	if (r)
+		return r;
+	l->peers = p;
+	l->rdma.budget = &p->landing_budget;
+	(void)err_set(&l->rdma.error, -EAGAIN, "libfabric is still loading");
+	peer_buffers_init(&l->rdma.landing_buffers, l->loop);
+	l->server = (struct peer_tcp_server){
+		.loop = l->loop, .config = &p->tcp, .replier = &l->replier, .rdma = &l->rdma};
+	l->network = peer_tcp_client_new(l->loop, &p->tcp, &l->rdma);
+	l->local = peer_local_transport_new(&l->replier);
 	return l->network && l->local ? -pthread_create(&thread, NULL, run_loop, l->loop) : -ENOMEM;
 }
 
@@ -198,18 +185,24 @@ int peers_new(const struct peers_config *config, struct peers **ret)
 	p->config = *config;
 	p->tcp.timeout_ns = config->timeout_ns;
 	p->tcp.plaintext = config->plaintext;
-	p->loop_count = MIN(MAX(cpus_available() / 2, 1u), PEER_LOOPS_MAX);
+	p->tcp.rdma = config->rdma;
+	p->loop_count = MAX(cpus_available() / 2, 1u);
+	p->service.buffered_max = MAX(config->memory_bytes / 4, SEND_BUFFERS_LEAST);
+	p->overflow_max = MAX(config->memory_bytes / 4, OVERFLOW_LEAST);
+	p->landing_budget.max = MAX(config->memory_bytes / 2, LANDING_LEAST) / PEER_BUFFER_BYTES;
+	(void)pthread_mutex_init(&p->tcp.addresses_lock, NULL);
 	(void)pthread_mutex_init(&p->lock, NULL);
 	(void)pthread_mutex_init(&p->health_lock, NULL);
 	(void)pthread_mutex_init(&p->service.trees_lock, NULL);
 	load_members(p);
-	int r = workqueue_init(&p->service.workers, 4 * (int)p->loop_count, "peer-read");
+	p->loops = mem_calloc(p->loop_count, sizeof *p->loops);
+	int r = p->loops ? 0 : -ENOMEM;
 	for (unsigned i = 0; !r && i < p->loop_count; i++)
 		r = start_loop(p, &p->loops[i]);
-	listener_init(&p->listener, p->loops[0].loop, on_accepted);
-	loop_task_init(&p->listen, on_listen);
-	loop_timer_init(&p->relisten, on_relisten);
-	return r;
+	if (r)
+		return r;
+	peer_listeners_init(p);
+	return config->rdma ? peer_rdma_start(p) : 0;
 }
 
 void peers_set_handler(struct peers *p, const struct peer_handler *handler)
@@ -219,7 +212,7 @@ void peers_set_handler(struct peers *p, const struct peer_handler *handler)
 
 void peers_set_blob_handler(struct peers *p, peer_blob_fn *serve, void *ctx)
 {
-	blocking_pool_init(&p->service.copiers, 32, &p->service.workers);
+	blocking_pool_init(&p->service.copiers, MAX(32u, 2 * p->loop_count), &p->loops[0].replier.workers);
 	p->service.blobs = serve;
 	p->service.blobs_ctx = ctx;
 }

@@ -17,7 +17,11 @@ struct peers;
 
 struct peers_config {
 	const char *address; /* to listen at; borrowed for good */
+	const char *
+		interfaces; /* more of them to listen on, separated by commas; borrowed for good; may be NULL */
+	uint64_t memory_bytes; /* of the cache's fetch buffers, by which the transport sizes its own */
 	bool plaintext;
+	bool rdma;            /* fabric_prepare_process() must have been called */
 	bool without_hedging; /* reads wait for a slow node until they time out */
 	int64_t timeout_ns;   /* of silence, after which a node counts as down */
 	int state_fd; /* directory in which the membership is saved, for a restart without masters; borrowed for good */
@@ -70,7 +74,11 @@ struct peer_exchange {
 	const Larder__V1__ClusterNode *node;
 	struct peer_call call; /* set its request and timeout */
 	enum peer_result result;
-	uint8_t *into;  /* not NULL: receives the range of a read, in place of `reply` */
+	uint8_t *into; /* not NULL: receives the range of a read, in place of `reply` */
+	/* Optional, with `into` and an aligned range of a blob: receives the CRC32C of each PEER_BLOB_PIECE_BYTES, for the first
+	 * `checksummed` bytes. */
+	uint32_t *checksums;
+	size_t checksummed;
 	uint8_t *reply; /* the caller frees it */
 	size_t reply_len;
 	void *batch; /* private */

@@ -4,17 +4,19 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "cache-node/storage/sidecar.h"
 #include "common/base/bytes.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/trace/trace.h"
 
-#define REPLIES_MAX 1024u /* of a channel; more get PEER_BUSY */
-#define READING_MAX 8u    /* chunks of a channel that are being read from a tier, or wait to be sent */
-#define BUFFERED_MAX \
-	((size_t)24  \
-	 << 20) /* beyond, a chunk that arrives from the store is dropped and read again in its turn */
+#define REPLIES_MAX     1024u              /* of a channel; more get PEER_BUSY */
+#define WORKERS         4                  /* threads of a loop that read from the tiers */
+#define STEP_COST_LEAST ((size_t)32 << 10) /* of the window, however little a step reads */
+
+/* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
+_Static_assert(PEER_CHUNK_BYTES == SIDECAR_BLOCK_BYTES, "a piece has the checksum of a block");
 
 /* A reply is runnable, with a worker or the cache, or ready. While `busy`, the loop touches only the fields above `work`. */
 struct reply {
@@ -22,19 +24,20 @@ struct reply {
 	struct list queue;            /* channel.runnable or channel.ready */
 	struct peer_channel *channel; /* NULL: cancelled */
 	uint64_t call;
-	bool busy, counted; /* counted: in channel.reading */
-	unsigned events;    /* of `issued` and `finished`, how many ran in this step */
+	bool busy;
+	size_t reserved; /* its part of channel.reading_bytes ... */
+	size_t waiting;  /* ... and of channel.ready_bytes */
+	unsigned events; /* of `issued` and `finished`, how many ran in this step */
 
 	struct work_item work;
 	struct peer_service *service;
-	struct loop *loop;
+	struct peer_replier *replier;
 	struct loop_task issued, finished, both;
 	struct cache_object *object; /* open */
 	struct cache_read read;
 	struct cache_load load;
-	uint64_t at, end; /* in the object */
-	uint8_t *chunk;   /* with PEER_HEADROOM */
-	uint32_t chunk_len;
+	uint64_t at, end;         /* in the object */
+	struct peer_chunk *chunk; /* what the step has read; NULL or empty: nothing */
 	bool last;
 	enum peer_result result;
 	uint64_t redirect; /* the node of PEER_REDIRECT */
@@ -46,11 +49,9 @@ struct reply {
 static _Thread_local struct reply
 	*issuing; /* whose step this thread is starting; NULL once that has finished inline */
 
-static void chunk_free(struct reply *r)
+static size_t chunk_bytes(const struct reply *r)
 {
-	(void)atomic_fetch_sub(&r->service->buffered, r->chunk_len);
-	r->chunk = mem_free(r->chunk);
-	r->chunk_len = 0;
+	return r->chunk ? r->chunk->capacity : 0;
 }
 
 static void close_object(struct reply *r)
@@ -64,7 +65,7 @@ static void reply_free(struct reply *r)
 {
 	span_end(r->trace, r->result == PEER_FAILED ? -EIO : 0, NULL);
 	close_object(r);
-	chunk_free(r);
+	(void)peer_chunk_free(r->chunk);
 	(void)mem_free(r);
 }
 
@@ -74,11 +75,38 @@ static void finish_step(struct reply *r, bool last, enum peer_result result)
 {
 	r->last = last;
 	r->result = result;
-	(void)atomic_fetch_add(&r->service->buffered, r->chunk_len);
+	if (r->chunk && result != PEER_OK)
+		r->chunk->len = 0;
+	(void)atomic_fetch_add(&r->replier->posted, chunk_bytes(r));
 	if (issuing == r)
 		issuing = NULL;
 	else
-		loop_post(r->loop, &r->finished);
+		loop_post(r->replier->loop, &r->finished);
+}
+
+/* Returns the buffer of the step's chunk, which is made at the first call; NULL if memory is exhausted. */
+static uint8_t *step_buffer(struct reply *r, uint64_t offset, uint32_t len, uint32_t piece_bytes)
+{
+	if (!r->chunk)
+		r->chunk =
+			peer_chunk_new(&r->replier->buffers, &r->service->buffered, offset, len, piece_bytes);
+	return r->chunk ? r->chunk->bytes : NULL;
+}
+
+static bool is_over_budget(const struct reply *r)
+{
+	return issuing != r && !r->chunk && atomic_load(&r->service->buffered) > r->service->buffered_max;
+}
+
+static uint8_t *read_buffer(struct cache_read *read)
+{
+	struct reply *r = read->ctx;
+	uint8_t *bytes =
+		is_over_budget(r) ? NULL : step_buffer(r, read->offset, read->length, PEER_CHUNK_BYTES);
+
+	if (bytes)
+		read->checksums = r->chunk->checksums;
+	return bytes;
 }
 
 static void on_read(struct cache_read *read, int status, const struct iovec *iov, int iov_count,
@@ -93,17 +121,18 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 		finish_step(r, status || r->at == r->end, status ? PEER_FAILED : PEER_OK);
 		return;
 	}
-	if (!status && issuing != r && atomic_load(&r->service->buffered) > BUFFERED_MAX) {
+	if (!status && is_over_budget(r)) {
 		finish_step(r, false, PEER_OK);
 		return;
 	}
-	r->chunk = status ? NULL : mem_alloc(PEER_HEADROOM + read->length);
-	for (int i = 0; r->chunk && i < iov_count; i++) {
-		memcpy(r->chunk + PEER_HEADROOM + r->chunk_len, iov[i].iov_base, iov[i].iov_len);
-		r->chunk_len += (uint32_t)iov[i].iov_len;
+	uint8_t *to = status ? NULL : step_buffer(r, read->offset, read->length, PEER_CHUNK_BYTES);
+	if (to && iov[0].iov_base != to) { /* the bytes were in memory, or are not whole blocks */
+		for (int i = 0; i < iov_count; i++)
+			to = mempcpy(to, iov[i].iov_base, iov[i].iov_len);
+		peer_chunk_sum(r->chunk);
 	}
-	r->at += r->chunk_len;
-	finish_step(r, !r->chunk || r->at == r->end, r->chunk ? PEER_OK : PEER_FAILED);
+	r->at += read->length;
+	finish_step(r, !to || r->at == r->end, to ? PEER_OK : PEER_FAILED);
 }
 
 static void on_loaded(struct cache_load *load, int status, const struct err *err)
@@ -144,22 +173,44 @@ static enum peer_result open_object(struct reply *r)
 	return result;
 }
 
-static void answer_query(struct reply *r)
+/* Answers PEER_USAGE, PEER_QUERY or PEER_PROBE. */
+static void answer_in_one_piece(struct reply *r)
 {
-	const struct peer_query_handler *h = r->service->queries;
+	const struct peer_handler *h = &r->service->handler;
+	const struct peer_query_handler *queries = r->service->queries;
+	const struct peer_request *q = &r->request;
+	uint8_t *out = q->kind != PEER_QUERY || queries
+			       ? step_buffer(r, 0, PEER_CHUNK_BYTES, PEER_CHUNK_BYTES)
+			       : NULL;
 
-	r->chunk = h ? mem_alloc(PEER_HEADROOM + PEER_CHUNK_BYTES) : NULL;
-	if (r->chunk)
-		r->chunk_len = (uint32_t)h->answer(h->ctx, r->request.query, r->request.query_len,
-						   r->chunk + PEER_HEADROOM);
-	finish_step(r, true, r->chunk ? PEER_OK : PEER_BUSY);
+	if (!out) {
+		finish_step(r, true, PEER_BUSY);
+		return;
+	}
+	if (q->kind == PEER_USAGE) {
+		r->chunk->len = (uint32_t)h->usage(h->ctx, out);
+	} else if (q->kind == PEER_QUERY) {
+		r->chunk->len = (uint32_t)queries->answer(queries->ctx, q->query, q->query_len, out);
+	} else {
+		r->chunk->len = PEER_BUFFER_LEAST;
+		memset(out, (int)(r->call % UINT8_MAX) + 1,
+		       r->chunk->len); /* not what the target holds already */
+	}
+	peer_chunk_sum(r->chunk);
+	finish_step(r, true, PEER_OK);
+}
+
+/* How much of the @left bytes from @offset on one step reads. */
+static uint32_t step_bytes(uint64_t offset, uint64_t left)
+{
+	return (uint32_t)MIN(left, PEER_BUFFER_BYTES - offset % PEER_BUFFER_BYTES);
 }
 
 static void copy_blob(struct work_item *work)
 {
 	struct reply *r = CONTAINER_OF(work, struct reply, work);
 
-	finish_step(r, true, r->service->blobs(r->service->blobs_ctx, &r->request, NULL));
+	finish_step(r, true, r->service->blobs(r->service->blobs_ctx, &r->request, NULL, NULL));
 }
 
 static void read_blob(struct reply *r)
@@ -167,19 +218,16 @@ static void read_blob(struct reply *r)
 	struct peer_request part = r->request;
 
 	part.offset += r->at;
-	part.length = (uint32_t)MIN(part.length - r->at, PEER_CHUNK_BYTES);
-	r->chunk = mem_alloc(PEER_HEADROOM + part.length);
+	part.length = step_bytes(part.offset, part.length - r->at);
+	uint8_t *out = step_buffer(r, part.offset, part.length, PEER_BLOB_PIECE_BYTES);
 	enum peer_result result =
-		r->chunk ? r->service->blobs(r->service->blobs_ctx, &part, r->chunk + PEER_HEADROOM)
-			 : PEER_FAILED;
-	r->chunk_len = result == PEER_OK ? part.length : 0;
+		out ? r->service->blobs(r->service->blobs_ctx, &part, out, r->chunk->checksums) : PEER_FAILED;
 	r->at += part.length;
 	finish_step(r, result != PEER_OK || r->at == r->request.length, result);
 }
 
 static void start_step(struct reply *r)
 {
-	const struct peer_handler *h = &r->service->handler;
 	enum peer_result result = r->result;
 
 	TRACE_SCOPE(span_context(r->trace));
@@ -189,29 +237,26 @@ static void start_step(struct reply *r)
 		result = open_object(r);
 	if (result != PEER_OK) {
 		finish_step(r, true, result);
-	} else if (r->request.kind == PEER_USAGE) {
-		r->chunk = mem_alloc(PEER_HEADROOM + PEER_CHUNK_BYTES);
-		r->chunk_len = r->chunk ? (uint32_t)h->usage(h->ctx, r->chunk + PEER_HEADROOM) : 0;
-		finish_step(r, true, r->chunk ? PEER_OK : PEER_BUSY);
+	} else if (!r->request.key) {
+		answer_in_one_piece(r);
 	} else if (r->request.kind == PEER_BLOB_READ) {
 		read_blob(r);
 	} else if (r->request.kind == PEER_BLOB_COPY) {
 		r->work.run = copy_blob;
 		blocking_pool_add(&r->service->copiers, &r->work);
-	} else if (r->request.kind == PEER_QUERY) {
-		answer_query(r);
 	} else if (r->request.kind == PEER_PULL) {
 		r->load = (struct cache_load){.done = on_loaded, .ctx = r};
 		cache_load_start(r->object, &r->load);
 	} else {
-		r->read = (struct cache_read){
-			.offset = r->at,
-			.length = (uint32_t)MIN(r->end - r->at, PEER_CHUNK_BYTES - r->at % PEER_CHUNK_BYTES),
-			.stream = (uintptr_t)r,
-			.until = r->end,
-			.for_peer = true,
-			.done = on_read,
-			.ctx = r};
+		r->read =
+			(struct cache_read){.offset = r->at,
+					    .length = step_bytes(r->at, r->end - r->at),
+					    .stream = (uintptr_t)r,
+					    .until = r->end,
+					    .for_peer = true,
+					    .done = on_read,
+					    .buffer = r->request.kind == PEER_PULL_RANGE ? NULL : read_buffer,
+					    .ctx = r};
 		cache_read_start(r->object, &r->read);
 	}
 }
@@ -226,16 +271,16 @@ static void run_step(struct work_item *work)
 	issuing = NULL;
 	if (finished && r->last)
 		close_object(r); /* it may write to a journal, which the loop should not wait for */
-	loop_post(r->loop, finished ? &r->both : &r->issued);
+	loop_post(r->replier->loop, finished ? &r->both : &r->issued);
 }
 
 /* ---- on the loop ---- */
 
 static void uncount(struct reply *r)
 {
-	if (r->counted)
-		r->channel->reading--;
-	r->counted = false;
+	r->channel->reading_bytes -= r->reserved;
+	r->channel->ready_bytes -= r->waiting;
+	r->reserved = r->waiting = 0;
 }
 
 static void detach(struct reply *r)
@@ -250,25 +295,57 @@ static void detach(struct reply *r)
 		reply_free(r);
 }
 
+static bool has_room(const struct peer_channel *ch)
+{
+	return ch->reading_bytes + ch->ready_bytes + ch->sending_bytes < ch->window.bytes;
+}
+
 static void dispatch(struct peer_channel *ch)
 {
-	while (ch->reading < READING_MAX && !list_empty(&ch->runnable)) {
+	while (has_room(ch) && !list_empty(&ch->runnable)) {
 		struct reply *r = LIST_ENTRY(ch->runnable.next, struct reply, queue);
 		list_remove(&r->queue);
-		r->busy = r->counted = true;
+		r->busy = true;
 		r->events = 0;
-		ch->reading++;
-		workqueue_add(&ch->service->workers, &r->work);
+		r->reserved = MAX(peer_chunk_cost(r->request.length), STEP_COST_LEAST);
+		ch->reading_bytes += r->reserved;
+		workqueue_add(&ch->replier->workers, &r->work);
 	}
+}
+
+static void adjust_window(struct peer_channel *ch, size_t sent)
+{
+	struct peer_service *s = ch->replier->service;
+	const struct peer_window_sample sample = {.sent = sent,
+						  .backlog = ch->ready_bytes - MIN(ch->ready_bytes, sent) +
+							     atomic_load(&ch->replier->posted),
+						  .limited = !list_empty(&ch->runnable),
+						  .max = s->buffered_max / MAX(atomic_load(&s->readers), 1u)};
+
+	peer_window_adjust(&ch->window, &sample);
+}
+
+/* Passes the chunk of @r to the transport, if there is one. False if the channel is full. */
+static bool send_chunk(struct peer_channel *ch, struct reply *r)
+{
+	size_t bytes = chunk_bytes(r);
+
+	if (!r->chunk || !r->chunk->len) {
+		r->chunk = peer_chunk_free(r->chunk);
+		return true;
+	}
+	if (!ch->data(ch, r->call, r->chunk))
+		return false;
+	r->chunk = NULL;
+	adjust_window(ch, bytes);
+	return true;
 }
 
 /* Sends what a step produced. False if the channel is full. */
 static bool send_ready(struct peer_channel *ch, struct reply *r)
 {
 	r->busy = true; /* a callback may cancel it */
-	bool sent = !r->chunk_len || ch->data(ch, r->call, r->chunk + PEER_HEADROOM, r->chunk_len);
-	if (sent)
-		chunk_free(r);
+	bool sent = send_chunk(ch, r);
 	if (sent && r->channel && r->last)
 		sent = ch->end(ch, r->call, r->result, r->redirect);
 	r->busy = false;
@@ -298,14 +375,18 @@ static void on_events(struct reply *r, unsigned events)
 
 	r->events += events;
 	r->busy = r->events < 2;
+	if (!r->busy)
+		(void)atomic_fetch_sub(&r->replier->posted, chunk_bytes(r));
 	if (!ch && !r->busy)
 		reply_free(r);
 	if (!ch)
 		return;
-	if (r->busy)
-		uncount(r); /* a miss must not hold up the hits behind it */
-	else
+	uncount(r); /* also while it is busy: a miss must not hold up the hits behind it */
+	if (!r->busy) {
+		r->waiting = chunk_bytes(r);
+		ch->ready_bytes += r->waiting;
 		list_push_back(&ch->ready, &r->queue);
+	}
 	peer_channel_resume(ch);
 }
 
@@ -333,8 +414,8 @@ int peer_reply_start(struct peer_channel *ch, uint64_t call, const uint8_t *requ
 	if (!r)
 		return -ENOMEM;
 	r->channel = ch;
-	r->service = ch->service;
-	r->loop = ch->loop;
+	r->service = ch->replier->service;
+	r->replier = ch->replier;
 	r->call = call;
 	r->work.run = run_step;
 	loop_task_init(&r->issued, on_issued);
@@ -350,7 +431,7 @@ int peer_reply_start(struct peer_channel *ch, uint64_t call, const uint8_t *requ
 					      : "peer probe",
 				      SPAN_SERVER, r->request.trace);
 	if (ch->count++ == 0)
-		(void)atomic_fetch_add(&ch->service->readers, 1);
+		(void)atomic_fetch_add(&r->service->readers, 1);
 	list_push_back(&ch->all, &r->link);
 	list_push_back(&ch->runnable, &r->queue);
 	dispatch(ch);
@@ -367,8 +448,16 @@ void peer_reply_cancel(struct peer_channel *ch, uint64_t call)
 	dispatch(ch);
 }
 
+int peer_replier_init(struct peer_replier *replier, struct peer_service *service, struct loop *loop)
+{
+	*replier = (struct peer_replier){.service = service, .loop = loop};
+	peer_buffers_init(&replier->buffers, loop);
+	return workqueue_init(&replier->workers, WORKERS, "peer-read");
+}
+
 void peer_channel_init(struct peer_channel *ch)
 {
+	ch->window.bytes = PEER_WINDOW_MIN;
 	list_init(&ch->all);
 	list_init(&ch->runnable);
 	list_init(&ch->ready);

@@ -9,14 +9,14 @@
 #include <errno.h>
 #include <stdatomic.h>
 
+#include "cache-node/peer/chunk.h"
 #include "cache-node/peer/tree.h"
+#include "cache-node/peer/window.h"
 #include "cache-node/peer/wire.h"
 #include "common/base/list.h"
 #include "common/base/workqueue.h"
 #include "common/frame/loop.h"
 #include "common/source/blocking.h"
-
-#define PEER_HEADROOM 32u /* bytes before each chunk that a transport may use for its headers */
 
 /* What the node answers with. The functions may block. */
 struct peer_handler {
@@ -35,36 +35,53 @@ struct peer_query_handler {
 	void *ctx;
 };
 
-/* Answers a request for a blob, and may block. A read is for at most one chunk, which it writes to @out. */
-typedef enum peer_result peer_blob_fn(void *ctx, const struct peer_request *q, uint8_t *out);
+/* Answers a request for a blob, and may block. A read is for at most PEER_BUFFER_BYTES, which it writes to @out, and to @checksums
+ * the CRC32C of their part of each block of PEER_BLOB_PIECE_BYTES. */
+typedef enum peer_result peer_blob_fn(void *ctx, const struct peer_request *q, uint8_t *out,
+				      uint32_t *checksums);
 
 /* Shared by all replies of a node. */
 struct peer_service {
 	struct peer_handler handler;
 	const struct peer_query_handler *_Atomic queries; /* NULL while the node starts */
-	struct workqueue workers;
-	peer_blob_fn *blobs; /* NULL: such requests are refused */
+	peer_blob_fn *blobs;                              /* NULL: such requests are refused */
 	void *blobs_ctx;
 	struct blocking_pool copiers; /* they wait for the workers of other nodes */
 	pthread_mutex_t trees_lock;   /* a leaf */
 	struct trees trees;
+	size_t buffered_max; /* beyond, a chunk that arrives from the store is dropped and read again in its turn */
 	atomic_size_t buffered;          /* bytes of chunks that were read and not sent yet */
 	atomic_uint readers;             /* connections with a reply in progress */
 	atomic_uint_fast64_t sent_bytes; /* to other nodes */
 };
 
-/* The replies of one connection. Only a few of them read at a time, so a slow receiver costs little memory. */
-struct peer_channel {
+/* Shared by the replies of one loop. */
+struct peer_replier {
 	struct peer_service *service;
 	struct loop *loop;
-	/* Both return false if there is no room now; peer_channel_resume() tries again. data() may cancel its own call. */
-	bool (*data)(struct peer_channel *ch, uint64_t call, uint8_t *bytes, uint32_t len);
+	struct workqueue workers;
+	struct peer_buffers buffers;
+	atomic_size_t posted; /* bytes of chunks that are read, and that the loop has not seen yet */
+};
+
+/* The replies of one connection. They read only as far as its window allows, so a slow receiver costs little memory. */
+struct peer_channel {
+	struct peer_replier *replier;
+	/* Both return false if there is no room now; peer_channel_resume() tries again. data() takes @chunk if it returns true,
+	 * and may cancel its own call. */
+	bool (*data)(struct peer_channel *ch, uint64_t call, struct peer_chunk *chunk);
 	bool (*end)(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect);
+	size_t sending_bytes; /* of chunks that the transport has queued; it keeps this count, which is part of the window */
 	uint32_t count; /* of the calls that are being answered; read-only */
 	/* Private from here. */
 	struct list all, runnable, ready;
-	uint32_t reading;
+	struct peer_window window;
+	size_t reading_bytes, ready_bytes;
 };
+
+/* Starts its threads. 0 or -errno. */
+MUST_CHECK int peer_replier_init(struct peer_replier *replier, struct peer_service *service,
+				 struct loop *loop);
 
 /* Initializes the private fields; cancels all replies. */
 void peer_channel_init(struct peer_channel *ch);

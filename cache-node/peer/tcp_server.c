@@ -4,31 +4,30 @@
 #include <errno.h>
 #include <stdatomic.h>
 
+#include "cache-node/peer/sender.h"
 #include "cache-node/peer/tcp.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/frame/listener.h"
 
-#define CONTENDED_READERS 4u             /* from so many connections on, readers are asked to spread out */
-#define QUIET_AFTER_NS    (2 * NS_PER_S) /* without a call; by then the client expects no pings */
+#define QUIET_AFTER_NS (2 * NS_PER_S) /* without a call; by then the client expects no pings */
 
-_Static_assert(FRAME_HEADER_BYTES + PEER_CALL_BYTES <= PEER_HEADROOM,
-	       "a frame is built in front of its chunk");
-
-#define LIMITS(ping)                                                                                        \
-	{                                                                                                   \
-		.body_max = PEER_CALL_BYTES + PEER_REQUEST_MAX, .queue_bytes_max = 2 * PEER_DATA_FRAME_MAX, \
-		.greet_ns = 5 * NS_PER_S, .frame_ns = 10 * NS_PER_S, .silence_ns = PEER_QUIET_SILENCE_NS,   \
-		.bulk = true, .ping_ns = (ping)                                                             \
+#define LIMITS(ping)                                                                               \
+	{                                                                                          \
+		.body_max = PEER_CALL_BYTES + PEER_OFFER_MAX + PEER_REQUEST_MAX,                   \
+		.queue_bytes_max = 64u << 10, .greet_ns = 5 * NS_PER_S, .frame_ns = 10 * NS_PER_S, \
+		.silence_ns = PEER_QUIET_SILENCE_NS, .bulk = true, .ping_ns = (ping)               \
 	}
 
 static const struct link_limits limits = LIMITS(150 * NS_PER_MS), quiet_limits = LIMITS(PEER_QUIET_PING_NS);
 
 struct connection {
-	struct peer_channel channel;
+	struct peer_sender sender;
+	uint32_t flags; /* that both greetings have */
 	struct peer_tcp_server *server;
 	struct link *link;
 	struct loop_task adopt;
@@ -42,8 +41,8 @@ static void on_idle(struct loop_timer *timer)
 {
 	struct connection *c = CONTAINER_OF(timer, struct connection, idle);
 
-	c->quiet = !c->was_used && !c->channel.count;
-	c->was_used = c->channel.count > 0;
+	c->quiet = !c->was_used && !c->sender.channel.count;
+	c->was_used = c->sender.channel.count > 0;
 	if (c->quiet)
 		link_retime(c->link, &quiet_limits);
 	else
@@ -58,28 +57,6 @@ static void note_use(struct connection *c)
 	c->quiet = false;
 	link_retime(c->link, &limits);
 	loop_timer_set(c->server->loop, &c->idle, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
-}
-
-static bool send_data(struct peer_channel *ch, uint64_t call, uint8_t *bytes, uint32_t len)
-{
-	uint8_t *body = bytes - PEER_CALL_BYTES;
-
-	put_le64(body, call);
-	if (!link_send_in_place(((struct connection *)ch)->link, PEER_DATA, body - FRAME_HEADER_BYTES,
-				PEER_CALL_BYTES + len))
-		return false;
-	(void)atomic_fetch_add(&ch->service->sent_bytes, len);
-	return true;
-}
-
-static bool send_end(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect)
-{
-	bool contended = result == PEER_OK && atomic_load(&ch->service->readers) >= CONTENDED_READERS;
-	uint8_t body[1 + sizeof redirect] = {(uint8_t)(contended ? PEER_CONTENDED : result)};
-
-	put_le64(body + 1, redirect);
-	return peer_tcp_send(((struct connection *)ch)->link, PEER_END, call, body,
-			     result == PEER_REDIRECT ? sizeof body : 1);
 }
 
 /* Returns whether @l was still in its handshake. */
@@ -106,7 +83,7 @@ static void on_closed(struct link *l, int why, const struct err *err)
 			  LOG_STR("address", link_address(l)), LOG_STR("error", err_words(err, why)),
 			  LOG_INT("more", more), NULL);
 	loop_timer_set(s->loop, &c->idle, LOOP_NEVER);
-	peer_channel_done(&c->channel);
+	peer_sender_done(&c->sender);
 	(void)link_free(l);
 	(void)mem_free(c);
 }
@@ -116,42 +93,63 @@ static void on_authenticated(struct link *l)
 	(void)forget_handshake(((struct connection *)link_owner(l))->server, l);
 }
 
+static size_t encode_addresses(struct peer_tcp_config *config, uint8_t out[PEER_ADDRESSES_BYTES_MAX])
+{
+	LOCK_GUARD(&config->addresses_lock);
+	return peer_addresses_encode(&config->addresses, out);
+}
+
 static int on_hello(struct connection *c, const struct frame *f, struct err *err)
 {
-	bool plaintext = false;
+	uint8_t addresses[PEER_ADDRESSES_BYTES_MAX];
 
-	int r = peer_tcp_read_hello(f, &plaintext, err);
+	int r = peer_tcp_read_hello(f, c->server->config, &c->flags, err);
 	if (r)
 		return r;
-	plaintext &= c->server->config->plaintext;
-	peer_tcp_send_hello(c->link, plaintext);
+	c->sender.sends_pieces = c->flags & PEER_HELLO_PIECES;
+	peer_tcp_send_hello(c->link, c->flags | PEER_HELLO_QUIET, addresses,
+			    c->sender.sends_pieces ? encode_addresses(c->server->config, addresses) : 0);
 	link_open(c->link);
-	if (get_le32(f->body + 4) & PEER_HELLO_QUIET)
+	if (c->flags & PEER_HELLO_QUIET)
 		loop_timer_set(c->server->loop, &c->idle, loop_now_ns(c->server->loop) + QUIET_AFTER_NS);
-	return plaintext ? link_stop_encrypting(c->link, err) : 0;
+	return c->flags & PEER_HELLO_PLAINTEXT ? link_stop_encrypting(c->link, err) : 0;
+}
+
+static int on_request(struct connection *c, const struct frame *f, struct err *err)
+{
+	const uint8_t *body = f->body + PEER_CALL_BYTES;
+	size_t len = f->len - PEER_CALL_BYTES, offer_len = 0;
+	struct peer_offer offer;
+
+	if (f->type == PEER_OFFER && peer_offer_decode(body, len, &offer, &offer_len) != 0)
+		return err_set(err, -EPROTO, "the peer sent an invalid RDMA offer");
+	if (len - offer_len > PEER_REQUEST_MAX)
+		return err_set(err, -EMSGSIZE, "the peer sent a request longer than %u bytes",
+			       PEER_REQUEST_MAX);
+	int r = peer_sender_start(&c->sender, get_le64(f->body), offer_len ? &offer : NULL, body + offer_len,
+				  len - offer_len);
+	return r ? err_set(err, r, "cannot accept more requests: %s", err_text(r)) : 0;
 }
 
 static int on_frame(struct link *l, const struct frame *f, struct err *err)
 {
 	struct connection *c = link_owner(l);
+	bool is_request = f->type == PEER_REQUEST || (f->type == PEER_OFFER && c->flags & PEER_HELLO_RDMA);
 
 	if (!link_is_open(l))
 		return on_hello(c, f, err);
-	if (f->len < PEER_CALL_BYTES || (f->type != PEER_REQUEST && f->type != PEER_CANCEL))
+	if (f->len < PEER_CALL_BYTES || (!is_request && f->type != PEER_CANCEL))
 		return err_set(err, -EPROTO, "unexpected frame of type %u and %u bytes", f->type, f->len);
 	note_use(c);
-	if (f->type == PEER_CANCEL) {
-		peer_reply_cancel(&c->channel, get_le64(f->body));
-		return 0;
-	}
-	int r = peer_reply_start(&c->channel, get_le64(f->body), f->body + PEER_CALL_BYTES,
-				 f->len - PEER_CALL_BYTES);
-	return r ? err_set(err, r, "cannot accept more requests: %s", err_text(r)) : 0;
+	if (is_request)
+		return on_request(c, f, err);
+	peer_sender_cancel(&c->sender, get_le64(f->body));
+	return 0;
 }
 
 static void on_room(struct link *l)
 {
-	peer_channel_resume(link_owner(l));
+	peer_sender_resume(&((struct connection *)link_owner(l))->sender);
 }
 
 static const struct link_ops ops = {
@@ -173,6 +171,7 @@ static void on_adopt(struct loop_task *task)
 		(void)mem_free(c);
 		return;
 	}
+	c->sender.link = c->link;
 	if (s->handshake_count == LENGTH(s->handshakes))
 		on_closed(s->handshakes[listener_whom_to_drop(s->handshakes, s->handshake_count)], -EUSERS,
 			  NULL);
@@ -187,11 +186,8 @@ void peer_tcp_server_adopt(struct peer_tcp_server *s, int fd)
 		(void)fd_close(fd);
 		return;
 	}
-	*c = (struct connection){
-		.channel = {.service = s->service, .loop = s->loop, .data = send_data, .end = send_end},
-		.server = s,
-		.fd = fd};
-	peer_channel_init(&c->channel);
+	*c = (struct connection){.server = s, .fd = fd};
+	peer_sender_init(&c->sender, s->replier, s->rdma, 2 * s->config->timeout_ns);
 	loop_timer_init(&c->idle, on_idle);
 	loop_task_init(&c->adopt, on_adopt);
 	loop_post(s->loop, &c->adopt);

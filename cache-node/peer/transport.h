@@ -1,6 +1,7 @@
 /*
  * transport - carries requests to a node and its answers back. Placement, failover and the cache know only this interface; the
- * receiving side of a transport hands requests to reply.h. There are two: TCP, and a local one for this node's own stripes.
+ * receiving side of a transport hands requests to reply.h. There are two: TCP, which may move data by RDMA, and a local one for
+ * this node's own stripes.
  *
  * Threads: a transport belongs to one event loop, on which all calls and callbacks run. It lives as long as the process.
  */
@@ -15,11 +16,15 @@
 struct peer_call {
 	struct peer_request request; /* the transport may advance its range over what was delivered */
 	int64_t timeout_ns;          /* without data from a node that is connected; then PEER_FAILED */
-	/* The next bytes, borrowed. It may cancel this call. */
+	/* Optional: a place for the next @len bytes, or NULL. The transport may receive into it until data() or the end of the
+	 * call. */
+	uint8_t *(*space)(struct peer_call *call, uint32_t len);
+	/* The next bytes, borrowed; they are in place already if @bytes is what space() returned. It may cancel this call. */
 	void (*data)(struct peer_call *call, const uint8_t *bytes, uint32_t len);
 	/* Once, last, and never from inside start(). */
 	void (*done)(struct peer_call *call, enum peer_result result);
-	uint64_t redirect; /* the node of PEER_REDIRECT, set before done() */
+	const uint32_t *checksum; /* during data(): the verified CRC32C of its bytes; NULL: unknown */
+	uint64_t redirect;        /* the node of PEER_REDIRECT, set before done() */
 	/* Private to the transport. */
 	struct list link;
 	void *connection;
@@ -34,6 +39,6 @@ struct peer_transport {
 };
 
 /* NULL if memory is exhausted. */
-MUST_CHECK struct peer_transport *peer_local_transport_new(struct loop *loop, struct peer_service *service);
+MUST_CHECK struct peer_transport *peer_local_transport_new(struct peer_replier *replier);
 
 #endif

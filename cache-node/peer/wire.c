@@ -16,7 +16,7 @@ _Static_assert(FIXED_BYTES + VALIDATOR_BYTES_MAX + PEER_DATASET_MAX + SOURCE_KEY
 size_t peer_request_encode(const struct peer_request *q, uint8_t out[PEER_REQUEST_MAX])
 {
 	out[0] = (uint8_t)q->kind;
-	if (q->kind == PEER_USAGE)
+	if (q->kind == PEER_USAGE || q->kind == PEER_PROBE)
 		return 1;
 	if (q->kind == PEER_QUERY) {
 		if (q->query_len >= PEER_REQUEST_MAX)
@@ -73,8 +73,8 @@ static bool range_is_valid(const struct peer_request *q)
 
 int peer_request_decode(const uint8_t *bytes, size_t len, struct peer_request *ret)
 {
-	*ret = (struct peer_request){.kind = PEER_USAGE};
-	if (len == 1 && bytes[0] == PEER_USAGE)
+	*ret = (struct peer_request){.kind = len == 1 && bytes[0] == PEER_PROBE ? PEER_PROBE : PEER_USAGE};
+	if (len == 1 && bytes[0] == ret->kind)
 		return 0;
 	if (len && len <= PEER_REQUEST_MAX && bytes[0] == PEER_QUERY) {
 		*ret = (struct peer_request){.kind = PEER_QUERY, .query = bytes + 1, .query_len = len - 1};

@@ -13,12 +13,26 @@
 #define PEER_HELLO_BYTES     8u /* version and flags */
 #define PEER_HELLO_PLAINTEXT 1u
 #define PEER_HELLO_QUIET     2u /* the client needs frequent pings only while it has calls */
-#define PEER_CALL_BYTES      8u /* the call number, with which every frame but the greeting starts */
-#define PEER_CHUNK_BYTES     (256u << 10) /* the most data in one frame */
-#define PEER_DATASET_MAX     320u         /* bytes of a dataset's name */
-#define PEER_REQUEST_MAX     4672u        /* bytes of an encoded request */
+#define PEER_HELLO_PIECES \
+	4u /* data comes as PEER_PIECE, and the server's greeting lists its other addresses */
+#define PEER_HELLO_RDMA       8u /* requests may come as PEER_OFFER, and the link stays encrypted */
+#define PEER_CALL_BYTES       8u /* the call number, with which every frame but the greeting starts */
+#define PEER_CHUNK_BYTES      (256u << 10) /* the most data in one frame */
+#define PEER_BLOB_PIECE_BYTES (64u << 10)  /* the most data of a blob in one frame */
+#define PEER_ERROR_MAX        200u         /* bytes of the text after PEER_RDMA_FAILED */
+#define PEER_DATASET_MAX      320u         /* bytes of a dataset's name */
+#define PEER_REQUEST_MAX      4672u        /* bytes of an encoded request */
 
-enum peer_frame { PEER_HELLO = 1, PEER_REQUEST, PEER_DATA, PEER_END, PEER_CANCEL };
+enum peer_frame {
+	PEER_HELLO = 1,
+	PEER_REQUEST,
+	PEER_DATA,
+	PEER_END,
+	PEER_CANCEL,
+	PEER_PIECE,
+	PEER_OFFER,
+	PEER_WRITTEN
+};
 
 enum peer_kind {
 	PEER_READ = 1,    /* send a range, fetching it if necessary */
@@ -30,8 +44,16 @@ enum peer_kind {
 	PEER_BLOB_COPY, /* store a synced copy of such a blob, which the node named `key` has */
 	PEER_PULL_RANGE, /* cache the range alone; `node` has it. Only PEER_PRESENT confirms that it reached a tier */
 	PEER_READ_TO_COPY, /* as PEER_READ, by `node`, which keeps a copy of the file and follows PEER_REDIRECT */
-	PEER_READ_COPY     /* send a range from this node's copy of the file, fetching it if necessary */
+	PEER_READ_COPY, /* send a range from this node's copy of the file, fetching it if necessary */
+	PEER_PROBE      /* send some bytes, to show that RDMA works */
 };
+
+/* Whether the answer is the requested range. */
+static inline bool peer_kind_is_read(unsigned kind)
+{
+	return kind == PEER_READ || kind == PEER_READ_CACHED || kind == PEER_BLOB_READ ||
+	       kind == PEER_READ_TO_COPY || kind == PEER_READ_COPY;
+}
 
 static inline bool peer_kind_is_pull(unsigned kind)
 {
@@ -52,10 +74,11 @@ enum peer_result {
 	PEER_REFUSED,     /* a malformed request, an unknown dataset, or an id that does not match */
 	PEER_FAILED,      /* reading from the store or storing failed, or took too long */
 	PEER_UNREACHABLE, /* never sent: there is no connection */
-	PEER_REDIRECT     /* ask the node whose id follows, with PEER_READ_COPY */
+	PEER_REDIRECT,    /* ask the node whose id follows, with PEER_READ_COPY */
+	PEER_RDMA_FAILED /* writes to the offered buffers may still arrive; ask for the rest without an offer */
 };
 
-/* PEER_USAGE has only the kind, and PEER_QUERY only the query. */
+/* PEER_USAGE and PEER_PROBE have only the kind, and PEER_QUERY only the query. */
 struct peer_request {
 	enum peer_kind kind;
 	const char *dataset, *key; /* borrowed */

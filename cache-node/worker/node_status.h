@@ -16,6 +16,7 @@ struct status_sources {
 	struct mounts *mounts;
 	struct volumes *volumes;
 	const struct stranded_disk *stranded; /* may be NULL */
+	struct peers *peers;                  /* NULL: no peer cache */
 	struct cache *cache;
 	struct jobs *jobs;
 	struct node_memory *memory;

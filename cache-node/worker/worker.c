@@ -189,6 +189,9 @@ static int start_core(struct worker *w, struct err *err)
 		r = open_cache(w, err);
 	const struct peers_config peers = {.address = w->start->config->cache.peers,
 					   .timeout_ns = w->start->config->cache.peer_timeout_ns,
+					   .interfaces = w->start->config->cache.peer_interfaces,
+					   .memory_bytes = w->start->config->memory_bytes,
+					   .rdma = w->start->config->cache.rdma,
 					   .plaintext = w->start->config->cache.peer_plaintext,
 					   .without_hedging =
 						   (w->start->config->without & WITHOUT_HEDGING) != 0,
@@ -286,6 +289,7 @@ static int start_member(struct worker *w)
 					   .mounts = w->mounts,
 					   .volumes = w->volumes,
 					   .stranded = &w->stranded,
+					   .peers = w->peers,
 					   .cache = w->cache,
 					   .jobs = w->jobs,
 					   .memory = w->memory,

@@ -328,7 +328,8 @@ MUST_CHECK int replicas_read(struct content *c, const struct extent *x, uint8_t 
 MUST_CHECK int replicas_probe(struct content *c, const struct extent *x);
 /* Stores a synced copy of the blob of node @from. */
 MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size);
-enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out);
+enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
+				uint32_t *checksums);
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
 
 /* ---- claims.c ---- */

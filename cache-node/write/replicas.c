@@ -33,26 +33,33 @@ const Larder__V1__ClusterNode *member_named(const struct peer_members *members, 
 	return NULL;
 }
 
-/* Reads the range of @x into @buffer; or without one, asks the node to copy the blob. */
+/* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
+_Static_assert(BLOB_BLOCK_BYTES == PEER_BLOB_PIECE_BYTES, "a piece has the checksum of a block");
+
+/* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. */
+static enum peer_result exchange(struct volume *v, const struct extent *x, struct peer_exchange *e)
+{
+	const uint8_t *buffer = e->into;
+
+	e->call.timeout_ns = buffer ? 10 * NS_PER_S : 4 * STALL_TIMEOUT_NS;
+	e->call.request = (struct peer_request){.kind = buffer ? PEER_BLOB_READ : PEER_BLOB_COPY,
+						.dataset = node_dataset_name(v->dataset),
+						.config = v->channel->dataset,
+						.key = buffer ? "" : volume_node(v),
+						.validator.kind = VALIDATOR_STRONG,
+						.size = BLOB_BYTES_MAX,
+						.offset = x->blob_offset,
+						.length = (uint32_t)x->length};
+	memcpy(e->call.request.file.bytes, &x->blob, sizeof x->blob);
+	peers_exchange(v->all->config.peers, e, 1);
+	(void)mem_free(e->reply);
+	return e->result == PEER_OK && buffer && e->reply_len != x->length ? PEER_FAILED : e->result;
+}
+
 static enum peer_result ask(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *x,
 			    uint8_t *buffer)
 {
-	struct peer_exchange e = {.node = node,
-				  .call.timeout_ns = buffer ? 10 * NS_PER_S : 4 * STALL_TIMEOUT_NS};
-
-	e.into = buffer;
-	e.call.request = (struct peer_request){.kind = buffer ? PEER_BLOB_READ : PEER_BLOB_COPY,
-					       .dataset = node_dataset_name(v->dataset),
-					       .config = v->channel->dataset,
-					       .key = buffer ? "" : volume_node(v),
-					       .validator.kind = VALIDATOR_STRONG,
-					       .size = BLOB_BYTES_MAX,
-					       .offset = x->blob_offset,
-					       .length = (uint32_t)x->length};
-	memcpy(e.call.request.file.bytes, &x->blob, sizeof x->blob);
-	peers_exchange(v->all->config.peers, &e, 1);
-	(void)mem_free(e.reply);
-	return e.result == PEER_OK && buffer && e.reply_len != x->length ? PEER_FAILED : e.result;
+	return exchange(v, x, &(struct peer_exchange){.node = node, .into = buffer});
 }
 
 /* ---- making copies ---- */
@@ -136,6 +143,19 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct 
 	return h->count >= wanted ? 0 : s.error;
 }
 
+/* Appends the range of @x from @node, by way of @buffer. */
+static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *x,
+		       uint8_t *buffer, struct blob_writer *w)
+{
+	uint32_t checksums[VOLUME_IO_MAX / BLOB_BLOCK_BYTES];
+	struct peer_exchange e = {.node = node, .into = buffer, .checksums = checksums};
+
+	if (exchange(v, x, &e) != PEER_OK)
+		return -EHOSTUNREACH;
+	return e.checksummed == x->length ? blob_append_summed(w, buffer, (uint32_t)x->length, checksums)
+					  : blob_append(w, buffer, (uint32_t)x->length);
+}
+
 int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
@@ -152,8 +172,7 @@ int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_
 		const struct extent x = {.length = MIN(size - w.header.size, VOLUME_IO_MAX),
 					 .blob = id,
 					 .blob_offset = w.header.size};
-		r = ask(v, node, &x, buffer) == PEER_OK ? blob_append(&w, buffer, (uint32_t)x.length)
-							: -EHOSTUNREACH;
+		r = pull_extent(v, node, &x, buffer, &w);
 	}
 	if (!r)
 		r = blob_seal(&w);
@@ -164,9 +183,11 @@ int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_
 
 /* ---- reading ---- */
 
-static enum peer_result read_local(struct volume *v, const struct extent *x, uint8_t *buffer)
+/* @checksums is as for blob_read_summed(). */
+static enum peer_result read_local(struct volume *v, const struct extent *x, uint8_t *buffer,
+				   uint32_t *checksums)
 {
-	int r = blob_read(&v->staging, x->blob, x->blob_offset, buffer, x->length, false);
+	int r = blob_read_summed(&v->staging, x->blob, x->blob_offset, buffer, x->length, checksums);
 
 	if (!r || r == -ENOENT)
 		return r ? PEER_MISS : PEER_OK;
@@ -177,13 +198,14 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 	return r == -ERR_CORRUPT ? PEER_MISS : PEER_FAILED;
 }
 
-enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out)
+enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
+				uint32_t *checksums)
 {
 	struct extent x = {.length = q->length, .blob_offset = q->offset};
 
 	memcpy(&x.blob, q->file.bytes, sizeof x.blob);
 	if (q->kind == PEER_BLOB_READ)
-		return read_local(v, &x, out);
+		return read_local(v, &x, out, checksums);
 	volume_poll_soon(v, NS_PER_S);
 	int r = blob_is_present(&v->staging, x.blob, q->length, true)
 			? blob_sync(&v->staging, x.blob)
@@ -218,7 +240,7 @@ static int read_from_holders(struct content *c, const struct extent *x, uint8_t 
 		const char *name = reply->blobs[0]->holders[i];
 		const Larder__V1__ClusterNode *node = member_named(members, name);
 		bool is_self = strcmp(name, volume_node(v)) == 0;
-		enum peer_result result = is_self ? read_local(v, x, buffer)
+		enum peer_result result = is_self ? read_local(v, x, buffer, NULL)
 					  : node  ? ask(v, node, x, buffer)
 						  : PEER_MISS;
 		if (result == PEER_OK) {
@@ -236,7 +258,8 @@ int replicas_probe(struct content *c, const struct extent *x)
 	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
 	uint8_t byte;
 
-	return read_local(c->volume, &first, &byte) == PEER_OK ? 0 : read_from_holders(c, &first, &byte);
+	return read_local(c->volume, &first, &byte, NULL) == PEER_OK ? 0
+								     : read_from_holders(c, &first, &byte);
 }
 
 int replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, struct err *err)
@@ -244,7 +267,7 @@ int replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, st
 	int64_t began_ns = clock_mono_ns();
 	int r;
 
-	if (read_local(c->volume, x, buffer) == PEER_OK || read_from_last_holder(c, x, buffer))
+	if (read_local(c->volume, x, buffer, NULL) == PEER_OK || read_from_last_holder(c, x, buffer))
 		return 0;
 	do /* even "no copy" can be wrong for a moment, while the blob moves or a node joins */
 		r = read_from_holders(c, x, buffer);

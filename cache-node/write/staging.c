@@ -393,7 +393,8 @@ int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id)
 	return -errno;
 }
 
-int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
+/* Leaves the size and the checksums to the caller. */
+static int write_at_end(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
 {
 	uint64_t at = DATA_AT + w->header.size, before = w->header.size ? at : 0;
 	uint64_t more = disk_bytes(at + len) - disk_bytes(before);
@@ -407,7 +408,27 @@ int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
 		return r == -EDQUOT ? -ENOSPC : staging_note_result(w->staging, w->place, r);
 	}
 	staging_charge(w->staging, w->place, more);
-	add_checksums(&w->header, bytes, len);
+	return 0;
+}
+
+int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len)
+{
+	int r = write_at_end(w, bytes, len);
+
+	if (!r)
+		add_checksums(&w->header, bytes, len);
+	return r;
+}
+
+int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len, const uint32_t *checksums)
+{
+	CHECK(w->header.size % BLOB_BLOCK_BYTES == 0);
+	int r = write_at_end(w, bytes, len);
+	if (r)
+		return r;
+	memcpy(&w->header.blocks[w->header.size / BLOB_BLOCK_BYTES], checksums,
+	       (len + BLOB_BLOCK_BYTES - 1) / BLOB_BLOCK_BYTES * sizeof *checksums);
+	w->header.size += len;
 	return 0;
 }
 
@@ -471,7 +492,8 @@ void blob_delete(struct staging *s, struct blob_id id)
 
 /* ---- reading ---- */
 
-static int read_verified(int fd, const struct blob_header *h, uint64_t offset, uint8_t *buffer, size_t len)
+static int read_verified(int fd, const struct blob_header *h, uint64_t offset, uint8_t *buffer, size_t len,
+			 uint32_t *checksums)
 {
 	uint8_t spare[BLOB_BLOCK_BYTES];
 
@@ -487,12 +509,15 @@ static int read_verified(int fd, const struct blob_header *h, uint64_t offset, u
 			return -ERR_CORRUPT;
 		if (block == spare)
 			memcpy(buffer, spare + skip, n);
+		if (checksums)
+			*checksums++ =
+				block == spare ? crc32c(0, buffer, n) : h->blocks[offset / BLOB_BLOCK_BYTES];
 	}
 	return 0;
 }
 
-int blob_read(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer, size_t len,
-	      bool growing)
+static int read_range(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer,
+		      size_t len, bool growing, uint32_t *checksums)
 {
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 	struct blob_header h;
@@ -501,8 +526,21 @@ int blob_read(const struct staging *s, struct blob_id id, uint64_t offset, uint8
 		return -errno;
 	if (!read_header(fd, id, &h))
 		return growing ? fd_pread_full(fd, buffer, len, DATA_AT + offset) : -ERR_CORRUPT;
-	return offset > h.size || len > h.size - offset ? -ERR_CORRUPT
-							: read_verified(fd, &h, offset, buffer, len);
+	return offset > h.size || len > h.size - offset
+		       ? -ERR_CORRUPT
+		       : read_verified(fd, &h, offset, buffer, len, checksums);
+}
+
+int blob_read(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer, size_t len,
+	      bool growing)
+{
+	return read_range(s, id, offset, buffer, len, growing, NULL);
+}
+
+int blob_read_summed(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer, size_t len,
+		     uint32_t *ret_checksums)
+{
+	return read_range(s, id, offset, buffer, len, false, ret_checksums);
 }
 
 bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify)
@@ -513,7 +551,7 @@ bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, 
 	bool intact = fd >= 0 && read_header(fd, id, &h) && h.size == size;
 
 	for (uint32_t at = 0; verify && intact && at < size; at += BLOB_BLOCK_BYTES)
-		intact = read_verified(fd, &h, at, &first, 1) == 0;
+		intact = read_verified(fd, &h, at, &first, 1, NULL) == 0;
 	return intact;
 }
 

@@ -121,6 +121,9 @@ MUST_CHECK int blob_create(struct blob_writer *w, struct staging *s, struct blob
 MUST_CHECK int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id);
 /* All or nothing; -ENOSPC if the staging area or its disk is full. */
 MUST_CHECK int blob_append(struct blob_writer *w, const uint8_t *bytes, uint32_t len);
+/* The same at the start of a block, with the CRC32C of each block of @bytes. */
+MUST_CHECK int blob_append_summed(struct blob_writer *w, const uint8_t *bytes, uint32_t len,
+				  const uint32_t *checksums);
 MUST_CHECK int blob_seal(struct blob_writer *w);
 /* Makes a sealed blob survive a power cut. */
 MUST_CHECK int blob_sync(struct staging *s, struct blob_id id);
@@ -130,6 +133,9 @@ void blob_abandon(struct blob_writer *w);
 /* Reads and verifies a range. With @growing, the blob need not be sealed. 0, -ENOENT, -ERR_CORRUPT or -errno. */
 MUST_CHECK int blob_read(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer,
 			 size_t len, bool growing);
+/* The same for a sealed blob. @ret_checksums, which may be NULL, gets the CRC32C of the range's part of each block. */
+MUST_CHECK int blob_read_summed(const struct staging *s, struct blob_id id, uint64_t offset, uint8_t *buffer,
+				size_t len, uint32_t *ret_checksums);
 /* Whether the blob is here and has @size bytes, all of them intact if @verify. */
 bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, bool verify);
 void blob_delete(struct staging *s, struct blob_id id);

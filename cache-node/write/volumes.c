@@ -124,12 +124,12 @@ struct volume *volume_unref(struct volume *v)
 	return NULL;
 }
 
-static enum peer_result serve_peer(void *all, const struct peer_request *q, uint8_t *out)
+static enum peer_result serve_peer(void *all, const struct peer_request *q, uint8_t *out, uint32_t *checksums)
 {
 	CLEANUP(volume_unref) struct volume *v = NULL;
 
 	return get_named(all, q->dataset, &v, NULL) == 0 && v->channel->dataset == q->config
-		       ? replicas_serve(v, q, out)
+		       ? replicas_serve(v, q, out, checksums)
 		       : PEER_REFUSED;
 }
 

@@ -254,6 +254,30 @@ static void print_quota(const Larder__V1__QuotaStatus *q)
 	(void)fputc('\n', stdout);
 }
 
+#define FALLBACKS_SHOWN 5 /* peers that are named in the text; JSON has all */
+
+static void print_rdma(const Larder__V1__NodeStatus *n)
+{
+	size_t using = 0, fallbacks = 0;
+
+	for (size_t i = 0; i < n->n_peer_links; i++)
+		using += strcmp(n->peer_links[i]->transport, "rdma") == 0;
+	if (n->rdma[0])
+		term_line(stdout, "  RDMA: %s; used for %zu of %zu connected peers", n->rdma, using,
+			  n->n_peer_links);
+	if (n->rdma_error[0])
+		term_line(stdout, "  warning: cannot use RDMA, so data travels over TCP: %s", n->rdma_error);
+	for (size_t i = 0; !n->rdma_error[0] && i < n->n_peer_links; i++) {
+		const Larder__V1__PeerLink *l = n->peer_links[i];
+		if (l->fallback[0] && fallbacks++ < FALLBACKS_SHOWN)
+			term_line(stdout, "  warning: data from %s travels over TCP, not RDMA: %s", l->node,
+				  l->fallback);
+	}
+	if (fallbacks > FALLBACKS_SHOWN)
+		(void)printf("  warning: the same holds for %zu more peers; see --output json\n",
+			     fallbacks - FALLBACKS_SHOWN);
+}
+
 static void print_node(const Larder__V1__NodeStatus *n)
 {
 	char up[16], orphaned[16];
@@ -268,6 +292,7 @@ static void print_node(const Larder__V1__NodeStatus *n)
 	for (size_t i = 0; i < n->n_without; i++)
 		(void)printf("%s%s", i ? ", " : "; without ", n->without[i]);
 	(void)fputc('\n', stdout);
+	print_rdma(n);
 	bytes_format(n->orphaned_bytes, orphaned);
 	if (n->orphaned_bytes)
 		(void)printf(

@@ -19,6 +19,7 @@
 #include "cli/commands.h"
 #include "cli/doctor/doctor_sources.h"
 #include "cli/doctor/fuse_probe.h"
+#include "cli/doctor/rdma_probe.h"
 #include "cli/output/json.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -136,6 +137,14 @@ static void look_uring(struct finding_row *r)
 		set(r, FINDING_OK, "works");
 }
 
+static void look_rdma(struct finding_row *r)
+{
+	struct err found = {0};
+	int code = rdma_probe(&found);
+
+	set(r, !code ? FINDING_OK : code == -ENOMEM ? FINDING_LIMITED : FINDING_MISSING, "%s", found.text);
+}
+
 /* ---- limits ---- */
 
 static void look_files(struct finding_row *r)
@@ -165,7 +174,7 @@ static void look_disk(struct finding_row *r)
 
 /* ---- the table ---- */
 
-#define ROWS 8
+#define ROWS 9
 
 static void look(struct finding_row rows[ROWS])
 {
@@ -189,6 +198,8 @@ static void look(struct finding_row rows[ROWS])
 		{.name = "open files", .cost = "fewer files stay open for passthrough; ulimit -Hn 1048576"},
 		{.name = "free disk",
 		 .cost = "the default cache uses half of the free space; choose a larger disk with --disk"},
+		{.name = "RDMA",
+		 .cost = "nodes exchange data over TCP; --rdma needs a device, libfabric1 and ulimit -l unlimited"},
 	};
 	struct fuse_offer offer;
 
@@ -202,6 +213,7 @@ static void look(struct finding_row rows[ROWS])
 	look_uring(&rows[5]);
 	look_files(&rows[6]);
 	look_disk(&rows[7]);
+	look_rdma(&rows[8]);
 }
 
 /* What --without=LIST switches off, and what that costs. */

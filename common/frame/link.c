@@ -13,9 +13,13 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/tls/batch.h"
 
-#define IDLE_NS   (10 * NS_PER_S) /* of only pings, before the buffers give their pages back */
-#define READS_MAX 64              /* of one link in one turn; others want their turn too */
+#define IDLE_NS     (10 * NS_PER_S)     /* of only pings, before the buffers give their pages back */
+#define READS_MAX   64                  /* of one link in one turn; others want their turn too */
+#define BATCH_BYTES ((size_t)256 << 10) /* of TLS records in one system call, on a bulk link */
+#define PEEK_BYTES \
+	((size_t)1 << 10) /* read beyond a frame where a payload may follow, which are then copied */
 
 enum link_state { LINK_CONNECTS, LINK_SHAKES, LINK_GREETS, LINK_OPEN, LINK_ENDED };
 
@@ -43,10 +47,15 @@ struct link {
 
 	uint8_t *in; /* what came and is no whole frame yet */
 	size_t in_len, in_room;
-	bool read_more; /* the last turn did not read all there is */
+	bool read_more;         /* the last turn did not read all there is */
+	uint8_t *in_payload;    /* where the next byte of the expected payload goes; NULL: it is dropped */
+	size_t in_payload_left; /* while it is not 0, `in` is empty between reads */
 
 	uint8_t *out; /* [out_head, out_tail) waits to be sent */
 	size_t out_head, out_tail, reserved;
+	const uint8_t *
+		out_payload; /* borrowed; the rest of it, which follows the first `before_payload` bytes of the queue */
+	size_t out_payload_left, before_payload;
 	bool blocked;    /* the socket takes nothing now */
 	bool wants_room; /* somebody was told that the queue is full */
 
@@ -133,7 +142,9 @@ static ssize_t socket_result(ssize_t n, struct err *err)
 
 static ssize_t write_some(struct link *l, const uint8_t *bytes, size_t len, struct err *err)
 {
-	return l->plaintext ? socket_result(send(tls_fd(l->tls), bytes, len, MSG_NOSIGNAL), err)
+	int flags = MSG_NOSIGNAL | (l->before_payload ? MSG_MORE : 0);
+
+	return l->plaintext ? socket_result(send(tls_fd(l->tls), bytes, len, flags), err)
 			    : tls_write(l->tls, bytes, len, err);
 }
 
@@ -143,30 +154,60 @@ static ssize_t read_some(struct link *l, uint8_t *bytes, size_t len, struct err 
 			    : tls_read(l->tls, bytes, len, err);
 }
 
-static void flush(struct link *l)
+/* Returns whether the write that gave @n made progress. */
+static bool note_write(struct link *l, ssize_t n, const struct err *err)
 {
-	struct err err = {0};
-
-	while (l->out_head < l->out_tail && !l->broken) {
-		ssize_t n = write_some(l, l->out + l->out_head, l->out_tail - l->out_head, &err);
-		if (n == -EAGAIN) {
-			l->blocked = l->plaintext || tls_events(l->tls) == POLLOUT;
-			break;
-		}
-		if (n < 0) {
-			fail(l, (int)n, &err);
-			return;
-		}
-		l->out_head += (size_t)n;
+	l->blocked = n == -EAGAIN && (l->plaintext || tls_events(l->tls) == POLLOUT);
+	if (n < 0 && n != -EAGAIN)
+		fail(l, (int)n, err);
+	if (n >= 0)
 		l->wrote_ns = l->queue_ns = now_ns(l);
-		l->blocked = false;
+	return n >= 0;
+}
+
+/* Passes the queue and the payload to the socket, or to TLS, which may collect them. Returns whether all was taken. */
+static bool write_pending(struct link *l)
+{
+	struct err err;
+
+	while ((link_queued(l) || l->out_payload_left) && !l->broken) {
+		bool is_payload = l->out_payload_left && !l->before_payload;
+		ssize_t n =
+			is_payload ? write_some(l, l->out_payload, l->out_payload_left, &err)
+				   : write_some(l, l->out + l->out_head,
+						l->before_payload ? l->before_payload : link_queued(l), &err);
+		if (!note_write(l, n, &err))
+			return false;
+		if (is_payload) {
+			l->out_payload += n;
+			l->out_payload_left -= (size_t)n;
+		} else {
+			l->out_head += (size_t)n;
+			l->before_payload -= MIN(l->before_payload, (size_t)n);
+		}
 	}
 	if (l->out_head == l->out_tail)
 		l->out_head = l->out_tail = 0;
-	if (l->wants_room && 2 * link_queued(l) <= l->c.limits->queue_bytes_max && !l->ending) {
+	return !l->broken;
+}
+
+static bool has_unsent(const struct link *l)
+{
+	return link_queued(l) || l->out_payload_left || tls_holds_unsent(l->tls);
+}
+
+static void flush(struct link *l)
+{
+	struct err err;
+
+	(void)write_pending(l);
+	if (l->wants_room && !l->out_payload_left && 2 * link_queued(l) <= l->c.limits->queue_bytes_max &&
+	    !l->ending) {
 		l->wants_room = false;
 		l->c.ops->room(l);
 	}
+	if (!link_queued(l) && !l->out_payload_left && !l->broken && tls_holds_unsent(l->tls))
+		(void)note_write(l, tls_flush(l->tls, &err), &err);
 }
 
 uint8_t *link_reserve(struct link *l, size_t bytes)
@@ -192,7 +233,7 @@ uint8_t *link_reserve(struct link *l, size_t bytes)
 void link_commit(struct link *l)
 {
 	CHECK(l->reserved > 0);
-	if (link_queued(l) == 0)
+	if (!has_unsent(l))
 		l->queue_ns = now_ns(l);
 	l->out_tail += l->reserved;
 	l->reserved = 0;
@@ -212,41 +253,38 @@ bool link_send(struct link *l, const uint8_t *frame, size_t bytes)
 	return true;
 }
 
-static void set_cork(const struct link *l, int on)
+bool link_send_payload(struct link *l, const struct frame *head, const uint8_t *payload, uint32_t len,
+		       enum link_placement placement)
 {
-	(void)setsockopt(tls_fd(l->tls), IPPROTO_TCP, TCP_CORK, &on, sizeof on);
-}
+	uint8_t *out = l->out_payload_left ? NULL : link_reserve(l, FRAME_HEADER_BYTES + head->len);
 
-bool link_send_in_place(struct link *l, uint8_t type, uint8_t *frame, uint32_t len)
-{
-	size_t bytes = FRAME_HEADER_BYTES + len, sent = 0;
-	uint8_t *out = link_reserve(l, bytes);
-	struct err err = {0};
-	ssize_t n = 0;
-
+	CHECK(len > 0 && l->c.ops->room);
 	if (!out)
 		return false;
-	frame_encode(type, len, frame);
-	if (!link_queued(l)) {
-		set_cork(l, 1); /* else each TLS record of 16 KiB becomes a packet of its own */
-		while (sent < bytes && (n = write_some(l, frame + sent, bytes - sent, &err)) > 0)
-			sent += (size_t)n;
-		set_cork(l, 0);
-		l->wrote_ns = now_ns(l);
-	}
-	if (n < 0 && n != -EAGAIN)
-		fail(l, (int)n, &err);
-	l->reserved = bytes - sent;
-	memcpy(out, frame + sent, l->reserved);
-	if (l->reserved)
-		link_commit(l);
+	memcpy(out + FRAME_HEADER_BYTES, head->body, head->len);
+	frame_encode_split(head->type, head->len, out, payload, placement == LINK_IN_FRAME ? len : 0);
+	link_commit(l);
+	l->used_ns = now_ns(l);
+	l->out_payload = payload;
+	l->out_payload_left = len;
+	l->before_payload = link_queued(l);
+	if (l->c.limits->bulk && l->accepted && !l->plaintext)
+		tls_set_batch(l->tls, BATCH_BYTES);
+	if (!l->blocked)
+		(void)write_pending(l);
+	l->wants_room |= l->out_payload_left > 0;
 	return true;
+}
+
+bool link_holds_payload(const struct link *l)
+{
+	return l->out_payload_left > 0;
 }
 
 int link_stop_encrypting(struct link *l, struct err *err)
 {
 	flush(l);
-	if (link_queued(l))
+	if (has_unsent(l))
 		return err_set(err, -EIO, "cannot send the greeting");
 	l->plaintext = true;
 	return 0;
@@ -257,7 +295,7 @@ void link_hurry(struct link *l)
 	if (!link_is_open(l) || l->blocked || l->wants_room)
 		return;
 	flush(l);
-	if (!link_queued(l) && !l->ending && !l->read_more) /* nothing is left for the end of the turn */
+	if (!has_unsent(l) && !l->ending && !l->read_more) /* nothing is left for the end of the turn */
 		loop_timer_set(l->c.loop, &l->soon, LOOP_NEVER);
 }
 
@@ -271,9 +309,10 @@ static void release_pages(uint8_t *buffer, size_t len)
 
 static void release_if_idle(struct link *l)
 {
-	if (!l->used_ns || now_ns(l) - l->used_ns < IDLE_NS || l->in_len || link_queued(l))
+	if (!l->used_ns || now_ns(l) - l->used_ns < IDLE_NS || l->in_len || has_unsent(l))
 		return;
 	l->used_ns = 0;
+	tls_set_batch(l->tls, 0);
 	release_pages(l->in, l->in_room);
 	release_pages(l->out, l->c.limits->queue_bytes_max);
 }
@@ -305,6 +344,40 @@ static int explain_frame(const struct link *l, int r, struct err *err)
 	return err_set(err, r, "the peer sent an invalid or corrupt frame");
 }
 
+void link_expect_payload(struct link *l, uint8_t *to, uint32_t len)
+{
+	CHECK(len > 0 && !l->in_payload_left && l->c.ops->payload);
+	l->in_payload = to;
+	l->in_payload_left = len;
+	if (l->c.limits->bulk && !l->accepted && !l->plaintext)
+		tls_set_batch(l->tls, BATCH_BYTES);
+}
+
+void link_discard_payload(struct link *l)
+{
+	l->in_payload = NULL;
+}
+
+/* @len more bytes of the payload are in place. */
+static int advance_payload(struct link *l, size_t len, struct err *err)
+{
+	if (l->in_payload)
+		l->in_payload += len;
+	l->in_payload_left -= len;
+	return l->in_payload_left ? 0 : l->c.ops->payload(l, err);
+}
+
+/* Moves what was read of the payload together with its frame, from l->in at *@at. */
+static int take_payload(struct link *l, size_t *at, struct err *err)
+{
+	size_t len = MIN(l->in_len - *at, l->in_payload_left);
+
+	if (l->in_payload)
+		memcpy(l->in_payload, l->in + *at, len);
+	*at += len;
+	return advance_payload(l, len, err);
+}
+
 /* Hands on the whole frames in l->in. */
 static int take_frames(struct link *l, struct err *err)
 {
@@ -318,6 +391,8 @@ static int take_frames(struct link *l, struct err *err)
 			l->used_ns = now_ns(l);
 			r = l->c.ops->frame(l, &f, err);
 		}
+		if (!r && !l->ending && l->in_payload_left)
+			r = take_payload(l, &at, err);
 		if (r || l->ending)
 			return r;
 	}
@@ -345,6 +420,19 @@ static int make_room(struct link *l, struct err *err)
 	return 0;
 }
 
+/* Reads into the payload's buffer, or into l->in. */
+static ssize_t read_next(struct link *l, struct err *err)
+{
+	size_t room = l->in_room - l->in_len;
+
+	if (l->in_payload_left)
+		return l->in_payload ? read_some(l, l->in_payload, l->in_payload_left, err)
+				     : read_some(l, l->in, MIN(room, l->in_payload_left), err);
+	if (l->c.ops->payload)
+		room = MIN(room, frame_bytes(l->in, l->in_len) - l->in_len + PEEK_BYTES);
+	return read_some(l, l->in + l->in_len, room, err);
+}
+
 static void read_all(struct link *l)
 {
 	struct err err = {0};
@@ -352,7 +440,7 @@ static void read_all(struct link *l)
 	l->read_more = false;
 	for (int i = 0; i < READS_MAX && !l->ending; i++) {
 		int r = make_room(l, &err);
-		ssize_t n = r ? r : read_some(l, l->in + l->in_len, l->in_room - l->in_len, &err);
+		ssize_t n = r ? r : read_next(l, &err);
 		if (n == -EAGAIN)
 			return;
 		if (n <= 0) {
@@ -361,14 +449,14 @@ static void read_all(struct link *l)
 			fail(l, (int)n, &err);
 			return;
 		}
-		if (l->in_len == 0)
+		if (!l->in_len && !l->in_payload_left)
 			l->frame_ns = now_ns(l);
 		l->heard_ns = now_ns(l);
-		l->in_len += (size_t)n;
-		r = take_frames(l, &err);
+		l->in_len += l->in_payload_left ? 0 : (size_t)n;
+		r = l->in_payload_left ? advance_payload(l, (size_t)n, &err) : take_frames(l, &err);
 		if (r)
 			link_end(l, r, &err);
-		if (!l->in_len && (l->plaintext || !tls_holds_more(l->tls)))
+		if (!l->in_len && !l->in_payload_left && (l->plaintext || !tls_holds_more(l->tls)))
 			return; /* mostly that was all; if not, the loop says so */
 	}
 	/* TLS may hold bytes that the socket has no more, so nobody else would say that there are some. */
@@ -477,9 +565,9 @@ static void check_open(struct link *l)
 	int64_t now = now_ns(l);
 	struct err err = {0};
 
-	if (l->in_len && now - l->frame_ns > m->frame_ns)
+	if ((l->in_len || l->in_payload_left) && now - l->frame_ns > m->frame_ns)
 		fail_late(l, "the peer did not finish a frame", m->frame_ns);
-	else if (link_queued(l) && now - l->queue_ns > m->frame_ns)
+	else if (has_unsent(l) && now - l->queue_ns > m->frame_ns)
 		fail_late(l, "the peer accepted no data", m->frame_ns);
 	else if (now - l->heard_ns > m->silence_ns)
 		fail_late(l, "nothing was received", m->silence_ns);

@@ -38,7 +38,7 @@ struct link_limits {
 	int64_t frame_ns; /* from the first byte of a frame to its last; also without any byte of ours taken */
 	int64_t silence_ns; /* without a byte of the other side; a quarter of it without one of ours: a ping */
 	int64_t ping_ns;    /* not 0: replaces that quarter */
-	bool bulk;          /* see tls_tune_for_bulk() */
+	bool bulk;          /* the accepting side sends much: see tls_tune_for_bulk() and tls_set_batch() */
 };
 
 struct link_ops {
@@ -46,7 +46,10 @@ struct link_ops {
 	void (*greet)(struct link *l);
 	/* A frame came, borrowed until return. 0, or a negative code with words ends the link. */
 	int (*frame)(struct link *l, const struct frame *f, struct err *err);
-	/* At most half of the queue is taken after a link_reserve() that answered NULL. NULL: of no interest. */
+	/* All bytes of link_expect_payload() have come. Its result is like that of frame(). NULL: the owner expects none. */
+	int (*payload)(struct link *l, struct err *err);
+	/* At most half of the queue is taken after a link_reserve() that answered NULL, or the link no longer holds a payload.
+	 * NULL: of no interest. */
 	void (*room)(struct link *l);
 	/* It has ended: 0, the other side said farewell, or a negative code. @err has words in any case, and is freed
 	 * with the link. */
@@ -94,9 +97,23 @@ void link_commit(struct link *l);
 /* Both, for a whole frame that lies elsewhere. False: it is not sent. */
 bool link_send(struct link *l, const uint8_t *frame, size_t bytes);
 
-/* Sends a large frame whose @len bytes of body stand at @frame + FRAME_HEADER_BYTES; the header is written before them. Only what
- * the socket does not take at once is copied. False: the queue is full. */
-MUST_CHECK bool link_send_in_place(struct link *l, uint8_t type, uint8_t *frame, uint32_t len);
+/* Where a payload stands: in the frame's body and under its checksum, or after the frame, which the receiver must then
+ * recognize. */
+enum link_placement { LINK_IN_FRAME, LINK_AFTER_FRAME };
+
+/* Sends @head, which is copied, and then the @len bytes of @payload, which are not: they are borrowed while link_holds_payload().
+ * False, and nothing is sent, if the queue is full or the link still holds a payload. No callback comes from it. */
+MUST_CHECK bool link_send_payload(struct link *l, const struct frame *head, const uint8_t *payload,
+				  uint32_t len, enum link_placement placement);
+
+/* Whether a payload has not been sent completely. room() tells when it is. */
+bool link_holds_payload(const struct link *l);
+
+/* In frame(): @len bytes, at least 1, follow this frame. They are read straight into @to, or dropped if it is NULL. */
+void link_expect_payload(struct link *l, uint8_t *to, uint32_t len);
+
+/* Drops the rest of the expected payload: its buffer is not touched any more. payload() still comes. */
+void link_discard_payload(struct link *l);
 
 /* Sends what is queued, then carries frames without TLS. Both sides call it at the same point of their protocol, when only pings
  * can be on the way. 0 or -errno with a message. */

@@ -91,7 +91,8 @@ static void on_closed(struct link *l, int why, const struct err *err)
 	e->link = link_free(l);
 }
 
-static const struct link_ops ops = {on_greet, on_frame, on_room, on_closed};
+static const struct link_ops ops = {
+	.greet = on_greet, .frame = on_frame, .room = on_room, .closed = on_closed};
 
 static struct link_config config(struct loop *l, struct end *e)
 {

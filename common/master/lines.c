@@ -75,7 +75,7 @@ static void on_closed(struct link *l, int why, const struct err *err)
 	hang_up(leg);
 }
 
-static const struct link_ops ops = {on_greet, on_frame, NULL, on_closed};
+static const struct link_ops ops = {.greet = on_greet, .frame = on_frame, .closed = on_closed};
 
 static void on_resolved(struct resolve *r, int status, const struct err *err)
 {

@@ -7,7 +7,10 @@
 
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/tls/batch.h"
 #include "common/tls/internal.h"
+
+#define BATCH_LEAST_BYTES ((size_t)8 << 10) /* OpenSSL ignores sizes up to 4 KiB */
 
 struct tls_conn {
 	SSL *ssl;
@@ -19,6 +22,8 @@ struct tls_conn {
 	struct tls_name peer;
 	int64_t peer_expiry_s;
 	struct err refusal; /* why this side refuses the other */
+	BIO *batch;         /* a buffer in front of the socket, which `ssl` owns; NULL: none */
+	size_t batch_bytes;
 };
 
 /* ---- judging ---- */
@@ -233,7 +238,7 @@ ssize_t tls_write(struct tls_conn *c, const void *buf, size_t len, struct err *e
 
 bool tls_holds_more(const struct tls_conn *c)
 {
-	return SSL_has_pending(c->ssl) == 1;
+	return SSL_has_pending(c->ssl) == 1 || (c->batch && BIO_ctrl_pending(c->batch) > 0);
 }
 
 short tls_events(const struct tls_conn *c)
@@ -262,7 +267,54 @@ void tls_tune_for_bulk(struct tls_conn *c)
 	(void)SSL_set_ciphersuites(
 		c->ssl, "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256");
 	(void)SSL_clear_mode(c->ssl, SSL_MODE_RELEASE_BUFFERS);
-	/* Three records: OpenSSL moves all unread bytes to the front for each one, so a larger buffer costs more than it saves. */
-	if (!SSL_is_server(c->ssl))
-		SSL_set_default_read_buffer_len(c->ssl, (size_t)49 << 10);
+}
+
+static bool add_batch(struct tls_conn *c)
+{
+	BIO *socket = SSL_get_rbio(c->ssl), *buffer = BIO_new(BIO_f_buffer());
+
+	if (!buffer || BIO_up_ref(socket) != 1) {
+		(void)BIO_free(buffer);
+		return false;
+	}
+	c->batch = BIO_push(buffer, socket);
+	if (SSL_is_server(c->ssl)) {
+		SSL_set0_wbio(c->ssl, c->batch);
+	} else {
+		SSL_set0_rbio(c->ssl, c->batch);
+		SSL_set_read_ahead(c->ssl,
+				   0); /* it would move all unread bytes to the front for each record */
+	}
+	return true;
+}
+
+void tls_set_batch(struct tls_conn *c, size_t bytes)
+{
+	CHECK(c->done);
+	if (bytes == c->batch_bytes || (!c->batch && !add_batch(c)) || BIO_ctrl_pending(c->batch) ||
+	    BIO_ctrl_wpending(c->batch))
+		return;
+	long size = (long)MAX(bytes, BATCH_LEAST_BYTES);
+	if ((SSL_is_server(c->ssl) ? BIO_set_write_buffer_size(c->batch, size)
+				   : BIO_set_read_buffer_size(c->batch, size)) == 1)
+		c->batch_bytes = bytes;
+}
+
+bool tls_holds_unsent(const struct tls_conn *c)
+{
+	return c->batch && BIO_ctrl_wpending(c->batch) > 0;
+}
+
+int tls_flush(struct tls_conn *c, struct err *err)
+{
+	errno = 0;
+	if (!tls_holds_unsent(c) || BIO_flush(c->batch) == 1)
+		return 0;
+	if (BIO_should_retry(c->batch)) {
+		c->events = POLLOUT;
+		return -EAGAIN;
+	}
+	int eno = errno ? errno : ECONNRESET;
+	c->failed = true;
+	return err_set(err, -eno, "%s", err_text(-eno));
 }

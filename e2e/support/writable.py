@@ -47,7 +47,9 @@ def blobs(node):
 class Cluster:
     """Masters and nodes on hosts of their own. With @disks, each of them has a disk that loses unsynced data in a power cut."""
 
-    def __init__(self, folder, stack, nodes=2, masters=1, disks=False, tier="512Mi", store_options=(), quiet=False, **spec):
+    def __init__(self, folder, stack, nodes=2, masters=1, disks=False, tier="512Mi", store_options=(), quiet=False,
+                 node_options=(), **spec):
+        self.node_options = node_options
         self.disks, self.tier, self.quiet, self.stack = disks, tier, quiet, stack
         stack.enter_context(power.own_mounts())
         self.network = Network()
@@ -97,7 +99,7 @@ class Cluster:
         if node.log:
             node.log.close()
         return node.start(self.document, ["--join", self.addresses, "--identity", node.folder / "identity",
-                                          "--peers", f"{Network.address(node.number)}:7071"], self.tier, timeout=120)
+                                          "--peers", f"{Network.address(node.number)}:7071", *self.node_options], self.tier, timeout=120)
 
     def crash_masters(self):
         """Cuts the power of all masters at once, and starts them again. Needs @disks."""

@@ -110,7 +110,7 @@ static void on_closed(struct link *l, int why, const struct err *err)
 	s->ops->gone(s->owner, s);
 }
 
-static const struct link_ops ops = {NULL, on_frame, NULL, on_closed};
+static const struct link_ops ops = {.frame = on_frame, .closed = on_closed};
 
 int stream_in_new(struct link *l, const struct stream_in_ops *in_ops, void *owner, struct stream_in **ret)
 {

@@ -174,7 +174,8 @@ static void on_closed(struct link *l, int why, const struct err *err)
 		call_later(s);
 }
 
-static const struct link_ops ops = {on_greet, on_frame, on_room, on_closed};
+static const struct link_ops ops = {
+	.greet = on_greet, .frame = on_frame, .room = on_room, .closed = on_closed};
 
 static void on_resolved(struct resolve *r, int status, const struct err *err)
 {

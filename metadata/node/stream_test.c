@@ -337,7 +337,7 @@ static void rude_closed(struct link *l, int why, const struct err *err)
 	r->link = link_free(l);
 }
 
-static const struct link_ops rude_ops = {rude_greet, rude_frame, NULL, rude_closed};
+static const struct link_ops rude_ops = {.greet = rude_greet, .frame = rude_frame, .closed = rude_closed};
 
 static void what_is_no_offer_ends_the_connection(void **state)
 {

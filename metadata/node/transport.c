@@ -466,7 +466,7 @@ static void on_closed(struct link *l, int why, const struct err *err)
 		t->c.ops->lost(t->c.owner, p->id);
 }
 
-static const struct link_ops conn_ops = {on_greet, on_frame, NULL, on_closed};
+static const struct link_ops conn_ops = {.greet = on_greet, .frame = on_frame, .closed = on_closed};
 
 /* ---- the listener ---- */
 

@@ -1,0 +1,135 @@
+"""How data travels between nodes: RDMA on libfabric's tcp provider, its fallback, and several network interfaces."""
+import contextlib
+import json
+import os
+import signal
+import subprocess
+
+import pytest
+
+from harness import build_dir, random_bytes, wait_for
+from test_peer_cache import MIB, MODEL, SMALL, read_all, read_everywhere, start  # noqa: F401 (a fixture)
+from writable import Cluster
+
+OWNER = ["--label", "2:pool=cache"]
+POOL = {"nodeSelector": {"pool": "cache"}, "quota": "200Mi"}  # with a quota, the first node keeps no copy
+
+
+@pytest.fixture(autouse=True)
+def provider(monkeypatch):
+    monkeypatch.setenv("FI_PROVIDER", "tcp")
+
+
+def node_status(node):
+    return json.loads(node.cli("status", "--output", "json"))["node"]
+
+
+def link(node):
+    return (node_status(node)["peer_links"] or [{}])[0]
+
+
+def read_by_rdma(c, node):
+    wait_for("RDMA", lambda: link(node).get("transport") == "rdma" and not link(node)["fallback"])
+    before = link(node)["rdma_bytes"]
+    read_all(c, node)
+    assert link(node)["rdma_bytes"] - before >= 0.9 * MODEL["model"]
+
+
+def test_reads_use_rdma_and_survive_the_death_of_either_worker(start):  # noqa: F811
+    c = start(MODEL | SMALL, nodes=2, options=[*OWNER, "--rdma"], cache=POOL)
+    reader, owner = c.nodes
+    read_all(c, reader)
+    read_by_rdma(c, reader)
+    assert "RDMA: tcp" in reader.cli("status") and "used for 1 of 1" in reader.cli("status")
+    assert c.store_bytes() == c.size
+    for victim in owner, reader:
+        with open(reader.mount / "model", "rb", buffering=0) as f:
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+            head = f.read(8 * MIB)
+            os.kill(victim.worker(), signal.SIGKILL)
+            right = head + f.readall() == c.files["model"]
+        assert right
+    read_all(c, reader)
+    read_by_rdma(c, reader)
+
+
+@pytest.mark.slow
+def test_blocked_rdma_falls_back_to_tls_and_comes_back(start):  # noqa: F811
+    c = start(MODEL, nodes=2, options=[*OWNER, "--rdma", "--peer-plaintext", "--peer-timeout", "2"], cache=POOL)
+    reader, owner = c.nodes
+    read_all(c, reader)
+    read_by_rdma(c, reader)
+    rules = ("table ip t { chain c { type filter hook output priority 0; "
+             f"tcp sport 7071 accept; tcp dport 7071 accept; ip daddr {reader.host} drop; }}; }}")
+    subprocess.run([*owner.inside(), "nft", "-f", "-"], input=rules, text=True, check=True)
+    read_all(c, reader)
+    assert link(reader)["transport"] == "tls" and "no RDMA write completed" in link(reader)["fallback"]
+    assert "travels over TCP, not RDMA" in reader.cli("status")
+    subprocess.run([*owner.inside(), "nft", "delete", "table", "ip", "t"], check=True)
+    read_by_rdma(c, reader)
+    assert c.store_bytes() == c.size
+
+
+def test_without_a_device_nodes_use_tcp_on_all_their_interfaces(start, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("FI_PROVIDER", "absent")
+    c = start(MODEL, nodes=2, options=[*OWNER, "--rdma", "--peer-interfaces", "fast"], cache=POOL)
+    reader, owner = c.nodes
+
+    def ip(node, *words):
+        return subprocess.run([*node.inside(), "ip", *words], check=True, capture_output=True, text=True).stdout
+    ip(reader, "link", "add", "fast", "type", "veth", "peer", "name", "fast", "netns", str(owner.supervisor()))
+    for number, node in enumerate(c.nodes, 1):
+        ip(node, "address", "add", f"198.51.100.{number}/24", "dev", "fast")
+        ip(node, "link", "set", "fast", "up")
+    wait_for("the listener", lambda: "198.51.100.2:7071" in subprocess.check_output([*owner.inside(), "ss", "-ltn"], text=True))
+    os.kill(reader.worker(), signal.SIGKILL)  # a connection learns the addresses when it opens
+    read_all(c, reader)
+    wait_for("both addresses", lambda: len(link(reader)["addresses"]) == 2)
+    read_all(c, reader)
+    assert json.loads(ip(reader, "-j", "-s", "link", "show", "fast"))[0]["stats64"]["rx"]["bytes"] > c.size / 10
+    assert link(reader)["transport"] == "tls"
+    assert "no usable device for FI_PROVIDER=absent" in wait_for("the error", lambda: node_status(reader)["rdma_error"])
+
+    with open(reader.mount / "model", "rb", buffering=0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        head = f.read(8 * MIB)
+        ip(reader, "link", "delete", "fast")
+        subprocess.run([*reader.inside(), "ss", "-K", "dst", "198.51.100.2"], capture_output=True, check=False)
+        right = head + f.readall() == c.files["model"]
+    assert right and c.store_bytes() == c.size
+
+
+def test_writes_are_replicated_by_rdma(folder):
+    data = random_bytes(20 * MIB + 77, 1)
+    with contextlib.ExitStack() as stack:
+        c = Cluster(folder, stack, mode="Scratch", replicas=2, node_options=["--rdma"])
+        writer, copier = c.nodes
+
+        def copied():
+            return sum(peer["rdma_bytes"] for peer in copier.json("status")["node"]["peer_links"])
+        (writer.mount / "first").write_bytes(data[:MIB])
+        wait_for("RDMA", lambda: [peer["transport"] for peer in copier.json("status")["node"]["peer_links"]] == ["rdma"])
+        before = copied()
+        (writer.mount / "f").write_bytes(data)
+        assert copied() - before >= 20 * MIB
+        c.crash(writer, lose_disk=True)
+        right = (copier.mount / "f").read_bytes() == data
+        assert right
+
+
+@pytest.mark.slow
+def test_all_nodes_read_at_once_by_rdma_with_the_least_memory(start):  # noqa: F811
+    c = start(MODEL | SMALL, options=["--rdma", "--memory", "16Mi"])
+    wait_for("RDMA", lambda: all(node_status(node)["rdma"] and link(node).get("transport") == "rdma" for node in c.nodes))
+    read_everywhere(c)
+    assert c.store_bytes() == c.size
+    assert all(sum(peer["rdma_bytes"] for peer in node_status(node)["peer_links"]) for node in c.nodes)
+
+
+@pytest.mark.parametrize(("name", "finding"), [("tcp", "ok"), ("absent", "missing")])
+def test_doctor_tries_the_provider(monkeypatch, name, finding):
+    monkeypatch.setenv("FI_PROVIDER", name)
+    monkeypatch.setenv("FI_TCP_IFACE", "lo")
+    rows = json.loads(subprocess.run([build_dir() / "bin/larder", "doctor", "--output", "json"], capture_output=True, check=True).stdout)
+    (row,) = (row for row in rows if row["name"] == "RDMA")
+    assert row["finding"] == finding and name in row["detail"] and not row["required"]
