@@ -33,6 +33,18 @@ def output(*command):
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
 
+def rdma_files() -> dict[str, str]:
+    """libfabric, which larder-node loads for --rdma, and the drivers of libibverbs."""
+    (fabric,) = glob.glob(f"{oci.SYSROOT}/usr/lib/{'aarch64' if oci.SYSROOT else os.uname().machine}-linux-gnu/libfabric.so.1")
+    sources = [fabric, *(oci.SYSROOT + library for library in oci.libraries(fabric))]
+    linked = set(map(os.path.realpath, sources))
+    for driver in sorted(glob.glob(f"{os.path.dirname(fabric)}/libibverbs/lib*-rdmav*.so")):
+        if os.path.realpath(driver) not in linked:  # EFA's is linked, and must not be loaded twice
+            name = os.path.basename(driver).removeprefix("lib").split("-rdmav")[0]
+            sources += [driver, f"{oci.SYSROOT}/etc/libibverbs.d/{name}.driver"]
+    return {source.removeprefix(oci.SYSROOT).lstrip("/"): source for source in sources}
+
+
 def files_of(build, name, folder):
     files = {}
     for path in [f"libexec/larder/{name}", *IMAGES[name][1]]:
@@ -43,7 +55,7 @@ def files_of(build, name, folder):
         else:
             subprocess.run(["aarch64-linux-gnu-strip" if oci.SYSROOT else "strip", "-o", made, os.path.join(build, path)], check=True)
         files[path if path == BUNDLE else f"usr/{path}"] = made
-    return oci.with_libraries(files)
+    return (rdma_files() if name == "larder-node" else {}) | oci.with_libraries(files)
 
 
 def sysroot_packages(paths):

@@ -163,6 +163,18 @@ peerCache:
   enabled: true
   # Authenticate peers with TLS, but send the data unencrypted.
   plaintext: false
+  # More network interfaces of the larder-node pods on which to serve peers, such as those that Multus adds.
+  # = {"maxItems": 16, "items": {"type": "string", "pattern": "^[^,/: ]{1,15}$"}}
+  interfaces: []
+  # Move data between nodes by RDMA (InfiniBand, RoCE or EFA), unencrypted. Experimental.
+  rdma: false
+  # With `rdma`: the resource of the device plugin that larder-node requests, such as `vpc.amazonaws.com/efa`.
+  rdmaResource: ""
+  # With `rdmaResource`: how many of it each larder-node requests.
+  # = {"minimum": 1}
+  rdmaDevices: 1
+  # With `rdma`: the libfabric provider (`FI_PROVIDER`). Empty: `efa`, else `verbs`.
+  rdmaProvider: ""
   # Seconds of silence after which a peer counts as down.
   # = {"minimum": 1, "maximum": 60}
   timeout: 1

@@ -7,6 +7,7 @@ Only the mounter sees mounts: a copy of one in another pod would keep it alive.
 {{- $run := "/run/larder/default" }}
 {{- $s3 := .Values.s3 | default dict }}
 {{- $peers := .Values.peerCache | default dict }}
+{{- $rdma := and (dig "enabled" true $peers) (dig "rdma" false $peers) }}
 {{- $mounter := .Values.mounter }}{{ $csi := .Values.csi }}{{ $kubelet := $csi.kubeletDir }}
 {{- /* Under container-selinux, a confined pod can use neither host directories nor the mounter's socket. */}}
 {{- $selinux := include "larder.openshift" . | empty | ternary dict (dict "seLinuxOptions" (dict "type" "spc_t")) }}
@@ -129,6 +130,12 @@ kind: DaemonSet
             {{- if $peers.plaintext }}
             - --peer-plaintext
             {{- end }}
+            {{- with $peers.interfaces }}
+            - {{ print "--peer-interfaces=" (join "," .) | quote }}
+            {{- end }}
+            {{- if $rdma }}
+            - --rdma
+            {{- end }}
             {{- end }}
             {{- if $s3.enabled }}
             - --s3=[$(POD_IP)]:7072
@@ -177,9 +184,13 @@ kind: DaemonSet
             {{- if $sources.krb5ConfigMap }}
             - {name: KRB5_CONFIG, value: /etc/krb5/krb5.conf}
             {{- end }}
+            {{- with and $rdma $peers.rdmaProvider }}
+            - {name: FI_PROVIDER, value: {{ quote . }}}
+            {{- end }}
             {{- include "larder.items" (list $node.env 12) }}
           {{- $requests := dict "cpu" (toString $node.cpu) "memory" (printf "%dMi" (add 128 $dram $buffers)) }}
           {{- $limits := dict "memory" (printf "%dMi" (add $dram (include "larder.mebibytes" $node.memory))) }}
+          {{- with and $rdma $peers.rdmaResource }}{{ $_ := set $limits . ($peers.rdmaDevices | default 1 | int | toString) }}{{ end }}
           resources: {{ mergeOverwrite (dict "requests" $requests "limits" $limits) ($node.resources | default dict) | toJson }}
           volumeMounts:
             - {name: run, mountPath: {{ $run }}/node}
