@@ -9,11 +9,13 @@ import statistics
 import subprocess
 import tempfile
 import time
+import unittest.mock
 from collections.abc import Iterator, Sequence
 
 import machine
 import peer_cluster
 import tls
+import writes
 from context import GIB, Context
 from peer_cluster import Cluster, Node
 from rounds import Figure
@@ -166,6 +168,32 @@ def unshaped(ctx: Context, *options: str) -> Figure:
             return float(run(*reader.inside(), "curl", "-sf", "--noproxy", "*", "--cacert", c.folder / "server.pem", "-o", os.devnull,
                              "-w", "%{speed_download}", f"https://{owner.host}:8443/model"))
         return rates([(peer_read(ctx, c), curl()) for _ in range(ctx.rounds)])
+
+
+def warm_read(ctx: Context, *options: str) -> tuple[float, float]:
+    """As peer_read(), in a new pair of nodes."""
+    def rdma_bytes() -> int:
+        return sum(link["rdma_bytes"] for link in json.loads(c.nodes[0].cli("status", "--output", "json"))["node"]["peer_links"])
+    with pair(ctx, *options) as c:
+        if "--rdma" not in options:
+            return peer_read(ctx, c)
+        before = rdma_bytes()
+        result = peer_read(ctx, c)
+        if rdma_bytes() - before < 0.99 * GIB:
+            raise RuntimeError("a peer read did not use libfabric")
+        return result
+
+
+def cpu_of_release(ctx: Context) -> Figure:
+    with writes.released_context(ctx) as released:
+        pairs = [(warm_read(ctx)[1], warm_read(released)[1]) for _ in range(ctx.rounds)]
+    return Figure([now / before for now, before in pairs], [],
+                  *(f"{statistics.median(side):.2f} s/GiB" for side in zip(*pairs, strict=True)))
+
+
+def fabric(ctx: Context) -> Figure:
+    with unittest.mock.patch.dict(os.environ, FI_PROVIDER="tcp"):
+        return rates([(warm_read(ctx, "--rdma"), warm_read(ctx, "--peer-plaintext")[0]) for _ in range(ctx.rounds)])
 
 
 def small(ctx: Context) -> Figure:

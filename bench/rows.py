@@ -390,9 +390,13 @@ def peer_shaped(ctx):
     return peers.shaped(ctx)
 
 
-@row("peer-unshaped", "sequential peer read over TLS, no limit", "curl from nginx over TLS", 0.6, 1.0)
+@row("peer-unshaped", "sequential peer read over TLS, no limit", "curl from nginx over TLS", 0.9, 1.2)
 def peer_unshaped(ctx):
     return peers.unshaped(ctx)
+
+
+row("peer-cpu", "the same: CPU time of both workers", "release 6b83615", 0.7, 0.5, more_is_better=False)(peers.cpu_of_release)
+row("peer-fabric", "sequential peer read with --rdma on libfabric's tcp provider", "our plaintext TCP", 0.6, 1.0)(peers.fabric)
 
 
 @row("peer-plaintext", "the same with --peer-plaintext", "curl from nginx over TLS", None, None)
@@ -400,7 +404,7 @@ def peer_plaintext(ctx):
     return peers.unshaped(ctx, "--peer-plaintext")
 
 
-@row("peer-small", "shuffled 100 KiB files from a peer, 64 readers", "the same cold from the store", 1.5, 4)
+@row("peer-small", "shuffled 100 KiB files from a peer, 64 readers", "the same cold from the store", 2.5, 5)
 def peer_small(ctx):
     return peers.small(ctx)
 
