@@ -355,6 +355,11 @@ static void a_write_after_its_link_is_lost_is_refused(void **state)
 	RUN(false, w.len != MIB);
 	assert_int_equal(w.len, 0);
 	assert_true(is_poisoned(next->buffers[0]->bytes, MIB));
+	w.target = next->buffers[0]->region.target; /* the failure does not outlast the write */
+	w.len = MIB;
+	fabric_write(rig.owner.rdma.fabric, &w);
+	RUN(false, w.len != MIB);
+	assert_true(w.len == 1 && memcmp(next->buffers[0]->bytes, content, MIB) == 0);
 	peer_landing_release(next);
 	fabric_unregister(&source);
 	stop();
@@ -407,7 +412,8 @@ static void the_window_follows_rate_times_delay_within_its_share(void **state)
 	assert_int_equal(settled_window(25, 24 * MIB, &rate), 24 * MIB);
 }
 
-int main(void)
+/* Arguments: another provider, and a pattern of the tests to run on it. */
+int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(cancelled_reads_leave_their_buffers_and_other_reads_alone),
@@ -427,7 +433,9 @@ int main(void)
 		put_le64(content + i, rng_next(&rng));
 	*(struct sockaddr_in *)&loopback =
 		(struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
-	CHECK(setenv("FI_PROVIDER", "tcp", 1) == 0);
+	CHECK(setenv("FI_PROVIDER", argc > 2 ? argv[1] : "tcp", 1) == 0);
+	if (argc > 2)
+		cmocka_set_test_filter(argv[2]);
 	fabric_prepare_process();
 	CHECK(fabric_devices_find(&(struct fabric_preference){.fallback = &loopback}, &devices, &err) == 0);
 	identity = test_tls(&authority, "spiffe://larder.example/node/n1");

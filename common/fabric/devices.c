@@ -28,6 +28,8 @@ void fabric_prepare_process(void)
 		/* No messages are sent, so their buffers can be few and small. */
 		{"FI_OFI_RXM_BUFFER_SIZE", "1024"},
 		{"FI_OFI_RXM_MSG_RX_SIZE", "16"},
+		/* The default makes the completion queue too large for some devices. It does not limit the peers. */
+		{"FI_UNIVERSE_SIZE", "128"},
 		/* Debian's libfabric links two libraries that would install their own signal handlers. */
 		{"IPATH_NO_BACKTRACE", "1"},
 		{"HFI_NO_BACKTRACE", "1"}};

@@ -17,27 +17,39 @@
 #define SPIN_NS   (2 * NS_PER_MS)  /* without a wait object: of busy polling after the last activity */
 #define POLL_NS   NS_PER_MS        /* then between polls; also between attempts to post a write */
 #define TICK_NS   (10 * NS_PER_MS) /* with a wait object: between polls, because it misses connection events */
-#define READS_MAX 16               /* of the completion queue in one turn of the loop */
+#define DRAIN_NS  (100 * NS_PER_MS) /* for which a broken endpoint may complete its writes to other peers */
+#define READS_MAX 16                /* of the completion queue in one turn of the loop */
 
 _Static_assert(sizeof(struct fi_context2) <= sizeof((struct fabric_write){0}).provider_context,
 	       "the provider's context fits");
 
+struct endpoint {
+	struct fabric *fabric;
+	struct fid_cq *completions;
+	struct fid_ep *handle;   /* NULL: it is closed */
+	struct loop_watch watch; /* of the completion queue; EFA has no descriptor to wait on */
+};
+
+/* After a failed write, ofi_rxm keeps the broken connection for good, and its peer refuses a second one from the same address. So
+ * writes have an endpoint of their own, which is then replaced, while the address that others write to stays. */
 struct fabric {
 	struct loop *loop;
-	const struct fi_info *info;
+	struct fi_info *info;
 	struct fid_fabric *fabric;
 	struct fid_domain *domain;
 	struct fid_av *peers;
-	struct fid_cq *completions;
-	struct fid_ep *endpoint;
-	struct fabric_address address;
-	struct loop_watch watch; /* of the completion queue; EFA has no descriptor to wait on */
+	struct endpoint target, writer;
+	struct fabric_address address; /* of `target` */
 	struct loop_timer poll;
 	struct list waiting; /* writes that the provider has not accepted, as while it connects */
-	size_t posted;       /* writes that it has accepted and not completed */
+	struct list posted;  /* writes that it has accepted and not completed */
 	long expected;       /* see fabric_expect() */
 	int64_t active_ns;
+	int64_t broken_ns; /* since when `writer` is to be replaced; 0: it is not */
 };
+
+static int open_endpoint(struct fabric *f, struct endpoint *e);
+static void close_endpoint(struct endpoint *e);
 
 /* libfabric's own codes start at FI_ERRNO_OFFSET; the others are errno values. */
 static int errno_of(ssize_t code)
@@ -70,7 +82,14 @@ static ssize_t post(struct fabric *f, struct fabric_write *w)
 					   .rma_iov_count = 1,
 					   .context = w};
 
-	return fi_writemsg(f->endpoint, &message, FI_COMPLETION | FI_DELIVERY_COMPLETE);
+	CHECK(f->writer.handle);
+	return fi_writemsg(f->writer.handle, &message, FI_COMPLETION | FI_DELIVERY_COMPLETE);
+}
+
+static void note_broken(struct fabric *f)
+{
+	if (!f->broken_ns && strstr(f->address.provider, "ofi_rxm"))
+		f->broken_ns = loop_now_ns(f->loop);
 }
 
 static void fail(struct fabric_write *w, ssize_t code)
@@ -86,61 +105,91 @@ static void post_waiting(struct fabric *f)
 {
 	struct list due;
 
+	if (f->broken_ns)
+		return;
 	list_init(&due);
 	list_splice(&due, &f->waiting);
 	while (!list_empty(&due)) {
 		struct fabric_write *w = LIST_ENTRY(due.next, struct fabric_write, link);
 		ssize_t r = post(f, w);
 		list_remove(&w->link);
-		if (r == -FI_EAGAIN)
-			list_push_back(&f->waiting, &w->link);
-		else if (r)
-			fail(w, r);
-		else
-			f->posted++;
+		w->posted = r == 0;
+		if (!r || r == -FI_EAGAIN) {
+			list_push_back(r ? &f->waiting : &f->posted, &w->link);
+			continue;
+		}
+		note_broken(f); /* a connection that could not be started stays in that state */
+		fail(w, r);
 	}
 }
 
+static void complete(struct fabric_write *w, ssize_t code)
+{
+	list_remove(&w->link);
+	if (code)
+		fail(w, code);
+	else
+		w->done(w, NULL);
+}
+
 /* Returns whether there was any. Reading also lets a provider that runs in software do its work. */
-static bool read_completions(struct fabric *f)
+static bool read_completions(struct fabric *f, struct endpoint *e)
 {
 	struct fi_cq_entry entries[16];
 	struct fi_cq_err_entry failure = {0};
-	ssize_t n = fi_cq_read(f->completions, entries, LENGTH(entries));
+	ssize_t n = e->handle ? fi_cq_read(e->completions, entries, LENGTH(entries)) : 0;
 
-	for (ssize_t i = 0; i < n; i++) {
-		struct fabric_write *w = entries[i].op_context;
-		f->posted--;
-		w->done(w, NULL);
-	}
-	if (n != -FI_EAVAIL || fi_cq_readerr(f->completions, &failure, 0) != 1)
+	for (ssize_t i = 0; i < n; i++)
+		complete(entries[i].op_context, 0);
+	if (n != -FI_EAVAIL || fi_cq_readerr(e->completions, &failure, 0) != 1)
 		return n > 0;
-	if (failure.op_context) {
-		f->posted--;
-		fail(failure.op_context, -failure.err);
-	}
+	if (e != &f->writer)
+		return true;
+	note_broken(f);
+	if (failure.op_context)
+		complete(failure.op_context, failure.err ? -failure.err : -EIO);
 	return true;
+}
+
+/* If the new endpoint cannot be opened, that is tried again after DRAIN_NS while writes wait. */
+static void replace_writer(struct fabric *f)
+{
+	bool drained = f->writer.handle && list_empty(&f->posted);
+
+	if (!f->broken_ns || (!drained && loop_now_ns(f->loop) - f->broken_ns < DRAIN_NS))
+		return;
+	close_endpoint(&f->writer);
+	while (!list_empty(&f->posted))
+		complete(LIST_ENTRY(f->posted.next, struct fabric_write, link), -ECANCELED);
+	f->broken_ns = open_endpoint(f, &f->writer) ? loop_now_ns(f->loop) : 0;
+}
+
+static bool has_events(struct fabric *f, struct endpoint *e)
+{
+	struct fid *queue = e->watch.fd >= 0 ? &e->completions->fid : NULL;
+
+	return queue && fi_trywait(f->fabric, &queue, 1) == -FI_EAGAIN;
 }
 
 static int64_t next_poll_ns(struct fabric *f)
 {
 	int64_t now_ns = loop_now_ns(f->loop);
-	struct fid *queue = &f->completions->fid;
-	bool can_wait = f->watch.fd >= 0;
 
-	if (can_wait && fi_trywait(f->fabric, &queue, 1) == -FI_EAGAIN)
+	if (has_events(f, &f->target) || has_events(f, &f->writer))
 		return now_ns;
-	if (!f->posted && !f->expected && list_empty(&f->waiting))
+	if (list_empty(&f->posted) && !f->expected && list_empty(&f->waiting))
 		return LOOP_NEVER;
-	if (can_wait)
+	if (f->target.watch.fd >= 0)
 		return now_ns + (list_empty(&f->waiting) ? TICK_NS : POLL_NS);
 	return now_ns - f->active_ns < SPIN_NS ? now_ns : now_ns + POLL_NS;
 }
 
 static void progress(struct fabric *f)
 {
+	(void)read_completions(f, &f->target);
+	replace_writer(f);
 	post_waiting(f);
-	for (int i = 0; i < READS_MAX && read_completions(f); i++) {
+	for (int i = 0; i < READS_MAX && read_completions(f, &f->writer); i++) {
 		f->active_ns = loop_now_ns(f->loop);
 		post_waiting(f);
 	}
@@ -150,7 +199,7 @@ static void progress(struct fabric *f)
 static void on_ready(struct loop_watch *w, uint32_t events)
 {
 	(void)events;
-	progress(CONTAINER_OF(w, struct fabric, watch));
+	progress(CONTAINER_OF(w, struct endpoint, watch)->fabric);
 }
 
 static void on_poll(struct loop_timer *t)
@@ -161,23 +210,23 @@ static void on_poll(struct loop_timer *t)
 void fabric_write(struct fabric *f, struct fabric_write *w)
 {
 	CHECK(w->source->handle);
+	w->posted = false;
 	list_push_back(&f->waiting, &w->link);
 	poll_soon(f);
 }
 
 bool fabric_withdraw(struct fabric_write *w)
 {
-	bool waits = !list_empty(&w->link);
-
-	list_remove(&w->link);
-	return waits;
+	if (!w->posted)
+		list_remove(&w->link);
+	return !w->posted;
 }
 
 void fabric_expect(struct fabric *f, int change)
 {
 	f->expected += change;
 	CHECK(f->expected >= 0);
-	if (change > 0 && (f->expected == change || f->watch.fd < 0))
+	if (change > 0 && (f->expected == change || f->target.watch.fd < 0))
 		poll_soon(f);
 }
 
@@ -233,40 +282,60 @@ int fabric_add_peer(struct fabric *f, const struct fabric_address *address, uint
 	return 0;
 }
 
-static int open_completions(struct fabric *f)
+static int open_completions(struct fabric *f, struct endpoint *e)
 {
 	struct fi_cq_attr attr = {.format = FI_CQ_FORMAT_CONTEXT, .wait_obj = FI_WAIT_FD};
 	int fd = -1;
 
-	if (fi_cq_open(f->domain, &attr, &f->completions, NULL) == 0 &&
-	    fi_control(&f->completions->fid, FI_GETWAIT, &fd) == 0)
-		return loop_watch(f->loop, &f->watch, fd, EPOLLIN);
-	close_object(TAKE(f->completions));
+	if (fi_cq_open(f->domain, &attr, &e->completions, NULL) == 0 &&
+	    fi_control(&e->completions->fid, FI_GETWAIT, &fd) == 0)
+		return loop_watch(f->loop, &e->watch, fd, EPOLLIN);
+	close_object(TAKE(e->completions));
 	attr.wait_obj = FI_WAIT_NONE;
-	return fi_cq_open(f->domain, &attr, &f->completions, NULL);
+	return fi_cq_open(f->domain, &attr, &e->completions, NULL);
 }
 
-static int open_endpoint(struct fabric *f, const struct fabric_devices *devices, struct fi_info *info)
+/* The device touches no buffer of its writes afterwards. */
+static void close_endpoint(struct endpoint *e)
+{
+	loop_unwatch(e->fabric->loop, &e->watch);
+	close_object(TAKE(e->handle));
+	close_object(TAKE(e->completions));
+}
+
+/* 0 or a code of libfabric. */
+static int open_endpoint(struct fabric *f, struct endpoint *e)
+{
+	int r = open_completions(f, e);
+
+	if (!r)
+		r = fi_endpoint(f->domain, f->info, &e->handle, NULL);
+	if (!r)
+		r = fi_ep_bind(e->handle, &f->peers->fid, 0);
+	if (!r)
+		r = fi_ep_bind(e->handle, &e->completions->fid, FI_TRANSMIT | FI_RECV);
+	if (!r)
+		r = fi_enable(e->handle);
+	if (r)
+		close_endpoint(e);
+	return r;
+}
+
+static int open_device(struct fabric *f, const struct fabric_devices *devices)
 {
 	size_t len = sizeof f->address.bytes;
 
-	int r = devices->open_fabric(info->fabric_attr, &f->fabric, NULL);
+	int r = devices->open_fabric(f->info->fabric_attr, &f->fabric, NULL);
 	if (!r)
-		r = fi_domain(f->fabric, info, &f->domain, NULL);
+		r = fi_domain(f->fabric, f->info, &f->domain, NULL);
 	if (!r)
 		r = fi_av_open(f->domain, &(struct fi_av_attr){.type = FI_AV_TABLE}, &f->peers, NULL);
 	if (!r)
-		r = open_completions(f);
+		r = open_endpoint(f, &f->target);
 	if (!r)
-		r = fi_endpoint(f->domain, info, &f->endpoint, NULL);
+		r = open_endpoint(f, &f->writer);
 	if (!r)
-		r = fi_ep_bind(f->endpoint, &f->peers->fid, 0);
-	if (!r)
-		r = fi_ep_bind(f->endpoint, &f->completions->fid, FI_TRANSMIT | FI_RECV);
-	if (!r)
-		r = fi_enable(f->endpoint);
-	if (!r)
-		r = fi_getname(&f->endpoint->fid, f->address.bytes, &len);
+		r = fi_getname(&f->target.handle->fid, f->address.bytes, &len);
 	f->address.len = (uint8_t)len;
 	return r;
 }
@@ -284,9 +353,12 @@ int fabric_open(const struct fabric_devices *devices, size_t index, struct loop 
 	f->info = info;
 	memcpy(f->address.provider, devices->provider, sizeof f->address.provider);
 	list_init(&f->waiting);
-	loop_watch_init(&f->watch, on_ready);
+	list_init(&f->posted);
+	f->target.fabric = f->writer.fabric = f;
+	loop_watch_init(&f->target.watch, on_ready);
+	loop_watch_init(&f->writer.watch, on_ready);
 	loop_timer_init(&f->poll, on_poll);
-	int r = open_endpoint(f, devices, info);
+	int r = open_device(f, devices);
 	if (r) {
 		(void)snprintf(what, sizeof what, "cannot open the RDMA device %s", info->domain_attr->name);
 		return explain(err, r, what);
@@ -300,10 +372,9 @@ struct fabric *fabric_close(struct fabric *f)
 {
 	if (!f)
 		return NULL;
-	loop_unwatch(f->loop, &f->watch);
 	loop_timer_set(f->loop, &f->poll, LOOP_NEVER);
-	close_object(f->endpoint);
-	close_object(f->completions);
+	close_endpoint(&f->writer);
+	close_endpoint(&f->target);
 	close_object(f->peers);
 	close_object(f->domain);
 	close_object(f->fabric);

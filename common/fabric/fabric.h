@@ -46,7 +46,9 @@ struct fabric_write {
 	/* Once, never from inside fabric_write(). @error is NULL if the bytes are in the target. If the network fails, it may
 	 * never come. */
 	void (*done)(struct fabric_write *w, const char *error);
-	struct list link; /* private */
+	/* Private from here. */
+	struct list link;
+	bool posted;
 };
 
 /* Opens an endpoint on device @index, modulo their number. @devices outlives it. 0 and hands *ret to the caller; -errno with a
