@@ -9,7 +9,7 @@ import pytest
 
 from harness import build_dir, random_bytes, wait_for
 from test_peer_cache import MIB, MODEL, SMALL, read_all, read_everywhere, start  # noqa: F401 (a fixture)
-from writable import Cluster
+from writable import Cluster, files_of
 
 OWNER = ["--label", "2:pool=cache"]
 POOL = {"nodeSelector": {"pool": "cache"}, "quota": "200Mi"}  # with a quota, the first node keeps no copy
@@ -133,3 +133,35 @@ def test_doctor_tries_the_provider(monkeypatch, name, finding):
     rows = json.loads(subprocess.run([build_dir() / "bin/larder", "doctor", "--output", "json"], capture_output=True, check=True).stdout)
     (row,) = (row for row in rows if row["name"] == "RDMA")
     assert row["finding"] == finding and name in row["detail"] and not row["required"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("released", ["6b83615"], indirect=True)
+@pytest.mark.parametrize("options", [[], ["--peer-plaintext"]], ids=["tls", "plaintext"])
+def test_a_node_of_the_last_release_reads_from_a_new_one_and_serves_it(folder, released, monkeypatch, options):
+    files = {f"f{i}": random_bytes(3 * MIB + i, i) for i in range(16)}
+    with contextlib.ExitStack() as stack:
+        with monkeypatch.context() as patch:
+            for module in "harness", "masters", "writable":
+                patch.setattr(f"{module}.build_dir", lambda: released)
+            c = Cluster(folder, stack, replicas=2, node_options=options)
+            old, new = c.nodes
+            new.cli("down", check=0)
+            new.up_process.wait(60)
+        c.node_options = [*options, "--rdma"]
+        c.start(new)
+        assert old.json("status")["node"]["version"] != new.json("status")["node"]["version"]
+        wait_for("the nodes to agree", lambda: len({node.json("status")["datasets"][0]["placement"] for node in c.nodes}) == 1)
+        for name, data in files.items():
+            (c.bucket / name).write_bytes(data)
+        for node in c.nodes:
+            wait_for("the files", lambda node=node: len(os.listdir(node.mount)) == len(files))
+            right = files_of(node.mount) == files
+            assert right
+        assert all(node.json("status")["datasets"][0]["peer_bytes"] for node in c.nodes)
+        for writer, reader in (old, new), (new, old):
+            (writer.mount / f"{writer.name}.tmp").write_bytes(files["f1"])
+            right = (reader.mount / f"{writer.name}.tmp").read_bytes() == files["f1"]
+            assert right
+        (peer,) = new.json("status")["node"]["peer_links"]
+        assert (peer["transport"], peer["fallback"]) == ("tcp" if options else "tls", "that node runs without --rdma")
