@@ -21,10 +21,11 @@ $(B)/%.o: %.c $(B)/flags | $(PB_HEADERS)
 	$(call say,CC,$<)
 	$(Q)$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS) -MD -MP -c -o $@ $<
 
+# On Debian 13 protoc-c warns that it is deprecated. It works, and protoc would be one more package.
 $(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: %.proto
 	@mkdir -p $(B)/gen
 	$(call say,PROTO,$<)
-	$(Q)protoc-c -I. --c_out=$(B)/gen $<
+	$(Q)said=$$(protoc-c -I. --c_out=$(B)/gen $< 2>&1); status=$$?; printf '%s' "$$said" | grep -v 'protoc-c. is deprecated' >&2; exit $$status
 
 # Generated code is not ours to warn about.
 $(B)/gen/%.pb-c.o: $(B)/gen/%.pb-c.c $(B)/flags | $(PB_HEADERS)
