@@ -37,6 +37,7 @@ help:
 	@echo 'make soak-platform  three tenants through an upgrade and faults, on the test cluster; DURATION=$(DURATION) SEED=$(SEED)'
 	@echo 'make planted    off-by-ones in decoders that must be found: SANITIZE=address B=build/asan'
 	@echo 'make bare       run and test in bare Debian trees (root); SUITES="$(SUITES)" BARE_COMMANDS='
+	@echo 'make references writes docs/options.md and docs/metrics.md'
 	@echo 'make dist       a Debian package, the chart, a source archive and checksums, into $(B)/dist/'
 	@echo 'make install uninstall    PREFIX=$(PREFIX) DESTDIR='
 	@echo 'make clean      remove $(B)/'
@@ -56,6 +57,9 @@ run:
 
 crds:
 	@CC='$(CC)' python3 -B mk/crds.py
+.PHONY: references
+references: $(PROGRAMS)
+	@python3 -B mk/references.py $(B)
 
 IMAGES := $(patsubst %,$(B)/images/larder-%.tar,mounter node csi master operator)
 $(IMAGES): $(B)/images/%.tar: $(LIBEXEC)/% $(B)/bin/larder images/make.py images/oci.py
