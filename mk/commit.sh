@@ -1,6 +1,6 @@
 #!/bin/sh
 # commit.sh FILE - writes the C source that defines the commit of this tree. FILE keeps its time if the commit is the same.
-# A source archive has no .git, so `git archive` fills in the placeholder below. Any other copy gets an empty commit.
+# A source archive has no .git, so `git archive` and `make dist` fill in the placeholder below. Any other copy gets an empty commit.
 set -eu
 # shellcheck disable=SC2016
 commit='$Format:%H$'

@@ -42,11 +42,16 @@ dpkg-deb --root-owner-group --build "$root" "$dist" >/dev/null
 archive --file "$dist/larder-$version.tgz" --directory charts larder
 
 # In an unpacked source archive, the sources are everything but the build directory.
+sources=$work/larder-$version
+mkdir "$sources"
 if [ -e .git ]; then
 	git ls-files -z
 else
 	find . -samefile "$build" -prune -o ! -type d -printf '%P\0' | sort -z
-fi | archive --file "$dist/larder-$version-source.tar.gz" --transform "s,^,larder-$version/,S" --null --files-from -
+fi | xargs -0 cp --parents --no-dereference --preserve=mode --target-directory "$sources"
+# Programs that are built from the archive print its commit, as they do after `git archive`.
+[ ! -e .git ] || sed -i "s/[$]Format:%H[$]/$(git rev-parse HEAD)/" "$sources/mk/commit.sh"
+archive --file "$dist/larder-$version-source.tar.gz" --directory "$work" "larder-$version"
 
 cd "$dist"
 sha256sum larder* >SHA256SUMS

@@ -114,6 +114,8 @@ def test_the_archives_are_whole(folder):
         assert {"larder/Chart.yaml", "larder/templates/nodes.yaml", "larder/files/crds/datasets.yaml"} <= set(chart.getnames())
     run("tar", "-xf", next(DIST.glob("*-source.tar.gz")), "--strip-components=1", "-C", folder)
     run("make", "-j2", "build/libexec/larder/larder-keeper", "B=build", cwd=folder)
+    keeper = "libexec/larder/larder-keeper"
+    assert run(folder / "build" / keeper, "--version") == run(DIST.parent / keeper, "--version")
     files = run("dpkg-deb", "--contents", next(DIST.glob("*.deb")))
     assert all(name in files for name in ("man1/larder.1.gz", "man8/mount.larder.8.gz", "completions/larder", "bin/kubectl-larder"))
 
