@@ -359,10 +359,11 @@ def cluster():
                 shutil.copytree(one.run / "nodes" / node / "var/log/pods", kept / node)
 
 
-def test_a_day_of_a_platform(cluster, folder):
+def test_a_day_of_a_platform(folder, cluster):  # in this order, so that the pods end before their journals are deleted
     print(f"\nSEED={SEED}, {SECONDS} s; the pods' logs will be in {build_dir() / 'soak-platform'}")
     with contextlib.ExitStack() as stack:
         platform = Platform(cluster, folder, stack)
+        stack.callback(shutil.copytree, folder / "journal", build_dir() / "soak-platform-journal", dirs_exist_ok=True)
         platform.install_the_release()
         time.sleep(SECONDS / 30)
         platform.upgrade()
