@@ -79,6 +79,13 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 	(void)pthread_mutex_unlock(&h->lock);
 }
 
+void dataset_health_new_credentials(struct node_dataset *d, size_t source)
+{
+	(void)pthread_mutex_lock(&d->health.lock);
+	read_errors_supersede(&d->health.errors, (uint32_t)source);
+	(void)pthread_mutex_unlock(&d->health.lock);
+}
+
 struct source_observer dataset_health_observer(struct node_dataset *d, size_t source, bool for_listing)
 {
 	return (struct source_observer){.read_ended = on_read_ended,
@@ -113,6 +120,8 @@ static void add_read_error(const struct node_dataset *d, const struct read_error
 		outcome = " (it had changed in the store; a newer version is shown now)";
 	} else if (e->recovered) {
 		outcome = " (a later read succeeded)";
+	} else if (e->superseded) {
+		outcome = " (the credentials have changed since)";
 	} else {
 		add_failing(s, e);
 		outcome = stale && pinned ? " (it changed in the store, and spec.version is pinned)" : "";

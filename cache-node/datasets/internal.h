@@ -376,6 +376,8 @@ struct source_observer dataset_health_observer(struct node_dataset *d, size_t so
 
 /* Adds read errors and retries to a status. node_dataset.lock is held. */
 void dataset_health_report(struct node_dataset *d, Larder__V1__DatasetStatus *s);
+/* Stops reporting the reads of @source that were denied so far as failing. */
+void dataset_health_new_credentials(struct node_dataset *d, size_t source);
 
 /* ---- status.c ---- */
 

@@ -1,9 +1,11 @@
 #include "cache-node/datasets/read_errors.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "common/base/attr.h"
+#include "common/base/err.h"
 
 static const char *shortened(const char *key)
 {
@@ -28,7 +30,8 @@ struct read_error *read_errors_add(struct read_errors *log, uint32_t source, con
 	size_t at = find(log, source, shortened(key));
 
 	log->total++;
-	if (at == log->count || log->recent[at].code != code || log->recent[at].recovered) {
+	if (at == log->count || log->recent[at].code != code || log->recent[at].recovered ||
+	    log->recent[at].superseded) {
 		struct read_error *e = log->recent;
 		at = MIN(at, (size_t)READ_ERRORS_MAX - 1);
 		log->count = MAX(log->count, at + 1);
@@ -42,12 +45,27 @@ struct read_error *read_errors_add(struct read_errors *log, uint32_t source, con
 	return &log->recent[at];
 }
 
+static bool is_unreachable(const struct read_error *e, uint32_t source)
+{
+	return e->source == source && !e->recovered && (e->code == -ETIMEDOUT || e->code == -ERR_UNREACHABLE);
+}
+
 void read_errors_recover(struct read_errors *log, uint32_t source, const char *key)
 {
-	size_t at = find(log, source, shortened(key));
+	size_t at = find(log, source, shortened(key)), unreachable = 0;
 
-	if (at < log->count)
-		log->recent[at].recovered = true;
+	for (size_t i = 0; i < log->count; i++)
+		unreachable += is_unreachable(&log->recent[i], source);
+	for (size_t i = 0; i < log->count; i++)
+		if (i == at || (unreachable > 1 && is_unreachable(&log->recent[i], source)))
+			log->recent[i].recovered = true;
+}
+
+void read_errors_supersede(struct read_errors *log, uint32_t source)
+{
+	for (size_t i = 0; i < log->count; i++)
+		if (log->recent[i].source == source && log->recent[i].code == -EACCES)
+			log->recent[i].superseded = true;
 }
 
 void read_errors_expire(struct read_errors *log, int64_t now_ns)

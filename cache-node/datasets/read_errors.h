@@ -21,6 +21,7 @@ struct read_error {
 	int64_t first_ns, last_ns; /* since 1970 */
 	uint64_t version;          /* -ESTALE: the dataset's newest version at the last failure */
 	bool recovered;            /* a later read succeeded */
+	bool superseded;           /* access was denied to credentials that have been replaced since */
 };
 
 struct read_errors {
@@ -34,8 +35,12 @@ struct read_errors {
 struct read_error *read_errors_add(struct read_errors *log, uint32_t source, const char *key, int code,
 				   const char *message, int64_t now_ns);
 
-/* Records a successful read. */
+/* Records a successful read. It also ends an outage, which is several objects of @source that timed out or could not be
+ * reached: this node may never read those again. A single such object may be at fault itself, and stays. */
 void read_errors_recover(struct read_errors *log, uint32_t source, const char *key);
+
+/* Records that @source has new credentials. */
+void read_errors_supersede(struct read_errors *log, uint32_t source);
 
 /* Drops entries older than READ_ERRORS_KEEP_NS. */
 void read_errors_expire(struct read_errors *log, int64_t now_ns);

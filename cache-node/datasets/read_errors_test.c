@@ -9,6 +9,7 @@
 
 #include "cache-node/datasets/read_errors.h"
 #include "cache-node/datasets/resync.h"
+#include "common/base/err.h"
 #include "common/base/rng.h"
 
 static void the_log_keeps_one_entry_for_each_recent_key(void **state)
@@ -39,6 +40,38 @@ static void the_log_keeps_one_entry_for_each_recent_key(void **state)
 	assert_int_equal(log.total, 10000);
 }
 
+static void a_read_of_any_object_ends_an_outage(void **state)
+{
+	struct read_errors log = {.count = 0};
+
+	(void)read_errors_add(&log, 0, "a", -ETIMEDOUT, "cause", 0);
+	read_errors_recover(&log, 0, "other");
+	assert_false(log.recent[0].recovered);
+
+	(void)read_errors_add(&log, 0, "b", -ERR_UNREACHABLE, "cause", 0);
+	(void)read_errors_add(&log, 0, "denied", -EACCES, "cause", 0);
+	(void)read_errors_add(&log, 1, "a", -ETIMEDOUT, "cause", 0);
+	read_errors_recover(&log, 0, "other");
+	assert_false(log.recent[0].recovered || log.recent[1].recovered);
+	assert_true(log.recent[2].recovered && log.recent[3].recovered);
+}
+
+static void new_credentials_supersede_denials_until_the_next(void **state)
+{
+	struct read_errors log = {.count = 0};
+
+	(void)read_errors_add(&log, 0, "a", -EACCES, "old", 0);
+	(void)read_errors_add(&log, 0, "b", -ENOENT, "cause", 0);
+	(void)read_errors_add(&log, 1, "a", -EACCES, "cause", 0);
+	read_errors_supersede(&log, 0);
+	assert_false(log.recent[0].superseded || log.recent[1].superseded);
+	assert_true(log.recent[2].superseded);
+
+	const struct read_error *again = read_errors_add(&log, 0, "a", -EACCES, "new", 0);
+	assert_false(again->superseded);
+	assert_string_equal(again->message, "new");
+}
+
 /* How many syncs an hour of continuous stale reads causes. */
 static int syncs_in_an_hour(int64_t duration_ns, bool find_changes)
 {
@@ -62,6 +95,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_log_keeps_one_entry_for_each_recent_key),
+		cmocka_unit_test(a_read_of_any_object_ends_an_outage),
+		cmocka_unit_test(new_credentials_supersede_denials_until_the_next),
 		cmocka_unit_test(resyncs_are_rate_limited),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -60,7 +60,7 @@ static bool give_secret(struct datasets *all, const struct source_set *set, cons
 
 /* Gives a secret to the sources that use it: new ones are made, live ones sign with it from here on. datasets.lock is
  * held. */
-static void use_secret(struct datasets *all, const struct secret *secret)
+static void use_secret(struct datasets *all, const struct secret *secret, bool is_changed)
 {
 	list_for_each (l, &all->list) {
 		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
@@ -71,6 +71,9 @@ static void use_secret(struct datasets *all, const struct secret *secret)
 		/* Open files read from the sources of replaced specs: these sign anew as well. */
 		for (const struct source_set *set = d->set; set; set = set->older)
 			used |= give_secret(all, set, secret);
+		for (size_t i = 0; is_changed && d->set && i < d->set->spec->source_count; i++)
+			if (uses(d->set, i, secret))
+				dataset_health_new_credentials(d, i);
 		if (used && (!d->sources_ready || d->last_error))
 			sources_make(d); /* also asks for a sync: what failed may work now */
 		(void)pthread_mutex_unlock(&d->lock);
@@ -137,12 +140,13 @@ int datasets_put_credential(struct datasets *all, const Larder__V1__Credential *
 		told_secret_free(t);
 		return 0;
 	}
+	bool is_changed = !old || old->message->generation != message->generation;
 	if (old) {
 		list_remove(&old->link);
 		told_secret_free(old);
 	}
 	list_push_back(&all->secrets, &t->link);
-	use_secret(all, t->secret);
+	use_secret(all, t->secret, is_changed);
 	if (!all->loading)
 		saved_write(all);
 	(void)pthread_mutex_unlock(&all->lock);

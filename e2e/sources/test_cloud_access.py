@@ -88,8 +88,12 @@ def test_a_rotated_secret_is_used(serve, instance):
     valid[0] = "new"
     failed = instance.cli("sync", "data")
     assert "AuthenticationFailed" in failed.stdout + failed.stderr and "sig=" not in instance.output()
+    with pytest.raises(PermissionError):
+        (instance.mount / "a").read_bytes()
+    wait_for("the denial in the status", lambda: instance.json("status")["datasets"][0]["failing"])
     (instance.run / "files/000.yaml").write_text(new)
     wait_for("the new Secret", lambda: instance.cli("sync", "data").returncode == 0)
+    assert not instance.json("status")["datasets"][0]["failing"]  # although nobody has read that file again
     assert contents(instance) == store.objects
 
 
