@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/cpus.h"
 #include "common/base/quantity.h"
 #include "common/frame/resolve.h"
 #include "common/master/neighbours.h"
@@ -30,6 +31,13 @@ static int read_number(const char *value, unsigned least, unsigned most, uint64_
 {
 	return number_parse(value, most, ret) || *ret < least
 		       ? err_set(err, -EINVAL, "must be a whole number from %u to %u", least, most)
+		       : 0;
+}
+
+static int read_rate(const char *value, uint64_t *ret, struct err *err)
+{
+	return bytes_parse(value, ret) || *ret < 1000000 || *ret > UINT64_C(1) << 40
+		       ? err_set(err, -EINVAL, "must be bytes a second from 1M to 1Ti, such as 500Mi")
 		       : 0;
 }
 
@@ -115,6 +123,13 @@ int cache_options_set(struct cache_options *o, int id, const char *value, struct
 	case OPTION_REPAIR_DELAY:
 		r = read_number(value, 0, 86400, &n, err);
 		o->repair_delay_ns = (int64_t)n * NS_PER_S;
+		break;
+	case OPTION_HANDOVER_RATE:
+		r = read_rate(value, &o->handover_rate, err);
+		break;
+	case OPTION_CPUS:
+		r = read_number(value, 1, CPUS_MAX, &n, err);
+		o->cpus = (uint32_t)n;
 		break;
 	case OPTION_MASTERS_WAIT:
 		r = read_number(value, 5, 86400, &n, err);

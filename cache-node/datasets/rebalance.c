@@ -8,12 +8,14 @@
 #include "cache-node/datasets/internal.h"
 #include "cache-node/storage/sidecar.h"
 #include "common/base/clock.h"
+#include "common/base/cpus.h"
 #include "common/base/mem.h"
+#include "common/cache_options.h"
 
 #define TICK_NS         (500 * NS_PER_MS)
-#define RATE            (UINT64_C(128) << 20)    /* bytes a second that this node hands over or restores */
-#define BATCH           64                       /* offers at once ... */
-#define BATCH_BYTES     (2 * CACHE_STRIPE_BYTES) /* ... of at most about this size */
+#define RATE_LEAST      (UINT64_C(128) << 20) /* bytes a second that a node hands over or restores by default */
+#define RATE_PER_CPU    (UINT64_C(32) << 20)
+#define BATCH           64 /* offers at once */
 #define PULL_TIMEOUT_NS (120 * NS_PER_S)
 #define RETRY_MAX_NS    (3600 * NS_PER_S)
 #define RUNS_MAX        (CACHE_STRIPE_BYTES / SIDECAR_BLOCK_BYTES / 2) /* of cached blocks in one stripe */
@@ -34,6 +36,7 @@ struct pass {
 	uint64_t config;            /* of the version whose manifest is scanned */
 	struct peer_request listed; /* the file that this scan is at */
 	uint64_t listed_base;       /* and the offset of its object */
+	uint64_t rate;              /* bytes a second */
 	uint64_t batch_bytes;
 	size_t count;
 	struct peer_exchange offers[BATCH];
@@ -106,13 +109,14 @@ static void flush(struct pass *p)
 	}
 	p->count = p->batch_bytes = 0;
 	(void)atomic_fetch_add(&p->dataset->all->rebalancer.moved_bytes, moved);
-	sleep_ns((int64_t)(sent * NS_PER_S / RATE) - (clock_mono_ns() - began_ns));
+	sleep_ns((int64_t)(sent * NS_PER_S / p->rate) - (clock_mono_ns() - began_ns));
 }
 
 static void offer(struct pass *p, const struct peer_request *file, const struct runs *runs, uint32_t node,
 		  bool drop)
 {
-	if (p->count + runs->count > BATCH || p->batch_bytes >= BATCH_BYTES)
+	/* A batch is sent at once, and takes about a quarter of a second. */
+	if (p->count + runs->count > BATCH || p->batch_bytes >= p->rate / 4)
 		flush(p);
 	for (size_t n = 0; n < runs->count; n++) {
 		size_t i = p->count++;
@@ -335,6 +339,11 @@ static int scan_manifest(struct pass *p)
 	return r ? r : manifest_scan(m, 0, UINT64_MAX, visit_file, p);
 }
 
+static uint64_t handover_rate(const struct cache_options *o)
+{
+	return o && o->handover_rate ? o->handover_rate : MAX(cpus_available() * RATE_PER_CPU, RATE_LEAST);
+}
+
 static int run_pass(struct node_dataset *d, const struct ring *ring, bool moves, bool holds_any)
 {
 	struct rebalance_state *s = &d->rebalance;
@@ -348,6 +357,7 @@ static int run_pass(struct node_dataset *d, const struct ring *ring, bool moves,
 	p->state = s;
 	p->ring = ring;
 	p->moves = moves;
+	p->rate = handover_rate(d->all->config.options);
 	p->offers_all = !s->offered_all || is_draining(ring->members);
 	if (holds_any && ring->members->list->n_nodes > 1)
 		r = cache_walk(d->all->config.cache, d->number, moves ? INT64_MIN : s->replicated_ns,

@@ -37,6 +37,7 @@ static const char usage[] =
 	"  --retired-disk DIR      former cache directory; its written data moves to the first --disk (repeatable)\n"
 	"  --dram SIZE             size of an in-memory cache tier\n"
 	"  --memory SIZE           fetch buffers (default: 32Mi per CPU, at least 64Mi)\n"
+	"  --memory-limit SIZE     the default of --memory stays within a quarter of this\n"
 	"  --scrub-days N          verify cached data every N days; 0 disables (default: 7)\n"
 	"  --metrics ADDR:PORT     serve /metrics, /healthz and /readyz at this address\n"
 	"  --without=LIST          optimizations to disable, comma-separated:" SWITCH_WORDS "\n"
@@ -140,12 +141,15 @@ static int parse_chunks(struct node_config *c, const char *text)
 	return neighbour_address_check(text, &err) ? complain("chunks", text, err.text) : 0;
 }
 
-/* More CPUs receive more at once, so they get more buffers, within an eighth of the memory that is available. */
-static uint64_t default_memory(void)
+/* More CPUs receive more at once, so they get more buffers, within an eighth of the available memory and a quarter of the
+ * process's limit. Blocked reads may take twice the buffers, and the in-memory tier counts against the control group. */
+static uint64_t default_memory(const struct node_config *c)
 {
-	uint64_t by_cpus = MIN(cpus_available(), 128u) * (UINT64_C(32) << 20);
+	uint64_t by_cpus = MIN(cpus_available(), 256u) * (UINT64_C(32) << 20), group = meminfo_limit();
+	uint64_t limit = MIN(group - MIN(group, c->dram_bytes), c->memory_limit);
+	uint64_t available = meminfo_left(true), by_machine = available < group ? available / 8 : UINT64_MAX;
 
-	return MAX(MIN(by_cpus, meminfo_left(true) / 8), MEMORY_DEFAULT);
+	return MAX(MIN(MIN(by_cpus, by_machine), limit / 4), MEMORY_DEFAULT);
 }
 
 static int parse_cache_option(struct node_config *c, int option, const char *value)
@@ -219,6 +223,8 @@ static int parse_option(struct node_config *c, int option, char *value)
 		return parse_size("dram", value, 0, &c->dram_bytes);
 	case 'M':
 		return parse_size("memory", value, MEMORY_LEAST, &c->memory_bytes);
+	case 'W':
+		return parse_size("memory-limit", value, MEMORY_LEAST, &c->memory_limit);
 	case 'S':
 		return parse_days(c, value);
 	case 'x':
@@ -255,37 +261,24 @@ static int parse_option(struct node_config *c, int option, char *value)
 int node_config_parse(int argc, char **argv, struct node_config *ret)
 {
 	static const struct option_spec options[] = {
-		{'m', 0, "mounter", "SOCKET", NULL},
-		{'k', 0, "keeper", "SOCKET", NULL},
-		{'s', 0, "state", "DIR", NULL},
-		{'l', 0, "listen", "ADDRESS", NULL},
-		{'d', 0, "disk", "DIR:SIZE", NULL},
-		{'D', 0, "dram", "SIZE", NULL},
-		{'M', 0, "memory", "SIZE", NULL},
-		{'S', 0, "scrub-days", "N", NULL},
-		{'x', 0, "metrics", "ADDR:PORT", NULL},
-		{'w', 0, "without", "LIST", NULL},
-		{'u', 0, "run-as", "UID", NULL},
-		{'F', 0, "succeed", "PID", NULL},
-		{'f', 0, "log-format", "text|json", NULL},
-		{'R', 0, "drained", NULL, NULL},
-		{'L', 0, "log-level", "LEVEL", NULL},
-		{'h', 0, "help", NULL, NULL},
-		{'a', 0, "masters", "LIST", NULL},
-		{'i', 0, "identity", "DIR", NULL},
-		{'c', 0, "certify", "LIST", NULL},
-		{'t', 0, "token", "FILE", NULL},
-		{'v', 0, "version", NULL, NULL},
-		{'C', 0, "capabilities", NULL, NULL},
-		{'n', 0, "chunks", "ADDR:PORT", NULL},
-		{'K', 0, "kube-node", "NAME", NULL},
-		{'T', 0, "trust", "FILE", NULL},
-		{'r', 0, "retired-disk", "DIR", NULL},
-		CACHE_OPTION_SPECS,
+		{'m', 0, "mounter", "SOCKET", NULL},   {'k', 0, "keeper", "SOCKET", NULL},
+		{'s', 0, "state", "DIR", NULL},        {'l', 0, "listen", "ADDRESS", NULL},
+		{'d', 0, "disk", "DIR:SIZE", NULL},    {'D', 0, "dram", "SIZE", NULL},
+		{'M', 0, "memory", "SIZE", NULL},      {'W', 0, "memory-limit", "SIZE", NULL},
+		{'S', 0, "scrub-days", "N", NULL},     {'x', 0, "metrics", "ADDR:PORT", NULL},
+		{'w', 0, "without", "LIST", NULL},     {'u', 0, "run-as", "UID", NULL},
+		{'F', 0, "succeed", "PID", NULL},      {'f', 0, "log-format", "text|json", NULL},
+		{'R', 0, "drained", NULL, NULL},       {'L', 0, "log-level", "LEVEL", NULL},
+		{'h', 0, "help", NULL, NULL},          {'a', 0, "masters", "LIST", NULL},
+		{'i', 0, "identity", "DIR", NULL},     {'c', 0, "certify", "LIST", NULL},
+		{'t', 0, "token", "FILE", NULL},       {'v', 0, "version", NULL, NULL},
+		{'C', 0, "capabilities", NULL, NULL},  {'n', 0, "chunks", "ADDR:PORT", NULL},
+		{'K', 0, "kube-node", "NAME", NULL},   {'T', 0, "trust", "FILE", NULL},
+		{'r', 0, "retired-disk", "DIR", NULL}, CACHE_OPTION_SPECS,
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
 
-	*ret = (struct node_config){.memory_bytes = default_memory(),
+	*ret = (struct node_config){.memory_limit = UINT64_MAX,
 				    .cache = cache_options_default(),
 				    .scrub_days = SCRUB_DAYS_DEFAULT,
 				    .uid = RUN_AS_DEFAULT,
@@ -299,6 +292,9 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		if (parse_option(ret, c, args.value))
 			return 2;
 	}
+	cpus_override(ret->cache.cpus);
+	if (!ret->memory_bytes)
+		ret->memory_bytes = default_memory(ret);
 	if (!args.operand_count && ret->mounter && ret->state && ret->address_count && ret->masters[0] &&
 	    ret->identity && !ret->token == !ret->desks[0])
 		return 0;

@@ -50,6 +50,7 @@ struct node_config {
 	size_t retired_count;
 	uint64_t dram_bytes;   /* 0: no DRAM tier */
 	uint64_t memory_bytes; /* buffers for fetches */
+	uint64_t memory_limit; /* for the process, without the in-memory tier; UINT64_MAX: not given */
 	uint32_t scrub_days;   /* in which everything on the tiers is verified; 0: never */
 	uint32_t without;      /* enum node_without */
 	uid_t uid;             /* who serves when started as root */

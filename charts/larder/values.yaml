@@ -68,12 +68,12 @@ node:
   # Size of the in-memory cache tier, which survives pod restarts. "0Mi" disables it.
   # = @size
   dram: "0Mi"
-  # Memory for the process and its page cache. The pod's memory limit is this plus `dram`.
+  # Memory limit for the process and its page cache. The pod's limit is this plus `dram`. Only the request is reserved.
   # = @size
-  memory: "1Gi"
-  # The part of `memory` that buffers downloads.
-  # = @size
-  buffers: "64Mi"
+  memory: "4Gi"
+  # The part of `memory` that buffers downloads. "auto" is 32Mi per CPU, within a quarter of `memory`, and requests 64Mi.
+  # = {"type": "string", "pattern": "^(auto|[0-9]+([.][0-9]+)?[MGT]i?)$"}
+  buffers: "auto"
   # CPU request. There is no CPU limit, because throttling would stall readers.
   # = {"type": ["string", "number"]}
   cpu: "100m"
@@ -181,6 +181,9 @@ peerCache:
   # Seconds to wait for a lost node before its data is restored on the others.
   # = {"minimum": 0, "maximum": 86400}
   repairDelay: 300
+  # Bytes a second at which a node hands over or restores cached data. "auto" is 32Mi per CPU, at least 128Mi.
+  # = {"type": "string", "pattern": "^(auto|[0-9]+([.][0-9]+)?[MGT]i?)$"}
+  handoverRate: "auto"
 
 mounter:
   # Resource requests and limits of larder-mounter, the only privileged pod.

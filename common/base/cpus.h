@@ -1,16 +1,18 @@
 /*
- * cpus - how many CPUs this process may run on, for sizing thread pools.
+ * cpus - how many CPUs this process may run on, for sizing thread pools and sharding locks.
  */
 #ifndef COMMON_BASE_CPUS_H
 #define COMMON_BASE_CPUS_H
 
-#include <sched.h>
+#define CPUS_MAX 1024u
 
-static inline unsigned cpus_available(void)
-{
-	cpu_set_t set;
+/* The CPUs in the affinity mask, unless cpus_override() set another number. */
+unsigned cpus_available(void);
 
-	return sched_getaffinity(0, sizeof set, &set) == 0 ? (unsigned)CPU_COUNT(&set) : CPU_SETSIZE;
-}
+/* Makes cpus_available() return @count, or with 0 the real number. Call it before any thread pool starts. */
+void cpus_override(unsigned count);
+
+/* A number that is fixed for the calling thread, to choose a shard with. Threads are numbered in the order of their first call. */
+unsigned thread_number(void);
 
 #endif

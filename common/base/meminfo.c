@@ -24,7 +24,7 @@ static uint64_t read_number(const char *path)
 
 /* By the group's place in the one hierarchy of version 2, and in that of memory of version 1. Each line of the table is
  * ID:CONTROLLERS:PATH. */
-static uint64_t group_limit(void)
+uint64_t meminfo_limit(void)
 {
 	CLEANUP(free_str) char *text = NULL;
 	char path[PATH_MAX], *rest;
@@ -57,5 +57,5 @@ uint64_t meminfo_left(bool could)
 		return 0;
 	const char *at = strstr(text, name);
 	uint64_t left = at ? strtoull(at + strlen(name), NULL, 10) * 1024 : 0;
-	return MIN(left, group_limit());
+	return MIN(left, meminfo_limit());
 }

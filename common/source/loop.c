@@ -1,8 +1,8 @@
 /* The threads that sources run on. */
 #include <errno.h>
-#include <sched.h>
 #include <stdio.h>
 
+#include "common/base/cpus.h"
 #include "common/base/mem.h"
 #include "common/source/kind.h"
 
@@ -10,9 +10,7 @@ enum { LOOP_NAME_MAX = 8, THREADS_MAX = 32, SMALL_MACHINE_CORES = 4 };
 
 uint32_t source_loop_default_threads(void)
 {
-	cpu_set_t set;
-	/* The call fails only on a machine with more cores than the set holds. */
-	int cores = sched_getaffinity(0, sizeof set, &set) == 0 ? CPU_COUNT(&set) : CPU_SETSIZE;
+	int cores = (int)cpus_available();
 
 	if (cores <= SMALL_MACHINE_CORES)
 		return (uint32_t)cores;

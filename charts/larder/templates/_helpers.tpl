@@ -134,6 +134,11 @@ ports:
 {{ div (mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[MGT]i?$" .)) | int64) 1048576 }}
 {{- end }}
 
+{{/* POOL: the mebibytes of buffers that its nodes request. */}}
+{{- define "larder.buffers" -}}
+{{ include "larder.mebibytes" (eq .buffers "auto" | ternary "64Mi" .buffers) }}
+{{- end }}
+
 {{/* (list ROOT ACCOUNT KIND RULES [ANNOTATIONS]): a Role or ClusterRole of that account, and its binding. */}}
 {{- define "larder.rights" -}}
 {{- $root := index . 0 }}{{ $account := index . 1 }}{{ $kind := index . 2 -}}

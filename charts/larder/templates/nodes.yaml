@@ -14,7 +14,7 @@ Only the mounter sees mounts: a copy of one in another pod would keep it alive.
 {{- /* When a node changes pool, anti-affinity keeps its new pods waiting until the old ones are gone. */}}
 {{- range $node := include "larder.pools" . | fromJsonArray }}
 {{- $dram := include "larder.mebibytes" $node.dram | int }}
-{{- $buffers := include "larder.mebibytes" $node.buffers | int }}
+{{- $buffers := include "larder.buffers" $node | int }}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -127,6 +127,9 @@ kind: DaemonSet
             - --kube-node=$(NODE_NAME)
             - --peer-timeout={{ dig "timeout" 1 $peers | int }}
             - --repair-delay={{ dig "repairDelay" 300 $peers | int }}
+            {{- if ne (dig "handoverRate" "auto" $peers) "auto" }}
+            - --handover-rate={{ include "larder.mebibytes" $peers.handoverRate }}Mi
+            {{- end }}
             {{- if $peers.plaintext }}
             - --peer-plaintext
             {{- end }}
@@ -155,7 +158,11 @@ kind: DaemonSet
             - {{ print "--writable-file-root=" . | quote }}
             {{- end }}
             - --keep-free={{ dig "keepFree" 20 $node | int }}
+            {{- if eq $node.buffers "auto" }}
+            - --memory-limit={{ include "larder.mebibytes" $node.memory }}Mi
+            {{- else }}
             - --memory={{ $buffers }}Mi
+            {{- end }}
             {{- range $node.disks }}
             - {{ printf "--disk=%s:%sMi" .path (include "larder.mebibytes" .size) | quote }}
             {{- end }}

@@ -5,7 +5,7 @@
 {{- if not (or $pool.disks (include "larder.mebibytes" $pool.dram | int)) }}
 {{- fail (printf "a node needs a cache tier: set %s.disks or %s.dram" $key $key) }}
 {{- end }}
-{{- $least := add 128 (include "larder.mebibytes" $pool.buffers) }}
+{{- $least := add 128 (include "larder.buffers" $pool) }}
 {{- if lt (include "larder.mebibytes" $pool.memory | int64) $least }}
 {{- fail (printf "%s.memory is %s but must be at least %dMi (%s.buffers plus 128Mi)" $key $pool.memory $least $key) }}
 {{- end }}
