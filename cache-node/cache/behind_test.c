@@ -109,7 +109,7 @@ static void load_behind(struct rig *rig, size_t writer)
 	struct cache_object *o = NULL;
 	rig->cache->scheduler->turn_ns = INT64_MAX;
 	atomic_store(&rig->cache->scheduler->unwritten, rig->cache->scheduler->pool.used_max * SEGMENT_BYTES);
-	for (uint64_t i = 0; !o || cache_writer_number(o) != writer; i++) {
+	for (uint64_t i = 0; !o || disk_writer(o, 0)->number != writer; i++) {
 		cache_put(o);
 		o = rig_get(rig, rig_name("fast", i), 12 * MB);
 	}

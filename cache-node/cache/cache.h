@@ -382,6 +382,7 @@ struct cache_stats {
 	uint64_t left[CACHE_CAUSES];        /* objects that left a tier, by enum cache_cause */
 	uint64_t uring;                     /* 1: the kernel writes files by io_uring */
 	uint64_t buffers_used, buffers_max; /* bytes */
+	uint64_t read_ahead_max;            /* of those, the bytes that read-ahead and loads may take */
 	struct cache_histogram read_latency, fill_latency;
 };
 /* What the whole cache did and holds. Counters are read one by one, without a stop. */

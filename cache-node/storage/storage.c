@@ -7,8 +7,11 @@
 #include <sys/resource.h>
 
 #include "cache-node/storage/residency.h"
+#include "common/base/cpus.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+
+#define TRAILER_BYTES 4096u /* behind a scratch buffer; its first byte is the number of the shard */
 
 /* Three eighths of what this process may have beside those of its @tiers: with connections and mounts it holds less than half,
  * also while much is open. */
@@ -25,8 +28,12 @@ int storage_init(struct storage *s, const struct cache_tier_config *tiers, size_
 {
 	uint64_t reservable = 0; /* floors beyond the low watermarks would leave nothing to evict */
 
-	(void)pthread_mutex_init(&s->scratch_lock, NULL);
-	s->scratch = pool_of(SCRATCH_BYTES, SIZE_MAX); /* one for each thread that reads */
+	s->scratch_shards = MIN(MAX(cpus_available() / 2, 1u), SCRATCH_SHARDS_MAX);
+	for (unsigned i = 0; i < s->scratch_shards; i++) {
+		(void)pthread_mutex_init(&s->scratch[i].lock, NULL);
+		s->scratch[i].pool =
+			pool_of(SCRATCH_BYTES + TRAILER_BYTES, SIZE_MAX); /* one for each thread that reads */
+	}
 	memcpy(s->boot, boot, sizeof s->boot);
 	s->has_cachestat = residency_has_cachestat();
 	s->descriptors.max = descriptors_max(count);
@@ -49,12 +56,14 @@ int storage_init(struct storage *s, const struct cache_tier_config *tiers, size_
 
 void storage_done(struct storage *s)
 {
-	pool_done(&s->scratch);
+	for (unsigned i = 0; i < s->scratch_shards; i++) {
+		pool_done(&s->scratch[i].pool);
+		(void)pthread_mutex_destroy(&s->scratch[i].lock);
+	}
 	for (size_t i = 0; i < s->tier_count; i++)
 		tier_done(&s->tiers[i]);
 	s->tiers = mem_free(s->tiers);
 	shares_done(&s->shares);
-	(void)pthread_mutex_destroy(&s->scratch_lock);
 }
 
 bool storage_is_suspect(const struct storage *s)
@@ -67,19 +76,33 @@ bool storage_is_suspect(const struct storage *s)
 
 uint8_t *storage_scratch_take(struct storage *s, bool *ret_first)
 {
-	LOCK_GUARD(&s->scratch_lock);
-	*ret_first = s->scratch.used == 0 && s->scratch.warm == 0;
-	return pool_take(&s->scratch, s->scratch.used_max);
+	unsigned number = thread_number() % s->scratch_shards;
+	struct scratch_shard *shard = &s->scratch[number];
+
+	LOCK_GUARD(&shard->lock);
+	*ret_first = shard->pool.used == 0 && shard->pool.warm == 0;
+	uint8_t *buf = pool_take(&shard->pool, SIZE_MAX);
+	if (buf)
+		buf[SCRATCH_BYTES] = (uint8_t)number;
+	return buf;
 }
 
 void storage_scratch_give(struct storage *s, uint8_t *buf)
 {
-	LOCK_GUARD(&s->scratch_lock);
-	pool_give(&s->scratch, buf);
+	CHECK(buf[SCRATCH_BYTES] < s->scratch_shards);
+	struct scratch_shard *shard = &s->scratch[buf[SCRATCH_BYTES]];
+
+	LOCK_GUARD(&shard->lock);
+	pool_give(&shard->pool, buf);
 }
 
 bool storage_trim(struct storage *s)
 {
-	LOCK_GUARD(&s->scratch_lock);
-	return pool_trim(&s->scratch);
+	bool remain = false;
+
+	for (unsigned i = 0; i < s->scratch_shards; i++) {
+		LOCK_GUARD(&s->scratch[i].lock);
+		remain |= pool_trim(&s->scratch[i].pool);
+	}
+	return remain;
 }

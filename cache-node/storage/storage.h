@@ -15,15 +15,23 @@
 #define READ_MAX      (1u << 20)
 #define SCRATCH_BYTES (READ_MAX + 2 * SIDECAR_BLOCK_BYTES) /* a read, widened to whole blocks */
 
+#define SCRATCH_SHARDS_MAX 32u
+
+/* The read buffers of some threads. */
+struct scratch_shard {
+	pthread_mutex_t lock; /* a leaf */
+	struct pool pool;
+};
+
 struct storage {
 	struct tier *tiers;
 	size_t tier_count;
 	struct descriptors descriptors;
 	struct shares shares;
 	uint8_t boot[SIDECAR_BOOT_BYTES];
-	bool has_cachestat;           /* see residency.h */
-	pthread_mutex_t scratch_lock; /* a leaf */
-	struct pool scratch;
+	bool has_cachestat; /* see residency.h */
+	struct scratch_shard scratch[SCRATCH_SHARDS_MAX];
+	unsigned scratch_shards; /* that are used */
 };
 
 /* Initializes zeroed @s and its tiers, without opening their directories. 0 or -errno with a message; call storage_done() in

@@ -51,12 +51,13 @@ struct tier {
 	atomic_uint_fast64_t due;   /* that objects which are being filled will take, too */
 	atomic_uint_fast64_t
 		wanted; /* room that a load waits for (reservation.h); 0: none does, or eviction just looked for it */
-	atomic_uint_fast64_t reserved; /* of due, what loads were promised */
-	atomic_uint reservations;      /* loads that have their place here */
-	atomic_bool pressure;          /* a write found it full */
-	bool crowded;                  /* mover.lock: the mover is to make room here */
-	atomic_bool stuck;             /* eviction found nothing more that may go */
-	atomic_uint_fast64_t objects;  /* of which so many objects */
+	atomic_uint_fast64_t unwritten; /* bytes of buffers that are queued for it */
+	atomic_uint_fast64_t reserved;  /* of due, what loads were promised */
+	atomic_uint reservations;       /* loads that have their place here */
+	atomic_bool pressure;           /* a write found it full */
+	bool crowded;                   /* mover.lock: the mover is to make room here */
+	atomic_bool stuck;              /* eviction found nothing more that may go */
+	atomic_uint_fast64_t objects;   /* of which so many objects */
 	atomic_uint_fast64_t sealed, evicted, evicted_bytes;
 	struct lingerer *lingerers; /* linger.h; owned; lingerers_lock */
 	size_t lingerer_count;      /* lingerers_lock */

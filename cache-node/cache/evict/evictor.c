@@ -19,10 +19,27 @@
 #define VICTIM_TURNS 64       /* objects looked at under one lock */
 #define POLL_NS      NS_PER_S /* between checks of free space, and of evicted files that are still open */
 
+#define TIER_THREADS_MAX 32 /* threads; more tiers than this take turns */
+
+/* The eviction of one tier among several, which runs beside the others so that a slow disk delays none of them. */
+struct tier_eviction {
+	struct work_item job;
+	struct cache *cache;
+	size_t tier;
+	bool queued; /* evictor.lock: the job waits or runs */
+	bool again;  /* evictor.lock: the tier needed room meanwhile */
+};
+
 struct evictor {
 	pthread_mutex_t lock;
 	pthread_cond_t wake, rests;
 	bool poked, stop, idle; /* guarded by lock */
+	bool asked,
+		was_asked; /* evictor_wake() was called: since this round began, and before it; guarded by lock */
+	size_t evicting_tiers; /* jobs that are queued; guarded by lock */
+	struct tier_eviction
+		*tiers; /* one for each tier, while the threads run; NULL: there is only one tier */
+	struct workqueue tier_threads;
 	bool runs;
 	pthread_t thread;
 	atomic_bool ttls_changed; /* look for expired objects at once */
@@ -60,8 +77,7 @@ uint64_t evictor_drop_indexed(struct cache *c, uint64_t key, size_t tier, enum c
 {
 	ASSERT_LOCKED(&c->table->lock);
 	struct index_entry e;
-	while (c->table->evicting)
-		(void)pthread_cond_wait(&c->table->evicted, &c->table->lock);
+	struct evicting mark;
 	const struct index_entry *found =
 		index_find_key(&c->table->index, key); /* it may be gone, or in use */
 	if (!found || found->tier != tier || cache_find_key(c, key))
@@ -69,8 +85,7 @@ uint64_t evictor_drop_indexed(struct cache *c, uint64_t key, size_t tier, enum c
 	e = *found;
 	(void)index_take(&c->table->index, &e.id, NULL);
 	ledger_remove_indexed(c, &e);
-	c->table->evicting = true;
-	c->table->evicting_id = e.id;
+	table_evicting_begin(c, &mark, &e.id);
 	(void)pthread_mutex_unlock(&c->table->lock);
 	struct tier *t = &c->storage.tiers[tier];
 	struct cache_departure d = ledger_describe_indexed(c, &e);
@@ -87,8 +102,7 @@ uint64_t evictor_drop_indexed(struct cache *c, uint64_t key, size_t tier, enum c
 		evictor_wake(c); /* it looks when that ends */
 	*ret = d;
 	(void)pthread_mutex_lock(&c->table->lock);
-	c->table->evicting = false;
-	(void)pthread_cond_broadcast(&c->table->evicted);
+	table_evicting_end(c, &mark);
 	return e.bytes;
 }
 
@@ -133,6 +147,47 @@ static void evict_tier(struct cache *c, size_t tier)
 			(void)pthread_mutex_unlock(&c->table->lock);
 	}
 	tier_relieved(t, r == -ENOENT);
+}
+
+static void run_tier_eviction(struct work_item *job)
+{
+	struct tier_eviction *e = LIST_ENTRY(job, struct tier_eviction, job);
+	struct evictor *evictor = e->cache->evictor;
+
+	evict_tier(e->cache, e->tier);
+	LOCK_GUARD(&evictor->lock);
+	e->queued = false;
+	evictor->evicting_tiers--;
+	/* Not after every run: a tier whose objects are all in use would keep both threads busy. */
+	if (e->again || tier_journal_is_due(&e->cache->storage.tiers[e->tier])) {
+		evictor->poked = true;
+		evictor->idle = false;
+		(void)pthread_cond_signal(&evictor->wake);
+	}
+	e->again = false;
+	(void)pthread_cond_broadcast(&evictor->rests);
+}
+
+/* Evicts from a tier, on a thread of its own if there are several. */
+static void start_tier_eviction(struct cache *c, size_t tier)
+{
+	struct evictor *evictor = c->evictor;
+	const struct tier *t = &c->storage.tiers[tier];
+
+	if (!evictor->tiers) {
+		evict_tier(c, tier);
+		return;
+	}
+	if (!atomic_load(&t->pressure) && !atomic_load(&t->wanted) && !tier_is_high(t))
+		return;
+	struct tier_eviction *e = &evictor->tiers[tier];
+	LOCK_GUARD(&evictor->lock);
+	e->again |= e->queued && (evictor->was_asked || evictor->asked);
+	if (e->queued)
+		return;
+	e->queued = true;
+	evictor->evicting_tiers++;
+	workqueue_add(&evictor->tier_threads, &e->job);
 }
 
 /* Who is over a quota gives of its own. */
@@ -188,7 +243,7 @@ void evictor_make_room(struct cache *c)
 		linger_look(&c->storage.tiers[i]);
 	evict_shares(c);
 	for (size_t i = 0; i < c->storage.tier_count; i++)
-		evict_tier(c, i);
+		start_tier_eviction(c, i);
 	evict_surplus(c);
 }
 
@@ -215,7 +270,8 @@ static void *run(void *arg)
 	restore_run(c);
 	(void)pthread_mutex_lock(&c->evictor->lock);
 	while (!c->evictor->stop) {
-		c->evictor->poked = false;
+		c->evictor->was_asked = c->evictor->asked;
+		c->evictor->poked = c->evictor->asked = false;
 		(void)pthread_mutex_unlock(&c->evictor->lock);
 		restore_look(c);
 		fit_tiers(c);
@@ -238,7 +294,7 @@ static void *run(void *arg)
 void evictor_wake(struct cache *c)
 {
 	(void)pthread_mutex_lock(&c->evictor->lock);
-	c->evictor->poked = true;
+	c->evictor->poked = c->evictor->asked = true;
 	c->evictor->idle = false;
 	(void)pthread_cond_signal(&c->evictor->wake);
 	(void)pthread_mutex_unlock(&c->evictor->lock);
@@ -247,16 +303,33 @@ void evictor_wake(struct cache *c)
 void cache_settle(struct cache *c)
 {
 	(void)pthread_mutex_lock(&c->evictor->lock);
-	while (!c->evictor->idle)
+	while (!c->evictor->idle || c->evictor->evicting_tiers)
 		(void)pthread_cond_wait(&c->evictor->rests, &c->evictor->lock);
 	(void)pthread_mutex_unlock(&c->evictor->lock);
+}
+
+static int tier_threads_start(struct cache *c)
+{
+	size_t count = c->storage.tier_count;
+	struct tier_eviction *tiers = mem_calloc(count, sizeof *tiers);
+	int r = tiers ? workqueue_init(&c->evictor->tier_threads, (int)MIN(count, TIER_THREADS_MAX),
+				       "cache-evictor")
+		      : -ENOMEM;
+
+	for (size_t i = 0; !r && i < count; i++)
+		tiers[i] = (struct tier_eviction){.job = {.run = run_tier_eviction}, .cache = c, .tier = i};
+	c->evictor->tiers = r ? mem_free(tiers) : tiers;
+	return r;
 }
 
 int evictor_start(struct cache *c)
 {
 	for (size_t i = 0; i < c->storage.tier_count; i++) /* before anybody can add to them */
 		linger_find(&c->storage.tiers[i]);
-	int r = pthread_create(&c->evictor->thread, NULL, run, c);
+	int r = c->storage.tier_count > 1 ? tier_threads_start(c) : 0;
+	if (r)
+		return r;
+	r = pthread_create(&c->evictor->thread, NULL, run, c);
 	c->evictor->runs = r == 0;
 	if (c->evictor->runs)
 		(void)pthread_setname_np(c->evictor->thread, "cache-evictor"); /* a name is a courtesy */
@@ -265,14 +338,18 @@ int evictor_start(struct cache *c)
 
 void evictor_stop(struct cache *c)
 {
-	if (!c->evictor || !c->evictor->runs)
+	if (!c->evictor)
 		return;
 	(void)pthread_mutex_lock(&c->evictor->lock);
 	c->evictor->stop = true;
 	(void)pthread_cond_signal(&c->evictor->wake);
 	(void)pthread_mutex_unlock(&c->evictor->lock);
-	(void)pthread_join(c->evictor->thread, NULL);
+	if (c->evictor->runs)
+		(void)pthread_join(c->evictor->thread, NULL);
 	c->evictor->runs = false;
+	if (c->evictor->tiers)
+		workqueue_done(&c->evictor->tier_threads);
+	c->evictor->tiers = mem_free(c->evictor->tiers);
 }
 
 void evictor_limits_changed(struct cache *c)

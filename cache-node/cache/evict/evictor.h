@@ -1,5 +1,6 @@
 /*
  * evictor - the thread that accounts for what an earlier process left on the tiers, and then frees space when it is woken.
+ * With several tiers, each one is evicted by another thread.
  */
 #ifndef CACHE_NODE_CACHE_EVICT_EVICTOR_H
 #define CACHE_NODE_CACHE_EVICT_EVICTOR_H
@@ -24,7 +25,7 @@ void evictor_wait_restored(struct cache *c);
 /* Ends that wait. */
 void evictor_restored(struct cache *c);
 
-/* Evicts what has to go now. The evictor's thread alone. */
+/* Evicts what has to go now, or starts that for each of several tiers. The evictor's thread alone. */
 void evictor_make_room(struct cache *c);
 /* The victim @key of a tier goes. The bytes that it set free. Under table.lock, which it lets go. */
 uint64_t evictor_evict_unlock(struct cache *c, size_t tier, uint64_t key, enum cache_cause cause);

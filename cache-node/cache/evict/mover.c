@@ -134,16 +134,13 @@ static bool is_same(struct cache *c, const struct move *m)
 }
 
 /* The entry that the copy takes the place of, out of the index; cache_get() of the object waits until put_back(). */
-static bool take_out(struct cache *c, const struct move *m, struct index_entry *ret)
+static bool take_out(struct cache *c, const struct move *m, struct evicting *mark, struct index_entry *ret)
 {
 	(void)pthread_mutex_lock(&c->table->lock);
-	while (c->table->evicting)
-		(void)pthread_cond_wait(&c->table->evicted, &c->table->lock);
 	bool good = is_same(c, m) && index_take(&c->table->index, &m->id, ret);
 	if (good) {
 		ledger_remove_indexed(c, ret);
-		c->table->evicting = true;
-		c->table->evicting_id = m->id;
+		table_evicting_begin(c, mark, &m->id);
 	}
 	(void)pthread_mutex_unlock(&c->table->lock);
 	return good;
@@ -155,15 +152,14 @@ static void leave(struct tier *t, const struct index_entry *e)
 	tier_left(t, e->share, true);
 }
 
-static void put_back(struct cache *c, const struct index_entry *e)
+static void put_back(struct cache *c, struct evicting *mark, const struct index_entry *e)
 {
 	(void)pthread_mutex_lock(&c->table->lock);
 	if (index_put(&c->table->index, e) == 0)
 		ledger_restore_indexed(c, e);
 	else /* what cannot be accounted for is not kept */
 		leave(&c->storage.tiers[e->tier], e);
-	c->table->evicting = false;
-	(void)pthread_cond_broadcast(&c->table->evicted);
+	table_evicting_end(c, mark);
 	(void)pthread_mutex_unlock(&c->table->lock);
 }
 
@@ -172,7 +168,8 @@ static bool swap_indexed(struct cache *c, const struct move *m)
 {
 	struct tier *to = &c->storage.tiers[m->to];
 	struct index_entry e;
-	if (!take_out(c, m, &e)) {
+	struct evicting mark;
+	if (!take_out(c, m, &mark, &e)) {
 		tier_drop_copy(to, &m->id, m->share, m->charged);
 		return false;
 	}
@@ -182,7 +179,7 @@ static bool swap_indexed(struct cache *c, const struct move *m)
 		e.tier = (uint16_t)m->to;
 		e.bytes = m->charged;
 	}
-	put_back(c, &e);
+	put_back(c, &mark, &e);
 	return good;
 }
 

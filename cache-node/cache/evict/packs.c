@@ -149,7 +149,7 @@ static void forget(struct look *l, const struct packed *p)
 static bool waited_for(struct cache *c, const struct hash256 *id)
 {
 	struct cache_object *o = cache_find(c, id);
-	if (!o && c->table->evicting && hash256_compare(&c->table->evicting_id, id) == 0) {
+	if (!o && table_is_evicting(c, id)) {
 		(void)pthread_cond_wait(&c->table->evicted, &c->table->lock);
 		return true;
 	}

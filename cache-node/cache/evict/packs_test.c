@@ -288,7 +288,7 @@ static void a_lost_record_does_not_hide_an_unknown_one_of_its_size(void **state)
 	cache_settle(rig->cache);
 	fill(rig, 1);
 	struct cache_object *o = get(rig, 0);
-	append_unnoted(t, 2 * cache_writer_number(o) + 1, &(struct hash256){{1}});
+	append_unnoted(t, 2 * disk_writer(o, 0)->number + 1, &(struct hash256){{1}});
 	pack_release(t, o->body->place, o->body->record_bytes);
 	cache_put(o);
 	reopen(rig);
@@ -450,8 +450,8 @@ static void where_the_disk_does_not_keep_up_packs_go_through_the_page_cache(void
 static void a_load_of_small_objects_does_not_wait_for_their_batch_to_fill(void **state)
 {
 	struct rig *rig = *state;
-	for (size_t i = 0; i < WRITERS; i++) /* who waited would do so for ever */
-		rig->cache->scheduler->packings[i].written_ns = INT64_MAX / 2;
+	for (size_t i = 0; i < PACK_WRITERS; i++) /* who waited would do so for ever */
+		disk_of(rig->cache, 0)->writers[i].packing.written_ns = INT64_MAX / 2;
 	fill(rig, 1);
 }
 
@@ -464,7 +464,7 @@ static void tiny_objects_take_little_more_than_their_size(void **state)
 		assert_int_equal(rig_load(o), 0);
 		cache_put(o);
 	}
-	assert_in_range(packs_of(rig).bytes, N * PACK_BLOCK, (N + WRITERS) * PACK_BLOCK);
+	assert_in_range(packs_of(rig).bytes, N * PACK_BLOCK, (N + PACK_WRITERS) * PACK_BLOCK);
 }
 
 static void blocks_are_charged_until_their_last_record_leaves(void **state)

@@ -38,7 +38,7 @@ static void verify_run(struct work_item *job)
 	int r = atomic_load(&c->quit) ? -ECANCELED : verify(o, b, o->verified, end);
 	o->verified = end;
 	if (r == 0 && end < b->blocks) {
-		workqueue_add(&c->scheduler->sealers, job);
+		seal_queue(c, b, job);
 		return;
 	}
 	(void)pthread_mutex_lock(&o->lock);
@@ -64,7 +64,7 @@ static int verify_later(struct cache_object *o, struct body *b)
 		(void)atomic_fetch_add(&o->cache->scheduler->sealing, 1);
 		o->verified = 0;
 		o->verify.run = verify_run;
-		workqueue_add(&o->cache->scheduler->sealers, &o->verify);
+		seal_queue(o->cache, b, &o->verify);
 	}
 	return -EAGAIN;
 }

@@ -89,12 +89,13 @@ uint64_t fair_part(const struct fair *f, uint32_t party, uint64_t bytes)
 	uint64_t weight = weight_of(f, party);
 	if (f->waiting == p->waiting)
 		return bytes;
-	return bytes * weight / (f->weights + (takes_part(p) ? 0 : weight));
+	uint64_t weights = f->weights + (takes_part(p) ? 0 : weight);
+	return bytes * weight / MAX(weights, weight);
 }
 
 uint64_t fair_room(const struct fair *f, uint32_t party, uint64_t bytes)
 {
-	uint64_t free = bytes - MIN(f->taken, bytes), taken = f->parties[party].taken;
+	uint64_t all = f->taken, free = bytes - MIN(all, bytes), taken = f->parties[party].taken;
 	uint64_t part = fair_part(f, party, bytes);
 	return taken ? MIN(free, part - MIN(taken, part)) : free;
 }

@@ -6,7 +6,8 @@
  *
  * A party is a dataset as its readers see it, or as its loads do, which weigh an eighth of that.
  *
- * Pure. Threads: the owner's lock. Memory: 16 bytes a party.
+ * Pure. Threads: the owner's lock; without it, fair_part() and fair_room() give estimates.
+ * Memory: 16 bytes a party.
  */
 #ifndef CACHE_NODE_CACHE_FILL_FAIR_H
 #define CACHE_NODE_CACHE_FILL_FAIR_H
@@ -20,16 +21,16 @@
 #define FAIR_READERS 8u /* times the weight of loads */
 
 struct fair_party {
-	uint64_t taken; /* bytes */
-	uint32_t weight;
-	uint32_t waiting; /* objects */
+	_Atomic uint64_t taken; /* bytes */
+	_Atomic uint32_t weight;
+	_Atomic uint32_t waiting; /* objects */
 };
 
 struct fair {
 	struct fair_party *parties; /* two for each dataset */
-	uint64_t taken;             /* by all of them */
-	uint64_t weights;           /* of the parties that hold room or wait for some */
-	uint64_t waiting;           /* objects of all parties */
+	_Atomic uint64_t taken;     /* by all of them */
+	_Atomic uint64_t weights;   /* of the parties that hold room or wait for some */
+	_Atomic uint64_t waiting;   /* objects of all parties */
 };
 
 /* For datasets with numbers below @datasets, each of weight 1. 0, -ENOMEM. fair_done() ends it, also after a failure. */

@@ -4,10 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
-#include "cache-node/cache/evict/evictor.h"
 #include "cache-node/cache/fill/op.h"
-#include "cache-node/cache/fill/reservation.h"
-#include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/sampler.h"
 #include "common/base/clock.h"
@@ -44,8 +41,11 @@ static uint64_t span_first(const struct plan_span *s)
 
 bool fetch_resume_buffer_waiters(struct cache *c)
 {
+	if (!atomic_load(&c->scheduler->buffers_wanted))
+		return false;
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	bool some = !list_empty(&c->scheduler->buffer_wait);
+	atomic_store(&c->scheduler->buffers_wanted, some);
 	list_for_each (l, &c->scheduler->buffer_wait) {
 		struct op *op = LIST_ENTRY(l, struct op, buffer_wait);
 		if (op->handle && !op->ended)
@@ -55,145 +55,6 @@ bool fetch_resume_buffer_waiters(struct cache *c)
 	return some;
 }
 
-void segment_end(struct segment *s, int r)
-{
-	struct cache_object *o = s->object;
-	struct cache *c = o->cache;
-	struct body *b = s->body;
-	uint64_t length = s->length;
-	bool sealed = s->sealed;
-	if (b && object_leaves(o, b, r))
-		r = -ENOENT;
-
-	(void)atomic_fetch_sub(&c->scheduler->unwritten, s->pool->bytes);
-	(void)pthread_mutex_lock(&o->lock);
-	bool postponed =
-		!list_empty(&o->loads) && (r == -EBUSY || reservation_lost(o, r)); /* a load has the time */
-	bool again = postponed || s->generation != o->generation;
-	bool kept = r == 0 && o->body == b;
-	s->kept = kept;
-	if (kept) /* before the count, so that a walk over recent objects finds it */
-		atomic_store(&o->used_ns, clock_wall_ns());
-	(void)atomic_fetch_add(&c->datasets[o->dataset].writes, kept);
-	o->bypass = r && r != -ENOENT && !postponed; /* ENOENT: evicted while it was filled */
-	if (o->bypass || postponed)
-		(void)atomic_fetch_add(&c->counters.passed_by_bytes, length);
-	if (o->bypass) {
-		struct err err;
-		(void)err_set(&err, r, "%s: cannot be cached: %s", o->key,
-			      r == -EDQUOT ? "the quota of its dataset or namespace is used up"
-					   : err_text(r));
-		loads_end(o, r, &err);
-	}
-	segment_unref(s);
-	(void)pthread_mutex_unlock(&o->lock);
-	if (again) /* what a load had of the former body is wanted once more */
-		object_fetch_again(o);
-
-	if (b && r == -ENOSPC)
-		atomic_store(&b->tier->pressure, true);
-	if (r == -ENOSPC || r == -EDQUOT ||
-	    (b && (tier_is_high(b->tier) || share_over(&c->storage.shares, b->share) != SHARE_WITHIN)))
-		evictor_wake(c);
-	if (b && sealed && b->place) /* never passed through */
-		object_sealed(o);
-	else if (b && (sealed || body_ripe(b)))
-		seal_when_right(o, b, sealed);
-	(void)body_unref(b);
-	(void)cache_put(o);
-}
-
-static void segment_written(struct io_write *w, int result)
-{
-	struct segment *s = LIST_ENTRY(w, struct segment, io);
-	segment_end(s, body_write_end(s->body, w, s->length, s->crcs, result));
-}
-
-bool writers_are_behind(const struct cache *c, unsigned quarters)
-{
-	return atomic_load(&c->scheduler->unwritten) >
-	       c->scheduler->pool.used_max * SEGMENT_BYTES / 4 * quarters;
-}
-
-/* A writer that copies is slower than a good disk, so it would stay behind by its own doing. What is loaded, and so has to be read
- * back before anybody gains by it, is left to the disk in one turn of three, by one writer after the other. */
-static bool has_turn_to_copy(const struct cache_object *o)
-{
-	return (uint64_t)(clock_mono_ns() / o->cache->scheduler->turn_ns) % (WRITERS + 1) !=
-	       cache_writer_number(o);
-}
-
-void segment_write_alone(struct segment *s)
-{
-	struct cache_object *o = s->object;
-	(void)pthread_mutex_lock(&o->lock);
-	bool stale = s->generation != o->generation, is_loaded = !list_empty(&o->loads);
-	(void)pthread_mutex_unlock(&o->lock);
-	const struct body_whole whole = {.bytes = s->data, .crcs = s->crcs};
-	int r = stale ? -ENOENT : object_body_to_fill(o, s->length == o->size ? &whole : NULL, &s->body);
-	s->sealed = s->body && atomic_load(&s->body->sealed);
-	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
-	 * which they never have in a ring that is filled again as each one ends. */
-	bool direct = !writers_are_behind(o->cache, 1) || (is_loaded && !has_turn_to_copy(o));
-	if (!direct && s->body && atomic_load(&s->body->writing))
-		io_drain(cache_writer(o));
-	if (s->body && !s->sealed)
-		r = body_write_begin(s->body, s->offset / SIDECAR_BLOCK_BYTES, s->data, s->length, direct,
-				     &s->io);
-	if (r || s->sealed) {
-		segment_end(s, r);
-		return;
-	}
-	s->io.done = segment_written;
-	io_write(cache_writer(o), &s->io);
-}
-
-static void segment_write(struct work_item *job)
-{
-	struct segment *s = LIST_ENTRY(job, struct segment, job);
-	struct cache *c = s->object->cache;
-	(void)pthread_mutex_lock(&c->scheduler->lock);
-	list_remove(&s->queued);
-	(void)pthread_mutex_unlock(&c->scheduler->lock);
-	evictor_wait_restored(c);
-	if (!packing_takes(s))
-		segment_write_alone(s);
-}
-
-/* Whether somebody waits for a buffer who is no job. Under scheduler.lock. */
-static bool readers_wait_for_buffers(const struct cache *c)
-{
-	list_for_each (l, &c->scheduler->buffer_wait)
-		if (!LIST_ENTRY(l, struct op, buffer_wait)->of_job)
-			return true;
-	return false;
-}
-
-/* Takes from its writer what waits longest, if that is too long and readers lack buffers. NULL: there is none. */
-static struct segment *take_late(struct cache *c, int64_t now_ns)
-{
-	struct segment *late = NULL;
-	(void)pthread_mutex_lock(&c->scheduler->lock);
-	list_for_each_safe (l, next, &c->scheduler->queued) {
-		struct segment *s = LIST_ENTRY(l, struct segment, queued);
-		if (now_ns - s->full_ns < c->scheduler->late_ns || !readers_wait_for_buffers(c))
-			break;
-		if (!io_take_back(cache_writer(s->object), &s->job))
-			continue; /* its writer gets it, or begins with it, at this moment */
-		list_remove(l);
-		late = s;
-		break;
-	}
-	(void)pthread_mutex_unlock(&c->scheduler->lock);
-	return late;
-}
-
-void fetch_pass_late(struct cache *c, int64_t now_ns)
-{
-	for (struct segment *s; (s = take_late(c, now_ns));)
-		segment_end(s, -EBUSY);
-}
-
 /* Hands the reference of the op to the writer: its bytes have come. */
 static void segment_to_writer(struct op *op, struct segment *s)
 {
@@ -201,25 +62,19 @@ static void segment_to_writer(struct op *op, struct segment *s)
 	struct cache *c = o->cache;
 	bool streamed = s->exact || object_is_streamed(o);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
+	o->delivered += s->length;
 	uint64_t came = MIN(op->in_flight, s->length);
 	op->in_flight -= came;
 	fair_give(&c->scheduler->fair, op->party, came);
-	s->full_ns = clock_mono_ns();
-	if (!streamed)
-		list_push_back(&c->scheduler->queued, &s->queued);
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	if (!s->exact) {
 		plan_here(o->plan, s->offset / SIDECAR_BLOCK_BYTES, segment_blocks(s));
 		segment_arrived(s);
 	}
-	if (streamed) {
+	if (streamed)
 		segment_unref(s);
-		return;
-	}
-	(void)cache_ref(o);
-	(void)atomic_fetch_add(&c->scheduler->unwritten, s->pool->bytes);
-	s->job.run = segment_write;
-	io_add(cache_writer(o), &s->job);
+	else
+		segment_queue(s);
 }
 
 /* The buffers that a waiting read holds until it is answered, because their bytes go to no tier. Under object.lock. */
@@ -251,7 +106,7 @@ static unsigned buffer_reserve(const struct op *op, const struct cache_read *r)
 static uint64_t buffers_for(const struct op *op)
 {
 	const struct cache_object *o = op->object;
-	uint64_t max = o->cache->scheduler->pool.used_max * SEGMENT_BYTES, most = max - max / 4;
+	uint64_t max = scheduler_buffer_bytes(o->cache->scheduler), most = max - max / 4;
 	uint64_t base = o->bypass && !op->route.remote ? 2 * max : max;
 
 	list_for_each (l, &o->waits) {
@@ -491,7 +346,7 @@ static void op_done(void *ctx, int status, const struct err *err)
 	op->handle = NULL; /* from here on nobody cancels or resumes it */
 	fair_give(&c->scheduler->fair, op->party, op->in_flight);
 	op->in_flight = 0;
-	op->over = true;
+	list_remove(&op->running);
 	op_feed_load_window(op, status, took_ns);
 	bool cancelled = op->cancelled && !op->abandoned;
 	if (op->abandoned && status == -ECANCELED)
@@ -502,6 +357,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 	struct cache_remote *remote = o->route.remote;
 	op_cut_segment(op);
 	list_remove(&op->link);
+	if (status >= 0 && o->plan)
+		plan_fetched(o->plan, o->delivered - op->delivered_before, took_ns);
 	if (status >= CACHE_REMOTE_CONTENDED) {
 		plan_spread(o->plan, (uint32_t)(status - CACHE_REMOTE_CONTENDED));
 		status = 0;
@@ -589,12 +446,14 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->from = op->at = from;
 	op->end = to;
 	op->launching = true;
+	op->delivered_before = o->delivered;
 	atomic_store(&op->progress_ns, clock_mono_ns());
 	op->trace = fetch_trace(o, "store fetch", SPAN_CLIENT, op_parent(op), op->at, op->end - op->at);
 	list_init(&op->buffer_wait);
 	list_push_back(&o->ops, &op->link);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	list_push_back(&c->scheduler->ops, &op->all);
+	list_push_back(&c->scheduler->running[op->of_job], &op->running);
 	(void)atomic_fetch_add(&c->fetching, 1);
 	op->in_flight = op->end - op->at;
 	fair_take(&c->scheduler->fair, op->party, op->in_flight);
@@ -607,29 +466,21 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	return op;
 }
 
-/* What is on its way, or stays for readers, may take half of the buffers. */
-static uint64_t room_of_all(const struct cache *c)
+/* Without scheduler.lock this is an estimate; wait_for_budget() asks again under it. */
+static uint64_t room_ahead(const struct cache_object *o)
 {
-	return c->scheduler->pool.used_max * SEGMENT_BYTES / 2;
-}
+	const struct scheduler *s = o->cache->scheduler;
 
-static uint64_t room_ahead(struct cache_object *o)
-{
-	struct cache *c = o->cache;
-	(void)pthread_mutex_lock(&c->scheduler->lock);
-	uint64_t room = fair_room(&c->scheduler->fair, party_of(o), room_of_all(c));
-	(void)pthread_mutex_unlock(&c->scheduler->lock);
-	return room;
+	return fair_room(&s->fair, party_of(o), scheduler_ahead_bytes(s));
 }
 
 /* The most that one fetch may take, so that enough of them fit into the room (docs/design/fetching.md). */
 static uint64_t span_most(const struct cache_object *o)
 {
-	struct cache *c = o->cache;
-	(void)pthread_mutex_lock(&c->scheduler->lock);
+	const struct scheduler *s = o->cache->scheduler;
 	uint64_t bytes =
-		fair_part(&c->scheduler->fair, party_of(o), room_of_all(c)) / source_reads_beside(o->source);
-	(void)pthread_mutex_unlock(&c->scheduler->lock);
+		fair_part(&s->fair, party_of(o), scheduler_ahead_bytes(s)) / source_reads_beside(o->source);
+
 	return MAX(MIN(bytes / PLAN_WINDOW_MIN * PLAN_WINDOW_MIN, PLAN_SPAN_MAX), PLAN_WINDOW_MIN);
 }
 
@@ -675,6 +526,7 @@ static void add_budget_waiter(struct cache_object *o)
 	o->waits_as = party_of(o);
 	fair_wait(&c->scheduler->fair, o->waits_as);
 	list_push_back(&c->scheduler->budget_wait, &o->budget_wait);
+	atomic_store(&o->lacks_budget, true);
 	(void)cache_ref(o);
 }
 
@@ -683,8 +535,11 @@ static void add_budget_waiter(struct cache_object *o)
 static bool wait_for_budget(struct cache_object *o, uint64_t seen)
 {
 	struct cache *c = o->cache;
+	if (atomic_load(
+		    &o->lacks_budget)) /* whoever takes it off the list calls fetch_collect() after that */
+		return true;
 	(void)pthread_mutex_lock(&c->scheduler->lock);
-	bool still = fair_room(&c->scheduler->fair, party_of(o), room_of_all(c)) <= seen;
+	bool still = room_ahead(o) <= seen;
 	if (still)
 		add_budget_waiter(o);
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
@@ -693,9 +548,7 @@ static bool wait_for_budget(struct cache_object *o, uint64_t seen)
 
 static bool is_over(struct cache_object *o)
 {
-	(void)pthread_mutex_lock(&o->cache->scheduler->lock);
-	bool stopping = o->cache->scheduler->stopping;
-	(void)pthread_mutex_unlock(&o->cache->scheduler->lock);
+	bool stopping = atomic_load(&o->cache->scheduler->stopping);
 	if (!stopping && o->source)
 		return false;
 	if (list_empty(&o->waits) && list_empty(&o->loads))
@@ -759,6 +612,7 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 		most = UINT64_C(1) << (63 - __builtin_clzll(most));
 	}
 	plan_span_bytes(o->plan, worth, most);
+	plan_window_limit(o->plan, scheduler_ahead_bytes(o->cache->scheduler));
 	hurry_wanted(o);
 	list_for_each (l, &o->waits) {
 		struct wait *w = LIST_ENTRY(l, struct wait, link);
@@ -840,6 +694,7 @@ static struct cache_object *take_budget_waiter(struct cache *c)
 	}
 	if (first) {
 		list_remove(&first->budget_wait);
+		atomic_store(&first->lacks_budget, false);
 		fair_go(&c->scheduler->fair, first->waits_as);
 	}
 	return first;
@@ -881,7 +736,7 @@ void fetch_grant_budget(struct cache *c)
 {
 	/* Who wants nothing any more is passed over, or it would keep the others from being fed. */
 	int fed = 0;
-	while (fed < GRANTS_MAX && grant_one(c, &fed))
+	while (fed < GRANTS_MAX && atomic_load(&c->scheduler->fair.waiting) && grant_one(c, &fed))
 		;
 }
 
@@ -892,18 +747,22 @@ void fetch_grant_budget_all(struct cache *c)
 		;
 }
 
+static bool is_any_from(const struct list *running, const struct source *s)
+{
+	list_for_each (l, running)
+		if (LIST_ENTRY(l, struct op, running)->source == s)
+			return true;
+	return false;
+}
+
 struct crowd fetch_crowd(const struct cache *c, const struct source *s, int64_t now_ns)
 {
+	const struct scheduler *scheduler = c->scheduler;
+
 	ASSERT_LOCKED(&c->scheduler->lock);
-	struct crowd crowd = {.readers = now_ns < c->scheduler->readers_until_ns};
-	list_for_each (l, &c->scheduler->ops) {
-		const struct op *op = LIST_ENTRY(l, struct op, all);
-		if (op->source != s || op->over)
-			continue;
-		crowd.jobs |= op->of_job;
-		crowd.readers |= !op->of_job;
-	}
-	return crowd;
+	return (struct crowd){.readers = now_ns < scheduler->readers_until_ns ||
+					 is_any_from(&scheduler->running[0], s),
+			      .jobs = is_any_from(&scheduler->running[1], s)};
 }
 
 bool fetch_uses_source(const struct cache *c, const struct source *s)

@@ -21,8 +21,10 @@
 #define PIECES_MAX 6 /* a read of 1 MiB touches at most 5 blocks */
 
 struct segment {
-	struct list link;     /* object.segments */
-	struct work_item job; /* begins the write */
+	struct list link;      /* object.segments */
+	struct list nearby;    /* one of object.segment_buckets */
+	struct writer *writer; /* that it is queued for */
+	struct work_item job;  /* begins the write */
 	struct io_write io;
 	struct body *body; /* counted; the writer's: what it writes to */
 	bool sealed;       /* the same: that was made complete, with the bytes */
@@ -43,7 +45,7 @@ struct segment {
 	bool early; /* nobody had it open when it came: it counts in scheduler.awaited_bytes; scheduler.lock */
 	uint8_t renewals;      /* of its time on that list */
 	struct list unread;    /* scheduler.unread; scheduler.lock, its neighbours are other objects' */
-	int64_t unread_ns;     /* since when; scheduler.lock */
+	int64_t unread_ns;     /* since when; written under object.lock and scheduler.lock */
 	struct list queued;    /* scheduler.queued, under scheduler.lock; then packing.staged, its writer's */
 	struct body_spec spec; /* of its record in a pack */
 	int64_t full_ns;       /* since when it waits for its writer; scheduler.lock */
@@ -74,6 +76,7 @@ struct wait {
 	uint64_t cursor; /* all before it has arrived */
 	enum wait_fetch fetch;
 	int64_t started_ns;
+	unsigned shard;      /* of the timer, which has it on its list */
 	unsigned extensions; /* of its deadline */
 	int status;
 	struct span *trace;
@@ -137,20 +140,22 @@ void segment_arrived(struct segment *s);
 void segment_unref(struct segment *s);
 /* Lets go what is kept in memory for waits that left and readers that are past it. Under object.lock. */
 void segments_sweep(struct cache_object *o);
+/* The same after a wait for [@from, @to) left. Of very many segments it looks only at those nearby. Under object.lock. */
+void segments_sweep_near(struct cache_object *o, uint64_t from, uint64_t to);
 /* Buffers are short: the timer lets go all that stays for readers. Under any lock but scheduler.lock and timer.lock. */
 void segments_reclaim(struct cache *c);
 /* Lets go what stays too long. When there will be more (CLOCK_MONOTONIC), or INT64_MAX. Under no lock. */
 int64_t segments_expire(struct cache *c, int64_t now_ns);
 
+/* write.c: hands the full @s and the caller's reference to a writer, unless its disk refuses it. Under object.lock. */
+void segment_queue(struct segment *s);
 /* Under no lock, the writer's thread: the bytes stand on the tier, or @r says why not. */
 void segment_end(struct segment *s, int r);
-/* Whether the segments that wait to be written take more than so many @quarters of the buffers: the disk does not keep up. */
-bool writers_are_behind(const struct cache *c, unsigned quarters);
 /* Writes it to files of its object's own. The same thread. */
 void segment_write_alone(struct segment *s);
 
-/* packing.c: before the writers run. */
-void packings_init(struct cache *c);
+/* packing.c: before its writer runs. */
+void packing_init(struct packing *p);
 /* Whether it goes to a pack, with those that are queued behind it. The writer's thread. */
 MUST_CHECK bool packing_takes(struct segment *s);
 

@@ -675,7 +675,7 @@ static void a_load_that_only_what_is_open_leaves_no_room_for_says_so(void **stat
 
 /* The writers' disk does not answer until that is over. */
 struct stuck {
-	struct work_item jobs[WRITERS];
+	struct work_item jobs[WRITERS_MAX];
 	atomic_bool over;
 };
 static atomic_bool *stuck_over;
@@ -691,9 +691,9 @@ static void get_stuck(struct rig *rig, struct stuck *s)
 {
 	*s = (struct stuck){.over = false};
 	stuck_over = &s->over;
-	for (int i = 0; i < WRITERS; i++) {
+	for (unsigned i = 0; i < rig->cache->scheduler->writer_count; i++) {
 		s->jobs[i].run = stay_stuck;
-		io_add(rig->cache->scheduler->writers[i], &s->jobs[i]);
+		io_add(disk_of(rig->cache, 0)->writers[i].io, &s->jobs[i]);
 	}
 }
 

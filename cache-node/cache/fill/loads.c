@@ -58,7 +58,7 @@ uint64_t loads_may_take(struct cache_object *o)
 	uint64_t most = 0;
 	if (list_empty(&o->loads))
 		return PLAN_SPAN_MAX;
-	bool reservation = reservation_take(o);
+	bool reservation = reservation_take(o) && !disk_refuses(o);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	list_for_each (at, &o->loads) {
 		const struct load *l = LIST_ENTRY(at, struct load, link);
@@ -204,7 +204,7 @@ static void load_end(struct load *l, int status, const struct err *err)
 		leave_paced(l->object);
 		reservation_leave(l->object);
 	}
-	workqueue_add(&l->object->cache->scheduler->repliers, &l->job);
+	workqueue_add(scheduler_repliers(l->object->cache->scheduler), &l->job);
 }
 
 void loads_end(struct cache_object *o, int status, const struct err *err)

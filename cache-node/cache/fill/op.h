@@ -1,5 +1,5 @@
 /*
- * op - one fetch in flight. Private to fetch.c and cancel.c.
+ * op - one fetch in flight. Private to fetch.c, cancel.c and write.c.
  */
 #ifndef CACHE_NODE_CACHE_FILL_OP_H
 #define CACHE_NODE_CACHE_FILL_OP_H
@@ -11,6 +11,7 @@
 struct op {
 	struct list link;            /* object.ops */
 	struct list all;             /* scheduler.ops; scheduler.lock */
+	struct list running;         /* scheduler.running, until the source is done with it; scheduler.lock */
 	struct list buffer_wait;     /* scheduler.buffer_wait; scheduler.lock */
 	struct list launch;          /* on its way to the source */
 	struct cache_object *object; /* counted */
@@ -19,7 +20,6 @@ struct op {
 	void *handle;                     /* scheduler.lock; NULL until the source named it */
 	bool launching, ended, cancelled; /* scheduler.lock */
 	bool behind;                      /* scheduler.lock: no reader waits for it */
-	bool over;                        /* scheduler.lock: the source is done with it */
 	bool abandoned;                   /* scheduler.lock: cancelled so that the source takes over */
 	bool of_job;                      /* nobody is about to read it; set for good */
 	bool exact;                       /* for the range of one read; its span is not marked in the plan */
@@ -28,6 +28,7 @@ struct op {
 	uint32_t party;                   /* that its bytes are counted to (fair.h) */
 	struct span *trace;
 	struct plan_span span;
+	uint64_t delivered_before;    /* object.delivered when it was made */
 	uint64_t from;                /* its first byte */
 	uint64_t at, end;             /* object.lock: bytes before @at were delivered */
 	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */

@@ -16,6 +16,11 @@
  * A job does, with a few objects at a time, so nothing of a job is held back. */
 #define GATHER_NS (4 * NS_PER_MS)
 
+static struct writer *writer_of(struct packing *p)
+{
+	return LIST_ENTRY(p, struct writer, packing);
+}
+
 /* What became of the record of one; without it, it is tried alone. */
 static void packed(struct packing *p, struct segment *s, const struct pack_record *record, int result)
 {
@@ -40,7 +45,7 @@ static int append(struct packing *p, struct segment *const *segments, struct pac
 		(void)body_encode_packed(p->tier, &segments[i]->spec, segments[i]->crcs[0], records[i].head);
 	}
 	/* Not before readers are about to wait for buffers: until then the copies would take the processors from them. */
-	bool buffered = writers_are_behind(p->cache, 3);
+	bool buffered = disk_is_behind(writer_of(p)->disk, 3);
 	return pack_append(p->tier, &p->ends[buffered], records, count);
 }
 
@@ -64,7 +69,7 @@ static void pack_staged(struct packing *p)
 	struct pack_record records[PACK_BATCH];
 	struct segment *segments[PACK_BATCH];
 	int count = 0;
-	uint8_t *heads = scratch_take(p->cache);
+	uint8_t *heads = scratch_take(writer_of(p)->disk->cache);
 	_Static_assert(PACK_BATCH * PACK_BLOCK <= SCRATCH_BYTES,
 		       "a scratch buffer holds the heads of a batch");
 	list_for_each_safe (l, next, &p->staged) {
@@ -82,7 +87,7 @@ static void pack_staged(struct packing *p)
 		packed(p, segments[i], &records[i], r);
 	tier_noted(p->tier);
 	if (heads)
-		scratch_give(p->cache, heads);
+		scratch_give(writer_of(p)->disk->cache, heads);
 	p->written_ns = clock_mono_ns();
 }
 
@@ -93,7 +98,7 @@ static void run_packing(struct work_item *job)
 	if (p->count && !p->awaited && left_ns > 0) {
 		(void)nanosleep(&(struct timespec){.tv_nsec = left_ns},
 				NULL); /* early: it comes here again */
-		io_add(p->cache->scheduler->writers[p - p->cache->scheduler->packings], job);
+		io_add(writer_of(p)->io, job);
 		return;
 	}
 	p->queued = false;
@@ -104,16 +109,14 @@ static void run_packing(struct work_item *job)
 bool packing_takes(struct segment *s)
 {
 	struct cache_object *o = s->object;
-	struct cache *c = o->cache;
-	size_t writer = cache_writer_number(o);
-	struct packing *p = &c->scheduler->packings[writer];
+	struct packing *p = &s->writer->packing;
 	struct tier *t;
 	if (s->length != o->size || !object_reserve(o, &s->spec, &t))
 		return false;
 	if (p->count && p->tier != t)
 		pack_staged(p);
 	p->tier = t;
-	p->ends = &t->ends[2 * writer];
+	p->ends = &t->ends[(size_t)2 * s->writer->number];
 	if (body_record_bytes(&s->spec) < PACK_BLOCK) {
 		pack_in_cells_now(p, s);
 		return true;
@@ -124,16 +127,14 @@ bool packing_takes(struct segment *s)
 		pack_staged(p);
 	} else if (!p->queued) {
 		p->queued = true;
-		io_add(c->scheduler->writers[writer], &p->job);
+		io_add(s->writer->io, &p->job);
 	}
 	return true;
 }
 
-void packings_init(struct cache *c)
+void packing_init(struct packing *p)
 {
-	for (size_t i = 0; i < WRITERS; i++) {
-		c->scheduler->packings[i] = (struct packing){.cache = c, .job = {.run = run_packing}};
-		list_init(&c->scheduler->packings[i].job.link);
-		list_init(&c->scheduler->packings[i].staged);
-	}
+	*p = (struct packing){.job = {.run = run_packing}};
+	list_init(&p->job.link);
+	list_init(&p->staged);
 }

@@ -239,13 +239,13 @@ static void wait_settle(struct wait *w)
 	list_remove(&w->link);
 	timer_remove(w);
 	w->job.run = wait_reply;
-	segments_sweep(w->object);
+	segments_sweep_near(w->object, w->read->offset, read_end(w->read));
 	struct cache *c = w->object->cache;
 	/* For a small one in memory a wake costs a third of what the reply does. */
 	if (!w->status && !w->answer.body && w->object->size <= c->scheduler->small.bytes)
-		workqueue_add_soon(&c->scheduler->repliers, &w->job);
+		workqueue_add_soon(scheduler_repliers(c->scheduler), &w->job);
 	else
-		workqueue_add(&c->scheduler->repliers, &w->job);
+		workqueue_add(scheduler_repliers(c->scheduler), &w->job);
 }
 
 /* Moves the cursor over what is here; true when all of it is, and the wait was taken off. */

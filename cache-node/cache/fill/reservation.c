@@ -92,9 +92,12 @@ static bool could_hold(const struct tier *t, uint8_t kind, uint64_t bytes)
 static struct tier *find(struct cache_object *o, uint8_t kind, uint64_t bytes, struct tier **ret_crowded)
 {
 	struct cache *c = o->cache;
-	for (size_t i = 0; i < c->storage.tier_count; i++)
-		if (could_hold(&c->storage.tiers[i], kind, bytes) && promise(&c->storage.tiers[i], bytes))
-			return &c->storage.tiers[i];
+	size_t first = object_roomy_tier(o, kind);
+	for (size_t n = 0; n < c->storage.tier_count; n++) {
+		struct tier *t = &c->storage.tiers[(first + n) % c->storage.tier_count];
+		if (could_hold(t, kind, bytes) && promise(t, bytes))
+			return t;
+	}
 	for (size_t n = 0; n < c->storage.tier_count && !*ret_crowded; n++) {
 		struct tier *t = &c->storage.tiers[(n + object_first_tier(o)) % c->storage.tier_count];
 		if (could_hold(t, kind, bytes))

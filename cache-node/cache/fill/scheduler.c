@@ -4,37 +4,31 @@
 #include <pthread.h>
 
 #include "cache-node/cache/fill/fetch.h"
-#include "cache-node/cache/fill/seal.h"
 #include "common/base/clock.h"
 #include "common/base/cpus.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
-#include "common/base/log.h"
 #include "common/base/mem.h"
-#include "common/base/uring_offer.h"
 
-#define UNREAD_NS NS_PER_S
-#define LATE_NS   (2 * NS_PER_S)
-#define TURN_NS   (100 * NS_PER_MS)
-#define REPLIERS  ((int)MIN(MAX(cpus_available() / 2, 2u), 32u))
+#define UNREAD_NS          NS_PER_S
+#define LATE_NS            (2 * NS_PER_S)
+#define TURN_NS            (100 * NS_PER_MS)
+#define REPLIERS_PER_QUEUE 4u
 
-static int writers_start(struct cache *c)
+static int repliers_start(struct scheduler *s)
 {
-	packings_init(c);
-	for (size_t i = 0; i < WRITERS; i++) {
-		int r = c->scheduler->uring ? io_new(IO_URING, "cache-writer", &c->scheduler->writers[i])
-					    : -ENOSYS;
-		if (r && c->scheduler->uring) /* one ring may be allowed, and the next too many */
-			log_write(LOG_INFO, "tiers are written by threads, without io_uring",
-				  LOG_STR("reason", uring_offer_text(r)), NULL);
-		c->scheduler->uring = r == 0;
-		if (r)
-			r = io_new(IO_THREAD, "cache-writer", &c->scheduler->writers[i]);
-		if (r)
-			return r;
-	}
+	unsigned threads = MAX(cpus_available() / 2, 2u);
+	unsigned queues = MIN(MAX(threads / REPLIERS_PER_QUEUE, 1u), REPLY_QUEUES_MAX);
+	int each = (int)MIN(threads / queues, 2 * REPLIERS_PER_QUEUE), r = 0;
 
-	return 0;
+	s->repliers = mem_calloc(queues, sizeof *s->repliers);
+	if (!s->repliers)
+		return -ENOMEM;
+	while (!r && s->reply_queues < queues) {
+		r = workqueue_init(&s->repliers[s->reply_queues], each, "cache-replier");
+		s->reply_queues += r == 0;
+	}
+	return r;
 }
 
 int scheduler_start(struct cache *c)
@@ -48,6 +42,8 @@ int scheduler_start(struct cache *c)
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->fetch_idle, NULL);
 	list_init(&s->ops);
+	list_init(&s->running[0]);
+	list_init(&s->running[1]);
 	list_init(&s->buffer_wait);
 	list_init(&s->queued);
 	list_init(&s->budget_wait);
@@ -61,12 +57,9 @@ int scheduler_start(struct cache *c)
 	s->small = pool_of(SIDECAR_BLOCK_BYTES, SIZE_MAX);
 	int r = fair_init(&s->fair, CACHE_DATASETS_MAX);
 	if (!r)
-		r = writers_start(c);
+		r = disks_start(c);
 	if (!r)
-		r = workqueue_init(&s->repliers, REPLIERS, "cache-replier");
-	s->repliers_run = r == 0;
-	if (!r)
-		r = seal_start(c);
+		r = repliers_start(s);
 	return r ? r : timer_start(c);
 }
 
@@ -171,11 +164,10 @@ void scheduler_stop(struct cache *c)
 	if (!s)
 		return;
 	timer_stop(c);
-	for (size_t i = 0; i < WRITERS; i++)
-		s->writers[i] = io_free(s->writers[i]);
-	seal_stop(c); /* nothing is written any more */
-	if (s->repliers_run)
-		workqueue_done(&s->repliers);
+	disks_stop(c);
+	for (unsigned i = s->reply_queues; i-- > 0;)
+		workqueue_done(&s->repliers[i]);
+	(void)mem_free(s->repliers);
 	pool_done(&s->pool);
 	pool_done(&s->small);
 	fair_done(&s->fair);
@@ -196,7 +188,8 @@ void scheduler_stats(struct cache *c, struct cache_stats *ret)
 	LOCK_GUARD(&s->lock);
 	ret->uring = s->uring;
 	ret->buffers_used = pool_bytes_out(&s->pool) + pool_bytes_out(&s->small);
-	ret->buffers_max = s->pool.used_max * SEGMENT_BYTES;
+	ret->buffers_max = scheduler_buffer_bytes(s);
+	ret->read_ahead_max = scheduler_ahead_bytes(s);
 }
 
 void scheduler_dataset_stats(struct cache *c, uint32_t dataset, struct cache_dataset_stats *ret)

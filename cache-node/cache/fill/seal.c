@@ -6,12 +6,10 @@
 
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/table/ledger.h"
-#include "common/base/cpus.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
 #include "common/base/meminfo.h"
 
-#define THREADS      ((int)MIN(MAX(cpus_available() / 4, 2u), 16u))
 #define INLINE_BYTES (UINT64_C(4) << 20) /* smaller ones are in the page cache */
 #define TURN_BLOCKS  ((UINT64_C(32) << 20) / SIDECAR_BLOCK_BYTES)
 
@@ -73,6 +71,11 @@ static void object_came_back_wrong(struct cache_object *o)
 	(void)pthread_mutex_unlock(&o->lock);
 	if (!again)
 		seal_ended(o, -EIO);
+}
+
+void seal_queue(struct cache *c, const struct body *b, struct work_item *job)
+{
+	workqueue_add(&disk_of(c, (size_t)(b->tier - c->storage.tiers))->sealers, job);
 }
 
 /* One pass over a body. */
@@ -153,7 +156,7 @@ static void run(struct work_item *job)
 	if (atomic_load(&o->is_split_stripe) && !p->next) {
 		p->unread = true;
 	} else if (take_turn(p)) {
-		workqueue_add(&c->scheduler->sealers, job);
+		seal_queue(c, p->body, job);
 		return;
 	}
 	if (finish(p, false))
@@ -178,7 +181,7 @@ static bool hand_over(const struct pass *pass)
 	(void)cache_ref(o);
 	(void)body_ref(p->body);
 	(void)atomic_fetch_add(&o->cache->scheduler->sealing, 1);
-	workqueue_add(&o->cache->scheduler->sealers, &p->job);
+	seal_queue(o->cache, p->body, &p->job);
 	return true;
 }
 
@@ -197,18 +200,4 @@ void seal_when_right(struct cache_object *o, struct body *b, bool made_sealed)
 		if (!finish(&p, made_sealed))
 			return;
 	}
-}
-
-int seal_start(struct cache *c)
-{
-	int r = workqueue_init(&c->scheduler->sealers, THREADS, "cache-sealer");
-	c->scheduler->sealers_run = r == 0;
-	return r;
-}
-
-void seal_stop(struct cache *c)
-{
-	if (c->scheduler->sealers_run)
-		workqueue_done(&c->scheduler->sealers);
-	c->scheduler->sealers_run = false;
 }

@@ -12,10 +12,9 @@
 
 #include "cache-node/cache/table/table.h"
 
-/* Starts the threads. 0, -errno. */
-MUST_CHECK int seal_start(struct cache *c);
-/* After cache.quit: what waits is sealed unread, and is verified before it is passed through. */
-void seal_stop(struct cache *c);
+/* Queues @job for the sealers of the disk that has @b. After cache.quit, what waits is sealed unread, and is verified before it is
+ * passed through. */
+void seal_queue(struct cache *c, const struct body *b, struct work_item *job);
 
 /* All of @b, the body of @o, was written: it is sealed, and the loads end, when it is found right. @made_sealed: it was made in one
  * piece, with its seal, and the loads alone wait for that. */

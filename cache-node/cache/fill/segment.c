@@ -18,13 +18,35 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define RENEWALS_MAX 8 /* extra periods for a segment that is on no tier, while other objects lack room */
-#define AWAITED_PART 8 /* of all buffers, that may hold what nobody reads yet */
+#define RENEWALS_MAX    8 /* extra periods for a segment that is on no tier, while other objects lack room */
+#define BUCKETS         256u                 /* for the segments of a large object, by their offsets */
+#define SWEPT_WHOLE_MAX 128u                 /* segments, which segments_sweep_near() still all looks at */
+#define SWEPT_BEHIND    (UINT64_C(16) << 20) /* bytes before a read in which it looks at more */
+#define AWAITED_PART    8                    /* of all buffers, that may hold what nobody reads yet */
+
+/* The list that has the segments of @o which start in the same MiB as @offset. */
+static struct list *bucket_of(struct cache_object *o, uint64_t offset)
+{
+	return o->segment_buckets ? &o->segment_buckets[offset / SEGMENT_BYTES % BUCKETS]
+				  : &o->segment_bucket;
+}
+
+/* Without memory for the buckets, one list serves. */
+static void make_buckets(struct cache_object *o)
+{
+	if (o->segment_buckets || o->segment_count || o->size <= SWEPT_WHOLE_MAX * SEGMENT_BYTES)
+		return;
+	o->segment_buckets = mem_calloc(BUCKETS, sizeof *o->segment_buckets);
+	for (size_t i = 0; o->segment_buckets && i < BUCKETS; i++)
+		list_init(&o->segment_buckets[i]);
+}
 
 static struct segment *segment_at(struct cache_object *o, uint64_t offset)
 {
-	list_for_each (l, &o->segments) {
-		struct segment *s = LIST_ENTRY(l, struct segment, link);
+	struct list *bucket = bucket_of(o, offset);
+
+	list_for_each (l, bucket) {
+		struct segment *s = LIST_ENTRY(l, struct segment, nearby);
 		if (!s->exact && offset >= s->offset && offset < s->offset + s->filled)
 			return s;
 	}
@@ -33,8 +55,10 @@ static struct segment *segment_at(struct cache_object *o, uint64_t offset)
 
 struct segment *segment_exact(struct cache_object *o, uint64_t from, uint64_t to)
 {
-	list_for_each (l, &o->segments) {
-		struct segment *s = LIST_ENTRY(l, struct segment, link);
+	struct list *bucket = bucket_of(o, from);
+
+	list_for_each (l, bucket) {
+		struct segment *s = LIST_ENTRY(l, struct segment, nearby);
 		if (s->exact && from >= s->offset && to <= s->offset + s->filled)
 			return s;
 	}
@@ -89,8 +113,10 @@ struct segment *segment_new(struct cache_object *o, uint64_t offset, uint32_t le
 		     0;
 	uint8_t *data = s ? take_buffer(o, bytes_max, &s->pool) : NULL;
 	list_remove(buffer_wait);
-	if (!data)
+	if (!data) {
 		list_push_back(&c->scheduler->buffer_wait, buffer_wait);
+		atomic_store(&c->scheduler->buffers_wanted, true);
+	}
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	if (first)
 		timer_buffers_used(c);
@@ -105,7 +131,10 @@ struct segment *segment_new(struct cache_object *o, uint64_t offset, uint32_t le
 	list_init(&s->unread);
 	list_init(&s->queued);
 	list_init(&s->job.link);
+	make_buckets(o);
 	list_push_back(&o->segments, &s->link);
+	list_push_back(bucket_of(o, offset), &s->nearby);
+	o->segment_count++;
 	return s;
 }
 
@@ -126,6 +155,8 @@ static void segment_free(struct segment *s)
 {
 	struct cache *c = s->object->cache;
 	list_remove(&s->link);
+	list_remove(&s->nearby);
+	s->object->segment_count--;
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	bool feed = s->stays && !list_empty(&c->scheduler->budget_wait);
 	leave_unread(s);
@@ -162,7 +193,7 @@ void segment_arrived(struct segment *s)
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	bool early = atomic_load(&s->object->openers) == 0;
 	if (early && c->scheduler->awaited_bytes + s->pool->bytes >
-			     c->scheduler->pool.used_max * SEGMENT_BYTES / AWAITED_PART) {
+			     scheduler_buffer_bytes(c->scheduler) / AWAITED_PART) {
 		(void)pthread_mutex_unlock(&c->scheduler->lock);
 		return; /* who comes reads it from the tier */
 	}
@@ -206,6 +237,19 @@ void segments_sweep(struct cache_object *o)
 {
 	list_for_each_safe (l, next, &o->segments)
 		segment_settle(LIST_ENTRY(l, struct segment, link));
+}
+
+void segments_sweep_near(struct cache_object *o, uint64_t from, uint64_t to)
+{
+	if (!o->segment_buckets || o->segment_count <= SWEPT_WHOLE_MAX) {
+		segments_sweep(o);
+		return;
+	}
+	for (uint64_t at = from - MIN(from, SWEPT_BEHIND); at < to + SEGMENT_BYTES; at += SEGMENT_BYTES) {
+		struct list *bucket = bucket_of(o, at);
+		list_for_each_safe (l, next, bucket)
+			segment_settle(LIST_ENTRY(l, struct segment, nearby));
+	}
 }
 
 void cache_await(struct cache_object *o, bool awaited)
@@ -265,13 +309,14 @@ static void object_expire(struct cache_object *o, int64_t before_ns, int64_t now
 	(void)pthread_mutex_lock(&o->lock);
 	list_for_each (l, &o->segments) {
 		struct segment *s = LIST_ENTRY(l, struct segment, link);
+		if (!s->stays || s->unread_ns > before_ns)
+			continue;
 		(void)pthread_mutex_lock(&c->scheduler->lock);
-		bool expired = s->stays && s->unread_ns <= before_ns;
-		if (expired && renew && !s->kept && (!contended || s->renewals++ < RENEWALS_MAX)) {
+		if (renew && !s->kept && (!contended || s->renewals++ < RENEWALS_MAX)) {
 			s->unread_ns = now_ns;
 			list_remove(&s->unread);
 			list_push_back(&c->scheduler->unread, &s->unread);
-		} else if (expired) {
+		} else {
 			leave_unread(s);
 		}
 		(void)pthread_mutex_unlock(&c->scheduler->lock);

@@ -39,7 +39,7 @@ static void schedule(struct relay *r)
 {
 	r->again = true;
 	if (!r->scheduled)
-		workqueue_add(&r->file->cache->scheduler->repliers, &r->work);
+		workqueue_add(scheduler_repliers(r->file->cache->scheduler), &r->work);
 	r->scheduled = true;
 }
 

@@ -4,26 +4,15 @@
 #ifndef CACHE_NODE_CACHE_FILL_STATE_H
 #define CACHE_NODE_CACHE_FILL_STATE_H
 
+#include "cache-node/cache/fill/disks.h"
 #include "cache-node/cache/fill/fair.h"
 #include "cache-node/cache/fill/load_window.h"
 #include "cache-node/cache/table/table.h"
+#include "common/base/cpus.h"
 
 #define SEGMENT_BYTES \
 	(UINT64_C(1) << 20) /* of a fill buffer, which starts at a block and ends at a multiple of this */
-#define WRITERS 2
-
-/* Small objects on their way to a pack. */
-struct packing {
-	struct work_item job; /* writes them, behind what is queued by now */
-	bool queued;
-	struct list staged; /* segments */
-	size_t count;
-	bool awaited;          /* a job goes on when one of them is written */
-	struct tier *tier;     /* of all of them */
-	struct pack_end *ends; /* its two: past the page cache, and through it */
-	int64_t written_ns;    /* when the last batch was */
-	struct cache *cache;
-};
+#define REPLY_QUEUES_MAX 16u
 
 /* Which stripes of split files were cached lately (split.c). */
 struct split_history {
@@ -33,26 +22,28 @@ struct split_history {
 
 struct scheduler {
 	struct split_history splits;
-	/* An object always has the same writer, because a file system serializes the writes to one file. */
-	struct io *writers[WRITERS];
-	struct packing packings[WRITERS]; /* each is private to its writer */
-	atomic_size_t unwritten;          /* bytes of the buffers that are queued for writers */
-	bool uring;                       /* all writers use io_uring */
-	struct workqueue repliers, sealers;
-	bool repliers_run, sealers_run;
-	atomic_uint sealing; /* objects that the sealers have */
-	struct timer *timer; /* private to timer.c */
+	struct disk *disks;                /* disk_count of them */
+	unsigned disk_count, writer_count; /* the latter of each disk */
+	atomic_size_t unwritten;           /* bytes of the buffers that are queued for all writers */
+	bool uring;                        /* all writers use io_uring */
+	struct workqueue *repliers;        /* reply_queues of them run */
+	unsigned reply_queues;
+	atomic_uint sealing;        /* objects that the sealers have */
+	atomic_bool stopping;       /* written under the lock */
+	atomic_bool buffers_wanted; /* false only while buffer_wait is empty; written under the lock */
+	struct timer *timer;        /* private to timer.c */
 
-	pthread_mutex_t lock;           /* guards the fields below */
-	pthread_cond_t fetch_idle;      /* a fetch ended */
-	struct pool pool;               /* fill buffers; its used_max covers both pools */
-	struct pool small;              /* fill buffers for objects of one block */
-	struct list ops;                /* running fetches */
-	struct list buffer_wait;        /* fetches that wait for a buffer */
-	struct list queued;             /* segments that wait for a writer, oldest first */
-	struct list budget_wait;        /* objects that wait for read-ahead budget */
-	struct list paced;              /* objects whose loads wait for their rate limit */
-	struct fair fair;               /* divides the budget of bytes in flight and unread */
+	pthread_mutex_t lock;      /* guards the fields below */
+	pthread_cond_t fetch_idle; /* a fetch ended */
+	struct pool pool;          /* fill buffers; its used_max covers both pools */
+	struct pool small;         /* fill buffers for objects of one block */
+	struct list ops;           /* running fetches */
+	struct list running[2];    /* those that their source is not done with: of readers, and of jobs */
+	struct list buffer_wait;   /* fetches that wait for a buffer */
+	struct list queued;        /* segments that wait for a writer, oldest first */
+	struct list budget_wait;   /* objects that wait for read-ahead budget */
+	struct list paced;         /* objects whose loads wait for their rate limit */
+	struct fair fair;          /* divides the budget of bytes in flight and unread */
 	struct load_window load_window; /* limits the fetches of jobs while there are readers */
 	int64_t readers_until_ns;       /* readers are expected to fetch again before this */
 	struct list unread;             /* segments that stay in memory for a reader, oldest first */
@@ -61,19 +52,26 @@ struct scheduler {
 	bool reclaim;                   /* release them all */
 	int64_t late_ns;                /* how long a slow disk may hold buffers that readers need */
 	int64_t turn_ns; /* period in which writers alternate between direct and buffered writes */
-	bool stopping;
 };
 
-static inline size_t cache_writer_number(const struct cache_object *o)
+static inline uint64_t scheduler_buffer_bytes(const struct scheduler *s)
 {
-	return o->id.bytes[0] % WRITERS;
+	return s->pool.used_max * SEGMENT_BYTES;
 }
 
-static inline struct io *cache_writer(struct cache_object *o)
+/* The part of the buffers for bytes that are on their way or wait for a reader. The rest is for writers and blocked reads. */
+static inline uint64_t scheduler_ahead_bytes(const struct scheduler *s)
 {
-	return o->cache->scheduler->writers[cache_writer_number(o)];
+	uint64_t all = scheduler_buffer_bytes(s);
+
+	return all - MAX(all / 4, MIN(all / 2, UINT64_C(32) << 20));
 }
-/* So that nobody else appends to it. */
-_Static_assert(2 * WRITERS == PACK_ENDS, "each writer has two packs that grow");
+
+/* The queue for the replies that the calling thread causes. */
+static inline struct workqueue *scheduler_repliers(const struct scheduler *s)
+{
+	/* At shutdown a reply may cause another one, so those go to the first queue, which stops last. */
+	return &s->repliers[atomic_load(&s->stopping) ? 0 : thread_number() % s->reply_queues];
+}
 
 #endif

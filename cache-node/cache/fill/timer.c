@@ -16,44 +16,56 @@
 #define TICK_NS         (250 * NS_PER_MS) /* the thread wakes so often while reads wait ... */
 #define PAUSED_NS       (3 * TICK_NS) /* ... and after a gap this long, the process was stopped or starved */
 
+#define WAIT_SHARDS 16u
+
+/* The waits that some threads have parked. */
+struct wait_shard {
+	pthread_mutex_t lock; /* a leaf */
+	struct list waits;    /* by deadline */
+};
+
 struct timer {
-	pthread_mutex_t lock; /* guards all fields */
+	struct wait_shard shards[WAIT_SHARDS];
+	atomic_size_t waiting;      /* waits in all of them */
+	_Atomic int64_t ran_ns;     /* when the process was last seen running while reads waited */
+	_Atomic int64_t resumed_ns; /* the end of the last gap */
+	pthread_mutex_t lock;       /* guards the fields below */
 	pthread_cond_t wake;
-	struct list waits;  /* by deadline */
-	int64_t next;       /* when the thread wakes */
-	int64_t ran_ns;     /* when the process was last seen running while reads waited */
-	int64_t resumed_ns; /* the end of the last gap */
+	_Atomic int64_t next; /* when the thread wakes; also read without the lock */
 	bool stop, runs;
 	pthread_t thread;
 };
 
-/* Under timer.lock. */
 static void note_running(struct timer *t, int64_t now)
 {
-	if (!list_empty(&t->waits) && now - t->ran_ns > PAUSED_NS)
-		t->resumed_ns = now;
-	t->ran_ns = MAX(t->ran_ns, now);
+	int64_t ran_ns = atomic_load(&t->ran_ns);
+
+	if (now - ran_ns < NS_PER_MS) /* most calls need not write to the shared field */
+		return;
+	if (atomic_load(&t->waiting) && now - ran_ns > PAUSED_NS)
+		atomic_store(&t->resumed_ns, now);
+	while (ran_ns < now && !atomic_compare_exchange_weak(&t->ran_ns, &ran_ns, now))
+		;
 }
 
 int64_t timer_resumed_ns(struct cache *c, int64_t now_ns)
 {
-	struct timer *t = c->scheduler->timer;
-
-	LOCK_GUARD(&t->lock);
-	note_running(t, now_ns);
-	return t->resumed_ns;
+	note_running(c->scheduler->timer, now_ns);
+	return atomic_load(&c->scheduler->timer->resumed_ns);
 }
 
-/* An object with a wait whose time is over, with a reference; else NULL and when the next one's is. Under timer.lock. */
-static struct cache_object *first_late(struct cache *c, int64_t now, int64_t *next)
+/* An object with a wait whose time is over, with a reference; else NULL. Lowers *@next to when the thread has to look again. */
+static struct cache_object *first_late(struct timer *t, int64_t now, int64_t *next)
 {
-	struct timer *t = c->scheduler->timer;
-	if (list_empty(&t->waits))
-		return NULL;
-	struct wait *w = LIST_ENTRY(t->waits.next, struct wait, timed);
-	if (w->read->deadline_ns <= now)
-		return cache_ref(w->object);
-	*next = MIN(now + TICK_NS, w->read->deadline_ns);
+	for (size_t i = 0; i < WAIT_SHARDS && atomic_load(&t->waiting); i++) {
+		LOCK_GUARD(&t->shards[i].lock);
+		if (list_empty(&t->shards[i].waits))
+			continue;
+		struct wait *w = LIST_ENTRY(t->shards[i].waits.next, struct wait, timed);
+		if (w->read->deadline_ns <= now)
+			return cache_ref(w->object);
+		*next = MIN(*next, MIN(now + TICK_NS, w->read->deadline_ns));
+	}
 	return NULL;
 }
 
@@ -82,11 +94,12 @@ static void *run(void *arg)
 	int64_t trim_at = 0;
 	(void)pthread_mutex_lock(&t->lock);
 	while (!t->stop) {
-		int64_t now = clock_mono_ns();
+		int64_t now = clock_mono_ns(), next = INT64_MAX;
 		t->next = INT64_MAX;
-		note_running(t, now);
-		struct cache_object *late = first_late(c, now, &t->next);
 		(void)pthread_mutex_unlock(&t->lock);
+		note_running(t, now);
+		struct cache_object *late = first_late(t, now, &next);
+		timer_at(c, next);
 		if (late) {
 			waits_expire(late, now);
 			(void)cache_put(late);
@@ -112,6 +125,8 @@ static void *run(void *arg)
 void timer_at(struct cache *c, int64_t when_ns)
 {
 	struct timer *t = c->scheduler->timer;
+	if (when_ns >= atomic_load(&t->next)) /* the thread looks at everything when it wakes */
+		return;
 	(void)pthread_mutex_lock(&t->lock);
 	if (when_ns < t->next) {
 		t->next = when_ns;
@@ -135,24 +150,28 @@ void timer_add(struct wait *w)
 	struct cache *c = w->object->cache;
 	struct timer *t = c->scheduler->timer;
 	int64_t deadline = w->read->deadline_ns, now = clock_mono_ns();
-	(void)pthread_mutex_lock(&t->lock);
+
+	w->shard = thread_number() % WAIT_SHARDS;
+	struct wait_shard *shard = &t->shards[w->shard];
 	note_running(t, now);
-	struct list *at = &t->waits; /* most have the same timeout, so the place is at the end */
-	while (at->prev != &t->waits &&
+	(void)pthread_mutex_lock(&shard->lock);
+	struct list *at = &shard->waits; /* most have the same timeout, so the place is at the end */
+	while (at->prev != &shard->waits &&
 	       LIST_ENTRY(at->prev, struct wait, timed)->read->deadline_ns > deadline)
 		at = at->prev;
 	list_add_before(at, &w->timed);
-	(void)pthread_mutex_unlock(&t->lock);
+	(void)atomic_fetch_add(&t->waiting, 1);
+	(void)pthread_mutex_unlock(&shard->lock);
 	timer_at(c, MIN(deadline, now + TICK_NS));
 }
 
 void timer_remove(struct wait *w)
 {
-	struct cache *c = w->object->cache;
-	struct timer *t = c->scheduler->timer;
-	(void)pthread_mutex_lock(&t->lock);
+	struct timer *t = w->object->cache->scheduler->timer;
+
+	LOCK_GUARD(&t->shards[w->shard].lock);
+	(void)atomic_fetch_sub(&t->waiting, !list_empty(&w->timed));
 	list_remove(&w->timed);
-	(void)pthread_mutex_unlock(&t->lock);
 }
 
 int timer_start(struct cache *c)
@@ -162,7 +181,10 @@ int timer_start(struct cache *c)
 		return -ENOMEM;
 	(void)pthread_mutex_init(&t->lock, NULL);
 	clock_cond_init(&t->wake);
-	list_init(&t->waits);
+	for (size_t i = 0; i < WAIT_SHARDS; i++) {
+		(void)pthread_mutex_init(&t->shards[i].lock, NULL);
+		list_init(&t->shards[i].waits);
+	}
 	c->scheduler->timer = t;
 	int r = pthread_create(&t->thread, NULL, run, c);
 	t->runs = r == 0;

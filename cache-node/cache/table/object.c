@@ -22,6 +22,8 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
+#define BUSY_BYTES (UINT64_C(64) << 20) /* of backlog, from which new objects prefer another tier */
+
 static struct body_spec body_spec_of(const struct cache_object *o)
 {
 	struct body_spec s = {.id = o->id,
@@ -146,6 +148,52 @@ size_t object_first_tier(const struct cache_object *o)
 	return get_le32(o->id.bytes + 1);
 }
 
+/* Queued buffers count eightfold: they show that the disk is behind now, and the rest only that it will have work. */
+static uint64_t tier_backlog(const struct tier *t)
+{
+	return atomic_load(&t->due) + 8 * atomic_load(&t->unwritten);
+}
+
+size_t object_roomy_tier(const struct cache_object *o, uint8_t kind)
+{
+	const struct storage *s = &o->cache->storage;
+	size_t best = s->tier_count;
+	uint64_t least = UINT64_MAX;
+
+	for (size_t i = 0; i < s->tier_count && least >= BUSY_BYTES; i++) {
+		uint64_t backlog = tier_backlog(&s->tiers[i]);
+		if (backlog < least && tier_takes(&s->tiers[i], o, kind ? kind : s->tiers[i].kind, true)) {
+			best = i;
+			least = backlog;
+		}
+	}
+	return best;
+}
+
+size_t object_likely_tier(const struct cache_object *o)
+{
+	const struct storage *s = &o->cache->storage;
+	const uint8_t *kinds = object_tier_kinds(o);
+	uint16_t reservation = atomic_load(&o->reservation.tier);
+
+	if (o->body)
+		return (size_t)(o->body->tier - s->tiers);
+	if (reservation || s->tier_count <= 1)
+		return reservation ? reservation - 1u : 0;
+	for (size_t k = 0; kinds[k]; k++) {
+		size_t roomy = object_roomy_tier(o, kinds[k]);
+		if (roomy < s->tier_count)
+			return roomy;
+	}
+	for (size_t k = 0; kinds[k]; k++)
+		for (size_t n = 0; n < s->tier_count; n++) {
+			size_t i = (n + object_first_tier(o)) % s->tier_count;
+			if (tier_takes(&s->tiers[i], o, kinds[k], false))
+				return i;
+		}
+	return 0;
+}
+
 /* The cache file takes over the reserved space. */
 static void reservation_used(struct cache_object *o)
 {
@@ -192,13 +240,15 @@ const uint8_t *object_tier_kinds(const struct cache_object *o)
 	return o->tiers[0] ? o->tiers : by_default;
 }
 
-/* The same in a tier of @kind: with @now in the first that has the room, else in any that could hold it. 0, -EDQUOT, -ENOSPC. */
+/* The same in a tier of @kind: with @now in the one that it was queued for or the next with room, else in any that could hold it. 0, -EDQUOT, -ENOSPC. */
 static int make_body_of_kind(struct cache_object *o, uint8_t kind, bool now, const struct body_whole *whole,
 			     struct body **ret)
 {
 	struct cache *c = o->cache;
+	size_t queued = atomic_load(&o->queued_tier);
+	size_t first = !now ? object_first_tier(o) : queued == OBJECT_NO_TIER ? 0 : queued;
 	for (size_t n = 0; n < c->storage.tier_count; n++) {
-		size_t i = now ? n : (n + object_first_tier(o)) % c->storage.tier_count;
+		size_t i = (n + first) % c->storage.tier_count;
 		if (!tier_takes(&c->storage.tiers[i], o, kind, now))
 			continue;
 		int r = make_body_in(o, i, now, whole, ret);
@@ -314,19 +364,17 @@ bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier *
 	(void)pthread_mutex_unlock(&o->lock);
 	struct body_spec spec = body_spec_of(o);
 	uint64_t bytes = body_record_bytes(&spec);
-	if (has_files || !share_fits(&c->storage.shares, spec.share, bytes))
+	size_t tier = atomic_load(&o->queued_tier);
+	if (has_files || tier >= c->storage.tier_count || !share_fits(&c->storage.shares, spec.share, bytes))
 		return false;
-	for (size_t i = 0; i < c->storage.tier_count; i++) {
-		struct tier *t = &c->storage.tiers[i];
-		if (!tier_takes(t, o, CACHE_TIER_DISK, true) || atomic_load(&t->without_packs) ||
-		    tier_take(t, spec.share, bytes) != 0)
-			continue;
-		tier_trust(t, spec.boot);
-		*ret = spec;
-		*ret_tier = t;
-		return true;
-	}
-	return false;
+	struct tier *t = &c->storage.tiers[tier];
+	if (!tier_takes(t, o, CACHE_TIER_DISK, true) || atomic_load(&t->without_packs) ||
+	    tier_take(t, spec.share, bytes) != 0)
+		return false;
+	tier_trust(t, spec.boot);
+	*ret = spec;
+	*ret_tier = t;
+	return true;
 }
 
 int object_take_record(struct cache_object *o, struct tier *t, const struct body_spec *spec,

@@ -12,6 +12,8 @@
 
 #define OBJECT_LOSSES_MAX 3 /* failed attempts to store an object, after which it bypasses the cache */
 
+#define OBJECT_NO_TIER UINT16_MAX
+
 /* Space that is reserved for a load (fill/reservation.h). Guarded by object.lock. */
 struct reservation {
 	_Atomic uint16_t tier; /* 1 + its number; 0: none */
@@ -67,10 +69,19 @@ struct cache_object {
 	struct body *body; /* counted; NULL: nothing on a tier */
 	struct plan *plan; /* NULL until somebody reads what is not sealed */
 	struct list segments, waits, loads, ops;
-	struct list budget_wait; /* scheduler.lock; on the list it counts as a reference */
-	uint32_t waits_as;       /* scheduler.lock; the party of scheduler.fair that it is on the list for */
-	struct list paced;       /* scheduler.lock; the same */
-	int64_t paced_ns;        /* scheduler.lock; until when (CLOCK_MONOTONIC) */
+	struct list *
+		segment_buckets; /* the segments by their offsets; owned; NULL: segment_bucket has them all */
+	struct list segment_bucket;
+	size_t segment_count;
+	uint64_t delivered;      /* bytes that fetches have brought since it is live */
+	uint32_t queued_buffers; /* segments that a writer has */
+	_Atomic uint16_t
+		queued_tier; /* number of the tier that the last of them was queued for, or OBJECT_NO_TIER */
+	atomic_bool lacks_budget; /* it is on the next list; written under scheduler.lock */
+	struct list budget_wait;  /* scheduler.lock; on the list it counts as a reference */
+	uint32_t waits_as;        /* scheduler.lock; the party of scheduler.fair that it is on the list for */
+	struct list paced;        /* scheduler.lock; the same */
+	int64_t paced_ns;         /* scheduler.lock; until when (CLOCK_MONOTONIC) */
 	bool throttled; /* scheduler.lock; it is on that list for lack of room in scheduler.load_window */
 	uint32_t generation; /* counts dropped bodies: segments of an older one are not kept */
 	bool bypass; /* the last bytes found no room on any tier: they stay in memory until they are read */
@@ -98,7 +109,7 @@ void object_lookup(struct cache_object *o);
  * caller then ends that with seal_when_right(). 0; -ENOSPC: no tier has room, -EBUSY: one is doubted, -EDQUOT: its share may
  * not have more, and *ret is NULL. One on a tier that takes nothing any more is left for another. */
 MUST_CHECK int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, struct body **ret);
-/* Takes the room for a record of it in a pack of *ret_tier, and says what it is to hold. False: it gets files of its own. Under no
+/* Takes the room for a record of it in a pack of *ret_tier, which it was queued for, and says what it is to hold. False: it gets files of its own. Under no
  * lock. */
 MUST_CHECK bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier **ret_tier);
 /* The record was written, with that room, to ret->place: the sealed body, counted. 0; -ENOENT: nobody needs it, since @generation
@@ -129,6 +140,12 @@ bool object_is_sealed(const struct cache_object *o); /* under object.lock */
 const uint8_t *object_tier_kinds(const struct cache_object *o);
 /* Where the search for a tier begins when all must make room, so that objects are spread over them; modulo their number. */
 size_t object_first_tier(const struct cache_object *o);
+
+/* The number of the tier of @kind (0: any) at which the search for room begins: the first one with room, unless that is busy with
+ * other objects, and then the least busy one. The number of tiers if none has room. */
+size_t object_roomy_tier(const struct cache_object *o, uint8_t kind);
+/* The number of the tier that its next bytes will probably be written to. Under object.lock. */
+size_t object_likely_tier(const struct cache_object *o);
 
 /* Tells the eviction policy the current size of its cache file. Under file_lock. */
 void object_account(struct cache_object *o, struct body *b);

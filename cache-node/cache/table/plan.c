@@ -1,6 +1,7 @@
 #include "cache-node/cache/table/plan.h"
 
 #include <errno.h>
+#include <string.h>
 
 #include "common/base/mem.h"
 
@@ -14,7 +15,9 @@
 #define SMALL_FILE_BYTES (4 * PLAN_WINDOW_MIN) /* ... unless the file is this small */
 #define RUN_SLACK_BYTES \
 	(PLAN_WINDOW_MIN / 2) /* by which a run may exceed the expected length without a new window */
-#define CURSORS 4             /* positions that a stream remembers having jumped away from */
+#define WINDOW_GAIN \
+	4 /* a full-sized fetch takes up to twice the shortest one, and the window must be able to double */
+#define CURSORS 4 /* positions that a stream remembers having jumped away from */
 
 /* A jump to a cached block earns REUSE_HIT points, and a miss costs one. Jumps are widened from REUSE_ENOUGH on. */
 enum { REUSE_HIT = 16, REUSE_ENOUGH = 32, REUSE_MAX = 64 };
@@ -52,11 +55,15 @@ struct plan {
 	uint64_t spread_next,
 		spread_left; /* plan_spread(): the next piece, and how many were not looked at */
 	uint64_t reads;
-	uint64_t here_count; /* blocks */
-	bool calm;           /* nobody read since a fetch failed */
-	bool in_memory;      /* plan_in_memory() */
-	bool suspended;      /* plan_suspend_windows() */
-	struct stream streams[PLAN_STREAMS];
+	uint64_t here_count;    /* blocks */
+	bool calm;              /* nobody read since a fetch failed */
+	bool in_memory;         /* plan_in_memory() */
+	bool suspended;         /* plan_suspend_windows() */
+	uint64_t window_limit;  /* plan_window_limit() */
+	double peak_rate;       /* bytes a nanosecond of all fetches together */
+	int64_t least_ns;       /* that a fetch took; 0: none has ended */
+	struct stream *streams; /* stream_count of them */
+	unsigned stream_count;
 	uint64_t *here, *flying; /* bitmaps; no block is in both */
 };
 
@@ -86,7 +93,9 @@ int plan_new(uint64_t size, uint32_t block_bytes, struct plan **ret)
 	size_t words = (size_t)((p->blocks + 63) / 64);
 	p->here = mem_calloc(words, sizeof *p->here);
 	p->flying = mem_calloc(words, sizeof *p->flying);
-	if (!p->here || !p->flying)
+	p->stream_count = PLAN_STREAMS;
+	p->streams = mem_calloc(p->stream_count, sizeof *p->streams);
+	if (!p->here || !p->flying || !p->streams)
 		return -ENOMEM;
 	*ret = TAKE(p);
 	return 0;
@@ -96,6 +105,7 @@ struct plan *plan_free(struct plan *p)
 {
 	if (!p)
 		return NULL;
+	(void)mem_free(p->streams);
 	(void)mem_free(p->here);
 	(void)mem_free(p->flying);
 	return mem_free(p);
@@ -111,6 +121,27 @@ void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most)
 	CHECK(is_span(worth) && is_span(most));
 	p->worth_bytes = worth;
 	p->span_bytes = MIN(worth, most);
+}
+
+void plan_window_limit(struct plan *p, uint64_t bytes)
+{
+	p->window_limit = bytes;
+}
+
+void plan_fetched(struct plan *p, uint64_t bytes, int64_t took_ns)
+{
+	took_ns = MAX(took_ns, 1);
+	p->peak_rate = MAX(p->peak_rate, (double)bytes / (double)took_ns);
+	p->least_ns = p->least_ns ? MIN(p->least_ns, took_ns) : took_ns;
+}
+
+/* The bytes that may be ahead of one reader, at least @base. As in BBR, the best rate and the shortest delay are used: while the
+ * delay limits the rate, a larger window raises their product; once the link is full, it does not. */
+static uint64_t window_most(const struct plan *p, uint64_t base)
+{
+	double wanted = MIN(WINDOW_GAIN * p->peak_rate * (double)p->least_ns, (double)p->window_limit);
+
+	return MAX((uint64_t)wanted / PLAN_WINDOW_MIN * PLAN_WINDOW_MIN, base);
 }
 
 void plan_in_memory(struct plan *p, bool in_memory)
@@ -157,7 +188,7 @@ void plan_load_most(struct plan *p, uint64_t bytes)
 
 void plan_left(struct plan *p)
 {
-	for (unsigned i = 0; i < PLAN_STREAMS; i++)
+	for (unsigned i = 0; i < p->stream_count; i++)
 		p->streams[i] = (struct stream){.id = 0};
 }
 
@@ -218,7 +249,7 @@ static bool stretch_get(const struct plan *p, const struct stream *s, uint64_t k
 		*ret_to = MIN(*ret_from + t->length, p->size);
 		return true;
 	}
-	uint64_t reach = MIN(MAX(MIN(t->same, PLAN_WINDOW_MAX) * by, PLAN_WINDOW_MIN), PLAN_WINDOW_MAX);
+	uint64_t reach = MIN(MAX(MIN(t->same, PLAN_WINDOW_BASE) * by, PLAN_WINDOW_MIN), PLAN_WINDOW_BASE);
 	uint64_t piece = PLAN_WINDOW_MIN; /* doubles, so that old pieces and new ones have ends in common */
 	while (2 * piece <= MIN(reach / 2, p->span_bytes))
 		piece *= 2;
@@ -267,12 +298,30 @@ static bool jumped_from(const struct stream *s, uint64_t offset)
 	return false;
 }
 
+/* The stream that a new reader with the handle @id takes over: @oldest, or a new one if that is another handle's and in use. */
+static struct stream *stream_to_reuse(struct plan *p, struct stream *oldest, uint64_t id)
+{
+	unsigned count = p->stream_count;
+	bool in_use = oldest->used && oldest->id && oldest->id != id &&
+		      p->reads - oldest->used < UINT64_C(8) * count;
+	struct stream *more = id && in_use && count < PLAN_STREAMS_MAX
+				      ? mem_resize(p->streams, (size_t)2 * count, sizeof *more)
+				      : NULL;
+
+	if (!more)
+		return oldest;
+	memset(more + count, 0, count * sizeof *more);
+	p->streams = more;
+	p->stream_count = 2 * count;
+	return &more[count];
+}
+
 /* One handle may have several cursors: a read that resumes where the handle jumped away gets a stream of its own. */
 static struct stream *stream_of(struct plan *p, uint64_t id, uint64_t offset)
 {
 	struct stream *oldest = &p->streams[0], *latest = NULL;
 	bool resumes = false;
-	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+	for (unsigned i = 0; i < p->stream_count; i++) {
 		struct stream *s = &p->streams[i];
 		if (is_stream(s, id, offset) && continues(s, offset))
 			return s;
@@ -285,6 +334,7 @@ static struct stream *stream_of(struct plan *p, uint64_t id, uint64_t offset)
 	}
 	if (latest && !resumes)
 		return latest;
+	oldest = stream_to_reuse(p, oldest, id);
 	*oldest = (struct stream){.id = id, .next = offset, .window = 0, .ahead = offset, .grow = offset};
 	return oldest;
 }
@@ -332,15 +382,16 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 	s->waited |= !hit;
 	if (s->next < s->grow)
 		return;
+	uint64_t most = MAX(s->window, s->waited ? window_most(p, PLAN_WINDOW_BASE) : PLAN_WINDOW_BASE);
 	if (!p->in_memory || s->waited || s->window < 2 * p->span_bytes)
-		s->window = s->window ? MIN(2 * s->window, PLAN_WINDOW_MAX) : PLAN_WINDOW_MIN;
+		s->window = s->window ? MIN(2 * s->window, most) : PLAN_WINDOW_MIN;
 	s->waited = false;
 	s->grow = s->next + s->window / 2;
 }
 
 bool plan_is_random(const struct plan *p, uint64_t offset, uint64_t stream)
 {
-	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+	for (unsigned i = 0; i < p->stream_count; i++) {
 		const struct stream *s = &p->streams[i];
 		if (is_stream(s, stream, offset) && s->used == p->reads)
 			return !s->window && !is_stepping(s);
@@ -385,7 +436,7 @@ void plan_spread(struct plan *p, uint32_t group)
 
 void plan_gave_up(struct plan *p, uint64_t offset, uint64_t stream)
 {
-	for (unsigned i = 0; i < PLAN_STREAMS; i++)
+	for (unsigned i = 0; i < p->stream_count; i++)
 		if (is_stream(&p->streams[i], stream, offset))
 			p->streams[i] = (struct stream){.id = 0};
 }
@@ -449,7 +500,7 @@ bool plan_next_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t r
 	if (b == end)
 		return false;
 	uint64_t more = end;
-	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+	for (unsigned i = 0; i < p->stream_count; i++) {
 		const struct stream *s = &p->streams[i];
 		uint64_t to = window_end(p, s);
 		if (to > s->next && s->next >= offset && continues(s, offset))
@@ -457,10 +508,11 @@ bool plan_next_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t r
 		more = MAX(more, jump_end(p, s, offset));
 	}
 	take_run(p, b, MIN(more, end + room / p->block_bytes), PLAN_READ, ret);
-	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+	for (unsigned i = 0; i < p->stream_count; i++) {
 		struct stream *s = &p->streams[i];
 		uint64_t got = (ret->first + ret->count) * p->block_bytes;
-		if (s->window && s->ahead < got && got <= s->next + 2 * PLAN_WINDOW_MAX && s->ahead >= offset)
+		if (s->window && s->ahead < got && got <= s->next + 2 * MAX(s->window, PLAN_WINDOW_BASE) &&
+		    s->ahead >= offset)
 			s->ahead = got;
 	}
 	return true;
@@ -519,7 +571,7 @@ bool plan_wants_rest(const struct plan *p)
 
 	if (p->here_count == p->blocks)
 		return false;
-	for (unsigned i = 0; i < PLAN_STREAMS; i++)
+	for (unsigned i = 0; i < p->stream_count; i++)
 		forward |= p->streams[i].window > 0;
 	return p->loads || (!p->calm && !forward && p->here_count >= p->blocks - p->blocks / 4);
 }
@@ -528,7 +580,7 @@ static bool next_load(struct plan *p, uint64_t room, struct plan_span *ret, bool
 {
 	uint64_t most = MIN(p->span_bytes, p->load_most);
 	if (!plan_wants_rest(p) || !most ||
-	    p->load_spans >= MAX(PLAN_LOAD_SPANS, PLAN_LOAD_BYTES / p->span_bytes))
+	    p->load_spans >= MAX(PLAN_LOAD_SPANS, window_most(p, PLAN_LOAD_BYTES) / p->span_bytes))
 		return false;
 	while (p->load_next < p->blocks && !absent(p, p->load_next))
 		p->load_next++;
@@ -546,10 +598,10 @@ static bool next_spread(struct plan *p, uint64_t room, struct plan_span *ret)
 {
 	bool sequential = false;
 
-	for (unsigned i = 0; p->spread_left && i < PLAN_STREAMS; i++)
+	for (unsigned i = 0; p->spread_left && i < p->stream_count; i++)
 		sequential |= p->streams[i].window >= SPREAD_WINDOW && !p->streams[i].until;
 	if (!sequential || p->loads || !p->load_most || room < SPREAD_PIECE ||
-	    p->load_spans >= PLAN_LOAD_BYTES / SPREAD_PIECE)
+	    p->load_spans >= window_most(p, PLAN_LOAD_BYTES) / SPREAD_PIECE)
 		return false;
 	for (; p->spread_left; p->spread_left--) {
 		uint64_t offset = spread_offset(p->spread_next),
@@ -570,7 +622,7 @@ bool plan_next(struct plan *p, uint64_t room, struct plan_span *ret, bool *ret_s
 	*ret_short = false;
 	if (next_spread(p, room, ret))
 		return true;
-	for (unsigned i = 0; i < PLAN_STREAMS; i++)
+	for (unsigned i = 0; i < p->stream_count; i++)
 		if (next_ahead(p, &p->streams[i], room, ret, ret_short) ||
 		    next_step(p, &p->streams[i], room, ret, ret_short))
 			return true;
@@ -594,7 +646,7 @@ bool plan_wants(const struct plan *p, uint64_t first, uint64_t count)
 
 	if (plan_wants_rest(p))
 		return true;
-	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+	for (unsigned i = 0; i < p->stream_count; i++) {
 		const struct stream *s = &p->streams[i];
 		uint64_t to = window_end(p, s);
 		if ((to > s->next && s->next < end && from < to) || steps_want(p, s, from, end))
@@ -606,7 +658,7 @@ bool plan_wants(const struct plan *p, uint64_t first, uint64_t count)
 bool plan_reads_soon(const struct plan *p, uint64_t first, uint64_t count)
 {
 	uint64_t from = first * p->block_bytes, to = (first + count) * p->block_bytes;
-	for (unsigned i = 0; i < PLAN_STREAMS; i++) {
+	for (unsigned i = 0; i < p->stream_count; i++) {
 		const struct stream *s = &p->streams[i];
 		if (s->used && s->window && s->next < to + PLAN_WINDOW_MIN + reorder_bytes(s) &&
 		    from < MAX(s->next + s->window, window_end(p, s)))
@@ -635,9 +687,9 @@ void plan_check(const struct plan *p)
 	for (uint64_t b = 0; b < p->blocks; b++)
 		here += bit_get(p->here, b);
 	CHECK(here == p->here_count);
-	CHECK(p->load_spans <= PLAN_LOAD_BYTES / PLAN_WINDOW_MIN);
+	CHECK(p->load_spans <= MAX(p->window_limit, PLAN_LOAD_BYTES) / PLAN_WINDOW_MIN);
 	for (uint64_t b = 0; b < p->load_next; b++)
 		CHECK(!absent(p, b));
-	for (unsigned i = 0; i < PLAN_STREAMS; i++)
-		CHECK(p->streams[i].window <= PLAN_WINDOW_MAX);
+	for (unsigned i = 0; i < p->stream_count; i++)
+		CHECK(p->streams[i].window <= MAX(p->window_limit, PLAN_WINDOW_BASE));
 }

@@ -3,7 +3,8 @@
  *
  * It knows no clock, lock, file or socket: its caller tells it of reads, arrivals and ends, and asks for the next span.
  * A block is absent, in flight (one span covers it: single flight) or here. Readers that go forward get a window ahead
- * of them that doubles from PLAN_WINDOW_MIN to PLAN_WINDOW_MAX each time half of it was read. After a reader left a window
+ * of them that doubles from PLAN_WINDOW_MIN to PLAN_WINDOW_BASE each time half of it was read. Beyond that it grows
+ * only while its reader has to wait, to four times the measured product of rate and delay. After a reader left a window
  * unread, its next one ends where an equally long run would. Readers that go backwards, or by equal steps, get as much before
  * them as they read that way. Readers that jump get their own blocks alone; while their jumps often land on cached blocks, they
  * also get such neighbours as take next to no time, by what one fetch is worth (plan_span_bytes()). A load
@@ -20,14 +21,15 @@
 
 #include "common/base/attr.h"
 
-#define PLAN_WINDOW_MIN (UINT64_C(1) << 20)  /* bytes */
-#define PLAN_WINDOW_MAX (UINT64_C(64) << 20) /* bytes */
-#define PLAN_SPAN_MAX   (UINT64_C(16) << 20) /* bytes */
-#define PLAN_STEPS_MAX  32                   /* that are read ahead of a reader who goes by equal ones */
-#define PLAN_JUMP_PART  16                   /* a widened jump fetches the rest of such a part of a fetch */
-#define PLAN_STREAMS    16 /* readers told apart; the one that read longest ago is forgotten */
-#define PLAN_LOAD_BYTES (UINT64_C(32) << 20) /* what a load keeps in flight, ... */
-#define PLAN_LOAD_SPANS 2                    /* ... and so many fetches at least */
+#define PLAN_WINDOW_MIN  (UINT64_C(1) << 20)  /* bytes */
+#define PLAN_WINDOW_BASE (UINT64_C(64) << 20) /* bytes */
+#define PLAN_SPAN_MAX    (UINT64_C(16) << 20) /* bytes */
+#define PLAN_STEPS_MAX   32                   /* that are read ahead of a reader who goes by equal ones */
+#define PLAN_JUMP_PART   16                   /* a widened jump fetches the rest of such a part of a fetch */
+#define PLAN_STREAMS     16  /* readers told apart at first; the one that read longest ago is forgotten ... */
+#define PLAN_STREAMS_MAX 256 /* ... unless it has a handle and just read: then there are more, up to this */
+#define PLAN_LOAD_BYTES  (UINT64_C(32) << 20) /* what a load keeps in flight at least, ... */
+#define PLAN_LOAD_SPANS  2                    /* ... and so many fetches at least */
 
 struct plan;
 
@@ -49,6 +51,12 @@ DEFINE_CLEANUP(struct plan *, plan_free)
  * nor than @most, and ends at a multiple of the lesser. Both are multiples of PLAN_WINDOW_MIN, the value at first, up to
  * PLAN_SPAN_MAX. */
 void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most);
+
+/* Windows and loads grow beyond their base sizes only up to @bytes; at first they do not. */
+void plan_window_limit(struct plan *p, uint64_t bytes);
+
+/* A fetch succeeded after @took_ns, in which all fetches of the object delivered @bytes. */
+void plan_fetched(struct plan *p, uint64_t bytes, int64_t took_ns);
 
 /* Whether read-ahead has to wait in memory, because no tier keeps it. Then a window grows beyond two fetches only while its reader
  * has to wait, and jumps are never widened. False at first. */

@@ -183,7 +183,7 @@ static void the_window_doubles(void **state)
 	struct plan *p = make(1024 * MB);
 	uint64_t window = 0;
 
-	for (uint64_t at = 0; window < PLAN_WINDOW_MAX; at += 128 * KB) {
+	for (uint64_t at = 0; window < PLAN_WINDOW_BASE; at += 128 * KB) {
 		plan_read(p, at, 128 * KB, 1);
 		uint64_t wanted = 0; /* whole blocks behind the read */
 		while (plan_wants(p, (at + 128 * KB + wanted) / (256 * KB), 1))

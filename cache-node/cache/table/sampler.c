@@ -52,6 +52,13 @@ void sampler_record(struct cache_object *o, uint64_t offset, uint64_t length, un
 		(void)atomic_fetch_add(&s->read_bytes[o->dataset], length);
 	if (!sizing_is_sampled(key, atomic_load(&s->shift)))
 		return;
+	/* Many readers of a sampled file would queue here. One read of a large file is not missed among its neighbors. */
+	if (length && length < o->size / 16) {
+		if (pthread_mutex_trylock(&s->lock) != 0)
+			return;
+	} else {
+		(void)pthread_mutex_lock(&s->lock);
+	}
 	struct sizing_use use = {.key = key,
 				 .size = o->size,
 				 .bytes = length,
@@ -59,13 +66,13 @@ void sampler_record(struct cache_object *o, uint64_t offset, uint64_t length, un
 				 .parts = sizing_parts(o->size, offset, length),
 				 .dataset = (uint16_t)o->dataset,
 				 .flags = (uint16_t)(flags | (atomic_load(&o->packs) ? SIZING_PACKED : 0u))};
-	LOCK_GUARD(&s->lock);
 	sizing_add(&s->sample, &use, s->capacity);
 	s->changed = true;
 	if (atomic_load(&s->shift) != s->sample.shift) {
 		atomic_store(&s->shift, s->sample.shift);
 		s->thinned_ns = clock_mono_ns();
 	}
+	(void)pthread_mutex_unlock(&s->lock);
 }
 
 void sampler_forget(struct cache *c, uint32_t dataset)

@@ -31,8 +31,7 @@ struct object_table {
 	struct reuse reuse;
 	struct cache_departure left[CACHE_DEPARTURES]; /* a ring of the latest evictions */
 	uint64_t left_count;
-	bool evicting; /* the files of evicting_id are being removed; cache_get() of that id waits */
-	struct hash256 evicting_id;
+	struct list evicting; /* struct evicting */
 	pthread_cond_t evicted;
 };
 

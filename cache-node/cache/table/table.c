@@ -27,6 +27,7 @@ int table_init(struct cache *c)
 	c->table = t;
 	(void)pthread_mutex_init(&t->lock, NULL);
 	(void)pthread_cond_init(&t->evicted, NULL);
+	list_init(&t->evicting);
 	t->objects_max = INDEX_ENTRIES_HIGH;
 	t->bucket_count = BUCKETS_FIRST;
 	t->buckets = mem_calloc(t->bucket_count, sizeof(struct cache_object *));
@@ -124,9 +125,32 @@ struct cache_object *cache_find(struct cache *c, const struct hash256 *id)
 	return o;
 }
 
+void table_evicting_begin(struct cache *c, struct evicting *e, const struct hash256 *id)
+{
+	ASSERT_LOCKED(&c->table->lock);
+	e->id = *id;
+	list_push_back(&c->table->evicting, &e->link);
+}
+
+void table_evicting_end(struct cache *c, struct evicting *e)
+{
+	ASSERT_LOCKED(&c->table->lock);
+	list_remove(&e->link);
+	(void)pthread_cond_broadcast(&c->table->evicted);
+}
+
+bool table_is_evicting(struct cache *c, const struct hash256 *id)
+{
+	ASSERT_LOCKED(&c->table->lock);
+	list_for_each (l, &c->table->evicting)
+		if (hash256_compare(&LIST_ENTRY(l, struct evicting, link)->id, id) == 0)
+			return true;
+	return false;
+}
+
 struct cache_object *cache_find_settled(struct cache *c, const struct hash256 *id)
 {
-	while (c->table->evicting && hash256_compare(&c->table->evicting_id, id) == 0)
+	while (table_is_evicting(c, id))
 		(void)pthread_cond_wait(&c->table->evicted, &c->table->lock);
 	return cache_find(c, id);
 }
@@ -181,6 +205,7 @@ static struct cache_object *object_free(struct cache_object *o)
 {
 	(void)body_unref(o->body);
 	(void)plan_free(o->plan);
+	(void)mem_free(o->segment_buckets);
 	(void)mem_free(o->spares);
 	(void)mem_free(o->key);
 	(void)pthread_mutex_destroy(&o->file_lock);
@@ -221,6 +246,8 @@ static struct cache_object *object_new(struct cache *c, const struct cache_objec
 	(void)pthread_mutex_init(&o->file_lock, NULL); /* neither can fail without attributes */
 	(void)pthread_mutex_init(&o->lock, NULL);
 	list_init(&o->segments);
+	list_init(&o->segment_bucket);
+	atomic_init(&o->queued_tier, OBJECT_NO_TIER);
 	list_init(&o->waits);
 	list_init(&o->loads);
 	list_init(&o->ops);

@@ -22,6 +22,19 @@ struct cache_object *cache_find_key(struct cache *c, uint64_t key);         /* t
 /* As cache_find(), but waits, without the lock, while the object is evicted or moved: then it is neither live nor indexed. */
 struct cache_object *cache_find_settled(struct cache *c, const struct hash256 *id);
 
+/* An object whose files are being removed or replaced without the table's lock. cache_get() of it waits meanwhile. */
+struct evicting {
+	struct list link;
+	struct hash256 id;
+};
+
+/* Marks @id, which was just taken out of the index. The caller keeps @e until table_evicting_end(). Under table.lock. */
+void table_evicting_begin(struct cache *c, struct evicting *e, const struct hash256 *id);
+/* Removes the mark, and wakes the threads that wait for it. Under table.lock. */
+void table_evicting_end(struct cache *c, struct evicting *e);
+/* Whether @id has that mark. Under table.lock. */
+bool table_is_evicting(struct cache *c, const struct hash256 *id);
+
 /* Where an object lies. */
 struct whereabouts {
 	bool live;               /* somebody uses it; else the rest is what the index says */
