@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include "common/base/quantity.h"
 
 #define CONCURRENCY_MAX 256 /* as the node has it */
 
@@ -31,7 +32,9 @@ enum {
 	OPTION_RETRY,
 	OPTION_DISCARD,
 	OPTION_SAVE,
-	OPTION_ORPHAN
+	OPTION_ORPHAN,
+	OPTION_BYTES,
+	OPTION_SECONDS
 };
 
 #define INSTANCE_SPEC                                                                     \
@@ -103,6 +106,14 @@ const struct option_spec drain_option_specs[] = {INSTANCE_SPEC, HELP_SPEC};
 const struct option_spec lost_option_specs[] = {
 	{OPTION_FORCE, 0, "remove", NULL,
 	 "delete them from a Scratch dataset, even if their node might come back"},
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
+const struct option_spec bench_option_specs[] = {
+	{OPTION_BYTES, 0, "bytes", "SIZE", "the most that each step reads or writes (default: 1Gi)"},
+	{OPTION_SECONDS, 0, "seconds", "N", "the longest that each step takes (default: 5)"},
 	INSTANCE_SPEC,
 	OUTPUT_SPEC,
 	HELP_SPEC,
@@ -225,6 +236,17 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 		return options_bandwidth(value, &o->bandwidth, err);
 	case OPTION_CONCURRENCY:
 		return take_concurrency(o, value, err);
+	case OPTION_BYTES:
+		return bytes_parse(value, &o->bytes) || o->bytes < UINT64_C(1) << 20 ||
+				       o->bytes > UINT64_C(1) << 40
+			       ? err_set(err, -EINVAL, "--bytes \"%.80s\" must be a size from 1Mi to 1Ti",
+					 value)
+			       : 0;
+	case OPTION_SECONDS:
+		return number_parse(value, 600, &o->seconds) || !o->seconds
+			       ? err_set(err, -EINVAL,
+					 "--seconds \"%.80s\" must be a whole number from 1 to 600", value)
+			       : 0;
 	case OPTION_LIST:
 		o->list = value;
 		return 0;

@@ -34,6 +34,7 @@ int scrub_command(const struct command *self, int argc, char **argv);
 int flush_command(const struct command *self, int argc, char **argv);
 int pending_command(const struct command *self, int argc, char **argv);
 int drain_command(const struct command *self, int argc, char **argv);
+int bench_command(const struct command *self, int argc, char **argv);
 int lost_command(const struct command *self, int argc, char **argv);
 int versions_command(const struct command *self, int argc, char **argv);
 int diff_command(const struct command *self, int argc, char **argv);
@@ -60,16 +61,17 @@ enum { COMMON_OPERANDS_MAX = 3 };
 
 /* What most commands take. */
 struct common_options {
-	const char *instance; /* NULL: choose */
-	uint64_t bandwidth;   /* bytes a second; 0: no limit */
-	uint32_t concurrency; /* files at once; 0: default */
-	const char *list;     /* file of paths, "-": standard input; NULL: none */
-	const char *cancel;   /* id of a job; NULL: none */
-	const char *masters;  /* "HOST:PORT,..."; NULL, as the next: not given */
-	const char *identity; /* folder of certificate and key */
-	const char *state;    /* folder of a master; NULL: none */
-	const char *save;     /* file to write, "-": standard output; NULL: none */
-	const char *orphan;   /* id of staged data without an owner; NULL: none */
+	const char *instance;    /* NULL: choose */
+	uint64_t bandwidth;      /* bytes a second; 0: no limit */
+	uint32_t concurrency;    /* files at once; 0: default */
+	const char *list;        /* file of paths, "-": standard input; NULL: none */
+	const char *cancel;      /* id of a job; NULL: none */
+	const char *masters;     /* "HOST:PORT,..."; NULL, as the next: not given */
+	const char *identity;    /* folder of certificate and key */
+	const char *state;       /* folder of a master; NULL: none */
+	const char *save;        /* file to write, "-": standard output; NULL: none */
+	const char *orphan;      /* id of staged data without an owner; NULL: none */
+	uint64_t bytes, seconds; /* of each step of a benchmark; 0: default */
 	bool retry, discard;
 	bool cluster, detach, json, long_form, recursive, force, objects, conflicts, help;
 	const char *operand;                       /* NULL: none */
@@ -90,6 +92,8 @@ extern const struct option_spec upgrade_option_specs[], master_option_specs[];
 enum { UPGRADE_OPTIONS = 4, MASTER_OPTIONS = 6 };
 extern const struct option_spec lost_option_specs[];
 enum { LOST_OPTIONS = 4 };
+extern const struct option_spec bench_option_specs[];
+enum { BENCH_OPTIONS = 5 };
 extern const struct option_spec pending_option_specs[];
 enum { PENDING_OPTIONS = 8 };
 extern const struct option_spec doctor_option_specs[];

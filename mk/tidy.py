@@ -36,12 +36,12 @@ LAYER_EXCEPTIONS = {
 }
 
 # The layers of the node, highest first. A file includes only its own layer and later ones; the longest prefix names its layer.
-NODE_LAYERS = ("worker/", "cluster/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
+NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
                "storage/")
 
 # These see a dataset's files only through cache-node/tree, so that a feature works for every kind of Dataset.
-TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/worker/listing", "cache-node/worker/directory_page",
+TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/benchmark/", "cache-node/worker/listing", "cache-node/worker/directory_page",
               "cache-node/worker/browse", "cache-node/worker/console", "cache-node/worker/overview")
 BEHIND_TREE = re.compile(r"\b(volumes?_\w+(?=\()|Ns(Inode|Request|Reply)|node_dataset_(channel|sync_mode|open)|discover_\w+|"
                          r"vfs_(?!mode\b)\w+(?=\()|manifest_(?!key\b|path_valid\b)\w+(?=\())\b")

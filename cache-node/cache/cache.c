@@ -152,6 +152,22 @@ struct cache *cache_free(struct cache *c)
 	return mem_free(c);
 }
 
+int cache_tier_test_file(struct cache *c, size_t tier, uint64_t *ret_spare)
+{
+	const struct tier *t = &c->storage.tiers[tier];
+
+	if (tier_state(t) != TIER_WORKS)
+		return tier_state(t) == TIER_READ_ONLY ? -EROFS : -EIO;
+	/* Several tiers may share a file system, so each one gets the margin that the fullest of them needs. */
+	uint64_t margin = 0;
+	for (size_t i = 0; i < c->storage.tier_count; i++)
+		margin = MAX(margin, atomic_load(&c->storage.tiers[i].used) / 8);
+	uint64_t spare = tier_spare_bytes(t);
+	*ret_spare = (spare - MIN(spare, margin)) / 2;
+	int fd = openat(t->dir_fd, ".", O_TMPFILE | O_RDWR | O_DIRECT | O_CLOEXEC, 0600);
+	return fd < 0 ? -errno : fd;
+}
+
 void cache_write_notes(struct cache *c)
 {
 	for (size_t i = 0; i < c->storage.tier_count; i++)

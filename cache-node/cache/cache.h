@@ -368,6 +368,10 @@ size_t cache_tier_count(const struct cache *c);
 /* What tier number @tier did and holds. Counters are read one by one, without a stop. */
 void cache_tier_stats_get(struct cache *c, size_t tier, struct cache_tier_stats *ret);
 
+/* Opens an unnamed file for direct I/O on a tier's disk, which the caller closes; else -errno. *ret_spare is how much may be
+ * written to it without making any tier shrink. */
+MUST_CHECK int cache_tier_test_file(struct cache *c, size_t tier, uint64_t *ret_spare);
+
 struct cache_stats {
 	uint64_t reads, read_bytes, hit_bytes, miss_bytes; /* of cache_read */
 	uint64_t fetches, fetched_bytes, sealed, corrupt_blocks,

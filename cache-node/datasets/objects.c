@@ -17,6 +17,11 @@ struct ring *node_dataset_ring(struct node_dataset *d)
 	return peers_ring(d->all->config.peers, d->number);
 }
 
+struct peers *node_dataset_peers(const struct node_dataset *d)
+{
+	return d->all->config.peers;
+}
+
 Larder__V1__CachePolicy__Placement node_dataset_placement(struct node_dataset *d)
 {
 	LOCK_GUARD(&d->lock);
@@ -99,6 +104,14 @@ static int make_spec(struct node_dataset *d, const struct peer_request *f, struc
 						  .dataset = d->number,
 						  .source = f->source};
 	return 0;
+}
+
+int node_dataset_describe(struct node_dataset *d, uint64_t config, const struct manifest_found *entry,
+			  struct cache_object_spec *ret, struct err *err)
+{
+	const struct peer_request f = describe(config, entry);
+
+	return make_spec(d, &f, ret, err);
 }
 
 static bool is_cached(const struct node_dataset *d, const struct cache_object_spec *spec)

@@ -54,4 +54,13 @@ void datasets_add_cluster_usage(struct datasets *all, Larder__V1__DatasetStatus 
 /* How far this node has handed its stripes over. */
 void datasets_drain_status(struct datasets *all, Larder__V1__DrainReply *ret);
 
+/* The node's peer cache; NULL if it has none. */
+struct peers *node_dataset_peers(const struct node_dataset *d);
+
+/* Describes a whole file as node_dataset_object() would get it. *ret borrows the key of @entry, and a source that lives as long
+ * as @d. */
+MUST_CHECK int node_dataset_describe(struct node_dataset *d, uint64_t config,
+				     const struct manifest_found *entry, struct cache_object_spec *ret,
+				     struct err *err);
+
 #endif

@@ -134,6 +134,25 @@ void tier_done(struct tier *t)
 	t->dir_fd = fd_close(t->dir_fd);
 }
 
+/* The bytes that must stay free. As df does, it leaves out the blocks that only root may use. */
+static uint64_t reserve_bytes(const struct cache_tier_config *c, const struct statvfs *fs)
+{
+	uint64_t reserve =
+		(fs->f_blocks - fs->f_bfree + fs->f_bavail) * fs->f_frsize / 100 * c->keep_free_percent;
+
+	return c->keep_free_max ? MIN(reserve, c->keep_free_max) : reserve;
+}
+
+uint64_t tier_spare_bytes(const struct tier *t)
+{
+	struct statvfs fs;
+
+	if (fstatvfs(t->dir_fd, &fs) != 0)
+		return 0;
+	uint64_t free = fs.f_bavail * fs.f_frsize;
+	return free - MIN(free, reserve_bytes(&t->config, &fs));
+}
+
 void tier_fit_to_disk(struct tier *t)
 {
 	const struct cache_tier_config *c = &t->config;
@@ -143,13 +162,8 @@ void tier_fit_to_disk(struct tier *t)
 	if (!c->keep_free_percent || tier_state(t) != TIER_WORKS || fstatvfs(t->dir_fd, &fs) != 0 ||
 	    !fs.f_blocks)
 		return;
-	/* As df does, leave out the blocks that only root may use. */
-	uint64_t reserve =
-		(fs.f_blocks - fs.f_bfree + fs.f_bavail) * fs.f_frsize / 100 * c->keep_free_percent;
-	if (c->keep_free_max)
-		reserve = MIN(reserve, c->keep_free_max);
 	uint64_t limit = used + fs.f_bavail * fs.f_frsize;
-	limit -= MIN(limit, reserve);
+	limit -= MIN(limit, reserve_bytes(c, &fs));
 	uint64_t inodes = fs.f_files / 100 * c->keep_free_percent;
 	if (fs.f_favail < inodes) { /* evict objects of average size, each with two files */
 		uint64_t excess = (inodes - fs.f_favail + 1) / 2;

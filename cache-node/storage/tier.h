@@ -129,6 +129,9 @@ bool tier_journal_is_due(struct tier *t);
 /* Sets bytes_max by the free space of the file system. Any thread. */
 void tier_fit_to_disk(struct tier *t);
 
+/* The free bytes of its file system beyond those that it must leave free; 0 if they are unknown. */
+uint64_t tier_spare_bytes(const struct tier *t);
+
 /* Whether so much is used that eviction should begin. */
 bool tier_is_high(const struct tier *t);
 /* What it leaves: the low watermark, or less where a load waits for room. */

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cache-node/benchmark/benchmark.h"
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
@@ -484,6 +485,33 @@ static void cat(void *ctx, struct rpc_call *call, const ProtobufCMessage *reques
 	spawn(ctx, call, request, run_cat);
 }
 
+static bool send_bench_step(void *ctx, const Larder__V1__BenchStep *step)
+{
+	return rpc_send(ctx, &step->base) == 0;
+}
+
+static void run_bench(struct rpc_task *t)
+{
+	const Larder__V1__BenchRequest *q = (const void *)t->request;
+	const struct service_config *c = &service_of(t)->config;
+	struct err err = {0};
+	CLEANUP(datasets_unref)
+	struct node_dataset *d = q->dataset ? find(service_of(t), q->dataset, &err) : NULL;
+	const struct benchmark_config config = {.cache = c->parts.cache,
+						.volumes = c->parts.volumes,
+						.dataset = d,
+						.masters = c->member ? member_masters(c->member) : NULL,
+						.send = send_bench_step,
+						.ctx = t->call};
+
+	rpc_finish(t->call, q->dataset && !d ? err.code : benchmark_run(&config, q, &err), &err);
+}
+
+static void bench(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_bench);
+}
+
 /* ---- jobs ---- */
 
 static bool send_progress(void *ctx, const Larder__V1__JobProgress *progress)
@@ -704,6 +732,7 @@ static const struct rpc_method methods[] = {
 	METHOD("Browse", browse_request, document, false, console),
 	METHOD("Pending", pending_request, pending_reply, false, pending),
 	METHOD("Flush", flush_request, flush_reply, false, flush),
+	METHOD("Bench", bench_request, bench_step, true, bench),
 	METHOD("Drain", drain_request, drain_reply, false, drain),
 };
 

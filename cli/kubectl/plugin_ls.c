@@ -1,5 +1,5 @@
 /*
- * kubectl larder ls, where, pending and lost run those commands of larder in a larder-node pod, preferably on a node that
+ * kubectl larder ls, where, pending, lost and bench run those commands of larder in a larder-node pod, preferably on a node that
  * caches the dataset. For users who may not exec there, larder-browser runs them.
  */
 #include <errno.h>
@@ -57,6 +57,7 @@ static const char *command_name(const struct words *w)
 {
 	return w->verb == VERB_where     ? "where"
 	       : w->verb == VERB_pending ? "pending"
+	       : w->verb == VERB_bench   ? "bench"
 	       : w->verb == VERB_lost    ? "lost"
 					 : "ls";
 }
@@ -102,6 +103,14 @@ static int command_line_init(struct command_line *c, const struct words *w, cons
 	c->args[0] = command_name(w);
 	c->args[1] = c->what;
 	c->args[2] = w->json ? "--output=json" : "--output=text";
+	if (w->given[WORD_BYTES]) {
+		c->args[n++] = "--bytes";
+		c->args[n++] = w->given[WORD_BYTES];
+	}
+	if (w->given[WORD_SECONDS]) {
+		c->args[n++] = "--seconds";
+		c->args[n++] = w->given[WORD_SECONDS];
+	}
 	if (w->given[WORD_AFTER])
 		c->args[n++] = c->after;
 	for (size_t i = 0; i < LENGTH(flags) && n + 1 < LENGTH(c->args); i++)
@@ -115,6 +124,8 @@ static void print_line(const struct words *w, const char *line, size_t len)
 {
 	(w->json ? term_json : term_text)(stdout, line, len);
 	(void)putchar('\n');
+	if (w->verb == VERB_bench) /* each line is the result of a step */
+		(void)fflush(stdout);
 }
 
 static int run_in(const struct words *w, const char *home, const cJSON *pod, const struct command_line *c,
@@ -165,7 +176,7 @@ static int run_by_browser(const struct words *w, const char *home, const char *n
 static int list(const struct words *w, const char *namespace_, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
-	bool needs_exec = w->given[WORD_SAVE] || w->given[WORD_NODE];
+	bool needs_exec = w->given[WORD_SAVE] || w->given[WORD_NODE] || w->verb == VERB_bench;
 	struct command_line c;
 
 	int r = w->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(w, &driver, err);
@@ -207,6 +218,11 @@ int plugin_where(const struct words *w)
 }
 
 int plugin_pending(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_bench(const struct words *w)
 {
 	return plugin_ls(w);
 }

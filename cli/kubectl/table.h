@@ -13,56 +13,60 @@
 #define PLUGIN_NAMESPACE_DEFAULT "larder"
 
 /* X(name, operands, least of them, most, summary, description) */
-#define PLUGIN_COMMANDS(X)                                                                                      \
-	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                            \
-	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "          \
-	  "DataLoads and DataEvicts, and the CacheNodes. Anything that you may not read is reported as "        \
-	  "skipped.")                                                                                           \
-	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                       \
-	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "        \
-	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "         \
-	  "pods/exec in Larder's namespace. --node and --save need the latter.")                                \
-	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                    \
-	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "      \
-	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")             \
-	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                  \
-	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"    \
-	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "    \
-	  "DataLoad to stop it.")                                                                               \
-	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                               \
-	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"    \
-	  " changed. The file count includes each file once for each node, even if it was not cached there.")   \
-	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                   \
-	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "        \
-	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")    \
-	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                             \
-	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "         \
-	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")         \
-	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",     \
-	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "  \
-	  "reasons. You need the same permissions as for ls.")                                                  \
-	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                       \
-	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You " \
-	  "need the same permissions as for ls.")                                                               \
-	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                       \
-	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "     \
-	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status.")         \
-	X(ui, "", 0, 0, "serve the web console on this machine",                                                \
-	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "     \
-	  "your permissions.")                                                                                  \
-	X(bundle, "", 0, 0, "collect a support archive",                                                        \
-	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "          \
-	  "Secrets, and removes environment values and credentials in URLs.")                                   \
-	X(backup, "FILE", 1, 1, "save the masters' state to a file",                                            \
-	  "Saves versions, manifests and the metadata of writable Datasets, and verifies the file's checksum. " \
-	  "File data is not included. You need permission to create pods/exec in Larder's namespace.")          \
-	X(restore, "FILE", 1, 1, "replace the masters' state with a backup",                                    \
-	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "    \
-	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "  \
-	  "again. You need to be an administrator of Larder's namespace.")                                      \
-	X(doctor, "", 0, 0, "diagnose the installation and suggest fixes",                                      \
-	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "       \
-	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "        \
+#define PLUGIN_COMMANDS(X)                                                                                       \
+	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                             \
+	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "           \
+	  "DataLoads and DataEvicts, and the CacheNodes. Anything that you may not read is reported as "         \
+	  "skipped.")                                                                                            \
+	X(ls, "DATASET [PATH|GLOB]", 1, 2, "list the files of a dataset",                                        \
+	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "         \
+	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "          \
+	  "pods/exec in Larder's namespace. --node and --save need the latter.")                                 \
+	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                     \
+	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "       \
+	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")              \
+	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                   \
+	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"     \
+	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "     \
+	  "DataLoad to stop it.")                                                                                \
+	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                                \
+	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"     \
+	  " changed. The file count includes each file once for each node, even if it was not cached there.")    \
+	X(sync, "DATASET", 1, 1, "list the sources again to pick up changes",                                    \
+	  "Sets the annotation larder.dev/sync-request on the Dataset and waits for the result. If the "         \
+	  "sources have changed, the sync creates a new version. You need permission to patch the Dataset.")     \
+	X(flush, "DATASET", 1, 1, "wait until all pending writes are in the store",                              \
+	  "Requests a sync, which for a writable Dataset uploads all earlier writes. It fails after a "          \
+	  "minute of errors; the uploads are still retried. You need permission to patch the Dataset.")          \
+	X(pending, "DATASET [PATH]", 1, 2, "list, retry, save or discard writes that are not in the store",      \
+	  "Runs larder pending in a larder-node pod. It lists pending changes and conflict copies with their "   \
+	  "reasons. You need the same permissions as for ls.")                                                   \
+	X(lost, "DATASET", 1, 1, "list the files whose written data no running node has",                        \
+	  "Reading these files of a writable Dataset fails with EIO, until their node or disk comes back. You "  \
+	  "need the same permissions as for ls.")                                                                \
+	X(bench, "DATASET [PATH]", 1, 2, "measure one node and name its bottleneck",                             \
+	  "Runs larder bench in a larder-node pod: the rates of its disks, the store and other nodes, and cold " \
+	  "and warm reads. It evicts nothing and writes nothing to the store. You need permission to get and "   \
+	  "list pods and to create pods/exec in Larder's namespace.")                                            \
+	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                        \
+	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "      \
+	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status.")          \
+	X(ui, "", 0, 0, "serve the web console on this machine",                                                 \
+	  "Serves what top shows, with charts and a file browser, until Ctrl-C. It reads the cluster with "      \
+	  "your permissions.")                                                                                   \
+	X(bundle, "", 0, 0, "collect a support archive",                                                         \
+	  "Writes Larder's objects, pods, events, logs and node status to a tar.gz file. It reads no "           \
+	  "Secrets, and removes environment values and credentials in URLs.")                                    \
+	X(backup, "FILE", 1, 1, "save the masters' state to a file",                                             \
+	  "Saves versions, manifests and the metadata of writable Datasets, and verifies the file's checksum. "  \
+	  "File data is not included. You need permission to create pods/exec in Larder's namespace.")           \
+	X(restore, "FILE", 1, 1, "replace the masters' state with a backup",                                     \
+	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "     \
+	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "   \
+	  "again. You need to be an administrator of Larder's namespace.")                                       \
+	X(doctor, "", 0, 0, "diagnose the installation and suggest fixes",                                       \
+	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "        \
+	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "         \
 	  "permission for are reported as skipped.")
 
 /* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help) */
@@ -86,6 +90,8 @@
 	X(TTL, 0, "ttl", "DURATION", "load evict", "",                                                       \
 	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")        \
 	X(DETACH, 0, "detach", NULL, "load evict sync flush", "", "do not wait; print the object's name")    \
+	X(BYTES, 0, "bytes", "SIZE", "bench", "", "the most that each step reads or writes (default: 1Gi)")  \
+	X(SECONDS, 0, "seconds", "N", "bench", "", "the longest that each step takes (default: 5)")          \
 	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                \
 	X(UPDATES, 0, "count", "N", "top", "",                                                               \
 	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                          \
@@ -97,10 +103,10 @@
 	  "archive to create (default: larder-bundle-TIME.tar.gz)")                                          \
 	X(DISCARD_NEWER, 0, "discard-newer", NULL, "restore", "",                                            \
 	  "required: give up what was written after the backup")                                             \
-	X(NODE, 0, "node", "NAME", "ls where top ui bundle doctor", "cachenodes.larder.dev",                 \
+	X(NODE, 0, "node", "NAME", "ls where bench top ui bundle doctor", "cachenodes.larder.dev",           \
 	  "ask only this node")                                                                              \
 	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                   \
-	  "ls where pending lost top ui bundle backup restore doctor", "namespaces",                         \
+	  "ls where pending lost bench top ui bundle backup restore doctor", "namespaces",                   \
 	  "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")                 \
 	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \
 	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                             \

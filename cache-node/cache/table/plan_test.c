@@ -197,6 +197,59 @@ static void the_window_doubles(void **state)
 	plan_free(p);
 }
 
+/* Simulates a reader that is faster than its link, round trip by round trip. Returns the most bytes that were in flight. */
+static uint64_t most_in_flight(uint64_t limit, uint64_t link_bytes_per_trip)
+{
+	static struct plan_span flying[2048];
+	struct plan *p = make(16384 * MB);
+	uint64_t at = 0, most = 0;
+	bool more;
+
+	plan_window_limit(p, limit);
+	plan_read(p, 0, MB, 1);
+	for (int trip = 0; trip < 16; trip++) {
+		uint64_t bytes = 0;
+		size_t count = 0;
+		while (plan_next_read(p, at, MB, ROOM_ALL, &flying[count]) ||
+		       plan_next(p, ROOM_ALL, &flying[count], &more))
+			bytes += flying[count++].count * BLOCK;
+		most = MAX(most, bytes);
+		for (size_t i = 0; i < count; i++) {
+			plan_here(p, flying[i].first, flying[i].count);
+			plan_ended(p, &flying[i]);
+		}
+		plan_fetched(p, bytes, (int64_t)MAX(1000000 * bytes / link_bytes_per_trip, 1000000u));
+		while (plan_is_here(p, at / BLOCK)) {
+			at += MB;
+			plan_read(p, at, MB, 1);
+		}
+		plan_check(p);
+	}
+	plan_free(p);
+	return most;
+}
+
+static void the_window_follows_rate_times_delay_within_its_limit(void **state)
+{
+	assert_in_range(most_in_flight(32 * MB, 4096 * MB), 32 * MB, 65 * MB);
+	assert_in_range(most_in_flight(768 * MB, 4096 * MB), 700 * MB, 769 * MB);
+	assert_in_range(most_in_flight(768 * MB, 50 * MB), 100 * MB, 201 * MB);
+}
+
+static void each_of_many_handles_keeps_its_window(void **state)
+{
+	enum { HANDLES = 100 };
+	struct plan *p = make(HANDLES * 100 * MB);
+
+	for (uint64_t round = 0; round < 4; round++)
+		for (uint64_t i = 0; i < HANDLES; i++)
+			plan_read(p, (100 * i + round) * MB, MB, i + 1);
+	for (uint64_t i = 0; i < HANDLES; i++)
+		assert_true(plan_wants(p, (100 * i + 4) * MB / BLOCK, 1));
+	plan_check(p);
+	plan_free(p);
+}
+
 struct steps_cost {
 	int waited, spans; /* reads that had to fetch themselves; fetches in all */
 	uint64_t blocks;
@@ -604,6 +657,8 @@ int main(void)
 		cmocka_unit_test(jumps_are_widened_only_while_neighbours_get_used),
 		cmocka_unit_test(a_sequential_reader_gets_a_window_that_grows_to_its_limit),
 		cmocka_unit_test(the_window_doubles),
+		cmocka_unit_test(the_window_follows_rate_times_delay_within_its_limit),
+		cmocka_unit_test(each_of_many_handles_keeps_its_window),
 		cmocka_unit_test(who_goes_by_equal_steps_waits_for_the_first_few_alone),
 		cmocka_unit_test(steps_that_differ_fetch_nothing_ahead),
 		cmocka_unit_test(a_file_that_is_mostly_here_is_completed_also_when_its_reader_left),
