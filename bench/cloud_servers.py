@@ -87,10 +87,11 @@ def send(method: str, url: str, body: bytes = b"", headers: dict[str, str] | Non
 
 
 @contextlib.contextmanager
-def gcs(folder: pathlib.Path) -> Iterator[Store]:
+def gcs(folder: pathlib.Path, public_port: int = 0) -> Iterator[Store]:
+    """Its download links lead to @public_port, if that is given."""
     port = free_port()
     with daemon(folder, port, programs.fake_gcs_server(), "-host", "127.0.0.1", "-port", str(port), "-scheme", "http",
-                "-external-url", f"http://127.0.0.1:{port}", "-backend", "memory", "-log-level", "error") as url:
+                "-external-url", f"http://127.0.0.1:{public_port or port}", "-backend", "memory", "-log-level", "error") as url:
         send("POST", f"{url}/storage/v1/b", b'{"name": "bucket"}')
         upload = f"{url}/upload/storage/v1/b/bucket/o?uploadType=media&name="
         yield Store("gcs", url, lambda key, data: send("POST", upload + urllib.parse.quote(key), data))

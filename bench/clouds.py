@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import dataclasses
 import json
 import os
 import pathlib
@@ -12,18 +13,36 @@ import subprocess
 import tempfile
 import time
 import types
+import urllib.parse
 import urllib.request
 from collections.abc import Iterator
 
 import cloud_servers
+import delay
 import machine
 import programs
 import tls
 from context import Context
 from rounds import Figure
 
-READERS = 16
+READERS, DELAY_S = 16, 0.020
 SHAPES = {"large": (1, 512 << 20), "small": (2000, 100 << 10)}  # files, and bytes of each
+
+
+def port_of(url: str) -> int:
+    return urllib.parse.urlsplit(url).port or 0
+
+
+@contextlib.contextmanager
+def distant_store(kind: str, folder: pathlib.Path) -> Iterator[cloud_servers.Store]:
+    """Its URL leads through a relay that adds DELAY_S to each request. put() goes to the server directly."""
+    with delay.relay(DELAY_S) as front, delay.relay(DELAY_S) as data_node, \
+            cloud_servers.gcs(folder, front.port) if kind == "gcs" else getattr(cloud_servers, kind)(folder) as store:
+        front.target_port = port_of(store.url)
+        if kind == "hdfs":
+            data_node.target_port = port_of(store.call("GET", "ready", "OPEN&noredirect=true")["Location"])
+            front.replace = (b"//localhost:%d/" % data_node.target_port, b"//localhost:%d/" % data_node.port)
+        yield dataclasses.replace(store, url=store.url.replace(f":{front.target_port}", f":{front.port}"))
 
 
 def mount_of(ctx: Context, store: cloud_servers.Store) -> programs.Larder:
@@ -67,7 +86,7 @@ def cold(kind: str, shape: str, ctx: Context) -> Figure:
     count, size = SHAPES[shape]
     ours, theirs, profile = [], [], [0.0] * 4
     ctx.drop_hot()
-    with tempfile.TemporaryDirectory(dir=ctx.work) as name, getattr(cloud_servers, kind)(folder := pathlib.Path(name)) as store, \
+    with tempfile.TemporaryDirectory(dir=ctx.work) as name, distant_store(kind, folder := pathlib.Path(name)) as store, \
             machine.BackedMemory(8 * count * size):
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda i: store.put(f"data/{i}", b"".join(map(random.Random(i).randbytes, [size // 4] * 4))), range(count)))

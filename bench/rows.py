@@ -24,6 +24,7 @@ import listings
 import machine
 import metadata
 import models
+import network
 import partials
 import patterns
 import peers
@@ -520,9 +521,12 @@ row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway",
 row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
 
-@row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.8, 1.1)
+@row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.9, 1.2)
 def tls_large(ctx):
     return tls.large(ctx)
+
+
+network.register(row)
 
 
 @row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)
@@ -766,7 +770,7 @@ def hot_peers(ctx):
 
 for _kind, _server, _peer in ("gcs", "fake-gcs-server", "rclone copy"), ("azure", "Azurite", "rclone copy"), ("hdfs", "WebHDFS", "curl"):
     for _shape, _files in ("large", "512 MiB"), ("small", "2,000 files of 100 KiB"):
-        row(f"{_kind}-{_shape}", f"a cold read of {_files} from {_server}", _peer, 0.8, 1.3, by_name=True)(
+        row(f"{_kind}-{_shape}", f"a cold read of {_files} from {_server}, 20 ms away", _peer, 0.8, 1.3, by_name=True)(
             functools.partial(clouds.cold, _kind, _shape))
 row("demand-first", "OnDemand: `larder up` to the first byte, 10 M keys", "100 keys", 1.5, 1.0, False)(clouds.first_byte)
 row("demand-warm", "warm stat and read, the slower of Lookup and OnDemand", "Snapshot with LargeFiles", 0.8, 1.0)(clouds.warm)

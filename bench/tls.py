@@ -101,15 +101,20 @@ def thread_seconds(pid: int) -> dict[tuple[str, str], float]:
     return seconds
 
 
+def trusting(larder: programs.Larder, store: Store) -> programs.Larder:
+    """Adds the store's certificate to the Secret of @larder, and returns it."""
+    certificate = json.dumps(store.certificate.read_text())
+    larder.file.write_text(larder.file.read_text().replace("stringData: {", f"stringData: {{ca.crt: {certificate}, "))
+    return larder
+
+
 def larder_pass(ctx: Context, store: Store, read: Callable[[pathlib.Path], object], cache: str = "") -> Pass:
     larder = programs.Larder(ctx, store)
     if cache:
         (larder.folder / "disk").mkdir()
         larder.options = ("--disk", f"{larder.folder}/disk:{cache}")
-    certificate = json.dumps(store.certificate.read_text())
-    larder.file.write_text(larder.file.read_text().replace("stringData: {", f"stringData: {{ca.crt: {certificate}, "))
     os.sync()
-    with larder:
+    with trusting(larder, store):
         worker = larder.worker()
         before = thread_seconds(worker)
         seconds = ctx.ours(lambda: read(larder.mount))["seconds"]

@@ -53,6 +53,8 @@ struct server {
 	uint32_t count;
 	_Atomic uint64_t requests, bytes, uploaded, accepted, by_status[STATUS_MAX];
 	_Atomic uint32_t inflight, inflight_max;
+	_Atomic uint64_t inflight_bytes,
+		inflight_bytes_max; /* that the Range headers of those requests ask for */
 };
 
 struct connection {
@@ -636,7 +638,8 @@ static void send_stats(struct connection *c, const struct request *q)
 			comma = ", ";
 		}
 	}
-	text_add(&t, "}, \"uploaded\": %" PRIu64 ", \"connections\": %" PRIu64 "}\n",
+	text_add(&t, "}, \"inflight_bytes_max\": %" PRIu64, atomic_load(&s->inflight_bytes_max));
+	text_add(&t, ", \"uploaded\": %" PRIu64 ", \"connections\": %" PRIu64 "}\n",
 		 atomic_load(&s->uploaded), atomic_load(&s->accepted));
 	answer(c, q, 200, "", "application/json", t.s ? t.s : "", t.len);
 	mem_free(t.s);
@@ -649,6 +652,7 @@ static void reset_stats(struct server *s)
 	atomic_store(&s->uploaded, 0);
 	atomic_store(&s->accepted, 0);
 	atomic_store(&s->inflight_max, 0);
+	atomic_store(&s->inflight_bytes_max, 0);
 	for (int i = 0; i < STATUS_MAX; i++)
 		atomic_store(&s->by_status[i], 0);
 }
@@ -786,8 +790,16 @@ static void serve(struct connection *c, const struct request *q)
 	uint32_t now = atomic_fetch_add(&s->inflight, 1) + 1, most = atomic_load(&s->inflight_max);
 	while (now > most && !atomic_compare_exchange_weak(&s->inflight_max, &most, now))
 		;
+	struct range range = parse_range(request_header(q, "range"), INT64_MAX);
+	uint64_t asked = range.given && range.len <= UINT32_MAX ? range.len : 0;
+	uint64_t bytes = atomic_fetch_add(&s->inflight_bytes, asked) + asked,
+		 most_bytes = atomic_load(&s->inflight_bytes_max);
+	while (bytes > most_bytes &&
+	       !atomic_compare_exchange_weak(&s->inflight_bytes_max, &most_bytes, bytes))
+		;
 	c->unread = q->body_len;
 	serve_object(c, q);
+	atomic_fetch_sub(&s->inflight_bytes, asked);
 	if (c->unread && !c->dead)
 		c->dead = request_header(q, "expect") || store_body(c, q, -1) < 0;
 	atomic_fetch_sub(&s->inflight, 1);

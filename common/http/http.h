@@ -144,7 +144,7 @@ struct http_transfer {
 		[HTTP_PEER_BYTES]; /* in done: "ADDRESS port N" of the server or proxy, once it was reached; else "" */
 	/* Private from here. */
 	enum http_state state;
-	bool paused, head_done;
+	bool paused, head_done, body_begun;
 	size_t used; /* bytes of the paused stretch that were used already */
 	int64_t activity_ns;
 	struct http_pool *pool;

@@ -16,6 +16,7 @@
 #include "common/base/err.h"
 #include "common/base/mem.h"
 #include "common/base/version.h"
+#include "common/http/tls_buffer.h"
 #include "common/http/trust.h"
 
 enum { RECEIVE_BYTES = 128 * 1024, SEND_BYTES = 128 * 1024, EXPECT_BYTES = 1 << 20 };
@@ -137,6 +138,9 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
 	size_t len = size * count, used = 0;
 
 	CHECK(t->used <= len); /* what was paused comes again from its start */
+	if (!t->body_begun)
+		http_tls_buffer_body(t->easy);
+	t->body_begun = true;
 	t->activity_ns = t->pool->loop->now_ns;
 	switch (t->ops->body(t, (const uint8_t *)p + t->used, len - t->used, &used)) {
 	case HTTP_TAKEN:
@@ -351,7 +355,7 @@ void http_transfer_start(struct http_pool *pool, struct http_transfer *t)
 	t->state = HTTP_WAITING;
 	t->status = 0;
 	t->abort_code = 0;
-	t->permanent = t->paused = t->head_done = false;
+	t->permanent = t->paused = t->head_done = t->body_begun = false;
 	t->used = 0;
 	t->words[0] = t->peer[0] = '\0';
 	list_push_back(t->behind ? &pool->waiting_behind : &pool->waiting, &t->node);

@@ -162,7 +162,8 @@ size_t object_roomy_tier(const struct cache_object *o, uint8_t kind)
 
 	for (size_t i = 0; i < s->tier_count && least >= BUSY_BYTES; i++) {
 		uint64_t backlog = tier_backlog(&s->tiers[i]);
-		if (backlog < least && tier_takes(&s->tiers[i], o, kind ? kind : s->tiers[i].kind, true)) {
+		if (backlog < least &&
+		    tier_takes(&s->tiers[i], o, kind ? kind : (uint8_t)s->tiers[i].kind, true)) {
 			best = i;
 			least = backlog;
 		}

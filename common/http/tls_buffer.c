@@ -1,0 +1,125 @@
+/*
+ * libcurl waits on the socket, and does not know of bytes that are buffered here. So the end of a body is never buffered: until
+ * the buffer is empty, the socket is readable or will be.
+ */
+#include "common/http/tls_buffer.h"
+
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "common/base/mem.h"
+
+#define BUFFER_BYTES (128u << 10)
+#define TAIL_BYTES \
+	(192u << 10) /* more than libcurl and OpenSSL can hold of a body when its first bytes are delivered */
+
+struct buffer {
+	uint64_t allowed; /* bytes that may still be read ahead */
+	char *bytes;      /* NULL while nothing may be */
+	size_t start, end;
+};
+
+static BIO_METHOD *method;
+static int method_type;
+
+static int read_socket(BIO *bio, char *out, int len)
+{
+	int n = BIO_read(BIO_next(bio), out, len);
+
+	BIO_copy_next_retry(bio);
+	return n;
+}
+
+static int buffer_read(BIO *bio, char *out, int len)
+{
+	struct buffer *b = BIO_get_data(bio);
+
+	BIO_clear_retry_flags(bio);
+	if (b->start == b->end && (!b->bytes || !b->allowed)) {
+		b->bytes = mem_free(b->bytes);
+		return read_socket(bio, out, len);
+	}
+	if (b->start == b->end) {
+		int n = read_socket(bio, b->bytes, (int)MIN(b->allowed, BUFFER_BYTES));
+		if (n <= 0)
+			return n;
+		b->allowed -= (size_t)n;
+		b->start = 0;
+		b->end = (size_t)n;
+	}
+	size_t n = MIN((size_t)len, b->end - b->start);
+	memcpy(out, b->bytes + b->start, n);
+	b->start += n;
+	return (int)n;
+}
+
+static long buffer_control(BIO *bio, int command, long number, void *pointer)
+{
+	const struct buffer *b = BIO_get_data(bio);
+
+	if (command == BIO_CTRL_EOF && b->start < b->end)
+		return 0;
+	return BIO_next(bio) ? BIO_ctrl(BIO_next(bio), command, number, pointer) : 0;
+}
+
+static int buffer_destroy(BIO *bio)
+{
+	struct buffer *b = BIO_get_data(bio);
+
+	(void)mem_free(b->bytes);
+	(void)mem_free(b);
+	return 1;
+}
+
+static void make_method(void)
+{
+	method_type = BIO_get_new_index() | BIO_TYPE_FILTER;
+	method = BIO_meth_new(method_type, "larder buffer");
+	if (!method)
+		return;
+	(void)BIO_meth_set_read(method, buffer_read);
+	(void)BIO_meth_set_ctrl(method, buffer_control);
+	(void)BIO_meth_set_destroy(method, buffer_destroy);
+}
+
+/* The buffer of a connection, which is added at first use and freed with it. NULL: out of memory. */
+static struct buffer *buffer_of(SSL *ssl)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+	BIO *socket = SSL_get_rbio(ssl);
+
+	(void)pthread_once(&once, make_method);
+	if (!method || !socket)
+		return NULL;
+	if (BIO_method_type(socket) == method_type)
+		return BIO_get_data(socket);
+	struct buffer *b = mem_calloc(1, sizeof *b);
+	BIO *filter = b ? BIO_new(method) : NULL;
+	if (!filter)
+		return mem_free(b);
+	BIO_set_data(filter, b);
+	BIO_set_init(filter, 1);
+	(void)BIO_up_ref(socket);
+	SSL_set0_rbio(ssl, filter); /* this drops its reference to the socket's BIO */
+	(void)BIO_push(filter, socket);
+	return b;
+}
+
+void http_tls_buffer_body(CURL *easy)
+{
+	struct curl_tlssessioninfo *tls = NULL;
+	curl_off_t bytes = 0;
+
+	if (curl_easy_getinfo(easy, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &bytes) != CURLE_OK ||
+	    bytes < (curl_off_t)2 * TAIL_BYTES ||
+	    curl_easy_getinfo(easy, CURLINFO_TLS_SSL_PTR, &tls) != CURLE_OK || !tls ||
+	    tls->backend != CURLSSLBACKEND_OPENSSL || !tls->internals)
+		return;
+	struct buffer *b = buffer_of(tls->internals);
+	if (!b || b->start < b->end)
+		return;
+	b->allowed = (uint64_t)bytes - TAIL_BYTES;
+	if (!b->bytes)
+		b->bytes = mem_alloc(BUFFER_BYTES);
+}
