@@ -146,6 +146,15 @@ def test_a_drained_node_hands_its_stripes_over_and_gets_them_back(start):
     assert c.store_bytes() == c.size
 
 
+def test_a_drain_keeps_to_the_handover_rate(start):
+    c = start({f"shard-{i}": 256 << 10 for i in range(48)}, nodes=2, options=["--handover-rate", "4Mi"])
+    c.nodes[0].cli("load", "data", "--cluster")
+    owned, began = held(c.nodes)[1], time.monotonic()
+    c.nodes[1].cli("drain")
+    assert time.monotonic() - began >= (owned - 2 * MIB) / (4 * MIB), "only the last batch may be ahead of the rate"
+    assert held(c.nodes)[0] == c.size
+
+
 def read_rows(c, node, name):
     """Reads some pages of each stripe, past the page cache."""
     data = c.files[name]

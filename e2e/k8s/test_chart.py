@@ -138,6 +138,14 @@ def test_budgets_spread_priorities_and_memory_are_stated(helm):
     assert limit_mib("3Gi") - limit_mib("1Gi") == 2048
 
 
+def test_buffers_follow_the_memory_limit_unless_they_are_set(helm):
+    def arguments(*values):
+        node = pod_templates(rendered(helm, *(word for value in values for word in ("--set", value))))["larder-node"]
+        return [word for word in node["spec"]["containers"][0]["args"] if word.startswith(("--memory", "--handover"))]
+    assert arguments() == ["--memory-limit=4096Mi"]
+    assert arguments("node.buffers=1Gi", "peerCache.handoverRate=2Gi") == ["--handover-rate=2048Mi", "--memory=1024Mi"]
+
+
 def pod_templates(objects):
     return {one["metadata"]["name"]: one["spec"]["template"] for one in objects if "template" in one.get("spec", {})}
 

@@ -246,6 +246,12 @@ def test_ls_runs_on_a_home_or_says_which_right_is_missing(person, pods):
 
 
 @pytest.mark.usefixtures("pods")
+def test_bench_runs_on_a_node_with_its_limits(person):
+    steps = person.json("bench", "data", "slow", "--bytes=2Mi", "--seconds=60")["steps"]
+    assert [step["bytes"] for step in steps if step["kind"] == "STORE"] == [2 << 20]
+
+
+@pytest.mark.usefixtures("pods")
 def test_doctor_finds_the_chart_in_order_and_asks_the_machines(person):
     found = findings(person, status=0)
     assert {one["finding"] for (check, _), one in found.items() if check != "machines"} == {"ok"}

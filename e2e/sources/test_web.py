@@ -265,6 +265,16 @@ def test_tls_by_a_ca_of_ones_own(web, instance):
     assert_tree(instance.mount, {k: v for k, v in want.items() if not k.split("/")[-1].startswith(".")})
 
 
+def test_large_bodies_over_tls_arrive_whole_on_reused_connections(web, instance):
+    """Bodies from 384 KiB on are read from the socket in bulk, except for their ends."""
+    sizes = [(384 << 10) - 1, 384 << 10, (384 << 10) + 1, 700_001, (1 << 20) + 16_385, (40 << 20) + 7]
+    want = {str(size): random_bytes(size, size) for size in sizes}
+    for name, data in want.items():
+        (web.www / name).write_bytes(data)
+    instance.start(web_dataset(f"{web.tls}/", extra=REF) + ca_secret(web), options=["--memory", "16Mi"])
+    assert {name: sha256(instance.mount / name) for name in want} == {name: sha256(web.www / name) for name in want}
+
+
 def test_tls_by_a_ca_nobody_trusts_is_told_at_once(web, instance):
     done = instance.try_up(web_dataset(f"{web.tls}/"), timeout=20)
     assert done.returncode == 1

@@ -4,6 +4,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "common/base/clock.h"
 #include "common/base/cpus.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
@@ -83,10 +84,17 @@ struct writer *disk_writer(const struct cache_object *o, size_t tier)
 }
 
 /* The choice holds while any buffer is queued, so that one thread makes all writes that overlap in time. */
-static size_t next_tier(const struct cache_object *o)
+static size_t next_tier(struct cache_object *o)
 {
 	ASSERT_LOCKED(&o->lock);
-	return o->queued_buffers ? atomic_load(&o->queued_tier) : object_likely_tier(o);
+	if (!o->queued_buffers)
+		atomic_store(&o->queued_tier, (uint16_t)object_likely_tier(o));
+	return atomic_load(&o->queued_tier);
+}
+
+struct disk *disk_next(struct cache_object *o)
+{
+	return disk_of(o->cache, next_tier(o));
 }
 
 struct writer *disk_queue(struct cache_object *o, size_t bytes)
@@ -94,7 +102,6 @@ struct writer *disk_queue(struct cache_object *o, size_t bytes)
 	struct cache *c = o->cache;
 	size_t tier = next_tier(o);
 
-	atomic_store(&o->queued_tier, (uint16_t)tier);
 	o->queued_buffers++;
 	(void)atomic_fetch_add(&c->scheduler->unwritten, bytes);
 	(void)atomic_fetch_add(&disk_of(c, tier)->unwritten, bytes);
@@ -114,8 +121,7 @@ void disk_unqueue(struct cache_object *o, size_t bytes)
 	(void)atomic_fetch_sub(&c->scheduler->unwritten, bytes);
 	if (tier < c->storage.tier_count)
 		(void)atomic_fetch_sub(&c->storage.tiers[tier].unwritten, bytes);
-	if (atomic_fetch_sub(&d->unwritten, bytes) - bytes < scheduler_buffer_bytes(c->scheduler) / 16)
-		atomic_store(&d->slow, false);
+	(void)atomic_fetch_sub(&d->unwritten, bytes);
 }
 
 bool disk_is_behind(const struct disk *d, unsigned quarters)
@@ -127,13 +133,22 @@ bool disk_is_behind(const struct disk *d, unsigned quarters)
 	       (s->disk_count == 1 || atomic_load(&d->unwritten) >= all / s->disk_count / 2);
 }
 
-bool disk_is_saturated(const struct disk *d)
+static bool is_slow(const struct disk *d)
 {
-	return atomic_load(&d->slow) &&
-	       atomic_load(&d->unwritten) >= scheduler_buffer_bytes(d->cache->scheduler) / 4;
+	int64_t until_ns = atomic_load(&d->slow_until_ns);
+
+	return until_ns && clock_mono_ns() < until_ns;
 }
 
-bool disk_refuses(const struct cache_object *o)
+bool disk_is_saturated(const struct disk *d)
 {
-	return o->cache->scheduler->disk_count > 1 && disk_is_saturated(disk_of(o->cache, next_tier(o)));
+	return is_slow(d) && atomic_load(&d->unwritten) >= scheduler_buffer_bytes(d->cache->scheduler) / 4;
+}
+
+bool disk_delays_load(struct cache_object *o)
+{
+	const struct disk *d = disk_next(o);
+
+	return is_slow(d) && atomic_load(&d->unwritten) + atomic_load(&d->loading) >=
+				     scheduler_buffer_bytes(o->cache->scheduler) / 8;
 }

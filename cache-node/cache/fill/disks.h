@@ -38,7 +38,8 @@ struct disk {
 	struct workqueue sealers;
 	bool sealers_run;
 	atomic_size_t unwritten; /* bytes of the buffers that are queued for its writers */
-	atomic_bool slow; /* it held buffers that objects on other disks waited for, and is still behind */
+	atomic_size_t loading;   /* bytes of the running fetches of loads that are bound for it */
+	_Atomic int64_t slow_until_ns; /* set when it held buffers that an idle disk could have used */
 };
 
 /* Creates scheduler.disks and starts their threads. 0 or -errno; call disks_stop() in either case. */
@@ -65,7 +66,11 @@ bool disk_is_behind(const struct disk *d, unsigned quarters);
 /* Whether @d is slow and holds so many buffers that it gets no more. */
 bool disk_is_saturated(const struct disk *d);
 
-/* The same for the disk that the next bytes of @o would go to. Under object.lock. */
-bool disk_refuses(const struct cache_object *o);
+/* The disk that the next bytes of @o would go to, which is also noted in object.queued_tier. Under object.lock. */
+struct disk *disk_next(struct cache_object *o);
+
+/* Whether a load of @o has to wait, because its disk is slow. Loads stop before the disk is saturated, so that the bytes
+ * which they have asked for are not dropped. Under object.lock. */
+bool disk_delays_load(struct cache_object *o);
 
 #endif

@@ -341,6 +341,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 	int64_t took_ns = clock_mono_ns() - op->started_ns;
 
 	op_report(op, status, err);
+	if (op->disk)
+		(void)atomic_fetch_sub(&op->disk->loading, op->end - op->from);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	list_remove(&op->buffer_wait);
 	op->handle = NULL; /* from here on nobody cancels or resumes it */
@@ -447,6 +449,10 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->end = to;
 	op->launching = true;
 	op->delivered_before = o->delivered;
+	struct disk *disk = disk_next(o);
+	op->disk = op->behind ? disk : NULL;
+	if (op->disk)
+		(void)atomic_fetch_add(&disk->loading, to - from);
 	atomic_store(&op->progress_ns, clock_mono_ns());
 	op->trace = fetch_trace(o, "store fetch", SPAN_CLIENT, op_parent(op), op->at, op->end - op->at);
 	list_init(&op->buffer_wait);
@@ -524,6 +530,7 @@ static void add_budget_waiter(struct cache_object *o)
 	if (!list_empty(&o->budget_wait) || c->scheduler->stopping)
 		return;
 	o->waits_as = party_of(o);
+	(void)disk_next(o);
 	fair_wait(&c->scheduler->fair, o->waits_as);
 	list_push_back(&c->scheduler->budget_wait, &o->budget_wait);
 	atomic_store(&o->lacks_budget, true);

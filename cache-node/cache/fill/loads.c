@@ -58,7 +58,7 @@ uint64_t loads_may_take(struct cache_object *o)
 	uint64_t most = 0;
 	if (list_empty(&o->loads))
 		return PLAN_SPAN_MAX;
-	bool reservation = reservation_take(o) && !disk_refuses(o);
+	bool reservation = reservation_take(o) && !disk_delays_load(o);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	list_for_each (at, &o->loads) {
 		const struct load *l = LIST_ENTRY(at, struct load, link);

@@ -11,6 +11,8 @@
 #include "cache-node/cache/fill/seal.h"
 #include "common/base/lock.h"
 
+#define SLOW_NS (60 * NS_PER_S) /* for which a disk counts as slow */
+#define WAITERS_EXAMINED_MAX 64 /* of those that lack read-ahead budget */
 #define SLOW_PART 8 /* of scheduler.late_ns, for which a disk may hold buffers that other disks could use */
 
 void segment_end(struct segment *s, int r)
@@ -117,7 +119,7 @@ void segment_queue(struct segment *s)
 	struct cache_object *o = s->object;
 	struct scheduler *scheduler = o->cache->scheduler;
 
-	if (disk_refuses(o)) { /* a load fetches it again when the disk has caught up */
+	if (disk_is_saturated(disk_next(o))) { /* a load fetches it again when the disk has caught up */
 		(void)atomic_fetch_add(&o->cache->counters.passed_by_bytes, s->length);
 		o->bypass = list_empty(&o->loads);
 		segment_unref(s);
@@ -133,13 +135,27 @@ void segment_queue(struct segment *s)
 	io_add(s->writer->io, &s->job);
 }
 
-/* Whether a fetch that waits for a buffer is not known to be bound for @d. Under scheduler.lock. */
-static bool others_wait_for_buffers(const struct cache *c, const struct disk *d)
+/* Whether @o is bound for a disk other than @d that has next to nothing to write. */
+static bool is_for_idle_disk(const struct cache_object *o, const struct disk *d)
 {
-	list_for_each (l, &c->scheduler->buffer_wait) {
-		uint16_t tier = atomic_load(&LIST_ENTRY(l, struct op, buffer_wait)->object->queued_tier);
-		if (tier == OBJECT_NO_TIER || disk_of(c, tier) != d)
+	const struct disk *its = disk_of(o->cache, atomic_load(&o->queued_tier));
+
+	return its != d && atomic_load(&its->unwritten) < scheduler_buffer_bytes(o->cache->scheduler) / 16;
+}
+
+/* Whether such an object waits for a buffer, or for the budget that those waiters hold. Under scheduler.lock. */
+static bool starves_another_disk(const struct cache *c, const struct disk *d)
+{
+	unsigned examined = 0;
+
+	list_for_each (l, &c->scheduler->buffer_wait)
+		if (is_for_idle_disk(LIST_ENTRY(l, struct op, buffer_wait)->object, d))
 			return true;
+	list_for_each (l, &c->scheduler->budget_wait) {
+		if (is_for_idle_disk(LIST_ENTRY(l, struct cache_object, budget_wait), d))
+			return true;
+		if (++examined == WAITERS_EXAMINED_MAX)
+			break;
 	}
 	return false;
 }
@@ -160,9 +176,9 @@ static bool is_late(struct cache *c, const struct segment *s, int64_t waited_ns)
 
 	if (waited_ns >= c->scheduler->late_ns && readers_wait_for_buffers(c))
 		return true;
-	if (c->scheduler->disk_count == 1 || !others_wait_for_buffers(c, d))
+	if (c->scheduler->disk_count == 1 || !starves_another_disk(c, d))
 		return false;
-	atomic_store(&d->slow, true);
+	atomic_store(&d->slow_until_ns, clock_mono_ns() + SLOW_NS);
 	return disk_is_saturated(d);
 }
 

@@ -76,7 +76,7 @@ struct cache_object {
 	uint64_t delivered;      /* bytes that fetches have brought since it is live */
 	uint32_t queued_buffers; /* segments that a writer has */
 	_Atomic uint16_t
-		queued_tier; /* number of the tier that the last of them was queued for, or OBJECT_NO_TIER */
+		queued_tier; /* number of the tier that they are queued for, or that the next is bound for; or OBJECT_NO_TIER */
 	atomic_bool lacks_budget; /* it is on the next list; written under scheduler.lock */
 	struct list budget_wait;  /* scheduler.lock; on the list it counts as a reference */
 	uint32_t waits_as;        /* scheduler.lock; the party of scheduler.fair that it is on the list for */
