@@ -20,11 +20,11 @@ import folders
 import gateway
 import groups
 import hots
+import large_nodes
 import listings
 import machine
 import metadata
 import models
-import network
 import partials
 import patterns
 import peers
@@ -526,7 +526,7 @@ def tls_large(ctx):
     return tls.large(ctx)
 
 
-network.register(row)
+large_nodes.register(row)
 
 
 @row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)

@@ -145,7 +145,8 @@ struct http_transfer {
 	/* Private from here. */
 	enum http_state state;
 	bool paused, head_done, body_begun;
-	size_t used; /* bytes of the paused stretch that were used already */
+	void *buffered_tls; /* while the body is read in bulk (tls_buffer.h) */
+	size_t used;        /* bytes of the paused stretch that were used already */
 	int64_t activity_ns;
 	struct http_pool *pool;
 	struct http_timer timer;

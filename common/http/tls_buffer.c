@@ -10,7 +10,8 @@
 
 #include "common/base/mem.h"
 
-#define BUFFER_BYTES (128u << 10)
+#define BUFFER_BYTES     (128u << 10)
+#define RECORD_BYTES_MAX (18u << 10)
 #define TAIL_BYTES \
 	(192u << 10) /* more than libcurl and OpenSSL can hold of a body when its first bytes are delivered */
 
@@ -106,7 +107,7 @@ static struct buffer *buffer_of(SSL *ssl)
 	return b;
 }
 
-void http_tls_buffer_body(CURL *easy)
+void *http_tls_buffer_body(CURL *easy)
 {
 	struct curl_tlssessioninfo *tls = NULL;
 	curl_off_t bytes = 0;
@@ -115,11 +116,29 @@ void http_tls_buffer_body(CURL *easy)
 	    bytes < (curl_off_t)2 * TAIL_BYTES ||
 	    curl_easy_getinfo(easy, CURLINFO_TLS_SSL_PTR, &tls) != CURLE_OK || !tls ||
 	    tls->backend != CURLSSLBACKEND_OPENSSL || !tls->internals)
-		return;
+		return NULL;
 	struct buffer *b = buffer_of(tls->internals);
 	if (!b || b->start < b->end)
-		return;
+		return NULL;
 	b->allowed = (uint64_t)bytes - TAIL_BYTES;
 	if (!b->bytes)
 		b->bytes = mem_alloc(BUFFER_BYTES);
+	(void)SSL_clear_mode(tls->internals,
+			     SSL_MODE_RELEASE_BUFFERS); /* it would allocate for each record */
+	return tls->internals;
+}
+
+void *http_tls_buffer_next(void *connection)
+{
+	const struct buffer *b = BIO_get_data(SSL_get_rbio(connection));
+	char byte;
+
+	if (!b->allowed && b->start == b->end) {
+		(void)SSL_set_mode(connection, SSL_MODE_RELEASE_BUFFERS);
+		return NULL;
+	}
+	/* A failure stays with the connection, and libcurl meets it at its next read. */
+	if (b->allowed || b->end - b->start >= RECORD_BYTES_MAX)
+		(void)SSL_peek(connection, &byte, 1);
+	return connection;
 }

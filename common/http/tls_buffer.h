@@ -7,7 +7,12 @@
 
 #include <curl/curl.h>
 
-/* Call it with the first bytes of a body. It does nothing without TLS, a known length, or memory. */
-void http_tls_buffer_body(CURL *easy);
+/* Call with the first bytes of a body. If it is large and comes over TLS, the socket is read in bulk from now on, and the result
+ * is the connection, which libcurl owns. Otherwise NULL. */
+void *http_tls_buffer_body(CURL *easy);
+
+/* Call after each part of that body. It decrypts the next record, so that libcurl goes on without a turn of the event loop.
+ * Returns @connection, or NULL when only the end of the body is left. */
+void *http_tls_buffer_next(void *connection);
 
 #endif

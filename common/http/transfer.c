@@ -139,11 +139,13 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
 
 	CHECK(t->used <= len); /* what was paused comes again from its start */
 	if (!t->body_begun)
-		http_tls_buffer_body(t->easy);
+		t->buffered_tls = http_tls_buffer_body(t->easy);
 	t->body_begun = true;
 	t->activity_ns = t->pool->loop->now_ns;
 	switch (t->ops->body(t, (const uint8_t *)p + t->used, len - t->used, &used)) {
 	case HTTP_TAKEN:
+		if (t->buffered_tls)
+			t->buffered_tls = http_tls_buffer_next(t->buffered_tls);
 		t->used = 0;
 		return len;
 	case HTTP_PAUSED:

@@ -314,10 +314,11 @@ static int on_head(struct web_fetch *f)
 /* The last bytes are handed over only once the checksum agreed. 0 or an error with words. */
 static int sum_up(struct web_op *op, struct web_fetch *f, const uint8_t *p, size_t len)
 {
-	struct err why = {0};
-
 	checksum_add(&op->sum, p, len);
-	if (op->delivered + len < op->want.read.length || checksum_check(&op->sum, &why) == 0)
+	if (op->delivered + len < op->want.read.length)
+		return 0;
+	struct err why = {0};
+	if (checksum_check(&op->sum, &why) == 0)
 		return 0;
 	return err_set(&f->err, -ERR_CORRUPT, "%.80s: %.200s: %.200s", web_label_of(op), f->subject,
 		       why.text);
