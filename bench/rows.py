@@ -521,11 +521,7 @@ row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway",
 row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
 
-@row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.9, 1.2)
-def tls_large(ctx):
-    return tls.large(ctx)
-
-
+row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.9, 1.2)(tls.large)
 large_nodes.register(row)
 
 

@@ -47,7 +47,8 @@ enum cache_option {
 	{OPTION_REPAIR_DELAY, 0, "repair-delay", "SECONDS", "wait before a lost node's data is restored (default: 300)"}, \
 	{OPTION_LABEL, 0, "label", "KEY=VALUE", "node label, for cache.nodeSelector and zones (repeatable)"}, \
 	{OPTION_KEEP_FREE, 0, "keep-free", "PERCENT", "part of each cache disk to leave free (default: 20, at most 20Gi)"}, \
-	{OPTION_HANDOVER_RATE, 0, "handover-rate", "SIZE", "bytes a second for drains and repair (default: 32Mi per CPU, at least 128Mi)"}, \
+	{OPTION_HANDOVER_RATE, 0, "handover-rate", "SIZE", \
+	 "bytes a second for drains and repair (default: 32Mi per CPU, at least 128Mi)"}, \
 	{OPTION_CPUS, 0, "cpus", "N", "size thread pools and buffers for N CPUs (default: those available)"}, \
 	{OPTION_MASTERS_WAIT, 0, "masters-wait", "SECONDS", "how long writable mounts wait for the masters (default: 600)"}, \
 	{OPTION_WRITABLE_FILE_ROOT, 0, "writable-file-root", "DIR", "let file sources at or below DIR be written (repeatable)"}, \

@@ -68,7 +68,8 @@ ONLY_IN = [
     (r"expat\.h", ("common/source/*",)),
     (r"microhttpd\.h", ("common/monitor/*", "cli/console/server.c", "cache-node/gateway/*", "operator-shim/browser.c",
                         "bench/origin/*", "*_test.c")),
-    (r"openssl/(ssl|x509|pem)", ("common/tls/*", "common/http/trust.c", "bench/load/*")),  # it speaks with etcd too
+    (r"openssl/(ssl|x509|pem)", ("common/tls/*", "common/http/trust.c", "common/http/tls_buffer.c",
+                                 "bench/load/*")),  # it speaks with etcd too
     (r"openssl/", ("common/*", "bench/load/*")),
     (r"nghttp2/", ("bench/load/*",)),
     (r"liburing", ("cache-node/*", "bench/reader/*")),  # what to compare with
@@ -133,6 +134,7 @@ EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.
 # Folders without a unit test of their own, and what tests them.
 TESTED_ELSEWHERE = {
     "common/fabric": "cache-node/peer/transfer_test.c",
+    "cache-node/benchmark": "e2e/cache/test_bench_command.py: it needs a store, disks and peers",
     "bench/namespace": "e2e/metadata/test_data_groups.py",
     "bench/scale": "make bench ROW=scale-work: it only times the node's code",
     "bench/seed": "make bench ROW=write-files: it only prepares that row",

@@ -85,7 +85,7 @@ void measure_store(struct benchmark *b, char *subject);
 /* Reads from some other nodes what they have cached of the samples. */
 void measure_peers(struct benchmark *b);
 
-/* Reads the samples as a program would, from the store and then from the cache. They are cached if @has_room and none was before. */
+/* Reads the samples from the store and then from the cache. They are cached if @has_room and none was before. */
 void measure_reads(struct benchmark *b, bool has_room);
 
 #endif

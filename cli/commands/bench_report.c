@@ -156,8 +156,8 @@ static size_t explain_warm(struct group reads, struct group peers, struct bench_
 		return say(
 			f, topic, is_cpu_bound(peers.fastest) ? "cpu" : "network",
 			"data on other nodes comes at up to %s/s, slower than from "
-			"local disks. On a trusted network, set --peer-plaintext (peerCache.plaintext) or use RDMA. If the dataset fits on "
-			"each node, set cache.placement: Replicate.",
+			"local disks. On a trusted network, set --peer-plaintext (peerCache.plaintext) or use RDMA. "
+			"If the dataset fits on each node, set cache.placement: Replicate.",
 			size_text(rate_of(peers.fastest)).text);
 	if (!reads.fastest)
 		return 0;

@@ -11,7 +11,8 @@
 #define DISKS_MAX    32u /* tiers beyond this number share the threads of the first ones */
 #define WRITERS_MAX  8u  /* of one disk */
 #define PACK_WRITERS 2u  /* the first writers of a disk, which also take its small objects */
-_Static_assert(2 * PACK_WRITERS == PACK_ENDS, "each of them has two packs that only it appends to");
+/* Each of those writers has two packs that only it appends to. */
+_Static_assert(2 * PACK_WRITERS == PACK_ENDS, "two packs for each writer");
 
 /* Small objects on their way to a pack. Private to one writer. */
 struct packing {
@@ -37,8 +38,8 @@ struct disk {
 	struct writer writers[WRITERS_MAX];
 	struct workqueue sealers;
 	bool sealers_run;
-	atomic_size_t unwritten; /* bytes of the buffers that are queued for its writers */
-	atomic_size_t loading;   /* bytes of the running fetches of loads that are bound for it */
+	atomic_size_t unwritten;       /* bytes of the buffers that are queued for its writers */
+	atomic_size_t loading;         /* bytes of the running fetches of loads that are bound for it */
 	_Atomic int64_t slow_until_ns; /* set when it held buffers that an idle disk could have used */
 };
 

@@ -26,7 +26,7 @@ struct op {
 	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */
 	uint64_t beside;                  /* of a reader's: the cost of the jobs' fetches when it started */
 	uint32_t party;                   /* that its bytes are counted to (fair.h) */
-	struct disk *disk; /* of a load's: where disk.loading counts it */
+	struct disk *disk;                /* of a load's: where disk.loading counts it */
 	struct span *trace;
 	struct plan_span span;
 	uint64_t delivered_before;    /* object.delivered when it was made */

@@ -241,7 +241,8 @@ const uint8_t *object_tier_kinds(const struct cache_object *o)
 	return o->tiers[0] ? o->tiers : by_default;
 }
 
-/* The same in a tier of @kind: with @now in the one that it was queued for or the next with room, else in any that could hold it. 0, -EDQUOT, -ENOSPC. */
+/* The same in a tier of @kind: with @now in the one that it was queued for or the next with room, else in any that could hold it.
+ * 0, -EDQUOT, -ENOSPC. */
 static int make_body_of_kind(struct cache_object *o, uint8_t kind, bool now, const struct body_whole *whole,
 			     struct body **ret)
 {

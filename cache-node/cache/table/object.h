@@ -109,7 +109,8 @@ void object_lookup(struct cache_object *o);
  * caller then ends that with seal_when_right(). 0; -ENOSPC: no tier has room, -EBUSY: one is doubted, -EDQUOT: its share may
  * not have more, and *ret is NULL. One on a tier that takes nothing any more is left for another. */
 MUST_CHECK int object_body_to_fill(struct cache_object *o, const struct body_whole *whole, struct body **ret);
-/* Takes the room for a record of it in a pack of *ret_tier, which it was queued for, and says what it is to hold. False: it gets files of its own. Under no
+/* Takes the room for a record of it in a pack of *ret_tier, which it was queued for, and says what it is to hold.
+ * False: it gets files of its own. Under no
  * lock. */
 MUST_CHECK bool object_reserve(struct cache_object *o, struct body_spec *ret, struct tier **ret_tier);
 /* The record was written, with that room, to ret->place: the sealed body, counted. 0; -ENOENT: nobody needs it, since @generation
