@@ -5,6 +5,7 @@ import json
 import os
 import re
 import time
+import urllib.parse
 
 import pytest
 
@@ -104,6 +105,18 @@ def test_errors_have_the_stores_code_and_a_remedy(serve, instance, kind, code, r
     text = document(source(kind, serve({}, HOOKS[kind]).url)).replace(': "bucket"', ': "other"').replace("/bucket", "/other")
     for output in (instance.try_up(text).stderr, doctor(instance)):
         assert code in output and remedy in output
+
+
+@pytest.mark.parametrize("kind", ["gcs", "azure"])
+def test_a_stat_asks_for_the_object_and_lists_only_for_a_directory_of_that_name(serve, instance, kind):
+    store = serve({"d/old": b"old"}, HOOKS[kind])
+    instance.start(document(source(kind, store.url, "d"), sync={"mode": "OnDemand"}, freshness={"preset": "Tables"}))
+    store.objects.update({"d/é b+": b"new", "d/dot.": b"dot"})
+    store.log.clear()
+    assert (instance.mount / "é b+").read_bytes() == b"new" and not (instance.mount / "none").exists()
+    prefixes = {prefix for path, _ in store.log for prefix in urllib.parse.parse_qs(path.partition("?")[2]).get("prefix", [])}
+    assert prefixes and all(prefix.endswith("/") for prefix in prefixes), prefixes
+    assert (instance.mount / "dot.").read_bytes() == b"dot"
 
 
 def test_hdfs_fails_over(serve, instance):

@@ -45,15 +45,20 @@ def is_prefix(r: Request, key: str) -> bool:
     return "delimiter" in r.query and key.endswith("/") and key != r.query.get("prefix")
 
 
+def gcs_resource(key: str, data: bytes) -> dict[str, str]:
+    return {"name": key, "size": str(len(data)), "generation": str(zlib.crc32(data) + 1),
+            "md5Hash": base64.b64encode(hashlib.md5(data).digest()).decode(), "updated": "2024-01-02T03:04:05.678Z"}
+
+
 def gcs(r: Request) -> bool:
     objects = r.server.objects
     if path_of(r) == "/storage/v1/b/bucket/o":
         keys, token = page(r, r.query.get("prefix", ""), "pageToken")
-        items = [{"name": k, "size": str(len(objects[k])), "generation": str(zlib.crc32(objects[k]) + 1),
-                  "md5Hash": base64.b64encode(hashlib.md5(objects[k]).digest()).decode(),
-                  "updated": "2024-01-02T03:04:05.678Z"} for k in keys if not is_prefix(r, k)]
+        items = [gcs_resource(k, objects[k]) for k in keys if not is_prefix(r, k)]
         body = {"kind": "storage#objects", "items": items, "prefixes": [k for k in keys if is_prefix(r, k)], "nextPageToken": token}
         return answer(r, {k: v for k, v in body.items() if v})
+    if (key := path_of(r).removeprefix("/storage/v1/b/bucket/o/")) in objects:
+        return answer(r, gcs_resource(key, objects[key]))
     data = objects.get(path_of(r).removeprefix("/download/storage/v1/b/bucket/o/"))
     if data is None or r.query["generation"] != str(zlib.crc32(data) + 1):
         return answer(r, {"error": {"message": "Not Found", "errors": [{"reason": "notFound"}]}}, 404)
@@ -67,7 +72,8 @@ def azure(r: Request) -> bool:
     if r.query.get("comp") != "list":
         if r.key not in objects:
             return r.error(404, "BlobNotFound")
-        return r.file(objects[r.key]) if r.headers["If-Match"] == etag(objects[r.key]) else r.error(412, "ConditionNotMet")
+        matches = r.command == "HEAD" or r.headers["If-Match"] == etag(objects[r.key])
+        return r.file(objects[r.key]) if matches else r.error(412, "ConditionNotMet")
     keys, token = page(r, r.query.get("prefix", ""), "marker")
     blobs = "".join(
         f"<BlobPrefix><Name>{escape(k)}</Name></BlobPrefix>" if is_prefix(r, k) else

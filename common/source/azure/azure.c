@@ -47,6 +47,34 @@ static int read_request(struct web_op *op, struct web_fetch *f)
 				     : NULL);
 }
 
+/* Azure drops dots at the end of a name's components and changes slashes, so that the URL would name another blob. */
+static bool survives_in_url(const char *key)
+{
+	return *key && *key != '/' && !strchr("./", key[strlen(key) - 1]) && !strchr(key, '\\') &&
+	       !strstr(key, "//") && !strstr(key, "./");
+}
+
+/* Get Blob Properties. */
+static int object_request(struct web_op *op, struct web_fetch *f)
+{
+	f->head_only = survives_in_url(op->key);
+	return f->head_only ? read_request(op, f) : 1;
+}
+
+static int parse_properties(struct rest_page *page, struct err *err)
+{
+	const struct response *head = page->head;
+	const struct source_entry e = {.type = page->is_directory && !head->length ? SOURCE_TYPE_DIR
+										   : SOURCE_TYPE_FILE,
+				       .size = head->length,
+				       .mtime_ns = head->mtime_ns,
+				       .validator = head->validator};
+
+	if (e.type == SOURCE_TYPE_FILE && (!head->has_length || e.validator.kind == VALIDATOR_NONE))
+		return err_set(err, -ERR_CORRUPT, "the response has no Content-Length or ETag");
+	return rest_page_add(page, "", page->prefix, &e, err);
+}
+
 /* The path as it is sent, then a line "name:value" for each decoded parameter. */
 static char *canonical_resource(const char *url)
 {
@@ -91,8 +119,11 @@ static char *string_to_sign(struct web_fetch *f)
 	if (f->upload_bytes)
 		(void)snprintf(length, sizeof length, "%llu", (unsigned long long)f->upload_bytes);
 	CLEANUP(free_str)
-	char *text = mem_printf("%s\n\n\n%s\n%s\n\n\n\n%s\n%s\n\n%s\n", f->method ? f->method : "GET", length,
-				header(f, "Content-MD5: "), header(f, "If-Match: "),
+	char *text = mem_printf("%s\n\n\n%s\n%s\n\n\n\n%s\n%s\n\n%s\n",
+				f->head_only ? "HEAD"
+				: f->method  ? f->method
+					     : "GET",
+				length, header(f, "Content-MD5: "), header(f, "If-Match: "),
 				header(f, "If-None-Match: "), header(f, "Range: "));
 	qsort(f->headers, f->header_count, sizeof *f->headers, by_name);
 	for (size_t i = 0; text && i < f->header_count; i++) {
@@ -217,6 +248,8 @@ static const struct rest_kind azure = {
 	.layout = REST_FLAT,
 	.page_url = page_url,
 	.parse_page = azure_page_parse,
+	.object_request = object_request,
+	.parse_object = parse_properties,
 	.parse_error = parse_error,
 	.remedies = remedies,
 	.lookup = azure_credential_lookup,

@@ -12,6 +12,8 @@
 #include "common/source/web/http_url.h"
 #include "common/source/write/driver.h"
 
+#define OBJECT_FIELDS "name,size,generation,updated,md5Hash"
+
 static char *page_url(struct rest_source *s, const struct rest_query *q)
 {
 	CLEANUP(free_str) char *prefix = http_url_escape(q->prefix);
@@ -23,11 +25,45 @@ static char *page_url(struct rest_source *s, const struct rest_query *q)
 	if (!prefix || !token || !offset)
 		return NULL;
 	return mem_printf("%s/storage/v1/b/%s/o?prettyPrint=false"
-			  "&fields=kind,nextPageToken,prefixes,items(name,size,generation,updated,md5Hash)"
+			  "&fields=kind,nextPageToken,prefixes,items(" OBJECT_FIELDS ")"
 			  "&maxResults=%d&prefix=%s%s%s%s%s%s",
 			  s->web.origin, s->setting[SOURCE_CONTAINER], q->first_only ? 1 : 1000, prefix,
 			  q->shallow ? "&delimiter=%2F&includeFoldersAsPrefixes=true" : "",
 			  *offset ? "&startOffset=" : "", offset, *token ? "&pageToken=" : "", token);
+}
+
+/* A URL cannot name an object that is only dots. */
+static int object_request(struct web_op *op, struct web_fetch *f)
+{
+	CLEANUP(free_str) char *name = rest_object_name(op, false);
+
+	if (!name)
+		return -ENOMEM;
+	if (!*op->key || !name[strspn(name, ".")])
+		return 1;
+	return web_fetch_url(f, mem_printf("%s/storage/v1/b/%s/o/%s?prettyPrint=false&fields=" OBJECT_FIELDS,
+					   f->source->origin, rest_of(f->source)->setting[SOURCE_CONTAINER],
+					   name));
+}
+
+static int add_object(struct rest_page *page, const cJSON *item, struct err *err)
+{
+	const char *generation = json_text(item, "generation");
+	struct source_entry e = {.type = SOURCE_TYPE_FILE,
+				 .mtime_ns = json_time(item, "updated"),
+				 .etag = etag_from_base64(json_text(item, "md5Hash")),
+				 .validator = s3_version_validator(generation, strlen(generation))};
+
+	if (!rest_json_count(item, "size", &e.size) || e.validator.kind == VALIDATOR_NONE)
+		return err_set(err, -ERR_CORRUPT, "an object has no size or generation");
+	return rest_page_add(page, "", json_text(item, "name"), &e, err);
+}
+
+int gcs_object_parse(struct rest_page *page, struct err *err)
+{
+	CLEANUP(kube_json_free) cJSON *json = cJSON_Parse(page->text);
+
+	return add_object(page, json, err);
 }
 
 int gcs_page_parse(struct rest_page *page, struct err *err)
@@ -37,14 +73,7 @@ int gcs_page_parse(struct rest_page *page, struct err *err)
 	if (!json_is(json, "kind", "storage#objects"))
 		return err_set(err, -ERR_CORRUPT, "the response is not a Cloud Storage object listing");
 	json_for_each (item, json_at(json, "items")) {
-		const char *generation = json_text(item, "generation");
-		struct source_entry e = {.type = SOURCE_TYPE_FILE,
-					 .mtime_ns = json_time(item, "updated"),
-					 .etag = etag_from_base64(json_text(item, "md5Hash")),
-					 .validator = s3_version_validator(generation, strlen(generation))};
-		if (!rest_json_count(item, "size", &e.size) || e.validator.kind == VALIDATOR_NONE)
-			return err_set(err, -ERR_CORRUPT, "an object has no size or generation");
-		int rc = rest_page_add(page, "", json_text(item, "name"), &e, err);
+		int rc = add_object(page, item, err);
 		if (rc)
 			return rc;
 	}
@@ -134,6 +163,8 @@ static const struct rest_kind gcs = {
 	.layout = REST_FLAT,
 	.page_url = page_url,
 	.parse_page = gcs_page_parse,
+	.object_request = object_request,
+	.parse_object = gcs_object_parse,
 	.parse_error = parse_error,
 	.remedies = remedies,
 	.lookup = lookup,

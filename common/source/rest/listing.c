@@ -31,6 +31,7 @@ struct cursor {
 	char link[LINK_BYTES_MAX];
 	struct rest_page page;
 	struct s3_guard guard;
+	bool asks_object; /* and not for a listing */
 };
 
 /* op->data */
@@ -86,18 +87,28 @@ static int on_request(struct web_fetch *f)
 {
 	struct cursor *c = f->data;
 	struct rest_source *s = rest_of(f->source);
-	const struct web_op *op = web_op_of(f);
+	struct web_op *op = web_op_of(f);
 	const struct rest_query q = {c->at->prefix,
 				     c->token ? c->token : "",
 				     c->page.commit,
 				     c->page.shallow,
 				     op->kind == WEB_STAT || op->want.list.first_only,
 				     op->start_after};
-	int rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect) : s->kind->page_url(s, &q));
+	int rc = op->kind == WEB_STAT && s->kind->object_request ? s->kind->object_request(op, f) : 1;
 
+	c->asks_object = rc == 0;
+	f->is_listing = !c->asks_object;
+	if (rc > 0 || (rc == 0 && f->redirect))
+		rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect) : s->kind->page_url(s, &q));
+	c->page.is_directory = false;
 	c->len = 0;
 	c->link[0] = '\0';
 	return rc ? rc : s->kind->web.sign(f);
+}
+
+static bool is_word(const char *text, size_t len, const char *word)
+{
+	return len == strlen(word) && strncasecmp(text, word, len) == 0;
 }
 
 static void on_header(struct web_fetch *f, const char *name, size_t name_len, const char *value, size_t len)
@@ -105,7 +116,10 @@ static void on_header(struct web_fetch *f, const char *name, size_t name_len, co
 	struct cursor *c = f->data;
 	size_t used = strlen(c->link);
 
-	if (name_len != 4 || strncasecmp(name, "link", 4) != 0)
+	c->page.is_directory |=
+		(is_word(name, name_len, "x-ms-meta-hdi_isfolder") && is_word(value, len, "true")) ||
+		(is_word(name, name_len, "x-ms-resource-type") && is_word(value, len, "directory"));
+	if (!is_word(name, name_len, "link"))
 		return;
 	f->head.bad |= len >= sizeof c->link - used;
 	response_copy_clean(c->link + used, sizeof c->link - used, value, len);
@@ -164,7 +178,9 @@ static int parse(struct cursor *c)
 	page->len = c->len;
 	page->prefix = c->at->prefix;
 	page->link = c->link;
-	int rc = rest_of(c->fetch.source)->kind->parse_page(page, &why);
+	page->head = &c->fetch.head;
+	const struct rest_kind *kind = rest_of(c->fetch.source)->kind;
+	int rc = (c->asks_object ? kind->parse_object : kind->parse_page)(page, &why);
 	for (size_t i = 0; i < page->count; i++)
 		s3_guard_key(&c->guard, page->entries[i].key, page->entries[i].key_len);
 	if (rc == 0 && page->next)
@@ -295,7 +311,6 @@ void rest_list_start(struct web_op *op)
 	l->cursor_count = count;
 	for (struct cursor *c = l->cursors; c < l->cursors + count; c++) {
 		web_fetch_init(&c->fetch, web_source_of(op), &ops, op);
-		c->fetch.is_listing = true;
 		c->fetch.data = c;
 		c->page.shallow = op->kind == WEB_LIST && op->want.list.shallow;
 	}

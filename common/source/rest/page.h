@@ -8,15 +8,18 @@
 
 #include "common/kube/json.h"
 #include "common/source/source.h"
+#include "common/source/web/response.h"
 
 struct rest_page {
 	/* Input, borrowed. */
 	const char *text; /* the body, NUL-terminated */
 	size_t len;
-	const char *prefix; /* that was listed, including the source's own */
-	const char *link;   /* the Link header; "" if there is none */
-	bool shallow;       /* it was listed by delimiter */
-			    /* Kept from page to page, for stores that list at one commit. */
+	const char *prefix;          /* that was listed, including the source's own */
+	const char *link;            /* the Link header; "" if there is none */
+	bool shallow;                /* it was listed by delimiter */
+	const struct response *head; /* of the response to a request for one object, whose name is `prefix` */
+	bool is_directory;           /* the headers of that response say so */
+				     /* Kept from page to page, for stores that list at one commit. */
 	char commit[65];
 	int64_t mtime_ns;
 	/* Output, owned. */
@@ -27,7 +30,7 @@ struct rest_page {
 
 /* 0; -ERR_CORRUPT or -ENOTDIR with a message; -ENOMEM. */
 typedef int rest_page_parser(struct rest_page *page, struct err *err);
-rest_page_parser gcs_page_parse, azure_page_parse, hdfs_page_parse, hf_page_parse;
+rest_page_parser gcs_page_parse, gcs_object_parse, azure_page_parse, hdfs_page_parse, hf_page_parse;
 
 /* Adds @e under the name @directory + @name. Returns as a parser does; a name outside the prefix is an error. */
 MUST_CHECK int rest_page_add(struct rest_page *page, const char *directory, const char *name,

@@ -1,7 +1,8 @@
 /*
  * rest - what the stores with a paged listing API share: listing, stat, credential renewal and error messages.
  *
- * A stat is a short listing, so both always give the same validator.
+ * A stat asks for the object where the store has such a request, since a listing costs about twelve times as much. Otherwise it is
+ * a short listing.
  */
 #ifndef COMMON_SOURCE_REST_REST_H
 #define COMMON_SOURCE_REST_REST_H
@@ -54,6 +55,10 @@ struct rest_kind {
 	enum rest_layout layout;
 	char *(*page_url)(struct rest_source *s, const struct rest_query *q); /* NULL: out of memory */
 	rest_page_parser *parse_page;
+	/* Sets the URL and the method that ask for the object of the stat @op. 0; 1 if only a listing finds that key; -ENOMEM.
+	 * May be NULL. */
+	int (*object_request)(struct web_op *op, struct web_fetch *f);
+	rest_page_parser *parse_object; /* makes the response to it a page with one entry */
 	void (*parse_error)(const char *body, size_t len, struct rest_error *ret);
 	const struct rest_remedy *remedies;
 	credential_lookup *lookup;
