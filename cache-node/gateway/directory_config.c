@@ -71,8 +71,16 @@ int directory_config_parse(const char *text, size_t len, struct directory_config
 		r = set_field(ret, n, err);
 	if (r < 0)
 		return r;
-	if (!ret->url || !ret->user_dn || !ret->signing_key || !ret->groups)
-		return err_set(err, -EINVAL, "url, userDN, signingKey and groups are required");
+	const char *missing = !ret->url           ? "url"
+			      : !ret->user_dn     ? "userDN"
+			      : !ret->signing_key ? "signingKey"
+			      : !ret->groups      ? "groups"
+						  : NULL;
+	if (missing)
+		return err_set(
+			err, -EINVAL,
+			"%s is missing; url, userDN, signingKey and groups are required, each as NAME, a colon, an ASCII space and the value",
+			missing);
 	if (!are_urls(ret->url))
 		return err_set(err, -EINVAL, "url must be ldaps:// or ldap:// URLs, separated by spaces");
 	if (!strstr(ret->user_dn, USER_PLACEHOLDER))

@@ -92,6 +92,25 @@ static bool has_setting(const struct lookup *l, const char *key)
 	return in_profile(l, NULL, key, &len) != NULL;
 }
 
+/* A misspelt name would send the requests and their keys to AWS, and not to the endpoint of that section. */
+static int check_services(struct lookup *l, struct err *err)
+{
+	CLEANUP(free_str) char *name = setting(l, NULL, NULL, "services");
+	size_t len;
+
+	if (!name || ini_find(l->config, &(struct ini_query){"services", name, NULL, NULL}, &len))
+		return 0;
+	return err_set(
+		err, -ENOENT,
+		"AWS profile \"%.80s\" names the section [services %.80s], which is not in ~/.aws/config",
+		l->profile, name);
+}
+
+static bool is_quoted(const char *value)
+{
+	return value && (*value == '"' || *value == '\'');
+}
+
 static int read_keys(struct lookup *l, bool required, struct aws_keys *ret, struct err *err)
 {
 	ret->access_key = setting(l, NULL, NULL, "aws_access_key_id");
@@ -101,6 +120,11 @@ static int read_keys(struct lookup *l, bool required, struct aws_keys *ret, stru
 		return err_set(err, -EINVAL,
 			       "AWS profile \"%.80s\" needs both aws_access_key_id and aws_secret_access_key",
 			       l->profile);
+	if (is_quoted(ret->access_key) || is_quoted(ret->secret_key) || is_quoted(ret->session_token))
+		return err_set(
+			err, -EINVAL,
+			"AWS profile \"%.80s\": remove the quotes around its keys; they count as part of the value",
+			l->profile);
 	return 0;
 }
 
@@ -224,6 +248,8 @@ int aws_settings_find(const struct url_options *options, struct aws_settings *re
 	ret->region = setting(&l, or_env(or_env(options->region, "AWS_REGION"), "AWS_DEFAULT_REGION"), NULL,
 			      "region");
 	ret->endpoint = find_endpoint(&l, options->endpoint);
+	if (!ret->endpoint && (r = check_services(&l, err)) != 0)
+		return r;
 	ret->addressing_style = setting(&l, NULL, "s3", "addressing_style");
 	ret->ca_bundle = setting(&l, or_env(NULL, "AWS_CA_BUNDLE"), NULL, "ca_bundle");
 	/* --profile overrides keys in the environment; AWS_PROFILE does not. */

@@ -71,6 +71,12 @@ def test_a_directory_or_a_file(path, names, instance, folder):
     assert (instance.mount / "[a]").read_bytes() == b"[a]"
 
 
+def test_a_misspelt_services_section_does_not_mean_aws(instance, folder):
+    write(folder / ".aws/config", b"[default]\nservices = Own\n[services own]\ns3 =\n  endpoint_url = http://127.0.0.1:1\n")
+    done = instance.daemon("s3://bucket", env=environment(folder))
+    assert done.returncode == 1 and "[services Own], which is not in" in done.stderr, done.stderr
+
+
 @pytest.mark.parametrize("words, message", [
     (["gopher://127.0.0.1/"], 'unknown URL scheme "gopher"; use s3://'),
     (["dataset.yaml"], "use -f"),
@@ -80,11 +86,13 @@ def test_a_directory_or_a_file(path, names, instance, folder):
     (["s3://bucket", "--profile", "sso"], "aws configure export-credentials"),
     (["s3://bucket", "--profile", "loop"], "source_profile forms a loop"),
     (["s3://bucket", "--profile", "process"], "credential_process: its output is not a JSON object"),
+    (["s3://bucket", "--profile", "quoted"], "remove the quotes around its keys"),
     (["s3://a b"], "is not the name of a bucket"),
 ])
 def test_mistakes(words, message, instance, folder):
     write(folder / ".aws/config", b"[profile sso]\nsso_session = x\n[profile loop]\nrole_arn = r\nsource_profile = loop\n"
-                                  b"[profile process]\ncredential_process = echo {\n")
+                                  b"[profile process]\ncredential_process = echo {\n"
+                                  b'[profile quoted]\naws_access_key_id = "a"\naws_secret_access_key = "b"\n')
     done = instance.daemon(*words, cwd=folder, env=environment(folder, AWS_ENDPOINT_URL="http://127.0.0.1:1"))
     assert done.returncode == 1 and message in done.stderr, done.stderr
     assert leftovers(instance) == []
