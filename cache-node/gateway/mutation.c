@@ -3,6 +3,7 @@
  */
 #include "cache-node/gateway/mutation.h"
 
+#include <inttypes.h>
 #include <poll.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -11,6 +12,8 @@
 #include "common/base/quantity.h"
 
 #define XML_BYTES_MAX ((size_t)4 << 20)
+#define DISCARDED_BYTES_MAX \
+	(UINT64_C(64) << 20) /* of a body that is too large, so that its sender gets no reset */
 
 /* Clients create their bucket before they write. As in us-east-1, that succeeds if it exists. */
 static enum s3_code create_bucket(struct exchange *x)
@@ -98,6 +101,19 @@ static enum s3_code xml_too_long(struct exchange *x)
 	return S3_FAIL(&x->err, S3_MaxMessageLengthExceeded, "The request's XML is longer than 4 MiB.");
 }
 
+static enum s3_code check_quota(struct exchange *x)
+{
+	uint64_t length = x->mutation->payload.expected_length;
+
+	if (!is_streamed(x->mutation) || length == LENGTH_UNKNOWN ||
+	    length <= tree_draft_bytes_max(x->bucket.tree))
+		return S3_OK;
+	return S3_FAIL(&x->err, S3_InsufficientStorage,
+		       "The object's %" PRIu64 " bytes exceed the cache quota of %" PRIu64
+		       " bytes, within which it must be staged.",
+		       length, tree_draft_bytes_max(x->bucket.tree));
+}
+
 static enum s3_code acquire_body_buffer(struct exchange *x)
 {
 	const char *header = request_header(&x->request, "content-length");
@@ -160,6 +176,11 @@ enum MHD_Result mutation_start(struct exchange *x)
 	m->operation = o;
 	enum s3_code code =
 		payload_init(&m->payload, &x->request, &x->chain, o->finish != multipart_complete, &x->err);
+	if (!code)
+		code = check_quota(x);
+	if ((code == S3_EntityTooLarge || code == S3_InsufficientStorage) &&
+	    m->payload.expected_length > DISCARDED_BYTES_MAX)
+		x->holds_response = false;
 	if (!code)
 		code = acquire_body_buffer(x);
 	if (code)

@@ -8,6 +8,7 @@
 
 #include "cache-node/tree/backend.h"
 #include "cache-node/write/direct.h"
+#include "cache-node/write/space.h"
 #include "common/base/mem.h"
 
 #define RACE_ATTEMPTS          8
@@ -21,6 +22,11 @@ bool tree_is_writable(const struct file_tree *t)
 bool tree_can_encrypt(struct file_tree *t)
 {
 	return volume_can_encrypt(t->volume);
+}
+
+uint64_t tree_draft_bytes_max(const struct file_tree *t)
+{
+	return volume_quota(t->volume);
 }
 
 bool tree_can_hold_key(const char *key, size_t len)

@@ -104,4 +104,7 @@ MUST_CHECK int tree_upload_put(struct file_tree *t, const struct tree_attr *uplo
 /* Removes @upload and its parts. One that is gone is no error. */
 MUST_CHECK int tree_upload_remove(struct file_tree *t, const struct tree_attr *upload);
 
+/* The size above which a draft exceeds a quota, however much is uploaded meanwhile; UINT64_MAX without one. */
+uint64_t tree_draft_bytes_max(const struct file_tree *t);
+
 #endif

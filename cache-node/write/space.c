@@ -6,6 +6,8 @@
  *
  * A CacheQuota's limit on metadata is divided here too: each dataset may have what the others leave.
  */
+#include "cache-node/write/space.h"
+
 #include <string.h>
 
 #include "cache-node/write/internal.h"
@@ -26,6 +28,13 @@ struct shares {
 static uint64_t staged_by(const struct volume *v)
 {
 	return v->staged_bytes + v->uncommitted_bytes;
+}
+
+uint64_t volume_quota(const struct volume *v)
+{
+	uint64_t own = volume_spec(v)->cache.quota_bytes, tenant = v->tenant_limit;
+
+	return MIN(own ? own : UINT64_MAX, tenant ? tenant : UINT64_MAX);
 }
 
 uint64_t volume_quota_room(const struct volume *v)

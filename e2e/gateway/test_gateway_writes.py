@@ -160,6 +160,16 @@ def test_a_damaged_or_unfinished_body_changes_nothing(origin, instance):
     wait_for("the buffers to return", lambda: error_of(get, s3=s3, key="f") is None)
 
 
+def test_a_put_that_cannot_fit_is_refused_before_its_body(origin, instance):
+    s3 = serve(instance, writable(origin, "WriteBack") + "  cache: {quota: 8Mi}\n")
+    for size, code in (3 << 30, "InsufficientStorage"), (6 << 30, "EntityTooLarge"):
+        for expect in {}, {"Expect": "100-continue"}:
+            assert answer(send(instance, "f", b"", {"Content-Length": str(size), **expect})) == code
+    assert answer(send(instance, "f", DATA, {})) == "InsufficientStorage" and not blobs(instance)
+    put(s3, "f", DATA[:7 * MIB])
+    assert get(s3, "f") == DATA[:7 * MIB]
+
+
 def test_a_multipart_upload_outlives_the_worker(origin, instance):
     origin.put("tail", DATA[5 * MIB:])
     s3 = serve(instance, writable(origin, "WriteThrough"))
