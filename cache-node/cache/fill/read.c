@@ -131,33 +131,21 @@ static uint8_t *readers_buffer(struct cache_read *r, const struct answer *a)
 	return whole ? r->buffer(r) : NULL;
 }
 
-/* Like answer_serve(), for the @buffer of readers_buffer(). */
-static bool answer_serve_into(struct cache_object *o, struct cache_read *r, struct answer *a, uint8_t *buffer,
-			      int64_t started_ns)
+static void copy_checksums(struct cache_read *r, const struct body *b)
 {
-	struct iovec iov;
-	bool good = piece_read(o, a->body, &a->pieces[0], &buffer, &iov) == 0;
-
-	for (uint64_t i = 0; good && i < sidecar_blocks(r->length); i++)
-		r->checksums[i] =
-			sidecar_crc(a->body->side, a->body->size, r->offset / SIDECAR_BLOCK_BYTES + i);
-	if (good)
-		read_done(o, r, &iov, 1, started_ns);
-	answer_release(o, a);
-	return good;
+	for (uint64_t i = 0; i < sidecar_blocks(r->length); i++)
+		r->checksums[i] = sidecar_crc(b->side, b->size, r->offset / SIDECAR_BLOCK_BYTES + i);
 }
 
 /* Answers a read. False when bytes on the tier turned out to be bad: it is a miss then. -ENOMEM is an answer too. */
 static bool answer_serve(struct cache_object *o, struct cache_read *r, struct answer *a, int64_t started_ns)
 {
-	uint8_t *buffer = readers_buffer(r, a);
-	if (buffer)
-		return answer_serve_into(o, r, a, buffer, started_ns);
 	struct cache *c = o->cache;
 	struct iovec iov[PIECES_MAX];
 	struct view views[PIECES_MAX] = {{.map = NULL}};
-	uint8_t *scratch = a->body ? scratch_take(c) : NULL, *at = scratch;
-	if (a->body && !scratch) {
+	uint8_t *own = readers_buffer(r, a), *scratch = a->body && !own ? scratch_take(c) : NULL;
+	uint8_t *at = own ? own : scratch;
+	if (a->body && !at) {
 		answer_release(o, a);
 		r->done(r, -EIO, NULL, 0, NULL);
 		return true;
@@ -169,9 +157,11 @@ static bool answer_serve(struct cache_object *o, struct cache_read *r, struct an
 			iov[i] = (struct iovec){.iov_base =
 							p->segment->data + (p->offset - p->segment->offset),
 						.iov_len = p->length};
-		else if (!r->lend || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
+		else if (own || !r->lend || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
 			good = piece_read(o, a->body, p, &at, &iov[i]) == 0;
 	}
+	if (good && own)
+		copy_checksums(r, a->body);
 	if (good)
 		read_done(o, r, iov, a->count, started_ns);
 	for (int i = 0; i < a->count; i++)
