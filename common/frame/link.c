@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/plug.h"
 #include "common/tls/batch.h"
 
 #define IDLE_NS     (10 * NS_PER_S)     /* of only pings, before the buffers give their pages back */
@@ -433,7 +434,7 @@ static ssize_t read_next(struct link *l, struct err *err)
 	return read_some(l, l->in + l->in_len, room, err);
 }
 
-static void read_all(struct link *l)
+static void read_frames(struct link *l)
 {
 	struct err err = {0};
 
@@ -462,6 +463,18 @@ static void read_all(struct link *l)
 	/* TLS may hold bytes that the socket has no more, so nobody else would say that there are some. */
 	l->read_more = true;
 	do_soon(l);
+}
+
+/* On a bulk link, the threads that wait for its data are woken once for all that has come. */
+static void read_all(struct link *l)
+{
+	bool plugs = l->c.limits->bulk && !l->accepted;
+
+	if (plugs)
+		plug_begin();
+	read_frames(l);
+	if (plugs)
+		plug_end();
 }
 
 /* ---- the way to OPEN ---- */

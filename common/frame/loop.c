@@ -188,9 +188,14 @@ void loop_timer_set(struct loop *l, struct loop_timer *t, int64_t at_ns)
 	t->at_ns = at_ns;
 	if (at_ns == LOOP_NEVER)
 		return;
-	/* From the end: what is set last is mostly due last. */
-	while (at->prev != &l->timers && LIST_ENTRY(at->prev, struct loop_timer, node)->at_ns > at_ns)
-		at = at->prev;
+	if (at_ns <= l->now_ns) { /* from the start: few are due already */
+		do
+			at = at->next;
+		while (at != &l->timers && LIST_ENTRY(at, struct loop_timer, node)->at_ns <= at_ns);
+	} else { /* from the end: what is set last is mostly due last */
+		while (at->prev != &l->timers && LIST_ENTRY(at->prev, struct loop_timer, node)->at_ns > at_ns)
+			at = at->prev;
+	}
 	list_add_before(at, &t->node);
 }
 
