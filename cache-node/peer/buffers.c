@@ -43,9 +43,9 @@ static void on_trim(struct loop_timer *timer)
 		loop_timer_set(pool->loop, timer, loop_now_ns(pool->loop) + TRIM_NS);
 }
 
-void peer_buffers_init(struct peer_buffers *pool, struct loop *loop)
+void peer_buffers_init(struct peer_buffers *pool, struct loop *loop, size_t idle_max)
 {
-	*pool = (struct peer_buffers){.loop = loop};
+	*pool = (struct peer_buffers){.loop = loop, .idle_max = idle_max};
 	(void)pthread_mutex_init(&pool->lock, NULL);
 	list_init(&pool->idle);
 	loop_timer_init(&pool->trim, on_trim);
@@ -83,13 +83,22 @@ struct peer_buffer *peer_buffers_take(struct peer_buffers *pool)
 	return b->bytes == MAP_FAILED ? mem_free(b) : b;
 }
 
-void peer_buffers_give(struct peer_buffers *pool, struct peer_buffer *b)
+static bool keep_idle(struct peer_buffers *pool, struct peer_buffer *b)
 {
-	if (pool->trim.at_ns == LOOP_NEVER)
-		loop_timer_set(pool->loop, &pool->trim, loop_now_ns(pool->loop) + TRIM_NS);
 	LOCK_GUARD(&pool->lock);
+	if (pool->idle_count >= pool->idle_max)
+		return false;
 	list_push_front(&pool->idle, &b->link);
 	pool->idle_count++;
+	return true;
+}
+
+void peer_buffers_give(struct peer_buffers *pool, struct peer_buffer *b)
+{
+	if (!keep_idle(pool, b))
+		buffer_free(b);
+	else if (pool->trim.at_ns == LOOP_NEVER)
+		loop_timer_set(pool->loop, &pool->trim, loop_now_ns(pool->loop) + TRIM_NS);
 }
 
 void peer_buffer_retire(struct peer_buffer *b)

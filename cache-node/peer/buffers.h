@@ -22,14 +22,15 @@ struct peer_buffer {
 struct peer_buffers {
 	struct loop *loop;
 	struct loop_timer trim;
+	size_t idle_max;
 	pthread_mutex_t lock; /* guards the fields below; a leaf */
 	struct list idle;     /* the most recently used first */
 	size_t idle_count;
 	size_t idle_least; /* since the last trim */
 };
 
-/* Makes an empty pool. */
-void peer_buffers_init(struct peer_buffers *pool, struct loop *loop);
+/* Makes an empty pool that keeps up to @idle_max buffers for reuse. */
+void peer_buffers_init(struct peer_buffers *pool, struct loop *loop, size_t idle_max);
 
 /* Unmaps the idle buffers. */
 void peer_buffers_done(struct peer_buffers *pool);

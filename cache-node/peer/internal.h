@@ -50,7 +50,6 @@ struct peers {
 	atomic_uint turn;             /* spreads fetches over the loops */
 	atomic_size_t overflow_bytes; /* see fetch.c */
 	size_t overflow_max;
-	struct peer_landing_budget landing_budget;
 	atomic_uint_fast64_t failovers;
 
 	struct peer_listener

@@ -7,7 +7,7 @@
 static int add_buffer(struct peer_landing *l, struct err *err)
 {
 	struct peer_rdma *rdma = l->rdma;
-	bool allowed = atomic_fetch_add(&rdma->budget->used, 1) < rdma->budget->max;
+	bool allowed = rdma->offered < rdma->landing_buffers.idle_max;
 	struct peer_buffer *b = allowed ? peer_buffers_take(&rdma->landing_buffers) : NULL;
 
 	int r = b ? 0 : -ENOBUFS;
@@ -16,11 +16,11 @@ static int add_buffer(struct peer_landing *l, struct err *err)
 				    err);
 	if (!r) {
 		l->buffers[l->count++] = b;
+		rdma->offered++;
 		return 0;
 	}
 	if (b)
 		peer_buffers_give(&rdma->landing_buffers, b);
-	(void)atomic_fetch_sub(&rdma->budget->used, 1);
 	return r;
 }
 
@@ -58,7 +58,7 @@ static void release_before(struct peer_landing *l, uint32_t slot)
 {
 	for (; l->released < slot; l->released++) {
 		peer_buffers_give(&l->rdma->landing_buffers, l->buffers[l->released]);
-		(void)atomic_fetch_sub(&l->rdma->budget->used, 1);
+		l->rdma->offered--;
 	}
 }
 
@@ -74,7 +74,7 @@ void peer_landing_retire(struct peer_landing *l)
 {
 	for (size_t i = l->released; i < l->count; i++) {
 		peer_buffer_retire(l->buffers[i]);
-		(void)atomic_fetch_sub(&l->rdma->budget->used, 1);
+		l->rdma->offered--;
 	}
 	fabric_expect(l->rdma->fabric, -1);
 	list_remove(&l->link);

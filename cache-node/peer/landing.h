@@ -9,22 +9,14 @@
 #ifndef CACHE_NODE_PEER_LANDING_H
 #define CACHE_NODE_PEER_LANDING_H
 
-#include <stdatomic.h>
-
 #include "cache-node/peer/bulk_wire.h"
-
-/* The limit of offered buffers, shared by the loops of a node. */
-struct peer_landing_budget {
-	size_t max;
-	atomic_size_t used;
-};
 
 /* One loop's RDMA endpoint. */
 struct peer_rdma {
-	struct fabric *fabric; /* NULL: it is not open */
-	struct err error;      /* why not */
-	struct peer_buffers landing_buffers;
-	struct peer_landing_budget *budget;
+	struct fabric *fabric;               /* NULL: it is not open */
+	struct err error;                    /* why not */
+	struct peer_buffers landing_buffers; /* its `idle_max` also limits `offered` */
+	size_t offered;                      /* buffers that landings hold */
 };
 
 struct peer_landing {
@@ -36,7 +28,7 @@ struct peer_landing {
 	struct peer_buffer *buffers[PEER_SLOTS_MAX];
 };
 
-/* Takes a buffer for each MiB of the file that the range touches, or as many as the budget allows. 0 and hands *ret to the caller;
+/* Takes a buffer for each MiB of the file that the range touches, or as many as the limit allows. 0 and hands *ret to the caller;
  * -ENOBUFS if it allows none; another -errno with a message. */
 MUST_CHECK int peer_landing_new(struct peer_rdma *rdma, uint64_t offset, uint32_t length,
 				struct peer_landing **ret, struct err *err);

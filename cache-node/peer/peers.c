@@ -16,10 +16,11 @@
 #define MEMBERS_FILE     "peers" /* docs/formats/peer.md */
 #define MEMBERS_FILE_MAX ((size_t)64 << 20)
 
-/* The least limits of the transport's buffers. With a large --memory they are parts of that. */
+/* The least limits of the transport's buffers. With a large --memory they are parts of that (docs/design/peer-cache.md). */
 #define SEND_BUFFERS_LEAST ((size_t)24 << 20)
 #define OVERFLOW_LEAST     ((size_t)32 << 20)
 #define LANDING_LEAST      ((size_t)32 << 20)
+#define LOOP_BUFFERS_LEAST ((size_t)4) /* of each kind, however many loops share a limit */
 
 /* ---- membership ---- */
 
@@ -153,6 +154,12 @@ static void *run_loop(void *loop)
 	return NULL;
 }
 
+/* The buffers of one loop, if all have @bytes together. */
+static size_t buffers_per_loop(const struct peers *p, size_t bytes)
+{
+	return MAX(bytes / PEER_BUFFER_BYTES / p->loop_count, LOOP_BUFFERS_LEAST);
+}
+
 static int start_loop(struct peers *p, struct peer_loop *l)
 {
 	pthread_t thread;
@@ -160,13 +167,14 @@ static int start_loop(struct peers *p, struct peer_loop *l)
 	int r = loop_new(NULL, &l->loop);
 	if (r)
 		return r;
-	r = peer_replier_init(&l->replier, &p->service, l->loop);
+	r = peer_replier_init(&l->replier, &p->service, l->loop,
+			      buffers_per_loop(p, p->service.buffered_max));
 	if (r)
 		return r;
 	l->peers = p;
-	l->rdma.budget = &p->landing_budget;
 	(void)err_set(&l->rdma.error, -EAGAIN, "libfabric is still loading");
-	peer_buffers_init(&l->rdma.landing_buffers, l->loop);
+	peer_buffers_init(&l->rdma.landing_buffers, l->loop,
+			  buffers_per_loop(p, MAX(p->config.memory_bytes / 2, LANDING_LEAST)));
 	l->server = (struct peer_tcp_server){
 		.loop = l->loop, .config = &p->tcp, .replier = &l->replier, .rdma = &l->rdma};
 	l->network = peer_tcp_client_new(l->loop, &p->tcp, &l->rdma);
@@ -187,9 +195,8 @@ int peers_new(const struct peers_config *config, struct peers **ret)
 	p->tcp.plaintext = config->plaintext;
 	p->tcp.rdma = config->rdma;
 	p->loop_count = MAX(cpus_available() / 2, 1u);
-	p->service.buffered_max = MAX(config->memory_bytes / 4, SEND_BUFFERS_LEAST);
-	p->overflow_max = MAX(config->memory_bytes / 4, OVERFLOW_LEAST);
-	p->landing_budget.max = MAX(config->memory_bytes / 2, LANDING_LEAST) / PEER_BUFFER_BYTES;
+	p->service.buffered_max = MAX(config->memory_bytes / 8, SEND_BUFFERS_LEAST);
+	p->overflow_max = MAX(config->memory_bytes / 8, OVERFLOW_LEAST);
 	(void)pthread_mutex_init(&p->tcp.addresses_lock, NULL);
 	(void)pthread_mutex_init(&p->lock, NULL);
 	(void)pthread_mutex_init(&p->health_lock, NULL);

@@ -15,17 +15,26 @@
 
 /* ---- RDMA ---- */
 
+static void probe_after(struct peer_receiver *r, int64_t delay_ns)
+{
+	r->rdma_state = PEER_RDMA_OFF;
+	loop_timer_set(r->loop, &r->reprobe, loop_now_ns(r->loop) + delay_ns);
+}
+
+/* The backoff starts anew only after RDMA has worked for a while: probes may pass where real traffic fails, as with a low memlock
+ * limit, and each failure retires buffers. */
 static void fall_back(struct peer_receiver *r, const char *why)
 {
 	bool was_on = r->rdma_state == PEER_RDMA_ON;
 
-	r->rdma_state = PEER_RDMA_OFF;
+	if (was_on && loop_now_ns(r->loop) - r->on_since_ns > BACKOFF_MAX_NS)
+		r->backoff_ns = 0;
 	(void)snprintf(r->fallback, sizeof r->fallback, "%.*s", (int)sizeof r->fallback - 1, why);
 	r->backoff_ns = MIN(MAX(2 * r->backoff_ns, BACKOFF_MIN_NS), BACKOFF_MAX_NS);
 	if (was_on || r->backoff_ns == 2 * QUIET_BACKOFF_NS)
 		log_write(LOG_WARN, "RDMA from a peer fails; using TCP", LOG_STR("node", r->node),
 			  LOG_STR("error", r->fallback), NULL);
-	loop_timer_set(r->loop, &r->reprobe, loop_now_ns(r->loop) + r->backoff_ns);
+	probe_after(r, r->backoff_ns);
 }
 
 static void on_probe_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
@@ -46,6 +55,7 @@ static void on_probe_done(struct peer_call *call, enum peer_result result)
 	log_write(r->backoff_ns > QUIET_BACKOFF_NS ? LOG_INFO : LOG_DEBUG, "RDMA from a peer works",
 		  LOG_STR("node", r->node), NULL);
 	r->rdma_state = PEER_RDMA_ON;
+	r->on_since_ns = loop_now_ns(r->loop);
 	r->fallback[0] = 0;
 }
 
@@ -85,8 +95,10 @@ static struct peer_landing *landing_for(struct peer_receiver *r, const struct pe
 	    (r->rdma_state != PEER_RDMA_ON || !peer_kind_is_read(q->kind) || q->length < PEER_BUFFER_LEAST))
 		return NULL;
 	int status = peer_landing_new(r->rdma, q->offset, q->length, &landing, &err);
-	if (status && (status != -ENOBUFS || call == &r->probe))
+	if (status && status != -ENOBUFS)
 		fall_back(r, err_words(&err, status));
+	else if (status && call == &r->probe) /* other connections have all buffers */
+		probe_after(r, BACKOFF_MIN_NS);
 	return landing;
 }
 
@@ -183,15 +195,21 @@ static int deliver(struct peer_receiver *r, struct peer_call *call, const uint8_
 	return 0;
 }
 
+/* Where the next @len bytes of @call go. NULL if memory is exhausted. */
+static uint8_t *space_for(struct peer_receiver *r, struct peer_call *call, uint32_t len)
+{
+	uint8_t *to = call->space ? call->space(call, len) : NULL;
+
+	if (!to && !r->spare)
+		r->spare = mem_alloc(PEER_CHUNK_BYTES);
+	return to ? to : r->spare;
+}
+
 static int on_piece(struct peer_receiver *r, struct peer_call *call, const struct peer_piece *piece,
 		    struct err *err)
 {
-	uint8_t *to = call && call->space ? call->space(call, piece->len) : NULL;
+	uint8_t *to = call ? space_for(r, call, piece->len) : NULL;
 
-	if (call && !to && !r->spare)
-		r->spare = mem_alloc(PEER_CHUNK_BYTES);
-	if (call && !to)
-		to = r->spare;
 	if (call && !to)
 		return err_set(err, -ENOMEM, "out of memory");
 	r->arriving.call = call;
@@ -210,6 +228,7 @@ int peer_receiver_payload(struct peer_receiver *r, struct err *err)
 		    : 0;
 }
 
+/* The copy is verified, not the offered buffer: whoever has the key can still change that. */
 static int on_written(struct peer_receiver *r, uint64_t number, struct peer_call *call,
 		      const struct peer_piece *piece, struct err *err)
 {
@@ -218,11 +237,14 @@ static int on_written(struct peer_receiver *r, uint64_t number, struct peer_call
 
 	if (!bytes)
 		return err_set(err, -EPROTO, "the peer wrote to a buffer that was not offered");
-	if (call != &r->probe) {
+	if (call != &r->probe)
 		r->rdma_bytes += piece->len;
-		r->backoff_ns = 0;
-	}
-	int status = call ? deliver(r, call, bytes, piece->len, &piece->checksum, err) : 0;
+	if (!call)
+		return 0;
+	uint8_t *to = space_for(r, call, piece->len);
+	if (!to)
+		return err_set(err, -ENOMEM, "out of memory");
+	int status = deliver(r, call, memcpy(to, bytes, piece->len), piece->len, &piece->checksum, err);
 	if (status)
 		fall_back(r, err->text);
 	return status;
@@ -312,7 +334,7 @@ void peer_receiver_open(struct peer_receiver *r, struct link *l, bool tries_rdma
 {
 	r->link = l;
 	if (tries_rdma && r->backoff_ns)
-		loop_timer_set(r->loop, &r->reprobe, loop_now_ns(r->loop) + r->backoff_ns);
+		probe_after(r, r->backoff_ns);
 	else if (tries_rdma)
 		on_reprobe(&r->reprobe);
 	peer_receiver_send(r);
@@ -322,6 +344,8 @@ void peer_receiver_close(struct peer_receiver *r)
 {
 	r->link = NULL;
 	r->arriving.call = NULL;
+	if (r->rdma_state == PEER_RDMA_ON) /* it was not RDMA that failed */
+		r->backoff_ns = 0;
 	r->rdma_state = PEER_RDMA_OFF;
 	loop_timer_set(r->loop, &r->reprobe, LOOP_NEVER);
 	list_remove(&r->probe.link);

@@ -31,6 +31,7 @@ struct peer_receiver {
 	struct peer_call probe;
 	struct loop_timer reprobe;
 	int64_t backoff_ns;
+	int64_t on_since_ns; /* when the last probe succeeded */
 	struct {
 		struct peer_call *call; /* NULL: none is arriving, or its call was cancelled */
 		uint8_t *bytes;

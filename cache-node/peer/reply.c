@@ -283,11 +283,30 @@ static void uncount(struct reply *r)
 	r->reserved = r->waiting = 0;
 }
 
+/* A node with several loops or interfaces has several channels, and is one reader. */
+static void count_active(struct peer_channel *ch)
+{
+	struct peer_service *s = ch->replier->service;
+
+	(void)atomic_fetch_add(&s->channels, 1);
+	if (atomic_fetch_add(&s->channels_of[ch->reader % PEER_READER_SLOTS], 1) == 0)
+		(void)atomic_fetch_add(&s->readers, 1);
+}
+
+static void count_inactive(struct peer_channel *ch)
+{
+	struct peer_service *s = ch->replier->service;
+
+	(void)atomic_fetch_sub(&s->channels, 1);
+	if (atomic_fetch_sub(&s->channels_of[ch->reader % PEER_READER_SLOTS], 1) == 1)
+		(void)atomic_fetch_sub(&s->readers, 1);
+}
+
 static void detach(struct reply *r)
 {
 	uncount(r);
 	if (--r->channel->count == 0)
-		(void)atomic_fetch_sub(&r->service->readers, 1);
+		count_inactive(r->channel);
 	r->channel = NULL;
 	list_remove(&r->link);
 	list_remove(&r->queue);
@@ -295,9 +314,19 @@ static void detach(struct reply *r)
 		reply_free(r);
 }
 
+static size_t share_of_buffers(const struct peer_service *s)
+{
+	return s->buffered_max / MAX(atomic_load(&s->channels), 1u);
+}
+
+/* A channel may always use one buffer, so that stalled readers hold up nobody else. */
 static bool has_room(const struct peer_channel *ch)
 {
-	return ch->reading_bytes + ch->ready_bytes + ch->sending_bytes < ch->window.bytes;
+	const struct peer_service *s = ch->replier->service;
+	size_t held = ch->reading_bytes + ch->ready_bytes + ch->sending_bytes;
+
+	return held < PEER_BUFFER_BYTES || (held < MIN(ch->window.bytes, share_of_buffers(s)) &&
+					    atomic_load(&s->buffered) < s->buffered_max);
 }
 
 static void dispatch(struct peer_channel *ch)
@@ -315,12 +344,11 @@ static void dispatch(struct peer_channel *ch)
 
 static void adjust_window(struct peer_channel *ch, size_t sent)
 {
-	struct peer_service *s = ch->replier->service;
 	const struct peer_window_sample sample = {.sent = sent,
 						  .backlog = ch->ready_bytes - MIN(ch->ready_bytes, sent) +
 							     atomic_load(&ch->replier->posted),
 						  .limited = !list_empty(&ch->runnable),
-						  .max = s->buffered_max / MAX(atomic_load(&s->readers), 1u)};
+						  .max = share_of_buffers(ch->replier->service)};
 
 	peer_window_adjust(&ch->window, &sample);
 }
@@ -431,7 +459,7 @@ int peer_reply_start(struct peer_channel *ch, uint64_t call, const uint8_t *requ
 					      : "peer probe",
 				      SPAN_SERVER, r->request.trace);
 	if (ch->count++ == 0)
-		(void)atomic_fetch_add(&r->service->readers, 1);
+		count_active(ch);
 	list_push_back(&ch->all, &r->link);
 	list_push_back(&ch->runnable, &r->queue);
 	dispatch(ch);
@@ -448,10 +476,11 @@ void peer_reply_cancel(struct peer_channel *ch, uint64_t call)
 	dispatch(ch);
 }
 
-int peer_replier_init(struct peer_replier *replier, struct peer_service *service, struct loop *loop)
+int peer_replier_init(struct peer_replier *replier, struct peer_service *service, struct loop *loop,
+		      size_t idle_max)
 {
 	*replier = (struct peer_replier){.service = service, .loop = loop};
-	peer_buffers_init(&replier->buffers, loop);
+	peer_buffers_init(&replier->buffers, loop, idle_max);
 	return workqueue_init(&replier->workers, WORKERS, "peer-read");
 }
 

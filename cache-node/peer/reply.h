@@ -40,6 +40,8 @@ struct peer_query_handler {
 typedef enum peer_result peer_blob_fn(void *ctx, const struct peer_request *q, uint8_t *out,
 				      uint32_t *checksums);
 
+#define PEER_READER_SLOTS 1024u
+
 /* Shared by all replies of a node. */
 struct peer_service {
 	struct peer_handler handler;
@@ -50,9 +52,11 @@ struct peer_service {
 	pthread_mutex_t trees_lock;   /* a leaf */
 	struct trees trees;
 	size_t buffered_max; /* beyond, a chunk that arrives from the store is dropped and read again in its turn */
-	atomic_size_t buffered;          /* bytes of chunks that were read and not sent yet */
-	atomic_uint readers;             /* connections with a reply in progress */
-	atomic_uint_fast64_t sent_bytes; /* to other nodes */
+	atomic_size_t buffered;                     /* bytes of chunks that were read and not sent yet */
+	atomic_uint channels;                       /* with a reply in progress */
+	atomic_uint readers;                        /* nodes that have such a channel */
+	atomic_uint channels_of[PEER_READER_SLOTS]; /* the same count by peer_channel.reader */
+	atomic_uint_fast64_t sent_bytes;            /* to other nodes */
 };
 
 /* Shared by the replies of one loop. */
@@ -71,17 +75,18 @@ struct peer_channel {
 	 * and may cancel its own call. */
 	bool (*data)(struct peer_channel *ch, uint64_t call, struct peer_chunk *chunk);
 	bool (*end)(struct peer_channel *ch, uint64_t call, enum peer_result result, uint64_t redirect);
-	size_t sending_bytes; /* of chunks that the transport has queued; it keeps this count, which is part of the window */
-	uint32_t count; /* of the calls that are being answered; read-only */
+	size_t sending_bytes; /* of chunks that the transport holds; it keeps this count, which is part of the window */
+	uint32_t reader; /* a hash of the name of the node at the other end; set before the first call */
+	uint32_t count;  /* of the calls that are being answered; read-only */
 	/* Private from here. */
 	struct list all, runnable, ready;
 	struct peer_window window;
 	size_t reading_bytes, ready_bytes;
 };
 
-/* Starts its threads. 0 or -errno. */
+/* Starts its threads. It keeps up to @idle_max buffers for reuse. 0 or -errno. */
 MUST_CHECK int peer_replier_init(struct peer_replier *replier, struct peer_service *service,
-				 struct loop *loop);
+				 struct loop *loop, size_t idle_max);
 
 /* Initializes the private fields; cancels all replies. */
 void peer_channel_init(struct peer_channel *ch);

@@ -8,7 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-#define CONTENDED_READERS 4u    /* from so many connections on, readers are asked to spread out */
+#define CONTENDED_READERS 4u    /* from so many nodes on, readers are asked to spread out */
 #define OFFERS_MAX        4096u /* of a connection */
 
 /* A call whose request came with an offer. It lives until its end is sent. */
@@ -47,13 +47,25 @@ static bool send_piece(struct peer_sender *s, const struct peer_chunk *c, const 
 				 s->sends_pieces ? LINK_AFTER_FRAME : LINK_IN_FRAME);
 }
 
+static void free_current(struct peer_sender *s)
+{
+	s->channel.sending_bytes -= s->current ? s->current->capacity : 0;
+	s->current = peer_chunk_free(s->current);
+	s->current_at = 0;
+}
+
+static void set_current(struct peer_sender *s, struct peer_chunk *c)
+{
+	s->channel.sending_bytes += c->capacity;
+	s->current = c;
+}
+
 /* Returns whether the link has taken all of the current chunk, or there is none. */
 static bool finish_current(struct peer_sender *s)
 {
 	while (s->current && !link_holds_payload(s->link)) {
 		if (s->current_at == s->current->len) {
-			s->current = peer_chunk_free(s->current);
-			s->current_at = 0;
+			free_current(s);
 			break;
 		}
 		const struct peer_piece piece = peer_chunk_piece(s->current, s->current_at);
@@ -146,7 +158,7 @@ static bool drain_offer(struct peer_sender *s, struct offer *o)
 		if (c->writing)
 			return true;
 		unqueue(s, c);
-		s->current = c;
+		set_current(s, c);
 	}
 	return false;
 }
@@ -262,7 +274,7 @@ static bool on_data(struct peer_channel *ch, uint64_t call, struct peer_chunk *c
 	}
 	if (s->current)
 		return false;
-	s->current = c;
+	set_current(s, c);
 	(void)finish_current(s);
 	return true;
 }
@@ -317,6 +329,11 @@ void peer_sender_cancel(struct peer_sender *s, uint64_t call)
 	peer_sender_resume(s);
 }
 
+bool peer_sender_is_busy(const struct peer_sender *s)
+{
+	return s->channel.count || s->offer_count || s->current;
+}
+
 void peer_sender_init(struct peer_sender *s, struct peer_replier *replier, struct peer_rdma *rdma,
 		      int64_t stall_ns)
 {
@@ -333,6 +350,6 @@ void peer_sender_done(struct peer_sender *s)
 	peer_channel_done(&s->channel);
 	list_for_each_safe (l, next, &s->offers)
 		offer_free(LIST_ENTRY(l, struct offer, link));
-	s->current = peer_chunk_free(s->current);
+	free_current(s);
 	loop_timer_set(loop_of(s), &s->stall, LOOP_NEVER);
 }

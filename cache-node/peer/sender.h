@@ -44,6 +44,9 @@ MUST_CHECK int peer_sender_start(struct peer_sender *s, uint64_t call, const str
 /* Stops answering @call. If it has an offer, its end is still sent. */
 void peer_sender_cancel(struct peer_sender *s, uint64_t call);
 
+/* Whether the client still waits for something. */
+bool peer_sender_is_busy(const struct peer_sender *s);
+
 /* Goes on after the link has got room. */
 void peer_sender_resume(struct peer_sender *s);
 

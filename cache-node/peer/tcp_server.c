@@ -15,6 +15,8 @@
 #include "common/frame/listener.h"
 
 #define QUIET_AFTER_NS (2 * NS_PER_S) /* without a call; by then the client expects no pings */
+#define STALL_MAX_NS \
+	(5 * NS_PER_S) /* of an RDMA write: the fallback must come before the client's call times out */
 
 #define LIMITS(ping)                                                                               \
 	{                                                                                          \
@@ -40,9 +42,10 @@ struct connection {
 static void on_idle(struct loop_timer *timer)
 {
 	struct connection *c = CONTAINER_OF(timer, struct connection, idle);
+	bool busy = peer_sender_is_busy(&c->sender);
 
-	c->quiet = !c->was_used && !c->sender.channel.count;
-	c->was_used = c->sender.channel.count > 0;
+	c->quiet = !c->was_used && !busy;
+	c->was_used = busy;
 	if (c->quiet)
 		link_retime(c->link, &quiet_limits);
 	else
@@ -106,6 +109,8 @@ static int on_hello(struct connection *c, const struct frame *f, struct err *err
 	int r = peer_tcp_read_hello(f, c->server->config, &c->flags, err);
 	if (r)
 		return r;
+	const char *node = link_peer(c->link)->name;
+	c->sender.channel.reader = crc32c(0, node, strlen(node));
 	c->sender.sends_pieces = c->flags & PEER_HELLO_PIECES;
 	peer_tcp_send_hello(c->link, c->flags | PEER_HELLO_QUIET, addresses,
 			    c->sender.sends_pieces ? encode_addresses(c->server->config, addresses) : 0);
@@ -187,7 +192,7 @@ void peer_tcp_server_adopt(struct peer_tcp_server *s, int fd)
 		return;
 	}
 	*c = (struct connection){.server = s, .fd = fd};
-	peer_sender_init(&c->sender, s->replier, s->rdma, 2 * s->config->timeout_ns);
+	peer_sender_init(&c->sender, s->replier, s->rdma, MIN(2 * s->config->timeout_ns, STALL_MAX_NS));
 	loop_timer_init(&c->idle, on_idle);
 	loop_task_init(&c->adopt, on_adopt);
 	loop_post(s->loop, &c->adopt);

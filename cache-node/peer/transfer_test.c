@@ -46,7 +46,6 @@ struct side {
 
 static struct {
 	struct side reader, owner;
-	struct peer_landing_budget budget;
 	struct peer_service service;
 	struct peer_replier replier;
 	struct peer_sender sender;
@@ -129,8 +128,7 @@ static void turn(struct side *s)
 static struct link_config open_side(struct side *s, enum way way)
 {
 	assert_int_equal(loop_new(NULL, &s->loop), 0);
-	s->rdma.budget = &rig.budget;
-	peer_buffers_init(&s->rdma.landing_buffers, s->loop);
+	peer_buffers_init(&s->rdma.landing_buffers, s->loop, 16);
 	if (way == RDMA && fabric_open(&devices, 0, s->loop, &s->rdma.fabric, &s->rdma.error) != 0)
 		fail_msg("%s", s->rdma.error.text);
 	return (struct link_config){.loop = s->loop,
@@ -147,7 +145,6 @@ static void start(enum way way)
 	int listener = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 
 	memset(&rig, 0, sizeof rig);
-	rig.budget.max = 16;
 	rig.service.blobs = serve;
 	rig.service.buffered_max = 24 * MIB;
 	const struct link_config reader = open_side(&rig.reader, way), owner = open_side(&rig.owner, way);
@@ -157,7 +154,7 @@ static void start(enum way way)
 	assert_int_equal(link_accept(&owner, accept4(listener, NULL, NULL, SOCK_NONBLOCK), &rig.owner.link),
 			 0);
 	(void)close(listener);
-	assert_int_equal(peer_replier_init(&rig.replier, &rig.service, rig.owner.loop), 0);
+	assert_int_equal(peer_replier_init(&rig.replier, &rig.service, rig.owner.loop, 2), 0);
 	peer_sender_init(&rig.sender, &rig.replier, &rig.owner.rdma, 100 * NS_PER_S);
 	rig.sender.link = rig.owner.link;
 	rig.sender.sends_pieces = way != FRAMES;
@@ -184,7 +181,9 @@ static void stop(void)
 	workqueue_done(&rig.replier.workers);
 	turn(&rig.owner);
 	assert_int_equal(rig.service.buffered, 0);
-	assert_int_equal(rig.budget.used, 0);
+	assert_int_equal(rig.reader.rdma.offered, 0);
+	assert_int_equal(rig.sender.channel.sending_bytes, 0);
+	assert_true(rig.replier.buffers.idle_count <= 2);
 	peer_buffers_done(&rig.replier.buffers);
 	close_side(&rig.owner);
 	close_side(&rig.reader);
@@ -201,6 +200,8 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 {
 	struct read *r = (struct read *)call;
 
+	if (call->checksum) /* the bytes were verified where they stay */
+		assert_ptr_equal(bytes, r->bytes + r->got);
 	memmove(r->bytes + r->got, bytes, len);
 	r->got += len;
 }
@@ -291,11 +292,11 @@ static void a_cancelled_call_keeps_its_landing_until_the_owner_ends_it(void **st
 	RUN(true, rig.sender.writing);
 	peer_receiver_cancel(&rig.receiver, &first.call);
 	begin(&second, MIB, MIB);
-	assert_int_equal(rig.budget.used, 2);
+	assert_int_equal(rig.reader.rdma.offered, 2);
 	assert_ptr_not_equal(
 		LIST_ENTRY(rig.receiver.landings.prev, struct peer_landing, link)->buffers[0]->bytes,
 		offered);
-	RUN(false, !second.running && rig.budget.used == 0);
+	RUN(false, !second.running && rig.reader.rdma.offered == 0);
 	stop();
 }
 
@@ -311,6 +312,8 @@ static void a_write_that_stalls_falls_back_to_the_link_and_its_buffers_are_never
 		offered[i] = first_landing()->buffers[i]->bytes;
 	turn(&rig.reader);
 	RUN(true, rig.sender.writing);
+	RUN(true, !rig.sender.channel.count);
+	assert_int_equal(peer_sender_is_busy(&rig.sender), rig.sender.offer_count > 0);
 	RUN(true, !rig.sender.offer_count);
 	rig.sender.stall_ns = 100 * NS_PER_S;
 	RUN(false, rig.receiver.rdma_state == PEER_RDMA_OFF);
@@ -324,6 +327,25 @@ static void a_write_that_stalls_falls_back_to_the_link_and_its_buffers_are_never
 		assert_ptr_not_equal(first_landing()->buffers[i / 3]->bytes, offered[i % 3]);
 	RUN(false, !r.running);
 	assert_int_equal(rig.receiver.rdma_bytes, 3 * MIB);
+	assert_true(rig.receiver.backoff_ns > 0); /* one good read does not reset it */
+	stop();
+}
+
+static void a_probe_that_finds_no_buffer_is_repeated_and_no_failure(void **state)
+{
+	struct peer_landing *all;
+	struct read r = {0};
+
+	start(RDMA);
+	assert_int_equal(peer_landing_new(&rig.reader.rdma, 0, 16 * MIB, &all, NULL), 0);
+	peer_receiver_close(&rig.receiver);
+	peer_receiver_open(&rig.receiver, rig.reader.link, true);
+	begin(&r, 0, MIB);
+	RUN(false, !r.running);
+	assert_int_equal(rig.receiver.rdma_bytes, 0);
+	assert_string_equal(rig.receiver.fallback, "");
+	peer_landing_release(all);
+	RUN(false, rig.receiver.rdma_state == PEER_RDMA_ON);
 	stop();
 }
 
@@ -380,6 +402,54 @@ static void data_with_a_wrong_checksum_is_not_delivered(void **state)
 	}
 }
 
+static bool refuse_data(struct peer_channel *ch, uint64_t call, struct peer_chunk *chunk)
+{
+	return false;
+}
+
+static bool all_have_read(const struct peer_channel *channels, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (channels[i].reading_bytes || !channels[i].ready_bytes)
+			return false;
+	return rig.replier.posted == 0;
+}
+
+static void stalled_readers_hold_one_buffer_each_beyond_the_limit_and_count_by_node(void **state)
+{
+	static struct peer_channel channels[40];
+	const struct peer_request whole = {.kind = PEER_BLOB_READ,
+					   .dataset = "default/data",
+					   .key = "",
+					   .validator.kind = VALIDATOR_STRONG,
+					   .size = sizeof content,
+					   .length = sizeof content};
+	uint8_t request[PEER_REQUEST_MAX];
+	size_t len = peer_request_encode(&whole, request);
+	struct read r = {0};
+
+	start(PIECES);
+	for (size_t i = 0; i < LENGTH(channels); i++) {
+		channels[i] =
+			(struct peer_channel){.replier = &rig.replier, .data = refuse_data, .reader = i % 2};
+		peer_channel_init(&channels[i]);
+		for (uint64_t call = 0; call < 8; call++)
+			assert_int_equal(peer_reply_start(&channels[i], call, request, len), 0);
+		RUN(true, all_have_read(channels, i + 1));
+	}
+	assert_in_range(rig.service.buffered, rig.service.buffered_max,
+			rig.service.buffered_max + LENGTH(channels) * MIB);
+	assert_int_equal(channels[LENGTH(channels) - 1].ready_bytes, MIB);
+	assert_int_equal(rig.service.readers, 2);
+	begin(&r, 1, RANGE_MAX);
+	RUN(false, !r.running);
+	for (size_t i = 0; i < LENGTH(channels); i++)
+		peer_channel_done(&channels[i]);
+	assert_int_equal(rig.service.readers, 0);
+	RUN(false, !rig.service.buffered);
+	stop();
+}
+
 /* In each tick the network takes at most 4 MiB, and a read takes @delay ticks. */
 static size_t settled_window(size_t delay, size_t max, size_t *ret_rate)
 {
@@ -419,8 +489,10 @@ int main(int argc, char **argv)
 		cmocka_unit_test(cancelled_reads_leave_their_buffers_and_other_reads_alone),
 		cmocka_unit_test(a_cancelled_call_keeps_its_landing_until_the_owner_ends_it),
 		cmocka_unit_test(a_write_that_stalls_falls_back_to_the_link_and_its_buffers_are_never_reused),
+		cmocka_unit_test(a_probe_that_finds_no_buffer_is_repeated_and_no_failure),
 		cmocka_unit_test(a_write_after_its_link_is_lost_is_refused),
 		cmocka_unit_test(data_with_a_wrong_checksum_is_not_delivered),
+		cmocka_unit_test(stalled_readers_hold_one_buffer_each_beyond_the_limit_and_count_by_node),
 		cmocka_unit_test(the_window_follows_rate_times_delay_within_its_share),
 	};
 	struct sockaddr_storage loopback = {0};

@@ -12,7 +12,7 @@
 
 #include "common/base/attr.h"
 
-#define PEER_WINDOW_MIN ((size_t)3 << 20)
+#define PEER_WINDOW_MIN ((size_t)4 << 20)
 
 /* The state of a connection just after it has passed a chunk to the network. */
 struct peer_window_sample {

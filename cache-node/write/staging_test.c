@@ -10,6 +10,7 @@
 #include "cache-node/write/staging_disks.h"
 #include "common/base/err.h"
 #include "common/base/fd.h"
+#include "common/base/hash.h"
 #include "common/base/rng.h"
 #include "common/base/test_folder.h"
 
@@ -66,6 +67,26 @@ static void the_next_worker_seals_what_fitted(void **state)
 	assert_int_equal(blob_read(&staging, id, 5, got, SIZE - 5, false), 0);
 	assert_memory_equal(got, data + 5, SIZE - 5);
 	assert_int_equal(blob_read(&staging, id, 5, got, SIZE - 4, false), -ERR_CORRUPT);
+}
+
+static void a_copy_from_passed_checksums_equals_the_original(void **state)
+{
+	const uint32_t first = 2 * BLOB_BLOCK_BYTES;
+	uint32_t checksums[4];
+
+	assert_int_equal(blob_seal(&writer), 0);
+	const struct blob_header original = writer.header;
+	assert_int_equal(blob_read_summed(&staging, id, 5, got, BLOB_BLOCK_BYTES, checksums), 0);
+	assert_int_equal(checksums[0], crc32c(0, data + 5, BLOB_BLOCK_BYTES - 5));
+	assert_int_equal(checksums[1], crc32c(0, data + BLOB_BLOCK_BYTES, 5));
+	assert_int_equal(blob_read_summed(&staging, id, 0, got, SIZE, checksums), 0);
+	blob_delete(&staging, id);
+	assert_int_equal(blob_create(&writer, &staging, id, true), 0);
+	assert_int_equal(blob_append_summed(&writer, got, first, checksums), 0);
+	assert_int_equal(blob_append_summed(&writer, got + first, SIZE - first, checksums + 2), 0);
+	assert_int_equal(blob_seal(&writer), 0);
+	assert_memory_equal(&writer.header, &original, sizeof original);
+	assert_true(blob_is_present(&staging, id, SIZE, true));
 }
 
 static void flip(int fd, off_t at)
@@ -221,6 +242,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(the_next_worker_seals_what_fitted, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(blobs_go_to_the_disk_with_most_room, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(a_copy_from_passed_checksums_equals_the_original, set_up,
+						tear_down),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(each_tenant_leaves_room_for_the_next, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(the_reserve_is_only_for_guaranteed_bytes, set_up, tear_down),

@@ -9,7 +9,7 @@ import pytest
 
 from harness import build_dir, random_bytes, wait_for
 from test_peer_cache import MIB, MODEL, SMALL, read_all, read_everywhere, start  # noqa: F401 (a fixture)
-from writable import Cluster, files_of
+from writable import Cluster, blobs, files_of
 
 OWNER = ["--label", "2:pool=cache"]
 POOL = {"nodeSelector": {"pool": "cache"}, "quota": "200Mi"}  # with a quota, the first node keeps no copy
@@ -55,7 +55,7 @@ def test_reads_use_rdma_and_survive_the_death_of_either_worker(start):  # noqa: 
 
 @pytest.mark.slow
 def test_blocked_rdma_falls_back_to_tls_and_comes_back(start):  # noqa: F811
-    c = start(MODEL, nodes=2, options=[*OWNER, "--rdma", "--peer-plaintext", "--peer-timeout", "2"], cache=POOL)
+    c = start(MODEL, nodes=2, options=[*OWNER, "--rdma", "--peer-plaintext", "--peer-timeout", "6"], cache=POOL)
     reader, owner = c.nodes
     read_all(c, reader)
     read_by_rdma(c, reader)
@@ -135,23 +135,47 @@ def test_doctor_tries_the_provider(monkeypatch, name, finding):
     assert row["finding"] == finding and name in row["detail"] and not row["required"]
 
 
+def mixed_cluster(folder, stack, released, monkeypatch, options, **spec):
+    """The first node runs the last release, and the second this build with --rdma."""
+    with monkeypatch.context() as patch:
+        for module in "harness", "masters", "writable":
+            patch.setattr(f"{module}.build_dir", lambda: released)
+        c = Cluster(folder, stack, replicas=2, node_options=options, **spec)
+        old, new = c.nodes
+        new.cli("down", check=0)
+        new.up_process.wait(60)
+    c.node_options = [*options, "--rdma"]
+    c.start(new)
+    assert old.json("status")["node"]["version"] != new.json("status")["node"]["version"]
+    wait_for("the nodes to agree", lambda: len({node.json("status")["datasets"][0]["placement"] for node in c.nodes}) == 1)
+    return c
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("released", ["6b83615"], indirect=True)
+def test_replicas_between_the_last_release_and_this_one_are_identical(folder, released, monkeypatch):
+    sizes = [(64 << 10) + 1, MIB, 17 * MIB + 77]
+    with contextlib.ExitStack() as stack:
+        c = mixed_cluster(folder, stack, released, monkeypatch, [], mode="Scratch")
+        for node in c.nodes:
+            for size in sizes:
+                with open(node.mount / f"{node.name}-{size}", "wb") as f:
+                    f.write(random_bytes(size, size))
+                    f.flush()
+                    os.fsync(f.fileno())
+        old, new = ({blob.name: blob.read_bytes() for blob in blobs(node)} for node in c.nodes)
+        identical = old == new
+        assert identical and sum(map(len, new.values())) >= 2 * sum(sizes)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("released", ["6b83615"], indirect=True)
 @pytest.mark.parametrize("options", [[], ["--peer-plaintext"]], ids=["tls", "plaintext"])
 def test_a_node_of_the_last_release_reads_from_a_new_one_and_serves_it(folder, released, monkeypatch, options):
     files = {f"f{i}": random_bytes(3 * MIB + i, i) for i in range(16)}
     with contextlib.ExitStack() as stack:
-        with monkeypatch.context() as patch:
-            for module in "harness", "masters", "writable":
-                patch.setattr(f"{module}.build_dir", lambda: released)
-            c = Cluster(folder, stack, replicas=2, node_options=options)
-            old, new = c.nodes
-            new.cli("down", check=0)
-            new.up_process.wait(60)
-        c.node_options = [*options, "--rdma"]
-        c.start(new)
-        assert old.json("status")["node"]["version"] != new.json("status")["node"]["version"]
-        wait_for("the nodes to agree", lambda: len({node.json("status")["datasets"][0]["placement"] for node in c.nodes}) == 1)
+        c = mixed_cluster(folder, stack, released, monkeypatch, options)
+        old, new = c.nodes
         for name, data in files.items():
             (c.bucket / name).write_bytes(data)
         for node in c.nodes:
