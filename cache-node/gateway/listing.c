@@ -8,7 +8,8 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-#define KEYS_MAX 1000u
+#define KEYS_MAX       1000u
+#define SHORT_PAGE_MIN 250u
 
 enum { PAGE_ENDS = 1, PAGE_SEEKS };
 
@@ -80,14 +81,15 @@ static int key_page_add(struct key_page *p, const char *key, const struct object
 	return len ? PAGE_SEEKS : PAGE_ENDS;
 }
 
-/* A full page ends without a further request to the store, at the price of a last page that may be empty. */
+/* A page ends without a further request to the store, at the price of a last page that may be empty. It is short if some of the
+ * store's keys are not shown, as S3's own pages are among delete markers. */
 static int visit(void *page, const char *key, const struct tree_attr *a)
 {
 	struct key_page *p = page;
 	struct object_facts facts;
 
 	if (!key) {
-		p->truncated = p->count == p->max;
+		p->truncated = p->count == p->max || (p->max == KEYS_MAX && p->count >= SHORT_PAGE_MIN);
 		return p->truncated ? PAGE_ENDS : 0;
 	}
 	if (a)

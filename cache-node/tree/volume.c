@@ -178,8 +178,9 @@ bool volume_path_of_key(const char *key, char ret[TREE_KEY_BYTES])
 	return marker;
 }
 
-/* Finds the file, or the directory if @key ends in a slash. */
-static int find_inode(struct file_tree *t, struct flat_listing *flat, const char *key, struct tree_entry *ret)
+/* Finds the file, or the directory if @key ends in a slash. With @tells_empty, is_marker() may be asked about the latter. */
+static int find_inode(struct file_tree *t, struct flat_listing *flat, const char *key, bool tells_empty,
+		      struct tree_entry *ret)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	char path[TREE_KEY_BYTES];
@@ -188,7 +189,7 @@ static int find_inode(struct file_tree *t, struct flat_listing *flat, const char
 	int r = volume_lookup_flat(t->volume, flat, NS_ROOT, path, &found);
 	if (volume_lacks_path(r) || (!r && (found->inode->mode & S_IFMT) != type))
 		return -ENOENT;
-	if (!r && type == S_IFDIR && !found->inode->listed_ns) { /* a listing tells whether it is empty */
+	if (!r && type == S_IFDIR && tells_empty && (!found->inode->listed_ns || flat_listing_merges(flat))) {
 		uint64_t id = found->inode->id;
 		found = ns_reply_free(found);
 		r = volume_list_flat(t->volume, flat, id, "", 1, &found);
@@ -196,43 +197,61 @@ static int find_inode(struct file_tree *t, struct flat_listing *flat, const char
 	return r ? r : volume_entry_set(t, &found, path, ret);
 }
 
-static bool is_marker(const struct tree_entry *dir)
+/* After a merged listing, the namespace may have entries that the store has lost, or never have had a directory's entries. */
+static bool is_marker(const struct flat_listing *flat, const struct tree_entry *dir)
 {
-	return !dir->a.record->implicit || (!dir->a.record->entries && !dir->reply->n_entries);
+	const NsInode *n = dir->a.record;
+
+	if (!n->implicit || dir->reply->n_entries)
+		return !n->implicit;
+	if (!flat_listing_merges(flat))
+		return !n->entries;
+	return (n->listed_ns && !n->entries) || flat_listing_has_marker(flat, dir->a.e.path);
 }
 
 static int volume_find_object(struct file_tree *t, const char *key, unsigned flags, struct tree_entry *ret,
 			      struct err *err)
 {
 	(void)err;
-	int r = flags & TREE_NOWAIT ? -EWOULDBLOCK : find_inode(t, NULL, key, ret);
-	return r || ret->a.e.type == VFS_FILE || is_marker(ret) ? r : -ENOENT;
+	int r = flags & TREE_NOWAIT ? -EWOULDBLOCK : find_inode(t, NULL, key, true, ret);
+	return r || ret->a.e.type == VFS_FILE || is_marker(NULL, ret) ? r : -ENOENT;
+}
+
+struct scanner {
+	const struct tree_scan *scan;
+	struct flat_listing *flat; /* may be NULL */
+};
+
+static int offer(const struct scanner *s, const char *key, const struct tree_attr *a)
+{
+	int r = s->scan->visit(s->scan->ctx, key, a);
+
+	return r || !flat_listing_ends_at(s->flat, key) ? r : s->scan->visit(s->scan->ctx, NULL, NULL);
 }
 
 static int scan_child(void *ctx, const struct tree_attr *a)
 {
-	const struct tree_scan *scan = ctx;
+	const struct scanner *s = ctx;
 	char key[TREE_KEY_BYTES];
 
 	if (a->e.type != VFS_DIR)
-		return a->e.type == VFS_FILE && !a->is_special ? scan->visit(scan->ctx, a->e.path, a) : 0;
+		return a->e.type == VFS_FILE && !a->is_special ? offer(s, a->e.path, a) : 0;
 	(void)snprintf(key, sizeof key, "%s/", a->e.path);
-	return scan->visit(scan->ctx, key, NULL);
+	return s->scan->visit(s->scan->ctx, key, NULL);
 }
 
 static int scan_directory(struct file_tree *t, const char *dir, const char *from,
 			  const struct tree_scan *scan, struct err *err)
 {
 	struct tree_entry found = {0};
-	struct tree_scan copy = *scan;
-	struct flat_listing *flat = scan->by_level ? NULL : t->flat;
+	struct scanner s = {scan, scan->by_level ? NULL : t->flat};
 
 	(void)err;
-	int r = *dir ? find_inode(t, flat, dir, &found) : 0;
-	if (!r && found.reply && !*from && is_marker(&found))
-		r = scan->visit(scan->ctx, dir, &found.a);
+	int r = *dir ? find_inode(t, s.flat, dir, !*from, &found) : 0;
+	if (!r && found.reply && !*from && is_marker(s.flat, &found))
+		r = offer(&s, dir, &found.a);
 	if (!r)
-		r = visit_pages(&(struct visitor){t, scan_child, &copy}, flat, *dir ? found.a.inode : NS_ROOT,
+		r = visit_pages(&(struct visitor){t, scan_child, &s}, s.flat, *dir ? found.a.inode : NS_ROOT,
 				*dir ? found.a.e.path : "", from);
 	tree_entry_done(&found);
 	return r == -ENOENT ? 0 : r;
@@ -240,9 +259,15 @@ static int scan_directory(struct file_tree *t, const char *dir, const char *from
 
 static int volume_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
 {
-	int r = scan->by_level ? 0 : flat_listing_prepare(&t->flat, scan->prefix);
+	struct tree_scan rest = *scan;
+	char next[TREE_KEY_BYTES];
 
-	return r ? r : tree_scan_directories(t, scan_directory, scan, err);
+	/* The key that the caller has seen would take the place of a new one in the store's page. */
+	if (*scan->after && strcmp(scan->from, scan->after) == 0 &&
+	    snprintf(next, sizeof next, "%s\1", scan->after) < (int)sizeof next)
+		rest.from = next;
+	int r = scan->by_level ? 0 : flat_listing_prepare(&t->flat, t->volume, scan->prefix);
+	return r ? r : tree_scan_directories(t, scan_directory, scan->by_level ? scan : &rest, err);
 }
 
 static int volume_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,

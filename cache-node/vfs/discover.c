@@ -248,10 +248,9 @@ static int ranging_new(const struct discovery *how, const char *key, struct dire
 	return prepare_request(a, err);
 }
 
-/* A store may ignore the delimiter or the start, so both are applied here too. */
-static int add_in_range(void *ctx, const struct source_entry *e)
+/* Sets g->key for @e, and returns its length; 0 if it is outside the prefix. *ret_grouped: it is that of a group. */
+static size_t set_key(struct ranging *g, const struct source_entry *e, bool *ret_grouped)
 {
-	struct ranging *g = CONTAINER_OF(ctx, struct ranging, asking);
 	size_t skip = g->asking.key_len, len = e->key_len + (e->type == SOURCE_TYPE_DIR);
 
 	if (e->key_len > VFS_PATH_MAX || len < skip)
@@ -260,7 +259,20 @@ static int add_in_range(void *ctx, const struct source_entry *e)
 	const char *slash = g->range.by_level ? memchr(g->key + skip, '/', len - skip) : NULL;
 	len = slash ? (size_t)(slash - g->key) + 1 : len;
 	g->key[len] = '\0';
-	if (!slash) {
+	*ret_grouped = slash != NULL;
+	return memcmp(g->key, g->asking.key, skip) == 0 ? len : 0;
+}
+
+/* A store may ignore the delimiter or the start, so both are applied here too. */
+static int add_in_range(void *ctx, const struct source_entry *e)
+{
+	struct ranging *g = CONTAINER_OF(ctx, struct ranging, asking);
+	bool is_grouped = false;
+	size_t skip = g->asking.key_len, len = set_key(g, e, &is_grouped);
+
+	if (!len)
+		return 0;
+	if (!is_grouped) {
 		g->unordered |= strcmp(g->key, g->last_file) < 0;
 		memcpy(g->last_file, g->key, len + 1);
 	}
@@ -272,7 +284,7 @@ static int add_in_range(void *ctx, const struct source_entry *e)
 	g->count++;
 	if (len == skip && !g->asking.keeps_keys) /* the directory's own marker */
 		return 0;
-	return slash ? add_directory(&g->asking, g->key, len - 1) : add_entry(&g->asking, e);
+	return is_grouped ? add_directory(&g->asking, g->key, len - 1) : add_entry(&g->asking, e);
 }
 
 /* Only a listing in key order can be continued from a key. */
@@ -318,6 +330,20 @@ int discover_keys(const struct discovery *how, const struct discover_range *rang
 	return r ? r : copy_last(g, 0, ret_last);
 }
 
+static struct source_entry entry_of(const struct directory *keys, size_t i)
+{
+	const struct vfs_attr e = vfs_record_attr(keys->items[i].record);
+
+	return (struct source_entry){.type = e.type == VFS_DIR ? SOURCE_TYPE_DIR : SOURCE_TYPE_FILE,
+				     .key = e.key,
+				     .key_len = e.key_len,
+				     .size = e.size,
+				     .mode = e.mode,
+				     .mtime_ns = e.mtime_ns,
+				     .validator = e.validator,
+				     .etag = e.etag};
+}
+
 int discover_children_in(const struct discovery *how, const struct directory *keys, const char *prefix,
 			 struct directory *ret, struct err *err)
 {
@@ -326,18 +352,9 @@ int discover_children_in(const struct discovery *how, const struct directory *ke
 
 	int r = ranging_new(how, prefix, ret, &memory, err);
 	for (size_t i = 0; !r && i < keys->count; i++) {
-		const struct vfs_attr e = vfs_record_attr(keys->items[i].record);
+		const struct source_entry e = entry_of(keys, i);
 		if (e.key_len >= len && memcmp(e.key, prefix, len) == 0)
-			r = add_child(memory,
-				      &(struct source_entry){.type = e.type == VFS_DIR ? SOURCE_TYPE_DIR
-										       : SOURCE_TYPE_FILE,
-							     .key = e.key,
-							     .key_len = e.key_len,
-							     .size = e.size,
-							     .mode = e.mode,
-							     .mtime_ns = e.mtime_ns,
-							     .validator = e.validator,
-							     .etag = e.etag});
+			r = add_child(memory, &e);
 	}
 	return r ? r : directory_merge(ret);
 }
@@ -400,8 +417,48 @@ static void drop_repeated_piece(struct ranging *g, const char *path)
 		directory_filter(g->asking.found, is_other_directory, before);
 }
 
-int discover_window(const struct discovery *how, const char *path, const char *after, size_t enough,
-		    struct directory *ret, char **ret_last, struct err *err)
+/* Where the keys of a window come from. */
+struct window_source {
+	size_t enough;                /* keys to ask the store for */
+	const struct directory *keys; /* in place of a request; may be NULL */
+	const char *last;             /* of `keys`; NULL: no more follow */
+};
+
+/* As list_range() by level, but from keys that are at hand, and only up to the first group. */
+static int replay_range(struct ranging *g, const struct discover_range *range,
+			const struct window_source *from)
+{
+	char end[KEY_BYTES] = "";
+	bool is_grouped = false;
+	int r = 0;
+
+	g->range = *range;
+	if (from->last &&
+	    set_key(g,
+		    &(struct source_entry){
+			    .type = SOURCE_TYPE_FILE, .key = from->last, .key_len = strlen(from->last)},
+		    &is_grouped))
+		memcpy(end, g->key, strlen(g->key) + 1);
+	for (size_t i = 0; i < from->keys->count; i++) {
+		const struct source_entry e = entry_of(from->keys, i);
+		size_t len = set_key(g, &e, &is_grouped);
+		if (len && is_grouped && strcmp(g->key, range->after) > 0 &&
+		    (!*end || strcmp(g->key, end) < 0))
+			memcpy(end, g->key, len + 1);
+	}
+	for (size_t i = 0; !r && i < from->keys->count; i++) {
+		const struct source_entry e = entry_of(from->keys, i);
+		if (set_key(g, &e, &is_grouped) && (!*end || strcmp(g->key, end) <= 0))
+			r = add_in_range(&g->asking, &e);
+	}
+	g->truncated = *end != '\0';
+	memcpy(g->last, end, strlen(end) + 1);
+	return r;
+}
+
+static int fill_window(const struct discovery *how, const char *path, const char *after,
+		       const struct window_source *from, struct directory *ret, char **ret_last,
+		       struct err *err)
 {
 	CLEANUP(mem_free) void *memory = NULL;
 	char prefix[KEY_BYTES] = "";
@@ -417,7 +474,8 @@ int discover_window(const struct discovery *how, const char *path, const char *a
 	struct ranging *g = memory;
 	if (r || (skip && sync_filter_skips_directory(&g->asking.filter, prefix, skip - 1)))
 		return r == -ENAMETOOLONG ? 0 : r;
-	r = list_range(g, &(struct discover_range){prefix, start_after, true, enough}, err);
+	const struct discover_range range = {prefix, start_after, true, from->enough};
+	r = from->keys ? replay_range(g, &range, from) : list_range(g, &range, err);
 	if (!r)
 		r = directory_merge(ret);
 	for (size_t len = skip + 1, end = g->truncated ? strlen(g->last) : 0; !r && len <= end; len++)
@@ -427,4 +485,18 @@ int discover_window(const struct discovery *how, const char *path, const char *a
 		r = directory_narrow(ret, path, strlen(path));
 	drop_repeated_piece(g, path);
 	return r ? r : copy_last(g, skip, ret_last);
+}
+
+int discover_window(const struct discovery *how, const char *path, const char *after, size_t enough,
+		    struct directory *ret, char **ret_last, struct err *err)
+{
+	return fill_window(how, path, after, &(struct window_source){.enough = enough}, ret, ret_last, err);
+}
+
+int discover_window_in(const struct discovery *how, const struct directory *keys, const char *last,
+		       const char *path, const char *after, struct directory *ret, char **ret_last,
+		       struct err *err)
+{
+	return fill_window(how, path, after, &(struct window_source){.keys = keys, .last = last}, ret,
+			   ret_last, err);
 }

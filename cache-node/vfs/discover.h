@@ -46,6 +46,12 @@ MUST_CHECK int discover_keys(const struct discovery *how, const struct discover_
 MUST_CHECK int discover_window(const struct discovery *how, const char *path, const char *after,
 			       size_t enough, struct directory *ret, char **ret_last, struct err *err);
 
+/* As discover_window(), but from the result @keys and @last of discover_keys() without `by_level`, which must begin no later than
+ * the window and reach into it. The window ends with its first directory. */
+MUST_CHECK int discover_window_in(const struct discovery *how, const struct directory *keys, const char *last,
+				  const char *path, const char *after, struct directory *ret, char **ret_last,
+				  struct err *err);
+
 /* As discover_children() for the directory with the key @prefix, which is "" or ends in a slash, but without a request: @keys comes
  * from discover_keys() without `by_level`, and must have all keys with that prefix. */
 MUST_CHECK int discover_children_in(const struct discovery *how, const struct directory *keys,

@@ -26,16 +26,22 @@
 #define LARGE_NS  (600 * NS_PER_S) /* until a directory that was too large is tried again */
 #define UNCHANGED UINT8_MAX        /* as the source of a listed record: the namespace has it */
 
+/* What the caller of an import wants. */
+struct import_request {
+	struct flat_listing *flat; /* borrowed; NULL outside a recursive listing */
+	uint64_t dir;
+	size_t entries_max; /* 0: any number */
+	bool required;      /* it is no refresh, which gives up soon */
+	bool has_fallback;  /* the caller needs only one name, and can ask for that instead */
+};
+
 struct import {
 	struct list link; /* volume.imports */
 	struct volume *volume;
-	struct flat_listing *flat; /* borrowed; NULL outside a recursive listing */
-	uint64_t dir;
-	int64_t began_ns, started_ns; /* by the masters' clock, and by the monotonic one */
-	size_t entries_max;           /* 0: any number */
-	bool one_name;                /* only the name at the end of `path` is looked at */
-	bool has_fallback;            /* the caller needs only one name, and can ask for that instead */
-	bool had_removals;            /* Larder has deleted something in or below the directory */
+	struct import_request q;
+	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
+	bool one_name;                            /* only the name at the end of `path` is looked at */
+	bool had_removals;                        /* Larder has deleted something in or below the directory */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
 	struct directory listed;
@@ -49,8 +55,7 @@ struct import {
 	size_t count, bytes;
 };
 
-static int import_directory(struct volume *v, struct flat_listing *flat, uint64_t dir, bool required,
-			    size_t entries_max, bool has_fallback);
+static int import_directory(struct volume *v, struct import_request q);
 
 static void clear_batch(struct import *m)
 {
@@ -65,7 +70,7 @@ static int send_batch(struct import *m, bool more)
 
 	m->path[m->path_len] = '\0';
 	int r = volume_send(m->volume, NULL,
-			    (NsRequest){NS_REQUEST(IMPORT), .inode = m->dir, .path = m->path,
+			    (NsRequest){NS_REQUEST(IMPORT), .inode = m->q.dir, .path = m->path,
 					.time_ns = m->began_ns, .entries = m->batch, .n_entries = m->count,
 					.more = more, .one_name = m->one_name},
 			    &reply);
@@ -125,7 +130,8 @@ static bool empty_directory(struct import *m, const NsInode *dir)
 			&reply) != 0 ||
 	    reply->pending)
 		return false;
-	return !dir->entries || import_directory(m->volume, m->flat, dir->id, false, 0, false) == 0;
+	return !dir->entries ||
+	       import_directory(m->volume, (struct import_request){.flat = m->q.flat, .dir = dir->id}) == 0;
 }
 
 static int compare_known(struct import *m, const NsInode *known)
@@ -172,7 +178,7 @@ static int send_differences(struct import *m)
 		CLEANUP(ns_reply_free) NsReply *page = NULL;
 		r = volume_send(
 			m->volume, NULL,
-			(NsRequest){NS_REQUEST(LIST), .inode = m->dir, .path = from, .importing = true},
+			(NsRequest){NS_REQUEST(LIST), .inode = m->q.dir, .path = from, .importing = true},
 			&page);
 		for (size_t i = 0; !r && i < page->n_entries; i++) {
 			volume_list_after(page->entries[i], from);
@@ -188,32 +194,40 @@ static int send_differences(struct import *m)
 	return r ? r : send_batch(m, false);
 }
 
-static int list_store(struct import *m, bool required)
+struct discovery import_discovery(struct volume *v, bool is_patient)
+{
+	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping};
+	const struct dataset *spec = node_dataset_current_spec(v->dataset, &how.config);
+
+	if (!is_patient && spec->source_count)
+		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
+	return how;
+}
+
+static int list_store(struct import *m)
 {
 	struct volume *v = m->volume;
-	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping, .entries_max = m->entries_max};
-	const struct dataset *spec = node_dataset_current_spec(v->dataset, &how.config);
+	struct discovery how = import_discovery(v, m->q.required && !m->q.has_fallback);
 	CLEANUP(free_str)
 	char *path =
 		m->one_name ? mem_strdup(m->path) : mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
 	struct err err = {0};
 
 	int64_t began_ns = clock_mono_ns();
-	if ((!required || m->has_fallback) && spec->source_count)
-		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
+	how.entries_max = m->q.entries_max;
 	int r = path ? (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, &err)
 		     : -ENOMEM;
 	/* MinIO reads a whole directory before it sends the first page, so a large one shows as a timeout. */
-	if (r && m->has_fallback && clock_mono_ns() - began_ns > REFRESH_TIMEOUT_NS / 4 * 3)
+	if (r && m->q.has_fallback && clock_mono_ns() - began_ns > REFRESH_TIMEOUT_NS / 4 * 3)
 		return -EOVERFLOW;
 	for (int64_t until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
-	     r == -ENOBUFS && required && volume_pause(v, until_ns);) {
+	     r == -ENOBUFS && m->q.required && volume_pause(v, until_ns);) {
 		directory_done(&m->listed);
 		vfs_live_reclaim();
 		if (directory_budget_used() == 0) /* large directories take turns */
 			r = discover_children(&how, path, &m->listed, &err);
 	}
-	if (!r || (r == -EOVERFLOW && m->entries_max))
+	if (!r || (r == -EOVERFLOW && m->q.entries_max))
 		return r;
 	v->refresh_after_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
@@ -223,8 +237,8 @@ static int list_store(struct import *m, bool required)
 static int begin(struct import *m, const char *from, NsReply **ret)
 {
 	int r = volume_send(m->volume, NULL,
-			    (NsRequest){NS_REQUEST(LIST), .inode = m->dir, .path = ns_text(from), .count = 1,
-					.importing = true},
+			    (NsRequest){NS_REQUEST(LIST), .inode = m->q.dir, .path = ns_text(from),
+					.count = 1, .importing = true},
 			    ret);
 
 	if (r)
@@ -236,33 +250,18 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 	return 0;
 }
 
-/* Only S3, since the empty folders of other stores have no keys. */
-static bool list_from_keys(struct import *m, const NsInode *dir, bool required)
-{
-	struct discovery how = {.dataset = m->volume->dataset, .stop = &m->volume->stopping};
-	const struct dataset *spec = node_dataset_current_spec(how.dataset, &how.config);
-
-	if (m->volume->format < 2 || !spec->source_count || spec->sources->kind != SOURCE_S3 ||
-	    spec->sources->exclude.count)
-		return false;
-	if (!required)
-		how.waited_ns = MAX(spec->sources->timeout_ns - REFRESH_TIMEOUT_NS, 0);
-	m->path[m->path_len] = '\0';
-	return flat_listing_get(m->flat, &how, dir, m->path, &m->began_ns, &m->listed);
-}
-
-static int run_import(struct import *m, bool required)
+static int run_import(struct import *m)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
 
 	int r = begin(m, "", &start);
-	if (r || (required && start->inode->listed_ns))
+	if (r || (m->q.required && start->inode->listed_ns))
 		return r;
-	bool is_flat = list_from_keys(m, start->inode, required);
+	bool is_flat = flat_listing_children(m->q.flat, start, m->q.required, &m->listed, &m->began_ns);
 	m->had_removals &= !is_flat; /* keys have no phantom directories */
-	r = is_flat ? 0 : list_store(m, required);
+	r = is_flat ? 0 : list_store(m);
 	if (!r && (r = send_differences(m)) == 0)
-		flat_listing_note_import(m->flat, m->dir, m->path);
+		flat_listing_note_import(m->q.flat, m->q.dir, m->path);
 	return r;
 }
 
@@ -271,7 +270,7 @@ static bool is_running(struct volume *v, uint64_t dir, int64_t time_ns)
 {
 	list_for_each (l, &v->imports) {
 		const struct import *m = LIST_ENTRY(l, struct import, link);
-		if (m->dir == dir && m->started_ns <= time_ns)
+		if (m->q.dir == dir && m->started_ns <= time_ns)
 			return true;
 	}
 	return false;
@@ -285,36 +284,32 @@ static bool take_turn(struct import *m)
 	int64_t outdated_ns = freshness_is_set(&volume_spec(v)->freshness) ? clock_mono_ns() : 0;
 
 	LOCK_GUARD(&v->lock);
-	while (is_running(v, m->dir, outdated_ns))
+	while (is_running(v, m->q.dir, outdated_ns))
 		(void)pthread_cond_wait(&v->changed, &v->lock);
 	m->started_ns = clock_mono_ns();
-	bool first = !is_running(v, m->dir, m->started_ns);
+	bool first = !is_running(v, m->q.dir, m->started_ns);
 	if (first)
 		list_push_back(&v->imports, &m->link);
-	while (!first && is_running(v, m->dir, m->started_ns))
+	while (!first && is_running(v, m->q.dir, m->started_ns))
 		(void)pthread_cond_wait(&v->changed, &v->lock);
 	return first;
 }
 
-static int import_directory(struct volume *v, struct flat_listing *flat, uint64_t dir, bool required,
-			    size_t entries_max, bool has_fallback)
+static int import_directory(struct volume *v, struct import_request q)
 {
 	int64_t failed_before = v->refresh_after_ns;
 
-	if (!required && clock_mono_ns() < failed_before)
+	if (!q.required && clock_mono_ns() < failed_before)
 		return -EIO;
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
 	struct import *m = memory;
 	if (!m)
 		return -ENOMEM;
 	m->volume = v;
-	m->dir = dir;
-	m->flat = flat;
-	m->entries_max = entries_max;
-	m->has_fallback = has_fallback;
+	m->q = q;
 	if (!take_turn(m))
 		return v->refresh_after_ns == failed_before ? 0 : -EIO;
-	int r = run_import(m, required);
+	int r = run_import(m);
 	clear_batch(m);
 	directory_done(&m->listed);
 	LOCK_GUARD(&v->lock);
@@ -325,7 +320,8 @@ static int import_directory(struct volume *v, struct flat_listing *flat, uint64_
 
 int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max)
 {
-	return import_directory(v, NULL, dir, required, entries_max, false);
+	return import_directory(
+		v, (struct import_request){.dir = dir, .entries_max = entries_max, .required = required});
 }
 
 int volume_import(struct volume *v, uint64_t dir, bool required)
@@ -352,7 +348,9 @@ int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const
 		return volume_import(v, dir, required);
 	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))
 		return -EOVERFLOW;
-	int r = import_directory(v, flat, dir, required, limit, false);
+	int r = import_directory(
+		v, (struct import_request){
+			   .flat = flat, .dir = dir, .entries_max = limit, .required = required});
 	LOCK_GUARD(&v->lock);
 	if (r == -EOVERFLOW)
 		v->large[dir % MISS_SLOTS] = (struct large_directory){dir, clock_mono_ns() + LARGE_NS};
@@ -385,7 +383,7 @@ static int add_empty_folder(struct import *m)
 }
 
 /* -EOPNOTSUPP for a name that stands for another in the store. */
-static int run_name_import(struct import *m, const char *name, bool required)
+static int run_name_import(struct import *m, const char *name)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
 	size_t len = strnlen(name, NS_NAME_MAX);
@@ -396,8 +394,11 @@ static int run_name_import(struct import *m, const char *name, bool required)
 	memcpy(m->path + m->path_len, name, len);
 	if (name_is_marked(m->path, m->path_len + len))
 		return -EOPNOTSUPP;
-	if (m->path_len + len >= NS_PATH_MAX || (r = list_store(m, required)) != 0 ||
-	    (!m->listed.count && (r = add_empty_folder(m)) != 0))
+	if (m->path_len + len >= NS_PATH_MAX)
+		return 0;
+	if (flat_listing_entry(m->q.flat, start, m->path, &m->listed, &m->began_ns))
+		m->had_removals = false;
+	else if ((r = list_store(m)) != 0 || (!m->listed.count && (r = add_empty_folder(m)) != 0))
 		return r;
 	if (start->n_entries && strcmp(start->entries[0]->name, name) == 0)
 		r = compare_known(m, start->entries[0]);
@@ -408,7 +409,8 @@ static int run_name_import(struct import *m, const char *name, bool required)
 	return r || !m->count ? r : send_batch(m, false);
 }
 
-static int import_one_name(struct volume *v, uint64_t dir, const char *name, bool required)
+int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *name,
+			bool required)
 {
 	if (!required && clock_mono_ns() < v->refresh_after_ns)
 		return -EIO;
@@ -417,9 +419,11 @@ static int import_one_name(struct volume *v, uint64_t dir, const char *name, boo
 	if (!m)
 		return -ENOMEM;
 	m->volume = v;
-	m->dir = dir;
+	m->q = (struct import_request){.flat = flat, .dir = dir, .required = required};
 	m->one_name = true;
-	int r = run_name_import(m, name, required);
+	int r = run_name_import(m, name);
+	if (r == -ESTALE)
+		flat_listing_expire(flat);
 	clear_batch(m);
 	directory_done(&m->listed);
 	return r == -EOPNOTSUPP               ? volume_import(v, dir, required)
@@ -450,8 +454,13 @@ int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequ
 {
 	uint64_t dir = asked->imports[0], found;
 	bool required = asked->error == EAGAIN;
-	size_t limit = affordable_entries(v, asked, ns_is_mutation(q));
-	int r = limit ? import_directory(v, flat, dir, required, limit, required) : -EOVERFLOW;
+	size_t limit = flat_listing_merges(flat) ? 0 : affordable_entries(v, asked, ns_is_mutation(q));
+	const struct import_request whole = {.flat = flat,
+					     .dir = dir,
+					     .entries_max = limit,
+					     .required = required,
+					     .has_fallback = required};
+	int r = limit ? import_directory(v, whole) : -EOVERFLOW;
 
 	if (r != -EOVERFLOW) {
 		LOCK_GUARD(&v->lock);
@@ -461,5 +470,5 @@ int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequ
 	if (required && lease_cache_name(&v->cache, dir, asked->import_name, &found) &&
 	    (!found || ns_is_mutation(q)))
 		return 1;
-	return import_one_name(v, dir, asked->import_name, required);
+	return volume_import_entry(v, flat, dir, asked->import_name, required);
 }

@@ -254,6 +254,12 @@ MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required
 MUST_CHECK int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q,
 				  const NsReply *asked);
 
+/* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
+MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
+				   const char *name, bool required);
+/* How an import asks the store. Unless it @is_patient, it gives up after a few seconds. */
+struct discovery import_discovery(struct volume *v, bool is_patient);
+
 /* Imports a directory for the LIST that @asked answers. -EOVERFLOW if it should be merged with the store's pages instead. */
 MUST_CHECK int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const NsReply *asked);
 /* Whether the store lists the directory @path, but has no keys below it. A versioned MinIO bucket does so with delete markers. */

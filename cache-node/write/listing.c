@@ -1,6 +1,7 @@
 /*
  * Lists directories. One that is too large to import is shown page by page instead: the namespace's entries are merged with a
- * window of the store's listing, and nothing is imported.
+ * window of the store's listing, and nothing is imported. A recursive listing whose imports would expire at once does the same
+ * with every directory, and takes the windows from its page of keys.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -8,13 +9,15 @@
 #include <string.h>
 
 #include "cache-node/vfs/discover.h"
+#include "cache-node/write/flat_listing.h"
 #include "cache-node/write/internal.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/manifest/name.h"
 #include "common/message.h"
 
-#define WINDOW_KEYS    ((size_t)1000)
-#define LAST_CHARACTER "\xf4\x8f\xbf\xbf" /* U+10FFFF */
+#define WINDOW_KEYS       ((size_t)1000)
+#define FLAT_PAGE_ENTRIES 32u /* of the namespace, where a recursive listing asks for few */
 
 /* An entry of the merged page. */
 struct row {
@@ -25,12 +28,16 @@ struct row {
 	char *path;                     /* owned; of a stored entry */
 	char position[NS_NAME_MAX + 2]; /* what the store sorts it by */
 	bool is_only_stored;
+	bool is_only_known; /* the window lacks it */
 };
 
 struct merge {
 	struct volume *volume;
+	struct flat_listing *flat; /* gives the window; NULL: the store is asked for it */
 	const char *from;
-	NsReply *known; /* owned: the namespace's page, which is older than the store's window */
+	const char *name_prefix; /* the window has no names that start otherwise */
+	NsReply *known;          /* owned: the namespace's page */
+	int64_t began_ns;        /* the masters' clock from before the store gave the window */
 	struct directory window;
 	char *window_end; /* owned; NULL: the store has no more */
 	struct row *rows; /* owned */
@@ -91,23 +98,46 @@ static int compare_rows(const void *left, const void *right)
 
 /* ---- merging ---- */
 
-static int fetch(struct merge *m, uint64_t dir, const char *cursor)
+/* A recursive listing shows escaped names as they are, and so needs them in the namespace's order. */
+static bool has_escaped_name(const struct merge *m)
+{
+	for (size_t i = 0; i < m->known->n_entries; i++)
+		if (name_is_marked(m->known->entries[i]->name, strlen(m->known->entries[i]->name)))
+			return true;
+	for (size_t i = 0; i < m->window.count; i++) {
+		const struct vfs_attr e = vfs_record_attr(m->window.items[i].record);
+		if (name_is_marked(e.path, e.path_len))
+			return true;
+	}
+	return false;
+}
+
+/* -EOPNOTSUPP if the keys of m->flat do not give the window. */
+static int fetch(struct merge *m, const NsRequest *q, const char *cursor)
 {
 	struct volume *v = m->volume;
-	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping};
+	const struct discovery how = import_discovery(v, true);
 	char after[VOLUME_CURSOR_BYTES];
 	struct err err = {0};
 
-	int r = volume_send(
-		v, NULL,
-		(NsRequest){NS_REQUEST(LIST), .inode = dir, .path = ns_text(cursor), .importing = true},
-		&m->known);
+	int r = volume_send(v, NULL,
+			    (NsRequest){NS_REQUEST(LIST), .inode = q->inode, .path = ns_text(cursor),
+					.count = m->flat && q->count ? FLAT_PAGE_ENTRIES : 0,
+					.importing = true},
+			    &m->known);
 	if (r)
 		return r;
+	key_before(cursor, after);
+	m->began_ns = m->known->totals->clock_ns;
+	m->name_prefix = flat_listing_name_prefix(m->flat, m->known->path);
+	if (m->flat)
+		return flat_listing_window(m->flat, m->known, after, &m->window, &m->window_end,
+					   &m->began_ns) &&
+				       !has_escaped_name(m)
+			       ? 0
+			       : -EOPNOTSUPP;
 	size_t len = strlen(m->known->path);
 	CLEANUP(free_str) char *path = mem_strndup(m->known->path, len ? len - 1 : 0);
-	(void)node_dataset_current_spec(v->dataset, &how.config);
-	key_before(cursor, after);
 	r = path ? discover_window(&how, path, after, WINDOW_KEYS, &m->window, &m->window_end, &err)
 		 : -ENOMEM;
 	return r ? volume_fail(v, "cannot list a directory of the store", err_words(&err, r)) : 0;
@@ -118,18 +148,19 @@ static void find_end(struct merge *m)
 {
 	const NsReply *known = m->known;
 
-	if (known->more) {
+	if (known->more && text_after(known->entries[known->n_entries - 1]->name, m->name_prefix)) {
 		volume_list_after(known->entries[known->n_entries - 1], m->end);
 		m->end[strlen(m->end) - 1] = '\0';
 	}
-	if (m->window_end && (!known->more || strcmp(m->window_end, m->end) < 0))
+	if (m->window_end && (!*m->end || strcmp(m->window_end, m->end) < 0))
 		(void)snprintf(m->end, sizeof m->end - 1, "%s", m->window_end);
 }
 
 static void add_if_in_range(struct merge *m, struct row *row)
 {
 	position_of(row->shown, row->position);
-	if (strcmp(row->position, m->from) >= 0 && (!*m->end || strcmp(row->position, m->end) <= 0))
+	if (text_after(row->position, m->name_prefix) && strcmp(row->position, m->from) >= 0 &&
+	    (!*m->end || strcmp(row->position, m->end) <= 0))
 		m->sorted[m->count++] = row;
 }
 
@@ -187,14 +218,15 @@ static int collect_rows(struct merge *m, const char *cursor)
 	return 0;
 }
 
-/* Whether the namespace has only a copy of what the store said about @n, so that the newer window decides. */
+/* Whether the namespace has only a copy of what the store said about @n before the window, so that the window decides. */
 static bool mirrors_store(const struct merge *m, const NsInode *n)
 {
 	size_t len = strlen(m->known->path);
 
 	if (S_ISDIR(n->mode))
-		return n->implicit && !n->entries;
-	return n->whole && !n->lease && strncmp(n->object->path, m->known->path, len) == 0 &&
+		return !m->flat && n->implicit && !n->entries;
+	return n->whole && !n->lease && n->object->seen_ns <= m->began_ns &&
+	       strncmp(n->object->path, m->known->path, len) == 0 &&
 	       strcmp(n->object->path + len, n->name) == 0;
 }
 
@@ -208,6 +240,7 @@ static void choose_between_sources(struct merge *m)
 		bool is_mirror = mirrors_store(m, own->shown);
 		if (!next || strcmp(next->position, own->position) != 0) {
 			own->shown = is_mirror ? NULL : own->shown;
+			own->is_only_known = true;
 			continue;
 		}
 		bool is_outdated = is_mirror && next->stored.object &&
@@ -215,6 +248,37 @@ static void choose_between_sources(struct merge *m)
 		(is_outdated ? own : next)->shown = NULL;
 		next->is_only_stored = false;
 	}
+}
+
+/* Hides the directory of @row, which the window lacks, if an import finds that it is gone and has nothing to upload. */
+static int hide_if_gone(struct merge *m, struct row *row)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	uint64_t dir = m->known->inode->id;
+
+	if (volume_import_entry(m->volume, m->flat, dir, row->shown->name, false) < 0)
+		return 0;
+	int r = volume_send(m->volume, NULL,
+			    (NsRequest){NS_REQUEST(LOOKUP), .inode = dir, .path = row->shown->name}, &found);
+	if (r && r != -ENOENT && r != -EAGAIN)
+		return r;
+	if (r || !S_ISDIR(found->inode->mode))
+		row->shown = NULL;
+	return 0;
+}
+
+/* A recursive listing leaves the page at its first directory. */
+static int end_at_directory(struct merge *m)
+{
+	for (size_t i = 0; i < m->count; i++) {
+		struct row *row = m->sorted[i];
+		if (!row->shown || !S_ISDIR(row->shown->mode))
+			continue;
+		m->count = i + 1;
+		(void)snprintf(m->end, sizeof m->end, "%s", row->position);
+		return row->is_only_known ? hide_if_gone(m, row) : 0;
+	}
+	return 0;
 }
 
 /* ---- deletions that the window does not show yet ---- */
@@ -235,7 +299,7 @@ static int hide_deleted_among(struct merge *m, struct row **rows, size_t count)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	NsInode *names[WINDOW_KEYS];
 	NsRequest q = {NS_REQUEST(DELETED), .inode = m->known->inode->id, .entries = names,
-		       .time_ns = m->known->totals->clock_ns};
+		       .time_ns = m->began_ns};
 
 	for (size_t i = 0; i < count; i++)
 		if (rows[i]->is_only_stored)
@@ -249,7 +313,7 @@ static int hide_deleted_among(struct merge *m, struct row **rows, size_t count)
 			continue;
 		if (k < reply->n_entries && strcmp(reply->entries[k]->name, row->stored.name) == 0)
 			r = hide(m, row, reply->entries[k++]);
-		else if (S_ISDIR(row->stored.mode) && m->known->inode->removed_ns &&
+		else if (!m->flat && S_ISDIR(row->stored.mode) && m->known->inode->removed_ns &&
 			 import_is_phantom(m->volume, row->path, strlen(row->path)))
 			row->shown = NULL;
 	}
@@ -278,11 +342,12 @@ static int make_reply(struct merge *m, NsReply **ret)
 }
 
 /* The page may be empty although more follow. */
-static int merge_page(struct volume *v, const NsRequest *q, const char *cursor, NsReply **ret)
+static int merge_page(struct volume *v, struct flat_listing *flat, const NsRequest *q, const char *cursor,
+		      NsReply **ret)
 {
-	CLEANUP(merge) struct merge m = {.volume = v, .from = q->path};
+	CLEANUP(merge) struct merge m = {.volume = v, .flat = flat, .from = q->path};
 
-	int r = fetch(&m, q->inode, cursor);
+	int r = fetch(&m, q, cursor);
 	if (r)
 		return r;
 	find_end(&m);
@@ -295,24 +360,32 @@ static int merge_page(struct volume *v, const NsRequest *q, const char *cursor, 
 			  (strcmp(m.sorted[q->count - 1]->position, m.sorted[q->count]->position) == 0);
 		(void)snprintf(m.end, sizeof m.end, "%s", m.sorted[m.count - 1]->position);
 	}
+	r = flat ? end_at_directory(&m) : 0;
 	for (size_t i = 0; !r && i < m.count; i += WINDOW_KEYS)
 		r = hide_deleted_among(&m, m.sorted + i, MIN(m.count - i, WINDOW_KEYS));
 	return r ? r : make_reply(&m, ret);
 }
 
-static int list(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret)
+static int merge_pages(struct volume *v, struct flat_listing *flat, const NsRequest *q, NsReply **ret)
 {
 	char cursor[VOLUME_CURSOR_BYTES];
+	int r;
 
-	int r = volume_call_flat(v, flat, q, ret);
-	if (r != -EOVERFLOW)
-		return r;
-	(void)snprintf(cursor, sizeof cursor, "%s", q.path);
+	(void)snprintf(cursor, sizeof cursor, "%s", q->path);
 	do {
 		*ret = ns_reply_free(*ret);
-		r = merge_page(v, &q, cursor, ret);
+		r = merge_page(v, flat, q, cursor, ret);
 	} while (!r && !(*ret)->n_entries && volume_list_next(*ret, cursor));
 	return r;
+}
+
+static int list(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret)
+{
+	*ret = NULL;
+	int r = flat_listing_merges(flat) ? merge_pages(v, flat, &q, ret) : -EOPNOTSUPP;
+	if (r == -EOPNOTSUPP)
+		r = volume_call_flat(v, flat, q, ret);
+	return r == -EOVERFLOW ? merge_pages(v, NULL, &q, ret) : r;
 }
 
 int volume_list_for_lookups(struct volume *v, uint64_t dir, const char *from, NsReply **ret)

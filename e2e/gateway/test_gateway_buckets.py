@@ -1,5 +1,6 @@
 """Datasets under the name and keys of their bucket, compared with that bucket on a real MinIO."""
 import concurrent.futures
+import itertools
 import json
 import random
 import subprocess
@@ -149,24 +150,68 @@ def test_a_recursive_listing_of_a_writable_dataset_takes_few_requests(store, ins
         store.delete_object(Bucket=BUCKET, Key=f"t/day=0/hour=0/{commit - 1}")
         store.delete_object(Bucket=BUCKET, Key=f"t/day=1{commit}/hour=0/0")
         before = store.relay.requests
-        assert listing(ours, Prefix="t/") == listing(store, Prefix="t/") and store.relay.requests <= before + 10
+        assert listing(ours, Prefix="t/")[0] == listing(store, Prefix="t/")[0]
+        reads = [line for line in store.relay.log[before:] if line.startswith("GET")]
+        assert len(reads) <= 3, "\n".join(reads)  # the keys are fetched again after each deletion that reaches the store meanwhile
         assert listing(ours, Prefix="t/", MaxKeys=7) == listing(store, Prefix="t/")
 
 
-@pytest.mark.parametrize("sizes", [[5] * 460, [3, 2300, 3], [700, 700, 700]], ids=["small", "one-large", "medium"])
-def test_a_recursive_listing_of_a_writable_dataset_takes_a_few_requests_per_page(store, instance, sizes):
-    keys = [f"t/day={day:03}/{number}" for day, size in enumerate(sizes) for number in range(size)]
+def test_a_recursive_listing_of_a_writable_dataset_takes_one_request_per_page(store, instance):
+    shapes = {"small": [5] * 410, "large": [3, 2300, 3], "medium": [700] * 3, "marked": [9] * 210}
+    keys = {name: [f"{name}/day={day:03}/{number}" for day, size in enumerate(sizes) for number in range(size)]
+            for name, sizes in shapes.items()}
+    markers = [f"marked/day={day:03}/" for day in range(210)]
     with concurrent.futures.ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda key: store.put_object(Bucket=BUCKET, Key=key), keys))
+        list(pool.map(lambda key: store.put_object(Bucket=BUCKET, Key=key), [*itertools.chain(*keys.values()), *markers]))
     ours = start(instance, dataset(store, "data", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"}))
-    counts = []
-    for commit in range(2):
-        store.delete_object(Bucket=BUCKET, Key=keys[1500 + commit])
-        before = store.relay.requests
-        assert listing(ours, Prefix="t/") == listing(store, Prefix="t/")
-        counts.append(store.relay.requests - before)
-    pages, largest_directory = len(keys) // 1000 + 1, max(sizes) // 1000 + 1
-    assert max(counts) <= pages * (5 + largest_directory), store.relay.log
+    for name, commit in itertools.product(shapes, range(2)):
+        store.delete_object(Bucket=BUCKET, Key=keys[name][1500 + commit])
+        stored, before = listing(store, Prefix=f"{name}/")[0], store.relay.requests
+        assert listing(ours, Prefix=f"{name}/")[0] == [entry for entry in stored if entry[0] not in markers]
+        lookup = 0 if commit else 2  # of the prefix itself
+        assert store.relay.requests - before <= len(stored) // 1000 + 1 + lookup, "\n".join(store.relay.log[before:])
+
+
+@pytest.mark.parametrize("freshness", [{"preset": "Tables"}, {"listings": "1h"}], ids=["merged", "imported"])
+def test_a_recursive_listing_shows_staged_writes_before_during_and_after_their_upload(store, instance, freshness):
+    print("seed", SEED)
+    rng, names = random.Random(SEED), ["a", "a-b", "a b", "é", "k=v", "z~"]
+
+    def new_key():
+        return "t/" + "/".join(rng.choices(names, k=rng.randint(1, 3))) + ".bin"
+
+    model = {new_key(): 1 for _ in range(60)}
+    for key in model:
+        store.put_object(Bucket=BUCKET, Key=key, Body=b"x")
+    ours = start(instance, dataset(store, "data", write={"mode": "WriteBack"}, freshness=freshness))
+    for size in range(2, 14):
+        store.relay.throttles = (lambda request: request.startswith(("PUT", "POST", "DELETE"))) if size < 5 else None
+        store.relay.delay = 0 if size < 5 else 0.005
+        for key in (new_key(), f"t/new-{size}/a/b.bin", rng.choice(sorted(model))):
+            ours.put_object(Bucket=BUCKET, Key=key, Body=b"x" * size)
+            model[key] = size
+        for key in rng.sample(sorted(model), 3):
+            ours.delete_object(Bucket=BUCKET, Key=key)
+            del model[key]
+        prefix = rng.choice(sorted(model))[:rng.randint(0, 5)]
+        for page, start_with in ((1000, ""), (7, prefix)):
+            shown = [entry[:2] for entry in listing(ours, page, Prefix=start_with)[0]]
+            assert shown == sorted(item for item in model.items() if item[0].startswith(start_with))
+
+
+def test_a_recursive_listing_of_a_writable_dataset_follows_directories_of_the_store(store, instance):
+    ours = start(instance, dataset(store, "data", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"}))
+    for key in ("t/made/", "t/emptied/a", "t/gone/a/b", "t/kind/a", "t/z"):
+        ours.put_object(Bucket=BUCKET, Key=key)
+    wait_for("the marker", lambda: listing(ours) == listing(store))
+    for key in ("t/made/", "t/emptied/a", "t/gone/a/b", "t/kind/a", "t/z"):
+        store.delete_object(Bucket=BUCKET, Key=key)
+    for key in ("t/emptied/", "t/kind", "t/z/a"):
+        store.put_object(Bucket=BUCKET, Key=key)
+    assert listing(ours) == listing(store)
+    store.put_object(Bucket=BUCKET, Key="t/emptied/b")
+    store.delete_object(Bucket=BUCKET, Key="t/emptied/")
+    assert listing(ours) == listing(store)
 
 
 @pytest.mark.parametrize("options", [[], ["--write", "WriteBack"]])
