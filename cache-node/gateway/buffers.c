@@ -1,5 +1,6 @@
 /*
  * The memory for request and response bodies. A tenant can hold three times what is still free, so it never locks others out.
+ * Small bodies, which a socket takes at once, may exceed the budget, so that stalled transfers do not hold them up.
  */
 #include <string.h>
 
@@ -7,7 +8,9 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define BUDGET_BYTES ((size_t)80 << 20)
+#define BUDGET_BYTES        ((size_t)80 << 20)
+#define SMALL_BYTES         ((size_t)32 << 10)
+#define SMALL_RESERVE_BYTES ((size_t)8 << 20)
 
 /* Tenants with the same hash share an account. */
 static size_t *account_of(const struct exchange *x)
@@ -26,7 +29,8 @@ static size_t reserve(struct exchange *x, size_t needed, size_t wanted)
 
 	LOCK_GUARD(&g->lock);
 	size_t size = g->buffer_bytes < BUDGET_BYTES / 4 ? wanted : MIN(needed, wanted);
-	if (g->buffer_bytes + size > BUDGET_BYTES || *held >= 3 * (BUDGET_BYTES - g->buffer_bytes))
+	size_t budget = BUDGET_BYTES + (size <= SMALL_BYTES ? SMALL_RESERVE_BYTES : 0);
+	if (g->buffer_bytes + size > budget || *held >= 3 * (budget - g->buffer_bytes))
 		return 0;
 	g->buffer_bytes += size;
 	*held += size;

@@ -155,8 +155,8 @@ def test_a_damaged_or_unfinished_body_changes_nothing(origin, instance):
     with contextlib.ExitStack() as stack:
         for _ in range(500):
             stack.callback(send(instance, "slow", b"", {"Content-Length": str(MIB)}).close)
-        wait_for("the tenant's buffers to run out", lambda: error_of(get, s3=s3, key="f", Range="bytes=0-0") == "SlowDown")
-        assert len(get(other, "f")) == len(data)
+        wait_for("the tenant's buffers to run out", lambda: error_of(get, s3=s3, key="f", Range="bytes=0-99999") == "SlowDown")
+        assert len(get(other, "f")) == len(data) and get(s3, "f", Range="bytes=0-0") == data[:1]
     wait_for("the buffers to return", lambda: error_of(get, s3=s3, key="f") is None)
 
 
