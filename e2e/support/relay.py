@@ -35,6 +35,9 @@ class Connection(socketserver.BaseRequestHandler):
                         self.refuse()
                         break
                     time.sleep(self.server.delay)
+                if source is not self.request:
+                    with self.server.lock:
+                        self.server.response_bytes += len(data)
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
@@ -58,6 +61,7 @@ class Relay(socketserver.ThreadingTCPServer):
         parts = urllib.parse.urlsplit(url)
         self.target, self.delay = (parts.hostname or "", parts.port or 80), delay
         self.log: list[str] = []
+        self.response_bytes, self.lock = 0, threading.Lock()
         self.throttles: Callable[[str], bool] | None = None  # which requests, given as "METHOD PATH", get 503 SlowDown
         self.url = f"http://{host}:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
