@@ -456,6 +456,25 @@ static int replay_range(struct ranging *g, const struct discover_range *range,
 	return r;
 }
 
+/* Whether @keys, which may be NULL, show that no directory has the first @len bytes of @key as its name. */
+static bool rules_out_directory(const struct directory *keys, const char *key, size_t len)
+{
+	bool reaches_beyond = false;
+
+	for (size_t i = 0; keys && i < keys->count; i++) {
+		const struct source_entry e = entry_of(keys, i);
+		int order = memcmp(e.key, key, MIN(e.key_len, len));
+		if (!order && e.key_len > len)
+			order = (uint8_t)e.key[len] - '/';
+		else if (!order && (e.key_len < len || e.type != SOURCE_TYPE_DIR))
+			order = -1;
+		if (!order)
+			return false;
+		reaches_beyond |= order > 0;
+	}
+	return reaches_beyond;
+}
+
 static int fill_window(const struct discovery *how, const char *path, const char *after,
 		       const struct window_source *from, struct directory *ret, char **ret_last,
 		       struct err *err)
@@ -479,7 +498,8 @@ static int fill_window(const struct discovery *how, const char *path, const char
 	if (!r)
 		r = directory_merge(ret);
 	for (size_t len = skip + 1, end = g->truncated ? strlen(g->last) : 0; !r && len <= end; len++)
-		if ((uint8_t)g->last[len] < '/' && g->last[len - 1] != '/')
+		if ((uint8_t)g->last[len] < '/' && g->last[len - 1] != '/' &&
+		    !rules_out_directory(from->keys, g->last, len))
 			r = rename_before_directory(g, len, err);
 	if (!r)
 		r = directory_narrow(ret, path, strlen(path));

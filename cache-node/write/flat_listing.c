@@ -159,6 +159,25 @@ static char *window_start(const char *path, const char *after)
 	return *path ? mem_printf("%.*s." LAST_CHARACTER, (int)strlen(path) - 1, path) : mem_strdup("");
 }
 
+/* Ends the range at its last file but one. The key after that shows whether the file's name is also a directory's, which would
+ * otherwise take a request for each page. */
+static void keep_last_key_as_lookahead(struct flat_listing *l)
+{
+	char *end = NULL;
+
+	for (size_t i = 0; i < l->keys.count; i++) {
+		const struct vfs_attr e = vfs_record_attr(l->keys.items[i].record);
+		char *key = e.type == VFS_DIR ? NULL : mem_strndup(e.key, e.key_len);
+		bool is_later = key && strcmp(key, l->last) < 0 && (!end || strcmp(key, end) > 0);
+		(void)mem_free(is_later ? end : key);
+		end = is_later ? key : end;
+	}
+	if (end) {
+		(void)mem_free(l->last);
+		l->last = end;
+	}
+}
+
 static void fetch(struct flat_listing *l, const struct discovery *how, const NsReply *dir, const char *after)
 {
 	struct discovery limited = *how;
@@ -174,6 +193,8 @@ static void fetch(struct flat_listing *l, const struct discovery *how, const NsR
 				  &l->keys, &l->last, &ignored) != 0;
 	if (l->is_off)
 		flat_listing_expire(l);
+	else if (l->merges && l->last)
+		keep_last_key_as_lookahead(l);
 }
 
 bool flat_listing_children(struct flat_listing *l, const NsReply *dir, bool required, struct directory *ret,

@@ -169,7 +169,7 @@ def test_a_recursive_listing_of_a_writable_dataset_takes_one_request_per_page(st
         stored, before = listing(store, Prefix=f"{name}/")[0], store.relay.requests
         assert listing(ours, Prefix=f"{name}/")[0] == [entry for entry in stored if entry[0] not in markers]
         lookup = 0 if commit else 2  # of the prefix itself
-        assert store.relay.requests - before <= len(stored) // 1000 + 1 + lookup, "\n".join(store.relay.log[before:])
+        assert store.relay.requests - before <= len(stored) // 999 + 1 + lookup, "\n".join(store.relay.log[before:])
 
 
 @pytest.mark.parametrize("freshness", [{"preset": "Tables"}, {"listings": "1h"}], ids=["merged", "imported"])
