@@ -142,14 +142,13 @@ static int parse_chunks(struct node_config *c, const char *text)
 }
 
 /* More CPUs receive more at once, so they get more buffers, within an eighth of the available memory and a quarter of the
- * process's limit. Blocked reads may take twice the buffers, and the in-memory tier counts against the control group. */
+ * process's limit. Blocked reads may take twice the buffers. */
 static uint64_t default_memory(const struct node_config *c)
 {
 	uint64_t by_cpus = MIN(cpus_available(), 256u) * (UINT64_C(32) << 20), group = meminfo_limit();
-	uint64_t limit = MIN(group - MIN(group, c->dram_bytes), c->memory_limit);
 	uint64_t available = meminfo_left(true), by_machine = available < group ? available / 8 : UINT64_MAX;
 
-	return MAX(MIN(MIN(by_cpus, by_machine), limit / 4), MEMORY_DEFAULT);
+	return MAX(MIN(MIN(by_cpus, by_machine), c->memory_limit / 4), MEMORY_DEFAULT);
 }
 
 static int parse_cache_option(struct node_config *c, int option, const char *value)
@@ -293,6 +292,8 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 			return 2;
 	}
 	cpus_override(ret->cache.cpus);
+	uint64_t group = meminfo_limit(); /* the in-memory tier counts against it */
+	ret->memory_limit = MIN(group - MIN(group, ret->dram_bytes), ret->memory_limit);
 	if (!ret->memory_bytes)
 		ret->memory_bytes = default_memory(ret);
 	if (!args.operand_count && ret->mounter && ret->state && ret->address_count && ret->masters[0] &&

@@ -168,6 +168,15 @@ static uint32_t features_of(const struct node_config *c)
 	       (c->without & WITHOUT_NO_OPEN ? 0u : SHM_NO_OPEN);
 }
 
+/* The peer transport's buffers grow with --memory only as far as the memory limit leaves room. The chart requires 128 MiB beside
+ * --memory, which covers the process and the transport's least limits. */
+static uint64_t peer_memory(const struct node_config *c)
+{
+	uint64_t taken = c->memory_bytes + (UINT64_C(128) << 20);
+
+	return MIN(c->memory_bytes, c->memory_limit - MIN(c->memory_limit, taken));
+}
+
 /* What mounts need. */
 static int start_core(struct worker *w, struct err *err)
 {
@@ -190,7 +199,7 @@ static int start_core(struct worker *w, struct err *err)
 	const struct peers_config peers = {.address = w->start->config->cache.peers,
 					   .timeout_ns = w->start->config->cache.peer_timeout_ns,
 					   .interfaces = w->start->config->cache.peer_interfaces,
-					   .memory_bytes = w->start->config->memory_bytes,
+					   .memory_bytes = peer_memory(w->start->config),
 					   .rdma = w->start->config->cache.rdma,
 					   .plaintext = w->start->config->cache.peer_plaintext,
 					   .without_hedging =

@@ -211,6 +211,7 @@ def test_an_affinity_is_narrowed_by_pool_and_platform_in_each_of_its_terms(helm)
 
 @pytest.mark.parametrize("value, words", [
     ("node.memory=128Mi", "node.memory is 128Mi but must be at least"),
+    ("node.memory=256Mi,peerCache.rdma=true", "must be at least 320Mi"),
     ("node.retiredDisks={/var/lib/larder/cache}", "/var/lib/larder/cache is listed twice"),
     ("node.pools.a.values={x},node.pools.b.values={x}", "a node can be in only one pool")])
 def test_values_that_cannot_work_are_refused(helm, value, words):

@@ -5,9 +5,11 @@
 {{- if not (or $pool.disks (include "larder.mebibytes" $pool.dram | int)) }}
 {{- fail (printf "a node needs a cache tier: set %s.disks or %s.dram" $key $key) }}
 {{- end }}
-{{- $least := add 128 (include "larder.buffers" $pool) }}
+{{- $peers := $.Values.peerCache | default dict }}
+{{- $base := and (dig "enabled" true $peers) (dig "rdma" false $peers) | ternary 256 128 }}
+{{- $least := add $base (include "larder.buffers" $pool) }}
 {{- if lt (include "larder.mebibytes" $pool.memory | int64) $least }}
-{{- fail (printf "%s.memory is %s but must be at least %dMi (%s.buffers plus 128Mi)" $key $pool.memory $least $key) }}
+{{- fail (printf "%s.memory is %s but must be at least %dMi (%s.buffers plus %dMi)" $key $pool.memory $least $key $base) }}
 {{- end }}
 {{- $paths := $pool.retiredDisks | default list }}
 {{- range $pool.disks }}{{ $paths = append $paths .path }}{{ end }}
