@@ -159,7 +159,11 @@ def verify_table(journal: Journal, url: str, table: int, options: dict[str, str]
     import deltalake  # only the pod of this tenant has it
     acknowledged, begun = ({entry["row"] for entry in journal.events(event) if entry["table"] == table} for event in ("ack", "begin"))
     if acknowledged:
-        rows = deltalake.DeltaTable(f"{url}/t{table}", storage_options=options).to_pyarrow_table()["row"].to_pylist()
+        try:
+            rows = deltalake.DeltaTable(f"{url}/t{table}", storage_options=options).to_pyarrow_table()["row"].to_pylist()
+        except FileNotFoundError as error:  # no fault excuses a 404 for a committed file
+            journal.add("wrong", what=str(error)[:600])
+            return
         journal.expect(acknowledged <= set(rows) <= begun and len(rows) == len(set(rows)), f"{url}/t{table} has {sorted(rows)}")
 
 

@@ -307,7 +307,7 @@ class Platform:
         assert int(self.stored("latest")) == steps[-1]
         logged = [int(line) for line in self.stored("log").split()]
         assert logged == sorted(set(logged)) and set(logged) >= set(steps)
-        assert not self.store.keys("checkpoints/.")  # conflict copies and temporary objects
+        assert not [key for key in self.store.keys("") if "/." in key]  # conflict copies and temporary objects
         subprocess.run([build_dir() / "tables/bin/python", "-B", ROOT / "e2e/k8s/platform_tenants.py", "audit-tables", str(SEED)],
                        env={"JOURNAL": str(self.folder / "journal")}, check=True)
         self.check_journals()

@@ -54,7 +54,8 @@ class Minio:
         self.process.send_signal(signal.SIGCONT)
 
     def keys(self, prefix):
-        return [one["Key"] for one in self.s3.list_objects_v2(Bucket="bucket", Prefix=prefix).get("Contents", [])]
+        pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket="bucket", Prefix=prefix)
+        return [one["Key"] for page in pages for one in page.get("Contents", [])]
 
     def text(self, key):
         wait_for(f"the upload of {key}", lambda: self.keys(key), LONG)
