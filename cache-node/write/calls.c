@@ -10,6 +10,7 @@
 #include "cache-node/write/internal.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
+#include "common/dataset/freshness.h"
 #include "cache-node/datasets/channel.h"
 
 #define IMPORT_ROUNDS_MAX 4096u
@@ -248,6 +249,8 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 		int result = *reply->import_name   ? volume_import_name(v, flat, &q, reply)
 			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, flat, reply)
 						   : import_directories(v, &q, reply);
+		if (result == -EIO && freshness_is_set(&volume_spec(v)->freshness))
+			return result; /* the expired answer could deny a file that others have committed */
 		if (result < 0)
 			return r == -EAGAIN || (result == -EOVERFLOW && q.op == NS_OP(LIST)) ? result : r;
 		if (result)

@@ -57,6 +57,13 @@ struct import {
 
 static int import_directory(struct volume *v, struct import_request q);
 
+/* Whether the caller uses the expired listing if the store fails, which then gets little time and a pause.
+ * spec.freshness forbids that. */
+static bool is_optional(struct volume *v, bool required)
+{
+	return !required && !freshness_is_set(&volume_spec(v)->freshness);
+}
+
 static void clear_batch(struct import *m)
 {
 	while (m->count)
@@ -207,7 +214,7 @@ struct discovery import_discovery(struct volume *v, bool is_patient)
 static int list_store(struct import *m)
 {
 	struct volume *v = m->volume;
-	struct discovery how = import_discovery(v, m->q.required && !m->q.has_fallback);
+	struct discovery how = import_discovery(v, !is_optional(v, m->q.required) && !m->q.has_fallback);
 	CLEANUP(free_str)
 	char *path =
 		m->one_name ? mem_strdup(m->path) : mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
@@ -257,7 +264,8 @@ static int run_import(struct import *m)
 	int r = begin(m, "", &start);
 	if (r || (m->q.required && start->inode->listed_ns))
 		return r;
-	bool is_flat = flat_listing_children(m->q.flat, start, m->q.required, &m->listed, &m->began_ns);
+	bool is_flat = flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
+					     &m->listed, &m->began_ns);
 	m->had_removals &= !is_flat; /* keys have no phantom directories */
 	r = is_flat ? 0 : list_store(m);
 	if (!r && (r = send_differences(m)) == 0)
@@ -299,7 +307,7 @@ static int import_directory(struct volume *v, struct import_request q)
 {
 	int64_t failed_before = v->refresh_after_ns;
 
-	if (!q.required && clock_mono_ns() < failed_before)
+	if (is_optional(v, q.required) && clock_mono_ns() < failed_before)
 		return -EIO;
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
 	struct import *m = memory;
@@ -412,7 +420,7 @@ static int run_name_import(struct import *m, const char *name)
 int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *name,
 			bool required)
 {
-	if (!required && clock_mono_ns() < v->refresh_after_ns)
+	if (is_optional(v, required) && clock_mono_ns() < v->refresh_after_ns)
 		return -EIO;
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
 	struct import *m = memory;

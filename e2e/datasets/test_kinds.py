@@ -2,6 +2,8 @@
 import json
 import os
 
+import pytest
+
 from fake_clouds import source
 from harness import wait_for
 
@@ -63,6 +65,19 @@ def test_the_next_files_are_prefetched(origin, instance):
                 (instance.mount / kind / folder / name).read_bytes()
             path = f"{kind}:/{folder}/{names[10]}"
             wait_for(f"the prefetch of {path}", lambda path=path: instance.json("stat", path)["cache_state"] == "complete")
+
+
+def test_a_failing_store_gives_errors_and_no_expired_answers(origin, instance):
+    origin.put("t/old", b"1")
+    table = instance.start(datasets({"data": on(origin, "", write={}, freshness={"preset": "Tables"})})).mount / "t"
+    assert os.listdir(table) == ["old"]
+    origin.put("t/committed", b"2")
+    origin.fault(status=403, code="AccessDenied")
+    for call in (lambda: (table / "committed").stat(), lambda: os.listdir(table)):
+        with pytest.raises(OSError, match="Input/output error"):
+            call()
+    origin.heal()
+    assert (table / "committed").read_bytes() == b"2" and sorted(os.listdir(table)) == ["committed", "old"]
 
 
 def test_a_writable_dataset_is_as_fresh_as_its_spec_says(origin, instance):
