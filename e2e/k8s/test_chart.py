@@ -128,6 +128,10 @@ def test_budgets_spread_priorities_and_memory_are_stated(helm):
         assert (budget["maxUnavailable"], budget["selector"]) == (1, objects[kind, name]["selector"])
         assert "kubernetes.io/hostname" in [one["topologyKey"] for one in pods[name]["topologySpreadConstraints"]]
         assert pods[name]["priorityClassName"] == "system-cluster-critical"
+    operator = pods["larder-operator"]
+    assert all(one["matchLabelKeys"] == ["pod-template-hash"] for one in operator["topologySpreadConstraints"])
+    assert {one["key"]: one["tolerationSeconds"] for one in operator["tolerations"]} == {
+        "node.kubernetes.io/not-ready": 20, "node.kubernetes.io/unreachable": 20}
     assert {pods[f"larder-{name}"]["priorityClassName"] for name in ("node", "csi", "mounter")} == {"system-node-critical"}
     assert "--node-identity" not in pods["larder-operator"]["containers"][0]["args"]
     assert "--node-identity" in json.dumps(rendered(helm, *EVERYTHING))

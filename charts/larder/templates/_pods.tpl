@@ -72,15 +72,17 @@ affinity: {{ mergeOverwrite $affinity (dict "nodeAffinity" (dict $key (dict "nod
       (dict "key" "type" "operator" "NotIn" "values" (list "virtual-kubelet"))))) }}
 {{- end }}
 
-{{/* (list ROOT COMPONENT VALUES): keeps replicas apart. */}}
+{{/* (list ROOT COMPONENT VALUES): keeps replicas apart. A Deployment's pods count only those of their own revision: in a rollout the
+     old ones make every node look equally full. */}}
 {{- define "larder.spread" -}}
 {{- $values := index . 2 }}{{ $pods := dict "matchLabels" (include "larder.selector" (index . 1) | fromYaml) -}}
+{{- $revision := eq (index . 1) "operator" | ternary ", matchLabelKeys: [pod-template-hash]" "" -}}
 topologySpreadConstraints:
   {{- range $values.topologySpreadConstraints }}
   - {{ .labelSelector | default $pods | set (deepCopy .) "labelSelector" | toJson }}
   {{- else }}
   {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
-  - {topologyKey: {{ . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $pods }}}
+  - {topologyKey: {{ . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {{ toJson $pods }}{{ $revision }}}
   {{- end }}
   {{- end }}
 {{- $affinity := $values.affinity | default dict | deepCopy }}

@@ -11,7 +11,12 @@ apiVersion: apps/v1
 kind: Deployment
 {{ include "larder.workload" (list $ "operator" $operator) }}
     spec:
-      {{- include "larder.pod" (list . "operator" $operator) | nindent 6 }}
+      {{- /* Without an operator, status stays as it was. Kubernetes would leave both on a dead node for five minutes. */}}
+      {{- $tolerations := $operator.tolerations | default list }}
+      {{- range list "not-ready" "unreachable" }}
+      {{- $tolerations = append $tolerations (dict "key" (print "node.kubernetes.io/" .) "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" 20) }}
+      {{- end }}
+      {{- include "larder.pod" (list . "operator" (set (deepCopy $operator) "tolerations" $tolerations)) | nindent 6 }}
       {{- include "larder.spread" (list . "operator" $operator) | nindent 6 }}
       {{- include "larder.securityContext" (list dict $operator.podSecurityContext) | nindent 6 }}
       terminationGracePeriodSeconds: 1800 # used only to finish a rollback to the first release
