@@ -6,6 +6,7 @@
 
 #include <openssl/ssl.h>
 #include <pthread.h>
+#include <stdbool.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -19,6 +20,7 @@ struct buffer {
 	uint64_t allowed; /* bytes that may still be read ahead */
 	char *bytes;      /* NULL while nothing may be */
 	size_t start, end;
+	bool peeking;
 };
 
 static BIO_METHOD *method;
@@ -37,6 +39,10 @@ static int buffer_read(BIO *bio, char *out, int len)
 	struct buffer *b = BIO_get_data(bio);
 
 	BIO_clear_retry_flags(bio);
+	if (b->start == b->end && b->peeking) {
+		BIO_set_retry_read(bio);
+		return -1;
+	}
 	if (b->start == b->end && (!b->bytes || !b->allowed)) {
 		b->bytes = mem_free(b->bytes);
 		return read_socket(bio, out, len);
@@ -128,17 +134,39 @@ void *http_tls_buffer_body(CURL *easy)
 	return tls->internals;
 }
 
+/* NOLINTNEXTLINE(readability-non-const-parameter): the type is OpenSSL's */
+static long refuse(BIO *bio, int operation, const char *data, size_t len, int number, long large, int result,
+		   size_t *done)
+{
+	(void)bio, (void)operation, (void)data, (void)len, (void)number, (void)large, (void)result,
+		(void)done;
+	return -1;
+}
+
+/* Decrypts a buffered record without touching the socket: outside of libcurl's own calls, its BIO crashes on a socket error.
+ * OpenSSL would read on after a record without data, and send an alert after a bad one. */
+static void peek(SSL *ssl, struct buffer *b)
+{
+	BIO *socket = BIO_next(SSL_get_rbio(ssl));
+	char byte;
+
+	b->peeking = true;
+	BIO_set_callback_ex(socket, refuse);
+	(void)SSL_peek(ssl, &byte, 1);
+	BIO_set_callback_ex(socket, NULL);
+	b->peeking = false;
+}
+
 void *http_tls_buffer_next(void *connection)
 {
-	const struct buffer *b = BIO_get_data(SSL_get_rbio(connection));
-	char byte;
+	struct buffer *b = BIO_get_data(SSL_get_rbio(connection));
 
 	if (!b->allowed && b->start == b->end) {
 		(void)SSL_set_mode(connection, SSL_MODE_RELEASE_BUFFERS);
 		return NULL;
 	}
 	/* A failure stays with the connection, and libcurl meets it at its next read. */
-	if (b->allowed || b->end - b->start >= RECORD_BYTES_MAX)
-		(void)SSL_peek(connection, &byte, 1);
+	if (b->end - b->start >= RECORD_BYTES_MAX)
+		peek(connection, b);
 	return connection;
 }

@@ -4,11 +4,15 @@ import email.utils
 import errno
 import hashlib
 import os
+import socket
+import ssl
+import struct
 import subprocess
 import urllib.parse
 
 import pytest
 
+from fake_store import FakeStore, etag
 from harness import random_bytes, sha256, wait_for
 from test_sync import assert_whole_is_the_same, shown
 from web import Web, nginx, web_dataset
@@ -273,6 +277,30 @@ def test_large_bodies_over_tls_arrive_whole_on_reused_connections(web, instance)
         (web.www / name).write_bytes(data)
     instance.start(web_dataset(f"{web.tls}/", extra=REF) + ca_secret(web), options=["--memory", "16Mi"])
     assert {name: sha256(instance.mount / name) for name in want} == {name: sha256(web.www / name) for name in want}
+
+
+def test_resets_and_bad_records_within_large_tls_bodies_are_retried(web, instance):
+    data, faults = random_bytes(24 << 20, 1), [b"", b"\x17\x03\x03\x40\x00" + bytes(40_000)] * 4
+
+    def break_body(request):
+        first, last = map(int, request.headers.get("Range", "bytes=0-0").removeprefix("bytes=").split("-"))
+        if last - first < 1_000_000 or not faults:
+            return False
+        request.reply(206, etag=etag(data), content_range=f"bytes {first}-{last}/{len(data)}", content_length=last + 1 - first)
+        request.wfile.write(data[first:first + 600_000])
+        os.write(request.connection.fileno(), faults.pop())
+        request.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        os.close(request.connection.detach())
+        request.close_connection = True
+        return True
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(web.folder / "server.pem", web.folder / "server.key")
+    with FakeStore({"file": data}, break_body, tls=context) as store:
+        instance.start(web_dataset(f"{store.url}/bucket/file", extra=REF) + ca_secret(web))
+        worker = instance.worker_pid()
+        assert sha256(instance.mount / "file") == hashlib.sha256(data).hexdigest()
+        assert not faults and instance.worker_pid() == worker
 
 
 def test_tls_by_a_ca_nobody_trusts_is_told_at_once(web, instance):
