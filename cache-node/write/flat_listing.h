@@ -15,7 +15,7 @@
 struct flat_listing;
 struct volume;
 
-/* Makes *@l a listing of the keys of @v with @prefix, for volume_list_flat() and volume_lookup_flat(). *@l starts as NULL, and stays
+/* Makes *@l a listing of the keys with @prefix, for volume_list_flat() and volume_lookup_flat(). *@l starts as NULL, and stays
  * so if the store does not allow one. It keeps the keys for the next call, and is owned by the caller, who keeps @v alive.
  * 0 or -ENOMEM. The functions below accept NULL for no listing. */
 MUST_CHECK int flat_listing_prepare(struct flat_listing **l, struct volume *v, const char *prefix);

@@ -12,6 +12,7 @@
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/dataset/freshness.h"
 #include "common/dataset/stores.h"
 #include "common/manifest/name.h"
@@ -390,13 +391,27 @@ static int add_empty_folder(struct import *m)
 	return r ? r : directory_merge(&m->listed);
 }
 
+/* As begin(), with the entry @name first if there is one. A directory sorts as "name/", behind a sibling such as "name-1". */
+static int begin_at_name(struct import *m, const char *name, NsReply **ret)
+{
+	char as_directory[NS_NAME_MAX + 2];
+	int r = begin(m, name, ret);
+	const char *rest = !r && (*ret)->n_entries ? text_after((*ret)->entries[0]->name, name) : NULL;
+
+	if (!rest || !*rest || (uint8_t)*rest > '/')
+		return r;
+	*ret = ns_reply_free(*ret);
+	(void)snprintf(as_directory, sizeof as_directory, "%.*s/", (int)NS_NAME_MAX, name);
+	return begin(m, as_directory, ret);
+}
+
 /* -EOPNOTSUPP for a name that stands for another in the store. */
 static int run_name_import(struct import *m, const char *name)
 {
 	CLEANUP(ns_reply_free) NsReply *start = NULL;
 	size_t len = strnlen(name, NS_NAME_MAX);
 
-	int r = begin(m, name, &start);
+	int r = begin_at_name(m, name, &start);
 	if (r)
 		return r;
 	memcpy(m->path + m->path_len, name, len);

@@ -289,6 +289,12 @@ static int hide(struct merge *m, struct row *row, const NsInode *verdict)
 	int r = verdict->mode ? volume_lookup(m->volume, row->stored.parent, row->stored.name, &found)
 			      : -ENOENT;
 
+	/* A known directory never expires, and a merged page may end before it reaches that directory. */
+	if (!r && m->flat && S_ISDIR(found->inode->mode) && !S_ISDIR(row->stored.mode) &&
+	    volume_import_entry(m->volume, m->flat, row->stored.parent, row->stored.name, false) >= 0) {
+		found = ns_reply_free(found);
+		r = volume_lookup(m->volume, row->stored.parent, row->stored.name, &found);
+	}
 	if (r == -ENOENT || (!r && S_ISDIR(found->inode->mode) != S_ISDIR(row->stored.mode)))
 		row->shown = NULL;
 	return r == -ENOENT ? 0 : r;

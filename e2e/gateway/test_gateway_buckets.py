@@ -201,7 +201,7 @@ def test_a_recursive_listing_shows_staged_writes_before_during_and_after_their_u
 
 def test_a_recursive_listing_of_a_writable_dataset_follows_directories_of_the_store(store, instance):
     ours = start(instance, dataset(store, "data", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"}))
-    for key in ("t/made/", "t/emptied/a", "t/gone/a/b", "t/kind/a", "t/z"):
+    for key in ("t/made/", "t/emptied/a", "t/gone/a/b", "t/kind/a", "t/kind-between/a", "t/z"):
         ours.put_object(Bucket=BUCKET, Key=key)
     wait_for("the marker", lambda: listing(ours) == listing(store))
     for key in ("t/made/", "t/emptied/a", "t/gone/a/b", "t/kind/a", "t/z"):
