@@ -7,6 +7,7 @@
 #include "cache-node/benchmark/internal.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/peer/ring.h"
+#include "cache-node/storage/index.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
@@ -86,6 +87,18 @@ static bool has_local_room(const struct benchmark *b, uint8_t kind, uint64_t byt
 	return false;
 }
 
+static bool has_index_room(const struct benchmark *b)
+{
+	uint64_t objects = 2 * b->sample_count + b->step_bytes / CACHE_STRIPE_BYTES;
+
+	for (size_t i = 0; i < cache_tier_count(b->config->cache); i++) {
+		struct cache_tier_stats t;
+		cache_tier_stats_get(b->config->cache, i, &t);
+		objects += t.objects;
+	}
+	return objects <= INDEX_ENTRIES_HIGH;
+}
+
 /* The masters know each node's total only, so a quarter stays free for what that hides. */
 static bool have_all_nodes_room(struct masters *masters, uint64_t bytes)
 {
@@ -123,7 +136,7 @@ static bool has_room(const struct benchmark *b)
 	for (size_t i = 0; i < b->sample_count; i++)
 		bytes += ROOM_FACTOR * cache_bytes_needed(b->samples[i].length);
 	/* How much of a quota is used, by other datasets or on other nodes, is not known here. */
-	if (allowance != UINT64_MAX || !has_local_room(b, kind, bytes))
+	if (allowance != UINT64_MAX || !has_local_room(b, kind, bytes) || !has_index_room(b))
 		return false;
 	return !ring_is_striped(ring) ||
 	       (kind == CACHE_TIER_DISK && have_all_nodes_room(b->config->masters, bytes));

@@ -77,10 +77,10 @@ int directory_config_parse(const char *text, size_t len, struct directory_config
 			      : !ret->groups      ? "groups"
 						  : NULL;
 	if (missing)
-		return err_set(
-			err, -EINVAL,
-			"%s is missing; url, userDN, signingKey and groups are required, each as NAME, a colon, an ASCII space and the value",
-			missing);
+		return err_set(err, -EINVAL,
+			       "%s is missing; url, userDN, signingKey and groups are required, "
+			       "each as NAME, a colon, an ASCII space and the value",
+			       missing);
 	if (!are_urls(ret->url))
 		return err_set(err, -EINVAL, "url must be ldaps:// or ldap:// URLs, separated by spaces");
 	if (!strstr(ret->user_dn, USER_PLACEHOLDER))

@@ -155,11 +155,12 @@ static void run_tier_eviction(struct work_item *job)
 	struct evictor *evictor = e->cache->evictor;
 
 	evict_tier(e->cache, e->tier);
+	bool journal_is_due = tier_journal_is_due(&e->cache->storage.tiers[e->tier]);
 	LOCK_GUARD(&evictor->lock);
 	e->queued = false;
 	evictor->evicting_tiers--;
 	/* Not after every run: a tier whose objects are all in use would keep both threads busy. */
-	if (e->again || tier_journal_is_due(&e->cache->storage.tiers[e->tier])) {
+	if (e->again || journal_is_due) {
 		evictor->poked = true;
 		evictor->idle = false;
 		(void)pthread_cond_signal(&evictor->wake);
