@@ -153,6 +153,8 @@ int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, st
 	void *memory = mem_calloc(strlen(text) / sizeof "AWS_ACCESS_KEY_ID" + 1, sizeof **ret);
 	struct access_key *keys = memory, *last = keys;
 	struct layout layout = {0};
+	const struct access_key *incomplete = keys; /* the first key that may be so */
+	unsigned its_line = 0;
 
 	if (!keys)
 		return err_set(err, -ENOMEM, "out of memory");
@@ -160,15 +162,20 @@ int access_keys_parse(char *text, struct access_key **ret, size_t *ret_count, st
 		const char *wrong = parse_line(trim(strsep(&text, "\n")), &number, &last, &layout);
 		if (wrong)
 			return err_set(err, -EINVAL, "line %u: %s", number, wrong);
+		if (incomplete < last && incomplete->id && incomplete->secret) {
+			incomplete = last;
+			its_line = 0;
+		}
+		if (!its_line && is_started(incomplete))
+			its_line = number;
 	}
 	if (is_in_doubt(&layout, last))
 		return err_set(err, -EINVAL, "line %u: " AMBIGUOUS, layout.doubt_line);
 	*ret_count = (size_t)(last - keys) + is_started(last);
-	for (size_t i = 0; i < *ret_count; i++)
-		if (!keys[i].id || !keys[i].secret)
-			return err_set(err, -EINVAL,
-				       "key %zu needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-				       i + 1);
+	if (is_started(incomplete) && (!incomplete->id || !incomplete->secret))
+		return err_set(err, -EINVAL,
+			       "line %u: key %td needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+			       its_line, incomplete - keys + 1);
 	qsort(keys, *ret_count, sizeof *keys, access_key_compare);
 	for (size_t i = 1; i < *ret_count; i++)
 		if (access_key_compare(&keys[i - 1], &keys[i]) == 0)

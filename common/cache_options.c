@@ -51,6 +51,22 @@ static int check_listen_address(const char *value, struct err *err)
 		       : 0;
 }
 
+/* Browsers send an origin as SCHEME://HOST[:PORT], so anything else would never match. */
+static int check_origins(const char *list, struct err *err)
+{
+	for (size_t len; *(list += strspn(list, ", ")); list += len) {
+		len = strcspn(list, ", ");
+		size_t scheme = strcspn(list, ":/, "), host = scheme + strlen("://");
+		bool is_origin = scheme && len > host && strncmp(list + scheme, "://", 3) == 0 &&
+				 strcspn(list + host, "/*, ") == len - host;
+		if (!is_origin && (len != 1 || *list != '*'))
+			return err_set(
+				err, -EINVAL,
+				"must be * or origins without a path, such as https://app.example.com");
+	}
+	return 0;
+}
+
 static int check_interfaces(const char *value, struct err *err)
 {
 	for (int count = 0; count < PEER_INTERFACES_MAX; count++) {
@@ -156,6 +172,7 @@ int cache_options_set(struct cache_options *o, int id, const char *value, struct
 		break;
 	case OPTION_S3_CORS:
 		o->s3_cors = value;
+		r = check_origins(value, err);
 		break;
 	case OPTION_S3_AUDIT:
 		o->s3_audit = true;

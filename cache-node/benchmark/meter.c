@@ -108,7 +108,7 @@ static unsigned start_threads(struct run *run, pthread_t threads[METER_THREADS_M
 int meter_run(struct meter *m)
 {
 	struct run run = {.meter = m, .lock = PTHREAD_MUTEX_INITIALIZER};
-	pthread_t threads[METER_THREADS_MAX];
+	pthread_t threads[METER_THREADS_MAX] = {0};
 	Larder__V1__BenchStep step = m->step;
 
 	send_step(m->benchmark, &step);

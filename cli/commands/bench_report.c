@@ -20,7 +20,7 @@ struct size_text {
 
 static struct size_text size_text(double bytes)
 {
-	struct size_text t;
+	struct size_text t = {""};
 
 	bytes_format((uint64_t)bytes, t.text);
 	return t;

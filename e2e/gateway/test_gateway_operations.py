@@ -3,6 +3,7 @@ import json
 import socket
 import urllib.parse
 
+import pytest
 import requests
 
 from harness import free_port, s3_dataset, wait_for
@@ -96,6 +97,12 @@ def test_up_refuses_a_mistake_in_the_ldap_settings(instance, folder):
     (folder / "ldap.yaml").write_text("url: ldaps://localhost\ncaCert: /etc/ca.pem\n")
     done = instance.try_up(SCRATCH, ["--s3", f"127.0.0.1:{free_port()}", "--s3-ldap", folder / "ldap.yaml"])
     assert done.returncode == 1 and "line 2: caCert takes the PEM text" in done.stderr
+
+
+@pytest.mark.parametrize("origins", ["app.example", "https://a.example,https://b.example/", "https://*.example"])
+def test_an_origin_that_no_browser_sends_is_refused(instance, origins):
+    done = instance.try_up(SCRATCH, ["--s3", "127.0.0.1:1", "--s3-cors", origins])
+    assert done.returncode == 2 and "origins without a path" in done.stderr
 
 
 def test_only_the_listed_origins_pass_cors(instance):
