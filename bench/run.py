@@ -21,7 +21,7 @@ import rows
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
-# What `make bench` runs without ROW=: the questions that users ask, in about 25 minutes with 3 rounds. Shell patterns.
+# What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
 DEFAULT_ROWS = [
     "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-peers",
     "tls-large", "tls-small", "gcs-*", "azure-*", "hdfs-*",

@@ -30,6 +30,8 @@ static void ambiguous_and_malformed_restrictions_are_refused(void **state)
 		{KEY("a") "LARDER_DATASETS=default/data:RW\n", "line 3: LARDER_DATASETS"},
 		{KEY("a") "LARDER_DATASETS=default/:rw\n", "line 3: LARDER_DATASETS"},
 		{KEY("a") "LARDER_NAMESPACE=a,b\n", "line 3: LARDER_NAMESPACE"},
+		{KEY("a") "\nAWS_ACCESS_KEY_ID=b\n" KEY("c"), "line 4: key 2 needs both"},
+		{KEY("a") KEY("b") "AWS_ACCESS_KEY_ID=c\n", "line 5: key 3 needs both"},
 	};
 
 	for (size_t i = 0; i < LENGTH(files); i++) {
