@@ -8,6 +8,7 @@
 #include "cache-node/datasets/internal.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
+#include "common/source/denial.h"
 
 #define RETRY_CURRENT_NS (30 * NS_PER_S) /* an older retry explains nothing that happens now */
 
@@ -81,6 +82,8 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 
 void dataset_health_new_credentials(struct node_dataset *d, size_t source)
 {
+	if (d->set->read[source])
+		source_denial_forget(d->set->read[source]);
 	(void)pthread_mutex_lock(&d->health.lock);
 	read_errors_supersede(&d->health.errors, (uint32_t)source);
 	(void)pthread_mutex_unlock(&d->health.lock);

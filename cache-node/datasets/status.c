@@ -9,6 +9,7 @@
 #include "common/base/escape.h"
 #include "common/base/mem.h"
 #include "common/dataset/effect.h"
+#include "common/source/denial.h"
 
 #define CONFLICT_SHOWN_MAX 1024 /* bytes of a path: four hundred of them go into one message */
 
@@ -63,6 +64,37 @@ static void count_requests(struct source *source, Larder__V1__DatasetStatus *s)
 	s->store_deletes += stats.by_kind[SOURCE_REQUEST_DELETE];
 }
 
+/* Whether @source denied its latest request, or the latest read of some object. @s has the failing reads. */
+static bool is_denied(const struct node_dataset *d, size_t source, const Larder__V1__DatasetStatus *s)
+{
+	int64_t denied_ns = source_denied_ns(d->set->read[source]);
+
+	for (size_t i = 0; i < s->n_failing; i++)
+		if (s->failing[i]->source == source && s->failing[i]->code == -EACCES)
+			return true;
+	return denied_ns && clock_mono_ns() - denied_ns < READ_ERRORS_KEEP_NS;
+}
+
+/* The caller owns the text; NULL without memory. */
+static char *denial_text(const struct dataset_source *source, size_t number)
+{
+	if (source->kind == SOURCE_PVC)
+		return mem_printf("reads of source %zu are denied: make the files readable by uid 65532",
+				  number);
+	if (source->kind == SOURCE_FILE)
+		return mem_printf("reads of %s are denied: make the files readable by uid 65532, or choose "
+				  "another user with --run-as",
+				  source->file.path);
+	return mem_printf("requests to source %zu are denied: check its Secret", number);
+}
+
+static void warn_denials(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
+{
+	for (size_t i = 0; s->denied && i < d->set->spec->source_count; i++)
+		if (d->set->read[i] && is_denied(d, i, s))
+			dataset_status_recount(s, denial_text(&d->set->spec->sources[i], i));
+}
+
 static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
 	if (d->reach.why[0])
@@ -93,24 +125,6 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 		s->retries += st.retries;
 		s->hedges += st.hedges;
 		s->request_bytes = MAX(s->request_bytes, source_request_bytes(d->set->read[i]));
-		if (st.denied && d->set->spec->sources[i].kind == SOURCE_PVC)
-			dataset_status_recount(
-				s,
-				mem_printf(
-					"%llu reads of source %zu were denied: make the files readable by uid 65532",
-					(unsigned long long)st.denied, i));
-		else if (st.denied)
-			dataset_status_recount(
-				s,
-				d->set->spec->sources[i].kind == SOURCE_FILE
-					? mem_printf(
-						  "%llu reads of %s were denied: make the files readable by uid 65532, or choose "
-						  "another user with --run-as",
-						  (unsigned long long)st.denied,
-						  d->set->spec->sources[i].file.path)
-					: mem_printf(
-						  "%llu requests to source %zu were denied: check its Secret",
-						  (unsigned long long)st.denied, i));
 	}
 }
 
@@ -265,6 +279,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	add_warnings(d, s);
 	dataset_each_ineffective(d->set->spec, warn_ineffective, s);
 	dataset_health_report(d, s);
+	warn_denials(d, s);
 	events_report(d, s);
 	add_conflicts(d, named, s);
 	warn_floor(s, d, &c);

@@ -155,8 +155,6 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	}
 	for (size_t i = 0; i < d->n_unacted; i++)
 		say("  ignored fields: ", d->unacted[i]);
-	if (d->denied)
-		(void)printf("  %s operations were denied by the source\n", human_count(d->denied, files));
 }
 
 static void print_tier(const Larder__V1__TierStatus *t)

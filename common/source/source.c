@@ -12,6 +12,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/denial.h"
 
 enum {
 	CONNECTIONS_PER_THREAD = 32,
@@ -214,8 +215,22 @@ void source_op_count(struct source_op *op, int status)
 
 	if (status < 0 && status != -ECANCELED)
 		atomic_fetch_add(&s->errors, 1);
-	if (status == -EACCES && !op->archived)
+	if (status == -EACCES && !op->archived) {
 		atomic_fetch_add(&s->denied, 1);
+		atomic_store(&s->primary->denied_ns, clock_mono_ns());
+	} else if ((status >= 0 || status == -ENOENT) && source_denied_ns(s)) {
+		source_denial_forget(s);
+	}
+}
+
+int64_t source_denied_ns(struct source *s)
+{
+	return atomic_load(&s->primary->denied_ns);
+}
+
+void source_denial_forget(struct source *s)
+{
+	atomic_store(&s->primary->denied_ns, 0);
 }
 
 void source_report_read(struct source *s, const char *key, int status, const struct err *err)

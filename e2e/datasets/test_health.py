@@ -2,6 +2,7 @@
 
 import errno
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -36,6 +37,18 @@ def test_status_names_key_and_cause_until_the_read_succeeds(http, code, expected
     wait_for("a good read", lambda: read(instance.mount / "weights.bin") == b"1")
     wait_for("the status to recover", lambda: not status(instance)["failing"])
     assert status(instance)["read_errors"] > 0
+    assert not re.search("(are|were) denied", instance.cli("status").stdout)
+
+
+def test_a_denied_lookup_shows_in_status_until_one_is_granted(origin, instance):
+    origin.put("a", b"1")
+    instance.start(s3_dataset(origin.endpoint, extra="  sync: {mode: OnDemand}\n"))
+    origin.fault(status=403, code="AccessDenied")
+    assert read(instance.mount / "a") == errno.EACCES
+    assert "requests to source 0 are denied" in instance.cli("status").stdout
+    origin.heal()
+    wait_for("a good read", lambda: read(instance.mount / "a") == b"1")
+    assert "denied" not in instance.cli("status").stdout and status(instance)["denied"] > 0
 
 
 @both_profiles

@@ -92,9 +92,11 @@ def test_a_rotated_secret_is_used(serve, instance):
     with pytest.raises(PermissionError):
         (instance.mount / "a").read_bytes()
     wait_for("the denial in the status", lambda: instance.json("status")["datasets"][0]["failing"])
+    assert "are denied: check its Secret" in instance.cli("status").stdout
     (instance.run / "files/000.yaml").write_text(new)
     wait_for("the new Secret", lambda: instance.cli("sync", "data").returncode == 0)
     assert not instance.json("status")["datasets"][0]["failing"]  # although nobody has read that file again
+    assert not re.search("(are|were) denied", instance.cli("status").stdout)
     assert contents(instance) == store.objects
 
 
