@@ -111,6 +111,8 @@ static void describe_master(struct up *u, uint32_t i)
 	child_arg(c, "--listen=%s", raft);
 	child_arg(c, "--api=%s", api);
 	child_arg(c, "--segment=4Mi");
+	if (u->o->hold_format)
+		child_arg(c, "--hold-format");
 	if (!i)
 		child_arg(c, "--found");
 	for (uint32_t k = 0; k < count_of(u); k++) {

@@ -53,6 +53,7 @@ enum {
 	UP_ANONYMOUS,
 	UP_WRITE,
 	UP_DISCARD,
+	UP_HOLD_FORMAT,
 	UP_DAEMON,
 	UP_HELP,
 };
@@ -72,6 +73,8 @@ const struct option_spec up_option_specs[] = {
 	 "mount writable: WriteThrough or WriteBack with a URL, Scratch without"},
 	{UP_DISCARD, 0, "discard-pending", NULL,
 	 "drop the Datasets of earlier runs even if they have Scratch files or pending writes"},
+	{UP_HOLD_FORMAT, 0, "hold-format", NULL,
+	 "keep the format of writable Datasets' metadata, so that a rollback stays possible"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},
 	{UP_STATE, 0, "state", "DIR", "state directory (default: /var/lib/larder/INSTANCE)"},
 	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, at least 64Mi)"},
@@ -405,6 +408,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 	case UP_DISCARD:
 		o->discard_pending = true;
 		return 0;
+	case UP_HOLD_FORMAT:
+		o->hold_format = true;
+		return 0;
 	case UP_DAEMON:
 		o->daemon = true;
 		return 0;
@@ -448,6 +454,9 @@ static int complete_cluster(struct up_options *o, struct err *err)
 		if (o->cache[i].node > o->nodes)
 			return err_set(err, -EINVAL, "--label names node %u, but --nodes is %u",
 				       o->cache[i].node, o->nodes);
+	if (o->hold_format && o->join)
+		return err_set(err, -EINVAL,
+			       "--hold-format cannot be combined with --join; pass it to the masters");
 	if (o->chunks && !o->join)
 		return err_set(err, -EINVAL, "--chunks needs --join");
 	if (!o->masters && !o->nodes)

@@ -44,6 +44,27 @@ def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instan
     assert mode == "Scratch" or files_of(origin.root / "bucket") == expected
 
 
+@pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
+def test_up_with_a_held_format_rolls_back_with_its_pending_writes(released, origin, instance, monkeypatch, mode):
+    document, expected = writable(origin, mode, source=GIVE_UP_SOON), {}
+    assert "pass it to the masters" in instance.try_up(document, ["--hold-format", "--join=localhost:1", "--identity=."]).stderr
+    origin.fault(match="PUT ", status=503)
+    for name, build, options in ("old", released, []), ("new", build_dir(), ["--hold-format"]):
+        monkeypatch.setenv("LARDER_BUILD", str(build))
+        root = instance.start(document, options).mount
+        expected[name] = DATA + name.encode()
+        (root / name).write_bytes(expected[name])
+        assert files_of(root) == expected
+        instance.down("--force")
+        instance.up_process.wait(60)
+        instance.log.close()
+    monkeypatch.setenv("LARDER_BUILD", str(released))
+    origin.heal()
+    assert files_of(instance.start(document).mount) == expected
+    flush(instance)
+    assert mode == "Scratch" or files_of(origin.root / "bucket") == expected
+
+
 def test_pending_writes_in_a_backup_are_uploaded(released, origin, instance, folder, monkeypatch):
     document, state = writable(origin, source=GIVE_UP_SOON), instance.state / "master"
     with monkeypatch.context() as old:
