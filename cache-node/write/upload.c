@@ -438,7 +438,9 @@ static int perform(struct upload *u)
 		     : 0;
 	if (!r)
 		r = act(u);
-	if (source_is_refusal(r) && adds_object(c) && u->volume->format >= 2)
+	/* A retry starts with a check, which revoked credentials fail too. */
+	bool leads_to_upload = adds_object(c) || (c->action == NS_ACTION(CHECK) && !c->removed);
+	if (source_is_refusal(r) && leads_to_upload && u->volume->format >= 2)
 		(void)test_store(u, &err);
 	return r;
 }

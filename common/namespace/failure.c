@@ -39,8 +39,24 @@ void failure_record(struct txn *t, NsChange *c, int error, bool refused, const c
 	t->totals->last_error = c->message = text_shortened(t, message);
 }
 
-void failure_note_store_refuses(struct txn *t, NsChange *c)
+static bool uploads(const NsChange *c)
 {
+	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
+}
+
+/* An upload, or the check that precedes its retry. A node sends a test object when the store refuses one of these. */
+static bool leads_to_upload(const NsChange *c)
+{
+	return uploads(c) || (c->action == NS_ACTION(CHECK) && !c->removed);
+}
+
+void failure_note_store_test(struct txn *t, NsChange *c)
+{
+	if (!t->q->refuses_all) {
+		if (c->refused && c->error != ENODATA && leads_to_upload(c))
+			failure_note_store_accepts(t);
+		return;
+	}
 	if (!t->totals->refusal)
 		t->totals->refusal_ns = t->now;
 	t->totals->refusal = c->error;
@@ -62,14 +78,11 @@ void failure_note_store_accepts(struct txn *t)
 int64_t failure_delay(struct txn *t, NsChange *c)
 {
 	NsTotals *totals = t->totals;
-	bool uploads =
-		c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
 
-	if (!totals->refusal || !t->q->write_back ||
-	    (!uploads && (c->action != NS_ACTION(CHECK) || c->removed)))
+	if (!totals->refusal || !t->q->write_back || !leads_to_upload(c))
 		return 0;
 	if (t->now >= totals->refusal_retry_ns) {
-		if (uploads)
+		if (uploads(c))
 			totals->refusal_retry_ns = next_probe_ns(t);
 		return 0;
 	}

@@ -162,8 +162,8 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 		return false;
 	} else {
 		failure_record(t, c, t->q->error, refused, t->q->message);
-		if (t->q->refuses_all && t->q->write_back)
-			failure_note_store_refuses(t, c);
+		if (t->q->write_back)
+			failure_note_store_test(t, c);
 	}
 	return true;
 }

@@ -284,8 +284,8 @@ void order_wake_next(struct txn *t);
 void failure_clear(NsChange *c);
 void failure_record(struct txn *t, NsChange *c, int error, bool refused, const char *message);
 
-/* The store has refused @c, and a test object too. */
-void failure_note_store_refuses(struct txn *t, NsChange *c);
+/* After failure_record(): starts or ends the refusal of all writes, by what the store did with the node's test object. */
+void failure_note_store_test(struct txn *t, NsChange *c);
 void failure_note_store_accepts(struct txn *t);
 
 /* How long the planned action of @c is put off because the store refuses all uploads; 0 if it is not. */

@@ -1,4 +1,5 @@
 """The rules that protect the bucket, through a mount: order, refusals, unfinished files, larder pending, and restored masters."""
+import contextlib
 import errno
 import json
 import os
@@ -82,6 +83,28 @@ def test_a_full_bucket_refuses_new_files_early_and_can_be_emptied(instance, orig
     wait_for("the upload, without a flush", lambda: (bucket / "new").exists(), 90)
     flush(instance)
     (root / "later").write_bytes(b"x")
+
+
+@pytest.mark.parametrize("stays_refused", [False, True])
+def test_new_files_are_accepted_soon_after_the_store_stops_denying_everything(instance, origin, stays_refused):
+    def create():
+        with contextlib.suppress(PermissionError):
+            return (root / "later").write_bytes(b"x")
+
+    root = instance.start(writable(origin)).mount
+    with (root / "first").open("wb") as file:
+        file.write(b"acknowledged")
+        origin.fault(**DENIED)
+    wait_for("the status", lambda: "new writes fail" in instance.cli("status", check=0).stdout)
+    if not stays_refused:  # the retry looks at the object first, which is denied too
+        denied = origin.stats()["requests"]
+        wait_for("a retry", lambda: origin.stats()["requests"] > denied)
+    origin.heal()
+    if stays_refused:
+        origin.fault(match="PUT bucket/first", **DENIED)
+    wait_for("a new file", create, 25)  # a refused change alone is retried after 30 s at the earliest
+    origin.heal()
+    flush(instance)
 
 
 def test_a_refused_write_through_changes_nothing(instance, origin):
