@@ -83,6 +83,9 @@ def test_the_chart_fits_the_schemas_of_kubernetes(helm, minor):
     assert {"CustomResourceDefinition", "NetworkPolicy", "PodMonitor", "PrometheusRule", "ServiceMonitor"} <= kinds
     assert ("MutatingAdmissionPolicy" in kinds) == ("serviceAccountTokenInSecrets" in text) == (minor == "1.36")
     assert ("selectableFields" in text) == ("ValidatingAdmissionPolicy" in kinds) == (minor != "1.29")
+    [operator] = [one["spec"]["template"]["spec"] for one in rendered(helm, *schemas.helm_words())
+                  if (one["kind"], one["metadata"]["name"]) == ("Deployment", "larder-operator")]
+    assert ("pod-template-hash" in json.dumps(operator["affinity"]["podAntiAffinity"])) == (minor != "1.29")
     assert minor == "1.29" or [one["spec"] for one in objects if one["kind"] == "CustomResourceDefinition"] == list(CRDS.values())
 
 

@@ -205,6 +205,8 @@ class Platform:
             helm(self.cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
             self.cluster.settle()
             wait_for("the last pod of the release", lambda: not before & pod_uids(self.cluster), LONG)
+            operators = [one for one in self.cluster.own("operator") if "deletionTimestamp" not in one["metadata"]]
+            assert len({one["spec"]["nodeName"] for one in operators}) == 2, "the operators share a node"
             # The release has no spec.freshness, without which the gateway does not see a direct writer's commit at once.
             self.dataset("tables", "lake", write={"mode": "WriteThrough"}, freshness={"preset": "Tables"})
             self.spaces["tables"].until("dataset/lake", lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
@@ -274,6 +276,18 @@ class Platform:
             self.kill(masters)
             self.cluster.home.kubectl("delete", "pods", *(one["metadata"]["name"] for one in masters))
             self.await_problem("checkpoints WritesUnavailable")
+            self.cluster.kubectl("taint", "nodes", "--all", "tests/closed-")
+
+    def kill_the_operator(self):
+        """No pod can replace it for now, so the standby must take over, and report a change of a Dataset."""
+        leader = self.cluster.home.get("lease/larder-operator")["spec"]["holderIdentity"]
+        with self.fault("kill the leading operator"):
+            self.cluster.kubectl("taint", "nodes", "--all", "tests/closed:NoSchedule")
+            self.kill([self.cluster.home.get(f"pod/{leader}")])
+            self.cluster.home.kubectl("delete", "pod", leader)
+            self.cluster.home.until("lease/larder-operator", lambda one: one["spec"].get("holderIdentity") not in (None, "", leader))
+            self.dataset("training", "samples", cache={"quota": f"{self.rng.randrange(29 << 10, 30 << 10)}Ki"})
+            self.spaces["training"].until("dataset/samples", lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
             self.cluster.kubectl("taint", "nodes", "--all", "tests/closed-")
 
     def throttle_the_store(self):
@@ -368,7 +382,8 @@ def test_a_day_of_a_platform(folder, cluster):  # in this order, so that the pod
         time.sleep(SECONDS / 30)
         platform.upgrade()
         of_the_store = [platform.throttle_the_store, platform.rotate_credentials]
-        restarts = [platform.drain_a_node, platform.lose_a_node, platform.kill_the_leader, platform.kill_the_quorum]
+        restarts = [platform.drain_a_node, platform.lose_a_node, platform.kill_the_leader, platform.kill_the_quorum,
+                    platform.kill_the_operator]
         with platform.sampling():
             platform.inject(restarts + of_the_store * (SECONDS >= 1200), platform.started + SECONDS * 2 / 3, SECONDS / 120)
             calm_since = time.time() + 10

@@ -73,7 +73,8 @@ affinity: {{ mergeOverwrite $affinity (dict "nodeAffinity" (dict $key (dict "nod
 {{- end }}
 
 {{/* (list ROOT COMPONENT VALUES): keeps replicas apart. A Deployment's pods count only those of their own revision: in a rollout the
-     old ones make every node look equally full. */}}
+     old ones make every node look equally full. The anti-affinity decides where nodes have no zone label, because the scheduler then
+     ignores both constraints. */}}
 {{- define "larder.spread" -}}
 {{- $values := index . 2 }}{{ $pods := dict "matchLabels" (include "larder.selector" (index . 1) | fromYaml) -}}
 {{- $revision := eq (index . 1) "operator" | ternary ", matchLabelKeys: [pod-template-hash]" "" -}}
@@ -88,6 +89,9 @@ topologySpreadConstraints:
 {{- $affinity := $values.affinity | default dict | deepCopy }}
 {{- if not (hasKey $affinity "podAntiAffinity") }}
 {{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods) }}
+{{- if and $revision (semverCompare ">=1.31.0-0" (index . 0).Capabilities.KubeVersion.Version) }}
+{{- $_ := set $term.podAffinityTerm "matchLabelKeys" (list "pod-template-hash") }}
+{{- end }}
 {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" (list $term)) }}
 {{- end }}
 {{ include "larder.affinity" (list (index . 0) $affinity list) }}
