@@ -138,7 +138,7 @@ class TestUpgradeUnderWriters:
         done 2>&1; exec 3>&-; echo stopped; sleep 86400"""
     MODES = {"through": "WriteThrough", "back": "WriteBack", "scratch": "Scratch"}
 
-    def test_no_write_fails_or_is_lost_in_an_upgrade_from_6b83615(self, cluster, store, folder):
+    def test_no_write_fails_or_is_lost_from_6b83615_and_back(self, cluster, store, folder):
         def written(name):
             lines = space.kubectl("logs", name).removesuffix("stopped\n").splitlines()
             assert lines == [str(number + 1) for number in range(len(lines))], name
@@ -147,6 +147,30 @@ class TestUpgradeUnderWriters:
         def await_progress():
             for name, before in [(name, written(name)) for name in self.MODES]:
                 wait_for(f"the writer {name}", lambda name=name, before=before: written(name) > before + 3, LONG)
+
+        def switch(*arguments):
+            before = pod_uids(cluster)
+            helm(cluster, *arguments, *WAIT)
+            cluster.settle()
+            if arguments == ("rollback",):  # as docs/releases.md says
+                guards = [one["metadata"]["name"] for one in cluster.home.all("pods") if "drain-guard" in one["metadata"]["name"]]
+                cluster.home.kubectl("delete", "pods", *guards, "--grace-period=1", "--ignore-not-found")
+            wait_for("the last pod of the former version", lambda: not before & pod_uids(cluster), LONG)
+            await_progress()
+
+        def start_readers(generation):
+            for name, node in zip(self.MODES, cluster.nodes[1:] + cluster.nodes[:1], strict=True):
+                space.apply(pod(f"{generation}-{name}", claim(name), node))
+            space.wait("pods", "Ready", "--all")
+
+        def verify(generation, name, log):
+            """Reads the files that are written so far, and the log if @log, on another node. Returns their names and bytes."""
+            numbers = range(1, written(name) + 1)
+            lines = [f"{number}\n" for number in numbers]
+            names, expected = [*map(str, numbers), *["log"] * log], "".join([(line * 50000)[:100000] for line in lines] + lines * log).encode()
+            read = space.sh(f"{generation}-{name}", f"cd /data; cat {' '.join(names)} | sha256sum")
+            assert read.split()[0] == hashlib.sha256(expected).hexdigest(), (generation, name)
+            return names, expected
 
         helm(cluster, "install", released_chart(cluster, folder, "6b83615"), "--create-namespace", "--set=image.tag=released", *WAIT)
         space = cluster.space("writers")
@@ -159,28 +183,32 @@ class TestUpgradeUnderWriters:
         space.wait("pods", "Ready", "--all")
         store.fault(match="PUT bucket/back/", status=503, code="SlowDown")
         await_progress()
-        before, pending = pod_uids(cluster), written("back")
+        pending = written("back")
 
-        helm(cluster, "upgrade", CHART, "--reuse-values", "--set=image.tag=", *WAIT)
-        cluster.settle()
-        assert not before & pod_uids(cluster)
-        await_progress()
+        switch("upgrade", CHART, "--reuse-values", "--set=image.tag=,master.holdFormat=true")
+        start_readers("held")
+        switch("rollback")
+        for name in "master", "operator", "node", "csi", "mounter":
+            assert all(one["spec"]["containers"][0]["image"].endswith(":released") for one in cluster.own(name)
+                       if "deletionTimestamp" not in one["metadata"]), name
+        start_readers("old")
+        for name in self.MODES:
+            verify("held", name, log=False)
+            verify("old", name, log=False)
+
+        switch("upgrade", CHART, "--reuse-values", "--set=image.tag=")
         assert not (store.root / f"bucket/back/{pending}").exists()
         store.heal()
-        for name, node in zip(self.MODES, cluster.nodes[1:] + cluster.nodes[:1], strict=True):
+        for name in self.MODES:
             space.sh(name, "touch /dev/shm/stop")
             wait_for("the writer to stop", lambda name=name: space.kubectl("logs", name).endswith("stopped\n"), LONG)
-            count = written(name)
-            lines = [f"{number + 1}\n" for number in range(count)]
-            expected = "".join([(line * 50000)[:100000] for line in lines] + lines).encode()
-            space.apply(pod(f"reader-{name}", claim(name), node))
-            space.wait(f"pod/reader-{name}")
-            read = space.sh(f"reader-{name}", f"cd /data; cat $(seq {count}) log | sha256sum")
-            assert read.split()[0] == hashlib.sha256(expected).hexdigest()
+        start_readers("new")
+        for name, mode in self.MODES.items():
+            names, expected = verify("new", name, log=True)
             if name != "scratch":
                 cluster.kubectl("larder", "flush", f"{space.name}/{name}")
-                assert b"".join((store.root / "bucket" / name / str(key)).read_bytes() for key in [*range(1, count + 1), "log"]) == expected
-            print(f"\n{self.MODES[name]}: {count} files")
+                assert b"".join((store.root / "bucket" / name / key).read_bytes() for key in names) == expected
+            print(f"\n{mode}: {len(names)} files")
 
 
 class TestOtherInstallers:
