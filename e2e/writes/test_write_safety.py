@@ -85,6 +85,7 @@ def test_a_full_bucket_refuses_new_files_early_and_can_be_emptied(instance, orig
     (root / "later").write_bytes(b"x")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stays_refused", [False, True])
 def test_new_files_are_accepted_soon_after_the_store_stops_denying_everything(instance, origin, stays_refused):
     def create():
