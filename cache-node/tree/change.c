@@ -223,13 +223,19 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_object observed;
 	char path[TREE_KEY_BYTES];
-	NsRequest request = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = path, .prefixes = true,
-			     .directory = volume_path_of_key(q->key, path)};
+	NsInode store = {NS_INIT(inode), .implicit = volume_has_markers(t->volume)};
+	NsRequest request = {NS_REQUEST(REMOVE),   .inode = NS_ROOT,
+			     .path = path,         .prefixes = true,
+			     .attributes = &store, .directory = volume_path_of_key(q->key, path)};
 	struct tester tester = {t, q};
 	const struct direct_request direct = direct_request_of(&tester);
 	bool is_object = !request.directory && vfs_key_is_path(q->key, strlen(q->key));
-	int r;
 
+	/* A REMOVE does not refresh expired names, and so could miss a directory that someone else has made. */
+	int r = request.directory ? volume_lookup(t->volume, NS_ROOT, path, &reply) : 0;
+	reply = ns_reply_free(reply);
+	if (r && !volume_lacks_path(r))
+		return r;
 	if (is_object && volume_store_decides(t->volume, q->matches != NULL)) {
 		r = volume_delete_direct(t->volume, &direct, err);
 	} else {

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cache-node/write/file.h"
+#include "common/dataset/stores.h"
 #include "common/message.h"
 
 #define OBSERVE_TIMEOUT_NS (3 * NS_PER_S)
@@ -41,6 +42,27 @@ void volume_object_set(struct volume_object *o, const char *path, const struct s
 {
 	o->message = (NsObject){NS_INIT(object), .path = ns_text(path), .size = from->size,
 				.validator = ns_validator_encode(&from->validator, o->validator)};
+}
+
+/* Bits of enum source_capability, as far as they are known while the store fails. */
+static unsigned store_capabilities(struct volume *v)
+{
+	struct source_writer writer;
+	struct err err = {0};
+
+	if (upload_writer(v, &writer, &err) != 0)
+		return 0;
+	writer.timeout_ns = OBSERVE_TIMEOUT_NS;
+	int r = clock_mono_ns() < v->refresh_after_ns ? 0 : source_discover(&writer, &err);
+	if (r && !source_is_refusal(r))
+		v->refresh_after_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
+	return source_capabilities(writer.source);
+}
+
+bool volume_has_markers(struct volume *v)
+{
+	return volume_spec(v)->source_count && dataset_store_of(volume_spec(v)->sources->kind)->flat &&
+	       volume_format(v) >= 2 && !(store_capabilities(v) & SOURCE_HAS_DIRECTORIES);
 }
 
 /* After a success, the caller has to call settle(). */
@@ -170,10 +192,12 @@ static int interpret(struct operation *o, const struct direct_request *q, int r)
 
 static int reserve_key(struct operation *o, const struct direct_request *q, bool creates)
 {
-	bool conditional = q->if_absent || q->matches;
+	bool conditional = q->if_absent || q->matches, has_markers = volume_has_markers(o->volume);
 
-	return reserve(o, (NsRequest){NS_INIT(request), .path = ns_text(q->key), .exclusive = conditional,
-				      .commit = conditional && creates});
+	int r = reserve(o, (NsRequest){NS_INIT(request), .path = ns_text(q->key), .exclusive = conditional,
+				       .commit = conditional && creates});
+	o->result.implicit = has_markers;
+	return r;
 }
 
 /* The same for all attempts of one request, so that a retry recognizes the result of an earlier one. */
@@ -340,17 +364,8 @@ NsObject *volume_observe(struct volume *v, const char *path, struct volume_objec
 
 static bool store_can_rename(struct volume *v)
 {
-	struct source_writer writer;
-	struct err err = {0};
-
-	if (!volume_spec(v)->source_count || clock_mono_ns() < v->refresh_after_ns ||
-	    upload_writer(v, &writer, &err) != 0)
-		return false;
-	writer.timeout_ns = OBSERVE_TIMEOUT_NS;
-	int r = source_discover(&writer, &err);
-	if (r && !source_is_refusal(r))
-		v->refresh_after_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
-	return !r && source_capabilities(writer.source) & SOURCE_CAN_RENAME && volume_format(v) >= 2;
+	return store_capabilities(v) & SOURCE_CAN_RENAME && clock_mono_ns() >= v->refresh_after_ns &&
+	       volume_format(v) >= 2;
 }
 
 /* Its readers would lose their data at once. */

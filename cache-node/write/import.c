@@ -77,12 +77,13 @@ static int send_batch(struct import *m, bool more)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	m->path[m->path_len] = '\0';
-	int r = volume_send(m->volume, NULL,
-			    (NsRequest){NS_REQUEST(IMPORT), .inode = m->q.dir, .path = m->path,
-					.time_ns = m->began_ns, .entries = m->batch, .n_entries = m->count,
-					.more = more, .one_name = m->one_name},
-			    &reply);
+	const NsRequest q = {NS_REQUEST(IMPORT),     .inode = m->q.dir,      .path = m->path,
+			     .time_ns = m->began_ns, .entries = m->batch,    .n_entries = m->count,
+			     .more = more,           .one_name = m->one_name};
+	int r = volume_send(m->volume, NULL, q, &reply);
 	clear_batch(m);
+	for (size_t i = 0; !r && i < reply->n_entries; i++)
+		r = import_deleted_prefix(m->volume, &q, reply->entries[i]);
 	return r || !reply->stale ? r : -ESTALE;
 }
 

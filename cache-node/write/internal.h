@@ -265,6 +265,10 @@ MUST_CHECK int volume_import_for_listing(struct volume *v, struct flat_listing *
 /* Whether the store lists the directory @path, but has no keys below it. A versioned MinIO bucket does so with delete markers. */
 bool import_is_phantom(struct volume *v, const char *path, size_t len);
 
+/* ---- prefixes.c ---- */
+/* Imports the directory @listed, which the request @import has left out, if the store has keys in it that Larder is not deleting. */
+MUST_CHECK int import_deleted_prefix(struct volume *v, const NsRequest *import, NsInode *listed);
+
 /* ---- journal.c ---- */
 /* Deletes the empty journals that were kept for the next files. */
 void journals_drop_spares(struct volume *v);

@@ -274,9 +274,10 @@ void volume_release_orphan(struct volume *v, const NsLease *lease)
 	file_schedule(f);
 }
 
-static int await_store(struct volume *v, const NsReply *reply)
+/* With @only_marker, it does not wait for what is below the directory. */
+static int await_store(struct volume *v, const NsReply *reply, bool only_marker)
 {
-	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns};
+	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns, .prefixes = only_marker};
 	NsRequest undo = {NS_INIT(request), .path = reply->path, .to_path = reply->to_path};
 	bool undone;
 	int r = 0;
@@ -375,7 +376,7 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	volume_release_orphan(v, (*ret)->lease);
 	if (v->format < 2 && (*ret)->totals->directory_moved_ns >= (*ret)->now_ns)
 		(void)usleep(OLD_NODES_CACHE_US);
-	return q.urgent && !in_store ? await_store(v, *ret) : 0;
+	return q.urgent && !in_store ? await_store(v, *ret, q.prefixes && q.directory) : 0;
 }
 
 /* 1 if the change has to go to the masters now. */

@@ -151,6 +151,10 @@ void change_note_removal(struct txn *t, const char *path)
 	dir->removed_ns = t->now;
 	inode_save(t, dir);
 	listing_note_removal(t, path);
+	/* The store may have lost the prefixes too that the tree no longer has. */
+	const char *known = t->format >= 2 ? inode_path(t, dir) : NULL;
+	for (const char *slash = known ? path + strlen(known) : ""; (slash = strchr(slash, '/')); slash++)
+		listing_note_removal(t, txn_printf(t, "%.*s", (int)(slash - path), path));
 }
 
 void change_expire_listing(struct txn *t, const char *path)

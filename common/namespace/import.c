@@ -61,17 +61,38 @@ static bool has_changes(struct txn *t, const char *path)
 	return change_find(t, path) || change_exists_below(t, txn_printf(t, "%s/", path));
 }
 
-static void import_entry(struct txn *t, const NsInode *dir, const NsInode *listed)
+/* Whether the directory @listed, which the tree lacks, may have been listed only because of keys that Larder is deleting or has
+ * deleted since. A directory that a mount has removed or renamed stays hidden until the store has followed. */
+static bool may_be_deleted_prefix(struct txn *t, const NsInode *listed, const char *path)
+{
+	if (t->format < 2 || !S_ISDIR(listed->mode) || change_find(t, path))
+		return false;
+	const NsChange *own = change_find(t, txn_printf(t, "%s/", path));
+	return own ? change_deletes_marker(own)
+		   : has_changes(t, path) || listing_removed_ns(t, path) > t->q->time_ns;
+}
+
+static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 {
 	char *path = txn_printf(t, "%s%s", t->q->path, listed->name);
 	NsInode *known = entry_find(t, dir->id, listed->name);
 
-	if (strlen(path) >= NS_PATH_MAX || has_changes(t, path) ||
+	if (strlen(path) >= NS_PATH_MAX)
+		return;
+	if (!known && may_be_deleted_prefix(t, listed, path)) {
+		if (listed->implicit) { /* the node has found other keys below it */
+			add(t, dir, listed, path);
+			return;
+		}
+		t->reply.entries[t->reply.n_entries++] = listed;
+	}
+	if (has_changes(t, path) ||
 	    (known && (!may_replace(t, known) || (S_ISDIR(known->mode) && S_ISDIR(listed->mode)))))
 		return;
 	/* A deletion, or the marker of an empty directory, reached the store during the listing. */
-	int64_t removed_ns = t->q->one_name ? listing_removed_ns(t, path) : dir->removed_ns;
-	if (removed_ns > t->q->time_ns && (known ? S_ISDIR(known->mode) : listed->mode != 0)) {
+	bool was_removed = (t->q->one_name || dir->removed_ns > t->q->time_ns) &&
+			   (t->format < 2 || listing_removed_ns(t, path) > t->q->time_ns);
+	if (was_removed && (known ? S_ISDIR(known->mode) : listed->mode != 0)) {
 		t->reply.stale = t->q->one_name;
 		return;
 	}
@@ -90,6 +111,7 @@ void ns_op_import(struct txn *t)
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
 	reserve_check(t, path);
+	t->reply.entries = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
 	for (size_t i = 0; i < t->q->n_entries; i++)
 		import_entry(t, dir, t->q->entries[i]);
 	if (t->format >= 2 && t->q->n_entries)
@@ -116,7 +138,7 @@ void ns_op_deleted(struct txn *t)
 		if (is_deleted || (known ? S_ISDIR(known->mode) != S_ISDIR(listed->mode)
 					 : listing_removed_ns(t, path) > t->q->time_ns))
 			t->reply.entries[t->reply.n_entries++] = listed;
-		listed->mode = is_deleted ? 0 : listed->mode;
+		listed->mode = is_deleted && !may_be_deleted_prefix(t, listed, path) ? 0 : listed->mode;
 	}
 }
 

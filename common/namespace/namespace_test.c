@@ -201,6 +201,7 @@ static void change_names(void)
 	q.prefixes = below(2) == 0;
 	q.directory = below(3) == 0;
 	q.op = below(3) ? NS_OP(RENAME) : NS_OP(REMOVE);
+	q.attributes = INODE(.implicit = w.counter % 4 != 0);
 	const NsLease *orphan = send(q)->lease;
 	if (orphan && below(5))
 		ok(SEND(RELEASE, .lease = orphan->id));
@@ -404,6 +405,67 @@ static void an_expired_lease_holds_until_it_is_taken_and_then_is_fenced(void **s
 	w.now += 2 * NS_LEASE_NS;
 	ok(send(take));
 	assert_int_equal(SEND(COMMIT, .lease = 1, .sequence = 2)->error, ESTALE);
+}
+
+/* Imports the directory "d" with the stored file "d/f", and returns the request that did the former. */
+static NsRequest import_prefix(NsInode **listed)
+{
+	struct item stored = {.path = "d/f"};
+	NsRequest import = {NS_REQUEST(IMPORT), .inode = NS_ROOT, .entries = listed, .n_entries = 1};
+
+	store_object(&stored);
+	NsInode *file =
+		INODE(.name = ns_text("f"), .mode = S_IFREG,
+		      .object = &(NsObject){NS_INIT(object), .validator = {8, (uint8_t *)&stored.validator}});
+	import.time_ns = ok(SEND(POLL, .count = 0))->now_ns;
+	ok(send(import));
+	uint64_t id = ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d")))->inode->id;
+	import.time_ns = ok(SEND(IMPORT, .inode = id, .path = ns_text("d/"), .entries = &file, .n_entries = 1,
+				 .time_ns = import.time_ns + 1))
+				 ->now_ns;
+	return import;
+}
+
+static void an_emptied_prefix_keeps_its_marker_and_returns_only_with_other_keys(void **state)
+{
+	NsInode *listed = INODE(.name = ns_text("d"), .mode = S_IFDIR);
+	const NsRequest import = import_prefix(&listed);
+
+	const NsReply *removed = ok(SEND(REMOVE, .inode = NS_ROOT, .path = ns_text("d/f"), .lease = 99,
+					 .prefixes = true, .attributes = INODE(.implicit = true)));
+	assert_int_equal(removed->totals->changes, 1);
+	ok(SEND(RELEASE, .lease = 99));
+	for (int is_uploaded = 0; is_uploaded < 2; is_uploaded++) {
+		assert_int_equal(ok(send(import))->n_entries, 1);
+		assert_int_equal(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d"))->error, ENOENT);
+		flush_and_compare();
+	}
+	listed->implicit = true;
+	assert_int_equal(ok(send(import))->n_entries, 0);
+	ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d")));
+}
+
+static void the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again(void **state)
+{
+	NsInode *listed = INODE(.name = ns_text("d"), .mode = S_IFDIR);
+	const NsRequest removal = {NS_REQUEST(REMOVE),
+				   .inode = NS_ROOT,
+				   .path = ns_text("d"),
+				   .urgent = true,
+				   .directory = true,
+				   .prefixes = true,
+				   .attributes = INODE(.implicit = true)};
+
+	(void)import_prefix(&listed);
+	ok(send(removal));
+	ok(SEND(CREATE, .inode = NS_ROOT, .path = ns_text("d"), .prefixes = true, .urgent = true,
+		.attributes = INODE(.mode = S_IFDIR)));
+	assert_int_equal(ok(SEND(CLAIM, .count = 1))->n_changes, 0);
+	ok(send(removal));
+	advance(&w.jobs[0], false);
+	assert_int_equal(w.jobs[0].change->action, NS_ACTION(RMDIR));
+	finish(&w.jobs[0]);
+	assert_int_equal(ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d/f")))->totals->changes, 0);
 }
 
 static void an_old_listing_brings_no_deleted_file_back(void **state)
@@ -624,6 +686,11 @@ int main(void)
 						tear_down),
 		cmocka_unit_test_setup_teardown(an_expired_lease_holds_until_it_is_taken_and_then_is_fenced,
 						set_up, tear_down),
+		cmocka_unit_test_setup_teardown(
+			an_emptied_prefix_keeps_its_marker_and_returns_only_with_other_keys, set_up,
+			tear_down),
+		cmocka_unit_test_setup_teardown(
+			the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(an_old_listing_brings_no_deleted_file_back, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_multipart_upload_is_dropped_a_week_after_its_last_part,

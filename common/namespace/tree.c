@@ -144,6 +144,10 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	tree_check_expected(t, dir->implicit && dir->entries ? NULL : dir);
 	tree_set_attributes(t, dir, NS_ATTR(IMPLICIT) | (has_own_headers(t, dir) ? 0u : NS_ATTR(HEADERS)));
 	inode_save(t, t->reply.inode = dir);
+	char *path = t->format >= 2 ? inode_path(t, dir) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+	if (c && change_deletes_marker(c))
+		change_record(t, path, dir, dir);
 }
 
 void ns_op_create(struct txn *t)
@@ -210,7 +214,25 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 	t->reply.lease = lease_find(t, n->lease);
 }
 
-/* A directory that became empty needs a marker in the store, unless it was only a prefix. */
+/* Whether the request comes from an S3 client, and the store's directories are only prefixes and markers. */
+static bool follows_markers(const struct txn *t)
+{
+	return t->format >= 2 && t->q->prefixes && t->q->attributes->implicit;
+}
+
+/* Has the marker at @path deleted, even if its directory exists by then. */
+static void record_marker_deletion(struct txn *t, const char *path)
+{
+	NsChange *c = follows_markers(t) && path ? change_find(t, path) : NULL;
+
+	if (!c)
+		return;
+	c->removed = true;
+	change_save(t, c);
+}
+
+/* A directory that became empty needs a marker in the store, unless it was only a prefix. A prefix vanishes from the store by
+ * itself; a marker or a new key that someone else has put there brings it back at the next import. */
 void tree_after_removal(struct txn *t, uint64_t id)
 {
 	for (NsInode *dir; (dir = inode_get(t, id))->parent && !dir->entries && dir->listed_ns;) {
@@ -219,7 +241,12 @@ void tree_after_removal(struct txn *t, uint64_t id)
 			return;
 		}
 		id = dir->parent;
-		tree_unlink(t, dir, true);
+		if (follows_markers(t)) {
+			(void)entry_remove(t, dir);
+			inode_destroy(t, dir);
+		} else {
+			tree_unlink(t, dir, true);
+		}
 	}
 }
 
@@ -269,11 +296,16 @@ void ns_op_remove(struct txn *t)
 		p.found->implicit = true;
 		p.found->headers = has_own_headers(t, p.found) ? p.found->headers : NULL;
 		inode_save(t, p.found);
+		if (follows_markers(t))
+			change_record(t, t->reply.path = inode_path(t, p.found), p.found, p.found);
+		record_marker_deletion(t, t->reply.path);
 		return;
 	}
 	t->reply.path = inode_path(t, p.found);
 	order_note_drop(t, t->reply.path);
 	tree_unlink(t, p.found, t->q->directory);
+	if (t->q->directory)
+		record_marker_deletion(t, t->reply.path);
 	tree_note_replaceable(t, t->reply.path, NULL);
 	tree_after_removal(t, p.dir->id);
 }
