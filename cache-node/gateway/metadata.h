@@ -16,7 +16,7 @@
 #define REDIRECT_HEADER     "x-amz-website-redirect-location"
 #define FIELD_KEY           ":key"    /* of an upload */
 #define FIELD_UPLOAD        ":upload" /* the id of the upload that made an object */
-#define FIELD_PARTS         ":parts"  /* its part sizes: "COUNT*BYTES," for each run */
+#define FIELD_PARTS         ":parts"  /* as HEADERS_PARTS */
 #define FIELD_ALGORITHM     ":algorithm"
 #define FIELD_CHECKSUM      ":checksum"
 #define FIELD_CHECKSUM_TYPE ":type"

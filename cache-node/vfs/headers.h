@@ -15,6 +15,7 @@
 
 /* Names in Headers.other that are no headers. */
 #define HEADERS_TAGS    ":tags"    /* "KEY\tVALUE\n" for each */
+#define HEADERS_PARTS   ":parts"   /* the sizes of a multipart upload's parts: "COUNT*BYTES," for each run */
 #define HEADERS_VERSION ":version" /* the version id of an object in S3 */
 
 enum headers_effort {

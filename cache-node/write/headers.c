@@ -1,7 +1,9 @@
 /*
  * Converts between the headers that S3 clients see and the attributes of objects.
  */
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/vfs/headers.h"
@@ -9,6 +11,8 @@
 #include "common/source/web/http_url.h"
 
 #define CACHE_LIFE_NS (300 * NS_PER_S) /* tags change without a new version of the object */
+/* A larger PUT is uploaded in parallel parts, which can be retried singly, although that changes its ETag in the store. */
+#define ONE_REQUEST_BYTES_MAX (UINT64_C(256) << 20)
 
 /* ---- tags ---- */
 
@@ -44,6 +48,30 @@ void headers_to_attributes(const NsHeaders *h, struct send_attributes *a)
 			a->attributes.field[SOURCE_TAGS] = a->tags;
 		}
 	}
+}
+
+/* The size of all parts but the last, if @runs has such parts and they add up to @size. Otherwise 0. */
+static uint64_t even_part_bytes(const char *runs, uint64_t size)
+{
+	char *at = NULL;
+	uint64_t count = strtoull(runs, &at, 10), bytes = *at == '*' ? strtoull(at + 1, &at, 10) : 0;
+	char rest[32] = ",";
+
+	if (!bytes || bytes > SOURCE_PART_BYTES_MAX || count != size / bytes)
+		return 0;
+	if (size % bytes)
+		(void)snprintf(rest, sizeof rest, ",1*%" PRIu64 ",", size % bytes);
+	return strcmp(at, rest) == 0 ? bytes : 0;
+}
+
+uint64_t headers_part_bytes(const NsHeaders *h, uint64_t size)
+{
+	if (!h || !h->etag || !*h->etag)
+		return 0;
+	for (size_t i = 0; i + 1 < h->n_other; i += 2)
+		if (strcmp(h->other[i], HEADERS_PARTS) == 0)
+			return even_part_bytes(h->other[i + 1], size);
+	return strchr(h->etag, '-') || size > ONE_REQUEST_BYTES_MAX ? 0 : SOURCE_ONE_REQUEST;
 }
 
 bool volume_can_encrypt(struct volume *v)

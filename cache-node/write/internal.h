@@ -409,6 +409,9 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 /* Gives @a the content type, metadata, headers and tags of @h, which it borrows. */
 void headers_to_attributes(const NsHeaders *h, struct send_attributes *a);
 
+/* The source_reuse.part_bytes with which S3 gives an object of @size the ETag in @h, or 0 if there is none. Accepts NULL. */
+uint64_t headers_part_bytes(const NsHeaders *h, uint64_t size);
+
 /* ---- rights.c: modes, owners and symbolic links in the metadata of objects ---- */
 
 /* Whether the store keeps them so. */

@@ -102,6 +102,8 @@ static int upload(const struct send_request *q, struct source_reuse *reuse,
 			.key = base, .size = n->object->size, .validator = ns_validator(n->object)};
 	else
 		reuse->range_count = 0;
+	if (!n->object && volume_spec(v)->sources->kind == SOURCE_S3)
+		reuse->part_bytes = headers_part_bytes(q->headers ? q->headers : n->headers, n->size);
 	reuse->upload = unfinished_take(v, n);
 	q->content->sent_old_rights = reuse->upload != NULL; /* they may have changed since */
 	int r = source_put_reusing(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, reuse,

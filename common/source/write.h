@@ -26,6 +26,7 @@
 
 #define SOURCE_PART_BYTES     (UINT64_C(16) << 20)
 #define SOURCE_PART_BYTES_MAX (UINT64_C(4000) << 20)
+#define SOURCE_ONE_REQUEST    UINT64_MAX /* as source_reuse.part_bytes */
 #define SOURCE_PARTS_MAX      10000
 #define SOURCE_TAG_MAX        127 /* bytes of printable ASCII without spaces */
 #define SOURCE_METADATA_MAX   32  /* pairs, of 2 KiB in all */
@@ -241,6 +242,8 @@ struct source_reuse {
 	/* In: NULL, or an unfinished upload of the same body. Out: NULL, or a failed upload that is worth continuing, which the
 	 * caller frees or passes in again. */
 	struct source_upload *upload;
+	/* Not 0: the body is sent in parts of this size, or in one request. This decides the ETag in S3. It excludes ranges. */
+	uint64_t part_bytes;
 };
 
 /* As source_put(), but sends only what the store lacks. A continued upload may keep the tag with which it began. */

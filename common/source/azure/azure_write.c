@@ -342,8 +342,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 		return restore_access(job, copy_blob(job, from));
 	if (from->size == 0)
 		return put(job, &(struct source_body){0});
-	int rc = upload_whole(job, NULL,
-			      &(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL});
+	int rc = upload_whole(
+		job, NULL, &(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL, 0});
 	return job->at_once || (source_is_refusal(rc) && rc != -ENOSPC) ? -EOPNOTSUPP : rc;
 }
 

@@ -251,7 +251,7 @@ static int copy(struct write_job *job, const struct source_original *from)
 					  "the store may not copy a large object correctly from this name");
 		return upload_whole(
 			job, NULL,
-			&(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL});
+			&(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL, 0});
 	}
 	int rc = copy_at_once(job, from);
 	if (rc || enforced || validator_equal(&job->result.validator, &from->validator) ||

@@ -40,3 +40,11 @@ size_t part_plan(uint64_t size, const struct source_range *ranges, size_t range_
 		*ret = (struct planned_part){0};
 	return MAX(p.count, (size_t)1);
 }
+
+size_t part_plan_even(uint64_t size, uint64_t step, struct planned_part *ret)
+{
+	struct plan p = {.parts = ret, .size = size};
+
+	add_parts(&p, size, step, false);
+	return p.count;
+}

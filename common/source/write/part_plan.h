@@ -19,4 +19,7 @@ struct planned_part {
 size_t part_plan(uint64_t size, const struct source_range *ranges, size_t range_count, bool unsplit,
 		 struct planned_part *ret);
 
+/* The same for an object that is sent in parts of @step bytes. @size is not 0. */
+size_t part_plan_even(uint64_t size, uint64_t step, struct planned_part *ret);
+
 #endif

@@ -271,12 +271,15 @@ static int plan(struct part_run *run, uint64_t size, const struct source_reuse *
 	const struct source_range *list = ranges ? reuse->ranges : NULL;
 	if (part_plan(size, list, ranges, d->copies_whole_objects, NULL) > SOURCE_PARTS_MAX)
 		ranges = 0;
-	size_t count = part_plan(size, list, ranges, d->copies_whole_objects, NULL);
+	uint64_t step = reuse && size ? reuse->part_bytes : 0;
+	size_t count = step ? part_plan_even(size, step, NULL)
+			    : part_plan(size, list, ranges, d->copies_whole_objects, NULL);
 	if (size / SOURCE_PARTS_MAX > SOURCE_PART_BYTES_MAX - 4 * SOURCE_PART_BYTES)
 		return write_fail(run->job, -EFBIG, NULL);
 	if (!(run->parts = mem_calloc(count, sizeof *run->parts)))
 		return write_fail(run->job, -ENOMEM, NULL);
-	run->count = (uint32_t)part_plan(size, list, ranges, d->copies_whole_objects, run->parts);
+	run->count = (uint32_t)(step ? part_plan_even(size, step, run->parts)
+				     : part_plan(size, list, ranges, d->copies_whole_objects, run->parts));
 	return 0;
 }
 

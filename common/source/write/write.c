@@ -297,7 +297,9 @@ static int put_once(struct write_job *job, const struct source_body *body, struc
 {
 	const struct write_driver *d = write_driver_of(job);
 	bool in_parts = d->complete && !job->at_once &&
-			(body->size > SOURCE_PART_BYTES || upload_can_reuse(job, body->size, reuse));
+			(reuse && reuse->part_bytes ? reuse->part_bytes != SOURCE_ONE_REQUEST
+						    : body->size > SOURCE_PART_BYTES ||
+							      upload_can_reuse(job, body->size, reuse));
 
 	job->again = false;
 	return in_parts || !d->put ? upload_whole(job, body, reuse) : d->put(job, body);

@@ -458,7 +458,7 @@ static int read_counted(void *ctx, void *buffer, size_t len, uint64_t offset)
 static uint64_t edit(struct source_object *o, uint64_t size, const struct source_range *ranges, size_t count)
 {
 	struct source_reuse reuse = {
-		{.key = "edit", .size = o->size, .validator = o->validator}, ranges, count, NULL};
+		{.key = "edit", .size = o->size, .validator = o->validator}, ranges, count, NULL, 0};
 	struct counted counted = {0};
 	char tag[WRITE_NAME_SIZE];
 
