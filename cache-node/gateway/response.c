@@ -119,6 +119,8 @@ enum s3_code exchange_error(struct exchange *x, int error)
 	for (size_t i = 0; i < LENGTH(causes); i++)
 		if (causes[i].error == -error)
 			return S3_FAIL(&x->err, causes[i].code, "%s", causes[i].message);
+	if (x->bucket.tree)
+		(void)tree_name_cause(x->bucket.tree, error, &x->err);
 	if (!x->err.code || x->err.code == -EINVAL) /* the callee left no message */
 		(void)err_set(&x->err, error, "%s; see the node's log.", err_text(error));
 	return error == -EACCES ? S3_AccessDenied : S3_ServiceUnavailable;

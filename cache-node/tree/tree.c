@@ -143,12 +143,21 @@ static bool is_valid_path(const char *path)
 	return true;
 }
 
+int tree_name_cause(const struct file_tree *t, int r, struct err *err)
+{
+	if (r == -EIO && t->volume && err && !err->code)
+		volume_name_cause(t->volume, err);
+	return r;
+}
+
 int tree_explain(const struct file_tree *t, const char *path, int r, const struct err *cause, struct err *err)
 {
 	if (r >= 0)
 		return r;
-	return err_set(err, r, "%s:/%.200s: %s%s", node_dataset_name(t->dataset), path, err_words(cause, r),
-		       r == -EIO && !cause->code ? "; see the node's log" : "");
+	struct err why = *cause;
+	(void)tree_name_cause(t, r, &why);
+	return err_set(err, r, "%s:/%.200s: %s%s", node_dataset_name(t->dataset), path, err_words(&why, r),
+		       r == -EIO && !why.code ? "; see the node's log" : "");
 }
 
 int tree_stat(struct file_tree *t, const char *path, struct tree_entry *ret, struct err *err)
@@ -225,7 +234,7 @@ int tree_find_object(struct file_tree *t, const char *key, unsigned flags, struc
 
 int tree_scan(struct file_tree *t, const struct tree_scan *scan, struct err *err)
 {
-	return t->ops->scan(t, scan, err);
+	return tree_name_cause(t, t->ops->scan(t, scan, err), err);
 }
 
 /* Lists the rest of the directory in which the position lies, and then moves on to what follows that directory. */

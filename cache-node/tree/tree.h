@@ -144,6 +144,9 @@ MUST_CHECK int tree_scan(struct file_tree *t, const struct tree_scan *scan, stru
  * "-1", so that no client takes it for an MD5. It does not change when a written file is uploaded. */
 void tree_etag(const struct tree_attr *a, char ret[TREE_ETAG_BYTES]);
 
+/* Returns @r. If that is -EIO and @err, which may be NULL, has no message, it gets the last failure of a writable dataset. */
+int tree_name_cause(const struct file_tree *t, int r, struct err *err);
+
 /* The headers of the object of @a in the store, as vfs_headers_get() gives them. */
 MUST_CHECK int tree_stored_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,
 				   NsHeaders **ret, struct err *err);

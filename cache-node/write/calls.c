@@ -38,10 +38,19 @@ int volume_fail(struct volume *v, const char *message, const char *cause)
 	uint32_t more;
 
 	LOCK_GUARD(&v->lock);
+	(void)err_set(&v->failure, -EIO, "%s: %s", message, cause);
+	v->failure_ns = clock_mono_ns();
 	if (!v->stopping && log_is_due(&v->warnings, clock_mono_ns(), &more))
 		log_write(LOG_WARN, message, LOG_STR("dataset", node_dataset_name(v->dataset)),
 			  LOG_STR("error", cause), LOG_INT("more", more), NULL);
 	return -EIO;
+}
+
+void volume_name_cause(struct volume *v, struct err *err)
+{
+	LOCK_GUARD(&v->lock);
+	if (v->failure.code && clock_mono_ns() - v->failure_ns < STALL_TIMEOUT_NS)
+		(void)err_set(err, -EIO, "%s", v->failure.text);
 }
 
 bool volume_pause(struct volume *v, int64_t deadline_ns)

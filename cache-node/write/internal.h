@@ -145,6 +145,8 @@ struct volume {
 	struct lifetimes *_Atomic lifetimes;        /* private to lifetimes.c */
 	struct blob_id corrupt;                     /* the last blob that failed its checksum */
 	struct log_pace warnings;
+	struct err failure; /* the last one of volume_fail(), */
+	int64_t failure_ns; /* and its time */
 };
 
 static inline const struct dataset *volume_spec(const struct volume *v)
@@ -164,7 +166,7 @@ MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsR
 MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
 /* volume_call() for a LIST or LOOKUP that imports from the keys of @flat where it can. @flat may be NULL. */
 MUST_CHECK int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret);
-/* Logs, at a bounded rate; returns -EIO. */
+/* Logs, at a bounded rate, and keeps the text for volume_name_cause(); returns -EIO. */
 int volume_fail(struct volume *v, const char *message, const char *cause);
 /* Sleeps before another attempt; false if @deadline_ns has passed or the volume stops. */
 bool volume_pause(struct volume *v, int64_t deadline_ns);

@@ -155,6 +155,9 @@ MUST_CHECK int volume_stored_headers(struct volume *v, const NsInode *n, bool be
  * object or the store has no tags. -EBUSY: the object has changed. */
 MUST_CHECK int volume_store_tags(struct volume *v, const NsInode *n, const char *xml, struct err *err);
 
+/* After an -EIO without a message: sets @err to the volume's last failure, if that is recent. */
+void volume_name_cause(struct volume *v, struct err *err);
+
 /* Whether the store can encrypt single objects on request. */
 bool volume_can_encrypt(struct volume *v);
 
