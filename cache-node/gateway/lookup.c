@@ -8,40 +8,60 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/internal.h"
 #include "cache-node/gateway/metadata.h"
+#include "common/dataset/freshness.h"
 #include "common/message.h"
 #include "common/source/web/response.h"
 
 #define OPEN_ATTEMPTS 16 /* while the key is being overwritten */
 
-/* Tags that were set through the gateway replace those of the store. */
+/* Whether an S3 client has put this content, so that Larder has its headers. */
+static bool has_own_headers(const struct object *o)
+{
+	return o->headers && *o->headers->etag;
+}
+
+/* The ETag, parts and checksums that only Larder has are kept. Tags that were set through the gateway replace those of the store. */
 static int use_stored_headers(struct file_tree *t, unsigned flags, struct object *o, struct err *err)
 {
-	const char *tags = metadata_get(o->headers, FIELD_TAGS);
 	enum headers_effort effort = flags & OBJECT_NOWAIT        ? HEADERS_CACHED
 				     : flags & OBJECT_ANY_HEADERS ? HEADERS_BEST_EFFORT
 								  : HEADERS_CURRENT;
+	const NsHeaders *own = o->headers;
 	struct metadata merged;
 
 	int r = tree_stored_headers(t, &o->entry.a, effort, &o->stored, err);
 	if (r || !o->stored)
 		return r;
-	if (tags) {
+	if (own) {
 		CLEANUP(message_free) ProtobufCMessage *plain = &o->stored->base;
 		metadata_init_all(&merged, o->stored);
-		metadata_replace(&merged, FIELD_TAGS, tags);
+		merged.headers.etag = own->etag;
+		for (size_t i = 0; i + 1 < own->n_other; i += 2)
+			if (has_own_headers(o) ? own->other[i][0] == ':'
+					       : strcmp(own->other[i], FIELD_TAGS) == 0)
+				metadata_replace(&merged, own->other[i], own->other[i + 1]);
 		o->stored = message_copy(&merged.headers.base);
 	}
 	o->headers = o->stored;
 	return o->stored ? 0 : -ENOMEM;
 }
 
+/* In S3, an overwrite with the same bytes has the same ETag, so only its headers tell it from the object that Larder has put. */
+static bool may_have_new_headers(const struct dataset *spec, const struct tree_attr *a)
+{
+	return tree_is_stored(a) && spec->source_count && spec->sources->kind == SOURCE_S3 &&
+	       !spec->write.exclusive && freshness_is_set(&spec->freshness) &&
+	       !freshness_is_immutable(&spec->freshness, a->e.path, a->e.path_len);
+}
+
 /* A copy within a writable dataset must keep the store's headers, even if responses leave them out. */
 static bool needs_stored_headers(const struct s3_bucket *b, unsigned flags, const struct object *o)
 {
-	if (o->headers && *o->headers->etag) /* an S3 client has put this content */
+	const struct dataset *spec = node_dataset_current_spec(b->dataset, NULL);
+
+	if (has_own_headers(o) && !may_have_new_headers(spec, &o->entry.a))
 		return false;
-	return !node_dataset_current_spec(b->dataset, NULL)->gateway.hides_headers ||
-	       (!(flags & OBJECT_ANY_HEADERS) && tree_is_writable(b->tree));
+	return !spec->gateway.hides_headers || (!(flags & OBJECT_ANY_HEADERS) && tree_is_writable(b->tree));
 }
 
 static int open_once(const struct s3_bucket *b, unsigned flags, struct object *o, struct err *err)

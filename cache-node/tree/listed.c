@@ -4,7 +4,9 @@
 #include <errno.h>
 #include <string.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/tree/backend.h"
+#include "common/dataset/freshness.h"
 
 /* ---- objects ---- */
 
@@ -16,9 +18,15 @@ struct tree_attr tree_attr_of(const struct vfs_attr *e)
 int object_stored_headers(struct file_tree *t, const struct tree_attr *a, enum headers_effort effort,
 			  NsHeaders **ret, struct err *err)
 {
-	return a->e.type == VFS_FILE
-		       ? vfs_headers_get(&(struct headers_request){t->dataset, &a->e, effort, 0}, ret, err)
-		       : 0;
+	if (a->e.type != VFS_FILE)
+		return 0;
+	int64_t ns = tree_is_immutable(t)
+			     ? INT64_MAX
+			     : freshness_of(&node_dataset_current_spec(t->dataset, NULL)->freshness,
+					    LIFETIME_ATTRIBUTES, a->e.path, a->e.path_len);
+	return vfs_headers_get(&(struct headers_request){t->dataset, &a->e, effort,
+							 ns == LIFETIME_UNSET ? LIVE_TTL_NS : ns, true},
+			       ret, err);
 }
 
 static int object_read(struct tree_file *f, uint64_t offset, uint8_t *buffer, uint32_t *len, struct err *err)

@@ -456,23 +456,28 @@ static int replay_range(struct ranging *g, const struct discover_range *range,
 	return r;
 }
 
+unsigned discover_evidence(const struct directory *keys, const char *key, size_t len)
+{
+	unsigned found = 0;
+
+	for (size_t i = 0; i < keys->count; i++) {
+		const struct source_entry e = entry_of(keys, i);
+		int order = memcmp(e.key, key, MIN(e.key_len, len));
+		if (!order && e.key_len == len)
+			found |= e.type == SOURCE_TYPE_DIR ? KEYS_HAVE_DIRECTORY : KEYS_HAVE_FILE;
+		else if (!order && e.key_len > len && e.key[len] == '/')
+			found |= KEYS_HAVE_DIRECTORY;
+		else if (order > 0 || (!order && e.key_len > len && (uint8_t)e.key[len] > '/'))
+			found |= KEYS_REACH_BEYOND;
+	}
+	return found;
+}
+
 /* Whether @keys, which may be NULL, show that no directory has the first @len bytes of @key as its name. */
 static bool rules_out_directory(const struct directory *keys, const char *key, size_t len)
 {
-	bool reaches_beyond = false;
-
-	for (size_t i = 0; keys && i < keys->count; i++) {
-		const struct source_entry e = entry_of(keys, i);
-		int order = memcmp(e.key, key, MIN(e.key_len, len));
-		if (!order && e.key_len > len)
-			order = (uint8_t)e.key[len] - '/';
-		else if (!order && (e.key_len < len || e.type != SOURCE_TYPE_DIR))
-			order = -1;
-		if (!order)
-			return false;
-		reaches_beyond |= order > 0;
-	}
-	return reaches_beyond;
+	return keys &&
+	       (discover_evidence(keys, key, len) | KEYS_HAVE_FILE) == (KEYS_REACH_BEYOND | KEYS_HAVE_FILE);
 }
 
 static int fill_window(const struct discovery *how, const char *path, const char *after,

@@ -57,6 +57,15 @@ MUST_CHECK int discover_window_in(const struct discovery *how, const struct dire
 MUST_CHECK int discover_children_in(const struct discovery *how, const struct directory *keys,
 				    const char *prefix, struct directory *ret, struct err *err);
 
+enum key_evidence {
+	KEYS_HAVE_FILE = 1,
+	KEYS_HAVE_DIRECTORY = 2,
+	KEYS_REACH_BEYOND = 4 /* one sorts after all that such a directory could have */
+};
+
+/* What the result @keys of discover_keys() says about the first @len bytes of @key, as bits of enum key_evidence. */
+unsigned discover_evidence(const struct directory *keys, const char *key, size_t len);
+
 /* Fills the empty @ret with the object @key, if there is one, as discover_keys() would. It costs one request. */
 MUST_CHECK int discover_object(const struct discovery *how, const char *key, struct directory *ret,
 			       struct err *err);

@@ -25,6 +25,9 @@
 enum { WAYS = 8, OBJECT_SLOTS = 1 << 20, VALUE_SLOTS = 1 << 18, VALUE_BYTES_MAX = 16 << 20 };
 #define BEST_EFFORT_NS (2 * NS_PER_S)
 #define OUTAGE_NS      (10 * NS_PER_S)
+#define CLOCK_SKEW_NS  (900 * NS_PER_S) /* the most that stores accept in signatures */
+#define SETTLING_S     3u         /* after which no overwrite can have the same mtime in whole seconds */
+#define SETTLED        UINT32_MAX /* as asked_s: the headers cannot change without the mtime */
 
 struct object_slot {
 	uint64_t id;    /* 0: free */
@@ -94,7 +97,7 @@ static bool find_cached(uint64_t id, int64_t since_ns, NsHeaders **ret)
 	LOCK_GUARD(&lock);
 	const struct object_slot *o = object_slot(id);
 	const struct value *v =
-		o->id == id && o->asked_s >= second_of(since_ns) ? *value_slot(o->value) : NULL;
+		o->id == id && o->asked_s * NS_PER_S > since_ns ? *value_slot(o->value) : NULL;
 
 	if (!v || v->hash >> 32 != o->value)
 		return false;
@@ -113,7 +116,20 @@ static uint64_t hash_of(const struct value *v)
 	return siphash24(key, v->packed, v->len);
 }
 
-static void add_cached(uint64_t id, const NsHeaders *h)
+/* What the slot @o of the object @id records for headers that were asked for at @asked_ns. It keeps the time of the first request
+ * until the headers have settled. */
+static uint32_t time_to_record(const struct headers_request *q, const struct object_slot *o, uint64_t id,
+			       int64_t asked_ns)
+{
+	uint32_t asked_s = second_of(asked_ns), first_s = o->id == id ? o->asked_s : asked_s;
+
+	if (!q->has_store_mtime)
+		return asked_s;
+	bool is_old = q->object->mtime_ns < clock_wall_ns() - CLOCK_SKEW_NS;
+	return is_old || asked_s >= (uint64_t)first_s + SETTLING_S ? SETTLED : first_s;
+}
+
+static void add_cached(const struct headers_request *q, uint64_t id, int64_t asked_ns, const NsHeaders *h)
 {
 	size_t len = h ? protobuf_c_message_get_packed_size(&h->base) : 0;
 	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct value) + len);
@@ -132,7 +148,8 @@ static void add_cached(uint64_t id, const NsHeaders *h)
 		drop_value(&values[i % VALUE_SLOTS]);
 	*slot = TAKE(memory);
 	value_bytes += sizeof *v + len;
-	*object_slot(id) = (struct object_slot){id, (uint32_t)(v->hash >> 32), second_of(clock_mono_ns())};
+	struct object_slot *o = object_slot(id);
+	*o = (struct object_slot){id, (uint32_t)(v->hash >> 32), time_to_record(q, o, id, asked_ns)};
 }
 
 /* ---- the store ---- */
@@ -202,7 +219,7 @@ static int ask_store(const struct headers_request *q, const struct dataset_sourc
 			    : -ENOMEM;
 	if (!r)
 		r = source_describe(&writer, e->key, description, err);
-	if (r || (!q->lifetime_ns && !describes(description, e)))
+	if (r || (q->has_store_mtime && !describes(description, e)))
 		return r == -ENOENT || r == -EINVAL ? 0 : r;
 	*ret = headers_of(description, from->kind == SOURCE_S3, !s3_version_of(&e->validator, &len));
 	return *ret ? 0 : -ENOMEM;
@@ -236,17 +253,17 @@ int vfs_headers_get(const struct headers_request *q, NsHeaders **ret, struct err
 	struct err why = {0};
 
 	*ret = NULL;
-	if (!id || (best_effort && find_cached(id, q->lifetime_ns ? now_ns - q->lifetime_ns : 0, ret)))
+	if (!id || (best_effort && find_cached(id, now_ns - q->lifetime_ns, ret)))
 		return 0;
 	bool skips = best_effort && now_ns < *outage;
 	if (q->effort == HEADERS_CACHED && !skips)
 		return -EWOULDBLOCK;
 	int r = skips ? -ERR_UNREACHABLE : ask_store(q, source, ret, &why);
 	if (!r)
-		add_cached(id, *ret);
+		add_cached(q, id, now_ns, *ret);
 	else if (!skips && (r == -ERR_UNREACHABLE || r == -EACCES))
 		*outage = clock_mono_ns() + OUTAGE_NS;
-	return !r || find_cached(id, 0, ret) || best_effort ? 0 : err_set(err, r, "%s", err_words(&why, r));
+	return !r || find_cached(id, -1, ret) || best_effort ? 0 : err_set(err, r, "%s", err_words(&why, r));
 }
 
 void vfs_headers_forget(const struct headers_request *q)

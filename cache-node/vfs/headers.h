@@ -28,7 +28,10 @@ struct headers_request {
 	struct node_dataset *dataset;
 	const struct vfs_attr *object; /* its source, key, validator, size, mtime and config */
 	enum headers_effort effort;
-	int64_t lifetime_ns; /* of cached headers; 0: as long as the object stays the same */
+	int64_t lifetime_ns; /* of cached headers */
+	/* The object's mtime is the store's, so it changes with the headers. The lifetime then applies only to those that were
+	 * fetched within the second of that mtime. */
+	bool has_store_mtime;
 };
 
 /* Hands the headers to the caller, who frees them with message_free(). *ret is NULL if there are none, which includes a store

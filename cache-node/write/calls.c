@@ -251,6 +251,11 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {
 		int r = volume_send(v, once, q, ret);
 		const NsReply *reply = *ret;
+		bool has_found = !r && q.op == NS_OP(LOOKUP);
+		if (has_found && round)
+			volume_note_confirmed(v, reply);
+		if (has_found && *reply->import_name && volume_trusts_lookup(v, reply))
+			return 0;
 		if (!reply || !reply->n_imports ||
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;

@@ -246,17 +246,11 @@ bool flat_listing_entry(const struct flat_listing *l, const NsReply *dir, const 
 {
 	CLEANUP(free_str) char *below = mem_printf("%s/", path);
 	size_t len = strlen(path);
-	bool is_directory = false, is_file = false;
 
 	if (!below || !can_serve(l, below) || !can_import(l, dir->inode))
 		return false;
-	for (size_t i = 0; !is_directory && i < l->keys.count; i++) {
-		const struct vfs_attr e = vfs_record_attr(l->keys.items[i].record);
-		if (e.key_len < len || memcmp(e.key, path, len) != 0)
-			continue;
-		is_directory = e.key_len == len ? e.type == VFS_DIR : e.key[len] == '/';
-		is_file |= e.key_len == len && !is_directory;
-	}
+	unsigned evidence = discover_evidence(&l->keys, path, len);
+	bool is_directory = evidence & KEYS_HAVE_DIRECTORY, is_file = evidence & KEYS_HAVE_FILE;
 	bool is_absent =
 		!is_file && text_after(path, l->prefix) && strcmp(l->after, path) < 0 && covers(l, below);
 	const struct vfs_attr found = {.type = VFS_DIR, .path = path, .path_len = len};

@@ -8,6 +8,7 @@
 
 #include "cache-node/vfs/headers.h"
 #include "cache-node/write/internal.h"
+#include "common/dataset/freshness.h"
 #include "common/source/web/http_url.h"
 
 #define CACHE_LIFE_NS (300 * NS_PER_S) /* tags change without a new version of the object */
@@ -83,6 +84,21 @@ bool volume_can_encrypt(struct volume *v)
 
 /* ---- from the store ---- */
 
+static int64_t lifetime_of(struct volume *v, const NsInode *n)
+{
+	const struct freshness *f = &volume_spec(v)->freshness;
+	const char *path = n->object->path;
+	int64_t shortest_ns = CACHE_LIFE_NS;
+
+	if (volume_is_immutable(v, n))
+		return LIFETIME_IMMUTABLE_NS;
+	for (enum lifetime_kind kind = 0; kind < LIFETIME_KINDS; kind++) {
+		int64_t ns = freshness_of(f, kind, path, strlen(path));
+		shortest_ns = ns == LIFETIME_UNSET ? shortest_ns : MIN(shortest_ns, ns);
+	}
+	return shortest_ns;
+}
+
 /* Describes the object of @n in *@object, which borrows from @file. False if it has none that can have headers. */
 static bool make_request(struct volume *v, const NsInode *n, struct store_file *file, struct vfs_attr *object,
 			 struct headers_request *ret)
@@ -94,7 +110,7 @@ static bool make_request(struct volume *v, const NsInode *n, struct store_file *
 				    .config = file->id.config,
 				    .key = file->key,
 				    .key_len = strlen(file->key)};
-	*ret = (struct headers_request){v->dataset, object, HEADERS_CURRENT, CACHE_LIFE_NS};
+	*ret = (struct headers_request){v->dataset, object, HEADERS_CURRENT, lifetime_of(v, n), false};
 	return true;
 }
 

@@ -207,6 +207,12 @@ void volume_fit_request(struct volume *v, NsRequest *q);
 /* Adds spec.freshness to @q, which then borrows from @v until the second call. */
 void volume_add_lifetimes(struct volume *v, NsRequest *q);
 void volume_free_lifetimes(struct volume *v);
+/* Whether @n is a stored file that the preset Tables takes to be immutable. */
+bool volume_is_immutable(struct volume *v, const NsInode *n);
+/* Whether the LOOKUP reply @found shows such a file, and the store need not be asked about it. */
+bool volume_trusts_lookup(struct volume *v, const NsReply *found);
+/* Notes that the store has just confirmed what the LOOKUP reply @found shows. */
+void volume_note_confirmed(struct volume *v, const NsReply *found);
 
 /* ---- await.c ---- */
 /* Repeats a PROGRESS or RESERVE while its reply says pending and uploads advance. Fails with the error of a change that it waits

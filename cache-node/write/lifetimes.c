@@ -1,7 +1,11 @@
 /*
- * spec.freshness in the form in which the masters apply it: patterns of directories, each with one lifetime.
+ * spec.freshness in the form in which the masters apply it: patterns of directories, each with one lifetime. The node itself
+ * exempts the immutable files of the preset Tables.
  */
+#include <string.h>
+
 #include "cache-node/write/internal.h"
+#include "common/base/hash.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/dataset/freshness.h"
@@ -86,4 +90,46 @@ void volume_add_lifetimes(struct volume *v, NsRequest *q)
 	}
 	q->lifetimes = l->items;
 	q->n_lifetimes = l->count;
+}
+
+/* ---- immutable files ---- */
+
+#define CONFIRMED_SLOTS (1u << 17)
+
+/* The tokens of files that the store has confirmed, of all volumes. The namespace records only when a file was imported. */
+static _Atomic uint64_t confirmed[CONFIRMED_SLOTS];
+
+bool volume_is_immutable(struct volume *v, const NsInode *n)
+{
+	return n->whole && !n->lease &&
+	       freshness_is_immutable(&volume_spec(v)->freshness, n->object->path, strlen(n->object->path));
+}
+
+/* Changes with the object, with `larder sync`, and once per lifetime. */
+static uint64_t token_of(const struct volume *v, const NsReply *found)
+{
+	int64_t seen_ns = found->inode->object->seen_ns;
+	const uint64_t parts[] = {v->channel->dataset, found->inode->id, (uint64_t)seen_ns,
+				  (uint64_t)found->totals->expired_ns,
+				  (uint64_t)((found->now_ns - seen_ns) / LIFETIME_IMMUTABLE_NS)};
+
+	return siphash24((const uint8_t[16]){0}, parts, sizeof parts);
+}
+
+bool volume_trusts_lookup(struct volume *v, const NsReply *found)
+{
+	if (!volume_is_immutable(v, found->inode))
+		return false;
+	uint64_t token = token_of(v, found);
+	return found->inode->object->seen_ns >
+		       MAX(found->totals->expired_ns, found->now_ns - LIFETIME_IMMUTABLE_NS) ||
+	       confirmed[token % CONFIRMED_SLOTS] == token;
+}
+
+void volume_note_confirmed(struct volume *v, const NsReply *found)
+{
+	if (!volume_is_immutable(v, found->inode))
+		return;
+	uint64_t token = token_of(v, found);
+	confirmed[token % CONFIRMED_SLOTS] = token;
 }

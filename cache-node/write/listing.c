@@ -16,8 +16,9 @@
 #include "common/manifest/name.h"
 #include "common/message.h"
 
-#define WINDOW_KEYS       ((size_t)1000)
-#define FLAT_PAGE_ENTRIES 32u /* of the namespace, where a recursive listing asks for few */
+#define WINDOW_KEYS        ((size_t)1000)
+#define IMPORT_ENTRIES_MAX ((size_t)128)
+#define FLAT_PAGE_ENTRIES  32u /* of the namespace, where a recursive listing asks for few */
 
 /* An entry of the merged page. */
 struct row {
@@ -44,6 +45,9 @@ struct merge {
 	size_t row_count;
 	struct row **sorted; /* owned */
 	size_t count;
+	NsInode **
+		contradicted; /* owned: what the window says of immutable files that the namespace has otherwise */
+	size_t contradicted_count;
 	char end[VOLUME_CURSOR_BYTES]; /* the last position that the page covers; "": it is the last page */
 };
 
@@ -54,6 +58,7 @@ static void cleanup_merge(struct merge *m)
 		(void)mem_free(m->rows[i].path);
 	(void)mem_free(m->rows);
 	(void)mem_free((void *)m->sorted);
+	(void)mem_free((void *)m->contradicted);
 	(void)mem_free(m->window_end);
 	directory_done(&m->window);
 	(void)ns_reply_free(m->known);
@@ -196,7 +201,8 @@ static int collect_rows(struct merge *m, const char *cursor)
 
 	m->rows = mem_calloc(most, sizeof *m->rows);
 	m->sorted = mem_calloc(most, sizeof *m->sorted);
-	if (!m->rows || !m->sorted)
+	m->contradicted = mem_calloc(most, sizeof *m->contradicted);
+	if (!m->rows || !m->sorted || !m->contradicted)
 		return -ENOMEM;
 	m->from = strcmp(cursor, m->from) > 0 ? cursor : m->from;
 	for (size_t i = 0; i < m->known->n_entries; i++) {
@@ -238,31 +244,64 @@ static void choose_between_sources(struct merge *m)
 		if (own->is_only_stored || !own->shown || own->shown == &own->stored)
 			continue;
 		bool is_mirror = mirrors_store(m, own->shown);
+		bool is_trusted = is_mirror && volume_is_immutable(m->volume, own->shown);
 		if (!next || strcmp(next->position, own->position) != 0) {
+			own->stored = (NsInode){NS_INIT(inode), .name = own->shown->name}; /* gone */
+			if (is_trusted)
+				m->contradicted[m->contradicted_count++] = &own->stored;
 			own->shown = is_mirror ? NULL : own->shown;
 			own->is_only_known = true;
 			continue;
 		}
 		bool is_outdated = is_mirror && next->stored.object &&
 				   !ns_same_validator(own->shown->object, next->stored.object);
+		if (is_outdated && is_trusted)
+			m->contradicted[m->contradicted_count++] = &next->stored;
 		(is_outdated ? own : next)->shown = NULL;
 		next->is_only_stored = false;
 	}
 }
 
-/* Hides the directory of @row, which the window lacks, if an import finds that it is gone and has nothing to upload. */
-static int hide_if_gone(struct merge *m, struct row *row)
+/* Lookups do not ask the store about immutable files, so the namespace must learn of those that the window lacks or shows in
+ * another version. */
+static int import_contradicted(struct merge *m)
+{
+	int r = 0;
+
+	for (size_t i = 0; !r && i < m->contradicted_count; i += IMPORT_ENTRIES_MAX) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		r = volume_send(m->volume, NULL,
+				(NsRequest){NS_REQUEST(IMPORT), .inode = m->known->inode->id,
+					    .path = m->known->path, .time_ns = m->began_ns,
+					    .entries = m->contradicted + i,
+					    .n_entries = MIN(m->contradicted_count - i, IMPORT_ENTRIES_MAX),
+					    .one_name = true},
+				&reply);
+	}
+	return r == -ESTALE ? 0 : r; /* the directory was renamed or removed */
+}
+
+/* Hides @row, on which the window and the namespace disagree, unless a lookup finds an entry of its type. */
+static int hide_unless_found(struct merge *m, struct row *row)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 	uint64_t dir = m->known->inode->id;
+	bool is_directory = S_ISDIR(row->shown->mode);
 
-	if (volume_import_entry(m->volume, m->flat, dir, row->shown->name, false) < 0)
-		return 0;
-	int r = volume_send(m->volume, NULL,
-			    (NsRequest){NS_REQUEST(LOOKUP), .inode = dir, .path = row->shown->name}, &found);
+	int r = volume_lookup(m->volume, dir, row->shown->name, &found);
+	/* A known directory never expires, so only an import finds that the store has lost it. */
+	if (!r && m->flat && S_ISDIR(found->inode->mode) && (row->is_only_known || !is_directory)) {
+		r = volume_import_entry(m->volume, m->flat, dir, row->shown->name, false);
+		if (r < 0)
+			return r;
+		found = ns_reply_free(found);
+		r = volume_send(m->volume, NULL,
+				(NsRequest){NS_REQUEST(LOOKUP), .inode = dir, .path = row->shown->name},
+				&found);
+	}
 	if (r && r != -ENOENT && r != -EAGAIN)
 		return r;
-	if (r || !S_ISDIR(found->inode->mode))
+	if (r || S_ISDIR(found->inode->mode) != is_directory)
 		row->shown = NULL;
 	return 0;
 }
@@ -276,29 +315,12 @@ static int end_at_directory(struct merge *m)
 			continue;
 		m->count = i + 1;
 		(void)snprintf(m->end, sizeof m->end, "%s", row->position);
-		return row->is_only_known ? hide_if_gone(m, row) : 0;
+		return row->is_only_known ? hide_unless_found(m, row) : 0;
 	}
 	return 0;
 }
 
 /* ---- deletions that the window does not show yet ---- */
-
-static int hide(struct merge *m, struct row *row, const NsInode *verdict)
-{
-	CLEANUP(ns_reply_free) NsReply *found = NULL;
-	int r = verdict->mode ? volume_lookup(m->volume, row->stored.parent, row->stored.name, &found)
-			      : -ENOENT;
-
-	/* A known directory never expires, and a merged page may end before it reaches that directory. */
-	if (!r && m->flat && S_ISDIR(found->inode->mode) && !S_ISDIR(row->stored.mode) &&
-	    volume_import_entry(m->volume, m->flat, row->stored.parent, row->stored.name, false) >= 0) {
-		found = ns_reply_free(found);
-		r = volume_lookup(m->volume, row->stored.parent, row->stored.name, &found);
-	}
-	if (r == -ENOENT || (!r && S_ISDIR(found->inode->mode) != S_ISDIR(row->stored.mode)))
-		row->shown = NULL;
-	return r == -ENOENT ? 0 : r;
-}
 
 static int hide_deleted_among(struct merge *m, struct row **rows, size_t count)
 {
@@ -317,10 +339,14 @@ static int hide_deleted_among(struct merge *m, struct row **rows, size_t count)
 		struct row *row = rows[i];
 		if (!row->is_only_stored)
 			continue;
-		if (k < reply->n_entries && strcmp(reply->entries[k]->name, row->stored.name) == 0)
-			r = hide(m, row, reply->entries[k++]);
-		else if (!m->flat && S_ISDIR(row->stored.mode) && m->known->inode->removed_ns &&
-			 import_is_phantom(m->volume, row->path, strlen(row->path)))
+		const NsInode *verdict =
+			k < reply->n_entries && strcmp(reply->entries[k]->name, row->stored.name) == 0
+				? reply->entries[k++]
+				: NULL;
+		if (verdict && verdict->mode)
+			r = hide_unless_found(m, row);
+		else if (verdict || (!m->flat && S_ISDIR(row->stored.mode) && m->known->inode->removed_ns &&
+				     import_is_phantom(m->volume, row->path, strlen(row->path))))
 			row->shown = NULL;
 	}
 	return r;
@@ -366,7 +392,9 @@ static int merge_page(struct volume *v, struct flat_listing *flat, const NsReque
 			  (strcmp(m.sorted[q->count - 1]->position, m.sorted[q->count]->position) == 0);
 		(void)snprintf(m.end, sizeof m.end, "%s", m.sorted[m.count - 1]->position);
 	}
-	r = flat ? end_at_directory(&m) : 0;
+	r = import_contradicted(&m);
+	if (!r && flat)
+		r = end_at_directory(&m);
 	for (size_t i = 0; !r && i < m.count; i += WINDOW_KEYS)
 		r = hide_deleted_among(&m, m.sorted + i, MIN(m.count - i, WINDOW_KEYS));
 	return r ? r : make_reply(&m, ret);

@@ -146,8 +146,8 @@ static inline bool volume_suits_passthrough(const NsInode *n)
 /* Whether this node has exactly the content of @n in its cache. */
 bool volume_is_cached(struct volume *v, const NsInode *n);
 
-/* The headers, metadata and tags of the object of @n in the store, which the caller frees with message_free(). They may be five
- * minutes old. NULL if the store has no headers, and with @best_effort also if it does not answer soon. */
+/* The headers, metadata and tags of the object of @n in the store, which the caller frees with message_free(). They may be as old
+ * as spec.freshness allows, or five minutes. NULL if the store has no headers, and with @best_effort also if it does not answer soon. */
 MUST_CHECK int volume_stored_headers(struct volume *v, const NsInode *n, bool best_effort, NsHeaders **ret,
 				     struct err *err);
 

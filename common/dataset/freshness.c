@@ -87,6 +87,11 @@ int64_t freshness_of(const struct freshness *f, enum lifetime_kind kind, const c
 	return without_rules(f, kind);
 }
 
+bool freshness_is_immutable(const struct freshness *f, const char *path, size_t len)
+{
+	return f->for_tables && freshness_of(f, LIFETIME_ATTRIBUTES, path, len) >= LIFETIME_IMMUTABLE_NS;
+}
+
 int64_t freshness_of_directory(const struct freshness *f, const char *path, size_t len)
 {
 	int64_t ns = by_rules(f, LIFETIME_ATTRIBUTES, path, len);

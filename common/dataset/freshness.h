@@ -18,6 +18,9 @@ bool freshness_is_set(const struct freshness *f);
 /* The lifetime of the listing of a directory, of the attributes of a file, or of the absence of a name. */
 int64_t freshness_of(const struct freshness *f, enum lifetime_kind kind, const char *path, size_t len);
 
+/* Whether the preset Tables is set, and the attributes of the file live so long that it is taken to be immutable. */
+bool freshness_is_immutable(const struct freshness *f, const char *path, size_t len);
+
 /* The lifetime of the fact that a directory exists. The preset leaves it unset, so that paths need no request per component. */
 int64_t freshness_of_directory(const struct freshness *f, const char *path, size_t len);
 
