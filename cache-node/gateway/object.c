@@ -7,6 +7,7 @@
 #include <netinet/in.h>
 #include <pthread.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/gateway/internal.h"
@@ -271,6 +272,11 @@ static enum s3_code choose_part(struct exchange *x, const char *text)
 	d->parts = h && *h->etag ? metadata_part(h, number, &d->from, &d->to) : 0;
 	if (d->from < d->to)
 		d->status = 206;
+	const char *count = d->parts ? NULL : strrchr(d->object.facts.etag, '-');
+	if (number > 1 && count && number <= strtoull(count + 1, NULL, 10))
+		return S3_FAIL(
+			&x->err, S3_NotImplemented,
+			"The parts of an object that was uploaded directly to the store are not known; use Range.");
 	return number > 1 && number > d->parts
 		       ? S3_FAIL(&x->err, S3_InvalidPartNumber, "The object has fewer parts.")
 		       : S3_OK;
