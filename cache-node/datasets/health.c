@@ -11,17 +11,32 @@
 #include "common/source/denial.h"
 
 #define RETRY_CURRENT_NS (30 * NS_PER_S) /* an older retry explains nothing that happens now */
+#define RETRY_GAP_NS     (10 * NS_PER_S) /* a longer time without retries ends a series */
+#define OUTAGE_NS        (2 * NS_PER_S)  /* a series that lasts so long is reported */
 
 static bool is_current(const struct last_retry *retry)
 {
 	return retry->at_ns && clock_mono_ns() - retry->at_ns < RETRY_CURRENT_NS;
 }
 
+static bool is_outage(const struct last_retry *retry)
+{
+	int64_t since_ns = retry->since_ns;
+
+	return since_ns && retry->at_ns - since_ns >= OUTAGE_NS &&
+	       clock_mono_ns() - retry->at_ns < RETRY_GAP_NS;
+}
+
 static void note_retry(struct node_dataset *d, struct last_retry *retry, uint32_t source,
 		       const struct err *err)
 {
 	(void)pthread_mutex_lock(&d->health.lock);
-	*retry = (struct last_retry){.err = *err, .source = source, .at_ns = clock_mono_ns()};
+	int64_t now_ns = clock_mono_ns();
+	if (!retry->since_ns || now_ns - retry->at_ns >= RETRY_GAP_NS)
+		retry->since_ns = now_ns;
+	retry->err = *err;
+	retry->source = source;
+	retry->at_ns = now_ns;
 	(void)pthread_mutex_unlock(&d->health.lock);
 }
 
@@ -60,6 +75,8 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 	struct dataset_health *h = &d->health;
 	char message[DATASET_ERROR_TEXT];
 
+	if (!status && (h->read_retry.since_ns || h->list_retry.since_ns))
+		h->read_retry.since_ns = h->list_retry.since_ns = 0;
 	if (status == -ECANCELED || (!status && !atomic_load(&h->has_errors)))
 		return;
 	uint64_t version = status == -ESTALE ? request_resync(d) : 0;
@@ -144,6 +161,10 @@ void dataset_health_report(struct node_dataset *d, Larder__V1__DatasetStatus *s)
 	if (d->sync_began_ns && h->list_retry.at_ns > d->sync_began_ns && is_current(&h->list_retry)) {
 		s->sync_retry = escape_printable(mem_strdup(h->list_retry.err.text));
 		dataset_status_warn(s, mem_printf("the listing is retrying: %s", h->list_retry.err.text));
+	} else if (is_outage(&h->read_retry) || is_outage(&h->list_retry)) {
+		const struct last_retry *retry = is_outage(&h->read_retry) ? &h->read_retry : &h->list_retry;
+		dataset_status_warn(s, mem_printf("requests to the store are failing and being retried: %s",
+						  retry->err.text));
 	}
 	(void)pthread_mutex_unlock(&h->lock);
 }

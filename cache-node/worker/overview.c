@@ -276,8 +276,8 @@ static void add_gateway_use(struct overview *o, const Larder__V1__GatewayUse *us
 {
 	char name[2 * NAME_BYTES + 2];
 
-	(void)snprintf(name, sizeof name, "%s %s", *use->dataset ? use->dataset : "-",
-		       *use->key ? use->key : "-");
+	(void)snprintf(name, sizeof name, "%s %s", *use->dataset ? use->dataset : "(no dataset)",
+		       *use->key ? use->key : "(no key)");
 	cJSON *sum = find(o, "gateway", name);
 	if (!sum &&
 	    !(sum = append(o, "gateway",
