@@ -20,7 +20,7 @@ static bool has_own_headers(const struct object *o)
 	return o->headers && *o->headers->etag;
 }
 
-/* The ETag, parts and checksums that only Larder has are kept. Tags that were set through the gateway replace those of the store. */
+/* Keeps the ETag, parts and checksums that only Larder has. Tags that were set through the gateway replace the store's. */
 static int use_stored_headers(struct file_tree *t, unsigned flags, struct object *o, struct err *err)
 {
 	enum headers_effort effort = flags & OBJECT_NOWAIT        ? HEADERS_CACHED

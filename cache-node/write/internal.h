@@ -274,7 +274,7 @@ MUST_CHECK int volume_import_for_listing(struct volume *v, struct flat_listing *
 bool import_is_phantom(struct volume *v, const char *path, size_t len);
 
 /* ---- prefixes.c ---- */
-/* Imports the directory @listed, which the request @import has left out, if the store has keys in it that Larder is not deleting. */
+/* Imports the directory @listed, which the request @import has left out, if it has keys that Larder is not deleting. */
 MUST_CHECK int import_deleted_prefix(struct volume *v, const NsRequest *import, NsInode *listed);
 
 /* ---- journal.c ---- */

@@ -147,7 +147,8 @@ static inline bool volume_suits_passthrough(const NsInode *n)
 bool volume_is_cached(struct volume *v, const NsInode *n);
 
 /* The headers, metadata and tags of the object of @n in the store, which the caller frees with message_free(). They may be as old
- * as spec.freshness allows, or five minutes. NULL if the store has no headers, and with @best_effort also if it does not answer soon. */
+ * as spec.freshness allows, or five minutes. NULL if the store has no headers, and with @best_effort also if it does not
+ * answer soon. */
 MUST_CHECK int volume_stored_headers(struct volume *v, const NsInode *n, bool best_effort, NsHeaders **ret,
 				     struct err *err);
 
