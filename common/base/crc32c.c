@@ -31,9 +31,10 @@
 #endif
 #endif
 
-#define POLY   0x82f63b78u /* reflected */
-#define STREAM 2048u       /* bytes of each of the three streams of a round */
-#define FOLDED 256u        /* bytes that are folded at once, in four registers */
+#define POLY 0x82f63b78u /* reflected */
+#define STREAM \
+	1360u /* bytes of each of the three streams of a round; pages and TLS records leave almost no rest */
+#define FOLDED 256u /* bytes that are folded at once, in four registers */
 
 static uint32_t byte_table[256];
 static uint32_t shift_table[4][256]; /* advances a CRC over STREAM zero bytes */
