@@ -146,6 +146,7 @@ struct http_transfer {
 	enum http_state state;
 	bool paused, head_done, body_begun;
 	void *buffered_tls; /* while the body is read in bulk (tls_buffer.h) */
+	int socket;         /* that libcurl reads the response from; -1: unknown */
 	size_t used;        /* bytes of the paused stretch that were used already */
 	int64_t activity_ns;
 	struct http_pool *pool;

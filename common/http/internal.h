@@ -43,5 +43,7 @@ struct http_pool {
 
 /* The multi handle says that @easy ended with @code. */
 void http_transfer_ended(CURL *easy, CURLcode code);
+/* libcurl now waits for @what on @fd, on behalf of @easy. */
+void http_transfer_watches(CURL *easy, curl_socket_t fd, int what);
 
 #endif

@@ -132,7 +132,7 @@ static int on_socket(CURL *easy, curl_socket_t fd, int what, void *ctx, void *kn
 					  (what & CURL_POLL_OUT ? EPOLLOUT : 0u),
 				.data.fd = fd};
 
-	(void)easy;
+	http_transfer_watches(easy, fd, what);
 	if (what == CURL_POLL_REMOVE) {
 		(void)epoll_ctl(loop->epoll, EPOLL_CTL_DEL, fd, NULL);
 		return 0;

@@ -8,6 +8,7 @@
 #include <pthread.h>
 #include <stdbool.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "common/base/mem.h"
 
@@ -21,6 +22,8 @@ struct buffer {
 	char *bytes;      /* NULL while nothing may be */
 	size_t start, end;
 	bool peeking;
+	bool batches; /* the socket's low-water mark is raised */
+	int fd;       /* valid while `batches` */
 };
 
 static BIO_METHOD *method;
@@ -32,6 +35,15 @@ static int read_socket(BIO *bio, char *out, int len)
 
 	BIO_copy_next_retry(bio);
 	return n;
+}
+
+/* The mark must never exceed what the server has yet to send, or the socket would not become readable. */
+static void set_batching(struct buffer *b, bool batches)
+{
+	int bytes = batches ? (int)BUFFER_BYTES : 1;
+
+	if (b->batches != batches && setsockopt(b->fd, SOL_SOCKET, SO_RCVLOWAT, &bytes, sizeof bytes) == 0)
+		b->batches = batches;
 }
 
 static int buffer_read(BIO *bio, char *out, int len)
@@ -52,6 +64,8 @@ static int buffer_read(BIO *bio, char *out, int len)
 		if (n <= 0)
 			return n;
 		b->allowed -= (size_t)n;
+		if (b->allowed < BUFFER_BYTES)
+			set_batching(b, false);
 		b->start = 0;
 		b->end = (size_t)n;
 	}
@@ -113,7 +127,7 @@ static struct buffer *buffer_of(SSL *ssl)
 	return b;
 }
 
-void *http_tls_buffer_body(CURL *easy)
+void *http_tls_buffer_body(CURL *easy, int fd)
 {
 	struct curl_tlssessioninfo *tls = NULL;
 	curl_off_t bytes = 0;
@@ -129,6 +143,8 @@ void *http_tls_buffer_body(CURL *easy)
 	b->allowed = (uint64_t)bytes - TAIL_BYTES;
 	if (!b->bytes)
 		b->bytes = mem_alloc(BUFFER_BYTES);
+	b->fd = fd;
+	set_batching(b, fd >= 0 && b->bytes && b->allowed >= BUFFER_BYTES);
 	(void)SSL_clear_mode(tls->internals,
 			     SSL_MODE_RELEASE_BUFFERS); /* it would allocate for each record */
 	return tls->internals;

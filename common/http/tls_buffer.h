@@ -8,8 +8,9 @@
 #include <curl/curl.h>
 
 /* Call with the first bytes of a body. If it is large and comes over TLS, the socket is read in bulk from now on, and the result
- * is the connection, which libcurl owns. Otherwise NULL. */
-void *http_tls_buffer_body(CURL *easy);
+ * is the connection, which libcurl owns. Otherwise NULL. @fd is its socket, or -1; it is then reported as readable only
+ * when a batch has arrived. */
+void *http_tls_buffer_body(CURL *easy, int fd);
 
 /* Call after each part of that body. It decrypts the next record, so that libcurl goes on without a turn of the event loop.
  * Returns @connection, or NULL when only the end of the body is left. */

@@ -139,7 +139,7 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
 
 	CHECK(t->used <= len); /* what was paused comes again from its start */
 	if (!t->body_begun)
-		t->buffered_tls = http_tls_buffer_body(t->easy);
+		t->buffered_tls = http_tls_buffer_body(t->easy, t->socket);
 	t->body_begun = true;
 	t->activity_ns = t->pool->loop->now_ns;
 	switch (t->ops->body(t, (const uint8_t *)p + t->used, len - t->used, &used)) {
@@ -359,6 +359,7 @@ void http_transfer_start(struct http_pool *pool, struct http_transfer *t)
 	t->abort_code = 0;
 	t->permanent = t->paused = t->head_done = t->body_begun = false;
 	t->used = 0;
+	t->socket = -1;
 	t->words[0] = t->peer[0] = '\0';
 	list_push_back(t->behind ? &pool->waiting_behind : &pool->waiting, &t->node);
 	start_waiting(pool);
@@ -515,13 +516,28 @@ static void end_with(struct http_transfer *t, CURLcode code)
 	end(t, code == CURLE_OUT_OF_MEMORY ? -ENOMEM : -ERR_UNREACHABLE);
 }
 
-void http_transfer_ended(CURL *easy, CURLcode code)
+/* NULL for libcurl's internal handles. */
+static struct http_transfer *transfer_of(CURL *easy)
 {
 	char *private = NULL;
 
 	(void)curl_easy_getinfo(easy, CURLINFO_PRIVATE, &private);
-	struct http_transfer *t = (struct http_transfer *)(void *)private;
-	end_with(t, code);
+	return (struct http_transfer *)(void *)private;
+}
+
+void http_transfer_ended(CURL *easy, CURLcode code)
+{
+	end_with(transfer_of(easy), code);
+}
+
+void http_transfer_watches(CURL *easy, curl_socket_t fd, int what)
+{
+	struct http_transfer *t = easy ? transfer_of(easy) : NULL;
+
+	if (t && what == CURL_POLL_IN)
+		t->socket = fd;
+	else if (t && t->socket == fd)
+		t->socket = -1;
 }
 
 void http_transfer_resume(struct http_transfer *t)
