@@ -86,6 +86,7 @@ struct source {
 	struct source_limits limits;
 	struct pace pace;
 	_Atomic uint64_t request_bytes;                    /* what it says */
+	_Atomic unsigned doublings;                        /* the same */
 	_Atomic bool far;                                  /* the same */
 	struct source_notice notices[SOURCE_NOTICE_KINDS]; /* guarded by lock */
 	uint64_t noticed[SOURCE_NOTICE_KINDS];             /* the same; counts of the latest listing alone */

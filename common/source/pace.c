@@ -3,6 +3,11 @@
 #include "common/base/clock.h"
 
 #define RATE_BYTES_MIN (UINT64_C(256) << 10) /* what is shorter came in one burst and tells no rate */
+#define LARGE_BYTES    (UINT64_C(1) << 20)
+
+/* Multiples of the time that a read would take alone. At 2, half as many concurrent reads would just keep the rate. */
+enum { QUEUED_FACTOR = 4, UNQUEUED_FACTOR = 2 };
+enum { QUEUED_IN_A_ROW = 16, DOUBLINGS_MAX = 2 };
 
 static void turn(struct pace *p, int64_t now_ns)
 {
@@ -12,6 +17,7 @@ static void turn(struct pace *p, int64_t now_ns)
 	bool next = age < 2 * PACE_WINDOW_NS;
 	p->rate[1] = next ? p->rate[0] : 0;
 	p->first_ns[1] = next ? p->first_ns[0] : 0;
+	p->doublings = next ? p->doublings : 0;
 	p->rate[0] = 0;
 	p->first_ns[0] = 0;
 	p->began_ns = now_ns;
@@ -22,6 +28,22 @@ static int64_t shortest_first(const struct pace *p)
 	if (p->first_ns[0] && p->first_ns[1])
 		return MIN(p->first_ns[0], p->first_ns[1]);
 	return MAX(p->first_ns[0], p->first_ns[1]);
+}
+
+/* Growing takes many reads and shrinking takes one, because too few requests cost more than too many. */
+static void note_queueing(struct pace *p, uint64_t bytes, int64_t whole_ns)
+{
+	uint64_t rate = MAX(MAX(p->rate[0], p->rate[1]), UINT64_C(1));
+	double factor =
+		(double)whole_ns / ((double)shortest_first(p) + (double)bytes * NS_PER_S / (double)rate);
+
+	p->queued = factor >= QUEUED_FACTOR ? p->queued + 1 : 0;
+	if (p->queued == QUEUED_IN_A_ROW) {
+		p->queued = 0;
+		p->doublings += p->doublings < DOUBLINGS_MAX;
+	} else if (factor < UNQUEUED_FACTOR) {
+		p->doublings -= p->doublings > 0;
+	}
 }
 
 void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns, int64_t whole_ns)
@@ -36,6 +58,8 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
 	int64_t took_ns = MAX(whole_ns - shortest_first(p), NS_PER_MS / 10);
 	uint64_t rate = (uint64_t)((double)bytes * NS_PER_S / (double)took_ns);
 	p->rate[0] = MAX(p->rate[0], rate);
+	if (bytes >= LARGE_BYTES)
+		note_queueing(p, bytes, whole_ns);
 }
 
 uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most)
@@ -47,7 +71,12 @@ uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most)
 	uint64_t bytes = least;
 	while (bytes < most && (double)bytes * 1.5 < worth) /* the power of two that is nearest */
 		bytes *= 2;
-	return bytes;
+	return MIN(bytes << p->doublings, most);
+}
+
+unsigned pace_doublings(const struct pace *p)
+{
+	return p->doublings;
 }
 
 bool pace_is_far(const struct pace *p)

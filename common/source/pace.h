@@ -25,6 +25,8 @@ struct pace {
 	/* [0]: this window, [1]: the one before it. Bytes a second, 0: none; nanoseconds. */
 	uint64_t rate[2];
 	int64_t first_ns[2];
+	unsigned queued;    /* large reads in a row that spent most of their time queueing */
+	unsigned doublings; /* see pace_doublings() */
 };
 
 /* A read of @bytes (at least 1) ended well at @now_ns, @whole_ns after it was asked for; its first byte came after @first_ns. */
@@ -33,6 +35,10 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
 /* The bytes that one request should ask for: a power of two between @least and @most (powers of two); while nothing is known,
  * the one nearest to PACE_UNKNOWN_BYTES. */
 MUST_CHECK uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most);
+
+/* How often the size of requests is doubled, 0 to 2, because more of them run than the store, the link or this node can serve.
+ * Fewer and larger ones then deliver as much, and cost less. pace_bytes() includes it. */
+MUST_CHECK unsigned pace_doublings(const struct pace *p);
 
 /* Whether no first byte of the last seconds came sooner than PACE_LEAST_NS; false while nothing is known. */
 MUST_CHECK bool pace_is_far(const struct pace *p);

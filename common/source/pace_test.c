@@ -93,12 +93,42 @@ static void a_store_is_far_while_every_first_byte_takes_long(void **state)
 	assert_false(pace_is_far(&p));
 }
 
+/* @count reads of 2 MiB that take @whole_ms, from a store that would serve one alone in 43 ms. */
+static void took_each(struct pace *p, int count, int64_t whole_ms)
+{
+	for (int i = 0; i < count; i++)
+		pace_took(p, NS_PER_S, 2 * MB, 20 * NS_PER_MS, whole_ms * NS_PER_MS);
+}
+
+static void requests_grow_while_they_queue(void **state)
+{
+	struct pace p = {0};
+	took_each(&p, 1, 43);
+	took_each(&p, 100, 150); /* the usual spread of a store's latency */
+	took_each(&p, 15, 400);
+	took_each(&p, 1, 150);
+	took_each(&p, 15, 400);
+	assert_int_equal(bytes_of(&p), 2 * MB);
+	took_each(&p, 1, 400);
+	assert_int_equal(bytes_of(&p), 4 * MB);
+	took_each(&p, 100, 400);
+	assert_int_equal(bytes_of(&p), 8 * MB);
+	assert_int_equal(pace_doublings(&p), 2);
+	assert_int_equal(pace_bytes(&p, LEAST, 4 * MB), 4 * MB);
+
+	took_each(&p, 1, 60);
+	assert_int_equal(bytes_of(&p), 4 * MB);
+	took(&p, 9 * PACE_WINDOW_NS, 4096, 90e6, 20 * NS_PER_MS);
+	assert_int_equal(pace_doublings(&p), 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(nothing_known_is_a_middling_request),
 		cmocka_unit_test(a_request_is_worth_the_time_to_its_first_byte),
 		cmocka_unit_test(reads_that_shared_a_line_or_waited_do_not_bend_it),
+		cmocka_unit_test(requests_grow_while_they_queue),
 		cmocka_unit_test(what_is_long_ago_is_forgotten),
 		cmocka_unit_test(small_reads_tell_the_first_byte_but_no_rate),
 		cmocka_unit_test(a_store_is_far_while_every_first_byte_takes_long),

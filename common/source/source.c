@@ -308,6 +308,7 @@ void source_took(struct source *s, uint64_t bytes, int64_t first_ns, int64_t who
 	pthread_mutex_lock(&s->lock);
 	pace_took(&s->pace, clock_mono_ns(), bytes, first_ns, whole_ns);
 	atomic_store(&s->request_bytes, pace_bytes(&s->pace, SOURCE_REQUEST_MIN, SOURCE_REQUEST_MAX));
+	atomic_store(&s->doublings, pace_doublings(&s->pace));
 	atomic_store(&s->far, pace_is_far(&s->pace));
 	pthread_mutex_unlock(&s->lock);
 }
@@ -325,9 +326,9 @@ uint32_t source_reads_beside(const struct source *s)
 		return MAX(s->shard_count, (uint32_t)LEAST);
 	if (!atomic_load(&s->far))
 		return LEAST;
-	return s->connections ? MIN(MAX(s->connections, (uint32_t)LEAST), (uint32_t)MOST) *
-					MAX(s->shard_count / 2, 1u)
-			      : MOST;
+	uint32_t reads =
+		s->connections ? MIN(s->connections, (uint32_t)MOST) * MAX(s->shard_count / 2, 1u) : MOST;
+	return MAX(reads >> atomic_load(&s->doublings), (uint32_t)LEAST);
 }
 
 void source_stats_get(struct source *s, struct source_stats *ret)
