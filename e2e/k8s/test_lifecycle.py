@@ -167,7 +167,8 @@ class TestUpgradeUnderWriters:
             """Reads the files that are written so far, and the log if @log, on another node. Returns their names and bytes."""
             numbers = range(1, written(name) + 1)
             lines = [f"{number}\n" for number in numbers]
-            names, expected = [*map(str, numbers), *["log"] * log], "".join([(line * 50000)[:100000] for line in lines] + lines * log).encode()
+            names = [*map(str, numbers), *["log"] * log]
+            expected = "".join([(line * 50000)[:100000] for line in lines] + lines * log).encode()
             read = space.sh(f"{generation}-{name}", f"cd /data; cat {' '.join(names)} | sha256sum")
             assert read.split()[0] == hashlib.sha256(expected).hexdigest(), (generation, name)
             return names, expected

@@ -159,11 +159,12 @@ class Platform:
         ended = time.time()
         self.await_progress()
         self.cluster.settle()
-        wait_for("status to clear", self.problems, 2 * LONG, lambda lines: not lines)
+        seen = []
+        wait_for("status to clear", self.problems, 2 * LONG, lambda lines: seen.extend(lines) or not lines)
         assert len(self.cluster.home.all("cachenodes")) == len(self.cluster.nodes)
         self.await_progress()
         self.excuses.append((self.fault_started, time.time(), excused))
-        self.say(f"  cleared after {time.time() - ended:.0f} s")
+        self.say(f"  cleared after {time.time() - ended:.0f} s" + "".join(f"; last: {line[:200]}" for line in seen[-1:]))
         self.check_journals()
         for one in self.cluster.own("node"):
             assert not metric(one, "worker_restarts_total"), f"a worker crashed on {one['spec']['nodeName']}"
@@ -287,7 +288,8 @@ class Platform:
             self.cluster.home.kubectl("delete", "pod", leader)
             self.cluster.home.until("lease/larder-operator", lambda one: one["spec"].get("holderIdentity") not in (None, "", leader))
             self.dataset("training", "samples", cache={"quota": f"{self.rng.randrange(29 << 10, 30 << 10)}Ki"})
-            self.spaces["training"].until("dataset/samples", lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
+            self.spaces["training"].until("dataset/samples",
+                                          lambda one: one["status"]["observedGeneration"] == one["metadata"]["generation"])
             self.cluster.kubectl("taint", "nodes", "--all", "tests/closed-")
 
     def throttle_the_store(self):
