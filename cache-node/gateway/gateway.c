@@ -133,9 +133,15 @@ static void free_exchange(struct work_item *work)
 static void run_job(struct work_item *work)
 {
 	struct exchange *x = CONTAINER_OF(work, struct exchange, work);
+	bool is_read = request_is_read(&x->request);
+	struct blocked_read read;
 
 	TRACE_SCOPE(x->trace);
+	if (is_read)
+		statistics_begin_read(&read);
 	enum s3_code code = x->job(x);
+	if (is_read)
+		statistics_end_read(&read);
 	if (code)
 		(void)respond_error(x, code);
 	if (!x->keepalive) {

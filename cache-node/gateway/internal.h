@@ -124,6 +124,14 @@ bool keepalive_end_job(struct exchange *x);
 bool keepalive_end_connection(struct exchange *x);
 void keepalive_release(struct exchange *x);
 
+/* statistics.c: from the first call to the second, a read is blocked in a job. One that stays so is reported as a problem. */
+struct blocked_read {
+	struct list link;
+	int64_t began_ns;
+};
+void statistics_begin_read(struct blocked_read *r);
+void statistics_end_read(struct blocked_read *r);
+
 /* dispatch.c: answers an authenticated request. */
 enum MHD_Result dispatch_request(struct exchange *x);
 

@@ -13,6 +13,7 @@
 
 #define SERIES_MAX  256 /* pairs of Dataset and key; further ones are counted together */
 #define LABELS      "program=\"%s\",dataset=\"%s\",key=\"%s\""
+#define STALLED_NS  (5 * NS_PER_S) /* a store that is silent causes no error for much longer */
 #define FAILURES_NS (60 * NS_PER_S)
 
 static const struct {
@@ -41,7 +42,8 @@ static struct {
 	uint64_t count; /* since the last minute without any */
 	int64_t last_ns;
 	const char *last_code;
-} failures = {.lock = PTHREAD_MUTEX_INITIALIZER};
+	struct list reads; /* struct blocked_read, the oldest first */
+} failures = {.lock = PTHREAD_MUTEX_INITIALIZER, .reads = {&failures.reads, &failures.reads}};
 
 /* Temporary keys are too many to count singly. */
 static void write_name(const struct exchange *x, struct series_name *ret)
@@ -121,11 +123,33 @@ void statistics_add(const struct exchange *x)
 		note_failure(x->error_code);
 }
 
+void statistics_begin_read(struct blocked_read *r)
+{
+	LOCK_GUARD(&failures.lock);
+	r->began_ns = clock_mono_ns();
+	list_push_back(&failures.reads, &r->link);
+}
+
+void statistics_end_read(struct blocked_read *r)
+{
+	LOCK_GUARD(&failures.lock);
+	list_remove(&r->link);
+}
+
 struct err gateway_recent_failures(void)
 {
 	struct err found = {0};
 
 	LOCK_GUARD(&failures.lock);
+	int64_t waited_ns =
+		list_empty(&failures.reads)
+			? 0
+			: clock_mono_ns() -
+				  LIST_ENTRY(failures.reads.next, struct blocked_read, link)->began_ns;
+	if (waited_ns >= STALLED_NS)
+		(void)err_set(&found, -ETIMEDOUT,
+			      "an S3 read has been waiting for the store or the masters for %llds",
+			      (long long)(waited_ns / NS_PER_S));
 	if (failures.count && clock_mono_ns() - failures.last_ns < FAILURES_NS)
 		(void)err_set(&found, -EIO, "S3 requests are failing: %" PRIu64 " so far, the last with %s",
 			      failures.count, failures.last_code);

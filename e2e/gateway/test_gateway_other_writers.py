@@ -1,6 +1,7 @@
 """The gateway beside another client of the same bucket on a real MinIO: prefixes, markers, headers, ETags and outages."""
 import concurrent.futures
 import subprocess
+import threading
 
 import botocore.exceptions
 import pytest
@@ -193,3 +194,17 @@ def test_an_outage_is_a_problem_while_requests_wait_and_their_errors_name_it(sto
         wait_for("the problem", lambda: any("requests to the store are failing" in message for message in problems()))
         assert not all(request.done() for request in failing)
     assert all("503" in request.result() for request in failing), [request.result() for request in failing]
+
+
+def test_a_silent_store_is_a_problem_before_requests_time_out(store, instance):
+    def holds(_):
+        return not answers.wait(60)
+
+    put(store, "k")
+    ours, answers = start(instance, dataset(store, "data", **ON_DEMAND)), threading.Event()
+    store.relay.throttles = holds
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        reading = pool.submit(get, ours, "k", BUCKET)
+        wait_for("the problem", lambda: "an S3 read has been waiting" in str(instance.json("top", "--interval=0.1")["problems"]))
+        answers.set()
+    assert reading.result() == b"1" and not instance.json("top", "--interval=0.1")["problems"]
