@@ -123,6 +123,7 @@ struct cache_object_spec {
 	struct cache_route route; /* this and the next replace those of a live object */
 	enum cache_keep keep;
 	bool inspects; /* only cached bytes will be read: a live object keeps its own settings */
+	bool reads_all; /* the caller reads all of it next, so a small one is read from the disk with its metadata */
 };
 #define CACHE_DATASETS_MAX 4096
 

@@ -401,6 +401,7 @@ enum peer_result datasets_peer_open(void *ctx, const struct peer_request *q, str
 	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(d);
 	bool cut_off = q->kind == PEER_READ && peers_is_cut_off(d->all->config.peers, d->number);
 	bool may_fetch = q->kind != PEER_READ_CACHED && ring && ring->has_self && !cut_off;
+	spec.reads_all = q->length == q->size && !peer_kind_is_pull(q->kind);
 	if (q->kind == PEER_READ_COPY) { /* the settings of this node's own readers stay */
 		spec.inspects = may_fetch = true;
 	} else if (q->size > CACHE_STRIPE_BYTES) {

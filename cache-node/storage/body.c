@@ -401,12 +401,15 @@ static bool file_fits(int fd, uint64_t size, uint64_t slack, struct stat *ret)
 }
 
 /* 0; -ENOENT: there is no such pack; -ERR_CORRUPT; -errno. */
-static int open_packed(struct body *b)
+static int open_packed(struct body *b, bool prefetch)
 {
 	struct stat st;
 	CLEANUP(fd_close) int fd = pack_open(b->tier, pack_number(b->place), O_RDONLY);
 	if (fd < 0 || fstat(fd, &st) != 0)
 		return fd < 0 ? fd : -errno;
+	if (prefetch && b->size > PACK_BLOCK)
+		(void)posix_fadvise(fd, (off_t)pack_offset(b->place), (off_t)pack_record_bytes(b->size),
+				    POSIX_FADV_WILLNEED);
 	b->found_ns = tier_time(&st);
 	b->side = mem_alloc(b->side_len);
 	int r = b->side ? fd_pread_full(fd, b->side, b->side_len, pack_offset(b->place)) : -ENOMEM;
@@ -524,7 +527,9 @@ int body_open(struct tier *t, const struct body_spec *spec, uint64_t charged, bo
 	bool sealed = false;
 	const char *why = NULL;
 	b->record_bytes = charged;
-	int r = tier_state(t) == TIER_FAILED ? -EIO : spec->place ? open_packed(b) : open_files(b, &sealed);
+	int r = tier_state(t) == TIER_FAILED ? -EIO
+		: spec->place                ? open_packed(b, spec->prefetch)
+					     : open_files(b, &sealed);
 	sealed |= spec->place != 0;
 	if (r == 0)
 		why = judge_sidecar(b, sealed, !charged);

@@ -72,6 +72,7 @@ struct body_spec {
 	bool reserved;    /* of it, tier.reserved has as much */
 	uint64_t due;     /* of tier_due(), for a partial one: it is the body's on success */
 	pack_place place; /* where it lies, of one that is opened */
+	bool prefetch;    /* a packed one's bytes are read from the disk in one request with its sidecar */
 };
 
 /* Makes a partial body with no blocks. 0; -ENOSPC, -EDQUOT when the tier has no room for the sidecar, or the share may not have

@@ -83,7 +83,7 @@ static void adopt(struct cache *c, struct body *b, const struct body_spec *spec)
 }
 
 /* Looks for the object on the tiers, once, before anybody uses it. */
-void object_lookup(struct cache_object *o)
+static void look_up(struct cache_object *o, bool reads_all)
 {
 	struct cache *c = o->cache;
 	struct body_spec spec = body_spec_of(o);
@@ -108,6 +108,7 @@ void object_lookup(struct cache_object *o)
 		if (here) {
 			s.share = known.share;
 			s.place = known.place;
+			s.prefetch = reads_all;
 		}
 		(void)!body_open(&c->storage.tiers[i], &s, here ? known.bytes : 0, here && known.sealed, &b);
 	}
@@ -118,6 +119,16 @@ void object_lookup(struct cache_object *o)
 	(void)pthread_mutex_unlock(&o->file_lock);
 	if (seal && c->config.sealed)
 		c->config.sealed(c->config.ctx, &o->id);
+}
+
+void object_lookup(struct cache_object *o)
+{
+	look_up(o, false);
+}
+
+void object_lookup_to_read(struct cache_object *o)
+{
+	look_up(o, true);
 }
 
 uint64_t cache_bytes_needed(uint64_t size)

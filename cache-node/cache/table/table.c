@@ -291,7 +291,7 @@ int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cach
 			o = fresh;
 	}
 	if (!atomic_load(&o->opened))
-		object_lookup(o);
+		(spec->reads_all ? object_lookup_to_read : object_lookup)(o);
 	if (!spec->inspects)
 		admission_apply(o, spec);
 	(void)pthread_mutex_lock(&o->lock);
