@@ -219,7 +219,7 @@ static int ask_store(const struct headers_request *q, const struct dataset_sourc
 			    : -ENOMEM;
 	if (!r)
 		r = source_describe(&writer, e->key, description, err);
-	if (r || (q->has_store_mtime && !describes(description, e)))
+	if (r || !describes(description, e))
 		return r == -ENOENT || r == -EINVAL ? 0 : r;
 	*ret = headers_of(description, from->kind == SOURCE_S3, !s3_version_of(&e->validator, &len));
 	return *ret ? 0 : -ENOMEM;
@@ -240,7 +240,8 @@ static uint64_t id_of(const struct headers_request *q, const struct dataset_sour
 	if (!dataset_store_of((*ret_source)->kind)->flat ||
 	    node_dataset_file_id(q->dataset, q->object->config, &object, &id, &shared) != 0)
 		return 0;
-	return MAX(get_le64(id.bytes) + (uint64_t)(q->object->mtime_ns / NS_PER_S), UINT64_C(1));
+	int64_t mtime = q->has_store_mtime ? q->object->mtime_ns / NS_PER_S : q->object->mtime_ns;
+	return MAX(get_le64(id.bytes) + (uint64_t)mtime, UINT64_C(1));
 }
 
 int vfs_headers_get(const struct headers_request *q, NsHeaders **ret, struct err *err)
@@ -259,6 +260,8 @@ int vfs_headers_get(const struct headers_request *q, NsHeaders **ret, struct err
 	if (q->effort == HEADERS_CACHED && !skips)
 		return -EWOULDBLOCK;
 	int r = skips ? -ERR_UNREACHABLE : ask_store(q, source, ret, &why);
+	if (!r && !*ret) /* the object was replaced or deleted, but its bytes are still served */
+		(void)find_cached(id, -1, ret);
 	if (!r)
 		add_cached(q, id, now_ns, *ret);
 	else if (!skips && (r == -ERR_UNREACHABLE || r == -EACCES))

@@ -35,7 +35,7 @@ struct headers_request {
 };
 
 /* Hands the headers to the caller, who frees them with message_free(). *ret is NULL if there are none, which includes a store
- * without headers and an object that has changed or is gone. 0, or -errno with a message. */
+ * without headers and an object that changed or was deleted before they were cached. 0, or -errno with a message. */
 MUST_CHECK int vfs_headers_get(const struct headers_request *q, NsHeaders **ret, struct err *err);
 
 /* Drops the cached headers of q->object. */
