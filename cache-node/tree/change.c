@@ -236,6 +236,8 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 	reply = ns_reply_free(reply);
 	if (r && !volume_lacks_path(r))
 		return r;
+	if (r && (!vfs_key_is_path(path, strlen(path)) || volume_check_new_path(t->volume, path) != 0))
+		return 0; /* its marker could not be deleted, and the change would stay pending */
 	if (is_object && volume_store_decides(t->volume, q->matches != NULL)) {
 		r = volume_delete_direct(t->volume, &direct, err);
 	} else {

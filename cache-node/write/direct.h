@@ -31,6 +31,9 @@ bool volume_store_decides(struct volume *v, bool conditional);
 /* Whether the store's directories are only prefixes and markers. A REMOVE or SETTLE says so in attributes.implicit. */
 bool volume_has_markers(struct volume *v);
 
+/* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */
+MUST_CHECK int volume_check_new_path(struct volume *v, const char *path);
+
 /* Waits for the files that were closed before, writes the object, and records it. *ret may be NULL even after a success.
  * -EEXIST, -ECANCELED or -ENOENT: a condition does not hold. -EOPNOTSUPP or -ESTALE: copy_of cannot be copied, or has changed.
  * A refusal by the store has its message in @err; -EBADMSG if it found the request invalid.

@@ -232,8 +232,6 @@ MUST_CHECK int orphans_keep(struct volume *v, struct blob_id id, int64_t restore
 MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
 
 /* ---- names.c ---- */
-/* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */
-MUST_CHECK int volume_check_new_path(struct volume *v, const char *path);
 /* Lets go of a file that a request has deleted or replaced, once nobody here has it open. Accepts NULL. */
 void volume_release_orphan(struct volume *v, const NsLease *lease);
 

@@ -139,7 +139,7 @@ NsInode *inode_nearest(struct txn *t, const char *path, bool *ret_exact)
 	return inode_get(t, id);
 }
 
-static void check_name(struct txn *t, const char *name)
+void inode_check_name(struct txn *t, const char *name)
 {
 	txn_require(t, strlen(name) <= NS_NAME_MAX, -ENAMETOOLONG);
 	txn_require(t, *name && strcmp(name, ".") != 0 && strcmp(name, "..") != 0 && !strchr(name, '/'),
@@ -150,7 +150,7 @@ static struct key entry_key(struct txn *t, uint64_t dir, const char *name, bool 
 {
 	struct key k = key_id(t, TABLE_ENTRY, dir);
 
-	check_name(t, name);
+	inode_check_name(t, name);
 	key_add(&k, name, strlen(name));
 	key_add(&k, "/", is_directory);
 	return k;

@@ -29,6 +29,10 @@ void inode_destroy(struct txn *t, NsInode *n);
 char *inode_path(struct txn *t, const NsInode *n); /* as in a Change; NULL if it does not belong in a store */
 NsInode *inode_nearest(struct txn *t, const char *path,
 		       bool *ret_exact); /* at such a path, else the deepest directory on it */
+
+/* Fails the transaction unless an entry can have the name @name. */
+void inode_check_name(struct txn *t, const char *name);
+
 NsInode *entry_find(struct txn *t, uint64_t dir, const char *name);
 uint64_t entry_id(struct txn *t, uint64_t dir, const char *name);    /* 0 if there is none */
 void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n); /* saves both */

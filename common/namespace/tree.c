@@ -277,8 +277,28 @@ void tree_note_replaceable(struct txn *t, char *path, const NsInode *n)
 		change_record(t, path, NULL, NULL);
 }
 
+/* Whether the tree lacks @path or a directory above it. */
+static bool is_missing(struct txn *t, const char *path)
+{
+	const NsInode *n = inode_get(t, NS_ROOT);
+
+	for (char *rest = txn_printf(t, "%s", path); rest;) {
+		const char *name = strsep(&rest, "/");
+		inode_check_name(t, name);
+		n = n ? tree_resolve(t, n->id, name, false).found : NULL;
+	}
+	return !n;
+}
+
 void ns_op_remove(struct txn *t)
 {
+	/* The directory may have been dropped with its last key, while the store still has its marker. */
+	if (follows_markers(t) && t->q->directory && t->q->inode == NS_ROOT && t->q->path_max &&
+	    !t->q->expected && is_missing(t, t->q->path)) {
+		change_record(t, t->reply.path = txn_printf(t, "%s/", t->q->path), NULL, NULL);
+		record_marker_deletion(t, t->reply.path);
+		return;
+	}
 	if (t->q->replaceable && !tree_find_key(t, t->q->path)) {
 		reserve_check(t, t->q->path);
 		tree_note_replaceable(t, t->reply.path = t->q->path, NULL);
