@@ -12,7 +12,8 @@
 #include "common/source/web/http_url.h"
 
 #define CACHE_LIFE_NS (300 * NS_PER_S) /* tags change without a new version of the object */
-/* A larger PUT is uploaded in parallel parts, which can be retried singly, although that changes its ETag in the store. */
+/* A larger PUT or part is split, although that changes the ETag in the store: a retry would repeat too much, and a connection would
+ * be idle for too long while the checksums of other parts are computed. */
 #define ONE_REQUEST_BYTES_MAX (UINT64_C(256) << 20)
 
 /* ---- tags ---- */
@@ -58,7 +59,7 @@ static uint64_t even_part_bytes(const char *runs, uint64_t size)
 	uint64_t count = strtoull(runs, &at, 10), bytes = *at == '*' ? strtoull(at + 1, &at, 10) : 0;
 	char rest[32] = ",";
 
-	if (!bytes || bytes > SOURCE_PART_BYTES_MAX || count != size / bytes)
+	if (!bytes || bytes > ONE_REQUEST_BYTES_MAX || count != size / bytes)
 		return 0;
 	if (size % bytes)
 		(void)snprintf(rest, sizeof rest, ",1*%" PRIu64 ",", size % bytes);

@@ -7,7 +7,8 @@
 #include "common/base/mem.h"
 #include "common/trace/trace.h"
 
-#define CHECK_TIMEOUT_NS (3 * NS_PER_S)
+#define CHECK_TIMEOUT_NS           (3 * NS_PER_S)
+#define LARGE_REQUEST_FAILURES_MAX 3u
 
 struct sending {
 	const struct send_request *request;
@@ -89,6 +90,15 @@ static uint64_t find_unchanged(const struct content *c, struct source_range *ran
 	return bytes;
 }
 
+/* A proxy may drop a large request without a response, so an upload that keeps failing gives up the client's ETag. */
+static uint64_t part_bytes_of(const struct send_request *q, const NsInode *n)
+{
+	uint64_t bytes = headers_part_bytes(q->headers ? q->headers : n->headers, n->size);
+	bool keeps_failing = q->change && q->change->failures >= LARGE_REQUEST_FAILURES_MAX;
+
+	return keeps_failing && bytes > SOURCE_PART_BYTES && n->size > SOURCE_PART_BYTES ? 0 : bytes;
+}
+
 static int upload(const struct send_request *q, struct source_reuse *reuse,
 		  const struct source_attributes *attributes, struct source_object *ret, struct err *err)
 {
@@ -103,7 +113,7 @@ static int upload(const struct send_request *q, struct source_reuse *reuse,
 	else
 		reuse->range_count = 0;
 	if (!n->object && volume_spec(v)->sources->kind == SOURCE_S3)
-		reuse->part_bytes = headers_part_bytes(q->headers ? q->headers : n->headers, n->size);
+		reuse->part_bytes = part_bytes_of(q, n);
 	reuse->upload = unfinished_take(v, n);
 	q->content->sent_old_rights = reuse->upload != NULL; /* they may have changed since */
 	int r = source_put_reusing(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, reuse,

@@ -322,12 +322,21 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 	}
 	if (rc)
 		return rc;
+	/* If the store ignores conditions, only an upload in parts can check for another writer's object after it has sent the body. */
+	if (reuse && reuse->part_bytes == SOURCE_ONE_REQUEST && job.condition.kind != SOURCE_IF_ANY &&
+	    atomic_load(&w->source->conditions) != CONDITIONS_ENFORCED)
+		reuse->part_bytes = 0;
 	for (int attempt = 1;; attempt++) {
 		job.attributes.tag = attributes ? attributes->tag : NULL;
 		rc = write_finish(&job, put_once(&job, body, reuse), body->size, ret);
 		if (rc == -EMEDIUMTYPE) /* even in one request */
 			return -EINVAL;
-		if (rc != -ESTALE || !job.again || attempt == ATTEMPTS_MAX)
+		if (rc == -EFBIG && reuse && MIN(reuse->part_bytes, body->size) > SOURCE_PART_BYTES) {
+			reuse->part_bytes = 0; /* the store or a proxy limits the size of a request */
+			reuse->upload = source_upload_free(reuse->upload);
+			continue;
+		}
+		if (rc != -ESTALE || !job.again || attempt >= ATTEMPTS_MAX)
 			return rc;
 	}
 }

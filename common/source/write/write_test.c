@@ -769,14 +769,33 @@ static void a_write_that_cannot_be_confirmed_is_no_refusal(void **state)
 	EXPECT(write_finish(&job, 0, 1, &o), -EIO);
 }
 
+/* Has another writer create "raced" once the checksums are computed and the body is being sent. */
+static int read_and_race(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	uint64_t *bytes = ctx, before = *bytes, halfway = PART + PART / 2;
+	struct source_object o;
+
+	*bytes += len;
+	memset(buffer, 0, len);
+	return before < halfway && *bytes >= halfway
+		       ? source_put(&w, "raced", BODY(1, 0), NULL, NULL, &o, NULL)
+		       : 0;
+}
+
 static void ignored_conditions_are_detected_and_checked(void **state)
 {
+	struct source_reuse reuse = {.part_bytes = SOURCE_ONE_REQUEST};
+	const struct source_body large = {PART + 1, read_and_race, &(uint64_t){0}};
+	struct source_object o;
 	bool enforced;
 
 	fault("{'ignore_conditions': true}");
 	OK(source_probe_conditions(&w, 1, &enforced, &err));
 	assert_false(enforced);
 	check_conditions(10);
+	EXPECT(source_put_reusing(&w, "raced", &large, &reuse, ABSENT, NULL, &o, &err), -ERR_CONFLICT);
+	OK(source_head(&w, "raced", &o, &err));
+	assert_int_equal(o.size, 1);
 }
 
 static void *create_exclusively(void *winners)
