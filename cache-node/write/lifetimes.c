@@ -105,12 +105,18 @@ bool volume_is_immutable(struct volume *v, const NsInode *n)
 	       freshness_is_immutable(&volume_spec(v)->freshness, n->object->path, strlen(n->object->path));
 }
 
-/* Changes with the object, with `larder sync`, and once per lifetime. */
+/* The last `larder sync`, or the last write to the file's key whose outcome is unknown. */
+static int64_t expired_ns(const NsReply *found)
+{
+	return MAX(found->totals->expired_ns, found->inode->removed_ns);
+}
+
+/* Changes with the object, with expired_ns(), and once per lifetime. */
 static uint64_t token_of(const struct volume *v, const NsReply *found)
 {
 	int64_t seen_ns = found->inode->object->seen_ns;
 	const uint64_t parts[] = {v->channel->dataset, found->inode->id, (uint64_t)seen_ns,
-				  (uint64_t)found->totals->expired_ns,
+				  (uint64_t)expired_ns(found),
 				  (uint64_t)((found->now_ns - seen_ns) / LIFETIME_IMMUTABLE_NS)};
 
 	return siphash24((const uint8_t[16]){0}, parts, sizeof parts);
@@ -122,7 +128,7 @@ bool volume_trusts_lookup(struct volume *v, const NsReply *found)
 		return false;
 	uint64_t token = token_of(v, found);
 	return found->inode->object->seen_ns >
-		       MAX(found->totals->expired_ns, found->now_ns - LIFETIME_IMMUTABLE_NS) ||
+		       MAX(expired_ns(found), found->now_ns - LIFETIME_IMMUTABLE_NS) ||
 	       confirmed[token % CONFIRMED_SLOTS] == token;
 }
 

@@ -157,10 +157,24 @@ void change_note_removal(struct txn *t, const char *path)
 		listing_note_removal(t, txn_printf(t, "%.*s", (int)(slash - path), path));
 }
 
+/* Nodes do not check an immutable file when its directory's listing expires, so the file itself has to tell them. */
+static void expire_file(struct txn *t, const char *path)
+{
+	bool exact;
+	NsInode *n = inode_nearest(t, path, &exact);
+
+	if (!exact || !S_ISREG(n->mode))
+		return;
+	n->removed_ns = t->now;
+	inode_save_one(t, n);
+}
+
 void change_expire_listing(struct txn *t, const char *path)
 {
 	NsInode *dir = directory_of(t, path);
 
+	if (t->format >= 2)
+		expire_file(t, path);
 	dir->listed_ns = MIN(dir->listed_ns, LISTING_STALE);
 	inode_save(t, dir);
 	const char *name = path;

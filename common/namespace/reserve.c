@@ -163,6 +163,8 @@ static void release(struct txn *t, NsChange *c, bool uncertain)
 		change_save(t, c);
 	else if (uncertain)
 		change_expire_listing(t, c->path);
+	if (uncertain && path_ends_with(c->path, "/")) /* a rename may have moved everything below it */
+		t->totals->expired_ns = t->now;
 }
 
 void reserve_expire(struct txn *t, NsChange *c)
