@@ -388,13 +388,15 @@ static bool adds_object(const NsChange *c)
 	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
 }
 
-/* The store's refusal of a tiny object, or 0. */
+/* 0 if the store takes a tiny object, its refusal, or -EIO if the test had no definite result. */
 static int test_store(struct upload *u, struct err *err)
 {
 	int r = volume_writes_through(u->volume) ? 0 : source_check_writable(&u->writer, random_id(), err);
 
 	u->finish.refuses_all = source_is_refusal(r);
-	return u->finish.refuses_all ? r : 0;
+	return !r || u->finish.refuses_all
+		       ? r
+		       : err_wrap(err, -EIO, "cannot tell whether the store accepts writes");
 }
 
 static int act(struct upload *u)
@@ -439,10 +441,11 @@ static int perform(struct upload *u)
 	if (!r)
 		r = act(u);
 	/* A retry starts with a check, which revoked credentials fail too. */
-	bool leads_to_upload = adds_object(c) || (c->action == NS_ACTION(CHECK) && !c->removed);
-	if (source_is_refusal(r) && leads_to_upload && u->volume->format >= 2)
-		(void)test_store(u, &err);
-	return r;
+	bool may_upload = adds_object(c) || c->action == NS_ACTION(CHECK);
+	if (!source_is_refusal(r) || !may_upload || u->volume->format < 2 || test_store(u, &err) != -EIO)
+		return r;
+	/* The masters take a refusal without refuses_all to mean that the test object was accepted. */
+	return err_wrap(&u->err, -EIO, "%.200s", err.text);
 }
 
 /* Whether every node that should have data of the file is there to say that it has none. */

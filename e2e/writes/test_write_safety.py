@@ -108,6 +108,20 @@ def test_new_files_are_accepted_soon_after_the_store_stops_denying_everything(in
     flush(instance)
 
 
+@pytest.mark.slow
+def test_a_test_object_without_a_result_does_not_end_the_refusal(instance, origin):
+    root = instance.start(writable(origin, source=GIVE_UP_SOON)).mount
+    origin.fault(match="PUT bucket/.larder-upload-check", times=1, **DENIED)
+    origin.fault(match="PUT bucket/.larder-upload-check", status=503, code="SlowDown")
+    origin.fault(match="PUT bucket/first", **DENIED)
+    (root / "first").write_bytes(b"acknowledged")
+    wait_for("the second test", lambda: "cannot tell whether" in json.dumps(pending(instance)))
+    assert error_of((root / "later").write_bytes, b"x") == "EACCES"
+    origin.heal()
+    flush(instance)
+    (root / "later").write_bytes(b"x")
+
+
 def test_a_refused_write_through_changes_nothing(instance, origin):
     before = {"a": b"a", "b": b"b", "d/shard": b"shard", "d/_SUCCESS": b""}
     for name, data in before.items():
