@@ -77,6 +77,41 @@ def test_a_marker_is_deleted_exactly_when_a_client_deletes_it(store, instance, m
     assert keys_of(store) == keys_of(ours) == expected
 
 
+@pytest.mark.parametrize("mode", MODES)
+def test_a_marker_is_deleted_after_the_keys_below_it(store, instance, mode):
+    put(store, "d/", "d/f", "a/", "a/b/", "a/b/f", "file")
+    ours = start_writable(instance, store, mode, freshness={})
+    for prefix in ("", "d/", "a/", "a/b/"):
+        listing(ours, Prefix=prefix, Delimiter="/")
+    delete(ours, "d/f", "d/", "a/b/f", "a/b/", "a/")
+    assert mode == "WriteBack" or keys_of(store) == ["file"]
+    delete(ours, "file/", "never/there/", "never//", "never/.larder-upload-1/", f"never/{'x' * 300}/")
+    flush(instance)
+    assert keys_of(store) == keys_of(ours) == ["file"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_cached_headers_belong_to_the_write_whose_bytes_are_served(store, instance, mode):
+    def shown(key):
+        flush(instance)
+        response = ours.get_object(Bucket=BUCKET, Key=key)
+        assert ours.head_object(Bucket=BUCKET, Key=key)["Metadata"] == response["Metadata"]
+        return response["Body"].read(), response["Metadata"].get("v"), response.get("ContentEncoding")
+
+    ours = start_writable(instance, store, mode, freshness={"listings": "1m"})
+    for key, body in (("k", b"1"), ("empty", b"")):
+        for version in ("first", "second"):
+            put(ours, key, Body=body, Metadata={"v": version})
+            assert shown(key) == (body, version, None)
+        ours.copy_object(Bucket=BUCKET, Key=key, CopySource=f"{BUCKET}/{key}", MetadataDirective="REPLACE", Metadata={"v": "copy"})
+        assert shown(key) == (body, "copy", None)
+    put(ours, "replaced", Metadata={"v": "ours"})
+    flush(instance)
+    assert (instance.mount / "replaced").read_bytes() == b"1"  # caches the bytes, but not the headers
+    put(store, "replaced", Body=b"theirs", Metadata={"v": "theirs"}, ContentEncoding="gzip")
+    assert shown("replaced") in [(b"1", "ours", None), (b"theirs", "theirs", "gzip")]
+
+
 def test_deleting_a_marker_does_not_wait_for_an_open_file_below_it(store, instance):
     put(store, "d/", "d/x")
     ours = start_writable(instance, store)
@@ -161,6 +196,15 @@ def test_large_objects_have_the_same_etag_in_the_store(store, instance, mode):
     assert {key: etag for key, _, etag in listing(store)[0]} == etags and listing(ours) == listing(store)
     assert get(store, "parts", BUCKET) == get(store, "whole", BUCKET) == data
     assert get(ours, "parts", BUCKET, PartNumber=2) == data[6 * MIB:12 * MIB]
+
+
+def test_a_part_of_over_256_mib_is_split(store, instance):
+    ours = start_writable(instance, store)
+    upload = {"Bucket": BUCKET, "Key": "k", "UploadId": ours.create_multipart_upload(Bucket=BUCKET, Key="k")["UploadId"]}
+    part = {"PartNumber": 1, "ETag": ours.upload_part(**upload, PartNumber=1, Body=bytes(257 * MIB))["ETag"]}
+    ours.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    (_, size, etag), = listing(store)[0]
+    assert size == 257 * MIB and etag.endswith('-17"')
 
 
 def test_parts_of_an_upload_that_bypassed_larder_are_not_implemented(store, instance, folder):

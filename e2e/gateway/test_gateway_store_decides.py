@@ -11,7 +11,7 @@ import real_stores
 from harness import ROOT, build_dir, random_bytes, s3_dataset, wait_for
 from test_gateway import KEY_FILE, KEYS, client, error_of, get, serve
 from test_gateway_writes import begin, keys_of, part, put
-from writable import MIB, files_of, flush, writable
+from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
 
 MODES = ["WriteThrough", "WriteBack"]
 
@@ -108,6 +108,32 @@ def test_tables_keep_every_commit_of_a_gateway_writer_and_a_direct_one(folder, i
         flush(instance)
         assert len(acknowledged) == 25 and sorted(table(endpoint)) == sorted(acknowledged)
         assert not [key for key in keys_of(store) if ".conflict-" in key]
+
+
+@pytest.mark.parametrize(("mode", "refusal"), [("WriteThrough", {"status": 413}), ("WriteBack", {"status": 413}),
+                                               pytest.param("WriteBack", {"close": True}, marks=pytest.mark.slow)])
+def test_a_put_that_is_too_large_for_one_request_is_sent_in_parts(origin, instance, mode, refusal):
+    s3, data = serve(instance, writable(origin, mode, source=GIVE_UP_SOON)), random_bytes(17 * MIB, 1)
+    origin.fault(match="partNumber=", delay_ms=1)  # the first rule that matches applies
+    origin.fault(match="PUT bucket/large", **refusal)
+    put(s3, "large", data)
+    wait_for("the upload", (origin.root / "bucket/large").exists, 60)
+    flush(instance)
+    assert files_of(origin.root / "bucket") == {"large": data}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_listed", [False, True])
+def test_an_immutable_file_is_checked_after_a_delete_with_an_unknown_outcome(origin, instance, is_listed):
+    key = "t/part-0123456789ab.parquet"
+    origin.put(key, b"old")
+    s3 = serve(instance, writable(origin, "WriteThrough", source=GIVE_UP_SOON, extra="  freshness: {preset: Tables}\n"))
+    assert not is_listed or s3.list_objects_v2(Bucket="data", Prefix="t/", Delimiter="/")["KeyCount"] == 1
+    assert get(s3, key) == b"old"
+    origin.fault(match="DELETE bucket/t/", lose_reply=True)
+    error_of(s3.delete_object, Bucket="data", Key=key)
+    origin.heal()
+    assert not files_of(origin.root / "bucket") and error_of(get, s3=s3, key=key) == "NoSuchKey"
 
 
 def test_what_the_store_finds_invalid_is_the_clients_mistake(origin, instance):
