@@ -33,6 +33,7 @@ NsInode *inode_nearest(struct txn *t, const char *path,
 /* Fails the transaction unless an entry can have the name @name. */
 void inode_check_name(struct txn *t, const char *name);
 
+/* NULL if there is none. */
 NsInode *entry_find(struct txn *t, uint64_t dir, const char *name);
 uint64_t entry_id(struct txn *t, uint64_t dir, const char *name);    /* 0 if there is none */
 void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n); /* saves both */

@@ -322,7 +322,7 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 	}
 	if (rc)
 		return rc;
-	/* If the store ignores conditions, only an upload in parts can check for another writer's object after it has sent the body. */
+	/* If the store ignores conditions, only parts allow a check for another writer's object after the body was sent. */
 	if (reuse && reuse->part_bytes == SOURCE_ONE_REQUEST && job.condition.kind != SOURCE_IF_ANY &&
 	    atomic_load(&w->source->conditions) != CONDITIONS_ENFORCED)
 		reuse->part_bytes = 0;
