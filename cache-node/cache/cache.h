@@ -168,6 +168,8 @@ void cache_use(struct cache_object *o, uint32_t dataset);
 void cache_passed_through(struct cache_object *o);
 /* The same where it is known which bytes are read. */
 void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes);
+/* While @enabled, what is fetched of @o from its source counts as loaded, and so does not lower the hit ratio. */
+void cache_count_as_load(struct cache_object *o, bool enabled);
 /* Whether other datasets than @dataset are charged for it, or will be when it has come. */
 bool cache_is_others(struct cache_object *o, uint32_t dataset);
 

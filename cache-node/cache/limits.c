@@ -62,6 +62,11 @@ void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t b
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, bytes);
 }
 
+void cache_count_as_load(struct cache_object *o, bool enabled)
+{
+	atomic_store(&o->counts_as_load, enabled);
+}
+
 void cache_passed_through(struct cache_object *o)
 {
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].passthrough_bytes, o->size);

@@ -35,7 +35,9 @@ def test_it_evicts_nothing_from_a_full_cache(origin, instance):
     instance.cli("load", "data:/kept", check=0)
     said = instance.cli("bench", "data:/other", "--bytes", "24Mi", "--seconds", "60", check=0).stdout
     assert "without caching" in said and "caching them could evict others" in said
-    assert instance.json("status")["datasets"][0]["content_bytes"] == 24 * MIB
+    status = instance.json("status")["datasets"][0]
+    assert status["content_bytes"] == 24 * MIB
+    assert status["load_bytes"] == status["source_bytes"] == 48 * MIB, "the benchmark's reads would count as misses"
     origin.reset()
     assert (instance.mount / "kept").read_bytes() == random_bytes(24 * MIB, 1)
     assert origin.stats()["bytes"] == 0

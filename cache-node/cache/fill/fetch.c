@@ -167,7 +167,7 @@ static void op_advance(struct op *op, size_t len, const uint32_t *checksum)
 	if (!op->route.remote) {
 		(void)atomic_fetch_add(&o->cache->counters.fetched_bytes, len);
 		(void)atomic_fetch_add(&o->cache->datasets[o->dataset].source_bytes, len);
-		if (op->of_job)
+		if (op->of_job || atomic_load(&o->counts_as_load))
 			(void)atomic_fetch_add(&o->cache->datasets[o->dataset].load_bytes, len);
 	}
 	(void)pthread_mutex_lock(&o->lock);
