@@ -173,6 +173,11 @@ static void peek(SSL *ssl, struct buffer *b)
 	b->peeking = false;
 }
 
+void http_tls_buffer_stop_batching(void *connection)
+{
+	set_batching(BIO_get_data(SSL_get_rbio(connection)), false);
+}
+
 void *http_tls_buffer_next(void *connection)
 {
 	struct buffer *b = BIO_get_data(SSL_get_rbio(connection));

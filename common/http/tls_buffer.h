@@ -16,4 +16,7 @@ void *http_tls_buffer_body(CURL *easy, int fd);
  * Returns @connection, or NULL when only the end of the body is left. */
 void *http_tls_buffer_next(void *connection);
 
+/* Has the socket of @connection reported as readable for any bytes again, for the rest of this body. */
+void http_tls_buffer_stop_batching(void *connection);
+
 #endif

@@ -23,6 +23,7 @@ enum { RECEIVE_BYTES = 128 * 1024, SEND_BYTES = 128 * 1024, EXPECT_BYTES = 1 << 
 
 /* OpenSSL's suites, but the cheapest first, as browsers and the Go SDKs order them. */
 #define TLS13_CIPHERS   "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
+#define BATCH_WAIT_NS   (200 * NS_PER_MS) /* a connection that fills no batch in this time would look silent */
 #define IDLE_DEFAULT_NS (20 * NS_PER_S)
 
 /* libcurl does not watch idle connections: it would keep their descriptors and buffers after the server closed them. */
@@ -138,8 +139,8 @@ static size_t on_body(char *p, size_t size, size_t count, void *arg)
 	size_t len = size * count, used = 0;
 
 	CHECK(t->used <= len); /* what was paused comes again from its start */
-	if (!t->body_begun)
-		t->buffered_tls = http_tls_buffer_body(t->easy, t->socket);
+	if (!t->body_begun && (t->buffered_tls = http_tls_buffer_body(t->easy, t->socket)))
+		http_timer_set(t->pool->loop, &t->timer, t->pool->loop->now_ns + BATCH_WAIT_NS);
 	t->body_begun = true;
 	t->activity_ns = t->pool->loop->now_ns;
 	switch (t->ops->body(t, (const uint8_t *)p + t->used, len - t->used, &used)) {
@@ -360,6 +361,7 @@ void http_transfer_start(struct http_pool *pool, struct http_transfer *t)
 	t->permanent = t->paused = t->head_done = t->body_begun = false;
 	t->used = 0;
 	t->socket = -1;
+	t->buffered_tls = NULL;
 	t->words[0] = t->peer[0] = '\0';
 	list_push_back(t->behind ? &pool->waiting_behind : &pool->waiting, &t->node);
 	start_waiting(pool);
@@ -480,6 +482,12 @@ static void timer_fired(struct http_timer *timer)
 	}
 	if (t->paused)
 		t->activity_ns = loop->now_ns;
+	if (t->buffered_tls && loop->now_ns - t->activity_ns < BATCH_WAIT_NS) {
+		http_timer_set(loop, timer, t->activity_ns + BATCH_WAIT_NS);
+		return;
+	}
+	if (t->buffered_tls)
+		http_tls_buffer_stop_batching(t->buffered_tls);
 	if (loop->now_ns - t->activity_ns < patience_ns) {
 		http_timer_set(loop, timer, t->activity_ns + patience_ns);
 		return;

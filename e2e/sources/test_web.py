@@ -1,5 +1,6 @@
 """The HTTP source against a real nginx: index pages of both kinds, a list, single files, TLS, passwords, redirects."""
 
+import concurrent.futures
 import email.utils
 import errno
 import hashlib
@@ -8,6 +9,7 @@ import socket
 import ssl
 import struct
 import subprocess
+import threading
 import urllib.parse
 
 import pytest
@@ -301,6 +303,35 @@ def test_resets_and_bad_records_within_large_tls_bodies_are_retried(web, instanc
         worker = instance.worker_pid()
         assert sha256(instance.mount / "file") == hashlib.sha256(data).hexdigest()
         assert not faults and instance.worker_pid() == worker
+
+
+def test_the_start_of_a_large_tls_body_is_served_while_the_rest_is_late(web, instance):
+    data, served, requests = random_bytes(1 << 20, 1), threading.Event(), []
+
+    def pause_body(request):
+        if request.headers.get("Range") != f"bytes=0-{len(data) - 1}":
+            return False
+        requests.append(request)
+        request.reply(206, etag=etag(data), content_range=f"bytes 0-{len(data) - 1}/{len(data)}", content_length=len(data))
+        request.wfile.write(data[:16384])
+        wait_for("the first bytes", fetched)
+        request.wfile.write(data[16384:32768])
+        served.wait(30)
+        request.wfile.write(data[32768:])
+        return True
+
+    def fetched():
+        return instance.json("status")["datasets"][0]["source_bytes"]
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(web.folder / "server.pem", web.folder / "server.key")
+    with FakeStore({"file": data}, pause_body, tls=context) as store, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        instance.start(web_dataset(f"{store.url}/bucket/file", extra=REF) + ca_secret(web))
+        loading = pool.submit(instance.cli, "load", "data", check=0)
+        wait_for("less than a batch", lambda: fetched() == 32768)
+        served.set()
+        loading.result()
+        assert (instance.mount / "file").read_bytes() == data and len(requests) == 1
 
 
 def test_tls_by_a_ca_nobody_trusts_is_told_at_once(web, instance):
