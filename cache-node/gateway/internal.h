@@ -124,7 +124,7 @@ bool keepalive_end_job(struct exchange *x);
 bool keepalive_end_connection(struct exchange *x);
 void keepalive_release(struct exchange *x);
 
-/* statistics.c: from the first call to the second, a read is blocked in a job. One that stays so is reported as a problem. */
+/* statistics.c: from the first call to the second, a read is blocked. One that stays so is reported as a problem. */
 struct blocked_read {
 	struct list link;
 	int64_t began_ns;

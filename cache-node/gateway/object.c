@@ -32,6 +32,7 @@ struct download {
 	struct cache_read read; /* its range is what exchange.buffer holds */
 	pthread_mutex_t lock;   /* guards the fields below */
 	bool reading, suspended;
+	struct blocked_read blocked; /* while it is suspended */
 	int error;
 };
 
@@ -51,8 +52,10 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 	d->reading = false;
 	bool suspended = d->suspended;
 	(void)pthread_mutex_unlock(&d->lock);
-	if (suspended)
-		MHD_resume_connection(x->connection);
+	if (!suspended)
+		return;
+	statistics_end_read(&d->blocked);
+	MHD_resume_connection(x->connection);
 }
 
 static enum s3_code read_blocking(struct exchange *x)
@@ -88,8 +91,10 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 	cache_read_start(d->object.file.object, &d->read);
 	LOCK_GUARD(&d->lock);
 	d->suspended = d->reading;
-	if (d->suspended)
+	if (d->suspended) {
+		statistics_begin_read(&d->blocked);
 		MHD_suspend_connection(x->connection);
+	}
 	return !d->suspended;
 }
 

@@ -240,12 +240,13 @@ def test_an_outage_is_a_problem_while_requests_wait_and_their_errors_name_it(sto
     assert all("503" in request.result() for request in failing), [request.result() for request in failing]
 
 
-def test_a_silent_store_is_a_problem_before_requests_time_out(store, instance):
+@pytest.mark.parametrize("spec", [ON_DEMAND, {}], ids=["lookup", "body"])
+def test_a_silent_store_is_a_problem_before_requests_time_out(store, instance, spec):
     def holds(_):
         return not answers.wait(60)
 
     put(store, "k")
-    ours, answers = start(instance, dataset(store, "data", **ON_DEMAND)), threading.Event()
+    ours, answers = start(instance, dataset(store, "data", **spec)), threading.Event()
     store.relay.throttles = holds
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         reading = pool.submit(get, ours, "k", BUCKET)
