@@ -56,6 +56,15 @@ static void on_list_retry(void *ctx, uint32_t source, const struct err *err)
 	note_retry(d, &d->health.list_retry, source, err);
 }
 
+/* Ends both series of retries. */
+static void on_recovered(void *ctx)
+{
+	struct dataset_health *h = &((struct node_dataset *)ctx)->health;
+
+	if (h->read_retry.since_ns || h->list_retry.since_ns)
+		h->read_retry.since_ns = h->list_retry.since_ns = 0;
+}
+
 /* Returns the newest version. Only a source's own threads report -ESTALE, and they hold no lock then. */
 static uint64_t request_resync(struct node_dataset *d)
 {
@@ -75,8 +84,8 @@ static void on_read_ended(void *ctx, uint32_t source, const char *key, int statu
 	struct dataset_health *h = &d->health;
 	char message[DATASET_ERROR_TEXT];
 
-	if (!status && (h->read_retry.since_ns || h->list_retry.since_ns))
-		h->read_retry.since_ns = h->list_retry.since_ns = 0;
+	if (!status)
+		on_recovered(d);
 	if (status == -ECANCELED || (!status && !atomic_load(&h->has_errors)))
 		return;
 	uint64_t version = status == -ESTALE ? request_resync(d) : 0;
@@ -110,6 +119,7 @@ struct source_observer dataset_health_observer(struct node_dataset *d, size_t so
 {
 	return (struct source_observer){.read_ended = on_read_ended,
 					.retrying = for_listing ? on_list_retry : on_read_retry,
+					.recovered = on_recovered,
 					.ctx = d,
 					.tag = (uint32_t)source};
 }

@@ -61,7 +61,7 @@ struct last_retry {
 	struct err err;
 	uint32_t source;
 	int64_t at_ns;            /* CLOCK_MONOTONIC; 0: none yet */
-	_Atomic int64_t since_ns; /* the first retry of the series; 0: a read has succeeded since */
+	_Atomic int64_t since_ns; /* the first retry of the series; 0: a request has succeeded since */
 };
 
 /* What the sources report (health.c). */

@@ -4,10 +4,11 @@
 
 #define RATE_BYTES_MIN (UINT64_C(256) << 10) /* what is shorter came in one burst and tells no rate */
 #define LARGE_BYTES    (UINT64_C(1) << 20)
+#define HOLD_NS        (60 * NS_PER_S)
 
 /* Multiples of the time that a read would take alone. At 2, half as many concurrent reads would just keep the rate. */
 enum { QUEUED_FACTOR = 4, UNQUEUED_FACTOR = 2 };
-enum { QUEUED_IN_A_ROW = 16, DOUBLINGS_MAX = 2 };
+enum { QUEUED_IN_A_ROW = 16, JUDGED_READS = 8, DOUBLINGS_MAX = 2 };
 
 static void turn(struct pace *p, int64_t now_ns)
 {
@@ -17,7 +18,10 @@ static void turn(struct pace *p, int64_t now_ns)
 	bool next = age < 2 * PACE_WINDOW_NS;
 	p->rate[1] = next ? p->rate[0] : 0;
 	p->first_ns[1] = next ? p->first_ns[0] : 0;
-	p->doublings = next ? p->doublings : 0;
+	if (!next) {
+		p->doublings = 0;
+		p->queued = p->before = (struct pace_series){0};
+	}
 	p->rate[0] = 0;
 	p->first_ns[0] = 0;
 	p->began_ns = now_ns;
@@ -30,19 +34,41 @@ static int64_t shortest_first(const struct pace *p)
 	return MAX(p->first_ns[0], p->first_ns[1]);
 }
 
+/* The same bytes are in flight after a doubling. So in a queue reads take as long as before, and on slow connections they take
+ * longer: then it is undone. */
+static void judge_doubling(struct pace *p, int64_t now_ns)
+{
+	if (p->queued.ns / JUDGED_READS > p->before.ns / QUEUED_IN_A_ROW / 4 * 5) {
+		p->doublings -= p->doublings > 0;
+		p->hold_until_ns = now_ns + HOLD_NS;
+	}
+	p->queued = p->before = (struct pace_series){0};
+}
+
 /* Growing takes many reads and shrinking takes one, because too few requests cost more than too many. */
-static void note_queueing(struct pace *p, uint64_t bytes, int64_t whole_ns)
+static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t whole_ns)
 {
 	uint64_t rate = MAX(MAX(p->rate[0], p->rate[1]), UINT64_C(1));
 	double factor =
 		(double)whole_ns / ((double)shortest_first(p) + (double)bytes * NS_PER_S / (double)rate);
+	bool judges = p->before.count > 0;
 
-	p->queued = factor >= QUEUED_FACTOR ? p->queued + 1 : 0;
-	if (p->queued == QUEUED_IN_A_ROW) {
-		p->queued = 0;
-		p->doublings += p->doublings < DOUBLINGS_MAX;
-	} else if (factor < UNQUEUED_FACTOR) {
-		p->doublings -= p->doublings > 0;
+	if (factor < (judges ? UNQUEUED_FACTOR : QUEUED_FACTOR)) {
+		p->doublings -= factor < UNQUEUED_FACTOR && p->doublings > 0;
+		p->queued = p->before = (struct pace_series){0};
+		return;
+	}
+	if (judges ? bytes <= p->before.bytes / QUEUED_IN_A_ROW
+		   : p->doublings == DOUBLINGS_MAX || now_ns < p->hold_until_ns)
+		return;
+	p->queued =
+		(struct pace_series){p->queued.count + 1, p->queued.bytes + bytes, p->queued.ns + whole_ns};
+	if (judges && p->queued.count == JUDGED_READS) {
+		judge_doubling(p, now_ns);
+	} else if (p->queued.count == QUEUED_IN_A_ROW) {
+		p->doublings++;
+		p->before = p->queued;
+		p->queued = (struct pace_series){0};
 	}
 }
 
@@ -59,7 +85,7 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
 	uint64_t rate = (uint64_t)((double)bytes * NS_PER_S / (double)took_ns);
 	p->rate[0] = MAX(p->rate[0], rate);
 	if (bytes >= LARGE_BYTES)
-		note_queueing(p, bytes, whole_ns);
+		note_queueing(p, now_ns, bytes, whole_ns);
 }
 
 uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most)
@@ -71,7 +97,7 @@ uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most)
 	uint64_t bytes = least;
 	while (bytes < most && (double)bytes * 1.5 < worth) /* the power of two that is nearest */
 		bytes *= 2;
-	return MIN(bytes << p->doublings, most);
+	return bytes;
 }
 
 unsigned pace_doublings(const struct pace *p)

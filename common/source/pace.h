@@ -20,13 +20,21 @@
 
 #define PACE_UNKNOWN_BYTES (UINT64_C(4) << 20)
 
+struct pace_series {
+	unsigned count;
+	uint64_t bytes; /* the sum */
+	int64_t ns;     /* the sum */
+};
+
 struct pace {
 	int64_t began_ns; /* of the window */
 	/* [0]: this window, [1]: the one before it. Bytes a second, 0: none; nanoseconds. */
 	uint64_t rate[2];
 	int64_t first_ns[2];
-	unsigned queued;    /* large reads in a row that spent most of their time queueing */
-	unsigned doublings; /* see pace_doublings() */
+	struct pace_series queued; /* large reads in a row that spent most of their time queueing */
+	struct pace_series before; /* those that caused the last doubling, until its effect is known */
+	int64_t hold_until_ns;     /* no doubling before, because the last one lowered the rate */
+	unsigned doublings;        /* see pace_doublings() */
 };
 
 /* A read of @bytes (at least 1) ended well at @now_ns, @whole_ns after it was asked for; its first byte came after @first_ns. */
@@ -37,7 +45,7 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
 MUST_CHECK uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most);
 
 /* How often the size of requests is doubled, 0 to 2, because more of them run than the store, the link or this node can serve.
- * Fewer and larger ones then deliver as much, and cost less. pace_bytes() includes it. */
+ * Fewer and larger ones then deliver as much, and cost less. */
 MUST_CHECK unsigned pace_doublings(const struct pace *p);
 
 /* Whether no first byte of the last seconds came sooner than PACE_LEAST_NS; false while nothing is known. */

@@ -93,11 +93,11 @@ static void a_store_is_far_while_every_first_byte_takes_long(void **state)
 	assert_false(pace_is_far(&p));
 }
 
-/* @count reads of 2 MiB that take @whole_ms, from a store that would serve one alone in 43 ms. */
+/* @count reads that take @whole_ms each. They have 2 MiB, doubled as @p says. */
 static void took_each(struct pace *p, int count, int64_t whole_ms)
 {
 	for (int i = 0; i < count; i++)
-		pace_took(p, NS_PER_S, 2 * MB, 20 * NS_PER_MS, whole_ms * NS_PER_MS);
+		pace_took(p, NS_PER_S, 2 * MB << pace_doublings(p), 20 * NS_PER_MS, whole_ms * NS_PER_MS);
 }
 
 static void requests_grow_while_they_queue(void **state)
@@ -108,18 +108,28 @@ static void requests_grow_while_they_queue(void **state)
 	took_each(&p, 15, 400);
 	took_each(&p, 1, 150);
 	took_each(&p, 15, 400);
-	assert_int_equal(bytes_of(&p), 2 * MB);
+	assert_int_equal(pace_doublings(&p), 0);
 	took_each(&p, 1, 400);
-	assert_int_equal(bytes_of(&p), 4 * MB);
+	assert_int_equal(pace_doublings(&p), 1);
 	took_each(&p, 100, 400);
-	assert_int_equal(bytes_of(&p), 8 * MB);
 	assert_int_equal(pace_doublings(&p), 2);
-	assert_int_equal(pace_bytes(&p, LEAST, 4 * MB), 4 * MB);
 
-	took_each(&p, 1, 60);
-	assert_int_equal(bytes_of(&p), 4 * MB);
+	took_each(&p, 1, 120);
+	assert_int_equal(pace_doublings(&p), 1);
 	took(&p, 9 * PACE_WINDOW_NS, 4096, 90e6, 20 * NS_PER_MS);
 	assert_int_equal(pace_doublings(&p), 0);
+}
+
+static void slow_connections_after_a_fast_read_are_no_queue(void **state)
+{
+	struct pace p = {0};
+	int doubled = 0;
+	took_each(&p, 1, 30);
+	for (int i = 0; i < 1000; i++) {
+		doubled += pace_doublings(&p) > 0;
+		took_each(&p, 1, 60 + (200 << pace_doublings(&p)));
+	}
+	assert_int_equal(doubled, 8);
 }
 
 int main(void)
@@ -129,6 +139,7 @@ int main(void)
 		cmocka_unit_test(a_request_is_worth_the_time_to_its_first_byte),
 		cmocka_unit_test(reads_that_shared_a_line_or_waited_do_not_bend_it),
 		cmocka_unit_test(requests_grow_while_they_queue),
+		cmocka_unit_test(slow_connections_after_a_fast_read_are_no_queue),
 		cmocka_unit_test(what_is_long_ago_is_forgotten),
 		cmocka_unit_test(small_reads_tell_the_first_byte_but_no_rate),
 		cmocka_unit_test(a_store_is_far_while_every_first_byte_takes_long),

@@ -313,9 +313,14 @@ void source_took(struct source *s, uint64_t bytes, int64_t first_ns, int64_t who
 	pthread_mutex_unlock(&s->lock);
 }
 
-uint64_t source_request_bytes(const struct source *s)
+uint64_t source_round_trip_bytes(const struct source *s)
 {
 	return s->costly_requests ? SOURCE_REQUEST_MAX : atomic_load(&s->request_bytes);
+}
+
+uint64_t source_request_bytes(const struct source *s)
+{
+	return MIN(source_round_trip_bytes(s) << atomic_load(&s->doublings), SOURCE_REQUEST_MAX);
 }
 
 uint32_t source_reads_beside(const struct source *s)

@@ -118,11 +118,12 @@ struct source_credential {
 	const char *store[STORE_KEY_COUNT];
 };
 
-/* Lets the owner of a source follow its health. Callbacks come from any thread and must not call the source; either may be NULL. */
+/* Lets the owner of a source follow its health. Callbacks come from any thread and must not call the source; each may be NULL. */
 struct source_observer {
 	void (*read_ended)(void *ctx, uint32_t tag, const char *key, int status, const struct err *err);
 	void (*retrying)(void *ctx, uint32_t tag,
 			 const struct err *err); /* a request failed and will be repeated */
+	void (*recovered)(void *ctx);            /* the store has answered such a repeated request */
 	void *ctx;                               /* must outlive the source */
 	uint32_t tag;
 };
@@ -341,6 +342,9 @@ void source_took(struct source *s, uint64_t bytes, int64_t first_ns, int64_t who
 /* How many bytes one read should ask for where more are wanted, as far as the reads so far tell: a power of two between
  * SOURCE_REQUEST_MIN and SOURCE_REQUEST_MAX. Any thread. */
 MUST_CHECK uint64_t source_request_bytes(const struct source *s);
+
+/* The same without the growth while requests queue: what arrives in the time of a first byte. */
+MUST_CHECK uint64_t source_round_trip_bytes(const struct source *s);
 
 /* How many reads of one object should fit into the memory that reads ahead, 2 to 16 (more with many threads),
  * as far as the reads so far tell: where they

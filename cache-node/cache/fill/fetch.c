@@ -619,6 +619,7 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 		most = UINT64_C(1) << (63 - __builtin_clzll(most));
 	}
 	plan_span_bytes(o->plan, worth, most);
+	plan_limit_jumps(o->plan, source_round_trip_bytes(o->source));
 	plan_window_limit(o->plan, scheduler_ahead_bytes(o->cache->scheduler));
 	hurry_wanted(o);
 	list_for_each (l, &o->waits) {

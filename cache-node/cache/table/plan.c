@@ -123,6 +123,11 @@ void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most)
 	p->span_bytes = MIN(worth, most);
 }
 
+void plan_limit_jumps(struct plan *p, uint64_t worth)
+{
+	p->worth_bytes = MIN(p->worth_bytes, worth);
+}
+
 void plan_window_limit(struct plan *p, uint64_t bytes)
 {
 	p->window_limit = bytes;

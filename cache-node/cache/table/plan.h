@@ -52,6 +52,9 @@ DEFINE_CLEANUP(struct plan *, plan_free)
  * PLAN_SPAN_MAX. */
 void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most);
 
+/* Widens jumps as if a fetch were worth only @worth bytes, until the next plan_span_bytes(). */
+void plan_limit_jumps(struct plan *p, uint64_t worth);
+
 /* Windows and loads grow beyond their base sizes only up to @bytes; at first they do not. */
 void plan_window_limit(struct plan *p, uint64_t bytes);
 

@@ -386,6 +386,8 @@ static int on_head(struct http_transfer *t)
 	struct source *s = &f->source->base;
 
 	f->head.status = t->status;
+	if (f->retry.failures && s->observer.recovered && (web_fetch_succeeded(f) || t->status == 404))
+		s->observer.recovered(s->observer.ctx);
 	if (f->method) /* its duration says nothing about the latency of reads */
 		return 0;
 	int64_t took_ns = clock_mono_ns() - f->sent_ns;
