@@ -110,7 +110,11 @@ static void run_pass(struct benchmark *b, enum pass pass)
 		bytes += length;
 	}
 	if (!m.step.files) {
-		meter_skip(&m, "this node has none of these files, and caching them could evict others");
+		meter_skip(
+			&m,
+			b->samples->is_filled
+				? "the cold read has cached nothing"
+				: "this node has none of these files in full, and caching them could evict others");
 		return;
 	}
 	m.step.parallel = (uint32_t)MIN(

@@ -28,7 +28,7 @@ static int interface_address(const char *name, struct sockaddr_storage *ret, str
 		return err_set(err, -errno, "cannot list the network interfaces: %s", err_text(-errno));
 	for (const struct ifaddrs *i = all; i && ret->ss_family != AF_INET; i = i->ifa_next) {
 		const struct sockaddr_in6 *v6 = (const void *)i->ifa_addr;
-		if (!i->ifa_addr || strcmp(i->ifa_name, name) != 0)
+		if (!i->ifa_addr || strcmp(i->ifa_name, name) != 0 || i->ifa_flags & IFF_LOOPBACK)
 			continue;
 		if (i->ifa_addr->sa_family == AF_INET)
 			memcpy(ret, i->ifa_addr, sizeof(struct sockaddr_in));
@@ -37,9 +37,11 @@ static int interface_address(const char *name, struct sockaddr_storage *ret, str
 			memcpy(ret, v6, sizeof *v6);
 	}
 	freeifaddrs(all);
-	return ret->ss_family ? 0
-			      : err_set(err, -ENODEV,
-					"--peer-interfaces: %s does not exist or has no IP address", name);
+	return ret->ss_family
+		       ? 0
+		       : err_set(err, -ENODEV,
+				 "--peer-interfaces: %s does not exist or has no IP address that others can reach",
+				 name);
 }
 
 /* Listens on the interface at the port of --peers, and tells later clients of it. */
@@ -82,8 +84,13 @@ static void on_retry(struct loop_timer *timer)
 	struct loop *loop = l->peers->loops[0].loop;
 	struct err err = {0};
 
-	if ((l->interface[0] ? listen_on_interface(l, &err)
-			     : listener_open(&l->listener, l->peers->config.address, &err)) == 0)
+	int r = l->interface[0] ? listen_on_interface(l, &err)
+				: listener_open(&l->listener, l->peers->config.address, &err);
+	if (!r || l->attempts >= LISTEN_ATTEMPTS_QUIET) {
+		LOCK_GUARD(&l->peers->lock);
+		l->error = r ? err : (struct err){0};
+	}
+	if (!r)
 		return;
 	if (++l->attempts == LISTEN_ATTEMPTS_QUIET)
 		log_write(LOG_ERROR, "cannot listen for peers; retrying", LOG_STR("error", err.text), NULL);

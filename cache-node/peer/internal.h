@@ -29,6 +29,7 @@ struct peer_listener {
 	char interface[IF_NAMESIZE]; /* "": it is at the address of --peers */
 	struct loop_timer retry;
 	unsigned attempts;
+	struct err error; /* why it is not open, once that was logged; guarded by peers.lock */
 };
 
 struct peer_dataset {

@@ -108,4 +108,6 @@ void peers_describe(struct peers *p, bool with_links, Larder__V1__NodeStatus *n)
 	LOCK_GUARD(&p->lock);
 	set_text(&n->rdma, p->devices.description);
 	set_text(&n->rdma_error, p->rdma_error.text);
+	for (size_t i = 0; i < p->listener_count; i++)
+		set_text(&n->listen_error, p->listeners[i].error.text);
 }

@@ -126,7 +126,7 @@ static size_t explain_cold(const Larder__V1__BenchStep *cold, const Larder__V1__
 			f, topic, "store",
 			"the store or the network to it is the limit, at %s/s. Load data ahead with spec.preload, or add "
 			"nodes, which fetch in parallel. Check the source's s3.connections and s3.bandwidth.",
-			size_text(rate_of(store)).text);
+			size_text(MAX(rate_of(store), rate)).text);
 	if (cold->bytes / MAX(cold->files, 1u) >= SMALL_BYTES &&
 	    needed > NEAR * (double)cold->read_ahead_bytes)
 		return say(
@@ -156,7 +156,7 @@ static size_t explain_warm(struct group reads, struct group peers, struct bench_
 		return say(
 			f, topic, is_cpu_bound(peers.fastest) ? "cpu" : "network",
 			"data on other nodes comes at up to %s/s, slower than from "
-			"local disks. On a trusted network, set --peer-plaintext (peerCache.plaintext) or use RDMA. "
+			"local disks. If the status shows no RDMA, set --rdma or, on a trusted network, --peer-plaintext. "
 			"If the dataset fits on each node, set cache.placement: Replicate.",
 			size_text(rate_of(peers.fastest)).text);
 	if (!reads.fastest)
@@ -188,7 +188,7 @@ size_t bench_findings(Larder__V1__BenchStep *const *steps, size_t count,
 		     peers = group_of(steps, count, KIND(PEER));
 	size_t n = 0;
 
-	if (store && cold)
+	if (store && cold && store->bytes >= SMALL_BYTES / 2)
 		n += explain_cold(cold, store, writes, peers, &ret[n]);
 	n += explain_warm(reads, peers, &ret[n]);
 	n += explain_outlier(reads, "disk", "disk",

@@ -291,6 +291,8 @@ static void print_node(const Larder__V1__NodeStatus *n)
 		(void)printf("%s%s", i ? ", " : "; without ", n->without[i]);
 	(void)fputc('\n', stdout);
 	print_rdma(n);
+	if (n->listen_error[0])
+		term_line(stdout, "  warning: cannot listen for peers: %s", n->listen_error);
 	bytes_format(n->orphaned_bytes, orphaned);
 	if (n->orphaned_bytes)
 		(void)printf(

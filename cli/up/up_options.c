@@ -472,6 +472,14 @@ static int complete_cluster(struct up_options *o, struct err *err)
 	return 0;
 }
 
+static bool has_cache_option(const struct up_options *o, int id)
+{
+	for (size_t i = 0; i < o->cache_count; i++)
+		if (strcmp(o->cache[i].name, cache_option_name(id)) == 0)
+			return true;
+	return false;
+}
+
 static int complete(struct up_options *o, struct err *err)
 {
 	if (o->help)
@@ -494,8 +502,11 @@ static int complete(struct up_options *o, struct err *err)
 			err, -EINVAL,
 			"--profile, --region, --endpoint-url and --no-sign-request need a URL; with -f, "
 			"set them in the Dataset");
-	for (size_t i = 0; i < o->cache_count; i++)
-		o->url.serves_s3 |= strcmp(o->cache[i].name, cache_option_name(OPTION_S3)) == 0;
+	o->url.serves_s3 |= has_cache_option(o, OPTION_S3);
+	if ((has_cache_option(o, OPTION_RDMA) || has_cache_option(o, OPTION_PEER_INTERFACES)) && !o->peers &&
+	    !o->join && !o->nodes && !o->masters)
+		return err_set(err, -EINVAL,
+			       "--rdma and --peer-interfaces need other nodes: pass --join or --nodes");
 	if (!o->mount[0] && (!o->url.serves_s3 || o->nodes || o->masters))
 		return err_set(err, -EINVAL, "up needs a directory to mount on: --mount DIR");
 	if (!o->state[0])

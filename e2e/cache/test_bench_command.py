@@ -53,7 +53,7 @@ def test_a_store_that_hangs_ends_its_steps_in_time_and_an_interrupt_frees_the_no
             assert "another benchmark is running" in instance.cli("bench", check=1).stderr
             first.send_signal(signal.SIGINT)
         wait_for("the node to notice", lambda: instance.cli("bench", "--bytes", "1Mi").returncode == 0)
-        assert "no bytes arrived in time" in instance.cli("bench", "data", "--bytes", "4Mi", "--seconds", "1").stdout
+        assert "no bytes arrived in time" in instance.cli("bench", "data", "--bytes", "4Mi", "--seconds", "1", check=3).stdout
 
 
 def test_it_measures_other_nodes(start):  # noqa: F811

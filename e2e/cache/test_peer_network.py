@@ -77,11 +77,13 @@ def test_without_a_device_nodes_use_tcp_on_all_their_interfaces(start, monkeypat
 
     def ip(node, *words):
         return subprocess.run([*node.inside(), "ip", *words], check=True, capture_output=True, text=True).stdout
+    wait_for("the warning", lambda: "warning: cannot listen for peers: --peer-interfaces: fast does not exist" in owner.cli("status"))
     ip(reader, "link", "add", "fast", "type", "veth", "peer", "name", "fast", "netns", str(owner.supervisor()))
     for number, node in enumerate(c.nodes, 1):
         ip(node, "address", "add", f"198.51.100.{number}/24", "dev", "fast")
         ip(node, "link", "set", "fast", "up")
     wait_for("the listener", lambda: "198.51.100.2:7071" in subprocess.check_output([*owner.inside(), "ss", "-ltn"], text=True))
+    wait_for("the warning to clear", lambda: not node_status(owner)["listen_error"])
     os.kill(reader.worker(), signal.SIGKILL)  # a connection learns the addresses when it opens
     read_all(c, reader)
     wait_for("both addresses", lambda: len(link(reader)["addresses"]) == 2)

@@ -473,6 +473,7 @@ def test_versions_of_a_state_folder_without_masters_are_dropped_with_one_line_an
     (["--chunks", "10.0.0.5:7069"], "--chunks needs --join"),
     (["--chunks", "0.0.0.0:7069"], '--chunks "0.0.0.0:7069" must be a numeric address that other nodes reach'),
     (["--nodes", "2", "--port-base", "9000"], "--port-base is for a single node"),
+    (["--rdma"], "--rdma and --peer-interfaces need other nodes"),
 ])
 def test_a_cluster_that_cannot_be_is_refused_in_words(folder, instance, options, words):
     done = instance.try_up(file_dataset(folder), options)

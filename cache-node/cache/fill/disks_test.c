@@ -94,6 +94,19 @@ static void objects_go_to_the_first_disk_until_it_is_busy(void **state)
 	cache_put(next);
 }
 
+static void objects_that_come_one_by_one_fill_both_disks(void **state)
+{
+	struct rig *rig = *state;
+
+	for (uint64_t i = 0; i < 12; i++) {
+		struct cache_object *o = rig_get(rig, rig_name("file", i), 8 * MB);
+		assert_int_equal(rig_load(o), 0);
+		cache_put(o);
+	}
+	assert_int_equal(rig_tier(rig, 0).objects + rig_tier(rig, 1).objects, 12);
+	assert_in_range(rig_tier(rig, 1).objects, 2, 6);
+}
+
 static void both_disks_are_evicted_while_an_unlink_on_one_hangs(void **state)
 {
 	struct rig *rig = *state;
@@ -169,6 +182,8 @@ int main(void)
 			two_disks_teardown),
 		cmocka_unit_test_setup_teardown(objects_go_to_the_first_disk_until_it_is_busy,
 						two_disks_setup, two_disks_teardown),
+		cmocka_unit_test_setup_teardown(objects_that_come_one_by_one_fill_both_disks, two_disks_setup,
+						two_disks_teardown),
 		cmocka_unit_test_setup_teardown(both_disks_are_evicted_while_an_unlink_on_one_hangs,
 						two_disks_setup, two_disks_teardown),
 		cmocka_unit_test_setup_teardown(a_hit_takes_no_lock_of_the_node, rig_setup, rig_teardown),

@@ -165,14 +165,28 @@ static uint64_t tier_backlog(const struct tier *t)
 	return atomic_load(&t->due) + 8 * atomic_load(&t->unwritten);
 }
 
+/* The bytes on the emptiest tier of @kind that has room for @o. UINT64_MAX if there is none. */
+static uint64_t least_used(const struct cache_object *o, uint8_t kind)
+{
+	const struct storage *s = &o->cache->storage;
+	uint64_t least = UINT64_MAX;
+
+	for (size_t i = 0; i < s->tier_count; i++)
+		if (tier_takes(&s->tiers[i], o, kind, true))
+			least = MIN(least, atomic_load(&s->tiers[i].used));
+	return least;
+}
+
 size_t object_roomy_tier(const struct cache_object *o, uint8_t kind)
 {
 	const struct storage *s = &o->cache->storage;
 	size_t best = s->tier_count;
-	uint64_t least = UINT64_MAX;
+	uint64_t least = UINT64_MAX, emptiest = least_used(o, kind);
 
 	for (size_t i = 0; i < s->tier_count && least >= BUSY_BYTES; i++) {
-		uint64_t backlog = tier_backlog(&s->tiers[i]);
+		/* A tier that holds more than others counts as busy, so that later reads use all disks. */
+		uint64_t used = atomic_load(&s->tiers[i].used);
+		uint64_t backlog = tier_backlog(&s->tiers[i]) + MIN(used - MIN(used, emptiest), BUSY_BYTES);
 		if (backlog < least &&
 		    tier_takes(&s->tiers[i], o, kind ? kind : (uint8_t)s->tiers[i].kind, true)) {
 			best = i;

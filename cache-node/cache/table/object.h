@@ -146,7 +146,7 @@ const uint8_t *object_tier_kinds(const struct cache_object *o);
 size_t object_first_tier(const struct cache_object *o);
 
 /* The number of the tier of @kind (0: any) at which the search for room begins: the first one with room, unless that is busy with
- * other objects, and then the least busy one. The number of tiers if none has room. */
+ * other objects or far fuller than another, and then the least busy one. The number of tiers if none has room. */
 size_t object_roomy_tier(const struct cache_object *o, uint8_t kind);
 /* The number of the tier that its next bytes will probably be written to. Under object.lock. */
 size_t object_likely_tier(const struct cache_object *o);
