@@ -331,6 +331,17 @@ static int make_directory(struct upload *u)
 	return source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
 }
 
+/* Whether the store says that the directory has no marker. In Azure, the blob without the final slash may be one. */
+static bool lacks_marker(struct upload *u)
+{
+	CLEANUP(mem_free) void *description = mem_alloc(sizeof(struct source_description));
+	struct err err = {0};
+
+	return description && source_describe_marker(&u->writer, u->key, description, &err) == -ENOENT &&
+	       (volume_spec(u->volume)->sources->kind != SOURCE_AZURE ||
+		source_describe(&u->writer, u->key, description, &err) == -ENOENT);
+}
+
 static int change_directory(struct upload *u)
 {
 	if (store_key_of(u->change->path, u->key, NULL) != 0) /* a piece of a long name */
@@ -338,6 +349,9 @@ static int change_directory(struct upload *u)
 	if (u->change->action == NS_ACTION(MKDIR))
 		return make_directory(u);
 	int r = source_rmdir(&u->writer, u->key, &u->err);
+	if (source_is_refusal(r) && u->change->removed &&
+	    lacks_marker(u)) /* S3 clients delete markers that never existed */
+		return 0;
 	return r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r; /* what others have put there stays */
 }
 

@@ -69,6 +69,16 @@ def test_a_refused_write_through_fails_alike_each_time_and_leaves_nothing(origin
     assert keys_of(s3) == ["old"] and files_of(origin.root / "bucket") == {"old": b"old"}
 
 
+@pytest.mark.parametrize("mode", MODES)
+def test_deleting_a_marker_that_never_existed_needs_no_right_to_delete(origin, instance, mode):
+    s3 = serve(instance, writable(origin, mode))
+    origin.fault(match="DELETE /bucket/out", status=403, code="AccessDenied")
+    s3.delete_object(Bucket="data", Key="out/")
+    put(s3, "out", b"file")
+    flush(instance)
+    assert (origin.root / "bucket/out").read_bytes() == b"file"
+
+
 def test_repeated_completions_answer_once_the_store_has_the_object_and_copies_stay_in_it(origin, instance):
     s3, data = serve(instance, writable(origin, "WriteThrough", cache="false")), random_bytes(2 * MIB, 1)
     upload = begin(s3, "model")
