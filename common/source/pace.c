@@ -8,7 +8,7 @@
 
 /* Multiples of the time that a read would take alone. At 2, half as many concurrent reads would just keep the rate. */
 enum { QUEUED_FACTOR = 4, UNQUEUED_FACTOR = 2 };
-enum { QUEUED_IN_A_ROW = 16, JUDGED_READS = 8, DOUBLINGS_MAX = 2 };
+enum { QUEUED_IN_A_ROW = 16, UNQUEUED_IN_A_ROW = 4, JUDGED_READS = 8, DOUBLINGS_MAX = 2 };
 
 static void turn(struct pace *p, int64_t now_ns)
 {
@@ -45,7 +45,7 @@ static void judge_doubling(struct pace *p, int64_t now_ns)
 	p->queued = p->before = (struct pace_series){0};
 }
 
-/* Growing takes many reads and shrinking takes one, because too few requests cost more than too many. */
+/* Growing takes more reads than shrinking, because too few requests cost more than too many. */
 static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t whole_ns)
 {
 	uint64_t rate = MAX(MAX(p->rate[0], p->rate[1]), UINT64_C(1));
@@ -53,9 +53,15 @@ static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_
 		(double)whole_ns / ((double)shortest_first(p) + (double)bytes * NS_PER_S / (double)rate);
 	bool judges = p->before.count > 0;
 
-	if (factor < (judges ? UNQUEUED_FACTOR : QUEUED_FACTOR)) {
-		p->doublings -= factor < UNQUEUED_FACTOR && p->doublings > 0;
+	p->unqueued = factor < UNQUEUED_FACTOR ? p->unqueued + 1 : 0;
+	if (p->unqueued == UNQUEUED_IN_A_ROW) {
+		p->unqueued = 0;
+		p->doublings -= p->doublings > 0;
 		p->queued = p->before = (struct pace_series){0};
+		return;
+	}
+	if (!judges && factor < QUEUED_FACTOR) {
+		p->queued = (struct pace_series){0};
 		return;
 	}
 	if (judges ? bytes <= p->before.bytes / QUEUED_IN_A_ROW

@@ -34,6 +34,7 @@ struct pace {
 	struct pace_series queued; /* large reads in a row that spent most of their time queueing */
 	struct pace_series before; /* those that caused the last doubling, until its effect is known */
 	int64_t hold_until_ns;     /* no doubling before, because the last one lowered the rate */
+	unsigned unqueued;         /* large reads in a row that hardly queued */
 	unsigned doublings;        /* see pace_doublings() */
 };
 

@@ -114,6 +114,10 @@ static void requests_grow_while_they_queue(void **state)
 	took_each(&p, 100, 400);
 	assert_int_equal(pace_doublings(&p), 2);
 
+	took_each(&p, 3, 120); /* they overtook the others */
+	took_each(&p, 1, 400);
+	took_each(&p, 3, 120);
+	assert_int_equal(pace_doublings(&p), 2);
 	took_each(&p, 1, 120);
 	assert_int_equal(pace_doublings(&p), 1);
 	took(&p, 9 * PACE_WINDOW_NS, 4096, 90e6, 20 * NS_PER_MS);
