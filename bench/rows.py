@@ -396,7 +396,7 @@ def peer_unshaped(ctx):
     return peers.unshaped(ctx)
 
 
-row("peer-cpu", "the same: CPU time of both workers", "release 6b83615", 0.7, 0.5, more_is_better=False)(peers.cpu_of_release)
+row("peer-cpu", "sequential peer read over TLS: CPU time of both workers", "release 6b83615", 0.7, 0.5, more_is_better=False)(peers.cpu_of_release)
 row("peer-fabric", "sequential peer read with --rdma on libfabric's tcp provider", "our plaintext TCP", 0.6, 1.0)(peers.fabric)
 
 

@@ -55,6 +55,11 @@ uint64_t source_request_bytes(const struct source *s)
 	return s->request_bytes;
 }
 
+uint64_t source_round_trip_bytes(const struct source *s)
+{
+	return source_request_bytes(s);
+}
+
 void source_report_read(struct source *s, const char *key, int status, const struct err *err)
 {
 }
