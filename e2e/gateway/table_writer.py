@@ -1,5 +1,6 @@
 """table_writer.py delta|lance ENDPOINT KEY SECRET [NAME COUNT]: appends COUNT rows, one commit each, and prints those that were
 acknowledged. Without NAME it prints the table's rows."""
+import os
 import sys
 
 import deltalake
@@ -27,3 +28,5 @@ def main(table_format: str, endpoint: str, key: str, secret: str, *append: str) 
 
 if __name__ == "__main__":
     main(*sys.argv[1:])
+    sys.stdout.flush()
+    os._exit(0)  # pyarrow's threads can abort an interpreter that is shutting down
