@@ -157,7 +157,7 @@ static bool waited_for(struct cache *c, const struct hash256 *id)
 		return false;
 	(void)cache_ref(o);
 	(void)pthread_mutex_unlock(&c->table->lock);
-	object_lookup(o);
+	object_lookup(o, false);
 	(void)cache_put(o);
 	(void)pthread_mutex_lock(&c->table->lock);
 	return true;

@@ -83,7 +83,7 @@ static void adopt(struct cache *c, struct body *b, const struct body_spec *spec)
 }
 
 /* Looks for the object on the tiers, once, before anybody uses it. */
-static void look_up(struct cache_object *o, bool reads_all)
+void object_lookup(struct cache_object *o, bool reads_all)
 {
 	struct cache *c = o->cache;
 	struct body_spec spec = body_spec_of(o);
@@ -119,16 +119,6 @@ static void look_up(struct cache_object *o, bool reads_all)
 	(void)pthread_mutex_unlock(&o->file_lock);
 	if (seal && c->config.sealed)
 		c->config.sealed(c->config.ctx, &o->id);
-}
-
-void object_lookup(struct cache_object *o)
-{
-	look_up(o, false);
-}
-
-void object_lookup_to_read(struct cache_object *o)
-{
-	look_up(o, true);
 }
 
 uint64_t cache_bytes_needed(uint64_t size)
@@ -469,7 +459,7 @@ void object_lose(struct cache_object *o, const struct tier *t)
 
 void object_drop_strays(struct cache_object *o, struct tier *t)
 {
-	object_lookup(o); /* who made it live may not have come to that */
+	object_lookup(o, false); /* who made it live may not have come to that */
 	(void)pthread_mutex_lock(&o->file_lock);
 	if (!o->body || o->body->tier != t)
 		tier_unlink(t, &o->id);

@@ -104,10 +104,8 @@ uint16_t cache_share_of(struct cache *c, uint32_t dataset);
 /* Charges the datasets that use it with their parts, if it is sealed. Under file_lock. */
 void object_charge_users(struct cache_object *o);
 
-/* Looks for its files on the tiers, once. */
-void object_lookup(struct cache_object *o);
-/* The same for a caller that reads all of the object next. */
-void object_lookup_to_read(struct cache_object *o);
+/* Looks for its files on the tiers, once. @reads_all is as in struct cache_object_spec. */
+void object_lookup(struct cache_object *o, bool reads_all);
 /* The body to write to, counted. Where @whole has all bytes of the object (else NULL), a new one is sealed with them already: the
  * caller then ends that with seal_when_right(). 0; -ENOSPC: no tier has room, -EBUSY: one is doubted, -EDQUOT: its share may
  * not have more, and *ret is NULL. One on a tier that takes nothing any more is left for another. */

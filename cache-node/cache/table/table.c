@@ -291,7 +291,7 @@ int cache_get(struct cache *c, const struct cache_object_spec *spec, struct cach
 			o = fresh;
 	}
 	if (!atomic_load(&o->opened))
-		(spec->reads_all ? object_lookup_to_read : object_lookup)(o);
+		object_lookup(o, spec->reads_all);
 	if (!spec->inspects)
 		admission_apply(o, spec);
 	(void)pthread_mutex_lock(&o->lock);
@@ -324,7 +324,7 @@ static uint64_t peek(struct cache *c, const struct hash256 *id, uint64_t size, c
 	if (!o)
 		return bytes;
 	if (!atomic_load(&o->opened))
-		object_lookup(o);
+		object_lookup(o, false);
 	bytes = cache_object_cached_bytes(o);
 	if (bytes)
 		*tier = cache_object_tier(o);

@@ -44,7 +44,7 @@ static bool is_wanted(const struct walk *w, uint16_t share, int64_t used_ns)
 
 static int visit_live(const struct walk *w, struct cache_object *o)
 {
-	object_lookup(o);
+	object_lookup(o, false);
 	(void)pthread_mutex_lock(&o->lock);
 	struct body *b = o->body;
 	uint16_t share = b ? atomic_load(&b->share) : SHARE_NOBODYS;
