@@ -91,7 +91,18 @@ def test_old_nodes_and_writable_datasets_exclude_each_other(single, api):  # noq
         node.ask("RegisterNode", old)
 
 
+def test_a_node_that_calls_before_it_has_registered_gets_the_newest_format(single, api):  # noqa: F811
+    """At format 1 its mounts would keep their locks to themselves."""
+    out = Namespace(single, api, "out")
+    settled(single, 1, [1])
+    with pytest.raises(grpc.RpcError, match="changing its format"):
+        out.call(False, op="POLL", timeout=1)
+    announce_node(single, api)
+    assert out.call(False, op="POLL").format == 2
+
+
 def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  # noqa: F811
+    announce_node(single, api)
     out, moved = Namespace(single, api, "out"), writable(api, "out")
     moved.dataset.sources[0].file.path = "/elsewhere"
     out.operator.change("PutDataset", dataset(api, "in"))
@@ -107,6 +118,7 @@ def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  
 
 
 def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: F811
+    announce_node(single, api)
     out = Namespace(single, api, "out")
     out.call(True, op="IMPORT", path_max=1024, time_ns=out.call(False, op="POLL").now_ns)
     out.mkdir("a", path_max=1024, write_back=True)

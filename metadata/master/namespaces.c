@@ -261,7 +261,7 @@ static int start_call(struct ask *a, struct err *err)
 	int r = redirect(a, err);
 	if (r)
 		return MIN(r, 0);
-	if (shards_raise_is_due(a->service->c.shards, namespace_group(id_of(a))))
+	if (shards_raise_is_expected(a->service->c.shards, namespace_group(id_of(a))))
 		return err_set(err, -EAGAIN, "the data group is changing its format; try again");
 	struct shard_state *state = node_state(replica_of(a));
 	if (!state->sessions && !(state->sessions = sessions_new(clock_mono_ns())))

@@ -19,6 +19,7 @@
 #define SWEEP_NS     NS_PER_S
 #define RESTART_NS   (30 * NS_PER_S)
 #define SETTLE_NS    (5 * NS_PER_S) /* that a new leader stays: the previous one may be shutting down */
+#define FIRST_USE_NS (5 * NS_PER_S) /* that the first calls to a new group wait for its format */
 #define REBALANCE_NS (60 * NS_PER_S)
 #define SLOW_SYNC_NS (20 * NS_PER_MS) /* more than the leader's: such a disk gets no leadership */
 #define LAG_ENTRIES  1000u            /* that a member may lack and still count as caught up */
@@ -36,6 +37,7 @@ struct shard {
 	struct err error;
 	struct slew clock;
 	int64_t restart_ns, rebalance_ns, sweep_ns; /* not before */
+	int64_t first_call_ns;                      /* while the group was empty; 0: none */
 	uint64_t orphan; /* a namespace that the registry does not seem to have; 0: none */
 	bool busy;       /* the request is in use */
 	struct node_request request;
@@ -46,7 +48,8 @@ struct shards {
 	struct node *registry;
 	struct node_config config;
 	struct shards_policy policy;
-	bool nodes_are_ready;     /* for the newest format */
+	bool nodes_are_ready; /* for the newest format */
+	bool has_live_node;
 	int64_t nodes_checked_ns; /* when that was found out; 0: never */
 	int64_t maintain_ns;
 	struct shard groups[DATA_GROUPS_MAX];
@@ -228,6 +231,7 @@ static bool nodes_are_ready(struct shards *all)
 		ready = !m.member.live || knows_newest_format(m.member.info);
 	}
 	all->nodes_checked_ns = now_ns(all);
+	all->has_live_node = any;
 	return all->nodes_are_ready = any && ready;
 }
 
@@ -244,9 +248,32 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 	return nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
 }
 
-bool shards_raise_is_due(struct shards *all, uint32_t number)
+static bool raise_is_due(struct shard *g)
 {
-	return format_of(&all->groups[number - 1]) < SHARD_FORMAT && !*shards_format_obstacle(all, number);
+	return format_of(g) < SHARD_FORMAT && !*shards_format_obstacle(g->all, g->number);
+}
+
+/* Whether nothing old is known to exist, so that only a master or node which has not reported yet holds the format back. */
+static bool lacks_only_reports(struct shard *g)
+{
+	uint32_t masters_format = node_common_format(g->node);
+
+	return !g->all->policy.hold_format && (!masters_format || masters_format >= SHARD_FORMAT) &&
+	       (nodes_are_ready(g->all) || !g->all->has_live_node);
+}
+
+/* A mount that is made at format 1 keeps its locks on its own node for good, which must not happen in a new cluster. */
+bool shards_raise_is_expected(struct shards *all, uint32_t number)
+{
+	struct shard *g = &all->groups[number - 1];
+
+	if (raise_is_due(g))
+		return true;
+	if (format_of(g) == SHARD_FORMAT || kv_bytes(shard_records(node_state(g->node))))
+		return false;
+	if (!g->first_call_ns)
+		g->first_call_ns = now_ns(all);
+	return now_ns(all) - g->first_call_ns < FIRST_USE_NS && lacks_only_reports(g);
 }
 
 bool shards_are_raised(const struct shards *all)
@@ -355,7 +382,7 @@ static void on_registry_current(struct node_request *r, int status, const struct
 	if (next_change(g, &change))
 		(void)!node_change(g->node, &change); /* retried by maintain() */
 	g->all->nodes_checked_ns = 0;
-	if (shards_raise_is_due(g->all, g->number))
+	if (raise_is_due(g))
 		propose_raise(g);
 	else if (g->orphan && !query_namespace(registry, g->orphan, &record))
 		drop_orphan(r, 0, answer);
@@ -390,7 +417,7 @@ static void maintain(struct shard *g, const struct state_view *registry)
 		g->sweep_ns = now + SWEEP_NS;
 		g->orphan = find_orphan(g, registry);
 	}
-	g->busy = g->orphan || next_change(g, &change) || shards_raise_is_due(g->all, g->number);
+	g->busy = g->orphan || next_change(g, &change) || raise_is_due(g);
 	g->request.done = on_registry_current;
 	if (g->busy)
 		node_read(g->all->registry, &g->request);

@@ -41,8 +41,11 @@ const char *shards_error(const struct shards *all, uint32_t number);
 /* The time for the next request to that running replica. It follows the wall clock, but not its jumps. */
 int64_t shards_time_ns(struct shards *all, uint32_t number);
 
-/* Whether that running replica, a leader, is about to raise its group's format. */
-bool shards_raise_is_due(struct shards *all, uint32_t number);
+/*
+ * Whether a call should be repeated later, because that running replica, a leader, is about to raise its group's format. In an
+ * empty group calls also wait, for 5 s at most, for the reports of masters and nodes that the raise needs.
+ */
+bool shards_raise_is_expected(struct shards *all, uint32_t number);
 
 /* Why that running replica's group is not at the newest format; a static string, "" if it is. */
 const char *shards_format_obstacle(struct shards *all, uint32_t number);
