@@ -10,6 +10,7 @@
 #include "cache-node/write/direct.h"
 #include "cache-node/write/space.h"
 #include "common/base/mem.h"
+#include "common/manifest/name.h"
 
 #define RACE_ATTEMPTS          8
 #define DEFAULT_OWNER_AND_MODE (NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID))
@@ -218,6 +219,37 @@ int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtim
 	return r;
 }
 
+/* The marker of a missing directory may still exist, and the store would refuse some names only after the response. */
+static int check_missing_marker(struct file_tree *t, const char *path, struct err *err)
+{
+	if (vfs_key_is_path(path, strlen(path)) && volume_check_new_path(t->volume, path) == 0)
+		return 0;
+	return err_set(err, -EBADMSG,
+		       "Larder cannot delete a directory marker with this name; delete it in the store");
+}
+
+/* Returns -EBADMSG, with a message, if the store may have an object at the key that a REMOVE of @path would leave there. */
+static int check_deletable(struct file_tree *t, const char *path, bool is_marker, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	char key[TREE_KEY_BYTES];
+	size_t len = strlen(path);
+	bool beside;
+
+	if (!is_marker) {
+		if (!volume_has_flat_keys(t->volume) || vfs_key_is_path(path, len) ||
+		    name_to_key(path, len, key, &len, &beside) == 0)
+			return 0;
+		return err_set(err, -EBADMSG,
+			       "Larder cannot delete a key that is not a path; delete it in the store");
+	}
+	/* A REMOVE does not refresh expired names, and so could miss a directory that someone else has made. */
+	int r = volume_lookup(t->volume, NS_ROOT, path, &found);
+	if (!volume_lacks_path(r))
+		return r;
+	return volume_has_flat_keys(t->volume) ? check_missing_marker(t, path, err) : 0;
+}
+
 int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -231,13 +263,9 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 	const struct direct_request direct = direct_request_of(&tester);
 	bool is_object = !request.directory && vfs_key_is_path(q->key, strlen(q->key));
 
-	/* A REMOVE does not refresh expired names, and so could miss a directory that someone else has made. */
-	int r = request.directory ? volume_lookup(t->volume, NS_ROOT, path, &reply) : 0;
-	reply = ns_reply_free(reply);
-	if (r && !volume_lacks_path(r))
+	int r = check_deletable(t, path, request.directory, err);
+	if (r)
 		return r;
-	if (r && (!vfs_key_is_path(path, strlen(path)) || volume_check_new_path(t->volume, path) != 0))
-		return 0; /* its marker could not be deleted, and the change would stay pending */
 	if (is_object && volume_store_decides(t->volume, q->matches != NULL)) {
 		r = volume_delete_direct(t->volume, &direct, err);
 	} else {

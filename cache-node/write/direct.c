@@ -59,10 +59,17 @@ static unsigned store_capabilities(struct volume *v)
 	return source_capabilities(writer.source);
 }
 
+bool volume_has_flat_keys(struct volume *v)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	return spec->source_count && dataset_store_of(spec->sources->kind)->flat;
+}
+
 bool volume_has_markers(struct volume *v)
 {
-	return volume_spec(v)->source_count && dataset_store_of(volume_spec(v)->sources->kind)->flat &&
-	       volume_format(v) >= 2 && !(store_capabilities(v) & SOURCE_HAS_DIRECTORIES);
+	return volume_has_flat_keys(v) && volume_format(v) >= 2 &&
+	       !(store_capabilities(v) & SOURCE_HAS_DIRECTORIES);
 }
 
 /* After a success, the caller has to call settle(). */

@@ -28,6 +28,9 @@ struct direct_request {
 /* Whether a PUT or DELETE has to use this interface. */
 bool volume_store_decides(struct volume *v, bool conditional);
 
+/* Whether the store is an object store, whose keys need not be paths. */
+bool volume_has_flat_keys(struct volume *v);
+
 /* Whether the store's directories are only prefixes and markers. A REMOVE or SETTLE says so in attributes.implicit. */
 bool volume_has_markers(struct volume *v);
 

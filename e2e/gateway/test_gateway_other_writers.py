@@ -85,9 +85,23 @@ def test_a_marker_is_deleted_after_the_keys_below_it(store, instance, mode):
         listing(ours, Prefix=prefix, Delimiter="/")
     delete(ours, "d/f", "d/", "a/b/f", "a/b/", "a/")
     assert mode == "WriteBack" or keys_of(store) == ["file"]
-    delete(ours, "file/", "never/there/", "never//", "never/.larder-upload-1/", f"never/{'x' * 300}/")
+    delete(ours, "file/", "never/there/")
     flush(instance)
     assert keys_of(store) == keys_of(ours) == ["file"]
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_a_deletion_that_cannot_reach_the_store_fails(store, instance, mode):
+    stored = ["a/.larder-upload-1/", "a/x%~e/"]
+    put(store, *stored)
+    ours = start_writable(instance, store, mode)
+    keys = [*stored, "a//", f"a/{'x' * 300}/", "a//b", f"a/{'x' * 300}"]
+    assert [error_of(ours.delete_object, Bucket=BUCKET, Key=key) for key in keys] == ["InvalidRequest"] * len(keys)
+    batch = ours.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key} for key in keys]})
+    assert [error["Key"] for error in batch["Errors"] if "delete it in the store" in error["Message"]] == keys
+    delete(ours, "a/x%~e%~q/")  # the name under which the gateway lists it
+    flush(instance)
+    assert keys_of(store) == stored[:1]
 
 
 @pytest.mark.parametrize("mode", MODES)
