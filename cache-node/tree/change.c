@@ -255,10 +255,12 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_object observed;
 	char path[TREE_KEY_BYTES];
-	NsInode store = {NS_INIT(inode), .implicit = volume_has_markers(t->volume)};
-	NsRequest request = {NS_REQUEST(REMOVE),   .inode = NS_ROOT,
-			     .path = path,         .prefixes = true,
-			     .attributes = &store, .directory = volume_path_of_key(q->key, path)};
+	NsRequest request = {NS_REQUEST(REMOVE),
+			     .inode = NS_ROOT,
+			     .path = path,
+			     .prefixes = true,
+			     .has_markers = volume_has_markers(t->volume),
+			     .directory = volume_path_of_key(q->key, path)};
 	struct tester tester = {t, q};
 	const struct direct_request direct = direct_request_of(&tester);
 	bool is_object = !request.directory && vfs_key_is_path(q->key, strlen(q->key));

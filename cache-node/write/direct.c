@@ -203,7 +203,7 @@ static int reserve_key(struct operation *o, const struct direct_request *q, bool
 
 	int r = reserve(o, (NsRequest){NS_INIT(request), .path = ns_text(q->key), .exclusive = conditional,
 				       .commit = conditional && creates});
-	o->result.implicit = has_markers;
+	o->settle.has_markers = has_markers;
 	return r;
 }
 

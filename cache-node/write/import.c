@@ -82,8 +82,8 @@ static int send_batch(struct import *m, bool more)
 			     .more = more,           .one_name = m->one_name};
 	int r = volume_send(m->volume, NULL, q, &reply);
 	clear_batch(m);
-	for (size_t i = 0; !r && i < reply->n_entries; i++)
-		r = import_deleted_prefix(m->volume, &q, reply->entries[i]);
+	for (size_t i = 0; !r && i < reply->n_omitted_directories; i++)
+		r = import_deleted_prefix(m->volume, &q, reply->omitted_directories[i]);
 	return r || !reply->stale ? r : -ESTALE;
 }
 

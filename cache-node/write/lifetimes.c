@@ -108,7 +108,7 @@ bool volume_is_immutable(struct volume *v, const NsInode *n)
 /* The last `larder sync`, or the last write to the file's key whose outcome is unknown. */
 static int64_t expired_ns(const NsReply *found)
 {
-	return MAX(found->totals->expired_ns, found->inode->removed_ns);
+	return MAX(found->totals->expired_ns, found->inode->uncertain_ns);
 }
 
 /* Changes with the object, with expired_ns(), and once per lifetime. */

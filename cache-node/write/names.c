@@ -277,7 +277,7 @@ void volume_release_orphan(struct volume *v, const NsLease *lease)
 /* With @only_marker, it does not wait for what is below the directory. */
 static int await_store(struct volume *v, const NsReply *reply, bool only_marker)
 {
-	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns, .prefixes = only_marker};
+	NsRequest q = {NS_REQUEST(PROGRESS), .time_ns = reply->now_ns, .only_marker = only_marker};
 	NsRequest undo = {NS_INIT(request), .path = reply->path, .to_path = reply->to_path};
 	bool undone;
 	int r = 0;

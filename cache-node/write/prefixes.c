@@ -90,10 +90,9 @@ int import_deleted_prefix(struct volume *v, const NsRequest *import, NsInode *li
 	int r = path ? has_other_keys(v, &how, path) : -ENOMEM;
 	if (r <= 0)
 		return r;
-	listed->implicit = true;
 	return volume_send(v, NULL,
 			   (NsRequest){NS_REQUEST(IMPORT), .inode = import->inode, .path = import->path,
 				       .time_ns = import->time_ns, .entries = &listed, .n_entries = 1,
-				       .one_name = true},
+				       .one_name = true, .has_other_keys = true},
 			   &reply);
 }

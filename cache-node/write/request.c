@@ -61,7 +61,7 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->write_back = spec->write.mode != WRITE_THROUGH;
 	if (v->format < 2) {
 		q->synced = q->closed = q->commit = q->refuses_all = false;
-		q->with_items = q->one_name = false;
+		q->with_items = q->one_name = q->has_markers = q->only_marker = q->has_other_keys = false;
 		q->replaceable = NULL;
 		return;
 	}

@@ -165,7 +165,7 @@ static void expire_file(struct txn *t, const char *path)
 
 	if (!exact || !S_ISREG(n->mode))
 		return;
-	n->removed_ns = t->now;
+	n->uncertain_ns = t->now;
 	inode_save_one(t, n);
 }
 
@@ -221,7 +221,7 @@ static void note_modification(struct txn *t, NsChange *c, const NsInode *before,
 	}
 	if (has_data && t->q->op == NS_OP(CREATE))
 		c->commit = order_is_commit_file(t, c->path);
-	c->abandoned = false;
+	c->abandoned = c->deletes_marker = false;
 	c->not_before_ns = 0;
 	if (t->q->urgent || (c->refused && !has_data && c->bytes))
 		failure_clear(c);

@@ -24,16 +24,11 @@ static bool is_temporary(const char *path)
 	return false;
 }
 
-bool change_deletes_marker(const NsChange *c)
-{
-	return c->removed && path_ends_with(c->path, "/") && !change_is_reserved(c);
-}
-
 NsInode *change_target(struct txn *t, const NsChange *c)
 {
 	bool exact;
 
-	if (change_deletes_marker(c))
+	if (c->deletes_marker)
 		return NULL;
 	NsInode *n = inode_nearest(t, c->path, &exact);
 	return exact && (S_ISREG(n->mode) || S_ISDIR(n->mode) || is_stored_link(n)) ? n : NULL;

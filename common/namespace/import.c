@@ -68,7 +68,7 @@ static bool may_be_deleted_prefix(struct txn *t, const NsInode *listed, const ch
 	if (t->format < 2 || !S_ISDIR(listed->mode) || change_find(t, path))
 		return false;
 	const NsChange *own = change_find(t, txn_printf(t, "%s/", path));
-	return own ? change_deletes_marker(own)
+	return own ? own->deletes_marker
 		   : has_changes(t, path) || listing_removed_ns(t, path) > t->q->time_ns;
 }
 
@@ -80,11 +80,11 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 	if (strlen(path) >= NS_PATH_MAX)
 		return;
 	if (!known && may_be_deleted_prefix(t, listed, path)) {
-		if (listed->implicit) { /* the node has found other keys below it */
+		if (t->q->has_other_keys) {
 			add(t, dir, listed, path);
 			return;
 		}
-		t->reply.entries[t->reply.n_entries++] = listed;
+		t->reply.omitted_directories[t->reply.n_omitted_directories++] = listed;
 	}
 	if (has_changes(t, path) ||
 	    (known && (!may_replace(t, known) || (S_ISDIR(known->mode) && S_ISDIR(listed->mode)))))
@@ -111,7 +111,7 @@ void ns_op_import(struct txn *t)
 
 	txn_require(t, S_ISDIR(dir->mode) && path && strcmp(path, t->q->path) == 0, -ESTALE);
 	reserve_check(t, path);
-	t->reply.entries = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
+	t->reply.omitted_directories = txn_alloc(t, (t->q->n_entries + 1) * sizeof(NsInode *));
 	for (size_t i = 0; i < t->q->n_entries; i++)
 		import_entry(t, dir, t->q->entries[i]);
 	if (t->format >= 2 && t->q->n_entries)

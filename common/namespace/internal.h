@@ -187,9 +187,6 @@ static inline bool change_is_reserved(const NsChange *c)
 	return c->claimed_ns && c->action == NS_ACTION(RESERVED);
 }
 
-/* Whether @c deletes the marker of a directory, whatever is below it. */
-bool change_deletes_marker(const NsChange *c);
-
 /* Whether @c comes from a backup. */
 static inline bool change_is_restored(const struct txn *t, const NsChange *c)
 {

@@ -41,7 +41,8 @@ static bool is_format_1(const NsRequest *q)
 	       !q->format && !q->synced && !q->closed && !q->commit && !q->n_commit_files &&
 	       !q->replaceable && !q->refuses_all && !q->only_writer && !q->session && !q->settled &&
 	       !q->n_locks && !q->n_checked && !q->n_lifetimes && !q->metadata_quota && !q->with_items &&
-	       !q->one_name && !q->stores_links && !q->stores_rights;
+	       !q->one_name && !q->stores_links && !q->stores_rights && !q->has_markers && !q->only_marker &&
+	       !q->has_other_keys;
 }
 
 static void load_totals(struct txn *t)

@@ -201,7 +201,7 @@ static void change_names(void)
 	q.prefixes = below(2) == 0;
 	q.directory = below(3) == 0;
 	q.op = below(3) ? NS_OP(RENAME) : NS_OP(REMOVE);
-	q.attributes = INODE(.implicit = w.counter % 4 != 0);
+	q.has_markers = w.format >= 2 && w.counter % 4 != 0;
 	const NsLease *orphan = send(q)->lease;
 	if (orphan && below(5))
 		ok(SEND(RELEASE, .lease = orphan->id));
@@ -429,32 +429,27 @@ static NsRequest import_prefix(NsInode **listed)
 static void an_emptied_prefix_keeps_its_marker_and_returns_only_with_other_keys(void **state)
 {
 	NsInode *listed = INODE(.name = ns_text("d"), .mode = S_IFDIR);
-	const NsRequest import = import_prefix(&listed);
+	NsRequest import = import_prefix(&listed);
 
 	const NsReply *removed = ok(SEND(REMOVE, .inode = NS_ROOT, .path = ns_text("d/f"), .lease = 99,
-					 .prefixes = true, .attributes = INODE(.implicit = true)));
+					 .prefixes = true, .has_markers = true));
 	assert_int_equal(removed->totals->changes, 1);
 	ok(SEND(RELEASE, .lease = 99));
 	for (int is_uploaded = 0; is_uploaded < 2; is_uploaded++) {
-		assert_int_equal(ok(send(import))->n_entries, 1);
+		assert_int_equal(ok(send(import))->n_omitted_directories, 1);
 		assert_int_equal(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d"))->error, ENOENT);
 		flush_and_compare();
 	}
-	listed->implicit = true;
-	assert_int_equal(ok(send(import))->n_entries, 0);
+	import.has_other_keys = true;
+	assert_int_equal(ok(send(import))->n_omitted_directories, 0);
 	ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d")));
 }
 
 static void the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again(void **state)
 {
 	NsInode *listed = INODE(.name = ns_text("d"), .mode = S_IFDIR);
-	const NsRequest removal = {NS_REQUEST(REMOVE),
-				   .inode = NS_ROOT,
-				   .path = ns_text("d"),
-				   .urgent = true,
-				   .directory = true,
-				   .prefixes = true,
-				   .attributes = INODE(.implicit = true)};
+	const NsRequest removal = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = ns_text("d"), .urgent = true,
+				   .directory = true,  .prefixes = true, .has_markers = true};
 
 	(void)import_prefix(&listed);
 	ok(send(removal));
@@ -466,6 +461,14 @@ static void the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again(voi
 	assert_int_equal(w.jobs[0].change->action, NS_ACTION(RMDIR));
 	finish(&w.jobs[0]);
 	assert_int_equal(ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d/f")))->totals->changes, 0);
+}
+
+static void format_1_refuses_the_fields_for_markers(void **state)
+{
+	w.format = 1;
+	assert_int_equal(SEND(REMOVE, .has_markers = true)->error, EOPNOTSUPP);
+	assert_int_equal(SEND(PROGRESS, .only_marker = true)->error, EOPNOTSUPP);
+	assert_int_equal(SEND(IMPORT, .has_other_keys = true)->error, EOPNOTSUPP);
 }
 
 static void an_old_listing_brings_no_deleted_file_back(void **state)
@@ -691,6 +694,7 @@ int main(void)
 			tear_down),
 		cmocka_unit_test_setup_teardown(
 			the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(format_1_refuses_the_fields_for_markers, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(an_old_listing_brings_no_deleted_file_back, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_multipart_upload_is_dropped_a_week_after_its_last_part,

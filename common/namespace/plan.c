@@ -93,8 +93,8 @@ static NsChange *change_inside(struct txn *t, const NsChange *c)
 	struct scan s = change_scan(t, c->path);
 	NsChange *inner = NULL;
 
-	while (path_ends_with(c->path, "/") && !change_deletes_marker(c) &&
-	       (inner = change_next(t, &s, c->path)) && strcmp(inner->path, c->path) == 0)
+	while (path_ends_with(c->path, "/") && !c->deletes_marker && (inner = change_next(t, &s, c->path)) &&
+	       strcmp(inner->path, c->path) == 0)
 		;
 	return inner;
 }

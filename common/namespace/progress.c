@@ -63,7 +63,7 @@ void ns_op_progress(struct txn *t)
 	txn_require(t, !t->q->lease || lease_find(t, t->q->lease), -EIO);
 	if (!path || !*path)
 		return;
-	if (!path_ends_with(path, "/") || t->q->prefixes) {
+	if (!path_ends_with(path, "/") || t->q->only_marker) {
 		report_if_awaited(t, change_find(t, path));
 		for (const NsInode *name = NULL; n && n->links > 1 && !t->reply.pending &&
 						 (name = links_next(t, n, name ? name->id : 0));)

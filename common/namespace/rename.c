@@ -75,6 +75,7 @@ static void follow_moves(struct txn *t, struct move *first)
 			object->validator = m == first && renamed ? renamed->validator : object->validator;
 		}
 		m->inode->removed_ns = S_ISDIR(m->inode->mode) ? t->now : 0;
+		m->inode->uncertain_ns = 0;
 		inode_save(t, m->inode);
 	}
 	change_drop(t, first->to);

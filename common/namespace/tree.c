@@ -146,7 +146,7 @@ static void mark_directory(struct txn *t, NsInode *dir)
 	inode_save(t, t->reply.inode = dir);
 	char *path = t->format >= 2 ? inode_path(t, dir) : NULL;
 	const NsChange *c = path ? change_find(t, path) : NULL;
-	if (c && change_deletes_marker(c))
+	if (c && c->deletes_marker)
 		change_record(t, path, dir, dir);
 }
 
@@ -217,7 +217,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 /* Whether the request comes from an S3 client, and the store's directories are only prefixes and markers. */
 static bool follows_markers(const struct txn *t)
 {
-	return t->format >= 2 && t->q->prefixes && t->q->attributes->implicit;
+	return t->q->prefixes && t->q->has_markers;
 }
 
 /* Has the marker at @path deleted, even if its directory exists by then. */
@@ -227,7 +227,7 @@ static void record_marker_deletion(struct txn *t, const char *path)
 
 	if (!c)
 		return;
-	c->removed = true;
+	c->deletes_marker = true;
 	change_save(t, c);
 }
 
