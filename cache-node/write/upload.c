@@ -331,15 +331,14 @@ static int make_directory(struct upload *u)
 	return source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
 }
 
-/* Whether the store says that the directory has no marker. In Azure, the blob without the final slash may be one. */
-static bool lacks_marker(struct upload *u)
+/* The clock_boot_ns() after which a marker can only be someone else's. Format 1 does not record when Larder last put one. */
+static int64_t deletion_asked_ns(const struct upload *u)
 {
-	CLEANUP(mem_free) void *description = mem_alloc(sizeof(struct source_description));
-	struct err err = {0};
+	const NsChange *c = u->change;
 
-	return description && source_describe_marker(&u->writer, u->key, description, &err) == -ENOENT &&
-	       (volume_spec(u->volume)->sources->kind != SOURCE_AZURE ||
-		source_describe(&u->writer, u->key, description, &err) == -ENOENT);
+	return u->volume->format < 2
+		       ? INT64_MAX
+		       : clock_boot_ns() - (c->claimed_ns - MAX(c->touched_ns, c->marker_put_ns));
 }
 
 static int change_directory(struct upload *u)
@@ -348,11 +347,13 @@ static int change_directory(struct upload *u)
 		return 0;
 	if (u->change->action == NS_ACTION(MKDIR))
 		return make_directory(u);
-	int r = source_rmdir(&u->writer, u->key, &u->err);
-	if (source_is_refusal(r) && u->change->removed &&
-	    lacks_marker(u)) /* S3 clients delete markers that never existed */
-		return 0;
-	return r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r; /* what others have put there stays */
+	int r = source_rmdir(&u->writer, u->key, deletion_asked_ns(u), &u->err);
+	if (r == -ERR_CONFLICT)
+		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
+			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
+			  LOG_STR("path", u->change->path), LOG_STR("error", err_words(&u->err, r)), NULL);
+	/* What others have put there stays. */
+	return r == -ERR_CONFLICT || r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r;
 }
 
 /* A store that refuses the probe is treated like one that ignores conditions. */

@@ -146,6 +146,8 @@ static void consider(struct txn *t, NsChange *c)
 		return;
 	c->uncertain |= c->claimed_ns != 0;
 	c->claimed_ns = 0;
+	if (t->format >= 2 && c->action == NS_ACTION(MKDIR)) /* that of the last attempt, which has ended */
+		c->marker_put_ns = t->now;
 	int64_t wait_ns = t->format >= 2 ? plan_change(t, c) : plan_change_format1(t, c);
 	if (c->action == NS_ACTION(NOTHING)) {
 		change_drop(t, c->path);

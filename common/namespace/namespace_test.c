@@ -463,6 +463,23 @@ static void the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again(voi
 	assert_int_equal(ok(SEND(LOOKUP, .inode = NS_ROOT, .path = ns_text("d/f")))->totals->changes, 0);
 }
 
+static void a_marker_deletion_knows_its_own_put_and_does_not_survive_a_restore(void **state)
+{
+	ok(SEND(CREATE, .inode = NS_ROOT, .path = ns_text("d"), .urgent = true,
+		.attributes = INODE(.mode = S_IFDIR)));
+	NsChange *put = ok(SEND(CLAIM, .count = 1))->changes[0];
+	ok(SEND(REMOVE, .inode = NS_ROOT, .path = ns_text("d"), .urgent = true, .directory = true,
+		.prefixes = true, .has_markers = true));
+	w.now += 20 * NS_SECOND;
+	int64_t put_ns =
+		ok(SEND(FINISH, .changes = &put, .n_changes = 1, .outcome = NS_OUTCOME(DONE)))->now_ns;
+	const NsChange *deletion = ok(SEND(CLAIM, .count = 1))->changes[0];
+	assert_int_equal(deletion->action, NS_ACTION(RMDIR));
+	assert_true(deletion->marker_put_ns >= put_ns);
+	assert_int_equal(namespace_restore(w.kv, 7, w.now), 0);
+	assert_int_equal(ok(SEND(POLL, .count = 0))->totals->changes, 0);
+}
+
 static void format_1_refuses_the_fields_for_markers(void **state)
 {
 	w.format = 1;
@@ -694,6 +711,9 @@ int main(void)
 			tear_down),
 		cmocka_unit_test_setup_teardown(
 			the_marker_of_a_full_directory_is_deleted_unless_it_is_put_again, set_up, tear_down),
+		cmocka_unit_test_setup_teardown(
+			a_marker_deletion_knows_its_own_put_and_does_not_survive_a_restore, set_up,
+			tear_down),
 		cmocka_unit_test_setup_teardown(format_1_refuses_the_fields_for_markers, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(an_old_listing_brings_no_deleted_file_back, set_up,
 						tear_down),

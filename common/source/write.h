@@ -220,11 +220,15 @@ MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
 MUST_CHECK int source_delete_temporary(const struct source_writer *w, const char *key,
 				       const struct source_condition *condition, struct err *err);
 
-/* @key has no final slash. Both are idempotent. Object stores get or lose the marker "key/", whatever is below. Of
- * @attributes, real directories take mode and like, also if they exist, and markers the metadata. */
+/* @key has no final slash. Idempotent. Object stores get the marker "key/". Of @attributes, real directories take mode and like,
+ * also if they exist, and markers the metadata. */
 MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key,
 			    const struct source_attributes *attributes, struct err *err);
-MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, struct err *err);
+
+/* The reverse of source_mkdir(); a marker is deleted whatever is below it. @asked_ns is the clock_boot_ns() at which the user asked
+ * for this. -ERR_CONFLICT: the object "key/" has data or was written after that, and stays. */
+MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, int64_t asked_ns,
+			    struct err *err);
 
 /* A multipart upload, whose size need not be known at its start. */
 struct source_upload;

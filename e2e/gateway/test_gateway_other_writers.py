@@ -2,12 +2,15 @@
 import concurrent.futures
 import subprocess
 import threading
+import time
 
 import botocore.exceptions
 import pytest
 
+import real_stores
 from harness import ROOT, build_dir, random_bytes, wait_for
-from test_gateway import KEYS, error_of, get
+from relay import Relay
+from test_gateway import KEYS, client, error_of, get
 from test_gateway_buckets import BUCKET, ON_DEMAND, dataset, listing, start, store  # noqa: F401
 from writable import MIB, flush
 
@@ -102,6 +105,35 @@ def test_a_deletion_that_cannot_reach_the_store_fails(store, instance, mode):
     delete(ours, "a/x%~e%~q/")  # the name under which the gateway lists it
     flush(instance)
     assert keys_of(store) == stored[:1]
+
+
+def test_a_pending_deletion_spares_a_marker_that_was_made_again(store, instance):
+    put(store, "again/", "by-mount/", "data/", "old/")
+    ours = start_writable(instance, store, "WriteBack", freshness={})
+    assert keys_of(ours) == keys_of(store)
+    store.relay.throttles = lambda request: request.startswith(("HEAD", "DELETE")) and request.endswith("/")
+    delete(ours, "again/", "data/", "old/")
+    (instance.mount / "by-mount").rmdir()
+    put(store, "data/", Body=b"theirs")
+    time.sleep(5)  # the store's times have whole seconds, and Larder allows for 3 s of error
+    put(store, "again/", "by-mount/")
+    store.relay.throttles = None
+    flush(instance)
+    assert keys_of(store) == ["again/", "by-mount/", "data/"] and get(store, "data/", BUCKET) == b"theirs"
+
+
+def test_an_empty_directory_without_a_marker_is_removed_from_versitygw(folder, instance):
+    (folder / "versitygw").mkdir()
+    with real_stores.versitygw(folder / "versitygw", KEYS) as endpoint, Relay(endpoint) as relay:
+        theirs = client(endpoint)
+        theirs.relay = relay
+        theirs.create_bucket(Bucket=BUCKET)
+        plain = next((folder / "versitygw").rglob(BUCKET)) / "plain"
+        plain.mkdir()
+        start_writable(instance, theirs, freshness={})
+        assert os.listdir(instance.mount) == ["plain"]
+        (instance.mount / "plain").rmdir()
+        assert not plain.exists()
 
 
 @pytest.mark.parametrize("mode", MODES)

@@ -72,7 +72,7 @@ def test_a_refused_write_through_fails_alike_each_time_and_leaves_nothing(origin
 @pytest.mark.parametrize("mode", MODES)
 def test_deleting_a_marker_that_never_existed_needs_no_right_to_delete(origin, instance, mode):
     s3 = serve(instance, writable(origin, mode))
-    origin.fault(match="DELETE /bucket/out", status=403, code="AccessDenied")
+    origin.fault(match="DELETE bucket/out", status=403, code="AccessDenied")
     s3.delete_object(Bucket="data", Key="out/")
     put(s3, "out", b"file")
     flush(instance)

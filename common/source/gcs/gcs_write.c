@@ -176,7 +176,10 @@ static int take_reply(struct write_job *job, const struct web_call *call, int rc
 {
 	CLEANUP(kube_json_free) cJSON *json = rc ? NULL : cJSON_Parse(call_string(&call->reply));
 
-	return rc ? rc : take_resource(job, json);
+	if (rc)
+		return rc;
+	web_call_note_age(job, call, json_time(json, "timeCreated"));
+	return take_resource(job, json);
 }
 
 /* ---- objects ---- */

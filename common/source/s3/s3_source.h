@@ -21,6 +21,7 @@ struct s3_source {
 	int64_t moved_ns;                      /* CLOCK_MONOTONIC */
 	atomic_bool no_sums;                   /* the store does not know the question for a checksum */
 	atomic_bool bare_etags, no_conditions; /* it rejects quotes in If-Match; any conditional write */
+	atomic_bool is_versitygw;              /* a response to HEAD has said so */
 	atomic_int put_sums, part_sums;        /* enum s3_sums */
 	atomic_bool no_tags, no_acls;          /* the store does not implement them */
 	char *bucket, *prefix;                 /* those of the place, for other threads */

@@ -234,6 +234,23 @@ static int remove_object(struct write_job *job)
 	return rc;
 }
 
+/* versitygw lists an empty directory for which HEAD finds no marker, and removes it only on a DELETE without a condition. That
+ * request gets little time and its result is ignored, since its retries could hit a new marker. */
+static int remove_directory(struct write_job *job)
+{
+	struct source_writer brief = *job->writer;
+
+	int rc = write_change_marker(job, false);
+	if (rc != -ENOENT || !atomic_load(&s3_source_of(brief.source)->is_versitygw))
+		return rc;
+	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
+	if (!key)
+		return write_fail(job, -ENOMEM, NULL);
+	brief.timeout_ns = 2 * NS_PER_S;
+	(void)remove_object(&(struct write_job){.writer = &brief, .key = key});
+	return 0;
+}
+
 /* Ceph 16 ignores x-amz-copy-source-if-match, and a part copy misreads names with "%", so it could take another object. */
 static int copy(struct write_job *job, const struct source_original *from)
 {
@@ -314,6 +331,8 @@ static int head_object(struct write_job *job, struct web_call *call, struct sour
 	char first[XML_FIELD_SIZE];
 	int rc = web_call_head(job, call, ret);
 
+	if (strcasecmp(call_header(call, "server"), "versitygw") == 0)
+		atomic_store(&s3_source_of(job->writer->source)->is_versitygw, true);
 	if (rc != -EACCES)
 		return rc;
 	const struct err denied = job->err ? *job->err : (struct err){0};
@@ -488,6 +507,7 @@ const struct write_driver s3_writes = {
 	.put = put,
 	.copy = copy,
 	.remove = remove_object,
+	.rmdir = remove_directory,
 	.set_tags = set_tags,
 	.has_keys = has_keys,
 	.begin = begin,

@@ -529,6 +529,14 @@ const char *call_header(const struct web_call *call, const char *name)
 	return "";
 }
 
+void web_call_note_age(struct write_job *job, const struct web_call *call, int64_t written_ns)
+{
+	int64_t age_ns = call->head.date_ns - written_ns;
+
+	/* Both times are rounded. A larger negative age means that they come from different clocks. */
+	job->age_ns = call->head.date_ns > 0 && written_ns > 0 && age_ns >= -NS_PER_S ? MAX(age_ns, 1) : 0;
+}
+
 int web_call_head(struct write_job *job, struct web_call *call, struct source_description *ret)
 {
 	*call = (struct web_call){.method = "HEAD", .key = job->key};
@@ -541,6 +549,7 @@ int web_call_head(struct write_job *job, struct web_call *call, struct source_de
 	job->result = (struct source_object){
 		.type = SOURCE_TYPE_FILE, .size = call->head.length, .validator = call->head.validator};
 	job->version = s3_version_validator(call->head.version, strlen(call->head.version));
+	web_call_note_age(job, call, call->head.mtime_ns);
 	const char *tag = call_header(call, "x-amz-meta-" WRITE_TAG_NAME),
 		   *start = call_string(&call->received);
 	(void)snprintf(job->result.tag, sizeof job->result.tag, "%s",

@@ -66,6 +66,9 @@ MUST_CHECK int call_checksum(const struct write_job *job, const struct web_call 
 /* Sends the call, with retries. 0 for a status of 2xx, else an error of write.h. */
 MUST_CHECK int web_call_run(const struct write_job *job, struct web_call *call);
 
+/* Sets job->age_ns from the Date of the response and the object's time in the store. */
+void web_call_note_age(struct write_job *job, const struct web_call *call, int64_t written_ns);
+
 /* A driver's head() for stores that answer HEAD. The empty @call keeps the response. @ret gets the attributes; it may be NULL. */
 MUST_CHECK int web_call_head(struct write_job *job, struct web_call *call, struct source_description *ret);
 

@@ -12,6 +12,8 @@
 
 enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10, ATTEMPTS_MAX = 4 };
 #define CLEANUP_NS (2 * NS_PER_S)
+#define AGE_ERROR_NS \
+	(3 * NS_PER_S) /* an age is the difference of two rounded times, and takes a while to arrive */
 
 int write_fail(const struct write_job *job, int code, const char *why)
 {
@@ -465,6 +467,24 @@ int source_delete_temporary(const struct source_writer *w, const char *key,
 
 /* ---- directories ---- */
 
+/* All markers have the same ETag in S3, so only its age tells that someone has made one again. */
+static int delete_marker(struct write_job *marker, int64_t asked_ns)
+{
+	int rc = write_driver_of(marker)->head(marker);
+
+	if (rc)
+		return rc;
+	if (marker->result.size)
+		return write_fail(marker, -ERR_CONFLICT, "the object has data, so it is no directory marker");
+	if (marker->age_ns && clock_boot_ns() - marker->age_ns - AGE_ERROR_NS > asked_ns)
+		return write_fail(marker, -ERR_CONFLICT,
+				  "the marker was written after its deletion was requested");
+	if (marker->result.validator.len)
+		marker->condition = (struct source_condition){SOURCE_IF_MATCH, marker->result.validator};
+	rc = write_driver_of(marker)->remove(marker);
+	return rc == -ENOTEMPTY ? 0 : rc; /* from a server that keeps objects as files */
+}
+
 int write_change_marker(struct write_job *job, bool create)
 {
 	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
@@ -475,10 +495,8 @@ int write_change_marker(struct write_job *job, bool create)
 	marker.attributes.metadata = job->attributes.metadata;
 	marker.attributes.metadata_count = job->attributes.metadata_count;
 	attributes_inherit(&marker.attributes, key, NULL, false, create ? job->writer->defaults : NULL);
-	if (create)
-		return write_driver_of(job)->put(&marker, &(struct source_body){0});
-	int rc = write_driver_of(job)->remove(&marker);
-	return rc == -ENOTEMPTY ? 0 : rc; /* from a server that keeps objects as files */
+	return create ? write_driver_of(job)->put(&marker, &(struct source_body){0})
+		      : delete_marker(&marker, job->asked_ns);
 }
 
 int source_mkdir(const struct source_writer *w, const char *key, const struct source_attributes *attributes,
@@ -492,7 +510,7 @@ int source_mkdir(const struct source_writer *w, const char *key, const struct so
 	return w->source->writes->mkdir ? w->source->writes->mkdir(&job) : write_change_marker(&job, true);
 }
 
-int source_rmdir(const struct source_writer *w, const char *key, struct err *err)
+int source_rmdir(const struct source_writer *w, const char *key, int64_t asked_ns, struct err *err)
 {
 	const struct write_driver *d = w->source->writes;
 	struct write_job job = write_job_of(w, key, NULL, NULL, err);
@@ -500,6 +518,7 @@ int source_rmdir(const struct source_writer *w, const char *key, struct err *err
 
 	if (rc)
 		return rc;
+	job.asked_ns = asked_ns;
 	rc = d->rmdir ? d->rmdir(&job) : write_change_marker(&job, false);
 	if (d->rmdir && d->mkdir && rc == -ENOTEMPTY && (rc = write_clear_directory(&job)) == 0)
 		rc = d->rmdir(&job);

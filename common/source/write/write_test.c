@@ -299,14 +299,14 @@ static void directories(void **state)
 		EXPECT(source_put(&w, "dir", BODY(1, 0), NULL, NULL, &o, &err), -EISDIR);
 		EXPECT(source_put(&w, "dir/f/g", BODY(1, 0), NULL, NULL, &o, &err), -ENOTDIR);
 		EXPECT(source_mkdir(&w, "dir/f", NULL, &err), -ENOTDIR);
-		EXPECT(source_rmdir(&w, "dir/f", &err), -ENOTDIR);
+		EXPECT(source_rmdir(&w, "dir/f", clock_boot_ns(), &err), -ENOTDIR);
 		EXPECT(source_delete(&w, "dir", NULL, &err), -EISDIR);
 	}
-	EXPECT(source_rmdir(&w, "dir", &err), can(SOURCE_HAS_DIRECTORIES) ? -ENOTEMPTY : 0);
+	EXPECT(source_rmdir(&w, "dir", clock_boot_ns(), &err), can(SOURCE_HAS_DIRECTORIES) ? -ENOTEMPTY : 0);
 	check_object("dir/f", &o, 1, 0);
 	OK(source_delete(&w, "dir/f", NULL, &err));
 	for (int again = 0; again < 2; again++)
-		OK(source_rmdir(&w, "dir", &err));
+		OK(source_rmdir(&w, "dir", clock_boot_ns(), &err));
 	assert_int_equal(listed("dir", !told("keeps-prefixes"), false).found.type, 0);
 }
 
@@ -326,7 +326,13 @@ static void a_directory_exists_while_it_has_keys(void **state)
 	OK(source_mkdir(&w, "keys/empty", NULL, &err));
 	assert_true(has_keys("keys") && has_keys("keys/a b/") && has_keys("keys/empty"));
 	assert_false(has_keys("keys/a") || has_keys("keys/a b/deep/f"));
-	OK(source_rmdir(&w, "keys/empty", &err));
+	OK(source_discover(&w, &err));
+	/* This marker is newer than the request. The test server sends no Date. */
+	if (getenv("STORE_URL") && !can(SOURCE_HAS_DIRECTORIES) && !can(SOURCE_CAN_RENAME)) {
+		EXPECT(source_rmdir(&w, "keys/empty", clock_boot_ns() - 600 * NS_PER_S, &err), -ERR_CONFLICT);
+		assert_true(has_keys("keys/empty"));
+	}
+	OK(source_rmdir(&w, "keys/empty", clock_boot_ns(), &err));
 	assert_false(has_keys("keys/empty"));
 }
 
