@@ -38,10 +38,19 @@ static void cleanup_operation(struct operation *o)
 	(void)ns_reply_free(o->reserved);
 }
 
-void volume_object_set(struct volume_object *o, const char *path, const struct source_object *from)
+int64_t volume_written_ns(const struct volume *v, int64_t time_ns)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	return v->format >= 2 && spec->source_count && spec->sources->kind == SOURCE_S3 ? time_ns : 0;
+}
+
+void volume_object_set(const struct volume *v, struct volume_object *o, const char *path,
+		       const struct source_object *from)
 {
 	o->message = (NsObject){NS_INIT(object), .path = ns_text(path), .size = from->size,
-				.validator = ns_validator_encode(&from->validator, o->validator)};
+				.validator = ns_validator_encode(&from->validator, o->validator),
+				.written_ns = volume_written_ns(v, from->written_ns)};
 }
 
 /* Bits of enum source_capability, as far as they are known while the store fails. */
@@ -129,7 +138,7 @@ static void note_result(struct operation *o, Larder__Ns__Request__Outcome outcom
 {
 	o->settle.outcome = outcome;
 	if (found)
-		volume_object_set(&o->object, o->claimed[0]->path, found);
+		volume_object_set(o->volume, &o->object, o->claimed[0]->path, found);
 	o->result.object = found ? &o->object.message : NULL;
 }
 
@@ -363,7 +372,7 @@ NsObject *volume_observe(struct volume *v, const char *path, struct volume_objec
 		v->refresh_after_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	if (r || found.type != SOURCE_TYPE_FILE)
 		return NULL;
-	volume_object_set(buffer, path, &found);
+	volume_object_set(v, buffer, path, &found);
 	return &buffer->message;
 }
 

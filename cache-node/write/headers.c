@@ -106,9 +106,9 @@ static bool make_request(struct volume *v, const NsInode *n, struct store_file *
 {
 	if (!n->object || !volume_can_encrypt(v) || store_file_of(v, n->object, file, NULL) != 0)
 		return false;
-	/* A write of the same bytes keeps the ETag, but its time tells every node that the headers are new. */
+	/* A write of the same bytes keeps the ETag, but one of these times tells every node that the headers are new. */
 	*object = (struct vfs_attr){.size = file->id.size,
-				    .mtime_ns = n->object->seen_ns,
+				    .mtime_ns = n->object->seen_ns ^ n->object->written_ns,
 				    .validator = file->id.validator,
 				    .config = file->id.config,
 				    .key = file->key,

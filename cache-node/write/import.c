@@ -101,7 +101,8 @@ static int add_to_batch(struct import *m, const char *name, size_t len, const st
 	e->inode = (NsInode){NS_INIT(inode), .name = e->name};
 	if (listed) {
 		e->object = (NsObject){NS_INIT(object), .size = listed->size,
-				       .validator = ns_validator_encode(&listed->validator, e->validator)};
+				       .validator = ns_validator_encode(&listed->validator, e->validator),
+				       .written_ns = volume_written_ns(m->volume, listed->mtime_ns)};
 		e->inode.object = &e->object;
 		e->inode.mode = type_bits(listed->type) | (listed->mode & 0111u);
 		e->inode.mtime = listed->mtime_ns;
@@ -114,7 +115,7 @@ static int add_to_batch(struct import *m, const char *name, size_t len, const st
 	return m->count == BATCH_MAX || m->bytes > NAMESPACE_REQUEST_MAX / 2 ? send_batch(m, true) : 0;
 }
 
-static bool is_unchanged(const NsInode *known, const struct vfs_attr *listed)
+static bool is_unchanged(const struct volume *v, const NsInode *known, const struct vfs_attr *listed)
 {
 	bool is_link_object = S_ISLNK(known->mode) && known->object && listed->type == VFS_FILE;
 
@@ -126,7 +127,10 @@ static bool is_unchanged(const NsInode *known, const struct vfs_attr *listed)
 		return known->size == listed->target_len &&
 		       memcmp(known->target, listed->target, listed->target_len) == 0;
 	const struct validator validator = ns_validator(known->object);
-	return known->object->size == listed->size && validator_equal(&validator, &listed->validator);
+	NsObject same_bytes = *known->object;
+	same_bytes.written_ns = volume_written_ns(v, listed->mtime_ns);
+	return known->object->size == listed->size && validator_equal(&validator, &listed->validator) &&
+	       !(known->whole && ns_is_rewritten(known->object, &same_bytes));
 }
 
 /* Empties a directory that the store no longer shows. False if it is still to be uploaded. */
@@ -150,7 +154,7 @@ static int compare_known(struct import *m, const NsInode *known)
 	memcpy(m->path + m->path_len, known->name, len);
 	struct vfs_record *record = (void *)(uintptr_t)directory_find(&m->listed, m->path, m->path_len + len);
 	const struct vfs_attr listed = record ? vfs_record_attr(record) : (struct vfs_attr){0};
-	if (record && is_unchanged(known, &listed)) {
+	if (record && is_unchanged(m->volume, known, &listed)) {
 		record->source = UNCHANGED;
 		return 0;
 	}

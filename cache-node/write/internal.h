@@ -149,6 +149,9 @@ struct volume {
 	int64_t failure_ns; /* and its time */
 };
 
+/* The Object.written_ns for the store's time @time_ns. Only in S3 does a write of the same bytes keep the validator. */
+int64_t volume_written_ns(const struct volume *v, int64_t time_ns);
+
 static inline const struct dataset *volume_spec(const struct volume *v)
 {
 	return node_dataset_current_spec(v->dataset, NULL);
@@ -242,7 +245,8 @@ MUST_CHECK int volume_rename_direct(struct volume *v, struct volume_once *once, 
 MUST_CHECK int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q,
 				  const char *path, NsReply **ret);
 /* Fills @o, which borrows @path. */
-void volume_object_set(struct volume_object *o, const char *path, const struct source_object *from);
+void volume_object_set(const struct volume *v, struct volume_object *o, const char *path,
+		       const struct source_object *from);
 
 /* ---- watch.c: the session in which this node holds read leases ---- */
 /* Keeps the session alive for a while, or starts one. */

@@ -175,7 +175,8 @@ static bool describe_stored(struct merge *m, const struct vfs_attr *e, struct ro
 	if (!row->path)
 		return false;
 	row->object = (NsObject){NS_INIT(object), .path = row->path, .size = e->size,
-				 .validator = ns_validator_encode(&e->validator, row->validator)};
+				 .validator = ns_validator_encode(&e->validator, row->validator),
+				 .written_ns = volume_written_ns(m->volume, e->mtime_ns)};
 	bool is_file = e->type != VFS_DIR;
 	int64_t mtime = e->mtime_ns ? e->mtime_ns : m->known->inode->mtime;
 	row->stored = (NsInode){NS_INIT(inode),
@@ -255,7 +256,11 @@ static void choose_between_sources(struct merge *m)
 		}
 		bool is_outdated = is_mirror && next->stored.object &&
 				   !ns_same_validator(own->shown->object, next->stored.object);
-		if (is_outdated && is_trusted)
+		bool is_rewritten = is_mirror && next->stored.object && own->shown->object &&
+				    ns_is_rewritten(own->shown->object, next->stored.object);
+		if (is_rewritten)
+			own->shown->mtime = next->stored.mtime;
+		if ((is_outdated || is_rewritten) && is_trusted)
 			m->contradicted[m->contradicted_count++] = &next->stored;
 		(is_outdated ? own : next)->shown = NULL;
 		next->is_only_stored = false;

@@ -94,7 +94,7 @@ void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, 
 
 static void report_object(struct upload *u, const struct source_object *o)
 {
-	volume_object_set(&u->object, u->change->path, o);
+	volume_object_set(u->volume, &u->object, u->change->path, o);
 	u->uploaded.object = &u->object.message;
 }
 

@@ -72,6 +72,25 @@ static bool may_be_deleted_prefix(struct txn *t, const NsInode *listed, const ch
 		   : has_changes(t, path) || listing_removed_ns(t, path) > t->q->time_ns;
 }
 
+/* Whether @listed is the object of the file @known, perhaps written again with the same bytes. */
+static bool has_same_bytes(const struct txn *t, const NsInode *known, const NsInode *listed)
+{
+	return t->format >= 2 && known->whole && S_ISREG(listed->mode) && listed->object &&
+	       listed->object->written_ns && listed->object->size == known->object->size &&
+	       ns_same_validator(known->object, listed->object);
+}
+
+/* The file keeps its inode, so open handles, locks and cached data stay valid. */
+static void follow_rewrite(struct txn *t, NsInode *known, const NsInode *listed)
+{
+	if (!ns_is_rewritten(known->object, listed->object))
+		return;
+	known->object->written_ns = listed->object->written_ns;
+	known->mtime = listed->mtime;
+	known->ctime = t->now;
+	inode_save(t, known);
+}
+
 static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 {
 	char *path = txn_printf(t, "%s%s", t->q->path, listed->name);
@@ -89,6 +108,10 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 	if (has_changes(t, path) ||
 	    (known && (!may_replace(t, known) || (S_ISDIR(known->mode) && S_ISDIR(listed->mode)))))
 		return;
+	if (known && has_same_bytes(t, known, listed)) {
+		follow_rewrite(t, known, listed);
+		return;
+	}
 	/* A deletion, or the marker of an empty directory, reached the store during the listing. */
 	bool was_removed = (t->q->one_name || dir->removed_ns > t->q->time_ns) &&
 			   (t->format < 2 || listing_removed_ns(t, path) > t->q->time_ns);

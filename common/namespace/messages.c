@@ -52,6 +52,15 @@ bool ns_same_validator(const NsObject *a, const NsObject *b)
 	return x.len && validator_equal(&x, &y);
 }
 
+bool ns_is_rewritten(const NsObject *known, const NsObject *listed)
+{
+	const int64_t skew_ns = 900 * NS_SECOND; /* S3 refuses requests from a clock that differs by more */
+	int64_t known_ns = known->written_ns ? known->written_ns : known->seen_ns + skew_ns;
+
+	return listed->written_ns / NS_SECOND > known_ns / NS_SECOND && known->size == listed->size &&
+	       ns_same_validator(known, listed);
+}
+
 NsReply *ns_reply_free(NsReply *reply)
 {
 	if (reply)

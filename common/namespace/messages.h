@@ -99,6 +99,9 @@ struct validator ns_validator(const NsObject *object);
 /* False also if they have none. */
 bool ns_same_validator(const NsObject *a, const NsObject *b);
 
+/* Whether @listed has the bytes of @known, but was written later. Times count in whole seconds, as Last-Modified has them. */
+bool ns_is_rewritten(const NsObject *known, const NsObject *listed);
+
 /* Accepts NULL; returns NULL. */
 NsReply *ns_reply_free(NsReply *reply);
 DEFINE_CLEANUP(NsReply *, ns_reply_free)

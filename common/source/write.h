@@ -118,6 +118,7 @@ struct source_object {
 	struct validator validator;   /* as source_stat() and a shallow listing give it */
 	char tag[SOURCE_TAG_MAX + 1]; /* "" if it has none */
 	bool incomplete;              /* a failed copy left it: it has the tag, but not the data */
+	int64_t written_ns; /* by the store's clock, it was written no later than this; 0: unknown */
 };
 
 enum source_capability {

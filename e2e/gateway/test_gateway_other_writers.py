@@ -1,5 +1,6 @@
 """The gateway beside another client of the same bucket on a real MinIO: prefixes, markers, headers, ETags and outages."""
 import concurrent.futures
+import os
 import subprocess
 import threading
 import time
@@ -188,6 +189,31 @@ def test_an_overwrite_with_the_same_bytes_shows_its_headers_at_once(store, insta
 
     if first_writer == "read-only":
         wait_for("the headers to settle", costs_one_request)
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_an_overwrite_with_the_same_bytes_shows_its_time(store, instance, mode):
+    def listed(s3, **more):
+        return {o["Key"]: int(o["LastModified"].timestamp()) for o in s3.list_objects_v2(Bucket=BUCKET, **more)["Contents"]}
+
+    def headed(s3):
+        return {key: int(s3.head_object(Bucket=BUCKET, Key=key)["LastModified"].timestamp()) for key in keys}
+
+    keys = ["copied", "imported", "mounted", "part-0123456789ab.parquet", "put"]
+    put(store, "imported", "part-0123456789ab.parquet")
+    ours = start_writable(instance, store, mode)
+    put(ours, "put")
+    ours.copy_object(Bucket=BUCKET, Key="copied", CopySource=f"{BUCKET}/imported")
+    (instance.mount / "mounted").write_bytes(b"1")
+    os.utime(instance.mount / "mounted", (1e9, 1e9))
+    flush(instance)
+    assert listed(ours) == headed(ours) and headed(ours)["mounted"] == 1e9  # Larder's own uploads are no overwrites
+    with open(instance.mount / "mounted", "rb") as held:
+        time.sleep(3)  # the store's times have whole seconds, and may be rounded up
+        put(store, *keys)
+        assert listed(ours) == listed(store)
+        assert headed(ours) == headed(store) == listed(ours, Delimiter="/")
+        assert held.read() == b"1" and os.fstat(held.fileno()).st_ino == (instance.mount / "mounted").stat().st_ino
 
 
 def test_immutable_files_of_a_writable_dataset_cost_no_request_until_a_listing_contradicts_them(store, instance):

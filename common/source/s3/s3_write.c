@@ -67,6 +67,12 @@ static void note_version(struct write_job *job, const struct web_call *call)
 	job->version = s3_version_validator(call->head.version, strlen(call->head.version));
 }
 
+/* A store may round an object's time up, and may send the headers of a slow call @early_ns before it writes the object. */
+static void note_write_time(struct write_job *job, const struct web_call *call, int64_t early_ns)
+{
+	job->result.written_ns = call->head.date_ns > 0 ? call->head.date_ns + early_ns + NS_PER_S : 0;
+}
+
 /* ---- conditions ---- */
 
 static int run_with_condition(struct write_job *job, struct web_call *call, const char *quote)
@@ -128,12 +134,14 @@ static int run_conditional(struct write_job *job, struct web_call *call)
 static int run_for_result(struct write_job *job, struct web_call *call, const char *root)
 {
 	char text[XML_FIELD_SIZE];
+	int64_t began_ns = clock_mono_ns();
 
 	call->result_root = root;
 	int rc = run_conditional(job, call);
 	if (rc)
 		return rc;
 	note_version(job, call);
+	note_write_time(job, call, clock_mono_ns() - began_ns);
 	if (xml_field(call_string(&call->reply), "ETag", text, sizeof text))
 		job->result.validator = etag_validator(text, strlen(text));
 	return 0;
@@ -176,6 +184,7 @@ static int send_object(struct write_job *job, const struct source_body *body, bo
 			     crc && *call_header(&call, CRC_HEADER) ? S3_SUMS_CRC32C : S3_SUMS_MD5);
 	job->result.validator = call.head.validator;
 	note_version(job, &call);
+	note_write_time(job, &call, 0);
 	return rc;
 }
 

@@ -546,8 +546,10 @@ int web_call_head(struct write_job *job, struct web_call *call, struct source_de
 		return rc;
 	if (!call->head.has_length || call->head.bad)
 		return write_fail(job, -ERR_CORRUPT, "the response to HEAD has no Content-Length");
-	job->result = (struct source_object){
-		.type = SOURCE_TYPE_FILE, .size = call->head.length, .validator = call->head.validator};
+	job->result = (struct source_object){.type = SOURCE_TYPE_FILE,
+					     .size = call->head.length,
+					     .validator = call->head.validator,
+					     .written_ns = call->head.mtime_ns};
 	job->version = s3_version_validator(call->head.version, strlen(call->head.version));
 	web_call_note_age(job, call, call->head.mtime_ns);
 	const char *tag = call_header(call, "x-amz-meta-" WRITE_TAG_NAME),

@@ -165,8 +165,10 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 	struct write_job now = {.writer = job->writer, .key = job->key, .err = &why};
 
 	if (rc == 0 && job->result.validator.len) {
-		*ret = (struct source_object){
-			.type = SOURCE_TYPE_FILE, .size = size, .validator = job->result.validator};
+		*ret = (struct source_object){.type = SOURCE_TYPE_FILE,
+					      .size = size,
+					      .validator = job->result.validator,
+					      .written_ns = job->result.written_ns};
 		(void)snprintf(ret->tag, sizeof ret->tag, "%s", tag);
 		return 0;
 	}
