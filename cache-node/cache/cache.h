@@ -91,6 +91,8 @@ struct cache_remote {
 	void (*hurry)(void *handle);
 	/* The source delivered a reader's range in place of this remote. May be NULL. */
 	void (*source_answered)(struct cache_remote *remote, int64_t took_ns);
+	/* The source failed to deliver such a range. May be NULL. */
+	void (*source_failed)(struct cache_remote *remote);
 	bool is_optional; /* a fetch that stalls here for a read's timeout moves to the source */
 };
 #define CACHE_REMOTE_CONTENDED 1 /* success; many nodes are reading from the node that answered */

@@ -43,7 +43,7 @@ struct fetch {
 	uint64_t holder; /* as in cache_route */
 	uint64_t failed; /* id of the first node that did not deliver; 0: none */
 	uint32_t parent; /* index of the reader that is asked in place of the current step; PEER_SELF: none */
-	unsigned errors; /* steps that ended with PEER_FAILED */
+	unsigned errors; /* steps that ended with PEER_FAILED or PEER_DENIED */
 	struct loop_timer late;
 	int64_t called_ns;   /* when the call in progress started ... */
 	uint64_t called_at;  /* ... and at which offset */
@@ -162,7 +162,7 @@ static void next_step(struct fetch *f, enum peer_result result)
 		return;
 	(void)atomic_fetch_add(&f->peers->failovers, 1);
 	/* After two errors the fault is probably the store's, and the reader gets its own answer soonest by asking it. */
-	if (result == PEER_FAILED && (s->node == PEER_SELF || ++f->errors == 2))
+	if ((result == PEER_FAILED || result == PEER_DENIED) && (s->node == PEER_SELF || ++f->errors == 2))
 		f->step = f->step_count;
 	else if (!f->failed) /* the next node need not wait for this one too */
 		f->failed = id_of(f, s->node);
@@ -513,9 +513,18 @@ static void note_store_answer(struct cache_remote *remote, int64_t took_ns)
 	health_store_answered(&p->health, took_ns, clock_mono_ns());
 }
 
+static void note_store_failure(struct cache_remote *remote)
+{
+	struct peers *p = (struct peers *)remote;
+
+	LOCK_GUARD(&p->health_lock);
+	health_store_failed(&p->health);
+}
+
 const struct cache_remote peer_fetch_ops = {.read = fetch_read,
 					    .cancel = fetch_cancel,
 					    .resume = fetch_resume,
 					    .hurry = fetch_hurry,
 					    .source_answered = note_store_answer,
+					    .source_failed = note_store_failure,
 					    .is_optional = true};

@@ -150,6 +150,11 @@ void health_store_answered(struct peer_health *h, int64_t took_ns, int64_t now_n
 		health_judge(h, &h->pending[--h->pending_count], took_ns, now_ns);
 }
 
+void health_store_failed(struct peer_health *h)
+{
+	h->pending_count = 0;
+}
+
 enum health_state health_state_of(const struct peer_health *h, uint64_t node, int64_t now_ns)
 {
 	size_t i = find_trouble(h, node);

@@ -81,6 +81,9 @@ void health_defer(struct peer_health *h, const struct health_suspect *s);
 /* This node completed a read from a store in @took_ns. */
 void health_store_answered(struct peer_health *h, int64_t took_ns, int64_t now_ns);
 
+/* A read of this node from a store failed. The store may be why the deferred nodes did not deliver, so none of them is judged. */
+void health_store_failed(struct peer_health *h);
+
 /* What to report of @node. */
 enum health_state health_state_of(const struct peer_health *h, uint64_t node, int64_t now_ns);
 

@@ -104,6 +104,21 @@ static void a_node_that_fails_at_once_is_reported_but_still_asked(void **state)
 	assert_int_equal(health_state_of(&h, 7, 100 * NS_PER_S), HEALTH_GOOD);
 }
 
+static void no_node_is_blamed_for_reads_that_the_store_failed_too(void **state)
+{
+	struct peer_health h = {.debt = 0};
+
+	for (int i = 0; i < 4; i++) {
+		health_defer(&h, &(struct health_suspect){.node = 7, .waited_ns = NS_PER_MS, .failed = true});
+		health_defer(&h, &(struct health_suspect){.node = 8, .waited_ns = NS_PER_S});
+	}
+	health_store_failed(&h);
+	for (int i = 0; i < 8; i++)
+		health_store_answered(&h, 30 * NS_PER_MS, NS_PER_S);
+	assert_int_equal(health_state_of(&h, 7, NS_PER_S), HEALTH_GOOD);
+	assert_int_equal(health_state_of(&h, 8, NS_PER_S), HEALTH_GOOD);
+}
+
 static void a_node_that_others_overtake_in_silence_gets_less_patience(void **state)
 {
 	struct peer_health h = {.answers = 0};
@@ -125,6 +140,7 @@ int main(void)
 		cmocka_unit_test(a_slow_node_is_avoided_and_used_again_when_it_recovers),
 		cmocka_unit_test(when_all_get_slow_few_reads_move_and_nobody_is_blamed),
 		cmocka_unit_test(a_node_that_fails_at_once_is_reported_but_still_asked),
+		cmocka_unit_test(no_node_is_blamed_for_reads_that_the_store_failed_too),
 		cmocka_unit_test(a_node_that_others_overtake_in_silence_gets_less_patience),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

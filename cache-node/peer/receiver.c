@@ -289,7 +289,8 @@ static void on_end(struct peer_receiver *r, uint64_t number, struct peer_call *c
 	call->redirect = redirects ? get_le64(bytes + 1) : 0;
 	r->answered = true;
 	list_remove(&call->link);
-	call->done(call, redirects ? PEER_REDIRECT : MIN(bytes[0], (uint8_t)PEER_FAILED));
+	uint8_t result = bytes[0] == PEER_DENIED ? bytes[0] : MIN(bytes[0], (uint8_t)PEER_FAILED);
+	call->done(call, redirects ? PEER_REDIRECT : result);
 }
 
 int peer_receiver_frame(struct peer_receiver *r, const struct frame *f, struct err *err)

@@ -63,7 +63,7 @@ static void close_object(struct reply *r)
 
 static void reply_free(struct reply *r)
 {
-	span_end(r->trace, r->result == PEER_FAILED ? -EIO : 0, NULL);
+	span_end(r->trace, r->result == PEER_FAILED ? -EIO : r->result == PEER_DENIED ? -EACCES : 0, NULL);
 	close_object(r);
 	(void)peer_chunk_free(r->chunk);
 	(void)mem_free(r);
@@ -132,7 +132,7 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 		peer_chunk_sum(r->chunk);
 	}
 	r->at += read->length;
-	finish_step(r, !to || r->at == r->end, to ? PEER_OK : PEER_FAILED);
+	finish_step(r, !to || r->at == r->end, to ? PEER_OK : status == -EACCES ? PEER_DENIED : PEER_FAILED);
 }
 
 static void on_loaded(struct cache_load *load, int status, const struct err *err)

@@ -75,7 +75,8 @@ enum peer_result {
 	PEER_FAILED,      /* reading from the store or storing failed, or took too long */
 	PEER_UNREACHABLE, /* never sent: there is no connection */
 	PEER_REDIRECT,    /* ask the node whose id follows, with PEER_READ_COPY */
-	PEER_RDMA_FAILED /* writes to the offered buffers may still arrive; ask for the rest without an offer */
+	PEER_RDMA_FAILED, /* writes to the offered buffers may still arrive; ask for the rest without an offer */
+	PEER_DENIED /* a read: the store denied the node's request. Older readers take it for PEER_FAILED */
 };
 
 /* PEER_USAGE and PEER_PROBE have only the kind, and PEER_QUERY only the query. */

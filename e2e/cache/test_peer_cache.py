@@ -263,6 +263,31 @@ def test_a_node_on_a_slow_link_is_avoided_and_named(start):
     assert sent_bytes(slow) < c.size / 8
 
 
+@pytest.mark.slow
+def test_a_denial_by_the_store_is_not_blamed_on_a_peer(start):
+    def deny(**more):
+        fault = json.dumps({"match": "GET bucket/small/", "status": 403, "code": "InvalidAccessKeyId", **more}).encode()
+        for method, body in (("DELETE", None), ("PUT", fault)):
+            request = urllib.request.Request(f"{c.endpoint}/_control/fault", body, method=method)
+            urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30).close()
+
+    def can_read(name):
+        with contextlib.suppress(PermissionError):
+            return (reader.mount / name).read_bytes() == c.files[name]
+        return False
+
+    c = start(SMALL, nodes=2, cache={"backgroundLoad": "Never"})
+    (reader, peer), names = c.nodes, random.Random(SEED).sample(sorted(SMALL), 40)
+    deny()
+    assert not any(can_read(name) for name in names[:20])
+    assert "requests to source 0 are denied" in warnings(reader) and "requests to source 0 are denied" in warnings(peer)
+    for name in names[20:]:  # only the owner is denied, as if it had yet to get the new key
+        deny(times=1)
+        can_read(name)
+    assert reader.status()["source_bytes"] > 0
+    assert "fails reads" not in warnings(reader), warnings(reader)
+
+
 def test_a_node_that_is_cut_off_from_the_store_reads_through_the_others(start):
     c = start(MODEL | SMALL)
     healthy, _, cut_off = c.nodes

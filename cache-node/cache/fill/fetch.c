@@ -365,6 +365,7 @@ static void op_done(void *ctx, int status, const struct err *err)
 		plan_spread(o->plan, (uint32_t)(status - CACHE_REMOTE_CONTENDED));
 		status = 0;
 	}
+	bool source_failed = status && status != -ECANCELED && status != -EREMOTE && !op->route.remote;
 	if (status != -EREMOTE || cancelled || !continue_from_source(op, &launch))
 		op_release_range(op);
 	if (status == 0 && op->at < op->end)
@@ -387,6 +388,8 @@ static void op_done(void *ctx, int status, const struct err *err)
 		source_report_read(op->source, o->key, 0, NULL);
 	if (status == 0 && !op->route.remote && !op->of_job && remote && remote->source_answered)
 		remote->source_answered(remote, took_ns);
+	if (source_failed && remote && remote->source_failed)
+		remote->source_failed(remote);
 	fetch_launch(&launch);
 	fetch_grant_budget(c);
 	loads_resume(c);
