@@ -503,12 +503,25 @@ static bool wants_small_files(const struct mount_point *p, bool tree_is_small)
 	return wants && p->all->config.features & SHM_NO_OPEN;
 }
 
-/* While an upgrade is not complete, the masters have no locks, and the kernel has to keep them. */
-static bool is_shareable(const struct mounts *m, struct node_dataset *d)
+/* While an upgrade is not complete, the masters have no locks, and the kernel has to keep them. That lasts as long as the mount. */
+static int add_sharing(const struct mounts *m, const struct mount_point *p, uint32_t *features,
+		       struct err *err)
 {
 	CLEANUP(volume_unref) struct volume *v = NULL;
+	int r = volumes_get(m->volumes, p->dataset, &v, err);
 
-	return volumes_get(m->volumes, d, &v, NULL) == 0 && volume_is_shareable(v);
+	if (r)
+		return r;
+	r = volume_is_shareable(v);
+	if (r < 0)
+		return err_set(err, r, "the masters do not answer; try again");
+	if (r)
+		*features |= SHM_SHARED;
+	else
+		log_write(LOG_WARN,
+			  "the upgrade is not complete, so this mount's file locks hold only on this node",
+			  LOG_STR("target", p->target), NULL);
+	return 0;
 }
 
 static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
@@ -526,8 +539,7 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
 		return SHM_VOLUME | (m->config.features & SHM_PASSTHROUGH) |
-		       (is_shareable(m, d) ? SHM_SHARED : 0u) | (p->writable ? SHM_WRITABLE : 0u) |
-		       (access.noexec ? SHM_NOEXEC : 0u);
+		       (p->writable ? SHM_WRITABLE : 0u) | (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u);
 }
@@ -542,8 +554,8 @@ static int make_mount(struct mounts *m, struct mount_point *p, const struct cata
 				  .features = features_of(m, p, head)};
 	struct shm shm;
 
-	int r = control_mount(m->config.control, &c, &made, err);
-	if (r)
+	int r = c.features & SHM_VOLUME ? add_sharing(m, p, &c.features, err) : 0;
+	if (r || (r = control_mount(m->config.control, &c, &made, err)) != 0)
 		return r;
 	CLEANUP(fd_close) int dev_fd = made.dev_fd;
 	CLEANUP(fd_close) int memory_fd = made.memory_fd;

@@ -202,14 +202,16 @@ uint64_t volume_free_files(struct volume *v)
 	return (limit - MIN(limit, used)) / NAMESPACE_FILE_BYTES;
 }
 
-bool volume_is_shareable(struct volume *v)
+int volume_is_shareable(struct volume *v)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct err err = {0};
 
-	if (v->format < 2 &&
-	    ns_call(v->channel, &(NsRequest){NS_REQUEST(POLL)}, FORMAT_WAIT_MS, &reply, &err) == 0)
-		volume_note_format(v, reply);
+	if (v->format >= 2)
+		return 1;
+	if (ns_call(v->channel, &(NsRequest){NS_REQUEST(POLL)}, FORMAT_WAIT_MS, &reply, &err) != 0)
+		return v->format == 1 ? -EAGAIN : 1;
+	volume_note_format(v, reply);
 	return v->format != 1;
 }
 

@@ -131,8 +131,9 @@ MUST_CHECK int volume_set_attributes(struct volume *v, struct volume_once *once,
 MUST_CHECK int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint64_t dir,
 			   const char *name, NsReply **ret);
 
-/* Whether locks, hard links and extended attributes are available, or will be once the masters answer. Does not block for long. */
-bool volume_is_shareable(struct volume *v);
+/* 1 if locks, hard links and extended attributes are available, or will be once the masters answer; 0 if not; -EAGAIN if they were
+ * not, and the masters do not answer now. Does not block for long. */
+int volume_is_shareable(struct volume *v);
 
 /* In WriteThrough, waits until the store has the file @n. */
 MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);

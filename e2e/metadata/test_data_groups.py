@@ -101,6 +101,15 @@ def test_a_node_that_calls_before_it_has_registered_gets_the_newest_format(singl
     assert out.call(False, op="POLL").format == 2
 
 
+def test_a_group_that_is_added_while_a_master_is_down_gets_the_newest_format(group, api):  # noqa: F811
+    announce_node(group, api)
+    assert Namespace(group, api, "first").call(False, op="POLL").format == 2
+    group.masters[3].end()
+    second = Namespace(group, api, "second")
+    assert second.call(False, op="POLL").format == 2
+    assert len(group.of(1)["data_groups"]) == 2
+
+
 def test_a_spec_cannot_leave_its_namespace_and_only_nodes_use_it(single, api):  # noqa: F811
     announce_node(single, api)
     out, moved = Namespace(single, api, "out"), writable(api, "out")
@@ -136,6 +145,7 @@ def test_pending_changes_block_deletion_unless_discarded(single, api):  # noqa: 
 
 @pytest.mark.parametrize("online", [True, False])
 def test_a_restored_backup_moves_to_a_new_master(single, api, folder, online):  # noqa: F811
+    announce_node(single, api)
     out, first = Namespace(single, api, "out"), single.masters[1]
     out.mkdir("a")
     if online:
@@ -184,6 +194,7 @@ def test_faults_every_disk_is_replaced_under_load(group, api):  # noqa: F811
 
 
 def test_faults_a_group_without_a_quorum_stops_no_other(group, api):  # noqa: F811
+    announce_node(group, api)
     broken, healthy = Namespace(group, api, "a"), Namespace(group, api, "b")
     broken.mkdir("a")
     for master in group.masters[2], group.masters[3]:

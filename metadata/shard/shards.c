@@ -19,7 +19,7 @@
 #define SWEEP_NS     NS_PER_S
 #define RESTART_NS   (30 * NS_PER_S)
 #define SETTLE_NS    (5 * NS_PER_S) /* that a new leader stays: the previous one may be shutting down */
-#define FIRST_USE_NS (5 * NS_PER_S) /* that the first calls to a new group wait for its format */
+#define FIRST_USE_NS (5 * NS_PER_S) /* how long calls to an empty group wait for a silent master */
 #define REBALANCE_NS (60 * NS_PER_S)
 #define SLOW_SYNC_NS (20 * NS_PER_MS) /* more than the leader's: such a disk gets no leadership */
 #define LAG_ENTRIES  1000u            /* that a member may lack and still count as caught up */
@@ -243,6 +243,8 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 		return "";
 	if (all->policy.hold_format)
 		return "the masters run with --hold-format";
+	if (shards_are_raised(all)) /* older masters and nodes cannot come back any more */
+		return "";
 	if (node_common_format(g->node) < SHARD_FORMAT)
 		return "not all masters are running and upgraded";
 	return nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
@@ -253,27 +255,24 @@ static bool raise_is_due(struct shard *g)
 	return format_of(g) < SHARD_FORMAT && !*shards_format_obstacle(g->all, g->number);
 }
 
-/* Whether nothing old is known to exist, so that only a master or node which has not reported yet holds the format back. */
-static bool lacks_only_reports(struct shard *g)
-{
-	uint32_t masters_format = node_common_format(g->node);
-
-	return !g->all->policy.hold_format && (!masters_format || masters_format >= SHARD_FORMAT) &&
-	       (nodes_are_ready(g->all) || !g->all->has_live_node);
-}
-
-/* A mount that is made at format 1 keeps its locks on its own node for good, which must not happen in a new cluster. */
+/* A mount that is made at format 1 keeps its locks on its own node, so an empty group waits for what it has not heard from. */
 bool shards_raise_is_expected(struct shards *all, uint32_t number)
 {
 	struct shard *g = &all->groups[number - 1];
 
 	if (raise_is_due(g))
 		return true;
-	if (format_of(g) == SHARD_FORMAT || kv_bytes(shard_records(node_state(g->node))))
+	if (format_of(g) == SHARD_FORMAT || all->policy.hold_format ||
+	    kv_bytes(shard_records(node_state(g->node))))
 		return false;
+	uint32_t masters_format = node_common_format(g->node);
+	if (masters_format && masters_format < SHARD_FORMAT)
+		return false;
+	if (!nodes_are_ready(all))
+		return !all->has_live_node; /* the caller is a node, so it is about to register */
 	if (!g->first_call_ns)
 		g->first_call_ns = now_ns(all);
-	return now_ns(all) - g->first_call_ns < FIRST_USE_NS && lacks_only_reports(g);
+	return now_ns(all) - g->first_call_ns < FIRST_USE_NS;
 }
 
 bool shards_are_raised(const struct shards *all)

@@ -43,7 +43,7 @@ int64_t shards_time_ns(struct shards *all, uint32_t number);
 
 /*
  * Whether a call should be repeated later, because that running replica, a leader, is about to raise its group's format. In an
- * empty group calls also wait, for 5 s at most, for the reports of masters and nodes that the raise needs.
+ * empty group calls also wait for the first node to register, and up to 5 s for a silent master.
  */
 bool shards_raise_is_expected(struct shards *all, uint32_t number);
 
