@@ -386,8 +386,6 @@ static int on_head(struct http_transfer *t)
 	struct source *s = &f->source->base;
 
 	f->head.status = t->status;
-	if (f->retry.failures && s->observer.recovered && (web_fetch_succeeded(f) || t->status == 404))
-		s->observer.recovered(s->observer.ctx);
 	if (f->method) /* its duration says nothing about the latency of reads */
 		return 0;
 	int64_t took_ns = clock_mono_ns() - f->sent_ns;
@@ -496,8 +494,13 @@ static void on_done(struct http_transfer *t, int status, const char *words)
 {
 	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
 
-	if (status == 0 || f->enough)
+	if (status == 0 || f->enough) {
+		const struct source *s = &f->source->base;
 		heed(f);
+		if (f->retry.failures && s->observer.recovered &&
+		    (web_fetch_succeeded(f) || t->status == 404))
+			s->observer.recovered(s->observer.ctx);
+	}
 	if (f->enough) {
 		web_fetch_end(f, 0);
 	} else if (status == -EAGAIN && !f->bytes_came) {
