@@ -149,7 +149,7 @@ static void measure_dataset(struct benchmark *b)
 	(void)snprintf(name, sizeof name, "%s", node_dataset_name(b->config->dataset));
 	if (!b->sample_count) {
 		struct meter m = meter_of(b, LARDER__V1__BENCH_STEP__KIND__STORE, name);
-		meter_skip(&m, "there is no stored file with content; name another path");
+		meter_skip(&m, "no non-empty file was found; name another path");
 		return;
 	}
 	measure_store(b, name);

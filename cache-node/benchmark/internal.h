@@ -43,6 +43,7 @@ struct meter {
 	atomic_uint_fast64_t next; /* for transfer() to number its work */
 	atomic_uint_fast64_t bytes, transfers;
 	_Atomic int64_t first_byte_ns; /* the shortest; 0: none */
+	atomic_bool was_answered;      /* a peer replied, if only that it has nothing */
 	atomic_bool over;              /* transfers that run should end now */
 };
 

@@ -135,9 +135,9 @@ int meter_run(struct meter *m)
 	for (unsigned i = 0; i < step.parallel; i++)
 		(void)pthread_join(threads[i], NULL);
 	(void)pthread_cond_destroy(&run.ended);
-	if (!run.err.code && !step.bytes && step.kind != LARDER__V1__BENCH_STEP__KIND__PEER &&
-	    clock_mono_ns() >= end_ns)
-		(void)err_set(&run.err, -ETIMEDOUT, "no bytes arrived in time; the status may show why");
+	if (!run.err.code && !step.bytes && !atomic_load(&m->was_answered) && clock_mono_ns() >= end_ns)
+		(void)err_set(&run.err, -ETIMEDOUT,
+			      "no data was received within the time limit; see the status");
 	step.error = run.err.text;
 	send_step(m->benchmark, &step);
 	return run.err.code;

@@ -175,8 +175,10 @@ static int read_from_peer(struct meter *m, uint8_t *buffer, struct err *err)
 		(void)atomic_fetch_add(&m->bytes, range->length);
 		(void)atomic_fetch_add(&m->transfers, 1);
 	}
-	if (result == PEER_OK || result == PEER_MISS || result == PEER_BUSY)
+	if (result == PEER_OK || result == PEER_MISS || result == PEER_BUSY) {
+		atomic_store(&m->was_answered, true);
 		return 1;
+	}
 	return err_set(err, -EIO,
 		       result == PEER_REFUSED ? "the node refused the read"
 					      : "the node did not answer; check its peer port");

@@ -40,7 +40,7 @@ static int interface_address(const char *name, struct sockaddr_storage *ret, str
 	return ret->ss_family
 		       ? 0
 		       : err_set(err, -ENODEV,
-				 "--peer-interfaces: %s does not exist or has no IP address that others can reach",
+				 "--peer-interfaces: %s does not exist or has only loopback and link-local addresses",
 				 name);
 }
 
