@@ -172,6 +172,13 @@ void tier_fit_to_disk(struct tier *t)
 	t->bytes_max = MIN(limit, c->bytes_max);
 }
 
+bool tier_is_slow(const struct tier *t)
+{
+	int64_t until_ns = atomic_load(&t->slow_until_ns);
+
+	return until_ns && clock_mono_ns() < until_ns;
+}
+
 bool tier_is_high(const struct tier *t)
 {
 	return atomic_load(&t->used) > watermark_high(t->bytes_max);

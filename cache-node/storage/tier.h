@@ -52,6 +52,7 @@ struct tier {
 	atomic_uint_fast64_t
 		wanted; /* room that a load waits for (reservation.h); 0: none does, or eviction just looked for it */
 	atomic_uint_fast64_t unwritten; /* bytes of buffers that are queued for it */
+	_Atomic int64_t slow_until_ns;  /* set when it held buffers that an idle disk could have used */
 	atomic_uint_fast64_t reserved;  /* of due, what loads were promised */
 	atomic_uint reservations;       /* loads that have their place here */
 	atomic_bool pressure;           /* a write found it full */
@@ -134,6 +135,9 @@ uint64_t tier_spare_bytes(const struct tier *t);
 
 /* Whether so much is used that eviction should begin. */
 bool tier_is_high(const struct tier *t);
+
+/* Whether its disk has lately held back writes to other tiers. */
+bool tier_is_slow(const struct tier *t);
 /* What it leaves: the low watermark, or less where a load waits for room. */
 uint64_t tier_goal(const struct tier *t);
 /* It ended: @stuck, since nothing more may go. */

@@ -38,9 +38,9 @@ struct disk {
 	struct writer writers[WRITERS_MAX];
 	struct workqueue sealers;
 	bool sealers_run;
-	atomic_size_t unwritten;       /* bytes of the buffers that are queued for its writers */
-	atomic_size_t loading;         /* bytes of the running fetches of loads that are bound for it */
-	_Atomic int64_t slow_until_ns; /* set when it held buffers that an idle disk could have used */
+	atomic_size_t unwritten; /* bytes of the buffers that are queued for its writers */
+	atomic_size_t loading;   /* bytes of the running fetches of loads that are bound for it */
+	struct tier *tier;
 };
 
 /* Creates scheduler.disks and starts their threads. 0 or -errno; call disks_stop() in either case. */

@@ -178,7 +178,7 @@ static bool is_late(struct cache *c, const struct segment *s, int64_t waited_ns)
 		return true;
 	if (c->scheduler->disk_count == 1 || !starves_another_disk(c, d))
 		return false;
-	atomic_store(&d->slow_until_ns, clock_mono_ns() + SLOW_NS);
+	atomic_store(&d->tier->slow_until_ns, clock_mono_ns() + SLOW_NS);
 	return disk_is_saturated(d);
 }
 

@@ -152,17 +152,17 @@ size_t object_first_tier(const struct cache_object *o)
 /* Queued buffers count eightfold: they show that the disk is behind now, and the rest only that it will have work. */
 static uint64_t tier_backlog(const struct tier *t)
 {
-	return atomic_load(&t->due) + 8 * atomic_load(&t->unwritten);
+	return atomic_load(&t->due) + 8 * atomic_load(&t->unwritten) + (tier_is_slow(t) ? BUSY_BYTES : 0);
 }
 
-/* The bytes on the emptiest tier of @kind that has room for @o. UINT64_MAX if there is none. */
+/* The bytes on the emptiest tier of @kind that has room for @o and is not slow. UINT64_MAX if there is none. */
 static uint64_t least_used(const struct cache_object *o, uint8_t kind)
 {
 	const struct storage *s = &o->cache->storage;
 	uint64_t least = UINT64_MAX;
 
 	for (size_t i = 0; i < s->tier_count; i++)
-		if (tier_takes(&s->tiers[i], o, kind, true))
+		if (tier_takes(&s->tiers[i], o, kind, true) && !tier_is_slow(&s->tiers[i]))
 			least = MIN(least, atomic_load(&s->tiers[i].used));
 	return least;
 }
