@@ -71,7 +71,7 @@ static int read_file(struct meter *m, uint8_t *buffer, struct err *err)
 	if (r || !o)
 		return r ? r : 1;
 	cache_hold(o);
-	cache_count_as_load(o, true);
+	cache_count_as_benchmark(o, true);
 	CLEANUP(fd_close) int fd = pass == PASS_WARM ? cache_object_file(o) : -1;
 	while (!r && at < end && !atomic_load(&m->over)) {
 		struct cache_read read = {.offset = at,
@@ -84,7 +84,7 @@ static int read_file(struct meter *m, uint8_t *buffer, struct err *err)
 		(void)atomic_fetch_add(&m->bytes, r ? 0 : read.length);
 		(void)atomic_fetch_add(&m->transfers, r == 0);
 	}
-	cache_count_as_load(o, false);
+	cache_count_as_benchmark(o, false);
 	cache_close(o);
 	if (pass == PASS_FILL) {
 		s->cached = at;

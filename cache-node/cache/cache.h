@@ -170,8 +170,8 @@ void cache_use(struct cache_object *o, uint32_t dataset);
 void cache_passed_through(struct cache_object *o);
 /* The same where it is known which bytes are read. */
 void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes);
-/* While @enabled, what is fetched of @o from its source counts as loaded, and so does not lower the hit ratio. */
-void cache_count_as_load(struct cache_object *o, bool enabled);
+/* While @enabled, what is fetched of @o from its source counts in benchmark_bytes. */
+void cache_count_as_benchmark(struct cache_object *o, bool enabled);
 /* Whether other datasets than @dataset are charged for it, or will be when it has come. */
 bool cache_is_others(struct cache_object *o, uint32_t dataset);
 
@@ -424,6 +424,7 @@ struct cache_dataset_stats {
 	uint64_t read_bytes;                   /* that readers on this node got, in any way */
 	uint64_t passthrough_bytes;            /* of those, the sizes of files that were passed through */
 	uint64_t load_bytes;                   /* of source_bytes, those that jobs fetched */
+	uint64_t benchmark_bytes;              /* of source_bytes, those that larder bench fetched */
 	uint64_t cached_bytes, cached_objects; /* that it reads and that are held, physical */
 	uint64_t writes;                       /* changes whenever bytes of it were stored */
 	uint64_t charged_bytes;                /* its part of them: what its quota and its floor count */

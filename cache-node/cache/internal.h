@@ -32,7 +32,7 @@ struct histogram {
 
 struct dataset_counters {
 	atomic_uint_fast64_t source_bytes, served_bytes, local_bytes, writes;
-	atomic_uint_fast64_t direct_bytes, passthrough_bytes, load_bytes;
+	atomic_uint_fast64_t direct_bytes, passthrough_bytes, load_bytes, benchmark_bytes;
 	atomic_uint_fast64_t unfinished_files;    /* partial_reads.h: begun since one was read through */
 	atomic_int_fast64_t whole_reads_until_ns; /* partial_reads.h; CLOCK_MONOTONIC */
 	char name[128];                           /* for spans; set before the dataset has objects */

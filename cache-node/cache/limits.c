@@ -62,9 +62,9 @@ void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t b
 	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, bytes);
 }
 
-void cache_count_as_load(struct cache_object *o, bool enabled)
+void cache_count_as_benchmark(struct cache_object *o, bool enabled)
 {
-	atomic_store(&o->counts_as_load, enabled);
+	atomic_store(&o->is_benchmarked, enabled);
 }
 
 void cache_passed_through(struct cache_object *o)
@@ -84,6 +84,7 @@ void cache_dataset_stats_get(struct cache *c, uint32_t dataset, struct cache_dat
 					    .local_bytes = atomic_load(&d->local_bytes)};
 	ret->read_bytes = ret->served_bytes + atomic_load(&d->direct_bytes);
 	ret->passthrough_bytes = atomic_load(&d->passthrough_bytes);
+	ret->benchmark_bytes = atomic_load(&d->benchmark_bytes);
 	ret->load_bytes = atomic_load(&d->load_bytes);
 	scheduler_dataset_stats(c, dataset, ret);
 	if (number == SHARE_NOBODYS)

@@ -245,7 +245,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	s->local_bytes = c.local_bytes;
 	s->read_bytes = c.read_bytes;
 	s->passthrough_bytes = c.passthrough_bytes;
-	s->load_bytes = c.load_bytes;
+	s->load_bytes = c.load_bytes + c.benchmark_bytes; /* neither lowers the hit ratio */
 	s->slow_publishes = d->slow_publishes;
 	if (d->reach.why[0])
 		set_text(&s->unreached, d->reach.why);

@@ -228,7 +228,7 @@ static void put_dataset_reads(struct page *p, const struct rows *rows)
 		     "Bytes that applications read; a passthrough open counts the whole file.",
 		     offsetof(Larder__V1__DatasetStatus, read_bytes));
 	dataset_rows(p, rows, "dataset_load_bytes_total", "counter",
-		     "Bytes that loads fetched; part of dataset_source_bytes_total.",
+		     "Bytes that loads and larder bench fetched; part of dataset_source_bytes_total.",
 		     offsetof(Larder__V1__DatasetStatus, load_bytes));
 	dataset_rows(p, rows, "dataset_read_errors_total", "counter",
 		     "Reads from the dataset's sources that failed.",

@@ -7,8 +7,8 @@
 #define HOLD_NS        (60 * NS_PER_S)
 
 /* Multiples of the time that a read would take alone. At 2, half as many concurrent reads would just keep the rate. */
-enum { QUEUED_FACTOR = 4, UNQUEUED_FACTOR = 2 };
-enum { QUEUED_IN_A_ROW = 16, UNQUEUED_IN_A_ROW = 4, JUDGED_READS = 8, DOUBLINGS_MAX = 2 };
+enum { QUEUED_FACTOR = 4, STILL_QUEUED_FACTOR = 3, UNQUEUED_FACTOR = 2 };
+enum { QUEUED_IN_A_ROW = 16, UNQUEUED_IN_A_ROW = 4, JUDGED_READS = 4, DOUBLINGS_MAX = 3 };
 
 static void turn(struct pace *p, int64_t now_ns)
 {
@@ -34,11 +34,10 @@ static int64_t shortest_first(const struct pace *p)
 	return MAX(p->first_ns[0], p->first_ns[1]);
 }
 
-/* The same bytes are in flight after a doubling. So in a queue reads take as long as before, and on slow connections they take
- * longer: then it is undone. */
+/* Undoes a doubling that made reads slower. The same bytes are in flight after it, so in a queue they take as long as before. */
 static void judge_doubling(struct pace *p, int64_t now_ns)
 {
-	if (p->queued.ns / JUDGED_READS > p->before.ns / QUEUED_IN_A_ROW / 4 * 5) {
+	if (p->queued.ns / JUDGED_READS > p->before.ns / p->before.count / 4 * 5) {
 		p->doublings -= p->doublings > 0;
 		p->hold_until_ns = now_ns + HOLD_NS;
 	}
@@ -60,18 +59,18 @@ static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_
 		p->queued = p->before = (struct pace_series){0};
 		return;
 	}
-	if (!judges && factor < QUEUED_FACTOR) {
+	if (!judges && factor < (p->doublings ? STILL_QUEUED_FACTOR : QUEUED_FACTOR)) {
 		p->queued = (struct pace_series){0};
 		return;
 	}
-	if (judges ? bytes <= p->before.bytes / QUEUED_IN_A_ROW
+	if (judges ? bytes <= p->before.bytes / p->before.count
 		   : p->doublings == DOUBLINGS_MAX || now_ns < p->hold_until_ns)
 		return;
 	p->queued =
 		(struct pace_series){p->queued.count + 1, p->queued.bytes + bytes, p->queued.ns + whole_ns};
 	if (judges && p->queued.count == JUDGED_READS) {
 		judge_doubling(p, now_ns);
-	} else if (p->queued.count == QUEUED_IN_A_ROW) {
+	} else if (!judges && p->queued.count >= (unsigned)QUEUED_IN_A_ROW >> p->doublings) {
 		p->doublings++;
 		p->before = p->queued;
 		p->queued = (struct pace_series){0};

@@ -112,14 +112,14 @@ static void requests_grow_while_they_queue(void **state)
 	took_each(&p, 1, 400);
 	assert_int_equal(pace_doublings(&p), 1);
 	took_each(&p, 100, 400);
-	assert_int_equal(pace_doublings(&p), 2);
+	assert_int_equal(pace_doublings(&p), 3);
 
 	took_each(&p, 3, 120); /* they overtook the others */
 	took_each(&p, 1, 400);
 	took_each(&p, 3, 120);
-	assert_int_equal(pace_doublings(&p), 2);
+	assert_int_equal(pace_doublings(&p), 3);
 	took_each(&p, 1, 120);
-	assert_int_equal(pace_doublings(&p), 1);
+	assert_int_equal(pace_doublings(&p), 2);
 	took(&p, 9 * PACE_WINDOW_NS, 4096, 90e6, 20 * NS_PER_MS);
 	assert_int_equal(pace_doublings(&p), 0);
 }
@@ -133,7 +133,7 @@ static void slow_connections_after_a_fast_read_are_no_queue(void **state)
 		doubled += pace_doublings(&p) > 0;
 		took_each(&p, 1, 60 + (200 << pace_doublings(&p)));
 	}
-	assert_int_equal(doubled, 8);
+	assert_int_equal(doubled, 4);
 }
 
 int main(void)

@@ -14,6 +14,7 @@
 
 #define GRANTS_MAX \
 	4 /* waiting objects that get new ops when one ends: each of these feeds others when it ends */
+#define FEWEST_READS         4u /* that share the budget while read-ahead keeps up */
 #define REMOTE_SPAN_BYTES    (UINT64_C(2) << 20)
 #define WAITERS_COMPARED_MAX 1024 /* of them are compared; who is behind them moves up */
 
@@ -167,8 +168,10 @@ static void op_advance(struct op *op, size_t len, const uint32_t *checksum)
 	if (!op->route.remote) {
 		(void)atomic_fetch_add(&o->cache->counters.fetched_bytes, len);
 		(void)atomic_fetch_add(&o->cache->datasets[o->dataset].source_bytes, len);
-		if (op->of_job || atomic_load(&o->counts_as_load))
+		if (op->of_job)
 			(void)atomic_fetch_add(&o->cache->datasets[o->dataset].load_bytes, len);
+		else if (atomic_load(&o->is_benchmarked))
+			(void)atomic_fetch_add(&o->cache->datasets[o->dataset].benchmark_bytes, len);
 	}
 	(void)pthread_mutex_lock(&o->lock);
 	s->filled += (uint32_t)len;
@@ -487,8 +490,11 @@ static uint64_t room_ahead(const struct cache_object *o)
 static uint64_t span_most(const struct cache_object *o)
 {
 	const struct scheduler *s = o->cache->scheduler;
-	uint64_t bytes =
-		fair_part(&s->fair, party_of(o), scheduler_ahead_bytes(s)) / source_reads_beside(o->source);
+	uint32_t reads = source_reads_beside(o->source);
+
+	if (reads > FEWEST_READS && !o->route.remote)
+		reads = MAX(reads >> plan_doublings(o->plan), FEWEST_READS);
+	uint64_t bytes = fair_part(&s->fair, party_of(o), scheduler_ahead_bytes(s)) / reads;
 
 	return MAX(MIN(bytes / PLAN_WINDOW_MIN * PLAN_WINDOW_MIN, PLAN_SPAN_MAX), PLAN_WINDOW_MIN);
 }
@@ -621,8 +627,7 @@ void fetch_collect(struct cache_object *o, struct list *launch)
 		worth = MAX(worth, REMOTE_SPAN_BYTES);
 		most = UINT64_C(1) << (63 - __builtin_clzll(most));
 	}
-	plan_span_bytes(o->plan, worth, most);
-	plan_limit_jumps(o->plan, source_round_trip_bytes(o->source));
+	plan_span_bytes(o->plan, source_round_trip_bytes(o->source), MIN(worth, most));
 	plan_window_limit(o->plan, scheduler_ahead_bytes(o->cache->scheduler));
 	hurry_wanted(o);
 	list_for_each (l, &o->waits) {

@@ -52,7 +52,7 @@ struct cache_object {
 	atomic_int openers;
 	atomic_bool packs;             /* it may lie in a pack */
 	atomic_bool awaited;           /* cache_await() */
-	atomic_bool counts_as_load;    /* cache_count_as_load() */
+	atomic_bool is_benchmarked;    /* cache_count_as_benchmark() */
 	atomic_bool guessed;           /* it is loaded for somebody who is expected, and did not come yet */
 	atomic_int_fast64_t used_ns;   /* last use, since 1970 */
 	atomic_int_fast64_t rested_ns; /* nobody had it open since then; since 1970; 0: not known */

@@ -17,7 +17,9 @@
 	(PLAN_WINDOW_MIN / 2) /* by which a run may exceed the expected length without a new window */
 #define WINDOW_GAIN \
 	4 /* a full-sized fetch takes up to twice the shortest one, and the window must be able to double */
-#define CURSORS 4 /* positions that a stream remembers having jumped away from */
+#define DOUBLING_BYTES (32 * PLAN_WINDOW_MIN) /* read without a miss, for each of plan_doublings() */
+#define DOUBLINGS_MAX  UINT64_C(2)
+#define CURSORS        4 /* positions that a stream remembers having jumped away from */
 
 /* A jump to a cached block earns REUSE_HIT points, and a miss costs one. Jumps are widened from REUSE_ENOUGH on. */
 enum { REUSE_HIT = 16, REUSE_ENOUGH = 32, REUSE_MAX = 64 };
@@ -55,6 +57,7 @@ struct plan {
 	uint64_t spread_next,
 		spread_left; /* plan_spread(): the next piece, and how many were not looked at */
 	uint64_t reads;
+	uint64_t hit_bytes;     /* read since the last miss */
 	uint64_t here_count;    /* blocks */
 	bool calm;              /* nobody read since a fetch failed */
 	bool in_memory;         /* plan_in_memory() */
@@ -116,16 +119,16 @@ static bool is_span(uint64_t bytes)
 	return bytes >= PLAN_WINDOW_MIN && bytes <= PLAN_SPAN_MAX && bytes % PLAN_WINDOW_MIN == 0;
 }
 
-void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most)
+void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t span)
 {
-	CHECK(is_span(worth) && is_span(most));
+	CHECK(is_span(worth) && is_span(span));
 	p->worth_bytes = worth;
-	p->span_bytes = MIN(worth, most);
+	p->span_bytes = span;
 }
 
-void plan_limit_jumps(struct plan *p, uint64_t worth)
+unsigned plan_doublings(const struct plan *p)
 {
-	p->worth_bytes = MIN(p->worth_bytes, worth);
+	return p->in_memory ? 0 : (unsigned)MIN(p->hit_bytes / DOUBLING_BYTES, DOUBLINGS_MAX);
 }
 
 void plan_window_limit(struct plan *p, uint64_t bytes)
@@ -377,6 +380,7 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 	bool fresh = s->used == 0, hit = bit_get(p->here, (end - 1) / p->block_bytes);
 	s->used = ++p->reads;
 	p->calm = false;
+	p->hit_bytes = hit ? p->hit_bytes + length : 0;
 	note_step(&s->steps, offset, length, fresh);
 	if (is_stepping(s) || !continues(s, offset) || (fresh && !begins_scan(p, offset, length))) {
 		note_jump(s, offset, length, hit);

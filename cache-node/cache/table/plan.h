@@ -47,13 +47,12 @@ MUST_CHECK int plan_new(uint64_t size, uint32_t block_bytes, struct plan **ret);
 struct plan *plan_free(struct plan *p); /* NULL is fine; returns NULL */
 DEFINE_CLEANUP(struct plan *, plan_free)
 
-/* From now on one fetch is worth @worth bytes (what comes from the source in the time of a first byte); it takes no more than that,
- * nor than @most, and ends at a multiple of the lesser. Both are multiples of PLAN_WINDOW_MIN, the value at first, up to
- * PLAN_SPAN_MAX. */
-void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t most);
+/* @worth bytes come from the source in the time of a first byte. A fetch takes at most @span bytes, and ends at a multiple of that.
+ * Both are multiples of PLAN_WINDOW_MIN, the value at first, up to PLAN_SPAN_MAX. */
+void plan_span_bytes(struct plan *p, uint64_t worth, uint64_t span);
 
-/* Widens jumps as if a fetch were worth only @worth bytes, until the next plan_span_bytes(). */
-void plan_limit_jumps(struct plan *p, uint64_t worth);
+/* How often fetches may double in size and halve in number, because read-ahead has kept up with the readers for long. */
+unsigned plan_doublings(const struct plan *p);
 
 /* Windows and loads grow beyond their base sizes only up to @bytes; at first they do not. */
 void plan_window_limit(struct plan *p, uint64_t bytes);

@@ -21,7 +21,7 @@ static struct plan *make(uint64_t size)
 {
 	struct plan *p = NULL;
 	assert_int_equal(plan_new(size, BLOCK, &p), 0);
-	plan_span_bytes(p, SPAN, PLAN_SPAN_MAX);
+	plan_span_bytes(p, SPAN, SPAN);
 	return p;
 }
 
@@ -78,7 +78,7 @@ static void jumps_are_widened_only_while_neighbours_get_used(void **state)
 		CLEANUP(plan_free) struct plan *p = make(cases[i].size);
 		struct rng rng = rng_seeded(3);
 		uint64_t most = 0, half = cases[i].size / 2;
-		plan_span_bytes(p, cases[i].span, 2 * MB);
+		plan_span_bytes(p, cases[i].span, MIN(cases[i].span, 2 * MB));
 		plan_in_memory(p, cases[i].in_memory);
 		for (uint64_t k = 0; k < 200;
 		     k++) { /* in alternate halves, so that no read continues another */
@@ -650,6 +650,24 @@ static void long_records_keep_their_stride_when_requests_come_out_of_order(void 
 	plan_free(p);
 }
 
+static void fetches_may_grow_while_no_read_misses(void **state)
+{
+	struct plan *p = make(1024 * MB);
+	uint64_t at = 0;
+
+	plan_here(p, 0, 200 * MB / BLOCK);
+	for (; at < 200 * MB; at += MB) {
+		assert_int_equal(plan_doublings(p), at < 32 * MB ? 0 : at < 64 * MB ? 1 : 2);
+		plan_read(p, at, MB, 1);
+	}
+	plan_in_memory(p, true);
+	assert_int_equal(plan_doublings(p), 0);
+	plan_in_memory(p, false);
+	plan_read(p, at, MB, 1);
+	assert_int_equal(plan_doublings(p), 0);
+	plan_free(p);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -673,6 +691,7 @@ int main(void)
 		cmocka_unit_test(running_out_of_memory_is_an_error_and_leaks_nothing),
 		cmocka_unit_test(contended_readers_fetch_each_block_once_from_many_stripes),
 		cmocka_unit_test(random_histories_keep_single_flight_and_end_complete),
+		cmocka_unit_test(fetches_may_grow_while_no_read_misses),
 		cmocka_unit_test(a_header_costs_one_block_and_the_second_read_opens_a_window),
 		cmocka_unit_test(short_runs_stop_getting_windows_and_a_long_one_gets_one_again),
 		cmocka_unit_test(cursors_that_alternate_on_one_handle_each_keep_a_window),
