@@ -136,8 +136,7 @@ int meter_run(struct meter *m)
 		(void)pthread_join(threads[i], NULL);
 	(void)pthread_cond_destroy(&run.ended);
 	if (!run.err.code && !step.bytes && !atomic_load(&m->was_answered) && clock_mono_ns() >= end_ns)
-		(void)err_set(&run.err, -ETIMEDOUT,
-			      "no data was received within the time limit; see the status");
+		(void)err_set(&run.err, -ETIMEDOUT, "no bytes arrived in time; see larder status");
 	step.error = run.err.text;
 	send_step(m->benchmark, &step);
 	return run.err.code;

@@ -514,13 +514,15 @@ static int add_sharing(const struct mounts *m, const struct mount_point *p, uint
 		return r;
 	r = volume_is_shareable(v);
 	if (r < 0)
-		return err_set(err, r, "the masters do not answer; try again");
+		return err_set(err, r, "cannot mount %s: the masters do not answer; try again",
+			       node_dataset_name(p->dataset));
 	if (r)
 		*features |= SHM_SHARED;
 	else
-		log_write(LOG_WARN,
-			  "the upgrade is not complete, so this mount's file locks hold only on this node",
-			  LOG_STR("target", p->target), NULL);
+		log_write(
+			LOG_WARN,
+			"the metadata still has its old format, so this mount's file locks hold only on this node",
+			LOG_STR("target", p->target), NULL);
 	return 0;
 }
 

@@ -243,11 +243,12 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 		return "";
 	if (all->policy.hold_format)
 		return "the masters run with --hold-format";
-	if (shards_are_raised(all)) /* older masters and nodes cannot come back any more */
+	uint32_t masters_format = node_common_format(g->node);
+	if (!masters_format && shards_are_raised(all)) /* the silent master was upgraded already */
 		return "";
-	if (node_common_format(g->node) < SHARD_FORMAT)
+	if (masters_format < SHARD_FORMAT)
 		return "not all masters are running and upgraded";
-	return nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
+	return shards_are_raised(all) || nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
 }
 
 static bool raise_is_due(struct shard *g)

@@ -30,7 +30,7 @@ static int disk_start(struct cache *c, struct disk *d, unsigned sealers)
 	int r = 0;
 
 	d->cache = c;
-	d->tier = &c->storage.tiers[d - c->scheduler->disks];
+	d->tier = c->storage.tier_count ? &c->storage.tiers[d - c->scheduler->disks] : NULL;
 	for (unsigned i = 0; !r && i < c->scheduler->writer_count; i++) {
 		d->writers[i] = (struct writer){.disk = d, .number = i};
 		r = writer_start(c->scheduler, &d->writers[i]);
@@ -134,16 +134,20 @@ bool disk_is_behind(const struct disk *d, unsigned quarters)
 	       (s->disk_count == 1 || atomic_load(&d->unwritten) >= all / s->disk_count / 2);
 }
 
+static bool is_slow(const struct disk *d)
+{
+	return d->tier && tier_is_slow(d->tier);
+}
+
 bool disk_is_saturated(const struct disk *d)
 {
-	return tier_is_slow(d->tier) &&
-	       atomic_load(&d->unwritten) >= scheduler_buffer_bytes(d->cache->scheduler) / 4;
+	return is_slow(d) && atomic_load(&d->unwritten) >= scheduler_buffer_bytes(d->cache->scheduler) / 4;
 }
 
 bool disk_delays_load(struct cache_object *o)
 {
 	const struct disk *d = disk_next(o);
 
-	return tier_is_slow(d->tier) && atomic_load(&d->unwritten) + atomic_load(&d->loading) >=
-						scheduler_buffer_bytes(o->cache->scheduler) / 8;
+	return is_slow(d) && atomic_load(&d->unwritten) + atomic_load(&d->loading) >=
+				     scheduler_buffer_bytes(o->cache->scheduler) / 8;
 }

@@ -40,7 +40,7 @@ struct disk {
 	bool sealers_run;
 	atomic_size_t unwritten; /* bytes of the buffers that are queued for its writers */
 	atomic_size_t loading;   /* bytes of the running fetches of loads that are bound for it */
-	struct tier *tier;
+	struct tier *tier;       /* NULL on a node without tiers */
 };
 
 /* Creates scheduler.disks and starts their threads. 0 or -errno; call disks_stop() in either case. */
