@@ -331,29 +331,28 @@ static int make_directory(struct upload *u)
 	return source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
 }
 
-/* The clock_boot_ns() after which a marker can only be someone else's. Format 1 does not record when Larder last put one. */
+/* The clock_boot_ns() after which a marker can only be someone else's. An rmdir waits for the changes below the directory, and on
+ * servers that keep objects as files those change the marker's time. */
 static int64_t deletion_asked_ns(const struct upload *u)
 {
 	const NsChange *c = u->change;
 
-	return u->volume->format < 2
-		       ? INT64_MAX
-		       : clock_boot_ns() - (c->claimed_ns - MAX(c->touched_ns, c->marker_put_ns));
+	return !c->deletes_marker ? SOURCE_ANY_AGE
+				  : clock_boot_ns() - (c->claimed_ns - MAX(c->touched_ns, c->marker_put_ns));
 }
 
 static int change_directory(struct upload *u)
 {
 	if (store_key_of(u->change->path, u->key, NULL) != 0) /* a piece of a long name */
 		return 0;
-	if (u->change->action == NS_ACTION(MKDIR))
-		return make_directory(u);
-	int r = source_rmdir(&u->writer, u->key, deletion_asked_ns(u), &u->err);
+	bool makes = u->change->action == NS_ACTION(MKDIR);
+	int r = makes ? make_directory(u) : source_rmdir(&u->writer, u->key, deletion_asked_ns(u), &u->err);
 	if (r == -ERR_CONFLICT)
-		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
+		log_write(LOG_WARN, "an object in the place of a directory marker is left as it is",
 			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
 			  LOG_STR("path", u->change->path), LOG_STR("error", err_words(&u->err, r)), NULL);
 	/* What others have put there stays. */
-	return r == -ERR_CONFLICT || r == -ENOTEMPTY || r == -ENOTDIR ? 0 : r;
+	return r == -ERR_CONFLICT || (!makes && (r == -ENOTEMPTY || r == -ENOTDIR)) ? 0 : r;
 }
 
 /* A store that refuses the probe is treated like one that ignores conditions. */

@@ -222,12 +222,14 @@ MUST_CHECK int source_delete_temporary(const struct source_writer *w, const char
 				       const struct source_condition *condition, struct err *err);
 
 /* @key has no final slash. Idempotent. Object stores get the marker "key/". Of @attributes, real directories take mode and like,
- * also if they exist, and markers the metadata. */
+ * also if they exist, and markers the metadata. -ERR_CONFLICT: the metadata would replace an object with data. */
 MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key,
 			    const struct source_attributes *attributes, struct err *err);
 
-/* The reverse of source_mkdir(); a marker is deleted whatever is below it. @asked_ns is the clock_boot_ns() at which the user asked
- * for this. -ERR_CONFLICT: the object "key/" has data or was written after that, and stays. */
+/* The reverse of source_mkdir(); a marker is deleted whatever is below it. @asked_ns is the clock_boot_ns() at which an S3 client
+ * deleted the object "key/", or SOURCE_ANY_AGE for an rmdir. -ERR_CONFLICT: that object stays, because it was written after
+ * @asked_ns, or has data that no client has asked to delete. */
+#define SOURCE_ANY_AGE INT64_MAX
 MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, int64_t asked_ns,
 			    struct err *err);
 

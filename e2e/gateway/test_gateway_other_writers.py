@@ -109,18 +109,20 @@ def test_a_deletion_that_cannot_reach_the_store_fails(store, instance, mode):
 
 
 def test_a_pending_deletion_spares_a_marker_that_was_made_again(store, instance):
-    put(store, "again/", "by-mount/", "data/", "old/")
+    put(store, "again/", "data/", "old/")
     ours = start_writable(instance, store, "WriteBack", freshness={})
     assert keys_of(ours) == keys_of(store)
     store.relay.throttles = lambda request: request.startswith(("HEAD", "DELETE")) and request.endswith("/")
     delete(ours, "again/", "data/", "old/")
-    (instance.mount / "by-mount").rmdir()
     put(store, "data/", Body=b"theirs")
     time.sleep(5)  # the store's times have whole seconds, and Larder allows for 3 s of error
-    put(store, "again/", "by-mount/")
+    put(store, "again/")
     store.relay.throttles = None
     flush(instance)
-    assert keys_of(store) == ["again/", "by-mount/", "data/"] and get(store, "data/", BUCKET) == b"theirs"
+    assert keys_of(store) == ["again/", "data/"] and get(store, "data/", BUCKET) == b"theirs"
+    delete(ours, "data/", "%~e/")  # now it is older than the request; the other is an escaped name
+    flush(instance)
+    assert keys_of(store) == ["again/"]
 
 
 def test_an_empty_directory_without_a_marker_is_removed_from_versitygw(folder, instance):
@@ -135,6 +137,22 @@ def test_an_empty_directory_without_a_marker_is_removed_from_versitygw(folder, i
         assert os.listdir(instance.mount) == ["plain"]
         (instance.mount / "plain").rmdir()
         assert not plain.exists()
+
+
+def test_a_directory_whose_files_are_deleted_late_is_removed_from_versitygw(folder, instance):
+    (folder / "versitygw").mkdir()
+    with real_stores.versitygw(folder / "versitygw", KEYS) as endpoint, Relay(endpoint) as relay:
+        theirs = client(endpoint)
+        theirs.relay = relay
+        theirs.create_bucket(Bucket=BUCKET)
+        put(theirs, "d/", "d/f")
+        start_writable(instance, theirs, "WriteBack", freshness={})
+        relay.throttles = lambda request: request.startswith("DELETE")
+        subprocess.run(["rm", "-r", instance.mount / "d"], check=True)
+        time.sleep(5)  # the deletion of the file then gives the marker a time well after the rmdir
+        relay.throttles = None
+        flush(instance)
+        assert keys_of(theirs) == []
 
 
 @pytest.mark.parametrize("mode", MODES)

@@ -243,21 +243,26 @@ static int remove_object(struct write_job *job)
 	return rc;
 }
 
-/* versitygw lists an empty directory for which HEAD finds no marker, and removes it only on a DELETE without a condition. That
- * request gets little time and its result is ignored, since its retries could hit a new marker. */
+/* Servers that keep objects as files list an empty directory for which HEAD finds no marker, and remove it only on a DELETE without a
+ * condition. On versitygw a marker also has the time of the last change below it, so its age says nothing. */
 static int remove_directory(struct write_job *job)
 {
-	struct source_writer brief = *job->writer;
+	atomic_bool *is_versitygw = &s3_source_of(job->writer->source)->is_versitygw;
+	bool is_rmdir = job->asked_ns == SOURCE_ANY_AGE;
 
 	int rc = write_change_marker(job, false);
-	if (rc != -ENOENT || !atomic_load(&s3_source_of(brief.source)->is_versitygw))
+	if (rc == -ERR_CONFLICT && !is_rmdir && atomic_load(is_versitygw)) {
+		job->asked_ns = SOURCE_ANY_AGE;
+		rc = write_change_marker(job, false);
+	}
+	if (rc != -ENOENT || !(is_rmdir || atomic_load(is_versitygw)))
 		return rc;
 	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
 	if (!key)
 		return write_fail(job, -ENOMEM, NULL);
-	brief.timeout_ns = 2 * NS_PER_S;
-	(void)remove_object(&(struct write_job){.writer = &brief, .key = key});
-	return 0;
+	rc = remove_object(&(struct write_job){.writer = job->writer, .key = key, .err = job->err});
+	bool may_be_listed = is_rmdir && atomic_load(is_versitygw);
+	return rc == -ENOTEMPTY || (source_is_refusal(rc) && !may_be_listed) ? 0 : rc;
 }
 
 /* Ceph 16 ignores x-amz-copy-source-if-match, and a part copy misreads names with "%", so it could take another object. */

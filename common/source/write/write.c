@@ -11,6 +11,7 @@
 #include "common/source/write/driver.h"
 
 enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10, ATTEMPTS_MAX = 4 };
+#define HAS_DATA   "the object has data, so it is no directory marker"
 #define CLEANUP_NS (2 * NS_PER_S)
 #define AGE_ERROR_NS \
 	(3 * NS_PER_S) /* an age is the difference of two rounded times, and takes a while to arrive */
@@ -476,15 +477,30 @@ static int delete_marker(struct write_job *marker, int64_t asked_ns)
 
 	if (rc)
 		return rc;
-	if (marker->result.size)
-		return write_fail(marker, -ERR_CONFLICT, "the object has data, so it is no directory marker");
-	if (marker->age_ns && clock_boot_ns() - marker->age_ns - AGE_ERROR_NS > asked_ns)
+	bool has_times = marker->age_ns && asked_ns != SOURCE_ANY_AGE;
+	int64_t later_ns = has_times ? clock_boot_ns() - marker->age_ns - asked_ns : 0;
+	if (marker->result.size && later_ns >= -AGE_ERROR_NS)
+		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
+	if (later_ns > AGE_ERROR_NS)
 		return write_fail(marker, -ERR_CONFLICT,
 				  "the marker was written after its deletion was requested");
 	if (marker->result.validator.len)
 		marker->condition = (struct source_condition){SOURCE_IF_MATCH, marker->result.validator};
 	rc = write_driver_of(marker)->remove(marker);
 	return rc == -ENOTEMPTY ? 0 : rc; /* from a server that keeps objects as files */
+}
+
+/* A marker with metadata may be for a directory that exists already. */
+static int put_marker(struct write_job *marker)
+{
+	struct write_job there = write_job_for(marker, marker->key);
+	int rc = marker->attributes.metadata_count ? write_driver_of(marker)->head(&there) : -ENOENT;
+
+	if (rc == 0 && there.result.size)
+		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
+	return rc && rc != -ENOENT && !source_is_refusal(rc)
+		       ? rc
+		       : write_driver_of(marker)->put(marker, &(struct source_body){0});
 }
 
 int write_change_marker(struct write_job *job, bool create)
@@ -497,8 +513,7 @@ int write_change_marker(struct write_job *job, bool create)
 	marker.attributes.metadata = job->attributes.metadata;
 	marker.attributes.metadata_count = job->attributes.metadata_count;
 	attributes_inherit(&marker.attributes, key, NULL, false, create ? job->writer->defaults : NULL);
-	return create ? write_driver_of(job)->put(&marker, &(struct source_body){0})
-		      : delete_marker(&marker, job->asked_ns);
+	return create ? put_marker(&marker) : delete_marker(&marker, job->asked_ns);
 }
 
 int source_mkdir(const struct source_writer *w, const char *key, const struct source_attributes *attributes,
