@@ -45,7 +45,7 @@ void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns,
  * the one nearest to PACE_UNKNOWN_BYTES. */
 MUST_CHECK uint64_t pace_bytes(const struct pace *p, uint64_t least, uint64_t most);
 
-/* How often the size of requests is doubled, 0 to 2, because more of them run than the store, the link or this node can serve.
+/* How often the size of requests is doubled, 0 to 3, because more of them run than the store, the link or this node can serve.
  * Fewer and larger ones then deliver as much, and cost less. */
 MUST_CHECK unsigned pace_doublings(const struct pace *p);
 
