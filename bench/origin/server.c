@@ -35,7 +35,7 @@
 #include "common/source/web/http_url.h"
 
 enum {
-	THREAD_STACK = 1 << 20,
+	THREAD_STACK = 4 << 20, /* TSan keeps nearly 1 MiB of its own there */
 	SLICES = 256,
 	PAGE_MAX = 1000,
 	SMALL_BODY_MAX = 65536,
