@@ -19,8 +19,9 @@
 #define REMOVE_LISTED_MAX 2000u
 #define CLAIM_PAUSE_NS    (50 * NS_PER_MS) /* lets the files of a steady writer be claimed together */
 #define KILLED_WAIT_NS \
-	NS_PER_S         /* also a dying process sees a quick upload through, and undoes a refused one */
-#define ATTEMPT_MS 5000u /* of a request that has a waiter; then it is sent again */
+	NS_PER_S          /* also a dying process sees a quick upload through, and undoes a refused one */
+#define REPLACED_MS 1000u /* for masters that no longer list the namespace, and so will hardly answer */
+#define ATTEMPT_MS  5000u /* of a request that has a waiter; then it is sent again */
 
 static _Thread_local const struct volume_waiter *current_waiter;
 
@@ -149,8 +150,12 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 	int64_t began_ns = clock_mono_ns();
 
 	for (;;) {
-		int r = ns_call(channel_for(v, q), q, waiter ? ATTEMPT_MS : STALL_TIMEOUT_NS / NS_PER_MS, ret,
-				err);
+		unsigned timeout_ms = v->replaced ? REPLACED_MS
+				      : waiter    ? ATTEMPT_MS
+						  : STALL_TIMEOUT_NS / NS_PER_MS;
+		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
+		if (!*ret && r == -ENOENT)
+			v->deleted = true;
 		int64_t now_ns = clock_mono_ns(), none = 0;
 		if (!*ret || now_ns - began_ns > NS_LEASE_NS / 4)
 			v->in_contact_since_ns = now_ns;
@@ -159,7 +164,8 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 		if (*ret || r != -ETIMEDOUT)
 			return r;
 		(void)atomic_compare_exchange_strong(&v->silent_since_ns, &none, began_ns);
-		if (!waiter || v->stopping || now_ns - began_ns >= v->all->config.masters_wait_ns)
+		if (!waiter || v->stopping || v->replaced ||
+		    now_ns - began_ns >= v->all->config.masters_wait_ns)
 			return r;
 		int64_t since_ns = v->silent_since_ns;
 		if (now_ns - (since_ns ? since_ns : began_ns) >= STALL_TIMEOUT_NS &&

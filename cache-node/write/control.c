@@ -12,6 +12,7 @@
 #include "common/message.h"
 
 #define CALL_MS       5000u
+#define LOST_CHECK_MS 1000u
 #define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
 #define CLAIM_WAIT_NS (10 * NS_PER_S)
 #define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
@@ -85,6 +86,16 @@ static int report_progress(struct volume *v, const char *path, Larder__V1__Flush
 					 : now->now_ns - reply->started_ns > OPEN_FILE_NS);
 }
 
+/* After a loss of the masters, a new Dataset of the same name knows nothing of what was written before. */
+static bool has_lost_predecessor(struct volume *v)
+{
+	CLEANUP(volume_unref) struct volume *earlier = volumes_find_earlier(v);
+	struct namespace_usage usage;
+	struct err err = {0};
+
+	return earlier && namespace_get_usage(earlier->channel, LOST_CHECK_MS, &usage, &err) != -ENOENT;
+}
+
 int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 		  Larder__V1__FlushReply *reply, struct err *err)
 {
@@ -95,6 +106,10 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	int r = pending_flush(d, path, reply, err);
 	if (r || (r = volumes_get(all, d, &v, err)) != 0)
 		return r;
+	if (has_lost_predecessor(v)) {
+		reply->finished = reply->active = false;
+		return set_obstacle(reply, "", VOLUME_LOST_TEXT, true);
+	}
 	if (starts)
 		volume_poll_soon(v, 0);
 	if (volume_format(v) >= 2 && volume_spec(v)->source_count)

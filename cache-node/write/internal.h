@@ -58,6 +58,9 @@ struct volume {
 	pthread_rwlock_t listeners_lock;
 	struct list listeners;
 	atomic_bool stopping;
+	atomic_bool
+		replaced; /* the masters list no dataset of its name with its namespace; only old mounts use it */
+	atomic_bool deleted; /* the masters have said so */
 	pthread_t thread;
 	struct blocking_pool watcher, refreshes, chores, uploads, tasks, blob_syncs, parts,
 		transfers; /* jobs start only those of later pools */
@@ -473,5 +476,14 @@ void volume_poll_soon(struct volume *v, int64_t ns);
 int volume_collect(struct volume *v);
 int volume_tidy(struct volume *v);
 int volume_repair(struct volume *v);
+
+/* ---- volumes.c ---- */
+
+#define VOLUME_LOST_TEXT                                                                               \
+	"mounts on this node belong to an earlier Dataset of this name, which the masters have lost; " \
+	"restore a backup, or mount again"
+
+/* A volume of the same name as @current that is still mounted and not known to be deleted, or NULL. The caller unrefs it. */
+struct volume *volumes_find_earlier(struct volume *current);
 
 #endif

@@ -146,10 +146,12 @@ int volume_repair(struct volume *v)
 	int r = members ? count_orphans(v, members, &missing_blobs) : 0;
 	if (r)
 		return r;
-	failure = missing_blobs ? -ENODATA : failure;
 	v->missing_blobs = missing_blobs;
 	v->short_blobs = short_blobs;
 	r = staging_gather(&v->staging, &v->stopping);
+	if (missing_blobs)
+		return volume_fail(v, "some staged data is on no running node",
+				   "start that node, or see larder lost");
 	if (failure)
 		return volume_fail(v, "some staged data has too few copies; retrying", err_text(failure));
 	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data off a former cache disk; retrying",

@@ -1,6 +1,7 @@
 #include "cache-node/write/report.h"
 
 #include "cache-node/write/internal.h"
+#include "common/base/mem.h"
 
 /* Every write of another dataset changes the share of a group. Rounding keeps that from changing every Dataset's status. */
 #define SHARE_STEP_BYTES (UINT64_C(32) << 20)
@@ -25,6 +26,10 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	describe_metadata(v, status);
 	status->missing_blobs = v->missing_blobs;
 	status->short_blobs = v->short_blobs;
+	CLEANUP(volume_unref) struct volume *earlier = status->last_error[0] ? NULL : volumes_find_earlier(v);
+	char *lost = earlier ? mem_strdup(VOLUME_LOST_TEXT) : NULL;
+	if (lost)
+		status->last_error = lost;
 	status->staging_full = staging_room(&v->staging) < VOLUME_IO_MAX;
 	status->quota_full = volume_quota_room(v) < VOLUME_IO_MAX;
 }

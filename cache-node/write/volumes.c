@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <pthread.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cache-node/cache/boot.h"
@@ -117,6 +118,20 @@ int volumes_get(struct volumes *all, struct node_dataset *d, struct volume **ret
 	return get_named(all, node_dataset_name(d), ret, err);
 }
 
+struct volume *volumes_find_earlier(struct volume *current)
+{
+	LOCK_GUARD(&current->all->lock);
+	list_for_each (l, &current->all->list) {
+		struct volume *v = LIST_ENTRY(l, struct volume, link);
+		if (v != current && v->refs && !v->stopping && !v->deleted &&
+		    strcmp(node_dataset_name(v->dataset), node_dataset_name(current->dataset)) == 0) {
+			v->refs++;
+			return v;
+		}
+	}
+	return NULL;
+}
+
 struct volume *volume_unref(struct volume *v)
 {
 	if (v)
@@ -169,8 +184,9 @@ static struct volume *stop_one_deleted(struct volumes *all)
 		struct volume *v = LIST_ENTRY(l, struct volume, link);
 		CLEANUP(datasets_unref)
 		struct node_dataset *d = datasets_find(all->config.datasets, node_dataset_name(v->dataset));
-		if (!v->refs &&
-		    (d != v->dataset || volume_spec(v)->write.namespace_id != v->channel->dataset)) {
+		const struct namespace_channel *current = d ? node_dataset_channel(d) : NULL;
+		v->replaced = !current || current->dataset != v->channel->dataset;
+		if (!v->refs && (d != v->dataset || v->replaced)) {
 			v->stopping = true;
 			return v;
 		}

@@ -101,6 +101,10 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		(void)puts("everything is uploaded");
 	if (w->last_error[0])
 		say("  warning: uploads are failing: ", w->last_error);
+	if (w->missing_blobs)
+		(void)puts("  warning: some written data is on no running node; larder lost names the files");
+	else if (w->short_blobs)
+		(void)puts("  warning: some written data has too few copies");
 	if (w->refuses_writes)
 		(void)puts("  warning: the store refuses all uploads, so new writes fail");
 	if (w->failed_changes || w->open_conflicts)

@@ -159,7 +159,7 @@ static const Larder__V1__DatasetStatus *find_status(const Larder__V1__StatusRepl
 static void print_warnings(struct up *u, const char *name, const Larder__V1__DatasetStatus *d)
 {
 	progress_line_clear(&u->line);
-	if (d->syncing || d->message[0])
+	if ((d->syncing && !d->write) || d->message[0])
 		term_line(
 			stderr,
 			"larder: note: %s: showing the previous version (%llu) until the listing in the background succeeds%s%s",

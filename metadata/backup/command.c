@@ -186,8 +186,8 @@ static void print(const struct words *w, const struct backup_summary *s)
 	(void)gmtime_r(&then, &tm);
 	(void)strftime(when, sizeof when, "%Y-%m-%d %H:%M:%S UTC", &tm);
 	bytes_format(s->chunk_bytes, bytes);
-	(void)printf("entry %" PRIu64 " of %s, state %016" PRIx64 ": %" PRIu64 " records, %" PRIu64
-		     " versions, %" PRIu64 " chunks of %s\n",
+	(void)printf("entry %" PRIu64 " (specs and versions last changed at %s), state %016" PRIx64
+		     ": %" PRIu64 " records, %" PRIu64 " versions, %" PRIu64 " chunks of %s\n",
 		     s->state.index, when, s->state.hash, s->state.records, s->versions, s->chunks, bytes);
 	if (s->incomplete)
 		(void)printf("%" PRIu64 " of the versions lack chunks and cannot be read, the first of %s: "

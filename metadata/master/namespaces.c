@@ -41,6 +41,19 @@ static int no_leader(const struct ask *a, struct err *err)
 		       why[0] ? why : "see larder master status");
 }
 
+/* 0 if the registry has the namespace; else @code, with a message. */
+static int check_registered(const struct ask *a, int code, struct err *err)
+{
+	CLEANUP(state_view_free) struct state_view *v = NULL;
+	struct record record;
+
+	int r = state_view_new(node_state(a->service->c.node), &v);
+	if (!r && !query_namespace(v, id_of(a), &record))
+		return err_set(err, code, "the masters have no writable dataset with the id %016" PRIx64,
+			       id_of(a));
+	return r;
+}
+
 /* 0 if this master leads the group; 1 if the call was answered with the leader's address; else an error. */
 static int redirect(struct ask *a, struct err *err)
 {
@@ -49,7 +62,8 @@ static int redirect(struct ask *a, struct err *err)
 	char address[ADDRESS_MAX] = "";
 
 	if (!replica)
-		return no_leader(a, err);
+		return check_registered(a, -ERR_NOT_LEADER, err) == -ERR_NOT_LEADER ? -ERR_NOT_LEADER
+										    : no_leader(a, err);
 	const struct raft_status raft = node_status(replica).raft;
 	if (raft.role == RAFT_LEADER)
 		return 0;
@@ -81,18 +95,12 @@ int say_unreadable(uint64_t id, int status, struct err *err)
 static int check_open(const struct ask *a, struct err *err)
 {
 	int phase = shard_phase_of(node_state(replica_of(a)), id_of(a));
-	CLEANUP(state_view_free) struct state_view *v = NULL;
-	struct record record;
 
 	if (phase < 0)
 		return say_unreadable(id_of(a), phase, err);
 	if (phase != SHARD_UNUSED)
 		return phase == SHARD_OPEN ? 0 : err_set(err, -ENOENT, "the dataset was deleted");
-	int r = state_view_new(node_state(a->service->c.node), &v);
-	if (!r && !query_namespace(v, id_of(a), &record))
-		return err_set(err, -EAGAIN, "the masters have no writable dataset with the id %016" PRIx64,
-			       id_of(a));
-	return r;
+	return check_registered(a, -EAGAIN, err);
 }
 
 static int propose(struct ask *a, enum shard_command command, ProtobufCBinaryData request)

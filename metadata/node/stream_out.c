@@ -137,7 +137,11 @@ static int on_frame(struct link *l, const struct frame *f, struct err *err)
 		return greet(s, f, err);
 	if (f->type == WIRE_TAKEN && f->len == 8 && n < 4096) {
 		s->taken = n == 0;
-		(void)err_set(&s->err, -ECANCELED, "the peer rejected the snapshot: %s", err_text(-(int)n));
+		if (s->taken)
+			(void)err_set(&s->err, -ECANCELED, "the peer accepted the snapshot");
+		else
+			(void)err_set(&s->err, -ECANCELED, "the peer rejected the snapshot: %s",
+				      err_text(-(int)n));
 		link_end(l, s->taken ? 0 : -ECANCELED, &s->err);
 		return 0;
 	}

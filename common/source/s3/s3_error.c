@@ -113,7 +113,8 @@ static const struct {
 	{"InvalidAccessKeyId", -EACCES, false, "the store does not know this access key"},
 	{"XAdminUserNotFound", -EACCES, false,
 	 "the store does not know this access key"}, /* versitygw's, a 404 */
-	{"AccessDenied", -EACCES, false, "check the permissions of the credentials, and s3.requesterPays"},
+	{"AccessDenied", -EACCES, false,
+	 "check the permissions of the credentials (s3:PutObject to write), and s3.requesterPays"},
 	{"InvalidObjectState", -EACCES, false, "the object is archived; restore it in the store"},
 	{"RequestTimeTooSkewed", -EACCES, false, "set this machine's clock"},
 	{"ExpiredToken", -EACCES, false, "renew the session token"},

@@ -1,0 +1,36 @@
+"""Masters that start again without their state, under nodes that keep running."""
+import contextlib
+import errno
+import shutil
+import signal
+
+import pytest
+
+from harness import wait_for
+from test_write_safety import pending
+from writable import Cluster
+
+
+@pytest.mark.slow
+def test_old_mounts_fail_and_a_flush_does_not_claim_their_writes(folder):
+    with contextlib.ExitStack() as stack:
+        c = Cluster(folder, stack, nodes=1, mode="WriteBack", replicas=1)
+        node, master = c.nodes[0], c.group.masters[1]
+
+        def writes():
+            return next((d.get("write") for d in node.json("status")["datasets"]), None) or {}
+        before = writes()["namespace_id"]
+        c.origin.fault(match="PUT bucket/pending", status=503, code="SlowDown")
+        (node.mount / "pending").write_bytes(b"only staged")
+        master.end(signal.SIGKILL)
+        shutil.rmtree(master.state)
+        master.start("--found")
+        wait_for("the new Dataset", lambda: writes().get("namespace_id", before) != before, 120)
+
+        assert "which the masters have lost" in node.cli("flush", "data", check=1).stderr
+        assert "which the masters have lost" in node.cli("status").stdout
+        with pytest.raises(OSError) as failure:
+            (node.mount / "new").mkdir()
+        assert failure.value.errno == errno.EIO
+        orphan, = wait_for("the orphan", lambda: pending(node), 120)
+        assert node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only staged"
