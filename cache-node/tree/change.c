@@ -222,21 +222,13 @@ int tree_put(struct file_tree *t, const struct tree_change *q, int64_t *ret_mtim
 /* The marker of a missing directory may still exist, and the store would refuse some names only after the response. */
 static int check_missing_marker(struct file_tree *t, const char *path, struct err *err)
 {
-	char key[TREE_KEY_BYTES];
-	size_t len = strlen(path), key_len;
-	bool beside;
-
-	if (vfs_key_is_path(path, len) && volume_check_new_path(t->volume, path) == 0)
+	if (vfs_key_is_path(path, strlen(path)) && volume_check_new_path(t->volume, path) == 0)
 		return 0;
-	if (name_to_key(path, len, key, &key_len, &beside) == 0 &&
-	    (key_len != len || memcmp(key, path, len) != 0))
-		return 1; /* an escaped name, under which the lookup would have found a marker */
 	return err_set(err, -EBADMSG,
 		       "Larder cannot delete a directory marker with this name; delete it in the store");
 }
 
-/* Returns -EBADMSG, with a message, if the store may have an object at the key that a REMOVE of @path would leave there, and 1 if
- * there is nothing to delete. */
+/* Returns -EBADMSG, with a message, if the store may have an object at the key that a REMOVE of @path would leave there. */
 static int check_deletable(struct file_tree *t, const char *path, bool is_marker, struct err *err)
 {
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
@@ -275,7 +267,7 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 
 	int r = check_deletable(t, path, request.directory, err);
 	if (r)
-		return MIN(r, 0);
+		return r;
 	if (is_object && volume_store_decides(t->volume, q->matches != NULL)) {
 		r = volume_delete_direct(t->volume, &direct, err);
 	} else {

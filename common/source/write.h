@@ -228,7 +228,7 @@ MUST_CHECK int source_mkdir(const struct source_writer *w, const char *key,
 
 /* The reverse of source_mkdir(); a marker is deleted whatever is below it. @asked_ns is the clock_boot_ns() at which an S3 client
  * deleted the object "key/", or SOURCE_ANY_AGE for an rmdir. -ERR_CONFLICT: that object stays, because it was written after
- * @asked_ns, or has data that no client has asked to delete. */
+ * @asked_ns, or has data. */
 #define SOURCE_ANY_AGE INT64_MAX
 MUST_CHECK int source_rmdir(const struct source_writer *w, const char *key, int64_t asked_ns,
 			    struct err *err);

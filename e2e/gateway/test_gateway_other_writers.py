@@ -120,9 +120,6 @@ def test_a_pending_deletion_spares_a_marker_that_was_made_again(store, instance)
     store.relay.throttles = None
     flush(instance)
     assert keys_of(store) == ["again/", "data/"] and get(store, "data/", BUCKET) == b"theirs"
-    delete(ours, "data/", "%~e/")  # now it is older than the request; the other is an escaped name
-    flush(instance)
-    assert keys_of(store) == ["again/"]
 
 
 def test_an_empty_directory_without_a_marker_is_removed_from_versitygw(folder, instance):

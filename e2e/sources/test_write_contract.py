@@ -13,7 +13,9 @@ from test_contract import start_store
 # unenforced: ignores some conditions. no-range-copies: lacks Put Block From URL.
 # missing-500: answers the completion of a dropped upload with status 500.
 # few-headers: drops some headers of an object. keeps-prefixes: lists the prefix of deleted objects.
-QUIRKS = {"versitygw": "", "versitygw+versions": "keeps-prefixes", "minio": "", "ceph": "unenforced missing-500",
+# directory-times: a marker has the time of the last change below it.
+QUIRKS = {"versitygw": "directory-times", "versitygw+versions": "keeps-prefixes directory-times", "minio": "",
+          "ceph": "unenforced missing-500",
           "fake-gcs-server": "missing-500 few-headers", "azurite": "no-range-copies",
           "hadoop": "", "hadoop-kerberos": "", "cephfs": "", "glusterfs": ""}
 

@@ -477,11 +477,9 @@ static int delete_marker(struct write_job *marker, int64_t asked_ns)
 
 	if (rc)
 		return rc;
-	bool has_times = marker->age_ns && asked_ns != SOURCE_ANY_AGE;
-	int64_t later_ns = has_times ? clock_boot_ns() - marker->age_ns - asked_ns : 0;
-	if (marker->result.size && later_ns >= -AGE_ERROR_NS)
+	if (marker->result.size)
 		return write_fail(marker, -ERR_CONFLICT, HAS_DATA);
-	if (later_ns > AGE_ERROR_NS)
+	if (marker->age_ns && clock_boot_ns() - marker->age_ns - AGE_ERROR_NS > asked_ns)
 		return write_fail(marker, -ERR_CONFLICT,
 				  "the marker was written after its deletion was requested");
 	if (marker->result.validator.len)

@@ -328,7 +328,8 @@ static void a_directory_exists_while_it_has_keys(void **state)
 	assert_false(has_keys("keys/a") || has_keys("keys/a b/deep/f"));
 	OK(source_discover(&w, &err));
 	/* This marker is newer than the request. The test server sends no Date. */
-	if (getenv("STORE_URL") && !can(SOURCE_HAS_DIRECTORIES) && !can(SOURCE_CAN_RENAME)) {
+	if (getenv("STORE_URL") && !can(SOURCE_HAS_DIRECTORIES) && !can(SOURCE_CAN_RENAME) &&
+	    !told("directory-times")) {
 		EXPECT(source_rmdir(&w, "keys/empty", clock_boot_ns() - 600 * NS_PER_S, &err), -ERR_CONFLICT);
 		assert_true(has_keys("keys/empty"));
 	}
