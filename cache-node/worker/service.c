@@ -593,6 +593,10 @@ static void run_drain(struct rpc_task *t)
 	if (!r && !q->undo && member_holds_writes(service_of(t)->config.member, false, staged)) {
 		reply.staged = staged;
 		reply.finished = false;
+	} else if (!r && !q->undo && orphans_bytes(service_of(t)->config.parts.volumes)) {
+		(void)snprintf(reply.staged = staged, sizeof staged,
+			       "files that the masters do not know (see larder pending)");
+		reply.finished = false;
 	}
 	if (r)
 		rpc_finish(t->call, r, &err);

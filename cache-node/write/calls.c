@@ -20,7 +20,7 @@
 #define CLAIM_PAUSE_NS    (50 * NS_PER_MS) /* lets the files of a steady writer be claimed together */
 #define KILLED_WAIT_NS \
 	NS_PER_S          /* also a dying process sees a quick upload through, and undoes a refused one */
-#define REPLACED_MS 1000u /* for masters that no longer list the namespace, and so will hardly answer */
+#define REPLACED_MS 1000u /* the timeout once the masters no longer list the namespace */
 #define ATTEMPT_MS  5000u /* of a request that has a waiter; then it is sent again */
 
 static _Thread_local const struct volume_waiter *current_waiter;
@@ -154,8 +154,8 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 				      : waiter    ? ATTEMPT_MS
 						  : STALL_TIMEOUT_NS / NS_PER_MS;
 		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
-		if (!*ret && r == -ENOENT)
-			v->deleted = true;
+		if (v->replaced || v->unanswered)
+			v->unanswered = !*ret && r == -ETIMEDOUT;
 		int64_t now_ns = clock_mono_ns(), none = 0;
 		if (!*ret || now_ns - began_ns > NS_LEASE_NS / 4)
 			v->in_contact_since_ns = now_ns;

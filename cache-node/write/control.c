@@ -6,13 +6,13 @@
 
 #include "cache-node/datasets/pending.h"
 #include "cache-node/write/internal.h"
+#include "cache-node/write/orphans.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
 #include "common/dataset/glob.h"
 #include "common/message.h"
 
 #define CALL_MS       5000u
-#define LOST_CHECK_MS 1000u
 #define OPEN_FILE_NS  (10 * NS_PER_S) /* that a flush waits for a writer to finish a file */
 #define CLAIM_WAIT_NS (10 * NS_PER_S)
 #define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
@@ -86,16 +86,6 @@ static int report_progress(struct volume *v, const char *path, Larder__V1__Flush
 					 : now->now_ns - reply->started_ns > OPEN_FILE_NS);
 }
 
-/* After a loss of the masters, a new Dataset of the same name knows nothing of what was written before. */
-static bool has_lost_predecessor(struct volume *v)
-{
-	CLEANUP(volume_unref) struct volume *earlier = volumes_find_earlier(v);
-	struct namespace_usage usage;
-	struct err err = {0};
-
-	return earlier && namespace_get_usage(earlier->channel, LOST_CHECK_MS, &usage, &err) != -ENOENT;
-}
-
 int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 		  Larder__V1__FlushReply *reply, struct err *err)
 {
@@ -106,7 +96,7 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	int r = pending_flush(d, path, reply, err);
 	if (r || (r = volumes_get(all, d, &v, err)) != 0)
 		return r;
-	if (has_lost_predecessor(v)) {
+	if (volume_has_lost_predecessor(v) || (starts && orphans_have_name_of(v))) {
 		reply->finished = reply->active = false;
 		return set_obstacle(reply, "", VOLUME_LOST_TEXT, true);
 	}

@@ -60,7 +60,7 @@ struct volume {
 	atomic_bool stopping;
 	atomic_bool
 		replaced; /* the masters list no dataset of its name with its namespace; only old mounts use it */
-	atomic_bool deleted; /* the masters have said so */
+	atomic_bool unanswered; /* its last request timed out */
 	pthread_t thread;
 	struct blocking_pool watcher, refreshes, chores, uploads, tasks, blob_syncs, parts,
 		transfers; /* jobs start only those of later pools */
@@ -479,11 +479,11 @@ int volume_repair(struct volume *v);
 
 /* ---- volumes.c ---- */
 
-#define VOLUME_LOST_TEXT                                                                               \
-	"mounts on this node belong to an earlier Dataset of this name, which the masters have lost; " \
-	"restore a backup, or mount again"
+#define VOLUME_LOST_TEXT                                                                                           \
+	"this node has mounts or unsaved writes of an earlier Dataset of this name, which the masters have lost. " \
+	"Restore a backup, or save and discard them with larder pending --orphan, and mount again"
 
-/* A volume of the same name as @current that is still mounted and not known to be deleted, or NULL. The caller unrefs it. */
-struct volume *volumes_find_earlier(struct volume *current);
+/* Whether a volume of the same name is still mounted, although the masters no longer answer for it. */
+bool volume_has_lost_predecessor(struct volume *current);
 
 #endif

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "cache-node/datasets/catch_up.h"
@@ -15,7 +16,9 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define ORPHANS        "orphans" /* beside "staging" */
+#define ORPHANS        "orphans"             /* beside "staging" */
+#define NAME_XATTR     "user.larder.dataset" /* of a staging directory */
+#define LOST_CHECK_MS  3000u
 #define COMPLETE       "complete"
 #define LISTED_MAX     ((size_t)1000)
 #define ID_SIZE        17
@@ -207,6 +210,62 @@ void orphans_count(struct volumes *all)
 	for (size_t i = 0; i < s.count; i++)
 		bytes += s.blobs[i].bytes;
 	all->orphaned_bytes = bytes;
+}
+
+void orphans_label(struct volume *v)
+{
+	const char *name = node_dataset_name(v->dataset);
+
+	(void)fsetxattr(v->staging.dir_fd, NAME_XATTR, name, strlen(name),
+			0); /* without it, the data counts for every name */
+	for (size_t i = 0; i < v->staging.other_count; i++)
+		(void)fsetxattr(v->staging.other_fds[i], NAME_XATTR, name, strlen(name), 0);
+}
+
+struct lost_search {
+	struct volume *current;
+	int parent_fd;
+};
+
+static int stop_at_blob(UNUSED void *ctx, const char *name)
+{
+	struct blob_id id;
+
+	return blob_parse_name(name, &id);
+}
+
+static int stop_at_lost(void *search, const char *name)
+{
+	const struct lost_search *s = search;
+	struct volumes *all = s->current->all;
+	char label[DATASET_FULL_MAX + 1] = "";
+	struct namespace_usage usage;
+	struct err err = {0};
+
+	CLEANUP(fd_close)
+	int fd = may_have_owner(all, name) ? -1 : openat(s->parent_fd, name, OPEN_DIRECTORY);
+	if (fd < 0 || staging_each_name(fd, stop_at_blob, NULL) != 1 ||
+	    (fgetxattr(fd, NAME_XATTR, label, sizeof label - 1) > 0 &&
+	     strcmp(label, node_dataset_name(s->current->dataset)) != 0))
+		return 0;
+	struct dataset_channel channel =
+		datasets_open_channel(all->config.datasets, strtoull(name, NULL, 16));
+	int r = namespace_get_usage(&channel.base, LOST_CHECK_MS, &usage, &err);
+	return r && r != -ENOENT;
+}
+
+bool orphans_have_name_of(struct volume *current)
+{
+	const struct staging_layout *layout = &current->all->space.layout;
+
+	for (size_t i = 0; i <= layout->other_count; i++) {
+		CLEANUP(fd_close)
+		int fd = openat(i ? layout->other_fds[i - 1] : current->all->config.disk_fd, "staging",
+				OPEN_DIRECTORY);
+		if (fd >= 0 && staging_each_name(fd, stop_at_lost, &(struct lost_search){current, fd}) == 1)
+			return true;
+	}
+	return false;
 }
 
 uint64_t orphans_bytes(const struct volumes *all)

@@ -18,4 +18,10 @@ uint64_t orphans_bytes(const struct volumes *all);
 MUST_CHECK int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q,
 			      Larder__V1__PendingReply **ret, struct err *err);
 
+/* Records the dataset's name on its staging directories, for orphans_have_name_of(). */
+void orphans_label(struct volume *v);
+
+/* Whether this node has staged data of an earlier dataset of that name, which the masters neither know nor have deleted. */
+bool orphans_have_name_of(struct volume *current);
+
 #endif

@@ -26,8 +26,8 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	describe_metadata(v, status);
 	status->missing_blobs = v->missing_blobs;
 	status->short_blobs = v->short_blobs;
-	CLEANUP(volume_unref) struct volume *earlier = status->last_error[0] ? NULL : volumes_find_earlier(v);
-	char *lost = earlier ? mem_strdup(VOLUME_LOST_TEXT) : NULL;
+	char *lost = !status->last_error[0] && volume_has_lost_predecessor(v) ? mem_strdup(VOLUME_LOST_TEXT)
+									      : NULL;
 	if (lost)
 		status->last_error = lost;
 	status->staging_full = staging_room(&v->staging) < VOLUME_IO_MAX;

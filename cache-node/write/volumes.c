@@ -77,8 +77,10 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	v->staging.guaranteed_bytes = all->config.has_tenants ? 0 : UINT64_MAX;
 	v->staging.sibling_bytes = all->space.bytes; /* the worst case, until the next round */
 	v->metadata_quota = volume_spec(v)->write.metadata_limit;
-	if (!r)
+	if (!r) {
+		orphans_label(v);
 		r = volume_start_thread(v);
+	}
 	if (r)
 		volume_free(v);
 	else
@@ -118,18 +120,17 @@ int volumes_get(struct volumes *all, struct node_dataset *d, struct volume **ret
 	return get_named(all, node_dataset_name(d), ret, err);
 }
 
-struct volume *volumes_find_earlier(struct volume *current)
+bool volume_has_lost_predecessor(struct volume *current)
 {
 	LOCK_GUARD(&current->all->lock);
 	list_for_each (l, &current->all->list) {
 		struct volume *v = LIST_ENTRY(l, struct volume, link);
-		if (v != current && v->refs && !v->stopping && !v->deleted &&
+		if (v != current && v->refs && !v->stopping && v->replaced && v->unanswered &&
 		    strcmp(node_dataset_name(v->dataset), node_dataset_name(current->dataset)) == 0) {
-			v->refs++;
-			return v;
+			return true;
 		}
 	}
-	return NULL;
+	return false;
 }
 
 struct volume *volume_unref(struct volume *v)

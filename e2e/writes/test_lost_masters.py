@@ -28,9 +28,15 @@ def test_old_mounts_fail_and_a_flush_does_not_claim_their_writes(folder):
         wait_for("the new Dataset", lambda: writes().get("namespace_id", before) != before, 120)
 
         assert "which the masters have lost" in node.cli("flush", "data", check=1).stderr
-        assert "which the masters have lost" in node.cli("status").stdout
         with pytest.raises(OSError) as failure:
             (node.mount / "new").mkdir()
         assert failure.value.errno == errno.EIO
+        assert "which the masters have lost" in node.cli("status").stdout
+
+        node.down("--force")
+        c.start(node)
+        assert "which the masters have lost" in node.cli("flush", "data", check=1).stderr
         orphan, = wait_for("the orphan", lambda: pending(node), 120)
         assert node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only staged"
+        node.cli("pending", "--orphan", "all", "--discard", check=0)
+        node.cli("flush", "data", check=0)
