@@ -98,7 +98,7 @@ def records_of(tier):
 @pytest.mark.parametrize("by", ["scrub", "read"])
 def test_a_flipped_bit_in_a_pack_costs_its_record_alone(origin, instance, by):
     instance.profile = "SmallFiles"
-    files, rng = Files(origin.root / "bucket", FILES, (1, 100 * KIB), SEED), random.Random(SEED + 4)
+    files, rng = Files(origin.root / "bucket", FILES, (PAGE, 100 * KIB), SEED), random.Random(SEED + 4)  # no cells
     instance.start(s3_dataset(origin.endpoint))
     files.check_all(instance.mount)
     for _ in range(ROUNDS):
@@ -239,7 +239,7 @@ def test_a_flipped_bit_of_a_partial_file_is_not_read_by_the_next_process(origin,
         with open(instance.mount / f"part{i}", "rb", buffering=0) as f:
             for at in (0, 9 * MIB, 17 * MIB):
                 assert os.pread(f.fileno(), 4096, at) == want[at:at + 4096]
-            wait_for("a part of it on the tier", lambda i=i: instance.json("stat", f"data:/part{i}")["cached_bytes"] >= MIB)
+            wait_for("a part of it on the tier", lambda i=i: instance.json("stat", f"data:/part{i}")["cached_bytes"] >= 3 * 256 * KIB)
         [data] = [path for path in files_of(instance.tier, ".part") if key_of(path.replace(".part", ".side")) == f"part{i}"]
         for _ in range(20):
             flip_a_bit(*a_place(rng, data))

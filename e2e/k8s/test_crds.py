@@ -168,12 +168,12 @@ def example(kind, path, number):
     """An object that is right but for "@", which stands at the path."""
     store = re.match(r"sources\[]\.(s3|http|file)\b", path)
     stores = {"s3": {"bucket": "data"}, "http": {"url": "https://h/a"}, "file": {"path": "/a"}}
-    name = store[1] if store else "s3" if "serviceAccount" in path or path.startswith("write.") else "file"
+    name = store[1] if store else "s3" if "serviceAccount" in path or path.startswith(("write.", "sync.events")) else "file"
     spec = {"sources": [{name: stores[name]}]} if kind == "Dataset" else {"namespaces": [f"n{number}"], "limit": "1Gi"}
     at = spec
     *parents, last = path.split(".")
     for parent in parents:
-        at = at[parent.removesuffix("[]")][0] if parent.endswith("[]") else at.setdefault(parent, {})
+        at = at.setdefault(parent.removesuffix("[]"), [{}])[0] if parent.endswith("[]") else at.setdefault(parent, {})
     at[last] = "@"
     return json.dumps({"apiVersion": "larder.dev/v1alpha1", "kind": kind, "metadata": {"name": f"x{number}"}, "spec": spec})
 
