@@ -192,7 +192,7 @@ static int check_condition(struct operation *o, const struct direct_request *q, 
 /* Turns the store's answer to a change into the caller's. */
 static int interpret(struct operation *o, const struct direct_request *q, int r)
 {
-	struct source_object found;
+	struct source_object found = {0};
 
 	o->settle.outcome = NS_OUTCOME(UNCHANGED);
 	if (r == -ERR_CONFLICT)
@@ -338,7 +338,7 @@ int volume_delete_direct(struct volume *v, const struct direct_request *q, struc
 {
 	CLEANUP(operation) struct operation o = {.volume = v, .err = err};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	struct source_object found;
+	struct source_object found = {0};
 
 	int r = reserve_key(&o, q, false);
 	if (r)
@@ -358,7 +358,7 @@ NsObject *volume_observe(struct volume *v, const char *path, struct volume_objec
 {
 	const struct dataset *spec = volume_spec(v);
 	struct source_writer writer;
-	struct source_object found;
+	struct source_object found = {0};
 	char key[NS_PATH_MAX + 1];
 	struct err err = {0};
 

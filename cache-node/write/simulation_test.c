@@ -15,7 +15,7 @@
 
 #include "cache-node/write/test_world.h"
 
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+#if defined(__SANITIZE_ADDRESS__) || defined(FIBERS_WITH_TSAN)
 #define SCHEDULES 15
 #else
 #define SCHEDULES 100

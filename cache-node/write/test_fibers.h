@@ -206,7 +206,8 @@ static void fibers_run(uint64_t seed, void *(*run)(void *arg), void *arg)
 #ifdef FIBERS_WITH_TSAN
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &errno, sizeof errno, "thread-local");
 	AnnotateBenignRaceSized(__FILE__, __LINE__, &trace_current, sizeof trace_current, "thread-local");
-	AnnotateBenignRaceSized(__FILE__, __LINE__, &fibers.rng, sizeof fibers.rng, "one fiber runs at a time");
+	AnnotateBenignRaceSized(__FILE__, __LINE__, &fibers.rng, sizeof fibers.rng,
+				"one fiber runs at a time");
 #endif
 	(void)fiber_start(0, run, arg);
 	fiber_wait(NULL, INT64_MAX);

@@ -156,8 +156,8 @@ static size_t explain_warm(struct group reads, struct group peers, struct bench_
 		return say(
 			f, topic, is_cpu_bound(peers.fastest) ? "cpu" : "network",
 			"data on other nodes comes at up to %s/s, slower than from "
-			"local disks. On a trusted network, set --rdma if the status shows none, or --peer-plaintext (peerCache.plaintext); "
-			"neither encrypts data. "
+			"local disks. On a trusted network, set --rdma if the status shows none, or --peer-plaintext "
+			"(peerCache.plaintext); neither encrypts data. "
 			"If the dataset fits on each node, set cache.placement: Replicate.",
 			size_text(rate_of(peers.fastest)).text);
 	if (!reads.fastest)

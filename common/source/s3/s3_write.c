@@ -243,8 +243,8 @@ static int remove_object(struct write_job *job)
 	return rc;
 }
 
-/* Servers that keep objects as files list an empty directory for which HEAD finds no marker, and remove it only on a DELETE without a
- * condition. On versitygw a marker also has the time of the last change below it, so its age says nothing. */
+/* Servers that keep objects as files list an empty directory for which HEAD finds no marker, and remove it only on a DELETE without
+ * a condition. On versitygw a marker also has the time of the last change below it, so its age says nothing. */
 static int remove_directory(struct write_job *job)
 {
 	atomic_bool *is_versitygw = &s3_source_of(job->writer->source)->is_versitygw;
