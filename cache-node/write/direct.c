@@ -232,7 +232,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 {
 	uint64_t size = content ? content->reply->inode->size : q->copy_of ? q->copy_of->size : 0;
 	char tag[SOURCE_TAG_MAX + 1];
-	struct source_object stored;
+	struct source_object stored = {0};
 	/* As in the namespace, its unset strings are empty rather than NULL. */
 	CLEANUP(message_free) ProtobufCMessage *headers = q->headers ? message_copy(&q->headers->base) : NULL;
 
@@ -399,7 +399,7 @@ static int rename_in_store(struct operation *o)
 	const NsObject *source = o->claimed[0]->object, *target = o->claimed[1]->object;
 	char from_key[NS_PATH_MAX + 1];
 	struct source_original from = {.key = from_key, .is_directory = !source};
-	struct source_object renamed;
+	struct source_object renamed = {0};
 
 	int r = replaces_open_file(o) ? -EOPNOTSUPP : open_store(o);
 	if (r || (r = store_key_of(o->claimed[0]->path, from_key, o->err)) != 0)
