@@ -395,7 +395,11 @@ static void release_handle(struct http_transfer *t)
 		/* Closes the connection unless the transfer was complete. Harmless if it was never added. */
 		(void)curl_multi_remove_handle(pool->loop->multi, t->easy);
 		curl_easy_reset(t->easy); /* it must not point at @t any more */
-		pool->idle[pool->idle_count++] = t->easy;
+		/* In libcurl 8.14 a reset does not clear a failed rewind, so each later upload by that handle would fail too. */
+		if (t->words[0])
+			curl_easy_cleanup(t->easy);
+		else
+			pool->idle[pool->idle_count++] = t->easy;
 	}
 	curl_slist_free_all(t->header_list);
 	t->easy = t->header_list = NULL;

@@ -56,6 +56,7 @@ def own_mounts():
     """This process, and what it starts, with mounts that nobody else sees."""
     here = os.getcwd()
     before = os.open("/proc/self/ns/mnt", os.O_RDONLY)
+    root = os.open("/", os.O_RDONLY)  # setns() leaves a chroot, such as that of make bare
     checked(LIBC.unshare(NEWNS))
     try:
         subprocess.run(["mount", "--make-rprivate", "/"], check=True)
@@ -63,6 +64,9 @@ def own_mounts():
     finally:
         checked(LIBC.setns(before, NEWNS))
         os.close(before)
+        os.fchdir(root)
+        os.chroot(".")
+        os.close(root)
         os.chdir(here)
 
 
