@@ -154,6 +154,8 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 				      : waiter    ? ATTEMPT_MS
 						  : STALL_TIMEOUT_NS / NS_PER_MS;
 		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
+		if (!*ret && r == -ENOENT)
+			v->deleted = true;
 		if (v->replaced || v->unanswered)
 			v->unanswered = !*ret && r == -ETIMEDOUT;
 		int64_t now_ns = clock_mono_ns(), none = 0;

@@ -96,7 +96,7 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 	int r = pending_flush(d, path, reply, err);
 	if (r || (r = volumes_get(all, d, &v, err)) != 0)
 		return r;
-	if (volume_has_lost_predecessor(v) || (starts && orphans_have_name_of(v))) {
+	if (volume_has_lost_predecessor(v) || ((starts || reply->finished) && orphans_have_name_of(v))) {
 		reply->finished = reply->active = false;
 		return set_obstacle(reply, "", VOLUME_LOST_TEXT, true);
 	}

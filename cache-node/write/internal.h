@@ -60,6 +60,7 @@ struct volume {
 	atomic_bool stopping;
 	atomic_bool
 		replaced; /* the masters list no dataset of its name with its namespace; only old mounts use it */
+	atomic_bool deleted;    /* the masters have said so */
 	atomic_bool unanswered; /* its last request timed out */
 	pthread_t thread;
 	struct blocking_pool watcher, refreshes, chores, uploads, tasks, blob_syncs, parts,

@@ -125,7 +125,7 @@ bool volume_has_lost_predecessor(struct volume *current)
 	LOCK_GUARD(&current->all->lock);
 	list_for_each (l, &current->all->list) {
 		struct volume *v = LIST_ENTRY(l, struct volume, link);
-		if (v != current && v->refs && !v->stopping && v->replaced && v->unanswered &&
+		if (v != current && v->refs && !v->stopping && v->replaced && v->unanswered && !v->deleted &&
 		    strcmp(node_dataset_name(v->dataset), node_dataset_name(current->dataset)) == 0) {
 			return true;
 		}
