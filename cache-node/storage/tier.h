@@ -135,11 +135,11 @@ uint64_t tier_spare_bytes(const struct tier *t);
 
 /* Whether so much is used that eviction should begin. */
 bool tier_is_high(const struct tier *t);
+/* What it leaves: the low watermark, or less where a load waits for room. */
+uint64_t tier_goal(const struct tier *t);
 
 /* Whether its disk has lately held back writes to other tiers. */
 bool tier_is_slow(const struct tier *t);
-/* What it leaves: the low watermark, or less where a load waits for room. */
-uint64_t tier_goal(const struct tier *t);
 /* It ended: @stuck, since nothing more may go. */
 void tier_relieved(struct tier *t, bool stuck);
 

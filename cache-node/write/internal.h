@@ -60,7 +60,7 @@ struct volume {
 	atomic_bool stopping;
 	atomic_bool
 		replaced; /* the masters list no dataset of its name with its namespace; only old mounts use it */
-	atomic_bool deleted;    /* the masters have said so */
+	atomic_bool deleted;    /* the masters have reported its dataset as deleted */
 	atomic_bool unanswered; /* its last request timed out */
 	pthread_t thread;
 	struct blocking_pool watcher, refreshes, chores, uploads, tasks, blob_syncs, parts,
@@ -480,9 +480,12 @@ int volume_repair(struct volume *v);
 
 /* ---- volumes.c ---- */
 
+/* The directory that holds "staging" on the disk @place, from 0 to layout.other_count. Borrowed. */
+int volumes_place_fd(const struct volumes *all, size_t place);
+
 #define VOLUME_LOST_TEXT                                                                                           \
 	"this node has mounts or unsaved writes of an earlier Dataset of this name, which the masters have lost. " \
-	"Restore a backup, or save and discard them with larder pending --orphan, and mount again"
+	"Restore a backup. Without one, save and discard the writes with larder pending --orphan, and mount again"
 
 /* Whether a volume of the same name is still mounted, although the masters no longer answer for it. */
 bool volume_has_lost_predecessor(struct volume *current);

@@ -187,11 +187,10 @@ static int compare_blobs(const void *a, const void *b)
 
 static int search_all(struct search *s)
 {
-	const struct staging_layout *layout = &s->all->space.layout;
 	int r = 0;
 
-	for (size_t i = 0; !r && i <= layout->other_count; i++) {
-		int place_fd = i ? layout->other_fds[i - 1] : s->all->config.disk_fd;
+	for (size_t i = 0; !r && i <= s->all->space.layout.other_count; i++) {
+		int place_fd = volumes_place_fd(s->all, i);
 		r = search_below(s, place_fd, true);
 		if (!r)
 			r = search_below(s, place_fd, false);
@@ -216,8 +215,8 @@ void orphans_label(struct volume *v)
 {
 	const char *name = node_dataset_name(v->dataset);
 
-	(void)fsetxattr(v->staging.dir_fd, NAME_XATTR, name, strlen(name),
-			0); /* without it, the data counts for every name */
+	/* If this fails, the data counts as that of every dataset. */
+	(void)fsetxattr(v->staging.dir_fd, NAME_XATTR, name, strlen(name), 0);
 	for (size_t i = 0; i < v->staging.other_count; i++)
 		(void)fsetxattr(v->staging.other_fds[i], NAME_XATTR, name, strlen(name), 0);
 }
@@ -256,12 +255,9 @@ static int stop_at_lost(void *search, const char *name)
 
 bool orphans_have_name_of(struct volume *current)
 {
-	const struct staging_layout *layout = &current->all->space.layout;
-
-	for (size_t i = 0; i <= layout->other_count; i++) {
+	for (size_t i = 0; i <= current->all->space.layout.other_count; i++) {
 		CLEANUP(fd_close)
-		int fd = openat(i ? layout->other_fds[i - 1] : current->all->config.disk_fd, "staging",
-				OPEN_DIRECTORY);
+		int fd = openat(volumes_place_fd(current->all, i), "staging", OPEN_DIRECTORY);
 		if (fd >= 0 && staging_each_name(fd, stop_at_lost, &(struct lost_search){current, fd}) == 1)
 			return true;
 	}

@@ -133,6 +133,11 @@ bool volume_has_lost_predecessor(struct volume *current)
 	return false;
 }
 
+int volumes_place_fd(const struct volumes *all, size_t place)
+{
+	return place ? all->space.layout.other_fds[place - 1] : all->config.disk_fd;
+}
+
 struct volume *volume_unref(struct volume *v)
 {
 	if (v)
@@ -238,8 +243,7 @@ static void *watch_datasets(void *arg)
 		volumes_share_space(all);
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)
-			staging_prune(i ? all->space.layout.other_fds[i - 1] : all->config.disk_fd,
-				      is_deleted, all);
+			staging_prune(volumes_place_fd(all, i), is_deleted, all);
 		(void)sleep(WATCH_SECONDS);
 	}
 	return NULL;
