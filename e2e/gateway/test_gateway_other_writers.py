@@ -122,6 +122,15 @@ def test_a_pending_deletion_spares_a_marker_that_was_made_again(store, instance)
     assert keys_of(store) == ["again/", "data/"] and get(store, "data/", BUCKET) == b"theirs"
 
 
+def test_rmdir_sends_no_delete_for_a_marker_that_does_not_exist(store, instance):
+    put(store, "d/f")
+    start_writable(instance, store, "WriteBack", freshness={})
+    subprocess.run(["rm", "-r", instance.mount / "d"], check=True)
+    flush(instance)
+    assert keys_of(store) == []
+    assert {request.split()[0] for request in store.relay.log if request.endswith("/d/")} == {"HEAD"}
+
+
 def test_an_empty_directory_without_a_marker_is_removed_from_versitygw(folder, instance):
     (folder / "versitygw").mkdir()
     with real_stores.versitygw(folder / "versitygw", KEYS) as endpoint, Relay(endpoint) as relay:

@@ -78,6 +78,16 @@ def test_a_signed_bucket_is_read_whole_and_right(store, instance):
     assert KEYS["AWS_SECRET_ACCESS_KEY"] not in instance.output()
 
 
+def test_rmdir_removes_a_directory_that_the_server_lists_without_a_marker(store, instance):
+    bucket, endpoint = store
+    for name in "er-1", "er0":
+        (bucket / "deep" / name).write_bytes(b"data")
+    instance.start(dataset(endpoint) + "  write: {mode: WriteThrough}\n" + secret())
+    assert "er" in os.listdir(instance.mount / "deep")
+    (instance.mount / "deep/er").rmdir()
+    assert sorted(os.listdir(bucket / "deep")) == ["er-1", "er0"]
+
+
 def test_keys_from_a_secret_file_work_and_never_reach_the_command_line(store, instance, folder):
     bucket, endpoint = store
     (bucket / "a").write_bytes(b"a")

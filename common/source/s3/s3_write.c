@@ -244,7 +244,8 @@ static int remove_object(struct write_job *job)
 }
 
 /* Servers that keep objects as files list an empty directory for which HEAD finds no marker, and remove it only on a DELETE without
- * a condition. On versitygw a marker also has the time of the last change below it, so its age says nothing. */
+ * a condition. Elsewhere that DELETE could only hit another writer's new object, so it is sent only for such a directory.
+ * On versitygw a marker also has the time of the last change below it, so its age says nothing. */
 static int remove_directory(struct write_job *job)
 {
 	atomic_bool *is_versitygw = &s3_source_of(job->writer->source)->is_versitygw;
@@ -255,8 +256,13 @@ static int remove_directory(struct write_job *job)
 		job->asked_ns = SOURCE_ANY_AGE;
 		rc = write_change_marker(job, false);
 	}
-	if (rc != -ENOENT || !(is_rmdir || atomic_load(is_versitygw)))
+	if (rc != -ENOENT)
 		return rc;
+	bool is_left = atomic_load(is_versitygw);
+	if (!is_left && is_rmdir)
+		rc = write_lists_empty_directory(job, &is_left);
+	if (!is_left)
+		return source_is_refusal(rc) ? 0 : rc;
 	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
 	if (!key)
 		return write_fail(job, -ENOMEM, NULL);

@@ -87,6 +87,41 @@ int write_lists_keys(const struct write_job *job, bool *ret)
 	return *ret ? 0 : rc;
 }
 
+struct directory_search {
+	const char *key;
+	bool found, passed;
+};
+
+static int find_directory(void *search, const struct source_entry *entries, size_t count)
+{
+	struct directory_search *s = search;
+	size_t len = strlen(s->key);
+
+	for (const struct source_entry *e = entries; e < entries + count; e++) {
+		if (e->key_len < len || memcmp(e->key, s->key, len) != 0)
+			continue;
+		s->found |= e->key_len == len && e->type == SOURCE_TYPE_DIR;
+		s->passed |= e->key_len > len && (unsigned char)e->key[len] > '/';
+	}
+	return s->found || s->passed ? -ECANCELED : 0;
+}
+
+int write_lists_empty_directory(const struct write_job *job, bool *ret)
+{
+	struct directory_search s = {.key = job->key};
+	bool has_keys = false;
+
+	int rc = write_list(job, &(struct source_list_request){.prefix = job->key,
+							       .start_after = job->key,
+							       .shallow = true,
+							       .entries = find_directory,
+							       .ctx = &s});
+	if (s.found)
+		rc = write_lists_keys(job, &has_keys);
+	*ret = s.found && !has_keys;
+	return s.passed && !s.found ? 0 : rc;
+}
+
 int source_has_keys(const struct source_writer *w, const char *prefix, bool *ret, struct err *err)
 {
 	size_t len = strlen(prefix);
