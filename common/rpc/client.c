@@ -264,7 +264,9 @@ static int status_code(const struct rpc_stream *s, struct err *err)
 			       (const char *)GRPC_SLICE_START_PTR(s->words));
 	if (s->status == GRPC_STATUS_UNAVAILABLE && code == -ESHUTDOWN)
 		return err_set(err, -ERR_UNREACHABLE, "cannot connect to %s", s->client->address);
-	if (s->status == GRPC_STATUS_DEADLINE_EXCEEDED)
+	/* A trailer comes from the server, which then says what it has waited for. */
+	if (s->status == GRPC_STATUS_DEADLINE_EXCEEDED &&
+	    (!s->trailers.count || GRPC_SLICE_IS_EMPTY(s->words)))
 		return err_set(err, -ETIMEDOUT, "request to %s timed out", s->client->address);
 	return err_set(err, code, "%.*s", (int)GRPC_SLICE_LENGTH(s->words),
 		       (const char *)GRPC_SLICE_START_PTR(s->words));
