@@ -490,9 +490,10 @@ int tier_judge(struct tier *t, int code)
 	int state = TIER_WORKS;
 	if (!tier_blames(code))
 		return code;
-	bool first = atomic_compare_exchange_strong(&t->state, &state, TIER_DOUBTED);
-	if (first)
+	if (tier_state(t) ==
+	    TIER_WORKS) /* before the state changes, because the health thread logs it then */
 		atomic_store(&t->why, code);
+	bool first = atomic_compare_exchange_strong(&t->state, &state, TIER_DOUBTED);
 	/* That a read-only one refuses bytes is no news; that it cannot be read is. */
 	if (t->doubted && (first || (state == TIER_READ_ONLY && code != -EROFS)))
 		t->doubted(t->doubted_ctx);
