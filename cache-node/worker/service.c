@@ -590,15 +590,10 @@ static void run_drain(struct rpc_task *t)
 	int r = member_set_draining(service_of(t)->config.member, !q->undo, &err);
 
 	datasets_drain_status(service_of(t)->config.parts.datasets, &reply);
-	if (reply.finished && service_of(t)->config.parts.volumes)
-		orphans_count(
-			service_of(t)->config.parts.volumes); /* the periodic count may be a minute old */
-	if (!r && !q->undo && member_holds_writes(service_of(t)->config.member, false, staged)) {
+	if (!r && !q->undo &&
+	    node_status_blocks_drain(&service_of(t)->config.parts, service_of(t)->config.member, false,
+				     staged)) {
 		reply.staged = staged;
-		reply.finished = false;
-	} else if (!r && !q->undo && orphans_bytes(service_of(t)->config.parts.volumes)) {
-		(void)snprintf(reply.staged = staged, sizeof staged,
-			       "files that the masters do not know (see larder pending)");
 		reply.finished = false;
 	}
 	if (r)

@@ -98,6 +98,7 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 		return r;
 	if (volume_has_lost_predecessor(v) || ((starts || reply->finished) && orphans_have_name_of(v))) {
 		reply->finished = reply->active = false;
+		reply->metadata_lost = true;
 		return set_obstacle(reply, "", VOLUME_LOST_TEXT, true);
 	}
 	if (starts)
@@ -113,7 +114,7 @@ void volumes_flush_reply_done(Larder__V1__FlushReply *reply)
 {
 	larder__v1__write_status__free_unpacked(TAKE(reply->status), NULL);
 	reply->obstacle = mem_free(reply->obstacle);
-	reply->active = reply->given_up = false;
+	reply->active = reply->given_up = reply->metadata_lost = false;
 }
 
 /* ---- listing ---- */

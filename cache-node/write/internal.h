@@ -483,8 +483,8 @@ int volume_repair(struct volume *v);
 /* The directory that holds "staging" on the disk @place, from 0 to layout.other_count. Borrowed. */
 int volumes_place_fd(const struct volumes *all, size_t place);
 
-#define VOLUME_LOST_TEXT                                                                                           \
-	"this node has mounts or unsaved writes of an earlier Dataset of this name, which the masters have lost. " \
+#define VOLUME_LOST_TEXT                                                                                             \
+	"this node has mounts or unsaved writes which the masters have lost, and which may belong to this Dataset. " \
 	"Restore a backup. Without one, save and discard the writes with larder pending --orphan, and mount again"
 
 /* Whether a volume of the same name is still mounted, although the masters no longer answer for it. */

@@ -47,9 +47,11 @@ static int poll_once(struct flush *f, struct err *err)
 	if (now->finished && now->obstacle[0])
 		return err_set(err, -EEXIST, "conflict: %s. Rename or delete that copy; see larder pending",
 			       why);
+	if (now->metadata_lost)
+		return err_set(err, -ECANCELED, "%s", why);
 	if (!now->finished && !now->active && why[0])
-		return err_set(err, now->given_up ? -ECANCELED : -EIO, "uploads are failing: %s%s", why,
-			       strstr(why, "larder pending") ? "" : "; see larder pending");
+		return err_set(err, now->given_up ? -ECANCELED : -EIO,
+			       "uploads are failing: %s; see larder pending", why);
 	return now->finished != 0;
 }
 
@@ -116,7 +118,7 @@ bool flush_before_stop(struct rpc_client *node, bool (*interrupted)(void *ctx), 
 		if (r)
 			term_line(
 				stderr, "larder: %s/%s: %s%s", d->namespace_, d->name, err.text,
-				r == -EEXIST || strstr(err.text, "--orphan")
+				r == -EEXIST || (f.last && f.last->metadata_lost)
 					? ""
 					: ". Pending writes stay on disk; run the same larder up again to upload them");
 		complete &= !r;

@@ -68,6 +68,12 @@ static bool flush_writes(const struct down *d)
 	(void)snprintf(marker, sizeof marker, "%s/../" UP_WRITABLE, dirname(path));
 	if (access(marker, F_OK) < 0)
 		return true;
+	if (d->force) {
+		(void)fputs(
+			"larder: --force does not wait for uploads. Any pending writes stay on disk; run the same larder up again to upload them\n",
+			stderr);
+		return true;
+	}
 	rpc_init();
 	bool complete = node_connect(d->name, name, &node, NULL) == 0 && flush_before_stop(node, NULL, NULL);
 	(void)rpc_client_free(node);
@@ -84,7 +90,7 @@ static int stop_running(struct down *d, struct err *err)
 		return err_set(err, -EBUSY,
 			       "%s is in use; stop these programs, or run: larder down %s --force",
 			       d->record.mount, d->name);
-	d->incomplete = !d->force && !flush_writes(d);
+	d->incomplete = !flush_writes(d);
 	instance_path(d->name, "lock", lock);
 	CLEANUP(fd_close) int fd = open_process(d, "up.pid", "larder", NULL);
 	if (fd < 0 || instance_pid_read(d->run_fd, "up.pid", &pid) || !proc_has_open(d->proc_fd, pid, lock))
@@ -159,7 +165,7 @@ static int clean_up(struct down *d, struct err *err)
 
 	(void)fprintf(stderr, "larder: the larder up of instance %s was killed; cleaning up after it\n",
 		      d->name);
-	d->incomplete = !d->force && !flush_writes(d);
+	d->incomplete = !flush_writes(d);
 	end_members(d);
 	for (size_t i = 0; !r && i < d->record.target_count; i++)
 		r = unmount_here(d->proc_fd, d->run, d->record.targets[i].target, true);

@@ -3,10 +3,11 @@ import contextlib
 import errno
 import shutil
 import signal
+import subprocess
 
 import pytest
 
-from harness import wait_for
+from harness import build_dir, wait_for
 from test_write_safety import pending
 from writable import Cluster
 
@@ -33,10 +34,26 @@ def test_old_mounts_fail_and_a_flush_does_not_claim_their_writes(folder):
         assert failure.value.errno == errno.EIO
         assert "which the masters have lost" in node.cli("status").stdout
 
-        node.down("--force")
+        assert "Any pending writes stay on disk" in node.down("--force").stderr
         c.start(node)
         assert "which the masters have lost" in node.cli("flush", "data", check=1).stderr
         orphan, = wait_for("the orphan", lambda: pending(node), 120)
+        advice = node.down(check=1).stderr
+        assert "larder pending --orphan" in advice and "larder up again" not in advice
+        c.start(node)
         assert node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only staged"
-        node.cli("pending", "--orphan", "all", "--discard", check=0)
+        with subprocess.Popen([build_dir() / "bin/larder", "drain", "--instance", node.name], stderr=subprocess.PIPE, text=True) as drain:
+            stack.callback(drain.kill)
+            assert "files that the masters do not know" in drain.stderr.readline()
+            node.cli("pending", "--orphan", "all", "--discard", check=0)
+            assert drain.wait(60) == 0
         node.cli("flush", "data", check=0)
+
+
+@pytest.mark.slow
+def test_larder_pending_says_that_the_masters_are_down(folder):
+    with contextlib.ExitStack() as stack:
+        c = Cluster(folder, stack, nodes=1, mode="WriteBack", replicas=1)
+        c.group.masters[1].end(signal.SIGKILL)
+        error = c.nodes[0].cli("pending", check=1).stderr
+        assert "master" in error and "the node" not in error, error
