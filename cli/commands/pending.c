@@ -100,7 +100,7 @@ static int list(struct pending *p, struct err *err)
 	CLEANUP(message_free) ProtobufCMessage *last = NULL;
 
 	do {
-		UNUSED CLEANUP(message_free) ProtobufCMessage *previous = TAKE(last);
+		CLEANUP(message_free) ProtobufCMessage *previous = TAKE(last);
 		int r = ask(p, &last, err);
 		p->request.cursor = (ProtobufCBinaryData){0};
 		if (r)

@@ -20,7 +20,8 @@
 	{                                                                                                \
 		(void)fn(*p);                                                                            \
 	}
-#define CLEANUP(fn) __attribute__((cleanup(cleanup_##fn)))
+#define CLEANUP(fn) \
+	__attribute__((cleanup(cleanup_##fn), unused)) /* clang 14 does not count the cleanup as a use */
 
 /* Moves a pointer out of a CLEANUP variable: the caller of TAKE owns it from here on. */
 #define TAKE(p)                             \
