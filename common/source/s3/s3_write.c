@@ -243,8 +243,23 @@ static int remove_object(struct write_job *job)
 	return rc;
 }
 
+static int has_keys(struct write_job *job, bool *ret);
+
+/* 1 if the store lists the directory although no key is below it, 0 if not or if it refuses to tell, or -errno. */
+static int is_listed_empty(struct write_job *job)
+{
+	bool listed, has_any = true;
+
+	int rc = write_lists_directory(job, &listed);
+	if (listed)
+		rc = has_keys(job, &has_any);
+	if (rc)
+		return source_is_refusal(rc) || rc == -ERR_UNSUPPORTED ? 0 : rc;
+	return !has_any;
+}
+
 /* Servers that keep objects as files list an empty directory for which HEAD finds no marker, and remove it only on a DELETE without
- * a condition. Elsewhere that DELETE could only hit another writer's new object, so it is sent only for such a directory.
+ * a condition. That can hit an object that another writer has made meanwhile, so it is sent only for such a directory.
  * On versitygw a marker also has the time of the last change below it, so its age says nothing. */
 static int remove_directory(struct write_job *job)
 {
@@ -258,11 +273,8 @@ static int remove_directory(struct write_job *job)
 	}
 	if (rc != -ENOENT)
 		return rc;
-	bool is_left = atomic_load(is_versitygw);
-	if (!is_left && is_rmdir)
-		rc = write_lists_empty_directory(job, &is_left);
-	if (!is_left)
-		return source_is_refusal(rc) ? 0 : rc;
+	if (!atomic_load(is_versitygw) && (rc = is_rmdir ? is_listed_empty(job) : 0) <= 0)
+		return rc;
 	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
 	if (!key)
 		return write_fail(job, -ENOMEM, NULL);

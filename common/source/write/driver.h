@@ -202,8 +202,8 @@ MUST_CHECK int write_allows_deletes(const struct write_job *job, bool *ret);
 /* Runs a listing with the prefix, hints and entries() of @request, and waits for its end. */
 MUST_CHECK int write_list(const struct write_job *job, const struct source_list_request *request);
 
-/* Whether the store lists the job's directory in its parent although no key is below it. For stores with listings by any prefix. */
-MUST_CHECK int write_lists_empty_directory(const struct write_job *job, bool *ret);
+/* Whether a listing by delimiter shows the job's directory. One request, for stores that list by any prefix. */
+MUST_CHECK int write_lists_directory(const struct write_job *job, bool *ret);
 
 /* Whether a recursive listing of the job's directory has an entry. */
 MUST_CHECK int write_lists_keys(const struct write_job *job, bool *ret);

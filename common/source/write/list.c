@@ -89,37 +89,41 @@ int write_lists_keys(const struct write_job *job, bool *ret)
 
 struct directory_search {
 	const char *key;
-	bool found, passed;
+	bool *found;
 };
 
 static int find_directory(void *search, const struct source_entry *entries, size_t count)
 {
-	struct directory_search *s = search;
+	const struct directory_search *s = search;
 	size_t len = strlen(s->key);
 
-	for (const struct source_entry *e = entries; e < entries + count; e++) {
-		if (e->key_len < len || memcmp(e->key, s->key, len) != 0)
-			continue;
-		s->found |= e->key_len == len && e->type == SOURCE_TYPE_DIR;
-		s->passed |= e->key_len > len && (unsigned char)e->key[len] > '/';
-	}
-	return s->found || s->passed ? -ECANCELED : 0;
+	for (const struct source_entry *e = entries; e < entries + count; e++)
+		*s->found |=
+			e->type == SOURCE_TYPE_DIR && e->key_len == len && memcmp(e->key, s->key, len) == 0;
+	return *s->found ? -ECANCELED : 0;
 }
 
-int write_lists_empty_directory(const struct write_job *job, bool *ret)
+static bool one_page_is_enough(UNUSED void *ctx)
 {
-	struct directory_search s = {.key = job->key};
-	bool has_keys = false;
+	return true;
+}
 
+int write_lists_directory(const struct write_job *job, bool *ret)
+{
+	/* In key order, only names that continue with a character up to "." come before the directory. */
+	CLEANUP(free_str) char *after = mem_printf("%s.~", job->key);
+	struct directory_search s = {job->key, ret};
+
+	*ret = false;
+	if (!after)
+		return write_fail(job, -ENOMEM, NULL);
 	int rc = write_list(job, &(struct source_list_request){.prefix = job->key,
-							       .start_after = job->key,
+							       .start_after = after,
 							       .shallow = true,
+							       .has_enough = one_page_is_enough,
 							       .entries = find_directory,
 							       .ctx = &s});
-	if (s.found)
-		rc = write_lists_keys(job, &has_keys);
-	*ret = s.found && !has_keys;
-	return s.passed && !s.found ? 0 : rc;
+	return *ret ? 0 : rc;
 }
 
 int source_has_keys(const struct source_writer *w, const char *prefix, bool *ret, struct err *err)
