@@ -244,27 +244,16 @@ int node_status_make(const struct status_sources *c, struct member *member, cons
 		    ret);
 }
 
-bool node_status_blocks_drain(const struct status_sources *c, struct member *member, bool or_mounted,
-			      char ret[DATASET_FULL_MAX])
-{
-	if (member_holds_writes(member, or_mounted, ret))
-		return true;
-	if (c->volumes)
-		orphans_count(c->volumes); /* the periodic count may be a minute old */
-	if (orphans_bytes(c->volumes))
-		(void)snprintf(ret, DATASET_FULL_MAX,
-			       "files that the masters do not know (see larder pending)");
-	return ret[0] != '\0';
-}
-
 int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret)
 {
+	const struct status_sources *c = sources;
 	char dataset[DATASET_FULL_MAX];
-	int r = make(sources, member, &(struct status_work){.is_report = true}, false, ret);
+	int r = make(c, member, &(struct status_work){.is_report = true}, false, ret);
 
 	if (!r && member_is_draining(member)) {
 		(*ret)->node->draining = true;
-		(*ret)->node->writes_drained = !node_status_blocks_drain(sources, member, true, dataset);
+		(*ret)->node->writes_drained =
+			!member_holds_writes(member, true, dataset) && !volumes_may_have_orphans(c->volumes);
 		(*ret)->node->drain_waits_for = text_or_empty(dataset);
 	}
 	return r;

@@ -27,10 +27,6 @@ struct status_sources {
 MUST_CHECK int node_status_make(const struct status_sources *c, struct member *member, const char *only,
 				const Larder__V1__StatusRequest *q, Larder__V1__StatusReply **ret);
 
-/* Whether written data keeps the node from being drained; @ret then says whose. With @or_mounted, a writable mount does too. */
-bool node_status_blocks_drain(const struct status_sources *c, struct member *member, bool or_mounted,
-			      char ret[DATASET_FULL_MAX]);
-
 /* As member_config.report, of a struct status_sources: without mounts, and without datasets that other nodes tell the same of.
  * Version, files and bytes of a dataset are those that mounts show. */
 MUST_CHECK int node_status_report(void *sources, struct member *member, Larder__V1__StatusReply **ret);

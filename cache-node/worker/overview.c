@@ -369,15 +369,20 @@ static void add_tier(struct overview *o, cJSON *node, const Larder__V1__TierStat
 		    "Otherwise check dmesg, and replace the disk if it has failed.");
 }
 
-static void add_drain(struct overview *o, const char *node, const char *dataset)
+static void add_drain(struct overview *o, const char *node, const Larder__V1__NodeStatus *status)
 {
+	const char *dataset = status->drain_waits_for;
+	bool orphans = status->orphaned_bytes && !dataset[0];
 	char text[512];
 
 	(void)snprintf(text, sizeof text, "the drain of %.253s waits for %s", node,
-		       dataset[0] ? dataset : "a writable dataset");
+		       orphans      ? "orphaned writes"
+		       : dataset[0] ? dataset
+				    : "a writable dataset");
 	add_problem(
 		o, (struct origin){"", node}, 0, text,
-		"Stop what mounts the dataset there, fix its uploads, or give another node room for its data.");
+		orphans ? "Save and discard them with larder pending --orphan on that node."
+			: "Stop what mounts the dataset there, fix its uploads, or give another node room for its data.");
 }
 
 void overview_add_report(void *overview, const char *name, const Larder__V1__PeerReport *report)
@@ -401,7 +406,7 @@ void overview_add_report(void *overview, const char *name, const Larder__V1__Pee
 	if (s->node->masters[0])
 		overview_add_masters_error(o, name, s->node->masters);
 	if (s->node->draining && !s->node->writes_drained)
-		add_drain(o, name, s->node->drain_waits_for);
+		add_drain(o, name, s->node);
 	if (s->node->gateway_file_error[0])
 		add_problem(o, (struct origin){"", name}, 0, s->node->gateway_file_error,
 			    "Correct the file. The S3 gateway reads it again within two seconds.");

@@ -590,11 +590,12 @@ static void run_drain(struct rpc_task *t)
 	int r = member_set_draining(service_of(t)->config.member, !q->undo, &err);
 
 	datasets_drain_status(service_of(t)->config.parts.datasets, &reply);
-	if (!r && !q->undo &&
-	    node_status_blocks_drain(&service_of(t)->config.parts, service_of(t)->config.member, false,
-				     staged)) {
+	if (!r && !q->undo && member_holds_writes(service_of(t)->config.member, false, staged)) {
 		reply.staged = staged;
 		reply.finished = false;
+	} else if (!r && !q->undo && reply.finished) {
+		reply.orphans = volumes_may_have_orphans(service_of(t)->config.parts.volumes);
+		reply.finished = !reply.orphans;
 	}
 	if (r)
 		rpc_finish(t->call, r, &err);

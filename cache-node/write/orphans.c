@@ -154,6 +154,12 @@ static bool may_have_owner(struct volumes *all, const char *name)
 	return s.found;
 }
 
+/* Other errors are ignored: a failed disk must neither hide the orphans on other disks nor keep its node from being drained. */
+static int if_transient(int r)
+{
+	return r == -EMFILE || r == -ENFILE || r == -ENOMEM ? r : 0;
+}
+
 static int add_directory(void *search, const char *name)
 {
 	struct search *s = search;
@@ -166,7 +172,7 @@ static int add_directory(void *search, const char *name)
 	s->fds = fds;
 	s->dir_fd = openat(s->parent_fd, name, OPEN_DIRECTORY);
 	if (s->dir_fd < 0)
-		return 0;
+		return if_transient(-errno);
 	s->fds[s->fd_count++] = s->dir_fd;
 	return staging_each_name(s->dir_fd, add_blob, s);
 }
@@ -177,7 +183,7 @@ static int search_below(struct search *s, int place_fd, bool in_staging)
 
 	s->parent_fd = fd;
 	s->in_staging = in_staging;
-	return fd < 0 ? 0 : staging_each_name(fd, add_directory, s);
+	return if_transient(fd < 0 ? -errno : staging_each_name(fd, add_directory, s));
 }
 
 static int compare_blobs(const void *a, const void *b)
@@ -200,15 +206,30 @@ static int search_all(struct search *s)
 	return r;
 }
 
-void orphans_count(struct volumes *all)
+int orphans_count(struct volumes *all)
 {
 	CLEANUP(search) struct search s = {.all = all};
 	uint64_t bytes = 0;
 
-	(void)search_all(&s); /* what was found until then counts */
+	int r = search_all(&s);
+	if (r)
+		return r;
 	for (size_t i = 0; i < s.count; i++)
 		bytes += s.blobs[i].bytes;
 	all->orphaned_bytes = bytes;
+	return 0;
+}
+
+bool orphans_await_sorting(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsRequest poll = {NS_REQUEST(POLL)};
+
+	if (!v->staging.bytes)
+		return false;
+	volume_fit_request(v, &poll);
+	int r = ns_call(v->channel, &poll, LOST_CHECK_MS, &reply, NULL);
+	return r ? r != -ENOENT : !orphans_are_sorted_out(v, reply->totals->restored_ns);
 }
 
 void orphans_label(struct volume *v)
@@ -371,7 +392,7 @@ int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q, Lar
 	else if (!r && q->action != ACTION(LIST))
 		r = -EINVAL;
 	if (q->action == ACTION(DISCARD))
-		orphans_count(all);
+		(void)orphans_count(all);
 	if (!r && !(*ret = q->action == ACTION(LIST) ? list(&s, q) : message_copy(&reply.base)))
 		r = -ENOMEM;
 	return r ? err_set(err, r, "staged data without an owner: %s", err_text(r)) : 0;

@@ -8,8 +8,14 @@
 
 #include "cache-node/write/volume.h"
 
-/* Adds up the orphans on this node's disks. */
-void orphans_count(struct volumes *all);
+/* Adds up the orphans on this node's disks. 0, or -errno; the earlier count then stays. */
+int orphans_count(struct volumes *all);
+
+/* Whether the volume has staged data that a restore may yet turn into orphans. Asks the masters. */
+bool orphans_await_sorting(struct volume *v);
+
+/* Whether the node has orphans, or cannot rule them out at the moment. Blocks. @all may be NULL. */
+bool volumes_may_have_orphans(struct volumes *all);
 
 /* The result of the last count. */
 uint64_t orphans_bytes(const struct volumes *all);

@@ -183,6 +183,24 @@ static void start_missing(struct volumes *all)
 	}
 }
 
+bool volumes_may_have_orphans(struct volumes *all)
+{
+	struct names writable;
+	bool unsorted = false;
+
+	if (!all || orphans_bytes(all)) /* many orphans take long to count, and a discard counts them again */
+		return all != NULL;
+	writable.count = 0;
+	datasets_each(all->config.datasets, add_if_writable, &writable);
+	for (size_t i = 0; i < writable.count; i++) {
+		CLEANUP(volume_unref) struct volume *v = NULL;
+		unsorted = unsorted ||
+			   (get_named(all, writable.items[i], &v, NULL) == 0 && orphans_await_sorting(v));
+		(void)mem_free(writable.items[i]);
+	}
+	return unsorted || orphans_count(all) != 0 || orphans_bytes(all);
+}
+
 static struct volume *stop_one_deleted(struct volumes *all)
 {
 	LOCK_GUARD(&all->lock);
@@ -239,7 +257,7 @@ static void *watch_datasets(void *arg)
 			round = 0;
 		start_missing(all);
 		if (round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
-			orphans_count(all);
+			(void)orphans_count(all);
 		volumes_share_space(all);
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)

@@ -33,6 +33,10 @@ static int ask(struct rpc_client *c, bool undo, bool explain, Larder__V1__DrainR
 			stderr,
 			"larder: waiting until the data written to %s is uploaded or on other nodes; see larder status",
 			ret->staged);
+	if (explain && ret->orphans)
+		term_line(
+			stderr,
+			"larder: waiting: this node may have orphaned writes; save and discard them with larder pending --orphan");
 	ret->staged = NULL; /* the rest are numbers */
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;

@@ -436,6 +436,21 @@ def test_settings_of_a_running_installation_change(cluster, store, space):
     assert "larder_backup_behind" in cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{leader}:7079/proxy/metrics")
 
 
+def test_a_drain_waits_for_writes_that_a_restore_has_orphaned(cluster, space, folder):
+    start(space, larder("Dataset", "tmp", **SCRATCH), pod("tmp", claim("tmp"), "n2"))
+    cluster.kubectl("larder", "backup", folder / "backup")
+    space.sh("tmp", "echo after the backup >/data/late && sync /data/late")
+    space.kubectl("delete", "pod", "tmp")
+    cluster.kubectl("larder", "restore", folder / "backup", "--discard-newer")
+    cluster.kubectl("cordon", "n2")
+    try:
+        cluster.home.until("cachenode/n2", lambda found: "orphaned writes" in condition(found, "Drained").get("message", ""))
+    finally:
+        for node in cluster.own("node"):
+            cluster.home.kubectl("exec", node["metadata"]["name"], "--", "larder", "pending", "--orphan", "all", "--discard")
+    cluster.home.reason("cachenode/n2", "Drained", "Drained")
+
+
 def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):
     datasets = write_unstored_files(space, store)
     space.apply(larder("Dataset", "given-up", **SCRATCH))

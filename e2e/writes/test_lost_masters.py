@@ -44,7 +44,7 @@ def test_old_mounts_fail_and_a_flush_does_not_claim_their_writes(folder):
         assert node.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only staged"
         with subprocess.Popen([build_dir() / "bin/larder", "drain", "--instance", node.name], stderr=subprocess.PIPE, text=True) as drain:
             stack.callback(drain.kill)
-            assert "files that the masters do not know" in drain.stderr.readline()
+            assert "this node may have orphaned writes" in drain.stderr.readline()
             node.cli("pending", "--orphan", "all", "--discard", check=0)
             assert drain.wait(60) == 0
         node.cli("flush", "data", check=0)

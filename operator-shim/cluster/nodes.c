@@ -58,6 +58,10 @@ static void tell_writes(struct status *s, const Larder__V1__NodeStatus *node)
 		status_no_condition(s, "Drained");
 	else if (node->writes_drained)
 		status_condition(s, "Drained", true, REASON_Drained, "the node has no written data left");
+	else if (node->orphaned_bytes && !node->drain_waits_for[0])
+		status_condition(
+			s, "Drained", false, REASON_DrainWaiting,
+			"the node has orphaned writes; save and discard them with larder pending --orphan in its larder-node pod");
 	else
 		status_condition(s, "Drained", false, REASON_DrainWaiting,
 				 "the node mounts or holds written data of %s",
