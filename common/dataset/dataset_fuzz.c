@@ -49,27 +49,53 @@ static void secret_there_and_back(const struct secret *s)
 	(void)secret_message_free(m);
 }
 
+static void expect_refusal(const Larder__V1__Quotas *m)
+{
+	struct quota *quotas[QUOTAS_MAX];
+	size_t count = 0;
+	struct err err = {0};
+
+	CHECK(quotas_from_message(m, quotas, &count, &err) == -EINVAL && err.text[0]);
+}
+
+/* A message is checked like a file. Each field of its last quota is made invalid in turn. */
+static void damage_quota(Larder__V1__Quotas *m)
+{
+	Larder__V1__Quota *q = m->quotas[m->n_quotas - 1];
+	char *const texts[] = {q->name, q->namespaces[0]};
+
+	for (size_t i = 0; i < LENGTH(texts); i++) {
+		char first = texts[i][0];
+		texts[i][0] = '!';
+		expect_refusal(m);
+		texts[i][0] = first;
+	}
+	q->limit_bytes = UINT64_MAX;
+	expect_refusal(m);
+}
+
 static void quotas_there_and_back(const struct dataset_file *f)
 {
 	struct quota *again[QUOTAS_MAX];
-	size_t count = 0;
+	size_t count = 0, sent = 0;
 	Larder__V1__Quotas *m;
 	struct err err = {0};
 
 	if (quotas_to_message((const struct quota *const *)f->quotas, f->quota_count, 1, &m) != 0)
 		return;
-	if (quotas_from_message(m, again, &count, &err) != 0 || count != f->quota_count)
-		abort();
-	while (count-- > 0) {
-		if (again[count]->limit_bytes != f->quotas[count]->limit_bytes)
-			abort();
-		(void)quota_free(again[count]);
+	CHECK(quotas_from_message(m, again, &count, &err) == 0);
+	for (size_t i = 0; i < f->quota_count; i++) {
+		const struct quota *q = f->quotas[i];
+		if (!q->floor_bytes && !q->limit_bytes) /* the message has only quotas on cached bytes */
+			continue;
+		CHECK(sent < count && strcmp(again[sent]->name, q->name) == 0);
+		CHECK(again[sent]->floor_bytes == q->floor_bytes &&
+		      again[sent]->limit_bytes == q->limit_bytes);
+		(void)quota_free(again[sent++]);
 	}
-	if (f->quota_count) { /* damaged, it is one that nobody should take */
-		m->quotas[f->quota_count - 1]->namespaces[0][0] = '!';
-		if (quotas_from_message(m, again, &count, &err) != -EINVAL)
-			abort();
-	}
+	CHECK(sent == count);
+	if (count)
+		damage_quota(m);
 	larder__v1__quotas__free_unpacked(m, NULL);
 }
 
