@@ -55,6 +55,50 @@ static void copy_metadata(struct metadata *m, const char *parts)
 	CHECK(copy.headers.n_metadata == m->headers.n_metadata && !metadata_get(&copy.headers, FIELD_PARTS));
 }
 
+static bool same_header(const NsHeaders *a, const NsHeaders *b, enum source_field field)
+{
+	const char *x = metadata_get(a, source_field_header(field)),
+		   *y = metadata_get(b, source_field_header(field));
+
+	return x && y ? strcmp(x, y) == 0 : x == y;
+}
+
+/* A copy with a storage class of its own keeps that, and gets the encryption of @from only on request. */
+static void inherit_metadata(const NsHeaders *from)
+{
+	const char *class = source_field_header(SOURCE_STORAGE_CLASS);
+	struct metadata copy;
+
+	metadata_init_all(&copy, NULL);
+	metadata_set(&copy, class, "OWN");
+	metadata_inherit(&copy, from);
+	CHECK(copy.headers.n_metadata == from->n_metadata &&
+	      same_header(&copy.headers, from, SOURCE_CACHE_CONTROL));
+	CHECK(same_header(&copy.headers, NULL, SOURCE_ENCRYPTION) &&
+	      same_header(&copy.headers, NULL, SOURCE_REDIRECT));
+	metadata_inherit_storage(&copy, from);
+	CHECK(same_header(&copy.headers, from, SOURCE_ENCRYPTION) &&
+	      same_header(&copy.headers, from, SOURCE_ENCRYPTION_KEY));
+	const char *kept = metadata_get(&copy.headers, class);
+	CHECK(kept && strcmp(kept, "OWN") == 0);
+}
+
+/* The checksum of a part is the text at its place in the list. There is no part 0. */
+static void read_part_checksums(const char *sums)
+{
+	char sum[DIGEST_TEXT_SIZE];
+	struct metadata m;
+	size_t step = strcspn(sums, ",") + 1;
+
+	metadata_init(&m, NULL);
+	metadata_set_checksum(&m, DIGEST_CRC32, "AAAAAA==", true);
+	metadata_set(&m, FIELD_PART_SUMS, sums);
+	CHECK(!metadata_part_checksum(&m.headers, 0, sum));
+	for (size_t i = 0; metadata_part_checksum(&m.headers, i + 1, sum); i++)
+		CHECK(strlen(sum) == MIN(step, sizeof sum) - 1 &&
+		      memcmp(sum, sums + i * step, strlen(sum)) == 0);
+}
+
 static void read_tags(const char *xml)
 {
 	char tags[TAGS_SIZE], again[TAGS_SIZE];
@@ -78,8 +122,10 @@ static void read_body(const struct request *r, char *body)
 	CHECK(signature_chain_init(&chain, &(struct signature){.date = "20260101T000000Z"}, "secret"));
 	if (metadata_parse(&m, r, true, NULL) == S3_OK) {
 		CHECK(larder__ns__headers__get_packed_size(&m.headers) < 8192 + strlen(m.tags));
+		inherit_metadata(&m.headers);
 		copy_metadata(&m, body);
 	}
+	read_part_checksums(body);
 	read_tags(body);
 	if (!payload_init(&p, r, &chain, true, NULL) && !payload_decode(&p, (uint8_t *)body, &len, NULL) &&
 	    !payload_finish(&p, NULL))
