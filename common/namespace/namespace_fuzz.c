@@ -1,5 +1,6 @@
 /*
  * Any sequence of requests, each behind its length in one byte: all get a reply, and two replicas give the same.
+ * The second replica gets the parts of a batch one by one. An empty request also advances the clock, so that timeouts expire.
  *
  * Decoders: common/namespace/namespace.c common/namespace/content.c common/namespace/batch.c
  */
@@ -7,29 +8,52 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/namespace/batch.h"
 #include "common/namespace/namespace.h"
 
+#define PAUSE_NS INT64_C(10000000000)
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void apply_singly(struct kv *kv, uint32_t format, int64_t now_ns, struct slice request,
+			 struct namespace_reply *ret)
+{
+	struct slice rest = request, part;
+
+	*ret = (struct namespace_reply){0};
+	while (format >= 2 && batch_next(&rest, &part)) {
+		struct namespace_reply reply;
+		/* Batches do not nest: an inner one is refused like any request that starts with a zero. */
+		CHECK(namespace_apply(kv, format, 1, now_ns, batch_is(part) ? (struct slice){"", 1} : part,
+				      &reply) == 0);
+		CHECK(batch_add(ret, (struct slice){reply.bytes, reply.len}) == 0);
+		(void)mem_free(reply.bytes);
+	}
+	if (!ret->bytes)
+		CHECK(namespace_apply(kv, format, 1, now_ns, request, ret) == 0);
+}
 
 static void run(uint32_t format, const uint8_t *data, size_t size)
 {
 	CLEANUP(kv_free) struct kv *a = NULL;
 	CLEANUP(kv_free) struct kv *b = NULL;
+	int64_t now_ns = 0;
 
 	CHECK(kv_new(&a) == 0 && kv_new(&b) == 0);
 	for (size_t at = 0; at < size && data[at] < size - at; at += 1u + data[at]) {
 		const struct slice request = {data + at + 1, data[at]};
 		struct namespace_reply replies[3];
-		CHECK(namespace_apply(a, format, 1, 0, request, &replies[0]) == 0 &&
-		      namespace_apply(b, format, 1, 0, request, &replies[1]) == 0);
+		now_ns += request.len ? 0 : PAUSE_NS;
+		CHECK(namespace_apply(a, format, 1, now_ns, request, &replies[0]) == 0);
+		apply_singly(b, format, now_ns, request, &replies[1]);
 		CHECK(replies[0].len == replies[1].len &&
 		      memcmp(replies[0].bytes, replies[1].bytes, replies[0].len) == 0);
-		CHECK(namespace_query(kv_now(a), format, 1, 0, request, &replies[2]) == 0);
+		CHECK(namespace_query(kv_now(a), format, 1, now_ns, request, &replies[2]) == 0);
 		for (size_t i = 0; i < LENGTH(replies); i++)
 			(void)mem_free(replies[i].bytes);
 	}
 	struct namespace_usage usage;
-	CHECK(namespace_upgrade(a, 1) != -ENOMEM && namespace_restore(a, 1, 0) != -ENOMEM);
+	CHECK(namespace_upgrade(a, 1) != -ENOMEM && namespace_restore(a, 1, now_ns) != -ENOMEM);
 	CHECK(namespace_drop(a, 1, UINT32_MAX) == 0);
 	namespace_usage(kv_now(a), 1, &usage);
 	CHECK(!usage.files && !usage.pending_changes);
