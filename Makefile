@@ -37,7 +37,7 @@ BASE_CFLAGS = -std=c17 -pthread -fPIE -fno-common -ffile-prefix-map=$(CURDIR)=. 
 WERROR ?= $(filter true,$(CI))
 WARNINGS = $(WARN_PROBED) $(if $(filter-out 0,$(WERROR)),-Werror)
 # Tests convert freely between the integer types of cmocka; everything else about them is held to the same bar.
-TEST_WARNINGS = $(filter-out -Wconversion -Wsign-conversion -Wcast-qual -Wnull-dereference,$(WARNINGS)) -Wno-unused-parameter
+TEST_WARNINGS = $(filter-out -Wconversion -Wsign-conversion -Wshorten-64-to-32 -Wcast-qual -Wnull-dereference,$(WARNINGS)) -Wno-unused-parameter
 BASE_LDFLAGS = -pthread -pie $(HARDEN_LD)
 
 ifeq ($(SANITIZE),address)
