@@ -19,7 +19,7 @@ export LSAN_OPTIONS="suppressions=$PWD/mk/lsan.supp:print_suppressions=0"
 
 build_one() { # NAME TARGET: the fuzz target without its ending; prints nothing
 	objects=''
-	files=$(grep -l "PLANTED($1)" common/*/*.c)
+	files=$(grep -rl --include="*.c" "PLANTED($1)" common)
 	for file in $files; do
 		object=$dir/$1-$(basename "$file" .c).o
 		eval "$compile -DLARDER_PLANTED=PLANTED_$1 -c -o $object $file" || return 1
