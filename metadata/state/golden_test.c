@@ -27,7 +27,7 @@ static const struct {
 	 {.kind = COMMAND_DATASET_PUT,
 	  .client = 2,
 	  .number = 300,
-	  .dataset_put = {D, 7, 0, 10, 3600000000000, 1 << 30, 1 << 20, {"\x0a\x02ns", 4}, 0}}},
+	  .dataset_put = {D, 7, 0, 10, 3600000000000, 1 << 30, 1 << 20, {"\x0a\x02ns", 4}, 0, 0}}},
 	{"010014000000faed517286180000066e732f736574066e6f64652d3180d88ee16f",
 	 {.kind = COMMAND_LEASE_TAKE, .lease_take = {D, N, 30000000000}}},
 	{"010015000000faed517286180000066e732f7365740480b09dc2df01",

@@ -39,7 +39,7 @@ static struct command pick_dataset_command(struct rng *rng, const struct rig *r)
 	case 0:
 		return (struct command){.kind = COMMAND_DATASET_PUT,
 					.dataset_put = {d, few, rng_below(rng, 5), few,
-							rng_below(rng, 3) * 20 * SECOND, few, 0, n, 0}};
+							rng_below(rng, 3) * 20 * SECOND, few, 0, n, 0, 0}};
 	case 1:
 		if (rng_below(rng, 8) > 0)
 			break;
