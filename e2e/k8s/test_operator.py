@@ -498,7 +498,7 @@ def test_a_service_account_gets_tokens_from_google_and_azure(plane, start, monke
     operator.proxy.requests[:] = [one for one in operator.proxy.requests if "/serviceaccounts/reader" not in one.path]  # refused at first
 
 
-def test_where_a_watch_brings_what_there_is_nothing_is_listed_and_of_nodes_and_pods_it_brings_metadata(plane, start):
+def test_nothing_is_listed_if_watches_send_initial_events(plane, start):
     """With KETCD the API server offers that by itself."""
     def offer(call, request):
         if "sendInitialEvents" in request.query and "KETCD" not in os.environ:
@@ -513,7 +513,7 @@ def test_where_a_watch_brings_what_there_is_nothing_is_listed_and_of_nodes_and_p
     live_through_a_dataset(plane)
     reads = [one for one in operator.proxy.requests if not one.writes]
     assert [one for one in reads if one.path in (f"{OURS}/datasets", "/api/v1/nodes", "/api/v1/persistentvolumes") and not one.watches] == []
-    assert {"as=PartialObjectMetadata" in one.accept for one in reads if one.path in ("/api/v1/nodes", "/api/v1/pods")} == {True}
+    assert all("as=PartialObjectMetadata" in one.accept for one in reads if one.path == "/api/v1/pods")  # nodes are read for their taints
 
 
 def test_a_pod_on_a_new_node_hears_that_the_driver_is_starting(plane, start):
