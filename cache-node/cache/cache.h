@@ -394,6 +394,9 @@ struct cache_stats {
 	uint64_t read_ahead_max;            /* of those, the bytes that read-ahead and loads may take */
 	struct cache_histogram read_latency, fill_latency;
 };
+/* Whether the index of the previous worker has been read. Until then, an object in a pack is not found, and is fetched again. */
+bool cache_is_restored(const struct cache *c);
+
 /* What the whole cache did and holds. Counters are read one by one, without a stop. */
 void cache_stats_get(struct cache *c, struct cache_stats *ret);
 

@@ -67,6 +67,11 @@ void cache_tier_stats_get(struct cache *c, size_t tier, struct cache_tier_stats 
 	policy_stats_add(c, tier, ret);
 }
 
+bool cache_is_restored(const struct cache *c)
+{
+	return atomic_load(&c->counters.restore_ns) != 0;
+}
+
 void cache_stats_get(struct cache *c, struct cache_stats *ret)
 {
 	const struct counters *n = &c->counters;

@@ -211,9 +211,15 @@ void session_object_wanted(struct session *s, const struct hash256 *object)
 
 /* ---- start and end ---- */
 
-static void adopt_open(void *ctx, struct shm_node *node)
+struct adoption {
+	struct session *session;
+	const struct cache *cache;
+};
+
+static void adopt_open(void *adoption, struct shm_node *node)
 {
-	struct session *s = ctx;
+	const struct adoption *a = adoption;
+	struct session *s = a->session;
 	struct open_file *f;
 
 	if (!atomic_load(&node->opens_cached) && !atomic_load(&node->opens_passthrough)) {
@@ -222,6 +228,9 @@ static void adopt_open(void *ctx, struct shm_node *node)
 			backing_close_later(s, id);
 		return;
 	}
+	/* A lookup now would discard its copy in a pack. Left alone, the copy stays, although eviction may take it. */
+	if (node->flags & SHM_NODE_SMALL && a->cache && !cache_is_restored(a->cache))
+		return;
 	if (open_file_get(s, atomic_load(&node->id), &f))
 		return; /* its reads will say why */
 	(void)pthread_mutex_lock(&s->opens.lock);
@@ -231,7 +240,7 @@ static void adopt_open(void *ctx, struct shm_node *node)
 	(void)pthread_mutex_unlock(&s->opens.lock);
 }
 
-int opens_init(struct session *s)
+int opens_init(struct session *s, const struct cache *cache)
 {
 	(void)pthread_mutex_init(&s->opens.lock, NULL);
 	list_init(&s->unopened.files);
@@ -241,7 +250,7 @@ int opens_init(struct session *s)
 		list_init(&s->opens.buckets[i]);
 		list_init(&s->opens.by_object[i]);
 	}
-	nodes_each(s->nodes, adopt_open, s);
+	nodes_each(s->nodes, adopt_open, &(struct adoption){s, cache});
 	if (atomic_load(&s->shm.h->unused_count))
 		notify_at(s, clock_mono_ns());
 	return 0;

@@ -256,7 +256,7 @@ static int build(struct session *s, const struct session_config *c, struct err *
 	r = notify_start(s);
 	if (r)
 		return err_set(err, r, "cannot start a thread for a mount: %s", err_text(r));
-	r = opens_init(s);
+	r = opens_init(s, c->cache);
 	if (!r)
 		switch_tell_again(s);
 	return r;

@@ -41,6 +41,7 @@ struct session_view {
 struct session_config {
 	int dev_fd, memory_fd; /* duplicated */
 	struct mounter_client *mounter;
+	const struct cache *cache; /* NULL counts as a restored one */
 	struct session_view view;
 	struct vfs_version version; /* shown where the memory names none yet */
 	uint32_t threads;           /* 0: half of the CPUs, 4 to 16 */

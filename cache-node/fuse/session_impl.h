@@ -323,7 +323,7 @@ MUST_CHECK bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, str
 			   const struct fuse_file_info *fi);
 
 /* ---- opens.c ---- */
-int opens_init(struct session *s);
+int opens_init(struct session *s, const struct cache *cache);
 void opens_done(struct session *s);
 
 /* The file of a node, with one reference more. 0, -ESTALE, -EISDIR, what the view says. */

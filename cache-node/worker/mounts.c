@@ -58,6 +58,7 @@ struct unserved {
 struct mounts {
 	struct mounts_config config;
 	struct datasets *datasets;
+	const struct cache *cache; /* may be NULL */
 	struct volumes *volumes;
 	_Atomic uint64_t stored; /* session_config.stored */
 	pthread_rwlock_t lock;   /* guards list and the marks of its members */
@@ -121,6 +122,11 @@ static void thread_ends(struct mounts *m)
 void mounts_attach(struct mounts *m, struct datasets *datasets)
 {
 	m->datasets = datasets;
+}
+
+void mounts_attach_cache(struct mounts *m, const struct cache *cache)
+{
+	m->cache = cache;
 }
 
 void mounts_attach_volumes(struct mounts *m, struct volumes *volumes)
@@ -292,6 +298,7 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 		.dev_fd = dev_fd,
 		.memory_fd = memory_fd,
 		.mounter = p->all->config.mounter,
+		.cache = p->all->cache,
 		.view = {.fs = vfs_dataset_init(&p->vfs, p->dataset),
 			 .ended = view_ended,
 			 .ctx = p,

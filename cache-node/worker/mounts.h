@@ -34,6 +34,9 @@ struct mounts *mounts_free(struct mounts *m);
 /* Where datasets are found from here on. */
 void mounts_attach(struct mounts *m, struct datasets *datasets);
 
+/* Before mounts_adopt(). */
+void mounts_attach_cache(struct mounts *m, const struct cache *cache);
+
 /* Needed for mounts of writable datasets. */
 void mounts_attach_volumes(struct mounts *m, struct volumes *volumes);
 

@@ -249,6 +249,7 @@ static int start_datasets(struct worker *w, struct err *err)
 	if (r)
 		return r;
 	mounts_attach(w->mounts, w->datasets);
+	mounts_attach_cache(w->mounts, w->cache);
 	mounts_adopt(w->mounts, w->start->sessions, w->start->session_count);
 	/* Sessions have their own. A mount whose last descriptor is closed ends; these would keep one that nobody serves. */
 	for (size_t i = 0; i < w->start->session_count; i++) {
