@@ -39,11 +39,11 @@ def test_the_store_equals_the_tree(stores, name, mode, instance):
     except OSError:
         assert mode == "WriteThrough"
     instance.cli("flush", "data")
-    [conflict] = root.glob("contested.conflict-*")
+    [conflict] = root.glob(".contested.conflict-*")
     expected |= {"file/large": expected.pop("large"), "log": b"log+", "new/a": b"old/a", "contested": b"theirs", conflict.name: b"ours"}
     assert files_of(root) == expected
     names = sorted(os.listdir(root))
-    instance.down()
+    instance.down(check=1)  # because of the conflict copy
     instance.end()
     shutil.rmtree(instance.state)
     instance.start(document(source(store, mode)), disk=None)
