@@ -23,16 +23,6 @@ struct watcher {
 	const char *name;
 };
 
-/* A cordon comes before kubectl drain; the autoscalers set a taint instead. */
-static bool is_leaving(const cJSON *node)
-{
-	json_for_each (taint, json_at(node, "spec.taints"))
-		if (json_is(taint, "key", "ToBeDeletedByClusterAutoscaler") ||
-		    json_is(taint, "key", "karpenter.sh/disrupted"))
-			return true;
-	return cJSON_IsTrue(json_at(node, "spec.unschedulable"));
-}
-
 static int on_event(void *arg, cJSON *event)
 {
 	const struct watcher *w = arg;
@@ -44,7 +34,7 @@ static int on_event(void *arg, cJSON *event)
 	if (!json_is(event, "type", "ADDED") && !json_is(event, "type", "MODIFIED"))
 		return 0;
 	facts.labels = labels;
-	facts.draining = is_leaving(node);
+	facts.draining = kube_node_is_leaving(node);
 	json_for_each (label, json_at(node, "metadata.labels")) {
 		size_t most = NODE_LABELS_MAX + (strcmp(label->string, PEER_ZONE_LABEL) == 0);
 		if (!cJSON_IsString(label) || strstr(label->string, LABEL_HOME) || facts.n_labels >= most)

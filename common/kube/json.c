@@ -195,3 +195,12 @@ int64_t json_time(const cJSON *object, const char *path)
 		return 0;
 	return (int64_t)timegm(&tm) * NS_PER_SECOND;
 }
+
+bool kube_node_is_leaving(const cJSON *node)
+{
+	json_for_each (taint, json_at(node, "spec.taints"))
+		if (json_is(taint, "key", "ToBeDeletedByClusterAutoscaler") ||
+		    json_is(taint, "key", "karpenter.sh/disrupted"))
+			return true;
+	return cJSON_IsTrue(json_at(node, "spec.unschedulable"));
+}

@@ -38,6 +38,9 @@ const cJSON *json_first(const cJSON *json);
 const cJSON *condition_find(const cJSON *status, const char *type);
 bool condition_holds(const cJSON *status, const char *type);
 
+/* Whether a Node is about to be removed. A cordon comes before kubectl drain; the autoscalers set a taint instead. */
+bool kube_node_is_leaving(const cJSON *node);
+
 /* Makes what @form says in JSON whose strings stand in single quotes, and where $s is the next argument as a string, $u a uint64_t
  * and $j a copy of a const cJSON * (null for NULL). What is no UTF-8 in a string, or what YAML cannot have, becomes a question
  * mark. Owned by the caller; NULL: out of memory. */

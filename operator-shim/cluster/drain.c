@@ -12,7 +12,8 @@
 #include "common/base/bytes.h"
 #include "operator-shim/cluster/internal.h"
 
-#define NOTICE_NS       (30 * NS_PER_S) /* for a node to report that it is cordoned */
+#define NOTICE_NS       (30 * NS_PER_S) /* for a cordon to arrive after the eviction */
+#define REPORT_AGE_NS   (15 * NS_PER_S) /* that a node's report may have when the operator reads it */
 #define CREATE_MAX      20              /* in one round, so that other work goes on */
 #define DEFAULT_GRACE_S 30              /* of Kubernetes */
 
@@ -45,19 +46,23 @@ static bool can_release(const struct guards *g, const cJSON *pod)
 {
 	const struct key key = key_of(KIND_NODE, "", json_text(pod, "spec.nodeName"));
 	const struct fleet_node *n = fleet_find(&g->c->fleet, key.name);
+	CLEANUP(kube_json_free) cJSON *node = NULL;
 
-	if (!g->wanted || !store_has(g->c->store, &key))
-		return true;
+	int r = g->wanted ? store_get(g->c->store, &key, &node) : -ENOENT;
+	if (r)
+		return r == -ENOENT;
 	if (!n)
 		return g->c->fleet.is_known;
 	const Larder__V1__NodeStatus *status = status_of(n);
 	if (!status || g->c->masters_away.code)
 		return false;
-	if (status->draining)
-		return resource_is_leaving(pod) && status->writes_drained;
+	int64_t evicted_for_ns = resource_is_leaving(pod) ? clock_wall_ns() - deleted_at_ns(pod) : 0;
+	/* A report from before the eviction may be about an earlier cordon. */
+	if (status->draining || kube_node_is_leaving(node))
+		return status->writes_drained && evicted_for_ns > REPORT_AGE_NS;
 	/* Made from an older template, or deleted without a drain, it is replaced. */
 	return json_number(pod, "spec.terminationGracePeriodSeconds") != g->grace_s ||
-	       (resource_is_leaving(pod) && clock_wall_ns() - deleted_at_ns(pod) > NOTICE_NS);
+	       evicted_for_ns > NOTICE_NS;
 }
 
 static int visit_guard(void *ctx, cJSON *pod)
