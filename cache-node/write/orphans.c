@@ -154,10 +154,14 @@ static bool may_have_owner(struct volumes *all, const char *name)
 	return s.found;
 }
 
-/* Other errors are ignored: a failed disk must neither hide the orphans on other disks nor keep its node from being drained. */
+bool orphans_error_is_transient(int r)
+{
+	return r == -EMFILE || r == -ENFILE || r == -ENOMEM;
+}
+
 static int if_transient(int r)
 {
-	return r == -EMFILE || r == -ENFILE || r == -ENOMEM ? r : 0;
+	return orphans_error_is_transient(r) ? r : 0;
 }
 
 static int add_directory(void *search, const char *name)

@@ -11,6 +11,9 @@
 /* Adds up the orphans on this node's disks. 0, or -errno; the earlier count then stays. */
 int orphans_count(struct volumes *all);
 
+/* A search for orphans fails only for these errors: a failed disk must not hide those on other disks, or block a drain. */
+bool orphans_error_is_transient(int r);
+
 /* Whether the volume has staged data that a restore may yet turn into orphans. Asks the masters. */
 bool orphans_await_sorting(struct volume *v);
 

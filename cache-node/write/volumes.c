@@ -194,8 +194,9 @@ bool volumes_may_have_orphans(struct volumes *all)
 	datasets_each(all->config.datasets, add_if_writable, &writable);
 	for (size_t i = 0; i < writable.count; i++) {
 		CLEANUP(volume_unref) struct volume *v = NULL;
+		int r = get_named(all, writable.items[i], &v, NULL);
 		unsorted = unsorted ||
-			   (get_named(all, writable.items[i], &v, NULL) == 0 && orphans_await_sorting(v));
+			   (r ? r == -EAGAIN || orphans_error_is_transient(r) : orphans_await_sorting(v));
 		(void)mem_free(writable.items[i]);
 	}
 	return unsorted || orphans_count(all) != 0 || orphans_bytes(all);

@@ -107,6 +107,16 @@ static int create_guard(struct controller *c, const char *node, struct err *err)
 	return api_apply(c, &key, TAKE(pod), err);
 }
 
+/* The report of an uncordoned node says for a few more seconds that it is drained. */
+static bool is_drained(struct controller *c, const char *name, const Larder__V1__NodeStatus *status)
+{
+	const struct key key = key_of(KIND_NODE, "", name);
+	CLEANUP(kube_json_free) cJSON *node = NULL;
+
+	return status->writes_drained &&
+	       (store_get(c->store, &key, &node) != 0 || kube_node_is_leaving(node));
+}
+
 int drain_guards_reconcile(struct controller *c, struct err *err)
 {
 	const struct key all = key_of(KIND_GUARD, key_of_dataset(c->config->lease).namespace_, "");
@@ -131,7 +141,7 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 	for (size_t i = 0, created = 0; !r && g.wanted && i < c->fleet.count && created < CREATE_MAX; i++) {
 		const struct fleet_node *n = &c->fleet.nodes[i];
 		const Larder__V1__NodeStatus *status = status_of(n);
-		if (!status || status->writes_drained || json_member(nodes, n->member->name))
+		if (!status || json_member(nodes, n->member->name) || is_drained(c, n->member->name, status))
 			continue;
 		r = create_guard(c, n->member->name, err);
 		created++;

@@ -62,10 +62,13 @@ static void tell_writes(struct status *s, const Larder__V1__NodeStatus *node)
 		status_condition(
 			s, "Drained", false, REASON_DrainWaiting,
 			"the node has orphaned writes; save and discard them with larder pending --orphan in its larder-node pod");
-	else
+	else if (node->drain_waits_for[0])
 		status_condition(s, "Drained", false, REASON_DrainWaiting,
-				 "the node mounts or holds written data of %s",
-				 node->drain_waits_for[0] ? node->drain_waits_for : "a Dataset");
+				 "the node mounts or holds written data of %s", node->drain_waits_for);
+	else
+		status_condition(
+			s, "Drained", false, REASON_DrainWaiting,
+			"the node cannot yet rule out that it holds written data; if this lasts, see its larder-node log");
 }
 
 static int remove_node(struct controller *c, struct key k, struct err *err)
