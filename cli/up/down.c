@@ -69,9 +69,9 @@ static bool flush_writes(const struct down *d)
 	if (access(marker, F_OK) < 0)
 		return true;
 	if (d->force) {
-		(void)fputs(
-			"larder: --force does not wait for uploads. Any pending writes stay on disk; run the same larder up again to upload them\n",
-			stderr);
+		(void)fputs("larder: --force does not wait for uploads. "
+			    "Any pending writes stay on disk; run the same larder up again to upload them\n",
+			    stderr);
 		return true;
 	}
 	rpc_init();
