@@ -263,6 +263,19 @@ static int spill(struct upload *u)
 	return r == -ESTALE ? 0 : r;
 }
 
+/* A file keeps the ETag of its client's single PUT only on a store that is known to enforce conditions. The dataset's own probe
+ * may still be running beside this upload. */
+static void probe_to_keep_etag(struct upload *u)
+{
+	const NsInode *n = u->content->reply->inode;
+	struct err ignored = {0};
+	bool enforced;
+
+	if (!u->change->probe && n->size > SOURCE_PART_BYTES &&
+	    headers_part_bytes(n->headers, n->size) == SOURCE_ONE_REQUEST)
+		(void)!source_probe_conditions(&u->writer, random_id(), &enforced, &ignored);
+}
+
 static int put(struct upload *u)
 {
 	int r = content_fetch(u->volume, u->change->inode, &u->content);
@@ -270,8 +283,10 @@ static int put(struct upload *u)
 		return put_link(u);
 	if (r)
 		return r;
-	if (!is_outdated(u->change, u->content->reply))
+	if (!is_outdated(u->change, u->content->reply)) {
+		probe_to_keep_etag(u);
 		return send_file(u);
+	}
 	u->finish.outcome = NS_OUTCOME(UNCHANGED);
 	return 0;
 }

@@ -294,6 +294,23 @@ def test_large_objects_have_the_same_etag_in_the_store(store, instance, mode):
     assert get(ours, "parts", BUCKET, PartNumber=2) == data[6 * MIB:12 * MIB]
 
 
+def test_a_large_put_keeps_its_etag_while_the_store_is_still_being_probed(store, instance):
+    ours, probing, released = start_writable(instance, store, "WriteBack"), threading.Event(), threading.Event()
+
+    def hold_the_first_probe(request):
+        if request.startswith(f"PUT /{BUCKET}/.") and not probing.is_set():
+            probing.set()
+            released.wait(60)
+    store.relay.throttles = hold_the_first_probe
+    put(ours, "first")
+    assert probing.wait(60)
+    etag = put(ours, "whole", Body=random_bytes(17 * MIB, 1))["ETag"]
+    wait_for("the upload", lambda: "whole" in keys_of(store), 60)
+    released.set()
+    flush(instance)
+    assert [(key, tag) for key, _, tag in listing(store)[0]][1:] == [("whole", etag)]
+
+
 def test_a_part_of_over_256_mib_is_split(store, instance):
     ours = start_writable(instance, store)
     upload = {"Bucket": BUCKET, "Key": "k", "UploadId": ours.create_multipart_upload(Bucket=BUCKET, Key="k")["UploadId"]}
