@@ -1,6 +1,6 @@
 #!/bin/sh
 # bare.sh SUITE... - proves that a bare Debian with git and make is enough: makes each suite's smallest tree with
-# debootstrap, puts a clone of HEAD into it, and there runs, by chroot in name spaces of its own, the lines of
+# debootstrap, puts a clone of HEAD into it, and there runs, in name spaces of its own, the lines of
 # BARE_COMMANDS. Nothing is left behind but the cache: ${XDG_CACHE_HOME:-~/.cache}/larder-bare.
 # bare.sh --tree DIR SUITE only fills DIR with such a tree.
 set -eu
@@ -80,8 +80,14 @@ inside() { # TREE
 			[ "$status" = 0 ] || exit "$status"
 		done
 	END
+	# In a chroot the kernel refuses new user namespaces, which a test needs.
+	cd "$1"
+	pivot_root . mnt
+	PATH=/usr/sbin:/usr/bin
+	hash -r
+	umount -l /mnt
 	exec env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin TERM=dumb CI="${CI:-}" BARE_COMMANDS="$commands" BARE_SUITE="$2" \
-		chroot "$1" sh /tmp/bare
+		sh /tmp/bare
 }
 
 if [ "${1:-}" = --inside ]; then
