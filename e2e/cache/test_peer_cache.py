@@ -292,7 +292,7 @@ def test_a_node_that_is_cut_off_from_the_store_reads_through_the_others(start):
     c = start(MODEL | SMALL)
     healthy, _, cut_off = c.nodes
     port = c.endpoint.rsplit(":", 1)[1]
-    subprocess.run([*cut_off.inside(), "ip", "rule", "add", "dport", port, "ipproto", "tcp", "prohibit"], check=True)
+    subprocess.run([*cut_off.inside(), "ip", "rule", "add", "dport", port, "ipproto", "6", "prohibit"], check=True)
     read_all(c, cut_off)
     read_all(c, healthy)
     assert c.store_bytes() == c.size

@@ -164,8 +164,8 @@ def test_only_the_pods_of_a_node_need_more_than_the_restricted_level(cluster):
     assert cluster.home.get("namespace/larder")["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "privileged"
     said = cluster.kubectl("label", "--dry-run=server", "--overwrite", "namespace", "larder", "pod-security.kubernetes.io/enforce=restricted", check=None)
     named = re.findall(r"^Warning: larder-([a-z]+)-\w+(?: \(and (\d+) other)?", said, re.M)
-    assert {name for name, _ in named} == {"mounter", "csi"}, said  # pods of one fault are named by the first
-    assert sum(1 + int(others or 0) for _, others in named) == 3 * len(cluster.nodes), said
+    assert {name for name, _ in named} == {"mounter", "browser"}, said  # pods of one fault are named by the first
+    assert sum(1 + int(others or 0) for _, others in named) == 3 * len(cluster.nodes) + 1, said  # the browser mounts a node's socket
 
 
 def test_prometheus_scrapes_every_program_and_no_alert_is_due(cluster, folder, port):
@@ -481,7 +481,7 @@ def test_the_plugin_loads_lists_and_examines(cluster, store, space):
     for node in cluster.nodes:
         assert re.fullmatch(r" +4.0 KiB 100%  a  on \S+ \(100%\)\n", plugin("where", "spread", "train", "--node", node))
     space.kubectl("create", "rolebinding", "ann", "--clusterrole=view", "--user=ann")
-    assert 'user "ann" cannot list resource "pods"' in plugin("ls", "data", "--as=ann", check=False)
+    assert "ls needs the edit role" in plugin("ls", "data", "--as=ann", check=False)
     findings = json.loads(plugin("doctor", "-o", "json"))
     assert {one["finding"] for one in findings if one["check"] != "machines"} == {"ok"}, findings
     assert {node for one in findings if one["check"] == "machines" for node in one["of"]} == set(cluster.nodes)
