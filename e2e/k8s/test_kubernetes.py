@@ -163,7 +163,7 @@ def test_helm_test_and_the_nodes(cluster):
 def test_only_the_pods_of_a_node_need_more_than_the_restricted_level(cluster):
     assert cluster.home.get("namespace/larder")["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] == "privileged"
     said = cluster.kubectl("label", "--dry-run=server", "--overwrite", "namespace", "larder", "pod-security.kubernetes.io/enforce=restricted", check=None)
-    named = re.findall(r"^Warning: larder-([a-z]+)-\w+(?: \(and (\d+) other)?", said, re.M)
+    named = re.findall(r"^Warning: larder-([a-z]+)-[\w-]+(?: \(and (\d+) other)?", said, re.M)
     assert {name for name, _ in named} == {"mounter", "browser"}, said  # pods of one fault are named by the first
     assert sum(1 + int(others or 0) for _, others in named) == 3 * len(cluster.nodes) + 1, said  # the browser mounts a node's socket
 

@@ -68,7 +68,7 @@ def openssl(folder, *words):
 
 def make_certificates(folder, names="IP:127.0.0.1,DNS:localhost"):
     openssl(folder, "req", "-x509", "-newkey", *KEY, "-nodes", "-keyout", "ca.key", "-out", "ca.pem", "-days", "2",
-            "-subj", "/CN=test CA")
+            "-subj", "/CN=test CA", "-addext", "keyUsage=critical,keyCertSign")  # Python 3.13 requires it
     openssl(folder, "req", "-newkey", *KEY, "-nodes", "-keyout", "server.key", "-out", "server.csr", "-subj", "/CN=test")
     (folder / "ext").write_text(f"subjectAltName={names}\n")
     openssl(folder, "x509", "-req", "-in", "server.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", "2",
