@@ -490,8 +490,8 @@ int tier_judge(struct tier *t, int code)
 	int state = TIER_WORKS;
 	if (!tier_blames(code))
 		return code;
-	if (tier_state(t) ==
-	    TIER_WORKS) /* before the state changes, because the health thread logs it then */
+	/* The error is stored first, because the health thread logs it as soon as the state changes. */
+	if (tier_state(t) == TIER_WORKS)
 		atomic_store(&t->why, code);
 	bool first = atomic_compare_exchange_strong(&t->state, &state, TIER_DOUBTED);
 	/* That a read-only one refuses bytes is no news; that it cannot be read is. */

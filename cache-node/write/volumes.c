@@ -188,8 +188,10 @@ bool volumes_may_have_orphans(struct volumes *all)
 	struct names writable;
 	bool unsorted = false;
 
-	if (!all || orphans_bytes(all)) /* many orphans take long to count, and a discard counts them again */
-		return all != NULL;
+	if (!all)
+		return false;
+	if (orphans_bytes(all)) /* many orphans take long to count, and a discard counts them again */
+		return true;
 	writable.count = 0;
 	datasets_each(all->config.datasets, add_if_writable, &writable);
 	for (size_t i = 0; i < writable.count; i++) {

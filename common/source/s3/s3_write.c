@@ -273,8 +273,11 @@ static int remove_directory(struct write_job *job)
 	}
 	if (rc != -ENOENT)
 		return rc;
-	if (!atomic_load(is_versitygw) && (rc = is_rmdir ? is_listed_empty(job) : 0) <= 0)
-		return rc;
+	if (!atomic_load(is_versitygw)) {
+		rc = is_rmdir ? is_listed_empty(job) : 0;
+		if (rc <= 0)
+			return rc;
+	}
 	CLEANUP(free_str) char *key = mem_printf("%s/", job->key);
 	if (!key)
 		return write_fail(job, -ENOMEM, NULL);
