@@ -290,6 +290,7 @@ static bool continue_from_source(const struct op *op, struct list *launch)
 	if (next) {
 		next->route.remote = NULL;
 		next->exact = op->exact;
+		next->reroutes = op->reroutes;
 		list_push_back(launch, &next->launch);
 	}
 	return next != NULL;
@@ -447,6 +448,7 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->object = cache_ref(o);
 	op->source = o->source;
 	op->route = o->route;
+	op->reroutes = c->scheduler->reroutes;
 	op->span = *span;
 	op->behind = span->kind == PLAN_LOAD;
 	op->of_job = op->behind && loads_are_of_jobs(o);
@@ -671,6 +673,8 @@ static void launch_one(struct op *op)
 	bool ended = op->ended;
 	if (r == 0 && !ended) {
 		op->handle = remote ? remote : handle;
+		/* cache_reroute() does not see a fetch that is on its way to the source. */
+		op->cancelled |= !remote && op->reroutes != c->scheduler->reroutes;
 		if (op->cancelled)
 			transfer_cancel(op);
 		else if (!list_empty(&op->buffer_wait))

@@ -26,6 +26,7 @@ struct op {
 	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */
 	uint64_t beside;                  /* of a reader's: the cost of the jobs' fetches when it started */
 	uint32_t party;                   /* that its bytes are counted to (fair.h) */
+	unsigned reroutes;                /* scheduler.reroutes before its route was chosen */
 	struct disk *disk;                /* of a load's: where disk.loading counts it */
 	struct span *trace;
 	struct plan_span span;

@@ -217,6 +217,26 @@ static void a_read_that_peers_stall_comes_from_the_store_which_gets_its_whole_ti
 	close_and_put(o);
 }
 
+static void a_fetch_that_gets_to_the_store_after_a_reroute_starts_again(void **state)
+{
+	struct rig *rig = *state;
+	struct cache_object *o = open_streamed(rig, "table", 512 * MB);
+	struct test_read t;
+
+	fake_allow(peer, 0);
+	fake_allow(rig->source, 0);
+	test_read_start(&t, o, "table", row(1), 10 * KB, 1);
+	while (!fake_count(peer, &peer->requests))
+		sched_yield();
+	cache_reroute(rig->cache, 0);
+	fake_fail(peer, -EREMOTE, 0, 1);
+	fake_allow(peer, UINT64_MAX);
+	assert_int_equal(test_read_wait(&t), 0);
+	assert_int_equal(fake_count(rig->source, &rig->source->cancelled), 1);
+	fake_allow(rig->source, UINT64_MAX);
+	close_and_put(o);
+}
+
 #define T(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -225,6 +245,7 @@ int main(void)
 		T(random_reads_of_a_streamed_file_take_only_their_bytes_from_a_peer),
 		T(an_exact_range_that_no_peer_completes_comes_from_the_store),
 		T(a_read_that_peers_stall_comes_from_the_store_which_gets_its_whole_timeout),
+		T(a_fetch_that_gets_to_the_store_after_a_reroute_starts_again),
 		T(overlapping_and_cancelled_exact_reads_all_end_with_right_bytes),
 		T(read_ahead_without_a_tier_waits_for_a_reader_that_pauses),
 		T(a_block_of_a_reopened_partial_file_is_verified_once),

@@ -133,6 +133,7 @@ void cache_reroute(struct cache *c, uint32_t dataset)
 {
 	struct cache_object **all;
 	size_t n;
+	(void)atomic_fetch_add(&c->scheduler->reroutes, 1);
 	if (cache_live_objects(c, &all, &n) != 0)
 		return;
 	for (size_t i = 0; i < n; i++) {

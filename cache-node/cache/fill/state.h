@@ -29,6 +29,7 @@ struct scheduler {
 	struct workqueue *repliers;        /* reply_queues of them run */
 	unsigned reply_queues;
 	atomic_uint sealing;        /* objects that the sealers have */
+	atomic_uint reroutes;       /* calls of cache_reroute() */
 	atomic_bool stopping;       /* written under the lock */
 	atomic_bool buffers_wanted; /* false only while buffer_wait is empty; written under the lock */
 	struct timer *timer;        /* private to timer.c */
