@@ -22,6 +22,7 @@ struct queued_upload {
 	struct work_item work;
 	struct claim claim;
 	int64_t restored_ns;
+	bool store_is_probed;
 };
 
 struct upload {
@@ -38,7 +39,8 @@ struct upload {
 	NsRequest finish;
 	NsInode uploaded;
 	struct volume_object object;
-	int64_t restored_ns; /* as of the claim */
+	int64_t restored_ns; /* as of the claim, like the next */
+	bool store_is_probed;
 };
 
 int upload_writer(struct volume *v, struct source_writer *ret, struct err *err)
@@ -271,7 +273,7 @@ static void probe_to_keep_etag(struct upload *u)
 	struct err ignored = {0};
 	bool enforced;
 
-	if (!u->change->probe && n->size > SOURCE_PART_BYTES &&
+	if (!u->store_is_probed && !u->change->probe && n->size > SOURCE_PART_BYTES &&
 	    headers_part_bytes(n->headers, n->size) == SOURCE_ONE_REQUEST)
 		(void)!source_probe_conditions(&u->writer, random_id(), &enforced, &ignored);
 }
@@ -556,7 +558,8 @@ static void run_claim(struct work_item *work)
 			   .condition = upload_condition(queued->claim.change->object),
 			   .finish = {NS_REQUEST(FINISH), .outcome = NS_OUTCOME(DONE)},
 			   .uploaded = {NS_INIT(inode)},
-			   .restored_ns = queued->restored_ns};
+			   .restored_ns = queued->restored_ns,
+			   .store_is_probed = queued->store_is_probed};
 	struct warming warming;
 
 	int r = perform(&u);
@@ -592,7 +595,8 @@ int uploads_claim(struct volume *v, bool restarted)
 		if (!queued)
 			return -ENOMEM; /* the claims expire */
 		*queued = (struct queued_upload){.work.run = run_claim,
-						 .restored_ns = reply->totals->restored_ns};
+						 .restored_ns = reply->totals->restored_ns,
+						 .store_is_probed = reply->totals->probed_store == q.store};
 		claim_begin(&queued->claim, v, reply->changes[--reply->n_changes], asked_ns);
 		v->claim_count++;
 		blocking_pool_add(&v->uploads, &queued->work);
