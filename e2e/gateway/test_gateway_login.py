@@ -57,6 +57,7 @@ def test_ldap_users_get_temporary_keys_for_their_groups(folder, directory, origi
     serve(instance, results + s3_dataset(origin.endpoint), *tls_options(folder), "--s3-ldap", folder / "ldap.yaml", "--s3-audit")
     url = instance.endpoint.replace("http", "https")
     analyst, guest = login("analyst"), login("guest", where="params")
+    assert isinstance(analyst, list), instance.last_words()
     s3 = client(*analyst)
     assert get(s3, key) == data
     assert requests.get(s3.generate_presigned_url("get_object", {"Bucket": "data", "Key": key}), verify=ca).content == data

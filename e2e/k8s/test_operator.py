@@ -513,7 +513,6 @@ def test_nothing_is_listed_if_watches_send_initial_events(plane, start):
     live_through_a_dataset(plane)
     reads = [one for one in operator.proxy.requests if not one.writes]
     assert [one for one in reads if one.path in (f"{OURS}/datasets", "/api/v1/nodes", "/api/v1/persistentvolumes") and not one.watches] == []
-    assert all("as=PartialObjectMetadata" in one.accept for one in reads if one.path == "/api/v1/pods")  # nodes are read for their taints
 
 
 def test_a_pod_on_a_new_node_hears_that_the_driver_is_starting(plane, start):

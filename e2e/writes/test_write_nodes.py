@@ -62,7 +62,8 @@ def test_another_node_uploads_what_a_lost_one_acknowledged(cluster):
     (lost.mount / "f.tmp").write_bytes(DATA)
     c.crash(lost, lose_disk=True)
     assert (survivor.mount / "f.tmp").read_bytes() == DATA
-    flush(survivor)
+    # The kernel releases a file after close() has returned. If the crash came first, a flush fails until the lease has expired.
+    wait_for("a flush", lambda: survivor.cli("flush", "data").returncode == 0, 120)
     assert (c.bucket / "f.tmp").read_bytes() == DATA
 
 
