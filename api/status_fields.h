@@ -119,6 +119,8 @@
 	  "Written data on the node, in addition to usedBytes.")                                              \
 	X(CacheNode, "status.stagingLimitBytes", NUMBER, NULL,                                                \
 	  "Most written data that it takes; 0 if unlimited.")                                                 \
+	X(CacheNode, "status.orphanedBytes", NUMBER, NULL,                                                    \
+	  "Written data on the node that the masters do not know, after a restore or their loss.")            \
 	X(CacheNode, "status.retainedDatasets", TEXTS, NULL,                                                  \
 	  "Writable datasets of the cluster whose data is kept although their Dataset is gone; at most 100.") \
 	X(CacheNode, "status.tiers", MAPS, "name", "The node's cache tiers.")                                 \

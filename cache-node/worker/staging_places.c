@@ -8,15 +8,13 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
-
-#define RECORD       "staging-disks" /* one path on each line */
-#define RECORD_BYTES (16u << 10)
+#include "common/staging_record.h"
 
 struct finding {
 	const struct staging_search *search;
 	struct volumes_config *config;
 	struct stranded_disk *stranded;
-	char record[RECORD_BYTES]; /* the next one */
+	char record[STAGING_DISKS_BYTES]; /* the next one */
 	size_t record_len;
 };
 
@@ -138,7 +136,8 @@ void staging_places_find(const struct staging_search *search, struct volumes_con
 
 	*ret_stranded = (struct stranded_disk){.fd = -1};
 	add_configured(&f);
-	bool has_record = fd_read_file(search->state_fd, RECORD, RECORD_BYTES, &before, &len) == 0;
+	bool has_record =
+		fd_read_file(search->state_fd, STAGING_DISKS, STAGING_DISKS_BYTES, &before, &len) == 0;
 	CLEANUP(free_str) char *lines = has_record ? mem_strdup(before) : NULL;
 	if (has_record && !lines)
 		return;
@@ -149,7 +148,7 @@ void staging_places_find(const struct staging_search *search, struct volumes_con
 		add_former(&f, search->node->retired_disks[i], false);
 	int r = has_record && strcmp(before, f.record) == 0
 			? 0
-			: fd_write_file(search->state_fd, RECORD, f.record, f.record_len, 0600);
+			: fd_write_file(search->state_fd, STAGING_DISKS, f.record, f.record_len, 0600);
 	if (r)
 		log_write(LOG_WARN, "cannot record which disks have staged data",
 			  LOG_STR("error", err_text(r)), NULL);

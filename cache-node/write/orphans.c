@@ -12,11 +12,11 @@
 #include "cache-node/datasets/catch_up.h"
 #include "cache-node/datasets/channel.h"
 #include "cache-node/write/internal.h"
+#include "cache-node/write/staging_disks.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/message.h"
 
-#define ORPHANS        "orphans"             /* beside "staging" */
 #define NAME_XATTR     "user.larder.dataset" /* of a staging directory */
 #define LOST_CHECK_MS  3000u
 #define COMPLETE       "complete"
@@ -32,23 +32,58 @@ static int open_for_restore(const struct volume *v, int staging_fd, int64_t rest
 {
 	char path[64];
 
-	(void)mkdirat(staging_fd, "../../" ORPHANS, 0700); /* the open below reports a failure */
-	(void)snprintf(path, sizeof path, "../../" ORPHANS "/%016" PRIx64 "-%" PRIx64, v->channel->dataset,
-		       (uint64_t)restored_ns);
+	(void)mkdirat(staging_fd, "../../" STAGING_ORPHANS, 0700); /* the open below reports a failure */
+	(void)snprintf(path, sizeof path, "../../" STAGING_ORPHANS "/%016" PRIx64 "-%" PRIx64,
+		       v->channel->dataset, (uint64_t)restored_ns);
 	(void)mkdirat(staging_fd, path, 0700);
 	int fd = openat(staging_fd, path, OPEN_DIRECTORY);
 	return fd < 0 ? -errno : fd;
 }
 
+static bool has_marker(const struct volume *v, int staging_fd, int64_t restored_ns)
+{
+	CLEANUP(fd_close) int fd = open_for_restore(v, staging_fd, restored_ns);
+
+	return fd >= 0 && faccessat(fd, COMPLETE, F_OK, 0) == 0;
+}
+
+static int put_marker(const struct volume *v, int staging_fd, int64_t restored_ns)
+{
+	CLEANUP(fd_close) int dir = open_for_restore(v, staging_fd, restored_ns);
+	CLEANUP(fd_close) int fd = dir < 0 ? -1 : openat(dir, COMPLETE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	return fd >= 0 ? 0 : dir < 0 ? dir : -errno;
+}
+
+/* A disk that refuses its marker is sorted again at the next start. */
+static int mark_disks(struct volume *v, int64_t restored_ns)
+{
+	int r = put_marker(v, v->staging.dir_fd, restored_ns);
+
+	if (r)
+		return r;
+	for (size_t i = 0; i < v->staging.other_count; i++)
+		if (v->staging.other_fds[i] >= 0)
+			(void)put_marker(v, v->staging.other_fds[i], restored_ns);
+	v->sorted_out_ns = restored_ns;
+	return 0;
+}
+
+/* Each disk has a marker of its own, because it may have been absent when the others were sorted. An empty one needs none. */
 bool orphans_are_sorted_out(struct volume *v, int64_t restored_ns)
 {
+	bool any_marked = false;
+
 	if (!restored_ns || v->sorted_out_ns == restored_ns)
 		return true;
-	CLEANUP(fd_close) int fd = open_for_restore(v, v->staging.dir_fd, restored_ns);
-	if (fd < 0 || faccessat(fd, COMPLETE, F_OK, 0) != 0)
-		return false;
-	v->sorted_out_ns = restored_ns;
-	return true;
+	for (size_t place = 0; place <= v->staging.other_count; place++) {
+		int fd = staging_place_fd(&v->staging, place);
+		if (fd >= 0 && has_marker(v, fd, restored_ns))
+			any_marked = true;
+		else if (fd >= 0 && v->staging.place_bytes[place])
+			return false;
+	}
+	return any_marked && mark_disks(v, restored_ns) == 0;
 }
 
 static int link_aside(const struct volume *v, int staging_fd, const char *name, int64_t restored_ns)
@@ -75,13 +110,8 @@ int orphans_keep(struct volume *v, struct blob_id id, int64_t restored_ns)
 
 int orphans_note_sorted_out(struct volume *v, int64_t restored_ns)
 {
-	CLEANUP(fd_close) int dir = open_for_restore(v, v->staging.dir_fd, restored_ns);
-	CLEANUP(fd_close) int fd = dir < 0 ? -1 : openat(dir, COMPLETE, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-
-	if (fd < 0)
-		return dir < 0 ? dir : -errno;
-	v->sorted_out_ns = restored_ns;
-	return 0;
+	(void)orphans_count(v->all); /* the periodic count repeats it */
+	return mark_disks(v, restored_ns);
 }
 
 /* ---- finding them ---- */
@@ -183,7 +213,7 @@ static int add_directory(void *search, const char *name)
 
 static int search_below(struct search *s, int place_fd, bool in_staging)
 {
-	CLEANUP(fd_close) int fd = openat(place_fd, in_staging ? "staging" : ORPHANS, OPEN_DIRECTORY);
+	CLEANUP(fd_close) int fd = openat(place_fd, in_staging ? "staging" : STAGING_ORPHANS, OPEN_DIRECTORY);
 
 	s->parent_fd = fd;
 	s->in_staging = in_staging;
@@ -251,13 +281,6 @@ struct lost_search {
 	int parent_fd;
 };
 
-static int stop_at_blob(UNUSED void *ctx, const char *name)
-{
-	struct blob_id id;
-
-	return blob_parse_name(name, &id);
-}
-
 static int stop_at_lost(void *search, const char *name)
 {
 	const struct lost_search *s = search;
@@ -268,7 +291,7 @@ static int stop_at_lost(void *search, const char *name)
 
 	CLEANUP(fd_close)
 	int fd = may_have_owner(all, name) ? -1 : openat(s->parent_fd, name, OPEN_DIRECTORY);
-	if (fd < 0 || staging_each_name(fd, stop_at_blob, NULL) != 1 ||
+	if (fd < 0 || staging_each_name(fd, staging_stop_at_blob, NULL) != 1 ||
 	    (fgetxattr(fd, NAME_XATTR, label, sizeof label - 1) > 0 &&
 	     strcmp(label, node_dataset_name(s->current->dataset)) != 0))
 		return 0;

@@ -148,7 +148,8 @@ int volume_repair(struct volume *v)
 		return r;
 	v->missing_blobs = missing_blobs;
 	v->short_blobs = short_blobs;
-	r = staging_gather(&v->staging, &v->stopping);
+	/* On a disk that has been sorted, an orphan would pass for garbage. */
+	r = orphans_are_sorted_out(v, v->restored_ns) ? staging_gather(&v->staging, &v->stopping) : -EBUSY;
 	if (missing_blobs)
 		return volume_fail(v, "some staged data is on no running node",
 				   "start that node, or see larder lost");

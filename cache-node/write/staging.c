@@ -299,19 +299,39 @@ static int stop_at_first(UNUSED void *ctx, UNUSED const char *name)
 	return 1;
 }
 
-static int has_entries(void *top, const char *name)
+int staging_stop_at_blob(UNUSED void *ctx, const char *name)
 {
-	CLEANUP(fd_close) int fd = openat(*(int *)top, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	struct blob_id id;
 
-	return fd < 0 ? errno != ENOTDIR : staging_each_name(fd, stop_at_first, NULL);
+	return blob_parse_name(name, &id);
+}
+
+struct file_search {
+	int top;
+	int (*matches)(void *ctx, const char *name);
+};
+
+static int search_directory(void *search, const char *name)
+{
+	const struct file_search *s = search;
+	CLEANUP(fd_close) int fd = openat(s->top, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	return fd < 0 ? errno != ENOTDIR : staging_each_name(fd, s->matches, NULL);
+}
+
+static bool has_match(int parent_fd, const char *name, int (*matches)(void *ctx, const char *name))
+{
+	CLEANUP(fd_close) int top = openat(parent_fd, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+
+	if (top < 0)
+		return errno != ENOENT && errno != ENOTDIR;
+	return staging_each_name(top, search_directory, &(struct file_search){top, matches}) != 0;
 }
 
 bool staging_has_files(int parent_fd)
 {
-	CLEANUP(fd_close)
-	int top = openat(parent_fd, DIRECTORY, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-
-	return top >= 0 && staging_each_name(top, has_entries, &top) != 0;
+	return has_match(parent_fd, DIRECTORY, stop_at_first) ||
+	       has_match(parent_fd, STAGING_ORPHANS, staging_stop_at_blob);
 }
 
 /* ---- writing ---- */

@@ -84,7 +84,9 @@ MUST_CHECK int staging_gather(struct staging *s, const atomic_bool *stop);
 /* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */
 void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), void *ctx);
 
-/* Whether any dataset has a staged file below @parent_fd. A directory that cannot be listed counts as having one. */
+#define STAGING_ORPHANS "orphans" /* beside "staging"; see orphans.h */
+
+/* Whether there is a staged file or an orphan below @parent_fd. A directory that cannot be listed counts as having one. */
 bool staging_has_files(int parent_fd);
 
 /* Whether two directories may be one, as with a bind mount. Moving data between them would then delete it. */
@@ -93,7 +95,10 @@ bool staging_is_same_place(int a, int b);
 /* Calls @visit with each name in a directory until it returns non-zero. Returns that, 0 or -errno. */
 int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), void *ctx);
 
-/* The same for the files of @s in all places. */
+/* A visitor for it that returns 1 for the name of a blob. */
+int staging_stop_at_blob(void *ctx, const char *name);
+
+/* As staging_each_name(), for the files of @s in all places. */
 int staging_each_file(const struct staging *s, int (*visit)(void *ctx, const char *name), void *ctx);
 
 /* The configured size of all disks together. */

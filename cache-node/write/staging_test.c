@@ -237,6 +237,28 @@ static void blobs_go_to_the_disk_with_most_room(void **state)
 	folder_free(folder);
 }
 
+static void an_orphan_keeps_its_disk_in_use(void **state)
+{
+	char *folder = folder_new();
+	int fd = folder_open(folder);
+
+	assert_int_equal(mkdirat(fd, "orphans", 0700), 0);
+	assert_int_equal(mkdirat(fd, "orphans/1-2", 0700), 0);
+	int dir = openat(fd, "orphans/1-2", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	assert_int_equal(fd_write_file(dir, "complete", "", 0, 0600), 0);
+	assert_false(staging_has_files(fd));
+	assert_int_equal(fd_write_file(dir, blob_name_of(id).text, "data", 4, 0600), 0);
+	assert_true(staging_has_files(fd));
+
+	assert_int_equal(unlinkat(dir, blob_name_of(id).text, 0), 0);
+	assert_int_equal(unlinkat(dir, "complete", 0), 0);
+	assert_int_equal(unlinkat(fd, "orphans/1-2", AT_REMOVEDIR), 0);
+	assert_int_equal(unlinkat(fd, "orphans", AT_REMOVEDIR), 0);
+	close(dir);
+	close(fd);
+	folder_free(folder);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -244,6 +266,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(blobs_go_to_the_disk_with_most_room, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(a_copy_from_passed_checksums_equals_the_original, set_up,
 						tear_down),
+		cmocka_unit_test(an_orphan_keeps_its_disk_in_use),
 		cmocka_unit_test_setup_teardown(any_flipped_bit_is_noticed, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(each_tenant_leaves_room_for_the_next, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(the_reserve_is_only_for_guaranteed_bytes, set_up, tear_down),

@@ -259,12 +259,13 @@ static void *watch_datasets(void *arg)
 		if (remove_deleted(all))
 			round = 0;
 		start_missing(all);
-		if (round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
-			(void)orphans_count(all);
 		volumes_share_space(all);
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)
 			staging_prune(volumes_place_fd(all, i), is_deleted, all);
+		/* After the pruning, or the files of a dataset that was just deleted would count. */
+		if (round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
+			(void)orphans_count(all);
 		(void)sleep(WATCH_SECONDS);
 	}
 	return NULL;

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <ftw.h>
 #include <grp.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -77,14 +78,19 @@ static int is_data(UNUSED const char *path, const struct stat *st, int type, UNU
 	return type == FTW_DNR || (type == FTW_F && st->st_size > 0);
 }
 
-bool has_staged_data(const char *folder)
+static bool has_data_in(const char *folder, const char *name)
 {
-	char staging[MOUNTER_PATH_MAX + sizeof "/staging"];
+	char path[MOUNTER_PATH_MAX + NAME_MAX + 1];
 
-	(void)snprintf(staging, sizeof staging, "%s/staging", folder);
-	int found = nftw(staging, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT);
+	(void)snprintf(path, sizeof path, "%s/%s", folder, name);
+	int found = nftw(path, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT);
 	return found > 0 || (found < 0 && errno != ENOENT && errno != ENOTDIR &&
 			     errno != EACCES); /* the last: not our tier */
+}
+
+bool has_staged_data(const char *folder)
+{
+	return has_data_in(folder, "staging") || has_data_in(folder, "orphans");
 }
 
 int wipe(char *folder, uid_t client, bool force)
@@ -92,8 +98,8 @@ int wipe(char *folder, uid_t client, bool force)
 	each_marked_mount(detach_below, folder);
 	if (!force && has_staged_data(folder)) {
 		(void)fprintf(stderr,
-			      "larder-mounter: %s/staging has written data that may exist nowhere else; "
-			      "flush or drain the node first, or use --force-wipe\n",
+			      "larder-mounter: %s has written data that may exist nowhere else; "
+			      "drain the node and discard its orphans first, or use --force-wipe\n",
 			      folder);
 		return -ENOTEMPTY;
 	}

@@ -34,6 +34,10 @@ def upgrade(cluster, *arguments, **options):
     return helm(cluster, "upgrade", CHART, "--reuse-values", *arguments, **options)
 
 
+def disks(path):
+    return f"--set-json=node.disks={json.dumps([{'path': path, 'size': '256Mi'}])}"
+
+
 @pytest.fixture(scope="module")
 def cluster():
     need_cluster_tools(nodes=True, csi=True)
@@ -352,9 +356,6 @@ def test_one_tenant_cannot_take_the_room_for_uploads(cluster, store, space):
 def test_a_disk_is_moved_under_writers(cluster, store, space):
     write_unstored_files(space, store)
     space.sh("tmp", "(echo before; until [ -e /dev/shm/go ]; do sleep 1 >&-; done; echo after) >/data/log 2>/dev/null &")
-
-    def disks(path):
-        return f"--set-json=node.disks={json.dumps([{'path': path, 'size': '256Mi'}])}"
     assert "add it to node.retiredDisks" in upgrade(cluster, disks("/var/lib/larder/new"), check=False)
     upgrade(cluster, disks("/var/lib/larder/new"), f"--set=node.retiredDisks={{{DISK}}}", *WAIT)
     space.sh("tmp", "touch /dev/shm/go")
@@ -436,7 +437,7 @@ def test_settings_of_a_running_installation_change(cluster, store, space):
     assert "larder_backup_behind" in cluster.kubectl("get", "--raw", f"/api/v1/namespaces/larder/pods/{leader}:7079/proxy/metrics")
 
 
-def test_a_drain_waits_for_writes_that_a_restore_has_orphaned(cluster, space, folder):
+def test_orphans_survive_drains_disk_moves_and_uninstalls(cluster, space, folder):
     start(space, larder("Dataset", "tmp", **SCRATCH), pod("tmp", claim("tmp"), "n2"))
     cluster.kubectl("larder", "backup", folder / "backup")
     space.sh("tmp", "echo after the backup >/data/late && sync /data/late")
@@ -445,10 +446,23 @@ def test_a_drain_waits_for_writes_that_a_restore_has_orphaned(cluster, space, fo
     cluster.kubectl("cordon", "n2")
     try:
         cluster.home.until("cachenode/n2", lambda found: "orphaned writes" in condition(found, "Drained").get("message", ""))
+        space.kubectl("delete", "datasets", "--all")
+        upgrade(cluster, disks("/var/lib/larder/new"), f"--set=node.retiredDisks={{{DISK}}}", *WAIT)
+        guard = running_guard(cluster, "n2")["metadata"]["uid"]
+        said = helm(cluster, "uninstall", check=False) + cluster.home.kubectl("logs", "job/larder-uninstall")
+        assert "node n2 has orphaned writes" in said
+        helm(cluster, "rollback", str(json.loads(helm(cluster, "history", "-ojson"))[-1]["revision"]))
+        assert running_guard(cluster, "n2")["metadata"]["uid"] == guard
+        pending = "exec", cluster.own("node", "n2")[0]["metadata"]["name"], "--", "larder", "pending"
+        orphan = cluster.home.kubectl(*pending).split("--orphan ")[1].split()[0]
+        assert cluster.home.kubectl(*pending, "--orphan", orphan, "--save", "-") == "after the backup\n"
     finally:
         for node in cluster.own("node"):
             cluster.home.kubectl("exec", node["metadata"]["name"], "--", "larder", "pending", "--orphan", "all", "--discard")
     cluster.home.reason("cachenode/n2", "Drained", "Drained")
+    wait_for("the guards to go", lambda: not cluster.own("drain-guard"), LONG)
+    wait_for("the retired disk to be empty", lambda: not cluster.inside("n2", "find", DISK, "-type", "f"), LONG)
+    upgrade(cluster, disks(DISK), "--set=node.retiredDisks={/var/lib/larder/new}", *WAIT)
 
 
 def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):

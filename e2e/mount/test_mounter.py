@@ -152,8 +152,9 @@ def test_a_wipe_takes_what_the_client_could_follows_no_link_and_leaves_the_folde
     assert all("takes clean, absolute paths" in wipe(path).stderr for path in ("outside", f"{folder}/outside/../outside"))
 
 
-def test_a_wipe_keeps_staged_writes_unless_forced(folder):
-    blob = folder / "tier/staging/1/blob"
+@pytest.mark.parametrize("directory", ["staging", "orphans"])
+def test_a_wipe_keeps_staged_writes_unless_forced(folder, directory):
+    blob = folder / "tier" / directory / "1/blob"
     blob.parent.mkdir(parents=True)
     blob.write_bytes(b"only copy")
     for path in folder.rglob("*"):

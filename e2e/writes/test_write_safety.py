@@ -270,6 +270,13 @@ def test_a_directory_store_renames_by_itself(instance, folder):
     assert [(store / name).stat().st_mode & 0o777 for name in ("b/private", "own")] == [0o700, 0o700]
 
 
+def restore_masters(instance, backup):
+    state = instance.state / "master"
+    shutil.rmtree(state)
+    subprocess.run([build_dir() / "bin/larder", "master", "restore", backup, "1", "--state", state], check=True)
+    subprocess.run(["chown", "-R", "--reference", instance.state, state], check=True)
+
+
 def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, origin, folder):
     for name in ("result", "previous"):
         origin.put(name, b"first")
@@ -292,10 +299,7 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
     (root / "unknown").write_bytes(b"written after the backup")
     instance.down("--force")
     instance.up_process.wait(60)
-    shutil.rmtree(instance.state / "master")
-    restore = [build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", instance.state / "master"]
-    subprocess.run(restore, check=True)
-    subprocess.run(["chown", "-R", "--reference", instance.state, instance.state / "master"], check=True)
+    restore_masters(instance, folder / "backup")
     origin.heal()
 
     instance.log.close()
@@ -307,6 +311,42 @@ def test_after_a_restore_the_store_wins_and_newer_staged_data_is_kept(instance, 
     assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "written after the backup"
     instance.cli("pending", "--orphan", "all", "--discard", check=0)
     assert not pending(instance)
+
+
+def test_written_data_follows_a_change_of_the_disk(instance, folder):
+    data, scratch = random_bytes(MIB, 1), SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
+    (instance.start(scratch).mount / "only").write_bytes(data)
+    instance.down()
+    instance.log.close()
+    (folder / "new").mkdir()
+    instance.start(scratch, ["--disk", f"{folder}/new:1Gi"], disk=None)
+    assert (instance.mount / "only").read_bytes() == data
+    wait_for("the move", lambda: not blobs(instance))
+    assert (instance.mount / "only").read_bytes() == data
+
+
+def test_a_disk_that_was_absent_after_a_restore_keeps_its_orphans(instance, folder):
+    scratch, new = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n", folder / "new"
+    instance.start(scratch).cli("master", "backup", folder / "backup", check=0)
+    (instance.mount / "unknown").write_bytes(b"written after the backup")
+    instance.down()
+    restore_masters(instance, folder / "backup")
+    new.mkdir()
+
+    def start_on_the_new_disk():
+        instance.log.close()
+        instance.start(scratch, ["--disk", f"{new}:1Gi"], disk=None)
+    instance.tier.rename(folder / "absent")
+    start_on_the_new_disk()
+    wait_for("the sorting", lambda: list(new.glob("larder/orphans/*/complete")))
+    instance.down()
+    (folder / "absent").rename(instance.tier)
+    for _ in "sorted", "with nothing but the orphan":
+        start_on_the_new_disk()
+        orphan, = wait_for("the orphan", lambda: pending(instance))
+        assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "written after the backup"
+        wait_for("the collection", lambda: not blobs(instance))
+        instance.down()
 
 
 def test_a_disk_that_is_named_by_two_paths_keeps_its_data(instance, folder):

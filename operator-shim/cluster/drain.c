@@ -1,6 +1,6 @@
 /*
- * kubectl drain ignores DaemonSets, but waits until all other pods are gone. While a writable Dataset exists, each cache node
- * therefore has an idle pod with a finalizer, which stays until the node has handed over its written data.
+ * kubectl drain ignores DaemonSets, but waits until all other pods are gone. While the cluster can have written data, each cache
+ * node therefore has an idle pod with a finalizer, which stays until the node has handed over its share.
  *
  * Karpenter ignores finalizers, and waits only for pods that still run. So the pod also ignores SIGTERM and has a
  * long grace period, which its release cuts short.
@@ -30,9 +30,22 @@ static int is_writable(UNUSED void *ctx, const cJSON *dataset)
 	return json_at(dataset, "spec.write") != NULL;
 }
 
+static int has_orphans(UNUSED void *ctx, const cJSON *cache_node)
+{
+	return json_number(cache_node, "status.orphanedBytes") != 0;
+}
+
 static const Larder__V1__NodeStatus *status_of(const struct fleet_node *n)
 {
 	return n->member->live && n->report ? n->report->node : NULL;
+}
+
+/* Orphans outlive their Dataset. */
+static bool may_have_written_data(struct controller *c)
+{
+	return json_first(retention_datasets(c)) ||
+	       store_each(c->store, KIND_DATASET, NULL, is_writable, NULL) ||
+	       store_each(c->store, KIND_CACHE_NODE, NULL, has_orphans, NULL);
 }
 
 /* The deletionTimestamp of a pod is the end of its grace period. */
@@ -48,9 +61,12 @@ static bool can_release(const struct guards *g, const cJSON *pod)
 	const struct fleet_node *n = fleet_find(&g->c->fleet, key.name);
 	CLEANUP(kube_json_free) cJSON *node = NULL;
 
-	int r = g->wanted ? store_get(g->c->store, &key, &node) : -ENOENT;
+	int r = g->c->config->drain_guard ? store_get(g->c->store, &key, &node) : -ENOENT;
 	if (r)
 		return r == -ENOENT;
+	/* A node that has just restarted has not counted its orphans yet. */
+	if (!g->wanted)
+		return !n || !status_of(n) || status_of(n)->writes_drained || !kube_node_is_leaving(node);
 	if (!n)
 		return g->c->fleet.is_known;
 	const Larder__V1__NodeStatus *status = status_of(n);
@@ -124,9 +140,7 @@ int drain_guards_reconcile(struct controller *c, struct err *err)
 	CLEANUP(kube_json_free)
 	cJSON *template = c->config->drain_guard ? cJSON_Parse(c->config->drain_guard) : NULL;
 	struct guards g = {.c = c,
-			   .wanted = c->config->drain_guard &&
-				     (json_first(retention_datasets(c)) ||
-				      store_each(c->store, KIND_DATASET, NULL, is_writable, NULL)),
+			   .wanted = c->config->drain_guard && may_have_written_data(c),
 			   .grace_s = json_at(template, "spec.terminationGracePeriodSeconds")
 					      ? json_number(template, "spec.terminationGracePeriodSeconds")
 					      : DEFAULT_GRACE_S,

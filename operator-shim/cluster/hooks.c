@@ -25,7 +25,7 @@
 struct sweep {
 	struct controller *c;
 	enum kind kind;
-	bool is_used, has_pending, has_retained, has_claims;
+	bool is_used, has_pending, has_retained, has_claims, has_orphans;
 	struct err *err;
 };
 
@@ -67,6 +67,17 @@ static int check_retained(void *ctx, const cJSON *cache_node)
 		s->has_retained = true;
 	}
 	return 1;
+}
+
+static int check_orphans(void *ctx, const cJSON *cache_node)
+{
+	struct sweep *s = ctx;
+
+	if (json_number(cache_node, "status.orphanedBytes")) {
+		(void)printf("node %s has orphaned writes\n", json_text(cache_node, "metadata.name"));
+		s->has_orphans = true;
+	}
+	return 0;
 }
 
 static int delete_one(void *ctx, const cJSON *object)
@@ -169,6 +180,13 @@ static int clear(struct controller *c, struct err *err)
 			"uninstall refused, and nothing was deleted: data is to be retained. To delete it, create the Datasets "
 			"that are missing, annotate all with " ANNOTATION_DISCARD
 			"=true, and run helm uninstall again");
+	if (!r)
+		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_orphans, &s);
+	if (!r && s.has_orphans)
+		return err_set(
+			err, -EBUSY,
+			"uninstall refused, and nothing was deleted: nodes have orphaned writes. Save and discard them with "
+			"larder pending --orphan in their larder-node pods, and run helm uninstall again");
 	if (!r)
 		r = visit_all(&s, kinds, 2, delete_one);
 	if (r)

@@ -51,6 +51,7 @@ static void tell_writes(struct status *s, const Larder__V1__NodeStatus *node)
 {
 	status_number(s, "stagedBytes", node->staged_bytes);
 	status_number(s, "stagingLimitBytes", node->staging_limit_bytes);
+	status_number(s, "orphanedBytes", node->orphaned_bytes);
 	if (node->stranded_disk[0])
 		status_condition(s, "Degraded", true, REASON_DiskStranded,
 				 "%s has written data; add it to node.retiredDisks", node->stranded_disk);

@@ -244,7 +244,8 @@ static bool has_news(const cJSON *status, const cJSON *before)
 {
 	static const char *const fields[] = {"observedGeneration", "version",          "run",
 					     "attempts",           "nextScheduleTime", "sync",
-					     "metadataId",         "retainedDatasets", "sourceClaims"};
+					     "metadataId",         "retainedDatasets", "sourceClaims",
+					     "orphanedBytes"};
 	const cJSON *conditions = json_at(status, "conditions");
 	bool news = cJSON_GetArraySize(conditions) != cJSON_GetArraySize(json_at(before, "conditions"));
 

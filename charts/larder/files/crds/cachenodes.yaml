@@ -135,6 +135,10 @@ spec:
                   description: Most written data that it takes; 0 if unlimited.
                   type: integer
                   format: int64
+                orphanedBytes:
+                  description: Written data on the node that the masters do not know, after a restore or their loss.
+                  type: integer
+                  format: int64
                 retainedDatasets:
                   description: Writable datasets of the cluster whose data is kept although their Dataset is gone; at most 100.
                   type: array
