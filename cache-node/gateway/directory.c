@@ -5,6 +5,7 @@
 #include <ldap.h>
 #include <netdb.h>
 #include <openldap.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -22,6 +23,10 @@
 /* None of these needs escaping in a DN or a filter. */
 #define USER_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-@"
 
+/* Older versions of libldap apply the network timeout to the TLS handshake only on an asynchronous connection. Newer ones, as in
+ * Debian 13, do not wait for it on such a connection, and return LDAP_X_CONNECTING. */
+static atomic_bool library_needs_sync;
+
 /* The static functions return LDAP result codes. */
 static int secure(LDAP *ldap, const struct directory_config *c, bool is_ldaps)
 {
@@ -34,10 +39,9 @@ static int secure(LDAP *ldap, const struct directory_config *c, bool is_ldaps)
 			return LDAP_LOCAL_ERROR;
 		(void)snprintf(authorities, sizeof authorities, "/proc/self/fd/%d", fd);
 	}
-	/* libldap applies the network timeout to the TLS handshake only on an asynchronous connection. */
 	if (ldap_set_option(ldap, LDAP_OPT_PROTOCOL_VERSION, &(int){LDAP_VERSION3}) ||
 	    ldap_set_option(ldap, LDAP_OPT_REFERRALS, LDAP_OPT_OFF) ||
-	    ldap_set_option(ldap, LDAP_OPT_CONNECT_ASYNC, LDAP_OPT_ON) ||
+	    ldap_set_option(ldap, LDAP_OPT_CONNECT_ASYNC, library_needs_sync ? LDAP_OPT_OFF : LDAP_OPT_ON) ||
 	    ldap_set_option(ldap, LDAP_OPT_NETWORK_TIMEOUT, &timeout) ||
 	    ldap_set_option(ldap, LDAP_OPT_TIMEOUT, &timeout) ||
 	    ldap_set_option(ldap, LDAP_OPT_X_TLS_REQUIRE_CERT, &(int){LDAP_OPT_X_TLS_HARD}) ||
@@ -129,8 +133,7 @@ static int bind_and_search(LDAP *ldap, const struct login *l)
 	return r;
 }
 
-/* libldap would stop at the first address of a name. */
-static int log_in_at(const struct login *l, const char *url, const struct addrinfo *address)
+static int connect_and_log_in(const struct login *l, const char *url, const struct addrinfo *address)
 {
 	const struct timeval timeout = {.tv_sec = TIMEOUT_S};
 	CLEANUP(fd_close) int fd = socket(address->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -142,12 +145,26 @@ static int log_in_at(const struct login *l, const char *url, const struct addrin
 	int r = ldap_init_fd(fd, LDAP_PROTO_TCP, url, &ldap);
 	if (r)
 		return r;
-	(void)fd_take(&fd);
+	int socket_fd = fd_take(&fd);
 	r = secure(ldap, l->config, strncmp(url, "ldaps:", 6) == 0);
+	/* A synchronous handshake leaves the socket blocking, and half a reply would then never time out. */
+	if (!r && fcntl(socket_fd, F_SETFL, O_NONBLOCK) < 0)
+		r = LDAP_LOCAL_ERROR;
 	if (!r)
 		r = bind_and_search(ldap, l);
 	(void)ldap_unbind_ext_s(ldap, NULL, NULL);
 	return r;
+}
+
+/* libldap would stop at the first address of a name. */
+static int log_in_at(const struct login *l, const char *url, const struct addrinfo *address)
+{
+	int r = connect_and_log_in(l, url, address);
+
+	if (r != LDAP_X_CONNECTING)
+		return r;
+	library_needs_sync = true;
+	return connect_and_log_in(l, url, address);
 }
 
 /* A wrong password is not tried elsewhere, since each attempt counts toward locking the account. */
