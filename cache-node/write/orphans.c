@@ -90,6 +90,8 @@ static int link_aside(const struct volume *v, int staging_fd, const char *name, 
 {
 	if (faccessat(staging_fd, name, F_OK, 0) != 0)
 		return errno == ENOENT ? 0 : -errno;
+	if (has_marker(v, staging_fd, restored_ns)) /* on this disk it is ordinary garbage */
+		return 0;
 	CLEANUP(fd_close) int fd = open_for_restore(v, staging_fd, restored_ns);
 	if (fd < 0)
 		return fd;

@@ -4,6 +4,7 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -37,8 +38,19 @@ void up_log_args(const struct up *u, struct child *c)
 		child_arg(c, "--log-level=warn"); /* the terminal belongs to the user */
 }
 
-/* Passes each disk that an earlier run staged data on and that this one lacks, so that the node can move the data. The node writes
- * the list, so a path counts only if its directory belongs to the node already. */
+/* The node writes the list of disks, so a directory counts only if the node owns it already. Another instance that stages data
+ * there holds its lock. */
+static bool may_take_over(const struct up_options *o, const char *disk)
+{
+	CLEANUP(free_str) char *path = mem_printf("%s/larder", disk);
+	CLEANUP(fd_close) int fd = path ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
+	struct stat st;
+
+	return fd >= 0 && fstat(fd, &st) == 0 && st.st_uid == o->uid &&
+	       (flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK);
+}
+
+/* Passes each disk that an earlier run staged data on and that this one lacks, so that the node can move the data. */
 static void pass_former_disks(const struct up_options *o, struct child *c, const char *option)
 {
 	CLEANUP(free_str) char *list = NULL;
@@ -47,15 +59,15 @@ static void pass_former_disks(const struct up_options *o, struct child *c, const
 	size_t len;
 
 	(void)snprintf(path, sizeof path, "%s/" STAGING_DISKS, o->state);
-	if (fd_read_file(AT_FDCWD, path, STAGING_DISKS_BYTES, &list, &len) != 0)
+	if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) ||
+	    fd_read_file(AT_FDCWD, path, STAGING_DISKS_BYTES, &list, &len) != 0)
 		return;
 	for (char *rest = list; rest && *rest;) {
 		const char *disk = strsep(&rest, "\n");
 		bool is_current = false;
 		for (size_t i = 0; i < o->disk_count; i++)
 			is_current |= strcmp(o->disks[i].path, disk) == 0;
-		(void)snprintf(path, sizeof path, "%s/larder", disk);
-		if (!is_current && lstat(path, &st) == 0 && S_ISDIR(st.st_mode) && st.st_uid == o->uid)
+		if (!is_current && may_take_over(o, disk))
 			child_arg(c, "%s=%s", option, disk);
 	}
 }
