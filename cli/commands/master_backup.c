@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -72,16 +71,6 @@ static int fetch_to_stdout(const Larder__V1__GroupReply *g, struct tls *tls, str
 }
 
 /* An older backup of that name stays until the new one is whole. */
-static int give_name(const char *part, const char *path, struct err *err)
-{
-	CLEANUP(free_str) char *copy = mem_strdup(path);
-	CLEANUP(fd_close) int dir = copy ? open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
-
-	if (dir < 0 || rename(part, path) < 0 || fsync(dir) < 0)
-		return err_set(err, -errno, "%s: %s", path, err_text(-errno));
-	return 0;
-}
-
 int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const struct common_options *o,
 			struct err *err)
 {
@@ -100,8 +89,9 @@ int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const 
 		r = fetch(g->members[i % g->n_members]->address, tls, part, err);
 		if (!r)
 			r = run_master("verify", part, o, &said, err);
-		int named = r == EXIT_GOOD || r == EXIT_PARTLY ? give_name(part, r ? lesser : o->operand, err)
-							       : 1;
+		int named = r == EXIT_GOOD || r == EXIT_PARTLY
+				    ? backup_file_replace(part, r ? lesser : o->operand, err)
+				    : 1;
 		(void)unlink(part);
 		if (named < 0)
 			return named;

@@ -125,8 +125,9 @@ static int save(const struct installation *in, const char *path, struct err *err
 	if (!part || fd < 0)
 		return err_set(err, -errno, "%s: %s", path, err_text(errno));
 	int r = fetch(in, fd, err);
-	if (!r && (fsync(fd) != 0 || rename(part, path) != 0))
-		r = err_set(err, -errno, "%s: %s", path, err_text(errno));
+	if (!r)
+		r = fsync(fd) != 0 ? err_set(err, -errno, "%s: %s", path, err_text(errno))
+				   : backup_file_replace(part, path, err);
 	if (r)
 		(void)unlink(part);
 	else

@@ -1,12 +1,19 @@
 #include "common/master/backup_file.h"
 
 #include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/hash.h"
+#include "common/base/mem.h"
 #include "common/rpc/rpc.h"
 
 #define FETCH_NS (3600 * NS_PER_S) /* as long as a connection lives */
@@ -73,4 +80,37 @@ int backup_file_check(int fd, struct err *err)
 		       ? 0
 		       : err_set(err, -ERR_CORRUPT,
 				 "the backup is truncated or damaged: its checksum does not match");
+}
+
+/* 0 if @path is not a backup. */
+static uint64_t cluster_of(const char *path)
+{
+	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+	uint8_t head[16];
+
+	if (fd < 0 || fd_pread_full(fd, head, sizeof head, 0) != 0 || memcmp(head, MAGIC, strlen(MAGIC)) != 0)
+		return 0;
+	return get_le64(head + 8);
+}
+
+int backup_file_replace(const char *part, const char *path, struct err *err)
+{
+	uint64_t former = cluster_of(path);
+	CLEANUP(free_str) char *aside = mem_printf("%s.%016" PRIx64, path, former);
+	CLEANUP(free_str) char *copy = mem_strdup(path);
+
+	if (!aside || !copy)
+		return err_set(err, -ENOMEM, "out of memory");
+	if (former && former != cluster_of(part)) {
+		if (rename(path, aside) != 0)
+			return err_set(err, -errno, "%s: %s", aside, err_text(-errno));
+		(void)fprintf(
+			stderr,
+			"larder: warning: the previous backup is of another group of masters; kept it as %s\n",
+			aside);
+	}
+	CLEANUP(fd_close) int dir = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (dir < 0 || rename(part, path) != 0 || fsync(dir) != 0)
+		return err_set(err, -errno, "%s: %s", path, err_text(-errno));
+	return 0;
 }

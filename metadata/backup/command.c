@@ -141,6 +141,10 @@ static int restore(const struct words *w, struct backup_summary *ret, struct err
 		return err_set(err, -EEXIST,
 			       "%s already contains a master's state; restore into an empty directory",
 			       w->state);
+	/* A restore empties snapshots/, and an interrupted one has made chunks/ first. */
+	if (faccessat(dir, "snapshots", F_OK, 0) == 0 && faccessat(dir, "chunks", F_OK, 0) != 0)
+		return err_set(err, -EEXIST,
+			       "%s already contains snapshots/; restore into an empty directory", w->state);
 	CLEANUP(fd_close) int chunks = chunk_folder_open(dir, err);
 	db_remove_others(dir, ""); /* of an interrupted restore */
 	groups.stores_fd = &dir;
