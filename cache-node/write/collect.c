@@ -16,6 +16,8 @@ struct collection {
 	struct volume *volume;
 	NsBlob blobs[BATCH_MAX], *batch[BATCH_MAX];
 	size_t count;
+	int orphans_fd; /* the directory that the batch is from, if these are orphans; else -1 */
+	size_t orphans_place;
 };
 
 /* A blob that the namespace does not know, and whose lease has moved past it, can never be referred to again. */
@@ -30,10 +32,14 @@ static int collect_batch(struct collection *c)
 				      &used);
 	for (size_t i = 0, k = 0; !r && i < c->count; i++) {
 		const struct blob_id id = {c->blobs[i].lease, c->blobs[i].sequence};
-		if (k < used->n_blobs && used->blobs[k]->lease == id.lease &&
-		    used->blobs[k]->sequence == id.sequence)
-			k++;
-		else if (!warm_needs_blob(id) &&
+		bool is_used = k < used->n_blobs && used->blobs[k]->lease == id.lease &&
+			       used->blobs[k]->sequence == id.sequence;
+		k += is_used;
+		if (c->orphans_fd >= 0)
+			r = is_used ? staging_adopt(&c->volume->staging, c->orphans_place, c->orphans_fd,
+						    blob_name_of(id).text)
+				    : 0;
+		else if (!is_used && !warm_needs_blob(id) &&
 			 (orphans_are_sorted_out(c->volume, used->totals->restored_ns) ||
 			  (r = orphans_keep(c->volume, id, used->totals->restored_ns)) == 0))
 			blob_delete(&c->volume->staging, id);
@@ -65,12 +71,23 @@ static int collect_name(void *ctx, const char *name)
 	return ++c->count == BATCH_MAX ? collect_batch(c) : 0;
 }
 
+/* A newer backup knows blobs that the restore of an older one has made orphans. */
+static int take_orphans_back(void *volume, size_t place, int dir_fd)
+{
+	struct collection c = {.volume = volume, .orphans_fd = dir_fd, .orphans_place = place};
+	int r = staging_each_name(dir_fd, collect_name, &c);
+
+	return r || !c.count ? r : collect_batch(&c);
+}
+
 int volume_collect(struct volume *v)
 {
-	struct collection c = {.volume = v};
+	struct collection c = {.volume = v, .orphans_fd = -1};
 	int64_t restored_ns = v->restored_ns;
 
-	int r = staging_each_file(&v->staging, collect_name, &c);
+	int r = orphans_are_sorted_out(v, restored_ns) ? 0 : orphans_each_directory(v, take_orphans_back, v);
+	if (!r)
+		r = staging_each_file(&v->staging, collect_name, &c);
 	if (!r && c.count)
 		r = collect_batch(&c);
 	return r || orphans_are_sorted_out(v, restored_ns) ? r : orphans_note_sorted_out(v, restored_ns);

@@ -236,6 +236,9 @@ void volume_upload_ended(struct volume *v, const char *path);
 bool orphans_are_sorted_out(struct volume *v, int64_t restored_ns);
 /* Links the blob into the directory of orphans, so that it can be deleted from the staging directory. */
 MUST_CHECK int orphans_keep(struct volume *v, struct blob_id id, int64_t restored_ns);
+/* Calls @visit for each directory of the dataset's orphans, which it borrows, until it fails. 0 or -errno. */
+MUST_CHECK int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t place, int dir_fd),
+				      void *ctx);
 MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
 
 /* ---- names.c ---- */

@@ -110,6 +110,40 @@ int orphans_keep(struct volume *v, struct blob_id id, int64_t restored_ns)
 	return r;
 }
 
+struct directory_walk {
+	char prefix[ID_SIZE + 1];
+	int top_fd;
+	size_t place;
+	int (*visit)(void *ctx, size_t place, int dir_fd);
+	void *ctx;
+};
+
+static int visit_directory(void *walk, const char *name)
+{
+	const struct directory_walk *w = walk;
+
+	if (strncmp(name, w->prefix, strlen(w->prefix)) != 0)
+		return 0;
+	CLEANUP(fd_close) int fd = openat(w->top_fd, name, OPEN_DIRECTORY);
+	return fd < 0 ? -errno : w->visit(w->ctx, w->place, fd);
+}
+
+int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t place, int dir_fd), void *ctx)
+{
+	struct directory_walk w = {.visit = visit, .ctx = ctx};
+	int r = 0;
+
+	(void)snprintf(w.prefix, sizeof w.prefix, "%016" PRIx64 "-", v->channel->dataset);
+	for (; !r && w.place <= v->staging.other_count; w.place++) {
+		int staging_fd = staging_place_fd(&v->staging, w.place);
+		CLEANUP(fd_close)
+		int fd = staging_fd < 0 ? -1 : openat(staging_fd, "../../" STAGING_ORPHANS, OPEN_DIRECTORY);
+		w.top_fd = fd;
+		r = fd < 0 ? 0 : staging_each_name(fd, visit_directory, &w);
+	}
+	return r;
+}
+
 int orphans_note_sorted_out(struct volume *v, int64_t restored_ns)
 {
 	(void)orphans_count(v->all); /* the periodic count repeats it */

@@ -259,6 +259,17 @@ void staging_close(struct staging *s)
 		(void)fd_close(s->other_fds[--s->other_count]);
 }
 
+int staging_adopt(struct staging *s, size_t place, int from_fd, const char *name)
+{
+	int dir_fd = staging_place_fd(s, place);
+
+	if (linkat(from_fd, name, dir_fd, name, 0) == 0)
+		staging_charge(s, place, disk_bytes_of(dir_fd, name));
+	else
+		return errno == EEXIST || errno == ENOENT ? 0 : -errno;
+	return fsync(dir_fd) != 0 || unlinkat(from_fd, name, 0) != 0 ? -errno : 0;
+}
+
 struct pruning {
 	int top;
 	bool (*visit)(void *ctx, uint64_t dataset);

@@ -81,6 +81,9 @@ void staging_close(struct staging *s);
  * is left to move; else -errno. Blobs stay readable throughout. */
 MUST_CHECK int staging_gather(struct staging *s, const atomic_bool *stop);
 
+/* Moves the blob @name from the directory @from_fd into @place, on the same file system. 0 or -errno. */
+MUST_CHECK int staging_adopt(struct staging *s, size_t place, int from_fd, const char *name);
+
 /* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */
 void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), void *ctx);
 
