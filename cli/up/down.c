@@ -56,14 +56,36 @@ static size_t tell_all_holders(const struct down *d)
 
 /* ---- up runs ---- */
 
+static void member_name(const struct down *d, unsigned number, char ret[NAME_LABEL_MAX + 1])
+{
+	(void)snprintf(ret, NAME_LABEL_MAX + 1, "%.*s-%u", number < 10 ? 61 : 60, d->name, number % 100);
+}
+
+/* The socket of the instance's node. In a test cluster it is a link to that of node 1; if that is stopped, another one does. */
+static bool find_node(const struct down *d, char instance[NAME_LABEL_MAX + 1], char path[PATH_MAX])
+{
+	char socket[INSTANCE_PATH_MAX];
+
+	memcpy(instance, d->name, sizeof d->name);
+	for (unsigned next = 2;; next++) {
+		char file[24];
+		instance_path(instance, "node/node.sock", socket);
+		if (realpath(socket, path))
+			return true;
+		(void)snprintf(file, sizeof file, "member-%u.pid", next);
+		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
+			return false;
+		member_name(d, next, instance);
+	}
+}
+
 /* larder up does this too, but a daemon has no terminal for progress and warnings. */
 static bool flush_writes(const struct down *d)
 {
-	char name[NAME_LABEL_MAX + 1], socket[INSTANCE_PATH_MAX], path[PATH_MAX], marker[PATH_MAX + 32];
+	char name[NAME_LABEL_MAX + 1], instance[NAME_LABEL_MAX + 1], path[PATH_MAX], marker[PATH_MAX + 32];
 	struct rpc_client *node = NULL;
 
-	instance_path(d->name, "node/node.sock", socket); /* in a test cluster, a link to that of node 1 */
-	if (!realpath(socket, path))
+	if (!find_node(d, instance, path))
 		return true;
 	(void)snprintf(marker, sizeof marker, "%s/../" UP_WRITABLE, dirname(path));
 	if (access(marker, F_OK) < 0)
@@ -75,7 +97,7 @@ static bool flush_writes(const struct down *d)
 		return true;
 	}
 	rpc_init();
-	bool complete = node_connect(d->name, name, &node, NULL) == 0 && flush_before_stop(node, NULL, NULL);
+	bool complete = node_connect(instance, name, &node, NULL) == 0 && flush_before_stop(node, NULL, NULL);
 	(void)rpc_client_free(node);
 	rpc_done();
 	return complete;
@@ -135,7 +157,7 @@ static void end_members(const struct down *d)
 		(void)snprintf(file, sizeof file, "member-%u.pid", number);
 		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
 			return;
-		(void)snprintf(name, sizeof name, "%.*s-%u", number < 10 ? 61 : 60, d->name, number);
+		member_name(d, number, name);
 		if (instance_look(d->root_fd, name) != INSTANCE_ABSENT)
 			(void)!child_output(args, 0, &text, &status); /* it says itself what stays */
 		(void)mem_free(text);

@@ -145,7 +145,7 @@ static bool undo(struct up *u, bool lazy)
 				 true)) /* of a node that died early */
 			(void)fprintf(stderr, "larder: %s stays mounted\n", u->record.targets[i].target);
 	up_clean(u);
-	return complete;
+	return complete && (lazy || !u->member_failed);
 }
 
 static void done(struct up *u)

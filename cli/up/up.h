@@ -75,10 +75,11 @@ struct up {
 	char masters[UP_MASTERS_MAX * UP_ADDRESS_MAX]; /* their addresses, by commas */
 	struct up_net net;
 	bool has_rpc;
-	int listen_fd; /* where `larder upgrade` asks (upgrade.h); -1: not open */
-	bool renewing; /* one of them is being served */
-	bool restore;  /* a program died: mounts may have gone with it */
-	bool starting; /* a program that dies ends the start */
+	int listen_fd;      /* where `larder upgrade` asks (upgrade.h); -1: not open */
+	bool renewing;      /* one of them is being served */
+	bool restore;       /* a program died: mounts may have gone with it */
+	bool member_failed; /* a node of the cluster exited with an error when it was stopped */
+	bool starting;      /* a program that dies ends the start */
 	struct rpc_client *node;
 	struct up_document documents[UP_FILES_MAX + UP_SECRETS_MAX];
 	size_t document_count;
@@ -173,6 +174,15 @@ MUST_CHECK int up_start_members(struct up *u, struct err *err);
 
 /* Ends them as up_unmount_all() does, and takes their folders away. */
 void up_stop_members(struct up *u, bool lazy);
+
+/* ---- up_staging.c ---- */
+
+/* Refuses a disk on which another instance stages data, and warns of data on nodes that --nodes omits. 0, or -EBUSY with a
+ * message. */
+MUST_CHECK int up_check_staging(const struct up_options *o, struct err *err);
+
+/* Adds @option for each disk that an earlier run used and this one lacks, so that the node can move its written data. */
+void up_pass_former_disks(const struct up_options *o, struct child *c, const char *option);
 
 /* ---- up_net.c ---- */
 

@@ -248,6 +248,8 @@ int up_prepare(struct up *u, struct err *err)
 	if (!r)
 		r = claim_name(u, err);
 	if (!r)
+		r = up_check_staging(o, err);
+	if (!r)
 		r = up_make_folder(u, "mounter", 0700, true, err);
 	if (!r)
 		r = up_make_folder(u, "keeper", 0700, true, err);

@@ -1,13 +1,10 @@
 #include <errno.h>
-#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
 #include <sys/time.h>
 #include <sys/un.h>
 #include <sys/wait.h>
@@ -18,8 +15,6 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
-#include "common/base/mem.h"
-#include "common/staging_record.h"
 
 #define READY_NS      (30 * NS_PER_S)
 #define EXPLAIN_NS    (5 * NS_PER_S)
@@ -38,40 +33,6 @@ void up_log_args(const struct up *u, struct child *c)
 		child_arg(c, "--log-level=warn"); /* the terminal belongs to the user */
 }
 
-/* The node writes the list of disks, so a directory counts only if the node owns it already. Another instance that stages data
- * there holds its lock. */
-static bool may_take_over(const struct up_options *o, const char *disk)
-{
-	CLEANUP(free_str) char *path = mem_printf("%s/larder", disk);
-	CLEANUP(fd_close) int fd = path ? open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC) : -1;
-	struct stat st;
-
-	return fd >= 0 && fstat(fd, &st) == 0 && st.st_uid == o->uid &&
-	       (flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK);
-}
-
-/* Passes each disk that an earlier run staged data on and that this one lacks, so that the node can move the data. */
-static void pass_former_disks(const struct up_options *o, struct child *c, const char *option)
-{
-	CLEANUP(free_str) char *list = NULL;
-	char path[PATH_MAX + sizeof "/" STAGING_DISKS];
-	struct stat st;
-	size_t len;
-
-	(void)snprintf(path, sizeof path, "%s/" STAGING_DISKS, o->state);
-	if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode) ||
-	    fd_read_file(AT_FDCWD, path, STAGING_DISKS_BYTES, &list, &len) != 0)
-		return;
-	for (char *rest = list; rest && *rest;) {
-		const char *disk = strsep(&rest, "\n");
-		bool is_current = false;
-		for (size_t i = 0; i < o->disk_count; i++)
-			is_current |= strcmp(o->disks[i].path, disk) == 0;
-		if (!is_current && may_take_over(o, disk))
-			child_arg(c, "%s=%s", option, disk);
-	}
-}
-
 static void describe_mounter(struct up *u, struct child *c)
 {
 	const struct up_options *o = u->o;
@@ -81,7 +42,7 @@ static void describe_mounter(struct up *u, struct child *c)
 	child_arg(c, "--mount-root=%s%s", *o->mount ? o->mount : u->run, *o->mount ? "" : "/no-mounts");
 	for (size_t i = 0; i < o->disk_count; i++)
 		child_arg(c, "--tier=%s", o->disks[i].path);
-	pass_former_disks(o, c, "--tier");
+	up_pass_former_disks(o, c, "--tier");
 	if (o->dram_bytes)
 		child_arg(c, "--dram=%s/dram", u->run);
 	child_arg(c, "--file-root=/");
@@ -120,7 +81,7 @@ static void describe_node(struct up *u, struct child *c)
 		child_arg(c, "--listen=127.0.0.1:%u", o->port_base + 1);
 	for (size_t i = 0; i < o->disk_count; i++)
 		child_arg(c, "--disk=%s:%llu", o->disks[i].path, (unsigned long long)o->disks[i].bytes_max);
-	pass_former_disks(o, c, "--retired-disk");
+	up_pass_former_disks(o, c, "--retired-disk");
 	if (o->dram_bytes)
 		child_arg(c, "--dram=%llu", (unsigned long long)o->dram_bytes);
 	if (o->memory)
@@ -264,6 +225,7 @@ static int reap(struct up *u, struct err *err)
 		if (c->pid <= 0 || waitpid(c->pid, &status, WNOHANG) != c->pid)
 			continue;
 		if (c->leaving) {
+			u->member_failed |= i >= UP_MEMBER && status != 0;
 			c->pid = 0;
 			continue;
 		}

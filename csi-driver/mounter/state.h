@@ -264,7 +264,4 @@ void exchange_undo(const struct exchange *x);
 /* Listens, serves until SIGTERM or SIGINT. 0 or a negative errno after a log line. */
 MUST_CHECK int server_run(struct mounter *m);
 
-/* Whether the tier or state directory @folder has written data, orphans included, or may have. */
-bool has_staged_data(const char *folder);
-
 #endif

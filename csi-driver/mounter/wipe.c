@@ -5,13 +5,13 @@
 #include <errno.h>
 #include <ftw.h>
 #include <grp.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/staged_data.h"
 #include "csi-driver/mounter/state.h"
 
 #define FOLDERS_OPEN 16
@@ -71,26 +71,6 @@ static int empty_if_owned(const char *folder, uid_t client)
 	remove_most(folder);
 	int r = nftw(folder, remove_entry, FOLDERS_OPEN, FTW_DEPTH | FTW_PHYS | FTW_MOUNT) ? -errno : 0;
 	return seteuid(getuid()) < 0 || setegid(gid) < 0 ? -errno : r;
-}
-
-static int is_data(UNUSED const char *path, const struct stat *st, int type, UNUSED struct FTW *at)
-{
-	return type == FTW_DNR || (type == FTW_F && st->st_size > 0);
-}
-
-static bool has_data_in(const char *folder, const char *name)
-{
-	char path[MOUNTER_PATH_MAX + NAME_MAX + 1];
-
-	(void)snprintf(path, sizeof path, "%s/%s", folder, name);
-	int found = nftw(path, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT);
-	return found > 0 || (found < 0 && errno != ENOENT && errno != ENOTDIR &&
-			     errno != EACCES); /* the last: not our tier */
-}
-
-bool has_staged_data(const char *folder)
-{
-	return has_data_in(folder, "staging") || has_data_in(folder, "orphans");
 }
 
 int wipe(char *folder, uid_t client, bool force)

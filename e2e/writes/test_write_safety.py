@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from harness import build_dir, file_dataset, random_bytes, wait_for
+from harness import Instance, build_dir, file_dataset, random_bytes, wait_for
 from writable import GIVE_UP_SOON, MIB, SCRATCH, blobs, files_of, flush, writable
 
 DENIED = {"status": 403, "code": "AccessDenied"}
@@ -347,6 +347,73 @@ def test_a_disk_that_was_absent_after_a_restore_keeps_its_orphans(instance, fold
         assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "written after the backup"
         wait_for("the collection", lambda: not blobs(instance))
         instance.down()
+
+
+def test_the_right_backup_brings_back_what_an_older_one_orphaned(instance, folder):
+    scratch = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
+    instance.start(scratch).cli("master", "backup", folder / "backup", check=0)
+    shutil.copy(folder / "backup", folder / "older")
+    (instance.mount / "late").write_bytes(b"only copy")
+    instance.cli("master", "backup", folder / "backup", check=0)
+
+    def restore(backup):
+        instance.down()
+        restore_masters(instance, backup)
+        instance.log.close()
+        instance.start(scratch)
+    restore(folder / "older")
+    wait_for("the orphan", lambda: pending(instance) and not blobs(instance))
+    assert "of another group" in instance.cli("master", "backup", folder / "backup", check=0).stderr
+    newer, = folder.glob("backup.*")
+    restore(newer)
+    wait_for("the orphan to return", lambda: not pending(instance))
+    assert (instance.mount / "late").read_bytes() == b"only copy"
+
+
+def test_a_restore_leaves_someone_elses_snapshots_alone(instance, folder):
+    instance.start(SCRATCH + "  write: {mode: Scratch, replicas: 1}\n").cli("master", "backup", folder / "backup", check=0)
+    (folder / "snapshots").mkdir()
+    (folder / "snapshots/theirs").touch()
+    restore = [build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", folder]
+    assert "restore into an empty directory" in subprocess.run(restore, capture_output=True, text=True, check=False).stderr
+    assert (folder / "snapshots/theirs").exists()
+
+
+def start_nodes(instance, document, count):
+    instance.start(document, ["--nodes", str(count)])
+    wait_for("all nodes", lambda: "masters at" in instance.output())
+    return instance
+
+
+def test_other_instances_respect_written_data(instance, folder):
+    scratch = SCRATCH + "  write: {mode: Scratch, replicas: 1}\n"
+    (instance.start(scratch).mount / "only").write_bytes(b"only copy")
+    (folder / "other").mkdir()
+    other = Instance(folder / "other")
+    other.tier = instance.tier
+    refused = other.try_up(scratch)
+    assert refused.returncode == 1 and "another running instance keeps written data" in refused.stderr
+    instance.down()
+    instance.log.close()
+    assert "a run without --nodes left written data" in start_nodes(instance, scratch, 1).output()
+    (instance.mount / "1/more").write_bytes(b"only copy")
+    instance.down()
+    instance.log.close()
+    assert "node 1 of an earlier run has written data" in instance.start(scratch).output()
+    assert (instance.mount / "only").read_bytes() == b"only copy"
+
+
+def test_stopping_a_cluster_fails_if_uploads_do(instance, folder):
+    store = folder / "store"
+    store.mkdir()
+    os.chown(store, 65532, 65532)
+    root = start_nodes(instance, file_dataset(store, extra="  write: {mode: WriteBack, replicas: 1}\n"), 2).mount / "2"
+    assert not os.listdir(root)
+    store.chmod(0o555)
+    (root / "refused").write_bytes(b"data")
+    subprocess.run([build_dir() / "bin/larder", "down", f"{instance.name}-1"], check=False)
+    assert "not all writes are in the store" in instance.cli("down", check=1).stderr
+    assert instance.up_process.wait(60) == 1
 
 
 def test_a_disk_that_is_named_by_two_paths_keeps_its_data(instance, folder):
