@@ -8,7 +8,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
-#include "common/staged_data.h"
+#include "common/base/staged_data.h"
 
 struct finding {
 	const struct staging_search *search;

@@ -85,9 +85,10 @@ int volume_collect(struct volume *v)
 	struct collection c = {.volume = v, .orphans_fd = -1};
 	int64_t restored_ns = v->restored_ns;
 
-	int r = orphans_are_sorted_out(v, restored_ns) ? 0 : orphans_each_directory(v, take_orphans_back, v);
-	if (!r)
-		r = staging_each_file(&v->staging, collect_name, &c);
+	/* After a failure they stay orphans until the next collection. */
+	if (v->taken_back_ns != restored_ns && orphans_each_directory(v, take_orphans_back, v) == 0)
+		v->taken_back_ns = restored_ns;
+	int r = staging_each_file(&v->staging, collect_name, &c);
 	if (!r && c.count)
 		r = collect_batch(&c);
 	return r || orphans_are_sorted_out(v, restored_ns) ? r : orphans_note_sorted_out(v, restored_ns);

@@ -77,7 +77,8 @@ struct volume {
 	_Atomic uint32_t format;                         /* of its data group; 0: not known yet */
 	_Atomic int64_t flushed_ns; /* the namespace's time of the last flush that this node has heard of */
 	_Atomic int64_t restored_ns,
-		sorted_out_ns;    /* the last restore that it has heard of, and that it has dealt with */
+		sorted_out_ns; /* the last restore that it has heard of, and that it has dealt with */
+	int64_t taken_back_ns; /* the restore whose blobs it has taken back from the orphans; the collection's own */
 	atomic_bool check_claims; /* a file was deleted, whose upload may be under way */
 	_Atomic uint64_t
 		half_moved; /* a directory that was copied, but whose old name could not be deleted, */

@@ -102,9 +102,9 @@ int master_backup_fetch(const Larder__V1__GroupReply *g, struct tls *tls, const 
 	}
 	if (kept)
 		(void)fputs(kept, stdout);
-	if (has_older && !r)
+	if (has_older && !r && backup_file_keep_foreign(lesser, o->operand, NULL) == 0)
 		(void)unlink(lesser);
-	else if (has_older && kept)
+	if (has_older && r && kept)
 		(void)fprintf(
 			stderr,
 			"larder: %s was not replaced; the new backup lacks chunks and was saved as %s\n",

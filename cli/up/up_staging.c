@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
@@ -12,7 +13,10 @@
 #include "cli/up/up.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
-#include "common/staged_data.h"
+#include "common/base/staged_data.h"
+
+#define POLL_MS    50
+#define EXIT_POLLS 100u
 
 /* The disks that the node with the directory @state has recorded, one on each line; owned. NULL if there is no record. */
 static char *read_disks(const char *state)
@@ -79,16 +83,24 @@ static void warn_of_omitted_nodes(const struct up_options *o)
 {
 	if (o->nodes && node_has_staged_data(o->state))
 		(void)fputs(
-			"larder: warning: a run without --nodes left written data that this run does not show\n",
+			"larder: warning: a run without --nodes may have left written data, which this run does not show\n",
 			stderr);
 	for (uint32_t n = o->nodes + 1; n <= UP_NODES_MAX; n++) {
 		CLEANUP(free_str) char *state = mem_printf("%s/node-%u", o->state, n);
 		if (state && node_has_staged_data(state))
 			(void)fprintf(
 				stderr,
-				"larder: warning: node %u of an earlier run has written data; start it again with --nodes\n",
+				"larder: warning: node %u of an earlier run may have written data; start it again with --nodes\n",
 				n);
 	}
+}
+
+/* The worker of a run that was killed may take a moment to exit. */
+static bool stays_in_use(int tier_fd)
+{
+	for (unsigned i = 0; i < EXIT_POLLS && is_in_use(tier_fd); i++)
+		(void)poll(NULL, 0, POLL_MS);
+	return is_in_use(tier_fd);
 }
 
 int up_check_staging(const struct up_options *o, struct err *err)
@@ -96,7 +108,7 @@ int up_check_staging(const struct up_options *o, struct err *err)
 	for (size_t i = 0; !o->nodes && i < o->disk_count; i++) {
 		CLEANUP(fd_close) int fd = open_tier(o->disks[i].path);
 		/* This instance would take that data for orphans, or after a restore for garbage. */
-		if (fd >= 0 && faccessat(fd, "staging", F_OK, 0) == 0 && is_in_use(fd))
+		if (fd >= 0 && faccessat(fd, "staging", F_OK, 0) == 0 && stays_in_use(fd))
 			return err_set(
 				err, -EBUSY,
 				"another running instance keeps written data in %s; choose another --disk",

@@ -82,34 +82,49 @@ int backup_file_check(int fd, struct err *err)
 				 "the backup is truncated or damaged: its checksum does not match");
 }
 
-/* 0 if @path is not a backup. */
-static uint64_t cluster_of(const char *path)
+/* *ret is 0 if there is no backup at @path. */
+static int read_cluster(const char *path, uint64_t *ret, struct err *err)
 {
 	CLEANUP(fd_close) int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 	uint8_t head[16];
+	ssize_t n = fd < 0 ? -1 : read(fd, head, sizeof head);
 
-	if (fd < 0 || fd_pread_full(fd, head, sizeof head, 0) != 0 || memcmp(head, MAGIC, strlen(MAGIC)) != 0)
-		return 0;
-	return get_le64(head + 8);
+	*ret = n == sizeof head && memcmp(head, MAGIC, strlen(MAGIC)) == 0 ? get_le64(head + 8) : 0;
+	return n < 0 && errno != ENOENT ? err_set(err, -errno, "%s: %s", path, err_text(-errno)) : 0;
 }
 
-int backup_file_replace(const char *part, const char *path, struct err *err)
+int backup_file_keep_foreign(const char *path, const char *own, struct err *err)
 {
-	uint64_t former = cluster_of(path);
-	CLEANUP(free_str) char *aside = mem_printf("%s.%016" PRIx64, path, former);
-	CLEANUP(free_str) char *copy = mem_strdup(path);
+	uint64_t former = 0, current = 0;
+	int r = read_cluster(path, &former, err);
 
-	if (!aside || !copy)
-		return err_set(err, -ENOMEM, "out of memory");
-	if (former && former != cluster_of(part)) {
+	if (!r)
+		r = read_cluster(own, &current, err);
+	if (r || !former || former == current)
+		return r;
+	for (unsigned number = 1;; number++) {
+		CLEANUP(free_str) char *aside = mem_printf("%s.%016" PRIx64 "-%u", path, former, number);
+		if (!aside)
+			return err_set(err, -ENOMEM, "out of memory");
+		if (access(aside, F_OK) == 0)
+			continue;
 		if (rename(path, aside) != 0)
 			return err_set(err, -errno, "%s: %s", aside, err_text(-errno));
 		(void)fprintf(
 			stderr,
 			"larder: warning: the previous backup is of another group of masters; kept it as %s\n",
 			aside);
+		return 0;
 	}
-	CLEANUP(fd_close) int dir = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+int backup_file_replace(const char *part, const char *path, struct err *err)
+{
+	int r = backup_file_keep_foreign(path, part, err);
+	if (r)
+		return r;
+	CLEANUP(free_str) char *copy = mem_strdup(path);
+	CLEANUP(fd_close) int dir = copy ? open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
 	if (dir < 0 || rename(part, path) != 0 || fsync(dir) != 0)
 		return err_set(err, -errno, "%s: %s", path, err_text(-errno));
 	return 0;

@@ -13,8 +13,11 @@ MUST_CHECK int backup_file_fetch(const char *address, struct tls *tls, int fd, u
 /* 0 if the file at @fd is a backup and matches its checksum; else -ERR_CORRUPT or -errno, with a message. */
 MUST_CHECK int backup_file_check(int fd, struct err *err);
 
-/* Durably renames the backup @part to @path. A backup of another group there may be the last one of masters that lost their state,
- * so it is kept as PATH.GROUP, with a warning on standard error. 0, or -errno with a message. */
+/* If @path is a backup of another group than @own, it may be the last one of masters that lost their state. It is then renamed to
+ * PATH.GROUP-N, with a warning on standard error. 0, or -errno with a message. */
+MUST_CHECK int backup_file_keep_foreign(const char *path, const char *own, struct err *err);
+
+/* Does that, and durably renames the backup @part to @path. 0, or -errno with a message. */
 MUST_CHECK int backup_file_replace(const char *part, const char *path, struct err *err);
 
 #endif

@@ -16,7 +16,7 @@
 #include "common/base/mem.h"
 #include "common/base/version.h"
 #include "csi-driver/handover.h"
-#include "common/staged_data.h"
+#include "common/base/staged_data.h"
 #include "csi-driver/mounter/state.h"
 
 #define RETIRE_POLL_S 5u

@@ -11,7 +11,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "common/staged_data.h"
+#include "common/base/staged_data.h"
 #include "csi-driver/mounter/state.h"
 
 #define FOLDERS_OPEN 16

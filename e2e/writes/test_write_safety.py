@@ -395,11 +395,11 @@ def test_other_instances_respect_written_data(instance, folder):
     assert refused.returncode == 1 and "another running instance keeps written data" in refused.stderr
     instance.down()
     instance.log.close()
-    assert "a run without --nodes left written data" in start_nodes(instance, scratch, 1).output()
+    assert "a run without --nodes may have left written data" in start_nodes(instance, scratch, 1).output()
     (instance.mount / "1/more").write_bytes(b"only copy")
     instance.down()
     instance.log.close()
-    assert "node 1 of an earlier run has written data" in instance.start(scratch).output()
+    assert "node 1 of an earlier run may have written data" in instance.start(scratch).output()
     assert (instance.mount / "only").read_bytes() == b"only copy"
 
 

@@ -1,4 +1,4 @@
-#include "common/staged_data.h"
+#include "common/base/staged_data.h"
 
 #include <errno.h>
 #include <ftw.h>

@@ -1,8 +1,8 @@
 /*
  * staged_data - where a node keeps written data (docs/formats/staging.md), for the programs that must not delete or hide it.
  */
-#ifndef COMMON_STAGED_DATA_H
-#define COMMON_STAGED_DATA_H
+#ifndef COMMON_BASE_STAGED_DATA_H
+#define COMMON_BASE_STAGED_DATA_H
 
 #include <stdbool.h>
 
