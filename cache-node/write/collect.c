@@ -77,7 +77,10 @@ static int take_orphans_back(void *volume, size_t place, int dir_fd)
 	struct collection c = {.volume = volume, .orphans_fd = dir_fd, .orphans_place = place};
 	int r = staging_each_name(dir_fd, collect_name, &c);
 
-	return r || !c.count ? r : collect_batch(&c);
+	if (!r && c.count)
+		r = collect_batch(&c);
+	c.volume->all->orphans_changed = true;
+	return r;
 }
 
 int volume_collect(struct volume *v)

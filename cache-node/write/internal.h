@@ -35,6 +35,7 @@ struct volumes {
 	uint32_t boot; /* a hash of the boot id */
 	atomic_bool started;
 	_Atomic uint64_t orphaned_bytes; /* as of the last look */
+	atomic_bool orphans_changed;     /* they are to be counted soon */
 
 	pthread_mutex_t lock;      /* guards the rest */
 	struct workqueue fallback; /* of the pools; started with the first volume */

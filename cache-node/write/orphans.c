@@ -146,7 +146,7 @@ int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t plac
 
 int orphans_note_sorted_out(struct volume *v, int64_t restored_ns)
 {
-	(void)orphans_count(v->all); /* the periodic count repeats it */
+	v->all->orphans_changed = true;
 	return mark_disks(v, restored_ns);
 }
 

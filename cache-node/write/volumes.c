@@ -264,7 +264,8 @@ static void *watch_datasets(void *arg)
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)
 			staging_prune(volumes_place_fd(all, i), is_deleted, all);
 		/* After the pruning, or the files of a dataset that was just deleted would count. */
-		if (round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
+		if (atomic_exchange(&all->orphans_changed, false) || round < PRUNE_ROUNDS ||
+		    round % PRUNE_ROUNDS == 0)
 			(void)orphans_count(all);
 		(void)sleep(WATCH_SECONDS);
 	}
