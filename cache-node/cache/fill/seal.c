@@ -13,6 +13,17 @@
 #define INLINE_BYTES (UINT64_C(4) << 20) /* smaller ones are in the page cache */
 #define TURN_BLOCKS  ((UINT64_C(32) << 20) / SIDECAR_BLOCK_BYTES)
 
+static bool has_explicit_load(struct cache_object *o)
+{
+	bool found = false;
+
+	(void)pthread_mutex_lock(&o->lock);
+	list_for_each (l, &o->loads)
+		found |= !LIST_ENTRY(l, struct load, link)->load->guess;
+	(void)pthread_mutex_unlock(&o->lock);
+	return found;
+}
+
 /* It was sealed, or could not be: tells the loads. */
 static void seal_ended(struct cache_object *o, int r)
 {
@@ -21,20 +32,16 @@ static void seal_ended(struct cache_object *o, int r)
 		(void)err_set(&err, r, "%s: cannot be sealed: %s", o->key, err_text(r));
 	else /* first: whose load has ended finds it counted */
 		(void)atomic_fetch_add(&o->cache->counters.sealed, 1);
+	/* A load counts as a use. That is recorded while the load still protects the object from eviction. */
+	if (!r && has_explicit_load(o))
+		(void)ledger_touch(o);
 	(void)pthread_mutex_lock(&o->lock);
-	bool wanted = false;
-	list_for_each (l, &o->loads)
-		wanted |= !LIST_ENTRY(l, struct load, link)->load->guess;
 	o->losses = 0;
 	loads_end(o, r, &err);
 	if (r == 0 && list_empty(&o->ops) && list_empty(&o->waits))
 		o->plan = plan_free(o->plan);
 	(void)pthread_mutex_unlock(&o->lock);
-	if (r)
-		return;
-	if (wanted) /* who loads it says that it will be read */
-		(void)ledger_touch(o);
-	if (o->cache->config.sealed)
+	if (!r && o->cache->config.sealed)
 		o->cache->config.sealed(o->cache->config.ctx, &o->id);
 }
 
