@@ -8,6 +8,7 @@
 #include <fcntl.h>
 #include <pthread.h>
 
+#include "cache-node/fuse/order_window.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/mem.h"
 
@@ -137,6 +138,8 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o)
 /* The file is closed after the reply, when the request drops its own reference. */
 int rw_release(struct rw_request *r)
 {
+	if (r->in.opcode == FUSE_RELEASE && r->in.nodeid == r->inode) /* see rw_open() */
+		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	rw_unlock_handle(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;
 	rw_handle_put(r->session, r->open);
