@@ -375,13 +375,15 @@ static void keys_that_the_store_does_not_know_are_looked_for_while_others_go_on(
 	static const char one[] = "[p]\naws_access_key_id=ONE\naws_secret_access_key=s\n";
 	static const char two[] = "[p]\naws_access_key_id=TWO\naws_secret_access_key=s\n";
 	setenv("AWS_SHARED_CREDENTIALS_FILE", file_with("credentials", one), 1);
-	struct source *s = make(NULL), *replaced = make("p");
-	int64_t start_ns = clock_mono_ns();
+	struct source *replaced = make("p");
 
-	reads(s, 0, NULL);
+	/* This one searches first, so that its pause has ended when that of the other has. */
 	atomic_store(&fx.accept, "ONE");
 	reads(replaced, 0, NULL);
 	atomic_store(&fx.accept, NULL);
+	struct source *s = make(NULL);
+	int64_t start_ns = clock_mono_ns();
+	reads(s, 0, NULL);
 	atomic_store(&fx.refusing, 1);
 	/* The search was a moment ago, and none runs before ten seconds have passed. */
 	while (atomic_load(&fx.asked) == 0 && clock_mono_ns() - start_ns < 40 * NS_PER_S) {
