@@ -88,13 +88,16 @@ int volume_collect(struct volume *v)
 	struct collection c = {.volume = v, .orphans_fd = -1};
 	int64_t restored_ns = v->restored_ns;
 
-	/* After a failure they stay orphans until the next collection. */
-	if (v->taken_back_ns != restored_ns && orphans_each_directory(v, take_orphans_back, v) == 0)
+	/* A failure on one disk must not stop the collection on the others. */
+	int taken = v->taken_back_ns == restored_ns ? 0 : orphans_each_directory(v, take_orphans_back, v);
+	if (!taken)
 		v->taken_back_ns = restored_ns;
 	int r = staging_each_file(&v->staging, collect_name, &c);
 	if (!r && c.count)
 		r = collect_batch(&c);
-	return r || orphans_are_sorted_out(v, restored_ns) ? r : orphans_note_sorted_out(v, restored_ns);
+	if (!r && !orphans_are_sorted_out(v, restored_ns))
+		r = orphans_note_sorted_out(v, restored_ns);
+	return r ? r : taken;
 }
 
 /* A younger lease may belong to a file whose creator has not got the reply yet. */

@@ -78,7 +78,7 @@ struct up {
 	int listen_fd;      /* where `larder upgrade` asks (upgrade.h); -1: not open */
 	bool renewing;      /* one of them is being served */
 	bool restore;       /* a program died: mounts may have gone with it */
-	bool member_failed; /* the last node of the cluster that was stopped exited with an error */
+	bool member_failed; /* a node of the cluster exited with an error when it was stopped */
 	bool starting;      /* a program that dies ends the start */
 	struct rpc_client *node;
 	struct up_document documents[UP_FILES_MAX + UP_SECRETS_MAX];

@@ -225,8 +225,7 @@ static int reap(struct up *u, struct err *err)
 		if (c->pid <= 0 || waitpid(c->pid, &status, WNOHANG) != c->pid)
 			continue;
 		if (c->leaving) {
-			if (i >= UP_MEMBER) /* each waits for all uploads, so the last one knows best */
-				u->member_failed = status != 0;
+			u->member_failed |= i >= UP_MEMBER && status != 0;
 			c->pid = 0;
 			continue;
 		}
