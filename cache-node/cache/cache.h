@@ -288,8 +288,8 @@ MUST_CHECK int cache_evict(struct cache_object *o, bool force, uint64_t *ret_fre
 /* No object of @s may be fetched any more: cancels its fetches and waits for them. Before source_free(). */
 void cache_source_gone(struct cache *c, struct source *s);
 
-/* Starts again those fetches of @dataset that have a remote, but went to the source and got no byte yet. So are those of any
- * dataset that get to the source only after this call. */
+/* Starts again those fetches of @dataset that have a remote, but went to the source and got no byte yet. A fetch of any
+ * dataset that began before this call, and gets to the source after it, is restarted too. */
 void cache_reroute(struct cache *c, uint32_t dataset);
 
 /* Objects that are fetched from @former are from @s from now on; fetches that run go on. Without memory nothing changes. */

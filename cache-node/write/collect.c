@@ -20,6 +20,17 @@ struct collection {
 	size_t orphans_place;
 };
 
+/* After a restore, the blob is first kept as an orphan. */
+static int remove_unused(struct volume *v, struct blob_id id, int64_t restored_ns)
+{
+	if (warm_needs_blob(id))
+		return 0;
+	int r = orphans_are_sorted_out(v, restored_ns) ? 0 : orphans_keep(v, id, restored_ns);
+	if (!r)
+		blob_delete(&v->staging, id);
+	return r;
+}
+
 /* A blob that the namespace does not know, and whose lease has moved past it, can never be referred to again. */
 static int collect_batch(struct collection *c)
 {
@@ -35,14 +46,11 @@ static int collect_batch(struct collection *c)
 		bool is_used = k < used->n_blobs && used->blobs[k]->lease == id.lease &&
 			       used->blobs[k]->sequence == id.sequence;
 		k += is_used;
-		if (c->orphans_fd >= 0)
-			r = is_used ? staging_adopt(&c->volume->staging, c->orphans_place, c->orphans_fd,
-						    blob_name_of(id).text)
-				    : 0;
-		else if (!is_used && !warm_needs_blob(id) &&
-			 (orphans_are_sorted_out(c->volume, used->totals->restored_ns) ||
-			  (r = orphans_keep(c->volume, id, used->totals->restored_ns)) == 0))
-			blob_delete(&c->volume->staging, id);
+		if (c->orphans_fd >= 0 && is_used)
+			r = staging_adopt(&c->volume->staging, c->orphans_place, c->orphans_fd,
+					  blob_name_of(id).text);
+		else if (c->orphans_fd < 0 && !is_used)
+			r = remove_unused(c->volume, id, used->totals->restored_ns);
 	}
 	c->count = 0;
 	return r;

@@ -263,10 +263,9 @@ int staging_adopt(struct staging *s, size_t place, int from_fd, const char *name
 {
 	int dir_fd = staging_place_fd(s, place);
 
-	if (linkat(from_fd, name, dir_fd, name, 0) == 0)
-		staging_charge(s, place, disk_bytes_of(dir_fd, name));
-	else
+	if (linkat(from_fd, name, dir_fd, name, 0) != 0)
 		return errno == EEXIST || errno == ENOENT ? 0 : -errno;
+	staging_charge(s, place, disk_bytes_of(dir_fd, name));
 	return fsync(dir_fd) != 0 || unlinkat(from_fd, name, 0) != 0 ? -errno : 0;
 }
 

@@ -11,6 +11,7 @@
 #include <stdatomic.h>
 
 #include "common/base/attr.h"
+#include "common/base/staged_data.h"
 #include "common/namespace/extents.h"
 
 #define BLOB_BLOCK_BYTES (UINT32_C(64) << 10)
@@ -86,8 +87,6 @@ MUST_CHECK int staging_adopt(struct staging *s, size_t place, int from_fd, const
 
 /* Calls @visit for each dataset that has a directory below @parent_fd, and deletes it if that returns true. */
 void staging_prune(int parent_fd, bool (*visit)(void *ctx, uint64_t dataset), void *ctx);
-
-#define STAGING_ORPHANS "orphans" /* beside "staging"; see orphans.h */
 
 /* Whether there is a staged file or an orphan below @parent_fd. A directory that cannot be listed counts as having one. */
 bool staging_has_files(int parent_fd);

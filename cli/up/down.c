@@ -56,12 +56,7 @@ static size_t tell_all_holders(const struct down *d)
 
 /* ---- up runs ---- */
 
-static void member_name(const struct down *d, unsigned number, char ret[NAME_LABEL_MAX + 1])
-{
-	(void)snprintf(ret, NAME_LABEL_MAX + 1, "%.*s-%u", number < 10 ? 61 : 60, d->name, number % 100);
-}
-
-/* The socket of the instance's node. In a test cluster it is a link to that of node 1; if that is stopped, another one does. */
+/* Finds the node's socket. In a test cluster it is a link to that of node 1; if node 1 is stopped, another node is used. */
 static bool find_node(const struct down *d, char instance[NAME_LABEL_MAX + 1], char path[PATH_MAX])
 {
 	char socket[INSTANCE_PATH_MAX];
@@ -75,7 +70,7 @@ static bool find_node(const struct down *d, char instance[NAME_LABEL_MAX + 1], c
 		(void)snprintf(file, sizeof file, "member-%u.pid", next);
 		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
 			return false;
-		member_name(d, next, instance);
+		up_member_name(d->name, next, instance);
 	}
 }
 
@@ -157,7 +152,7 @@ static void end_members(const struct down *d)
 		(void)snprintf(file, sizeof file, "member-%u.pid", number);
 		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
 			return;
-		member_name(d, number, name);
+		up_member_name(d->name, number, name);
 		if (instance_look(d->root_fd, name) != INSTANCE_ABSENT)
 			(void)!child_output(args, 0, &text, &status); /* it says itself what stays */
 		(void)mem_free(text);

@@ -175,6 +175,9 @@ MUST_CHECK int up_start_members(struct up *u, struct err *err);
 /* Ends them as up_unmount_all() does, and takes their folders away. */
 void up_stop_members(struct up *u, bool lazy);
 
+/* The instance name of node @number of the instance @cluster. */
+void up_member_name(const char *cluster, uint32_t number, char ret[NAME_LABEL_MAX + 1]);
+
 /* ---- up_staging.c ---- */
 
 /* Refuses a disk on which another instance stages data, and warns of data on nodes that --nodes omits. 0, or -EBUSY with a

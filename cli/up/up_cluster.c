@@ -17,9 +17,9 @@
 #define POLL_MS 10
 #define DOWN_S  120
 
-static void name_of(const struct up *u, uint32_t number, char ret[NAME_LABEL_MAX + 1])
+void up_member_name(const char *cluster, uint32_t number, char ret[NAME_LABEL_MAX + 1])
 {
-	(void)snprintf(ret, NAME_LABEL_MAX + 1, "%.*s-%u", number < 10 ? 61 : 60, u->o->name, number % 100);
+	(void)snprintf(ret, NAME_LABEL_MAX + 1, "%.*s-%u", number < 10 ? 61 : 60, cluster, number % 100);
 }
 
 int up_plan_members(struct up *u, struct err *err)
@@ -69,7 +69,7 @@ static void describe(struct up *u, uint32_t number)
 	const char *port = o->metrics ? strrchr(o->metrics, ':') : NULL;
 	char name[NAME_LABEL_MAX + 1], host[16];
 
-	name_of(u, number, name);
+	up_member_name(u->o->name, number, name);
 	up_net_host(u, UP_MEMBER + number - 1, host);
 	child_arg(c, "up");
 	for (size_t i = 0; i < u->document_count; i++)
@@ -112,7 +112,7 @@ static int wait_one(struct up *u, uint32_t number, struct err *err)
 	char name[NAME_LABEL_MAX + 1], path[INSTANCE_PATH_MAX], host[16];
 	int r = 0;
 
-	name_of(u, number, name);
+	up_member_name(u->o->name, number, name);
 	instance_path(name, UPGRADE_SOCKET, path);
 	while (!r && access(path, F_OK) < 0)
 		r = up_turn(u, POLL_MS, err);
@@ -129,7 +129,7 @@ int up_start_members(struct up *u, struct err *err)
 	int r = 0;
 
 	for (uint32_t n = 1; !r && n <= u->o->nodes; n++) {
-		name_of(u, n, name);
+		up_member_name(u->o->name, n, name);
 		r = instance_look(u->root_fd, name) == INSTANCE_ABSENT
 			    ? start_one(u, n, err)
 			    : err_set(err, -EEXIST,
@@ -139,7 +139,7 @@ int up_start_members(struct up *u, struct err *err)
 		r = wait_one(u, n, err);
 	if (r)
 		return r;
-	name_of(u, 1, name);
+	up_member_name(u->o->name, 1, name);
 	instance_path(name, "node/node.sock", path);
 	if (symlinkat(path, u->run_fd, "node/node.sock") < 0)
 		return err_set(err, -errno, "creating %s/node/node.sock: %s", u->run, err_text(-errno));
@@ -171,7 +171,7 @@ static void clean_after(struct up *u, uint32_t number)
 	char *const args[] = {c->program, word, name, NULL};
 	int status;
 
-	name_of(u, number, name);
+	up_member_name(u->o->name, number, name);
 	if (c->started_ns && instance_look(u->root_fd, name) == INSTANCE_LEFT)
 		(void)!child_output(args, DOWN_S, &text, &status); /* it says itself what stays */
 	(void)mem_free(text);

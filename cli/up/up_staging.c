@@ -90,7 +90,8 @@ static void warn_of_omitted_nodes(const struct up_options *o)
 		if (state && node_has_staged_data(state))
 			(void)fprintf(
 				stderr,
-				"larder: warning: node %u of an earlier run may have written data; start it again with --nodes\n",
+				"larder: warning: node %u of an earlier run may hold data that is not in a store; "
+				"include it with --nodes\n",
 				n);
 	}
 }

@@ -26,5 +26,5 @@ static bool has_data_in(const char *folder, const char *name)
 
 bool has_staged_data(const char *folder)
 {
-	return has_data_in(folder, "staging") || has_data_in(folder, "orphans");
+	return has_data_in(folder, "staging") || has_data_in(folder, STAGING_ORPHANS);
 }

@@ -6,6 +6,8 @@
 
 #include <stdbool.h>
 
+#define STAGING_ORPHANS "orphans" /* the directory beside "staging" for data that the masters do not know */
+
 /* The file in a node's state directory that lists the disks that may have such data, one path on each line. */
 #define STAGING_DISKS       "staging-disks"
 #define STAGING_DISKS_BYTES (16u << 10)

@@ -77,10 +77,11 @@ int wipe(char *folder, uid_t client, bool force)
 {
 	each_marked_mount(detach_below, folder);
 	if (!force && has_staged_data(folder)) {
-		(void)fprintf(stderr,
-			      "larder-mounter: %s has written data that may exist nowhere else; "
-			      "drain the node and discard its orphans first, or use --force-wipe\n",
-			      folder);
+		(void)fprintf(
+			stderr,
+			"larder-mounter: %s has written data that may exist nowhere else; "
+			"drain the node and save and discard any orphaned writes first, or use --force-wipe\n",
+			folder);
 		return -ENOTEMPTY;
 	}
 	int r = dram_unmount(folder);

@@ -399,7 +399,7 @@ def test_other_instances_respect_written_data(instance, folder):
     (instance.mount / "1/more").write_bytes(b"only copy")
     instance.down()
     instance.log.close()
-    assert "node 1 of an earlier run may have written data" in instance.start(scratch).output()
+    assert "node 1 of an earlier run may hold data that is not in a store" in instance.start(scratch).output()
     assert (instance.mount / "only").read_bytes() == b"only copy"
 
 
