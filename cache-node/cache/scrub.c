@@ -133,11 +133,11 @@ static int sum_record(struct scrub_work *w, struct tier *t, const struct listed 
 		fd = pack_open(t, pack_number(l->place), O_RDONLY);
 	uint64_t start = pack_offset(pack_block_of(l->place)), data = pack_data_offset(l->place) - start;
 	const uint8_t *head = w->buf + (pack_offset(l->place) - start);
-	int r = fd < 0 ? fd : fd_pread_full(fd, w->buf, tier_round(l->bytes), start);
+	int r = fd < 0 ? fd : fd_pread_full(fd, w->buf, pack_round(l->bytes), start);
 	if (r)
 		return r == -ENODATA ? -ERR_CORRUPT : r;
 	if (sidecar_decode(head, SIDECAR_ONE_BYTES, &h) != 0 || hash256_compare(&h.id, &l->id) != 0 ||
-	    data + h.size > tier_round(l->bytes) || !sidecar_has(head, 0))
+	    data + h.size > pack_round(l->bytes) || !sidecar_has(head, 0))
 		return -ERR_CORRUPT;
 	pace(w, l->bytes);
 	return crc32c(0, w->buf + data, h.size) == sidecar_crc(head, h.size, 0) ? 0 : -ERR_CORRUPT;

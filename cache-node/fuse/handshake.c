@@ -46,7 +46,7 @@ static void make_reply(const struct fuse_init_in *in, struct handshake *h, struc
 		.congestion_threshold = CONGESTION,
 		.max_write = 4096, /* read-only: keeps the request slots small */
 		.time_gran = 1,
-		.max_pages = (uint16_t)(h->max_read / 4096),
+		.max_pages = (uint16_t)MAX(h->max_read / (uint32_t)getpagesize(), 1u),
 		.max_stack_depth =
 			flags2 & FUSE_INIT2_PASSTHROUGH ? 1 : 0, /* backing on plain file systems */
 	};

@@ -3,6 +3,7 @@
  */
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 #include <sys/stat.h>
 
 #include "cache-node/fuse/session_impl.h"
@@ -12,8 +13,8 @@
  * listing goes on in the version that it began in, also where the kernel opens no folder and so holds nothing of ours.
  * Between the two stands how far the kernel's copy of the listing fills its last page by then, in eights of bytes. */
 #define DOT_COOKIES         2
-#define COOKIE_FILL_BIT     39
-#define KEPT_PAGE           4096u
+#define KEPT_PAGE           ((size_t)getpagesize())
+#define COOKIE_FILL_BIT     (COOKIE_VERSION_BIT - __builtin_ctzl(KEPT_PAGE / 8))
 #define COOKIE_VERSION_BIT  48
 #define COOKIE_VERSION_MASK 0x7fffULL
 

@@ -302,7 +302,7 @@ static void note(struct body *b, enum journal_kind kind)
 static int create(struct tier *t, const struct body_spec *spec, const struct body_whole *whole,
 		  struct body **ret)
 {
-	uint64_t charge = tier_round(sidecar_bytes(spec->size)) + (whole ? tier_round(spec->size) : 0);
+	uint64_t charge = tier_round(t, sidecar_bytes(spec->size)) + (whole ? tier_round(t, spec->size) : 0);
 	CLEANUP(body_unref) struct body *b = body_alloc(t, spec);
 	if (!b)
 		return -ENOMEM;
@@ -480,13 +480,13 @@ static void drop_log(const struct body *b, const char *why)
 
 static uint64_t block_charge(const struct body *b, uint64_t block)
 {
-	return tier_round(MIN(SIDECAR_BLOCK_BYTES, b->size - block * SIDECAR_BLOCK_BYTES));
+	return tier_round(b->tier, MIN(SIDECAR_BLOCK_BYTES, b->size - block * SIDECAR_BLOCK_BYTES));
 }
 
 /* Bytes of its sidecar and of the blocks that are marked there. */
 static uint64_t marked_bytes(const struct body *b)
 {
-	uint64_t bytes = tier_round(b->side_len) + atomic_load(&b->have) * SIDECAR_BLOCK_BYTES;
+	uint64_t bytes = tier_round(b->tier, b->side_len) + atomic_load(&b->have) * SIDECAR_BLOCK_BYTES;
 	if (b->blocks && body_has(b, b->blocks - 1))
 		bytes -= SIDECAR_BLOCK_BYTES - block_charge(b, b->blocks - 1);
 	return bytes;
@@ -659,14 +659,15 @@ int body_write_begin(struct body *b, uint64_t first, const uint8_t *bytes, size_
 	CHECK(len % SIDECAR_BLOCK_BYTES == 0 || offset + len == b->size);
 	/* Counted first: body_seal() looks at the count after its mark, so one of the two gives way. */
 	bool others = atomic_fetch_add(&b->writing, 1) > 0;
-	int own = -1, fd = -1, r = atomic_load(&b->sealed) ? -ENOENT : body_charge(b, tier_round(len));
+	int own = -1, fd = -1,
+	    r = atomic_load(&b->sealed) ? -ENOENT : body_charge(b, tier_round(b->tier, len));
 	direct = r == 0 && (direct || others) && b->direct_fd >= 0 && (uintptr_t)bytes % DIRECT_ALIGN == 0 &&
 		 len >= DIRECT_UNIT;
 	if (r == 0) {
 		fd = direct ? b->direct_fd : use_data(b, O_WRONLY, &own);
 		r = tier_judge(b->tier, MIN(fd, 0));
 		if (r)
-			body_discharge(b, tier_round(len));
+			body_discharge(b, tier_round(b->tier, len));
 	}
 	if (r) {
 		(void)atomic_fetch_sub(&b->writing, 1);
@@ -694,7 +695,7 @@ int body_write_end(struct body *b, const struct io_write *w, size_t len, const u
 		behind_wrote(b->tier, &(struct behind_part){
 					      .id = b->id, .from = w->offset + past, .to = w->offset + len});
 	if (r)
-		body_discharge(b, tier_round(len));
+		body_discharge(b, tier_round(b->tier, len));
 	else
 		r = mark(b, w->offset / SIDECAR_BLOCK_BYTES, crcs, sidecar_blocks(len));
 	if (done && w->direct)

@@ -170,7 +170,7 @@ static void an_object_whose_bytes_are_at_hand_is_sealed_at_once(void **state)
 		assert_int_equal(fstat(b->fd, &st), 0);
 		assert_int_equal(st.st_mode & 07777, 0400);
 		uint64_t charged = body_charged(b);
-		assert_int_equal(charged, tier_round(sizes[i]) + 4096);
+		assert_int_equal(charged, pack_round(sizes[i]) + 4096);
 		assert_int_equal(atomic_load(&p->tier.used), charged);
 		check_blocks(b);
 		assert_int_equal(body_open(&p->tier, &s, charged, true, &again), 0);

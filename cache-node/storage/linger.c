@@ -89,7 +89,7 @@ static uint64_t keep(struct tier *t, const struct hash256 *id, int fd, uint16_t 
 
 	if (fstat(fd, &st) != 0 || st.st_nlink == 0)
 		return 0;
-	l.bytes = MIN(tier_round((uint64_t)st.st_size), charged);
+	l.bytes = MIN(tier_round(t, (uint64_t)st.st_size), charged);
 	tier_path(id, TIER_DATA, from);
 	if (mkdirat(t->objects_fd, FOLDER, 0700) != 0 && errno != EEXIST)
 		return 0;
@@ -177,7 +177,7 @@ void linger_find(struct tier *t)
 			continue;
 		}
 		memcpy(l.name, e->d_name, sizeof l.name);
-		l.bytes = tier_round((uint64_t)st.st_size);
+		l.bytes = tier_round(t, (uint64_t)st.st_size);
 		if (t->shares)
 			l.share = share_of_owners(t->shares, &owners);
 		if (look_at(t, &l) && add(t, &l))

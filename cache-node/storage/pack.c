@@ -14,6 +14,7 @@
 
 #include "cache-node/storage/holes.h"
 #include "cache-node/storage/pack_cells.h"
+#include "cache-node/storage/pack_space.h"
 #include "cache-node/storage/tier.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
@@ -79,12 +80,12 @@ static int make(struct tier *t, bool buffered, uint64_t *ret)
 }
 
 /* Whether records can go again, and without their neighbours. */
-static int try_punch(int fd)
+static int try_punch(const struct tier *t, int fd)
 {
 	struct statvfs st;
 	if (fstatvfs(fd, &st) != 0)
 		return -errno;
-	if (st.f_bsize > PACK_BLOCK || sysconf(_SC_PAGESIZE) > PACK_BLOCK)
+	if (st.f_bsize > t->space.unit)
 		return -EOPNOTSUPP;
 	return holes_punch(fd, 0, PACK_BLOCK);
 }
@@ -145,6 +146,7 @@ void pack_disown(struct tier *t)
 {
 	atomic_store(&t->own_packs, atomic_load(&t->next_pack));
 	pack_cells_forget(t);
+	pack_space_forget(t);
 }
 
 bool pack_is_own(const struct tier *t, uint64_t number)
@@ -208,7 +210,7 @@ int pack_make_room(struct tier *t, struct pack_end *end, uint64_t bytes)
 		return 0;
 	pack_close(t, end);
 	CLEANUP(fd_close) int fd = make(t, end->buffered, &number);
-	int r = fd < 0 ? fd : try_punch(fd);
+	int r = fd < 0 ? fd : try_punch(t, fd);
 	/* Behind the end of a file that grows through the page cache xfs keeps as many blocks again, which nobody would count. */
 	if (r == 0 && end->buffered && ftruncate(fd, (off_t)PACK_BYTES_MAX) != 0)
 		r = -errno;
@@ -244,8 +246,11 @@ int pack_append(struct tier *t, struct pack_end *end, struct pack_record *record
 		p->place = pack_place_of(atomic_load(&end->number), bytes);
 		bytes += PACK_BLOCK + len;
 	}
-	r = write_all(end->fd, v, 2 * count, end->bytes);
+	r = pack_space_take(t, end->fd, records[0].place, bytes - end->bytes);
+	if (!r)
+		r = write_all(end->fd, v, 2 * count, end->bytes);
 	if (r) { /* what there is of them goes */
+		(void)!pack_space_release(t, end->fd, records[0].place, bytes - end->bytes);
 		(void)!ftruncate(end->fd, (off_t)end->bytes);
 		pack_close(t, end);
 		return tier_judge(t, r);
@@ -264,7 +269,7 @@ void pack_release(struct tier *t, pack_place at, uint64_t bytes)
 	CLEANUP(fd_close) int fd = pack_open(t, pack_number(at), O_RDWR);
 	int r = fd < 0              ? fd
 		: pack_in_cells(at) ? pack_cells_release(t, fd, at, bytes)
-				    : holes_punch(fd, pack_offset(at), pack_offset(at) + bytes);
+				    : pack_space_release(t, fd, at, bytes);
 	if (r && r != -ENOENT)
 		(void)tier_judge(t, r); /* its room is found by the next process */
 	if (r == 0 && !grows(t, pack_number(at)) && pack_is_empty(fd))

@@ -60,10 +60,16 @@ static inline pack_place pack_place_of(uint64_t number, uint64_t offset)
 	return number << 16 | offset / PACK_BLOCK;
 }
 
+/* @bytes in whole blocks. */
+static inline uint64_t pack_round(uint64_t bytes)
+{
+	return (bytes + PACK_BLOCK - 1) / PACK_BLOCK * PACK_BLOCK;
+}
+
 /* Bytes of the record of an object of @size bytes, in whole blocks. */
 static inline uint64_t pack_record_bytes(uint64_t size)
 {
-	return PACK_BLOCK + (size + PACK_BLOCK - 1) / PACK_BLOCK * PACK_BLOCK;
+	return PACK_BLOCK + pack_round(size);
 }
 
 /*
@@ -103,10 +109,19 @@ struct pack_end {
 
 /* A tier's account of blocks that are divided into cells. */
 struct pack_cells {
-	pthread_mutex_t lock; /* a leaf; guards the rest, and is held while such a block changes */
-	uint64_t unused;      /* bytes of those blocks that no record takes; tier.used contains them */
+	pthread_mutex_t
+		lock;    /* before pack_space.lock; guards the rest, and is held while such a block changes */
+	uint64_t unused; /* bytes of those blocks that no record takes; tier.used contains them */
 	pack_place
 		counted; /* of packs that are not this process's own, blocks before this one are in `unused` */
+};
+
+/* A tier's account of allocation units that are larger than a block (pack_space.h). */
+struct pack_space {
+	uint32_t unit;        /* the larger of the file system's block and a page; constant */
+	pthread_mutex_t lock; /* a leaf; guards the rest, and is held while a unit is freed */
+	void *bitmaps;        /* owned; a tree of tsearch(3) */
+	uint64_t unused;      /* bytes of allocated units that no record takes; tier.used contains them */
 };
 
 struct pack_record {

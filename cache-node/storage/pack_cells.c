@@ -4,7 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cache-node/storage/holes.h"
+#include "cache-node/storage/pack_space.h"
 #include "cache-node/storage/tier.h"
 #include "common/base/bytes.h"
 #include "common/base/fd.h"
@@ -75,7 +75,11 @@ static int write_record(struct tier *t, struct pack_end *end, const uint8_t *rec
 		end->bytes += PACK_BLOCK;
 	}
 	*ret = place_in(end->block, end->block_used);
-	int r = fd_pwrite_full(end->fd, record, bytes, pack_offset(*ret));
+	int r = begins ? pack_space_take(t, end->fd, end->block, PACK_BLOCK) : 0;
+	if (!r)
+		r = fd_pwrite_full(end->fd, record, bytes, pack_offset(*ret));
+	if (r && begins)
+		(void)!pack_space_release(t, end->fd, end->block, PACK_BLOCK);
 	if (r) {
 		end->block = 0;
 		return r;
@@ -130,7 +134,7 @@ int pack_cells_release(struct tier *t, int fd, pack_place at, uint64_t bytes)
 		return r;
 	memset(content + offset, 0, bytes);
 	bool empty = memcmp(content, zeros, PACK_BLOCK) == 0;
-	r = empty ? holes_punch(fd, start, start + PACK_BLOCK)
+	r = empty ? pack_space_release(t, fd, block, PACK_BLOCK)
 		  : fd_pwrite_full(fd, zeros, bytes, start + offset);
 	for (size_t i = 0; empty && i < PACK_ENDS; i++)
 		if (t->ends[i].block == block)

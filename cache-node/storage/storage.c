@@ -106,3 +106,12 @@ bool storage_trim(struct storage *s)
 	}
 	return remain;
 }
+
+uint64_t storage_object_bytes(const struct storage *s, uint64_t size)
+{
+	uint64_t bytes = size;
+
+	for (size_t i = 0; i < s->tier_count; i++)
+		bytes = MAX(bytes, tier_object_bytes(&s->tiers[i], size));
+	return bytes;
+}

@@ -50,4 +50,7 @@ void storage_scratch_give(struct storage *s, uint8_t *buf);
 /* Unmaps the buffers that were idle since the last call. True if some remain. */
 bool storage_trim(struct storage *s);
 
+/* Enough for an object of @size bytes in files of its own, on whichever tier. */
+uint64_t storage_object_bytes(const struct storage *s, uint64_t size);
+
 #endif

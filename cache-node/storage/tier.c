@@ -14,6 +14,7 @@
 #include "cache-node/storage/residency.h"
 #include "cache-node/storage/trust.h"
 #include "cache-node/storage/pack_cells.h"
+#include "cache-node/storage/pack_space.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -22,6 +23,16 @@
 #define RECORDS_SLACK 65536
 #define MEANS_TRIES   200                     /* for a descriptor, in a second */
 #define NAME_DIGITS   (2 * HASH256_BYTES - 2) /* of a file name; two more are its folder's */
+
+/* NFS and ZFS report the size of a transfer or their largest record, and allocate less for a small file. */
+static uint32_t block_bytes_of(int dir_fd)
+{
+	struct statvfs fs;
+
+	if (fstatvfs(dir_fd, &fs) != 0 || fs.f_bsize < PACK_BLOCK || TIER_UNIT_MAX % fs.f_bsize)
+		return PACK_BLOCK;
+	return (uint32_t)fs.f_bsize;
+}
 
 int tier_init(struct tier *t, const struct cache_tier_config *config, struct err *err)
 {
@@ -35,8 +46,12 @@ int tier_init(struct tier *t, const struct cache_tier_config *config, struct err
 			   .usual = RESIDENCY_ALL};
 	(void)pthread_mutex_init(&t->lingerers_lock, NULL); /* cannot fail without attributes */
 	(void)pthread_mutex_init(&t->cells.lock, NULL);
+	(void)pthread_mutex_init(&t->space.lock, NULL);
+	t->block_bytes = block_bytes_of(config->dir_fd);
+	t->space.unit = MAX(t->block_bytes, MIN((uint32_t)getpagesize(), TIER_UNIT_MAX));
+	/* A direct write must not share a page with a record that is being read. */
 	for (size_t i = 0; i < PACK_ENDS; i++)
-		t->ends[i] = (struct pack_end){.fd = -1, .buffered = i % 2};
+		t->ends[i] = (struct pack_end){.fd = -1, .buffered = i % 2 || t->space.unit > PACK_BLOCK};
 	(void)snprintf(t->name, sizeof t->name, "%s", config->name ? config->name : "");
 	if (behind_init(&t->behind) != 0)
 		return err_set(err, -ENOMEM, "out of memory");
@@ -130,6 +145,8 @@ void tier_done(struct tier *t)
 	behind_done(&t->behind);
 	(void)pthread_mutex_destroy(&t->lingerers_lock);
 	(void)pthread_mutex_destroy(&t->cells.lock);
+	pack_space_forget(t);
+	(void)pthread_mutex_destroy(&t->space.lock);
 	t->objects_fd = fd_close(t->objects_fd);
 	t->dir_fd = fd_close(t->dir_fd);
 }

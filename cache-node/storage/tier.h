@@ -38,6 +38,8 @@ struct descriptors {
 #define TIER_DESCRIPTORS \
 	(6 + PACK_ENDS) /* of a tier itself: its folder three times, "objects", two logs, the ends of packs */
 
+#define TIER_UNIT_MAX 65536u /* the largest block or page */
+
 struct tier {
 	enum cache_tier_kind kind;
 	char name[256];
@@ -67,6 +69,8 @@ struct tier {
 	atomic_uint_fast64_t lingering;  /* bytes of them, which `used` contains */
 	struct pack_end ends[PACK_ENDS]; /* each of one writer */
 	struct pack_cells cells;
+	struct pack_space space;
+	uint32_t block_bytes; /* in which its file system allocates; constant */
 	uint8_t pack_mark[PACK_MARK_BYTES];
 	_Atomic uint64_t next_pack, own_packs; /* numbers */
 	atomic_bool without_packs;             /* its file system cannot have them */
@@ -223,10 +227,16 @@ bool tier_blames(int code);
 /* Looks at the -errno of an operation on the tier, which may cast doubt on it. Returns @code. Under any lock. */
 int tier_judge(struct tier *t, int code);
 
-/* @bytes as a file system will count them. */
-static inline uint64_t tier_round(uint64_t bytes)
+/* @bytes of a file as the tier's file system counts them. */
+static inline uint64_t tier_round(const struct tier *t, uint64_t bytes)
 {
-	return (bytes + 4095) & ~UINT64_C(4095);
+	return (bytes + t->block_bytes - 1) / t->block_bytes * t->block_bytes;
+}
+
+/* What an object of @size bytes takes there in files of its own. */
+static inline uint64_t tier_object_bytes(const struct tier *t, uint64_t size)
+{
+	return tier_round(t, size) + tier_round(t, sidecar_bytes(size));
 }
 
 #endif

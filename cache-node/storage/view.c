@@ -2,10 +2,11 @@
 
 #include <errno.h>
 #include <sys/mman.h>
+#include <unistd.h>
 
 #include "cache-node/storage/residency.h"
 
-enum { PAGE = 4096, LEAST = 128 << 10 }; /* for less, mapping costs more than copying */
+enum { LEAST = 128 << 10 }; /* for less, mapping costs more than copying */
 
 /* Of maps that stay as long as their body is open: the kernel needs a 512th of that for its tables, and gives nothing back
  * before. */
@@ -51,7 +52,7 @@ void view_forget(struct body *b)
 
 int view_begin(struct body *b, uint64_t offset, size_t len, struct view *ret, struct iovec *ret_bytes)
 {
-	uint64_t from = offset / PAGE * PAGE;
+	uint64_t from = offset - offset % (uint64_t)getpagesize();
 	size_t map_len = (size_t)(offset + len - from);
 
 	if (len < LEAST || b->size < FILE_LEAST || b->fd < 0 || !body_checked(b, offset, len))

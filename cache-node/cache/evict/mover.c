@@ -189,7 +189,7 @@ static bool swap_indexed(struct cache *c, const struct move *m)
 static bool move(struct cache *c, struct move *m, struct cache_object *o, uint64_t size)
 {
 	struct tier *t = &c->storage.tiers[m->to];
-	m->charged = cache_bytes_needed(size);
+	m->charged = tier_object_bytes(t, size);
 	if (tier_take(t, m->share, m->charged) != 0)
 		return false;
 	if (copy_files(c, m) != 0) { /* damage is found by who reads the object, or by the scrubber */
@@ -324,7 +324,7 @@ static bool make_room(struct cache *c, size_t tier, uint64_t bytes, int64_t idle
 static void promote(struct cache *c, const struct offer *offer)
 {
 	struct cache_object *o = offer->object;
-	uint64_t bytes = cache_bytes_needed(o->size);
+	uint64_t bytes = storage_object_bytes(&c->storage, o->size);
 	struct move m = {.id = o->id, .to = CACHE_TIERS_MAX};
 	(void)pthread_mutex_lock(&o->lock);
 	bool good = object_is_sealed(o) && o->body->tier->kind == CACHE_TIER_DISK && !o->body->place;

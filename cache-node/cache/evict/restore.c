@@ -69,9 +69,11 @@ static uint64_t filled_of(struct tier *t, const struct hash256 *id, enum tier_fi
 }
 
 /* Bytes of the file and the sidecar of an object, above 0: what they were charged with when they were written. */
-static uint64_t charge_of(const struct sighting *s, const struct stat *data, const struct stat *side)
+static uint64_t charge_of(const struct tier *t, const struct sighting *s, const struct stat *data,
+			  const struct stat *side)
 {
-	return MAX(tier_round(MIN((uint64_t)data->st_size, s->filled)) + tier_round((uint64_t)side->st_size),
+	return MAX(tier_round(t, MIN((uint64_t)data->st_size, s->filled)) +
+			   tier_round(t, (uint64_t)side->st_size),
 		   1);
 }
 
@@ -117,7 +119,7 @@ static bool settle_known(struct cache *c, size_t tier, const struct sighting *s)
 	}
 	if (stat_file(&c->storage.tiers[tier], id, file, &data) &&
 	    stat_file(&c->storage.tiers[tier], id, TIER_SIDE, &side))
-		confirm(c, &e, charge_of(s, &data, &side));
+		confirm(c, &e, charge_of(&c->storage.tiers[tier], s, &data, &side));
 	return true;
 }
 
@@ -154,7 +156,7 @@ static void scan_file(struct cache *c, size_t tier, const struct sighting *s, st
 		      (file == TIER_DATA || (h && memcmp(h->boot, mark, SIDECAR_BOOT_BYTES) == 0));
 	struct index_entry e = {.id = *id, .tier = (uint16_t)tier, .sealed = file == TIER_DATA};
 	if (usable) {
-		e.bytes = charge_of(s, &data, &side);
+		e.bytes = charge_of(t, s, &data, &side);
 		e.share = h ? share_of_owners(&c->storage.shares, &h->owners) : SHARE_NOBODYS;
 		e.used_ns = tier_time(&data);
 		usable = index_put(&c->table->index, &e) == 0;

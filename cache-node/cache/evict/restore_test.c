@@ -167,7 +167,7 @@ static void bytes_written_just_before_a_kill_are_not_counted_twice(void **state)
 	assert_int_equal(rig_load(o), 0);
 	rig_read(o, "part", 29 * MB, MB);
 	cache_put(o);
-	assert_int_equal(tier_of(rig).bytes_used, tier_round(size) + tier_round(sidecar_bytes(size)));
+	assert_int_equal(tier_of(rig).bytes_used, tier_object_bytes(&rig->cache->storage.tiers[0], size));
 }
 
 static void a_sidecar_alone_does_not_stay_because_its_object_is_in_use(void **state)

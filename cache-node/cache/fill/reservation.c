@@ -154,7 +154,7 @@ bool reservation_take(struct cache_object *o)
 	refit_shrunk_tiers(&o->cache->storage);
 	if (o->body)
 		return take_rest(o);
-	uint64_t bytes = cache_bytes_needed(o->size);
+	uint64_t bytes = storage_object_bytes(&o->cache->storage, o->size);
 	const uint8_t *kinds = object_tier_kinds(o);
 	for (size_t i = 0; kinds[i] && !t; i++)
 		t = find(o, kinds[i], bytes, &crowded);

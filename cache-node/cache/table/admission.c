@@ -61,7 +61,7 @@ static bool fits_free_space(struct cache_object *o)
 
 	for (const struct tier *t = s->tiers; t < s->tiers + s->tier_count; t++)
 		if (tier_state(t) == TIER_WORKS &&
-		    atomic_load(&t->used) + atomic_load(&t->due) + cache_bytes_needed(o->size) <=
+		    atomic_load(&t->used) + atomic_load(&t->due) + tier_object_bytes(t, o->size) <=
 			    watermark_low(t->bytes_max))
 			return true;
 	return false;

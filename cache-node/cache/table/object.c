@@ -123,7 +123,7 @@ void object_lookup(struct cache_object *o, bool reads_all)
 
 uint64_t cache_bytes_needed(uint64_t size)
 {
-	return tier_round(size) + tier_round(sidecar_bytes(size));
+	return pack_round(size) + pack_round(sidecar_bytes(size));
 }
 
 uint64_t cache_bytes_when_loaded(uint64_t size)
@@ -135,13 +135,14 @@ uint64_t cache_bytes_when_loaded(uint64_t size)
 
 static bool tier_fits(const struct tier *t, const struct cache_object *o)
 {
-	return tier_state(t) == TIER_WORKS && cache_bytes_needed(o->size) <= t->bytes_max;
+	return tier_state(t) == TIER_WORKS && tier_object_bytes(t, o->size) <= t->bytes_max;
 }
 
 /* Whether it is of @kind and could hold the object; with @now, without making room. */
 static bool tier_takes(const struct tier *t, const struct cache_object *o, uint8_t kind, bool now)
 {
-	return t->kind == kind && tier_fits(t, o) && (!now || tier_has_room(t, cache_bytes_needed(o->size)));
+	return t->kind == kind && tier_fits(t, o) &&
+	       (!now || tier_has_room(t, tier_object_bytes(t, o->size)));
 }
 
 size_t object_first_tier(const struct cache_object *o)
@@ -230,7 +231,7 @@ static int make_body_in(struct cache_object *o, size_t tier, bool now, const str
 	struct cache *c = o->cache;
 	struct tier *t = &c->storage.tiers[tier];
 	struct body_spec spec = body_spec_of(o);
-	spec.due = whole ? 0 : cache_bytes_needed(o->size);
+	spec.due = whole ? 0 : tier_object_bytes(t, o->size);
 	if (!tier_due(t, spec.due, now))
 		return -EAGAIN;
 	spec.reserved = atomic_load(&o->reservation.tier) == tier + 1;

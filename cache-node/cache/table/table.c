@@ -317,7 +317,9 @@ static uint64_t peek(struct cache *c, const struct hash256 *id, uint64_t size, c
 	else if (e && e->sealed)
 		bytes = size;
 	else if (e)
-		bytes = MIN(e->bytes - MIN(e->bytes, tier_round(sidecar_bytes(size))), size - 1);
+		bytes = MIN(
+			e->bytes - MIN(e->bytes, tier_round(&c->storage.tiers[e->tier], sidecar_bytes(size))),
+			size - 1);
 	if (bytes)
 		*tier = c->storage.tiers[e->tier].name;
 	(void)pthread_mutex_unlock(&c->table->lock);
