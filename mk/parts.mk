@@ -37,10 +37,13 @@ PROGRAMS := $(B)/bin/larder $(B)/bin/kubectl-larder $(B)/bin/kubectl_complete-la
 BENCH_PROGRAMS := $(addprefix $(B)/bench/larder-,origin reader ranges files memory through names tables policy load namespace)
 SCALE_PROGRAM := $(B)/bench/larder-scale
 
+# Under any umask: the daemons run as another user.
+open_to_all = @chmod a+rx $@ $(@D)
 define link
 	@mkdir -p $(@D)
 	$(call say,LINK,$@)
 	$(Q)$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS) -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS) $(1)
+	$(open_to_all)
 endef
 
 $(filter-out %/kubectl_complete-larder,$(PROGRAMS)): $(B)/gen/commit.o
@@ -78,6 +81,7 @@ $(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-keeper: $(B)/csi-driver.a $(B)/commo
 	@mkdir -p $(@D)
 	$(call say,LINK,$@)
 	$(Q)$(CC) $(CFLAGS) $(BASE_CFLAGS) $(filter-out -pie,$(BASE_LDFLAGS)) $(if $(SANITIZE),,-static-pie) -o $@ $(filter %.o,$^) $(filter %.a,$^)
+	$(open_to_all)
 
 # Tests: FOO_test.c links the archive of its part, then common.
 TEST_SRCS := $(wildcard common/*/*/*_test.c cache-node/*/*/*_test.c \

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -250,6 +251,8 @@ static int run(struct up_options *o, int ready_fd)
 		       .log_fd = -1};
 	struct err err = {0};
 
+	if (geteuid() == 0) /* the daemons run as another user; whatever is private gets an explicit mode */
+		(void)umask(022);
 	log_setup("larder", LOG_INFO, o->json_log);
 	instance_path(o->name, NULL, u.run);
 	int r = begin(&u, &err);

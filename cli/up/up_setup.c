@@ -18,6 +18,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/source/web/refresher.h"
 
@@ -57,6 +58,15 @@ int up_make_folder(const struct up *u, const char *name, mode_t mode, bool for_n
 	return 0;
 }
 
+/* Earlier releases created their directories under the caller's umask, which could lock the daemons out. */
+static void allow_search(const char *path)
+{
+	struct stat st;
+
+	if (lstat(path, &st) == 0 && S_ISDIR(st.st_mode) && st.st_uid == 0 && !(st.st_mode & S_IXOTH))
+		(void)chmod(path, (st.st_mode & 07777) | 055);
+}
+
 static int claim_name(struct up *u, struct err *err)
 {
 	const char *name = u->o->name;
@@ -64,6 +74,9 @@ static int claim_name(struct up *u, struct err *err)
 
 	if (r)
 		return r;
+	allow_search(INSTANCE_ROOT);
+	if (text_after(u->o->state, "/var/lib/larder/"))
+		allow_search("/var/lib/larder");
 	u->root_fd = instance_root_open();
 	if (u->root_fd < 0)
 		return err_set(err, -errno, INSTANCE_ROOT ": %s", err_text(-errno));
