@@ -13,6 +13,7 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/cache_options.h"
+#include "common/dataset/table_roots.h"
 #include "common/message.h"
 #include "common/source/events/queue.h"
 
@@ -220,6 +221,8 @@ int source_set_new(struct dataset *spec, Larder__V1__Dataset *message, struct so
 		(void)mem_free(set);
 		return -ENOMEM;
 	}
+	if (spec->freshness.for_tables) /* without the memory, every file is checked */
+		spec->freshness.tables = table_roots_new();
 	set->spec = spec;
 	set->message = message;
 	set->config = dataset_config_hash(spec);

@@ -10,6 +10,7 @@
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/dataset/table_roots.h"
 
 #define MULTIPLE    32u  /* of the bytes that this node's readers got since it started, which it may fetch */
 #define BATCH       256u /* files or stripes at once ... */
@@ -445,6 +446,7 @@ void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry 
 	int64_t now_ns = clock_mono_ns();
 
 	(void)pthread_mutex_lock(&d->lock);
+	table_roots_note(d->set->spec->freshness.tables, e->path, strlen(e->path));
 	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, e->path, cold, now_ns)
 				       : shuffle_note_key(&d->shuffle, e->source, e->path, cold, now_ns);
 	bool starts = shuffled && cold && !d->warming && now_ns >= d->warm_after_ns &&

@@ -41,6 +41,7 @@ struct dataset *dataset_free(struct dataset *d)
 	for (size_t i = 0; i < d->freshness.rule_count; i++)
 		dataset_list_done(&d->freshness.rules[i].paths);
 	(void)mem_free(d->freshness.rules);
+	(void)mem_free(d->freshness.tables);
 	(void)mem_free(d->gateway.bucket);
 	(void)mem_free(d->gateway.prefix);
 	dataset_list_done(&d->cache.node_selector);

@@ -79,6 +79,7 @@ struct freshness_rule {
 /* spec.freshness; freshness.h evaluates it. */
 struct freshness {
 	bool for_tables;
+	struct table_roots *tables; /* owned; what a cache node has learned with for_tables, else NULL */
 	int64_t lifetimes_ns[LIFETIME_KINDS];
 	struct freshness_rule *rules;
 	size_t rule_count;

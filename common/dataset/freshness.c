@@ -2,8 +2,8 @@
 
 #include <string.h>
 
-#include "common/base/bytes.h"
 #include "common/dataset/glob.h"
+#include "common/dataset/table_roots.h"
 
 #define WRITABLE_DEFAULT_NS (10 * NS_PER_S)
 
@@ -12,34 +12,6 @@ static bool ends_with(const char *path, size_t len, const char *suffix)
 	size_t n = strlen(suffix);
 
 	return len >= n && memcmp(path + len - n, suffix, n) == 0;
-}
-
-/* Whether the last component has 12 hexadecimal digits in a row, as a UUID or the number of a checkpoint does. */
-static bool has_unique_name(const char *path, size_t len)
-{
-	size_t run = 0;
-
-	while (run < 12 && len && path[--len] != '/')
-		run = hex_digit(path[len]) >= 0 ? run + 1 : 0;
-	return run == 12;
-}
-
-/* Table formats write these once. Names such as part-0.parquet are left out, since plain writers replace them. */
-static bool is_immutable_table_file(const char *path, size_t len)
-{
-	static const char *const suffixes[] = {".parquet", ".orc",   ".avro",         ".lance",
-					       ".puffin",  ".hfile", ".metadata.json"};
-	static const char *const patterns[] = {"**/_delta_log/[0-9]*.{json,crc}", "**/deletion_vector_*.bin",
-					       "**/_versions/[0-9]*.manifest",
-					       "**/{_transactions,_deletions,_indices}/**"};
-
-	for (size_t i = 0; i < LENGTH(suffixes); i++)
-		if (ends_with(path, len, suffixes[i]))
-			return has_unique_name(path, len);
-	for (size_t i = 0; i < LENGTH(patterns); i++)
-		if (glob_match(patterns[i], path, len))
-			return true;
-	return false;
 }
 
 bool freshness_is_set(const struct freshness *f)
@@ -82,7 +54,7 @@ int64_t freshness_of(const struct freshness *f, enum lifetime_kind kind, const c
 
 	if (ns != LIFETIME_UNSET)
 		return ns;
-	if (kind == LIFETIME_ATTRIBUTES && f->for_tables && is_immutable_table_file(path, len))
+	if (kind == LIFETIME_ATTRIBUTES && table_roots_is_immutable(f->tables, path, len))
 		return MAX(LIFETIME_IMMUTABLE_NS, f->lifetimes_ns[kind]);
 	return without_rules(f, kind);
 }

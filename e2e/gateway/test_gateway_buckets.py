@@ -108,7 +108,7 @@ def test_writes_and_rights_follow_the_prefix(store, instance):
 @pytest.mark.parametrize("spec", [{}, ON_DEMAND], ids=["snapshot", "on-demand"])
 def test_objects_have_the_headers_and_version_of_the_store(store, instance, spec):
     headers = {"ContentType": "application/json", "ContentEncoding": "gzip", "CacheControl": "max-age=5", "Metadata": {"origin": "camera"}}
-    key = "part-0123456789ab.parquet"
+    key = "t/_delta_log/0.json"
     store.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
     old, new = (store.put_object(Bucket=BUCKET, Key=key, Body=body, **headers)["VersionId"] for body in (b"old", b"new"))
     ours = start(instance, dataset(store, "data", **spec), dataset(store, "bare", gateway={"headers": "None"}))
@@ -227,3 +227,15 @@ def test_up_serves_a_bucket_without_yaml_or_mount(store, instance, monkeypatch, 
         ours.put_object(Bucket=BUCKET, Key="wh/written", Body=b"w")
     instance.down()
     assert not options or get(store, "wh/written", BUCKET) == b"w"
+
+
+@pytest.mark.parametrize("kind", [{"sync": {"mode": "OnDemand"}}, {"write": {"mode": "WriteThrough"}}], ids=["on-demand", "writable"])
+def test_files_outside_of_tables_are_current_whatever_their_names(store, instance, kind):
+    keys = ["a/export-000000000000.parquet", "b/3f2b8c1e-9a4d-4e6f-8b7a-5c0d1e2f3a4b.parquet", "c/_indices/words"]
+    ours = start(instance, dataset(store, "data", freshness={"preset": "Tables"}, **kind))
+    for key in keys:
+        for body in (b"old", b"corrected"):
+            store.put_object(Bucket=BUCKET, Key=key, Body=body)
+            assert get(ours, key, BUCKET) == body
+        store.delete_object(Bucket=BUCKET, Key=key)
+        assert error_of(get, s3=ours, key=key, bucket=BUCKET) == "NoSuchKey"

@@ -247,7 +247,7 @@ def test_immutable_files_of_a_writable_dataset_cost_no_request_until_a_listing_c
         return store.relay.requests - before
 
     log = [f"t/_delta_log/{number:020}.json" for number in range(3)]
-    data = ["t/day=1/part-0123456789ab.parquet", "t/day=1/part-ba9876543210.parquet"]
+    data = [f"t/day=1/part-{n}-3f2b8c1e-9a4d-4e6f-8b7a-5c0d1e2f3a4b.parquet" for n in range(2)]
     put(store, *log, data[0], "t/day=1/part-0.parquet")
     ours = start_writable(instance, store)
     put(ours, data[1])

@@ -135,10 +135,10 @@ def test_a_put_that_is_too_large_for_one_request_is_sent_in_parts(origin, instan
 @pytest.mark.slow
 @pytest.mark.parametrize("is_listed", [False, True])
 def test_an_immutable_file_is_checked_after_a_delete_with_an_unknown_outcome(origin, instance, is_listed):
-    key = "t/part-0123456789ab.parquet"
+    key = "t/_delta_log/0.json"
     origin.put(key, b"old")
     s3 = serve(instance, writable(origin, "WriteThrough", source=GIVE_UP_SOON, extra="  freshness: {preset: Tables}\n"))
-    assert not is_listed or s3.list_objects_v2(Bucket="data", Prefix="t/", Delimiter="/")["KeyCount"] == 1
+    assert not is_listed or s3.list_objects_v2(Bucket="data", Prefix="t/_delta_log/", Delimiter="/")["KeyCount"] == 1
     assert get(s3, key) == b"old"
     origin.fault(match="DELETE bucket/t/", lose_reply=True)
     error_of(s3.delete_object, Bucket="data", Key=key)

@@ -211,7 +211,7 @@ def test_misses_are_answered_from_a_listing(store, instance, mode):
 
 @both_modes
 def test_with_lifetimes_of_zero_a_mount_follows_the_store(store, instance, mode):
-    store.objects.update({"kept/file": b"1", "d/part-0123456789ab.parquet": b"data"})
+    store.objects.update({"kept/file": b"1", "d/_delta_log/0.json": b"data"})
     rules = [{"paths": ["kept"], "listings": "1h", "attributes": "1h"}]
     instance.start(document(source("gcs", store.url), sync={"mode": mode}, freshness={"preset": "Tables", "rules": rules}))
     assert (instance.mount / "kept/file").read_bytes() == b"1" and os.listdir(instance.mount / "kept") == ["file"]
@@ -220,8 +220,8 @@ def test_with_lifetimes_of_zero_a_mount_follows_the_store(store, instance, mode)
         store.objects.update({f"d/{i}": b"x", "d/old": b"version %d" % i, f"kept/{i}": b"x"})
         store.objects.pop(f"d/{i - 1}", None)
         assert (instance.mount / f"d/{i}").exists() and (instance.mount / "d/old").read_bytes() == b"version %d" % i
-        assert sorted(os.listdir(instance.mount / "d")) == [str(i), "old", "part-0123456789ab.parquet"]
-    assert (instance.mount / "d/part-0123456789ab.parquet").read_bytes() == b"data"
+        assert sorted(os.listdir(instance.mount / "d")) == [str(i), "_delta_log", "old"]
+    assert (instance.mount / "d/_delta_log/0.json").read_bytes() == b"data"
     store.log.clear()
-    assert (instance.mount / "d/part-0123456789ab.parquet").read_bytes() == b"data" and os.listdir(instance.mount / "kept") == ["file"]
+    assert (instance.mount / "d/_delta_log/0.json").read_bytes() == b"data" and os.listdir(instance.mount / "kept") == ["file"]
     assert store.log == []
