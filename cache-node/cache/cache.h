@@ -225,6 +225,13 @@ bool cache_open_range(struct cache_object *o, uint64_t offset, uint64_t length);
 /* Whether a tier has all of a range that is not empty. */
 bool cache_has_range(struct cache_object *o, uint64_t offset, uint64_t length);
 
+/* What a read does to the page cache of a large, sealed cache file. */
+enum cache_pages {
+	CACHE_PAGES_KEEP = 0, /* the bytes stay there for the next read */
+	CACHE_PAGES_BYPASS,   /* nothing is added */
+	CACHE_PAGES_MOVE      /* the reader keeps the bytes in memory itself, so they are dropped there */
+};
+
 /* One asynchronous read. The caller owns the memory and keeps it until done() was called. */
 struct cache_read {
 	uint64_t offset;
@@ -232,8 +239,9 @@ struct cache_read {
 	uint64_t
 		stream; /* tells one sequential reader of the object from another (an open handle's number); 0: none */
 	uint64_t until; /* not 0: the reader wants all up to this offset, and nothing read ahead */
-	bool for_peer;  /* does not count as a read of the dataset on this node */
-	bool prefetch;  /* the same, and nobody is blocked on it */
+	enum cache_pages pages;
+	bool for_peer; /* does not count as a read of the dataset on this node */
+	bool prefetch; /* the same, and nobody is blocked on it */
 	bool lend; /* done() gives @iov to a system call and looks at no byte of it: what lies in memory is not copied before */
 	/* Exactly once, perhaps before cache_read_start() returns. status 0: all @length bytes stand in @iov, valid until
 	 * done() returns. Else -EACCES, -ESTALE, -EIO, -ETIMEDOUT, -ECANCELED and words. */

@@ -280,6 +280,13 @@ static void on_interrupt(fuse_req_t req, void *arg)
 		notify_cancel(op->session, op); /* elsewhere: libfuse holds a lock of the request here */
 }
 
+static enum cache_pages pages_of(const struct session *s, const struct fuse_file_info *fi)
+{
+	if (fi->flags & O_DIRECT)
+		return CACHE_PAGES_BYPASS;
+	return s->passthrough ? CACHE_PAGES_KEEP : CACHE_PAGES_MOVE;
+}
+
 static void read_start(struct session *s, fuse_req_t req, struct open_file *f, uint64_t off, uint32_t len,
 		       const struct fuse_file_info *fi)
 {
@@ -289,6 +296,7 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	op->read = (struct cache_read){.offset = off,
 				       .length = len,
 				       .lend = true,
+				       .pages = pages_of(s, fi),
 				       .stream = s->no_open ? 0 : fi->fh | 1ULL << 63,
 				       .done = read_done,
 				       .ctx = op};

@@ -14,6 +14,7 @@
 #include <errno.h>
 
 #include "cache-node/fuse/session_impl.h"
+#include "cache-node/storage/uncached.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -248,10 +249,12 @@ static bool give_rest(struct storer *r, struct open_file *f)
 	CLEANUP(fd_close) int fd = r->bytes ? cache_object_file(object) : -ENOMEM;
 	if (!come_in(r))
 		return false;
-	bool goes_on = fd >= 0;
+	bool goes_on = fd >= 0, moves = !s->passthrough;
 	while (goes_on && (length = next_part(f, &at)) && may_get(s, f, length)) {
 		go_out(r);
 		goes_on = fd_pread_full(fd, r->bytes, length, at) == 0;
+		if (moves)
+			uncached_drop_file(fd, at, length);
 		if (!come_in(r))
 			return false;
 		goes_on = goes_on && give(r, f, at, length);

@@ -81,3 +81,18 @@ bool residency_whole(void *map, size_t length)
 	}
 	return true;
 }
+
+bool residency_has_range(int fd, uint64_t offset, size_t length)
+{
+	uint64_t from = offset - offset % (uint64_t)sysconf(_SC_PAGESIZE), cached = 0;
+
+	length += offset - from;
+	if (ask_cachestat(fd, from, length, &cached) == 0)
+		return cached * PAGE >= length;
+	void *map = mmap(NULL, length, PROT_READ, MAP_SHARED, fd, (off_t)from);
+	if (map == MAP_FAILED)
+		return false;
+	bool whole = residency_whole(map, length);
+	(void)munmap(map, length);
+	return whole;
+}

@@ -23,6 +23,9 @@ bool residency_has_cachestat(void);
  * -errno. */
 MUST_CHECK int residency_of(int fd, uint64_t size, bool by_cachestat, uint32_t *ret);
 
+/* Whether a range of the file @fd is in memory. It must not be empty. */
+bool residency_has_range(int fd, uint64_t offset, size_t length);
+
 /* Whether all of @length bytes of a map of a file of this user's are in memory; @map is the beginning of a page. Of pages that were
  * touched through the map the kernel knows it by its tables, many times faster than cachestat(2) does. */
 bool residency_whole(void *map, size_t length);

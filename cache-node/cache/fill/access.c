@@ -9,6 +9,7 @@
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/storage/uncached.h"
 #include "common/base/clock.h"
 
 #define VERIFY_INLINE (UINT64_C(16) << 20) /* larger objects are verified in the background */
@@ -36,6 +37,8 @@ static void verify_run(struct work_item *job)
 	struct body *b = o->verifying;
 	uint64_t end = MIN(o->verified + VERIFY_INLINE / SIDECAR_BLOCK_BYTES, b->blocks);
 	int r = atomic_load(&c->quit) ? -ECANCELED : verify(o, b, o->verified, end);
+	if (atomic_load(&o->moved))
+		uncached_drop(b, o->verified * SIDECAR_BLOCK_BYTES, VERIFY_INLINE);
 	o->verified = end;
 	if (r == 0 && end < b->blocks) {
 		seal_queue(c, b, job);
@@ -67,6 +70,12 @@ static int verify_later(struct cache_object *o, struct body *b)
 		seal_queue(o->cache, b, &o->verify);
 	}
 	return -EAGAIN;
+}
+
+void object_verify_soon(struct cache_object *o, struct body *b)
+{
+	if (b->blocks > 1 && atomic_load(&b->sealed) && atomic_load(&b->unverified))
+		(void)verify_later(o, b);
 }
 
 /* An empty object needs a real file, too: the mounter takes only files of a tier. */

@@ -211,6 +211,9 @@ void waits_again(struct cache_object *o);
 bool waits_lack(const struct cache_object *o, uint64_t from, uint64_t to);
 bool waits_touch(const struct cache_object *o, uint64_t from, uint64_t to);
 
+/* access.c: verifies @b in the background if it is sealed, but not trusted in this boot. Under no lock. */
+void object_verify_soon(struct cache_object *o, struct body *b);
+
 /* split.c: for cache.local_stripes. */
 extern const struct cache_remote split_ops;
 

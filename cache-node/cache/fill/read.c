@@ -12,6 +12,7 @@
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/cache/table/sampler.h"
+#include "cache-node/storage/uncached.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -85,24 +86,39 @@ static void answer_release(struct cache_object *o, struct answer *a)
 	a->body = body_unref(a->body);
 }
 
-/* Reads a piece from the tier to *@buf and moves *@buf behind it. Only whole blocks can be verified: those are read, unless
- * each was since its file is open. */
-static int piece_read(struct cache_object *o, struct body *b, const struct piece *p, uint8_t **buf,
-		      struct iovec *ret)
+/* Whether parts of blocks may be served without a checksum, as passthrough does. What peers get may be cached again. */
+static bool is_trusted(const struct body *b, const struct cache_read *r)
 {
+	return !r->for_peer && b->blocks > 1 && atomic_load(&b->sealed) && !atomic_load(&b->unverified);
+}
+
+/* Reads a piece from the tier to *@buf, and advances that. The piece is widened to whole blocks if those need verifying. */
+static int piece_read(const struct cache_read *read, const struct answer *a, const struct piece *p,
+		      uint8_t **buf, struct iovec *ret)
+{
+	struct cache_object *o = read->object;
+	struct body *b = a->body;
 	uint64_t from = p->offset, to = p->offset + p->length, bad = 0;
 
 	CHECK(b);
-	if (!body_checked(b, p->offset, p->length)) {
+	bool trusted = is_trusted(b, read);
+	if (!trusted && !body_checked(b, p->offset, p->length)) {
 		from = from / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
 		to = MIN((to + SIDECAR_BLOCK_BYTES - 1) / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES, b->size);
 	}
-	int r = body_read(b, from, *buf, to - from, &bad);
 	(void)atomic_fetch_add(&o->cache->counters.reread_bytes, to - from);
+	if (trusted && read->pages != CACHE_PAGES_KEEP && a->count == 1 &&
+	    uncached_read(b, from, p->length, *buf, ret) == 0)
+		return 0;
+	int r = body_read(b, from, *buf, to - from, &bad);
 	if (r) {
 		object_bad_block(o, b, bad, r);
 		return r;
 	}
+	if (read->pages == CACHE_PAGES_MOVE)
+		uncached_drop(b, p->offset, p->length);
+	if (read->pages != CACHE_PAGES_KEEP && to - from > p->length)
+		object_verify_soon(o, b);
 	*ret = (struct iovec){.iov_base = *buf + (p->offset - from), .iov_len = p->length};
 	*buf += to - from;
 	return 0;
@@ -117,6 +133,8 @@ static void read_done(struct cache_object *o, struct cache_read *r, const struct
 		(void)atomic_fetch_add(&c->datasets[o->dataset].served_bytes, r->length);
 		(void)atomic_fetch_add(&o->read_here, r->length);
 	}
+	if (r->pages == CACHE_PAGES_MOVE)
+		(void)atomic_fetch_add(&o->moved, r->length);
 	histogram_add(&c->read_latency, clock_mono_ns() - started_ns);
 	ledger_served(o, r->length);
 	r->done(r, 0, iov, count, NULL);
@@ -150,15 +168,16 @@ static bool answer_serve(struct cache_object *o, struct cache_read *r, struct an
 		r->done(r, -EIO, NULL, 0, NULL);
 		return true;
 	}
-	bool good = true;
+	bool good = true,
+	     lends = r->lend && !own && r->pages != CACHE_PAGES_MOVE; /* mapped pages cannot be dropped */
 	for (int i = 0; good && i < a->count; i++) {
 		const struct piece *p = &a->pieces[i];
 		if (p->segment)
 			iov[i] = (struct iovec){.iov_base =
 							p->segment->data + (p->offset - p->segment->offset),
 						.iov_len = p->length};
-		else if (own || !r->lend || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
-			good = piece_read(o, a->body, p, &at, &iov[i]) == 0;
+		else if (!lends || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
+			good = piece_read(r, a, p, &at, &iov[i]) == 0;
 	}
 	if (good && own)
 		copy_checksums(r, a->body);

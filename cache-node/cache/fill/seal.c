@@ -184,6 +184,7 @@ static bool hand_over(const struct pass *pass)
 		return false;
 	bool is_read = atomic_load(&o->openers) > 0 || atomic_load(&o->served) > 0;
 	p->keep = !atomic_load(&p->body->past_cache) || o->size <= meminfo_left(is_read) / 4;
+	p->keep &= atomic_load(&o->moved) < o->size / 2;
 	p->job.run = run;
 	(void)cache_ref(o);
 	(void)body_ref(p->body);

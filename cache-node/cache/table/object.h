@@ -45,6 +45,7 @@ struct cache_object {
 	uint16_t share;       /* table.lock: of its body, and whose policy knows it */
 	atomic_uint_fast64_t served;    /* bytes answered by the daemon since it is live */
 	atomic_uint_fast64_t read_here; /* bytes that this node's readers got since it is live */
+	atomic_uint_fast64_t moved;     /* of those, bytes that were read with CACHE_PAGES_MOVE */
 	atomic_bool is_split_stripe;    /* never passed through, so reads verify it and sealing does not */
 	atomic_bool spare;              /* a copy that is not hot; see policy_put_spare() */
 	int64_t timeout_ns;

@@ -1,0 +1,23 @@
+/*
+ * uncached - keeps a sealed file out of the page cache when its readers have their own copy in memory (docs/design/fuse.md).
+ *
+ * It applies to files of 4 MiB and more on disks. Threads: any.
+ */
+#ifndef CACHE_NODE_STORAGE_UNCACHED_H
+#define CACHE_NODE_STORAGE_UNCACHED_H
+
+#include <sys/uio.h>
+
+#include "cache-node/storage/body.h"
+
+/* Reads a range with O_DIRECT, and verifies the blocks that it covers whole. @buf is page-aligned, and has room for the range
+ * widened to blocks; *ret points into it. -ENODATA if the range is in memory or anything fails: then use body_read(). */
+MUST_CHECK int uncached_read(struct body *b, uint64_t offset, size_t len, uint8_t *buf, struct iovec *ret);
+
+/* Drops the pages of a range that body_read() has delivered. */
+void uncached_drop(const struct body *b, uint64_t offset, size_t len);
+
+/* The same for a descriptor of a cache file. */
+void uncached_drop_file(int fd, uint64_t offset, size_t len);
+
+#endif
