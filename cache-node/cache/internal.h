@@ -56,6 +56,7 @@ struct cache {
 	struct health *health;
 	struct scrubber *scrubber;
 	struct sampler *sampler;
+	struct shuffled_rows *shuffled_rows;
 	const struct cache_hooks *hooks;
 	struct cache_remote local_stripes; /* serves files that are split (fill/split.c) */
 	struct cache_config config;        /* without its tiers */

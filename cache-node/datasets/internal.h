@@ -122,9 +122,10 @@ struct node_dataset {
 	bool writes_available;
 	struct rebalance_state rebalance;
 	struct shuffle shuffle;
-	bool warming;             /* the background load of warming.c runs */
-	int64_t warm_after_ns;    /* the next one does not start before */
-	struct catalog_head head; /* version 0: none */
+	bool warming;               /* the background load of warming.c runs */
+	int64_t warm_after_ns;      /* the next one does not start before */
+	int64_t warm_file_after_ns; /* the same for a load of a single file */
+	struct catalog_head head;   /* version 0: none */
 	bool used;     /* since this worker started; from then on it fetches manifests of any size */
 	bool detached; /* the head's manifest is large and was not fetched */
 	struct manifest_stats stats;
@@ -429,5 +430,10 @@ void syncing_stop(struct node_dataset *d);
 
 /* Waits for a change until @mono_ns (CLOCK_MONOTONIC) at most. node_dataset.lock is held. */
 void node_dataset_wait_until(struct node_dataset *d, int64_t mono_ns);
+
+/* ---- warming.c ---- */
+
+/* A shuffled_rows_fn, whose context is the struct datasets. */
+void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file);
 
 #endif

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/cache/table/shuffled_rows.h"
 #include "cache-node/datasets/internal.h"
 #include "cache-node/datasets/sync_mode.h"
 #include "common/base/clock.h"
@@ -364,6 +365,7 @@ int datasets_new(const struct datasets_config *config, struct datasets **ret, st
 		free_empty(all);
 		return r;
 	}
+	shuffled_rows_observe(config->cache, warming_note_rows, all);
 	all->loading = true;
 	saved_read(all);
 	all->loading = false;
@@ -392,6 +394,7 @@ struct datasets *datasets_free(struct datasets *all)
 	if (!all)
 		return NULL;
 	CHECK(!all->config.peers);
+	shuffled_rows_observe(all->config.cache, NULL, NULL);
 	usage_stop(&all->usage);
 	clearer_stop(all);
 	list_for_each (l, &all->list)

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "cache-node/cache/table/shuffled_rows.h"
 #include "cache-node/datasets/internal.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
@@ -26,7 +27,9 @@
 #define FAILED_PAUSE_NS  (600 * NS_PER_S) /* ... and after one that failed */
 
 struct warming {
-	struct node_dataset *dataset; /* a reference */
+	struct node_dataset *dataset;  /* a reference */
+	struct cache_object *object;   /* a reference, if only this file is loaded; else NULL */
+	struct cache_object_spec file; /* describes it */
 	struct catalog_head head;
 	struct ring *ring; /* a reference; may be NULL */
 	struct cache_dataset_stats before;
@@ -47,12 +50,15 @@ struct warming {
 	int error; /* the first */
 };
 
-static bool is_wanted(struct node_dataset *d)
+static bool is_wanted(const struct warming *w)
 {
+	struct node_dataset *d = w->dataset;
+
 	LOCK_GUARD(&d->lock);
 	return !d->stop &&
 	       d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON &&
-	       clock_mono_ns() - d->shuffle.opened_ns < SHUFFLE_IDLE_NS;
+	       clock_mono_ns() - (w->object ? shuffled_rows_read_ns(w->object) : d->shuffle.opened_ns) <
+		       SHUFFLE_IDLE_NS;
 }
 
 static void on_loaded(struct cache_load *load, int status, const struct err *err)
@@ -101,7 +107,7 @@ static int finish_batch(struct warming *w)
 	int r = finish_pulls(w);
 
 	while (!loads_ended(w))
-		for (size_t i = 0, count = is_wanted(w->dataset) ? 0 : w->load_count; i < count; i++)
+		for (size_t i = 0, count = is_wanted(w) ? 0 : w->load_count; i < count; i++)
 			cache_load_cancel(w->loads[i].object, &w->loads[i].load);
 	for (size_t i = 0; i < w->load_count; i++)
 		(void)cache_put(w->loads[i].object);
@@ -118,7 +124,8 @@ static bool can_afford(const struct warming *w, uint64_t bytes)
 	struct cache_dataset_stats now;
 
 	cache_dataset_stats_get(w->dataset->all->config.cache, w->dataset->number, &now);
-	return w->spent + bytes <= MULTIPLE * (now.read_bytes - w->before.read_bytes);
+	/* A single file is reported only when the blocks that its readers fetched have paid for it. */
+	return w->object || w->spent + bytes <= MULTIPLE * (now.read_bytes - w->before.read_bytes);
 }
 
 /* Waits until the batch and the budget have room for @bytes. 0, or why the load ends. */
@@ -127,11 +134,23 @@ static int make_room(struct warming *w, uint64_t bytes)
 	bool full = w->load_count + w->pull_count == BATCH || w->batch_bytes >= BATCH_BYTES;
 	int r = full || !can_afford(w, bytes) ? finish_batch(w) : 0;
 
-	while (!r && !can_afford(w, bytes) && is_wanted(w->dataset))
+	while (!r && !can_afford(w, bytes) && is_wanted(w))
 		(void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
 	w->spent += bytes;
 	w->batch_bytes += bytes;
-	return r || is_wanted(w->dataset) ? r : -ECANCELED;
+	return r || is_wanted(w) ? r : -ECANCELED;
+}
+
+/* Takes the reference of @o. */
+static void start_load(struct warming *w, struct cache_object *o)
+{
+	cache_use(o, w->dataset->number);
+	(void)pthread_mutex_lock(&w->lock);
+	w->running++;
+	(void)pthread_mutex_unlock(&w->lock);
+	w->loads[w->load_count].object = o;
+	w->loads[w->load_count].load = (struct cache_load){.done = on_loaded, .ctx = w};
+	cache_load_start(o, &w->loads[w->load_count++].load);
 }
 
 static int load_here(struct warming *w, const struct manifest_found *f, const struct hash256 *id)
@@ -146,13 +165,7 @@ static int load_here(struct warming *w, const struct manifest_found *f, const st
 		return r;
 	if (f->e.size < CACHE_PASSTHROUGH_MIN)
 		cache_share_files(o);
-	cache_use(o, w->dataset->number);
-	(void)pthread_mutex_lock(&w->lock);
-	w->running++;
-	(void)pthread_mutex_unlock(&w->lock);
-	w->loads[w->load_count].object = o;
-	w->loads[w->load_count].load = (struct cache_load){.done = on_loaded, .ctx = w};
-	cache_load_start(o, &w->loads[w->load_count++].load);
+	start_load(w, o);
 	return 0;
 }
 
@@ -281,6 +294,37 @@ static int warm(struct warming *w)
 	return r ? r : last;
 }
 
+/* Loads the one file whose rows are shuffled. It must fit beside what the dataset has cached: otherwise the shards of a large
+ * dataset would evict each other. */
+static int warm_file(struct warming *w)
+{
+	const struct cache_object_spec *file = &w->file;
+	struct peers *peers = w->dataset->all->config.peers;
+	bool on_owners = ring_is_striped(w->ring) && file->route.remote == peers_remote(peers);
+	uint64_t cached = on_owners ? w->before.cached_bytes * w->ring->count / w->ring->replicas
+				    : w->before.cached_bytes;
+	const struct manifest_found f = {.e = {.type = MANIFEST_FILE,
+					       .source = file->route.source,
+					       .size = file->size,
+					       .validator = file->validator,
+					       .key = file->key,
+					       .key_len = strlen(file->key)}};
+	int r = 0;
+
+	shuffled_rows_reset(w->object);
+	if (!fits(w, cached + cache_bytes_needed(file->size) - cache_object_cached_bytes(w->object)))
+		return 0;
+	log_write(LOG_DEBUG, "rows are read in random order; loading the file in the background",
+		  LOG_STR("dataset", w->dataset->name), LOG_STR("key", file->key), NULL);
+	w->head.config = file->route.config;
+	if (!on_owners)
+		start_load(w, cache_ref(w->object));
+	for (uint64_t i = 0; on_owners && !r && i < stripe_count(file->size); i++)
+		r = load_on_owner(w, &f, &file->id, i);
+	int last = finish_batch(w);
+	return r ? r : last ? last : w->cached_batches ? -EALREADY : 0;
+}
+
 /* The lock is held. */
 static bool has_listing(const struct node_dataset *d)
 {
@@ -298,7 +342,7 @@ struct found_file {
 
 /* What a walk has found. */
 struct found_files {
-	struct node_dataset *dataset;
+	const struct warming *warming;
 	struct found_file *first; /* owned */
 	uint64_t count;
 	uint64_t needed; /* bytes on a tier */
@@ -312,7 +356,7 @@ static int add_found(void *ctx, const struct manifest_found *object)
 	struct found_files *files = ctx;
 	size_t len;
 
-	if (!is_wanted(files->dataset))
+	if (!is_wanted(files->warming))
 		return -ECANCELED;
 	if (!files->entries_left--)
 		return -E2BIG;
@@ -401,8 +445,8 @@ static void *run(void *arg)
 	(void)pthread_mutex_lock(&d->lock);
 	bool listed = has_listing(d);
 	(void)pthread_mutex_unlock(&d->lock);
-	struct found_files files = {.dataset = d};
-	int r = listed ? warm(w) : warm_unlisted(w, &files);
+	struct found_files files = {.warming = w};
+	int r = w->object ? warm_file(w) : listed ? warm(w) : warm_unlisted(w, &files);
 	for (struct found_file *f = files.first, *next; f; f = next) {
 		next = f->next;
 		(void)mem_free(f);
@@ -413,8 +457,16 @@ static void *run(void *arg)
 			  LOG_STR("reason", err_text(r)), NULL);
 	(void)pthread_mutex_lock(&d->lock);
 	d->warming = false;
-	d->warm_after_ns = clock_mono_ns() + (failed ? FAILED_PAUSE_NS : r == -ECANCELED ? 0 : PAUSE_NS);
+	if (w->object) /* the next shard follows at once */
+		d->warm_file_after_ns = clock_mono_ns() + (failed           ? FAILED_PAUSE_NS
+							   : r == -EALREADY ? SHUFFLE_IDLE_NS
+									    : 0);
+	else
+		d->warm_after_ns = clock_mono_ns() + (failed            ? FAILED_PAUSE_NS
+						      : r == -ECANCELED ? 0
+									: PAUSE_NS);
 	(void)pthread_mutex_unlock(&d->lock);
+	(void)cache_put(w->object);
 	(void)ring_unref(w->ring);
 	(void)pthread_cond_destroy(&w->changed);
 	(void)pthread_mutex_destroy(&w->lock);
@@ -423,7 +475,8 @@ static void *run(void *arg)
 	return NULL;
 }
 
-static bool start_thread(struct node_dataset *d)
+/* @o and @file are NULL, unless only that file is to be loaded. */
+static bool start_thread(struct node_dataset *d, struct cache_object *o, const struct cache_object_spec *file)
 {
 	CLEANUP(datasets_unref) struct node_dataset *ref = datasets_find(d->all, d->name);
 	struct warming *w = ref == d ? mem_calloc(1, sizeof *w) : NULL;
@@ -432,13 +485,54 @@ static bool start_thread(struct node_dataset *d)
 	if (!w)
 		return false;
 	w->dataset = d;
+	if (o) {
+		w->object = cache_ref(o);
+		w->file = *file;
+	}
 	cache_dataset_stats_get(d->all->config.cache, d->number, &w->before);
 	if (pthread_create(&thread, NULL, run, w) != 0) {
+		(void)cache_put(w->object);
 		(void)mem_free(w);
 		return false;
 	}
 	(void)pthread_detach(thread);
 	return TAKE(ref) != NULL;
+}
+
+/* Starts a load unless one is running or has just ended. Arguments as for start_thread(). */
+static void start_if_due(struct node_dataset *d, struct cache_object *o, const struct cache_object_spec *file)
+{
+	(void)pthread_mutex_lock(&d->lock);
+	bool starts = !d->warming && clock_mono_ns() >= (o ? d->warm_file_after_ns : d->warm_after_ns) &&
+		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
+	d->warming |= starts;
+	(void)pthread_mutex_unlock(&d->lock);
+	if (starts && !start_thread(d, o, file)) {
+		LOCK_GUARD(&d->lock);
+		d->warming = false;
+	}
+}
+
+/* A reference, or NULL. */
+static struct node_dataset *find_by_number(struct datasets *all, uint32_t number)
+{
+	LOCK_GUARD(&all->lock);
+	list_for_each (l, &all->list) {
+		struct node_dataset *d = LIST_ENTRY(l, struct node_dataset, link);
+		if (d->number == number && !d->deleted) {
+			d->refs++;
+			return d;
+		}
+	}
+	return NULL;
+}
+
+void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file)
+{
+	CLEANUP(datasets_unref) struct node_dataset *d = find_by_number(datasets, file->dataset);
+
+	if (d)
+		start_if_due(d, o, file);
 }
 
 void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry *e, bool cold)
@@ -449,12 +543,7 @@ void node_dataset_note_open(struct node_dataset *d, const struct manifest_entry 
 	table_roots_note(d->set->spec->freshness.tables, e->path, strlen(e->path));
 	bool shuffled = has_listing(d) ? shuffle_note(&d->shuffle, e->ordinal, e->path, cold, now_ns)
 				       : shuffle_note_key(&d->shuffle, e->source, e->path, cold, now_ns);
-	bool starts = shuffled && cold && !d->warming && now_ns >= d->warm_after_ns &&
-		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
-	d->warming |= starts;
 	(void)pthread_mutex_unlock(&d->lock);
-	if (starts && !start_thread(d)) {
-		LOCK_GUARD(&d->lock);
-		d->warming = false;
-	}
+	if (shuffled && cold)
+		start_if_due(d, NULL, NULL);
 }

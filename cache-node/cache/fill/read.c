@@ -12,6 +12,7 @@
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/cache/table/sampler.h"
+#include "cache-node/cache/table/shuffled_rows.h"
 #include "cache-node/storage/uncached.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"
@@ -413,7 +414,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	unsigned flags = (is_for_reader(r) ? 0u : SIZING_FOR_PEER) | (o->streamed ? SIZING_STREAMED : 0u);
 	bool expired = !hit && just_expired(o, now);
 	bool wasteful = is_for_reader(r) && partial_reads_note(o, r, hit);
-	if (!expired && (!hit || !object_is_sealed(o))) {
+	bool is_filling = !expired && (!hit || !object_is_sealed(o));
+	if (is_filling) {
 		struct plan *plan = object_plan(o);
 		if (plan) {
 			plan_in_memory(plan, o->bypass || object_is_streamed(o));
@@ -442,6 +444,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 		answered = answer_serve(o, r, &a, now);
 	}
 	fetch_launch(&launch);
+	if (is_filling && is_for_reader(&range))
+		shuffled_rows_note(o, &range, hit);
 	if (expired || failed) {
 		struct err err;
 		if (expired)
