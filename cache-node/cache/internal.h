@@ -35,6 +35,7 @@ struct dataset_counters {
 	atomic_uint_fast64_t direct_bytes, passthrough_bytes, load_bytes, benchmark_bytes;
 	atomic_uint_fast64_t unfinished_files;    /* partial_reads.h: begun since one was read through */
 	atomic_int_fast64_t whole_reads_until_ns; /* partial_reads.h; CLOCK_MONOTONIC */
+	_Atomic uint64_t inherited_window;        /* plan_inherit_window() */
 	char name[128];                           /* for spans; set before the dataset has objects */
 	_Atomic uint32_t
 		tier_kinds; /* a bit for each enum cache_tier_kind that its objects may lie on; 0: any */

@@ -54,8 +54,10 @@ static int32_t forget_open(struct session *s, struct shm_node *node, struct open
 		node->flags &= (uint16_t)~SHM_NODE_STORED;
 		if (f && closed_keep(s, node, f))
 			return 0;
-		if (f)
+		if (f) {
+			open_file_drop_pages_at_seal(s, f);
 			open_file_let_go(s, f);
+		}
 	}
 	return atomic_exchange(&node->backing_id, 0);
 }

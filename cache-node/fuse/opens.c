@@ -8,6 +8,7 @@
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
+#include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 
@@ -189,12 +190,38 @@ static void renew_object(struct session *s, const struct hash256 *object, bool a
 	(void)pthread_rwlock_unlock(&s->tree);
 }
 
+void open_file_drop_pages_at_seal(struct session *s, const struct open_file *f)
+{
+	if (!backing_is_worth_it(s, f) || f->size < CACHE_STRIPE_BYTES ||
+	    cache_object_state(f->object) != CACHE_PARTIAL)
+		return;
+	unsigned i = s->opens.unsealed_count++ % SESSION_UNSEALED;
+	s->opens.unsealed[i].object = *cache_object_hash(f->object);
+	s->opens.unsealed[i].node_id = f->node_id;
+}
+
+static void drop_pages(struct session *s, const struct hash256 *object)
+{
+	LOCK_GUARD(&s->opens.lock);
+	for (unsigned i = 0; i < MIN(s->opens.unsealed_count, (unsigned)SESSION_UNSEALED); i++) {
+		uint64_t id = s->opens.unsealed[i].node_id;
+		if (!id || hash256_compare(&s->opens.unsealed[i].object, object) != 0)
+			continue;
+		const struct shm_node *node = nodes_get(s->nodes, id);
+		if (node && !atomic_load(&node->opens_cached))
+			notify_inode(s, id);
+		s->opens.unsealed[i].node_id = 0;
+	}
+}
+
 void session_object_sealed(struct session *s, const struct hash256 *object)
 {
 	if (s->no_open)
 		unopened_sealed(s, object);
 	else if (s->passthrough || s->stores)
 		renew_object(s, object, false);
+	if (s->passthrough)
+		drop_pages(s, object);
 }
 
 void session_object_spoiled(struct session *s, const struct hash256 *object)

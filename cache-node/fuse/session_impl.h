@@ -22,6 +22,7 @@
 
 #define SESSION_TIMEOUT_S    3600.0 /* of attributes and names: changes are pushed */
 #define SESSION_THREADS_MAX  16
+#define SESSION_UNSEALED     64
 #define SESSION_OPEN_BUCKETS 1024
 
 /* File handle numbers: kind in the low two bits. Files: a counter above; directories: version place and ordinal. */
@@ -104,6 +105,11 @@ struct session {
 			lock; /* guards all here, and modes of nodes while one is opened or released */
 		struct list buckets[SESSION_OPEN_BUCKETS];   /* by node */
 		struct list by_object[SESSION_OPEN_BUCKETS]; /* those that have one */
+		struct {
+			struct hash256 object;
+			uint64_t node_id;     /* 0: free */
+		} unsealed[SESSION_UNSEALED]; /* large files that were closed before their seal; a ring */
+		unsigned unsealed_count;
 	} opens;
 
 	struct live_ops *live; /* NULL without SHM_LIVE */
@@ -339,6 +345,9 @@ void open_file_free(struct open_file *f);
 /* The file has openers: its object is no victim, and the record stays found. The caller has a reference. */
 void open_file_hold(struct open_file *f);
 void open_file_let_go(struct session *s, struct open_file *f);
+
+/* The last handle of @f was closed. Once its object is sealed, opens pass through, so the node's pages are dropped then. */
+void open_file_drop_pages_at_seal(struct session *s, const struct open_file *f);
 
 /* ---- unopened.c ---- */
 

@@ -145,7 +145,8 @@ static int parse_chunks(struct node_config *c, const char *text)
  * process's limit. Blocked reads may take twice the buffers. */
 static uint64_t default_memory(const struct node_config *c)
 {
-	uint64_t by_cpus = MIN(cpus_available(), 256u) * (UINT64_C(32) << 20), group = meminfo_limit();
+	uint64_t by_cpus = MIN(MAX(cpus_available(), 4u), 256u) * (UINT64_C(32) << 20),
+		 group = meminfo_limit();
 	uint64_t available = meminfo_left(true), by_machine = available < group ? available / 8 : UINT64_MAX;
 
 	return MAX(MIN(MIN(by_cpus, by_machine), c->memory_limit / 4), MEMORY_DEFAULT);

@@ -113,6 +113,7 @@ void cache_open(struct cache_object *o)
 	bool first = atomic_fetch_add(&o->openers, 1) == 0;
 	atomic_store(&o->used_ns, clock_wall_ns());
 	atomic_store(&o->guessed, false);
+	seal_hurry(o);
 	uint32_t uses = ledger_touch(o);
 	if (first)
 		mover_offer(o, uses, atomic_load(&o->rested_ns));

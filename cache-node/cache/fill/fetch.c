@@ -5,6 +5,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/op.h"
+#include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/sampler.h"
 #include "common/base/clock.h"
@@ -822,6 +823,7 @@ void object_fetch_again(struct cache_object *o)
 void fetch_file_dropped(struct cache_object *o)
 {
 	ASSERT_LOCKED(&o->lock);
+	seal_hurry(o); /* it holds the file, and so its space */
 	plan_without_body(o);
 	waits_again(o);
 	segments_sweep(o);

@@ -268,6 +268,7 @@ void cache_load_start(struct cache_object *o, struct cache_load *load)
 		load->done(load, sealed ? 0 : refused ? -ENOSPC : -ENOMEM, NULL);
 	}
 	fetch_launch(&launch); /* nothing without a plan */
+	seal_hurry(o);
 	if (full)
 		seal_when_right(o, full, false);
 	(void)body_unref(full);

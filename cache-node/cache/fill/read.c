@@ -400,6 +400,19 @@ static struct wait *wait_new(struct cache_object *o, struct cache_read *r, int64
 	return w;
 }
 
+/* Under object.lock. */
+static void tell_plan(struct cache_object *o, const struct cache_read *r, bool wasteful)
+{
+	plan_in_memory(o->plan, o->bypass || object_is_streamed(o));
+	plan_suspend_windows(o->plan, wasteful);
+	if (r->until) {
+		plan_read_until(o->plan, read_end(r), r->until, r->stream);
+		return;
+	}
+	plan_read(o->plan, r->offset, r->length, r->stream);
+	plan_inherit_window(o->plan, &o->cache->datasets[o->dataset].inherited_window);
+}
+
 /* One try of a read: true when it was answered or parked. */
 static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 {
@@ -417,14 +430,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	bool is_filling = !expired && (!hit || !object_is_sealed(o));
 	if (is_filling) {
 		struct plan *plan = object_plan(o);
-		if (plan) {
-			plan_in_memory(plan, o->bypass || object_is_streamed(o));
-			plan_suspend_windows(plan, wasteful);
-		}
-		if (plan && r->until)
-			plan_read_until(plan, r->offset + r->length, r->until, r->stream);
-		else if (plan)
-			plan_read(plan, r->offset, r->length, r->stream);
+		if (plan)
+			tell_plan(o, r, wasteful);
 		struct wait *w = plan && !hit ? wait_new(o, r, now) : NULL;
 		if (w)
 			wait_park(o, w);

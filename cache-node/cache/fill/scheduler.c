@@ -4,6 +4,7 @@
 #include <pthread.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/fill/seal.h"
 #include "common/base/clock.h"
 #include "common/base/cpus.h"
 #include "common/base/list.h"
@@ -48,6 +49,7 @@ int scheduler_start(struct cache *c)
 	list_init(&s->queued);
 	list_init(&s->budget_wait);
 	list_init(&s->paced);
+	list_init(&s->deferred);
 	list_init(&s->unread);
 	s->unread_max_ns = UNREAD_NS;
 	s->late_ns = LATE_NS;
@@ -156,6 +158,7 @@ void scheduler_cancel_all(struct cache *c)
 	cache_source_gone(c, NULL);
 	fetch_grant_budget_all(c);
 	(void)loads_go_on(c, INT64_MAX);
+	(void)seal_resume(c, INT64_MAX);
 }
 
 void scheduler_stop(struct cache *c)

@@ -7,11 +7,14 @@
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/table/ledger.h"
 #include "common/base/list.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/base/meminfo.h"
 
 #define INLINE_BYTES (UINT64_C(4) << 20) /* smaller ones are in the page cache */
 #define TURN_BLOCKS  ((UINT64_C(32) << 20) / SIDECAR_BLOCK_BYTES)
+#define DEFERRED_NS  (30 * NS_PER_S) /* at most, on a node whose readers never pause */
+#define DEFERRED_MAX 64u             /* files, each of which holds three descriptors */
 
 static bool has_explicit_load(struct cache_object *o)
 {
@@ -88,6 +91,8 @@ void seal_queue(struct cache *c, const struct body *b, struct work_item *job)
 /* One pass over a body. */
 struct pass {
 	struct work_item job;
+	struct list deferred;        /* scheduler.deferred */
+	int64_t due_ns;              /* when it leaves that list at the latest */
 	struct cache_object *object; /* counted */
 	struct body *body;           /* counted; it has body.sealing */
 	uint64_t next;               /* block */
@@ -160,6 +165,7 @@ static void run(struct work_item *job)
 	struct cache_object *o = p->object;
 	struct cache *c = o->cache;
 
+	p->keep &= atomic_load(&o->moved) < o->size / 2;
 	if (atomic_load(&o->is_split_stripe) && !p->next) {
 		p->unread = true;
 	} else if (take_turn(p)) {
@@ -174,6 +180,67 @@ static void run(struct work_item *job)
 	(void)atomic_fetch_sub(&c->scheduler->sealing, 1);
 }
 
+/* False if it must start now: a load waits for it. */
+static bool defer(struct pass *p)
+{
+	struct cache_object *o = p->object;
+	struct scheduler *s = o->cache->scheduler;
+
+	LOCK_GUARD(&o->lock);
+	if (!list_empty(&o->loads) || o->body != p->body || atomic_load(&o->is_split_stripe))
+		return false;
+	(void)pthread_mutex_lock(&s->lock);
+	bool waits = !s->stopping && s->deferred_count < DEFERRED_MAX;
+	if (waits) {
+		p->due_ns = clock_mono_ns() + DEFERRED_NS;
+		list_push_back(&s->deferred, &p->deferred);
+		s->deferred_count++;
+		atomic_store(&o->is_seal_deferred, true);
+	}
+	(void)pthread_mutex_unlock(&s->lock);
+	return waits;
+}
+
+/* Under scheduler.lock. */
+static void start_deferred(struct pass *p)
+{
+	struct cache *c = p->object->cache;
+
+	list_remove(&p->deferred);
+	c->scheduler->deferred_count--;
+	atomic_store(&p->object->is_seal_deferred, false);
+	seal_queue(c, p->body, &p->job);
+}
+
+int64_t seal_resume(struct cache *c, int64_t now_ns)
+{
+	struct scheduler *s = c->scheduler;
+
+	LOCK_GUARD(&s->lock);
+	bool is_quiet = list_empty(&s->running[0]) && now_ns >= s->readers_until_ns;
+	list_for_each_safe (l, next, &s->deferred) {
+		struct pass *p = LIST_ENTRY(l, struct pass, deferred);
+		if (!is_quiet && now_ns < p->due_ns)
+			return now_ns < s->readers_until_ns ? s->readers_until_ns : now_ns + READERS_NS;
+		start_deferred(p);
+	}
+	return INT64_MAX;
+}
+
+void seal_hurry(struct cache_object *o)
+{
+	struct scheduler *s = o->cache->scheduler;
+
+	if (!atomic_load(&o->is_seal_deferred))
+		return;
+	LOCK_GUARD(&s->lock);
+	list_for_each_safe (l, next, &s->deferred) {
+		struct pass *p = LIST_ENTRY(l, struct pass, deferred);
+		if (p->object == o)
+			start_deferred(p);
+	}
+}
+
 /* False: there is no memory for that. */
 static bool hand_over(const struct pass *pass)
 {
@@ -184,12 +251,14 @@ static bool hand_over(const struct pass *pass)
 		return false;
 	bool is_read = atomic_load(&o->openers) > 0 || atomic_load(&o->served) > 0;
 	p->keep = !atomic_load(&p->body->past_cache) || o->size <= meminfo_left(is_read) / 4;
-	p->keep &= atomic_load(&o->moved) < o->size / 2;
 	p->job.run = run;
 	(void)cache_ref(o);
 	(void)body_ref(p->body);
 	(void)atomic_fetch_add(&o->cache->scheduler->sealing, 1);
-	seal_queue(o->cache, p->body, &p->job);
+	if (defer(p))
+		timer_at(o->cache, clock_mono_ns());
+	else
+		seal_queue(o->cache, p->body, &p->job);
 	return true;
 }
 

@@ -20,6 +20,13 @@ void seal_queue(struct cache *c, const struct body *b, struct work_item *job);
  * piece, with its seal, and the loads alone wait for that. */
 void seal_when_right(struct cache_object *o, struct body *b, bool made_sealed);
 
+/* The read-back of a large file would compete with its reader's next file, so it waits for a pause in the readers' fetches.
+ * This starts those that are due. Returns when to call it again (CLOCK_MONOTONIC), or INT64_MAX. */
+int64_t seal_resume(struct cache *c, int64_t now_ns);
+
+/* Starts the read-back of @o if it is waiting. Under any lock but scheduler.lock. */
+void seal_hurry(struct cache_object *o);
+
 /* Seals @b without reading it back. */
 void object_seal(struct cache_object *o, struct body *b);
 

@@ -44,7 +44,9 @@ struct scheduler {
 	struct list queued;        /* segments that wait for a writer, oldest first */
 	struct list budget_wait;   /* objects that wait for read-ahead budget */
 	struct list paced;         /* objects whose loads wait for their rate limit */
-	struct fair fair;          /* divides the budget of bytes in flight and unread */
+	struct list deferred;      /* read-backs that wait for a pause (seal.c), oldest first */
+	unsigned deferred_count;
+	struct fair fair;               /* divides the budget of bytes in flight and unread */
 	struct load_window load_window; /* limits the fetches of jobs while there are readers */
 	int64_t readers_until_ns;       /* readers are expected to fetch again before this */
 	struct list unread;             /* segments that stay in memory for a reader, oldest first */

@@ -51,6 +51,7 @@ struct cache_object {
 	int64_t timeout_ns;
 	int64_t expired_ns; /* lock: when a wait last ran into its deadline; see EXPIRED_WINDOW_NS */
 	atomic_int openers;
+	atomic_bool is_seal_deferred;  /* written under scheduler.lock */
 	atomic_bool packs;             /* it may lie in a pack */
 	atomic_bool awaited;           /* cache_await() */
 	atomic_bool is_benchmarked;    /* cache_count_as_benchmark() */

@@ -1,6 +1,7 @@
 #include "cache-node/cache/table/plan.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <string.h>
 
 #include "common/base/mem.h"
@@ -45,6 +46,7 @@ struct stream {
 	uint64_t expected;      /* bytes of its last run that left a window unread; 0: none did */
 	uint64_t left[CURSORS]; /* where its last jumps started, newest first */
 	uint32_t reuse;         /* points; see REUSE_HIT */
+	bool from_start;        /* it began at offset 0 and has not jumped */
 	bool waited;            /* a read missed since the window last grew */
 	struct steps steps;
 };
@@ -356,6 +358,7 @@ static void note_jump(struct stream *s, uint64_t offset, uint64_t length, bool h
 			       .grow = offset + length,
 			       .used = s->used,
 			       .run = length,
+			       .from_start = offset == 0,
 			       .expected = s->window ? s->run : s->expected,
 			       .left = {s->run ? s->next : 0},
 			       .reuse = is_stepping(s) ? 0 : reuse,
@@ -387,6 +390,7 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 		return;
 	}
 	s->next = MAX(s->next, end);
+	s->from_start |= offset == 0;
 	s->run += length;
 	s->waited |= !hit;
 	if (s->next < s->grow)
@@ -396,6 +400,23 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 		s->window = s->window ? MIN(2 * s->window, most) : PLAN_WINDOW_MIN;
 	s->waited = false;
 	s->grow = s->next + s->window / 2;
+}
+
+void plan_inherit_window(struct plan *p, _Atomic uint64_t *inherited)
+{
+	for (unsigned i = 0; p->size > SMALL_FILE_BYTES && !p->in_memory && i < p->stream_count; i++) {
+		struct stream *s = &p->streams[i];
+		if (s->used != p->reads || !s->from_start || !s->window || s->run < FIRST_READ_BYTES)
+			continue;
+		if (s->next == p->size) {
+			atomic_store(inherited, MIN(s->window, s->run));
+			s->from_start = false;
+		} else if (s->next <= SMALL_FILE_BYTES && atomic_load(inherited)) {
+			uint64_t window = atomic_exchange(inherited, 0);
+			s->window = MAX(s->window, window);
+			s->grow = s->next + s->window / 2;
+		}
+	}
 }
 
 bool plan_is_random(const struct plan *p, uint64_t offset, uint64_t stream)

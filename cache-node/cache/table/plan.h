@@ -77,6 +77,10 @@ void plan_lost(struct plan *p, uint64_t first, uint64_t count);
 /* A reader of @stream (0: guessed by where it reads) reads here. Only tells streams apart; length is at least 1. */
 void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream);
 
+/* After plan_read(): a job that has read one file from start to end will probably read the next one too. So a scan that ends
+ * leaves its window in *@inherited, and one that begins takes it from there. A wrong guess costs at most the earlier file's size. */
+void plan_inherit_window(struct plan *p, _Atomic uint64_t *inherited);
+
 /* As plan_read() for a reader that has read up to @next and will read exactly up to @until. @stream is not 0. */
 void plan_read_until(struct plan *p, uint64_t next, uint64_t until, uint64_t stream);
 
