@@ -246,6 +246,8 @@
 	  "The workload that new mounts are tuned for. Auto chooses by file sizes.")                                               \
 	X(OPEN_WAIT, "spec.volume.openWait", DURATION, "0s", 0, FIELD_H, NULL, ACTED,                                              \
 	  "How long open() may wait for a file to be fully cached, which makes mmap faster. Applies to new mounts.")               \
+	X(DIRECT_READS, "spec.volume.directReads", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
+	  "Read uncached files of 64 MiB and more without the page cache. Faster for large reads, slower for small ones.")         \
 	X(NOEXEC, "spec.volume.noexec", BOOL, "false", 0, 1, NULL, ACTED,                                                          \
 	  "Forbid executing files. Applies to new mounts.")
 

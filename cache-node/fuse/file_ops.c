@@ -14,7 +14,24 @@
 #include "common/base/log.h"
 #include "common/fuse_kernel.h"
 
+#define DIRECT_BYTES_MIN (UINT64_C(64) << 20) /* of a file that volume.directReads applies to */
+
 /* ---- open ---- */
+
+/* Without the kernel's flag, a direct handle could not be mapped. */
+static bool wants_direct(const struct session *s, const struct open_file *f)
+{
+	const struct fuse_init_in *kernel = &s->shm.h->offered;
+
+	return f->size >= DIRECT_BYTES_MIN && kernel->flags & FUSE_INIT_EXT &&
+	       kernel->flags2 & FUSE_INIT2_DIRECT_IO_ALLOW_MMAP && s->view.reads_directly &&
+	       s->view.reads_directly(s->view.ctx) && cache_object_state(f->object) != CACHE_COMPLETE;
+}
+
+static bool is_direct(const struct fuse_file_info *fi)
+{
+	return (fi->fh & 3) == HANDLE_DIRECT;
+}
 
 /* opens.lock is held. The backing id to open with, or 0: cached mode. */
 static int32_t choose_mode(const struct session *s, struct shm_node *node, const struct open_file *f)
@@ -68,8 +85,9 @@ static bool answer_open(struct session *s, fuse_req_t req, struct shm_node *node
 {
 	_Atomic uint32_t *effect = session_current_effect(s);
 	_Atomic uint32_t *opens = id > 0 ? &node->opens_passthrough : &node->opens_cached;
-	uint64_t fh = atomic_fetch_add(&s->shm.h->next_handle, 1) << 2 |
-		      (id > 0 ? HANDLE_PASSTHROUGH : HANDLE_CACHED);
+	uint64_t fh = atomic_fetch_add(&s->shm.h->next_handle, 1) << 2 | (id > 0          ? HANDLE_PASSTHROUGH
+									  : fi->direct_io ? HANDLE_DIRECT
+											  : HANDLE_CACHED);
 
 	bool fresh = atomic_load(effect) == SHM_EFFECT_NONE;
 	if (fresh)
@@ -91,6 +109,8 @@ static int32_t open_locked(struct session *s, fuse_req_t req, struct shm_node *n
 {
 	int32_t id = choose_mode(s, node, f);
 
+	if (atomic_load(&node->opens_cached)) /* several readers share one copy in the page cache */
+		fi->direct_io = 0;
 	if (id <= 0)
 		node->flags |= SHM_NODE_PAGES | (f->size < BACKING_LEAST ? SHM_NODE_SMALL : 0);
 	else if (f->object)
@@ -105,6 +125,7 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 {
 	int32_t spare = 0, unused = 0;
 
+	fi->direct_io = wants_direct(s, f);
 	(void)pthread_mutex_lock(&s->opens.lock);
 	struct shm_node *node = nodes_get(s->nodes, id);
 	uint64_t ordinal = f->ordinal;
@@ -286,13 +307,14 @@ static enum cache_pages pages_of(const struct session *s, const struct fuse_file
 {
 	if (fi->flags & O_DIRECT)
 		return CACHE_PAGES_BYPASS;
-	return s->passthrough ? CACHE_PAGES_KEEP : CACHE_PAGES_MOVE;
+	return s->passthrough || is_direct(fi) ? CACHE_PAGES_KEEP : CACHE_PAGES_MOVE;
 }
 
 static void read_start(struct session *s, fuse_req_t req, struct open_file *f, uint64_t off, uint32_t len,
 		       const struct fuse_file_info *fi)
 {
-	pid_t direct_reader = fi->flags & O_DIRECT ? fuse_req_ctx(req)->pid : 0;
+	bool is_uncached = fi->flags & O_DIRECT || is_direct(fi);
+	pid_t direct_reader = is_uncached ? fuse_req_ctx(req)->pid : 0;
 	struct read_op *op = slots_read_op(s, slots_take_holder());
 
 	op->read = (struct cache_read){.offset = off,
@@ -314,7 +336,9 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	atomic_store(&op->started, false);
 	atomic_store(&op->interrupted, false);
 	list_init(&op->cancel_link);
-	fuse_req_interrupt_func(req, on_interrupt, op);
+	if (!is_direct(
+		    fi)) /* else any handled signal would give EINTR, which readers of files do not expect */
+		fuse_req_interrupt_func(req, on_interrupt, op);
 	cache_read_start(f->object, &op->read);
 	/* The cache knows only reads that were started: an interrupt that came before is handled here. */
 	atomic_store(&op->started, true);

@@ -31,6 +31,8 @@ struct session_view {
 	struct vfs_live *live; /* needed by a mount with SHM_LIVE */
 	/* The mount is gone: somebody unmounted it. Called once, from a session thread. */
 	void (*ended)(void *ctx, struct session *s);
+	/* Whether volume.directReads is set now. Called under no lock; may be NULL. */
+	bool (*reads_directly)(void *ctx);
 	void *ctx;
 	uid_t uid;
 	gid_t gid;

@@ -26,7 +26,12 @@
 #define SESSION_OPEN_BUCKETS 1024
 
 /* File handle numbers: kind in the low two bits. Files: a counter above; directories: version place and ordinal. */
-enum handle_kind { HANDLE_CACHED = 0, HANDLE_PASSTHROUGH = 1, HANDLE_DIR = 2 };
+enum handle_kind {
+	HANDLE_CACHED = 0,
+	HANDLE_PASSTHROUGH = 1,
+	HANDLE_DIR = 2,
+	HANDLE_DIRECT = 3 /* counts as cached, because it can be mapped */
+};
 
 /* A file that is open, in this process: found again by its node id; made anew by the first use after a restart. */
 struct open_file {

@@ -24,6 +24,7 @@
 #include "common/base/mem.h"
 #include "cache-node/fuse/writable/session.h"
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/writable.h"
 
 #define MAX_READ    (1u << 20)
 #define UNSERVED_NS (10 * NS_PER_S) /* whoever asks there waits so long for another mount */
@@ -197,6 +198,13 @@ static void end_elsewhere(struct mounts *m, const uint8_t *id)
 }
 
 /* From a thread of the session, which cannot wait for itself. Whoever holds the mount busy looks at the mark afterwards. */
+static bool view_reads_directly(void *ctx)
+{
+	const struct mount_point *p = ctx;
+
+	return node_dataset_current_spec(p->dataset, NULL)->volume.direct_reads;
+}
+
 static void view_ended(void *ctx, struct session *s)
 {
 	struct mount_point *p = ctx;
@@ -301,6 +309,7 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 		.cache = p->all->cache,
 		.view = {.fs = vfs_dataset_init(&p->vfs, p->dataset),
 			 .ended = view_ended,
+			 .reads_directly = view_reads_directly,
 			 .ctx = p,
 			 .uid = access->uid,
 			 .gid = access->gid,

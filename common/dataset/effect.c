@@ -62,6 +62,10 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"write.exclusive", d->write.exclusive, scratch},
 		{"write.commitFiles", d->write.commit_files.count != 0, scratch},
 		{"volume.profile", d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES, live},
+		{"volume.directReads", d->volume.direct_reads,
+		 writable ? writable
+			  : reason_if(!live && d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES,
+				      "with volume.profile SmallFiles")},
 		{"volume.openWait", d->volume.open_wait_ns != 0, writable},
 	};
 
