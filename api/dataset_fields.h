@@ -134,8 +134,8 @@
 	  "Glob patterns of paths to include (default: all).")                                                                     \
 	X(EXCLUDE, "spec.sources[].exclude", TEXTS, NULL, 0, 256, "glob", ACTED,                                                   \
 	  "Glob patterns of paths to exclude; takes precedence over include.")                                                     \
-	X(TIMEOUT, "spec.sources[].timeout", DURATION, "30s", FIELD_MS, FIELD_H, NULL, ACTED,                                      \
-	  "How long a read may wait for the source.")                                                                              \
+	X(TIMEOUT, "spec.sources[].timeout", DURATION, NULL, FIELD_MS, FIELD_H, NULL, ACTED,                                       \
+	  "How long a read may wait for the source. Without it: 30s, and 10m for file data in mounts of read-only Datasets.")      \
 	X(VERSION, "spec.version", VERSION, "Latest", 0, INT64_MAX, NULL, ACTED,                                                   \
 	  "The version that mounts show.")                                                                                         \
 	X(SYNC, "spec.sync", MAP, NULL, 0, 0, NULL, ACTED, "When the sources are listed again.")                                   \

@@ -120,6 +120,7 @@ struct cache_object_spec {
 	uint8_t tiers[CACHE_TIER_KINDS + 1]; /* enum cache_tier_kind by preference, 0-ended; all 0: any */
 	uint32_t dataset;   /* number of the dataset for statistics; below CACHE_DATASETS_MAX */
 	int64_t timeout_ns; /* a read fails when the source stalls for so long; 0: 30 s */
+	int64_t outage_ns;  /* how long a patient read waits for a source that is down; 0: as any read */
 	uint64_t base,
 		source_size; /* of a stripe: its offset in the source's object, and that object's size; else 0 */
 	struct cache_route route; /* this and the next replace those of a live object */
@@ -240,6 +241,7 @@ struct cache_read {
 		stream; /* tells one sequential reader of the object from another (an open handle's number); 0: none */
 	uint64_t until; /* not 0: the reader wants all up to this offset, and nothing read ahead */
 	enum cache_pages pages;
+	bool patient;  /* its program cannot retry, so it waits for the end of an outage */
 	bool for_peer; /* does not count as a read of the dataset on this node */
 	bool prefetch; /* the same, and nobody is blocked on it */
 	bool lend; /* done() gives @iov to a system call and looks at no byte of it: what lies in memory is not copied before */

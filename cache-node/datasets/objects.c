@@ -11,6 +11,9 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/source/empty.h"
+#include "common/source/web/retry.h"
+
+#define OUTAGE_DEFAULT_NS (600 * NS_PER_S)
 
 struct ring *node_dataset_ring(struct node_dataset *d)
 {
@@ -79,6 +82,14 @@ int node_dataset_file_id(struct node_dataset *d, uint64_t config, const struct m
 	return known ? 0 : -ESTALE;
 }
 
+static int64_t outage_ns(const struct dataset_source *s)
+{
+	if (!s->has_timeout)
+		return OUTAGE_DEFAULT_NS;
+	return s->timeout_ns > RETRY_IDLE_MAX_NS ? s->timeout_ns
+						 : 0; /* a source retries that long by itself */
+}
+
 /* Describes the whole file to the cache. */
 static int make_spec(struct node_dataset *d, const struct peer_request *f, struct cache_object_spec *ret,
 		     struct err *err)
@@ -95,7 +106,8 @@ static int make_spec(struct node_dataset *d, const struct peer_request *f, struc
 					  .key = f->key,
 					  .validator = f->validator,
 					  .dataset = d->number,
-					  .timeout_ns = set->spec->sources[f->source].timeout_ns};
+					  .timeout_ns = set->spec->sources[f->source].timeout_ns,
+					  .outage_ns = outage_ns(&set->spec->sources[f->source])};
 	registry_tiers_of(set->spec, ret->tiers);
 	if (is_shared(d, set, f))
 		ret->route = (struct cache_route){.remote = peers_remote(d->all->config.peers),

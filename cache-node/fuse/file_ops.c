@@ -320,6 +320,8 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	op->read = (struct cache_read){.offset = off,
 				       .length = len,
 				       .lend = true,
+				       .patient = !is_uncached ||
+						  direct_reader > 0, /* else it could not be killed */
 				       .pages = pages_of(s, fi),
 				       .stream = s->no_open ? 0 : fi->fh | 1ULL << 63,
 				       .done = read_done,

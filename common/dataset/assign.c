@@ -326,6 +326,7 @@ static void put_number(struct dataset *d, struct dataset_source *s, enum field_i
 		break;
 	case F_TIMEOUT:
 		s->timeout_ns = v;
+		s->has_timeout = true;
 		break;
 	case F_VERSION:
 		d->version = (uint64_t)v;
@@ -653,7 +654,7 @@ int dataset_add_source(struct dataset *d, struct err *err)
 	if (!sources)
 		return err_set(err, -ENOMEM, "out of memory");
 	d->sources = sources;
-	sources[d->source_count++] = (struct dataset_source){0};
+	sources[d->source_count++] = (struct dataset_source){.timeout_ns = 30 * FIELD_S};
 	int r = assign_defaults(d, d->source_count - 1, true);
 	return r == 0 ? 0 : err_set(err, r, "out of memory");
 }

@@ -64,6 +64,7 @@ struct dataset_source {
 	struct dataset_list include; /* globs of paths below the source's own root; none: everything */
 	struct dataset_list exclude; /* wins over include */
 	int64_t timeout_ns;          /* foreground deadline of a read, > 0 */
+	bool has_timeout;            /* the spec gives it */
 };
 
 enum sync_mode { SYNC_SNAPSHOT, SYNC_LOOKUP, SYNC_ON_DEMAND };

@@ -123,7 +123,7 @@ static int put_settings(Larder__V1__Source *m, const struct dataset_source *s)
 static int put_source(Larder__V1__Source *m, const struct dataset_source *s)
 {
 	m->anonymous = s->anonymous;
-	m->timeout_ns = s->timeout_ns;
+	m->timeout_ns = s->has_timeout ? s->timeout_ns : 0;
 	int r = s->kind == SOURCE_S3     ? put_s3(m, s)
 		: s->kind == SOURCE_HTTP ? put_http(m, s)
 		: s->kind == SOURCE_FILE ? put_file(m, s)

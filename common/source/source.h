@@ -322,6 +322,7 @@ struct source_read_request {
 	uint64_t object_size;       /* as listed; another total in the response is -ESTALE */
 	struct validator validator; /* as listed; kind NONE checks the size alone */
 	int64_t deadline_ns; /* absolute, CLOCK_MONOTONIC; 0: 30 s without a byte of progress, again and again */
+	int64_t retry_until_ns; /* without a deadline: an outage or an expired token does not end it before this time */
 	const struct source_sink *sink; /* must outlive the operation */
 	void *ctx;
 	bool behind; /* nobody waits for it: others go first, until source_op_hurry() */

@@ -231,7 +231,19 @@ static int code_for_reader(int status)
 	}
 }
 
-static void op_fail(struct op *op, int status, const struct err *err)
+/* Whether @op may have failed only because it was not told to outlast an outage, while a patient read needs its bytes. Peers are
+ * never told. Under object.lock. */
+static bool gave_up_early(const struct op *op, int status)
+{
+	bool may_pass = status == -ERR_UNREACHABLE || status == -ETIMEDOUT || status == -EACCES ||
+			(status == -EIO && op->route.remote);
+
+	return may_pass && (op->route.remote || !op->retry_until_ns) &&
+	       waits_patient_until(op->object, op->at, op->end);
+}
+
+/* With @is_continued, another fetch serves the patient reads. */
+static void op_fail(struct op *op, int status, bool is_continued, const struct err *err)
 {
 	struct cache_object *o = op->object;
 	struct err words;
@@ -240,7 +252,7 @@ static void op_fail(struct op *op, int status, const struct err *err)
 	if (!err || !err->text[0])
 		(void)err_wrap(&words, code, "%s", o->key);
 	plan_calm(o->plan);
-	waits_fail(o, op->at, op->end, code, &words);
+	(is_continued ? waits_fail_impatient : waits_fail)(o, op->at, op->end, code, &words);
 	loads_end(o, code, &words);
 }
 
@@ -371,13 +383,15 @@ static void op_done(void *ctx, int status, const struct err *err)
 		status = 0;
 	}
 	bool source_failed = status && status != -ECANCELED && status != -EREMOTE && !op->route.remote;
-	if (status != -EREMOTE || cancelled || !continue_from_source(op, &launch))
+	bool is_continued = !cancelled && (status == -EREMOTE || gave_up_early(op, status)) &&
+			    continue_from_source(op, &launch);
+	if (!is_continued)
 		op_release_range(op);
 	if (status == 0 && op->at < op->end)
 		status = -ERR_CORRUPT;
 	if (status && status != -EREMOTE && !(cancelled && status == -ECANCELED) &&
 	    !timed_out_in_pause(op, status))
-		op_fail(op, status, err);
+		op_fail(op, status, is_continued, err);
 	if (status)
 		waits_again(o);
 	fetch_collect(o, &launch);
@@ -457,6 +471,7 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->from = op->at = from;
 	op->end = to;
 	op->launching = true;
+	op->retry_until_ns = waits_patient_until(o, from, to);
 	op->delivered_before = o->delivered;
 	struct disk *disk = disk_next(o);
 	op->disk = op->behind ? disk : NULL;
@@ -656,6 +671,7 @@ static void launch_one(struct op *op)
 					      .length = op->end - op->at,
 					      .object_size = o->source_size,
 					      .validator = o->validator,
+					      .retry_until_ns = op->retry_until_ns,
 					      .sink = &sink,
 					      .ctx = op};
 	op->started_ns = clock_mono_ns();

@@ -76,8 +76,9 @@ struct wait {
 	uint64_t cursor; /* all before it has arrived */
 	enum wait_fetch fetch;
 	int64_t started_ns;
-	unsigned shard;      /* of the timer, which has it on its list */
-	unsigned extensions; /* of its deadline */
+	int64_t patient_until_ns; /* it outlasts an outage until then; 0: it does not */
+	unsigned shard;           /* of the timer, which has it on its list */
+	unsigned extensions;      /* of its deadline */
 	int status;
 	struct span *trace;
 	struct answer answer;
@@ -205,6 +206,11 @@ int64_t loads_go_on(struct cache *c, int64_t now_ns);
 void waits_arrived(struct cache_object *o, const struct segment *s);
 /* read.c: the bytes [@from, @to) will not come: ends the waits that lack some of them. Under object.lock. */
 void waits_fail(struct cache_object *o, uint64_t from, uint64_t to, int status, const struct err *err);
+/* read.c: the same, but patient waits stay. Under object.lock. */
+void waits_fail_impatient(struct cache_object *o, uint64_t from, uint64_t to, int status,
+			  const struct err *err);
+/* read.c: the latest patient_until_ns of the waits that lack some of [@from, @to). Under object.lock. */
+int64_t waits_patient_until(const struct cache_object *o, uint64_t from, uint64_t to);
 /* read.c: a fetch ended early or bytes were lost: looks again at what the waits lack. Under object.lock. */
 void waits_again(struct cache_object *o);
 /* read.c: whether a wait lacks some of [@from, @to); whether one touches it. Under object.lock. */

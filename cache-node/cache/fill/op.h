@@ -35,6 +35,7 @@ struct op {
 	uint64_t at, end;             /* object.lock: bytes before @at were delivered */
 	uint64_t in_flight;           /* scheduler.lock: what scheduler.fair counts of it */
 	struct segment *segment;      /* object.lock: being filled */
+	int64_t retry_until_ns;       /* for the source; 0: no patient read needed it when it was made */
 	int64_t started_ns, first_ns; /* first_ns: after started_ns; 0: no byte came yet */
 	_Atomic int64_t progress_ns;  /* when it was made, or last completed a block */
 };

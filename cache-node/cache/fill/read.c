@@ -307,12 +307,13 @@ void waits_again(struct cache_object *o)
 	}
 }
 
-void waits_fail(struct cache_object *o, uint64_t from, uint64_t to, int status, const struct err *err)
+static void fail_range(struct cache_object *o, uint64_t from, uint64_t to, bool spares_patient, int status,
+		       const struct err *err)
 {
 	ASSERT_LOCKED(&o->lock);
 	list_for_each_safe (l, next, &o->waits) {
 		struct wait *w = LIST_ENTRY(l, struct wait, link);
-		if (w->cursor >= to || read_end(w->read) <= from)
+		if (w->cursor >= to || read_end(w->read) <= from || (spares_patient && w->patient_until_ns))
 			continue;
 		w->status = status;
 		w->err = *err;
@@ -320,10 +321,40 @@ void waits_fail(struct cache_object *o, uint64_t from, uint64_t to, int status, 
 	}
 }
 
-static void set_expired(const struct cache_object *o, struct err *err)
+void waits_fail(struct cache_object *o, uint64_t from, uint64_t to, int status, const struct err *err)
 {
+	fail_range(o, from, to, false, status, err);
+}
+
+void waits_fail_impatient(struct cache_object *o, uint64_t from, uint64_t to, int status,
+			  const struct err *err)
+{
+	fail_range(o, from, to, true, status, err);
+}
+
+int64_t waits_patient_until(const struct cache_object *o, uint64_t from, uint64_t to)
+{
+	int64_t until_ns = 0;
+
+	list_for_each (l, &o->waits) {
+		const struct wait *w = LIST_ENTRY(l, struct wait, link);
+		if (w->cursor < to && read_end(w->read) > from)
+			until_ns = MAX(until_ns, w->patient_until_ns);
+	}
+	return until_ns;
+}
+
+static bool is_patient(const struct cache_read *r)
+{
+	return r->patient && r->object->outage_ns;
+}
+
+static void set_expired(const struct cache_read *r, struct err *err)
+{
+	const struct cache_object *o = r->object;
+
 	(void)err_set(err, -EIO, "%s: the source did not deliver the bytes within %lld ms", o->key,
-		      (long long)(o->timeout_ns / NS_PER_MS));
+		      (long long)((is_patient(r) ? o->outage_ns : o->timeout_ns) / NS_PER_MS));
 }
 
 #define EXTENSIONS_MAX 10u /* of one wait, so that every read ends */
@@ -334,13 +365,14 @@ static bool wait_extend(struct wait *w, int64_t now_ns)
 	struct cache_object *o = w->object;
 	int64_t since_ns = MAX(w->started_ns, timer_resumed_ns(o->cache, now_ns));
 
-	if (w->extensions++ >= EXTENSIONS_MAX)
+	if (w->extensions++ >= EXTENSIONS_MAX && now_ns >= w->patient_until_ns)
 		return false;
 	since_ns = fetch_stalled_since(w, since_ns, now_ns, w->extensions >= EXTENSIONS_MAX / 2);
-	if (since_ns + o->timeout_ns <= now_ns)
+	int64_t deadline_ns = MAX(since_ns + o->timeout_ns, MIN(now_ns + o->timeout_ns, w->patient_until_ns));
+	if (deadline_ns <= now_ns)
 		return false;
 	timer_remove(w);
-	w->read->deadline_ns = since_ns + o->timeout_ns;
+	w->read->deadline_ns = deadline_ns;
 	timer_add(w);
 	return true;
 }
@@ -348,12 +380,13 @@ static bool wait_extend(struct wait *w, int64_t now_ns)
 void waits_expire(struct cache_object *o, int64_t now_ns)
 {
 	struct err err;
-	set_expired(o, &err);
 	(void)pthread_mutex_lock(&o->lock);
 	list_for_each_safe (l, next, &o->waits) {
 		struct wait *w = LIST_ENTRY(l, struct wait, link);
 		if (w->read->deadline_ns > now_ns || wait_extend(w, now_ns))
 			continue;
+		set_expired(w->read, &err);
+		o->expired_patient = is_patient(w->read);
 		w->status = -EIO;
 		w->err = err;
 		wait_settle(w);
@@ -396,6 +429,7 @@ static struct wait *wait_new(struct cache_object *o, struct cache_read *r, int64
 	w->read = r;
 	w->fetch = wants_exact_range(o, r) ? WAIT_EXACT : WAIT_BLOCKS;
 	w->started_ns = started_ns;
+	w->patient_until_ns = is_patient(r) ? started_ns + o->outage_ns : 0;
 	w->trace = fetch_trace(o, "read", SPAN_INTERNAL, trace_current, r->offset, r->length);
 	return w;
 }
@@ -425,7 +459,7 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	(void)pthread_mutex_lock(&o->lock);
 	bool hit = answer_gather(o, r, &a);
 	unsigned flags = (is_for_reader(r) ? 0u : SIZING_FOR_PEER) | (o->streamed ? SIZING_STREAMED : 0u);
-	bool expired = !hit && just_expired(o, now);
+	bool expired = !hit && just_expired(o, now) && (o->expired_patient || !is_patient(r));
 	bool wasteful = is_for_reader(r) && partial_reads_note(o, r, hit);
 	bool is_filling = !expired && (!hit || !object_is_sealed(o));
 	if (is_filling) {
@@ -456,7 +490,7 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	if (expired || failed) {
 		struct err err;
 		if (expired)
-			set_expired(o, &err);
+			set_expired(r, &err);
 		else
 			(void)err_set(&err, -EIO, "%s: out of memory", o->key);
 		r->done(r, -EIO, NULL, 0, &err);

@@ -48,8 +48,9 @@ struct cache_object {
 	atomic_uint_fast64_t moved;     /* of those, bytes that were read with CACHE_PAGES_MOVE */
 	atomic_bool is_split_stripe;    /* never passed through, so reads verify it and sealing does not */
 	atomic_bool spare;              /* a copy that is not hot; see policy_put_spare() */
-	int64_t timeout_ns;
-	int64_t expired_ns; /* lock: when a wait last ran into its deadline; see EXPIRED_WINDOW_NS */
+	int64_t timeout_ns, outage_ns;
+	int64_t expired_ns;   /* lock: when a wait last ran into its deadline; see EXPIRED_WINDOW_NS */
+	bool expired_patient; /* lock: that wait was patient */
 	atomic_int openers;
 	atomic_bool is_seal_deferred;  /* written under scheduler.lock */
 	atomic_bool packs;             /* it may lie in a pack */

@@ -242,6 +242,7 @@ static struct cache_object *object_new(struct cache *c, const struct cache_objec
 	o->dataset = spec->dataset;
 	cache_note_tiers(c, o->dataset, o->tiers);
 	o->timeout_ns = spec->timeout_ns ? spec->timeout_ns : TIMEOUT_DEFAULT;
+	o->outage_ns = spec->outage_ns;
 	atomic_init(&o->refs, 1);
 	(void)pthread_mutex_init(&o->file_lock, NULL); /* neither can fail without attributes */
 	(void)pthread_mutex_init(&o->lock, NULL);

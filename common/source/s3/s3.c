@@ -254,6 +254,8 @@ int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind k
 		return -ERR_UNREACHABLE;
 	}
 	web_fetch_note_refusal(f, e.code);
+	retry |= clock_mono_ns() < f->retry_until_ns && s3_error_is_of_expiry(e.code) &&
+		 strcmp(e.code, "InvalidToken") != 0;
 	*ret = retry ? WEB_RETRY : WEB_FAIL;
 	return code;
 }

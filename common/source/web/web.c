@@ -221,6 +221,7 @@ static void on_hedge(struct http_timer *timer)
 		return;
 	web_fetch_init(op->second, s, &fetch_ops, op);
 	op->second->subject = op->key;
+	op->second->retry_until_ns = op->fetch.retry_until_ns;
 	op->second->transfer.behind = op->fetch.transfer.behind;
 	atomic_fetch_add(&s->base.hedges, 1);
 	web_fetch_start(op->second, op->want.read.deadline_ns);
@@ -459,6 +460,7 @@ static void start(struct web_op *op)
 		break;
 	case WEB_READ:
 		op->fetch.transfer.behind = op->want.read.behind;
+		op->fetch.retry_until_ns = op->want.read.retry_until_ns;
 		earn_hedge(op);
 		web_read_restart(op);
 		break;

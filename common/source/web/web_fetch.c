@@ -126,9 +126,36 @@ void web_fetch_end(struct web_fetch *f, int status)
 	f->ops->done(f, status);
 }
 
+static void report_retry(const struct web_fetch *f)
+{
+	const struct source_observer *observer = &f->source->base.observer;
+
+	if (observer->retrying)
+		observer->retrying(observer->ctx, observer->tag, &f->err);
+}
+
+/* Begins another series of tries, after a pause. */
+static void start_over(struct web_fetch *f, int64_t now_ns)
+{
+	if (!f->err.text[0])
+		(void)err_set(&f->err, -ERR_UNREACHABLE, "%.80s: no response from %.100s for %.120s",
+			      label_of(f), f->source->origin, f->subject);
+	report_retry(f);
+	web_fetch_stop(f);
+	retry_excuse(&f->retry, now_ns);
+	f->state = WEB_WAITING;
+	http_timer_set(loop_of(f), &f->timer, now_ns + RETRY_CAP_NS);
+}
+
 /* The time is up. What kept us from an answer is in f->err, if anything ended yet. */
 static void give_up(struct web_fetch *f)
 {
+	int64_t now_ns = http_now_ns(loop_of(f));
+
+	if (now_ns < f->retry_until_ns) {
+		start_over(f, now_ns);
+		return;
+	}
 	bool flowing = f->state == WEB_TRYING && f->bytes_came;
 	int code = flowing ? -ETIMEDOUT : -ERR_UNREACHABLE;
 	CLEANUP(free_str) char *last = f->err.text[0] ? mem_strdup(f->err.text) : NULL;
@@ -280,12 +307,10 @@ static void try_later(struct web_fetch *f)
 	if (f->method && f->retry.failures == 0)
 		f->retry.deadline_ns = http_now_ns(loop_of(f)) + f->retry_ns;
 	int64_t at_ns = retry_failed(&f->retry, http_now_ns(loop_of(f)), f->head.retry_after_s * NS_PER_S);
-	const struct source_observer *observer = &f->source->base.observer;
 
 	if (f->source->failed)
 		f->source->failed(f);
-	if (observer->retrying)
-		observer->retrying(observer->ctx, observer->tag, &f->err);
+	report_retry(f);
 	f->state = WEB_WAITING;
 	if (at_ns == RETRY_NEVER)
 		give_up(f);

@@ -92,9 +92,10 @@ struct web_fetch {
 	/* A fetch of several requests: refused() sets next_step and returns WEB_AGAIN. After a failure it restarts at step 0. */
 	int step, next_step;
 	bool probing; /* set by request(): even a successful response goes to refused(), with its body */
-	const char *remedy;  /* of the last refusal; static, or NULL */
-	char store_code[64]; /* of the last refusal */
-	bool patient;        /* its deadline moves while it waits for the end of a rate limit */
+	const char *remedy;     /* of the last refusal; static, or NULL */
+	char store_code[64];    /* of the last refusal */
+	bool patient;           /* its deadline moves while it waits for the end of a rate limit */
+	int64_t retry_until_ns; /* as in struct source_read_request */
 	/* Only for a web_call. Its deadline starts at the first failure, and does not end a try that makes progress. */
 	const char *method;
 	uint64_t upload_bytes;
