@@ -8,7 +8,7 @@ BEGIN, END = "<!-- make bench writes from here -->", "<!-- make bench writes up 
 COLUMNS = ["Row", "Workload", "Compared with", "Better", "Median (range)", "Larder", "Baseline"]
 # Each question with shell patterns for its rows. A row belongs to the first question that matches.
 QUESTIONS = {
-    "How fast are cached reads?": "hot-* dram-* large-* larger-* partial-* model-again* rclone-* s3fs-* alluxio-hot alluxio-kept "
+    "How fast are cached reads?": "hot-* daemon-* dram-* large-* larger-* partial-* model-again* rclone-* s3fs-* alluxio-hot alluxio-kept "
                                   "dataloader pod-seq pod-rand4k pod-mmap ls-* names-* stat-* find demand-warm",
     "How fast is the first read from a store?": "tls-* cold-[!l]* model-cold* single-flight gcs-* azure-* hdfs-* alluxio-cold "
                                                 "without-uring shuffle-* dlio-* load-*",

@@ -16,6 +16,7 @@ import colds
 import disks
 import engines
 import finds
+import first_reads
 import folders
 import gateway
 import groups
@@ -24,12 +25,14 @@ import large_nodes
 import listings
 import machine
 import metadata
+import model_loads
 import models
 import partials
 import patterns
 import peers
 import pods
 import programs
+import read_costs
 import rounds
 import smalls
 import tls
@@ -521,23 +524,13 @@ row("sql-trino", "warm SQL over partitioned Parquet, Trino through the gateway",
 row("dataloader", "warm PyTorch DataLoader epoch: 2,000 JPEG files decoded by 2 workers", "local files", 0.9, 1.0)(engines.dataloader)
 
 
-row("tls-large", "cold over TLS: one file of 1 GiB", "s5cmd to the same disk, 16 parts of 16 MiB at once", 0.9, 1.2)(tls.large)
+first_reads.register(row)
+model_loads.register(row)
+read_costs.register(row)
 large_nodes.register(row)
-
-
-@row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)
-def tls_small(ctx):
-    return tls.small(ctx)
-
-
-@row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)
-def tls_traced(ctx):
-    return tracing.overhead(ctx)
-
-
-@row("tls-bypass", "cold over TLS: one file of 1 GiB through a cache of 512 MiB", "a cache that holds it", 0.7, 1.0)
-def tls_bypass(ctx):
-    return tls.bypass(ctx)
+row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
+row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)(tracing.overhead)
+row("tls-bypass", "cold over TLS: one file of 1 GiB through a cache of 512 MiB", "a cache that holds it", 0.7, 1.0)(tls.bypass)
 
 
 @row("cold-capped", f"{COLD_TITLE}, origin capped at 500 MB/s", "the cap", None, None)

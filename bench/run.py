@@ -24,7 +24,8 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
 DEFAULT_ROWS = [
     "hot-seq", "hot-rand4k", "hot-files100k", "large-files100k", "hot-peers",
-    "tls-large", "tls-small", "gcs-*", "azure-*", "hdfs-*",
+    "daemon-*", "hot-model", "load-model*", "peer-model", "shuffle-rows", "cold-shards*", "cold-100ms*",
+    "tls-large*", "tls-small", "gcs-*", "azure-*", "hdfs-*",
     "store-cpu*", "peer-cpu*", "peer-fabric*", "in-flight*", "thread-share*",
     "peer-once", "peer-unshaped", "peer-small",
     "write-copies", "write-checkpoint", "write-small-copies", "write-tar-copies", "write-tar-moosefs", "write-stat-moosefs", "write-open-moosefs",

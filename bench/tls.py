@@ -158,12 +158,6 @@ def read_large(ctx: Context, store: Store, cache: str = "") -> Pass:
     return larder_pass(ctx, store, lambda mount: ctx.read(mount / "large"), cache)
 
 
-def large(ctx: Context) -> Figure:
-    with tls_store(ctx, {"large": str(GIB)}, GIB) as store:
-        pairs = [(read_large(ctx, store), s5cmd_pass(ctx, store, "large", *S5CMD_LARGE)) for _ in range(ctx.rounds)]
-    return figure(pairs, GIB, GIB / 1e6, "MB/s")
-
-
 def bypass(ctx: Context) -> Figure:
     with tls_store(ctx, {"large": str(GIB)}, GIB) as store:
         pairs = [(read_large(ctx, store, "512Mi"), read_large(ctx, store)) for _ in range(ctx.rounds)]

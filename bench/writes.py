@@ -243,10 +243,10 @@ def appended_bytes(ctx: Context) -> Figure:
 
 
 @contextlib.contextmanager
-def released_context(ctx: Context) -> Iterator[Context]:
+def released_context(ctx: Context, release: str = RELEASE) -> Iterator[Context]:
     """A copy of @ctx that runs the programs of the release."""
     script = pathlib.Path(__file__).resolve().parents[1] / "mk/released.sh"
-    built = pathlib.Path(subprocess.check_output(["sh", script, RELEASE], text=True).strip(), "build")
+    built = pathlib.Path(subprocess.check_output(["sh", script, release], text=True).strip(), "build")
     with directory(ctx) as root:
         folder = root / "release"
         released = copy.copy(ctx)
