@@ -422,3 +422,13 @@ def test_every_kind_of_store_is_shared(start):
         c.nodes[0].cli("load", "data", "--cluster")
         objects.clear()
         read_everywhere(c)
+
+
+def test_shuffled_rows_make_the_owners_load_the_file(start):
+    c = start(MODEL, nodes=2)
+    with open(c.nodes[0].mount / "model", "rb", buffering=0) as f:
+        for at in random.Random(SEED).sample(range(MIB // 16, c.size, MIB // 4), 56):
+            assert os.pread(f.fileno(), 100, at) == c.files["model"][at:at + 100]
+    wait_for("the whole file", lambda: c.store_bytes() >= c.size)
+    read_all(c, c.nodes[1])
+    assert c.store_bytes() == c.size

@@ -175,3 +175,20 @@ def test_files_are_fetched_whole_only_for_readers_of_whole_files(origin, instanc
     assert fetched_once(origin, instance, MIB) <= 12 * 2 * MIB  # the kernel reads ahead too
     assert all(path.read_bytes() == data for path in paths[12:17])
     wait_for("the next file", lambda: instance.json("stat", "data:/d/17")["cache_state"] == "complete")
+
+
+@pytest.mark.parametrize(("extra", "disk", "loads"), [*((extra, "1Gi", True) for extra in KINDS.values()), (NEVER, "1Gi", False),
+                                                      ("", "32Mi", False)], ids=[*KINDS, "never", "too-large"])
+def test_shuffled_rows_load_their_file_even_if_it_is_reopened(origin, instance, extra, disk, loads):
+    print("seed", SEED)
+    data = random_bytes(48 * MIB, SEED)
+    origin.put("tokens.bin", data)
+    instance.start(s3_dataset(origin.endpoint, extra=extra), disk=disk)
+    origin.reset()
+    for at in random.Random(SEED).sample(range(64 * KIB, len(data), 256 * KIB), 56):
+        with open(instance.mount / "tokens.bin", "rb", buffering=0) as f:
+            assert os.pread(f.fileno(), 100, at) == data[at:at + 100]
+    if loads:
+        wait_for("the whole file", lambda: fetched(origin) >= len(data))
+    else:
+        assert fetched(origin) < len(data) * 3 // 4

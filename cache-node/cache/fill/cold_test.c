@@ -1,0 +1,168 @@
+/* First reads of large files: the inherited window, the deferred read-back, trust after a reboot, and outages. */
+#include <sched.h>
+
+#include "cache-node/cache/fill/seal.h"
+#include "cache-node/cache/fill/test_rig.h"
+
+#define SIZE (16 * MB)
+
+static void expect_readers_until(struct rig *rig, int64_t until_ns)
+{
+	pthread_mutex_lock(&rig->cache->scheduler->lock);
+	rig->cache->scheduler->readers_until_ns = until_ns;
+	pthread_mutex_unlock(&rig->cache->scheduler->lock);
+}
+
+/* The bytes that are requested ahead of the first read of a new file. */
+static uint64_t ahead_of_first_read(struct rig *rig, const char *key, uint64_t length)
+{
+	CLEANUP(cache_put) struct cache_object *o = rig_get(rig, key, 4 * SIZE);
+	uint64_t before = rig_stats(rig).ahead_bytes;
+
+	rig_read(o, key, 0, length);
+	return rig_stats(rig).ahead_bytes - before;
+}
+
+static void a_finished_scan_gives_its_window_to_one_later_scan(void **state)
+{
+	struct rig *rig = *state;
+	CLEANUP(cache_put) struct cache_object *o = rig_get(rig, "whole", SIZE);
+
+	expect_readers_until(rig, INT64_MAX); /* the seal must not overtake the reader */
+	cache_open(o);
+	rig_read(o, "whole", 0, SIZE);
+	cache_close(o);
+	assert_int_equal(ahead_of_first_read(rig, "header", 16 * KB), 0);
+	assert_in_range(ahead_of_first_read(rig, "next", MB), 4 * MB, SIZE);
+	assert_in_range(ahead_of_first_read(rig, "third", MB), 0, MB);
+}
+
+static struct cache_object *read_until_deferred(struct rig *rig, const char *key)
+{
+	struct cache_object *o = rig_get(rig, key, 5 * MB);
+
+	rig_read(o, key, 0, 5 * MB);
+	while (!atomic_load(&o->is_seal_deferred))
+		sched_yield();
+	assert_int_equal(cache_object_file(o), -EAGAIN);
+	return o;
+}
+
+static void the_read_back_waits_until_it_is_needed_or_readers_pause(void **state)
+{
+	enum { OPEN, LOAD, EVICTION, DEADLINE, PAUSE, CAUSES };
+	struct rig *rig = *state;
+	uint64_t freed;
+
+	for (unsigned cause = 0; cause < CAUSES; cause++) {
+		expect_readers_until(rig, INT64_MAX);
+		CLEANUP(cache_put) struct cache_object *o = read_until_deferred(rig, rig_name("f", cause));
+		if (cause == OPEN) {
+			cache_open(o);
+			cache_close(o);
+		} else if (cause == LOAD) {
+			assert_int_equal(rig_load(o), 0);
+		} else if (cause == EVICTION) {
+			assert_int_equal(cache_evict(o, true, &freed), 0);
+		} else if (cause == DEADLINE) {
+			(void)seal_resume(rig->cache, clock_mono_ns() + 60 * NS_PER_S);
+		} else {
+			while (atomic_load(&rig->cache->fetching))
+				sched_yield();
+			expect_readers_until(rig, 0);
+			(void)seal_resume(rig->cache, clock_mono_ns());
+		}
+		assert_false(atomic_load(&o->is_seal_deferred));
+		while (cause != EVICTION && cache_object_state(o) != CACHE_COMPLETE)
+			sched_yield();
+	}
+	expect_readers_until(rig, INT64_MAX);
+	(void)cache_put(read_until_deferred(rig, "left for the shutdown"));
+}
+
+static void start(struct test_read *t, struct cache_object *o, struct cache_read how)
+{
+	*t = (struct test_read){.r = how, .key = o->key};
+	pthread_mutex_init(&t->lock, NULL);
+	pthread_cond_init(&t->wake, NULL);
+	t->r.length = 100;
+	t->r.done = test_read_done;
+	t->r.ctx = t;
+	cache_read_start(o, &t->r);
+}
+
+static uint64_t bytes_from_tier(struct rig *rig, struct cache_read how)
+{
+	uint64_t before = rig_stats(rig).reread_bytes;
+	struct cache_object *o = rig_get(rig, "f", SIZE);
+	struct test_read t;
+
+	start(&t, o, how);
+	assert_int_equal(test_read_wait(&t), 0);
+	assert_true(t.good);
+	(void)cache_put(o);
+	rig_wait_for_nobody(rig);
+	return rig_stats(rig).reread_bytes - before;
+}
+
+static void parts_of_blocks_are_read_only_from_files_verified_in_this_boot(void **state)
+{
+	const struct cache_read mount = {.offset = 3 * MB + 4090, .pages = CACHE_PAGES_MOVE};
+	struct rig *rig = *state;
+	struct cache_object *o = rig_get(rig, "f", SIZE);
+
+	assert_int_equal(rig_load(o), 0);
+	(void)cache_put(o);
+	rig_wait_for_nobody(rig);
+	assert_int_equal(bytes_from_tier(rig, mount), 100);
+	assert_int_equal(bytes_from_tier(rig, (struct cache_read){.for_peer = true}), BLOCK);
+	rig->boot++;
+	rig_reopen(rig, rig->memory_max);
+	assert_int_equal(bytes_from_tier(rig, mount), BLOCK);
+	assert_int_equal(bytes_from_tier(rig, mount), 100);
+}
+
+static void a_patient_read_outlasts_the_fetch_that_it_joined(void **state)
+{
+	struct rig *rig = *state;
+	CLEANUP(cache_put) struct cache_object *o = rig_get(rig, "f", SIZE);
+	struct test_read hasty, patient;
+
+	o->outage_ns = 600 * NS_PER_S;
+	fake_allow(rig->source, 0);
+	start(&hasty, o, (struct cache_read){.offset = MB, .stream = 1});
+	start(&patient, o, (struct cache_read){.offset = MB, .stream = 2, .patient = true});
+	fake_fail(rig->source, -ERR_UNREACHABLE, 0, 1);
+	fake_allow(rig->source, UINT64_MAX);
+	assert_int_equal(test_read_wait(&hasty), -EIO);
+	assert_int_equal(test_read_wait(&patient), 0);
+	assert_true(patient.good);
+}
+
+static void patience_outlasts_the_timeout_and_has_an_end(void **state)
+{
+	struct rig *rig = *state;
+	CLEANUP(cache_put) struct cache_object *o = rig_get_for(rig, "f", SIZE, NS_PER_MS);
+	int64_t began_ns = clock_mono_ns();
+	struct test_read t;
+
+	o->outage_ns = 100 * NS_PER_MS;
+	fake_allow(rig->source, 0);
+	start(&t, o, (struct cache_read){.patient = true});
+	assert_int_equal(test_read_wait(&t), -EIO);
+	assert_true(clock_mono_ns() - began_ns >= o->outage_ns);
+}
+
+#define T(f) cmocka_unit_test_setup_teardown(f, rig_setup, rig_teardown)
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		T(a_finished_scan_gives_its_window_to_one_later_scan),
+		T(the_read_back_waits_until_it_is_needed_or_readers_pause),
+		T(parts_of_blocks_are_read_only_from_files_verified_in_this_boot),
+		T(a_patient_read_outlasts_the_fetch_that_it_joined),
+		T(patience_outlasts_the_timeout_and_has_an_end),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
