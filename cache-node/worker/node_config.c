@@ -36,7 +36,7 @@ static const char usage[] =
 	"  --disk DIR:SIZE         cache directory and size (repeatable)\n"
 	"  --retired-disk DIR      former cache directory; its written data moves to the first --disk (repeatable)\n"
 	"  --dram SIZE             size of an in-memory cache tier\n"
-	"  --memory SIZE           fetch buffers (default: 32Mi per CPU, at least 64Mi)\n"
+	"  --memory SIZE           fetch buffers (default: 32Mi per CPU, from 128Mi)\n"
 	"  --memory-limit SIZE     the default of --memory stays within a quarter of this\n"
 	"  --scrub-days N          verify cached data every N days; 0 disables (default: 7)\n"
 	"  --metrics ADDR:PORT     serve /metrics, /healthz and /readyz at this address\n"

@@ -71,12 +71,12 @@ node:
   # Memory limit for the process and its page cache. The pod's limit is this plus `dram`. Only the request is reserved.
   # = @size
   memory: "4Gi"
-  # The part of `memory` that buffers downloads. "auto" is 32Mi per CPU, within a quarter of `memory`, and requests 64Mi.
+  # The part of `memory` that buffers downloads. "auto" is 32Mi per CPU from 128Mi, within a quarter of `memory`, and requests 64Mi.
   # = {"type": "string", "pattern": "^(auto|[0-9]+([.][0-9]+)?[MGT]i?)$"}
   buffers: "auto"
-  # CPU request. There is no CPU limit, because throttling would stall readers.
+  # CPU request. There is no CPU limit, because throttling would stall readers. Before Linux 6.9, cached reads need CPU too.
   # = {"type": ["string", "number"]}
-  cpu: "100m"
+  cpu: "250m"
   # Resource requests and limits, merged over those computed from `cpu`, `memory`, `buffers` and `dram`.
   resources: {}
   # Node label whose value selects an entry of `pools`.

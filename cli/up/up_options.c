@@ -77,7 +77,7 @@ const struct option_spec up_option_specs[] = {
 	 "keep the format of writable Datasets' metadata, so that a rollback stays possible"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},
 	{UP_STATE, 0, "state", "DIR", "state directory (default: /var/lib/larder/INSTANCE)"},
-	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, at least 64Mi)"},
+	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, from 128Mi)"},
 	{UP_DRAM, 0, "dram", "SIZE", "size of an in-memory cache tier"},
 	{UP_DISK, 0, "disk", "PATH:SIZE", "cache directory and size (repeatable; default: under --state)"},
 	{UP_PORT_BASE, 0, "port-base", "N", "also serve gRPC on 127.0.0.1, port N+1, without authentication"},

@@ -21,7 +21,7 @@ SECONDS = int(os.environ.get("LARDER_MIXED_SECONDS", "8"))
 SEED = int(os.environ.get("SEED", "20261217"))
 MIB = 1 << 20
 FIXED, MOVING = 40, 40
-MEMORY_MAX = 160 * MIB  # of the worker, its buffers of 64 MiB among it
+MEMORY_MAX = 224 * MIB  # of the worker, its buffers of 128 MiB among it
 IDLE_MAX = 32 * MIB  # once it has given them back, however long it worked
 # Of its usual memory from one quarter of the time to the next. In a short run that is told by chance: how many buffers are out.
 GROWTH_MAX = 8 * MIB if SECONDS >= 3600 else 64 * MIB

@@ -383,10 +383,9 @@ spec:
                           pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                         x-kubernetes-list-type: atomic
                       timeout:
-                        description: How long a read may wait for the source. It is a duration like 30s, 10m or 1h30m.
+                        description: "How long a read may wait for the source. Without it: 30s, and 10m for file data in mounts of read-only Datasets. It is a duration like 30s, 10m or 1h30m."
                         type: string
                         pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
-                        default: "30s"
                     x-kubernetes-validations:
                       - rule: "[has(self.s3), has(self.http), has(self.file), has(self.gcs), has(self.azure), has(self.hdfs), has(self.huggingFace), has(self.pvc)].filter(x, x == true).size() == 1"
                         message: "a source has exactly one store: s3, http, file, gcs, azure, hdfs, huggingFace or pvc"
@@ -750,6 +749,9 @@ spec:
                       type: string
                       pattern: "^(0|([0-9]+(ms|s|m|h|d))+)$"
                       default: "0s"
+                    directReads:
+                      description: Read uncached files of 64 MiB and more without the page cache. Faster for large reads, slower for small ones.
+                      type: boolean
                     noexec:
                       description: Forbid executing files. Applies to new mounts.
                       type: boolean
