@@ -735,3 +735,46 @@ def test_s3_keys_follow_grants_while_one_namespace_fails(plane, start):
     grant = plane.make("default", "DatasetGrant", "s3", dataset="out", access="ReadWrite", to=[{"namespace": broken}, {"namespace": healthy}])
     assert slowly("the grant", key_file, lambda text: text != before) == before.replace("DATASETS=", "DATASETS=default/out:rw,")
     kube.ask("DELETE", grant)
+
+
+@pytest.mark.parametrize("policy", ["Retain", "Delete"])
+def test_a_directory_volume_holds_its_scratch_dataset(plane, start, policy):
+    start()
+    kube, space = plane.kube, plane.namespace()
+    volume = f"/api/v1/persistentvolumes/{space}"
+    kube.ask("POST", "/api/v1/persistentvolumes", {"metadata": {"name": space}, "spec": {
+        "accessModes": ["ReadWriteMany"], "capacity": {"storage": "1Gi"}, "persistentVolumeReclaimPolicy": policy,
+        "claimRef": {"namespace": space, "name": "alice"},
+        "csi": {"driver": "csi.larder.dev", "volumeHandle": space, "volumeAttributes": {"dataset": "homes", "subPath": "alice"}}}})
+    kube.ask("PATCH", f"{volume}/status", {"status": {"phase": "Bound"}})
+
+    def create():
+        path = plane.make(space, "Dataset", "homes", write={"mode": "Scratch"}, volume={"create": False})
+        return path, slowly("its metadata", lambda: kube.ask("GET", path).get("status", {}).get("metadataId"))
+
+    dataset, first = create()
+    kube.ask("DELETE", dataset)
+    assert condition(plane.until(dataset, "InUse"), "InUse")["reason"] == "ClaimBound"
+    kube.ask("PATCH", f"{volume}/status", {"status": {"phase": "Released"}})
+    slowly("the Dataset to go", lambda: not kube.ask("GET", dataset.rpartition("/")[0])["items"])
+    assert (create()[1] == first) == (policy == "Retain")
+
+
+@pytest.mark.parametrize("volume", ["larder-data-0123456789ab", "other-storage"])
+def test_a_restored_claim_is_replaced_unless_it_points_at_other_storage(plane, start, volume):
+    start()
+    kube, home, space = plane.kube, plane.namespace(), plane.namespace()
+    plane.until(plane.dataset(home, "data"), "Ready")
+    saved = json.loads(json.dumps(kube.ask("GET", f"/api/v1/namespaces/{home}/persistentvolumeclaims/data")).replace(home, space))
+    claims = f"/api/v1/namespaces/{space}/persistentvolumeclaims"
+    kube.ask("POST", claims, {"metadata": {key: saved["metadata"][key] for key in ("name", "labels", "annotations")},
+                              "spec": {**saved["spec"], "volumeName": volume}})
+    kube.ask("PATCH", f"{claims}/data", {"metadata": {"finalizers": None}})  # no controller runs that would remove them
+    dataset = plane.dataset(space, "data")
+    if volume == "other-storage":
+        slowly("the refusal", lambda: "ClaimTaken" in str(kube.ask("GET", dataset)))
+        assert plane.volumes(space) == [[], [(space, "data", volume)]]
+    else:
+        plane.until(dataset, "Ready")
+        volumes, claimed = plane.volumes(space)
+        assert len(volumes) == 1 and volumes == claimed

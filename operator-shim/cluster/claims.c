@@ -10,6 +10,7 @@
 #include "api/volume.h"
 #include "common/base/bytes.h"
 #include "common/base/quantity.h"
+#include "common/base/text.h"
 #include "operator-shim/cluster/internal.h"
 
 #define PODS_NS       (10 * NS_PER_S)
@@ -228,20 +229,41 @@ static int explain_terminating(struct controller *c, const struct key *claim, st
 			   b.pods[0] ? "; it is recreated once you delete these pods: " : "", b.pods);
 }
 
+/* Whether the operator made @claim for an earlier object with the name of @w, as after a restore from a backup. Such a claim holds
+ * no data. A copy of it that was pointed at other storage does not count. */
+static bool is_of_predecessor(const struct work *w, const cJSON *claim)
+{
+	char owner[sizeof w->key.name + 16], volume[DATASET_LABEL_MAX + 16];
+
+	(void)snprintf(owner, sizeof owner, "%s/%s", resources[w->key.kind].kind, w->key.name);
+	(void)snprintf(volume, sizeof volume, "larder-%.63s-", key_of_dataset(w->dataset).name);
+	return *owner_of(claim) && strcmp(resource_annotation(claim, ANNOTATION_OWNER), owner) == 0 &&
+	       strcmp(resource_annotation(claim, ANNOTATION_SHOWS), w->dataset) == 0 &&
+	       text_after(json_text(claim, "spec.volumeName"), volume) &&
+	       !json_is(claim, "status.phase", "Bound");
+}
+
 /* Whether @claim exists; -EEXIST, -EBUSY: it does, but cannot be used. */
 static int has_claim(struct controller *c, const struct work *w, const struct key *claim, struct err *err)
 {
 	CLEANUP(kube_json_free) cJSON *there = NULL;
 	int r = store_get(c->store, claim, &there);
 
-	if (r == -ENOENT)
+	/* The store has only the labels of a claim. */
+	if (r == -ENOENT || (!r && strcmp(owner_of(there), uid_of(w)) != 0)) {
+		there = kube_json_free(there);
 		r = api_get(c, claim, &there, err);
+	}
 	if (r)
 		return r == -ENOENT ? 0 : r;
 	if (resource_is_leaving(there))
 		return explain_terminating(c, claim, err);
 	if (strcmp(owner_of(there), uid_of(w)) == 0)
 		return 1;
+	if (is_of_predecessor(w, there)) { /* a Bound one is deleted with its volume */
+		r = api_delete(c, KIND_CLAIM, there, err);
+		return r ? r : explain_terminating(c, claim, err);
+	}
 	return err_set(
 		err, -EEXIST,
 		"claim %s/%s already exists and belongs to something else; delete it, or set spec.volume.create: false",

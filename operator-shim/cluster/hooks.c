@@ -45,7 +45,7 @@ static int check_unused(void *ctx, const cJSON *dataset)
 		s->has_pending = true;
 	}
 	if (retention_applies(dataset) ||
-	    (writable_owner_retains(s->c, dataset) && !writable_is_discarded(dataset))) {
+	    (writable_volume_retains(s->c, dataset) && !writable_is_discarded(dataset))) {
 		(void)printf("%s has Scratch files that are to be retained\n", name);
 		s->has_retained = true;
 	}

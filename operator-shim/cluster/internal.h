@@ -214,10 +214,10 @@ struct written_totals writable_totals(const struct fleet *fleet, const cJSON *na
 /* Whether the user has given up the pending writes of that Dataset. */
 bool writable_is_discarded(const cJSON *dataset);
 
-/* Whether the volume that owns that Dataset was changed to Retain too late for the Dataset to get its annotation. */
-bool writable_owner_retains(const struct controller *c, const cJSON *dataset);
+/* Whether a volume with the policy Retain has Scratch files in that Dataset, which then outlive it without an annotation. */
+bool writable_volume_retains(const struct controller *c, const cJSON *dataset);
 
-/* Whether deleting that Dataset would erase the Scratch files of a dynamically provisioned claim that still exists. */
+/* Whether deleting that Dataset would erase the Scratch files of a Bound claim that the operator did not create. */
 bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset);
 
 /* Deletes the data of the Dataset of @w, unless it is retained. 0 once the object can go without losing writes; else

@@ -2,6 +2,7 @@
  * Writable Datasets: their status, the wait for uploads before deletion, and the Datasets of dynamically provisioned volumes.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "common/base/text.h"
@@ -187,35 +188,51 @@ static bool is_owned_by(const cJSON *dataset, const cJSON *volume)
 		       json_text(volume, "metadata.uid"));
 }
 
-/* The dynamically provisioned volume of a Scratch Dataset, which has the same name; or NULL. Owned by the caller. */
-static cJSON *provisioned_volume(const struct controller *c, const cJSON *dataset)
-{
-	const struct key key = key_of(KIND_VOLUME, "", json_text(dataset, "metadata.name"));
-	CLEANUP(kube_json_free) cJSON *volume = NULL;
+/* What the PersistentVolumes of a Scratch Dataset ask of its files. */
+struct holders {
+	const cJSON *dataset;
+	bool bound, retained;
+};
 
-	if (!json_is(dataset, "spec.write.mode", "Scratch") || store_get(c->store, &key, &volume) != 0)
-		return NULL;
-	const char *name = text_after(json_text(volume, "spec.csi.volumeAttributes." VOLUME_DATASET),
-				      json_text(dataset, "metadata.namespace"));
-	return name && *name == '/' && json_is(dataset, "metadata.name", name + 1) &&
-			       *json_text(volume, "spec.csi.volumeAttributes." VOLUME_SPEC)
-		       ? TAKE(volume)
-		       : NULL;
+static int note_holder(void *ctx, const cJSON *volume)
+{
+	struct holders *h = ctx;
+	bool bound = json_is(volume, "status.phase", "Bound"), retains = volume_retains(volume);
+
+	if (*resource_label(volume, LABEL_OWNER)) /* the operator's own, which ends with the Dataset */
+		return 0;
+	/* A volume with a Dataset of its own hands its policy to that Dataset, and then no longer owns it. */
+	if (*json_text(volume, "spec.csi.volumeAttributes." VOLUME_SPEC)) {
+		retains = retains && is_owned_by(h->dataset, volume);
+		bound = bound && !retains;
+	}
+	h->bound = h->bound || bound;
+	h->retained = h->retained || retains;
+	return 0;
 }
 
-bool writable_owner_retains(const struct controller *c, const cJSON *dataset)
+static struct holders find_holders(const struct controller *c, const cJSON *dataset)
 {
-	CLEANUP(kube_json_free) cJSON *volume = provisioned_volume(c, dataset);
+	const struct key key = key_of_object(KIND_DATASET, dataset);
+	struct holders h = {.dataset = dataset};
+	char name[sizeof key];
 
-	return volume && volume_retains(volume) && is_owned_by(dataset, volume);
+	(void)snprintf(name, sizeof name, "%s/%s", key.namespace_, key.name);
+	if (json_is(dataset, "spec.write.mode", "Scratch") &&
+	    store_each(c->store, KIND_VOLUME, name, note_holder, &h) != 0)
+		h.bound = h.retained = true; /* unknown, so nothing is deleted */
+	return h;
+}
+
+bool writable_volume_retains(const struct controller *c, const cJSON *dataset)
+{
+	return find_holders(c, dataset).retained;
 }
 
 bool writable_has_bound_claim(const struct controller *c, const cJSON *dataset)
 {
-	CLEANUP(kube_json_free) cJSON *volume = provisioned_volume(c, dataset);
-
-	return volume && json_is(volume, "status.phase", "Bound") && !writable_owner_retains(c, dataset) &&
-	       !retention_applies(dataset) && !writable_is_discarded(dataset);
+	return !retention_applies(dataset) && !writable_is_discarded(dataset) &&
+	       find_holders(c, dataset).bound;
 }
 
 int writable_release(struct controller *c, struct work *w, struct err *err)
@@ -223,7 +240,7 @@ int writable_release(struct controller *c, struct work *w, struct err *err)
 	bool discard = writable_is_discarded(w->object);
 
 	if (!discard && (!json_at(w->object, "spec.write") || retention_applies(w->object) ||
-			 writable_owner_retains(c, w->object)))
+			 writable_volume_retains(c, w->object)))
 		return 0;
 	if (c->masters_away.code)
 		return discard ? 0 : err_set(err, c->masters_away.code, "%s", c->masters_away.text);
