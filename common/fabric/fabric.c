@@ -31,14 +31,16 @@ struct endpoint {
 };
 
 /* After a failed write, ofi_rxm keeps the broken connection for good, and its peer refuses a second one from the same address. So
- * writes have an endpoint of their own, which is then replaced, while the address that others write to stays. */
+ * writes have an endpoint of their own, which is then replaced, while the address that others write to stays. Other providers
+ * get a single endpoint: EFA binds no second one to an address vector. */
 struct fabric {
 	struct loop *loop;
 	struct fi_info *info;
 	struct fid_fabric *fabric;
 	struct fid_domain *domain;
 	struct fid_av *peers;
-	struct endpoint target, writer;
+	struct endpoint target, replaceable;
+	struct endpoint *writer;       /* one of those */
 	struct fabric_address address; /* of `target` */
 	struct loop_timer poll;
 	struct list waiting; /* writes that the provider has not accepted, as while it connects */
@@ -82,13 +84,13 @@ static ssize_t post(struct fabric *f, struct fabric_write *w)
 					   .rma_iov_count = 1,
 					   .context = w};
 
-	CHECK(f->writer.handle);
-	return fi_writemsg(f->writer.handle, &message, FI_COMPLETION | FI_DELIVERY_COMPLETE);
+	CHECK(f->writer->handle);
+	return fi_writemsg(f->writer->handle, &message, FI_COMPLETION | FI_DELIVERY_COMPLETE);
 }
 
 static void note_broken(struct fabric *f)
 {
-	if (!f->broken_ns && strstr(f->address.provider, "ofi_rxm"))
+	if (!f->broken_ns && f->writer == &f->replaceable)
 		f->broken_ns = loop_now_ns(f->loop);
 }
 
@@ -143,7 +145,7 @@ static bool read_completions(struct fabric *f, struct endpoint *e)
 		complete(entries[i].op_context, 0);
 	if (n != -FI_EAVAIL || fi_cq_readerr(e->completions, &failure, 0) != 1)
 		return n > 0;
-	if (e != &f->writer)
+	if (e != f->writer)
 		return true;
 	note_broken(f);
 	if (failure.op_context)
@@ -154,14 +156,14 @@ static bool read_completions(struct fabric *f, struct endpoint *e)
 /* If the new endpoint cannot be opened, that is tried again after DRAIN_NS while writes wait. */
 static void replace_writer(struct fabric *f)
 {
-	bool drained = f->writer.handle && list_empty(&f->posted);
+	bool drained = f->writer->handle && list_empty(&f->posted);
 
 	if (!f->broken_ns || (!drained && loop_now_ns(f->loop) - f->broken_ns < DRAIN_NS))
 		return;
-	close_endpoint(&f->writer);
+	close_endpoint(f->writer);
 	while (!list_empty(&f->posted))
 		complete(LIST_ENTRY(f->posted.next, struct fabric_write, link), -ECANCELED);
-	f->broken_ns = open_endpoint(f, &f->writer) ? loop_now_ns(f->loop) : 0;
+	f->broken_ns = open_endpoint(f, f->writer) ? loop_now_ns(f->loop) : 0;
 }
 
 static bool has_events(struct fabric *f, struct endpoint *e)
@@ -175,7 +177,7 @@ static int64_t next_poll_ns(struct fabric *f)
 {
 	int64_t now_ns = loop_now_ns(f->loop);
 
-	if (has_events(f, &f->target) || has_events(f, &f->writer))
+	if (has_events(f, &f->target) || has_events(f, &f->replaceable))
 		return now_ns;
 	if (list_empty(&f->posted) && !f->expected && list_empty(&f->waiting))
 		return LOOP_NEVER;
@@ -186,10 +188,11 @@ static int64_t next_poll_ns(struct fabric *f)
 
 static void progress(struct fabric *f)
 {
-	(void)read_completions(f, &f->target);
+	if (f->writer != &f->target)
+		(void)read_completions(f, &f->target);
 	replace_writer(f);
 	post_waiting(f);
-	for (int i = 0; i < READS_MAX && read_completions(f, &f->writer); i++) {
+	for (int i = 0; i < READS_MAX && read_completions(f, f->writer); i++) {
 		f->active_ns = loop_now_ns(f->loop);
 		post_waiting(f);
 	}
@@ -332,8 +335,8 @@ static int open_device(struct fabric *f, const struct fabric_devices *devices)
 		r = fi_av_open(f->domain, &(struct fi_av_attr){.type = FI_AV_TABLE}, &f->peers, NULL);
 	if (!r)
 		r = open_endpoint(f, &f->target);
-	if (!r)
-		r = open_endpoint(f, &f->writer);
+	if (!r && f->writer != &f->target)
+		r = open_endpoint(f, f->writer);
 	if (!r)
 		r = fi_getname(&f->target.handle->fid, f->address.bytes, &len);
 	f->address.len = (uint8_t)len;
@@ -354,9 +357,10 @@ int fabric_open(const struct fabric_devices *devices, size_t index, struct loop 
 	memcpy(f->address.provider, devices->provider, sizeof f->address.provider);
 	list_init(&f->waiting);
 	list_init(&f->posted);
-	f->target.fabric = f->writer.fabric = f;
+	f->target.fabric = f->replaceable.fabric = f;
+	f->writer = strstr(f->address.provider, "ofi_rxm") ? &f->replaceable : &f->target;
 	loop_watch_init(&f->target.watch, on_ready);
-	loop_watch_init(&f->writer.watch, on_ready);
+	loop_watch_init(&f->replaceable.watch, on_ready);
 	loop_timer_init(&f->poll, on_poll);
 	int r = open_device(f, devices);
 	if (r) {
@@ -373,7 +377,7 @@ struct fabric *fabric_close(struct fabric *f)
 	if (!f)
 		return NULL;
 	loop_timer_set(f->loop, &f->poll, LOOP_NEVER);
-	close_endpoint(&f->writer);
+	close_endpoint(&f->replaceable);
 	close_endpoint(&f->target);
 	close_object(f->peers);
 	close_object(f->domain);

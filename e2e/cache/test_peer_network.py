@@ -128,10 +128,11 @@ def test_all_nodes_read_at_once_by_rdma_with_the_least_memory(start):  # noqa: F
     assert all(sum(peer["rdma_bytes"] for peer in node_status(node)["peer_links"]) for node in c.nodes)
 
 
-@pytest.mark.parametrize(("name", "finding"), [("tcp", "ok"), ("absent", "missing")])
+@pytest.mark.parametrize(("name", "finding"), [("tcp", "ok"), ("sockets", "ok"), ("absent", "missing")])  # sockets: one endpoint, as EFA
 def test_doctor_tries_the_provider(monkeypatch, name, finding):
     monkeypatch.setenv("FI_PROVIDER", name)
     monkeypatch.setenv("FI_TCP_IFACE", "lo")
+    monkeypatch.setenv("FI_SOCKETS_IFACE", "lo")
     rows = json.loads(subprocess.run([build_dir() / "bin/larder", "doctor", "--output", "json"], capture_output=True, check=True).stdout)
     (row,) = (row for row in rows if row["name"] == "RDMA")
     assert row["finding"] == finding and name in row["detail"] and not row["required"]
