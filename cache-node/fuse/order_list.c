@@ -32,20 +32,27 @@ static bool is_plain_path(const char *path, const char *end)
 	}
 }
 
+static const char *skip_line_ends(const char *at, const char *end)
+{
+	while (at < end && (*at == '\n' || *at == '\r'))
+		at++;
+	return at;
+}
+
 int order_list_next(const char **at, const char *end, struct order_list_item *ret)
 {
-	const char *line = *at;
+	const char *line = skip_line_ends(*at, end), *stop = line;
 
 	if (line == end || !*line)
 		return 0;
-	const char *newline = memchr(line, '\n', strnlen(line, (size_t)(end - line)));
-	if (!newline)
-		return -EINVAL;
-	const char *tab = memchr(line, '\t', (size_t)(newline - line)), *path_end = tab ? tab : newline;
+	while (stop < end && *stop && *stop != '\n')
+		stop++;
+	stop -= stop[-1] == '\r';
+	const char *tab = memchr(line, '\t', (size_t)(stop - line)), *path_end = tab ? tab : stop;
 	*ret = (struct order_list_item){.path = line, .path_len = (size_t)(path_end - line)};
-	if (tab && !(take_number(&tab, newline, &ret->offset) && take_number(&tab, newline, &ret->length) &&
-		     tab == newline && ret->length))
+	if (tab && !(take_number(&tab, stop, &ret->offset) && take_number(&tab, stop, &ret->length) &&
+		     tab == stop && ret->length))
 		return -EINVAL;
-	*at = newline + 1;
+	*at = skip_line_ends(stop, end);
 	return is_plain_path(line, path_end) ? 1 : -EINVAL;
 }

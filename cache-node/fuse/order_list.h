@@ -20,7 +20,8 @@ struct order_list_item {
 	uint64_t offset, length; /* length 0: the whole file */
 };
 
-/* Parses the line at *@at, "PATH" or "PATH<tab>OFFSET<tab>LENGTH", and moves behind it. 1; 0 at @end or a NUL; -EINVAL. */
+/* Parses the line at *@at, "PATH" or "PATH<tab>OFFSET<tab>LENGTH", and moves behind it and any empty lines.
+ * 1; 0 at @end or a NUL; -EINVAL. */
 MUST_CHECK int order_list_next(const char **at, const char *end, struct order_list_item *ret);
 
 #endif

@@ -15,7 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	struct order_list_item item;
 
 	while (order_list_next(&at, end, &item) > 0) {
-		CHECK(item.path_len && item.path + item.path_len < at && at <= end);
+		CHECK(item.path_len && item.path + item.path_len <= at && at <= end);
 		CHECK(item.path[0] != '/' && !memmem(item.path, item.path_len, "/../", 4) &&
 		      !memchr(item.path, 0, item.path_len));
 		CHECK(item.offset + item.length >= item.offset);

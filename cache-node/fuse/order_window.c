@@ -448,6 +448,11 @@ int order_window_take(struct prefetch *_Atomic *slot, const struct order_directo
 {
 	const char *lines = (const char *)in + ORDER_LIST_TEXT_AT;
 	size_t len = strnlen(lines, ORDER_LIST_BYTES - ORDER_LIST_TEXT_AT);
+	if (len == ORDER_LIST_BYTES - ORDER_LIST_TEXT_AT &&
+	    lines[len - 1] != '\n') /* the last line may be cut */
+		return -EINVAL;
+	while (len && (lines[len - 1] == '\n' || lines[len - 1] == '\r')) /* a chunk must have a path */
+		len--;
 	uint32_t number = get_le32(in), flags = get_le32(in + 4);
 	size_t path_len = strlen(dir->path), size = sizeof(struct chunk) + path_len + 1 + len;
 
