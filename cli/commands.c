@@ -7,6 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "cli/host/instance.h"
+#include "common/base/fd.h"
 #include "common/base/quantity.h"
 
 #define CONCURRENCY_MAX 256 /* as the node has it */
@@ -189,11 +192,18 @@ void command_help(const struct command *c)
 	options_help(c->options, c->option_count, stdout);
 }
 
-bool command_is_root(const struct command *self, const char *does)
+bool command_owns_instance(const struct command *self, const char *wanted)
 {
-	if (geteuid() == 0)
+	char name[NAME_LABEL_MAX + 1];
+
+	instance_root_select(wanted);
+	if (geteuid() == 0 || instance_root_is_private())
 		return true;
-	(void)fprintf(stderr, "larder %s must be root: it %s (run it with sudo)\n", self->name, does);
+	CLEANUP(fd_close) int root = instance_root_open();
+	if (instance_choose(root, wanted, name, NULL) != 0 || instance_look(root, name) == INSTANCE_ABSENT)
+		return true; /* the command reports that */
+	(void)fprintf(stderr, "larder: instance %s belongs to root; run larder %s with sudo\n", name,
+		      self->name);
 	return false;
 }
 

@@ -51,8 +51,8 @@ void command_help(const struct command *c);
 /* Prints "larder: words" on standard error and returns @status. */
 int command_fail(int status, const struct err *err, int code);
 
-/* Whether this is root; else says that the command must be, since it @does something. */
-MUST_CHECK bool command_is_root(const struct command *self, const char *does);
+/* False, after a message, if the instance @wanted (NULL: the default one) is root's and the caller is not root. */
+MUST_CHECK bool command_owns_instance(const struct command *self, const char *wanted);
 
 enum { COMMON_OPERANDS_MAX = 3 };
 

@@ -25,8 +25,9 @@ int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct
 		 struct err *err)
 {
 	char socket[INSTANCE_PATH_MAX], address[INSTANCE_PATH_MAX + 8];
-	CLEANUP(fd_close) int root = instance_root_open();
 
+	instance_root_select(instance);
+	CLEANUP(fd_close) int root = instance_root_open();
 	int r = instance_choose(root, instance, ret_name, err);
 	if (r)
 		return r;
@@ -36,16 +37,22 @@ int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct
 			       "instance %s is not running; start it: larder up -f dataset.yaml --mount DIR",
 			       ret_name);
 	instance_path(ret_name, "node/node.sock", socket);
+	if (access(socket, R_OK | W_OK) < 0 && errno == EACCES) {
+		instance_path(ret_name, INSTANCE_GROUP_SOCKET, socket);
+		if (access(socket, R_OK | W_OK) < 0)
+			return err_set(
+				err, -EACCES,
+				"instance %s belongs to root; run this with sudo, or as a member of its --group",
+				ret_name);
+	}
 	if (access(socket, R_OK | W_OK) < 0)
-		return errno == EACCES
-			       ? err_set(err, -EACCES, "instance %s belongs to root; run this with sudo",
-					 ret_name)
-			       : err_set(err, -errno,
-					 state == INSTANCE_LEFT
-						 ? "instance %s was left behind by a larder up that was killed; clean up: "
-						   "larder down %s"
-						 : "instance %s is starting or stopping",
-					 ret_name, ret_name);
+		return err_set(
+			err, -errno,
+			state == INSTANCE_LEFT
+				? "instance %s was left behind by a larder up that was killed; clean up: "
+				  "larder down %s"
+				: "instance %s is starting or stopping",
+			ret_name, ret_name);
 	(void)snprintf(address, sizeof address, "unix:%s", socket);
 	r = rpc_client_new(address, ret, err);
 	if (!r && state == INSTANCE_RUNNING)

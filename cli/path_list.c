@@ -9,6 +9,21 @@
 #include "common/dataset/glob.h"
 #include "common/manifest/key.h"
 
+#define PART_BYTES_MAX (3u << 20)
+#define PART_PATHS_MAX 250000u
+
+struct path_list path_list_part(const struct path_list *l, size_t first)
+{
+	struct path_list part = {.paths = l->count ? l->paths + first : NULL};
+
+	for (size_t at = first, bytes = 0; at < l->count && part.count < PART_PATHS_MAX; at++, part.count++) {
+		bytes += l->paths[at].len;
+		if (bytes > PART_BYTES_MAX)
+			break;
+	}
+	return part;
+}
+
 void path_list_done(struct path_list *l)
 {
 	(void)mem_free(l->text);

@@ -10,9 +10,8 @@
 #include "common/base/attr.h"
 #include "common/base/err.h"
 
-/* Together they fit one message to the node. */
-#define PATH_LIST_BYTES_MAX (3u << 20)
-#define PATH_LIST_LINES_MAX 250000u
+#define PATH_LIST_BYTES_MAX (512u << 20)
+#define PATH_LIST_LINES_MAX 10000000u
 
 struct path_list {
 	char *text;                 /* owned */
@@ -24,5 +23,8 @@ struct path_list {
  * with the number of the first line that is no path, -EFBIG, -errno; with words. */
 MUST_CHECK int path_list_read(const char *file, struct path_list *ret, struct err *err);
 void path_list_done(struct path_list *l);
+
+/* As many paths from number @first on as fit one message to the node. Borrows from @l. */
+struct path_list path_list_part(const struct path_list *l, size_t first);
 
 #endif

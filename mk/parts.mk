@@ -77,7 +77,9 @@ $(SIM_PROGRAM): $(B)/metadata/sim/main.o $(B)/metadata.a $(B)/common.a
 # The one privileged program, and the one that must not die, are static and know only libc (and so have no sanitizer).
 $(LIBEXEC)/larder-mounter: $(B)/csi-driver/mounter/main.o
 $(LIBEXEC)/larder-keeper: $(B)/csi-driver/keeper_main.o
-$(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-keeper: $(B)/csi-driver.a $(B)/common.a
+LAUNCHER := $(B)/cli/launcher/larder-launcher
+$(LAUNCHER): $(B)/cli/launcher/main.o
+$(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-keeper $(LAUNCHER): $(B)/csi-driver.a $(B)/common.a
 	@mkdir -p $(@D)
 	$(call say,LINK,$@)
 	$(Q)$(CC) $(CFLAGS) $(BASE_CFLAGS) $(filter-out -pie,$(BASE_LDFLAGS)) $(if $(SANITIZE),,-static-pie) -o $@ $(filter %.o,$^) $(filter %.a,$^)

@@ -144,6 +144,7 @@ TESTED_ELSEWHERE = {
     "cache-node/fuse/writable": "e2e/writes: it needs a kernel and masters",
     "cli/commands": "e2e: they talk to a running node",
     "cli/doctor": "e2e: it inspects a real machine",
+    "cli/launcher": "e2e/packaging",
     "cli/up": "e2e: it starts the daemons",
     **{f"common/source/{kind}": "common/source/rest and e2e/sources" for kind in ("azure", "gcs", "hdfs", "hf")},
     "cache-node/vfs": "cache-node/fuse and cache-node/worker: their tests run on the snapshot backend",

@@ -13,6 +13,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
+#include "common/base/ca_bundle.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -31,7 +32,7 @@ static atomic_bool library_needs_sync;
 static int secure(LDAP *ldap, const struct directory_config *c, bool is_ldaps)
 {
 	const struct timeval timeout = {.tv_sec = TIMEOUT_S};
-	char authorities[64] = "/etc/ssl/certs/ca-certificates.crt";
+	char authorities[64] = "";
 	CLEANUP(fd_close) int fd = c->ca_cert ? memfd_create("ldap-ca", MFD_CLOEXEC) : -1;
 
 	if (c->ca_cert) {
@@ -45,7 +46,7 @@ static int secure(LDAP *ldap, const struct directory_config *c, bool is_ldaps)
 	    ldap_set_option(ldap, LDAP_OPT_NETWORK_TIMEOUT, &timeout) ||
 	    ldap_set_option(ldap, LDAP_OPT_TIMEOUT, &timeout) ||
 	    ldap_set_option(ldap, LDAP_OPT_X_TLS_REQUIRE_CERT, &(int){LDAP_OPT_X_TLS_HARD}) ||
-	    ldap_set_option(ldap, LDAP_OPT_X_TLS_CACERTFILE, authorities) ||
+	    ldap_set_option(ldap, LDAP_OPT_X_TLS_CACERTFILE, c->ca_cert ? authorities : ca_bundle_path()) ||
 	    ldap_set_option(ldap, LDAP_OPT_X_TLS_NEWCTX, &(int){0}))
 		return LDAP_LOCAL_ERROR;
 	return is_ldaps ? ldap_install_tls(ldap) : ldap_start_tls_s(ldap, NULL, NULL);

@@ -25,6 +25,7 @@ static const char usage[] =
 	"  --keeper SOCKET         socket of larder-keeper, which also holds the mounts open\n"
 	"  --state DIR             directory for dataset versions, manifests and jobs\n"
 	"  --listen ADDRESS        gRPC: unix:/path, 127.0.0.1:port or [::1]:port (repeatable)\n"
+	"  --listen-limited ADDR   gRPC for status, listings and loads only, open to all who reach it\n"
 	"  --masters LIST          comma-separated master addresses: HOST:PORT or unix:/path\n"
 	"  --identity DIR          directory with tls.crt, tls.key and ca.crt; reloaded on change\n"
 	"  --certify LIST          get and renew the certificate at these masters; DIR needs only ca.crt\n"
@@ -190,6 +191,9 @@ static int parse_option(struct node_config *c, int option, char *value)
 			return complain("listen", value, "at most 8 addresses are allowed");
 		c->addresses[c->address_count++] = value;
 		return 0;
+	case 'g':
+		c->limited_addresses[0] = value;
+		return 0;
 	case 'a':
 		return masters_split(value, c->masters)
 			       ? complain("masters", value, "must be 1 to 32 addresses")
@@ -261,20 +265,35 @@ static int parse_option(struct node_config *c, int option, char *value)
 int node_config_parse(int argc, char **argv, struct node_config *ret)
 {
 	static const struct option_spec options[] = {
-		{'m', 0, "mounter", "SOCKET", NULL},   {'k', 0, "keeper", "SOCKET", NULL},
-		{'s', 0, "state", "DIR", NULL},        {'l', 0, "listen", "ADDRESS", NULL},
-		{'d', 0, "disk", "DIR:SIZE", NULL},    {'D', 0, "dram", "SIZE", NULL},
-		{'M', 0, "memory", "SIZE", NULL},      {'W', 0, "memory-limit", "SIZE", NULL},
-		{'S', 0, "scrub-days", "N", NULL},     {'x', 0, "metrics", "ADDR:PORT", NULL},
-		{'w', 0, "without", "LIST", NULL},     {'u', 0, "run-as", "UID", NULL},
-		{'F', 0, "succeed", "PID", NULL},      {'f', 0, "log-format", "text|json", NULL},
-		{'R', 0, "drained", NULL, NULL},       {'L', 0, "log-level", "LEVEL", NULL},
-		{'h', 0, "help", NULL, NULL},          {'a', 0, "masters", "LIST", NULL},
-		{'i', 0, "identity", "DIR", NULL},     {'c', 0, "certify", "LIST", NULL},
-		{'t', 0, "token", "FILE", NULL},       {'v', 0, "version", NULL, NULL},
-		{'C', 0, "capabilities", NULL, NULL},  {'n', 0, "chunks", "ADDR:PORT", NULL},
-		{'K', 0, "kube-node", "NAME", NULL},   {'T', 0, "trust", "FILE", NULL},
-		{'r', 0, "retired-disk", "DIR", NULL}, CACHE_OPTION_SPECS,
+		{'m', 0, "mounter", "SOCKET", NULL},
+		{'k', 0, "keeper", "SOCKET", NULL},
+		{'s', 0, "state", "DIR", NULL},
+		{'l', 0, "listen", "ADDRESS", NULL},
+		{'d', 0, "disk", "DIR:SIZE", NULL},
+		{'D', 0, "dram", "SIZE", NULL},
+		{'M', 0, "memory", "SIZE", NULL},
+		{'W', 0, "memory-limit", "SIZE", NULL},
+		{'S', 0, "scrub-days", "N", NULL},
+		{'x', 0, "metrics", "ADDR:PORT", NULL},
+		{'w', 0, "without", "LIST", NULL},
+		{'u', 0, "run-as", "UID", NULL},
+		{'F', 0, "succeed", "PID", NULL},
+		{'f', 0, "log-format", "text|json", NULL},
+		{'R', 0, "drained", NULL, NULL},
+		{'L', 0, "log-level", "LEVEL", NULL},
+		{'h', 0, "help", NULL, NULL},
+		{'a', 0, "masters", "LIST", NULL},
+		{'i', 0, "identity", "DIR", NULL},
+		{'c', 0, "certify", "LIST", NULL},
+		{'t', 0, "token", "FILE", NULL},
+		{'v', 0, "version", NULL, NULL},
+		{'C', 0, "capabilities", NULL, NULL},
+		{'n', 0, "chunks", "ADDR:PORT", NULL},
+		{'K', 0, "kube-node", "NAME", NULL},
+		{'T', 0, "trust", "FILE", NULL},
+		{'r', 0, "retired-disk", "DIR", NULL},
+		{'g', 0, "listen-limited", "ADDR", NULL},
+		CACHE_OPTION_SPECS,
 	};
 	struct options args = options_over(options, LENGTH(options), argc, argv);
 

@@ -35,6 +35,9 @@ struct service {
 	struct service_config config;
 	struct rpc_server *server;
 	struct rpc_tasks tasks;
+	struct service *
+		limited; /* owned, or NULL; it has its own tasks, so that its callers cannot keep others out */
+	struct rpc_method methods[];
 };
 
 static struct service *service_of(const struct rpc_task *t)
@@ -739,18 +742,54 @@ static const struct rpc_method methods[] = {
 	METHOD("Drain", drain_request, drain_reply, false, drain),
 };
 
-int service_new(const struct service_config *config, struct service **ret, struct err *err)
+static void deny(UNUSED void *ctx, struct rpc_call *call, UNUSED const ProtobufCMessage *request)
 {
-	struct service *s = mem_calloc(1, sizeof *s);
+	struct err err = {0};
+
+	rpc_finish(call,
+		   err_set(&err, -EACCES,
+			   "your group may only inspect this instance and load data; run this with sudo"),
+		   &err);
+}
+
+static void run_only_load(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	const Larder__V1__JobSpec *q = (const void *)request;
+	bool is_load =
+		q->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !q->id[0] && !q->owner[0] && !q->preload;
+
+	(is_load ? run : deny)(ctx, call, request);
+}
+
+/* A method that is not named here is denied. */
+static void limit_method(struct rpc_method *m)
+{
+	static const char *const allowed[] = {"Incarnation", "Status", "List",     "Stat",  "Versions",
+					      "Diff",        "Jobs",   "Overview", "Browse"};
+
+	for (size_t i = 0; i < LENGTH(allowed); i++)
+		if (strcmp(strrchr(m->path, '/') + 1, allowed[i]) == 0)
+			return;
+	m->handle = m->handle == run ? run_only_load : deny;
+}
+
+static int start(const struct service_config *config, bool limited, struct service **ret, struct err *err)
+{
+	const struct node_config *node = config->parts.node;
+	struct service *s = mem_calloc(1, sizeof *s + sizeof methods);
 
 	if (!s)
 		return err_set(err, -ENOMEM, "out of memory");
 	s->config = *config;
+	memcpy(s->methods, methods, sizeof methods);
+	for (size_t i = 0; limited && i < LENGTH(methods); i++)
+		limit_method(&s->methods[i]);
 	rpc_tasks_init(&s->tasks, s, TASKS_MAX);
-	struct rpc_server_config c = {.methods = methods,
+	struct rpc_server_config c = {.methods = s->methods,
 				      .method_count = LENGTH(methods),
 				      .ctx = s,
-				      .addresses = config->parts.node->addresses};
+				      .addresses = limited ? node->limited_addresses : node->addresses,
+				      .socket_mode = limited ? 0666 : 0600};
 	int r = rpc_server_new(&c, &s->server, err);
 	if (r) {
 		(void)mem_free(s);
@@ -760,10 +799,25 @@ int service_new(const struct service_config *config, struct service **ret, struc
 	return 0;
 }
 
-struct service *service_free(struct service *s, int64_t grace_ns)
+int service_new(const struct service_config *config, struct service **ret, struct err *err)
+{
+	struct service *limited = NULL;
+	int r = config->parts.node->limited_addresses[0] ? start(config, true, &limited, err) : 0;
+
+	if (!r)
+		r = start(config, false, ret, err);
+	if (r)
+		(void)service_free(limited, 0);
+	else
+		(*ret)->limited = limited;
+	return r;
+}
+
+struct service *service_free(struct service *s, int64_t grace_ns) /* NOLINT(misc-no-recursion): once */
 {
 	if (!s)
 		return NULL;
+	(void)service_free(s->limited, 0);
 	(void)rpc_server_free(s->server, grace_ns);
 	rpc_tasks_done(&s->tasks);
 	return mem_free(s);

@@ -8,6 +8,7 @@
 
 #include "cli/console/server.h"
 #include "cli/console/top.h"
+#include "cli/host/instance.h"
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
 #include "common/base/bytes.h"
@@ -93,7 +94,8 @@ static int run_top(const struct invocation *v, struct err *err)
 
 static int run_ui(const struct invocation *v, struct err *err)
 {
-	const struct console_config c = {.address = v->given[LISTEN] ? v->given[LISTEN]
+	const struct console_config c = {.only_user = instance_root_is_private() ? geteuid() : 0,
+					 .address = v->given[LISTEN] ? v->given[LISTEN]
 								     : CONSOLE_ADDRESS_DEFAULT,
 					 .keys = v->given[KEYS],
 					 .tls_cert = v->given[TLS_CERT],

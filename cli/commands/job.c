@@ -174,6 +174,26 @@ static int run(const struct common_options *o, struct dataset_ref *ref, const st
 	return r ? command_fail(EXIT_FAILED, &err, r) : watch(s, &w);
 }
 
+/* A long list becomes several jobs, each with its own result: a later one may evict what an earlier one has loaded. */
+static int run_in_parts(const struct common_options *o, struct dataset_ref *ref, const struct path_list *list,
+			Larder__V1__JobSpec__Kind kind)
+{
+	int status = EXIT_GOOD;
+	size_t done = 0;
+
+	do {
+		const struct path_list part = path_list_part(list, done);
+		if (part.count < list->count)
+			term_line(stderr, "larder: paths %zu to %zu of %zu", done + 1, done + part.count,
+				  list->count);
+		int one = run(o, ref, &part, kind);
+		(void)fflush(stdout);
+		status = !done || one == status ? one : EXIT_PARTLY;
+		done += part.count;
+	} while (done < list->count);
+	return status;
+}
+
 int scrub_command(const struct command *self, int argc, char **argv)
 {
 	struct common_options o;
@@ -206,10 +226,10 @@ int job_command(const struct command *self, int argc, char **argv)
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
 	rpc_init();
-	status = run(&o, &ref, &list,
-		     strcmp(self->name, "load") == 0   ? LARDER__V1__JOB_SPEC__KIND__LOAD
-		     : strcmp(self->name, "sync") == 0 ? LARDER__V1__JOB_SPEC__KIND__SYNC
-						       : LARDER__V1__JOB_SPEC__KIND__EVICT);
+	status = run_in_parts(&o, &ref, &list,
+			      strcmp(self->name, "load") == 0   ? LARDER__V1__JOB_SPEC__KIND__LOAD
+			      : strcmp(self->name, "sync") == 0 ? LARDER__V1__JOB_SPEC__KIND__SYNC
+								: LARDER__V1__JOB_SPEC__KIND__EVICT);
 	rpc_done();
 	path_list_done(&list);
 	return status;

@@ -414,6 +414,7 @@ static int read_words(struct common_options *o, const struct action **ret, uint6
 static int of_instance(const struct common_options *o, char **ret_list, char ret_identity[INSTANCE_PATH_MAX],
 		       struct err *err)
 {
+	instance_root_select(o->instance);
 	CLEANUP(fd_close) int root = instance_root_open();
 	char name[NAME_LABEL_MAX + 1], path[INSTANCE_PATH_MAX];
 	size_t len;

@@ -11,6 +11,7 @@
 
 #include "cli/console/throttle.h"
 #include "cli/console/view.h"
+#include "cli/host/tcp_owner.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -162,7 +163,7 @@ static int key_file_read(const char *path, struct key_file *f, struct err *err)
 	*f = (struct key_file){.text = NULL};
 	int r = text_file_read(path, ACCESS_KEYS_FILE_MAX, &f->text, &f->len);
 	if (r)
-		return err_set(err, r, "%s", err_text(r));
+		return err_set(err, r, "%s", file_error(r, ACCESS_KEYS_FILE_MAX).text);
 	r = access_keys_parse(f->text, &f->keys, &f->count, err);
 	return r || f->count
 		       ? r
@@ -248,6 +249,11 @@ static enum MHD_Result on_request(void *ctx, struct MHD_Connection *c, const cha
 	if (!s->config->keys && !is_loopback(value_of(c, MHD_HEADER_KIND, "Host")))
 		return refuse(c, MHD_HTTP_FORBIDDEN,
 			      "without access keys, the console answers only as localhost or 127.0.0.1");
+	if (!s->config->keys && s->config->only_user &&
+	    !tcp_peer_is(MHD_get_connection_info(c, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd,
+			 s->config->only_user))
+		return refuse(c, MHD_HTTP_FORBIDDEN,
+			      "without access keys, this console answers only the user who started it");
 	if (!s->config->keys)
 		return route(s, c, url, &s->config->scope);
 	return route_with_login(s, c, url);
@@ -283,7 +289,7 @@ static int check_access(const struct console_config *c, struct err *err)
 		return 0;
 	int r = key_file_read(c->keys, &file, err);
 	key_file_done(&file);
-	return r ? err_wrap(err, r, "the console's key file") : 0;
+	return r ? err_wrap(err, r, "the console's key file %s", c->keys) : 0;
 }
 
 int console_listen(const struct console_config *c, struct err *err)

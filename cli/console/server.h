@@ -4,6 +4,8 @@
 #ifndef CLI_CONSOLE_SERVER_H
 #define CLI_CONSOLE_SERVER_H
 
+#include <sys/types.h>
+
 #include "cli/console/source.h"
 #include "common/access_keys.h"
 
@@ -15,6 +17,7 @@ struct console_config {
 	const char *keys; /* file of access keys, read for each request; NULL: no login, and loopback only */
 	const char *tls_cert, *tls_key; /* files; NULL: plain HTTP */
 	struct access_key scope;        /* the most that is shown, whatever the login; zeroed: all */
+	uid_t only_user; /* without keys, the only one who may connect; 0: any user of the machine */
 	struct console_source source;
 };
 

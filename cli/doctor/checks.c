@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -18,6 +19,7 @@
 
 #include "cli/host/mountinfo.h"
 #include "common/base/fd.h"
+#include "common/base/fusermount.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
@@ -210,6 +212,27 @@ int check_fuse_device(const char *path, struct err *err)
 				       : "%s is not accessible",
 			       path);
 	return S_ISCHR(st.st_mode) ? 0 : err_set(err, -ENODEV, "%s is not a device", path);
+}
+
+int check_user_mounts(struct err *err)
+{
+	char helper[PATH_MAX];
+	int r = check_fuse_device("/dev/fuse", err);
+
+	if (r)
+		return r;
+	if (access("/dev/fuse", R_OK | W_OK) < 0)
+		return err_set(
+			err, -EACCES,
+			"only root may open /dev/fuse on this host; use sudo, or --s3 without --mount");
+	if (!fusermount_find(helper))
+		return err_set(
+			err, -ENOENT,
+			"mounting without root needs fusermount3 (package fuse3); or use --s3 without --mount");
+	if (prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1)
+		return err_set(err, -EPERM,
+			       "fusermount3 cannot mount under no_new_privs; use --s3 without --mount");
+	return 0;
 }
 
 /* ---- disks ---- */

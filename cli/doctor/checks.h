@@ -33,4 +33,7 @@ MUST_CHECK int check_disk(const char *path, struct err *err);
 /* Nobody listens on @address, "ADDR:PORT" or "[ADDR]:PORT"; @option names it in the sentence. */
 MUST_CHECK int check_port(const char *option, const char *address, struct err *err);
 
+/* Whether the host lets this user mount through fusermount3. */
+MUST_CHECK int check_user_mounts(struct err *err);
+
 #endif

@@ -17,6 +17,7 @@
 
 #include "api/switches.h"
 #include "cli/commands.h"
+#include "cli/doctor/checks.h"
 #include "cli/doctor/doctor_sources.h"
 #include "cli/doctor/fuse_probe.h"
 #include "cli/doctor/rdma_probe.h"
@@ -25,10 +26,11 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/base/uring_offer.h"
+#include "common/fuse_kernel.h"
 
 #define FILES_WANTED (1u << 16)
 #define FREE_WANTED  (10ULL << 30)
-#define PAGES_WANTED 256u /* 1 MiB in one request */
+#define PAGES_WANTED ((1u << 20) / (unsigned)getpagesize()) /* in one request */
 
 enum finding { FINDING_OK, FINDING_LIMITED, FINDING_MISSING };
 
@@ -73,9 +75,11 @@ static bool kernel_at_least(unsigned major, unsigned minor)
 	       (a > major || (a == major && b >= minor));
 }
 
-static void set_fuse_feature(struct finding_row *r, const struct fuse_offer *offer, bool offered,
+static void set_fuse_feature(struct finding_row *r, const struct fuse_offer *offer, uint32_t flag,
 			     bool new_enough)
 {
+	bool offered = offer->flags2 & flag;
+
 	if (offer->asked)
 		set(r, offered ? FINDING_OK : FINDING_MISSING,
 		    offered ? "supported by the kernel" : "not supported by the kernel");
@@ -147,6 +151,18 @@ static void look_rdma(struct finding_row *r)
 
 /* ---- limits ---- */
 
+static void look_privileges(struct finding_row *r)
+{
+	struct err why = {0};
+
+	if (geteuid() == 0)
+		set(r, FINDING_OK, "root");
+	else if (check_user_mounts(&why) == 0)
+		set(r, FINDING_LIMITED, "an ordinary user, who can mount with fusermount3");
+	else
+		set(r, FINDING_MISSING, "%s", why.text);
+}
+
 static void look_files(struct finding_row *r)
 {
 	struct rlimit l;
@@ -174,7 +190,7 @@ static void look_disk(struct finding_row *r)
 
 /* ---- the table ---- */
 
-#define ROWS 9
+#define ROWS 15
 
 static void look(struct finding_row rows[ROWS])
 {
@@ -200,6 +216,19 @@ static void look(struct finding_row rows[ROWS])
 		 .cost = "the default cache uses half of the free space; choose a larger disk with --disk"},
 		{.name = "RDMA",
 		 .cost = "nodes exchange data over TCP; --rdma needs a device, libfabric1 and ulimit -l unlimited"},
+		{.name = "FUSE resend",
+		 .cost = "a request that a crashing worker had partly read hangs until unmount; use Linux 6.9 or newer"},
+		{.name = "FUSE direct I/O mmap",
+		 .cost = "files that may be mapped are written through the page cache, which hides the writer "
+			 "and splits appends; use Linux 6.6 or newer"},
+		{.name = "FUSE idmapped mounts",
+		 .cost = "pods with hostUsers: false cannot mount datasets; use Linux 6.12 or newer"},
+		{.name = "mount beneath",
+		 .cost = "while a lost mount is replaced, its empty directory shows for a moment; use Linux 6.5 or newer"},
+		{.name = "page size",
+		 .cost = "a small file takes two pages of the DRAM tier; cache small files on a disk"},
+		{.name = "privileges",
+		 .cost = "without root there is no passthrough and no --dram, and only you can use your mounts"},
 	};
 	struct fuse_offer offer;
 
@@ -207,13 +236,19 @@ static void look(struct finding_row rows[ROWS])
 	fuse_probe(&offer);
 	look_fuse(&rows[0]);
 	look_openat2(&rows[1]);
-	set_fuse_feature(&rows[2], &offer, offer.passthrough, kernel_at_least(6, 9));
+	set_fuse_feature(&rows[2], &offer, FUSE_INIT2_PASSTHROUGH, kernel_at_least(6, 9));
 	look_max_pages(&rows[3]);
 	look_huge_pages(&rows[4]);
 	look_uring(&rows[5]);
 	look_files(&rows[6]);
 	look_disk(&rows[7]);
 	look_rdma(&rows[8]);
+	set_fuse_feature(&rows[9], &offer, FUSE_INIT2_HAS_RESEND, kernel_at_least(6, 9));
+	set_fuse_feature(&rows[10], &offer, FUSE_INIT2_DIRECT_IO_ALLOW_MMAP, kernel_at_least(6, 6));
+	set_fuse_feature(&rows[11], &offer, FUSE_INIT2_ALLOW_IDMAP, kernel_at_least(6, 12));
+	set(&rows[12], kernel_at_least(6, 5) ? FINDING_OK : FINDING_MISSING, "judging by the kernel version");
+	set(&rows[13], getpagesize() > 4096 ? FINDING_LIMITED : FINDING_OK, "%d KiB", getpagesize() >> 10);
+	look_privileges(&rows[14]);
 }
 
 /* What --without=LIST switches off, and what that costs. */

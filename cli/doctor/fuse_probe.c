@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <sched.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/mount.h>
@@ -35,9 +36,11 @@ static uint64_t ask(void)
 	if (poll(&p, 1, INIT_WAIT_MS) <= 0)
 		return 0;
 	ssize_t n = read(fd, buffer.bytes, sizeof buffer.bytes);
-	if (n < (ssize_t)(sizeof buffer.header + sizeof *init) || buffer.header.opcode != FUSE_INIT)
+	if (n < (ssize_t)(sizeof buffer.header + offsetof(struct fuse_init_in, flags2)) ||
+	    buffer.header.opcode != FUSE_INIT)
 		return 0;
-	return init->flags | (uint64_t)init->flags2 << 32;
+	return init->flags |
+	       (init->flags & FUSE_INIT_EXT ? (uint64_t)init->flags2 << 32 : 0); /* since Linux 5.17 */
 }
 
 void fuse_probe(struct fuse_offer *ret)
@@ -61,6 +64,5 @@ void fuse_probe(struct fuse_offer *ret)
 		(void)waitpid(pid, NULL, 0);
 	if (n != (ssize_t)sizeof flags || !flags)
 		return;
-	*ret = (struct fuse_offer){.asked = true,
-				   .passthrough = flags & (uint64_t)FUSE_INIT2_PASSTHROUGH << 32};
+	*ret = (struct fuse_offer){.asked = true, .flags2 = (uint32_t)(flags >> 32)};
 }

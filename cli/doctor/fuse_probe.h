@@ -6,12 +6,13 @@
 #define CLI_DOCTOR_FUSE_PROBE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 #include "common/base/attr.h"
 
 struct fuse_offer {
-	bool asked; /* false: not root, or no FUSE: nothing below is known */
-	bool passthrough;
+	bool asked;      /* false: not root, or no FUSE: nothing below is known */
+	uint32_t flags2; /* FUSE_INIT2_* */
 };
 
 /* Forks; takes at most a second. */

@@ -3,6 +3,9 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <pthread.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,16 +17,67 @@
 
 #define TREE_DEPTH_MAX 16
 
+static char private_root[72];
+static atomic_bool uses_system_root;
+
+/* A batch job or su may inherit the variable of another session or user. The path becomes part of addresses and mount options. */
+static void find_private_root(void)
+{
+	const char *runtime = getenv("XDG_RUNTIME_DIR");
+	struct stat st;
+
+	if (runtime && runtime[0] == '/' && !strpbrk(runtime, " \t\n,:#%?\\")) {
+		char real[PATH_MAX];
+		if (realpath(runtime, real) && stat(real, &st) == 0 && st.st_uid == geteuid() &&
+		    snprintf(private_root, sizeof private_root, "%s/larder", real) < (int)sizeof private_root)
+			return;
+	}
+	(void)snprintf(private_root, sizeof private_root, "/tmp/larder-%u", geteuid());
+}
+
+bool instance_root_is_private(void)
+{
+	return geteuid() != 0 && !atomic_load(&uses_system_root);
+}
+
+const char *instance_root(void)
+{
+	static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+	if (!instance_root_is_private())
+		return INSTANCE_ROOT;
+	(void)pthread_once(&once, find_private_root);
+	return private_root;
+}
+
+void instance_root_select(const char *wanted)
+{
+	char names[INSTANCES_MAX][NAME_LABEL_MAX + 1];
+	CLEANUP(fd_close) int fd = instance_root_open();
+
+	if (instance_look(fd, wanted ? wanted : INSTANCE_DEFAULT) == INSTANCE_ABSENT &&
+	    (wanted || !instance_list(fd, INSTANCE_RUNNING, names)))
+		atomic_store(&uses_system_root, true);
+}
+
 void instance_path(const char *name, const char *rest, char out[INSTANCE_PATH_MAX])
 {
-	int n = snprintf(out, INSTANCE_PATH_MAX, "%s/%s%s%s", INSTANCE_ROOT, name, rest ? "/" : "",
+	int n = snprintf(out, INSTANCE_PATH_MAX, "%s/%s%s%s", instance_root(), name, rest ? "/" : "",
 			 rest ? rest : "");
 	CHECK(n > 0 && n < INSTANCE_PATH_MAX);
 }
 
 int instance_root_open(void)
 {
-	return open(INSTANCE_ROOT, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	bool is_private = instance_root_is_private();
+	int fd = open(instance_root(), O_RDONLY | O_DIRECTORY | O_CLOEXEC | (is_private ? O_NOFOLLOW : 0));
+	struct stat st;
+
+	if (fd < 0 || !is_private || (fstat(fd, &st) == 0 && st.st_uid == geteuid() && !(st.st_mode & 077)))
+		return fd;
+	(void)fd_close(fd);
+	errno = EPERM;
+	return -1;
 }
 
 enum instance_state instance_look(int root_fd, const char *name)

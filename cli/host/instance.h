@@ -18,11 +18,14 @@
 #include "common/base/err.h"
 
 #define INSTANCE_ROOT     "/run/larder"
-#define INSTANCE_PATH_MAX 108 /* of a socket's path, sun_path */
-#define INSTANCES_MAX     64
-#define INSTANCE_MASTERS  "masters"
-#define INSTANCE_OPERATOR "identity/operator"
-#define INSTANCE_DEFAULT  "default"
+#define INSTANCE_PATH_MAX 192
+#define INSTANCE_RUN_MAX \
+	80 /* bytes of an instance's directory, so that the paths of its sockets fit sun_path */
+#define INSTANCE_GROUP_SOCKET "group/node.sock"
+#define INSTANCES_MAX         64
+#define INSTANCE_MASTERS      "masters"
+#define INSTANCE_OPERATOR     "identity/operator"
+#define INSTANCE_DEFAULT      "default"
 
 enum instance_state {
 	INSTANCE_ABSENT,  /* no folder */
@@ -30,10 +33,19 @@ enum instance_state {
 	INSTANCE_LEFT,    /* a folder without an owner: its `up` was killed */
 };
 
+/* The directory of the instances: INSTANCE_ROOT for root, else $XDG_RUNTIME_DIR/larder or /tmp/larder-UID. Static. */
+const char *instance_root(void);
+
+/* Whether that is an ordinary user's directory. */
+bool instance_root_is_private(void);
+
+/* Makes INSTANCE_ROOT the directory of this process if the user has no instance @wanted (NULL: none that runs). */
+void instance_root_select(const char *wanted);
+
 /* "/run/larder/NAME" or "/run/larder/NAME/REST" into @out; @name is valid. */
 void instance_path(const char *name, const char *rest, char out[INSTANCE_PATH_MAX]);
 
-/* @root_fd: INSTANCE_ROOT, or -1 where there is none. */
+/* @root_fd: instance_root(), or -1 where there is none. */
 enum instance_state instance_look(int root_fd, const char *name);
 
 /* Names of the instances in @state, at most INSTANCES_MAX, sorted. Returns how many. */
@@ -44,7 +56,7 @@ size_t instance_list(int root_fd, enum instance_state state, char ret[INSTANCES_
 MUST_CHECK int instance_choose(int root_fd, const char *wanted, char ret[NAME_LABEL_MAX + 1],
 			       struct err *err);
 
-/* INSTANCE_ROOT opened, or -1. The caller closes it. */
+/* instance_root() opened, or -1 with errno; EPERM: others have access to a private one. The caller closes it. */
 int instance_root_open(void);
 
 /* Takes the lock in @dir_fd, the instance's folder, made just now or found. 0 with *ret_fd to keep open; -EAGAIN: somebody

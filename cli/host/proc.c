@@ -46,8 +46,11 @@ bool proc_is(int proc_fd, pid_t pid, const char *program, const char *argument)
 	char path[32], exe[PATH_MAX];
 
 	(void)snprintf(path, sizeof path, "%d/exe", pid);
-	if (pid <= 0 || !read_link(proc_fd, path, exe, sizeof exe))
+	if (pid <= 0)
 		return false;
+	if (!read_link(proc_fd, path, exe, sizeof exe)) /* the keeper hides it from its own user */
+		return errno == EACCES && argument && has_argument(proc_fd, pid, program) &&
+		       has_argument(proc_fd, pid, argument);
 	size_t len = strlen(exe);
 	if (len > sizeof deleted - 1 && strcmp(exe + len - (sizeof deleted - 1), deleted) == 0)
 		exe[len - (sizeof deleted - 1)] = 0;

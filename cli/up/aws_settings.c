@@ -36,8 +36,9 @@ static int read_shared_file(const char *variable, const char *name, char **ret, 
 	size_t len;
 
 	int r = path ? text_file_read(path, SHARED_FILE_MAX, ret, &len) : -ENOMEM;
-	return r && r != -ENOENT && r != -ENOTDIR ? err_set(err, r, "%s: %s", path ? path : name, err_text(r))
-						  : 0;
+	return r && r != -ENOENT && r != -ENOTDIR
+		       ? err_set(err, r, "%s: %s", path ? path : name, file_error(r, SHARED_FILE_MAX).text)
+		       : 0;
 }
 
 static const char *in_profile(const struct lookup *l, const char *parent, const char *key, size_t *ret_len)
@@ -199,7 +200,8 @@ static int find_keys(struct lookup *l, bool required, struct aws_settings *ret, 
 
 	int r = ret->ca_bundle ? text_file_read(ret->ca_bundle, SHARED_FILE_MAX, &certificates, &len) : 0;
 	if (r)
-		return err_set(err, r, "CA bundle %s: %s", ret->ca_bundle, err_text(r));
+		return err_set(err, r, "CA bundle %s: %s", ret->ca_bundle,
+			       file_error(r, SHARED_FILE_MAX).text);
 	const struct aws_chain chain = {NULL, ret->region ? ret->region : "us-east-1", certificates,
 					aws_chain_getenv};
 	while (!r && uses_source_profile(l, depth > 0)) {

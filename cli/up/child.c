@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "cli/host/instance.h"
+#include "cli/launcher/layout.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -59,6 +60,8 @@ static void spare_from_oom(void)
 
 static bool change_user(uid_t uid, gid_t gid)
 {
+	if (uid == geteuid())
+		return true;
 	return syscall(SYS_setgroups, 0, NULL) == 0 && syscall(SYS_setresgid, gid, gid, gid) == 0 &&
 	       syscall(SYS_setresuid, uid, uid, uid) == 0;
 }
@@ -92,8 +95,9 @@ NORETURN static void become(const struct child *c)
 		(void)syscall(SYS_execveat, c->program_fd, "", c->args, environ, AT_EMPTY_PATH);
 	else
 		(void)execv(c->program, c->args);
+	/* The copy stays open, because the archive's launcher finds its libraries through it. */
 	if (errno == EACCES && slash && c->program_fd <= 0)
-		(void)syscall(SYS_execveat, directory_fd, slash + 1, c->args, environ, 0);
+		(void)syscall(SYS_execveat, dup(directory_fd), slash + 1, c->args, environ, 0);
 	_exit(127);
 }
 
@@ -228,22 +232,34 @@ static uint32_t id_from_environment(const char *variable)
 
 uid_t sudo_caller_uid(void)
 {
-	return id_from_environment("SUDO_UID");
+	return geteuid() ? geteuid() : id_from_environment("SUDO_UID");
 }
 
 gid_t sudo_caller_gid(void)
 {
-	return id_from_environment("SUDO_GID");
+	return geteuid() ? getegid() : id_from_environment("SUDO_GID");
+}
+
+int own_program(char ret[PATH_MAX], struct err *err)
+{
+	ssize_t n = readlink("/proc/self/exe", ret, PATH_MAX - 1);
+
+	if (n < 0)
+		return err_set(err, -errno, "/proc/self/exe: %s", err_text(-errno));
+	ret[n] = 0;
+	char *loader = strstr(ret, LAYOUT_LOADERS);
+	if (loader)
+		memcpy(loader, "/bin/larder", sizeof "/bin/larder");
+	return 0;
 }
 
 int libexec_folder(char ret[PATH_MAX], struct err *err)
 {
 	char path[PATH_MAX];
-	ssize_t n = readlink("/proc/self/exe", path, sizeof path - 1);
+	int r = own_program(path, err);
 
-	if (n < 0)
-		return err_set(err, -errno, "/proc/self/exe: %s", err_text(-errno));
-	path[n] = 0;
+	if (r)
+		return r;
 	for (int i = 0; i < 2; i++) { /* the program's name, then its folder */
 		char *slash = strrchr(path, '/');
 		if (slash)

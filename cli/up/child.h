@@ -72,4 +72,7 @@ gid_t sudo_caller_gid(void);
 /* "/usr/local/libexec/larder" beside the folder of the running program. 0 or -errno with words. */
 MUST_CHECK int libexec_folder(char ret[PATH_MAX], struct err *err);
 
+/* The path by which this `larder` can be started again. 0, or -errno with a message. */
+MUST_CHECK int own_program(char ret[PATH_MAX], struct err *err);
+
 #endif

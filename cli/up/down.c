@@ -146,14 +146,14 @@ static void end_members(const struct down *d)
 {
 	for (unsigned number = 1; number <= UP_NODES_MAX; number++) {
 		char file[16], name[NAME_LABEL_MAX + 1], folder[PATH_MAX + 8], *text = NULL;
-		char program[] = "/proc/self/exe", word[] = "down", force[] = "--force";
+		char program[PATH_MAX], word[] = "down", force[] = "--force";
 		char *const args[] = {program, word, name, force, NULL};
 		int status;
 		(void)snprintf(file, sizeof file, "member-%u.pid", number);
 		if (faccessat(d->run_fd, file, F_OK, 0) < 0)
 			return;
 		up_member_name(d->name, number, name);
-		if (instance_look(d->root_fd, name) != INSTANCE_ABSENT)
+		if (instance_look(d->root_fd, name) != INSTANCE_ABSENT && own_program(program, NULL) == 0)
 			(void)!child_output(args, 0, &text, &status); /* it says itself what stays */
 		(void)mem_free(text);
 		(void)snprintf(folder, sizeof folder, "%s/%u", d->record.mount, number);
@@ -247,8 +247,9 @@ int down_recover(int proc_fd, const char *name, const char *mount, struct err *e
 	while (!r && run_fd < 0 && *mount && mount_made_by(proc_fd, d.run, mount, &m) == 0 &&
 	       check_mount_point(proc_fd, m.point, NULL) == -ENOTCONN) {
 		term_line(stderr, "larder: removing the stale mount at %s", m.point);
-		if (umount2(m.point, UMOUNT_NOFOLLOW | MNT_DETACH) < 0)
-			r = err_set(err, -errno, "unmounting %s: %s", m.point, err_text(-errno));
+		r = unmount_here(proc_fd, d.run, m.point, true);
+		if (r)
+			(void)err_set(err, r, "unmounting %s: %s", m.point, err_text(r));
 	}
 	return r;
 }
@@ -282,7 +283,7 @@ int down_command(const struct command *self, int argc, char **argv)
 	int status = common_options_read(self, argc, argv, 0, 1, &o);
 	if (status >= 0)
 		return status;
-	if (!command_is_root(self, "unmounts"))
+	if (!command_owns_instance(self, o.operand ? o.operand : o.instance))
 		return EXIT_FAILED;
 	d.force = o.force;
 	d.root_fd = instance_root_open();

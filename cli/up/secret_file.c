@@ -100,7 +100,8 @@ static int add_line(struct conversion *c, char *line, struct err *err)
 		return err_set(err, -EFBIG, "%s: has more than %d keys", c->file, KEYS_MAX);
 	int r = value[0] == '@' ? text_file_read(value + 1, VALUE_MAX, &content, &len) : 0;
 	if (r)
-		return err_set(err, r, "%s:%zu: the file of %.60s: %s", c->file, c->line, key, err_text(r));
+		return err_set(err, r, "%s:%zu: the file of %.60s: %s", c->file, c->line, key,
+			       file_error(r, VALUE_MAX).text);
 	if (content && strlen(content) != len)
 		return err_set(err, -EINVAL, "%s:%zu: the file of %.60s is not text", c->file, c->line, key);
 	put(c, c->key_count ? "," : "", key);
@@ -144,7 +145,8 @@ int secret_file_read(const struct dataset_ref *name, const char *file, char **re
 	int r = text_file_read(file, SECRET_MAX, &text, &len);
 
 	if (r)
-		return err_set(err, r, "--secret %s: %s: %s", name->name, file, err_text(r));
+		return err_set(err, r, "--secret %s: %s: %s", name->name, file,
+			       file_error(r, SECRET_MAX).text);
 	if (strlen(text) != len)
 		return err_set(err, -EINVAL, "%s: is not a text file; save it as UTF-8", file);
 	return secret_file_convert(name, file, text, ret, err);

@@ -19,6 +19,7 @@
 
 #include "cli/commands.h"
 #include "cli/commands/flush.h"
+#include "cli/up/up_user.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -76,10 +77,9 @@ static int set_programs(struct up *u, struct err *err)
 		r = set_program(u, UP_MASTER + i, folder, "larder-master", err);
 	if (r || !o->nodes)
 		return r;
-	char *slash = readlink("/proc/self/exe", own, sizeof own - 1) > 0 ? strrchr(own, '/') : NULL;
-	if (!slash)
-		return err_set(err, -ENOENT, "cannot locate this program through /proc/self/exe");
-	*slash = 0;
+	r = own_program(own, err);
+	if (!r)
+		*strrchr(own, '/') = 0;
 	for (size_t i = 0; !r && i < o->nodes; i++)
 		r = set_program(u, UP_MEMBER + i, own, "larder", err);
 	return r;
@@ -308,8 +308,8 @@ int up_command(const struct command *self, int argc, char **argv)
 	int status = EXIT_GOOD;
 	if (o->help) {
 		command_help(self);
-	} else if (!command_is_root(self, "mounts")) {
-		status = EXIT_FAILED;
+	} else if ((r = up_user_apply(o, &err)) != 0) {
+		status = command_fail(EXIT_FAILED, &err, r);
 	} else {
 		status = o->daemon ? run_daemon(o) : run(o, -1);
 	}

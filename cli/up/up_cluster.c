@@ -90,6 +90,7 @@ static void describe(struct up *u, uint32_t number)
 		child_arg(c, "--metrics=%s%s", host, port);
 	child_arg(c, "--peers=%s:" PEER_PORT, host);
 	up_pass_cache_options(c, u, number);
+	pass_on(c, "group", o->group);
 	pass_on(c, "memory", o->memory);
 	pass_on(c, "scrub-days", o->scrub_days);
 	pass_on(c, "without", o->without);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/fd.h"
+#include "common/base/fusermount.h"
 #include "common/base/human.h"
 #include "cli/node_client.h"
 #include "cli/host/proc.h"
@@ -37,7 +38,10 @@ int unmount_here(int proc_fd, const char *run, const char *target, bool lazy)
 	if (!mount_is_of(&m, run))
 		return 0;
 	/* By force: once it is detached nobody can end the requests that wait there. */
-	return umount2(target, UMOUNT_NOFOLLOW | (lazy ? MNT_FORCE | MNT_DETACH : 0)) < 0 ? -errno : 0;
+	int flags = lazy ? MNT_FORCE | MNT_DETACH : 0;
+	if (geteuid() != 0)
+		return fusermount_unmount(target, m.minor, flags);
+	return umount2(target, UMOUNT_NOFOLLOW | flags) < 0 ? -errno : 0;
 }
 
 size_t find_holders(int proc_fd, const struct record_target *targets, size_t count, bool tell)

@@ -39,6 +39,7 @@ enum {
 	UP_SECRET,
 	UP_WITHOUT,
 	UP_RUN_AS_ID,
+	UP_GROUP,
 	UP_LOG_FORMAT,
 	UP_MASTER_COUNT,
 	UP_NODE_COUNT,
@@ -76,7 +77,8 @@ const struct option_spec up_option_specs[] = {
 	{UP_HOLD_FORMAT, 0, "hold-format", NULL,
 	 "keep the format of writable Datasets' metadata, so that a rollback stays possible"},
 	{UP_NAME, 0, "name", "INSTANCE", "instance name (default: \"default\")"},
-	{UP_STATE, 0, "state", "DIR", "state directory (default: /var/lib/larder/INSTANCE)"},
+	{UP_STATE, 0, "state", "DIR",
+	 "state directory (default: /var/lib/larder/INSTANCE, or in ~/.local/state)"},
 	{UP_MEMORY, 0, "memory", "SIZE", "fetch buffers (default: 32Mi per CPU, from 128Mi)"},
 	{UP_DRAM, 0, "dram", "SIZE", "size of an in-memory cache tier"},
 	{UP_DISK, 0, "disk", "PATH:SIZE", "cache directory and size (repeatable; default: under --state)"},
@@ -93,6 +95,7 @@ const struct option_spec up_option_specs[] = {
 	 "a Secret from a file of KEY=VALUE or KEY=@FILE lines (repeatable)"},
 	{UP_WITHOUT, 0, "without", "LIST", "optimizations to disable, comma-separated:" SWITCH_WORDS},
 	{UP_RUN_AS_ID, 0, "run-as", "UID[:GID]", "user that the daemons run as (default: 65532)"},
+	{UP_GROUP, 0, "group", "GROUP", "let its members see status and file names, and run larder load"},
 	{UP_LOG_FORMAT, 0, "log-format", "text|json", "log format (default: text)"},
 	{UP_MASTER_COUNT, 0, "masters", "N",
 	 "run a local test cluster with 1, 3 or 5 masters, in network namespaces"},
@@ -382,6 +385,9 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return set_without(o, value, err);
 	case UP_RUN_AS_ID:
 		return up_run_as_parse(value, &o->uid, &o->gid, err);
+	case UP_GROUP:
+		o->group = value;
+		return 0;
 	case UP_LOG_FORMAT:
 		return set_log_format(o, value, err);
 	case UP_MASTER_COUNT:
@@ -509,7 +515,8 @@ static int complete(struct up_options *o, struct err *err)
 			       "--rdma and --peer-interfaces need other nodes: pass --join or --nodes");
 	if (!o->mount[0] && (!o->url.serves_s3 || o->nodes || o->masters))
 		return err_set(err, -EINVAL, "up needs a directory to mount on: --mount DIR");
-	if (!o->state[0])
+	o->has_default_state = !o->state[0];
+	if (o->has_default_state)
 		(void)snprintf(o->state, sizeof o->state, "/var/lib/larder/%s", o->name);
 	return complete_cluster(o, err);
 }

@@ -72,7 +72,7 @@ static int load_file(struct up *u, size_t i, const char *path, struct err *err)
 	if (!r)
 		r = copy_file(u, i, text, len);
 	if (r)
-		(void)err_set(err, r, "%s", err_text(r));
+		(void)err_set(err, r, "%s", file_error(r, ACCESS_KEYS_FILE_MAX).text);
 	else if (file_options[i] == OPTION_S3_KEYS)
 		r = check_keys(text, len, err);
 	return r ? err_wrap(err, r, "--%s %s", cache_option_name(file_options[i]), path) : 0;

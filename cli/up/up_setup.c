@@ -70,7 +70,7 @@ static void allow_search(const char *path)
 static int claim_name(struct up *u, struct err *err)
 {
 	const char *name = u->o->name;
-	int r = make_folders(INSTANCE_ROOT, 0755, 0, 0, err);
+	int r = make_folders(instance_root(), instance_root_is_private() ? 0700 : 0755, 0, 0, err);
 
 	if (r)
 		return r;
@@ -79,7 +79,10 @@ static int claim_name(struct up *u, struct err *err)
 		allow_search("/var/lib/larder");
 	u->root_fd = instance_root_open();
 	if (u->root_fd < 0)
-		return err_set(err, -errno, INSTANCE_ROOT ": %s", err_text(-errno));
+		return err_set(err, -errno, "%s: %s", instance_root(),
+			       errno == EPERM
+				       ? "it must belong to you and have mode 0700; or set XDG_RUNTIME_DIR"
+				       : err_text(-errno));
 	enum instance_state state = instance_look(u->root_fd, name);
 	if (state == INSTANCE_RUNNING)
 		return err_set(
@@ -168,7 +171,7 @@ static int copy_file(struct up *u, size_t i, struct err *err)
 	int r = fd_read_file(AT_FDCWD, path, FILE_BYTES_MAX, &text, &len);
 
 	if (r)
-		return err_set(err, r, "%s: %s", path, err_text(r));
+		return err_set(err, r, "%s: %s", path, file_error(r, FILE_BYTES_MAX).text);
 	(void)snprintf(name, sizeof name, "files/%03zu.%s", i,
 		       dot && strcmp(dot, ".json") == 0 ? "json" : "yaml");
 	r = add_document(u, name, path, text, len, err);
@@ -251,6 +254,16 @@ static int make_log(struct up *u, struct err *err)
 	return u->log_fd < 0 ? err_set(err, -errno, "%s/log: %s", u->run, err_text(-errno)) : 0;
 }
 
+/* Its permissions decide who reaches the node's limited socket. */
+static int make_group_directory(const struct up *u, struct err *err)
+{
+	int r = up_make_folder(u, "group", 0710, false, err);
+
+	if (!r && fchownat(u->run_fd, "group", u->o->uid, u->o->group_id, AT_SYMLINK_NOFOLLOW) < 0)
+		r = err_set(err, -errno, "--group %s: %s", u->o->group, err_text(-errno));
+	return r;
+}
+
 int up_prepare(struct up *u, struct err *err)
 {
 	const struct up_options *o = u->o;
@@ -268,6 +281,8 @@ int up_prepare(struct up *u, struct err *err)
 		r = up_make_folder(u, "keeper", 0700, true, err);
 	if (!r)
 		r = up_make_folder(u, "node", 0700, true, err);
+	if (!r && o->group)
+		r = make_group_directory(u, err);
 	if (!r && !o->join)
 		r = up_make_folder(u, "master", 0700, true, err);
 	if (!r)

@@ -91,7 +91,12 @@ static void describe_node(struct up *u, struct child *c)
 		child_arg(c, "--scrub-days=%s", o->scrub_days);
 	if (o->metrics)
 		child_arg(c, "--metrics=%s", o->metrics);
-	if (o->without)
+	if (o->group)
+		child_arg(c, "--listen-limited=unix:%s/" INSTANCE_GROUP_SOCKET, u->run);
+	if (geteuid() != 0) /* registering a backing file needs CAP_SYS_ADMIN */
+		child_arg(c, "--without=passthrough%s%s", o->without ? "," : "",
+			  o->without ? o->without : "");
+	else if (o->without)
 		child_arg(c, "--without=%s", o->without);
 	child_arg(c, "--run-as=%u:%u", o->uid, o->gid); /* it drops to them itself */
 	up_log_args(u, c);

@@ -66,8 +66,9 @@ int up_ui_prepare(struct up *u, struct err *err)
 			    .uid = u->o->uid,
 			    .gid = u->o->gid,
 			    .error_fd = u->log_fd};
-	if (readlink("/proc/self/exe", c->program, sizeof c->program - 1) < 0)
-		return err_set(err, -errno, "cannot locate this program through /proc/self/exe");
+	int r = own_program(c->program, err);
+	if (r)
+		return r;
 	child_arg(c, "%s", c->program);
 	child_arg(c, "ui");
 	child_arg(c, "--instance=%s", u->o->name);

@@ -16,6 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cli/launcher/layout.h"
 #include "cli/up/up.h"
 #include "cli/up/upgrade.h"
 #include "common/base/clock.h"
@@ -63,12 +64,14 @@ static void say(int peer, enum upgrade_state state, const char *fmt, ...)
 
 /* ---- programs ---- */
 
-/* The running program of @c, whatever became of its file. -1: it does not run. */
+/* The running program of @c, whatever became of its file. -1: it does not run, or needs its launcher to start. */
 static int open_running(const struct up *u, const struct child *c)
 {
-	char path[32];
+	char path[32], target[PATH_MAX] = "";
 
 	(void)snprintf(path, sizeof path, "%d/exe", c->pid);
+	if (readlinkat(u->proc_fd, path, target, sizeof target - 1) > 0 && strstr(target, LAYOUT_LOADERS))
+		return -1;
 	return c->pid > 0 ? openat(u->proc_fd, path, O_PATH | O_CLOEXEC) : -1;
 }
 

@@ -72,7 +72,8 @@ static int connect_up(const char *name, struct err *err)
 	if (state == INSTANCE_ABSENT)
 		return err_set(err, -ENOENT, "instance %s is not running", name);
 	CLEANUP(fd_close) int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);
-	instance_path(name, UPGRADE_SOCKET, address.sun_path);
+	(void)snprintf(address.sun_path, sizeof address.sun_path, "%s/%s/" UPGRADE_SOCKET, instance_root(),
+		       name);
 	if (fd < 0 || connect(fd, (struct sockaddr *)&address, sizeof address) < 0)
 		return err_set(
 			err, -errno,
@@ -185,7 +186,7 @@ int upgrade_command(const struct command *self, int argc, char **argv)
 	int status = common_options_read(self, argc, argv, 0, 1, &o);
 	if (status >= 0)
 		return status;
-	if (!command_is_root(self, "starts programs that mount"))
+	if (!command_owns_instance(self, o.operand ? o.operand : o.instance))
 		return EXIT_FAILED;
 	int r = run(&o, &err);
 	return r ? command_fail(r == -EINVAL ? EXIT_USAGE : EXIT_FAILED, &err, r) : EXIT_GOOD;

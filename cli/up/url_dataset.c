@@ -123,7 +123,7 @@ static int add_aws_settings(struct document *d, cJSON *s3, const struct aws_sett
 		return 0;
 	int r = text_file_read(aws->ca_bundle, CA_BUNDLE_MAX, &certificates, &len);
 	if (r)
-		return err_set(err, r, "CA bundle %s: %s", aws->ca_bundle, err_text(r));
+		return err_set(err, r, "CA bundle %s: %s", aws->ca_bundle, file_error(r, CA_BUNDLE_MAX).text);
 	add_text(d, add_secret(d, s3, "caSecretRef", "aws-ca-bundle"), "ca.crt", certificates);
 	return 0;
 }
@@ -241,7 +241,7 @@ static int add_keytab(struct document *d, const char *name, struct err *err)
 	int r = fd_read_file(AT_FDCWD, path ? path : name, KEYTAB_MAX, &bytes, &len);
 
 	if (r)
-		return err_set(err, r, "keytab %.300s: %s", name, err_text(r));
+		return err_set(err, r, "keytab %.300s: %s", name, file_error(r, KEYTAB_MAX).text);
 	CLEANUP(text_wipe) char *text = base64_encode(bytes, len, false);
 	explicit_bzero(bytes, len);
 	add_credential(d, "keytab", text);

@@ -2,11 +2,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/base/quantity.h"
 
 static size_t put_utf8(uint32_t c, char *out)
 {
@@ -91,6 +94,17 @@ int text_file_read(const char *path, size_t bytes_max, char **ret, size_t *ret_l
 	r = text_decode(bytes, len, ret, ret_len);
 	explicit_bzero(bytes, len);
 	return r;
+}
+
+struct file_error file_error(int code, size_t bytes_max)
+{
+	struct file_error e;
+	char limit[16];
+
+	bytes_format(bytes_max, limit);
+	(void)snprintf(e.text, sizeof e.text, "%s%s%s", err_text(code),
+		       code == -EFBIG ? "; the limit is " : "", code == -EFBIG ? limit : "");
+	return e;
 }
 
 char *text_wipe(char *text)

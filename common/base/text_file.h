@@ -16,6 +16,12 @@ MUST_CHECK int text_decode(const char *bytes, size_t len, char **ret, size_t *re
 /* Reads at most @bytes_max from @path ("-": standard input) and decodes them. Also -EFBIG, -errno. */
 MUST_CHECK int text_file_read(const char *path, size_t bytes_max, char **ret, size_t *ret_len);
 
+/* err_text() for a failed read of a file that may have @bytes_max; names that limit for -EFBIG. */
+struct file_error {
+	char text[96];
+};
+struct file_error file_error(int code, size_t bytes_max);
+
 /* Wipes and frees a string that may hold credentials. NULL is fine; returns NULL. */
 char *text_wipe(char *text);
 DEFINE_CLEANUP(char *, text_wipe)

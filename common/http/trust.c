@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/base/ca_bundle.h"
 #include "common/base/hash.h"
 
 enum { STORES_MAX = 64 };
@@ -105,9 +106,9 @@ static X509_STORE *find_store(const char *pem, bool ca_only)
 	const char *extra = getenv("SSL_CERT_FILE");
 
 	if (!ca_only) {
-		refresh_bundle(&cache.bundles[0], curl->cainfo);
-		refresh_bundle(&cache.bundles[1],
-			       extra && curl->cainfo && strcmp(extra, curl->cainfo) == 0 ? NULL : extra);
+		const char *host = ca_bundle_path();
+		refresh_bundle(&cache.bundles[0], host);
+		refresh_bundle(&cache.bundles[1], extra && strcmp(extra, host) == 0 ? NULL : extra);
 	}
 	for (size_t i = 0; i < STORES_MAX; i++) {
 		const struct cached_store *c = &cache.stores[i];

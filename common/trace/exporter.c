@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "common/base/ca_bundle.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
@@ -187,8 +188,8 @@ int exporter_start(const struct trace_settings *settings, Otlp__Resource *resour
 	(void)curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, keep_response);
 	(void)curl_easy_setopt(curl, CURLOPT_SSLCERT, settings->cert_file);
 	(void)curl_easy_setopt(curl, CURLOPT_SSLKEY, settings->key_file);
-	if (settings->ca_file)
-		(void)curl_easy_setopt(curl, CURLOPT_CAINFO, settings->ca_file);
+	(void)curl_easy_setopt(curl, CURLOPT_CAINFO,
+			       settings->ca_file ? settings->ca_file : ca_bundle_path());
 	exporter.settings = settings;
 	exporter.resource = resource;
 	clock_cond_init(&exporter.changed);

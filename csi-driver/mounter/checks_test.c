@@ -72,7 +72,7 @@ static bool read_line(const char *text, struct marked_mount *ret)
 	static char line[1024];
 
 	snprintf(line, sizeof line, "%s", text);
-	return mark_read(line, ret);
+	return mark_read(line, 0, ret);
 }
 
 #define ID  "000102030405060708090a0b0c0d0eff"

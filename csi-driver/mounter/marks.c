@@ -59,14 +59,15 @@ static void unescape(char *text)
 
 /* ID PARENT MAJOR:MINOR ROOT PATH OPTIONS [TAG...] - TYPE SOURCE SUPER-OPTIONS, where no field has a blank. A line that is broken
  * is nobody's. */
-bool mark_read(char *line, struct marked_mount *ret)
+bool mark_read(char *line, uid_t owner, struct marked_mount *ret)
 {
 	static const char type[] = " - fuse.larder ";
 	char *source = strstr(line, type), *options = source ? strchr(source + sizeof type - 1, ' ') : NULL;
-	char *fields[6], *rest = line, *end;
+	char *fields[6], *rest = line, *end, user[32];
 
+	(void)snprintf(user, sizeof user, ",user_id=%u,", owner);
 	/* A setuid helper lets anybody mount a FUSE file system of any source, but only as what they are. */
-	if (!options || !strstr(options, ",user_id=0,"))
+	if (!options || !strstr(options, user))
 		return false;
 	*source = *options = 0;
 	source += sizeof type - 1;

@@ -21,7 +21,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	memcpy(line, data, size);
 	line[size] = 0;
 	/* What is taken for a mark can be written as one, but for a path that no socket could have. */
-	if (mark_read(line, &m) && mark_format(m.session, m.socket, mark) == 0 &&
+	if (mark_read(line, 0, &m) && mark_format(m.session, m.socket, mark) == 0 &&
 	    strlen(mark) != strlen(m.socket) + sizeof "larder::" - 1 + 2 * sizeof m.session)
 		abort();
 	free(line);

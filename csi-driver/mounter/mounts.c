@@ -8,6 +8,7 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
+#include "common/base/fusermount.h"
 #include "common/base/log.h"
 #include "csi-driver/mounter/state.h"
 
@@ -74,6 +75,48 @@ static void succeed(struct session *s, struct session *former)
 	session_release(former);
 }
 
+/* This and the next return the number of the new mount's device, or -errno. The caller closes *ret_fd in either case. */
+static int64_t mount_as_root(const struct mounter *m, struct exchange *x, const struct place *p,
+			     int64_t former, int *ret_fd)
+{
+	*ret_fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
+	if (*ret_fd < 0)
+		return refuse(x, -errno, "/dev/fuse cannot be opened");
+	CLEANUP(fd_close) int mount_fd = make_mount(m, x, *ret_fd);
+	if (mount_fd < 0)
+		return mount_fd;
+	int64_t device = mounted_at(mount_fd, "");
+	int r = device < 0 ? -EIO : place_mount(p, mount_fd, former, x->request->flags & MOUNTER_ORPHAN);
+	return r ? r : device;
+}
+
+/* Without allow_other, the kernel lets only this user in. */
+static int64_t mount_as_user(const struct mounter *m, struct exchange *x, const struct place *p,
+			     int64_t former, int *ret_fd)
+{
+	const struct mounter_request *q = x->request;
+	char mark[MOUNTER_MARK_MAX], options[MOUNTER_MARK_MAX + 128];
+
+	if (mark_format(q->session, m->clients[x->client].socket, mark) || strpbrk(mark, ",\\"))
+		return refuse(x, -EINVAL,
+			      "the path of the client's socket is too long, or has a comma or backslash");
+	(void)snprintf(options, sizeof options,
+		       "%s,%snoatime,default_permissions,max_read=%llu,subtype=larder,fsname=%s",
+		       q->flags & MOUNTER_RW ? "rw" : "ro", q->flags & MOUNTER_NOEXEC ? "noexec," : "",
+		       (unsigned long long)q->arg, mark);
+	int r = former < 0 ? 0
+			   : detach(p->parent, p->name, former,
+				    q->flags & MOUNTER_ORPHAN ? MNT_FORCE | MNT_DETACH : MNT_DETACH);
+	if (r)
+		return r;
+	*ret_fd = fusermount_mount(q->path, options);
+	if (*ret_fd < 0)
+		return refuse(x, *ret_fd,
+			      "fusermount3 failed; it must be setuid root and allowed to mount there");
+	int64_t device = mounted_at(p->parent, p->name);
+	return device < 0 ? -EIO : device;
+}
+
 static int mount_there(struct mounter *m, struct exchange *x, const struct place *p, struct session *s)
 {
 	const struct mounter_request *q = x->request;
@@ -82,18 +125,11 @@ static int mount_there(struct mounter *m, struct exchange *x, const struct place
 	int r = find_former(m, x, p, &former);
 	if (r)
 		return r;
-	CLEANUP(fd_close) int dev_fd = open("/dev/fuse", O_RDWR | O_CLOEXEC);
-	if (dev_fd < 0)
-		return refuse(x, -errno, "/dev/fuse cannot be opened");
-	CLEANUP(fd_close) int mount_fd = make_mount(m, x, dev_fd);
-	if (mount_fd < 0)
-		return mount_fd;
-	int64_t device = mounted_at(mount_fd, "");
+	CLEANUP(fd_close) int dev_fd = -1;
+	int64_t device = (geteuid() ? mount_as_user
+				    : mount_as_root)(m, x, p, former ? (int64_t)former->minor : -1, &dev_fd);
 	if (device < 0)
-		return -EIO;
-	r = place_mount(p, mount_fd, former ? (int64_t)former->minor : -1, q->flags & MOUNTER_ORPHAN);
-	if (r)
-		return r;
+		return (int)device;
 	*s = (struct session){.used = true,
 			      .client = x->client,
 			      .memory_fd = -1,

@@ -14,6 +14,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "common/base/fusermount.h"
 #include "csi-driver/mounter/state.h"
 
 #ifndef MOVE_MOUNT_BENEATH
@@ -125,12 +126,27 @@ int place_mount(const struct place *p, int mount_fd, int64_t former, bool abort)
 	return folder < 0 ? -errno : move_to(mount_fd, folder, 0);
 }
 
+/* The helper does not have this process's descriptors. */
+static int detach_as_user(int parent, const char *name, int64_t device, int flags)
+{
+	char link[32], path[2 * MOUNTER_PATH_MAX];
+
+	(void)snprintf(link, sizeof link, "/proc/self/fd/%d", parent);
+	ssize_t len = readlink(link, path, MOUNTER_PATH_MAX);
+	if (len < 0)
+		return -errno;
+	(void)snprintf(path + len, MOUNTER_PATH_MAX, "/%s", name);
+	return fusermount_unmount(path, (uint32_t)device, flags);
+}
+
 int detach(int parent, const char *name, int64_t device, int flags)
 {
 	char path[MOUNTER_PATH_MAX + 32];
 
 	if (mounted_at(parent, name) != device)
 		return 0;
+	if (geteuid() != 0)
+		return detach_as_user(parent, name, device, flags);
 	(void)snprintf(path, sizeof path, "/proc/self/fd/%d/%s", parent, name);
 	return umount2(path, UMOUNT_NOFOLLOW | flags) < 0 ? -errno : 0;
 }

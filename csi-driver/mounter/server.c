@@ -145,7 +145,7 @@ static const int calls[] = {
 	/* memory and threads */
 	SYS_mmap, SYS_munmap, SYS_mprotect, SYS_madvise, SYS_brk, SYS_futex, SYS_clone, SYS_clone3,
 	SYS_set_robust_list, SYS_rseq, SYS_rt_sigprocmask, SYS_sched_getaffinity, SYS_exit, SYS_exit_group,
-	SYS_clock_gettime, SYS_restart_syscall};
+	SYS_clock_gettime, SYS_geteuid, SYS_restart_syscall};
 
 static int start(struct server *s)
 {
@@ -168,7 +168,8 @@ static int start(struct server *s)
 		}
 		add(s, c->listener, i);
 	}
-	return confine(calls, LENGTH(calls));
+	/* A filter would keep fusermount3 from gaining its privileges, and an ordinary user's mounter has none to guard. */
+	return geteuid() == 0 ? confine(calls, LENGTH(calls)) : 0;
 }
 
 int server_run(struct mounter *m)

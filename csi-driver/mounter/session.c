@@ -143,7 +143,7 @@ void each_marked_mount(void (*visit)(void *ctx, const struct marked_mount *mark)
 	if (!f)
 		log_write(LOG_WARN, "cannot find existing mounts: /proc/self/mountinfo is unreadable", NULL);
 	while (f && getline(&line, &size, f) > 0)
-		if (mark_read(line, &mark))
+		if (mark_read(line, geteuid(), &mark))
 			visit(ctx, &mark);
 	free(line);
 	if (f)

@@ -150,8 +150,8 @@ struct marked_mount {
 	const char *path, *socket, *root; /* into the line; root: the folder that is mounted, "/" for all */
 };
 
-/* Reads a line of mountinfo, which it takes apart. False: not a mount that a mounter made for a session. */
-MUST_CHECK bool mark_read(char *line, struct marked_mount *ret);
+/* Reads a line of mountinfo, which it takes apart. False: not a mount that a mounter of @owner made for a session. */
+MUST_CHECK bool mark_read(char *line, uid_t owner, struct marked_mount *ret);
 
 /* ---- session.c ---- */
 

@@ -124,6 +124,7 @@ def test_doctor_and_version_answer_without_an_instance():
     findings = json.loads(subprocess.run([program, "doctor", "--output", "json"], capture_output=True, check=True,
                                          timeout=60).stdout)
     assert {f["finding"] for f in findings} <= {"ok", "limited", "missing"}
+    assert {"FUSE passthrough", "FUSE resend", "FUSE direct I/O mmap", "page size", "privileges"} <= {f["name"] for f in findings}
     assert all(f["cost"] for f in findings if f["finding"] != "ok")
     assert subprocess.run([program, "version"], capture_output=True, check=True, timeout=60).stdout.startswith(b"larder ")
 

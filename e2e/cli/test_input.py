@@ -117,3 +117,23 @@ def test_programs_start_from_a_private_home_directory(folder, instance, monkeypa
     monkeypatch.setenv("LARDER_BUILD", str(install(folder, "home")))
     (folder / "home").chmod(0o700)
     assert files_in(instance.start(file_dataset(folder / "src")).mount) == {"a"}
+
+
+def test_a_list_that_exceeds_one_message_is_loaded_in_parts(folder, instance):
+    directory = "/".join(["d" * 250] * 12)
+    (folder / "src" / directory).mkdir(parents=True)
+    paths = [f"{directory}/{i}" for i in range(1500)]
+    for path in paths:
+        (folder / "src" / path).write_text("x")
+    instance.start(file_dataset(folder / "src"))
+    done = instance.cli("load", "data", "--list", "-", input="\n".join(paths), check=0)
+    assert done.stdout.count(" cached") == 2 and instance.json("status")["datasets"][0]["cached_percent"] == 100
+
+
+@pytest.mark.parametrize("option", ["--file=", "--secret=keys=", "--s3-keys=", "--ui-keys="])
+def test_a_file_that_is_too_large_is_named_with_the_limit(folder, instance, port, option):
+    with open(folder / "large", "wb") as f:
+        f.truncate(1 << 30)
+    server = "--ui" if "ui" in option else "--s3"
+    done = instance.try_up(file_dataset(folder), [f"{server}=127.0.0.1:{port}", f"{option}{folder}/large"])
+    assert f"{folder}/large: File too large; the limit is " in done.stderr

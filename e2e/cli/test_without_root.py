@@ -1,0 +1,65 @@
+"""An ordinary user's own instance, and what a group may do with root's."""
+import pytest
+import users
+from harness import free_port, s3_dataset, wait_for
+
+ALICE, BOB = 65534, 4243  # fusermount3 needs a user with a name
+RUN = f"/tmp/larder-{ALICE}/default"
+KILL_WORKER = f"node=$(cat {RUN}/node.pid); kill -9 $(cat /proc/$node/task/$node/children)"
+
+
+@pytest.fixture
+def host(folder):
+    with users.host(folder) as made:
+        yield made
+
+
+def up(origin):
+    origin.put("a", b"stored")
+    return f"mkdir -p mnt; larder up s3://bucket --endpoint-url {origin.endpoint} --no-sign-request --mount mnt --daemon"
+
+
+def test_a_user_mounts_writes_and_keeps_others_out(host, origin):
+    console = f"127.0.0.1:{free_port()}"
+    assert "no FUSE passthrough" in host.sh(ALICE, f"{up(origin)} --write WriteBack --ui {console} --s3 127.0.0.1:{free_port()}")
+    assert host.sh(ALICE, f"exec 3<mnt/a 4>mnt/b; echo one >&4; {KILL_WORKER}; echo two >&4; cat <&3") == "stored"
+    overview = f"curl -s --noproxy '*' http://{console}/api/overview"
+    wait_for("the console to reach the new worker", lambda: '"datasets"' in host.sh(ALICE, overview))
+    assert "only the user who started it" in host.sh(BOB, overview)
+    for path in f"../home-{ALICE}/mnt/", f"../home-{ALICE}/.local/state/larder/default/", RUN:
+        assert "Permission denied" in host.sh(BOB, f"ls {path}", 2)
+    host.sh(ALICE, "larder down")
+    assert origin.request("GET", "/bucket/b") == b"one\ntwo\n"
+    assert host.sh(ALICE, "ls mnt") == ""
+    wait_for("the daemons to exit", lambda: not host.processes())
+
+
+@pytest.mark.slow
+def test_a_users_mount_survives_an_upgrade_and_is_cleaned_up_after_a_kill(host, origin):
+    host.sh(ALICE, f"umask 077; {up(origin)}")
+    assert host.sh(ALICE, f"exec 3<mnt/a; larder upgrade; {KILL_WORKER}; cat <&3").endswith("stored")
+    assert "in use" in host.sh(ALICE, "cd mnt; larder down", 1)
+    host.sh(ALICE, f"kill -9 $(cat {RUN}/up.pid)")
+    wait_for("the clean-up", lambda: "cleaning up" in host.sh(ALICE, "larder down", None))
+    assert host.sh(ALICE, "ls mnt") == ""
+    wait_for("the daemons to exit", lambda: not host.processes())
+
+
+def test_a_host_that_cannot_work_is_refused_before_anything_is_created(host, origin):
+    host.sh(BOB, f"mkdir -m 777 /tmp/larder-{ALICE}")
+    assert "must belong to you" in host.sh(ALICE, up(origin), 1)
+    host.sh(0, "chmod 600 /tmp/fuse")
+    assert host.sh(ALICE, up(origin), 1) == "larder: only root may open /dev/fuse on this host; use sudo, or --s3 without --mount\n"
+    assert host.sh(ALICE, f"ls -A; ls -A /tmp/larder-{ALICE}") == "mnt\n"
+
+
+def test_a_group_may_inspect_and_load_and_nothing_more(host, origin, instance):
+    origin.put("a", b"stored")
+    assert "no such group" in instance.try_up(s3_dataset(origin.endpoint), ["--group=no-such-group"]).stderr
+    instance.start(s3_dataset(origin.endpoint), ["--group=users"])
+    for command in "status", "ls -l data", "stat data:/a", "load data", "jobs":
+        host.sh(BOB, f"larder {command} --instance {instance.name}", groups="users")
+    for command in "cat data:/a", "evict data", "sync data", "scrub", "drain", "pending", "lost data", "bench", "down", "upgrade":
+        assert "with sudo" in host.sh(BOB, f"larder {command} --instance {instance.name}", 1, groups="users")
+    assert "belongs to root" in host.sh(BOB, f"larder status --instance {instance.name}", 1)
+    assert instance.json("stat", "data:/a")["cached_bytes"] == len(b"stored")
