@@ -24,6 +24,12 @@ endif
 
 include mk/packages.mk
 
+# Why this host cannot build Larder itself, if it cannot. NATIVE=1 tries anyway.
+HOST_PROBLEM := $(if $(NATIVE),,$(shell sh mk/host-problem.sh))
+ifneq ($(and $(HOST_PROBLEM),$(filter-out help clean,$(or $(MAKECMDGOALS),build))),)
+include mk/other-host.mk
+else
+
 # Targets that need no compiler flags must not wait for (or fail in) the probe.
 PLAIN := cluster-down help crds deps run test ci ci-checks test-all fuzz soak bench bare dist clean uninstall
 ifneq ($(filter-out $(PLAIN),$(or $(MAKECMDGOALS),build)),)
@@ -71,3 +77,4 @@ include mk/engines.mk
 include mk/observe.mk
 include mk/dist.mk
 include mk/portable.mk
+endif

@@ -16,8 +16,8 @@ def show(c: peer_cluster.Cluster) -> None:
     c.serve()
     with concurrent.futures.ThreadPoolExecutor(len(c.nodes)) as pool:
         digests = list(pool.map(lambda node: hashlib.sha256((node.mount / "model.bin").read_bytes()).hexdigest(), c.nodes))
-    for number, (node, digest) in enumerate(zip(c.nodes, digests, strict=True), 1):
-        status = node.status()
+    for number, digest in enumerate(digests, 1):
+        status = c.nodes[number - 1].status()
         print(f"  node {number}: {status['source_bytes'] // MIB:3} MiB from the store, "
               f"{status['peer_bytes'] // MIB:3} MiB from peers, SHA-256 {digest[:12]}")
     print(f"  the store sent {c.store_bytes() // MIB} MiB")

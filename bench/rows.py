@@ -20,6 +20,7 @@ import first_reads
 import folders
 import gateway
 import groups
+import hosts
 import hots
 import large_nodes
 import listings
@@ -528,6 +529,7 @@ first_reads.register(row)
 model_loads.register(row)
 read_costs.register(row)
 large_nodes.register(row)
+hosts.register(row)
 row("tls-small", "cold over TLS: 4,000 files of 100 KiB, shuffled, 64 readers", "s5cmd with 64 workers", 1.3, 2.5)(tls.small)
 row("tls-traced", "the same with 1% of reads traced", "tracing off", 0.97, 1)(tracing.overhead)
 row("tls-bypass", "cold over TLS: one file of 1 GiB through a cache of 512 MiB", "a cache that holds it", 0.7, 1.0)(tls.bypass)

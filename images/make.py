@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterable
 
 import oci
 
@@ -58,14 +59,14 @@ def files_of(build, name, folder):
     return (rdma_files() if name == "larder-node" else {}) | oci.with_libraries(files)
 
 
-def sysroot_packages(paths):
+def sysroot_packages(paths: Iterable[str]) -> list[tuple[str, ...]]:
     """(name, version) of the packages that mk/sysroot.sh unpacked them from."""
     rows = [line.split(" ", 2) for line in oci.read(f"{oci.SYSROOT}/owners").decode().splitlines()]
     owners = {f"{oci.SYSROOT}/{path}": (name, version) for name, version, path in rows}
     return sorted({owners[path] for path in paths})
 
 
-def debian_packages(paths):
+def debian_packages(paths: Iterable[str]) -> list[tuple[str, ...]]:
     """(name, version) of the packages that have them, by either of their paths since /usr was merged."""
     real = sorted(set(map(os.path.realpath, paths)))
     lines = output("dpkg-query", "-S", *real, *(path.removeprefix("/usr") for path in real)).splitlines()

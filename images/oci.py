@@ -28,7 +28,7 @@ def cross_libraries(path):
     return [name.removeprefix(SYSROOT) for name in re.findall(r"=> (/\S+) \(", found.stdout)]
 
 
-def libraries(path):
+def libraries(path: str) -> list[str]:
     """What the loader of this machine would load for it; nothing for a static program, or a file that is none."""
     if SYSROOT:
         return cross_libraries(path)

@@ -38,7 +38,7 @@ help:
 	@echo 'make planted    off-by-ones in decoders that must be found: SANITIZE=address B=build/asan'
 	@echo 'make bare       run and test in bare Debian trees (root); SUITES="$(SUITES)" BARE_COMMANDS='
 	@echo 'make references writes docs/options.md and docs/metrics.md'
-	@echo 'make dist       a Debian package, the chart, a source archive and checksums, into $(B)/dist/'
+	@echo 'make dist       a self-contained archive, a .deb, an RPM, the chart and the sources, into $(B)/dist/; dist-arm64 adds arm64'
 	@echo 'make install uninstall    PREFIX=$(PREFIX) DESTDIR='
 	@echo 'make clean      remove $(B)/'
 	@echo 'variables: V=1 WERROR=1 SANITIZE=address|thread COVERAGE=1 CC=clang B=build-dir'
@@ -133,7 +133,7 @@ INSTALL_DOC := $(DESTDIR)$(PREFIX)/share/doc/larder
 INSTALL_MAN := $(DESTDIR)$(PREFIX)/share/man/man1
 INSTALL_COMPLETION := $(DESTDIR)$(PREFIX)/share/bash-completion/completions
 DOCS := $(sort $(wildcard README.md CONTRIBUTING.md docs/*.md docs/*/*.md docs/*.svg docs/*.png))
-install: build
+install: $(PROGRAMS)
 	install -d $(INSTALL_BIN) $(INSTALL_LIBEXEC) $(INSTALL_DOC)
 	install -m 755 $(B)/bin/larder $(INSTALL_BIN)/larder
 	install -m 755 $(B)/bin/kubectl-larder $(INSTALL_BIN)/kubectl-larder

@@ -1,6 +1,6 @@
 /*
  * larder-launcher - stands in for each dynamically linked program of the archive, and runs it with the archive's own loader and
- * libraries. An ELF file cannot name its loader relative to itself. No variable is set, so child processes use the host's libraries.
+ * libraries. An ELF file cannot name its loader relative to itself. No variable is set, so children use the host's libraries.
  */
 #include <errno.h>
 #include <limits.h>

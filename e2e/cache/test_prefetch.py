@@ -105,7 +105,7 @@ def test_bad_and_oversized_lists_are_refused(origin, instance, kind):
             return errno.errorcode[error.errno]
 
     try:
-        cases = {b"\nd/file\r\n\r\nnone": "ENOENT", b"\r\n\n": None, b"d/file\n" * 583 + b"\nd/file": "EINVAL",
+        cases = {b"\n" + b"d/file\r\n\r\nnone": "ENOENT", b"\r\n\n": None, b"d/file".rjust(4088, b"\n"): "EINVAL",
                  b"../x\n": "EINVAL", b"/d/file\n": "EINVAL", b"d/file\t1\n": "EINVAL", b"d/file\nnone\n": "ENOENT",
                  b"d\n": "EISDIR", b"d/file\t1048576\t1\n": "ERANGE"}
         origin.reset()

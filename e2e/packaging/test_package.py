@@ -17,6 +17,7 @@ from network import Network, ip
 
 pytestmark = pytest.mark.heavy
 DIST = build_dir() / "dist"
+ARCH = {"x86_64": "amd64", "aarch64": "arm64"}[platform.machine()]
 GUIDE = (ROOT / "docs/guides/plain-machines.md").read_text()
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive"}
 DATA = random_bytes(40 << 20, 1)
@@ -35,7 +36,7 @@ def tree():
     """A minimal Debian, to which apt has added the package and then systemd."""
     with own_folder() as root:
         run("sh", ROOT / "mk/bare.sh", "--tree", root, platform.freedesktop_os_release()["VERSION_CODENAME"])
-        shutil.copy(next(DIST.glob("*.deb")), root / "larder.deb")
+        shutil.copy(next(DIST.glob(f"*_{ARCH}.deb")), root / "larder.deb")
         install = "apt-get install -y --no-install-recommends -o DPkg::Options::=--force-unsafe-io"
         run("chroot", root, "sh", "-ec", f"apt-get update; {install} /larder.deb; /usr/libexec/larder/larder-node --version; "
             f"{install} systemd; : >/etc/machine-id", env=ENVIRONMENT)
@@ -109,14 +110,14 @@ def site(tree, folder):
 
 
 def test_the_archives_are_whole(folder):
-    assert run("sha256sum", "-c", "SHA256SUMS", cwd=DIST).count(": OK") == 3
+    assert run("sha256sum", "-c", "SHA256SUMS", cwd=DIST).count(": OK") >= 5
     with tarfile.open(next(DIST.glob("*.tgz"))) as chart:
         assert {"larder/Chart.yaml", "larder/templates/nodes.yaml", "larder/files/crds/datasets.yaml"} <= set(chart.getnames())
     run("tar", "-xf", next(DIST.glob("*-source.tar.gz")), "--strip-components=1", "-C", folder)
     run("make", "-j2", "build/libexec/larder/larder-keeper", "B=build", cwd=folder)
     keeper = "libexec/larder/larder-keeper"
     assert run(folder / "build" / keeper, "--version") == run(DIST.parent / keeper, "--version")
-    files = run("dpkg-deb", "--contents", next(DIST.glob("*.deb")))
+    files = run("dpkg-deb", "--contents", next(DIST.glob(f"*_{ARCH}.deb")))
     assert all(name in files for name in ("man1/larder.1.gz", "man8/mount.larder.8.gz", "completions/larder", "bin/kubectl-larder"))
 
 

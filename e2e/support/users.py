@@ -23,7 +23,8 @@ class Host:
         done = subprocess.run(["nsenter", f"--target={self.pid}", "--mount", "setpriv", f"--reuid={uid}", f"--regid={uid}",
                                f"--groups={groups or uid}", "sh", "-ec", f"cd; {script}"],
                               env={"HOME": str(home), "PATH": "/tmp/build/bin:/usr/bin:/bin", "AWS_EC2_METADATA_DISABLED": "true"},
-                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=120, check=False)
+                              stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                              timeout=120, check=False)
         assert status in (None, done.returncode), done.stdout
         return done.stdout
 

@@ -1,0 +1,47 @@
+# Packs the finished tree of build.sh. Its libraries are private, so they are neither required nor provided.
+%global __os_install_post %{nil}
+%global _build_id_links none
+%global _binary_payload w6.gzdio
+%global _binary_filedigest_algorithm 8
+%global _rpmfilename %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm
+%global _buildhost localhost
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+
+Name: larder
+Version: @VERSION@
+Release: 1
+Summary: Distributed data cache for object stores
+License: Apache-2.0, and those in /usr/share/doc/larder/licenses
+Packager: @MAINTAINER@
+AutoReqProv: no
+Requires: ca-certificates, util-linux
+Requires(post): /usr/sbin/useradd
+
+%description
+Larder mounts S3, Google Cloud Storage, Azure, HDFS, web servers and
+directories as a file system, and caches their data on the disks and in the
+memory of one or many machines.
+
+%install
+cp -a "%{tree}/." "%{buildroot}"
+
+%post
+getent passwd larder >/dev/null || useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin larder
+[ ! -d /run/systemd/system ] || systemctl daemon-reload
+
+%preun
+# An upgrade stops nothing. State and caches are always kept.
+[ "$1" != 0 ] || [ ! -d /run/systemd/system ] || systemctl stop 'larder@*.service' larder-operator.service larder-master.service
+
+%files
+%defattr(-,root,root,-)
+%dir /etc/larder
+/usr/bin/*
+/usr/sbin/*
+/usr/lib/larder
+/usr/lib/systemd/system/*
+/usr/libexec/larder
+/usr/share/bash-completion/completions/*
+/usr/share/doc/larder
+/usr/share/man/*/*
