@@ -83,7 +83,13 @@ enum mounter_op {
 	/* path: "/NAMESPACE/NAME" of a DaemonSet that mounts a claim for pvc sources. -> fds: an O_PATH descriptor of a read-only
 	 * copy of that mount, which outlasts the pod. ENOMEDIUM: no pod of it has the claim mounted here. */
 	MOUNTER_CLAIM_OPEN = 20,
+	/* arg: a thread id from a FUSE request of the session. -> value: its process id in the low 32 bits, and the bits below.
+	 * Other requests are served meanwhile. ESRCH: the mounter sees no such thread. */
+	MOUNTER_THREAD = 21,
 };
+
+#define MOUNTER_THREAD_FATAL_SIGNAL (UINT64_C(1) << 32) /* a pending signal will end its process */
+#define MOUNTER_THREAD_KILLED       (UINT64_C(1) << 33) /* it is exiting because of a signal */
 
 enum mounter_flags {
 	MOUNTER_RW = 1,

@@ -285,6 +285,27 @@ int mounter_backing_open(struct mounter_client *c, const uint8_t *session, int f
 	return r;
 }
 
+int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t thread,
+		   struct mounter_thread *ret)
+{
+	int fds[FD_PASS_MAX];
+	size_t count;
+
+	*ret = (struct mounter_thread){0};
+	int r = begin_soon(c, MOUNTER_THREAD, session, NULL);
+	if (r)
+		return r;
+	c->request.arg = thread;
+	r = exchange(c, nothing, fds, &count, NULL);
+	if (!r)
+		*ret = (struct mounter_thread){.process = (uint32_t)c->reply.value,
+					       .has_fatal_signal =
+						       c->reply.value & MOUNTER_THREAD_FATAL_SIGNAL,
+					       .was_killed = c->reply.value & MOUNTER_THREAD_KILLED};
+	(void)pthread_mutex_unlock(&c->lock);
+	return r;
+}
+
 int mounter_backing_close(struct mounter_client *c, const uint8_t *session, int32_t id, struct err *err)
 {
 	int r = begin_soon(c, MOUNTER_BACKING_CLOSE, session, err);

@@ -58,6 +58,15 @@ MUST_CHECK int mounter_backing_open(struct mounter_client *c, const uint8_t *ses
 MUST_CHECK int mounter_backing_close(struct mounter_client *c, const uint8_t *session, int32_t id,
 				     struct err *err);
 
+struct mounter_thread {
+	uint32_t process;
+	bool has_fatal_signal, was_killed;
+};
+
+/* Asks about the caller of a FUSE request, within MOUNTER_BACKING_TIMEOUT_MS. *ret is all zero after a failure. */
+MUST_CHECK int mounter_thread(struct mounter_client *c, const uint8_t *session, uint32_t thread,
+			      struct mounter_thread *ret);
+
 /* @path NULL: the DRAM tier of @dram_bytes, in @huge pages where they fit. */
 MUST_CHECK int mounter_tier_open(struct mounter_client *c, const char *path, uint64_t dram_bytes, bool huge,
 				 int *ret_dir_fd, struct err *err);

@@ -186,6 +186,8 @@ peerCache:
   handoverRate: "auto"
 
 mounter:
+  # Run larder-mounter in the host's PID namespace, so that writable mounts can tell which process closes a file and whether it was killed.
+  hostPID: true
   # Resource requests and limits of larder-mounter, the only privileged pod.
   resources: {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "256Mi"}}
   # Annotations on the workload object of larder-mounter.

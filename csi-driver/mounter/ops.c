@@ -99,6 +99,7 @@ static const struct operation {
 	[MOUNTER_GIVE] = {give_back, OWN_SESSION, 2},
 	[MOUNTER_BIND_AGAIN] = {bind_again, OWN_SESSION, 0},
 	[MOUNTER_CLAIM_OPEN] = {open_claim, NO_SESSION, 0},
+	[MOUNTER_THREAD] = {describe_thread, OWN_SESSION, 0},
 };
 
 static int run(struct mounter *m, struct exchange *x)

@@ -1,5 +1,5 @@
 /*
- * state - the state of larder-mounter and its parts. One thread (but for those of closing.c and binds.c), one poll loop, fixed
+ * state - the state of larder-mounter and its parts. One thread (but for closing.c, binds.c and threads.c), one poll loop, fixed
  * tables; libc only.
  *
  *   checks.c   pure: may this descriptor be registered, does this path lie below that root
@@ -9,6 +9,7 @@
  *   mounts.c   mount, unmount, abort
  *   binds.c    folders of sessions bound on other places
  *   claims.c   the claims of pvc sources
+ *   threads.c  the callers of FUSE requests, from /proc
  *   tiers.c    tier directories
  *   wipe.c     what is left on a node when Larder is uninstalled
  *   ops.c      one request in, one reply out
@@ -46,6 +47,7 @@ struct client {
 	int state_fd;             /* memory kept for the zero session, -1: none */
 	_Atomic unsigned closing; /* descriptors it sent whose close() has not returned */
 	_Atomic unsigned binding; /* threads that look up a name of it */
+	_Atomic unsigned queries; /* threads that read /proc for it */
 };
 
 /* A folder that the command line allows as a tier. */
@@ -235,6 +237,11 @@ MUST_CHECK int dram_unmount(const char *path);
 
 /* The operation CLAIM_OPEN. */
 int open_claim(struct mounter *m, struct exchange *x);
+
+/* ---- threads.c ---- */
+
+/* The operation THREAD. */
+int describe_thread(struct mounter *m, struct exchange *x);
 
 /* ---- wipe.c ---- */
 

@@ -112,7 +112,8 @@ def test_no_container_but_the_mounter_has_a_privilege(helm):
         spec = one.get("spec") or {}
         spec = spec.get("jobTemplate", {}).get("spec", spec)
         pod = spec.get("template", {}).get("spec", spec)
-        assert not any(pod.get(name) for name in ("hostNetwork", "hostPID", "hostIPC"))
+        assert not any(pod.get(name) for name in ("hostNetwork", "hostIPC"))
+        assert pod.get("hostPID", False) == ((one["kind"], one["metadata"]["name"]) == ("DaemonSet", "larder-mounter"))
         found.update({(one["metadata"]["name"], each["name"]): each for each in pod.get("initContainers", []) + pod.get("containers", [])})
     assert len(found) == json.dumps(objects).count('"image": ')
     assert all(each["resources"]["requests"] and each["resources"]["limits"]["memory"] for each in found.values())

@@ -23,6 +23,9 @@ kind: DaemonSet
       {{- include "larder.pod" (list $ "mounter" $node) | nindent 6 }}
       {{- include "larder.hostAffinity" (list $ $node (and $node.name (list "larder-mounter"))) | nindent 6 }}
       {{- include "larder.securityContext" (list dict $mounter.podSecurityContext) | nindent 6 }}
+      {{- if ne (toString $mounter.hostPID) "false" }}
+      hostPID: true
+      {{- end }}
       terminationGracePeriodSeconds: {{ $node.handoverSeconds | default 300 }}
       containers:
         - name: mounter

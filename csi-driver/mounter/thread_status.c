@@ -1,0 +1,45 @@
+#include "csi-driver/mounter/thread_status.h"
+
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define BIT_OF(signal) (UINT64_C(1) << ((signal)-1))
+
+/* What does not end a process by default: signal(7). */
+#define HARMLESS                                                                                   \
+	(BIT_OF(SIGCHLD) | BIT_OF(SIGCONT) | BIT_OF(SIGURG) | BIT_OF(SIGWINCH) | BIT_OF(SIGSTOP) | \
+	 BIT_OF(SIGTSTP) | BIT_OF(SIGTTIN) | BIT_OF(SIGTTOU))
+
+#define NAME_FIELD       2 /* as proc(5) counts */
+#define EXIT_CODE_FIELD  52
+#define EXIT_SIGNAL_MASK 0x7fu
+
+static uint64_t value_of(const char *line, const char *key, int base)
+{
+	return strncmp(line, key, strlen(key)) == 0 ? strtoull(line + strlen(key), NULL, base) : 0;
+}
+
+void thread_status_add(struct thread_status *s, const char *line)
+{
+	s->process |= (uint32_t)value_of(line, "Tgid:", 10);
+	s->has_memory |= value_of(line, "VmSize:", 10) != 0;
+	s->pending |= value_of(line, "SigPnd:", 16) | value_of(line, "ShdPnd:", 16);
+	s->handled |=
+		value_of(line, "SigBlk:", 16) | value_of(line, "SigIgn:", 16) | value_of(line, "SigCgt:", 16);
+}
+
+bool thread_status_is_fatal(const struct thread_status *s)
+{
+	return (s->pending & ~(s->handled | HARMLESS)) != 0;
+}
+
+/* The flag PF_SIGNALED would not do: it is also set in the other threads of a process that exits normally. */
+bool thread_stat_is_killed(const char *text)
+{
+	const char *at = strrchr(text, ')'); /* the name may contain any character */
+
+	for (int field = NAME_FIELD; at && field < EXIT_CODE_FIELD; field++)
+		at = strchr(at + 1, ' ');
+	return at && (strtoul(at, NULL, 10) & EXIT_SIGNAL_MASK) != 0;
+}

@@ -1,0 +1,26 @@
+/*
+ * thread_status - parses the files status and stat of a thread in /proc. Pure.
+ */
+#ifndef CSI_DRIVER_MOUNTER_THREAD_STATUS_H
+#define CSI_DRIVER_MOUNTER_THREAD_STATUS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct thread_status {
+	uint32_t process;
+	bool has_memory;  /* an exiting thread gives that up before it closes its files */
+	uint64_t pending; /* a mask of signals */
+	uint64_t handled; /* blocked, ignored or caught */
+};
+
+/* Adds one line of the file status to @s, which starts as all zero. */
+void thread_status_add(struct thread_status *s, const char *line);
+
+/* Whether a pending signal will end the process. */
+bool thread_status_is_fatal(const struct thread_status *s);
+
+/* Whether the exit code in the text of the file stat names a signal. */
+bool thread_stat_is_killed(const char *text);
+
+#endif
