@@ -16,7 +16,14 @@
 	X(HUGE, "huge", "the DRAM tier and buffers need more TLB entries")                              \
 	X(NOTIFY_STORE, "notify-store",                                                                 \
 	  "a file mapped before it was fully cached faults each unread page through the daemon")        \
-	X(HEDGING, "hedging", "slow responses from a store are not hedged with a second request")
+	X(HEDGING, "hedging", "slow responses from a store are not hedged with a second request")       \
+	X(DIRECT_MMAP, "direct-mmap",                                                                   \
+	  "appends to a file that is open read-write can be split between nodes")                       \
+	X(EXPIRE_ONLY, "expire-only",                                                                   \
+	  "getcwd fails in a directory renamed elsewhere until its new name is used")                   \
+	X(NO_FLUSH, "no-flush", "closing a file that was only read is a request to the daemon")         \
+	X(TMPFILE, "tmpfile", "O_TMPFILE fails with EOPNOTSUPP")                                        \
+	X(IDMAP, "idmap", "pods in user namespaces cannot use the mount")
 
 /* Names as the elements of an array. */
 #define SWITCH_NAME(id, name, cost) name,

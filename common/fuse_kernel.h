@@ -24,6 +24,7 @@ struct fuse_backing_map {
 #endif
 
 /* The upper half of the INIT flags. */
+#define FUSE_INIT2_HAS_EXPIRE_ONLY      (1u << 3)
 #define FUSE_INIT2_DIRECT_IO_ALLOW_MMAP (1u << 4)
 #define FUSE_INIT2_PASSTHROUGH          (1u << 5)
 #define FUSE_INIT2_HAS_RESEND           (1u << 7)

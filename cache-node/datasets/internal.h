@@ -22,6 +22,7 @@
 #include "cache-node/datasets/shuffle.h"
 #include "cache-node/datasets/usage.h"
 #include "cache-node/sync/sync.h"
+#include "cache-node/datasets/warning.h"
 #include "common/base/list.h"
 
 #define DATASET_ERROR_TEXT 512
@@ -383,10 +384,7 @@ void dataset_health_new_credentials(struct node_dataset *d, size_t source);
 
 /* ---- status.c ---- */
 
-/* Appends a warning, made printable. Takes @text, which may be NULL. */
-void dataset_status_warn(Larder__V1__DatasetStatus *s, char *text);
-
-/* The same for one about earlier read errors, which may have healed. */
+/* dataset_status_warn() for one about earlier read errors, which may have healed. */
 void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text);
 
 /* ---- secrets.c ---- */

@@ -53,12 +53,21 @@ static void make_reply(const struct fuse_init_in *in, struct handshake *h, struc
 	if (h->features &
 	    SHM_VOLUME) { /* each request takes a thread, and only synchronous writes keep their order */
 		out->flags = (flags & ~(uint32_t)FUSE_ASYNC_DIO) | (in->flags & FUSE_ATOMIC_O_TRUNC);
-		out->max_background = out->congestion_threshold = RW_SLOTS / 4;
+		out->congestion_threshold = RW_SLOTS / 4;
 	}
 	if (h->features & SHM_SHARED)
 		out->flags |= in->flags & (FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_HANDLE_KILLPRIV_V2);
 	if (h->features & SHM_WRITABLE)
 		out->max_write = VOLUME_IO_MAX;
+}
+
+/* Every worker of the mount then sees the INIT of a kernel without those features. */
+static void hide_disabled_features(struct handshake *h)
+{
+	h->offered.flags2 &=
+		~((h->features & SHM_WITHOUT_DIRECT_MMAP ? FUSE_INIT2_DIRECT_IO_ALLOW_MMAP : 0u) |
+		  (h->features & SHM_WITHOUT_EXPIRE_ONLY ? FUSE_INIT2_HAS_EXPIRE_ONLY : 0u) |
+		  (h->features & SHM_WITHOUT_IDMAP ? FUSE_INIT2_ALLOW_IDMAP : 0u));
 }
 
 static int wait_readable(int fd, int timeout_ms)
@@ -97,6 +106,7 @@ int fuse_handshake(int dev_fd, int timeout_ms, struct handshake *h, struct err *
 		return err_set(err, -EPROTO, "this kernel supports FUSE %u.%u; 7.31 is required",
 			       h->offered.major, h->offered.minor);
 	out.header.unique = in.unique;
+	hide_disabled_features(h);
 	make_reply(&h->offered, h, &out.init);
 	if (write(dev_fd, &out, sizeof out) != (ssize_t)sizeof out)
 		return err_set(err, -errno, "answering FUSE INIT: %s", err_text(errno));

@@ -3,8 +3,9 @@
  * for them where no signal reaches, and sends no INTERRUPT. So we look for ourselves, while such reads wait
  * (docs/design/fuse.md).
  */
+#include <errno.h>
+
 #include "cache-node/fuse/session_impl.h"
-#include "cache-node/fuse/signals.h"
 #include "common/base/clock.h"
 
 #define LOOK_NS (250 * NS_PER_MS)
@@ -25,9 +26,26 @@ void killed_watch(struct read_op *op, pid_t thread)
 	look_soon(op->session);
 }
 
+/* The last answer of the mounter in one round. */
+struct last_reader {
+	pid_t thread;
+	int result;
+	struct mounter_thread state;
+};
+
+/* One reader often has many reads waiting. A mounter that hangs is asked only once in a round. */
+static bool has_fatal_signal(struct session *s, pid_t thread, struct last_reader *last)
+{
+	if (s->mounter && thread != last->thread && last->result != -ETIMEDOUT)
+		last->result = mounter_thread(s->mounter, s->shm.h->session, (uint32_t)thread, &last->state);
+	last->thread = thread;
+	return last->state.has_fatal_signal;
+}
+
 int64_t killed_look(struct session *s)
 {
 	int64_t at = atomic_load(&s->killed_look_ns);
+	struct last_reader last = {0};
 
 	if (!at || clock_mono_ns() < at)
 		return at;
@@ -39,7 +57,7 @@ int64_t killed_look(struct session *s)
 		pid_t thread = atomic_load(&op->direct_reader);
 		if (thread)
 			look_soon(s); /* also after a cancel, which misses a read that is between two waits */
-		if (thread && signal_is_fatal(thread))
+		if (thread && has_fatal_signal(s, thread, &last))
 			notify_cancel(s, op);
 		read_op_unref(op);
 	}

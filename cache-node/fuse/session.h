@@ -42,6 +42,7 @@ struct session_view {
 
 struct session_config {
 	int dev_fd, memory_fd; /* duplicated */
+	int state_fd;          /* the state directory, for a writable mount's spool; borrowed */
 	struct mounter_client *mounter;
 	const struct cache *cache; /* NULL counts as a restored one */
 	struct session_view view;

@@ -67,6 +67,15 @@ enum shm_features {
 		2048, /* with SHM_VOLUME: the kernel leaves locks and the clearing of setuid to the worker */
 	SHM_NOEXEC = 32, /* its files cannot be run as programs */
 	SHM_STORE = 16, /* the kernel is given the rest of files that were opened before they were complete */
+	SHM_WRITABLE_PASSTHROUGH =
+		1 << 12, /* requested; without it, a read-write mount does not use SHM_PASSTHROUGH */
+	/* Kernel features that are used wherever they exist, unless --without names them. */
+	SHM_WITHOUT_DIRECT_MMAP = 1 << 16,
+	SHM_WITHOUT_EXPIRE_ONLY = 1 << 17,
+	SHM_WITHOUT_NO_FLUSH = 1 << 18,
+	SHM_WITHOUT_TMPFILE = 1 << 19,
+	SHM_WITHOUT_IDMAP = 1 << 20,
+	SHM_WITHOUT_MASK = 0xff << 16,
 };
 
 /* A request on its way. */

@@ -23,6 +23,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "cache-node/fuse/writable/session.h"
+#include "cache-node/fuse/writable/spool.h"
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/writable.h"
 
@@ -306,6 +307,7 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 		.dev_fd = dev_fd,
 		.memory_fd = memory_fd,
 		.mounter = p->all->config.mounter,
+		.state_fd = p->all->config.state_fd,
 		.cache = p->all->cache,
 		.view = {.fs = vfs_dataset_init(&p->vfs, p->dataset),
 			 .ended = view_ended,
@@ -497,6 +499,8 @@ static int serve_again(struct mounts *m, const char *target, uint64_t version,
 
 void mounts_adopt(struct mounts *m, const struct kept_session *sessions, size_t count)
 {
+	if (!count)
+		spool_clear(m->config.state_fd);
 	for (size_t i = 0; i < count; i++) {
 		struct err err = {0};
 		int r = adopt_one(m, &sessions[i], &err);
@@ -542,6 +546,18 @@ static int add_sharing(const struct mounts *m, const struct mount_point *p, uint
 	return 0;
 }
 
+/* A reader with passthrough misses later writes, so a read-write mount has it only if its profile is set to LargeFiles. */
+static uint32_t volume_features(const struct mount_point *p, const struct node_dataset_access *access)
+{
+	uint32_t features = p->all->config.features & (SHM_PASSTHROUGH | SHM_WITHOUT_MASK);
+
+	if (!p->writable)
+		return features;
+	if ((p->profile ? p->profile : access->profile) == LARDER__V1__VOLUME__PROFILE__LARGE_FILES)
+		return features | SHM_WRITABLE | SHM_WRITABLE_PASSTHROUGH;
+	return (features & ~(uint32_t)SHM_PASSTHROUGH) | SHM_WRITABLE;
+}
+
 static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 			    const struct catalog_head *head)
 {
@@ -556,8 +572,7 @@ static uint32_t features_of(const struct mounts *m, const struct mount_point *p,
 	bool small = !live && wants_small_files(p, profile_is_small(&tree));
 	node_dataset_access_get(d, &access);
 	if (node_dataset_channel(d))
-		return SHM_VOLUME | (m->config.features & SHM_PASSTHROUGH) |
-		       (p->writable ? SHM_WRITABLE : 0u) | (access.noexec ? SHM_NOEXEC : 0u);
+		return SHM_VOLUME | volume_features(p, &access) | (access.noexec ? SHM_NOEXEC : 0u);
 	return (m->config.features & ~(uint32_t)(small ? SHM_PASSTHROUGH : SHM_NO_OPEN)) |
 	       (access.noexec ? SHM_NOEXEC : 0u) | (live ? SHM_LIVE : 0u);
 }
@@ -825,6 +840,20 @@ void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session
 		stats.small_files_anew =
 			!p->live && !p->volume && wants_small_files(p, stats.small_files_anew);
 		visit(ctx, &stats);
+	}
+	(void)pthread_rwlock_unlock(&m->lock);
+}
+
+void mounts_add_warnings(struct mounts *m, Larder__V1__DatasetStatus *status)
+{
+	char name[DATASET_FULL_MAX];
+
+	(void)snprintf(name, sizeof name, "%s/%s", status->namespace_, status->name);
+	(void)pthread_rwlock_rdlock(&m->lock);
+	list_for_each (l, &m->list) {
+		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
+		if (!p->busy && p->volume && strcmp(node_dataset_name(p->dataset), name) == 0)
+			rw_session_add_warnings(p->rw_session, status);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
 }

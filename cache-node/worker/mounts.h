@@ -22,6 +22,7 @@ struct mounts_config {
 	struct control *control;
 	struct mounter_client *mounter;
 	uint32_t features; /* enum shm_features of new mounts */
+	int state_fd;      /* the state directory; borrowed */
 };
 
 /* 0 or -ENOMEM. Datasets come later (mounts_attach), since they tell of new versions from their first moment on. */
@@ -80,5 +81,8 @@ void mounts_spoiled(struct mounts *m, const struct hash256 *object);
 
 /* Calls @visit with the statistics of each mount. */
 void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session_stats *stats), void *ctx);
+
+/* Adds to the @status of a dataset what weakens the promises of its mounts. */
+void mounts_add_warnings(struct mounts *m, Larder__V1__DatasetStatus *status);
 
 #endif

@@ -49,7 +49,7 @@ static bool is_worth_a_report(struct node_dataset *d, const Larder__V1__DatasetS
 	       s->local_bytes || s->preload || s->denied || s->read_errors || s->n_unmatched ||
 	       s->slow_publishes || s->unreached[0] || s->unreached_admits || s->events || s->written_bytes ||
 	       s->store_heads || s->store_lists || s->store_writes || s->store_deletes ||
-	       has_write_trouble(s->write) || node_dataset_is_builder(d);
+	       has_write_trouble(s->write) || (s->write && s->n_warnings) || node_dataset_is_builder(d);
 }
 
 /* In the place of the newest version, where the spec pins another. */
@@ -214,6 +214,8 @@ static int make(const struct status_sources *c, struct member *member, struct st
 	for (size_t i = 0; i < w->reply.n_datasets; i++) {
 		Larder__V1__WriteStatus *write = w->reply.datasets[i]->write;
 		volumes_describe(c->volumes, w->reply.datasets[i]);
+		if (write)
+			mounts_add_warnings(c->mounts, w->reply.datasets[i]);
 		if (write && w->is_report) /* these change with any use of the disk or the group */
 			write->free_bytes = write->free_files = 0;
 	}

@@ -165,7 +165,12 @@ static uint32_t features_of(const struct node_config *c)
 	       (c->without & WITHOUT_READDIRPLUS ? 0u : SHM_READDIRPLUS) |
 	       (c->without & WITHOUT_RESEND ? 0u : SHM_RESEND) |
 	       (c->without & WITHOUT_NOTIFY_STORE ? 0u : SHM_STORE) |
-	       (c->without & WITHOUT_NO_OPEN ? 0u : SHM_NO_OPEN);
+	       (c->without & WITHOUT_NO_OPEN ? 0u : SHM_NO_OPEN) |
+	       (c->without & WITHOUT_DIRECT_MMAP ? SHM_WITHOUT_DIRECT_MMAP : 0u) |
+	       (c->without & WITHOUT_EXPIRE_ONLY ? SHM_WITHOUT_EXPIRE_ONLY : 0u) |
+	       (c->without & WITHOUT_NO_FLUSH ? SHM_WITHOUT_NO_FLUSH : 0u) |
+	       (c->without & WITHOUT_TMPFILE ? SHM_WITHOUT_TMPFILE : 0u) |
+	       (c->without & WITHOUT_IDMAP ? SHM_WITHOUT_IDMAP : 0u);
 }
 
 /* The peer transport's buffers grow with --memory only as far as the memory limit leaves room. The chart requires 128 MiB beside
@@ -192,6 +197,7 @@ static int start_core(struct worker *w, struct err *err)
 	if (!r)
 		r = source_loop_new("sync", &w->sync_loop);
 	m.mounter = w->mounter;
+	m.state_fd = w->state_fd;
 	if (!r)
 		r = mounts_new(&m, &w->mounts);
 	if (!r)

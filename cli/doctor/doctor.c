@@ -219,8 +219,8 @@ static void look(struct finding_row rows[ROWS])
 		{.name = "FUSE resend",
 		 .cost = "a request that a crashing worker had partly read hangs until unmount; use Linux 6.9 or newer"},
 		{.name = "FUSE direct I/O mmap",
-		 .cost = "files that may be mapped are written through the page cache, which hides the writer "
-			 "and splits appends; use Linux 6.6 or newer"},
+		 .cost = "files that may be mapped are written through the page cache, which can split "
+			 "their appends; use Linux 6.6 or newer"},
 		{.name = "FUSE idmapped mounts",
 		 .cost = "pods with hostUsers: false cannot mount datasets; use Linux 6.12 or newer"},
 		{.name = "mount beneath",

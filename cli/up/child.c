@@ -115,6 +115,16 @@ int child_set_program(struct child *c, const char *path)
 	return 0;
 }
 
+/* For tests: the programs that LARDER_PID_NAMESPACES names each start as process 1 of a PID namespace, as they do in pods. */
+static pid_t fork_for(const struct child *c)
+{
+	const char *isolated = getenv("LARDER_PID_NAMESPACES");
+
+	return isolated && geteuid() == 0 && strstr(isolated, c->name)
+		       ? (pid_t)syscall(SYS_clone, CLONE_NEWPID | SIGCHLD, 0, 0, 0, 0)
+		       : fork();
+}
+
 int child_start(struct child *c, int dir_fd, struct err *err)
 {
 	if (c->truncated)
@@ -122,7 +132,7 @@ int child_start(struct child *c, int dir_fd, struct err *err)
 	if (c->program_fd <= 0 && access(c->program, X_OK) < 0)
 		return err_set(err, -errno, "%s: %s; the installation is incomplete, reinstall Larder",
 			       c->program, err_text(-errno));
-	pid_t pid = fork();
+	pid_t pid = fork_for(c);
 	if (pid < 0)
 		return err_set(err, -errno, "starting %s: %s", c->name, err_text(-errno));
 	if (pid == 0)

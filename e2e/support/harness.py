@@ -26,6 +26,9 @@ NAMES = f"e2e-{os.getpid()}-"  # how the names of this run's instances begin
 # Switches that are off in every instance (mk/mount-suite.sh). A test that is about one of them says so: @pytest.mark.needs("no-open").
 WITHOUT = [word for word in os.environ.get("LARDER_WITHOUT", "").split(",") if word]
 
+# What Linux 5.15 lacks.
+LINUX_5_15 = "--without=passthrough,resend,direct-mmap,expire-only,no-flush,tmpfile,idmap"
+
 # A test runs with each of the two, for what its documents mount.
 both_profiles = pytest.mark.parametrize("instance", ["LargeFiles", "SmallFiles"], indirect=True)
 
@@ -157,6 +160,8 @@ class Instance:
         self.tier.mkdir(exist_ok=True)
         self.run = pathlib.Path("/run/larder") / self.name
         self.before = []  # words before the command
+        # The programs that start() runs in a PID namespace each. Tests of mounts do as the chart does.
+        self.pid_namespaces = ["larder-node"] if os.environ.get("PYTEST_CURRENT_TEST", "").startswith(("e2e/mount/", "e2e/writes/")) else []
         self.profile = None  # of the mounts of its datasets; None: as their documents say
         self.up_process = None
         self.log = None
@@ -195,7 +200,8 @@ class Instance:
     def start(self, yaml, options=(), disk="4Gi", wait=True, timeout=60):
         self.log = open(self.folder / "up.log", "w+")
         self.up_process = subprocess.Popen(self.command(yaml, options, disk), stdin=subprocess.DEVNULL,
-                                           stdout=self.log, stderr=subprocess.STDOUT)
+                                           stdout=self.log, stderr=subprocess.STDOUT,
+                                           env=os.environ | {"LARDER_PID_NAMESPACES": ",".join(self.pid_namespaces)})
         if wait:
             def ready():
                 assert self.up_process.poll() is None, self.output()

@@ -143,7 +143,7 @@ def test_no_write_is_lost_or_repeated_when_the_worker_is_killed(instance, origin
 def test_a_writer_cannot_reach_the_cache_file_that_readers_pass_through(instance, origin, size):
     data = random_bytes(size, 3)
     origin.put("shared", data)
-    document = writable(origin)
+    document = writable(origin, extra="  volume: {profile: LargeFiles}\n")
     instance.start(document + "---\n" + document.split("  write:")[0].replace("name: data", "name: frozen"))
     instance.cli("load", "frozen", check=0)
     with open(instance.mount / "data/shared", "rb") as reader, open(instance.mount / "data/shared", "r+b", buffering=0) as writer:

@@ -89,7 +89,7 @@ def test_a_file_is_staged_on_all_disks(instance, origin, folder):
 
 
 def test_a_scratch_file_that_is_read_again_gets_passthrough(instance, origin):
-    path = instance.start(writable(origin, "Scratch")).mount / "file"
+    path = instance.start(writable(origin, "Scratch", extra="  volume: {profile: LargeFiles}\n")).mount / "file"
     data = random_bytes(64 * MIB, 2)
     path.write_bytes(data)
     if instance.json("status")["mounts"][0]["passthrough"]:

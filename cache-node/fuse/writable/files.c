@@ -6,28 +6,28 @@
 
 #include "cache-node/fuse/writable/internal.h"
 
-int rw_create(struct rw_request *r)
+#define CREATE_ATTEMPTS 100 /* each fails only if other nodes create and remove the file meanwhile */
+
+static int create_new(struct rw_request *r, char *name)
 {
 	const struct fuse_create_in *in = r->arg;
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG | (in->mode & 07777), .uid = r->in.uid,
 			      .gid = rw_new_gid(r)};
-	char *name = r->in.opcode == FUSE_TMPFILE ? NULL : rw_next_name(r);
 	const NsRequest q = {NS_REQUEST(CREATE), .inode = name ? r->inode : 0, .path = name,
 			     .attributes = &attributes};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_file *file = NULL;
 
-	if (!name && !r->session->shared)
+	if (!name && (!r->session->shared || r->session->shm.h->features & SHM_WITHOUT_TMPFILE))
 		return -EOPNOTSUPP;
 	int result = volume_create(r->session->volume, &r->slot->once, q, &reply, &file);
-	if (result) /* if another node was first, the kernel looks again and checks the permissions of that file */
-		return result == -EEXIST && !(in->flags & O_EXCL) ? -ESTALE : result;
+	if (result)
+		return result;
 	if (in->flags & O_TRUNC && *reply->path)
 		volume_file_note_truncating_create(file, reply->path);
 	if (r->session->shared)
 		volume_file_share(file);
-	rw_reply_entry(r, name, reply);
-	return rw_handle_open(r, reply->inode->id, file, true, in->flags);
+	return rw_handle_open(r, rw_reply_entry(r, name, reply), file, true, in->flags);
 }
 
 /* The kernel leaves this to the file system for direct writes and O_TRUNC. */
@@ -36,7 +36,7 @@ static int clear_setid(struct rw_request *r, struct volume_file *file)
 	int result = volume_clear_setid(file);
 
 	if (result > 0)
-		kernel_cache_drop_attributes(r->session->kernel_cache, r->inode);
+		kernel_cache_drop_attributes(r->session->kernel_cache, r->in.nodeid);
 	return MIN(result, 0);
 }
 
@@ -48,7 +48,9 @@ static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 			     ? clear_setid(r, file)
 			     : 0;
 
-	return result ? result : volume_truncate(file, &r->slot->once, 0, false);
+	if (!result && (result = volume_truncate(file, &r->slot->once, 0, false)) == 0)
+		rw_drop_other_nodes(r, 0, 0);
+	return result;
 }
 
 /* Where the kernel keeps the locks, only the lease keeps two nodes from holding the same lock file. */
@@ -58,6 +60,59 @@ int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret)
 								       ret);
 }
 
+/* The kernel checks no permissions after a CREATE, and tells neither the caller's capabilities nor its other groups. */
+static bool surely_may_open(const struct rw_request *r, const NsInode *n, uint32_t flags)
+{
+	const struct fuse_attr a = rw_attr_of(r->session, n);
+	uint32_t needed = ((flags & O_ACCMODE) != O_WRONLY ? S_IROTH : 0u) |
+			  (flags & (O_ACCMODE | O_TRUNC) ? S_IWOTH : 0u);
+	uint32_t granted = a.uid == r->in.uid   ? a.mode >> 6
+			   : a.gid == r->in.gid ? a.mode >> 3
+						: a.mode >> 3 & a.mode;
+
+	return S_ISREG(a.mode) && !volume_setid_bits(a.mode) && (granted & needed) == needed;
+}
+
+/* Opens the file that another node has created first. -EEXIST if it is gone again. With -ESTALE, the kernel opens it itself. */
+static int open_existing(struct rw_request *r, const char *name)
+{
+	const struct fuse_create_in *in = r->arg;
+	bool write = in->flags & (O_ACCMODE | O_TRUNC);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct volume_file *file = NULL;
+
+	int result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply);
+	if (result)
+		return result == -ENOENT ? -EEXIST : result;
+	if (!r->session->shared || !surely_may_open(r, reply->inode, in->flags))
+		return -ESTALE;
+	result = volume_open_shared(r->session->volume, ns_file_id(reply->inode), write, &file);
+	if (!result && in->flags & O_TRUNC) {
+		reply->inode->size = 0;
+		result = volume_truncate(file, &r->slot->once, 0, false);
+		if (result)
+			volume_close(file, write);
+	}
+	if (result)
+		return result == -ESTALE ? -EEXIST : result;
+	return rw_handle_open(r, rw_reply_entry(r, name, reply), file, write, in->flags);
+}
+
+int rw_create(struct rw_request *r)
+{
+	const struct fuse_create_in *in = r->arg;
+	char *name = r->in.opcode == FUSE_TMPFILE ? NULL : rw_next_name(r);
+
+	for (int attempt = 0; attempt < CREATE_ATTEMPTS; attempt++) {
+		int result = create_new(r, name);
+		if (result != -EEXIST || in->flags & O_EXCL || !name ||
+		    (result = open_existing(r, name)) != -EEXIST)
+			return result;
+		r->slot->once.sequence++; /* or the masters would repeat their answer */
+	}
+	return -ESTALE;
+}
+
 int rw_open(struct rw_request *r)
 {
 	const struct fuse_open_in *in = r->arg;
@@ -65,11 +120,11 @@ int rw_open(struct rw_request *r)
 	struct volume_file *file = NULL;
 
 	/* Without passthrough the cache object is opened only at the first read. The window holds it until then, or the release. */
-	if (r->in.nodeid != r->inode)
+	if (r->in.nodeid & RW_PASSTHROUGH_BIT)
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	if (!write && !order_window_is_active(&r->session->prefetch))
 		next_files_opened(r->session->next_files, r->inode);
-	if (r->in.nodeid != r->inode)
+	if (r->in.nodeid & RW_PASSTHROUGH_BIT)
 		return rw_open_passthrough(r, write);
 	int result = write && !r->session->writable ? -EROFS : rw_open_file(r, write, &file);
 	if (result)
@@ -79,10 +134,10 @@ int rw_open(struct rw_request *r)
 		return result;
 	}
 	if (write && !r->session->shared) /* it may have waited for another node's writer */
-		kernel_cache_drop_attributes(r->session->kernel_cache, r->inode);
-	if (!write && r->session->shm.h->features & SHM_PASSTHROUGH)
+		kernel_cache_drop_attributes(r->session->kernel_cache, r->in.nodeid);
+	if (!write && r->session->passthrough)
 		volume_note_reader(file);
-	return rw_handle_open(r, r->inode, file, write, in->flags);
+	return rw_handle_open(r, r->in.nodeid, file, write, in->flags);
 }
 
 int rw_read(struct rw_request *r)
@@ -91,6 +146,9 @@ int rw_read(struct rw_request *r)
 	uint8_t *buffer = rw_reply_large(r);
 	uint32_t len = MIN(in->size, VOLUME_IO_MAX);
 
+	if (rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT &&
+	    !(in->read_flags & FUSE_READ_LOCKOWNER))
+		r->open->node->is_mapped = rw_extension_of(r->session, r->open)->is_mapped = true;
 	int result = buffer ? volume_read(r->open->file, in->fh, in->offset, buffer, &len) : -ENOMEM;
 	r->reply_len = len;
 	r->session->reads++;
@@ -98,36 +156,63 @@ int rw_read(struct rw_request *r)
 	return result;
 }
 
-static void note_writer(struct rw_request *r, const struct fuse_write_in *in)
+static uint32_t process_of(void *session, uint32_t thread)
 {
-	bool by_caller = !(in->write_flags & FUSE_WRITE_CACHE);
-	const struct rw_caller caller = {in->write_flags & FUSE_WRITE_LOCKOWNER ? in->lock_owner : 0,
-					 by_caller ? r->in.pid : 0};
-
-	LOCK_GUARD(&r->session->lock);
-	if (r->open->writers)
-		rw_writers_add(r->open->writers, caller);
+	return rw_thread_state(session, thread).process;
 }
 
-/* The kernel appends at the size that it knows, which another mount may have changed. */
+/* The thread is looked up now, because it may have ended by the time that the file is closed. */
+static void note_writer(struct rw_request *r, const struct fuse_write_in *in)
+{
+	struct rw_writers *writers = &rw_extension_of(r->session, r->open)->writers;
+	struct rw_caller caller = {.owner = in->write_flags & FUSE_WRITE_LOCKOWNER ? in->lock_owner : 0,
+				   .thread = in->write_flags & FUSE_WRITE_CACHE ? 0 : r->in.pid};
+
+	LOCK_GUARD(&r->session->lock);
+	if (rw_writers_need_process(writers, caller)) {
+		(void)pthread_mutex_unlock(&r->session->lock);
+		caller.process = process_of(r->session, caller.thread);
+		(void)pthread_mutex_lock(&r->session->lock);
+	}
+	rw_writers_add(writers, caller);
+}
+
+static int sync_handle(struct rw_request *r)
+{
+	int result = volume_sync(r->open->file);
+
+	if (!result)
+		rw_extension_of(r->session, r->open)->rewrites = false;
+	return result;
+}
+
+/* The kernel follows a synchronous write with an FSYNC, unless the handle has direct I/O. O_SYNC includes the bit of O_DSYNC. */
+static int sync_if_asked(struct rw_request *r, const struct fuse_write_in *in)
+{
+	if (!(in->flags & O_DSYNC) || !(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT))
+		return 0;
+	r->waiter.patience_ns = 0; /* after EINTR, the program would append the same bytes again */
+	int result = sync_handle(r);
+	return result == -EINTR ? -EIO : result;
+}
+
 int rw_write(struct rw_request *r)
 {
 	const struct fuse_write_in *in = r->arg;
-	uint64_t offset =
-		in->flags & O_APPEND && !(in->write_flags & FUSE_WRITE_CACHE) ? VOLUME_APPEND : in->offset;
+	bool appends = in->flags & O_APPEND && !(in->write_flags & FUSE_WRITE_CACHE);
+	struct rw_write w = {appends ? VOLUME_APPEND : in->offset, in->size, r->rest};
 
-	if (in->size > r->rest_len || in->size > VOLUME_IO_MAX)
+	if (!r->open->node || in->size > VOLUME_IO_MAX)
 		return -EINVAL;
-	int result = in->write_flags & FUSE_WRITE_KILL_SUIDGID ? clear_setid(r, r->open->file) : 0;
-	if (!result)
-		result = volume_write(r->open->file, &r->slot->once, &offset, r->rest, in->size);
-	volume_note_write(r->open->file, offset == VOLUME_APPEND ? in->offset : offset, in->size, result);
 	note_writer(r, in);
-	if (offset != in->offset && offset != VOLUME_APPEND &&
-	    !(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT))
-		kernel_cache_drop_pages(r->session->kernel_cache, r->in.nodeid, false);
+	int result = in->size > r->rest_len ? -EIO : 0; /* its spool file is lost */
+	if (!result && in->write_flags & FUSE_WRITE_KILL_SUIDGID)
+		result = clear_setid(r, r->open->file);
+	if (!result)
+		result = rw_write_coherently(r, &w);
+	volume_note_write(r->open->file, w.offset == VOLUME_APPEND ? in->offset : w.offset, in->size, result);
 	rw_reply_add(r, &(struct fuse_write_out){.size = in->size}, sizeof(struct fuse_write_out));
-	return result;
+	return result ? result : sync_if_asked(r, in);
 }
 
 int rw_fallocate(struct rw_request *r)
@@ -147,19 +232,26 @@ static enum rw_closer closer_of(struct rw_request *r)
 	const struct fuse_flush_in *in = r->arg;
 
 	(void)pthread_mutex_lock(&r->session->lock);
-	const struct rw_writers writers = r->open->writers ? *r->open->writers : (struct rw_writers){0};
+	const struct rw_writers writers = rw_extension_of(r->session, r->open)->writers;
 	(void)pthread_mutex_unlock(&r->session->lock);
-	return rw_writers_classify(&writers, (struct rw_caller){in->lock_owner, r->in.pid});
+	return rw_writers_classify(&writers, (struct rw_caller){.owner = in->lock_owner, .thread = r->in.pid},
+				   process_of, r->session);
 }
 
 /* A child process closes what it has inherited in the middle of its parent's work. The last close of all ends in a RELEASE. */
 static int flush(struct rw_request *r)
 {
 	struct volume_file *file = r->open->file;
+	atomic_bool *rewrites = &rw_extension_of(r->session, r->open)->rewrites;
 	enum rw_closer closer = closer_of(r);
 
 	if (closer == RW_CLOSER_HEIR) /* it may be the parent of a writer whose exit has hidden an error */
 		return volume_sync_result(file);
+	if (*rewrites && rw_thread_state(r->session, r->in.pid).was_killed) {
+		volume_note_write(file, 0, 0, -EOWNERDEAD);
+		return volume_sync_closed(file);
+	}
+	*rewrites = false;
 	/* A shell closes its first descriptor of a redirection before anything is written. */
 	return closer == RW_CLOSER_OPENER && volume_file_awaits_content(file) ? volume_publish(file)
 									      : volume_sync_closed(file);
@@ -168,7 +260,7 @@ static int flush(struct rw_request *r)
 int rw_sync(struct rw_request *r)
 {
 	if (r->in.opcode == FUSE_FSYNC)
-		return r->session->writable ? volume_sync(r->open->file) : 0;
+		return r->session->writable ? sync_handle(r) : 0;
 	int result = rw_handle_of(r->session, r->open)->flags & RW_HANDLE_WRITE ? flush(r) : 0;
 	rw_unlock_owner(r, ((const struct fuse_flush_in *)r->arg)->lock_owner);
 	return result;

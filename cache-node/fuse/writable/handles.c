@@ -1,8 +1,8 @@
 /*
  * Open files and directories, and how the kernel may cache each.
  *
- * A write-only open bypasses the page cache, which saves a copy. Cached and direct opens of one inode are never mixed, because a
- * page that is read during a direct write would stay stale.
+ * Only a direct write arrives in one piece and names the descriptor table of its process. So a write-only handle always bypasses
+ * the page cache. Other handles can be mapped, which with direct I/O needs Linux 6.6.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -12,9 +12,23 @@
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/mem.h"
 
-static struct rw_inode *inode_of(struct rw_session *s, uint64_t id)
+static struct rw_node **link_to_node(struct rw_session *s, uint64_t nodeid)
 {
-	return &s->inodes[id % RW_INODE_BUCKETS];
+	struct rw_node **link = &rw_bucket_of(s, nodeid)->nodes;
+
+	while (*link && (*link)->nodeid != nodeid)
+		link = &(*link)->next;
+	return link;
+}
+
+/* Finds or makes a node, for a handle that is counted next. NULL: out of memory. */
+static struct rw_node *node_for(struct rw_session *s, uint64_t nodeid)
+{
+	struct rw_node **link = link_to_node(s, nodeid);
+
+	if (!*link && (*link = mem_calloc(1, sizeof **link)))
+		(*link)->nodeid = nodeid;
+	return *link;
 }
 
 static uint64_t fh_of(const struct rw_session *s, uint32_t index)
@@ -22,13 +36,40 @@ static uint64_t fh_of(const struct rw_session *s, uint32_t index)
 	return s->memory->handles[index].unique * RW_HANDLES + index;
 }
 
-static void count_handle(struct rw_session *s, const struct rw_handle *h, int delta)
+static void count_handle(struct rw_session *s, struct rw_open *o, int delta)
 {
+	bool direct = rw_handle_of(s, o)->flags & RW_HANDLE_DIRECT,
+	     write = rw_handle_of(s, o)->flags & RW_HANDLE_WRITE;
+	struct rw_node *n = o->node;
+
 	s->open_count += (uint32_t)delta;
-	if (!h->backing.id && !(h->flags & (RW_HANDLE_DIRECT | RW_HANDLE_DIRECTORY)))
-		inode_of(s, h->inode)->cached_opens += (uint32_t)delta;
-	else if (h->flags & RW_HANDLE_WRITE)
-		inode_of(s, h->inode)->direct_writers += (uint32_t)delta;
+	if (!n)
+		return;
+	n->opens += (uint32_t)delta;
+	n->cached_opens += direct ? 0 : (uint32_t)delta;
+	n->cached_writers += write && !direct ? (uint32_t)delta : 0;
+	n->direct_writers += write && direct ? (uint32_t)delta : 0;
+	if (n->opens)
+		return;
+	*link_to_node(s, n->nodeid) = n->next;
+	o->node = mem_free(n);
+}
+
+static int adopt_node(struct rw_session *s, struct rw_open *o)
+{
+	const struct rw_handle *h = rw_handle_of(s, o);
+	struct rw_handle_extension *x = rw_extension_of(s, o);
+
+	if (x->unique != h->unique)
+		*x = (struct rw_handle_extension){.nodeid = h->inode};
+	if (!o->file || h->backing.id)
+		return 0;
+	o->node = node_for(s, x->nodeid);
+	if (!o->node)
+		return -ENOMEM;
+	if (x->is_mapped)
+		o->node->is_mapped = true;
+	return 0;
 }
 
 static uint32_t handles_used(const struct rw_session *s)
@@ -47,7 +88,9 @@ int rw_handles_adopt(struct rw_session *s)
 			return -ENOMEM;
 		s->opens[i].refs = 1;
 		s->opens[i].lock_handle = fh_of(s, i) ^ s->mount_id;
-		count_handle(s, h, 1);
+		if (adopt_node(s, &s->opens[i]) != 0)
+			return -ENOMEM;
+		count_handle(s, &s->opens[i], 1);
 		if (s->shared && h->flags & RW_HANDLE_WRITE)
 			volume_file_share(s->opens[i].file);
 		if (h->flags & RW_HANDLE_LOCKS &&
@@ -79,8 +122,8 @@ struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh)
 	if (!o->refs || !h->unique || fh_of(s, index) != fh)
 		return NULL;
 	if (o->knows_version) { /* the open has returned, so the kernel has dropped older pages */
-		inode_of(s, h->inode)->id = h->inode;
-		inode_of(s, h->inode)->version = o->version;
+		rw_bucket_of(s, h->inode)->nodeid = o->node->nodeid;
+		rw_bucket_of(s, h->inode)->version = o->version;
 		o->knows_version = false;
 	}
 	o->refs++;
@@ -90,7 +133,10 @@ struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh)
 bool rw_has_cached_opens(struct rw_session *s, uint64_t inode)
 {
 	LOCK_GUARD(&s->lock);
-	return inode_of(s, inode)->cached_opens != 0;
+	for (const struct rw_node *n = rw_bucket_of(s, inode)->nodes; n; n = n->next)
+		if ((n->nodeid & RW_INODE_MASK) == inode && n->cached_opens)
+			return true;
+	return false;
 }
 
 bool rw_find_backing(struct rw_session *s, uint64_t nodeid, struct rw_backing *ret)
@@ -111,8 +157,7 @@ static void drop_reference(struct rw_session *s, struct rw_open *o)
 	struct volume_file *file = o->file;
 	struct rw_listing *listing = o->listing;
 	if (last) {
-		o->writers = mem_free(o->writers);
-		count_handle(s, rw_handle_of(s, o), -1);
+		count_handle(s, o, -1);
 		s->first_free = MIN(s->first_free, (uint32_t)(o - s->opens));
 	}
 	(void)pthread_mutex_unlock(&s->lock);
@@ -138,7 +183,7 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o)
 /* The file is closed after the reply, when the request drops its own reference. */
 int rw_release(struct rw_request *r)
 {
-	if (r->in.opcode == FUSE_RELEASE && r->in.nodeid == r->inode) /* see rw_open() */
+	if (r->open->node) /* see rw_open() */
 		order_window_note(&r->session->prefetch, r->inode, 0, 0);
 	rw_unlock_handle(r->session, r->open);
 	rw_handle_of(r->session, r->open)->unique = 0;
@@ -146,52 +191,71 @@ int rw_release(struct rw_request *r)
 	return 0;
 }
 
-/* Only a direct write names its process, which tells an inherited close from the writer's where that @replaces a stored file. */
-static bool wants_direct_io(struct rw_session *s, uint64_t inode, uint32_t open_flags, bool replaces)
+static bool wants_direct_io(const struct rw_request *r, const struct rw_node *n, uint32_t open_flags,
+			    bool replaces)
 {
-	const struct fuse_init_in *kernel = &s->shm.h->offered;
-	const struct rw_inode *n = inode_of(s, inode);
+	const struct fuse_init_in *kernel = &r->session->shm.h->offered;
 
+	if ((open_flags & O_ACCMODE) == O_WRONLY)
+		return true;
 	if (!(kernel->flags & FUSE_INIT_EXT) || !(kernel->flags2 & FUSE_INIT2_DIRECT_IO_ALLOW_MMAP))
 		return false;
-	return n->direct_writers || (((open_flags & O_ACCMODE) == O_WRONLY || replaces) && !n->cached_opens);
+	if ((open_flags & O_ACCMODE) == O_RDWR && (replaces || open_flags & O_APPEND || !r->in.pid))
+		return true;
+	return n->direct_writers != 0; /* whose writes then have no pages to drop */
 }
 
-static int add_handle(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
+/* Closing any descriptor of a file ends the record locks of its process. Until there are such locks, readers save that request. */
+static bool wants_flush(const struct rw_session *s, struct volume_file *file, bool write)
+{
+	return write || s->shm.h->features & SHM_WITHOUT_NO_FLUSH ||
+	       s->extension->flags & RW_MOUNT_RECORD_LOCKS || (file && volume_has_locks(file));
+}
+
+static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file *file, bool write,
 		      uint32_t open_flags)
 {
 	struct rw_session *s = r->session;
+	struct rw_inode *bucket = rw_bucket_of(s, nodeid);
 	uint64_t version = file ? volume_file_version(file) : 0;
-	bool replaces = write && volume_file_awaits_content(file),
-	     flushes = write || (file && volume_has_locks(file));
+	bool replaces = write && volume_file_awaits_content(file), flushes = wants_flush(s, file, write);
+	bool served = file && !r->backing.id;
 
+	if (write && !r->in.pid)
+		s->extension->flags |= RW_MOUNT_HIDDEN_WRITERS;
 	LOCK_GUARD(&s->lock);
 	while (s->first_free < RW_HANDLES && s->opens[s->first_free].refs)
 		s->first_free++;
 	uint32_t index = s->first_free;
 	if (index == RW_HANDLES)
 		return -ENFILE;
-	bool served = file && !r->backing.id,
-	     direct = served && wants_direct_io(s, inode, open_flags, replaces);
-	bool unchanged = served && inode_of(s, inode)->id == inode && inode_of(s, inode)->version == version;
+	struct rw_node *node = served ? node_for(s, nodeid) : NULL;
+	if (served && !node)
+		return -ENOMEM;
+	bool direct = served && wants_direct_io(r, node, open_flags, replaces);
+	bool unchanged = served && bucket->nodeid == nodeid && bucket->version == version;
 	struct rw_handle *h = &s->memory->handles[index];
 	s->opens[index] = (struct rw_open){.refs = 1,
 					   .file = file,
+					   .node = node,
 					   .version = version,
 					   .pages_version = version,
 					   .knows_version = served && !write};
-	if (write && (s->opens[index].writers = mem_alloc(sizeof(struct rw_writers))))
-		*s->opens[index].writers = (struct rw_writers){.opener = r->in.pid, .complete = true};
+	s->extension->handles[index] =
+		(struct rw_handle_extension){.unique = r->in.unique,
+					     .nodeid = nodeid,
+					     .writers = {.opener = r->in.pid, .complete = true},
+					     .rewrites = replaces && open_flags & O_TRUNC};
 	if (write) /* its pages may hold writes that are never committed */
-		inode_of(s, inode)->id = 0;
+		bucket->nodeid = 0;
 	s->memory->handles_high = MAX(s->memory->handles_high, index + 1);
-	h->inode = inode;
+	h->inode = nodeid & RW_INODE_MASK;
 	h->backing = r->backing;
 	h->flags = (file ? 0u : RW_HANDLE_DIRECTORY) | (write ? RW_HANDLE_WRITE : 0u) |
 		   (direct ? RW_HANDLE_DIRECT : 0u);
 	h->unique = r->in.unique;
 	s->opens[index].lock_handle = fh_of(s, index) ^ s->mount_id;
-	count_handle(s, h, 1);
+	count_handle(s, &s->opens[index], 1);
 	s->opened += served;
 	s->opened_passthrough += r->backing.id != 0;
 	const struct fuse_open_reply out = {
@@ -223,11 +287,11 @@ void rw_handle_drop_unanswered(struct rw_request *r)
 		rw_handle_put(r->session, o);
 }
 
-int rw_handle_open(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
+int rw_handle_open(struct rw_request *r, uint64_t nodeid, struct volume_file *file, bool write,
 		   uint32_t open_flags)
 {
 	rw_handle_drop_unanswered(r);
-	int result = add_handle(r, inode, file, write, open_flags);
+	int result = add_handle(r, nodeid, file, write, open_flags);
 	if (result && file)
 		volume_close(file, write);
 	return result;

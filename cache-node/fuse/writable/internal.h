@@ -17,9 +17,26 @@
 #include "common/base/lock.h"
 #include "common/fuse_kernel.h"
 
-#define RW_INODE_MASK    ((UINT64_C(1) << 52) - 1) /* the part of a node id that is the inode id */
-#define RW_INODE_BUCKETS 65521u
-#define RW_SPARE_REPLIES 8u
+#define RW_INODE_MASK      ((UINT64_C(1) << 52) - 1) /* the part of a node id that is the inode id */
+#define RW_PASSTHROUGH_BIT (RW_INODE_MASK + 1)       /* in the node id of a file */
+#define RW_INODE_BUCKETS   65521u
+#define RW_SPARE_REPLIES   8u
+
+/* The bytes of a write. */
+struct rw_write {
+	uint64_t offset;
+	uint32_t len;
+	uint8_t *bytes;
+};
+
+/* An inode of the kernel, with its page cache, while it is open without passthrough. Guarded by rw_session.lock. */
+struct rw_node {
+	struct rw_node *next; /* of the same bucket */
+	uint64_t nodeid;
+	uint32_t opens, cached_opens, direct_writers, cached_writers;
+	atomic_bool is_mapped;               /* through a handle with direct I/O */
+	const struct rw_write *direct_write; /* in progress; the kernel sends one at a time */
+};
 
 /* What this worker keeps for a struct rw_handle. */
 struct rw_open {
@@ -30,13 +47,7 @@ struct rw_open {
 	bool knows_version;
 	uint64_t lock_handle;           /* its id in the whole cluster */
 	_Atomic uint64_t pages_version; /* of the file when it was opened or last locked */
-	struct rw_writers *writers;     /* owned; guarded by rw_session.lock. NULL: they are unknown */
-};
-
-struct rw_thread {
-	struct rw_session *session;
-	pthread_t id;
-	bool started;
+	struct rw_node *node;           /* NULL for a directory, and with passthrough */
 };
 
 /* The thread that retries the lock requests in the parking places of the session memory. */
@@ -52,6 +63,9 @@ struct rw_session {
 	int dev_fd;
 	struct shm shm;
 	struct rw_memory *memory;
+	struct rw_extension *extension;
+	struct rw_dispatcher *dispatcher;
+	struct rw_node_ids *node_ids;
 	struct session_view view;
 	struct vfs_tree
 		*pinned; /* the dataset's empty version; holding it keeps the dataset from being deleted */
@@ -59,7 +73,7 @@ struct rw_session {
 	struct volume *volume;
 	struct mounter_client *mounter;
 	pthread_mutex_t backing_lock; /* held while a passthrough handle comes or goes; before `lock` */
-	bool writable;
+	bool writable, passthrough;
 	bool shared; /* it has SHM_SHARED */
 	bool kills_setid; /* the kernel says when setuid and setgid are to be cleared, and leaves it to the worker */
 	uint64_t mount_id; /* random, and the same for each worker */
@@ -69,23 +83,19 @@ struct rw_session {
 	struct rw_lock_waiters waiters;
 	uint32_t recovered;
 	_Atomic uint64_t requests, reads, opened, opened_passthrough, errors;
-	_Atomic uint64_t interrupted[RW_SLOTS],
-		interrupts; /* a ring of the ids of interrupted requests, and their count */
+	atomic_int spool_error; /* of the last attempt */
+	_Atomic int64_t
+		mounter_failed_ns; /* when the last question about a thread did; 0 if it was answered */
 
-	pthread_mutex_t lock; /* guards the rest */
-	pthread_cond_t turn;
-	bool ended;
-	unsigned reading, sleeping;             /* threads */
-	uint32_t busy_buffers, faulted_buffers; /* bits */
-	struct rw_thread threads[RW_SLOTS];
+	pthread_mutex_t lock; /* guards the rest, and the writers and incidents in the session memory */
 	uint8_t *spare_replies[RW_SPARE_REPLIES];
 	unsigned spare_count;
 	uint32_t open_count, first_free;
 	struct rw_open opens[RW_HANDLES];
 	/* By inode id. A collision only costs cached pages. */
 	struct rw_inode {
-		uint64_t id, version; /* the kernel has no older pages of that inode */
-		uint32_t cached_opens, direct_writers;
+		uint64_t nodeid, version; /* the kernel has no older pages of that node */
+		struct rw_node *nodes;    /* owned */
 	} inodes[RW_INODE_BUCKETS];
 };
 
@@ -93,13 +103,19 @@ struct rw_request {
 	struct rw_session *session;
 	struct rw_slot *slot;
 	struct fuse_in_header in;
-	uint64_t inode;      /* of in.nodeid */
-	const void *arg;     /* the fixed part */
-	const uint8_t *rest; /* what follows it */
+	uint64_t inode;  /* of in.nodeid */
+	const void *arg; /* the fixed part */
+	uint8_t *rest;   /* what follows it */
 	size_t rest_len;
 	struct rw_open *open;      /* of its file handle; a reference */
 	struct rw_backing backing; /* for the handle that it opens */
 	uint32_t began;            /* shm_now_s() */
+	struct volume_waiter waiter;
+	const atomic_bool *interrupted;
+	struct rw_signal_poll {
+		int64_t next_ns;
+		bool is_fatal;
+	} * signal_poll;
 	size_t reply_len;
 	uint8_t *large_reply; /* instead of the slot's */
 	bool parked;          /* another thread sends the reply */
@@ -112,18 +128,48 @@ rw_op rw_lookup, rw_getattr, rw_setattr, rw_readlink, rw_symlink, rw_mknod, rw_m
 	rw_readdir, rw_ioctl, rw_link, rw_getlk, rw_setlk, rw_getxattr, rw_listxattr, rw_setxattr,
 	rw_removexattr;
 
+/* dispatch.c */
+/* Sets s->dispatcher, also on failure, and starts to serve. Borrows @state_fd. */
+MUST_CHECK int rw_dispatcher_start(struct rw_session *s, int state_fd);
+/* Waits until the mount is gone. Accepts NULL; returns NULL. */
+struct rw_dispatcher *rw_dispatcher_free(struct rw_dispatcher *d);
+void rw_dispatcher_interrupt(struct rw_dispatcher *d, uint64_t unique);
+
 /* request.c */
-void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request);
+void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, const atomic_bool *interrupted);
+bool rw_is_change(uint32_t opcode);
 void rw_send_stored(struct rw_session *s, const struct rw_slot *slot);
 void rw_reply_add(struct rw_request *r, const void *bytes, size_t len);
 uint8_t *rw_reply_large(struct rw_request *r); /* VOLUME_IO_MAX bytes, or NULL */
 char *rw_next_name(struct rw_request *r);
-bool rw_is_interrupted(struct rw_session *s, uint64_t unique);
+/* Asks the mounter, since the ids of requests mean nothing in the worker's PID namespace. All zero if it is unknown. */
+struct mounter_thread rw_thread_state(struct rw_session *s, uint32_t thread);
+
+/* node_ids.c */
+MUST_CHECK struct rw_node_ids *rw_node_ids_new(void); /* for mem_free() */
+/* The node id under which the kernel gets @n as @name (NULL: none) in the request's directory. 0: fail the LOOKUP with ESTALE. */
+uint64_t rw_node_id(struct rw_request *r, const char *name, const NsInode *n);
+/* The request has renamed @n to @to. */
+void rw_node_renamed(struct rw_request *r, const struct kernel_entry *to, const NsInode *n);
+/* Remember the mode and owner of a directory, and recall them once it is removed. False: they were forgotten. */
+void rw_node_note_rights(struct rw_session *s, const struct fuse_attr *attr);
+bool rw_node_last_rights(struct rw_session *s, uint64_t inode, struct fuse_attr *ret);
+
+/* pages.c */
+/* Writes, and brings the pages that the kernel has of the file up to date. Resolves VOLUME_APPEND as volume_write() does. */
+MUST_CHECK int rw_write_coherently(struct rw_request *r, struct rw_write *w);
+/* Drops a range from the other nodes of the request's file. @len 0 means to the end. */
+void rw_drop_other_nodes(struct rw_request *r, uint64_t offset, uint64_t len);
+
+/* warnings.c */
+/* Logs an incident with the request's file, and keeps it for status. */
+void rw_report(struct rw_request *r, enum rw_incident_kind kind);
 
 /* names.c */
 /* Replies with the inode of @reply, which the kernel may cache as @name in the request's directory. @name is NULL for a temporary
- * file. */
-void rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply);
+ * file. Returns what rw_node_id() does. */
+uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply);
+struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n);
 /* The group of a new file: the pod's fsGroup if the mount has one, else the caller's. */
 uint32_t rw_new_gid(const struct rw_request *r);
 
@@ -146,7 +192,7 @@ void rw_unlock_handle(struct rw_session *s, const struct rw_open *o);
 MUST_CHECK int rw_handles_adopt(struct rw_session *s);
 void rw_handles_close(struct rw_session *s);
 /* Makes a handle and adds it to the reply. Takes @file, which is NULL for a directory, also on failure. */
-MUST_CHECK int rw_handle_open(struct rw_request *r, uint64_t inode, struct volume_file *file, bool write,
+MUST_CHECK int rw_handle_open(struct rw_request *r, uint64_t nodeid, struct volume_file *file, bool write,
 			      uint32_t open_flags);
 struct rw_open *rw_handle_get(struct rw_session *s, uint64_t fh); /* NULL if there is none */
 /* Closes the handle that a former worker made for this request, and that the kernel never heard of. */
@@ -158,6 +204,16 @@ void rw_handle_put(struct rw_session *s, struct rw_open *o);
 static inline struct rw_handle *rw_handle_of(struct rw_session *s, const struct rw_open *o)
 {
 	return &s->memory->handles[o - s->opens];
+}
+
+static inline struct rw_handle_extension *rw_extension_of(struct rw_session *s, const struct rw_open *o)
+{
+	return &s->extension->handles[o - s->opens];
+}
+
+static inline struct rw_inode *rw_bucket_of(struct rw_session *s, uint64_t nodeid)
+{
+	return &s->inodes[(nodeid & RW_INODE_MASK) % RW_INODE_BUCKETS];
 }
 
 /* passthrough.c */

@@ -1,6 +1,7 @@
 /*
  * Dropping a name takes the lock of its directory, which a request to this worker may hold. So it is done by a thread of its own,
- * like that of fuse/notify.c, and counts as done at the latest when the name has timed out.
+ * like that of fuse/notify.c, and counts as done at the latest when the name has timed out. Pages have further threads, since
+ * dropping one waits for its read or write, and that must not hold up the writers of other files.
  */
 #include "cache-node/fuse/writable/kernel_cache.h"
 
@@ -14,17 +15,15 @@
 #include "common/base/clock.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
+#include "common/fuse_kernel.h"
 
-#define TIMEOUT_NS      NS_PER_S
-#define MARGIN_NS       (100 * NS_PER_MS) /* the kernel starts a timeout when the caller runs again */
-#define REMEMBERED_NS   (2 * NS_PER_S)    /* beyond that, a grant is still revoked but no longer waited for */
-#define PAGES_WAIT_NS   (30 * NS_PER_S)
-#define GRANT_SETS      32768u
-#define REPEAT_NS       NS_PER_S /* in which the kernel has repeated a call */
-#define THREAD_SLOTS    256u
-#define NAME_SLOTS      16384u
-#define GRANT_WAYS      4u
-#define HAS_EXPIRE_ONLY (1u << 3) /* in the upper half of the INIT flags */
+#define TIMEOUT_NS       NS_PER_S
+#define MARGIN_NS        (100 * NS_PER_MS) /* the kernel starts a timeout when the caller runs again */
+#define REMEMBERED_NS    (2 * NS_PER_S) /* beyond that, a grant is still revoked but no longer waited for */
+#define PAGES_WAIT_NS    (30 * NS_PER_S)
+#define GRANT_SETS       32768u
+#define GRANT_WAYS       4u
+#define PAGE_THREADS_MAX 64u
 
 /* That the kernel may cache a name or the attributes of an inode. */
 struct grant {
@@ -36,7 +35,14 @@ struct grant {
 struct notification {
 	struct list link;
 	uint64_t nodeid;
-	char name[]; /* "": the pages of the inode */
+	char name[];
+};
+
+struct page_drop {
+	struct list link;
+	struct fuse_notify_inval_inode_out range;
+	bool is_done, is_awaited; /* a waiter frees it */
+	pthread_cond_t done;
 };
 
 struct kernel_cache {
@@ -49,34 +55,33 @@ struct kernel_cache {
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	pthread_cond_t work, progress;
 	bool stopping;
+	struct list page_drops;
+	pthread_cond_t page_work;
+	unsigned page_drop_count, page_thread_count; /* the first includes those in progress */
+	pthread_t page_threads[PAGE_THREADS_MAX];
 	struct list queue;
 	uint64_t queued, sent;    /* counts of notifications */
 	int64_t granted_until_ns; /* the end of all grants */
 	int64_t queued_until_ns;  /* of those that the queue revokes */
 	int64_t blind_until_ns;   /* of those that cannot be revoked */
 	struct grant grants[GRANT_SETS][GRANT_WAYS];
-	struct last_name {
-		uint64_t id, key;
-		int64_t until_ns;
-	} names[NAME_SLOTS];
-	struct refusal {
-		uint64_t key;
-		int64_t until_ns;
-		bool is_repeated; /* the thread has looked that name up again */
-	} refusals[THREAD_SLOTS];
 };
 
 /* ---- notifications ---- */
 
-static int send_inode(const struct kernel_cache *k, uint64_t nodeid, bool pages)
+static int send_range(const struct kernel_cache *k, struct fuse_notify_inval_inode_out range)
 {
 	const struct {
 		struct fuse_out_header header;
 		struct fuse_notify_inval_inode_out body;
-	} message = {{.len = sizeof message, .error = FUSE_NOTIFY_INVAL_INODE},
-		     {.ino = nodeid, .off = pages ? 0 : -1}};
+	} message = {{.len = sizeof message, .error = FUSE_NOTIFY_INVAL_INODE}, range};
 
 	return write(k->dev_fd, &message, sizeof message) < 0 ? -errno : 0;
+}
+
+static int send_attributes(const struct kernel_cache *k, uint64_t nodeid)
+{
+	return send_range(k, (struct fuse_notify_inval_inode_out){.ino = nodeid, .off = -1});
 }
 
 static void send_entry(const struct kernel_cache *k, struct notification *n)
@@ -109,21 +114,48 @@ static struct notification *next_notification(struct kernel_cache *k, struct not
 }
 
 /* A killed worker may be left with this thread, which must then keep no other descriptor open. */
-static void *run_notifier(void *arg)
+static void become_notifier(const struct kernel_cache *k)
 {
-	struct kernel_cache *k = arg;
 	unsigned device = (unsigned)k->dev_fd;
 
 	(void)pthread_setname_np(pthread_self(), "fuse-tell");
 	if (close_range(device + 1, ~0u, CLOSE_RANGE_UNSHARE) == 0 && device > STDERR_FILENO + 1)
 		(void)close_range(STDERR_FILENO + 1, device - 1, 0);
-	for (struct notification *n = NULL; (n = next_notification(k, n));) {
-		if (*n->name)
-			send_entry(k, n);
-		else
-			(void)send_inode(k, n->nodeid, true);
-	}
+}
+
+static void *run_notifier(void *arg)
+{
+	struct kernel_cache *k = arg;
+
+	become_notifier(k);
+	for (struct notification *n = NULL; (n = next_notification(k, n));)
+		send_entry(k, n);
 	return NULL;
+}
+
+static void *run_page_drops(void *arg)
+{
+	struct kernel_cache *k = arg;
+
+	become_notifier(k);
+	LOCK_GUARD(&k->lock);
+	for (;;) {
+		while (!k->stopping && list_empty(&k->page_drops))
+			(void)pthread_cond_wait(&k->page_work, &k->lock);
+		if (list_empty(&k->page_drops))
+			return NULL;
+		struct page_drop *drop = LIST_ENTRY(k->page_drops.next, struct page_drop, link);
+		list_remove(&drop->link);
+		(void)pthread_mutex_unlock(&k->lock);
+		(void)send_range(k, drop->range);
+		(void)pthread_mutex_lock(&k->lock);
+		k->page_drop_count--;
+		drop->is_done = true;
+		if (drop->is_awaited)
+			(void)pthread_cond_signal(&drop->done);
+		else
+			(void)mem_free(drop);
+	}
 }
 
 static void enqueue(struct kernel_cache *k, uint64_t nodeid, const char *name, int64_t until_ns)
@@ -151,17 +183,30 @@ static void wait_until(struct kernel_cache *k, int64_t boot_ns)
 
 void kernel_cache_drop_attributes(struct kernel_cache *k, uint64_t nodeid)
 {
-	(void)send_inode(k, nodeid, false);
+	(void)send_attributes(k, nodeid);
 }
 
-void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, bool wait)
+void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, uint64_t offset, uint64_t len,
+			     bool wait)
 {
-	int64_t until_ns = clock_boot_ns() + PAGES_WAIT_NS;
+	int64_t until_ns = clock_mono_ns() + PAGES_WAIT_NS;
+	struct page_drop *drop = mem_alloc(sizeof *drop);
 
+	if (!drop)
+		return;
+	*drop = (struct page_drop){.range = {nodeid, (int64_t)offset, (int64_t)len}, .is_awaited = wait};
+	clock_cond_init(&drop->done);
 	LOCK_GUARD(&k->lock);
-	enqueue(k, nodeid, "", 0);
-	for (uint64_t own = k->queued; wait && k->sent < own && clock_boot_ns() < until_ns;)
-		wait_until(k, until_ns);
+	list_push_back(&k->page_drops, &drop->link);
+	if (++k->page_drop_count > k->page_thread_count && k->page_thread_count < PAGE_THREADS_MAX &&
+	    pthread_create(&k->page_threads[k->page_thread_count], NULL, run_page_drops, k) == 0)
+		k->page_thread_count++;
+	(void)pthread_cond_signal(&k->page_work);
+	while (wait && !drop->is_done && clock_mono_ns() < until_ns)
+		clock_cond_wait_until(&drop->done, &k->lock, until_ns);
+	drop->is_awaited = false;
+	if (drop->is_done)
+		(void)mem_free(drop);
 }
 
 /* ---- grants ---- */
@@ -221,41 +266,11 @@ struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct k
 	return (struct kernel_timeouts){0, has_cached_name ? 0 : TIMEOUT_NS};
 }
 
-bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *entry, const NsInode *n)
-{
-	int64_t now_ns = clock_boot_ns();
-	const struct last_name name = {n->id, key_of(entry), now_ns + TIMEOUT_NS + REMEMBERED_NS};
-
-	if (S_ISDIR(n->mode) || n->link_id)
-		return false;
-	LOCK_GUARD(&k->lock);
-	struct last_name *last = &k->names[ns_item_key(NS_ITEM(INODE), n->id, "") % NAME_SLOTS];
-	bool has_moved = last->id == name.id && last->key != name.key && now_ns < last->until_ns;
-	*last = name;
-	return has_moved;
-}
-
-bool kernel_cache_refuses(struct kernel_cache *k, uint32_t pid, const struct kernel_entry *entry,
-			  bool has_moved)
-{
-	struct refusal *last = &k->refusals[pid % THREAD_SLOTS];
-	int64_t now_ns = clock_boot_ns();
-	uint64_t key = key_of(entry);
-
-	LOCK_GUARD(&k->lock);
-	last->is_repeated |= last->key == key;
-	if (!has_moved || (last->is_repeated && now_ns < last->until_ns))
-		return false;
-	*last = (struct refusal){.key = key, .until_ns = now_ns + REPEAT_NS};
-	return true;
-}
-
 void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,
 			 const struct kernel_entry *to, const NsReply *reply)
 {
 	int64_t now_ns = clock_boot_ns();
 
-	(void)kernel_cache_note_name(k, to, reply->inode);
 	(void)pthread_mutex_lock(&k->lock);
 	const struct grant *old = find_grant(k, key_of(from), now_ns);
 	int64_t until_ns = old ? old->until_ns : 0;
@@ -277,7 +292,7 @@ static void revoke_inode(struct kernel_cache *k, const NsCacheItem *item)
 	const struct grant g = found ? *found : (struct grant){0};
 	(void)pthread_mutex_unlock(&k->lock);
 	/* If the kernel does not know an inode that was just granted, its caller has yet to take in the reply. */
-	if (!found || send_inode(k, g.nodeid, false) != -ENOENT || item->deleted ||
+	if (!found || send_attributes(k, g.nodeid) != -ENOENT || item->deleted ||
 	    g.until_ns - clock_boot_ns() < TIMEOUT_NS - MARGIN_NS)
 		return;
 	LOCK_GUARD(&k->lock);
@@ -315,6 +330,18 @@ static int64_t await(struct volume_listener *listener, int64_t until_ns)
 	}
 }
 
+void kernel_cache_drop_twin(struct kernel_cache *k, const struct kernel_entry *entry)
+{
+	LOCK_GUARD(&k->lock);
+	const struct grant *g = find_grant(k, key_of(entry), clock_boot_ns());
+	if (!g || g->nodeid == entry->dir_nodeid)
+		return;
+	int64_t until_ns = g->until_ns;
+	enqueue(k, g->nodeid, entry->name, until_ns);
+	for (uint64_t own = k->queued; k->sent < own && clock_boot_ns() < until_ns;)
+		wait_until(k, until_ns);
+}
+
 struct kernel_cache *kernel_cache_new(struct volume *volume, int dev_fd, const struct fuse_init_in *kernel,
 				      bool inherited)
 {
@@ -326,12 +353,15 @@ struct kernel_cache *kernel_cache_new(struct volume *volume, int dev_fd, const s
 	k->volume = volume;
 	k->dev_fd = dev_fd;
 	/* Otherwise a name that turns out to be unchanged is still cut off from processes that have it as their directory. */
-	k->entry_flags =
-		kernel->flags & FUSE_INIT_EXT && kernel->flags2 & HAS_EXPIRE_ONLY ? FUSE_EXPIRE_ONLY : 0;
+	k->entry_flags = kernel->flags & FUSE_INIT_EXT && kernel->flags2 & FUSE_INIT2_HAS_EXPIRE_ONLY
+				 ? FUSE_EXPIRE_ONLY
+				 : 0;
 	k->granted_until_ns = k->blind_until_ns = inherited ? clock_boot_ns() + TIMEOUT_NS + MARGIN_NS : 0;
 	(void)pthread_mutex_init(&k->lock, NULL);
 	(void)pthread_cond_init(&k->work, NULL);
 	clock_cond_init(&k->progress);
+	(void)pthread_cond_init(&k->page_work, NULL);
+	list_init(&k->page_drops);
 	list_init(&k->queue);
 	if (pthread_create(&k->thread, NULL, run_notifier, k) != 0)
 		return mem_free(k);
@@ -346,9 +376,12 @@ struct kernel_cache *kernel_cache_free(struct kernel_cache *k)
 	volume_remove_listener(k->volume, &k->listener);
 	(void)pthread_mutex_lock(&k->lock);
 	k->stopping = true;
+	(void)pthread_cond_broadcast(&k->page_work);
 	(void)pthread_cond_signal(&k->work);
 	(void)pthread_mutex_unlock(&k->lock);
 	(void)pthread_join(k->thread, NULL);
+	for (unsigned i = 0; i < k->page_thread_count; i++)
+		(void)pthread_join(k->page_threads[i], NULL);
 	return mem_free(k);
 }
 

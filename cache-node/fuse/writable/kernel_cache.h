@@ -38,13 +38,8 @@ struct volume_listener *kernel_cache_listener(struct kernel_cache *k);
 struct kernel_timeouts kernel_cache_grant(struct kernel_cache *k, const struct kernel_entry *entry,
 					  uint64_t nodeid, uint64_t id, const NsReply *reply);
 
-/* Notes that the kernel gets @n under @entry. True if it got that file under another name just before, and it has no links. */
-bool kernel_cache_note_name(struct kernel_cache *k, const struct kernel_entry *entry, const NsInode *n);
-
-/* Whether a lookup of @entry by the thread @pid, whose file @has_moved, gets ESTALE. The kernel repeats a call only once, so not
- * if this is such a repetition. */
-bool kernel_cache_refuses(struct kernel_cache *k, uint32_t pid, const struct kernel_entry *entry,
-			  bool has_moved);
+/* A request has changed @entry. If the kernel caches that name under another node id of its directory, waits until it is gone. */
+void kernel_cache_drop_twin(struct kernel_cache *k, const struct kernel_entry *entry);
 
 /* The kernel is about to move an entry, which keeps its timeout. @reply is that to the RENAME. */
 void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from,
@@ -53,7 +48,9 @@ void kernel_cache_rename(struct kernel_cache *k, const struct kernel_entry *from
 /* Has the kernel ask for the attributes again. Does not block. */
 void kernel_cache_drop_attributes(struct kernel_cache *k, uint64_t nodeid);
 
-/* The same for the pages too. Only a request that has none of them locked may @wait until they are gone. */
-void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, bool wait);
+/* The same for the pages of a range too; @len 0 means to the end. Only a request that has none of them locked may @wait until they
+ * are gone. */
+void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, uint64_t offset, uint64_t len,
+			     bool wait);
 
 #endif

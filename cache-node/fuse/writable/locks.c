@@ -53,7 +53,7 @@ static int refresh_pages(struct rw_session *s, struct rw_open *o, uint64_t nodei
 	if (backing->id)
 		return backing->version == version ? 0 : -ESTALE;
 	if (atomic_exchange(&o->pages_version, version) != version)
-		kernel_cache_drop_pages(s->kernel_cache, nodeid, true);
+		kernel_cache_drop_pages(s->kernel_cache, nodeid, 0, 0, true);
 	return 0;
 }
 
@@ -209,7 +209,7 @@ static int park(struct rw_request *r, const struct lock_request *q)
 		return -ENOLCK;
 	struct shm_parked *p = &s->shm.parked[i];
 	memcpy(p->request, q, sizeof *q);
-	p->effect = rw_is_interrupted(s, q->in.unique) ? PARKED_INTERRUPTED : 0;
+	p->effect = *r->interrupted ? PARKED_INTERRUPTED : 0;
 	s->shm.h->parked_high = MAX(s->shm.h->parked_high, i + 1);
 	p->state = SHM_SLOT_READING;
 	r->parked = true;
@@ -249,6 +249,58 @@ void rw_lock_waiters_stop(struct rw_session *s)
 		(void)pthread_join(s->waiters.thread, NULL);
 }
 
+/* ---- SQLite's WAL index, which is shared memory and so works only within one mount ---- */
+
+#define WAL_USER_BYTE 128u                /* each user of the index tests and locks it first */
+#define WAL_CLAIMS_AT (UINT64_C(1) << 62) /* from here on, each mount has a byte */
+
+static bool joins_wal_index(struct rw_request *r)
+{
+	const struct fuse_lk_in *in = r->arg;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (in->lk.start != WAL_USER_BYTE || in->lk.end != WAL_USER_BYTE || in->lk.type == F_UNLCK ||
+	    volume_lookup(r->session->volume, r->inode, "", &reply) != 0)
+		return false;
+	const char *suffix = strrchr(reply->inode->name, '-');
+	return suffix && strcmp(suffix, "-shm") == 0;
+}
+
+static int test_range(struct rw_request *r, uint64_t first, uint64_t last)
+{
+	const struct fuse_lk_in range = {.lk = {.start = first, .end = last, .type = F_WRLCK}};
+	NsLock unused;
+
+	return volume_test_lock(r->open->file, lock_of(r->session, r->open, &range), &unused);
+}
+
+static int test_other_claims(struct rw_request *r, uint64_t own)
+{
+	int result = test_range(r, WAL_CLAIMS_AT, own - 1);
+
+	return result ? result : test_range(r, own + 1, INT64_MAX);
+}
+
+/* The claim is one more lock of the caller, and ends with its others. -ENOLCK if another mount has one. */
+static int claim_wal_index(struct rw_request *r)
+{
+	struct lock_request claim = {r->in, *(const struct fuse_lk_in *)r->arg};
+	uint64_t own = WAL_CLAIMS_AT + 1 + (r->session->mount_id >> 3);
+	NsLock unused;
+
+	if (!joins_wal_index(r))
+		return 0;
+	claim.arg.lk = (struct fuse_file_lock){own, own, F_RDLCK, claim.arg.lk.pid};
+	int result = test_other_claims(r, own);
+	if (!result && r->in.opcode != FUSE_GETLK &&
+	    (result = try_lock(r->session, r->open, &claim, &unused)) == 0)
+		result = test_other_claims(r, own); /* two may have passed the first test together */
+	if (result != -EAGAIN)
+		return result;
+	rw_report(r, RW_WAL_REFUSED);
+	return -ENOLCK;
+}
+
 /* ---- requests ---- */
 
 static bool was_parked_before(struct rw_request *r)
@@ -264,14 +316,16 @@ int rw_setlk(struct rw_request *r)
 
 	if ((r->parked = was_parked_before(r)))
 		return 0;
-	int result = try_lock(r->session, r->open, &q, &conflict);
+	if (!(q.arg.lk_flags & FUSE_LK_FLOCK))
+		r->session->extension->flags |= RW_MOUNT_RECORD_LOCKS;
+	int result = claim_wal_index(r);
+	if (result)
+		return result;
+	result = try_lock(r->session, r->open, &q, &conflict);
 	if (result == -EAGAIN && r->in.opcode == FUSE_SETLKW)
 		return park(r, &q);
-	/* These two kinds can end with a RELEASE, which the kernel sends after close(2) has returned. */
-	for (useconds_t us = 2000;
-	     result == -EAGAIN && (conflict.flock || conflict.type == NS_LOCK(SHARED)) &&
-	     us <= RELEASE_WAIT_US;
-	     us *= 2) {
+	/* A lock can end with a RELEASE, which the kernel sends after close(2) has returned. */
+	for (useconds_t us = 2000; result == -EAGAIN && us <= RELEASE_WAIT_US; us *= 2) {
 		(void)usleep(us);
 		result = retry_lock(r->session, r->open, &q, &conflict);
 	}
@@ -283,7 +337,10 @@ int rw_getlk(struct rw_request *r)
 	struct fuse_lk_out out = {.lk.type = F_UNLCK};
 	NsLock conflict;
 
-	int result = volume_test_lock(r->open->file, lock_of(r->session, r->open, r->arg), &conflict);
+	int result = claim_wal_index(r);
+	if (result)
+		return result;
+	result = volume_test_lock(r->open->file, lock_of(r->session, r->open, r->arg), &conflict);
 	if (result == -EAGAIN)
 		out.lk = (struct fuse_file_lock){conflict.first, conflict.last,
 						 conflict.type == NS_LOCK(SHARED) ? F_RDLCK : F_WRLCK,

@@ -7,9 +7,11 @@
 #ifndef CACHE_NODE_FUSE_WRITABLE_MEMORY_H
 #define CACHE_NODE_FUSE_WRITABLE_MEMORY_H
 
+#include "cache-node/fuse/writable/writers.h"
 #include "cache-node/write/volume.h"
 
-#define RW_SLOTS        128u /* one for each thread */
+#define RW_SLOTS        128u
+#define RW_ALL_SLOTS    16384u /* with those of struct rw_extension */
 #define RW_BUFFERS      16u
 #define RW_BUFFER_BYTES (VOLUME_IO_MAX + 8192u)
 #define RW_RENAMES      16381u
@@ -21,6 +23,7 @@ enum rw_slot_state {
 	RW_IN_BUFFER, /* given to read(2); the buffer holds a request once its length is not 0 */
 	RW_IN_SLOT,
 	RW_ANSWERED,
+	RW_SPOOLED, /* the request is in a spool file, and its head in the slot */
 };
 
 struct rw_slot {
@@ -62,6 +65,39 @@ struct rw_memory {
 	struct rw_rename renames[RW_RENAMES];   /* by inode id; a collision costs a new node id */
 	_Atomic uint32_t barred_until[RW_BARS]; /* by inode id: no passthrough before this shm_now_s() */
 	uint32_t handles_high;                  /* handles from here on were never used */
+};
+
+struct rw_handle_extension {
+	uint64_t unique; /* as in struct rw_handle, unless an older release opened that */
+	uint64_t nodeid;
+	struct rw_writers writers;
+	atomic_bool is_mapped; /* the kernel has read pages through it in spite of direct I/O */
+	atomic_bool rewrites;  /* it emptied a stored file, and was neither synced nor closed since */
+};
+
+enum rw_mount_flags {
+	RW_MOUNT_STABLE_DIRECTORIES = 1, /* the node id of a directory does not depend on its name */
+	RW_MOUNT_HIDDEN_WRITERS = 2,     /* a file was opened for writing by a thread without an id */
+	RW_MOUNT_RECORD_LOCKS = 4,       /* a program has used fcntl(2) locks */
+};
+
+enum rw_incident_kind { RW_MAPPING_CONFLICT, RW_WAL_REFUSED, RW_INCIDENT_KINDS };
+
+/* The last event of a kind that status reports. */
+struct rw_incident {
+	int64_t wall_ns; /* 0: none */
+	uint64_t inode;
+	char path[512];
+};
+
+/* Takes the place of the node table, which these mounts do not use. It is all zero in a mount of an older release. */
+struct rw_extension {
+	uint8_t reserved[4096];
+	_Atomic uint32_t flags; /* enum rw_mount_flags */
+	uint32_t slots_high;    /* slots from here on were never used */
+	struct rw_incident incidents[RW_INCIDENT_KINDS];
+	_Alignas(4096) struct rw_slot slots[RW_ALL_SLOTS - RW_SLOTS];
+	struct rw_handle_extension handles[RW_HANDLES];
 };
 
 #endif

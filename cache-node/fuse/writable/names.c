@@ -24,7 +24,7 @@ static int64_t join_time(uint64_t seconds, uint32_t ns)
 	return MAX(MIN((int64_t)seconds, limit), -limit) * NS_PER_S + ns;
 }
 
-static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
+struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 {
 	const struct vfs_attr imported = {.type = S_ISDIR(n->mode)   ? VFS_DIR
 						  : S_ISLNK(n->mode) ? VFS_SYMLINK
@@ -52,52 +52,32 @@ static struct fuse_attr attr_of(const struct rw_session *s, const NsInode *n)
 	return a;
 }
 
-static uint64_t place_of(const struct rw_session *s, uint64_t parent_nodeid, uint64_t id, uint64_t moves)
+static struct fuse_attr show_attributes(struct rw_session *s, const NsInode *n)
 {
-	const uint64_t parts[] = {parent_nodeid, id, moves};
+	const struct fuse_attr attr = rw_attr_of(s, n);
 
-	return siphash24(s->shm.h->session, parts, sizeof parts);
-}
-
-/* The kernel allows a directory one name, and fails a lookup with ESTALE if it cannot move the old one at once. So a directory that
- * was renamed elsewhere gets another node id, and so does everything below it. */
-static uint64_t directory_nodeid(struct rw_session *s, uint64_t parent_nodeid, uint64_t id, uint64_t moves)
-{
-	uint64_t place = place_of(s, parent_nodeid, id, moves);
-	const struct rw_rename *own = &s->memory->renames[id % RW_RENAMES];
-
-	LOCK_GUARD(&s->lock);
-	return id | ((own->place == place ? own->nodeid : place) & ~RW_INODE_MASK);
-}
-
-static void keep_nodeid(struct rw_session *s, uint64_t from_nodeid, uint64_t to_nodeid, const NsInode *dir)
-{
-	const struct rw_rename moved = {place_of(s, to_nodeid, dir->id, dir->moves),
-					directory_nodeid(s, from_nodeid, dir->id, dir->moves - 1)};
-	struct rw_rename *own = &s->memory->renames[dir->id % RW_RENAMES];
-
-	LOCK_GUARD(&s->lock);
-	if (own->place != moved.place) /* else the request is repeated */
-		*own = moved;
+	if (S_ISDIR(n->mode))
+		rw_node_note_rights(s, &attr);
+	return attr;
 }
 
 static bool is_passthrough_nodeid(const NsInode *n, uint64_t nodeid)
 {
-	return !S_ISDIR(n->mode) && nodeid != ns_file_id(n);
+	return !S_ISDIR(n->mode) && nodeid & RW_PASSTHROUGH_BIT;
 }
 
-void rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply)
+uint64_t rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply)
 {
 	const NsInode *n = reply->inode;
-	struct fuse_entry_out out = {
-		.nodeid = S_ISDIR(n->mode) ? directory_nodeid(r->session, r->in.nodeid, n->id, n->moves)
-					   : rw_file_nodeid(r->session, n, r->began),
-		.attr = attr_of(r->session, n)};
+	struct fuse_entry_out out = {.nodeid = rw_node_id(r, name, n),
+				     .attr = show_attributes(r->session, n)};
 	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
 	struct kernel_timeouts valid = {.attributes_ns = NS_PER_S};
 
-	if (name && r->in.opcode != FUSE_LOOKUP)
-		(void)kernel_cache_note_name(r->session->kernel_cache, &entry, n);
+	if (!out.nodeid)
+		return 0;
+	if (r->in.opcode == FUSE_LOOKUP && S_ISREG(n->mode) && out.nodeid == ns_file_id(n))
+		out.nodeid = rw_file_nodeid(r->session, n, r->began);
 	if (!name)
 		out.attr.nlink = 1; /* which the kernel takes away */
 	else if (!is_passthrough_nodeid(n, out.nodeid))
@@ -105,6 +85,7 @@ void rw_reply_entry(struct rw_request *r, const char *name, const NsReply *reply
 	split_time(valid.entry_ns, &out.entry_valid, &out.entry_valid_nsec);
 	split_time(valid.attributes_ns, &out.attr_valid, &out.attr_valid_nsec);
 	rw_reply_add(r, &out, sizeof out);
+	return out.nodeid;
 }
 
 int rw_lookup(struct rw_request *r)
@@ -115,12 +96,17 @@ int rw_lookup(struct rw_request *r)
 	int result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply);
 	if (result)
 		return result;
-	/* A rename that finds one inode under both names succeeds without asking. On ESTALE the kernel looks both up again. */
-	struct kernel_cache *k = r->session->kernel_cache;
-	const struct kernel_entry entry = {r->in.nodeid, r->inode, name};
-	if (kernel_cache_refuses(k, r->in.pid, &entry, kernel_cache_note_name(k, &entry, reply->inode)))
+	return rw_reply_entry(r, name, reply) ? 0 : -ESTALE;
+}
+
+/* The kernel checks the permissions of a removed directory before it lets a process leave it. */
+static int reply_removed_directory(struct rw_request *r)
+{
+	struct fuse_attr_out out = {0};
+
+	if (!rw_node_last_rights(r->session, r->inode, &out.attr))
 		return -ESTALE;
-	rw_reply_entry(r, name, reply);
+	rw_reply_add(r, &out, sizeof out);
 	return 0;
 }
 
@@ -130,12 +116,12 @@ int rw_getattr(struct rw_request *r)
 
 	int result = volume_lookup(r->session->volume, r->inode, "", &reply);
 	if (result)
-		return result;
+		return result == -ESTALE ? reply_removed_directory(r) : result;
 	struct rw_backing opened;
-	if (S_ISREG(reply->inode->mode) && r->in.nodeid != r->inode &&
+	if (is_passthrough_nodeid(reply->inode, r->in.nodeid) &&
 	    rw_find_backing(r->session, r->in.nodeid, &opened))
 		reply->inode->size = opened.size;
-	struct fuse_attr_out out = {.attr = attr_of(r->session, reply->inode)};
+	struct fuse_attr_out out = {.attr = show_attributes(r->session, reply->inode)};
 	split_time(is_passthrough_nodeid(reply->inode, r->in.nodeid)
 			   ? NS_PER_S
 			   : kernel_cache_grant(r->session->kernel_cache, NULL, r->in.nodeid, r->inode, reply)
@@ -168,6 +154,10 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 	result = by && volume_lock_is_lost(file, by->lock_handle)
 			 ? -EIO
 			 : volume_truncate(file, &r->slot->once, in->size, false);
+	if (by && !result && volume_file_awaits_content(file))
+		rw_extension_of(r->session, by)->rewrites = true;
+	if (!result)
+		rw_drop_other_nodes(r, in->size, 0);
 	if (by)
 		rw_handle_put(r->session, by);
 	if (!result && !(in->valid & FATTR_FH)) /* no close will follow */
@@ -232,7 +222,7 @@ static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 		(NsRequest){NS_REQUEST(CREATE), .inode = r->inode, .path = name, .attributes = &attributes},
 		&reply);
 	if (!result)
-		rw_reply_entry(r, name, reply);
+		(void)rw_reply_entry(r, name, reply);
 	return result;
 }
 
@@ -245,7 +235,7 @@ int rw_link(struct rw_request *r)
 	int result = volume_link(r->session->volume, &r->slot->once, in->oldnodeid & RW_INODE_MASK, r->inode,
 				 name, &reply);
 	if (!result)
-		rw_reply_entry(r, name, reply);
+		(void)rw_reply_entry(r, name, reply);
 	return result;
 }
 
@@ -275,7 +265,11 @@ int rw_remove(struct rw_request *r)
 			     .directory = r->in.opcode == FUSE_RMDIR};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	return volume_change(r->session->volume, &r->slot->once, q, &reply);
+	int result = volume_change(r->session->volume, &r->slot->once, q, &reply);
+	if (!result)
+		kernel_cache_drop_twin(r->session->kernel_cache,
+				       &(struct kernel_entry){r->in.nodeid, r->inode, q.path});
+	return result;
 }
 
 int rw_rename(struct rw_request *r)
@@ -290,13 +284,15 @@ int rw_rename(struct rw_request *r)
 	if (flags && !q.exclusive)
 		return -EINVAL;
 	int result = volume_change(r->session->volume, &r->slot->once, q, &reply);
-	if (!result && S_ISDIR(reply->inode->mode))
-		keep_nodeid(r->session, r->in.nodeid, to_nodeid, reply->inode);
-	if (!result)
-		kernel_cache_rename(r->session->kernel_cache,
-				    &(struct kernel_entry){r->in.nodeid, r->inode, q.path},
-				    &(struct kernel_entry){to_nodeid, q.to_inode, q.to_path}, reply);
-	return result;
+	if (result)
+		return result;
+	const struct kernel_entry from = {r->in.nodeid, r->inode, q.path},
+				  to = {to_nodeid, q.to_inode, q.to_path};
+	rw_node_renamed(r, &to, reply->inode);
+	kernel_cache_drop_twin(r->session->kernel_cache, &from);
+	kernel_cache_drop_twin(r->session->kernel_cache, &to);
+	kernel_cache_rename(r->session->kernel_cache, &from, &to, reply);
+	return 0;
 }
 
 int rw_statfs(struct rw_request *r)

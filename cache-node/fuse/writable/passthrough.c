@@ -15,7 +15,7 @@
 static uint64_t nodeid_of(const struct rw_session *s, uint64_t inode, uint64_t version)
 {
 	return inode | (siphash24(s->shm.h->session, &version, sizeof version) & ~RW_INODE_MASK) |
-	       (RW_INODE_MASK + 1);
+	       RW_PASSTHROUGH_BIT;
 }
 
 static _Atomic uint32_t *bar_of(struct rw_session *s, uint64_t inode)
@@ -25,9 +25,8 @@ static _Atomic uint32_t *bar_of(struct rw_session *s, uint64_t inode)
 
 uint64_t rw_file_nodeid(struct rw_session *s, const NsInode *n, uint32_t asked_at)
 {
-	bool passes = s->shm.h->features & SHM_PASSTHROUGH && volume_suits_passthrough(n) &&
-		      asked_at >= *bar_of(s, n->id) && !rw_has_cached_opens(s, n->id) &&
-		      volume_is_cached(s->volume, n);
+	bool passes = s->passthrough && volume_suits_passthrough(n) && asked_at >= *bar_of(s, n->id) &&
+		      !rw_has_cached_opens(s, n->id) && volume_is_cached(s->volume, n);
 
 	return passes ? nodeid_of(s, n->id, n->version) : ns_file_id(n);
 }

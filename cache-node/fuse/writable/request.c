@@ -6,16 +6,19 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-#include "cache-node/fuse/signals.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
+#define SIGNAL_POLL_NS (NS_PER_S / 2) /* the kernel sends only one INTERRUPT for a request */
+
 enum {
 	WRITES = 1,
-	HAS_FILE = 2,      /* the fixed part starts with the handle of a file */
-	HAS_DIRECTORY = 4, /* or of a directory */
-	IS_FENCED = 8,     /* it fails once that handle has lost a lock */
+	HAS_FILE = 2,         /* the fixed part starts with the handle of a file */
+	HAS_DIRECTORY = 4,    /* or of a directory */
+	IS_FENCED = 8,        /* it fails once that handle has lost a lock */
+	IN_DIRECTORY = 16,    /* its node is a directory, which may have been removed */
+	HAS_SECOND_NODE = 32, /* the fixed part starts with another node id */
 };
 
 /* What is missing gets ENOSYS, on which the kernel falls back or tells the caller. */
@@ -24,18 +27,18 @@ static const struct operation {
 	size_t arg_bytes;
 	unsigned flags;
 } operations[] = {
-	[FUSE_LOOKUP] = {rw_lookup, 0, 0},
+	[FUSE_LOOKUP] = {rw_lookup, 0, IN_DIRECTORY},
 	[FUSE_GETATTR] = {rw_getattr, 0, 0},
 	[FUSE_SETATTR] = {rw_setattr, sizeof(struct fuse_setattr_in), WRITES},
 	[FUSE_READLINK] = {rw_readlink, 0, 0},
-	[FUSE_SYMLINK] = {rw_symlink, 0, WRITES},
-	[FUSE_MKNOD] = {rw_mknod, sizeof(struct fuse_mknod_in), WRITES},
-	[FUSE_MKDIR] = {rw_mkdir, sizeof(struct fuse_mkdir_in), WRITES},
-	[FUSE_UNLINK] = {rw_remove, 0, WRITES},
-	[FUSE_RMDIR] = {rw_remove, 0, WRITES},
-	[FUSE_RENAME] = {rw_rename, sizeof(struct fuse_rename_in), WRITES},
-	[FUSE_RENAME2] = {rw_rename, sizeof(struct fuse_rename2_in), WRITES},
-	[FUSE_LINK] = {rw_link, sizeof(struct fuse_link_in), WRITES},
+	[FUSE_SYMLINK] = {rw_symlink, 0, WRITES | IN_DIRECTORY},
+	[FUSE_MKNOD] = {rw_mknod, sizeof(struct fuse_mknod_in), WRITES | IN_DIRECTORY},
+	[FUSE_MKDIR] = {rw_mkdir, sizeof(struct fuse_mkdir_in), WRITES | IN_DIRECTORY},
+	[FUSE_UNLINK] = {rw_remove, 0, WRITES | IN_DIRECTORY},
+	[FUSE_RMDIR] = {rw_remove, 0, WRITES | IN_DIRECTORY},
+	[FUSE_RENAME] = {rw_rename, sizeof(struct fuse_rename_in), WRITES | IN_DIRECTORY | HAS_SECOND_NODE},
+	[FUSE_RENAME2] = {rw_rename, sizeof(struct fuse_rename2_in), WRITES | IN_DIRECTORY | HAS_SECOND_NODE},
+	[FUSE_LINK] = {rw_link, sizeof(struct fuse_link_in), WRITES | IN_DIRECTORY | HAS_SECOND_NODE},
 	[FUSE_TMPFILE] = {rw_create, sizeof(struct fuse_create_in), WRITES},
 	[FUSE_GETXATTR] = {rw_getxattr, sizeof(struct fuse_getxattr_in), 0},
 	[FUSE_LISTXATTR] = {rw_listxattr, sizeof(struct fuse_getxattr_in), 0},
@@ -46,7 +49,7 @@ static const struct operation {
 	[FUSE_SETLKW] = {rw_setlk, sizeof(struct fuse_lk_in), HAS_FILE},
 	[FUSE_IOCTL] = {rw_ioctl, sizeof(struct fuse_ioctl_in), 0},
 	[FUSE_STATFS] = {rw_statfs, 0, 0},
-	[FUSE_CREATE] = {rw_create, sizeof(struct fuse_create_in), WRITES},
+	[FUSE_CREATE] = {rw_create, sizeof(struct fuse_create_in), WRITES | IN_DIRECTORY},
 	[FUSE_OPEN] = {rw_open, sizeof(struct fuse_open_in), 0},
 	[FUSE_READ] = {rw_read, sizeof(struct fuse_read_in), HAS_FILE | IS_FENCED},
 	[FUSE_WRITE] = {rw_write, sizeof(struct fuse_write_in), HAS_FILE | WRITES | IS_FENCED},
@@ -55,9 +58,14 @@ static const struct operation {
 	[FUSE_FSYNC] = {rw_sync, sizeof(struct fuse_fsync_in), HAS_FILE | IS_FENCED},
 	[FUSE_RELEASE] = {rw_release, sizeof(struct fuse_release_in), HAS_FILE},
 	[FUSE_OPENDIR] = {rw_opendir, 0, 0},
-	[FUSE_READDIR] = {rw_readdir, sizeof(struct fuse_read_in), HAS_DIRECTORY},
+	[FUSE_READDIR] = {rw_readdir, sizeof(struct fuse_read_in), HAS_DIRECTORY | IN_DIRECTORY},
 	[FUSE_RELEASEDIR] = {rw_release, sizeof(struct fuse_release_in), HAS_DIRECTORY},
 };
+
+bool rw_is_change(uint32_t opcode)
+{
+	return opcode < LENGTH(operations) && operations[opcode].flags & WRITES;
+}
 
 char *rw_next_name(struct rw_request *r)
 {
@@ -120,6 +128,13 @@ static void send_reply(struct rw_request *r, int result)
 		(void)mem_free(r->large_reply);
 }
 
+static bool is_removed(const struct rw_request *r, uint64_t nodeid)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	return volume_lookup(r->session->volume, nodeid & RW_INODE_MASK, "", &reply) == -ESTALE;
+}
+
 static int run(struct rw_request *r)
 {
 	const struct operation *op = &operations[r->in.opcode < LENGTH(operations) ? r->in.opcode : 0];
@@ -130,7 +145,7 @@ static int run(struct rw_request *r)
 		return -EINVAL;
 	if (op->flags & WRITES && !r->session->writable) /* also after "mount -o remount,rw" */
 		return -EROFS;
-	r->rest = (const uint8_t *)r->arg + op->arg_bytes;
+	r->rest += op->arg_bytes;
 	r->rest_len = r->in.len - sizeof r->in - op->arg_bytes;
 	if (op->flags & (HAS_FILE | HAS_DIRECTORY)) {
 		r->open = rw_handle_get(r->session, *(const uint64_t *)r->arg);
@@ -139,29 +154,44 @@ static int run(struct rw_request *r)
 		if (op->flags & IS_FENCED && volume_lock_is_lost(r->open->file, r->open->lock_handle))
 			return -EIO;
 	}
-	return op->run(r);
+	int result = op->run(r);
+	if (result == -ESTALE && op->flags & IN_DIRECTORY &&
+	    (is_removed(r, r->inode) ||
+	     (op->flags & HAS_SECOND_NODE && is_removed(r, *(const uint64_t *)r->arg))))
+		return -ENOENT;
+	return result;
 }
 
-bool rw_is_interrupted(struct rw_session *s, uint64_t unique)
+struct mounter_thread rw_thread_state(struct rw_session *s, uint32_t thread)
 {
-	for (size_t i = 0; i < RW_SLOTS; i++)
-		if (s->interrupted[i] == unique)
-			return true;
-	return false;
+	struct mounter_thread state = {0};
+
+	if (thread) {
+		int r = mounter_thread(s->mounter, s->shm.h->session, thread, &state);
+		s->mounter_failed_ns = r && r != -ESRCH ? clock_mono_ns() : 0;
+	}
+	return state;
 }
 
 static bool is_interrupted(const void *request)
 {
-	const struct rw_request *r = request;
-
-	return rw_is_interrupted(r->session, r->in.unique);
+	return *((const struct rw_request *)request)->interrupted;
 }
 
+/* The INTERRUPT of a repeated request may have gone to the former worker, and a process that is exiting may cause none. */
 static bool is_killed(const void *request)
 {
 	const struct rw_request *r = request;
+	struct rw_signal_poll *last = r->signal_poll;
+	bool may_be =
+		*r->interrupted || r->slot->once.repeated || (r->in.opcode == FUSE_FLUSH && !last->next_ns);
 
-	return r->in.pid && signal_is_fatal((pid_t)r->in.pid);
+	if (may_be && !last->is_fatal && clock_mono_ns() >= last->next_ns) {
+		const struct mounter_thread state = rw_thread_state(r->session, r->in.pid);
+		*last = (struct rw_signal_poll){clock_mono_ns() + SIGNAL_POLL_NS,
+						state.has_fatal_signal || state.was_killed};
+	}
+	return last->is_fatal;
 }
 
 /* Programs take EINTR from close(2) for success, and cannot repeat a rename that has happened. Some do not repeat a write. */
@@ -172,14 +202,18 @@ static int64_t patience_of(uint32_t opcode)
 
 static void interrupt(struct rw_session *s, uint64_t unique)
 {
-	s->interrupted[s->interrupts++ % RW_SLOTS] = unique;
+	rw_dispatcher_interrupt(s->dispatcher, unique);
 	rw_lock_interrupt(s, unique);
 }
 
-void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *request)
+void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, const atomic_bool *interrupted)
 {
-	struct rw_request r = {.session = s, .slot = slot, .arg = request + sizeof r.in};
+	struct rw_request r = {.session = s,
+			       .slot = slot,
+			       .interrupted = interrupted,
+			       .signal_poll = &(struct rw_signal_poll){0}};
 
+	r.arg = r.rest = request + sizeof r.in;
 	memcpy(&r.in, request, sizeof r.in);
 	r.inode = r.in.nodeid & RW_INODE_MASK;
 	r.began = shm_now_s();
@@ -188,9 +222,9 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, const uint8_t *reques
 		interrupt(s, ((const struct fuse_interrupt_in *)r.arg)->unique);
 	if (r.in.opcode == FUSE_FORGET || r.in.opcode == FUSE_BATCH_FORGET || r.in.opcode == FUSE_INTERRUPT)
 		return;
-	const struct volume_waiter waiter = {is_interrupted, is_killed, &r, patience_of(r.in.opcode),
-					     kernel_cache_listener(s->kernel_cache)};
-	volume_set_waiter(&waiter);
+	r.waiter = (struct volume_waiter){is_interrupted, is_killed, &r, patience_of(r.in.opcode),
+					  kernel_cache_listener(s->kernel_cache)};
+	volume_set_waiter(&r.waiter);
 	int result = run(&r);
 	volume_set_waiter(NULL);
 	if (result)

@@ -1,7 +1,7 @@
 /*
  * session - a FUSE mount of a writable dataset. Node ids contain the namespace's inode ids, so it needs no table of them.
  *
- * Threads: each request blocks one thread; they are started as needed.
+ * Threads: each running request blocks one thread; they are started as needed (dispatch.c).
  */
 #ifndef CACHE_NODE_FUSE_WRITABLE_SESSION_H
 #define CACHE_NODE_FUSE_WRITABLE_SESSION_H
@@ -17,5 +17,8 @@ MUST_CHECK int rw_session_new(const struct session_config *config, struct volume
 struct rw_session *rw_session_free(struct rw_session *s);
 DEFINE_CLEANUP(struct rw_session *, rw_session_free)
 void rw_session_stats(struct rw_session *s, struct session_stats *ret);
+
+/* Adds what weakens the promises of this mount to the @status of its dataset. */
+void rw_session_add_warnings(struct rw_session *s, Larder__V1__DatasetStatus *status);
 
 #endif

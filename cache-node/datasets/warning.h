@@ -1,0 +1,12 @@
+/*
+ * warning - adds a warning to the status of a dataset.
+ */
+#ifndef CACHE_NODE_DATASETS_WARNING_H
+#define CACHE_NODE_DATASETS_WARNING_H
+
+#include "cache-node/datasets/datasets.h"
+
+/* Appends a warning, made printable. Takes @text, which may be NULL. */
+void dataset_status_warn(Larder__V1__DatasetStatus *s, char *text);
+
+#endif

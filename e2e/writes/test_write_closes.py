@@ -1,0 +1,151 @@
+"""What write and close promise on new and old kernels, and where the mounter cannot see the writer."""
+import concurrent.futures
+import mmap
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+
+from harness import LINUX_5_15, Instance, Origin, own_folder, wait_for
+from writable import MIB, writable
+
+GOOD = b"the last good checkpoint"
+
+
+@pytest.fixture(scope="module", params=["new", "5.15", "new-hidden", "5.15-hidden"])
+def host(request):
+    with own_folder() as folder:
+        (folder / "s3").mkdir()
+        node = Instance(folder)
+        node.origin, node.bucket = Origin(folder / "s3"), folder / "s3/bucket"
+        node.is_old, node.is_hidden = "5.15" in request.param, "hidden" in request.param
+        node.pid_namespaces += ["larder-mounter"] * node.is_hidden
+        try:
+            yield node.start(writable(node.origin, "WriteThrough"), [LINUX_5_15] * node.is_old)
+        finally:
+            node.end()
+            node.origin.stop()
+
+
+def test_a_synchronous_write_is_in_the_store_when_it_returns(host):
+    for access in os.O_WRONLY, os.O_RDWR, os.O_WRONLY | os.O_APPEND, os.O_RDWR | os.O_APPEND, os.O_RDWR | os.O_DIRECT:
+        for open_flag, call_flag in (os.O_SYNC, 0), (os.O_DSYNC, 0), (0, os.RWF_SYNC), (0, os.RWF_DSYNC):
+            name = f"sync-{access}-{open_flag}-{call_flag}"
+            for text in b"new", b"rewritten":
+                with open(os.open(host.mount / name, access | open_flag | os.O_CREAT | os.O_TRUNC), "wb", 0) as f:
+                    os.pwritev(f.fileno(), [text], 0, call_flag)
+                    assert (host.bucket / name).read_bytes() == text
+
+
+def test_a_child_process_publishes_nothing_even_beside_a_reader_and_after_a_worker_crash(host):
+    path = host.mount / "inherited"
+    for mode in ["wb"] if host.is_old and host.is_hidden else ["wb", "w+b"]:
+        path.write_bytes(GOOD)
+        with open(path, "rb"), open(path, mode, 0) as f:
+            for turn in range(3):
+                with concurrent.futures.ThreadPoolExecutor(1) as short_lived:
+                    short_lived.submit(f.write, b"part").result()
+                if turn == 2 and mode == "wb":
+                    host.kill_worker()
+                subprocess.run(["true"], check=True)
+                assert (host.bucket / path.name).read_bytes() == GOOD
+        assert (host.bucket / path.name).read_bytes() == b"part" * 3
+
+
+def test_status_names_a_mount_that_cannot_attribute_closes(host):
+    (host.mount / "any").write_bytes(b"x")
+    assert (f"mount {host.mount} cannot tell which process" in host.cli("status").stdout) == host.is_hidden
+
+
+def test_readers_and_mappings_see_each_write_and_undo_none(host):
+    path = host.mount / "coherent"
+    path.write_bytes(bytes(5000))
+    with open(path, "r+b", 0) as reader, mmap.mmap(reader.fileno(), 0) as mapped, open(os.open(path, os.O_WRONLY), "wb", 0) as writer:
+        scribble = "import mmap\nm = mmap.mmap(0, 0)\nwhile not m[2]: m[1] = 1"
+        with subprocess.Popen([sys.executable, "-c", scribble], stdin=reader):
+            try:
+                wait_for("the other mapping", lambda: mapped[1])
+                for n in range(1, 100):
+                    os.pwrite(writer.fileno(), bytes([n]), 100 + n)
+                    assert mapped[100 + n] == os.pread(reader.fileno(), 1, 100 + n)[0] == n
+            finally:
+                mapped[2] = 1
+        assert mapped[4999] == 0
+        os.pwrite(writer.fileno(), b"end", 5000)
+        assert os.pread(reader.fileno(), 9, 4999) == b"\0end"
+    assert (host.bucket / path.name).read_bytes()[:200] == b"\0\1\1" + bytes(97) + bytes(range(100))
+
+
+@pytest.mark.parametrize("options", [[], [LINUX_5_15]], ids=["new", "5.15"])
+def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
+    root = instance.start(writable(origin, "WriteThrough"), options).mount
+    kill = "os.kill(os.getpid(), 9)"
+    for n, (program, stored) in enumerate([
+        (f"f = open(p, 'wb', 0); f.write(b'half'); {kill}", GOOD),
+        (f"f = open(p, 'wb', 0); {kill}", GOOD),
+        ("f = open(p, 'w+b', 0); f.write(b'half'); os.dup(f.fileno()); os.kill(os.getpid(), 15)", GOOD),
+        (f"f = open(p, 'r+b', 0); f.truncate(0); f.write(b'half'); {kill}", GOOD),
+        (f"f = open(p, 'wb', 0); f.write(b'synced'); os.fsync(f); {kill}", b"synced"),
+        (f"f = open(p, 'ab', 0); f.write(b'+'); {kill}", GOOD + b"+"),
+        (f"f = open(p, 'wb', 0); os.dup2(f.fileno(), 1); f.close(); os.write(1, b'log'); {kill}", b"log"),
+        ("f = open(p, 'wb', 0); f.write(b'all'); os._exit(3)", b"all"),
+    ]):
+        (root / str(n)).write_bytes(GOOD)
+        prelude = f"import _thread, os, time; _thread.start_new_thread(time.sleep, (60,)); p = '{n}'; "
+        assert subprocess.run([sys.executable, "-Sc", prelude + program], cwd=root, check=False).returncode in (-9, -15, 3)
+        wait_for(f"the result of: {program}", lambda n=n, stored=stored: (origin.root / f"bucket/{n}").read_bytes() == stored)
+        assert (root / str(n)).read_bytes() == stored, program
+
+
+def test_a_large_cached_file_is_coherent_on_one_mount(instance, origin):
+    origin.put("array", bytes(64 * MIB))
+    path = instance.start(writable(origin)).mount / "array"
+    instance.cli("load", "data", check=0)
+    with open(path, "rb", 0) as reader, mmap.mmap(reader.fileno(), 0, prot=mmap.PROT_READ) as mapped, open(path, "r+b", 0) as writer:
+        assert mapped[:3] == bytes(3)
+        writer.write(b"new")
+        assert reader.read(3) == mapped[:3] == b"new"
+
+
+@pytest.mark.parametrize("count", [24, pytest.param(2000, marks=pytest.mark.slow)])
+def test_waiting_writers_hold_up_nobody_and_survive_a_worker_crash(instance, origin, count):
+    root = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount
+    spool, size = instance.state / "waiting-writes", 16384 if count < 1000 else MIB // 4
+    for name in "read", "removed":
+        (root / name).write_bytes(GOOD)
+    instance.cli("flush", "data", check=0)
+    origin.fault(match="PUT bucket/filler", status=503, code="SlowDown")
+    files = [open(root / f"rank-{n}", "wb", 0) for n in range(count)]
+    # Started first, because a child that closes an inherited descriptor waits for the write in progress on it.
+    victim = subprocess.Popen(["dd", f"of={root}/victim", "bs=32k", "iflag=fullblock"], stdin=subprocess.PIPE, bufsize=0)
+    (root / "filler").write_bytes(bytes(16 * MIB - 4096))
+
+    def save(n):
+        with files[n] as f:
+            return f.write(n.to_bytes(4) * (size // 4))
+
+    def spooled():
+        return len(list(spool.glob("*")))
+    with concurrent.futures.ThreadPoolExecutor(count) as pool, victim:
+        try:
+            results = pool.map(save, range(count))
+            wait_for("the writers to wait", lambda: spooled() == count - 13)
+            assert (root / "read").read_bytes() == GOOD
+            (root / "removed").unlink()
+            victim.stdin.write(bytes(32768))
+            wait_for("one more", lambda: spooled() == count - 12)
+            victim.kill()
+            assert victim.wait(60) == -signal.SIGKILL
+            with open(f"/proc/{instance.worker_pid()}/status") as status:
+                peak_kib = next(int(line.split()[1]) for line in status if line.startswith("VmHWM"))
+            print(f"the worker's peak: {peak_kib >> 10} MiB")
+            assert peak_kib < 256 << 10
+            instance.kill_worker()
+            assert (root / "read").read_bytes() == GOOD
+        finally:
+            origin.heal()
+        assert list(results) == [size] * count
+    assert [n for n in range(count) if (root / f"rank-{n}").read_bytes() != n.to_bytes(4) * (size // 4)] == []
+    wait_for("the spool to be empty", lambda: not spooled())

@@ -1,0 +1,132 @@
+"""Races between nodes end as they do on one, on new and old kernels."""
+import concurrent.futures
+import contextlib
+import errno
+import fcntl
+import os
+import sqlite3
+import struct
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from harness import LINUX_5_15, own_folder
+from writable import Cluster
+
+
+@pytest.fixture(scope="module", params=[[], [LINUX_5_15]], ids=["new", "5.15"])
+def pair(request):
+    with own_folder() as folder, contextlib.ExitStack() as stack:
+        yield Cluster(folder, stack, mode="Scratch", node_options=request.param)
+
+
+@pytest.fixture
+def roots(pair, request):
+    (pair.nodes[0].mount / request.node.name).mkdir()
+    return [node.mount / request.node.name for node in pair.nodes]
+
+
+def together(work, roots):
+    barrier = threading.Barrier(len(roots))
+    with concurrent.futures.ThreadPoolExecutor(len(roots)) as pool:
+        return list(pool.map(lambda root: (barrier.wait(), work(root))[1], roots))
+
+
+def test_appends_stay_whole_beside_readers(roots):
+    lines = {root: bytes([letter]) * 5000 for root, letter in zip(roots, b"ab", strict=True)}
+    (roots[0] / "log").touch()
+
+    def append(root):
+        with open(root / "log", "rb", 0) as tail, open(root / "log", "ab", 0) as log:
+            for _ in range(25):
+                log.write(lines[root] + b"\n")
+                assert b"\0" not in tail.read()
+    together(append, roots)
+    assert sorted((roots[0] / "log").read_bytes().split()) == sorted([*lines.values()] * 25)
+
+
+@pytest.mark.parametrize("items", [2, pytest.param(20, marks=pytest.mark.slow)])
+def test_a_rename_has_one_winner(roots, items):
+    (roots[0] / "taken").mkdir()
+    for n in range(items * 4):
+        (os.mkdir if n & 1 else os.mknod)(roots[0] / str(n))
+
+        def claim(root, n=n):
+            try:
+                return os.rename(root / str(n), root / (f"taken/{n}" if n & 2 else f"{n}.taken")) or 0
+            except OSError as e:
+                return e.errno
+        assert sorted(together(claim, roots * 4)) == [0] + [errno.ENOENT] * 7, n
+
+
+def test_a_file_that_is_open_under_its_old_and_its_new_name_is_coherent(roots):
+    a, b = roots
+    (a / "old").write_bytes(b"first")
+    with open(b / "old", "rb", 0) as reader:
+        assert reader.read() == b"first"
+        (a / "old").rename(a / "new")
+        for mode, text in ("r+b", b"second"), ("wb", b"3rd"):
+            with open(b / "new", mode, 0) as writer:
+                writer.write(text)
+                assert os.pread(reader.fileno(), 99, 0) == text
+
+
+def test_all_nodes_remove_one_tree(roots):
+    for n in range(12):
+        (roots[0] / f"tree/{n % 4}").mkdir(parents=True, exist_ok=True)
+        (roots[0] / f"tree/{n % 4}/{n}").touch()
+    assert together(lambda root: subprocess.run(["rm", "-rf", root / "tree"], capture_output=True, check=False).stderr, roots) == [b""] * 2
+    assert os.listdir(roots[0]) == []
+
+
+def test_a_working_directory_that_is_renamed_moved_and_removed(roots):
+    a, b = roots
+    (a / "old").mkdir()
+    (a / "parent").mkdir()
+    with contextlib.chdir(b / "old"):
+        (a / "old").rename(a / "new")
+        assert os.listdir(b / "new") == [] and os.getcwd() == str(b / "new")
+        (a / "new").rename(a / "parent/new")
+        (b / "parent/new/x").touch()
+        assert os.stat("x") == os.stat(b / "parent/new/x")
+        os.rename("x", "y")
+        assert not (b / "parent/new/x").exists()
+        os.unlink("y")
+        (a / "parent/new").rmdir()
+        assert os.listdir() == []
+        with pytest.raises(FileNotFoundError):
+            os.mkdir("z")
+        os.chdir("..")
+
+
+def test_a_lock_is_free_when_its_close_has_returned(roots):
+    path, whole = roots[0] / "locked", struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0)
+    path.touch()
+    for _ in range(20):
+        with open(path, "r+b") as second:
+            with open(path, "r+b") as first:
+                fcntl.fcntl(first, fcntl.F_OFD_SETLKW, whole)
+            fcntl.fcntl(second, fcntl.F_OFD_SETLK, whole)
+    (roots[0] / "read").touch()
+    with open(roots[0] / "read") as reader, open(roots[1] / "read", "r+") as writer:
+        fcntl.lockf(reader, fcntl.LOCK_SH)
+        with pytest.raises(BlockingIOError):
+            fcntl.fcntl(writer, fcntl.F_OFD_SETLK, whole)
+        os.close(os.dup(reader.fileno()))
+        fcntl.fcntl(writer, fcntl.F_OFD_SETLK, whole)
+
+
+def test_a_database_in_wal_mode_is_open_on_one_node_at_a_time(pair, roots):
+    def connect(root):
+        return contextlib.closing(sqlite3.connect(root / "db", isolation_level=None))
+    with connect(roots[0]) as first, connect(roots[1]) as second:
+        first.executescript("pragma journal_mode=wal; create table t(n); insert into t values (1)")
+        with pytest.raises(sqlite3.OperationalError):
+            second.execute("insert into t values (2)")
+        subprocess.run([sys.executable, "-c", "import sqlite3; sqlite3.connect('db').executescript('insert into t values (3)')"],
+                       cwd=roots[0], check=True)
+    assert f"/{roots[0].name}/db-shm: refused" in pair.nodes[1].cli("status").stdout
+    with connect(roots[1]) as second:
+        assert second.execute("select n from t").fetchall() == [(1,), (3,)]
