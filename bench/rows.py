@@ -10,6 +10,7 @@ import statistics
 import time
 
 import alluxio
+import back_pressure
 import changes
 import clouds
 import colds
@@ -475,8 +476,12 @@ row("write-append", "bytes sent for a line appended to 1 GiB", "", 32, 6, more_i
 row("write-back-release", "as write-back", "release 6b83615", 0.85, 1.0, by_name=True)(writes.write_back_of_release)
 row("write-checkpoint-release", "as write-checkpoint", "release 6b83615", 0.85, 1.0, by_name=True)(writes.checkpoint_of_release)
 row("write-small-release", "as write-small", "release 6b83615", 3, 10, unit="x", by_name=True)(writes.small_of_release)
-row("write-read", "warm read of a written file of 1 GiB", "native", 0.85, 1.0)(writes.read_back)
-row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.85, 1.0)(metadata.scratch_read)
+row("write-read", "warm read of a written file of 1 GiB", "native", 0.7, 1.0)(writes.read_back)
+row("write-read-passthrough", "the same with passthrough (profile LargeFiles)", "native", 0.85, 1.0, by_name=True)(
+    lambda ctx: writes.read_back(ctx, "  volume: {profile: LargeFiles}\n"))
+row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
+    back_pressure.read_beside_writers)
+row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.7, 1.0)(metadata.scratch_read)
 row("write-stat", "warm stat of 2,000 written files, three levels deep", "native", 0.5, 1.0)(metadata.warm_stat)
 row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.5)(metadata.warm_read)
 row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)

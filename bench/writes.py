@@ -54,12 +54,12 @@ def two_nodes(ctx: Context, *store_options: str) -> contextlib.AbstractContextMa
 
 
 @contextlib.contextmanager
-def writable_nodes(ctx: Context, count: int, *store_options: str) -> Iterator[Any]:
-    """The cluster of the end-to-end tests, with two copies."""
+def writable_nodes(ctx: Context, count: int, *store_options: str, replicas: int = 2, extra: str = "") -> Iterator[Any]:
+    """The cluster of the end-to-end tests, by default with two copies."""
     os.environ["LARDER_BUILD"] = str(ctx.build)
     sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e/support"))
     with directory(ctx) as folder, contextlib.ExitStack() as stack:
-        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=2, tier="8Gi",
+        yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=replicas, extra=extra, tier="8Gi",
                                                           store_options=store_options, quiet=True)
 
 
@@ -209,9 +209,9 @@ def small(ctx: Context) -> Figure:
     return figure(pairs, 1, "files/s", memory)
 
 
-def read_back(ctx: Context) -> Figure:
+def read_back(ctx: Context, volume: str = "") -> Figure:
     with machine.BackedMemory(5 * GIB), directory(ctx) as root, store_at(ctx, root) as store, \
-            programs.Larder(ctx, store, spec=WRITE_BACK) as larder:
+            programs.Larder(ctx, store, spec=WRITE_BACK + volume) as larder:
         paths = larder.mount / "file", root / "native"
         for path in paths:
             write_file(path, GIB)

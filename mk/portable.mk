@@ -1,6 +1,6 @@
 # Other architectures and kernels, and publishing: docs/guides/kubernetes-install.md, docs/testing.md.
-.PHONY: images-arm64 check-arm64 check-emulated old-kernel-test rdma-test push push-test arm64-tools
-TEST_ALL += check-arm64 old-kernel-test rdma-test push-test
+.PHONY: images-arm64 check-arm64 check-emulated old-kernel-test old-kernel-writes e2e-old-features rdma-test push push-test arm64-tools
+TEST_ALL += check-arm64 old-kernel-test old-kernel-writes e2e-old-features rdma-test push-test
 
 HOST_ARCH := $(if $(filter aarch64,$(shell uname -m)),arm64,amd64)
 ARM64_ROOT := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/larder/sysroot-arm64
@@ -30,6 +30,14 @@ check-emulated: $(EMULATED) $(FUZZ_REPLAYS)
 old-kernel-test: build
 	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs
 	@sh mk/e2e.sh $(B) e2e/mount/test_old_kernel.py
+
+old-kernel-writes: build
+	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs
+	@sh mk/e2e.sh $(B) e2e/writes/test_write_old_kernel.py
+
+e2e-old-features: build
+	@LARDER_WITHOUT=passthrough,resend,direct-mmap,expire-only,no-flush,idmap \
+		sh mk/e2e.sh $(B) -n $(E2E_JOBS) -m 'not (slow or cluster or heavy)' e2e/writes $(ARGS)
 
 rdma-test: build $(B)/cache-node/peer/transfer_test
 	@sh mk/deps.sh qemu-system-x86 cpio e2fsprogs iproute2

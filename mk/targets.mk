@@ -21,6 +21,7 @@ help:
 	@echo 'make cluster-conformance   csi-sanity and the external storage suite of Kubernetes, on such a cluster'
 	@echo 'make cluster-smoke cluster-lifecycle    install, upgrade and uninstall on such a cluster: the main path; all ways'
 	@echo 'make check-arm64 old-kernel-test        unit tests under qemu-user; a mount under the kernel of Debian in QEMU'
+	@echo 'make old-kernel-writes e2e-old-features writes, locks and kills under that kernel; the write tests without newer FUSE features'
 	@echo 'make rdma-test                          peer reads by RDMA verbs, over soft RoCE in QEMU'
 	@echo 'make cluster-test               the chart on such a cluster, from its installation to its end (root; ten minutes)'
 	@echo 'make e2e        end-to-end tests (root, /dev/fuse); ARGS= for pytest'
