@@ -22,6 +22,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "write";
 	ret[count++] = "write.encryption"; /* with encryptionKey, storageClass and acl */
 	ret[count++] = FEATURE_WRITE_FORMAT_2;
+	ret[count++] = FEATURE_WRITE_FORMAT_3;
 	return count;
 }
 

@@ -276,8 +276,9 @@ void change_record_write(struct txn *t, const NsInode *n, int64_t since_ns)
 void change_record_rights(struct txn *t, const NsInode *n)
 {
 	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
-		char *path =
-			name->parent && (S_ISREG(n->mode) || S_ISDIR(n->mode)) ? inode_path(t, name) : NULL;
+		bool has_object =
+			S_ISREG(n->mode) || S_ISDIR(n->mode) || (t->format >= 3 && is_stored_link(n));
+		char *path = name->parent && has_object ? inode_path(t, name) : NULL;
 		if (!path)
 			continue;
 		name->rights_pending = true;
@@ -383,6 +384,8 @@ void ns_op_flush(struct txn *t)
 			return;
 		NsChange *c = change_of_index(t, &s);
 		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
+		/* It is not hurried, but it makes room once the store is back. */
+		t->reply.count += t->format >= 3 && n && !n->lease && c->error && !c->refused;
 		if ((t->q->closed_only && (!n || n->lease || c->error)) ||
 		    (t->format >= 2 && !path_is_within(c->path, t->q->path)))
 			continue;
@@ -390,7 +393,7 @@ void ns_op_flush(struct txn *t)
 		if (!c->claimed_ns)
 			c->due_ns = MIN(c->due_ns, t->now);
 		change_save(t, c);
-		t->reply.count++;
+		t->reply.count += t->format < 3 || !t->q->closed_only || !plan_last_awaited(t, c)->refused;
 	}
 	scan_suspend(t, &s);
 }

@@ -25,22 +25,34 @@ static char *name_of_copy(struct txn *t, const char *path, const NsInode *ours)
 	return txn_printf(t, "%s%.*s%s", prefix, text_prefix_len(ours->name, room), ours->name, suffix);
 }
 
+static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why)
+{
+	const NsConflict record = {NS_INIT(conflict), .inode = copy->id, .path = path,
+				   .message = ns_text(why), .time_ns = t->now};
+	char *name = name_of_copy(t, path, copy);
+
+	txn_require(t, !entry_find(t, dir, name), -EEXIST);
+	copy->conflict_ns = t->now;
+	entry_add(t, dir, name, copy);
+	if (t->format >= 2) {
+		txn_put(t, key_id(t, TABLE_CONFLICT, copy->id), &record.base);
+		t->totals->open_conflicts++;
+	}
+}
+
+void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why)
+{
+	conflict_count(t, path);
+	name_as_copy(t, path, dir, copy, why);
+	change_record_move(t, NULL, inode_path(t, copy), copy);
+}
+
 void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why)
 {
 	conflict_count(t, c->path);
 	if (ours && !S_ISDIR(ours->mode)) {
-		const NsConflict record = {NS_INIT(conflict), .inode = ours->id, .path = c->path,
-					   .message = ns_text(why), .time_ns = t->now};
-		char *name = name_of_copy(t, c->path, ours);
-		uint64_t dir = entry_remove(t, ours)->id;
-		txn_require(t, !entry_find(t, dir, name), -EEXIST);
-		ours->conflict_ns = t->now;
-		entry_add(t, dir, name, ours);
+		name_as_copy(t, c->path, entry_remove(t, ours)->id, ours, why);
 		change_record_move(t, c->path, inode_path(t, ours), ours);
-		if (t->format >= 2) {
-			txn_put(t, key_id(t, TABLE_CONFLICT, ours->id), &record.base);
-			t->totals->open_conflicts++;
-		}
 	}
 	change_yield(t, c);
 }

@@ -64,6 +64,10 @@ static void blob_unref(struct txn *t, struct blob_id id)
 		txn_put(t, blob_key(t, id), &b->base);
 		return;
 	}
+	struct txn_garbage *garbage = txn_alloc(t, sizeof *garbage);
+
+	*garbage = (struct txn_garbage){t->garbage, id};
+	t->garbage = garbage;
 	count_blob(t, b, -1);
 	txn_delete(t, blob_key(t, id));
 }
@@ -112,6 +116,7 @@ void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t si
 	t->totals->garbage++;
 	n->size = size;
 	n->whole = false;
+	n->hole_bytes = t->format >= 3 ? size - MIN(size, extents_bytes(e)) : 0;
 }
 
 void content_set_object(struct txn *t, NsInode *n, NsObject *object)
@@ -120,6 +125,7 @@ void content_set_object(struct txn *t, NsInode *n, NsObject *object)
 	n->object = object;
 	object->version = n->link_id ? n->version : 0;
 	n->whole = true;
+	n->hole_bytes = 0;
 	n->must_keep = false;
 }
 
@@ -211,7 +217,7 @@ static void note_sync(struct txn *t)
 
 	if (t->format < 2 || (!t->q->synced && t->q->format >= 2))
 		return;
-	t->reply.reverted = t->q->error && undo_unfinished(t, n);
+	t->reply.reverted = t->q->error && undo_failed_write(t, n, t->q->error);
 	if (t->reply.reverted)
 		return;
 	if (n->unfinished) {
@@ -233,7 +239,7 @@ static bool may_be_lost_by_restore(struct txn *t, const NsInode *n)
 }
 
 /* The names of a file have the same bytes, so each takes the writes over its own extents. */
-static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top)
+static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top, uint32_t mask)
 {
 	uint64_t size = t->q->attributes->size;
 	const struct extents bottom = content_get(t, n);
@@ -243,11 +249,15 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top)
 	n->edited &= t->q->keep_bytes != 0;
 	if (!t->q->keep_bytes && n->size)
 		inode_begin_writing(t, n);
-	if (t->format >= 2 && t->q->mask) {
-		tree_set_attributes(t, n, t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
-		n->rights_pending |=
-			t->q->stores_rights && t->q->mask & ALL_DEFAULTS; /* an upload may have begun */
+	if (t->format >= 2 && mask) {
+		bool sets_mtime = t->format >= 3 && mask & NS_ATTR(MTIME);
+
+		tree_set_attributes(t, n, mask & (ALL_DEFAULTS | NS_ATTR(ATIME)));
+		n->has_mtime |= sets_mtime;
+		/* An upload may have begun. */
+		n->rights_pending |= t->q->stores_rights && (mask & ALL_DEFAULTS || sets_mtime);
 	}
+	n->overridden = 0;
 	extents_overlay(&e, &bottom, MIN(t->q->keep_bytes, size), top);
 	end_write(t, n, &e, size);
 }
@@ -265,11 +275,13 @@ void ns_op_commit(struct txn *t)
 		note_sync(t);
 		return;
 	}
-	txn_require(t, extents_are_staged(&top, size), -EINVAL);
-	overlay_writes(t, t->reply.inode, &top);
+	uint32_t mask = t->q->mask & ~t->reply.inode->overridden;
+
+	txn_require(t, (t->format >= 3 ? extents_are_valid : extents_are_staged)(&top, size), -EINVAL);
+	overlay_writes(t, t->reply.inode, &top, mask);
 	for (NsInode *name = NULL; (name = links_next(t, t->reply.inode, name ? name->id : 0));)
 		if (name->id != t->reply.inode->id)
-			overlay_writes(t, name, &top);
+			overlay_writes(t, name, &top, mask);
 	note_sync(t);
 }
 

@@ -85,37 +85,64 @@ void extents_overlay(struct extents *e, const struct extents *bottom, uint64_t k
 
 	for (size_t i = 0; i < top->count; i++) {
 		extents_append_range(e, bottom, at, MIN(top->items[i].offset, keep_bytes));
-		extents_append(e, top->items[i]);
+		if (top->items[i].blob.lease)
+			extents_append(e, top->items[i]);
 		at = extent_end(&top->items[i]);
 	}
 	extents_append_range(e, bottom, at, keep_bytes);
 }
 
+size_t blob_ids_sort(struct blob_id *ids, size_t count)
+{
+	size_t distinct = 0;
+
+	if (count)
+		qsort(ids, count, sizeof *ids, blob_id_compare);
+	for (size_t i = 0; i < count; i++)
+		if (!distinct || blob_id_compare(&ids[distinct - 1], &ids[i]) != 0)
+			ids[distinct++] = ids[i];
+	return distinct;
+}
+
 size_t extents_blobs(const struct extents *e, struct blob_id *ret)
 {
-	size_t all = 0, distinct = 0;
+	size_t all = 0;
 
 	for (size_t i = 0; i < e->count; i++)
 		if (e->items[i].blob.lease)
 			ret[all++] = e->items[i].blob;
-	qsort(ret, all, sizeof *ret, blob_id_compare);
-	for (size_t i = 0; i < all; i++)
-		if (!distinct || blob_id_compare(&ret[distinct - 1], &ret[i]) != 0)
-			ret[distinct++] = ret[i];
-	return distinct;
+	return blob_ids_sort(ret, all);
 }
 
-bool extents_are_staged(const struct extents *e, uint64_t size)
+bool extents_are_valid(const struct extents *e, uint64_t size)
 {
 	uint64_t at = 0;
 
 	for (size_t i = 0; i < e->count; i++) {
 		const struct extent *x = &e->items[i];
-		if (!x->blob.lease || !x->length || x->length > BLOB_BYTES_MAX ||
-		    x->blob_offset > BLOB_BYTES_MAX - x->length || x->offset < at || x->offset > size ||
-		    x->length > size - x->offset)
+		if (x->blob.lease &&
+		    (x->length > BLOB_BYTES_MAX || x->blob_offset > BLOB_BYTES_MAX - x->length))
+			return false;
+		if (!x->length || x->offset < at || x->offset > size || x->length > size - x->offset)
 			return false;
 		at = extent_end(x);
 	}
 	return size <= FILE_BYTES_MAX;
+}
+
+bool extents_are_staged(const struct extents *e, uint64_t size)
+{
+	for (size_t i = 0; i < e->count; i++)
+		if (!e->items[i].blob.lease)
+			return false;
+	return extents_are_valid(e, size);
+}
+
+uint64_t extents_bytes(const struct extents *e)
+{
+	uint64_t bytes = 0;
+
+	for (size_t i = 0; i < e->count; i++)
+		bytes += e->items[i].length;
+	return bytes;
 }

@@ -40,6 +40,9 @@ static inline uint64_t extent_end(const struct extent *x)
 /* For qsort() and bsearch(). */
 int blob_id_compare(const void *a, const void *b);
 
+/* Sorts @ids and removes duplicates. Returns how many are left. */
+size_t blob_ids_sort(struct blob_id *ids, size_t count);
+
 /* The part of @x within [@from, @to), which it must overlap. */
 struct extent extent_clip(struct extent x, uint64_t from, uint64_t to);
 
@@ -56,7 +59,8 @@ void extents_put(struct extents *e, struct extent x);
 /* Drops everything from @size on. */
 void extents_truncate(struct extents *e, uint64_t size);
 
-/* Fills the empty @e with @top over the first @keep_bytes of @bottom. It needs room for bottom->count + 2 * top->count. */
+/* Fills the empty @e with @top over the first @keep_bytes of @bottom. It needs room for bottom->count + 2 * top->count.
+ * An extent of @top without a blob makes a hole. */
 void extents_overlay(struct extents *e, const struct extents *bottom, uint64_t keep_bytes,
 		     const struct extents *top);
 
@@ -65,5 +69,10 @@ size_t extents_blobs(const struct extents *e, struct blob_id *ret);
 
 /* Whether @e is a well-formed list of blob extents for a file of @size bytes. */
 bool extents_are_staged(const struct extents *e, uint64_t size);
+
+/* The same, but it may have extents without a blob. */
+bool extents_are_valid(const struct extents *e, uint64_t size);
+/* The sum of their lengths. */
+uint64_t extents_bytes(const struct extents *e);
 
 #endif

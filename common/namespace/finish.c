@@ -22,6 +22,12 @@ char *text_shortened(struct txn *t, const char *text)
 	return txn_printf(t, "%.*s", text_prefix_len(text, MESSAGE_BYTES), text);
 }
 
+/* Whether the object that @uploaded describes has the mode, the owner and the time of @n. */
+static bool has_attributes_of(const NsInode *n, const NsInode *uploaded)
+{
+	return ns_same_rights(n, uploaded) && (!n->has_mtime || n->mtime == uploaded->mtime);
+}
+
 /* The store has an upload of inode a->id. If the file was written since, it still has every byte that the file took from its
  * former object, at the same offset, so it can stand in for that object. */
 static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, const NsInode *a)
@@ -34,11 +40,12 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	c->user = a->id;
 	if (n && is_stored_link(n) && target && target->id == n->id) {
 		n->object = a->object;
+		n->rights_pending &= !has_attributes_of(n, a);
 		inode_save(t, n);
 	}
 	if (!n || !S_ISREG(n->mode))
 		return;
-	if (n->rights_pending && target && target->id == n->id && ns_same_rights(n, a)) {
+	if (n->rights_pending && target && target->id == n->id && has_attributes_of(n, a)) {
 		n->rights_pending = false;
 		inode_save(t, n);
 	}
@@ -152,7 +159,7 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 		failure_record(t, c, t->q->error, refused, t->q->message);
 		c->inode = 0;
 	} else if (c->abandoned) {
-		change_give_back(t, c);
+		change_undo(t, c, c->touched_ns);
 		return false;
 	} else if (c->action == NS_ACTION(PUT) && (!target || target->id != c->inode)) {
 		c->uncertain = true;

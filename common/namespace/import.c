@@ -23,7 +23,7 @@ static void derive_id(struct txn *t, const NsInode *dir, NsInode *n, const char 
 		n->id = id;
 }
 
-static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *path)
+static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, char *path)
 {
 	NsInode *n = inode_new(t, listed->mode);
 
@@ -54,6 +54,7 @@ static void add(struct txn *t, const NsInode *dir, const NsInode *listed, char *
 			n->size = strlen(n->target);
 	}
 	entry_add(t, dir->id, listed->name, n);
+	return n;
 }
 
 static bool has_changes(struct txn *t, const char *path)
@@ -100,7 +101,7 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 		return;
 	if (!known && may_be_deleted_prefix(t, listed, path)) {
 		if (t->q->has_other_keys) {
-			add(t, dir, listed, path);
+			(void)add(t, dir, listed, path);
 			return;
 		}
 		t->reply.omitted_directories[t->reply.n_omitted_directories++] = listed;
@@ -124,7 +125,7 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 		inode_destroy(t, known);
 	}
 	if (listed->mode)
-		add(t, dir, listed, path);
+		(void)add(t, dir, listed, path);
 }
 
 void ns_op_import(struct txn *t)
@@ -167,14 +168,23 @@ void ns_op_deleted(struct txn *t)
 
 static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 {
+	/* A change to the entries of a directory sets both of its times. */
+	bool is_unmodified = n->imported_bytes && (!S_ISDIR(n->mode) || n->mtime != n->ctime);
+
 	n->rights_unknown = false;
+	n->described = t->format >= 3;
 	if (*stored->target && n->imported_bytes && S_ISREG(n->mode)) {
 		const NsInode link = {NS_INIT(inode),    .mode = S_IFLNK,     .name = n->name,
 				      .mtime = n->mtime, .object = n->object, .target = stored->target};
 		const NsInode *dir = entry_remove(t, n);
 		inode_destroy(t, n);
-		add(t, dir, &link, n->object->path);
-		return;
+		n = add(t, dir, &link, n->object->path);
+		if (t->format < 3)
+			return;
+	}
+	if (t->format >= 3 && is_unmodified && (stored->mtime || stored->has_mtime)) {
+		n->atime = n->mtime = stored->mtime;
+		n->has_mtime = stored->has_mtime;
 	}
 	uint32_t given = n->defaults & ~stored->defaults;
 	if (given & NS_ATTR(MODE)) /* never setuid or setgid */

@@ -8,10 +8,19 @@
 
 #define YEAR_2000_NS (946684800 * NS_SECOND) /* zip rejects times before 1980 */
 
+/* Whether @n came from the store, and format 2 may have taken a failed request to mean that its object has no mode. */
+static bool has_doubtful_rights(const struct txn *t, const NsInode *n)
+{
+	return t->format >= 3 && t->q->stores_rights && !n->described && n->defaults & NS_ATTR(MODE) &&
+	       n->parent && !n->headers && (n->whole || n->implicit);
+}
+
 NsInode *inode_find(struct txn *t, uint64_t id)
 {
 	NsInode *n = txn_get(t, key_id(t, TABLE_INODE, id), NS_TYPE(inode));
 
+	if (n && has_doubtful_rights(t, n))
+		n->rights_unknown = true;
 	if (n || (id != NS_ROOT && id != NS_UPLOADS))
 		return n;
 	n = txn_new(t, NS_TYPE(inode));
@@ -39,6 +48,7 @@ NsInode *inode_new(struct txn *t, uint32_t mode)
 	/* Starting from the clock keeps the ids that mounts know from being used again after a restore from a backup. */
 	n->id = t->totals->last_inode = MAX(t->totals->last_inode, (uint64_t)t->now / 1000 + NS_UPLOADS) + 1;
 	n->mode = mode;
+	n->described = t->format >= 3;
 	n->defaults = ALL_DEFAULTS;
 	n->atime = n->mtime = n->ctime = t->now;
 	if (S_ISDIR(mode))
@@ -81,6 +91,7 @@ void inode_begin_writing(const struct txn *t, NsInode *n)
 void inode_destroy(struct txn *t, NsInode *n)
 {
 	note_change(t, n, true);
+	holds_forget(t, n);
 	limits_keep(t, n);
 	if (n->link_id)
 		links_remove(t, n);

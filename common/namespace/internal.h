@@ -81,6 +81,21 @@ bool locks_exist(struct txn *t, uint64_t id);
 /* Drops the locks of the record at @s that nobody has renewed since @before_ns. */
 void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns);
 
+/* ---- holds.c ---- */
+
+/* The lease of the unlinked file @n has ended. Destroys it, or saves it until no node has it open. */
+void holds_retain(struct txn *t, NsInode *n);
+/* @n is being destroyed or gets its name back. The caller saves it. */
+void holds_forget(struct txn *t, NsInode *n);
+/* Whether it is still unknown if a node needs the unlinked file @n. */
+bool holds_are_undecided(struct txn *t, const NsInode *n);
+/* Whether a node other than the sender may have files open. */
+bool holds_have_other_readers(struct txn *t);
+/* Drops the hold at @s if it is void. */
+void holds_sweep(struct txn *t, const struct scan *s);
+/* Asks all readers for a report. */
+void holds_start_survey(struct txn *t);
+
 /* ---- limits.c ---- */
 
 /* The bytes of metadata that what the dataset has written may take. */
@@ -209,6 +224,16 @@ static inline bool has_stored_version(const NsInode *n)
 	return n->object && !n->object->spilled;
 }
 
+/* Whether @n is a directory whose mode and owner go into a marker. Format 2 has one only if the mode keeps someone from reading. */
+static inline bool needs_marker(const struct txn *t, const NsInode *n)
+{
+	if (!t->q->stores_rights || !S_ISDIR(n->mode))
+		return false;
+	if (t->format >= 3)
+		return n->defaults != ALL_DEFAULTS || n->has_mtime;
+	return !(n->defaults & NS_ATTR(MODE)) && (n->mode & 01555) != 0555;
+}
+
 /* A symbolic link that belongs in the store. Until it is there, its object is that of its former path, or has no path. */
 static inline bool is_stored_link(const NsInode *n)
 {
@@ -307,6 +332,8 @@ void conflict_count(struct txn *t, const char *path);
 /* Gives @ours, which may be NULL, another name, and drops @c. */
 void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const char *why);
 
+/* Names @copy, which has no name, as a conflict copy of @path in the directory @dir. */
+void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why);
 /* Deletes @ours, which has no data that exists only here, and ends @c. */
 void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours);
 
@@ -324,6 +351,12 @@ bool conflict_at_source(struct txn *t, NsChange *c);
 /* Ends @c, whose path has no file, and puts the file back that was there. */
 void change_give_back(struct txn *t, const NsChange *c);
 
+/* The same after the store has refused the request of @time_ns. A file that it has unlinked returns as the same inode. */
+void change_undo(struct txn *t, const NsChange *c, int64_t time_ns);
+/* Lets change_undo() find @n, which the request has unlinked from @path. Accepts NULL for both. */
+void change_note_unlinked(struct txn *t, const char *path, const NsInode *n);
+/* As undo_unfinished(), after a write has failed with @error or its writer was killed. It may keep a conflict copy. */
+bool undo_failed_write(struct txn *t, NsInode *n, int error);
 /* Makes @n its object again, ends its lease and saves it. */
 void undo_edits(struct txn *t, NsInode *n);
 
@@ -365,10 +398,11 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
 	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
 	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
-	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted;
+	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted, ns_op_hold;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
-ns_op order_adopt_changes, limits_estimate_usage, restore_changes, restore_leases, restore_totals;
+ns_op order_adopt_changes, limits_estimate_usage, restore_changes, restore_leases, restore_readers,
+	restore_totals;
 
 /* ---- tree.c and rename.c ---- */
 

@@ -30,6 +30,7 @@ void lease_grant(struct txn *t, NsInode *n)
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	txn_put(t, key_id(t, TABLE_LEASE, lease.id), &lease.base);
 	n->lease = lease.id;
+	n->overridden = 0;
 	limits_keep(t, n);
 }
 
@@ -38,6 +39,13 @@ void lease_end(struct txn *t, const NsLease *lease)
 	NsInode *n = links_get(t, lease->inode);
 
 	t->totals->garbage++;
+	if (n->unlinked_ns) {
+		txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
+		n->lease = 0;
+		n->unfinished &= !t->q->closed;
+		holds_retain(t, n);
+		return;
+	}
 	if (!n->parent) {
 		inode_destroy(t, n);
 		return;
@@ -81,7 +89,7 @@ void ns_op_acquire(struct txn *t)
 	NsLease *held = lease_find(t, n->lease);
 
 	locks_check_fence(t, t->q->inode);
-	if (t->format >= 2 && n->parent && waits_for_turn(t, n, held)) {
+	if (t->format >= 2 && (n->parent || n->unlinked_ns) && waits_for_turn(t, n, held)) {
 		t->reply.lease = held;
 		t->reply.error = EBUSY; /* without failing, which would forget who is next */
 		return;
@@ -103,8 +111,9 @@ void ns_op_acquire(struct txn *t)
 void ns_op_release(struct txn *t)
 {
 	NsLease *lease = lease_find(t, t->q->lease);
+	const NsInode *open = lease && t->q->still_open ? links_get(t, lease->inode) : NULL;
 
-	if (lease && t->q->still_open && !links_get(t, lease->inode)->parent)
+	if (open && !open->parent && !open->unlinked_ns) /* only the lease keeps it alive */
 		t->reply.lease = lease;
 	else if (lease)
 		lease_end(t, lease);

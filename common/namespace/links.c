@@ -63,6 +63,8 @@ void links_share(struct txn *t, const NsInode *n)
 		other->defaults = n->defaults;
 		other->atime = n->atime;
 		other->mtime = n->mtime;
+		other->has_mtime = n->has_mtime;
+		other->overridden = n->overridden;
 		other->ctime = n->ctime;
 		other->xattrs = n->xattrs;
 		other->n_xattrs = n->n_xattrs;

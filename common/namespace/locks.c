@@ -74,15 +74,23 @@ static bool can_be_taken(const struct txn *t, const NsLock *l)
 	return t->q->exclusive && t->now - l->renewed_ns >= NS_LEASE_NS;
 }
 
+/* F_GETLK gets the lowest range, as on a local file system. A logged request gets the oldest lock. */
 static bool report_conflict(struct txn *t, NsLocks *all, const NsLock *wanted)
 {
-	for (size_t i = 0; i < all->n_locks && !t->reply.n_locks; i++) {
-		if (!conflict(all->locks[i], wanted) || can_be_taken(t, all->locks[i]))
-			continue;
-		t->reply.locks = txn_alloc(t, sizeof(NsLock *));
-		t->reply.locks[t->reply.n_locks++] = all->locks[i];
+	NsLock *found = NULL;
+
+	for (size_t i = 0; i < all->n_locks; i++) {
+		NsLock *l = all->locks[i];
+
+		if (conflict(l, wanted) && !can_be_taken(t, l) &&
+		    (!found || (!t->kv && l->first < found->first)))
+			found = l;
 	}
-	return t->reply.n_locks != 0;
+	if (!found)
+		return false;
+	t->reply.locks = txn_alloc(t, sizeof(NsLock *));
+	t->reply.locks[t->reply.n_locks++] = found;
+	return true;
 }
 
 static bool has_lost(const NsLocks *all, uint64_t handle)

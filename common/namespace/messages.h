@@ -17,12 +17,14 @@ typedef Larder__Ns__Change NsChange;
 typedef Larder__Ns__Client NsClient;
 typedef Larder__Ns__Conflict NsConflict;
 typedef Larder__Ns__Headers NsHeaders;
+typedef Larder__Ns__HoldReport NsHoldReport;
 typedef Larder__Ns__Inode NsInode;
 typedef Larder__Ns__Lease NsLease;
 typedef Larder__Ns__Lifetime NsLifetime;
 typedef Larder__Ns__Lock NsLock;
 typedef Larder__Ns__Locks NsLocks;
 typedef Larder__Ns__Object NsObject;
+typedef Larder__Ns__Reader NsReader;
 typedef Larder__Ns__Reply NsReply;
 typedef Larder__Ns__Request NsRequest;
 typedef Larder__Ns__Totals NsTotals;
@@ -36,6 +38,7 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_OUTCOME(name) LARDER__NS__REQUEST__OUTCOME__##name
 #define NS_ACTION(name)  LARDER__NS__CHANGE__ACTION__##name
 #define NS_ITEM(name)    LARDER__NS__CACHE_ITEM__KIND__##name
+#define NS_REPORT(name)  LARDER__NS__HOLD_REPORT__KIND__##name
 #define NS_LOCK(name)    LARDER__NS__LOCK__TYPE__##name
 #define NS_ATTR(name)    ((uint32_t)LARDER__NS__ATTRIBUTE__##name)
 
@@ -51,6 +54,7 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_SWEEP_NS         (600 * NS_SECOND)
 #define NS_SESSION_NS       (5 * NS_SECOND)  /* read leases last so long after a WATCH was sent */
 #define NS_TEMPORARY_PREFIX ".larder-moved-" /* of the objects that a change with `parks` makes */
+#define NS_REPORTED_MAX     4096u            /* files in one HoldReport */
 #define NS_LINKS_MAX        1000u
 #define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
 
@@ -78,12 +82,6 @@ static inline uint64_t ns_file_id(const NsInode *n)
 static inline bool ns_same_rights(const NsInode *a, const NsInode *b)
 {
 	return a->mode == b->mode && a->uid == b->uid && a->gid == b->gid && a->defaults == b->defaults;
-}
-
-/* Whether @n is a directory that keeps someone out. Only then is its mode worth a marker in the store. */
-static inline bool ns_is_unusual_directory(const NsInode *n)
-{
-	return S_ISDIR(n->mode) && !(n->defaults & NS_ATTR(MODE)) && (n->mode & 01555) != 0555;
 }
 
 /* Identifies a cache item; not 0. @name is "" unless it is a NAME. */

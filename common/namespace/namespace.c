@@ -6,32 +6,76 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/base/bytes.h"
 #include "common/base/mem.h"
 #include "common/namespace/batch.h"
 #include "common/namespace/internal.h"
 
+/* The leader's observer replaces this answer. */
+static void ns_op_garbage(struct txn *t)
+{
+	t->reply.stale = true;
+}
+
+static struct key last_restore_key(uint64_t dataset)
+{
+	struct key k = {.len = 1, .bytes = {'R'}};
+
+	key_add_number(&k, dataset);
+	return k;
+}
+
+static void ns_op_last_restore(struct txn *t)
+{
+	t->reply.oldest_ns =
+		MAX(t->totals->restored_ns, (int64_t)txn_get_number(t, last_restore_key(t->dataset)));
+}
+
 static ns_op *const operations[] = {
-	[NS_OP(POLL)] = ns_op_poll,           [NS_OP(LOOKUP)] = ns_op_lookup,
-	[NS_OP(LIST)] = ns_op_list,           [NS_OP(CONTENT)] = ns_op_content,
-	[NS_OP(LOCATE)] = ns_op_locate,       [NS_OP(HELD)] = ns_op_held,
-	[NS_OP(LEASES)] = ns_op_leases,       [NS_OP(PROGRESS)] = ns_op_progress,
-	[NS_OP(PENDING)] = ns_op_pending,     [NS_OP(CONFLICTS)] = ns_op_conflicts,
-	[NS_OP(FLUSHED)] = ns_op_flushed,     [NS_OP(CREATE)] = ns_op_create,
-	[NS_OP(SETATTR)] = ns_op_setattr,     [NS_OP(REMOVE)] = ns_op_remove,
-	[NS_OP(RENAME)] = ns_op_rename,       [NS_OP(ACQUIRE)] = ns_op_acquire,
-	[NS_OP(COMMIT)] = ns_op_commit,       [NS_OP(RELEASE)] = ns_op_release,
-	[NS_OP(CONCAT)] = ns_op_concat,       [NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
-	[NS_OP(RENEW)] = ns_op_renew,         [NS_OP(CLAIM)] = ns_op_claim,
-	[NS_OP(FINISH)] = ns_op_finish,       [NS_OP(FLUSH)] = ns_op_flush,
-	[NS_OP(IMPORT)] = ns_op_import,       [NS_OP(SWEEP)] = ns_op_sweep,
-	[NS_OP(EXPIRE)] = ns_op_expire,       [NS_OP(RESERVE)] = ns_op_reserve,
-	[NS_OP(SETTLE)] = ns_op_settle,       [NS_OP(UNDO)] = ns_op_undo,
-	[NS_OP(DISCARD)] = ns_op_discard,     [NS_OP(RETRY)] = ns_op_retry,
-	[NS_OP(TEST_LOCK)] = ns_op_test_lock, [NS_OP(WATCH)] = ns_op_watch,
-	[NS_OP(SESSION)] = ns_op_session,     [NS_OP(LOCK)] = ns_op_lock,
-	[NS_OP(LINK)] = ns_op_link,           [NS_OP(XATTR)] = ns_op_xattr,
-	[NS_OP(DESCRIBE)] = ns_op_describe,   [NS_OP(SPILL)] = ns_op_spill,
+	[NS_OP(POLL)] = ns_op_poll,
+	[NS_OP(LOOKUP)] = ns_op_lookup,
+	[NS_OP(LIST)] = ns_op_list,
+	[NS_OP(CONTENT)] = ns_op_content,
+	[NS_OP(LOCATE)] = ns_op_locate,
+	[NS_OP(HELD)] = ns_op_held,
+	[NS_OP(LEASES)] = ns_op_leases,
+	[NS_OP(PROGRESS)] = ns_op_progress,
+	[NS_OP(PENDING)] = ns_op_pending,
+	[NS_OP(CONFLICTS)] = ns_op_conflicts,
+	[NS_OP(FLUSHED)] = ns_op_flushed,
+	[NS_OP(CREATE)] = ns_op_create,
+	[NS_OP(SETATTR)] = ns_op_setattr,
+	[NS_OP(REMOVE)] = ns_op_remove,
+	[NS_OP(RENAME)] = ns_op_rename,
+	[NS_OP(ACQUIRE)] = ns_op_acquire,
+	[NS_OP(COMMIT)] = ns_op_commit,
+	[NS_OP(RELEASE)] = ns_op_release,
+	[NS_OP(CONCAT)] = ns_op_concat,
+	[NS_OP(MOVE_BLOBS)] = ns_op_move_blobs,
+	[NS_OP(RENEW)] = ns_op_renew,
+	[NS_OP(CLAIM)] = ns_op_claim,
+	[NS_OP(FINISH)] = ns_op_finish,
+	[NS_OP(FLUSH)] = ns_op_flush,
+	[NS_OP(IMPORT)] = ns_op_import,
+	[NS_OP(SWEEP)] = ns_op_sweep,
+	[NS_OP(EXPIRE)] = ns_op_expire,
+	[NS_OP(RESERVE)] = ns_op_reserve,
+	[NS_OP(SETTLE)] = ns_op_settle,
+	[NS_OP(UNDO)] = ns_op_undo,
+	[NS_OP(DISCARD)] = ns_op_discard,
+	[NS_OP(RETRY)] = ns_op_retry,
+	[NS_OP(TEST_LOCK)] = ns_op_test_lock,
+	[NS_OP(WATCH)] = ns_op_watch,
+	[NS_OP(SESSION)] = ns_op_session,
+	[NS_OP(LOCK)] = ns_op_lock,
+	[NS_OP(LINK)] = ns_op_link,
+	[NS_OP(XATTR)] = ns_op_xattr,
+	[NS_OP(DESCRIBE)] = ns_op_describe,
+	[NS_OP(SPILL)] = ns_op_spill,
 	[NS_OP(DELETED)] = ns_op_deleted,
+	[NS_OP(GARBAGE)] = ns_op_garbage,
+	[NS_OP(LAST_RESTORE)] = ns_op_last_restore,
+	[NS_OP(HOLD)] = ns_op_hold,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
@@ -43,6 +87,12 @@ static bool is_format_1(const NsRequest *q)
 	       !q->n_locks && !q->n_checked && !q->n_lifetimes && !q->metadata_quota && !q->with_items &&
 	       !q->one_name && !q->stores_links && !q->stores_rights && !q->has_markers && !q->only_marker &&
 	       !q->has_other_keys;
+}
+
+static bool is_format_2(const NsRequest *q)
+{
+	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op != NS_OP(HOLD) && !q->holds &&
+	       !q->stores_mtime;
 }
 
 static void load_totals(struct txn *t)
@@ -60,6 +110,7 @@ static void decode_request(struct txn *t)
 	txn_require(t, (size_t)q->op < LENGTH(operations) && operations[q->op] && !q->base.n_unknown_fields,
 		    -EOPNOTSUPP);
 	txn_require(t, t->format >= 2 || is_format_1(q), -EOPNOTSUPP);
+	txn_require(t, t->format >= 3 || is_format_2(q), -EOPNOTSUPP);
 	txn_require(t,
 		    ns_is_mutation(q) == (t->kv != NULL) && strlen(q->node) <= NS_NAME_MAX &&
 			    q->path_max <= NS_PATH_MAX,
@@ -218,19 +269,19 @@ static void run_own_step(struct txn *t)
 }
 
 /* Runs a step that no request caused, with one transaction for each page of it. */
-static int run_pages(struct kv *kv, uint64_t dataset, int64_t now_ns, ns_op *step)
+static int run_pages(struct kv *kv, uint32_t format, uint64_t dataset, int64_t now_ns, ns_op *step)
 {
 	uint8_t cursor[KV_KEY_MAX];
 	NsRequest q = LARDER__NS__REQUEST__INIT;
 
-	q.format = NAMESPACE_FORMAT;
+	q.format = format;
 	q.path_max = NS_PATH_MAX;
 	q.write_back = true;
 	q.cursor.data = cursor;
 	for (bool more = true; more;) {
 		struct txn t = {.kv = kv,
 				.view = kv_now(kv),
-				.format = NAMESPACE_FORMAT,
+				.format = format,
 				.dataset = dataset,
 				.now = now_ns,
 				.q = &q,
@@ -252,19 +303,42 @@ static int run_pages(struct kv *kv, uint64_t dataset, int64_t now_ns, ns_op *ste
 
 int namespace_upgrade(struct kv *kv, uint64_t dataset)
 {
-	int r = run_pages(kv, dataset, 0, order_adopt_changes);
+	int r = run_pages(kv, 2, dataset, 0, order_adopt_changes);
 
-	return r ? r : run_pages(kv, dataset, 0, limits_estimate_usage);
+	return r ? r : run_pages(kv, 2, dataset, 0, limits_estimate_usage);
 }
 
 int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)
 {
-	ns_op *const steps[] = {restore_changes, restore_leases, restore_totals};
+	ns_op *const steps[] = {restore_changes, restore_leases, restore_readers, restore_totals};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(steps); i++)
-		r = run_pages(kv, dataset, now_ns, steps[i]);
+		r = run_pages(kv, NAMESPACE_FORMAT, dataset, now_ns, steps[i]);
 	return r;
+}
+
+int namespace_keep_last_restore(struct kv *kv, uint64_t dataset)
+{
+	struct txn t = {.view = kv_now(kv), .dataset = dataset};
+	const struct key k = last_restore_key(dataset);
+	uint8_t value[8];
+	int r = txn_run(&t, load_totals);
+	int64_t restored_ns = r ? 0 : t.totals->restored_ns;
+
+	txn_done(&t);
+	if (!restored_ns)
+		return r;
+	put_le64(value, (uint64_t)restored_ns);
+	r = kv_put(kv, (struct slice){k.bytes, k.len}, (struct slice){value, sizeof value});
+	return r ? r : kv_commit(kv);
+}
+
+bool namespace_asks_last_restore(struct slice request)
+{
+	const uint8_t encoded[] = {1u << 3, NS_OP(LAST_RESTORE)}; /* only the field `op` */
+
+	return request.len == sizeof encoded && memcmp(request.p, encoded, sizeof encoded) == 0;
 }
 
 int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit)

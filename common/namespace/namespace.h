@@ -14,7 +14,7 @@
 
 #include "common/kv/kv.h"
 
-#define NAMESPACE_FORMAT             2u /* the newest; the host says which one applies */
+#define NAMESPACE_FORMAT             3u /* the newest; the host says which one applies */
 #define NAMESPACE_REQUEST_MAX        (512u << 10)
 #define NAMESPACE_REPLY_MAX          (3u << 20)
 #define NAMESPACE_BYTES_MAX          (UINT64_C(8) << 30) /* the default of namespace_limit() */
@@ -41,6 +41,11 @@ MUST_CHECK int namespace_upgrade(struct kv *kv, uint64_t dataset);
 /* Prepares records of format 2 that come from a backup: the store may have changed since, and takes precedence. Ends all leases,
  * and cancels the pending changes except uploads of acknowledged data. Takes several transactions. 0 or -errno. */
 MUST_CHECK int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns);
+
+/* Before the first namespace_drop() in format 3: keeps the time of the last restore under the key 'R' and the id. 0 or -errno. */
+MUST_CHECK int namespace_keep_last_restore(struct kv *kv, uint64_t dataset);
+/* Whether @request is the query that asks for that time, which the host answers also for a deleted dataset. */
+bool namespace_asks_last_restore(struct slice request);
 
 /* Deletes up to @limit records of a dataset, as one transaction. 1 if some remain, 0 if none, or -ENOMEM. */
 MUST_CHECK int namespace_drop(struct kv *kv, uint64_t dataset, unsigned limit);

@@ -321,6 +321,8 @@ static void flush_and_compare(void)
 	assert_int_equal(files, objects);
 	w.now += 25 * 3600 * NS_SECOND;
 	const NsTotals *t = ok(SEND(SWEEP, .count = 0))->totals;
+	if (t->unlinked)
+		t = ok(SEND(HOLD, .holds = &(NsHoldReport){NS_INIT(hold_report)}))->totals;
 	assert_int_equal(t->files, files);
 	assert_int_equal(t->staged_bytes | t->change_bytes | t->failing | SEND(POLL, .count = 0)->count, 0);
 }

@@ -246,7 +246,12 @@ int64_t plan_change(struct txn *t, NsChange *c)
 	const NsInode *orphan = change_other_user(t, c, target);
 	if (!orphan)
 		return 0;
+	/* Each write changes ctime, so a file that is still being written would delay the deletion without end. */
+	bool is_recent =
+		t->now - (t->format >= 3 && c->unlinked == orphan->id ? c->unlinked_ns : orphan->ctime) <
+		ORPHAN_GRACE_NS;
+
 	c->action = NS_ACTION(DETACH);
 	c->inode = orphan->id;
-	return t->now - orphan->ctime < ORPHAN_GRACE_NS ? retry_ns : 0;
+	return is_recent || holds_are_undecided(t, orphan) ? retry_ns : 0;
 }

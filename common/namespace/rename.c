@@ -89,7 +89,7 @@ static void record_moves(struct txn *t, struct move *first)
 		change_record_move(t, m->from, m->to, m->inode);
 		if (!S_ISDIR(m->inode->mode))
 			continue;
-		m->inode->rights_pending = t->q->stores_rights && ns_is_unusual_directory(m->inode);
+		m->inode->rights_pending = needs_marker(t, m->inode);
 		m->inode->removed_ns = t->now;
 		inode_save(t, m->inode);
 	}
@@ -115,7 +115,7 @@ struct rename tree_check_rename(struct txn *t)
 	const struct place to = tree_resolve(t, q->to_inode, q->to_path, q->prefixes);
 	NsInode *n = *q->path ? tree_resolve(t, q->inode, q->path, false).found : inode_get(t, q->inode);
 
-	txn_require(t, n, -ENOENT);
+	txn_require(t, n && !n->unlinked_ns, -ENOENT);
 	txn_require(t, n->parent || S_ISREG(n->mode), -EINVAL);
 	tree_check_expected(t, to.found);
 	if (to.found && ns_file_id(to.found) == ns_file_id(n))
@@ -190,6 +190,7 @@ void ns_op_rename(struct txn *t)
 		record_moves(t, &m);
 	}
 	inherit_age(t, superseded);
+	change_note_unlinked(t, m.to, r.to.found);
 	tree_note_replaceable(t, m.to, r.inode);
 	if (from_dir)
 		tree_after_removal(t, from_dir);

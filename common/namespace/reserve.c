@@ -108,6 +108,8 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 			    (!r.to.found || (ns_file_id(r.to.found) != ns_file_id(r.inode) && !directory)),
 		    -EXDEV);
 	txn_require(t, directory || (r.inode->whole && !r.inode->lease), -EXDEV);
+	/* The store would drop the replaced file at once, although another node may be reading it. */
+	txn_require(t, !r.to.found || !holds_have_other_readers(t), -EXDEV);
 	char *to = txn_printf(t, "%s%s%s", dir, r.to.name, directory ? "/" : "");
 	NsChange *c = first_change_within(t, from);
 	txn_require(t, !c || (!t->q->write_back && !change_awaits_close(t, c)), -EXDEV);

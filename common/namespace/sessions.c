@@ -9,6 +9,7 @@
 
 #include "common/base/list.h"
 #include "common/base/mem.h"
+#include "common/namespace/garbage_log.h"
 #include "common/namespace/internal.h"
 #include "common/namespace/keyset.h"
 
@@ -44,6 +45,7 @@ struct session {
 struct dataset_sessions {
 	struct list link;
 	uint64_t dataset, sequence;
+	struct garbage_log garbage;
 	struct session *items; /* owned */
 	size_t count;
 };
@@ -70,6 +72,12 @@ struct observation {
 };
 
 /* ---- single sessions ---- */
+
+/* The other notices only ask the node to do something, and no reply waits for them. */
+static bool revokes(const NsCacheItem *item)
+{
+	return item->kind != NS_ITEM(RECALL) && item->kind != NS_ITEM(SURVEY);
+}
 
 static void drop_notices(struct session *n, uint64_t last)
 {
@@ -153,7 +161,7 @@ static void send_notice(struct sessions *s, struct dataset_sessions *d, struct s
 	notice->item.name = memcpy(notice->name, item->name, len + 1);
 	list_push_back(n->notices, &notice->link);
 	n->notice_count++;
-	if (!n->blocks_from && item->kind != NS_ITEM(RECALL))
+	if (!n->blocks_from && revokes(item))
 		n->blocks_from = notice->sequence;
 	s->progress++;
 }
@@ -169,7 +177,7 @@ static void acknowledge(struct sessions *s, struct session *n, uint64_t dropped,
 	n->reset = n->reset > n->settled ? n->reset : 0;
 	list_for_each (l, n->notices) {
 		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
-		if (!n->blocks_from && notice->sequence > n->dropped && notice->item.kind != NS_ITEM(RECALL))
+		if (!n->blocks_from && notice->sequence > n->dropped && revokes(&notice->item))
 			n->blocks_from = notice->sequence;
 	}
 	s->progress += was_waited_for;
@@ -190,6 +198,7 @@ static void free_dataset(struct sessions *s, struct dataset_sessions *d)
 	for (size_t i = 0; i < d->count; i++)
 		end_session(s, &d->items[i]);
 	list_remove(&d->link);
+	garbage_log_done(&d->garbage);
 	(void)mem_free(d->items);
 	(void)mem_free(d);
 }
@@ -203,6 +212,7 @@ static struct dataset_sessions *add_dataset(struct sessions *s, const struct kv_
 	if (!d)
 		return NULL;
 	d->dataset = dataset;
+	d->garbage.id = ++s->last_id;
 	list_push_back(&s->datasets, &d->link);
 	for (struct scan at = scan_prefix(key_table(&t, TABLE_SESSION));
 	     s->now_ns < s->began_ns + EXPIRY_NS && scan_next(&t, &at);) {
@@ -291,12 +301,18 @@ static void revoke_key(const struct observation *o, const struct txn_item *chang
 		note_revocation(o->all, changed->key);
 }
 
-static void recall(const struct observation *o, const NsCacheItem *item)
+/* A recall goes to the node that it names, and a survey to all. */
+static void ask_nodes(const struct observation *o, const NsCacheItem *item)
 {
-	struct session *holder = find_session(o->dataset, key_hash(item->name));
+	uint64_t named = key_hash(item->name);
 
-	if (holder && holder->notice_count < NOTICES_MAX / 2)
-		send_notice(o->all, o->dataset, holder, item);
+	for (size_t i = 0; i < o->dataset->count; i++) {
+		struct session *n = &o->dataset->items[i];
+
+		if (n->node && (item->kind == NS_ITEM(SURVEY) || n->node == named) &&
+		    n->notice_count < NOTICES_MAX / 2)
+			send_notice(o->all, o->dataset, n, item);
+	}
 }
 
 static bool add_key(struct sessions *s, struct session *n, uint64_t key)
@@ -317,7 +333,7 @@ static void grant(struct txn *t)
 	t->reply.items = txn_alloc(t, t->item_count * sizeof(NsCacheItem *));
 	for (struct txn_item *i = t->items; i; i = i->next) {
 		NsCacheItem *item = &i->item;
-		if (item->kind == NS_ITEM(RECALL) || (item->kind == NS_ITEM(NAMES) && item->changed))
+		if (!revokes(item) || (item->kind == NS_ITEM(NAMES) && item->changed))
 			continue;
 		if (!is_contended(o->all, i->key))
 			items_describe(t, item);
@@ -355,7 +371,8 @@ static bool shows_the_tree(const struct txn *t)
 	return t->item_count ||
 	       !(op == NS_OP(POLL) || op == NS_OP(LOCATE) || op == NS_OP(HELD) || op == NS_OP(LEASES) ||
 		 op == NS_OP(RENEW) || op == NS_OP(CLAIM) || op == NS_OP(FLUSH) || op == NS_OP(SWEEP) ||
-		 op == NS_OP(MOVE_BLOBS) || op == NS_OP(WATCH) || op == NS_OP(SESSION));
+		 op == NS_OP(MOVE_BLOBS) || op == NS_OP(WATCH) || op == NS_OP(SESSION) ||
+		 op == NS_OP(GARBAGE) || op == NS_OP(LAST_RESTORE) || op == NS_OP(HOLD));
 }
 
 /* Returns whether anything has changed. */
@@ -370,12 +387,19 @@ static bool notify_others(struct txn *t, const struct observation *o)
 	for (struct txn_item *i = t->items; i; i = i->next) {
 		i->item.clock_ns = t->totals->clock_ns;
 		changed |= i->item.changed;
-		if (i->item.kind == NS_ITEM(RECALL))
-			recall(o, &i->item);
+		if (!revokes(&i->item))
+			ask_nodes(o, &i->item);
 		else if (i->item.changed)
 			revoke_key(o, i);
 	}
 	return changed;
+}
+
+static void list_garbage(struct txn *t)
+{
+	const struct observation *o = t->observer;
+
+	garbage_log_answer(&o->dataset->garbage, t);
 }
 
 static void observe(struct txn *t)
@@ -393,6 +417,9 @@ static void observe(struct txn *t)
 		watch(t, o);
 	if (t->q->op == NS_OP(SESSION) && t->q->closed && !t->replayed && !t->reply.error && sender)
 		end_session(o->all, sender);
+	garbage_log_add(&d->garbage, t);
+	if (t->q->op == NS_OP(GARBAGE) && txn_run(t, list_garbage) != 0)
+		t->reply.error = ENOMEM;
 	if (!shows_the_tree(t) && !(t->replayed && t->q->op == NS_OP(CLAIM)))
 		return;
 	if (sender && sender->id == t->q->session && (!t->kv || t->item_count <= OWN_ITEMS_MAX))
@@ -464,7 +491,7 @@ static bool holds_back(const struct session *n, const struct sessions_wait *w)
 	list_for_each (l, n->notices) {
 		const struct notice *notice = LIST_ENTRY(l, struct notice, link);
 		if (notice->sequence >= w->settled_from && notice->sequence <= w->settled_upto &&
-		    notice->item.kind != NS_ITEM(RECALL))
+		    revokes(&notice->item))
 			return true;
 	}
 	return false;

@@ -122,6 +122,9 @@ void ns_op_sweep(struct txn *t)
 	sweep_table(t, TABLE_CLIENT, &t->totals->sweep_client, sweep_client);
 	sweep_table(t, TABLE_LEASE, &t->totals->sweep_lease, sweep_lease);
 	sweep_table(t, TABLE_LOCKS, &t->totals->sweep_lock, sweep_locks);
+	sweep_table(t, TABLE_HOLD, &t->totals->sweep_hold, holds_sweep);
+	if (t->totals->unlinked) /* finds readers that have died with such a file open */
+		holds_start_survey(t);
 	sweep_sessions(t);
 	limits_evict(t);
 	uint64_t limit = t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;

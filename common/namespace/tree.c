@@ -107,13 +107,19 @@ void ns_op_setattr(struct txn *t)
 {
 	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
 	const NsInode before = *n;
+	const NsLease *lease = t->format >= 3 ? lease_find(t, n->lease) : NULL;
 
 	if (t->q->expected)
 		tree_check_expected(t, n);
 	tree_set_attributes(t, n, t->q->mask);
+	bool has_new_mtime = t->q->stores_mtime && n->mtime != before.mtime;
+
+	n->has_mtime |= has_new_mtime;
+	if (lease && strcmp(lease->node, t->q->node) != 0)
+		n->overridden |= t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME));
 	inode_save(t, n);
-	if (t->q->stores_rights && !ns_same_rights(&before, n) &&
-	    (!S_ISDIR(n->mode) || ns_is_unusual_directory(&before) || ns_is_unusual_directory(n)))
+	if (t->q->stores_rights && (has_new_mtime || !ns_same_rights(&before, n)) &&
+	    (!S_ISDIR(n->mode) || needs_marker(t, &before) || needs_marker(t, n)))
 		change_record_rights(t, n);
 }
 
@@ -182,7 +188,7 @@ void ns_op_create(struct txn *t)
 	txn_require(t, !p.found, -EEXIST);
 	tree_check_expected(t, NULL);
 	inherit_group(p.dir, n);
-	n->rights_pending = t->q->stores_rights && ns_is_unusual_directory(n);
+	n->rights_pending = needs_marker(t, n);
 	entry_add(t, p.dir->id, p.name, n);
 	if (S_ISDIR(n->mode))
 		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", false);
@@ -207,6 +213,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 		inode_destroy(t, n);
 		return;
 	}
+	n->unlinked_ns = t->format >= 3 ? t->now : 0;
 	const NsLease *lease = lease_find(t, n->lease);
 	if (!lease || (!lease_is_live(t, n->lease) && strcmp(lease->node, t->q->node) != 0))
 		lease_grant(t, n);
@@ -326,6 +333,7 @@ void ns_op_remove(struct txn *t)
 	tree_unlink(t, p.found, t->q->directory);
 	if (t->q->directory)
 		record_marker_deletion(t, t->reply.path);
+	change_note_unlinked(t, t->reply.path, p.found);
 	tree_note_replaceable(t, t->reply.path, NULL);
 	tree_after_removal(t, p.dir->id);
 }

@@ -9,6 +9,7 @@
 
 #include <setjmp.h>
 
+#include "common/namespace/extents.h"
 #include "common/namespace/messages.h"
 
 /* docs/formats/namespace.md has the keys and values. */
@@ -24,12 +25,15 @@ enum table {
 	TABLE_INODE = 'I',
 	TABLE_CONFLICT = 'K',
 	TABLE_LEASE = 'L',
+	TABLE_READER = 'N',
 	TABLE_ORDER = 'O',
+	TABLE_HOLD = 'P',
 	TABLE_QUEUE = 'Q',
 	TABLE_CLIENT = 'R',
 	TABLE_SESSION = 'S',
 	TABLE_TOTALS = 'T',
 	TABLE_CACHED = 'U',
+	TABLE_UNLINKED = 'V',
 	TABLE_NEXT_WRITER = 'W',
 	TABLE_REMOVAL = 'Z',
 };
@@ -39,6 +43,12 @@ struct txn_item {
 	struct txn_item *next;
 	NsCacheItem item;
 	uint64_t key;
+};
+
+/* A blob whose last reference the request has dropped. */
+struct txn_garbage {
+	struct txn_garbage *next;
+	struct blob_id id;
 };
 
 struct txn {
@@ -55,6 +65,7 @@ struct txn {
 	void *observer;
 	struct txn_item *items; /* the newest first; collected only for an observer */
 	size_t item_count;
+	struct txn_garbage *garbage;
 	bool replayed; /* the reply is that to an earlier delivery */
 	NsReply reply;
 	NsTotals *totals;

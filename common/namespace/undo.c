@@ -7,15 +7,33 @@
 
 #include "common/namespace/internal.h"
 
+/* Where @path would be. The directory is NULL if it is gone, or if the name is taken. */
+static struct place free_place(struct txn *t, const char *path)
+{
+	const char *slash = strrchr(path, '/');
+	char *name = ns_text(slash ? slash + 1 : path);
+	bool exact;
+	NsInode *dir = inode_nearest(t, txn_printf(t, "%.*s", (int)(name - path), path), &exact);
+
+	return (struct place){.dir = exact && !entry_find(t, dir->id, name) ? dir : NULL, .name = name};
+}
+
+static void put_back(struct txn *t, const struct place *p, NsInode *n)
+{
+	entry_add(t, p->dir->id, p->name, n);
+	change_wake(t, inode_path(t, p->dir), t->now); /* an empty directory would have needed a marker */
+}
+
+static bool knows_former(const NsChange *c)
+{
+	return c->former && same_object(c->former->object, c->object);
+}
+
 static void restore_former(struct txn *t, const NsChange *c)
 {
-	const char *slash = strrchr(c->path, '/');
-	char *name = ns_text(slash ? slash + 1 : c->path);
-	bool exact;
-	const NsInode *dir = inode_nearest(t, txn_printf(t, "%.*s", (int)(name - c->path), c->path), &exact);
+	const struct place p = knows_former(c) ? free_place(t, c->path) : (struct place){0};
 
-	if (!c->former || !same_object(c->former->object, c->object) || !exact ||
-	    entry_find(t, dir->id, name))
+	if (!p.dir)
 		return;
 	NsInode n = *c->former;
 	n.id = inode_new(t, n.mode)->id;
@@ -25,8 +43,7 @@ static void restore_former(struct txn *t, const NsChange *c)
 		n.size = 0;
 		content_set_object(t, &n, c->object);
 	}
-	entry_add(t, dir->id, name, &n);
-	change_wake(t, inode_path(t, dir), t->now); /* an empty directory would have needed a marker */
+	put_back(t, &p, &n);
 }
 
 void change_give_back(struct txn *t, const NsChange *c)
@@ -45,6 +62,52 @@ void change_give_back(struct txn *t, const NsChange *c)
 	rest.claimed_ns = 0;
 	rest.due_ns = t->now;
 	change_save(t, &rest);
+}
+
+void change_note_unlinked(struct txn *t, const char *path, const NsInode *n)
+{
+	NsChange *c = path && n && n->unlinked_ns ? change_find(t, path) : NULL;
+
+	if (!c)
+		return;
+	c->unlinked = n->id;
+	c->unlinked_ns = t->now;
+	change_save(t, c);
+}
+
+/* The file that the request of @time_ns has unlinked from the path of @c, if it can return. */
+static NsInode *unlinked_by(struct txn *t, const NsChange *c, int64_t time_ns)
+{
+	NsInode *n = c->unlinked && c->unlinked_ns == time_ns ? inode_find(t, c->unlinked) : NULL;
+
+	return n && n->unlinked_ns && (n->lease || !n->unfinished) ? n : NULL;
+}
+
+void change_undo(struct txn *t, const NsChange *c, int64_t time_ns)
+{
+	NsInode *n = unlinked_by(t, c, time_ns);
+	const struct place p = n ? free_place(t, c->path) : (struct place){0};
+	NsChange rest = *c;
+
+	if (!p.dir) {
+		change_give_back(t, c);
+		return;
+	}
+	bool is_unmodified = knows_former(c) && c->former->id == n->id && c->former->version == n->version;
+
+	if (is_unmodified) /* its bytes may have been copied into blobs for its readers */
+		content_set_object(t, n, c->object);
+	holds_forget(t, n);
+	put_back(t, &p, n);
+	if (is_unmodified) {
+		change_yield(t, c);
+		return;
+	}
+	failure_clear(&rest);
+	rest.claimed_ns = 0;
+	rest.uncertain = true;
+	change_save(t, &rest);
+	change_record(t, c->path, n, n);
 }
 
 static void return_to_object(struct txn *t, NsInode *n)
@@ -85,6 +148,56 @@ bool undo_unfinished(struct txn *t, NsInode *n)
 	(void)entry_remove(t, n);
 	inode_destroy(t, n);
 	change_give_back(t, c);
+	return true;
+}
+
+/* A new inode without a name that shares the blobs of @n; NULL if @n has no data, or has some in an object. */
+static NsInode *clone_staged(struct txn *t, const NsInode *n)
+{
+	const struct extents e = content_get(t, n);
+
+	if (!e.count || !extents_are_staged(&e, n->size))
+		return NULL;
+	NsInode *copy = inode_new(t, n->mode);
+
+	copy->name = n->name;
+	copy->uid = n->uid;
+	copy->gid = n->gid;
+	copy->defaults = n->defaults;
+	copy->version = n->version;
+	copy->must_keep = n->must_keep;
+	content_set(t, copy, &e, n->size);
+	return copy;
+}
+
+bool undo_failed_write(struct txn *t, NsInode *n, int error)
+{
+	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
+	const NsChange *c = path ? change_find(t, path) : NULL;
+	bool was_killed = error == EOWNERDEAD;
+	uint64_t dir = n->parent;
+
+	if (!c)
+		return undo_unfinished(t, n);
+	bool is_new = !has_stored_version(n) && !c->object && !c->commit;
+	/* What a killed job has logged to a new file is stored, as on a local disk. */
+	bool drops_new =
+		is_new && !was_killed && !c->claimed_ns && !c->uncertain && !n->object && !n->link_id;
+	NsInode *copy = drops_new || was_killed ? clone_staged(t, n) : NULL;
+
+	if (drops_new) {
+		(void)entry_remove(t, n);
+		inode_destroy(t, n);
+		change_give_back(t, c);
+	} else if (!undo_unfinished(t, n)) {
+		if (copy)
+			inode_destroy(t, copy);
+		return false;
+	}
+	if (copy)
+		conflict_add_copy(t, path, dir, copy,
+				  was_killed ? "its writer was killed before it had finished"
+					     : "it is incomplete because a write failed");
 	return true;
 }
 
@@ -166,7 +279,7 @@ static void undo_deletions(struct txn *t, const char *path)
 		if (c->claimed_ns)
 			change_save(t, c);
 		else
-			change_give_back(t, c);
+			change_undo(t, c, t->q->time_ns);
 	}
 }
 
@@ -181,7 +294,7 @@ static void undo_rename(struct txn *t, NsInode *n)
 	if (S_ISDIR(n->mode) || !at_target || at_target->claimed_ns)
 		return;
 	const NsChange *c = change_find(t, t->q->to_path);
-	change_give_back(t, c ? c : at_target);
+	change_undo(t, c ? c : at_target, t->q->time_ns);
 	change_expire_listing(t, t->q->path);
 }
 

@@ -239,11 +239,18 @@ static int answer_query(struct ask *a, struct err *err)
 	return r ? r : respond_when_ready(a, reply, &wait);
 }
 
+static bool asks_last_restore(const struct ask *a)
+{
+	const Larder__V1__DataGroupRequest *q = a->request;
+
+	return !q->mutation && namespace_asks_last_restore((struct slice){q->request.data, q->request.len});
+}
+
 static void on_call_done(struct node_request *request, int status, const struct machine_answer *answer)
 {
 	struct ask *a = CONTAINER_OF(request, struct ask, r);
 	struct err err = {0};
-	int r = status ? explain(a, status, &err) : check_open(a, &err);
+	int r = status ? explain(a, status, &err) : asks_last_restore(a) ? 0 : check_open(a, &err);
 	const struct shard_state *state = r ? NULL : node_state(replica_of(a));
 
 	/* The term has changed. The client repeats the call, and then gets the first reply. */

@@ -49,8 +49,11 @@ int version_gate_node(const struct ask *a, struct err *err)
 	if (!is_leader(a->service) ||
 	    info->n_features >= dataset_features(known)) /* features are only ever added */
 		return 0;
-	if (shards_are_raised(a->service->c.shards) &&
-	    !dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_2))
+	uint32_t format = shards_newest_format(a->service->c.shards);
+
+	if (format >= 2 &&
+	    !dataset_has_feature(info->features, info->n_features,
+				 format == 2 ? FEATURE_WRITE_FORMAT_2 : FEATURE_WRITE_FORMAT_3))
 		return err_set(
 			err, -ERR_UNSUPPORTED,
 			"the metadata of writable Datasets has a format that node %s (version %.40s) does not support; "

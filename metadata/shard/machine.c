@@ -111,6 +111,8 @@ static int drop(struct shard_state *s, uint64_t id)
 {
 	int r = set_mark(s, MARK_SEALED, id, true);
 
+	if (!r && s->format >= 3)
+		r = namespace_keep_last_restore(s->kv, id);
 	if (!r)
 		r = namespace_drop(s->kv, id, DROP_RECORDS);
 	return r ? MIN(r, 0) : set_mark(s, MARK_HAS_RECORDS, id, false);
@@ -120,7 +122,8 @@ static int raise_format(struct shard_state *s, uint32_t format)
 {
 	int r = 0;
 
-	for (uint64_t id = 0; !r && s->format < format && (id = shard_next_namespace(s, id)) != 0;)
+	/* Format 3 reads the records of format 2 as they are. */
+	for (uint64_t id = 0; !r && s->format < MIN(format, 2u) && (id = shard_next_namespace(s, id)) != 0;)
 		r = has_mark(s, MARK_SEALED, id) ? 0 : namespace_upgrade(s->kv, id);
 	if (!r)
 		s->format = MAX(s->format, format);

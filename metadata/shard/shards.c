@@ -14,6 +14,7 @@
 #include "metadata/shard/directory.h"
 #include "metadata/shard/membership.h"
 #include "metadata/state/query.h"
+#include "metadata/store/scrubber.h"
 
 #define MAINTAIN_NS  (100 * NS_PER_MS)
 #define SWEEP_NS     NS_PER_S
@@ -36,6 +37,7 @@ struct shard {
 	struct node *node; /* NULL: not running */
 	struct err error;
 	struct slew clock;
+	struct store_scrubber scrubber;
 	int64_t restart_ns, rebalance_ns, sweep_ns; /* not before */
 	int64_t first_call_ns;                      /* while the group was empty; 0: none */
 	uint64_t orphan; /* a namespace that the registry does not seem to have; 0: none */
@@ -80,6 +82,7 @@ static void stop(struct shard *g)
 	if (g->busy)
 		node_forget(g->node, &g->request);
 	g->busy = false;
+	store_scrubber_stop(&g->scrubber);
 	g->node = node_free(g->node);
 }
 
@@ -98,6 +101,7 @@ static void tend_store(struct shard *g)
 	state->is_running = true;
 	store_set_budget(state->store, DISK_WAIT_NS);
 	store_release(state->store);
+	store_scrubber_tick(&g->scrubber, state->store, now_ns(g->all));
 }
 
 static void start(struct shard *g)
@@ -210,7 +214,7 @@ static uint32_t format_of(const struct shard *g)
 static bool knows_newest_format(struct slice packed_info)
 {
 	Larder__V1__NodeInfo *info = larder__v1__node_info__unpack(NULL, packed_info.len, packed_info.p);
-	bool knows = info && dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_2);
+	bool knows = info && dataset_has_feature(info->features, info->n_features, FEATURE_WRITE_FORMAT_3);
 
 	larder__v1__node_info__free_unpacked(info, NULL);
 	return knows;
@@ -243,12 +247,13 @@ const char *shards_format_obstacle(struct shards *all, uint32_t number)
 		return "";
 	if (all->policy.hold_format)
 		return "the masters run with --hold-format";
+	bool any_is_raised = shards_newest_format(all) == SHARD_FORMAT;
 	uint32_t masters_format = node_common_format(g->node);
-	if (!masters_format && shards_are_raised(all)) /* the silent master was upgraded already */
+	if (!masters_format && any_is_raised) /* the silent master was upgraded already */
 		return "";
 	if (masters_format < SHARD_FORMAT)
 		return "not all masters are running and upgraded";
-	return shards_are_raised(all) || nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
+	return any_is_raised || nodes_are_ready(all) ? "" : "not all live nodes are upgraded";
 }
 
 static bool raise_is_due(struct shard *g)
@@ -276,12 +281,14 @@ bool shards_raise_is_expected(struct shards *all, uint32_t number)
 	return now_ns(all) - g->first_call_ns < FIRST_USE_NS;
 }
 
-bool shards_are_raised(const struct shards *all)
+uint32_t shards_newest_format(const struct shards *all)
 {
+	uint32_t format = 0;
+
 	for (const struct shard *g = all->groups; g < all->groups + DATA_GROUPS_MAX; g++)
-		if (g->node && format_of(g) == SHARD_FORMAT)
-			return true;
-	return false;
+		if (g->node)
+			format = MAX(format, format_of(g));
+	return format;
 }
 
 static void on_raised(struct node_request *r, int status, const struct machine_answer *answer)

@@ -50,8 +50,8 @@ bool shards_raise_is_expected(struct shards *all, uint32_t number);
 /* Why that running replica's group is not at the newest format; a static string, "" if it is. */
 const char *shards_format_obstacle(struct shards *all, uint32_t number);
 
-/* Whether any group here has the newest format. */
-bool shards_are_raised(const struct shards *all);
+/* The highest format of the groups here; 0 if there are none. */
+uint32_t shards_newest_format(const struct shards *all);
 
 /* Whether master @master_number is a voter (or with @votes false, is none) in all groups that run here. */
 bool shards_agree(const struct shards *all, uint64_t master_number, bool votes);

@@ -12,6 +12,7 @@
 #include "common/base/rng.h"
 #include "common/base/test_folder.h"
 #include "metadata/store/key.h"
+#include "metadata/store/scrubber.h"
 #include "metadata/store/store.h"
 
 #define SEEDS 2u
@@ -290,6 +291,37 @@ static void fill(char ret[PATH_MAX])
 	globfree(&tables);
 }
 
+static void damage(const char *table)
+{
+	int fd = open(table, O_WRONLY | O_CLOEXEC);
+
+	assert_int_equal(pwrite(fd, "damage", 6, 50000), 6);
+	(void)close(fd);
+}
+
+static int scrub(struct store_scrubber *s)
+{
+	int64_t now_ns = s->due_ns;
+
+	do {
+		store_scrubber_tick(s, w.store, now_ns);
+		(void)usleep(1000);
+	} while (s->view);
+	return store_failure(w.store, NULL);
+}
+
+static void a_scrub_finds_damage_that_no_request_reads(void **state)
+{
+	struct store_scrubber scrubber = {0};
+	char table[PATH_MAX];
+
+	fill(table);
+	store_scrubber_tick(&scrubber, w.store, 0);
+	assert_int_equal(scrub(&scrubber), 0);
+	damage(table);
+	assert_int_equal(scrub(&scrubber), -ERR_CORRUPT);
+}
+
 static void a_damaged_table_fails_the_store_and_hides_no_record(void **state)
 {
 	CLEANUP(store_view_free) struct store_view *view = NULL;
@@ -299,9 +331,7 @@ static void a_damaged_table_fails_the_store_and_hides_no_record(void **state)
 	int r = 0;
 
 	fill(table);
-	int fd = open(table, O_WRONLY | O_CLOEXEC);
-	assert_int_equal(pwrite(fd, "damage", 6, 50000), 6);
-	(void)close(fd);
+	damage(table);
 	struct kv *kv = store_kv(w.store);
 	assert_int_equal(store_view_new(w.store, &view), 0);
 	while (!r)
@@ -359,6 +389,8 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(the_store_agrees_with_the_map_in_memory, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(a_damaged_table_fails_the_store_and_hides_no_record, set_up,
+						tear_down),
+		cmocka_unit_test_setup_teardown(a_scrub_finds_damage_that_no_request_reads, set_up,
 						tear_down),
 		cmocka_unit_test_setup_teardown(a_missing_table_or_directory_is_corruption, set_up,
 						tear_down),
