@@ -40,6 +40,9 @@ NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
                "storage/")
 
+# The parts of cache-node/write, highest first. Each shows only PART/PART.h, and only to higher parts and to the files beside them.
+WRITE_PARTS = ("upload", "file", "mirror", "staging", "client", "base")
+
 # These see a dataset's files only through cache-node/tree, so that a feature works for every kind of Dataset.
 TREE_USERS = ("cache-node/gateway/", "cache-node/job/", "cache-node/benchmark/", "cache-node/worker/listing", "cache-node/worker/directory_page",
               "cache-node/worker/browse", "cache-node/worker/console", "cache-node/worker/overview")
@@ -90,6 +93,7 @@ CORES = [
     "cache-node/cache/table/plan.c", "cache-node/cache/fill/fair.c", "cache-node/cache/table/policy.c", "cache-node/storage/sidecar.c", "cache-node/job/job_record.c",
     "csi-driver/mounter/checks.c", "csi-driver/mounter/marks.c", "operator-shim/reconcile.c",
     "cli/kubectl/words.c", "cli/kubectl/refusal.c", "cli/kubectl/operation.c", "cli/kubectl/report.c", "cli/kubectl/findings.c", "cli/kubectl/pods.c",
+    "cache-node/write/file/state.c", "cache-node/write/file/compaction.c",
     "common/trace/settings.c", "cache-node/cache/table/sizing.c", "cache-node/worker/overview.c", "cli/console/view.c",
     "csi-driver/csi/terms.c", "operator-shim/cluster/cron.c", "operator-shim/cluster/conditions.c",
     "metadata/raft/*.c", "metadata/wal/record.c", "metadata/wal/recover.c", "metadata/wal/wal.c", "common/kv/kv.c", "common/namespace/*.c", "metadata/state/*.c",
@@ -142,6 +146,7 @@ TESTED_ELSEWHERE = {
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     "cache-node/fuse/writable": "e2e/writes: it needs a kernel and masters",
+    **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "mirror", "upload")},
     "cli/commands": "e2e: they talk to a running node",
     "cli/doctor": "e2e: it inspects a real machine",
     "cli/launcher": "e2e/packaging",
@@ -257,10 +262,22 @@ def node_layer(path):
     return NODE_LAYERS.index(max(layers, key=len)) if layers else None
 
 
+def check_write_part(path, line, what, found):
+    top = "cache-node/write/"
+    own, other = (os.path.dirname(name.removeprefix(top)) if name.startswith(top) else None for name in (path, what))
+    if own == other or not (other or what == top + "volumes.h"):
+        return
+    if own is None or not other or (own and WRITE_PARTS.index(other) < WRITE_PARTS.index(own)):
+        found.add(path, line, f"includes {what}", "include volume.h or a lower part; call up through struct volume_hooks")
+    elif what != f"{top}{other}/{other}.h":
+        found.add(path, line, f"includes the private header {what}", f"include {other}/{other}.h")
+
+
 def check_node_layer(path, line, what, found):
     own, other = node_layer(path), node_layer(what)
     if own is None or is_test(path):
         return
+    check_write_part(path, line, what, found)
     if other is not None and other < own:
         found.add(path, line, f"{NODE_LAYERS[own]} includes {what}", "include only lower layers; use a callback to call up")
     if what in NODE_PRIVATE and not path.removeprefix("cache-node/").startswith(NODE_PRIVATE[what]):

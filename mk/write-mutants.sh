@@ -26,7 +26,7 @@ mutant() { # NAME TEST FILE SED-SCRIPT
 	fi
 }
 
-mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload.c 's/ ^ (uint64_t)restored_ns;/;/'
+mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload/upload.c 's/ ^ (uint64_t)restored_ns;/;/'
 mutant no-order 'the_store_always*' \
 	common/namespace/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
 mutant delete-before-copy 'renames*' common/namespace/plan.c 's/if (!d.on)$/if (!d.on || d.reason == FOR_USER)/; s/if (!orphan)$/if (true)/'

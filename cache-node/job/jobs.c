@@ -199,7 +199,7 @@ static int run(struct entry *e, struct err *err)
 	const Larder__V1__JobSpec *spec = e->job->spec;
 
 	if (spec->kind == LARDER__V1__JOB_SPEC__KIND__SCRUB)
-		return scrub_job_run(e->all->cache, spec, on_progress, e, err);
+		return scrub_job_run(e->all->cache, e->all->volumes, spec, on_progress, e, err);
 	CLEANUP(datasets_unref) struct node_dataset *d = wait_for_dataset(e, err);
 	if (!d)
 		return err->code;

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -49,17 +50,13 @@ static bool on_progress(struct cache_scrub *s)
 	return clock_mono_ns() - j->told_ns < PROGRESS_NS || tell(j, false);
 }
 
-static void on_found(struct cache_scrub *s, const struct cache_departure *d, int code)
+static void add_failure(struct scrub_job *j, const char *object_key, const char *name, const char *text,
+			int code)
 {
-	struct scrub_job *j = s->ctx;
-	char id[HASH256_HEX];
-
 	if (j->failure_count == JOB_FAILURES_MAX)
 		return;
 	Larder__V1__Failure *f = &j->failures[j->failure_count];
-	hash256_hex(&d->id, id);
-	char *key = mem_strdup(d->key), *path = mem_strdup(d->key[0] ? d->key : id),
-	     *message = mem_printf("damaged (%s); dropped, the next read fetches it", err_text(code));
+	char *key = mem_strdup(object_key), *path = mem_strdup(name), *message = mem_strdup(text);
 	if (!key || !path || !message) {
 		(void)mem_free(key);
 		(void)mem_free(path);
@@ -74,6 +71,39 @@ static void on_found(struct cache_scrub *s, const struct cache_departure *d, int
 	j->failure_count++;
 }
 
+static void on_found(struct cache_scrub *s, const struct cache_departure *d, int code)
+{
+	char id[HASH256_HEX], text[160];
+
+	hash256_hex(&d->id, id);
+	(void)snprintf(text, sizeof text, "damaged (%s); dropped, the next read fetches it", err_text(code));
+	add_failure(s->ctx, d->key, d->key[0] ? d->key : id, text, code);
+}
+
+static bool is_ahead_of_bandwidth(const struct scrub_job *j)
+{
+	double seconds = (double)(clock_mono_ns() - j->started_ns) / 1e9;
+
+	return j->spec->bandwidth && (double)j->scrub.bytes > seconds * (double)j->spec->bandwidth;
+}
+
+static bool on_written(void *job, const char *dataset, uint64_t bytes, const char *problem)
+{
+	struct scrub_job *j = job;
+
+	j->scrub.objects++;
+	j->scrub.bytes += bytes;
+	j->scrub.bad += problem != NULL;
+	if (problem)
+		add_failure(j, "", dataset, problem, -ERR_CORRUPT);
+	while (on_progress(&j->scrub)) {
+		if (!is_ahead_of_bandwidth(j))
+			return true;
+		(void)usleep(10000);
+	}
+	return false;
+}
+
 static void job_done(struct scrub_job *j)
 {
 	for (size_t i = 0; i < j->failure_count; i++) {
@@ -84,8 +114,8 @@ static void job_done(struct scrub_job *j)
 	(void)mem_free(j);
 }
 
-int scrub_job_run(struct cache *cache, const Larder__V1__JobSpec *spec, job_progress_fn progress, void *ctx,
-		  struct err *err)
+int scrub_job_run(struct cache *cache, struct volumes *volumes, const Larder__V1__JobSpec *spec,
+		  job_progress_fn progress, void *ctx, struct err *err)
 {
 	struct scrub_job *j = mem_calloc(1, sizeof *j);
 
@@ -98,6 +128,8 @@ int scrub_job_run(struct cache *cache, const Larder__V1__JobSpec *spec, job_prog
 	j->ctx = ctx;
 	j->started_ns = j->told_ns = clock_mono_ns();
 	int r = cache_scrub(cache, &j->scrub);
+	if (!r)
+		r = tree_scrub_written(volumes, (struct tree_scrub){on_written, j});
 	if (r)
 		(void)err_set(err, r, "the scrub was aborted: %s", err_text(r));
 	else

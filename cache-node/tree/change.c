@@ -40,13 +40,6 @@ bool tree_is_stored(const struct tree_attr *a)
 	return a->record && a->record->whole;
 }
 
-static int change(struct file_tree *t, NsRequest q)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-	return volume_change(t->volume, NULL, q, &reply);
-}
-
 /* ---- drafts ---- */
 
 int tree_draft_open(struct file_tree *t, bool is_part, struct tree_draft *ret)
@@ -54,8 +47,7 @@ int tree_draft_open(struct file_tree *t, bool is_part, struct tree_draft *ret)
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG, .defaults = DEFAULT_OWNER_AND_MODE};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int r = volume_create(t->volume, NULL, (NsRequest){NS_REQUEST(CREATE), .attributes = &attributes},
-			      &reply, &ret->file);
+	int r = volume_create_file(t->volume, NULL, (struct volume_name){0}, &attributes, &reply, &ret->file);
 	if (r)
 		return r;
 	ret->inode = reply->inode->id;
@@ -144,17 +136,18 @@ static struct direct_request direct_request_of(struct tester *x)
 /* ---- changes that the masters decide ---- */
 
 /* Sends @request if the key passes q->matches, atomically. */
-static int change_if_match(struct file_tree *t, const struct tree_change *q, NsRequest request, NsReply **ret)
+static int change_if_match(struct file_tree *t, const struct tree_change *q, struct key_change request,
+			   NsReply **ret)
 {
 	if (!q->matches)
-		return volume_change(t->volume, NULL, request, ret);
+		return volume_change_key(t->volume, &request, ret);
 	for (int i = 0; i < RACE_ATTEMPTS; i++, *ret = ns_reply_free(*ret)) {
 		struct tree_entry found = {0};
 		int r = tree_find_object(t, q->key, 0, &found, NULL);
 		bool matches = !r && q->matches(q->ctx, &found.a);
 		if (matches) {
 			request.expected = found.reply->inode;
-			r = volume_change(t->volume, NULL, request, ret);
+			r = volume_change_key(t->volume, &request, ret);
 		}
 		tree_entry_done(&found);
 		if (!matches || r != -ECANCELED)
@@ -163,39 +156,33 @@ static int change_if_match(struct file_tree *t, const struct tree_change *q, NsR
 	return -EBUSY;
 }
 
-static NsRequest publication(const struct tree_change *q, NsInode *attributes)
+static struct key_change publication(const struct tree_change *q, uint64_t dir, const char *path)
 {
-	*attributes = (NsInode){NS_INIT(inode), .headers = q->headers};
-	return (NsRequest){NS_REQUEST(RENAME),       .inode = q->draft ? q->draft->inode : 0,
-			   .attributes = attributes, .mask = NS_ATTR(HEADERS),
-			   .prefixes = true,         .exclusive = q->if_absent};
+	return (struct key_change){.kind = KEY_PUT_FILE,
+				   .name = {dir, path},
+				   .file = q->draft ? q->draft->inode : 0,
+				   .headers = q->headers,
+				   .if_absent = q->if_absent};
 }
 
 static int put_marker(struct file_tree *t, const struct tree_change *q, NsReply **ret)
 {
 	char path[TREE_KEY_BYTES];
-	NsInode attributes;
-	NsRequest request = publication(q, &attributes);
 
 	(void)volume_path_of_key(q->key, path);
-	request.op = NS_OP(CREATE);
-	request.inode = NS_ROOT;
-	request.path = path;
-	attributes.mode = S_IFDIR;
-	attributes.defaults = DEFAULT_OWNER_AND_MODE;
+	struct key_change request = publication(q, NS_ROOT, path);
+
+	request.kind = KEY_PUT_MARKER;
 	return change_if_match(t, q, request, ret);
 }
 
 static int put_draft(struct file_tree *t, const struct tree_change *q, NsReply **ret)
 {
 	struct volume_object observed;
-	NsInode attributes;
-	NsRequest request = publication(q, &attributes);
+	struct key_change request = publication(q, NS_ROOT, q->key);
 
-	request.to_inode = NS_ROOT;
-	request.to_path = ns_text(q->key);
-	request.commit = q->if_absent || q->matches;
-	if (!request.commit)
+	request.is_commit = q->if_absent || q->matches;
+	if (!request.is_commit)
 		request.replaceable = volume_observe(t->volume, q->key, &observed);
 	return change_if_match(t, q, request, ret);
 }
@@ -255,17 +242,14 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_object observed;
 	char path[TREE_KEY_BYTES];
-	NsRequest request = {NS_REQUEST(REMOVE),
-			     .inode = NS_ROOT,
-			     .path = path,
-			     .prefixes = true,
-			     .has_markers = volume_has_markers(t->volume),
-			     .directory = volume_path_of_key(q->key, path)};
+	bool is_marker = volume_path_of_key(q->key, path);
+	struct key_change request = {.kind = is_marker ? KEY_DELETE_MARKER : KEY_DELETE_FILE,
+				     .name = {NS_ROOT, path}};
 	struct tester tester = {t, q};
 	const struct direct_request direct = direct_request_of(&tester);
-	bool is_object = !request.directory && vfs_key_is_path(q->key, strlen(q->key));
+	bool is_object = !is_marker && vfs_key_is_path(q->key, strlen(q->key));
 
-	int r = check_deletable(t, path, request.directory, err);
+	int r = check_deletable(t, path, is_marker, err);
 	if (r)
 		return r;
 	if (is_object && volume_store_decides(t->volume, q->matches != NULL)) {
@@ -282,13 +266,12 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsHeaders *headers, const char *xml,
 		  struct err *err)
 {
-	NsInode expected = *a->record, attributes = {NS_INIT(inode), .headers = headers};
+	NsInode expected = *a->record;
 
 	int r = volume_store_tags(t->volume, a->record, xml, err);
 	if (r)
 		return r;
-	r = change(t, (NsRequest){NS_REQUEST(SETATTR), .inode = a->inode, .expected = &expected,
-				  .attributes = &attributes, .mask = NS_ATTR(HEADERS)});
+	r = volume_set_headers(t->volume, a->inode, &expected, headers);
 	return r == -ECANCELED || r == -ENOENT || r == -ESTALE ? -EBUSY : r;
 }
 
@@ -302,9 +285,9 @@ int tree_await_stored(struct file_tree *t, const struct tree_attr *a)
 int tree_upload_create(struct file_tree *t, const char *id, NsHeaders *headers)
 {
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFDIR, .headers = headers};
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	return change(t, (NsRequest){NS_REQUEST(CREATE), .inode = NS_UPLOADS, .path = ns_text(id),
-				     .attributes = &attributes});
+	return volume_make_node(t->volume, NULL, (struct volume_name){NS_UPLOADS, id}, &attributes, &reply);
 }
 
 int tree_upload_find(struct file_tree *t, const char *id, struct tree_entry *ret)
@@ -325,15 +308,12 @@ int tree_upload_put(struct file_tree *t, const struct tree_attr *upload, const s
 		    int64_t *ret_mtime_ns)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-	NsInode attributes;
-	NsRequest request = publication(q, &attributes);
+	const struct key_change request = publication(q, upload->inode, q->key);
 
 	CHECK(q->draft);
-	request.to_inode = upload->inode;
-	request.to_path = ns_text(q->key);
 	int r = volume_sync(q->draft->file);
 	if (!r)
-		r = volume_change(t->volume, NULL, request, &reply);
+		r = volume_change_key(t->volume, &request, &reply);
 	if (!r)
 		*ret_mtime_ns = reply->inode->mtime;
 	return r;
@@ -341,8 +321,7 @@ int tree_upload_put(struct file_tree *t, const struct tree_attr *upload, const s
 
 int tree_upload_remove(struct file_tree *t, const struct tree_attr *upload)
 {
-	int r = change(t, (NsRequest){NS_REQUEST(REMOVE), .inode = NS_UPLOADS,
-				      .path = ns_text(upload->e.path), .directory = true});
+	int r = volume_remove(t->volume, NULL, (struct volume_name){NS_UPLOADS, upload->e.path}, true);
 
 	return r == -ENOENT ? 0 : r;
 }

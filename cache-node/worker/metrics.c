@@ -519,6 +519,18 @@ static void put_mounts(struct page *p, struct mounts *mounts, struct node_memory
 		    "FUSE requests replayed after a worker restart.", atomic_load(&memory->recovered));
 }
 
+static void put_deletions(void *page, const char *reason, uint64_t count)
+{
+	page_put(page, "larder_staging_deleted_files_total{" LABEL ",reason=\"%s\"} %" PRIu64 "\n", reason,
+		 count);
+}
+
+static void put_namespace_requests(void *page, const char *operation, uint64_t count)
+{
+	page_put(page, "larder_namespace_requests_total{" LABEL ",operation=\"%s\"} %" PRIu64 "\n", operation,
+		 count);
+}
+
 static void put_staging(struct page *p, struct volumes *volumes)
 {
 	uint64_t bytes, limit;
@@ -527,6 +539,12 @@ static void put_staging(struct page *p, struct volumes *volumes)
 	page_single(p, "staging_used_bytes", "gauge", "Written data on this node's disks.", bytes);
 	page_single(p, "staging_limit_bytes", "gauge",
 		    "Most written data that this node takes; 0 if unlimited.", limit);
+	page_head(p, "staging_deleted_files_total", "counter",
+		  "Files removed from the staging area, by reason.");
+	volumes_count_deletions(put_deletions, p);
+	page_head(p, "namespace_requests_total", "counter",
+		  "Requests to the masters about writable datasets, by operation.");
+	volumes_count_requests(put_namespace_requests, p);
 }
 
 void metrics_fill(void *config, struct page *p)

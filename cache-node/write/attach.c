@@ -3,7 +3,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "cache-node/write/internal.h"
+#include "cache-node/write/volumes.h"
 
 #define EXPIRY_NS (360 * NS_PER_S)
 #define PREFIX    "volume-"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "cache-node/datasets/pending.h"
-#include "cache-node/write/internal.h"
+#include "cache-node/write/volumes.h"
 #include "cache-node/write/orphans.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
@@ -260,13 +260,13 @@ static int act(struct volume *v, const Larder__V1__PendingRequest *q, char *path
 	const NsRequest request = {NS_INIT(request),
 				   .op = q->action == ACTION(RETRY) ? NS_OP(RETRY) : NS_OP(DISCARD),
 				   .path = path, .exclusive = q->force};
-	int64_t deadline_ns = clock_mono_ns() + CLAIM_WAIT_NS;
+	struct wait w = wait_begin(v, wait_event_of_path(path), CLAIM_WAIT_NS);
 	int r;
 
 	do {
 		CLEANUP(ns_reply_free) NsReply *reply = NULL;
 		r = volume_send(v, NULL, request, &reply);
-	} while (r == -EBUSY && volume_pause(v, deadline_ns));
+	} while (r == -EBUSY && wait_next(&w) == 0);
 	return r == -ENOENT && q->action == ACTION(DISCARD) ? delete_conflict_copy(v, path) : r;
 }
 

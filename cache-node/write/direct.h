@@ -31,9 +31,6 @@ bool volume_store_decides(struct volume *v, bool conditional);
 /* Whether the store is an object store, whose keys need not be paths. */
 bool volume_has_flat_keys(struct volume *v);
 
-/* Whether the store's directories are only prefixes and markers. This is Request.has_markers. */
-bool volume_has_markers(struct volume *v);
-
 /* Refuses a name that the store would reject only after it was acknowledged, or that would come back as another. */
 MUST_CHECK int volume_check_new_path(struct volume *v, const char *path);
 

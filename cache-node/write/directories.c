@@ -15,10 +15,7 @@ static int enter(struct volume *v, uint64_t *dir, char *name)
 	int r = volume_lookup(v, *dir, name, &reply);
 	if (r == -ENOENT) {
 		reply = ns_reply_free(reply);
-		r = volume_change(v, NULL,
-				  (NsRequest){NS_REQUEST(CREATE), .inode = *dir, .path = name,
-					      .attributes = &attributes},
-				  &reply);
+		r = volume_make_node(v, NULL, (struct volume_name){*dir, name}, &attributes, &reply);
 	}
 	if (r == -EEXIST) { /* another node was first */
 		reply = ns_reply_free(reply);

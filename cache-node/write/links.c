@@ -5,7 +5,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "cache-node/write/file.h"
+#include "cache-node/write/volumes.h"
 
 #define ATTEMPTS 3u /* the file may be uploaded or renamed meanwhile */
 
@@ -16,11 +16,9 @@ static int name_temporary(struct volume_file *f, struct volume_once *once, NsReq
 
 	q.op = NS_OP(RENAME);
 	q.exclusive = true;
-	if (r || (r = volume_change(f->volume, once, q, ret)) != 0)
+	if (r || (r = volume_change(file_volume(f), once, q, ret)) != 0)
 		return r;
-	LOCK_GUARD(&f->op);
-	f->temporary = false;
-	return file_refresh(f);
+	return file_note_link(f);
 }
 
 static int path_of(struct volume *v, const NsRequest *q, char ret[NS_PATH_MAX + 1])
@@ -39,7 +37,7 @@ static int path_of(struct volume *v, const NsRequest *q, char ret[NS_PATH_MAX + 
 
 static int link_file(struct volume_file *f, struct volume_once *once, NsRequest q, NsReply **ret)
 {
-	struct volume *v = f->volume;
+	struct volume *v = file_volume(f);
 	char path[NS_PATH_MAX + 1];
 
 	int r = volume_publish(f);
@@ -74,5 +72,5 @@ int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint
 		return -ENOMEM;
 	if (source->inode->parent)
 		return link_file(f, once, q, ret);
-	return f->writers && !f->unlinked ? name_temporary(f, once, q, ret) : -ENOENT;
+	return file_can_be_named(f) ? name_temporary(f, once, q, ret) : -ENOENT;
 }

@@ -1,6 +1,6 @@
 #include "cache-node/write/report.h"
 
-#include "cache-node/write/internal.h"
+#include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
 /* Every write of another dataset changes the share of a group. Rounding keeps that from changing every Dataset's status. */
@@ -9,10 +9,10 @@
 static void describe_metadata(struct volume *v, Larder__V1__WriteStatus *status)
 {
 	uint64_t limit = volume_metadata_limit(v);
-	bool is_large_share = limit != v->metadata_quota && limit > 8 * SHARE_STEP_BYTES;
+	bool is_large_share = limit != client_metadata_quota(v) && limit > 8 * SHARE_STEP_BYTES;
 
 	status->free_files = volume_free_files(v);
-	status->metadata_used = v->metadata_bytes;
+	status->metadata_used = volume_totals(v).metadata_bytes;
 	status->metadata_allowed = is_large_share ? limit - limit % SHARE_STEP_BYTES : limit;
 	status->metadata_full = limit && !status->free_files;
 }
@@ -22,15 +22,14 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	uint64_t used, files;
 
 	volume_space(v, &used, &status->free_bytes, &files);
-	status->staged_bytes = v->staged_bytes;
+	status->staged_bytes = volume_totals(v).staged_bytes;
 	describe_metadata(v, status);
-	status->missing_blobs = v->missing_blobs;
-	status->short_blobs = v->short_blobs;
+	repair_counts(v, &status->missing_blobs, &status->short_blobs);
 	char *lost = !status->last_error[0] && volume_has_lost_predecessor(v) ? mem_strdup(VOLUME_LOST_TEXT)
 									      : NULL;
 	if (lost)
 		status->last_error = lost;
-	status->staging_full = staging_room(&v->staging) < VOLUME_IO_MAX;
+	status->staging_full = staging_room(volume_blobs(v)) < VOLUME_IO_MAX;
 	status->quota_full = volume_quota_room(v) < VOLUME_IO_MAX;
 }
 
@@ -55,12 +54,5 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 	if (!v)
 		return;
 	describe(v, status->write);
-	status->written_bytes = v->written_bytes;
-}
-
-void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit)
-{
-	*ret_bytes = all ? all->space.bytes : 0;
-	*ret_limit =
-		all && staging_space_limit(&all->space) != UINT64_MAX ? staging_space_limit(&all->space) : 0;
+	status->written_bytes = files_written_bytes(v);
 }

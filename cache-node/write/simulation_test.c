@@ -4,16 +4,7 @@
  *
  * Each schedule runs in a process of its own. SEED=N repeats one and shows it; LARDER_HISTORIES sets how many each test runs.
  */
-#include <ftw.h>
-#include <inttypes.h>
-#include <setjmp.h>
-#include <stdarg.h>
-#include <stddef.h>
-#include <stdlib.h>
-#include <sys/wait.h>
-#include <cmocka.h>
-
-#include "cache-node/write/test_world.h"
+#include "cache-node/write/test_schedules.h"
 
 #if defined(__SANITIZE_ADDRESS__) || defined(FIBERS_WITH_TSAN)
 #define SCHEDULES 15
@@ -21,38 +12,6 @@
 #define SCHEDULES 100
 #endif
 #define CONVERGENCE_NS (1800 * NS_PER_S)
-
-PRINTF(2, 3) static void require(bool holds, const char *format, ...)
-{
-	va_list args;
-
-	if (holds)
-		return;
-	va_start(args, format);
-	(void)vfprintf(stderr, format, args);
-	va_end(args);
-	(void)fputs("; the store has:\n", stderr);
-	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++)
-		if (*o->key)
-			(void)fprintf(stderr, "  %s = %s\n", o->key, o->text);
-	(void)fflush(stdout);
-	_exit(1);
-}
-
-struct text {
-	char s[TEXT_BYTES];
-};
-
-PRINTF(1, 2) static struct text text_of(const char *format, ...)
-{
-	struct text t;
-	va_list args;
-
-	va_start(args, format);
-	(void)vsnprintf(t.s, sizeof t.s, format, args);
-	va_end(args);
-	return t;
-}
 
 static int traced(int result, const char *call, const char *path, const char *more)
 {
@@ -130,11 +89,8 @@ static int create_file(struct volume *v, const char *path, struct volume_file **
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	return volume_create(v, NULL,
-			     (NsRequest){NS_REQUEST(CREATE), .inode = path ? NS_ROOT : 0,
-					 .path = ns_text(path),
-					 .attributes = &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}},
-			     &reply, ret);
+	return volume_create_file(v, NULL, (struct volume_name){path ? NS_ROOT : 0, path},
+				  &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}, &reply, ret);
 }
 
 static int append(struct volume_file *f, const char *text)
@@ -202,7 +158,7 @@ static int put_object(struct volume *v, const char *key, const char *text, bool 
 				.key = key, .if_absent = if_absent, .file = f, .request_id = text},
 			&reply, &err);
 	else if (!r)
-		r = change(v, (NsRequest){NS_REQUEST(RENAME), .inode = f->id, .to_inode = NS_ROOT,
+		r = change(v, (NsRequest){NS_REQUEST(RENAME), .inode = file_id(f), .to_inode = NS_ROOT,
 					  .to_path = ns_text(key), .prefixes = true,
 					  .replaceable = volume_observe(v, key, &observed)});
 	volume_close(f, true);
@@ -815,60 +771,183 @@ static void share_files(void)
 			"n%u has appended %u times", i, lines[i]);
 }
 
-/* ---- running schedules ---- */
+/* ---- files that lose their names while they are open ---- */
 
-struct schedule {
-	void (*scenario)(void);
-	uint64_t seed;
-	char directory[64];
-};
-
-static void *run_scenario(void *schedule)
+static void require_content(struct volume_file *f, const char *wanted)
 {
-	const struct schedule *s = schedule;
+	struct text read = {""};
+	uint32_t len = TEXT_BYTES - 1;
+	int r = volume_read(f, 0, 0, (uint8_t *)read.s, &len);
 
-	world_start(s->directory, s->seed % 3 ? WRITE_BACK : WRITE_THROUGH);
-	s->scenario();
-	(void)fflush(stdout);
-	_exit(0);
+	require(!r && strcmp(read.s, wanted) == 0, "an open file reads as %s instead of %s",
+		r ? err_text(r) : read.s, wanted);
 }
 
-static int remove_entry(const char *path, UNUSED const struct stat *st, UNUSED int type,
-			UNUSED struct FTW *position)
+static void require_no_staged_data(void)
 {
-	return remove(path);
+	fiber_sleep(STALL_TIMEOUT_NS);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+
+	require(!poll->totals->unlinked && !poll->totals->staged_bytes,
+		"an unlinked file outlives its last close");
+	for (unsigned i = 0; i < NODES; i++)
+		require(!volume_local_bytes(world.nodes[i].volume), "n%u keeps a dead blob", i);
 }
 
-static bool passes(struct schedule *s)
+static void *elect_often(UNUSED void *unused)
 {
-	int status;
-
-	(void)snprintf(s->directory, sizeof s->directory, "%s/larder-simulation-XXXXXX",
-		       access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
-	assert_non_null(mkdtemp(s->directory));
-	(void)fflush(NULL);
-	pid_t child = fork();
-	if (!child) {
-		(void)signal(SIGSEGV, SIG_DFL); /* cmocka would go on in the child */
-		log_setup("simulation", world.verbose ? LOG_INFO : LOG_ERROR, false);
-		fibers_run(s->seed, run_scenario, s);
+	for (;;) {
+		fiber_sleep((int64_t)below(10 * NS_PER_S));
+		elect_leader();
 	}
-	assert_int_equal(waitpid(child, &status, 0), child);
-	assert_int_equal(nftw(s->directory, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
-	return status == 0;
+	return NULL;
 }
+
+/* A node that was silent at the unlink keeps the files that it had reported, also through a new worker. */
+static void unlink_while_open(unsigned number)
+{
+	const struct text text = text_of("v%u", number);
+	unsigned reader = (unsigned)below(NODES), remover = (unsigned)below(NODES);
+	require(write_file(next_client(), "f", text.s, true) == 0, "cannot write");
+	fiber_sleep((int64_t)below(3 * NS_PER_S));
+	struct volume_file *f = open_shared(enter(reader), "f");
+	uint64_t id = file_id(f);
+
+	if (reader != remover && below(3) == 0) {
+		fiber_sleep(3 * NS_SESSION_NS);
+		fibers.frozen_until_ns[1 + reader] = fibers.now_ns + 60 * NS_PER_S;
+	}
+	struct volume *v = enter(remover);
+
+	require(below(2) ? remove_path(v, "f", false) == 0
+			 : write_file(v, "g", "new", true) == 0 && rename_path(v, "g", "f") == 0,
+		"cannot unlink");
+	if (below(4) == 0) {
+		node_restart(reader);
+		world.nodes[reader].volume->all->started = false;
+		f = volume_adopt(enter(reader), id, true);
+		volume_file_share(f);
+		world.nodes[reader].volume->all->started = true;
+	}
+	fiber_sleep((int64_t)below(20 * NS_PER_S));
+	(void)enter(reader);
+	require_content(f, text.s);
+	require(append(f, "+") == 0 && volume_sync(f) == 0, "cannot append to an unlinked file");
+	require_content(f, text_of("%s+", text.s).s);
+	volume_close(f, true);
+}
+
+static void unlink_open_files(void)
+{
+	struct fiber *faults = fiber_start(0, elect_often, NULL);
+
+	for (unsigned number = 0; number < 3; number++)
+		unlink_while_open(number);
+	faults->alive = false;
+	require(write_file(enter(0), "last", "1", true) == 0, "cannot write");
+	heal_and_converge(faults);
+	require_no_staged_data();
+}
+
+static void refuse_unlink_of_open_file(void)
+{
+	bool renames = below(2), writes_first = below(2);
+
+	world.spec.write.mode = WRITE_THROUGH;
+	store_set("f", "a", NULL, true);
+	store_set("g", "other", NULL, true);
+	struct volume_file *f = open_shared(enter(0), "f");
+
+	require(!writes_first || append(f, "b") == 0, "cannot write");
+	fiber_sleep((int64_t)below(10 * NS_PER_S));
+	world.refused_verbs = VERB_DELETE | VERB_COPY | VERB_PUT;
+	struct volume *v = enter((unsigned)below(NODES));
+
+	require((renames ? rename_path(v, "g", "f") : remove_path(v, "f", false)) == -EACCES,
+		"the store's refusal was not reported");
+	world.refused_verbs = 0;
+	(void)enter(0);
+	require(append(f, "c") == 0 && volume_sync_closed(f) == 0, "the writer cannot go on");
+	require(object_at("f") && strcmp(object_at("f")->text, writes_first ? "abc" : "ac") == 0,
+		"a synced write is not in the store");
+}
+
+/* ---- space ---- */
+
+#define PIECE_BYTES (256u << 10)
+#define PIECES      12u
+
+static void overwrite_in_place(void)
+{
+	static uint8_t wanted[PIECES][PIECE_BYTES], read[PIECE_BYTES];
+	struct volume_file *f = NULL;
+
+	world.spec.source_count = 0;
+	world.spec.write.mode = WRITE_SCRATCH;
+	require(create_file(enter(0), "f", &f) == 0 && volume_truncate(f, NULL, sizeof wanted, false) == 0,
+		"cannot begin");
+	for (unsigned i = 1; i <= 120; i++) {
+		uint64_t piece = below(1 + below(PIECES)), skip = below(PIECE_BYTES / 2),
+			 offset = piece * PIECE_BYTES + skip, id = file_id(f);
+		uint32_t len = PIECE_BYTES - (uint32_t)skip;
+		bool punches = below(8) == 0;
+
+		memset(wanted[piece] + skip, punches ? 0 : (int)i, len);
+		require((punches ? volume_punch_hole(f, NULL, offset, len)
+				 : volume_write(f, NULL, &offset, wanted[piece] + skip, len)) == 0 &&
+				(below(10) || volume_sync(f) == 0),
+			"a write failed");
+		if (below(30) == 0) {
+			node_restart(0);
+			f = volume_adopt(enter(0), id, true);
+		}
+	}
+	require(volume_sync_closed(f) == 0, "cannot sync");
+	for (uint32_t piece = 0, len = PIECE_BYTES; piece < PIECES; piece++)
+		require(volume_read(f, 0, (uint64_t)piece * PIECE_BYTES, read, &len) == 0 &&
+				memcmp(read, wanted[piece], sizeof read) == 0,
+			"piece %u has wrong bytes", piece);
+	fiber_sleep(2 * NS_PER_S);
+	require(volume_local_bytes(enter(0)) <= 2 * sizeof wanted, "overwritten data stays staged");
+	volume_close(f, true);
+	require(remove_path(enter(1), "f", false) == 0, "cannot remove");
+	require_no_staged_data();
+}
+
+static bool never(UNUSED const void *unused)
+{
+	return false;
+}
+
+static void *heal_after_ten_minutes(UNUSED void *unused)
+{
+	fiber_sleep(600 * NS_PER_S);
+	world.one_fault_in = 0;
+	return NULL;
+}
+
+static void fill_staging_during_outage(void)
+{
+	static const struct volume_waiter mount = {.is_interrupted = never, .is_killed = never};
+
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.cache.quota_bytes = 15;
+	world.one_fault_in = 1;
+	volume_set_waiter(&mount);
+	struct fiber *outage = fiber_start(0, heal_after_ten_minutes, NULL);
+
+	require(write_file(enter(0), "a", "0123456789", true) == 0 &&
+			write_file(enter(0), "b", "0123456789", true) == 0 && !outage->alive,
+		"the second writer did not wait for room");
+	heal_and_converge(outage);
+	require(count_objects("0123456789") == 2, "a file is missing");
+}
+
+/* ---- the tests ---- */
 
 static void run_schedules(void (*scenario)(void))
 {
-	const char *given = getenv("SEED"), *count = getenv("LARDER_HISTORIES");
-	uint64_t first = given ? strtoull(given, NULL, 10) : 1;
-	uint64_t end = first + (count ? strtoull(count, NULL, 10) : given ? 1 : SCHEDULES);
-
-	world.verbose = given && !count;
-	print_message("seeds %" PRIu64 " to %" PRIu64 "\n", first, end - 1);
-	for (struct schedule s = {.scenario = scenario, .seed = first}; s.seed < end; s.seed++)
-		if (!passes(&s))
-			fail_msg("SEED=%" PRIu64, s.seed);
+	run_some_schedules(scenario, SCHEDULES);
 }
 
 static void the_store_always_has_a_checkpoint_to_resume(void **state)
@@ -901,6 +980,26 @@ static void locked_increments_and_appends_are_never_lost(void **state)
 	run_schedules(share_files);
 }
 
+static void a_file_lives_until_its_last_close_on_any_node(void **state)
+{
+	run_some_schedules(unlink_open_files, SCHEDULES / 2);
+}
+
+static void a_refused_unlink_changes_nothing_for_the_writer(void **state)
+{
+	run_schedules(refuse_unlink_of_open_file);
+}
+
+static void compaction_keeps_every_byte_and_bounds_the_space(void **state)
+{
+	run_some_schedules(overwrite_in_place, SCHEDULES / 5);
+}
+
+static void back_pressure_outlasts_a_failing_store(void **state)
+{
+	run_some_schedules(fill_staging_during_outage, 3);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -910,6 +1009,10 @@ int main(int argc, char **argv)
 		cmocka_unit_test(newer_objects_survive_uploads_and_restores),
 		cmocka_unit_test(every_node_sees_each_change_once_it_has_returned),
 		cmocka_unit_test(locked_increments_and_appends_are_never_lost),
+		cmocka_unit_test(a_file_lives_until_its_last_close_on_any_node),
+		cmocka_unit_test(a_refused_unlink_changes_nothing_for_the_writer),
+		cmocka_unit_test(compaction_keeps_every_byte_and_bounds_the_space),
+		cmocka_unit_test(back_pressure_outlasts_a_failing_store),
 	};
 
 	if (argc > 1)

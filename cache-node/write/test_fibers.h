@@ -181,7 +181,7 @@ static struct fiber *fiber_start(unsigned group, void *(*run)(void *arg), void *
 	return f;
 }
 
-static void fiber_join(const struct fiber *f)
+UNUSED static void fiber_join(const struct fiber *f)
 {
 	while (f->alive)
 		fiber_wait(f, INT64_MAX);

@@ -15,7 +15,7 @@
 #include "cache-node/datasets/placement.h"
 #include "cache-node/vfs/discover.h"
 #include "cache-node/vfs/vfs.h"
-#include "cache-node/write/file.h"
+#include "cache-node/write/volumes.h"
 #include "cache-node/write/test_fibers.h"
 #include "common/base/mem.h"
 #include "common/namespace/sessions.h"
@@ -254,7 +254,7 @@ static int call_namespace(UNUSED struct namespace_channel *channel, bool mutatio
 	return 0;
 }
 
-static struct kv *copy_of_records(void)
+UNUSED static struct kv *copy_of_records(void)
 {
 	struct kv_record record = {.key = {"", 0}};
 	struct kv *copy;
@@ -427,20 +427,21 @@ int __wrap_discover_entry(UNUSED const struct discovery *how, const char *path, 
 	return list_objects(path, slash ? (size_t)(slash - path) : 0, ret);
 }
 
-int __wrap_replicas_read(struct content *c, const struct extent *x, uint8_t *buffer, UNUSED struct err *err)
+int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, const struct extent *x,
+			 uint8_t *buffer)
 {
 	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	for (size_t i = 0; i < NODES; i++) {
 		int r;
-		ELSEWHERE(r = blob_read(&world.nodes[i].volume->staging, x->blob, x->blob_offset, buffer,
+		ELSEWHERE(r = blob_read(volume_blobs(world.nodes[i].volume), x->blob, x->blob_offset, buffer,
 					x->length, false));
 		if (!r)
 			return 0;
 	}
-	CHECK(volume_send(c->volume, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1},
-			  &reply) == 0);
+	CHECK(volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply) ==
+	      0);
 	return reply->n_blobs ? -ENODATA : -ESTALE;
 }
 
@@ -480,8 +481,10 @@ int __wrap_fdatasync(UNUSED int fd)
 static void node_restart(unsigned index)
 {
 	struct node *n = &world.nodes[index];
-	const struct volumes_config config = {
-		.datasets = (void *)n, .disk_fd = n->dir_fd, .bytes_max = UINT64_C(1) << 30};
+	const struct volumes_config config = {.datasets = (void *)n,
+					      .disk_fd = n->dir_fd,
+					      .bytes_max = UINT64_C(1) << 30,
+					      .masters_wait_ns = 600 * NS_PER_S};
 	unsigned own_group = fibers.current->group;
 	struct volumes *all;
 	struct volume *v;

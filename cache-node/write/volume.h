@@ -12,7 +12,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/datasets/datasets.h"
-#include "cache-node/write/staging.h"
+#include "cache-node/write/layout.h"
 #include "common/base/list.h"
 #include "common/namespace/messages.h"
 
@@ -32,6 +32,7 @@ struct volumes_config {
 	uint64_t bytes_max;  /* of staged data */
 	struct staging_layout layout;
 	int64_t masters_wait_ns; /* see volume_set_waiter() */
+	int64_t scrub_ns;        /* all staged data is verified once in this time; 0: never */
 	bool has_tenants;        /* the namespaces of datasets must not crowd each other out */
 };
 
@@ -45,6 +46,12 @@ MUST_CHECK int volumes_start(struct volumes *all);
 MUST_CHECK int volumes_get(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err);
 struct volume *volume_unref(struct volume *v);
 DEFINE_CLEANUP(struct volume *, volume_unref)
+
+enum scrub_result { SCRUB_INTACT, SCRUB_REPAIRED, SCRUB_DAMAGED };
+/* Gets the result for one blob. Returns 0 to go on, or -errno to stop. */
+typedef int volumes_scrub_fn(void *ctx, const char *dataset, uint64_t bytes, enum scrub_result result);
+/* Verifies all copies of written data that this node should have, and replaces bad ones from other nodes. @all may be NULL. */
+MUST_CHECK int volumes_scrub(struct volumes *all, volumes_scrub_fn *report, void *ctx);
 
 /* Lets the successor of a killed worker repeat a call without repeating its effect. It lies in memory that survives the worker.
  * Callers that repeat nothing pass NULL. */
@@ -95,6 +102,8 @@ MUST_CHECK int volume_lookup(struct volume *v, uint64_t inode, const char *path,
 /* The same for one name, with the mode, the owner and the symbolic link that the store keeps in the metadata of an object. */
 MUST_CHECK int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, NsReply **ret);
 
+/* The path of @inode, for messages. That of an unlinked file is its last name. */
+MUST_CHECK int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1]);
 /* Lists about @count entries (0: a page) in the order of S3 keys, from the name @from on. A directory sorts as "name/".
  * In a large directory, an entry that only the store knows has the id 0. */
 MUST_CHECK int volume_list(struct volume *v, uint64_t dir, const char *from, uint32_t count, NsReply **ret);
@@ -119,6 +128,40 @@ bool volume_list_is_long(const NsReply *page);
 /* The id of a listed @entry, which it looks up if that is 0. */
 MUST_CHECK int volume_entry_id(struct volume *v, const NsInode *entry, uint64_t *ret);
 
+/* A path below the directory `dir`. */
+struct volume_name {
+	uint64_t dir;
+	const char *path;
+};
+
+/* These change names, and in WriteThrough wait for the store. A reply has the inode. */
+MUST_CHECK int volume_make_node(struct volume *v, struct volume_once *once, struct volume_name name,
+				NsInode *attributes, NsReply **ret);
+MUST_CHECK int volume_remove(struct volume *v, struct volume_once *once, struct volume_name name,
+			     bool is_directory);
+MUST_CHECK int volume_rename(struct volume *v, struct volume_once *once, struct volume_name from,
+			     struct volume_name to, bool no_replace, NsReply **ret);
+/* @flags are those of setxattr(2). */
+MUST_CHECK int volume_set_xattr(struct volume *v, struct volume_once *once, uint64_t inode, NsXattr *xattr,
+				uint32_t flags);
+MUST_CHECK int volume_remove_xattr(struct volume *v, struct volume_once *once, uint64_t inode,
+				   const char *name);
+
+/* A change by an S3 client, for which directories come and go with their entries. All pointers are borrowed, and may be NULL. */
+struct key_change {
+	enum { KEY_PUT_FILE, KEY_PUT_MARKER, KEY_DELETE_FILE, KEY_DELETE_MARKER } kind;
+	struct volume_name name;
+	uint64_t file; /* the synced temporary file to put */
+	NsHeaders *headers;
+	bool if_absent;
+	bool is_commit;        /* it is a commit file, whatever its name */
+	NsInode *expected;     /* the id and version that it replaces, or else it fails with -ECANCELED */
+	NsObject *replaceable; /* from volume_observe() */
+};
+
+MUST_CHECK int volume_change_key(struct volume *v, const struct key_change *c, NsReply **ret);
+/* -ECANCELED unless the file @inode still has the version of @expected. */
+MUST_CHECK int volume_set_headers(struct volume *v, uint64_t inode, NsInode *expected, NsHeaders *headers);
 /* Sends a CREATE, SETATTR, REMOVE or RENAME, and supplies its lease. WriteThrough waits until the store has the last two.
  * -ECANCELED: q.expected does not hold. */
 MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
@@ -174,8 +217,11 @@ uint64_t volume_free_files(struct volume *v);
 
 /* ---- files: all users of an inode on this node share one struct volume_file ---- */
 
-/* Sends a CREATE and opens the file for writing. With q.inode 0 it is temporary: it vanishes on close, unless it was synced
- * and given a name by a RENAME. */
+/* Creates a file and opens it for writing. With name.dir 0 it is temporary: it vanishes on close, unless it was synced and
+ * given a name. */
+MUST_CHECK int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
+				  NsInode *attributes, NsReply **ret, struct volume_file **ret_file);
+/* The same for a CREATE request. */
 MUST_CHECK int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
 			     struct volume_file **ret_file);
 
@@ -185,6 +231,8 @@ MUST_CHECK int volume_open(struct volume *v, uint64_t inode, bool write, struct 
 /* The same, but the right to write is taken at the first write, and handed to other nodes whenever they ask. */
 MUST_CHECK int volume_open_shared(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);
 
+/* The same, also if the file has lost its name since the caller's lookup. -ESTALE once it has been destroyed. */
+MUST_CHECK int volume_open_unlinked(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);
 /* Makes a file that was created or adopted behave so too. */
 void volume_file_share(struct volume_file *f);
 
@@ -199,6 +247,8 @@ void volume_file_make_durable(struct volume_file *f);
 
 /* Changes whenever what volume_read() returns may have. Without uncommitted writes it is Inode.version. */
 uint64_t volume_file_version(struct volume_file *f);
+/* How often this node has learned, since it opened the file, of content that it has not written itself. */
+uint64_t volume_file_remote_changes(struct volume_file *f);
 
 /* Whether it is empty now, and the store has an object with data for it or it is a new commit file. */
 bool volume_file_awaits_content(struct volume_file *f);
@@ -228,11 +278,17 @@ MUST_CHECK int volume_clear_setid(struct volume_file *f);
 MUST_CHECK int volume_truncate(struct volume_file *f, struct volume_once *once, uint64_t size,
 			       bool grow_only);
 
+/* Makes a range read as zeros and take no space; the size stays. -EOPNOTSUPP before format 3. */
+MUST_CHECK int volume_punch_hole(struct volume_file *f, struct volume_once *once, uint64_t offset,
+				 uint64_t len);
+/* Moves *@offset as SEEK_DATA or SEEK_HOLE do, or fails with -ENXIO. An uploaded file has no holes. */
+MUST_CHECK int volume_seek(struct volume_file *f, uint64_t *offset, bool to_data);
 /* Replaces the content by that of other files (id and version), without copying. -EXDEV if one has bytes only in the store;
  * -ECANCELED if one has changed. */
 MUST_CHECK int volume_concat(struct volume_file *f, NsInode **parts, size_t count);
 
-/* Notes the result of a program's write. Until one that failed is repeated, the file does not replace a stored one. */
+/* Notes the result of a program's write. Until one that failed is repeated, the file is not stored under its name.
+ * -EOWNERDEAD says that the writer was killed. */
 void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result);
 
 /* Makes all writes durable as the dataset's mode promises, and visible on all nodes. If the store refuses a write-through, or an

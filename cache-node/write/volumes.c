@@ -8,7 +8,7 @@
 
 #include "cache-node/cache/boot.h"
 #include "cache-node/datasets/channel.h"
-#include "cache-node/write/file.h"
+#include "cache-node/write/volumes.h"
 #include "cache-node/write/orphans.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -16,49 +16,44 @@
 
 #define WATCH_SECONDS 2u
 #define PRUNE_ROUNDS  30u
+#define PRUNE_CALL_MS 2000u
+
+static const struct volume_hooks hooks = {
+	.jobs = {[JOB_COLLECT] = volume_collect,
+		 [JOB_REPAIR] = volume_repair,
+		 [JOB_SCRUB] = volume_scrub_some,
+		 [JOB_TIDY] = volume_tidy,
+		 [JOB_REPORT_HOLDS] = holds_report},
+	.format_raised = staging_note_format,
+	.recall = file_recall,
+	.needs_blob = warm_needs_blob,
+	.note_write = stream_note_write,
+	.free_stream = stream_free,
+};
 
 static void volume_free(struct volume *v)
 {
-	struct blocking_pool *pools[] = {&v->watcher, &v->refreshes,  &v->chores, &v->uploads,
-					 &v->tasks,   &v->blob_syncs, &v->parts,  &v->transfers};
-
-	for (size_t i = 0; i < LENGTH(pools); i++)
-		blocking_pool_done(pools[i]);
-	files_free(v);
-	journals_drop_spares(v);
-	unfinished_drop(v, INT64_MAX);
-	volume_free_lifetimes(v);
-	lease_cache_done(&v->cache);
-	staging_close(&v->staging);
-	(void)mem_free(v->size_limits);
+	base_drain(v);
+	files_close(v);
+	uploader_close(v);
+	(void)mem_free(v->mirror);
+	volume_staging_close(v);
+	client_close(v);
+	(void)mem_free(v->base);
 	(void)datasets_unref(v->dataset);
 	(void)mem_free(v);
 }
 
-static void init_volume(struct volume *v)
+static int start_parts(struct volume *v)
 {
-	struct workqueue *fallback = &v->all->fallback;
+	static int (*const steps[])(struct volume *
+				    v) = {base_open,  client_open,   volume_staging_open, mirror_open,
+					  files_open, uploader_open, volume_start_thread};
+	int r = 0;
 
-	(void)pthread_mutex_init(&v->lock, NULL);
-	batcher_init(&v->batcher, v->channel);
-	lease_cache_init(&v->cache);
-	(void)pthread_rwlock_init(&v->listeners_lock, NULL);
-	list_init(&v->listeners);
-	v->in_contact_since_ns = clock_mono_ns();
-	clock_cond_init(&v->wake);
-	clock_cond_init(&v->changed);
-	list_init(&v->imports);
-	list_init(&v->claims);
-	for (size_t i = 0; i < FILE_BUCKETS; i++)
-		list_init(&v->buckets[i].files);
-	blocking_pool_init(&v->watcher, 1, fallback);
-	blocking_pool_init(&v->refreshes, 8, fallback);
-	blocking_pool_init(&v->chores, 3, fallback);
-	blocking_pool_init(&v->uploads, UPLOADS_MAX, fallback);
-	blocking_pool_init(&v->tasks, 16, fallback);
-	blocking_pool_init(&v->blob_syncs, 8, fallback);
-	blocking_pool_init(&v->parts, 16, fallback);
-	blocking_pool_init(&v->transfers, 64, fallback);
+	for (size_t i = 0; !r && i < LENGTH(steps); i++)
+		r = steps[i](v);
+	return r;
 }
 
 /* Takes the reference *@d if it gets far enough. */
@@ -72,15 +67,8 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	v->all = all;
 	v->dataset = TAKE(*d);
 	v->channel = channel;
-	init_volume(v);
-	r = staging_open(&v->staging, all->config.disk_fd, channel->dataset, &all->space);
-	v->staging.guaranteed_bytes = all->config.has_tenants ? 0 : UINT64_MAX;
-	v->staging.sibling_bytes = all->space.bytes; /* the worst case, until the next round */
-	v->metadata_quota = volume_spec(v)->write.metadata_limit;
-	if (!r) {
-		orphans_label(v);
-		r = volume_start_thread(v);
-	}
+	v->hooks = &hooks;
+	r = start_parts(v);
 	if (r)
 		volume_free(v);
 	else
@@ -125,24 +113,12 @@ bool volume_has_lost_predecessor(struct volume *current)
 	LOCK_GUARD(&current->all->lock);
 	list_for_each (l, &current->all->list) {
 		struct volume *v = LIST_ENTRY(l, struct volume, link);
-		if (v != current && v->refs && !v->stopping && v->replaced && v->unanswered && !v->deleted &&
+		if (v != current && v->refs && !v->stopping && v->replaced && client_is_forgotten(v) &&
 		    strcmp(node_dataset_name(v->dataset), node_dataset_name(current->dataset)) == 0) {
 			return true;
 		}
 	}
 	return false;
-}
-
-int volumes_place_fd(const struct volumes *all, size_t place)
-{
-	return place ? all->space.layout.other_fds[place - 1] : all->config.disk_fd;
-}
-
-struct volume *volume_unref(struct volume *v)
-{
-	if (v)
-		v->refs--;
-	return NULL;
 }
 
 static enum peer_result serve_peer(void *all, const struct peer_request *q, uint8_t *out, uint32_t *checksums)
@@ -204,6 +180,25 @@ bool volumes_may_have_orphans(struct volumes *all)
 	return unsorted || orphans_count(all) != 0 || orphans_bytes(all);
 }
 
+int volumes_scrub(struct volumes *all, volumes_scrub_fn *report, void *ctx)
+{
+	struct names writable;
+	int r = 0;
+
+	if (!all)
+		return 0;
+	writable.count = 0;
+	datasets_each(all->config.datasets, add_if_writable, &writable);
+	for (size_t i = 0; i < writable.count; i++) {
+		CLEANUP(volume_unref) struct volume *v = NULL;
+
+		if (!r && (r = get_named(all, writable.items[i], &v, NULL)) == 0)
+			r = volume_scrub(v, report, ctx);
+		(void)mem_free(writable.items[i]);
+	}
+	return r;
+}
+
 static struct volume *stop_one_deleted(struct volumes *all)
 {
 	LOCK_GUARD(&all->lock);
@@ -237,17 +232,23 @@ static bool remove_deleted(struct volumes *all)
 }
 
 /* Staged data is deleted only on the masters' word. */
-static bool is_deleted(void *ctx, uint64_t id)
+static bool is_deleted(void *ctx, uint64_t id, int64_t *ret_restored_ns)
 {
 	struct volumes *all = ctx;
 	struct dataset_channel channel = datasets_open_channel(all->config.datasets, id);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct namespace_usage usage;
 	struct err err = {0};
 
 	(void)pthread_mutex_lock(&all->lock);
 	bool running = find_volume(all, id) != NULL;
 	(void)pthread_mutex_unlock(&all->lock);
-	return !running && namespace_get_usage(&channel.base, 2000, &usage, &err) == -ENOENT;
+	if (running || namespace_get_usage(&channel.base, PRUNE_CALL_MS, &usage, &err) != -ENOENT)
+		return false;
+	int r = ns_call(&channel.base, &(NsRequest){NS_REQUEST(LAST_RESTORE)}, PRUNE_CALL_MS, &reply, &err);
+
+	*ret_restored_ns = r ? 0 : reply->oldest_ns;
+	return !r || r == -ENOENT || r == -EOPNOTSUPP; /* older formats do not keep that time */
 }
 
 static void *watch_datasets(void *arg)
@@ -261,11 +262,10 @@ static void *watch_datasets(void *arg)
 		start_missing(all);
 		volumes_share_space(all);
 		for (size_t i = 0;
-		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->space.layout.other_count; i++)
+		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->config.layout.other_count; i++)
 			staging_prune(volumes_place_fd(all, i), is_deleted, all);
 		/* After the pruning, or the files of a dataset that was just deleted would count. */
-		if (atomic_exchange(&all->orphans_changed, false) || round < PRUNE_ROUNDS ||
-		    round % PRUNE_ROUNDS == 0)
+		if (orphans_have_changed(all) || round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
 			(void)orphans_count(all);
 		(void)sleep(WATCH_SECONDS);
 	}
@@ -281,9 +281,11 @@ int volumes_new(const struct volumes_config *config, struct volumes **ret)
 	if (!all)
 		return r ? r : -ENOMEM;
 	all->config = *config;
-	all->space.bytes_max = config->bytes_max;
-	all->space.layout = config->layout;
-	all->space.has_tenants = config->has_tenants;
+	all->space = staging_space_new(config);
+	if (!all->space) {
+		(void)mem_free(all);
+		return -ENOMEM;
+	}
 	all->boot = crc32c(0, boot, sizeof boot);
 	(void)pthread_mutex_init(&all->lock, NULL);
 	list_init(&all->list);

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/write/internal.h"
+#include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
 _Static_assert(NS_PATH_MAX == MANIFEST_PATH_MAX, "an entry holds any path");

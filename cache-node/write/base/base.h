@@ -1,0 +1,148 @@
+/*
+ * base - what all parts of the write path share: the identity of a volume, its threads, and the way to wait.
+ *
+ * The parts are, from the lowest: base, client, staging, mirror, file and upload. Each keeps its state to itself, and calls a higher
+ * one only through struct volume_hooks. No part's lock is held while waiting for a disk or the network.
+ */
+#ifndef CACHE_NODE_WRITE_BASE_BASE_H
+#define CACHE_NODE_WRITE_BASE_BASE_H
+
+#include <pthread.h>
+
+#include "cache-node/datasets/writable.h"
+#include "cache-node/write/volume.h"
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/log.h"
+#include "common/namespace/extents.h"
+#include "common/source/blocking.h"
+
+#define STALL_TIMEOUT_NS  (30 * NS_PER_S)  /* without progress */
+#define OUTAGE_TIMEOUT_NS (900 * NS_PER_S) /* the same where a caller is to outlast a failing store */
+#define UPLOADS_MAX       32u
+
+struct stream;
+
+/* Background work. Each job runs every ten minutes, soon after it has failed, and on request; never twice at once. */
+enum volume_job { JOB_COLLECT, JOB_REPAIR, JOB_SCRUB, JOB_TIDY, JOB_REPORT_HOLDS, JOB_COUNT };
+
+struct volume_hooks {
+	int (*jobs[JOB_COUNT])(struct volume *v);
+	void (*format_raised)(struct volume *v);
+	/* Another node wants to write the file @id. */
+	void (*recall)(struct volume *v, uint64_t id);
+	/* Whether a blob that no file refers to is still being read. */
+	bool (*needs_blob)(struct blob_id id);
+	/* As stream_note_write() and stream_free(). */
+	void (*note_write)(struct stream **s, struct volume_file *f, uint64_t offset, uint64_t end,
+			   bool may_start);
+	struct stream *(*free_stream)(struct stream *s);
+};
+
+struct volumes {
+	struct volumes_config config;
+	struct staging_space *space; /* owned */
+	uint32_t boot;               /* a hash of the boot id */
+	atomic_bool started;         /* the mounts of a former worker have adopted their files */
+
+	pthread_mutex_t lock;      /* guards the rest */
+	struct workqueue fallback; /* of the pools; started with the first volume */
+	struct list list;
+};
+
+struct volume {
+	struct list link;
+	atomic_uint refs; /* of users; the list has none */
+	struct volumes *all;
+	struct node_dataset *dataset; /* a reference */
+	struct namespace_channel *channel;
+	const struct volume_hooks *hooks;
+	int records_fd;          /* the directory for journals and upload records, which staging owns */
+	_Atomic uint32_t format; /* of its data group, as the client knows it; 0: not yet */
+	atomic_bool stopping;
+	atomic_bool
+		replaced; /* the masters list no dataset of its name with its namespace; only old mounts use it */
+	_Atomic uint64_t
+		half_moved; /* for names.c: a directory that was copied, but whose old name could not be deleted, */
+	_Atomic int64_t half_moved_ns; /* and when */
+	pthread_t thread;
+	/* Work waits only for work in later pools. */
+	struct blocking_pool watcher, refreshes, jobs, uploads, tasks, blob_syncs, parts, transfers;
+
+	/* The state of each part; owned. */
+	struct volume_base *base;
+	struct volume_client *client;
+	struct volume_staging *staging;
+	struct volume_mirror *mirror;
+	struct volume_files *files;
+	struct volume_uploader *uploader;
+};
+
+static inline const struct dataset *volume_spec(const struct volume *v)
+{
+	return node_dataset_current_spec(v->dataset, NULL);
+}
+
+static inline bool volume_writes_through(const struct volume *v)
+{
+	return volume_spec(v)->write.mode == WRITE_THROUGH;
+}
+
+/* ---- base.c ---- */
+
+/* Sets up v->base and the pools. 0 or -ENOMEM; the next call is needed in both cases. */
+MUST_CHECK int base_open(struct volume *v);
+/* Waits for all work in the pools. */
+void base_drain(struct volume *v);
+/* Logs, at a bounded rate, and keeps the text for volume_name_cause(); returns -EIO. */
+int volume_fail(struct volume *v, const char *message, const char *cause);
+/* The name of this node; NULL until it has a certificate. */
+const char *volume_node(const struct volume *v);
+uint64_t random_id(void); /* not 0 */
+
+/* ---- wait.c ---- */
+
+/* What ends a wait early. Without an event it polls, less often as it goes on. */
+enum wait_event { EVENT_NONE, EVENT_ROOM, EVENT_IMPORT, EVENT_NAME, EVENT_HOLDS, EVENT_FIRST_PATH };
+
+/* One caller's wait for a condition, which it tests before each wait_next(). It may change `event` and `deadline_ns`. */
+struct wait {
+	struct volume *volume;
+	unsigned event;
+	int64_t began_ns, deadline_ns; /* by clock_mono_ns() */
+	uint64_t seen;                 /* the last signal that it has accounted for */
+};
+
+/* Call it before the first test, so that no signal is missed. */
+struct wait wait_begin(struct volume *v, unsigned event, int64_t timeout_ns);
+/* Sleeps until the condition is worth testing again, and returns 0. -ETIMEDOUT at the deadline or when the volume stops;
+ * -EINTR if a signal to the caller of the current request cancels it. */
+MUST_CHECK int wait_next(struct wait *w);
+/* Wakes those who wait for @event. */
+void wait_signal(struct volume *v, unsigned event);
+/* The event that an upload or a reservation of @path has ended. */
+unsigned wait_event_of_path(const char *path);
+/* The caller whose request this thread is serving; NULL unless that is a mount's. */
+const struct volume_waiter *volume_current_waiter(void);
+
+/* ---- agenda.c: when the volume's thread and its jobs run next ---- */
+
+enum agenda_step { STEP_STOP, STEP_POLL, STEP_CLAIM };
+
+/* Has the namespace polled within @ns. */
+void volume_poll_soon(struct volume *v, int64_t ns);
+/* Has uploads claimed within @ns. */
+void volume_claim_soon(struct volume *v, int64_t ns);
+/* Counts @delta more running uploads, and returns their number. No more are claimed at UPLOADS_MAX. */
+unsigned agenda_count_uploads(struct volume *v, int delta);
+/* Blocks the volume's thread until it has something to do. */
+enum agenda_step agenda_next(struct volume *v, bool may_claim);
+/* Has @job run after the next poll, once it has rested. */
+void job_request(struct volume *v, enum volume_job job);
+/* Has it run now, or again as soon as it ends. */
+void job_run_now(struct volume *v, enum volume_job job);
+bool job_is_running(struct volume *v, enum volume_job job);
+/* Starts the jobs that are due. Returns whether a requested one still has to wait. */
+bool jobs_start_due(struct volume *v);
+
+#endif

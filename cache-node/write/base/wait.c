@@ -1,0 +1,71 @@
+/*
+ * The one way to wait for a condition. Most depend on other nodes, which send no signal, so every sleep is short.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/write/base/private.h"
+
+#define SLEEP_MAX_NS (100 * NS_PER_MS)
+#define KILLED_WAIT_NS \
+	NS_PER_S /* even a dying process sees a quick upload through, and undoes a refused one */
+
+static _Thread_local const struct volume_waiter *current_waiter;
+
+void volume_set_waiter(const struct volume_waiter *waiter)
+{
+	current_waiter = waiter;
+}
+
+const struct volume_waiter *volume_current_waiter(void)
+{
+	return current_waiter;
+}
+
+static bool is_canceled(int64_t waited_ns)
+{
+	const struct volume_waiter *w = current_waiter;
+
+	if (!w || waited_ns < KILLED_WAIT_NS)
+		return false;
+	return (w->patience_ns && waited_ns >= w->patience_ns && w->is_interrupted(w->ctx)) ||
+	       w->is_killed(w->ctx);
+}
+
+struct wait wait_begin(struct volume *v, unsigned event, int64_t timeout_ns)
+{
+	int64_t now_ns = clock_mono_ns();
+
+	return (struct wait){v, event, now_ns, now_ns + timeout_ns, v->base->signals};
+}
+
+int wait_next(struct wait *w)
+{
+	struct volume_base *b = w->volume->base;
+	struct event *e = &b->events[w->event];
+	int64_t now_ns = clock_mono_ns(), waited_ns = now_ns - w->began_ns;
+	int64_t until_ns = now_ns + (w->event ? SLEEP_MAX_NS : MIN(NS_PER_MS + waited_ns / 4, SLEEP_MAX_NS));
+
+	if (is_canceled(waited_ns))
+		return -EINTR;
+	if (w->volume->stopping || now_ns >= w->deadline_ns)
+		return -ETIMEDOUT;
+	LOCK_GUARD(&b->lock);
+	while (e->last_signal <= w->seen && clock_mono_ns() < until_ns)
+		clock_cond_wait_until(&e->wake, &b->lock, until_ns);
+	w->seen = b->signals;
+	return 0;
+}
+
+void wait_signal(struct volume *v, unsigned event)
+{
+	CHECK(event != EVENT_NONE && event < EVENT_COUNT);
+	LOCK_GUARD(&v->base->lock);
+	v->base->events[event].last_signal = ++v->base->signals;
+	(void)pthread_cond_broadcast(&v->base->events[event].wake);
+}
+
+unsigned wait_event_of_path(const char *path)
+{
+	return EVENT_FIRST_PATH + crc32c(0, path, strlen(path)) % (EVENT_COUNT - EVENT_FIRST_PATH);
+}

@@ -1,0 +1,225 @@
+/*
+ * Requests to the namespace.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "cache-node/datasets/channel.h"
+#include "cache-node/write/client/private.h"
+#include "cache-node/write/report.h"
+#include "common/base/clock.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+
+#define CLAIM_PAUSE_NS (50 * NS_PER_MS) /* lets the files of a steady writer be claimed together */
+#define REPLACED_MS    1000u            /* the timeout once the masters no longer list the namespace */
+#define ATTEMPT_MS     5000u            /* of a request that has a waiter; then it is sent again */
+
+static _Atomic uint64_t request_counts[NS_OP(HOLD) + 1];
+
+void volumes_count_requests(volumes_count_fn *visit, void *ctx)
+{
+	const ProtobufCEnumDescriptor *ops = &larder__ns__request__op__descriptor;
+
+	for (const ProtobufCEnumValue *op = ops->values; op < ops->values + ops->n_values; op++)
+		visit(ctx, op->name, request_counts[op->value]);
+}
+
+int client_open(struct volume *v)
+{
+	struct volume_client *c = v->client = mem_calloc(1, sizeof *c);
+
+	if (!c)
+		return -ENOMEM;
+	c->volume = v;
+	c->metadata_quota = volume_spec(v)->write.metadata_limit;
+	c->in_contact_since_ns = clock_mono_ns();
+	batcher_init(&c->batcher, v->channel);
+	lease_cache_init(&c->cache);
+	list_init(&c->listeners);
+	(void)pthread_rwlock_init(&c->listeners_lock, NULL);
+	(void)pthread_mutex_init(&c->lock, NULL);
+	return 0;
+}
+
+void client_close(struct volume *v)
+{
+	if (!v->client)
+		return;
+	volume_free_lifetimes(v);
+	lease_cache_done(&v->client->cache);
+	v->client = mem_free(v->client);
+}
+
+int64_t client_contact_ns(const struct volume *v)
+{
+	return clock_mono_ns() - v->client->in_contact_since_ns;
+}
+
+bool client_is_cut_off(const struct volume *v)
+{
+	return v->client->silent_since_ns != 0;
+}
+
+bool client_is_forgotten(const struct volume *v)
+{
+	return v->client->unanswered && !v->client->deleted;
+}
+
+struct volume_totals volume_totals(const struct volume *v)
+{
+	LOCK_GUARD(&v->client->lock);
+	return v->client->totals;
+}
+
+static struct sender take_sender(struct volume *v)
+{
+	LOCK_GUARD(&v->client->lock);
+	struct sender c = v->client->sender_count ? v->client->senders[--v->client->sender_count]
+						  : (struct sender){.id = random_id()};
+	c.sequence++;
+	return c;
+}
+
+static void return_sender(struct volume *v, struct sender c)
+{
+	LOCK_GUARD(&v->client->lock);
+	if (v->client->sender_count < SENDERS_MAX)
+		v->client->senders[v->client->sender_count++] = c;
+}
+
+static void note_totals(struct volume_client *c, const NsReply *reply)
+{
+	const NsTotals *t = reply->totals;
+	/* The reply's limit includes the quota of the last create, which may have been raised since. */
+	bool hides_share = reply->metadata_limit && reply->metadata_limit == t->metadata_quota;
+
+	LOCK_GUARD(&c->lock);
+	if (t->clock_ns < c->totals.clock_ns && t->restored_ns == c->totals.restored_ns)
+		return;
+	c->totals = (struct volume_totals){
+		.staged_bytes = t->staged_bytes,
+		.bytes = t->bytes,
+		.files = t->files,
+		.readers = t->readers,
+		.unlinked = t->unlinked,
+		.metadata_bytes = t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
+		.metadata_share =
+			hides_share ? MAX(NAMESPACE_BYTES_MAX, reply->metadata_limit) : reply->metadata_limit,
+		.clock_ns = t->clock_ns,
+		.restored_ns = t->restored_ns,
+		.survey_ns = t->survey_ns,
+		.surveyed_ns = t->surveyed_ns};
+}
+
+static void note_reply(struct volume *v, const NsRequest *q, const NsReply *reply)
+{
+	int64_t wait_ns = reply->due_ns - reply->now_ns;
+
+	note_totals(v->client, reply);
+	if (reply->due_ns)
+		volume_claim_soon(v, wait_ns > 0 && q->write_back ? MAX(wait_ns, CLAIM_PAUSE_NS) : wait_ns);
+}
+
+/* Nobody waits for the end of a lease after a close, nor for the result of a write-back. */
+static struct namespace_channel *channel_for(struct volume *v, const NsRequest *q)
+{
+	if (!q->format || q->op == NS_OP(WATCH) || q->op == NS_OP(SESSION) || q->op == NS_OP(LIST) ||
+	    q->op == NS_OP(DELETED) || q->op == NS_OP(POLL) || q->op == NS_OP(RENEW))
+		return v->channel;
+	bool is_lazy =
+		q->write_back && (q->op == NS_OP(FINISH) || (q->op == NS_OP(RELEASE) && !q->still_open));
+	return is_lazy ? &v->client->batcher.lazy : &v->client->batcher.prompt;
+}
+
+/* A signal does not end a short outage: the caller could not tell whether its change was made. */
+static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, struct err *err)
+{
+	const struct volume_waiter *waiter = volume_current_waiter();
+	int64_t began_ns = clock_mono_ns();
+
+	for (;;) {
+		unsigned timeout_ms = v->replaced ? REPLACED_MS
+				      : waiter    ? ATTEMPT_MS
+						  : STALL_TIMEOUT_NS / NS_PER_MS;
+		int r = ns_call(channel_for(v, q), q, timeout_ms, ret, err);
+		if (!*ret && r == -ENOENT)
+			v->client->deleted = true;
+		if (v->replaced || v->client->unanswered)
+			v->client->unanswered = !*ret && r == -ETIMEDOUT;
+		int64_t now_ns = clock_mono_ns(), none = 0;
+		if (!*ret || now_ns - began_ns > NS_LEASE_NS / 4)
+			v->client->in_contact_since_ns = now_ns;
+		if (*ret && v->client->silent_since_ns)
+			v->client->silent_since_ns = 0;
+		if (*ret || r != -ETIMEDOUT)
+			return r;
+		(void)atomic_compare_exchange_strong(&v->client->silent_since_ns, &none, began_ns);
+		if (!waiter || v->stopping || v->replaced ||
+		    now_ns - began_ns >= v->all->config.masters_wait_ns)
+			return r;
+		int64_t since_ns = v->client->silent_since_ns;
+		if (now_ns - (since_ns ? since_ns : began_ns) >= STALL_TIMEOUT_NS &&
+		    waiter->is_interrupted(waiter->ctx))
+			return -EINTR;
+	}
+}
+
+static int send_once(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	bool pooled = !once && ns_is_mutation(&q);
+	struct sender client = {0};
+	struct err err = {0};
+
+	*ret = NULL;
+	for (struct wait w = wait_begin(v, EVENT_NONE, STALL_TIMEOUT_NS); !volume_node(v);)
+		if (wait_next(&w) != 0)
+			return volume_fail(v, "a metadata request failed",
+					   "this node has no certificate yet");
+	if (once || pooled)
+		client = once ? (struct sender){once->client, once->sequence} : take_sender(v);
+	q.client = client.id;
+	q.client_sequence = client.sequence;
+	q.node = ns_text(volume_node(v));
+	volume_fit_request(v, &q);
+	CHECK((size_t)q.op < LENGTH(request_counts));
+	request_counts[q.op]++;
+	if (q.op != NS_OP(WATCH))
+		q.session = lease_cache_session(&v->client->cache);
+	int64_t asked_ns = clock_boot_ns();
+	int r = call_patiently(v, &q, ret, &err);
+	watch_note_reply(v, &q, *ret, asked_ns);
+	if (pooled)
+		return_sender(v, client);
+	if (!*ret) {
+		(void)volume_fail(v, "a metadata request failed", err_words(&err, r));
+		return r == -EINTR ? r : -EIO;
+	}
+	if (q.op != NS_OP(WATCH)) /* its totals are as old as its wait */
+		note_reply(v, &q, *ret);
+	volume_note_format(v, *ret);
+	if (ns_is_mutation(&q) && q.op != NS_OP(SESSION))
+		volume_poll_soon(v, NS_PER_S);
+	return r;
+}
+
+/* A reservation ends with its operation, or expires with its node. */
+int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	if (ns_is_mutation(&q))
+		(void)volume_format(v);
+	int r = send_once(v, once, q, ret);
+	for (struct wait w = wait_begin(v, EVENT_NONE, OUTAGE_TIMEOUT_NS); r == -EINPROGRESS;) {
+		*ret = ns_reply_free(*ret);
+		r = wait_next(&w);
+		if (r)
+			return r == -EINTR
+				       ? r
+				       : volume_fail(
+						 v, "a metadata request timed out",
+						 "another operation is still changing that path in the store");
+		r = send_once(v, once, q, ret);
+	}
+	return r;
+}

@@ -1,0 +1,62 @@
+/*
+ * client - a volume's requests to its namespace, and the read leases that come with the replies.
+ */
+#ifndef CACHE_NODE_WRITE_CLIENT_CLIENT_H
+#define CACHE_NODE_WRITE_CLIENT_CLIENT_H
+
+#include "cache-node/write/base/base.h"
+#include "cache-node/write/client/lease_cache.h"
+
+/* From the Totals of the newest reply. */
+struct volume_totals {
+	uint64_t staged_bytes, bytes, files, readers, unlinked;
+	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
+	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
+};
+
+/* ---- calls.c ---- */
+
+/* Set up and free v->client. 0 or -ENOMEM. */
+MUST_CHECK int client_open(struct volume *v);
+void client_close(struct volume *v);
+/* Sends a request. */
+MUST_CHECK int volume_send(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+struct volume_totals volume_totals(const struct volume *v);
+/* For how long the masters have answered without a long wait. */
+int64_t client_contact_ns(const struct volume *v);
+/* Whether they have stopped answering. */
+bool client_is_cut_off(const struct volume *v);
+/* Whether they neither answer for the replaced volume @v nor have reported it as deleted. */
+bool client_is_forgotten(const struct volume *v);
+
+/* ---- request.c ---- */
+/* The format of the data group. It asks if that is not known yet, and returns 0 if the masters do not answer. */
+uint32_t volume_format(struct volume *v);
+void volume_note_format(struct volume *v, const NsReply *reply);
+/* Whether @path is a commit file by its name. */
+bool volume_is_commit_file(struct volume *v, const char *path);
+/* Adds the dataset's policy to @q, and removes what the format does not have. */
+void volume_fit_request(struct volume *v, NsRequest *q);
+
+/* The limit on metadata that requests carry; 0: none. */
+uint64_t client_metadata_quota(const struct volume *v);
+void client_set_metadata_quota(struct volume *v, uint64_t bytes);
+/* Whether the store keeps modes, owners and symbolic links in the metadata of objects. */
+bool volume_stores_rights(const struct volume *v);
+
+/* ---- lifetimes.c ---- */
+/* Whether @n is a stored file that the preset Tables takes to be immutable. */
+bool volume_is_immutable(struct volume *v, const NsInode *n);
+/* Whether the LOOKUP reply @found shows such a file, and the store need not be asked about it. */
+bool volume_trusts_lookup(struct volume *v, const NsReply *found);
+/* Notes that the store has just confirmed what the LOOKUP reply @found shows. */
+void volume_note_confirmed(struct volume *v, const NsReply *found);
+
+/* ---- watch.c ---- */
+
+/* Keeps the session in which this node holds read leases alive for a while, or starts one. */
+void watch_use(struct volume *v);
+/* What it holds them on. Borrowed. */
+struct lease_cache *volume_cache(struct volume *v);
+
+#endif

@@ -1,0 +1,256 @@
+#include "cache-node/write/client/lease_cache.h"
+
+#include <stdatomic.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/hash.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+
+#define PROCESS_BYTES_MAX ((size_t)48 << 20)
+#define OWN_BYTES_MIN     ((size_t)256 << 10) /* that each cache may have beyond that */
+#define BUCKETS_MIN       ((size_t)256)
+#define OVERHEAD_BYTES    32u /* of the allocator and the table */
+
+struct cached_item {
+	struct cached_item *next;
+	uint64_t key;
+	int64_t clock_ns;
+	int64_t until_ns;  /* 0: it was revoked */
+	uint64_t value;    /* of a name: its inode. Of an inode: a hash of what stat(2) shows */
+	uint16_t ahead_ms; /* so long before until_ns, it expires soon */
+	bool has_extents;
+	uint32_t len;
+	_Alignas(4) uint8_t bytes[]; /* an encoded reply, or the hashes of names */
+};
+
+static _Atomic size_t process_bytes;
+
+void lease_cache_init(struct lease_cache *c)
+{
+	*c = (struct lease_cache){.lock = PTHREAD_MUTEX_INITIALIZER};
+}
+
+static void empty(struct lease_cache *c)
+{
+	for (size_t i = 0; i < c->bucket_count; i++)
+		for (struct cached_item *next, *e = c->buckets[i]; e; e = next) {
+			next = e->next;
+			(void)mem_free(e);
+		}
+	process_bytes -= c->bytes;
+	c->buckets = mem_free(c->buckets);
+	c->bucket_count = c->count = c->bytes = 0;
+	c->session = 0;
+}
+
+void lease_cache_done(struct lease_cache *c)
+{
+	LOCK_GUARD(&c->lock);
+	empty(c);
+}
+
+uint64_t lease_cache_session(struct lease_cache *c)
+{
+	LOCK_GUARD(&c->lock);
+	return c->session;
+}
+
+bool lease_cache_renew(struct lease_cache *c, uint64_t named, uint64_t session, int64_t valid_until_ns)
+{
+	LOCK_GUARD(&c->lock);
+	if (c->session != named)
+		return false;
+	if (session != named)
+		empty(c);
+	c->session = session;
+	c->valid_until_ns = valid_until_ns;
+	return true;
+}
+
+/* ---- adding ---- */
+
+/* Where the item with @key is linked, or would be. There must be buckets. */
+static struct cached_item **place_of(const struct lease_cache *c, uint64_t key)
+{
+	struct cached_item **at = &c->buckets[key & (c->bucket_count - 1)];
+
+	while (*at && (*at)->key != key)
+		at = &(*at)->next;
+	return at;
+}
+
+static bool make_room(struct lease_cache *c)
+{
+	struct lease_cache larger = {.bucket_count = MAX(4 * c->bucket_count, BUCKETS_MIN)};
+
+	if (c->bytes > OWN_BYTES_MIN && process_bytes > PROCESS_BYTES_MAX)
+		return false;
+	if (c->count < c->bucket_count)
+		return true;
+	larger.buckets = mem_calloc(larger.bucket_count, sizeof(struct cached_item *));
+	if (!larger.buckets)
+		return false;
+	for (size_t i = 0; i < c->bucket_count; i++)
+		for (struct cached_item *e; (e = c->buckets[i]);) {
+			c->buckets[i] = TAKE(e->next);
+			*place_of(&larger, e->key) = e;
+		}
+	(void)mem_free(c->buckets);
+	c->buckets = larger.buckets;
+	c->bucket_count = larger.bucket_count;
+	return true;
+}
+
+static uint64_t hash_of_attributes(const NsInode *n)
+{
+	const uint64_t shown[] = {n->mode,
+				  n->uid,
+				  n->gid,
+				  n->defaults,
+				  n->size,
+				  n->links,
+				  !n->parent,
+				  n->subdirectories,
+				  n->link_id,
+				  (uint64_t)n->atime,
+				  (uint64_t)n->mtime,
+				  (uint64_t)n->ctime};
+
+	return siphash24((const uint8_t[16]){0}, shown, sizeof shown);
+}
+
+static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64_t asked_ns)
+{
+	bool is_inode = item->lifetime_ns && item->inode;
+	const NsReply reply = {NS_INIT(reply), .inode = item->inode, .extents = item->extents,
+			       .now_ns = item->clock_ns,
+			       .totals = &(NsTotals){NS_INIT(totals), .clock_ns = item->clock_ns}};
+	size_t len = is_inode ? larder__ns__reply__get_packed_size(&reply)
+			      : item->n_name_hashes * sizeof(uint32_t);
+	struct cached_item *e = mem_alloc(sizeof *e + len);
+
+	if (!e)
+		return NULL;
+	*e = (struct cached_item){
+		.key = key,
+		.clock_ns = item->clock_ns,
+		.until_ns = item->lifetime_ns ? asked_ns + MIN(item->lifetime_ns, INT64_MAX - asked_ns) : 0,
+		.value = is_inode ? hash_of_attributes(item->inode) : item->file,
+		.ahead_ms = (uint16_t)(MIN(item->lifetime_ns / 3, LEASE_CACHE_AHEAD_NS) / NS_PER_MS),
+		.has_extents = item->has_extents,
+		.len = (uint32_t)len};
+	if (is_inode)
+		(void)larder__ns__reply__pack(&reply, e->bytes);
+	else if (len)
+		memcpy(e->bytes, item->name_hashes, len);
+	return e;
+}
+
+static void count_item(struct lease_cache *c, const struct cached_item *e, size_t sign)
+{
+	size_t bytes = sign * (sizeof *e + e->len + OVERHEAD_BYTES);
+
+	c->count += sign;
+	c->bytes += bytes;
+	process_bytes += bytes;
+}
+
+bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem *item, int64_t asked_ns)
+{
+	uint64_t key = ns_item_key(item->kind, item->id, item->name);
+	CLEANUP(mem_free) void *unused = item_new(item, key, asked_ns);
+	struct cached_item *e = unused;
+
+	LOCK_GUARD(&c->lock);
+	if (!session || session != c->session)
+		return true;
+	if (!e || !make_room(c)) {
+		empty(c);
+		return true;
+	}
+	struct cached_item **at = place_of(c, key), *old = *at;
+	/* At the same clock, a value was read after the change that a notice is about. */
+	if (old && (old->clock_ns > e->clock_ns || (old->clock_ns == e->clock_ns && !e->until_ns)))
+		return true;
+	bool differs = !old || !old->until_ns || !e->until_ns || old->value != e->value;
+	e->next = old ? old->next : NULL;
+	*at = e;
+	count_item(c, e, 1);
+	if (old)
+		count_item(c, old, SIZE_MAX);
+	(void)mem_free(old);
+	(void)TAKE(unused);
+	return differs;
+}
+
+/* ---- finding ---- */
+
+static const struct cached_item *find(const struct lease_cache *c, Larder__Ns__CacheItem__Kind kind,
+				      uint64_t id, const char *name)
+{
+	return c->count ? *place_of(c, ns_item_key(kind, id, name)) : NULL;
+}
+
+/* 0 if @e, which may be NULL, does not hold now. */
+static int64_t end_of(const struct lease_cache *c, const struct cached_item *e)
+{
+	int64_t end_ns = e ? MIN(e->until_ns, c->valid_until_ns) : 0;
+
+	return end_ns > clock_boot_ns() ? end_ns : 0;
+}
+
+static bool may_have(const struct cached_item *names, const char *name)
+{
+	const uint32_t hash = crc32c(0, name, strlen(name)), *hashes = (const void *)names->bytes;
+
+	for (size_t i = 0; i < names->len / sizeof hash; i++)
+		if (hashes[i] == hash)
+			return true;
+	return false;
+}
+
+int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, uint64_t *ret)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
+	int64_t end_ns = end_of(c, e);
+
+	*ret = end_ns ? e->value : 0;
+	if (end_ns)
+		return end_ns;
+	const struct cached_item *names = find(c, NS_ITEM(NAMES), dir, "");
+	/* What this node itself has changed since the names were read is an item of its own. */
+	return names && (!e || e->clock_ns <= names->clock_ns) && !may_have(names, name) ? end_of(c, names)
+											 : 0;
+}
+
+bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *name)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
+	int64_t now_ns = clock_boot_ns();
+
+	if (!e || e->until_ns <= now_ns)
+		e = find(c, NS_ITEM(NAMES), dir, "");
+	return e && e->until_ns - now_ns < e->ahead_ms * NS_PER_MS;
+}
+
+NsReply *lease_cache_inode(struct lease_cache *c, uint64_t id, bool with_extents)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
+
+	return end_of(c, e) && (e->has_extents || !with_extents)
+		       ? larder__ns__reply__unpack(NULL, e->len, e->bytes)
+		       : NULL;
+}
+
+int64_t lease_cache_inode_end(struct lease_cache *c, uint64_t id, int64_t clock_ns)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(INODE), id, "");
+
+	return e && e->clock_ns <= clock_ns ? end_of(c, e) : 0;
+}

@@ -1,0 +1,103 @@
+/*
+ * Fits a request to the format of the data group, and adds the dataset's policy to it.
+ */
+#include <string.h>
+
+#include "cache-node/write/client/private.h"
+#include "common/dataset/stores.h"
+
+#define OBJECT_KEY_MAX ((size_t)1024)
+
+uint32_t volume_format(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (!v->format)
+		(void)!volume_send(v, NULL, (NsRequest){NS_REQUEST(POLL)},
+				   &reply); /* the next request fails alike */
+	return v->format;
+}
+
+void volume_note_format(struct volume *v, const NsReply *reply)
+{
+	uint32_t format = MAX(reply->format, 1u);
+
+	for (uint32_t known = v->format; known < format;) {
+		if (!atomic_compare_exchange_weak(&v->format, &known, format))
+			continue;
+		if (known >= 2) /* the new format may read the same records differently */
+			lease_cache_done(&v->client->cache);
+		v->hooks->format_raised(v);
+		return;
+	}
+}
+
+uint64_t client_metadata_quota(const struct volume *v)
+{
+	return v->client->metadata_quota;
+}
+
+void client_set_metadata_quota(struct volume *v, uint64_t bytes)
+{
+	v->client->metadata_quota = bytes;
+}
+
+static uint32_t path_max_of(const struct dataset *spec)
+{
+	if (!spec->source_count)
+		return 0;
+	const struct dataset_source *s = &spec->sources[0];
+	const char *prefix = s->kind == SOURCE_S3 ? s->s3.prefix : s->setting[SOURCE_PREFIX];
+	if (!dataset_store_of(s->kind)->flat)
+		return NS_PATH_MAX;
+	return (uint32_t)(OBJECT_KEY_MAX - (prefix ? strnlen(prefix, OBJECT_KEY_MAX - 1) : 0));
+}
+
+bool volume_is_commit_file(struct volume *v, const char *path)
+{
+	const struct dataset_list *patterns = &volume_spec(v)->write.commit_files;
+
+	return namespace_is_commit_file(patterns->items, patterns->count, path);
+}
+
+static bool classifies_files(const NsRequest *q)
+{
+	return q->op == NS_OP(CREATE) || q->op == NS_OP(REMOVE) || q->op == NS_OP(RENAME) ||
+	       q->op == NS_OP(RESERVE) || q->op == NS_OP(LINK) || q->closed;
+}
+
+void volume_fit_request(struct volume *v, NsRequest *q)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	q->path_max = path_max_of(spec);
+	q->stores_mtime &= v->format >= 3;
+	q->write_back = spec->write.mode != WRITE_THROUGH;
+	if (v->format < 2) {
+		q->synced = q->closed = q->commit = q->refuses_all = false;
+		q->with_items = q->one_name = q->has_markers = q->only_marker = q->has_other_keys = false;
+		q->replaceable = NULL;
+		return;
+	}
+	q->format = v->format;
+	volume_add_lifetimes(v, q);
+	q->metadata_quota = q->op == NS_OP(CREATE) || q->op == NS_OP(LINK) || q->op == NS_OP(XATTR)
+				    ? v->client->metadata_quota
+				    : 0;
+	q->stores_rights = volume_stores_rights(v);
+	q->stores_links = q->stores_rights || (spec->source_count && spec->sources->kind == SOURCE_FILE &&
+					       spec->sources->file.symlinks == SOURCE_SYMLINKS_KEEP);
+	q->only_writer = spec->write.exclusive && q->op == NS_OP(RENAME);
+	if (classifies_files(q)) {
+		q->commit_files = spec->write.commit_files.items;
+		q->n_commit_files = spec->write.commit_files.count;
+	}
+}
+
+bool volume_stores_rights(const struct volume *v)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	return v->format >= 2 && spec->source_count && spec->sources->kind != SOURCE_FILE &&
+	       spec->sources->kind != SOURCE_HDFS;
+}

@@ -1,0 +1,350 @@
+/*
+ * Makes the writes of a file durable: syncs and replicates their blobs, then records the extents in the namespace.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cache-node/write/file/private.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/base/mem.h"
+
+#define REPLICA_WAIT_NS (15 * NS_PER_S) /* for a node that restarts */
+
+/* ---- blobs ---- */
+
+/* It does not wait for room on the other nodes: the writer does, without its locks. */
+static int replicate(struct staged *b, size_t wanted)
+{
+	struct volume *v = b->file->volume;
+	struct wait w = wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS);
+	int r;
+
+	while ((r = replicas_spread(v, &b->message, wanted, &b->holders)) != 0 && r != -ENOSPC &&
+	       (r = wait_next(&w)) == 0)
+		;
+	if (r == -ETIMEDOUT)
+		return volume_fail(v, "cannot replicate written data",
+				   "fewer nodes are reachable than spec.write.replicas asks for");
+	return r;
+}
+
+/* A write-through is acknowledged by its upload, so its blobs need not reach the disk. */
+static int make_durable(struct staged *b)
+{
+	struct volume *v = b->file->volume;
+	const struct blob_header *h = &b->writer.header;
+	bool through = volume_writes_through(v);
+
+	b->message =
+		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
+	int r = b->writer.fd >= 0 ? blob_seal(&b->writer) : 0;
+	if (!r && !b->holders.count && (!through || b->file->durable) &&
+	    (r = blob_sync(volume_blobs(v), h->id)) != 0)
+		file_apply(
+			b->file,
+			FILE_WRITES_LOST); /* the kernel has dropped the pages, so a second fsync would lie */
+	if (!r && !b->holders.count)
+		r = holders_add(&b->holders, volume_node(v));
+	if (r)
+		return r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
+	if (through && b->file->durable)
+		(void)!replicas_spread(v, &b->message, 2, &b->holders); /* where there is a second node */
+	return through ? 0 : replicate(b, volume_spec(v)->write.replicas);
+}
+
+static void run_sync(struct work_item *work)
+{
+	struct staged *b = CONTAINER_OF(work, struct staged, work);
+	struct volume_file *f = b->file;
+
+	b->result = make_durable(b);
+	LOCK_GUARD(&f->lock);
+	f->syncing--;
+	(void)pthread_cond_broadcast(&f->idle);
+}
+
+void file_sync_blob(struct staged *b)
+{
+	LOCK_GUARD(&b->file->lock);
+	b->file->syncing++;
+	b->work.run = run_sync;
+	blocking_pool_add(&b->file->volume->blob_syncs, &b->work);
+}
+
+void file_await_blobs(struct volume_file *f, unsigned at_most)
+{
+	LOCK_GUARD(&f->lock);
+	while (f->syncing > at_most)
+		(void)pthread_cond_wait(&f->idle, &f->lock);
+}
+
+/* Makes the blobs that the overlay refers to durable, and lists them in @q, which has room. */
+static int sync_blobs(struct volume_file *f, NsRequest *q)
+{
+	CLEANUP(mem_free) void *used = mem_calloc(f->overlay.count + 1, sizeof(struct blob_id));
+
+	if (!used)
+		return -ENOMEM;
+	size_t used_count = extents_blobs(&f->overlay, used);
+	struct staged *last = TAKE(f->active);
+	if (last && used_count && (last->result = make_durable(last)) != 0)
+		return last->result;
+	file_await_blobs(f, 0);
+	list_for_each (l, &f->blobs) {
+		struct staged *b = LIST_ENTRY(l, struct staged, link);
+		if (!bsearch(&b->writer.header.id, used, used_count, sizeof(struct blob_id), blob_id_compare))
+			continue;
+		if (b->result && (b->result = make_durable(b)) != 0)
+			return b->result;
+		b->message.holders = b->holders.names;
+		b->message.n_holders = b->holders.count;
+		q->blobs[q->n_blobs++] = &b->message;
+	}
+	return file_has_failed(f) ? -EIO : 0;
+}
+
+/* ---- committing ---- */
+
+/* Takes @reply. The content is known without asking, unless an upload has changed it meanwhile. */
+static int adopt_commit(struct volume_file *f, NsReply *reply)
+{
+	CLEANUP(content_unref) struct content *old = file_content(f);
+	const NsObject *before = old->reply->inode->object, *after = reply->inode->object;
+	bool known = file_state(f).data != DATA_IN_DOUBT &&
+		     (before ? before->seen_ns : 0) == (after ? after->seen_ns : 0);
+	const struct extents e = known ? file_merged_extents(f, old) : (struct extents){0};
+	_Atomic int64_t *bucket_ns = &f->volume->files->buckets[f->id % FILE_BUCKETS].commit_ns;
+
+	for (int64_t seen = *bucket_ns;
+	     seen < reply->now_ns && !atomic_compare_exchange_weak(bucket_ns, &seen, reply->now_ns);)
+		;
+	f->volume->files->commits++;
+	struct content *c = content_new(f->volume, reply, e);
+	if (c && e.items) {
+		file_set_content(f, c);
+		return 0;
+	}
+	(void)content_unref(c);
+	return file_refresh(f);
+}
+
+/* The namespace has gone back to the store's object, and has ended the lease. */
+static void note_reverted(struct volume_file *f)
+{
+	file_apply(f, FILE_WRITES_LOST);
+	file_reset(f);
+	file_journal_delete(f);
+	(void)!file_refresh(f); /* it is gone if it was a new file */
+}
+
+static void finish_commit(struct volume_file *f, enum commit_reason reason)
+{
+	bool frees_much = f->overwritten_bytes >= VOLUME_IO_MAX;
+
+	list_for_each (l, &f->blobs) {
+		const struct staged *b = LIST_ENTRY(l, struct staged, link);
+
+		if (b->message.n_holders)
+			repair_check_holders(f->volume, &b->holders);
+	}
+	f->reported = f->dirty_ns ? reason : MAX(f->reported, reason);
+	file_reset(f);
+	file_journal_delete(f);
+	if (frees_much && f->volume->format >= 3)
+		job_run_now(f->volume, JOB_COLLECT);
+}
+
+static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	ASSERT_LOCKED(&f->op);
+	if (file_state(f).data == DATA_DIRTY)
+		file_rewrite_before_commit(f, progress != NULL);
+	CLEANUP(mem_free) void *blobs = mem_calloc(f->blob_count + 1, sizeof(NsBlob *));
+	NsRequest q = {NS_REQUEST(COMMIT),
+		       .lease = f->lease,
+		       .sequence = f->sequence,
+		       .keep_bytes = f->keep_bytes,
+		       .blobs = blobs,
+		       .extents = {f->overlay.count * sizeof(struct extent), (uint8_t *)f->overlay.items},
+		       .urgent = progress != NULL,
+		       .synced = reason >= COMMIT_SYNC,
+		       .closed = reason == COMMIT_CLOSE,
+		       .error = f->write_error,
+		       .mask = f->attributes.mask,
+		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,
+						.mode = f->attributes.mode, .uid = f->attributes.uid,
+						.gid = f->attributes.gid, .atime = f->attributes.atime}};
+	int r = blobs ? sync_blobs(f, &q) : -ENOMEM;
+	if (r)
+		return r;
+	r = volume_send(f->volume, NULL, q, &reply);
+	/* The lease has ended, but a sync has acknowledged every write. */
+	if (r == -ESTALE && !f->dirty_ns && f->reported >= COMMIT_SYNC && !progress) {
+		file_apply(f, FILE_COMMITTED);
+		return 0;
+	}
+	if (!r && reply->reverted) {
+		note_reverted(f);
+		return q.error == EINTR ? -EIO : -q.error; /* programs take EINTR from close(2) for success */
+	}
+	if (r && reply) {
+		file_apply(f, FILE_WRITES_LOST);
+		(void)volume_fail(f->volume, "cannot commit written data",
+				  r == -ESTALE ? "another node took the file over" : err_text(r));
+		return r == -EFBIG ? r : -EIO;
+	}
+	if (!r && progress) {
+		progress->time_ns = reply->now_ns;
+		(void)snprintf(progress->path, NS_PATH_MAX + 1, "%s", reply->path);
+	}
+	if (!r && f->dirty_ns)
+		r = adopt_commit(f, TAKE(reply));
+	file_apply(f, r ? FILE_COMMIT_UNANSWERED : FILE_COMMITTED);
+	if (r)
+		return r;
+	finish_commit(f, reason);
+	return 0;
+}
+
+int file_commit(struct volume_file *f, NsRequest *progress)
+{
+	return commit(f, COMMIT_PERIODIC, progress);
+}
+
+/* Commits, and fills in @progress if there is an upload to wait for. -EAGAIN while an unlink may still be undone. */
+static int commit_for_sync(struct volume_file *f, enum commit_reason reason, bool hands_over,
+			   NsRequest *progress)
+{
+	struct volume *v = f->volume;
+	const struct sync_context context = {.reason = reason,
+					     .writes_through = volume_writes_through(v),
+					     .has_writers = f->writers != 0,
+					     .has_other_readers = hands_over || volume_totals(v).readers > 1,
+					     .leases_on_demand = f->shared,
+					     .reason_is_new = f->reported < reason && v->format >= 2 &&
+							      volume_spec(v)->source_count};
+	enum file_step step = file_step_for_sync(file_state(f), context);
+
+	ASSERT_LOCKED(&f->op);
+	if (step == FILE_COMMIT)
+		return commit(f, reason, NULL);
+	if (step != FILE_UPLOAD)
+		return step == FILE_PROCEED ? 0 : step == FILE_AWAIT_NAME ? -EAGAIN : -EIO;
+	int r = file_state(f).lease == LEASE_HELD ? 0 : file_prepare_write(f);
+
+	if (!r)
+		r = commit(f, reason, progress);
+	progress->lease = f->lease;
+	progress->sequence = f->sequence;
+	return r;
+}
+
+/* Under `op`, which it releases during the upload unless it @hands_over the lease. */
+static int sync_locked(struct volume_file *f, enum commit_reason reason, bool hands_over)
+{
+	char path[NS_PATH_MAX + 1] = "";
+	NsRequest progress = {NS_REQUEST(PROGRESS), .inode = f->id, .path = path};
+	bool undone;
+
+	int r = commit_for_sync(f, reason, hands_over, &progress);
+	if (r || !progress.time_ns)
+		return r;
+	f->awaited_uploads++;
+	if (!hands_over)
+		(void)pthread_mutex_unlock(&f->op);
+	r = volume_await_upload(f->volume, progress,
+				(NsRequest){NS_INIT(request), .inode = f->id, .to_path = path}, &undone);
+	if (!hands_over)
+		(void)pthread_mutex_lock(&f->op);
+	f->awaited_uploads--;
+	if (undone)
+		note_reverted(f);
+	if (!r && f->lease == progress.lease && f->sequence == progress.sequence)
+		file_apply(f, FILE_UPLOADED);
+	return r;
+}
+
+static int sync_file(struct volume_file *f, enum commit_reason reason)
+{
+	struct wait name = wait_begin(f->volume, EVENT_NAME, OUTAGE_TIMEOUT_NS);
+	struct room_wait room = room_wait_begin(f->volume);
+	int r = file_load(f);
+
+	while (!r) {
+		(void)pthread_mutex_lock(&f->op);
+		r = sync_locked(f, reason, false);
+		bool lacks_room = r == -ENOSPC && f->dirty_ns && !file_has_failed(f);
+
+		(void)pthread_mutex_unlock(&f->op);
+		if (r != -EAGAIN && !lacks_room)
+			return r;
+		r = lacks_room ? room_wait_next(&room) : wait_next(&name);
+	}
+	return r == -ETIMEDOUT ? -EIO : r;
+}
+
+/* A file that has failed keeps giving the first reason, since programs ignore the result of all closes but the last. */
+static int note_sync_result(struct volume_file *f, int r)
+{
+	if (r == -EINTR) /* that concerns only the caller */
+		return r;
+	if (r != -EIO || !file_has_failed(f) || !f->sync_result)
+		f->sync_result = r;
+	return f->sync_result;
+}
+
+int file_sync_for_handover(struct volume_file *f)
+{
+	file_drop_stream(f);
+	int r = sync_locked(f, COMMIT_SYNC, true);
+	return file_has_failed(f) ? note_sync_result(f, r ? r : -EIO) : r;
+}
+
+int volume_sync(struct volume_file *f)
+{
+	return note_sync_result(f, sync_file(f, COMMIT_SYNC));
+}
+
+int volume_sync_closed(struct volume_file *f)
+{
+	return note_sync_result(f, sync_file(f, COMMIT_CLOSE));
+}
+
+int volume_sync_result(struct volume_file *f)
+{
+	return f->sync_result ? f->sync_result : file_has_failed(f) ? -EIO : 0;
+}
+
+int volume_publish(struct volume_file *f)
+{
+	return sync_file(f, COMMIT_PERIODIC);
+}
+
+int volume_concat(struct volume_file *f, NsInode **parts, size_t count)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	LOCK_GUARD(&f->op);
+	int r = f->dirty_ns ? -EINVAL : file_prepare_write(f);
+	if (r)
+		return r;
+	r = volume_send(f->volume, NULL,
+			(NsRequest){NS_REQUEST(CONCAT), .lease = f->lease, .sequence = f->sequence + 1,
+				    .entries = parts, .n_entries = count,
+				    .attributes = &(NsInode){NS_INIT(inode), .mtime = clock_wall_ns()}},
+			&reply);
+	if (r && reply)
+		return r;
+	f->committed = ++f->sequence;
+	if (!r)
+		r = file_refresh(f);
+	if (r)
+		file_apply(f, FILE_WRITES_LOST);
+	return r;
+}

@@ -1,0 +1,125 @@
+/*
+ * file - the open files of a volume, and the content of files. Most of its calls are declared in volume.h.
+ */
+#ifndef CACHE_NODE_WRITE_FILE_FILE_H
+#define CACHE_NODE_WRITE_FILE_FILE_H
+
+#include "cache-node/write/mirror/mirror.h"
+
+/* ---- table.c ---- */
+
+/* Set up and free v->files. 0 or -ENOMEM. */
+MUST_CHECK int files_open(struct volume *v);
+void files_close(struct volume *v);
+/* A reference, which is not a use. NULL if it is not open and not @create, or memory is exhausted. */
+struct volume_file *file_get(struct volume *v, uint64_t id, bool create);
+struct volume_file *file_put(struct volume_file *f);
+DEFINE_CLEANUP(struct volume_file *, file_put)
+uint64_t file_id(const struct volume_file *f);
+struct volume *file_volume(const struct volume_file *f);
+bool file_has_users(const struct volume_file *f);
+/* Whether it is open for writing here, and was not unlinked. */
+bool file_can_be_named(const struct volume_file *f);
+/* Asks the node that writes the file @id to hand it over, if that is this one. */
+void file_recall(struct volume *v, uint64_t id);
+/* Commits and releases the files for which that is due, in the background. Returns their leases, which the caller frees. */
+uint64_t *files_tend(struct volume *v, size_t *ret_count);
+/* Has the open files committed for the flush that began at the namespace's @time_ns. Returns whether that is a new one. */
+bool files_note_flush(struct volume *v, int64_t time_ns);
+/* On this node, since the volume was opened. */
+uint64_t files_written_bytes(const struct volume *v);
+/* Keep writers out while the file's streamed upload is taken from it. NULL, without the lock, if the file stays busy. */
+struct stream **file_lock_stream(struct volume_file *f);
+void file_unlock_stream(struct volume_file *f);
+
+/* ---- lease.c ---- */
+
+/* A request has unlinked the file of @lease, which may be NULL. If @may_be_undone, the result is for file_finish_unlink(); else NULL. */
+struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool may_be_undone);
+/* The store has answered. Takes the reference @f, which may be NULL. */
+void file_finish_unlink(struct volume_file *f, bool was_undone);
+/* The temporary file has got a name. */
+MUST_CHECK int file_note_link(struct volume_file *f);
+
+/* ---- attributes.c ---- */
+
+/* Commits the writes of the file @id, if it is open here. */
+MUST_CHECK int file_publish_if_open(struct volume *v, uint64_t id);
+/* The mode of @n has changed. */
+MUST_CHECK int file_note_mode(struct volume *v, const NsInode *n);
+/* Whether a change of attributes could be added to the uncommitted writes of the file @id. */
+bool file_defer_attributes(struct volume *v, uint64_t id, const NsInode *wanted, uint32_t mask);
+
+/* ---- holds.c: tells the masters which files are open here, so that they outlive their names ---- */
+
+/* Before a file is opened: makes sure that deletions ask this node. */
+MUST_CHECK int holds_register(struct volume *v);
+/* After a poll: starts JOB_REPORT_HOLDS if that is due. */
+void holds_tend(struct volume *v);
+/* That job. */
+int holds_report(struct volume *v);
+
+/* ---- recover.c ---- */
+
+/* Commits and releases the files that a former worker has left. */
+MUST_CHECK int files_recover(struct volume *v);
+
+/* ---- journal.c ---- */
+/* Deletes the empty journals that were kept for the next files. */
+void journals_drop_spares(struct volume *v);
+
+/* ---- locks.c ---- */
+/* Renews the locks of all open files, and learns which were lost. */
+void locks_renew_all(struct volume *v);
+
+bool locks_are_held(const struct volume *v);
+
+/* ---- content.c: one committed state of a file; immutable and reference-counted ---- */
+struct content {
+	atomic_uint refs;
+	struct volume *volume;
+	NsReply *reply;         /* owned; has the inode */
+	struct extents extents; /* owned */
+	bool sent_old_rights;   /* its upload had begun before its mode or owner changed */
+	struct cache_object *_Atomic object;
+	_Atomic uint64_t holder; /* id of the node that had the last remote blob */
+};
+
+/* Takes @reply, and the memory of @extents, also if it returns NULL. */
+MUST_CHECK struct content *content_new(struct volume *v, NsReply *reply, struct extents extents);
+MUST_CHECK int content_fetch(struct volume *v, uint64_t inode, struct content **ret);
+/* Of a reply to CONTENT, which it takes. NULL: out of memory. */
+MUST_CHECK struct content *content_of_reply(struct volume *v, NsReply *reply);
+struct content *content_ref(struct content *c);
+struct content *content_unref(struct content *c);
+DEFINE_CLEANUP(struct content *, content_unref)
+/* -ESTALE: the bytes have moved, or the object has changed. -ENODATA: no live node has a copy. */
+MUST_CHECK int content_read(struct content *c, uint64_t stream, uint64_t offset, uint8_t *buffer,
+			    uint32_t len, struct err *err);
+/* Whether reading it needs nothing from the store. */
+bool content_is_at_hand(struct content *c);
+
+MUST_CHECK int content_cache_file(struct content *c); /* as volume_cache_file() */
+
+/* The cache's name for a copy of the Scratch file @n. */
+void scratch_file_of(struct volume *v, const NsInode *n, struct store_file *ret);
+
+/* ---- warm.c: fills the cache with an uploaded object from the data that was uploaded ---- */
+struct warming {
+	struct list link;
+	struct content *content; /* borrowed */
+	struct store_file file;
+	unsigned users;
+	atomic_bool failed;
+};
+/* From the first call to the end of the second, the blobs of @c stay and serve reads of @object, which is NULL for a Scratch file.
+ * False: it is not to be cached. */
+bool warm_begin(struct warming *w, struct content *c, const NsObject *object);
+void warm_finish(struct warming *w);
+/* Both, the second on another thread. */
+void warm_in_background(struct content *c, const NsObject *object);
+/* A reference to the content from which the cache object @id is being filled, or NULL. */
+struct content *warm_find(struct volume *v, const struct hash256 *id);
+bool warm_needs_blob(struct blob_id id);
+
+#endif

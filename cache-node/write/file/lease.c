@@ -1,0 +1,236 @@
+/*
+ * Takes, hands over and returns the right to write a file, and follows what happens to its name.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/write/file/private.h"
+
+#define LEASE_WAIT_NS (5 * NS_PER_S)
+#define HOLD_MIN_NS   (20 * NS_PER_MS) /* before a handover, so that each turn gets something done */
+
+int file_load_locked(struct volume_file *f)
+{
+	if (file_is_loaded(f))
+		return 0;
+	int r = file_revalidate(f);
+
+	if (r)
+		return r;
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	const NsLease *lease = c->reply->lease;
+
+	/* Without a journal, it is unknown which blob names the lease has used. */
+	if (lease && strcmp(lease->node, volume_node(f->volume)) == 0) {
+		f->lease = lease->id;
+		f->sequence = f->committed = lease->sequence;
+		file_apply(f, FILE_LEASE_UNUSABLE);
+	}
+	r = file_journal_replay(f);
+	if (r)
+		(void)volume_fail(f->volume, "cannot recover the unsynced writes of a file",
+				  r == -ESTALE ? "another node took it over" : err_text(r));
+	file_apply(f, r ? FILE_WRITES_LOST : f->dirty_ns ? FILE_RECOVERED : FILE_LOADED);
+	return 0;
+}
+
+int file_load(struct volume_file *f)
+{
+	if (file_is_loaded(f))
+		return 0;
+	LOCK_GUARD(&f->op);
+	return file_load_locked(f);
+}
+
+/* ---- taking it ---- */
+
+void file_begin_lease(struct volume_file *f, uint64_t lease)
+{
+	f->lease = lease;
+	f->leased_ns = clock_mono_ns();
+	f->recalled = false;
+	f->sequence = f->committed = 0;
+	f->reported = COMMIT_CLOSE;
+	f->flushed_ns = f->volume->files->flushed_ns;
+	file_apply(f, FILE_LEASE_UNUSABLE);
+}
+
+/* Each attempt asks the holder to hand the file over, which may upload it first. A signal ends only a long wait, since many programs
+ * do not expect that. */
+static int await_lease(struct volume_file *f, uint64_t lease)
+{
+	const struct volume_waiter *waiter = volume_current_waiter();
+	int64_t timeout_ns = f->shared ? OUTAGE_TIMEOUT_NS : LEASE_WAIT_NS;
+	struct wait w = wait_begin(f->volume, EVENT_NONE, timeout_ns);
+
+	for (uint64_t holder = 0;;) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		int r = file_send_acquire(f, (NsRequest){NS_REQUEST(ACQUIRE), .inode = f->id, .lease = lease},
+					  &reply);
+
+		if (r == -ESTALE && file_import_again(f))
+			continue;
+		if (r != -EBUSY)
+			return r;
+		if (reply->lease && reply->lease->id != holder) {
+			holder = reply->lease->id;
+			w = wait_begin(f->volume, EVENT_NONE, timeout_ns);
+		}
+		if ((r = wait_next(&w)) != 0)
+			return r == -EINTR ? r : -EBUSY;
+		if (waiter && clock_mono_ns() - w.began_ns > LEASE_WAIT_NS &&
+		    waiter->is_interrupted(waiter->ctx))
+			return -EINTR;
+	}
+}
+
+static int acquire(struct volume_file *f)
+{
+	uint64_t lease = random_id();
+
+	watch_use(f->volume);
+	int r = await_lease(f, lease);
+
+	if (r)
+		return r;
+	file_begin_lease(f, lease);
+	r = file_revalidate(f);
+	if (!r)
+		file_apply(f, FILE_LEASE_READY);
+	return r;
+}
+
+int file_prepare_write(struct volume_file *f)
+{
+	int r = 0;
+
+	ASSERT_LOCKED(&f->op);
+	for (enum file_step step; !r && (step = file_step_for_write(file_state(f))) != FILE_PROCEED;)
+		r = step == FILE_LOAD      ? file_load_locked(f)
+		    : step == FILE_COMMIT  ? file_commit(f, NULL)
+		    : step == FILE_ACQUIRE ? acquire(f)
+					   : -EIO;
+	return r;
+}
+
+/* ---- returning it ---- */
+
+/* Without a lease of its own, it releases the one that came with an unlink. If the masters do not answer, it is called again. */
+static void release(struct volume_file *f, bool closed, bool urgent)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (!f->lease && f->orphan_lease)
+		file_begin_lease(f, f->orphan_lease);
+	uint64_t lease = f->lease;
+
+	if (!lease)
+		return;
+	file_apply(f, FILE_LEASE_UNUSABLE);
+	if (volume_send(f->volume, NULL,
+			(NsRequest){NS_REQUEST(RELEASE), .lease = lease, .still_open = f->users != 0,
+				    .closed = closed, .urgent = urgent},
+			&reply) != 0)
+		return;
+	/* A temporary file, and before format 3 an unlinked one, lives only as long as its lease. */
+	if (!reply->lease) {
+		f->lease = 0;
+		file_apply(f, FILE_LEASE_RELEASED);
+	} else if (file_state(f).name != NAME_REMOVING) {
+		file_apply(f, FILE_UNLINKED);
+	}
+	(void)atomic_compare_exchange_strong(&f->orphan_lease, &lease, 0);
+}
+
+/* Whether the masters say that the file has no name, for good. */
+static bool is_deleted(struct volume_file *f)
+{
+	int r = file_refresh(f);
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return r ? r == -ESTALE : !c->reply->inode->parent && !volume_writes_through(f->volume);
+}
+
+/* False while the last writes are worth another attempt. */
+static bool commit_closed(struct volume_file *f)
+{
+	uint8_t name = file_state(f).name;
+
+	if (!f->dirty_ns || file_has_failed(f) ||
+	    ((name == NAME_REMOVED || name == NAME_TEMPORARY) && !f->users))
+		return true;
+	return file_commit(f, NULL) == 0 || file_has_failed(f) || (!f->users && is_deleted(f));
+}
+
+void file_release_if_closed(struct volume_file *f)
+{
+	ASSERT_LOCKED(&f->op);
+	if (f->writers || file_load_locked(f) == -EIO || !commit_closed(f))
+		return;
+	if (f->dirty_ns || file_has_failed(f) || f->write_error)
+		f->closed = false;
+	f->write_error = f->sync_result = 0;
+	f->awaits_content = false;
+	file_drop_stream(f);
+	file_reset(f);
+	file_journal_delete(f);
+	file_apply(f, FILE_WRITERS_GONE);
+	release(f, f->closed, volume_writes_through(f->volume));
+}
+
+/* A file that has failed gives up its lease too, but keeps its error for its writers. */
+void file_hand_over(struct volume_file *f)
+{
+	bool outlives_lease =
+		file_is_linked(f) || (file_state(f).name == NAME_REMOVED && f->volume->format >= 3);
+
+	ASSERT_LOCKED(&f->op);
+	if (!f->shared || !outlives_lease || f->awaited_uploads ||
+	    (!f->unlocked && clock_mono_ns() - f->leased_ns < HOLD_MIN_NS))
+		return;
+	if (!f->lease || file_sync_for_handover(f) == 0 || file_has_failed(f))
+		release(f, !file_has_failed(f), false);
+}
+
+/* ---- names ---- */
+
+struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool may_be_undone)
+{
+	bool is_ours = lease && strcmp(lease->node, volume_node(v)) == 0;
+	struct volume_file *f = is_ours ? file_get(v, lease->inode, true) : NULL;
+
+	if (!f)
+		return NULL;
+	file_apply(f, may_be_undone ? FILE_UNLINK_BEGAN : FILE_UNLINKED);
+	f->orphan_lease = lease->id;
+	file_schedule(f);
+	return may_be_undone ? f : file_put(f);
+}
+
+/* If the masters do not answer, the file counts as linked, so that its writes are committed. */
+void file_finish_unlink(struct volume_file *f, bool was_undone)
+{
+	if (!f)
+		return;
+	int r = f->users ? file_refresh(f) : -ENOENT;
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	bool is_linked = r || c->reply->inode->parent;
+
+	if (!is_linked && was_undone && f->writers && file_is_loaded(f)) {
+		(void)volume_fail(
+			f->volume, "a file cannot be written any more",
+			"the store refused its deletion, and its name now belongs to the stored version");
+		file_apply(f, FILE_WRITES_LOST);
+	}
+	file_apply(f, is_linked ? FILE_LINKED : FILE_UNLINKED);
+	wait_signal(f->volume, EVENT_NAME);
+	(void)file_put(f);
+}
+
+int file_note_link(struct volume_file *f)
+{
+	LOCK_GUARD(&f->op);
+	if (file_state(f).name == NAME_TEMPORARY)
+		file_apply(f, FILE_LINKED);
+	return file_refresh(f);
+}

@@ -1,0 +1,244 @@
+/*
+ * private - the state of the part `file`. An open file has its committed content, and over that the writes that only this node knows.
+ *
+ * Lock order: volume_file.locking, volume_file.op, then volume_files.lock or volume_file.lock. Only the first two are held while
+ * waiting for a disk or the network, and neither while waiting for room.
+ */
+#ifndef CACHE_NODE_WRITE_FILE_PRIVATE_H
+#define CACHE_NODE_WRITE_FILE_PRIVATE_H
+
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+
+#include "cache-node/write/file/file.h"
+#include "cache-node/write/file/state.h"
+#include "common/base/list.h"
+
+/* A blob with uncommitted writes. */
+struct staged {
+	struct list link;
+	struct work_item work;
+	struct volume_file *file;
+	struct blob_writer writer;
+	NsBlob message;
+	struct holders holders; /* that have it synced */
+	int result;             /* of making it durable; -EINPROGRESS before the first attempt */
+};
+
+#define FILE_BUCKETS 1024u
+
+/* The files that the masters know to be open here. Only the thread that has set `is_reporting` changes it. */
+struct holds {
+	atomic_bool is_reporting;
+	_Atomic int64_t epoch_ns;    /* see HoldReport; 0: the masters may not know this node as a reader */
+	_Atomic int64_t reported_ns; /* by the namespace's clock */
+	_Atomic int64_t looked_ns;   /* by the monotonic clock, like the next */
+	_Atomic int64_t used_ns;     /* when a file was last open; 0: not since this node has left */
+	uint64_t *ids;               /* owned; sorted */
+	size_t count;
+};
+
+struct volume_files {
+	int64_t started_ns;
+	bool journals_are_found; /* those of the former worker; only for files_recover() */
+	_Atomic uint64_t written_bytes;
+	_Atomic uint64_t commits;   /* by this node */
+	atomic_uint locked_files;   /* on which a handle may hold a lock */
+	_Atomic int64_t flushed_ns; /* the namespace's time of the last flush that this node has heard of */
+	_Atomic uint64_t read_versions[251];     /* of Scratch files that were opened for reading */
+	struct size_limits *_Atomic size_limits; /* owned; NULL until a directory is known to have one */
+	_Atomic int64_t unlimited_until_ns;      /* when to look for such a directory again */
+	struct holds holds;
+
+	pthread_mutex_t lock; /* guards the rest */
+	struct file_bucket {
+		struct list files;
+		_Atomic int64_t commit_ns; /* of the last commit of any of them */
+	} buckets[FILE_BUCKETS];
+	size_t file_count;
+	int spare_journals[64]; /* owned descriptors */
+	size_t spare_count;
+};
+
+struct volume_file {
+	struct list link; /* this and the next two: volume_files.lock */
+	unsigned refs;
+	bool scheduled;
+	struct work_item work;
+	struct volume *volume;
+	uint64_t id;
+	atomic_uint users, writers;
+	_Atomic struct file_state state; /* only file_apply() changes it */
+	_Atomic uint64_t remote_changes;
+	_Atomic uint64_t orphan_lease; /* that came with an unlink */
+
+	atomic_bool awaits_content;     /* a commit file that this node has created with O_TRUNC */
+	atomic_int sync_result;         /* of the last sync, until the last writer closes */
+	atomic_int write_error;         /* the errno of a write that failed and was not made good */
+	_Atomic uint64_t failed_offset; /* of that write */
+	_Atomic int64_t flushed_ns;     /* the last flush for which its writes were committed */
+	atomic_bool closed; /* its last writer has closed it, rather than vanished with the machine */
+
+	atomic_bool shared;   /* its lease is taken at the first write, and handed over on request */
+	atomic_bool recalled; /* another node has asked for it */
+	atomic_bool unlocked; /* a lock was released since the last write, so that need not wait */
+
+	pthread_mutex_t locking; /* serializes lock requests; before `op` */
+	struct lock_holder {
+		uint64_t handle;
+		bool lost;
+	} * holders; /* owned; this and the next are changed under `locking` and volume_files.lock, `lost` under the second */
+	_Atomic size_t holder_count;
+	atomic_bool has_lost_lock;
+	bool only_flock; /* none of them has a lock of fcntl(2), which every close would release; `locking` */
+
+	pthread_mutex_t op; /* serializes writes and commits, and guards the fields down to `lock` */
+	_Atomic uint64_t lease;
+	bool durable; /* see volume_file_make_durable() */
+	uint64_t sequence, committed;
+	enum commit_reason reported; /* the strongest that the namespace has heard of for `committed` */
+	uint64_t last_call;          /* the volume_once of the last replayed write */
+	int journal_fd;
+	uint64_t journal_bytes;
+	struct list blobs;
+	uint64_t blob_count, uncommitted_bytes;
+	struct staged *active; /* the one that is appended to */
+	struct stream *stream;
+	_Atomic int64_t
+		dirty_ns; /* since when it has uncommitted writes; 0: it has none. Changed under both locks */
+	unsigned awaited_uploads;     /* by syncs, which need the lease until they end */
+	uint64_t spill_checked_bytes; /* the size of the file when spill_is_due() last looked */
+	int64_t leased_ns;            /* when it got the lease */
+	uint64_t overwritten_bytes;   /* staged bytes that the uncommitted writes have replaced or removed */
+	uint64_t compact_at_bytes;    /* so many of those cause a commit */
+	struct blob_usage *usage;     /* owned; as of the last compaction */
+	size_t usage_count;
+
+	pthread_mutex_t lock; /* guards the rest; those after `content` are changed under both locks */
+	pthread_cond_t idle;
+	unsigned syncing; /* blobs */
+	struct content *content;
+	struct extents overlay;
+	size_t overlay_capacity;
+	uint64_t keep_bytes, size,
+		version; /* with uncommitted writes: of the content that is left; of the file */
+	int64_t mtime, ctime;
+	struct file_attributes {
+		uint32_t mask, mode, uid, gid;
+		int64_t atime;
+	} attributes; /* that were set since the last commit */
+};
+
+#define JOURNAL_ATTRIBUTES UINT32_MAX       /* as the length of an entry */
+#define JOURNAL_HOLE       (UINT32_MAX - 1) /* the same; `blob` has the length of the hole */
+
+/* One write, truncation or change of attributes (docs/formats/staging.md). */
+struct journal_entry {
+	uint32_t checksum, boot;
+	uint64_t lease, sequence, call;
+	int64_t mtime;
+	uint64_t offset; /* of a truncation: the new size */
+	uint64_t blob;
+	uint32_t blob_offset;
+	uint32_t length; /* 0: a truncation. What does not fit into the blob starts the blob `sequence` */
+};
+
+static inline struct file_state file_state(const struct volume_file *f)
+{
+	return f->state;
+}
+
+static inline bool file_is_loaded(const struct volume_file *f)
+{
+	return file_state(f).data != DATA_UNLOADED;
+}
+
+static inline bool file_has_failed(const struct volume_file *f)
+{
+	return file_state(f).data == DATA_FAILED;
+}
+
+static inline bool file_is_linked(const struct volume_file *f)
+{
+	return file_state(f).name == NAME_LINKED;
+}
+
+static inline void file_drop_stream(struct volume_file *f)
+{
+	f->stream = f->volume->hooks->free_stream(f->stream);
+}
+
+/* ---- table.c ---- */
+
+/* Changes the state, and aborts if that is no valid transition. Events of lease and data need `op`, except FILE_WRITES_LOST. */
+void file_apply(struct volume_file *f, enum file_event event);
+/* Commits or releases it in the background, if that is due. */
+void file_schedule(struct volume_file *f);
+
+/* ---- lease.c; all but the first under `op` ---- */
+
+/* Replay the journal if that is still to do. */
+MUST_CHECK int file_load(struct volume_file *f);
+MUST_CHECK int file_load_locked(struct volume_file *f);
+void file_begin_lease(struct volume_file *f, uint64_t lease);
+/* Gets the lease, and settles a commit that is in doubt. */
+MUST_CHECK int file_prepare_write(struct volume_file *f);
+void file_release_if_closed(struct volume_file *f);
+void file_hand_over(struct volume_file *f);
+
+/* ---- holds.c ---- */
+
+/* Reports the open files now. */
+MUST_CHECK int holds_report_now(struct volume *v);
+
+/* ---- locks.c ---- */
+/* Sends an ACQUIRE, which fails with -EIO if a handle of the file has lost a lock. */
+MUST_CHECK int file_send_acquire(struct volume_file *f, NsRequest q, NsReply **ret);
+
+/* ---- reader.c ---- */
+struct content *file_content(struct volume_file *f);             /* a reference */
+void file_set_content(struct volume_file *f, struct content *c); /* takes @c; keeps a newer one */
+MUST_CHECK int file_refresh(struct volume_file *f);
+/* The same, from the cache if that has it. The content then lacks what only uploads and writers need. */
+MUST_CHECK int file_revalidate(struct volume_file *f);
+/* After -ESTALE: imports the file again if it may have been evicted. Returns whether it exists now. */
+bool file_import_again(struct volume_file *f);
+uint64_t file_size(struct volume_file *f);
+
+/* ---- writer.c and journal.c, under `op` ---- */
+MUST_CHECK int file_append(struct volume_file *f, struct journal_entry e, const uint8_t *bytes);
+MUST_CHECK int file_replay(struct volume_file *f, const struct journal_entry *e);
+/* Adds a change of attributes to the uncommitted writes. */
+MUST_CHECK int file_append_attributes(struct volume_file *f, const NsInode *wanted, uint32_t mask);
+/* Forgets the uncommitted writes. */
+void file_reset(struct volume_file *f);
+MUST_CHECK int file_journal_add(struct volume_file *f, struct journal_entry *e);
+MUST_CHECK int file_journal_replay(struct volume_file *f);
+void file_journal_delete(struct volume_file *f);
+uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name */
+
+/* ---- commit.c, under `op` ---- */
+void file_sync_blob(struct staged *b);
+void file_await_blobs(struct volume_file *f, unsigned at_most);
+/* With @progress the upload is urgent; it gets the time to wait for, and the path, for which it has NS_PATH_MAX + 1 bytes. */
+MUST_CHECK int file_commit(struct volume_file *f, NsRequest *progress);
+
+/* Makes all writes as durable as a sync does, so that nothing that the next writer does can undo them. */
+MUST_CHECK int file_sync_for_handover(struct volume_file *f);
+
+/* ---- rewrite.c, under `op` ---- */
+
+/* The extents that the file has after a commit; the caller frees the items, which are NULL if memory is exhausted. */
+struct extents file_merged_extents(struct volume_file *f, const struct content *c);
+/* Adds to the uncommitted writes what is worth writing again. Nothing is lost if that fails. */
+void file_rewrite_before_commit(struct volume_file *f, bool is_uploaded_next);
+
+/* ---- spill.c, under volume_file.op: moves the staged data of an open file into a temporary object ---- */
+
+/* Whether the file should do that now, before the staging area is full. */
+bool spill_is_due(struct volume_file *f);
+/* -ENOSPC if that is impossible or would free too little; -EAGAIN if the store has failed; -EIO if it has refused. */
+MUST_CHECK int spill_file(struct volume_file *f);
+
+#endif

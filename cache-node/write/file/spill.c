@@ -1,0 +1,68 @@
+/*
+ * Lets a file be larger than the staging area. Its content so far becomes a temporary object, which the file then refers to as it
+ * would to its own. The next such object, and at last the upload, copy those bytes inside the store.
+ */
+#include <errno.h>
+
+#include "cache-node/write/file/private.h"
+
+#define SPILLED_BYTES_MIN (UINT64_C(6) << 20) /* S3 copies no smaller range */
+
+static uint64_t staged_bytes(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	uint64_t bytes = f->uncommitted_bytes;
+
+	for (size_t i = 0; i < c->extents.count; i++)
+		bytes += c->extents.items[i].blob.lease ? c->extents.items[i].length : 0;
+	return bytes;
+}
+
+static bool can_spill(const struct volume_file *f)
+{
+	return volume_spec(f->volume)->source_count && f->volume->format >= 2 && file_is_linked(f) &&
+	       file_step_for_write(file_state(f)) == FILE_PROCEED;
+}
+
+/* The nodes with its copies may have a little less room, and a write that they refuse cannot even be committed. */
+bool spill_is_due(struct volume_file *f)
+{
+	uint64_t size = file_size(f);
+
+	if (size / BLOB_BYTES_MAX == f->spill_checked_bytes / BLOB_BYTES_MAX || !can_spill(f))
+		return false;
+	f->spill_checked_bytes = size;
+	uint64_t room = MIN(staging_room(volume_blobs(f->volume)), volume_quota_room(f->volume));
+	return room < size / 8 && room < staged_bytes(f) / 8;
+}
+
+int spill_file(struct volume_file *f)
+{
+	struct volume *v = f->volume;
+	CLEANUP(ns_reply_free) NsReply *begun = NULL;
+	CLEANUP(ns_reply_free) NsReply *ended = NULL;
+	struct err err = {0};
+	int64_t asked_ns;
+
+	ASSERT_LOCKED(&f->op);
+	if (!can_spill(f) || staged_bytes(f) < SPILLED_BYTES_MIN ||
+	    (f->dirty_ns && file_commit(f, NULL) != 0) ||
+	    volume_send(v, NULL, (NsRequest){NS_REQUEST(SPILL), .lease = f->lease}, &begun) != 0)
+		return -ENOSPC;
+	file_drop_stream(f);
+	file_apply(f, FILE_SPILL_BEGAN);
+	int r = volume_await(v,
+			     (NsRequest){NS_REQUEST(PROGRESS), .path = begun->path, .time_ns = begun->now_ns},
+			     &ended, &asked_ns, &err);
+	file_apply(f, FILE_SPILL_ENDED);
+	if (r == -EINTR)
+		return r;
+	if (r) {
+		(void)volume_fail(v, "cannot move a large file from the staging area to the store",
+				  err_words(&err, r));
+		return ended && ended->n_changes && ended->changes[0]->refused ? -EIO : -EAGAIN;
+	}
+	job_run_now(v, JOB_COLLECT);
+	volume_poll_soon(v, 0);
+	return file_refresh(f);
+}

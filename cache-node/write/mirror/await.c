@@ -1,0 +1,90 @@
+/*
+ * Waits for the store on behalf of a caller, and undoes the caller's change if the store refuses it.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <string.h>
+
+#include "cache-node/write/mirror/private.h"
+
+#define IDLE_TIMEOUT_NS (STALL_TIMEOUT_NS + NS_LEASE_NS / 2)
+
+void volume_upload_ended(struct volume *v, const char *path)
+{
+	v->mirror->uploads_ended++;
+	wait_signal(v, wait_event_of_path(path));
+}
+
+/* The change that a pending reply is waiting for, if that has failed. */
+static const NsChange *failure_in(const NsReply *reply)
+{
+	return reply && reply->pending && reply->n_changes ? reply->changes[0] : NULL;
+}
+
+int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns, struct err *err)
+{
+	uint64_t fewest = UINT64_MAX;
+	struct wait w = wait_begin(v, EVENT_NONE, IDLE_TIMEOUT_NS);
+
+	*ret = NULL;
+	for (;;) {
+		uint64_t ended = v->mirror->uploads_ended, progress = room_progress(v);
+		*ret = ns_reply_free(*ret);
+		*ret_asked_ns = clock_boot_ns();
+		int r = volume_call(v, NULL, q, ret);
+		const NsReply *reply = *ret;
+		const NsChange *failed = failure_in(reply);
+		if (r || !reply || !reply->pending)
+			return r;
+		if (failed)
+			return err_set(err, failed->refused ? -failed->error : -EIO, "%s", failed->message);
+		q.time_ns = q.time_ns ? q.time_ns : reply->now_ns;
+		/* No upload could end while the masters did not answer. */
+		bool was_delayed = clock_boot_ns() - *ret_asked_ns > NS_LEASE_NS / 6;
+		if (was_delayed || reply->count || reply->totals->changes < fewest)
+			w.deadline_ns = clock_mono_ns() + IDLE_TIMEOUT_NS;
+		fewest = MIN(fewest, reply->totals->changes);
+		w.event = wait_event_of_path(reply->path);
+		r = wait_next(&w);
+		if (r == -EINTR)
+			return err_set(err, r, "the caller was interrupted");
+		if (r)
+			break;
+		if ((ended != v->mirror->uploads_ended || progress != room_progress(v)) &&
+		    !reply->totals->failing)
+			w.deadline_ns = clock_mono_ns() + IDLE_TIMEOUT_NS;
+	}
+	(void)err_set(err, -EIO, "it waits for the upload of %s, which makes no progress", (*ret)->path);
+	return volume_fail(v, "a write timed out", err_words(err, -EIO));
+}
+
+int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	CLEANUP(ns_reply_free) NsReply *undone = NULL;
+	struct err err = {0};
+	int64_t asked_ns;
+
+	int r = volume_await(v, q, &reply, &asked_ns, &err);
+	*ret_undone = failure_in(reply) && failure_in(reply)->refused;
+	if (!*ret_undone)
+		return r;
+	undo.op = NS_OP(UNDO);
+	undo.urgent = true;
+	undo.time_ns = q.time_ns;
+	if (volume_send(v, NULL, undo, &undone) != 0)
+		return -EIO;
+	return r == -ENODATA ? -EIO : r;
+}
+
+int volume_await_stored(struct volume *v, const NsInode *n)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	struct err err = {0};
+	int64_t asked_ns;
+
+	if (n->whole || !volume_writes_through(v))
+		return 0;
+	return volume_await(v, (NsRequest){NS_REQUEST(PROGRESS), .inode = n->id, .time_ns = n->ctime}, &reply,
+			    &asked_ns, &err);
+}

@@ -1,0 +1,504 @@
+/*
+ * Compares a directory of the store with the namespace, and sends the differences.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/vfs/discover.h"
+#include "cache-node/write/flat_listing.h"
+#include "cache-node/write/mirror/private.h"
+#include "common/base/clock.h"
+#include "common/base/list.h"
+#include "common/base/mem.h"
+#include "common/base/text.h"
+#include "common/dataset/freshness.h"
+#include "common/dataset/stores.h"
+#include "common/manifest/name.h"
+#include "cache-node/vfs/live.h"
+
+#define BATCH_MAX          512u
+#define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
+#define NAMES_BEFORE_LIST  2u    /* of a directory that are asked for singly, before it is listed */
+#define ENTRIES_PER_NAME   2000u /* of a listing that cost as many requests as asking for one name */
+#define LISTED_UNASKED_MAX \
+	200000u /* a larger directory is imported only where the store cannot list a part */
+#define LARGE_NS  (600 * NS_PER_S) /* until a directory that was too large is tried again */
+#define UNCHANGED UINT8_MAX        /* as the source of a listed record: the namespace has it */
+
+/* What the caller of an import wants. */
+struct import_request {
+	struct flat_listing *flat; /* borrowed; NULL outside a recursive listing */
+	uint64_t dir;
+	size_t entries_max; /* 0: any number */
+	bool required;      /* it is no refresh, which gives up soon */
+	bool has_fallback;  /* the caller needs only one name, and can ask for that instead */
+};
+
+struct import {
+	struct list link; /* volume_mirror.imports */
+	struct volume *volume;
+	struct import_request q;
+	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
+	bool one_name;                            /* only the name at the end of `path` is looked at */
+	bool had_removals;                        /* Larder has deleted something in or below the directory */
+	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
+	size_t path_len;
+	struct directory listed;
+	struct batch_entry {
+		NsInode inode;
+		NsObject object;
+		uint8_t validator[VALIDATOR_BYTES_MAX + 1];
+		char name[NS_NAME_MAX + 1];
+	} entries[BATCH_MAX];
+	NsInode *batch[BATCH_MAX];
+	size_t count, bytes;
+};
+
+static int import_directory(struct volume *v, struct import_request q);
+
+/* Whether the caller uses the expired listing if the store fails, which then gets little time and a pause.
+ * spec.freshness forbids that. */
+static bool is_optional(struct volume *v, bool required)
+{
+	return !required && !freshness_is_set(&volume_spec(v)->freshness);
+}
+
+static void clear_batch(struct import *m)
+{
+	while (m->count)
+		(void)mem_free(m->batch[--m->count]->target);
+	m->bytes = 0;
+}
+
+static int send_batch(struct import *m, bool more)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	m->path[m->path_len] = '\0';
+	const NsRequest q = {NS_REQUEST(IMPORT),     .inode = m->q.dir,      .path = m->path,
+			     .time_ns = m->began_ns, .entries = m->batch,    .n_entries = m->count,
+			     .more = more,           .one_name = m->one_name};
+	int r = volume_send(m->volume, NULL, q, &reply);
+	clear_batch(m);
+	for (size_t i = 0; !r && i < reply->n_omitted_directories; i++)
+		r = import_deleted_prefix(m->volume, &q, reply->omitted_directories[i]);
+	return r || !reply->stale ? r : -ESTALE;
+}
+
+static uint32_t type_bits(enum vfs_type type)
+{
+	return type == VFS_DIR ? S_IFDIR : type == VFS_FILE ? S_IFREG : S_IFLNK;
+}
+
+/* @listed NULL: the name is gone from the store. */
+static int add_to_batch(struct import *m, const char *name, size_t len, const struct vfs_attr *listed)
+{
+	struct batch_entry *e = &m->entries[m->count];
+
+	(void)snprintf(e->name, sizeof e->name, "%.*s", (int)len, name);
+	e->inode = (NsInode){NS_INIT(inode), .name = e->name};
+	if (listed) {
+		e->object = (NsObject){NS_INIT(object), .size = listed->size,
+				       .validator = ns_validator_encode(&listed->validator, e->validator),
+				       .written_ns = volume_written_ns(m->volume, listed->mtime_ns)};
+		e->inode.object = &e->object;
+		e->inode.mode = type_bits(listed->type) | (listed->mode & 0111u);
+		e->inode.mtime = listed->mtime_ns;
+		if (listed->target_len &&
+		    !(e->inode.target = mem_strndup(listed->target, listed->target_len)))
+			return -ENOMEM;
+	}
+	m->batch[m->count++] = &e->inode;
+	m->bytes += larder__ns__inode__get_packed_size(&e->inode);
+	return m->count == BATCH_MAX || m->bytes > NAMESPACE_REQUEST_MAX / 2 ? send_batch(m, true) : 0;
+}
+
+static bool is_unchanged(const struct volume *v, const NsInode *known, const struct vfs_attr *listed)
+{
+	bool is_link_object = S_ISLNK(known->mode) && known->object && listed->type == VFS_FILE;
+
+	if ((known->mode & S_IFMT) != type_bits(listed->type) && !is_link_object)
+		return false;
+	if (listed->type == VFS_DIR || !known->object)
+		return true;
+	if (listed->type == VFS_SYMLINK)
+		return known->size == listed->target_len &&
+		       memcmp(known->target, listed->target, listed->target_len) == 0;
+	const struct validator validator = ns_validator(known->object);
+	NsObject same_bytes = *known->object;
+	same_bytes.written_ns = volume_written_ns(v, listed->mtime_ns);
+	return known->object->size == listed->size && validator_equal(&validator, &listed->validator) &&
+	       !(known->whole && ns_is_rewritten(known->object, &same_bytes));
+}
+
+/* Empties a directory that the store no longer shows. False if it is still to be uploaded. */
+static bool empty_directory(struct import *m, const NsInode *dir)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (volume_send(m->volume, NULL,
+			(NsRequest){NS_REQUEST(PROGRESS), .inode = dir->id, .time_ns = INT64_MAX},
+			&reply) != 0 ||
+	    reply->pending)
+		return false;
+	return !dir->entries ||
+	       import_directory(m->volume, (struct import_request){.flat = m->q.flat, .dir = dir->id}) == 0;
+}
+
+static int compare_known(void *import, const NsInode *known)
+{
+	struct import *m = import;
+	size_t len = strnlen(known->name, NS_NAME_MAX);
+
+	memcpy(m->path + m->path_len, known->name, len);
+	struct vfs_record *record = (void *)(uintptr_t)directory_find(&m->listed, m->path, m->path_len + len);
+	const struct vfs_attr listed = record ? vfs_record_attr(record) : (struct vfs_attr){0};
+	if (record && is_unchanged(m->volume, known, &listed)) {
+		record->source = UNCHANGED;
+		return 0;
+	}
+	bool removable = S_ISDIR(known->mode) ? empty_directory(m, known) : known->object != NULL;
+	return removable && !record ? add_to_batch(m, known->name, len, NULL) : 0;
+}
+
+bool import_is_phantom(struct volume *v, const char *path, size_t len)
+{
+	char directory[NS_PATH_MAX + 1], key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct err err = {0};
+	bool has_keys = true;
+
+	if (volume_spec(v)->sources[0].kind != SOURCE_S3)
+		return false;
+	(void)snprintf(directory, sizeof directory, "%.*s/", (int)len, path);
+	return store_key_of(directory, key, &err) == 0 && store_writer(v, &writer, &err) == 0 &&
+	       source_has_keys(&writer, key, &has_keys, &err) == 0 && !has_keys;
+}
+
+static bool is_phantom(struct import *m, const struct vfs_attr *listed)
+{
+	return m->had_removals && listed->type == VFS_DIR &&
+	       import_is_phantom(m->volume, listed->path, listed->path_len);
+}
+
+static int send_differences(struct import *m)
+{
+	int r = each_known_entry(m->volume, m->q.dir, compare_known, m);
+
+	for (size_t i = 0; !r && i < m->listed.count; i++) {
+		const struct vfs_attr e = vfs_record_attr(m->listed.items[i].record);
+		if (e.source != UNCHANGED && e.path_len > m->path_len && !is_phantom(m, &e))
+			r = add_to_batch(m, e.path + m->path_len, e.path_len - m->path_len, &e);
+	}
+	return r ? r : send_batch(m, false);
+}
+
+struct discovery import_discovery(struct volume *v, bool is_patient)
+{
+	struct discovery how = {.dataset = v->dataset, .stop = &v->stopping};
+	const struct dataset *spec = node_dataset_current_spec(v->dataset, &how.config);
+
+	if (!is_patient && spec->source_count)
+		how.waited_ns = MAX(spec->sources[0].timeout_ns - REFRESH_TIMEOUT_NS, 0);
+	return how;
+}
+
+static int list_store(struct import *m)
+{
+	struct volume *v = m->volume;
+	struct discovery how = import_discovery(v, !is_optional(v, m->q.required) && !m->q.has_fallback);
+	CLEANUP(free_str)
+	char *path =
+		m->one_name ? mem_strdup(m->path) : mem_strndup(m->path, m->path_len ? m->path_len - 1 : 0);
+	struct err err = {0};
+
+	int64_t began_ns = clock_mono_ns();
+	how.entries_max = m->q.entries_max;
+	int r = path ? (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, &err)
+		     : -ENOMEM;
+	/* MinIO reads a whole directory before it sends the first page, so a large one shows as a timeout. */
+	if (r && m->q.has_fallback && clock_mono_ns() - began_ns > REFRESH_TIMEOUT_NS / 4 * 3)
+		return -EOVERFLOW;
+	for (struct wait w = wait_begin(v, EVENT_NONE, STALL_TIMEOUT_NS);
+	     r == -ENOBUFS && m->q.required && wait_next(&w) == 0;) {
+		directory_done(&m->listed);
+		vfs_live_reclaim();
+		if (directory_budget_used() == 0) /* large directories take turns */
+			r = discover_children(&how, path, &m->listed, &err);
+	}
+	if (!r || (r == -EOVERFLOW && m->q.entries_max))
+		return r;
+	store_note_failure(v);
+	return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
+}
+
+/* Gets the directory, and its first entry from the name @from on. */
+static int begin(struct import *m, const char *from, NsReply **ret)
+{
+	int r = volume_send(m->volume, NULL,
+			    (NsRequest){NS_REQUEST(LIST), .inode = m->q.dir, .path = ns_text(from),
+					.count = 1, .importing = true},
+			    ret);
+
+	if (r)
+		return r;
+	m->began_ns = (*ret)->totals->clock_ns;
+	m->had_removals = (*ret)->inode->removed_ns != 0;
+	m->path_len = strnlen((*ret)->path, NS_PATH_MAX);
+	memcpy(m->path, (*ret)->path, m->path_len);
+	return 0;
+}
+
+static int run_import(struct import *m)
+{
+	CLEANUP(ns_reply_free) NsReply *start = NULL;
+
+	int r = begin(m, "", &start);
+	if (r || (m->q.required && start->inode->listed_ns))
+		return r;
+	bool is_flat = flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
+					     &m->listed, &m->began_ns);
+	m->had_removals &= !is_flat; /* keys have no phantom directories */
+	r = is_flat ? 0 : list_store(m);
+	if (!r && (r = send_differences(m)) == 0)
+		flat_listing_note_import(m->q.flat, m->q.dir, m->path);
+	return r;
+}
+
+/* Whether an import of @dir is running that started no later than @time_ns. */
+static bool is_running(struct volume *v, uint64_t dir, int64_t time_ns)
+{
+	list_for_each (l, &v->mirror->imports) {
+		const struct import *m = LIST_ENTRY(l, struct import, link);
+		if (m->q.dir == dir && m->started_ns <= time_ns)
+			return true;
+	}
+	return false;
+}
+
+/* Starts @m unless another import is running that is recent enough. 1 if it has started; 0 if that one has ended; else -EAGAIN. */
+static int try_turn(struct import *m, int64_t outdated_ns)
+{
+	struct volume *v = m->volume;
+
+	LOCK_GUARD(&v->mirror->lock);
+	if (is_running(v, m->q.dir, MAX(outdated_ns, m->started_ns)))
+		return -EAGAIN;
+	if (m->started_ns)
+		return 0;
+	m->started_ns = clock_mono_ns();
+	if (is_running(v, m->q.dir, m->started_ns))
+		return -EAGAIN;
+	list_push_back(&v->mirror->imports, &m->link);
+	return 1;
+}
+
+/* 1 if it is the turn of @m; 0 if another thread has imported the directory meanwhile; else -errno. */
+static int take_turn(struct import *m)
+{
+	struct volume *v = m->volume;
+	struct wait w = wait_begin(v, EVENT_IMPORT, OUTAGE_TIMEOUT_NS);
+	/* A listing that is under way may be older than spec.freshness allows. */
+	int64_t outdated_ns = freshness_is_set(&volume_spec(v)->freshness) ? w.began_ns : 0;
+	int64_t failed_before = v->mirror->failing_until_ns;
+	int r;
+
+	while ((r = try_turn(m, outdated_ns)) == -EAGAIN && (r = wait_next(&w)) == 0)
+		;
+	return r == -ETIMEDOUT || (!r && v->mirror->failing_until_ns != failed_before) ? -EIO : r;
+}
+
+static int import_directory(struct volume *v, struct import_request q)
+{
+	if (is_optional(v, q.required) && store_is_failing(v))
+		return -EIO;
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
+	struct import *m = memory;
+	if (!m)
+		return -ENOMEM;
+	m->volume = v;
+	m->q = q;
+	int r = take_turn(m);
+
+	if (r <= 0)
+		return r;
+	r = run_import(m);
+	clear_batch(m);
+	directory_done(&m->listed);
+	(void)pthread_mutex_lock(&v->mirror->lock);
+	list_remove(&m->link);
+	(void)pthread_mutex_unlock(&v->mirror->lock);
+	wait_signal(v, EVENT_IMPORT);
+	return r == -ESTALE || r == -ENOENT ? 0 : r; /* it was renamed or removed; the caller asks again */
+}
+
+int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max)
+{
+	return import_directory(
+		v, (struct import_request){.dir = dir, .entries_max = entries_max, .required = required});
+}
+
+int volume_import(struct volume *v, uint64_t dir, bool required)
+{
+	return volume_import_small(v, dir, required, 0);
+}
+
+static bool was_too_large(struct volume *v, uint64_t dir)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	return clock_mono_ns() < record_of(v, dir)->large_until_ns;
+}
+
+int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const NsReply *asked)
+{
+	uint64_t dir = asked->imports[0];
+	bool required = asked->error == EAGAIN;
+	size_t limit = required ? VOLUME_IMPORTED_MAX : LISTED_UNASKED_MAX;
+
+	if (!required && flat_listing_has_imported(flat, dir))
+		return 0;
+	if (v->format < 2 || !dataset_store_of(volume_spec(v)->sources[0].kind)->seekable)
+		return volume_import(v, dir, required);
+	if (was_too_large(v, dir) || (asked->inode && asked->inode->entries > limit))
+		return -EOVERFLOW;
+	int r = import_directory(
+		v, (struct import_request){
+			   .flat = flat, .dir = dir, .entries_max = limit, .required = required});
+	LOCK_GUARD(&v->mirror->lock);
+	if (r == -EOVERFLOW)
+		record_of(v, dir)->large_until_ns = clock_mono_ns() + LARGE_NS;
+	return r;
+}
+
+/* ---- single names ---- */
+
+/* In Cloud Storage with a hierarchical namespace, an empty folder is neither an object nor a prefix of one. */
+static int add_empty_folder(struct import *m)
+{
+	char key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct err err = {0};
+	bool exists = false;
+
+	if (volume_spec(m->volume)->sources[0].kind != SOURCE_GCS || store_key_of(m->path, key, &err) != 0)
+		return 0;
+	int r = store_writer(m->volume, &writer, &err);
+	if (!r && (r = source_discover(&writer, &err)) == 0 &&
+	    source_capabilities(writer.source) & SOURCE_HAS_DIRECTORIES)
+		r = source_has_keys(&writer, key, &exists, &err);
+	if (r)
+		return volume_fail(m->volume, "cannot look for a folder in the store", err_words(&err, r));
+	if (!exists)
+		return 0;
+	r = directory_add(&m->listed,
+			  &(struct vfs_attr){.type = VFS_DIR, .path = m->path, .path_len = strlen(m->path)});
+	return r ? r : directory_merge(&m->listed);
+}
+
+/* As begin(), with the entry @name first if there is one. A directory sorts as "name/", behind a sibling such as "name-1". */
+static int begin_at_name(struct import *m, const char *name, NsReply **ret)
+{
+	char as_directory[NS_NAME_MAX + 2];
+	int r = begin(m, name, ret);
+	const char *rest = !r && (*ret)->n_entries ? text_after((*ret)->entries[0]->name, name) : NULL;
+
+	if (!rest || !*rest || (uint8_t)*rest > '/')
+		return r;
+	*ret = ns_reply_free(*ret);
+	(void)snprintf(as_directory, sizeof as_directory, "%.*s/", (int)NS_NAME_MAX, name);
+	return begin(m, as_directory, ret);
+}
+
+/* -EOPNOTSUPP for a name that stands for another in the store. */
+static int run_name_import(struct import *m, const char *name)
+{
+	CLEANUP(ns_reply_free) NsReply *start = NULL;
+	size_t len = strnlen(name, NS_NAME_MAX);
+
+	int r = begin_at_name(m, name, &start);
+	if (r)
+		return r;
+	memcpy(m->path + m->path_len, name, len);
+	if (name_is_marked(m->path, m->path_len + len))
+		return -EOPNOTSUPP;
+	if (m->path_len + len >= NS_PATH_MAX)
+		return 0;
+	if (flat_listing_entry(m->q.flat, start, m->path, &m->listed, &m->began_ns))
+		m->had_removals = false;
+	else if ((r = list_store(m)) != 0 || (!m->listed.count && (r = add_empty_folder(m)) != 0))
+		return r;
+	if (start->n_entries && strcmp(start->entries[0]->name, name) == 0)
+		r = compare_known(m, start->entries[0]);
+	const struct vfs_record *record = r ? NULL : directory_find(&m->listed, m->path, m->path_len + len);
+	const struct vfs_attr found = record ? vfs_record_attr(record) : (struct vfs_attr){0};
+	if (record && found.source != UNCHANGED && !is_phantom(m, &found))
+		r = add_to_batch(m, name, len, &found);
+	return r || !m->count ? r : send_batch(m, false);
+}
+
+int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *name,
+			bool required)
+{
+	if (is_optional(v, required) && store_is_failing(v))
+		return -EIO;
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
+	struct import *m = memory;
+	if (!m)
+		return -ENOMEM;
+	m->volume = v;
+	m->q = (struct import_request){.flat = flat, .dir = dir, .required = required};
+	m->one_name = true;
+	int r = run_name_import(m, name);
+	if (r == -ESTALE)
+		flat_listing_expire(flat);
+	clear_batch(m);
+	directory_done(&m->listed);
+	return r == -EOPNOTSUPP               ? volume_import(v, dir, required)
+	       : r == -ESTALE || r == -ENOENT ? 0
+	       : r                            ? r
+					      : 1;
+}
+
+/* How large a listing of the directory may be now, or 0. Listings then never cost much more than the single names before them.
+ * A writer does not wait for its third name, since a listed directory takes new files also while the store is away. */
+static size_t affordable_entries(struct volume *v, const NsReply *asked, bool writes)
+{
+	bool was_listed = asked->import_entries != UINT64_MAX;
+
+	LOCK_GUARD(&v->mirror->lock);
+	struct directory_record *m = record_of(v, asked->imports[0]);
+
+	m->names = MAX(m->names + 1, writes || was_listed ? NAMES_BEFORE_LIST + 1 : 0);
+	size_t limit = MIN(m->names * ENTRIES_PER_NAME, LISTED_UNASKED_MAX);
+	if (m->names <= NAMES_BEFORE_LIST || limit < 4 * m->listed_max ||
+	    (was_listed && asked->import_entries >= limit))
+		return 0;
+	return m->listed_max = limit;
+}
+
+int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q, const NsReply *asked)
+{
+	uint64_t dir = asked->imports[0], found;
+	bool required = asked->error == EAGAIN;
+	size_t limit = flat_listing_merges(flat) ? 0 : affordable_entries(v, asked, ns_is_mutation(q));
+	const struct import_request whole = {.flat = flat,
+					     .dir = dir,
+					     .entries_max = limit,
+					     .required = required,
+					     .has_fallback = required};
+	int r = limit ? import_directory(v, whole) : -EOVERFLOW;
+
+	if (r != -EOVERFLOW) {
+		LOCK_GUARD(&v->mirror->lock);
+		struct directory_record *d = record_of(v, dir);
+
+		d->names = d->listed_max = 0;
+		return r;
+	}
+	if (required && lease_cache_name(volume_cache(v), dir, asked->import_name, &found) &&
+	    (!found || ns_is_mutation(q)))
+		return 1;
+	return volume_import_entry(v, flat, dir, asked->import_name, required);
+}

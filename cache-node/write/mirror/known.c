@@ -1,0 +1,79 @@
+/*
+ * Iterates over the entries that the namespace has.
+ */
+#include <errno.h>
+
+#include "cache-node/write/mirror/private.h"
+#include "common/base/mem.h"
+
+int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(void *ctx, const NsInode *n), void *ctx)
+{
+	char from[NS_NAME_MAX + 3] = "";
+	int r = 0;
+
+	for (bool more = true; more;) {
+		CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+		r = volume_send(v, NULL,
+				(NsRequest){NS_REQUEST(LIST), .inode = dir, .path = from, .importing = true},
+				&page);
+		for (size_t i = 0; !r && i < page->n_entries; i++) {
+			volume_list_after(page->entries[i], from);
+			r = visit(ctx, page->entries[i]);
+		}
+		more = !r && page->more;
+	}
+	return r;
+}
+
+struct file_walk {
+	known_file_fn *visit;
+	void *ctx;
+	const char *prefix; /* of the directory that is being listed */
+	struct unlisted {
+		uint64_t id;
+		char *prefix; /* owned */
+	} * stack;            /* owned */
+	size_t count;
+};
+
+/* Takes @prefix, where NULL is -ENOMEM. */
+static int push(struct file_walk *w, uint64_t id, char *prefix)
+{
+	struct unlisted *stack = prefix ? mem_resize(w->stack, w->count + 1, sizeof *stack) : NULL;
+
+	if (!stack) {
+		(void)mem_free(prefix);
+		return -ENOMEM;
+	}
+	w->stack = stack;
+	stack[w->count++] = (struct unlisted){id, prefix};
+	return 0;
+}
+
+static int visit_entry(void *walk, const NsInode *n)
+{
+	struct file_walk *w = walk;
+
+	if (S_ISDIR(n->mode))
+		return push(w, n->id, mem_printf("%s%s/", w->prefix, n->name));
+	return S_ISREG(n->mode) ? w->visit(w->ctx, w->prefix, n) : 0;
+}
+
+int mirror_each_file(struct volume *v, uint64_t dir, known_file_fn *visit, void *ctx)
+{
+	struct file_walk w = {.visit = visit, .ctx = ctx};
+	int r = push(&w, dir, mem_strdup(""));
+
+	while (w.count) {
+		const struct unlisted next = w.stack[--w.count];
+
+		w.prefix = next.prefix;
+		r = r ? r : each_known_entry(v, next.id, visit_entry, &w);
+		if (r == -ENOENT || r == -ESTALE) /* it was removed meanwhile */
+			r = 0;
+		(void)mem_free(next.prefix);
+	}
+	(void)mem_free(w.stack);
+	return r;
+}

@@ -1,0 +1,168 @@
+/*
+ * Requests that first need names from the store, and lookups that the read leases answer.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/write/mirror/private.h"
+#include "common/dataset/freshness.h"
+
+#define IMPORT_ROUNDS_MAX  4096u
+#define CHECKED_MAX        4u     /* names of one request that are remembered as checked */
+#define RENAME_LISTED_MAX  30000u /* entries; the namespace renames no larger directory */
+#define REMOVE_LISTED_MAX  2000u
+#define WALK_LOOKUPS       3u
+#define WALK_NS            NS_PER_S
+#define WALKED_ENTRIES_MAX 256u
+
+/* Lists the directories that @reply asks for. Sets q->importing if the request can do without one that has failed. */
+static int import_directories(struct volume *v, NsRequest *q, const NsReply *reply)
+{
+	bool required = reply->error == EAGAIN && !reply->stale;
+	size_t limit = v->format < 2            ? 0
+		       : q->op == NS_OP(REMOVE) ? REMOVE_LISTED_MAX
+		       : q->to_path             ? RENAME_LISTED_MAX
+						: 0;
+
+	if (reply->stale && !q->time_ns)
+		q->time_ns = reply->now_ns;
+	for (size_t i = 0; i < reply->n_imports; i++) {
+		int r = volume_import_small(v, reply->imports[i], required, limit);
+		if (r == -EOVERFLOW)
+			return q->op == NS_OP(REMOVE) ? -ENOTEMPTY : -EXDEV;
+		q->importing |= r && reply->stale;
+		if (r && !reply->stale)
+			return r;
+		if (limit == RENAME_LISTED_MAX && (r = rights_describe_directory(v, reply->imports[i])) != 0)
+			return r;
+	}
+	return 0;
+}
+
+static int call_importing(struct volume *v, struct flat_listing *flat, const struct volume_once *once,
+			  NsRequest q, NsReply **ret)
+{
+	uint64_t refreshed = 0, checked[CHECKED_MAX];
+
+	watch_use(v);
+	q.checked = checked;
+	for (unsigned round = 0, checks = 0; round < IMPORT_ROUNDS_MAX; round++) {
+		int r = volume_send(v, once, q, ret);
+		const NsReply *reply = *ret;
+		bool has_found = !r && q.op == NS_OP(LOOKUP);
+		if (has_found && round)
+			volume_note_confirmed(v, reply);
+		if (has_found && *reply->import_name && volume_trusts_lookup(v, reply))
+			return 0;
+		if (!reply || !reply->n_imports ||
+		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
+			return r;
+		refreshed = reply->imports[0];
+		int result = *reply->import_name   ? volume_import_name(v, flat, &q, reply)
+			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, flat, reply)
+						   : import_directories(v, &q, reply);
+		if (result == -EIO && freshness_is_set(&volume_spec(v)->freshness))
+			return result; /* the expired answer could deny a file that others have committed */
+		if (result < 0)
+			return r == -EAGAIN || (result == -EOVERFLOW && q.op == NS_OP(LIST)) ? result : r;
+		if (result)
+			checked[checks++ % CHECKED_MAX] =
+				ns_item_key(NS_ITEM(NAME), refreshed, reply->import_name);
+		q.n_checked = MIN(checks, CHECKED_MAX);
+		*ret = ns_reply_free(*ret);
+	}
+	return -EIO;
+}
+
+int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	return call_importing(v, NULL, once, q, ret);
+}
+
+int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret)
+{
+	return call_importing(v, flat, NULL, q, ret);
+}
+
+/* 1 if the cache cannot answer. */
+static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
+{
+	char name[NS_NAME_MAX + 1];
+
+	watch_use(v);
+	for (bool more = *path; more; path += more) {
+		size_t len = strcspn(path, "/");
+		if (!len || len > NS_NAME_MAX)
+			return 1;
+		*(char *)mempcpy(name, path, len) = '\0';
+		path += len;
+		more = *path;
+		uint64_t dir = inode;
+		if (!lease_cache_name(volume_cache(v), dir, name, &inode))
+			return 1;
+		refresh_note_lookup(v, dir, name);
+		if (!inode)
+			return -ENOENT;
+	}
+	*ret = lease_cache_inode(volume_cache(v), inode, false);
+	return !*ret;
+}
+
+/* Whether so many names of @dir have just been looked up that the others will be too. */
+static bool is_being_walked(struct volume *v, uint64_t dir)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	return burst_add(&record_of(v, dir)->uncached, WALK_NS) == WALK_LOOKUPS;
+}
+
+/* Caches all entries of a small directory with one request. */
+static void cache_siblings(struct volume *v, const NsInode *found)
+{
+	CLEANUP(ns_reply_free)
+	NsReply *dir = is_being_walked(v, found->parent)
+			       ? lease_cache_inode(volume_cache(v), found->parent, false)
+			       : NULL;
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	if (dir && dir->inode->entries > WALK_LOOKUPS && dir->inode->entries <= WALKED_ENTRIES_MAX)
+		(void)!volume_send(v, NULL,
+				   (NsRequest){NS_REQUEST(LIST), .inode = found->parent, .importing = true,
+					       .with_items = true},
+				   &page);
+}
+
+int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
+		  NsReply **ret)
+{
+	int r = lookup_cached(v, inode, path, ret);
+
+	if (r <= 0)
+		return r;
+	r = volume_call_flat(v, flat, (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)},
+			     ret);
+
+	if (!r && *path)
+		cache_siblings(v, (*ret)->inode);
+	return r;
+}
+
+int volume_path(struct volume *v, uint64_t inode, char ret[NS_PATH_MAX + 1])
+{
+	size_t at = NS_PATH_MAX + 1;
+
+	*ret = '\0';
+	while (inode && inode != NS_ROOT) {
+		CLEANUP(ns_reply_free) NsReply *found = NULL;
+		int r = mirror_lookup(v, NULL, inode, "", &found);
+		size_t len = r ? 0 : strlen(found->inode->name);
+
+		if (r || len >= at)
+			return r ? r : -ENAMETOOLONG;
+		ret[at - 1] = at > NS_PATH_MAX ? '\0' : '/';
+		at -= len + 1;
+		memcpy(ret + at, found->inode->name, len);
+		inode = found->inode->parent;
+	}
+	memmove(ret, ret + at, NS_PATH_MAX + 1 - at);
+	return 0;
+}

@@ -1,0 +1,94 @@
+/*
+ * mirror - keeps the namespace's picture of the store up to date: names, modes, and whether the store answers.
+ *
+ * What the store has not said is never replaced by a default: the call waits, or fails.
+ */
+#ifndef CACHE_NODE_WRITE_MIRROR_MIRROR_H
+#define CACHE_NODE_WRITE_MIRROR_MIRROR_H
+
+#include "cache-node/write/direct.h"
+#include "cache-node/write/staging/staging.h"
+#include "common/source/write.h"
+
+/* ---- records.c ---- */
+
+/* Sets up v->mirror, which the caller frees with mem_free(). 0 or -ENOMEM. */
+MUST_CHECK int mirror_open(struct volume *v);
+
+/* ---- store.c ---- */
+
+/* An object as the store and the cache name it. Do not copy it. */
+struct store_file {
+	struct peer_request id;
+	char key[NS_PATH_MAX + 1];
+};
+
+MUST_CHECK int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err);
+MUST_CHECK int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret,
+			     struct err *err);
+MUST_CHECK int store_writer(struct volume *v, struct source_writer *ret, struct err *err);
+/* Takes in what the namespace knows about the store's support for conditions. */
+void store_note_probe(struct volume *v, const NsTotals *totals);
+/* The condition that the store has @known, or nothing if that is NULL. */
+struct source_condition store_condition(const NsObject *known);
+/* Whether the store has failed lately. Requests that a caller can do without are then left out. */
+bool store_is_failing(const struct volume *v);
+void store_note_failure(struct volume *v);
+/* The Object.written_ns for the store's time @time_ns. Only in S3 does a write of the same bytes keep the validator. */
+int64_t volume_written_ns(const struct volume *v, int64_t time_ns);
+
+/* ---- lookup.c ---- */
+
+/* volume_send(), after importing the directories that the request needs. */
+MUST_CHECK int volume_call(struct volume *v, const struct volume_once *once, NsRequest q, NsReply **ret);
+/* As volume_lookup_flat(), but without this node's uncommitted writes. */
+MUST_CHECK int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, const char *path,
+			     NsReply **ret);
+
+/* ---- await.c ---- */
+/* Repeats a PROGRESS or RESERVE while its reply says pending and uploads advance. Fails with the error of a change that it waits
+ * for. *ret_asked_ns is the clock_boot_ns() before the last request. */
+MUST_CHECK int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_asked_ns,
+			    struct err *err);
+/* Waits until the store has what a PROGRESS request asks about. If the store refuses that, it sends an UNDO with the fields of
+ * @undo, sets *ret_undone and returns the store's error. */
+MUST_CHECK int volume_await_upload(struct volume *v, NsRequest q, NsRequest undo, bool *ret_undone);
+/* Wakes those who wait for @path. */
+void volume_upload_ended(struct volume *v, const char *path);
+
+/* ---- import.c ---- */
+
+/* Lists a directory of the store. A refresh that is not @required gives up soon. */
+MUST_CHECK int volume_import(struct volume *v, uint64_t dir, bool required);
+
+/* ---- known.c: what the namespace knows, which includes all written files. The store is not asked ---- */
+
+/* Visits the regular files below @dir, until @visit fails. @prefix is the path from there to the file's directory, with a slash. */
+typedef int known_file_fn(void *ctx, const char *prefix, const NsInode *n);
+MUST_CHECK int mirror_each_file(struct volume *v, uint64_t dir, known_file_fn *visit, void *ctx);
+
+/* ---- headers.c: between the headers of S3 clients and the attributes of objects ---- */
+
+/* What is stored with an object. It points into itself. */
+struct send_attributes {
+	struct source_attributes attributes;
+	struct source_metadata metadata[SOURCE_METADATA_MAX];
+	char rights[4][32]; /* the values of mode, owner, group and time */
+	char like[NS_PATH_MAX + 1], tags[12 << 10];
+};
+
+/* Gives @a the content type, metadata, headers and tags of @h, which it borrows. */
+void headers_to_attributes(const NsHeaders *h, struct send_attributes *a);
+
+/* The source_reuse.part_bytes with which S3 gives an object of @size the ETag in @h, or 0 if there is none. Accepts NULL. */
+uint64_t headers_part_bytes(const NsHeaders *h, uint64_t size);
+
+/* ---- rights.c: modes, owners, times and symbolic links in the metadata of objects ---- */
+
+/* Adds those of @n to the metadata of @a. */
+void rights_to_attributes(const NsInode *n, struct send_attributes *a);
+/* Has the namespace learn those of @n, and of the entries that are likely to be looked up next. After a success the caller looks again,
+ * since the name may have changed or gone. -ENOENT: its object is gone. */
+MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
+
+#endif

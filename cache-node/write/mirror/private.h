@@ -1,0 +1,92 @@
+/*
+ * private - the state of the part `mirror`.
+ */
+#ifndef CACHE_NODE_WRITE_MIRROR_PRIVATE_H
+#define CACHE_NODE_WRITE_MIRROR_PRIVATE_H
+
+#include "cache-node/write/mirror/mirror.h"
+
+#define DIRECTORY_RECORDS 509u
+
+/* Events since `first_ns`. */
+struct burst {
+	int64_t first_ns;
+	unsigned count;
+};
+
+/* How a directory was used lately. It only decides how the store is asked, so it may be forgotten at any time. */
+struct directory_record {
+	uint64_t dir;
+	size_t names;           /* that the store was asked for singly */
+	size_t listed_max;      /* the limit of the last listing */
+	size_t described;       /* entries whose rights it was asked for */
+	struct burst uncached;  /* lookups that the cache could not answer */
+	struct burst expiring;  /* and that it will soon not answer */
+	int64_t large_until_ns; /* a listing does not try to import it */
+};
+
+struct volume_mirror {
+	_Atomic int64_t failing_until_ns;
+	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
+	_Atomic uint64_t uploads_ended;
+	atomic_uint refresh_count; /* queued or running */
+
+	pthread_mutex_t lock; /* a leaf; guards the rest */
+	struct list imports;
+	struct directory_record records[DIRECTORY_RECORDS];
+};
+
+/* ---- records.c, under volume_mirror.lock ---- */
+
+struct directory_record *record_of(struct volume *v, uint64_t dir);
+/* Counts one more, and returns the count. A burst lasts for @window_ns. */
+unsigned burst_add(struct burst *b, int64_t window_ns);
+
+/* ---- lookup.c ---- */
+
+/* volume_call() for a LIST or LOOKUP that imports from the keys of @flat where it can. @flat may be NULL. */
+MUST_CHECK int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, NsReply **ret);
+
+/* ---- import.c ---- */
+/* As volume_import(), but -EOVERFLOW without any change if it has more than @entries_max entries. */
+MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required, size_t entries_max);
+/* Brings the name that @asked is about up to date, by the cheaper of asking for it and listing its directory. 1 if it was only that
+ * name, else 0 or -errno. */
+MUST_CHECK int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q,
+				  const NsReply *asked);
+
+/* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
+MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
+				   const char *name, bool required);
+/* How an import asks the store. Unless it @is_patient, it gives up after a few seconds. */
+struct discovery import_discovery(struct volume *v, bool is_patient);
+
+/* Imports a directory for the LIST that @asked answers. -EOVERFLOW if it should be merged with the store's pages instead. */
+MUST_CHECK int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const NsReply *asked);
+/* Whether the store lists the directory @path, but has no keys below it. A versioned MinIO bucket does so with delete markers. */
+bool import_is_phantom(struct volume *v, const char *path, size_t len);
+
+/* ---- prefixes.c ---- */
+/* Imports the directory @listed, which the request @import has left out, if it has keys that Larder is not deleting. */
+MUST_CHECK int import_deleted_prefix(struct volume *v, const NsRequest *import, NsInode *listed);
+
+/* ---- listing.c ---- */
+/* Writes the name from which the namespace lists what follows @last. */
+void volume_list_after(const NsInode *last, char ret[NS_NAME_MAX + 3]);
+
+/* ---- refresh.c ---- */
+/* The cache has answered for @name in @dir. */
+void refresh_note_lookup(struct volume *v, uint64_t dir, const char *name);
+
+/* ---- known.c ---- */
+
+/* Visits the entries that the namespace has of @dir, until @visit fails. */
+MUST_CHECK int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(void *ctx, const NsInode *n),
+				void *ctx);
+
+/* ---- rights.c ---- */
+
+/* Has the namespace learn the mode and owner of @dir from its marker, unless it knows them. */
+MUST_CHECK int rights_describe_directory(struct volume *v, uint64_t dir);
+
+#endif

@@ -1,0 +1,290 @@
+/*
+ * Keeps modes, owners, times and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid`, `gid` and `mtime` in decimal,
+ * and a link as an object with its target. Listings lack metadata, so a mount asks for it at the first lookup of a name from the store.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cache-node/vfs/discover.h"
+#include "cache-node/vfs/vfs.h"
+#include "cache-node/write/mirror/private.h"
+#include "common/base/mem.h"
+
+#define BATCH_MAX  16u
+#define MTIME_NAME "mtime"
+
+static const char *const names[] = {"mode", "uid", "gid"};
+static const uint32_t bits[] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
+
+/* Borrows @name and @value. */
+static void set_metadata(struct send_attributes *a, const char *name, const char *value)
+{
+	size_t at = 0;
+
+	while (at < a->attributes.metadata_count && strcmp(a->metadata[at].name, name) != 0)
+		at++;
+	if (at == SOURCE_METADATA_MAX)
+		return;
+	a->metadata[at] = (struct source_metadata){name, value};
+	a->attributes.metadata_count += at == a->attributes.metadata_count;
+}
+
+void rights_to_attributes(const NsInode *n, struct send_attributes *a)
+{
+	const uint32_t values[] = {S_ISLNK(n->mode) ? S_IFLNK | 0777 : n->mode, n->uid, n->gid};
+	uint32_t unset = n->defaults & ~(S_ISLNK(n->mode) ? (uint32_t)NS_ATTR(MODE) : 0);
+	char *mtime = a->rights[LENGTH(names)];
+
+	a->attributes.adds_metadata = !a->attributes.metadata_count;
+	for (size_t i = 0; i < LENGTH(names); i++) {
+		if (unset & bits[i])
+			continue;
+		(void)snprintf(a->rights[i], sizeof a->rights[i], "%u", values[i]);
+		set_metadata(a, names[i], a->rights[i]);
+	}
+	if (unset & NS_ATTR(MODE) && !n->has_mtime)
+		return;
+	(void)snprintf(mtime, sizeof *a->rights, "%s%jd.%09jd", n->mtime < 0 ? "-" : "",
+		       imaxabs(n->mtime / NS_PER_S), imaxabs(n->mtime % NS_PER_S));
+	set_metadata(a, MTIME_NAME, mtime);
+}
+
+/* ---- from the store ---- */
+
+struct batch {
+	struct volume *volume;
+	const char *dir_path;
+	pthread_mutex_t lock;
+	pthread_cond_t done;
+	unsigned running;
+};
+
+/* One entry, while the store is asked for it. */
+struct question {
+	struct work_item work;
+	struct batch *batch;
+	const NsInode *entry;
+	NsInode answer;
+	int result;
+	struct err err;
+	char target[NS_PATH_MAX + 1];
+};
+
+/* rclone writes modes in octal. Read so, they are files or directories, which the decimal ones of s3fs never are. */
+static bool parse_value(size_t index, const char *text, uint32_t *ret)
+{
+	size_t len = strspn(text, "0123456789");
+
+	if (!len || len > 10 || text[len])
+		return false;
+	unsigned long long value = strtoull(text, NULL, 10), octal = strtoull(text, NULL, 8);
+	bool is_octal = *text == '0' || (len == 6 && S_ISREG(octal)) || (value < S_IFLNK && S_ISDIR(octal));
+	*ret = (uint32_t)(bits[index] == NS_ATTR(MODE) && is_octal ? octal : value);
+	return value < UINT32_MAX;
+}
+
+/* Seconds since 1970, with an optional sign and fraction. */
+static bool parse_time(const char *text, int64_t *ret)
+{
+	const char *digits = text + (*text == '-'), *end = digits + strspn(digits, "0123456789");
+	long long seconds = strtoll(digits, NULL, 10);
+
+	if (end == digits || seconds >= INT64_MAX / NS_PER_S)
+		return false;
+	int64_t ns = seconds * NS_PER_S;
+
+	end += *end == '.';
+	for (int64_t unit = NS_PER_S / 10; *end >= '0' && *end <= '9'; unit /= 10)
+		ns += (*end++ - '0') * unit;
+	if (!*end)
+		*ret = *text == '-' ? -ns : ns;
+	return !*end;
+}
+
+static void take_metadata(const struct source_attributes *a, NsInode *n)
+{
+	uint32_t *const values[] = {&n->mode, &n->uid, &n->gid};
+
+	for (size_t k = 0; k < a->metadata_count; k++) {
+		const struct source_metadata *m = &a->metadata[k];
+
+		for (size_t i = 0; i < LENGTH(names); i++)
+			if (strcmp(m->name, names[i]) == 0 && parse_value(i, m->value, values[i]))
+				n->defaults &= ~bits[i];
+		if (strcmp(m->name, MTIME_NAME) == 0)
+			n->has_mtime = parse_time(m->value, &n->mtime);
+	}
+}
+
+static int read_target(struct question *q)
+{
+	struct volume *v = q->batch->volume;
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+	struct store_file file;
+	int r = store_file_of(v, q->entry->object, &file, &q->err);
+
+	if (r || (r = node_dataset_key_object(v->dataset, &file.id, NULL, &o, &q->err)) != 0)
+		return r;
+	cache_open(o);
+	r = vfs_read(o, 0, 0, q->target, (uint32_t)q->entry->size, &q->err);
+	cache_close(o);
+	if (!r && strlen(q->target) == q->entry->size)
+		q->answer.target = q->target;
+	return r == -ESTALE ? -ENOENT : r;
+}
+
+/* A directory without a marker gets the newest time on the first page of the keys below it. */
+static int date_by_contents(struct question *q, const char *key)
+{
+	const struct discovery how = import_discovery(q->batch->volume, true);
+	CLEANUP(free_str) char *prefix = mem_printf("%s/", key);
+	CLEANUP(free_str) char *last = NULL;
+	struct directory keys = {0};
+	int r = prefix ? discover_keys(&how, &(struct discover_range){prefix, "", false, 1}, &keys, &last,
+				       &q->err)
+		       : -ENOMEM;
+
+	for (size_t i = 0; !r && i < keys.count; i++) {
+		const struct vfs_attr e = vfs_record_attr(keys.items[i].record);
+
+		q->answer.mtime = MAX(q->answer.mtime, e.mtime_ns);
+	}
+	directory_done(&keys);
+	return r;
+}
+
+/* Only the object's metadata, or the store's word that a directory has no marker, is an answer. */
+static int ask_store(struct question *q, struct source_description *d)
+{
+	struct volume *v = q->batch->volume;
+	const NsInode *n = q->entry;
+	char path[NS_PATH_MAX + NS_NAME_MAX + 2], key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+
+	(void)snprintf(path, sizeof path, "%s%s", q->batch->dir_path, n->name);
+	if (store_key_of(n->object ? n->object->path : path, key, NULL) != 0) /* a piece of a long name */
+		return 0;
+	int r = store_writer(v, &writer, &q->err);
+
+	if (r)
+		return -EIO;
+	r = (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &q->err);
+	if (r == -ENOENT && S_ISDIR(n->mode))
+		return v->format >= 3 ? date_by_contents(q, key) : 0;
+	if (r)
+		return r;
+	if (S_ISDIR(n->mode))
+		q->answer.mtime = d->object.written_ns;
+	take_metadata(&d->attributes, &q->answer);
+	return S_ISLNK(q->answer.mode) && S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX
+		       ? read_target(q)
+		       : 0;
+}
+
+static void run_question(struct work_item *work)
+{
+	struct question *q = CONTAINER_OF(work, struct question, work);
+	CLEANUP(mem_free) void *description = mem_alloc(sizeof(struct source_description));
+
+	q->answer = (NsInode){NS_INIT(inode), .id = q->entry->id,
+			      .defaults = NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID)};
+	q->result = description ? ask_store(q, description) : -ENOMEM;
+	LOCK_GUARD(&q->batch->lock);
+	q->batch->running--;
+	(void)pthread_cond_signal(&q->batch->done);
+}
+
+/* Asks for the entries of @page that need it, all at once. Returns their number. */
+static size_t ask_all(struct volume *v, const NsReply *page, struct question *questions)
+{
+	struct batch b = {.volume = v,
+			  .dir_path = page->path,
+			  .lock = PTHREAD_MUTEX_INITIALIZER,
+			  .done = PTHREAD_COND_INITIALIZER};
+	size_t count = 0;
+
+	LOCK_GUARD(&b.lock);
+	for (size_t i = 0; i < MIN(page->n_entries, (size_t)BATCH_MAX); i++) {
+		if (!page->entries[i]->rights_unknown)
+			continue;
+		questions[count] =
+			(struct question){.work.run = run_question, .batch = &b, .entry = page->entries[i]};
+		b.running++;
+		blocking_pool_add(&v->parts, &questions[count++].work);
+	}
+	while (b.running)
+		(void)pthread_cond_wait(&b.done, &b.lock);
+	for (size_t i = 0; i < count; i++)
+		questions[i].batch = NULL;
+	return count;
+}
+
+/* How many entries to ask for now; more, the more of that directory were looked up already. */
+static uint32_t batch_size(struct volume *v, const NsInode *n)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	size_t described = ++record_of(v, n->parent)->described;
+
+	return (uint32_t)MIN((described + 1) / 2, BATCH_MAX);
+}
+
+/* What the caller is told of a question that has failed. */
+static int report_failure(struct volume *v, const struct question *q)
+{
+	if (q->result == -ENOENT) { /* the listing is out of date */
+		int r = volume_import_entry(v, NULL, q->entry->parent, q->entry->name, true);
+
+		return r < 0 ? r : -ENOENT;
+	}
+	(void)volume_fail(v, "cannot read the mode and owner of an object", err_words(&q->err, q->result));
+	return q->result == -EACCES ? -EACCES : -EIO;
+}
+
+/* Has the namespace learn the rights of @n, and as far as possible those of up to @count - 1 entries after it. */
+static int describe(struct volume *v, const NsInode *n, uint32_t count)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	CLEANUP(mem_free) void *memory = mem_calloc(count, sizeof(struct question));
+	struct question *questions = memory;
+	NsInode *answers[BATCH_MAX];
+	NsRequest q = {NS_REQUEST(DESCRIBE), .entries = answers};
+	char from[NS_NAME_MAX + 2];
+
+	if (!questions)
+		return -ENOMEM;
+	(void)snprintf(from, sizeof from, "%s%s", n->name, S_ISDIR(n->mode) ? "/" : "");
+	int r = volume_send(v, NULL,
+			    (NsRequest){NS_REQUEST(LIST), .inode = n->parent, .path = from, .count = count,
+					.importing = true},
+			    &page);
+	size_t asked = r ? 0 : ask_all(v, page, questions);
+
+	for (size_t i = 0; i < asked; i++)
+		if (!questions[i].result)
+			answers[q.n_entries++] = &questions[i].answer;
+	if (q.n_entries)
+		r = volume_send(v, NULL, q, &reply);
+	return !r && asked && questions->entry->id == n->id && questions->result
+		       ? report_failure(v, questions)
+		       : r;
+}
+
+int rights_describe_directory(struct volume *v, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = dir}, &reply);
+
+	if (!r && reply->inode->rights_unknown)
+		r = describe(v, reply->inode, 1);
+	return r == -ESTALE ? 0 : r;
+}
+
+int rights_describe(struct volume *v, const NsInode *n)
+{
+	return describe(v, n, batch_size(v, n));
+}

@@ -1,0 +1,91 @@
+/*
+ * Access to the store, its names for objects, and its health.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/datasets/sync_mode.h"
+#include "cache-node/write/mirror/private.h"
+#include "common/dataset/stores.h"
+#include "common/manifest/name.h"
+#include "common/source/kind.h"
+
+bool store_is_failing(const struct volume *v)
+{
+	return clock_mono_ns() < v->mirror->failing_until_ns;
+}
+
+void store_note_failure(struct volume *v)
+{
+	v->mirror->failing_until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
+}
+
+void store_note_probe(struct volume *v, const NsTotals *totals)
+{
+	if (totals->conditions_enforced)
+		v->mirror->enforcing_store = totals->probed_store;
+}
+
+int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err)
+{
+	size_t len = strnlen(path, NS_PATH_MAX);
+	bool beside;
+
+	if (!len || name_to_key(path, len - (path[len - 1] == '/'), ret, &len, &beside) != 0)
+		return err_set(err, -EINVAL, "%s is not the path of an object", path);
+	return 0;
+}
+
+int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret, struct err *err)
+{
+	ret->id = (struct peer_request){
+		.key = ret->key, .validator = ns_validator(object), .size = object->size};
+	int r = store_key_of(object->path, ret->key, err);
+	return r ? r : node_dataset_identify(v->dataset, &ret->id, err);
+}
+
+int store_writer(struct volume *v, struct source_writer *ret, struct err *err)
+{
+	uint64_t config;
+	const struct dataset *spec = node_dataset_current_spec(v->dataset, &config);
+
+	if (!spec->source_count || spec->write.namespace_id != v->channel->dataset)
+		return err_set(err, -EROFS, "the dataset has no store");
+	*ret = (struct source_writer){.cancel = &v->stopping,
+				      .timeout_ns = spec->sources[0].timeout_ns,
+				      .defaults = &spec->write.defaults,
+				      .records_fd = &v->records_fd};
+	int r = node_dataset_source(v->dataset, config, 0, &ret->source, err);
+	if (!r && v->mirror->enforcing_store == config)
+		source_trust_conditions(ret->source);
+	return r;
+}
+
+struct source_condition store_condition(const NsObject *known)
+{
+	const struct validator validator = known ? ns_validator(known) : (struct validator){0};
+
+	return (struct source_condition){!known                             ? SOURCE_IF_ABSENT
+					 : validator.kind == VALIDATOR_NONE ? SOURCE_IF_ANY
+									    : SOURCE_IF_MATCH,
+					 validator};
+}
+
+int64_t volume_written_ns(const struct volume *v, int64_t time_ns)
+{
+	const struct dataset *spec = volume_spec(v);
+
+	return v->format >= 2 && spec->source_count && spec->sources->kind == SOURCE_S3 ? time_ns : 0;
+}
+
+int volume_check_new_path(struct volume *v, const char *path)
+{
+	const struct dataset *spec = volume_spec(v);
+	size_t len = path ? strlen(path) : 0;
+
+	if (!len || !spec->source_count)
+		return 0;
+	if (name_is_marked(path, len) || strstr(path, SOURCE_TEMPORARY_PREFIX))
+		return -EINVAL;
+	return dataset_store_check_path(spec->sources[0].kind, path);
+}

@@ -1,0 +1,420 @@
+#include "cache-node/write/orphans.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "cache-node/datasets/catch_up.h"
+#include "cache-node/datasets/channel.h"
+#include "cache-node/write/staging/private.h"
+#include "cache-node/write/staging/disks.h"
+#include "common/base/fd.h"
+#include "common/base/mem.h"
+#include "common/message.h"
+
+#define NAME_XATTR     "user.larder.dataset" /* of a staging directory */
+#define LOST_CHECK_MS  3000u
+#define LISTED_MAX     ((size_t)1000)
+#define ID_SIZE        17
+#define OPEN_DIRECTORY (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
+#define ACTION(name)   LARDER__V1__PENDING_REQUEST__ACTION__##name
+
+/* ---- setting blobs aside after a restore ---- */
+
+/* A disk that refuses its marker is sorted again at the next start. */
+static int mark_disks(struct volume *v, int64_t restored_ns)
+{
+	int r = restore_mark_sorted(v->staging->blobs.dir_fd, v->channel->dataset, restored_ns);
+
+	if (r)
+		return r;
+	for (size_t i = 0; i < v->staging->blobs.other_count; i++)
+		if (v->staging->blobs.other_fds[i] >= 0)
+			(void)restore_mark_sorted(v->staging->blobs.other_fds[i], v->channel->dataset,
+						  restored_ns);
+	v->staging->sorted_out_ns = restored_ns;
+	return 0;
+}
+
+/* Each disk has a marker of its own, because it may have been absent when the others were sorted. An empty one needs none. */
+bool orphans_are_sorted_out(struct volume *v, int64_t restored_ns)
+{
+	bool any_marked = false;
+
+	if (!restored_ns || v->staging->sorted_out_ns == restored_ns)
+		return true;
+	for (size_t place = 0; place <= v->staging->blobs.other_count; place++) {
+		int fd = staging_place_fd(&v->staging->blobs, place);
+		if (fd >= 0 && restore_is_sorted(fd, v->channel->dataset, restored_ns))
+			any_marked = true;
+		else if (fd >= 0 && v->staging->blobs.place_bytes[place])
+			return false;
+	}
+	return any_marked && mark_disks(v, restored_ns) == 0;
+}
+
+struct directory_walk {
+	char prefix[ID_SIZE + 1];
+	int top_fd;
+	size_t place;
+	int (*visit)(void *ctx, size_t place, int dir_fd);
+	void *ctx;
+};
+
+static int visit_directory(void *walk, const char *name)
+{
+	const struct directory_walk *w = walk;
+
+	if (strncmp(name, w->prefix, strlen(w->prefix)) != 0)
+		return 0;
+	CLEANUP(fd_close) int fd = openat(w->top_fd, name, OPEN_DIRECTORY);
+	return fd < 0 ? -errno : w->visit(w->ctx, w->place, fd);
+}
+
+int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t place, int dir_fd), void *ctx)
+{
+	struct directory_walk w = {.visit = visit, .ctx = ctx};
+	int r = 0;
+
+	(void)snprintf(w.prefix, sizeof w.prefix, "%016" PRIx64 "-", v->channel->dataset);
+	for (; !r && w.place <= v->staging->blobs.other_count; w.place++) {
+		int staging_fd = staging_place_fd(&v->staging->blobs, w.place);
+		CLEANUP(fd_close)
+		int fd = staging_fd < 0 ? -1 : openat(staging_fd, "../../" STAGING_ORPHANS, OPEN_DIRECTORY);
+		w.top_fd = fd;
+		r = fd < 0 ? 0 : staging_each_name(fd, visit_directory, &w);
+	}
+	return r;
+}
+
+int orphans_note_sorted_out(struct volume *v, int64_t restored_ns)
+{
+	v->all->space->orphans_changed = true;
+	return mark_disks(v, restored_ns);
+}
+
+/* ---- finding them ---- */
+
+struct orphan_blob {
+	struct blob_id id;
+	uint64_t bytes;
+	int64_t written_ns;
+	int dir_fd; /* one of search.fds */
+};
+
+struct search {
+	struct volumes *all;
+	int parent_fd, dir_fd;
+	bool in_staging;
+	struct orphan_blob *blobs; /* owned, as the next; sorted in the end */
+	int *fds;
+	size_t count, capacity, fd_count;
+};
+
+/* For CLEANUP(search). */
+static void cleanup_search(struct search *s)
+{
+	while (s->fd_count)
+		(void)fd_close(s->fds[--s->fd_count]);
+	(void)mem_free(s->fds);
+	(void)mem_free(s->blobs);
+}
+
+static int add_blob(void *search, const char *name)
+{
+	struct search *s = search;
+	struct blob_id id;
+	struct stat st;
+
+	if (!blob_parse_name(name, &id) || fstatat(s->dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) != 0)
+		return 0;
+	if (s->count == s->capacity) {
+		struct orphan_blob *more = mem_resize(s->blobs, 2 * s->capacity + 64, sizeof *more);
+		if (!more)
+			return -ENOMEM;
+		s->blobs = more;
+		s->capacity = 2 * s->capacity + 64;
+	}
+	s->blobs[s->count++] = (struct orphan_blob){id, (uint64_t)MAX(st.st_size - BLOB_DATA_OFFSET, 0),
+						    st.st_mtim.tv_sec * NS_PER_S, s->dir_fd};
+	return 0;
+}
+
+struct owner_search {
+	uint64_t id;
+	bool found;
+};
+
+static void note_owner(void *search, struct node_dataset *d)
+{
+	struct owner_search *s = search;
+	const struct namespace_channel *channel = node_dataset_channel(d);
+
+	s->found |= channel && channel->dataset == s->id;
+}
+
+/* Until this node has heard of all datasets, any directory may have an owner. */
+static bool may_have_owner(struct volumes *all, const char *name)
+{
+	struct owner_search s = {.id = strtoull(name, NULL, 16),
+				 .found = !datasets_caught_up(all->config.datasets)};
+
+	datasets_each(all->config.datasets, note_owner, &s);
+	return s.found;
+}
+
+bool orphans_error_is_transient(int r)
+{
+	return r == -EMFILE || r == -ENFILE || r == -ENOMEM;
+}
+
+static int if_transient(int r)
+{
+	return orphans_error_is_transient(r) ? r : 0;
+}
+
+static int add_directory(void *search, const char *name)
+{
+	struct search *s = search;
+
+	if (s->in_staging && may_have_owner(s->all, name))
+		return 0;
+	int *fds = mem_resize(s->fds, s->fd_count + 1, sizeof *fds);
+	if (!fds)
+		return -ENOMEM;
+	s->fds = fds;
+	s->dir_fd = openat(s->parent_fd, name, OPEN_DIRECTORY);
+	if (s->dir_fd < 0)
+		return if_transient(-errno);
+	s->fds[s->fd_count++] = s->dir_fd;
+	return staging_each_name(s->dir_fd, add_blob, s);
+}
+
+static int search_below(struct search *s, int place_fd, bool in_staging)
+{
+	CLEANUP(fd_close) int fd = openat(place_fd, in_staging ? "staging" : STAGING_ORPHANS, OPEN_DIRECTORY);
+
+	s->parent_fd = fd;
+	s->in_staging = in_staging;
+	return if_transient(fd < 0 ? -errno : staging_each_name(fd, add_directory, s));
+}
+
+static int compare_blobs(const void *a, const void *b)
+{
+	return blob_id_compare(&((const struct orphan_blob *)a)->id, &((const struct orphan_blob *)b)->id);
+}
+
+static int search_all(struct search *s)
+{
+	int r = 0;
+
+	for (size_t i = 0; !r && i <= s->all->space->layout.other_count; i++) {
+		int place_fd = volumes_place_fd(s->all, i);
+		r = search_below(s, place_fd, true);
+		if (!r)
+			r = search_below(s, place_fd, false);
+	}
+	if (s->count)
+		qsort(s->blobs, s->count, sizeof *s->blobs, compare_blobs);
+	return r;
+}
+
+int orphans_count(struct volumes *all)
+{
+	CLEANUP(search) struct search s = {.all = all};
+	uint64_t bytes = 0;
+
+	int r = search_all(&s);
+	if (r)
+		return r;
+	for (size_t i = 0; i < s.count; i++)
+		bytes += s.blobs[i].bytes;
+	all->space->orphaned_bytes = bytes;
+	return 0;
+}
+
+bool orphans_await_sorting(struct volume *v)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsRequest poll = {NS_REQUEST(POLL)};
+
+	if (!v->staging->blobs.bytes)
+		return false;
+	volume_fit_request(v, &poll);
+	int r = ns_call(v->channel, &poll, LOST_CHECK_MS, &reply, NULL);
+	return r ? r != -ENOENT : !orphans_are_sorted_out(v, reply->totals->restored_ns);
+}
+
+void orphans_label(struct volume *v)
+{
+	const char *name = node_dataset_name(v->dataset);
+
+	/* If this fails, the data counts as that of every dataset. */
+	(void)fsetxattr(v->staging->blobs.dir_fd, NAME_XATTR, name, strlen(name), 0);
+	for (size_t i = 0; i < v->staging->blobs.other_count; i++)
+		(void)fsetxattr(v->staging->blobs.other_fds[i], NAME_XATTR, name, strlen(name), 0);
+}
+
+struct lost_search {
+	struct volume *current;
+	int parent_fd;
+};
+
+static int stop_at_lost(void *search, const char *name)
+{
+	const struct lost_search *s = search;
+	struct volumes *all = s->current->all;
+	char label[DATASET_FULL_MAX + 1] = "";
+	struct namespace_usage usage;
+	struct err err = {0};
+
+	CLEANUP(fd_close)
+	int fd = may_have_owner(all, name) ? -1 : openat(s->parent_fd, name, OPEN_DIRECTORY);
+	if (fd < 0 || staging_each_name(fd, staging_stop_at_blob, NULL) != 1 ||
+	    (fgetxattr(fd, NAME_XATTR, label, sizeof label - 1) > 0 &&
+	     strcmp(label, node_dataset_name(s->current->dataset)) != 0))
+		return 0;
+	struct dataset_channel channel =
+		datasets_open_channel(all->config.datasets, strtoull(name, NULL, 16));
+	int r = namespace_get_usage(&channel.base, LOST_CHECK_MS, &usage, &err);
+	return r && r != -ENOENT;
+}
+
+bool orphans_have_name_of(struct volume *current)
+{
+	for (size_t i = 0; i <= current->all->space->layout.other_count; i++) {
+		CLEANUP(fd_close)
+		int fd = openat(volumes_place_fd(current->all, i), "staging", OPEN_DIRECTORY);
+		if (fd >= 0 && staging_each_name(fd, stop_at_lost, &(struct lost_search){current, fd}) == 1)
+			return true;
+	}
+	return false;
+}
+
+bool orphans_have_changed(struct volumes *all)
+{
+	return atomic_exchange(&all->space->orphans_changed, false);
+}
+
+uint64_t orphans_bytes(const struct volumes *all)
+{
+	return all ? all->space->orphaned_bytes : 0;
+}
+
+/* ---- requests. An orphan is the blobs of one lease, which are the writes to one open file in their order. ---- */
+
+static bool belongs_to(const struct orphan_blob *b, const char *id)
+{
+	char own[ID_SIZE];
+
+	(void)snprintf(own, sizeof own, "%016" PRIx64, b->id.lease);
+	return strcmp(own, id) == 0;
+}
+
+static Larder__V1__PendingReply *list(const struct search *s, const Larder__V1__PendingRequest *q)
+{
+	struct page {
+		Larder__V1__Orphan orphans[LISTED_MAX], *pointers[LISTED_MAX];
+		char ids[LISTED_MAX][ID_SIZE];
+	};
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct page));
+	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
+	struct page *page = memory;
+	uint64_t from = 0, next = 0;
+
+	if (!page)
+		return NULL;
+	if (q->cursor.len == sizeof from)
+		memcpy(&from, q->cursor.data, sizeof from);
+	reply.orphans = page->pointers;
+	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count && !next; b++) {
+		bool is_first = !reply.n_orphans || b->id.lease != b[-1].id.lease;
+		if (b->id.lease < from || (*q->orphan && !belongs_to(b, q->orphan)))
+			continue;
+		if (is_first && reply.n_orphans == LISTED_MAX) {
+			next = b->id.lease;
+			reply.cursor = (ProtobufCBinaryData){sizeof next, (uint8_t *)&next};
+			continue;
+		}
+		size_t i = is_first ? reply.n_orphans++ : reply.n_orphans - 1;
+		Larder__V1__Orphan *o = page->pointers[i] = &page->orphans[i];
+		if (is_first)
+			larder__v1__orphan__init(o);
+		(void)snprintf(o->id = page->ids[i], ID_SIZE, "%016" PRIx64, b->id.lease);
+		o->bytes += b->bytes;
+		o->written_ns = MAX(o->written_ns, b->written_ns);
+	}
+	return message_copy(&reply.base);
+}
+
+static int read_at(const struct search *s, const Larder__V1__PendingRequest *q, ProtobufCBinaryData *data)
+{
+	uint64_t offset = q->offset;
+
+	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
+		if (!belongs_to(b, q->orphan) || (b > s->blobs && compare_blobs(b, b - 1) == 0))
+			continue;
+		if (offset < b->bytes) {
+			data->len = MIN(b->bytes - offset, VOLUME_IO_MAX);
+			return blob_read(&(struct staging){.dir_fd = b->dir_fd}, b->id, offset, data->data,
+					 data->len, true);
+		}
+		offset -= b->bytes;
+	}
+	return 0;
+}
+
+static int discard(const struct search *s, const char *id)
+{
+	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
+		if (strcmp(id, "all") != 0 && !belongs_to(b, id))
+			continue;
+		int r = staging_delete(b->dir_fd, blob_name_of(b->id).text,
+				       (struct deletion){.reason = DELETE_DISCARDED});
+
+		if (r && r != -ENOENT)
+			return r;
+	}
+	return 0;
+}
+
+static bool has_orphan(const struct search *s, const char *id)
+{
+	for (size_t i = 0; i < s->count; i++)
+		if (belongs_to(&s->blobs[i], id))
+			return true;
+	return false;
+}
+
+int orphans_handle(struct volumes *all, const Larder__V1__PendingRequest *q, Larder__V1__PendingReply **ret,
+		   struct err *err)
+{
+	CLEANUP(search) struct search s = {.all = all};
+	CLEANUP(mem_free) void *buffer = mem_alloc(VOLUME_IO_MAX);
+	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
+	bool names_one = q->action == ACTION(LIST)
+				 ? *q->orphan != '\0'
+				 : q->action != ACTION(DISCARD) || strcmp(q->orphan, "all") != 0;
+
+	int r = buffer ? search_all(&s) : -ENOMEM;
+	if (!r && names_one && !has_orphan(&s, q->orphan))
+		return err_set(err, -ENOENT, "this node has no orphan \"%.40s\"; larder pending lists them",
+			       q->orphan);
+	reply.data.data = buffer;
+	if (!r && q->action == ACTION(READ))
+		r = read_at(&s, q, &reply.data);
+	else if (!r && q->action == ACTION(DISCARD))
+		r = discard(&s, q->orphan);
+	else if (!r && q->action != ACTION(LIST))
+		r = -EINVAL;
+	if (q->action == ACTION(DISCARD))
+		(void)orphans_count(all);
+	if (!r && !(*ret = q->action == ACTION(LIST) ? list(&s, q) : message_copy(&reply.base)))
+		r = -ENOMEM;
+	return r ? err_set(err, r, "staged data without an owner: %s", err_text(r)) : 0;
+}

@@ -1,0 +1,52 @@
+/*
+ * private - the state of the part `staging`.
+ */
+#ifndef CACHE_NODE_WRITE_STAGING_PRIVATE_H
+#define CACHE_NODE_WRITE_STAGING_PRIVATE_H
+
+#include "cache-node/write/staging/disks.h"
+#include "cache-node/write/staging/staging.h"
+
+/* Blobs that need attention, in no order. */
+struct blob_queue {
+	struct blob_id *ids; /* owned */
+	size_t count;
+	bool is_incomplete; /* any other blob may need it too */
+};
+
+struct volume_staging {
+	struct staging blobs;
+	_Atomic uint64_t uncommitted_bytes;
+	_Atomic uint64_t tenant_limit,
+		tenant_others; /* of its CacheQuota (0: none), and what other datasets stage under it */
+	_Atomic int64_t sorted_out_ns; /* the last restore that it has dealt with */
+	_Atomic int64_t hurried_ns;    /* when a writer without room last hurried the uploads, */
+	atomic_bool has_uploads;       /* and whether there were any */
+	_Atomic uint64_t missing_blobs, short_blobs;
+	_Atomic uint64_t
+		repaired_copies; /* the number of copies that all blobs had at the last repair; 0: unknown */
+
+	int64_t scrubbed_ns; /* by the wall clock; only for JOB_SCRUB */
+
+	/* Only for JOB_COLLECT */
+	int64_t taken_back_ns; /* the restore whose blobs it has taken back from the orphans */
+	NsReply *garbage;      /* owned; has the position in the leader's log of dead blobs */
+
+	pthread_mutex_t lock; /* a leaf; guards the rest */
+	struct blob_queue watched, damaged;
+};
+
+/* Adds @id to a queue of @v, or with NULL marks that as incomplete. */
+void blob_queue_add(struct volume *v, struct blob_queue *q, const struct blob_id *id);
+/* Empties it, and returns its blobs sorted and without duplicates. The caller frees `ids`. */
+struct blob_queue blob_queue_take(struct volume *v, struct blob_queue *q);
+/* This node's copy has failed its checksum, or is missing. */
+void repair_note_damage(struct volume *v, struct blob_id id);
+/* Stores a synced copy of the blob of node @from. */
+MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size);
+/* Calls @visit for each directory of the dataset's orphans, which it borrows, until it fails. 0 or -errno. */
+MUST_CHECK int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t place, int dir_fd),
+				      void *ctx);
+MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
+
+#endif

@@ -1,0 +1,321 @@
+/*
+ * Keeps the blobs that this node holds at their number of copies: after the loss of a node or a disk, and for a drain.
+ * Also verifies them, and moves them off a former disk.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cache-node/write/staging/private.h"
+#include "common/base/bytes.h"
+#include "common/base/mem.h"
+
+void repair_request(struct volume *v)
+{
+	v->staging->repaired_copies = 0;
+	job_request(v, JOB_REPAIR);
+}
+
+void repair_note_damage(struct volume *v, struct blob_id id)
+{
+	blob_queue_add(v, &v->staging->damaged, &id);
+	repair_request(v);
+	volume_poll_soon(v, NS_PER_S);
+}
+
+void repair_counts(const struct volume *v, uint64_t *ret_missing, uint64_t *ret_short)
+{
+	*ret_missing = v->staging->missing_blobs;
+	*ret_short = v->staging->short_blobs;
+}
+
+static size_t wanted_copies(const struct volume *v)
+{
+	return volume_writes_through(v) ? 1 : volume_spec(v)->write.replicas;
+}
+
+/* Visits the blobs that the masters expect on this node, until @visit fails. Those are in the order of their leases, which are random;
+ * it takes the leases from @first to @last. */
+static int each_held(struct volume *v, uint64_t first, uint64_t last,
+		     int (*visit)(void *ctx, const NsBlob *b), void *ctx)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	uint8_t start[8];
+	int r;
+
+	put_le64(start, __builtin_bswap64(first));
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+
+		r = volume_send(v, NULL,
+				(NsRequest){NS_REQUEST(HELD),
+					    .cursor = previous ? previous->cursor
+							       : (ProtobufCBinaryData){sizeof start, start}},
+				&page);
+		for (size_t i = 0; !r && i < page->n_blobs && page->blobs[i]->lease <= last; i++)
+			r = v->stopping ? -ECANCELED : visit(ctx, page->blobs[i]);
+	} while (!r && page->more && page->cursor.len >= sizeof start &&
+		 __builtin_bswap64(get_le64(page->cursor.data)) <= last);
+	return r;
+}
+
+static int fail_if_needed(UNUSED void *ctx, UNUSED struct blob_id id, const NsBlob *record,
+			  UNUSED const NsTotals *totals)
+{
+	return record ? -ENODATA : 0;
+}
+
+/* -ENODATA if this node's copy is damaged or missing, and has not just been collected. */
+static int check_own_copy(struct volume *v, const NsBlob *b, bool verify)
+{
+	const struct blob_id id = {b->lease, b->sequence};
+
+	return blob_is_present(&v->staging->blobs, id, b->size, verify)
+		       ? 0
+		       : blobs_locate(v, &id, 1, fail_if_needed, NULL);
+}
+
+static int restore_own_copy(struct volume *v, const NsBlob *b)
+{
+	const struct blob_id id = {b->lease, b->sequence};
+	int r = -ENODATA;
+
+	for (size_t i = 0; r && i < b->n_holders; i++)
+		if (strcmp(b->holders[i], volume_node(v)) != 0)
+			r = replicas_pull(v, b->holders[i], id, b->size);
+	return r;
+}
+
+/* Whether @b has exactly the holders in @h. */
+static bool has_holders(const NsBlob *b, const struct holders *h)
+{
+	size_t same = 0;
+
+	for (size_t i = 0; i < b->n_holders; i++)
+		for (size_t k = 0; k < h->count; k++)
+			same += strcmp(b->holders[i], h->names[k]) == 0;
+	return same == b->n_holders && same == h->count;
+}
+
+/* Holders are dropped only once enough others have confirmed their copies. */
+static int replace_holders(struct volume *v, const struct peer_members *members, const NsBlob *b,
+			   uint64_t *short_blobs)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	size_t wanted = wanted_copies(v);
+	char *gone[NS_HOLDERS_MAX];
+	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence};
+	NsRequest q = {NS_REQUEST(MOVE_BLOBS), .blobs = &moved, .n_blobs = 1, .gone = gone};
+	struct holders h = {0};
+	size_t live = 0;
+
+	for (size_t i = 0; i < MIN(b->n_holders, NS_HOLDERS_MAX); i++) {
+		const Larder__V1__ClusterNode *node = member_named(members, b->holders[i]);
+		live += node != NULL;
+		if (!node || node->info->draining)
+			gone[q.n_gone++] = b->holders[i];
+	}
+	if (!q.n_gone && b->n_holders >= wanted)
+		return 0;
+	int r = members->list->nodes[PEER_SELF]->info->draining ? 0 : holders_add(&h, volume_node(v));
+	if (!r)
+		r = replicas_spread(v, b, wanted, &h);
+	bool gained = h.count > b->n_holders - q.n_gone;
+	*short_blobs += r && MAX(live, h.count) < wanted;
+	if (r)
+		q.n_gone = 0;
+	moved->holders = h.names;
+	moved->n_holders = h.count;
+	if ((r ? gained : !has_holders(b, &h)) && volume_send(v, NULL, q, &reply) != 0)
+		r = -EIO;
+	holders_done(&h);
+	return r;
+}
+
+static bool has_other_holder(struct volume *v, const struct peer_members *members, const NsBlob *b)
+{
+	for (size_t i = 0; i < b->n_holders; i++)
+		if (strcmp(b->holders[i], volume_node(v)) != 0 && member_named(members, b->holders[i]))
+			return true;
+	return false;
+}
+
+/* Masters of an older version ignore the list of names, so the holders are checked here too. */
+static int count_unheld(struct volume *v, const struct peer_members *members, char **names, uint64_t *count)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		int r = volume_send(
+			v, NULL,
+			(NsRequest){NS_REQUEST(HELD), .gone = names, .n_gone = members->list->n_nodes,
+				    .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
+			&page);
+		if (r)
+			return r;
+		for (size_t i = 0; i < page->n_blobs; i++) {
+			bool is_held = false;
+			for (size_t k = 0; k < page->blobs[i]->n_holders; k++)
+				is_held |= member_named(members, page->blobs[i]->holders[k]) != NULL;
+			*count += !is_held;
+		}
+	} while (page->more && !v->stopping);
+	return 0;
+}
+
+/* No holder can report a blob whose holders are all gone. The node with the first name does. */
+static int count_orphans(struct volume *v, const struct peer_members *members, uint64_t *count)
+{
+	CLEANUP(mem_free) void *memory = mem_calloc(members->list->n_nodes, sizeof(char *));
+	char **names = memory;
+
+	if (!names)
+		return -ENOMEM;
+	for (size_t i = 0; i < members->list->n_nodes; i++) {
+		names[i] = members->list->nodes[i]->name;
+		if (strcmp(names[i], volume_node(v)) < 0)
+			return 0;
+	}
+	return volume_totals(v).staged_bytes ? count_unheld(v, members, names, count) : 0;
+}
+
+struct repair {
+	struct volume *volume;
+	const struct peer_members *members;
+	struct blob_queue damaged;
+	uint64_t missing_blobs, short_blobs;
+	int failure;
+};
+
+/* A damaged copy stays in the queue, and counts as missing, until it is replaced. */
+static int repair_blob(void *repair, const NsBlob *b)
+{
+	struct repair *p = repair;
+	struct volume *v = p->volume;
+	const struct blob_id id = {b->lease, b->sequence};
+	bool is_suspect = p->damaged.is_incomplete ||
+			  (p->damaged.count &&
+			   bsearch(&id, p->damaged.ids, p->damaged.count, sizeof id, blob_id_compare));
+	int r = check_own_copy(v, b, is_suspect) ? restore_own_copy(v, b) : 0;
+
+	if (r && is_suspect)
+		blob_queue_add(v, &v->staging->damaged, &id);
+	if (r && has_other_holder(v, p->members, b))
+		p->short_blobs++;
+	else if (r)
+		p->missing_blobs++;
+	if (r || (p->members && (r = replace_holders(v, p->members, b, &p->short_blobs)) != 0))
+		p->failure = r;
+	return 0;
+}
+
+static int repair_all(struct volume *v)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	struct repair p = {
+		.volume = v, .members = members, .damaged = blob_queue_take(v, &v->staging->damaged)};
+	int r = members || p.damaged.count ? each_held(v, 0, UINT64_MAX, repair_blob, &p) : 0;
+
+	for (size_t i = 0; r && i < p.damaged.count; i++)
+		blob_queue_add(v, &v->staging->damaged, &p.damaged.ids[i]);
+	if (r && p.damaged.is_incomplete)
+		blob_queue_add(v, &v->staging->damaged, NULL);
+	(void)mem_free(p.damaged.ids);
+	if (r || (members && (r = count_orphans(v, members, &p.missing_blobs)) != 0))
+		return r;
+	v->staging->missing_blobs = p.missing_blobs;
+	v->staging->short_blobs = p.short_blobs;
+	/* On a disk that has been sorted, an orphan would pass for garbage. */
+	r = orphans_are_sorted_out(v, volume_totals(v).restored_ns)
+		    ? staging_gather(&v->staging->blobs, &v->stopping)
+		    : -EBUSY;
+	if (p.missing_blobs)
+		return volume_fail(v, "some staged data is on no running node",
+				   "start that node, or see larder lost");
+	if (p.failure)
+		return volume_fail(v, "some staged data has too few copies; retrying", err_text(p.failure));
+	return r && r != -EBUSY ? volume_fail(v, "cannot move staged data off a former cache disk; retrying",
+					      err_text(r))
+				: r;
+}
+
+int volume_repair(struct volume *v)
+{
+	size_t wanted = wanted_copies(v);
+	int r = atomic_exchange(&v->staging->repaired_copies, wanted) == wanted ? 0 : repair_all(v);
+
+	if (r)
+		v->staging->repaired_copies = 0;
+	return r;
+}
+
+void repair_check_holders(struct volume *v, const struct holders *h)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	size_t live = 0;
+
+	for (size_t i = 0; i < h->count; i++)
+		live += member_named(members, h->names[i]) != NULL;
+	if (members && live < wanted_copies(v))
+		repair_request(v);
+}
+
+/* ---- scrubbing ---- */
+
+struct scrub {
+	struct volume *volume;
+	volumes_scrub_fn *report;
+	void *ctx;
+};
+
+static int scrub_blob(void *scrub, const NsBlob *b)
+{
+	const struct scrub *s = scrub;
+	struct volume *v = s->volume;
+	int r = check_own_copy(v, b, true);
+
+	if (r != -ENODATA)
+		return r ? r : s->report(s->ctx, node_dataset_name(v->dataset), b->size, SCRUB_INTACT);
+	const struct blob_id id = {b->lease, b->sequence};
+
+	(void)volume_fail(v, "a copy of staged data is damaged or missing", blob_name_of(id).text);
+	r = restore_own_copy(v, b);
+	if (r)
+		repair_note_damage(v, id);
+	return s->report(s->ctx, node_dataset_name(v->dataset), b->size, r ? SCRUB_DAMAGED : SCRUB_REPAIRED);
+}
+
+int volume_scrub(struct volume *v, volumes_scrub_fn *report, void *ctx)
+{
+	blob_queue_add(v, &v->staging->watched, NULL);
+	job_request(v, JOB_COLLECT);
+	repair_request(v);
+	return each_held(v, 0, UINT64_MAX, scrub_blob, &(struct scrub){v, report, ctx});
+}
+
+static int ignore_result(UNUSED void *ctx, UNUSED const char *dataset, UNUSED uint64_t bytes,
+			 UNUSED enum scrub_result result)
+{
+	return 0;
+}
+
+/* The wall clock says which leases are due, so a restart does not begin anew. */
+int volume_scrub_some(struct volume *v)
+{
+	int64_t period_ns = v->all->config.scrub_ns, now_ns = clock_wall_ns();
+
+	if (!period_ns)
+		return 0;
+	int64_t from_ns = v->staging->scrubbed_ns ? MAX(v->staging->scrubbed_ns, now_ns - period_ns)
+						  : now_ns - NS_SWEEP_NS;
+	int64_t until_ns = MIN(now_ns, (from_ns / period_ns + 1) * period_ns);
+	uint64_t leases_per_ns = UINT64_MAX / (uint64_t)period_ns;
+	uint64_t first = (uint64_t)(from_ns % period_ns) * leases_per_ns,
+		 last = (uint64_t)(until_ns % period_ns) * leases_per_ns - 1;
+	int r = each_held(v, first, last, scrub_blob, &(struct scrub){v, ignore_result, NULL});
+
+	if (!r)
+		v->staging->scrubbed_ns = until_ns;
+	return r;
+}

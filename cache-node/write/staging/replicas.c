@@ -1,0 +1,284 @@
+/*
+ * Blobs between nodes. A node that is to hold a copy is asked to fetch it, so data always flows as the answer to a read.
+ */
+#include <errno.h>
+#include <string.h>
+
+#include "cache-node/datasets/placement.h"
+#include "cache-node/write/staging/private.h"
+#include "common/base/clock.h"
+#include "common/base/mem.h"
+
+void holders_done(struct holders *h)
+{
+	while (h->count)
+		(void)mem_free(h->names[--h->count]);
+}
+
+int holders_add(struct holders *h, const char *name)
+{
+	CHECK(h->count < NS_HOLDERS_MAX);
+	h->names[h->count] = mem_strdup(name);
+	if (!h->names[h->count])
+		return -ENOMEM;
+	h->count++;
+	return 0;
+}
+
+const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name)
+{
+	for (size_t i = 0; members && i < members->list->n_nodes; i++)
+		if (strcmp(members->list->nodes[i]->name, name) == 0)
+			return members->list->nodes[i];
+	return NULL;
+}
+
+/* NOLINTNEXTLINE(misc-redundant-expression): the constants belong to different formats */
+_Static_assert(BLOB_BLOCK_BYTES == PEER_BLOB_PIECE_BYTES, "a piece has the checksum of a block");
+
+/* Reads the range of @x into @e->into; or without that, asks @e->node to copy the blob. */
+static enum peer_result exchange(struct volume *v, const struct extent *x, struct peer_exchange *e)
+{
+	const uint8_t *buffer = e->into;
+
+	e->call.timeout_ns = buffer ? 10 * NS_PER_S : 4 * STALL_TIMEOUT_NS;
+	e->call.request = (struct peer_request){.kind = buffer ? PEER_BLOB_READ : PEER_BLOB_COPY,
+						.dataset = node_dataset_name(v->dataset),
+						.config = v->channel->dataset,
+						.key = buffer ? "" : volume_node(v),
+						.validator.kind = VALIDATOR_STRONG,
+						.size = BLOB_BYTES_MAX,
+						.offset = x->blob_offset,
+						.length = (uint32_t)x->length};
+	memcpy(e->call.request.file.bytes, &x->blob, sizeof x->blob);
+	peers_exchange(v->all->config.peers, e, 1);
+	(void)mem_free(e->reply);
+	return e->result == PEER_OK && buffer && e->reply_len != x->length ? PEER_FAILED : e->result;
+}
+
+static enum peer_result ask(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *x,
+			    uint8_t *buffer)
+{
+	return exchange(v, x, &(struct peer_exchange){.node = node, .into = buffer});
+}
+
+/* ---- making copies ---- */
+
+struct spreading {
+	struct volume *volume;
+	struct extent whole;
+	struct holders *holders;
+	size_t wanted;
+	int error;
+	bool uses_draining;
+};
+
+static void try_node(struct spreading *s, const Larder__V1__ClusterNode *node)
+{
+	if (!node || s->holders->count >= s->wanted || (node->info->draining && !s->uses_draining) ||
+	    strcmp(node->name, volume_node(s->volume)) == 0)
+		return;
+	for (size_t i = 0; i < s->holders->count; i++)
+		if (strcmp(s->holders->names[i], node->name) == 0)
+			return;
+	enum peer_result result = ask(s->volume, node, &s->whole, NULL);
+	if (result == PEER_OK && holders_add(s->holders, node->name) != 0)
+		s->error = -ENOMEM;
+	if (result == PEER_BUSY)
+		s->error = -ENOSPC;
+}
+
+/* The nodes that the dataset's selector allows, best first. */
+static void try_ring(struct spreading *s, const struct ring *ring, const NsBlob *blob)
+{
+	const struct peer_members *m = ring->members;
+	const struct hash256 key =
+		hash256_of(&blob->lease, sizeof blob->lease); /* a file's blobs stay together */
+	struct ring_order order;
+
+	ring_rank(ring, &key, 0, &order);
+	for (size_t i = 0; i < blob->n_holders; i++)
+		try_node(s, member_named(m, blob->holders[i]));
+	for (int same_zone = 0; same_zone <= 1; same_zone++)
+		for (size_t i = 0; i < order.count; i++)
+			if ((strcmp(m->zones[order.nodes[i]], m->zones[PEER_SELF]) == 0) == same_zone)
+				try_node(s, m->list->nodes[order.nodes[i]]);
+}
+
+static bool is_draining(const Larder__V1__ClusterNode *node)
+{
+	return node->info->draining;
+}
+
+static bool ring_only_drains(const struct ring *ring)
+{
+	return !ring->count || is_draining(ring->members->list->nodes[ring->nodes[0].node]);
+}
+
+/* A node that hands its data over leaves itself out of @h. It may then go beyond the selector, but never to another draining node.
+ * Otherwise a copy on a draining node is better than none: that node hands it on before it goes. */
+int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h)
+{
+	struct spreading s = {.volume = v,
+			      .whole = {.length = blob->size, .blob = {blob->lease, blob->sequence}},
+			      .holders = h,
+			      .wanted = wanted,
+			      .error = -EHOSTUNREACH};
+	CLEANUP(ring_unref) struct ring *ring = h->count < wanted ? node_dataset_ring(v->dataset) : NULL;
+	bool hands_over = !h->count;
+
+	if (!ring)
+		return h->count >= wanted ? 0 : s.error;
+	const Larder__V1__Changes *members = ring->members->list;
+	try_ring(&s, ring, blob);
+	bool lacks_nodes = ring_only_drains(ring) || ring->count < wanted;
+	for (size_t i = 0; hands_over && lacks_nodes && i < members->n_nodes; i++)
+		try_node(&s, members->nodes[(i + blob->lease) % members->n_nodes]);
+	s.uses_draining = !hands_over;
+	for (size_t i = 0; s.uses_draining && i < blob->n_holders; i++)
+		try_node(&s, member_named(ring->members, blob->holders[i]));
+	for (size_t i = 0; s.uses_draining && i < ring->count + ring->draining; i++)
+		if (is_draining(members->nodes[ring->nodes[i].node]))
+			try_node(&s, members->nodes[ring->nodes[i].node]);
+	return h->count >= wanted ? 0 : s.error;
+}
+
+/* Appends the range of @x from @node, by way of @buffer. */
+static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, const struct extent *x,
+		       uint8_t *buffer, struct blob_writer *w)
+{
+	uint32_t checksums[VOLUME_IO_MAX / BLOB_BLOCK_BYTES];
+	struct peer_exchange e = {.node = node, .into = buffer, .checksums = checksums};
+
+	if (exchange(v, x, &e) != PEER_OK)
+		return -EHOSTUNREACH;
+	return e.checksummed == x->length ? blob_append_summed(w, buffer, (uint32_t)x->length, checksums)
+					  : blob_append(w, buffer, (uint32_t)x->length);
+}
+
+int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	CLEANUP(mem_free) void *buffer = mem_alloc(MIN(size, VOLUME_IO_MAX));
+	const Larder__V1__ClusterNode *node = member_named(members, from);
+	struct blob_writer w;
+
+	if (!node || !buffer)
+		return node ? -ENOMEM : -EHOSTUNREACH;
+	int r = staging_room(&v->staging->blobs) < size ? -ENOSPC
+							: blob_create(&w, &v->staging->blobs, id, true);
+	if (r)
+		return r;
+	while (!r && w.header.size < size) {
+		const struct extent x = {.length = MIN(size - w.header.size, VOLUME_IO_MAX),
+					 .blob = id,
+					 .blob_offset = w.header.size};
+		r = pull_extent(v, node, &x, buffer, &w);
+	}
+	if (!r)
+		r = blob_seal(&w);
+	if (r)
+		blob_abandon(&w);
+	collect_watch(v, id);
+	job_request(v, JOB_COLLECT); /* its file may have been deleted meanwhile */
+	return r;
+}
+
+/* ---- reading ---- */
+
+/* @checksums is as for blob_read_summed(). */
+static enum peer_result read_local(struct volume *v, const struct extent *x, uint8_t *buffer,
+				   uint32_t *checksums)
+{
+	int r = blob_read_summed(&v->staging->blobs, x->blob, x->blob_offset, buffer, x->length, checksums);
+
+	if (!r || r == -ENOENT)
+		return r ? PEER_MISS : PEER_OK;
+	(void)volume_fail(v, "cannot read staged data", err_text(r));
+	repair_note_damage(v, x->blob);
+	return r == -ERR_CORRUPT ? PEER_MISS : PEER_FAILED;
+}
+
+enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
+				uint32_t *checksums)
+{
+	struct extent x = {.length = q->length, .blob_offset = q->offset};
+
+	memcpy(&x.blob, q->file.bytes, sizeof x.blob);
+	if (q->kind == PEER_BLOB_READ)
+		return read_local(v, &x, out, checksums);
+	volume_poll_soon(v, NS_PER_S);
+	int r = blob_is_present(&v->staging->blobs, x.blob, q->length, true)
+			? blob_sync(&v->staging->blobs, x.blob)
+			: replicas_pull(v, q->key, x.blob, q->length);
+	return r == -ENOSPC ? PEER_BUSY : r ? PEER_FAILED : PEER_OK;
+}
+
+static bool read_from_last_holder(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
+				  uint8_t *buffer)
+{
+	CLEANUP(peer_members_unref)
+	struct peer_members *m = *holder ? peers_members(v->all->config.peers) : NULL;
+
+	for (size_t i = 0; m && i < m->list->n_nodes; i++)
+		if (m->list->nodes[i]->id == *holder)
+			return ask(v, m->list->nodes[i], x, buffer) == PEER_OK;
+	return false;
+}
+
+/* -EHOSTUNREACH: a holder that counts as live did not answer. */
+static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
+			     uint8_t *buffer)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
+
+	int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply);
+	if (r || !reply->n_blobs)
+		return r ? r : -ESTALE;
+	r = v->all->config.peers && !members ? -EHOSTUNREACH : -ENODATA;
+	for (size_t i = 0; i < reply->blobs[0]->n_holders; i++) {
+		const char *name = reply->blobs[0]->holders[i];
+		const Larder__V1__ClusterNode *node = member_named(members, name);
+		bool is_self = strcmp(name, volume_node(v)) == 0;
+		enum peer_result result = is_self ? read_local(v, x, buffer, NULL)
+					  : node  ? ask(v, node, x, buffer)
+						  : PEER_MISS;
+		if (result == PEER_OK) {
+			*holder = node && !is_self ? node->id : 0;
+			return 0;
+		}
+		if (is_self)
+			repair_note_damage(v, x->blob);
+		if (result != PEER_MISS)
+			r = -EHOSTUNREACH;
+	}
+	return r;
+}
+
+int replicas_probe(struct volume *v, const struct extent *x)
+{
+	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
+	_Atomic uint64_t holder = 0;
+	uint8_t byte;
+
+	return read_local(v, &first, &byte, NULL) == PEER_OK ? 0
+							     : read_from_holders(v, &holder, &first, &byte);
+}
+
+int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x, uint8_t *buffer)
+{
+	struct wait w = wait_begin(v, EVENT_NONE, 0);
+
+	if (read_local(v, x, buffer, NULL) == PEER_OK || read_from_last_holder(v, holder, x, buffer))
+		return 0;
+	for (;;) {
+		int r = read_from_holders(v, holder, x, buffer);
+
+		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
+		w.deadline_ns = w.began_ns + (r == -ENODATA ? NS_PER_S : STALL_TIMEOUT_NS);
+		if ((r != -EHOSTUNREACH && r != -ENODATA) || wait_next(&w) != 0)
+			return r;
+	}
+}

@@ -1,0 +1,73 @@
+/*
+ * Makes a writer wait while uploads and deletions can still make room for it.
+ */
+#include <errno.h>
+
+#include "cache-node/write/staging/private.h"
+
+#define COLLECTION_NS (3 * NS_PER_S) /* in which all nodes have deleted the blobs that were dead already */
+
+uint64_t room_progress(const struct volume *v)
+{
+	return v->all->space->progress;
+}
+
+void room_note_progress(struct volume *v)
+{
+	v->all->space->progress++;
+}
+
+/* An S3 client gives up much sooner than that, and retries. */
+int64_t room_outage_timeout_ns(void)
+{
+	return volume_current_waiter() ? OUTAGE_TIMEOUT_NS : STALL_TIMEOUT_NS;
+}
+
+struct room_wait room_wait_begin(struct volume *v)
+{
+	return (struct room_wait){.wait = wait_begin(v, EVENT_ROOM, 0)};
+}
+
+/* One waiter does this for all, once a second. Until the masters have answered, there may be uploads. */
+static void hurry_uploads(struct volume *v, int64_t now_ns)
+{
+	struct volume_staging *s = v->staging;
+	NsRequest q = {NS_REQUEST(FLUSH), .closed_only = true};
+	int64_t last_ns = s->hurried_ns;
+	uint64_t count;
+
+	if (now_ns - last_ns < NS_PER_S ||
+	    !atomic_compare_exchange_strong(&s->hurried_ns, &last_ns, INT64_MAX))
+		return;
+	s->has_uploads = true;
+	volume_fit_request(v, &q);
+	if (ns_flush(v->channel, &q, STALL_TIMEOUT_NS / NS_PER_MS, &count, NULL) != -ETIMEDOUT)
+		s->has_uploads = count != 0;
+	s->hurried_ns = clock_mono_ns();
+	job_run_now(v, JOB_COLLECT);
+	volume_poll_soon(v, 0);
+}
+
+int room_wait_next(struct room_wait *w)
+{
+	struct volume *v = w->wait.volume;
+	uint64_t progress = room_progress(v);
+
+	hurry_uploads(v, clock_mono_ns());
+	if (!w->progress_ns || progress != w->progress) {
+		w->progress = progress;
+		w->progress_ns = clock_mono_ns();
+	}
+	w->has_uploads = v->staging->has_uploads;
+	const struct volume_totals totals = volume_totals(v);
+	int64_t patience_ns = w->has_uploads                          ? room_outage_timeout_ns()
+			      : totals.surveyed_ns < totals.survey_ns ? STALL_TIMEOUT_NS
+								      : COLLECTION_NS;
+
+	/* Other writers may take all the room that is made. */
+	w->wait.deadline_ns = MIN(w->progress_ns + patience_ns,
+				  w->wait.began_ns + (w->has_uploads ? 4 : 1) * OUTAGE_TIMEOUT_NS);
+	int r = wait_next(&w->wait);
+
+	return r == -ETIMEDOUT ? -ENOSPC : r;
+}

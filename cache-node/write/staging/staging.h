@@ -1,0 +1,110 @@
+/*
+ * staging - every blob, copy and orphan that a volume has on this node, and the space for them.
+ */
+#ifndef CACHE_NODE_WRITE_STAGING_STAGING_H
+#define CACHE_NODE_WRITE_STAGING_STAGING_H
+
+#include "cache-node/write/client/client.h"
+#include "cache-node/write/staging/blobs.h"
+
+/* ---- staging.c ---- */
+
+/* What the volumes of a node share. The caller frees it with mem_free(); NULL: out of memory. */
+MUST_CHECK struct staging_space *staging_space_new(const struct volumes_config *config);
+/* Set up and free v->staging. 0 or -errno. */
+MUST_CHECK int volume_staging_open(struct volume *v);
+void volume_staging_close(struct volume *v);
+/* The format of the data group is known, or has been raised. */
+void staging_note_format(struct volume *v);
+/* The volume's blobs; borrowed. */
+struct staging *volume_blobs(struct volume *v);
+/* How much of this node's disks they take. */
+uint64_t volume_local_bytes(const struct volume *v);
+/* The directory that holds "staging" on the disk @place, from 0 to layout.other_count. Borrowed. */
+int volumes_place_fd(const struct volumes *all, size_t place);
+
+/* ---- space.c ---- */
+/* Brings the limits of all volumes up to date. */
+void volumes_share_space(struct volumes *all);
+/* The bytes that the dataset's quota and its CacheQuota still allow it to stage; UINT64_MAX without any. */
+uint64_t volume_quota_room(const struct volume *v);
+/* The most bytes of metadata that the dataset can have now; 0: not known. */
+uint64_t volume_metadata_limit(const struct volume *v);
+
+/* Counts @delta, which may have wrapped around, more bytes as written but not committed. Returns their sum. */
+uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta);
+
+/* ---- room.c: back-pressure ---- */
+
+struct room_wait {
+	struct wait wait;
+	uint64_t progress;
+	int64_t progress_ns; /* when something last happened that makes room */
+	bool has_uploads;    /* which will make room */
+};
+
+struct room_wait room_wait_begin(struct volume *v);
+/* After -ENOSPC: hurries uploads, and waits as wait_next() does. -ENOSPC once no room is to be expected. Hold no lock. */
+MUST_CHECK int room_wait_next(struct room_wait *w);
+/* For how long this thread's caller waits for a store that fails. */
+int64_t room_outage_timeout_ns(void);
+/* A count that advances while uploads or deletions make room on this node. */
+uint64_t room_progress(const struct volume *v);
+void room_note_progress(struct volume *v);
+
+/* ---- replicas.c ---- */
+
+struct holders {
+	char *names[NS_HOLDERS_MAX]; /* owned */
+	size_t count;
+};
+
+void holders_done(struct holders *h);
+MUST_CHECK int holders_add(struct holders *h, const char *name);
+/* Copies a local blob to other nodes, those in blob->holders first, until @h has @wanted. -ENOSPC, or -EHOSTUNREACH. */
+MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h);
+/* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file has the blob
+ * any more. -ENODATA: no live node has a copy. -EHOSTUNREACH: a live holder does not answer. */
+MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
+			     uint8_t *buffer);
+/* The same for one byte of @x, without retrying. */
+MUST_CHECK int replicas_probe(struct volume *v, const struct extent *x);
+enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
+				uint32_t *checksums);
+const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
+
+/* ---- collect.c ---- */
+
+/* Asks the masters about the blobs @ids. @visit gets the record of each, which has no references while the blob can still be
+ * committed, or NULL if no file can refer to it any more. It stops at the first error. */
+typedef int blob_visit_fn(void *ctx, struct blob_id id, const NsBlob *record, const NsTotals *totals);
+MUST_CHECK int blobs_locate(struct volume *v, const struct blob_id *ids, size_t count, blob_visit_fn *visit,
+			    void *ctx);
+/* Has a blob that may never be committed looked at, until it is committed or deleted. */
+void collect_watch(struct volume *v, struct blob_id id);
+/* JOB_COLLECT: deletes the blobs that no file can refer to. */
+int volume_collect(struct volume *v);
+
+/* ---- repair.c ---- */
+
+/* JOB_REPAIR: restores the number of copies, if something may have changed it. */
+int volume_repair(struct volume *v);
+/* The nodes of the cluster have changed. */
+void repair_request(struct volume *v);
+/* Requests one if a node of @h, which were just committed as the holders of a blob, has left since it got its copy. */
+void repair_check_holders(struct volume *v, const struct holders *h);
+/* As volumes_scrub(), for one volume. */
+MUST_CHECK int volume_scrub(struct volume *v, volumes_scrub_fn *report, void *ctx);
+/* JOB_SCRUB: verifies the next part of the blobs, so that all are verified once in volumes_config.scrub_ns. */
+int volume_scrub_some(struct volume *v);
+/* As of the last repair; see WriteStatus. */
+void repair_counts(const struct volume *v, uint64_t *ret_missing, uint64_t *ret_short);
+
+/* ---- orphans.c ---- */
+
+/* Whether the blobs that the restore at @restored_ns has left without a file have been set aside. */
+bool orphans_are_sorted_out(struct volume *v, int64_t restored_ns);
+/* Whether orphans have come or gone since the last call. */
+bool orphans_have_changed(struct volumes *all);
+
+#endif

@@ -1,0 +1,125 @@
+/*
+ * The claims that this node holds. Each lets it change one path of the store for a while, and is renewed until its work ends.
+ */
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <string.h>
+
+#include "cache-node/write/upload/private.h"
+#include "common/base/mem.h"
+#include "common/message.h"
+
+#define RENEWED_MAX 64u /* in one request, which has their paths */
+
+int uploader_open(struct volume *v)
+{
+	v->uploader = mem_calloc(1, sizeof *v->uploader);
+	if (!v->uploader)
+		return -ENOMEM;
+	(void)pthread_mutex_init(&v->uploader->lock, NULL);
+	list_init(&v->uploader->claims);
+	return 0;
+}
+
+void uploader_close(struct volume *v)
+{
+	if (v->uploader)
+		unfinished_drop(v, INT64_MAX);
+	v->uploader = mem_free(v->uploader);
+}
+
+void claim_begin(struct claim *c, struct volume *v, NsChange *change, int64_t asked_ns)
+{
+	c->volume = v;
+	c->change = change;
+	c->valid_until_ns = asked_ns + NS_LEASE_NS;
+	c->renewed_ns = asked_ns;
+	c->sent_bytes = 0;
+	LOCK_GUARD(&v->uploader->lock);
+	c->cancel = v->stopping;
+	list_push_back(&v->uploader->claims, &c->link);
+}
+
+void claim_end(struct claim *c)
+{
+	LOCK_GUARD(&c->volume->uploader->lock);
+	list_remove(&c->link);
+	c->change = (void *)message_free(&c->change->base);
+}
+
+int claim_writer(struct claim *c, struct source_writer *ret, struct err *err)
+{
+	int r = store_writer(c->volume, ret, err);
+
+	ret->cancel = &c->cancel;
+	ret->deadline_ns = &c->valid_until_ns;
+	return r;
+}
+
+void claims_cancel_all(struct volume *v)
+{
+	LOCK_GUARD(&v->uploader->lock);
+	list_for_each (l, &v->uploader->claims)
+		LIST_ENTRY(l, struct claim, link)->cancel = true;
+}
+
+/* Copies the identity of claims that were last renewed before @now_ns. */
+static void take_batch(struct volume *v, NsRequest *q, int64_t now_ns)
+{
+	LOCK_GUARD(&v->uploader->lock);
+	list_for_each (l, &v->uploader->claims) {
+		struct claim *c = LIST_ENTRY(l, struct claim, link);
+		if (c->renewed_ns >= now_ns || q->n_changes == RENEWED_MAX)
+			continue;
+		const NsChange id = {NS_INIT(change), .path = c->change->path,
+				     .claimed_ns = c->change->claimed_ns,
+				     .moving_ns = atomic_exchange(&c->sent_bytes, 0) && v->format >= 2};
+		c->renewed_ns = now_ns;
+		q->changes[q->n_changes] = message_copy(&id.base);
+		q->n_changes += q->changes[q->n_changes] != NULL;
+	}
+}
+
+static bool is_among(const NsChange *c, NsChange *const *changes, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (changes[i]->claimed_ns == c->claimed_ns && strcmp(changes[i]->path, c->path) == 0)
+			return true;
+	return false;
+}
+
+static void note_renewal(struct volume *v, const NsRequest *q, const NsReply *reply, int64_t asked_ns)
+{
+	LOCK_GUARD(&v->uploader->lock);
+	list_for_each (l, &v->uploader->claims) {
+		struct claim *c = LIST_ENTRY(l, struct claim, link);
+		if (is_among(c->change, reply->changes, reply->n_changes))
+			c->cancel = true;
+		else if (is_among(c->change, q->changes, q->n_changes))
+			c->valid_until_ns = asked_ns + NS_LEASE_NS;
+	}
+}
+
+void claims_note_deletion(struct volume *v)
+{
+	v->uploader->check_claims = true;
+}
+
+void claims_renew(struct volume *v, bool is_due)
+{
+	NsChange *batch[RENEWED_MAX];
+	int64_t now_ns = clock_boot_ns();
+
+	for (bool more = atomic_exchange(&v->uploader->check_claims, false) || is_due; more;) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		NsRequest q = {NS_REQUEST(RENEW), .changes = batch};
+		take_batch(v, &q, now_ns);
+		more = q.n_changes == RENEWED_MAX;
+		/* There are five more attempts before a claim expires. */
+		if (q.n_changes && volume_send(v, NULL, q, &reply) == 0)
+			note_renewal(v, &q, reply, now_ns);
+		while (q.n_changes)
+			(void)message_free(&batch[--q.n_changes]->base);
+	}
+}

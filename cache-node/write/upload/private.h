@@ -1,0 +1,88 @@
+/*
+ * private - the state of the part `upload`.
+ */
+#ifndef CACHE_NODE_WRITE_UPLOAD_PRIVATE_H
+#define CACHE_NODE_WRITE_UPLOAD_PRIVATE_H
+
+#include "cache-node/write/upload/upload.h"
+
+struct volume_uploader {
+	atomic_bool has_uploaded;
+	atomic_bool check_claims; /* see claims_note_deletion() */
+	int64_t store_tidy_ns;    /* only for uploads_tidy() */
+
+	pthread_mutex_t lock; /* a leaf; guards the rest */
+	struct list claims;
+	struct unfinished {
+		struct source_upload *upload; /* owned; NULL: the slot is free */
+		uint64_t inode, version;
+		int64_t kept_ns;
+	} unfinished[2 * UPLOADS_MAX];
+};
+
+/* ---- claims.c ---- */
+struct claim {
+	struct list link;               /* volume_uploader.claims */
+	atomic_bool cancel;             /* the claim is lost, or its result is not wanted any more */
+	_Atomic int64_t valid_until_ns; /* by clock_boot_ns(); after it, another node may have taken over */
+	_Atomic uint64_t sent_bytes;    /* since the last renewal */
+	int64_t renewed_ns;             /* guarded by volume_uploader.lock */
+	struct volume *volume;
+	NsChange *change; /* owned */
+};
+/* Starts renewing @change, which it takes, and which was asked for at the clock_boot_ns() @asked_ns. */
+void claim_begin(struct claim *c, struct volume *v, NsChange *change, int64_t asked_ns);
+void claim_end(struct claim *c);
+/* A writer whose calls are canceled with the claim, and when that may have expired. */
+MUST_CHECK int claim_writer(struct claim *c, struct source_writer *ret, struct err *err);
+
+/* ---- upload.c ---- */
+/* Tests whether the store enforces conditions, on an object named after @id, and puts the result into @report. */
+MUST_CHECK int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, NsRequest *report,
+			    struct err *err);
+/* What a program is told of the store's refusal @code. */
+int upload_refusal_code(int code);
+
+/* The tag of an upload that begins in the state of @reply. */
+void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1]);
+
+/* ---- send.c: puts the content of a file into the store ---- */
+struct send_request {
+	struct content *content; /* of any regular file, also one without a name */
+	const struct source_writer *writer;
+	const char *key;
+	const struct source_condition *condition;
+	const char *tag;
+	const NsChange *
+		change; /* the claim that this carries out; NULL: there is none, and no streamed parts are used */
+	/* Copies this object inside the store instead; content may then be NULL. -EOPNOTSUPP if the store cannot. */
+	const NsObject *copy_of;
+	struct volume *volume;    /* needed only without content */
+	const NsHeaders *headers; /* NULL: those of the inode */
+	/* Inherits no headers, metadata or tags from the original. A file that an S3 client has put never inherits. */
+	bool replaces_headers;
+	_Atomic uint64_t *sent_bytes; /* counts what is read for sending; may be NULL */
+};
+/* Copies what the store has already, and sends the rest. Errors are those of write.h and content_read(). */
+MUST_CHECK int send_content(const struct send_request *q, struct source_object *ret, struct err *err);
+
+/* @a then borrows from the request. */
+void send_attributes_init(struct send_attributes *a, const struct send_request *q);
+
+/* ---- unfinished.c: uploads that failed, whose parts the next attempt need not send again ---- */
+
+/* Takes @upload, which has the content of @n. Accepts NULL. */
+void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload);
+/* The upload that was kept for the content of @n, now the caller's; or NULL. */
+struct source_upload *unfinished_take(struct volume *v, const NsInode *n);
+/* Aborts those that were kept before @before_ns. */
+void unfinished_drop(struct volume *v, int64_t before_ns);
+
+/* ---- stream.c ---- */
+
+/* Completes the stream as the upload of @c for @change. -ENOENT if there is none that fits. */
+MUST_CHECK int stream_complete(struct content *c, const NsChange *change,
+			       const struct source_condition *condition, struct source_object *ret,
+			       struct err *err);
+
+#endif

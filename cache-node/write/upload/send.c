@@ -1,0 +1,181 @@
+/*
+ * Puts the content of a file into the store: by a copy inside the store, by completing streamed parts, or by an upload.
+ */
+#include <errno.h>
+
+#include "cache-node/write/upload/private.h"
+#include "common/base/mem.h"
+#include "common/trace/trace.h"
+
+#define CHECK_TIMEOUT_NS           (3 * NS_PER_S)
+#define LARGE_REQUEST_FAILURES_MAX 3u
+
+struct sending {
+	const struct send_request *request;
+	struct err read_err;
+};
+
+static const NsInode *inode_of(const struct send_request *q)
+{
+	return q->content ? q->content->reply->inode : NULL;
+}
+
+void send_attributes_init(struct send_attributes *a, const struct send_request *q)
+{
+	const NsInode *n = inode_of(q);
+	const NsHeaders *h = q->headers || !n ? q->headers : n->headers;
+	const NsObject *original = q->copy_of || !n ? q->copy_of : n->object;
+	/* A write through a mount drops the ETag. */
+	bool is_put = n && !n->whole && !q->copy_of && h && h->etag && *h->etag;
+
+	a->attributes = (struct source_attributes){.tag = q->tag,
+						   .metadata = a->metadata,
+						   .replaces_headers = q->replaces_headers,
+						   .guesses_type = !is_put && !q->headers};
+	if (h)
+		headers_to_attributes(h, a);
+	if (n && !(n->defaults & NS_ATTR(MODE)))
+		a->attributes.mode = (n->mode & 0777) | S_IRUSR;
+	if (n && !q->copy_of && volume_stores_rights(q->content->volume))
+		rights_to_attributes(n, a);
+	if (is_put)
+		return;
+	if (original && store_key_of(original->path, a->like, NULL) == 0)
+		a->attributes.like = a->like;
+	else /* an object at its key is that of a file that was deleted or replaced */
+		a->attributes.is_new = true;
+}
+
+static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	struct sending *s = ctx;
+	const struct send_request *q = s->request;
+
+	int r = content_read(q->content, 1 + offset / SOURCE_PART_BYTES, offset, buffer, (uint32_t)len,
+			     &s->read_err);
+	if (!r && q->sent_bytes)
+		*q->sent_bytes += len;
+	if (!r && !(q->change && q->change->error))
+		room_note_progress(q->content->volume);
+	return r;
+}
+
+static int copy_object(const struct send_request *q, const NsObject *object,
+		       const struct source_attributes *attributes, struct source_object *ret, struct err *err)
+{
+	char key[NS_PATH_MAX + 1];
+	const struct source_original from = {
+		.key = key, .size = object->size, .validator = ns_validator(object)};
+
+	if (store_key_of(object->path, key, err) != 0)
+		return -EOPNOTSUPP;
+	return source_copy(q->writer, q->key, &from, q->condition, attributes, ret, err);
+}
+
+/* Fills @ranges, which has room for all extents, with the bytes that the file has in common with its object. Returns their sum. */
+static uint64_t find_unchanged(const struct content *c, struct source_range *ranges, size_t *count)
+{
+	const NsInode *n = c->reply->inode;
+	uint64_t bytes = 0;
+
+	*count = 0;
+	for (const struct extent *x = c->extents.items;
+	     n->object && x && x < c->extents.items + c->extents.count; x++) {
+		if (x->blob.lease || extent_end(x) > n->object->size)
+			continue;
+		if (!*count || ranges[*count - 1].offset + ranges[*count - 1].length != x->offset)
+			ranges[(*count)++] = (struct source_range){.offset = x->offset};
+		ranges[*count - 1].length += x->length;
+		bytes += x->length;
+	}
+	return bytes;
+}
+
+/* A proxy may drop a large request without a response, so an upload that keeps failing gives up the client's ETag. */
+static uint64_t part_bytes_of(const struct send_request *q, const NsInode *n)
+{
+	uint64_t bytes = headers_part_bytes(q->headers ? q->headers : n->headers, n->size);
+	bool keeps_failing = q->change && q->change->failures >= LARGE_REQUEST_FAILURES_MAX;
+
+	return keeps_failing && bytes > SOURCE_PART_BYTES && n->size > SOURCE_PART_BYTES ? 0 : bytes;
+}
+
+static int upload(const struct send_request *q, struct source_reuse *reuse,
+		  const struct source_attributes *attributes, struct source_object *ret, struct err *err)
+{
+	struct volume *v = q->content->volume;
+	const NsInode *n = q->content->reply->inode;
+	struct sending s = {.request = q};
+	char base[NS_PATH_MAX + 1];
+
+	if (n->object && store_key_of(n->object->path, base, NULL) == 0)
+		reuse->base = (struct source_original){
+			.key = base, .size = n->object->size, .validator = ns_validator(n->object)};
+	else
+		reuse->range_count = 0;
+	if (!n->object && volume_spec(v)->sources->kind == SOURCE_S3)
+		reuse->part_bytes = part_bytes_of(q, n);
+	reuse->upload = unfinished_take(v, n);
+	q->content->sent_old_rights = reuse->upload != NULL; /* they may have changed since */
+	int r = source_put_reusing(q->writer, q->key, &(struct source_body){n->size, read_body, &s}, reuse,
+				   q->condition, attributes, ret, err);
+	reuse->base.key = NULL;
+	if (r && r != -ERR_CONFLICT && r != -ECANCELED && q->change)
+		unfinished_keep(v, n, TAKE(reuse->upload));
+	reuse->upload = source_upload_free(reuse->upload);
+	if (!r || s.read_err.code != r)
+		return r;
+	/* Nobody should take a local failure for the store's refusal. */
+	return err_set(err, source_is_refusal(r) && r != -EACCES ? -EIO : r, "%s", s.read_err.text);
+}
+
+static int transfer(const struct send_request *q, struct source_object *ret, struct err *err)
+{
+	const NsInode *n = inode_of(q);
+	struct send_attributes a;
+	int r = -ENOENT;
+
+	send_attributes_init(&a, q);
+	if (q->copy_of)
+		return copy_object(q, q->copy_of, &a.attributes, ret, err);
+	CHECK(n);
+	CLEANUP(mem_free)
+	void *ranges = mem_calloc(q->content->extents.count + 1, sizeof(struct source_range));
+	struct source_reuse reuse = {.ranges = ranges};
+	if (!ranges)
+		return err_set(err, -ENOMEM, "out of memory");
+	if (n->whole && n->size)
+		r = copy_object(q, n->object, &a.attributes, ret, err);
+	else if (find_unchanged(q->content, ranges, &reuse.range_count) <= n->size / 2 && q->change)
+		r = stream_complete(q->content, q->change, q->condition, ret, err);
+	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE ? upload(q, &reuse, &a.attributes, ret, err)
+								: r;
+}
+
+int send_content(const struct send_request *q, struct source_object *ret, struct err *err)
+{
+	const struct volume *v = q->content ? q->content->volume : q->volume;
+	struct span *span = span_start("upload", SPAN_CLIENT, trace_current);
+
+	TRACE_SCOPE(span_context(span));
+	span_text(span, "larder.dataset", node_dataset_name(v->dataset));
+	span_text(span, "larder.key", q->key);
+	span_number(span, "larder.bytes", q->content ? inode_of(q)->size : q->copy_of->size);
+	int r = transfer(q, ret, err);
+	span_end(span, r, err);
+	return r;
+}
+
+void volume_check_store(struct volume *v, struct err *err)
+{
+	struct source_writer writer;
+
+	if (store_writer(v, &writer, NULL) != 0)
+		return;
+	writer.timeout_ns = MIN(writer.timeout_ns, CHECK_TIMEOUT_NS);
+	int r = source_check_writable(&writer, v->channel->dataset, err);
+	if (source_is_refusal(err->code))
+		(void)err_wrap(err, err->code, "the store refuses %s", r ? "writes" : "deletes");
+	else
+		*err = (struct err){0};
+}

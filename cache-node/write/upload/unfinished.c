@@ -1,0 +1,78 @@
+/*
+ * Uploads that have failed, whose parts the next attempt need not send again, and those that dead workers have left in the store.
+ */
+#include "cache-node/write/upload/private.h"
+
+#define STORE_TIDY_NS       (6 * 3600 * NS_PER_S)
+#define UNFINISHED_NS       (2 * 3600 * NS_PER_S) /* without another attempt */
+#define ABORTS_NS           (2 * NS_PER_S)
+#define ABANDONED_UPLOAD_NS (7 * 24 * 3600 * NS_PER_S)
+
+void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload)
+{
+	struct unfinished *oldest = v->uploader->unfinished;
+
+	if (!upload)
+		return;
+	(void)pthread_mutex_lock(&v->uploader->lock);
+	for (struct unfinished *u = v->uploader->unfinished;
+	     oldest->upload && u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++)
+		if (!u->upload || u->kept_ns < oldest->kept_ns)
+			oldest = u;
+	struct source_upload *displaced = oldest->upload;
+	*oldest = (struct unfinished){upload, n->id, n->version, clock_mono_ns()};
+	(void)pthread_mutex_unlock(&v->uploader->lock);
+	(void)source_upload_free(displaced);
+}
+
+struct source_upload *unfinished_take(struct volume *v, const NsInode *n)
+{
+	struct unfinished found = {0};
+
+	(void)pthread_mutex_lock(&v->uploader->lock);
+	for (struct unfinished *u = v->uploader->unfinished;
+	     !found.upload && u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++) {
+		if (u->upload && u->inode == n->id) {
+			found = *u;
+			u->upload = NULL;
+		}
+	}
+	(void)pthread_mutex_unlock(&v->uploader->lock);
+	return found.version == n->version ? found.upload : source_upload_free(found.upload);
+}
+
+/* A store that does not answer must not delay a shutdown. What is left has its record. */
+void unfinished_drop(struct volume *v, int64_t before_ns)
+{
+	int64_t deadline_ns = clock_mono_ns() + ABORTS_NS;
+
+	for (struct unfinished *u = v->uploader->unfinished;
+	     u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++) {
+		(void)pthread_mutex_lock(&v->uploader->lock);
+		struct source_upload *upload = u->kept_ns < before_ns ? TAKE(u->upload) : NULL;
+		(void)pthread_mutex_unlock(&v->uploader->lock);
+		if (clock_mono_ns() < deadline_ns)
+			(void)source_upload_free(upload);
+		else
+			source_upload_abandon(upload);
+	}
+}
+
+/* Only a node that uploads lists temporary objects, so a dataset that is only read sends nothing for this. */
+void uploads_tidy(struct volume *v)
+{
+	struct source_writer writer;
+	struct err err = {0};
+	uint64_t count;
+
+	unfinished_drop(v, clock_mono_ns() - UNFINISHED_NS);
+	if (store_writer(v, &writer, &err) != 0)
+		return;
+	int r = source_clean_recorded(&writer, &count, &err);
+	if (!r && v->uploader->has_uploaded && clock_mono_ns() >= v->uploader->store_tidy_ns) {
+		v->uploader->store_tidy_ns = clock_mono_ns() + STORE_TIDY_NS;
+		r = source_clean_uploads(&writer, ABANDONED_UPLOAD_NS, &count, &err);
+	}
+	if (r)
+		(void)volume_fail(v, "cannot clean up abandoned uploads", err_words(&err, r));
+}

@@ -1,0 +1,593 @@
+/*
+ * Carries out claimed changes in the store. Every write is conditional on the object that the namespace knows there.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/datasets/sync_mode.h"
+#include "cache-node/write/upload/private.h"
+#include "common/base/list.h"
+#include "common/base/log.h"
+#include "common/base/mem.h"
+#include "common/message.h"
+
+#define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
+
+#define RESENT_BYTES_MAX (UINT64_C(1) << 20)
+
+struct queued_upload {
+	struct work_item work;
+	struct claim claim;
+	int64_t restored_ns;
+	bool store_is_probed;
+};
+
+struct upload {
+	struct volume *volume;
+	struct claim *claim;
+	const NsChange *change;
+	struct source_writer writer;
+	struct source_condition condition;
+	char key[NS_PATH_MAX + 1];
+	struct content *content;  /* owned */
+	struct volume_file *copy; /* of a DETACH; open */
+	struct err err;
+
+	NsRequest finish;
+	NsInode uploaded;
+	struct volume_object object;
+	int64_t restored_ns; /* as of the claim, like the next */
+	bool store_is_probed;
+};
+
+/* The others would be taken for statements about the file system, such as that the file does not exist. */
+int upload_refusal_code(int code)
+{
+	if (code == -EDQUOT)
+		return -ENOSPC;
+	return code == -EACCES || code == -EPERM || code == -EROFS || code == -ENOSPC || code == -EFBIG
+		       ? code
+		       : -EIO;
+}
+
+/* Copies keep an object's metadata, so a tag is valid only in its dataset and at its path. A restore makes all earlier tags
+ * foreign, because the uploads that followed the backup are not those of the changes in it. */
+static uint64_t tag_scope(const struct volume *v, const char *path, int64_t restored_ns)
+{
+	return v->channel->dataset ^ crc32c(0, path, strlen(path)) ^ (uint64_t)restored_ns;
+}
+
+void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1])
+{
+	(void)snprintf(ret, SOURCE_TAG_MAX + 1, TAG_FORMAT,
+		       tag_scope(v, reply->path, reply->totals->restored_ns), reply->inode->id, version,
+		       (uint64_t)reply->totals->clock_ns);
+}
+
+static void report_object(struct upload *u, const struct source_object *o)
+{
+	volume_object_set(u->volume, &u->object, u->change->path, o);
+	u->uploaded.object = &u->object.message;
+}
+
+/* The object has the mode, the owner and the time of @n. */
+static void report_attributes(struct upload *u, const NsInode *n)
+{
+	u->uploaded.mode = n->mode;
+	u->uploaded.uid = n->uid;
+	u->uploaded.gid = n->gid;
+	u->uploaded.defaults = n->defaults;
+	u->uploaded.mtime = n->mtime;
+}
+
+/* Whether @o is an upload whose result was never recorded. An older tag can also be on someone else's copy or edit. */
+static bool is_unrecorded_upload(struct upload *u, const struct source_object *o)
+{
+	uint64_t scope, began_ns;
+
+	return sscanf(o->tag, TAG_FORMAT, &scope, &u->uploaded.id, &u->uploaded.version, &began_ns) == 4 &&
+	       scope == tag_scope(u->volume, u->change->path, u->restored_ns) &&
+	       (int64_t)began_ns >= u->change->settled_ns;
+}
+
+/* Looks at what the store has, after an interrupted attempt or a failed condition. */
+static int inspect(struct upload *u, bool refused)
+{
+	struct source_object found;
+
+	int r = source_head(&u->writer, u->key, &found, &u->err);
+	bool absent = r == -ENOENT || r == -ENOTDIR;
+	if (r && !absent)
+		return r;
+	bool expected =
+		absent ? !u->change->object
+		       : u->change->object && validator_equal(&found.validator, &u->condition.validator);
+	if (expected && refused)
+		return err_set(&u->err, -EAGAIN, "the store refused a condition that holds");
+	u->finish.outcome = NS_OUTCOME(FOUND);
+	if (!absent)
+		report_object(u, &found);
+	if (absent ? expected : !is_unrecorded_upload(u, &found))
+		u->finish.outcome = refused || (!expected && u->volume->format >= 2) ? NS_OUTCOME(CONFLICT)
+										     : NS_OUTCOME(UNCHANGED);
+	if (!absent && found.incomplete) /* no file may adopt it, so the next attempt replaces it */
+		u->uploaded.id = 0;
+	return 0;
+}
+
+/* Whether a read failed only because the file was written, uploaded or deleted meanwhile. */
+static bool content_has_moved(struct upload *u)
+{
+	CLEANUP(content_unref) struct content *now = NULL;
+
+	int r = content_fetch(u->volume, u->change->inode, &now);
+	if (r || !u->content)
+		return r == -ESTALE;
+	const NsInode *a = now->reply->inode, *b = u->content->reply->inode;
+	struct wait w = wait_begin(u->volume, a->object ? wait_event_of_path(a->object->path) : EVENT_NONE,
+				   STALL_TIMEOUT_NS);
+
+	if (now->reply->pending && a->object && strcmp(a->object->path, u->change->path) != 0)
+		return !now->reply->totals->failing && wait_next(&w) == 0;
+	return a->version != b->version ||
+	       (a->object ? a->object->seen_ns : 0) != (b->object ? b->object->seen_ns : 0);
+}
+
+static int read_target(void *target, void *buffer, size_t len, uint64_t offset)
+{
+	memcpy(buffer, (const char *)target + offset, len);
+	return 0;
+}
+
+/* An object that has the target as its content, and the type in its mode. */
+static int put_link_object(struct upload *u, NsReply link, struct source_object *ret)
+{
+	struct send_attributes a = {.attributes.metadata = a.metadata};
+	char tag[SOURCE_TAG_MAX + 1];
+
+	link.path = u->change->path;
+	upload_tag(u->volume, &link, 0, tag);
+	a.attributes.tag = tag;
+	rights_to_attributes(link.inode, &a);
+	return source_put(&u->writer, u->key,
+			  &(struct source_body){strlen(link.inode->target), read_target, link.inode->target},
+			  &u->condition, &a.attributes, ret, &u->err);
+}
+
+static int put_link(struct upload *u)
+{
+	CLEANUP(ns_reply_free) NsReply *link = NULL;
+	struct source_object stored;
+
+	u->uploaded.id = u->change->inode;
+	int r = volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode},
+			    &link);
+	if (!r)
+		r = volume_stores_rights(u->volume) ? put_link_object(u, *link, &stored)
+						    : source_symlink(&u->writer, u->key, link->inode->target,
+								     &u->condition, &stored, &u->err);
+	if (r)
+		return r;
+	report_object(u, &stored);
+	report_attributes(u, link->inode);
+	return 0;
+}
+
+static int send_file(struct upload *u)
+{
+	const NsInode *n = u->content->reply->inode;
+	char tag[SOURCE_TAG_MAX + 1];
+	struct source_object stored;
+
+	u->uploaded.id = n->id;
+	u->uploaded.version = n->version;
+	NsReply at = *u->content->reply;
+	at.path = u->change->path;
+	upload_tag(u->volume, &at, n->version, tag);
+	int r = send_content(&(struct send_request){.content = u->content,
+						    .writer = &u->writer,
+						    .key = u->key,
+						    .condition = &u->condition,
+						    .tag = tag,
+						    .change = u->change,
+						    .sent_bytes = &u->claim->sent_bytes},
+			     &stored, &u->err);
+	if (r)
+		return r;
+	report_object(u, &stored);
+	if (!u->content->sent_old_rights)
+		report_attributes(u, n);
+	return 0;
+}
+
+/* The file was renamed after the claim, or its content is newer than what the namespace has let go ahead. */
+static bool is_outdated(const NsChange *claim, const NsReply *content)
+{
+	bool replaces = claim->object || claim->commit;
+
+	return strcmp(content->path, claim->path) != 0 ||
+	       (replaces && content->closed_ns != claim->closed_ns && content->totals->changes > 1) ||
+	       (content->inode->unfinished && !claim->unfinished && (replaces || claim->closed_ns));
+}
+
+/* Sends the whole object of a file, as it is, to the path of the change. */
+static int park(struct upload *u)
+{
+	CLEANUP(content_unref) struct content *file = NULL;
+
+	int r = content_fetch(u->volume, u->change->inode, &file);
+	if (r || !file->reply->inode->object ||
+	    file->reply->inode->object->seen_ns != u->change->parks->seen_ns) {
+		u->finish.outcome = NS_OUTCOME(UNCHANGED);
+		return r == -ESTALE ? 0 : r;
+	}
+	NsInode n = *file->reply->inode;
+	NsReply copy = *file->reply;
+	n.whole = true;
+	n.size = n.object->size;
+	copy.inode = &n;
+	copy.path = u->change->path;
+	const struct extents all = {mem_calloc(1, sizeof(struct extent)), n.size != 0};
+	NsReply *reply = all.items ? message_copy(&copy.base) : NULL;
+	if (!reply) {
+		(void)mem_free(all.items);
+		return -ENOMEM;
+	}
+	all.items->length = n.size;
+	u->content = content_new(u->volume, reply, all);
+	return u->content ? send_file(u) : -ENOMEM;
+}
+
+static int spill(struct upload *u)
+{
+	int r = content_fetch(u->volume, u->change->inode, &u->content);
+
+	if (!r && u->content->reply->inode->version == u->change->parks->version)
+		return send_file(u);
+	u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return r == -ESTALE ? 0 : r;
+}
+
+/* A file keeps the ETag of its client's single PUT only on a store that is known to enforce conditions. The dataset's own probe
+ * may still be running beside this upload. */
+static void probe_to_keep_etag(struct upload *u)
+{
+	const NsInode *n = u->content->reply->inode;
+	struct err ignored = {0};
+	bool enforced;
+
+	if (!u->store_is_probed && !u->change->probe && n->size > SOURCE_PART_BYTES &&
+	    headers_part_bytes(n->headers, n->size) == SOURCE_ONE_REQUEST)
+		(void)!source_probe_conditions(&u->writer, random_id(), &enforced, &ignored);
+}
+
+static int put(struct upload *u)
+{
+	int r = content_fetch(u->volume, u->change->inode, &u->content);
+	if (r == -EINVAL) /* not a regular file */
+		return put_link(u);
+	if (r)
+		return r;
+	if (!is_outdated(u->change, u->content->reply)) {
+		probe_to_keep_etag(u);
+		return send_file(u);
+	}
+	u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return 0;
+}
+
+static int copy_extent(struct upload *u, const struct extent *x, uint8_t *buffer)
+{
+	int r = 0;
+
+	for (uint64_t at = x->offset; !r && at < extent_end(x); at += VOLUME_IO_MAX) {
+		uint32_t len = (uint32_t)MIN(VOLUME_IO_MAX, extent_end(x) - at);
+		r = u->volume->stopping ? -ECANCELED : content_read(u->content, 1, at, buffer, len, &u->err);
+		if (!r)
+			r = volume_write(u->copy, NULL, &at, buffer, len);
+	}
+	return r;
+}
+
+/* Copies the bytes that a file takes from the object into a temporary file, whose blobs the namespace then gives to that file. */
+static int detach(struct upload *u)
+{
+	CLEANUP(mem_free) void *buffer = mem_alloc(VOLUME_IO_MAX);
+	CLEANUP(ns_reply_free) NsReply *created = NULL;
+
+	int r = buffer ? content_fetch(u->volume, u->change->inode, &u->content) : -ENOMEM;
+	if (!r)
+		r = volume_create_file(u->volume, NULL, (struct volume_name){0},
+				       &(NsInode){NS_INIT(inode), .mode = S_IFREG}, &created, &u->copy);
+	if (r)
+		return r;
+	volume_file_make_durable(u->copy);
+	for (size_t i = 0; !r && i < u->content->extents.count; i++)
+		if (!u->content->extents.items[i].blob.lease)
+			r = copy_extent(u, &u->content->extents.items[i], buffer);
+	u->finish.outcome = NS_OUTCOME(DETACHED);
+	u->finish.inode = created->inode->id;
+	return r ? r : volume_sync(u->copy);
+}
+
+static int make_directory(struct upload *u)
+{
+	CLEANUP(ns_reply_free) NsReply *dir = NULL;
+	struct send_attributes a = {.attributes.metadata = a.metadata};
+	bool is_real = source_capabilities(u->writer.source) & SOURCE_HAS_DIRECTORIES;
+
+	int r = volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode},
+			    &dir);
+	if (r && r != -ESTALE)
+		return r;
+	if (!r && is_real && !(dir->inode->defaults & NS_ATTR(MODE)))
+		a.attributes.mode = (dir->inode->mode & 0777) | S_IRWXU;
+	if (!r && volume_stores_rights(u->volume))
+		rights_to_attributes(dir->inode, &a);
+	if (store_key_of(u->change->like, a.like, NULL) == 0)
+		a.attributes.like = a.like;
+	return source_mkdir(&u->writer, u->key, &a.attributes, &u->err);
+}
+
+/* The clock_boot_ns() after which a marker can only be someone else's. An rmdir waits for the changes below the directory, and on
+ * servers that keep objects as files those change the marker's time. */
+static int64_t deletion_asked_ns(const struct upload *u)
+{
+	const NsChange *c = u->change;
+
+	return !c->deletes_marker ? SOURCE_ANY_AGE
+				  : clock_boot_ns() - (c->claimed_ns - MAX(c->touched_ns, c->marker_put_ns));
+}
+
+static int change_directory(struct upload *u)
+{
+	if (store_key_of(u->change->path, u->key, NULL) != 0) /* a piece of a long name */
+		return 0;
+	bool makes = u->change->action == NS_ACTION(MKDIR);
+	int r = makes ? make_directory(u) : source_rmdir(&u->writer, u->key, deletion_asked_ns(u), &u->err);
+	if (r == -ERR_CONFLICT)
+		log_write(LOG_WARN, "an object in the place of a directory marker is left as it is",
+			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
+			  LOG_STR("path", u->change->path), LOG_STR("error", err_words(&u->err, r)), NULL);
+	/* What others have put there stays. */
+	return r == -ERR_CONFLICT || (!makes && (r == -ENOTEMPTY || r == -ENOTDIR)) ? 0 : r;
+}
+
+/* A store that refuses the probe is treated like one that ignores conditions. */
+int upload_probe(struct volume *v, const struct source_writer *w, uint64_t id, NsRequest *report,
+		 struct err *err)
+{
+	bool enforced = false;
+
+	int r = source_probe_conditions(w, id, &enforced, err);
+	if (r == -ERR_UNREACHABLE || r == -ECANCELED)
+		return r;
+	if (!r || source_is_refusal(r)) /* else it stays unknown */
+		(void)node_dataset_current_spec(v->dataset, &report->store);
+	report->conditions_enforced = enforced;
+	*err = (struct err){0};
+	if (!r && !enforced)
+		log_write(
+			LOG_WARN,
+			"the store does not enforce conditional writes; concurrent changes can be overwritten",
+			LOG_STR("dataset", node_dataset_name(v->dataset)), NULL);
+	return 0;
+}
+
+/* After -ESTALE: finds out whether someone else has changed the object that the file takes bytes from. */
+static int inspect_source(struct upload *u)
+{
+	const NsObject *source = u->content ? u->content->reply->inode->object : NULL;
+	struct source_object found;
+	char key[NS_PATH_MAX + 1];
+	struct err err = {0};
+
+	if (!source || u->volume->format < 2 || u->change->action == NS_ACTION(DETACH) ||
+	    store_key_of(source->path, key, NULL) != 0)
+		return -ESTALE;
+	const struct validator known = ns_validator(source);
+	int r = source_head(&u->writer, key, &found, &err);
+	if (r ? r != -ENOENT && r != -ENOTDIR : validator_equal(&found.validator, &known))
+		return -ESTALE;
+	if (!r && strcmp(source->path, u->change->path) == 0 && is_unrecorded_upload(u, &found))
+		return inspect(u, false);
+	u->finish.outcome = NS_OUTCOME(STALE_SOURCE);
+	u->uploaded.object = u->content->reply->inode->object;
+	return 0;
+}
+
+static bool adds_object(const NsChange *c)
+{
+	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
+}
+
+/* 0 if the store takes a tiny object, its refusal, or -EIO if the test had no definite result. */
+static int test_store(struct upload *u, struct err *err)
+{
+	int r = volume_writes_through(u->volume) ? 0 : source_check_writable(&u->writer, random_id(), err);
+
+	u->finish.refuses_all = source_is_refusal(r);
+	return !r || u->finish.refuses_all
+		       ? r
+		       : err_wrap(err, -EIO, "cannot tell whether the store accepts writes");
+}
+
+static int act(struct upload *u)
+{
+	Larder__Ns__Change__Action action = u->change->action;
+
+	if (action == NS_ACTION(MKDIR) || action == NS_ACTION(RMDIR))
+		return change_directory(u);
+	int r = store_key_of(u->change->path, u->key, &u->err);
+	if (r || action == NS_ACTION(CHECK))
+		return r ? r : inspect(u, false);
+	r = action == NS_ACTION(PUT)      ? put(u)
+	    : action == NS_ACTION(PARK)   ? (u->change->spills ? spill : park)(u)
+	    : action == NS_ACTION(DETACH) ? detach(u)
+	    : action == NS_ACTION(DELETE) ? (u->change->parks ? source_delete_temporary : source_delete)(
+						    &u->writer, u->key, &u->condition, &u->err)
+					  : -EOPNOTSUPP;
+	if (r == -ERR_CONFLICT || r == -EISDIR)
+		return inspect(u, true);
+	if (r != -ESTALE)
+		return r;
+	if (action == NS_ACTION(PARK) || !content_has_moved(u))
+		return inspect_source(u);
+	u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return 0;
+}
+
+static int perform(struct upload *u)
+{
+	const NsChange *c = u->change;
+	struct err err = {0};
+
+	int r = claim_writer(u->claim, &u->writer, &u->err);
+	if (r)
+		return source_is_refusal(r) ? -EIO : r;
+	/* Unless someone has asked for it, a large file is not sent again while even a small one is refused. */
+	if (adds_object(c) && c->refused && c->bytes > RESENT_BYTES_MAX && c->urgent_ns < c->failed_ns &&
+	    (r = test_store(u, &u->err)) != 0)
+		return r;
+	r = c->probe ? upload_probe(u->volume, &u->writer, u->volume->channel->dataset, &u->finish, &u->err)
+		     : 0;
+	if (!r)
+		r = act(u);
+	if (r && !u->finish.conditions_enforced) /* the probe may have failed for the same passing reason */
+		u->finish.store = 0;
+	/* A retry starts with a check, which revoked credentials fail too. */
+	bool may_upload = adds_object(c) || c->action == NS_ACTION(CHECK);
+	if (!source_is_refusal(r) || !may_upload || u->volume->format < 2 || test_store(u, &err) != -EIO)
+		return r;
+	/* The masters take a refusal without refuses_all to mean that the test object was accepted. */
+	return err_wrap(&u->err, -EIO, "%.200s", err.text);
+}
+
+/* Whether every node that should have data of the file is there to say that it has none. */
+static bool holders_are_live(struct upload *u)
+{
+	struct volume *v = u->volume;
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+
+	for (size_t i = 0; u->content && i < u->content->extents.count; i++) {
+		const struct blob_id id = u->content->extents.items[i].blob;
+		NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = id.lease, .sequence = id.sequence};
+		CLEANUP(ns_reply_free) NsReply *found = NULL;
+		if (!id.lease || (i && blob_id_compare(&id, &u->content->extents.items[i - 1].blob) == 0))
+			continue;
+		if (volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &blob, .n_blobs = 1},
+				&found) != 0)
+			return false;
+		for (size_t k = 0; found->n_blobs && k < found->blobs[0]->n_holders; k++)
+			if (strcmp(found->blobs[0]->holders[k], volume_node(v)) != 0 &&
+			    !member_named(members, found->blobs[0]->holders[k]))
+				return false;
+	}
+	return true;
+}
+
+static void describe_failure(struct upload *u, int result, NsRequest *q)
+{
+	bool current = u->volume->format >= 2;
+
+	q->outcome = result == -ENODATA ? NS_OUTCOME(LOST) : NS_OUTCOME(FAILED);
+	q->error = err_to_errno(result);
+	if (current && result == -ENODATA && holders_are_live(u)) {
+		q->outcome = NS_OUTCOME(REFUSED);
+		q->error = ENODATA;
+	} else if (current && source_is_refusal(result)) {
+		q->outcome = NS_OUTCOME(REFUSED);
+		q->error = -upload_refusal_code(result);
+	}
+}
+
+static void report(struct upload *u, int result)
+{
+	char message[sizeof u->err.text];
+	NsChange *claim =
+		&(NsChange){NS_INIT(change), .path = u->change->path, .claimed_ns = u->change->claimed_ns};
+	NsRequest q = u->finish;
+
+	q.changes = &claim;
+	q.n_changes = 1;
+	q.attributes = &u->uploaded;
+	if (result) {
+		(void)snprintf(message, sizeof message, "%.200s: %.300s", u->change->path,
+			       err_words(&u->err, result));
+		if (!u->claim->cancel)
+			(void)volume_fail(u->volume, "an upload failed", message);
+		describe_failure(u, result, &q);
+		q.message = message;
+	}
+	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
+	    (q.outcome == NS_OUTCOME(CONFLICT) && !u->change->replaceable))
+		log_write(LOG_WARN, "someone else changed an object in the store; it is left as it is",
+			  LOG_STR("dataset", node_dataset_name(u->volume->dataset)),
+			  LOG_STR("path", u->change->path), NULL);
+	/* If the masters never answer, the claim expires, and the next attempt looks at the store first. */
+	for (struct wait w = wait_begin(u->volume, EVENT_NONE, OUTAGE_TIMEOUT_NS);;) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+		if (volume_send(u->volume, NULL, q, &reply) == 0 || reply || wait_next(&w) != 0)
+			break;
+	}
+	volume_upload_ended(u->volume, u->change->path);
+}
+
+static void run_claim(struct work_item *work)
+{
+	struct queued_upload *queued = CONTAINER_OF(work, struct queued_upload, work);
+	struct volume *v = queued->claim.volume;
+	struct upload u = {.volume = v,
+			   .claim = &queued->claim,
+			   .change = queued->claim.change,
+			   .condition = store_condition(queued->claim.change->object),
+			   .finish = {NS_REQUEST(FINISH), .outcome = NS_OUTCOME(DONE)},
+			   .uploaded = {NS_INIT(inode)},
+			   .restored_ns = queued->restored_ns,
+			   .store_is_probed = queued->store_is_probed};
+	struct warming warming;
+
+	int r = perform(&u);
+	bool warms = !r && u.content && !u.change->spills && u.finish.outcome == NS_OUTCOME(DONE) &&
+		     u.uploaded.object && warm_begin(&warming, u.content, u.uploaded.object);
+	report(&u, r);
+	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
+		job_request(v, JOB_TIDY);
+	if (warms)
+		warm_finish(&warming);
+	if (u.copy)
+		volume_close(u.copy, true);
+	(void)content_unref(u.content);
+	claim_end(&queued->claim);
+	(void)mem_free(queued);
+	(void)agenda_count_uploads(v, -1);
+}
+
+int uploads_claim(struct volume *v, bool restarted)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	int64_t asked_ns = clock_boot_ns();
+
+	NsRequest q = {NS_REQUEST(CLAIM), .count = UPLOADS_MAX - agenda_count_uploads(v, 0),
+		       .restarted = restarted};
+	(void)node_dataset_current_spec(v->dataset, &q.store);
+	int r = volume_send(v, NULL, q, &reply);
+	if (!r)
+		store_note_probe(v, reply->totals);
+	while (!r && reply->n_changes) {
+		struct queued_upload *queued = mem_alloc(sizeof *queued);
+		if (!queued)
+			return -ENOMEM; /* the claims expire */
+		*queued = (struct queued_upload){.work.run = run_claim,
+						 .restored_ns = reply->totals->restored_ns,
+						 .store_is_probed = reply->totals->probed_store == q.store};
+		claim_begin(&queued->claim, v, reply->changes[--reply->n_changes], asked_ns);
+		(void)agenda_count_uploads(v, 1);
+		blocking_pool_add(&v->uploads, &queued->work);
+	}
+	return r;
+}

@@ -1,0 +1,41 @@
+/*
+ * upload - changes the store: claims, uploads and reservations.
+ */
+#ifndef CACHE_NODE_WRITE_UPLOAD_UPLOAD_H
+#define CACHE_NODE_WRITE_UPLOAD_UPLOAD_H
+
+#include "cache-node/write/file/file.h"
+
+/* Set up and free v->uploader. 0 or -ENOMEM. */
+MUST_CHECK int uploader_open(struct volume *v);
+void uploader_close(struct volume *v);
+/* Claims the changes that are due and starts their uploads. */
+MUST_CHECK int uploads_claim(struct volume *v, bool restarted);
+/* Aborts the uploads that nobody will finish. */
+void uploads_tidy(struct volume *v);
+/* Renews the claims if that @is_due, or if one may have become obsolete. */
+void claims_renew(struct volume *v, bool is_due);
+/* A file was deleted, whose upload may be under way. */
+void claims_note_deletion(struct volume *v);
+void claims_cancel_all(struct volume *v);
+
+/* ---- direct.c ---- */
+/* 1 if the store's directories are only prefixes and markers, 0 if not, or -EIO. This is Request.has_markers. */
+MUST_CHECK int store_has_markers(struct volume *v);
+/* Makes a RENAME with the store's own rename. -EOPNOTSUPP if it has none, or the paths have pending uploads. */
+MUST_CHECK int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
+/* Makes a LINK of the open file @f by a copy in the store, which decides whether the name is free. */
+MUST_CHECK int volume_link_direct(struct volume_file *f, struct volume_once *once, NsRequest q,
+				  const char *path, NsReply **ret);
+/* Fills @o, which borrows @path. */
+void volume_object_set(const struct volume *v, struct volume_object *o, const char *path,
+		       const struct source_object *from);
+
+/* ---- stream.c: a write-through of a large file starts while the file is written ---- */
+
+/* Called after each write, while the file takes no other. A truncation ends at UINT64_MAX. The file owns *@stream. */
+void stream_note_write(struct stream **stream, struct volume_file *f, uint64_t offset, uint64_t end,
+		       bool may_start);
+struct stream *stream_free(struct stream *s);
+
+#endif

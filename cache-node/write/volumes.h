@@ -1,0 +1,24 @@
+/*
+ * volumes - what the files that put the parts of the write path together call of each other.
+ */
+#ifndef CACHE_NODE_WRITE_VOLUMES_H
+#define CACHE_NODE_WRITE_VOLUMES_H
+
+#include "cache-node/write/upload/upload.h"
+
+/* ---- scheduler.c ---- */
+
+MUST_CHECK int volume_start_thread(struct volume *v);
+/* JOB_TIDY: cleans up what dead workers have left in the namespace and the store. */
+int volume_tidy(struct volume *v);
+
+/* ---- volumes.c ---- */
+
+#define VOLUME_LOST_TEXT                                                                                             \
+	"this node has mounts or unsaved writes which the masters have lost, and which may belong to this Dataset. " \
+	"Restore a backup. Without one, save and discard the writes with larder pending --orphan, and mount again"
+
+/* Whether a volume of the same name is still mounted, although the masters no longer answer for it. */
+bool volume_has_lost_predecessor(struct volume *current);
+
+#endif

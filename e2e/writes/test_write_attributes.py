@@ -1,0 +1,59 @@
+"""What a new cluster shows of the modes, owners and times in a bucket, also while the store fails."""
+import errno
+import os
+import shutil
+import stat
+
+import pytest
+
+from writable import flush, writable
+
+
+def as_new_cluster(instance, document):
+    flush(instance)
+    instance.down()
+    shutil.rmtree(instance.state)
+    return instance.start(document).mount
+
+
+def attributes_of(path):
+    found = path.lstat()
+    return found.st_mode, found.st_uid, found.st_gid, found.st_mtime_ns
+
+
+def test_a_new_cluster_shows_owners_modes_and_times(instance, origin):
+    root = instance.start(writable(origin)).mount
+    (root / "home").mkdir(0o755)
+    for name in ("written", "touched"):
+        (root / "home" / name).write_bytes(b"x")
+    (root / "link").symlink_to("home")
+    flush(instance)
+    os.utime(root / "home/touched", ns=(0, -1_500_000_000))
+    os.utime(root / "home", ns=(0, 1_234_567_890_123_456_789))
+    for name in ("home", "link"):
+        os.lchown(root / name, 1001, 1002)
+    before = {name: attributes_of(root / name) for name in ("home", "home/written", "home/touched", "link")}
+    root = as_new_cluster(instance, writable(origin))
+    assert {name: attributes_of(root / name) for name in before} == before
+
+
+def test_directories_without_markers_sort_as_their_contents_do(instance, origin):
+    for step in (500, 1500):
+        origin.put(f"checkpoint-{step}/rank-0/model", b"x")
+        os.utime(origin.root / f"bucket/checkpoint-{step}/rank-0/model", (0, 1_700_000_000 + step))
+    root = instance.start(writable(origin)).mount
+    assert [(root / f"checkpoint-{step}").stat().st_mtime for step in (500, 1500)] == [1_700_000_500, 1_700_001_500]
+
+
+def test_a_failed_or_slow_request_yields_no_mode_or_type(instance, origin):
+    root = instance.start(writable(origin)).mount
+    (root / "private").touch(0o600)
+    (root / "latest").symlink_to("private")
+    root = as_new_cluster(instance, writable(origin))
+    assert sorted(os.listdir(root)) == ["latest", "private"]
+    origin.fault(match="HEAD bucket/private", status=400)
+    with pytest.raises(OSError, match=os.strerror(errno.EIO)):
+        (root / "private").stat()
+    origin.heal()
+    origin.fault(match="HEAD bucket/latest", delay_ms=2500, times=1)
+    assert (root / "latest").is_symlink() and stat.S_IMODE((root / "private").stat().st_mode) == 0o600
