@@ -3,8 +3,10 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "cli/up/aws_process.h"
+#include "common/base/clock.h"
 #include "common/base/ini.h"
 #include "common/base/mem.h"
 #include "common/base/text_file.h"
@@ -27,12 +29,18 @@ static const char *or_env(const char *given, const char *name)
 	return value && *value ? value : NULL;
 }
 
+/* Owned by the caller. NULL: out of memory. */
+static char *shared_file_path(const char *variable, const char *name)
+{
+	const char *given = or_env(NULL, variable), *home = or_env(NULL, "HOME");
+
+	return given ? mem_strdup(given) : mem_printf("%s/.aws/%s", home ? home : "", name);
+}
+
 /* *ret stays NULL if there is no such file. */
 static int read_shared_file(const char *variable, const char *name, char **ret, struct err *err)
 {
-	const char *given = or_env(NULL, variable), *home = or_env(NULL, "HOME");
-	CLEANUP(free_str)
-	char *path = given ? mem_strdup(given) : mem_printf("%s/.aws/%s", home ? home : "", name);
+	CLEANUP(free_str) char *path = shared_file_path(variable, name);
 	size_t len;
 
 	int r = path ? text_file_read(path, SHARED_FILE_MAX, ret, &len) : -ENOMEM;
@@ -269,4 +277,20 @@ void aws_settings_done(struct aws_settings *s)
 	for (size_t i = 0; i < LENGTH(owned); i++)
 		(void)text_wipe(owned[i]);
 	aws_keys_done(&s->keys);
+}
+
+uint64_t aws_settings_stamp(void)
+{
+	static const char *const files[][2] = {{"AWS_SHARED_CREDENTIALS_FILE", "credentials"},
+					       {"AWS_CONFIG_FILE", "config"}};
+	uint64_t stamp = 1;
+
+	for (size_t i = 0; i < LENGTH(files); i++) {
+		CLEANUP(free_str) char *path = shared_file_path(files[i][0], files[i][1]);
+		struct stat st;
+		if (path && stat(path, &st) == 0 && S_ISREG(st.st_mode))
+			stamp = 31 * stamp + st.st_ino +
+				(uint64_t)(st.st_size + st.st_ctim.tv_sec * NS_PER_S + st.st_ctim.tv_nsec);
+	}
+	return stamp;
 }

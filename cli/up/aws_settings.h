@@ -19,4 +19,7 @@ MUST_CHECK int aws_settings_find(const struct url_options *options, struct aws_s
 				 struct err *err);
 void aws_settings_done(struct aws_settings *s);
 
+/* A number that changes when one of the shared files does. */
+uint64_t aws_settings_stamp(void);
+
 #endif

@@ -85,6 +85,9 @@ struct up {
 	size_t document_count;
 	int64_t refresh_deadline_ns; /* until when mounting waits for a newer version than that of the last run */
 	int64_t renew_keys_ns;       /* when to renew the keys of an AWS profile, since 1970; 0: never */
+	uint64_t aws_files_read,
+		aws_files_seen;          /* aws_settings_stamp() at the last lookup, and at the last turn */
+	uint32_t url_dataset_crc;        /* of the Dataset for the URL, without its Secrets */
 	struct key_renewal *key_renewal; /* NULL: none is running */
 	struct record record;
 	bool *published;                       /* one for each target of the record; owned */

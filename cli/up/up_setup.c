@@ -11,11 +11,13 @@
 
 #include "cli/doctor/checks.h"
 #include "cli/host/mountinfo.h"
+#include "cli/up/aws_settings.h"
 #include "cli/up/key_renewal.h"
 #include "cli/up/secret_file.h"
 #include "cli/up/up.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/hash.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -201,21 +203,44 @@ static int schedule_renewal(struct up *u, int64_t expiry_ns, struct err *err)
 
 	if (expiry_ns <= now_ns)
 		return err_set(err, -EACCES, "the keys of the AWS profile have expired already");
-	u->renew_keys_ns =
-		expiry_ns == INT64_MAX ? 0 : MAX(refresher_renew_at(now_ns, expiry_ns), now_ns + NS_PER_S);
+	u->renew_keys_ns = MAX(refresher_renew_at(now_ns, expiry_ns), now_ns + NS_PER_S);
 	return 0;
+}
+
+/* The Dataset is the first item of the document, and its Secrets follow. */
+static uint32_t dataset_crc(const char *document)
+{
+	const char *secret = strstr(document, "\"stringData\"");
+
+	return crc32c(0, document, secret ? (size_t)(secret - document) : strlen(document));
 }
 
 static int add_url(struct up *u, struct err *err)
 {
 	CLEANUP(text_wipe) char *document = NULL;
 	int64_t expiry_ns;
-	int r = url_dataset_make(&u->o->url, u->o->mount, &document, &expiry_ns, err);
 
-	if (!r)
+	u->aws_files_read = aws_settings_stamp();
+	int r = url_dataset_make(&u->o->url, u->o->mount, &document, &expiry_ns, err);
+	if (!r && strstr(document, "\"AWS_SECRET_ACCESS_KEY\"")) {
+		u->url_dataset_crc = dataset_crc(document);
 		r = schedule_renewal(u, expiry_ns, err);
+	}
 	return r ? r
 		 : add_document(u, URL_DOCUMENT, "(Dataset for the URL)", document, strlen(document), err);
+}
+
+/* A changed file is read once it has stayed the same for a turn, because `aws configure set` writes one key at a time. */
+static bool is_renewal_due(struct up *u)
+{
+	uint64_t stamp = aws_settings_stamp();
+	bool is_due = clock_wall_ns() >= u->renew_keys_ns ||
+		      (stamp != u->aws_files_read && stamp == u->aws_files_seen);
+
+	u->aws_files_seen = stamp;
+	if (is_due)
+		u->aws_files_read = stamp;
+	return is_due;
 }
 
 /* The operator ignores hidden files, and must never see one that it cannot read. */
@@ -226,13 +251,17 @@ void up_renew_keys(struct up *u)
 	struct err err = {0};
 	int64_t expiry_ns = 0;
 
-	if (!u->key_renewal && (!u->renew_keys_ns || clock_wall_ns() < u->renew_keys_ns))
+	if (!u->key_renewal && (!u->renew_keys_ns || !is_renewal_due(u)))
 		return;
 	int r = u->key_renewal ? 0 : key_renewal_start(&u->o->url, u->o->mount, &u->key_renewal);
 	if (!r)
 		r = key_renewal_collect(&u->key_renewal, &document, &expiry_ns, &err);
 	if (r == -EINPROGRESS)
 		return;
+	if (!r && dataset_crc(document) != u->url_dataset_crc)
+		r = err_set(
+			&err, -EINVAL,
+			"it has no keys now, or another region or endpoint; restart larder up to use that");
 	if (!r)
 		r = schedule_renewal(u, expiry_ns, &err);
 	if (!r && (r = fd_write_file(u->run_fd, next, document, strlen(document), 0600)) == 0 &&

@@ -11,6 +11,7 @@ from test_url import environment
 
 import real_stores
 from fake_clouds import document
+from fake_store import FakeStore
 from harness import free_port, wait_for
 
 ROOT = ("access", "secret-key")
@@ -142,3 +143,19 @@ def test_keys_from_the_aws_cli_are_renewed_while_mounted(instance, folder, minio
     wait_for("the node to use the new keys", lambda: instance.cli("sync", "bucket").returncode == 0)
     assert secret()["AWS_SESSION_TOKEN"] == fresh["SessionToken"]
     assert (instance.mount / "b").read_bytes() == b"b"
+
+
+def test_changed_keys_are_read_again_but_do_not_move_the_mount(instance, folder):
+    def log_in(key, endpoint):
+        (folder / "credentials").write_text(f"[default]\nendpoint_url = {endpoint}\naws_access_key_id = {key}\naws_secret_access_key = s\n")
+
+    with FakeStore({"a": b"a", "b": b"b"}, lambda r: r.key and "=SECOND/" not in r.headers["Authorization"] and
+                   r.error(400, "ExpiredToken")) as store:
+        log_in("FIRST", store.url)
+        done = instance.daemon("s3://bucket", env=environment(folder, AWS_SHARED_CREDENTIALS_FILE=str(folder / "credentials")))
+        assert done.returncode == 0, done.stderr
+        log_in("SECOND", store.url)
+        assert (instance.mount / "a").read_bytes() == b"a"
+        log_in("THIRD", f"{store.url}/elsewhere")
+        wait_for("the refusal", lambda: "another region or endpoint" in (instance.run / "log").read_text())
+        assert (instance.mount / "b").read_bytes() == b"b"
