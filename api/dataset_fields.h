@@ -40,8 +40,8 @@
 	X(BUCKET, "spec.sources[].s3.bucket", TEXT, NULL, 0, 0, "bucket", NEEDED, "Name of the bucket.")                           \
 	X(PREFIX, "spec.sources[].s3.prefix", TEXT, "", 0, 0, "prefix", ACTED,                                                     \
 	  "Key prefix to mount. It is removed from paths; a trailing slash is implied.")                                           \
-	X(REGION, "spec.sources[].s3.region", TEXT, "us-east-1", 0, 0, "region", ACTED,                                            \
-	  "Region that requests are signed for.")                                                                                  \
+	X(REGION, "spec.sources[].s3.region", TEXT, NULL, 0, 0, "region", ACTED,                                                   \
+	  "Region that requests are signed for. Without it and without an endpoint, the node's AWS_REGION; else us-east-1.")       \
 	X(ENDPOINT, "spec.sources[].s3.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                             \
 	  "URL of the store (default: the AWS endpoint of the region).")                                                           \
 	X(REQUESTS_PER_SECOND, "spec.sources[].s3.requestsPerSecond", NUMBER, NULL, 1, 1000000, NULL, ACTED,                       \

@@ -504,7 +504,7 @@ const char *reconcile_region_of(const struct reconcile *r, const char *namespace
 			const struct dataset_source *s = &d->sources[j];
 			if (s->kind == SOURCE_S3 && s->secret && strcmp(s->secret, name) == 0 &&
 			    strcmp(d->namespace_, namespace_) == 0)
-				return s->s3.region;
+				return s->s3.region ? s->s3.region : "";
 		}
 	}
 	return "";

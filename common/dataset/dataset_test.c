@@ -132,7 +132,7 @@ static void what_is_not_given_gets_its_default(void **state)
 	assert_string_equal(d->namespace_, "default");
 	assert_string_equal(d->sources[0].mount_path, "/");
 	assert_string_equal(d->sources[0].s3.prefix, "");
-	assert_string_equal(d->sources[0].s3.region, "us-east-1");
+	assert_null(d->sources[0].s3.region);
 	assert_null(d->sources[0].s3.endpoint);
 	assert_int_equal(d->sources[0].s3.addressing, SOURCE_ADDRESSING_AUTO);
 	assert_true(d->sources[0].timeout_ns == 30 * 1000000000LL);

@@ -39,12 +39,18 @@ static int s3_text(const struct dataset_source *s, char *out, size_t len)
 	return snprintf(out, len, "s3://%s/%s", s->s3.bucket, s->s3.prefix);
 }
 
+/* Identities must not depend on a node's environment. */
+static const char *s3_region(const struct dataset_source *s)
+{
+	return s->s3.region ? s->s3.region : "us-east-1";
+}
+
 /* Keys are relative to the prefix, so one key is another object under each. */
 static char *s3_domain(const struct dataset_source *s)
 {
 	const char *prefix = or_empty(s->s3.prefix);
 
-	return mem_printf("s3|%s|%s|%s%s%s", or_empty(s->s3.endpoint), s->s3.endpoint ? "" : s->s3.region,
+	return mem_printf("s3|%s|%s|%s%s%s", or_empty(s->s3.endpoint), s->s3.endpoint ? "" : s3_region(s),
 			  s->s3.bucket, *prefix ? "/" : "", prefix);
 }
 
@@ -52,7 +58,7 @@ static void s3_hash(const struct dataset_source *s, struct hash256 *h)
 {
 	hash_text(h, s->s3.bucket);
 	hash_text(h, s->s3.prefix);
-	hash_text(h, s->s3.endpoint ? s->s3.endpoint : s->s3.region);
+	hash_text(h, s->s3.endpoint ? s->s3.endpoint : s3_region(s));
 	if (s->s3.skip_archived)
 		hash_text(h, "skipArchived");
 }

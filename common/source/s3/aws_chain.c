@@ -16,7 +16,6 @@
 #include "common/source/s3/aws_partition.h"
 #include "common/source/web/http_url.h"
 
-#define METADATA  "http://169.254.169.254"
 #define ECS_AGENT "169.254.170.2"
 
 enum { STS_TIME_MS = 10000, METADATA_TIME_MS = 2000 };
@@ -65,8 +64,7 @@ static char *sts_url(const struct aws_chain *c, const char *role)
 {
 	const char *given = var(c, "AWS_ENDPOINT_URL_STS"), *region = aws_sts_region(role, c->region);
 
-	return given ? mem_printf("%s/", given)
-		     : mem_printf("https://sts.%s.%s/", region, aws_dns_suffix(region));
+	return given ? mem_printf("%s/", given) : aws_sts_url(region, c->env);
 }
 
 static int call_sts(const struct http_call *q, const char *step, struct aws_keys *ret, struct err *err)
@@ -113,7 +111,7 @@ int aws_chain_exchange(const char *role, const char *token, const char *region, 
 		       struct aws_keys *ret, struct err *err)
 {
 	struct aws_chain c = {.env = aws_chain_getenv};
-	const char *own = var(&c, "AWS_REGION");
+	const char *own = aws_default_region(c.env);
 
 	c.region = own ? own : region;
 	return exchange(&c, &(struct web_identity){role, NULL, token, time_ms}, ret, err);
@@ -326,12 +324,11 @@ static int ask_metadata(const char *base, const char *path, const char *method, 
 
 static int from_metadata(const struct aws_chain *c, struct aws_keys *ret, struct err *err)
 {
-	const char *base = var(c, "AWS_EC2_METADATA_SERVICE_ENDPOINT");
+	const char *base = aws_metadata_url(c->env);
 	CLEANUP(http_reply_free) struct http_reply *a = mem_calloc(1, sizeof *a);
 
 	if (!a)
 		return -ENOMEM;
-	base = base ? base : METADATA;
 	int rc = ask_metadata(base, "api/token", "PUT", "X-aws-ec2-metadata-token-ttl-seconds: 300", a, err);
 	if (rc < 0)
 		return rc;

@@ -122,6 +122,8 @@ static const struct {
 	{"InvalidToken", -EACCES, false, "the session token is not valid"},
 	{"AuthorizationHeaderMalformed", -EACCES, false, "check the region"},
 	{"PermanentRedirect", 0, false, "check region and endpoint"},
+	{"SecondLevelDomainForbidden", 0, false, "set s3.addressing to VirtualHost"}, /* Alibaba OSS */
+	{"PathStyleDomainForbidden", 0, false, "set s3.addressing to VirtualHost"},   /* Tencent COS */
 	{"RequestTimeout", -ERR_UNREACHABLE, true, NULL},
 	{"ConditionalRequestConflict", -ERR_UNREACHABLE, true, NULL},
 	{"OperationAborted", -ERR_UNREACHABLE, true, NULL},

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/mem.h"
+#include "common/source/s3/aws_chain.h"
 #include "common/source/s3/aws_partition.h"
 #include "common/source/web/http_url.h"
 
@@ -163,6 +164,8 @@ int s3_place_init(struct s3_place *ret, const struct source_config *config, stru
 	CLEANUP(free_str) char *amazon = NULL;
 
 	*ret = (struct s3_place){0};
+	if (!given(c.s3.region) && !given(c.s3.endpoint))
+		c.s3.region = aws_default_region(aws_chain_getenv);
 	int rc = check_words(&c, err);
 	if (rc < 0)
 		return rc;
@@ -173,7 +176,8 @@ int s3_place_init(struct s3_place *ret, const struct source_config *config, stru
 	ret->virt = virt;
 	ret->amazon = !given(c.s3.endpoint);
 	if (ret->amazon) {
-		amazon = mem_printf("https://s3.%s.%s", ret->region, aws_dns_suffix(ret->region));
+		CLEANUP(free_str) char *host = aws_s3_host(ret->region, aws_chain_getenv);
+		amazon = host ? mem_printf("https://%s", host) : NULL;
 		c.s3.endpoint = amazon;
 		c.s3.addressing = virt ? SOURCE_ADDRESSING_VIRTUAL : SOURCE_ADDRESSING_PATH;
 	}
@@ -191,9 +195,12 @@ int s3_place_move(struct s3_place *place, const char *region)
 	    strcmp(region, place->region) == 0)
 		return -EINVAL;
 	CLEANUP(free_str) char *copy = mem_strdup(region);
+	CLEANUP(free_str) char *service = aws_s3_host(region, aws_chain_getenv);
+	if (!service)
+		return -ENOMEM;
 	CLEANUP(free_str)
-	char *host = place->amazon ? mem_printf("%s%ss3.%s.%s", place->virt ? place->bucket : "",
-						place->virt ? "." : "", region, aws_dns_suffix(region))
+	char *host = place->amazon ? mem_printf("%s%s%s", place->virt ? place->bucket : "",
+						place->virt ? "." : "", service)
 				   : mem_strdup(place->host);
 	if (!copy || !host)
 		return -ENOMEM;

@@ -1,5 +1,6 @@
 /*
- * s3_place - where a bucket is: from the words of a configuration to the URLs, paths and queries of requests. Pure.
+ * s3_place - where a bucket is: from the words of a configuration to the URLs, paths and queries of requests. It reads only
+ * the environment, for Amazon's endpoints.
  */
 #ifndef COMMON_SOURCE_S3_S3_PLACE_H
 #define COMMON_SOURCE_S3_S3_PLACE_H

@@ -2,6 +2,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdlib.h>
 #include <string.h>
 #include <cmocka.h>
 
@@ -193,5 +194,6 @@ int main(void)
 		cmocka_unit_test(queries_of_listings_are_in_canonical_order),
 		cmocka_unit_test(running_out_of_memory_leaves_nothing_behind),
 	};
+	(void)clearenv(); /* AWS_REGION and others choose endpoints */
 	return cmocka_run_group_tests_name("s3_place", tests, NULL, NULL);
 }

@@ -97,11 +97,10 @@ spec:
                             pattern: "^"
                             default: ""
                           region:
-                            description: Region that requests are signed for. It is a region like eu-west-1.
+                            description: Region that requests are signed for. Without it and without an endpoint, the node's AWS_REGION; else us-east-1. It is a region like eu-west-1.
                             type: string
                             maxLength: 63
                             pattern: "^[-_A-Za-z0-9]+$"
-                            default: us-east-1
                           endpoint:
                             description: "URL of the store (default: the AWS endpoint of the region). It is a URL like https://host:port or https://host/path."
                             type: string
