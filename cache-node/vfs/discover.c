@@ -117,6 +117,20 @@ static int list_source(struct asking *a, bool is_root, struct err *err)
 	return absent ? 0 : MIN(r, 0);
 }
 
+/* Ceph answers 403 for a missing key if the permission to list is limited to a prefix. source_head() can tell the two apart. */
+static int finish_stat(struct asking *a, struct query *stat, size_t key_len, struct err *err)
+{
+	const struct source_writer writer = {
+		.source = a->request.source, .cancel = a->how->stop, .timeout_ns = a->request.timeout_ns};
+	struct source_object object;
+
+	int r = query_finish(stat, a->how->stop, err);
+	if (r != -EACCES || a->filter.source->kind != SOURCE_S3)
+		return r;
+	CLEANUP(free_str) char *key = mem_strndup(a->key, key_len);
+	return key && source_head(&writer, key, &object, NULL) == -ENOENT ? -ENOENT : r;
+}
+
 static int stat_source(struct asking *a, struct err *err)
 {
 	bool flat = dataset_store_of(a->filter.source->kind)->flat;
@@ -129,7 +143,7 @@ static int stat_source(struct asking *a, struct err *err)
 	struct err why = {0};
 	make_prefix(a);
 	int below = flat ? query_finish(start(a, QUERY_ANY, NULL), a->how->stop, &why) : 0;
-	int r = query_finish(stat, a->how->stop, err);
+	int r = below ? query_finish(stat, a->how->stop, err) : finish_stat(a, stat, len, err);
 	if (below > 0)
 		return add_directory(a, a->key, len);
 	/* Azure's hierarchical namespace rejects a prefix that leads through a file. */
@@ -368,7 +382,7 @@ int discover_object(const struct discovery *how, const char *key, struct directo
 		return r == -ENAMETOOLONG ? 0 : r;
 	struct asking *a = memory;
 	a->keeps_keys = true;
-	r = query_finish(start(a, QUERY_STAT, add_entry), how->stop, err);
+	r = finish_stat(a, start(a, QUERY_STAT, add_entry), a->key_len, err);
 	return r == -ENOENT ? 0 : MIN(r, 0);
 }
 

@@ -66,6 +66,7 @@ struct source {
 	char *label;
 	const struct write_driver *writes; /* NULL: read-only */
 	atomic_int conditions;             /* enum condition_support */
+	atomic_bool needs_equal_parts;     /* in multipart uploads, as R2 does */
 	atomic_int copy_conditions;        /* the same for the target of a copy */
 	atomic_int deletes;                /* enum delete_support */
 	atomic_uint discovered;            /* capabilities that the store reported; 0: it was not asked yet */

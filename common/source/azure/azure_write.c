@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #include "common/base/clock.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/source/azure/azure_auth.h"
 #include "common/source/rest/rest.h"
@@ -386,6 +387,35 @@ static bool reaches_data_lake(const struct write_job *job)
 	       call.head.status / 100 == 4;
 }
 
+/* The Storage Blob Data roles may not read the account's properties. The container's tell too, and for an identity that is limited
+ * to the source's directory, the fact that it has an ACL. */
+static bool data_lake_has_directories(const struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call container = {.method = "HEAD", .flags = TO_DATA_LAKE};
+	WEB_CALL_CLEANUP struct web_call root = {.method = "HEAD", .key = "", .flags = TO_DATA_LAKE};
+	struct source_writer brief = *job->writer;
+	struct err why = {0};
+	const struct write_job asking = {.writer = &brief, .key = job->key, .err = &why};
+
+	if (!service_label(web_source_cast(brief.source)->origin))
+		return false;
+	brief.timeout_ns = DATA_LAKE_CHECK_NS;
+	call_printf(&container, &container.target, "resource=filesystem");
+	int rc = web_call_run(&asking, &container);
+	const char *enabled = call_header(&container, "x-ms-namespace-enabled");
+	if (rc == 0 && *enabled)
+		return strcasecmp(enabled, "true") == 0;
+	call_printf(&root, &root.target, "action=getAccessControl");
+	if (rc != -ERR_UNREACHABLE)
+		rc = web_call_run(&asking, &root);
+	if (rc == -EACCES || rc == -ERR_UNREACHABLE)
+		log_write(
+			LOG_WARN,
+			"cannot tell whether the account has a hierarchical namespace; renames and edits will not keep ACLs",
+			LOG_STR("error", err_words(&why, rc)), NULL);
+	return rc == 0 || strcmp(root.store_code, "PathNotFound") == 0;
+}
+
 static int discover(struct write_job *job, unsigned *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
@@ -394,6 +424,8 @@ static int discover(struct write_job *job, unsigned *ret)
 	int rc = web_call_run(job, &call);
 	if (rc == 0 && strcasecmp(call_header(&call, "x-ms-is-hns-enabled"), "true") == 0)
 		*ret = SOURCE_HAS_DIRECTORIES | (reaches_data_lake(job) ? SOURCE_CAN_RENAME : 0u);
+	else if (source_is_refusal(rc) && data_lake_has_directories(job))
+		*ret = SOURCE_HAS_DIRECTORIES | SOURCE_CAN_RENAME;
 	return write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL)
 	       : source_is_refusal(rc)     ? 0
 					   : rc;

@@ -11,9 +11,10 @@
 #include "common/source/web/http_url.h"
 #include "common/source/write/web_call.h"
 
-#define HIDDEN_S   "120"
-#define TIMEOUT_NS (120 * NS_PER_S) /* a third of it must outlast the wait of a receive */
-#define PARALLEL   8u               /* receives, once there is a backlog */
+#define HIDDEN_S        "120"
+#define TIMEOUT_NS      (120 * NS_PER_S) /* a third of it must outlast the wait of a receive */
+#define PULL_TIMEOUT_NS (330 * NS_PER_S) /* the same for Pub/Sub, where an empty pull can take 90 s */
+#define PARALLEL        8u               /* receives, once there is a backlog */
 
 /* One call of queue.h. */
 struct operation {
@@ -277,9 +278,12 @@ int queue_receive(const struct queue *q, struct queue_messages *into, struct err
 
 	operation_init(&op, q, err);
 	op.received = into;
+	if (q->kind == SOURCE_GCS)
+		op.writer.timeout_ns = PULL_TIMEOUT_NS;
 	bool has_backlog = before >= op.service->received_max && q->kind != SOURCE_GCS;
 	int r = web_batch_run(&op.job, &(struct web_batch){has_backlog ? PARALLEL : 1, prepare_receive,
 							   take_received, &op});
+	op.writer.timeout_ns = TIMEOUT_NS;
 	op.prepare = op.service->hide;
 	if (!r && op.prepare && into->count > before)
 		r = call_for_messages(&op, into->items + before, into->count - before);

@@ -14,6 +14,9 @@
 /* Which checksum the store verifies. Uploads try CRC32C, which is far cheaper. */
 enum s3_sums { S3_SUMS_UNKNOWN, S3_SUMS_CRC32C, S3_SUMS_MD5 };
 
+/* What the bucket does with a PUT that names no encryption. */
+enum s3_default_encryption { S3_DEFAULT_UNKNOWN, S3_DEFAULT_KMS, S3_DEFAULT_OTHER };
+
 struct s3_source {
 	struct web_source web;
 	struct s3_place place; /* the loop's thread changes it, when the bucket is in another region */
@@ -24,6 +27,7 @@ struct s3_source {
 	atomic_bool is_versitygw;              /* a response to HEAD has said so */
 	atomic_int put_sums, part_sums;        /* enum s3_sums */
 	atomic_bool no_tags, no_acls;          /* the store does not implement them */
+	atomic_int default_encryption;         /* enum s3_default_encryption */
 	char *bucket, *prefix;                 /* those of the place, for other threads */
 	enum s3_versions {
 		S3_VERSIONS_UNKNOWN,

@@ -182,6 +182,12 @@ static int send_object(struct write_job *job, const struct source_body *body, bo
 	if (rc == 0 && body->size)
 		atomic_store(&s3_source_of(job->writer->source)->put_sums,
 			     crc && *call_header(&call, CRC_HEADER) ? S3_SUMS_CRC32C : S3_SUMS_MD5);
+	if (rc == 0 && body->size && !job->attributes.field[SOURCE_ENCRYPTION] &&
+	    !job->attributes.field[SOURCE_ENCRYPTION_KEY])
+		atomic_store(&s3_source_of(job->writer->source)->default_encryption,
+			     text_after(call_header(&call, source_field_header(SOURCE_ENCRYPTION)), "aws:kms")
+				     ? S3_DEFAULT_KMS
+				     : S3_DEFAULT_OTHER);
 	job->result.validator = call.head.validator;
 	note_version(job, &call);
 	note_write_time(job, &call, 0);
@@ -404,12 +410,32 @@ static int read_subresource(const struct write_job *job, const char *name, atomi
 	return source_is_refusal(rc) || rc == -ERR_CORRUPT ? 0 : rc;
 }
 
+/* Repeating an old object's AES256 would override the bucket's default KMS key. Any PUT shows that default, while reading the
+ * bucket's configuration needs a permission of its own. */
+static int yield_to_bucket_key(const struct write_job *job, struct source_description *original)
+{
+	atomic_int *known = &s3_source_of(job->writer->source)->default_encryption;
+	const struct source_defaults *defaults = job->writer->defaults;
+	const char **encryption = &original->attributes.field[SOURCE_ENCRYPTION];
+
+	if (!*encryption || strcmp(*encryption, "AES256") != 0 ||
+	    (defaults && (defaults->encryption || defaults->encryption_key)))
+		return 0;
+	int rc = atomic_load(known) == S3_DEFAULT_UNKNOWN ? source_check_writable(job->writer, 0, job->err)
+							  : 0;
+	if (atomic_load(known) == S3_DEFAULT_KMS)
+		*encryption = NULL;
+	return source_is_refusal(rc) ? 0 : rc; /* a policy may demand the header */
+}
+
 static int describe(struct write_job *job, bool all, struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {0};
 	struct s3_source *s = s3_source_of(job->writer->source);
 	int rc = head_object(job, &call, ret);
 
+	if (rc == 0 && all)
+		rc = yield_to_bucket_key(job, ret);
 	if (rc == 0 && (all || strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10)))
 		rc = read_subresource(job, "tagging", &s->no_tags, description_add_tags, ret);
 	return rc || !all ? rc : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
@@ -509,6 +535,8 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 	int rc = run_for_result(job, &call, "CompleteMultipartUploadResult");
 	if (rc == 0 && *u->parts->checksum)
 		atomic_store(&s3_source_of(job->writer->source)->part_sums, S3_SUMS_CRC32C);
+	if (rc && u->has_copies && strcmp(call.store_code, "InvalidPart") == 0)
+		atomic_store(&job->writer->source->needs_equal_parts, true);
 	/* After this conflict, Amazon wants a new upload. */
 	job->again |= rc && strcmp(call.store_code, "ConditionalRequestConflict") == 0;
 	return rc;

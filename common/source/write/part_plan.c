@@ -48,3 +48,14 @@ size_t part_plan_even(uint64_t size, uint64_t step, struct planned_part *ret)
 	add_parts(&p, size, step, false);
 	return p.count;
 }
+
+void part_plan_mark_copies(struct planned_part *parts, size_t count, const struct source_range *ranges,
+			   size_t range_count)
+{
+	for (size_t i = 0, r = 0; i < count; i++) {
+		while (r < range_count &&
+		       ranges[r].offset + ranges[r].length < parts[i].offset + parts[i].size)
+			r++;
+		parts[i].copied = r < range_count && ranges[r].offset <= parts[i].offset;
+	}
+}

@@ -22,4 +22,8 @@ size_t part_plan(uint64_t size, const struct source_range *ranges, size_t range_
 /* The same for an object that is sent in parts of @step bytes. @size is not 0. */
 size_t part_plan_even(uint64_t size, uint64_t step, struct planned_part *ret);
 
+/* Marks those of the @count @parts as copied that lie within one of the sorted @ranges. */
+void part_plan_mark_copies(struct planned_part *parts, size_t count, const struct source_range *ranges,
+			   size_t range_count);
+
 #endif

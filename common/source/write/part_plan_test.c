@@ -71,9 +71,22 @@ static void parts_are_contiguous_large_enough_and_copy_only_unchanged_bytes(void
 	}
 }
 
+static void equal_parts_are_copied_only_if_wholly_unchanged(void **state)
+{
+	const struct source_range ranges[] = {{0, 20 * MIB}, {32 * MIB, 40 * MIB}};
+	const bool copied[] = {true, false, true, true, false};
+	struct planned_part equal[LENGTH(copied)];
+
+	assert_int_equal(part_plan(72 * MIB + 1, NULL, 0, false, equal), LENGTH(equal));
+	part_plan_mark_copies(equal, LENGTH(equal), ranges, LENGTH(ranges));
+	for (size_t i = 0; i < LENGTH(equal); i++)
+		assert_true(equal[i].offset == i * SOURCE_PART_BYTES && equal[i].copied == copied[i]);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(equal_parts_are_copied_only_if_wholly_unchanged),
 		cmocka_unit_test(small_edits_of_a_large_object_send_little),
 		cmocka_unit_test(parts_are_contiguous_large_enough_and_copy_only_unchanged_bytes)};
 

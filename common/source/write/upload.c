@@ -269,7 +269,8 @@ static int plan(struct part_run *run, uint64_t size, const struct source_reuse *
 		ranges = reuse->ranges->offset == 0 && reuse->ranges->length == reuse->base.size &&
 			 size > reuse->base.size;
 	const struct source_range *list = ranges ? reuse->ranges : NULL;
-	if (part_plan(size, list, ranges, d->copies_whole_objects, NULL) > SOURCE_PARTS_MAX)
+	size_t equal_ranges = size && atomic_load(&run->job->writer->source->needs_equal_parts) ? ranges : 0;
+	if (equal_ranges || part_plan(size, list, ranges, d->copies_whole_objects, NULL) > SOURCE_PARTS_MAX)
 		ranges = 0;
 	uint64_t step = reuse && size ? reuse->part_bytes : 0;
 	size_t count = step ? part_plan_even(size, step, NULL)
@@ -280,6 +281,7 @@ static int plan(struct part_run *run, uint64_t size, const struct source_reuse *
 		return write_fail(run->job, -ENOMEM, NULL);
 	run->count = (uint32_t)(step ? part_plan_even(size, step, run->parts)
 				     : part_plan(size, list, ranges, d->copies_whole_objects, run->parts));
+	part_plan_mark_copies(run->parts, equal_ranges ? run->count : 0, list, equal_ranges);
 	return 0;
 }
 
