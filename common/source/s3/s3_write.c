@@ -17,6 +17,7 @@
 
 enum { LIST_PAGES_MAX = 1000 };
 #define CRC_HEADER      "x-amz-checksum-crc32c"
+#define MEMORY_COPY_MAX (64u << 10)
 #define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
 
 static struct s3_source *s3_source_of(struct source *s)
@@ -292,6 +293,26 @@ static int remove_directory(struct write_job *job)
 	return rc == -ENOTEMPTY || (source_is_refusal(rc) && !may_be_listed) ? 0 : rc;
 }
 
+static int read_text(void *ctx, void *buffer, size_t len, uint64_t offset)
+{
+	memcpy(buffer, *(const char **)ctx + offset, len);
+	return 0;
+}
+
+/* Two requests in place of a multipart upload's five. -EAGAIN if the response does not prove that it has the original's bytes. */
+static int copy_through_memory(struct write_job *job, const struct source_original *from)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = from->key};
+
+	int rc = web_call_run(job, &call);
+	if (rc == -ERR_UNREACHABLE || rc == -ECANCELED)
+		return rc;
+	if (rc || call.reply.len != from->size || !web_can_match(&from->validator) ||
+	    !validator_equal(&call.head.validator, &from->validator))
+		return -EAGAIN;
+	return put(job, &(struct source_body){from->size, read_text, (void *)&call.reply.data});
+}
+
 /* Ceph 16 ignores x-amz-copy-source-if-match, and a part copy misreads names with "%", so it could take another object. */
 static int copy(struct write_job *job, const struct source_original *from)
 {
@@ -304,6 +325,9 @@ static int copy(struct write_job *job, const struct source_original *from)
 					     !job->is_probe && !write_copy_is_conditional(job))) {
 		if (from->size == 0)
 			return put(job, &(struct source_body){0});
+		int copied = from->size <= MEMORY_COPY_MAX ? copy_through_memory(job, from) : -EAGAIN;
+		if (copied != -EAGAIN)
+			return copied;
 		if (!enforced && (strpbrk(s->prefix, "%?") || strpbrk(from->key, "%?")))
 			return write_fail(job, -EOPNOTSUPP,
 					  "the store may not copy a large object correctly from this name");
@@ -436,15 +460,11 @@ static int describe(struct write_job *job, bool all, struct source_description *
 
 	if (rc == 0 && all)
 		rc = yield_to_bucket_key(job, ret);
+	all &= strcasecmp(call_header(&call, "server"), "MinIO") !=
+	       0; /* it counts tags in HEAD, and has no ACLs */
 	if (rc == 0 && (all || strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10)))
 		rc = read_subresource(job, "tagging", &s->no_tags, description_add_tags, ret);
 	return rc || !all ? rc : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
-}
-
-static int read_text(void *ctx, void *buffer, size_t len, uint64_t offset)
-{
-	memcpy(buffer, *(const char **)ctx + offset, len);
-	return 0;
 }
 
 /* A store that does not know ?tagging would replace or delete the object, so it must first answer a GET with a tag set. */

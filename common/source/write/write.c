@@ -288,6 +288,7 @@ int write_resolve(struct write_job *job, bool edited, void **ret)
 		int rc = d->describe(&like, true, original);
 		if (rc && rc != -ENOENT)
 			return rc;
+		original->object = like.result;
 		if (original->overflows)
 			return write_fail(&like, -EFBIG,
 					  "the object has more metadata or grants than can be kept");
@@ -369,12 +370,20 @@ int write_check_original(const struct write_job *job, struct source_original *fr
 	return 0;
 }
 
-static int copy_once(struct write_job *job, struct source_original *from)
+/* @seen is what the store has just said about the original, or NULL. */
+static int copy_once(struct write_job *job, struct source_original *from,
+		     const struct source_description *seen)
 {
-	int rc = write_check_original(job, from);
+	bool is_current = seen && from->validator.len && seen->object.size == from->size &&
+			  validator_equal(&seen->object.validator, &from->validator);
+	/* A probe has shown that it refuses to replace an object, and little is sent in vain. */
+	bool store_decides = job->condition.kind == SOURCE_IF_ABSENT && from->size <= SOURCE_PART_BYTES &&
+			     write_driver_of(job)->conditions == CONDITIONS_UNKNOWN &&
+			     atomic_load(&job->writer->source->conditions) == CONDITIONS_ENFORCED;
+	int rc = is_current ? 0 : write_check_original(job, from);
 
 	job->again = false;
-	if (rc == 0)
+	if (rc == 0 && !store_decides)
 		rc = write_check_condition(job);
 	if (rc)
 		return rc;
@@ -401,7 +410,8 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 	if (rc)
 		return rc;
 	for (int attempt = 1;; attempt++) {
-		rc = write_finish(&job, copy_once(&job, &original), from->size, ret);
+		rc = write_finish(&job, copy_once(&job, &original, attempt == 1 ? inherited : NULL),
+				  from->size, ret);
 		if (rc != -ESTALE || !job.again || attempt == ATTEMPTS_MAX)
 			return rc;
 	}
