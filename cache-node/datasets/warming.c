@@ -503,7 +503,9 @@ static bool start_thread(struct node_dataset *d, struct cache_object *o, const s
 static void start_if_due(struct node_dataset *d, struct cache_object *o, const struct cache_object_spec *file)
 {
 	(void)pthread_mutex_lock(&d->lock);
-	bool starts = !d->warming && clock_mono_ns() >= (o ? d->warm_file_after_ns : d->warm_after_ns) &&
+	/* A query opens the files that it needs in any order, which says nothing about the others. */
+	bool starts = !d->warming && (o || !d->set->spec->freshness.for_tables) &&
+		      clock_mono_ns() >= (o ? d->warm_file_after_ns : d->warm_after_ns) &&
 		      d->set->spec->cache.background_load == LARDER__V1__CACHE_POLICY__BACKGROUND_LOAD__ON;
 	d->warming |= starts;
 	(void)pthread_mutex_unlock(&d->lock);

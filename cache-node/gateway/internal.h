@@ -65,9 +65,10 @@ struct s3_bucket {
 struct object {
 	struct tree_entry entry;
 	struct object_facts facts;
-	const NsHeaders *headers; /* in the entry, the next, or NULL */
-	NsHeaders *stored;        /* owned; from the store */
-	struct tree_file file;    /* open if there is content to read */
+	const NsHeaders *headers;    /* in the entry, the next, or NULL */
+	NsHeaders *stored;           /* owned; from the store */
+	struct confirmed *confirmed; /* a reference, or NULL; it owns the entry and `stored` */
+	struct tree_file file;       /* open if there is content to read */
 };
 
 /* One request and its response. */
@@ -174,6 +175,12 @@ enum {
 };
 MUST_CHECK int object_open(const struct s3_bucket *b, unsigned flags, struct object *ret, struct err *err);
 void object_close(struct object *o);
+
+/* confirmed.c: remembers @o, which was just looked up, as the object at the bucket's key. NULL forgets that key. */
+void confirmed_set(const struct s3_bucket *b, struct object *o);
+/* Fills the zeroed *ret but for its file, if @r asks for a range of exactly that object. */
+bool confirmed_find(const struct s3_bucket *b, const struct request *r, struct object *ret);
+void confirmed_unref(struct confirmed *c); /* accepts NULL */
 
 /* The version id of @o in the store, in @buffer or borrowed from @o; NULL if it is not known. */
 const char *object_version_id(const struct object *o, char buffer[VALIDATOR_BYTES_MAX + 1]);

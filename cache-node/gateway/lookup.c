@@ -123,6 +123,7 @@ void object_close(struct object *o)
 {
 	tree_file_close(&o->file);
 	tree_entry_done(&o->entry);
-	(void)message_free(o->stored ? &o->stored->base : NULL);
+	(void)message_free(o->stored && !o->confirmed ? &o->stored->base : NULL);
+	confirmed_unref(o->confirmed);
 	*o = (struct object){0};
 }

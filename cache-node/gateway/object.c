@@ -216,8 +216,10 @@ static enum MHD_Result send_buffered(struct exchange *x)
 	struct download *d = x->download;
 	uint64_t length = d->to - d->from;
 
-	if (d->error)
+	if (d->error) {
+		confirmed_set(&x->bucket, NULL);
 		tree_invalidate(x->bucket.tree, &d->object.entry.a);
+	}
 	if (d->error) /* clients retry a 503, and an object that changed in the store is resynced meanwhile */
 		return respond_error(x, d->error == -EACCES ? S3_AccessDenied : S3_ServiceUnavailable);
 	if (d->read.length == length)
@@ -313,8 +315,19 @@ static enum s3_code plan_response(struct exchange *x)
 
 static int open_object(struct exchange *x, unsigned flags)
 {
+	struct object *o = &x->download->object;
+
 	flags |= OBJECT_ANY_HEADERS | (strcmp(x->request.method, "GET") == 0 ? OBJECT_CONTENT : 0);
-	return object_open(&x->bucket, flags, &x->download->object, &x->err);
+	bool would_block = flags & OBJECT_NOWAIT && tree_is_writable(x->bucket.tree);
+
+	object_close(o);
+	if (flags & OBJECT_CONTENT && !would_block && confirmed_find(&x->bucket, &x->request, o) &&
+	    tree_file_open(x->bucket.tree, &o->entry.a, TREE_EXACT, &o->file, NULL) == 0)
+		return 0;
+	int r = object_open(&x->bucket, flags, o, &x->err);
+	if (r != -EWOULDBLOCK)
+		confirmed_set(&x->bucket, r ? NULL : o);
+	return r;
 }
 
 static enum s3_code open_blocking(struct exchange *x)
@@ -332,6 +345,7 @@ static enum s3_code open_blocking(struct exchange *x)
 		(void)read_blocking(x);
 		if (d->error != -ESTALE || attempt == READ_ATTEMPTS)
 			return exchange_error(x, d->error);
+		confirmed_set(&x->bucket, NULL);
 		d->error = 0;
 		d->read.length = 0;
 	}

@@ -174,3 +174,23 @@ def test_a_slow_completion_sends_white_space_and_then_its_outcome(origin, instan
     assert re.match(r"<\?xml .*\n +<Error><Code>PreconditionFailed", lost) and (origin.root / "bucket/slow-lost").read_bytes() == b"theirs"
     wait_for("the abandoned request to be logged", lambda: re.search(r'"complete":false.*"POST".*"slow-abandoned"', instance.output()))
     assert get(s3, "slow-abandoned") == b"ours"
+
+
+@pytest.mark.parametrize("kind", ["sync: {mode: OnDemand}", "write: {mode: WriteThrough}"], ids=["on-demand", "writable"])
+def test_ranges_of_an_etag_that_was_just_confirmed_cost_no_request(origin, instance, kind):
+    origin.put("t/data_0.parquet", b"old rows")
+    s3 = serve(instance, s3_dataset(origin.endpoint, extra=f"  {kind}\n  freshness: {{preset: Tables}}\n"))
+    part = {"s3": s3, "key": "t/data_0.parquet", "Range": "bytes=0-2"}
+    assert get(**part) == b"old"
+    etag = s3.head_object(Bucket="data", Key=part["key"])["ETag"]
+    origin.reset()
+    assert {get(**part, IfMatch=etag) for _ in range(10)} == {b"old"} and origin.stats()["requests"] < 5
+    origin.put(part["key"], b"new rows!")
+    assert get(**part, IfMatch="*") == b"new" and error_of(get, **part, IfMatch=etag) == "PreconditionFailed"
+    if "write" in kind:
+        etag = s3.head_object(Bucket="data", Key=part["key"])["ETag"]
+        put(s3, part["key"], b"own rows")
+        assert error_of(get, **part, IfMatch=etag) == "PreconditionFailed"
+        etag = s3.head_object(Bucket="data", Key=part["key"])["ETag"]
+        s3.delete_object(Bucket="data", Key=part["key"])
+        assert error_of(get, **part, IfMatch=etag) == "NoSuchKey"
