@@ -96,11 +96,13 @@ static bool try_dataset(const struct doctor *d, struct source_loop *loop, const 
 	for (size_t i = 0; i < set->source_count; i++) {
 		struct doctor_report r = {.source = i};
 		const struct dataset_source *s = &set->sources[i];
-		const struct doctor_target t = {.source = s,
-						.secret = find_secret(d, set->namespace_, s->secret),
-						.ca = find_secret(d, set->namespace_, s->s3.ca_secret),
-						.writes = set->write.enabled ? &set->write.defaults : NULL,
-						.root_fd = roots[i]};
+		const struct doctor_target t = {
+			.source = s,
+			.secret = find_secret(d, set->namespace_, s->secret),
+			.ca = find_secret(d, set->namespace_, s->s3.ca_secret),
+			.writes = set->write.enabled ? &set->write.defaults : NULL,
+			.queue = i == 0 && dataset_follows_events(set) ? set->sync.queue : NULL,
+			.root_fd = roots[i]};
 		dataset_full_name(set, r.dataset);
 		(void)dataset_source_text(s, r.text, sizeof r.text);
 		doctor_try(loop, &t, &r);

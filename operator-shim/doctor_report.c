@@ -27,6 +27,18 @@ static const char *const step_names[] = {
 	[DOCTOR_LIST] = "list",
 	[DOCTOR_GET] = "get",
 	[DOCTOR_WRITE] = "write",
+	[DOCTOR_READ_BACK] = "read-back",
+	[DOCTOR_OVERWRITE] = "overwrite",
+	[DOCTOR_NAMES] = "names",
+	[DOCTOR_CONDITIONS] = "conditions",
+	[DOCTOR_MULTIPART] = "multipart",
+	[DOCTOR_ABORT] = "abort",
+	[DOCTOR_APPEND] = "append",
+	[DOCTOR_RENAME] = "rename",
+	[DOCTOR_DIRECTORIES] = "directories",
+	[DOCTOR_VERSIONING] = "versioning",
+	[DOCTOR_CLEANUP] = "cleanup",
+	[DOCTOR_EVENTS] = "events",
 };
 static const char *const finding_names[] = {
 	[DOCTOR_OK] = "ok", [DOCTOR_WARNING] = "warning", [DOCTOR_FAILED] = "failed"};

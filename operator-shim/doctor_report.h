@@ -25,7 +25,19 @@ enum doctor_step {
 	DOCTOR_CREDENTIALS,
 	DOCTOR_LIST,
 	DOCTOR_GET,
-	DOCTOR_WRITE
+	DOCTOR_WRITE,
+	DOCTOR_READ_BACK,
+	DOCTOR_OVERWRITE,
+	DOCTOR_NAMES,
+	DOCTOR_CONDITIONS,
+	DOCTOR_MULTIPART,
+	DOCTOR_ABORT,
+	DOCTOR_APPEND,
+	DOCTOR_RENAME,
+	DOCTOR_DIRECTORIES,
+	DOCTOR_VERSIONING,
+	DOCTOR_CLEANUP,
+	DOCTOR_EVENTS
 };
 
 struct doctor_row {
@@ -34,7 +46,7 @@ struct doctor_row {
 	char detail[512], remedy[256]; /* remedy: "" when ok */
 };
 
-#define DOCTOR_ROWS_MAX 10
+#define DOCTOR_ROWS_MAX 24
 
 struct doctor_report {
 	char dataset[DATASET_FULL_MAX];

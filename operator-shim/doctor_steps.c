@@ -9,6 +9,8 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/events/queue.h"
+#include "operator-shim/doctor_writes.h"
 
 enum { READ_BYTES = 64 * 1024, ENTRIES_ENOUGH = 1000, SEEN_ENOUGH = 1 };
 #define PATIENCE_NS (10 * NS_PER_S)
@@ -296,6 +298,30 @@ static void try_write(struct source *source, const struct doctor_target *t, stru
 	else
 		(void)doctor_add(r, DOCTOR_WRITE, DOCTOR_OK, "",
 				 "a temporary object was written and deleted");
+	if (!rc && !err.code)
+		doctor_try_writes(&writer, t->source->kind, r);
+}
+
+/* ---- change events ---- */
+
+static void try_queue(struct source_loop *loop, const struct source_config *store, const char *url,
+		      struct doctor_report *r)
+{
+	CLEANUP(source_free) struct source *source = NULL;
+	struct err err = {0};
+
+	int rc = queue_source_new(loop, store, url, &source, &err);
+	if (!rc)
+		rc = queue_check(&(struct queue){.source = source, .kind = store->kind, .url = url},
+				 PATIENCE_NS, &err);
+	if (rc)
+		(void)doctor_add(
+			r, DOCTOR_EVENTS, DOCTOR_FAILED,
+			"changes will show only after a sync; check sync.events.queue, and grant sqs:ReceiveMessage, "
+			"roles/pubsub.subscriber or Storage Queue Data Message Processor",
+			"%s", err_words(&err, rc));
+	else
+		(void)doctor_add(r, DOCTOR_EVENTS, DOCTOR_OK, "", "messages can be received from the queue");
 }
 
 /* ---- all of it ---- */
@@ -350,4 +376,6 @@ void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct 
 		try_get(source, t, w, r);
 	if (t->writes)
 		try_write(source, t, r);
+	if (t->queue)
+		try_queue(loop, &config, t->queue, r);
 }

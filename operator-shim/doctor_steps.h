@@ -11,6 +11,7 @@ struct doctor_target {
 	const struct dataset_source *source;
 	const struct secret *secret, *ca;     /* NULL: none is named, or it is in no file */
 	const struct source_defaults *writes; /* NULL: the Dataset is read-only */
+	const char *queue;                    /* URL of the queue with its change events; may be NULL */
 	int root_fd;                          /* of a file source; -errno: it could not be opened */
 };
 

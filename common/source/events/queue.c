@@ -290,6 +290,31 @@ int queue_receive(const struct queue *q, struct queue_messages *into, struct err
 	return r ? r : into->count - before >= (q->kind == SOURCE_S3 ? 1 : op.service->received_max);
 }
 
+int queue_check(const struct queue *q, int64_t timeout_ns, struct err *err)
+{
+	WEB_CALL_CLEANUP struct web_call call = {0};
+	struct queue_messages messages = {0};
+	struct operation op;
+
+	operation_init(&op, q, err);
+	op.writer.timeout_ns = timeout_ns;
+	op.received = &messages;
+	if (q->kind == SOURCE_S3) {
+		sqs_call(&call, "ReceiveMessage",
+			 json_make("{'QueueUrl': $s, 'VisibilityTimeout': 1, 'WaitTimeSeconds': 1}", q->url));
+	} else if (q->kind == SOURCE_GCS) {
+		pubsub_call(&op, &call, "pull", json_make("{'maxMessages': 1, 'returnImmediately': true}"));
+	} else {
+		call = (struct web_call){.method = "GET", .key = "messages"};
+		call_printf(&call, &call.target, "numofmessages=1&visibilitytimeout=1");
+	}
+	int r = web_call_run(&op.job, &call);
+	if (!r)
+		r = take_received(&op, 0, &call);
+	queue_messages_done(&messages);
+	return r;
+}
+
 int queue_delete(const struct queue *q, const struct queue_messages *messages, struct err *err)
 {
 	struct operation op;

@@ -42,6 +42,10 @@ MUST_CHECK int queue_source_new(struct source_loop *loop, const struct source_co
  * the service can. 1 if more are probably waiting, 0, or -errno with a message. */
 MUST_CHECK int queue_receive(const struct queue *q, struct queue_messages *into, struct err *err);
 
+/* Whether messages can be received. It does not wait for one, and the one that it may get is soon delivered again. 0, or -errno
+ * with a message. */
+MUST_CHECK int queue_check(const struct queue *q, int64_t timeout_ns, struct err *err);
+
 /* Deletes the messages that are not kept. 0, or -errno with a message. */
 MUST_CHECK int queue_delete(const struct queue *q, const struct queue_messages *messages, struct err *err);
 
