@@ -229,3 +229,13 @@ def test_an_index_page_is_not_mounted_as_a_file(serve, instance):
     done = instance.try_up(web_dataset(web.url + "/data"))
     assert done.returncode != 0
     assert 'end it with "/"' in done.stderr
+
+
+def test_a_missing_key_is_missing_although_head_is_refused(serve, instance):
+    """As on Ceph, if s3:ListBucket is limited to a prefix."""
+    store = serve({"a/secret": b"1", "b/old": b"1"}, lambda r: r.key and r.error(403, "AccessDenied"))
+    instance.start(s3_dataset(store.url, extra="  sync: {mode: OnDemand}\n"))
+    with pytest.raises(FileNotFoundError):
+        (instance.mount / "b/missing").stat()
+    with pytest.raises(PermissionError):
+        (instance.mount / "a/secret").read_bytes()

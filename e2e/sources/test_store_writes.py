@@ -2,6 +2,7 @@
 
 import base64
 import contextlib
+import dataclasses
 import os
 import shutil
 import subprocess
@@ -15,6 +16,7 @@ from fake_clouds import document
 from fake_clouds import source as fake_source
 from harness import build_dir, free_port, own_folder, random_bytes, wait_for
 from real_stores import MINIO_KMS_KEY
+from relay import Relay
 from test_contract import doctor, source, start_store, stores  # noqa: F401
 from writable import MIB, flush, writable
 from writable_clouds import Blob, CloudStorage, DataLake
@@ -237,3 +239,52 @@ def test_hdfs_keeps_permissions_and_the_data_of_an_open_file(instance):
         wait_for("the upload to wait", lambda: "open for writing" in instance.cli("status").stdout)
         writer.communicate(b"")
         assert writer.returncode == 0 and store.call("GET", "log", "GETFILESTATUS")["FileStatus"]["length"] == 15
+
+
+@pytest.mark.parametrize("may_read_container", [True, False])
+def test_data_lake_is_recognized_without_access_to_the_account(instance, may_read_container):
+    def respond(r):
+        if r.query.get("resource") == "filesystem" and may_read_container:
+            return r.reply(200, x_ms_namespace_enabled="true")
+        if r.query.get("restype") == "account" or r.query.get("resource") == "filesystem":
+            return store.refuse(r, 403, "AuthorizationPermissionMismatch")
+        return store.respond(r)
+
+    with DataLake() as store:
+        store.hook = respond
+        store.add("data/old/f", Blob(b"1", acl="user::rw-,group::---,other::---"))
+        root = instance.start(document(fake_source("azure", store.url, "data"), write=THROUGH)).mount
+        (root / "old").rename(root / "new")
+        flush(instance)
+        assert store.blobs["data/new/f"].acl == "user::rw-,group::---,other::---"
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("encryption", ["AES256", "aws:kms"])
+def test_an_edit_gets_the_stronger_of_its_own_and_the_buckets_encryption(instance, encryption):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        store.call.put_object(Bucket="bucket", Key="old", Body=b"1", ServerSideEncryption="AES256")
+        if encryption == "aws:kms":
+            rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": encryption, "KMSMasterKeyID": MINIO_KMS_KEY}}
+            store.call.put_bucket_encryption(Bucket="bucket", ServerSideEncryptionConfiguration={"Rules": [rule]})
+        append(instance.start(document(source(store, ""), write=THROUGH)).mount / "old", b"2")
+        flush(instance)
+        head = store.call.head_object(Bucket="bucket", Key="old")
+        assert (head["ContentLength"], head["ServerSideEncryption"]) == (2, encryption)
+
+
+@pytest.mark.heavy
+def test_renaming_a_small_object_takes_five_requests(instance):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        relay = stack.enter_context(Relay(store.url))
+        root = instance.start(document(source(dataclasses.replace(store, url=relay.url), ""), write=THROUGH)).mount
+        for name in ("pays-for-probes", "state"):
+            (root / f"{name}.tmp").write_bytes(b"\0{}")
+            flush(instance)
+            relay.log.clear()
+            (root / f"{name}.tmp").rename(root / name)
+        flush(instance)
+        assert len([request for request in relay.log if "list-type" not in request]) <= 5, relay.log
+        assert store.call.get_object(Bucket="bucket", Key="state")["Body"].read() == b"\0{}"
