@@ -67,8 +67,8 @@ def single(folder):
 
 
 def announce_node(masters, api):  # noqa: F811
-    """Registers a node that knows format 2, so that data groups are raised to it and use a store."""
-    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": ["write", "write.format2"]})
+    """Registers a node that knows the newest format, so that data groups are raised to it and use a store."""
+    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info={"features": ["write", "write.format2", "write.format3"]})
     Client(masters, api, "node", "n").ask("RegisterNode", request)
 
 
@@ -98,15 +98,15 @@ def test_a_node_that_calls_before_it_has_registered_gets_the_newest_format(singl
     with pytest.raises(grpc.RpcError, match="changing its format"):
         out.call(False, op="POLL", timeout=1)
     announce_node(single, api)
-    assert out.call(False, op="POLL").format == 2
+    assert out.call(False, op="POLL").format == 3
 
 
 def test_a_group_that_is_added_while_a_master_is_down_gets_the_newest_format(group, api):  # noqa: F811
     announce_node(group, api)
-    assert Namespace(group, api, "first").call(False, op="POLL").format == 2
+    assert Namespace(group, api, "first").call(False, op="POLL").format == 3
     group.masters[3].end()
     second = Namespace(group, api, "second")
-    assert second.call(False, op="POLL").format == 2
+    assert second.call(False, op="POLL").format == 3
     assert len(group.of(1)["data_groups"]) == 2
 
 
