@@ -116,6 +116,14 @@
 	  "Select fewer files, or enlarge the cache or the quota.")                                                  \
 	X(NothingMatches, 1, "A load's paths, or a source's prefix or pattern, match no file.",                      \
 	  "Check the spelling. A load's paths start at the root of the dataset.")                                    \
+	X(DirectoryShared, 1,                                                                                        \
+	  "A claim of the same name in another namespace gets this claim's directory and files.",                    \
+	  "Use a StorageClass whose `subPath` has `${pv.name}` or `${pvc.namespace}`.")                              \
+	X(Warming, 0, "The pod's scheduling gate waits for what the message names.",                                 \
+	  "`kubectl get dataloads`")                                                                                 \
+	X(Warm, 0, "The pod's data is cached, and its scheduling gate is removed.", "")                              \
+	X(NotWarm, 1, "The pod's scheduling gate is removed, although its data is not cached.",                      \
+	  "The message names the timeout, the failed load or the invalid annotation.")                               \
 	X(Granted, 0, "The namespaces in the grant may mount the dataset.", "")                                      \
 	X(Revoked, 0, "The grant is being deleted, and new mounts are refused.", "")                                 \
 	X(Enforced, 0, "Each node enforces its share of the quota.", "")                                             \

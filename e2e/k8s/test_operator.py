@@ -778,3 +778,16 @@ def test_a_restored_claim_is_replaced_unless_it_points_at_other_storage(plane, s
         plane.until(dataset, "Ready")
         volumes, claimed = plane.volumes(space)
         assert len(volumes) == 1 and volumes == claimed
+
+
+def test_a_claim_is_warned_if_other_namespaces_get_its_directory(plane, start):
+    space = plane.namespace()
+    for name, path in ("apart", f"{space}/apart"), ("data", "data"):
+        plane.kube.ask("POST", "/api/v1/persistentvolumes", {
+            "metadata": {"name": f"pvc-{name}", "annotations": {"pv.kubernetes.io/provisioned-by": "csi.larder.dev"}},
+            "spec": {"accessModes": ["ReadWriteMany"], "capacity": {"storage": "1Gi"}, "claimRef": {"namespace": space, "name": name},
+                     "csi": {"driver": "csi.larder.dev", "volumeHandle": name, "volumeAttributes": {"dataset": "all/homes", "subPath": path}}}})
+        plane.kube.ask("PATCH", f"/api/v1/persistentvolumes/pvc-{name}/status", {"status": {"phase": "Bound"}})
+    start()
+    (event,) = slowly("the warning", lambda: plane.all(f"/apis/events.k8s.io/v1/namespaces/{space}/events"))
+    assert (event["regarding"]["name"], event["reason"]) == ("data", "DirectoryShared")

@@ -233,17 +233,18 @@ static void want_others(struct controller *c, const struct work *w)
 	if (kind == KIND_DATASET && !w->object)
 		store_want(c->store, KIND_VOLUME, w->dataset);
 	c->nodes_are_due = c->nodes_are_due || kind == KIND_VOLUME || kind == KIND_NODE ||
-			   (!w->object && kind != KIND_COMPLAINT);
+			   (!w->object && kind != KIND_COMPLAINT && kind != KIND_GATED_POD);
 }
 
 static void work_on(struct controller *c, struct work *w)
 {
 	static int (*const reconcilers[KINDS])(struct controller *, struct work *, struct err *) = {
-		[KIND_DATASET] = reconcile_dataset,      [KIND_QUOTA] = reconcile_quota,
-		[KIND_GRANT] = reconcile_grant,          [KIND_LOAD] = reconcile_operation,
-		[KIND_EVICT] = reconcile_operation,      [KIND_CACHE_NODE] = reconcile_cache_node,
-		[KIND_VOLUME] = reconcile_volume,        [KIND_COMPLAINT] = reconcile_complaint,
-		[KIND_DAEMON_SET] = reconcile_daemon_set};
+		[KIND_DATASET] = reconcile_dataset,       [KIND_QUOTA] = reconcile_quota,
+		[KIND_GRANT] = reconcile_grant,           [KIND_LOAD] = reconcile_operation,
+		[KIND_EVICT] = reconcile_operation,       [KIND_CACHE_NODE] = reconcile_cache_node,
+		[KIND_VOLUME] = reconcile_volume,         [KIND_COMPLAINT] = reconcile_complaint,
+		[KIND_DAEMON_SET] = reconcile_daemon_set, [KIND_GATED_POD] = reconcile_gated_pod,
+		[KIND_NODE] = reconcile_startup_taint};
 	struct err err = {0};
 
 	if (w->object)

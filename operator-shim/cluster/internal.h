@@ -10,6 +10,7 @@
  *   operations.c   DataLoads and DataEvicts
  *   nodes.c        CacheNodes, and the labels of nodes
  *   pods.c         events for pods
+ *   gate.c         the scheduling gate of pods, and the startup taint of nodes
  *   sync.c         sync requests of Datasets
  *   rollout.c      replacement of outdated mounters
  *   s3_keys.c      access keys for the S3 gateway
@@ -152,6 +153,8 @@ MUST_CHECK int reconcile_grant(struct controller *c, struct work *w, struct err 
 MUST_CHECK int reconcile_operation(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_cache_node(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_volume(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_gated_pod(struct controller *c, struct work *w, struct err *err);
+MUST_CHECK int reconcile_startup_taint(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_complaint(struct controller *c, struct work *w, struct err *err);
 MUST_CHECK int reconcile_daemon_set(struct controller *c, struct work *w, struct err *err);
 

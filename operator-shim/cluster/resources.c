@@ -24,6 +24,7 @@ const struct resource resources[KINDS] = {
 		      true},
 	[KIND_COMPLAINT] = {"Event", "v1", "events", "&fieldSelector=reason%3DFailedMount", false},
 	[KIND_DAEMON_SET] = {"DaemonSet", "apps/v1", "daemonsets", OF_LARDER, false},
+	[KIND_GATED_POD] = {"Pod", "v1", "pods", "&fieldSelector=spec.nodeName%3D", false},
 	[KIND_REVISION] = {"ControllerRevision", "apps/v1", "controllerrevisions", OF_LARDER, false},
 	[KIND_LIMIT_RANGE] = {"LimitRange", "v1", "limitranges", "", false},
 	[KIND_GUARD] = {"Pod", "v1", "pods", "&labelSelector=" LABEL_COMPONENT "%3D" DRAIN_GUARD, false},
@@ -32,6 +33,7 @@ const struct resource resources[KINDS] = {
 			     "&fieldSelector=metadata.name%3Dlarder-s3", false},
 	[KIND_HOLDER] = {"DaemonSet", "apps/v1", "daemonsets", "", false},
 	[KIND_ANY_CLAIM] = {"PersistentVolumeClaim", "v1", "persistentvolumeclaims", "", false},
+	[KIND_CSI_NODE] = {"CSINode", "storage.k8s.io/v1", "csinodes", "", false},
 	[KIND_ANY_POD] = {"Pod", "v1", "pods", "", false},
 };
 
@@ -89,6 +91,14 @@ const char *resource_daemon_node(const cJSON *pod)
 	return json_string(json_first(json_at(field, "values")));
 }
 
+bool resource_list_has(const cJSON *list, const char *path, const char *value)
+{
+	json_for_each (item, list)
+		if (json_is(item, path, value))
+			return true;
+	return false;
+}
+
 bool resource_is_leaving(const cJSON *object)
 {
 	return json_text(object, "metadata.deletionTimestamp")[0];
@@ -126,6 +136,8 @@ static bool tell_dataset(enum kind kind, const cJSON *object, char out[DATASET_F
 			home,
 			json_string(json_member(json_at(object, "metadata.annotations"), ANNOTATION_SHOWS)),
 			out);
+	case KIND_GATED_POD:
+		return resource_list_has(json_at(object, "spec.schedulingGates"), "name", SCHEDULING_GATE);
 	case KIND_COMPLAINT:
 		return json_is(object, "involvedObject.kind", "Pod") &&
 		       strstr(json_text(object, "message"),
@@ -155,12 +167,19 @@ bool resource_trim(enum kind kind, cJSON *object, char ret_dataset[DATASET_FULL_
 	cJSON_DeleteItemFromObjectCaseSensitive(object, "kind");
 	cJSON_DeleteItemFromObjectCaseSensitive(metadata, "managedFields");
 	cJSON *annotations = cJSON_GetObjectItemCaseSensitive(metadata, "annotations");
-	if (kind == KIND_DATASET)
+	bool has_requests = kind == KIND_DATASET || kind == KIND_GATED_POD;
+	if (has_requests)
 		keep_requests(annotations);
-	if (kind == KIND_DATASET ? !json_first(annotations) : kind != KIND_VOLUME)
+	if (kind == KIND_GATED_POD) {
+		cJSON *spec = cJSON_GetObjectItemCaseSensitive(object, "spec");
+		cJSON_DeleteItemFromObjectCaseSensitive(spec, "containers");
+		cJSON_DeleteItemFromObjectCaseSensitive(spec, "initContainers");
+	}
+	if (has_requests ? !json_first(annotations) : kind != KIND_VOLUME)
 		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "annotations");
 	if (kind == KIND_NODE) { /* their kubelets write all the time, and nothing that is kept changes */
-		cJSON_DeleteItemFromObjectCaseSensitive(metadata, "resourceVersion");
+		if (!resource_list_has(json_at(object, "spec.taints"), "key", STARTUP_TAINT))
+			cJSON_DeleteItemFromObjectCaseSensitive(metadata, "resourceVersion");
 		cJSON_DeleteItemFromObjectCaseSensitive(object, "status");
 	}
 	return is_ours;

@@ -15,6 +15,8 @@
 #define ANNOTATION_SHOWS  "larder.dev/dataset"       /* "namespace/name" */
 #define LABEL_ACCEPTS     "larder.dev/accept-claims" /* of a namespace: grants may make claims in it */
 #define LABEL_COMPONENT   "app.kubernetes.io/name"
+#define SCHEDULING_GATE   "larder.dev/warm"
+#define STARTUP_TAINT     "larder.dev/not-ready"
 #define FINALIZER         "larder.dev/volumes"
 #define DRAIN_GUARD       "larder-drain-guard"
 #define FIELD_MANAGER     "larder-operator"
@@ -33,12 +35,14 @@ enum kind {
 	KIND_POD,        /* none is kept, and they are watched only while a deletion waits for some */
 	KIND_COMPLAINT,  /* events by which a kubelet says that it lacks the driver */
 	KIND_DAEMON_SET, /* Larder's own, watched in its namespace only */
+	KIND_GATED_POD,  /* see gate.c */
 	KINDS_WATCHED,
 	/* Listed when needed, and never stored. */
 	KIND_REVISION = KINDS_WATCHED,
 	KIND_LIMIT_RANGE,
 	KIND_GUARD, /* see drain.c */
 	KIND_CRON_JOB,
+	KIND_CSI_NODE,
 	KIND_S3_BINDING, /* by which a namespace asks for an S3 key */
 	KIND_HOLDER,     /* see source_claims.c */
 	KIND_ANY_CLAIM,  /* including those that Larder has not created */
@@ -77,6 +81,9 @@ const char *resource_annotation(const cJSON *object, const char *name);
 
 /* The node that a DaemonSet's pod is meant for, even if it is not scheduled yet; or "". Borrowed from @pod. */
 const char *resource_daemon_node(const cJSON *pod);
+
+/* Whether an item of @list has @value at @path. */
+bool resource_list_has(const cJSON *list, const char *path, const char *value);
 
 /* Whether its deletion was asked for. */
 bool resource_is_leaving(const cJSON *object);

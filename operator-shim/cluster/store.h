@@ -34,6 +34,7 @@ struct memo {
 	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
 	bool flushed;          /* see sync_before_deletion() */
 	bool ready;
+	uint64_t waits_for;         /* of a gated pod: a hash of its last event */
 	uint64_t claims_generation; /* of a dataset: the one whose pvc sources were last found in order, */
 	int64_t claims_ns;          /* and until when that is believed */
 };

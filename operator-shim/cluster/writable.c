@@ -314,12 +314,35 @@ static int follow_policy(struct controller *c, const struct work *w, struct err 
 	return api_merge(c, &key, good ? json_make("{'metadata': $j}", metadata) : NULL, err);
 }
 
+/* Only a warning, because existing classes keep their meaning. */
+static void warn_of_shared_directory(struct controller *c, const struct work *w)
+{
+	const cJSON *ref = json_at(w->object, "spec.claimRef");
+	const struct key claim = key_of(KIND_CLAIM, json_text(ref, "namespace"), json_text(ref, "name"));
+	const char *path = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SUB_PATH);
+	char note[512];
+
+	if (!*resource_annotation(w->object, "pv.kubernetes.io/provisioned-by") ||
+	    !json_is(w->object, "status.phase", "Bound") ||
+	    json_lists(json_at(w->object, "spec.accessModes"), "ReadOnlyMany") ||
+	    strcmp(claim.namespace_, key_of_dataset(w->dataset).namespace_) == 0 ||
+	    !strstr(path, claim.name) || strstr(path, claim.namespace_) || strstr(path, w->key.name))
+		return;
+	(void)snprintf(note, sizeof note,
+		       "claims of this name in other namespaces also get the directory %.200s of %s; "
+		       "use a StorageClass with ${pv.name} in its subPath",
+		       path, w->dataset);
+	(void)api_event(c, &(struct event){&claim, json_text(ref, "uid"), "DirectoryShared", note, true});
+}
+
 int writable_provision(struct controller *c, const struct work *w, struct err *err)
 {
 	const char *text = json_text(w->object, "spec.csi.volumeAttributes." VOLUME_SPEC);
 
-	if (!*text)
+	if (!*text) {
+		warn_of_shared_directory(c, w);
 		return 0;
+	}
 	if (*resource_annotation(w->object, ANNOTATION_CREATED))
 		return follow_policy(c, w, err);
 	return resource_is_leaving(w->object) ? 0 : create_dataset(c, w, text, err);

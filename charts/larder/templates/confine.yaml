@@ -48,9 +48,11 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
 {{- include "larder.operatorPolicy" (list . "larder-node-labels" `
 - {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [nodes]}
 ` `
-- message: larder-operator may only change the *.home.larder.dev labels of nodes
+- message: larder-operator may only change the *.home.larder.dev labels of nodes, and remove the taint larder.dev/not-ready
   expression: >-
-    object.spec == oldObject.spec &&
+    (object.spec == oldObject.spec ||
+    (object.spec.?taints.orValue([]) == oldObject.spec.?taints.orValue([]).filter(taint, taint.key != 'larder.dev/not-ready') &&
+    [object, oldObject].all(node, dyn(node.spec).all(key, key == 'taints' || dyn(object.spec)[?key] == dyn(oldObject.spec)[?key])))) &&
     object.metadata.?annotations == oldObject.metadata.?annotations &&
     object.metadata.?finalizers == oldObject.metadata.?finalizers &&
     object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
@@ -58,6 +60,33 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
     oldObject.metadata.?labels[?key] == object.metadata.?labels[?key]) &&
     oldObject.metadata.?labels.orValue({}).all(key, key.contains('.home.larder.dev/') || key in object.metadata.?labels.orValue({}))
 `) }}
+{{- /* In Larder's own namespace, the policy larder-drain-guard applies instead. */}}
+{{- include "larder.operatorPolicy" (list . "larder-scheduling-gate" `
+- {apiGroups: [""], apiVersions: [v1], operations: [UPDATE], resources: [pods]}
+` (printf `
+- message: larder-operator may only remove the scheduling gate larder.dev/warm from pods
+  expression: >-
+    request.namespace == %s ||
+    (object.spec.?schedulingGates.orValue([]) == oldObject.spec.?schedulingGates.orValue([]).filter(gate, gate.name != 'larder.dev/warm') &&
+    [object, oldObject].all(pod, dyn(pod.spec).all(key, key == 'schedulingGates' || dyn(object.spec)[?key] == dyn(oldObject.spec)[?key])) &&
+    object.metadata.?labels == oldObject.metadata.?labels &&
+    object.metadata.?annotations == oldObject.metadata.?annotations &&
+    object.metadata.?finalizers == oldObject.metadata.?finalizers &&
+    object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences)
+` (squote .Release.Namespace))) }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {{- include "larder.meta" (list . "operator" "larder-scheduling-gate") | nindent 2 }}
+rules:
+  - {apiGroups: [""], resources: [pods], verbs: [patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {{- include "larder.meta" (list . "operator" "larder-scheduling-gate") | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: larder-scheduling-gate}
+subjects:
+  - {kind: ServiceAccount, name: larder-operator, namespace: {{ .Release.Namespace }}}
 {{- $source := first (include "larder.sourcePod" . | fromYaml).spec.containers }}
 {{- include "larder.operatorPolicy" (list . "larder-sources" `
 - {apiGroups: [apps], apiVersions: [v1], operations: [CREATE, UPDATE, DELETE], resources: [daemonsets]}

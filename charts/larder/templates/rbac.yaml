@@ -30,6 +30,8 @@ automountServiceAccountToken: {{ has . (list "master" "operator" "node") }}
 - {apiGroups: [larder.dev], resources: [datasets, datasetgrants], verbs: [get, list, watch, patch]}
 - {apiGroups: [larder.dev], resources: [datasets], verbs: [create]}
 - {apiGroups: [larder.dev], resources: [dataloads, dataevicts], verbs: [list, watch, delete]}
+- {apiGroups: [larder.dev], resources: [dataloads], verbs: [create, patch]}
+- {apiGroups: [storage.k8s.io], resources: [csinodes], verbs: [get]}
 - {apiGroups: [larder.dev], resources: [cachequotas], verbs: [list, watch]}
 - {apiGroups: [larder.dev], resources: [cachenodes], verbs: [list, watch, create, patch, delete]}
 - apiGroups: [larder.dev]
