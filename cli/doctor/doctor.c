@@ -190,7 +190,7 @@ static void look_disk(struct finding_row *r)
 
 /* ---- the table ---- */
 
-#define ROWS 15
+#define ROWS 17
 
 static void look(struct finding_row rows[ROWS])
 {
@@ -229,6 +229,9 @@ static void look(struct finding_row rows[ROWS])
 		 .cost = "a small file takes two pages of the DRAM tier; cache small files on a disk"},
 		{.name = "privileges",
 		 .cost = "without root there is no passthrough and no --dram, and only you can use your mounts"},
+		{.name = "FUSE name expiry",
+		 .cost = "getcwd fails in a directory that another node renamed, until its new name is used; use a newer kernel"},
+		{.name = "FUSE O_TMPFILE", .cost = "O_TMPFILE fails with EOPNOTSUPP; use Linux 6.1 or newer"},
 	};
 	struct fuse_offer offer;
 
@@ -249,6 +252,8 @@ static void look(struct finding_row rows[ROWS])
 	set(&rows[12], kernel_at_least(6, 5) ? FINDING_OK : FINDING_MISSING, "judging by the kernel version");
 	set(&rows[13], getpagesize() > 4096 ? FINDING_LIMITED : FINDING_OK, "%d KiB", getpagesize() >> 10);
 	look_privileges(&rows[14]);
+	set_fuse_feature(&rows[15], &offer, FUSE_INIT2_HAS_EXPIRE_ONLY, kernel_at_least(6, 5));
+	set(&rows[16], kernel_at_least(6, 1) ? FINDING_OK : FINDING_MISSING, "judging by the kernel version");
 }
 
 /* What --without=LIST switches off, and what that costs. */
