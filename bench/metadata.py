@@ -86,7 +86,7 @@ def warm_read(ctx: Context) -> Figure:
     return warm(ctx, read_file)
 
 
-def tar_of_release(ctx: Context) -> Figure:
+def tar_of_release(ctx: Context, release: str = writes.RELEASE) -> Figure:
     def one_pass(side: Context) -> tuple[float, int]:
         with mounted(side) as larder:
             seconds = extract(archive, larder.mount)
@@ -94,7 +94,7 @@ def tar_of_release(ctx: Context) -> Figure:
             return seconds, machine.peak_memory(larder.worker())
     with writes.directory(ctx) as native:
         archive = make_archive(native)
-        return writes.against_release(ctx, one_pass, len(NAMES), "files/s")
+        return writes.against_release(ctx, one_pass, len(NAMES), "files/s", release)
 
 
 def workload_seconds(root: pathlib.Path, archive: pathlib.Path, flush: Callable[[], object]) -> dict[str, float]:

@@ -54,13 +54,14 @@ def two_nodes(ctx: Context, *store_options: str) -> contextlib.AbstractContextMa
 
 
 @contextlib.contextmanager
-def writable_nodes(ctx: Context, count: int, *store_options: str, replicas: int = 2, extra: str = "") -> Iterator[Any]:
+def writable_nodes(ctx: Context, count: int, *store_options: str, replicas: int = 2, extra: str = "",
+                   mode: str = "WriteBack") -> Iterator[Any]:
     """The cluster of the end-to-end tests, by default with two copies."""
     os.environ["LARDER_BUILD"] = str(ctx.build)
     sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "e2e/support"))
     with directory(ctx) as folder, contextlib.ExitStack() as stack:
         yield importlib.import_module("writable").Cluster(folder, stack, count, replicas=replicas, extra=extra, tier="8Gi",
-                                                          store_options=store_options, quiet=True)
+                                                          store_options=store_options, quiet=True, mode=mode)
 
 
 def write_file(path: pathlib.Path, size: int) -> float:
@@ -257,10 +258,11 @@ def released_context(ctx: Context, release: str = RELEASE) -> Iterator[Context]:
         yield released
 
 
-def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int]], amount: float, unit: str) -> Figure:
+def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int]], amount: float, unit: str,
+                    release: str = RELEASE) -> Figure:
     """Each round runs @one_pass with this build and with the release, and they take turns at going first."""
     pairs, memory = [], 0
-    with released_context(ctx) as released:
+    with released_context(ctx, release) as released:
         for i in range(ctx.rounds):
             results = {side: one_pass(side) for side in ((released, ctx) if i % 2 else (ctx, released))}
             pairs.append((results[ctx][0], results[released][0]))
@@ -268,24 +270,24 @@ def against_release(ctx: Context, one_pass: Callable[[Context], tuple[float, int
     return figure(pairs, amount, unit, memory)
 
 
-def write_back_of_release(ctx: Context) -> Figure:
+def write_back_of_release(ctx: Context, release: str = RELEASE) -> Figure:
     size = 2 * GIB
     with machine.BackedMemory(3 * size), directory(ctx) as root, store_at(ctx, root) as store:
-        return against_release(ctx, lambda side: write_back_pass(side, root, store, size), size / 1e6, "MB/s")
+        return against_release(ctx, lambda side: write_back_pass(side, root, store, size), size / 1e6, "MB/s", release)
 
 
-def checkpoint_of_release(ctx: Context) -> Figure:
+def checkpoint_of_release(ctx: Context, release: str = RELEASE) -> Figure:
     size = 512 * MIB
 
     def one_pass(side: Context) -> tuple[float, int]:
         with two_nodes(side, "--rate", "50000000") as c:
             return checkpoint_pass(c, "step", size), machine.peak_memory(c.nodes[0].worker_pid())
     with machine.BackedMemory(8 * size):
-        return against_release(ctx, one_pass, size / 1e6, "MB/s")
+        return against_release(ctx, one_pass, size / 1e6, "MB/s", release)
 
 
-def small_of_release(ctx: Context) -> Figure:
+def small_of_release(ctx: Context, release: str = RELEASE) -> Figure:
     def one_pass(side: Context) -> tuple[float, int]:
         with directory(ctx) as root, store_at(ctx, root) as store:
             return small_pass(side, store, 64)
-    return against_release(ctx, one_pass, 1, "files/s")
+    return against_release(ctx, one_pass, 1, "files/s", release)

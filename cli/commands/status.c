@@ -112,9 +112,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     " conflict copies; see larder pending\n",
 			     w->failed_changes, w->open_conflicts);
 	if (w->format_obstacle[0])
-		say(scratch ? "  warning: file locks between nodes are off: "
-			    : "  warning: file locks between nodes, upload ordering, undo of refused changes "
-			      "and larder pending are off: ",
+		say("  warning: the metadata has an older format, so some guarantees for writes are off (see docs/releases.md): ",
 		    w->format_obstacle);
 	if (w->conflicts) {
 		(void)printf("  %s", human_count(w->conflicts, count));

@@ -321,6 +321,8 @@ void ns_op_undo(struct txn *t)
 /* Whatever else was pending may have been done and superseded since, and an object with the same bytes has the same validator. */
 static bool is_worth_uploading(const NsChange *c, const NsInode *n)
 {
+	if (n && is_stored_link(n)) /* a new one replaces nothing */
+		return !c->object && !*n->object->path;
 	if (!n || !S_ISREG(n->mode) || n->whole)
 		return false;
 	if (n->lease && (c->object || n->object) && (n->unfinished || !n->edited))

@@ -1,4 +1,5 @@
-"""Writable Datasets of release 6b83615: pending writes, Scratch data and open files survive an upgrade, and its backups restore."""
+"""Writable Datasets of earlier releases: pending writes, Scratch data, locks and open files survive an upgrade, and backups restore."""
+import fcntl
 import os
 import shutil
 import subprocess
@@ -9,7 +10,7 @@ from harness import build_dir, random_bytes, wait_for
 from test_upgrade import upgrade
 from writable import GIVE_UP_SOON, MIB, files_of, flush, writable
 
-pytestmark = pytest.mark.parametrize("released", ["6b83615"], indirect=True)
+pytestmark = pytest.mark.parametrize("released", ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)], indirect=True)
 DATA = random_bytes(MIB + 1, 1)
 
 
@@ -31,9 +32,17 @@ def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instan
     writer, editor = os.open(root / "open", os.O_WRONLY | os.O_CREAT), os.open(root / "edited", os.O_WRONLY | os.O_TRUNC)
     for fd in (writer, editor):
         os.write(fd, b"before ")
+    fcntl.flock(writer, fcntl.LOCK_EX)
+    (root / "unlinked").write_bytes(DATA)
+    unlinked = os.open(root / "unlinked", os.O_RDONLY)
+    (root / "unlinked").unlink()
     done = upgrade(instance, build_dir())
     assert done.returncode == 0, done.stderr + instance.output()
-    wait_for("format 2", lambda: instance.cli("pending").returncode == 0)
+    wait_for("the newest format", lambda: instance.cli("pending").returncode == 0 and "older format" not in instance.cli("status").stdout)
+    with open(unlinked, "rb") as reader:
+        assert reader.read() == DATA
+    with open(root / "open", "rb") as contender, pytest.raises(BlockingIOError):
+        fcntl.flock(contender, fcntl.LOCK_EX | fcntl.LOCK_NB)
     for fd in (writer, editor):
         os.write(fd, b"after")
         os.close(fd)
@@ -85,3 +94,20 @@ def test_pending_writes_in_a_backup_are_uploaded(released, origin, instance, fol
     flush(instance)
     assert (root / "link").read_bytes() == (origin.root / "bucket/closed").read_bytes() == DATA
     assert instance.cli("pending", check=0).stdout == "no pending changes or conflicts\n"
+
+
+def test_a_mode_that_a_failed_request_has_hidden_is_asked_for_again(released, origin, instance, monkeypatch):
+    root = instance.start(writable(origin)).mount
+    (root / "private").touch(0o600)
+    flush(instance)
+    instance.down()
+    shutil.rmtree(instance.state)
+    with monkeypatch.context() as old:
+        old.setenv("LARDER_BUILD", str(released))
+        instance.start(writable(origin))
+    assert os.listdir(root) == ["private"]
+    origin.fault(match="HEAD bucket/private", status=400)
+    assert (root / "private").stat().st_mode & 0o777 != 0o600
+    origin.heal()
+    assert upgrade(instance, build_dir()).returncode == 0
+    wait_for("the stored mode", lambda: (root / "private").stat().st_mode & 0o777 == 0o600)

@@ -4,6 +4,7 @@ import contextlib
 import hashlib
 import http.server
 import os
+import sqlite3
 import subprocess
 import sys
 import threading
@@ -141,3 +142,59 @@ def test_an_archive_copy_is_exact(roots, tmp_path, copy):
     os.mkfifo(tmp_path / "fifo")
     run(roots[0], *copy, f"{tmp_path}/", "copy")
     assert run(roots[1], "rsync", "-aHXc", "--dry-run", "--itemize-changes", f"{tmp_path}/", "copy") == ""
+
+
+def test_all_ranks_map_and_shuffle_one_hugging_face_dataset(roots, tmp_path):
+    env = {"HF_HOME": str(tmp_path), "HF_HUB_OFFLINE": "1"}
+    python(roots[0], "import datasets; datasets.Dataset.from_dict({'x': range(50000)}).save_to_disk('d')", **env)
+    assert on_all(roots, """if True:
+        import datasets, os, time
+        open('ready-' + os.environ['RANK'], 'w').close()
+        while not all(os.path.exists(f'ready-{rank}') for rank in range(3)):
+            time.sleep(0.05)
+        rows = datasets.load_from_disk('d').map(lambda row: {'y': 2 * row['x']}).shuffle(seed=1)
+        print(sum(rows[:]['y']))""", **env) == [f"{2 * sum(range(50000))}\n"] * 3
+
+
+def test_a_compile_cache_and_a_work_queue_by_renames(roots):
+    for name in ("todo", "taken", "cache"):
+        (roots[0] / name).mkdir()
+    for item in range(20):
+        (roots[0] / f"todo/{item}").write_text(str(item))
+    won = on_all(roots * 2, """if True:
+        import os, pathlib
+        for item in range(20):
+            draft, entry, code = pathlib.Path(f'cache/{os.getpid()}'), pathlib.Path(f'cache/key-{item}'), b'%d' % item * 50000
+            draft.write_bytes(code)
+            draft.rename(entry)
+            assert entry.read_bytes() == code
+            try:
+                os.rename(f'todo/{item}', f'taken/{item}')
+                print(item)
+            except FileNotFoundError:
+                pass""")
+    assert sorted(map(int, "".join(won).split())) == list(range(20))
+
+
+def test_lmdb_is_written_on_each_node_in_turn(roots):
+    for rank, root in enumerate(roots):
+        assert python(root, f"""if True:
+            import lmdb
+            with lmdb.open('db', map_size=64 << 20) as db:
+                for batch in range(5):
+                    with db.begin(write=True) as txn:
+                        for i in range(100):
+                            txn.put(b'{rank}-%d-%d' % (batch, i), b'v' * 1000)
+                with db.begin() as txn:
+                    print(sum(value == b'v' * 1000 for _, value in txn.cursor()))""") == f"{500 * (rank + 1)}\n"
+
+
+def test_sqlite_readers_follow_a_writer(roots):
+    with contextlib.ExitStack() as stack:
+        writer = stack.enter_context(contextlib.closing(sqlite3.connect(roots[0] / "db", isolation_level=None)))
+        writer.execute("create table t (x blob)")
+        readers = [stack.enter_context(contextlib.closing(sqlite3.connect(f"file:{root}/db?mode=ro", uri=True))) for root in roots]
+        for rows in range(1, 6):
+            writer.execute("insert into t values (randomblob(100000))")
+            assert [reader.execute("select count(*) from t").fetchall() for reader in readers] == [[(rows,)]] * 3
+        assert readers[2].execute("pragma integrity_check").fetchall() == [("ok",)]

@@ -30,7 +30,7 @@ def test_a_file_outlives_its_name_on_another_node(cluster, mode):
         (a / "new").rename(a / "replaced")
         (a / "deleted").unlink()
         (a / "unused").unlink()
-        wait_for("only the open files to be staged", lambda: blobs(nodes[0]) + blobs(nodes[1]), 30, lambda found: len(found) == 2)
+        wait_for("only the open files to be staged", lambda: len({blob.name for node in nodes for blob in blobs(node)}) == 2)
         assert mapped[:] == data and os.fstat(reader.fileno()).st_nlink == 0
         appender.write(b"more")
         os.fsync(appender.fileno())

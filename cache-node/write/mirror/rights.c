@@ -137,7 +137,7 @@ static int read_target(struct question *q)
 	return r == -ESTALE ? -ENOENT : r;
 }
 
-/* A directory without a marker gets the newest time on the first page of the keys below it. */
+/* Unless its marker says otherwise, a directory gets the newest time on the first page of the keys below it. */
 static int date_by_contents(struct question *q, const char *key)
 {
 	const struct discovery how = import_discovery(q->batch->volume, true);
@@ -173,13 +173,12 @@ static int ask_store(struct question *q, struct source_description *d)
 	if (r)
 		return -EIO;
 	r = (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &q->err);
-	if (r == -ENOENT && S_ISDIR(n->mode))
-		return v->format >= 3 ? date_by_contents(q, key) : 0;
-	if (r)
+	if (!r)
+		take_metadata(&d->attributes, &q->answer);
+	else if (r != -ENOENT || !S_ISDIR(n->mode))
 		return r;
 	if (S_ISDIR(n->mode))
-		q->answer.mtime = d->object.written_ns;
-	take_metadata(&d->attributes, &q->answer);
+		return q->answer.has_mtime || v->format < 3 ? 0 : date_by_contents(q, key);
 	return S_ISLNK(q->answer.mode) && S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX
 		       ? read_target(q)
 		       : 0;
