@@ -145,7 +145,6 @@ TESTED_ELSEWHERE = {
     "bench/memory": "e2e/tooling/test_bench.py: it is a mount",
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
-    "cache-node/fuse/writable": "e2e/writes: it needs a kernel and masters",
     **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "mirror", "upload")},
     "cli/commands": "e2e: they talk to a running node",
     "cli/doctor": "e2e: it inspects a real machine",

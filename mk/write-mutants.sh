@@ -1,20 +1,22 @@
 #!/bin/sh
-# write-mutants.sh BUILD COMPILE LINK LIBS - takes one safety rule at a time out of a copy of its source file, and expects the
-# simulation of the write path to fail.
+# write-mutants.sh BUILD COMPILE LINK LIBS FUSE-WRAPS - takes one safety rule at a time out of a copy of its source file, and expects the
+# simulation of the write path to fail. ONLY=PREFIX chooses mutants by name.
 set -eu
-build=$1 compile=$2 link=$3 libs=$4
+build=$1 compile=$2 link=$3 libs=$4 fuse_wraps=$5
+simulation=$build/cache-node/write/simulation_test.o
 dir=$build/write-mutants
 passed=0 failed=0
 mkdir -p "$dir"
 
 mutant() { # NAME TEST FILE SED-SCRIPT
+	case $1 in "${ONLY:-}"*) ;; *) return ;; esac
 	sed "$4" "$3" >"$dir/$1.c"
 	if cmp -s "$3" "$dir/$1.c"; then
 		echo "$1: $3 no longer has the code that this script edits" >&2
 		exit 1
 	fi
 	eval "$compile -c -o $dir/$1.o $dir/$1.c"
-	eval "$link -o $dir/$1 $build/cache-node/write/simulation_test.o $dir/$1.o $libs"
+	eval "$link -o $dir/$1 $simulation $dir/$1.o $libs"
 	LARDER_HISTORIES=3000 "$dir/$1" "$2" >"$dir/$1.log" 2>&1 || true
 	violation=$(sed -n 's/; the store has:$//p' "$dir/$1.log")
 	if [ -z "$violation" ]; then
@@ -30,6 +32,18 @@ mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload/upload.c 
 mutant no-order 'the_store_always*' \
 	common/namespace/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
 mutant delete-before-copy 'renames*' common/namespace/plan.c 's/if (!d.on)$/if (!d.on || d.reason == FOR_USER)/; s/if (!orphan)$/if (true)/'
+
+simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
+fuse=cache-node/fuse/writable
+mutant fuse-no-o-sync 'only_its*' $fuse/files.c 's/!(in->flags & O_DSYNC)/in->size/'
+mutant fuse-child-publishes 'only_its*' $fuse/handles.c 's/== O_WRONLY)$/== O_ACCMODE)/'
+mutant fuse-killed-writer-publishes 'only_its*' $fuse/files.c 's/-EOWNERDEAD/0/'
+mutant fuse-writers-forgotten 'only_its*' $fuse/handles.c 's/x->unique != h->unique/true/'
+mutant fuse-stale-pages 'only_its*' $fuse/pages.c 's/if (outdate_pages(r))/if (outdate_pages(r) \&\& false)/'
+mutant fuse-torn-appends 'appends*' $fuse/handles.c 's/== O_WRONLY)$/== O_WRONLY \&\& !n->cached_opens)/'
+mutant fuse-no-spool 'waiting*' $fuse/dispatch.c 's/>= KEPT_BUFFERS_MAX/> RW_BUFFERS/'
+mutant fuse-file-won-twice 'races*' $fuse/node_ids.c 's/+= NEXT_FILE_ID/+= 0/'
+mutant fuse-directory-won-twice 'races*' $fuse/node_ids.c 's/return REFUSE;/return KEEP_ID;/'
 
 echo "write-mutants: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

@@ -857,3 +857,14 @@ void mounts_add_warnings(struct mounts *m, Larder__V1__DatasetStatus *status)
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
 }
+
+void mounts_prepare_exit(struct mounts *m, int64_t until_ns)
+{
+	(void)pthread_rwlock_rdlock(&m->lock);
+	list_for_each (l, &m->list) {
+		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
+		if (p->served && p->volume)
+			rw_session_prepare_exit(p->rw_session, until_ns);
+	}
+	(void)pthread_rwlock_unlock(&m->lock);
+}

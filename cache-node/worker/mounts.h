@@ -85,4 +85,7 @@ void mounts_each(struct mounts *m, void (*visit)(void *ctx, const struct session
 /* Adds to the @status of a dataset what weakens the promises of its mounts. */
 void mounts_add_warnings(struct mounts *m, Larder__V1__DatasetStatus *status);
 
+/* Calls rw_session_prepare_exit() for each mount of a writable dataset. */
+void mounts_prepare_exit(struct mounts *m, int64_t until_ns);
+
 #endif

@@ -41,8 +41,9 @@
 #define GRACE_NS \
 	(300 * NS_PER_MS) /* an idle client closes its connection late; calls that matter are short */
 
-#define TRIM_S   30                /* between returning freed memory to the kernel */
-#define LEAVE_NS (400 * NS_PER_MS) /* for masters that may be gone */
+#define TRIM_S           30                /* between returning freed memory to the kernel */
+#define NOTIFICATIONS_NS (8 * NS_PER_S)    /* within the time that the supervisor allows for stopping */
+#define LEAVE_NS         (400 * NS_PER_MS) /* for masters that may be gone */
 
 struct worker {
 	const struct worker_start *start;
@@ -424,6 +425,7 @@ static void stop(struct worker *w)
 	(void)monitor_free(w->monitor);
 	(void)service_free(w->service, GRACE_NS);
 	cache_write_notes(w->cache);
+	mounts_prepare_exit(w->mounts, clock_mono_ns() + NOTIFICATIONS_NS);
 	exporter_flush(mounts ? 0 : GRACE_NS); /* readers wait for the successor */
 }
 

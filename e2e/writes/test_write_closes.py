@@ -1,7 +1,10 @@
 """What write and close promise on new and old kernels, and where the mounter cannot see the writer."""
 import concurrent.futures
+import contextlib
+import fcntl
 import mmap
 import os
+import pathlib
 import signal
 import subprocess
 import sys
@@ -149,3 +152,28 @@ def test_waiting_writers_hold_up_nobody_and_survive_a_worker_crash(instance, ori
         assert list(results) == [size] * count
     assert [n for n in range(count) if (root / f"rank-{n}").read_bytes() != n.to_bytes(4) * (size // 4)] == []
     wait_for("the spool to be empty", lambda: not spooled())
+
+
+@pytest.mark.slow
+def test_a_node_in_a_container_stops_while_an_invalidation_waits_for_a_read(instance, origin):
+    origin.put("cold", bytes(32 * MIB))
+    path = instance.start(writable(origin), [LINUX_5_15 + ",hedging"]).mount / "cold"
+
+    def invalidation_waits():
+        with contextlib.suppress(OSError):  # threads come and go
+            return any("(fuse-tell) D" in stat.read_text() for stat in pathlib.Path(f"/proc/{instance.worker_pid()}/task").glob("*/stat"))
+    with open(path, "rb", 0) as reader, open(os.open(path, os.O_WRONLY), "wb", 0) as writer:
+        writer.write(b"new")
+        origin.fault(match="GET bucket/cold", delay_ms=4000)
+        os.posix_fadvise(reader.fileno(), 0, 4096, os.POSIX_FADV_WILLNEED)
+        locked = concurrent.futures.ThreadPoolExecutor(1).submit(fcntl.flock, reader, fcntl.LOCK_SH)
+        wait_for("the invalidation to wait", invalidation_waits)
+        former = instance.supervisor_pid()
+        os.kill(former, signal.SIGTERM)
+        try:
+            wait_for("the next supervisor", lambda: instance.supervisor_pid() != former)
+        except BaseException:
+            instance.end()  # or closing the files would hang
+            raise
+        origin.heal()
+        assert locked.result(60) is None and reader.read(4) == b"new\0"

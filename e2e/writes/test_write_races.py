@@ -3,6 +3,7 @@ import concurrent.futures
 import contextlib
 import errno
 import fcntl
+import mmap
 import os
 import sqlite3
 import struct
@@ -13,7 +14,7 @@ import threading
 import pytest
 
 from harness import LINUX_5_15, own_folder
-from writable import Cluster
+from writable import MIB, Cluster
 
 
 @pytest.fixture(scope="module", params=[[], [LINUX_5_15]], ids=["new", "5.15"])
@@ -130,3 +131,44 @@ def test_a_database_in_wal_mode_is_open_on_one_node_at_a_time(pair, roots):
     assert f"/{roots[0].name}/db-shm: refused" in pair.nodes[1].cli("status").stdout
     with connect(roots[1]) as second:
         assert second.execute("select n from t").fetchall() == [(1,), (3,)]
+
+
+def test_a_lock_file_that_its_holders_remove_always_opens(roots):
+    def use(root):
+        for _ in range(10):
+            with open(root / "lock", "w+b") as f:
+                fcntl.flock(f, fcntl.LOCK_EX)
+                (root / "lock").unlink(missing_ok=True)
+    together(use, roots)
+    assert os.listdir(roots[0]) == []
+
+
+def test_status_names_a_file_whose_mappings_may_overwrite_each_other(pair, roots):
+    (roots[0] / "array").write_bytes(bytes(100))
+    with open(roots[0] / "array", "r+b") as f, open(roots[1] / "array", "r+b") as g, \
+            mmap.mmap(f.fileno(), 0) as first, mmap.mmap(g.fileno(), 0) as second:
+        for file, mapped in [(f, first), (g, second)] * 2:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            mapped[0] += 1
+            mapped.flush()
+            fcntl.flock(file, fcntl.LOCK_UN)
+        assert second[0] == 4 and not any("a shared mapping" in node.cli("status").stdout for node in pair.nodes)
+        first[1] = 1
+        first.flush()
+    assert f"/{roots[0].name}/array: a shared mapping" in pair.nodes[0].cli("status").stdout
+
+
+def test_holes_can_be_punched_and_found(roots):
+    path = roots[0] / "sparse"
+    path.write_bytes(b"x" * 4 * MIB)
+    subprocess.run(["fallocate", "--punch-hole", "-o", "1M", "-l", "1M", path], check=True)
+    subprocess.run(["fallocate", "--zero-range", "-o", "3M", "-l", "2M", path], check=True)
+    with open(roots[1] / "sparse", "r+b", 0) as f:
+        assert f.read() == (b"x" * MIB + bytes(MIB)) * 2 + bytes(MIB)
+        assert os.fstat(f.fileno()).st_blocks * 512 == 2 * MIB
+        assert (f.seek(0, os.SEEK_HOLE), f.seek(MIB, os.SEEK_DATA)) == (MIB, 2 * MIB)
+        with pytest.raises(OSError, match=os.strerror(errno.ENXIO)):
+            f.seek(3 * MIB, os.SEEK_DATA)
+        with mmap.mmap(f.fileno(), 0) as mapped:
+            mapped[4 * MIB] = 1
+            assert f.seek(3 * MIB, os.SEEK_DATA) == 4 * MIB

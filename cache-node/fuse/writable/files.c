@@ -8,19 +8,19 @@
 
 #define CREATE_ATTEMPTS 100 /* each fails only if other nodes create and remove the file meanwhile */
 
-static int create_new(struct rw_request *r, char *name)
+static int create_new(struct rw_request *r, const char *name)
 {
 	const struct fuse_create_in *in = r->arg;
 	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG | (in->mode & 07777), .uid = r->in.uid,
 			      .gid = rw_new_gid(r)};
-	const NsRequest q = {NS_REQUEST(CREATE), .inode = name ? r->inode : 0, .path = name,
-			     .attributes = &attributes};
+	const struct volume_name place = {name ? r->inode : 0, name};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_file *file = NULL;
 
 	if (!name && (!r->session->shared || r->session->shm.h->features & SHM_WITHOUT_TMPFILE))
 		return -EOPNOTSUPP;
-	int result = volume_create(r->session->volume, &r->slot->once, q, &reply, &file);
+	int result =
+		volume_create_file(r->session->volume, &r->slot->once, place, &attributes, &reply, &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && *reply->path)
@@ -56,8 +56,8 @@ static int truncate_on_open(struct rw_request *r, struct volume_file *file)
 /* Where the kernel keeps the locks, only the lease keeps two nodes from holding the same lock file. */
 int rw_open_file(struct rw_request *r, bool write, struct volume_file **ret)
 {
-	return (r->session->shared ? volume_open_shared : volume_open)(r->session->volume, r->inode, write,
-								       ret);
+	return (r->session->shared ? volume_open_unlinked : volume_open)(r->session->volume, r->inode, write,
+									 ret);
 }
 
 /* The kernel checks no permissions after a CREATE, and tells neither the caller's capabilities nor its other groups. */
@@ -101,7 +101,7 @@ static int open_existing(struct rw_request *r, const char *name)
 int rw_create(struct rw_request *r)
 {
 	const struct fuse_create_in *in = r->arg;
-	char *name = r->in.opcode == FUSE_TMPFILE ? NULL : rw_next_name(r);
+	const char *name = r->in.opcode == FUSE_TMPFILE ? NULL : rw_next_name(r);
 
 	for (int attempt = 0; attempt < CREATE_ATTEMPTS; attempt++) {
 		int result = create_new(r, name);
@@ -215,16 +215,43 @@ int rw_write(struct rw_request *r)
 	return result ? result : sync_if_asked(r, in);
 }
 
+/* Nothing is reserved, so a zeroed range is a hole too. Growing can be repeated, and leaves the request's id to the hole. */
 int rw_fallocate(struct rw_request *r)
 {
 	const struct fuse_fallocate_in *in = r->arg;
+	uint32_t kind = in->mode & ~(uint32_t)FALLOC_FL_KEEP_SIZE;
+	bool zeroes = kind == FALLOC_FL_PUNCH_HOLE || kind == FALLOC_FL_ZERO_RANGE;
 
-	int result = in->mode                               ? -EOPNOTSUPP
-		     : r->session->kills_setid && r->in.uid ? clear_setid(r, r->open->file)
-							    : 0;
+	if (in->mode && !zeroes)
+		return -EOPNOTSUPP;
+	int result = r->session->kills_setid && r->in.uid ? clear_setid(r, r->open->file) : 0;
+	if (!result && zeroes)
+		result = volume_punch_hole(r->open->file, &r->slot->once, in->offset, in->length);
+	if (!result && !(in->mode & FALLOC_FL_KEEP_SIZE))
+		result = volume_truncate(r->open->file, zeroes ? NULL : &r->slot->once,
+					 in->offset + in->length, true);
+	rw_drop_other_nodes(r, in->offset, in->length);
+	return result;
+}
 
-	return result ? result
-		      : volume_truncate(r->open->file, &r->slot->once, in->offset + in->length, true);
+int rw_lseek(struct rw_request *r)
+{
+	const struct fuse_lseek_in *in = r->arg;
+	const struct rw_backing *backing = &rw_handle_of(r->session, r->open)->backing;
+	struct fuse_lseek_out out = {in->offset};
+	int result;
+
+	if (in->whence != SEEK_DATA && in->whence != SEEK_HOLE)
+		return -EINVAL;
+	if (backing->id) { /* the holes of the file may no longer be those of the content that it reads */
+		result = in->offset < backing->size ? 0 : -ENXIO;
+		out.offset = in->whence == SEEK_DATA ? in->offset : backing->size;
+	} else {
+		rw_write_back_mappings(r, in->offset);
+		result = volume_seek(r->open->file, &out.offset, in->whence == SEEK_DATA);
+	}
+	rw_reply_add(r, &out, sizeof out);
+	return result;
 }
 
 static enum rw_closer closer_of(struct rw_request *r)

@@ -240,6 +240,7 @@ static int add_handle(struct rw_request *r, uint64_t nodeid, struct volume_file 
 					   .node = node,
 					   .version = version,
 					   .pages_version = version,
+					   .remote_changes = file ? volume_file_remote_changes(file) : 0,
 					   .knows_version = served && !write};
 	s->extension->handles[index] =
 		(struct rw_handle_extension){.unique = r->in.unique,

@@ -45,9 +45,10 @@ struct rw_open {
 	struct rw_listing *_Atomic listing;
 	uint64_t version; /* of the file when it was opened */
 	bool knows_version;
-	uint64_t lock_handle;           /* its id in the whole cluster */
-	_Atomic uint64_t pages_version; /* of the file when it was opened or last locked */
-	struct rw_node *node;           /* NULL for a directory, and with passthrough */
+	uint64_t lock_handle;            /* its id in the whole cluster */
+	_Atomic uint64_t pages_version;  /* of the file when it was opened or last locked */
+	_Atomic uint64_t remote_changes; /* volume_file_remote_changes() at that time */
+	struct rw_node *node;            /* NULL for a directory, and with passthrough */
 };
 
 /* The thread that retries the lock requests in the parking places of the session memory. */
@@ -126,7 +127,7 @@ typedef int rw_op(struct rw_request *r);
 rw_op rw_lookup, rw_getattr, rw_setattr, rw_readlink, rw_symlink, rw_mknod, rw_mkdir, rw_remove, rw_rename,
 	rw_statfs, rw_create, rw_open, rw_read, rw_write, rw_sync, rw_fallocate, rw_release, rw_opendir,
 	rw_readdir, rw_ioctl, rw_link, rw_getlk, rw_setlk, rw_getxattr, rw_listxattr, rw_setxattr,
-	rw_removexattr;
+	rw_removexattr, rw_lseek;
 
 /* dispatch.c */
 /* Sets s->dispatcher, also on failure, and starts to serve. Borrows @state_fd. */
@@ -160,6 +161,8 @@ bool rw_node_last_rights(struct rw_session *s, uint64_t inode, struct fuse_attr 
 MUST_CHECK int rw_write_coherently(struct rw_request *r, struct rw_write *w);
 /* Drops a range from the other nodes of the request's file. @len 0 means to the end. */
 void rw_drop_other_nodes(struct rw_request *r, uint64_t offset, uint64_t len);
+/* Has the kernel send what mappings of the request's file have changed from @offset on. */
+void rw_write_back_mappings(struct rw_request *r, uint64_t offset);
 
 /* warnings.c */
 /* Logs an incident with the request's file, and keeps it for status. */

@@ -55,6 +55,8 @@ struct kernel_cache {
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	pthread_cond_t work, progress;
 	bool stopping;
+	bool paused;      /* no further notification is begun */
+	unsigned sending; /* threads */
 	struct list page_drops;
 	pthread_cond_t page_work;
 	unsigned page_drop_count, page_thread_count; /* the first includes those in progress */
@@ -102,14 +104,16 @@ static struct notification *next_notification(struct kernel_cache *k, struct not
 {
 	LOCK_GUARD(&k->lock);
 	k->sent += done != NULL;
+	k->sending -= done != NULL;
 	(void)mem_free(done);
 	(void)pthread_cond_broadcast(&k->progress);
-	while (!k->stopping && list_empty(&k->queue))
+	while (!k->stopping && (k->paused || list_empty(&k->queue)))
 		(void)pthread_cond_wait(&k->work, &k->lock);
 	if (list_empty(&k->queue))
 		return NULL;
 	struct notification *n = LIST_ENTRY(k->queue.next, struct notification, link);
 	list_remove(&n->link);
+	k->sending++;
 	return n;
 }
 
@@ -140,16 +144,19 @@ static void *run_page_drops(void *arg)
 	become_notifier(k);
 	LOCK_GUARD(&k->lock);
 	for (;;) {
-		while (!k->stopping && list_empty(&k->page_drops))
+		while (!k->stopping && (k->paused || list_empty(&k->page_drops)))
 			(void)pthread_cond_wait(&k->page_work, &k->lock);
 		if (list_empty(&k->page_drops))
 			return NULL;
 		struct page_drop *drop = LIST_ENTRY(k->page_drops.next, struct page_drop, link);
 		list_remove(&drop->link);
+		k->sending++;
 		(void)pthread_mutex_unlock(&k->lock);
 		(void)send_range(k, drop->range);
 		(void)pthread_mutex_lock(&k->lock);
 		k->page_drop_count--;
+		if (--k->sending == 0 && k->paused)
+			(void)pthread_cond_broadcast(&k->progress);
 		drop->is_done = true;
 		if (drop->is_awaited)
 			(void)pthread_cond_signal(&drop->done);
@@ -207,6 +214,14 @@ void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, uint64_t o
 	drop->is_awaited = false;
 	if (drop->is_done)
 		(void)mem_free(drop);
+}
+
+void kernel_cache_prepare_exit(struct kernel_cache *k, int64_t until_ns)
+{
+	LOCK_GUARD(&k->lock);
+	k->paused = true;
+	while (k->sending && clock_mono_ns() < until_ns)
+		clock_cond_wait_until(&k->progress, &k->lock, until_ns);
 }
 
 /* ---- grants ---- */

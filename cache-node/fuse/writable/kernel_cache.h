@@ -53,4 +53,7 @@ void kernel_cache_drop_attributes(struct kernel_cache *k, uint64_t nodeid);
 void kernel_cache_drop_pages(struct kernel_cache *k, uint64_t nodeid, uint64_t offset, uint64_t len,
 			     bool wait);
 
+/* See rw_session_prepare_exit(). */
+void kernel_cache_prepare_exit(struct kernel_cache *k, int64_t until_ns);
+
 #endif

@@ -48,12 +48,13 @@ static void wake_waiters(struct rw_session *s)
 static int refresh_pages(struct rw_session *s, struct rw_open *o, uint64_t nodeid)
 {
 	const struct rw_backing *backing = &rw_handle_of(s, o)->backing;
-	uint64_t version = volume_file_version(o->file);
+	uint64_t remote_changes = volume_file_remote_changes(o->file), version = volume_file_version(o->file);
 
 	if (backing->id)
 		return backing->version == version ? 0 : -ESTALE;
 	if (atomic_exchange(&o->pages_version, version) != version)
 		kernel_cache_drop_pages(s->kernel_cache, nodeid, 0, 0, true);
+	o->remote_changes = remote_changes;
 	return 0;
 }
 

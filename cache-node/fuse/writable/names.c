@@ -33,7 +33,7 @@ struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 	struct fuse_attr a = {
 		.ino = ns_file_id(n),
 		.size = S_ISDIR(n->mode) ? BLOCK_BYTES : n->size,
-		.blocks = (n->size + 511) / 512,
+		.blocks = (n->size - MIN(n->hole_bytes, n->size) + 511) / 512,
 		.mode = n->defaults & NS_ATTR(MODE) ? vfs_mode(&imported, s->view.mode) : n->mode,
 		.uid = n->defaults & NS_ATTR(UID) ? s->view.uid : n->uid,
 		.gid = n->defaults & NS_ATTR(GID) || s->view.mode & S_ISVTX ? s->view.gid : n->gid,
@@ -217,10 +217,8 @@ static int make_node(struct rw_request *r, uint32_t mode, uint32_t device)
 			      .gid = rw_new_gid(r), .target = S_ISLNK(mode) ? rw_next_name(r) : NULL};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	int result = volume_change(
-		r->session->volume, &r->slot->once,
-		(NsRequest){NS_REQUEST(CREATE), .inode = r->inode, .path = name, .attributes = &attributes},
-		&reply);
+	int result = volume_make_node(r->session->volume, &r->slot->once,
+				      (struct volume_name){r->inode, name}, &attributes, &reply);
 	if (!result)
 		(void)rw_reply_entry(r, name, reply);
 	return result;
@@ -261,14 +259,12 @@ int rw_mkdir(struct rw_request *r)
 
 int rw_remove(struct rw_request *r)
 {
-	const NsRequest q = {NS_REQUEST(REMOVE), .inode = r->inode, .path = rw_next_name(r),
-			     .directory = r->in.opcode == FUSE_RMDIR};
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	const struct kernel_entry entry = {r->in.nodeid, r->inode, rw_next_name(r)};
 
-	int result = volume_change(r->session->volume, &r->slot->once, q, &reply);
+	int result = volume_remove(r->session->volume, &r->slot->once,
+				   (struct volume_name){entry.dir, entry.name}, r->in.opcode == FUSE_RMDIR);
 	if (!result)
-		kernel_cache_drop_twin(r->session->kernel_cache,
-				       &(struct kernel_entry){r->in.nodeid, r->inode, q.path});
+		kernel_cache_drop_twin(r->session->kernel_cache, &entry);
 	return result;
 }
 
@@ -276,18 +272,17 @@ int rw_rename(struct rw_request *r)
 {
 	uint64_t to_nodeid = ((const struct fuse_rename_in *)r->arg)->newdir;
 	uint32_t flags = r->in.opcode == FUSE_RENAME2 ? ((const struct fuse_rename2_in *)r->arg)->flags : 0;
-	NsRequest q = {NS_REQUEST(RENAME), .inode = r->inode, .path = rw_next_name(r),
-		       .exclusive = flags == RENAME_NOREPLACE, .to_inode = to_nodeid & RW_INODE_MASK};
+	const struct kernel_entry from = {r->in.nodeid, r->inode, rw_next_name(r)};
+	const struct kernel_entry to = {to_nodeid, to_nodeid & RW_INODE_MASK, rw_next_name(r)};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	q.to_path = rw_next_name(r);
-	if (flags && !q.exclusive)
+	if (flags && flags != RENAME_NOREPLACE)
 		return -EINVAL;
-	int result = volume_change(r->session->volume, &r->slot->once, q, &reply);
+	int result =
+		volume_rename(r->session->volume, &r->slot->once, (struct volume_name){from.dir, from.name},
+			      (struct volume_name){to.dir, to.name}, flags == RENAME_NOREPLACE, &reply);
 	if (result)
 		return result;
-	const struct kernel_entry from = {r->in.nodeid, r->inode, q.path},
-				  to = {to_nodeid, q.to_inode, q.to_path};
 	rw_node_renamed(r, &to, reply->inode);
 	kernel_cache_drop_twin(r->session->kernel_cache, &from);
 	kernel_cache_drop_twin(r->session->kernel_cache, &to);

@@ -34,20 +34,22 @@ void rw_drop_other_nodes(struct rw_request *r, uint64_t offset, uint64_t len)
 					!(locks_pages && has_writers));
 }
 
-/* Returns whether a mapping may have dirty pages. */
-static bool begin_direct_write(struct rw_request *r, const struct rw_write *w)
+static bool may_have_dirty_pages(struct rw_request *r)
 {
-	struct rw_node *n = r->open->node;
-
 	LOCK_GUARD(&r->session->lock);
-	n->direct_write = w;
-	return n->cached_writers || n->is_mapped;
+	return r->open->node->cached_writers || r->open->node->is_mapped;
 }
 
-static void end_direct_write(struct rw_request *r)
+void rw_write_back_mappings(struct rw_request *r, uint64_t offset)
+{
+	if (may_have_dirty_pages(r))
+		kernel_cache_drop_pages(r->session->kernel_cache, r->in.nodeid, offset, 0, true);
+}
+
+static void set_direct_write(struct rw_request *r, const struct rw_write *w)
 {
 	LOCK_GUARD(&r->session->lock);
-	r->open->node->direct_write = NULL;
+	r->open->node->direct_write = w;
 }
 
 /* Makes the next open drop the pages, and returns whether they are in use now. */
@@ -70,13 +72,14 @@ static int write_direct(struct rw_request *r, struct rw_write *w, uint64_t kerne
 	const struct rw_write asked = *w;
 	bool appends = w->offset == VOLUME_APPEND;
 
-	if (!appends && begin_direct_write(r, &asked))
+	set_direct_write(r, appends ? NULL : &asked);
+	if (!appends && may_have_dirty_pages(r))
 		kernel_cache_drop_pages(k, r->in.nodeid, w->offset, w->len, true);
 	int result = write_file(r, w);
 	if (outdate_pages(r))
 		kernel_cache_drop_pages(k, r->in.nodeid, MIN(w->offset, kernel_offset), appends ? 0 : w->len,
 					true);
-	end_direct_write(r);
+	set_direct_write(r, NULL);
 	return result;
 }
 
@@ -94,10 +97,14 @@ static void merge_direct_write(struct rw_request *r, struct rw_write *pages)
 		       to - from);
 }
 
+/* The kernel sends whole pages, and does not say which of their bytes the program has changed. */
 static int write_mapped(struct rw_request *r, struct rw_write *w)
 {
 	merge_direct_write(r, w);
-	return write_file(r, w);
+	int result = write_file(r, w);
+	if (!result && volume_file_remote_changes(r->open->file) != r->open->remote_changes)
+		rw_report(r, RW_MAPPING_CONFLICT);
+	return result;
 }
 
 /* The kernel has put an append at the size that it knows, which another mount may have changed. */

@@ -54,6 +54,7 @@ static const struct operation {
 	[FUSE_READ] = {rw_read, sizeof(struct fuse_read_in), HAS_FILE | IS_FENCED},
 	[FUSE_WRITE] = {rw_write, sizeof(struct fuse_write_in), HAS_FILE | WRITES | IS_FENCED},
 	[FUSE_FALLOCATE] = {rw_fallocate, sizeof(struct fuse_fallocate_in), HAS_FILE | WRITES | IS_FENCED},
+	[FUSE_LSEEK] = {rw_lseek, sizeof(struct fuse_lseek_in), HAS_FILE | IS_FENCED},
 	[FUSE_FLUSH] = {rw_sync, sizeof(struct fuse_flush_in), HAS_FILE | IS_FENCED},
 	[FUSE_FSYNC] = {rw_sync, sizeof(struct fuse_fsync_in), HAS_FILE | IS_FENCED},
 	[FUSE_RELEASE] = {rw_release, sizeof(struct fuse_release_in), HAS_FILE},

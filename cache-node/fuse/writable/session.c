@@ -110,3 +110,8 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret)
 	memcpy(ret->target, s->shm.h->target, sizeof ret->target);
 	memcpy(ret->session, s->shm.h->session, sizeof ret->session);
 }
+
+void rw_session_prepare_exit(struct rw_session *s, int64_t until_ns)
+{
+	kernel_cache_prepare_exit(s->kernel_cache, until_ns);
+}

@@ -21,4 +21,8 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret);
 /* Adds what weakens the promises of this mount to the @status of its dataset. */
 void rw_session_add_warnings(struct rw_session *s, Larder__V1__DatasetStatus *status);
 
+/* Begins no further notification, and waits for those in progress until @until_ns (monotonic). One that waits for a reply of this
+ * worker would keep its container from ending, and so its successor from starting. */
+void rw_session_prepare_exit(struct rw_session *s, int64_t until_ns);
+
 #endif

@@ -1,9 +1,9 @@
 /*
  * What status says about a writable mount whose promises are weakened.
  */
+#include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
-#include <string.h>
 
 #include "cache-node/datasets/warning.h"
 #include "cache-node/fuse/writable/internal.h"
@@ -23,25 +23,6 @@ static const char *const incident_texts[RW_INCIDENT_KINDS] = {
 			   "use journal_mode=DELETE to share it",
 };
 
-/* Writes as many of the last components of the path as fit and can be found. */
-static void find_path(struct volume *v, uint64_t inode, char *ret, size_t size)
-{
-	size_t at = size - 1;
-
-	ret[at] = '\0';
-	while (inode && inode != NS_ROOT) {
-		CLEANUP(ns_reply_free) NsReply *reply = NULL;
-		if (volume_lookup(v, inode, "", &reply) != 0 || strlen(reply->inode->name) >= at)
-			break;
-		size_t len = strlen(reply->inode->name);
-		at -= len + 1;
-		ret[at] = '/';
-		memcpy(ret + at + 1, reply->inode->name, len);
-		inode = reply->inode->parent;
-	}
-	memmove(ret, ret + at, size - at);
-}
-
 static struct rw_incident last_incident(struct rw_session *s, size_t kind)
 {
 	LOCK_GUARD(&s->lock);
@@ -53,10 +34,14 @@ void rw_report(struct rw_request *r, enum rw_incident_kind kind)
 	struct rw_session *s = r->session;
 	const struct rw_incident last = last_incident(s, kind);
 	struct rw_incident now = {.wall_ns = clock_wall_ns(), .inode = r->inode};
+	char path[NS_PATH_MAX + 1];
 
 	if (last.inode == now.inode && now.wall_ns - last.wall_ns < INCIDENT_LOGGED_NS)
 		return;
-	find_path(s->volume, r->inode, now.path, sizeof now.path);
+	if (volume_path(s->volume, r->inode, path) == 0)
+		(void)snprintf(now.path, sizeof now.path, "/%.*s", (int)sizeof now.path - 2, path);
+	else
+		(void)snprintf(now.path, sizeof now.path, "inode %" PRIu64, r->inode);
 	log_write(LOG_WARN, incident_texts[kind], LOG_STR("dataset", s->shm.h->dataset),
 		  LOG_STR("path", now.path), NULL);
 	LOCK_GUARD(&s->lock);

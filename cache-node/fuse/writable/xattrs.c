@@ -85,30 +85,21 @@ int rw_listxattr(struct rw_request *r)
 	return MIN(result, 0);
 }
 
-static int change(struct rw_request *r, NsXattr *xattr, uint32_t flags, bool removes)
-{
-	CLEANUP(ns_reply_free) NsReply *reply = NULL;
-
-	int result = check_name(xattr->name);
-	return result ? result
-		      : volume_change(r->session->volume, &r->slot->once,
-				      (NsRequest){NS_REQUEST(XATTR), .inode = r->inode, .count = flags,
-						  .closed = removes,
-						  .attributes = &(NsInode){NS_INIT(inode), .xattrs = &xattr,
-									   .n_xattrs = 1}},
-				      &reply);
-}
-
 int rw_setxattr(struct rw_request *r)
 {
 	const struct fuse_setxattr_in *in = r->arg;
 	NsXattr xattr = {NS_INIT(xattr), .name = rw_next_name(r)};
 
-	xattr.value = (ProtobufCBinaryData){in->size, (uint8_t *)ns_text((const char *)r->rest)};
-	return in->size > r->rest_len ? -EINVAL : change(r, &xattr, in->flags, false);
+	xattr.value = (ProtobufCBinaryData){in->size, r->rest};
+	int result = in->size > r->rest_len ? -EINVAL : check_name(xattr.name);
+	return result ? result
+		      : volume_set_xattr(r->session->volume, &r->slot->once, r->inode, &xattr, in->flags);
 }
 
 int rw_removexattr(struct rw_request *r)
 {
-	return change(r, &(NsXattr){NS_INIT(xattr), .name = rw_next_name(r)}, 0, true);
+	const char *name = rw_next_name(r);
+	int result = check_name(name);
+
+	return result ? result : volume_remove_xattr(r->session->volume, &r->slot->once, r->inode, name);
 }

@@ -1,0 +1,251 @@
+/*
+ * The write path from the FUSE request on, under seeded schedules: open flags, inherited descriptors, hidden thread ids, old
+ * kernels and killed workers. SEED and LARDER_HISTORIES work as for cache-node/write/simulation_test.c.
+ */
+#include "cache-node/fuse/writable/test_model.h"
+#include "cache-node/write/test_schedules.h"
+
+#if defined(__SANITIZE_ADDRESS__) || defined(FIBERS_WITH_TSAN)
+#define SCHEDULES 8
+#else
+#define SCHEDULES 48
+#endif
+#define GOOD            "good"
+#define WAITING_WRITERS (RW_BUFFERS + 4)
+#define LINES           8u
+
+enum { WRITER = THREADS_PER_PROCESS, READER = 2 * THREADS_PER_PROCESS, CHILD = 3 * THREADS_PER_PROCESS };
+
+static int describe_object(struct write_job *job, UNUSED bool all, UNUSED struct source_description *ret)
+{
+	return model_head(job);
+}
+
+/* Mounts also ask the store for modes and owners. */
+static void mount_nodes(void)
+{
+	static struct write_driver driver;
+
+	driver = model_driver;
+	driver.describe = describe_object;
+	world.source.writes = &driver;
+	for (unsigned i = 0; i < NODES; i++)
+		mount_node(i);
+}
+
+static struct descriptor must_open(struct kernel *k, uint32_t thread, const char *name, uint32_t flags)
+{
+	struct descriptor d;
+	int r = sys_open(k, thread, name, flags, &d);
+
+	require(!r, "opening %s fails with %s", name, err_text(r));
+	return d;
+}
+
+static void require_content(struct kernel *k, const char *name, const char *text)
+{
+	const struct descriptor d = must_open(k, READER, name, O_RDONLY);
+	const char *found = sys_read(&d, READER);
+
+	require(strcmp(found, text) == 0, "n%u reads \"%s\" instead of \"%s\"", k->node, found, text);
+	(void)sys_close(&d, READER);
+}
+
+static void require_synced(const char *name, const char *text)
+{
+	require(world.spec.write.mode != WRITE_THROUGH || strcmp(object_at(name)->text, text) == 0,
+		"\"%s\" was acknowledged, but is not stored", text);
+	require_content(&kernels[1], name, text);
+}
+
+static void on_both_nodes(void *(*run)(void *kernel))
+{
+	const struct fiber *first = fiber_start(0, run, &kernels[0]),
+			   *second = fiber_start(0, run, &kernels[1]);
+
+	fiber_join(first);
+	fiber_join(second);
+}
+
+/* ---- a checkpoint is rewritten ---- */
+
+static void require_good_object(UNUSED const struct object *former)
+{
+	require(object_at("model") && strcmp(object_at("model")->text, GOOD) == 0,
+		"an unfinished file was published");
+}
+
+static void rewrite_checkpoint(void)
+{
+	static const uint32_t options[] = {0, 0, O_APPEND, O_SYNC, O_DSYNC, O_APPEND | O_DSYNC};
+	uint32_t flags = O_TRUNC | (below(2) ? O_WRONLY : O_RDWR) | options[below(LENGTH(options))];
+	struct kernel *k = &kernels[0];
+	struct descriptor reader = {0};
+	char written[TEXT_BYTES] = "";
+
+	store_set("model", GOOD, NULL, true);
+	mount_nodes();
+	if (below(2))
+		reader = must_open(k, READER, "model", O_RDONLY);
+	world.check = flags & O_DSYNC ? NULL : require_good_object;
+	const struct descriptor d = must_open(k, WRITER, "model", flags);
+	bool can_attribute = !k->is_old || !k->hides_threads || flags & O_WRONLY;
+	for (size_t at = 0; at < 16; at += 4) {
+		if (can_attribute && below(2))
+			require(sys_close_copy(&d, CHILD) == 0, "the close of a child fails");
+		(void)snprintf(written + at, sizeof written - at, "<%02zu>", at);
+		require(sys_write(&d, WRITER + (uint32_t)below(30), at, written + at) == 0, "a write fails");
+		if (flags & O_DSYNC)
+			require_synced("model", written);
+		require(!reader.kernel || strcmp(sys_read(&reader, READER), written) == 0,
+			"a reader misses a write");
+		if (below(8) == 0)
+			kill_worker(k);
+		fiber_sleep((int64_t)below(4 * NS_PER_S));
+	}
+	if (world.check && !k->hides_threads && below(2)) {
+		killed_process = WRITER / THREADS_PER_PROCESS;
+		(void)sys_close(&d, WRITER + 50);
+		fiber_sleep(60 * NS_PER_S);
+		require_synced("model", GOOD);
+		return;
+	}
+	world.check = NULL;
+	require(sys_close_copy(&d, WRITER + (uint32_t)below(2)) == 0, "the writer's close fails");
+	require_synced("model", written);
+}
+
+/* ---- two nodes append beside readers ---- */
+
+static void *append_lines(void *kernel)
+{
+	struct kernel *k = kernel;
+
+	if (below(2))
+		(void)must_open(k, READER, "log", O_RDONLY | O_CREAT);
+	const struct descriptor d =
+		must_open(k, WRITER, "log", O_CREAT | O_APPEND | (k->is_old || below(2) ? O_WRONLY : O_RDWR));
+	for (unsigned i = 0; i < LINES; i++) {
+		require(sys_write(&d, WRITER, 0, k->node ? "[bb]" : "[aa]") == 0, "an append fails");
+		fiber_sleep((int64_t)below(50 * NS_PER_MS));
+	}
+	require(sys_close(&d, WRITER) == 0, "closing the log fails");
+	return NULL;
+}
+
+static void share_log(void)
+{
+	mount_nodes();
+	on_both_nodes(append_lines);
+	const struct descriptor d = must_open(&kernels[0], READER, "log", O_RDONLY);
+	const char *log = sys_read(&d, READER);
+	require(strlen(log) == NODES * LINES * 4, "appends are lost: %s", log);
+	for (const char *at = log; *at; at += 4)
+		require(strncmp(at, "[aa]", 4) == 0 || strncmp(at, "[bb]", 4) == 0, "an append is torn: %s",
+			log);
+}
+
+/* ---- writers wait for the leases of a stalled node ---- */
+
+static void *append_large(void *descriptor)
+{
+	require(send_write(descriptor, WRITER, 0, (struct slice){"+0", 2}, true) == 0 &&
+			sys_close(descriptor, WRITER) == 0,
+		"a write that had to wait fails");
+	return NULL;
+}
+
+static void wait_for_leases(void)
+{
+	struct descriptor files[WAITING_WRITERS];
+	const struct fiber *writers[WAITING_WRITERS];
+
+	mount_nodes();
+	for (unsigned i = 0; i < WAITING_WRITERS; i++) {
+		const struct descriptor holder =
+			must_open(&kernels[1], WRITER, text_of("f%u", i).s, O_WRONLY | O_CREAT);
+		require(sys_write(&holder, WRITER, 0, "+1") == 0, "cannot begin");
+		files[i] = must_open(&kernels[0], WRITER, text_of("f%u", i).s, O_WRONLY | O_APPEND);
+	}
+	int64_t thaw_ns = fibers.frozen_until_ns[2] = fibers.now_ns + 2 * NS_PER_S;
+	for (unsigned i = 0; i < WAITING_WRITERS; i++)
+		writers[i] = fiber_start(0, append_large, &files[i]);
+	fiber_sleep((int64_t)below(NS_PER_S));
+	if (below(2))
+		kill_worker(&kernels[0]);
+	require(send_call(&kernels[0], READER, FUSE_OPENDIR, NS_ROOT, &(struct call){0}) == 0 &&
+			fibers.now_ns < thaw_ns,
+		"waiting writers hold up another request");
+	for (unsigned i = 0; i < WAITING_WRITERS; i++) {
+		fiber_join(writers[i]);
+		require_synced(text_of("f%u", i).s, "+1+0");
+	}
+}
+
+/* ---- races for names ---- */
+
+static unsigned winners;
+
+static void *claim_item(void *kernel)
+{
+	int r = sys_rename(kernel, WRITER, "todo", "taken");
+
+	require(!r || r == -ENOENT, "a rename fails with %s", err_text(r));
+	winners += !r;
+	return NULL;
+}
+
+static void *use_lock_file(void *kernel)
+{
+	for (unsigned i = 0; i < 10; i++) {
+		const struct descriptor d = must_open(kernel, WRITER, "lock", O_RDWR | O_CREAT | O_TRUNC);
+		int r = send_call(kernel, WRITER, FUSE_UNLINK, NS_ROOT,
+				  &(struct call){.rest = {"lock", sizeof "lock"}});
+		require(!r || r == -ENOENT, "an unlink fails with %s", err_text(r));
+		require(sys_close(&d, WRITER) == 0, "closing a lock file fails");
+	}
+	return NULL;
+}
+
+static void race_for_names(void)
+{
+	store_set(below(2) ? "todo" : "todo/", "", NULL, true);
+	mount_nodes();
+	on_both_nodes(claim_item);
+	require(winners == 1, "a rename has %u winners", winners);
+	on_both_nodes(use_lock_file);
+}
+
+static void only_its_writer_publishes_a_rewrite(void **state)
+{
+	run_some_schedules(rewrite_checkpoint, SCHEDULES);
+}
+
+static void appends_stay_whole(void **state)
+{
+	run_some_schedules(share_log, SCHEDULES);
+}
+
+static void waiting_writers_hold_up_nobody(void **state)
+{
+	run_some_schedules(wait_for_leases, SCHEDULES / 8);
+}
+
+static void races_for_names_end_as_on_one_node(void **state)
+{
+	run_some_schedules(race_for_names, SCHEDULES);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(only_its_writer_publishes_a_rewrite),
+		cmocka_unit_test(appends_stay_whole),
+		cmocka_unit_test(waiting_writers_hold_up_nobody),
+		cmocka_unit_test(races_for_names_end_as_on_one_node),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}
