@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import TypeVar
 
 import machine
+import peers
 import programs
 import tls
 import writes
@@ -110,7 +111,21 @@ def cpu(work: Workload, side: str, baseline: str, ctx: Context) -> Figure:
     return ratios(ours, theirs, "s/GiB")
 
 
+def small_files_from_peer(ctx: Context) -> Figure:
+    def rate(side: Context) -> float:
+        files = f"small/f:{tls.SMALL_BYTES}x{tls.SMALL_COUNT}"
+        with peers.started(side, 2, "2Gi", files, peers.OWNER, "SmallFiles", cache=peers.POOL) as c:
+            c.nodes[0].cli("load", "data", "--cluster")
+            read = ctx.tool("larder-files", "--folder", c.nodes[0].mount, "--jobs", tls.READERS, "--seed", 1)
+            return tls.SMALL_COUNT / float(read["seconds"])
+
+    with writes.released_context(ctx, RELEASE) as released, machine.BackedMemory(2 * GIB):
+        rates = take_turns(ctx.rounds, {"ours": lambda: rate(ctx), "release": lambda: rate(released)})
+    return ratios(rates["ours"], rates["release"], "files/s")
+
+
 def register(row: Register) -> None:
+    row("peer-small-release", "shuffled 100 KiB files from a peer, 64 readers", f"release {RELEASE}", 1.1, 1.25)(small_files_from_peer)
     baselines = {"s5cmd": "s5cmd to the same disk, 16 parts of 16 MiB at once", "release": f"release {RELEASE}"}
     for name, title, measure, work, baseline, floor, target in [
         ("tls-large", "cold over TLS: one file of 1 GiB", speed, TLS, "s5cmd", 0.9, 1.1),

@@ -10,6 +10,7 @@
 #include "cache-node/storage/holes.h"
 #include "cache-node/storage/linger.h"
 #include "cache-node/storage/pack_cells.h"
+#include "cache-node/storage/uncached.h"
 #include "cache-node/storage/view.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -133,6 +134,7 @@ struct body *body_unref(struct body *b)
 		pack_release(b->tier, b->place, b->record_bytes);
 	tier_keeps_less(b->tier, b->kept);
 	view_forget(b);
+	(void)uncached_take_record(b, 0, NULL, 0);
 	(void)mem_free(b->side);
 	(void)mem_free(b->checked);
 	(void)fd_close(b->fd);
@@ -407,11 +409,13 @@ static int open_packed(struct body *b, bool prefetch)
 	CLEANUP(fd_close) int fd = pack_open(b->tier, pack_number(b->place), O_RDONLY);
 	if (fd < 0 || fstat(fd, &st) != 0)
 		return fd < 0 ? fd : -errno;
+	b->found_ns = tier_time(&st);
+	b->side = mem_alloc(b->side_len);
+	if (prefetch && b->side && uncached_read_record(b, fd))
+		return 0;
 	if (prefetch && b->size > PACK_BLOCK)
 		(void)posix_fadvise(fd, (off_t)pack_offset(b->place), (off_t)pack_record_bytes(b->size),
 				    POSIX_FADV_WILLNEED);
-	b->found_ns = tier_time(&st);
-	b->side = mem_alloc(b->side_len);
 	int r = b->side ? fd_pread_full(fd, b->side, b->side_len, pack_offset(b->place)) : -ENOMEM;
 	return r == -ENODATA ? -ERR_CORRUPT : r; /* its end was lost with the machine */
 }
@@ -769,9 +773,10 @@ int body_read(struct body *b, uint64_t offset, uint8_t *buf, size_t len, uint64_
 {
 	CHECK(offset <= b->size && len <= b->size - offset);
 	CLEANUP(fd_close) int own = -1;
-	int fd = use_data(b, O_RDONLY, &own);
+	bool is_read = uncached_take_record(b, offset, buf, len);
+	int fd = is_read ? -EBADF : use_data(b, O_RDONLY, &own);
 	uint64_t first = first_byte(b);
-	int r = fd < 0 ? fd : fd_pread_full(fd, buf, len, first + offset);
+	int r = is_read ? 0 : fd < 0 ? fd : fd_pread_full(fd, buf, len, first + offset);
 	uint64_t block = offset / SIDECAR_BLOCK_BYTES,
 		 end = (offset + len + SIDECAR_BLOCK_BYTES - 1) / SIDECAR_BLOCK_BYTES;
 	for (; block < end; block++) {

@@ -42,6 +42,7 @@ struct body {
 	uint8_t *
 		side; /* the sidecar, as its file has it: read, not mapped, since a failing disk makes a mapping SIGBUS */
 	size_t side_len;
+	void *_Atomic record;        /* owned; of uncached_read_record(), until its first read; may be NULL */
 	void *map;                   /* of all its bytes, made once by view.h; NULL: none. Under lock */
 	struct body_checks *checked; /* of blocks that were read and verified; may be NULL */
 	pthread_mutex_t marks_lock;  /* bits change and are written under it; before the next */

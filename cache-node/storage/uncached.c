@@ -2,10 +2,13 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cache-node/storage/residency.h"
+#include "common/base/bytes.h"
 #include "common/base/fd.h"
+#include "common/base/mem.h"
 
 #define FILE_BYTES_MIN (UINT64_C(4) << 20) /* smaller files are written through the page cache */
 #define SECTOR_BYTES   4096u               /* a device with larger sectors refuses the read */
@@ -57,4 +60,56 @@ void uncached_drop(const struct body *b, uint64_t offset, size_t len)
 {
 	if (len >= DROP_BYTES_MIN && applies_to(b))
 		uncached_drop_file(b->fd, offset, len);
+}
+
+/* ---- packed records ---- */
+
+enum { RECORDS_HELD_MAX = 32, RECORDS_REMEMBERED = 1 << 18 };
+
+static atomic_int records_held;
+static _Atomic uint16_t records_read[RECORDS_REMEMBERED]; /* parts of their ids, by another part */
+
+static bool was_read_lately(const struct body *b)
+{
+	uint16_t mark = (uint16_t)(get_le32(b->id.bytes + 4) | 1);
+
+	return atomic_exchange(&records_read[get_le32(b->id.bytes) % RECORDS_REMEMBERED], mark) == mark;
+}
+
+static uint8_t *aligned(void *memory)
+{
+	return (uint8_t *)memory + -(uintptr_t)memory % SECTOR_BYTES;
+}
+
+bool uncached_read_record(struct body *b, int fd)
+{
+	uint64_t offset = pack_offset(b->place);
+	size_t len = (PACK_BLOCK + b->size + SECTOR_BYTES - 1) / SECTOR_BYTES * SECTOR_BYTES;
+
+	if (pack_in_cells(b->place) || atomic_load(&records_held) >= RECORDS_HELD_MAX || was_read_lately(b) ||
+	    residency_has_range(fd, offset, len))
+		return false;
+	CLEANUP(mem_free) void *memory = mem_alloc(len + SECTOR_BYTES);
+	if (!memory || fcntl(fd, F_SETFL, O_DIRECT) != 0)
+		return false;
+	if (pread(fd, aligned(memory), len, (off_t)offset) != (ssize_t)len) {
+		(void)fcntl(fd, F_SETFL, 0);
+		return false;
+	}
+	memcpy(b->side, aligned(memory), b->side_len);
+	(void)atomic_fetch_add(&records_held, 1);
+	b->record = TAKE(memory);
+	return true;
+}
+
+bool uncached_take_record(struct body *b, uint64_t offset, uint8_t *buf, size_t len)
+{
+	CLEANUP(mem_free) void *memory = b->place ? atomic_exchange(&b->record, NULL) : NULL;
+
+	if (!memory)
+		return false;
+	if (len)
+		memcpy(buf, aligned(memory) + PACK_BLOCK + offset, len);
+	(void)atomic_fetch_sub(&records_held, 1);
+	return true;
 }

@@ -1,5 +1,7 @@
 /* Small objects that share a file: what becomes of them in the life of a cache, and from one process to the next. */
 #include <dirent.h>
+#include <linux/magic.h>
+#include <sys/vfs.h>
 #include <sys/wait.h>
 
 #include "cache-node/cache/evict/packs.h"
@@ -511,10 +513,48 @@ static void a_tiny_object_keeps_a_long_key(void **state)
 	assert_int_equal(cache_visit(rig->cache, &id, has_key, key), 1);
 }
 
+/* Whether the record was read with O_DIRECT. */
+static bool read_for_peer(struct rig *rig, uint64_t i)
+{
+	struct cache_object_spec spec = {.size = size_of(i),
+					 .source = rig->source,
+					 .key = rig_name("p", i),
+					 .dataset = 3,
+					 .reads_all = true};
+	struct cache_object *o = get(rig, i);
+	int pack = pack_open(o->body->tier, pack_number(o->body->place), O_RDONLY);
+
+	spec.id = o->id;
+	cache_put(o);
+	rig_wait_for_nobody(rig);
+	assert_int_equal(fsync(pack) | posix_fadvise(pack, 0, 0, POSIX_FADV_DONTNEED) | close(pack), 0);
+	assert_int_equal(cache_get(rig->cache, &spec, &o), 0);
+	bool is_direct = o->body->record != NULL;
+	rig_read(o, spec.key, 0, spec.size);
+	assert_null(o->body->record);
+	cache_put(o);
+	return is_direct;
+}
+
+static void only_a_peers_first_read_of_a_record_bypasses_the_page_cache(void **state)
+{
+	struct rig *rig = *state;
+	struct statfs fs;
+
+	fill(rig, 10);
+	uint64_t before = fetched(rig);
+	assert_int_equal(statfs(rig->dir, &fs), 0);
+	assert_int_equal(read_for_peer(rig, 9), fs.f_type != TMPFS_MAGIC);
+	assert_false(read_for_peer(rig, 9));
+	assert_int_equal(fetched(rig), before);
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, rig_setup, rig_teardown)
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(only_a_peers_first_read_of_a_record_bypasses_the_page_cache,
+						rig_setup, rig_teardown),
 		TEST(small_objects_share_a_file_and_are_read_from_it),
 		TEST(the_next_process_has_them_by_its_log_and_without_it),
 		TEST(who_leaves_gives_its_room_back_and_an_empty_pack_goes),
