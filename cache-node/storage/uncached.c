@@ -33,13 +33,18 @@ static bool whole_blocks_match(const struct body *b, uint64_t from, uint64_t to,
 	return true;
 }
 
+size_t uncached_room(const struct body *b, uint64_t offset, size_t len)
+{
+	if (!applies_to(b) || residency_has_range(b->fd, offset, len))
+		return 0;
+	return (offset % SECTOR_BYTES + len + SECTOR_BYTES - 1) / SECTOR_BYTES * SECTOR_BYTES;
+}
+
 int uncached_read(struct body *b, uint64_t offset, size_t len, uint8_t *buf, struct iovec *ret)
 {
 	uint64_t from = offset / SECTOR_BYTES * SECTOR_BYTES;
 	uint64_t to = (offset + len + SECTOR_BYTES - 1) / SECTOR_BYTES * SECTOR_BYTES, end = MIN(to, b->size);
 
-	if (!applies_to(b) || residency_has_range(b->fd, offset, len))
-		return -ENODATA;
 	/* An open costs little beside a disk read, and takes no descriptor from the tier's budget. */
 	CLEANUP(fd_close) int fd = tier_open(b->tier, &b->id, TIER_DATA, O_RDONLY | O_DIRECT);
 	if (fd < 0 || pread(fd, buf, to - from, (off_t)from) != (ssize_t)(end - from) ||

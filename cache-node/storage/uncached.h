@@ -10,8 +10,11 @@
 
 #include "cache-node/storage/body.h"
 
-/* Reads a range with O_DIRECT, and verifies the blocks that it covers whole. @buf is page-aligned, and has room for the range
- * widened to blocks; *ret points into it. -ENODATA if the range is in memory or anything fails: then use body_read(). */
+/* The bytes of buffer that uncached_read() needs for a range; 0 if the range is in memory, or the file is not of that kind. */
+size_t uncached_room(const struct body *b, uint64_t offset, size_t len);
+
+/* Reads such a range with O_DIRECT, and verifies the blocks that it covers whole. @buf is page-aligned, and *ret points into it.
+ * -ENODATA if anything fails: then body_read() finds out why. */
 MUST_CHECK int uncached_read(struct body *b, uint64_t offset, size_t len, uint8_t *buf, struct iovec *ret);
 
 /* Drops the pages of a range that body_read() has delivered. */

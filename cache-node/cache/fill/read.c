@@ -94,23 +94,18 @@ static bool is_trusted(const struct body *b, const struct cache_read *r)
 }
 
 /* Reads a piece from the tier to *@buf, and advances that. The piece is widened to whole blocks if those need verifying. */
-static int piece_read(const struct cache_read *read, const struct answer *a, const struct piece *p,
-		      uint8_t **buf, struct iovec *ret)
+static int piece_read(const struct cache_read *read, struct body *b, const struct piece *p, uint8_t **buf,
+		      struct iovec *ret)
 {
 	struct cache_object *o = read->object;
-	struct body *b = a->body;
 	uint64_t from = p->offset, to = p->offset + p->length, bad = 0;
 
 	CHECK(b);
-	bool trusted = is_trusted(b, read);
-	if (!trusted && !body_checked(b, p->offset, p->length)) {
+	if (!is_trusted(b, read) && !body_checked(b, p->offset, p->length)) {
 		from = from / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES;
 		to = MIN((to + SIDECAR_BLOCK_BYTES - 1) / SIDECAR_BLOCK_BYTES * SIDECAR_BLOCK_BYTES, b->size);
 	}
 	(void)atomic_fetch_add(&o->cache->counters.reread_bytes, to - from);
-	if (trusted && read->pages != CACHE_PAGES_KEEP && a->count == 1 &&
-	    uncached_read(b, from, p->length, *buf, ret) == 0)
-		return 0;
 	int r = body_read(b, from, *buf, to - from, &bad);
 	if (r) {
 		object_bad_block(o, b, bad, r);
@@ -156,9 +151,57 @@ static void copy_checksums(struct cache_read *r, const struct body *b)
 		r->checksums[i] = sidecar_crc(b->side, b->size, r->offset / SIDECAR_BLOCK_BYTES + i);
 }
 
+/* Borrows a fill buffer while most are free, else returns NULL. It lies in a huge page, which a disk fills far more cheaply. */
+static uint8_t *fill_buffer_take(struct cache *c)
+{
+	struct scheduler *s = c->scheduler;
+
+	(void)pthread_mutex_lock(&s->lock);
+	uint8_t *buf = pool_take(&s->pool, s->pool.used_max / 4);
+	(void)pthread_mutex_unlock(&s->lock);
+	timer_buffers_used(c);
+	return buf;
+}
+
+static void fill_buffer_give(struct cache *c, uint8_t *buf)
+{
+	(void)pthread_mutex_lock(&c->scheduler->lock);
+	pool_give(&c->scheduler->pool, buf);
+	(void)pthread_mutex_unlock(&c->scheduler->lock);
+	(void)fetch_resume_buffer_waiters(c);
+}
+
+/* Answers a read from the disk, past the page cache. False if that does not apply, or fails. */
+static bool serve_uncached(struct cache_object *o, struct cache_read *r, const struct answer *a,
+			   int64_t started_ns)
+{
+	struct cache *c = o->cache;
+	struct iovec iov;
+
+	if (r->pages == CACHE_PAGES_KEEP || a->count > 1 || !a->body || !is_trusted(a->body, r))
+		return false;
+	size_t room = uncached_room(a->body, r->offset, r->length);
+	uint8_t *huge = room >= SIDECAR_BLOCK_BYTES && room <= SEGMENT_BYTES ? fill_buffer_take(c) : NULL;
+	uint8_t *buf = huge || !room ? huge : scratch_take(c);
+	bool is_read = buf && uncached_read(a->body, r->offset, r->length, buf, &iov) == 0;
+	if (is_read) {
+		(void)atomic_fetch_add(&c->counters.reread_bytes, r->length);
+		read_done(o, r, &iov, 1, started_ns);
+	}
+	if (huge)
+		fill_buffer_give(c, huge);
+	else if (buf)
+		scratch_give(c, buf);
+	return is_read;
+}
+
 /* Answers a read. False when bytes on the tier turned out to be bad: it is a miss then. -ENOMEM is an answer too. */
 static bool answer_serve(struct cache_object *o, struct cache_read *r, struct answer *a, int64_t started_ns)
 {
+	if (serve_uncached(o, r, a, started_ns)) {
+		answer_release(o, a);
+		return true;
+	}
 	struct cache *c = o->cache;
 	struct iovec iov[PIECES_MAX];
 	struct view views[PIECES_MAX] = {{.map = NULL}};
@@ -178,7 +221,7 @@ static bool answer_serve(struct cache_object *o, struct cache_read *r, struct an
 							p->segment->data + (p->offset - p->segment->offset),
 						.iov_len = p->length};
 		else if (!lends || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
-			good = piece_read(r, a, p, &at, &iov[i]) == 0;
+			good = piece_read(r, a->body, p, &at, &iov[i]) == 0;
 	}
 	if (good && own)
 		copy_checksums(r, a->body);
