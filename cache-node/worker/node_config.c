@@ -143,7 +143,7 @@ static int parse_chunks(struct node_config *c, const char *text)
 }
 
 /* More CPUs receive more at once, so they get more buffers, within an eighth of the available memory and a quarter of the
- * process's limit. Blocked reads may take twice the buffers. */
+ * process's limit. Blocked reads may take more than the buffers. */
 static uint64_t default_memory(const struct node_config *c)
 {
 	uint64_t by_cpus = MIN(MAX(cpus_available(), 4u), 256u) * (UINT64_C(32) << 20),

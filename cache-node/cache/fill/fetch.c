@@ -93,8 +93,9 @@ static unsigned buffers_held(const struct cache_object *o, const struct cache_re
 	return count;
 }
 
-/* Sixteenths of the limit by which @op may exceed it for @r. Whatever a holder of buffers can wait for ranks above that holder, so
- * there is no deadlock: the rest of a partly buffered read, then a fetch for a peer, then the store fetch behind that. */
+/* Sixteenths of the excess by which @op may exceed the limit for @r. Whatever a holder of buffers can wait for ranks above that
+ * holder, so there is no deadlock: the rest of a partly buffered read, then a fetch for a peer, then the
+ * store fetch behind that. */
 static unsigned buffer_reserve(const struct op *op, const struct cache_read *r)
 {
 	if (r->for_peer)
@@ -104,17 +105,19 @@ static unsigned buffer_reserve(const struct op *op, const struct cache_read *r)
 }
 
 /* How many bytes of buffers may be out, with one more for @op: reading ahead leaves a quarter to those who wait. What is passed
- * by stays in memory until its readers were answered, so they may go beyond the limit, about twice as far. */
+ * by stays in memory until its readers were answered, so they may go beyond the limit: by a quarter,
+ * or more of a small one. */
 static uint64_t buffers_for(const struct op *op)
 {
 	const struct cache_object *o = op->object;
 	uint64_t max = scheduler_buffer_bytes(o->cache->scheduler), most = max - max / 4;
-	uint64_t base = o->bypass && !op->route.remote ? 2 * max : max;
+	uint64_t excess = MIN(max, MAX(max / 4, UINT64_C(32) << 20));
+	uint64_t base = o->bypass && !op->route.remote ? max + excess : max;
 
 	list_for_each (l, &o->waits) {
 		const struct wait *w = LIST_ENTRY(l, struct wait, link);
 		if (w->cursor < op->end && w->read->offset + w->read->length > op->at)
-			most = MAX(most, base + max / 16 * buffer_reserve(op, w->read));
+			most = MAX(most, base + excess / 16 * buffer_reserve(op, w->read));
 	}
 	return most;
 }
