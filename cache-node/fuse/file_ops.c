@@ -315,13 +315,13 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 {
 	bool is_uncached = fi->flags & O_DIRECT || is_direct(fi);
 	pid_t direct_reader = is_uncached ? fuse_req_ctx(req)->pid : 0;
+	bool can_be_killed = !is_uncached || direct_reader > 0;
 	struct read_op *op = slots_read_op(s, slots_take_holder());
 
 	op->read = (struct cache_read){.offset = off,
 				       .length = len,
 				       .lend = true,
-				       .patient = !is_uncached ||
-						  direct_reader > 0, /* else it could not be killed */
+				       .patient = can_be_killed,
 				       .pages = pages_of(s, fi),
 				       .stream = s->no_open ? 0 : fi->fh | 1ULL << 63,
 				       .done = read_done,
@@ -338,8 +338,8 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	atomic_store(&op->started, false);
 	atomic_store(&op->interrupted, false);
 	list_init(&op->cancel_link);
-	if (!is_direct(
-		    fi)) /* else any handled signal would give EINTR, which readers of files do not expect */
+	/* On a direct handle any handled signal would give EINTR, which readers of files do not expect. */
+	if (!is_direct(fi))
 		fuse_req_interrupt_func(req, on_interrupt, op);
 	cache_read_start(f->object, &op->read);
 	/* The cache knows only reads that were started: an interrupt that came before is handled here. */

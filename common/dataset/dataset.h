@@ -39,7 +39,7 @@ struct dataset_source {
 	struct {
 		char *bucket;
 		char *prefix; /* "" or ends in "/" */
-		char *region; /* "us-east-1" unless given */
+		char *region; /* NULL unless given */
 		char *endpoint; /* NULL: Amazon's of that region; else http(s)://host[:port] without a slash at its end */
 		enum source_addressing addressing;
 		uint32_t connections;                    /* 0: the source's default */
