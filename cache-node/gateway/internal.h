@@ -171,7 +171,7 @@ void buffer_release(struct exchange *x);
 enum {
 	OBJECT_CONTENT = 1,
 	OBJECT_NOWAIT = 2,
-	OBJECT_ANY_HEADERS = 4 /* cached ones, or none in an outage */
+	OBJECT_ANY_HEADERS = 4 /* cached ones, even expired in an outage */
 };
 MUST_CHECK int object_open(const struct s3_bucket *b, unsigned flags, struct object *ret, struct err *err);
 void object_close(struct object *o);

@@ -47,7 +47,7 @@ static struct value *values[VALUE_SLOTS];
 static size_t value_bytes;
 static unsigned victim; /* of a full set */
 
-/* By dataset number: before this time, its store is not asked with best effort. */
+/* By dataset number: before this time, its store is not asked to renew expired headers. */
 static _Atomic int64_t outage_until_ns[CACHE_DATASETS_MAX];
 
 /* ---- the cache; the lock is held ---- */
@@ -103,6 +103,16 @@ static bool find_cached(uint64_t id, int64_t since_ns, NsHeaders **ret)
 		return false;
 	*ret = v->len ? message_unpack(&larder__ns__headers__descriptor, v->packed, v->len, 1 << 20) : NULL;
 	return !v->len || *ret;
+}
+
+/* Whether they are known, however old. */
+static bool is_cached(uint64_t id)
+{
+	NsHeaders *h = NULL;
+	bool found = find_cached(id, -1, &h);
+
+	(void)message_free(h ? &h->base : NULL);
+	return found;
 }
 
 /* The hash has a secret key, so that nobody can make one object show the headers of another. */
@@ -205,13 +215,12 @@ static bool describes(const struct source_description *d, const struct vfs_attr 
 		validator_equal(&version, &e->validator));
 }
 
-static int ask_store(const struct headers_request *q, const struct dataset_source *from, NsHeaders **ret,
-		     struct err *err)
+static int ask_store(const struct headers_request *q, const struct dataset_source *from, bool briefly,
+		     NsHeaders **ret, struct err *err)
 {
 	CLEANUP(mem_free) void *description = mem_alloc(sizeof(struct source_description));
-	struct source_writer writer = {.timeout_ns = q->effort == HEADERS_CURRENT
-							     ? from->timeout_ns
-							     : MIN(from->timeout_ns, BEST_EFFORT_NS)};
+	struct source_writer writer = {.timeout_ns = briefly ? MIN(from->timeout_ns, BEST_EFFORT_NS)
+							     : from->timeout_ns};
 	const struct vfs_attr *e = q->object;
 	size_t len;
 
@@ -256,17 +265,17 @@ int vfs_headers_get(const struct headers_request *q, NsHeaders **ret, struct err
 	*ret = NULL;
 	if (!id || (best_effort && find_cached(id, now_ns - q->lifetime_ns, ret)))
 		return 0;
-	bool skips = best_effort && now_ns < *outage;
+	bool may_use_expired = best_effort && is_cached(id), skips = may_use_expired && now_ns < *outage;
 	if (q->effort == HEADERS_CACHED && !skips)
 		return -EWOULDBLOCK;
-	int r = skips ? -ERR_UNREACHABLE : ask_store(q, source, ret, &why);
+	int r = skips ? -ERR_UNREACHABLE : ask_store(q, source, may_use_expired, ret, &why);
 	if (!r && !*ret) /* the object was replaced or deleted, but its bytes are still served */
 		(void)find_cached(id, -1, ret);
 	if (!r)
 		add_cached(q, id, now_ns, *ret);
 	else if (!skips && (r == -ERR_UNREACHABLE || r == -EACCES))
 		*outage = clock_mono_ns() + OUTAGE_NS;
-	return !r || find_cached(id, -1, ret) || best_effort ? 0 : err_set(err, r, "%s", err_words(&why, r));
+	return !r || find_cached(id, -1, ret) ? 0 : err_set(err, r, "%s", err_words(&why, r));
 }
 
 void vfs_headers_forget(const struct headers_request *q)

@@ -20,7 +20,7 @@
 
 enum headers_effort {
 	HEADERS_CACHED,      /* -EWOULDBLOCK in place of asking the store */
-	HEADERS_BEST_EFFORT, /* no headers if the store does not answer soon */
+	HEADERS_BEST_EFFORT, /* expired ones if the store does not answer soon */
 	HEADERS_CURRENT      /* the store is asked even if they are cached */
 };
 

@@ -85,6 +85,18 @@ def test_the_gateway_shows_the_headers_of_the_store(origin, instance):
         assert (head["ContentType"], head["CacheControl"], head["Metadata"]["a"]) == ("text/x-test", "no-store", "1")
 
 
+def test_the_gateway_never_leaves_out_headers_that_the_store_withholds(origin, instance):
+    (origin.root / "bucket").mkdir(exist_ok=True)
+    client(origin.endpoint).put_object(Bucket="bucket", Key="f", Body=b"data", ContentType="text/x-test")
+    s3 = serve(instance, document(fake_source("s3", origin.endpoint)))
+    origin.fault(match="HEAD bucket/f", status=403, code="AccessDenied")
+    with pytest.raises(s3.exceptions.ClientError, match="AccessDenied"):
+        s3.get_object(Bucket="data", Key="f")
+    origin.heal()
+    origin.fault(match="HEAD bucket/f", delay_ms=2500)
+    assert s3.get_object(Bucket="data", Key="f")["ContentType"] == "text/x-test"
+
+
 def test_a_killed_workers_upload_is_aborted_and_that_of_another_client_stays(origin, instance):
     text = writable(origin, "WriteThrough")
     foreign = client(origin.endpoint).create_multipart_upload(Bucket="bucket", Key="foreign")["UploadId"]
