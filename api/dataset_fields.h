@@ -192,8 +192,9 @@
 	  "Relative share of a node's read-ahead memory when datasets compete for it.")                                            \
 	X(TIERS, "spec.cache.tiers", ENUMS, NULL, 0, 2, "NVMe|DRAM", ACTED,                                                        \
 	  "Cache tiers to use, in order of preference (default: any).")                                                            \
-	X(PLACEMENT, "spec.cache.placement", ENUM, NULL, 0, 2, "Auto|Local|Replicate", ACTED,                                      \
-	  "Auto: nodes share one cache. Local: each node caches for itself. Replicate: a full copy on each selected node.")        \
+	X(PLACEMENT, "spec.cache.placement", ENUM, NULL, 0, 3, "Auto|Local|Replicate|Zone", ACTED,                                 \
+	  "Auto: nodes share one cache. Local: each node caches for itself. Replicate: a full copy on each selected node. "        \
+	  "Zone: one cache for each zone.")                                                                                        \
 	X(REPLICAS, "spec.cache.replicas", NUMBER, NULL, 1, 64, NULL, ACTED,                                                       \
 	  "Nodes that keep each stripe, in different zones if possible (default: 1; more than 16 count as 16).")                   \
 	X(NODE_SELECTOR, "spec.cache.nodeSelector", FREE, NULL, 0, 0, NULL, ACTED,                                                 \

@@ -94,6 +94,9 @@
 	  "write cannot be added, removed, or changed to or from Scratch; create another Dataset")                     \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || size(self.sources) == 1",                        \
 	  "a writable Dataset has one source")                                                                         \
+	X(Dataset, "spec",                                                                                             \
+	  "!has(self.write) || !has(self.cache) || !has(self.cache.placement) || self.cache.placement != 'Zone'",      \
+	  "cache.placement Zone is for read-only Datasets")                                                            \
 	X(Dataset, "spec", "!has(self.write) || !has(self.sources) || !has(self.sources[0].pvc)",                      \
 	  "pvc sources are read-only")                                                                                 \
 	X(Dataset, "spec",                                                                                             \

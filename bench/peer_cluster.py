@@ -106,7 +106,9 @@ class Cluster:
         source = {"mountPath": "/", "anonymous": True, "s3": {"bucket": "bucket", "endpoint": self.endpoint, "region": "us-east-1"}}
         self.put_file("000.yaml", DOCUMENT.format(spec=json.dumps({"sources": [source], **spec})))
         until("all nodes to show the store", lambda: all(os.listdir(node.mount) for node in self.nodes))
-        until("the nodes to agree", lambda: len({node.status()["placement"] for node in self.nodes}) == 1)
+        cache = spec.get("cache")
+        if not (isinstance(cache, dict) and cache.get("placement") == "Zone"):  # each zone has its own owners
+            until("the nodes to agree", lambda: len({node.status()["placement"] for node in self.nodes}) == 1)
 
     def store_bytes(self) -> int:
         """Bytes of objects that the store has sent."""

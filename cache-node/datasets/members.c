@@ -79,7 +79,8 @@ bool node_dataset_is_builder(struct node_dataset *d)
 
 uint64_t members_dataset_share(struct node_dataset *d, const struct dataset *spec, uint64_t bytes)
 {
-	bool selects = bytes && spec->cache.node_selector.count;
+	bool selects = bytes && (spec->cache.node_selector.count ||
+				 spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__ZONE);
 	CLEANUP(ring_unref) struct ring *ring = selects ? node_dataset_ring(d) : NULL;
 
 	if (!ring)

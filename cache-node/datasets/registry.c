@@ -36,7 +36,8 @@ void registry_tiers_of(const struct dataset *spec, uint8_t tiers[CACHE_TIER_KIND
 static int tell_cache(struct node_dataset *d, const struct dataset *spec)
 {
 	peers_set_dataset(d->all->config.peers, d->number, d->name, spec->cache.node_selector.items,
-			  spec->cache.node_selector.count, spec->cache.replicas);
+			  spec->cache.node_selector.count, spec->cache.replicas,
+			  spec->cache.placement == LARDER__V1__CACHE_POLICY__PLACEMENT__ZONE);
 	struct cache_limits limits = {.floor = members_dataset_share(d, spec, spec->cache.floor_bytes),
 				      .quota = members_dataset_share(d, spec, spec->cache.quota_bytes),
 				      .group = quotas_group_of(d->all, spec->namespace_),
@@ -58,7 +59,7 @@ static void destroy(struct node_dataset *d)
 {
 	syncing_stop(d);
 	cache_dataset_forget(d->all->config.cache, d->number);
-	peers_set_dataset(d->all->config.peers, d->number, NULL, NULL, 0, 0);
+	peers_set_dataset(d->all->config.peers, d->number, NULL, NULL, 0, 0, false);
 	rebalance_done(&d->rebalance);
 	(void)mem_free(d->suspects.hashes);
 	(void)source_set_free(d->set, d->all->config.cache);

@@ -55,6 +55,7 @@ struct fetch {
 	size_t step, step_count;
 	struct peer_transport *transport;  /* of the call in progress; NULL: there is none */
 	uint64_t delivered, received, end; /* offsets in the file */
+	bool crosses_zones;                /* the call in progress does */
 	bool contended;
 	bool paused;       /* a call was cancelled for lack of buffers */
 	uint8_t *overflow; /* the last overflow_size bytes of the range, filled up to `received` */
@@ -125,6 +126,8 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 
 	if (f->transport == f->loop->network)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].received_bytes, len);
+	if (f->crosses_zones)
+		(void)atomic_fetch_add(&p->datasets[f->dataset].cross_zone_bytes, len);
 	f->progress_ns = loop_now_ns(f->loop->loop);
 	size_t taken = f->delivered == f->received ? deliver(f, bytes, len, call->checksum) : 0;
 	f->received += taken;
@@ -240,6 +243,7 @@ static void start_call(struct fetch *f)
 	choose_kind(f);
 	f->call.request.offset = f->called_at = f->received;
 	f->call.request.length = (uint32_t)(f->end - f->received);
+	f->crosses_zones = strcmp(f->ring->members->zones[node], f->ring->members->zones[PEER_SELF]) != 0;
 	f->call.timeout_ns = f->background && f->parent == PEER_SELF ? LOAD_TIMEOUT_NS : READ_TIMEOUT_NS;
 	if (s->kind == PEER_READ_CACHED)
 		f->call.timeout_ns = PROBE_TIMEOUT_NS;

@@ -90,7 +90,7 @@ struct peer_members *peers_members(struct peers *p)
 /* ---- datasets ---- */
 
 void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char *const *selector,
-		       size_t selector_count, uint32_t replicas)
+		       size_t selector_count, uint32_t replicas, bool by_zone)
 {
 	Larder__V1__NodeInfo wanted = LARDER__V1__NODE_INFO__INIT;
 
@@ -107,8 +107,10 @@ void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char 
 	d->selector = name ? message_copy(&wanted.base) : NULL;
 	d->name = d->selector ? mem_strdup(name) : NULL;
 	d->replicas = replicas;
+	d->by_zone = by_zone;
 	if (!name) {
 		atomic_store(&d->received_bytes, 0);
+		atomic_store(&d->cross_zone_bytes, 0);
 		atomic_store(&d->cut_off, false);
 	}
 }
@@ -138,7 +140,7 @@ struct ring *peers_ring(struct peers *p, uint32_t number)
 	struct peer_dataset *d = &p->datasets[number];
 	if (!d->ring && d->name && p->members)
 		d->ring = ring_new(p->members, d->name, d->selector->labels, d->selector->n_labels,
-				   d->replicas);
+				   d->replicas, d->by_zone);
 	return ring_ref(d->ring);
 }
 
@@ -238,6 +240,11 @@ struct cache_remote *peers_remote(struct peers *p)
 uint64_t peers_received_bytes(struct peers *p, uint32_t number)
 {
 	return p ? atomic_load(&p->datasets[number].received_bytes) : 0;
+}
+
+uint64_t peers_cross_zone_bytes(struct peers *p, uint32_t number)
+{
+	return p ? atomic_load(&p->datasets[number].cross_zone_bytes) : 0;
 }
 
 uint64_t peers_sent_bytes(struct peers *p)

@@ -52,7 +52,7 @@ struct peer_members *peers_members(struct peers *p);
 /* Sets the name and placement settings of dataset @number, which are copied; a NULL @name removes it. Accepts a NULL @p.
  * If memory is exhausted, the dataset has no ring. */
 void peers_set_dataset(struct peers *p, uint32_t number, const char *name, char *const *selector,
-		       size_t selector_count, uint32_t replicas);
+		       size_t selector_count, uint32_t replicas, bool by_zone);
 
 /* The current ring of a dataset; the caller unrefs it. NULL if there is none, or @p is NULL. */
 struct ring *peers_ring(struct peers *p, uint32_t number);
@@ -88,7 +88,8 @@ struct peer_exchange {
 void peers_exchange(struct peers *p, struct peer_exchange *all, size_t count);
 
 /* Counters since the worker started; 0 if @p is NULL. */
-uint64_t peers_received_bytes(struct peers *p, uint32_t number); /* of a dataset, from other nodes */
+uint64_t peers_received_bytes(struct peers *p, uint32_t number);   /* of a dataset, from other nodes */
+uint64_t peers_cross_zone_bytes(struct peers *p, uint32_t number); /* of those, from other zones */
 uint64_t peers_sent_bytes(struct peers *p);
 uint64_t peers_failovers(struct peers *p); /* reads that an owner did not answer with data */
 

@@ -10,20 +10,38 @@
 #define FILLERS_MAX   3 /* the best nodes, of which the first that responds reads the store */
 #define FORMER_OWNERS 2 /* nodes after this one that are searched before the store */
 
-static bool is_selected(const Larder__V1__ClusterNode *n, char *const *selector, size_t count)
+struct selection {
+	char *const *labels;
+	size_t count;
+	bool own_zone;
+};
+
+static bool is_selected(const struct peer_members *members, uint32_t node, const struct selection *s)
 {
-	for (size_t i = 0; i < count; i++) {
+	const Larder__V1__ClusterNode *n = members->list->nodes[node];
+
+	if (s->own_zone && strcmp(members->zones[node], members->zones[PEER_SELF]) != 0)
+		return false;
+	for (size_t i = 0; i < s->count; i++) {
 		bool found = false;
 		for (size_t j = 0; j < n->info->n_labels && !found; j++)
-			found = strcmp(n->info->labels[j], selector[i]) == 0;
+			found = strcmp(n->info->labels[j], s->labels[i]) == 0;
 		if (!found)
 			return false;
 	}
 	return n->capacity_bytes > 1; /* a node without tiers registers with 1 */
 }
 
+static bool has_staying_node(const struct peer_members *members, const struct selection *s)
+{
+	for (uint32_t i = 0; i < members->list->n_nodes; i++)
+		if (!members->list->nodes[i]->info->draining && is_selected(members, i, s))
+			return true;
+	return false;
+}
+
 struct ring *ring_new(struct peer_members *members, const char *dataset, char *const *selector,
-		      size_t selector_count, uint32_t replicas)
+		      size_t selector_count, uint32_t replicas, bool by_zone)
 {
 	const Larder__V1__Changes *list = members->list;
 	struct ring *r = mem_calloc(1, sizeof *r + list->n_nodes * sizeof *r->nodes);
@@ -36,13 +54,13 @@ struct ring *ring_new(struct peer_members *members, const char *dataset, char *c
 	(void)snprintf(r->dataset, sizeof r->dataset, "%s", dataset);
 	r->replicas = MIN(MAX(replicas, 1u), (uint32_t)PLACEMENT_REPLICAS_MAX);
 	r->mark = r->replicas;
-	bool any_stays = false; /* else draining nodes keep their stripes: there is nowhere to move them */
-	for (uint32_t i = 0; i < list->n_nodes && !any_stays; i++)
-		any_stays = !list->nodes[i]->info->draining &&
-			    is_selected(list->nodes[i], selector, selector_count);
+	struct selection s = {selector, selector_count, by_zone};
+	s.own_zone = by_zone && has_staying_node(members, &s);
+	/* If not, draining nodes keep their stripes: there is nowhere to move them. */
+	bool any_stays = has_staying_node(members, &s);
 	for (uint32_t i = 0; i < list->n_nodes; i++) {
 		const Larder__V1__ClusterNode *n = list->nodes[i];
-		if ((any_stays && n->info->draining) || !is_selected(n, selector, selector_count))
+		if ((any_stays && n->info->draining) || !is_selected(members, i, &s))
 			continue;
 		uint8_t facts[24];
 		put_le64(facts, n->id);
@@ -55,8 +73,7 @@ struct ring *ring_new(struct peer_members *members, const char *dataset, char *c
 		r->has_self |= i == PEER_SELF;
 	}
 	for (uint32_t i = 0; i < list->n_nodes; i++)
-		if (any_stays && list->nodes[i]->info->draining &&
-		    is_selected(list->nodes[i], selector, selector_count))
+		if (any_stays && list->nodes[i]->info->draining && is_selected(members, i, &s))
 			r->nodes[r->count + r->draining++].node = i;
 	r->mark = 2 * r->mark + ring_is_striped(r);
 	return r;

@@ -31,9 +31,10 @@ struct ring {
 	struct placement_rank nodes[];
 };
 
-/* @selector: "key=value" labels that an eligible node has. NULL if memory is exhausted. */
+/* @selector: "key=value" labels that an eligible node has. @by_zone: it is also in this node's zone, unless that has none.
+ * NULL if memory is exhausted. */
 MUST_CHECK struct ring *ring_new(struct peer_members *members, const char *dataset, char *const *selector,
-				 size_t selector_count, uint32_t replicas);
+				 size_t selector_count, uint32_t replicas, bool by_zone);
 
 /* Both accept NULL; the second returns NULL. */
 struct ring *ring_ref(struct ring *r);

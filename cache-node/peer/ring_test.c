@@ -46,7 +46,7 @@ static struct ring *view_of(uint32_t self, uint32_t count, uint32_t replicas, ui
 	changes.n_nodes = count;
 	CLEANUP(peer_members_unref)
 	struct peer_members *m = peer_members_apply(NULL, &changes, names[self - 1]);
-	return ring_new(m, "default/data", NULL, 0, replicas);
+	return ring_new(m, "default/data", NULL, 0, replicas, false);
 }
 
 static uint64_t id_of(const struct ring *r, uint32_t node)

@@ -333,6 +333,15 @@ static void put_events(struct page *p, const struct rows *rows)
 				 (double)rows->items[i]->event_lag_ns / 1e9);
 }
 
+static void put_peer_reads(struct page *p, const struct rows *rows)
+{
+	dataset_rows(p, rows, "dataset_peer_bytes_total", "counter", "Bytes received from other nodes.",
+		     offsetof(Larder__V1__DatasetStatus, peer_bytes));
+	dataset_rows(p, rows, "dataset_cross_zone_bytes_total", "counter",
+		     "Bytes read from the caches of nodes in other zones.",
+		     offsetof(Larder__V1__DatasetStatus, cross_zone_bytes));
+}
+
 static void put_datasets(struct page *p, struct datasets *datasets, struct volumes *volumes)
 {
 	struct rows rows = {0};
@@ -361,8 +370,7 @@ static void put_datasets(struct page *p, struct datasets *datasets, struct volum
 	dataset_rows(p, &rows, "dataset_primary_bytes", "gauge",
 		     "Cached content whose primary owner is this node; sum it over nodes.",
 		     offsetof(Larder__V1__DatasetStatus, primary_bytes));
-	dataset_rows(p, &rows, "dataset_peer_bytes_total", "counter", "Bytes received from other nodes.",
-		     offsetof(Larder__V1__DatasetStatus, peer_bytes));
+	put_peer_reads(p, &rows);
 	dataset_rows(p, &rows, "dataset_local_bytes_total", "counter",
 		     "Bytes read from this node's cache; a passthrough open counts the whole file.",
 		     offsetof(Larder__V1__DatasetStatus, local_bytes));

@@ -73,6 +73,11 @@ static void print_holders(const Larder__V1__DatasetStatus *d)
 	bytes_format(d->source_bytes, store);
 	(void)printf("  this node read %s from its cache, %s from peers, %s from the store\n", local, peers,
 		     store);
+	bytes_format(d->cross_zone_bytes, peers);
+	if (d->cross_zone_bytes)
+		(void)printf("  %s came from other zones%s\n", peers,
+			     d->write ? ""
+				      : "; cache.placement: Zone, with a cache node in each, avoids that");
 	for (size_t i = 0; i < d->n_holders; i++) {
 		bytes_format(d->holders[i]->bytes, held);
 		(void)printf("  %s", held);

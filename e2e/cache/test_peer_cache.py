@@ -132,6 +132,28 @@ def test_each_zone_gets_a_replica_and_serves_its_own_readers(start):
     assert c.store_bytes() == c.size
 
 
+@pytest.mark.slow
+def test_with_zone_placement_each_zone_fills_from_the_store(start):
+    labels = [f"--label={n}:topology.kubernetes.io/zone={zone}" for n, zone in enumerate("aabc", 1)]
+    labels += [f"--label={n}:pool=cache" for n in (1, 2, 3)]
+    c = start(MODEL | SMALL, nodes=4, options=labels, cache={"placement": "Zone", "nodeSelector": {"pool": "cache"}})
+    first, second, alone, outside = c.nodes
+    wait_for("a placement for each zone", lambda: [node.status()["placement"] for node in c.nodes],
+             holds=lambda marks: marks[0] == marks[1] and len(set(marks)) == 3)
+    for node in first, second:
+        read_all(c, node)
+    assert c.store_bytes() == c.size and first.status()["peer_bytes"] > 0
+    wait_for("the first zone to be warm", lambda: len(alone.status()["holders"]) == 2 and first.status()["cached_percent"] == 100)
+    assert alone.status()["cached_percent"] == 0
+    first.cli("load", "data", "--cluster")
+    assert c.store_bytes() == 2 * c.size
+    for node in alone, outside:
+        read_all(c, node)
+    assert c.store_bytes() == 2 * c.size
+    assert [node.status()["cross_zone_bytes"] for node in (first, second, alone)] == [0, 0, 0]
+    assert outside.status()["cross_zone_bytes"] >= c.size
+
+
 def test_a_drained_node_hands_its_stripes_over_and_gets_them_back(start):
     c = start(MODEL | SMALL)
     first, second, leaving = c.nodes

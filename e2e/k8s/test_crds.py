@@ -138,7 +138,7 @@ def refused(documents):
 # ---- tests ----------------------------------------------------------------------------------------------------
 
 VALUES = """"" a b-1 "A&b" "1" 1 0 -1 010 7 65 100000000000 1.5 "1.5" "1.5k" 1e3 "1e3" true "true" 1k 500Gi 9000Pi 0k 10m 1h30m 10y 100000h 0s
- "0444" "0888" 0444 "10000" "00444" "000444" Latest "Latest1" "12" "012" Auto Local Replicate LargeFiles NVMe Nginx List Single Follow Path / /a/b /a/ /../a
+ "0444" "0888" 0444 "10000" "00444" "000444" Latest "Latest1" "12" "012" Auto Local Replicate Zone LargeFiles NVMe Nginx List Single Follow Path / /a/b /a/ /../a
  /a//b a/b a//b a/ "[a" https://h https://h/ https://h/a https://u@h/ https://h:1 ftp://h/ http://h/#a a.b a..b {} {a:&b} {name:&a} {name:&a.b} {name:&A}
  {name:&1} {bucket:&data} {bucket:&a} {path:&/a} {path:&a} {url:&"https://h/"} {url:&1} [] [a] [a,&a] [1] [""] [NVMe,&DRAM] [NVMe,&NVMe]
  [a/**,&b] [/a] [{}] [A]""".replace("\n", "").split(" ")
@@ -213,6 +213,7 @@ MISTAKES = [
     (SOURCE + "{file: {path: /a}}\n  - {file: {path: /b}, mountPath: /}", "twice"),
     (SOURCE + "{file: {path: /a}}\n  cache: {floor: 1Ti, quota: 1023Gi}", "the floor must not exceed"),
     (SOURCE + "{pvc: {claimName: a}}\n  write: {}", "pvc sources are read-only"),
+    (SOURCE + "{file: {path: /a}}\n  write: {}\n  cache: {placement: Zone}", "Zone is for read-only Datasets"),
     (SOURCE + "{pvc: {claimName: a}, secretRef: {name: a}}", "takes no secretRef"),
     (SOURCE + "{s3: {bucket: data, externalId: ab}}", "externalId requires roleArn"),
     (SOURCE + "{s3: {bucket: data, roleArn: 'arn:aws:iam::123456789012:role/a'}, anonymous: true}", "roleArn cannot be combined"),

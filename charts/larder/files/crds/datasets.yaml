@@ -575,12 +575,13 @@ spec:
                           - DRAM
                       x-kubernetes-list-type: set
                     placement:
-                      description: "Auto: nodes share one cache. Local: each node caches for itself. Replicate: a full copy on each selected node."
+                      description: "Auto: nodes share one cache. Local: each node caches for itself. Replicate: a full copy on each selected node. Zone: one cache for each zone."
                       type: string
                       enum:
                         - Auto
                         - Local
                         - Replicate
+                        - Zone
                     replicas:
                       description: "Nodes that keep each stripe, in different zones if possible (default: 1; more than 16 count as 16)."
                       type: integer
@@ -762,6 +763,8 @@ spec:
                   message: write cannot be added, removed, or changed to or from Scratch; create another Dataset
                 - rule: "!has(self.write) || !has(self.sources) || size(self.sources) == 1"
                   message: a writable Dataset has one source
+                - rule: "!has(self.write) || !has(self.cache) || !has(self.cache.placement) || self.cache.placement != 'Zone'"
+                  message: cache.placement Zone is for read-only Datasets
                 - rule: "!has(self.write) || !has(self.sources) || !has(self.sources[0].pvc)"
                   message: pvc sources are read-only
                 - rule: "!has(self.sync) || !has(self.sync.events) || has(self.sources) && size(self.sources) == 1 && (has(self.sources[0].s3) || has(self.sources[0].gcs) || has(self.sources[0].azure))"
