@@ -837,10 +837,38 @@ static void unlink_while_open(unsigned number)
 	volume_close(f, true);
 }
 
+static void *close_writer(void *file)
+{
+	volume_close(file, true);
+	return NULL;
+}
+
+/* The kernel releases a file after close(2) has returned, so the next calls can overtake that. */
+static void overtake_release(void)
+{
+	struct volume *v = enter(0);
+	struct volume_file *writer = NULL, *reader = NULL;
+
+	require(create_file(v, "early", &writer) == 0 && append(writer, "kept") == 0 &&
+			volume_sync_closed(writer) == 0,
+		"cannot write");
+	uint64_t id = file_id(writer);
+	const struct fiber *closing = fiber_start(1, close_writer, writer);
+
+	fiber_sleep(1000);
+	require(volume_open(v, id, false, &reader) == 0 && remove_path(v, "early", false) == 0,
+		"cannot unlink");
+	fiber_join(closing);
+	fiber_sleep(3 * NS_PER_S);
+	require_content(reader, "kept");
+	volume_close(reader, false);
+}
+
 static void unlink_open_files(void)
 {
 	struct fiber *faults = fiber_start(0, elect_often, NULL);
 
+	overtake_release();
 	for (unsigned number = 0; number < 3; number++)
 		unlink_while_open(number);
 	faults->alive = false;

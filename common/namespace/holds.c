@@ -67,13 +67,14 @@ void holds_start_survey(struct txn *t)
 	t->totals->survey_ns = t->now;
 }
 
-void holds_retain(struct txn *t, NsInode *n)
+void holds_retain(struct txn *t, NsInode *n, const NsLease *ended)
 {
 	const struct key k = key_id(t, TABLE_UNLINKED, n->id);
+	/* Only the RELEASE of a lease that came with the unlink is sure to have been sent after the file's last open. */
+	bool sender_has_closed =
+		t->q->op == NS_OP(RELEASE) && !t->q->still_open && ended->renewed_ns == n->unlinked_ns;
 
-	/* A RELEASE says whether its sender has the file open, so the only reader needs no survey. */
-	if (t->q->op == NS_OP(RELEASE) && !t->q->still_open && !holds_have_other_readers(t) &&
-	    !is_held(t, n)) {
+	if (sender_has_closed && !holds_have_other_readers(t) && !is_held(t, n)) {
 		inode_destroy(t, n);
 		return;
 	}

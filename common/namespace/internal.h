@@ -84,7 +84,7 @@ void locks_sweep(struct txn *t, const struct scan *s, int64_t before_ns);
 /* ---- holds.c ---- */
 
 /* The lease of the unlinked file @n has ended. Destroys it, or saves it until no node has it open. */
-void holds_retain(struct txn *t, NsInode *n);
+void holds_retain(struct txn *t, NsInode *n, const NsLease *ended);
 /* @n is being destroyed or gets its name back. The caller saves it. */
 void holds_forget(struct txn *t, NsInode *n);
 /* Whether it is still unknown if a node needs the unlinked file @n. */

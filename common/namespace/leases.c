@@ -43,7 +43,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 		txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
 		n->lease = 0;
 		n->unfinished &= !t->q->closed;
-		holds_retain(t, n);
+		holds_retain(t, n, lease);
 		return;
 	}
 	if (!n->parent) {

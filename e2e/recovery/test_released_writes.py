@@ -33,8 +33,9 @@ def test_an_upgrade_keeps_pending_writes_and_open_files(released, origin, instan
     for fd in (writer, editor):
         os.write(fd, b"before ")
     fcntl.flock(writer, fcntl.LOCK_EX)
-    (root / "unlinked").write_bytes(DATA)
+    (root / "unlinked").touch()
     unlinked = os.open(root / "unlinked", os.O_RDONLY)
+    (root / "unlinked").write_bytes(DATA)
     (root / "unlinked").unlink()
     done = upgrade(instance, build_dir())
     assert done.returncode == 0, done.stderr + instance.output()

@@ -129,8 +129,10 @@ int volume_lookup_with_rights(struct volume *v, uint64_t dir, const char *name, 
 		described = rights_describe(v, (*ret)->inode);
 		*ret = ns_reply_free(*ret);
 	}
-	return described ? described
-			 : volume_fail(v, "cannot read the mode and owner of an object", "it keeps changing");
+	return described && described != -ENOENT
+		       ? described
+		       : volume_fail(v, "cannot read the mode and owner of an object",
+				     "it is being replaced or was deleted in the store");
 }
 
 uint32_t volume_setid_bits(uint32_t mode)

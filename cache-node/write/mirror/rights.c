@@ -184,14 +184,26 @@ static int ask_store(struct question *q, struct source_description *d)
 		       : 0;
 }
 
-static void run_question(struct work_item *work)
+static void answer(struct question *q)
 {
-	struct question *q = CONTAINER_OF(work, struct question, work);
 	CLEANUP(mem_free) void *description = mem_alloc(sizeof(struct source_description));
 
 	q->answer = (NsInode){NS_INIT(inode), .id = q->entry->id,
 			      .defaults = NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID)};
 	q->result = description ? ask_store(q, description) : -ENOMEM;
+	if (q->result == -ERR_UNREACHABLE)
+		store_note_failure(q->batch->volume);
+}
+
+/* Nobody has asked for this entry yet, so it must not queue up behind a failing store. */
+static void answer_ahead(struct work_item *work)
+{
+	struct question *q = CONTAINER_OF(work, struct question, work);
+
+	if (store_is_failing(q->batch->volume))
+		q->result = -EAGAIN;
+	else
+		answer(q);
 	LOCK_GUARD(&q->batch->lock);
 	q->batch->running--;
 	(void)pthread_cond_signal(&q->batch->done);
@@ -206,15 +218,17 @@ static size_t ask_all(struct volume *v, const NsReply *page, struct question *qu
 			  .done = PTHREAD_COND_INITIALIZER};
 	size_t count = 0;
 
+	for (size_t i = 0; i < MIN(page->n_entries, (size_t)BATCH_MAX); i++)
+		if (page->entries[i]->rights_unknown)
+			questions[count++] = (struct question){
+				.work.run = answer_ahead, .batch = &b, .entry = page->entries[i]};
+	if (!count)
+		return 0;
+	b.running = (unsigned)count - 1;
+	for (size_t i = 1; i < count; i++)
+		blocking_pool_add(&v->parts, &questions[i].work);
+	answer(questions);
 	LOCK_GUARD(&b.lock);
-	for (size_t i = 0; i < MIN(page->n_entries, (size_t)BATCH_MAX); i++) {
-		if (!page->entries[i]->rights_unknown)
-			continue;
-		questions[count] =
-			(struct question){.work.run = run_question, .batch = &b, .entry = page->entries[i]};
-		b.running++;
-		blocking_pool_add(&v->parts, &questions[count++].work);
-	}
 	while (b.running)
 		(void)pthread_cond_wait(&b.done, &b.lock);
 	for (size_t i = 0; i < count; i++)

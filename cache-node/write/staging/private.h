@@ -26,7 +26,8 @@ struct volume_staging {
 	_Atomic uint64_t
 		repaired_copies; /* the number of copies that all blobs had at the last repair; 0: unknown */
 
-	int64_t scrubbed_ns; /* by the wall clock; only for JOB_SCRUB */
+	uint64_t sample_from; /* a lease; only for JOB_REPAIR */
+	int64_t scrubbed_ns;  /* by the wall clock; only for JOB_SCRUB */
 
 	/* Only for JOB_COLLECT */
 	int64_t taken_back_ns; /* the restore whose blobs it has taken back from the orphans */

@@ -10,6 +10,8 @@
 #include "common/base/bytes.h"
 #include "common/base/mem.h"
 
+#define SAMPLED_BLOBS 1024u
+
 void repair_request(struct volume *v)
 {
 	v->staging->repaired_copies = 0;
@@ -240,10 +242,37 @@ static int repair_all(struct volume *v)
 				: r;
 }
 
+struct sample {
+	struct volume *volume;
+	unsigned count;
+};
+
+static int sample_blob(void *sample, const NsBlob *b)
+{
+	struct sample *s = sample;
+
+	if (++s->count <= SAMPLED_BLOBS)
+		return check_own_copy(s->volume, b, false);
+	s->volume->staging->sample_from = b->lease + 1;
+	return 1;
+}
+
+/* The headers of some blobs, different ones each time, show a failed disk long before the scrub would. */
+static bool sample_is_damaged(struct volume *v)
+{
+	uint64_t first = v->staging->sample_from;
+
+	v->staging->sample_from = 0;
+	return volume_local_bytes(v) &&
+	       each_held(v, first, UINT64_MAX, sample_blob, &(struct sample){.volume = v}) == -ENODATA;
+}
+
 int volume_repair(struct volume *v)
 {
 	size_t wanted = wanted_copies(v);
-	int r = atomic_exchange(&v->staging->repaired_copies, wanted) == wanted ? 0 : repair_all(v);
+	int r = atomic_exchange(&v->staging->repaired_copies, wanted) != wanted || sample_is_damaged(v)
+			? repair_all(v)
+			: 0;
 
 	if (r)
 		v->staging->repaired_copies = 0;
