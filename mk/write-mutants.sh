@@ -32,6 +32,13 @@ mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload/upload.c 
 mutant no-order 'the_store_always*' \
 	common/namespace/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
 mutant delete-before-copy 'renames*' common/namespace/plan.c 's/if (!d.on)$/if (!d.on || d.reason == FOR_USER)/; s/if (!orphan)$/if (true)/'
+mutant core-no-holds 'a_file*' common/namespace/holds.c 's/return reader && time_ns >= /return reader \&\& time_ns < /'
+mutant core-no-survey 'a_file*' common/namespace/holds.c 's/n->unlinked_ns <= t->totals->surveyed_ns/true/'
+mutant core-late-release 'a_file*' common/namespace/holds.c 's/ended->renewed_ns == /ended->renewed_ns <= /'
+mutant core-dead-blobs-stay 'a_file*' common/namespace/content.c 's/t->garbage = garbage;//'
+mutant core-undo-makes-a-new-inode 'a_refused*' common/namespace/undo.c 's/c->unlinked_ns == time_ns/c->unlinked_ns > time_ns/'
+mutant core-no-compaction 'compaction*' cache-node/write/file/rewrite.c 's/compact(f, true);/compact(f, false);/'
+mutant core-outage-gives-enospc 'back_pressure*' cache-node/write/staging/room.c 's/? OUTAGE_TIMEOUT_NS :/? NS_PER_S :/'
 
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable

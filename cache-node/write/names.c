@@ -45,13 +45,6 @@ int volume_is_shareable(struct volume *v)
 	return v->format != 1;
 }
 
-int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
-		  struct volume_file **ret_file)
-{
-	return volume_create_file(v, once, (struct volume_name){q.inode, q.path}, q.attributes, ret,
-				  ret_file);
-}
-
 /* A rename that publishes an open file should publish its data. */
 static int commit_before_rename(struct volume *v, const NsRequest *q)
 {

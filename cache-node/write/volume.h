@@ -162,9 +162,6 @@ struct key_change {
 MUST_CHECK int volume_change_key(struct volume *v, const struct key_change *c, NsReply **ret);
 /* -ECANCELED unless the file @inode still has the version of @expected. */
 MUST_CHECK int volume_set_headers(struct volume *v, uint64_t inode, NsInode *expected, NsHeaders *headers);
-/* Sends a CREATE, SETATTR, REMOVE or RENAME, and supplies its lease. WriteThrough waits until the store has the last two.
- * -ECANCELED: q.expected does not hold. */
-MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
 
 /* Sets the attributes of @wanted that are in @mask. While this node is writing the file, they go out with its next commit. */
 MUST_CHECK int volume_set_attributes(struct volume *v, struct volume_once *once, uint64_t inode,
@@ -221,9 +218,6 @@ uint64_t volume_free_files(struct volume *v);
  * given a name. */
 MUST_CHECK int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
 				  NsInode *attributes, NsReply **ret, struct volume_file **ret_file);
-/* The same for a CREATE request. */
-MUST_CHECK int volume_create(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret,
-			     struct volume_file **ret_file);
 
 /* Sees all that was synced before. -EBUSY if another node keeps it open for writing for 5 s; -ESTALE if it was deleted. */
 MUST_CHECK int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);

@@ -6,6 +6,12 @@
 
 #include "cache-node/write/upload/upload.h"
 
+/* ---- names.c ---- */
+
+/* Sends a request that changes a name or an attribute, and supplies its lease. WriteThrough waits until the store has a changed name.
+ * -ECANCELED: q.expected does not hold. */
+MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
+
 /* ---- scheduler.c ---- */
 
 MUST_CHECK int volume_start_thread(struct volume *v);

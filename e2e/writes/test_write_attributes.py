@@ -4,8 +4,11 @@ import os
 import shutil
 import stat
 
+import boto3
 import pytest
 
+import real_stores
+from harness import ACCESS_KEY, SECRET_KEY, s3_dataset
 from writable import flush, writable
 
 
@@ -57,3 +60,19 @@ def test_a_failed_or_slow_request_yields_no_mode_or_type(instance, origin):
     origin.heal()
     origin.fault(match="HEAD bucket/latest", delay_ms=2500, times=1)
     assert (root / "latest").is_symlink() and stat.S_IMODE((root / "private").stat().st_mode) == 0o600
+
+
+@pytest.mark.heavy
+def test_a_removed_directory_stays_removed_in_a_versioned_bucket_of_minio(instance, folder):
+    with real_stores.minio(folder, (ACCESS_KEY, SECRET_KEY)) as endpoint:
+        s3 = boto3.client("s3", endpoint_url=endpoint, aws_access_key_id=ACCESS_KEY, aws_secret_access_key=SECRET_KEY,
+                          region_name="us-east-1")
+        s3.create_bucket(Bucket="bucket")
+        s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+        document = s3_dataset(endpoint) + "  write: {}\n"
+        root = instance.start(document).mount
+        for name in ("old", "new"):
+            (root / name).mkdir()
+            (root / name / "model").write_bytes(b"x")
+        shutil.rmtree(root / "old")
+        assert os.listdir(as_new_cluster(instance, document)) == ["new"]

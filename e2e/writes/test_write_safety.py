@@ -434,3 +434,22 @@ def test_a_disk_that_is_named_by_two_paths_keeps_its_data(instance, folder):
         instance.down()
     finally:
         subprocess.run(["umount", "-l", alias], check=True)
+
+
+def test_a_disk_that_has_missed_a_restore_and_the_deletion_keeps_orphans(instance, origin, folder):
+    root = instance.start(writable(origin, "Scratch")).mount
+    (root / "early").touch()
+    instance.cli("master", "backup", folder / "backup", check=0)
+    (root / "late").write_bytes(b"only here")
+    instance.down()
+    restore_masters(instance, folder / "backup")
+    staged, = (instance.tier / "larder/staging").iterdir()
+    staged.rename(folder / "absent")
+    instance.start(writable(origin), ["--discard-pending"]).down()
+    for leftover in (staged, instance.tier / "larder/orphans"):
+        shutil.rmtree(leftover, ignore_errors=True)
+    (folder / "absent").rename(staged)
+    instance.start(writable(origin))
+    wait_for("the deleted dataset's directory to go", lambda: not staged.exists())
+    orphan, = pending(instance)
+    assert instance.cli("pending", "--orphan", orphan, "--save", "-", check=0).stdout == "only here"

@@ -42,7 +42,7 @@ struct import {
 	struct import_request q;
 	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
 	bool one_name;                            /* only the name at the end of `path` is looked at */
-	bool had_removals;                        /* Larder has deleted something in or below the directory */
+	bool may_have_phantoms;                   /* the listing may show directories without keys */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
 	struct directory listed;
@@ -147,6 +147,12 @@ static bool empty_directory(struct import *m, const NsInode *dir)
 	       import_directory(m->volume, (struct import_request){.flat = m->q.flat, .dir = dir->id}) == 0;
 }
 
+static bool is_phantom(struct import *m, const struct vfs_attr *listed)
+{
+	return m->may_have_phantoms && listed->type == VFS_DIR &&
+	       import_is_phantom(m->volume, listed->path, listed->path_len);
+}
+
 static int compare_known(void *import, const NsInode *known)
 {
 	struct import *m = import;
@@ -155,6 +161,9 @@ static int compare_known(void *import, const NsInode *known)
 	memcpy(m->path + m->path_len, known->name, len);
 	struct vfs_record *record = (void *)(uintptr_t)directory_find(&m->listed, m->path, m->path_len + len);
 	const struct vfs_attr listed = record ? vfs_record_attr(record) : (struct vfs_attr){0};
+	/* It may have been imported before the store was known to list such directories. */
+	if (record && m->one_name && known->rights_unknown && is_phantom(m, &listed))
+		record = NULL;
 	if (record && is_unchanged(m->volume, known, &listed)) {
 		record->source = UNCHANGED;
 		return 0;
@@ -175,12 +184,6 @@ bool import_is_phantom(struct volume *v, const char *path, size_t len)
 	(void)snprintf(directory, sizeof directory, "%.*s/", (int)len, path);
 	return store_key_of(directory, key, &err) == 0 && store_writer(v, &writer, &err) == 0 &&
 	       source_has_keys(&writer, key, &has_keys, &err) == 0 && !has_keys;
-}
-
-static bool is_phantom(struct import *m, const struct vfs_attr *listed)
-{
-	return m->had_removals && listed->type == VFS_DIR &&
-	       import_is_phantom(m->volume, listed->path, listed->path_len);
 }
 
 static int send_differences(struct import *m)
@@ -245,7 +248,7 @@ static int begin(struct import *m, const char *from, NsReply **ret)
 	if (r)
 		return r;
 	m->began_ns = (*ret)->totals->clock_ns;
-	m->had_removals = (*ret)->inode->removed_ns != 0;
+	m->may_have_phantoms = (*ret)->inode->removed_ns != 0 || store_lists_empty_prefixes(m->volume);
 	m->path_len = strnlen((*ret)->path, NS_PATH_MAX);
 	memcpy(m->path, (*ret)->path, m->path_len);
 	return 0;
@@ -260,7 +263,7 @@ static int run_import(struct import *m)
 		return r;
 	bool is_flat = flat_listing_children(m->q.flat, start, !is_optional(m->volume, m->q.required),
 					     &m->listed, &m->began_ns);
-	m->had_removals &= !is_flat; /* keys have no phantom directories */
+	m->may_have_phantoms &= !is_flat; /* keys have no phantom directories */
 	r = is_flat ? 0 : list_store(m);
 	if (!r && (r = send_differences(m)) == 0)
 		flat_listing_note_import(m->q.flat, m->q.dir, m->path);
@@ -426,7 +429,7 @@ static int run_name_import(struct import *m, const char *name)
 	if (m->path_len + len >= NS_PATH_MAX)
 		return 0;
 	if (flat_listing_entry(m->q.flat, start, m->path, &m->listed, &m->began_ns))
-		m->had_removals = false;
+		m->may_have_phantoms = false;
 	else if ((r = list_store(m)) != 0 || (!m->listed.count && (r = add_empty_folder(m)) != 0))
 		return r;
 	if (start->n_entries && strcmp(start->entries[0]->name, name) == 0)

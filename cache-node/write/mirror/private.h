@@ -42,6 +42,11 @@ struct directory_record *record_of(struct volume *v, uint64_t dir);
 /* Counts one more, and returns the count. A burst lasts for @window_ns. */
 unsigned burst_add(struct burst *b, int64_t window_ns);
 
+/* ---- store.c ---- */
+
+/* Whether the store is known to list directories whose keys have all been deleted. */
+bool store_lists_empty_prefixes(struct volume *v);
+
 /* ---- lookup.c ---- */
 
 /* volume_call() for a LIST or LOOKUP that imports from the keys of @flat where it can. @flat may be NULL. */

@@ -138,7 +138,7 @@ static int read_target(struct question *q)
 }
 
 /* Unless its marker says otherwise, a directory gets the newest time on the first page of the keys below it. */
-static int date_by_contents(struct question *q, const char *key)
+static int date_by_contents(struct question *q, const char *key, bool has_marker)
 {
 	const struct discovery how = import_discovery(q->batch->volume, true);
 	CLEANUP(free_str) char *prefix = mem_printf("%s/", key);
@@ -153,8 +153,11 @@ static int date_by_contents(struct question *q, const char *key)
 
 		q->answer.mtime = MAX(q->answer.mtime, e.mtime_ns);
 	}
+	bool is_phantom = !r && !keys.count && !last && !has_marker && q->entry->imported_bytes &&
+			  !q->entry->entries && store_lists_empty_prefixes(q->batch->volume);
+
 	directory_done(&keys);
-	return r;
+	return is_phantom ? -ENOENT : r;
 }
 
 /* Only the object's metadata, or the store's word that a directory has no marker, is an answer. */
@@ -178,7 +181,7 @@ static int ask_store(struct question *q, struct source_description *d)
 	else if (r != -ENOENT || !S_ISDIR(n->mode))
 		return r;
 	if (S_ISDIR(n->mode))
-		return q->answer.has_mtime || v->format < 3 ? 0 : date_by_contents(q, key);
+		return q->answer.has_mtime || v->format < 3 ? 0 : date_by_contents(q, key, !r);
 	return S_ISLNK(q->answer.mode) && S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX
 		       ? read_target(q)
 		       : 0;

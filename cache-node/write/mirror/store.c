@@ -89,3 +89,11 @@ int volume_check_new_path(struct volume *v, const char *path)
 		return -EINVAL;
 	return dataset_store_check_path(spec->sources[0].kind, path);
 }
+
+bool store_lists_empty_prefixes(struct volume *v)
+{
+	struct source_writer writer;
+
+	return store_writer(v, &writer, NULL) == 0 &&
+	       source_capabilities(writer.source) & SOURCE_LISTS_EMPTY_PREFIXES;
+}

@@ -467,6 +467,8 @@ int web_call_run(const struct write_job *job, struct web_call *call)
 	while (slot.waiter && !slot_step(job, &slot, &rc))
 		waiter_wait(&waiter);
 	waiter_done(&waiter);
+	if (*call->head.version && strcmp(call_header(call, "server"), "MinIO") == 0)
+		atomic_fetch_or(&job->writer->source->discovered, SOURCE_LISTS_EMPTY_PREFIXES);
 	return rc;
 }
 
