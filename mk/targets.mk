@@ -82,7 +82,7 @@ cluster-smoke: $(IMAGES) $(B)/bin/kubectl-larder $(B)/bench/larder-origin
 cluster-lifecycle: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s e2e/k8s/test_lifecycle.py e2e/k8s/test_ipv6.py $(ARGS)
 cluster-writes: build $(IMAGES)
-	@sh mk/e2e.sh $(B) e2e/k8s/test_writable.py $(ARGS)
+	@sh mk/e2e.sh $(B) e2e/k8s/test_writable.py e2e/writes/test_write_programs_in_pods.py $(ARGS)
 cluster-durability: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_durability.py $(ARGS)
 cluster-tenants: build $(IMAGES)

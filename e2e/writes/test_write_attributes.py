@@ -1,5 +1,6 @@
 """What a new cluster shows of the modes, owners and times in a bucket, also while the store fails."""
 import errno
+import json
 import os
 import shutil
 import stat
@@ -8,7 +9,7 @@ import boto3
 import pytest
 
 import real_stores
-from harness import ACCESS_KEY, SECRET_KEY, s3_dataset
+from harness import s3_dataset
 from writable import flush, writable
 
 
@@ -64,10 +65,12 @@ def test_a_failed_or_slow_request_yields_no_mode_or_type(instance, origin):
 
 @pytest.mark.heavy
 def test_a_removed_directory_stays_removed_in_a_versioned_bucket_of_minio(instance, folder):
-    with real_stores.minio(folder, (ACCESS_KEY, SECRET_KEY)) as endpoint:
-        s3 = boto3.client("s3", endpoint_url=endpoint, aws_access_key_id=ACCESS_KEY, aws_secret_access_key=SECRET_KEY,
-                          region_name="us-east-1")
+    keys = "store-key", "store-secret"
+    with real_stores.minio(folder, keys) as endpoint:
+        s3 = boto3.client("s3", "us-east-1", endpoint_url=endpoint, aws_access_key_id=keys[0], aws_secret_access_key=keys[1])
         s3.create_bucket(Bucket="bucket")
+        s3.put_bucket_policy(Bucket="bucket", Policy=json.dumps({"Version": "2012-10-17", "Statement": [
+            {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::bucket", "arn:aws:s3:::bucket/*"]}]}))
         s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
         document = s3_dataset(endpoint) + "  write: {}\n"
         root = instance.start(document).mount

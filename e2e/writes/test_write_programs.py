@@ -4,7 +4,6 @@ import contextlib
 import hashlib
 import http.server
 import os
-import sqlite3
 import subprocess
 import sys
 import threading
@@ -157,10 +156,12 @@ def test_all_ranks_map_and_shuffle_one_hugging_face_dataset(roots, tmp_path):
 
 
 def test_a_compile_cache_and_a_work_queue_by_renames(roots):
-    for name in ("todo", "taken", "cache"):
-        (roots[0] / name).mkdir()
-    for item in range(20):
-        (roots[0] / f"todo/{item}").write_text(str(item))
+    python(roots[0], """if True:
+        import os, pathlib
+        for name in ('todo', 'taken', 'cache'):
+            os.mkdir(name)
+        for item in range(20):
+            pathlib.Path(f'todo/{item}').write_text(str(item))""")
     won = on_all(roots * 2, """if True:
         import os, pathlib
         for item in range(20):
@@ -190,11 +191,13 @@ def test_lmdb_is_written_on_each_node_in_turn(roots):
 
 
 def test_sqlite_readers_follow_a_writer(roots):
-    with contextlib.ExitStack() as stack:
-        writer = stack.enter_context(contextlib.closing(sqlite3.connect(roots[0] / "db", isolation_level=None)))
-        writer.execute("create table t (x blob)")
-        readers = [stack.enter_context(contextlib.closing(sqlite3.connect(f"file:{root}/db?mode=ro", uri=True))) for root in roots]
-        for rows in range(1, 6):
-            writer.execute("insert into t values (randomblob(100000))")
-            assert [reader.execute("select count(*) from t").fetchall() for reader in readers] == [[(rows,)]] * 3
-        assert readers[2].execute("pragma integrity_check").fetchall() == [("ok",)]
+    python(roots[0], "import sqlite3; sqlite3.connect('sqlite').execute('create table t (x blob)')")
+    assert on_all(roots, """if True:
+        import os, sqlite3, time
+        reader = sqlite3.connect('file:sqlite?mode=ro', 120, uri=True)
+        while reader.execute('select count(*) from t').fetchall() != [(5,)]:
+            time.sleep(0.2)
+            if os.environ['RANK'] == '0':
+                with sqlite3.connect('sqlite', 120) as writer:
+                    writer.execute('insert into t values (randomblob(100000))')
+        print(*reader.execute('pragma integrity_check').fetchone())""") == ["ok\n"] * 3

@@ -445,6 +445,7 @@ def test_a_disk_that_has_missed_a_restore_and_the_deletion_keeps_orphans(instanc
     restore_masters(instance, folder / "backup")
     staged, = (instance.tier / "larder/staging").iterdir()
     staged.rename(folder / "absent")
+    instance.start(writable(origin, "Scratch")).down()  # ends the mount that the backup knows
     instance.start(writable(origin), ["--discard-pending"]).down()
     for leftover in (staged, instance.tier / "larder/orphans"):
         shutil.rmtree(leftover, ignore_errors=True)
