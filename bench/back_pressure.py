@@ -14,6 +14,7 @@ from writes import BLOCK, MIB
 WRITERS = 200
 BUFFERED = 13  # so many writes wait in memory, and the others in files
 QUOTA_MIB = 256
+FILLERS = 16
 
 
 def read_seconds(path: pathlib.Path) -> float:
@@ -34,16 +35,17 @@ def one_round(ctx: Context) -> tuple[float, float, int]:
         node.cli("flush", "data", check=0)
         idle = read_seconds(node.mount / "read")
         files = [stack.enter_context(open(node.mount / str(n), "wb", 0)) for n in range(WRITERS)]
-        c.origin.fault(match="PUT bucket/filler", status=503, code="SlowDown")
-        (node.mount / "filler").write_bytes(bytes(QUOTA_MIB * MIB - MIB // 2))
+        c.origin.fault(match="PUT ", status=503, code="SlowDown")
+        for n in range(FILLERS):  # one large file would be moved to the store while it is written
+            (node.mount / f"filler-{n}").write_bytes(bytes((QUOTA_MIB * MIB - MIB // 2) // FILLERS))
         pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(WRITERS))
         stack.callback(c.origin.heal)
         waiting = [pool.submit(f.write, BLOCK) for f in files]
         while len(list(node.state.glob("waiting-writes/*"))) < WRITERS - BUFFERED and not any(w.done() for w in waiting):
             time.sleep(0.05)
         busy = read_seconds(node.mount / "read")
-        if any(w.done() for w in waiting):
-            raise RuntimeError("a writer did not wait")
+        if early := [w.result() for w in waiting if w.done()]:
+            raise RuntimeError(f"{len(early)} writers did not wait")
         c.origin.heal()
         if any(w.result() != MIB for w in waiting):
             raise RuntimeError("a write was short")

@@ -83,7 +83,7 @@ int describe_thread(struct mounter *m, struct exchange *x)
 		return -ENOMEM;
 	*q = (struct query){client, fcntl(x->peer, F_DUPFD_CLOEXEC, 3), (uint32_t)x->request->arg, x->reply};
 	client->queries++;
-	int r = q->peer < 0 ? -errno : thread_start(answer, q);
+	int r = q->peer < 0 ? -EMFILE : thread_start(answer, q);
 	if (r)
 		query_free(q);
 	x->replied_elsewhere = !r;
