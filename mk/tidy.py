@@ -133,7 +133,7 @@ BANNED = [
 ]
 # A forked child that could not exec has nobody to return to.
 EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.c", "cache-node/worker/test_node.h", "common/master/test_master.h",
-                 "common/source/testing_origin.h")
+                 "common/source/testing_origin.h", "cache-node/write/test_schedules.h")
 
 # Folders without a unit test of their own, and what tests them.
 TESTED_ELSEWHERE = {

@@ -159,6 +159,7 @@ struct key_change {
 	NsObject *replaceable; /* from volume_observe() */
 };
 
+/* In WriteThrough it waits for the store. */
 MUST_CHECK int volume_change_key(struct volume *v, const struct key_change *c, NsReply **ret);
 /* -ECANCELED unless the file @inode still has the version of @expected. */
 MUST_CHECK int volume_set_headers(struct volume *v, uint64_t inode, NsInode *expected, NsHeaders *headers);

@@ -8,12 +8,13 @@
 
 /* ---- names.c ---- */
 
-/* Sends a request that changes a name or an attribute, and supplies its lease. WriteThrough waits until the store has a changed name.
- * -ECANCELED: q.expected does not hold. */
+/* Sends a request that changes a name or an attribute, and supplies its lease. WriteThrough waits until the store has a
+ * changed name. -ECANCELED: q.expected does not hold. */
 MUST_CHECK int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret);
 
 /* ---- scheduler.c ---- */
 
+/* Starts v->thread. 0 or -errno. */
 MUST_CHECK int volume_start_thread(struct volume *v);
 /* JOB_TIDY: cleans up what dead workers have left in the namespace and the store. */
 int volume_tidy(struct volume *v);

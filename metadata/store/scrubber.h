@@ -1,5 +1,6 @@
 /*
- * scrubber - reads all records of a store once a day on a thread of its own, so that damage is found while other replicas are intact.
+ * scrubber - reads all records of a store once a day on a thread of its own, so that damage is found while other replicas
+ * are intact.
  *
  * Damage becomes the store's failure. Threads: that of the store.
  */

@@ -1,8 +1,8 @@
 /*
  * base - what all parts of the write path share: the identity of a volume, its threads, and the way to wait.
  *
- * The parts are, from the lowest: base, client, staging, mirror, file and upload. Each keeps its state to itself, and calls a higher
- * one only through struct volume_hooks. No part's lock is held while waiting for a disk or the network.
+ * The parts are, from the lowest: base, client, staging, mirror, file and upload. Each keeps its state to itself, and calls
+ * a higher one only through struct volume_hooks. No part's lock is held while waiting for a disk or the network.
  */
 #ifndef CACHE_NODE_WRITE_BASE_BASE_H
 #define CACHE_NODE_WRITE_BASE_BASE_H

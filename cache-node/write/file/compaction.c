@@ -42,12 +42,9 @@ static bool spend(struct compaction_budget *budget, uint64_t bytes, size_t range
 /* Ranges come in the order of their offsets, and may overlap. */
 static void add_range(struct extents *ranges, uint64_t offset, uint64_t end)
 {
-	struct extent *last = ranges->count ? &ranges->items[ranges->count - 1] : NULL;
-
-	if (last && extent_end(last) >= offset)
-		last->length = end - last->offset;
-	else
-		ranges->items[ranges->count++] = (struct extent){.offset = offset, .length = end - offset};
+	if (ranges->count && extent_end(&ranges->items[ranges->count - 1]) >= offset)
+		offset = ranges->items[--ranges->count].offset;
+	ranges->items[ranges->count++] = (struct extent){.offset = offset, .length = end - offset};
 }
 
 static size_t index_of(const struct blob_usage *blobs, size_t count, const struct extent *x)

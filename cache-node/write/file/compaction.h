@@ -25,8 +25,8 @@ struct compaction_budget {
 
 /* These fill the empty @ret, which has room for file->count ranges. 0 or -ENOMEM. */
 
-/* Empties the blobs with the least live data until dead data is at most a fifth of the live data. @blobs has all that @file refers to,
- * with their sizes; it sets `live`. */
+/* Empties the blobs with the least live data until dead data is at most a fifth of the live data. @blobs has all that @file
+ * refers to, with their sizes; it sets `live`. */
 MUST_CHECK int compaction_plan_space(const struct extents *file, struct blob_usage *blobs, size_t count,
 				     struct compaction_budget *budget, struct extents *ret);
 /* Joins the neighbors that cost the fewest bytes, with the holes between them, if @file has too many extents. */

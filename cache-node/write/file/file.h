@@ -34,7 +34,8 @@ void file_unlock_stream(struct volume_file *f);
 
 /* ---- lease.c ---- */
 
-/* A request has unlinked the file of @lease, which may be NULL. If @may_be_undone, the result is for file_finish_unlink(); else NULL. */
+/* A request has unlinked the file of @lease, which may be NULL. If @may_be_undone, the result is for file_finish_unlink();
+ * else NULL. */
 struct volume_file *file_note_unlink(struct volume *v, const NsLease *lease, bool may_be_undone);
 /* The store has answered. Takes the reference @f, which may be NULL. */
 void file_finish_unlink(struct volume_file *f, bool was_undone);
@@ -72,6 +73,7 @@ void journals_drop_spares(struct volume *v);
 /* Renews the locks of all open files, and learns which were lost. */
 void locks_renew_all(struct volume *v);
 
+/* Whether a handle on this node may hold a lock. */
 bool locks_are_held(const struct volume *v);
 
 /* ---- content.c: one committed state of a file; immutable and reference-counted ---- */

@@ -55,8 +55,8 @@ void file_begin_lease(struct volume_file *f, uint64_t lease)
 	file_apply(f, FILE_LEASE_UNUSABLE);
 }
 
-/* Each attempt asks the holder to hand the file over, which may upload it first. A signal ends only a long wait, since many programs
- * do not expect that. */
+/* Each attempt asks the holder to hand the file over, which may upload it first. A signal ends only a long wait, since many
+ * programs do not expect that. */
 static int await_lease(struct volume_file *f, uint64_t lease)
 {
 	const struct volume_waiter *waiter = volume_current_waiter();

@@ -1,5 +1,6 @@
 /*
- * private - the state of the part `file`. An open file has its committed content, and over that the writes that only this node knows.
+ * private - the state of the part `file`. An open file has its committed content, and over that the writes that only this
+ * node knows.
  *
  * Lock order: volume_file.locking, volume_file.op, then volume_files.lock or volume_file.lock. Only the first two are held while
  * waiting for a disk or the network, and neither while waiting for room.

@@ -1,6 +1,6 @@
 /*
- * Writes parts of a file again before a commit. They take the path of any write, so the old blobs stay until the new ones are synced,
- * replicated and committed.
+ * Writes parts of a file again before a commit. They take the path of any write, so the old blobs stay until the new ones
+ * are synced, replicated and committed.
  */
 #include <errno.h>
 #include <stdlib.h>

@@ -23,6 +23,7 @@ struct store_file {
 	char key[NS_PATH_MAX + 1];
 };
 
+/* The key of @path, the name of @object, and access to the store. 0, or -errno with a message. */
 MUST_CHECK int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct err *err);
 MUST_CHECK int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret,
 			     struct err *err);
@@ -87,8 +88,8 @@ uint64_t headers_part_bytes(const NsHeaders *h, uint64_t size);
 
 /* Adds those of @n to the metadata of @a. */
 void rights_to_attributes(const NsInode *n, struct send_attributes *a);
-/* Has the namespace learn those of @n, and of the entries that are likely to be looked up next. After a success the caller looks again,
- * since the name may have changed or gone. -ENOENT: its object is gone. */
+/* Has the namespace learn those of @n, and of the entries that are likely to be looked up next. After a success the caller
+ * looks again, since the name may have changed or gone. -ENOENT: its object is gone. */
 MUST_CHECK int rights_describe(struct volume *v, const NsInode *n);
 
 #endif

@@ -38,6 +38,7 @@ struct volume_mirror {
 
 /* ---- records.c, under volume_mirror.lock ---- */
 
+/* It starts anew if another directory has taken its place. */
 struct directory_record *record_of(struct volume *v, uint64_t dir);
 /* Counts one more, and returns the count. A burst lasts for @window_ns. */
 unsigned burst_add(struct burst *b, int64_t window_ns);

@@ -1,6 +1,7 @@
 /*
- * Keeps modes, owners, times and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid`, `gid` and `mtime` in decimal,
- * and a link as an object with its target. Listings lack metadata, so a mount asks for it at the first lookup of a name from the store.
+ * Keeps modes, owners, times and symbolic links in the metadata of objects, as s3fs does: `mode`, `uid`, `gid` and `mtime`
+ * in decimal, and a link as an object with its target. Listings lack metadata, so a mount asks for it at the first lookup
+ * of a name from the store.
  */
 #include <errno.h>
 #include <inttypes.h>

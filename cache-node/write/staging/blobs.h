@@ -49,8 +49,8 @@ MUST_CHECK int staging_gather(struct staging *s, const atomic_bool *stop);
 /* Moves the blob @name from the directory @from_fd into @place, on the same file system. 0 or -errno. */
 MUST_CHECK int staging_adopt(struct staging *s, size_t place, int from_fd, const char *name);
 
-/* Calls @is_deleted for each dataset that has a directory below @parent_fd. If that returns true, with the time of the masters' last
- * restore, the directory is removed. */
+/* Calls @is_deleted for each dataset that has a directory below @parent_fd. If that returns true, with the time of the
+ * masters' last restore, the directory is removed. */
 typedef bool staging_prune_fn(void *ctx, uint64_t dataset, int64_t *ret_restored_ns);
 void staging_prune(int parent_fd, staging_prune_fn *is_deleted, void *ctx);
 

@@ -1,5 +1,5 @@
 /*
- * disks - the space of the staging area, and which disk takes a new blob. 
+ * disks - the space of the staging area, and which disk takes a new blob.
  *
  * A place is numbered 0 for the main one, and 1 + its index in staging_layout.other_fds for the others.
  */

@@ -36,8 +36,8 @@ static size_t wanted_copies(const struct volume *v)
 	return volume_writes_through(v) ? 1 : volume_spec(v)->write.replicas;
 }
 
-/* Visits the blobs that the masters expect on this node, until @visit fails. Those are in the order of their leases, which are random;
- * it takes the leases from @first to @last. */
+/* Visits the blobs that the masters expect on this node, until @visit fails. Those are in the order of their leases, which
+ * are random; it takes the leases from @first to @last. */
 static int each_held(struct volume *v, uint64_t first, uint64_t last,
 		     int (*visit)(void *ctx, const NsBlob *b), void *ctx)
 {

@@ -32,7 +32,7 @@ static uint64_t staged_by(const struct volume *v)
 
 uint64_t volume_count_uncommitted(struct volume *v, uint64_t delta)
 {
-	return v->staging->uncommitted_bytes += delta;
+	return atomic_fetch_add(&v->staging->uncommitted_bytes, delta) + delta;
 }
 
 uint64_t volume_quota(const struct volume *v)

@@ -43,6 +43,7 @@ struct room_wait {
 	bool has_uploads;    /* which will make room */
 };
 
+/* As wait_begin(). */
 struct room_wait room_wait_begin(struct volume *v);
 /* After -ENOSPC: hurries uploads, and waits as wait_next() does. -ENOSPC once no room is to be expected. Hold no lock. */
 MUST_CHECK int room_wait_next(struct room_wait *w);
@@ -59,12 +60,13 @@ struct holders {
 	size_t count;
 };
 
+/* Free all names, and add a copy of one. */
 void holders_done(struct holders *h);
 MUST_CHECK int holders_add(struct holders *h, const char *name);
 /* Copies a local blob to other nodes, those in blob->holders first, until @h has @wanted. -ENOSPC, or -EHOSTUNREACH. */
 MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h);
-/* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file has the blob
- * any more. -ENODATA: no live node has a copy. -EHOSTUNREACH: a live holder does not answer. */
+/* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file
+ * has the blob any more. -ENODATA: no live node has a copy. -EHOSTUNREACH: a live holder does not answer. */
 MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     uint8_t *buffer);
 /* The same for one byte of @x, without retrying. */

@@ -297,11 +297,12 @@ static int detach(struct upload *u)
 {
 	CLEANUP(mem_free) void *buffer = mem_alloc(VOLUME_IO_MAX);
 	CLEANUP(ns_reply_free) NsReply *created = NULL;
+	const struct volume_name nameless = {0};
+	NsInode attributes = {NS_INIT(inode), .mode = S_IFREG};
 
 	int r = buffer ? content_fetch(u->volume, u->change->inode, &u->content) : -ENOMEM;
 	if (!r)
-		r = volume_create_file(u->volume, NULL, (struct volume_name){0},
-				       &(NsInode){NS_INIT(inode), .mode = S_IFREG}, &created, &u->copy);
+		r = volume_create_file(u->volume, NULL, nameless, &attributes, &created, &u->copy);
 	if (r)
 		return r;
 	volume_file_make_durable(u->copy);
