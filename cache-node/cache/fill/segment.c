@@ -18,7 +18,7 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define RENEWALS_MAX    8 /* extra periods for a segment that is on no tier, while other objects lack room */
+#define RENEWALS_MAX    8                    /* extra periods for an unread segment */
 #define BUCKETS         256u                 /* for the segments of a large object, by their offsets */
 #define SWEPT_WHOLE_MAX 128u                 /* segments, which segments_sweep_near() still all looks at */
 #define SWEPT_BEHIND    (UINT64_C(16) << 20) /* bytes before a read in which it looks at more */
@@ -301,6 +301,17 @@ static bool others_lack_room(const struct cache_object *o)
 	return false;
 }
 
+/* Whether @s stays for another period. A slow reader needs several to get through its window. Under object.lock and scheduler.lock. */
+static bool segment_renew(struct segment *s, bool contended)
+{
+	const struct cache_object *o = s->object;
+
+	if (!s->kept)
+		return !contended || s->renewals++ < RENEWALS_MAX;
+	bool is_read = clock_wall_ns() - atomic_load(&o->used_ns) < o->cache->scheduler->unread_max_ns;
+	return is_read && !contended && list_empty(&o->loads) && s->renewals++ < RENEWALS_MAX;
+}
+
 /* Lets go what waits in memory since before @before_ns for readers of @o. */
 static void object_expire(struct cache_object *o, int64_t before_ns, int64_t now_ns)
 {
@@ -312,7 +323,7 @@ static void object_expire(struct cache_object *o, int64_t before_ns, int64_t now
 		if (!s->stays || s->unread_ns > before_ns)
 			continue;
 		(void)pthread_mutex_lock(&c->scheduler->lock);
-		if (renew && !s->kept && (!contended || s->renewals++ < RENEWALS_MAX)) {
+		if (renew && segment_renew(s, contended)) {
 			s->unread_ns = now_ns;
 			list_remove(&s->unread);
 			list_push_back(&c->scheduler->unread, &s->unread);
