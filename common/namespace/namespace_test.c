@@ -292,6 +292,8 @@ static void advance(struct job *j, bool faults)
 
 static void pass_time(void)
 {
+	if (w.format >= 3) /* as any node does while a survey is open */
+		ok(SEND(HOLD, .holds = &(NsHoldReport){NS_INIT(hold_report)}));
 	w.now += (int64_t)below(NS_SECOND);
 	for (struct job *j = w.jobs; j < w.jobs + JOBS_MAX; j++)
 		if (j->change)

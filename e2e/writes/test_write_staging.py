@@ -67,6 +67,18 @@ def test_overwrites_in_place_do_not_fill_the_volume(instance, origin):
     (root / "other").write_bytes(bytes(30 * MIB))
 
 
+def test_a_write_that_fits_is_committed_although_the_replica_has_no_room_for_compaction(cluster):
+    c = cluster(mode="Scratch", replicas=2)
+    a, b = c.nodes
+    b.down()
+    c.tier = "28Mi"
+    c.start(b)
+    (a.mount / "f").write_bytes(bytes(16 * MIB))
+    with open(a.mount / "f", "r+b") as f:
+        f.write(b"x" * 6 * MIB)
+    assert (b.mount / "f").read_bytes() == b"x" * 6 * MIB + bytes(10 * MIB)
+
+
 def test_a_scrub_replaces_damaged_copies_and_a_later_chmod_wins(cluster):
     a, b = cluster(mode="Scratch", replicas=2).nodes
     for i in range(6):

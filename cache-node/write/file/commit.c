@@ -158,13 +158,11 @@ static void finish_commit(struct volume_file *f, enum commit_reason reason)
 		job_run_now(f->volume, JOB_COLLECT);
 }
 
-static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
+static int commit_writes(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	ASSERT_LOCKED(&f->op);
-	if (file_state(f).data == DATA_DIRTY)
-		file_rewrite_before_commit(f, progress != NULL);
 	CLEANUP(mem_free) void *blobs = mem_calloc(f->blob_count + 1, sizeof(NsBlob *));
 	NsRequest q = {NS_REQUEST(COMMIT),
 		       .lease = f->lease,
@@ -210,6 +208,33 @@ static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *p
 		return r;
 	finish_commit(f, reason);
 	return 0;
+}
+
+/* Compaction has a commit of its own, which is left empty if other nodes lack the room. That frees its blobs again. */
+static int compact(struct volume_file *f, enum commit_reason reason, bool has_dead_data)
+{
+	file_compact(f, has_dead_data);
+	int r = f->dirty_ns ? commit_writes(f, reason, NULL) : 0;
+
+	if (!r || file_state(f).data != DATA_DIRTY)
+		return r;
+	(void)pthread_mutex_lock(&f->lock);
+	f->overlay.count = 0;
+	(void)pthread_mutex_unlock(&f->lock);
+	return commit_writes(f, reason, NULL);
+}
+
+static int commit(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
+{
+	bool is_dirty = file_state(f).data == DATA_DIRTY;
+
+	if (is_dirty)
+		file_stage_small_object(f);
+	bool has_dead_data = f->overwritten_bytes != 0;
+	int r = commit_writes(f, reason, progress);
+
+	/* An upload that follows makes compaction needless. */
+	return r || !is_dirty || progress || file_has_failed(f) ? r : compact(f, reason, has_dead_data);
 }
 
 int file_commit(struct volume_file *f, NsRequest *progress)

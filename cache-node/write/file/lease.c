@@ -222,7 +222,8 @@ void file_finish_unlink(struct volume_file *f, bool was_undone)
 			"the store refused its deletion, and its name now belongs to the stored version");
 		file_apply(f, FILE_WRITES_LOST);
 	}
-	file_apply(f, is_linked ? FILE_LINKED : FILE_UNLINKED);
+	/* An undo takes effect later if the store is just being asked again. */
+	file_apply(f, is_linked || was_undone ? FILE_LINKED : FILE_UNLINKED);
 	wait_signal(f->volume, EVENT_NAME);
 	(void)file_put(f);
 }

@@ -232,8 +232,9 @@ MUST_CHECK int file_sync_for_handover(struct volume_file *f);
 
 /* The extents that the file has after a commit; the caller frees the items, which are NULL if memory is exhausted. */
 struct extents file_merged_extents(struct volume_file *f, const struct content *c);
-/* Adds to the uncommitted writes what is worth writing again. Nothing is lost if that fails. */
-void file_rewrite_before_commit(struct volume_file *f, bool is_uploaded_next);
+/* These two write bytes of the file again, as far as they can. The first is for a file with uncommitted writes. */
+void file_stage_small_object(struct volume_file *f);
+void file_compact(struct volume_file *f, bool has_dead_data);
 
 /* ---- spill.c, under volume_file.op: moves the staged data of an open file into a temporary object ---- */
 

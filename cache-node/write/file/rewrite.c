@@ -1,5 +1,5 @@
 /*
- * Writes parts of a file again before a commit. They take the path of any write, so the old blobs stay until the new ones
+ * Writes parts of a file again. They take the path of any write, so the old blobs stay until the new ones
  * are synced, replicated and committed.
  */
 #include <errno.h>
@@ -40,7 +40,7 @@ static bool rewrite(struct volume_file *f, struct extent range)
 }
 
 /* An edit that is acknowledged before its upload should not depend on an object that someone else may replace meanwhile. */
-static void stage_small_object(struct volume_file *f)
+void file_stage_small_object(struct volume_file *f)
 {
 	struct volume *v = f->volume;
 	CLEANUP(content_unref) struct content *c = file_content(f);
@@ -49,9 +49,12 @@ static void stage_small_object(struct volume_file *f)
 	if (!object || object->size > STAGED_OBJECT_BYTES_MAX || !f->keep_bytes || !c->extents.count ||
 	    volume_writes_through(v) || volume_spec(v)->write.exclusive)
 		return;
+	const struct extents e = file_merged_extents(f, c);
 	bool is_needed = false;
-	for (size_t i = 0; i < c->extents.count; i++)
-		is_needed |= !c->extents.items[i].blob.lease;
+
+	for (size_t i = 0; i < e.count; i++)
+		is_needed |= !e.items[i].blob.lease;
+	(void)mem_free(e.items);
 	int64_t began_ns = clock_mono_ns();
 	if (is_needed && staging_room(volume_blobs(v)) > object->size &&
 	    (!store_is_failing(v) || content_is_at_hand(c)) &&
@@ -130,16 +133,16 @@ static void compact(struct volume_file *f, bool for_space)
 	(void)mem_free(e.items);
 }
 
-void file_rewrite_before_commit(struct volume_file *f, bool is_uploaded_next)
+void file_compact(struct volume_file *f, bool has_dead_data)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
-	/* WriteThrough does not sync its blobs, so they must not take the place of synced ones. */
-	bool is_safe = !volume_writes_through(f->volume) || !c->reply->inode->must_keep;
 
 	ASSERT_LOCKED(&f->op);
-	stage_small_object(f);
-	if (c->extents.count + 2 * f->overlay.count > COMPACTION_EXTENTS_MIN)
+	/* WriteThrough does not sync its blobs, so they must not take the place of synced ones. */
+	if (volume_writes_through(f->volume) && c->reply->inode->must_keep)
+		return;
+	if (c->extents.count > COMPACTION_EXTENTS_MIN)
 		compact(f, false);
-	if (f->overwritten_bytes && is_safe && !is_uploaded_next)
+	if (has_dead_data || f->overwritten_bytes)
 		compact(f, true);
 }
