@@ -32,8 +32,7 @@ int vfs_read(struct cache_object *file, uint64_t stream, uint64_t offset, void *
 	struct cache_read read = {
 		.offset = offset, .length = length, .stream = stream, .done = on_read, .ctx = &b};
 
-	if (length >=
-	    CACHE_PASSTHROUGH_MIN) /* the read-ahead of a mount that caches it, or a copy of the file */
+	if (length >= CACHE_PASSTHROUGH_MIN) /* the read-ahead of a mount that caches it */
 		read.pages = CACHE_PAGES_BYPASS;
 	(void)sem_init(&b.finished, 0, 0);
 	cache_read_start(file, &read);

@@ -110,3 +110,15 @@ def test_only_a_fatal_signal_ends_a_direct_read(origin, instance):
     wait_for("it to wait on", lambda: retries() >= before + 2)
     reader.kill()
     assert reader.wait(30) == -signal.SIGKILL
+
+
+def test_an_edit_does_not_upload_corrupt_cached_bytes_of_its_block(origin, instance):
+    data, path = start(origin, instance, 2 * MIB, extra="  write: {mode: WriteThrough}\n")
+    instance.cli("load", "data", check=0)
+    with open(sealed_file(instance), "r+b", buffering=0) as copy:
+        os.pwrite(copy.fileno(), b"rot", 100_000)
+    fd = os.open(path, os.O_WRONLY)
+    os.write(fd, b"edit")
+    os.close(fd)
+    is_right = origin.request("GET", "/bucket/large") == b"edit" + data[4:]
+    assert is_right

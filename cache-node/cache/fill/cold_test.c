@@ -107,7 +107,7 @@ static uint64_t bytes_from_tier(struct rig *rig, struct cache_read how)
 
 static void parts_of_blocks_are_read_only_from_files_verified_in_this_boot(void **state)
 {
-	const struct cache_read mount = {.offset = 3 * MB + 4090, .pages = CACHE_PAGES_MOVE};
+	const struct cache_read mount = {.offset = 3 * MB + 4090, .pages = CACHE_PAGES_MOVE, .lend = true};
 	struct rig *rig = *state;
 	struct cache_object *o = rig_get(rig, "f", SIZE);
 

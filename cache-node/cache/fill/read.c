@@ -9,6 +9,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/partial_reads.h"
 #include "cache-node/cache/table/sampler.h"
@@ -87,10 +88,13 @@ static void answer_release(struct cache_object *o, struct answer *a)
 	a->body = body_unref(a->body);
 }
 
-/* Whether parts of blocks may be served without a checksum, as passthrough does. What peers get may be cached again. */
+/* Whether parts of blocks may be served without a checksum, as passthrough does. Only for mounts, of which the read-only ones
+ * lend: a peer or an upload would store corrupt bytes under a new checksum. */
 static bool is_trusted(const struct body *b, const struct cache_read *r)
 {
-	return !r->for_peer && b->blocks > 1 && atomic_load(&b->sealed) && !atomic_load(&b->unverified);
+	bool is_for_mount = !r->for_peer && (r->lend || r->stream & CACHE_MOUNT_STREAM);
+
+	return is_for_mount && b->blocks > 1 && atomic_load(&b->sealed) && !atomic_load(&b->unverified);
 }
 
 /* Reads a piece from the tier to *@buf, and advances that. The piece is widened to whole blocks if those need verifying. */

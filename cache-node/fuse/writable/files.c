@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 
+#include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/fuse/writable/internal.h"
 
 #define CREATE_ATTEMPTS 100 /* each fails only if other nodes create and remove the file meanwhile */
@@ -149,7 +150,9 @@ int rw_read(struct rw_request *r)
 	if (rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT &&
 	    !(in->read_flags & FUSE_READ_LOCKOWNER))
 		r->open->node->is_mapped = rw_extension_of(r->session, r->open)->is_mapped = true;
-	int result = buffer ? volume_read(r->open->file, in->fh, in->offset, buffer, &len) : -ENOMEM;
+	int result =
+		buffer ? volume_read(r->open->file, in->fh | CACHE_MOUNT_STREAM, in->offset, buffer, &len)
+		       : -ENOMEM;
 	r->reply_len = len;
 	r->session->reads++;
 	order_window_note(&r->session->prefetch, r->inode, in->offset, MAX(len, 1u));
