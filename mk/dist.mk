@@ -1,7 +1,7 @@
 # Release files, and their tests on other distributions and kernels.
 TEST_ALL += test-dist test-slurm page-size-test
 .PHONY: portable packages dist dist-arm64 test-dist test-slurm page-size-test
-DIST ?= $(B)/dist
+DIST := $(B)/dist
 
 # An installation that brings its libraries. Only `make run` and the tests use its bench/.
 portable: $(PROGRAMS) $(LAUNCHER) $(B)/bench/larder-origin
@@ -13,7 +13,7 @@ packages: portable
 	@sh packaging/build.sh $(B) $(VERSION) $(if $(SYSROOT),arm64,$(HOST_ARCH)) $(DIST)
 dist:
 	@sh mk/deps.sh $(BUILD_PACKAGES) python3 rpm
-	@rm -rf $(DIST)
+	@rm -rf $(B)/dist
 	@$(MAKE) $(PARALLEL) -s packages
 # Cross-compiles, and adds to the files of `make dist`.
 dist-arm64: arm64-tools
