@@ -6,9 +6,9 @@
 # datasets.yaml has the Datasets and their Secrets. Submit from a directory that all nodes see, with larder on the PATH.
 set -euo pipefail
 export CACHE_SIZE=${CACHE_SIZE:-100Gi}                       # on each node
-export LOCAL=${CACHE_DIR:-/tmp}/larder-job-$SLURM_JOB_ID     # on a local disk
+CACHE_DIR=${CACHE_DIR:-/tmp}                                 # on a local disk
 export PORT=${LARDER_PORT:-$((20000 + SLURM_JOB_ID % 3000 * 3))} # and the next two
-export DATA=$LOCAL/data INSTANCE=job-$SLURM_JOB_ID
+export INSTANCE=job-$SLURM_JOB_ID
 unset XDG_RUNTIME_DIR # it ends with the login session
 programs=$(dirname "$(realpath "$(command -v larder)")")/../libexec/larder
 
@@ -18,7 +18,7 @@ own_address() {
 
 serve() {
 	set -e
-	[ -O "$LOCAL" ] || mkdir -m 700 "$LOCAL"
+	mkdir -m 700 "$LOCAL"
 	mkdir -p "$DATA" "$LOCAL/cache"
 	larder up -f "$SHARED/datasets" --name "$INSTANCE" --mount "$DATA" --state "$LOCAL/state" --disk "$LOCAL/cache:$CACHE_SIZE" \
 		--join "$MASTER" --identity "$SHARED/node-$SLURM_NODEID" --peers "$(own_address):$((PORT + 2))" --daemon
@@ -33,6 +33,9 @@ serve() {
 export -f own_address serve
 
 SHARED=$(mktemp -d "$PWD/larder-job-$SLURM_JOB_ID.XXXXXX")
+# A requeued job has the same id, and must not delete the writes that its last run has left.
+export LOCAL=$CACHE_DIR/${SHARED##*/}
+export DATA=$LOCAL/data
 address=$(own_address)
 export SHARED MASTER=$address:$((PORT + 1))
 mkdir "$SHARED/datasets" "$SHARED/ready"
