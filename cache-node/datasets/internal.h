@@ -384,9 +384,6 @@ void dataset_health_new_credentials(struct node_dataset *d, size_t source);
 
 /* ---- status.c ---- */
 
-/* dataset_status_warn() for one about earlier read errors, which may have healed. */
-void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text);
-
 /* ---- secrets.c ---- */
 
 /* The secret as told last, or NULL. datasets.lock is held. */

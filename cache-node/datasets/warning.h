@@ -9,4 +9,7 @@
 /* Appends a warning, made printable. Takes @text, which may be NULL. */
 void dataset_status_warn(Larder__V1__DatasetStatus *s, char *text);
 
+/* The same for a warning that does not make the Dataset Degraded. */
+void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text);
+
 #endif

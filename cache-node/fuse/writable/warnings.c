@@ -48,13 +48,15 @@ void rw_report(struct rw_request *r, enum rw_incident_kind kind)
 	s->extension->incidents[kind] = now;
 }
 
+/* A mount of an older release is no less safe than before, so an upgrade must not turn its Dataset Degraded. */
 static void warn_of_unattributed_closes(const struct rw_session *s, Larder__V1__DatasetStatus *status)
 {
 	bool is_hidden = s->extension->flags & RW_MOUNT_HIDDEN_WRITERS;
+	bool is_of_older_release = !(s->extension->flags & RW_MOUNT_STABLE_DIRECTORIES);
 	int64_t failed_ns = s->mounter_failed_ns;
 
 	if (is_hidden || (failed_ns && clock_mono_ns() - failed_ns < SILENCE_SHOWN_NS))
-		dataset_status_warn(
+		(is_of_older_release ? dataset_status_recount : dataset_status_warn)(
 			status,
 			mem_printf(
 				"mount %s cannot tell which process closes a file, so a killed writer or a child process "
