@@ -10,6 +10,7 @@
 #include "cache-node/datasets/channel.h"
 #include "cache-node/write/volumes.h"
 #include "cache-node/write/orphans.h"
+#include "cache-node/write/report.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
 #include "common/base/mem.h"
@@ -221,6 +222,9 @@ static bool remove_deleted(struct volumes *all)
 	bool any = false;
 
 	for (struct volume *v; (v = stop_one_deleted(all)); any = true) {
+		uint64_t staged_bytes, limit;
+		volumes_usage(all, &staged_bytes, &limit);
+		all->unpruned_bytes = staged_bytes;
 		volume_poll_soon(v, -NS_PER_S);
 		(void)pthread_join(v->thread, NULL);
 		(void)pthread_mutex_lock(&all->lock);
@@ -264,6 +268,7 @@ static void *watch_datasets(void *arg)
 		for (size_t i = 0;
 		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->config.layout.other_count; i++)
 			staging_prune(volumes_place_fd(all, i), is_deleted, all);
+		all->unpruned_bytes = 0;
 		/* After the pruning, or the files of a dataset that was just deleted would count. */
 		if (orphans_have_changed(all) || round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
 			(void)orphans_count(all);

@@ -20,8 +20,7 @@ static bool has_data_in(const char *folder, const char *name)
 
 	(void)snprintf(path, sizeof path, "%s/%s", folder, name);
 	int found = nftw(path, is_data, FOLDERS_OPEN, FTW_PHYS | FTW_MOUNT);
-	return found > 0 || (found < 0 && errno != ENOENT && errno != ENOTDIR &&
-			     errno != EACCES); /* the last: not our tier */
+	return found > 0 || (found < 0 && errno != ENOENT && errno != ENOTDIR);
 }
 
 bool has_staged_data(const char *folder)

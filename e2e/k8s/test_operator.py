@@ -719,7 +719,7 @@ def test_the_end_waits_for_a_node_that_is_still_deleting_and_names_one_that_is_d
                                "--kubernetes", proxy.url, "--account", kube.account_folder(plane.folder / space, space, "sweep"),
                                f"--swept={space}/sweeper"], capture_output=True, text=True, timeout=LONG, check=False)
     assert done.returncode == 1 and next(lists) >= 2, done.stderr
-    assert "remain on these nodes, which may be down: down; docs/guides/kubernetes-install.md" in done.stderr
+    assert "remain on these nodes, which may be down or have written data: down; docs/guides/kubernetes-install.md" in done.stderr
 
 
 def test_s3_keys_follow_grants_while_one_namespace_fails(plane, start):

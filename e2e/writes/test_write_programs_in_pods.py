@@ -8,7 +8,7 @@ import pytest
 import test_write_programs as programs
 from harness import ROOT, build_dir
 from installed import claim, need_cluster_tools, pod
-from lifecycle import CHART, WAIT, dataset, helm, own_cluster, own_store
+from lifecycle import CHART, WAIT, dataset, helm, own_cluster, own_store, uninstall
 
 pytestmark = pytest.mark.cluster
 
@@ -42,3 +42,5 @@ def test_three_pods_share_one_dataset(monkeypatch):
         programs.test_lmdb_is_written_on_each_node_in_turn(nodes)
         programs.test_sqlite_readers_follow_a_writer(nodes)
         cluster.kubectl("larder", "flush", f"{space.name}/out")
+        space.kubectl("delete", "pods", "--all")
+        uninstall(cluster)

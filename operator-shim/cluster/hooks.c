@@ -80,6 +80,13 @@ static int check_orphans(void *ctx, const cJSON *cache_node)
 	return 0;
 }
 
+/* Only the node deletes the staged data of a deleted Dataset, and it needs the masters for that. */
+static bool is_pruning(const cJSON *cache_node)
+{
+	return condition_holds(json_at(cache_node, "status"), "Ready") &&
+	       json_number(cache_node, "status.stagedBytes");
+}
+
 static int delete_one(void *ctx, const cJSON *object)
 {
 	const struct sweep *s = ctx;
@@ -91,7 +98,8 @@ static int delete_one(void *ctx, const cJSON *object)
 static int check_gone(void *ctx, const cJSON *object)
 {
 	const struct sweep *s = ctx;
-	bool stays = s->kind == KIND_DATASET || s->kind == KIND_GRANT;
+	bool stays = s->kind == KIND_DATASET || s->kind == KIND_GRANT ||
+		     (s->kind == KIND_CACHE_NODE && is_pruning(object));
 
 	json_for_each (label, json_at(object, "metadata.labels"))
 		stays = stays || strstr(label->string, LABEL_HOME) ||
@@ -145,7 +153,7 @@ static int delete_masters_state(struct controller *c, const char *authority, str
 
 static int clear(struct controller *c, struct err *err)
 {
-	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
+	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE, KIND_CACHE_NODE};
 	int64_t until_ns = clock_mono_ns() + WAIT_NS;
 	struct sweep s = {.c = c, .err = err};
 
@@ -283,7 +291,7 @@ static int check_late(struct kube *kube, const struct key *sweepers, bool may_go
 		return r;
 	return err_set(
 		err, -ETIMEDOUT,
-		"Larder is uninstalled, but its directories remain on these nodes, which may be down: %s; "
+		"Larder is uninstalled, but its directories remain on these nodes, which may be down or have written data: %s; "
 		"docs/guides/kubernetes-install.md lists what to delete",
 		*u.nodes ? u.nodes : "nodes where no larder-sweeper pod was created");
 }

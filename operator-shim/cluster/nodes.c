@@ -72,6 +72,12 @@ static void tell_writes(struct status *s, const Larder__V1__NodeStatus *node)
 			"the node cannot yet rule out that it holds written data; if this lasts, see its larder-node log");
 }
 
+/* The uninstall waits for the nodes that have staged data, so it must learn of them at once. */
+static bool has_begun_staging(const cJSON *cache_node, const cJSON *new_status)
+{
+	return !json_number(cache_node, "status.stagedBytes") && json_number(new_status, "stagedBytes");
+}
+
 static int remove_node(struct controller *c, struct key k, struct err *err)
 {
 	Larder__V1__RemoveNodeRequest q = LARDER__V1__REMOVE_NODE_REQUEST__INIT;
@@ -100,7 +106,7 @@ int reconcile_cache_node(struct controller *c, struct work *w, struct err *err)
 		tell_writes(&s, n->report->node);
 	}
 	retention_list(c, &s);
-	int r = api_status(c, w, &s, PACE_NS, err);
+	int r = api_status(c, w, &s, has_begun_staging(w->object, s.json) ? 0 : PACE_NS, err);
 	return MIN(r, 0);
 }
 

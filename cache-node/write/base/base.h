@@ -41,9 +41,10 @@ struct volume_hooks {
 
 struct volumes {
 	struct volumes_config config;
-	struct staging_space *space; /* owned */
-	uint32_t boot;               /* a hash of the boot id */
-	atomic_bool started;         /* the mounts of a former worker have adopted their files */
+	struct staging_space *space;     /* owned */
+	uint32_t boot;                   /* a hash of the boot id */
+	_Atomic uint64_t unpruned_bytes; /* still reported while a stopped volume is pruned */
+	atomic_bool started;             /* the mounts of a former worker have adopted their files */
 
 	pthread_mutex_t lock;      /* guards the rest */
 	struct workqueue fallback; /* of the pools; started with the first volume */

@@ -105,7 +105,7 @@ int volumes_place_fd(const struct volumes *all, size_t place)
 
 void volumes_usage(struct volumes *all, uint64_t *ret_bytes, uint64_t *ret_limit)
 {
-	*ret_bytes = all ? all->space->bytes : 0;
+	*ret_bytes = all ? MAX(atomic_load(&all->space->bytes), atomic_load(&all->unpruned_bytes)) : 0;
 	*ret_limit =
 		all && staging_space_limit(all->space) != UINT64_MAX ? staging_space_limit(all->space) : 0;
 }

@@ -58,7 +58,7 @@ kind: DaemonSet
           {{- include "larder.image" (list $ "mounter") | nindent 10 }}
           {{- include "larder.privileged" $.Values.mounter | nindent 10 }}
           args:
-            - --force-wipe # the pre-delete hook has waited for all uploads
+            - --wipe
             - "65532"
             {{- range list "mounts" "dram" "node" }}
             - /run/larder/default/{{ . }}
