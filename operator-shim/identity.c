@@ -79,7 +79,7 @@ static int exchange_aws(struct account *a, const char *role, struct err *err)
 	if (r)
 		return r;
 	r = aws_chain_exchange(role, json_text(answer, "status.token"), a->region, STS_MS, &keys, err);
-	if (r == -EACCES && strstr(err->text, "AccessDenied"))
+	if (r == -EACCES && strcmp(err->store_code, "AccessDenied") == 0)
 		return err_wrap(err, -EKEYREJECTED, "role %.120s must trust system:serviceaccount:%s:%s",
 				role, a->namespace_, a->name);
 	r = r ? exchange_error(r, err) : keep(a, SECRET_ACCESS_KEY, keys.access_key, keys.expiry_ns, err);

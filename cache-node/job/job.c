@@ -133,6 +133,7 @@ static void note_failure(struct job *j, const char *path, const char *key, int s
 	f->key = texts[1];
 	f->message = texts[2];
 	f->code = status;
+	f->http_status = err ? (uint32_t)err->http_status : 0;
 	j->failure_count++;
 }
 

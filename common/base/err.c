@@ -21,6 +21,27 @@ int err_set(struct err *err, int code, const char *fmt, ...)
 	va_end(args);
 	memcpy(err->text, text, sizeof text);
 	err->code = code;
+	err_set_response(err, 0, "");
+	return code;
+}
+
+void err_set_response(struct err *err, int http_status, const char *store_code)
+{
+	if (!err)
+		return;
+	size_t len = strnlen(store_code, sizeof err->store_code - 1);
+
+	memmove(err->store_code, store_code, len);
+	err->store_code[len] = '\0';
+	err->http_status = http_status;
+}
+
+int err_copy(struct err *err, int code, const struct err *from)
+{
+	if (!err || !from || !from->text[0])
+		return err_set(err, code, "%s", err_text(code));
+	*err = *from;
+	err->code = code;
 	return code;
 }
 

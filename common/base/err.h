@@ -29,6 +29,8 @@ enum {
 struct err {
 	int code; /* 0, or the negative code last set */
 	char text[512];
+	int http_status;     /* of the store's response that caused the error; 0 if there was none */
+	char store_code[40]; /* the store's name for the error, such as "AccessDenied"; may be empty */
 };
 
 /* Sets code and words; returns @code, so that `return err_set(err, -EINVAL, ...)` works. @code is negative. */
@@ -36,6 +38,12 @@ int err_set(struct err *err, int code, const char *fmt, ...) PRINTF(3, 4);
 #ifdef __clang_analyzer__ /* it sees one file at a time, and would think that the result may be 0 */
 #define err_set(err, code, ...) ((void)(err_set)(err, code, __VA_ARGS__), (code))
 #endif
+
+/* Adds the store's response to an error that was just set. err_set() clears it, and err_wrap() keeps it. */
+void err_set_response(struct err *err, int http_status, const char *store_code);
+
+/* Copies @from, which may be NULL or empty, with another code. Returns @code. */
+int err_copy(struct err *err, int code, const struct err *from);
 
 /* Puts "words: " before what @err says already, keeps the code and returns it. */
 int err_wrap(struct err *err, int code, const char *fmt, ...) PRINTF(3, 4);

@@ -181,6 +181,7 @@ def test_failures_of_a_job_are_named_with_status_and_key(up, origin):
     number = detach(up, "load", "data:/train/**", "--bandwidth", "4Mi")
     running = wait_for("the failure", lambda: (lambda j: j["progress"]["failures"] and j)(job(up, number)))
     assert not running["ended_ns"] and running["progress"]["failures"][0]["key"] == "train/f2"
+    assert running["progress"]["failures"][0]["http_status"] == 403
     assert wait_for_end(up, number)["progress"]["state"] == "PARTLY"
     text = up.cli("jobs", number, check=0).stdout
     assert "partly done" in text and "1 failed" in text and "  /train/f2: " in text

@@ -285,8 +285,7 @@ static void tell_failures(struct status *s, const Larder__V1__JobProgress *p)
 
 	for (size_t i = 0; i < MIN(p->n_failures, (size_t)FAILURES_MAX); i++) {
 		const Larder__V1__Failure *f = p->failures[i];
-		const char *http = strstr(f->message, "HTTP ");
-		uint64_t status = http ? strtoull(http + 5, NULL, 10) % 1000 : 0;
+		uint64_t status = f->http_status;
 		cJSON *one = json_make(
 			status ? "{'node': $s, 'path': $s, 'key': $s, 'message': $s, 'httpStatus': $u}"
 			       : "{'node': $s, 'path': $s, 'key': $s, 'message': $s}",

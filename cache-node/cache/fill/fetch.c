@@ -251,7 +251,8 @@ static void op_fail(struct op *op, int status, bool is_continued, const struct e
 	struct cache_object *o = op->object;
 	struct err words;
 	int code = code_for_reader(status);
-	(void)err_set(&words, code, "%s", err_words(err, status));
+	(void)err_copy(&words, status, err);
+	words.code = code;
 	if (!err || !err->text[0])
 		(void)err_wrap(&words, code, "%s", o->key);
 	plan_calm(o->plan);

@@ -49,7 +49,7 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 	struct relay *r = read->ctx;
 
 	if (status) {
-		r->status = err_set(&r->err, status, "%s", err_words(err, status));
+		r->status = err_copy(&r->err, status, err);
 	} else {
 		for (int i = 0; i < iov_count; i++)
 			r->space = mempcpy(r->space, iov[i].iov_base, iov[i].iov_len);

@@ -88,8 +88,10 @@ int http_trip_refused(struct http_site *site, struct http_trip *trip, struct web
 	}
 	web_fetch_note_refusal(f, "");
 	*ret = retry ? WEB_RETRY : WEB_FAIL;
-	return err_set(&f->err, code, "%.80s: HTTP %d for %.200s%s", f->source->base.label, status,
-		       trip->clean, hint_of(f));
+	(void)err_set(&f->err, code, "%.80s: HTTP %d for %.200s%s", f->source->base.label, status,
+		      trip->clean, hint_of(f));
+	err_set_response(&f->err, status, "");
+	return code;
 }
 
 int http_trip_head(struct http_trip *trip, const struct web_fetch *f)

@@ -45,8 +45,11 @@ static int parse_reply(const struct http_reply *reply, struct oauth_token *ret, 
 		struct rest_error e;
 		rest_error_set(&e, either(json, "error", "error.status"),
 			       either(json, "error_description", "error.message"));
-		return err_set(err, reply->status >= 500 || reply->status == 429 ? -ERR_UNREACHABLE : -EACCES,
-			       "HTTP %ld %s: %s", reply->status, e.code, e.message);
+		int r = err_set(err,
+				reply->status >= 500 || reply->status == 429 ? -ERR_UNREACHABLE : -EACCES,
+				"HTTP %ld %s: %s", reply->status, e.code, e.message);
+		err_set_response(err, (int)reply->status, e.code);
+		return r;
 	}
 	if (!*token || strpbrk(token, "\r\n"))
 		return err_set(err, -ERR_CORRUPT, "the response has no access token");

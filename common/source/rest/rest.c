@@ -64,6 +64,7 @@ static void describe(struct web_fetch *f, int code, const struct rest_error *e)
 		      f->head.status, *e->code ? " " : "", e->code, f->subject, *e->message ? ": " : "",
 		      e->message, f->remedy ? "; " : "", f->remedy ? f->remedy : "", *id ? "; request " : "",
 		      id);
+	err_set_response(&f->err, f->head.status, e->code);
 }
 
 int rest_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)

@@ -79,6 +79,8 @@ static int call_sts(const struct http_call *q, const char *step, struct aws_keys
 	if (rc < 0 && (a->status >= 500 || a->status == 429 || strstr(a->text, "<Code>Throttling") ||
 		       strstr(a->text, "<Code>IDPCommunicationError")))
 		rc = -ERR_UNREACHABLE;
+	if (rc < 0 && err)
+		err->http_status = (int)a->status;
 	return rc < 0 ? err_wrap(err, rc, "%s: STS at %.100s: HTTP %ld", step, q->url, a->status) : 0;
 }
 

@@ -218,7 +218,9 @@ static int read_sts(struct sts *s, const char *text, size_t len, struct aws_keys
 		char code[80], message[200];
 		response_copy_clean(code, sizeof code, s->text[STS_CODE], s->len[STS_CODE]);
 		response_copy_clean(message, sizeof message, s->text[STS_MESSAGE], s->len[STS_MESSAGE]);
-		return err_set(err, -EACCES, "%s: %s", code, message);
+		(void)err_set(err, -EACCES, "%s: %s", code, message);
+		err_set_response(err, 0, code);
+		return -EACCES;
 	}
 	return make_keys(s->text[STS_ACCESS], s->text[STS_SECRET], s->text[STS_TOKEN], s->text[STS_EXPIRY],
 			 ret, err);

@@ -184,8 +184,9 @@ int s3_error_words(struct err *err, int code, const char *label, const char *sub
 	if (region[0] &&
 	    (r->status == 301 || r->status == 307 || strcmp(e->code, "AuthorizationHeaderMalformed") == 0))
 		(void)snprintf(where, sizeof where, "; the bucket is in region %s", region);
-	return err_set(err, code, "%.80s: HTTP %d%s%s for %.120s%s%s%s%s%s%s%s%s", label, r->status,
-		       e->code[0] ? " " : "", e->code, subject, e->message[0] ? ": " : "", e->message, where,
-		       hint ? "; " : "", hint ? hint : "", id[0] ? " (request id " : "", id,
-		       id[0] ? ")" : "");
+	(void)err_set(err, code, "%.80s: HTTP %d%s%s for %.120s%s%s%s%s%s%s%s%s", label, r->status,
+		      e->code[0] ? " " : "", e->code, subject, e->message[0] ? ": " : "", e->message, where,
+		      hint ? "; " : "", hint ? hint : "", id[0] ? " (request id " : "", id, id[0] ? ")" : "");
+	err_set_response(err, r->status, e->code);
+	return code;
 }

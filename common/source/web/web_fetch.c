@@ -158,16 +158,18 @@ static void give_up(struct web_fetch *f)
 	}
 	bool flowing = f->state == WEB_TRYING && f->bytes_came;
 	int code = flowing ? -ETIMEDOUT : -ERR_UNREACHABLE;
-	CLEANUP(free_str) char *last = f->err.text[0] ? mem_strdup(f->err.text) : NULL;
+	const struct err last = f->err;
 
 	if (flowing)
 		(void)err_set(&f->err, code, "%.80s: timed out while reading %.120s", label_of(f),
 			      f->subject);
-	else if (last)
-		(void)err_set(&f->err, code, "%s; gave up at the deadline", last);
+	else if (last.text[0])
+		(void)err_set(&f->err, code, "%s; gave up at the deadline", last.text);
 	else
 		(void)err_set(&f->err, code, "%.80s: no response from %.100s before the deadline for %.120s",
 			      label_of(f), f->source->origin, f->subject);
+	if (!flowing)
+		err_set_response(&f->err, last.http_status, last.store_code);
 	web_fetch_end(f, code);
 }
 
@@ -379,7 +381,7 @@ int web_fetch_basic_auth(struct web_fetch *f)
 	return web_fetch_header(f, code ? mem_printf("Authorization: Basic %s", code) : NULL);
 }
 
-int web_fetch_follow(struct web_fetch *f, enum web_verdict *ret)
+static int follow(struct web_fetch *f, enum web_verdict *ret)
 {
 	CLEANUP(free_str) char *next = *f->head.location ? http_url_join(f->url, f->head.location) : NULL;
 	char shown[200];
@@ -403,6 +405,15 @@ int web_fetch_follow(struct web_fetch *f, enum web_verdict *ret)
 	f->next_step = f->step;
 	*ret = WEB_AGAIN;
 	return -ERR_UNREACHABLE;
+}
+
+int web_fetch_follow(struct web_fetch *f, enum web_verdict *ret)
+{
+	int r = follow(f, ret);
+
+	if (*ret != WEB_AGAIN)
+		err_set_response(&f->err, f->head.status, "");
+	return r;
 }
 
 static int on_head(struct http_transfer *t)
@@ -602,7 +613,7 @@ void web_fetch_unpark(struct web_fetch *f, int status, const struct err *err)
 		try_now(f);
 		return;
 	}
-	(void)err_set(&f->err, status, "%.80s: %.350s", label_of(f), err_words(err, status));
+	(void)err_wrap(&f->err, err_copy(&f->err, status, err), "%.80s", label_of(f));
 	if (status == -ERR_UNREACHABLE)
 		try_later(f);
 	else

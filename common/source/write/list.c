@@ -29,7 +29,7 @@ static void on_done(void *ctx, int status, const struct err *err)
 	struct listing *l = ctx;
 	LOCK_GUARD(&l->lock);
 
-	l->status = status ? err_set(l->err, status, "%s", err_words(err, status)) : 0;
+	l->status = status ? err_copy(l->err, status, err) : 0;
 	l->ended = true;
 	pthread_cond_signal(&l->changed);
 }
