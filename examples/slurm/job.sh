@@ -23,6 +23,11 @@ serve() {
 	larder up -f "$SHARED/datasets" --name "$INSTANCE" --mount "$DATA" --state "$LOCAL/state" --disk "$LOCAL/cache:$CACHE_SIZE" \
 		--join "$MASTER" --identity "$SHARED/node-$SLURM_NODEID" --peers "$(own_address):$((PORT + 2))" --daemon
 	touch "$SHARED/ready/$SLURM_NODEID"
+	until [ -e "$SHARED/started" ] || [ -e "$SHARED/stop" ]; do
+		owners=$(larder status --instance "$INSTANCE" -o json | grep -oP '"placement":\s*"?\d+' | sort | cksum)
+		echo "$owners" >"$SHARED/ready/$SLURM_NODEID"
+		sleep 1
+	done
 	# Slurm would end the daemons with this step.
 	until [ -e "$SHARED/stop" ]; do sleep 1; done
 	# This fails if writes are not in the store, and the files that hold them then stay.
@@ -68,8 +73,10 @@ finish() {
 	rm -rf "$SHARED" "$LOCAL.master"
 }
 trap finish EXIT
-until [ "$(find "$SHARED/ready" -type f | wc -l)" = "$SLURM_JOB_NUM_NODES" ]; do
+# Nodes that do not yet agree on who caches what would each read the store.
+until [ "$(find "$SHARED/ready" -type f -exec cat {} + | uniq -c | awk '{ print $1 }')" = "$SLURM_JOB_NUM_NODES" ]; do
 	kill -0 "$nodes"
 	sleep 1
 done
+touch "$SHARED/started"
 srun --overlap "$@"
