@@ -13,7 +13,6 @@
 #include "operator-shim/cluster/internal.h"
 
 #define NOTICE_NS       (30 * NS_PER_S) /* for a cordon to arrive after the eviction */
-#define REPORT_AGE_NS   (15 * NS_PER_S) /* that a node's report may have when the operator reads it */
 #define CREATE_MAX      20              /* in one round, so that other work goes on */
 #define DEFAULT_GRACE_S 30              /* of Kubernetes */
 

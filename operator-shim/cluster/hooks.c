@@ -25,7 +25,7 @@
 struct sweep {
 	struct controller *c;
 	enum kind kind;
-	bool is_used, has_pending, has_retained, has_claims, has_orphans;
+	bool is_used, has_pending, has_retained, has_claims, has_orphans, has_writable;
 	struct err *err;
 };
 
@@ -54,6 +54,7 @@ static int check_unused(void *ctx, const cJSON *dataset)
 		s->has_claims = true;
 	}
 	s->is_used = s->is_used || users.count;
+	s->has_writable = s->has_writable || json_at(dataset, "status.write");
 	return r;
 }
 
@@ -80,13 +81,6 @@ static int check_orphans(void *ctx, const cJSON *cache_node)
 	return 0;
 }
 
-/* Only the node deletes the staged data of a deleted Dataset, and it needs the masters for that. */
-static bool is_pruning(const cJSON *cache_node)
-{
-	return condition_holds(json_at(cache_node, "status"), "Ready") &&
-	       json_number(cache_node, "status.stagedBytes");
-}
-
 static int delete_one(void *ctx, const cJSON *object)
 {
 	const struct sweep *s = ctx;
@@ -98,8 +92,7 @@ static int delete_one(void *ctx, const cJSON *object)
 static int check_gone(void *ctx, const cJSON *object)
 {
 	const struct sweep *s = ctx;
-	bool stays = s->kind == KIND_DATASET || s->kind == KIND_GRANT ||
-		     (s->kind == KIND_CACHE_NODE && is_pruning(object));
+	bool stays = s->kind == KIND_DATASET || s->kind == KIND_GRANT;
 
 	json_for_each (label, json_at(object, "metadata.labels"))
 		stays = stays || strstr(label->string, LABEL_HOME) ||
@@ -151,9 +144,36 @@ static int delete_masters_state(struct controller *c, const char *authority, str
 	return r;
 }
 
+static int check_pruned(void *ctx, const cJSON *cache_node)
+{
+	const struct sweep *s = ctx;
+	const cJSON *status = json_at(cache_node, "status");
+
+	if (!condition_holds(status, "Ready") ||
+	    !(json_number(status, "stagedBytes") || json_number(status, "orphanedBytes")))
+		return 0;
+	return err_set(s->err, -EAGAIN,
+		       "node %s still has written data of the deleted Datasets; run helm uninstall again",
+		       json_text(cache_node, "metadata.name"));
+}
+
+/* Only a node deletes its staged data, and it needs the masters for that. The sweep keeps whatever is left. */
+static int await_pruning(struct sweep *s)
+{
+	int64_t until_ns = clock_mono_ns() + WAIT_NS;
+	int r;
+
+	if (s->has_writable) /* until the statuses show the last writes */
+		(void)poll(NULL, 0, (int)(REPORT_AGE_NS / NS_PER_MS));
+	while ((r = store_each(s->c->store, KIND_CACHE_NODE, NULL, check_pruned, s)) == -EAGAIN &&
+	       clock_mono_ns() < until_ns)
+		(void)poll(NULL, 0, LOOK_MS);
+	return r;
+}
+
 static int clear(struct controller *c, struct err *err)
 {
-	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE, KIND_CACHE_NODE};
+	static const enum kind kinds[] = {KIND_DATASET, KIND_GRANT, KIND_VOLUME, KIND_NODE};
 	int64_t until_ns = clock_mono_ns() + WAIT_NS;
 	struct sweep s = {.c = c, .err = err};
 
@@ -201,6 +221,8 @@ static int clear(struct controller *c, struct err *err)
 		return r;
 	while ((r = visit_all(&s, kinds, LENGTH(kinds), check_gone)) == -EAGAIN && clock_mono_ns() < until_ns)
 		(void)poll(NULL, 0, LOOK_MS);
+	if (!r)
+		return await_pruning(&s);
 	return r == -EAGAIN
 		       ? err_wrap(
 				 err, -ETIMEDOUT,

@@ -38,6 +38,8 @@
 #include "operator-shim/cluster/reflector.h"
 #include "operator-shim/teller.h"
 
+#define REPORT_AGE_NS (15 * NS_PER_S) /* that a node's report may have when the operator reads it */
+
 #define EVENTS_KEPT 256
 #define RESYNC_NS   (60 * NS_PER_S)
 
