@@ -56,7 +56,9 @@ static int store_can(struct volume *v, unsigned bit)
 		return 0;
 	int r = store_writer(v, &writer, &err);
 
-	if (r || (r = source_discover(&writer, &err)) != 0)
+	if (!r && (r = source_discover(&writer, &err)) != 0 && !source_is_refusal(r))
+		store_note_failure(v);
+	if (r)
 		return volume_fail(v, "cannot find out whether the store has real directories",
 				   err_words(&err, r));
 	return (source_capabilities(writer.source) & bit) != 0;
@@ -417,8 +419,8 @@ int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q
 		return -EOPNOTSUPP;
 	int r = store_can(v, SOURCE_CAN_RENAME);
 
-	if (r <= 0)
-		return r ? r : -EOPNOTSUPP;
+	if (r <= 0) /* a rename in the namespace works with any store, also one that is down */
+		return -EOPNOTSUPP;
 	r = reserve(&o, q);
 	if (r)
 		return r == -EXDEV ? -EOPNOTSUPP : r;

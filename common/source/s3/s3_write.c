@@ -403,7 +403,7 @@ static int head_object(struct write_job *job, struct web_call *call, struct sour
 	const struct err denied = job->err ? *job->err : (struct err){0};
 	int listed = first_key(job, "", first);
 	if (listed)
-		return listed == -EACCES ? listed : err_set(job->err, rc, "%s", denied.text);
+		return listed == -EACCES ? listed : err_copy(job->err, rc, &denied);
 	for (char *plus; (plus = strchr(first, '+'));)
 		*plus = ' ';
 	first[http_url_decode(first, strlen(first))] = '\0';

@@ -178,7 +178,7 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 		return rc;
 	int found = write_driver_of(job)->head(&now);
 	if (found && found != -ENOENT) {
-		found = err_set(job->err, found, "%s", why.text);
+		found = err_copy(job->err, found, &why);
 		return rc ? found : write_after_change(job, found);
 	}
 	if (found == 0 && (rc == 0 || *tag) && !now.result.incomplete && now.result.size == size &&
