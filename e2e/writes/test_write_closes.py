@@ -102,6 +102,21 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert (root / str(n)).read_bytes() == stored, program
 
 
+def test_open_files_that_fill_the_staging_area_together_all_finish(instance, origin):
+    root = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(6) as pool:
+        files = [stack.enter_context(open(root / str(n), "wb")) for n in range(6)]
+        for n, f in enumerate(files):
+            f.write(bytes([n]) * (5 * MIB // 2))
+
+        def finish(n):
+            with files[n] as f:
+                f.write(bytes([n]) * (7 * MIB // 2))
+        list(pool.map(finish, range(6)))
+    instance.cli("flush", "data", check=0)
+    assert all((origin.root / f"bucket/{n}").read_bytes() == bytes([n]) * 6 * MIB for n in range(6))
+
+
 def test_a_large_cached_file_is_coherent_on_one_mount(instance, origin):
     origin.put("array", bytes(64 * MIB))
     path = instance.start(writable(origin)).mount / "array"

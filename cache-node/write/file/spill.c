@@ -6,7 +6,7 @@
 
 #include "cache-node/write/file/private.h"
 
-#define SPILLED_BYTES_MIN (UINT64_C(6) << 20) /* S3 copies no smaller range */
+#define SPILLED_BYTES_MIN VOLUME_IO_MAX /* less might not make room for the next write */
 
 static uint64_t staged_bytes(struct volume_file *f)
 {
