@@ -143,7 +143,7 @@ static void print_outcome(const struct flush *f, bool json)
 	if (s->conflicts)
 		term_line(stderr,
 			  "larder: warning: %" PRIu64
-			  " conflicts with changes in the store so far; the last: %s",
+			  " conflicts or unfinished writes so far; the last: %s",
 			  s->conflicts, s->last_conflict);
 }
 

@@ -121,7 +121,7 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 		    w->format_obstacle);
 	if (w->conflicts) {
 		(void)printf("  %s", human_count(w->conflicts, count));
-		say(" conflicts with changes in the store; the last: ", w->last_conflict);
+		say(" conflicts or unfinished writes so far; the last: ", w->last_conflict);
 	}
 }
 
