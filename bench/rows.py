@@ -10,7 +10,6 @@ import statistics
 import time
 
 import alluxio
-import back_pressure
 import changes
 import clouds
 import colds
@@ -480,20 +479,11 @@ row("write-small-release", "as write-small", "release 6b83615", 3, 10, unit="x",
 row("write-read", "warm read of a written file of 1 GiB", "native", 0.7, 1.0)(writes.read_back)
 row("write-read-passthrough", "the same with passthrough (profile LargeFiles)", "native", 0.85, 1.0, by_name=True)(
     lambda ctx: writes.read_back(ctx, "  volume: {profile: LargeFiles}\n"))
-row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
-    back_pressure.read_beside_writers)
 row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.7, 1.0)(metadata.scratch_read)
 row("write-stat", "warm stat of 2,000 written files, three levels deep", "native", 0.5, 1.0)(metadata.warm_stat)
 row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.5)(metadata.warm_read)
 row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)
-for _workload, _compare in (("back", writes.write_back_of_release), ("checkpoint", writes.checkpoint_of_release),
-                            ("small", writes.small_of_release), ("tar", metadata.tar_of_release)):
-    row(f"write-{_workload}-previous", f"as write-{_workload}", "release 88e1644", 0.95, 1.0, by_name=True)(
-        functools.partial(_compare, release="88e1644"))
-row("write-overwrite", "most staged bytes while a Scratch file is overwritten in place", "its size", 2, 1.3, False, "x", by_name=True)(
-    staging.overwritten_space)
-row("write-master-cpu", "the master's CPU for a write a second beside 200,000 staged files", "beside none", 1.2, 1, False, "x",
-    by_name=True)(staging.master_cpu)
+staging.register(row)
 row("write-rename", "time of a rename while two other nodes cache the name", "while none does", 3, 1.5, False, "x")(metadata.watched_rename)
 row("write-first-open", "first open and read among 10 M keys of a directory", "100 keys", 2, 1, False)(metadata.first_open)
 for _workload in "stat", "open", "tar", "small":

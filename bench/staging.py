@@ -1,6 +1,7 @@
 """What staged data costs in space while it is overwritten, and in the master's time while it lies still."""
 import concurrent.futures
 import contextlib
+import functools
 import os
 import pathlib
 import random
@@ -8,7 +9,9 @@ import statistics
 import time
 from typing import Any
 
+import back_pressure
 import machine
+import metadata
 import writes
 from context import Context
 from rounds import Figure
@@ -77,3 +80,16 @@ def master_cpu(ctx: Context) -> Figure:
         return Figure([f / e for f, e in zip(full, empty, strict=True)],
                       [f"peak memory of the worker: {machine.peak_memory(node.worker_pid())} MiB"],
                       *(f"{statistics.median(side) * 1e3:.1f} ms" for side in (full, empty)))
+
+
+def register(row: Any) -> None:
+    row("write-waiting", "time of a cached read while 200 writers wait for room", "on the idle mount", 3, 1.2, False, "x")(
+        back_pressure.read_beside_writers)
+    for workload, compare in (("back", writes.write_back_of_release), ("checkpoint", writes.checkpoint_of_release),
+                              ("small", writes.small_of_release), ("tar", metadata.tar_of_release)):
+        row(f"write-{workload}-previous", f"as write-{workload}", "release 88e1644", 0.95, 1.0, by_name=True)(
+            functools.partial(compare, release="88e1644"))
+    row("write-overwrite", "most staged bytes while a Scratch file is overwritten in place", "its size", 2, 1.3, False, "x", by_name=True)(
+        overwritten_space)
+    row("write-master-cpu", "the master's CPU for a write a second beside 200,000 staged files", "beside none", 1.2, 1, False, "x",
+        by_name=True)(master_cpu)

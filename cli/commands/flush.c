@@ -142,8 +142,7 @@ static void print_outcome(const struct flush *f, bool json)
 						  : "all earlier writes are in the store");
 	if (s->conflicts)
 		term_line(stderr,
-			  "larder: warning: %" PRIu64
-			  " conflicts or unfinished writes so far; the last: %s",
+			  "larder: warning: %" PRIu64 " conflicts or unfinished writes so far; the last: %s",
 			  s->conflicts, s->last_conflict);
 }
 

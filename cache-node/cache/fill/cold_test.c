@@ -1,6 +1,7 @@
 /* First reads of large files: the inherited window, the deferred read-back, trust after a reboot, and outages. */
 #include <sched.h>
 
+#include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/fill/test_rig.h"
 
@@ -155,6 +156,32 @@ static void patience_outlasts_the_timeout_and_has_an_end(void **state)
 
 #define T(f) cmocka_unit_test_setup_teardown(f, rig_setup, rig_teardown)
 
+static bool is_on_tier(struct cache_object *o, uint64_t offset)
+{
+	pthread_mutex_lock(&o->lock);
+	bool has = o->body && body_has(o->body, offset / BLOCK);
+	pthread_mutex_unlock(&o->lock);
+	return has;
+}
+
+static void a_slow_reader_keeps_its_window_in_memory(void **state)
+{
+	struct rig *rig = *state;
+	pthread_mutex_lock(&rig->cache->scheduler->lock);
+	rig->cache->scheduler->unread_max_ns = 3600 * NS_PER_S;
+	pthread_mutex_unlock(&rig->cache->scheduler->lock);
+	struct cache_object *o = rig_get(rig, "slow", 32 * MB);
+	cache_open(o);
+	rig_read(o, "slow", 0, 2 * MB);
+	while (!is_on_tier(o, 2 * MB) || rig_is_writing(o))
+		sched_yield();
+	(void)segments_expire(rig->cache, clock_mono_ns() + rig->cache->scheduler->unread_max_ns);
+	rig_read(o, "slow", 2 * MB, BLOCK);
+	assert_int_equal(rig_stats(rig).reread_bytes, 0);
+	cache_close(o);
+	cache_put(o);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -163,6 +190,7 @@ int main(void)
 		T(parts_of_blocks_are_read_only_from_files_verified_in_this_boot),
 		T(a_patient_read_outlasts_the_fetch_that_it_joined),
 		T(patience_outlasts_the_timeout_and_has_an_end),
+		T(a_slow_reader_keeps_its_window_in_memory),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

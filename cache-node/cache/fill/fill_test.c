@@ -839,30 +839,6 @@ static void what_arrives_of_a_small_object_takes_a_small_buffer(void **state)
 	cache_put(o);
 }
 
-static bool is_on_tier(struct cache_object *o, uint64_t offset)
-{
-	pthread_mutex_lock(&o->lock);
-	bool has = o->body && body_has(o->body, offset / BLOCK);
-	pthread_mutex_unlock(&o->lock);
-	return has;
-}
-
-static void a_slow_reader_keeps_its_window_in_memory(void **state)
-{
-	struct rig *rig = *state;
-	be_patient(rig);
-	struct cache_object *o = rig_get(rig, "slow", 32 * MB);
-	cache_open(o);
-	rig_read(o, "slow", 0, 2 * MB);
-	while (!is_on_tier(o, 2 * MB) || rig_is_writing(o))
-		sched_yield();
-	(void)segments_expire(rig->cache, clock_mono_ns() + rig->cache->scheduler->unread_max_ns);
-	rig_read(o, "slow", 2 * MB, BLOCK);
-	assert_int_equal(rig_stats(rig).reread_bytes, 0);
-	cache_close(o);
-	cache_put(o);
-}
-
 static void what_no_reader_comes_for_does_not_stay_in_memory(void **state)
 {
 	struct rig *rig = *state;
@@ -1008,7 +984,6 @@ int main(void)
 		T(a_cache_that_ends_tells_those_who_wait),
 		T(a_reader_behind_the_fetch_is_answered_from_memory_not_from_the_tier),
 		T(what_arrives_of_a_small_object_takes_a_small_buffer),
-		T(a_slow_reader_keeps_its_window_in_memory),
 		T(what_no_reader_comes_for_does_not_stay_in_memory),
 		T(what_stays_for_a_reader_goes_with_its_last_opener),
 		T(what_stays_for_slow_readers_is_given_up_when_others_need_buffers),

@@ -301,7 +301,7 @@ static bool others_lack_room(const struct cache_object *o)
 	return false;
 }
 
-/* Whether @s stays for another period. A slow reader needs several to get through its window. Under object.lock and scheduler.lock. */
+/* Whether @s stays for another period. A slow reader needs several for its window. Under object.lock and scheduler.lock. */
 static bool segment_renew(struct segment *s, bool contended)
 {
 	const struct cache_object *o = s->object;

@@ -78,7 +78,7 @@ void plan_lost(struct plan *p, uint64_t first, uint64_t count);
 void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream);
 
 /* After plan_read(): a job that has read one file from start to end will probably read the next one too. So a scan that ends
- * leaves its window in *@inherited, and one that begins takes it from there. A wrong guess costs at most the earlier file's size. */
+ * leaves its window in *@inherited, and one that begins takes it from there. A wrong guess costs at most the last file's size. */
 void plan_inherit_window(struct plan *p, _Atomic uint64_t *inherited);
 
 /* As plan_read() for a reader that has read up to @next and will read exactly up to @until. @stream is not 0. */
