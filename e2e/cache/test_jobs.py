@@ -49,12 +49,15 @@ def test_a_list_names_files_and_folders_and_what_is_not_there_is_named(up, origi
     ("train/f1\n\ntrain//f2\n", "standard input:3: not a valid file path"),
     ("../x\n", "standard input:1: not a valid file path"),
     ("\n", "standard input: contains no paths"),
-    ("x\n" * 250001, "split it"),
-], ids=["empty component", "outside", "nothing", "too long"])
+], ids=["empty component", "outside", "nothing"])
 def test_a_wrong_list_is_refused_with_the_line(up, origin, text, phrase):
     done = up.cli("load", "data", "--list", "-", input=text, check=2)
     assert phrase in done.stderr and len(done.stderr.splitlines()) == 1
     assert origin.stats()["bytes"] == 0
+
+
+def test_a_long_list_is_loaded(up):
+    assert "1 file" in up.cli("load", "data", "--list", "-", input="train/f1\n" * 250001, check=0).stdout
 
 
 def test_a_load_keeps_its_bandwidth_and_readers_do_not_wait_for_it(up, origin):
