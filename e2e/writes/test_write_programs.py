@@ -165,7 +165,7 @@ def test_a_compile_cache_and_a_work_queue_by_renames(roots):
     won = on_all(roots * 2, """if True:
         import os, pathlib
         for item in range(20):
-            draft, entry, code = pathlib.Path(f'cache/{os.getpid()}'), pathlib.Path(f'cache/key-{item}'), b'%d' % item * 50000
+            draft, entry, code = pathlib.Path(f'cache/{os.urandom(8).hex()}'), pathlib.Path(f'cache/key-{item}'), b'%d' % item * 50000
             draft.write_bytes(code)
             draft.rename(entry)
             assert entry.read_bytes() == code
