@@ -227,6 +227,10 @@
 	  "Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
 	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
+	X(WRITE_COMMIT_DIRECTORIES, "spec.write.commitDirectories", TEXTS, NULL, 0, 16, "glob", ACTED,                             \
+	  "Glob patterns of directories that a new cluster hides until their first commit file is stored.")                        \
+	X(WRITE_SCOPES, "spec.write.scopes", TEXTS, NULL, 0, 16, "glob", ACTED,                                                    \
+	  "Glob patterns of directories whose uploads do not wait for each other, one for each job, like runs/*.")                 \
 	X(WRITE_ENCRYPTION, "spec.write.encryption", TEXT, NULL, 0, 0, "option", ACTED,                                            \
 	  "Server-side encryption of new objects on S3: AES256, aws:kms or aws:kms:dsse (default: the bucket's).")                 \
 	X(WRITE_ENCRYPTION_KEY, "spec.write.encryptionKey", TEXT, NULL, 0, 0, "option", ACTED,                                     \

@@ -82,6 +82,8 @@
 	X(WritesUnavailable, 1,                                                                                      \
 	  "There are fewer nodes than `write.replicas`, or the masters cannot serve the Dataset.",                   \
 	  "Add nodes or lower `write.replicas`; or check the larder-master pods.")                                   \
+	X(NodeAway, 1, "Written data is only on a node that does not respond, so reads of some files wait.",         \
+	  "Bring the node back. If it is gone for good, delete its Node or taint it out-of-service.")                \
 	X(DataLost, 1, "Written data is on no running node, so reading some files fails with EIO.",                  \
 	  "Bring the node or disk back, or delete or rewrite the files that `kubectl larder lost` lists.")           \
 	X(UnderReplicated, 1, "Some written data has fewer copies than `write.replicas`.",                           \

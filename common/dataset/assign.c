@@ -284,6 +284,10 @@ static struct dataset_list *list_slot(struct dataset *d, struct dataset_source *
 		return &d->sync.paths;
 	case F_WRITE_COMMIT_FILES:
 		return &d->write.commit_files;
+	case F_WRITE_COMMIT_DIRECTORIES:
+		return &d->write.commit_directories;
+	case F_WRITE_SCOPES:
+		return &d->write.scopes;
 	case F_RULE_PATHS:
 		return &last_rule(d)->paths;
 	case F_PRELOAD_PATHS:

@@ -140,10 +140,11 @@ struct dataset {
 		uint32_t replicas;     /* at least 1 */
 		bool default_replicas; /* the spec gives no number */
 		bool cache;
-		bool exclusive;                   /* nobody else writes to the source */
-		struct dataset_list commit_files; /* globs; none: the default list */
-		struct source_defaults defaults;  /* owned strings */
-		uint64_t metadata_limit;          /* bytes; 0: the built-in limit */
+		bool exclusive;                                 /* nobody else writes to the source */
+		struct dataset_list commit_files;               /* globs; none: the default list */
+		struct dataset_list commit_directories, scopes; /* globs */
+		struct source_defaults defaults;                /* owned strings */
+		uint64_t metadata_limit;                        /* bytes; 0: the built-in limit */
 		char quota[DATASET_LABEL_MAX +
 			   1]; /* its CacheQuota, if that limits metadata; set by the operator */
 		uint64_t quota_metadata_limit; /* of that quota */

@@ -61,6 +61,8 @@ void dataset_each_ineffective(const struct dataset *d,
 		{"write.cache", !d->write.cache, scratch},
 		{"write.exclusive", d->write.exclusive, scratch},
 		{"write.commitFiles", d->write.commit_files.count != 0, scratch},
+		{"write.commitDirectories", d->write.commit_directories.count != 0, scratch},
+		{"write.scopes", d->write.scopes.count != 0, scratch},
 		{"volume.profile", d->volume.profile == LARDER__V1__VOLUME__PROFILE__SMALL_FILES, live},
 		{"volume.directReads", d->volume.direct_reads,
 		 writable ? writable

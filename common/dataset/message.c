@@ -307,6 +307,11 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 		r = put_text(&m->write->storage_class, d->write.defaults.storage_class);
 	if (r == 0)
 		r = put_text(&m->write->acl, d->write.defaults.acl);
+	if (r == 0)
+		r = put_list(&m->write->n_scopes, &m->write->scopes, &d->write.scopes);
+	if (r == 0)
+		r = put_list(&m->write->n_commit_directories, &m->write->commit_directories,
+			     &d->write.commit_directories);
 	return r ? r : put_list(&m->write->n_commit_files, &m->write->commit_files, &d->write.commit_files);
 }
 
@@ -578,6 +583,9 @@ static void take_policies(struct taking *t, const Larder__V1__Dataset *m)
 		t->d->write.cache = !m->write->drop_uploaded;
 		t->d->write.exclusive = m->write->exclusive;
 		take_list(t, F_WRITE_COMMIT_FILES, m->write->n_commit_files, m->write->commit_files);
+		take_list(t, F_WRITE_COMMIT_DIRECTORIES, m->write->n_commit_directories,
+			  m->write->commit_directories);
+		take_list(t, F_WRITE_SCOPES, m->write->n_scopes, m->write->scopes);
 		take_text(t, F_WRITE_ENCRYPTION, m->write->encryption);
 		take_text(t, F_WRITE_ENCRYPTION_KEY, m->write->encryption_key);
 		take_text(t, F_WRITE_STORAGE_CLASS, m->write->storage_class);
