@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/source/denial.h"
+#include "common/source/long_requests.h"
 
 enum {
 	CONNECTIONS_PER_THREAD = 32,
@@ -334,6 +335,11 @@ uint32_t source_reads_beside(const struct source *s)
 	uint32_t reads =
 		s->connections ? MIN(s->connections, (uint32_t)MOST) * MAX(s->shard_count / 2, 1u) : MOST;
 	return MAX(reads >> atomic_load(&s->doublings), (uint32_t)LEAST);
+}
+
+uint32_t source_long_requests(const struct source *s)
+{
+	return s->costly_requests ? s->connections / 2 : 0; /* all may be on one shard */
 }
 
 void source_stats_get(struct source *s, struct source_stats *ret)

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/cache/fill/long_request.h"
 #include "cache-node/cache/fill/op.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
@@ -12,6 +13,8 @@ void transfer_cancel(const struct op *op)
 {
 	if (op->route.remote)
 		op->route.remote->cancel(op->handle);
+	else if (op->in_long_request)
+		long_request_cancel(op->handle);
 	else
 		source_op_cancel(op->handle);
 }
@@ -100,4 +103,5 @@ void fetch_cancel_all(struct cache_object *o)
 	ASSERT_LOCKED(&o->lock);
 	list_for_each (l, &o->ops)
 		op_cancel(LIST_ENTRY(l, struct op, link));
+	long_requests_cancel_idle(o);
 }

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/cache/fill/long_request.h"
 #include "cache-node/cache/fill/op.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
@@ -19,19 +20,24 @@
 #define REMOTE_SPAN_BYTES    (UINT64_C(2) << 20)
 #define WAITERS_COMPARED_MAX 1024 /* of them are compared; who is behind them moves up */
 
-/* These two need op.handle, and scheduler.lock. */
+/* These three need op.handle, and scheduler.lock. */
+static struct source_op *source_handle(const struct op *op)
+{
+	return op->in_long_request ? long_request_handle(op->handle) : op->handle;
+}
+
 static void transfer_resume(const struct op *op)
 {
 	if (op->route.remote)
 		op->route.remote->resume(op->handle);
 	else
-		source_op_resume(op->handle);
+		source_op_resume(source_handle(op));
 }
 
 static void transfer_hurry(const struct op *op)
 {
 	if (!op->route.remote)
-		source_op_hurry(op->handle);
+		source_op_hurry(source_handle(op));
 	else if (op->route.remote->hurry)
 		op->route.remote->hurry(op->handle);
 }
@@ -687,13 +693,14 @@ static void launch_one(struct op *op)
 	TRACE_SCOPE(span_context(op->trace));
 	if (r == 0 && op->route.remote && op->route.remote->read(&op->route, &request, &remote) != 0)
 		op->route.remote = NULL;
-	if (r == 0 && !remote)
+	void *shared = r == 0 && !remote ? long_request_read(op, &request) : NULL;
+	if (r == 0 && !remote && !shared)
 		r = source_read(op->source, &request, &handle);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	op->launching = false;
 	bool ended = op->ended;
 	if (r == 0 && !ended) {
-		op->handle = remote ? remote : handle;
+		op->handle = remote ? remote : shared ? shared : handle;
 		/* cache_reroute() does not see a fetch that is on its way to the source. */
 		op->cancelled |= !remote && op->reroutes != c->scheduler->reroutes;
 		if (op->cancelled)
@@ -812,7 +819,7 @@ bool fetch_uses_source(const struct cache *c, const struct source *s)
 	list_for_each (l, &c->scheduler->ops)
 		if (!s || LIST_ENTRY(l, struct op, all)->source == s)
 			return true;
-	return false;
+	return long_requests_count(c, s) > 0;
 }
 
 /* The blocks of the body are gone; what stands in segments stays. Under object.lock. */

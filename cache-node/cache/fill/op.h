@@ -1,5 +1,5 @@
 /*
- * op - one fetch in flight. Private to fetch.c, cancel.c and write.c.
+ * op - one fetch in flight. Private to fill/.
  */
 #ifndef CACHE_NODE_CACHE_FILL_OP_H
 #define CACHE_NODE_CACHE_FILL_OP_H
@@ -14,6 +14,7 @@ struct op {
 	struct list running;         /* scheduler.running, until the source is done with it; scheduler.lock */
 	struct list buffer_wait;     /* scheduler.buffer_wait; scheduler.lock */
 	struct list launch;          /* on its way to the source */
+	struct list joined;          /* long_request.ops; scheduler.lock */
 	struct cache_object *object; /* counted */
 	struct source *source;
 	struct cache_route route;         /* with a remote, that is asked instead of the source */
@@ -21,6 +22,7 @@ struct op {
 	bool launching, ended, cancelled; /* scheduler.lock */
 	bool behind;                      /* scheduler.lock: no reader waits for it */
 	bool abandoned;                   /* scheduler.lock: cancelled so that the source takes over */
+	bool in_long_request;             /* scheduler.lock: its handle is a struct long_request */
 	bool of_job;                      /* nobody is about to read it; set for good */
 	bool exact;                       /* for the range of one read; its span is not marked in the plan */
 	uint64_t cost;                    /* of a job's: what scheduler.load_window counts of it */

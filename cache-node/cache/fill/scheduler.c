@@ -43,6 +43,7 @@ int scheduler_start(struct cache *c)
 	(void)pthread_mutex_init(&s->lock, NULL);
 	(void)pthread_cond_init(&s->fetch_idle, NULL);
 	list_init(&s->ops);
+	list_init(&s->long_requests);
 	list_init(&s->running[0]);
 	list_init(&s->running[1]);
 	list_init(&s->buffer_wait);

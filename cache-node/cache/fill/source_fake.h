@@ -14,6 +14,7 @@
 
 #include "common/base/list.h"
 #include "common/base/rng.h"
+#include "common/source/long_requests.h"
 #include "common/source/source.h"
 
 #define FAKE_THREADS 2
@@ -30,9 +31,10 @@ struct source {
 	uint64_t fail_count; /* ... so many of them */
 	size_t chunk_max;    /* bytes of one delivery */
 	struct rng rng;
-	uint64_t request_bytes;        /* source_request_bytes() */
-	_Atomic uint32_t reads_beside; /* source_reads_beside() */
-	uint64_t took_bytes, took_odd; /* what source_took() said, in all; with times that cannot be */
+	_Atomic uint32_t long_requests; /* source_long_requests() */
+	uint64_t request_bytes;         /* source_request_bytes() */
+	_Atomic uint32_t reads_beside;  /* source_reads_beside() */
+	uint64_t took_bytes, took_odd;  /* what source_took() said, in all; with times that cannot be */
 	uint64_t delivered, requests, cancelled, running, running_max, behind, hurried;
 };
 
@@ -48,6 +50,11 @@ struct source_op {
 uint32_t source_reads_beside(const struct source *s)
 {
 	return atomic_load(&s->reads_beside);
+}
+
+uint32_t source_long_requests(const struct source *s)
+{
+	return atomic_load(&s->long_requests);
 }
 
 uint64_t source_request_bytes(const struct source *s)

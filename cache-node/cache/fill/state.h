@@ -40,6 +40,7 @@ struct scheduler {
 	struct pool small;         /* fill buffers for objects of one block */
 	struct list ops;           /* running fetches */
 	struct list running[2];    /* those that their source is not done with: of readers, and of jobs */
+	struct list long_requests; /* long_request.c */
 	struct list buffer_wait;   /* fetches that wait for a buffer */
 	struct list queued;        /* segments that wait for a writer, oldest first */
 	struct list budget_wait;   /* objects that wait for read-ahead budget */

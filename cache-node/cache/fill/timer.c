@@ -6,6 +6,7 @@
 #include <pthread.h>
 
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/fill/long_request.h"
 #include "cache-node/cache/fill/seal.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -109,6 +110,7 @@ static void *run(void *arg)
 		timer_at(c, segments_expire(c, now));
 		timer_at(c, loads_go_on(c, now));
 		timer_at(c, seal_resume(c, now));
+		timer_at(c, long_requests_expire(c, now));
 		fetch_grant_budget(c); /* what was let go, here or by others, is room for those who lack it */
 		fetch_pass_late(c, now);
 		if (fetch_resume_buffer_waiters(c))

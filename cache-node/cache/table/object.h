@@ -81,12 +81,13 @@ struct cache_object {
 	uint32_t queued_buffers; /* segments that a writer has */
 	_Atomic uint16_t
 		queued_tier; /* number of the tier that they are queued for, or that the next is bound for; or OBJECT_NO_TIER */
-	atomic_bool lacks_budget; /* it is on the next list; written under scheduler.lock */
-	struct list budget_wait;  /* scheduler.lock; on the list it counts as a reference */
-	uint32_t waits_as;        /* scheduler.lock; the party of scheduler.fair that it is on the list for */
-	struct list paced;        /* scheduler.lock; the same */
-	int64_t paced_ns;         /* scheduler.lock; until when (CLOCK_MONOTONIC) */
-	bool throttled; /* scheduler.lock; it is on that list for lack of room in scheduler.load_window */
+	bool long_request_expired; /* scheduler.lock: its readers pause or jump */
+	atomic_bool lacks_budget;  /* it is on the next list; written under scheduler.lock */
+	struct list budget_wait;   /* scheduler.lock; on the list it counts as a reference */
+	uint32_t waits_as; /* scheduler.lock; the party of scheduler.fair that it is on the list for */
+	struct list paced; /* scheduler.lock; the same */
+	int64_t paced_ns;  /* scheduler.lock; until when (CLOCK_MONOTONIC) */
+	bool throttled;    /* scheduler.lock; it is on that list for lack of room in scheduler.load_window */
 	uint32_t generation; /* counts dropped bodies: segments of an older one are not kept */
 	bool bypass; /* the last bytes found no room on any tier: they stay in memory until they are read */
 	struct body *verifying; /* counted: a job verifies it; NULL: none does */
