@@ -405,14 +405,14 @@ static bool file_fits(int fd, uint64_t size, uint64_t slack, struct stat *ret)
 /* 0; -ENOENT: there is no such pack; -ERR_CORRUPT; -errno. */
 static int open_packed(struct body *b, bool prefetch)
 {
+	b->side = mem_alloc(b->side_len);
+	if (prefetch && b->side && uncached_read_record(b))
+		return 0;
 	struct stat st;
 	CLEANUP(fd_close) int fd = pack_open(b->tier, pack_number(b->place), O_RDONLY);
 	if (fd < 0 || fstat(fd, &st) != 0)
 		return fd < 0 ? fd : -errno;
 	b->found_ns = tier_time(&st);
-	b->side = mem_alloc(b->side_len);
-	if (prefetch && b->side && uncached_read_record(b, fd))
-		return 0;
 	if (prefetch && b->size > PACK_BLOCK)
 		(void)posix_fadvise(fd, (off_t)pack_offset(b->place), (off_t)pack_record_bytes(b->size),
 				    POSIX_FADV_WILLNEED);

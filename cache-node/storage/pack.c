@@ -54,6 +54,7 @@ static void remove_pack(struct tier *t, uint64_t number)
 	path_of(number, path);
 	if (unlinkat(t->objects_fd, path, 0) != 0 && errno != ENOENT)
 		(void)tier_judge(t, -errno);
+	open_packs_close(t, number);
 }
 
 static int create(struct tier *t, uint64_t number, bool buffered)
@@ -147,6 +148,7 @@ void pack_disown(struct tier *t)
 	atomic_store(&t->own_packs, atomic_load(&t->next_pack));
 	pack_cells_forget(t);
 	pack_space_forget(t);
+	open_packs_close(t, 0);
 }
 
 bool pack_is_own(const struct tier *t, uint64_t number)

@@ -47,6 +47,7 @@ int tier_init(struct tier *t, const struct cache_tier_config *config, struct err
 	(void)pthread_mutex_init(&t->lingerers_lock, NULL); /* cannot fail without attributes */
 	(void)pthread_mutex_init(&t->cells.lock, NULL);
 	(void)pthread_mutex_init(&t->space.lock, NULL);
+	(void)pthread_mutex_init(&t->open_packs.lock, NULL);
 	t->block_bytes = block_bytes_of(config->dir_fd);
 	t->space.unit = MAX(t->block_bytes, MIN((uint32_t)getpagesize(), TIER_UNIT_MAX));
 	/* A direct write must not share a page with a record that is being read. */
@@ -147,6 +148,8 @@ void tier_done(struct tier *t)
 	(void)pthread_mutex_destroy(&t->cells.lock);
 	pack_space_forget(t);
 	(void)pthread_mutex_destroy(&t->space.lock);
+	open_packs_close(t, 0);
+	(void)pthread_mutex_destroy(&t->open_packs.lock);
 	t->objects_fd = fd_close(t->objects_fd);
 	t->dir_fd = fd_close(t->dir_fd);
 }

@@ -16,6 +16,7 @@
 #include "cache-node/storage/behind.h"
 #include "cache-node/storage/config.h"
 #include "cache-node/storage/journal.h"
+#include "cache-node/storage/open_packs.h"
 #include "cache-node/storage/pack.h"
 #include "cache-node/storage/share.h"
 #include "common/base/err.h"
@@ -70,6 +71,7 @@ struct tier {
 	struct pack_end ends[PACK_ENDS]; /* each of one writer */
 	struct pack_cells cells;
 	struct pack_space space;
+	struct open_packs open_packs;
 	uint32_t block_bytes; /* in which its file system allocates; constant */
 	uint8_t pack_mark[PACK_MARK_BYTES];
 	_Atomic uint64_t next_pack, own_packs; /* numbers */

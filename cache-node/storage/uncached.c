@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cache-node/storage/residency.h"
@@ -86,21 +87,21 @@ static uint8_t *aligned(void *memory)
 	return (uint8_t *)memory + -(uintptr_t)memory % SECTOR_BYTES;
 }
 
-bool uncached_read_record(struct body *b, int fd)
+bool uncached_read_record(struct body *b)
 {
+	struct stat st;
 	uint64_t offset = pack_offset(b->place);
 	size_t len = (PACK_BLOCK + b->size + SECTOR_BYTES - 1) / SECTOR_BYTES * SECTOR_BYTES;
 
-	if (pack_in_cells(b->place) || atomic_load(&records_held) >= RECORDS_HELD_MAX || was_read_lately(b) ||
-	    residency_has_range(fd, offset, len))
+	if (pack_in_cells(b->place) || atomic_load(&records_held) >= RECORDS_HELD_MAX || was_read_lately(b))
+		return false;
+	CLEANUP(open_pack_put) struct open_pack *pack = open_pack_get(b->tier, pack_number(b->place));
+	if (!pack || fstat(pack->fd, &st) != 0 || !st.st_nlink || residency_has_range(pack->fd, offset, len))
 		return false;
 	CLEANUP(mem_free) void *memory = mem_alloc(len + SECTOR_BYTES);
-	if (!memory || fcntl(fd, F_SETFL, O_DIRECT) != 0)
+	if (!memory || pread(pack->fd, aligned(memory), len, (off_t)offset) != (ssize_t)len)
 		return false;
-	if (pread(fd, aligned(memory), len, (off_t)offset) != (ssize_t)len) {
-		(void)fcntl(fd, F_SETFL, 0);
-		return false;
-	}
+	b->found_ns = tier_time(&st);
 	memcpy(b->side, aligned(memory), b->side_len);
 	(void)atomic_fetch_add(&records_held, 1);
 	b->record = TAKE(memory);

@@ -24,9 +24,8 @@ void uncached_drop(const struct body *b, uint64_t offset, size_t len);
 void uncached_drop_file(int fd, uint64_t offset, size_t len);
 
 /* Reads the whole record of a packed body with O_DIRECT, unless it is in memory or was read so lately: a record that is wanted
- * again belongs in the page cache. Fills b->side, and keeps the data for the next call. False if nothing was read. @fd is the
- * caller's own descriptor of the pack. */
-MUST_CHECK bool uncached_read_record(struct body *b, int fd);
+ * again belongs in the page cache. Fills b->side, and keeps the data for the next call. False if nothing was read. */
+MUST_CHECK bool uncached_read_record(struct body *b);
 
 /* Copies a range of that data to @buf, unverified, and frees the data. False if there is none. @len may be 0. */
 bool uncached_take_record(struct body *b, uint64_t offset, uint8_t *buf, size_t len);

@@ -549,6 +549,31 @@ static void only_a_peers_first_read_of_a_record_bypasses_the_page_cache(void **s
 	assert_int_equal(fetched(rig), before);
 }
 
+static void a_pack_stays_open_until_it_is_removed_or_disowned(void **state)
+{
+	struct rig *rig = *state;
+	uint64_t freed;
+
+	fill(rig, 1);
+	reopen(rig);
+	struct cache_object *o = get(rig, 0);
+	struct tier *t = o->body->tier;
+	uint64_t number = pack_number(o->body->place);
+	CLEANUP(open_pack_put)
+	struct open_pack *first = open_pack_get(t, number),
+			 *again = open_pack_get(t, number);
+	assert_ptr_equal(first, again);
+	pack_disown(t);
+	assert_int_equal(first->refs, 2);
+	CLEANUP(open_pack_put) struct open_pack *last = open_pack_get(t, number);
+	assert_int_equal(last->refs, 2);
+	assert_int_equal(cache_evict(o, true, &freed), 0);
+	cache_put(o);
+	while (last->refs > 1)
+		sched_yield();
+	assert_null(open_pack_get(t, number));
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, rig_setup, rig_teardown)
@@ -556,6 +581,7 @@ int main(void)
 		cmocka_unit_test_setup_teardown(only_a_peers_first_read_of_a_record_bypasses_the_page_cache,
 						rig_setup, rig_teardown),
 		TEST(small_objects_share_a_file_and_are_read_from_it),
+		TEST(a_pack_stays_open_until_it_is_removed_or_disowned),
 		TEST(the_next_process_has_them_by_its_log_and_without_it),
 		TEST(who_leaves_gives_its_room_back_and_an_empty_pack_goes),
 		TEST(what_is_read_while_it_leaves_is_there_to_the_end),
