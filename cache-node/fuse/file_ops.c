@@ -14,8 +14,6 @@
 #include "common/base/log.h"
 #include "common/fuse_kernel.h"
 
-#define DIRECT_BYTES_MIN (UINT64_C(64) << 20) /* of a file that volume.directReads applies to */
-
 /* ---- open ---- */
 
 /* Without the kernel's flag, a direct handle could not be mapped. */

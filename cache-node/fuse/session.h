@@ -36,8 +36,9 @@ struct session_view {
 	void *ctx;
 	uid_t uid;
 	gid_t gid;
-	mode_t mode;          /* permission bits of files; x of the source is kept for those who may read */
-	int64_t open_wait_ns; /* an open may wait so long for the rest of its file; 0: none does */
+	mode_t mode; /* permission bits of files; x of the source is kept for those who may read */
+	bool asks_for_large_reads; /* by st_blksize, of the files that volume.directReads applies to */
+	int64_t open_wait_ns;      /* an open may wait so long for the rest of its file; 0: none does */
 };
 
 struct session_config {

@@ -462,6 +462,8 @@ void notify_crowded(struct session *s);
 void notify_begin(struct session *s, uint32_t from);
 void notify_end(struct session *s); /* takes effect when all that was pushed before was sent */
 
+#define DIRECT_BYTES_MIN (UINT64_C(64) << 20) /* of a file that volume.directReads applies to */
+
 /* ---- store.c ---- */
 #define STORE_UNIT (UINT64_C(64) << 10)
 

@@ -56,7 +56,10 @@ void session_attributes(const struct session *s, uint32_t version, const struct 
 		.st_size = (off_t)(e->type == VFS_SYMLINK ? e->target_len
 				   : e->type == VFS_DIR   ? 4096
 							  : e->size),
-		.st_blksize = 1 << 17,
+		.st_blksize =
+			s->view.asks_for_large_reads && e->type == VFS_FILE && e->size >= DIRECT_BYTES_MIN
+				? 1 << 20
+				: 1 << 17,
 		.st_blocks = e->type == VFS_FILE ? (blkcnt_t)((e->size + 511) / 512) : 0,
 		.st_mtim = {.tv_sec = mtime_ns / 1000000000, .tv_nsec = mtime_ns % 1000000000},
 	};

@@ -312,6 +312,7 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 		.view = {.fs = vfs_dataset_init(&p->vfs, p->dataset),
 			 .ended = view_ended,
 			 .reads_directly = view_reads_directly,
+			 .asks_for_large_reads = view_reads_directly(p),
 			 .ctx = p,
 			 .uid = access->uid,
 			 .gid = access->gid,

@@ -81,6 +81,7 @@ def test_direct_reads_leave_no_pages_can_be_mapped_and_survive_the_worker(origin
     data, path = start(origin, instance, 64 * MIB, extra=DIRECT)
     with open(path, "rb", buffering=0) as f, concurrent.futures.ThreadPoolExecutor(1) as pool:
         assert os.pread(f.fileno(), 100, 7) == data[7:107]
+        assert path.stat().st_blksize == MIB
         if tuple(map(int, os.uname().release.split(".")[:2])) >= (6, 7):
             assert resident(path) == 0
         with mmap.mmap(f.fileno(), 0, prot=mmap.PROT_READ) as m:
