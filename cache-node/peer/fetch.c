@@ -45,10 +45,12 @@ struct fetch {
 	uint32_t parent; /* index of the reader that is asked in place of the current step; PEER_SELF: none */
 	unsigned errors; /* steps that ended with PEER_FAILED or PEER_DENIED */
 	struct loop_timer late;
-	int64_t called_ns;   /* when the call in progress started ... */
-	uint64_t called_at;  /* ... and at which offset */
-	uint64_t answers;    /* peer_health.answers then */
-	int64_t progress_ns; /* when the fetch began, or last got bytes or buffers */
+	int64_t called_ns;            /* when the call in progress started ... */
+	uint64_t called_at;           /* ... and at which offset */
+	uint64_t answers;             /* peer_health.answers then */
+	int64_t progress_ns;          /* when the fetch began, or last got bytes or buffers */
+	_Atomic uint64_t *node_bytes; /* the called node's entry of peers.received_from ... */
+	uint64_t node_bytes_before;   /* ... and its value at the call */
 	struct health_suspect suspect;
 
 	struct ring_step steps[RING_STEPS_MAX];
@@ -126,6 +128,7 @@ static void on_data(struct peer_call *call, const uint8_t *bytes, uint32_t len)
 
 	if (f->transport == f->loop->network)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].received_bytes, len);
+	(void)atomic_fetch_add(f->node_bytes, len);
 	if (f->crosses_zones)
 		(void)atomic_fetch_add(&p->datasets[f->dataset].cross_zone_bytes, len);
 	f->progress_ns = loop_now_ns(f->loop->loop);
@@ -249,6 +252,8 @@ static void start_call(struct fetch *f)
 		f->call.timeout_ns = PROBE_TIMEOUT_NS;
 	f->called_ns = loop_now_ns(f->loop->loop);
 	f->answers = answers_so_far(f);
+	f->node_bytes = &f->peers->received_from[id_of(f, node) % LENGTH(f->peers->received_from)];
+	f->node_bytes_before = atomic_load(f->node_bytes);
 	if (!f->background && !f->cut_off && node != PEER_SELF)
 		f->call.timeout_ns =
 			MIN(f->call.timeout_ns, f->progress_ns + STEPS_TIMEOUT_NS - f->called_ns);
@@ -322,6 +327,7 @@ static void on_late(struct loop_timer *timer)
 	struct fetch *f = CONTAINER_OF(timer, struct fetch, late);
 	int64_t now_ns = loop_now_ns(f->loop->loop), waited_ns = now_ns - f->called_ns;
 	int64_t due_ns = f->called_ns +
+			 health_progress_credit(atomic_load(f->node_bytes) - f->node_bytes_before) +
 			 patience_ns(f, f->steps[f->step].node); /* others may have got slower meanwhile */
 	bool hedged = false, half_done = f->received - f->called_at >= f->end - f->received;
 

@@ -4,10 +4,13 @@
 
 #include "common/base/attr.h"
 
-#define STRIKES        2 /* in a row, after which a node is avoided */
-#define OVERTAKEN_BY   2 /* answers of other nodes */
-#define BACKOFF_MIN_NS (5 * NS_PER_S)
-#define BACKOFF_MAX_NS (60 * NS_PER_S)
+#define STRIKES      2 /* in a row, after which a node is avoided */
+#define OVERTAKEN_BY 2 /* answers of other nodes */
+#define HEALTHY_RATE \
+	(UINT64_C(8) << 20)  /* bytes a second, at which a node earns credit as fast as time passes */
+#define CREDIT_SECONDS_MAX 2 /* so that a read that hangs on a busy node still moves on */
+#define BACKOFF_MIN_NS     (5 * NS_PER_S)
+#define BACKOFF_MAX_NS     (60 * NS_PER_S)
 #define REPORT_NS \
 	(60 * NS_PER_S) /* a fault is reported, and lengthens the next backoff, for so long after its end */
 
@@ -70,6 +73,11 @@ int64_t health_patience_in_silence(const struct peer_health *h, uint64_t node, u
 	for (const struct health_time *t = h->recent; t < h->recent + HEALTH_RECENT; t++)
 		silent &= t->node != node || t->answer <= since;
 	return silent ? MAX(least_ns, h->store_peak_ns) : INT64_MAX;
+}
+
+int64_t health_progress_credit(uint64_t bytes)
+{
+	return (int64_t)(MIN(bytes, CREDIT_SECONDS_MAX * HEALTHY_RATE) * NS_PER_S / HEALTHY_RATE);
 }
 
 bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged)

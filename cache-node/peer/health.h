@@ -63,6 +63,10 @@ int64_t health_patience(const struct peer_health *h, uint64_t node, int64_t unkn
 int64_t health_patience_in_silence(const struct peer_health *h, uint64_t node, uint64_t since,
 				   int64_t least_ns);
 
+/* How much longer a read may take because its node has sent @bytes since it began, for any read. The reference times may be those
+ * of a few small reads, while this one is large or queues behind the reader's own window. */
+int64_t health_progress_credit(uint64_t bytes);
+
 /* Whether a late read may leave @node. If so, and it costs a token, *ret_hedged is set. */
 bool health_hedge(struct peer_health *h, uint64_t node, int64_t now_ns, bool *ret_hedged);
 

@@ -134,11 +134,33 @@ static void a_node_that_others_overtake_in_silence_gets_less_patience(void **sta
 	assert_int_equal(health_patience_in_silence(&h, 2, since, NS_PER_S), INT64_MAX);
 }
 
+/* When a read becomes late at a node that sends @rate bytes a second, after quick reads from the store. */
+static int64_t late_after_ms(uint64_t rate)
+{
+	struct peer_health h = {0};
+	int64_t ms = 0;
+
+	health_store_answered(&h, 5 * NS_PER_MS, 0);
+	while (ms * NS_PER_MS <
+	       health_patience(&h, 1, 0) + health_progress_credit(rate * (uint64_t)ms / 1000))
+		ms++;
+	return ms;
+}
+
+static void a_node_that_keeps_sending_has_time_for_a_whole_window(void **state)
+{
+	assert_int_equal(late_after_ms(0), 250);
+	assert_in_range(late_after_ms(1 << 20), 250, 300);
+	assert_in_range(late_after_ms(32 << 20), 2000, 2500);
+	assert_in_range(late_after_ms(UINT64_C(10) << 30), 2000, 2500);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_slow_node_is_avoided_and_used_again_when_it_recovers),
 		cmocka_unit_test(when_all_get_slow_few_reads_move_and_nobody_is_blamed),
+		cmocka_unit_test(a_node_that_keeps_sending_has_time_for_a_whole_window),
 		cmocka_unit_test(a_node_that_fails_at_once_is_reported_but_still_asked),
 		cmocka_unit_test(no_node_is_blamed_for_reads_that_the_store_failed_too),
 		cmocka_unit_test(a_node_that_others_overtake_in_silence_gets_less_patience),

@@ -62,7 +62,8 @@ struct peers {
 
 	struct peer_members *staged; /* of peers_update(): the watch sends a long list in several messages */
 
-	pthread_mutex_t health_lock; /* a leaf */
+	_Atomic uint64_t received_from[4096]; /* bytes, by the low bits of the sender's id */
+	pthread_mutex_t health_lock;          /* a leaf */
 	struct peer_health health;
 
 	pthread_mutex_t lock; /* guards the fields below; a leaf */

@@ -273,6 +273,18 @@ def warnings(node):
 
 
 @pytest.mark.slow
+def test_reads_that_queue_on_a_busy_link_stay_with_their_owner(start):
+    c = start({"model": 192 * MIB}, nodes=2, disk="1Gi", hedging=True, options=["--peer-timeout", "20"])
+    reader, owner = c.nodes
+    device = subprocess.check_output([*owner.inside(), "ip", "route", "show", "default"], text=True).split()[4]
+    subprocess.run([*owner.inside(), "tc", "qdisc", "add", "dev", device, "root", "tbf", "rate", "400mbit", "burst", "1m",
+                    "latency", "200ms"], check=True)
+    read_all(c, reader)
+    read_all(c, owner)
+    assert c.store_bytes() < 1.05 * c.size
+
+
+@pytest.mark.slow
 def test_a_node_on_a_slow_link_is_avoided_and_named(start):
     c = start(SHARDS, hedging=True, options=["--peer-timeout", "20", "--metrics", "127.0.0.1:9100"])
     reader, _, slow = c.nodes
