@@ -9,16 +9,18 @@ import tempfile
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import machine
 import programs
 import rounds
+from first_reads import ratios, take_turns
 
-BYTES = 1 << 30
+BYTES = 512 << 20
 NOBODY = 65534
 Run = Callable[..., bytes]
 
 
 @contextlib.contextmanager
-def instance(larder: pathlib.Path, uid: int, *options: Any) -> Iterator[Run]:
+def instance(ctx: Any, larder: pathlib.Path, uid: int, *options: Any) -> Iterator[Run]:
     """Yields a function that runs a command as that user, in a directory that has the mount at mnt."""
     with tempfile.TemporaryDirectory(dir="/var/tmp", prefix="larder-bench-") as home:
         os.chown(home, uid, uid)
@@ -36,27 +38,39 @@ def instance(larder: pathlib.Path, uid: int, *options: Any) -> Iterator[Run]:
         run("mkdir", "mnt")
         run("larder", "up", *options, "--mount=mnt", "--state=state", "--daemon")
         try:
+            ctx.watch.add("larder-node", [pid for pid, comm in machine.processes(f"/larder/{name}/").items() if "larder-node" in comm])
             yield run
         finally:
+            ctx.watch.remove("larder-node")
             run("larder", "down")
 
 
 def compare(ctx: Any, hot: bool, baseline: tuple[Any, ...], ours: tuple[Any, ...]) -> Any:
-    """Each side is the arguments of instance(). Every pass has a new instance, and no round is repeated."""
-    origin = programs.Origin(ctx, {"file": BYTES})
+    """Each side is the arguments of instance(). Every cold pass has a new instance."""
+    def rate(run: Run) -> float:
+        read = json.loads(run(ctx.build / "bench/larder-reader", "--file", "mnt/file"))
+        return float(read["bytes"] / read["seconds"] / 1e6)
 
-    def rate(side: tuple[Any, ...]) -> float:
-        with instance(*side, f"s3://{programs.BUCKET}", f"--endpoint-url={origin.url}", "--no-sign-request") as run:
-            if hot:
-                run("larder", "load", programs.BUCKET)
-            passes = [json.loads(run(ctx.build / "bench/larder-reader", "--file", "mnt/file")) for _ in range(1 + hot)]
-            return float(passes[-1]["bytes"] / passes[-1]["seconds"])
+    def cold_pass(side: tuple[Any, ...]) -> float:
+        with instance(ctx, *side, *source) as run:
+            return rate(run)
 
-    try:
-        done = [rounds.Round(rate(baseline), rate(ours), rate(baseline), 1) for _ in range(ctx.rounds)]
-        return rounds.Figure.of_rounds(done, "GiB/s", BYTES)
-    finally:
-        origin.stop()
+    def passes_of(side: tuple[Any, ...]) -> Callable[[], float]:
+        if not hot:
+            return functools.partial(cold_pass, side)
+        run = stack.enter_context(instance(ctx, *side, *source))
+        run("larder", "load", programs.BUCKET)
+        rate(run)
+        os.sync()
+        return functools.partial(rate, run)
+
+    with contextlib.ExitStack() as stack:
+        origin = programs.Origin(ctx, {"file": BYTES})
+        stack.callback(origin.stop)
+        stack.enter_context(machine.BackedMemory(4 * BYTES))
+        source = f"s3://{programs.BUCKET}", f"--endpoint-url={origin.url}", "--no-sign-request"
+        rates = take_turns(ctx.rounds, {"ours": passes_of(ours), "baseline": passes_of(baseline)})
+    return ratios(rates["ours"], rates["baseline"], "MB/s")
 
 
 def archive(ctx: Any, hot: bool) -> Any:
@@ -77,7 +91,7 @@ def large_blocks(ctx: Any) -> Any:
                        "truncate -s 2G image && mkfs.xfs -q -b size=65536 image && mount -o loop image disk",
                        shell=True, cwd=work, check=True)
         stack.callback(subprocess.run, ["umount", f"{work}/disk"], check=True)
-        run = stack.enter_context(instance(ctx.larder, 0, f"{work}/src", f"--disk={work}/disk:1Gi"))
+        run = stack.enter_context(instance(ctx, ctx.larder, 0, f"{work}/src", f"--disk={work}/disk:1Gi"))
         run("larder", "load", "src")
         run("sync", "--file-system", f"{work}/disk")
         return rounds.Figure([int(run("du", "-sk", f"{work}/disk").split()[0]) / count])
@@ -85,8 +99,8 @@ def large_blocks(ctx: Any) -> Any:
 
 def register(row: Any) -> None:
     for state in "hot", "cold":
-        row(f"{state}-archive", f"{state} sequential 1 GiB, from the self-contained archive", "the native build", 0.95, 1)(
+        row(f"{state}-archive", f"{state} sequential 512 MiB, from the self-contained archive", "the native build", 0.95, 1)(
             functools.partial(archive, hot=state == "hot"))
-        row(f"{state}-no-root", f"{state} sequential 1 GiB, without root", "root with --without=passthrough", 0.8, 1)(
+        row(f"{state}-no-root", f"{state} sequential 512 MiB, without root", "root with --without=passthrough", 0.8, 1)(
             functools.partial(without_root, hot=state == "hot"))
     row("disk-64k", "disk space for 10,000 files of 1 KiB on XFS with 64 KiB blocks", "their size", 2, 1.3, False)(large_blocks)
