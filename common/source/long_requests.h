@@ -6,7 +6,7 @@
 
 #include "common/source/source.h"
 
-/* How many long requests @s may have open; 0 if it gains nothing by them. They leave half of the connections to other reads. Any thread. */
+/* How many long requests @s may have open; 0 if it gains nothing by them. Any thread. */
 MUST_CHECK uint32_t source_long_requests(const struct source *s);
 
 #endif

@@ -560,8 +560,7 @@ static void a_pack_stays_open_until_it_is_removed_or_disowned(void **state)
 	struct tier *t = o->body->tier;
 	uint64_t number = pack_number(o->body->place);
 	CLEANUP(open_pack_put)
-	struct open_pack *first = open_pack_get(t, number),
-			 *again = open_pack_get(t, number);
+	struct open_pack *first = open_pack_get(t, number), *again = open_pack_get(t, number);
 	assert_ptr_equal(first, again);
 	pack_disown(t);
 	assert_int_equal(first->refs, 2);
