@@ -95,6 +95,8 @@
 	  "Only names below this directory, shown without it.")                                                                    \
 	X(AZURE_ENDPOINT, "spec.sources[].azure.endpoint", TEXT, NULL, 0, 0, "base_url", ACTED,                                    \
 	  "URL of the Blob service (default: https://ACCOUNT.blob.core.windows.net).")                                             \
+	X(AZURE_NAMESPACE, "spec.sources[].azure.namespace", ENUM, NULL, 0, 1, "Flat|Hierarchical", ACTED,                         \
+	  "Hierarchical: Data Lake Gen2. Flat: use only the Blob endpoint, which keeps no ACLs (default: detected).")              \
 	X(HDFS, "spec.sources[].hdfs", MAP, NULL, 0, 0, NULL, ACTED,                                                               \
 	  "A directory of HDFS, read by WebHDFS.")                                                                                 \
 	X(HDFS_NAME_NODES, "spec.sources[].hdfs.nameNodes", TEXTS, NULL, 1, 8, "base_url", NEEDED,                                 \
@@ -146,7 +148,7 @@
 	X(SYNC_PATHS, "spec.sync.paths", TEXTS, NULL, 0, 256, "glob", ACTED,                                                       \
 	  "Glob patterns that limit periodic listings.")                                                                           \
 	X(SYNC_EVENTS, "spec.sync.events", MAP, NULL, 0, 0, NULL, ACTED,                                                           \
-	  "Follow the change events of the one s3, gcs or azure source. Without an interval, it is also listed once a day.")       \
+	  "Follow the change events of the one s3, gcs or azure source. A listed Dataset is also synced daily by default.")        \
 	X(SYNC_QUEUE, "spec.sync.events.queue", TEXT, NULL, 0, 0, "base_url", ACTED,                                               \
 	  "URL of an SQS queue, Pub/Sub subscription or Azure Storage queue that only this Dataset reads.")                        \
 	X(SYNC_WEBHOOK, "spec.sync.events.webhook", BOOL, NULL, 0, 1, NULL, ACTED,                                                 \
@@ -222,7 +224,7 @@
 	X(WRITE_CACHE, "spec.write.cache", BOOL, "true", 0, 1, NULL, ACTED,                                                        \
 	  "Keep written data in the cache after its upload.")                                                                      \
 	X(WRITE_EXCLUSIVE, "spec.write.exclusive", BOOL, NULL, 0, 1, NULL, ACTED,                                                  \
-	  "Declares that nobody else writes to the source, so that conditional writes are decided without the store.")             \
+	  "Declares that nobody else writes to the source, so listings do not expire and Larder decides conditional writes.")      \
 	X(WRITE_METADATA_LIMIT, "spec.write.metadataLimit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                       \
 	  "Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \

@@ -13,8 +13,6 @@
 #include "common/source/empty.h"
 #include "common/source/web/retry.h"
 
-#define OUTAGE_DEFAULT_NS (600 * NS_PER_S)
-
 struct ring *node_dataset_ring(struct node_dataset *d)
 {
 	return peers_ring(d->all->config.peers, d->number);
@@ -85,7 +83,7 @@ int node_dataset_file_id(struct node_dataset *d, uint64_t config, const struct m
 static int64_t outage_ns(const struct dataset_source *s)
 {
 	if (!s->has_timeout)
-		return OUTAGE_DEFAULT_NS;
+		return DATASET_OUTAGE_NS;
 	return s->timeout_ns > RETRY_IDLE_MAX_NS ? s->timeout_ns
 						 : 0; /* a source retries that long by itself */
 }

@@ -59,6 +59,14 @@ struct dataset *dataset_free(struct dataset *d)
 	return mem_free(d);
 }
 
+int64_t dataset_outage_ns(const struct dataset *d)
+{
+	for (size_t i = 0; i < d->source_count; i++)
+		if (d->sources[i].has_timeout)
+			return 0;
+	return DATASET_OUTAGE_NS;
+}
+
 bool dataset_follows_events(const struct dataset *d)
 {
 	return (d->sync.queue || d->sync.webhook) && d->sync.mode != SYNC_ON_DEMAND;

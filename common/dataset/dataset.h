@@ -28,6 +28,8 @@
 #define DATASET_LABEL_MAX   63                          /* bytes of a name or namespace: a DNS label */
 #define DATASET_FULL_MAX    (2 * DATASET_LABEL_MAX + 2) /* "namespace/name" and its NUL */
 
+#define DATASET_OUTAGE_NS INT64_C(600000000000)
+
 struct dataset_list {
 	char **items; /* NUL-ended strings, owned */
 	size_t count;
@@ -183,6 +185,9 @@ uint64_t dataset_config_hash(const struct dataset *d);
 
 /* Whether change events keep its versions fresh. */
 bool dataset_follows_events(const struct dataset *d);
+
+/* How long a mount waits for a store that is down; 0 if a `timeout` in the spec decides. */
+int64_t dataset_outage_ns(const struct dataset *d);
 
 /* The time between periodic syncs; 0: there are none. */
 int64_t dataset_sync_interval(const struct dataset *d);

@@ -116,7 +116,7 @@ static int settings_text(const struct dataset_source *s, char *out, size_t len)
 static void settings_hash(const struct dataset_source *s, struct hash256 *h)
 {
 	for (size_t i = 0; i < SOURCE_SETTINGS; i++) {
-		if (!s->setting[i] || !*s->setting[i])
+		if (!s->setting[i] || !*s->setting[i] || i == SOURCE_NAMESPACE)
 			continue;
 		hash_more(h, &(uint8_t){(uint8_t)i}, 1);
 		hash_text(h, s->setting[i]);
@@ -175,7 +175,8 @@ static const struct dataset_store stores[] = {
 			  .settings = {[SOURCE_ENDPOINT] = F_AZURE_ENDPOINT,
 				       [SOURCE_ACCOUNT] = F_AZURE_ACCOUNT,
 				       [SOURCE_CONTAINER] = F_AZURE_CONTAINER,
-				       [SOURCE_PREFIX] = F_AZURE_PREFIX},
+				       [SOURCE_PREFIX] = F_AZURE_PREFIX,
+				       [SOURCE_NAMESPACE] = F_AZURE_NAMESPACE},
 			  .forbidden = "\\",
 			  .drops_final_dot = true,
 			  .flat = true,

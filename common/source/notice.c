@@ -16,6 +16,9 @@ static const struct {
 	[SOURCE_NOTICE_NOT_AN_INDEX] = {"directories",
 					"are shown as empty because their page is not a directory index"},
 	[SOURCE_NOTICE_VANISHED] = {"directories", "disappeared during the listing and may be incomplete"},
+	[SOURCE_NOTICE_UNCHECKED_LINKS] =
+		{"objects",
+		 "may be symbolic links, but are shown as files because one listing has too many such objects"},
 	[SOURCE_NOTICE_HTML] = {"files", "are served as text/html and may be web pages instead of data"},
 	[SOURCE_NOTICE_ARCHIVED] =
 		{"objects",

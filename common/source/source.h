@@ -64,6 +64,7 @@ enum source_setting {
 	SOURCE_PREFIX,    /* empty, or ends in a slash */
 	SOURCE_REVISION,
 	SOURCE_REPO_TYPE,
+	SOURCE_NAMESPACE, /* "Flat" or "Hierarchical"; no part of the trust domain */
 	SOURCE_SETTINGS
 };
 
@@ -118,13 +119,32 @@ struct source_credential {
 	const char *store[STORE_KEY_COUNT];
 };
 
+/* Stores bill requests by these kinds. */
+enum source_request_kind {
+	SOURCE_REQUEST_GET,
+	SOURCE_REQUEST_HEAD,
+	SOURCE_REQUEST_LIST,
+	SOURCE_REQUEST_WRITE, /* PUT, POST and PATCH */
+	SOURCE_REQUEST_DELETE,
+	SOURCE_REQUEST_KINDS
+};
+
+/* A program that is blocked in a call to a mount. Blocking calls poll it on their own thread, and end once it has given up. */
+struct source_caller {
+	bool (*has_given_up)(void *ctx);
+	void *ctx;
+	int64_t until_ns; /* CLOCK_MONOTONIC; it waits so long for a store that is down or for new credentials. 0: it does not */
+};
+
 /* Lets the owner of a source follow its health. Callbacks come from any thread and must not call the source; each may be NULL. */
 struct source_observer {
 	void (*read_ended)(void *ctx, uint32_t tag, const char *key, int status, const struct err *err);
 	void (*retrying)(void *ctx, uint32_t tag,
 			 const struct err *err); /* a request failed and will be repeated */
 	void (*recovered)(void *ctx);            /* the store has answered such a repeated request */
-	void *ctx;                               /* must outlive the source */
+	void (*requested)(void *ctx, uint32_t tag, enum source_request_kind kind,
+			  const char *key); /* each HTTP request */
+	void *ctx;                          /* must outlive the source */
 	uint32_t tag;
 };
 
@@ -164,16 +184,6 @@ struct source_config {
 };
 
 /* Counters of a source since it was made; monotonic. */
-/* Stores bill requests by these kinds. */
-enum source_request_kind {
-	SOURCE_REQUEST_GET,
-	SOURCE_REQUEST_HEAD,
-	SOURCE_REQUEST_LIST,
-	SOURCE_REQUEST_WRITE, /* PUT, POST and PATCH */
-	SOURCE_REQUEST_DELETE,
-	SOURCE_REQUEST_KINDS
-};
-
 struct source_stats {
 	uint64_t by_kind[SOURCE_REQUEST_KINDS]; /* HTTP requests sent */
 	uint64_t requests, retries, errors;     /* requests sent; repeated; operations that failed */
@@ -229,6 +239,7 @@ enum source_notice_kind {
 	SOURCE_NOTICE_ARCHIVED_SKIPPED,
 	SOURCE_NOTICE_ARCHIVED_READ,
 	SOURCE_NOTICE_VANISHED,
+	SOURCE_NOTICE_UNCHECKED_LINKS,
 	SOURCE_NOTICE_KINDS
 };
 
@@ -257,9 +268,10 @@ struct source_entry {
 	const char *target; /* SYMLINK: where it points; else NULL */
 	size_t target_len;
 	uint64_t size;
-	int64_t mtime_ns; /* since 1970 */
-	uint32_t mode;    /* permission bits of a file source; 0 where the store has none */
-	bool archived;    /* its storage class needs a restore before a read */
+	int64_t mtime_ns;   /* since 1970 */
+	uint32_t mode;      /* permission bits of a file source; 0 where the store has none */
+	bool archived;      /* its storage class needs a restore before a read */
+	bool has_link_mode; /* its metadata, which S3 does not list, calls it a symbolic link */
 	struct validator validator;
 	struct etag etag; /* may be known if the validator is a version id */
 };
@@ -277,7 +289,8 @@ struct source_list_request {
 	bool pins_versions; /* with has_enough(): pins as a listing without it does */
 	bool continues; /* it is one of many: it adds to the notices of the last listing, and relies on what that found out */
 	bool patient; /* no program waits for it, so it may wait for the end of a rate limit beyond the deadline */
-	bool temporaries; /* also lists the temporary files of uploads */
+	bool temporaries;        /* also lists the temporary files of uploads */
+	bool awaits_credentials; /* an expired token is retried like an outage */
 	/* Whether a file is wanted at all: a store that must ask for each one's size asks for no other. NULL: all are. */
 	bool (*wanted)(void *ctx, const char *path, size_t len);
 	/* Whether a directory need not be read, for stores that list one directory at a time. NULL: all are read. */
@@ -296,8 +309,9 @@ MUST_CHECK int source_list(struct source *s, const struct source_list_request *r
 			   struct source_op **ret);
 
 struct source_stat_request {
-	const char *key;     /* NUL-ended */
-	int64_t deadline_ns; /* absolute, CLOCK_MONOTONIC; 0: 30 s from now */
+	const char *key;         /* NUL-ended */
+	int64_t deadline_ns;     /* absolute, CLOCK_MONOTONIC; 0: 30 s from now */
+	bool awaits_credentials; /* as in struct source_list_request */
 	/* @entry is NULL unless status is 0. Exactly once. */
 	void (*done)(void *ctx, int status, const struct source_entry *entry, const struct err *err);
 	void *ctx;

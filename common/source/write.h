@@ -51,6 +51,8 @@ struct source_writer {
 	int64_t timeout_ns; /* how long a request may fail or stall, not counting the body's read(); 0: 30 s */
 	const struct source_defaults *defaults; /* may be NULL */
 	const int *records_fd; /* a local directory in which unfinished uploads are recorded; may be NULL */
+	const struct source_caller *caller; /* may be NULL; otherwise only its thread may use the writer */
+	bool awaits_credentials; /* an expired token is retried like an outage, and is no refusal */
 };
 
 struct source_body {
@@ -133,7 +135,8 @@ enum source_capability {
 /* Bits of enum source_capability. Sends nothing, so Data Lake Gen2 has SOURCE_CAN_RENAME only after source_discover(). */
 unsigned source_capabilities(struct source *s);
 
-/* Asks the store what source_capabilities() cannot know. After one success it sends nothing. */
+/* Asks the store what source_capabilities() cannot know. Once it is known, it sends nothing. If the store does not
+ * tell, it succeeds without those capabilities, and a later call asks again. */
 MUST_CHECK int source_discover(const struct source_writer *w, struct err *err);
 
 /* Puts and deletes a hidden object of one byte that is named after @id, with the writer's defaults. Returns the error of the put.
@@ -204,6 +207,12 @@ MUST_CHECK int source_rename(const struct source_writer *w, const char *key,
 			     const struct source_original *from, const struct source_condition *condition,
 			     struct source_object *ret, struct err *err);
 
+/* As source_copy(), but a store that can moves the object, which leaves no billed copy. The caller must allow for both. */
+MUST_CHECK int source_move(const struct source_writer *w, const char *key, const struct source_original *from,
+			   const struct source_condition *condition,
+			   const struct source_attributes *attributes, struct source_object *ret,
+			   struct err *err);
+
 /* Makes a symbolic link; -EOPNOTSUPP unless it is a file source. Finding the same link there is a success under any condition. */
 MUST_CHECK int source_symlink(const struct source_writer *w, const char *key, const char *target,
 			      const struct source_condition *condition, struct source_object *ret,
@@ -221,6 +230,11 @@ MUST_CHECK int source_delete(const struct source_writer *w, const char *key,
 /* The same for a temporary object of Larder's, of which a versioned S3 bucket then keeps no version either. */
 MUST_CHECK int source_delete_temporary(const struct source_writer *w, const char *key,
 				       const struct source_condition *condition, struct err *err);
+
+/* Deletes up to 1,000 objects without a condition, in one request. Sets those of @ret_deleted that the store has confirmed.
+ * -EOPNOTSUPP if it has no such request. */
+MUST_CHECK int source_delete_batch(const struct source_writer *w, const char *const *keys, size_t count,
+				   bool *ret_deleted, struct err *err);
 
 /* @key has no final slash. Idempotent. Object stores get the marker "key/". Of @attributes, real directories take mode and like,
  * also if they exist, and markers the metadata. -ERR_CONFLICT: the metadata would replace an object with data. */
