@@ -64,12 +64,14 @@ struct source {
 	const struct source_kind_ops *kind;
 	struct source_loop *loop;
 	char *label;
-	const struct write_driver *writes; /* NULL: read-only */
-	atomic_int conditions;             /* enum condition_support */
-	atomic_bool needs_equal_parts;     /* in multipart uploads, as R2 does */
-	atomic_int copy_conditions;        /* the same for the target of a copy */
-	atomic_int deletes;                /* enum delete_support */
-	atomic_uint discovered;            /* capabilities that the store reported; 0: it was not asked yet */
+	const struct write_driver *writes;                 /* NULL: read-only */
+	atomic_int conditions;                             /* enum condition_support */
+	atomic_bool needs_equal_parts;                     /* in multipart uploads, as R2 does */
+	atomic_int copy_conditions;                        /* the same for the target of a copy */
+	atomic_int delete_conditions;                      /* and for a deletion */
+	_Atomic int64_t probe_after_ns, discover_after_ns; /* after a probe or a discovery without a result */
+	atomic_int deletes;                                /* enum delete_support */
+	atomic_uint discovered; /* capabilities that the store reported; with SOURCE_CAN_WRITE they are all */
 	struct blocking_pool blocking;
 	struct source_observer observer;
 	pthread_mutex_t lock; /* guards ops, closing and pace; taken before the locks of the loop */

@@ -67,6 +67,7 @@ static int parse_properties(struct rest_page *page, struct err *err)
 	const struct source_entry e = {.type = page->is_directory && !head->length ? SOURCE_TYPE_DIR
 										   : SOURCE_TYPE_FILE,
 				       .size = head->length,
+				       .has_link_mode = page->has_link_mode,
 				       .mtime_ns = head->mtime_ns,
 				       .validator = head->validator};
 

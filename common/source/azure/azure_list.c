@@ -10,6 +10,7 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 #include "common/base/text.h"
+#include "common/source/link_object.h"
 #include "common/source/rest/page.h"
 #include "common/source/web/http_url.h"
 #include "common/source/web/response.h"
@@ -71,6 +72,8 @@ static void end_field(struct parser *p, const char *field)
 			fail(p, "a name contains a NUL byte");
 	} else if (strcmp(field, "Properties/Content-Length") == 0) {
 		p->has_size = number_parse(p->text, INT64_MAX, &p->blob.size) == 0;
+	} else if (strcasecmp(field, "Metadata/mode") == 0) {
+		p->blob.has_link_mode = strcmp(p->text, LINK_OBJECT_MODE) == 0;
 	} else if (strcmp(field, "Properties/Etag") == 0) {
 		p->blob.validator = etag_validator(p->text, p->text_len);
 	} else if (strcmp(field, "Properties/Last-Modified") == 0) {

@@ -173,7 +173,15 @@ static int read_tags(const struct write_job *job, struct source_description *ret
 static int read_access(const struct write_job *job, struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .key = job->key, .flags = TO_DATA_LAKE};
+	struct source *s = job->writer->source;
+
+	if (s->discovered & SOURCE_DATA_LAKE_IS_SILENT)
+		s->discover_after_ns = 0;
 	int rc = source_discover(job->writer, job->err);
+	if (rc == 0 && s->discovered & SOURCE_DATA_LAKE_IS_SILENT)
+		return write_fail(
+			job, -ERR_UNREACHABLE,
+			"cannot read its ACL, because the account's dfs endpoint does not respond; allow access to that, or set azure.namespace: Flat");
 
 	if (rc || !(source_capabilities(job->writer->source) & SOURCE_CAN_RENAME))
 		return rc;
@@ -348,6 +356,25 @@ static int copy(struct write_job *job, const struct source_original *from)
 	return job->at_once || (source_is_refusal(rc) && rc != -ENOSPC) ? -EOPNOTSUPP : rc;
 }
 
+/* Set Blob Metadata leaves the data, headers, tags and ACL as they are. */
+static int patch(struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PUT", .key = job->key};
+	const struct source_attributes *a = &job->attributes,
+				       *stored = &job->original->description.attributes;
+	const struct source_attributes metadata = {.tag = a->tag,
+						   .metadata = a->metadata,
+						   .metadata_count = a->metadata_count,
+						   .field[SOURCE_ENCRYPTION_KEY] =
+							   stored->field[SOURCE_ENCRYPTION_KEY]};
+	struct write_job own = write_job_of(job->writer, job->key, &job->condition, &metadata, job->err);
+
+	call_printf(&call, &call.target, "comp=metadata");
+	int rc = run_conditional(&own, &call);
+	job->result = own.result;
+	return rc;
+}
+
 static int remove_blob(struct write_job *job)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "DELETE", .key = job->key};
@@ -373,23 +400,9 @@ static int remove_directory(struct write_job *job)
 	return rc == -EINVAL ? 0 : rc;
 }
 
-/* A private network may reach the Blob endpoint alone. Any answer of the other one will do. */
-static bool reaches_data_lake(const struct write_job *job)
-{
-	WEB_CALL_CLEANUP struct web_call call = {.method = "HEAD", .flags = TO_DATA_LAKE};
-	struct source_writer brief = *job->writer;
-
-	if (!service_label(web_source_cast(brief.source)->origin))
-		return false;
-	brief.timeout_ns = DATA_LAKE_CHECK_NS;
-	call_printf(&call, &call.target, "resource=filesystem");
-	return web_call_run(&(struct write_job){.writer = &brief, .key = job->key}, &call) == 0 ||
-	       call.head.status / 100 == 4;
-}
-
 /* The Storage Blob Data roles may not read the account's properties. The container's tell too, and for an identity that is limited
- * to the source's directory, the fact that it has an ACL. */
-static bool data_lake_has_directories(const struct write_job *job)
+ * to the source's directory, the fact that it has an ACL. 1, 0, or the error that has left it unknown. */
+static int data_lake_has_directories(const struct write_job *job, bool account_has_them)
 {
 	WEB_CALL_CLEANUP struct web_call container = {.method = "HEAD", .flags = TO_DATA_LAKE};
 	WEB_CALL_CLEANUP struct web_call root = {.method = "HEAD", .key = "", .flags = TO_DATA_LAKE};
@@ -397,38 +410,51 @@ static bool data_lake_has_directories(const struct write_job *job)
 	struct err why = {0};
 	const struct write_job asking = {.writer = &brief, .key = job->key, .err = &why};
 
-	if (!service_label(web_source_cast(brief.source)->origin))
-		return false;
 	brief.timeout_ns = DATA_LAKE_CHECK_NS;
+	brief.caller = NULL;
 	call_printf(&container, &container.target, "resource=filesystem");
 	int rc = web_call_run(&asking, &container);
 	const char *enabled = call_header(&container, "x-ms-namespace-enabled");
+	if (account_has_them && (rc == 0 || source_is_refusal(rc)))
+		return 1;
 	if (rc == 0 && *enabled)
 		return strcasecmp(enabled, "true") == 0;
 	call_printf(&root, &root.target, "action=getAccessControl");
 	if (rc != -ERR_UNREACHABLE)
 		rc = web_call_run(&asking, &root);
-	if (rc == -EACCES || rc == -ERR_UNREACHABLE)
-		log_write(
-			LOG_WARN,
-			"cannot tell whether the account has a hierarchical namespace; renames and edits will not keep ACLs",
-			LOG_STR("error", err_words(&why, rc)), NULL);
-	return rc == 0 || strcmp(root.store_code, "PathNotFound") == 0;
+	if (rc == 0 || strcmp(root.store_code, "PathNotFound") == 0)
+		return 1;
+	if (rc == -EBUSY || (rc != -EACCES && source_is_refusal(rc))) /* it has no ACLs */
+		return 0;
+	log_write(LOG_WARN,
+		  "cannot tell whether the account has a hierarchical namespace; set azure.namespace",
+		  LOG_STR("error", err_words(&why, rc)), NULL);
+	return rc;
 }
 
 static int discover(struct write_job *job, unsigned *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
+	struct web_source *web = web_source_cast(job->writer->source);
+	const char *given = rest_of(web)->setting[SOURCE_NAMESPACE];
+	unsigned hierarchical =
+		SOURCE_HAS_DIRECTORIES | (service_label(web->origin) ? SOURCE_CAN_RENAME : 0u);
 
+	if (*given) {
+		*ret = strcmp(given, "Flat") == 0 ? 0 : hierarchical;
+		return 0;
+	}
 	call_printf(&call, &call.target, "comp=properties&restype=account");
 	int rc = web_call_run(job, &call);
 	if (rc == 0 && strcasecmp(call_header(&call, "x-ms-is-hns-enabled"), "true") == 0)
-		*ret = SOURCE_HAS_DIRECTORIES | (reaches_data_lake(job) ? SOURCE_CAN_RENAME : 0u);
-	else if (source_is_refusal(rc) && data_lake_has_directories(job))
-		*ret = SOURCE_HAS_DIRECTORIES | SOURCE_CAN_RENAME;
-	return write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL)
-	       : source_is_refusal(rc)     ? 0
-					   : rc;
+		*ret = SOURCE_HAS_DIRECTORIES;
+	else if (!source_is_refusal(rc))
+		return rc;
+	if (!service_label(web->origin))
+		return rc == -EACCES;
+	rc = data_lake_has_directories(job, *ret != 0);
+	*ret |= rc > 0 ? hierarchical : rc == 0 || rc == -EACCES ? 0 : SOURCE_DATA_LAKE_IS_SILENT;
+	return write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL) : rc < 0;
 }
 
 static int rename_path(struct write_job *job, const struct source_original *from)
@@ -506,6 +532,7 @@ const struct write_driver azure_writes = {
 	.describe = describe,
 	.put = put,
 	.copy = copy,
+	.patch = patch,
 	.remove = remove_blob,
 	.rename = rename_path,
 	.discover = discover,

@@ -8,11 +8,12 @@
 #include "common/base/text_file.h"
 #include "common/kube/kube.h"
 #include "common/source/gcs/google_auth.h"
+#include "common/source/link_object.h"
 #include "common/source/rest/rest.h"
 #include "common/source/web/http_url.h"
 #include "common/source/write/driver.h"
 
-#define OBJECT_FIELDS "name,size,generation,updated,md5Hash"
+#define OBJECT_FIELDS "name,size,generation,updated,md5Hash,metadata"
 
 static char *page_url(struct rest_source *s, const struct rest_query *q)
 {
@@ -51,6 +52,7 @@ static int add_object(struct rest_page *page, const cJSON *item, struct err *err
 	const char *generation = json_text(item, "generation");
 	struct source_entry e = {.type = SOURCE_TYPE_FILE,
 				 .mtime_ns = json_time(item, "updated"),
+				 .has_link_mode = json_is(item, "metadata.mode", LINK_OBJECT_MODE),
 				 .etag = etag_from_base64(json_text(item, "md5Hash")),
 				 .validator = s3_version_validator(generation, strlen(generation))};
 

@@ -110,6 +110,19 @@ static const char *storage_class(const char *name)
 	return name;
 }
 
+static void end_with_metadata(struct web_call *call, const struct source_attributes *a)
+{
+	add_member(call, "\"metadata\":{", WRITE_TAG_NAME, a->tag ? a->tag : "");
+	for (size_t i = 0; i < a->metadata_count; i++) {
+		call_printf(call, &call->text, ",\"");
+		add_json_text(call, a->metadata[i].name);
+		call_printf(call, &call->text, "\":\"");
+		add_json_text(call, a->metadata[i].value);
+		call_printf(call, &call->text, "\"");
+	}
+	call_printf(call, &call->text, "}}");
+}
+
 /* @crc may be NULL. */
 static void add_resource(struct web_call *call, const struct source_attributes *a, const char *crc)
 {
@@ -123,15 +136,8 @@ static void add_resource(struct web_call *call, const struct source_attributes *
 	}
 	if (a->field[SOURCE_GRANTS])
 		call_printf(call, &call->text, ",\"acl\":%s", a->field[SOURCE_GRANTS]);
-	add_member(call, ",\"metadata\":{", WRITE_TAG_NAME, a->tag ? a->tag : "");
-	for (size_t i = 0; i < a->metadata_count; i++) {
-		call_printf(call, &call->text, ",\"");
-		add_json_text(call, a->metadata[i].name);
-		call_printf(call, &call->text, "\":\"");
-		add_json_text(call, a->metadata[i].value);
-		call_printf(call, &call->text, "\"");
-	}
-	call_printf(call, &call->text, "}}");
+	call_printf(call, &call->text, ",");
+	end_with_metadata(call, a);
 }
 
 /* Each method has its own names for the two parameters. "public-read" becomes "publicRead". */
@@ -294,6 +300,30 @@ static int copy(struct write_job *job, const struct source_original *from)
 	return take_resource(job, json_at(reply, "resource"));
 }
 
+/* The default projection would need the permission to read the ACL. */
+static int patch(struct write_job *job)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "PATCH"};
+
+	add_path(&call, job->writer, "/storage/v1", job->key);
+	add_parameter(&call, "projection", "noAcl");
+	call_printf(&call, &call.headers, "Content-Type: application/json\n");
+	call_printf(&call, &call.text, "{");
+	end_with_metadata(&call, &job->attributes);
+	return take_reply(job, &call, run_conditional(job, &call));
+}
+
+static int move(struct write_job *job, const struct source_original *from)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "POST"};
+
+	add_path(&call, job->writer, "/storage/v1", from->key);
+	call_printf(&call, &call.target, "/moveTo/o/");
+	add_name(&call, job->writer, job->key);
+	add_generation(&call, "ifSourceGenerationMatch", &from->validator);
+	return take_reply(job, &call, run_conditional(job, &call));
+}
+
 static int remove_object(struct write_job *job)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "DELETE"};
@@ -317,7 +347,7 @@ static int discover(struct write_job *job, unsigned *ret)
 	int rc = web_call_run(job, &call);
 	CLEANUP(kube_json_free) cJSON *json = rc ? NULL : cJSON_Parse(call_string(&call.reply));
 	*ret = cJSON_IsTrue(json_at(json, "hierarchicalNamespace.enabled")) ? SOURCE_HAS_DIRECTORIES : 0;
-	return source_is_refusal(rc) ? 0 : rc;
+	return source_is_refusal(rc) ? rc == -EACCES : rc; /* a server without this method has no folders */
 }
 
 /* -ENOENT also if the bucket has no folders. */
@@ -542,6 +572,9 @@ const struct write_driver gcs_writes = {
 	.describe = describe,
 	.put = put,
 	.copy = copy,
+	.patch = patch,
+	.merges_patches = true,
+	.move = move,
 	.remove = remove_object,
 	.discover = discover,
 	.has_keys = has_keys,

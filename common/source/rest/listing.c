@@ -9,6 +9,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/link_object.h"
 #include "common/source/rest/rest.h"
 #include "common/source/s3/s3_guard.h"
 
@@ -100,7 +101,7 @@ static int on_request(struct web_fetch *f)
 	f->is_listing = !c->asks_object;
 	if (rc > 0 || (rc == 0 && f->redirect))
 		rc = web_fetch_url(f, f->redirect ? mem_strdup(f->redirect) : s->kind->page_url(s, &q));
-	c->page.is_directory = false;
+	c->page.is_directory = c->page.has_link_mode = false;
 	c->len = 0;
 	c->link[0] = '\0';
 	return rc ? rc : s->kind->web.sign(f);
@@ -119,6 +120,8 @@ static void on_header(struct web_fetch *f, const char *name, size_t name_len, co
 	c->page.is_directory |=
 		(is_word(name, name_len, "x-ms-meta-hdi_isfolder") && is_word(value, len, "true")) ||
 		(is_word(name, name_len, "x-ms-resource-type") && is_word(value, len, "directory"));
+	c->page.has_link_mode |=
+		is_word(name, name_len, "x-ms-meta-mode") && is_word(value, len, LINK_OBJECT_MODE);
 	if (!is_word(name, name_len, "link"))
 		return;
 	f->head.bad |= len >= sizeof c->link - used;
@@ -311,6 +314,7 @@ void rest_list_start(struct web_op *op)
 	l->cursor_count = count;
 	for (struct cursor *c = l->cursors; c < l->cursors + count; c++) {
 		web_fetch_init(&c->fetch, web_source_of(op), &ops, op);
+		c->fetch.key = op->key;
 		c->fetch.data = c;
 		c->page.shallow = op->kind == WEB_LIST && op->want.list.shallow;
 	}

@@ -18,7 +18,7 @@ struct rest_page {
 	const char *link;            /* the Link header; "" if there is none */
 	bool shallow;                /* it was listed by delimiter */
 	const struct response *head; /* of the response to a request for one object, whose name is `prefix` */
-	bool is_directory;           /* the headers of that response say so */
+	bool is_directory, has_link_mode; /* the headers of that response say so */
 	/* Kept from page to page, for stores that list at one commit. */
 	char commit[65];
 	int64_t mtime_ns;

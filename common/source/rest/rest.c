@@ -67,6 +67,14 @@ static void describe(struct web_fetch *f, int code, const struct rest_error *e)
 	err_set_response(&f->err, f->head.status, e->code);
 }
 
+/* These stores answer a wrong token and an expired one alike. A key or a password does not expire. */
+static bool may_have_expired(const struct web_fetch *f, const struct rest_error *e)
+{
+	return (f->credential->token || f->credential->session_token) &&
+	       (f->head.status == 401 || strcmp(e->code, "AuthenticationFailed") == 0 ||
+		strcmp(e->code, "InvalidToken") == 0);
+}
+
 int rest_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 {
 	const struct rest_kind *kind = rest_of(f->source)->kind;
@@ -94,9 +102,10 @@ int rest_refused(struct web_op *op, struct web_fetch *f, enum web_verdict *ret)
 			    : "check the URL, and that the source's identity may receive and delete messages";
 	describe(f, code, &e);
 	web_fetch_note_refusal(f, e.code);
+	f->outlasts_refusal = kind->web.writes && web_awaits_credentials(op, f) && may_have_expired(f, &e);
 	if (remedy->action == REST_LOG_IN && refresher_refused(f->source->refresher, f, false))
 		return rest_next_step(f, 0, ret);
-	*ret = retry ? WEB_RETRY : WEB_FAIL;
+	*ret = retry || f->outlasts_refusal ? WEB_RETRY : WEB_FAIL;
 	return code;
 }
 

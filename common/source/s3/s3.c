@@ -200,12 +200,20 @@ static bool asks_too_much(struct web_op *op, const struct web_fetch *f)
 	return true;
 }
 
+/* Amazon answers an expired token with 400, and the response to a HEAD has no body to say so. */
+static bool has_expired(const struct web_fetch *f, const struct s3_error *e)
+{
+	if (f->head_only && !*e->code)
+		return f->head.status == 400 && f->credential->session_token;
+	return s3_error_is_of_expiry(e->code) && strcmp(e->code, "InvalidToken") != 0;
+}
+
 /* Asked last: the fetch may have to wait for the answer, with its words. */
 static bool keys_are_old(struct web_op *op, struct web_fetch *f, const struct s3_error *e)
 {
 	struct refresher *keys = web_source_of(op)->refresher;
 
-	return keys && s3_error_is_of_keys(e->code) &&
+	return keys && (s3_error_is_of_keys(e->code) || has_expired(f, e)) &&
 	       refresher_refused(keys, f, s3_error_is_of_expiry(e->code));
 }
 
@@ -249,13 +257,13 @@ int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind k
 	}
 	int code = s3_error_code(kind, f->head.status, e.code, &retry);
 	(void)s3_error_words(&f->err, code, web_label_of(op), f->subject, &f->head, &e);
+	f->outlasts_refusal = web_awaits_credentials(op, f) && has_expired(f, &e);
 	if (keys_are_old(op, f, &e)) {
 		*ret = WEB_AGAIN;
 		return -ERR_UNREACHABLE;
 	}
 	web_fetch_note_refusal(f, e.code);
-	retry |= clock_mono_ns() < f->retry_until_ns && s3_error_is_of_expiry(e.code) &&
-		 strcmp(e.code, "InvalidToken") != 0;
+	retry |= f->outlasts_refusal;
 	*ret = retry ? WEB_RETRY : WEB_FAIL;
 	return code;
 }

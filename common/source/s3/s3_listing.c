@@ -328,6 +328,7 @@ static const struct web_fetch_ops probe_ops = {
 static int cursor_init(struct cursor *c, struct web_op *op)
 {
 	web_fetch_init(&c->fetch, web_source_of(op), &page_ops, op);
+	c->fetch.key = op->key;
 	c->fetch.is_listing = true;
 	c->fetch.data = c;
 	c->fetch.subject = op->fetch.subject;

@@ -28,7 +28,10 @@ struct s3_source {
 	atomic_int put_sums, part_sums;        /* enum s3_sums */
 	atomic_bool no_tags, no_acls;          /* the store does not implement them */
 	atomic_int default_encryption;         /* enum s3_default_encryption */
-	char *bucket, *prefix;                 /* those of the place, for other threads */
+	_Atomic int64_t encryption_probe_after_ns;
+	atomic_bool counts_tags; /* in the response to a HEAD */
+	atomic_bool has_put, put_made_version, took_unequal_parts;
+	char *bucket, *prefix; /* those of the place, for other threads */
 	enum s3_versions {
 		S3_VERSIONS_UNKNOWN,
 		S3_VERSIONS_UNUSED,
@@ -56,5 +59,21 @@ int s3_refused_as(struct web_op *op, struct web_fetch *f, enum s3_request_kind k
 /* As list() and stop() of struct web_kind. */
 void s3_list_start(struct web_op *op);
 void s3_list_stop(struct web_op *op);
+
+struct write_job;
+struct web_call;
+
+/* Sends the document @xml with its MD5 as the body of @call. */
+MUST_CHECK int s3_send_document(const struct write_job *job, struct web_call *call, const char *xml);
+
+/* For struct write_driver. */
+int s3_remove_batch(struct write_job *job, const char *const *keys, size_t count, bool *ret_deleted);
+int s3_set_tags(struct write_job *job, const char *xml);
+int s3_patch(struct write_job *job);
+
+static inline struct s3_source *s3_source_of(struct source *s)
+{
+	return CONTAINER_OF(s, struct s3_source, web.base);
+}
 
 #endif

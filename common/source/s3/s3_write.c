@@ -17,13 +17,7 @@
 
 enum { LIST_PAGES_MAX = 1000 };
 #define CRC_HEADER      "x-amz-checksum-crc32c"
-#define MEMORY_COPY_MAX (64u << 10)
 #define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
-
-static struct s3_source *s3_source_of(struct source *s)
-{
-	return CONTAINER_OF(s, struct s3_source, web.base);
-}
 
 static int address_queue(const struct web_call *call, struct web_fetch *f)
 {
@@ -169,13 +163,10 @@ static int send_object(struct write_job *job, const struct source_body *body, bo
 {
 	WEB_CALL_CLEANUP struct web_call call = {
 		.method = "PUT", .key = job->key, .body = body, .length = body->size};
-	/* MinIO ignores If-Match if the object is gone. */
-	bool enforced = atomic_load(&job->writer->source->conditions) == CONDITIONS_ENFORCED &&
-			job->condition.kind != SOURCE_IF_MATCH;
 	int rc = add_checksum(job, &call, crc);
 
 	add_attributes(&call, &job->attributes);
-	if (rc == 0 && !enforced && !job->is_probe)
+	if (rc == 0 && !write_store_decides(job) && !job->is_probe)
 		rc = write_check_condition(job);
 	if (rc == 0)
 		rc = run_conditional(job, &call);
@@ -192,7 +183,24 @@ static int send_object(struct write_job *job, const struct source_body *body, bo
 	job->result.validator = call.head.validator;
 	note_version(job, &call);
 	note_write_time(job, &call, 0);
+	if (rc == 0 && body->size) {
+		s3_source_of(job->writer->source)->put_made_version = job->version.len != 0;
+		s3_source_of(job->writer->source)->has_put = true;
+	}
 	return rc;
+}
+
+/* Tags need permissions of their own, also those that a copy takes along unasked. After a refusal with @rc, drops the original's.
+ * A tag that the caller has set is never dropped. */
+static bool drops_tags(struct write_job *job, int rc, bool copies)
+{
+	const char **tags = &job->attributes.field[SOURCE_TAGS];
+
+	if (rc != -EACCES || !job->original ||
+	    *tags != job->original->description.attributes.field[SOURCE_TAGS] || (*tags ? !**tags : !copies))
+		return false;
+	*tags = "";
+	return true;
 }
 
 static int put(struct write_job *job, const struct source_body *body)
@@ -201,6 +209,8 @@ static int put(struct write_job *job, const struct source_body *body)
 	bool crc = tries_crc(s, &s->put_sums), unsure = crc && atomic_load(&s->put_sums) == S3_SUMS_UNKNOWN;
 	int rc = send_object(job, body, crc);
 
+	if (drops_tags(job, rc, false))
+		rc = send_object(job, body, crc);
 	return unsure && (rc == -EOPNOTSUPP || rc == -EINVAL) ? send_object(job, body, false) : rc;
 }
 
@@ -299,10 +309,28 @@ static int read_text(void *ctx, void *buffer, size_t len, uint64_t offset)
 	return 0;
 }
 
+int s3_send_document(const struct write_job *job, struct web_call *call, const char *xml)
+{
+	const struct source_body body = {strlen(xml), read_text, (void *)&xml};
+
+	call->body = &body;
+	call->length = body.size;
+	int rc = add_checksum(job, call, false);
+	if (rc == 0)
+		rc = web_call_run(job, call);
+	call->body = NULL;
+	return rc;
+}
+
 /* Two requests in place of a multipart upload's five. -EAGAIN if the response does not prove that it has the original's bytes. */
 static int copy_through_memory(struct write_job *job, const struct source_original *from)
 {
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = from->key};
+	const char *content =
+		write_has_seen(job, from) && job->original->has_content ? job->original->content : NULL;
+
+	if (content)
+		return put(job, &(struct source_body){from->size, read_text, (void *)&content});
 
 	int rc = web_call_run(job, &call);
 	if (rc == -ERR_UNREACHABLE || rc == -ECANCELED)
@@ -325,7 +353,7 @@ static int copy(struct write_job *job, const struct source_original *from)
 					     !job->is_probe && !write_copy_is_conditional(job))) {
 		if (from->size == 0)
 			return put(job, &(struct source_body){0});
-		int copied = from->size <= MEMORY_COPY_MAX ? copy_through_memory(job, from) : -EAGAIN;
+		int copied = from->size <= WRITE_SMALL_BYTES ? copy_through_memory(job, from) : -EAGAIN;
 		if (copied != -EAGAIN)
 			return copied;
 		if (!enforced && (strpbrk(s->prefix, "%?") || strpbrk(from->key, "%?")))
@@ -336,6 +364,8 @@ static int copy(struct write_job *job, const struct source_original *from)
 			&(struct source_reuse){*from, &(struct source_range){0, from->size}, 1, NULL, 0});
 	}
 	int rc = copy_at_once(job, from);
+	if (drops_tags(job, rc, true))
+		rc = copy_at_once(job, from);
 	if (rc || enforced || validator_equal(&job->result.validator, &from->validator) ||
 	    strcmp(job->key, from->key) == 0)
 		return rc;
@@ -445,46 +475,67 @@ static int yield_to_bucket_key(const struct write_job *job, struct source_descri
 	if (!*encryption || strcmp(*encryption, "AES256") != 0 ||
 	    (defaults && (defaults->encryption || defaults->encryption_key)))
 		return 0;
-	int rc = atomic_load(known) == S3_DEFAULT_UNKNOWN ? source_check_writable(job->writer, 0, job->err)
-							  : 0;
+	_Atomic int64_t *after_ns = &s3_source_of(job->writer->source)->encryption_probe_after_ns;
+	bool probes = atomic_load(known) == S3_DEFAULT_UNKNOWN && clock_mono_ns() >= *after_ns;
+	int rc = probes ? source_check_writable(job->writer, 0, job->err) : 0;
+	if (source_is_refusal(rc))
+		*after_ns = clock_mono_ns() + PROBE_RETRY_NS;
 	if (atomic_load(known) == S3_DEFAULT_KMS)
 		*encryption = NULL;
 	return source_is_refusal(rc) ? 0 : rc; /* a policy may demand the header */
+}
+
+/* Where a small object is copied through memory, one GET brings its attributes too. -EAGAIN: a HEAD is needed. */
+static int get_original(struct write_job *job, struct web_call *call, struct source_description *ret)
+{
+	struct write_original *o = job->original;
+
+	if (!o || !o->has_room || atomic_load(&job->writer->source->copy_conditions) != CONDITIONS_IGNORED)
+		return -EAGAIN;
+	*call = (struct web_call){.method = "GET", .key = job->key};
+	int rc = web_call_run(job, call);
+	if (rc == -ERR_UNREACHABLE || rc == -ECANCELED)
+		return rc;
+	if (rc || call->reply.len > WRITE_SMALL_BYTES || !call->head.has_length ||
+	    call->head.length != call->reply.len || !web_can_match(&call->head.validator)) {
+		web_call_done(call);
+		return -EAGAIN;
+	}
+	memcpy(o->content, call_string(&call->reply), call->reply.len);
+	o->has_content = true;
+	return web_call_describe(job, call, ret);
 }
 
 static int describe(struct write_job *job, bool all, struct source_description *ret)
 {
 	WEB_CALL_CLEANUP struct web_call call = {0};
 	struct s3_source *s = s3_source_of(job->writer->source);
-	int rc = head_object(job, &call, ret);
 
-	if (rc == 0 && all)
-		rc = yield_to_bucket_key(job, ret);
-	all &= strcasecmp(call_header(&call, "server"), "MinIO") !=
-	       0; /* it counts tags in HEAD, and has no ACLs */
-	if (rc == 0 && (all || strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10)))
+	int rc = get_original(job, &call, ret);
+	if (rc == -EAGAIN)
+		rc = head_object(job, &call, ret);
+	if (rc || (all && (rc = yield_to_bucket_key(job, ret)) != 0))
+		return rc;
+	bool is_minio = strcasecmp(call_header(&call, "server"), "MinIO") == 0; /* which has no ACLs */
+	bool has_tags = strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10) != 0;
+	if (is_minio || strcmp(call_header(&call, "server"), "AmazonS3") == 0)
+		s->counts_tags = true;
+	if (has_tags || (all && !s->counts_tags))
 		rc = read_subresource(job, "tagging", &s->no_tags, description_add_tags, ret);
-	return rc || !all ? rc : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
+	return rc || !all || is_minio
+		       ? rc
+		       : read_subresource(job, "acl", &s->no_acls, description_add_grants, ret);
 }
 
-/* A store that does not know ?tagging would replace or delete the object, so it must first answer a GET with a tag set. */
-static int set_tags(struct write_job *job, const char *xml)
+static void profile(struct source *source, struct store_profile *p)
 {
-	const struct source_body body = {xml ? strlen(xml) : 0, read_text, (void *)&xml};
-	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+	const struct s3_source *s = s3_source_of(source);
 
-	call_printf(&call, &call.target, "tagging=");
-	int rc = web_call_run(job, &call);
-	if (rc == -ERR_CORRUPT || (rc == 0 && !xml_field(call_string(&call.reply), "Tagging",
-							 (char[XML_FIELD_SIZE]){0}, XML_FIELD_SIZE)))
-		return write_fail(job, -EOPNOTSUPP, "the store has no tags");
-	if (rc)
-		return rc;
-	call.method = xml ? "PUT" : "DELETE";
-	call.body = &body;
-	call.length = body.size;
-	rc = xml ? add_checksum(job, &call, false) : 0;
-	return rc ? rc : web_call_run(job, &call);
+	p->versions = store_fact_of(s->has_put, s->put_made_version);
+	p->default_kms_key = store_fact_of(s->default_encryption != S3_DEFAULT_UNKNOWN,
+					   s->default_encryption == S3_DEFAULT_KMS);
+	p->crc32c = store_fact_of(s->put_sums != S3_SUMS_UNKNOWN, s->put_sums == S3_SUMS_CRC32C);
+	p->unequal_parts = source->needs_equal_parts ? FACT_NO : store_fact_of(false, s->took_unequal_parts);
 }
 
 /* ---- multipart uploads ---- */
@@ -555,6 +606,8 @@ static int complete(struct write_job *job, struct source_upload *u, uint32_t cou
 	int rc = run_for_result(job, &call, "CompleteMultipartUploadResult");
 	if (rc == 0 && *u->parts->checksum)
 		atomic_store(&s3_source_of(job->writer->source)->part_sums, S3_SUMS_CRC32C);
+	if (rc == 0 && count > 2 && u->parts[0].size != u->parts[1].size)
+		s3_source_of(job->writer->source)->took_unequal_parts = true;
 	if (rc && u->has_copies && strcmp(call.store_code, "InvalidPart") == 0)
 		atomic_store(&job->writer->source->needs_equal_parts, true);
 	/* After this conflict, Amazon wants a new upload. */
@@ -566,6 +619,8 @@ static bool adapt(struct write_job *job, const struct source_upload *u, int rc)
 {
 	atomic_int *sums = &s3_source_of(job->writer->source)->part_sums;
 
+	if (!u->begun && drops_tags(job, rc, false))
+		return true;
 	if (!u->uses_crc || (rc != -EINVAL && rc != -EOPNOTSUPP) || atomic_load(sums) == S3_SUMS_CRC32C)
 		return false;
 	atomic_store(sums, S3_SUMS_MD5);
@@ -591,7 +646,10 @@ const struct write_driver s3_writes = {
 	.copy = copy,
 	.remove = remove_object,
 	.rmdir = remove_directory,
-	.set_tags = set_tags,
+	.set_tags = s3_set_tags,
+	.remove_batch = s3_remove_batch,
+	.patch = s3_patch,
+	.profile = profile,
 	.has_keys = has_keys,
 	.begin = begin,
 	.part_call = part_call,

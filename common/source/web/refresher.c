@@ -142,7 +142,7 @@ static void let_go(struct refresher *k, int status)
 	for (struct web_fetch *f; (f = pop(&parked));)
 		web_fetch_unpark(f, status, &err);
 	for (struct web_fetch *f; (f = pop(&refused));) {
-		if (f->credential == k->current)
+		if (f->credential == k->current && !f->outlasts_refusal)
 			web_fetch_end(f, f->err.code); /* with the store's words */
 		else
 			web_fetch_unpark(f, 0, NULL);
@@ -206,6 +206,18 @@ bool refresher_refused(struct refresher *k, struct web_fetch *f, bool expired)
 }
 
 /* ---- */
+
+int refresher_test(struct refresher *k, int64_t *ret_expiry_ns, bool *ret_is_token, struct err *err)
+{
+	struct credential *given = web_credential_now(k->source), *found = NULL;
+
+	*ret_expiry_ns = INT64_MAX;
+	int rc = k->lookup(k->source, given, &found, ret_expiry_ns, err);
+	*ret_is_token = found && (found->token || found->session_token);
+	(void)credential_unref(found);
+	(void)credential_unref(given);
+	return rc;
+}
 
 int refresher_attach(struct web_source *s, credential_lookup *lookup)
 {

@@ -33,6 +33,10 @@ struct credential *refresher_credential(struct refresher *k);
  * this one does. True: repeat the fetch at once. It then fails with f->err if the lookup finds nothing new. */
 MUST_CHECK bool refresher_refused(struct refresher *k, struct web_fetch *f, bool expired);
 
+/* Gets credentials once more on the calling thread, and drops them. The source must be idle. Returns as a lookup does. */
+MUST_CHECK int refresher_test(struct refresher *k, int64_t *ret_expiry_ns, bool *ret_is_token,
+			      struct err *err);
+
 /* When to renew credentials: five minutes before they expire, or with a quarter of their life left. Pure. */
 int64_t refresher_renew_at(int64_t since_ns, int64_t expiry_ns);
 

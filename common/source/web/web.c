@@ -30,6 +30,11 @@ static struct http_loop *loop_of(const struct web_op *op)
 	return op->base.source->loop->http;
 }
 
+bool web_awaits_credentials(const struct web_op *op, const struct web_fetch *f)
+{
+	return op->awaits_credentials || clock_mono_ns() < f->retry_until_ns;
+}
+
 const char *web_label_of(const struct web_op *op)
 {
 	return op->base.source->label;
@@ -220,7 +225,7 @@ static void on_hedge(struct http_timer *timer)
 	if (!op->second)
 		return;
 	web_fetch_init(op->second, s, &fetch_ops, op);
-	op->second->subject = op->key;
+	op->second->subject = op->second->key = op->key;
 	op->second->retry_until_ns = op->fetch.retry_until_ns;
 	op->second->transfer.behind = op->fetch.transfer.behind;
 	atomic_fetch_add(&s->base.hedges, 1);
@@ -539,7 +544,7 @@ struct web_op *web_op_new(struct source *s, enum web_op_kind kind, const char *k
 	http_task_init(&op->task, on_task);
 	http_timer_init(&op->hedge, on_hedge);
 	web_fetch_init(&op->fetch, (struct web_source *)(void *)s, &fetch_ops, op);
-	op->fetch.subject = op->key;
+	op->fetch.subject = op->fetch.key = op->key;
 	return op;
 }
 
@@ -563,6 +568,7 @@ static int list_start(struct source *s, const struct source_list_request *r, str
 	if (!op)
 		return -ENOMEM;
 	op->want.list = *r;
+	op->awaits_credentials = r->awaits_credentials;
 	op->want.list.prefix = op->key;
 	if (r->start_after && !(op->start_after = mem_strdup(r->start_after))) {
 		mem_free(op->key);
@@ -582,6 +588,7 @@ static int stat_start(struct source *s, const struct source_stat_request *r, str
 	if (!op)
 		return -ENOMEM;
 	op->want.stat = *r;
+	op->awaits_credentials = r->awaits_credentials;
 	op->want.stat.key = op->key;
 	if (!op->want.stat.deadline_ns)
 		op->want.stat.deadline_ns = clock_mono_ns() + SOURCE_OP_TIME_NS;

@@ -22,6 +22,7 @@ struct web_op {
 	struct source_op base;
 	enum web_op_kind kind;
 	bool started;
+	bool awaits_credentials; /* as in struct source_list_request */
 	struct http_task task;
 	union {
 		struct source_list_request list;
@@ -99,6 +100,9 @@ void web_source_done(struct web_source *s);
 
 /* Whether @v is an ETag that can be sent in If-Match as it is. */
 bool web_can_match(const struct validator *v);
+
+/* Whether @f is repeated while the store says that its token has expired. */
+bool web_awaits_credentials(const struct web_op *op, const struct web_fetch *f);
 
 /* The operation that a fetch of a STAT or READ belongs to. */
 struct web_op *web_op_of(struct web_fetch *f);

@@ -71,6 +71,16 @@ static enum source_request_kind request_kind(const struct web_fetch *f)
 					       : SOURCE_REQUEST_WRITE;
 }
 
+static void count_request(struct web_fetch *f)
+{
+	struct source *s = &f->source->base;
+	enum source_request_kind kind = request_kind(f);
+
+	atomic_fetch_add(&s->by_kind[kind], 1);
+	if (s->observer.requested)
+		s->observer.requested(s->observer.ctx, s->observer.tag, kind, f->key ? f->key : "");
+}
+
 static int on_request(struct http_transfer *t, struct http_request *ret)
 {
 	struct web_fetch *f = CONTAINER_OF(t, struct web_fetch, transfer);
@@ -85,12 +95,14 @@ static int on_request(struct http_transfer *t, struct http_request *ret)
 	if (!f->retry.deadline_ns)
 		retry_excuse(&f->retry, f->sent_ns); /* the time in the queue does not count */
 	int rc = f->ops->request(f);
-	atomic_fetch_add(&f->source->base.by_kind[request_kind(f)], rc == 0);
+	if (rc == 0)
+		count_request(f);
 	f->redirects = f->redirect ? f->redirects + 1 : 0;
 	f->redirect = mem_free(f->redirect);
 	ret->head = f->head_only;
 	ret->method = f->method;
-	ret->upload = f->method && (strcmp(f->method, "PUT") == 0 || strcmp(f->method, "POST") == 0);
+	ret->upload = f->method &&
+		      (f->upload_bytes || strcmp(f->method, "PUT") == 0 || strcmp(f->method, "POST") == 0);
 	ret->upload_bytes = f->upload_bytes;
 	ret->silence_ns = f->stall_ns;
 	ret->url = f->url;

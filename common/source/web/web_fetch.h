@@ -79,7 +79,9 @@ struct web_fetch {
 	const char *subject; /* what errors name; borrowed until done() */
 	bool head_only;      /* HEAD */
 	bool is_listing;
-	bool enough;     /* set by body() with HTTP_ABORTED: the rest is not wanted, that is no error */
+	const char *key;       /* of its operation, for the observer; may be NULL */
+	bool outlasts_refusal; /* set by refused(): it is repeated even if no new credentials are found */
+	bool enough;           /* set by body() with HTTP_ABORTED: the rest is not wanted, that is no error */
 	bool was_paused; /* set when the body waits for the sink or for bandwidth; the owner resets it */
 	int64_t sent_ns, wall_ns;
 	struct response head;

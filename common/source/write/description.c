@@ -101,6 +101,14 @@ static bool same_text(const char *a, const char *b)
 	return strcmp(a ? a : "", b ? b : "") == 0;
 }
 
+const char *attributes_metadata(const struct source_attributes *a, const char *name)
+{
+	for (size_t i = 0; i < a->metadata_count; i++)
+		if (strcmp(a->metadata[i].name, name) == 0)
+			return a->metadata[i].value;
+	return NULL;
+}
+
 bool attributes_equal(const struct source_attributes *a, const struct source_attributes *b)
 {
 	bool equal = a->mode == b->mode && a->metadata_count == b->metadata_count &&
@@ -117,7 +125,7 @@ bool attributes_equal(const struct source_attributes *a, const struct source_att
 /* ---- tags ---- */
 
 struct tag_parser {
-	char key[XML_FIELD_SIZE], value[XML_FIELD_SIZE], tags[TAGS_SIZE];
+	char key[XML_FIELD_SIZE], value[XML_FIELD_SIZE], tags[TAGS_SIZE], mtime[32];
 	size_t len;
 	bool has_set, overflows;
 };
@@ -133,6 +141,10 @@ static int read_tag(void *ctx, const char *name, const char *text)
 		(void)snprintf(p->value, sizeof p->value, "%s", text);
 	if (strcmp(name, "Tag") != 0)
 		return 0;
+	if (strcmp(p->key, MTIME_TAG) == 0 && !p->value[strspn(p->value, "-.0123456789")]) {
+		(void)snprintf(p->mtime, sizeof p->mtime, "%.31s", p->value);
+		return 0;
+	}
 	p->overflows |= 3 * (strlen(p->key) + strlen(p->value) + 1) > sizeof p->tags - p->len;
 	if (p->overflows)
 		return 0;
@@ -153,6 +165,14 @@ bool description_add_tags(struct source_description *d, const char *xml)
 		return false;
 	d->overflows |= p.overflows;
 	description_set(d, SOURCE_TAGS, p.tags);
+	for (size_t i = 0; *p.mtime && i < d->attributes.metadata_count; i++) {
+		const char *mtime =
+			strcmp(d->metadata[i].name, "mtime") == 0 ? description_keep(d, p.mtime) : NULL;
+		if (mtime)
+			d->metadata[i].value = mtime;
+	}
+	if (*p.mtime && !*p.tags)
+		d->attributes.field[SOURCE_TAGS] = ""; /* or a copy would keep that tag */
 	return true;
 }
 

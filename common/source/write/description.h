@@ -6,6 +6,12 @@
 
 #include "common/source/write.h"
 
+/* In a versioned S3 bucket, this tag takes the place of the metadata "mtime": changing it makes no version. */
+#define MTIME_TAG "larder-mtime"
+
+/* The value of the metadata @name, borrowed from @a, or NULL. */
+const char *attributes_metadata(const struct source_attributes *a, const char *name);
+
 /* Makes @d empty. */
 void description_init(struct source_description *d);
 

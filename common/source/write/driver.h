@@ -7,6 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/source/kind.h"
+#include "common/source/store_profile.h"
 #include "common/source/write.h"
 #include "common/source/write/part_plan.h"
 
@@ -14,13 +15,29 @@
 	"lardertag" /* Azure allows no hyphen, and some proxies drop headers with an underscore */
 #define WRITE_TAG_XATTR "user.larder.tag"
 
-enum { WRITE_NAME_SIZE = 48, WRITE_ETAG_SIZE = 104 };
+#define WRITE_SMALL_BYTES          (64u << 10)
+#define PROBE_RETRY_NS             (600 * NS_PER_S) /* until a probe that the store has refused is repeated */
+#define SOURCE_DATA_LAKE_IS_SILENT (1u << 16)       /* beside enum source_capability */
+
+enum { WRITE_NAME_SIZE = 48, WRITE_ETAG_SIZE = 104, WRITE_ATTEMPTS_MAX = 4 };
 enum condition_support { CONDITIONS_UNKNOWN, CONDITIONS_ENFORCED, CONDITIONS_IGNORED };
 
 enum delete_support { DELETES_UNKNOWN, DELETES_ALLOWED, DELETES_REFUSED };
 
 struct web_call;
 struct web_fetch;
+
+/* What the store has just said about the `like` of a write. */
+struct write_original {
+	struct source_description description;
+	enum metadata_change {
+		CHANGES_METADATA,
+		CHANGES_ONLY_MTIME,
+		CHANGES_NOTHING
+	} change;                   /* by the write's own pairs */
+	bool has_room, has_content; /* in the next, which then has WRITE_SMALL_BYTES */
+	char content[];
+};
 
 /* The arguments and result of one call. */
 struct write_job {
@@ -35,7 +52,8 @@ struct write_job {
 	bool again;                         /* the attempt failed in a way that a new upload may avoid */
 	bool at_once;                       /* the next attempt must not use parts */
 	int64_t age_ns; /* set by head(): how long ago the object was written, by the store's clock; 0: unknown */
-	int64_t asked_ns; /* as in source_rmdir() */
+	int64_t asked_ns;                /* as in source_rmdir() */
+	struct write_original *original; /* borrowed; NULL unless it is as new as this attempt */
 	struct err *err;
 };
 
@@ -76,11 +94,21 @@ struct write_driver {
 	int (*copy)(struct write_job *job, const struct source_original *from); /* may be NULL */
 	int (*symlink)(struct write_job *job, const char *target); /* may be NULL; sets all of the result */
 	int (*remove)(struct write_job *job);
+	int (*remove_batch)(struct write_job *job, const char *const *keys, size_t count,
+			    bool *ret_deleted); /* may be NULL */
+	/* Changes the metadata without writing the data again. May be NULL. After a refusal the object is copied instead. */
+	int (*patch)(struct write_job *job);
+	bool merges_patches; /* patch() needs only the new pairs, and no original */
+	int (*move)(struct write_job *job,
+		    const struct source_original *from); /* may be NULL; needs merges_patches */
+	void (*profile)(struct source *s,
+			struct store_profile *p); /* adds what only the driver knows; may be NULL */
 	int (*set_tags)(struct write_job *job, const char *xml); /* may be NULL */
 	/* May be NULL. Both names were checked just before. -ENOENT: @from or the parent of the key is missing. */
 	int (*rename)(struct write_job *job, const struct source_original *from);
 	uint8_t renamed_validator_len; /* if a rename changes a validator: how many of its first bytes stay */
-	int (*discover)(struct write_job *job, unsigned *ret_capabilities); /* may be NULL */
+	int (*discover)(struct write_job *job,
+			unsigned *ret_capabilities);       /* may be NULL. 1: there may be more */
 	int (*has_keys)(struct write_job *job, bool *ret); /* may be NULL; the key has no final slash */
 	int (*mkdir)(struct write_job *job);               /* NULL: directories are marker objects */
 	int (*rmdir)(struct write_job *job);               /* NULL: deletes the marker */
@@ -122,7 +150,9 @@ static inline const struct write_driver *write_driver_of(const struct write_job 
 
 static inline bool write_canceled(const struct source_writer *w)
 {
-	return (w->cancel && atomic_load(w->cancel)) || (w->deadline_ns && clock_boot_ns() > *w->deadline_ns);
+	return (w->cancel && atomic_load(w->cancel)) ||
+	       (w->deadline_ns && clock_boot_ns() > *w->deadline_ns) ||
+	       (w->caller && w->caller->has_given_up(w->caller->ctx));
 }
 
 /* An unconditional job for @key with the writer and error of @job. */
@@ -170,8 +200,22 @@ MUST_CHECK int write_finish(struct write_job *job, int rc, uint64_t size, struct
 MUST_CHECK int write_change_marker(struct write_job *job, bool create);
 
 /* Completes the job's attributes from their `like` and the writer's defaults. They may then point into *ret, which the caller
- * frees with mem_free(). @edited: the content is not that of `like`. */
-MUST_CHECK int write_resolve(struct write_job *job, bool edited, void **ret);
+ * frees with mem_free(). @copy_of is NULL unless the content is that of `like`. */
+MUST_CHECK int write_resolve(struct write_job *job, const struct source_original *copy_of, void **ret);
+
+/* Whether a stat before the write would add nothing: a probe has shown that the store checks the condition, and a stat has just
+ * found the object that is to be replaced. MinIO ignores If-Match if the object is gone. */
+bool write_store_decides(const struct write_job *job);
+
+/* Whether job->original is that version of @object. */
+bool write_has_seen(const struct write_job *job, const struct source_original *object);
+
+/* Reads a range that is not empty. Errors are those of source.h. */
+MUST_CHECK int write_read(const struct source_writer *w, const struct source_original *object,
+			  struct source_range range, void *buffer, struct err *err);
+
+/* True for one caller, and then again after PROBE_RETRY_NS. */
+bool probe_is_due(_Atomic int64_t *after_ns);
 
 /* As source_upload_begin(), with validated and resolved attributes. */
 MUST_CHECK int upload_begin(struct write_job *job, bool has_copies, struct source_upload **ret);

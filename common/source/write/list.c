@@ -1,5 +1,5 @@
 /*
- * Blocking listings for the write path.
+ * Blocking listings and small reads for the write path.
  */
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -54,6 +54,7 @@ int write_list(const struct write_job *job, const struct source_list_request *re
 	struct source_op *op;
 
 	r.deadline_ns = w->timeout_ns;
+	r.awaits_credentials = w->awaits_credentials;
 	r.entries = on_entries;
 	r.done = on_done;
 	r.ctx = &l;
@@ -64,6 +65,50 @@ int write_list(const struct write_job *job, const struct source_list_request *re
 		rc = await_end(w, &l, op);
 	(void)pthread_cond_destroy(&l.changed);
 	(void)pthread_mutex_destroy(&l.lock);
+	return rc;
+}
+
+struct reading {
+	struct listing wait;
+	uint8_t *at, *end;
+};
+
+static uint8_t *on_space(void *ctx, size_t *ret_len)
+{
+	const struct reading *r = ctx;
+
+	*ret_len = (size_t)(r->end - r->at);
+	return r->at;
+}
+
+static void on_filled(void *ctx, size_t len)
+{
+	((struct reading *)ctx)->at += len;
+}
+
+int write_read(const struct source_writer *w, const struct source_original *object, struct source_range range,
+	       void *buffer, struct err *err)
+{
+	static const struct source_sink sink = {on_space, on_filled, on_done};
+	struct reading r = {{.err = err}, buffer, (uint8_t *)buffer + range.length};
+	const struct source_read_request request = {
+		.key = object->key,
+		.offset = range.offset,
+		.length = range.length,
+		.object_size = object->size,
+		.validator = object->validator,
+		.deadline_ns = clock_mono_ns() + (w->timeout_ns ? w->timeout_ns : SOURCE_OP_TIME_NS),
+		.sink = &sink,
+		.ctx = &r};
+	struct source_op *op;
+
+	(void)pthread_mutex_init(&r.wait.lock, NULL);
+	clock_cond_init(&r.wait.changed);
+	int rc = source_read(w->source, &request, &op);
+	if (rc == 0)
+		rc = await_end(w, &r.wait, op);
+	(void)pthread_cond_destroy(&r.wait.changed);
+	(void)pthread_mutex_destroy(&r.wait.lock);
 	return rc;
 }
 

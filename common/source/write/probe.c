@@ -98,6 +98,14 @@ static int try_puts(struct probe *p)
 	return rc;
 }
 
+/* Only the store's verdict on a false condition is a result. Returns @rc. */
+static int note_support(atomic_int *support, int rc)
+{
+	if (rc == 0 || rc == -ERR_CONFLICT)
+		atomic_store(support, rc ? CONDITIONS_ENFORCED : CONDITIONS_IGNORED);
+	return rc;
+}
+
 static int try_copies(struct probe *p)
 {
 	const struct source_original self = {.key = p->name, .size = 1};
@@ -107,15 +115,14 @@ static int try_copies(struct probe *p)
 		p->job.condition = false_conditions[i];
 		rc = noted(p, write_driver_of(&p->job)->copy(&p->job, &self));
 	}
-	atomic_store(&p->job.writer->source->copy_conditions,
-		     rc == -ERR_CONFLICT ? CONDITIONS_ENFORCED : CONDITIONS_IGNORED);
-	return rc;
+	return note_support(&p->job.writer->source->copy_conditions, rc);
 }
 
 static int try_delete(struct probe *p)
 {
 	p->job.condition = false_conditions[1];
-	return noted(p, write_driver_of(&p->job)->remove(&p->job));
+	return note_support(&p->job.writer->source->delete_conditions,
+			    noted(p, write_driver_of(&p->job)->remove(&p->job)));
 }
 
 static int probe_conditions(const struct source_writer *w, uint64_t id, struct err *err)
@@ -144,21 +151,28 @@ static int probe_conditions(const struct source_writer *w, uint64_t id, struct e
 	return 0;
 }
 
+bool probe_is_due(_Atomic int64_t *after_ns)
+{
+	int64_t due_ns = atomic_load(after_ns), now_ns = clock_mono_ns();
+
+	return now_ns >= due_ns && atomic_compare_exchange_strong(after_ns, &due_ns, now_ns + PROBE_RETRY_NS);
+}
+
+/* Other threads take the safe way during the probe. */
 bool write_copy_is_conditional(const struct write_job *job)
 {
 	struct source *s = job->writer->source;
-	int known = CONDITIONS_UNKNOWN;
 	struct probe p;
 
-	/* Other threads take the safe way meanwhile. */
-	if (!atomic_compare_exchange_strong(&s->copy_conditions, &known, CONDITIONS_IGNORED))
-		return known == CONDITIONS_ENFORCED;
-	probe_init(&p, job->writer, NULL);
-	if (put_one_byte(&p) != 0)
-		return false;
-	int rc = try_copies(&p);
-	(void)remove_all(&p, NULL);
-	return rc == -ERR_CONFLICT;
+	if (atomic_load(&s->copy_conditions) == CONDITIONS_UNKNOWN && probe_is_due(&s->probe_after_ns)) {
+		probe_init(&p, job->writer, NULL);
+		if (put_one_byte(&p) != 0)
+			return false;
+		(void)try_copies(&p);
+		(void)try_delete(&p);
+		(void)remove_all(&p, NULL);
+	}
+	return atomic_load(&s->copy_conditions) == CONDITIONS_ENFORCED;
 }
 
 int source_probe_conditions(const struct source_writer *w, uint64_t id, bool *ret_enforced, struct err *err)

@@ -72,7 +72,7 @@ int source_upload_begin(const struct source_writer *w, const char *key,
 	if (rc == 0 && !w->source->writes->complete)
 		rc = write_fail(&job, -EOPNOTSUPP, "this kind of store has no multipart uploads");
 	if (rc == 0)
-		rc = write_resolve(&job, true, &inherited);
+		rc = write_resolve(&job, NULL, &inherited);
 	return rc ? rc : upload_begin(&job, false, ret);
 }
 
@@ -234,7 +234,8 @@ int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset,
 
 static int complete(struct write_job *job, struct source_upload *u, uint32_t count)
 {
-	int rc = job->is_probe ? 0 : write_check_condition(job);
+	bool store_decides = job->condition.kind == SOURCE_IF_ABSENT && write_store_decides(job);
+	int rc = job->is_probe || store_decides ? 0 : write_check_condition(job);
 
 	if (rc == 0)
 		rc = adapted(job, u, write_driver_of(job)->complete(job, u, count));
@@ -267,7 +268,7 @@ static int plan(struct part_run *run, uint64_t size, const struct source_reuse *
 
 	if (ranges && d->copies_whole_objects)
 		ranges = reuse->ranges->offset == 0 && reuse->ranges->length == reuse->base.size &&
-			 size > reuse->base.size;
+			 size >= reuse->base.size;
 	const struct source_range *list = ranges ? reuse->ranges : NULL;
 	size_t equal_ranges = size && atomic_load(&run->job->writer->source->needs_equal_parts) ? ranges : 0;
 	if (equal_ranges || part_plan(size, list, ranges, d->copies_whole_objects, NULL) > SOURCE_PARTS_MAX)
@@ -370,7 +371,9 @@ int upload_whole(struct write_job *job, const struct source_body *body, struct s
 	CLEANUP(mem_free) void *parts = run.parts;
 	uint32_t total = run.count;
 
-	if (rc == 0 && body && !job->is_probe)
+	if (rc == 0 && body && !job->is_probe &&
+	    !(write_store_decides(job) &&
+	      (size <= WRITE_SMALL_BYTES || job->condition.kind == SOURCE_IF_MATCH)))
 		rc = write_check_condition(job); /* before sending it all in vain */
 	if (rc)
 		return rc;

@@ -268,6 +268,8 @@ static int on_refused(struct web_fetch *f, enum web_verdict *ret)
 		*ret = WEB_RETRY;
 		return f->err.code = -ERR_UNREACHABLE;
 	}
+	if (f->outlasts_refusal && *ret != WEB_FAIL)
+		return rc;
 	if (s->call->completes && strcmp(f->store_code, "ConditionalRequestConflict") == 0)
 		specific = -ESTALE;
 	if (!specific && rc == -ERR_CORRUPT && f->head.status / 100 == 4)
@@ -410,6 +412,9 @@ static int slot_start(const struct write_job *job, struct slot *s, struct waiter
 	f->retry_ns = job->writer->timeout_ns ? job->writer->timeout_ns : SOURCE_OP_TIME_NS;
 	f->stall_ns = f->retry_ns * (call->slow ? SLOW_FACTOR : 1);
 	f->first_stall_ns = call->slow || s->size > RING_BYTES ? f->stall_ns : f->stall_ns / 3;
+	if (job->writer->caller)
+		f->retry_ns = MAX(f->retry_ns, job->writer->caller->until_ns - clock_mono_ns());
+	op->awaits_credentials = job->writer->awaits_credentials;
 	f->transfer.behind = s->size > RING_BYTES; /* leaves connections for readers */
 	s->op = op;
 	atomic_fetch_add(&calls_running, 1);
@@ -429,7 +434,7 @@ static bool slot_step(const struct write_job *job, struct slot *s, int *rc)
 		return false;
 	}
 	if (*rc == 0 && s->status)
-		*rc = err_set(job->err, s->status, "%s", s->err.text);
+		*rc = err_copy(job->err, s->status, &s->err);
 	atomic_fetch_sub(&calls_running, 1);
 	s->ring = mem_free(s->ring);
 	s->waiter = NULL;
@@ -544,8 +549,11 @@ int web_call_head(struct write_job *job, struct web_call *call, struct source_de
 	*call = (struct web_call){.method = "HEAD", .key = job->key};
 	int rc = web_call_run(job, call);
 
-	if (rc)
-		return rc;
+	return rc ? rc : web_call_describe(job, call, ret);
+}
+
+int web_call_describe(struct write_job *job, const struct web_call *call, struct source_description *ret)
+{
 	if (!call->head.has_length || call->head.bad)
 		return write_fail(job, -ERR_CORRUPT, "the response to HEAD has no Content-Length");
 	job->result = (struct source_object){.type = SOURCE_TYPE_FILE,

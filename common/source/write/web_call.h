@@ -72,6 +72,10 @@ void web_call_note_age(struct write_job *job, const struct web_call *call, int64
 /* A driver's head() for stores that answer HEAD. The empty @call keeps the response. @ret gets the attributes; it may be NULL. */
 MUST_CHECK int web_call_head(struct write_job *job, struct web_call *call, struct source_description *ret);
 
+/* The same from the response to a HEAD or to a GET of the whole object. */
+MUST_CHECK int web_call_describe(struct write_job *job, const struct web_call *call,
+				 struct source_description *ret);
+
 /* Calls that run side by side. The callbacks run on the calling thread. */
 struct web_batch {
 	uint32_t count;

@@ -7,10 +7,11 @@
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/source/web/web.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
 
-enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10, ATTEMPTS_MAX = 4 };
+enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10 };
 #define HAS_DATA   "the object has data, so it is no directory marker"
 #define CLEANUP_NS (2 * NS_PER_S)
 #define AGE_ERROR_NS \
@@ -159,6 +160,19 @@ int write_check_condition(struct write_job *job)
 	return rc && rc != -ENOENT ? rc : compare(job, rc ? NULL : &now);
 }
 
+bool write_store_decides(const struct write_job *job)
+{
+	const struct source_condition *c = &job->condition;
+
+	if (write_driver_of(job)->conditions != CONDITIONS_UNKNOWN ||
+	    atomic_load(&job->writer->source->conditions) != CONDITIONS_ENFORCED)
+		return false;
+	return c->kind != SOURCE_IF_MATCH ||
+	       (job->original && web_can_match(&c->validator) &&
+		strcmp(job->attributes.like, job->key) == 0 &&
+		validator_equal(&c->validator, &job->original->description.object.validator));
+}
+
 int write_finish(struct write_job *job, int rc, uint64_t size, struct source_object *ret)
 {
 	const char *tag = job->attributes.tag ? job->attributes.tag : "";
@@ -224,12 +238,15 @@ int source_discover(const struct source_writer *w, struct err *err)
 	unsigned found = 0;
 	int rc = write_validate(&job);
 
-	if (rc || !w->source->writes->discover || atomic_load(&w->source->discovered))
+	if (rc || !w->source->writes->discover || atomic_load(&w->source->discovered) & SOURCE_CAN_WRITE ||
+	    clock_mono_ns() < w->source->discover_after_ns)
 		return rc;
 	rc = w->source->writes->discover(&job, &found);
-	if (rc == 0)
-		atomic_store(&w->source->discovered, found | SOURCE_CAN_WRITE);
-	return rc;
+	if (rc >= 0)
+		atomic_store(&w->source->discovered, found | (rc ? 0u : SOURCE_CAN_WRITE));
+	if (rc > 0)
+		w->source->discover_after_ns = clock_mono_ns() + PROBE_RETRY_NS;
+	return MIN(rc, 0);
 }
 
 int source_head(const struct source_writer *w, const char *key, struct source_object *ret, struct err *err)
@@ -273,30 +290,59 @@ int source_describe_marker(const struct source_writer *w, const char *key, struc
 	return w->source->writes->describe(&marker, false, ret);
 }
 
-int write_resolve(struct write_job *job, bool edited, void **ret)
+static enum metadata_change change_of(const struct source_attributes *own,
+				      const struct source_attributes *stored)
+{
+	enum metadata_change change = CHANGES_NOTHING;
+
+	for (size_t i = 0; i < own->metadata_count; i++) {
+		const char *value = attributes_metadata(stored, own->metadata[i].name);
+		if (value && strcmp(value, own->metadata[i].value) == 0)
+			continue;
+		if (!value || strcmp(own->metadata[i].name, "mtime") != 0)
+			return CHANGES_METADATA;
+		change = CHANGES_ONLY_MTIME;
+	}
+	return change;
+}
+
+int write_resolve(struct write_job *job, const struct source_original *copy_of, void **ret)
 {
 	const struct write_driver *d = write_driver_of(job);
 	struct write_job like = write_job_for(job, job->attributes.like);
-	struct source_description *original = NULL;
+	bool is_small = copy_of && copy_of->size <= WRITE_SMALL_BYTES && job->condition.kind != SOURCE_IF_ANY;
 
 	if (!d->describe)
 		return 0;
 	if (like.key) {
-		if (!(*ret = original = mem_alloc(sizeof *original)))
+		struct write_original *o = *ret = like.original =
+			mem_alloc(sizeof *o + (is_small ? WRITE_SMALL_BYTES : 0));
+		if (!o)
 			return write_fail(job, -ENOMEM, NULL);
-		description_init(original);
-		int rc = d->describe(&like, true, original);
+		o->has_room = is_small;
+		o->has_content = false;
+		description_init(&o->description);
+		int rc = d->describe(&like, true, &o->description);
 		if (rc && rc != -ENOENT)
 			return rc;
-		original->object = like.result;
-		if (original->overflows)
+		o->description.object = like.result;
+		o->change = change_of(&job->attributes, &o->description.attributes);
+		if (o->description.overflows)
 			return write_fail(&like, -EFBIG,
 					  "the object has more metadata or grants than can be kept");
-		if (rc || like.result.type == SOURCE_TYPE_DIR)
-			original = NULL;
+		job->original = rc || like.result.type == SOURCE_TYPE_DIR ? NULL : o;
 	}
-	attributes_inherit(&job->attributes, job->key, original, edited, job->writer->defaults);
+	attributes_inherit(&job->attributes, job->key, job->original ? &job->original->description : NULL,
+			   !copy_of, job->writer->defaults);
 	return 0;
+}
+
+bool write_has_seen(const struct write_job *job, const struct source_original *object)
+{
+	const struct source_object *seen = job->original ? &job->original->description.object : NULL;
+
+	return seen && object->validator.len && strcmp(job->attributes.like, object->key) == 0 &&
+	       seen->size == object->size && validator_equal(&seen->validator, &object->validator);
 }
 
 static int put_once(struct write_job *job, const struct source_body *body, struct source_reuse *reuse)
@@ -320,8 +366,9 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 	int rc = write_validate(&job);
 
 	if (rc == 0)
-		rc = write_resolve(&job, true, &inherited);
+		rc = write_resolve(&job, NULL, &inherited);
 	if (rc == 0 && reuse && upload_can_reuse(&job, body->size, reuse) &&
+	    !write_has_seen(&job, &reuse->base) &&
 	    (rc = write_check_original(&job, &reuse->base)) == -ESTALE) {
 		reuse->range_count = 0;
 		rc = 0;
@@ -335,6 +382,7 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 	for (int attempt = 1;; attempt++) {
 		job.attributes.tag = attributes ? attributes->tag : NULL;
 		rc = write_finish(&job, put_once(&job, body, reuse), body->size, ret);
+		job.original = NULL;
 		if (rc == -EMEDIUMTYPE) /* even in one request */
 			return -EINVAL;
 		if (rc == -EFBIG && reuse && MIN(reuse->part_bytes, body->size) > SOURCE_PART_BYTES) {
@@ -342,7 +390,7 @@ int source_put_reusing(const struct source_writer *w, const char *key, const str
 			reuse->upload = source_upload_free(reuse->upload);
 			continue;
 		}
-		if (rc != -ESTALE || !job.again || attempt >= ATTEMPTS_MAX)
+		if (rc != -ESTALE || !job.again || attempt >= WRITE_ATTEMPTS_MAX)
 			return rc;
 	}
 }
@@ -368,53 +416,6 @@ int write_check_original(const struct write_job *job, struct source_original *fr
 		return write_fail(&original, -ESTALE, "the object to copy was changed or deleted");
 	from->validator = original.result.validator;
 	return 0;
-}
-
-/* @seen is what the store has just said about the original, or NULL. */
-static int copy_once(struct write_job *job, struct source_original *from,
-		     const struct source_description *seen)
-{
-	bool is_current = seen && from->validator.len && seen->object.size == from->size &&
-			  validator_equal(&seen->object.validator, &from->validator);
-	/* A probe has shown that it refuses to replace an object, and little is sent in vain. */
-	bool store_decides = job->condition.kind == SOURCE_IF_ABSENT && from->size <= SOURCE_PART_BYTES &&
-			     write_driver_of(job)->conditions == CONDITIONS_UNKNOWN &&
-			     atomic_load(&job->writer->source->conditions) == CONDITIONS_ENFORCED;
-	int rc = is_current ? 0 : write_check_original(job, from);
-
-	job->again = false;
-	if (rc == 0 && !store_decides)
-		rc = write_check_condition(job);
-	if (rc)
-		return rc;
-	rc = write_driver_of(job)->copy(job, from);
-	/* The store does not say which of the two objects it means. */
-	int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? write_check_original(job, from) : 0;
-	return stale ? stale : rc;
-}
-
-int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
-		const struct source_condition *condition, const struct source_attributes *attributes,
-		struct source_object *ret, struct err *err)
-{
-	const struct write_driver *d = w->source->writes;
-	struct write_job job = write_job_of(w, key, condition, attributes, err);
-	struct source_original original = *from;
-	CLEANUP(mem_free) void *inherited = NULL;
-
-	job.attributes.like = from->key;
-	int rc = write_validate(&job);
-	if (rc || !d->copy)
-		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
-	rc = write_resolve(&job, false, &inherited);
-	if (rc)
-		return rc;
-	for (int attempt = 1;; attempt++) {
-		rc = write_finish(&job, copy_once(&job, &original, attempt == 1 ? inherited : NULL),
-				  from->size, ret);
-		if (rc != -ESTALE || !job.again || attempt == ATTEMPTS_MAX)
-			return rc;
-	}
 }
 
 int source_symlink(const struct source_writer *w, const char *key, const char *target,
@@ -444,6 +445,32 @@ int source_set_tags(const struct source_writer *w, const char *key, const char *
 	return rc ? rc : w->source->writes->set_tags(&job, xml);
 }
 
+/* Whether the store itself checks the condition of a deletion. An S3 version id must first be turned into an ETag. */
+static bool store_checks_deletion(const struct write_job *job)
+{
+	return job->condition.kind == SOURCE_IF_MATCH &&
+	       (write_driver_of(job)->conditions == CONDITIONS_ENFORCED ||
+		(atomic_load(&job->writer->source->delete_conditions) == CONDITIONS_ENFORCED &&
+		 web_can_match(&job->condition.validator)));
+}
+
+int source_delete_batch(const struct source_writer *w, const char *const *keys, size_t count,
+			bool *ret_deleted, struct err *err)
+{
+	struct write_job job = write_job_of(w, NULL, NULL, NULL, err);
+	int rc = 0;
+
+	for (size_t i = 0; rc == 0 && i < count; i++) {
+		job.key = keys[i];
+		rc = write_validate(&job);
+	}
+	if (rc || !count)
+		return rc;
+	return w->source->writes->remove_batch
+		       ? w->source->writes->remove_batch(&job, keys, count, ret_deleted)
+		       : -EOPNOTSUPP;
+}
+
 int source_delete(const struct source_writer *w, const char *key, const struct source_condition *condition,
 		  struct err *err)
 {
@@ -451,7 +478,7 @@ int source_delete(const struct source_writer *w, const char *key, const struct s
 			 now = write_job_of(w, key, NULL, NULL, NULL);
 	int rc = write_validate(&job);
 
-	if (rc == 0)
+	if (rc == 0 && !store_checks_deletion(&job))
 		rc = write_check_condition(&job);
 	if (rc == 0 && job.condition.kind != SOURCE_IF_ABSENT)
 		rc = w->source->writes->remove(&job);

@@ -1,0 +1,71 @@
+/*
+ * Changes the tags of S3 objects.
+ */
+#include <stdio.h>
+
+#include "common/source/s3/s3_source.h"
+#include "common/source/web/xml_fields.h"
+#include "common/source/write/description.h"
+#include "common/source/write/web_call.h"
+
+/* A store that does not know ?tagging would replace or delete the object, so it must first answer a GET with a tag set. */
+static int get_tags(const struct write_job *job, struct web_call *call)
+{
+	int rc = web_call_run(job, call);
+
+	if (rc == -ERR_CORRUPT || (rc == 0 && !xml_field(call_string(&call->reply), "Tagging",
+							 (char[XML_FIELD_SIZE]){0}, XML_FIELD_SIZE)))
+		return write_fail(job, -EOPNOTSUPP, "the store has no tags");
+	return rc;
+}
+
+int s3_set_tags(struct write_job *job, const char *xml)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+
+	call_printf(&call, &call.target, "tagging=");
+	int rc = get_tags(job, &call);
+	if (rc)
+		return rc;
+	call.method = xml ? "PUT" : "DELETE";
+	return xml ? s3_send_document(job, &call, xml) : web_call_run(job, &call);
+}
+
+static int refuse_other_tags(UNUSED void *ctx, const char *name, const char *text)
+{
+	return strcmp(name, "Key") == 0 && strcmp(text, MTIME_TAG) != 0 ? -EOPNOTSUPP : 0;
+}
+
+/* The request has no condition, but names the version. */
+static int tag_with_mtime(const struct write_job *job, const char *version_id)
+{
+	WEB_CALL_CLEANUP struct web_call call = {.method = "GET", .key = job->key};
+	char xml[256];
+
+	call_printf(&call, &call.target, "tagging=&versionId=");
+	call_escape(&call, &call.target, version_id, false);
+	int rc = get_tags(job, &call);
+	if (rc || (rc = xml_fields(call_string(&call.reply), refuse_other_tags, NULL)) != 0)
+		return rc;
+	(void)snprintf(xml, sizeof xml,
+		       "<Tagging><TagSet><Tag><Key>" MTIME_TAG
+		       "</Key><Value>%.31s</Value></Tag></TagSet></Tagging>",
+		       attributes_metadata(&job->attributes, "mtime"));
+	call.method = "PUT";
+	return s3_send_document(job, &call, xml);
+}
+
+/* Modes and owners never go into tags: a reader that may not read those would show a private file as open. */
+int s3_patch(struct write_job *job)
+{
+	const struct write_original *o = job->original;
+	const char *version_id = o->description.version_id;
+	int rc = o->change == CHANGES_NOTHING ? 0 : -EOPNOTSUPP;
+
+	if (o->change == CHANGES_ONLY_MTIME && o->description.object.size > WRITE_SMALL_BYTES && version_id &&
+	    strcmp(version_id, "null") != 0 && s3_source_of(job->writer->source)->counts_tags)
+		rc = tag_with_mtime(job, version_id);
+	if (rc == 0)
+		job->result = o->description.object;
+	return rc;
+}

@@ -1,0 +1,87 @@
+/*
+ * Copies and moves inside the store. A copy onto itself that only sets metadata is a patch where the store has one.
+ */
+#include "common/base/mem.h"
+#include "common/source/write/description.h"
+#include "common/source/write/driver.h"
+
+static bool sets_only_metadata(const struct source_attributes *a)
+{
+	for (enum source_field f = 0; f < SOURCE_FIELDS; f++)
+		if (a->field[f])
+			return false;
+	return a->adds_metadata && !a->replaces_headers && !a->content_type;
+}
+
+static int copy_once(struct write_job *job, struct source_original *from)
+{
+	int rc = write_has_seen(job, from) ? 0 : write_check_original(job, from);
+
+	job->again = false;
+	if (rc == 0 &&
+	    !(from->size <= SOURCE_PART_BYTES && write_store_decides(job))) /* or much is copied in vain */
+		rc = write_check_condition(job);
+	if (rc)
+		return rc;
+	rc = write_driver_of(job)->copy(job, from);
+	/* The store does not say which of the two objects it means. */
+	int stale = rc == -ERR_CONFLICT || rc == -ENOENT ? write_check_original(job, from) : 0;
+	return stale ? stale : rc;
+}
+
+int source_copy(const struct source_writer *w, const char *key, const struct source_original *from,
+		const struct source_condition *condition, const struct source_attributes *attributes,
+		struct source_object *ret, struct err *err)
+{
+	const struct write_driver *d = w->source->writes;
+	struct write_job job = write_job_of(w, key, condition, attributes, err);
+	struct source_original original = *from;
+	CLEANUP(mem_free) void *inherited = NULL;
+
+	job.attributes.like = from->key;
+	int rc = write_validate(&job);
+	if (rc || !d->copy)
+		return rc ? rc : write_fail(&job, -EOPNOTSUPP, "this kind of store cannot copy");
+	bool patches = d->patch && strcmp(key, from->key) == 0 && sets_only_metadata(&job.attributes) &&
+		       job.condition.kind == SOURCE_IF_MATCH &&
+		       validator_equal(&job.condition.validator, &from->validator);
+	if (patches && d->merges_patches && !source_is_refusal(rc = d->patch(&job)))
+		return write_finish(&job, rc, from->size, ret);
+	rc = write_resolve(&job, from, &inherited);
+	if (rc)
+		return rc;
+	if (patches && !d->merges_patches && write_has_seen(&job, from) &&
+	    !source_is_refusal(rc = d->patch(&job)))
+		return write_finish(&job, rc, from->size, ret);
+	for (int attempt = 1;; attempt++) {
+		rc = write_finish(&job, copy_once(&job, &original), from->size, ret);
+		if (rc != -ESTALE || !job.again || attempt == WRITE_ATTEMPTS_MAX)
+			return rc;
+		job.original = NULL;
+	}
+}
+
+/* A move keeps the metadata, so the original first gets the tag by which a lost reply is recognized. */
+int source_move(const struct source_writer *w, const char *key, const struct source_original *from,
+		const struct source_condition *condition, const struct source_attributes *attributes,
+		struct source_object *ret, struct err *err)
+{
+	const struct write_driver *d = w->source->writes;
+	const struct source_condition unchanged = {SOURCE_IF_MATCH, from->validator};
+	struct write_job job = write_job_of(w, key, condition, attributes, err);
+	struct write_job original = write_job_of(w, from->key, &unchanged, attributes, err);
+	bool gains_type = job.attributes.guesses_type && content_type_of(key) && !content_type_of(from->key);
+
+	int rc = write_validate(&job);
+	if (rc || (rc = write_validate(&original)) != 0)
+		return rc;
+	rc = d->move && sets_only_metadata(&job.attributes) && !gains_type ? d->patch(&original)
+									   : -EOPNOTSUPP;
+	if (rc == 0)
+		rc = d->move(&job, from);
+	if (!source_is_refusal(rc) && rc != -ERR_CONFLICT)
+		return write_finish(&job, rc, from->size, ret);
+	/* A copy also finds out which of the two objects has changed, or that the move has happened. */
+	int copied = source_copy(w, key, from, condition, attributes, ret, err);
+	return rc == -ENOENT || rc == -ERR_CONFLICT ? write_after_change(&job, copied) : copied;
+}
