@@ -37,7 +37,8 @@ enum {
 	OPTION_SAVE,
 	OPTION_ORPHAN,
 	OPTION_BYTES,
-	OPTION_SECONDS
+	OPTION_SECONDS,
+	OPTION_NODE
 };
 
 #define INSTANCE_SPEC                                                                     \
@@ -117,6 +118,14 @@ const struct option_spec lost_option_specs[] = {
 const struct option_spec bench_option_specs[] = {
 	{OPTION_BYTES, 0, "bytes", "SIZE", "the most that each step reads or writes (default: 1Gi)"},
 	{OPTION_SECONDS, 0, "seconds", "N", "the longest that each step takes (default: 5)"},
+	INSTANCE_SPEC,
+	OUTPUT_SPEC,
+	HELP_SPEC,
+};
+
+const struct option_spec profile_option_specs[] = {
+	{OPTION_SECONDS, 0, "seconds", "N", "how long to record (default: 10)"},
+	{OPTION_NODE, 0, "node", "NAME", "record on this node of the cluster (default: this one)"},
 	INSTANCE_SPEC,
 	OUTPUT_SPEC,
 	HELP_SPEC,
@@ -213,6 +222,18 @@ int command_fail(int status, const struct err *err, int code)
 	return status;
 }
 
+int command_print_json(int status, const cJSON *json)
+{
+	char *text = cJSON_PrintUnformatted(json);
+
+	if (!text)
+		return command_fail(EXIT_FAILED, NULL, -ENOMEM);
+	term_json(stdout, text, strlen(text));
+	(void)putchar('\n');
+	cJSON_free(text);
+	return status;
+}
+
 static int take_concurrency(struct common_options *o, const char *value, struct err *err)
 {
 	char *end;
@@ -257,6 +278,9 @@ static int take(struct common_options *o, int id, const char *value, int most, s
 			       ? err_set(err, -EINVAL,
 					 "--seconds \"%.80s\" must be a whole number from 1 to 600", value)
 			       : 0;
+	case OPTION_NODE:
+		o->node = value;
+		return 0;
 	case OPTION_LIST:
 		o->list = value;
 		return 0;

@@ -10,6 +10,7 @@
 
 #include "common/base/attr.h"
 #include "common/base/options.h"
+#include "common/kube/json.h"
 
 /* The exit statuses. */
 enum { EXIT_GOOD = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_PARTLY = 3 };
@@ -35,6 +36,7 @@ int flush_command(const struct command *self, int argc, char **argv);
 int pending_command(const struct command *self, int argc, char **argv);
 int drain_command(const struct command *self, int argc, char **argv);
 int bench_command(const struct command *self, int argc, char **argv);
+int profile_command(const struct command *self, int argc, char **argv);
 int lost_command(const struct command *self, int argc, char **argv);
 int versions_command(const struct command *self, int argc, char **argv);
 int diff_command(const struct command *self, int argc, char **argv);
@@ -50,6 +52,9 @@ void command_help(const struct command *c);
 
 /* Prints "larder: words" on standard error and returns @status. */
 int command_fail(int status, const struct err *err, int code);
+
+/* Prints @json on a line. Returns @status, or EXIT_FAILED after a message. */
+int command_print_json(int status, const cJSON *json);
 
 /* False, after a message, if the instance @wanted (NULL: the default one) is root's and the caller is not root. */
 MUST_CHECK bool command_owns_instance(const struct command *self, const char *wanted);
@@ -72,6 +77,7 @@ struct common_options {
 	const char *save;        /* file to write, "-": standard output; NULL: none */
 	const char *orphan;      /* id of staged data without an owner; NULL: none */
 	uint64_t bytes, seconds; /* of each step of a benchmark; 0: default */
+	const char *node;        /* NULL: this one */
 	bool retry, discard;
 	bool cluster, detach, json, long_form, recursive, force, objects, conflicts, help;
 	const char *operand;                       /* NULL: none */
@@ -97,7 +103,9 @@ enum { BENCH_OPTIONS = 5 };
 extern const struct option_spec pending_option_specs[];
 enum { PENDING_OPTIONS = 8 };
 extern const struct option_spec doctor_option_specs[];
-enum { DOCTOR_OPTIONS = 5 };
+enum { DOCTOR_OPTIONS = 6 };
+extern const struct option_spec profile_option_specs[];
+enum { PROFILE_OPTIONS = 5 };
 
 /* Reads the words of @self into @ret. Returns -1: go on; otherwise the exit status (help was shown, or the words were wrong).
  * @least, @most: how many operands are needed and allowed, 0 to COMMON_OPERANDS_MAX. */

@@ -189,3 +189,21 @@ int node_cat(struct rpc_client *c, Larder__V1__DatasetName *dataset, ProtobufCBi
 	}
 	return r;
 }
+
+int node_document(const char *instance, const char *method, const ProtobufCMessage *request,
+		  int64_t timeout_ns, cJSON **ret, struct err *err)
+{
+	char name[NAME_LABEL_MAX + 1];
+	struct rpc_client *node = NULL;
+	ProtobufCMessage *reply = NULL;
+
+	int r = node_connect(instance, name, &node, err);
+	if (!r)
+		r = rpc_unary(node, method, request, &larder__v1__document__descriptor, timeout_ns, false,
+			      &reply, err);
+	if (!r && !(*ret = cJSON_Parse(((Larder__V1__Document *)reply)->json)))
+		r = err_set(err, -EPROTO, "the node's reply is not JSON");
+	protobuf_c_message_free_unpacked(reply, NULL);
+	(void)rpc_client_free(node);
+	return r;
+}

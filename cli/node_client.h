@@ -7,6 +7,7 @@
 #include "api/larder/v1/node.pb-c.h"
 #include "cli/names.h"
 #include "common/base/clock.h"
+#include "common/kube/json.h"
 #include "common/rpc/rpc.h"
 
 #define NODE_CALL_NS    (30 * NS_PER_S)
@@ -27,6 +28,10 @@ struct node_status_more {
  * wanted. @more: what is not told unless asked for. */
 MUST_CHECK int node_status(struct rpc_client *c, const struct dataset_ref *only, struct node_status_more more,
 			   int64_t timeout_ns, Larder__V1__StatusReply **ret, struct err *err);
+
+/* Connects, and calls a @method that replies with a Document. 0 with *ret owned by the caller, or -errno with a message. */
+MUST_CHECK int node_document(const char *instance, const char *method, const ProtobufCMessage *request,
+			     int64_t timeout_ns, cJSON **ret, struct err *err);
 
 /* Whether the node answers within @timeout_ns. 0 or the error. */
 MUST_CHECK int node_ping(struct rpc_client *c, int64_t timeout_ns, struct err *err);

@@ -38,7 +38,7 @@ LAYER_EXCEPTIONS = {
 # The layers of the node, highest first. A file includes only its own layer and later ones; the longest prefix names its layer.
 NODE_LAYERS = ("worker/", "cluster/", "benchmark/", "job/", "gateway/", "fuse/", "tree/", "write/", "vfs/", "datasets/", "sync/", "catalog/", "peer/",
                "cache/", "cache/fill/", "cache/evict/", "cache/table/", "cache/internal.h", "cache/boot.h", "cache/cache.h",
-               "storage/")
+               "storage/", "profile/")
 
 # The parts of cache-node/write, highest first. Each shows only PART/PART.h, and only to higher parts and to the files beside them.
 WRITE_PARTS = ("upload", "file", "mirror", "staging", "client", "base")
@@ -65,7 +65,8 @@ ONLY_IN = [
     (r"grpc(pp)?/", ("common/rpc/*",)),
     (r"curl/", ("common/http/*", "common/source/*", "common/trace/exporter.c", "bench/ranges/*", "bench/files/*")),  # what to compare with
     (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*")),  # what to compare with
-    (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*")),
+    (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*",
+                        "common/doctor/*")),
     (r"rocksdb/", ("metadata/store/database.c",)),
     (r"yaml\.h", ("common/dataset/*",)),
     (r"expat\.h", ("common/source/*",)),

@@ -29,6 +29,7 @@
 #define RUNS_MAX        8u /* at once */
 #define TENANT_RUNS_MAX 3u /* of those, for one namespace */
 #define RUN_NS          (60 * NS_PER_S)
+#define LONG_RUN_NS     (660 * NS_PER_S) /* for profile and doctor, which end by themselves */
 #define REVIEW_NS       (10 * NS_PER_S)
 #define OUTPUT_MAX      (16u << 20)
 #define PEM_MAX         (64u << 10)
@@ -92,9 +93,9 @@ static char *begin_run(struct browser *b, const char *namespace_)
 	return slot;
 }
 
-static int read_all(int fd, struct output *out, struct err *err)
+static int read_all(int fd, int64_t limit_ns, struct output *out, struct err *err)
 {
-	int64_t deadline_ns = clock_mono_ns() + RUN_NS;
+	int64_t deadline_ns = clock_mono_ns() + limit_ns;
 
 	for (;;) {
 		int64_t left_ms = (deadline_ns - clock_mono_ns()) / NS_PER_MS;
@@ -151,12 +152,14 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 	(void)fd_close(ends[1]);
 	if (r)
 		return err_set(err, r, "cannot run larder: %s", err_text(r));
-	r = read_all(from, out, err);
+	bool is_doctor = strcmp(q->argv[1], "doctor") == 0;
+	size_t before = out->len;
+	r = read_all(from, is_doctor || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS : RUN_NS, out, err);
 	if (r)
 		(void)kill(pid, SIGKILL);
 	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
 		;
-	if (r || !status)
+	if (r || !status || (is_doctor && out->len > before)) /* its report says what has failed */
 		return r;
 	(void)!pread(errors, said, sizeof said - 1, 0);
 	return err_set(err, -EREMOTE, "%s", said[0] ? said : "larder has failed");

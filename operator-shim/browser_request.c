@@ -42,12 +42,13 @@ static bool is_allowed_option(const char *word)
 					      "--recursive",   "--remove",      "--retry",
 					      "--force",       "--discard",     NULL};
 
-	return is_among(word, options) || text_after(word, "--after=");
+	return is_among(word, options) || text_after(word, "--after=") || text_after(word, "--seconds=") ||
+	       text_after(word, "--node=");
 }
 
 int browser_request_parse(const char *text, size_t len, struct browser_request *ret, struct err *err)
 {
-	static const char *const commands[] = {"ls", "where", "pending", "lost", NULL};
+	static const char *const commands[] = {"ls", "where", "pending", "lost", "profile", "doctor", NULL};
 	size_t count = 1;
 
 	*ret = (struct browser_request){.json = cJSON_ParseWithLength(text, len), .argv = {"larder"}};
@@ -64,7 +65,7 @@ int browser_request_parse(const char *text, size_t len, struct browser_request *
 	if (count < 3 || !is_among(ret->argv[1], commands) || !take_dataset(ret->argv[2], ret->namespace_))
 		return err_set(
 			err, -EINVAL,
-			"the request must name ls, where, pending or lost, and NAMESPACE/NAME[:/PATH]");
+			"the request must name ls, where, pending, lost, profile or doctor, and NAMESPACE/NAME[:/PATH]");
 	return 0;
 }
 

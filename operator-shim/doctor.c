@@ -8,8 +8,10 @@
 
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/doctor/fuse_probe.h"
+#include "common/doctor/kernel.h"
+#include "common/doctor/steps.h"
 #include "operator-shim/check.h"
-#include "operator-shim/doctor_steps.h"
 
 struct doctor {
 	const struct doctor_options *options;
@@ -106,6 +108,8 @@ static bool try_dataset(const struct doctor *d, struct source_loop *loop, const 
 		dataset_full_name(set, r.dataset);
 		(void)dataset_source_text(s, r.text, sizeof r.text);
 		doctor_try(loop, &t, &r);
+		if (first && i == 0 && !doctor_failed(&r))
+			doctor_add_kernel(&r);
 		good = good && !doctor_failed(&r);
 		if (d->options->json)
 			doctor_print_json(&r, first && i == 0, d->out);
@@ -153,6 +157,10 @@ int doctor_run(const struct doctor_options *o, FILE *out, FILE *errors)
 	int rc = read_files(&d);
 
 	if (rc == 0) {
+		struct fuse_offer offer;
+		fuse_probe(&offer);
+		if (offer.asked)
+			doctor_note_kernel(offer.flags2);
 		open_roots(&d);
 		rc = become(o, errors);
 	}

@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/source/events/notification.h"
@@ -180,6 +181,31 @@ void events_sync_ended(struct node_dataset *d, int result, int64_t began_ns)
 	/* Syncs take at most half of the time. */
 	e->due_ns = result ? now_ns + d->retry_ns
 			   : MAX(began_ns + PAUSE_NS, now_ns + MIN(now_ns - began_ns, LATE_NS));
+}
+
+void datasets_set_expirer(struct datasets *all, const struct dataset_expirer *expirer)
+{
+	all->expirer = expirer;
+}
+
+void events_expire(struct node_dataset *d)
+{
+	const struct dataset_expirer *expirer = d->all->expirer;
+	int64_t began_ns = clock_mono_ns();
+	struct err err = {0};
+
+	events_take(d);
+	(void)pthread_mutex_unlock(&d->lock);
+	changed_keys_sort(&d->events.taken);
+	int r = expirer ? expirer->expire(expirer->ctx, d, &d->events.taken, &err) : -EAGAIN;
+	if (r && expirer)
+		log_write(LOG_WARN, "cannot apply change events yet", LOG_STR("dataset", d->name),
+			  LOG_STR("error", err_words(&err, r)), NULL);
+	(void)pthread_mutex_lock(&d->lock);
+	events_sync_ended(d, r, began_ns);
+	if (r)
+		d->events.due_ns = clock_mono_ns() + 2 * PAUSE_NS;
+	syncing_wake(d);
 }
 
 void events_done(struct node_dataset *d)

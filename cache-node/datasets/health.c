@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "cache-node/datasets/internal.h"
+#include "cache-node/profile/profile.h"
 #include "common/base/escape.h"
 #include "common/base/mem.h"
 #include "common/source/denial.h"
@@ -115,11 +116,17 @@ void dataset_health_new_credentials(struct node_dataset *d, size_t source)
 	(void)pthread_mutex_unlock(&d->health.lock);
 }
 
+static void on_request(void *ctx, UNUSED uint32_t source, enum source_request_kind kind, const char *key)
+{
+	profile_note_request(((struct node_dataset *)ctx)->name, key, kind);
+}
+
 struct source_observer dataset_health_observer(struct node_dataset *d, size_t source, bool for_listing)
 {
 	return (struct source_observer){.read_ended = on_read_ended,
 					.retrying = for_listing ? on_list_retry : on_read_retry,
 					.recovered = on_recovered,
+					.requested = on_request,
 					.ctx = d,
 					.tag = (uint32_t)source};
 }

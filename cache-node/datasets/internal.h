@@ -168,6 +168,7 @@ struct datasets {
 	struct task_scheduler scheduler;
 	struct usage_counter usage;
 	struct dataset_walker walker;
+	const struct dataset_expirer *_Atomic expirer;
 	struct rebalancer rebalancer;
 	pthread_mutex_t lock;    /* guards all below */
 	pthread_cond_t returned; /* a reference came back */
@@ -313,6 +314,12 @@ MUST_CHECK int sources_add_older(struct datasets *all, const Larder__V1__Dataset
 /* Makes the sources that are missing, as far as their credentials are known. Both locks are held. */
 void sources_make(struct node_dataset *d);
 
+/* A source that knows nothing about its store yet, and with source 0 the queue, if any. The caller frees both, also after an
+ * error. No lock is held. */
+MUST_CHECK int sources_make_private(struct node_dataset *d, const struct source_set *set, size_t i,
+				    const char *label, struct source **ret, struct source **ret_queue,
+				    struct err *err);
+
 /* Ends the sources of @set and of all older ones; returns NULL. Nothing reads from them any more. */
 struct source_set *source_set_free(struct source_set *set, struct cache *cache);
 
@@ -430,5 +437,8 @@ void node_dataset_wait_until(struct node_dataset *d, int64_t mono_ns);
 
 /* A shuffled_rows_fn, whose context is the struct datasets. */
 void warming_note_rows(void *datasets, struct cache_object *o, const struct cache_object_spec *file);
+
+/* events.c: applies the pending events of a dataset without a manifest. node_dataset.lock is held, and given up meanwhile. */
+void events_expire(struct node_dataset *d);
 
 #endif

@@ -11,6 +11,7 @@
 #include "cache-node/datasets/internal.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 #include "common/cache_options.h"
 #include "common/dataset/table_roots.h"
@@ -204,6 +205,23 @@ void sources_make(struct node_dataset *d)
 		d->due_ns = clock_mono_ns() + dataset_sync_interval(set->spec);
 	events_restart(d);
 	syncing_wake(d);
+}
+
+int sources_make_private(struct node_dataset *d, const struct source_set *set, size_t i, const char *label,
+			 struct source **ret, struct source **ret_queue, struct err *err)
+{
+	CLEANUP(fd_close) int root_fd = -1;
+	struct source_credential credential;
+	struct source_config c;
+
+	LOCK_GUARD(&d->all->lock);
+	int r = sources_credential(d->all, set, i, &credential, err);
+	if (r || (r = configure_source(d, set->spec, i, &credential, &c, &root_fd, err)) != 0)
+		return r;
+	c.label = label;
+	if (i == 0 && set->spec->sync.queue && dataset_follows_events(set->spec))
+		r = queue_source_new(d->all->config.sync_loop, &c, set->spec->sync.queue, ret_queue, err);
+	return r ? r : source_new(d->all->config.sync_loop, &c, ret, err);
 }
 
 int source_set_new(struct dataset *spec, Larder__V1__Dataset *message, struct source_set **ret)

@@ -10,6 +10,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/effect.h"
 #include "common/source/denial.h"
+#include "common/source/store_profile.h"
 
 #define CONFLICT_SHOWN_MAX 1024 /* bytes of a path: four hundred of them go into one message */
 
@@ -62,6 +63,17 @@ static void count_requests(struct source *source, Larder__V1__DatasetStatus *s)
 	s->store_lists += stats.by_kind[SOURCE_REQUEST_LIST];
 	s->store_writes += stats.by_kind[SOURCE_REQUEST_WRITE];
 	s->store_deletes += stats.by_kind[SOURCE_REQUEST_DELETE];
+}
+
+static void add_store_profile(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
+{
+	if (!d->set->spec->write.enabled || !d->set->read[0] || !(s->store = mem_alloc(sizeof *s->store)))
+		return;
+	const struct store_profile p = store_profile_of(d->set->read[0]);
+	larder__v1__store_profile__init(s->store);
+#define X(name, text) s->store->name = mem_strdup(store_fact_text(p.name));
+	STORE_FACTS(X)
+#undef X
 }
 
 /* Whether @source denied its latest request, or the latest read of some object. @s has the failing reads. */
@@ -281,6 +293,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	dataset_health_report(d, s);
 	warn_denials(d, s);
 	events_report(d, s);
+	add_store_profile(d, s);
 	add_conflicts(d, named, s);
 	warn_floor(s, d, &c);
 	warn_placement(s, d);

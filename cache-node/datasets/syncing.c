@@ -160,7 +160,7 @@ static void sync_once(struct node_dataset *d, const struct catalog_lease *lease,
 	     all = !of_events && take_wanted(d, resync, &q.scope, &taken);
 
 	int64_t began_ns = d->sync_began_ns = clock_mono_ns();
-	if (all || of_events)
+	if ((all || of_events) && set->spec->sync.mode != SYNC_ON_DEMAND)
 		events_take(d);
 	q.keys = of_events ? &d->events.taken : NULL;
 	if (all)
@@ -349,6 +349,8 @@ static bool step(struct node_dataset *d)
 		reach_run(d);
 	else if (d->events.check_ns && now >= d->events.check_ns)
 		event_consumer_check(d);
+	else if (d->set->spec->sync.mode == SYNC_ON_DEMAND && has_due_events(d))
+		events_expire(d);
 	else if (sync_due(d) && now >= sync_due(d))
 		sync_in_turn(d);
 	else

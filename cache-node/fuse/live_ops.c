@@ -9,8 +9,11 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
+#include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/session_impl.h"
+#include "cache-node/profile/profile.h"
 #include "cache-node/vfs/live.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -19,6 +22,10 @@
 #include "common/source/blocking.h"
 
 enum { THREADS = 64, DOT_COOKIES = 2 };
+#define SIGNAL_POLL_NS     (NS_PER_S / 2)
+#define SIGNAL_PATIENCE_NS (30 * NS_PER_S) /* until a signal that the program handles ends its wait too */
+#define EVENTS_ENTRY_NS \
+	NS_PER_S /* the kernel is not told of change events, so it asks the node's cache again */
 
 struct live_ops {
 	struct blocking_pool pool;
@@ -39,8 +46,12 @@ struct call {
 	bool is_lookup, plus;
 	size_t size;
 	uint64_t cookie;
-	int64_t arrived_ns;
-	uint32_t place; /* where it waits */
+	int64_t arrived_ns, queued_ns, signal_poll_ns;
+	struct source_caller caller;
+	bool has_given_up;
+	bool follows_events;
+	struct profile_op *profile; /* owned, while it waits */
+	uint32_t place;             /* where it waits */
 	char *path;
 	struct live_request q;
 	/* The answer. */
@@ -125,9 +136,11 @@ void live_opened(struct session *s, uint64_t id)
 
 /* ---- replies; session.tree is held ---- */
 
-static double seconds_until(int64_t ns)
+static double entry_seconds(const struct call *c)
 {
-	return (double)MAX(ns - clock_mono_ns(), (int64_t)0) / (double)NS_PER_S;
+	int64_t ns = MAX(c->expires_ns - clock_mono_ns(), (int64_t)0);
+
+	return (double)(c->follows_events ? MIN(ns, EVENTS_ENTRY_NS) : ns) / (double)NS_PER_S;
 }
 
 /* With @lookups the entry also gets a node, if the table has room. */
@@ -145,7 +158,7 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 	const struct shm_node *node = lookups ? nodes_intern(s->nodes, &key) : NULL;
 	struct fuse_entry_param p = {.ino = node ? node->id : 0,
 				     .attr_timeout = SESSION_TIMEOUT_S,
-				     .entry_timeout = seconds_until(c->expires_ns)};
+				     .entry_timeout = entry_seconds(c)};
 
 	if (node)
 		lookups_note(lookups, p.ino);
@@ -155,7 +168,7 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 
 static int reply_entry(const struct call *c, struct lookups *lookups)
 {
-	struct fuse_entry_param p = {.entry_timeout = seconds_until(c->expires_ns)};
+	struct fuse_entry_param p = {.entry_timeout = entry_seconds(c)};
 
 	if (c->record)
 		p = describe(c, c->record, lookups);
@@ -264,7 +277,8 @@ static void finish(struct call *c, int r)
 			  LOG_STR("dataset", c->s->shm.h->dataset), LOG_STR("path", c->path),
 			  LOG_STR("error", c->err.text), NULL);
 	if (r)
-		session_reply_error(c->s, c->req, passes ? r : -EIO);
+		session_reply_error(c->s, c->req, passes ? r : c->has_given_up ? -EINTR : -EIO);
+	profile_end(TAKE(c->profile));
 	drop_answer(c);
 	(void)mem_free(c->path);
 }
@@ -276,6 +290,34 @@ static void free_place(struct session *s, uint32_t place)
 	s->live->free[s->live->free_count++] = (uint16_t)place;
 }
 
+/* The INTERRUPT may have gone to a former worker, so the mounter is asked in any case. */
+static bool has_given_up(void *call)
+{
+	struct call *c = call;
+	struct mounter_thread state = {0};
+	int64_t now_ns = clock_mono_ns();
+	pid_t thread = fuse_req_ctx(c->req)->pid;
+
+	if (c->has_given_up || now_ns < c->signal_poll_ns)
+		return c->has_given_up;
+	c->signal_poll_ns = now_ns + SIGNAL_POLL_NS;
+	bool is_killed = thread > 0 && c->s->mounter &&
+			 mounter_thread(c->s->mounter, c->s->shm.h->session, (uint32_t)thread, &state) == 0 &&
+			 state.has_fatal_signal;
+	return c->has_given_up = is_killed || (now_ns - c->arrived_ns >= SIGNAL_PATIENCE_NS &&
+					       fuse_req_interrupted(c->req));
+}
+
+/* Some failures come at once, so the attempts are spaced. */
+static bool tries_again(struct call *c, int r)
+{
+	if ((r != -ERR_UNREACHABLE && r != -ETIMEDOUT) || clock_mono_ns() >= c->caller.until_ns)
+		return false;
+	if (clock_mono_ns() - c->queued_ns < NS_PER_S)
+		(void)sleep(1);
+	return !c->s->view.live->stop && !has_given_up(c);
+}
+
 /* Its references are noted in private memory: a kill before the reply leaks them, which costs only their nodes. */
 static void run_waiting(struct work_item *work)
 {
@@ -284,12 +326,19 @@ static void run_waiting(struct work_item *work)
 	struct lookups lookups = {.slot = &notes};
 	int r;
 
-	c->q.waited_ns = clock_mono_ns() - c->arrived_ns;
+	c->caller.ctx = c;
+	c->q.caller = &c->caller;
+	c->q.waited_ns = clock_mono_ns() - c->queued_ns;
 	do {
 		r = ask(c, NULL);
 		if (!r)
 			r = try_reply(c, &lookups);
 	} while (r == -EWOULDBLOCK);
+	if (tries_again(c, r)) { /* behind the others, so that each gets to notice a signal */
+		c->queued_ns = clock_mono_ns();
+		blocking_pool_add(&c->s->live->pool, work);
+		return;
+	}
 	finish(c, r);
 	free_place(c->s, c->place);
 	(void)mem_free(c);
@@ -310,6 +359,7 @@ static int defer(struct call *c)
 	c->path = NULL;
 	copy->place = live->free[--live->free_count];
 	copy->work.run = run_waiting;
+	copy->profile = profile_wait(TAKE(profile_current), WAIT_NAMES);
 	memcpy(c->s->shm.waiting[copy->place].request, in, in->len);
 	atomic_store(&c->s->shm.waiting[copy->place].state, SHM_SLOT_READING);
 	blocking_pool_add(&live->pool, &copy->work);
@@ -321,7 +371,13 @@ static void begin(struct call *c, const char *name)
 	struct lookups lookups = lookups_begin(c->s);
 	int r = path_of(c->s, c->dir, name, &c->path);
 
-	c->arrived_ns = clock_mono_ns();
+	const struct dataset *spec = node_dataset_current_spec(c->s->view.live->dataset, NULL);
+	int64_t outage_ns = dataset_outage_ns(spec);
+
+	c->arrived_ns = c->queued_ns = clock_mono_ns();
+	c->signal_poll_ns = c->arrived_ns + NS_PER_S;
+	c->caller = (struct source_caller){has_given_up, NULL, outage_ns ? c->arrived_ns + outage_ns : 0};
+	c->follows_events = spec->sync.mode == SYNC_ON_DEMAND && dataset_follows_events(spec);
 	c->q = (struct live_request){.path = c->path, .asked_ns = c->arrived_ns, .resumes = c->cookie > 0};
 	if (!r)
 		r = try_reply(c, &lookups);

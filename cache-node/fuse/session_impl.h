@@ -60,6 +60,7 @@ struct open_file {
 struct read_op {
 	struct cache_read read;
 	struct session *session;
+	struct profile_op *profile; /* owned, while it is parked */
 	struct open_file *file;
 	fuse_req_t req;
 	uint32_t slot;         /* where its request lies; none: in its parking place */

@@ -12,6 +12,7 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/profiled.h"
 #include "cache-node/fuse/session_impl.h"
 #include "common/base/mem.h"
 #include "common/fuse_kernel.h"
@@ -111,6 +112,7 @@ void slots_park(struct read_op *op)
 {
 	struct session *s = op->session;
 
+	op->profile = profile_wait(TAKE(profile_current), WAIT_DATA);
 	if (op->slot == NO_HOLDER || !shm_park(&s->shm.slots[op->slot], &s->shm.parked[place_of(op)]))
 		return;
 	slots_free(s, op->slot);
@@ -143,6 +145,7 @@ void slots_read_op_done(struct read_op *op)
 {
 	struct session *s = op->session;
 
+	profile_end(TAKE(op->profile));
 	if (op->slot != NO_HOLDER)
 		slots_free(s, op->slot);
 	free_place(s, place_of(op));
@@ -166,13 +169,25 @@ static void release_holder(struct session *s, uint32_t holder)
 		free_place(s, holder - SHM_SLOTS);
 }
 
+static void begin_profile(struct session *s, const struct fuse_in_header *in)
+{
+	struct vfs_entry f;
+
+	fuse_profile_begin(s->shm.h->dataset, in, 0,
+			   session_entry_of(s, in->nodeid, &f) == 0 ? f.e.path : "");
+}
+
 static void process(struct session *s, uint32_t holder, const void *request)
 {
 	const struct fuse_in_header *in = request;
 	struct fuse_buf buf = {.size = in->len, .mem = (void *)(uintptr_t)request};
 
 	current_holder = holder;
+	if (profile_is_on && fuse_is_profiled(s->shm.h->dataset, in))
+		begin_profile(s, in);
 	fuse_session_process_buf(s->fuse, &buf);
+	if (profile_current)
+		profile_end(TAKE(profile_current));
 	if (current_holder != NO_HOLDER)
 		release_holder(s, holder);
 	current_holder = NO_HOLDER;

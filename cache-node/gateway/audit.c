@@ -130,6 +130,20 @@ void audit_describe(struct exchange *x)
 	x->copy_source = source ? mem_strdup(source) : NULL;
 }
 
+void audit_profile(struct exchange *x)
+{
+	const struct request *r = &x->request;
+
+	if (!profile_is_on || x->profile || !x->bucket.dataset ||
+	    !profile_covers(node_dataset_name(x->bucket.dataset)))
+		return;
+	const char *name = subresource_name(r)  ? subresource_name(r)
+			   : request_is_read(r) ? read_name(r)
+						: mutation_name(r);
+	x->profile = profile_begin(node_dataset_name(x->bucket.dataset), name ? name : r->method,
+				   x->bucket.key, NULL);
+}
+
 void audit_connect(struct exchange *x)
 {
 	if (x->gateway->config.audit)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "cache-node/gateway/mutation.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/source/web/xml_fields.h"
 
@@ -14,6 +15,7 @@
 #define HELPERS_MAX \
 	15 /* threads of a batch: each deletion waits for a commit, and in WriteThrough for the store */
 #define KEYS_PER_HELPER 4
+#define SLOW_NS         (10 * NS_PER_S)
 
 static int remove_key(struct file_tree *t, const char *key, const char *match, struct err *err)
 {
@@ -40,12 +42,17 @@ struct batch {
 	struct deletion {
 		char *key, *version, *etag, *reason; /* owned; the last is the store's, and may be NULL */
 		int result;
-		struct file_tree *tree; /* NULL: there is nothing to do */
-		const char *inner_key;  /* in that tree */
+		struct file_tree *tree;          /* NULL: there is nothing to do */
+		const char *inner_key;           /* in that tree */
+		struct batched_delete *prepared; /* owned */
 	} items[BATCH_MAX + 1];
 	size_t count;
 	bool quiet;
+	void (*step)(struct batch *b,
+		     struct deletion *d); /* that the threads run on the items from `next` to `end` */
 	atomic_size_t next;
+	size_t end;
+	atomic_bool is_slow;     /* preparing a key took long, so no more are prepared */
 	atomic_bool unavailable; /* the remaining keys do not each wait for the timeout */
 };
 
@@ -107,34 +114,91 @@ static enum s3_code route_keys(struct exchange *x, struct batch *b)
 	return code;
 }
 
-static void *remove_keys(void *ctx)
+static bool is_to_delete(const struct deletion *d)
+{
+	return d->tree && request_check_version(d->version, NULL) == S3_OK;
+}
+
+static void prepare(struct batch *b, struct deletion *d)
+{
+	int64_t began_ns = clock_mono_ns();
+
+	if (is_to_delete(d) && !d->etag && !b->is_slow)
+		d->prepared = tree_delete_begin(d->tree, d->inner_key);
+	if (clock_mono_ns() - began_ns > SLOW_NS)
+		b->is_slow = true;
+}
+
+static void conclude(UNUSED struct batch *b, struct deletion *d)
+{
+	if (d->prepared && tree_delete_end(TAKE(d->prepared)))
+		d->tree = NULL;
+}
+
+static void remove_singly(struct batch *b, struct deletion *d)
+{
+	struct err err = {0};
+
+	if (!is_to_delete(d))
+		return;
+	d->result = b->unavailable ? -EIO : remove_key(d->tree, d->inner_key, d->etag, &err);
+	if (d->result && err.code)
+		d->reason = mem_strdup(err.text);
+	if (d->result == -EIO)
+		b->unavailable = true;
+}
+
+static void *run_steps(void *ctx)
 {
 	struct batch *b = ctx;
 
-	for (size_t i; (i = atomic_fetch_add(&b->next, 1)) < b->count;) {
-		struct deletion *d = &b->items[i];
-		struct err err = {0};
-		if (d->tree && request_check_version(d->version, NULL) == S3_OK)
-			d->result = b->unavailable ? -EIO : remove_key(d->tree, d->inner_key, d->etag, &err);
-		if (d->tree && d->result && err.code)
-			d->reason = mem_strdup(err.text);
-		if (d->result == -EIO)
-			b->unavailable = true;
-	}
+	for (size_t i; (i = atomic_fetch_add(&b->next, 1)) < b->end;)
+		b->step(b, &b->items[i]);
 	return NULL;
 }
 
-static void remove_in_parallel(struct batch *b)
+static void run_in_parallel(struct batch *b, size_t first, size_t end,
+			    void (*step)(struct batch *, struct deletion *))
 {
 	pthread_t helpers[HELPERS_MAX];
 	size_t count = 0;
 
-	while (count < MIN(b->count / KEYS_PER_HELPER, LENGTH(helpers)) &&
-	       pthread_create(&helpers[count], NULL, remove_keys, b) == 0)
+	b->step = step;
+	b->next = first;
+	b->end = end;
+	while (count < MIN((end - first) / KEYS_PER_HELPER, LENGTH(helpers)) &&
+	       pthread_create(&helpers[count], NULL, run_steps, b) == 0)
 		count++;
-	(void)remove_keys(b);
+	(void)run_steps(b);
 	while (count)
 		(void)pthread_join(helpers[--count], NULL);
+}
+
+static void remove_together(struct batch *b, size_t first, size_t end)
+{
+	struct batched_delete *prepared[TREE_DELETE_BATCH];
+	size_t count = 0;
+
+	run_in_parallel(b, first, end, prepare);
+	for (size_t i = first; i < end; i++)
+		if (b->items[i].prepared)
+			prepared[count++] = b->items[i].prepared;
+	if (count)
+		b->unavailable = tree_delete_send(prepared, count) != 0;
+	run_in_parallel(b, first, end, conclude);
+}
+
+/* What the store does not confirm in a batch is deleted singly, which also gets the reason of a refusal. */
+static void remove_keys(struct batch *b)
+{
+	for (size_t first = 0, end = 0; first < b->count && !b->unavailable; first = end) {
+		while (end < MIN(b->count, first + TREE_DELETE_BATCH) &&
+		       b->items[end].tree == b->items[first].tree)
+			end++;
+		if (end - first > 1)
+			remove_together(b, first, end);
+	}
+	run_in_parallel(b, 0, b->count, remove_singly);
 }
 
 static void respond_results(struct exchange *x, const struct batch *b)
@@ -173,7 +237,7 @@ enum s3_code delete_objects(struct exchange *x)
 				BATCH_MAX);
 
 	if (!code) {
-		remove_in_parallel(&b);
+		remove_keys(&b);
 		respond_results(x, &b);
 	}
 	for (size_t i = 0; i <= b.count; i++) {

@@ -72,6 +72,7 @@ enum MHD_Result dispatch_request(struct exchange *x)
 		return respond_error(x, code);
 	if (!x->bucket.key)
 		return dispatch_parent(x);
+	audit_profile(x);
 	if (sub && read)
 		return exchange_defer(x, subresource_respond);
 	return read ? dispatch_read(x) : mutation_start(x);

@@ -117,6 +117,7 @@ static void free_exchange(struct work_item *work)
 
 	if (x->response)
 		MHD_destroy_response(x->response);
+	profile_end(x->profile);
 	login_release(x);
 	download_release(x);
 	mutation_release(x);
@@ -139,7 +140,9 @@ static void run_job(struct work_item *work)
 	TRACE_SCOPE(x->trace);
 	if (is_read)
 		statistics_begin_read(&read);
+	profile_current = x->profile;
 	enum s3_code code = x->job(x);
+	profile_current = NULL;
 	if (is_read)
 		statistics_end_read(&read);
 	if (code)

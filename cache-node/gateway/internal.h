@@ -15,6 +15,7 @@
 #include "cache-node/gateway/routes.h"
 #include "cache-node/gateway/session.h"
 #include "cache-node/gateway/signature.h"
+#include "cache-node/profile/profile.h"
 #include "cache-node/tree/change.h"
 #include "common/access_keys.h"
 #include "common/base/list.h"
@@ -84,6 +85,7 @@ struct exchange {
 	char *origin;                        /* owned: of a web page that may read the response; else NULL */
 	int64_t began_ns, answered_ns;
 	struct span *span;
+	struct profile_op *profile; /* owned; usually NULL */
 	struct trace_context trace; /* of the span, or else the client's */
 	bool begun;                 /* the handler has seen its headers */
 	struct key_set *key_set;    /* a reference; `key` lies in it or in `session` */
@@ -281,6 +283,8 @@ void audit_begin(struct exchange *x);
 
 /* Notes what the audit log says of a parsed request, since a job can outlive its headers. */
 void audit_describe(struct exchange *x);
+/* Begins x->profile if the dataset of the open bucket is being profiled. */
+void audit_profile(struct exchange *x);
 
 /* Logs one key of DeleteObjects. */
 void audit_deletion(const struct exchange *x, const char *key, enum s3_code code);

@@ -55,6 +55,7 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 	if (!suspended)
 		return;
 	statistics_end_read(&d->blocked);
+	profile_resume(x->profile);
 	MHD_resume_connection(x->connection);
 }
 
@@ -93,6 +94,7 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 	d->suspended = d->reading;
 	if (d->suspended) {
 		statistics_begin_read(&d->blocked);
+		(void)profile_wait(x->profile, WAIT_DATA);
 		MHD_suspend_connection(x->connection);
 	}
 	return !d->suspended;

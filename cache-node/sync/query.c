@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <pthread.h>
 
+#include "cache-node/profile/profile.h"
 #include "cache-node/sync/answer.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -98,8 +99,12 @@ struct query *query_start(const struct query_request *request)
 		query_free(q);
 		return NULL;
 	}
-	const struct source_stat_request stat = {
-		.key = request->key, .deadline_ns = q->deadline_ns, .done = on_stat, .ctx = q};
+	bool awaits_credentials = request->caller && request->caller->until_ns;
+	const struct source_stat_request stat = {.awaits_credentials = awaits_credentials,
+						 .key = request->key,
+						 .deadline_ns = q->deadline_ns,
+						 .done = on_stat,
+						 .ctx = q};
 	const struct source_list_request list = {.prefix = request->key,
 						 .deadline_ns = request->timeout_ns,
 						 .shallow = request->kind != QUERY_BELOW,
@@ -107,6 +112,7 @@ struct query *query_start(const struct query_request *request)
 						 .has_enough = request->has_enough ? has_enough : NULL,
 						 .first_only = request->kind == QUERY_ANY,
 						 .skips = skip_all,
+						 .awaits_credentials = awaits_credentials,
 						 .entries = on_entries,
 						 .done = on_done,
 						 .ctx = q};
@@ -127,6 +133,17 @@ static bool is_overdue(const struct query *q)
 	       (q->answer.done ? q->ended_ns : clock_mono_ns()) > q->deadline_ns + OVERDUE_NS;
 }
 
+/* The lock of @q is held, and given up meanwhile, since the caller may ask the mounter. */
+static bool has_given_up(struct query *q)
+{
+	const struct source_caller *caller = q->request.caller;
+
+	(void)pthread_mutex_unlock(&q->answer.lock);
+	bool is_gone = caller && caller->has_given_up(caller->ctx);
+	(void)pthread_mutex_lock(&q->answer.lock);
+	return is_gone;
+}
+
 /* As query_finish(). If @q was overdue and @ret_repeated is not NULL, that gets the same query, started again. */
 static int finish_once(struct query *q, const _Atomic bool *stop, struct query **ret_repeated,
 		       struct err *err)
@@ -134,10 +151,13 @@ static int finish_once(struct query *q, const _Atomic bool *stop, struct query *
 	if (!q)
 		return err_set(err, -ENOMEM, "out of memory");
 	(void)pthread_mutex_lock(&q->answer.lock);
+	bool canceled = *stop;
 	/* A little longer than the source, which has the better message. */
-	while (!q->answer.done && !*stop && clock_mono_ns() < q->deadline_ns + POLL_NS)
+	while (!q->answer.done && !canceled && clock_mono_ns() < q->deadline_ns + POLL_NS) {
 		clock_cond_wait(&q->answer.ended, &q->answer.lock, POLL_NS);
-	if (ret_repeated && !*stop && is_overdue(q))
+		canceled = *stop || (!q->answer.done && has_given_up(q));
+	}
+	if (ret_repeated && !canceled && is_overdue(q))
 		*ret_repeated = query_start(&q->request);
 	bool done = q->answer.done;
 	q->abandoned = !done;
@@ -145,7 +165,7 @@ static int finish_once(struct query *q, const _Atomic bool *stop, struct query *
 		source_op_cancel(q->op); /* its end needs the lock, so it is alive */
 	(void)pthread_mutex_unlock(&q->answer.lock);
 	if (!done)
-		return err_set(err, *stop ? -ECANCELED : -ETIMEDOUT, "the source did not respond in time");
+		return err_set(err, canceled ? -ECANCELED : -ETIMEDOUT, "the source did not respond in time");
 	int r = q->answer.status ? err_set(err, q->answer.status, "%s", err_words(&q->err, q->answer.status))
 				 : q->found;
 	query_free(q);
@@ -154,6 +174,7 @@ static int finish_once(struct query *q, const _Atomic bool *stop, struct query *
 
 int query_finish(struct query *q, const _Atomic bool *stop, struct err *err)
 {
+	PROFILE_WAIT(WAIT_NAMES);
 	for (unsigned repeats = 0;; repeats++) {
 		struct query *repeated = NULL;
 		struct err why = {0};

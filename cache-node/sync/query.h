@@ -20,7 +20,8 @@ struct query_request {
 	enum query_kind kind;
 	struct source *source;
 	const char *key;
-	int64_t timeout_ns; /* without any new entry */
+	int64_t timeout_ns;                 /* without any new entry */
+	const struct source_caller *caller; /* may be NULL; it does not lengthen the timeout */
 	/* On the source's thread, and never after query_finish(). A negative result ends the query. May be NULL. */
 	int (*entry)(void *ctx, const struct source_entry *e);
 	const char *start_after;       /* as in struct source_list_request */

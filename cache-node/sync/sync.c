@@ -19,6 +19,7 @@
 #include "common/dataset/stores.h"
 #include "common/manifest/key.h"
 #include "common/manifest/name.h"
+#include "common/source/link_object.h"
 
 #define PAGE_TIMEOUT_NS (30 * NS_PER_S) /* a page of a listing, with its retries */
 #define KEYS_PER_PAGE   1000u
@@ -52,6 +53,7 @@ struct listing {
 	uint64_t found;   /* entries that were taken */
 	char *path;       /* where the entry at hand is shown: begins with the mount path */
 	size_t mount_len; /* its length, with the "/" at its end unless it is the root's */
+	struct link_candidates links;
 	struct answer answer;
 	struct err err; /* answer.lock */
 };
@@ -181,6 +183,23 @@ static int add_listed(struct listing *l, const struct source_entry *e, struct er
 	return directory.key_len ? add_entry(l, &directory, err) : 0;
 }
 
+/* What may be a link is added once the store has been asked about it. */
+static int add_or_defer(struct listing *l, const struct source_entry *e, struct err *err)
+{
+	int r = e->size <= LINK_TARGET_MAX && dataset_source_takes(l->source, e->key, e->key_len)
+			? link_candidates_offer(&l->links, l->build->request->sources[l->index], e)
+			: 0;
+
+	return r ? MIN(r, 0) : add_listed(l, e, err);
+}
+
+static int add_resolved(void *listing, const struct source_entry *e)
+{
+	struct listing *l = listing;
+
+	return add_entry(l, e, &l->err);
+}
+
 static bool is_skipped(void *ctx, const char *path, size_t len)
 {
 	struct listing *l = ctx;
@@ -208,7 +227,7 @@ static int on_entries(void *ctx, const struct source_entry *entries, size_t coun
 	if (atomic_load(&l->build->request->progress->stop))
 		return -ECANCELED;
 	for (size_t i = 0; i < count; i++) {
-		int r = add_listed(l, &entries[i], &err);
+		int r = add_or_defer(l, &entries[i], &err);
 		if (r) {
 			(void)pthread_mutex_lock(&l->answer.lock);
 			l->err = err;
@@ -266,6 +285,12 @@ static int list_prefix(const struct build *b, size_t index, const char *prefix, 
 				&why);
 	else if ((r = source_list(q->sources[index], &request, &op)) == 0)
 		r = answer_wait(&l.answer, op, &q->progress->stop);
+	if (!r)
+		r = link_candidates_resolve(
+			&l.links,
+			&(struct source_writer){.source = q->sources[index], .cancel = &q->progress->stop},
+			add_resolved, &l, &why);
+	link_candidates_done(&l.links);
 	if (r)
 		(void)err_set(err, r, "%s", err_words(l.err.code ? &l.err : &why, r));
 	answer_over(&l.answer);

@@ -262,6 +262,28 @@ int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *er
 	return volume_lacks_path(r) ? 0 : r;
 }
 
+/* NOLINTNEXTLINE(misc-redundant-expression): they are defined apart */
+_Static_assert(TREE_DELETE_BATCH == VOLUME_DELETE_BATCH, "the same limit for batches");
+
+struct batched_delete *tree_delete_begin(struct file_tree *t, const char *key)
+{
+	char path[TREE_KEY_BYTES];
+
+	return !volume_path_of_key(key, path) && vfs_key_is_path(key, strlen(key))
+		       ? volume_delete_begin(t->volume, key)
+		       : NULL;
+}
+
+int tree_delete_send(struct batched_delete *const *items, size_t count)
+{
+	return volume_delete_send(items, count);
+}
+
+bool tree_delete_end(struct batched_delete *d)
+{
+	return volume_delete_end(d);
+}
+
 /* Headers are replaced as a whole, so the write is conditional: it must not bring back the ETag of earlier content. */
 int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsHeaders *headers, const char *xml,
 		  struct err *err)

@@ -78,6 +78,17 @@ MUST_CHECK int tree_put(struct file_tree *t, const struct tree_change *q, int64_
 /* Deletes an object. One that does not exist is no error. */
 MUST_CHECK int tree_delete(struct file_tree *t, const struct tree_change *q, struct err *err);
 
+/* Prepares an unconditional deletion that shares its request to the store with others. NULL: use tree_delete(), but only after
+ * ending all prepared ones. */
+MUST_CHECK struct batched_delete *tree_delete_begin(struct file_tree *t, const char *key);
+
+/* Sends 1 to TREE_DELETE_BATCH of one tree. -EIO if the store does not respond. */
+#define TREE_DELETE_BATCH 250u
+MUST_CHECK int tree_delete_send(struct batched_delete *const *items, size_t count);
+
+/* Records and frees @d. Returns whether the store has confirmed it. */
+bool tree_delete_end(struct batched_delete *d);
+
 /* Replaces the headers of @a, and its tags in the store by the Tagging document @xml (NULL: none). -EBUSY if @a has changed. */
 MUST_CHECK int tree_set_tags(struct file_tree *t, const struct tree_attr *a, NsHeaders *headers,
 			     const char *xml, struct err *err);

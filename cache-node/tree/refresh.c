@@ -2,14 +2,21 @@
  * What a sync does besides making a version: it uploads what is pending, and makes cached listings expire.
  */
 #include <errno.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/writable.h"
+#include "cache-node/sync/changed_keys.h"
 #include "cache-node/tree/backend.h"
 #include "cache-node/write/control.h"
+#include "common/manifest/name.h"
 
-#define FLUSH_POLL_US    200000
-#define FLUSH_FAILING_NS (60 * NS_PER_S) /* of continuous errors, before the flush fails */
+#define EXPIRE_TIMEOUT_MS 10000u
+#define EXPIRED_AT_ONCE   32u
+#define EXPIRED_KEYS_MAX  4096u /* with more, everything expires */
+#define FLUSH_POLL_US     200000
+#define FLUSH_FAILING_NS  (60 * NS_PER_S) /* of continuous errors, before the flush fails */
 
 /* Waits while uploads are under way. Then it fails if something is not in the store under its own name. */
 static int flush(struct volumes *volumes, struct node_dataset *d, int64_t failing_ns,
@@ -47,4 +54,49 @@ int tree_refresh(struct volumes *volumes, struct node_dataset *d, bool lists_onl
 					   : namespace_expire_listings(node_dataset_channel(d),
 								       FLUSH_FAILING_NS / NS_PER_MS, err);
 	return r || !flushed || (lists_only && flushed == -EIO) ? r : err_set(err, flushed, "%s", why.text);
+}
+
+/* Whether each of @keys is a file whose path is its key. */
+static bool are_plain_files(const struct changed_keys *keys)
+{
+	for (size_t i = 0; i < keys->count; i++)
+		if (keys->items[i].is_directory ||
+		    !name_is_plain(keys->items[i].key, strlen(keys->items[i].key)))
+			return false;
+	return !keys->all && keys->count <= EXPIRED_KEYS_MAX;
+}
+
+static int expire_written(struct namespace_channel *channel, const struct changed_keys *keys, struct err *err)
+{
+	NsInode entries[EXPIRED_AT_ONCE], *list[EXPIRED_AT_ONCE];
+	int r = 0;
+
+	for (size_t next = 0; !r && next < keys->count;) {
+		CLEANUP(ns_reply_free) NsReply *reply = NULL;
+		NsRequest q = {NS_REQUEST(EXPIRE), .path_max = NS_PATH_MAX, .entries = list};
+		for (; q.n_entries < EXPIRED_AT_ONCE && next < keys->count; q.n_entries++) {
+			entries[q.n_entries] = (NsInode){NS_INIT(inode), .name = keys->items[next++].key};
+			list[q.n_entries] = &entries[q.n_entries];
+		}
+		r = ns_call(channel, &q, EXPIRE_TIMEOUT_MS, &reply, err);
+	}
+	return r;
+}
+
+int tree_expire(struct node_dataset *d, const struct changed_keys *keys, struct err *err)
+{
+	struct namespace_channel *channel = node_dataset_channel(d);
+	const struct dataset *spec = node_dataset_current_spec(d, NULL);
+	bool by_key =
+		are_plain_files(keys) && spec->source_count && strcmp(spec->sources->mount_path, "/") == 0;
+
+	if (channel)
+		return by_key && expire_written(channel, keys, err) == 0
+			       ? 0
+			       : namespace_expire_listings(channel, EXPIRE_TIMEOUT_MS, err);
+	for (size_t i = 0; by_key && i < keys->count; i++)
+		vfs_live_expire(d, keys->items[i].key);
+	if (!by_key)
+		vfs_live_forget(d);
+	return 0;
 }

@@ -184,4 +184,10 @@ void tree_file_close(struct tree_file *f);
 /* Describes the object of the file @a to the calls of datasets.h. Only ret->e is set, and it borrows the strings of @a. */
 void tree_describe_object(const struct tree_attr *a, struct manifest_found *ret);
 
+struct changed_keys;
+
+/* Events have named @keys: has the store asked about them at their next use. For a writable dataset this covers all nodes,
+ * otherwise only this one. 0, or -errno with a message. */
+MUST_CHECK int tree_expire(struct node_dataset *d, const struct changed_keys *keys, struct err *err);
+
 #endif

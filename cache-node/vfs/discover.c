@@ -11,6 +11,7 @@
 #include "common/dataset/stores.h"
 #include "common/manifest/key.h"
 #include "common/manifest/name.h"
+#include "common/source/link_object.h"
 
 /* One source while it is asked. */
 struct asking {
@@ -24,7 +25,9 @@ struct asking {
 	size_t mount_len;
 	char key[VFS_PATH_MAX + 2];
 	size_t key_len;
-	bool keeps_keys; /* entries get their keys as paths */
+	bool keeps_keys;  /* entries get their keys as paths */
+	bool finds_links; /* a writable dataset does that at the lookup, with the mode */
+	struct link_candidates links;
 };
 
 static bool is_shown(struct asking *a, const struct vfs_attr *e)
@@ -37,7 +40,7 @@ static bool is_shown(struct asking *a, const struct vfs_attr *e)
 	       (e->type != VFS_SYMLINK || s->file.symlinks == SOURCE_SYMLINKS_KEEP);
 }
 
-static int add_entry(void *ctx, const struct source_entry *from)
+static int add_resolved(void *ctx, const struct source_entry *from)
 {
 	static const enum vfs_type types[] = {[SOURCE_TYPE_FILE] = VFS_FILE,
 					      [SOURCE_TYPE_DIR] = VFS_DIR,
@@ -64,6 +67,8 @@ static int add_entry(void *ctx, const struct source_entry *from)
 	if (MAX(e.key_len, e.target_len) > VFS_PATH_MAX || !is_shown(a, &e))
 		return 0;
 	if (a->keeps_keys) {
+		if (e.type == VFS_SYMLINK)
+			return 0;
 		e.path = e.key;
 		e.path_len = e.key_len;
 	} else if (name_of_key(e.key, e.key_len, false, a->path + a->mount_len, &e.path_len) != 0) {
@@ -73,6 +78,33 @@ static int add_entry(void *ctx, const struct source_entry *from)
 	if (a->how->entries_max && a->found->count >= a->how->entries_max)
 		return -EOVERFLOW;
 	return e.path_len > VFS_PATH_MAX ? 0 : directory_add(a->found, &e);
+}
+
+static int add_entry(void *ctx, const struct source_entry *from)
+{
+	struct asking *a = ctx;
+	int r = a->finds_links ? link_candidates_offer(&a->links, a->request.source, from) : 0;
+
+	return r ? MIN(r, 0) : add_resolved(a, from);
+}
+
+static struct source_writer writer_of(const struct asking *a)
+{
+	return (struct source_writer){.source = a->request.source,
+				      .cancel = a->how->stop,
+				      .timeout_ns = a->request.timeout_ns,
+				      .awaits_credentials = a->how->caller && a->how->caller->until_ns};
+}
+
+/* As query_finish(), for a query that adds entries. */
+static int finish(struct asking *a, struct query *q, struct err *err)
+{
+	const struct source_writer writer = writer_of(a);
+	int r = query_finish(q, a->how->stop, err);
+	int resolved = r < 0 ? r : link_candidates_resolve(&a->links, &writer, add_resolved, a, err);
+
+	link_candidates_done(&a->links);
+	return resolved ? resolved : r;
 }
 
 static int add_directory(struct asking *a, const char *key, size_t len)
@@ -111,7 +143,7 @@ static int list_source(struct asking *a, bool is_root, struct err *err)
 		return 0;
 	if (!is_root)
 		make_prefix(a);
-	int r = query_finish(start(a, QUERY_LEVEL, add_child), a->how->stop, err);
+	int r = finish(a, start(a, QUERY_LEVEL, add_child), err);
 	bool absent = (r == -ENOENT || r == -ENOTDIR) && !is_root &&
 		      !dataset_store_of(a->filter.source->kind)->flat;
 	return absent ? 0 : MIN(r, 0);
@@ -120,11 +152,10 @@ static int list_source(struct asking *a, bool is_root, struct err *err)
 /* Ceph answers 403 for a missing key if the permission to list is limited to a prefix. source_head() can tell the two apart. */
 static int finish_stat(struct asking *a, struct query *stat, size_t key_len, struct err *err)
 {
-	const struct source_writer writer = {
-		.source = a->request.source, .cancel = a->how->stop, .timeout_ns = a->request.timeout_ns};
+	const struct source_writer writer = writer_of(a);
 	struct source_object object;
 
-	int r = query_finish(stat, a->how->stop, err);
+	int r = finish(a, stat, err);
 	if (r != -EACCES || a->filter.source->kind != SOURCE_S3)
 		return r;
 	CLEANUP(free_str) char *key = mem_strndup(a->key, key_len);
@@ -143,7 +174,7 @@ static int stat_source(struct asking *a, struct err *err)
 	struct err why = {0};
 	make_prefix(a);
 	int below = flat ? query_finish(start(a, QUERY_ANY, NULL), a->how->stop, &why) : 0;
-	int r = below ? query_finish(stat, a->how->stop, err) : finish_stat(a, stat, len, err);
+	int r = below ? finish(a, stat, err) : finish_stat(a, stat, len, err);
 	if (below > 0)
 		return add_directory(a, a->key, len);
 	/* Azure's hierarchical namespace rejects a prefix that leads through a file. */
@@ -154,8 +185,11 @@ static int stat_source(struct asking *a, struct err *err)
 
 static int prepare_request(struct asking *a, struct err *err)
 {
-	a->request = (struct query_request){
-		.key = a->key, .timeout_ns = a->filter.source->timeout_ns - a->how->waited_ns, .ctx = a};
+	a->request = (struct query_request){.key = a->key,
+					    .timeout_ns = a->filter.source->timeout_ns - a->how->waited_ns,
+					    .caller = a->how->caller,
+					    .ctx = a};
+	a->finds_links = !node_dataset_spec_of(a->how->dataset, a->how->config)->write.enabled;
 	if (a->request.timeout_ns <= 0)
 		return err_set(err, -ETIMEDOUT, "timed out behind other requests for names");
 	return node_dataset_source(a->how->dataset, a->how->config, a->index, &a->request.source, err);
@@ -318,8 +352,7 @@ static int list_range(struct ranging *g, const struct discover_range *range, str
 	a->request.start_after =
 		strcmp(range->after, range->prefix) >= 0 && *range->after ? range->after : NULL;
 	a->request.has_enough = has_enough;
-	int r = query_finish(start(a, range->by_level ? QUERY_LEVEL : QUERY_BELOW, add_in_range),
-			     a->how->stop, err);
+	int r = finish(a, start(a, range->by_level ? QUERY_LEVEL : QUERY_BELOW, add_in_range), err);
 	return MIN(r, 0);
 }
 

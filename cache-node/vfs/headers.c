@@ -12,6 +12,7 @@
 
 #include "cache-node/datasets/placement.h"
 #include "cache-node/datasets/sync_mode.h"
+#include "cache-node/profile/profile.h"
 #include "cache-node/vfs/dataset.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
@@ -191,7 +192,7 @@ static NsHeaders *headers_of(const struct source_description *d, bool is_s3, boo
 		metadata[h.n_metadata++] = ns_text(a->metadata[i].value);
 	}
 	for (enum source_field f = 0; f < (is_s3 ? SOURCE_ACL : SOURCE_STORAGE_CLASS); f++) {
-		if (!a->field[f] || !source_field_header(f))
+		if (!a->field[f] || !*a->field[f] || !source_field_header(f))
 			continue;
 		other[h.n_other++] = ns_text(f == SOURCE_TAGS ? HEADERS_TAGS : source_field_header(f));
 		other[h.n_other++] = f == SOURCE_TAGS ? tags : ns_text(a->field[f]);
@@ -224,6 +225,7 @@ static int ask_store(const struct headers_request *q, const struct dataset_sourc
 	const struct vfs_attr *e = q->object;
 	size_t len;
 
+	PROFILE_WAIT(WAIT_NAMES);
 	int r = description ? node_dataset_source(q->dataset, e->config, e->source, &writer.source, err)
 			    : -ENOMEM;
 	if (!r)

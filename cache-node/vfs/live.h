@@ -29,10 +29,11 @@ struct live_request {
 	const char *path;
 	struct vfs_tree
 		*tree; /* of that version. Given: the call returns -EWOULDBLOCK in place of asking a store */
-	int64_t asked_ns;     /* when the user asked (CLOCK_MONOTONIC); lifetimes count up to this time */
-	int64_t waited_ns;    /* counts against the timeouts of the sources */
-	bool resumes;         /* the call continues a listing, so a copy of any age will do */
-	bool rechecks_misses; /* misses are not reused unless the spec says so */
+	int64_t asked_ns;  /* when the user asked (CLOCK_MONOTONIC); lifetimes count up to this time */
+	int64_t waited_ns; /* counts against the timeouts of the sources */
+	const struct source_caller *caller; /* as in struct discovery */
+	bool resumes;                       /* the call continues a listing, so a copy of any age will do */
+	bool rechecks_misses;               /* misses are not reused unless the spec says so */
 };
 
 /* @fs, the snapshot backend of @d, and @d must outlive the result. NULL: out of memory. */
@@ -107,6 +108,9 @@ MUST_CHECK int vfs_live_scan(struct vfs_live *live, const struct live_request *q
 
 /* @path has changed in the store: what is known of it and the listing of its directory expire. */
 void vfs_live_invalidate(struct vfs_live *live, const char *path);
+
+/* An event has named the file @path of @d: all that could show it, or a directory above it, expires. */
+void vfs_live_expire(struct node_dataset *d, const char *path);
 
 /* Everything that is known of @d expires. */
 void vfs_live_forget(struct node_dataset *d);

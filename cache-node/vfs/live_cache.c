@@ -24,6 +24,9 @@ static struct {
 } cache = {PTHREAD_MUTEX_INITIALIZER, PTHREAD_COND_INITIALIZER, {&cache.by_age, &cache.by_age}, 0};
 static struct live_item *buckets[BUCKETS]; /* guarded by cache.lock */
 
+/* When answers of a dataset last expired, by its serial. One that was under way then is not kept. Guarded by cache.lock. */
+static int64_t expired_ns[1024];
+
 /* Held while a listing that ran out of the budget of directories is repeated. */
 static pthread_mutex_t retry_lock = PTHREAD_MUTEX_INITIALIZER;
 
@@ -164,9 +167,26 @@ struct live_item *live_item_unref(struct live_item *item)
 	return NULL;
 }
 
+/* S3 clients list by any prefix. */
+void vfs_live_expire(struct node_dataset *d, const char *path)
+{
+	struct live_key k = {.dataset = node_dataset_serial(d), .path = path};
+	size_t len = strlen(path);
+
+	LOCK_GUARD(&cache.lock);
+	expired_ns[k.dataset % LENGTH(expired_ns)] = clock_mono_ns();
+	for (; k.path_len <= len; k.path_len++) {
+		bool is_on_path = !k.path_len || k.path_len == len || path[k.path_len] == '/';
+		for (struct live_item *c = *bucket_of(&k); c; c = c->next)
+			if (is_neighbor(&c->key, &k) && (is_on_path || c->key.kind >= LIVE_KEYS_LEVEL))
+				c->began_ns = LIVE_EXPIRED;
+	}
+}
+
 void vfs_live_forget(struct node_dataset *d)
 {
 	LOCK_GUARD(&cache.lock);
+	expired_ns[node_dataset_serial(d) % LENGTH(expired_ns)] = clock_mono_ns();
 	list_for_each (at, &cache.by_age)
 		if (LIST_ENTRY(at, struct live_item, age)->key.dataset == node_dataset_serial(d))
 			LIST_ENTRY(at, struct live_item, age)->began_ns = LIVE_EXPIRED;
@@ -199,6 +219,8 @@ void vfs_live_trim(void)
 void live_cache_put(const struct live_key *key, const struct vfs_record *record, int64_t began_ns)
 {
 	LOCK_GUARD(&cache.lock);
+	if (began_ns <= expired_ns[key->dataset % LENGTH(expired_ns)])
+		return;
 	struct live_item *old = find_same(key),
 			 *c = old && old->began_ns > began_ns ? NULL : insert(key, old, began_ns);
 
@@ -270,14 +292,19 @@ static int load_or_join(const struct live_load *how, struct live_item **ret, str
 	c->refs++;
 	if (!joins)
 		run_load(how, c, err);
-	while (c->loading && !*how->stop)
+	bool stops = *how->stop;
+	while (c->loading && !stops) {
 		clock_cond_wait(&cache.loaded, &cache.lock, POLL_MS * NS_PER_MS);
+		(void)pthread_mutex_unlock(&cache.lock);
+		stops = *how->stop || (how->caller && how->caller->has_given_up(how->caller->ctx));
+		(void)pthread_mutex_lock(&cache.lock);
+	}
 	int r = c->loading ? -ECANCELED : c->status;
 	if (r)
 		unref(c);
 	else
 		*ret = c;
-	return joins && r == -ECANCELED && !*how->stop ? -EAGAIN : r == -EAGAIN ? -EIO : r;
+	return joins && r == -ECANCELED && !stops ? -EAGAIN : r == -EAGAIN ? -EIO : r;
 }
 
 int live_cache_load(const struct live_load *how, struct live_item **ret, struct err *err)

@@ -76,6 +76,7 @@ struct live_load {
 	int (*load)(void *ctx, struct live_item *item,
 		    struct err *err); /* fills in the answer; may be repeated */
 	void *ctx;
+	const struct source_caller *caller; /* may be NULL */
 };
 
 /* Loads an item, and hands a reference to the caller. It replaces an older item with the same key. 0 or -errno. */

@@ -42,7 +42,7 @@ struct live_key live_key_of(const struct vfs_live *live, const struct live_reque
 
 struct discovery live_discovery(struct vfs_live *live, const struct live_request *q)
 {
-	return (struct discovery){live->dataset, q->version.config, q->waited_ns, &live->stop, 0};
+	return (struct discovery){live->dataset, q->version.config, q->waited_ns, &live->stop, 0, q->caller};
 }
 
 /* ---- loading ---- */
@@ -160,8 +160,12 @@ static bool will_do(const void *ctx, const struct live_item *c)
 
 static int load(struct wanted *w, int64_t since_ns, struct live_item **ret, struct err *err)
 {
-	const struct live_load how = {w->key, since_ns, &w->live->stop,
-				      w->key.kind == LIVE_DIRECTORY ? load_directory : load_keys, w};
+	const struct live_load how = {w->key,
+				      since_ns,
+				      &w->live->stop,
+				      w->key.kind == LIVE_DIRECTORY ? load_directory : load_keys,
+				      w,
+				      w->q->caller};
 
 	return live_cache_load(&how, ret, err);
 }

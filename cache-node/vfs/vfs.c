@@ -1,9 +1,12 @@
+#include "cache-node/profile/profile.h"
 #include "cache-node/vfs/vfs.h"
 #include "common/base/clock.h"
 
 #include <semaphore.h>
 #include <string.h>
 #include <sys/stat.h>
+
+#define CALLER_POLL_NS (200 * NS_PER_MS)
 
 struct blocking_read {
 	sem_t finished;
@@ -25,21 +28,37 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 	(void)sem_post(&b->finished);
 }
 
-int vfs_read(struct cache_object *file, uint64_t stream, uint64_t offset, void *buf, uint32_t length,
-	     struct err *err)
+int vfs_read_for(const struct source_caller *caller, struct cache_object *file, struct cache_read read,
+		 void *buf, struct err *err)
 {
 	struct blocking_read b = {.buf = buf, .err = err};
-	struct cache_read read = {
-		.offset = offset, .length = length, .stream = stream, .done = on_read, .ctx = &b};
 
-	if (length >= CACHE_PASSTHROUGH_MIN) /* the read-ahead of a mount that caches it */
+	read.done = on_read;
+	read.ctx = &b;
+	read.patient = caller != NULL;
+	if (read.length >= CACHE_PASSTHROUGH_MIN) /* the read-ahead of a mount that caches it */
 		read.pages = CACHE_PAGES_BYPASS;
 	(void)sem_init(&b.finished, 0, 0);
 	cache_read_start(file, &read);
-	while (sem_wait(&b.finished) != 0)
-		; /* interrupted by a signal */
+	for (bool is_done = sem_trywait(&b.finished) == 0; !is_done;) {
+		PROFILE_WAIT(WAIT_DATA);
+		int64_t until_ns = clock_wall_ns() + CALLER_POLL_NS;
+		const struct timespec until = {until_ns / NS_PER_S, until_ns % NS_PER_S};
+
+		is_done = sem_timedwait(&b.finished, &until) == 0;
+		if (!is_done && caller && caller->has_given_up(caller->ctx))
+			cache_read_cancel(&read);
+	}
 	(void)sem_destroy(&b.finished);
 	return b.status;
+}
+
+int vfs_read(struct cache_object *file, uint64_t stream, uint64_t offset, void *buf, uint32_t length,
+	     struct err *err)
+{
+	return vfs_read_for(NULL, file,
+			    (struct cache_read){.offset = offset, .length = length, .stream = stream}, buf,
+			    err);
 }
 
 uint32_t vfs_mode(const struct vfs_attr *e, uint32_t access_mode)

@@ -7,7 +7,9 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/worker/browse.h"
+#include "cache-node/worker/expiry.h"
 #include "cache-node/worker/overview.h"
+#include "cache-node/worker/profiling.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/master/masters.h"
@@ -52,6 +54,10 @@ static ProtobufCMessage *make_report(const struct console *c, const Larder__V1__
 	if (!report)
 		return NULL;
 	larder__v1__peer_report__init(report);
+	if (q->profile || q->n_changed_keys) {
+		(q->profile ? profiling_answer_peer : expiry_answer_peer)(c, q, report);
+		return &report->base;
+	}
 	bool failed = *q->dataset ? browse_count(c->parts, q, report) != 0
 				  : node_status_report(c->parts, c->member, &report->status) ||
 					    jobs_list(c->parts->jobs, "", &report->jobs, NULL) ||
@@ -74,16 +80,16 @@ static size_t answer_peer(void *ctx, const uint8_t *bytes, size_t len, uint8_t o
 void console_init(struct console *c, struct status_sources *parts, struct member *member, struct peers *peers)
 {
 	*c = (struct console){.parts = parts, .member = member, .peers = peers, .handler = {answer_peer, c}};
+	c->expirer = (struct dataset_expirer){expiry_apply, c};
+	datasets_set_expirer(parts->datasets, &c->expirer);
 	if (peers)
 		peers_set_query_handler(peers, &c->handler);
 }
 
 /* ---- all nodes' reports ---- */
 
-/* @report is NULL for a node that gave none. */
-typedef void report_fn(void *ctx, const char *node, const Larder__V1__PeerReport *report);
-
-static void ask_peers(const struct console *c, const Larder__V1__PeerQuery *q, report_fn *add, void *ctx)
+void console_ask_peers(const struct console *c, const char *only, const Larder__V1__PeerQuery *q,
+		       report_fn *add, void *ctx)
 {
 	CLEANUP(peer_members_unref) struct peer_members *m = peers_members(c->peers);
 	struct peer_exchange x[NODES_AT_ONCE];
@@ -96,11 +102,14 @@ static void ask_peers(const struct console *c, const Larder__V1__PeerQuery *q, r
 						   .query = query,
 						   .query_len = larder__v1__peer_query__pack(q, query)},
 				       .timeout_ns = PEER_NS};
-	for (size_t first = 1; first < m->list->n_nodes; first += NODES_AT_ONCE) {
-		size_t count = MIN(m->list->n_nodes - first, LENGTH(x));
-		for (size_t i = 0; i < count; i++)
-			x[i] = (struct peer_exchange){.node = m->list->nodes[first + i], .call = call};
-		peers_exchange(c->peers, x, count);
+	for (size_t next = 1; next < m->list->n_nodes;) {
+		size_t count = 0;
+		for (; next < m->list->n_nodes && count < LENGTH(x); next++)
+			if (!only || strcmp(m->list->nodes[next]->name, only) == 0)
+				x[count++] =
+					(struct peer_exchange){.node = m->list->nodes[next], .call = call};
+		if (count)
+			peers_exchange(c->peers, x, count);
 		for (size_t i = 0; i < count; i++) {
 			CLEANUP(message_free) ProtobufCMessage *report = NULL;
 			if (x[i].reply_len)
@@ -119,7 +128,7 @@ static void gather(const struct console *c, const Larder__V1__PeerQuery *q, repo
 	struct tls *tls = member_identity(c->member);
 
 	add(ctx, tls ? tls_self(tls).name : "this node", (const void *)own);
-	ask_peers(c, q, add, ctx);
+	console_ask_peers(c, NULL, q, add, ctx);
 }
 
 static int ask_masters(struct masters *masters, struct overview *o, struct err *err)
@@ -190,7 +199,6 @@ static int make_page(struct console *c, const Larder__V1__BrowseRequest *request
 
 void console_answer(struct console *c, struct rpc_call *call, const ProtobufCMessage *request)
 {
-	Larder__V1__Document reply = LARDER__V1__DOCUMENT__INIT;
 	struct err err = {0};
 	cJSON *json = NULL;
 	int r = 0;
@@ -199,11 +207,18 @@ void console_answer(struct console *c, struct rpc_call *call, const ProtobufCMes
 		r = make_page(c, (const void *)request, &json, &err);
 	else
 		json = make_overview(c);
+	console_reply(call, json, r, &err);
+}
+
+void console_reply(struct rpc_call *call, cJSON *json, int code, const struct err *err)
+{
+	Larder__V1__Document reply = LARDER__V1__DOCUMENT__INIT;
+
 	reply.json = json ? cJSON_PrintUnformatted(json) : NULL;
 	cJSON_Delete(json);
 	if (reply.json)
 		rpc_reply(call, &reply.base);
 	else
-		rpc_finish(call, r ? r : -ENOMEM, &err);
+		rpc_finish(call, code ? code : -ENOMEM, err);
 	cJSON_free(reply.json);
 }

@@ -8,12 +8,14 @@
 
 #include "cache-node/benchmark/benchmark.h"
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/doctor.h"
 #include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/placement.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
+#include "cache-node/worker/profiling.h"
 #include "cache-node/worker/service_volumes.h"
 #include "cache-node/write/control.h"
 #include "cache-node/write/directories.h"
@@ -621,6 +623,32 @@ static void console(void *ctx, struct rpc_call *call, const ProtobufCMessage *re
 	spawn(ctx, call, request, run_console);
 }
 
+static void run_profile(struct rpc_task *t)
+{
+	profiling_answer(service_of(t)->config.console, t->call, (const void *)t->request);
+}
+
+static void profile(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_profile);
+}
+
+static void run_doctor(struct rpc_task *t)
+{
+	const struct source_caller caller = {call_is_gone, t->call, 0};
+	struct err err = {0};
+	CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), (const void *)t->request, &err);
+	cJSON *reports = NULL;
+	int r = d ? node_dataset_doctor(d, &caller, &reports, &err) : err.code;
+
+	console_reply(t->call, reports, r, &err);
+}
+
+static void doctor(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+{
+	spawn(ctx, call, request, run_doctor);
+}
+
 static void run_flush(struct rpc_task *t)
 {
 	const Larder__V1__FlushRequest *q = (const void *)t->request;
@@ -736,6 +764,8 @@ static const struct rpc_method methods[] = {
 	METHOD("CancelJob", job_request, job, false, cancel_job),
 	METHOD("Overview", empty, document, false, console),
 	METHOD("Browse", browse_request, document, false, console),
+	METHOD("Profile", profile_request, document, false, profile),
+	METHOD("Doctor", dataset_name, document, false, doctor),
 	METHOD("Pending", pending_request, pending_reply, false, pending),
 	METHOD("Flush", flush_request, flush_reply, false, flush),
 	METHOD("Bench", bench_request, bench_step, true, bench),
@@ -764,8 +794,8 @@ static void run_only_load(void *ctx, struct rpc_call *call, const ProtobufCMessa
 /* A method that is not named here is denied. */
 static void limit_method(struct rpc_method *m)
 {
-	static const char *const allowed[] = {"Incarnation", "Status", "List",     "Stat",  "Versions",
-					      "Diff",        "Jobs",   "Overview", "Browse"};
+	static const char *const allowed[] = {"Incarnation", "Status", "List",     "Stat",   "Versions",
+					      "Diff",        "Jobs",   "Overview", "Browse", "Profile"};
 
 	for (size_t i = 0; i < LENGTH(allowed); i++)
 		if (strcmp(strrchr(m->path, '/') + 1, allowed[i]) == 0)

@@ -44,6 +44,12 @@ MUST_CHECK int volume_put_direct(struct volume *v, const struct direct_request *
 /* The same for a deletion. */
 MUST_CHECK int volume_delete_direct(struct volume *v, const struct direct_request *q, struct err *err);
 
+/* Unconditional deletions that share one request; see tree_delete_begin(). */
+#define VOLUME_DELETE_BATCH 250u
+MUST_CHECK struct batched_delete *volume_delete_begin(struct volume *v, const char *key);
+MUST_CHECK int volume_delete_send(struct batched_delete *const *items, size_t count);
+bool volume_delete_end(struct batched_delete *d);
+
 /* An object's message with its storage. Do not copy it. */
 struct volume_object {
 	NsObject message;

@@ -4,13 +4,14 @@
 #include <string.h>
 
 #include "cli/commands.h"
-#include "common/base/human.h"
 #include "cli/commands/job_text.h"
-#include "cli/output/json.h"
 #include "cli/node_client.h"
+#include "cli/output/json.h"
 #include "cli/output/terminal.h"
+#include "common/base/human.h"
 #include "common/base/quantity.h"
 #include "common/base/version.h"
+#include "common/source/store_profile.h"
 
 static const char *phase_name(Larder__V1__DatasetStatus__Phase phase)
 {
@@ -85,6 +86,22 @@ static void print_holders(const Larder__V1__DatasetStatus *d)
 	}
 }
 
+static void print_store_facts(const Larder__V1__StoreProfile *p, enum store_fact fact, const char *title)
+{
+	const char *const facts[][2] = {
+#define X(name, text) {p->name, text},
+		STORE_FACTS(X)
+#undef X
+	};
+	size_t count = 0;
+
+	for (size_t i = 0; i < LENGTH(facts); i++)
+		if (strcmp(facts[i][0], store_fact_text(fact)) == 0)
+			(void)printf("%s%s", count++ ? ", " : title, facts[i][1]);
+	if (count)
+		(void)putchar('\n');
+}
+
 static void print_writes(const Larder__V1__WriteStatus *w)
 {
 	char count[HUMAN_COUNT_MAX], bytes[16], age[16];
@@ -149,6 +166,11 @@ static void print_dataset(const Larder__V1__DatasetStatus *d, bool named)
 	(void)fputc('\n', stdout);
 	if (d->write)
 		print_writes(d->write);
+	if (d->store) {
+		print_store_facts(d->store, FACT_YES, "  store has: ");
+		print_store_facts(d->store, FACT_NO, "  store lacks: ");
+		print_store_facts(d->store, FACT_UNKNOWN, "  store not yet tested for: ");
+	}
 	if (d->follows_events)
 		(void)printf("  change events: %llu received, lag %.1f s\n", (unsigned long long)d->events,
 			     (double)d->event_lag_ns / 1e9);

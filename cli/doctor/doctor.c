@@ -19,7 +19,7 @@
 #include "cli/commands.h"
 #include "cli/doctor/checks.h"
 #include "cli/doctor/doctor_sources.h"
-#include "cli/doctor/fuse_probe.h"
+#include "common/doctor/fuse_probe.h"
 #include "cli/doctor/rdma_probe.h"
 #include "cli/output/json.h"
 #include "common/base/fd.h"
@@ -328,6 +328,8 @@ int doctor_command(const struct command *self, int argc, char **argv)
 	int status = EXIT_GOOD;
 	if (words->help)
 		command_help(self);
+	else if (*words->dataset.name)
+		status = doctor_on_node(words);
 	else if (!words->file_count)
 		status = doctor_machine(words->json);
 	else if ((r = doctor_sources(words, &err)) < 0)

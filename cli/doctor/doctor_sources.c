@@ -7,20 +7,26 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "cli/doctor/checks.h"
-#include "cli/up/child.h"
 #include "cli/commands.h"
+#include "cli/doctor/checks.h"
+#include "cli/node_client.h"
+#include "cli/up/child.h"
 #include "cli/up/secret_file.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/doctor/print.h"
 
-enum { DOCTOR_FILE = 1, DOCTOR_SECRET, DOCTOR_RUN_AS, DOCTOR_OUTPUT, DOCTOR_HELP };
+#define ON_NODE_NS (600 * NS_PER_S)
+
+enum { DOCTOR_FILE = 1, DOCTOR_SECRET, DOCTOR_RUN_AS, DOCTOR_INSTANCE, DOCTOR_OUTPUT, DOCTOR_HELP };
 
 const struct option_spec doctor_option_specs[] = {
 	{DOCTOR_FILE, 'f', "file", "FILE", "test each source of these Datasets, step by step (repeatable)"},
 	{DOCTOR_SECRET, 0, "secret", "NAME=FILE",
 	 "a Secret from a file of KEY=VALUE or KEY=@FILE lines (repeatable)"},
 	{DOCTOR_RUN_AS, 0, "run-as", "UID[:GID]", "with -f: user to test as (default: 65532)"},
+	{DOCTOR_INSTANCE, 0, "instance", "NAME",
+	 "with DATASET: instance to use (default: the only running one)"},
 	{DOCTOR_OUTPUT, 'o', "output", "text|json", "output format (default: text)"},
 	{DOCTOR_HELP, 'h', "help", NULL, "show this help"},
 };
@@ -48,7 +54,12 @@ static int take(struct doctor_words *w, int id, const char *value, struct err *e
 	case DOCTOR_HELP:
 		w->help = true;
 		return 0;
+	case DOCTOR_INSTANCE:
+		w->instance = value;
+		return 0;
 	default:
+		if (!*w->dataset.name && dataset_ref_parse_name(value, &w->dataset, NULL) == 0)
+			return 0;
 		return err_set(err, -EINVAL, "\"%.80s\" is not expected here; files are given with -f",
 			       value);
 	}
@@ -66,6 +77,8 @@ int doctor_words_parse(int argc, char **argv, struct doctor_words **ret, struct 
 	w->uid = w->gid = UP_RUN_AS;
 	for (int id; !r && (id = options_next(&words, err)) != OPTIONS_END;)
 		r = id < 0 ? id : take(w, id, words.value, err);
+	if (!r && w->file_count && *w->dataset.name)
+		r = err_set(err, -EINVAL, "give either a dataset or -f");
 	if (!r && w->secret_count && !w->file_count)
 		r = err_set(err, -EINVAL, "--secret is for the sources of a Dataset: -f dataset.yaml");
 	if (!r)
@@ -127,4 +140,28 @@ int doctor_sources(const struct doctor_words *w, struct err *err)
 	}
 	child_done(&c);
 	return r;
+}
+
+int doctor_on_node(const struct doctor_words *w)
+{
+	Larder__V1__DatasetName q = LARDER__V1__DATASET_NAME__INIT;
+	struct dataset_ref ref = w->dataset;
+	struct err err = {0};
+	cJSON *reports = NULL;
+
+	q.namespace_ = ref.namespace_;
+	q.name = ref.name;
+	rpc_init();
+	int r = node_document(w->instance, "/larder.v1.Node/Doctor", &q.base, ON_NODE_NS, &reports, &err);
+	rpc_done();
+	if (r)
+		return command_fail(EXIT_FAILED, &err, r);
+	int status = doctor_all_good(reports) ? EXIT_GOOD : EXIT_FAILED;
+	if (w->json)
+		status = command_print_json(status, reports);
+	else
+		json_for_each (report, reports)
+			doctor_print_report(report, stdout);
+	cJSON_Delete(reports);
+	return status;
 }

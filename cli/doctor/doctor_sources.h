@@ -1,5 +1,6 @@
 /*
  * doctor_sources - `larder doctor -f`: hands the files to `larder-operator --probe`, which knows what a Dataset is.
+ * `larder doctor DATASET` asks a running node.
  */
 #ifndef CLI_DOCTOR_DOCTOR_SOURCES_H
 #define CLI_DOCTOR_DOCTOR_SOURCES_H
@@ -16,6 +17,8 @@ struct doctor_words {
 	size_t secret_count;
 	uid_t uid;
 	gid_t gid;
+	struct dataset_ref dataset; /* its name is empty unless one is given */
+	const char *instance;
 	bool json, help;
 };
 
@@ -24,5 +27,8 @@ MUST_CHECK int doctor_words_parse(int argc, char **argv, struct doctor_words **r
 
 /* Becomes that program; comes back only on failure, with a negative code and words. */
 MUST_CHECK int doctor_sources(const struct doctor_words *w, struct err *err);
+
+/* Prints the node's reports on w->dataset. Returns the exit status. */
+int doctor_on_node(const struct doctor_words *w);
 
 #endif

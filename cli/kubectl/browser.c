@@ -9,7 +9,8 @@
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 
-#define TIMEOUT_NS (90 * NS_PER_S)
+#define TIMEOUT_NS      (90 * NS_PER_S)
+#define LONG_TIMEOUT_NS (690 * NS_PER_S)
 
 /* Whoever may create it could also run a pod that mounts the namespace's datasets. No other service accepts it. */
 static int create_token(const struct words *w, const char *namespace_, char **ret, struct err *err)
@@ -52,7 +53,9 @@ int browser_ask(const struct words *w, const char *home, const char *namespace_,
 	const struct kubectl_call call = {.args = {"create", "--raw", url, "--filename=-"},
 					  .input = request,
 					  .lasts = true,
-					  .timeout_ns = TIMEOUT_NS};
+					  .timeout_ns = w->verb == VERB_profile || w->verb == VERB_doctor
+								? LONG_TIMEOUT_NS
+								: TIMEOUT_NS};
 	r = request && url ? kubectl_text(w, &call, &response, err) : -ENOMEM;
 	if (r)
 		return r == -EACCES

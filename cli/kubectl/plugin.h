@@ -14,6 +14,7 @@ int plugin_where(const struct words *w);
 int plugin_pending(const struct words *w);
 int plugin_lost(const struct words *w);
 int plugin_bench(const struct words *w);
+int plugin_profile(const struct words *w);
 int plugin_load(const struct words *w);
 int plugin_evict(const struct words *w);
 int plugin_sync(const struct words *w);
@@ -53,5 +54,10 @@ const char *plugin_home(const struct words *w, const cJSON *driver);
 
 /* The call that runs `larder` with @args (NULL-ended, borrowed) in @pod, of which pod_can_run() holds. */
 struct kubectl_call plugin_exec(const char *home, const cJSON *pod, const char *const *args);
+
+/* Runs `larder` with @args about w->dataset where ls would run. 0 with the JSON that it printed, which the caller owns, even if
+ * its exit status is 1; or -errno with a message. */
+MUST_CHECK int plugin_ask_node(const struct words *w, const char *namespace_, const char *const *args,
+			       cJSON **ret, struct err *err);
 
 #endif

@@ -8,6 +8,7 @@
 #include "cli/kubectl/pods.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/doctor/print.h"
 
 #define MACHINES_AT_ONCE 8
 #define MACHINE_NS       (30 * NS_PER_S)
@@ -148,7 +149,28 @@ static int look(const struct words *w, struct findings *f, struct err *err)
 	return f->lacks_memory ? err_set(err, -ENOMEM, "out of memory") : 0;
 }
 
-int plugin_doctor(const struct words *w)
+static int check_store(const struct words *w)
+{
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+	CLEANUP(cJSON_Delete) cJSON *reports = NULL;
+	char name[2 * NAME_LABEL_MAX + 2];
+	struct err err = {0};
+
+	int r = plugin_dataset(w, &dataset, &err);
+	const char *namespace_ = json_text(dataset, "metadata.namespace");
+	(void)snprintf(name, sizeof name, "%.63s/%s", namespace_, w->dataset);
+	if (r || (r = plugin_ask_node(w, namespace_, (const char *[]){"doctor", name, "--output=json", NULL},
+				      &reports, &err)) != 0)
+		return plugin_fail(EXIT_FAILED, &err, r);
+	int status = doctor_all_good(reports) ? EXIT_GOOD : EXIT_FAILED;
+	if (w->json)
+		return plugin_print_json(status, reports);
+	json_for_each (report, reports)
+		doctor_print_report(report, stdout);
+	return status;
+}
+
+static int check_installation(const struct words *w)
 {
 	CLEANUP(cJSON_Delete) cJSON *list = cJSON_CreateArray();
 	struct findings f = {.list = list};
@@ -162,4 +184,9 @@ int plugin_doctor(const struct words *w)
 		return plugin_print_json(status, list);
 	findings_print(stdout, &f);
 	return status;
+}
+
+int plugin_doctor(const struct words *w)
+{
+	return *w->dataset ? check_store(w) : check_installation(w);
 }

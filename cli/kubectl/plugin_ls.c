@@ -86,6 +86,7 @@ static int save_from(const struct words *w, const char *home, const cJSON *pod, 
 struct command_line {
 	const char *args[8];
 	char *what, *after; /* owned */
+	char **output;      /* takes what it prints; NULL: that is shown */
 };
 
 static int command_line_init(struct command_line *c, const struct words *w, const char *namespace_)
@@ -136,6 +137,8 @@ static int run_in(const struct words *w, const char *home, const cJSON *pod, con
 	const char *line;
 	size_t len;
 
+	if (c->output)
+		return kubectl_text(w, &call, c->output, err);
 	int r = w->given[WORD_SAVE] ? save_from(w, home, pod, c->what, err) : 0;
 	if (r || (w->given[WORD_SAVE] && !w->given[WORD_RETRY] && !w->given[WORD_DISCARD]))
 		return r;
@@ -165,6 +168,10 @@ static int run_by_browser(const struct words *w, const char *home, const char *n
 {
 	CLEANUP(free_str) char *output = NULL;
 
+	if (c->output) {
+		*c->output = mem_free(*c->output);
+		return browser_ask(w, home, namespace_, c->args, c->output, err);
+	}
 	int r = browser_ask(w, home, namespace_, c->args, &output, err);
 	for (size_t at = 0, len; !r && output[at]; at += len + (output[at + len] != 0)) {
 		len = strcspn(output + at, "\n");
@@ -173,30 +180,51 @@ static int run_by_browser(const struct words *w, const char *home, const char *n
 	return r;
 }
 
-static int list(const struct words *w, const char *namespace_, struct err *err)
+static int run(const struct words *w, const char *namespace_, const struct command_line *c, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
 	bool needs_exec = w->given[WORD_SAVE] || w->given[WORD_NODE] || w->verb == VERB_bench;
-	struct command_line c;
 
 	int r = w->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(w, &driver, err);
 	if (r && r != -EACCES && r != -ENOENT)
 		return r;
 	const char *home = plugin_home(w, driver);
-	r = command_line_init(&c, w, namespace_);
-	if (!r)
-		r = run_by_exec(w, home, namespace_, &c, err);
+	r = run_by_exec(w, home, namespace_, c, err);
 	if (r == -EACCES && !needs_exec)
-		r = run_by_browser(w, home, namespace_, &c, err);
-	(void)mem_free(c.what);
-	(void)mem_free(c.after);
+		r = run_by_browser(w, home, namespace_, c, err);
 	return r == -EACCES
 		       ? err_wrap(
 				 err, r,
 				 "%s needs %spermission to get and list pods and to create pods/exec in Larder's namespace",
-				 command_name(w),
+				 c->args[0],
 				 needs_exec ? "" : "the edit role in the Dataset's namespace, or ")
 		       : r;
+}
+
+static int list(const struct words *w, const char *namespace_, struct err *err)
+{
+	struct command_line c = {0};
+
+	int r = command_line_init(&c, w, namespace_);
+	if (!r)
+		r = run(w, namespace_, &c, err);
+	(void)mem_free(c.what);
+	(void)mem_free(c.after);
+	return r;
+}
+
+int plugin_ask_node(const struct words *w, const char *namespace_, const char *const *args, cJSON **ret,
+		    struct err *err)
+{
+	CLEANUP(free_str) char *output = NULL;
+	struct command_line c = {.output = &output};
+
+	for (size_t i = 0; args[i] && i + 1 < LENGTH(c.args); i++)
+		c.args[i] = args[i];
+	int r = run(w, namespace_, &c, err);
+	if ((*ret = cJSON_Parse(output)))
+		return 0;
+	return r ? r : err_set(err, -EPROTO, "larder %s did not print JSON", *args);
 }
 
 int plugin_ls(const struct words *w)

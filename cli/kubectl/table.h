@@ -48,6 +48,10 @@
 	  "Runs larder bench in a larder-node pod: the rates of its disks, the store and other nodes, and cold " \
 	  "and warm reads. It evicts nothing and writes nothing to the store. You need permission to get and "   \
 	  "list pods and to create pods/exec in Larder's namespace.")                                            \
+	X(profile, "POD", 1, 1, "show what a pod waits for, and the store requests",                             \
+	  "Records the calls to each of the pod's Datasets on its node, one Dataset after the other, and "       \
+	  "names the setting to change. Other pods that use the same Dataset on that node count too. You "       \
+	  "need the same permissions as for ls.")                                                                \
 	X(top, "", 0, 0, "show live rates, hit ratios and sizing advice",                                        \
 	  "Shows the whole cluster, or with --namespace the datasets of one namespace. Without permission "      \
 	  "to create pods/exec in Larder's namespace, it shows the totals from your Datasets' status.")          \
@@ -64,10 +68,11 @@
 	  "Stops the masters, restores the file on the first one's volume, and restarts masters and nodes. "     \
 	  "Whatever was written after the backup and is not in a store is lost. If it is interrupted, run it "   \
 	  "again. You need to be an administrator of Larder's namespace.")                                       \
-	X(doctor, "", 0, 0, "diagnose the installation and suggest fixes",                                       \
+	X(doctor, "[DATASET]", 0, 1, "diagnose the installation, or a dataset's store",                          \
 	  "Checks the CRDs, the CSIDriver, Larder's pods, driver registration, CacheNodes, Datasets and "        \
 	  "pods with lost mounts, and runs larder doctor in each larder-node pod. Checks that you lack "         \
-	  "permission for are reported as skipped.")
+	  "permission for are reported as skipped. With DATASET, a node tests its store with its credentials "   \
+	  "instead, and writes temporary objects if it is writable. That needs the same permissions as ls.")
 
 /* X(id, letter or 0, name, how help names its value or NULL, the commands that take it ("": all), what completion offers, help) */
 #define PLUGIN_OPTIONS(X)                                                                                    \
@@ -91,7 +96,8 @@
 	  "keep the finished object this long, or none to keep it (default: " PLUGIN_TTL_DEFAULT ")")        \
 	X(DETACH, 0, "detach", NULL, "load evict sync flush", "", "do not wait; print the object's name")    \
 	X(BYTES, 0, "bytes", "SIZE", "bench", "", "the most that each step reads or writes (default: 1Gi)")  \
-	X(SECONDS, 0, "seconds", "N", "bench", "", "the longest that each step takes (default: 5)")          \
+	X(SECONDS, 0, "seconds", "N", "bench profile", "",                                                   \
+	  "the longest that each step takes (default: 5; for profile 10)")                                   \
 	X(INTERVAL, 0, "interval", "SECONDS", "top", "", "time between updates (default: 2)")                \
 	X(UPDATES, 0, "count", "N", "top", "",                                                               \
 	  "number of updates; 0: no limit (default: 0 on a terminal, otherwise 1)")                          \
@@ -106,7 +112,7 @@
 	X(NODE, 0, "node", "NAME", "ls where bench top ui bundle doctor", "cachenodes.larder.dev",           \
 	  "ask only this node")                                                                              \
 	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                   \
-	  "ls where pending lost bench top ui bundle backup restore doctor", "namespaces",                   \
+	  "ls where pending lost bench profile top ui bundle backup restore doctor", "namespaces",           \
 	  "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")                 \
 	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \
 	X(NAMESPACE, 'n', "namespace", "NAME", "", "namespaces",                                             \
@@ -125,6 +131,7 @@
 	X(0, "Success. For doctor: no check failed, though some may have warned or been skipped.") \
 	X(1, "The command, a load, an eviction, a sync or a doctor check failed.")                 \
 	X(2, "Invalid command line.")                                                              \
-	X(3, "A load or eviction failed for some files and succeeded for others, or a bundle is incomplete.")
+	X(3,                                                                                       \
+	  "A load or eviction failed for some files and succeeded for others, or a bundle or profile is incomplete.")
 
 #endif

@@ -1,11 +1,13 @@
 #include "cli/kubectl/words.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 
 #include "cli/output/terminal.h"
 #include "common/base/nearest.h"
 #include "common/base/options.h"
+#include "common/base/text.h"
 
 #define HELP_COLUMNS 100
 
@@ -108,8 +110,9 @@ static int take_option(struct words *w, int id, const char *value, struct err *e
 static int take_dataset(struct words *w, const char *word, struct err *err)
 {
 	struct dataset_ref ref;
-	int r = w->verb == VERB_status || w->verb == VERB_lost ? dataset_ref_parse_name(word, &ref, err)
-							       : dataset_ref_parse(word, &ref, err);
+	int r = w->verb == VERB_status || w->verb == VERB_lost || w->verb == VERB_doctor
+			? dataset_ref_parse_name(word, &ref, err)
+			: dataset_ref_parse(word, &ref, err);
 
 	if (r)
 		return r;
@@ -138,6 +141,12 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 	if (takes_file(w->verb)) {
 		w->file = word;
 		return 0;
+	}
+	if (w->verb == VERB_profile) {
+		w->pod = text_after(word, "pod/") ? text_after(word, "pod/") : word;
+		return isalnum((unsigned char)*w->pod)
+			       ? 0
+			       : err_set(err, -EINVAL, "\"%.80s\" is not the name of a pod", word);
 	}
 	if (number == 1)
 		return take_dataset(w, word, err);
@@ -287,6 +296,8 @@ const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, 
 	}
 	for (size_t i = 0; ret->verb == VERB_NONE && i < LENGTH(commands); i++)
 		words_offer(out, begun, commands[i].name, commands[i].summary);
+	if (operands == 1 && ret->verb == VERB_profile)
+		return "pods";
 	if (operands == 1 && takes_file(ret->verb))
 		return "files";
 	return operands == 1 && commands[ret->verb].most ? "datasets.larder.dev" : "";

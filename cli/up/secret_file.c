@@ -6,6 +6,7 @@
 #include <ctype.h>
 #include <errno.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "common/base/escape.h"
 #include "common/base/mem.h"
@@ -19,8 +20,9 @@ struct conversion {
 	size_t line;
 	const char *keys[KEYS_MAX];
 	size_t key_count;
-	char *document; /* SECRET_MAX bytes, so that no reallocation leaves a copy behind */
-	size_t len;     /* may exceed that: the rest was dropped */
+	const char *first_directory; /* NULL at the first reading */
+	char *document;              /* SECRET_MAX bytes, so that no reallocation leaves a copy behind */
+	size_t len;                  /* may exceed that: the rest was dropped */
 };
 
 static void put_bytes(void *ctx, const char *bytes, size_t len)
@@ -74,6 +76,22 @@ static char *unquote(const char *key, char *value)
 	return value;
 }
 
+static int read_text(const char *path, const char *first_directory, size_t max, char **ret, size_t *ret_len)
+{
+	struct stat st;
+
+	if (!first_directory)
+		return text_file_read(path, max, ret, ret_len);
+	CLEANUP(free_str)
+	char *full = *path == '/' ? mem_strdup(path) : mem_printf("%s/%s", first_directory, path);
+	if (!full)
+		return -ENOMEM;
+	if (text_after(full, "/dev/std") || text_after(full, "/dev/fd/") ||
+	    (stat(full, &st) == 0 && !S_ISREG(st.st_mode)))
+		return -ESPIPE;
+	return text_file_read(full, max, ret, ret_len);
+}
+
 static int add_line(struct conversion *c, char *line, struct err *err)
 {
 	CLEANUP(text_wipe) char *content = NULL;
@@ -98,7 +116,7 @@ static int add_line(struct conversion *c, char *line, struct err *err)
 			return err_set(err, -EINVAL, "%s:%zu: %.60s is given twice", c->file, c->line, key);
 	if (c->key_count == KEYS_MAX)
 		return err_set(err, -EFBIG, "%s: has more than %d keys", c->file, KEYS_MAX);
-	int r = value[0] == '@' ? text_file_read(value + 1, VALUE_MAX, &content, &len) : 0;
+	int r = value[0] == '@' ? read_text(value + 1, c->first_directory, VALUE_MAX, &content, &len) : 0;
 	if (r)
 		return err_set(err, r, "%s:%zu: the file of %.60s: %s", c->file, c->line, key,
 			       file_error(r, VALUE_MAX).text);
@@ -110,12 +128,13 @@ static int add_line(struct conversion *c, char *line, struct err *err)
 	return 0;
 }
 
-int secret_file_convert(const struct dataset_ref *name, const char *file, const char *text, char **ret,
-			struct err *err)
+static int convert(const struct dataset_ref *name, const char *file, const char *first_directory,
+		   const char *text, char **ret, struct err *err)
 {
 	CLEANUP(text_wipe) char *document = mem_calloc(1, SECRET_MAX);
 	CLEANUP(free_str) char *copy = mem_strdup(text);
-	struct conversion c = {.file = file, .line = 1, .document = document};
+	struct conversion c = {
+		.file = file, .line = 1, .first_directory = first_directory, .document = document};
 	int r = 0;
 
 	if (!document || !copy)
@@ -138,16 +157,34 @@ int secret_file_convert(const struct dataset_ref *name, const char *file, const 
 	return r;
 }
 
-int secret_file_read(const struct dataset_ref *name, const char *file, char **ret, struct err *err)
+static int read_and_convert(const struct dataset_ref *name, const char *file, const char *first_directory,
+			    char **ret, struct err *err)
 {
 	CLEANUP(text_wipe) char *text = NULL;
 	size_t len = 0;
-	int r = text_file_read(file, SECRET_MAX, &text, &len);
+	int r = read_text(file, first_directory, SECRET_MAX, &text, &len);
 
 	if (r)
 		return err_set(err, r, "--secret %s: %s: %s", name->name, file,
 			       file_error(r, SECRET_MAX).text);
 	if (strlen(text) != len)
 		return err_set(err, -EINVAL, "%s: is not a text file; save it as UTF-8", file);
-	return secret_file_convert(name, file, text, ret, err);
+	return convert(name, file, first_directory, text, ret, err);
+}
+
+int secret_file_convert(const struct dataset_ref *name, const char *file, const char *text, char **ret,
+			struct err *err)
+{
+	return convert(name, file, NULL, text, ret, err);
+}
+
+int secret_file_read(const struct dataset_ref *name, const char *file, char **ret, struct err *err)
+{
+	return read_and_convert(name, file, NULL, ret, err);
+}
+
+int secret_file_reread(const struct dataset_ref *name, const char *file, const char *first_directory,
+		       char **ret, struct err *err)
+{
+	return read_and_convert(name, file, first_directory, ret, err);
 }

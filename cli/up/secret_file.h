@@ -18,4 +18,9 @@ MUST_CHECK int secret_file_convert(const struct dataset_ref *name, const char *f
 MUST_CHECK int secret_file_read(const struct dataset_ref *name, const char *file, char **ret,
 				struct err *err);
 
+/* As secret_file_read(), but -ESPIPE without reading if one of the files is not a regular one. Relative paths start
+ * in @first_directory. */
+MUST_CHECK int secret_file_reread(const struct dataset_ref *name, const char *file,
+				  const char *first_directory, char **ret, struct err *err);
+
 #endif

@@ -226,12 +226,15 @@ static void supervise(struct up *u, int ready_fd)
 	while (!u->stops) {
 		up_ui_supervise(u);
 		(void)!up_turn(u,
-			       u->restore || u->key_renewal                                       ? RESTORE_MS
-			       : u->o->ui || u->renew_keys_ns || up_cache_option(u->o, OPTION_S3) ? 1000
-												  : -1,
+			       u->restore || u->key_renewal ? RESTORE_MS
+			       : u->o->ui || u->renew_keys_ns || u->o->secret_count ||
+					       up_cache_option(u->o, OPTION_S3)
+				       ? 1000
+				       : -1,
 			       NULL); /* it tells by u->stops */
 		up_s3_refresh(u);
 		up_renew_keys(u);
+		up_refresh_secrets(u);
 		up_hear(u);
 		if (u->restore && !u->stops)
 			u->restore = !up_restore_mounts(u);

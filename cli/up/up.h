@@ -85,6 +85,8 @@ struct up {
 	size_t document_count;
 	int64_t refresh_deadline_ns; /* until when mounting waits for a newer version than that of the last run */
 	int64_t renew_keys_ns;       /* when to renew the keys of an AWS profile, since 1970; 0: never */
+	char first_directory[PATH_MAX];        /* a daemon leaves it */
+	uint32_t secrets_seen[UP_SECRETS_MAX]; /* checksums of their documents or errors at the last turn */
 	uint64_t aws_files_read,
 		aws_files_seen;          /* aws_settings_stamp() at the last lookup, and at the last turn */
 	uint32_t url_dataset_crc;        /* of the Dataset for the URL, without its Secrets */
@@ -111,6 +113,8 @@ MUST_CHECK int up_make_folder(const struct up *u, const char *name, mode_t mode,
 
 /* Gives the operator new keys for `larder up s3://`, if the old ones are about to expire. It never waits for them. */
 void up_renew_keys(struct up *u);
+/* Passes on the files of --secret that have changed. */
+void up_refresh_secrets(struct up *u);
 
 /* Removes the run folder. */
 void up_clean(struct up *u);

@@ -24,10 +24,11 @@
 #include "common/base/text_file.h"
 #include "common/source/web/refresher.h"
 
-#define FILE_BYTES_MAX (64u << 20)
-#define TIER_MAX       (100ULL << 30)
-#define URL_DOCUMENT   "files/url.json"
-#define RENEW_RETRY_NS (30 * NS_PER_S)
+#define FILE_BYTES_MAX  (64u << 20)
+#define TIER_MAX        (100ULL << 30)
+#define URL_DOCUMENT    "files/url.json"
+#define SECRET_DOCUMENT "files/secret-%03zu.json"
+#define RENEW_RETRY_NS  (30 * NS_PER_S)
 
 /* ---- folders ---- */
 
@@ -190,7 +191,8 @@ static int copy_secret(struct up *u, size_t i, struct err *err)
 
 	if (r)
 		return r;
-	(void)snprintf(name, sizeof name, "files/secret-%03zu.json", i);
+	(void)snprintf(name, sizeof name, SECRET_DOCUMENT, i);
+	(void)!getcwd(u->first_directory, sizeof u->first_directory);
 	r = add_document(u, name, s->file, document, strlen(document), err);
 	explicit_bzero(document, strlen(document));
 	(void)mem_free(document);
@@ -244,9 +246,53 @@ static bool is_renewal_due(struct up *u)
 }
 
 /* The operator ignores hidden files, and must never see one that it cannot read. */
+static int replace_document(const struct up *u, const char *name, const char *document)
+{
+	static const char next[] = "files/.next";
+	int r = fd_write_file(u->run_fd, next, document, strlen(document), 0600);
+
+	if (!r && (fchownat(u->run_fd, next, u->o->uid, u->o->gid, AT_SYMLINK_NOFOLLOW) < 0 ||
+		   renameat(u->run_fd, next, u->run_fd, name) < 0))
+		r = -errno;
+	return r;
+}
+
+/* A change counts once it has lasted for a turn, since a tool may write one key at a time. A pipe cannot be read again. */
+static void refresh_secret(struct up *u, size_t i)
+{
+	const struct up_secret *s = &u->o->secrets[i];
+	CLEANUP(text_wipe) char *document = NULL;
+	CLEANUP(text_wipe) char *current = NULL;
+	struct err err = {0};
+	char name[48];
+	size_t len;
+
+	int r = secret_file_reread(&s->name, s->file, u->first_directory, &document, &err);
+	const char *seen = r ? err.text : document;
+	uint32_t before = u->secrets_seen[i];
+	u->secrets_seen[i] = crc32c(0, seen, strlen(seen));
+	if (r && r != -ESPIPE && u->secrets_seen[i] != before)
+		log_write(LOG_WARN, "cannot read a --secret file again; its former keys stay in use",
+			  LOG_STR("error", err_words(&err, r)), NULL);
+	(void)snprintf(name, sizeof name, SECRET_DOCUMENT, i);
+	if (r || u->secrets_seen[i] != before ||
+	    fd_read_file(u->run_fd, name, FILE_BYTES_MAX, &current, &len) != 0 ||
+	    strcmp(current, document) == 0)
+		return;
+	r = replace_document(u, name, document);
+	log_write(r ? LOG_ERROR : LOG_INFO,
+		  r ? "cannot pass on a changed --secret file" : "a --secret file has changed",
+		  LOG_STR("file", s->file), NULL);
+}
+
+void up_refresh_secrets(struct up *u)
+{
+	for (size_t i = 0; i < u->o->secret_count; i++)
+		refresh_secret(u, i);
+}
+
 void up_renew_keys(struct up *u)
 {
-	static const char next[] = "files/.url";
 	CLEANUP(text_wipe) char *document = NULL;
 	struct err err = {0};
 	int64_t expiry_ns = 0;
@@ -264,10 +310,8 @@ void up_renew_keys(struct up *u)
 			"it has no keys now, or another region or endpoint; restart larder up to use that");
 	if (!r)
 		r = schedule_renewal(u, expiry_ns, &err);
-	if (!r && (r = fd_write_file(u->run_fd, next, document, strlen(document), 0600)) == 0 &&
-	    (fchownat(u->run_fd, next, u->o->uid, u->o->gid, AT_SYMLINK_NOFOLLOW) < 0 ||
-	     renameat(u->run_fd, next, u->run_fd, URL_DOCUMENT) < 0))
-		r = -errno;
+	if (!r)
+		r = replace_document(u, URL_DOCUMENT, document);
 	if (!r)
 		return;
 	log_write(LOG_ERROR, "cannot renew the keys of the AWS profile", LOG_STR("error", err_words(&err, r)),

@@ -69,13 +69,15 @@ int64_t dataset_outage_ns(const struct dataset *d)
 
 bool dataset_follows_events(const struct dataset *d)
 {
-	return (d->sync.queue || d->sync.webhook) && d->sync.mode != SYNC_ON_DEMAND;
+	return d->sync.queue || d->sync.webhook;
 }
 
 /* Events can be lost, or expire. */
 int64_t dataset_sync_interval(const struct dataset *d)
 {
-	return d->sync.interval_ns || !dataset_follows_events(d) ? d->sync.interval_ns : 24 * FIELD_H;
+	return d->sync.interval_ns || !dataset_follows_events(d) || d->sync.mode == SYNC_ON_DEMAND
+		       ? d->sync.interval_ns
+		       : 24 * FIELD_H;
 }
 
 const char *dataset_gateway_prefix(const struct dataset *d)

@@ -43,7 +43,6 @@ void dataset_each_ineffective(const struct dataset *d,
 				      "with cache.placement Local");
 	const struct ineffective fields[] = {
 		{"sync.interval", d->sync.interval_ns != 0, unlisted},
-		{"sync.events", d->sync.queue || d->sync.webhook, unlisted},
 		{"sync.paths", d->sync.paths.count != 0,
 		 unlisted ? unlisted : reason_if(!dataset_sync_interval(d), "without sync.interval")},
 		{"freshness", freshness_is_set(&d->freshness), writable ? scratch : frozen},

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "common/base/text.h"
 #include "common/dataset/stores.h"
 
 size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
@@ -16,6 +17,7 @@ size_t dataset_features(const char *ret[DATASET_FEATURES_MAX])
 	ret[count++] = "sync.mode";
 	ret[count++] = "sync.events";
 	ret[count++] = "s3.roleArn";
+	ret[count++] = "azure.namespace";
 	ret[count++] = "freshness";
 	ret[count++] = "gateway";
 	ret[count++] = "preload.unlisted"; /* of OnDemand and writable datasets */
@@ -36,6 +38,14 @@ bool dataset_has_feature(char *const *features, size_t count, const char *name)
 static bool lacks(char *const *features, size_t count, const char *name)
 {
 	return !dataset_has_feature(features, count, name);
+}
+
+static bool sets_namespace(const Larder__V1__Source *s)
+{
+	for (size_t i = 0; s->store_case == LARDER__V1__SOURCE__STORE_OTHER && i < s->other->n_settings; i++)
+		if (text_after(s->other->settings[i], "namespace="))
+			return true;
+	return false;
 }
 
 const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const *features, size_t count)
@@ -65,6 +75,8 @@ const char *dataset_missing_feature(const Larder__V1__Dataset *spec, char *const
 		if (s->store_case == LARDER__V1__SOURCE__STORE_OTHER &&
 		    lacks(features, count, s->other->kind))
 			return s->other->kind;
+		if (sets_namespace(s) && lacks(features, count, "azure.namespace"))
+			return "azure.namespace";
 	}
 	return spec->sync && spec->sync->mode && lacks(features, count, "sync.mode") ? "sync.mode" : NULL;
 }

@@ -77,7 +77,7 @@ static void index_change(struct txn *t, const NsChange *c, int64_t sign)
 	t->totals->changes += (uint64_t)sign;
 	t->totals->change_bytes += (uint64_t)sign * c->bytes;
 	t->totals->failing += c->error ? (uint64_t)sign : 0;
-	t->totals->reservations += change_is_reserved(c) ? (uint64_t)sign : 0;
+	t->totals->reservations += change_is_reserved(c) || c->moves ? (uint64_t)sign : 0;
 	order_index(t, c, sign > 0);
 }
 

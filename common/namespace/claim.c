@@ -163,6 +163,7 @@ static void consider(struct txn *t, NsChange *c)
 		c->claimed_ns = c->next_since_ns = t->now;
 		c->next_closed_ns = 0;
 		c->probe = includes_probe(t, c);
+		move_plan(t, c);
 		t->reply.changes[t->reply.n_changes++] = c;
 	}
 	change_save(t, c);

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/namespace/borrow.h"
 #include "common/namespace/internal.h"
 
 void conflict_count(struct txn *t, const char *path)
@@ -142,7 +143,9 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	}
 	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
 		return true;
-	if (n->whole || n->links > 1) { /* its other names have the data */
+	const struct extents e = content_get(t, n);
+	bool is_unedited_copy = ns_is_borrowed_copy(n) && e.count == 1 && !e.items->blob.lease;
+	if (n->whole || is_unedited_copy || n->links > 1) { /* its other names have the data */
 		conflict_give_up(t, own, n);
 		return !is_own;
 	}

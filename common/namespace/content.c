@@ -159,7 +159,7 @@ void ns_op_content(struct txn *t)
 		return;
 	const NsChange *own = t->reply.path ? change_find(t, t->reply.path) : NULL;
 	t->reply.closed_ns = own ? own->closed_ns : 0;
-	t->reply.pending |= n->object && reserve_covers(t, n->object->path);
+	t->reply.pending |= (own && own->moves) || (n->object && reserve_covers(t, n->object->path));
 }
 
 /* Puts the leased file into the reply. False if it has the request's writes already. */
@@ -293,6 +293,11 @@ void ns_op_concat(struct txn *t)
 
 	if (!begin_write(t))
 		return;
+	if (t->format >= 3 && t->q->keep_bytes) {
+		e = borrow_for_copy(t, t->reply.inode);
+		end_write(t, t->reply.inode, &e, t->q->keep_bytes);
+		return;
+	}
 	for (size_t i = 0; i < t->q->n_entries; i++) {
 		const NsInode *part = inode_find(t, t->q->entries[i]->id);
 		txn_require(t, part && S_ISREG(part->mode) && part->version == t->q->entries[i]->version,

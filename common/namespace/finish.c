@@ -146,6 +146,18 @@ static bool is_lost_by_restore(const struct txn *t, const NsChange *c)
 	return t->q->outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA && change_is_restored(t, c);
 }
 
+static void give_up_reader(struct txn *t, NsChange *c)
+{
+	NsInode *borrower = t->format >= 3 && c->inode != c->user ? inode_find(t, c->inode) : NULL;
+
+	if (borrower) {
+		borrow_end(t, borrower);
+		inode_save_one(t, borrower);
+	} else if (t->format < 3 || c->inode == c->user) {
+		c->user = 0;
+	}
+}
+
 /* False if the change has ended. */
 static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 {
@@ -153,7 +165,7 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 
 	/* A reader of a deleted file does not stop the deletion for good. */
 	if (c->action == NS_ACTION(DETACH) && (refused || t->q->error == ESTALE)) {
-		c->user = 0;
+		give_up_reader(t, c);
 	} else if (c->spills &&
 		   c->action == NS_ACTION(PARK)) { /* its writer is told, and asks again if it wants to */
 		failure_record(t, c, t->q->error, refused, t->q->message);
@@ -245,6 +257,7 @@ void ns_op_finish(struct txn *t)
 	txn_require(t, c && c->claimed_ns && c->claimed_ns == t->q->changes[0]->claimed_ns, -ESTALE);
 	c->due_ns = t->now;
 	claim_note_probe(t);
+	move_finish(t, c);
 	if (c->action == NS_ACTION(PUT) && t->q->outcome == NS_OUTCOME(DONE))
 		failure_note_store_accepts(t);
 	if (apply_outcome(t, c, change_target(t, c)))

@@ -141,6 +141,11 @@ void ns_op_import(struct txn *t)
 	if (t->format >= 2 && t->q->n_entries)
 		limits_after_import(t, dir->id);
 	dir = inode_get(t, dir->id);
+	if (t->format >= 3 &&
+	    MAX(dir->changed_ns, t->totals->expired_ns) > t->q->time_ns) { /* it expired on its way */
+		dir->changed_ns = t->now;
+		inode_save(t, dir);
+	}
 	if (t->q->more || t->q->one_name || (!dir->listed_ns && dir->removed_ns > t->q->time_ns))
 		return;
 	dir->listed_ns = t->now;
@@ -206,7 +211,25 @@ void ns_op_describe(struct txn *t)
 	}
 }
 
+/* A directory that is only a prefix goes with its last key, which the listing above it then shows. */
+static void expire_path(struct txn *t, const char *path)
+{
+	for (bool goes_up = true; goes_up && path && *path;) {
+		bool is_known;
+
+		change_expire_listing(t, path);
+		NsInode *n = inode_nearest(t, path, &is_known), *dir = is_known ? inode_get(t, n->parent) : n;
+		dir->changed_ns = t->now;
+		inode_save(t, dir);
+		goes_up = dir->implicit && (is_known || !dir->listed_ns);
+		path = inode_path(t, dir);
+	}
+}
+
 void ns_op_expire(struct txn *t)
 {
-	t->totals->expired_ns = t->now;
+	if (t->format < 3 || !t->q->n_entries)
+		t->totals->expired_ns = t->now;
+	for (size_t i = 0; t->format >= 3 && i < t->q->n_entries; i++)
+		expire_path(t, t->q->entries[i]->name);
 }

@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/namespace/borrow.h"
 #include "common/namespace/internal.h"
 
 #define YEAR_2000_NS (946684800 * NS_SECOND) /* zip rejects times before 1980 */
@@ -71,7 +72,11 @@ static void note_change(struct txn *t, const NsInode *n, bool deleted)
 
 void inode_save_one(struct txn *t, const NsInode *n)
 {
-	txn_put(t, key_id(t, TABLE_INODE, n->id), &n->base);
+	NsInode saved = *n;
+
+	if (!ns_is_borrowing(n) || strcmp(n->borrowed_from, n->object->path) != 0)
+		borrow_end(t, &saved);
+	txn_put(t, key_id(t, TABLE_INODE, n->id), &saved.base);
 	note_change(t, n, false);
 }
 
@@ -91,6 +96,7 @@ void inode_begin_writing(const struct txn *t, NsInode *n)
 void inode_destroy(struct txn *t, NsInode *n)
 {
 	note_change(t, n, true);
+	borrow_end(t, n);
 	holds_forget(t, n);
 	limits_keep(t, n);
 	if (n->link_id)

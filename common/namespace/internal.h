@@ -246,6 +246,22 @@ static inline bool change_is_unmodified(const NsChange *c, const NsInode *target
 	return target && (target->whole || is_stored_link(target)) && same_object(target->object, c->object);
 }
 
+/* borrow.c: whether another file may read the object of @lender; makes @n do that, or stop. The caller saves @n. */
+bool borrow_is_possible(struct txn *t, const NsInode *lender);
+void borrow_begin(struct txn *t, NsInode *n, const NsObject *object);
+void borrow_end(struct txn *t, NsInode *n);
+/* borrow.c: lets @n borrow what a CONCAT asks for, and returns its new extents. */
+struct extents borrow_for_copy(struct txn *t, NsInode *n);
+/* borrow.c: a file that borrows @object from @path, or with NULL one with a name that borrows from at or below it; its change. */
+NsInode *borrow_first(struct txn *t, const char *path, const NsObject *object, const NsInode *except);
+NsChange *borrow_pending(struct txn *t, const char *path, const NsInode *except);
+/* borrow.c: a renamed, unlinked or borrowing file that still needs the object of @c, or NULL. */
+NsInode *change_reader(struct txn *t, const NsChange *c, const NsInode *target);
+
+/* move.c: sets c->moves if that is allowed, just before the claim @c is saved; clears it once a FINISH has settled it. */
+void move_plan(struct txn *t, NsChange *c);
+void move_finish(struct txn *t, NsChange *c);
+
 /* claim.c: the file, link or directory that the store should have for @c, or NULL; what makes it so. */
 NsInode *change_target(struct txn *t, const NsChange *c);
 Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target);

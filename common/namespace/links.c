@@ -159,11 +159,17 @@ static void link_staged(struct txn *t, NsInode *source, const struct place *to)
 {
 	const struct extents e = content_get(t, source);
 
-	txn_require(t, !S_ISREG(source->mode) || extents_are_staged(&e, source->size), -EXDEV);
+	bool borrows = S_ISREG(source->mode) && !extents_are_staged(&e, source->size);
+
+	txn_require(t, !borrows || borrow_is_possible(t, source), -EXDEV);
 	failure_admit_write(t);
 	NsInode *n = t->reply.inode = add_member(t, source);
-	if (S_ISREG(n->mode))
+	if (borrows) {
+		borrow_begin(t, n, source->object);
+		content_set_object(t, n, n->object);
+	} else if (S_ISREG(n->mode)) {
 		content_set(t, n, &e, source->size);
+	}
 	entry_add(t, to->dir->id, to->name, n);
 	t->reply.to_path = inode_path(t, n);
 	change_record_move(t, NULL, t->reply.to_path, n);

@@ -36,7 +36,8 @@ static int64_t lifetime_of(struct txn *t, const NsInode *dir)
 
 bool listing_is_old(struct txn *t, const NsInode *dir, int64_t time_ns)
 {
-	return dir->listed_ns < MAX(time_ns - lifetime_of(t, dir), t->totals->expired_ns);
+	return (dir->changed_ns && dir->listed_ns <= dir->changed_ns) ||
+	       dir->listed_ns < MAX(time_ns - lifetime_of(t, dir), t->totals->expired_ns);
 }
 
 void listing_need(struct txn *t, const NsInode *dir)
@@ -71,7 +72,7 @@ int64_t listing_lifetime(struct txn *t, const NsInode *dir, const char *name, co
 	if (!t->q->path_max || (found && S_ISDIR(found->mode)))
 		return INT64_MAX;
 	int64_t since_ns = name && was_checked(t, dir, name) ? t->now : confirmed_ns(t, dir, found);
-	return since_ns <= MAX(t->totals->expired_ns, LISTING_STALE)
+	return since_ns <= MAX(MAX(t->totals->expired_ns, dir->changed_ns), LISTING_STALE)
 		       ? 0
 		       : MAX(since_ns + lifetime_of(t, dir) - t->now, 0);
 }

@@ -92,7 +92,7 @@ static bool is_format_1(const NsRequest *q)
 static bool is_format_2(const NsRequest *q)
 {
 	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op != NS_OP(HOLD) && !q->holds &&
-	       !q->stores_mtime;
+	       !q->stores_mtime && !q->can_move;
 }
 
 static void load_totals(struct txn *t)

@@ -62,7 +62,7 @@ char *plan_parking_path(struct txn *t, const NsObject *object)
 
 static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode *target)
 {
-	const NsInode *user = change_other_user(t, c, target);
+	const NsInode *user = change_reader(t, c, target);
 	const char *path = user ? inode_path(t, user) : NULL;
 
 	if (!path)
@@ -160,12 +160,17 @@ static NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode,
 }
 
 /* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
-static void park(struct txn *t, const NsChange *c)
+static void park(struct txn *t, const NsChange *c, NsInode *reader)
 {
-	const NsChange parking = temporary_change(t, c->object, c->user, c->since_ns);
+	const NsChange parking = temporary_change(t, c->object, reader->id, c->since_ns);
+	const NsChange *made = change_find(t, parking.path);
 
-	if (!change_find(t, parking.path))
+	if (!made) {
 		change_save(t, &parking);
+	} else if (t->format >= 3 && made->object && made->user && !made->claimed_ns && !made->uncertain) {
+		borrow_begin(t, reader, made->object); /* it was parked for another reader */
+		inode_save(t, reader);
+	}
 }
 
 void ns_op_spill(struct txn *t)
@@ -205,7 +210,7 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
 	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
 	if (d.reason == FOR_USER && chain.is_cycle)
-		park(t, c);
+		park(t, c, change_reader(t, c, target));
 	return true;
 }
 
@@ -243,7 +248,7 @@ int64_t plan_change(struct txn *t, NsChange *c)
 		return c->not_before_ns - t->now;
 	if (waits(t, c, target))
 		return retry_ns;
-	const NsInode *orphan = change_other_user(t, c, target);
+	const NsInode *orphan = change_reader(t, c, target);
 	if (!orphan)
 		return 0;
 	/* Each write changes ctime, so a file that is still being written would delay the deletion without end. */

@@ -13,7 +13,7 @@ static bool is_reserved(struct txn *t, const char *path, size_t len, const char 
 {
 	const NsChange *c = change_find(t, txn_printf(t, "%.*s%s", (int)len, path, end));
 
-	return c && change_is_reserved(c);
+	return c && (change_is_reserved(c) || c->moves);
 }
 
 bool reserve_covers(struct txn *t, const char *path)
@@ -63,7 +63,7 @@ static bool must_wait_for(struct txn *t, const NsChange *own)
 {
 	const NsInode *user = change_other_user(t, own, change_target(t, own));
 
-	return own->claimed_ns || t->q->exclusive || (user && user->parent);
+	return own->claimed_ns || own->moves || t->q->exclusive || (user && user->parent);
 }
 
 static void reserve_key(struct txn *t, int64_t since_ns)
@@ -76,6 +76,8 @@ static void reserve_key(struct txn *t, int64_t since_ns)
 
 	if (!c || !must_wait_for(t, c))
 		c = plan_change_in_the_way(t, path);
+	if (!c)
+		c = borrow_pending(t, path, n);
 	bool is_ordered = t->q->commit || (t->q->write_back && (n || order_is_commit_file(t, path)));
 	if (!c && is_ordered && (c = order_commit_blocker(t, since_ns))) {
 		order_hurry(t, &waiter);
@@ -111,6 +113,7 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 	/* The store would drop the replaced file at once, although another node may be reading it. */
 	txn_require(t, !r.to.found || !holds_have_other_readers(t), -EXDEV);
 	char *to = txn_printf(t, "%s%s%s", dir, r.to.name, directory ? "/" : "");
+	txn_require(t, !borrow_pending(t, from, NULL) && !borrow_pending(t, to, NULL), -EXDEV);
 	NsChange *c = first_change_within(t, from);
 	txn_require(t, !c || (!t->q->write_back && !change_awaits_close(t, c)), -EXDEV);
 	if (!c && !(c = first_change_within(t, to)))

@@ -35,6 +35,7 @@ enum table {
 	TABLE_CACHED = 'U',
 	TABLE_UNLINKED = 'V',
 	TABLE_NEXT_WRITER = 'W',
+	TABLE_BORROWER = 'Y',
 	TABLE_REMOVAL = 'Z',
 };
 

@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/namespace/borrow.h"
 #include "common/namespace/internal.h"
 
 /* Where @path would be. The directory is NULL if it is gone, or if the name is taken. */
@@ -204,7 +205,7 @@ bool undo_failed_write(struct txn *t, NsInode *n, int error)
 /* The source of a rename gets its file back, unless another file has taken its name. */
 static void discard_target(struct txn *t, NsInode *n)
 {
-	const NsChange *source = n->object ? change_find(t, n->object->path) : NULL;
+	const NsChange *source = n->object && !ns_is_borrowing(n) ? change_find(t, n->object->path) : NULL;
 
 	txn_require(t, !n->entries, -ENOTEMPTY);
 	txn_require(t, !source || (!source->claimed_ns && !change_target(t, source)), -EXDEV);

@@ -32,6 +32,7 @@ enum request_class {
 	CLASS_CHANGE,
 	CLASS_REMOVE,
 	CLASS_RELEASE,
+	CLASS_WAITING,     /* reads and queries that wait for the store */
 	CLASS_INTERRUPTED, /* taken out of another queue, so that a killed caller can end */
 	CLASS_IMMEDIATE,   /* never waits */
 	CLASS_COUNT
@@ -39,11 +40,17 @@ enum request_class {
 
 /* A read takes up to 1 MiB for its reply. */
 static const unsigned threads_max[CLASS_COUNT] = {
-	[CLASS_QUERY] = 128,       [CLASS_READ] = 64,
-	[CLASS_WRITE] = 256,       [CLASS_WRITEBACK] = 8,
-	[CLASS_SYNC] = 128,        [CLASS_CHANGE] = 128,
-	[CLASS_REMOVE] = 64,       [CLASS_RELEASE] = 128,
-	[CLASS_INTERRUPTED] = 128, [CLASS_IMMEDIATE] = RW_ALL_SLOTS,
+	[CLASS_QUERY] = 128,
+	[CLASS_READ] = 64,
+	[CLASS_WRITE] = 256,
+	[CLASS_WRITEBACK] = 8,
+	[CLASS_SYNC] = 128,
+	[CLASS_CHANGE] = 128,
+	[CLASS_REMOVE] = 64,
+	[CLASS_RELEASE] = 128,
+	[CLASS_INTERRUPTED] = 128,
+	[CLASS_WAITING] = 512,
+	[CLASS_IMMEDIATE] = RW_ALL_SLOTS,
 };
 
 /* What this worker keeps for a slot in use. */
@@ -371,6 +378,22 @@ static void *serve(void *dispatcher)
 	if (--d->threads == 0)
 		(void)pthread_cond_signal(&d->finished);
 	return NULL;
+}
+
+void rw_dispatcher_set_aside(struct rw_dispatcher *d, const atomic_bool *interrupted)
+{
+	if (!d)
+		return;
+	struct task *t = &d->tasks[((uintptr_t)interrupted - (uintptr_t)d->tasks) / sizeof *t];
+
+	LOCK_GUARD(&d->lock);
+	if ((t->class != CLASS_READ && t->class != CLASS_QUERY) ||
+	    d->running[CLASS_WAITING] >= threads_max[CLASS_WAITING])
+		return;
+	d->running[t->class]--;
+	t->class = CLASS_WAITING;
+	d->running[t->class]++;
+	ensure_thread(d);
 }
 
 void rw_dispatcher_interrupt(struct rw_dispatcher *d, uint64_t unique)

@@ -6,6 +6,7 @@
 
 #include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/fuse/writable/internal.h"
+#include "cache-node/write/copy.h"
 
 #define CREATE_ATTEMPTS 100 /* each fails only if other nodes create and remove the file meanwhile */
 
@@ -185,6 +186,9 @@ static int sync_handle(struct rw_request *r)
 	int result = volume_sync(r->open->file);
 
 	if (!result)
+		result = volume_await_copy(r->open->file);
+
+	if (!result)
 		rw_extension_of(r->session, r->open)->rewrites = false;
 	return result;
 }
@@ -237,6 +241,33 @@ int rw_fallocate(struct rw_request *r)
 	return result;
 }
 
+/* On EOPNOTSUPP the kernel reads and writes the bytes itself, as it must for a request that a former worker has carried out. */
+int rw_copy_range(struct rw_request *r)
+{
+	const struct fuse_copy_file_range_in *in = r->arg;
+	const struct rw_backing *backing = &rw_handle_of(r->session, r->open)->backing;
+	struct rw_request target = *r;
+	uint64_t len = MIN(in->len, (uint64_t)INT32_MAX + 1 - VOLUME_IO_MAX);
+	int result = -EOPNOTSUPP;
+
+	target.open = rw_handle_get(r->session, in->fh_out);
+	if (!target.open)
+		return -EBADF;
+	if (target.open->file && in->off_in == in->off_out &&
+	    !volume_lock_is_lost(target.open->file, target.open->lock_handle) &&
+	    (!backing->id || backing->version == volume_file_version(r->open->file)))
+		result = volume_copy_range(r->open->file, target.open->file, in->off_in, &len);
+	if (!result) {
+		target.in.nodeid = in->nodeid_out;
+		target.inode = in->nodeid_out & RW_INODE_MASK;
+		note_writer(&target, &(struct fuse_write_in){0});
+		rw_drop_other_nodes(&target, in->off_out, len);
+	}
+	rw_handle_put(r->session, target.open);
+	rw_reply_add(r, &(struct fuse_write_out){.size = (uint32_t)len}, sizeof(struct fuse_write_out));
+	return result;
+}
+
 int rw_lseek(struct rw_request *r)
 {
 	const struct fuse_lseek_in *in = r->arg;
@@ -283,8 +314,10 @@ static int flush(struct rw_request *r)
 	}
 	*rewrites = false;
 	/* A shell closes its first descriptor of a redirection before anything is written. */
-	return closer == RW_CLOSER_OPENER && volume_file_awaits_content(file) ? volume_publish(file)
-									      : volume_sync_closed(file);
+	if (closer == RW_CLOSER_OPENER && volume_file_awaits_content(file))
+		return volume_publish(file);
+	int result = volume_sync_closed(file);
+	return result ? result : volume_await_copy(file);
 }
 
 int rw_sync(struct rw_request *r)

@@ -127,7 +127,7 @@ typedef int rw_op(struct rw_request *r);
 rw_op rw_lookup, rw_getattr, rw_setattr, rw_readlink, rw_symlink, rw_mknod, rw_mkdir, rw_remove, rw_rename,
 	rw_statfs, rw_create, rw_open, rw_read, rw_write, rw_sync, rw_fallocate, rw_release, rw_opendir,
 	rw_readdir, rw_ioctl, rw_link, rw_getlk, rw_setlk, rw_getxattr, rw_listxattr, rw_setxattr,
-	rw_removexattr, rw_lseek;
+	rw_removexattr, rw_lseek, rw_copy_range;
 
 /* dispatch.c */
 /* Sets s->dispatcher, also on failure, and starts to serve. Borrows @state_fd. */
@@ -135,6 +135,8 @@ MUST_CHECK int rw_dispatcher_start(struct rw_session *s, int state_fd);
 /* Waits until the mount is gone. Accepts NULL; returns NULL. */
 struct rw_dispatcher *rw_dispatcher_free(struct rw_dispatcher *d);
 void rw_dispatcher_interrupt(struct rw_dispatcher *d, uint64_t unique);
+/* The running request with this flag is in a long wait. A read or a query leaves its thread's share to those that are cached. */
+void rw_dispatcher_set_aside(struct rw_dispatcher *d, const atomic_bool *interrupted);
 
 /* request.c */
 void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, const atomic_bool *interrupted);

@@ -6,6 +6,7 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/profiled.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -54,6 +55,8 @@ static const struct operation {
 	[FUSE_READ] = {rw_read, sizeof(struct fuse_read_in), HAS_FILE | IS_FENCED},
 	[FUSE_WRITE] = {rw_write, sizeof(struct fuse_write_in), HAS_FILE | WRITES | IS_FENCED},
 	[FUSE_FALLOCATE] = {rw_fallocate, sizeof(struct fuse_fallocate_in), HAS_FILE | WRITES | IS_FENCED},
+	[FUSE_COPY_FILE_RANGE] = {rw_copy_range, sizeof(struct fuse_copy_file_range_in),
+				  HAS_FILE | WRITES | IS_FENCED},
 	[FUSE_LSEEK] = {rw_lseek, sizeof(struct fuse_lseek_in), HAS_FILE | IS_FENCED},
 	[FUSE_FLUSH] = {rw_sync, sizeof(struct fuse_flush_in), HAS_FILE | IS_FENCED},
 	[FUSE_FSYNC] = {rw_sync, sizeof(struct fuse_fsync_in), HAS_FILE | IS_FENCED},
@@ -187,6 +190,7 @@ static bool is_killed(const void *request)
 	bool may_be =
 		*r->interrupted || r->slot->once.repeated || (r->in.opcode == FUSE_FLUSH && !last->next_ns);
 
+	rw_dispatcher_set_aside(r->session->dispatcher, r->interrupted); /* only a long wait asks */
 	if (may_be && !last->is_fatal && clock_mono_ns() >= last->next_ns) {
 		const struct mounter_thread state = rw_thread_state(r->session, r->in.pid);
 		*last = (struct rw_signal_poll){clock_mono_ns() + SIGNAL_POLL_NS,
@@ -198,13 +202,26 @@ static bool is_killed(const void *request)
 /* Programs take EINTR from close(2) for success, and cannot repeat a rename that has happened. Some do not repeat a write. */
 static int64_t patience_of(uint32_t opcode)
 {
-	return opcode == FUSE_FSYNC ? 5 * NS_PER_S : opcode == FUSE_WRITE ? 30 * NS_PER_S : 0;
+	if (opcode == FUSE_FSYNC)
+		return 5 * NS_PER_S;
+	return opcode == FUSE_WRITE || opcode == FUSE_READ || opcode == FUSE_LOOKUP || opcode == FUSE_READDIR
+		       ? 30 * NS_PER_S
+		       : 0;
 }
 
 static void interrupt(struct rw_session *s, uint64_t unique)
 {
 	rw_dispatcher_interrupt(s->dispatcher, unique);
 	rw_lock_interrupt(s, unique);
+}
+
+static void begin_profile(const struct rw_request *r, const struct fuse_in_header *in)
+{
+	char path[NS_PATH_MAX + 1];
+
+	fuse_profile_begin(r->session->shm.h->dataset, in,
+			   in->opcode < LENGTH(operations) ? operations[in->opcode].arg_bytes : 0,
+			   volume_path(r->session->volume, r->inode, path) == 0 ? path : "");
 }
 
 void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, const atomic_bool *interrupted)
@@ -226,7 +243,11 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, con
 	r.waiter = (struct volume_waiter){is_interrupted, is_killed, &r, patience_of(r.in.opcode),
 					  kernel_cache_listener(s->kernel_cache)};
 	volume_set_waiter(&r.waiter);
+	if (profile_is_on && fuse_is_profiled(s->shm.h->dataset, &r.in))
+		begin_profile(&r, (const void *)request);
 	int result = run(&r);
+	if (profile_current)
+		profile_end(TAKE(profile_current));
 	volume_set_waiter(NULL);
 	if (result)
 		rw_handle_drop_unanswered(&r);

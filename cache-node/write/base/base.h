@@ -10,6 +10,7 @@
 #include <pthread.h>
 
 #include "cache-node/datasets/writable.h"
+#include "cache-node/profile/profile.h"
 #include "cache-node/write/volume.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -119,6 +120,18 @@ struct wait wait_begin(struct volume *v, unsigned event, int64_t timeout_ns);
 /* Sleeps until the condition is worth testing again, and returns 0. -ETIMEDOUT at the deadline or when the volume stops;
  * -EINTR if a signal to the caller of the current request cancels it. */
 MUST_CHECK int wait_next(struct wait *w);
+/* Whether wait_next() would give -EINTR for this struct wait. */
+bool wait_is_canceled(void *wait);
+/* The wait of a mount's caller for the store. For anyone else it ends at once. Do not copy it. */
+struct outage {
+	struct wait wait;
+	struct source_caller storage;
+	const struct source_caller
+		*caller; /* for calls to the store; NULL unless this thread serves a mount */
+};
+void outage_begin(struct outage *o, struct volume *v);
+/* Whether to try again after *@result. Sets that to -EINTR if the caller has given up. */
+MUST_CHECK bool outage_retries(struct outage *o, int *result);
 /* Wakes those who wait for @event. */
 void wait_signal(struct volume *v, unsigned event);
 /* The event that an upload or a reservation of @path has ended. */

@@ -50,11 +50,38 @@ int wait_next(struct wait *w)
 		return -EINTR;
 	if (w->volume->stopping || now_ns >= w->deadline_ns)
 		return -ETIMEDOUT;
+	PROFILE_WAIT(w->event == EVENT_ROOM     ? WAIT_STAGING
+		     : w->event == EVENT_IMPORT ? WAIT_NAMES
+						: WAIT_OTHER_CALLS);
 	LOCK_GUARD(&b->lock);
 	while (e->last_signal <= w->seen && clock_mono_ns() < until_ns)
 		clock_cond_wait_until(&e->wake, &b->lock, until_ns);
 	w->seen = b->signals;
 	return 0;
+}
+
+bool wait_is_canceled(void *wait)
+{
+	return is_canceled(clock_mono_ns() - ((struct wait *)wait)->began_ns);
+}
+
+void outage_begin(struct outage *o, struct volume *v)
+{
+	int64_t ns = current_waiter ? dataset_outage_ns(volume_spec(v)) : 0;
+
+	o->wait = wait_begin(v, EVENT_NONE, ns);
+	o->storage = (struct source_caller){wait_is_canceled, &o->wait, ns ? o->wait.deadline_ns : 0};
+	o->caller = current_waiter ? &o->storage : NULL;
+}
+
+bool outage_retries(struct outage *o, int *result)
+{
+	bool may_pass = *result == -ERR_UNREACHABLE || *result == -ETIMEDOUT;
+	int r = may_pass || *result == -ECANCELED ? wait_next(&o->wait) : 0;
+
+	if (r == -EINTR)
+		*result = r;
+	return may_pass && !r;
 }
 
 void wait_signal(struct volume *v, unsigned event)

@@ -138,6 +138,7 @@ static int call_patiently(struct volume *v, const NsRequest *q, NsReply **ret, s
 {
 	const struct volume_waiter *waiter = volume_current_waiter();
 	int64_t began_ns = clock_mono_ns();
+	PROFILE_WAIT(WAIT_MASTERS);
 
 	for (;;) {
 		unsigned timeout_ms = v->replaced ? REPLACED_MS

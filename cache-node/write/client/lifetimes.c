@@ -58,8 +58,22 @@ static bool add(struct lifetimes *l, const char *pattern, int64_t ns)
 	return item->pattern != NULL;
 }
 
-static struct lifetimes *lifetimes_new(const struct freshness *f)
+/* Nobody else changes the store of an exclusive dataset, so only the user's own lifetimes make its listings expire. */
+static int64_t lifetime_of(const struct dataset *spec, const struct freshness_rule *rule)
 {
+	struct freshness f = spec->freshness;
+
+	if (spec->write.exclusive) {
+		f.for_tables = false;
+		if (f.lifetimes_ns[LIFETIME_LISTING] == LIFETIME_UNSET)
+			f.lifetimes_ns[LIFETIME_LISTING] = INT64_MAX;
+	}
+	return freshness_of_writable(&f, rule);
+}
+
+static struct lifetimes *lifetimes_new(const struct dataset *spec)
+{
+	const struct freshness *f = &spec->freshness;
 	struct lifetimes *l = mem_calloc(1, sizeof *l);
 	bool ok = true;
 
@@ -68,21 +82,22 @@ static struct lifetimes *lifetimes_new(const struct freshness *f)
 	l->of = f;
 	for (size_t r = 0; r < f->rule_count; r++)
 		for (size_t i = 0; ok && i < f->rules[r].paths.count; i++)
-			ok = add(l, f->rules[r].paths.items[i], freshness_of_writable(f, &f->rules[r]));
-	return ok && add(l, "**", freshness_of_writable(f, NULL)) ? l : free_one(l);
+			ok = add(l, f->rules[r].paths.items[i], lifetime_of(spec, &f->rules[r]));
+	return ok && add(l, "**", lifetime_of(spec, NULL)) ? l : free_one(l);
 }
 
 void volume_add_lifetimes(struct volume *v, NsRequest *q)
 {
 	static pthread_mutex_t making = PTHREAD_MUTEX_INITIALIZER;
-	const struct freshness *f = &volume_spec(v)->freshness;
+	const struct dataset *spec = volume_spec(v);
+	const struct freshness *f = &spec->freshness;
 	struct lifetimes *l = v->client->lifetimes;
 
-	if (!freshness_is_set(f))
+	if (!freshness_is_set(f) && !spec->write.exclusive)
 		return;
 	if (!l || l->of != f) {
 		LOCK_GUARD(&making);
-		l = lifetimes_new(f);
+		l = lifetimes_new(spec);
 		if (!l) /* the defaults apply to this request */
 			return;
 		l->older = v->client->lifetimes;

@@ -72,6 +72,8 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 
 	q->path_max = path_max_of(spec);
 	q->stores_mtime &= v->format >= 3;
+	q->can_move = q->op == NS_OP(CLAIM) && v->format >= 3 && spec->source_count &&
+		      spec->sources->kind == SOURCE_GCS;
 	q->write_back = spec->write.mode != WRITE_THROUGH;
 	if (v->format < 2) {
 		q->synced = q->closed = q->commit = q->refuses_all = false;

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/vfs/vfs.h"
 #include "cache-node/write/file/private.h"
 #include "common/base/mem.h"
@@ -112,6 +113,19 @@ static int open_object(struct content *c, struct content **ret_warm, struct err 
 	return 0;
 }
 
+/* Only a program's own read outlasts an outage. A commit can do without. */
+static int read_cached(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
+		       struct err *err)
+{
+	const struct cache_read read = {.offset = x->offset, .length = (uint32_t)x->length, .stream = stream};
+	struct wait w = wait_begin(c->volume, EVENT_NONE, 0);
+	const struct source_caller caller = {wait_is_canceled, &w, 0};
+	int r = vfs_read_for(stream & CACHE_MOUNT_STREAM && volume_current_waiter() ? &caller : NULL,
+			     c->object, read, buffer, err);
+
+	return r == -ECANCELED && wait_is_canceled(&w) ? -EINTR : r;
+}
+
 static int read_object(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
 		       struct err *err)
 {
@@ -121,7 +135,7 @@ static int read_object(struct content *c, uint64_t stream, const struct extent *
 		if (r || extent_end(x) > c->reply->inode->object->size)
 			return r ? r : -ESTALE;
 		if (!warm)
-			return vfs_read(c->object, stream, x->offset, buffer, (uint32_t)x->length, err);
+			return read_cached(c, stream, x, buffer, err);
 		r = content_read(warm, stream, x->offset, buffer, (uint32_t)x->length, err);
 		if (!r || wait_next(&w) != 0) /* the warming fails too, and ends */
 			return r;

@@ -180,7 +180,8 @@ static int read_piece(struct volume_file *f, const struct piece *p, uint64_t str
 		memset(buffer, 0, x->length);
 	if (r == -ENOENT)
 		return -ESTALE;
-	return r && r != -ESTALE ? volume_fail(f->volume, "a read failed", err_words(&err, r)) : r;
+	return r && r != -ESTALE && r != -EINTR ? volume_fail(f->volume, "a read failed", err_words(&err, r))
+						: r;
 }
 
 int volume_read(struct volume_file *f, uint64_t stream, uint64_t offset, uint8_t *buffer, uint32_t *len)

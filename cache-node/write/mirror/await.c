@@ -26,6 +26,10 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 	uint64_t fewest = UINT64_MAX;
 	struct wait w = wait_begin(v, EVENT_NONE, IDLE_TIMEOUT_NS);
 
+	struct outage outage;
+
+	PROFILE_WAIT(WAIT_UPLOAD);
+	outage_begin(&outage, v);
 	*ret = NULL;
 	for (;;) {
 		uint64_t ended = v->mirror->uploads_ended, progress = room_progress(v);
@@ -36,12 +40,13 @@ int volume_await(struct volume *v, NsRequest q, NsReply **ret, int64_t *ret_aske
 		const NsChange *failed = failure_in(reply);
 		if (r || !reply || !reply->pending)
 			return r;
-		if (failed)
+		if (failed &&
+		    (failed->refused || failed->error != EIO || clock_mono_ns() >= outage.wait.deadline_ns))
 			return err_set(err, failed->refused ? -failed->error : -EIO, "%s", failed->message);
 		q.time_ns = q.time_ns ? q.time_ns : reply->now_ns;
 		/* No upload could end while the masters did not answer. */
 		bool was_delayed = clock_boot_ns() - *ret_asked_ns > NS_LEASE_NS / 6;
-		if (was_delayed || reply->count || reply->totals->changes < fewest)
+		if (failed || was_delayed || reply->count || reply->totals->changes < fewest)
 			w.deadline_ns = clock_mono_ns() + IDLE_TIMEOUT_NS;
 		fewest = MIN(fewest, reply->totals->changes);
 		w.event = wait_event_of_path(reply->path);

@@ -67,8 +67,10 @@ int flat_listing_prepare(struct flat_listing **l, struct volume *v, const char *
 	*l = mem_alloc(sizeof **l);
 	if (!*l)
 		return -ENOMEM;
-	**l = (struct flat_listing){
-		.volume = v, .prefix = mem_strdup(prefix), .merges = expires_soon(&spec->freshness, prefix)};
+	**l = (struct flat_listing){.volume = v,
+				    .prefix = mem_strdup(prefix),
+				    .merges =
+					    !spec->write.exclusive && expires_soon(&spec->freshness, prefix)};
 	if (!(*l)->prefix)
 		*l = flat_listing_free(*l);
 	return *l ? 0 : -ENOMEM;

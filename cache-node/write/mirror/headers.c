@@ -91,7 +91,7 @@ static int64_t lifetime_of(struct volume *v, const NsInode *n)
 	const char *path = n->object->path;
 	int64_t shortest_ns = CACHE_LIFE_NS;
 
-	if (volume_is_immutable(v, n))
+	if (volume_is_immutable(v, n) || volume_spec(v)->write.exclusive)
 		return LIFETIME_IMMUTABLE_NS;
 	for (enum lifetime_kind kind = 0; kind < LIFETIME_KINDS; kind++) {
 		int64_t ns = freshness_of(f, kind, path, strlen(path));

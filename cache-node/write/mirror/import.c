@@ -208,6 +208,25 @@ struct discovery import_discovery(struct volume *v, bool is_patient)
 	return how;
 }
 
+/* A caller that has no other way to an answer outlasts an outage. */
+static int ask_store(struct import *m, struct discovery how, const char *path, struct err *err)
+{
+	struct outage outage;
+	int r;
+
+	outage_begin(&outage, m->volume);
+	how.caller = outage.caller;
+	if (is_optional(m->volume, m->q.required) || m->q.has_fallback)
+		outage.wait.deadline_ns = 0;
+	do {
+		directory_done(&m->listed);
+		r = (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, err);
+		if ((r == -ERR_UNREACHABLE || r == -ETIMEDOUT) && outage.wait.deadline_ns)
+			store_note_failure(m->volume);
+	} while (outage_retries(&outage, &r));
+	return r;
+}
+
 static int list_store(struct import *m)
 {
 	struct volume *v = m->volume;
@@ -219,10 +238,12 @@ static int list_store(struct import *m)
 
 	int64_t began_ns = clock_mono_ns();
 	how.entries_max = m->q.entries_max;
-	int r = path ? (m->one_name ? discover_entry : discover_children)(&how, path, &m->listed, &err)
-		     : -ENOMEM;
+	int r = path ? ask_store(m, how, path, &err) : -ENOMEM;
+	if (r == -EINTR)
+		return r;
 	/* MinIO reads a whole directory before it sends the first page, so a large one shows as a timeout. */
-	if (r && m->q.has_fallback && clock_mono_ns() - began_ns > REFRESH_TIMEOUT_NS / 4 * 3)
+	if (r && m->q.has_fallback &&
+	    (r == -ERR_UNREACHABLE || clock_mono_ns() - began_ns > REFRESH_TIMEOUT_NS / 4 * 3))
 		return -EOVERFLOW;
 	for (struct wait w = wait_begin(v, EVENT_NONE, STALL_TIMEOUT_NS);
 	     r == -ENOBUFS && m->q.required && wait_next(&w) == 0;) {
@@ -308,9 +329,23 @@ static int take_turn(struct import *m)
 	int64_t failed_before = v->mirror->failing_until_ns;
 	int r;
 
-	while ((r = try_turn(m, outdated_ns)) == -EAGAIN && (r = wait_next(&w)) == 0)
-		;
-	return r == -ETIMEDOUT || (!r && v->mirror->failing_until_ns != failed_before) ? -EIO : r;
+	bool outlasts = volume_current_waiter() && dataset_outage_ns(volume_spec(v)) &&
+			!is_optional(v, m->q.required);
+
+	for (;;) {
+		if ((r = try_turn(m, outdated_ns)) > 0)
+			return r;
+		if (v->mirror->failing_until_ns != failed_before) {
+			if (!outlasts || clock_mono_ns() - w.began_ns >= DATASET_OUTAGE_NS)
+				return -EIO;
+			if (!r) { /* it asks the store itself */
+				m->started_ns = 0;
+				continue;
+			}
+		}
+		if (!r || (r = wait_next(&w)) != 0)
+			return r == -ETIMEDOUT ? -EIO : r;
+	}
 }
 
 static int import_directory(struct volume *v, struct import_request q)
@@ -328,6 +363,8 @@ static int import_directory(struct volume *v, struct import_request q)
 	if (r <= 0)
 		return r;
 	r = run_import(m);
+	if (r == -EINTR) /* those who have joined it must not take it for done */
+		store_note_failure(v);
 	clear_batch(m);
 	directory_done(&m->listed);
 	(void)pthread_mutex_lock(&v->mirror->lock);

@@ -61,7 +61,7 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 		int result = *reply->import_name   ? volume_import_name(v, flat, &q, reply)
 			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, flat, reply)
 						   : import_directories(v, &q, reply);
-		if (result == -EIO && freshness_is_set(&volume_spec(v)->freshness))
+		if (result == -EINTR || (result == -EIO && freshness_is_set(&volume_spec(v)->freshness)))
 			return result; /* the expired answer could deny a file that others have committed */
 		if (result < 0)
 			return r == -EAGAIN || (result == -EOVERFLOW && q.op == NS_OP(LIST)) ? result : r;

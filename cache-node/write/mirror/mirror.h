@@ -28,6 +28,8 @@ MUST_CHECK int store_key_of(const char *path, char ret[NS_PATH_MAX + 1], struct 
 MUST_CHECK int store_file_of(struct volume *v, const NsObject *object, struct store_file *ret,
 			     struct err *err);
 MUST_CHECK int store_writer(struct volume *v, struct source_writer *ret, struct err *err);
+/* Lets the calls of @w wait as @caller does, and end when that gives up. Accepts NULL. */
+void store_writer_serve(struct source_writer *w, const struct source_caller *caller);
 /* Takes in what the namespace knows about the store's support for conditions. */
 void store_note_probe(struct volume *v, const NsTotals *totals);
 /* The condition that the store has @known, or nothing if that is NULL. */

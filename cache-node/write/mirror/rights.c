@@ -62,6 +62,7 @@ struct batch {
 	pthread_mutex_t lock;
 	pthread_cond_t done;
 	unsigned running;
+	atomic_bool has_failed; /* the caller's own question, so the others are canceled */
 };
 
 /* One entry, while the store is asked for it. */
@@ -69,6 +70,7 @@ struct question {
 	struct work_item work;
 	struct batch *batch;
 	const NsInode *entry;
+	const struct source_caller *caller; /* may be NULL */
 	NsInode answer;
 	int result;
 	struct err err;
@@ -131,7 +133,8 @@ static int read_target(struct question *q)
 	if (r || (r = node_dataset_key_object(v->dataset, &file.id, NULL, &o, &q->err)) != 0)
 		return r;
 	cache_open(o);
-	r = vfs_read(o, 0, 0, q->target, (uint32_t)q->entry->size, &q->err);
+	r = vfs_read_for(q->caller && q->caller->until_ns ? q->caller : NULL, o,
+			 (struct cache_read){.length = (uint32_t)q->entry->size}, q->target, &q->err);
 	cache_close(o);
 	if (!r && strlen(q->target) == q->entry->size)
 		q->answer.target = q->target;
@@ -141,10 +144,12 @@ static int read_target(struct question *q)
 /* Unless its marker says otherwise, a directory gets the newest time on the first page of the keys below it. */
 static int date_by_contents(struct question *q, const char *key, bool has_marker)
 {
-	const struct discovery how = import_discovery(q->batch->volume, true);
+	struct discovery how = import_discovery(q->batch->volume, true);
 	CLEANUP(free_str) char *prefix = mem_printf("%s/", key);
 	CLEANUP(free_str) char *last = NULL;
 	struct directory keys = {0};
+
+	how.caller = q->caller;
 	int r = prefix ? discover_keys(&how, &(struct discover_range){prefix, "", false, 1}, &keys, &last,
 				       &q->err)
 		       : -ENOMEM;
@@ -176,6 +181,7 @@ static int ask_store(struct question *q, struct source_description *d)
 
 	if (r)
 		return -EIO;
+	store_writer_serve(&writer, q->caller);
 	r = (S_ISDIR(n->mode) ? source_describe_marker : source_describe)(&writer, key, d, &q->err);
 	if (!r)
 		take_metadata(&d->attributes, &q->answer);
@@ -199,6 +205,24 @@ static void answer(struct question *q)
 		store_note_failure(q->batch->volume);
 }
 
+static bool has_batch_failed(void *batch)
+{
+	return ((struct batch *)batch)->has_failed;
+}
+
+static void answer_caller(struct question *q)
+{
+	struct outage outage;
+
+	outage_begin(&outage, q->batch->volume);
+	q->caller = outage.caller;
+	do
+		answer(q);
+	while (outage_retries(&outage, &q->result));
+	q->caller = NULL;
+	q->batch->has_failed = q->result == -EINTR;
+}
+
 /* Nobody has asked for this entry yet, so it must not queue up behind a failing store. */
 static void answer_ahead(struct work_item *work)
 {
@@ -220,23 +244,29 @@ static size_t ask_all(struct volume *v, const NsReply *page, struct question *qu
 			  .dir_path = page->path,
 			  .lock = PTHREAD_MUTEX_INITIALIZER,
 			  .done = PTHREAD_COND_INITIALIZER};
+	const struct source_caller ahead = {has_batch_failed, &b, 0};
 	size_t count = 0;
 
 	for (size_t i = 0; i < MIN(page->n_entries, (size_t)BATCH_MAX); i++)
 		if (page->entries[i]->rights_unknown)
-			questions[count++] = (struct question){
-				.work.run = answer_ahead, .batch = &b, .entry = page->entries[i]};
+			questions[count++] = (struct question){.work.run = answer_ahead,
+							       .batch = &b,
+							       .caller = &ahead,
+							       .entry = page->entries[i]};
 	if (!count)
 		return 0;
 	b.running = (unsigned)count - 1;
 	for (size_t i = 1; i < count; i++)
 		blocking_pool_add(&v->parts, &questions[i].work);
-	answer(questions);
+	PROFILE_WAIT(WAIT_NAMES);
+	answer_caller(questions);
 	LOCK_GUARD(&b.lock);
 	while (b.running)
 		(void)pthread_cond_wait(&b.done, &b.lock);
-	for (size_t i = 0; i < count; i++)
+	for (size_t i = 0; i < count; i++) {
 		questions[i].batch = NULL;
+		questions[i].caller = NULL;
+	}
 	return count;
 }
 
@@ -257,6 +287,8 @@ static int report_failure(struct volume *v, const struct question *q)
 
 		return r < 0 ? r : -ENOENT;
 	}
+	if (q->result == -EINTR)
+		return -EINTR;
 	(void)volume_fail(v, "cannot read the mode and owner of an object", err_words(&q->err, q->result));
 	return q->result == -EACCES ? -EACCES : -EIO;
 }

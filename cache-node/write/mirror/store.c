@@ -61,6 +61,12 @@ int store_writer(struct volume *v, struct source_writer *ret, struct err *err)
 	return r;
 }
 
+void store_writer_serve(struct source_writer *w, const struct source_caller *caller)
+{
+	w->caller = caller;
+	w->awaits_credentials = caller && caller->until_ns;
+}
+
 struct source_condition store_condition(const NsObject *known)
 {
 	const struct validator validator = known ? ns_validator(known) : (struct validator){0};

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "cache-node/write/upload/private.h"
+#include "common/base/mem.h"
 #include "common/dataset/stores.h"
 #include "common/message.h"
 
@@ -21,6 +22,7 @@ struct operation {
 	struct claim claims[2];
 	NsChange *claimed[2];
 	size_t count;
+	struct outage outage;
 	struct source_writer writer;
 	struct source_condition condition;
 	char key[NS_PATH_MAX + 1];
@@ -28,6 +30,7 @@ struct operation {
 	NsInode result; /* its object is the next field, or NULL if the path is empty */
 	struct volume_object object;
 	struct err *err;
+	bool never_waits; /* for other changes, since its caller holds further reservations */
 };
 
 /* For CLEANUP(operation). */
@@ -82,13 +85,14 @@ int store_has_markers(struct volume *v)
 static int reserve(struct operation *o, NsRequest q)
 {
 	struct volume *v = o->volume;
-	int64_t asked_ns;
+	int64_t asked_ns = clock_boot_ns();
 
 	q.op = NS_OP(RESERVE);
 	(void)node_dataset_current_spec(v->dataset, &q.store);
-	int r = volume_await(v, q, &o->reserved, &asked_ns, o->err);
-	if (r)
-		return r;
+	int r = o->never_waits ? volume_call(v, NULL, q, &o->reserved)
+			       : volume_await(v, q, &o->reserved, &asked_ns, o->err);
+	if (r || o->reserved->pending)
+		return r ? r : -EBUSY;
 	store_note_probe(v, o->reserved->totals);
 	for (; o->count < MIN(o->reserved->n_changes, LENGTH(o->claims)); o->count++) {
 		o->claimed[o->count] = TAKE(o->reserved->changes[o->count]);
@@ -110,6 +114,8 @@ static int open_store(struct operation *o)
 {
 	int r = claim_writer(&o->claims[0], &o->writer, o->err);
 
+	outage_begin(&o->outage, o->volume);
+	store_writer_serve(&o->writer, o->outage.caller);
 	return r ? r : store_key_of(o->claimed[o->count - 1]->path, o->key, o->err);
 }
 
@@ -235,6 +241,7 @@ static int put_reserved(struct operation *o, const struct direct_request *q, str
 	/* As in the namespace, its unset strings are empty rather than NULL. */
 	CLEANUP(message_free) ProtobufCMessage *headers = q->headers ? message_copy(&q->headers->base) : NULL;
 
+	PROFILE_WAIT(WAIT_UPLOAD);
 	make_tag(q, tag);
 	int r = headers || !q->headers ? open_store(o) : -ENOMEM;
 	if (!r)
@@ -343,6 +350,7 @@ int volume_delete_direct(struct volume *v, const struct direct_request *q, struc
 	int r = reserve_key(&o, q, false);
 	if (r)
 		return r;
+	PROFILE_WAIT(WAIT_UPLOAD);
 	r = open_store(&o);
 	if (!r)
 		r = check_condition(&o, q, "", 0, &found);
@@ -352,6 +360,78 @@ int volume_delete_direct(struct volume *v, const struct direct_request *q, struc
 		note_result(&o, NS_OUTCOME(DONE), NULL);
 	(void)settle(&o, r, &reply);
 	return r;
+}
+
+struct batched_delete {
+	struct operation operation;
+	struct err err;
+	bool is_deleted;
+};
+
+struct batched_delete *volume_delete_begin(struct volume *v, const char *key)
+{
+	struct batched_delete *d = volume_store_decides(v, false) &&
+						   volume_spec(v)->sources->kind == SOURCE_S3 &&
+						   !store_is_failing(v)
+					   ? mem_calloc(1, sizeof *d)
+					   : NULL;
+
+	if (!d)
+		return NULL;
+	d->operation = (struct operation){.volume = v, .err = &d->err, .never_waits = true};
+	if (reserve_key(&d->operation, &(struct direct_request){.key = key}, false) == 0 &&
+	    open_store(&d->operation) == 0)
+		return d;
+	(void)volume_delete_end(d);
+	return NULL;
+}
+
+struct deletions {
+	struct batched_delete *const *items;
+	size_t count;
+};
+
+static bool has_lost_claim(void *deletions)
+{
+	const struct deletions *all = deletions;
+
+	for (size_t i = 0; i < all->count; i++) {
+		const struct claim *c = all->items[i]->operation.claims;
+		if (c->cancel || clock_boot_ns() > c->valid_until_ns)
+			return true;
+	}
+	return false;
+}
+
+int volume_delete_send(struct batched_delete *const *items, size_t count)
+{
+	const char *keys[VOLUME_DELETE_BATCH];
+	bool deleted[VOLUME_DELETE_BATCH] = {0};
+	const struct source_caller claims = {has_lost_claim, &(struct deletions){items, count}, 0};
+	struct source_writer writer = items[0]->operation.writer;
+
+	PROFILE_WAIT(WAIT_UPLOAD);
+	writer.caller = &claims;
+	for (size_t i = 0; i < count; i++)
+		keys[i] = items[i]->operation.key;
+	int r = source_delete_batch(&writer, keys, count, deleted, NULL);
+	for (size_t i = 0; i < count; i++)
+		items[i]->is_deleted = deleted[i];
+	return r == -ERR_UNREACHABLE ? -EIO : 0;
+}
+
+bool volume_delete_end(struct batched_delete *d)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+	bool is_deleted = d->is_deleted;
+
+	if (is_deleted)
+		note_result(&d->operation, NS_OUTCOME(DONE), NULL);
+	if (d->operation.count)
+		(void)settle(&d->operation, is_deleted ? 0 : -EIO, &reply);
+	cleanup_operation(&d->operation);
+	(void)mem_free(d);
+	return is_deleted;
 }
 
 NsObject *volume_observe(struct volume *v, const char *path, struct volume_object *buffer)
@@ -401,6 +481,7 @@ static int rename_in_store(struct operation *o)
 		from.size = source->size;
 		from.validator = ns_validator(source);
 	}
+	PROFILE_WAIT(WAIT_UPLOAD);
 	o->condition = store_condition(target);
 	r = source_rename(&o->writer, o->key, &from, &o->condition, &renamed, o->err);
 	if (!r && source)
@@ -417,7 +498,9 @@ int volume_rename_direct(struct volume *v, struct volume_once *once, NsRequest q
 	/* The namespace remembers whether a former worker has made this rename. */
 	if (q.prefixes || !q.path || (once && once->repeated) || store_is_failing(v))
 		return -EOPNOTSUPP;
-	int r = store_can(v, SOURCE_CAN_RENAME);
+	bool is_gcs = volume_spec(v)->source_count &&
+		      volume_spec(v)->sources->kind == SOURCE_GCS; /* its moves come later */
+	int r = is_gcs ? 0 : store_can(v, SOURCE_CAN_RENAME);
 
 	if (r <= 0) /* a rename in the namespace works with any store, also one that is down */
 		return -EOPNOTSUPP;

@@ -2,9 +2,11 @@
  * Puts the content of a file into the store: by a copy inside the store, by completing streamed parts, or by an upload.
  */
 #include <errno.h>
+#include <string.h>
 
 #include "cache-node/write/upload/private.h"
 #include "common/base/mem.h"
+#include "common/namespace/borrow.h"
 #include "common/trace/trace.h"
 
 #define CHECK_TIMEOUT_NS           (3 * NS_PER_S)
@@ -40,6 +42,8 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		rights_to_attributes(n, a);
 	if (is_put)
 		return;
+	if (n && !q->copy_of && ns_is_borrowed_copy(n))
+		original = q->change && q->change->user == n->id ? q->change->object : NULL;
 	if (original && store_key_of(original->path, a->like, NULL) == 0)
 		a->attributes.like = a->like;
 	else /* an object at its key is that of a file that was deleted or replaced */
@@ -69,7 +73,10 @@ static int copy_object(const struct send_request *q, const NsObject *object,
 
 	if (store_key_of(object->path, key, err) != 0)
 		return -EOPNOTSUPP;
-	return source_copy(q->writer, q->key, &from, q->condition, attributes, ret, err);
+	const NsObject *moves = q->change ? q->change->moves : NULL;
+	bool may_move = moves && moves->seen_ns == object->seen_ns && strcmp(moves->path, object->path) == 0;
+	return (may_move ? source_move : source_copy)(q->writer, q->key, &from, q->condition, attributes, ret,
+						      err);
 }
 
 /* Fills @ranges, which has room for all extents, with the bytes that the file has in common with its object. Returns their sum. */

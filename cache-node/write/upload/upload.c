@@ -13,6 +13,7 @@
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/message.h"
+#include "common/source/link_object.h"
 
 #define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
@@ -136,12 +137,6 @@ static bool content_has_moved(struct upload *u)
 	       (a->object ? a->object->seen_ns : 0) != (b->object ? b->object->seen_ns : 0);
 }
 
-static int read_target(void *target, void *buffer, size_t len, uint64_t offset)
-{
-	memcpy(buffer, (const char *)target + offset, len);
-	return 0;
-}
-
 /* An object that has the target as its content, and the type in its mode. */
 static int put_link_object(struct upload *u, NsReply link, struct source_object *ret)
 {
@@ -152,9 +147,8 @@ static int put_link_object(struct upload *u, NsReply link, struct source_object 
 	upload_tag(u->volume, &link, 0, tag);
 	a.attributes.tag = tag;
 	rights_to_attributes(link.inode, &a);
-	return source_put(&u->writer, u->key,
-			  &(struct source_body){strlen(link.inode->target), read_target, link.inode->target},
-			  &u->condition, &a.attributes, ret, &u->err);
+	return link_object_put(&u->writer, u->key, link.inode->target, &u->condition, &a.attributes, ret,
+			       &u->err);
 }
 
 static int put_link(struct upload *u)

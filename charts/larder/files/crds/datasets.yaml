@@ -266,6 +266,12 @@ spec:
                             type: string
                             maxLength: 300
                             pattern: "^https?://([-.:_A-Za-z0-9]|\\[|\\])+(/[-._~%/A-Za-z0-9]*)?$"
+                          namespace:
+                            description: "Hierarchical: Data Lake Gen2. Flat: use only the Blob endpoint, which keeps no ACLs (default: detected)."
+                            type: string
+                            enum:
+                              - Flat
+                              - Hierarchical
                       hdfs:
                         description: A directory of HDFS, read by WebHDFS.
                         type: object
@@ -436,7 +442,7 @@ spec:
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
                     events:
-                      description: Follow the change events of the one s3, gcs or azure source. Without an interval, it is also listed once a day.
+                      description: Follow the change events of the one s3, gcs or azure source. A listed Dataset is also synced daily by default.
                       type: object
                       properties:
                         queue:
@@ -659,7 +665,7 @@ spec:
                       type: boolean
                       default: true
                     exclusive:
-                      description: Declares that nobody else writes to the source, so that conditional writes are decided without the store.
+                      description: Declares that nobody else writes to the source, so listings do not expire and Larder decides conditional writes.
                       type: boolean
                     metadataLimit:
                       description: Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
@@ -673,6 +679,24 @@ spec:
                       description: "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats). Each is a pattern of paths like train or **/*.{jpg,png}."
                       type: array
                       maxItems: 256
+                      items:
+                        type: string
+                        maxLength: 4095
+                        pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
+                      x-kubernetes-list-type: atomic
+                    commitDirectories:
+                      description: "Glob patterns of directories that a new cluster hides until their first commit file is stored. Each is a pattern of paths like train or **/*.{jpg,png}."
+                      type: array
+                      maxItems: 16
+                      items:
+                        type: string
+                        maxLength: 4095
+                        pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
+                      x-kubernetes-list-type: atomic
+                    scopes:
+                      description: "Glob patterns of directories whose uploads do not wait for each other, one for each job, like runs/*. Each is a pattern of paths like train or **/*.{jpg,png}."
+                      type: array
+                      maxItems: 16
                       items:
                         type: string
                         maxLength: 4095

@@ -1,9 +1,9 @@
 /*
- * doctor_report - what the steps of one source came to: rows of step, finding, detail and remedy; and the judgement of a refusal.
+ * report - what the steps of one source came to: rows of step, finding, detail and remedy; and the judgement of a refusal.
  * Pure but for the printing.
  */
-#ifndef OPERATOR_SHIM_DOCTOR_REPORT_H
-#define OPERATOR_SHIM_DOCTOR_REPORT_H
+#ifndef COMMON_DOCTOR_REPORT_H
+#define COMMON_DOCTOR_REPORT_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -11,9 +11,10 @@
 
 #include "common/base/attr.h"
 #include "common/dataset/dataset.h"
+#include "common/kube/json.h"
 #include "common/source/contact.h"
 
-enum doctor_finding { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_FAILED };
+enum doctor_finding { DOCTOR_OK, DOCTOR_WARNING, DOCTOR_FAILED, DOCTOR_UNKNOWN };
 enum doctor_step {
 	DOCTOR_SETTINGS, /* the words of the dataset themselves */
 	DOCTOR_DNS,
@@ -25,19 +26,31 @@ enum doctor_step {
 	DOCTOR_CREDENTIALS,
 	DOCTOR_LIST,
 	DOCTOR_GET,
+	DOCTOR_RANGES,
+	DOCTOR_PAGING,
 	DOCTOR_WRITE,
 	DOCTOR_READ_BACK,
 	DOCTOR_OVERWRITE,
 	DOCTOR_NAMES,
 	DOCTOR_CONDITIONS,
+	DOCTOR_DELETES,
+	DOCTOR_CHECKSUM,
 	DOCTOR_MULTIPART,
 	DOCTOR_ABORT,
 	DOCTOR_APPEND,
+	DOCTOR_PARTS,
 	DOCTOR_RENAME,
+	DOCTOR_ATTRIBUTES,
 	DOCTOR_DIRECTORIES,
 	DOCTOR_VERSIONING,
+	DOCTOR_SOFT_DELETE,
+	DOCTOR_RETENTION,
+	DOCTOR_ABORT_RULE,
+	DOCTOR_ROUND_TRIP,
 	DOCTOR_CLEANUP,
-	DOCTOR_EVENTS
+	DOCTOR_EVENTS,
+	DOCTOR_RENEWAL,
+	DOCTOR_KERNEL
 };
 
 struct doctor_row {
@@ -46,7 +59,7 @@ struct doctor_row {
 	char detail[512], remedy[256]; /* remedy: "" when ok */
 };
 
-#define DOCTOR_ROWS_MAX 24
+#define DOCTOR_ROWS_MAX 40
 
 struct doctor_report {
 	char dataset[DATASET_FULL_MAX];
@@ -73,6 +86,9 @@ const char *doctor_contact_remedy(const struct dataset_source *s, enum http_stag
 
 /* The finding on a clock that the server's is @skew_ns ahead of. */
 enum doctor_finding doctor_judge_skew(enum source_kind kind, int64_t skew_ns);
+
+/* The caller owns it. NULL: out of memory. */
+MUST_CHECK cJSON *doctor_report_json(const struct doctor_report *r);
 
 /* For people: a line for the source, a line or two for each row. */
 void doctor_print_text(const struct doctor_report *r, FILE *out);

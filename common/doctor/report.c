@@ -1,4 +1,4 @@
-#include "operator-shim/doctor_report.h"
+#include "common/doctor/report.h"
 
 #include <cjson/cJSON.h>
 #include <errno.h>
@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/escape.h"
 #include "common/dataset/stores.h"
+#include "common/doctor/print.h"
 
 /* Amazon and those like it refuse a request that was signed a quarter of an hour off. */
 #define SKEW_REFUSED_NS (900 * NS_PER_S)
@@ -26,22 +27,36 @@ static const char *const step_names[] = {
 	[DOCTOR_CREDENTIALS] = "credentials",
 	[DOCTOR_LIST] = "list",
 	[DOCTOR_GET] = "get",
+	[DOCTOR_RANGES] = "ranges",
+	[DOCTOR_PAGING] = "paging",
 	[DOCTOR_WRITE] = "write",
 	[DOCTOR_READ_BACK] = "read-back",
 	[DOCTOR_OVERWRITE] = "overwrite",
 	[DOCTOR_NAMES] = "names",
 	[DOCTOR_CONDITIONS] = "conditions",
+	[DOCTOR_DELETES] = "deletes",
+	[DOCTOR_CHECKSUM] = "checksum",
 	[DOCTOR_MULTIPART] = "multipart",
 	[DOCTOR_ABORT] = "abort",
 	[DOCTOR_APPEND] = "append",
+	[DOCTOR_PARTS] = "parts",
 	[DOCTOR_RENAME] = "rename",
+	[DOCTOR_ATTRIBUTES] = "attributes",
 	[DOCTOR_DIRECTORIES] = "directories",
 	[DOCTOR_VERSIONING] = "versioning",
+	[DOCTOR_SOFT_DELETE] = "soft-delete",
+	[DOCTOR_RETENTION] = "retention",
+	[DOCTOR_ABORT_RULE] = "abort-rule",
+	[DOCTOR_ROUND_TRIP] = "round-trip",
 	[DOCTOR_CLEANUP] = "cleanup",
 	[DOCTOR_EVENTS] = "events",
+	[DOCTOR_RENEWAL] = "renewal",
+	[DOCTOR_KERNEL] = "kernel",
 };
-static const char *const finding_names[] = {
-	[DOCTOR_OK] = "ok", [DOCTOR_WARNING] = "warning", [DOCTOR_FAILED] = "failed"};
+static const char *const finding_names[] = {[DOCTOR_OK] = "ok",
+					    [DOCTOR_WARNING] = "warning",
+					    [DOCTOR_FAILED] = "failed",
+					    [DOCTOR_UNKNOWN] = "unknown"};
 
 bool doctor_add(struct doctor_report *r, enum doctor_step step, enum doctor_finding finding,
 		const char *remedy, const char *fmt, ...)
@@ -215,17 +230,10 @@ enum doctor_finding doctor_judge_skew(enum source_kind kind, int64_t skew_ns)
 
 void doctor_print_text(const struct doctor_report *r, FILE *out)
 {
-	char url[sizeof r->text];
+	cJSON *json = doctor_report_json(r);
 
-	memcpy(url, r->text, sizeof url);
-	(void)fprintf(out, "%s source %zu (%s)\n", r->dataset, r->source, escape_printable(url));
-	for (size_t i = 0; i < r->row_count; i++) {
-		const struct doctor_row *row = &r->rows[i];
-		(void)fprintf(out, "  %-8s %-12s %s\n", finding_names[row->finding], step_names[row->step],
-			      row->detail);
-		if (row->remedy[0])
-			(void)fprintf(out, "  %-21s -> %s\n", "", row->remedy);
-	}
+	doctor_print_report(json, out);
+	cJSON_Delete(json);
 }
 
 static cJSON *row_object(const struct doctor_row *row)
@@ -239,7 +247,7 @@ static cJSON *row_object(const struct doctor_row *row)
 	return o;
 }
 
-void doctor_print_json(const struct doctor_report *r, bool first, FILE *out)
+cJSON *doctor_report_json(const struct doctor_report *r)
 {
 	cJSON *o = cJSON_CreateObject();
 	cJSON *steps = NULL;
@@ -251,6 +259,12 @@ void doctor_print_json(const struct doctor_report *r, bool first, FILE *out)
 	steps = cJSON_AddArrayToObject(o, "steps");
 	for (size_t i = 0; i < r->row_count; i++)
 		(void)cJSON_AddItemToArray(steps, row_object(&r->rows[i]));
+	return o;
+}
+
+void doctor_print_json(const struct doctor_report *r, bool first, FILE *out)
+{
+	cJSON *o = doctor_report_json(r);
 	char *text = cJSON_PrintUnformatted(o);
 	(void)fprintf(out, "%s\n%s", first ? "" : ",", text ? text : "{}");
 	cJSON_free(text);

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/clock.h"
-#include "operator-shim/doctor_report.h"
+#include "common/doctor/report.h"
 
 static void each_refusal_belongs_to_one_step_and_has_a_remedy(void **state)
 {

@@ -1,11 +1,11 @@
 /*
- * doctor_steps - tries one source, step by step, as a worker would: its server, clocks, credentials, a listing, a read, a write.
+ * steps - tries one source, step by step, as a worker would: its server, clocks, credentials, a listing, a read, a write.
  */
-#ifndef OPERATOR_SHIM_DOCTOR_STEPS_H
-#define OPERATOR_SHIM_DOCTOR_STEPS_H
+#ifndef COMMON_DOCTOR_STEPS_H
+#define COMMON_DOCTOR_STEPS_H
 
 #include "common/source/source.h"
-#include "operator-shim/doctor_report.h"
+#include "common/doctor/report.h"
 
 struct doctor_target {
 	const struct dataset_source *source;
@@ -13,9 +13,15 @@ struct doctor_target {
 	const struct source_defaults *writes; /* NULL: the Dataset is read-only */
 	const char *queue;                    /* URL of the queue with its change events; may be NULL */
 	int root_fd;                          /* of a file source; -errno: it could not be opened */
+	const struct source_caller *caller;   /* may be NULL */
+	bool gets_events; /* this process calls doctor_note_event() for the store's events */
 };
 
 /* Adds what it finds to @r, whose dataset, source and text are set. Takes up to some 40 s where nothing answers. */
 void doctor_try(struct source_loop *loop, const struct doctor_target *target, struct doctor_report *r);
+
+/* The steps from the listing on, with idle sources of the caller's. @queue is NULL unless the target has one. */
+void doctor_try_source(struct source *source, struct source *queue, const struct doctor_target *t,
+		       struct doctor_report *r);
 
 #endif

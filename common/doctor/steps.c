@@ -1,4 +1,4 @@
-#include "operator-shim/doctor_steps.h"
+#include "common/doctor/steps.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -9,8 +9,14 @@
 
 #include "common/base/clock.h"
 #include "common/base/mem.h"
+#include "common/doctor/events.h"
+#include "common/doctor/paging.h"
+#include "common/doctor/writes.h"
 #include "common/source/events/queue.h"
-#include "operator-shim/doctor_writes.h"
+#include "common/source/web/refresher.h"
+#include "common/source/web/web.h"
+#include "common/source/web/web_fetch.h"
+#include "common/source/write/driver.h"
 
 enum { READ_BYTES = 64 * 1024, ENTRIES_ENOUGH = 1000, SEEN_ENOUGH = 1 };
 #define PATIENCE_NS (10 * NS_PER_S)
@@ -200,8 +206,9 @@ static bool try_list(struct source *source, const struct doctor_target *t, struc
 		(void)doctor_add(r, DOCTOR_CREDENTIALS, DOCTOR_OK, "", "%s",
 				 !t->source->secret && !dataset_source_uses_node_identity(t->source)
 					 ? "anonymous"
-				 : t->secret ? "using the Secret"
-					     : "using this machine's credentials");
+				 : dataset_account_of(t->source->secret) ? "using the service account"
+				 : t->source->secret                     ? "using the Secret"
+						     : "using this machine's credentials");
 	bool more = w->status == SEEN_ENOUGH;
 	(void)doctor_add(r, DOCTOR_LIST, DOCTOR_OK, "", "%s%llu entries", more ? "at least " : "",
 			 (unsigned long long)w->entries);
@@ -273,12 +280,70 @@ static void try_get(struct source *source, const struct doctor_target *t, struct
 		(void)doctor_add(r, DOCTOR_GET, DOCTOR_OK, "", "\"%.200s\" was read", w->key);
 }
 
+/* w->bytes has the start of the file. A made-up version id would be rejected as malformed, so only an ETag is made stale. */
+static int check_ranges(const struct source_writer *reader, struct wait *w)
+{
+	struct source_original file = {.key = w->key, .size = w->size, .validator = w->validator};
+	uint8_t bytes[256];
+	uint64_t known = MIN(w->size, sizeof bytes);
+	const struct source_range range = {known / 2, known - known / 2};
+	const struct source_stat_request missing = {.key = DOCTOR_PREFIX "missing",
+						    .deadline_ns = clock_mono_ns() + PATIENCE_NS,
+						    .done = on_stat,
+						    .ctx = w};
+	struct source_op *op;
+
+	int rc = wait_for(w, source_stat(reader->source, &missing, &op));
+	if (rc != -ENOENT)
+		return rc ? rc : err_set(&w->err, -ERR_CORRUPT, "the store has a key that was never written");
+	rc = write_read(reader, &file, range, bytes, &w->err);
+	if (!rc && memcmp(bytes, w->bytes + range.offset, range.length) != 0)
+		return err_set(&w->err, -ERR_CORRUPT, "a range of \"%.200s\" has the wrong bytes", w->key);
+	if (rc || !web_can_match(&file.validator))
+		return rc;
+	uint8_t *last = &file.validator.bytes[file.validator.len - 1];
+	*last = *last == '1' ? '2' : '1';
+	rc = write_read(reader, &file, range, bytes, &w->err);
+	return rc == -ESTALE ? 0
+	       : rc          ? rc
+			     : err_set(&w->err, -ERR_CORRUPT, "a read of another version succeeded");
+}
+
+/* What the checks of a writable store find out with objects of their own. */
+static void try_reads(struct source *source, const struct doctor_target *t, struct wait *w,
+		      struct doctor_report *r)
+{
+	const struct source_writer reader = {
+		.source = source, .timeout_ns = PATIENCE_NS, .caller = t->caller};
+
+	int rc = check_ranges(&reader, w);
+	if (rc)
+		(void)doctor_add(
+			r, DOCTOR_RANGES, DOCTOR_WARNING,
+			"reads or lookups of missing files can fail; allow listing the bucket, and let no proxy change requests",
+			"%s", err_words(&w->err, rc));
+	else
+		(void)doctor_add(r, DOCTOR_RANGES, DOCTOR_OK, "",
+				 "a range of the listed version was read, and a missing key is reported");
+	rc = doctor_check_paging(&reader, w->key, &w->err);
+	if (rc)
+		(void)doctor_add(r, DOCTOR_PAGING, DOCTOR_WARNING, PAGING_CONSEQUENCE "; " PAGING_REMEDY,
+				 "%s", err_words(&w->err, rc));
+	else
+		(void)doctor_add(r, DOCTOR_PAGING, DOCTOR_OK, "", PAGING_PASSED);
+}
+
+static bool is_object_store(enum source_kind kind)
+{
+	return kind == SOURCE_S3 || kind == SOURCE_GCS || kind == SOURCE_AZURE;
+}
+
 /* ---- write ---- */
 
 static void try_write(struct source *source, const struct doctor_target *t, struct doctor_report *r)
 {
 	const struct source_writer writer = {
-		.source = source, .timeout_ns = PATIENCE_NS, .defaults = t->writes};
+		.source = source, .timeout_ns = PATIENCE_NS, .defaults = t->writes, .caller = t->caller};
 	struct err err = {0};
 	int rc = source_check_writable(&writer, 0, &err);
 
@@ -299,21 +364,16 @@ static void try_write(struct source *source, const struct doctor_target *t, stru
 		(void)doctor_add(r, DOCTOR_WRITE, DOCTOR_OK, "",
 				 "a temporary object was written and deleted");
 	if (!rc && !err.code)
-		doctor_try_writes(&writer, t->source->kind, r);
+		doctor_try_writes(&writer, t, r);
 }
 
 /* ---- change events ---- */
 
-static void try_queue(struct source_loop *loop, const struct source_config *store, const char *url,
-		      struct doctor_report *r)
+static void try_queue(struct source *source, const struct doctor_target *t, struct doctor_report *r)
 {
-	CLEANUP(source_free) struct source *source = NULL;
 	struct err err = {0};
-
-	int rc = queue_source_new(loop, store, url, &source, &err);
-	if (!rc)
-		rc = queue_check(&(struct queue){.source = source, .kind = store->kind, .url = url},
-				 PATIENCE_NS, &err);
+	int rc = queue_check(&(struct queue){.source = source, .kind = t->source->kind, .url = t->queue},
+			     PATIENCE_NS, &err);
 	if (rc)
 		(void)doctor_add(
 			r, DOCTOR_EVENTS, DOCTOR_FAILED,
@@ -335,16 +395,73 @@ static bool have_secrets(const struct doctor_target *t, struct doctor_report *r)
 								    : NULL;
 
 	if (dataset_account_of(lost))
-		return doctor_add(r, DOCTOR_CREDENTIALS, DOCTOR_FAILED, "try it here with secretRef",
-				  "only Kubernetes has keys for a serviceAccountName");
+		return doctor_add(
+			r, DOCTOR_CREDENTIALS, DOCTOR_FAILED,
+			"apply the Dataset and run kubectl larder doctor DATASET, or try it here with secretRef",
+			"only Kubernetes has keys for a serviceAccountName");
 	return !lost || doctor_add(r, DOCTOR_CREDENTIALS, DOCTOR_FAILED,
 				   "give it by --secret NAME=FILE, or as a document of the file",
 				   "Secret \"%s\" is in none of these files", lost);
 }
 
-void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct doctor_report *r)
+/* Keys that do not expire get no row. */
+static void try_renewal(struct source *source, const struct doctor_target *t, struct doctor_report *r)
+{
+	struct refresher *refresher = web_source_cast(source)->refresher;
+	int64_t expiry_ns = INT64_MAX;
+	bool is_token = false;
+	struct err err = {0};
+
+	int rc = refresher ? refresher_test(refresher, &expiry_ns, &is_token, &err) : 0;
+	if (!refresher) {
+		struct credential *given = web_credential_now(web_source_cast(source));
+		is_token = given && (given->session_token || given->token);
+		(void)credential_unref(given);
+	}
+	if (rc)
+		(void)doctor_add(
+			r, DOCTOR_RENEWAL, DOCTOR_FAILED,
+			"jobs will stop when the credentials expire; check the token service and the role's trust policy",
+			"%s", err_words(&err, rc));
+	else if (expiry_ns != INT64_MAX)
+		(void)doctor_add(r, DOCTOR_RENEWAL, DOCTOR_OK, "",
+				 "credentials were obtained again, and last %lld minutes",
+				 (long long)((expiry_ns - clock_wall_ns()) / (60 * NS_PER_S)));
+	else if (dataset_account_of(t->source->secret))
+		(void)doctor_add(r, DOCTOR_RENEWAL, DOCTOR_UNKNOWN,
+				 "a failure shows in the Dataset's conditions",
+				 "the operator renews these credentials");
+	else if (is_token)
+		(void)doctor_add(
+			r, DOCTOR_RENEWAL, DOCTOR_WARNING,
+			"jobs will stop if it expires; replace it in its Secret or file in time, or use a role",
+			"Larder cannot renew this token itself");
+}
+
+void doctor_try_source(struct source *source, struct source *queue, const struct doctor_target *t,
+		       struct doctor_report *r)
 {
 	CLEANUP(wait_free) struct wait *w = wait_new();
+
+	if (!w)
+		(void)doctor_add(r, DOCTOR_LIST, DOCTOR_FAILED, "", "out of memory");
+	if (!w || !try_list(source, t, w, r))
+		return;
+	if (w->key || !t->writes) /* a new output directory is empty */
+		try_get(source, t, w, r);
+	if (t->writes)
+		try_write(source, t, r);
+	else if (w->size && !doctor_failed(r) && is_object_store(t->source->kind))
+		try_reads(source, t, w, r);
+	if (queue)
+		try_queue(queue, t, r);
+	if (is_object_store(t->source->kind))
+		try_renewal(source, t, r);
+}
+
+void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct doctor_report *r)
+{
+	CLEANUP(source_free) struct source *queue = NULL;
 	CLEANUP(source_free) struct source *source = NULL;
 	struct source_config config;
 	struct err err = {0};
@@ -352,7 +469,7 @@ void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct 
 
 	if (t->source->kind == SOURCE_PVC) {
 		(void)doctor_add(r, DOCTOR_SETTINGS, DOCTOR_FAILED,
-				 "apply the Dataset, and run kubectl larder doctor",
+				 "apply the Dataset, and run kubectl larder doctor DATASET",
 				 "a pvc source can be tested only in Kubernetes");
 		return;
 	}
@@ -362,20 +479,14 @@ void doctor_try(struct source_loop *loop, const struct doctor_target *t, struct 
 	config.label = r->text;
 	config.file.root_fd = t->root_fd;
 	config.file.writable = config.write_scope = t->writes != NULL;
-	int rc = w ? source_new(loop, &config, &source, &err) : -ENOMEM;
+	int rc = source_new(loop, &config, &source, &err);
+	if (!rc && t->queue)
+		rc = queue_source_new(loop, &config, t->queue, &queue, &err);
 	if (rc < 0) {
 		(void)doctor_add(r, DOCTOR_SETTINGS, DOCTOR_FAILED, "correct the setting named above", "%s",
 				 err_words(&err, rc));
 		return;
 	}
-	if (!file && (!try_server(source, t, r) || !have_secrets(t, r)))
-		return;
-	if (!try_list(source, t, w, r))
-		return;
-	if (w->key || !t->writes) /* a new output directory is empty */
-		try_get(source, t, w, r);
-	if (t->writes)
-		try_write(source, t, r);
-	if (t->queue)
-		try_queue(loop, &config, t->queue, r);
+	if (file || (try_server(source, t, r) && have_secrets(t, r)))
+		doctor_try_source(source, queue, t, r);
 }

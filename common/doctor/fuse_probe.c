@@ -1,4 +1,4 @@
-#include "cli/doctor/fuse_probe.h"
+#include "common/doctor/fuse_probe.h"
 
 #include <errno.h>
 #include <fcntl.h>

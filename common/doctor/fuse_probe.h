@@ -2,8 +2,8 @@
  * fuse_probe - what this kernel's FUSE offers, read from the INIT request of a mount made for it in a mount namespace of its own,
  * which nobody else sees and which goes with the process that made it.
  */
-#ifndef CLI_DOCTOR_FUSE_PROBE_H
-#define CLI_DOCTOR_FUSE_PROBE_H
+#ifndef COMMON_DOCTOR_FUSE_PROBE_H
+#define COMMON_DOCTOR_FUSE_PROBE_H
 
 #include <stdbool.h>
 #include <stdint.h>

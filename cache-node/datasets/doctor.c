@@ -1,0 +1,97 @@
+#include "cache-node/datasets/doctor.h"
+
+#include "cache-node/datasets/internal.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+#include "common/doctor/kernel.h"
+#include "common/doctor/steps.h"
+#include "common/kube/kube.h"
+
+#define RUNS_MAX 4u
+
+struct run {
+	struct node_dataset *dataset;
+	const struct source_caller *client;
+	struct doctor_report report;
+};
+
+static bool is_unwanted(void *ctx)
+{
+	const struct run *run = ctx;
+
+	if (run->client->has_given_up(run->client->ctx))
+		return true;
+	LOCK_GUARD(&run->dataset->lock);
+	return run->dataset->stop;
+}
+
+static const struct source_set *current_set(struct node_dataset *d)
+{
+	LOCK_GUARD(&d->lock);
+	return d->set;
+}
+
+static void try_source(struct run *run, const struct source_set *set, size_t i)
+{
+	const struct dataset *spec = set->spec;
+	const struct source_caller caller = {is_unwanted, run, 0};
+	const struct doctor_target target = {.source = &spec->sources[i],
+					     .writes = spec->write.enabled ? &spec->write.defaults : NULL,
+					     .queue = spec->sync.queue,
+					     .caller = &caller,
+					     .gets_events = dataset_follows_events(spec)};
+	CLEANUP(source_free) struct source *source = NULL;
+	CLEANUP(source_free) struct source *queue = NULL;
+	struct doctor_report *report = &run->report;
+	struct err err = {0};
+
+	report->source = i;
+	report->row_count = 0;
+	dataset_full_name(spec, report->dataset);
+	(void)dataset_source_text(target.source, report->text, sizeof report->text);
+	int r = sources_make_private(run->dataset, set, i, report->text, &source, &queue, &err);
+	if (r)
+		(void)doctor_add(report, DOCTOR_SETTINGS, DOCTOR_FAILED, "see the Dataset's status", "%s",
+				 err_words(&err, r));
+	else
+		doctor_try_source(source, queue, &target, report);
+	if (i == 0 && !doctor_failed(report))
+		doctor_add_kernel(report);
+}
+
+static int try_sources(struct node_dataset *d, const struct source_caller *caller, cJSON **ret,
+		       struct err *err)
+{
+	const struct source_set *set = current_set(d);
+	CLEANUP(kube_json_free) cJSON *reports = cJSON_CreateArray();
+	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct run));
+	struct run *run = memory;
+
+	if (!run)
+		return -ENOMEM;
+	if (!set->spec->source_count)
+		return err_set(err, -EINVAL, "a Scratch dataset has no store to check");
+	run->dataset = d;
+	run->client = caller;
+	for (size_t i = 0; i < set->spec->source_count; i++) {
+		if (is_unwanted(run))
+			return -ECANCELED;
+		try_source(run, set, i);
+		if (!json_put(reports, NULL, doctor_report_json(&run->report)))
+			return -ENOMEM;
+	}
+	*ret = TAKE(reports);
+	return 0;
+}
+
+int node_dataset_doctor(struct node_dataset *d, const struct source_caller *caller, cJSON **ret,
+			struct err *err)
+{
+	static atomic_uint runs;
+
+	int r = runs++ < RUNS_MAX
+			? try_sources(d, caller, ret, err)
+			: err_set(err, -EBUSY, "too many checks are running on this node; try again later");
+	runs--;
+	return r;
+}

@@ -1,0 +1,117 @@
+/*
+ * Lets a file read the object of another until its own upload, which is then a copy inside the store. Meanwhile that object is
+ * neither replaced nor deleted, as if the file had been renamed from there. Like a spilled one, it is no version to go back to.
+ */
+#include "common/namespace/borrow.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/namespace/internal.h"
+
+#define KEY_PATH_BYTES ((size_t)400)
+
+/* A directory's key is a prefix of those below it. */
+static struct key lender_key(struct txn *t, const char *path)
+{
+	struct key k = key_table(t, TABLE_BORROWER);
+
+	key_add(&k, path, strnlen(path, KEY_PATH_BYTES));
+	key_add(&k, "", !path_ends_with(path, "/"));
+	return k;
+}
+
+static struct key borrower_key(struct txn *t, const NsInode *n)
+{
+	struct key k = lender_key(t, n->borrowed_from);
+
+	key_add_number(&k, n->id);
+	return k;
+}
+
+void borrow_end(struct txn *t, NsInode *n)
+{
+	if (!n->borrowed_from || !*n->borrowed_from)
+		return;
+	txn_delete(t, borrower_key(t, n));
+	n->borrowed_from = ns_text("");
+}
+
+void borrow_begin(struct txn *t, NsInode *n, const NsObject *object)
+{
+	borrow_end(t, n);
+	if (n->object)
+		change_wake(t, n->object->path, t->now);
+	n->object = memcpy(txn_alloc(t, sizeof *object), object, sizeof *object);
+	n->object->spilled = true;
+	n->borrowed_from = object->path;
+	n->rights_pending = true; /* so it is uploaded even if it is renamed to that path */
+	txn_put_number(t, borrower_key(t, n), n->id);
+}
+
+NsInode *borrow_first(struct txn *t, const char *path, const NsObject *object, const NsInode *except)
+{
+	for (struct scan s = scan_prefix(lender_key(t, path)); t->format >= 3 && scan_next(t, &s);) {
+		NsInode *n = inode_find(t, txn_get_number(t, s.at));
+		if (n && ns_is_borrowing(n) && (!except || n->id != except->id) &&
+		    (object ? same_object(n->object, object)
+			    : n->parent && path_is_within(n->object->path, path)))
+			return n;
+	}
+	return NULL;
+}
+
+NsInode *change_reader(struct txn *t, const NsChange *c, const NsInode *target)
+{
+	NsInode *user = change_other_user(t, c, target);
+
+	return user || !c->object ? user : borrow_first(t, c->path, c->object, target);
+}
+
+NsChange *borrow_pending(struct txn *t, const char *path, const NsInode *except)
+{
+	const NsInode *n = borrow_first(t, path, NULL, except);
+	const char *own = n ? inode_path(t, n) : NULL;
+
+	return own ? change_find(t, own) : NULL;
+}
+
+/* Whether the store may be changing the object at @path. */
+static bool is_in_flux(struct txn *t, const char *path)
+{
+	const NsChange *c = change_find(t, path);
+
+	return (c && (c->claimed_ns || c->uncertain)) || reserve_covers(t, path);
+}
+
+bool borrow_is_possible(struct txn *t, const NsInode *lender)
+{
+	const char *path = t->format >= 3 && lender->whole ? inode_path(t, lender) : NULL;
+
+	return path && (has_stored_version(lender) || ns_is_borrowing(lender)) && !reserve_covers(t, path) &&
+	       !is_in_flux(t, lender->object->path);
+}
+
+struct extents borrow_for_copy(struct txn *t, NsInode *n)
+{
+	const NsInode *lender = t->q->n_entries == 1 ? inode_find(t, t->q->entries[0]->id) : NULL;
+	const char *path = inode_path(t, n);
+	struct extents e = content_get(t, n);
+
+	txn_require(t,
+		    lender && lender->version == t->q->entries[0]->version && borrow_is_possible(t, lender) &&
+			    n->size < t->q->keep_bytes && t->q->keep_bytes <= lender->size,
+		    -EXDEV);
+	/* An upload of its earlier content could not stand in for this object. */
+	txn_require(t, path && !n->link_id && !is_in_flux(t, path), -EXDEV);
+	txn_require(t,
+		    !n->size || (same_object(n->object, lender->object) && e.count == 1 &&
+				 !e.items->blob.lease && e.items->length == n->size),
+		    -EXDEV);
+	failure_admit_write(t);
+	change_record(t, ns_text(path), n, n); /* while it still has the object that the store has there */
+	borrow_begin(t, n, lender->object);
+	e.items[0] = (struct extent){.length = t->q->keep_bytes};
+	e.count = 1;
+	return e;
+}
