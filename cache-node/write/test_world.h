@@ -285,6 +285,7 @@ WRAP(cache_close);
 WRAP(cache_put);
 WRAP(content_is_at_hand);
 WRAP(vfs_read);
+WRAP(vfs_read_for);
 WRAP(discover_children);
 WRAP(discover_entry);
 WRAP(replicas_read);
@@ -371,6 +372,12 @@ struct cache_object *__wrap_cache_put(UNUSED struct cache_object *o)
 bool __wrap_content_is_at_hand(UNUSED struct content *c)
 {
 	return false;
+}
+
+int __wrap_vfs_read_for(UNUSED const struct source_caller *caller, struct cache_object *cached,
+			struct cache_read read, void *buffer, struct err *err)
+{
+	return __wrap_vfs_read(cached, read.stream, read.offset, buffer, read.length, err);
 }
 
 int __wrap_vfs_read(struct cache_object *cached, UNUSED uint64_t stream, uint64_t offset, void *buffer,

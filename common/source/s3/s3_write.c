@@ -16,7 +16,9 @@
 #include "common/source/write/web_call.h"
 
 enum { LIST_PAGES_MAX = 1000 };
-#define CRC_HEADER      "x-amz-checksum-crc32c"
+#define CRC_HEADER "x-amz-checksum-crc32c"
+#define MINIO_GRANTEE \
+	"\"CanonicalUser\"><Type>CanonicalUser</Type></Grantee>" /* in the ACL that it makes up */
 #define SINGLE_COPY_MAX (4 * SOURCE_PART_BYTES)
 
 static int address_queue(const struct web_call *call, struct web_fetch *f)
@@ -461,6 +463,8 @@ static int read_subresource(const struct write_job *job, const char *name, atomi
 	int rc = web_call_run(job, &call);
 	if (rc == -EOPNOTSUPP || rc == -ERR_CORRUPT || (rc == 0 && !parse(ret, call_string(&call.reply))))
 		atomic_store(unknown, true);
+	if (strstr(call_string(&call.reply), MINIO_GRANTEE))
+		s3_source_of(job->writer->source)->is_minio = true;
 	return source_is_refusal(rc) || rc == -ERR_CORRUPT ? 0 : rc;
 }
 
@@ -516,7 +520,8 @@ static int describe(struct write_job *job, bool all, struct source_description *
 		rc = head_object(job, &call, ret);
 	if (rc || (all && (rc = yield_to_bucket_key(job, ret)) != 0))
 		return rc;
-	bool is_minio = strcasecmp(call_header(&call, "server"), "MinIO") == 0; /* which has no ACLs */
+	bool is_minio =
+		s->is_minio || strcasecmp(call_header(&call, "server"), "MinIO") == 0; /* which has no ACLs */
 	bool has_tags = strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10) != 0;
 	if (is_minio || strcmp(call_header(&call, "server"), "AmazonS3") == 0)
 		s->counts_tags = true;
