@@ -20,13 +20,15 @@ NO_PROXY = {"http_proxy": "", "https_proxy": "", "all_proxy": ""}
 
 
 def doctor(folder, yaml, *options, code, text=False):
-    """Its report as JSON: one object for each source."""
+    """Its report as JSON: one object for each source, without the step that depends on this machine."""
     (folder / "d.yaml").write_text(yaml)
     done = subprocess.run([build_dir() / "bin/larder", "doctor", "-f", folder / "d.yaml", *options,
                            *([] if text else ["--output", "json"])],
                           capture_output=True, text=True, timeout=120, env={**os.environ, **NO_PROXY}, check=False)
     assert done.returncode == code, done.stdout + done.stderr
-    return done.stdout + done.stderr if text else json.loads(done.stdout)
+    if text:
+        return done.stdout + done.stderr
+    return [{**report, "steps": [s for s in report["steps"] if s["step"] != "kernel"]} for report in json.loads(done.stdout)]
 
 
 def steps(report):
@@ -83,7 +85,7 @@ def web(folder):
 
 def test_a_good_bucket_is_good_in_every_step(store, folder):
     report, = doctor(folder, s3(store.endpoint), code=0)
-    assert steps(report) == [(s, "ok") for s in ("dns", "tcp", "clock", "credentials", "list", "get")]
+    assert steps(report) == [(s, "ok") for s in ("dns", "tcp", "clock", "credentials", "list", "get", "ranges", "paging")]
     assert report["good"] and (report["dataset"], report["source"]) == ("default/data", 0)
     text = doctor(folder, s3(store.endpoint), code=0, text=True)
     assert "default/data source 0 (s3://bucket/)" in text and '"dir/a" was read' in text
@@ -311,7 +313,7 @@ def test_the_man_page_names_every_option_and_step():
     done = subprocess.run([build_dir() / "bin/larder", "doctor", "--help"], capture_output=True, text=True, check=True)
     for word in re.findall(r"--[a-z-]+", done.stdout):
         assert word in page or word == "--help", word
-    for step in ("settings", "dns", "tcp", "tls", "clock", "root", "permission", "credentials", "list", "get"):
+    for step in re.findall(r'^\t\[DOCTOR_\w+\] = "(.*)",$', (ROOT / "common/doctor/report.c").read_text().partition("};")[0], re.MULTILINE):
         assert f".B {step}" in page or f".BR {step}" in page, step
 
 
@@ -333,7 +335,7 @@ def test_files_that_are_wrong(folder, yaml, words):
 
 
 @pytest.mark.parametrize("args, words", [(["--secret", "a=b"], "-f dataset.yaml"), (["--fil", "x"], 'did you mean "--file"'),
-                                         (["-f", "x", "--output", "xml"], "text or json"), (["x"], "files are given with -f"),
+                                         (["-f", "x", "--output", "xml"], "text or json"), (["x.yaml"], "files are given with -f"),
                                          (["-f", "x", "--run-as", "0"], "--run-as")])
 def test_words_that_are_wrong_are_exit_2(args, words):
     done = subprocess.run([build_dir() / "bin/larder", "doctor", *args], capture_output=True, text=True, timeout=60,
@@ -365,7 +367,7 @@ def test_a_bucket_that_only_a_proxy_reaches(folder):
     try:
         one.put("a", b"x" * 1000)
         report, = doctor(folder, s3("http://127.0.0.1:1", f', proxy: "http://127.0.0.1:{proxy.proxy_port}"'), code=0)
-        assert steps(report) == [(s, "ok") for s in ("dns", "tcp", "clock", "credentials", "list", "get")]
+        assert steps(report) == [(s, "ok") for s in ("dns", "tcp", "clock", "credentials", "list", "get", "ranges", "paging")]
         assert "/bucket/a" in (proxy.folder / "proxy.log").read_text()
     finally:
         proxy.stop()

@@ -11,13 +11,15 @@ from fake_store import FakeStore
 from harness import s3_dataset
 from writable import files_of, writable
 
+LACKS = {"s3": {"checksum", "abort-rule"}, "file": set(), "minio": {"deletes"}, "ceph": set(), "azurite": set(), "fake-gcs-server": set(),
+         "hadoop": set()}
 
-def problems(report):
-    return {step["step"]: step for step in report["steps"] if step["finding"] != "ok"}
+
+def problems(report, known=()):
+    return {step["step"]: step for step in report["steps"] if step["finding"] != "ok" and step["step"] not in known}
 
 
-@pytest.mark.parametrize("name", ["s3", "file",
-                                  *(pytest.param(name, marks=pytest.mark.heavy) for name in ("minio", "azurite", "fake-gcs-server"))])
+@pytest.mark.parametrize("name", [pytest.param(name, marks=() if name in ("s3", "file") else pytest.mark.heavy) for name in LACKS])
 def test_a_working_store_passes_and_is_left_as_it_was(folder, name):
     with contextlib.ExitStack() as stack:
         store = start_store(stack, name)
@@ -25,7 +27,9 @@ def test_a_working_store_passes_and_is_left_as_it_was(folder, name):
         if name == "file":
             os.chmod(f"{store.url}/data", 0o777)
         first, second = (doctor(folder, document(source(store, "data"), **spec), code=0)[0] for spec in ({"write": {}}, {}))
-        assert not problems(first) and {"read-back", "multipart", "rename", "directories"} <= {step["step"] for step in first["steps"]}
+        print(*first["steps"], *second["steps"], sep="\n")
+        assert set(problems(first)) == LACKS[name] and not problems(second)
+        assert {"read-back", "rename", "directories"} <= {step["step"] for step in first["steps"]}
         assert [step["detail"] for step in second["steps"] if step["step"] == "list"] == ["1 entries"]
 
 
@@ -34,13 +38,15 @@ def test_a_working_store_passes_and_is_left_as_it_was(folder, name):
     ({"match": "large?partNumber"}, "multipart", 1, "kms:Decrypt"),
     ({"match": "missing?uploadId"}, "abort", 0, "s3:AbortMultipartUpload"),
     ({"match": "/renamed"}, "rename", 1, "mv and chmod"),
+    ({"match": "/moved"}, "attributes", 0, "s3:PutObjectTagging"),
+    ({"match": "object-lock"}, "retention", 0, "s3:GetBucketObjectLockConfiguration"),
     ({"match": "/directory/"}, "directories", 1, "mkdir"),
     ({"ignore_conditions": True}, "conditions", 0, "can be lost"),
 ])
 def test_what_a_store_lacks_is_named(origin, folder, fault, step, code, remedy):
     origin.fault(**fault, **({"status": 403, "code": "AccessDenied"} if "match" in fault else {}))
     [report] = doctor(folder, writable(origin), code=code)
-    assert list(problems(report)) == [step] and remedy in problems(report)[step]["remedy"]
+    assert list(problems(report, {*LACKS["s3"], "deletes"})) == [step] and remedy in problems(report)[step]["remedy"]
     assert not files_of(origin.root / "bucket")
 
 

@@ -3,7 +3,9 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
 #include "common/source/web/http_url.h"
@@ -67,10 +69,29 @@ static void describe(struct web_fetch *f, int code, const struct rest_error *e)
 	err_set_response(&f->err, f->head.status, e->code);
 }
 
+/* By the store's clock, if it tells that. */
+static bool has_sas_expired(const struct web_fetch *f)
+{
+	const char *sas = f->credential->session_token;
+	const char *field = !sas ? NULL : strncmp(sas, "se=", 3) == 0 ? sas : strstr(sas, "&se=");
+	struct tm end = {0};
+	char text[40];
+
+	if (!field)
+		return false;
+	(void)snprintf(text, sizeof text, "%s", field + strcspn(field, "=") + 1);
+	text[http_url_decode(text, strlen(text))] = '\0';
+	const char *time_of_day = strptime(text, "%Y-%m-%d", &end);
+	if (time_of_day)
+		(void)strptime(time_of_day, "T%H:%M", &end);
+	return time_of_day &&
+	       timegm(&end) <= (f->head.date_ns > 0 ? f->head.date_ns : clock_wall_ns()) / NS_PER_S;
+}
+
 /* These stores answer a wrong token and an expired one alike. A key or a password does not expire. */
 static bool may_have_expired(const struct web_fetch *f, const struct rest_error *e)
 {
-	return (f->credential->token || f->credential->session_token) &&
+	return (f->credential->token || has_sas_expired(f)) &&
 	       (f->head.status == 401 || strcmp(e->code, "AuthenticationFailed") == 0 ||
 		strcmp(e->code, "InvalidToken") == 0);
 }

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/base/log.h"
+#include "common/base/mem.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
 
@@ -106,6 +107,18 @@ static int note_support(atomic_int *support, int rc)
 	return rc;
 }
 
+/* Shows the driver whether the store has tags and ACLs, before many copies at once each ask for them. */
+static void describe_once(const struct probe *p)
+{
+	CLEANUP(mem_free) void *description = mem_alloc(sizeof(struct source_description));
+	struct write_job job = {.writer = p->job.writer, .key = p->name};
+
+	if (!description)
+		return;
+	description_init(description);
+	(void)write_driver_of(&job)->describe(&job, true, description);
+}
+
 static int try_copies(struct probe *p)
 {
 	const struct source_original self = {.key = p->name, .size = 1};
@@ -115,6 +128,8 @@ static int try_copies(struct probe *p)
 		p->job.condition = false_conditions[i];
 		rc = noted(p, write_driver_of(&p->job)->copy(&p->job, &self));
 	}
+	if (rc == 0)
+		describe_once(p);
 	return note_support(&p->job.writer->source->copy_conditions, rc);
 }
 
