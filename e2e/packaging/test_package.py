@@ -38,7 +38,8 @@ def tree():
         run("sh", ROOT / "mk/bare.sh", "--tree", root, platform.freedesktop_os_release()["VERSION_CODENAME"])
         shutil.copy(next(DIST.glob(f"*_{ARCH}.deb")), root / "larder.deb")
         install = "apt-get install -y --no-install-recommends -o DPkg::Options::=--force-unsafe-io"
-        run("chroot", root, "sh", "-ec", f"apt-get update; {install} /larder.deb; /usr/libexec/larder/larder-node --version; "
+        run("unshare", "--mount", "sh", "-ec", 'mount -t proc proc "$0/proc"; exec chroot "$0" sh -ec "$1"', root,
+            f"apt-get update; {install} /larder.deb; /usr/libexec/larder/larder-node --version; "
             f"{install} systemd; : >/etc/machine-id", env=ENVIRONMENT)
         yield root
 
