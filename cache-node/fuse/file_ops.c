@@ -372,6 +372,7 @@ void op_read(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, struct fuse_
 	uint64_t ordinal = f->ordinal;
 	uint16_t version = f->version;
 	prefetch_note(s, f->object, (uint64_t)off, len);
+	next_shard_note_read(s, f, (uint64_t)off, len);
 	if (s->no_open && off == 0)
 		prefetch_note(s, f->object, 0, 0);
 	read_start(s, req, f, (uint64_t)off, (uint32_t)len, fi);

@@ -321,6 +321,7 @@ struct session *session_free(struct session *s)
 	(void)fd_close(s->dev_fd);
 	slots_done(s);
 	(void)ahead_unref(s->ahead);
+	next_shard_done(&s->next_shard);
 	(void)pthread_rwlock_destroy(&s->tree);
 	return mem_free(s);
 }

@@ -15,6 +15,7 @@
 #include <stdatomic.h>
 
 #include "cache-node/fuse/ahead.h"
+#include "cache-node/fuse/next_shard.h"
 #include "cache-node/fuse/nodes.h"
 #include "cache-node/fuse/session.h"
 #include "cache-node/fuse/shm.h"
@@ -42,16 +43,17 @@ struct open_file {
 	uint64_t size;
 	uint64_t ordinal; /* in the tree at place @version, when it was made */
 	uint16_t version;
-	uint32_t refs;        /* users at this moment, and one while the node has opens */
-	bool resident;        /* holds that one */
-	struct list unopened; /* in unopened.files: it is read without having been opened */
-	int64_t read_ns;      /* last, then */
-	struct list closed;   /* in closed.files: nobody has it open, but it is resident */
-	int64_t closed_ns;    /* since then */
-	int32_t closed_id;    /* the backing id that it keeps */
-	struct list store;    /* in store.files: with a reference */
-	int64_t store_ns;     /* its turn comes then */
-	uint64_t stored;      /* bytes that the kernel was given while it is open */
+	uint32_t refs;               /* users at this moment, and one while the node has opens */
+	bool resident;               /* holds that one */
+	struct list unopened;        /* in unopened.files: it is read without having been opened */
+	int64_t read_ns;             /* last, then */
+	struct list closed;          /* in closed.files: nobody has it open, but it is resident */
+	int64_t closed_ns;           /* since then */
+	int32_t closed_id;           /* the backing id that it keeps */
+	struct list store;           /* in store.files: with a reference */
+	int64_t store_ns;            /* its turn comes then */
+	_Atomic uint64_t read_bytes; /* that the kernel has asked for; counted only for next_shard.c */
+	uint64_t stored;             /* bytes that the kernel was given while it is open */
 	_Atomic uint64_t
 		*asked; /* a bit for each STORE_UNIT: the kernel asked for all of it; NULL: not known */
 };
@@ -119,6 +121,7 @@ struct session {
 	} opens;
 
 	struct live_ops *live; /* NULL without SHM_LIVE */
+	struct next_shard next_shard;
 	struct ahead *ahead;
 	struct prefetch *_Atomic prefetch; /* NULL until a job gives its read order */
 	struct open_waits *waits;          /* NULL: no open waits */

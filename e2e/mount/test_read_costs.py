@@ -123,3 +123,19 @@ def test_an_edit_does_not_upload_corrupt_cached_bytes_of_its_block(origin, insta
     os.close(fd)
     is_right = origin.request("GET", "/bucket/large") == b"edit" + data[4:]
     assert is_right
+
+
+def test_the_start_of_the_next_shard_is_fetched_after_two_were_scanned_in_order(origin, instance):
+    def fetched():
+        return instance.metric("larder_fetched_bytes_total")
+
+    data = random_bytes(32 * MIB, SEED)
+    for shard in "abc":
+        origin.put(shard, shard.encode() + data[1:])
+        origin.put(f"{shard}.index", b"")
+    instance.start(s3_dataset(origin.endpoint))
+    assert len((instance.mount / "a").read_bytes()) == fetched()
+    (instance.mount / "b").read_bytes()
+    wait_for("a quarter of the third shard", fetched, holds=lambda count: count == 72 * MIB)
+    is_right = (instance.mount / "c").read_bytes() == b"c" + data[1:]
+    assert is_right

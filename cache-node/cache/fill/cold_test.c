@@ -71,7 +71,7 @@ static void the_read_back_waits_until_it_is_needed_or_readers_pause(void **state
 			while (atomic_load(&rig->cache->fetching))
 				sched_yield();
 			expect_readers_until(rig, 0);
-			(void)seal_resume(rig->cache, clock_mono_ns());
+			(void)seal_resume(rig->cache, clock_mono_ns() + 10 * NS_PER_S);
 		}
 		assert_false(atomic_load(&o->is_seal_deferred));
 		while (cause != EVICTION && cache_object_state(o) != CACHE_COMPLETE)

@@ -217,11 +217,12 @@ int64_t seal_resume(struct cache *c, int64_t now_ns)
 	struct scheduler *s = c->scheduler;
 
 	LOCK_GUARD(&s->lock);
-	bool is_quiet = list_empty(&s->running[0]) && now_ns >= s->readers_until_ns;
+	int64_t busy_until_ns = MAX(s->readers_until_ns, s->consumers_until_ns);
+	bool is_quiet = list_empty(&s->running[0]) && now_ns >= busy_until_ns;
 	list_for_each_safe (l, next, &s->deferred) {
 		struct pass *p = LIST_ENTRY(l, struct pass, deferred);
 		if (!is_quiet && now_ns < p->due_ns)
-			return now_ns < s->readers_until_ns ? s->readers_until_ns : now_ns + READERS_NS;
+			return now_ns < busy_until_ns ? busy_until_ns : now_ns + READERS_NS;
 		start_deferred(p);
 	}
 	return INT64_MAX;

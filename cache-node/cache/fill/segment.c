@@ -159,6 +159,8 @@ static void segment_free(struct segment *s)
 	s->object->segment_count--;
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	bool feed = s->stays && !list_empty(&c->scheduler->budget_wait);
+	if (s->stays && s->served >= s->length)
+		c->scheduler->consumers_until_ns = clock_mono_ns() + READERS_NS;
 	leave_unread(s);
 	pool_give(s->pool, s->data);
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
@@ -168,10 +170,13 @@ static void segment_free(struct segment *s)
 	(void)mem_free(s);
 }
 
-/* Whether it is all of an object that somebody is about to read. */
+/* Whether it is all of an object that somebody is about to read, or the start of a large one. */
 static bool is_awaited(const struct segment *s)
 {
-	return s->length == s->object->size && atomic_load(&s->object->awaited);
+	const struct cache_object *o = s->object;
+
+	return atomic_load(&o->awaited) &&
+	       (o->size > CACHE_STRIPE_BYTES ? s->offset < CACHE_STRIPE_BYTES : s->length == o->size);
 }
 
 /* Whether a reader who comes, or goes forward, will want it from memory. */

@@ -50,6 +50,7 @@ struct scheduler {
 	struct fair fair;               /* divides the budget of bytes in flight and unread */
 	struct load_window load_window; /* limits the fetches of jobs while there are readers */
 	int64_t readers_until_ns;       /* readers are expected to fetch again before this */
+	int64_t consumers_until_ns;     /* the same for reading what was fetched ahead of them */
 	struct list unread;             /* segments that stay in memory for a reader, oldest first */
 	uint64_t awaited_bytes;         /* of those, bytes of objects that were not open yet */
 	int64_t unread_max_ns;          /* how long such a segment stays */

@@ -1,0 +1,83 @@
+#include "cache-node/fuse/next_shard.h"
+
+#include "cache-node/fuse/session_impl.h"
+#include "common/base/mem.h"
+
+#define SHARD_BYTES_MIN  (UINT64_C(32) << 20)
+#define LEAD_BYTES       (UINT64_C(64) << 20) /* before a file's end, where read-ahead has asked for all of it */
+#define ENTRIES_SEARCHED 8                    /* shards may have indexes or checksums between them */
+
+static void set_awaited(struct next_shard *n, struct cache_object *o)
+{
+	CLEANUP(cache_put) struct cache_object *former = atomic_exchange(&n->awaited, o);
+
+	if (former)
+		cache_await(former, false);
+}
+
+void next_shard_done(struct next_shard *n)
+{
+	set_awaited(n, NULL);
+}
+
+static int note_first_shard(void *ctx, const struct vfs_attr *e)
+{
+	uint64_t *ordinal = ctx;
+
+	if (!*ordinal && e->type == VFS_FILE && e->size >= SHARD_BYTES_MIN)
+		*ordinal = e->ref;
+	return 0;
+}
+
+/* Returns the ordinal of the large file after @f, or 0. */
+static uint64_t find_next(struct session *s, const struct open_file *f, struct vfs_entry *ret)
+{
+	uint64_t ordinal = 0, from = f->ordinal + 1;
+
+	(void)pthread_rwlock_rdlock(&s->tree);
+	struct vfs_tree *t = s->trees[f->version];
+	bool found = t && vfs_walk(t, from, from + ENTRIES_SEARCHED, note_first_shard, &ordinal) == 0 &&
+		     ordinal && vfs_getattr(t, ordinal, ret) == 0;
+	(void)pthread_rwlock_unlock(&s->tree);
+	return found ? ordinal : 0;
+}
+
+/* A reader of the file gets any error from its own fetch. */
+static void on_read(struct cache_read *r, UNUSED int status, UNUSED const struct iovec *iov,
+		    UNUSED int iov_count, UNUSED const struct err *err)
+{
+	(void)mem_free(r);
+}
+
+static void fetch_start(struct session *s, const struct vfs_entry *entry, uint64_t bytes)
+{
+	CLEANUP(cache_put) struct cache_object *o = NULL;
+	struct err err = {0};
+
+	if (vfs_open(s->view.fs, entry, VFS_PREFETCH, &o, &err) != 0 || cache_object_state(o) != CACHE_ABSENT)
+		return;
+	struct cache_read *r = mem_alloc(sizeof *r);
+	if (!r)
+		return;
+	*r = (struct cache_read){
+		.length = 1, .stream = (uintptr_t)s, .until = bytes, .prefetch = true, .done = on_read};
+	cache_await(o, true);
+	set_awaited(&s->next_shard, cache_ref(o));
+	cache_read_start(o, r);
+}
+
+void next_shard_note_read(struct session *s, struct open_file *f, uint64_t offset, uint64_t length)
+{
+	struct vfs_entry next;
+
+	if (f->size < SHARD_BYTES_MIN || s->live)
+		return;
+	uint64_t mark = f->size - MIN(f->size / 2, LEAD_BYTES),
+		 before = atomic_fetch_add(&f->read_bytes, length);
+	if (offset > mark || offset + length <= mark || before < mark - mark / 4 || prefetch_is_active(s))
+		return;
+	uint64_t ordinal = find_next(s, f, &next),
+		 expected = atomic_exchange(&s->next_shard.expected, ordinal);
+	if (ordinal && expected && expected == f->ordinal)
+		fetch_start(s, &next, MIN(f->size / 4, CACHE_STRIPE_BYTES));
+}
