@@ -21,6 +21,7 @@ struct next_shard {
 /* The kernel reads this range of @f. Under no lock. */
 void next_shard_note_read(struct session *s, struct open_file *f, uint64_t offset, uint64_t length);
 
+/* Releases its reference. A running fetch ends by itself. */
 void next_shard_done(struct next_shard *n);
 
 #endif

@@ -21,8 +21,10 @@ static int create_new(struct rw_request *r, const char *name)
 
 	if (!name && (!r->session->shared || r->session->shm.h->features & SHM_WITHOUT_TMPFILE))
 		return -EOPNOTSUPP;
-	int result =
-		volume_create_file(r->session->volume, &r->slot->once, place, &attributes, &reply, &file);
+	int result = rw_admit_writer(r);
+	if (!result)
+		result = volume_create_file(r->session->volume, &r->slot->once, place, &attributes, &reply,
+					    &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && *reply->path)
@@ -128,7 +130,9 @@ int rw_open(struct rw_request *r)
 		next_files_opened(r->session->next_files, r->inode);
 	if (r->in.nodeid & RW_PASSTHROUGH_BIT)
 		return rw_open_passthrough(r, write);
-	int result = write && !r->session->writable ? -EROFS : rw_open_file(r, write, &file);
+	int result = !write ? 0 : r->session->writable ? rw_admit_writer(r) : -EROFS;
+	if (!result)
+		result = rw_open_file(r, write, &file);
 	if (result)
 		return result;
 	if (in->flags & O_TRUNC && (result = truncate_on_open(r, file)) != 0) {

@@ -7,10 +7,30 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
+#include <sys/resource.h>
 
 #include "cache-node/fuse/order_window.h"
 #include "cache-node/fuse/writable/internal.h"
+#include "common/base/log.h"
 #include "common/base/mem.h"
+
+#define DESCRIPTORS_RESERVED 64u /* for sockets, threads and directories */
+
+static atomic_int write_handles; /* of all mounts of this process */
+
+/* A written file holds two descriptors, and writers may have half of them all. Past that, their writes would fail. */
+int rw_admit_writer(const struct rw_request *r)
+{
+	struct rlimit files;
+
+	if (r->slot->once.repeated || getrlimit(RLIMIT_NOFILE, &files) != 0 ||
+	    4 * (rlim_t)atomic_load(&write_handles) + DESCRIPTORS_RESERVED <= files.rlim_max)
+		return 0;
+	log_write(LOG_WARN,
+		  "too many files are open for writing; raise the worker's limit on open files (ulimit -Hn)",
+		  NULL);
+	return -ENFILE;
+}
 
 static struct rw_node **link_to_node(struct rw_session *s, uint64_t nodeid)
 {
@@ -43,6 +63,8 @@ static void count_handle(struct rw_session *s, struct rw_open *o, int delta)
 	struct rw_node *n = o->node;
 
 	s->open_count += (uint32_t)delta;
+	s->write_handles += write ? delta : 0;
+	(void)atomic_fetch_add(&write_handles, write ? delta : 0);
 	if (!n)
 		return;
 	n->opens += (uint32_t)delta;
@@ -98,6 +120,11 @@ int rw_handles_adopt(struct rw_session *s)
 			return -ENOMEM;
 	}
 	return 0;
+}
+
+void rw_handles_uncount(const struct rw_session *s)
+{
+	(void)atomic_fetch_sub(&write_handles, s->write_handles);
 }
 
 void rw_handles_close(struct rw_session *s)

@@ -92,6 +92,7 @@ struct rw_session {
 	uint8_t *spare_replies[RW_SPARE_REPLIES];
 	unsigned spare_count;
 	uint32_t open_count, first_free;
+	int write_handles;
 	struct rw_open opens[RW_HANDLES];
 	/* By inode id. A collision only costs cached pages. */
 	struct rw_inode {
@@ -196,6 +197,10 @@ void rw_unlock_handle(struct rw_session *s, const struct rw_open *o);
 /* handles.c */
 MUST_CHECK int rw_handles_adopt(struct rw_session *s);
 void rw_handles_close(struct rw_session *s);
+/* Before @s is freed: the handles that it leaves to a successor no longer count against this process's limit. */
+void rw_handles_uncount(const struct rw_session *s);
+/* Before a file is created or opened for writing. -ENFILE if the process has too few descriptors for another. */
+MUST_CHECK int rw_admit_writer(const struct rw_request *r);
 /* Makes a handle and adds it to the reply. Takes @file, which is NULL for a directory, also on failure. */
 MUST_CHECK int rw_handle_open(struct rw_request *r, uint64_t nodeid, struct volume_file *file, bool write,
 			      uint32_t open_flags);

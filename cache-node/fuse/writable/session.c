@@ -88,6 +88,7 @@ struct rw_session *rw_session_free(struct rw_session *s)
 	(void)vfs_tree_close(s->pinned);
 	shm_unmap(&s->shm);
 	(void)fd_close(s->dev_fd);
+	rw_handles_uncount(s);
 	return mem_free(s);
 }
 
