@@ -29,7 +29,7 @@ def instance(ctx: Any, larder: pathlib.Path, uid: int, *options: Any) -> Iterato
 
         def run(program: Any, *words: Any) -> bytes:
             command = [larder, *words, "--name" if words[0] == "up" else "--instance", name] if program == "larder" else [program, *words]
-            done = subprocess.run(command, cwd=home, user=uid, group=uid, env={"HOME": home, "XDG_RUNTIME_DIR": home, "PATH": os.defpath},
+            done = subprocess.run(command, cwd=home, user=uid, group=uid, env={"HOME": home, "PATH": os.defpath},
                                   capture_output=True, timeout=600, check=False)
             if done.returncode:
                 raise RuntimeError(done.stderr.decode())
@@ -38,7 +38,7 @@ def instance(ctx: Any, larder: pathlib.Path, uid: int, *options: Any) -> Iterato
         run("mkdir", "mnt")
         run("larder", "up", *options, "--mount=mnt", "--state=state", "--daemon")
         try:
-            ctx.watch.add("larder-node", [pid for pid, comm in machine.processes(f"/larder/{name}/").items() if "larder-node" in comm])
+            ctx.watch.add("larder-node", [pid for pid, comm in machine.processes(f"/{name}/").items() if "larder-node" in comm])
             yield run
         finally:
             ctx.watch.remove("larder-node")

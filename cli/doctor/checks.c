@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "cli/host/mountinfo.h"
+#include "cli/up/child.h"
 #include "common/base/fd.h"
 #include "common/base/fusermount.h"
 #include "common/base/mem.h"
@@ -214,6 +215,20 @@ int check_fuse_device(const char *path, struct err *err)
 	return S_ISCHR(st.st_mode) ? 0 : err_set(err, -ENODEV, "%s is not a device", path);
 }
 
+/* By the host's getent, which knows LDAP and SSSD. False also if that cannot tell. */
+static bool lacks_user_name(void)
+{
+	enum { SECONDS_MAX = 30, NOT_FOUND = 2 };
+	char uid[16];
+	CLEANUP(free_str) char *line = NULL;
+	int status = 0;
+
+	(void)snprintf(uid, sizeof uid, "%u", getuid());
+	const char *const args[] = {"/usr/bin/getent", "passwd", uid, NULL};
+	return child_output((char *const *)(uintptr_t)args, SECONDS_MAX, &line, &status) == 0 &&
+	       WIFEXITED(status) && WEXITSTATUS(status) == NOT_FOUND;
+}
+
 int check_user_mounts(struct err *err)
 {
 	char helper[PATH_MAX];
@@ -232,6 +247,10 @@ int check_user_mounts(struct err *err)
 	if (prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1)
 		return err_set(err, -EPERM,
 			       "fusermount3 cannot mount under no_new_privs; use --s3 without --mount");
+	if (lacks_user_name())
+		return err_set(err, -ENOENT,
+			       "fusermount3 needs a passwd entry for uid %u; or use --s3 without --mount",
+			       getuid());
 	return 0;
 }
 

@@ -84,7 +84,7 @@ static void set_fuse_feature(struct finding_row *r, const struct fuse_offer *off
 		set(r, offered ? FINDING_OK : FINDING_MISSING,
 		    offered ? "supported by the kernel" : "not supported by the kernel");
 	else if (new_enough)
-		set(r, FINDING_LIMITED, "likely, given the kernel version; run as root to check");
+		set(r, FINDING_OK, "judging by the kernel version; run as root to check");
 	else
 		set(r, FINDING_MISSING, "the kernel is too old");
 }
@@ -174,18 +174,30 @@ static void look_files(struct finding_row *r)
 		    (unsigned long long)l.rlim_max);
 }
 
+/* An existing directory above the default cache. */
+static const char *state_parent(void)
+{
+	const char *const candidates[] = {getenv("XDG_STATE_HOME"), getenv("HOME")};
+
+	for (size_t i = 0; geteuid() != 0 && i < LENGTH(candidates); i++)
+		if (candidates[i] && access(candidates[i], X_OK) == 0)
+			return candidates[i];
+	return "/var/lib";
+}
+
 static void look_disk(struct finding_row *r)
 {
+	const char *path = state_parent();
 	struct statvfs fs;
 	char size[16];
 
-	if (statvfs("/var/lib", &fs) < 0) {
-		set(r, FINDING_MISSING, "/var/lib: %s", err_text(-errno));
+	if (statvfs(path, &fs) < 0) {
+		set(r, FINDING_MISSING, "%s: %s", path, err_text(-errno));
 		return;
 	}
 	uint64_t left = (uint64_t)fs.f_bavail * fs.f_frsize;
 	bytes_format(left, size);
-	set(r, left >= FREE_WANTED ? FINDING_OK : FINDING_LIMITED, "%s free in /var/lib", size);
+	set(r, left >= FREE_WANTED ? FINDING_OK : FINDING_LIMITED, "%s free in %s", size, path);
 }
 
 /* ---- the table ---- */
@@ -211,7 +223,8 @@ static void look(struct finding_row rows[ROWS])
 		{.name = "io_uring",
 		 .cost = "cache writes use blocking threads; allow it in the seccomp profile, or sysctl "
 			 "kernel.io_uring_disabled=0"},
-		{.name = "open files", .cost = "fewer files stay open for passthrough; ulimit -Hn 1048576"},
+		{.name = "open files",
+		 .cost = "fewer files can be open for writing, or stay open for passthrough; ulimit -Hn 1048576"},
 		{.name = "free disk",
 		 .cost = "the default cache uses half of the free space; choose a larger disk with --disk"},
 		{.name = "RDMA",
@@ -240,6 +253,10 @@ static void look(struct finding_row rows[ROWS])
 	look_fuse(&rows[0]);
 	look_openat2(&rows[1]);
 	set_fuse_feature(&rows[2], &offer, FUSE_INIT2_PASSTHROUGH, kernel_at_least(6, 9));
+	if (geteuid() != 0 && rows[2].finding == FINDING_OK) {
+		set(&rows[2], FINDING_LIMITED, "the kernel is new enough, but only root may use it");
+		rows[2].cost = "cached reads go through the daemon, which is slower; run larder up as root";
+	}
 	look_max_pages(&rows[3]);
 	look_huge_pages(&rows[4]);
 	look_uring(&rows[5]);

@@ -20,19 +20,28 @@
 static char private_root[72];
 static atomic_bool uses_system_root;
 
-/* A batch job or su may inherit the variable of another session or user. The path becomes part of addresses and mount options. */
+static bool can_use_in_tmp(const char *path)
+{
+	struct stat st;
+
+	return lstat(path, &st) == 0 ? st.st_uid == geteuid() : access("/tmp", W_OK) == 0;
+}
+
+/* XDG_RUNTIME_DIR is only the fallback, because a logout empties it and batch jobs lack it. They or su may also inherit that of
+ * another session or user. The path becomes part of addresses and mount options. */
 static void find_private_root(void)
 {
 	const char *runtime = getenv("XDG_RUNTIME_DIR");
 	struct stat st;
 
-	if (runtime && runtime[0] == '/' && !strpbrk(runtime, " \t\n,:#%?\\")) {
+	(void)snprintf(private_root, sizeof private_root, "/tmp/larder-%u", geteuid());
+	if (!can_use_in_tmp(private_root) && runtime && runtime[0] == '/' &&
+	    !strpbrk(runtime, " \t\n,:#%?\\")) {
 		char real[PATH_MAX];
 		if (realpath(runtime, real) && stat(real, &st) == 0 && st.st_uid == geteuid() &&
-		    snprintf(private_root, sizeof private_root, "%s/larder", real) < (int)sizeof private_root)
-			return;
+		    strlen(real) + sizeof "/larder" <= sizeof private_root)
+			memcpy(mempcpy(private_root, real, strlen(real)), "/larder", sizeof "/larder");
 	}
-	(void)snprintf(private_root, sizeof private_root, "/tmp/larder-%u", geteuid());
 }
 
 bool instance_root_is_private(void)

@@ -33,7 +33,7 @@ enum instance_state {
 	INSTANCE_LEFT,    /* a folder without an owner: its `up` was killed */
 };
 
-/* The directory of the instances: INSTANCE_ROOT for root, else $XDG_RUNTIME_DIR/larder or /tmp/larder-UID. Static. */
+/* The directory of the instances: INSTANCE_ROOT for root, else /tmp/larder-UID, or failing that $XDG_RUNTIME_DIR/larder. Static. */
 const char *instance_root(void);
 
 /* Whether that is an ordinary user's directory. */

@@ -333,6 +333,7 @@ void findings_datasets(struct findings *f, const cJSON *datasets)
 static bool says_nothing_in_a_pod(const cJSON *row)
 {
 	return json_is(row, "name", "FUSE") || json_is(row, "name", "free disk") ||
+	       json_is(row, "name", "privileges") ||
 	       (json_is(row, "name", "FUSE passthrough") && json_is(row, "finding", "limited"));
 }
 

@@ -65,6 +65,13 @@ int main(int argc, char **argv)
 	memcpy(mempcpy(args, (const void *)first, sizeof first), (const void *)(argv + 1),
 	       (size_t)argc * sizeof *argv);
 	(void)execv(loader, (char *const *)args);
+	if (errno == EACCES) {
+		(void)fprintf(
+			stderr,
+			"larder: uid %u may not run %s; run chmod -R a+rX '%s', and check that it is not mounted noexec\n",
+			geteuid(), name, own);
+		return 127;
+	}
 	return fail(loader,
 		    errno == ENOENT
 			    ? "it is missing; keep the unpacked archive together, and link to bin/larder"

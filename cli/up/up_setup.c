@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -103,6 +104,7 @@ static int claim_name(struct up *u, struct err *err)
 	u->run_fd = openat(u->root_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	if (u->run_fd < 0)
 		return err_set(err, -errno, "%s: %s", u->run, err_text(-errno));
+	(void)flock(u->run_fd, LOCK_SH | LOCK_NB); /* systemd-tmpfiles spares a locked directory */
 	r = instance_lock(u->run_fd, &u->lock_fd);
 	if (!r)
 		r = instance_pid_write(u->run_fd, "up.pid", getpid());

@@ -66,6 +66,9 @@ static int choose_state(struct up_options *o, struct err *err)
 
 	if (!is_set && (!home || home[0] != '/'))
 		return err_set(err, -EINVAL, "neither XDG_STATE_HOME nor HOME is set; pass --state DIR");
+	if (!is_set && access(home, X_OK) < 0)
+		return err_set(err, -errno, "home directory %s: %s; pass --state DIR", home,
+			       err_text(-errno));
 	CLEANUP(free_str)
 	char *path =
 		mem_printf("%s/%slarder/%s", is_set ? state : home, is_set ? "" : ".local/state/", o->name);

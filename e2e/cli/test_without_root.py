@@ -45,9 +45,36 @@ def test_a_users_mount_survives_an_upgrade_and_is_cleaned_up_after_a_kill(host, 
     wait_for("the daemons to exit", lambda: not host.processes())
 
 
+def test_an_instance_outlasts_a_logout_and_refuses_writers_beyond_its_descriptors(host, origin):
+    host.sh(ALICE, f"mkdir -m 700 login; export XDG_RUNTIME_DIR=$PWD/login; ulimit -n 256; {up(origin)} --write WriteBack; rm -r login")
+    writers = """
+import errno, os
+fds = []
+try:
+    while True:
+        fds.append(os.open(f"mnt/{len(fds)}", os.O_WRONLY | os.O_CREAT))
+        os.write(fds[-1], bytes(70_000))
+except OSError as error:
+    assert error.errno == errno.ENFILE and not os.path.exists(error.filename), error
+assert os.system("true >mnt/a 2>&-") != 0
+print(len([os.close(fd) for fd in fds]))
+"""
+    count = int(host.sh(ALICE, f"python3 -c '{writers}'").split()[-1])
+    host.sh(ALICE, "larder down")
+    assert count >= 40 and origin.request("GET", f"/bucket/{count - 1}") == bytes(70_000)
+    assert origin.request("GET", "/bucket/a") == b"stored"
+
+
+def test_doctor_advises_an_ordinary_user_on_their_own_situation(host):
+    said = host.sh(ALICE, "larder doctor")
+    assert f"free in {host.folder}/home-{ALICE}" in said
+    assert all(line.startswith("ok") for line in said.splitlines() if "run as root to check" in line)
+
+
 def test_a_host_that_cannot_work_is_refused_before_anything_is_created(host, origin):
     host.sh(BOB, f"mkdir -m 777 /tmp/larder-{ALICE}")
     assert "must belong to you" in host.sh(ALICE, up(origin), 1)
+    assert f"needs a passwd entry for uid {BOB}" in host.sh(BOB, up(origin), 1)
     host.sh(0, "chmod 600 /tmp/fuse")
     assert host.sh(ALICE, up(origin), 1) == "larder: only root may open /dev/fuse on this host; use sudo, or --s3 without --mount\n"
     assert host.sh(ALICE, f"ls -A; ls -A /tmp/larder-{ALICE}") == "mnt\n"
