@@ -66,7 +66,8 @@ static size_t commands(struct command ret[COMMANDS_MAX])
 		{"doctor", "[DATASET|-f FILE]", "check this machine, or the stores of a Dataset",
 		 doctor_command, doctor_option_specs, DOCTOR_OPTIONS},
 		{"master", "ACTION [FILE] [N] ...",
-		 "manage the masters: status, members, transfer, add, remove, snapshot, revoke, readmit, backup, verify, restore",
+		 "manage the masters: status, members, transfer, add, remove, remove-node, snapshot, revoke, readmit, "
+		 "backup, verify, restore",
 		 master_command, master_option_specs, MASTER_OPTIONS},
 		{"version", "", "print the version", version_command, common_option_specs, COMMON_BASIC},
 	};

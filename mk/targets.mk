@@ -1,4 +1,4 @@
-.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-durability cluster-tenants cluster-conformance cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
+.PHONY: images image-roots cluster-up cluster-down cluster-smoke cluster-lifecycle cluster-writes cluster-spot cluster-durability cluster-tenants cluster-conformance cluster-test sim referee mutants write-mutants branches coverage planted help deps build run crds bench fuzz fuzzers mount-suite bare install uninstall clean FORCE
 
 help:
 	@echo 'make build      programs into $(B)/ (default)'
@@ -16,6 +16,7 @@ help:
 	@echo 'make cluster-up cluster-down    a Kubernetes of three nodes on this machine (root), which has those images'
 	@echo 'make push       publish images for amd64 and arm64, and the chart: REGISTRY=HOST/PATH [TAG=] [ARCHES=]'
 	@echo 'make cluster-writes    writable Datasets on such a cluster, with a PyTorch distributed checkpoint'
+	@echo 'make cluster-spot      training jobs on a slow MinIO, while nodes and whole clusters vanish'
 	@echo 'make cluster-durability    written data under drains, disk moves, deletions and restores, on such a cluster'
 	@echo 'make cluster-tenants       claims as sources, claim sizes, quotas and the plugin without exec, on such a cluster'
 	@echo 'make cluster-conformance   csi-sanity and the external storage suite of Kubernetes, on such a cluster'
@@ -83,6 +84,8 @@ cluster-lifecycle: build $(IMAGES)
 	@sh mk/e2e.sh $(B) -s e2e/k8s/test_lifecycle.py e2e/k8s/test_ipv6.py $(ARGS)
 cluster-writes: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_writable.py e2e/writes/test_write_programs_in_pods.py $(ARGS)
+cluster-spot: build $(IMAGES)
+	@sh mk/e2e.sh $(B) -s e2e/writes/test_write_spot.py $(ARGS)
 cluster-durability: build $(IMAGES)
 	@sh mk/e2e.sh $(B) e2e/k8s/test_durability.py $(ARGS)
 cluster-tenants: build $(IMAGES)
@@ -174,7 +177,7 @@ mutants: $(SIM_PROGRAM)
 	@sh mk/mutants.sh $(B) $(MUTANT_STEPS) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS) $(WARNINGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS))  $(call quoted,$(LIBS))
 
-write-mutants: $(B)/cache-node/write/simulation_test $(B)/cache-node/fuse/writable/requests_test
+write-mutants: $(B)/cache-node/write/progress_test $(B)/cache-node/write/simulation_test $(B)/cache-node/fuse/writable/requests_test
 	@sh mk/write-mutants.sh $(B) $(call quoted,$(CC) $(CPPFLAGS) $(PKG_CFLAGS) $(CFLAGS) $(BASE_CFLAGS)) \
 		$(call quoted,$(CC) $(CFLAGS) $(BASE_CFLAGS) $(BASE_LDFLAGS) $(LDFLAGS) $(WRITE_SIM_WRAPS:%=-Xlinker --wrap=%)) \
 		$(call quoted,$(B)/cache-node.a $(B)/common.a $(LIBS) -lcmocka) $(call quoted,$(FUSE_SIM_WRAPS:%=-Xlinker --wrap=%))

@@ -40,6 +40,15 @@ mutant core-undo-makes-a-new-inode 'a_refused*' common/namespace/undo.c 's/c->un
 mutant core-no-compaction 'compaction*' cache-node/write/file/rewrite.c 's/compact(f, true);/compact(f, false);/'
 mutant core-outage-gives-enospc 'back_pressure*' cache-node/write/staging/room.c 's/? OUTAGE_TIMEOUT_NS :/? NS_PER_S :/'
 
+simulation=$build/cache-node/write/progress_test.o
+mutant progress-no-cuts 'the_bucket*' common/namespace/cuts.c 's/if (needs_cut && !s->seal_ns)/if (needs_cut \&\& false)/'
+mutant progress-no-markers 'the_bucket*' common/namespace/markers.c 's/if (strlen(path) <= t->q->path_max/if (false/'
+mutant progress-no-scopes 'a_stuck*' common/namespace/scopes.c 's/t->q->n_scopes, path/0, path/'
+mutant progress-silence-rolls-back 'silence*' common/namespace/finish.c 's/t->format < 3 && outcome/outcome/'
+mutant progress-loss-blocks 'later_work*' common/namespace/loss.c 's/c->lost = true;//'
+mutant progress-loss-commits 'later_work*' common/namespace/loss.c 's/s->n_losses = count - merged;//'
+mutant progress-no-fence 'a_fenced*' common/namespace/fences.c 's/!t->q->boot/t->q->boot/'
+
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable
 mutant fuse-no-o-sync 'only_its*' $fuse/files.c 's/!(in->flags & O_DSYNC)/in->size/'

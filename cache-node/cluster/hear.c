@@ -7,6 +7,7 @@
 #include <sys/prctl.h>
 
 #include "cache-node/cluster/internal.h"
+#include "cache-node/datasets/removed_nodes.h"
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -75,8 +76,10 @@ static int hear_nodes(struct member *m, struct others *o, const Larder__V1__Chan
 		o->count = 0;
 		r = others_add(o, self.name, (struct placement_node){.share_bytes = m->capacity_bytes}, 0);
 	}
-	for (size_t i = 0; !r && i < c->n_nodes_gone; i++)
+	for (size_t i = 0; !r && i < c->n_nodes_gone; i++) {
 		others_drop(o, c->nodes_gone[i]);
+		datasets_note_removed_node(m->c.datasets, c->nodes_gone[i]);
+	}
 	for (size_t i = 0; !r && i < c->n_nodes; i++) {
 		const Larder__V1__ClusterNode *n = c->nodes[i];
 		const struct placement_node node = {.id = n->id, .share_bytes = n->capacity_bytes};

@@ -17,12 +17,13 @@
 #include "cache-node/datasets/datasets.h"
 #include "cache-node/datasets/read_errors.h"
 #include "cache-node/datasets/rebalance.h"
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/datasets/resync.h"
 #include "cache-node/datasets/scheduler.h"
 #include "cache-node/datasets/shuffle.h"
 #include "cache-node/datasets/usage.h"
-#include "cache-node/sync/sync.h"
 #include "cache-node/datasets/warning.h"
+#include "cache-node/sync/sync.h"
 #include "common/base/list.h"
 
 #define DATASET_ERROR_TEXT 512
@@ -165,6 +166,7 @@ struct datasets {
 	struct datasets_config config;
 	char node_name[256];             /* set before the next */
 	struct masters *_Atomic masters; /* NULL: not connected yet */
+	struct removed_nodes removed;    /* guarded by `lock` */
 	struct task_scheduler scheduler;
 	struct usage_counter usage;
 	struct dataset_walker walker;

@@ -7,10 +7,11 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 
-#define PROBLEMS_MAX 100
-#define JOBS_MAX     200
-#define RECENT_MS    (UINT64_C(15) * 60 * 1000) /* for which a finished job is shown */
-#define NAME_BYTES   128
+#define UPLOADS_BEHIND_NS (1800 * NS_PER_S) /* as in the chart's alert */
+#define PROBLEMS_MAX      100
+#define JOBS_MAX          200
+#define RECENT_MS         (UINT64_C(15) * 60 * 1000) /* for which a finished job is shown */
+#define NAME_BYTES        128
 
 static cJSON *member_of(cJSON *object, const char *name)
 {
@@ -118,11 +119,21 @@ static bool repeats_read_error(const Larder__V1__DatasetStatus *s, size_t warnin
 /* What a node says of its own share of the written data. */
 static void add_staging_problems(struct overview *o, struct origin from, const Larder__V1__WriteStatus *w)
 {
-	char text[128];
+	char text[384];
 
+	(void)snprintf(text, sizeof text,
+		       "reads and uploads wait for written data on node %.255s, which is away", w->away_node);
+	if (w->away_blobs)
+		add_problem(
+			o, from, 0, text,
+			"Bring the node back. If it is gone for good, delete its Node or run larder master remove-node.");
+	if (w->hidden_directories)
+		add_problem(o, from, 0,
+			    "directories are hidden, because another cluster has not finished their upload",
+			    "larder pending lists them, and shows one with --retry.");
 	(void)snprintf(text, sizeof text, "%llu pieces of written data are lost: no running node has them",
-		       (unsigned long long)w->missing_blobs);
-	if (w->missing_blobs)
+		       (unsigned long long)(w->missing_blobs - w->away_blobs));
+	if (w->missing_blobs > w->away_blobs)
 		add_problem(
 			o, from, 0, text,
 			"Bring the node or disk back, or delete or rewrite the files that larder lost lists.");
@@ -214,6 +225,10 @@ static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__Writ
 		add_problem(o, from, 0,
 			    "the masters have no quorum for this dataset, so calls on its mounts wait",
 			    "Run larder master status, and start the masters that are down.");
+	if (w->oldest_pending_ns && clock_wall_ns() - w->oldest_pending_ns > UPLOADS_BEHIND_NS)
+		add_problem(o, from, w->oldest_pending_ns,
+			    "losing the cluster would cost more than 30 minutes of work",
+			    "larder pending shows what the uploads wait for.");
 	if (w->quota_full)
 		add_problem(o, from, 0, "its written data has reached its quota",
 			    "Delete files, or raise cache.quota or the limit of its CacheQuota.");

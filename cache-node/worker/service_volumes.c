@@ -15,7 +15,8 @@ void service_attach(struct volumes *all, struct node_dataset *d, const Larder__V
 
 	int r = volumes_get(all, d, &v, &err);
 	if (!r)
-		r = q->release ? volume_detach(v, q->volume) : volume_attach(v, q->volume, &err);
+		r = q->release ? volume_detach(v, q->volume)
+			       : volume_attach(v, q->volume, q->directory, &err);
 	if (r && r != -EROFS)
 		rpc_finish(call, r, &err);
 	else

@@ -4,7 +4,9 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/statvfs.h>
 
+#include "common/base/hash.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -100,6 +102,24 @@ static void add_disk(struct finding *f, int fd, uint64_t bytes_max)
 	layout->other_fds[layout->other_count++] = fd;
 }
 
+/* Whether the disk at @path has another file system than when this node first used it. */
+static bool is_replaced(int state_fd, int disk_fd, const char *path)
+{
+	CLEANUP(free_str) char *first = NULL;
+	char name[32], id[32];
+	struct statvfs fs;
+	size_t len;
+
+	if (fstatvfs(disk_fd, &fs) != 0)
+		return false;
+	(void)snprintf(name, sizeof name, "disk-%08x", crc32c(0, path, strlen(path)));
+	(void)snprintf(id, sizeof id, "%lx\n", fs.f_fsid);
+	if (fd_read_file(state_fd, name, sizeof id, &first, &len) == 0)
+		return strcmp(first, id) != 0;
+	(void)!fd_write_file(state_fd, name, id, strlen(id), 0600); /* it only explains missing data */
+	return false;
+}
+
 /* All disks that work get new data, and the first one is the main place. Without any the state directory is, within its limit. */
 static void add_configured(struct finding *f)
 {
@@ -121,6 +141,8 @@ static void add_configured(struct finding *f)
 			c->layout.gathers = true;
 		}
 		add_disk(f, fd, n->disks[i].bytes_max);
+		if (is_replaced(f->search->state_fd, fd, n->disks[i].path))
+			c->replaced_disk = n->disks[i].path;
 		(void)flock(fd, LOCK_SH | LOCK_NB); /* keeps a mounter from retiring it */
 		remember(f, n->disks[i].path);
 	}

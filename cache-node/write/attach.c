@@ -3,6 +3,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/volumes.h"
 
 #define EXPIRY_NS (360 * NS_PER_S)
@@ -34,37 +35,61 @@ static int change(struct volume *v, NsRequest q)
 	return volume_send(v, NULL, q, &reply);
 }
 
-/* Never removes a later link of the same name. */
-static int remove_link(struct volume *v, struct link_name *name, NsInode *link)
+/* Never removes a later link of the same name. Its node is fenced off the directory @fenced, unless that is 0. */
+static int remove_link(struct volume *v, struct link_name *name, NsInode *link, uint64_t fenced)
 {
 	int r = change(v, (NsRequest){NS_REQUEST(REMOVE), .inode = NS_UPLOADS, .path = name->text,
-				      .expected = link});
+				      .expected = link, .to_inode = fenced});
 
 	return r == -ENOENT || r == -ECANCELED ? 0 : r;
 }
 
-int volume_attach(struct volume *v, const char *id, struct err *err)
+static int lift_fence(struct volume *v, struct link_name *name)
+{
+	return volume_totals(v).fences ? change(v, (NsRequest){NS_REQUEST(UNFENCE), .path = name->text}) : 0;
+}
+
+/* Removes the link of another node, or of an earlier boot of this one. */
+static int take_over(struct volume *v, struct link_name *name, const NsReply *found, const char *directory,
+		     struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *dir = NULL;
+	const char *node = found->inode->target;
+	int64_t age_ns;
+
+	if (strcmp(node, volume_node(v)) == 0)
+		return remove_link(v, name, found->inode, 0);
+	if (found->now_ns - found->inode->ctime < EXPIRY_NS &&
+	    (v->format < 3 || datasets_node_is_gone(v->all->config.datasets, node, &age_ns) != 1))
+		return err_set(err, -EBUSY, "the volume is ReadWriteOnce and in use on node %s", node);
+	int r = volume_lookup(v, NS_ROOT, directory, &dir);
+	return r && r != -ENOENT ? r : remove_link(v, name, found->inode, r ? 0 : dir->inode->id);
+}
+
+int volume_attach(struct volume *v, const char *id, const char *directory, struct err *err)
 {
 	struct link_name name = name_of(id);
 	CLEANUP(ns_reply_free) NsReply *found = NULL;
 
 	int r = find_link(v, &name, &found);
-	if (!r && strcmp(found->inode->target, volume_node(v)) == 0)
-		return change(
-			v, (NsRequest){NS_REQUEST(SETATTR), .inode = found->inode->id, .mask = NS_ATTR(MTIME),
+	if (!r && strcmp(found->inode->target, volume_node(v)) == 0 &&
+	    (!found->inode->device || found->inode->device == v->all->boot)) {
+		r = change(v,
+			   (NsRequest){NS_REQUEST(SETATTR), .inode = found->inode->id, .mask = NS_ATTR(MTIME),
 				       .attributes = &(NsInode){NS_INIT(inode), .mtime = found->now_ns}});
-	if (!r && found->now_ns - found->inode->ctime < EXPIRY_NS)
-		return err_set(err, -EBUSY, "the volume is ReadWriteOnce and in use on node %s",
-			       found->inode->target);
+		return r ? r : lift_fence(v, &name);
+	}
 	if (!r)
-		r = remove_link(v, &name, found->inode);
+		r = take_over(v, &name, found, directory, err);
 	if (r && r != -ENOENT)
 		return r;
-	NsInode link = {NS_INIT(inode), .mode = S_IFLNK | 0777, .target = ns_text(volume_node(v))};
+	NsInode link = {NS_INIT(inode), .mode = S_IFLNK | 0777, .target = ns_text(volume_node(v)),
+			.device = v->all->boot};
 	r = change(v, (NsRequest){NS_REQUEST(CREATE), .inode = NS_UPLOADS, .path = name.text,
 				  .attributes = &link});
-	return r == -EEXIST ? err_set(err, -EBUSY, "the volume is ReadWriteOnce and in use on another node")
-			    : r;
+	if (r == -EEXIST)
+		return err_set(err, -EBUSY, "the volume is ReadWriteOnce and in use on another node");
+	return r ? r : lift_fence(v, &name);
 }
 
 int volume_detach(struct volume *v, const char *id)
@@ -74,6 +99,6 @@ int volume_detach(struct volume *v, const char *id)
 
 	int r = find_link(v, &name, &found);
 	if (r || strcmp(found->inode->target, volume_node(v)) != 0)
-		return r == -ENOENT ? 0 : r;
-	return remove_link(v, &name, found->inode);
+		return r && r != -ENOENT ? r : lift_fence(v, &name);
+	return remove_link(v, &name, found->inode, 0);
 }

@@ -17,7 +17,7 @@
 #define CLAIM_WAIT_NS (10 * NS_PER_S)
 #define ACTION(name)  LARDER__V1__PENDING_REQUEST__ACTION__##name
 
-enum { CURSOR_OF_CHANGES = 'C', CURSOR_OF_CONFLICTS = 'K' };
+enum { CURSOR_OF_CHANGES = 'C', CURSOR_OF_CONFLICTS = 'K', CURSOR_OF_HIDDEN = 'H' };
 
 static int ask(struct volume *v, NsRequest q, NsReply **ret, struct err *err)
 {
@@ -110,6 +110,29 @@ int volumes_flush(struct volumes *all, struct node_dataset *d, const char *path,
 						: set_obstacle(reply, "", reply->status->last_error, false);
 }
 
+int volume_flush(struct volume *v, uint64_t inode)
+{
+	Larder__V1__FlushReply reply = LARDER__V1__FLUSH_REPLY__INIT;
+	struct wait w = wait_begin(v, EVENT_NONE, OUTAGE_TIMEOUT_NS);
+	char path[NS_PATH_MAX + 1];
+
+	reply.obstacle = NULL;
+	int r = volume_spec(v)->source_count ? volume_path(v, inode, path) : -EOPNOTSUPP;
+	for (bool finished = false; !r && !finished;) {
+		struct err err = {0};
+		r = v->replaced ? -ESTALE : volumes_flush(v->all, v->dataset, path, &reply, &err);
+		finished = !r && reply.finished;
+		if (reply.active)
+			w.deadline_ns = clock_mono_ns() + OUTAGE_TIMEOUT_NS;
+		if (r ? r != -ETIMEDOUT : reply.given_up)
+			r = volume_fail(v, "a flush failed", r ? err_words(&err, r) : reply.obstacle);
+		else
+			r = finished ? 0 : wait_next(&w);
+		volumes_flush_reply_done(&reply);
+	}
+	return r == -ETIMEDOUT ? -EIO : r;
+}
+
 void volumes_flush_reply_done(Larder__V1__FlushReply *reply)
 {
 	larder__v1__write_status__free_unpacked(TAKE(reply->status), NULL);
@@ -128,6 +151,7 @@ static const char *action_of(const NsChange *c)
 {
 	switch (c->action) {
 	case NS_ACTION(DELETE):
+	case NS_ACTION(UNMARK):
 		return "delete";
 	case NS_ACTION(MKDIR):
 		return "mkdir";
@@ -142,6 +166,8 @@ static const char *action_of(const NsChange *c)
 
 static const char *state_of(const NsChange *c)
 {
+	if (c->lost || (c->error == EFBIG && !c->refused))
+		return c->lost ? "lost" : "held";
 	if (c->error)
 		return c->claimed_ns ? "retrying" : c->refused ? "refused" : "failed";
 	if (c->claimed_ns)
@@ -171,7 +197,7 @@ static Larder__V1__PendingItem item_of_conflict(NsConflict *k)
 
 	item.path = bytes_of(k->copy);
 	item.action = ns_text("upload");
-	item.state = ns_text("conflict");
+	item.state = ns_text(*k->path ? "conflict" : "hidden");
 	item.reason = k->message;
 	item.source = bytes_of(k->path);
 	item.bytes = k->bytes;
@@ -179,13 +205,14 @@ static Larder__V1__PendingItem item_of_conflict(NsConflict *k)
 	return item;
 }
 
-/* The changes come first, then the conflicts. The first byte of the cursor says which it continues. */
+/* The changes come first, then the conflicts and the hidden directories. The first byte of the cursor says which it continues. */
 static int list(struct volume *v, const Larder__V1__PendingRequest *q, char *path,
 		Larder__V1__PendingReply **ret, struct err *err)
 {
-	bool conflicts = q->cursor.len && q->cursor.data[0] == CURSOR_OF_CONFLICTS;
+	uint8_t kind = q->cursor.len ? q->cursor.data[0] : CURSOR_OF_CHANGES;
+	bool conflicts = kind != CURSOR_OF_CHANGES;
 	NsRequest request = {NS_INIT(request), .op = conflicts ? NS_OP(CONFLICTS) : NS_OP(PENDING),
-			     .path = path};
+			     .path = path, .directory = kind == CURSOR_OF_HIDDEN};
 	Larder__V1__PendingReply reply = LARDER__V1__PENDING_REPLY__INIT;
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	uint8_t cursor[1 + KV_KEY_MAX];
@@ -206,10 +233,10 @@ static int list(struct volume *v, const Larder__V1__PendingRequest *q, char *pat
 		*reply.items[i] =
 			conflicts ? item_of_conflict(page->conflicts[i]) : item_of_change(page->changes[i]);
 	}
-	cursor[0] = conflicts || !page->more ? CURSOR_OF_CONFLICTS : CURSOR_OF_CHANGES;
+	cursor[0] = page->more ? kind : conflicts ? CURSOR_OF_HIDDEN : CURSOR_OF_CONFLICTS;
 	if (page->cursor.len)
 		memcpy(cursor + 1, page->cursor.data, page->cursor.len);
-	if (page->more || !conflicts)
+	if (page->more || !conflicts || (kind == CURSOR_OF_CONFLICTS && page->totals->hidden))
 		reply.cursor = (ProtobufCBinaryData){1 + page->cursor.len, cursor};
 	*ret = message_copy(&reply.base);
 	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");

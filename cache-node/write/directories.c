@@ -3,6 +3,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "cache-node/write/client/client.h"
 #include "common/base/mem.h"
 
 /* Replaces *@dir by its subdirectory @name. */
@@ -27,6 +28,19 @@ static int enter(struct volume *v, uint64_t *dir, char *name)
 	return 0;
 }
 
+static int make_scope(struct volume *v, uint64_t dir)
+{
+	CLEANUP(ns_reply_free) NsReply *found = NULL;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (volume_format(v) < 3 || !volume_spec(v)->source_count)
+		return 0;
+	int r = volume_lookup(v, dir, "", &found);
+	return r || found->inode->is_scope
+		       ? r
+		       : volume_send(v, NULL, (NsRequest){NS_REQUEST(SET_SCOPE), .inode = dir}, &reply);
+}
+
 int volumes_make_directories(struct volumes *all, struct node_dataset *d, const char *path, struct err *err)
 {
 	CLEANUP(volume_unref) struct volume *v = NULL;
@@ -38,6 +52,8 @@ int volumes_make_directories(struct volumes *all, struct node_dataset *d, const 
 		return r;
 	for (char *rest = names; !r && rest && *rest;)
 		r = enter(v, &dir, strsep(&rest, "/"));
+	if (!r)
+		r = make_scope(v, dir);
 	return r ? err_set(err, r, "cannot create the directory \"%.200s\" in dataset %s: %s", path,
 			   node_dataset_name(d), err_text(r))
 		 : 0;

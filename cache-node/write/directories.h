@@ -7,7 +7,7 @@
 #include "cache-node/write/volume.h"
 
 /* As mkdir -p in the writable dataset @d. Like the root, new directories get owner and mode from each mount. 0, or -errno with a
- * message. */
+ * message. The last one becomes a scope for uploads. */
 MUST_CHECK int volumes_make_directories(struct volumes *all, struct node_dataset *d, const char *path,
 					struct err *err);
 

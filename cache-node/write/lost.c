@@ -12,7 +12,7 @@ struct search {
 	void *ctx;
 };
 
-/* -ENODATA if a blob of @c is lost. */
+/* -ENODATA if no running node has a blob of @c. */
 static int probe(struct content *c)
 {
 	int r = 0;
@@ -22,7 +22,7 @@ static int probe(struct content *c)
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
 			r = replicas_probe(c->volume, x);
 	}
-	return r;
+	return r == -EHOSTDOWN ? -ENODATA : r;
 }
 
 /* A file that changes or disappears meanwhile is left out. */

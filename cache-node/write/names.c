@@ -91,6 +91,43 @@ static int await_store(struct volume *v, const NsReply *reply, bool only_marker,
 	return r;
 }
 
+/* Renames a directory that has too many entries for one request. */
+static int rename_in_steps(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	NsRequest step = q;
+
+	step.op = NS_OP(PREPARE_MOVE);
+	do {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		step.message = previous ? previous->path : NULL;
+		int r = volume_call(v, NULL, step, &page);
+		if (r)
+			return r;
+		step.time_ns = step.time_ns ? step.time_ns : page->now_ns;
+	} while (page->more);
+	if (once) /* or the masters would repeat their refusal */
+		once->sequence++;
+	q.more = true;
+	*ret = ns_reply_free(*ret);
+	int r = volume_call(v, once, q, ret);
+	/* If this fails, whichever node claims the change goes on. */
+	for (bool more = !r; more;) {
+		page = ns_reply_free(page);
+		more = volume_send(v, NULL, (NsRequest){NS_REQUEST(MOVE), .path = (*ret)->to_path}, &page) ==
+			       0 &&
+		       page->more;
+	}
+	return r;
+}
+
+static int send_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
+{
+	int r = volume_call(v, once, q, ret);
+
+	return r == -EXDEV && q.op == NS_OP(RENAME) && v->format >= 3 ? rename_in_steps(v, once, q, ret) : r;
+}
+
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
@@ -115,7 +152,7 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	r = q.op == NS_OP(RENAME) ? volume_rename_direct(v, once, q, ret) : -EOPNOTSUPP;
 	bool in_store = !r;
 	if (r == -EOPNOTSUPP)
-		r = volume_call(v, once, q, ret);
+		r = send_change(v, once, q, ret);
 	if (!r && q.op == NS_OP(SETATTR))
 		r = file_note_mode(v, (*ret)->inode);
 	if (r)
@@ -129,6 +166,9 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 		(void)usleep(OLD_NODES_CACHE_US);
 	if (awaits_store)
 		r = await_store(v, *ret, q.prefixes && q.directory, &undone);
+	else if (q.op == NS_OP(RENAME) && !*(*ret)->path &&
+		 (*ret)->inode->few_copies) /* a temporary file is acknowledged with its name */
+		r = volume_await_stored(v, (*ret)->inode);
 	file_finish_unlink(unlinked, undone);
 	return r;
 }

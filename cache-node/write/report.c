@@ -1,5 +1,6 @@
 #include "cache-node/write/report.h"
 
+#include "cache-node/datasets/warning.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 
@@ -24,7 +25,8 @@ static void describe(struct volume *v, Larder__V1__WriteStatus *status)
 	volume_space(v, &used, &status->free_bytes, &files);
 	status->staged_bytes = volume_totals(v).staged_bytes;
 	describe_metadata(v, status);
-	repair_counts(v, &status->missing_blobs, &status->short_blobs);
+	repair_describe(v, status);
+	status->hidden_directories = volume_totals(v).hidden;
 	char *lost = !status->last_error[0] && volume_has_lost_predecessor(v) ? mem_strdup(VOLUME_LOST_TEXT)
 									      : NULL;
 	if (lost)
@@ -54,5 +56,12 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 	if (!v)
 		return;
 	describe(v, status->write);
+	if (all->config.replaced_disk && status->write->missing_blobs > status->write->away_blobs)
+		dataset_status_warn(
+			status,
+			mem_printf(
+				"%s has another file system than before, so the missing data may be on a disk that is not mounted, "
+				"or beneath that mount",
+				all->config.replaced_disk));
 	status->written_bytes = files_written_bytes(v);
 }

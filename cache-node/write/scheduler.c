@@ -5,6 +5,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/volumes.h"
 #include "common/base/clock.h"
 #include "common/base/list.h"
@@ -18,6 +19,7 @@ struct scheduler {
 	struct volume *volume;
 	int64_t renew_at_ns;
 	uint64_t garbage;
+	uint64_t removals;            /* of nodes, that it has passed on */
 	struct peer_members *members; /* as of the last repair */
 	int64_t collected_for_ns;     /* the last restore after which it has started a collection */
 	bool has_claimed;
@@ -36,11 +38,29 @@ static void renew_leases(struct volume *v, uint64_t *leases, size_t count)
 	}
 }
 
+/* Ends the leases of a node that was removed, unless it has come back. If this fails, they expire. */
+static void report_gone(struct volume *v, char *name)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	int64_t age_ns;
+
+	for (bool more = datasets_node_is_gone(v->all->config.datasets, name, &age_ns) == 1; more;) {
+		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
+		const NsRequest q = {NS_REQUEST(GONE), .gone = &name, .n_gone = 1,
+				     .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}};
+		more = volume_send(v, NULL, q, &page) == 0 && page->more;
+	}
+	repair_request(v);
+}
+
 static void notice_changes(struct scheduler *s, const NsReply *poll)
 {
 	struct volume *v = s->volume;
 	struct peer_members *members = peers_members(v->all->config.peers);
 
+	for (char name[REMOVED_NAME_BYTES];
+	     v->format >= 3 && datasets_next_removed_node(v->all->config.datasets, &s->removals, name);)
+		report_gone(v, name);
 	if (poll->totals->garbage != s->garbage)
 		job_request(v, JOB_COLLECT);
 	if (members != s->members ||

@@ -129,7 +129,7 @@ static int read_file(struct volume *v, const char *path, struct text *ret)
 	return r;
 }
 
-static int put_object(struct volume *v, const char *key, const char *text, bool if_absent)
+UNUSED static int put_object(struct volume *v, const char *key, const char *text, bool if_absent)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	struct volume_object observed;

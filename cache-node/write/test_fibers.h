@@ -49,7 +49,7 @@ const char *__tsan_default_options(void)
 #define __tsan_ignore_thread_end()   ((void)0)
 #endif
 
-#define FIBERS_MAX      512u
+#define FIBERS_MAX      4096u
 #define GROUPS_MAX      4u
 #define FIBERS_START_NS (1800000000 * NS_PER_S)
 #define STACK_BYTES     ((size_t)1 << 20)
@@ -67,7 +67,8 @@ struct fiber {
 
 static struct {
 	struct fiber all[FIBERS_MAX], *current; /* NULL: the simulation has not begun */
-	size_t used;
+	struct fiber *live[FIBERS_MAX];         /* and those that have ended since the last switch */
+	size_t used, live_count;
 	struct rng rng;
 	int64_t now_ns;
 	int64_t frozen_until_ns[GROUPS_MAX];
@@ -89,13 +90,18 @@ static struct fiber *fiber_pick(void)
 	int64_t earliest_ns = INT64_MAX;
 	uint64_t ready = 0;
 
-	for (size_t i = 0; i < fibers.used; i++)
-		earliest_ns = MIN(earliest_ns, fiber_due_ns(&fibers.all[i]));
+	size_t kept = 0;
+	for (size_t i = 0; i < fibers.live_count; i++) {
+		earliest_ns = MIN(earliest_ns, fiber_due_ns(fibers.live[i]));
+		if (fibers.live[i]->alive)
+			fibers.live[kept++] = fibers.live[i];
+	}
+	fibers.live_count = kept;
 	CHECK(earliest_ns != INT64_MAX); /* a deadlock */
 	fibers.now_ns = MAX(fibers.now_ns + 1000, earliest_ns);
-	for (size_t i = 0; i < fibers.used; i++)
-		if (fiber_due_ns(&fibers.all[i]) <= fibers.now_ns && below(++ready) == 0)
-			picked = &fibers.all[i];
+	for (size_t i = 0; i < fibers.live_count; i++)
+		if (fiber_due_ns(fibers.live[i]) <= fibers.now_ns && below(++ready) == 0)
+			picked = fibers.live[i];
 	return picked;
 }
 
@@ -150,9 +156,9 @@ static void fiber_sleep(int64_t ns)
 
 static void fibers_wake(const void *object)
 {
-	for (size_t i = 0; i < fibers.used; i++)
-		if (fibers.all[i].waits_for == object)
-			fibers.all[i].wake_ns = 0;
+	for (size_t i = 0; i < fibers.live_count; i++)
+		if (fibers.live[i]->waits_for == object)
+			fibers.live[i]->wake_ns = 0;
 }
 
 static void fiber_main(void)
@@ -168,7 +174,7 @@ static void fiber_main(void)
 static struct fiber *fiber_start(unsigned group, void *(*run)(void *arg), void *arg)
 {
 	CHECK(fibers.used < FIBERS_MAX);
-	struct fiber *f = &fibers.all[fibers.used++];
+	struct fiber *f = fibers.live[fibers.live_count++] = &fibers.all[fibers.used++];
 	*f = (struct fiber){.run = run, .arg = arg, .alive = true, .group = group};
 	f->stack = mmap(NULL, STACK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK,
 			-1, 0);

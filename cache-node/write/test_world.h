@@ -13,11 +13,13 @@
 
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/vfs/discover.h"
 #include "cache-node/vfs/vfs.h"
-#include "cache-node/write/volumes.h"
 #include "cache-node/write/test_fibers.h"
+#include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 #include "common/namespace/sessions.h"
 #include "common/source/write/driver.h"
 
@@ -42,6 +44,8 @@ struct node {
 	char name[8];
 	int dir_fd;
 	struct volume *volume;
+	bool is_away;    /* its blobs cannot be read */
+	int64_t gone_ns; /* when it was removed from the cluster; 0: it is a member */
 };
 
 static struct {
@@ -58,6 +62,8 @@ static struct {
 	size_t cached_count;
 
 	unsigned refused_verbs;
+	const char *refused_prefix; /* of keys; NULL: none */
+	int64_t upload_ns_per_byte;
 	uint64_t one_fault_in;               /* requests to the store; 0: there are none */
 	uint64_t one_lost_reply_in, queries; /* of the masters */
 	bool verbose;
@@ -113,7 +119,8 @@ static int send_request(struct write_job *job, unsigned verb)
 	fiber_sleep((int64_t)below(below(10) ? 50 * NS_PER_MS : 4 * NS_PER_S));
 	if (write_canceled(job->writer))
 		return write_fail(job, -ECANCELED, NULL);
-	if (world.refused_verbs & verb)
+	if (world.refused_verbs & verb ||
+	    (verb && world.refused_prefix && text_after(job->key, world.refused_prefix)))
 		return write_fail(job, -EACCES, "AccessDenied");
 	return fault_strikes() ? write_fail(job, -ERR_UNREACHABLE, NULL) : 0;
 }
@@ -160,6 +167,8 @@ static int model_put(struct write_job *job, const struct source_body *body)
 	char text[TEXT_BYTES] = "";
 
 	CHECK(body->size < sizeof text);
+	if (world.upload_ns_per_byte)
+		fiber_sleep((int64_t)body->size * world.upload_ns_per_byte);
 	int r = body->size ? body->read(body->ctx, text, body->size, 0) : 0;
 	for (uint64_t i = 0; i < body->size; i++)
 		if (!text[i])
@@ -289,7 +298,10 @@ WRAP(vfs_read_for);
 WRAP(discover_children);
 WRAP(discover_entry);
 WRAP(replicas_read);
-WRAP(member_named);
+WRAP(replicas_probe);
+WRAP(replicas_absence);
+WRAP(datasets_node_is_gone);
+WRAP(datasets_next_removed_node);
 WRAP(volume_repair);
 WRAP(source_clean_uploads);
 WRAP(fsync);
@@ -444,6 +456,8 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 		int r;
 		ELSEWHERE(r = blob_read(volume_blobs(world.nodes[i].volume), x->blob, x->blob_offset, buffer,
 					x->length, false));
+		if (!r && world.nodes[i].is_away && world.nodes[i].volume != v)
+			return world.nodes[i].gone_ns ? -ENODATA : -EHOSTDOWN;
 		if (!r)
 			return 0;
 	}
@@ -452,12 +466,37 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	return reply->n_blobs ? -ENODATA : -ESTALE;
 }
 
-const Larder__V1__ClusterNode *__wrap_member_named(UNUSED const struct peer_members *members,
-						   UNUSED const char *name)
+int __wrap_replicas_probe(struct volume *v, const struct extent *x)
 {
-	static const Larder__V1__ClusterNode live = LARDER__V1__CLUSTER_NODE__INIT;
+	return __wrap_replicas_read(v, NULL, &(struct extent){.length = 1, .blob = x->blob}, &(uint8_t){0});
+}
 
-	return &live;
+int __wrap_datasets_node_is_gone(UNUSED struct datasets *all, const char *name, int64_t *ret_age_ns)
+{
+	*ret_age_ns = fibers.now_ns - world.nodes[name[1] - '0'].gone_ns;
+	return world.nodes[name[1] - '0'].gone_ns != 0;
+}
+
+bool __wrap_datasets_next_removed_node(UNUSED struct datasets *all, uint64_t *position,
+				       char ret[REMOVED_NAME_BYTES])
+{
+	for (size_t i = 0; !*position && i < NODES; i++) {
+		if (!world.nodes[i].gone_ns)
+			continue;
+		memcpy(ret, world.nodes[i].name, sizeof world.nodes[i].name);
+		return ++*position;
+	}
+	return false;
+}
+
+struct absence __wrap_replicas_absence(UNUSED struct volume *v, const NsBlob *blob)
+{
+	const struct node *n = &world.nodes[blob->n_holders ? blob->holders[0][1] - '0' : 0];
+
+	return (struct absence){.state = n->gone_ns   ? HOLDERS_GONE
+					 : n->is_away ? HOLDER_AWAY
+						      : HOLDER_PRESENT,
+				.gone_for_ns = fibers.now_ns - n->gone_ns};
 }
 
 int __wrap_volume_repair(UNUSED struct volume *v)

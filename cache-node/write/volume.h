@@ -31,6 +31,8 @@ struct volumes_config {
 	int disk_fd;         /* the directory below which data is staged; borrowed for good */
 	uint64_t bytes_max;  /* of staged data */
 	struct staging_layout layout;
+	const char *
+		replaced_disk; /* a path that has another file system than it once had, or NULL; borrowed for good */
 	int64_t masters_wait_ns; /* see volume_set_waiter() */
 	int64_t scrub_ns;        /* all staged data is verified once in this time; 0: never */
 	bool has_tenants;        /* the namespaces of datasets must not crowd each other out */
@@ -176,7 +178,13 @@ MUST_CHECK int volume_link(struct volume *v, struct volume_once *once, uint64_t 
  * not, and the masters do not answer now. Does not block for long. */
 int volume_is_shareable(struct volume *v);
 
-/* In WriteThrough, waits until the store has the file @n. */
+/* Waits until the store has all that was written at or below @inode, as `larder flush` does. -EOPNOTSUPP without a store. */
+MUST_CHECK int volume_flush(struct volume *v, uint64_t inode);
+
+/* Has the namespace learn the mode and the owner of the root from the store, if it does not know them. Unless @required, it gives up soon. */
+MUST_CHECK int volume_describe_root(struct volume *v, bool required);
+
+/* In WriteThrough, or if it has too few copies, waits until the store has the file @n. */
 MUST_CHECK int volume_await_stored(struct volume *v, const NsInode *n);
 
 /* Readers with passthrough keep the content that they opened, so it is not for small files, nor for those that are edited. */

@@ -56,8 +56,9 @@ sources:
   krb5ConfigMap: ""
 
 node:
-  # Cache directories on each node (ext4 or XFS), with the maximum size of each.
-  # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": @size}}}
+  # Cache directories on each node (ext4 or XFS), with the maximum size of each. With `create: false`, Larder waits until the directory
+  # exists, as one on a disk that is mounted late. A pool without disks and dram only reads from and writes to other nodes.
+  # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": @size, "create": {"type": "boolean"}}}}
   disks: [{"path": "/var/lib/larder/cache", "size": "20Gi"}]
   # Paths that were removed from `disks`. Larder moves written data from there to the other disks, and then deletes its cache.
   # = {"items": @path}

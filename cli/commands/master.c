@@ -28,6 +28,7 @@
 #define LOOK_NS     (2 * NS_PER_S)   /* for one master that may be gone */
 #define ASK_NS      (20 * NS_PER_S)  /* an election and more */
 #define SNAPSHOT_NS (120 * NS_PER_S) /* to write all that the masters hold */
+#define SILENCE_NS  (25 * NS_PER_S)  /* until the masters have noticed that a node is silent */
 #define JOIN_NS     (600 * NS_PER_S) /* for a new master to get everything */
 
 struct work {
@@ -323,6 +324,27 @@ static int readmit_holder(struct work *w, struct err *err)
 	return set_revoked(w, false, err);
 }
 
+/* A node counts as alive until it has missed its heartbeats for a while, which this waits out. */
+static int remove_node(struct work *w, struct err *err)
+{
+	Larder__V1__RemoveNodeRequest q = LARDER__V1__REMOVE_NODE_REQUEST__INIT;
+	int64_t end_ns = clock_mono_ns() + SILENCE_NS;
+	int r;
+
+	q.node = (char *)(uintptr_t)w->o->operand; /* only read */
+	while ((r = masters_tell(w->masters, "RemoveNode", &q.base, ASK_NS, err)) == -EBUSY &&
+	       clock_mono_ns() < end_ns)
+		(void)nanosleep(&(struct timespec){.tv_nsec = 500 * NS_PER_MS}, NULL);
+	if (r)
+		return err_wrap(err, r, "cannot remove %.100s", q.node);
+	if (w->o->json) /* the name of a registered node needs no escapes */
+		(void)printf("{\"node\": \"%s\", \"state\": \"gone\"}\n", q.node);
+	else
+		(void)printf("node %s is gone; larder pending and larder lost show what only it had\n",
+			     q.node);
+	return 0;
+}
+
 /* Any master can give one, as long as one of them leads. */
 static int backup(struct work *w, struct err *err)
 {
@@ -355,6 +377,7 @@ static const struct action {
 	{"transfer", transfer, 0, 1, false, "a number"},
 	{"add", add, 2, 2, false, "a number and HOST:PORT"},
 	{"remove", remove_master, 1, 1, false, "a number"},
+	{"remove-node", remove_node, 1, 1, true, "the name of a cache node"},
 	{"snapshot", snapshot, 0, 0, false, "no arguments"},
 	{"revoke", revoke_holder, 1, 1, true, "ROLE/NAME"},
 	{"readmit", readmit_holder, 1, 1, true, "ROLE/NAME"},

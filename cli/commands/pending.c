@@ -26,6 +26,7 @@ struct pending {
 	Larder__V1__DatasetName name;
 	Larder__V1__PendingRequest request;
 	uint64_t shown;
+	bool has_stuck;
 };
 
 static int ask(struct pending *p, ProtobufCMessage **ret, struct err *err)
@@ -59,6 +60,8 @@ static void print_path(const char *before, ProtobufCBinaryData path, const char 
 
 static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 {
+	p->has_stuck |=
+		item->reason[0] && strcmp(item->state, "conflict") != 0 && strcmp(item->state, "hidden") != 0;
 	print_row(p, item->state, item->action, item->bytes, item->since_ns);
 	(void)printf("%s/%s:", p->name.namespace_, p->name.name);
 	print_path("/", item->path, "\n");
@@ -194,6 +197,10 @@ static int run(struct pending *p, struct err *err)
 	if (r || o->save)
 		return r;
 	r = o->operand || o->orphan ? list(p, err) : list_everything(p, err);
+	if (!r && p->has_stuck)
+		(void)fputs(
+			"to free what waits for a change: larder pending DATASET:/PATH with --retry or --discard\n",
+			stderr);
 	if (!r && !p->shown && !o->json)
 		(void)puts("no pending changes or conflicts");
 	return r;
@@ -215,7 +222,8 @@ static int check_options(const struct common_options *o, const struct dataset_re
 int pending_command(const struct command *self, int argc, char **argv)
 {
 	struct common_options o;
-	struct pending p = {&o, NULL, LARDER__V1__DATASET_NAME__INIT, LARDER__V1__PENDING_REQUEST__INIT, 0};
+	struct pending p = {&o, NULL, LARDER__V1__DATASET_NAME__INIT, LARDER__V1__PENDING_REQUEST__INIT,
+			    0,  false};
 	char instance[NAME_LABEL_MAX + 1];
 	struct dataset_ref ref = {.path = ""};
 	struct err err = {0};

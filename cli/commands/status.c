@@ -121,12 +121,25 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			     human_seconds((uint64_t)MAX(age_s, 0), age));
 	else
 		(void)puts("everything is uploaded");
+	if (w->available && w->pending_changes && age_s > 0)
+		(void)printf("  losing the cluster now would cost the work of the last %s\n", age);
 	if (w->last_error[0])
 		say("  warning: uploads are failing: ", w->last_error);
 	if (w->missing_blobs)
 		(void)puts("  warning: some written data is on no running node; larder lost names the files");
 	else if (w->short_blobs)
 		(void)puts("  warning: some written data has too few copies");
+	if (w->away_node[0])
+		say("  warning: reads and uploads wait for a node that is away; if it is gone for good, run: larder master remove-node ",
+		    w->away_node);
+	if (w->hidden_directories)
+		(void)printf(
+			"  warning: %" PRIu64
+			" directories are hidden, because another cluster has not finished their upload; see larder pending\n",
+			w->hidden_directories);
+	if (w->failed_changes && w->pending_changes > w->failed_changes)
+		(void)puts(
+			"  later commit files and deletions wait for a failed change in their scope; write.scopes gives each job its own");
 	if (w->refuses_writes)
 		(void)puts("  warning: the store refuses all uploads, so new writes fail");
 	if (w->failed_changes || w->open_conflicts)

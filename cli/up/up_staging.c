@@ -3,11 +3,14 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/mount.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "cli/up/up.h"
@@ -104,11 +107,38 @@ static bool stays_in_use(int tier_fd)
 	return is_in_use(tier_fd);
 }
 
+/* Whether a file system was mounted over written data at or above @disk. A clone of the parent's mount shows what lies beneath; making
+ * one needs root. */
+static bool hides_staged_data(const char *disk)
+{
+	char path[PATH_MAX];
+	struct stat shown, beneath;
+
+	if (!realpath(disk, path) || stat(path, &shown) != 0)
+		return false;
+	for (const char *slash = path; slash; slash = strchr(slash + 1, '/')) {
+		CLEANUP(free_str) char *parent = mem_strndup(path, (size_t)(slash + 1 - path));
+		CLEANUP(fd_close)
+		int fd = parent ? (int)syscall(SYS_open_tree, AT_FDCWD, parent, OPEN_TREE_CLONE | O_CLOEXEC)
+				: -1;
+		CLEANUP(free_str) char *tier = mem_printf("/proc/self/fd/%d%s/larder", fd, slash);
+		if (fd >= 0 && tier && fstatat(fd, slash + 1, &beneath, 0) == 0 &&
+		    beneath.st_dev != shown.st_dev && has_staged_data(tier))
+			return true;
+	}
+	return false;
+}
+
 int up_check_staging(const struct up_options *o, struct err *err)
 {
 	for (size_t i = 0; !o->nodes && i < o->disk_count; i++) {
 		CLEANUP(fd_close) int fd = open_tier(o->disks[i].path);
-		/* This instance would take that data for orphans, or after a restore for garbage. */
+		if (hides_staged_data(o->disks[i].path))
+			return err_set(
+				err, -EXDEV,
+				"a file system was mounted over written data in %s; unmount it, and move the directory larder onto it",
+				o->disks[i]
+					.path); /* This instance would take that data for orphans, or after a restore for garbage. */
 		if (fd >= 0 && faccessat(fd, "staging", F_OK, 0) == 0 && stays_in_use(fd))
 			return err_set(
 				err, -EBUSY,

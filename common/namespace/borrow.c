@@ -73,7 +73,7 @@ NsChange *borrow_pending(struct txn *t, const char *path, const NsInode *except)
 	const NsInode *n = borrow_first(t, path, NULL, except);
 	const char *own = n ? inode_path(t, n) : NULL;
 
-	return own ? change_find(t, own) : NULL;
+	return own ? change_or_tree_move(t, own) : NULL;
 }
 
 /* Whether the store may be changing the object at @path. */
@@ -81,7 +81,7 @@ static bool is_in_flux(struct txn *t, const char *path)
 {
 	const NsChange *c = change_find(t, path);
 
-	return (c && (c->claimed_ns || c->uncertain)) || reserve_covers(t, path);
+	return (c && (c->claimed_ns || c->uncertain || c->sealed || c->kept)) || reserve_covers(t, path);
 }
 
 bool borrow_is_possible(struct txn *t, const NsInode *lender)

@@ -9,7 +9,8 @@
 #include "common/base/hash.h"
 #include "common/namespace/internal.h"
 
-#define KEY_PATH_BYTES ((size_t)400)    /* of a longer path, a key has this prefix and a hash */
+#define KEY_PATH_BYTES ((size_t)400) /* of a longer path, a key has this prefix and a hash */
+#define SCOPE_SHARE    4u /* a scope gets no claim while it has so many for each free one of the node */
 #define TAKEOVER_NS    (10 * NS_SECOND) /* a change that is overdue by so much is any node's to claim */
 
 struct key key_with_path(struct key k, const char *path)
@@ -40,11 +41,25 @@ NsChange *change_of_index(struct txn *t, const struct scan *s)
 	return c;
 }
 
-struct scan change_scan(struct txn *t, const char *prefix)
+struct scan scan_paths(struct txn *t, enum table table, const char *prefix)
 {
-	struct key k = key_table(t, TABLE_CHANGE);
+	struct key k = key_table(t, table);
 
 	key_add(&k, prefix, strnlen(prefix, KEY_PATH_BYTES));
+	return scan_prefix(k);
+}
+
+struct scan change_scan(struct txn *t, const char *prefix)
+{
+	return scan_paths(t, TABLE_CHANGE, prefix);
+}
+
+/* The queues of a node differ in their last three bytes, by scope. */
+struct scan change_scan_own_queues(struct txn *t)
+{
+	struct key k = key_id(t, TABLE_QUEUE, key_hash(t->q->node));
+
+	k.len -= 3;
 	return scan_prefix(k);
 }
 
@@ -70,21 +85,31 @@ static void index_change(struct txn *t, const NsChange *c, int64_t sign)
 {
 	if (!c)
 		return;
-	struct key queue = key_id(t, TABLE_QUEUE, key_hash(c->node));
+	struct key queue = key_id(t, TABLE_QUEUE, key_hash(c->node) ^ ns_scope_bits(c));
 	key_add_number(&queue, (uint64_t)c->due_ns);
 	txn_put_number(t, key_with_path(queue, c->path), sign > 0);
 	txn_put_number(t, key_with_path(key_id(t, TABLE_AGE, (uint64_t)c->since_ns), c->path), sign > 0);
 	t->totals->changes += (uint64_t)sign;
-	t->totals->change_bytes += (uint64_t)sign * c->bytes;
+	t->totals->change_bytes += (uint64_t)sign * (c->bytes + (c->sealed ? c->sealed->bytes : 0));
 	t->totals->failing += c->error ? (uint64_t)sign : 0;
 	t->totals->reservations += change_is_reserved(c) || c->moves ? (uint64_t)sign : 0;
 	order_index(t, c, sign > 0);
 }
 
+/* @after is NULL if the change at @path ends. */
+static void replace_change(struct txn *t, const char *path, const NsChange *after)
+{
+	const NsChange *before = change_find(t, path);
+
+	index_change(t, before, -1);
+	index_change(t, after, 1);
+	scopes_count(t, before, after);
+	cut_collect(t, before, after);
+}
+
 void change_save(struct txn *t, const NsChange *c)
 {
-	index_change(t, change_find(t, c->path), -1);
-	index_change(t, c, 1);
+	replace_change(t, c->path, c);
 	txn_put(t, key_with_path(key_table(t, TABLE_CHANGE), c->path), &c->base);
 	if (!t->reply.due_ns || c->due_ns < t->reply.due_ns)
 		t->reply.due_ns = c->due_ns;
@@ -92,7 +117,7 @@ void change_save(struct txn *t, const NsChange *c)
 
 void change_drop(struct txn *t, const char *path)
 {
-	index_change(t, change_find(t, path), -1);
+	replace_change(t, path, NULL);
 	txn_delete(t, key_with_path(key_table(t, TABLE_CHANGE), path));
 }
 
@@ -105,7 +130,7 @@ int64_t change_delay(const struct txn *t)
 /* Each modification postpones the upload, but not forever. */
 static void schedule(const struct txn *t, NsChange *c, int64_t due_ns)
 {
-	c->due_ns = change_is_urgent(c) || t->now - c->since_ns >= HOLD_NS ? t->now : due_ns;
+	c->due_ns = change_is_urgent(c) || c->sealed || t->now - c->since_ns >= HOLD_NS ? t->now : due_ns;
 }
 
 void change_wake(struct txn *t, const char *path, int64_t due_ns)
@@ -223,8 +248,17 @@ static void note_modification(struct txn *t, NsChange *c, const NsInode *before,
 		c->commit = order_is_commit_file(t, c->path);
 	c->abandoned = c->deletes_marker = false;
 	c->not_before_ns = 0;
-	if (t->q->urgent || (c->refused && !has_data && c->bytes))
+	if (t->q->urgent ||
+	    ((c->refused || (t->format >= 3 && c->error == EFBIG)) && !has_data && c->bytes) || c->lost)
 		failure_clear(c);
+}
+
+/* The node that has the data uploads it. */
+static char *uploader_of(const struct txn *t)
+{
+	const NsBlob *b = t->format >= 3 && t->q->n_blobs ? t->q->blobs[0] : NULL;
+
+	return b && b->n_holders ? b->holders[0] : t->q->node;
 }
 
 static void record(struct txn *t, char *path, const NsInode *before, const NsInode *after, int64_t since_ns)
@@ -232,18 +266,25 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 	if (!path)
 		return;
 	size_t len = strlen(path);
-	txn_require(t, before || len <= t->q->path_max, -ENAMETOOLONG);
+	/* These requests must not fail, so it is left to the store to refuse the name. */
+	bool is_background =
+		t->rename_ns || (t->format >= 3 && (t->q->op == NS_OP(CLAIM) || t->q->op == NS_OP(FINISH)));
+	txn_require(t, before || is_background || len <= t->q->path_max, -ENAMETOOLONG);
 	reserve_check(t, path);
 	NsChange *c = change_find(t, path);
 	if (!c)
 		c = change_new(t, path, before);
 	bool has_data = after && (S_ISREG(after->mode) || is_stored_link(after));
-	if (!has_data && path[len - 1] != '/' && !c->object && !c->claimed_ns && !c->uncertain) {
+	if (!has_data && path[len - 1] != '/' && !c->object && !c->claimed_ns && !c->uncertain &&
+	    !c->sealed) {
 		change_drop(t, path);
 		return;
 	}
 	if (t->format >= 2)
 		note_modification(t, c, before, has_data);
+	scope_assign(t, c, path, NULL);
+	if (!since_ns)
+		since_ns = t->rename_ns;
 	if (since_ns) {
 		c->since_ns = MIN(c->since_ns, since_ns);
 		c->next_since_ns = MIN(c->next_since_ns, since_ns);
@@ -255,8 +296,8 @@ static void record(struct txn *t, char *path, const NsInode *before, const NsIno
 		c->error = 0;
 	}
 	c->urgent_ns = MAX(c->urgent_ns, t->totals->flushed_ns);
-	if (!c->claimed_ns && !c->refused) {
-		c->node = t->q->node;
+	if (!c->claimed_ns && !c->refused && !(c->sealed && c->error)) {
+		c->node = uploader_of(t);
 		schedule(t, c, t->now + change_delay(t));
 	}
 	change_save(t, c);
@@ -299,14 +340,16 @@ void change_record_link(struct txn *t, NsInode *n)
 	change_record_move(t, NULL, path, n);
 }
 
-static void record_close(struct txn *t, const char *path, const NsInode *n, int64_t first_ns)
+static void record_close(struct txn *t, const char *path, const NsInode *n, const NsChange *moved)
 {
 	NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
 
 	if (!c || c->removed)
 		return;
-	order_note_close(t, c, n, first_ns);
+	scope_assign(t, c, path, moved);
+	order_note_close(t, c, n, moved ? moved->first_closed_ns : 0);
 	change_save(t, c);
+	marker_note_close(t, c);
 }
 
 void change_record_close(struct txn *t, const NsInode *n)
@@ -314,9 +357,21 @@ void change_record_close(struct txn *t, const NsInode *n)
 	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
 		const char *path = inode_path(t, name);
 		const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
-		if (c && c->closed_ns < c->touched_ns)
-			record_close(t, path, name, 0);
+		if (!c || c->closed_ns >= c->touched_ns)
+			continue;
+		if (c->closed_ns)
+			cut_preserve(t, path, name, MODIFY_CLOSE);
+		record_close(t, path, name, NULL);
 	}
+}
+
+void change_note_sync(struct txn *t, const NsInode *n)
+{
+	const char *path = n->few_copies ? inode_path(t, n) : NULL;
+	NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (c && n->few_copies)
+		change_hurry(t, c, t->now);
 }
 
 static void record_directory_move(struct txn *t, char *from, const char *to, const NsChange *old)
@@ -339,24 +394,71 @@ void change_record_move(struct txn *t, char *from, char *to, const NsInode *n)
 	if (S_ISDIR(n->mode))
 		record_directory_move(t, from, to, old);
 	else if (!n->unfinished || (old && old->closed_ns))
-		record_close(t, to, n, old ? old->first_closed_ns : 0);
+		record_close(t, to, n, old);
+}
+
+/* How many claims the requesting node has in the scope with these @bits. */
+static size_t claims_in_scope(const struct txn *t, uint64_t bits)
+{
+	size_t count = 0;
+
+	for (size_t i = 0; i < t->q->n_running; i++)
+		count += t->q->running[i] == bits;
+	for (size_t i = 0; i < t->reply.n_changes; i++)
+		count += ns_scope_bits(t->reply.changes[i]) == bits;
+	return count;
+}
+
+/* Whether a scope with so many claims leaves too few for the others. The reply's `more` then has the node ask again when one ends. */
+static bool has_its_share(struct txn *t, size_t claims)
+{
+	bool has = t->format >= 3 && t->q->op == NS_OP(CLAIM) && claims &&
+		   claims >= SCOPE_SHARE * (t->q->count - t->reply.n_changes);
+
+	t->reply.more |= has;
+	return has;
+}
+
+static void skip_queue(struct txn *t, struct scan *s)
+{
+	s->at = key_id(t, TABLE_QUEUE, key_number(&s->at, 0));
+	key_add_number(&s->at, UINT64_MAX);
+}
+
+/* Of the scopes that have something due, the one with the fewest claims is next. */
+static int64_t next_own_due(struct txn *t, struct scan *ret)
+{
+	int64_t due = 0;
+	size_t fewest = 0;
+
+	for (struct scan s = change_scan_own_queues(t); scan_next(t, &s); skip_queue(t, &s)) {
+		int64_t first = (int64_t)key_number(&s.at, 1);
+		size_t claims = claims_in_scope(t, key_number(&s.at, 0) ^ key_hash(t->q->node));
+		bool is_better = !due || (MAX(first, due) <= t->now && claims != fewest ? claims < fewest
+											: first < due);
+		if (has_its_share(t, claims) || !is_better)
+			continue;
+		due = first;
+		fewest = claims;
+		*ret = s;
+	}
+	return due;
 }
 
 /* When the requesting node may next claim a change, or 0; *ret is at that change. Its own come first. */
 int64_t change_next_due(struct txn *t, struct scan *ret)
 {
 	struct scan others = scan_prefix(key_table(t, TABLE_QUEUE));
+	int64_t due = next_own_due(t, ret);
 
-	*ret = scan_prefix(key_id(t, TABLE_QUEUE, key_hash(t->q->node)));
-	int64_t due = scan_next(t, ret) ? (int64_t)key_number(&ret->at, 1) : 0;
-	while ((!due || due > t->now) && scan_next(t, &others)) {
+	if (has_its_share(t, t->q->n_running + t->reply.n_changes))
+		return due;
+	for (; (!due || due > t->now) && scan_next(t, &others); skip_queue(t, &others)) {
 		int64_t overdue = (int64_t)key_number(&others.at, 1) + TAKEOVER_NS;
 		if (!due || overdue < due) {
 			due = overdue;
 			*ret = others;
 		}
-		others.at = key_id(t, TABLE_QUEUE, key_number(&others.at, 0));
-		key_add_number(&others.at, UINT64_MAX);
 	}
 	return due;
 }
@@ -368,6 +470,18 @@ void ns_op_poll(struct txn *t)
 	t->reply.oldest_ns = scan_next(t, &s) ? (int64_t)key_number(&s.at, 0) : 0;
 	t->reply.due_ns = change_next_due(t, &s);
 	t->reply.count = txn_get_number(t, key_id(t, TABLE_HOLDER, key_hash(t->q->node)));
+}
+
+/* A writer lacks room. Gives up the versions of @c that no upload is going to free, and returns whether one will. */
+static bool versions_make_room(struct txn *t, NsChange *c)
+{
+	if (!c->sealed && !(c->kept && c->kept->inode))
+		return false;
+	if (c->sealed && !plan_last_awaited(t, c)->error)
+		return true;
+	cut_release(t, c);
+	change_save(t, c);
+	return false;
 }
 
 void ns_op_flush(struct txn *t)
@@ -384,12 +498,15 @@ void ns_op_flush(struct txn *t)
 			return;
 		NsChange *c = change_of_index(t, &s);
 		const NsInode *n = t->q->closed_only ? change_target(t, c) : NULL;
+		t->reply.count += t->q->closed_only && versions_make_room(t, c);
 		/* It is not hurried, but it makes room once the store is back. */
-		t->reply.count += t->format >= 3 && n && !n->lease && c->error && !c->refused;
+		t->reply.count +=
+			t->format >= 3 && n && !n->lease && c->error && c->error != EFBIG && !c->refused;
 		if ((t->q->closed_only && (!n || n->lease || c->error)) ||
 		    (t->format >= 2 && !path_is_within(c->path, t->q->path)))
 			continue;
 		c->urgent_ns = t->now;
+		c->requested |= t->format >= 3 && !t->q->closed_only;
 		if (!c->claimed_ns)
 			c->due_ns = MIN(c->due_ns, t->now);
 		change_save(t, c);

@@ -8,7 +8,7 @@
 
 #define CLAIMS_MAX 64u
 
-static bool is_temporary(const char *path)
+bool path_is_temporary(const char *path)
 {
 	static const char *const ends[] = {".tmp",        ".temp",       ".part",     ".partial",
 					   ".incomplete", ".inprogress", "._COPYING_"};
@@ -28,10 +28,17 @@ NsInode *change_target(struct txn *t, const NsChange *c)
 {
 	bool exact;
 
-	if (c->deletes_marker)
+	if (c->deletes_marker || *c->marks)
 		return NULL;
 	NsInode *n = inode_nearest(t, c->path, &exact);
 	return exact && (S_ISREG(n->mode) || S_ISDIR(n->mode) || is_stored_link(n)) ? n : NULL;
+}
+
+NsInode *change_next_target(struct txn *t, const NsChange *c)
+{
+	NsInode *sealed = cut_content(t, c->sealed);
+
+	return sealed ? sealed : change_target(t, c);
 }
 
 Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *target)
@@ -52,14 +59,14 @@ bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target)
 {
 	bool young = t->now - c->since_ns < HOLD_NS;
 
-	if (!target || change_is_urgent(c))
+	if (!target || c->sealed || change_is_urgent(c))
 		return false;
 	/* While a renamed object is held, its old key would be deleted and leave the only copy in the staging area. */
 	if (has_stored_version(target) && strcmp(target->object->path, c->path) != 0)
 		return false;
 	if (lease_is_live(t, target->lease))
 		return young || !t->q->write_back || target->size > OPEN_UPLOAD_BYTES_MAX;
-	return young && t->q->write_back && is_temporary(c->path);
+	return young && t->q->write_back && path_is_temporary(c->path);
 }
 
 bool change_awaits_close(struct txn *t, const NsChange *c)
@@ -79,11 +86,16 @@ NsInode *change_other_user(struct txn *t, const NsChange *c, const NsInode *targ
 /* The claims of a worker that died need not expire first. */
 static void expire_own_claims(struct txn *t)
 {
-	struct scan s = scan_prefix(key_id(t, TABLE_QUEUE, key_hash(t->q->node)));
+	struct scan s = change_scan_own_queues(t);
 
-	key_add_number(&s.at, (uint64_t)t->now + 1);
-	for (unsigned i = 0; i < 16 * PAGE_RECORDS && scan_next(t, &s); i++) {
+	for (unsigned i = 0; i < 16 * PAGE_RECORDS && scan_next(t, &s);) {
+		if ((int64_t)key_number(&s.at, 1) <= t->now) {
+			s.at = key_id(t, TABLE_QUEUE, key_number(&s.at, 0));
+			key_add_number(&s.at, (uint64_t)t->now + 1);
+			continue;
+		}
 		NsChange *c = change_of_index(t, &s);
+		i++;
 		if (!c->claimed_ns)
 			continue;
 		c->due_ns = t->now;
@@ -113,9 +125,15 @@ void claim_note_probe(struct txn *t)
 /* A commit file from a backup would announce files that were lost. */
 static bool ends_as_incomplete(struct txn *t, const NsChange *c)
 {
-	if (c->action != NS_ACTION(PUT) || !c->commit || !t->totals->restore_lost_files ||
+	if (c->action != NS_ACTION(PUT) || !cut_next_step(c).commit || !t->totals->restore_lost_files ||
 	    !change_is_restored(t, c))
 		return false;
+	if (c->sealed) {
+		NsChange rest = *c;
+		cut_release(t, &rest);
+		change_save(t, &rest);
+		return true;
+	}
 	NsInode *n = change_target(t, c);
 	if (n->size)
 		conflict_keep_both(t, c, n, "a commit file from a backup, some of whose files were lost");
@@ -133,7 +151,27 @@ static bool gives_up_on_writer(struct txn *t, NsChange *c)
 		c->writer_missing_ns = 0;
 	else if (!c->writer_missing_ns)
 		c->writer_missing_ns = t->now;
-	return c->writer_missing_ns && t->now - c->writer_missing_ns >= NS_LEASE_NS && undo_unfinished(t, n);
+	return c->writer_missing_ns && t->now - c->writer_missing_ns >= NS_LEASE_NS &&
+	       (t->format >= 3 ? absence_suspend : undo_unfinished)(t, n);
+}
+
+static void hand_out(struct txn *t, NsChange *c)
+{
+	c->claimed_ns = t->now;
+	c->claimed_version = c->sealed ? c->sealed->inode : 0;
+	if (!c->sealed) {
+		c->next_since_ns = t->now;
+		c->next_closed_ns = 0;
+	}
+	if (!c->sealed && c->kept &&
+	    c->action == NS_ACTION(PUT)) /* the store is about to get newer content */
+		c->kept->inode = 0;
+	if (*c->marks)
+		marker_note_claim(t, c);
+	c->probe = includes_probe(t, c);
+	if (!c->sealed && !c->kept)
+		move_plan(t, c);
+	t->reply.changes[t->reply.n_changes++] = c;
 }
 
 static void consider(struct txn *t, NsChange *c)
@@ -142,6 +180,11 @@ static void consider(struct txn *t, NsChange *c)
 		reserve_expire(t, c);
 		return;
 	}
+	if (change_leads_move(c)) {
+		(void)tree_move_step(t, c);
+		return;
+	}
+	cut_update(t, c);
 	if (!c->claimed_ns && gives_up_on_writer(t, c))
 		return;
 	c->uncertain |= c->claimed_ns != 0;
@@ -153,19 +196,15 @@ static void consider(struct txn *t, NsChange *c)
 		change_drop(t, c->path);
 		return;
 	}
-	if (!wait_ns && ends_as_incomplete(t, c))
+	if ((!wait_ns && ends_as_incomplete(t, c)) ||
+	    ((!wait_ns || *c->waits_for) && loss_ends_dependent(t, c)))
 		return;
 	if (!wait_ns)
 		wait_ns = failure_delay(t, c);
 	c->node = t->q->node;
 	c->due_ns = t->now + (wait_ns ? wait_ns : NS_LEASE_NS);
-	if (!wait_ns) {
-		c->claimed_ns = c->next_since_ns = t->now;
-		c->next_closed_ns = 0;
-		c->probe = includes_probe(t, c);
-		move_plan(t, c);
-		t->reply.changes[t->reply.n_changes++] = c;
-	}
+	if (!wait_ns)
+		hand_out(t, c);
 	change_save(t, c);
 }
 

@@ -15,12 +15,15 @@ void conflict_count(struct txn *t, const char *path)
 }
 
 /* From format 2 on, a leading dot makes Hadoop, Spark, Arrow and their kin skip the copy when they read a table. */
-static char *name_of_copy(struct txn *t, const char *path, const NsInode *ours)
+char *conflict_name(struct txn *t, const char *path, const NsInode *ours)
 {
 	const char *prefix = t->format >= 2 ? "." : "";
-	const char *suffix = txn_printf(t, ".conflict-%" PRIx64, (uint64_t)t->now / 1000);
+	const char *suffix =
+		txn_printf(t, ".conflict-%" PRIx64,
+			   (uint64_t)t->now / 1000 + (t->format >= 3 ? t->totals->conflicts : 0));
 	size_t dir_len = strlen(path) - strlen(ours->name);
-	size_t room = MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max));
+	size_t room = t->q->path_max ? MIN(NS_NAME_MAX, t->q->path_max - MIN(dir_len, t->q->path_max))
+				     : NS_NAME_MAX;
 
 	room -= MIN(room, strlen(prefix) + strlen(suffix));
 	return txn_printf(t, "%s%.*s%s", prefix, text_prefix_len(ours->name, room), ours->name, suffix);
@@ -30,7 +33,7 @@ static void name_as_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy,
 {
 	const NsConflict record = {NS_INIT(conflict), .inode = copy->id, .path = path,
 				   .message = ns_text(why), .time_ns = t->now};
-	char *name = name_of_copy(t, path, copy);
+	char *name = conflict_name(t, path, copy);
 
 	txn_require(t, !entry_find(t, dir, name), -EEXIST);
 	copy->conflict_ns = t->now;
@@ -113,13 +116,7 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 
 static void keep_written_ranges(struct txn *t, NsInode *n)
 {
-	struct extents e = content_get(t, n);
-	size_t kept = 0;
-
-	for (size_t i = 0; i < e.count; i++)
-		if (e.items[i].blob.lease)
-			e.items[kept++] = e.items[i];
-	e.count = kept;
+	const struct extents e = content_written(t, n);
 	content_set(t, n, &e, n->size);
 	n->object = NULL;
 	inode_save(t, n);
@@ -163,6 +160,11 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 void ns_op_conflicts(struct txn *t)
 {
 	struct scan s = scan_resume(t, TABLE_CONFLICT);
+
+	if (t->q->directory) {
+		marker_list_hidden(t);
+		return;
+	}
 
 	t->reply.conflicts = txn_alloc(t, LISTED_MAX * sizeof(NsConflict *));
 	for (unsigned i = 0; i < PAGE_RECORDS && t->reply.n_conflicts < LISTED_MAX; i++) {

@@ -126,7 +126,7 @@ void content_set_object(struct txn *t, NsInode *n, NsObject *object)
 	object->version = n->link_id ? n->version : 0;
 	n->whole = true;
 	n->hole_bytes = 0;
-	n->must_keep = false;
+	n->must_keep = n->few_copies = false;
 }
 
 void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
@@ -140,6 +140,50 @@ void content_detach(struct txn *t, NsInode *n, const NsInode *copy)
 	content_set(t, n, &e, n->size);
 	n->object = NULL;
 	n->must_keep = true;
+}
+
+struct extents content_written(struct txn *t, const NsInode *n)
+{
+	struct extents e = content_get(t, n);
+	size_t kept = 0;
+
+	for (size_t i = 0; i < e.count; i++)
+		if (e.items[i].blob.lease)
+			e.items[kept++] = e.items[i];
+	e.count = kept;
+	return e;
+}
+
+NsInode *content_clone(struct txn *t, const NsInode *n, const struct extents *e)
+{
+	NsInode *copy = inode_new(t, n->mode);
+
+	copy->name = n->name;
+	copy->uid = n->uid;
+	copy->gid = n->gid;
+	copy->defaults = n->defaults;
+	copy->mtime = n->mtime;
+	copy->has_mtime = n->has_mtime;
+	copy->headers = n->headers;
+	copy->target = n->target;
+	copy->version = n->version;
+	copy->must_keep = n->must_keep;
+	copy->few_copies = n->few_copies;
+	if (S_ISREG(n->mode))
+		content_set(t, copy, e, n->size);
+	return copy;
+}
+
+void content_restore(struct txn *t, NsInode *n, const NsInode *from)
+{
+	const struct extents e = content_get(t, from);
+
+	content_set(t, n, &e, from->size);
+	n->version = from->version;
+	n->must_keep = from->must_keep;
+	n->few_copies = from->few_copies;
+	n->mtime = from->mtime;
+	n->ctime = t->now;
 }
 
 void ns_op_content(struct txn *t)
@@ -159,6 +203,8 @@ void ns_op_content(struct txn *t)
 		return;
 	const NsChange *own = t->reply.path ? change_find(t, t->reply.path) : NULL;
 	t->reply.closed_ns = own ? own->closed_ns : 0;
+	t->reply.superseded = own && (own->sealed || (own->kept && own->kept->inode));
+	t->reply.lost = own && own->lost;
 	t->reply.pending |= (own && own->moves) || (n->object && reserve_covers(t, n->object->path));
 }
 
@@ -197,6 +243,9 @@ static void end_write(struct txn *t, NsInode *n, const struct extents *e, uint64
 
 	content_set(t, n, e, size);
 	n->must_keep |= t->q->write_back; /* the mode may change before the upload */
+	n->few_copies |= t->q->few_copies;
+	n->rights_unknown &= !n->archived_ns;
+	n->archived_ns = 0;
 	n->version = t->q->lease + t->q->sequence;
 	n->mtime = t->q->attributes->mtime;
 	n->ctime = t->now;
@@ -228,6 +277,7 @@ static void note_sync(struct txn *t)
 	}
 	if (t->q->closed && t->q->write_back)
 		change_record_close(t, n);
+	change_note_sync(t, n);
 }
 
 /* Until its upload, it is unknown whether the data of a file from a backup still exists. If not, the file is given up. */
@@ -247,6 +297,9 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top,
 	struct extents e = extents_with_room(t, bottom.count + 2 * top->count);
 
 	txn_require(t, !t->q->keep_bytes || !may_be_lost_by_restore(t, n), -ENODATA);
+	if (t->format >= 3 && (n->size || !n->unfinished))
+		cut_preserve(t, inode_path(t, n), n,
+			     t->q->keep_bytes || !n->size ? MODIFY_EDIT : MODIFY_REWRITE);
 	n->edited &= t->q->keep_bytes != 0;
 	if (!t->q->keep_bytes && n->size)
 		inode_begin_writing(t, n);
@@ -265,7 +318,10 @@ static void overlay_writes(struct txn *t, NsInode *n, const struct extents *top,
 
 void ns_op_commit(struct txn *t)
 {
-	const struct extents top = extents_decode(t, (struct slice){t->q->extents.data, t->q->extents.len});
+	struct extents top = extents_decode(t, (struct slice){t->q->extents.data, t->q->extents.len});
+
+	if (!absence_resume_commit(t, &top))
+		return;
 	uint64_t size = t->q->attributes->size;
 
 	bool is_new = begin_write(t);
@@ -311,6 +367,7 @@ void ns_op_concat(struct txn *t)
 			extents_append(&e, more.items[k]);
 		}
 		size += part->size;
+		t->reply.inode->few_copies |= part->few_copies;
 	}
 	txn_require(t, !t->reply.inode->link_id, -EINVAL);
 	end_write(t, t->reply.inode, &e, size);
@@ -323,6 +380,8 @@ void ns_op_locate(struct txn *t)
 	for (size_t i = 0; i < t->q->n_blobs; i++) {
 		NsBlob *asked = t->q->blobs[i], *b = txn_get(t, key_of(t, asked), NS_TYPE(blob));
 		const NsLease *lease = b ? NULL : lease_find(t, asked->lease);
+		if (!b && !lease)
+			lease = absence_find(t, asked->lease);
 		if (b || (lease && asked->sequence > lease->sequence))
 			t->reply.blobs[t->reply.n_blobs++] = b ? b : asked;
 	}

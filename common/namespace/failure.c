@@ -19,7 +19,7 @@ static int64_t next_probe_ns(const struct txn *t)
 void failure_clear(NsChange *c)
 {
 	c->error = 0;
-	c->refused = false;
+	c->refused = c->lost = false;
 	c->failures = 0;
 	c->message = ns_text("");
 }
@@ -41,7 +41,8 @@ void failure_record(struct txn *t, NsChange *c, int error, bool refused, const c
 
 static bool uploads(const NsChange *c)
 {
-	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
+	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK) ||
+	       c->action == NS_ACTION(MARK);
 }
 
 /* An upload, or the check that precedes its retry. A node sends a test object when the store refuses one of these. */

@@ -37,6 +37,7 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	a->object->path = c->path;
 	a->object->seen_ns = t->now;
 	a->object->version = n && n->link_id ? a->version : 0;
+	a->object->of_edit = t->format >= 3 && n && n->edited;
 	c->user = a->id;
 	if (n && is_stored_link(n) && target && target->id == n->id) {
 		n->object = a->object;
@@ -51,12 +52,18 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 	}
 	const NsObject *former = n->object;
 	bool overwritten = same_object(former, c->object), is_here = target && target->id == n->id;
-	int64_t began_ns = t->q->outcome == NS_OUTCOME(DONE) ? c->claimed_ns : c->since_ns;
+	int64_t began_ns =
+		t->q->outcome == NS_OUTCOME(DONE) && !c->claimed_version ? c->claimed_ns : c->since_ns;
 	if ((overwritten || is_here) && n->version == a->version && n->size == a->object->size)
 		content_set_object(t, n, a->object);
 	else if (!n->whole && (overwritten || (is_here && (!former || former->seen_ns < began_ns))))
 		n->object = a->object;
-	else
+	else if (overwritten &&
+		 t->format >= 3) /* it had gone back to the object that this upload has replaced */
+	{
+		n->version = a->version;
+		content_set_object(t, n, a->object);
+	} else
 		return;
 	inode_save(t, n);
 	if (former)
@@ -111,7 +118,14 @@ static void record_store_state(struct txn *t, NsChange *c, const NsInode *target
 	c->object = a->object;
 	c->settled_ns = t->now;
 	c->uncertain = false;
-	if (t->q->outcome == NS_OUTCOME(DONE)) {
+	if (a->object && !t->q->write_back && !c->unfinished) /* WriteThrough records no close */
+		marker_note_close(t, c);
+	bool is_of_cut = c->sealed != NULL;
+	if (a->object)
+		cut_note_upload(t, c, a);
+	if (is_of_cut)
+		failure_clear(c);
+	else if (t->q->outcome == NS_OUTCOME(DONE)) {
 		if (c->action != NS_ACTION(PARK))
 			c->since_ns = c->next_since_ns;
 		failure_clear(c);
@@ -158,6 +172,19 @@ static void give_up_reader(struct txn *t, NsChange *c)
 	}
 }
 
+/* The writer's node was away during the attempt, and has written since. */
+static bool hand_back_to_writer(struct txn *t, NsChange *c, const NsInode *target)
+{
+	const NsLease *lease = t->format >= 3 && target && c->touched_ns > c->claimed_ns
+				       ? lease_find(t, target->lease)
+				       : NULL;
+
+	if (!lease || strcmp(lease->node, t->q->node) == 0)
+		return false;
+	c->node = lease->node;
+	return true;
+}
+
 /* False if the change has ended. */
 static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 {
@@ -173,7 +200,8 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 	} else if (c->abandoned) {
 		change_undo(t, c, c->touched_ns);
 		return false;
-	} else if (c->action == NS_ACTION(PUT) && (!target || target->id != c->inode)) {
+	} else if (c->action == NS_ACTION(PUT) && !c->sealed &&
+		   (!target || target->id != c->inode || hand_back_to_writer(t, c, target))) {
 		c->uncertain = true;
 	} else if (c->action == NS_ACTION(PUT) && is_lost_by_restore(t, c)) {
 		t->totals->restore_lost_files |= !target->conflict_ns;
@@ -203,7 +231,10 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 	const NsInode *a = t->q->attributes;
 	Larder__Ns__Request__Outcome outcome = t->q->outcome;
 	bool current = t->format >= 2;
-	bool lost = outcome == NS_OUTCOME(LOST) ||
+	bool is_gone = t->format >= 3 && outcome == NS_OUTCOME(HOLDERS_GONE);
+	bool is_of_target =
+		c->action == NS_ACTION(PUT) && target && target->id == a->id && target->version == a->version;
+	bool lost = is_gone || (t->format < 3 && outcome == NS_OUTCOME(LOST)) ||
 		    (current && outcome == NS_OUTCOME(REFUSED) && t->q->error == ENODATA);
 
 	if (outcome == NS_OUTCOME(CONFLICT) && !current) {
@@ -216,9 +247,10 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 		return conflict_at_target(t, c, target);
 	if (outcome == NS_OUTCOME(STALE_SOURCE) && current)
 		return conflict_at_source(t, c);
-	if (lost && c->action == NS_ACTION(PUT) && target && target->id == a->id &&
-	    target->version == a->version && !target->must_keep && !t->q->write_back)
+	if (lost && is_of_target && !target->must_keep && !t->q->write_back)
 		return roll_back(t, c, target);
+	if (is_gone && is_of_target)
+		return loss_record(t, c, target);
 	if (outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND))
 		record_store_state(t, c, target);
 	else if (outcome == NS_OUTCOME(DETACHED))
@@ -234,7 +266,7 @@ static bool apply_outcome(struct txn *t, NsChange *c, NsInode *target)
 
 static void save_or_drop(struct txn *t, NsChange *c)
 {
-	NsInode *target = change_target(t, c);
+	NsInode *target = change_next_target(t, c);
 	Larder__Ns__Change__Action next = plan_action(t, c, target);
 	bool directory_done = t->q->outcome == NS_OUTCOME(DONE) && c->touched_ns < c->claimed_ns &&
 			      (next == NS_ACTION(MKDIR) || next == NS_ACTION(RMDIR));
@@ -250,6 +282,19 @@ static void save_or_drop(struct txn *t, NsChange *c)
 		change_save(t, c);
 }
 
+/* A sealed version gets no second chance, and leaves no conflict copy. Returns whether the outcome concerns only that version. */
+static bool give_up_version(struct txn *t, NsChange *c)
+{
+	Larder__Ns__Request__Outcome outcome = t->q->outcome;
+
+	if (!c->sealed || outcome <= NS_OUTCOME(FOUND) || outcome == NS_OUTCOME(FAILED) ||
+	    outcome == NS_OUTCOME(DETACHED))
+		return false;
+	cut_release(t, c);
+	c->uncertain = true;
+	return true;
+}
+
 void ns_op_finish(struct txn *t)
 {
 	txn_require(t, t->q->n_changes == 1 && t->q->path_max, -EINVAL);
@@ -260,8 +305,14 @@ void ns_op_finish(struct txn *t)
 	move_finish(t, c);
 	if (c->action == NS_ACTION(PUT) && t->q->outcome == NS_OUTCOME(DONE))
 		failure_note_store_accepts(t);
-	if (apply_outcome(t, c, change_target(t, c)))
+	char *scope = c->sealed ? c->sealed->scope : scope_path(c);
+	if (*c->marks)
+		marker_finish(t, c);
+	else if (give_up_version(t, c) || apply_outcome(t, c, change_target(t, c)))
 		save_or_drop(t, c);
+	if (t->q->attributes->object && t->q->outcome == NS_OUTCOME(DONE))
+		marker_note_upload(t, c->path);
+	cut_advance(t, scope);
 	if (t->format >= 2)
-		order_wake_next(t);
+		order_wake_next(t, scope);
 }

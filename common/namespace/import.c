@@ -54,6 +54,8 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 			n->size = strlen(n->target);
 	}
 	entry_add(t, dir->id, listed->name, n);
+	if (t->format >= 3 && S_ISDIR(n->mode) && listed->hidden)
+		marker_hide(t, n, true);
 	return n;
 }
 
@@ -99,6 +101,8 @@ static void import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 
 	if (strlen(path) >= NS_PATH_MAX)
 		return;
+	if (known && known->hidden && !listed->hidden && known->ctime <= t->q->time_ns)
+		marker_hide(t, known, false);
 	if (!known && may_be_deleted_prefix(t, listed, path)) {
 		if (t->q->has_other_keys) {
 			(void)add(t, dir, listed, path);
@@ -178,6 +182,7 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 
 	n->rights_unknown = false;
 	n->described = t->format >= 3;
+	n->archived_ns = t->format >= 3 && stored->archived_ns ? t->now : 0;
 	if (*stored->target && n->imported_bytes && S_ISREG(n->mode)) {
 		const NsInode link = {NS_INIT(inode),    .mode = S_IFLNK,     .name = n->name,
 				      .mtime = n->mtime, .object = n->object, .target = stored->target};

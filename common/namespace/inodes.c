@@ -20,7 +20,8 @@ NsInode *inode_find(struct txn *t, uint64_t id)
 {
 	NsInode *n = txn_get(t, key_id(t, TABLE_INODE, id), NS_TYPE(inode));
 
-	if (n && has_doubtful_rights(t, n))
+	if (n && (has_doubtful_rights(t, n) ||
+		  (n->archived_ns && t->now - n->archived_ns > NS_LEASE_NS))) /* it may have been restored */
 		n->rights_unknown = true;
 	if (n || (id != NS_ROOT && id != NS_UPLOADS))
 		return n;
@@ -29,6 +30,7 @@ NsInode *inode_find(struct txn *t, uint64_t id)
 	n->mode = S_IFDIR;
 	n->defaults = ALL_DEFAULTS;
 	n->atime = n->mtime = n->ctime = YEAR_2000_NS;
+	n->rights_unknown = id == NS_ROOT && t->format >= 3;
 	n->listed_ns = id == NS_UPLOADS ? LISTING_STALE : 0;
 	return n;
 }
@@ -95,6 +97,8 @@ void inode_begin_writing(const struct txn *t, NsInode *n)
 
 void inode_destroy(struct txn *t, NsInode *n)
 {
+	if (n->hidden)
+		marker_hide(t, n, false);
 	note_change(t, n, true);
 	borrow_end(t, n);
 	holds_forget(t, n);

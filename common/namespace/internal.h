@@ -46,6 +46,15 @@ void content_set(struct txn *t, NsInode *n, const struct extents *e, uint64_t si
 void content_set_object(struct txn *t, NsInode *n, NsObject *object);
 void content_detach(struct txn *t, NsInode *n, const NsInode *copy);
 
+/* A new inode with the rights of @n and the extents @e, which is in no directory. The caller saves it. */
+NsInode *content_clone(struct txn *t, const NsInode *n, const struct extents *e);
+
+/* The extents of @n that are in blobs. */
+struct extents content_written(struct txn *t, const NsInode *n);
+
+/* Gives @n the content of its clone @from. */
+void content_restore(struct txn *t, NsInode *n, const NsInode *from);
+
 /* ---- links.c. Each name of a file with hard links has an inode record, extents and an object of its own. ---- */
 
 /* The inode with that id, or else another name of the file that has it. */
@@ -151,9 +160,185 @@ NsLease *lease_find(struct txn *t, uint64_t id);
 bool lease_is_live(struct txn *t, uint64_t id);
 void lease_grant(struct txn *t, NsInode *n); /* the request's, in place of any other; the caller saves @n */
 void lease_end(struct txn *t, const NsLease *lease);
+bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held);
+
+/* ---- absence.c ---- */
+
+/* Takes the lease of @n from its silent node, and shows the version before an unfinished rewrite. False, with nothing changed, if the
+ * writer could not go on after that. */
+bool absence_suspend(struct txn *t, NsInode *n);
+
+/* The lease @id if it is suspended, else NULL. */
+const NsLease *absence_find(struct txn *t, uint64_t id);
+
+/* The sender is back. Gives it the suspended lease @id again, if nobody has touched its rewrite. */
+void absence_resume(struct txn *t, uint64_t id);
+
+/* The same for a COMMIT of @top, which it may move to the end of the file. False if it has answered the request. */
+bool absence_resume_commit(struct txn *t, struct extents *top);
+
+/* Forget the suspended lease @id; those of @node on @file (0: any); those that were last renewed before @time_ns. */
+void absence_forget(struct txn *t, uint64_t id);
+void absence_forget_node(struct txn *t, const char *node, uint64_t file);
+void absence_forget_before(struct txn *t, int64_t time_ns);
+
+/* ---- fences.c ---- */
+
+/* The sender takes the @attachment of the directory @dir from another node. */
+void fence_raise(struct txn *t, const NsInode *attachment, uint64_t dir);
+
+/* Fails a mutation by a mount that has lost its volume. */
+void fence_check(struct txn *t);
+
+/* Whether the inode @id is in such a volume. */
+bool fence_covers(struct txn *t, uint64_t id);
+
+/* ---- loss.c ---- */
+
+/* Applies the outcome HOLDERS_GONE to the file @n. True if the caller still has to save @c. */
+bool loss_record(struct txn *t, NsChange *c, NsInode *n);
+
+/* Sets @c aside if it has waited for a file that was lost. Returns whether it did. */
+bool loss_ends_dependent(struct txn *t, const NsChange *c);
+
+/* ---- scopes.c ---- */
+
+/* The scope of @c. */
+static inline char *scope_path(const NsChange *c)
+{
+	return c->n_scopes ? c->scopes[0] : ns_text("");
+}
+
+/* One without ordered changes is empty, and is not saved. */
+NsScope *scope_get(struct txn *t, char *path);
+void scope_save(struct txn *t, const NsScope *s);
+
+/* Notes the patterns of a mutation. */
+void scopes_note_patterns(struct txn *t);
+
+/* Gives @c the scope of @path. It also counts in those of the pending file @former, which may be NULL. */
+void scope_assign(struct txn *t, NsChange *c, const char *path, const NsChange *former);
+
+/* Updates the counts of scopes for a change that was @before and is @after. Each may be NULL. */
+void scopes_count(struct txn *t, const NsChange *before, const NsChange *after);
+
+/* A scope whose files, if they were closed until some time, a change may wait for. */
+struct reach {
+	char *scope;
+	int64_t until_ns;
+	struct reach *next;
+};
+
+/* Those of @c, its own first. */
+const struct reach *scopes_reached_by(struct txn *t, const NsChange *c);
+
+/* ---- cuts.c ---- */
+
+enum modification { MODIFY_EDIT, MODIFY_REWRITE, MODIFY_CLOSE, MODIFY_MOVE, MODIFY_UNLINK };
+
+/* Call it before the file @n at @path, which may be NULL, is modified. Keeps its closed version if a cut needs that. */
+void cut_preserve(struct txn *t, const char *path, const NsInode *n, enum modification how);
+
+/* Ends the cut of @scope if it is done, and seals the next if that is due. */
+void cut_advance(struct txn *t, char *scope);
+
+/* Gives up the cut of @scope, whose versions then count as deleted before their upload. */
+void cut_dissolve(struct txn *t, char *scope);
+
+/* Before @c is planned: brings its versions up to date with the cut, and saves it if they change. */
+void cut_update(struct txn *t, NsChange *c);
+
+/* Takes the versions out of @c, which the caller saves. That dissolves the cut. */
+void cut_release(struct txn *t, NsChange *c);
+
+/* Destroys the versions of @before that @after lacks. Each may be NULL. */
+void cut_collect(struct txn *t, const NsChange *before, const NsChange *after);
+
+/* The content of @v, which may be NULL, under the id of its file; NULL if there is none. Do not save it. */
+NsInode *cut_content(struct txn *t, const NsVersion *v);
+
+/* Whether @c has a sealed version that is still to be uploaded. */
+bool cut_holds(struct txn *t, const NsChange *c);
+
+/* @c as the order sees its next upload or deletion. */
+NsChange cut_next_step(const NsChange *c);
+
+/* The store has @uploaded at the path of @c, which the caller saves. */
+void cut_note_upload(struct txn *t, NsChange *c, const NsInode *uploaded);
+
+/* A running upload of a cut that is to have the bandwidth before @c, or NULL. */
+NsChange *cut_going_first(struct txn *t, const NsChange *c);
+
+/* ---- markers.c ---- */
+
+/* The directory @path was just made, or is about to get several files by a rename. */
+void marker_note_mkdir(struct txn *t, char *path);
+void marker_note_rename(struct txn *t, char *path);
+
+/* The directory @n has left @path, for @to or with NULL for good. */
+void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to);
+
+/* The file of @c was closed; it left its path before its upload; its data is lost; its deletion was canceled. */
+void marker_note_close(struct txn *t, const NsChange *c);
+void marker_note_drop(struct txn *t, const NsChange *c);
+void marker_note_loss(struct txn *t, const NsChange *c);
+void marker_note_cancel(struct txn *t, const NsChange *c);
+
+/* The file at @path was uploaded, which may make up for a loss. */
+void marker_note_upload(struct txn *t, const char *path);
+
+/* Has the marker of @directory removed, if it waits for a commit file. Returns whether it did wait. */
+bool marker_publish(struct txn *t, const char *directory);
+
+/* Has the rights of the root stored. */
+void marker_record_root(struct txn *t);
+
+/* The change of a marker that the store needs before it gets @path, or NULL. */
+NsChange *marker_before(struct txn *t, const char *path);
+
+/* The change that removes the marker of @path or of a directory above it, or NULL. */
+NsChange *marker_after(struct txn *t, const char *path);
+
+/* These take the change of a marker. The first skips a page of the changes that it does not wait for, and says whether there are more. */
+bool marker_skip(struct txn *t, const NsChange *c);
+Larder__Ns__Change__Action marker_action(struct txn *t, const NsChange *c);
+NsChange *marker_awaited(struct txn *t, const NsChange *c);
+void marker_note_claim(struct txn *t, NsChange *c);
+void marker_finish(struct txn *t, NsChange *c);
+void marker_discard(struct txn *t, const NsChange *c);
+
+/* Hides or shows the directory @n, and saves it. */
+void marker_hide(struct txn *t, NsInode *n, bool hidden);
+
+/* Shows the hidden directory @n, and has its marker removed. */
+void marker_reveal(struct txn *t, NsInode *n);
+
+/* Gives the hidden directory @n a conflict name. */
+void marker_set_aside(struct txn *t, NsInode *n);
+
+/* Answers a CONFLICTS request for the hidden directories. */
+void marker_list_hidden(struct txn *t);
+
+/* ---- tree_move.c ---- */
+
+/* Starts recording the changes of the large directory @n, which was renamed. */
+void tree_move_begin(struct txn *t, char *from, char *to, NsInode *n);
+
+/* Records a page of them for @c, the change of the new name. Returns whether more follow. */
+bool tree_move_step(struct txn *t, const NsChange *c);
+
+/* The change of the old or new name of such a directory that @path is within, or NULL. */
+NsChange *tree_move_covering(struct txn *t, const char *path);
+/* The change at @path, or else the large rename that has yet to record it. */
+NsChange *change_or_tree_move(struct txn *t, const char *path);
+
+/* Whether a rename relies on all imported files staying in the tree. */
+bool moves_forbid_eviction(const struct txn *t);
 
 /* changes.c: the table of pending changes and its indexes. */
 struct key key_with_path(struct key k, const char *path);
+struct scan scan_paths(struct txn *t, enum table table,
+		       const char *prefix); /* of a long prefix, also of some other paths */
 NsChange *change_new(struct txn *t, char *path, const NsInode *before); /* not saved yet */
 NsChange *change_find(struct txn *t, const char *path);
 NsChange *change_of_index(struct txn *t, const struct scan *s);
@@ -165,6 +350,7 @@ void change_drop(struct txn *t, const char *path);
 void change_wake(struct txn *t, const char *path, int64_t due_ns);
 int64_t change_delay(const struct txn *t);
 int64_t change_next_due(struct txn *t, struct scan *ret);
+struct scan change_scan_own_queues(struct txn *t);
 
 /* Records that @path, which held @before, now holds @after. Each may be NULL. */
 void change_record(struct txn *t, char *path, const NsInode *before, const NsInode *after);
@@ -181,6 +367,9 @@ void change_record_rights(struct txn *t, const NsInode *n);
 
 /* Records that it lacks the symbolic link @n, which it saves. */
 void change_record_link(struct txn *t, NsInode *n);
+
+/* Hurries the upload of @n if its writer has to wait for that, because it has too few copies. */
+void change_note_sync(struct txn *t, const NsInode *n);
 
 /* Has the changes of all names of @n planned again soon. */
 void change_wake_file(struct txn *t, const NsInode *n);
@@ -200,6 +389,12 @@ void change_yield(struct txn *t, const NsChange *c);
 static inline bool change_is_reserved(const NsChange *c)
 {
 	return c->claimed_ns && c->action == NS_ACTION(RESERVED);
+}
+
+/* Whether @c is the new name of a large directory whose changes are still being recorded. */
+static inline bool change_leads_move(const NsChange *c)
+{
+	return *c->moves_to && strcmp(c->path, c->moves_to) == 0;
 }
 
 /* Whether @c comes from a backup. */
@@ -269,6 +464,9 @@ Larder__Ns__Change__Action change_action(const NsChange *c, const NsInode *targe
 /* Whether the upload is delayed because @target is open or has a temporary name. */
 bool change_is_held(struct txn *t, const NsChange *c, const NsInode *target);
 
+/* The sealed version of @c, or else change_target(). */
+NsInode *change_next_target(struct txn *t, const NsChange *c);
+
 /* Whether the file of @c is open for writing. */
 bool change_awaits_close(struct txn *t, const NsChange *c);
 
@@ -302,6 +500,11 @@ char *plan_parking_path(struct txn *t, const NsObject *object);
 /* ---- order.c. The order_note_*() that take a change leave it to the caller to save it. ---- */
 bool path_ends_with(const char *path, const char *end);
 bool order_is_commit_file(const struct txn *t, const char *path);
+bool path_is_temporary(const char *path);
+bool path_matches(char *const *patterns, size_t count, const char *path, size_t len);
+
+/* The directory of @path with a final slash, or "". */
+char *path_parent(struct txn *t, const char *path);
 
 /* Adds @c to the index of closed files, or takes it out. */
 void order_index(struct txn *t, const NsChange *c, bool present);
@@ -317,14 +520,23 @@ void order_note_drop(struct txn *t, const char *path);
 /* A change that has to reach the store before @c, or NULL. */
 NsChange *order_blocker(struct txn *t, const NsChange *c);
 
-/* The same for a commit file that was closed at @time_ns. */
-NsChange *order_commit_blocker(struct txn *t, int64_t time_ns);
+/* The same for a commit file at @path that was closed at @time_ns. */
+NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns);
+
+/* A file of @scope that was closed until @time_ns and is not stored yet, or NULL. */
+NsChange *order_first_file(struct txn *t, const char *scope, int64_t time_ns);
+
+/* Files that were closed until this time go before @c. */
+int64_t order_time(struct txn *t, const NsChange *c);
 
 /* Ends the delays of the files that were closed before @waiter. */
 void order_hurry(struct txn *t, const NsChange *waiter);
 
-/* Makes the oldest overwrite and commit file due if they wait no longer. */
-void order_wake_next(struct txn *t);
+/* Has the files of @scope that were closed until @time_ns planned again. */
+void order_wake_files(struct txn *t, const char *scope, int64_t time_ns);
+
+/* Makes the oldest overwrite and commit file of @scope due if they wait no longer. */
+void order_wake_next(struct txn *t, const char *scope);
 
 /* ---- failure.c. The caller saves @c. ---- */
 void failure_clear(NsChange *c);
@@ -350,6 +562,9 @@ void conflict_keep_both(struct txn *t, const NsChange *c, NsInode *ours, const c
 
 /* Names @copy, which has no name, as a conflict copy of @path in the directory @dir. */
 void conflict_add_copy(struct txn *t, char *path, uint64_t dir, NsInode *copy, const char *why);
+/* A free name for @ours, which is at @path. */
+char *conflict_name(struct txn *t, const char *path, const NsInode *ours);
+
 /* Deletes @ours, which has no data that exists only here, and ends @c. */
 void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours);
 
@@ -371,6 +586,9 @@ void change_give_back(struct txn *t, const NsChange *c);
 void change_undo(struct txn *t, const NsChange *c, int64_t time_ns);
 /* Lets change_undo() find @n, which the request has unlinked from @path. Accepts NULL for both. */
 void change_note_unlinked(struct txn *t, const char *path, const NsInode *n);
+/* Whether undo_unfinished() would leave @n in place, with its earlier content. */
+bool undo_keeps_file(struct txn *t, const NsInode *n);
+
 /* As undo_unfinished(), after a write has failed with @error or its writer was killed. It may keep a conflict copy. */
 bool undo_failed_write(struct txn *t, NsInode *n, int error);
 /* Makes @n its object again, ends its lease and saves it. */
@@ -414,11 +632,12 @@ ns_op ns_op_poll, ns_op_lookup, ns_op_list, ns_op_content, ns_op_locate, ns_op_h
 	ns_op_release, ns_op_concat, ns_op_move_blobs, ns_op_renew, ns_op_claim, ns_op_finish, ns_op_flush,
 	ns_op_import, ns_op_sweep, ns_op_expire, ns_op_pending, ns_op_conflicts, ns_op_flushed, ns_op_reserve,
 	ns_op_settle, ns_op_undo, ns_op_discard, ns_op_retry, ns_op_test_lock, ns_op_watch, ns_op_session,
-	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted, ns_op_hold;
+	ns_op_lock, ns_op_link, ns_op_xattr, ns_op_describe, ns_op_spill, ns_op_deleted, ns_op_hold,
+	ns_op_set_scope, ns_op_prepare_move, ns_op_move, ns_op_unfence, ns_op_gone;
 
 /* One page of a step of namespace_upgrade() and namespace_restore(). */
-ns_op order_adopt_changes, limits_estimate_usage, restore_changes, restore_leases, restore_readers,
-	restore_totals;
+ns_op order_adopt_changes, limits_estimate_usage, restore_moves, restore_markers, restore_changes,
+	restore_leases, restore_readers, restore_totals;
 
 /* ---- tree.c and rename.c ---- */
 
@@ -431,6 +650,19 @@ struct place {
 
 /* Follows @path from the directory @start. */
 struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool make_parents);
+
+/* Whether the inode @id is the directory @top, or lies below it. */
+bool tree_is_within(struct txn *t, uint64_t id, uint64_t top);
+
+/* Records that @n, which was at @from, is now at @to. The second also does so for all that is below it. */
+void tree_record_move(struct txn *t, char *from, char *to, NsInode *n);
+void tree_record_moves(struct txn *t, char *from, char *to, NsInode *n);
+
+/* Fails a request for which the store would have to copy @n, if that is archived. */
+void tree_require_copyable(struct txn *t, const NsInode *n);
+
+/* Asks the caller to import @dir, unless a rename can rely on its entries. */
+void tree_need_for_rename(struct txn *t, const NsInode *dir);
 
 /* Applies the request's attributes that are in @mask. The caller saves @n. */
 void tree_set_attributes(struct txn *t, NsInode *n, uint32_t mask);

@@ -39,6 +39,8 @@ static void describe_name(struct txn *t, const NsInode *dir, NsCacheItem *item)
 {
 	const NsInode *found = entry_find(t, dir->id, item->name);
 
+	if (found && found->hidden)
+		found = NULL;
 	item->file = found ? found->id : 0;
 	item->lifetime_ns = listing_lifetime(t, dir, item->name, found);
 }

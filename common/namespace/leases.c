@@ -31,6 +31,7 @@ void lease_grant(struct txn *t, NsInode *n)
 	txn_put(t, key_id(t, TABLE_LEASE, lease.id), &lease.base);
 	n->lease = lease.id;
 	n->overridden = 0;
+	n->suspended_lease = 0;
 	limits_keep(t, n);
 }
 
@@ -63,7 +64,7 @@ void lease_end(struct txn *t, const NsLease *lease)
 }
 
 /* Whether the requesting node has to wait. The first that waits is next, or a busy writer would take the file back at once. */
-static bool waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held)
+bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held)
 {
 	const struct key k = key_id(t, TABLE_NEXT_WRITER, n->id);
 	const NsLease *next = txn_get(t, k, NS_TYPE(lease));
@@ -89,7 +90,7 @@ void ns_op_acquire(struct txn *t)
 	NsLease *held = lease_find(t, n->lease);
 
 	locks_check_fence(t, t->q->inode);
-	if (t->format >= 2 && (n->parent || n->unlinked_ns) && waits_for_turn(t, n, held)) {
+	if (t->format >= 2 && (n->parent || n->unlinked_ns) && lease_waits_for_turn(t, n, held)) {
 		t->reply.lease = held;
 		t->reply.error = EBUSY; /* without failing, which would forget who is next */
 		return;
@@ -98,7 +99,7 @@ void ns_op_acquire(struct txn *t)
 		txn_fail(t, n->parent ? -EBUSY : -ESTALE);
 	failure_admit_write(t);
 	/* The new writer would otherwise finish what a vanished one has left half written. */
-	if (held && strcmp(held->node, t->q->node) != 0 && undo_unfinished(t, n) &&
+	if (held && strcmp(held->node, t->q->node) != 0 && !absence_suspend(t, n) && undo_unfinished(t, n) &&
 	    !(n = t->reply.inode = links_find(t, t->q->inode))) {
 		t->reply.error = ESTALE; /* without failing, which would take the undoing back */
 		return;
@@ -117,6 +118,8 @@ void ns_op_release(struct txn *t)
 		t->reply.lease = lease;
 	else if (lease)
 		lease_end(t, lease);
+	else
+		absence_forget(t, t->q->lease);
 }
 
 /* Nobody wants the result of an upload whose file is gone. */
@@ -124,7 +127,7 @@ static bool is_obsolete(struct txn *t, const NsChange *c)
 {
 	const NsInode *n = c->action == NS_ACTION(PUT) ? inode_find(t, c->inode) : NULL;
 
-	return c->action == NS_ACTION(PUT) && (!n || (!n->parent && c->removed));
+	return c->action == NS_ACTION(PUT) && !c->sealed && (!n || (!n->parent && c->removed));
 }
 
 static void renew_claim(struct txn *t, NsChange *claim)
@@ -132,6 +135,8 @@ static void renew_claim(struct txn *t, NsChange *claim)
 	NsChange *c = change_find(t, claim->path);
 	bool holds = c && c->claimed_ns && c->claimed_ns == claim->claimed_ns;
 
+	if (holds && (c->sealed || c->kept))
+		cut_update(t, c);
 	if (t->format >= 2 && (!holds || is_obsolete(t, c)))
 		t->reply.changes[t->reply.n_changes++] = claim;
 	if (!holds)
@@ -147,8 +152,10 @@ void ns_op_renew(struct txn *t)
 	t->reply.changes = txn_alloc(t, t->q->n_changes * sizeof(NsChange *));
 	for (size_t i = 0; i < t->q->n_leases; i++) {
 		NsLease *lease = lease_find(t, t->q->leases[i]);
-		if (!lease)
+		if (!lease) {
+			absence_resume(t, t->q->leases[i]);
 			continue;
+		}
 		lease->renewed_ns = t->now;
 		if (t->format >= 2)
 			lease->flushed_ns = MAX(lease->flushed_ns, t->q->time_ns);

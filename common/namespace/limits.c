@@ -143,7 +143,7 @@ void limits_evict(struct txn *t)
 	struct scan s = scan_prefix(key_table(t, TABLE_CACHED));
 
 	for (unsigned budget = EVICTED_MAX; budget && t->totals->imported_bytes > allowed &&
-					    scan_next(t, &s) &&
+					    !moves_forbid_eviction(t) && scan_next(t, &s) &&
 					    t->now - (int64_t)key_number(&s.at, 0) >= SETTLE_NS;) {
 		budget--;
 		evict_directory(t, &s, &budget);

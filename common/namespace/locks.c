@@ -108,6 +108,7 @@ static void take_over(struct txn *t, NsLock *silent)
 	const NsLease *lease = n ? lease_find(t, n->lease) : NULL;
 
 	silent->type = NS_LOCK(LOST);
+	absence_forget_node(t, silent->node, t->q->inode);
 	if (lease && strcmp(lease->node, silent->node) == 0 && strcmp(lease->node, t->q->node) != 0)
 		lease_end(t, lease);
 }

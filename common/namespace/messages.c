@@ -7,6 +7,7 @@
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
 #include "common/base/mem.h"
+#include "common/base/text.h"
 
 uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *name)
 {
@@ -24,6 +25,18 @@ uint64_t ns_derived_id(uint64_t dir, const char *name, const NsObject *object)
 		object ? crc32c((uint32_t)object->size, object->validator.data, object->validator.len) : 0;
 
 	return ns_item_key(NS_ITEM(NAME), dir ^ content << 32, name) % range;
+}
+
+uint32_t ns_scope_bits(const NsChange *c)
+{
+	return c->n_scopes ? crc32c(0, c->scopes[0], strlen(c->scopes[0])) & NS_SCOPE_BITS : 0;
+}
+
+bool ns_is_marker(const char *path)
+{
+	const char *slash = strrchr(path, '/');
+
+	return text_after(slash ? slash + 1 : path, NS_MARKER_PREFIX) || strcmp(path, NS_ROOT_RIGHTS) == 0;
 }
 
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1])

@@ -23,11 +23,15 @@ typedef Larder__Ns__Lease NsLease;
 typedef Larder__Ns__Lifetime NsLifetime;
 typedef Larder__Ns__Lock NsLock;
 typedef Larder__Ns__Locks NsLocks;
+typedef Larder__Ns__Marker NsMarker;
 typedef Larder__Ns__Object NsObject;
 typedef Larder__Ns__Reader NsReader;
 typedef Larder__Ns__Reply NsReply;
 typedef Larder__Ns__Request NsRequest;
+typedef Larder__Ns__Scope NsScope;
+typedef Larder__Ns__SuspendedLease NsSuspendedLease;
 typedef Larder__Ns__Totals NsTotals;
+typedef Larder__Ns__Version NsVersion;
 typedef Larder__Ns__Xattr NsXattr;
 
 #define NS_TYPE(type) (&larder__ns__##type##__descriptor)
@@ -52,9 +56,12 @@ typedef Larder__Ns__Xattr NsXattr;
 	(30 * NS_SECOND) /* after this long without renewal, others may take over a lease or a claim */
 #define NS_MOVES_APART_NS   (2 * NS_SECOND) /* directory moves within this time belong to one series */
 #define NS_SWEEP_NS         (600 * NS_SECOND)
-#define NS_SESSION_NS       (5 * NS_SECOND)  /* read leases last so long after a WATCH was sent */
-#define NS_TEMPORARY_PREFIX ".larder-moved-" /* of the objects that a change with `parks` makes */
-#define NS_REPORTED_MAX     4096u            /* files in one HoldReport */
+#define NS_SESSION_NS       (5 * NS_SECOND)       /* read leases last so long after a WATCH was sent */
+#define NS_TEMPORARY_PREFIX ".larder-moved-"      /* of the objects that a change with `parks` makes */
+#define NS_REPORTED_MAX     4096u                 /* files in one HoldReport */
+#define NS_MARKER_PREFIX    ".larder-incomplete-" /* followed by the name of a directory beside it */
+#define NS_ROOT_RIGHTS      ".larder-root"        /* the object with the mode and owner of a private root */
+#define NS_SCOPE_BITS       0xffffffu
 #define NS_LINKS_MAX        1000u
 #define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
 
@@ -89,6 +96,12 @@ uint64_t ns_item_key(Larder__Ns__CacheItem__Kind kind, uint64_t id, const char *
 
 /* The id that @name in the directory @dir gets when it is imported with @object. Without one, it is only some number. */
 uint64_t ns_derived_id(uint64_t dir, const char *name, const NsObject *object);
+
+/* Tells the scopes of changes apart, within NS_SCOPE_BITS; 0 for the root's. */
+uint32_t ns_scope_bits(const NsChange *c);
+
+/* Whether @path is that of an object that Larder keeps for itself. */
+bool ns_is_marker(const char *path);
 
 /* Convert between a validator and its field, which borrows @buffer. */
 ProtobufCBinaryData ns_validator_encode(const struct validator *v, uint8_t buffer[VALIDATOR_BYTES_MAX + 1]);

@@ -76,6 +76,11 @@ static ns_op *const operations[] = {
 	[NS_OP(GARBAGE)] = ns_op_garbage,
 	[NS_OP(LAST_RESTORE)] = ns_op_last_restore,
 	[NS_OP(HOLD)] = ns_op_hold,
+	[NS_OP(SET_SCOPE)] = ns_op_set_scope,
+	[NS_OP(PREPARE_MOVE)] = ns_op_prepare_move,
+	[NS_OP(MOVE)] = ns_op_move,
+	[NS_OP(UNFENCE)] = ns_op_unfence,
+	[NS_OP(GONE)] = ns_op_gone,
 };
 
 /* A master that knows only format 1 refuses what came later, so a replica of that format must do the same. */
@@ -91,8 +96,9 @@ static bool is_format_1(const NsRequest *q)
 
 static bool is_format_2(const NsRequest *q)
 {
-	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op != NS_OP(HOLD) && !q->holds &&
-	       !q->stores_mtime && !q->can_move;
+	return q->op != NS_OP(GARBAGE) && q->op != NS_OP(LAST_RESTORE) && q->op < NS_OP(HOLD) &&
+	       !q->n_scopes && !q->n_commit_directories && !q->n_running && !q->few_copies && !q->appends &&
+	       !q->boot && !q->holds && !q->stores_mtime && !q->can_move;
 }
 
 static void load_totals(struct txn *t)
@@ -144,6 +150,10 @@ static void execute(struct txn *t)
 		t->reply = *last->reply;
 		t->replayed = true;
 		return;
+	}
+	if (t->kv) {
+		scopes_note_patterns(t);
+		fence_check(t);
 	}
 	operations[t->q->op](t);
 	if (t->kv)
@@ -310,7 +320,8 @@ int namespace_upgrade(struct kv *kv, uint64_t dataset)
 
 int namespace_restore(struct kv *kv, uint64_t dataset, int64_t now_ns)
 {
-	ns_op *const steps[] = {restore_changes, restore_leases, restore_readers, restore_totals};
+	ns_op *const steps[] = {restore_moves,  restore_markers, restore_changes,
+				restore_leases, restore_readers, restore_totals};
 	int r = 0;
 
 	for (size_t i = 0; !r && i < LENGTH(steps); i++)

@@ -121,7 +121,7 @@ static bool matches(const struct item *stored, const NsObject *known)
 }
 
 /* False if the file is gone, or its object was replaced by an upload that is not recorded yet. */
-static bool read_file(uint64_t inode, struct item *ret)
+static bool read_content(uint64_t inode, struct item *ret)
 {
 	const NsReply *c = SEND(CONTENT, .inode = inode);
 
@@ -145,6 +145,13 @@ static bool read_file(uint64_t inode, struct item *ret)
 			ret->bytes[x->offset + k] =
 				o ? o->bytes[x->offset + k] : w.blobs[x->blob.lease][x->blob_offset + k];
 	}
+	return true;
+}
+
+static bool read_file(uint64_t inode, struct item *ret)
+{
+	if (!read_content(inode, ret))
+		return false;
 	assert_int_equal(ret->size, file_of(inode)->size);
 	assert_memory_equal(ret->bytes, file_of(inode)->bytes, sizeof ret->bytes);
 	return true;
@@ -266,6 +273,21 @@ static void finish(struct job *j)
 	j->change = NULL;
 }
 
+/* Reads what a claim sends, as a node does. False if that has moved. */
+static bool read_claimed(const NsChange *c, struct item *ret)
+{
+	if (c->action != NS_ACTION(PUT))
+		return c->action != NS_ACTION(DETACH) || read_file(c->inode, ret);
+	if (!c->sealed)
+		return read_file(c->inode, ret) && strcmp(ret->path, c->path) == 0 &&
+		       !SEND(CONTENT, .inode = c->inode)->superseded;
+	if (!read_content(c->sealed->inode, ret))
+		return false;
+	ret->inode = c->inode;
+	snprintf(ret->path, PATH_BYTES, "%s", c->path);
+	return true;
+}
+
 static void advance(struct job *j, bool faults)
 {
 	if (!j->change) {
@@ -276,10 +298,7 @@ static void advance(struct job *j, bool faults)
 		j->outcome = NS_OUTCOME(FAILED);
 		finish(j);
 	} else if (j->stage == CLAIMED) {
-		bool put = j->change->action == NS_ACTION(PUT),
-		     reads = put || j->change->action == NS_ACTION(DETACH);
-		bool moved = reads && (!read_file(j->change->inode, &j->data) ||
-				       (put && strcmp(j->data.path, j->change->path) != 0));
+		bool moved = !read_claimed(j->change, &j->data);
 		j->stage = moved ? SENT : READ;
 		j->outcome = moved ? NS_OUTCOME(UNCHANGED) : NS_OUTCOME(DONE);
 	} else if (j->stage == READ) {
@@ -321,7 +340,7 @@ static void flush_and_compare(void)
 	for (size_t i = 0; i < ITEMS_MAX; i++)
 		objects += *w.objects[i].path != 0;
 	assert_int_equal(files, objects);
-	w.now += 25 * 3600 * NS_SECOND;
+	w.now += 8 * 24 * 3600 * NS_SECOND;
 	const NsTotals *t = ok(SEND(SWEEP, .count = 0))->totals;
 	if (t->unlinked)
 		t = ok(SEND(HOLD, .holds = &(NsHoldReport){NS_INIT(hold_report)}))->totals;

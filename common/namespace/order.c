@@ -1,7 +1,7 @@
 /*
- * The order in which changes reach the store, so that it is usable at every instant (docs/design/writes.md).
+ * The order in which changes reach the store, so that it is usable at every instant (docs/design/upload-order.md).
  *
- * Closed files that are not uploaded yet are indexed by class and time. A change compares its own time with the first entry of
+ * Closed files that are not uploaded yet are indexed by scope, class and time. A change compares its own time with the first entry of
  * each class that it waits for. Times and classes strictly decrease along these waits, so they form no cycle by themselves.
  */
 #include <string.h>
@@ -19,6 +19,7 @@ enum order_class {
 	CLASS_COMMIT_OVERWRITE,
 	CLASS_SUPERSEDED, /* a second entry for those three, by the first close, if that was an earlier one */
 	CLASS_COMMIT_DELETE, /* by the time of the deletion */
+	CLASS_LOST,          /* by its directory in place of a scope */
 	CLASS_COUNT,
 };
 #define SYNCHRONOUS 0x100u /* added to the class of a change that is not acknowledged yet */
@@ -32,6 +33,7 @@ static const wait_rule commit_waits = {[CLASS_NEW] = UNLESS_NEWER,
 				       [CLASS_OVERWRITE] = UNLESS_NEWER,
 				       [CLASS_NEW_COMMIT] = IF_OLDER,
 				       [CLASS_COMMIT_OVERWRITE] = IF_OLDER};
+static const wait_rule lost_waits = {[CLASS_LOST] = UNLESS_NEWER};
 static const wait_rule commit_delete_waits = {NEVER,        UNLESS_NEWER, UNLESS_NEWER,
 					      UNLESS_NEWER, UNLESS_NEWER, UNLESS_NEWER};
 static const wait_rule delete_waits = {NEVER,        UNLESS_NEWER, UNLESS_NEWER, UNLESS_NEWER,
@@ -88,12 +90,24 @@ static bool has_default_commit_name(const char *path)
 	return false;
 }
 
-bool namespace_is_commit_file(char *const *patterns, size_t count, const char *path)
+char *path_parent(struct txn *t, const char *path)
+{
+	const char *slash = *path ? memrchr(path, '/', strlen(path) - 1) : NULL;
+
+	return txn_printf(t, "%.*s", slash ? (int)(slash + 1 - path) : 0, path);
+}
+
+bool path_matches(char *const *patterns, size_t count, const char *path, size_t len)
 {
 	for (size_t i = 0; i < count; i++)
-		if (!glob_error(patterns[i]) && glob_match(patterns[i], path, strlen(path)))
+		if (!glob_error(patterns[i]) && glob_match(patterns[i], path, len))
 			return true;
-	return !count && has_default_commit_name(path);
+	return false;
+}
+
+bool namespace_is_commit_file(char *const *patterns, size_t count, const char *path)
+{
+	return count ? path_matches(patterns, count, path, strlen(path)) : has_default_commit_name(path);
 }
 
 bool order_is_commit_file(const struct txn *t, const char *path)
@@ -105,45 +119,62 @@ bool order_is_commit_file(const struct txn *t, const char *path)
 
 static enum order_class class_of(const NsChange *c)
 {
-	if (!c->closed_ns)
+	bool replaces = c->object || c->sealed;
+
+	if (!c->closed_ns || (c->lost && !c->first_closed_ns))
 		return CLASS_NONE;
+	if (c->lost)
+		return CLASS_LOST;
 	if (c->removed) /* an upload whose result is unknown may have created the object */
-		return c->commit && (c->object || c->uncertain || c->claimed_ns) ? CLASS_COMMIT_DELETE
-										 : CLASS_NONE;
-	if (c->commit)
-		return c->object ? CLASS_COMMIT_OVERWRITE : CLASS_NEW_COMMIT;
-	return c->object ? CLASS_OVERWRITE : CLASS_NEW;
+		return c->commit && (replaces || c->uncertain || c->claimed_ns) ? CLASS_COMMIT_DELETE
+										: CLASS_NONE;
+	if (c->commit || *c->marks)
+		return replaces ? CLASS_COMMIT_OVERWRITE : CLASS_NEW_COMMIT;
+	return replaces ? CLASS_OVERWRITE : CLASS_NEW;
 }
 
-static struct key entry_key(struct txn *t, unsigned class, int64_t time_ns)
+static struct key entry_key(struct txn *t, const char *scope, unsigned class, int64_t time_ns)
 {
-	struct key k = key_id(t, TABLE_ORDER, class);
+	struct key k = key_id(t, TABLE_ORDER, (*scope ? key_hash(scope) << 9 : 0) | class);
 
 	key_add_number(&k, (uint64_t)time_ns);
 	return k;
 }
 
-void order_index(struct txn *t, const NsChange *c, bool present)
+static void index_in(struct txn *t, const char *scope, const NsChange *c, bool present)
 {
 	enum order_class class = class_of(c);
-	bool superseded = !c->synchronous && !c->removed && c->first_closed_ns < c->closed_ns;
+	bool superseded = !c->synchronous && !c->removed && !c->lost && c->first_closed_ns < c->closed_ns;
 
 	if (!class)
 		return;
 	int64_t time_ns = superseded && class == CLASS_NEW ? c->first_closed_ns : c->closed_ns;
-	txn_put_number(
-		t, key_with_path(entry_key(t, class | (c->synchronous ? SYNCHRONOUS : 0), time_ns), c->path),
-		present);
+	txn_put_number(t,
+		       key_with_path(entry_key(t, scope, class | (c->synchronous ? SYNCHRONOUS : 0), time_ns),
+				     c->path),
+		       present);
 	if (superseded && class != CLASS_NEW)
-		txn_put_number(t, key_with_path(entry_key(t, CLASS_SUPERSEDED, c->first_closed_ns), c->path),
-			       present);
+		txn_put_number(
+			t, key_with_path(entry_key(t, scope, CLASS_SUPERSEDED, c->first_closed_ns), c->path),
+			present);
 }
 
-static struct scan scan_class(struct txn *t, unsigned class, int64_t from_ns)
+void order_index(struct txn *t, const NsChange *c, bool present)
 {
-	struct scan s = scan_prefix(key_id(t, TABLE_ORDER, class));
+	index_in(t, c->lost ? path_parent(t, c->path) : scope_path(c), c, present);
+	for (size_t i = 1; !c->lost && i < c->n_scopes; i++)
+		index_in(t, c->scopes[i], c, present);
+	if (!c->sealed)
+		return;
+	const NsChange sealed = cut_next_step(c);
+	index_in(t, scope_path(&sealed), &sealed, present);
+}
 
-	s.at = entry_key(t, class, from_ns);
+static struct scan scan_class(struct txn *t, const char *scope, unsigned class, int64_t from_ns)
+{
+	struct scan s = scan_prefix(entry_key(t, scope, class, from_ns));
+
+	s.prefix_len -= sizeof from_ns;
 	return s;
 }
 
@@ -155,17 +186,24 @@ static NsChange *next_until(struct txn *t, struct scan *s, int64_t until_ns)
 
 /* ---- events ---- */
 
+static int64_t event_time(const struct txn *t)
+{
+	return t->rename_ns ? t->rename_ns : t->now;
+}
+
 void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t first_ns)
 {
 	/* Nothing waits for an earlier state of a log or a database, or a busy one would hold back every deletion. */
 	bool edited_in_place = n->edited && !n->whole && same_object(n->object, c->object);
 
 	if (!first_ns)
-		first_ns = t->now;
+		first_ns = event_time(t);
 	c->first_closed_ns =
 		c->first_closed_ns && !edited_in_place ? MIN(c->first_closed_ns, first_ns) : first_ns;
 	c->next_closed_ns = c->next_closed_ns ? MIN(c->next_closed_ns, first_ns) : first_ns;
-	c->closed_ns = t->now;
+	c->closed_ns = event_time(t);
+	c->kept = NULL;
+	c->lost = false;
 	c->commit = t->q->commit || order_is_commit_file(t, c->path);
 	c->synchronous = !t->q->write_back;
 	c->forced = false;
@@ -174,7 +212,9 @@ void order_note_close(struct txn *t, NsChange *c, const NsInode *n, int64_t firs
 void order_note_removal(struct txn *t, NsChange *c)
 {
 	c->removed = true;
-	c->closed_ns = t->now;
+	c->closed_ns = event_time(t);
+	c->kept = NULL;
+	c->lost = false;
 	c->first_closed_ns = c->next_closed_ns = 0;
 	c->commit = order_is_commit_file(t, c->path);
 	c->synchronous = !t->q->write_back;
@@ -184,18 +224,21 @@ void order_note_removal(struct txn *t, NsChange *c)
 void order_note_upload(NsChange *c)
 {
 	c->first_closed_ns = c->next_closed_ns;
-	if (!c->next_closed_ns && !c->removed)
+	if (!c->next_closed_ns && !c->removed) {
 		c->closed_ns = 0;
+		c->kept = NULL;
+	}
 }
 
-static NsChange *first_blocker(struct txn *t, const wait_rule rule, int64_t time_ns, bool synchronous)
+static NsChange *first_blocker(struct txn *t, const char *scope, const wait_rule rule, int64_t time_ns,
+			       bool synchronous)
 {
 	for (unsigned class = CLASS_NEW; class < CLASS_COUNT; class ++) {
 		int64_t until_ns = time_ns - (rule[class] == IF_OLDER);
 		if (rule[class] == NEVER)
 			continue;
-		struct scan acknowledged = scan_class(t, class, 0),
-			    same_request = scan_class(t, class | SYNCHRONOUS, time_ns);
+		struct scan acknowledged = scan_class(t, scope, class, 0),
+			    same_request = scan_class(t, scope, class | SYNCHRONOUS, time_ns);
 		NsChange *c = next_until(t, &acknowledged, until_ns);
 		if (c || (synchronous && (c = next_until(t, &same_request, until_ns))))
 			return c;
@@ -203,78 +246,143 @@ static NsChange *first_blocker(struct txn *t, const wait_rule rule, int64_t time
 	return NULL;
 }
 
-/* A commit file whose data is being deleted is probably about to be deleted too. */
-static void postpone_commits(struct txn *t, int64_t after_ns)
+/* A commit file whose data is being deleted is probably about to be deleted too. A deletion that the cut has made up for only keeps
+ * that doubt alive. */
+static void postpone_commits(struct txn *t, const char *scope, const NsChange *deleted, bool is_sealed)
 {
 	for (unsigned class = CLASS_NEW_COMMIT; class <= CLASS_COMMIT_OVERWRITE; class ++) {
-		struct scan s = scan_class(t, class, after_ns);
+		struct scan s = scan_class(t, scope, class, deleted->first_closed_ns);
 		NsChange *c;
 		for (unsigned i = 0; i < COMMITS_POSTPONED_MAX && (c = next_until(t, &s, INT64_MAX)); i++) {
+			bool is_beside = t->format >= 3 && strcmp(deleted->path, c->path) != 0 &&
+					 path_is_within(deleted->path, path_parent(t, c->path));
+			if (*c->marks || (is_sealed && (!is_beside || t->now - c->doubted_ns >= NS_SECOND)))
+				continue;
 			c->not_before_ns = t->now + NS_SECOND;
+			c->doubted_ns = is_beside ? t->now : c->doubted_ns;
 			change_save(t, c);
 		}
 	}
 }
 
+NsChange *order_first_file(struct txn *t, const char *scope, int64_t time_ns)
+{
+	return first_blocker(t, scope, commit_delete_waits, time_ns, false);
+}
+
+static void note_drop_in(struct txn *t, char *scope, const NsChange *c)
+{
+	NsScope *s = scope_get(t, scope);
+	bool earlier_drops_matter = s->dropped_until_ns && order_first_file(t, scope, s->dropped_until_ns);
+	int64_t from_ns = c->first_closed_ns <= s->sealed_until_ns
+				  ? MIN(c->first_closed_ns, s->sealed_from_ns)
+				  : c->first_closed_ns;
+
+	s->dropped_from_ns = earlier_drops_matter ? MIN(s->dropped_from_ns, from_ns) : from_ns;
+	s->dropped_until_ns = t->now;
+	s->modified_ns = t->now;
+	scope_save(t, s);
+	postpone_commits(t, scope, c, false);
+}
+
 void order_note_drop(struct txn *t, const char *path)
 {
-	const NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
-	NsTotals *totals = t->totals;
+	NsChange *c = path && t->format >= 2 ? change_find(t, path) : NULL;
 
+	if (c && c->sealed && !c->first_closed_ns) {
+		const NsChange sealed = cut_next_step(c);
+		postpone_commits(t, scope_path(&sealed), &sealed, true);
+	}
 	if (!c || !c->first_closed_ns || c->synchronous || !c->bytes)
 		return;
-	bool earlier_drops_matter = totals->dropped_until_ns &&
-				    first_blocker(t, commit_delete_waits, totals->dropped_until_ns, false);
-	totals->dropped_from_ns =
-		earlier_drops_matter ? MIN(totals->dropped_from_ns, c->first_closed_ns) : c->first_closed_ns;
-	totals->dropped_until_ns = t->now;
-	postpone_commits(t, c->first_closed_ns);
+	scope_assign(t, c, path, NULL);
+	note_drop_in(t, scope_path(c), c);
+	for (size_t i = 1; i < c->n_scopes; i++)
+		note_drop_in(t, c->scopes[i], c);
 }
 
 /* ---- waiting ---- */
 
 /* A deletion that waited for a file that was then deleted itself, as the next checkpoint is, waits for that file's successors. */
-static int64_t time_of(const struct txn *t, const NsChange *c)
+int64_t order_time(struct txn *t, const NsChange *c)
 {
 	int64_t time_ns = c->closed_ns ? c->closed_ns : c->touched_ns;
 
-	return c->removed && !c->synchronous && time_ns >= t->totals->dropped_from_ns
-		       ? MAX(time_ns, t->totals->dropped_until_ns)
-		       : time_ns;
+	if (!c->removed || c->synchronous)
+		return time_ns;
+	const NsScope *s = scope_get(t, scope_path(c));
+	return MAX(time_ns >= s->sealed_from_ns ? MAX(time_ns, s->sealed_until_ns) : time_ns,
+		   time_ns >= s->dropped_from_ns ? s->dropped_until_ns : 0);
+}
+
+static NsChange *first_in_reach(struct txn *t, const NsChange *c, const wait_rule rule)
+{
+	int64_t time_ns = order_time(t, c);
+	NsChange *found = NULL;
+
+	for (const struct reach *r = scopes_reached_by(t, c); r && !found; r = r->next)
+		found = first_blocker(t, r->scope, rule, MIN(time_ns, r->until_ns), c->synchronous);
+	return found;
 }
 
 NsChange *order_blocker(struct txn *t, const NsChange *c)
 {
-	if (c->forced || path_ends_with(c->path, "/") || (!c->removed && !c->commit && !c->object))
+	const NsChange step = cut_next_step(c);
+
+	if (c->forced || path_ends_with(c->path, "/") || (!step.removed && !step.commit && !c->object))
 		return NULL;
-	if (c->removed)
-		return first_blocker(t, c->commit ? commit_delete_waits : delete_waits, time_of(t, c),
-				     c->synchronous);
-	return first_blocker(t, c->commit ? commit_waits : overwrite_waits, time_of(t, c), c->synchronous);
+	if (step.removed)
+		return first_in_reach(t, &step, step.commit ? commit_delete_waits : delete_waits);
+	NsChange *found = first_in_reach(t, &step, step.commit ? commit_waits : overwrite_waits);
+	int64_t time_ns = order_time(t, &step);
+	if (found || t->format < 3)
+		return found;
+	if (step.commit)
+		return c->lost ? NULL : first_blocker(t, path_parent(t, c->path), lost_waits, time_ns, false);
+	/* It would replace a part of the state that the cut is completing. */
+	int64_t cut_ns = scope_get(t, scope_path(&step))->cut_ns;
+	return cut_ns && cut_ns < time_ns ? first_blocker(t, scope_path(&step), commit_waits, cut_ns, false)
+					  : NULL;
 }
 
-NsChange *order_commit_blocker(struct txn *t, int64_t time_ns)
+NsChange *order_commit_blocker(struct txn *t, char *path, int64_t time_ns)
 {
-	return first_blocker(t, commit_waits, time_ns, false);
+	NsChange waiter = {NS_INIT(change), .path = path, .touched_ns = time_ns, .commit = true};
+
+	scope_assign(t, &waiter, path, NULL);
+	return order_blocker(t, &waiter);
 }
 
 void order_hurry(struct txn *t, const NsChange *waiter)
 {
+	const NsChange step = cut_next_step(waiter);
+	int64_t time_ns = order_time(t, &step);
+
 	for (unsigned class = CLASS_NEW; class <= CLASS_SUPERSEDED; class ++) {
-		struct scan s = scan_class(t, class, 0);
+		struct scan s = scan_class(t, scope_path(&step), class, 0);
 		NsChange *c;
 		for (unsigned i = 0;
-		     i < PAGE_RECORDS && (c = next_until(t, &s, time_of(t, waiter))) && !change_is_urgent(c);
-		     i++)
+		     i < PAGE_RECORDS && (c = next_until(t, &s, time_ns)) && !change_is_urgent(c); i++)
 			if (strcmp(c->path, waiter->path) != 0)
 				change_hurry(t, c, waiter->urgent_ns);
 	}
 }
 
-void order_wake_next(struct txn *t)
+void order_wake_files(struct txn *t, const char *scope, int64_t time_ns)
+{
+	for (unsigned class = CLASS_NEW; class <= CLASS_COMMIT_OVERWRITE; class ++) {
+		struct scan s = scan_class(t, scope, class, 0);
+		const NsChange *c;
+		for (unsigned i = 0; i < LISTED_MAX && (c = next_until(t, &s, time_ns)); i++)
+			if (!c->error && c->due_ns > t->now && (*c->waits_for || c->kept))
+				change_wake(t, c->path, t->now);
+	}
+}
+
+void order_wake_next(struct txn *t, const char *scope)
 {
 	for (unsigned class = CLASS_OVERWRITE; class <= CLASS_COMMIT_OVERWRITE; class ++) {
-		struct scan s = scan_class(t, class, 0);
+		struct scan s = scan_class(t, scope, class, 0);
 		const NsChange *c = next_until(t, &s, INT64_MAX);
 		if (c && *c->waits_for && !c->error && !order_blocker(t, c))
 			change_wake(t, c->path, t->now);

@@ -15,9 +15,12 @@
 #define RETRY_MAX_NS        (5 * NS_SECOND)
 #define RETRY_PER_CHANGE_NS (NS_SECOND / 2000) /* bounds the masters' work for many waiting changes */
 
+#define SMALL_FILE_BYTES  (UINT64_C(1) << 20)  /* takes no bandwidth from a cut */
+#define HOLES_UNASKED_MAX (UINT64_C(64) << 30) /* bytes of zeros that WriteBack sends for one file */
+
 struct dependency {
 	NsChange *on; /* NULL: none */
-	enum { FOR_USER = 1, FOR_STRUCTURE, FOR_ORDER } reason;
+	enum { FOR_USER = 1, FOR_STRUCTURE, FOR_ORDER, FOR_MARKED } reason;
 };
 
 static bool has_real_directories(const struct txn *t)
@@ -29,6 +32,8 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 {
 	const NsInode *user = c->parks && !c->object && !c->uncertain ? inode_find(t, c->inode) : NULL;
 
+	if (*c->marks)
+		return marker_action(t, c);
 	if (user && user->parent &&
 	    (c->spills ? !user->whole && user->version == c->parks->version
 		       : same_object(user->object, c->parks)))
@@ -42,7 +47,7 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 bool plan_awaits_writer(const NsChange *c, const NsInode *target)
 {
 	return target && target->unfinished && target->lease &&
-	       (c->object || target->object || c->closed_ns || c->commit);
+	       (c->object || target->object || c->closed_ns || c->commit || c->sealed);
 }
 
 static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
@@ -68,7 +73,7 @@ static NsChange *change_of_user(struct txn *t, const NsChange *c, const NsInode 
 	if (!path)
 		return NULL;
 	NsChange *parking = change_find(t, plan_parking_path(t, c->object));
-	return parking ? parking : change_find(t, path);
+	return parking ? parking : change_or_tree_move(t, path);
 }
 
 NsChange *plan_change_in_the_way(struct txn *t, const char *path)
@@ -101,11 +106,18 @@ static NsChange *change_inside(struct txn *t, const NsChange *c)
 
 static struct dependency dependency_of(struct txn *t, const NsChange *c, const NsInode *target)
 {
+	if (*c->marks) {
+		NsChange *outer = marker_action(t, c) == NS_ACTION(MARK) ? marker_before(t, c->path) : NULL;
+		return outer ? (struct dependency){outer, FOR_STRUCTURE}
+			     : (struct dependency){marker_awaited(t, c), FOR_MARKED};
+	}
 	NsChange *on = change_of_user(t, c, target);
 
 	if (on)
 		return (struct dependency){on, FOR_USER};
 	on = target ? plan_change_in_the_way(t, c->path) : change_inside(t, c);
+	if (!on && target)
+		on = marker_before(t, c->path);
 	return on ? (struct dependency){on, FOR_STRUCTURE}
 		  : (struct dependency){order_blocker(t, c), FOR_ORDER};
 }
@@ -118,7 +130,8 @@ static bool needs_no_turn(Larder__Ns__Change__Action action)
 struct chain {
 	NsChange *end; /* which waits for no other change; NULL if there is none within reach */
 	bool is_cycle; /* it leads back to its start */
-	unsigned user_waits;
+	unsigned user_waits, deletions;
+	bool has_sealed;
 };
 
 static struct chain follow(struct txn *t, const char *start, struct dependency next)
@@ -128,12 +141,14 @@ static struct chain follow(struct txn *t, const char *start, struct dependency n
 	for (unsigned i = 0; i < CHAIN_MAX; i++) {
 		NsChange *c = next.on;
 		chain.user_waits += next.reason == FOR_USER;
+		chain.deletions += c->removed != 0;
+		chain.has_sealed |= c->sealed != NULL;
 		chain.is_cycle = strcmp(c->path, start) == 0 || chain.user_waits == CHAIN_MAX;
 		if (chain.is_cycle)
 			break;
-		const NsInode *target = change_target(t, c);
-		if (c->claimed_ns || needs_no_turn(plan_action(t, c, target)) || is_held(t, c, target) ||
-		    !(next = dependency_of(t, c, target)).on) {
+		const NsInode *target = change_next_target(t, c);
+		if (c->claimed_ns || *c->moves_to || needs_no_turn(plan_action(t, c, target)) ||
+		    is_held(t, c, target) || !(next = dependency_of(t, c, target)).on) {
 			chain.end = c;
 			break;
 		}
@@ -152,11 +167,12 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 static NsChange temporary_change(struct txn *t, NsObject *parks, uint64_t inode, int64_t since_ns)
 {
 	return (NsChange){NS_INIT(change),      .path = plan_parking_path(t, parks),
-			  .parks = parks,       .inode = inode,
-			  .removed = true,      .forced = true,
-			  .since_ns = since_ns, .settled_ns = t->now,
-			  .touched_ns = t->now, .urgent_ns = t->now,
-			  .due_ns = t->now,     .node = t->q->node};
+			  .parks = parks,       .marks = ns_text(""),
+			  .inode = inode,       .removed = true,
+			  .forced = true,       .since_ns = since_ns,
+			  .settled_ns = t->now, .touched_ns = t->now,
+			  .urgent_ns = t->now,  .due_ns = t->now,
+			  .node = t->q->node};
 }
 
 /* Has the object copied out of the way inside the store, so that its bytes are there at every instant. */
@@ -189,18 +205,41 @@ void ns_op_spill(struct txn *t)
 	t->reply.path = spilling.path;
 }
 
+/* A deletion goes first if the files that it waits for cannot be stored without it. */
+static bool goes_first(const NsChange *c, const struct dependency *d, const struct chain *chain)
+{
+	bool is_deadlock = chain->is_cycle && !chain->user_waits && !chain->has_sealed;
+
+	if (d->reason == FOR_MARKED)
+		return is_deadlock && !chain->deletions;
+	return d->reason == FOR_ORDER && c->removed && !c->sealed &&
+	       (is_deadlock || (chain->end && chain->end->error == ENOSPC));
+}
+
+/* Whether @c leaves the bandwidth to a cut. It then hurries nothing either. */
+static bool yields_to_cut(struct txn *t, NsChange *c)
+{
+	const NsChange *first = cut_going_first(t, c);
+
+	if (first)
+		c->waits_for = first->path;
+	return first != NULL;
+}
+
 /* Whether @c has to wait, after doing what it can to shorten that. */
 static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 {
 	const struct dependency d = dependency_of(t, c, target);
 
 	if (!d.on)
-		return false;
+		return c->bytes > SMALL_FILE_BYTES && target && !target->whole && yields_to_cut(t, c);
 	const struct chain chain = follow(t, c->path, d);
-	/* A deletion goes first if the files that it waits for cannot be stored without it. */
-	if (d.reason == FOR_ORDER && c->removed &&
-	    ((chain.is_cycle && !chain.user_waits) || (chain.end && chain.end->error == ENOSPC)))
+	if (goes_first(c, &d, &chain))
 		return false;
+	if (chain.is_cycle && !chain.user_waits && c->sealed)
+		cut_release(t, c);
+	if (d.reason != FOR_USER && yields_to_cut(t, c))
+		return true;
 	c->waits_for = d.on->path;
 	if (c->spills && c->object) /* the file is still being written */
 		return true;
@@ -209,7 +248,7 @@ static bool waits(struct txn *t, NsChange *c, const NsInode *target)
 	if (chain.end)
 		change_hurry(t, change_find(t, chain.end->path), c->urgent_ns);
 	change_hurry(t, change_find(t, d.on->path), c->urgent_ns);
-	if (d.reason == FOR_USER && chain.is_cycle)
+	if (d.reason == FOR_USER && (chain.is_cycle || d.on->lost || d.on->writer_missing_ns))
 		park(t, c, change_reader(t, c, target));
 	return true;
 }
@@ -228,12 +267,42 @@ static void return_to_former_object(struct txn *t, NsChange *c, NsInode *target)
 	inode_save(t, target);
 }
 
+/* How much longer the upload of @target is put off because of what it would cost; 0 if it is not. */
+static int64_t delay_for_cost(struct txn *t, NsChange *c, const NsInode *target)
+{
+	if (t->format < 3 || !t->q->write_back || c->action != NS_ACTION(PUT))
+		return 0;
+	if (target->hole_bytes > HOLES_UNASKED_MAX && !c->requested) {
+		c->error = EFBIG;
+		c->failed_ns = t->now;
+		t->totals->last_error = c->message = txn_printf(
+			t,
+			"%.100s: not uploaded, because it has %" PRIu64
+			" GiB of holes; larder pending --retry or larder flush sends them as zeros",
+			c->path, target->hole_bytes >> 30);
+		return HOLD_NS;
+	}
+	if (c->error == EFBIG && !c->refused)
+		failure_clear(c);
+	if (change_is_urgent(c) || !target->edited || target->whole ||
+	    !same_object(target->object, c->object) || !c->object->of_edit)
+		return 0;
+	return MAX(c->object->seen_ns + MIN((int64_t)(target->size >> 20) * NS_SECOND, HOLD_NS) - t->now, 0);
+}
+
 int64_t plan_change(struct txn *t, NsChange *c)
 {
-	NsInode *target = change_target(t, c);
+	NsInode *target = change_next_target(t, c);
+	const NsChange *move = tree_move_covering(t, c->path);
 	int64_t longest_ns = MAX(RETRY_MAX_NS, (int64_t)t->totals->changes * RETRY_PER_CHANGE_NS);
 	int64_t retry_ns = MIN(MAX((t->now - c->touched_ns) / 8, RETRY_MIN_NS), longest_ns);
 
+	/* Until the rename of a large directory is recorded, it is not known yet which objects are still needed. */
+	if ((move && (!change_leads_move(move) || strcmp(c->path, move->moved) > 0)) ||
+	    (*c->marks && marker_skip(t, c))) {
+		c->action = NS_ACTION(CHECK);
+		return move ? longest_ns : 1;
+	}
 	return_to_former_object(t, c, target);
 	c->action = plan_action(t, c, target);
 	c->waits_for = ns_text("");
@@ -244,8 +313,9 @@ int64_t plan_change(struct txn *t, NsChange *c)
 		return 0;
 	if (is_held(t, c, target))
 		return NS_LEASE_NS;
-	if (t->now < c->not_before_ns)
-		return c->not_before_ns - t->now;
+	int64_t delay_ns = MAX(c->sealed ? 0 : c->not_before_ns - t->now, delay_for_cost(t, c, target));
+	if (delay_ns)
+		return delay_ns;
 	if (waits(t, c, target))
 		return retry_ns;
 	const NsInode *orphan = change_reader(t, c, target);

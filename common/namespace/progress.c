@@ -83,13 +83,13 @@ void ns_op_progress(struct txn *t)
 
 static void explain_wait_for_writer(struct txn *t, NsChange *c)
 {
-	const NsInode *n = c->error || c->claimed_ns ? NULL : change_target(t, c);
+	const NsInode *n = c->error || c->claimed_ns || c->sealed ? NULL : change_target(t, c);
 
 	if (n && plan_awaits_writer(c, n))
 		c->message = ns_text(
 			lease_is_live(t, n->lease)
 				? "still open for writing; it is uploaded once it is synced or closed"
-				: "its writer's node is gone, and the file was neither synced nor closed");
+				: "its writer's node is away, and the file was neither synced nor closed; larder pending --retry stores it as it is, and --discard drops it");
 }
 
 static bool is_moving(const struct txn *t, const NsChange *c)
@@ -145,7 +145,11 @@ static void report_open_files(struct txn *t)
 
 void ns_op_flushed(struct txn *t)
 {
+	NsChange *marker = *t->q->path ? marker_after(t, t->q->path) : NULL;
+
 	report_flushed_changes(t);
+	if (!t->reply.pending && marker && marker->since_ns <= t->q->time_ns)
+		report_flushed_change(t, marker);
 	if (!t->reply.pending)
 		report_open_files(t);
 }
@@ -154,8 +158,9 @@ void ns_op_flushed(struct txn *t)
 
 static NsChange *describe(struct txn *t, NsChange *c)
 {
-	const NsInode *target = change_target(t, c);
+	const NsInode *target = change_next_target(t, c);
 
+	c->bytes = cut_next_step(c).bytes;
 	explain_wait_for_writer(t, c);
 	if (c->action != NS_ACTION(RESERVED)) {
 		c->uncertain = false;

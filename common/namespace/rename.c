@@ -22,6 +22,14 @@ static bool needs_refresh(struct txn *t, const NsInode *dir)
 	       listing_is_old(t, dir, t->q->time_ns ? t->q->time_ns : t->now);
 }
 
+void tree_need_for_rename(struct txn *t, const NsInode *dir)
+{
+	bool lacks_rights = dir->rights_unknown && t->q->stores_rights; /* its marker is written anew */
+
+	if (!dir->listed_ns || lacks_rights || needs_refresh(t, dir))
+		listing_request(t, dir);
+}
+
 /* Lists everything below @first, breadth first. If it is to be @complete, all of it must have been imported recently. */
 static void list_subtree(struct txn *t, struct move *first, bool complete)
 {
@@ -35,10 +43,8 @@ static void list_subtree(struct txn *t, struct move *first, bool complete)
 		entries += m->inode->entries;
 		txn_require(t, m->from && m->to && entries <= RENAME_ENTRIES_MAX, -EXDEV);
 		unlisted |= !m->inode->listed_ns;
-		bool lacks_rights =
-			m->inode->rights_unknown && t->q->stores_rights; /* its marker is written anew */
-		if (complete && (!m->inode->listed_ns || lacks_rights || needs_refresh(t, m->inode)))
-			listing_request(t, m->inode);
+		if (complete)
+			tree_need_for_rename(t, m->inode);
 		for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, m->inode->id)); scan_next(t, &s);) {
 			last = last->next = txn_alloc(t, sizeof *last);
 			last->inode = inode_get(t, get_le64(s.value.p));
@@ -82,16 +88,32 @@ static void follow_moves(struct txn *t, struct move *first)
 	change_note_removal(t, first->from);
 }
 
-static void record_moves(struct txn *t, struct move *first)
+void tree_record_move(struct txn *t, char *from, char *to, NsInode *n)
 {
-	list_subtree(t, first, t->q->op != NS_OP(UNDO));
-	for (const struct move *m = first; m; m = m->next) {
-		change_record_move(t, m->from, m->to, m->inode);
-		if (!S_ISDIR(m->inode->mode))
-			continue;
-		m->inode->rights_pending = needs_marker(t, m->inode);
-		m->inode->removed_ns = t->now;
-		inode_save(t, m->inode);
+	change_record_move(t, from, to, n);
+	if (!S_ISDIR(n->mode))
+		return;
+	n->rights_pending = needs_marker(t, n);
+	n->removed_ns = t->now;
+	inode_save(t, n);
+	marker_note_removal(t, from, n, to);
+}
+
+void tree_record_moves(struct txn *t, char *from, char *to, NsInode *n)
+{
+	struct move first = {.inode = n, .from = from, .to = to};
+	unsigned files = 0;
+
+	list_subtree(t, &first, t->q->op != NS_OP(UNDO));
+	for (const struct move *m = &first; m; m = m->next) {
+		tree_require_copyable(t, m->inode);
+		files += !S_ISDIR(m->inode->mode);
+	}
+	if (files > 1 && n == t->reply.inode)
+		marker_note_rename(t, to);
+	for (const struct move *m = &first; m; m = m->next) {
+		cut_preserve(t, m->from, m->inode, MODIFY_MOVE);
+		tree_record_move(t, m->from, m->to, m->inode);
 	}
 }
 
@@ -158,7 +180,7 @@ bool tree_move_back(struct txn *t, NsInode *n, const char *path)
 		if (id == n->id)
 			return false;
 	struct move m = move_entry(t, n, &to);
-	record_moves(t, &m);
+	tree_record_moves(t, m.from, m.to, m.inode);
 	change_wake(t, inode_path(t, inode_get(t, to.dir->id)), t->now);
 	tree_after_removal(t, from_dir);
 	return true;
@@ -176,6 +198,7 @@ void ns_op_rename(struct txn *t)
 	if (r.to.found && ns_file_id(r.to.found) == ns_file_id(r.inode))
 		return;
 	const char *replaced = r.to.found ? inode_path(t, r.to.found) : NULL;
+	cut_preserve(t, replaced, r.to.found, MODIFY_UNLINK);
 	const NsChange *superseded = replaced ? change_find(t, replaced) : NULL;
 	if (r.to.found)
 		tree_unlink(t, r.to.found, S_ISDIR(r.inode->mode));
@@ -186,12 +209,15 @@ void ns_op_rename(struct txn *t)
 				    strcmp(m.to, reserved_to) == 0,
 			    -ESTALE);
 		follow_moves(t, &m);
+	} else if (t->format >= 3 && t->q->more && S_ISDIR(r.inode->mode)) {
+		tree_move_begin(t, m.from, m.to, m.inode);
 	} else if (m.from || m.to) {
-		record_moves(t, &m);
+		tree_record_moves(t, m.from, m.to, m.inode);
 	}
 	inherit_age(t, superseded);
 	change_note_unlinked(t, m.to, r.to.found);
 	tree_note_replaceable(t, m.to, r.inode);
+	change_note_sync(t, r.inode);
 	if (from_dir)
 		tree_after_removal(t, from_dir);
 }

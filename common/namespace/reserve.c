@@ -24,12 +24,14 @@ bool reserve_covers(struct txn *t, const char *path)
 		    is_reserved(t, path, (size_t)(at - path), "/"))
 			return true;
 	}
-	return false;
+	return tree_move_covering(t, path) != NULL;
 }
 
 void reserve_check(struct txn *t, const char *path)
 {
-	txn_require(t, t->q->op == NS_OP(FINISH) || t->q->op == NS_OP(CLAIM) || !reserve_covers(t, path),
+	txn_require(t,
+		    t->q->op == NS_OP(FINISH) || t->rename_ns || t->q->op == NS_OP(CLAIM) ||
+			    !reserve_covers(t, path),
 		    -EINPROGRESS);
 }
 
@@ -49,6 +51,8 @@ static void claim(struct txn *t, char *path, const NsInode *n)
 		c->touched_ns = t->now;
 		c->removed = !n;
 	}
+	txn_require(t, !tree_move_covering(t, path), -EINPROGRESS);
+	cut_release(t, c);
 	c->action = NS_ACTION(RESERVED);
 	c->claimed_ns = c->next_since_ns = t->now;
 	c->due_ns = t->now + NS_LEASE_NS;
@@ -63,7 +67,7 @@ static bool must_wait_for(struct txn *t, const NsChange *own)
 {
 	const NsInode *user = change_other_user(t, own, change_target(t, own));
 
-	return own->claimed_ns || own->moves || t->q->exclusive || (user && user->parent);
+	return own->claimed_ns || own->moves || own->sealed || t->q->exclusive || (user && user->parent);
 }
 
 static void reserve_key(struct txn *t, int64_t since_ns)
@@ -71,15 +75,17 @@ static void reserve_key(struct txn *t, int64_t since_ns)
 	char *path = t->q->path;
 	NsInode *n = tree_find_key(t, path);
 	NsChange *c = change_find(t, path);
-	const NsChange waiter = {NS_INIT(change), .path = path, .touched_ns = since_ns,
-				 .urgent_ns = since_ns};
+	NsChange waiter = {NS_INIT(change), .path = path, .touched_ns = since_ns, .urgent_ns = since_ns};
 
 	if (!c || !must_wait_for(t, c))
 		c = plan_change_in_the_way(t, path);
 	if (!c)
 		c = borrow_pending(t, path, n);
+	if (!c)
+		c = marker_before(t, path);
 	bool is_ordered = t->q->commit || (t->q->write_back && (n || order_is_commit_file(t, path)));
-	if (!c && is_ordered && (c = order_commit_blocker(t, since_ns))) {
+	if (!c && is_ordered && (c = order_commit_blocker(t, path, since_ns))) {
+		scope_assign(t, &waiter, path, NULL);
 		order_hurry(t, &waiter);
 		c = change_find(t, c->path);
 	}
@@ -122,7 +128,17 @@ static void reserve_rename(struct txn *t, int64_t since_ns)
 	txn_require(t,
 		    !c || !t->q->write_back || (path_ends_with(c->path, "/") && path_is_within(dir, c->path)),
 		    -EXDEV);
-	txn_require(t, (!r.to.found && !order_is_commit_file(t, to)) || !order_commit_blocker(t, t->now),
+	txn_require(t,
+		    (!r.to.found && !order_is_commit_file(t, to)) ||
+			    !order_commit_blocker(t, txn_printf(t, "%s%s", dir, r.to.name), t->now),
+		    -EXDEV);
+	/* A cut or a marker may rely on the old name. */
+	NsChange old_name = {NS_INIT(change)};
+	scope_assign(t, &old_name, from, NULL);
+	struct scan markers = scan_paths(t, TABLE_MARKER, from);
+	txn_require(t,
+		    !scope_get(t, scope_path(&old_name))->sealed_cost &&
+			    !(directory && scan_next(t, &markers)) && !marker_before(t, to),
 		    -EXDEV);
 	if (c) {
 		await(t, c, since_ns);
@@ -198,4 +214,6 @@ void ns_op_settle(struct txn *t)
 		change_note_removal(t, path);
 	if (outcome == NS_OUTCOME(FOUND))
 		change_expire_listing(t, path);
+	else if (t->q->attributes->object)
+		marker_note_close(t, &(NsChange){.path = path, .commit = order_is_commit_file(t, path)});
 }

@@ -6,6 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <cmocka.h>
 
 #include "common/base/rng.h"
@@ -260,9 +262,63 @@ static void directories_that_were_only_read_take_no_quota_and_are_bounded(void *
 	assert_int_equal(look_up(NS_ROOT, "d0")->error, 0);
 }
 
+static const NsReply *ask_with_store(NsRequest q)
+{
+	q.path_max = 1024;
+	q.write_back = q.only_writer = true;
+	return ask(q);
+}
+
+/* Imports @count files, or with 0 the directory "a". */
+static void import_entries(uint64_t dir, const char *path, unsigned count)
+{
+	for (unsigned i = 0; i < MAX(count, 1u); i++) {
+		char name[16];
+		(void)snprintf(name, sizeof name, "%u", i);
+		NsInode *entry = INODE(.mode = count ? S_IFREG : S_IFDIR, .name = count ? name : ns_text("a"),
+				       .object = &(NsObject){NS_INIT(object)});
+		assert_int_equal(
+			ask_with_store((NsRequest){NS_REQUEST(IMPORT), .inode = dir, .path = ns_text(path),
+						   .time_ns = INT64_MAX, .entries = &entry, .n_entries = 1})
+				->error,
+			0);
+	}
+}
+
+/* LARDER_RENAMED_FILES sets another number of files. */
+static void a_large_directory_is_renamed_in_bounded_steps(void **state)
+{
+	const char *given = getenv("LARDER_RENAMED_FILES");
+	unsigned files = given ? (unsigned)strtoul(given, NULL, 10) : 3000;
+	NsRequest q = {NS_REQUEST(PREPARE_MOVE), .inode = NS_ROOT, .path = ns_text("a"), .to_inode = NS_ROOT,
+		       .to_path = ns_text("b")};
+	const NsRequest removal = {NS_REQUEST(REMOVE), .inode = NS_ROOT, .path = ns_text("b/7"), .lease = 1};
+	char cursor[32] = "";
+
+	import_entries(NS_ROOT, "", 0);
+	import_entries(
+		ask_with_store((NsRequest){NS_REQUEST(LOOKUP), .inode = NS_ROOT, .path = q.path})->inode->id,
+		"a/", files);
+	for (q.message = cursor; ask_with_store(q)->more;)
+		(void)snprintf(cursor, sizeof cursor, "%s", w.reply->path);
+	q.op = NS_OP(RENAME);
+	q.more = true;
+	assert_int_equal(ask_with_store(q)->error, 0);
+	assert_int_equal(ask_with_store(removal)->error, EINPROGRESS);
+	for (bool more = true; more;) {
+		uint64_t before = w.reply->totals->changes;
+		more = ask_with_store((NsRequest){NS_REQUEST(MOVE), .path = ns_text("b/")})->more;
+		assert_in_range(w.reply->totals->changes - before, 0, 2048);
+	}
+	assert_int_equal(w.reply->totals->changes, 2 * files + 3); /* with both directories and the marker */
+	assert_int_equal(ask_with_store(removal)->error, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(a_large_directory_is_renamed_in_bounded_steps, set_up,
+						tear_down),
 		cmocka_unit_test_setup_teardown(byte_range_locks_agree_with_a_model, set_up, tear_down),
 		cmocka_unit_test_setup_teardown(
 			a_silent_holder_is_fenced_only_by_a_node_that_has_reached_the_masters, set_up,

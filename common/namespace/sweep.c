@@ -34,7 +34,10 @@ static void sweep_lease(struct txn *t, const struct scan *s)
 {
 	const NsLease *lease = txn_decode(t, NS_TYPE(lease), s->value);
 
-	if (t->now - lease->renewed_ns > ABANDONED_NS)
+	if (t->now - lease->renewed_ns <= ABANDONED_NS)
+		return;
+	(void)absence_suspend(t, links_get(t, lease->inode));
+	if (lease_find(t, lease->id))
 		lease_end(t, lease);
 }
 
@@ -126,11 +129,12 @@ void ns_op_sweep(struct txn *t)
 	if (t->totals->unlinked) /* finds readers that have died with such a file open */
 		holds_start_survey(t);
 	sweep_sessions(t);
+	absence_forget_before(t, t->now - MULTIPART_NS);
 	limits_evict(t);
 	uint64_t limit = t->format >= 2 ? namespace_limit(t->view) : NAMESPACE_FORMAT_1_BYTES_MAX;
 	bool is_full = kv_bytes(t->view) > limit / 4 * 3 ||
 		       t->totals->metadata_bytes > t->totals->imported_bytes + limits_of_dataset(t) / 4 * 3;
-	if (t->q->path_max && (is_full || limits_has_too_many_directories(t))) {
+	if (t->q->path_max && !moves_forbid_eviction(t) && (is_full || limits_has_too_many_directories(t))) {
 		sweep_table(t, TABLE_INODE, &t->totals->sweep_inode, is_full ? sweep_inode : sweep_directory);
 		t->reply.more = t->totals->sweep_inode != 0;
 	}

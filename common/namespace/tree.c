@@ -19,6 +19,27 @@ static NsInode *directory_get(struct txn *t, uint64_t id)
 	return dir;
 }
 
+bool tree_is_within(struct txn *t, uint64_t id, uint64_t top)
+{
+	const NsInode *n = id ? links_find(t, id) : NULL;
+
+	while (n && n->id != top && n->parent)
+		n = inode_get(t, n->parent);
+	return n && n->id == top;
+}
+
+/* A hidden directory counts as absent. It makes way for a request that may use its name. */
+static NsInode *find_visible(struct txn *t, uint64_t dir, const char *name)
+{
+	NsInode *n = entry_find(t, dir, name);
+
+	if (!n || !n->hidden)
+		return n;
+	if (t->kv && t->q->op != NS_OP(REMOVE))
+		marker_set_aside(t, n);
+	return NULL;
+}
+
 struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool make_parents)
 {
 	struct place p = {.dir = directory_get(t, start)};
@@ -26,7 +47,7 @@ struct place tree_resolve(struct txn *t, uint64_t start, const char *path, bool 
 
 	for (;; p.dir = p.found) {
 		p.name = strsep(&rest, "/");
-		p.found = entry_find(t, p.dir->id, p.name);
+		p.found = find_visible(t, p.dir->id, p.name);
 		if (!p.found || !S_ISDIR(p.found->mode))
 			listing_need_name(t, p.dir, p.name, p.found);
 		items_note_name(t, p.dir->id, p.name, p.found);
@@ -64,9 +85,11 @@ void ns_op_list(struct txn *t)
 	t->reply.entries = txn_alloc(t, limit * sizeof(NsInode *));
 	while ((t->reply.more = scan_next(t, &s)) && t->reply.n_entries < limit && bytes < LIST_BYTES_MAX) {
 		NsInode *n = inode_get(t, get_le64(s.value.p));
+		if (n->hidden && !t->q->importing)
+			continue;
 		bytes += larder__ns__inode__get_packed_size(n);
 		t->reply.entries[t->reply.n_entries++] = n;
-		if (t->q->with_items && bytes < LIST_BYTES_MAX / 2)
+		if (t->q->with_items && !n->hidden && bytes < LIST_BYTES_MAX / 2)
 			items_note_name(t, n->parent, n->name, n);
 	}
 }
@@ -103,6 +126,19 @@ void tree_check_expected(struct txn *t, const NsInode *found)
 	txn_require(t, !e || (found && found->id == e->id && found->version == e->version), -ECANCELED);
 }
 
+void tree_require_copyable(struct txn *t, const NsInode *n)
+{
+	if (n->archived_ns && n->rights_unknown)
+		listing_request(t, n);
+	txn_require(t, !n->archived_ns, n->rights_unknown ? -EAGAIN : -EACCES);
+}
+
+/* Whether the mode of the directory @n keeps someone from reading. */
+static bool is_private(const NsInode *n)
+{
+	return !(n->defaults & NS_ATTR(MODE)) && (n->mode & 0555) != 0555;
+}
+
 void ns_op_setattr(struct txn *t)
 {
 	NsInode *n = t->reply.inode = links_get(t, t->q->inode);
@@ -114,6 +150,8 @@ void ns_op_setattr(struct txn *t)
 	tree_set_attributes(t, n, t->q->mask);
 	bool has_new_mtime = t->q->stores_mtime && n->mtime != before.mtime;
 
+	if (has_new_mtime || !ns_same_rights(&before, n))
+		tree_require_copyable(t, n);
 	n->has_mtime |= has_new_mtime;
 	if (lease && strcmp(lease->node, t->q->node) != 0)
 		n->overridden |= t->q->mask & (ALL_DEFAULTS | NS_ATTR(ATIME));
@@ -121,6 +159,9 @@ void ns_op_setattr(struct txn *t)
 	if (t->q->stores_rights && (has_new_mtime || !ns_same_rights(&before, n)) &&
 	    (!S_ISDIR(n->mode) || needs_marker(t, &before) || needs_marker(t, n)))
 		change_record_rights(t, n);
+	if (t->format >= 3 && t->q->stores_rights && n->id == NS_ROOT && !ns_same_rights(&before, n) &&
+	    (is_private(&before) || is_private(n)))
+		marker_record_root(t);
 }
 
 static void inherit_group(const NsInode *dir, NsInode *n)
@@ -193,6 +234,8 @@ void ns_op_create(struct txn *t)
 	if (S_ISDIR(n->mode))
 		(void)txn_note(t, NS_ITEM(NAMES), n->id, "", false);
 	change_record(t, t->reply.path = inode_path(t, n), NULL, n);
+	if (S_ISDIR(n->mode))
+		marker_note_mkdir(t, t->reply.path);
 	if (S_ISLNK(n->mode) && t->q->stores_links)
 		change_record_link(t, n);
 	if (S_ISREG(n->mode) && !n->lease && t->q->write_back)
@@ -207,8 +250,11 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 		txn_require(t, !n->entries, -ENOTEMPTY);
 		listing_need(t, n);
 	}
-	change_record(t, inode_path(t, n), n, NULL);
+	char *path = inode_path(t, n);
+	change_record(t, path, n, NULL);
 	(void)entry_remove(t, n);
+	if (directory)
+		marker_note_removal(t, path, n, NULL);
 	if (!S_ISREG(n->mode) || n->links > 1) {
 		inode_destroy(t, n);
 		return;
@@ -316,6 +362,8 @@ void ns_op_remove(struct txn *t)
 	txn_require(t, p.found, -ENOENT);
 	tree_check_expected(t, p.found);
 	if (p.dir->id == NS_UPLOADS) {
+		if (t->format >= 3 && t->q->to_inode)
+			fence_raise(t, p.found, t->q->to_inode);
 		multipart_destroy(t, p.found);
 		return;
 	}
@@ -329,6 +377,7 @@ void ns_op_remove(struct txn *t)
 		return;
 	}
 	t->reply.path = inode_path(t, p.found);
+	cut_preserve(t, t->reply.path, p.found, MODIFY_UNLINK);
 	order_note_drop(t, t->reply.path);
 	tree_unlink(t, p.found, t->q->directory);
 	if (t->q->directory)

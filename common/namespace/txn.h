@@ -23,8 +23,10 @@ enum table {
 	TABLE_LINKS = 'G',
 	TABLE_HOLDER = 'H',
 	TABLE_INODE = 'I',
+	TABLE_SUSPENDED = 'J',
 	TABLE_CONFLICT = 'K',
 	TABLE_LEASE = 'L',
+	TABLE_MARKER = 'M',
 	TABLE_READER = 'N',
 	TABLE_ORDER = 'O',
 	TABLE_HOLD = 'P',
@@ -35,8 +37,11 @@ enum table {
 	TABLE_CACHED = 'U',
 	TABLE_UNLINKED = 'V',
 	TABLE_NEXT_WRITER = 'W',
+	TABLE_SCOPE = 'X',
 	TABLE_BORROWER = 'Y',
 	TABLE_REMOVAL = 'Z',
+	TABLE_FENCE = 'f',
+	TABLE_HIDDEN = 'h',
 };
 
 /* A cache item that the request has read or changed. */
@@ -58,6 +63,7 @@ struct txn {
 	uint64_t dataset;
 	uint32_t format; /* of the data group; it selects the behavior */
 	int64_t now;
+	int64_t rename_ns; /* not 0: changes are being recorded for the rename of this time */
 	struct slice request;
 	const NsRequest *q;
 	void (*own_step)(struct txn *t); /* runs in place of the request's operation */

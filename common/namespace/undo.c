@@ -111,8 +111,19 @@ void change_undo(struct txn *t, const NsChange *c, int64_t time_ns)
 	change_record(t, c->path, n, n);
 }
 
+static void release_versions(struct txn *t, const char *path)
+{
+	NsChange *c = path ? change_find(t, path) : NULL;
+
+	if (!c || (!c->sealed && !c->kept))
+		return;
+	cut_release(t, c);
+	change_save(t, c);
+}
+
 static void return_to_object(struct txn *t, NsInode *n)
 {
+	release_versions(t, inode_path(t, n)); /* they would replace that object */
 	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
 	n->lease = 0;
 	n->unfinished = n->rights_pending = false;
@@ -134,11 +145,44 @@ void undo_edits(struct txn *t, NsInode *n)
 	}
 }
 
+/* The last closed version of @n, which is being rewritten, if @c has kept it. */
+static const NsInode *last_closed(struct txn *t, const NsChange *c, const NsInode *n)
+{
+	const NsVersion *v = c->closed_ns ? c->kept : c->sealed;
+
+	return v && v->origin == n->id && !n->link_id ? inode_find(t, v->inode) : NULL;
+}
+
+bool undo_keeps_file(struct txn *t, const NsInode *n)
+{
+	return has_stored_version(n) || last_closed(t, change_find(t, inode_path(t, n)), n);
+}
+
+static void return_to_version(struct txn *t, NsChange *c, NsInode *n, const NsInode *closed)
+{
+	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	n->lease = 0;
+	n->unfinished = false;
+	content_restore(t, n, closed);
+	if (n->object && n->object->spilled)
+		change_wake(t, n->object->path, t->now);
+	n->object = closed->object;
+	inode_save(t, n);
+	c->kept = NULL;
+	change_save(t, c);
+	change_record(t, c->path, n, n);
+}
+
 bool undo_unfinished(struct txn *t, NsInode *n)
 {
 	char *path = n->unfinished ? inode_path(t, n) : NULL;
-	const NsChange *c = path ? change_find(t, path) : NULL;
+	NsChange *c = path ? change_find(t, path) : NULL;
+	const NsInode *closed = c ? last_closed(t, c, n) : NULL;
 
+	if (closed) {
+		return_to_version(t, c, n, closed);
+		return true;
+	}
 	if (!c || (!has_stored_version(n) && ((!c->object && !c->commit) || c->claimed_ns)))
 		return false;
 	if (has_stored_version(n)) {
@@ -157,18 +201,7 @@ static NsInode *clone_staged(struct txn *t, const NsInode *n)
 {
 	const struct extents e = content_get(t, n);
 
-	if (!e.count || !extents_are_staged(&e, n->size))
-		return NULL;
-	NsInode *copy = inode_new(t, n->mode);
-
-	copy->name = n->name;
-	copy->uid = n->uid;
-	copy->gid = n->gid;
-	copy->defaults = n->defaults;
-	copy->version = n->version;
-	copy->must_keep = n->must_keep;
-	content_set(t, copy, &e, n->size);
-	return copy;
+	return e.count && extents_are_staged(&e, n->size) ? content_clone(t, n, &e) : NULL;
 }
 
 bool undo_failed_write(struct txn *t, NsInode *n, int error)
@@ -180,7 +213,7 @@ bool undo_failed_write(struct txn *t, NsInode *n, int error)
 
 	if (!c)
 		return undo_unfinished(t, n);
-	bool is_new = !has_stored_version(n) && !c->object && !c->commit;
+	bool is_new = !has_stored_version(n) && !c->object && !c->commit && !last_closed(t, c, n);
 	/* What a killed job has logged to a new file is stored, as on a local disk. */
 	bool drops_new =
 		is_new && !was_killed && !c->claimed_ns && !c->uncertain && !n->object && !n->link_id;
@@ -241,17 +274,34 @@ static NsChange *change_named(struct txn *t)
 
 void ns_op_discard(struct txn *t)
 {
-	const NsChange *c = change_named(t);
+	NsChange *c = change_named(t);
 	const NsInode *target = change_target(t, c), *user = change_other_user(t, c, target);
 
 	txn_require(t, !c->claimed_ns, -EBUSY);
 	txn_require(t, target || !user || !user->parent, -EXDEV);
+	txn_require(t, !tree_move_covering(t, c->path), -EINPROGRESS);
+	if (*c->marks) {
+		marker_discard(t, c);
+		return;
+	}
+	release_versions(t, c->path);
+	cut_dissolve(t, scope_path(c));
+	marker_note_drop(t, c);
 	order_note_drop(t, c->path);
 	discard(t, change_find(t, c->path));
 }
 
 void ns_op_retry(struct txn *t)
 {
+	bool exists = false;
+	NsInode *dir = t->totals->hidden ? inode_nearest(t, txn_printf(t, "%s/", t->q->path), &exists) : NULL;
+
+	if (exists && dir->hidden) {
+		marker_reveal(t, dir);
+		return;
+	}
+	if (marker_publish(t, txn_printf(t, "%s/", t->q->path)))
+		return;
 	NsChange *c = change_named(t);
 	NsInode *n = change_target(t, c);
 
@@ -260,6 +310,7 @@ void ns_op_retry(struct txn *t)
 		inode_save(t, n);
 	}
 	c->forced |= t->q->exclusive;
+	c->requested = t->format >= 3;
 	t->totals->refusal_retry_ns = 0;
 	c->urgent_ns = t->now;
 	c->due_ns = c->claimed_ns ? c->due_ns : t->now;
@@ -274,7 +325,8 @@ static void undo_deletions(struct txn *t, const char *path)
 	struct scan s = change_scan(t, path);
 
 	for (NsChange *c; (c = change_next(t, &s, path));) {
-		if (!path_is_within(c->path, path) || c->touched_ns != t->q->time_ns || change_target(t, c))
+		if (!path_is_within(c->path, path) || c->touched_ns != t->q->time_ns || *c->marks ||
+		    *c->moves_to || change_target(t, c))
 			continue;
 		c->abandoned = true;
 		if (c->claimed_ns)
@@ -335,6 +387,7 @@ static void restore_change(struct txn *t, NsChange *c)
 {
 	NsInode *n = change_target(t, c);
 
+	cut_release(t, c);
 	if (is_worth_uploading(c, n) && !(n->object && n->object->spilled)) {
 		failure_clear(c);
 		c->claimed_ns = 0;
@@ -391,4 +444,5 @@ void restore_totals(struct txn *t)
 {
 	t->totals->restored_ns = t->totals->expired_ns = t->now;
 	t->totals->restore_lost_files = false;
+	absence_forget_before(t, INT64_MAX);
 }

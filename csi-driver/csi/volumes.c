@@ -96,8 +96,8 @@ static int ask_status(struct volumes *v, const char *dataset, ProtobufCMessage *
 	return ask_node(v, "Status", &q.base, &larder__v1__status_reply__descriptor, LOOK_NS, ret, err);
 }
 
-/* Reserves a single-node volume for this node, or gives it up. */
-static int ask_attach(struct volumes *v, const char *dataset, const char *volume, bool release,
+/* Reserves a single-node volume that shows @directory for this node, or with NULL gives it up. */
+static int ask_attach(struct volumes *v, const char *dataset, const char *volume, const char *directory,
 		      int64_t timeout_ns, struct err *err)
 {
 	Larder__V1__AttachRequest q = LARDER__V1__ATTACH_REQUEST__INIT;
@@ -107,7 +107,8 @@ static int ask_attach(struct volumes *v, const char *dataset, const char *volume
 
 	q.dataset = &name;
 	q.volume = (char *)(uintptr_t)volume; /* only read */
-	q.release = release;
+	q.directory = (char *)(uintptr_t)directory;
+	q.release = !directory;
 	return ask_node(v, "Attach", &q.base, &larder__v1__empty__descriptor, timeout_ns, &reply, err);
 }
 
@@ -359,7 +360,7 @@ void volumes_unstage(struct volumes *v, const char *volume, const char *path)
 	}
 	unlock(v);
 	if (dataset[0]) /* if this fails, the reservation expires */
-		(void)ask_attach(v, dataset, volume, true, LOOK_NS, NULL);
+		(void)ask_attach(v, dataset, volume, NULL, LOOK_NS, NULL);
 }
 
 /* ---- publishing ---- */
@@ -465,7 +466,8 @@ static int attach(struct volumes *v, const struct record *p, const struct volume
 		r = ledger_save(&v->ledger, staged, err);
 	}
 	unlock(v);
-	return r ? r : ask_attach(v, p->dataset, w->volume, false, p->done ? LOOK_NS : CALL_NS, err);
+	return r ? r
+		 : ask_attach(v, p->dataset, w->volume, w->terms->folder, p->done ? LOOK_NS : CALL_NS, err);
 }
 
 static bool has_limit(const struct record *p, const struct terms *t)

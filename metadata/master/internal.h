@@ -172,11 +172,12 @@ struct service {
 	struct tally *tally;
 	struct reports *reports; /* NULL: nobody has asked this leader for any */
 	uint64_t reports_life;
-	int64_t reports_until_ns; /* they are wanted */
-	uint64_t cut_for;         /* the nodes that lived at the last look, as JobShare.cut_for */
-	uint64_t eligibility;     /* theirs, as JobShare.eligibility */
-	bool has_cuts;            /* the tally has shares that were cut for them */
-	struct list own;          /* commands that this master found necessary, on their way into the log */
+	int64_t reports_until_ns;             /* they are wanted */
+	uint64_t cut_for;                     /* the nodes that lived at the last look, as JobShare.cut_for */
+	uint64_t eligibility;                 /* theirs, as JobShare.eligibility */
+	bool has_cuts;                        /* the tally has shares that were cut for them */
+	uint64_t member_count, newest_member; /* when removed nodes last had no pins; the second is an id */
+	struct list own; /* commands that this master found necessary, on their way into the log */
 	struct feed feed;
 	struct backing backing;
 	struct vault vault;

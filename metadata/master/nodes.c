@@ -321,6 +321,40 @@ static void forget_removed(struct reports *reports, const struct state_view *v)
 	}
 }
 
+/* A node that was removed holds no version, and so keeps no dataset from being deleted. Returns whether it has found a pin. */
+static bool unpin_removed(struct service *s, const struct state_view *v)
+{
+	struct record pin = {.kind = RECORD_PIN};
+	uint32_t count = 0;
+
+	for (bool first = true; count < LOSSES_MAX && query_next(v, RECORD_ALL, first, &pin); first = false) {
+		if (query_get(v, &(struct record){.kind = RECORD_MEMBER, .name = pin.second}))
+			continue;
+		propose_own(s, &(struct command){.kind = COMMAND_UNPIN,
+						 .unpin = {.dataset = pin.name,
+							   .version = pin.number,
+							   .holder = pin.second}});
+		count++;
+	}
+	return count != 0;
+}
+
+static void follow_removals(struct service *s, const struct state_view *v)
+{
+	struct record m = {.kind = RECORD_MEMBER};
+	uint64_t kept = 0, count = 0, newest = s->newest_member;
+
+	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false) {
+		count++;
+		kept += m.member.id <= s->newest_member;
+		newest = MAX(newest, m.member.id);
+	}
+	if (kept < s->member_count && unpin_removed(s, v))
+		return;
+	s->member_count = count;
+	s->newest_member = newest;
+}
+
 void nodes_second(struct service *s)
 {
 	CLEANUP(state_view_free) struct state_view *v = NULL;
@@ -329,6 +363,7 @@ void nodes_second(struct service *s)
 		return;
 	if (s->reports)
 		forget_removed(s->reports, v);
+	follow_removals(s, v);
 	uint32_t live = lose_silent(s, v);
 	if (forget_other_shares(s, v))
 		end_jobs(s, v, live);

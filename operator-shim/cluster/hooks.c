@@ -16,6 +16,7 @@
 #define CALL_NS  (10 * NS_PER_S)
 #define SWEEP_NS (240 * NS_PER_S)  /* for a node to begin; helm waits for five minutes */
 #define WIPE_NS  (7200 * NS_PER_S) /* for one that is at it: a full tier has 12 million files */
+#define PINS_NS  (600 * NS_PER_S)  /* that the masters keep the mounts of a silent node */
 #define LOOK_MS  200
 
 #define LABEL_POD_SECURITY "pod-security.kubernetes.io/enforce"
@@ -79,6 +80,21 @@ static int check_orphans(void *ctx, const cJSON *cache_node)
 		s->has_orphans = true;
 	}
 	return 0;
+}
+
+static int check_not_away(void *ctx, const cJSON *cache_node)
+{
+	const struct sweep *s = ctx;
+	const cJSON *ready = condition_find(json_at(cache_node, "status"), "Ready");
+
+	if (!s->has_writable || !json_is(ready, "status", "False") ||
+	    clock_wall_ns() - json_time(ready, "lastTransitionTime") > PINS_NS)
+		return 0;
+	return err_set(
+		s->err, -EBUSY,
+		"uninstall refused, and nothing was deleted: node %s is away, and may have a Dataset mounted. Bring it back, delete its Node "
+		"or wait ten minutes, and run helm uninstall again",
+		json_text(cache_node, "metadata.name"));
 }
 
 static int delete_one(void *ctx, const cJSON *object)
@@ -215,6 +231,8 @@ static int clear(struct controller *c, struct err *err)
 			err, -EBUSY,
 			"uninstall refused, and nothing was deleted: nodes have orphaned writes. Save and discard them with "
 			"larder pending --orphan in their larder-node pods, and run helm uninstall again");
+	if (!r)
+		r = store_each(c->store, KIND_CACHE_NODE, NULL, check_not_away, &s);
 	if (!r)
 		r = visit_all(&s, kinds, 2, delete_one);
 	if (r)

@@ -7,8 +7,9 @@
 #include "common/base/mem.h"
 #include "operator-shim/cluster/internal.h"
 
-#define PACE_NS    (15 * NS_PER_S)
-#define LABELS_MAX 100 /* of one node: every component of the cluster has all of them in its memory */
+#define PACE_NS        (15 * NS_PER_S)
+#define OUT_OF_SERVICE "node.kubernetes.io/out-of-service"
+#define LABELS_MAX     100 /* of one node: every component of the cluster has all of them in its memory */
 
 /* ---- CacheNodes ---- */
 
@@ -116,12 +117,14 @@ static int tend_cache_node(struct controller *c, const struct fleet_node *n, str
 			 machine = key_of(KIND_NODE, "", n->member->name);
 	CLEANUP(kube_json_free) cJSON *node = NULL;
 
-	if (store_has(c->store, &own))
+	if (n->member->live && store_has(c->store, &own))
 		return 0;
-	if (!n->member->live)
-		return remove_node(c, own, err);
 	int r = store_get(c->store, &machine, &node);
-	if (r)
+	/* Silence alone is no evidence that a node is gone. An administrator can say so by deleting its CacheNode. */
+	if (!n->member->live && (r == -ENOENT || !store_has(c->store, &own) ||
+				 resource_list_has(json_at(node, "spec.taints"), "key", OUT_OF_SERVICE)))
+		return remove_node(c, own, err);
+	if (r || store_has(c->store, &own))
 		return r == -ENOENT ? 0 : r;
 	return api_apply(
 		c, &own,

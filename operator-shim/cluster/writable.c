@@ -27,17 +27,18 @@ static const Larder__V1__WriteStatus *find_status(const struct fleet *fleet, con
 	return best;
 }
 
-/* What single nodes know, worst first. Returns whether data is lost. */
+/* What single nodes know, worst first. Returns whether data is on no running node. */
 static bool report_nodes(const struct fleet *fleet, const struct key *dataset, struct status *s)
 {
-	const char *lacking = NULL, *full = NULL;
+	const char *lacking = NULL, *away = NULL, *full = NULL;
 	unsigned long long missing_blobs = 0, short_blobs = 0;
 
 	for (const struct fleet_node *n = fleet->nodes; n < fleet->nodes + fleet->count; n++) {
 		const Larder__V1__DatasetStatus *d = n->member->live ? fleet_dataset(n, dataset) : NULL;
 		if (!d || !d->write)
 			continue;
-		missing_blobs += d->write->missing_blobs;
+		missing_blobs += d->write->missing_blobs - MIN(d->write->missing_blobs, d->write->away_blobs);
+		away = d->write->away_blobs ? d->write->away_node : away;
 		short_blobs += d->write->short_blobs;
 		lacking = d->write->short_blobs ? n->member->name : lacking;
 		full = d->write->staging_full ? n->member->name : full;
@@ -47,6 +48,11 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 				 "%llu pieces of written data are on no running node; "
 				 "kubectl larder lost %s/%s lists the files",
 				 missing_blobs, dataset->namespace_, dataset->name);
+	else if (away)
+		status_condition(
+			s, "Degraded", true, REASON_NodeAway,
+			"reads and uploads wait for written data on node %s; if it is gone for good, delete its Node",
+			away);
 	else if (lacking)
 		status_condition(s, "Degraded", true, REASON_UnderReplicated,
 				 "%llu pieces of written data have too few copies, for example on node %s",
@@ -54,7 +60,7 @@ static bool report_nodes(const struct fleet *fleet, const struct key *dataset, s
 	else if (full)
 		status_condition(s, "Degraded", true, REASON_StagingFull,
 				 "node %s has no room for more written data of this Dataset", full);
-	return missing_blobs != 0;
+	return missing_blobs || away;
 }
 
 static bool has_label(const Larder__V1__NodeInfo *info, const cJSON *label)
@@ -67,7 +73,13 @@ static bool has_label(const Larder__V1__NodeInfo *info, const cJSON *label)
 	return false;
 }
 
-/* A writer keeps one copy itself. All other copies go to running nodes that the Dataset's selector matches. */
+/* WriteBack waits for the upload instead of the missing copies. */
+static enum reason reason_for_few_nodes(const cJSON *dataset)
+{
+	return json_is(dataset, "spec.write.mode", "WriteBack") ? REASON_UnderReplicated : REASON_WritesUnavailable;
+}
+
+/* Copies go to running nodes that the Dataset's selector matches. */
 static void report_selector(const struct fleet *fleet, const cJSON *dataset, uint32_t replicas,
 			    struct status *s)
 {
@@ -81,7 +93,7 @@ static void report_selector(const struct fleet *fleet, const cJSON *dataset, uin
 	}
 	if (replicas > MAX(selected, 1) && selected < fleet->live)
 		status_condition(
-			s, "Degraded", true, REASON_WritesUnavailable,
+			s, "Degraded", true, reason_for_few_nodes(dataset),
 			"spec.write.replicas is %u, but spec.cache.nodeSelector matches %zu of the running cache nodes",
 			replicas, selected);
 }
@@ -150,7 +162,7 @@ void writable_report(const struct controller *c, const struct work *w, struct st
 	if (now->last_error[0])
 		status_condition(s, "Degraded", true, REASON_UploadFailed, "%s", now->last_error);
 	else if (now->replicas > c->fleet.live)
-		status_condition(s, "Degraded", true, REASON_WritesUnavailable,
+		status_condition(s, "Degraded", true, reason_for_few_nodes(w->object),
 				 "spec.write.replicas is %u, but the number of running cache nodes is %zu",
 				 now->replicas, c->fleet.live);
 	else if (now->open_conflicts)

@@ -29,6 +29,7 @@ enum request_class {
 	CLASS_WRITE,
 	CLASS_WRITEBACK, /* of mapped pages, which a write may be waiting for */
 	CLASS_SYNC,
+	CLASS_UPLOAD, /* waits for RW_FLUSH_XATTR */
 	CLASS_CHANGE,
 	CLASS_REMOVE,
 	CLASS_RELEASE,
@@ -45,6 +46,7 @@ static const unsigned threads_max[CLASS_COUNT] = {
 	[CLASS_WRITE] = 256,
 	[CLASS_WRITEBACK] = 8,
 	[CLASS_SYNC] = 128,
+	[CLASS_UPLOAD] = 64,
 	[CLASS_CHANGE] = 128,
 	[CLASS_REMOVE] = 64,
 	[CLASS_RELEASE] = 128,
@@ -130,6 +132,11 @@ static enum request_class class_of(const struct rw_session *s, const struct fuse
 	case FUSE_WRITE:
 		return ((const struct fuse_write_in *)arg)->write_flags & FUSE_WRITE_CACHE ? CLASS_WRITEBACK
 											   : CLASS_WRITE;
+	case FUSE_GETXATTR:
+		return strncmp((const char *)arg + sizeof(struct fuse_getxattr_in), RW_FLUSH_XATTR,
+			       sizeof RW_FLUSH_XATTR) == 0
+			       ? CLASS_UPLOAD
+			       : CLASS_QUERY;
 	case FUSE_FSYNC:
 		return CLASS_SYNC;
 	case FUSE_FLUSH:

@@ -17,6 +17,8 @@
 #include "common/base/lock.h"
 #include "common/fuse_kernel.h"
 
+#define RW_FLUSH_XATTR "user.larder.flush"
+
 #define RW_INODE_MASK      ((UINT64_C(1) << 52) - 1) /* the part of a node id that is the inode id */
 #define RW_PASSTHROUGH_BIT (RW_INODE_MASK + 1)       /* in the node id of a file */
 #define RW_INODE_BUCKETS   65521u

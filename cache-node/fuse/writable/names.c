@@ -93,8 +93,8 @@ int rw_lookup(struct rw_request *r)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	const char *name = rw_next_name(r);
-	int result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply);
-	if (result)
+	int result = r->inode == NS_ROOT ? volume_describe_root(r->session->volume, true) : 0;
+	if (result || (result = volume_lookup_with_rights(r->session->volume, r->inode, name, &reply)) != 0)
 		return result;
 	return rw_reply_entry(r, name, reply) ? 0 : -ESTALE;
 }
@@ -114,6 +114,8 @@ int rw_getattr(struct rw_request *r)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
+	if (r->inode == NS_ROOT) /* mounting must work without the store; lookups do not */
+		(void)!volume_describe_root(r->session->volume, false);
 	int result = volume_lookup(r->session->volume, r->inode, "", &reply);
 	if (result)
 		return result == -ESTALE ? reply_removed_directory(r) : result;

@@ -52,11 +52,24 @@ static struct slice value_of(const NsInode *n, const char *name)
 	return is_etag ? (struct slice){validator.data + 1, validator.len - 1} : (struct slice){0};
 }
 
+/* It is an attribute to read, because the kernel locks the directory while one is set. */
+static int flush(struct rw_request *r)
+{
+	static const char done[] = {'o', 'k'};
+
+	int result = r->session->writable ? volume_flush(r->session->volume, r->inode) : -EROFS;
+	if (!result && (result = begin_reply(r, sizeof done)) > 0)
+		memcpy(r->large_reply, done, sizeof done);
+	return MIN(result, 0);
+}
+
 int rw_getxattr(struct rw_request *r)
 {
 	const char *name = rw_next_name(r);
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
+	if (strcmp(name, RW_FLUSH_XATTR) == 0)
+		return flush(r);
 	int result = check_name(name);
 	if (result || (result = volume_lookup(r->session->volume, r->inode, "", &reply)) != 0)
 		return result;

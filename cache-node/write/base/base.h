@@ -20,7 +20,7 @@
 
 #define STALL_TIMEOUT_NS  (30 * NS_PER_S)  /* without progress */
 #define OUTAGE_TIMEOUT_NS (900 * NS_PER_S) /* the same where a caller is to outlast a failing store */
-#define UPLOADS_MAX       32u
+#define UPLOADS_MAX       40u              /* of which one scope gets 32 */
 
 struct stream;
 

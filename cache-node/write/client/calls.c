@@ -104,6 +104,8 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 		.files = t->files,
 		.readers = t->readers,
 		.unlinked = t->unlinked,
+		.hidden = t->hidden,
+		.fences = t->fences,
 		.metadata_bytes = t->metadata_bytes - MIN(t->metadata_bytes, t->imported_bytes),
 		.metadata_share =
 			hides_share ? MAX(NAMESPACE_BYTES_MAX, reply->metadata_limit) : reply->metadata_limit,

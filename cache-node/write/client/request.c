@@ -66,6 +66,16 @@ static bool classifies_files(const NsRequest *q)
 	       q->op == NS_OP(RESERVE) || q->op == NS_OP(LINK) || q->closed;
 }
 
+static void add_format_3(struct volume *v, const struct dataset *spec, NsRequest *q)
+{
+	q->boot =
+		volume_current_waiter() || q->op == NS_OP(COMMIT) || q->op == NS_OP(RENEW) ? v->all->boot : 0;
+	q->scopes = spec->write.scopes.items;
+	q->n_scopes = spec->write.scopes.count;
+	q->commit_directories = spec->write.commit_directories.items;
+	q->n_commit_directories = q->op == NS_OP(CREATE) ? spec->write.commit_directories.count : 0;
+}
+
 void volume_fit_request(struct volume *v, NsRequest *q)
 {
 	const struct dataset *spec = volume_spec(v);
@@ -74,6 +84,9 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->stores_mtime &= v->format >= 3;
 	q->can_move = q->op == NS_OP(CLAIM) && v->format >= 3 && spec->source_count &&
 		      spec->sources->kind == SOURCE_GCS;
+	q->appends &= v->format >= 3;
+	if (v->format >= 3 && ns_is_mutation(q))
+		add_format_3(v, spec, q);
 	q->write_back = spec->write.mode != WRITE_THROUGH;
 	if (v->format < 2) {
 		q->synced = q->closed = q->commit = q->refuses_all = false;
@@ -89,8 +102,8 @@ void volume_fit_request(struct volume *v, NsRequest *q)
 	q->stores_rights = volume_stores_rights(v);
 	q->stores_links = q->stores_rights || (spec->source_count && spec->sources->kind == SOURCE_FILE &&
 					       spec->sources->file.symlinks == SOURCE_SYMLINKS_KEEP);
-	q->only_writer = spec->write.exclusive && q->op == NS_OP(RENAME);
-	if (classifies_files(q)) {
+	q->only_writer = spec->write.exclusive && (q->op == NS_OP(RENAME) || q->op == NS_OP(PREPARE_MOVE));
+	if (classifies_files(q) || (v->format >= 3 && ns_is_mutation(q))) {
 		q->commit_files = spec->write.commit_files.items;
 		q->n_commit_files = spec->write.commit_files.count;
 	}

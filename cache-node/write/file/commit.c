@@ -12,56 +12,14 @@
 #include "common/base/list.h"
 #include "common/base/mem.h"
 
-#define REPLICA_WAIT_NS (15 * NS_PER_S) /* for a node that restarts */
-
 /* ---- blobs ---- */
-
-/* It does not wait for room on the other nodes: the writer does, without its locks. */
-static int replicate(struct staged *b, size_t wanted)
-{
-	struct volume *v = b->file->volume;
-	struct wait w = wait_begin(v, EVENT_NONE, REPLICA_WAIT_NS);
-	int r;
-
-	while ((r = replicas_spread(v, &b->message, wanted, &b->holders)) != 0 && r != -ENOSPC &&
-	       (r = wait_next(&w)) == 0)
-		;
-	if (r == -ETIMEDOUT)
-		return volume_fail(v, "cannot replicate written data",
-				   "fewer nodes are reachable than spec.write.replicas asks for");
-	return r;
-}
-
-/* A write-through is acknowledged by its upload, so its blobs need not reach the disk. */
-static int make_durable(struct staged *b)
-{
-	struct volume *v = b->file->volume;
-	const struct blob_header *h = &b->writer.header;
-	bool through = volume_writes_through(v);
-
-	b->message =
-		(NsBlob){NS_INIT(blob), .lease = h->id.lease, .sequence = h->id.sequence, .size = h->size};
-	int r = b->writer.fd >= 0 ? blob_seal(&b->writer) : 0;
-	if (!r && !b->holders.count && (!through || b->file->durable) &&
-	    (r = blob_sync(volume_blobs(v), h->id)) != 0)
-		file_apply(
-			b->file,
-			FILE_WRITES_LOST); /* the kernel has dropped the pages, so a second fsync would lie */
-	if (!r && !b->holders.count)
-		r = holders_add(&b->holders, volume_node(v));
-	if (r)
-		return r == -ENOSPC ? r : volume_fail(v, "cannot sync written data", err_text(r));
-	if (through && b->file->durable)
-		(void)!replicas_spread(v, &b->message, 2, &b->holders); /* where there is a second node */
-	return through ? 0 : replicate(b, volume_spec(v)->write.replicas);
-}
 
 static void run_sync(struct work_item *work)
 {
 	struct staged *b = CONTAINER_OF(work, struct staged, work);
 	struct volume_file *f = b->file;
 
-	b->result = make_durable(b);
+	b->result = staged_make_durable(b);
 	LOCK_GUARD(&f->lock);
 	f->syncing--;
 	(void)pthread_cond_broadcast(&f->idle);
@@ -91,18 +49,22 @@ static int sync_blobs(struct volume_file *f, NsRequest *q)
 		return -ENOMEM;
 	size_t used_count = extents_blobs(&f->overlay, used);
 	struct staged *last = TAKE(f->active);
-	if (last && used_count && (last->result = make_durable(last)) != 0)
+	if (last && used_count && (last->result = staged_make_durable(last)) != 0)
 		return last->result;
 	file_await_blobs(f, 0);
 	list_for_each (l, &f->blobs) {
 		struct staged *b = LIST_ENTRY(l, struct staged, link);
 		if (!bsearch(&b->writer.header.id, used, used_count, sizeof(struct blob_id), blob_id_compare))
 			continue;
-		if (b->result && (b->result = make_durable(b)) != 0)
+		if (staged_needs_holders(b) && (b->result = staged_make_durable(b)) != 0)
 			return b->result;
 		b->message.holders = b->holders.names;
 		b->message.n_holders = b->holders.count;
 		q->blobs[q->n_blobs++] = &b->message;
+		q->few_copies |= staged_has_few_copies(b);
+		/* A former worker may have committed it with this node as a holder. */
+		if (!b->is_local && !b->in_transit && file_state(f).data == DATA_DIRTY)
+			b->in_transit = collect_begin_transit(f->volume, b->writer.header.id);
 	}
 	return file_has_failed(f) ? -EIO : 0;
 }
@@ -114,7 +76,7 @@ static int adopt_commit(struct volume_file *f, NsReply *reply)
 {
 	CLEANUP(content_unref) struct content *old = file_content(f);
 	const NsObject *before = old->reply->inode->object, *after = reply->inode->object;
-	bool known = file_state(f).data != DATA_IN_DOUBT &&
+	bool known = file_state(f).data != DATA_IN_DOUBT && !reply->stale &&
 		     (before ? before->seen_ns : 0) == (after ? after->seen_ns : 0);
 	const struct extents e = known ? file_merged_extents(f, old) : (struct extents){0};
 	_Atomic int64_t *bucket_ns = &f->volume->files->buckets[f->id % FILE_BUCKETS].commit_ns;
@@ -150,6 +112,8 @@ static void finish_commit(struct volume_file *f, enum commit_reason reason)
 
 		if (b->message.n_holders)
 			repair_check_holders(f->volume, &b->holders);
+		if (b->in_transit)
+			collect_end_transit(f->volume, b->writer.header.id, &b->holders);
 	}
 	f->reported = f->dirty_ns ? reason : MAX(f->reported, reason);
 	file_reset(f);
@@ -175,6 +139,9 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		       .closed = reason == COMMIT_CLOSE,
 		       .error = f->write_error,
 		       .mask = f->attributes.mask,
+		       .appends = f->only_appends,
+		       .expected = f->base_version ? &(NsInode){NS_INIT(inode), .version = f->base_version}
+						   : NULL,
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,
 						.mode = f->attributes.mode, .uid = f->attributes.uid,
 						.gid = f->attributes.gid, .atime = f->attributes.atime}};
@@ -189,13 +156,15 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 	}
 	if (!r && reply->reverted) {
 		note_reverted(f);
-		return q.error == EINTR ? -EIO : -q.error; /* programs take EINTR from close(2) for success */
+		return q.error == EINTR || !q.error
+			       ? -EIO
+			       : -q.error; /* programs take EINTR from close(2) for success */
 	}
 	if (r && reply) {
 		file_apply(f, FILE_WRITES_LOST);
 		(void)volume_fail(f->volume, "cannot commit written data",
 				  r == -ESTALE ? "another node took the file over" : err_text(r));
-		return r == -EFBIG ? r : -EIO;
+		return r == -EFBIG || r == -EROFS ? r : -EIO;
 	}
 	if (!r && progress) {
 		progress->time_ns = reply->now_ns;
@@ -203,6 +172,9 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 	}
 	if (!r && f->dirty_ns)
 		r = adopt_commit(f, TAKE(reply));
+	else if (!r && (reply->stale ||
+			file_state(f).data == DATA_IN_DOUBT)) /* its lease may have been suspended */
+		r = file_refresh(f);
 	file_apply(f, r ? FILE_COMMIT_UNANSWERED : FILE_COMMITTED);
 	if (r)
 		return r;
@@ -295,6 +267,16 @@ static int sync_locked(struct volume_file *f, enum commit_reason reason, bool ha
 	return r;
 }
 
+/* WriteBack acknowledges data with too few copies once it is uploaded. */
+static int await_upload_if_needed(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return c && c->reply->inode->few_copies && f->writers
+		       ? volume_await_stored(f->volume, c->reply->inode)
+		       : 0;
+}
+
 static int sync_file(struct volume_file *f, enum commit_reason reason)
 {
 	struct wait name = wait_begin(f->volume, EVENT_NAME, OUTAGE_TIMEOUT_NS);
@@ -308,7 +290,7 @@ static int sync_file(struct volume_file *f, enum commit_reason reason)
 
 		(void)pthread_mutex_unlock(&f->op);
 		if (r != -EAGAIN && !lacks_room)
-			return r;
+			return r || reason == COMMIT_PERIODIC ? r : await_upload_if_needed(f);
 		r = lacks_room ? room_wait_next(&room) : wait_next(&name);
 	}
 	return r == -ETIMEDOUT ? -EIO : r;

@@ -146,7 +146,7 @@ static int read_blob(struct content *c, const struct extent *x, uint8_t *buffer,
 {
 	int r = replicas_read(c->volume, &c->holder, x, buffer);
 
-	if (r == -EHOSTUNREACH || r == -ENODATA)
+	if (r == -EHOSTUNREACH || r == -EHOSTDOWN || r == -ENODATA)
 		return err_set(err, r, "no reachable node has the staged data of %s", c->reply->inode->name);
 	return r;
 }

@@ -24,6 +24,8 @@ struct staged {
 	struct blob_writer writer;
 	NsBlob message;
 	struct holders holders; /* that have it synced */
+	bool is_local;          /* this node is one of them */
+	bool in_transit;        /* see collect_begin_transit() */
 	int result;             /* of making it durable; -EINPROGRESS before the first attempt */
 };
 
@@ -98,6 +100,8 @@ struct volume_file {
 	_Atomic uint64_t lease;
 	bool durable; /* see volume_file_make_durable() */
 	uint64_t sequence, committed;
+	uint64_t base_version;       /* that the uncommitted writes build on; 0: unknown */
+	bool only_appends;           /* all of those had VOLUME_APPEND */
 	enum commit_reason reported; /* the strongest that the namespace has heard of for `committed` */
 	uint64_t last_call;          /* the volume_once of the last replayed write */
 	int journal_fd;
@@ -218,6 +222,17 @@ MUST_CHECK int file_journal_add(struct volume_file *f, struct journal_entry *e);
 MUST_CHECK int file_journal_replay(struct volume_file *f);
 void file_journal_delete(struct volume_file *f);
 uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name */
+
+/* ---- placement.c ---- */
+
+/* Seals @b, and has it synced on as many nodes as the dataset asks for, or as there are. */
+MUST_CHECK int staged_make_durable(struct staged *b);
+
+/* Whether @b needs that call again: it has failed, or only other nodes have the blob and one of them has left or is leaving. */
+bool staged_needs_holders(struct staged *b);
+
+/* After that: whether only an upload can acknowledge it. */
+bool staged_has_few_copies(const struct staged *b);
 
 /* ---- commit.c, under `op` ---- */
 void file_sync_blob(struct staged *b);

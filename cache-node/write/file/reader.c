@@ -30,11 +30,26 @@ void file_set_content(struct volume_file *f, struct content *c)
 	(void)content_unref(old);
 }
 
+/* If this node was away during a rewrite, the namespace shows the earlier version, on which its writer must not build. */
+static int fetch_resuming(struct volume_file *f, struct content **ret)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	int r = content_fetch(f->volume, f->id, ret);
+	uint64_t lease = r ? 0 : (*ret)->reply->inode->suspended_lease;
+	if (!lease || (file_is_loaded(f) && lease != f->lease))
+		return r;
+	*ret = content_unref(*ret);
+	r = volume_send(f->volume, NULL, (NsRequest){NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1},
+			&reply);
+	return r ? r : content_fetch(f->volume, f->id, ret);
+}
+
 int file_refresh(struct volume_file *f)
 {
 	struct content *c = NULL;
 
-	int r = content_fetch(f->volume, f->id, &c);
+	int r = fetch_resuming(f, &c);
 	if (r == -ESTALE && file_import_again(f))
 		r = content_fetch(f->volume, f->id, &c);
 	if (!r)
@@ -59,7 +74,8 @@ int file_revalidate(struct volume_file *f)
 {
 	watch_use(f->volume);
 	CLEANUP(ns_reply_free) NsReply *cached = lease_cache_inode(volume_cache(f->volume), f->id, true);
-	if (!cached || (cached->inode->lease && !file_is_loaded(f))) /* it may be that of a former worker */
+	if (!cached || cached->inode->suspended_lease ||
+	    (cached->inode->lease && !file_is_loaded(f))) /* it may be that of a former worker */
 		return file_refresh(f);
 	CLEANUP(content_unref) struct content *known = file_content(f);
 	if (known && known->reply->totals->clock_ns >= cached->totals->clock_ns)
@@ -151,7 +167,7 @@ static bool has_same_location(const struct content *a, const struct content *b)
 /* The data of @stale is not where it was. 0 if the read is worth repeating. */
 static int relocate(struct volume_file *f, const struct content *stale, struct wait *w)
 {
-	int r = clock_mono_ns() < w->deadline_ns ? file_refresh(f) : -EIO;
+	int r = file_refresh(f);
 
 	if (r)
 		return r;
@@ -163,6 +179,31 @@ static int relocate(struct volume_file *f, const struct content *stale, struct w
 	if (now->reply->inode->parent) /* someone else changed the object; the next open finds the new one */
 		(void)!volume_import(f->volume, now->reply->inode->parent, false);
 	return -ESTALE;
+}
+
+static int note_gone(void *file, UNUSED struct blob_id id, const NsBlob *record,
+		     UNUSED const NsTotals *totals)
+{
+	return !record ||
+	       replicas_absence(((struct volume_file *)file)->volume, record).state == HOLDERS_GONE;
+}
+
+/* The start of @lost is on no node. If its holders are gone, the next upload attempt decides what the path shows. Returns
+ * whether that has changed the file. */
+static bool await_stored_version(struct volume_file *f, const struct content *lost)
+{
+	struct wait w = wait_begin(f->volume, EVENT_NONE, 2 * NS_LEASE_NS);
+	const struct blob_id *first = &lost->extents.items->blob;
+
+	if (f->volume->format < 3 || !lost->reply->inode->object || !first->lease ||
+	    blobs_locate(f->volume, first, 1, note_gone, f) != 1)
+		return false;
+	while (wait_next(&w) == 0 && file_refresh(f) == 0) {
+		CLEANUP(content_unref) struct content *now = file_content(f);
+		if (!has_same_location(now, lost) || now->reply->lost)
+			return !now->reply->lost;
+	}
+	return false;
 }
 
 static int read_piece(struct volume_file *f, const struct piece *p, uint64_t stream, uint64_t offset,
@@ -178,7 +219,8 @@ static int read_piece(struct volume_file *f, const struct piece *p, uint64_t str
 		r = blob_read(volume_blobs(f->volume), x->blob, x->blob_offset, buffer, x->length, true);
 	else
 		memset(buffer, 0, x->length);
-	if (r == -ENOENT)
+	/* A reader that has got a part of the lost version must not go on in another one. */
+	if (r == -ENOENT || (r == -ENODATA && p->content && !offset && await_stored_version(f, p->content)))
 		return -ESTALE;
 	return r && r != -ESTALE && r != -EINTR ? volume_fail(f->volume, "a read failed", err_words(&err, r))
 						: r;

@@ -107,6 +107,8 @@ static void apply(struct volume_file *f, const struct journal_entry *e)
 
 	LOCK_GUARD(&f->lock);
 	if (!f->dirty_ns) {
+		f->only_appends = file_is_loaded(f);
+		f->base_version = file_is_loaded(f) ? f->content->reply->inode->version : 0;
 		f->keep_bytes = f->size = f->content->reply->inode->size;
 		f->dirty_ns = clock_mono_ns();
 	}
@@ -233,6 +235,8 @@ void file_reset(struct volume_file *f)
 	list_for_each_safe (l, next, &f->blobs) {
 		struct staged *b = LIST_ENTRY(l, struct staged, link);
 		(void)fd_close(b->writer.fd);
+		if (b->in_transit)
+			collect_end_transit(f->volume, b->writer.header.id, NULL);
 		collect_watch(f->volume, b->writer.header.id);
 		job_request(f->volume, JOB_COLLECT);
 		holders_done(&b->holders);
@@ -240,6 +244,8 @@ void file_reset(struct volume_file *f)
 	}
 	list_init(&f->blobs);
 	(void)volume_count_uncommitted(f->volume, -f->uncommitted_bytes);
+	f->base_version = 0;
+	f->only_appends = false;
 	f->overwritten_bytes = f->blob_count = f->uncommitted_bytes = 0;
 	f->active = NULL;
 	f->committed = f->sequence;
@@ -315,6 +321,7 @@ static int try_modify(struct volume_file *f, struct modification *m)
 	if (m->once)
 		m->once->applied = true;
 	v->files->written_bytes += data_bytes(e);
+	f->only_appends &= m->appends;
 	v->hooks->note_write(&f->stream, f, e->offset, end_of(e),
 			     f->uncommitted_bytes >= SOURCE_PART_BYTES && file_is_linked(f) &&
 				     volume_writes_through(v));

@@ -88,7 +88,7 @@ int volume_await_stored(struct volume *v, const NsInode *n)
 	struct err err = {0};
 	int64_t asked_ns;
 
-	if (n->whole || !volume_writes_through(v))
+	if (n->whole || (!volume_writes_through(v) && !n->few_copies))
 		return 0;
 	return volume_await(v, (NsRequest){NS_REQUEST(PROGRESS), .inode = n->id, .time_ns = n->ctime}, &reply,
 			    &asked_ns, &err);

@@ -92,13 +92,47 @@ static uint32_t type_bits(enum vfs_type type)
 	return type == VFS_DIR ? S_IFDIR : type == VFS_FILE ? S_IFREG : S_IFLNK;
 }
 
+/* 1 if the store has a marker that says that the directory @name is incomplete, else 0 or -errno. */
+static int has_marker(struct import *m, const char *name)
+{
+	CLEANUP(free_str)
+	char *path = mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)m->path_len, m->path, name);
+	char key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct source_object found;
+	struct err err = {0};
+
+	if (!path)
+		return -ENOMEM;
+	if (m->volume->format < 3 || strlen(path) - m->path_len > NS_NAME_MAX ||
+	    store_key_of(path, key, NULL) != 0)
+		return 0;
+	if (!m->one_name)
+		return directory_find(&m->listed, path, strlen(path)) != NULL;
+	if (flat_listing_merges(
+		    m->q.flat)) /* it shows the keys as the store has them, at one request for each page */
+		return 0;
+	int r = store_writer(m->volume, &writer, &err);
+	if (!r && ((r = source_head(&writer, key, &found, &err)) == -ENOENT || source_is_refusal(r)))
+		return 0;
+	return r ? volume_fail(m->volume, "cannot look for the marker of a directory", err_words(&err, r))
+		 : 1;
+}
+
 /* @listed NULL: the name is gone from the store. */
 static int add_to_batch(struct import *m, const char *name, size_t len, const struct vfs_attr *listed)
 {
 	struct batch_entry *e = &m->entries[m->count];
 
 	(void)snprintf(e->name, sizeof e->name, "%.*s", (int)len, name);
-	e->inode = (NsInode){NS_INIT(inode), .name = e->name};
+	bool is_directory = listed && listed->type == VFS_DIR;
+	if (listed && !is_directory && ns_is_marker(e->name) &&
+	    (!m->path_len || strcmp(e->name, NS_ROOT_RIGHTS) != 0))
+		return 0;
+	int marked = is_directory ? has_marker(m, e->name) : 0;
+	if (marked < 0)
+		return marked;
+	e->inode = (NsInode){NS_INIT(inode), .name = e->name, .hidden = marked};
 	if (listed) {
 		e->object = (NsObject){NS_INIT(object), .size = listed->size,
 				       .validator = ns_validator_encode(&listed->validator, e->validator),
@@ -164,6 +198,9 @@ static int compare_known(void *import, const NsInode *known)
 	/* It may have been imported before the store was known to list such directories. */
 	if (record && m->one_name && known->rights_unknown && is_phantom(m, &listed))
 		record = NULL;
+	if (record && known->hidden && listed.type == VFS_DIR &&
+	    !flat_listing_merges(m->q.flat)) /* its marker may be gone */
+		return 0;
 	if (record && is_unchanged(m->volume, known, &listed)) {
 		record->source = UNCHANGED;
 		return 0;

@@ -219,7 +219,8 @@ static int collect_rows(struct merge *m, const char *cursor)
 		struct row *row = &m->rows[m->row_count++];
 		if (!describe_stored(m, &e, row))
 			return -ENOMEM;
-		add_if_in_range(m, row);
+		if (!ns_is_marker(row->path))
+			add_if_in_range(m, row);
 	}
 	qsort((void *)m->sorted, m->count, sizeof *m->sorted, compare_rows);
 	return 0;
@@ -372,7 +373,7 @@ static int make_reply(struct merge *m, NsReply **ret)
 	page.more = *m->end != '\0';
 	page.to_path = page.more ? cursor : NULL;
 	for (size_t i = 0; i < m->count; i++)
-		if (m->sorted[i]->shown)
+		if (m->sorted[i]->shown && !m->sorted[i]->shown->hidden)
 			page.entries[page.n_entries++] = m->sorted[i]->shown;
 	*ret = message_copy(&page.base);
 	return *ret ? 0 : -ENOMEM;

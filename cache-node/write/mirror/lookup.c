@@ -9,7 +9,7 @@
 
 #define IMPORT_ROUNDS_MAX  4096u
 #define CHECKED_MAX        4u     /* names of one request that are remembered as checked */
-#define RENAME_LISTED_MAX  30000u /* entries; the namespace renames no larger directory */
+#define RENAME_LISTED_MAX  30000u /* entries; a larger directory is renamed in steps */
 #define REMOVE_LISTED_MAX  2000u
 #define WALK_LOOKUPS       3u
 #define WALK_NS            NS_PER_S
@@ -19,10 +19,10 @@
 static int import_directories(struct volume *v, NsRequest *q, const NsReply *reply)
 {
 	bool required = reply->error == EAGAIN && !reply->stale;
-	size_t limit = v->format < 2            ? 0
-		       : q->op == NS_OP(REMOVE) ? REMOVE_LISTED_MAX
-		       : q->to_path             ? RENAME_LISTED_MAX
-						: 0;
+	size_t limit = v->format < 2                                ? 0
+		       : q->op == NS_OP(REMOVE)                     ? REMOVE_LISTED_MAX
+		       : q->to_path && q->op != NS_OP(PREPARE_MOVE) ? RENAME_LISTED_MAX
+								    : 0;
 
 	if (reply->stale && !q->time_ns)
 		q->time_ns = reply->now_ns;
@@ -31,9 +31,11 @@ static int import_directories(struct volume *v, NsRequest *q, const NsReply *rep
 		if (r == -EOVERFLOW)
 			return q->op == NS_OP(REMOVE) ? -ENOTEMPTY : -EXDEV;
 		q->importing |= r && reply->stale;
-		if (r && !reply->stale)
+		if (r && r != -ENOTDIR && !reply->stale) /* of a file, only the description is wanted */
 			return r;
-		if (limit == RENAME_LISTED_MAX && (r = rights_describe_directory(v, reply->imports[i])) != 0)
+		if (v->format >= 2 && ns_is_mutation(q) && q->op != NS_OP(REMOVE) &&
+		    reply->imports[i] != NS_ROOT &&
+		    (r = rights_describe_directory(v, reply->imports[i])) != 0)
 			return r;
 	}
 	return 0;

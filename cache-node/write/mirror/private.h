@@ -26,6 +26,7 @@ struct directory_record {
 };
 
 struct volume_mirror {
+	atomic_bool knows_root; /* its rights */
 	_Atomic int64_t failing_until_ns;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	_Atomic uint64_t uploads_ended;

@@ -14,9 +14,11 @@
 #include "cache-node/vfs/vfs.h"
 #include "cache-node/write/mirror/private.h"
 #include "common/base/mem.h"
+#include "common/source/write/description.h"
 
-#define BATCH_MAX  16u
-#define MTIME_NAME "mtime"
+#define BATCH_MAX       16u
+#define ROOT_TIMEOUT_NS NS_PER_S
+#define MTIME_NAME      "mtime"
 
 static const char *const names[] = {"mode", "uid", "gid"};
 static const uint32_t bits[] = {NS_ATTR(MODE), NS_ATTR(UID), NS_ATTR(GID)};
@@ -123,7 +125,8 @@ static void take_metadata(const struct source_attributes *a, NsInode *n)
 	}
 }
 
-static int read_target(struct question *q)
+/* Reads the first @len bytes into q->target. */
+static int read_start(struct question *q, uint32_t len)
 {
 	struct volume *v = q->batch->volume;
 	CLEANUP(cache_put) struct cache_object *o = NULL;
@@ -134,8 +137,14 @@ static int read_target(struct question *q)
 		return r;
 	cache_open(o);
 	r = vfs_read_for(q->caller && q->caller->until_ns ? q->caller : NULL, o,
-			 (struct cache_read){.length = (uint32_t)q->entry->size}, q->target, &q->err);
+			 (struct cache_read){.length = len}, q->target, &q->err);
 	cache_close(o);
+	return r;
+}
+
+static int read_target(struct question *q)
+{
+	int r = read_start(q, (uint32_t)q->entry->size);
 	if (!r && strlen(q->target) == q->entry->size)
 		q->answer.target = q->target;
 	return r == -ESTALE ? -ENOENT : r;
@@ -189,6 +198,10 @@ static int ask_store(struct question *q, struct source_description *d)
 		return r;
 	if (S_ISDIR(n->mode))
 		return q->answer.has_mtime || v->format < 3 ? 0 : date_by_contents(q, key, !r);
+	/* An object keeps its class while a restored copy of it exists. */
+	const char *class = d->attributes.field[SOURCE_STORAGE_CLASS];
+	q->answer.archived_ns = class && storage_class_is_offline(class) && n->whole && n->size &&
+				read_start(q, 1) == -EACCES;
 	return S_ISLNK(q->answer.mode) && S_ISREG(n->mode) && n->whole && n->size && n->size <= NS_PATH_MAX
 		       ? read_target(q)
 		       : 0;
@@ -336,4 +349,42 @@ int rights_describe_directory(struct volume *v, uint64_t dir)
 int rights_describe(struct volume *v, const NsInode *n)
 {
 	return describe(v, n, batch_size(v, n));
+}
+
+static int fetch_root(struct volume *v, bool required, NsInode *root)
+{
+	CLEANUP(mem_free) void *memory = mem_alloc(sizeof(struct source_description));
+	struct source_description *d = memory;
+	struct source_writer writer;
+	struct err err = {0};
+
+	int r = d ? store_writer(v, &writer, &err) : -ENOMEM;
+	if (r)
+		return volume_fail(v, "cannot use the store", err_words(&err, r));
+	writer.timeout_ns = required ? writer.timeout_ns : ROOT_TIMEOUT_NS;
+	r = source_describe(&writer, NS_ROOT_RIGHTS, d, &err);
+	if (!r)
+		take_metadata(&d->attributes, root);
+	return !r || r == -ENOENT ? 0
+	       : r == -EACCES
+		       ? r
+		       : volume_fail(v, "cannot read the mode and owner of the root", err_words(&err, r));
+}
+
+int volume_describe_root(struct volume *v, bool required)
+{
+	NsInode *root = &(NsInode){NS_INIT(inode), .id = NS_ROOT,
+				   .defaults = NS_ATTR(MODE) | NS_ATTR(UID) | NS_ATTR(GID)};
+	CLEANUP(ns_reply_free) NsReply *known = NULL;
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	if (v->mirror->knows_root || volume_format(v) < 3 || !volume_stores_rights(v))
+		return 0;
+	int r = mirror_lookup(v, NULL, NS_ROOT, "", &known);
+	if (!r && known->inode->rights_unknown && (r = fetch_root(v, required, root)) == 0)
+		r = volume_send(v, NULL, (NsRequest){NS_REQUEST(DESCRIBE), .entries = &root, .n_entries = 1},
+				&reply);
+	/* Where the store lists the root, a refusal concerns only that key, which the same credentials have not written either. */
+	v->mirror->knows_root = !r || (r == -EACCES && known->inode->entries);
+	return r == -EACCES ? 0 : r;
 }

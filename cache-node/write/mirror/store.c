@@ -84,6 +84,20 @@ int64_t volume_written_ns(const struct volume *v, int64_t time_ns)
 	return v->format >= 2 && spec->source_count && spec->sources->kind == SOURCE_S3 ? time_ns : 0;
 }
 
+/* MinIO trims the white space around each name, and then refuses "." and "..". */
+static bool has_padded_dots(const char *path)
+{
+	static const char space[] = " \t\n\v\f\r";
+
+	for (const char *name = path; name; name = strchr(name, '/')) {
+		name += *name == '/';
+		const char *dots = name + strspn(name, space), *end = dots + strspn(dots, ".");
+		if (end > dots && end - dots <= 2 && strchr("/", end[strspn(end, space)]))
+			return true;
+	}
+	return false;
+}
+
 int volume_check_new_path(struct volume *v, const char *path)
 {
 	const struct dataset *spec = volume_spec(v);
@@ -91,7 +105,8 @@ int volume_check_new_path(struct volume *v, const char *path)
 
 	if (!len || !spec->source_count)
 		return 0;
-	if (name_is_marked(path, len) || strstr(path, SOURCE_TEMPORARY_PREFIX))
+	if (name_is_marked(path, len) || strstr(path, SOURCE_TEMPORARY_PREFIX) || ns_is_marker(path) ||
+	    (has_padded_dots(path) && store_lists_empty_prefixes(v)))
 		return -EINVAL;
 	return dataset_store_check_path(spec->sources[0].kind, path);
 }

@@ -48,6 +48,40 @@ void collect_watch(struct volume *v, struct blob_id id)
 	blob_queue_add(v, &v->staging->watched, &id);
 }
 
+static struct blob_id *find_transit(struct volume_staging *s, struct blob_id id)
+{
+	for (size_t i = 0; i < s->transit.count; i++)
+		if (blob_id_compare(&s->transit.ids[i], &id) == 0)
+			return &s->transit.ids[i];
+	return NULL;
+}
+
+bool collect_is_in_transit(struct volume *v, struct blob_id id)
+{
+	LOCK_GUARD(&v->staging->lock);
+	return find_transit(v->staging, id) != NULL;
+}
+
+bool collect_begin_transit(struct volume *v, struct blob_id id)
+{
+	blob_queue_add(v, &v->staging->transit, &id);
+	return collect_is_in_transit(v, id);
+}
+
+void collect_end_transit(struct volume *v, struct blob_id id, const struct holders *holders)
+{
+	struct volume_staging *s = v->staging;
+
+	if (holders &&
+	    blob_delete(&s->blobs, id,
+			(struct deletion){.reason = DELETE_FORWARDED, .other_copies = holders->count}) == 0)
+		wait_signal(v, EVENT_ROOM);
+	LOCK_GUARD(&s->lock);
+	struct blob_id *slot = find_transit(s, id);
+	if (slot)
+		*slot = s->transit.ids[--s->transit.count];
+}
+
 /* A pass over the blobs in some directories. */
 struct pass {
 	struct volume *volume;

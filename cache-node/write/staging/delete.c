@@ -45,6 +45,19 @@ int restore_mark_sorted(int dir_fd, uint64_t dataset, int64_t restored_ns)
 	return fd >= 0 ? 0 : dir < 0 ? dir : -errno;
 }
 
+/* Syncs a directory of orphans, and the two above it, which may be new as well. */
+static int sync_orphans(int orphans_fd)
+{
+	static const char *const levels[] = {".", "..", "../.."};
+
+	for (size_t i = 0; i < LENGTH(levels); i++) {
+		CLEANUP(fd_close) int fd = openat(orphans_fd, levels[i], O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+		if (fd < 0 || fsync(fd) != 0)
+			return -errno;
+	}
+	return 0;
+}
+
 static int keep_if_in_doubt(int dir_fd, const char *name, const struct deletion *why)
 {
 	struct blob_id id;
@@ -58,7 +71,7 @@ static int keep_if_in_doubt(int dir_fd, const char *name, const struct deletion 
 
 	if (fd < 0)
 		return fd;
-	return (linkat(dir_fd, name, fd, name, 0) != 0 && errno != EEXIST) || fsync(fd) != 0 ? -errno : 0;
+	return linkat(dir_fd, name, fd, name, 0) != 0 && errno != EEXIST ? -errno : sync_orphans(fd);
 }
 
 static int check_evidence(int dir_fd, const char *name, const struct deletion *why)
@@ -73,6 +86,8 @@ static int check_evidence(int dir_fd, const char *name, const struct deletion *w
 				       faccessat(why->copy_fd, name, F_OK, 0) != 0
 			       ? -EPERM
 			       : 0;
+	case DELETE_FORWARDED:
+		return why->other_copies ? 0 : -EPERM;
 	case DELETE_UNREFERENCED:
 	case DELETE_DATASET:
 		return keep_if_in_doubt(dir_fd, name, why);
@@ -94,7 +109,8 @@ int staging_delete(int dir_fd, const char *name, struct deletion why)
 void volumes_count_deletions(volumes_count_fn *visit, void *ctx)
 {
 	static const char *const names[DELETION_REASONS] = {"unacknowledged", "journal",         "moved",
-							    "unreferenced",   "dataset_deleted", "discarded"};
+							    "unreferenced",   "dataset_deleted", "discarded",
+							    "forwarded"};
 
 	for (size_t i = 0; i < DELETION_REASONS; i++)
 		visit(ctx, names[i], counts[i]);

@@ -5,6 +5,7 @@
 #define CACHE_NODE_WRITE_STAGING_DELETE_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 enum deletion_reason {
@@ -14,6 +15,7 @@ enum deletion_reason {
 	DELETE_UNREFERENCED, /* the masters say that no file can refer to it; needs `dataset` and `restored_ns` */
 	DELETE_DATASET,      /* they say that its dataset was deleted; needs the same */
 	DELETE_DISCARDED, /* by an administrator */
+	DELETE_FORWARDED, /* the masters have recorded other nodes as its holders; needs `other_copies` */
 	DELETION_REASONS
 };
 
@@ -21,6 +23,7 @@ enum deletion_reason {
 struct deletion {
 	enum deletion_reason reason;
 	int copy_fd; /* the directory that has a synced copy */
+	size_t other_copies;
 	uint64_t dataset;
 	int64_t restored_ns; /* the masters' last restore, at which they may have forgotten the file; 0: none */
 };

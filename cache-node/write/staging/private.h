@@ -34,7 +34,9 @@ struct volume_staging {
 	NsReply *garbage;      /* owned; has the position in the leader's log of dead blobs */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
-	struct blob_queue watched, damaged;
+	struct blob_queue watched, damaged, transit;
+	uint64_t away_blobs; /* as of the last repair, like the next */
+	char away_node[NS_NAME_MAX + 1];
 };
 
 /* Adds @id to a queue of @v, or with NULL marks that as incomplete. */
@@ -43,11 +45,14 @@ void blob_queue_add(struct volume *v, struct blob_queue *q, const struct blob_id
 struct blob_queue blob_queue_take(struct volume *v, struct blob_queue *q);
 /* This node's copy has failed its checksum, or is missing. */
 void repair_note_damage(struct volume *v, struct blob_id id);
-/* Stores a synced copy of the blob of node @from. */
+/* Stores a synced copy of the blob of node @from. -ENODATA if that lacks it, or does not run. */
 MUST_CHECK int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_t size);
 /* Calls @visit for each directory of the dataset's orphans, which it borrows, until it fails. 0 or -errno. */
 MUST_CHECK int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t place, int dir_fd),
 				      void *ctx);
 MUST_CHECK int orphans_note_sorted_out(struct volume *v, int64_t restored_ns);
+
+/* See collect_begin_transit(). */
+bool collect_is_in_transit(struct volume *v, struct blob_id id);
 
 #endif

@@ -25,10 +25,16 @@ void repair_note_damage(struct volume *v, struct blob_id id)
 	volume_poll_soon(v, NS_PER_S);
 }
 
-void repair_counts(const struct volume *v, uint64_t *ret_missing, uint64_t *ret_short)
+void repair_describe(const struct volume *v, Larder__V1__WriteStatus *status)
 {
-	*ret_missing = v->staging->missing_blobs;
-	*ret_short = v->staging->short_blobs;
+	LOCK_GUARD(&v->staging->lock);
+	char *node = v->staging->away_blobs ? mem_strdup(v->staging->away_node) : NULL;
+
+	status->missing_blobs = v->staging->missing_blobs;
+	status->short_blobs = v->staging->short_blobs;
+	status->away_blobs = v->staging->away_blobs;
+	if (node)
+		status->away_node = node;
 }
 
 static size_t wanted_copies(const struct volume *v)
@@ -36,10 +42,10 @@ static size_t wanted_copies(const struct volume *v)
 	return volume_writes_through(v) ? 1 : volume_spec(v)->write.replicas;
 }
 
-/* Visits the blobs that the masters expect on this node, until @visit fails. Those are in the order of their leases, which
+/* Visits the blobs that the HELD request @q lists, until @visit fails. Those are in the order of their leases, which
  * are random; it takes the leases from @first to @last. */
-static int each_held(struct volume *v, uint64_t first, uint64_t last,
-		     int (*visit)(void *ctx, const NsBlob *b), void *ctx)
+static int each_listed(struct volume *v, NsRequest q, uint64_t first, uint64_t last,
+		       int (*visit)(void *ctx, const NsBlob *b), void *ctx)
 {
 	CLEANUP(ns_reply_free) NsReply *page = NULL;
 	uint8_t start[8];
@@ -49,16 +55,20 @@ static int each_held(struct volume *v, uint64_t first, uint64_t last,
 	do {
 		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
 
-		r = volume_send(v, NULL,
-				(NsRequest){NS_REQUEST(HELD),
-					    .cursor = previous ? previous->cursor
-							       : (ProtobufCBinaryData){sizeof start, start}},
-				&page);
+		q.cursor = previous ? previous->cursor : (ProtobufCBinaryData){sizeof start, start};
+		r = volume_send(v, NULL, q, &page);
 		for (size_t i = 0; !r && i < page->n_blobs && page->blobs[i]->lease <= last; i++)
 			r = v->stopping ? -ECANCELED : visit(ctx, page->blobs[i]);
 	} while (!r && page->more && page->cursor.len >= sizeof start &&
 		 __builtin_bswap64(get_le64(page->cursor.data)) <= last);
 	return r;
+}
+
+/* The same for those that the masters expect on this node. */
+static int each_held(struct volume *v, uint64_t first, uint64_t last,
+		     int (*visit)(void *ctx, const NsBlob *b), void *ctx)
+{
+	return each_listed(v, (NsRequest){NS_REQUEST(HELD)}, first, last, visit, ctx);
 }
 
 static int fail_if_needed(UNUSED void *ctx, UNUSED struct blob_id id, const NsBlob *record,
@@ -77,14 +87,18 @@ static int check_own_copy(struct volume *v, const NsBlob *b, bool verify)
 		       : blobs_locate(v, &id, 1, fail_if_needed, NULL);
 }
 
+/* -ENODATA if no running node has an intact copy. */
 static int restore_own_copy(struct volume *v, const NsBlob *b)
 {
 	const struct blob_id id = {b->lease, b->sequence};
 	int r = -ENODATA;
 
-	for (size_t i = 0; r && i < b->n_holders; i++)
-		if (strcmp(b->holders[i], volume_node(v)) != 0)
-			r = replicas_pull(v, b->holders[i], id, b->size);
+	for (size_t i = 0; r && i < b->n_holders; i++) {
+		int pulled = strcmp(b->holders[i], volume_node(v)) == 0
+				     ? -ENODATA
+				     : replicas_pull(v, b->holders[i], id, b->size);
+		r = pulled == -ENODATA ? r : pulled;
+	}
 	return r;
 }
 
@@ -99,6 +113,18 @@ static bool has_holders(const NsBlob *b, const struct holders *h)
 	return same == b->n_holders && same == h->count;
 }
 
+/* A drain does not wait for a copy that no node can take. */
+static int spread_for_drain(struct volume *v, const struct peer_members *members, const NsBlob *b,
+			    struct holders *h)
+{
+	int r = replicas_spread(v, b, wanted_copies(v), SPREAD_FOR_DRAIN, h);
+	size_t staying = 0;
+
+	for (size_t i = 0; i < members->list->n_nodes; i++)
+		staying += !members->list->nodes[i]->info->draining;
+	return h->count && (h->count == staying || r == -ENOSPC) ? 0 : r;
+}
+
 /* Holders are dropped only once enough others have confirmed their copies. */
 static int replace_holders(struct volume *v, const struct peer_members *members, const NsBlob *b,
 			   uint64_t *short_blobs)
@@ -109,19 +135,23 @@ static int replace_holders(struct volume *v, const struct peer_members *members,
 	NsBlob *moved = &(NsBlob){NS_INIT(blob), .lease = b->lease, .sequence = b->sequence};
 	NsRequest q = {NS_REQUEST(MOVE_BLOBS), .blobs = &moved, .n_blobs = 1, .gone = gone};
 	struct holders h = {0};
+	const struct pool pool = replicas_pool(v);
+	bool is_client = !pool.has_self && pool.others >= wanted && !volume_writes_through(v);
 	size_t live = 0;
 
 	for (size_t i = 0; i < MIN(b->n_holders, NS_HOLDERS_MAX); i++) {
 		const Larder__V1__ClusterNode *node = member_named(members, b->holders[i]);
 		live += node != NULL;
-		if (!node || node->info->draining)
+		if (!node || node->info->draining || (is_client && node == members->list->nodes[PEER_SELF]))
 			gone[q.n_gone++] = b->holders[i];
 	}
 	if (!q.n_gone && b->n_holders >= wanted)
 		return 0;
-	int r = members->list->nodes[PEER_SELF]->info->draining ? 0 : holders_add(&h, volume_node(v));
+	bool drains = members->list->nodes[PEER_SELF]->info->draining;
+	int r = drains || is_client ? 0 : holders_add(&h, volume_node(v));
 	if (!r)
-		r = replicas_spread(v, b, wanted, &h);
+		r = drains ? spread_for_drain(v, members, b, &h)
+			   : replicas_spread(v, b, wanted, SPREAD_COPIES, &h);
 	bool gained = h.count > b->n_holders - q.n_gone;
 	*short_blobs += r && MAX(live, h.count) < wanted;
 	if (r)
@@ -134,61 +164,65 @@ static int replace_holders(struct volume *v, const struct peer_members *members,
 	return r;
 }
 
-static bool has_other_holder(struct volume *v, const struct peer_members *members, const NsBlob *b)
-{
-	for (size_t i = 0; i < b->n_holders; i++)
-		if (strcmp(b->holders[i], volume_node(v)) != 0 && member_named(members, b->holders[i]))
-			return true;
-	return false;
-}
-
-/* Masters of an older version ignore the list of names, so the holders are checked here too. */
-static int count_unheld(struct volume *v, const struct peer_members *members, char **names, uint64_t *count)
-{
-	CLEANUP(ns_reply_free) NsReply *page = NULL;
-
-	do {
-		CLEANUP(ns_reply_free) NsReply *previous = TAKE(page);
-		int r = volume_send(
-			v, NULL,
-			(NsRequest){NS_REQUEST(HELD), .gone = names, .n_gone = members->list->n_nodes,
-				    .cursor = previous ? previous->cursor : (ProtobufCBinaryData){0}},
-			&page);
-		if (r)
-			return r;
-		for (size_t i = 0; i < page->n_blobs; i++) {
-			bool is_held = false;
-			for (size_t k = 0; k < page->blobs[i]->n_holders; k++)
-				is_held |= member_named(members, page->blobs[i]->holders[k]) != NULL;
-			*count += !is_held;
-		}
-	} while (page->more && !v->stopping);
-	return 0;
-}
-
-/* No holder can report a blob whose holders are all gone. The node with the first name does. */
-static int count_orphans(struct volume *v, const struct peer_members *members, uint64_t *count)
-{
-	CLEANUP(mem_free) void *memory = mem_calloc(members->list->n_nodes, sizeof(char *));
-	char **names = memory;
-
-	if (!names)
-		return -ENOMEM;
-	for (size_t i = 0; i < members->list->n_nodes; i++) {
-		names[i] = members->list->nodes[i]->name;
-		if (strcmp(names[i], volume_node(v)) < 0)
-			return 0;
-	}
-	return volume_totals(v).staged_bytes ? count_unheld(v, members, names, count) : 0;
-}
-
 struct repair {
 	struct volume *volume;
 	const struct peer_members *members;
 	struct blob_queue damaged;
-	uint64_t missing_blobs, short_blobs;
+	uint64_t missing_blobs, short_blobs, away_blobs;
+	struct absence away; /* of one of the last */
 	int failure;
 };
+
+static void count_missing(struct repair *p, const NsBlob *b)
+{
+	const struct absence a = replicas_absence(p->volume, b);
+
+	p->missing_blobs++;
+	if (a.state != HOLDER_AWAY)
+		return;
+	p->away_blobs++;
+	p->away = a;
+}
+
+/* Masters of an older version ignore the list of names, so the holders are checked here too. */
+static int count_if_unheld(void *repair, const NsBlob *b)
+{
+	struct repair *p = repair;
+
+	for (size_t i = 0; i < b->n_holders; i++)
+		if (member_named(p->members, b->holders[i]))
+			return 0;
+	count_missing(p, b);
+	return 0;
+}
+
+/* No holder can report a blob whose holders are all silent. The node with the first name does. */
+static int count_unheld(struct repair *p)
+{
+	const Larder__V1__Changes *live = p->members->list;
+	CLEANUP(mem_free) void *names = mem_calloc(live->n_nodes, sizeof(char *));
+	NsRequest q = {NS_REQUEST(HELD), .gone = names, .n_gone = live->n_nodes};
+
+	if (!names)
+		return -ENOMEM;
+	for (size_t i = 0; i < live->n_nodes; i++) {
+		q.gone[i] = live->nodes[i]->name;
+		if (strcmp(q.gone[i], volume_node(p->volume)) < 0)
+			return 0;
+	}
+	return volume_totals(p->volume).staged_bytes
+		       ? each_listed(p->volume, q, 0, UINT64_MAX, count_if_unheld, p)
+		       : 0;
+}
+
+static void publish_counts(struct volume_staging *s, const struct repair *p)
+{
+	LOCK_GUARD(&s->lock);
+	s->missing_blobs = p->missing_blobs;
+	s->short_blobs = p->short_blobs;
+	s->away_blobs = p->away_blobs;
+	memcpy(s->away_node, p->away.node, sizeof s->away_node);
+}
 
 /* A damaged copy stays in the queue, and counts as missing, until it is replaced. */
 static int repair_blob(void *repair, const NsBlob *b)
@@ -203,10 +237,10 @@ static int repair_blob(void *repair, const NsBlob *b)
 
 	if (r && is_suspect)
 		blob_queue_add(v, &v->staging->damaged, &id);
-	if (r && has_other_holder(v, p->members, b))
-		p->short_blobs++;
+	if (r == -ENODATA)
+		count_missing(p, b);
 	else if (r)
-		p->missing_blobs++;
+		p->short_blobs++;
 	if (r || (p->members && (r = replace_holders(v, p->members, b, &p->short_blobs)) != 0))
 		p->failure = r;
 	return 0;
@@ -217,17 +251,18 @@ static int repair_all(struct volume *v)
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	struct repair p = {
 		.volume = v, .members = members, .damaged = blob_queue_take(v, &v->staging->damaged)};
-	int r = members || p.damaged.count ? each_held(v, 0, UINT64_MAX, repair_blob, &p) : 0;
+	int r = members || p.damaged.count || v->all->config.replaced_disk || p.damaged.is_incomplete
+			? each_held(v, 0, UINT64_MAX, repair_blob, &p)
+			: 0;
 
 	for (size_t i = 0; r && i < p.damaged.count; i++)
 		blob_queue_add(v, &v->staging->damaged, &p.damaged.ids[i]);
 	if (r && p.damaged.is_incomplete)
 		blob_queue_add(v, &v->staging->damaged, NULL);
 	(void)mem_free(p.damaged.ids);
-	if (r || (members && (r = count_orphans(v, members, &p.missing_blobs)) != 0))
+	if (r || (members && (r = count_unheld(&p)) != 0))
 		return r;
-	v->staging->missing_blobs = p.missing_blobs;
-	v->staging->short_blobs = p.short_blobs;
+	publish_counts(v->staging, &p);
 	/* On a disk that has been sorted, an orphan would pass for garbage. */
 	r = orphans_are_sorted_out(v, volume_totals(v).restored_ns)
 		    ? staging_gather(&v->staging->blobs, &v->stopping)

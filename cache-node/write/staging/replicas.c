@@ -2,9 +2,11 @@
  * Blobs between nodes. A node that is to hold a copy is asked to fetch it, so data always flows as the answer to a read.
  */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/clock.h"
 #include "common/base/mem.h"
@@ -115,9 +117,19 @@ static bool ring_only_drains(const struct ring *ring)
 	return !ring->count || is_draining(ring->members->list->nodes[ring->nodes[0].node]);
 }
 
-/* A node that hands its data over leaves itself out of @h. It may then go beyond the selector, but never to another draining node.
- * Otherwise a copy on a draining node is better than none: that node hands it on before it goes. */
-int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h)
+struct pool replicas_pool(struct volume *v)
+{
+	CLEANUP(ring_unref) struct ring *ring = node_dataset_ring(v->dataset);
+	size_t count = ring ? ring->count + ring->draining : 0;
+	bool has_self = false;
+
+	for (size_t i = 0; i < count; i++)
+		has_self |= ring->nodes[i].node == PEER_SELF;
+	return (struct pool){count - has_self, has_self || !count};
+}
+
+/* A copy on a draining node is better than none: that node hands it on before it goes. */
+int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how, struct holders *h)
 {
 	struct spreading s = {.volume = v,
 			      .whole = {.length = blob->size, .blob = {blob->lease, blob->sequence}},
@@ -125,7 +137,7 @@ int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct 
 			      .wanted = wanted,
 			      .error = -EHOSTUNREACH};
 	CLEANUP(ring_unref) struct ring *ring = h->count < wanted ? node_dataset_ring(v->dataset) : NULL;
-	bool hands_over = !h->count;
+	bool hands_over = how == SPREAD_FOR_DRAIN;
 
 	if (!ring)
 		return h->count >= wanted ? 0 : s.error;
@@ -151,7 +163,7 @@ static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, co
 	struct peer_exchange e = {.node = node, .into = buffer, .checksums = checksums};
 
 	if (exchange(v, x, &e) != PEER_OK)
-		return -EHOSTUNREACH;
+		return e.result == PEER_MISS ? -ENODATA : -EHOSTUNREACH;
 	return e.checksummed == x->length ? blob_append_summed(w, buffer, (uint32_t)x->length, checksums)
 					  : blob_append(w, buffer, (uint32_t)x->length);
 }
@@ -164,7 +176,7 @@ int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_
 	struct blob_writer w;
 
 	if (!node || !buffer)
-		return node ? -ENOMEM : -EHOSTUNREACH;
+		return node ? -ENOMEM : members || !v->all->config.peers ? -ENODATA : -EHOSTUNREACH;
 	int r = staging_room(&v->staging->blobs) < size ? -ENOSPC
 							: blob_create(&w, &v->staging->blobs, id, true);
 	if (r)
@@ -207,6 +219,8 @@ enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, 
 	memcpy(&x.blob, q->file.bytes, sizeof x.blob);
 	if (q->kind == PEER_BLOB_READ)
 		return read_local(v, &x, out, checksums);
+	if (collect_is_in_transit(v, x.blob))
+		return PEER_FAILED;
 	volume_poll_soon(v, NS_PER_S);
 	int r = blob_is_present(&v->staging->blobs, x.blob, q->length, true)
 			? blob_sync(&v->staging->blobs, x.blob)
@@ -224,6 +238,27 @@ static bool read_from_last_holder(struct volume *v, _Atomic uint64_t *holder, co
 		if (m->list->nodes[i]->id == *holder)
 			return ask(v, m->list->nodes[i], x, buffer) == PEER_OK;
 	return false;
+}
+
+struct absence replicas_absence(struct volume *v, const NsBlob *blob)
+{
+	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+	struct absence a = {.state = blob->n_holders ? HOLDERS_GONE : HOLDER_PRESENT,
+			    .gone_for_ns = INT64_MAX};
+
+	for (size_t i = 0; i < blob->n_holders; i++) {
+		const char *name = blob->holders[i];
+		int64_t age_ns = 0;
+		if (strcmp(name, volume_node(v)) == 0 || member_named(members, name)) {
+			a.state = HOLDER_PRESENT;
+		} else if (datasets_node_is_gone(v->all->config.datasets, name, &age_ns) != 1) {
+			a.state = HOLDER_AWAY;
+			(void)snprintf(a.node, sizeof a.node, "%s", name);
+			break;
+		}
+		a.gone_for_ns = MIN(a.gone_for_ns, age_ns);
+	}
+	return a;
 }
 
 /* -EHOSTUNREACH: a holder that counts as live did not answer. */
@@ -253,6 +288,10 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 			repair_note_damage(v, x->blob);
 		if (result != PEER_MISS)
 			r = -EHOSTUNREACH;
+		int64_t age_ns;
+		if (r == -ENODATA && !is_self && !node &&
+		    datasets_node_is_gone(v->all->config.datasets, name, &age_ns) != 1)
+			r = -EHOSTDOWN;
 	}
 	return r;
 }
@@ -277,8 +316,11 @@ int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct exten
 		int r = read_from_holders(v, holder, x, buffer);
 
 		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
-		w.deadline_ns = w.began_ns + (r == -ENODATA ? NS_PER_S : STALL_TIMEOUT_NS);
-		if ((r != -EHOSTUNREACH && r != -ENODATA) || wait_next(&w) != 0)
+		int64_t patience_ns = r == -EHOSTUNREACH ? STALL_TIMEOUT_NS : NS_PER_S;
+		if (r != -ENODATA && volume_current_waiter())
+			patience_ns = MAX(patience_ns, v->all->config.masters_wait_ns);
+		w.deadline_ns = w.began_ns + patience_ns;
+		if ((r != -EHOSTUNREACH && r != -EHOSTDOWN && r != -ENODATA) || wait_next(&w) != 0)
 			return r;
 	}
 }

@@ -52,6 +52,7 @@ void volume_staging_close(struct volume *v)
 	(void)ns_reply_free(s->garbage);
 	(void)mem_free(s->watched.ids);
 	(void)mem_free(s->damaged.ids);
+	(void)mem_free(s->transit.ids);
 	(void)mem_free(s);
 }
 

@@ -63,10 +63,34 @@ struct holders {
 /* Free all names, and add a copy of one. */
 void holders_done(struct holders *h);
 MUST_CHECK int holders_add(struct holders *h, const char *name);
+enum spread {
+	SPREAD_COPIES,
+	SPREAD_FOR_DRAIN, /* may go beyond the dataset's selector, but never to a draining node */
+};
+
 /* Copies a local blob to other nodes, those in blob->holders first, until @h has @wanted. -ENOSPC, or -EHOSTUNREACH. */
-MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, struct holders *h);
+MUST_CHECK int replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, enum spread how,
+			       struct holders *h);
+
+/* The running nodes that have a tier and match the dataset's selector. If there are none, that is this node. */
+struct pool {
+	size_t others;
+	bool has_self;
+};
+
+struct pool replicas_pool(struct volume *v);
+
+/* What has become of the holders of a blob that cannot be read. */
+struct absence {
+	enum { HOLDER_PRESENT, HOLDERS_GONE, HOLDER_AWAY } state; /* away also if that is unknown */
+	int64_t gone_for_ns;                                      /* at least */
+	char node[NS_NAME_MAX + 1];                               /* the one that is away */
+};
+
+struct absence replicas_absence(struct volume *v, const NsBlob *blob);
 /* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file
- * has the blob any more. -ENODATA: no live node has a copy. -EHOSTUNREACH: a live holder does not answer. */
+ * has the blob any more. -ENODATA: its holders lack it, or are gone. -EHOSTDOWN: one is away. -EHOSTUNREACH: a live holder
+ * does not answer. A mount waits for a holder as it does for the masters. */
 MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     uint8_t *buffer);
 /* The same for one byte of @x, without retrying. */
@@ -84,6 +108,11 @@ MUST_CHECK int blobs_locate(struct volume *v, const struct blob_id *ids, size_t 
 			    void *ctx);
 /* Has a blob that may never be committed looked at, until it is committed or deleted. */
 void collect_watch(struct volume *v, struct blob_id id);
+/* From the first call to the second, the local blob @id is only on its way to other nodes, and this node does not confirm that it holds
+ * it. The second deletes it if @holders, which may be NULL, have been committed for it. The first returns false if it must stay. */
+bool collect_begin_transit(struct volume *v, struct blob_id id);
+void collect_end_transit(struct volume *v, struct blob_id id, const struct holders *holders);
+
 /* JOB_COLLECT: deletes the blobs that no file can refer to. */
 int volume_collect(struct volume *v);
 
@@ -100,7 +129,7 @@ MUST_CHECK int volume_scrub(struct volume *v, volumes_scrub_fn *report, void *ct
 /* JOB_SCRUB: verifies the next part of the blobs, so that all are verified once in volumes_config.scrub_ns. */
 int volume_scrub_some(struct volume *v);
 /* As of the last repair; see WriteStatus. */
-void repair_counts(const struct volume *v, uint64_t *ret_missing, uint64_t *ret_short);
+void repair_describe(const struct volume *v, Larder__V1__WriteStatus *status);
 
 /* ---- orphans.c ---- */
 

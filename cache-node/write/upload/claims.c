@@ -48,6 +48,19 @@ void claim_end(struct claim *c)
 	c->change = (void *)message_free(&c->change->base);
 }
 
+size_t claims_list_scopes(struct volume *v, uint32_t ret[UPLOADS_MAX])
+{
+	size_t count = 0;
+
+	LOCK_GUARD(&v->uploader->lock);
+	list_for_each (l, &v->uploader->claims) {
+		const NsChange *c = LIST_ENTRY(l, struct claim, link)->change;
+		if (c->action != NS_ACTION(RESERVED) && count < UPLOADS_MAX)
+			ret[count++] = ns_scope_bits(c);
+	}
+	return count;
+}
+
 int claim_writer(struct claim *c, struct source_writer *ret, struct err *err)
 {
 	int r = store_writer(c->volume, ret, err);

@@ -8,6 +8,8 @@
 
 struct volume_uploader {
 	atomic_bool has_uploaded;
+	atomic_bool can_delete;   /* as a test object has shown */
+	atomic_bool has_backlog;  /* the last CLAIM has left changes that it could not take yet */
 	atomic_bool check_claims; /* see claims_note_deletion() */
 	int64_t store_tidy_ns;    /* only for uploads_tidy() */
 
@@ -33,6 +35,9 @@ struct claim {
 /* Starts renewing @change, which it takes, and which was asked for at the clock_boot_ns() @asked_ns. */
 void claim_begin(struct claim *c, struct volume *v, NsChange *change, int64_t asked_ns);
 void claim_end(struct claim *c);
+
+/* Writes ns_scope_bits() of this node's uploads to @ret, and returns their number. */
+size_t claims_list_scopes(struct volume *v, uint32_t ret[UPLOADS_MAX]);
 /* A writer whose calls are canceled with the claim, and when that may have expired. */
 MUST_CHECK int claim_writer(struct claim *c, struct source_writer *ret, struct err *err);
 
@@ -68,6 +73,12 @@ MUST_CHECK int send_content(const struct send_request *q, struct source_object *
 
 /* @a then borrows from the request. */
 void send_attributes_init(struct send_attributes *a, const struct send_request *q);
+
+/* ---- marker.c ---- */
+
+/* Carries out the MARK or UNMARK @c at @key. 1 if it has put no marker, because that could not be deleted; else 0 or -errno. */
+MUST_CHECK int marker_store(struct volume *v, const struct source_writer *w, const char *key,
+			    const NsChange *c, struct err *err);
 
 /* ---- unfinished.c: uploads that failed, whose parts the next attempt need not send again ---- */
 

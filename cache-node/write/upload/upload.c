@@ -119,12 +119,18 @@ static int inspect(struct upload *u, bool refused)
 	return 0;
 }
 
+/* The inode that has what is to be sent. */
+static uint64_t content_inode(const NsChange *c)
+{
+	return c->sealed && c->action == NS_ACTION(PUT) ? c->sealed->inode : c->inode;
+}
+
 /* Whether a read failed only because the file was written, uploaded or deleted meanwhile. */
 static bool content_has_moved(struct upload *u)
 {
 	CLEANUP(content_unref) struct content *now = NULL;
 
-	int r = content_fetch(u->volume, u->change->inode, &now);
+	int r = content_fetch(u->volume, content_inode(u->change), &now);
 	if (r || !u->content)
 		return r == -ESTALE;
 	const NsInode *a = now->reply->inode, *b = u->content->reply->inode;
@@ -157,8 +163,10 @@ static int put_link(struct upload *u)
 	struct source_object stored;
 
 	u->uploaded.id = u->change->inode;
-	int r = volume_send(u->volume, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = u->change->inode},
-			    &link);
+	int r = volume_send(u->volume, NULL,
+			    (NsRequest){NS_REQUEST(LOOKUP), .inode = content_inode(u->change)}, &link);
+	if (!r)
+		link->inode->id = u->change->inode;
 	if (!r)
 		r = volume_stores_rights(u->volume) ? put_link_object(u, *link, &stored)
 						    : source_symlink(&u->writer, u->key, link->inode->target,
@@ -202,7 +210,7 @@ static bool is_outdated(const NsChange *claim, const NsReply *content)
 {
 	bool replaces = claim->object || claim->commit;
 
-	return strcmp(content->path, claim->path) != 0 ||
+	return strcmp(content->path, claim->path) != 0 || content->superseded ||
 	       (replaces && content->closed_ns != claim->closed_ns && content->totals->changes > 1) ||
 	       (content->inode->unfinished && !claim->unfinished && (replaces || claim->closed_ns));
 }
@@ -260,12 +268,14 @@ static void probe_to_keep_etag(struct upload *u)
 
 static int put(struct upload *u)
 {
-	int r = content_fetch(u->volume, u->change->inode, &u->content);
+	int r = content_fetch(u->volume, content_inode(u->change), &u->content);
 	if (r == -EINVAL) /* not a regular file */
 		return put_link(u);
 	if (r)
 		return r;
-	if (!is_outdated(u->change, u->content->reply)) {
+	if (u->change->sealed) /* the namespace knows an upload by its file */
+		u->content->reply->inode->id = u->change->inode;
+	if (u->change->sealed || !is_outdated(u->change, u->content->reply)) {
 		probe_to_keep_etag(u);
 		return send_file(u);
 	}
@@ -396,7 +406,8 @@ static int inspect_source(struct upload *u)
 
 static bool adds_object(const NsChange *c)
 {
-	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK);
+	return c->action == NS_ACTION(PUT) || c->action == NS_ACTION(MKDIR) || c->action == NS_ACTION(PARK) ||
+	       c->action == NS_ACTION(MARK);
 }
 
 /* 0 if the store takes a tiny object, its refusal, or -EIO if the test had no definite result. */
@@ -410,6 +421,15 @@ static int test_store(struct upload *u, struct err *err)
 		       : err_wrap(err, -EIO, "cannot tell whether the store accepts writes");
 }
 
+static int change_marker(struct upload *u)
+{
+	int r = marker_store(u->volume, &u->writer, u->key, u->change, &u->err);
+
+	if (r > 0)
+		u->finish.outcome = NS_OUTCOME(UNCHANGED);
+	return MIN(r, 0);
+}
+
 static int act(struct upload *u)
 {
 	Larder__Ns__Change__Action action = u->change->action;
@@ -419,6 +439,8 @@ static int act(struct upload *u)
 	int r = store_key_of(u->change->path, u->key, &u->err);
 	if (r || action == NS_ACTION(CHECK))
 		return r ? r : inspect(u, false);
+	if (*u->change->marks)
+		return change_marker(u);
 	r = action == NS_ACTION(PUT)      ? put(u)
 	    : action == NS_ACTION(PARK)   ? (u->change->spills ? spill : park)(u)
 	    : action == NS_ACTION(DETACH) ? detach(u)
@@ -462,38 +484,59 @@ static int perform(struct upload *u)
 }
 
 /* Whether every node that should have data of the file is there to say that it has none. */
-static bool holders_are_live(struct upload *u)
-{
-	struct volume *v = u->volume;
-	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
+struct holder_search {
+	struct volume *volume;
+	struct absence found;
+};
 
-	for (size_t i = 0; u->content && i < u->content->extents.count; i++) {
-		const struct blob_id id = u->content->extents.items[i].blob;
-		NsBlob *blob = &(NsBlob){NS_INIT(blob), .lease = id.lease, .sequence = id.sequence};
-		CLEANUP(ns_reply_free) NsReply *found = NULL;
-		if (!id.lease || (i && blob_id_compare(&id, &u->content->extents.items[i - 1].blob) == 0))
-			continue;
-		if (volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &blob, .n_blobs = 1},
-				&found) != 0)
-			return false;
-		for (size_t k = 0; found->n_blobs && k < found->blobs[0]->n_holders; k++)
-			if (strcmp(found->blobs[0]->holders[k], volume_node(v)) != 0 &&
-			    !member_named(members, found->blobs[0]->holders[k]))
-				return false;
+static int note_absence(void *search, struct blob_id id, const NsBlob *record, UNUSED const NsTotals *totals)
+{
+	struct holder_search *s = search;
+	const struct absence a = record ? replicas_absence(s->volume, record) : s->found;
+
+	if (a.state > s->found.state && replicas_probe(s->volume, &(struct extent){.blob = id}) != 0)
+		s->found = a;
+	return 0;
+}
+
+/* Why some data of the file cannot be read. */
+static struct absence find_absence(struct upload *u)
+{
+	const struct extents *e = u->content ? &u->content->extents : &(struct extents){0};
+	CLEANUP(mem_free) void *ids = mem_calloc(e->count + 1, sizeof(struct blob_id));
+	struct holder_search s = {.volume = u->volume};
+
+	if (!ids || blobs_locate(u->volume, ids, extents_blobs(e, ids), note_absence, &s) != 0)
+		s.found.state = HOLDER_AWAY;
+	return s.found;
+}
+
+static void describe_absence(struct upload *u, int result, NsRequest *q)
+{
+	const struct absence a = find_absence(u);
+
+	q->outcome = NS_OUTCOME(LOST);
+	if (a.state == HOLDER_AWAY && *a.node) {
+		(void)err_set(
+			&u->err, result,
+			"its data is on node %s, which is away; if that is gone for good, delete its Node or run larder master remove-node",
+			a.node);
+	} else if (result == -ENODATA && a.state == HOLDERS_GONE && u->volume->format >= 3) {
+		q->outcome = NS_OUTCOME(HOLDERS_GONE);
+		q->time_ns = a.gone_for_ns;
+	} else if (result == -ENODATA && a.state == HOLDER_PRESENT && u->volume->format >= 2) {
+		q->outcome = NS_OUTCOME(REFUSED);
+		q->error = ENODATA;
 	}
-	return true;
 }
 
 static void describe_failure(struct upload *u, int result, NsRequest *q)
 {
-	bool current = u->volume->format >= 2;
-
-	q->outcome = result == -ENODATA ? NS_OUTCOME(LOST) : NS_OUTCOME(FAILED);
+	q->outcome = NS_OUTCOME(FAILED);
 	q->error = err_to_errno(result);
-	if (current && result == -ENODATA && holders_are_live(u)) {
-		q->outcome = NS_OUTCOME(REFUSED);
-		q->error = ENODATA;
-	} else if (current && source_is_refusal(result)) {
+	if (result == -ENODATA || result == -EHOSTDOWN) {
+		describe_absence(u, result, q);
+	} else if (u->volume->format >= 2 && source_is_refusal(result)) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = -upload_refusal_code(result);
 	}
@@ -510,11 +553,11 @@ static void report(struct upload *u, int result)
 	q.n_changes = 1;
 	q.attributes = &u->uploaded;
 	if (result) {
+		describe_failure(u, result, &q);
 		(void)snprintf(message, sizeof message, "%.200s: %.300s", u->change->path,
 			       err_words(&u->err, result));
 		if (!u->claim->cancel)
 			(void)volume_fail(u->volume, "an upload failed", message);
-		describe_failure(u, result, &q);
 		q.message = message;
 	}
 	if (q.outcome == NS_OUTCOME(STALE_SOURCE) ||
@@ -547,8 +590,9 @@ static void run_claim(struct work_item *work)
 	struct warming warming;
 
 	int r = perform(&u);
-	bool warms = !r && u.content && !u.change->spills && u.finish.outcome == NS_OUTCOME(DONE) &&
-		     u.uploaded.object && warm_begin(&warming, u.content, u.uploaded.object);
+	bool warms = !r && u.content && !u.change->spills && !u.change->sealed &&
+		     u.finish.outcome == NS_OUTCOME(DONE) && u.uploaded.object &&
+		     warm_begin(&warming, u.content, u.uploaded.object);
 	report(&u, r);
 	if (!r && !atomic_exchange(&v->uploader->has_uploaded, true))
 		job_request(v, JOB_TIDY);
@@ -560,6 +604,8 @@ static void run_claim(struct work_item *work)
 	claim_end(&queued->claim);
 	(void)mem_free(queued);
 	(void)agenda_count_uploads(v, -1);
+	if (v->uploader->has_backlog)
+		volume_claim_soon(v, 0);
 }
 
 int uploads_claim(struct volume *v, bool restarted)
@@ -569,8 +615,12 @@ int uploads_claim(struct volume *v, bool restarted)
 
 	NsRequest q = {NS_REQUEST(CLAIM), .count = UPLOADS_MAX - agenda_count_uploads(v, 0),
 		       .restarted = restarted};
+	uint32_t scopes[UPLOADS_MAX];
+	q.running = scopes;
+	q.n_running = v->format >= 3 ? claims_list_scopes(v, scopes) : 0;
 	(void)node_dataset_current_spec(v->dataset, &q.store);
 	int r = volume_send(v, NULL, q, &reply);
+	v->uploader->has_backlog = !r && reply->more;
 	if (!r)
 		store_note_probe(v, reply->totals);
 	while (!r && reply->n_changes) {

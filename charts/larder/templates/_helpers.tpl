@@ -124,7 +124,7 @@ ports:
 - {name: run, hostPath: {path: /run/larder/kubernetes, type: DirectoryOrCreate}}
 - {name: state, hostPath: {path: /var/lib/larder/kubernetes, type: DirectoryOrCreate}}
 {{- range $i, $disk := .disks }}
-- {name: disk-{{ $i }}, hostPath: {path: {{ quote $disk.path }}, type: DirectoryOrCreate}}
+- {name: disk-{{ $i }}, hostPath: {path: {{ quote $disk.path }}, type: {{ dig "create" true $disk | ternary "DirectoryOrCreate" "Directory" }}}}
 {{- end }}
 {{- end }}
 

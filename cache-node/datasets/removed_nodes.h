@@ -1,0 +1,37 @@
+/*
+ * removed_nodes - tells a node that is away from one that is gone. The masters list a silent node until its Node is deleted or out of
+ * service, or an administrator removes it. Threads: any.
+ */
+#ifndef CACHE_NODE_DATASETS_REMOVED_NODES_H
+#define CACHE_NODE_DATASETS_REMOVED_NODES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/attr.h"
+
+#define REMOVED_NAME_BYTES 256u
+
+struct datasets;
+
+/* The last removals that this process has heard of. */
+struct removed_nodes {
+	struct removed_node {
+		char name[REMOVED_NAME_BYTES];
+		int64_t time_ns; /* by clock_mono_ns() */
+	} items[64];
+	uint64_t count;
+	uint32_t listed;   /* a hash of the name that the masters last confirmed, */
+	int64_t listed_ns; /* and when */
+};
+
+/* The masters' watch says that @name was removed. */
+void datasets_note_removed_node(struct datasets *all, const char *name);
+
+/* Gets the next such name from *@position on, which starts at 0. False if there is none. */
+bool datasets_next_removed_node(struct datasets *all, uint64_t *position, char ret[REMOVED_NAME_BYTES]);
+
+/* Asks the masters. 1 if @name is gone, for at least *ret_age_ns; 0 if it is a member; -errno if that is unknown. */
+MUST_CHECK int datasets_node_is_gone(struct datasets *all, const char *name, int64_t *ret_age_ns);
+
+#endif

@@ -1,0 +1,376 @@
+/*
+ * What must happen, in the world of simulation_test.c: the bucket advances, jobs do not wait for each other, and silence destroys
+ * nothing (docs/design/upload-order.md).
+ */
+#include "cache-node/write/test_faults.h"
+
+#include "cache-node/write/attach.h"
+
+static bool is_stored(const char *key, const char *text)
+{
+	return object_at(key) && strcmp(object_at(key)->text, text) == 0;
+}
+
+static void must(int result)
+{
+	require(!result, "a call failed: %s", err_text(result));
+}
+
+static void save(struct volume *v, const char *path, const char *text)
+{
+	must(write_file(v, path, text, true));
+}
+
+static void require_reads(unsigned node, const char *path, const char *text)
+{
+	struct text read = {""};
+	int r = read_file(enter(node), path, &read);
+
+	require(!r && strcmp(read.s, text) == 0, "%s reads as %s instead of %s", path,
+		r ? err_text(r) : read.s, text);
+}
+
+static void converge(void)
+{
+	heal_and_converge(&(struct fiber){0});
+	fiber_sleep(STALL_TIMEOUT_NS);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(!poll->totals->staged_bytes && !poll->totals->markers,
+		"a version or a marker was left behind");
+}
+
+/* ---- checkpoints that come faster than they upload ---- */
+
+#define STEPS       18u
+#define SAVE_NS     (20 * NS_PER_S)
+#define SHARD_BYTES 120
+
+static enum { IN_PLACE, BY_RENAME, BY_PATTERN, REWRITTEN, REPLACED, STYLES } style;
+static unsigned newest_stored;
+
+static struct text shard(unsigned step)
+{
+	return text_of("%0*u", SHARD_BYTES, step);
+}
+
+static bool is_whole(unsigned step)
+{
+	return is_stored(text_of("step-%u/model", step).s, shard(step).s) &&
+	       is_stored(text_of("step-%u/config", step).s, "c") &&
+	       object_at(text_of("step-%u/_SUCCESS", step).s);
+}
+
+/* What a new cluster would resume from, by the pointer and by the highest number. */
+static void check_resumable(UNUSED const struct object *former)
+{
+	const struct object *last = object_at(style >= REWRITTEN ? "last" : "latest");
+	unsigned step = last ? (unsigned)strtoul(last->text, NULL, 10) : 0;
+
+	require(step >= newest_stored, "the bucket has gone back from step %u", newest_stored);
+	newest_stored = step;
+	if (style >= REWRITTEN)
+		return;
+	require(!step || (is_whole(step) && !object_at(text_of(NS_MARKER_PREFIX "step-%u", step).s)),
+		"latest names step %u, which cannot be resumed", step);
+	for (step++; step <= STEPS; step++) {
+		bool is_shown = object_at(text_of("step-%u/config", step).s) &&
+				!object_at(text_of(NS_MARKER_PREFIX "step-%u", step).s);
+		require(is_whole(step) || (!object_at(text_of("step-%u/_SUCCESS", step).s) &&
+					   (style == IN_PLACE || !is_shown)),
+			"step %u is shown, but is not whole", step);
+	}
+}
+
+static void save_step(unsigned step, struct volume *(*client)(void))
+{
+	static const char *const files[] = {"_SUCCESS", "model", "config"};
+	const struct text final = text_of("step-%u", step),
+			  dir = text_of("%s%s", final.s, style == BY_RENAME ? ".tmp" : "");
+
+	if (style >= REWRITTEN) {
+		save(client(), style == REWRITTEN ? "last" : "last.new", shard(step).s);
+		must(style == REWRITTEN ? 0 : rename_path(client(), "last.new", "last"));
+		return;
+	}
+	must(make_directory(client(), dir.s));
+	save(client(), text_of("%s/config", dir.s).s, "c");
+	save(client(), text_of("%s/model", dir.s).s, shard(step).s);
+	save(client(), text_of("%s/_SUCCESS", dir.s).s, "s");
+	must(style == BY_RENAME ? rename_path(client(), dir.s, final.s) : 0);
+	save(client(), "latest", text_of("%u", step).s);
+	for (size_t i = 0; step > 1 && i < LENGTH(files); i++)
+		must(remove_path(client(), text_of("step-%u/%s", step - 1, files[i]).s, false));
+	must(step > 1 ? remove_path(client(), text_of("step-%u", step - 1).s, true) : 0);
+}
+
+static struct volume *any_client(void)
+{
+	return enter((unsigned)below(NODES));
+}
+
+static void rotate(bool is_healthy)
+{
+	static char pattern[] = "step-*", *patterns[] = {pattern};
+	bool logs = below(2);
+
+	world.spec.write.mode = WRITE_BACK;
+	style = below(STYLES);
+	world.spec.write.commit_directories =
+		(struct dataset_list){.items = patterns, .count = style == BY_PATTERN};
+	world.upload_ns_per_byte = (is_healthy ? 3 * SAVE_NS : (int64_t)below(3 * SAVE_NS)) / SHARD_BYTES;
+	world.check = check_resumable;
+	struct fiber *faults = is_healthy ? &(struct fiber){0} : start_faults(false);
+	for (unsigned step = 1; step <= STEPS; step++) {
+		int64_t next_ns = fibers.now_ns + (is_healthy ? SAVE_NS : (int64_t)below(SAVE_NS));
+		save_step(step, is_healthy ? any_client : next_client);
+		must(logs ? write_file(any_client(), "log", ".", false) : 0);
+		fiber_sleep(MAX(next_ns - fibers.now_ns, 0));
+		require(!is_healthy || step - newest_stored <= 12, "the bucket is still at step %u of %u",
+			newest_stored, step);
+	}
+	faults->alive = false;
+	converge();
+	require(newest_stored == STEPS && count_objects(NULL) == (style >= REWRITTEN ? 1u : 4u) + logs,
+		"the last checkpoint is not all that is left");
+	require(!logs || strlen(object_at("log")->text) == STEPS, "the log lacks lines");
+}
+
+static void rotate_on_healthy_store(void)
+{
+	rotate(true);
+}
+
+static void rotate_under_faults(void)
+{
+	rotate(false);
+}
+
+/* ---- any modifications, while cuts come and go ---- */
+
+static void modify_at_random(void)
+{
+	static const char *const names[] = {"a/x", "a/y", "a/latest", "b/x", "b/latest", "latest", "z"};
+	static char pattern[] = "*", *patterns[] = {pattern};
+	struct text expected[LENGTH(names)] = {0};
+
+	world.spec.write.mode = WRITE_BACK;
+	world.upload_ns_per_byte = (int64_t)below(NS_PER_S);
+	must(make_directory(enter(0), "a"));
+	must(make_directory(enter(0), "b"));
+	struct fiber *faults = start_faults(false);
+	for (unsigned number = 0; number < 80; number++) {
+		size_t i = below(LENGTH(names)), k = below(LENGTH(names));
+		uint64_t dice = below(*expected[i].s ? 5 : 2);
+		if (below(20) == 0)
+			world.spec.write.scopes = (struct dataset_list){.items = patterns, .count = below(2)};
+		if (dice < 2) {
+			must(write_file(next_client(), names[i], text_of("%u;", number).s, dice));
+			expected[i] = text_of("%s%u;", dice ? "" : expected[i].s, number);
+		} else if (i != k) {
+			must(dice == 2 ? remove_path(next_client(), names[i], false)
+				       : rename_path(next_client(), names[i], names[k]));
+			expected[k] = expected[dice == 2 ? k : i];
+			expected[i] = (struct text){""};
+		}
+	}
+	faults->alive = false;
+	converge();
+	for (size_t i = 0; i < LENGTH(names); i++)
+		require(*expected[i].s ? is_stored(names[i], expected[i].s) : !object_at(names[i]),
+			"%s is not stored as %s", names[i], expected[i].s);
+}
+
+/* ---- scopes ---- */
+
+static void refuse_one_job(void)
+{
+	static char pattern[] = "*", *patterns[] = {pattern};
+	bool is_scoped_first = below(4);
+
+	world.spec.write.mode = WRITE_BACK;
+	world.spec.write.scopes = (struct dataset_list){.items = patterns, .count = is_scoped_first};
+	world.refused_prefix = "a/data";
+	store_set("a/old", "1", NULL, true);
+	store_set("b/old", "1", NULL, true);
+	save(any_client(), "a/data", "2");
+	world.spec.write.scopes.count = 1;
+	save(any_client(), "b/_SUCCESS", "s");
+	must(remove_path(any_client(), "a/old", false));
+	must(remove_path(any_client(), "b/old", false));
+	save(any_client(), "_SUCCESS", "s");
+	fiber_sleep(60 * NS_PER_S);
+	require(object_at("a/old") && !object_at("_SUCCESS"), "a change has overtaken the refused file");
+	require(!object_at("b/old") == is_scoped_first && is_stored("b/_SUCCESS", "s") == is_scoped_first,
+		"the refused file has the wrong reach");
+	world.refused_prefix = NULL;
+	converge();
+}
+
+/* ---- nodes that are away or gone ---- */
+
+#define AWAY_NS (200 * NS_PER_S)
+
+static void leave(int64_t for_ns)
+{
+	(void)enter(0);
+	world.nodes[1].is_away = true;
+	fibers.frozen_until_ns[2] = fibers.now_ns + for_ns;
+}
+
+static struct volume *come_back(void)
+{
+	fiber_sleep(MAX(fibers.frozen_until_ns[2] - fibers.now_ns, 0));
+	world.nodes[1].is_away = false;
+	world.nodes[1].gone_ns = 0;
+	fiber_sleep((int64_t)below(2) * 10 * NS_PER_S);
+	return enter(1);
+}
+
+static void pause_a_writer(void)
+{
+	bool rewrites = below(2), is_contended = below(2);
+	struct volume_file *f = NULL;
+	NsInode n;
+
+	if (rewrites) {
+		store_set("f", "old", NULL, true);
+		must(find(enter(1), "f", &n));
+		must(volume_open_shared(enter(1), n.id, true, &f));
+	}
+	must(rewrites ? volume_truncate(f, NULL, 0, false) : create_file(enter(1), "f", &f));
+	must(append(f, "1"));
+	must(volume_publish(f));
+	must(append(f, "2"));
+	leave(AWAY_NS);
+	fiber_sleep(AWAY_NS / 4 * 3);
+	if (rewrites)
+		require_reads(0, "f", "old");
+	is_contended &=
+		rewrites || world.spec.write.mode == WRITE_BACK; /* else its close needs the absent data */
+	must(is_contended ? write_file(enter(0), "f", "x", false) : 0);
+	(void)come_back();
+	int r = volume_sync_closed(f);
+	volume_close(f, true);
+	require(r == (rewrites && is_contended ? -EIO : 0), "the returning writer gets %d", r);
+	converge();
+	require(is_stored("f", !is_contended ? "12"
+			       : rewrites    ? "oldx"
+					     : "1x2") &&
+			(!r || count_objects("12") == 1),
+		"the pause has cost data");
+}
+
+static void lose_a_checkpoint(void)
+{
+	unsigned committer = (unsigned)below(NODES);
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("1/model", "one", NULL, true);
+	store_set("latest", "1", NULL, true);
+	must(make_directory(enter(1), "2"));
+	world.upload_ns_per_byte = 10 * NS_PER_S;
+	save(enter(1), "2/model", "two");
+	save(enter(committer), "latest", "2");
+	must(remove_path(enter(0), "1/model", false));
+	leave(3 * AWAY_NS);
+	world.upload_ns_per_byte = 0;
+	fiber_sleep((int64_t)below(AWAY_NS) + 20 * NS_PER_S);
+	require(is_stored("latest", "1") && object_at("1/model"), "silence has released what waits");
+	world.nodes[1].gone_ns = fibers.now_ns;
+	fiber_sleep(NS_PER_S);
+	must(make_directory(enter(0), "3"));
+	save(enter(0), "3/model", "three");
+	save(enter(0), "3/_SUCCESS", "s");
+	save(enter(0), "2/_SUCCESS", "s");
+	fiber_sleep(AWAY_NS / 2);
+	require(object_at("3/_SUCCESS") != NULL, "later work waits for a lost file");
+	require(is_stored("latest", "1") && !object_at("2/_SUCCESS"), "a lost checkpoint was committed");
+	require_reads(0, "latest", "1");
+	require_reads(0, "1/model", "one");
+	(void)come_back();
+	converge();
+	require(is_stored("2/model", "two") && count_objects("2") == 1, "data that has returned was erased");
+}
+
+static bool never(UNUSED const void *unused)
+{
+	return false;
+}
+
+static void take_over_a_volume(void)
+{
+	static const struct volume_waiter mount = {.is_interrupted = never, .is_killed = never};
+	struct volume_file *f = NULL;
+
+	must(make_directory(enter(1), "claim"));
+	must(volume_attach(enter(1), "pv", "claim", NULL));
+	must(create_file(enter(1), "claim/log", &f));
+	require(volume_attach(enter(0), "pv", "claim", NULL) == -EBUSY, "two nodes have one volume");
+	if (below(2))
+		world.nodes[1].gone_ns = fibers.now_ns;
+	else
+		fiber_sleep(2 * AWAY_NS);
+	must(volume_attach(enter(0), "pv", "claim", NULL));
+	world.nodes[1].gone_ns = 0;
+	volume_set_waiter(&mount);
+	require(remove_path(enter(1), "claim/log", false) == -EROFS &&
+			(append(f, "late") != 0 || volume_sync(f) != 0),
+		"a fenced mount has changed the volume");
+	must(make_directory(enter(1), "other"));
+	must(volume_detach(enter(1), "pv"));
+	must(make_directory(enter(1), "claim/later"));
+}
+
+/* ---- the tests ---- */
+
+static void the_bucket_advances_when_saves_come_too_fast(void **state)
+{
+	run_some_schedules(rotate_on_healthy_store, SCHEDULES / 5);
+}
+
+static void cuts_and_markers_keep_a_whole_checkpoint_under_faults(void **state)
+{
+	run_some_schedules(rotate_under_faults, SCHEDULES / 5);
+}
+
+static void every_change_ends_with_the_last_content(void **state)
+{
+	run_some_schedules(modify_at_random, SCHEDULES / 3);
+}
+
+static void a_stuck_scope_delays_only_what_it_must(void **state)
+{
+	run_some_schedules(refuse_one_job, SCHEDULES / 5);
+}
+
+static void silence_destroys_nothing(void **state)
+{
+	run_some_schedules(pause_a_writer, SCHEDULES / 3);
+}
+
+static void later_work_uploads_after_a_loss(void **state)
+{
+	run_some_schedules(lose_a_checkpoint, SCHEDULES / 5);
+}
+
+static void a_fenced_mount_changes_nothing(void **state)
+{
+	run_some_schedules(take_over_a_volume, 6);
+}
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(the_bucket_advances_when_saves_come_too_fast),
+		cmocka_unit_test(cuts_and_markers_keep_a_whole_checkpoint_under_faults),
+		cmocka_unit_test(every_change_ends_with_the_last_content),
+		cmocka_unit_test(a_stuck_scope_delays_only_what_it_must),
+		cmocka_unit_test(silence_destroys_nothing),
+		cmocka_unit_test(later_work_uploads_after_a_loss),
+		cmocka_unit_test(a_fenced_mount_changes_nothing),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,44 @@
+/*
+ * The empty objects that mark a directory as incomplete, or have the rights of the root (common/namespace/markers.c).
+ */
+#include "cache-node/write/upload/private.h"
+
+static int read_nothing(UNUSED void *ctx, UNUSED void *buffer, UNUSED size_t len, UNUSED uint64_t offset)
+{
+	return 0;
+}
+
+/* 0 if the store lets Larder delete, 1 if not, or -errno. Credentials may be limited to some prefixes, so a refused put tells nothing. */
+static int test_deleting(struct volume *v, const struct source_writer *w, struct err *err)
+{
+	if (v->uploader->can_delete)
+		return 0;
+	int r = source_check_writable(w, v->channel->dataset, err);
+	if (source_is_refusal(r) || (!r && !err->code)) {
+		v->uploader->can_delete = !r;
+		*err = (struct err){0};
+		return 0;
+	}
+	return r ? r : source_is_refusal(err->code) ? 1 : err->code;
+}
+
+int marker_store(struct volume *v, const struct source_writer *w, const char *key, const NsChange *c,
+		 struct err *err)
+{
+	const struct source_condition any = {.kind = SOURCE_IF_ANY};
+	struct send_attributes a = {.attributes = {.metadata = a.metadata, .is_new = true}};
+	CLEANUP(ns_reply_free) NsReply *root = NULL;
+	struct source_object stored;
+
+	if (c->action == NS_ACTION(UNMARK))
+		return source_delete(w, key, &any, err);
+	int r = c->inode ? volume_send(v, NULL, (NsRequest){NS_REQUEST(LOOKUP), .inode = c->inode}, &root)
+		: c->uncertain ? 0
+			       : test_deleting(v, w, err);
+	if (r)
+		return r;
+	if (root)
+		rights_to_attributes(root->inode, &a);
+	return source_put(w, key, &(struct source_body){.read = read_nothing}, &any, &a.attributes, &stored,
+			  err);
+}

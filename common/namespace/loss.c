@@ -1,0 +1,113 @@
+/*
+ * A file whose holders are all gone, and the changes that have waited for it. Nothing is erased: the file's blobs stay referenced, so it
+ * is uploaded after all if a holder returns.
+ */
+#include <errno.h>
+
+#include "common/namespace/internal.h"
+
+#define LOSS_TIMES_MAX 32u /* of a scope; then the two oldest periods become one */
+
+static void add_period(struct txn *t, char *scope, int64_t from_ns, int64_t until_ns)
+{
+	NsScope *s = scope_get(t, scope);
+	int64_t *times = txn_alloc(t, (s->n_losses + 2) * sizeof *times);
+	size_t count = 0;
+
+	for (size_t i = 0; i + 1 < s->n_losses; i += 2) {
+		if (s->losses[i] <= until_ns && from_ns <= s->losses[i + 1]) {
+			from_ns = MIN(from_ns, s->losses[i]);
+			until_ns = MAX(until_ns, s->losses[i + 1]);
+		} else {
+			times[count++] = s->losses[i];
+			times[count++] = s->losses[i + 1];
+		}
+	}
+	times[count++] = from_ns;
+	times[count++] = until_ns;
+	size_t merged = count > LOSS_TIMES_MAX ? 2 : 0;
+	times[merged] = MIN(times[0], times[merged]);
+	times[merged + 1] = MAX(times[1], times[merged + 1]);
+	s->losses = times + merged;
+	s->n_losses = count - merged;
+	scope_save(t, s);
+}
+
+/* The path shows the store's object again. A rewritten file keeps its inode for that, so that its readers go on. */
+static void set_aside(struct txn *t, const NsChange *c, NsInode *n, const char *why)
+{
+	if (!S_ISREG(n->mode) || !same_object(n->object, c->object)) {
+		conflict_keep_both(t, c, n, why);
+		return;
+	}
+	const struct extents written = content_written(t, n);
+	if (written.count)
+		conflict_add_copy(t, c->path, n->parent, content_clone(t, n, &written), why);
+	undo_edits(t, n);
+	change_yield(t, c);
+}
+
+bool loss_record(struct txn *t, NsChange *c, NsInode *n)
+{
+	int64_t gone_ns = MAX(t->now - MAX(t->q->time_ns, 0), c->closed_ns);
+
+	if (!c->lost && !n->conflict_ns && c->first_closed_ns) {
+		for (size_t i = 0; i < MAX(c->n_scopes, (size_t)1); i++)
+			add_period(t, i ? c->scopes[i] : scope_path(c), c->first_closed_ns, gone_ns);
+		cut_dissolve(t, scope_path(c));
+		marker_note_loss(t, c);
+	}
+	if (c->object && !change_reader(t, c, n)) {
+		set_aside(t, c, n,
+			  "its new content was lost with its nodes, so the path shows the stored version");
+		return false;
+	}
+	failure_record(t, c, ENODATA, true,
+		       txn_printf(t, "%.100s: its data was lost with its nodes; delete or rewrite the file",
+				  c->path));
+	c->lost = true;
+	if (n->conflict_ns) /* no commit file refers to it */
+		c->first_closed_ns = 0;
+	return true;
+}
+
+static bool depends_on_loss(struct txn *t, const NsChange *c)
+{
+	for (const struct reach *r = scopes_reached_by(t, c); r; r = r->next) {
+		const NsScope *s = scope_get(t, r->scope);
+		for (size_t i = 0; i + 1 < s->n_losses; i += 2)
+			if (s->losses[i] <= MIN(order_time(t, c), r->until_ns) &&
+			    c->closed_ns <= s->losses[i + 1])
+				return true;
+	}
+	return false;
+}
+
+bool loss_ends_dependent(struct txn *t, const NsChange *c)
+{
+	bool is_ordered =
+		c->action == NS_ACTION(DELETE) || (c->action == NS_ACTION(PUT) && (c->commit || c->object));
+
+	if (t->format < 3 || !is_ordered || (!c->closed_ns && !c->sealed) || c->forced || c->lost ||
+	    c->synchronous)
+		return false;
+	const NsChange step = cut_next_step(c);
+	if (!depends_on_loss(t, &step))
+		return false;
+	NsInode *n = change_target(t, c);
+	if (!c->sealed && c->object && borrow_first(t, c->path, c->object, n))
+		return false;
+	if (c->sealed) {
+		NsChange rest = *c;
+		cut_release(t, &rest);
+		change_save(t, &rest);
+	} else if (!n) {
+		marker_note_cancel(t, c);
+		change_give_back(t, c);
+	} else if (n->conflict_ns || change_reader(t, c, n) || (n->edited && !c->commit)) {
+		return false;
+	} else {
+		set_aside(t, c, n, "it may refer to a file that was lost with its nodes");
+	}
+	return true;
+}
