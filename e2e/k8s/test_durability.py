@@ -125,7 +125,7 @@ def test_lost_files_are_reported_listed_and_removed(cluster, space):
     space.kubectl("delete", "pod/n3")
     cluster.script("node", "off", "n3")
     try:
-        assert "kubectl larder lost" in space.reason("dataset/tmp", "Degraded", "DataLost")["message"]
+        assert "node n3" in space.reason("dataset/tmp", "Degraded", "NodeAway")["message"]
         assert cluster.kubectl("larder", "lost", f"{space.name}/tmp") == "d/lost\n"
     finally:
         cluster.script("node", "on", "n3")

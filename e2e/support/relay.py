@@ -38,6 +38,8 @@ class Connection(socketserver.BaseRequestHandler):
                 if source is not self.request:
                     with self.server.lock:
                         self.server.response_bytes += len(data)
+                elif self.server.upload_rate:
+                    time.sleep(len(data) / self.server.upload_rate)
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
@@ -61,6 +63,7 @@ class Relay(socketserver.ThreadingTCPServer):
         parts = urllib.parse.urlsplit(url)
         self.target, self.delay = (parts.hostname or "", parts.port or 80), delay
         self.log: list[str] = []
+        self.upload_rate = 0.0  # bytes a second on each connection; 0: no limit
         self.response_bytes, self.lock = 0, threading.Lock()
         self.throttles: Callable[[str], bool] | None = None  # which requests, given as "METHOD PATH", get 503 SlowDown
         self.url = f"http://{host}:{self.server_address[1]}"

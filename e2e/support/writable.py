@@ -68,7 +68,17 @@ class Cluster:
              "--identity", self.group.authority.identity("operator", "o")], stderr=subprocess.DEVNULL))
         stack.callback(operator.kill)
         self.nodes = [self._node(folder / f"n{host}", stack, host) for host in range(11, 11 + nodes)]
+        self.await_agreement()
+
+    def await_agreement(self):
         wait_for("the nodes to agree", lambda: len({n.json("status")["datasets"][0]["placement"] for n in self.nodes}) == 1)
+
+    def add_client(self):
+        """A node without a cache tier."""
+        host = 11 + len(self.nodes)
+        self.nodes.append(self._node(self.bucket.parents[1] / f"n{host}", self.stack, host, has_tier=False))
+        self.await_agreement()
+        return self.nodes[-1]
 
     def start_store(self, folder, options):
         origin = Origin(folder, *options, host=Network.address(9), before=self.network.enter(9))
@@ -83,13 +93,14 @@ class Cluster:
             master.state = self.stack.enter_context(power.made_disk(disk.with_suffix(".img"), disk, 1 << 30)) / "state"
         return master
 
-    def _node(self, folder, stack, host):
+    def _node(self, folder, stack, host, has_tier=True):
         identity = shutil.copytree(self.group.authority.identity("node", folder.name), folder / "identity")
         for path in (identity, *identity.iterdir()):
             os.chown(path, NODE_UID, NODE_UID)
         if self.disks:
             stack.enter_context(power.made_disk(folder / "disk.img", folder / "tier", 1 << 30))
         node = Instance(folder)
+        node.has_tier = has_tier
         node.number, node.before = host, self.network.enter(host)
         stack.callback(node.end)
         stack.callback(lambda: self.quiet or print(folder.name, node.last_words()))
@@ -98,8 +109,10 @@ class Cluster:
     def start(self, node):
         if node.log:
             node.log.close()
+        options = [*self.node_options, *([] if node.has_tier else ["--no-tier"])]
         return node.start(self.document, ["--join", self.addresses, "--identity", node.folder / "identity",
-                                          "--peers", f"{Network.address(node.number)}:7071", *self.node_options], self.tier, timeout=120)
+                                          "--peers", f"{Network.address(node.number)}:7071", *options],
+                          self.tier if node.has_tier else None, timeout=120)
 
     def crash_masters(self):
         """Cuts the power of all masters at once, and starts them again. Needs @disks."""

@@ -1,4 +1,5 @@
 """The rules that protect the bucket, through a mount: order, refusals, unfinished files, larder pending, and restored masters."""
+import concurrent.futures
 import contextlib
 import errno
 import json
@@ -217,9 +218,11 @@ def test_the_upload_of_a_deleted_file_stops(instance, origin):
     origin.fault(match="PUT bucket/sparse", delay_ms=500)
     with open(root / "sparse", "wb") as f:
         f.truncate(100 << 30)
-    await_states(instance, sparse="running")
-    (root / "sparse").unlink()
-    flush(instance)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        flushed = pool.submit(flush, instance)  # without which so many holes are not uploaded
+        await_states(instance, sparse="running")
+        (root / "sparse").unlink()
+        flushed.result()
     assert not files_of(origin.root / "bucket")
 
 

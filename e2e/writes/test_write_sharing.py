@@ -69,13 +69,18 @@ def test_warm_lookups_need_no_master(shared_cluster, roots):
 
     def use():
         return (roots[1] / "f").read_bytes(), (roots[1] / "missing").exists()
-    use()
-    master.send_signal(signal.SIGSTOP)
-    with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        try:
-            assert pool.submit(use).result(3) == (b"warm", False)
-        finally:
-            master.send_signal(signal.SIGCONT)
+
+    def use_without_master():
+        use()
+        master.send_signal(signal.SIGSTOP)
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            try:
+                return concurrent.futures.wait([pool.submit(use)], 1).done
+            finally:
+                master.send_signal(signal.SIGCONT)
+    # A lookup is cached only once the node has a session, and until its listing expires.
+    (done,) = wait_for("the lookups to be cached", use_without_master)
+    assert done.result() == (b"warm", False)
 
 
 def test_locked_increments_and_appends_from_all_nodes_add_up(roots):

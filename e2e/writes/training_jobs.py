@@ -1,0 +1,45 @@
+"""Two ordinary training jobs that resume from their last checkpoint: training_jobs.py trainer|sharded DIRECTORY STEPS SECONDS_PER_STEP."""
+import pathlib
+import shutil
+import sys
+import time
+
+import torch
+
+
+def trainer(directory, steps, seconds):
+    import transformers  # noqa: PLC0415
+
+    class Pace(transformers.TrainerCallback):
+        def on_train_begin(self, _args, state, _control, **_):
+            print("resumed", state.global_step, flush=True)
+
+        def on_step_end(self, *_, **__):
+            time.sleep(seconds)
+
+    model = transformers.GPT2LMHeadModel(transformers.GPT2Config(n_layer=1, n_head=2, n_embd=64, vocab_size=4096, n_positions=8))
+    rows = [{"input_ids": list(range(n, n + 8)), "labels": list(range(n, n + 8))} for n in range(64)]
+    arguments = transformers.TrainingArguments(directory, max_steps=steps, save_steps=1, save_total_limit=2, use_cpu=True,
+                                               report_to=[], disable_tqdm=True)
+    transformers.Trainer(model, arguments, train_dataset=rows, callbacks=[Pace()]).train(
+        resume_from_checkpoint=any(directory.glob("checkpoint-*")))
+
+
+def sharded(directory, steps, seconds):
+    import torch.distributed.checkpoint as checkpoint  # noqa: PLC0415
+
+    done = max((int(path.parent.name) for path in directory.glob("*/.metadata")), default=0)
+    state = {"weights": torch.zeros(1 << 20)}
+    if done:
+        checkpoint.load(state, checkpoint_id=directory / str(done))
+    assert state["weights"].eq(done).all()
+    print("resumed", done, flush=True)
+    for step in range(done + 1, steps + 1):
+        time.sleep(seconds)
+        state["weights"] += 1
+        checkpoint.save(state, checkpoint_id=directory / str(step))
+        shutil.rmtree(directory / str(step - 1), ignore_errors=True)
+
+
+if __name__ == "__main__":
+    {"trainer": trainer, "sharded": sharded}[sys.argv[1]](pathlib.Path(sys.argv[2]), int(sys.argv[3]), float(sys.argv[4]))
