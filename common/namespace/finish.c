@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "common/namespace/borrow.h"
 #include "common/namespace/internal.h"
 
 #define MESSAGE_BYTES 255
@@ -50,6 +51,8 @@ static void adopt_upload(struct txn *t, NsChange *c, const NsInode *target, cons
 		n->rights_pending = false;
 		inode_save(t, n);
 	}
+	if (ns_is_borrowing(n) && n->version != a->version && !same_object(n->object, c->object))
+		return; /* the upload may be of what it had before it borrowed */
 	const NsObject *former = n->object;
 	bool overwritten = same_object(former, c->object), is_here = target && target->id == n->id;
 	int64_t began_ns =
@@ -78,7 +81,10 @@ static void adopt_parked(struct txn *t, NsChange *c, NsObject *copy)
 	copy->seen_ns = t->now;
 	if (n && same_object(n->object, c->parks) && (t->format < 2 || t->q->attributes->id == n->id)) {
 		c->user = n->id;
-		n->object = copy;
+		if (ns_is_borrowing(n))
+			borrow_begin(t, n, copy);
+		else
+			n->object = copy;
 		inode_save(t, n);
 	}
 	change_wake(t, c->parks->path, t->now);

@@ -101,7 +101,7 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 	    t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS || change_find(t, n->object->path))
 		return;
 	const char *path = inode_path(t, n);
-	if (path && !change_find(t, path) && !locks_exist(t, n->id))
+	if (path && !change_find(t, path) && !locks_exist(t, n->id) && !borrow_first(t, path, NULL, NULL))
 		forget(t, n);
 }
 

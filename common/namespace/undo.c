@@ -128,6 +128,9 @@ static void return_to_object(struct txn *t, NsInode *n)
 	n->lease = 0;
 	n->unfinished = n->rights_pending = false;
 	n->version = (uint64_t)t->now;
+	const char *path = ns_is_borrowing(n) ? inode_path(t, n) : NULL;
+	if (path && strcmp(path, n->object->path) == 0)
+		n->object->spilled = false; /* it has taken its lender's place */
 	content_set_object(t, n, n->object);
 	inode_save(t, n);
 }
