@@ -143,6 +143,8 @@ static void run_job(struct work_item *work)
 	profile_current = x->profile;
 	enum s3_code code = x->job(x);
 	profile_current = NULL;
+	if (!is_read && x->bucket.tree && x->bucket.key)
+		confirmed_set(&x->bucket, NULL);
 	if (is_read)
 		statistics_end_read(&read);
 	if (code)

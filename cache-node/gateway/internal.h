@@ -182,6 +182,9 @@ void object_close(struct object *o);
 void confirmed_set(const struct s3_bucket *b, struct object *o);
 /* Fills the zeroed *ret but for its file, if @r asks for a range of exactly that object. */
 bool confirmed_find(const struct s3_bucket *b, const struct request *r, struct object *ret);
+/* A client is being shown @a. @asked_ns is a time at which the store had it, or 0. */
+void confirmed_note_shown(const struct s3_bucket *bucket, const char *key, const struct tree_attr *a,
+			  int64_t asked_ns);
 void confirmed_unref(struct confirmed *c); /* accepts NULL */
 
 /* The version id of @o in the store, in @buffer or borrowed from @o; NULL if it is not known. */

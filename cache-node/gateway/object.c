@@ -17,10 +17,11 @@
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
 
-#define MAX_TEXT        (96 + VALIDATOR_BYTES_MAX)
-#define BLOCK_BYTES     (32u << 10)         /* that libmicrohttpd asks for at a time */
-#define READ_ATTEMPTS   8                   /* of the first chunk, while the key is being overwritten */
-#define EXACT_RANGE_MAX (UINT64_C(8) << 20) /* a range up to this is fetched at once, and nothing after it */
+#define MAX_TEXT         (96 + VALIDATOR_BYTES_MAX)
+#define BLOCK_BYTES      (32u << 10) /* that libmicrohttpd asks for at a time */
+#define READ_ATTEMPTS    8           /* of the first chunk, while the key is being overwritten */
+#define SMALL_OBJECT_MAX (UINT64_C(4) << 20)
+#define EXACT_RANGE_MAX  (UINT64_C(8) << 20) /* a range up to this is fetched at once, and nothing after it */
 
 struct download {
 	uint64_t acknowledged; /* bytes of the connection before the response; UINT64_MAX for a small one */
@@ -68,6 +69,15 @@ static enum s3_code read_blocking(struct exchange *x)
 	return S3_OK;
 }
 
+/* Where read-ahead ends, or 0. The rest of a small table file costs less than a request for each of its columns. */
+static uint64_t fetch_end(const struct download *d)
+{
+	if (d->object.confirmed && d->object.facts.size <= SMALL_OBJECT_MAX &&
+	    d->to - d->from >= d->object.facts.size / 32)
+		return d->object.facts.size;
+	return d->to - d->from <= EXACT_RANGE_MAX ? d->to : 0;
+}
+
 /* Reads the chunk at @offset. False if the connection was suspended until it is there. */
 static bool read_chunk(struct exchange *x, uint64_t offset)
 {
@@ -83,7 +93,7 @@ static bool read_chunk(struct exchange *x, uint64_t offset)
 		.offset = offset,
 		.length = (uint32_t)(left <= CHUNK_BYTES ? left : CHUNK_BYTES - offset % CHUNK_BYTES),
 		.stream = (uintptr_t)d,
-		.until = d->to - d->from <= EXACT_RANGE_MAX ? d->to : 0,
+		.until = fetch_end(d),
 		.done = on_read,
 		.ctx = x};
 	d->reading = true;
@@ -329,6 +339,8 @@ static int open_object(struct exchange *x, unsigned flags)
 	int r = object_open(&x->bucket, flags, o, &x->err);
 	if (r != -EWOULDBLOCK)
 		confirmed_set(&x->bucket, r ? NULL : o);
+	if (!r && !(flags & OBJECT_CONTENT))
+		confirmed_note_shown(&x->bucket, x->bucket.key, &o->entry.a, 0);
 	return r;
 }
 

@@ -20,6 +20,7 @@
 
 #define BATCH_MAX          512u
 #define REFRESH_TIMEOUT_NS (3 * NS_PER_S)
+#define JOIN_NS            NS_PER_S
 #define NAMES_BEFORE_LIST  2u    /* of a directory that are asked for singly, before it is listed */
 #define ENTRIES_PER_NAME   2000u /* of a listing that cost as many requests as asking for one name */
 #define LISTED_UNASKED_MAX \
@@ -42,6 +43,7 @@ struct import {
 	struct import_request q;
 	int64_t began_ns, started_ns;             /* by the masters' clock, and by the monotonic one */
 	bool one_name;                            /* only the name at the end of `path` is looked at */
+	const char *name;                         /* that one, for other threads */
 	bool may_have_phantoms;                   /* the listing may show directories without keys */
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
@@ -333,7 +335,7 @@ static bool is_running(struct volume *v, uint64_t dir, int64_t time_ns)
 {
 	list_for_each (l, &v->mirror->imports) {
 		const struct import *m = LIST_ENTRY(l, struct import, link);
-		if (m->q.dir == dir && m->started_ns <= time_ns)
+		if (!m->name && m->q.dir == dir && m->started_ns <= time_ns)
 			return true;
 	}
 	return false;
@@ -354,6 +356,14 @@ static int try_turn(struct import *m, int64_t outdated_ns)
 		return -EAGAIN;
 	list_push_back(&v->mirror->imports, &m->link);
 	return 1;
+}
+
+static void end_turn(struct import *m)
+{
+	(void)pthread_mutex_lock(&m->volume->mirror->lock);
+	list_remove(&m->link);
+	(void)pthread_mutex_unlock(&m->volume->mirror->lock);
+	wait_signal(m->volume, EVENT_IMPORT);
 }
 
 /* 1 if it is the turn of @m; 0 if another thread has imported the directory meanwhile; else -errno. */
@@ -404,10 +414,7 @@ static int import_directory(struct volume *v, struct import_request q)
 		store_note_failure(v);
 	clear_batch(m);
 	directory_done(&m->listed);
-	(void)pthread_mutex_lock(&v->mirror->lock);
-	list_remove(&m->link);
-	(void)pthread_mutex_unlock(&v->mirror->lock);
-	wait_signal(v, EVENT_IMPORT);
+	end_turn(m);
 	return r == -ESTALE || r == -ENOENT ? 0 : r; /* it was renamed or removed; the caller asks again */
 }
 
@@ -527,7 +534,13 @@ int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t di
 	m->volume = v;
 	m->q = (struct import_request){.flat = flat, .dir = dir, .required = required};
 	m->one_name = true;
+	m->name = name;
+	m->started_ns = clock_mono_ns();
+	(void)pthread_mutex_lock(&v->mirror->lock);
+	list_push_back(&v->mirror->imports, &m->link);
+	(void)pthread_mutex_unlock(&v->mirror->lock);
 	int r = run_name_import(m, name);
+	end_turn(m);
 	if (r == -ESTALE)
 		flat_listing_expire(flat);
 	clear_batch(m);
@@ -536,6 +549,30 @@ int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t di
 	       : r == -ESTALE || r == -ENOENT ? 0
 	       : r                            ? r
 					      : 1;
+}
+
+/* An import that is slow holds up nobody else. */
+static bool is_about_to_come(struct volume *v, const NsReply *asked, int64_t asked_ns)
+{
+	LOCK_GUARD(&v->mirror->lock);
+	list_for_each (l, &v->mirror->imports) {
+		const struct import *m = LIST_ENTRY(l, struct import, link);
+		if (m->q.dir == asked->imports[0] && m->started_ns <= asked_ns &&
+		    m->started_ns > asked_ns - JOIN_NS &&
+		    (!m->name || strcmp(m->name, asked->import_name) == 0))
+			return true;
+	}
+	return false;
+}
+
+bool volume_join_import(struct volume *v, const NsReply *asked)
+{
+	struct wait w = wait_begin(v, EVENT_IMPORT, JOIN_NS);
+	bool has_waited = false;
+
+	while (is_about_to_come(v, asked, w.began_ns) && wait_next(&w) == 0)
+		has_waited = true;
+	return has_waited;
 }
 
 /* How large a listing of the directory may be now, or 0. Listings then never cost much more than the single names before them.

@@ -8,6 +8,7 @@
 #include "common/dataset/freshness.h"
 
 #define IMPORT_ROUNDS_MAX  4096u
+#define JOINING_ROUNDS_MAX 8u
 #define CHECKED_MAX        4u     /* names of one request that are remembered as checked */
 #define RENAME_LISTED_MAX  30000u /* entries; a larger directory is renamed in steps */
 #define REMOVE_LISTED_MAX  2000u
@@ -59,6 +60,11 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 		if (!reply || !reply->n_imports ||
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;
+		if (r == -EAGAIN && q.op == NS_OP(LOOKUP) && *reply->import_name &&
+		    round < JOINING_ROUNDS_MAX && volume_join_import(v, reply)) {
+			*ret = ns_reply_free(*ret);
+			continue;
+		}
 		refreshed = reply->imports[0];
 		int result = *reply->import_name   ? volume_import_name(v, flat, &q, reply)
 			     : q.op == NS_OP(LIST) ? volume_import_for_listing(v, flat, reply)

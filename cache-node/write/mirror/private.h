@@ -62,6 +62,9 @@ MUST_CHECK int volume_import_small(struct volume *v, uint64_t dir, bool required
 MUST_CHECK int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequest *q,
 				  const NsReply *asked);
 
+/* Waits briefly for another thread's import of that name or its directory. True: send the request again. */
+bool volume_join_import(struct volume *v, const NsReply *asked);
+
 /* Brings only the entry @name of @dir up to date, from the keys of @flat where it can. Returns as volume_import_name(). */
 MUST_CHECK int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir,
 				   const char *name, bool required);
