@@ -17,10 +17,12 @@ TRINO, PRESTO = "476", "0.284"
 
 
 def python_environment(build: pathlib.Path, name: str) -> pathlib.Path:
-    """@name is engines, training, tensorflow, airflow or tables."""
+    """@name is engines, training, tensorflow, airflow, tables or lightning."""
     requirements = EXAMPLES / ("requirements.txt" if name == "engines" else f"requirements-{name}.txt")
     if name == "tables":
         requirements = ROOT / "e2e/gateway/tables-requirements.txt"
+    elif name == "lightning":
+        requirements = ROOT / "bench/lightning-requirements.txt"
     subprocess.run(["sh", ROOT / "mk/venv.sh", build, name, requirements], check=True)
     return (build / name).resolve()
 

@@ -10,6 +10,7 @@ import statistics
 import time
 
 import alluxio
+import bills
 import changes
 import clouds
 import colds
@@ -484,6 +485,7 @@ row("write-stat", "warm stat of 2,000 written files, three levels deep", "native
 row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.5)(metadata.warm_read)
 row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)
 staging.register(row)
+bills.register(row)
 row("write-rename", "time of a rename while two other nodes cache the name", "while none does", 3, 1.5, False, "x")(metadata.watched_rename)
 row("write-first-open", "first open and read among 10 M keys of a directory", "100 keys", 2, 1, False)(metadata.first_open)
 for _workload in "stat", "open", "tar", "small":

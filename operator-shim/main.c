@@ -56,7 +56,7 @@ static const char usage[] =
 	"  --s3-self-service    namespaces with a RoleBinding larder-s3 get one too\n"
 	"  --watch-backups      export the outcome of the CronJob larder-backup as metrics\n"
 	"beside a node, with --kubernetes and --identity:\n"
-	"  --browser PORT       run ls, where, pending and lost for users who prove their namespace with a token\n"
+	"  --browser PORT       run ls and similar commands for users who prove their namespace with a token\n"
 	"as a backup job:\n"
 	"  --backup JSON        store a backup of the masters in this source, written as in a Dataset\n"
 	"  --keep N             delete all but the newest N backups of the same masters (default: 48)\n"

@@ -1,14 +1,17 @@
 """`larder doctor -f` on writable Datasets and queues: it passes working stores, names what others lack, and leaves nothing."""
 import contextlib
+import json
 import os
+import re
 
+import boto3
 import pytest
 from test_contract import source, start_store
 from test_doctor import doctor
 
 from fake_clouds import document
 from fake_store import FakeStore
-from harness import s3_dataset
+from harness import ROOT, s3_dataset
 from writable import files_of, writable
 
 LACKS = {"s3": {"checksum", "abort-rule"}, "file": set(), "minio": {"deletes"}, "ceph": set(), "azurite": set(), "fake-gcs-server": set(),
@@ -26,6 +29,8 @@ def test_a_working_store_passes_and_is_left_as_it_was(folder, name):
         store.put("data/kept", b"1")
         if name == "file":
             os.chmod(f"{store.url}/data", 0o777)
+        if name == "hadoop":
+            store.call("PUT", "data", "SETPERMISSION&permission=777")
         first, second = (doctor(folder, document(source(store, "data"), **spec), code=0)[0] for spec in ({"write": {}}, {}))
         print(*first["steps"], *second["steps"], sep="\n")
         assert set(problems(first)) == LACKS[name] and not problems(second)
@@ -56,3 +61,27 @@ def test_the_queue_is_asked(folder, status):
         [report] = doctor(folder, s3_dataset(store.url, extra=f"  sync: {{events: {{queue: '{store.url}/1/q'}}}}\n"),
                           code=int(status != 200))
     assert report["steps"][-1]["step"] == "events"
+
+
+def test_a_store_that_demands_virtual_hosts_is_recognized(folder):
+    with FakeStore({}, lambda r: r.error(403, "SecondLevelDomainForbidden")) as store:
+        assert "set s3.addressing to VirtualHost" in doctor(folder, s3_dataset(store.url), code=1, text=True)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("with_optional", [False, True])
+def test_the_permissions_of_the_manual_are_enough(folder, with_optional):
+    row = re.search(r"^\| S3 \| (`s3:ListBucket.*?)\|(.*?);", (ROOT / "docs/guides/store-writes.md").read_text(), re.MULTILINE)
+    actions = [f"s3:{name}" for name in re.findall(r"(\w+)`", row[1] + row[2] * with_optional) if "Acl" not in name]  # MinIO has no ACLs
+    policy = {"Version": "2012-10-17",
+              "Statement": [{"Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::bucket", "arn:aws:s3:::bucket/data/*"]}]}
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        store.call.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+        sts = boto3.client("sts", "us-east-1", endpoint_url=store.url, **{k.lower(): v for k, v in store.secret.items()})
+        keys = sts.assume_role(RoleArn="arn:aws:iam::0:role/unused", RoleSessionName="doctor", Policy=json.dumps(policy))["Credentials"]
+        secret = {"AWS_ACCESS_KEY_ID": keys["AccessKeyId"], "AWS_SECRET_ACCESS_KEY": keys["SecretAccessKey"],
+                  "AWS_SESSION_TOKEN": keys["SessionToken"]}
+        [report] = doctor(folder, document(source(store, "data", secret=secret), write={}), code=0)
+        assert set(problems(report)) == {"deletes", "versioning", "retention", "renewal"}, report
+        assert not with_optional or not [v for v in store.call.list_object_versions(Bucket="bucket").get("Versions", []) if v["Size"]]

@@ -247,6 +247,17 @@ def test_ls_runs_on_a_home_or_says_which_right_is_missing(person, pods):
 
 
 @pytest.mark.usefixtures("pods")
+def test_doctor_and_profile_run_on_a_node(person):
+    assert re.search(r"ok +ranges", person.run("doctor", "data")[0])
+    assert not person.json("doctor", "broken", "-n", person.elsewhere, status=1)[0]["good"]
+    volume = {"name": "v", "csi": {"driver": "csi.larder.dev", "volumeAttributes": {"dataset": "data"}}}
+    person.kube.make(f"/api/v1/namespaces/{person.space}/pods", "job",
+                     spec={"nodeName": "n1", "containers": [{"name": "c", "image": "none"}], "volumes": [volume]})
+    assert person.run("profile", "job", "--seconds=1")[1] == f"recording {person.space}/data on node n1\n"
+    assert "mounts no Dataset" in person.run("profile", "larder-node-n1", status=1)[1]
+
+
+@pytest.mark.usefixtures("pods")
 def test_bench_runs_on_a_node_with_its_limits(person):
     steps = person.json("bench", "data", "slow", "--bytes=2Mi", "--seconds=60")["steps"]
     assert [step["bytes"] for step in steps if step["kind"] == "STORE"] == [2 << 20]

@@ -5,6 +5,7 @@ import email.utils
 import json
 import os
 import random
+import threading
 import urllib.error
 import urllib.parse
 import urllib.request
@@ -259,3 +260,46 @@ def test_large_directories_are_listed_in_parallel_and_small_ones_are_not(instanc
             assert origin.stats()["requests"] in range(27 if name == "data" else 7, most + 1)
     finally:
         origin.stop()
+
+
+@pytest.mark.parametrize("spec", [{"sync": {"mode": "OnDemand", **WEBHOOK}}, {"sync": WEBHOOK, "write": {}}], ids=["on-demand", "writable"])
+def test_events_end_long_lifetimes(instance, origin, spec):
+    for key in "d/changed", "d/deleted":
+        origin.put(key, b"1")
+    serve(instance, document(source("s3", origin.endpoint), freshness={"listings": "1h", "attributes": "1h"}, **spec))
+    shows(instance, {"d/changed": b"1", "d/deleted": b"1"})
+    origin.delete("d/deleted")
+    for key in "d/changed", "e/f/new":
+        origin.put(key, b"22")
+    assert post(instance, records("d/changed", "d/deleted", "e/f/new")) == 200
+    shows(instance, {"d/changed": b"22", "e/f/new": b"22"})
+
+
+def test_doctor_on_the_node_sees_its_own_event(instance, aws):
+    url, service = aws
+    service("s3").create_bucket(Bucket="bucket")
+    queue = service("sqs").create_queue(QueueName="changes")["QueueUrl"]
+    service("s3").put_bucket_notification_configuration(Bucket="bucket", NotificationConfiguration={"QueueConfigurations": [
+        {"QueueArn": "arn:aws:sqs:us-east-1:123456789012:changes", "Events": ["s3:ObjectCreated:*"]}]})
+    instance.start(document({**source("s3", url, "p"), "secret": SECRET}, sync={"events": {"queue": queue}}, write={}))
+    [report] = instance.json("doctor", "data")
+    findings = {step["step"]: step["finding"] for step in report["steps"]}
+    assert findings["round-trip"] == findings["events"] == "ok" and findings["kernel"] != "unknown", report
+    assert not service("s3").list_objects_v2(Bucket="bucket", Prefix="p/.larder-doctor")["KeyCount"]
+
+
+@pytest.mark.slow
+def test_a_long_empty_pull_is_no_error(instance):
+    answered = threading.Event()
+
+    def respond(r):
+        if not r.path.endswith(":pull"):
+            return fake_clouds.gcs(r)
+        answered.wait(50)
+        answered.set()
+        return answer(r, {})
+
+    with FakeStore({"a": b"1"}, respond) as store:
+        instance.start(document(source("gcs", store.url), sync={"events": {"queue": f"{store.url}/v1/projects/p/subscriptions/s"}}))
+        while not answered.wait(1):
+            assert not status(instance)["warnings"]

@@ -1,11 +1,16 @@
 """Without a timeout in the spec, readers of a mount wait for a store that is down."""
 import concurrent.futures
 import errno
+import os
 import signal
 import subprocess
 import time
 
 import pytest
+
+import fake_clouds
+from fake_clouds import HOOKS
+from fake_store import FakeStore
 from harness import random_bytes, s3_dataset, wait_for
 
 DATA = random_bytes(6 << 20, 1)
@@ -50,3 +55,55 @@ def test_a_waiting_reader_can_be_killed_and_its_mount_removed(origin, instance):
     reader.terminate()
     assert reader.wait(30) == -signal.SIGTERM
     instance.down()
+
+
+def outlasts(instance, call, heal):
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        running = pool.submit(call)
+        try:
+            wait_for("retries", lambda: running.done() or instance.metric("larder_dataset_retries_total") > 2)
+            assert not running.done(), running.result()
+            wait_for("the warning", lambda: "HTTP 40" in instance.cli("status").stdout)
+        finally:
+            heal()
+        return running.result(60)
+
+
+@pytest.mark.parametrize(("spec", "call"), [("write: {}", "read"), ("write: {}", "write"), ("write: {}", "lookup"),
+                                            ("sync: {mode: OnDemand}", "lookup"), ("sync: {mode: OnDemand}", "list")])
+def test_every_call_outlasts_an_expired_token(origin, instance, spec, call):
+    origin.put("d/shard", b"1")
+    path = instance.start(s3_dataset(origin.endpoint, extra=f"  {spec}\n")).mount / "d/shard"
+    (path if call in ("read", "write") else path.parent).stat()
+    origin.fault(status=400, code="ExpiredToken")
+    calls = {"read": path.read_bytes, "write": lambda: path.write_text("2"), "lookup": path.stat, "list": lambda: os.listdir(path.parent)}
+    assert outlasts(instance, calls[call], origin.heal)
+
+
+@pytest.mark.parametrize(("kind", "line", "status"), [("gcs", "GOOGLE_OAUTH_ACCESS_TOKEN=", 401),
+                                                      ("azure", "AZURE_STORAGE_SAS_TOKEN=se=2020-01-01T00%3A00Z&sig=", 403)])
+def test_a_read_gets_the_new_token_of_a_secret_file(instance, folder, kind, line, status):
+    def respond(r):
+        return HOOKS[kind](r) if valid in f"{r.path} {r.headers['Authorization']}" else r.error(status, "AuthenticationFailed")
+
+    valid, secret = "first", folder / "secret"
+    secret.write_text(line + valid)
+    with FakeStore({"a": b"a"}, respond) as store:
+        where = {**fake_clouds.source(kind, store.url), "anonymous": False, "secretRef": {"name": "s"}}
+        instance.start(fake_clouds.document(where), ["--secret", f"s={secret}"])
+        valid = "second"
+        assert outlasts(instance, (instance.mount / "a").read_bytes, lambda: secret.write_text(line + valid)) == b"a"
+
+
+@pytest.mark.parametrize("spec", ["write: {}", "sync: {mode: OnDemand}"])
+def test_a_waiting_lookup_can_be_killed(origin, instance, spec):
+    origin.put("d/shard", b"1")
+    instance.start(s3_dataset(origin.endpoint, extra=f"  {spec}\n"))
+    origin.fault(status=503)
+    reader = subprocess.Popen(["cat", instance.mount / "d/shard"])
+    try:
+        wait_for("the lookup to wait", lambda: instance.metric("larder_dataset_retries_total"))
+        reader.terminate()
+        assert reader.wait(20) == -signal.SIGTERM
+    finally:
+        origin.heal()

@@ -8,7 +8,7 @@ import time
 import urllib.parse
 from collections.abc import Callable
 
-REQUEST_LINE = re.compile(rb"(GET|HEAD|PUT|POST|DELETE) \S+ HTTP/1\.1\r\n")
+REQUEST_LINE = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) \S+ HTTP/1\.1\r\n")
 SLOW_DOWN = (b"HTTP/1.1 503 Slow Down\r\nConnection: close\r\nContent-Type: application/xml\r\n\r\n"
              b"<Error><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>")
 

@@ -1,0 +1,190 @@
+"""What each operation costs in requests, and which operations need no store at all."""
+import contextlib
+import json
+import os
+import re
+
+import pytest
+
+from fake_clouds import answer, document, path_of
+from fake_clouds import source as fake_source
+from harness import random_bytes, wait_for
+from relay import Relay
+from test_contract import source, start_store
+from test_gateway import get, serve
+from writable import MIB, files_of, flush, writable
+from writable_clouds import Blob, CloudStorage, DataLake
+
+EXCLUSIVE = {"mode": "WriteThrough", "exclusive": True}
+OPERATIONS = {
+    "create": lambda d: (d / "a").write_text("1"),
+    "overwrite": lambda d: (d / "a").write_text("22"),
+    "rename": lambda d: (d / "a").rename(d / "b"),
+    "chmod": lambda d: (d / "b").chmod(0o750),
+    "link": lambda d: os.link(d / "b", d / "c"),
+    "read": lambda d: (d / "c").read_text(),
+    "unlink": lambda d: (d / "b").unlink(),
+    "mkdir": lambda d: (d / "d").mkdir(),
+    "rmdir": lambda d: (d / "d").rmdir(),
+}
+BUDGETS = {  # in that order; docs/guides/store-writes.md has the same table
+    "s3": [0] * 9,
+    "data-lake": [0] * 9,
+    "minio": [0] * 9,
+    "ceph": [0] * 9,
+    "fake-gcs-server": [0] * 9,
+    "azurite": [0] * 9,
+    "hadoop": [0] * 9,
+}
+
+
+def requests(instance):
+    return int(sum(n for name, n in instance.metrics().items() if name.startswith("larder_dataset_store_requests_total")))
+
+
+@pytest.mark.parametrize("name", [pytest.param(n, marks=() if n in ("s3", "data-lake") else pytest.mark.heavy) for n in BUDGETS])
+def test_each_operation_keeps_its_budget(instance, name):
+    with contextlib.ExitStack() as stack:
+        if name == "data-lake":
+            where = fake_source("azure", stack.enter_context(DataLake()).url)
+        else:
+            store = start_store(stack, name)
+            store.put("data/kept", b"1")
+            if name == "hadoop":
+                store.call("PUT", "data", "SETPERMISSION&permission=777")
+            where = source(store, "data")
+        root, costs = instance.start(document(where, write=EXCLUSIVE)).mount, {operation: [] for operation in OPERATIONS}
+        for directory in root / "probes", root / "1", root / "2":
+            directory.mkdir()
+            flush(instance)
+            for operation, run in OPERATIONS.items():
+                before = requests(instance)
+                run(directory)
+                flush(instance)
+                costs[operation].append(requests(instance) - before)
+        instance.down()
+    least = [min(counts) for counts in costs.values()]
+    assert all(cost <= budget for cost, budget in zip(least, BUDGETS[name], strict=True)), str(least)
+
+
+def test_links_and_renames_need_no_store_in_write_back(instance, origin):
+    origin.put("original", b"stored")
+    root = instance.start(writable(origin)).mount
+    assert files_of(root) == {"original": b"stored"}
+    origin.fault(match="PUT", status=503, code="SlowDown")
+    for name in "kept", "edited", "moved", "removed":
+        os.link(root / "original", root / name)
+    with open(root / "edited", "ab") as file:
+        file.write(b"!")
+    (root / "moved").rename(root / "elsewhere")
+    (root / "removed").unlink()
+    (root / "original").unlink()
+    (root / "original").write_bytes(b"new")
+    expected = {"kept": b"stored", "edited": b"stored!", "elsewhere": b"stored", "original": b"new"}
+    assert files_of(root) == expected
+    instance.kill_worker()
+    origin.heal()
+    flush(instance)
+    assert files_of(root) == files_of(origin.root / "bucket") == expected
+
+
+@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
+def test_a_large_copy_stays_in_the_store(instance, origin, mode):
+    data = random_bytes(17 * MIB, 1)
+    origin.put("a", data)
+    with Relay(origin.endpoint) as relay:
+        root = instance.start(document(fake_source("s3", relay.url), write={"mode": mode})).mount
+        with open(root / "a", "rb") as old, open(root / "b", "wb") as new:
+            while os.copy_file_range(old.fileno(), new.fileno(), 1 << 30):
+                pass
+        (root / "a").unlink()
+        instance.kill_worker()
+        flush(instance)
+        assert relay.response_bytes < MIB
+        assert files_of(root) == files_of(origin.root / "bucket") == {"b": data}
+        instance.down()
+
+
+def test_cloud_storage_moves_and_patches_without_a_billed_copy(instance):
+    def respond(r):
+        key = path_of(r).partition("/o/")[2]
+        if moved := re.fullmatch("(.*)/moveTo/o/(.*)", key):
+            old = store.resources.pop(moved[1])
+            return answer(r, store.add(moved[2], int(old["size"]), old))
+        if r.command == "PATCH":
+            store.resources[key].setdefault("metadata", {}).update(json.loads(r.body)["metadata"])
+            return answer(r, store.resources[key])
+        return store.respond(r)
+
+    with CloudStorage() as store:
+        store.hook = respond
+        store.add("a", 1 << 30, {})
+        root = instance.start(document(fake_source("gcs", store.url), write=EXCLUSIVE)).mount
+        (root / "a").rename(root / "b")
+        os.chown(root / "b", 1000, 1000)
+        flush(instance)
+        assert list(store.resources) == ["b"] and store.resources["b"]["metadata"]["uid"] == "1000" and store.soft_deleted < MIB
+
+
+@pytest.mark.parametrize(("given", "found"), [({}, "unknown"), ({"namespace": "Flat"}, "no"), ({"namespace": "Hierarchical"}, "yes")])
+def test_a_silent_data_lake_is_not_taken_for_flat(instance, given, found):
+    def respond(r):
+        if r.query.get("restype") == "account":
+            return store.refuse(r, 403, "AuthorizationPermissionMismatch")
+        return r.reply(503) if r.query.get("resource") == "filesystem" else store.respond(r)
+
+    with DataLake() as store:
+        store.hook = respond
+        store.add("a", Blob(b"1"))
+        root = instance.start(document({"azure": {**fake_source("azure", store.url)["azure"], **given}}, write=EXCLUSIVE)).mount
+        (root / "new").write_text("2")
+        assert instance.json("status")["datasets"][0]["store"]["directories"] == found
+
+
+def test_ranges_of_a_listed_parquet_file_need_no_check(instance, origin):
+    def query():
+        s3.list_objects_v2(Bucket="data")
+        before = origin.stats()["requests"]
+        return b"".join(get(s3, "t.parquet", Range=f"bytes={i}-{i}") for i in range(20)), origin.stats()["requests"] - before
+
+    origin.put("t.parquet", b"a" * 20)
+    s3 = serve(instance, writable(origin, "WriteThrough", extra="  freshness: {preset: Tables}\n"))
+    wait_for("a query without requests", lambda: query() == (b"a" * 20, 0))
+    origin.put("t.parquet", b"b" * 20)
+    assert query()[0] == b"b" * 20
+    (instance.mount / "new").write_text("c")
+    (instance.mount / "new").rename(instance.mount / "t.parquet")
+    assert get(s3, "t.parquet", Range="bytes=0-0") == b"c"
+
+
+@pytest.mark.heavy
+def test_minio_deletes_many_keys_at_once(instance):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        keys = [f"d/{i} <&>" for i in range(60)]
+        for key in [*keys, "d/kept"]:
+            store.put(key, b"1")
+        s3 = serve(instance, document(source(store, ""), write=EXCLUSIVE))
+        s3.put_object(Bucket="data", Key="probes", Body=b"")
+        before = requests(instance)
+        assert len(s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": key} for key in keys]})["Deleted"]) == len(keys)
+        flush(instance)
+        assert requests(instance) - before < 20
+        assert [one["Key"] for one in store.call.list_objects_v2(Bucket="bucket", Prefix="d/")["Contents"]] == ["d/kept"]
+        assert os.listdir(instance.mount / "d") == ["kept"]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("name", ["minio", "fake-gcs-server", "azurite"])
+def test_every_kind_of_dataset_shows_links_without_a_request_per_file(instance, name):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, name)
+        for i in range(40):
+            store.put(f"d/{i}", b"1")
+        (instance.start(document(source(store, ""), write=EXCLUSIVE)).mount / "d/link").symlink_to("7")
+        for mode in "Snapshot", "OnDemand":
+            instance.down()
+            instance.state, instance.tier = instance.folder / f"state-{mode}", instance.folder / f"tier-{mode}"
+            root = instance.start(document(source(store, ""), sync={"mode": mode})).mount
+            assert [os.readlink(path) for path in (root / "d").iterdir() if path.is_symlink()] == ["7"]
+            assert requests(instance) < 20
