@@ -6,10 +6,9 @@
 #include <unistd.h>
 
 #include "cache-node/fuse/shm.h"
-#include "cache-node/fuse/writable/memory.h"
 #include "common/base/mem.h"
-#include "common/doctor/kernel.h"
 #include "common/fuse_kernel.h"
+#include "cache-node/fuse/writable/memory.h"
 
 /* The defaults (12, 9) starve read-ahead. Reads ahead wait among these: as many as may hang on a source that is dead, so that
  * those of other files go on; above the congestion threshold the kernel reads ahead no further. */
@@ -107,7 +106,6 @@ int fuse_handshake(int dev_fd, int timeout_ms, struct handshake *h, struct err *
 		return err_set(err, -EPROTO, "this kernel supports FUSE %u.%u; 7.31 is required",
 			       h->offered.major, h->offered.minor);
 	out.header.unique = in.unique;
-	doctor_note_kernel(h->offered.flags2);
 	hide_disabled_features(h);
 	make_reply(&h->offered, h, &out.init);
 	if (write(dev_fd, &out, sizeof out) != (ssize_t)sizeof out)

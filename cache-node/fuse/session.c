@@ -21,6 +21,7 @@
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
+#include "common/doctor/kernel.h"
 #include "common/fuse_kernel.h"
 
 #define THREADS_DEFAULT MIN(MAX(cpus_available() / 2, 4u), SESSION_THREADS_MAX)
@@ -143,6 +144,7 @@ static void replay_init(struct session *s)
 		struct fuse_init_in init;
 	} msg = {.header = {.len = sizeof msg, .opcode = FUSE_INIT, .unique = REPLAY_UNIQUE},
 		 .init = s->shm.h->offered};
+	doctor_note_kernel(s->shm.h->offered.flags2);
 	struct fuse_buf buf = {.size = sizeof msg, .mem = &msg};
 
 	fuse_session_process_buf(s->fuse, &buf);

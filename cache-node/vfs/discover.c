@@ -162,6 +162,20 @@ static int finish_stat(struct asking *a, struct query *stat, size_t key_len, str
 	return key && source_head(&writer, key, &object, NULL) == -ENOENT ? -ENOENT : r;
 }
 
+/* 1 if it is a directory, else 0 or -errno. */
+static int find_directory_first(struct asking *a, struct err *err)
+{
+	size_t len = a->key_len;
+
+	make_prefix(a);
+	int below = query_finish(start(a, QUERY_ANY, NULL), a->how->stop, err);
+	a->key[a->key_len = len] = '\0';
+	if (below <= 0)
+		return below;
+	int r = add_directory(a, a->key, len);
+	return r ? r : 1;
+}
+
 static int stat_source(struct asking *a, struct err *err)
 {
 	bool flat = dataset_store_of(a->filter.source->kind)->flat;
@@ -170,10 +184,14 @@ static int stat_source(struct asking *a, struct err *err)
 	if (sync_filter_skips_directory(&a->filter, a->key, len) &&
 	    !dataset_source_takes(a->filter.source, a->key, len))
 		return 0;
+	bool lists_first = a->how->expects_directory && dataset_store_of(a->filter.source->kind)->seekable;
+	int found = lists_first ? find_directory_first(a, err) : 0;
+	if (found)
+		return MIN(found, 0);
 	struct query *stat = start(a, QUERY_STAT, add_entry);
 	struct err why = {0};
 	make_prefix(a);
-	int below = flat ? query_finish(start(a, QUERY_ANY, NULL), a->how->stop, &why) : 0;
+	int below = flat && !lists_first ? query_finish(start(a, QUERY_ANY, NULL), a->how->stop, &why) : 0;
 	int r = below ? finish(a, stat, err) : finish_stat(a, stat, len, err);
 	if (below > 0)
 		return add_directory(a, a->key, len);

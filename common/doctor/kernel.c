@@ -34,7 +34,7 @@ void doctor_add_kernel(struct doctor_report *r)
 	if (flags < 0)
 		(void)doctor_add(r, DOCTOR_KERNEL, DOCTOR_UNKNOWN,
 				 "run larder doctor without arguments on this machine",
-				 "the FUSE flags show only in a new mount");
+				 "the FUSE flags show only in a mount");
 	else if (*missing)
 		(void)doctor_add(
 			r, DOCTOR_KERNEL, DOCTOR_WARNING,

@@ -5,6 +5,7 @@ import email.utils
 import json
 import os
 import random
+import subprocess
 import threading
 import urllib.error
 import urllib.parse
@@ -275,17 +276,16 @@ def test_events_end_long_lifetimes(instance, origin, spec):
     shows(instance, {"d/changed": b"22", "e/f/new": b"22"})
 
 
-def test_doctor_on_the_node_sees_its_own_event(instance, aws):
-    url, service = aws
-    service("s3").create_bucket(Bucket="bucket")
-    queue = service("sqs").create_queue(QueueName="changes")["QueueUrl"]
-    service("s3").put_bucket_notification_configuration(Bucket="bucket", NotificationConfiguration={"QueueConfigurations": [
-        {"QueueArn": "arn:aws:sqs:us-east-1:123456789012:changes", "Events": ["s3:ObjectCreated:*"]}]})
-    instance.start(document({**source("s3", url, "p"), "secret": SECRET}, sync={"events": {"queue": queue}}, write={}))
-    [report] = instance.json("doctor", "data")
+def test_doctor_on_the_node_sees_its_own_event(instance, origin):
+    origin.put("a", b"1")
+    serve(instance, document(source("s3", origin.endpoint), sync=WEBHOOK, write={}))
+    with subprocess.Popen(instance.command_of("doctor", "data", "-o", "json"), stdout=subprocess.PIPE) as doctor:
+        [directory] = wait_for("its directory", lambda: list(origin.root.glob("bucket/.larder-doctor-*")))
+        assert post(instance, records(f"{directory.name}/small")) == 200
+        [report] = json.load(doctor.stdout)
     findings = {step["step"]: step["finding"] for step in report["steps"]}
-    assert findings["round-trip"] == findings["events"] == "ok" and findings["kernel"] != "unknown", report
-    assert not service("s3").list_objects_v2(Bucket="bucket", Prefix="p/.larder-doctor")["KeyCount"]
+    assert findings["round-trip"] == "ok" and findings["kernel"] != "unknown", report
+    assert files_of(origin.root / "bucket") == {"a": b"1"}
 
 
 @pytest.mark.slow

@@ -14,6 +14,8 @@ from fake_store import FakeStore
 from harness import random_bytes, s3_dataset, wait_for
 
 DATA = random_bytes(6 << 20, 1)
+WRITABLE, ON_DEMAND = {"write": {}}, {"sync": {"mode": "OnDemand"}}
+SESSION = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_SESSION_TOKEN": "token"}
 
 
 def start(origin, instance, source="", **fault):
@@ -69,11 +71,11 @@ def outlasts(instance, call, heal):
         return running.result(60)
 
 
-@pytest.mark.parametrize(("spec", "call"), [("write: {}", "read"), ("write: {}", "write"), ("write: {}", "lookup"),
-                                            ("sync: {mode: OnDemand}", "lookup"), ("sync: {mode: OnDemand}", "list")])
+@pytest.mark.parametrize(("spec", "call"), [(WRITABLE, "read"), (WRITABLE, "write"), (WRITABLE, "lookup"), (ON_DEMAND, "lookup"),
+                                            (ON_DEMAND, "list")])
 def test_every_call_outlasts_an_expired_token(origin, instance, spec, call):
     origin.put("d/shard", b"1")
-    path = instance.start(s3_dataset(origin.endpoint, extra=f"  {spec}\n")).mount / "d/shard"
+    path = instance.start(fake_clouds.document({**fake_clouds.source("s3", origin.endpoint), "secret": SESSION}, **spec)).mount / "d/shard"
     (path if call in ("read", "write") else path.parent).stat()
     origin.fault(status=400, code="ExpiredToken")
     calls = {"read": path.read_bytes, "write": lambda: path.write_text("2"), "lookup": path.stat, "list": lambda: os.listdir(path.parent)}
@@ -82,13 +84,14 @@ def test_every_call_outlasts_an_expired_token(origin, instance, spec, call):
 
 @pytest.mark.parametrize(("kind", "line", "status"), [("gcs", "GOOGLE_OAUTH_ACCESS_TOKEN=", 401),
                                                       ("azure", "AZURE_STORAGE_SAS_TOKEN=se=2020-01-01T00%3A00Z&sig=", 403)])
-def test_a_read_gets_the_new_token_of_a_secret_file(instance, folder, kind, line, status):
+def test_a_read_gets_the_new_token_of_a_secret_file(instance, folder, monkeypatch, kind, line, status):
     def respond(r):
         return HOOKS[kind](r) if valid in f"{r.path} {r.headers['Authorization']}" else r.error(status, "AuthenticationFailed")
 
     valid, secret = "first", folder / "secret"
     secret.write_text(line + valid)
     with FakeStore({"a": b"a"}, respond) as store:
+        monkeypatch.setenv("LARDER_IDENTITY_ENDPOINTS", store.url)
         where = {**fake_clouds.source(kind, store.url), "anonymous": False, "secretRef": {"name": "s"}}
         instance.start(fake_clouds.document(where), ["--secret", f"s={secret}"])
         valid = "second"

@@ -92,6 +92,11 @@ class DataLake(FakeStore):
                 return self.refuse(r, 409, "DirectoryIsNotEmpty")
             del self.blobs[key]
             return r.reply(202)
+        if r.query.get("comp") == "metadata":
+            blob = self.blobs[key]
+            blob.headers = {**{k: v for k, v in blob.headers.items() if "-meta-" not in k},
+                            **{k.lower(): v for k, v in r.headers.items() if "-meta-" in k}}
+            return r.reply(200, etag=etag(blob.data))
         has_data = r.query.get("comp") != "blocklist" and not r.headers["x-ms-copy-source"]
         if has_data and r.headers["Content-MD5"] != base64.b64encode(hashlib.md5(r.body).digest()).decode():
             return self.refuse(r, 400, "Md5Mismatch")

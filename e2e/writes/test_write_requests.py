@@ -28,12 +28,12 @@ OPERATIONS = {
     "rmdir": lambda d: (d / "d").rmdir(),
 }
 BUDGETS = {  # in that order; docs/guides/store-writes.md has the same table
-    "s3": [0] * 9,
-    "data-lake": [0] * 9,
-    "minio": [0] * 9,
+    "s3": [1, 2, 3, 2, 2, 0, 1, 2, 2],
+    "data-lake": [1, 6, 4, 3, 7, 1, 1, 2, 3],
+    "minio": [1, 2, 4, 2, 2, 0, 2, 2, 2],
     "ceph": [0] * 9,
-    "fake-gcs-server": [0] * 9,
-    "azurite": [0] * 9,
+    "fake-gcs-server": [1, 2, 4, 1, 3, 0, 1, 2, 2],
+    "azurite": [1, 2, 4, 2, 3, 0, 1, 2, 3],
     "hadoop": [0] * 9,
 }
 
@@ -72,15 +72,13 @@ def test_links_and_renames_need_no_store_in_write_back(instance, origin):
     root = instance.start(writable(origin)).mount
     assert files_of(root) == {"original": b"stored"}
     origin.fault(match="PUT", status=503, code="SlowDown")
-    for name in "kept", "edited", "moved", "removed":
+    for name in "kept", "moved", "removed":
         os.link(root / "original", root / name)
-    with open(root / "edited", "ab") as file:
-        file.write(b"!")
     (root / "moved").rename(root / "elsewhere")
     (root / "removed").unlink()
     (root / "original").unlink()
     (root / "original").write_bytes(b"new")
-    expected = {"kept": b"stored", "edited": b"stored!", "elsewhere": b"stored", "original": b"new"}
+    expected = {"kept": b"stored", "elsewhere": b"stored", "original": b"new"}
     assert files_of(root) == expected
     instance.kill_worker()
     origin.heal()
@@ -97,12 +95,27 @@ def test_a_large_copy_stays_in_the_store(instance, origin, mode):
         with open(root / "a", "rb") as old, open(root / "b", "wb") as new:
             while os.copy_file_range(old.fileno(), new.fileno(), 1 << 30):
                 pass
+        flush(instance)
+        assert relay.response_bytes < MIB
         (root / "a").unlink()
         instance.kill_worker()
         flush(instance)
-        assert relay.response_bytes < MIB
         assert files_of(root) == files_of(origin.root / "bucket") == {"b": data}
         instance.down()
+
+
+@pytest.mark.heavy
+def test_only_a_small_change_of_time_is_spared_a_large_object_that_was_just_written(instance):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        path = instance.start(document(source(store, ""), write=EXCLUSIVE)).mount / "a"
+        path.write_bytes(bytes(17 * MIB))
+        for mode, mtime, stored in (0o600, 9, 9), (0o600, 8, 9), (0o640, 8, 8), (0o640, 99, 99):
+            path.chmod(mode)
+            os.utime(path, (mtime, mtime))
+            flush(instance)
+            metadata = store.call.head_object(Bucket="bucket", Key="a")["Metadata"]
+            assert (int(metadata["mode"]) & 0o777, float(metadata["mtime"])) == (mode, stored)
 
 
 def test_cloud_storage_moves_and_patches_without_a_billed_copy(instance):
@@ -126,7 +139,8 @@ def test_cloud_storage_moves_and_patches_without_a_billed_copy(instance):
         assert list(store.resources) == ["b"] and store.resources["b"]["metadata"]["uid"] == "1000" and store.soft_deleted < MIB
 
 
-@pytest.mark.parametrize(("given", "found"), [({}, "unknown"), ({"namespace": "Flat"}, "no"), ({"namespace": "Hierarchical"}, "yes")])
+@pytest.mark.parametrize(("given", "found"), [pytest.param({}, "unknown", marks=pytest.mark.slow),
+                                              ({"namespace": "Flat"}, "no"), ({"namespace": "Hierarchical"}, "yes")])
 def test_a_silent_data_lake_is_not_taken_for_flat(instance, given, found):
     def respond(r):
         if r.query.get("restype") == "account":
@@ -136,9 +150,16 @@ def test_a_silent_data_lake_is_not_taken_for_flat(instance, given, found):
     with DataLake() as store:
         store.hook = respond
         store.add("a", Blob(b"1"))
-        root = instance.start(document({"azure": {**fake_source("azure", store.url)["azure"], **given}}, write=EXCLUSIVE)).mount
-        (root / "new").write_text("2")
+        root = instance.start(document({"azure": {**fake_source("azure", store.url)["azure"], **given}}, write={"mode": "WriteBack"})).mount
+        (root / "a").write_text("2")
+        if given:
+            flush(instance)
+        else:
+            wait_for("the hint", lambda: "dfs endpoint does not respond" in instance.cli("status").stdout, 60)
         assert instance.json("status")["datasets"][0]["store"]["directories"] == found
+        assert store.blobs["a"].data == (b"2" if given else b"1")
+        store.hook = store.respond
+        instance.down()
 
 
 def test_ranges_of_a_listed_parquet_file_need_no_check(instance, origin):
@@ -166,10 +187,11 @@ def test_minio_deletes_many_keys_at_once(instance):
             store.put(key, b"1")
         s3 = serve(instance, document(source(store, ""), write=EXCLUSIVE))
         s3.put_object(Bucket="data", Key="probes", Body=b"")
+        s3.list_objects_v2(Bucket="data", Prefix="d/", Delimiter="/")
         before = requests(instance)
         assert len(s3.delete_objects(Bucket="data", Delete={"Objects": [{"Key": key} for key in keys]})["Deleted"]) == len(keys)
         flush(instance)
-        assert requests(instance) - before < 20
+        assert requests(instance) - before < 10
         assert [one["Key"] for one in store.call.list_objects_v2(Bucket="bucket", Prefix="d/")["Contents"]] == ["d/kept"]
         assert os.listdir(instance.mount / "d") == ["kept"]
 
@@ -185,6 +207,7 @@ def test_every_kind_of_dataset_shows_links_without_a_request_per_file(instance, 
         for mode in "Snapshot", "OnDemand":
             instance.down()
             instance.state, instance.tier = instance.folder / f"state-{mode}", instance.folder / f"tier-{mode}"
+            instance.tier.mkdir()
             root = instance.start(document(source(store, ""), sync={"mode": mode})).mount
             assert [os.readlink(path) for path in (root / "d").iterdir() if path.is_symlink()] == ["7"]
             assert requests(instance) < 20

@@ -11,6 +11,7 @@
 #include "common/base/bytes.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
+#include "common/doctor/kernel.h"
 
 _Static_assert(sizeof(struct rw_extension) <= SHM_NODES_MAX * sizeof(struct shm_node),
 	       "it replaces the node table");
@@ -56,6 +57,7 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 	s->passthrough = s->shm.h->features & SHM_PASSTHROUGH &&
 			 (!s->writable || s->shm.h->features & SHM_WRITABLE_PASSTHROUGH);
 	s->shared = s->shm.h->features & SHM_SHARED;
+	doctor_note_kernel(s->shm.h->offered.flags2);
 	s->kills_setid = s->shared && s->shm.h->offered.flags & FUSE_HANDLE_KILLPRIV_V2;
 	s->mount_id = get_le64(s->shm.h->session);
 	s->kernel_cache = kernel_cache_new(volume, s->dev_fd, &s->shm.h->offered, s->shm.h->current == 0);

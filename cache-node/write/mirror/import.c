@@ -32,9 +32,10 @@
 struct import_request {
 	struct flat_listing *flat; /* borrowed; NULL outside a recursive listing */
 	uint64_t dir;
-	size_t entries_max; /* 0: any number */
-	bool required;      /* it is no refresh, which gives up soon */
-	bool has_fallback;  /* the caller needs only one name, and can ask for that instead */
+	size_t entries_max;     /* 0: any number */
+	bool required;          /* it is no refresh, which gives up soon */
+	bool expects_directory; /* the one name is in the middle of a path */
+	bool has_fallback;      /* the caller needs only one name, and can ask for that instead */
 };
 
 struct import {
@@ -277,6 +278,7 @@ static int list_store(struct import *m)
 
 	int64_t began_ns = clock_mono_ns();
 	how.entries_max = m->q.entries_max;
+	how.expects_directory = m->q.expects_directory;
 	int r = path ? ask_store(m, how, path, &err) : -ENOMEM;
 	if (r == -EINTR)
 		return r;
@@ -522,17 +524,16 @@ static int run_name_import(struct import *m, const char *name)
 	return r || !m->count ? r : send_batch(m, false);
 }
 
-int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *name,
-			bool required)
+static int import_entry(struct volume *v, struct import_request q, const char *name)
 {
-	if (is_optional(v, required) && store_is_failing(v))
+	if (is_optional(v, q.required) && store_is_failing(v))
 		return -EIO;
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct import));
 	struct import *m = memory;
 	if (!m)
 		return -ENOMEM;
 	m->volume = v;
-	m->q = (struct import_request){.flat = flat, .dir = dir, .required = required};
+	m->q = q;
 	m->one_name = true;
 	m->name = name;
 	m->started_ns = clock_mono_ns();
@@ -542,13 +543,19 @@ int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t di
 	int r = run_name_import(m, name);
 	end_turn(m);
 	if (r == -ESTALE)
-		flat_listing_expire(flat);
+		flat_listing_expire(q.flat);
 	clear_batch(m);
 	directory_done(&m->listed);
-	return r == -EOPNOTSUPP               ? volume_import(v, dir, required)
+	return r == -EOPNOTSUPP               ? volume_import(v, q.dir, q.required)
 	       : r == -ESTALE || r == -ENOENT ? 0
 	       : r                            ? r
 					      : 1;
+}
+
+int volume_import_entry(struct volume *v, struct flat_listing *flat, uint64_t dir, const char *name,
+			bool required)
+{
+	return import_entry(v, (struct import_request){.flat = flat, .dir = dir, .required = required}, name);
 }
 
 /* An import that is slow holds up nobody else. */
@@ -614,5 +621,12 @@ int volume_import_name(struct volume *v, struct flat_listing *flat, const NsRequ
 	if (required && lease_cache_name(volume_cache(v), dir, asked->import_name, &found) &&
 	    (!found || ns_is_mutation(q)))
 		return 1;
-	return volume_import_entry(v, flat, dir, asked->import_name, required);
+	const char *last = q->op == NS_OP(LOOKUP) && q->path ? strrchr(q->path, '/') : NULL;
+	return import_entry(v,
+			    (struct import_request){
+				    .flat = flat,
+				    .dir = dir,
+				    .required = required,
+				    .expects_directory = last && strcmp(last + 1, asked->import_name) != 0},
+			    asked->import_name);
 }

@@ -60,8 +60,8 @@ static int call_importing(struct volume *v, struct flat_listing *flat, const str
 		if (!reply || !reply->n_imports ||
 		    (r != -EAGAIN && (ns_is_mutation(&q) || refreshed == reply->imports[0])))
 			return r;
-		if (r == -EAGAIN && q.op == NS_OP(LOOKUP) && *reply->import_name &&
-		    round < JOINING_ROUNDS_MAX && volume_join_import(v, reply)) {
+		if (r == -EAGAIN && *reply->import_name && round < JOINING_ROUNDS_MAX &&
+		    volume_join_import(v, reply)) {
 			*ret = ns_reply_free(*ret);
 			continue;
 		}
