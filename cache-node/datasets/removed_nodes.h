@@ -1,6 +1,6 @@
 /*
- * removed_nodes - tells a node that is away from one that is gone. The masters list a silent node until its Node is deleted or out of
- * service, or an administrator removes it. Threads: any.
+ * removed_nodes - tells a node that is away from one that is gone. The masters list a silent node until its Node is deleted or
+ * out of service, or an administrator removes it. Threads: any.
  */
 #ifndef CACHE_NODE_DATASETS_REMOVED_NODES_H
 #define CACHE_NODE_DATASETS_REMOVED_NODES_H

@@ -225,7 +225,8 @@ static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__Writ
 		add_problem(o, from, 0,
 			    "the masters have no quorum for this dataset, so calls on its mounts wait",
 			    "Run larder master status, and start the masters that are down.");
-	if (w->oldest_pending_ns && clock_wall_ns() - w->oldest_pending_ns > UPLOADS_BEHIND_NS)
+	if (w->oldest_pending_ns &&
+	    json_number(o->json, "time_ms") > to_ms(w->oldest_pending_ns + UPLOADS_BEHIND_NS))
 		add_problem(o, from, w->oldest_pending_ns,
 			    "losing the cluster would cost more than 30 minutes of work",
 			    "larder pending shows what the uploads wait for.");

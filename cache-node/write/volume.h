@@ -181,7 +181,8 @@ int volume_is_shareable(struct volume *v);
 /* Waits until the store has all that was written at or below @inode, as `larder flush` does. -EOPNOTSUPP without a store. */
 MUST_CHECK int volume_flush(struct volume *v, uint64_t inode);
 
-/* Has the namespace learn the mode and the owner of the root from the store, if it does not know them. Unless @required, it gives up soon. */
+/* Has the namespace learn the mode and the owner of the root from the store, if it does not know them. Unless @required, it
+ * gives up soon. */
 MUST_CHECK int volume_describe_root(struct volume *v, bool required);
 
 /* In WriteThrough, or if it has too few copies, waits until the store has the file @n. */

@@ -130,7 +130,8 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 	else if (w->short_blobs)
 		(void)puts("  warning: some written data has too few copies");
 	if (w->away_node[0])
-		say("  warning: reads and uploads wait for a node that is away; if it is gone for good, run: larder master remove-node ",
+		say("  warning: reads and uploads wait for a node that is away; "
+		    "if it is gone for good, run: larder master remove-node ",
 		    w->away_node);
 	if (w->hidden_directories)
 		(void)printf(
@@ -138,8 +139,8 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 			" directories are hidden, because another cluster has not finished their upload; see larder pending\n",
 			w->hidden_directories);
 	if (w->failed_changes && w->pending_changes > w->failed_changes)
-		(void)puts(
-			"  later commit files and deletions wait for a failed change in their scope; write.scopes gives each job its own");
+		(void)puts("  later commit files and deletions wait for a failed change "
+			   "in their scope; write.scopes gives each job its own");
 	if (w->refuses_writes)
 		(void)puts("  warning: the store refuses all uploads, so new writes fail");
 	if (w->failed_changes || w->open_conflicts)

@@ -107,8 +107,8 @@ static bool stays_in_use(int tier_fd)
 	return is_in_use(tier_fd);
 }
 
-/* Whether a file system was mounted over written data at or above @disk. A clone of the parent's mount shows what lies beneath; making
- * one needs root. */
+/* Whether a file system was mounted over written data at or above @disk. A clone of the parent's mount shows what lies
+ * beneath; making one needs root. */
 static bool hides_staged_data(const char *disk)
 {
 	char path[PATH_MAX];
@@ -134,11 +134,11 @@ int up_check_staging(const struct up_options *o, struct err *err)
 	for (size_t i = 0; !o->nodes && i < o->disk_count; i++) {
 		CLEANUP(fd_close) int fd = open_tier(o->disks[i].path);
 		if (hides_staged_data(o->disks[i].path))
-			return err_set(
-				err, -EXDEV,
-				"a file system was mounted over written data in %s; unmount it, and move the directory larder onto it",
-				o->disks[i]
-					.path); /* This instance would take that data for orphans, or after a restore for garbage. */
+			return err_set(err, -EXDEV,
+				       "a file system was mounted over written data in %s; unmount "
+				       "it, and move the directory larder onto it",
+				       o->disks[i].path);
+		/* This instance would take that data for orphans, or after a restore for garbage. */
 		if (fd >= 0 && faccessat(fd, "staging", F_OK, 0) == 0 && stays_in_use(fd))
 			return err_set(
 				err, -EBUSY,

@@ -1,7 +1,8 @@
 /*
  * The open files of a node that is away, and what ends when it is gone (docs/design/upload-order.md).
  *
- * A lease that is taken from a silent node is only suspended. Its blobs stay, and the node's next commit decides what becomes of them.
+ * A lease that is taken from a silent node is only suspended. Its blobs stay, and the node's next commit decides what becomes
+ * of them.
  */
 #include <errno.h>
 

@@ -409,7 +409,8 @@ static size_t claims_in_scope(const struct txn *t, uint64_t bits)
 	return count;
 }
 
-/* Whether a scope with so many claims leaves too few for the others. The reply's `more` then has the node ask again when one ends. */
+/* Whether a scope with so many claims leaves too few for the others. The reply's `more` then has the node ask again when one
+ * ends. */
 static bool has_its_share(struct txn *t, size_t claims)
 {
 	bool has = t->format >= 3 && t->q->op == NS_OP(CLAIM) && claims &&

@@ -204,6 +204,7 @@ static void describe(struct txn *t, NsInode *n, const NsInode *stored)
 	if (given & NS_ATTR(GID))
 		n->gid = stored->gid;
 	n->defaults &= ~given;
+	t->totals->stores_root |= n->id == NS_ROOT && t->format >= 3 && !(stored->defaults & NS_ATTR(MODE));
 	inode_save(t, n);
 }
 

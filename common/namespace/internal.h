@@ -164,8 +164,8 @@ bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held);
 
 /* ---- absence.c ---- */
 
-/* Takes the lease of @n from its silent node, and shows the version before an unfinished rewrite. False, with nothing changed, if the
- * writer could not go on after that. */
+/* Takes the lease of @n from its silent node, and shows the version before an unfinished rewrite. False, with nothing changed,
+ * if the writer could not go on after that. */
 bool absence_suspend(struct txn *t, NsInode *n);
 
 /* The lease @id if it is suspended, else NULL. */
@@ -282,6 +282,7 @@ void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to);
 void marker_note_close(struct txn *t, const NsChange *c);
 void marker_note_drop(struct txn *t, const NsChange *c);
 void marker_note_loss(struct txn *t, const NsChange *c);
+void marker_note_set_aside(struct txn *t, const NsChange *c);
 void marker_note_cancel(struct txn *t, const NsChange *c);
 
 /* The file at @path was uploaded, which may make up for a loss. */
@@ -299,7 +300,8 @@ NsChange *marker_before(struct txn *t, const char *path);
 /* The change that removes the marker of @path or of a directory above it, or NULL. */
 NsChange *marker_after(struct txn *t, const char *path);
 
-/* These take the change of a marker. The first skips a page of the changes that it does not wait for, and says whether there are more. */
+/* These take the change of a marker. The first skips a page of the changes that it does not wait for, and says whether there
+ * are more. */
 bool marker_skip(struct txn *t, const NsChange *c);
 Larder__Ns__Change__Action marker_action(struct txn *t, const NsChange *c);
 NsChange *marker_awaited(struct txn *t, const NsChange *c);

@@ -1,6 +1,6 @@
 /*
- * A file whose holders are all gone, and the changes that have waited for it. Nothing is erased: the file's blobs stay referenced, so it
- * is uploaded after all if a holder returns.
+ * A file whose holders are all gone, and the changes that have waited for it. Nothing is erased: the file's blobs stay
+ * referenced, so it is uploaded after all if a holder returns.
  */
 #include <errno.h>
 
@@ -36,6 +36,7 @@ static void add_period(struct txn *t, char *scope, int64_t from_ns, int64_t unti
 /* The path shows the store's object again. A rewritten file keeps its inode for that, so that its readers go on. */
 static void set_aside(struct txn *t, const NsChange *c, NsInode *n, const char *why)
 {
+	marker_note_set_aside(t, c);
 	if (!S_ISREG(n->mode) || !same_object(n->object, c->object)) {
 		conflict_keep_both(t, c, n, why);
 		return;
@@ -47,6 +48,33 @@ static void set_aside(struct txn *t, const NsChange *c, NsInode *n, const char *
 	change_yield(t, c);
 }
 
+/* The directories around the object come back with it. */
+static void cancel_deletion(struct txn *t, const NsChange *c)
+{
+	marker_note_cancel(t, c);
+	change_give_back(t, c);
+	if (change_find(t, c->path))
+		return;
+	for (const char *path = path_parent(t, c->path); *path; path = path_parent(t, path)) {
+		const NsChange *dir = change_find(t, path);
+		if (dir && dir->action == NS_ACTION(RMDIR) && !dir->claimed_ns && !change_target(t, dir))
+			change_yield(t, dir);
+	}
+}
+
+/* A job that resumes from the stored pointer needs the files behind it at once. Beyond a page, they return when they are due. */
+static void cancel_waiting_deletions(struct txn *t)
+{
+	struct scan s = scan_prefix(key_table(t, TABLE_AGE));
+
+	for (unsigned i = 0; !t->totals->moves && i < PAGE_RECORDS && scan_next(t, &s); i++) {
+		const NsChange *c = change_of_index(t, &s);
+		if (c->removed && c->action == NS_ACTION(DELETE) && *c->waits_for && !c->sealed &&
+		    !c->claimed_ns && !c->uncertain)
+			(void)loss_ends_dependent(t, c);
+	}
+}
+
 bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 {
 	int64_t gone_ns = MAX(t->now - MAX(t->q->time_ns, 0), c->closed_ns);
@@ -56,6 +84,7 @@ bool loss_record(struct txn *t, NsChange *c, NsInode *n)
 			add_period(t, i ? c->scopes[i] : scope_path(c), c->first_closed_ns, gone_ns);
 		cut_dissolve(t, scope_path(c));
 		marker_note_loss(t, c);
+		cancel_waiting_deletions(t);
 	}
 	if (c->object && !change_reader(t, c, n)) {
 		set_aside(t, c, n,
@@ -102,8 +131,7 @@ bool loss_ends_dependent(struct txn *t, const NsChange *c)
 		cut_release(t, &rest);
 		change_save(t, &rest);
 	} else if (!n) {
-		marker_note_cancel(t, c);
-		change_give_back(t, c);
+		cancel_deletion(t, c);
 	} else if (n->conflict_ns || change_reader(t, c, n) || (n->edited && !c->commit)) {
 		return false;
 	} else {

@@ -1,8 +1,8 @@
 /*
  * Markers keep a new cluster from showing a directory whose upload never ended (docs/design/upload-order.md).
  *
- * A marker has a record for as long as it exists, and a change only while it is to be put or removed. Both requests can be repeated,
- * so they have no conditions.
+ * A marker has a record for as long as it exists, and a change only while it is to be put or removed. Both requests can be
+ * repeated, so they have no conditions.
  */
 #include <errno.h>
 
@@ -110,27 +110,17 @@ static void mark(struct txn *t, char *directory, int64_t published_ns)
 		update(t, &(NsMarker){NS_INIT(marker), .directory = directory, .published_ns = published_ns});
 }
 
-/* A marker on a name that is used again would hide the complete directory that the store may still have there. */
-static bool is_new_name(struct txn *t, const char *directory)
-{
-	const NsMarker *m = marker_find(t, directory);
-	struct scan below = change_scan(t, directory);
-
-	below.after = true;
-	return t->format >= 3 && (m ? m->abandoned : !change_next(t, &below, directory));
-}
-
 void marker_note_mkdir(struct txn *t, char *path)
 {
 	if (path &&
 	    path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1) &&
-	    is_new_name(t, path))
+	    t->format >= 3)
 		mark(t, path, 0);
 }
 
 void marker_note_rename(struct txn *t, char *path)
 {
-	if (t->q->op == NS_OP(RENAME) && !path_is_temporary(path) && is_new_name(t, path))
+	if (t->q->op == NS_OP(RENAME) && !path_is_temporary(path) && t->format >= 3)
 		mark(t, path, t->now);
 }
 
@@ -154,7 +144,8 @@ void marker_note_removal(struct txn *t, char *path, const NsInode *n, char *to)
 }
 
 void marker_note_close(struct txn *t, const NsChange *c)
-{ /* Transformers writes the index of the weights before the optimizer's state. */
+{
+	/* Transformers writes the index of the weights before the optimizer's state. */
 	bool commits = c->commit && (t->q->n_commit_files || !path_ends_with(c->path, ".index.json"));
 	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
 		/* A file that it waits for must not come to wait for the marker. */
@@ -189,6 +180,15 @@ void marker_note_loss(struct txn *t, const NsChange *c)
 	}
 }
 
+void marker_note_set_aside(struct txn *t, const NsChange *c)
+{
+	marker_note_loss(t, c);
+	for (NsMarker *m = marker_above(t, c->path); m; m = marker_above(t, m->directory)) {
+		m->had_loss = false; /* the return of the lost files no longer completes it */
+		marker_save(t, m);
+	}
+}
+
 bool marker_publish(struct txn *t, const char *directory)
 {
 	NsMarker *m = marker_find(t, directory);
@@ -216,6 +216,7 @@ void marker_note_cancel(struct txn *t, const NsChange *c)
 
 void marker_record_root(struct txn *t)
 {
+	t->totals->stores_root = true;
 	change_save(t, touch_change(t, ns_text(NS_ROOT_RIGHTS), ns_text(ROOT_MARK)));
 }
 

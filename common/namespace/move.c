@@ -28,8 +28,8 @@ void move_plan(struct txn *t, NsChange *c)
 	if (!n || !n->whole || n->lease || n->link_id || n->size < MOVED_BYTES_MIN || !has_stored_version(n))
 		return;
 	NsChange *old = change_find(t, n->object->path);
-	if (!old || old->sealed || old->claimed_ns || old->uncertain || old->parks || old->not_before_ns > t->now ||
-	    !same_object(old->object, n->object) || change_target(t, old) ||
+	if (!old || old->sealed || old->claimed_ns || old->uncertain || old->parks ||
+	    old->not_before_ns > t->now || !same_object(old->object, n->object) || change_target(t, old) ||
 	    borrow_first(t, old->path, old->object, NULL) || !has_directory(t, old->path))
 		return;
 	change_drop(t, c->path); /* as after the copy; the caller saves it again */

@@ -1,8 +1,9 @@
 /*
  * The order in which changes reach the store, so that it is usable at every instant (docs/design/upload-order.md).
  *
- * Closed files that are not uploaded yet are indexed by scope, class and time. A change compares its own time with the first entry of
- * each class that it waits for. Times and classes strictly decrease along these waits, so they form no cycle by themselves.
+ * Closed files that are not uploaded yet are indexed by scope, class and time. A change compares its own time with the first
+ * entry of each class that it waits for. Times and classes strictly decrease along these waits, so they form no cycle by
+ * themselves.
  */
 #include <string.h>
 

@@ -89,7 +89,8 @@ static void explain_wait_for_writer(struct txn *t, NsChange *c)
 		c->message = ns_text(
 			lease_is_live(t, n->lease)
 				? "still open for writing; it is uploaded once it is synced or closed"
-				: "its writer's node is away, and the file was neither synced nor closed; larder pending --retry stores it as it is, and --discard drops it");
+				: "its writer's node is away, and the file was neither synced nor closed; "
+				  "larder pending --retry stores it as it is, and --discard drops it");
 }
 
 static bool is_moving(const struct txn *t, const NsChange *c)

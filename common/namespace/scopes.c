@@ -1,5 +1,6 @@
 /*
- * Scopes: the directories within which changes keep their order, so that jobs do not wait for each other (docs/design/upload-order.md).
+ * Scopes: the directories within which changes keep their order, so that jobs do not wait for each other
+ * (docs/design/upload-order.md).
  */
 #include <errno.h>
 

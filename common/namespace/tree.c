@@ -160,7 +160,7 @@ void ns_op_setattr(struct txn *t)
 	    (!S_ISDIR(n->mode) || needs_marker(t, &before) || needs_marker(t, n)))
 		change_record_rights(t, n);
 	if (t->format >= 3 && t->q->stores_rights && n->id == NS_ROOT && !ns_same_rights(&before, n) &&
-	    (is_private(&before) || is_private(n)))
+	    (t->totals->stores_root || is_private(&before) || is_private(n)))
 		marker_record_root(t);
 }
 

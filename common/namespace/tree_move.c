@@ -1,6 +1,6 @@
 /*
- * Renames a directory that is too large for one log entry. PREPARE_MOVE has all of it imported, the RENAME changes the tree at once,
- * and MOVE records the changes page by page. Until the last page, nothing below either name can be modified.
+ * Renames a directory that is too large for one log entry. PREPARE_MOVE has all of it imported, the RENAME changes the tree at
+ * once, and MOVE records the changes page by page. Until the last page, nothing below either name can be modified.
  */
 #include <errno.h>
 
@@ -98,7 +98,8 @@ static void require_no_reservation(struct txn *t, const char *top)
 			    -EINPROGRESS);
 }
 
-/* Sets or clears the move in the change at @path. The new name is ordered like a file, in place of those that have no change yet. */
+/* Sets or clears the move in the change at @path. The new name is ordered like a file, in place of those that have no change
+ * yet. */
 static void set_move(struct txn *t, const char *path, char *from, char *to)
 {
 	NsChange *c = change_find(t, path);

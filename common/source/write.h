@@ -47,7 +47,9 @@ struct source_defaults {
 struct source_writer {
 	struct source *source;
 	const atomic_bool *cancel; /* once set, calls return -ECANCELED within about 100 ms; may be NULL */
-	const _Atomic int64_t *deadline_ns; /* the same once clock_boot_ns() has passed it; may be NULL */
+	/* If not NULL, and until it is set, .cancel spares a request that is sent whole: the store may carry that out anyway. */
+	const atomic_bool *abandon;
+	const _Atomic int64_t *deadline_ns; /* like both, once clock_boot_ns() has passed it; may be NULL */
 	int64_t timeout_ns; /* how long a request may fail or stall, not counting the body's read(); 0: 30 s */
 	const struct source_defaults *defaults; /* may be NULL */
 	const int *records_fd; /* a local directory in which unfinished uploads are recorded; may be NULL */

@@ -68,6 +68,21 @@ def test_a_published_directory_is_marked_until_it_is_whole(instance, origin, nam
     assert files_of(bucket) == files_of(root)
 
 
+def test_a_directory_that_replaces_another_is_marked(instance, origin):
+    for name in "ab":
+        origin.put(f"last/{name}", b"1")
+    root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
+    origin.fault(match="PUT bucket/last/b", **DENIED)
+    save(root / "next.tmp", {"a": b"2", "b": b"2"})
+    shutil.rmtree(root / "last")
+    (root / "next.tmp").rename(root / "last")
+    assert error_of(flush_path, root / "last") == "EIO"
+    assert (bucket / (MARKER + "last")).exists()
+    origin.heal()
+    flush(instance)
+    assert files_of(bucket) == {"last/a": b"2", "last/b": b"2"}
+
+
 def test_the_incomplete_directories_of_another_cluster_are_hidden(instance, origin):
     for name in "finished", "revealed", "remade":
         origin.put(MARKER + name, b"")
@@ -96,6 +111,11 @@ def test_a_root_that_was_made_private_is_stored(instance, origin):
     flush(instance)
     instance.cli("sync", "data", check=0)
     assert list(files_of(origin.root / "bucket")) == [".larder-root"] and not os.listdir(root)
+    for mode in 0o777, 0o755:  # from now on every change is stored
+        origin.delete(".larder-root")
+        root.chmod(mode)
+        flush(instance)
+        assert (origin.root / "bucket/.larder-root").exists()
 
 
 def test_a_disk_that_is_mounted_over_written_data_is_refused(instance, origin):
@@ -162,12 +182,13 @@ def test_later_checkpoints_are_committed_after_a_loss(make_cluster):
     save(survivor.mount, {"1/model": b"1", "latest": b"1"})
     flush(survivor)
     c.origin.fault(match="PUT bucket/2/model", **DENIED)
-    save(spot.mount, {"2/model": b"2", "latest": b"2"})
+    save(spot.mount, {"2/model": b"2", "latest": b"2, and longer"})
     shutil.rmtree(spot.mount / "1")
+    await_states(survivor, **{"1/model": "waiting"})
     c.crash(spot)
     c.origin.heal()
     c.group.run("remove-node", "n12")
-    assert (survivor.mount / "latest").read_bytes() == b"1"
+    assert (survivor.mount / "latest").read_bytes() == (survivor.mount / "1/model").read_bytes() == b"1"
     save(survivor.mount, {"3/model": b"3", "3/_SUCCESS": b""})
     wait_for("the commit", (c.bucket / "3/_SUCCESS").exists, 120)
     await_states(survivor, **{"2/model": "lost"})

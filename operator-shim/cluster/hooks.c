@@ -90,11 +90,11 @@ static int check_not_away(void *ctx, const cJSON *cache_node)
 	if (!s->has_writable || !json_is(ready, "status", "False") ||
 	    clock_wall_ns() - json_time(ready, "lastTransitionTime") > PINS_NS)
 		return 0;
-	return err_set(
-		s->err, -EBUSY,
-		"uninstall refused, and nothing was deleted: node %s is away, and may have a Dataset mounted. Bring it back, delete its Node "
-		"or wait ten minutes, and run helm uninstall again",
-		json_text(cache_node, "metadata.name"));
+	return err_set(s->err, -EBUSY,
+		       "uninstall refused, and nothing was deleted: node %s is away, and "
+		       "may have a Dataset mounted. Bring it back, delete its Node "
+		       "or wait ten minutes, and run helm uninstall again",
+		       json_text(cache_node, "metadata.name"));
 }
 
 static int delete_one(void *ctx, const cJSON *object)

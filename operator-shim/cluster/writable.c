@@ -76,7 +76,8 @@ static bool has_label(const Larder__V1__NodeInfo *info, const cJSON *label)
 /* WriteBack waits for the upload instead of the missing copies. */
 static enum reason reason_for_few_nodes(const cJSON *dataset)
 {
-	return json_is(dataset, "spec.write.mode", "WriteBack") ? REASON_UnderReplicated : REASON_WritesUnavailable;
+	return json_is(dataset, "spec.write.mode", "WriteBack") ? REASON_UnderReplicated
+								: REASON_WritesUnavailable;
 }
 
 /* Copies go to running nodes that the Dataset's selector matches. */

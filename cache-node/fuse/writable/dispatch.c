@@ -41,18 +41,10 @@ enum request_class {
 
 /* A read takes up to 1 MiB for its reply. */
 static const unsigned threads_max[CLASS_COUNT] = {
-	[CLASS_QUERY] = 128,
-	[CLASS_READ] = 64,
-	[CLASS_WRITE] = 256,
-	[CLASS_WRITEBACK] = 8,
-	[CLASS_SYNC] = 128,
-	[CLASS_UPLOAD] = 64,
-	[CLASS_CHANGE] = 128,
-	[CLASS_REMOVE] = 64,
-	[CLASS_RELEASE] = 128,
-	[CLASS_INTERRUPTED] = 128,
-	[CLASS_WAITING] = 512,
-	[CLASS_IMMEDIATE] = RW_ALL_SLOTS,
+	[CLASS_QUERY] = 128,       [CLASS_READ] = 64,     [CLASS_WRITE] = 256,
+	[CLASS_WRITEBACK] = 8,     [CLASS_SYNC] = 128,    [CLASS_UPLOAD] = 64,
+	[CLASS_CHANGE] = 128,      [CLASS_REMOVE] = 64,   [CLASS_RELEASE] = 128,
+	[CLASS_INTERRUPTED] = 128, [CLASS_WAITING] = 512, [CLASS_IMMEDIATE] = RW_ALL_SLOTS,
 };
 
 /* What this worker keeps for a slot in use. */

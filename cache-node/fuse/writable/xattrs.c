@@ -104,7 +104,9 @@ int rw_setxattr(struct rw_request *r)
 	NsXattr xattr = {NS_INIT(xattr), .name = rw_next_name(r)};
 
 	xattr.value = (ProtobufCBinaryData){in->size, r->rest};
-	int result = in->size > r->rest_len ? -EINVAL : check_name(xattr.name);
+	int result = in->size > r->rest_len || strcmp(xattr.name, RW_FLUSH_XATTR) == 0
+			     ? -EINVAL
+			     : check_name(xattr.name);
 	return result ? result
 		      : volume_set_xattr(r->session->volume, &r->slot->once, r->inode, &xattr, in->flags);
 }

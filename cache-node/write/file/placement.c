@@ -1,6 +1,6 @@
 /*
- * Decides which nodes hold a written blob. It is always staged on the writer's node first, but stays there only if that node belongs to
- * the dataset's pool and has room.
+ * Decides which nodes hold a written blob. It is always staged on the writer's node first, but stays there only if that node
+ * belongs to the dataset's pool and has room.
  */
 #include <errno.h>
 

@@ -219,9 +219,11 @@ static int read_piece(struct volume_file *f, const struct piece *p, uint64_t str
 		r = blob_read(volume_blobs(f->volume), x->blob, x->blob_offset, buffer, x->length, true);
 	else
 		memset(buffer, 0, x->length);
-	/* A reader that has got a part of the lost version must not go on in another one. */
-	if (r == -ENOENT || (r == -ENODATA && p->content && !offset && await_stored_version(f, p->content)))
+	if (r == -ENOENT)
 		return -ESTALE;
+	/* This request was made for the size of the lost version, to which the kernel would pad the reply. It asks again. */
+	if (r == -ENODATA && p->content && !offset && await_stored_version(f, p->content))
+		return -EIO;
 	return r && r != -ESTALE && r != -EINTR ? volume_fail(f->volume, "a read failed", err_words(&err, r))
 						: r;
 }

@@ -78,6 +78,7 @@ struct pool {
 	bool has_self;
 };
 
+/* As this node knows it now. */
 struct pool replicas_pool(struct volume *v);
 
 /* What has become of the holders of a blob that cannot be read. */
@@ -87,6 +88,7 @@ struct absence {
 	char node[NS_NAME_MAX + 1];                               /* the one that is away */
 };
 
+/* It may ask the masters. */
 struct absence replicas_absence(struct volume *v, const NsBlob *blob);
 /* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file
  * has the blob any more. -ENODATA: its holders lack it, or are gone. -EHOSTDOWN: one is away. -EHOSTUNREACH: a live holder
@@ -108,8 +110,9 @@ MUST_CHECK int blobs_locate(struct volume *v, const struct blob_id *ids, size_t 
 			    void *ctx);
 /* Has a blob that may never be committed looked at, until it is committed or deleted. */
 void collect_watch(struct volume *v, struct blob_id id);
-/* From the first call to the second, the local blob @id is only on its way to other nodes, and this node does not confirm that it holds
- * it. The second deletes it if @holders, which may be NULL, have been committed for it. The first returns false if it must stay. */
+/* From the first call to the second, the local blob @id is only on its way to other nodes, and this node does not confirm that
+ * it holds it. The second deletes it if @holders, which may be NULL, have been committed for it. The first returns false if it
+ * must stay. */
 bool collect_begin_transit(struct volume *v, struct blob_id id);
 void collect_end_transit(struct volume *v, struct blob_id id, const struct holders *holders);
 

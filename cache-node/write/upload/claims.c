@@ -66,6 +66,7 @@ int claim_writer(struct claim *c, struct source_writer *ret, struct err *err)
 	int r = store_writer(c->volume, ret, err);
 
 	ret->cancel = &c->cancel;
+	ret->abandon = &c->volume->stopping;
 	ret->awaits_credentials = dataset_outage_ns(volume_spec(c->volume)) != 0;
 	ret->deadline_ns = &c->valid_until_ns;
 	return r;

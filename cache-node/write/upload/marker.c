@@ -8,7 +8,8 @@ static int read_nothing(UNUSED void *ctx, UNUSED void *buffer, UNUSED size_t len
 	return 0;
 }
 
-/* 0 if the store lets Larder delete, 1 if not, or -errno. Credentials may be limited to some prefixes, so a refused put tells nothing. */
+/* 0 if the store lets Larder delete, 1 if not, or -errno. Credentials may be limited to some prefixes, so a refused put tells
+ * nothing. */
 static int test_deleting(struct volume *v, const struct source_writer *w, struct err *err)
 {
 	if (v->uploader->can_delete)

@@ -517,10 +517,10 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 
 	q->outcome = NS_OUTCOME(LOST);
 	if (a.state == HOLDER_AWAY && *a.node) {
-		(void)err_set(
-			&u->err, result,
-			"its data is on node %s, which is away; if that is gone for good, delete its Node or run larder master remove-node",
-			a.node);
+		(void)err_set(&u->err, result,
+			      "its data is on node %s, which is away; if that is gone for "
+			      "good, delete its Node or run larder master remove-node",
+			      a.node);
 	} else if (result == -ENODATA && a.state == HOLDERS_GONE && u->volume->format >= 3) {
 		q->outcome = NS_OUTCOME(HOLDERS_GONE);
 		q->time_ns = a.gone_for_ns;

@@ -43,6 +43,7 @@ struct slot {
 	uint64_t filled, sent;
 	unsigned rewinds;
 	bool starved;
+	bool is_canceled; /* nothing more is sent */
 	int status;
 	struct err err;
 };
@@ -108,23 +109,25 @@ static struct web_call *call_of(const struct web_fetch *f)
 	return ((struct slot *)f->data)->call;
 }
 
-static void rewind_body(struct slot *s)
+static int rewind_body(struct slot *s)
 {
 	LOCK_GUARD(&s->waiter->lock);
+	if (s->is_canceled)
+		return -ECANCELED;
 	if (s->sent == 0)
-		return;
+		return 0;
 	s->sent = s->filled = 0;
 	s->rewinds++;
 	wake(s->waiter);
+	return 0;
 }
 
 static int on_request(struct web_fetch *f)
 {
 	struct slot *s = f->data;
 	struct web_call *call = s->call;
-	int rc = 0;
+	int rc = rewind_body(s);
 
-	rewind_body(s);
 	mem_free(call->reply.data);
 	call->reply = (struct call_text){0};
 	call->received.len = 0;
@@ -142,7 +145,7 @@ static size_t on_send(struct web_fetch *f, uint8_t *buffer, size_t len)
 	struct slot *s = f->data;
 	LOCK_GUARD(&s->waiter->lock);
 
-	len = MIN(MIN(len, s->filled - s->sent), CHUNK_BYTES - s->sent % CHUNK_BYTES);
+	len = s->is_canceled ? 0 : MIN(MIN(len, s->filled - s->sent), CHUNK_BYTES - s->sent % CHUNK_BYTES);
 	memcpy(buffer, s->ring + s->sent % RING_BYTES, len);
 	s->sent += len;
 	s->starved = len == 0;
@@ -394,6 +397,7 @@ static int slot_start(const struct write_job *job, struct slot *s, struct waiter
 	*s = (struct slot){
 		.waiter = waiter, .call = call, .size = call->text.len + call->length + call->trailer.len};
 	s->ring = mem_alloc(MIN(s->size + 1, (uint64_t)RING_BYTES));
+	s->is_canceled = write_canceled(job->writer);
 	int rc = !s->ring || call->out_of_memory ? write_fail(job, -ENOMEM, NULL) : refill(job, s);
 	struct web_op *op = rc ? NULL
 			       : web_op_new(source_idle_shard(job->writer->source), WEB_CALL,
@@ -422,11 +426,26 @@ static int slot_start(const struct write_job *job, struct slot *s, struct waiter
 	return 0;
 }
 
+/* Stops sending. Returns whether the call still waits for the answer to what it has sent. */
+static bool awaits_answer(const struct write_job *job, struct slot *s)
+{
+	struct source_writer patient = *job->writer;
+
+	patient.cancel = patient.abandon;
+	if (!patient.abandon || write_canceled(&patient))
+		return false;
+	LOCK_GUARD(&s->waiter->lock);
+	s->is_canceled = true;
+	return s->sent == s->size;
+}
+
 /* Feeds the call, or cancels it if *rc is an error. True: it has ended and the slot is unused. *rc keeps the first error. */
 static bool slot_step(const struct write_job *job, struct slot *s, int *rc)
 {
-	if (*rc == 0)
-		*rc = write_canceled(job->writer) ? write_fail(job, -ECANCELED, NULL) : refill(job, s);
+	if (*rc == 0 && !write_canceled(job->writer))
+		*rc = refill(job, s);
+	else if (*rc == 0 && !awaits_answer(job, s))
+		*rc = write_fail(job, -ECANCELED, NULL);
 	LOCK_GUARD(&s->waiter->lock);
 	if (s->op) {
 		if (*rc)

@@ -722,6 +722,28 @@ static void a_silent_request_is_repeated(void **state)
 	OK(source_put(&w, "silent", BODY(5, 0), ABSENT, TAG("t"), &o, &err));
 }
 
+static void *cancel_after_next_request(void *requests)
+{
+	while (origin_stat(port, "requests") == *(const unsigned long long *)requests)
+		;
+	atomic_store(&cancel, true);
+	return NULL;
+}
+
+static void a_canceled_request_that_was_sent_is_awaited(void **state)
+{
+	static const atomic_bool never;
+	unsigned long long requests = origin_stat(port, "requests");
+	struct source_object o;
+	pthread_t thread;
+
+	w.abandon = &never;
+	fault("{'match': 'PUT ', 'times': 1, 'delay_ms': 500}");
+	OK(pthread_create(&thread, NULL, cancel_after_next_request, &requests));
+	OK(source_put(&w, "awaited", BODY(0, 0), NULL, NULL, &o, &err));
+	OK(pthread_join(thread, NULL));
+}
+
 static void refusals_are_definite_and_have_the_stores_code(void **state)
 {
 	static const char *const rules[] = {"{'match': 'PUT ', 'status': 403, 'code': 'AccessDenied'}",
@@ -901,6 +923,7 @@ static int run_locally(void)
 					       T(faults_and_lost_replies_are_survived),
 					       T(conditions_are_dropped_if_the_store_does_not_implement_them),
 					       T(a_silent_request_is_repeated),
+					       T(a_canceled_request_that_was_sent_is_awaited),
 					       T(refusals_are_definite_and_have_the_stores_code),
 					       T(a_refused_completion_is_repeated_alone),
 					       T(a_write_that_cannot_be_confirmed_is_no_refusal),
