@@ -14,7 +14,8 @@ def write_parquet(endpoint: str) -> None:
     """Eight files called data_0.parquet, of two row groups each."""
     session, _ = duckdb_session(f"{endpoint}/{BUCKET}")
     session.execute("COPY (SELECT id % 8 AS day, (hash(id) % 100)::INT shop, hash(id + 1) % 1000000 amount, "
-                    f"hash(id + 2) % 1000000 customer FROM range(1600000) t(id)) TO 's3://{BUCKET}/data' (FORMAT parquet, PARTITION_BY day)")
+                    "hash(id + 2) % 1000000 customer FROM range(1600000) t(id)) "
+                    f"TO 's3://{BUCKET}/data' (FORMAT parquet, PARTITION_BY day)")
 
 
 def query_parquet(endpoint: str) -> Any:

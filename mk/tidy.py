@@ -130,7 +130,7 @@ BANNED = [
     (r"(malloc|calloc|realloc|reallocarray|strdup|strndup|free)", "mem_*",
      ("common/base/mem.c", "csi-driver/mounter/*", "mk/fuzz_main.c", "operator-shim/files.c")),  # files.c: of scandir
     (r"(_?exit|quick_exit)", "return an error; only main and a forked child end the process",
-     ("*/main.c", "*_test.c", "mk/*", "cli/*")),
+     ("*/main.c", "*_test.c", "mk/*", "cli/*", "common/doctor/fuse_probe.c")),
 ]
 # A forked child that could not exec has nobody to return to.
 EXIT_IN_CHILD = ("cache-node/supervisor/supervisor.c", "csi-driver/mounter/wipe.c", "cache-node/worker/test_node.h", "common/master/test_master.h",

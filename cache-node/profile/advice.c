@@ -8,38 +8,49 @@
 static const char *for_names(const struct dataset *spec)
 {
 	if (spec->write.exclusive)
-		return "Names are looked up in the store at their first use: run larder load before the job, or read inputs from a read-only Dataset.";
+		return "Names are looked up in the store at their first use: run larder "
+		       "load before the job, or read inputs from a read-only Dataset.";
 	if (spec->write.enabled)
-		return "Names are checked with the store: set spec.write.exclusive if nobody else writes there, or else raise spec.freshness.listings and set spec.sync.events.";
+		return "Names are checked with the store: set spec.write.exclusive if nobody else writes "
+		       "there, or else raise spec.freshness.listings and set spec.sync.events.";
 	if (spec->sync.mode == SYNC_SNAPSHOT)
-		return "The gateway asks the store for each object's headers once: set spec.gateway.headers: None if clients do not need them.";
-	return "Names are checked with the store: raise the lifetimes in spec.freshness and set spec.sync.events, or use spec.sync.mode: Snapshot.";
+		return "The gateway asks the store for each object's headers once: "
+		       "set spec.gateway.headers: None if clients do not need them.";
+	return "Names are checked with the store: raise the lifetimes in spec.freshness "
+	       "and set spec.sync.events, or use spec.sync.mode: Snapshot.";
 }
 
 static const char *for_uploads(const struct dataset *spec)
 {
 	return spec->write.mode == WRITE_THROUGH
-		       ? "Each close, fsync and rename waits for the store: set spec.write.mode: WriteBack, which also combines a file's changes."
-		       : "Changes cost store requests or wait for them: put temporary files into a Dataset with spec.write.mode: Scratch, and see larder pending.";
+		       ? "Each close, fsync and rename waits for the store: set spec.write.mode: "
+			 "WriteBack, which also combines a file's changes."
+		       : "Changes cost store requests or wait for them: put temporary files into "
+			 "a Dataset with spec.write.mode: Scratch, and see larder pending.";
 }
 
 static const char *for_wait(const char *cause, const struct dataset *spec)
 {
 	if (strcmp(cause, "data") == 0)
-		return "Reads wait for the store, another node or the disk: set spec.preload, or run larder load. If later epochs wait too, raise the cache's size or spec.cache.quota.";
+		return "Reads wait for the store, another node or the disk: set spec.preload, or run larder "
+		       "load. If later epochs wait too, raise the cache's size or spec.cache.quota.";
 	if (strcmp(cause, "names") == 0)
 		return for_names(spec);
 	if (strcmp(cause, "upload") == 0)
 		return for_uploads(spec);
 	if (strcmp(cause, "masters") == 0)
-		return "Creates, renames and closes wait for the masters: give those faster disks, or use more threads or fewer files.";
+		return "Creates, renames and closes wait for the masters: give "
+		       "those faster disks, or use more threads or fewer files.";
 	if (strcmp(cause, "staging") == 0)
-		return "Writes wait for staging space, because uploads are slower than the job: raise the cache's size or spec.cache.quota.";
+		return "Writes wait for staging space, because uploads are slower "
+		       "than the job: raise the cache's size or spec.cache.quota.";
 	if (strcmp(cause, "otherCalls") == 0)
 		return "Calls wait for another writer of the same path: let each node write files of its own.";
 	return spec->write.enabled
-		       ? "The time goes into the calls themselves, disk syncs and replicas: use larger reads and writes and fewer fsyncs, or lower spec.write.replicas."
-		       : "The time goes into the calls themselves: set spec.volume.profile to SmallFiles or LargeFiles, and check passthrough with larder doctor.";
+		       ? "The time goes into the calls themselves, disk syncs and replicas: use larger "
+			 "reads and writes and fewer fsyncs, or lower spec.write.replicas."
+		       : "The time goes into the calls themselves: set spec.volume.profile to "
+			 "SmallFiles or LargeFiles, and check passthrough with larder doctor.";
 }
 
 /* Stores bill a listing or a write like twelve reads. */

@@ -112,11 +112,11 @@ static int find_pod(const struct words *w, cJSON **ret, struct mounted *m, struc
 	if (!*json_text(*ret, "spec.nodeName"))
 		return err_set(err, -EAGAIN, "pod %.253s is on no node yet", w->pod);
 	find_datasets(w, *ret, m);
-	return m->count
-		       ? 0
-		       : err_set(err, -ENOENT,
-				 "pod %.253s mounts no Dataset; for a client of the gateway, run larder profile in the larder-node pod of its node",
-				 w->pod);
+	return m->count ? 0
+			: err_set(err, -ENOENT,
+				  "pod %.253s mounts no Dataset; for a client of the gateway, "
+				  "run larder profile in the larder-node pod of its node",
+				  w->pod);
 }
 
 int plugin_profile(const struct words *w)

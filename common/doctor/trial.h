@@ -53,6 +53,7 @@ struct source_body trial_body(struct trial *t, uint64_t size);
 /* Writes as a node does: on the condition that the store has what was last written. @reuse may be NULL. */
 MUST_CHECK int trial_put(struct trial *t, enum trial_name name, uint64_t size, struct source_reuse *reuse);
 
+/* The version that was last written. */
 struct source_original trial_original(const struct trial *t, enum trial_name name);
 
 /* Reads a few thousand bytes of that version of an object from @offset, and compares them. */

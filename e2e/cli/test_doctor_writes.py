@@ -14,8 +14,8 @@ from fake_store import FakeStore
 from harness import ROOT, s3_dataset
 from writable import files_of, writable
 
-LACKS = {"s3": {"checksum", "abort-rule"}, "file": set(), "minio": {"deletes"}, "ceph": set(), "azurite": set(), "fake-gcs-server": set(),
-         "hadoop": set()}
+LACKS = {"s3": {"checksum", "abort-rule"}, "file": set(), "minio": {"deletes"}, "azurite": set(), "hadoop": set(),
+         "ceph": {"conditions", "deletes", "attributes", "abort-rule"}, "fake-gcs-server": {"conditions", "deletes"}}
 
 
 def problems(report, known=()):

@@ -46,7 +46,8 @@ def test_waiting_for_uploads_names_write_back_and_only_to_its_dataset(instance, 
 
     origin.put("a", b"1")
     with Relay(origin.endpoint, delay=0.1) as relay:
-        instance.start(writable(origin, "WriteThrough").replace(origin.endpoint, relay.url) + "---\n" + s3_dataset(origin.endpoint, "other"))
+        instance.start(writable(origin, "WriteThrough").replace(origin.endpoint, relay.url) + "---\n" +
+                       s3_dataset(origin.endpoint, "other"))
         print(wait_for("the advice", lambda: profile(instance, write, "data"), 30, lambda text: "spec.write.mode: WriteBack" in text))
         assert "default/data" not in profile(instance, write, "other")
         assert "no dataset default/none" in instance.cli("profile", "none", check=1).stderr

@@ -163,6 +163,13 @@ static struct stream *take_stream(struct volume_file *f, struct content *c)
 	return s;
 }
 
+/* A file keeps has_mtime when it is rewritten, although its time is then that of the last write. */
+static bool has_chosen_time(const NsInode *at_start, const NsInode *n)
+{
+	return n->has_mtime && !(at_start->has_mtime && n->mtime <= clock_wall_ns() &&
+				 n->mtime > clock_wall_ns() - 5 * NS_PER_S);
+}
+
 int stream_complete(struct content *c, const NsChange *change, const struct source_condition *condition,
 		    struct source_object *ret, struct err *err)
 {
@@ -178,8 +185,8 @@ int stream_complete(struct content *c, const NsChange *change, const struct sour
 	if (volume_spec(c->volume)->sources->kind == SOURCE_FILE &&
 	    s->start->reply->inode->mode != c->reply->inode->mode)
 		return -ENOENT; /* the temporary file has the earlier mode */
-	c->sent_old_rights =
-		!ns_same_rights(s->start->reply->inode, c->reply->inode) || c->reply->inode->has_mtime;
+	c->sent_old_rights = !ns_same_rights(s->start->reply->inode, c->reply->inode) ||
+			     has_chosen_time(s->start->reply->inode, c->reply->inode);
 	for (uint32_t i = s->started; i < count; i++)
 		start_part(s, i, size);
 	await_parts(s);

@@ -179,9 +179,9 @@ static int read_access(const struct write_job *job, struct source_description *r
 		s->discover_after_ns = 0;
 	int rc = source_discover(job->writer, job->err);
 	if (rc == 0 && s->discovered & SOURCE_DATA_LAKE_IS_SILENT)
-		return write_fail(
-			job, -ERR_UNREACHABLE,
-			"cannot read its ACL, because the account's dfs endpoint does not respond; allow access to that, or set azure.namespace: Flat");
+		return write_fail(job, -ERR_UNREACHABLE,
+				  "cannot read its ACL, because the account's dfs endpoint does not "
+				  "respond; allow access to that, or set azure.namespace: Flat");
 
 	if (rc || !(source_capabilities(job->writer->source) & SOURCE_CAN_RENAME))
 		return rc;

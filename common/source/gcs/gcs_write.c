@@ -331,7 +331,11 @@ static int remove_object(struct write_job *job)
 	add_path(&call, job->writer, "/storage/v1", job->key);
 	if (job->is_probe && job->version.len)
 		add_generation(&call, "generation", &job->version);
-	return run_conditional(job, &call);
+	/* Emulators ignore the condition. A marker has just been checked. */
+	bool is_checked = job->is_probe || job->result.validator.len ||
+			  strstr(web_source_cast(job->writer->source)->origin, ".googleapis.com");
+	int rc = is_checked ? 0 : write_check_condition(job);
+	return rc ? rc : run_conditional(job, &call);
 }
 
 /* ---- the folders of a hierarchical namespace ---- */
