@@ -1,8 +1,8 @@
 /*
  * Objects that the store confirmed a moment ago. With the preset Tables, each request for a file outside a table is checked with
  * the store, so a query's many ranges would cost as much as direct access. A range whose If-Match names such an object needs no
- * check: its client asks for exactly those bytes. DuckDB and pyarrow send no If-Match, but find the ranges of a Parquet or ORC
- * file by the size that a listing or HEAD has just shown them. So that ETag stands in for the header.
+ * check: its client asks for exactly those bytes. DuckDB and pyarrow send no If-Match. But every reader of a Parquet or ORC
+ * file begins at one of its ends, so only those ranges are checked, and the others get the same version.
  */
 #include <pthread.h>
 #include <string.h>
@@ -15,6 +15,7 @@
 #include "common/base/mem.h"
 #include "common/dataset/freshness.h"
 #include "common/message.h"
+#include "common/source/write.h"
 
 #define LIFETIME_NS (10 * NS_PER_S)
 #define SLOTS       4096u
@@ -28,12 +29,8 @@ struct confirmed {
 	char key[];
 };
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards both tables and the expiries; a leaf */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the slots and expiries; a leaf */
 static struct confirmed *slots[SLOTS];                   /* references */
-static struct shown {
-	uint64_t id; /* of the key and ETag */
-	int64_t expires_ns;
-} shown[SLOTS];
 
 void confirmed_unref(struct confirmed *c)
 {
@@ -100,20 +97,13 @@ static bool is_columnar(const char *key)
 	return dot && (strcmp(dot, ".parquet") == 0 || strcmp(dot, ".orc") == 0);
 }
 
-static uint64_t shown_id(const struct s3_bucket *b, const char *etag)
-{
-	return (uint64_t)crc32c((uint32_t)node_dataset_serial(b->dataset), b->key, strlen(b->key)) << 32 |
-	       crc32c(0, etag, strlen(etag));
-}
-
 static bool is_of(const struct confirmed *c, const struct s3_bucket *b, uint64_t config)
 {
 	return c && c->dataset == node_dataset_serial(b->dataset) && c->config == config &&
 	       strcmp(c->key, b->key) == 0;
 }
 
-void confirmed_note_shown(const struct s3_bucket *bucket, const char *key, const struct tree_attr *a,
-			  int64_t asked_ns)
+void confirmed_note_listed(const struct s3_bucket *bucket, const char *key, const struct tree_attr *a)
 {
 	const struct s3_bucket b = {.dataset = bucket->dataset, .tree = bucket->tree, .key = key};
 	struct object_facts facts;
@@ -124,33 +114,62 @@ void confirmed_note_shown(const struct s3_bucket *bucket, const char *key, const
 		return;
 	object_facts_of(a, &facts);
 	LOCK_GUARD(&lock);
-	struct confirmed *c = *slot;
-	shown[slot - slots] = (struct shown){shown_id(&b, facts.etag), clock_mono_ns() + LIFETIME_NS};
-	if (asked_ns && is_of(c, &b, config) && strcmp(c->object.facts.etag, facts.etag) == 0 &&
-	    c->object.facts.mtime_s == facts.mtime_s)
-		c->expires_ns = MAX(c->expires_ns, asked_ns + LIFETIME_NS);
+	if (is_of(*slot, &b, config) && strcmp((*slot)->object.facts.etag, facts.etag) != 0)
+		(*slot)->expires_ns = 0;
+}
+
+/* Whether the request continues a read of that version. */
+static bool continues(const struct request *r, const struct object_facts *facts)
+{
+	const char *match = request_header(r, "if-match");
+	uint64_t from = 0, to = 0;
+
+	if (match)
+		return !strpbrk(match, "*,") && request_lists_etag(match, facts->etag);
+	return request_range(r, facts->etag, facts->mtime_s, facts->size, &from, &to) == 206 && from > 0 &&
+	       to < facts->size && !request_header(r, "if-none-match");
+}
+
+/* One request in place of a lookup's three. In WriteBack the store may be behind. */
+static bool is_still_stored(const struct s3_bucket *b, const struct vfs_attr *e)
+{
+	const struct dataset *spec = node_dataset_current_spec(b->dataset, NULL);
+	struct source_writer writer = {.timeout_ns = NS_PER_S};
+	struct source_object now;
+	struct err err = {0};
+
+	PROFILE_WAIT(WAIT_NAMES);
+	return spec->write.enabled && spec->write.mode == WRITE_THROUGH && !spec->write.exclusive &&
+	       node_dataset_source(b->dataset, e->config, e->source, &writer.source, &err) == 0 &&
+	       source_head(&writer, e->key, &now, &err) == 0 && now.size == e->size && e->validator.len &&
+	       validator_equal(&now.validator, &e->validator);
 }
 
 bool confirmed_find(const struct s3_bucket *b, const struct request *r, struct object *ret)
 {
-	const char *match = request_header(r, "if-match");
-	bool names_version = match ? !strpbrk(match, "*,")
-				   : is_columnar(b->key) && !request_header(r, "if-none-match") &&
-					     !request_header(r, "if-range") && !request_query(r, "versionId");
+	bool applies =
+		request_header(r, "range") &&
+		(request_header(r, "if-match") || (is_columnar(b->key) && !request_query(r, "versionId")));
 	uint64_t config = 0;
-	struct confirmed **slot = names_version && request_header(r, "range") ? slot_of(b, &config) : NULL;
+	struct confirmed **slot = applies ? slot_of(b, &config) : NULL;
 
 	if (!slot)
 		return false;
-	LOCK_GUARD(&lock);
-	struct confirmed *c = *slot;
-	const struct shown *s = &shown[slot - slots];
 	int64_t now_ns = clock_mono_ns();
-	if (!is_of(c, b, config) || now_ns >= c->expires_ns)
+	(void)pthread_mutex_lock(&lock);
+	struct confirmed *c = is_of(*slot, b, config) ? *slot : NULL;
+	bool is_recent = c && now_ns < c->expires_ns;
+	if (c)
+		lend(c, ret);
+	(void)pthread_mutex_unlock(&lock);
+	if (is_recent && continues(r, &c->object.facts))
+		return true;
+	if (!c || !is_columnar(b->key) || !tree_is_writable(b->tree) ||
+	    freshness_is_immutable(&node_dataset_current_spec(b->dataset, NULL)->freshness, b->key,
+				   strlen(b->key)) ||
+	    !is_still_stored(b, &c->object.entry.a.e))
 		return false;
-	if (match ? !request_lists_etag(match, c->object.facts.etag)
-		  : now_ns >= s->expires_ns || s->id != shown_id(b, c->object.facts.etag))
-		return false;
-	lend(c, ret);
+	LOCK_GUARD(&lock);
+	c->expires_ns = now_ns + LIFETIME_NS;
 	return true;
 }

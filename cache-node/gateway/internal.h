@@ -180,11 +180,11 @@ void object_close(struct object *o);
 
 /* confirmed.c: remembers @o, which was just looked up, as the object at the bucket's key. NULL forgets that key. */
 void confirmed_set(const struct s3_bucket *b, struct object *o);
-/* Fills the zeroed *ret but for its file, if @r asks for a range of exactly that object. */
+/* Fills the zeroed *ret but for its file, if @r asks for a range of exactly that object. 
+ * It may block if the dataset is writable. The caller closes @ret in any case. */
 bool confirmed_find(const struct s3_bucket *b, const struct request *r, struct object *ret);
-/* A client is being shown @a. @asked_ns is a time at which the store had it, or 0. */
-void confirmed_note_shown(const struct s3_bucket *bucket, const char *key, const struct tree_attr *a,
-			  int64_t asked_ns);
+/* A listing shows @a, which ends the confirmation of another version. */
+void confirmed_note_listed(const struct s3_bucket *bucket, const char *key, const struct tree_attr *a);
 void confirmed_unref(struct confirmed *c); /* accepts NULL */
 
 /* The version id of @o in the store, in @buffer or borrowed from @o; NULL if it is not known. */

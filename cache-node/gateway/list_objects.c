@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/internal.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
@@ -13,7 +12,6 @@
 struct noted_scan {
 	const struct s3_bucket *bucket;
 	const struct tree_scan *scan;
-	int64_t asked_ns; /* 0: the listing may come from a cache */
 };
 
 static int note_and_visit(void *ctx, const char *key, const struct tree_attr *a)
@@ -21,35 +19,18 @@ static int note_and_visit(void *ctx, const char *key, const struct tree_attr *a)
 	const struct noted_scan *s = ctx;
 
 	if (key && a)
-		confirmed_note_shown(s->bucket, key, a, s->asked_ns);
+		confirmed_note_listed(s->bucket, key, a);
 	return s->scan->visit(s->scan->ctx, key, a);
 }
 
-static int scan_and_note(const struct exchange *x, const struct s3_bucket *bucket,
-			 const struct tree_scan *scan, struct err *err)
+static int scan_dataset(void *bucket, const struct tree_scan *scan, struct err *err)
 {
-	struct noted_scan s = {bucket, scan, 0};
-	const struct dataset *spec = node_dataset_current_spec(s.bucket->dataset, NULL);
-	bool is_fresh = spec->freshness.lifetimes_ns[LIFETIME_LISTING] <= 0 &&
-			!request_query(&x->request, "continuation-token") &&
-			!request_query(&x->request, "marker") && !request_query(&x->request, "key-marker");
+	struct noted_scan s = {bucket, scan};
 	struct tree_scan noted = *scan;
 
-	if (!spec->freshness.for_tables)
-		return tree_scan(s.bucket->tree, scan, err);
-	for (size_t i = 0; i < spec->freshness.rule_count; i++)
-		is_fresh &= spec->freshness.rules[i].lifetimes_ns[LIFETIME_LISTING] <= 0;
-	s.asked_ns = is_fresh ? x->began_ns : 0;
 	noted.visit = note_and_visit;
 	noted.ctx = &s;
 	return tree_scan(s.bucket->tree, &noted, err);
-}
-
-static int scan_dataset(void *exchange, const struct tree_scan *scan, struct err *err)
-{
-	const struct exchange *x = exchange;
-
-	return scan_and_note(x, &x->bucket, scan, err);
 }
 
 struct shared_scan {
@@ -99,7 +80,7 @@ static int scan_route(struct shared_scan *s, const struct route *route, const ch
 	inner.visit = visit_inner;
 	inner.ctx = s;
 	s->at_limit = false;
-	int r = scan_and_note(s->exchange, &s->bucket, &inner, err);
+	int r = scan_dataset(&s->bucket, &inner, err);
 	return s->at_limit ? 0 : r;
 }
 
@@ -151,8 +132,9 @@ enum s3_code list_objects(struct exchange *x)
 {
 	struct markup out = {0};
 
-	enum s3_code code = x->bucket.is_shared ? list_shared(x, &out)
-						: gateway_list(&x->request, scan_dataset, x, &out, &x->err);
+	enum s3_code code = x->bucket.is_shared
+				    ? list_shared(x, &out)
+				    : gateway_list(&x->request, scan_dataset, &x->bucket, &out, &x->err);
 	if (code)
 		(void)mem_free(out.text);
 	else

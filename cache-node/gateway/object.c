@@ -339,8 +339,6 @@ static int open_object(struct exchange *x, unsigned flags)
 	int r = object_open(&x->bucket, flags, o, &x->err);
 	if (r != -EWOULDBLOCK)
 		confirmed_set(&x->bucket, r ? NULL : o);
-	if (!r && !(flags & OBJECT_CONTENT))
-		confirmed_note_shown(&x->bucket, x->bucket.key, &o->entry.a, 0);
 	return r;
 }
 

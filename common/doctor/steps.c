@@ -357,9 +357,10 @@ static void try_write(struct source *source, const struct doctor_target *t, stru
 				: "check the store, and try again",
 			"%s", err_words(&err, rc));
 	else if (err.code)
-		(void)doctor_add(r, DOCTOR_WRITE, DOCTOR_WARNING,
-				 "grant the permission to delete, or deletes and renames will fail",
-				 "a temporary object was written, but not deleted: %.400s", err.text);
+		(void)doctor_add(
+			r, DOCTOR_WRITE, DOCTOR_FAILED,
+			"grant the permission to delete (s3:DeleteObject), or deletes and renames will fail",
+			"a temporary object was written, but not deleted: %.400s", err.text);
 	else
 		(void)doctor_add(r, DOCTOR_WRITE, DOCTOR_OK, "",
 				 "a temporary object was written and deleted");

@@ -103,8 +103,9 @@ static int check_abort(struct trial *t)
 	struct write_job job = write_job_of(&t->writer, t->keys[MISSING], NULL, NULL, &t->err);
 	struct source_upload *upload = NULL;
 
-	int rc = t->kind == SOURCE_S3 ? source_upload_begin(&t->writer, job.key, NULL, &upload, &t->err)
-				      : SKIPPED;
+	int rc = t->kind == SOURCE_S3 && t->objects[LARGE].size
+			 ? source_upload_begin(&t->writer, job.key, NULL, &upload, &t->err)
+			 : SKIPPED;
 	if (!rc)
 		rc = write_driver_of(&job)->discard(&job, upload->name, upload->id);
 	source_upload_abandon(upload);

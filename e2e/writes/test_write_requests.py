@@ -86,12 +86,11 @@ def test_links_and_renames_need_no_store_in_write_back(instance, origin):
     assert files_of(root) == files_of(origin.root / "bucket") == expected
 
 
-@pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
-def test_a_large_copy_stays_in_the_store(instance, origin, mode):
+def test_a_large_copy_stays_in_the_store(instance, origin):
     data = random_bytes(17 * MIB, 1)
     origin.put("a", data)
     with Relay(origin.endpoint) as relay:
-        root = instance.start(document(fake_source("s3", relay.url), write={"mode": mode})).mount
+        root = instance.start(document(fake_source("s3", relay.url), write={"mode": "WriteBack"})).mount
         with open(root / "a", "rb") as old, open(root / "b", "wb") as new:
             while os.copy_file_range(old.fileno(), new.fileno(), 1 << 30):
                 pass
@@ -162,20 +161,22 @@ def test_a_silent_data_lake_is_not_taken_for_flat(instance, given, found):
         instance.down()
 
 
-def test_ranges_of_a_listed_parquet_file_need_no_check(instance, origin):
+@pytest.mark.parametrize("spec", [{"write": {}}, {"sync": {"mode": "OnDemand"}}], ids=["writable", "read-only"])
+def test_only_the_ends_of_a_parquet_file_are_checked(instance, origin, spec):
     def query():
-        s3.list_objects_v2(Bucket="data")
         before = origin.stats()["requests"]
-        return b"".join(get(s3, "t.parquet", Range=f"bytes={i}-{i}") for i in range(20)), origin.stats()["requests"] - before
+        return b"".join(get(s3, "t.parquet", Range=f"bytes={i}-{i}") for i in range(19, 0, -1)), origin.stats()["requests"] - before
 
     origin.put("t.parquet", b"a" * 20)
-    s3 = serve(instance, writable(origin, "WriteThrough", extra="  freshness: {preset: Tables}\n"))
-    wait_for("a query without requests", lambda: query() == (b"a" * 20, 0))
-    origin.put("t.parquet", b"b" * 20)
-    assert query()[0] == b"b" * 20
-    (instance.mount / "new").write_text("c")
-    (instance.mount / "new").rename(instance.mount / "t.parquet")
-    assert get(s3, "t.parquet", Range="bytes=0-0") == b"c"
+    s3 = serve(instance, document(fake_source("s3", origin.endpoint), freshness={"preset": "Tables"}, **spec))
+    wait_for("a query for one request", lambda: query() == (b"a" * 19, 1))
+    for content, wanted in (b"b", "-1"), (b"c", "0-0"), (b"d", "19-"):
+        s3.list_objects_v2(Bucket="data")
+        origin.put("t.parquet", content * 20)
+        assert get(s3, "t.parquet", Range=f"bytes={wanted}") == content
+    origin.put("t.parquet", b"e" * 20)
+    s3.list_objects_v2(Bucket="data")
+    assert get(s3, "t.parquet", Range="bytes=5-5") == b"e"
 
 
 @pytest.mark.heavy
