@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "api/larder/v1/node.pb-c.h"
 #include "api/volume.h"
@@ -466,8 +467,14 @@ static int attach(struct volumes *v, const struct record *p, const struct volume
 		r = ledger_save(&v->ledger, staged, err);
 	}
 	unlock(v);
-	return r ? r
-		 : ask_attach(v, p->dataset, w->volume, w->terms->folder, p->done ? LOOK_NS : CALL_NS, err);
+	if (r)
+		return r;
+	/* The kubelet doubles its pause after each refusal, and would come back long after the volume is free. */
+	for (int64_t until_ns = clock_mono_ns() + READY_NS;; (void)sleep(1)) {
+		r = ask_attach(v, p->dataset, w->volume, w->terms->folder, p->done ? LOOK_NS : CALL_NS, err);
+		if (r != -EBUSY || p->done || clock_mono_ns() >= until_ns)
+			return r;
+	}
 }
 
 static bool has_limit(const struct record *p, const struct terms *t)
