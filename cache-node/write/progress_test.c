@@ -119,7 +119,8 @@ static void rotate(bool is_healthy)
 		(struct dataset_list){.items = patterns, .count = style == BY_PATTERN};
 	world.upload_ns_per_byte = (is_healthy ? 3 * SAVE_NS : (int64_t)below(3 * SAVE_NS)) / SHARD_BYTES;
 	world.check = check_resumable;
-	struct fiber *faults = is_healthy ? &(struct fiber){0} : start_faults(false);
+	struct fiber none = {0};
+	struct fiber *faults = is_healthy ? &none : start_faults(false);
 	for (unsigned step = 1; step <= STEPS; step++) {
 		int64_t next_ns = fibers.now_ns + (is_healthy ? SAVE_NS : (int64_t)below(SAVE_NS));
 		save_step(step, is_healthy ? any_client : next_client);

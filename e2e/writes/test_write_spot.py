@@ -15,6 +15,7 @@ import real_stores
 from harness import ROOT, Instance, own_folder, pids_of, s3_dataset
 from installed import CACHE, HERE, LONG, claim, pod, wait_for
 from lifecycle import CHART, WAIT, dataset, helm, own_cluster
+from network import Network
 from relay import Relay
 from test_gateway import KEYS, client
 
@@ -37,6 +38,7 @@ for line in sys.stdin:
 
 @pytest.fixture(scope="module")
 def environment():
+    real_stores.programs.minio()  # while the network can still be reached
     prefix = CACHE / "training"
     if not (prefix / "bin/python").exists():
         if not shutil.which("micromamba"):
@@ -82,11 +84,20 @@ def destroy(instance, job):
         shutil.rmtree(run)
 
 
+@pytest.fixture
+def host():
+    """An address in a network namespace of the test, which the nodes of larder up reach by their default route."""
+    with contextlib.ExitStack() as stack:
+        stack.callback(Network().end)
+        subprocess.run(["ip", "address", "add", "198.19.255.254/32", "dev", "lo"], check=True)
+        yield "198.19.255.254"
+
+
 @pytest.mark.heavy
-def test_trainer_resumes_from_the_bucket_alone(environment):
+def test_trainer_resumes_from_the_bucket_alone(environment, host):
     print("seed", SEED)
     rng, steps = random.Random(SEED), []
-    with slow_minio("127.0.0.1", 3e6) as store, subprocess.Popen(
+    with slow_minio(host, 3e6) as store, subprocess.Popen(
             [environment / "bin/python", "-B", "-c", LAUNCHER], cwd=JOBS.parent, env=os.environ | {"OMP_NUM_THREADS": "1"},
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as launcher:
         for _ in range(ROUNDS + 1):
@@ -94,6 +105,7 @@ def test_trainer_resumes_from_the_bucket_alone(environment):
                 instance = Instance(folder)
                 stack.callback(instance.end)
                 instance.start(s3_dataset(store.endpoint) + f"  write: {json.dumps(POLICY)}\n", ["--masters", "1", "--nodes", "2"])
+                wait_for("all nodes", instance.output, 60, lambda text: "masters at" in text)
                 launcher.stdin.write(f"{instance.mount}/1/run\n")
                 job = number_after(launcher, "pid")
                 steps.append(number_after(launcher, "resumed"))
