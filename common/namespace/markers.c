@@ -110,17 +110,27 @@ static void mark(struct txn *t, char *directory, int64_t published_ns)
 		update(t, &(NsMarker){NS_INIT(marker), .directory = directory, .published_ns = published_ns});
 }
 
+/* A marker on a name that is used again would hide the complete directory that the store may still have there. */
+static bool is_new_name(struct txn *t, const char *directory)
+{
+	const NsMarker *m = marker_find(t, directory);
+	struct scan below = change_scan(t, directory);
+
+	below.after = true;
+	return t->format >= 3 && (m ? m->abandoned : !change_next(t, &below, directory));
+}
+
 void marker_note_mkdir(struct txn *t, char *path)
 {
 	if (path &&
 	    path_matches(t->q->commit_directories, t->q->n_commit_directories, path, strlen(path) - 1) &&
-	    t->format >= 3)
+	    is_new_name(t, path))
 		mark(t, path, 0);
 }
 
 void marker_note_rename(struct txn *t, char *path)
 {
-	if (t->q->op == NS_OP(RENAME) && !path_is_temporary(path) && t->format >= 3)
+	if (t->q->op == NS_OP(RENAME) && !path_is_temporary(path) && is_new_name(t, path))
 		mark(t, path, t->now);
 }
 

@@ -68,21 +68,6 @@ def test_a_published_directory_is_marked_until_it_is_whole(instance, origin, nam
     assert files_of(bucket) == files_of(root)
 
 
-def test_a_directory_that_replaces_another_is_marked(instance, origin):
-    for name in "ab":
-        origin.put(f"last/{name}", b"1")
-    root, bucket = instance.start(writable(origin)).mount, origin.root / "bucket"
-    origin.fault(match="PUT bucket/last/b", **DENIED)
-    save(root / "next.tmp", {"a": b"2", "b": b"2"})
-    shutil.rmtree(root / "last")
-    (root / "next.tmp").rename(root / "last")
-    assert error_of(flush_path, root / "last") == "EIO"
-    assert (bucket / (MARKER + "last")).exists()
-    origin.heal()
-    flush(instance)
-    assert files_of(bucket) == {"last/a": b"2", "last/b": b"2"}
-
-
 def test_the_incomplete_directories_of_another_cluster_are_hidden(instance, origin):
     for name in "finished", "revealed", "remade":
         origin.put(MARKER + name, b"")
