@@ -18,9 +18,14 @@
 	(PLAN_WINDOW_MIN / 2) /* by which a run may exceed the expected length without a new window */
 #define WINDOW_GAIN \
 	4 /* a full-sized fetch takes up to twice the shortest one, and the window must be able to double */
-#define DOUBLING_BYTES (32 * PLAN_WINDOW_MIN) /* read without a miss, for each of plan_doublings() */
-#define DOUBLINGS_MAX  UINT64_C(2)
-#define CURSORS        4 /* positions that a stream remembers having jumped away from */
+#define DOUBLING_BYTES  (32 * PLAN_WINDOW_MIN) /* read without a miss, for each of plan_doublings() */
+#define DISTANT_NS      INT64_C(10000000)      /* a store whose shortest fetch takes this long is distant */
+#define SCAN_BYTES      (3 * PLAN_WINDOW_MIN)  /* read from a file's start, which is more than a header */
+#define SCAN_SPAN_BYTES (2 * PLAN_WINDOW_MIN)
+#define SCAN_GROWTH     7 /* bytes of window for each byte read: eightfold in a round trip */
+#define SCAN_WINDOW_MIN (32 * PLAN_WINDOW_MIN)
+#define DOUBLINGS_MAX   UINT64_C(2)
+#define CURSORS         4 /* positions that a stream remembers having jumped away from */
 
 /* A jump to a cached block earns REUSE_HIT points, and a miss costs one. Jumps are widened from REUSE_ENOUGH on. */
 enum { REUSE_HIT = 16, REUSE_ENOUGH = 32, REUSE_MAX = 64 };
@@ -375,6 +380,19 @@ static bool begins_scan(const struct plan *p, uint64_t offset, uint64_t length)
 	return offset == 0 && (length >= FIRST_READ_BYTES || p->size <= SMALL_FILE_BYTES);
 }
 
+/* A scan from a distant store opens its window with each read, as TCP's slow start does, up to what 1 GB/s needs. Its waits mean
+ * nothing until it has read what was requested meanwhile. False from then on. */
+static bool starts_scan(const struct plan *p, struct stream *s, uint64_t length)
+{
+	uint64_t goal = MAX(MIN((uint64_t)p->least_ns, p->window_limit), SCAN_WINDOW_MIN);
+
+	if (s->run > goal + goal / 2)
+		return false;
+	s->window = MAX(s->window, MIN(s->window + SCAN_GROWTH * length, goal));
+	s->waited = false;
+	return true;
+}
+
 void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream)
 {
 	CHECK(length > 0 && offset < p->size && length <= p->size - offset);
@@ -393,10 +411,12 @@ void plan_read(struct plan *p, uint64_t offset, uint64_t length, uint64_t stream
 	s->from_start |= offset == 0;
 	s->run += length;
 	s->waited |= !hit;
-	if (s->next < s->grow)
+	bool is_distant_scan =
+		s->from_start && s->run > SCAN_BYTES && p->least_ns >= DISTANT_NS && !p->in_memory;
+	if ((is_distant_scan && starts_scan(p, s, length)) || s->next < s->grow)
 		return;
 	uint64_t most = MAX(s->window, s->waited ? window_most(p, PLAN_WINDOW_BASE) : PLAN_WINDOW_BASE);
-	if (!p->in_memory || s->waited || s->window < 2 * p->span_bytes)
+	if (!(p->in_memory || is_distant_scan) || s->waited || s->window < 2 * p->span_bytes)
 		s->window = s->window ? MIN(2 * s->window, most) : PLAN_WINDOW_MIN;
 	s->waited = false;
 	s->grow = s->next + s->window / 2;
@@ -496,10 +516,19 @@ static bool absent(const struct plan *p, uint64_t block)
 	return !bit_get(p->here, block) && !bit_get(p->flying, block);
 }
 
+/* A reader gets its next bytes at the rate of one connection, so the first fetches of a scan are small and many. */
+static uint64_t span_bytes_at(const struct plan *p, uint64_t offset, enum plan_kind kind)
+{
+	bool starts = kind == PLAN_AHEAD && offset < SCAN_WINDOW_MIN && p->least_ns >= DISTANT_NS &&
+		      p->worth_bytes < PLAN_SPAN_MAX;
+
+	return starts ? MIN(p->span_bytes, SCAN_SPAN_BYTES) : p->span_bytes;
+}
+
 /* The run of absent blocks from @first on, before @end and within one span, marked as in flight. */
 static void take_run(struct plan *p, uint64_t first, uint64_t end, enum plan_kind kind, struct plan_span *ret)
 {
-	uint64_t per_span = p->span_bytes / p->block_bytes;
+	uint64_t per_span = span_bytes_at(p, first * p->block_bytes, kind) / p->block_bytes;
 	uint64_t span_end = MIN(MIN(end, p->blocks), (first / per_span + 1) * per_span);
 	uint64_t b = first;
 	CHECK(first < span_end);

@@ -236,6 +236,27 @@ static void the_window_follows_rate_times_delay_within_its_limit(void **state)
 	assert_in_range(most_in_flight(768 * MB, 50 * MB), 100 * MB, 201 * MB);
 }
 
+/* What is fetched beyond the first @bytes of a file, for a reader that never waits. */
+static uint64_t ahead_of_scan(int64_t delay_ms, uint64_t bytes)
+{
+	CLEANUP(plan_free) struct plan *p = make(1024 * MB);
+	uint64_t blocks = 0;
+
+	plan_window_limit(p, 96 * MB);
+	plan_fetched(p, MB, delay_ms * 1000000);
+	for (uint64_t at = 0; at < bytes; at += MB)
+		blocks += read_at(p, at, MB);
+	return blocks * BLOCK - bytes;
+}
+
+static void a_scan_from_a_distant_store_opens_its_window_by_the_delay(void **state)
+{
+	assert_int_equal(ahead_of_scan(120, 3 * MB), ahead_of_scan(1, 3 * MB));
+	assert_in_range(ahead_of_scan(120, 18 * MB), 88 * MB, 96 * MB);
+	assert_in_range(ahead_of_scan(20, 8 * MB), 24 * MB, 32 * MB);
+	assert_in_range(ahead_of_scan(20, 200 * MB), 24 * MB, 32 * MB);
+}
+
 static void each_of_many_handles_keeps_its_window(void **state)
 {
 	enum { HANDLES = 100 };
@@ -676,6 +697,7 @@ int main(void)
 		cmocka_unit_test(a_sequential_reader_gets_a_window_that_grows_to_its_limit),
 		cmocka_unit_test(the_window_doubles),
 		cmocka_unit_test(the_window_follows_rate_times_delay_within_its_limit),
+		cmocka_unit_test(a_scan_from_a_distant_store_opens_its_window_by_the_delay),
 		cmocka_unit_test(each_of_many_handles_keeps_its_window),
 		cmocka_unit_test(who_goes_by_equal_steps_waits_for_the_first_few_alone),
 		cmocka_unit_test(steps_that_differ_fetch_nothing_ahead),
