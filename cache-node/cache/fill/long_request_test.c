@@ -12,6 +12,9 @@ static struct cache_object *open_file(struct rig *rig)
 	struct cache_object *o = rig_get(rig, "f", SIZE);
 
 	cache_open(o);
+	pthread_mutex_lock(&o->lock);
+	plan_fetched(object_plan(o), 0, 1); /* the store is near, however slow this machine is */
+	pthread_mutex_unlock(&o->lock);
 	atomic_store(&rig->source->long_requests, 4);
 	LOCK_GUARD(&rig->cache->scheduler->lock);
 	rig->cache->scheduler->unread_max_ns = 3600 * NS_PER_S;

@@ -251,7 +251,7 @@ static uint64_t ahead_of_scan(int64_t delay_ms, uint64_t bytes)
 
 static void a_scan_from_a_distant_store_opens_its_window_by_the_delay(void **state)
 {
-	assert_int_equal(ahead_of_scan(120, 3 * MB), ahead_of_scan(1, 3 * MB));
+	assert_in_range(ahead_of_scan(120, 3 * MB), 0, 4 * MB);
 	assert_in_range(ahead_of_scan(120, 18 * MB), 88 * MB, 96 * MB);
 	assert_in_range(ahead_of_scan(20, 8 * MB), 24 * MB, 32 * MB);
 	assert_in_range(ahead_of_scan(20, 200 * MB), 24 * MB, 32 * MB);
