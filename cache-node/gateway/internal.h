@@ -180,7 +180,7 @@ void object_close(struct object *o);
 
 /* confirmed.c: remembers @o, which was just looked up, as the object at the bucket's key. NULL forgets that key. */
 void confirmed_set(const struct s3_bucket *b, struct object *o);
-/* Fills the zeroed *ret but for its file, if @r asks for a range of exactly that object. 
+/* Fills the zeroed *ret but for its file, if @r asks for a range of exactly that object.
  * It may block if the dataset is writable. The caller closes @ret in any case. */
 bool confirmed_find(const struct s3_bucket *b, const struct request *r, struct object *ret);
 /* A listing shows @a, which ends the confirmation of another version. */
