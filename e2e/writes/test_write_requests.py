@@ -104,17 +104,17 @@ def test_a_large_copy_stays_in_the_store(instance, origin):
 
 
 @pytest.mark.heavy
-def test_only_a_small_change_of_time_is_spared_a_large_object_that_was_just_written(instance):
+def test_every_change_of_time_reaches_a_large_object(instance):
     with contextlib.ExitStack() as stack:
         store = start_store(stack, "minio")
         path = instance.start(document(source(store, ""), write=EXCLUSIVE)).mount / "a"
         path.write_bytes(bytes(17 * MIB))
-        for mode, mtime, stored in (0o600, 9, 9), (0o600, 8, 9), (0o640, 8, 8), (0o640, 99, 99):
+        for mode, mtime in (0o600, 9), (0o600, 8), (0o640, 8), (0o640, 99):
             path.chmod(mode)
             os.utime(path, (mtime, mtime))
             flush(instance)
             metadata = store.call.head_object(Bucket="bucket", Key="a")["Metadata"]
-            assert (int(metadata["mode"]) & 0o777, float(metadata["mtime"])) == (mode, stored)
+            assert (int(metadata["mode"]) & 0o777, float(metadata["mtime"])) == (mode, mtime)
 
 
 def test_cloud_storage_moves_and_patches_without_a_billed_copy(instance):

@@ -7,7 +7,6 @@
 #include "cache-node/write/upload/private.h"
 #include "common/base/mem.h"
 #include "common/namespace/borrow.h"
-#include "common/source/write/recent.h"
 #include "common/trace/trace.h"
 
 #define CHECK_TIMEOUT_NS           (3 * NS_PER_S)
@@ -74,16 +73,6 @@ static int copy_object(const struct send_request *q, const NsObject *object,
 
 	if (store_key_of(object->path, key, err) != 0)
 		return -EOPNOTSUPP;
-	const struct source_object same = {.type = SOURCE_TYPE_FILE,
-					   .size = from.size,
-					   .validator = from.validator,
-					   .written_ns = object->written_ns};
-	if (q->change && !q->change->failures && !q->copy_of && q->content &&
-	    !q->content->reply->inode->headers && strcmp(key, q->key) == 0 &&
-	    recent_has_metadata(q->writer->source, key, &same, attributes)) {
-		*ret = same;
-		return 0;
-	}
 	const NsObject *moves = q->change ? q->change->moves : NULL;
 	bool may_move = moves && moves->seen_ns == object->seen_ns && strcmp(moves->path, object->path) == 0;
 	return (may_move ? source_move : source_copy)(q->writer, q->key, &from, q->condition, attributes, ret,

@@ -10,7 +10,6 @@
 #include "common/source/web/web.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
-#include "common/source/write/recent.h"
 
 enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10 };
 #define HAS_DATA   "the object has data, so it is no directory marker"
@@ -186,10 +185,8 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 					      .validator = job->result.validator,
 					      .written_ns = job->result.written_ns};
 		(void)snprintf(ret->tag, sizeof ret->tag, "%s", tag);
-		recent_note(job->writer->source, job->key, ret, &job->attributes);
 		return 0;
 	}
-	recent_note(job->writer->source, job->key, NULL, &job->attributes);
 	/* These are also the answers to a repeated request whose first reply was lost. */
 	if (rc && rc != -ERR_CONFLICT && rc != -ENOENT && rc != -ESTALE)
 		return rc;
