@@ -209,7 +209,7 @@ static bool record_failure(struct txn *t, NsChange *c, NsInode *target)
 	} else if (c->action == NS_ACTION(PUT) && !c->sealed &&
 		   (!target || target->id != c->inode || hand_back_to_writer(t, c, target))) {
 		c->uncertain = true;
-	} else if (c->action == NS_ACTION(PUT) && is_lost_by_restore(t, c)) {
+	} else if (c->action == NS_ACTION(PUT) && target && is_lost_by_restore(t, c)) {
 		t->totals->restore_lost_files |= !target->conflict_ns;
 		conflict_give_up(t, c, target);
 		return false;
