@@ -11,11 +11,11 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "cache-node/fuse/profile.h"
 #include "cache-node/fuse/session_impl.h"
+#include "cache-node/fuse/time_slice.h"
 #include "common/base/clock.h"
 #include "common/base/cpus.h"
 #include "common/base/fd.h"
@@ -71,24 +71,6 @@ static bool serve_one(struct session *s)
 		log_write(LOG_ERROR, "reading /dev/fuse",
 			  LOG_STR("error", n < 0 ? err_text(eno) : "short request"), NULL);
 	return false;
-}
-
-/* Readers often keep all CPUs busy. From Linux 6.12, a thread with a shorter time slice preempts them when it wakes, instead of
- * waiting for theirs to end. It gets no more CPU time for that. */
-static void request_short_time_slice(void)
-{
-	struct {
-		uint32_t size, policy;
-		uint64_t flags;
-		int32_t nice;
-		uint32_t priority;
-		uint64_t runtime_ns, deadline_ns, period_ns;
-	} attr = {0}; /* struct sched_attr */
-
-	if (syscall(SYS_sched_getattr, 0, &attr, sizeof attr, 0) != 0 || attr.policy != SCHED_OTHER)
-		return;
-	attr.runtime_ns = NS_PER_MS / 4;
-	(void)syscall(SYS_sched_setattr, 0, &attr, 0);
 }
 
 static void *serve_main(void *arg)

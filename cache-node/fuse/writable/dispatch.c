@@ -3,6 +3,9 @@
  *
  * Requests that wait hold nothing that those of another class need. Each class has its own share of threads, beyond which its
  * requests queue in their slots. A large request moves to a spool file rather than keep one of the last buffers.
+ *
+ * While all requests come from one caller, one thread reads and answers them in turn, and nobody reads the device meanwhile.
+ * A monitor thread starts another reader if such a request takes long, whatever it waits for.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -12,8 +15,10 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/time_slice.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/spool.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 
 #define READERS_MAX      3u /* the kernel wakes them in turn, so more would only touch more buffers */
@@ -22,6 +27,11 @@
 #define IDLE_THREADS_MAX 64u
 #define EARLY_INTERRUPTS 32u
 #define HEAD_BYTES       (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
+
+#define SERIAL_STREAK    16u /* requests in a row from one caller, after which one thread serves the mount */
+#define SERIAL_BYTES_MAX (64u << 10)     /* larger reads and writes are worth running in parallel */
+#define UNREAD_MAX_NS    (2 * NS_PER_MS) /* how long one request may keep the device from being read */
+#define SLOW_NS          (NS_PER_MS / 4) /* a request that takes longer has probably blocked */
 
 enum request_class {
 	CLASS_QUERY,
@@ -61,8 +71,11 @@ struct rw_dispatcher {
 	int state_fd;
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
-	pthread_cond_t work, finished;
-	bool ended;
+	pthread_cond_t work, finished, monitor_wake;
+	bool ended, monitor_is_idle;
+	uint32_t last_caller, streak;
+	int64_t serial_began_ns;    /* when a request last began without another reader */
+	bool was_slow[CLASS_COUNT]; /* the last request of the class */
 	unsigned threads, reading, idle;
 	uint32_t busy_buffers, faulted_buffers; /* bits */
 	unsigned kept_buffers, used_slots;
@@ -149,9 +162,34 @@ static enum request_class class_of(const struct rw_session *s, const struct fuse
 
 /* ---- threads ---- */
 
+static bool is_serial(const struct rw_dispatcher *d)
+{
+	return d->streak >= SERIAL_STREAK;
+}
+
+/* Releases have no caller. Any other request without one may be from anybody. */
+static void note_caller(struct rw_dispatcher *d, const struct task *t)
+{
+	const struct fuse_in_header *in = request_in(d, slot_of(d, t));
+
+	if (t->class == CLASS_IMMEDIATE || in->opcode == FUSE_RELEASE || in->opcode == FUSE_RELEASEDIR)
+		return;
+	bool is_large = in->opcode == FUSE_READ
+				? ((const struct fuse_read_in *)(in + 1))->size > SERIAL_BYTES_MAX
+				: in->len > HEAD_BYTES + SERIAL_BYTES_MAX;
+	d->streak = in->pid && in->pid == d->last_caller && !is_large ? MIN(d->streak + 1, SERIAL_STREAK) : 0;
+	d->last_caller = in->pid;
+}
+
+/* Whether the caller's next request can arrive before one of this class is answered. */
+static bool is_asynchronous(enum request_class class)
+{
+	return class == CLASS_READ || class == CLASS_WRITEBACK || class == CLASS_RELEASE;
+}
+
 static bool can_read(const struct rw_dispatcher *d)
 {
-	return !d->ended && d->reading < READERS_MAX && d->busy_buffers != ALL_BUFFERS &&
+	return !d->ended && d->reading < (is_serial(d) ? 1 : READERS_MAX) && d->busy_buffers != ALL_BUFFERS &&
 	       d->used_slots < RW_ALL_SLOTS;
 }
 
@@ -178,6 +216,43 @@ static void ensure_thread(struct rw_dispatcher *d)
 		d->threads++;
 		d->idle++;
 	}
+}
+
+static void end_thread(struct rw_dispatcher *d)
+{
+	if (--d->threads == 0)
+		(void)pthread_cond_signal(&d->finished);
+}
+
+static void *monitor(void *dispatcher)
+{
+	struct rw_dispatcher *d = dispatcher;
+
+	(void)pthread_setname_np(pthread_self(), "fuse-rw-monitor");
+	request_short_time_slice();
+	LOCK_GUARD(&d->lock);
+	while (!d->ended) {
+		int64_t due_ns = d->serial_began_ns + UNREAD_MAX_NS;
+		d->monitor_is_idle = clock_mono_ns() >= due_ns;
+		if (d->monitor_is_idle)
+			ensure_thread(d);
+		clock_cond_wait_until(&d->monitor_wake, &d->lock, d->monitor_is_idle ? INT64_MAX : due_ns);
+	}
+	end_thread(d);
+	return NULL;
+}
+
+/* Provides for other requests while this thread runs @t: at once, or through the monitor. */
+static void hand_over(struct rw_dispatcher *d, const struct task *t, int64_t now_ns)
+{
+	if (!is_serial(d) || (is_asynchronous(t->class) && d->was_slow[t->class]) || first_runnable(d) ||
+	    !list_empty(&d->recovered)) {
+		ensure_thread(d);
+		return;
+	}
+	d->serial_began_ns = now_ns;
+	if (d->monitor_is_idle)
+		(void)pthread_cond_signal(&d->monitor_wake);
 }
 
 /* ---- the steps of a request: each is called with the lock, and releases it while it blocks ---- */
@@ -238,6 +313,7 @@ static void end_session(struct rw_dispatcher *d)
 {
 	d->ended = true;
 	(void)pthread_cond_broadcast(&d->work);
+	(void)pthread_cond_signal(&d->monitor_wake);
 	(void)pthread_mutex_unlock(&d->lock);
 	if (d->session->view.ended)
 		d->session->view.ended(d->session->view.ctx, NULL);
@@ -278,6 +354,7 @@ static void admit(struct rw_dispatcher *d, struct task *t)
 	if (slot->state != RW_ANSWERED) {
 		t->class = class_of(d->session, request_in(d, slot));
 		t->unique = request_in(d, slot)->unique;
+		note_caller(d, t);
 	}
 	for (size_t i = 0; i < MIN(d->early_count, EARLY_INTERRUPTS); i++)
 		if (d->early_interrupts[i] == t->unique)
@@ -335,13 +412,17 @@ static void answer(const struct rw_dispatcher *d, const struct task *t)
 
 static void run(struct rw_dispatcher *d, struct task *t)
 {
+	int64_t began_ns = clock_mono_ns();
+	enum request_class class = t->class;
+
 	list_remove(&t->link);
 	d->running[t->class]++;
-	ensure_thread(d);
+	hand_over(d, t, began_ns);
 	(void)pthread_mutex_unlock(&d->lock);
 	answer(d, t);
 	(void)pthread_mutex_lock(&d->lock);
 	d->running[t->class]--;
+	d->was_slow[class] = clock_mono_ns() - began_ns > SLOW_NS;
 	if (t->keeps_buffer) {
 		d->busy_buffers &= ~(1u << slot_of(d, t)->buffer);
 		if (--d->kept_buffers == 0)
@@ -355,6 +436,7 @@ static void *serve(void *dispatcher)
 	struct rw_dispatcher *d = dispatcher;
 
 	(void)pthread_setname_np(pthread_self(), "fuse-rw");
+	request_short_time_slice();
 	LOCK_GUARD(&d->lock);
 	for (d->idle--;;) {
 		struct task *t = first_runnable(d);
@@ -374,8 +456,7 @@ static void *serve(void *dispatcher)
 			d->idle--;
 		}
 	}
-	if (--d->threads == 0)
-		(void)pthread_cond_signal(&d->finished);
+	end_thread(d);
 	return NULL;
 }
 
@@ -452,13 +533,20 @@ int rw_dispatcher_start(struct rw_session *s, int state_fd)
 	(void)pthread_mutex_init(&d->lock, NULL);
 	(void)pthread_cond_init(&d->work, NULL);
 	(void)pthread_cond_init(&d->finished, NULL);
+	clock_cond_init(&d->monitor_wake);
 	list_init(&d->recovered);
 	for (size_t c = 0; c < CLASS_COUNT; c++)
 		list_init(&d->queues[c]);
 	LOCK_GUARD(&d->lock);
 	recover_requests(d);
+	pthread_t thread;
+	if (pthread_create(&thread, NULL, monitor, d) != 0)
+		return -EAGAIN;
+	(void)pthread_detach(thread);
+	d->threads++;
 	ensure_thread(d);
-	return d->threads ? 0 : -EAGAIN;
+	d->ended = !d->idle;
+	return d->ended ? -EAGAIN : 0;
 }
 
 struct rw_dispatcher *rw_dispatcher_free(struct rw_dispatcher *d)

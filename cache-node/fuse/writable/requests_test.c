@@ -167,6 +167,8 @@ static void wait_for_leases(void)
 		require(sys_write(&holder, WRITER, 0, "+1") == 0, "cannot begin");
 		files[i] = must_open(&kernels[0], WRITER, text_of("f%u", i).s, O_WRONLY | O_APPEND);
 	}
+	for (uint64_t i = 40 * below(2); i > 0; i--) /* then one thread serves the mount */
+		(void)send_call(&kernels[0], WRITER, FUSE_GETATTR, NS_ROOT, &(struct call){0});
 	int64_t thaw_ns = fibers.frozen_until_ns[2] = fibers.now_ns + 2 * NS_PER_S;
 	for (unsigned i = 0; i < WAITING_WRITERS; i++)
 		writers[i] = fiber_start(0, append_large, &files[i]);
