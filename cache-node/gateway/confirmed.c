@@ -1,8 +1,8 @@
 /*
  * Objects that the store confirmed a moment ago. With the preset Tables, each request for a file outside a table is checked with
  * the store, so a query's many ranges would cost as much as direct access. A range whose If-Match names such an object needs no
- * check: its client asks for exactly those bytes. DuckDB and pyarrow send no If-Match. But every reader of a Parquet or ORC
- * file begins at one of its ends, so only those ranges are checked, and the others get the same version.
+ * check: its client asks for exactly those bytes. Nor does an inner range of a Parquet or ORC file, if its client rejects any
+ * other ETag than the one that it opened. Other clients may have read the footer elsewhere, and would mix two versions unawares.
  */
 #include <pthread.h>
 #include <string.h>
@@ -118,6 +118,16 @@ void confirmed_note_listed(const struct s3_bucket *bucket, const char *key, cons
 		(*slot)->expires_ns = 0;
 }
 
+/* DuckDB sends no If-Match, but from 1.4 on it compares the ETag of each response with that of its HEAD or listing. */
+static bool client_compares_etags(const struct request *r)
+{
+	static const char prefix[] = "duckdb/v";
+	const char *agent = request_header(r, "user-agent");
+
+	return agent && strncmp(agent, prefix, sizeof prefix - 1) == 0 &&
+	       strverscmp(agent + sizeof prefix - 1, "1.4") >= 0;
+}
+
 /* Whether the request continues a read of that version. */
 static bool continues(const struct request *r, const struct object_facts *facts)
 {
@@ -126,7 +136,8 @@ static bool continues(const struct request *r, const struct object_facts *facts)
 
 	if (match)
 		return !strpbrk(match, "*,") && request_lists_etag(match, facts->etag);
-	return request_range(r, facts->etag, facts->mtime_s, facts->size, &from, &to) == 206 && from > 0 &&
+	return client_compares_etags(r) &&
+	       request_range(r, facts->etag, facts->mtime_s, facts->size, &from, &to) == 206 && from > 0 &&
 	       to < facts->size && !request_header(r, "if-none-match");
 }
 

@@ -162,13 +162,18 @@ def test_a_silent_data_lake_is_not_taken_for_flat(instance, given, found):
 
 
 @pytest.mark.parametrize("spec", [{"write": {}}, {"sync": {"mode": "OnDemand"}}], ids=["writable", "read-only"])
-def test_only_the_ends_of_a_parquet_file_are_checked(instance, origin, spec):
+def test_parquet_ranges_are_checked_unless_the_client_compares_etags(instance, origin, spec):
+    def set_agent(request, **_):
+        request.headers["User-Agent"] = agent
+
     def query():
         before = origin.stats()["requests"]
         return b"".join(get(s3, "t.parquet", Range=f"bytes={i}-{i}") for i in range(19, 0, -1)), origin.stats()["requests"] - before
 
     origin.put("t.parquet", b"a" * 20)
     s3 = serve(instance, document(fake_source("s3", origin.endpoint), freshness={"preset": "Tables"}, **spec))
+    agent = "duckdb/v1.10.0(linux_amd64) python/3.11"
+    s3.meta.events.register("before-send.s3", set_agent)
     wait_for("a query for one request", lambda: query() == (b"a" * 19, 1))
     for content, wanted in (b"b", "-1"), (b"c", "0-0"), (b"d", "19-"):
         s3.list_objects_v2(Bucket="data")
@@ -177,6 +182,10 @@ def test_only_the_ends_of_a_parquet_file_are_checked(instance, origin, spec):
     origin.put("t.parquet", b"e" * 20)
     s3.list_objects_v2(Bucket="data")
     assert get(s3, "t.parquet", Range="bytes=5-5") == b"e"
+    for content, agent in (b"f", "duckdb/v1.3.2(linux_amd64)"), (b"g", "aws-sdk-cpp/1.11"), (b"h", "polars"):
+        origin.put("t.parquet", content * 20)  # the client has the new footer from another node
+        assert get(s3, "t.parquet", Range="bytes=5-5") == content, agent
+    wait_for("one request for each range, as with direct access", lambda: query() == (b"h" * 19, 19))
 
 
 @pytest.mark.heavy
