@@ -12,6 +12,7 @@
 #include <cmocka.h>
 
 #include "common/base/bytes.h"
+#include "common/base/cold_copy.h"
 #include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/hash.h"
@@ -19,6 +20,21 @@
 #include "common/base/mem.h"
 #include "common/base/meminfo.h"
 #include "common/base/rng.h"
+
+static void cold_copy_copies_exactly_its_range(void **state)
+{
+	uint8_t from[2400];
+
+	(void)state;
+	for (size_t i = 0; i < sizeof from; i++)
+		from[i] = (uint8_t)(i % 251 + 1);
+	for (size_t len = 0; len <= sizeof from; len++) {
+		uint8_t to[sizeof from + 2] = {0};
+		cold_copy(to + 1, from + sizeof from - len, len);
+		assert_memory_equal(to + 1, from + sizeof from - len, len);
+		assert_int_equal(to[0] | to[len + 1], 0);
+	}
+}
 
 static void crc32c_matches_rfc3720_vectors(void **state)
 {
@@ -268,6 +284,7 @@ static void memory_is_left_on_a_machine_that_runs_this(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(cold_copy_copies_exactly_its_range),
 		cmocka_unit_test(crc32c_matches_rfc3720_vectors),
 		cmocka_unit_test(crc32c_is_the_same_whichever_way_it_is_reckoned),
 		cmocka_unit_test(crc32c_of_long_input_equals_that_of_its_parts),

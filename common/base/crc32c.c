@@ -119,7 +119,10 @@ CRC_TARGET static uint32_t crc_streams(uint32_t crc, const uint8_t *p, size_t le
 
 	for (; len >= 3u * STREAM; len -= 3u * STREAM, p += 3u * STREAM) {
 		uint64_t b = 0, c = 0;
+		/* Three streams within a page defeat the hardware prefetcher. */
+		const uint8_t *next = len >= 6u * STREAM ? p + 3u * STREAM : p;
 		for (size_t i = 0; i < STREAM; i += 8) {
+			__builtin_prefetch(next + 3 * i);
 			a = CRC_WORD(a, load64(p + i));
 			b = CRC_WORD(b, load64(p + STREAM + i));
 			c = CRC_WORD(c, load64(p + 2u * STREAM + i));

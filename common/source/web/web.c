@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "common/base/clock.h"
+#include "common/base/cold_copy.h"
 #include "common/base/mem.h"
 #include "common/source/web/refresher.h"
 
@@ -344,7 +345,7 @@ static int fill_sink(struct web_op *op, struct web_fetch *f, const uint8_t *p, s
 			break;
 		size_t n = MIN(room, len - used);
 		CHECK(n > 0);
-		memcpy(space, p + used, n);
+		cold_copy(space, p + used, n);
 		rc = sum_up(op, f, space, n);
 		if (rc < 0)
 			break;
