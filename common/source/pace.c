@@ -8,7 +8,8 @@
 
 /* Multiples of the time that a read would take alone. At 2, half as many concurrent reads would just keep the rate. */
 enum { QUEUED_FACTOR = 4, STILL_QUEUED_FACTOR = 3, UNQUEUED_FACTOR = 2 };
-enum { QUEUED_IN_A_ROW = 16, UNQUEUED_IN_A_ROW = 4, JUDGED_READS = 4, DOUBLINGS_MAX = 3 };
+enum { FACTOR_MAX = 8 }; /* of one read, so that a few stragglers are no queue */
+enum { SERIES_READS = 16, JUDGED_READS = 4, DOUBLINGS_MAX = 3 };
 
 static void turn(struct pace *p, int64_t now_ns)
 {
@@ -34,17 +35,35 @@ static int64_t shortest_first(const struct pace *p)
 	return MAX(p->first_ns[0], p->first_ns[1]);
 }
 
-/* Undoes a doubling that made reads slower. The same bytes are in flight after it, so in a queue they take as long as before. */
+/* Undoes a doubling that made reads slower. The same bytes are in flight after it, so in a queue they take as long as before.
+ * A window that was still opening makes them slower too, so only a second failure in a row stops the attempts. */
 static void judge_doubling(struct pace *p, int64_t now_ns)
 {
-	if (p->queued.ns / JUDGED_READS > p->before.ns / p->before.count / 4 * 5) {
+	bool is_slower = p->queued.ns / JUDGED_READS > p->before.ns / p->before.count / 4 * 5;
+
+	if (is_slower)
 		p->doublings -= p->doublings > 0;
+	if (is_slower && p->was_slower)
 		p->hold_until_ns = now_ns + HOLD_NS;
-	}
+	p->was_slower = is_slower;
 	p->queued = p->before = (struct pace_series){0};
 }
 
-/* Growing takes more reads than shrinking, because too few requests cost more than too many. */
+/* The mean decides, because some reads overtake even a long queue. */
+static void end_series(struct pace *p, int64_t now_ns)
+{
+	double factor = p->queued.factors / p->queued.count;
+
+	if (factor < UNQUEUED_FACTOR) {
+		p->doublings -= p->doublings > 0;
+	} else if (factor >= (p->doublings ? STILL_QUEUED_FACTOR : QUEUED_FACTOR) &&
+		   p->doublings < DOUBLINGS_MAX && now_ns >= p->hold_until_ns) {
+		p->doublings++;
+		p->before = p->queued;
+	}
+	p->queued = (struct pace_series){0};
+}
+
 static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t whole_ns)
 {
 	uint64_t rate = MAX(MAX(p->rate[0], p->rate[1]), UINT64_C(1));
@@ -52,29 +71,15 @@ static void note_queueing(struct pace *p, int64_t now_ns, uint64_t bytes, int64_
 		(double)whole_ns / ((double)shortest_first(p) + (double)bytes * NS_PER_S / (double)rate);
 	bool judges = p->before.count > 0;
 
-	p->unqueued = factor < UNQUEUED_FACTOR ? p->unqueued + 1 : 0;
-	if (p->unqueued == UNQUEUED_IN_A_ROW) {
-		p->unqueued = 0;
-		p->doublings -= p->doublings > 0;
-		p->queued = p->before = (struct pace_series){0};
-		return;
-	}
-	if (!judges && factor < (p->doublings ? STILL_QUEUED_FACTOR : QUEUED_FACTOR)) {
-		p->queued = (struct pace_series){0};
-		return;
-	}
-	if (judges ? bytes <= p->before.bytes / p->before.count
-		   : p->doublings == DOUBLINGS_MAX || now_ns < p->hold_until_ns)
-		return;
+	if (judges && bytes <= p->before.bytes / p->before.count && factor >= UNQUEUED_FACTOR)
+		return; /* it was sent before the doubling */
 	p->queued =
-		(struct pace_series){p->queued.count + 1, p->queued.bytes + bytes, p->queued.ns + whole_ns};
-	if (judges && p->queued.count == JUDGED_READS) {
+		(struct pace_series){p->queued.count + 1, p->queued.bytes + bytes, p->queued.ns + whole_ns,
+				     p->queued.factors + MIN(factor, (double)FACTOR_MAX)};
+	if (judges && p->queued.count == JUDGED_READS)
 		judge_doubling(p, now_ns);
-	} else if (!judges && p->queued.count >= (unsigned)QUEUED_IN_A_ROW >> p->doublings) {
-		p->doublings++;
-		p->before = p->queued;
-		p->queued = (struct pace_series){0};
-	}
+	else if (!judges && p->queued.count >= (p->doublings > 1 ? SERIES_READS / 2 : SERIES_READS))
+		end_series(p, now_ns);
 }
 
 void pace_took(struct pace *p, int64_t now_ns, uint64_t bytes, int64_t first_ns, int64_t whole_ns)

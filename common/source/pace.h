@@ -24,6 +24,7 @@ struct pace_series {
 	unsigned count;
 	uint64_t bytes; /* the sum */
 	int64_t ns;     /* the sum */
+	double factors; /* the sum of their times, each as a multiple of what it would take alone */
 };
 
 struct pace {
@@ -31,10 +32,10 @@ struct pace {
 	/* [0]: this window, [1]: the one before it. Bytes a second, 0: none; nanoseconds. */
 	uint64_t rate[2];
 	int64_t first_ns[2];
-	struct pace_series queued; /* large reads in a row that spent most of their time queueing */
+	struct pace_series queued; /* large reads since the last decision */
 	struct pace_series before; /* those that caused the last doubling, until its effect is known */
-	int64_t hold_until_ns;     /* no doubling before, because the last one lowered the rate */
-	unsigned unqueued;         /* large reads in a row that hardly queued */
+	int64_t hold_until_ns;     /* no doubling before, because the last two lowered the rate */
+	bool was_slower;           /* the last one did */
 	unsigned doublings;        /* see pace_doublings() */
 };
 

@@ -104,21 +104,22 @@ static void requests_grow_while_they_queue(void **state)
 {
 	struct pace p = {0};
 	took_each(&p, 1, 43);
-	took_each(&p, 100, 150); /* the usual spread of a store's latency */
-	took_each(&p, 15, 400);
-	took_each(&p, 1, 150);
-	took_each(&p, 15, 400);
+	took_each(&p, 95, 150); /* the usual spread of a store's latency */
+	took_each(&p, 13, 60);
+	took_each(&p, 3, 5000); /* stragglers */
 	assert_int_equal(pace_doublings(&p), 0);
-	took_each(&p, 1, 400);
+	for (int i = 0; i < 4; i++) {
+		took_each(&p, 3, 500);
+		took_each(&p, 1, 50); /* it overtook the others */
+	}
 	assert_int_equal(pace_doublings(&p), 1);
-	took_each(&p, 100, 400);
+	took_each(&p, 36, 450);
 	assert_int_equal(pace_doublings(&p), 3);
 
-	took_each(&p, 3, 120); /* they overtook the others */
-	took_each(&p, 1, 400);
-	took_each(&p, 3, 120);
+	took_each(&p, 4, 210);
+	took_each(&p, 4, 700);
 	assert_int_equal(pace_doublings(&p), 3);
-	took_each(&p, 1, 120);
+	took_each(&p, 8, 210);
 	assert_int_equal(pace_doublings(&p), 2);
 	took(&p, 9 * PACE_WINDOW_NS, 4096, 90e6, 20 * NS_PER_MS);
 	assert_int_equal(pace_doublings(&p), 0);
@@ -133,7 +134,18 @@ static void slow_connections_after_a_fast_read_are_no_queue(void **state)
 		doubled += pace_doublings(&p) > 0;
 		took_each(&p, 1, 60 + (200 << pace_doublings(&p)));
 	}
-	assert_int_equal(doubled, 4);
+	assert_int_equal(doubled, 8);
+}
+
+static void a_window_that_opens_only_delays_the_doubling(void **state)
+{
+	struct pace p = {0};
+	took_each(&p, 1, 43);
+	took_each(&p, 15, 200);
+	took_each(&p, 4, 600);
+	assert_int_equal(pace_doublings(&p), 0);
+	took_each(&p, 20, 600);
+	assert_int_equal(pace_doublings(&p), 1);
 }
 
 int main(void)
@@ -144,6 +156,7 @@ int main(void)
 		cmocka_unit_test(reads_that_shared_a_line_or_waited_do_not_bend_it),
 		cmocka_unit_test(requests_grow_while_they_queue),
 		cmocka_unit_test(slow_connections_after_a_fast_read_are_no_queue),
+		cmocka_unit_test(a_window_that_opens_only_delays_the_doubling),
 		cmocka_unit_test(what_is_long_ago_is_forgotten),
 		cmocka_unit_test(small_reads_tell_the_first_byte_but_no_rate),
 		cmocka_unit_test(a_store_is_far_while_every_first_byte_takes_long),
