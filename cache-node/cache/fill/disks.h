@@ -6,6 +6,7 @@
 #ifndef CACHE_NODE_CACHE_FILL_DISKS_H
 #define CACHE_NODE_CACHE_FILL_DISKS_H
 
+#include "cache-node/cache/fill/backlog.h"
 #include "cache-node/cache/table/table.h"
 
 #define DISKS_MAX    32u /* tiers beyond this number share the threads of the first ones */
@@ -31,6 +32,7 @@ struct writer {
 	struct disk *disk;
 	unsigned number; /* among the writers of its disk */
 	struct packing packing;
+	struct backlog backlog;
 };
 
 struct disk {

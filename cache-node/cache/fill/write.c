@@ -77,6 +77,15 @@ static bool has_turn_to_copy(const struct writer *w)
 	       w->number % PACK_WRITERS;
 }
 
+static bool should_copy(const struct segment *s, bool is_loaded)
+{
+	struct writer *w = s->writer;
+	bool is_behind = disk_is_behind(w->disk, 1);
+
+	return is_loaded ? is_behind && has_turn_to_copy(w)
+			 : backlog_should_copy(&w->backlog, is_behind, s->length, clock_mono_ns());
+}
+
 void segment_write_alone(struct segment *s)
 {
 	struct cache_object *o = s->object;
@@ -88,7 +97,7 @@ void segment_write_alone(struct segment *s)
 	s->sealed = s->body && atomic_load(&s->body->sealed);
 	/* A disk that does not keep up is helped by memory. For that the file's direct writes must have ended,
 	 * which they never have in a ring that is filled again as each one ends. */
-	bool direct = !disk_is_behind(s->writer->disk, 1) || (is_loaded && !has_turn_to_copy(s->writer));
+	bool direct = !should_copy(s, is_loaded);
 	if (!direct && s->body && atomic_load(&s->body->writing))
 		io_drain(s->writer->io);
 	if (s->body && !s->sealed)
