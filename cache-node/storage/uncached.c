@@ -2,13 +2,17 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cache-node/storage/pool.h"
 #include "cache-node/storage/residency.h"
 #include "common/base/bytes.h"
+#include "common/base/cold_copy.h"
 #include "common/base/fd.h"
+#include "common/base/lock.h"
 #include "common/base/mem.h"
 
 #define FILE_BYTES_MIN (UINT64_C(4) << 20) /* smaller files are written through the page cache */
@@ -72,7 +76,9 @@ void uncached_drop(const struct body *b, uint64_t offset, size_t len)
 
 enum { RECORDS_HELD_MAX = 32, RECORDS_REMEMBERED = 1 << 18 };
 
-static atomic_int records_held;
+/* In huge pages, so that a disk fills a record as one piece. They stay mapped: 16 MiB at most. */
+static struct pool record_buffers = {.bytes = (size_t)2 * PACK_OBJECT_MAX};
+static pthread_mutex_t record_buffers_lock = PTHREAD_MUTEX_INITIALIZER; /* a leaf */
 static _Atomic uint16_t records_read[RECORDS_REMEMBERED]; /* parts of their ids, by another part */
 
 static bool was_read_lately(const struct body *b)
@@ -82,9 +88,16 @@ static bool was_read_lately(const struct body *b)
 	return atomic_exchange(&records_read[get_le32(b->id.bytes) % RECORDS_REMEMBERED], mark) == mark;
 }
 
-static uint8_t *aligned(void *memory)
+static uint8_t *record_buffer_take(void)
 {
-	return (uint8_t *)memory + -(uintptr_t)memory % SECTOR_BYTES;
+	LOCK_GUARD(&record_buffers_lock);
+	return pool_take(&record_buffers, RECORDS_HELD_MAX);
+}
+
+static void record_buffer_give(uint8_t *record)
+{
+	LOCK_GUARD(&record_buffers_lock);
+	pool_give(&record_buffers, record);
 }
 
 bool uncached_read_record(struct body *b)
@@ -93,29 +106,32 @@ bool uncached_read_record(struct body *b)
 	uint64_t offset = pack_offset(b->place);
 	size_t len = (PACK_BLOCK + b->size + SECTOR_BYTES - 1) / SECTOR_BYTES * SECTOR_BYTES;
 
-	if (pack_in_cells(b->place) || atomic_load(&records_held) >= RECORDS_HELD_MAX || was_read_lately(b))
+	if (pack_in_cells(b->place) || len > record_buffers.bytes || was_read_lately(b))
 		return false;
 	CLEANUP(open_pack_put) struct open_pack *pack = open_pack_get(b->tier, pack_number(b->place));
 	if (!pack || fstat(pack->fd, &st) != 0 || !st.st_nlink || residency_has_range(pack->fd, offset, len))
 		return false;
-	CLEANUP(mem_free) void *memory = mem_alloc(len + SECTOR_BYTES);
-	if (!memory || pread(pack->fd, aligned(memory), len, (off_t)offset) != (ssize_t)len)
+	uint8_t *record = record_buffer_take();
+	if (!record)
 		return false;
+	if (pread(pack->fd, record, len, (off_t)offset) != (ssize_t)len) {
+		record_buffer_give(record);
+		return false;
+	}
 	b->found_ns = tier_time(&st);
-	memcpy(b->side, aligned(memory), b->side_len);
-	(void)atomic_fetch_add(&records_held, 1);
-	b->record = TAKE(memory);
+	memcpy(b->side, record, b->side_len);
+	b->record = record;
 	return true;
 }
 
 bool uncached_take_record(struct body *b, uint64_t offset, uint8_t *buf, size_t len)
 {
-	CLEANUP(mem_free) void *memory = b->place ? atomic_exchange(&b->record, NULL) : NULL;
+	uint8_t *record = b->place ? atomic_exchange(&b->record, NULL) : NULL;
 
-	if (!memory)
+	if (!record)
 		return false;
 	if (len)
-		memcpy(buf, aligned(memory) + PACK_BLOCK + offset, len);
-	(void)atomic_fetch_sub(&records_held, 1);
+		cold_copy(buf, record + PACK_BLOCK + offset, len);
+	record_buffer_give(record);
 	return true;
 }
