@@ -31,6 +31,7 @@ typedef Larder__Ns__Request NsRequest;
 typedef Larder__Ns__Scope NsScope;
 typedef Larder__Ns__SuspendedLease NsSuspendedLease;
 typedef Larder__Ns__Totals NsTotals;
+typedef Larder__Ns__Usage NsUsage;
 typedef Larder__Ns__Version NsVersion;
 typedef Larder__Ns__Xattr NsXattr;
 

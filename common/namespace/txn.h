@@ -40,6 +40,7 @@ enum table {
 	TABLE_SCOPE = 'X',
 	TABLE_BORROWER = 'Y',
 	TABLE_REMOVAL = 'Z',
+	TABLE_USAGE = 'u',
 	TABLE_FENCE = 'f',
 	TABLE_HIDDEN = 'h',
 };

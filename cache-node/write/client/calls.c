@@ -16,7 +16,7 @@
 #define REPLACED_MS    1000u            /* the timeout once the masters no longer list the namespace */
 #define ATTEMPT_MS     5000u            /* of a request that has a waiter; then it is sent again */
 
-static _Atomic uint64_t request_counts[NS_OP(GONE) + 1];
+static _Atomic uint64_t request_counts[NS_OP(MEASURE) + 1];
 
 void volumes_count_requests(volumes_count_fn *visit, void *ctx)
 {
