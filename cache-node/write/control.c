@@ -61,7 +61,10 @@ static int find_conflict(struct volume *v, const char *path, Larder__V1__FlushRe
 	if (!page->n_conflicts)
 		return 0;
 	const NsConflict *first = page->conflicts[0];
-	CLEANUP(free_str) char *text = mem_printf("%s; ours is stored as %s", first->message, first->copy);
+	CLEANUP(free_str)
+	char *text = mem_printf("%s; %s %s", first->message,
+				first->bytes ? "ours is stored as" : "delete the empty conflict copy",
+				first->copy);
 	return text ? set_obstacle(reply, first->path, text, true) : -ENOMEM;
 }
 

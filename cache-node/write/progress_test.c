@@ -6,30 +6,6 @@
 
 #include "cache-node/write/attach.h"
 
-static bool is_stored(const char *key, const char *text)
-{
-	return object_at(key) && strcmp(object_at(key)->text, text) == 0;
-}
-
-static void must(int result)
-{
-	require(!result, "a call failed: %s", err_text(result));
-}
-
-static void save(struct volume *v, const char *path, const char *text)
-{
-	must(write_file(v, path, text, true));
-}
-
-static void require_reads(unsigned node, const char *path, const char *text)
-{
-	struct text read = {""};
-	int r = read_file(enter(node), path, &read);
-
-	require(!r && strcmp(read.s, text) == 0, "%s reads as %s instead of %s", path,
-		r ? err_text(r) : read.s, text);
-}
-
 static void converge(void)
 {
 	heal_and_converge(&(struct fiber){0});

@@ -44,7 +44,7 @@ static int find(struct volume *v, const char *path, NsInode *ret)
 	return r;
 }
 
-static int make_directory(struct volume *v, const char *path)
+UNUSED static int make_directory(struct volume *v, const char *path)
 {
 	return traced(
 		change(v, (NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT, .path = ns_text(path),
@@ -52,7 +52,7 @@ static int make_directory(struct volume *v, const char *path)
 		"mkdir", path, "");
 }
 
-static int remove_path(struct volume *v, const char *path, bool directory)
+UNUSED static int remove_path(struct volume *v, const char *path, bool directory)
 {
 	NsInode n;
 	int r = find(v, path, &n);
@@ -63,7 +63,7 @@ static int remove_path(struct volume *v, const char *path, bool directory)
 		      "remove", path, "");
 }
 
-static int rename_path(struct volume *v, const char *from, const char *to)
+UNUSED static int rename_path(struct volume *v, const char *from, const char *to)
 {
 	NsInode n;
 
@@ -154,6 +154,30 @@ UNUSED static int put_object(struct volume *v, const char *key, const char *text
 					  .replaceable = volume_observe(v, key, &observed)});
 	volume_close(f, true);
 	return traced(r, "put", key, text);
+}
+
+UNUSED static bool is_stored(const char *key, const char *text)
+{
+	return object_at(key) && strcmp(object_at(key)->text, text) == 0;
+}
+
+UNUSED static void must(int result)
+{
+	require(!result, "a call failed: %s", err_text(result));
+}
+
+UNUSED static void save(struct volume *v, const char *path, const char *text)
+{
+	must(write_file(v, path, text, true));
+}
+
+UNUSED static void require_reads(unsigned node, const char *path, const char *text)
+{
+	struct text read = {""};
+	int r = read_file(enter(node), path, &read);
+
+	require(!r && strcmp(read.s, text) == 0, "%s reads as %s instead of %s", path,
+		r ? err_text(r) : read.s, text);
 }
 
 #endif

@@ -27,13 +27,13 @@ static void *disturb(void *may_refuse)
 	return NULL;
 }
 
-static struct fiber *start_faults(bool with_refusals)
+UNUSED static struct fiber *start_faults(bool with_refusals)
 {
 	return fiber_start(0, disturb, with_refusals ? &world : NULL);
 }
 
 /* Between two operations, time passes and a worker may be killed. */
-static struct volume *next_client(void)
+UNUSED static struct volume *next_client(void)
 {
 	unsigned node = (unsigned)below(NODES);
 

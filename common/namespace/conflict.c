@@ -122,6 +122,41 @@ static void keep_written_ranges(struct txn *t, NsInode *n)
 	inode_save(t, n);
 }
 
+/* Lets @n borrow from another of its names. They are tried in the order of their ids, so this ends if all were replaced. */
+static bool borrow_from_next_name(struct txn *t, NsInode *n)
+{
+	const NsInode *lender = NULL;
+
+	for (const NsInode *name = NULL; n->whole && (name = links_next(t, n, name ? name->id : 0));) {
+		if (!has_stored_version(name))
+			continue;
+		if (same_object(name->object, n->object))
+			lender = NULL;
+		else if (!lender && name->version == n->version && borrow_is_possible(t, name))
+			lender = name;
+	}
+	if (!lender)
+		return false;
+	borrow_begin(t, n, lender->object);
+	inode_save(t, n);
+	return true;
+}
+
+/* A link or copy was acknowledged, so its loss leaves an empty conflict copy, on which a flush fails. */
+static void give_up_borrower(struct txn *t, const NsChange *c, NsInode *n)
+{
+	NsInode empty = *n;
+
+	empty.size = 0;
+	empty.headers = NULL;
+	conflict_give_up(t, c, n);
+	NsInode *copy = content_clone(t, &empty, &(struct extents){0});
+	name_as_copy(
+		t, c->path, empty.parent, copy,
+		"this link or copy has lost its data, because someone else changed the original before the store copied it");
+	change_record_move(t, NULL, inode_path(t, copy), copy);
+}
+
 bool conflict_at_source(struct txn *t, NsChange *c)
 {
 	static const char why[] =
@@ -140,10 +175,12 @@ bool conflict_at_source(struct txn *t, NsChange *c)
 	}
 	if (is_own && fails_rename(t, c, n, ESTALE, "someone else changed the object that was to be renamed"))
 		return true;
+	if (ns_is_borrowing(n) && borrow_from_next_name(t, n))
+		return true;
 	const struct extents e = content_get(t, n);
 	bool is_unedited_copy = ns_is_borrowed_copy(n) && e.count == 1 && !e.items->blob.lease;
 	if (n->whole || is_unedited_copy || n->links > 1) { /* its other names have the data */
-		conflict_give_up(t, own, n);
+		(ns_is_borrowing(n) ? give_up_borrower : conflict_give_up)(t, own, n);
 		return !is_own;
 	}
 	keep_written_ranges(t, n);
