@@ -64,7 +64,7 @@ def test_a_failed_or_slow_request_yields_no_mode_or_type(instance, origin):
 
 
 @pytest.mark.heavy
-def test_a_removed_directory_stays_removed_in_a_versioned_bucket_of_minio(instance, folder):
+def test_removed_names_in_a_versioned_bucket_of_minio(instance, folder):
     keys = "store-key", "store-secret"
     with real_stores.minio(folder, keys) as endpoint:
         s3 = boto3.client("s3", "us-east-1", endpoint_url=endpoint, aws_access_key_id=keys[0], aws_secret_access_key=keys[1])
@@ -79,3 +79,12 @@ def test_a_removed_directory_stays_removed_in_a_versioned_bucket_of_minio(instan
             (root / name / "model").write_bytes(b"x")
         shutil.rmtree(root / "old")
         assert os.listdir(as_new_cluster(instance, document)) == ["new"]
+        (root / "new/model").unlink()
+        (root / "new/model/empty").mkdir(parents=True)
+        for name in ("kept", "deleted"):
+            (root / "new/model" / name).write_bytes(b"y")
+        flush(instance)
+        s3.delete_object(Bucket="bucket", Key="new/model/deleted")
+        instance.kill_worker()
+        instance.cli("sync", "data", check=0)
+        assert sorted(os.listdir(root / "new/model")) == ["empty", "kept"] and (root / "new/model/kept").read_bytes() == b"y"

@@ -49,6 +49,7 @@ struct import {
 	char path[NS_PATH_MAX + NS_NAME_MAX + 2]; /* the directory's, with room for a name */
 	size_t path_len;
 	struct directory listed;
+	enum { HIDING_UNKNOWN, HIDES_NOTHING, HIDES_KEYS } hiding; /* see source_hides_keys() */
 	struct batch_entry {
 		NsInode inode;
 		NsObject object;
@@ -190,6 +191,43 @@ static bool is_phantom(struct import *m, const struct vfs_attr *listed)
 	       import_is_phantom(m->volume, listed->path, listed->path_len);
 }
 
+/* Finds out, once, whether the listing is empty only because the store hides the directory's keys. */
+static int check_hiding(struct import *m)
+{
+	struct volume *v = m->volume;
+	char key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct err err = {0};
+
+	m->path[m->path_len] = '\0';
+	if (m->hiding != HIDING_UNKNOWN || m->one_name || m->listed.count ||
+	    volume_spec(v)->sources->kind != SOURCE_S3 || store_key_of(m->path, key, NULL) != 0)
+		return 0;
+	int r = store_writer(v, &writer, &err);
+	if (r || (r = source_hides_keys(&writer, key, &err)) < 0)
+		return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
+	m->hiding = r ? HIDES_KEYS : HIDES_NOTHING;
+	if (r)
+		log_write(
+			LOG_WARN,
+			"MinIO does not list a directory that has the name of a deleted object; delete that object's versions, or rename the directory",
+			LOG_STR("dataset", node_dataset_name(v->dataset)), LOG_STR("path", m->path), NULL);
+	return 0;
+}
+
+static int remove_unlisted(struct import *m, const char *name, size_t len)
+{
+	int r = check_hiding(m);
+
+	if (r || m->hiding != HIDES_KEYS)
+		return r ? r : add_to_batch(m, name, len, NULL);
+	if (name_is_marked(m->path, m->path_len) ||
+	    name_is_marked(name, len)) /* it cannot be asked for singly */
+		return 0;
+	r = volume_import_entry(m->volume, NULL, m->q.dir, name, m->q.required);
+	return MIN(r, 0);
+}
+
 static int compare_known(void *import, const NsInode *known)
 {
 	struct import *m = import;
@@ -209,7 +247,7 @@ static int compare_known(void *import, const NsInode *known)
 		return 0;
 	}
 	bool removable = S_ISDIR(known->mode) ? empty_directory(m, known) : known->object != NULL;
-	return removable && !record ? add_to_batch(m, known->name, len, NULL) : 0;
+	return removable && !record ? remove_unlisted(m, known->name, len) : 0;
 }
 
 bool import_is_phantom(struct volume *v, const char *path, size_t len)

@@ -430,6 +430,9 @@ static int head_object(struct write_job *job, struct web_call *call, struct sour
 
 	if (strcasecmp(call_header(call, "server"), "versitygw") == 0)
 		atomic_store(&s3_source_of(job->writer->source)->is_versitygw, true);
+	job->hides_keys = strcmp(call_header(call, "x-amz-delete-marker"), "true") == 0 &&
+			  (strcmp(call_header(call, "server"), "MinIO") == 0 ||
+			   *call_header(call, "x-minio-error-code"));
 	if (rc != -EACCES)
 		return rc;
 	const struct err denied = job->err ? *job->err : (struct err){0};

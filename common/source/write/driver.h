@@ -50,6 +50,7 @@ struct write_job {
 	bool is_probe; /* leaves the condition to the store alone; remove() deletes the version for good */
 	char first_tag[SOURCE_TAG_MAX + 1]; /* of an upload that is continued */
 	bool again;                         /* the attempt failed in a way that a new upload may avoid */
+	bool hides_keys;                    /* set by head(); see source_hides_keys() */
 	bool at_once;                       /* the next attempt must not use parts */
 	int64_t age_ns; /* set by head(): how long ago the object was written, by the store's clock; 0: unknown */
 	int64_t asked_ns;                /* as in source_rmdir() */

@@ -171,6 +171,16 @@ int write_lists_directory(const struct write_job *job, bool *ret)
 	return *ret ? 0 : rc;
 }
 
+int source_hides_keys(const struct source_writer *w, const char *key, struct err *err)
+{
+	struct write_job job = {.writer = w, .key = key, .err = err};
+	int rc = write_validate(&job);
+
+	if (rc == 0)
+		rc = w->source->writes->head(&job);
+	return rc == 0 || source_is_refusal(rc) ? job.hides_keys : rc;
+}
+
 int source_has_keys(const struct source_writer *w, const char *prefix, bool *ret, struct err *err)
 {
 	size_t len = strlen(prefix);
