@@ -50,10 +50,78 @@ static void a_pending_link_is_stored_or_reported(void **state)
 	run_some_schedules(replace_original_of_link, SCHEDULES / 5);
 }
 
+static void flush_after_failed_write(void)
+{
+	enum { PLAIN, LINKED, SPILLED, KINDS } kind = below(KINDS);
+	bool is_repeated = below(3) == 0;
+	struct volume_file *f = NULL;
+
+	world.spec.write.mode = kind == LINKED ? WRITE_BACK : world.spec.write.mode;
+	must(create_file(enter(0), "f", &f));
+	must(append(f, "half"));
+	must(below(2) ? volume_publish(f) : 0);
+	if (kind == LINKED)
+		make_link("f", "g");
+	if (kind == SPILLED) {
+		world.spec.cache.quota_bytes = 5;
+		save(enter(0), "other", "123");
+		world.spec.cache.quota_bytes = 0;
+	}
+	volume_note_write(f, 4, 1, -ENOSPC);
+	CLEANUP(ns_reply_free) NsReply *began = ask((NsRequest){NS_REQUEST(FLUSH)});
+	fiber_sleep(20 * NS_PER_S);
+	CLEANUP(ns_reply_free)
+	NsReply *flush = ask((NsRequest){NS_REQUEST(FLUSHED), .time_ns = began->now_ns});
+	require(!object_at("f") && !object_at("g"), "a flush has stored a fragment");
+	require(flush->pending && !flush->count && flush->n_changes, "a flush does not name the fragment");
+	if (is_repeated)
+		volume_note_write(f, 4, 1, append(f, "!"));
+	if (below(2))
+		require(volume_sync_closed(f) == (is_repeated ? 0 : -ENOSPC), "close has the wrong result");
+	volume_close(f, true);
+	converge();
+	require(is_repeated ? is_stored("f", "half!")
+			    : !object_at("f") && !object_at("g") && count_objects("half"),
+		"the file has ended under the wrong name");
+	require(has_conflict("f") != is_repeated, "a flush would report the wrong result");
+}
+
+static void a_flush_stores_no_fragment(void **state)
+{
+	run_some_schedules(flush_after_failed_write, SCHEDULES / 3);
+}
+
+static void fill_staging_with_open_files(void)
+{
+	struct volume_file *files[6];
+
+	world.spec.cache.quota_bytes = 25;
+	for (unsigned i = 0; i < LENGTH(files); i++)
+		must(create_file(enter(0), text_of("f%u", i).s, &files[i]));
+	for (unsigned i = 0; i < 2 * LENGTH(files); i++)
+		must(append(files[i % LENGTH(files)], "0123456789"));
+	require(!object_at("f0"), "an unfinished file was stored");
+	for (unsigned i = 0; i < LENGTH(files); i++) {
+		must(volume_sync_closed(files[i]));
+		volume_close(files[i], true);
+	}
+	converge();
+	require(count_objects("01234567890123456789") == LENGTH(files) &&
+			count_objects(NULL) == LENGTH(files),
+		"the store does not have exactly those files");
+}
+
+static void small_open_files_can_exceed_the_staging_area(void **state)
+{
+	run_some_schedules(fill_staging_with_open_files, 6);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_pending_link_is_stored_or_reported),
+		cmocka_unit_test(a_flush_stores_no_fragment),
+		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 	};
 
 	if (argc > 1)

@@ -214,6 +214,10 @@ static bool begin_write(struct txn *t)
 	NsLease *lease = lease_find(t, t->q->lease);
 
 	txn_require(t, lease, -ESTALE);
+	if (t->q->error || lease->write_error || lease->linked_unsynced) {
+		lease_note_write(t, lease);
+		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+	}
 	t->reply.inode = links_get(t, lease->inode);
 	if (t->q->sequence <= lease->sequence)
 		return false;

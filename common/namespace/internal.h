@@ -159,6 +159,10 @@ void items_describe(struct txn *t, NsCacheItem *item);
 NsLease *lease_find(struct txn *t, uint64_t id);
 bool lease_is_live(struct txn *t, uint64_t id);
 void lease_grant(struct txn *t, NsInode *n); /* the request's, in place of any other; the caller saves @n */
+/* Records the request's `error`, which may be 0, as that of the last write. The caller saves @lease. */
+void lease_note_write(struct txn *t, NsLease *lease);
+/* The errno of the failed write that has left @n, which may be NULL, incomplete; else 0. */
+int lease_write_error(struct txn *t, const NsInode *n);
 void lease_end(struct txn *t, const NsLease *lease);
 bool lease_waits_for_turn(struct txn *t, const NsInode *n, const NsLease *held);
 

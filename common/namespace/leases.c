@@ -35,6 +35,26 @@ void lease_grant(struct txn *t, NsInode *n)
 	limits_keep(t, n);
 }
 
+void lease_note_write(struct txn *t, NsLease *lease)
+{
+	if (t->format < 3)
+		return;
+	lease->write_error = t->q->error == EOWNERDEAD || t->q->error == ECONNABORTED ? 0 : t->q->error;
+	if (lease->write_error && lease->linked_unsynced) {
+		NsInode *n = links_get(t, lease->inode);
+		inode_begin_writing(t, n);
+		inode_save(t, n);
+	}
+	lease->linked_unsynced &= !t->q->synced;
+}
+
+int lease_write_error(struct txn *t, const NsInode *n)
+{
+	const NsLease *lease = n && n->unfinished ? lease_find(t, n->lease) : NULL;
+
+	return lease ? lease->write_error : 0;
+}
+
 void lease_end(struct txn *t, const NsLease *lease)
 {
 	NsInode *n = links_get(t, lease->inode);
@@ -52,7 +72,8 @@ void lease_end(struct txn *t, const NsLease *lease)
 		return;
 	}
 	bool closed = t->q->closed || (t->q->op == NS_OP(RELEASE) && t->q->format < 2);
-	if (!closed && undo_unfinished(t, n))
+	if (!closed &&
+	    (lease->write_error ? undo_failed_write(t, n, lease->write_error) : undo_unfinished(t, n)))
 		return;
 	txn_delete(t, key_id(t, TABLE_LEASE, lease->id));
 	n->lease = 0;
@@ -157,6 +178,8 @@ void ns_op_renew(struct txn *t)
 			continue;
 		}
 		lease->renewed_ns = t->now;
+		if (t->q->error)
+			lease_note_write(t, lease);
 		if (t->format >= 2)
 			lease->flushed_ns = MAX(lease->flushed_ns, t->q->time_ns);
 		txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);

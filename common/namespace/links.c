@@ -129,6 +129,19 @@ void links_split(struct txn *t, NsInode *n)
 	(void)txn_note(t, NS_ITEM(NAME), n->parent, n->name, true);
 }
 
+/* A link publishes an open file, unless a write fails before that is synced. */
+static void finish_by_link(struct txn *t, NsInode *n)
+{
+	NsLease *lease = t->format >= 3 && n->unfinished ? lease_find(t, n->lease) : NULL;
+
+	n->unfinished = false;
+	if (!lease)
+		return;
+	txn_require(t, !lease->write_error, -EIO);
+	lease->linked_unsynced = true;
+	txn_put(t, key_id(t, TABLE_LEASE, lease->id), &lease->base);
+}
+
 /* Another record of the file @source, without a name or content. */
 static NsInode *add_member(struct txn *t, NsInode *source)
 {
@@ -142,7 +155,7 @@ static NsInode *add_member(struct txn *t, NsInode *source)
 	source->link_id = ns_file_id(source);
 	source->links = MAX(source->links, 1u) + 1;
 	source->ctime = t->now;
-	source->unfinished = false;
+	finish_by_link(t, source);
 	txn_put_number(t, member_key(t, source->link_id, source->id), 1);
 	inode_save(t, source);
 	txn_put_number(t, member_key(t, source->link_id, id), 1);

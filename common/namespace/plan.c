@@ -52,6 +52,8 @@ bool plan_awaits_writer(const NsChange *c, const NsInode *target)
 
 static bool is_held(struct txn *t, const NsChange *c, const NsInode *target)
 {
+	if (lease_write_error(t, target))
+		return true;
 	if (!plan_awaits_writer(c, target))
 		return change_is_held(t, c, target);
 	/* What is still open after so long is a log rather than a checkpoint. */

@@ -50,7 +50,9 @@ static void report_if_awaited(struct txn *t, NsChange *c)
 static bool waits_for_writer(struct txn *t, NsChange *c)
 {
 	c = t->format >= 2 ? plan_last_awaited(t, c) : NULL;
-	return c && plan_awaits_writer(c, change_target(t, c));
+	const NsInode *n = c ? change_target(t, c) : NULL;
+
+	return plan_awaits_writer(c, n) || lease_write_error(t, n);
 }
 
 void ns_op_progress(struct txn *t)
@@ -85,7 +87,9 @@ static void explain_wait_for_writer(struct txn *t, NsChange *c)
 {
 	const NsInode *n = c->error || c->claimed_ns || c->sealed ? NULL : change_target(t, c);
 
-	if (n && plan_awaits_writer(c, n))
+	if (lease_write_error(t, n) && lease_is_live(t, n->lease))
+		c->message = ns_text("still open, and incomplete because a write failed");
+	else if (plan_awaits_writer(c, n) || lease_write_error(t, n))
 		c->message = ns_text(
 			lease_is_live(t, n->lease)
 				? "still open for writing; it is uploaded once it is synced or closed"

@@ -207,35 +207,57 @@ static NsInode *clone_staged(struct txn *t, const NsInode *n)
 	return e.count && extents_are_staged(&e, n->size) ? content_clone(t, n, &e) : NULL;
 }
 
+/* Whether no name of @n has an earlier version or an upload under way. */
+static bool is_new_file(struct txn *t, const NsInode *n)
+{
+	for (const NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = change_find(t, inode_path(t, name));
+		if (!c || has_stored_version(name) || c->object || (c->commit && !n->link_id) ||
+		    c->claimed_ns || c->uncertain || last_closed(t, c, name))
+			return false;
+	}
+	return true;
+}
+
+/* Turns each name of the new file @n into a conflict copy, or removes it if there is no data. */
+static void set_fragment_aside(struct txn *t, NsInode *n)
+{
+	txn_delete(t, key_id(t, TABLE_LEASE, n->lease));
+	t->totals->garbage++;
+	n->lease = 0;
+	n->unfinished = false;
+	inode_save(t, n);
+	for (NsInode *name = NULL; (name = links_next(t, n, name ? name->id : 0));) {
+		const NsChange *c = change_find(t, inode_path(t, name));
+		if (content_get(t, name).count) {
+			conflict_keep_both(t, c, name, "it is incomplete because a write failed");
+			continue;
+		}
+		(void)entry_remove(t, name);
+		inode_destroy(t, name);
+		change_give_back(t, c);
+	}
+}
+
 bool undo_failed_write(struct txn *t, NsInode *n, int error)
 {
 	char *path = t->format >= 3 && n->unfinished ? inode_path(t, n) : NULL;
-	const NsChange *c = path ? change_find(t, path) : NULL;
 	bool was_killed = error == EOWNERDEAD;
 	uint64_t dir = n->parent;
 
-	if (!c)
-		return undo_unfinished(t, n);
-	bool is_new = !has_stored_version(n) && !c->object && !c->commit && !last_closed(t, c, n);
 	/* What a killed job has logged to a new file is stored, as on a local disk. */
-	bool drops_new =
-		is_new && !was_killed && !c->claimed_ns && !c->uncertain && !n->object && !n->link_id;
-	NsInode *copy = drops_new || was_killed ? clone_staged(t, n) : NULL;
-
-	if (drops_new) {
-		(void)entry_remove(t, n);
-		inode_destroy(t, n);
-		change_give_back(t, c);
-	} else if (!undo_unfinished(t, n)) {
-		if (copy)
-			inode_destroy(t, copy);
-		return false;
+	if (path && !was_killed && is_new_file(t, n)) {
+		set_fragment_aside(t, n);
+		return true;
 	}
-	if (copy)
-		conflict_add_copy(t, path, dir, copy,
-				  was_killed ? "its writer was killed before it had finished"
-					     : "it is incomplete because a write failed");
-	return true;
+	NsInode *copy = path && was_killed ? clone_staged(t, n) : NULL;
+	bool is_undone = undo_unfinished(t, n);
+
+	if (copy && is_undone)
+		conflict_add_copy(t, path, dir, copy, "its writer was killed before it had finished");
+	else if (copy)
+		inode_destroy(t, copy);
+	return is_undone;
 }
 
 /* The source of a rename gets its file back, unless another file has taken its name. */

@@ -181,6 +181,9 @@ void file_apply(struct volume_file *f, enum file_event event);
 /* Commits or releases it in the background, if that is due. */
 void file_schedule(struct volume_file *f);
 
+/* The ids of the files that are open for writing, followed by 0; the caller frees them. NULL: out of memory. */
+MUST_CHECK uint64_t *files_list_written(struct volume *v);
+
 /* ---- lease.c; all but the first under `op` ---- */
 
 /* Replay the journal if that is still to do. */
@@ -257,5 +260,7 @@ void file_compact(struct volume_file *f, bool has_dead_data);
 bool spill_is_due(struct volume_file *f);
 /* -ENOSPC if that is impossible or would free too little; -EAGAIN if the store has failed; -EIO if it has refused. */
 MUST_CHECK int spill_file(struct volume_file *f);
+/* Does so for several open files, however small, and returns the best result. The caller holds no file's lock. */
+MUST_CHECK int spill_open_files(struct volume *v);
 
 #endif

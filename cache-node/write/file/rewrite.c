@@ -8,6 +8,7 @@
 #include "cache-node/write/file/compaction.h"
 #include "cache-node/write/file/private.h"
 #include "common/base/mem.h"
+#include "common/namespace/borrow.h"
 
 #define STAGED_OBJECT_BYTES_MAX (UINT64_C(1) << 20)
 /* These bound one commit, whose request must fit into NAMESPACE_REQUEST_MAX. */
@@ -46,7 +47,8 @@ void file_stage_small_object(struct volume_file *f)
 	CLEANUP(content_unref) struct content *c = file_content(f);
 	const NsObject *object = c->reply->inode->object;
 
-	if (!object || object->size > STAGED_OBJECT_BYTES_MAX || !f->keep_bytes || !c->extents.count ||
+	if (!object || (object->spilled && !ns_is_borrowing(c->reply->inode)) ||
+	    object->size > STAGED_OBJECT_BYTES_MAX || !f->keep_bytes || !c->extents.count ||
 	    volume_writes_through(v) || volume_spec(v)->write.exclusive)
 		return;
 	const struct extents e = file_merged_extents(f, c);

@@ -5,8 +5,10 @@
 #include <errno.h>
 
 #include "cache-node/write/file/private.h"
+#include "common/base/mem.h"
 
 #define SPILLED_BYTES_MIN VOLUME_IO_MAX /* less might not make room for the next write */
+#define SPILLED_FILES_MAX 64u           /* for one waiting write */
 
 static uint64_t staged_bytes(struct volume_file *f)
 {
@@ -36,7 +38,7 @@ bool spill_is_due(struct volume_file *f)
 	return room < size / 8 && room < staged_bytes(f) / 8;
 }
 
-int spill_file(struct volume_file *f)
+static int spill(struct volume_file *f, uint64_t bytes_min)
 {
 	struct volume *v = f->volume;
 	CLEANUP(ns_reply_free) NsReply *begun = NULL;
@@ -45,8 +47,7 @@ int spill_file(struct volume_file *f)
 	int64_t asked_ns;
 
 	ASSERT_LOCKED(&f->op);
-	if (!can_spill(f) || staged_bytes(f) < SPILLED_BYTES_MIN ||
-	    (f->dirty_ns && file_commit(f, NULL) != 0) ||
+	if (!can_spill(f) || staged_bytes(f) < bytes_min || (f->dirty_ns && file_commit(f, NULL) != 0) ||
 	    volume_send(v, NULL, (NsRequest){NS_REQUEST(SPILL), .lease = f->lease}, &begun) != 0)
 		return -ENOSPC;
 	file_drop_stream(f);
@@ -65,4 +66,38 @@ int spill_file(struct volume_file *f)
 	job_run_now(v, JOB_COLLECT);
 	volume_poll_soon(v, 0);
 	return file_refresh(f);
+}
+
+int spill_file(struct volume_file *f)
+{
+	return spill(f, SPILLED_BYTES_MIN);
+}
+
+/* The store copies the whole file, which is not worth it for a few staged bytes of a large one. */
+static int spill_if_idle(struct volume_file *f)
+{
+	if (!f || pthread_mutex_trylock(&f->op) != 0)
+		return -ENOSPC;
+	int r = f->writers && can_spill(f) && !f->awaited_uploads
+			? spill(f, MIN(1 + file_size(f) / 64, SPILLED_BYTES_MIN))
+			: -ENOSPC;
+
+	(void)pthread_mutex_unlock(&f->op);
+	return r;
+}
+
+int spill_open_files(struct volume *v)
+{
+	CLEANUP(mem_free) void *ids = files_list_written(v);
+	unsigned spilled = 0;
+	int r = -ENOSPC;
+
+	for (const uint64_t *id = ids; id && *id && spilled < SPILLED_FILES_MAX && (!r || r == -ENOSPC);
+	     id++) {
+		CLEANUP(file_put) struct volume_file *f = file_get(v, *id, false);
+
+		r = spill_if_idle(f);
+		spilled += !r;
+	}
+	return spilled && r != -EINTR ? 0 : r;
 }

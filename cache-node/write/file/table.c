@@ -165,6 +165,21 @@ void file_recall(struct volume *v, uint64_t id)
 	file_schedule(f);
 }
 
+uint64_t *files_list_written(struct volume *v)
+{
+	LOCK_GUARD(&v->files->lock);
+	uint64_t *ids = mem_calloc(v->files->file_count + 1, sizeof *ids);
+
+	for (size_t i = 0, count = 0; ids && i < FILE_BUCKETS; i++) {
+		list_for_each (l, &v->files->buckets[i].files) {
+			const struct volume_file *f = LIST_ENTRY(l, struct volume_file, link);
+			if (f->writers)
+				ids[count++] = f->id;
+		}
+	}
+	return ids;
+}
+
 /* ---- background work ---- */
 
 static bool commit_is_due(struct volume_file *f)
@@ -186,7 +201,7 @@ static void confirm_flush(struct volume_file *f)
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	uint64_t lease = f->lease;
 	const NsRequest q = {NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1,
-			     .time_ns = f->volume->files->flushed_ns};
+			     .time_ns = f->volume->files->flushed_ns, .error = f->write_error};
 	bool needs_commit = f->dirty_ns && file_is_linked(f) && !file_has_failed(f);
 
 	if ((!needs_commit || file_commit(f, NULL) == 0) && volume_send(f->volume, NULL, q, &reply) == 0)
@@ -395,11 +410,27 @@ void volume_file_make_durable(struct volume_file *f)
 	f->durable = true;
 }
 
+/* Keeps the fragment from being uploaded. If this fails, the next commit carries the error. */
+static void report_failed_write(struct volume_file *f)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = NULL;
+
+	LOCK_GUARD(&f->op);
+	uint64_t lease = f->lease;
+	if (lease && f->volume->format >= 3 && !client_is_cut_off(f->volume))
+		(void)!volume_send(f->volume, NULL,
+				   (NsRequest){NS_REQUEST(RENEW), .leases = &lease, .n_leases = 1,
+					       .error = f->write_error},
+				   &reply);
+}
+
 void volume_note_write(struct volume_file *f, uint64_t offset, uint32_t len, int result)
 {
 	if (result) {
 		f->failed_offset = offset;
-		f->write_error = err_to_errno(result);
+		if (!atomic_exchange(&f->write_error, err_to_errno(result)) && result != -EOWNERDEAD &&
+		    result != -ECONNABORTED)
+			report_failed_write(f);
 	} else if (f->write_error && offset <= f->failed_offset && f->failed_offset - offset < len) {
 		f->write_error = 0;
 	}

@@ -345,6 +345,8 @@ static int modify(struct volume_file *f, struct modification *m)
 		r = room_wait_next(&w);
 		if (r == -ENOSPC ? spilled != -EIO : !r && !w.has_uploads && spilled == -ENOSPC) {
 			spilled = try_spill(f);
+			if (r && spilled == -ENOSPC) /* the last resort */
+				spilled = spill_open_files(f->volume);
 			if (spilled == -EINTR)
 				return spilled;
 			if (!spilled ||
