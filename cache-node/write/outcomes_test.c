@@ -116,12 +116,51 @@ static void small_open_files_can_exceed_the_staging_area(void **state)
 	run_some_schedules(fill_staging_with_open_files, 6);
 }
 
+static void *store_late(void *tag)
+{
+	fiber_sleep(3 * NS_LEASE_NS);
+	store_set("f", "late", tag, false);
+	return mem_free(tag);
+}
+
+/* The store has the whole request, and carries it out whether or not its sender still waits. */
+static int put_slowly(struct write_job *job, UNUSED const struct source_body *body)
+{
+	const struct fiber *store = fiber_start(0, store_late, mem_strdup(job->attributes.tag));
+
+	while (store->alive && clock_boot_ns() <= *job->writer->deadline_ns)
+		fiber_sleep(NS_PER_S);
+	return store->alive ? write_fail(job, -ECANCELED, NULL) : 0;
+}
+
+static void delete_during_slow_upload(void)
+{
+	static struct write_driver driver;
+
+	driver = model_driver;
+	driver.put = put_slowly;
+	world.source.writes = &driver;
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "f", "late");
+	fiber_sleep(10 * NS_PER_S);
+	must(remove_path(enter((unsigned)below(NODES)), "f", false));
+	fiber_sleep(3 * NS_LEASE_NS);
+	converge();
+	require(!object_at("f"), "a deleted file has come back");
+}
+
+static void a_canceled_upload_is_awaited(void **state)
+{
+	run_some_schedules(delete_during_slow_upload, 4);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_pending_link_is_stored_or_reported),
 		cmocka_unit_test(a_flush_stores_no_fragment),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
+		cmocka_unit_test(a_canceled_upload_is_awaited),
 	};
 
 	if (argc > 1)

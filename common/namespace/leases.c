@@ -165,6 +165,8 @@ static void renew_claim(struct txn *t, NsChange *claim)
 	if (t->format >= 2 && claim->moving_ns)
 		c->moving_ns = t->now;
 	c->due_ns = t->now + NS_LEASE_NS;
+	if (t->format >= 3)
+		claim->due_ns = c->due_ns;
 	change_save(t, c);
 }
 

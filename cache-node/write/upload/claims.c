@@ -96,12 +96,12 @@ static void take_batch(struct volume *v, NsRequest *q, int64_t now_ns)
 	}
 }
 
-static bool is_among(const NsChange *c, NsChange *const *changes, size_t count)
+static const NsChange *find_claim(const NsChange *c, NsChange *const *changes, size_t count)
 {
 	for (size_t i = 0; i < count; i++)
 		if (changes[i]->claimed_ns == c->claimed_ns && strcmp(changes[i]->path, c->path) == 0)
-			return true;
-	return false;
+			return changes[i];
+	return NULL;
 }
 
 static void note_renewal(struct volume *v, const NsRequest *q, const NsReply *reply, int64_t asked_ns)
@@ -109,9 +109,12 @@ static void note_renewal(struct volume *v, const NsRequest *q, const NsReply *re
 	LOCK_GUARD(&v->uploader->lock);
 	list_for_each (l, &v->uploader->claims) {
 		struct claim *c = LIST_ENTRY(l, struct claim, link);
-		if (is_among(c->change, reply->changes, reply->n_changes))
+		const NsChange *canceled = find_claim(c->change, reply->changes, reply->n_changes);
+		if (canceled)
 			c->cancel = true;
-		else if (is_among(c->change, q->changes, q->n_changes))
+		/* An obsolete upload still waits for the store's answer, or its object could appear after the deletion. */
+		if (canceled ? canceled->due_ns != 0
+			     : find_claim(c->change, q->changes, q->n_changes) != NULL)
 			c->valid_until_ns = asked_ns + NS_LEASE_NS;
 	}
 }
