@@ -3,6 +3,8 @@
  */
 #include "cache-node/write/test_faults.h"
 
+#include "cache-node/write/report.h"
+
 static void converge(void)
 {
 	heal_and_converge(&(struct fiber){0});
@@ -154,6 +156,55 @@ static void a_canceled_upload_is_awaited(void **state)
 	run_some_schedules(delete_during_slow_upload, 4);
 }
 
+struct request_count {
+	const char *op;
+	uint64_t count;
+};
+
+static void note_count(void *wanted, const char *op, uint64_t count)
+{
+	struct request_count *c = wanted;
+
+	c->count += strcmp(op, c->op) == 0 ? count : 0;
+}
+
+static uint64_t requests(const char *op)
+{
+	struct request_count c = {.op = op};
+
+	volumes_count_requests(note_count, &c);
+	return c.count;
+}
+
+static void look_up_after_pause(void)
+{
+	uint64_t before = 0;
+	NsInode n;
+
+	world.one_lost_reply_in = UINT32_MAX;
+	for (unsigned i = 0; i < 20; i++)
+		store_set(text_of("f%u", i).s, "old", NULL, true);
+	for (unsigned pass = 0; pass < 3; pass++) {
+		fiber_sleep(20 * NS_PER_S);
+		before = requests("LOOKUP");
+		for (unsigned i = 0; i < 20; i++)
+			must(find(enter(0), text_of("f%u", i).s, &n));
+	}
+	require(requests("LOOKUP") - before <= 2, "the names of an unchanged directory are renewed singly");
+	store_set("f1", NULL, NULL, true);
+	store_set("f2", "newer", NULL, true);
+	fiber_sleep(20 * NS_PER_S);
+	must(find(enter((unsigned)below(NODES)), "f0", &n));
+	must(find(enter(0), "f0", &n));
+	require(find(enter(0), "f1", &n) == -ENOENT, "a deleted name was renewed");
+	require_reads(0, "f2", "newer");
+}
+
+static void one_reply_renews_an_unchanged_directory(void **state)
+{
+	run_some_schedules(look_up_after_pause, 6);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -161,6 +212,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_flush_stores_no_fragment),
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),
+		cmocka_unit_test(one_reply_renews_an_unchanged_directory),
 	};
 
 	if (argc > 1)

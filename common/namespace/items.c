@@ -16,7 +16,7 @@ void items_note_name(struct txn *t, uint64_t dir, const char *name, const NsInod
 	(void)txn_note(t, NS_ITEM(NAME), dir, name, false);
 	if (found)
 		(void)txn_note(t, NS_ITEM(INODE), found->id, "", false);
-	else if (!t->kv)
+	if (!t->kv && (!found || (t->q->op == NS_OP(LOOKUP) && t->q->with_items && !S_ISDIR(found->mode))))
 		(void)txn_note(t, NS_ITEM(NAMES), dir, "", false);
 }
 
@@ -47,7 +47,11 @@ static void describe_name(struct txn *t, const NsInode *dir, NsCacheItem *item)
 
 static void describe_names(struct txn *t, const NsInode *dir, NsCacheItem *item)
 {
-	if (dir->entries > PAGE_RECORDS || !(item->lifetime_ns = listing_lifetime(t, dir, NULL, NULL)))
+	bool renews_names = t->q->format >= 3 && t->q->with_items;
+
+	item->omits_names = dir->entries > PAGE_RECORDS;
+	item->lifetime_ns = !item->omits_names || renews_names ? listing_lifetime(t, dir, NULL, NULL) : 0;
+	if (item->omits_names || !item->lifetime_ns)
 		return;
 	item->name_hashes = txn_alloc(t, dir->entries * sizeof *item->name_hashes);
 	for (struct scan s = scan_prefix(key_id(t, TABLE_ENTRY, dir->id));

@@ -20,7 +20,7 @@ struct cached_item {
 	int64_t until_ns;  /* 0: it was revoked */
 	uint64_t value;    /* of a name: its inode. Of an inode: a hash of what stat(2) shows */
 	uint16_t ahead_ms; /* so long before until_ns, it expires soon */
-	bool has_extents;
+	bool has_extents, omits_names;
 	uint32_t len;
 	_Alignas(4) uint8_t bytes[]; /* an encoded reply, or the hashes of names */
 };
@@ -140,6 +140,7 @@ static struct cached_item *item_new(const NsCacheItem *item, uint64_t key, int64
 		.value = is_inode ? hash_of_attributes(item->inode) : item->file,
 		.ahead_ms = (uint16_t)(MIN(item->lifetime_ns / 3, LEASE_CACHE_AHEAD_NS) / NS_PER_MS),
 		.has_extents = item->has_extents,
+		.omits_names = item->omits_names,
 		.len = (uint32_t)len};
 	if (is_inode)
 		(void)larder__ns__reply__pack(&reply, e->bytes);
@@ -208,14 +209,31 @@ static bool may_have(const struct cached_item *names, const char *name)
 	for (size_t i = 0; i < names->len / sizeof hash; i++)
 		if (hashes[i] == hash)
 			return true;
-	return false;
+	return names->omits_names;
+}
+
+/* The item whose lifetime applies to the name @e. A name that was not revoked lasts as long as a later listing of @dir. */
+static const struct cached_item *lifetime_of(const struct lease_cache *c, uint64_t dir,
+					     const struct cached_item *e)
+{
+	const struct cached_item *names = e && e->until_ns ? find(c, NS_ITEM(NAMES), dir, "") : NULL;
+
+	return names && names->clock_ns >= e->clock_ns && names->until_ns > e->until_ns ? names : e;
+}
+
+bool lease_cache_has_expired(struct lease_cache *c, uint64_t dir, const char *name)
+{
+	LOCK_GUARD(&c->lock);
+	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
+
+	return e && e->until_ns && e->until_ns <= clock_boot_ns();
 }
 
 int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, uint64_t *ret)
 {
 	LOCK_GUARD(&c->lock);
 	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
-	int64_t end_ns = end_of(c, e);
+	int64_t end_ns = end_of(c, lifetime_of(c, dir, e));
 
 	*ret = end_ns ? e->value : 0;
 	if (end_ns)
@@ -229,7 +247,7 @@ int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, 
 bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *name)
 {
 	LOCK_GUARD(&c->lock);
-	const struct cached_item *e = find(c, NS_ITEM(NAME), dir, name);
+	const struct cached_item *e = lifetime_of(c, dir, find(c, NS_ITEM(NAME), dir, name));
 	int64_t now_ns = clock_boot_ns();
 
 	if (!e || e->until_ns <= now_ns)

@@ -43,6 +43,9 @@ bool lease_cache_put(struct lease_cache *c, uint64_t session, const NsCacheItem 
 /* Finds the inode that @name is in @dir, or 0 if there is none. Returns until when that holds unless revoked; 0 if unknown. */
 int64_t lease_cache_name(struct lease_cache *c, uint64_t dir, const char *name, uint64_t *ret);
 
+/* Whether @name in @dir was not revoked, but has outlived its listing. */
+bool lease_cache_has_expired(struct lease_cache *c, uint64_t dir, const char *name);
+
 /* Whether the answer about @name in @dir is in the last third of its lifetime, and ends within LEASE_CACHE_AHEAD_NS. */
 bool lease_cache_expires_soon(struct lease_cache *c, uint64_t dir, const char *name);
 

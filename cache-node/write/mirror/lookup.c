@@ -92,7 +92,9 @@ int volume_call_flat(struct volume *v, struct flat_listing *flat, NsRequest q, N
 	return call_importing(v, flat, NULL, q, ret);
 }
 
-/* 1 if the cache cannot answer. */
+enum { UNCACHED = 1, EXPIRED };
+
+/* One of those if the cache cannot answer. */
 static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsReply **ret)
 {
 	char name[NS_NAME_MAX + 1];
@@ -101,19 +103,19 @@ static int lookup_cached(struct volume *v, uint64_t inode, const char *path, NsR
 	for (bool more = *path; more; path += more) {
 		size_t len = strcspn(path, "/");
 		if (!len || len > NS_NAME_MAX)
-			return 1;
+			return UNCACHED;
 		*(char *)mempcpy(name, path, len) = '\0';
 		path += len;
 		more = *path;
 		uint64_t dir = inode;
 		if (!lease_cache_name(volume_cache(v), dir, name, &inode))
-			return 1;
+			return lease_cache_has_expired(volume_cache(v), dir, name) ? EXPIRED : UNCACHED;
 		refresh_note_lookup(v, dir, name);
 		if (!inode)
 			return -ENOENT;
 	}
 	*ret = lease_cache_inode(volume_cache(v), inode, false);
-	return !*ret;
+	return *ret ? 0 : UNCACHED;
 }
 
 /* Whether so many names of @dir have just been looked up that the others will be too. */
@@ -146,7 +148,9 @@ int mirror_lookup(struct volume *v, struct flat_listing *flat, uint64_t inode, c
 
 	if (r <= 0)
 		return r;
-	r = volume_call_flat(v, flat, (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path)},
+	r = volume_call_flat(v, flat,
+			     (NsRequest){NS_REQUEST(LOOKUP), .inode = inode, .path = ns_text(path),
+					 .with_items = r == EXPIRED},
 			     ret);
 
 	if (!r && *path)
