@@ -205,6 +205,24 @@ static void one_reply_renews_an_unchanged_directory(void **state)
 	run_some_schedules(look_up_after_pause, 6);
 }
 
+static void flush_small_files(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	for (unsigned i = 0; i < 100; i++)
+		save(enter(0), text_of("%u.tmp", i).s, "small");
+	uint64_t contents = requests("CONTENT"), claims = requests("CLAIM");
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH)}));
+	fiber_sleep(20 * NS_PER_S);
+	require(count_objects("small") == 100, "the files were not uploaded");
+	require(requests("CONTENT") - contents <= 1 && requests("CLAIM") - claims <= 33,
+		"small files are not uploaded in batches");
+}
+
+static void small_files_are_claimed_in_batches(void **state)
+{
+	run_some_schedules(flush_small_files, 2);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -213,6 +231,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(small_open_files_can_exceed_the_staging_area),
 		cmocka_unit_test(a_canceled_upload_is_awaited),
 		cmocka_unit_test(one_reply_renews_an_unchanged_directory),
+		cmocka_unit_test(small_files_are_claimed_in_batches),
 	};
 
 	if (argc > 1)

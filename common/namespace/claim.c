@@ -6,7 +6,9 @@
 
 #include "common/namespace/internal.h"
 
-#define CLAIMS_MAX 64u
+#define CLAIMS_MAX        64u
+#define SMALL_FILE_BYTES  (UINT64_C(1) << 20)
+#define CONTENT_BYTES_MAX 1024u /* of one file's description in the reply */
 
 bool path_is_temporary(const char *path)
 {
@@ -155,6 +157,27 @@ static bool gives_up_on_writer(struct txn *t, NsChange *c)
 	       (t->format >= 3 ? absence_suspend : undo_unfinished)(t, n);
 }
 
+/* Saves the node a CONTENT request for a small file. */
+static void add_content(struct txn *t, const NsChange *c)
+{
+	if (t->q->format < 3 || t->format < 3 || c->action != NS_ACTION(PUT) || c->sealed || c->probe ||
+	    c->bytes > SMALL_FILE_BYTES)
+		return;
+	NsInode *n = inode_get(t, c->inode);
+	const struct extents e = content_get(t, n);
+	NsReply *content = txn_new(t, NS_TYPE(reply));
+
+	content->inode = n;
+	content->path = c->path;
+	content->closed_ns = c->closed_ns;
+	content->extents = (ProtobufCBinaryData){e.count * sizeof *e.items, (uint8_t *)e.items};
+	content->totals = txn_new(t, NS_TYPE(totals));
+	content->totals->clock_ns = content->now_ns = t->now;
+	content->totals->restored_ns = t->totals->restored_ns;
+	if (S_ISREG(n->mode) && larder__ns__reply__get_packed_size(content) <= CONTENT_BYTES_MAX)
+		t->reply.contents[t->reply.n_contents++] = content;
+}
+
 static void hand_out(struct txn *t, NsChange *c)
 {
 	c->claimed_ns = t->now;
@@ -172,6 +195,7 @@ static void hand_out(struct txn *t, NsChange *c)
 	if (!c->sealed && !c->kept)
 		move_plan(t, c);
 	t->reply.changes[t->reply.n_changes++] = c;
+	add_content(t, c);
 }
 
 static void consider(struct txn *t, NsChange *c)
@@ -218,6 +242,7 @@ void ns_op_claim(struct txn *t)
 	if (t->q->restarted)
 		expire_own_claims(t);
 	t->reply.changes = txn_alloc(t, t->q->count * sizeof(NsChange *));
+	t->reply.contents = txn_alloc(t, t->q->count * sizeof(NsReply *));
 	for (unsigned i = 0;; i++) {
 		t->reply.due_ns = change_next_due(t, &s);
 		if (!t->reply.due_ns || t->reply.due_ns > t->now || t->reply.n_changes == t->q->count ||

@@ -18,10 +18,13 @@
 #define TAG_FORMAT "%" PRIx64 "-%" PRIx64 "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
 
 #define RESENT_BYTES_MAX (UINT64_C(1) << 20)
+#define REFILL_UPLOADS   16u /* with a backlog, more are claimed when only so many are running, */
+#define REFILL_NS        (10 * NS_PER_MS) /* or so long after one has ended */
 
 struct queued_upload {
 	struct work_item work;
 	struct claim claim;
+	struct content *content; /* owned; NULL unless it came with the claim */
 	int64_t restored_ns;
 	bool store_is_probed;
 };
@@ -268,7 +271,7 @@ static void probe_to_keep_etag(struct upload *u)
 
 static int put(struct upload *u)
 {
-	int r = content_fetch(u->volume, content_inode(u->change), &u->content);
+	int r = u->content ? 0 : content_fetch(u->volume, content_inode(u->change), &u->content);
 	if (r == -EINVAL) /* not a regular file */
 		return put_link(u);
 	if (r)
@@ -582,6 +585,7 @@ static void run_claim(struct work_item *work)
 	struct upload u = {.volume = v,
 			   .claim = &queued->claim,
 			   .change = queued->claim.change,
+			   .content = queued->content,
 			   .condition = store_condition(queued->claim.change->object),
 			   .finish = {NS_REQUEST(FINISH), .outcome = NS_OUTCOME(DONE)},
 			   .uploaded = {NS_INIT(inode)},
@@ -603,9 +607,19 @@ static void run_claim(struct work_item *work)
 	(void)content_unref(u.content);
 	claim_end(&queued->claim);
 	(void)mem_free(queued);
-	(void)agenda_count_uploads(v, -1);
+	unsigned running = agenda_count_uploads(v, -1);
 	if (v->uploader->has_backlog)
-		volume_claim_soon(v, 0);
+		volume_claim_soon(v, running <= REFILL_UPLOADS ? 0 : REFILL_NS);
+}
+
+/* Takes the content of the last change out of the reply to a CLAIM, if that has it. */
+static struct content *take_content(struct volume *v, NsReply *reply)
+{
+	const char *path = reply->changes[reply->n_changes - 1]->path;
+
+	if (!reply->n_contents || strcmp(reply->contents[reply->n_contents - 1]->path, path) != 0)
+		return NULL;
+	return content_of_reply(v, reply->contents[--reply->n_contents]);
 }
 
 int uploads_claim(struct volume *v, bool restarted)
@@ -628,6 +642,7 @@ int uploads_claim(struct volume *v, bool restarted)
 		if (!queued)
 			return -ENOMEM; /* the claims expire */
 		*queued = (struct queued_upload){.work.run = run_claim,
+						 .content = take_content(v, reply),
 						 .restored_ns = reply->totals->restored_ns,
 						 .store_is_probed = reply->totals->probed_store == q.store};
 		claim_begin(&queued->claim, v, reply->changes[--reply->n_changes], asked_ns);
