@@ -117,6 +117,23 @@ def test_every_change_of_time_reaches_a_large_object(instance):
             assert (int(metadata["mode"]) & 0o777, float(metadata["mtime"])) == (mode, mtime)
 
 
+@pytest.mark.heavy
+def test_a_new_time_costs_two_requests_in_a_versioned_bucket_and_keeps_other_tags(instance):
+    with contextlib.ExitStack() as stack:
+        store = start_store(stack, "minio")
+        store.call.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+        root, costs, tags = instance.start(document(source(store, ""), write=EXCLUSIVE)).mount, [], [{"Key": "team", "Value": "a"}]
+        for name in "abcd":
+            (root / name).write_bytes(bytes(MIB))
+        store.call.put_object_tagging(Bucket="bucket", Key="d", Tagging={"TagSet": tags})
+        for name in "abcd":
+            before = requests(instance)
+            os.utime(root / name, (9, 9))
+            flush(instance)
+            costs.append(requests(instance) - before)
+        assert min(costs) == 2 and store.call.get_object_tagging(Bucket="bucket", Key="d")["TagSet"] == tags
+
+
 def test_cloud_storage_moves_and_patches_without_a_billed_copy(instance):
     def respond(r):
         key = path_of(r).partition("/o/")[2]

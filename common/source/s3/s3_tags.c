@@ -44,9 +44,14 @@ static int tag_with_mtime(const struct write_job *job, const char *version_id)
 
 	call_printf(&call, &call.target, "tagging=&versionId=");
 	call_escape(&call, &call.target, version_id, false);
-	int rc = get_tags(job, &call);
-	if (rc || (rc = xml_fields(call_string(&call.reply), refuse_other_tags, NULL)) != 0)
-		return rc;
+	if (!job->original->is_untagged) {
+		int rc = get_tags(job, &call);
+		if (rc || (rc = xml_fields(call_string(&call.reply), refuse_other_tags, NULL)) != 0)
+			return rc;
+		/* Amazon has one permission for the tags of a version, and another for the count. */
+		struct s3_source *s = s3_source_of(job->writer->source);
+		s->may_read_tags = strcmp(call_header(&call, "server"), "MinIO") == 0;
+	}
 	(void)snprintf(xml, sizeof xml,
 		       "<Tagging><TagSet><Tag><Key>" MTIME_TAG
 		       "</Key><Value>%.31s</Value></Tag></TagSet></Tagging>",

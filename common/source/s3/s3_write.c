@@ -528,6 +528,8 @@ static int describe(struct write_job *job, bool all, struct source_description *
 	bool has_tags = strtoul(call_header(&call, "x-amz-tagging-count"), NULL, 10) != 0;
 	if (is_minio || strcmp(call_header(&call, "server"), "AmazonS3") == 0)
 		s->counts_tags = true;
+	if (job->original)
+		job->original->is_untagged = !has_tags && s->counts_tags && s->may_read_tags;
 	if (has_tags || (all && !s->counts_tags))
 		rc = read_subresource(job, "tagging", &s->no_tags, description_add_tags, ret);
 	return rc || !all || is_minio

@@ -35,6 +35,7 @@ struct write_original {
 		CHANGES_ONLY_MTIME,
 		CHANGES_NOTHING
 	} change;                   /* by the write's own pairs */
+	bool is_untagged;           /* the store has counted no tags */
 	bool has_room, has_content; /* in the next, which then has WRITE_SMALL_BYTES */
 	char content[];
 };

@@ -320,7 +320,7 @@ int write_resolve(struct write_job *job, const struct source_original *copy_of, 
 		if (!o)
 			return write_fail(job, -ENOMEM, NULL);
 		o->has_room = is_small;
-		o->has_content = false;
+		o->has_content = o->is_untagged = false;
 		description_init(&o->description);
 		int rc = d->describe(&like, true, &o->description);
 		if (rc && rc != -ENOENT)
