@@ -4,6 +4,7 @@
 #include "cache-node/write/test_faults.h"
 
 #include "cache-node/write/report.h"
+#include "cache-node/write/size_limit.h"
 
 static void converge(void)
 {
@@ -223,6 +224,69 @@ static void small_files_are_claimed_in_batches(void **state)
 	run_some_schedules(flush_small_files, 2);
 }
 
+static int add_size(void *sum, UNUSED const char *prefix, const NsInode *n)
+{
+	*(uint64_t *)sum += n->size;
+	return 0;
+}
+
+static void change_at_random(void)
+{
+	static const char *const dirs[] = {"claim/a",      "claim/a/b", "claim/z", "claim/many/0",
+					   "claim/many/z", "out",       "out/c"};
+	const char *dir = dirs[below(LENGTH(dirs))], *other = dirs[below(LENGTH(dirs))];
+	const struct text file = text_of("%s/%u", dir, (unsigned)below(2));
+	struct volume *v = enter((unsigned)below(NODES));
+	uint64_t dice = below(8);
+
+	(void)make_directory(v, dir);
+	if (dice < 4)
+		(void)write_file(v, file.s, &"12345"[below(5)], below(2));
+	else if (dice == 4)
+		(void)rename_path(v, dir, other);
+	else if (dice == 5)
+		(void)rename_path(v, file.s, text_of("%s/0", other).s);
+	else
+		(void)remove_path(v, dice == 6 ? file.s : dir, dice != 6);
+}
+
+static void measure_changing_claim(void)
+{
+	struct volume_file *f = NULL;
+	uint64_t sum = 0;
+	NsInode claim;
+
+	world.spec.write.mode = WRITE_BACK;
+	must(make_directory(enter(0), "claim"));
+	must(make_directory(enter(0), "claim/many"));
+	for (unsigned i = below(4) ? 0 : 1100; i > 0; i--) /* more than one request counts */
+		must(change(enter(0),
+			    (NsRequest){NS_REQUEST(CREATE), .inode = NS_ROOT,
+					.path = text_of("claim/many/%u", i).s,
+					.attributes = &(NsInode){NS_INIT(inode), .mode = S_IFIFO}}));
+	must(find(enter(0), "claim", &claim));
+	for (unsigned round = 0; round < 8; round++) {
+		for (unsigned i = 0; i < 12; i++)
+			change_at_random();
+		sum = 0;
+		must(mirror_each_file(enter(0), claim.id, add_size, &sum));
+		CLEANUP(ns_reply_free)
+		NsReply *reply = ask((NsRequest){NS_REQUEST(MEASURE), .inode = claim.id});
+		require(reply->more || reply->count == sum,
+			"the masters count %" PRIu64 " of %" PRIu64 " bytes", reply->count, sum);
+	}
+	must(size_limit_set(enter(0), &claim, "pv", sum + 3));
+	must(create_file(enter(0), "claim/last", &f));
+	uint64_t listings = requests("LIST");
+	require(append(f, "123") == 0 && append(f, "4") == -ENOSPC, "the limit is not exact");
+	require(requests("LIST") == listings, "the node has walked the claim");
+}
+
+static void the_masters_keep_the_size_of_a_claim(void **state)
+{
+	run_some_schedules(measure_changing_claim, SCHEDULES / 10);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -232,6 +296,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_canceled_upload_is_awaited),
 		cmocka_unit_test(one_reply_renews_an_unchanged_directory),
 		cmocka_unit_test(small_files_are_claimed_in_batches),
+		cmocka_unit_test(the_masters_keep_the_size_of_a_claim),
 	};
 
 	if (argc > 1)

@@ -1,7 +1,7 @@
 /*
  * size_limit - limits the sum of the file sizes below a directory to the size of its claim (docs/design/kubernetes.md).
  *
- * The limit is an attribute of the directory. Each node that writes there adds up the sizes from time to time, and in between
+ * The limit is an attribute of the directory. Each node that writes there asks for that sum from time to time, and in between
  * counts its own writes. Threads and blocking are as in volume.h.
  */
 #ifndef CACHE_NODE_WRITE_SIZE_LIMIT_H

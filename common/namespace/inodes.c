@@ -78,6 +78,7 @@ void inode_save_one(struct txn *t, const NsInode *n)
 
 	if (!ns_is_borrowing(n) || strcmp(n->borrowed_from, n->object->path) != 0)
 		borrow_end(t, &saved);
+	usage_update(t, n->id, n);
 	txn_put(t, key_id(t, TABLE_INODE, n->id), &saved.base);
 	note_change(t, n, false);
 }
@@ -118,6 +119,7 @@ void inode_destroy(struct txn *t, NsInode *n)
 	}
 	if (n->object)
 		change_wake(t, n->object->path, t->now + change_delay(t));
+	usage_update(t, n->id, NULL);
 	txn_delete(t, key_id(t, TABLE_INODE, n->id));
 }
 

@@ -126,6 +126,12 @@ bool limits_has_too_many_directories(const struct txn *t);
 void limits_after_import(struct txn *t, uint64_t id);
 void limits_evict(struct txn *t);
 
+/* ---- usage.c ---- */
+
+/* The record of the inode @id is about to become @after, or with NULL to be deleted. */
+void usage_update(struct txn *t, uint64_t id, const NsInode *after);
+void ns_op_measure(struct txn *t);
+
 /* ---- listings.c ---- */
 
 /* Asks the caller to list @dir in the store. */

@@ -77,6 +77,7 @@ static ns_op *const operations[] = {
 	[NS_OP(LAST_RESTORE)] = ns_op_last_restore,
 	[NS_OP(HOLD)] = ns_op_hold,
 	[NS_OP(SET_SCOPE)] = ns_op_set_scope,
+	[NS_OP(MEASURE)] = ns_op_measure,
 	[NS_OP(PREPARE_MOVE)] = ns_op_prepare_move,
 	[NS_OP(MOVE)] = ns_op_move,
 	[NS_OP(UNFENCE)] = ns_op_unfence,

@@ -130,13 +130,43 @@ static int add_file(void *walk, UNUSED const char *prefix, const NsInode *n)
 	return 0;
 }
 
+/* Corrects the masters' sum for @dir by this node's uncommitted writes. */
+static int add_open_files(struct volume *v, uint64_t dir, uint64_t *bytes)
+{
+	CLEANUP(mem_free) void *ids = files_list_written(v);
+
+	for (const uint64_t *id = ids; id && *id; id++) {
+		CLEANUP(file_put) struct volume_file *f = file_get(v, *id, false);
+		CLEANUP(content_unref)
+		struct content *c = f && f->dirty_ns && file_is_linked(f) ? file_content(f) : NULL;
+
+		if (c && find_limited(v, c->reply->inode->parent) == dir)
+			*bytes += file_size(f) - MIN(*bytes, c->reply->inode->size);
+	}
+	return ids ? 0 : -ENOMEM;
+}
+
+/* Only the first time takes more than one request. */
+static int ask_masters(struct volume *v, uint64_t dir, NsReply **ret, uint64_t *ret_bytes)
+{
+	do {
+		*ret = ns_reply_free(*ret);
+		int r = volume_send(v, NULL, (NsRequest){NS_REQUEST(MEASURE), .inode = dir}, ret);
+		if (r)
+			return r;
+	} while ((*ret)->more);
+	*ret_bytes = (*ret)->count;
+	return add_open_files(v, dir, ret_bytes);
+}
+
 static int add_up(struct volume *v, uint64_t dir, uint64_t *ret_limit, uint64_t *ret_bytes)
 {
 	CLEANUP(ns_reply_free) NsReply *top = NULL;
 	struct walk w = {.volume = v};
 
-	int r = get_inode(v, dir, &top);
-	if (!r)
+	bool masters_count = v->format >= 3;
+	int r = masters_count ? ask_masters(v, dir, &top, &w.bytes) : get_inode(v, dir, &top);
+	if (!r && !masters_count)
 		r = mirror_each_file(v, dir, add_file, &w);
 	if (r)
 		return r;
