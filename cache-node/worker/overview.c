@@ -110,9 +110,6 @@ static void add_problem(struct overview *o, struct origin from, int64_t time_ns,
 
 static bool repeats_read_error(const Larder__V1__DatasetStatus *s, size_t warning)
 {
-	for (size_t i = 0; i < s->n_failing; i++)
-		if (strstr(s->warnings[warning], s->failing[i]->message))
-			return true;
 	return warning < 64 && s->history_warnings >> warning & 1;
 }
 

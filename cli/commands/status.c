@@ -136,8 +136,9 @@ static void print_writes(const Larder__V1__WriteStatus *w)
 	if (w->hidden_directories)
 		(void)printf(
 			"  warning: %" PRIu64
-			" directories are hidden, because another cluster has not finished their upload; see larder pending\n",
-			w->hidden_directories);
+			" %s hidden, because another cluster has not finished the upload; see larder pending\n",
+			w->hidden_directories,
+			w->hidden_directories == 1 ? "directory is" : "directories are");
 	if (w->failed_changes && w->pending_changes > w->failed_changes)
 		(void)puts("  later commit files and deletions wait for a failed change "
 			   "in their scope; write.scopes gives each job its own");
