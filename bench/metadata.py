@@ -8,6 +8,7 @@ import statistics
 import subprocess
 import time
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import clouds
 import machine
@@ -21,6 +22,7 @@ NAMES = [f"tree/{a}/{b}/{c}" for a, b, c in itertools.product(range(10), range(1
 CONTENT = writes.BLOCK[:4096]
 PASS_SECONDS = 2.0
 RENAMES = 100
+PAUSE_SECONDS = 60
 
 
 def make_archive(folder: pathlib.Path) -> pathlib.Path:
@@ -52,11 +54,11 @@ def read_file(path: str) -> None:
         raise RuntimeError(f"wrong bytes in {path}")
 
 
-def seconds_per_call(root: pathlib.Path, call: Callable[[str], None]) -> float:
-    """Over more time than the kernel keeps a name, so that renewing them counts."""
+def seconds_per_call(root: pathlib.Path, call: Callable[[str], None], seconds: float = PASS_SECONDS) -> float:
+    """At least one pass; by default over more time than the kernel keeps a name, so that renewing them counts."""
     paths = [f"{root}/{name}" for name in NAMES]
     calls, began = 0, time.monotonic()
-    while time.monotonic() - began < PASS_SECONDS:
+    while not calls or time.monotonic() - began < seconds:
         for path in paths:
             call(path)
         calls += len(paths)
@@ -84,6 +86,59 @@ def warm_stat(ctx: Context) -> Figure:
 
 def warm_read(ctx: Context) -> Figure:
     return warm(ctx, read_file)
+
+
+@contextlib.contextmanager
+def stored_trees(ctx: Context, count: int = 1) -> Iterator[tuple[programs.Larder, list[pathlib.Path]]]:
+    """Copies of the tree in a store without delay, each read once through a WriteBack mount."""
+    with writes.directory(ctx) as root, contextlib.ExitStack() as stack:
+        for i in range(count):
+            make_archive(root / programs.BUCKET / str(i))
+        store = programs.Origin(ctx, {}, root=root)
+        stack.callback(store.stop)
+        larder = stack.enter_context(programs.Larder(ctx, store, spec=writes.WRITE_BACK))
+        trees = [larder.mount / str(i) for i in range(count)]
+        for tree in trees:
+            seconds_per_call(tree, read_file, 0)
+        yield larder, trees
+
+
+def steady_opens(ctx: Context) -> Figure:
+    with writes.directory(ctx) as empty, stored_trees(ctx) as (larder, (tree,)), contextlib.ExitStack() as stack:
+        subprocess.run([ctx.build / "bench/larder-emptyfs", "-o", "default_permissions,noatime", empty], input=CONTENT, check=True)
+        stack.callback(subprocess.run, ["umount", empty], check=True)
+        for root in tree, empty:
+            seconds_per_call(root, read_file, 0)
+        pairs = [(seconds_per_call(tree, read_file), seconds_per_call(empty, read_file)) for _ in range(ctx.rounds)]
+        return writes.figure(pairs, 1, "files/s", machine.peak_memory(larder.worker()))
+
+
+def busy_opens(ctx: Context) -> Figure:
+    with (writes.released_context(ctx, "88e1644") as released, stored_trees(ctx) as (larder, (ours,)), contextlib.ExitStack() as stack):
+        released.instances = ctx.instances  # both run at once, so they need different names
+        _, (theirs,) = stack.enter_context(stored_trees(released))
+        for root in ours, theirs:
+            seconds_per_call(root, read_file, 0)
+        for _cpu in 2 * list(os.sched_getaffinity(0)):
+            stack.callback(stack.enter_context(subprocess.Popen(["sh", "-c", "while :; do :; done"])).kill)
+        pairs = [(seconds_per_call(ours, read_file), seconds_per_call(theirs, read_file)) for _ in range(ctx.rounds)]
+        return writes.figure(pairs, 1, "files/s", machine.peak_memory(larder.worker()))
+
+
+def opens_after_pause(ctx: Context) -> Figure:
+    """Each round has its own tree, so they share one pause."""
+    with stored_trees(ctx, ctx.rounds) as (larder, trees):
+        time.sleep(PAUSE_SECONDS)
+        pairs = [(seconds_per_call(tree, read_file, 0), seconds_per_call(tree, read_file)) for tree in trees]
+        return writes.figure(pairs, 1, "files/s", machine.peak_memory(larder.worker()))
+
+
+def register(row: Any) -> None:
+    row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.36)(warm_read)
+    row("write-open-steady", "warm opens on a writable mount", "an empty FUSE server", 0.8, 1, by_name=True)(steady_opens)
+    row("write-open-busy", "warm opens beside two busy loops for each CPU", "release 88e1644", 1.5, 2, unit="x", by_name=True)(busy_opens)
+    row("write-open-pause", "the first open of each file after a pause of a minute", "steady opens", 0.4, 0.9, by_name=True)(
+        opens_after_pause)
 
 
 def tar_of_release(ctx: Context, release: str = writes.RELEASE) -> Figure:

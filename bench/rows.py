@@ -482,7 +482,7 @@ row("write-read-passthrough", "the same with passthrough (profile LargeFiles)", 
     lambda ctx: writes.read_back(ctx, "  volume: {profile: LargeFiles}\n"))
 row("write-scratch-read", "warm read of a Scratch file of 1 GiB", "native", 0.7, 1.0)(metadata.scratch_read)
 row("write-stat", "warm stat of 2,000 written files, three levels deep", "native", 0.5, 1.0)(metadata.warm_stat)
-row("write-open", "warm open, read and close of those 4 KiB files", "native", 0.15, 0.5)(metadata.warm_read)
+metadata.register(row)
 row("write-tar", "tar x of that tree, WriteBack", "release 6b83615", 3, 10, unit="x", by_name=True)(metadata.tar_of_release)
 staging.register(row)
 bills.register(row)
