@@ -106,7 +106,7 @@ def stored_trees(ctx: Context, count: int = 1) -> Iterator[tuple[programs.Larder
 def steady_opens(ctx: Context) -> Figure:
     with writes.directory(ctx) as empty, stored_trees(ctx) as (larder, (tree,)), contextlib.ExitStack() as stack:
         subprocess.run([ctx.build / "bench/larder-emptyfs", "-o", "default_permissions,noatime", empty], input=CONTENT, check=True)
-        stack.callback(subprocess.run, ["umount", empty], check=True)
+        stack.callback(subprocess.check_call, ["umount", str(empty)])
         for root in tree, empty:
             seconds_per_call(root, read_file, 0)
         pairs = [(seconds_per_call(tree, read_file), seconds_per_call(empty, read_file)) for _ in range(ctx.rounds)]

@@ -64,7 +64,7 @@ NODE_PRIVATE = {
 ONLY_IN = [
     (r"grpc(pp)?/", ("common/rpc/*",)),
     (r"curl/", ("common/http/*", "common/source/*", "common/trace/exporter.c", "bench/ranges/*", "bench/files/*")),  # what to compare with
-    (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*")),  # what to compare with
+    (r"fuse_lowlevel\.h|fuse3?/|fuse_common\.h", ("cache-node/fuse/*", "bench/memory/*", "bench/emptyfs/*")),  # what to compare with
     (r"linux/fuse\.h", ("cache-node/fuse/*", "cache-node/worker/listing.c", "csi-driver/mounter/*", "common/fuse_kernel.h", "cli/doctor*",
                         "common/doctor/*")),
     (r"rocksdb/", ("metadata/store/database.c",)),
@@ -144,6 +144,7 @@ TESTED_ELSEWHERE = {
     "bench/scale": "make bench ROW=scale-work: it only times the node's code",
     "bench/seed": "make bench ROW=write-files: it only prepares that row",
     "bench/memory": "e2e/tooling/test_bench.py: it is a mount",
+    "bench/emptyfs": "the row write-open-steady checks every read: it is a mount",
     "bench/through": "e2e/tooling/test_bench.py: it is a mount",
     "cache-node": "e2e: it puts the modules together",
     **{f"cache-node/write/{part}": "cache-node/write/simulation_test.c" for part in ("base", "client", "mirror", "upload")},

@@ -145,8 +145,8 @@ MUST_CHECK int source_discover(const struct source_writer *w, struct err *err);
  * If only the delete fails, it returns 0 and leaves that error in @err; otherwise 0 clears @err. */
 MUST_CHECK int source_check_writable(const struct source_writer *w, uint64_t id, struct err *err);
 
-/* 1 if listings omit the keys in the directory @key, else 0 or -errno. MinIO does so if a deleted object had that name and still has
- * versions. */
+/* 1 if listings omit the keys in the directory @key, else 0 or -errno. MinIO does so if a deleted object had that name and
+ * still has versions. */
 MUST_CHECK int source_hides_keys(const struct source_writer *w, const char *key, struct err *err);
 
 /* Whether the store has the directory @prefix (with or without a final slash): an object or marker below it, or a real one. */

@@ -208,10 +208,10 @@ static int check_hiding(struct import *m)
 		return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
 	m->hiding = r ? HIDES_KEYS : HIDES_NOTHING;
 	if (r)
-		log_write(
-			LOG_WARN,
-			"MinIO does not list a directory that has the name of a deleted object; delete that object's versions, or rename the directory",
-			LOG_STR("dataset", node_dataset_name(v->dataset)), LOG_STR("path", m->path), NULL);
+		log_write(LOG_WARN,
+			  "MinIO does not list a directory that has the name of a deleted object; "
+			  "delete that object's versions, or rename the directory",
+			  LOG_STR("dataset", node_dataset_name(v->dataset)), LOG_STR("path", m->path), NULL);
 	return 0;
 }
 
