@@ -1,6 +1,7 @@
 """Names and small files on a writable mount: 2,000 files of 4 KiB, three levels deep."""
 import contextlib
 import functools
+import http.client
 import itertools
 import os
 import pathlib
@@ -20,6 +21,7 @@ from rounds import Figure
 
 NAMES = [f"tree/{a}/{b}/{c}" for a, b, c in itertools.product(range(10), range(10), range(20))]
 CONTENT = writes.BLOCK[:4096]
+STORED: dict[str, bytes] = {}  # by path, for files with other content
 PASS_SECONDS = 2.0
 RENAMES = 100
 PAUSE_SECONDS = 60
@@ -50,7 +52,7 @@ def read_file(path: str) -> None:
     fd = os.open(path, os.O_RDONLY)
     data = os.read(fd, len(CONTENT))
     os.close(fd)
-    if data != CONTENT:
+    if data != STORED.get(path, CONTENT):
         raise RuntimeError(f"wrong bytes in {path}")
 
 
@@ -90,13 +92,19 @@ def warm_read(ctx: Context) -> Figure:
 
 @contextlib.contextmanager
 def stored_trees(ctx: Context, count: int = 1) -> Iterator[tuple[programs.Larder, list[pathlib.Path]]]:
-    """Copies of the tree in a store without delay, each read once through a WriteBack mount."""
-    with writes.directory(ctx) as root, contextlib.ExitStack() as stack:
-        for i in range(count):
-            make_archive(root / programs.BUCKET / str(i))
-        store = programs.Origin(ctx, {}, root=root)
+    """Trees in a store without delay, each read once through a WriteBack mount.
+
+    The objects are synthetic, because with real files the test server scans the whole bucket for every listing."""
+    keys = [f"{i}/{name}" for i in range(count) for name in NAMES]
+    with contextlib.ExitStack() as stack:
+        store = programs.Origin(ctx, dict.fromkeys(keys, len(CONTENT)))
         stack.callback(store.stop)
         larder = stack.enter_context(programs.Larder(ctx, store, spec=writes.WRITE_BACK))
+        with contextlib.closing(http.client.HTTPConnection(store.address, timeout=10)) as connection:
+            for key in keys:
+                connection.request("GET", f"/{programs.BUCKET}/{key}")
+                STORED[f"{larder.mount}/{key}"] = connection.getresponse().read()
+                stack.callback(STORED.pop, f"{larder.mount}/{key}")
         trees = [larder.mount / str(i) for i in range(count)]
         for tree in trees:
             seconds_per_call(tree, read_file, 0)

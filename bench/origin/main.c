@@ -17,7 +17,7 @@
 #include "common/base/fd.h"
 #include "common/base/quantity.h"
 
-enum { SYNTHETIC_MAX = 1024, CONNECTIONS_MAX = 4096, BACKLOG = 1024 };
+enum { SYNTHETIC_MAX = 32768, CONNECTIONS_MAX = 4096, BACKLOG = 1024 };
 
 static void usage(FILE *to)
 {
