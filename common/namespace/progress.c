@@ -87,6 +87,8 @@ static void explain_wait_for_writer(struct txn *t, NsChange *c)
 {
 	const NsInode *n = c->error || c->claimed_ns || c->sealed ? NULL : change_target(t, c);
 
+	if (!n)
+		return;
 	if (lease_write_error(t, n) && lease_is_live(t, n->lease))
 		c->message = ns_text("still open, and incomplete because a write failed");
 	else if (plan_awaits_writer(c, n) || lease_write_error(t, n))
